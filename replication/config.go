@@ -111,6 +111,7 @@ type Config struct {
 	recountRows    int                      // IDs that one walk of the recount measures
 	rewriteRate    int64                    // bytes per second
 	reclaimEvery   time.Duration            // the shortest pause between two searches for dead space
+	starting       func(*Node)              // runs before the background work starts
 	opened         func(*coord.Replica)     // receives each replica that was opened
 	applied        func(object.PartitionID) // runs after each batch of entries
 	net            *chunks.Network          // replaces the cluster's

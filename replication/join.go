@@ -290,18 +290,32 @@ func (n *Node) recordedVersions() control.Versions {
 	return v
 }
 
-// initControl creates the root directory, unless it exists. It waits out elections and overload.
-func (n *Node) initControl(ctx context.Context) error {
+// initControl creates the root directory, unless it exists. It waits out elections and overload, and
+// returns the index of its entry.
+func (n *Node) initControl(ctx context.Context) (index uint64, _ error) {
 	for round := 0; ; round++ {
-		_, err := n.coord.Apply(ctx, object.Control, &namespace.Command{Init: &namespace.Init{}})
-		if err == nil || n.cluster.Alone() || !types.IsTransient(err) { // a single node has no peer to wait for
-			return err
+		r, err := n.coord.Apply(ctx, object.Control, &namespace.Command{Init: &namespace.Init{}})
+		if err == nil {
+			return r.Index, nil
+		}
+		if n.cluster.Alone() || !types.IsTransient(err) { // a single node has no peer to wait for
+			return 0, err
 		}
 		n.reportWaiting(waitsForMajority, err)
 		if background.Backoff(ctx, round) != nil || n.wal.Err() != nil {
-			return err
+			return 0, err
 		}
 	}
+}
+
+// awaitDirectories keeps the node from serving while a recovery may have left a directory two names.
+func (n *Node) awaitDirectories(ctx context.Context, controlIndex uint64) error {
+	const what = "the recovered cluster is checking its directories, which needs every surviving node"
+	err := n.recount.AwaitDirectories(ctx, controlIndex, func(err error) { n.reportWaiting(what, err) })
+	if err != nil {
+		return object.Errorf(object.KindUnavailable, "%s: %w", what, err)
+	}
+	return nil
 }
 
 // reportWaiting passes the reason for a slow start to Config.Waiting.

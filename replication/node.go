@@ -95,11 +95,18 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if err := n.openCluster(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.initControl(ctx); err != nil {
+	controlIndex, err := n.initControl(ctx)
+	if err != nil {
 		return nil, err
 	}
 	n.disks.CheckReserve()
+	if cfg.starting != nil {
+		cfg.starting(n)
+	}
 	n.startLoops()
+	if err := n.awaitDirectories(ctx, controlIndex); err != nil {
+		return nil, err
+	}
 	n.ready.Store(true)
 	return n, nil
 }

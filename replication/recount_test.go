@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -92,6 +93,7 @@ func (s *tornStore) recover(change func(*Config)) (release func()) {
 	var g errgroup.Group
 	for i, old := range s.nodes {
 		cfg := old.cfg
+		cfg.starting = func(n *Node) { refuseRaises(n, &released) }
 		if change != nil {
 			change(&cfg)
 		}
@@ -100,7 +102,6 @@ func (s *tornStore) recover(change func(*Config)) (release func()) {
 			if err == nil {
 				s.nodes[i] = n
 				t.Cleanup(func() { _ = n.Close() })
-				refuseRaises(n, &released)
 			}
 			return err
 		})
@@ -193,6 +194,14 @@ func wantContent(t *testing.T, n *Node, key string, want []byte) {
 	t.Helper()
 	if got := mustGet(t, n, key); !bytes.Equal(got, want) {
 		t.Errorf("%s has %d bytes, or others than the %d that were stored", key, len(got), len(want))
+	}
+}
+
+func wantOnlyProblem(t *testing.T, n *Node, text string) {
+	t.Helper()
+	r, err := n.checker.CheckWithin(t.Context(), wholeCheck)
+	if must(t, err); len(r.Problems) != 1 || !strings.Contains(r.Problems[0].Text, text) {
+		t.Errorf("the check finds %v, want only that %s", r.Problems, text)
 	}
 }
 
@@ -312,7 +321,7 @@ func TestRecountCountsSnapshotsAndVersions(t *testing.T) {
 		must(t, errors.Join(n.Delete(ctx, "box", "stale/snapped", Conditions{}), n.Delete(ctx, "box", "stale/versioned", Conditions{})))
 		release()
 		awaitRecount(t, n)
-		checkWholeAtRest(t, n)
+		wantOnlyProblem(t, n, "snapshot full of bucket other has lost its part") // which has none of its files
 		tree, err := n.OpenSnapshot(ctx, "other", "full")
 		must(t, err)
 		_, err = n.CopyFromSnapshot(ctx, tree, "dir/snapped", "box", "restored", CopyOptions{})
@@ -322,6 +331,8 @@ func TestRecountCountsSnapshotsAndVersions(t *testing.T) {
 		if must(t, err); !bytes.Equal(readAll(t, r), versioned) {
 			t.Error("the version has other bytes")
 		}
+		must(t, n.DeleteSnapshot(ctx, "other", "full"))
+		checkWholeAtRest(t, n)
 	})
 }
 
@@ -347,48 +358,6 @@ func TestRecountGivesARevivedFileToSnapshots(t *testing.T) {
 		must(t, err)
 		wantContent(t, n, "restored", data)
 	})
-}
-
-func TestRecountLeavesAMovedDirectoryOneName(t *testing.T) {
-	for name, c := range map[string]struct {
-		inodeIsStale bool
-		bucket, want string
-	}{
-		"the move stands":  {false, "box", "fresh/d/f"},
-		"the move is lost": {true, "box", "stale/d/f"},
-		"between buckets":  {false, "other", "fresh/d/f"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			sim.Run(t, func(t *testing.T) {
-				s := newTornNode(t)
-				n, ctx, home := s.nodes[0], t.Context(), s.fresh.Partition()
-				if c.inodeIsStale {
-					home = s.stale.Partition()
-				}
-				s.otherBucket("fresh")
-				dirIn(t, n, s.stale, "d", home)
-				mustPut(t, n, "stale/d/f", []byte("text"))
-				s.mark()
-				must(t, n.RenameObject(ctx, "box", "stale/d/", c.bucket, "fresh/d/", RenameFlags{}))
-				s.recover(nil)()
-				n = s.nodes[0]
-				for range 20 { // so that both paths are cached
-					_, oldErr := n.Stat(ctx, "box", "stale/d/f")
-					_, newErr := n.Stat(ctx, c.bucket, "fresh/d/f")
-					must(t, errors.Join(oldErr, newErr))
-				}
-				awaitRecount(t, n)
-				for key, bucket := range map[string]string{"stale/d/f": "box", "fresh/d/f": c.bucket} {
-					if _, err := n.Stat(ctx, bucket, key); key == c.want {
-						must(t, err)
-					} else {
-						assert.Kind(t, err, object.KindNotFound)
-					}
-				}
-				checkWholeAtRest(t, n)
-			})
-		})
-	}
 }
 
 // Both names of a file go between the measurement and the raise, which must then not revive it.

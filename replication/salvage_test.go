@@ -161,6 +161,10 @@ func TestSalvageKeepsAllButTheDamagedChange(t *testing.T) {
 					t.Errorf("%s has %q", key, got)
 				}
 			}
+			waitFor(t, "the recount to end", again.cluster.Recounted)
+			if attrs := attrOf(t, again, object.RootInode).Xattrs; len(attrs) == 0 {
+				t.Error("the salvage started no recount")
+			}
 			r, err := again.Check(t.Context())
 			if s, _ := again.Settings(t.Context()); err != nil || len(r.Problems) > 0 || !s.Hold {
 				t.Errorf("%+v, %v, %+v", r, err, s)

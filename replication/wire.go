@@ -203,10 +203,7 @@ func (n *Node) wireServices() {
 	}
 	n.recount = &recount.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Log: n.log,
-		OnEnd: n.resumeReclaiming, Rows: n.cfg.recountRows,
-		DropLeftover: func(ctx context.Context, dir object.InodeID, names []object.Spot) error {
-			return n.rename.DropLeftover(ctx, dir, names)
-		},
+		Responds: n.peers.Responds, OnEnd: n.resumeReclaiming, Rows: n.cfg.recountRows,
 	}
 	n.admin = &admin.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
@@ -260,6 +257,7 @@ func (n *Node) wireTree() {
 		Quota: n.quota, Notices: n.notices, Dentries: n.dentries, Versions: n.versions,
 		Log: n.log,
 	})
+	n.recount.Labels, n.recount.Renames = n.labels, n.rename
 	n.objects = &objects.Service{
 		Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths, Quota: n.quota,
 		Encryption: n.encryption, Notices: n.notices, Dentries: n.dentries,

@@ -10,14 +10,12 @@ import (
 // instant, each count equals the sum of its references. All functions must be set.
 type Census struct {
 	// Inode and Chunk get the stored counts. A directory counts as having one link, its name.
-	Inode func(id object.InodeID, links uint32)
+	Inode func(id object.InodeID, links uint32, isDir bool)
 	Chunk func(c ChunkRef, refs uint32)
 	// Link and Reference get references. A negative number takes back one that is going away. in is as
 	// in Entry.
 	Link      func(id object.InodeID, n int, in object.InodeID)
 	Reference func(id object.ChunkID, n int)
-	// DirName gets each entry that Link gets for a directory.
-	DirName func(id object.InodeID, at object.Spot)
 	// Extent gets the chunk of each extent, whichever partition owns it.
 	Extent func(ChunkRef)
 	// Step is called before each record. An error ends the census.
@@ -35,17 +33,21 @@ func (v *View) TakeCensus(all AllCrossings, to Census) error {
 		{keyChunk, c.countChunk}, {keyDentry, c.countDentry}, {keyExtent, c.countExtent}, {keyForeign, c.countForeign},
 		{keyHistory, c.countHistory}, {keyInode, c.countInode}, {keyTx, c.countTx}, {keyRetired, c.countExtent},
 	} {
-		err := v.snap.Ascend([]byte{kind.letter}, []byte{kind.letter + 1}, func(k, b []byte) (bool, error) {
-			if err := to.Step(); err != nil {
-				return false, err
-			}
-			return true, kind.count(k, b)
-		})
-		if err != nil {
+		if err := v.eachOfKind(kind.letter, to.Step, kind.count); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// eachOfKind calls step and then visit for each record whose key begins with a letter.
+func (v *View) eachOfKind(letter byte, step func() error, visit func(k, b []byte) error) error {
+	return v.snap.Ascend([]byte{letter}, []byte{letter + 1}, func(k, b []byte) (bool, error) {
+		if err := step(); err != nil {
+			return false, err
+		}
+		return true, visit(k, b)
+	})
 }
 
 type census struct {
@@ -69,12 +71,8 @@ func (c *census) countDentry(k, b []byte) error {
 		return errUnreadable(k, err)
 	}
 	dir := object.InodeID(binary.BigEndian.Uint64(k[1:]))
-	name, isDir := plainName(string(k[dirPrefixSize:]))
-	if c.all.isCopy(dir, name, &e) {
-		return nil
-	}
-	if c.Link(e.Inode, 1, e.In); isDir {
-		c.DirName(e.Inode, object.Spot{Dir: dir, Name: name})
+	if name, _ := plainName(string(k[dirPrefixSize:])); !c.all.isCopy(dir, name, &e) {
+		c.Link(e.Inode, 1, e.In)
 	}
 	return nil
 }
@@ -120,7 +118,7 @@ func (c *census) countInode(k, b []byte) error {
 	case err != nil:
 		return errUnreadable(k, err)
 	case !n.IsDir():
-		c.Inode(n.ID, n.Nlink)
+		c.Inode(n.ID, n.Nlink, false)
 	case n.ID != object.RootInode && n.Fragment == nil: // those have no name
 		var r inodeRec
 		if err := codec.dec.Unmarshal(b, &r); err != nil {
@@ -131,7 +129,7 @@ func (c *census) countInode(k, b []byte) error {
 				return nil
 			}
 		}
-		c.Inode(n.ID, 1)
+		c.Inode(n.ID, 1, true)
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func (s *state) changeLabels(c *LabelOp) *Result {
 	case c.Start != nil && !m.Started:
 		m.Started, m.All, m.Secret = true, true, c.Start.Secret
 		if s.storeMarks(); s.part != object.Control { // whose entries are the buckets themselves
-			s.enqueue(allEntries)
+			s.enqueue(AllEntries)
 		}
 	case c.Start != nil || !m.Started:
 	case len(c.Enqueue) > 0:

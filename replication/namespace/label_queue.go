@@ -7,8 +7,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// allEntries stands for a directory in the Relabeling that verifies a whole partition.
-const allEntries object.InodeID = 0
+// AllEntries stands for a directory in the Relabeling that verifies a whole partition.
+const AllEntries object.InodeID = 0
 
 // Relabeling is an item of the relabeling queue: a directory that has yet to take its parent's
 // label, and to pass its own on to its entries.
@@ -124,7 +124,7 @@ type QueuedEntry struct {
 // QueuedEntries returns the next entries of a Relabeling.
 func (v *View) QueuedEntries(r Relabeling, limit int) (list []QueuedEntry, err error) {
 	prefix := []byte{keyDentry}
-	if r.Dir != allEntries {
+	if r.Dir != AllEntries {
 		prefix = dirPrefix(r.Dir)
 	}
 	from := r.From

@@ -78,25 +78,50 @@ func (svc *Service) Verify(ctx context.Context, proceed func() bool) error {
 	if err := svc.start(ctx); err != nil {
 		return err
 	}
+	epoch, done, err := svc.drainAll(ctx, proceed)
+	if !done {
+		return err
+	}
+	return svc.unmark(ctx, epoch)
+}
+
+// QueueAll queues every name for verification, whether its bucket is marked or not. Drain must follow.
+func (svc *Service) QueueAll(ctx context.Context) error {
+	if !svc.Cluster.Uses(formats.Tenants) {
+		return nil
+	}
+	return svc.inPartitions(ctx, maxPartitions, func(ctx context.Context, id object.PartitionID) error {
+		return svc.apply(ctx, id, namespace.LabelOp{Enqueue: []object.InodeID{namespace.AllEntries}})
+	})
+}
+
+// Drain works on the queues as long as proceed reports true, and reports whether they are done.
+func (svc *Service) Drain(ctx context.Context, proceed func() bool) (done bool, err error) {
+	if err := svc.lock(ctx); err != nil {
+		return false, err
+	}
+	defer svc.verifying.Unlock()
+	_, done, err = svc.drainAll(ctx, proceed)
+	return done, err
+}
+
+// drainAll works on the queues until isDone, whose results it returns, or until proceed reports false.
+func (svc *Service) drainAll(ctx context.Context, proceed func() bool) (epoch uint64, done bool, _ error) {
 	for attempt := 0; proceed(); attempt++ {
 		err := svc.inPartitions(ctx, maxRelabeling, func(ctx context.Context, id object.PartitionID) error {
 			return svc.drain(ctx, id, proceed)
 		})
-		if err != nil {
-			return err
-		}
-		epoch, done, err := svc.isDone(ctx)
-		if done {
-			return svc.unmark(ctx, epoch)
-		}
 		if err == nil {
+			epoch, done, err = svc.isDone(ctx)
+		}
+		if err == nil && !done {
 			err = background.Backoff(ctx, attempt)
 		}
-		if err != nil {
-			return err
+		if err != nil || done {
+			return epoch, done, err
 		}
 	}
-	return nil
+	return 0, false, nil
 }
 
 // lock locks verifying, unless ctx ends first.

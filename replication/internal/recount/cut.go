@@ -8,9 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -134,7 +132,7 @@ func (svc *Service) pauseCrossings(ctx context.Context, pause bool) {
 	}
 	var calls sync.WaitGroup
 	for _, id := range svc.Cluster.Others() {
-		if n := svc.Cluster.State().Node(control.NodeID(id)); n == nil || !formats.Recounts.In(n.Versions.Max) {
+		if !svc.recounts(id) {
 			continue
 		}
 		calls.Go(func() {
@@ -157,25 +155,33 @@ func (svc *Service) HandleCalls() {
 	})
 }
 
-// takeCensus shows every partition to a census, whose Step it sets. The partitions take turns, so the
-// functions are never called concurrently, and no remote view rests for long.
+// takeCensus shows every partition to a census, whose Step it sets.
 func (c *cut) takeCensus(ctx context.Context, to namespace.Census) error {
+	return c.inTurns(ctx, func(v *namespace.View, step func() error) error {
+		own := to
+		own.Step = step
+		return v.TakeCensus(c.crossings, own)
+	})
+}
+
+// inTurns calls walk for every partition, which must call step before each record. The partitions
+// take turns, so no two walks run at once, and no remote view rests for long.
+func (c *cut) inTurns(ctx context.Context, walk func(v *namespace.View, step func() error) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	turns := make(chan struct{}, 1) // its senders are served in order
 	return c.each(func(_ object.PartitionID, v *namespace.View) error {
 		turns <- struct{}{}
 		defer func() { <-turns }()
-		own, records := to, 0
-		own.Step = func() error {
+		records := 0
+		err := walk(v, func() error {
 			if records++; records%turn != 1 {
 				return nil
 			}
 			<-turns
 			turns <- struct{}{}
 			return context.Cause(ctx)
-		}
-		err := v.TakeCensus(c.crossings, own)
+		})
 		if err != nil {
 			cancel(err)
 		}

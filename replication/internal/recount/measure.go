@@ -13,16 +13,13 @@ type deficits struct {
 	links  []namespace.LinkDeficit
 	counts map[object.InodeID]uint32 // what those files had
 	chunks []namespace.ChunkDeficit
-	// directories are those with more than one name.
-	directories map[object.InodeID][]object.Spot
 }
 
 type inodeRow struct {
-	exists     bool
+	isFile     bool // and exists
 	count      uint32
 	references int
 	in         object.InodeID
-	dirNames   []object.Spot
 }
 
 type chunkRow struct {
@@ -38,25 +35,17 @@ func (svc *Service) measure(ctx context.Context, slice []int) ([]deficits, error
 		return nil, err
 	}
 	defer c.close()
-	t := &table{wanted: make([]bool, buckets), inodes: map[object.InodeID]*inodeRow{}, chunks: map[object.ChunkID]*chunkRow{}}
-	for _, bucket := range slice {
-		t.wanted[bucket] = true
-	}
+	t := &table{wanted: setOf(slice), inodes: map[object.InodeID]*inodeRow{}, chunks: map[object.ChunkID]*chunkRow{}}
 	if err := c.takeCensus(ctx, t.census()); err != nil {
 		return nil, err
 	}
 	found := make([]deficits, len(c.views))
 	for id := range found {
-		found[id] = deficits{since: c.changed[id], counts: map[object.InodeID]uint32{}, directories: map[object.InodeID][]object.Spot{}}
+		found[id] = deficits{since: c.changed[id], counts: map[object.InodeID]uint32{}}
 	}
 	for id, row := range t.inodes { // a name whose inode was lost leaves nothing to raise
-		lack := row.references - int(row.count)
-		if lack <= 0 || !row.exists {
-			continue
-		}
-		if d := &found[id.Partition()]; row.dirNames != nil {
-			d.directories[id] = row.dirNames
-		} else {
+		if lack := row.references - int(row.count); lack > 0 && row.isFile {
+			d := &found[id.Partition()]
 			d.links, d.counts[id] = append(d.links, namespace.LinkDeficit{Inode: id, Links: uint32(lack), In: row.in}), row.count
 		}
 	}
@@ -74,6 +63,15 @@ type table struct {
 	wanted []bool
 	inodes map[object.InodeID]*inodeRow
 	chunks map[object.ChunkID]*chunkRow
+}
+
+// setOf tells of each bucket whether it is in a slice.
+func setOf(slice []int) []bool {
+	wanted := make([]bool, buckets)
+	for _, bucket := range slice {
+		wanted[bucket] = true
+	}
+	return wanted
 }
 
 // rowOf returns the row of an ID, or nil if its bucket is not wanted.
@@ -97,19 +95,14 @@ func (t *table) chunk(id object.ChunkID) *chunkRow {
 
 func (t *table) census() namespace.Census {
 	return namespace.Census{
-		Inode: func(id object.InodeID, links uint32) {
+		Inode: func(id object.InodeID, links uint32, isDir bool) {
 			if row := t.inode(id); row != nil {
-				row.exists, row.count = true, links
+				row.isFile, row.count = !isDir, links
 			}
 		},
 		Link: func(id object.InodeID, n int, in object.InodeID) {
 			if row := t.inode(id); row != nil {
 				row.references, row.in = row.references+n, max(row.in, in)
-			}
-		},
-		DirName: func(id object.InodeID, at object.Spot) {
-			if row := t.inode(id); row != nil {
-				row.dirNames = append(row.dirNames, at)
 			}
 		},
 		Chunk: func(c namespace.ChunkRef, refs uint32) {

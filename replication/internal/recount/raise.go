@@ -13,6 +13,38 @@ import (
 // An inode's record can be large, and is written again for each snapshot that has it.
 const linksPerEntry, chunksPerEntry = 8, 256
 
+// raiseCounts continues from p, which it updates and saves. It reports whether no count is too low.
+func (svc *Service) raiseCounts(ctx context.Context, p *progress) (done bool, _ error) {
+	suspects, err := svc.Survey(ctx)
+	if err != nil {
+		return false, err
+	}
+	p.Waiting, done = false, true
+	for _, slice := range suspects.slices(p.Next, svc.rows()) {
+		if !svc.leads() {
+			return false, nil
+		}
+		raised, left, err := svc.repair(ctx, slice)
+		if p.Raised += raised; err == nil && done && left == 0 {
+			p.Next = slice[len(slice)-1] + 1
+		}
+		if err != nil && raised == 0 {
+			return false, err
+		}
+		if saveErr := svc.saveProgress(ctx, *p); err != nil || saveErr != nil {
+			return false, cmp.Or(err, saveErr)
+		}
+		done = done && left == 0
+	}
+	if done {
+		return true, nil
+	}
+	svc.Log.Error("the recovery has left counts that can be raised only with the formats of this release, and nothing is " +
+		"reclaimed until then: run 'bucketdb cluster upgrade finish'")
+	p.Waiting = true
+	return false, svc.saveProgress(ctx, *p)
+}
+
 // repair raises the counts in some buckets. It returns how many it has raised, and how many need the
 // upgrade to be finished.
 func (svc *Service) repair(ctx context.Context, slice []int) (raised int64, left int, _ error) {
@@ -22,8 +54,7 @@ func (svc *Service) repair(ctx context.Context, slice []int) (raised int64, left
 		if err != nil {
 			return raised, 0, err
 		}
-		again, err = svc.dropLeftovers(ctx, found)
-		left = 0
+		again, left = false, 0
 		for id, d := range found { // a failure in one partition need not delay the others
 			var n int64
 			var raiseErr error

@@ -1,9 +1,8 @@
-// Package recount raises the link counts and chunk references that a recovery has left too low, and
-// keeps reclaiming paused until then. See DESIGN.md.
+// Package recount completes the directory renames that a recovery has torn, raises the link counts and
+// chunk references that it has left too low, and keeps reclaiming paused until then. See DESIGN.md.
 package recount
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -22,13 +21,25 @@ type Service struct {
 	Cluster    *cluster.Member
 	Coord      *coord.Coordinator
 	Log        *slog.Logger
+	Labels     Labels
+	Renames    Renames
 
-	// DropLeftover removes one of a directory's names, and keeps another.
-	DropLeftover func(ctx context.Context, dir object.InodeID, names []object.Spot) error
+	// Responds reports whether another node is running.
+	Responds func(node string) bool
 	// OnEnd is called when reclaiming resumes, unless that is during Start.
 	OnEnd func()
 	// Rows replaces defaultRows in tests.
 	Rows int
+
+	failingSince time.Time // see admitIfOverdue; only follow uses it
+}
+
+// Labels corrects the bucket labels of inodes.
+type Labels interface {
+	// QueueAll queues every name for verification.
+	QueueAll(ctx context.Context) error
+	// Drain works on the queues as long as proceed reports true, and reports whether they are done.
+	Drain(ctx context.Context, proceed func() bool) (done bool, _ error)
 }
 
 const (
@@ -57,9 +68,12 @@ func (svc *Service) follow() {
 			svc.Cluster.SetRecounted()
 			svc.OnEnd()
 			return
-		case svc.leads() && !svc.waits(s):
+		case !svc.leads():
+			svc.failingSince = time.Time{}
+		case !svc.waits(s):
 			if err := svc.run(svc.Background.Context(), s.Era); err != nil {
 				svc.Background.LogFailure("recounting references after a recovery", err)
+				svc.admitIfOverdue(svc.Background.Context(), err)
 				svc.Background.Sleep(retry)
 				retry = min(2*retry, maxRetry)
 			}
@@ -107,34 +121,30 @@ func (svc *Service) run(ctx context.Context, era uint64) error {
 	if err := svc.Coord.InEvery(ctx, parallel, svc.resolveOpen); err != nil {
 		return err
 	}
-	suspects, err := svc.Survey(ctx)
-	if err != nil {
-		return err
-	}
 	p := s.progress
-	p.Waiting = false
-	complete := true
-	for _, slice := range suspects.slices(p.Next, svc.rows()) {
-		if !svc.leads() {
-			return nil
-		}
-		raised, left, err := svc.repair(ctx, slice)
-		if p.Raised += raised; err == nil && complete && left == 0 {
-			p.Next = slice[len(slice)-1] + 1
-		}
-		if err != nil && raised == 0 {
+	if p.Stage == placingDirectories {
+		if err := svc.placeDirectories(ctx); err != nil {
 			return err
 		}
-		if saveErr := svc.saveProgress(ctx, p); err != nil || saveErr != nil {
-			return cmp.Or(err, saveErr)
+		p.Stage = raisingCounts
+		if err := svc.saveProgress(ctx, p); err != nil {
+			return err
 		}
-		complete = complete && left == 0
 	}
-	if !complete {
-		svc.Log.Error("the recovery has left counts that can be raised only with the formats of this release, and nothing is " +
-			"reclaimed until then: run 'bucketdb cluster upgrade finish'")
-		p.Waiting = true
-		return svc.saveProgress(ctx, p)
+	if p.Stage == raisingCounts {
+		if done, err := svc.raiseCounts(ctx, &p); err != nil || !done {
+			return err
+		}
+		if err := svc.Labels.QueueAll(ctx); err != nil {
+			return err
+		}
+		p.Stage = relabeling
+		if err := svc.saveProgress(ctx, p); err != nil {
+			return err
+		}
+	}
+	if done, err := svc.Labels.Drain(ctx, svc.leads); err != nil || !done {
+		return err
 	}
 	if err := svc.saveEnd(ctx, era); err != nil {
 		return err

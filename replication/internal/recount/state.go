@@ -23,12 +23,24 @@ const (
 // attrName pads a name beyond the length that any release accepts from clients.
 func attrName(attr string) string { return attr + strings.Repeat(".", object.MaxName+1-len(attr)) }
 
+// stage is the work that the recount is at.
+type stage int
+
+const (
+	placingDirectories stage = iota
+	raisingCounts
+	relabeling
+)
+
 // progress is stored as JSON.
 type progress struct {
-	Era     uint64 `json:"era"`
-	Next    int    `json:"next"` // the buckets before it have no deficit
-	Raised  int64  `json:"raised"`
-	Waiting bool   `json:"waiting,omitempty"`
+	Era   uint64 `json:"era"`
+	Stage stage  `json:"stage,omitempty"`
+	// Overdue means that the nodes no longer wait for the directories, although they are not placed.
+	Overdue bool  `json:"overdue,omitempty"`
+	Next    int   `json:"next"` // the buckets before it have no deficit
+	Raised  int64 `json:"raised"`
+	Waiting bool  `json:"waiting,omitempty"`
 }
 
 type state struct {

@@ -45,30 +45,45 @@ func (svc *Service) Survey(ctx context.Context) (Suspects, error) {
 		return nil, err
 	}
 	defer c.close()
-	seed, sums, records := maphash.MakeSeed(), make([]uint64, buckets), make([]uint32, buckets)
-	add := func(bucket int, weight uint64, n int) {
-		sums[bucket] += (weight | 1) * uint64(n)
-		records[bucket]++
-	}
+	t := newTally()
 	link := func(id object.InodeID, n int, _ object.InodeID) {
-		add(bucketOfInode(id), maphash.Comparable(seed, id), n)
+		t.add(bucketOfInode(id), maphash.Comparable(t.seed, id), n)
 	}
-	reference := func(id object.ChunkID, n int) { add(bucketOfChunk(id), maphash.Comparable(seed, id), n) }
+	reference := func(id object.ChunkID, n int) { t.add(bucketOfChunk(id), maphash.Comparable(t.seed, id), n) }
 	err = c.takeCensus(ctx, namespace.Census{
-		Inode: func(id object.InodeID, links uint32) { link(id, -int(links), 0) },
+		Inode: func(id object.InodeID, links uint32, _ bool) { link(id, -int(links), 0) },
 		Chunk: func(c namespace.ChunkRef, refs uint32) { reference(c.ID, -int(refs)) },
-		Link:  link, Reference: reference, Extent: func(namespace.ChunkRef) {}, DirName: func(object.InodeID, object.Spot) {},
+		Link:  link, Reference: reference, Extent: func(namespace.ChunkRef) {},
 	})
 	if err != nil {
 		return nil, err
 	}
-	var found Suspects
-	for bucket, sum := range sums {
+	return t.suspects(), nil
+}
+
+// tally has a weighted sum for each bucket, in which terms that belong together cancel.
+type tally struct {
+	seed    maphash.Seed // of the weights
+	sums    []uint64
+	records []uint32
+}
+
+func newTally() *tally {
+	return &tally{maphash.MakeSeed(), make([]uint64, buckets), make([]uint32, buckets)}
+}
+
+func (t *tally) add(bucket int, weight uint64, n int) {
+	t.sums[bucket] += (weight | 1) * uint64(n)
+	t.records[bucket]++
+}
+
+func (t *tally) suspects() (found Suspects) {
+	for bucket, sum := range t.sums {
 		if sum != 0 {
-			found = append(found, Suspect{bucket, int(records[bucket])})
+			found = append(found, Suspect{bucket, int(t.records[bucket])})
 		}
 	}
-	return found, nil
+	return found
 }
 
 // slices divides the suspect buckets from one on into runs of up to so many rows, or of one bucket.

@@ -11,10 +11,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// DropLeftover removes one name of a directory to which a recovery has left several. The spots may be
-// in fragments. It keeps one that can be reached from a bucket, and of those prefers the one in the
-// directory's parent. It fails with KindCorrupt if there is none, and with KindConflict if the names
-// have changed.
+// DropLeftover removes one name of a directory to which a recovery has left several. It keeps one that
+// can be reached from a bucket, and of those prefers the one in the directory's parent. It fails with
+// KindCorrupt if there is none, and with KindConflict if the names have changed.
 func (svc *Service) DropLeftover(ctx context.Context, id object.InodeID, spots []object.Spot) error {
 	dir, err := svc.Coord.GetAttr(ctx, id)
 	if err != nil {
@@ -22,11 +21,7 @@ func (svc *Service) DropLeftover(ctx context.Context, id object.InodeID, spots [
 	}
 	var names []object.Spot
 	for _, at := range spots {
-		parent, err := svc.Coord.GetAttr(ctx, at.Dir)
-		if err != nil {
-			return err
-		}
-		if at.Dir = parent.Directory(); at.Dir == dir.Parent {
+		if at.Dir == dir.Parent {
 			names = slices.Insert(names, 0, at)
 		} else {
 			names = append(names, at)
@@ -92,14 +87,29 @@ func (svc *Service) dropName(ctx context.Context, id object.InodeID, drop, keep 
 	rn := Request{Dir: drop.Dir, Name: drop.Name, NewDir: keep.Dir, NewName: keep.Name}
 	svc.route(&rn)
 	_, err = svc.moveDirs(ctx, coord.Mutation{}, &dirRename{Request: rn, entry: e, plan: func() (coord.Transaction, error) {
-		stay := namespace.Half{Stay: &namespace.Named{Dir: rn.target, Name: keep.Name + "/", Inode: id}}
-		return coord.Transaction{
-			Operations: []coord.Operation{rn.SourceIntent(e), {Partition: rn.target.Partition(), Do: stay}},
-			Decider:    rn.target.Partition(),
-			Decide: func([]*namespace.Result) *namespace.Decide {
-				return &namespace.Decide{DropRefs: &namespace.DropRefs{}} // a no-op: only the outcome matters
-			},
-		}, nil
+		return keeping(rn.target, keep.Name, id, rn.SourceIntent(e)), nil
 	}})
 	return err
+}
+
+// Reparent points a directory to the parent that has its name, which a recovery may have kept from
+// happening. It fails if the directory has lost that name.
+func (svc *Service) Reparent(ctx context.Context, id object.InodeID, name object.Spot) error {
+	return svc.Coord.Retry(ctx, func() error {
+		point := coord.Operation{Partition: id.Partition(), Do: namespace.Half{Reparent: &namespace.Reparent{Dir: id, Parent: name.Dir}}}
+		_, err := svc.Coord.Transact(ctx, coord.Mutation{}, keeping(svc.Coord.FragmentOf(name.Dir, name.Name), name.Name, id, point))
+		return err
+	})
+}
+
+// keeping returns a transaction that does op, provided that a directory has a name in a fragment.
+func keeping(fragment object.InodeID, name string, id object.InodeID, op coord.Operation) coord.Transaction {
+	stay := namespace.Half{Stay: &namespace.Named{Dir: fragment, Name: name + "/", Inode: id}}
+	return coord.Transaction{
+		Operations: []coord.Operation{op, {Partition: fragment.Partition(), Do: stay}},
+		Decider:    fragment.Partition(),
+		Decide: func([]*namespace.Result) *namespace.Decide {
+			return &namespace.Decide{DropRefs: &namespace.DropRefs{}} // a no-op: only the outcome matters
+		},
+	}
 }

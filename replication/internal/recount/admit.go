@@ -1,0 +1,65 @@
+package recount
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/recovery"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// maxFailing is how long failures to place the directories keep clients out, while all nodes respond.
+const maxFailing = time.Minute
+
+// AwaitDirectories returns when clients may enter: a client that saw a directory under two names
+// could empty both by removing one. index is one that the control group has reached since this
+// process started. It calls waiting before each pause, with the error of its last look, if any.
+func (svc *Service) AwaitDirectories(ctx context.Context, index uint64, waiting func(error)) error {
+	for era := index / recovery.Jump; era > 0 && svc.allRecount(); {
+		root, err := svc.Coord.GetAttr(ctx, object.RootInode)
+		if err == nil && stateOf(root, era).admitsClients() {
+			break
+		}
+		waiting(err)
+		if err := wait.Sleep(ctx, pollInterval); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s state) admitsClients() bool {
+	return !s.due || s.Stage > placingDirectories || s.Overdue || s.Waiting
+}
+
+// allRecount reports whether the other members know the recount. One that does not admits clients
+// anyway, and would never place the directories as the control leader.
+func (svc *Service) allRecount() bool {
+	return !slices.ContainsFunc(svc.Cluster.Others(), func(id string) bool { return !svc.recounts(id) })
+}
+
+func (svc *Service) recounts(node string) bool {
+	n := svc.Cluster.State().Node(control.NodeID(node))
+	return n != nil && formats.Recounts.In(n.Versions.Max)
+}
+
+// admitIfOverdue takes a failure of the recount. It lets clients in once failures that no missing node
+// explains have lasted for maxFailing, because damage in one place must not keep them from all data.
+func (svc *Service) admitIfOverdue(ctx context.Context, cause error) {
+	s, known := svc.localState()
+	switch {
+	case !known || s.admitsClients() || slices.ContainsFunc(svc.Cluster.Others(), func(id string) bool { return !svc.Responds(id) }):
+		svc.failingSince = time.Time{}
+	case svc.failingSince.IsZero():
+		svc.failingSince = time.Now()
+	case time.Since(svc.failingSince) >= maxFailing:
+		svc.Log.Error("serving although the directories could not be checked: remove no directory that was moved shortly before the "+
+			"recovery until the recount has ended, because it may have two names for the same files", "err", cause)
+		s.Overdue = true
+		svc.Background.LogFailure("admitting clients after a recovery", svc.saveProgress(ctx, s.progress))
+	}
+}
