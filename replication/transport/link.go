@@ -53,6 +53,8 @@ type link struct {
 	wake   wait.Signal   // the queue is not empty
 	done   chan struct{} // closed when the link has failed
 	pinged atomic.Int64  // the clock when a ping went out; 0: none, -1: one is queued
+	// queuedPing is the clock when that ping was queued. Its pong may be read before pinged is set.
+	queuedPing atomic.Int64
 
 	mu      sync.Mutex // guards what follows
 	queue   []outgoing
@@ -310,7 +312,7 @@ func (l *link) failure() error {
 func (l *link) keepalive(now int64) {
 	heard, pinged := l.w.heard.Load(), l.pinged.Load()
 	switch {
-	case pinged > 0 && heard > pinged:
+	case pinged > 0 && heard >= l.queuedPing.Load():
 		l.pinged.Store(0)
 	case pinged > 0 && now-pinged > int64(pongTimeout):
 		l.fail(object.Errorf(object.KindUnavailable, "the peer has been silent for %v", pongTimeout))
@@ -319,6 +321,7 @@ func (l *link) keepalive(now int64) {
 		return
 	}
 	if now-l.w.heard.Load() >= int64(tickEvery)/2 {
+		l.queuedPing.Store(now)
 		l.pinged.Store(-1)
 		_, _ = l.enqueue(outgoing{buf: newFrame(framePing, 0), ping: true})
 	}
