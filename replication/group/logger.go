@@ -48,6 +48,16 @@ func (l *raftLog) Error(msg string, args ...any) {
 	l.at(level, msg, args)
 }
 
+// Warn is hclog.Logger's. What every new replica goes through is detail.
+func (l *raftLog) Warn(msg string, args ...any) {
+	switch msg {
+	case "failed to get previous log", "appendEntries rejected, sending older logs", "no known peers, aborting election":
+		l.at(slog.LevelDebug, msg, args)
+	default:
+		l.at(slog.LevelInfo, msg, args)
+	}
+}
+
 // Log is hclog.Logger's.
 func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
 	switch level {
@@ -60,11 +70,10 @@ func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
 	}
 }
 
-// Trace, Debug, Info and Warn are hclog.Logger's.
+// Trace, Debug and Info are hclog.Logger's.
 func (l *raftLog) Trace(string, ...any)           {}
 func (l *raftLog) Debug(msg string, args ...any)  { l.at(slog.LevelDebug, msg, args) }
 func (l *raftLog) Info(msg string, args ...any)   { l.at(slog.LevelDebug, msg, args) }
-func (l *raftLog) Warn(msg string, args ...any)   { l.at(slog.LevelInfo, msg, args) }
 func (l *raftLog) With(args ...any) hclog.Logger  { return newRaftLog(l.log.With(args...)) }
 func (l *raftLog) Named(string) hclog.Logger      { return l }
 func (l *raftLog) ResetNamed(string) hclog.Logger { return l }

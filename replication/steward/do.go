@@ -105,8 +105,8 @@ func (s *Steward) job(name string, do func(ctx context.Context) error) {
 	s.jobs[name] = true
 	s.tasks.Go(func() {
 		err := do(s.ctx)
-		if err != nil && s.ctx.Err() == nil {
-			s.complain.warn(name, "a reconciliation step failed; it will be retried", err, "job", name)
+		if s.ctx.Err() == nil {
+			s.complain.outcome(name, "a reconciliation step failed; it will be retried", err, "job", name)
 		}
 		s.mu.Lock()
 		delete(s.jobs, name)

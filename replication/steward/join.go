@@ -112,13 +112,14 @@ func (s *Steward) persist(ctx context.Context, try func() (*joinAnswer, error)) 
 	for pause := joinPause; ; pause = min(2*pause, joinPauseMost) {
 		a, err := try()
 		if err == nil || final(err) {
+			s.complain.outcome("join", "", nil)
 			return a, err
 		}
 		if why == nil || ctx.Err() == nil {
 			why = err
 		}
 		if ctx.Err() == nil {
-			s.complain.warn("join", "this node has not registered with its cluster yet; retrying. "+advice(err), err)
+			s.complain.outcome("join", "this node has not registered with its cluster yet; retrying. "+advice(err), err)
 			s.cfg.Waiting("it has not registered with its cluster yet, and is retrying. "+advice(err), err)
 		}
 		if wait.Sleep(ctx, pause/2+rand.N(pause)) != nil {

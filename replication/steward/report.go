@@ -81,8 +81,8 @@ func (s *Steward) ask(nodes map[control.NodeID]time.Duration) {
 		under++
 		s.tasks.Go(func() {
 			r, err := s.askNode(node)
-			if err != nil && s.ctx.Err() == nil {
-				s.complain.warn("ask "+string(node), "a node is not responding", err, "node", string(node))
+			if s.ctx.Err() == nil {
+				s.complain.outcome("ask "+string(node), "a node is not responding", err, "node", string(node))
 			}
 			if s.watch.end(node, r) {
 				s.Wake()

@@ -167,8 +167,9 @@ type complaints struct {
 	log *slog.Logger
 	now func() time.Time
 
-	mu   sync.Mutex // guards last; a leaf
-	last map[string]complaint
+	mu      sync.Mutex // guards the maps; a leaf
+	last    map[string]complaint
+	failing map[string]time.Time // since when, by subject
 }
 
 type complaint struct {
@@ -180,7 +181,30 @@ type complaint struct {
 const complainEvery = 30 * time.Second
 
 func newComplaints(log *slog.Logger, now func() time.Time) *complaints {
-	return &complaints{log: log, now: now, last: map[string]complaint{}}
+	return &complaints{log: log, now: now, last: map[string]complaint{}, failing: map[string]time.Time{}}
+}
+
+// transientFor is how long a step may fail in a healthy cluster, while a node starts or a leader changes.
+const transientFor = 5 * time.Second
+
+// outcome takes the result of a step that is retried, and warns once it has failed for transientFor.
+func (c *complaints) outcome(subject, what string, err error, args ...any) {
+	c.mu.Lock()
+	since, ok := c.failing[subject]
+	if err == nil {
+		delete(c.failing, subject)
+	} else if !ok {
+		since = c.now()
+		c.failing[subject] = since
+	}
+	c.mu.Unlock()
+	switch {
+	case err == nil:
+	case c.now().Sub(since) < transientFor:
+		c.log.Debug(what, append(args, "error", err)...)
+	default:
+		c.warn(subject, what, err, args...)
+	}
 }
 
 // warn logs an error about a subject, unless just that was logged a little while ago.

@@ -117,8 +117,12 @@ func (n *Node) receive(c net.Conn) {
 	n.serve(w, br, h)
 }
 
-// logRefused logs at most one refusal a second: anybody can cause them.
+// logRefused logs at most one refusal a second: anybody can cause them. A node that fails to join
+// reports that itself.
 func (n *Node) logRefused(c net.Conn, err error) {
+	if errors.Is(err, errNotJoined) {
+		return
+	}
 	now, last := n.clock(), n.refused.Load()
 	if n.ctx.Err() != nil || errors.Is(err, io.EOF) || (last != 0 && now-last < int64(time.Second)) || !n.refused.CompareAndSwap(last, now) {
 		return

@@ -188,11 +188,16 @@ func (n *Node) admit(w *wire, h hello) error {
 		return nil
 	case n.id.wasCluster(h.peer.Cluster):
 		return leftOut(h.peer, mine)
+	case h.role != roleCall && mine == "":
+		return object.Errorf(object.KindUnauthenticated, "node %s %w", n.opt.Node, errNotJoined)
 	case h.role != roleCall || (h.peer.Cluster != "" && mine != ""):
 		return object.Errorf(object.KindUnauthenticated, "node %s belongs to cluster %q, node %s to %q", n.opt.Node, mine, h.peer.Node, h.peer.Cluster)
 	}
 	return nil // a guest, or we are one
 }
+
+// errNotJoined refuses the members that know of a joining node before it does.
+var errNotJoined = errors.New("has not joined a cluster yet")
 
 // ErrLeftOut is in the error of a call to a node whose cluster was recovered without this one.
 var ErrLeftOut = errors.New("the cluster continues without this node")

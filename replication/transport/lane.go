@@ -20,6 +20,9 @@ const (
 	// laneStable is how long a connection lives before its loss is answered by
 	// dialling at once.
 	laneStable = time.Second
+	// warnAfter is how long a lane is down before that is logged. A node that joins refuses the others
+	// until it has stored its cluster's ID.
+	warnAfter = 2 * time.Second
 )
 
 type laneState uint8
@@ -111,14 +114,10 @@ func (l *lane) down(why error) error {
 
 func (l *lane) set(s laneState, link *link, err error) {
 	l.mu.Lock()
-	was := l.state
 	l.state, l.link, l.err = s, link, err
 	close(l.changed)
 	l.changed = make(chan struct{})
 	l.mu.Unlock()
-	if s == laneDown && was != laneDown && l.p.n.ctx.Err() == nil { // a node that stops does not complain of itself
-		l.p.n.log.Warn("a node cannot be reached", "node", l.p.node, "connection", l.role.String(), "error", err)
-	}
 }
 
 func (l *lane) run() {
@@ -135,13 +134,14 @@ func (l *lane) run() {
 // connected keeps the lane connected until nobody has used it for a while.
 func (l *lane) connected() {
 	l.set(laneConnecting, nil, nil)
+	up, warned := time.Now(), false // when it last worked, or was first needed
 	for failures := 0; ; {
 		began := time.Now()
 		link, err := l.dial(l.p.ctx)
 		if err == nil {
 			err = l.serve(link)
 			if failures++; time.Since(began) > laneStable {
-				failures = 0
+				failures, up, warned = 0, time.Now(), false
 			}
 		} else {
 			failures++
@@ -163,6 +163,10 @@ func (l *lane) connected() {
 			continue
 		}
 		l.set(laneDown, nil, err)
+		if !warned && time.Since(up) >= warnAfter {
+			warned = true
+			l.p.n.log.Warn("a node cannot be reached", "node", l.p.node, "connection", l.role.String(), "error", err)
+		}
 		l.pause(failures)
 	}
 }

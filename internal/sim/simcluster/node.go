@@ -44,6 +44,14 @@ type run struct {
 // AddNode starts a node that joins the cluster, or founds it, and waits until it serves.
 func (c *Cluster) AddNode() *Node {
 	c.t.Helper()
+	n := c.newNode()
+	n.Start()
+	c.must(n.AwaitStart())
+	return n
+}
+
+// newNode adds a machine whose process has yet to start.
+func (c *Cluster) newNode() *Node {
 	network := sim.Net(c.t)
 	n := &Node{Name: nodeName(len(c.Nodes)), API: network.FreeAddress(), Host: network.NewHost(), Disk: sim.NewDisk(c.t), cluster: c}
 	n.config = replication.Config{
@@ -64,8 +72,6 @@ func (c *Cluster) AddNode() *Node {
 			_ = n.end(0) // the test has had its results
 		}
 	})
-	n.Start()
-	c.must(n.AwaitStart())
 	return n
 }
 
