@@ -9,6 +9,8 @@ import (
 
 // startLoops starts the background work of all subsystems.
 func (n *Node) startLoops() {
+	n.cluster.Awake.Start()
+	n.background.Go(func() { n.background.Every(n.cluster.Awake.Tick, func() { n.cluster.Awake.Now() }) })
 	n.recount.Start()
 	n.adopting.Lock()
 	n.startPartitionLoops()

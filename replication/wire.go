@@ -128,6 +128,7 @@ func (n *Node) wireCoordinator() error {
 		NodeID: n.cfg.NodeID, Incarnation: types.RandomID(), Standalone: n.cfg.Peer == "",
 		Env: n.cfg.Env, Changed: wait.NewSignal(),
 	}
+	n.cluster.Awake = cluster.NewAwakeClock(n.cluster.Uptime, n.cfg.LeasePeriod)
 	if err := n.openPins(); err != nil {
 		return err
 	}
@@ -342,7 +343,7 @@ func (n *Node) handleCalls() {
 // openPins creates the table of what readers and open files need. A standalone node calls no peer.
 func (n *Node) openPins() (err error) {
 	o := pins.Options{Node: n.cfg.NodeID, Period: n.cfg.LeasePeriod, Partitions: 1,
-		Clock: n.cfg.Env.BootClock, Logger: n.log}
+		Clock: n.cfg.Env.BootClock, Awake: n.cluster.Awake.Now, Logger: n.log}
 	if !n.cluster.Standalone {
 		o.Call = n.callPins
 		o.Leader = func(id object.PartitionID) (string, bool) { return n.coord.Access.Leader(id) }

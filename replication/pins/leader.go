@@ -34,7 +34,7 @@ func (p *Partition) Heard(node string) {
 	c := &p.contacts
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.nodes[node] = p.t.o.Clock()
+	c.nodes[node] = p.t.o.Awake()
 }
 
 // Lead notes that this node leads in a term: it reclaims nothing for two periods
@@ -48,17 +48,7 @@ func (p *Partition) Lead(term uint64) {
 
 func (p *Partition) lead(term uint64) {
 	if c := &p.contacts; c.term != term {
-		c.term, c.start = term, p.t.o.Clock()
-	}
-}
-
-// restartWait gives the sessions of a node without peers a whole period from now to renew their
-// references. They could not reach it while it replayed its log.
-func (t *Table) restartWait() {
-	for _, p := range *t.parts.Load() {
-		p.contacts.mu.Lock()
-		p.contacts.start = t.o.Clock()
-		p.contacts.mu.Unlock()
+		c.term, c.start = term, p.t.o.Awake()
 	}
 }
 
@@ -68,7 +58,7 @@ func (p *Partition) Wait() time.Duration {
 	c := &p.contacts
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return max(c.start+p.t.patience()-p.t.o.Clock(), 0)
+	return max(c.start+p.t.patience()-p.t.o.Awake(), 0)
 }
 
 // patience is how long a silent node is waited for. Alone there is only our own
@@ -89,7 +79,7 @@ func (p *Partition) Free(ctx context.Context, items []Item) ([]bool, error) {
 	if len(items) > MaxItems {
 		return nil, object.Errorf(object.KindInvalid, "%d garbage items in one request; the limit is %d", len(items), MaxItems)
 	}
-	began := p.t.o.Clock()
+	began := p.t.o.Awake()
 	free := p.needed(items)
 	for i := range free {
 		free[i] = !free[i]

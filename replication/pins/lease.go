@@ -127,7 +127,6 @@ func (t *Table) ask(ctx context.Context, node string, parts []*Partition) error 
 // Run keeps the leases of what is in use until ctx ends.
 func (t *Table) Run(ctx context.Context) {
 	if t.alone() {
-		t.restartWait()
 		return
 	}
 	tick := time.NewTicker(max(t.o.Period/12, time.Millisecond))

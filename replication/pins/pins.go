@@ -46,7 +46,10 @@ type Options struct {
 	Leads func(context.Context, object.PartitionID) (term uint64, err error)
 
 	// Clock counts from any moment, and never jumps; nil: Clock().
-	Clock  func() time.Duration
+	Clock func() time.Duration
+	// Awake is a clock that stands while this node cannot hear from others. It times how long the node
+	// waits for them, and Clock how long it relies on its own leases; nil: Clock.
+	Awake  func() time.Duration
 	Logger *slog.Logger
 
 	serial bool // one message after another, each once, for tests
@@ -61,6 +64,9 @@ func (o *Options) complete() error {
 	}
 	if o.Clock == nil {
 		o.Clock = Clock()
+	}
+	if o.Awake == nil {
+		o.Awake = o.Clock
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -77,7 +83,7 @@ func Clock() func() time.Duration { return sinceBoot }
 // view of the other nodes'. Safe for concurrent use.
 type Table struct {
 	o     Options
-	start time.Duration // of this process, by its clock
+	start time.Duration // of this process, by Options.Awake
 
 	growing sync.Mutex
 	parts   atomic.Pointer[[]*Partition]
@@ -88,7 +94,7 @@ func New(o Options) (*Table, error) {
 	if err := o.complete(); err != nil {
 		return nil, err
 	}
-	t := &Table{o: o, start: o.Clock()}
+	t := &Table{o: o, start: o.Awake()}
 	t.parts.Store(new([]*Partition))
 	t.Grow(o.Partitions)
 	return t, nil

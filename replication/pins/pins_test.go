@@ -75,19 +75,30 @@ func TestVersions(t *testing.T) {
 	})
 }
 
-// TestAlone: nothing is sent, no lease runs out, and nothing goes that is pinned or held.
-// Sessions can renew their references only once the node serves, however long it took to start.
-func TestLoneNodeWaitsForSessionsAfterASlowStart(t *testing.T) {
-	now := time.Hour
-	table, err := New(Options{Node: "a", Period: time.Second, Partitions: 2, Clock: func() time.Duration { return now }})
+// Sessions can renew their references only while the node serves, however long it starts or stands still.
+func TestLoneNodeWaitsForSessionsOnlyWhileAwake(t *testing.T) {
+	var now, awake time.Duration
+	table, err := New(Options{Node: "a", Period: time.Second, Partitions: 2,
+		Clock: func() time.Duration { return now }, Awake: func() time.Duration { return awake }})
 	must(t, err)
-	table.Partition(1).Lead(2)
+	p, unlinked := table.Partition(1), []Item{{Inode: 7, Whole: true}}
+	p.Lead(2)
 	now += time.Minute
-	table.Run(t.Context())
-	_, err = table.Partition(1).Free(t.Context(), []Item{{Inode: 7, Whole: true}})
+	_, err = p.Free(t.Context(), unlinked)
 	wantKind(t, err, object.KindUnavailable)
+	awake += time.Second
+	_, err = p.Hold(t.Context(), 7, object.ClientID{1})
+	must(t, err)
+	for _, want := range []bool{false, true} {
+		now += time.Minute
+		if free, err := p.Free(t.Context(), unlinked); err != nil || free[0] != want {
+			t.Fatalf("after %v awake: free %v, %v", awake, free, err)
+		}
+		awake += time.Second
+	}
 }
 
+// TestAlone: nothing is sent, no lease runs out, and nothing goes that is pinned or held.
 func TestAlone(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		now := time.Hour

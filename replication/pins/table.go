@@ -174,7 +174,7 @@ func (p *Partition) hold(ino object.InodeID, session object.ClientID) (sure bool
 		m = map[object.ClientID]hold{}
 		p.holds[ino] = m
 	}
-	now := p.t.o.Clock()
+	now := p.t.o.Awake()
 	h := m[session]
 	if h.gen != p.lease.gen || h.until <= now { // h may be no hold at all
 		h = hold{gen: p.lease.gen}
@@ -190,7 +190,7 @@ func (p *Partition) Sure(ino object.InodeID, session object.ClientID) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	h, ok := p.holds[ino][session]
-	if !ok || !p.valid() || h.gen != p.lease.gen || h.until <= p.t.o.Clock() {
+	if !ok || !p.valid() || h.gen != p.lease.gen || h.until <= p.t.o.Awake() {
 		return object.Errorf(object.KindUnavailable, "the open-file reference to inode %s expired while it was being taken: try again", ino)
 	}
 	h.sure = true
@@ -213,7 +213,7 @@ func (p *Partition) Release(ino object.InodeID, session object.ClientID) {
 func (p *Partition) Expire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := p.t.o.Clock()
+	now := p.t.o.Awake()
 	for ino := range p.holds {
 		p.expire(ino, now)
 	}
@@ -245,7 +245,7 @@ type Item struct {
 func (p *Partition) needed(items []Item) []bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := p.t.o.Clock()
+	now := p.t.o.Awake()
 	young := now < p.t.start+p.t.o.Period
 	out := make([]bool, len(items))
 	for i, it := range items {

@@ -29,6 +29,8 @@ type Member struct {
 	Standalone bool
 	// Env replaces the clocks and the network in tests.
 	Env inject.Env
+	// Awake times what clients have to renew.
+	Awake *AwakeClock
 	// Changed signals that the local replica of the control group may have a newer state.
 	Changed wait.Signal
 	// Net is the transport. The node sets it before it runs or serves anything.

@@ -164,7 +164,7 @@ func (gc *Collector) reclaimList(p *progress, list []namespace.Garbage, seen uin
 	}
 	cmd := &namespace.Reclaim{Seen: seen}
 	for i, g := range list {
-		if free[i] && !p.drafts.isActive(g, DraftLeases*gc.LeasePeriod) {
+		if free[i] && !p.drafts.isActive(g, DraftLeases*gc.LeasePeriod, gc.Cluster.Awake.Now()) {
 			cmd.Items = append(cmd.Items, g)
 		} else if !skipped {
 			first, skipped = g.At, true
@@ -235,16 +235,16 @@ func (gc *Collector) deleteReleased(ctx context.Context, refs []namespace.ChunkR
 const DraftLeases = 120
 
 // draftTracker records when the leader first saw each draft's current version. It uses only the
-// leader's clock, so skew does not matter.
+// leader's AwakeClock, so skew does not matter.
 type draftTracker map[object.InodeID]draftState
 
 type draftState struct {
 	version uint64
-	since   time.Time
+	since   time.Duration
 }
 
 // isActive reports whether g is a draft that was written within lifetime.
-func (d draftTracker) isActive(g namespace.Garbage, lifetime time.Duration) bool {
+func (d draftTracker) isActive(g namespace.Garbage, lifetime, now time.Duration) bool {
 	if !g.Whole {
 		return false
 	}
@@ -253,9 +253,9 @@ func (d draftTracker) isActive(g namespace.Garbage, lifetime time.Duration) bool
 		return false
 	}
 	if d[g.Inode].version != g.Draft {
-		d[g.Inode] = draftState{g.Draft, time.Now()}
+		d[g.Inode] = draftState{g.Draft, now}
 	}
-	if time.Since(d[g.Inode].since) < lifetime {
+	if now-d[g.Inode].since < lifetime {
 		return true
 	}
 	delete(d, g.Inode)

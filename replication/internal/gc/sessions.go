@@ -10,7 +10,8 @@ import (
 )
 
 // ExpireSessions ends idle sessions. A session's last use is stamped by the node that served it, so
-// none is ended while the nodes' clocks are far apart.
+// none is ended while the nodes' clocks are far apart. The time for which this node has stood still is
+// not idleness.
 func (gc *Collector) ExpireSessions() {
 	gc.Peers.Exchange() // a clock may have jumped since the last exchange
 	if skew := gc.Peers.MaxClockSkew(); skew > SessionIdle/4 {
@@ -18,7 +19,7 @@ func (gc *Collector) ExpireSessions() {
 			"the nodes' clocks are %v apart: no session expires until they agree", skew.Round(time.Second)))
 		return
 	}
-	gc.Background.LogFailure("expiring sessions", gc.EndIdleSessions(gc.Cluster.Now().Add(-SessionIdle)))
+	gc.Background.LogFailure("expiring sessions", gc.EndIdleSessions(gc.Cluster.Now().Add(-SessionIdle-gc.Cluster.Awake.Asleep())))
 }
 
 // EndIdleSessions ends the sessions that have not been used since the given time.

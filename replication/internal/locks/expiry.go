@@ -35,7 +35,7 @@ func (mgr *Manager) endLeases(r *coord.Replica) error {
 	if err != nil || term == 0 {
 		return err
 	}
-	if expired := mgr.leases.expire(term, byState[namespace.LeaseActive], mgr.LeasePeriod); len(expired) > 0 {
+	if expired := mgr.leases.expire(term, byState[namespace.LeaseActive], mgr.LeasePeriod, mgr.Cluster.Awake.Now()); len(expired) > 0 {
 		expired = expired[:min(len(expired), leaseBatch)] // the rest follow in the next round
 		mgr.Log.Warn("ending sessions whose client lease was not renewed in time", "sessions", len(expired), "first", expired[0])
 		if err := mgr.setLease(expired, namespace.LeaseEnding, term); err != nil {
@@ -139,12 +139,13 @@ func (mgr *Manager) dropLocks(list []object.ClientID) error {
 	return mgr.setLease(list, 0, 0)
 }
 
-// leases is the control leader's record of when each session was last renewed.
+// leases is the control leader's record of when each session was last renewed. Its times are those
+// of the node's AwakeClock.
 type leases struct {
 	mu sync.Mutex // guards what follows
 
 	term     uint64 // the Raft term of lastSeen and ended
-	lastSeen map[object.ClientID]time.Time
+	lastSeen map[object.ClientID]time.Duration
 	ended    map[object.ClientID]bool // expired in this term; renewals are refused
 
 	failed int       // consecutive failed rounds of ending sessions
@@ -158,14 +159,14 @@ func (l *leases) enterTerm(term uint64) bool {
 		return false
 	}
 	if l.term != term {
-		l.term, l.lastSeen, l.ended = term, map[object.ClientID]time.Time{}, map[object.ClientID]bool{}
+		l.term, l.lastSeen, l.ended = term, map[object.ClientID]time.Duration{}, map[object.ClientID]bool{}
 	}
 	return true
 }
 
 // renew records a renewal. It fails with KindSessionEnded if the session has expired, and with
 // KindUnavailable if term is not current.
-func (l *leases) renew(term uint64, s object.ClientID) error {
+func (l *leases) renew(term uint64, s object.ClientID, now time.Duration) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -174,32 +175,32 @@ func (l *leases) renew(term uint64, s object.ClientID) error {
 	case l.ended[s]:
 		return errSessionEnded(s)
 	}
-	l.lastSeen[s] = time.Now()
+	l.lastSeen[s] = now
 	return nil
 }
 
 // expire marks and returns the active sessions that were not renewed within lease, and forgets old
 // inactive ones. A session seen for the first time counts as renewed now.
-func (l *leases) expire(term uint64, active []object.ClientID, lease time.Duration) (list []object.ClientID) {
+func (l *leases) expire(term uint64, active []object.ClientID, lease, now time.Duration) (list []object.ClientID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.enterTerm(term) {
 		return nil
 	}
-	now, isActive := time.Now(), map[object.ClientID]bool{}
+	isActive := map[object.ClientID]bool{}
 	for _, s := range active {
 		isActive[s] = true
 		at, ok := l.lastSeen[s]
 		switch {
 		case !ok:
 			l.lastSeen[s] = now
-		case now.Sub(at) > lease:
+		case now-at > lease:
 			l.ended[s] = true
 			list = append(list, s)
 		}
 	}
 	for s, at := range l.lastSeen {
-		if !isActive[s] && now.Sub(at) > lease {
+		if !isActive[s] && now-at > lease {
 			delete(l.lastSeen, s)
 			delete(l.ended, s)
 		}

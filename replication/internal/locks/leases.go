@@ -135,7 +135,7 @@ func (mgr *Manager) renewAsLeader(ctx context.Context, req leaseRequest) (a leas
 		return a, coord.ErrNoLeader(object.Control)
 	}
 	term := r.Group.Stats().ReadyTerm
-	if err := mgr.leases.renew(term, req.Session); err != nil {
+	if err := mgr.leases.renew(term, req.Session, mgr.Cluster.Awake.Now()); err != nil {
 		return a, err
 	}
 	if req.Begin {

@@ -82,41 +82,41 @@ func TestLeasesExpireWithinOneTerm(t *testing.T) {
 	t.Parallel()
 	var l leases
 	a, b := object.UploadID{1}, object.UploadID{2}
-	const lease = time.Hour
-	old := func(s object.UploadID) { l.lastSeen[s] = time.Now().Add(-2 * lease) }
-	if err := l.renew(1, a); err != nil {
+	const lease, now = time.Hour, 3 * time.Hour
+	old := func(s object.UploadID) { l.lastSeen[s] = now - 2*lease }
+	if err := l.renew(1, a, now); err != nil {
 		t.Fatal(err)
 	}
 	old(a)
-	if got := l.expire(1, []object.UploadID{a, b}, lease); !slices.Equal(got, []object.UploadID{a}) {
+	if got := l.expire(1, []object.UploadID{a, b}, lease, now); !slices.Equal(got, []object.UploadID{a}) {
 		t.Fatalf("ended: %v", got)
 	}
-	assert.Kind(t, l.renew(1, a), object.KindSessionEnded)
-	if err := l.renew(1, b); err != nil {
+	assert.Kind(t, l.renew(1, a, now), object.KindSessionEnded)
+	if err := l.renew(1, b, now); err != nil {
 		t.Fatal(err)
 	}
 	old(b)
-	if got := l.expire(2, []object.UploadID{a, b}, lease); len(got) != 0 {
+	if got := l.expire(2, []object.UploadID{a, b}, lease, now); len(got) != 0 {
 		t.Fatalf("a new leader expired %v", got)
 	}
-	if err := l.renew(2, a); err != nil {
+	if err := l.renew(2, a, now); err != nil {
 		t.Fatal("a new term inherited an expiry:", err)
 	}
 	old(b)
-	if got := l.expire(2, []object.UploadID{a, b}, lease); !slices.Equal(got, []object.UploadID{b}) {
+	if got := l.expire(2, []object.UploadID{a, b}, lease, now); !slices.Equal(got, []object.UploadID{b}) {
 		t.Fatalf("ended: %v", got)
 	}
 	// A caller with an outdated term, or none, changes nothing.
 	for _, term := range []uint64{0, 1} {
-		assert.Kind(t, l.renew(term, a), object.KindUnavailable)
-		if got := l.expire(term, []object.UploadID{a, b}, lease); len(got) != 0 {
+		assert.Kind(t, l.renew(term, a, now), object.KindUnavailable)
+		if got := l.expire(term, []object.UploadID{a, b}, lease, now); len(got) != 0 {
 			t.Fatalf("ended in term %d: %v", term, got)
 		}
 	}
-	assert.Kind(t, l.renew(2, b), object.KindSessionEnded)
+	assert.Kind(t, l.renew(2, b, now), object.KindSessionEnded)
 	old(a)
 	old(b)
-	l.expire(2, nil, lease)
+	l.expire(2, nil, lease, now)
 	if len(l.lastSeen)+len(l.ended) != 0 {
 		t.Fatalf("sessions were never forgotten: %v, %v", l.lastSeen, l.ended)
 	}

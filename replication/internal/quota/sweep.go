@@ -11,7 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// The leader of a partition ends what it has seen unchanged for long enough, by its own clock. A
+// The leader of a partition ends what it has seen unchanged for long enough, by its AwakeClock. A
 // new leader starts counting again.
 const (
 	// sweepEvery is how often the ledgers of known quotas are swept, and sweepAllEvery all records.
@@ -36,7 +36,7 @@ func lapsedLimit(q control.Quota) namespace.Usage {
 type sweeper struct {
 	*Enforcer
 	// seen has since when each state that the last sweep met has lasted, and meeting those of this one.
-	seen, meeting map[any]time.Time
+	seen, meeting map[any]time.Duration
 }
 
 // The states that a sweeper times.
@@ -92,7 +92,7 @@ func (enf *Enforcer) RunSweeper() {
 
 // pass sweeps the selected partitions that this node leads.
 func (sw *sweeper) pass(selected func(object.PartitionID) bool, sweep func(context.Context, object.PartitionID, *coord.Replica) error) {
-	sw.meeting = map[any]time.Time{}
+	sw.meeting = map[any]time.Duration{}
 	for _, p := range sw.Coord.Partitions()[coord.FirstData:] {
 		if r := p.LeaderReplica(); r != nil && selected(p.ID) {
 			if err := sweep(sw.Background.Context(), p.ID, r); !object.IsKind(err, object.KindConflict) {
@@ -105,12 +105,13 @@ func (sw *sweeper) pass(selected func(object.PartitionID) bool, sweep func(conte
 
 // age returns how long a state has lasted.
 func (sw *sweeper) age(state any) time.Duration {
+	now := sw.Cluster.Awake.Now()
 	since, ok := sw.seen[state]
 	if !ok {
-		since = time.Now()
+		since = now
 	}
 	sw.meeting[state] = since
-	return time.Since(since)
+	return now - since
 }
 
 func (sw *sweeper) sweepShares(ctx context.Context, id object.PartitionID, r *coord.Replica) error {
@@ -179,7 +180,7 @@ func (sw *sweeper) isOvercommitted(ctx context.Context, state auditState) bool {
 	if _, known := sw.seen[state]; sw.age(state) < auditEvery && known {
 		return false
 	}
-	sw.meeting[state] = time.Now()
+	sw.meeting[state] = sw.Cluster.Awake.Now()
 	t, err := sw.tally(ctx, state.bucket, recently())
 	if err != nil {
 		return false
