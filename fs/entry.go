@@ -29,8 +29,7 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 		}
 		return statusOfInode(err)
 	}
-	e, err := f.client.Lookup(ctx, at)
-	f.retries.noteLookup(in.Pid, e.Inode)
+	e, err := f.lookupInWalk(ctx, in.Pid, at)
 	switch {
 	case err == nil:
 		f.fillEntry(out, e)

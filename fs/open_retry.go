@@ -9,6 +9,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/procfs"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -32,6 +34,13 @@ type openRetry struct {
 	found object.InodeID // by the thread's latest lookup
 	// missed says that this lookup found nothing, which ends the open unless it creates the name.
 	missed bool
+	// taken is the symbolic link or special file that had the name of the thread's create, or nil.
+	taken *takenName
+}
+
+type takenName struct {
+	at        object.Spot
+	reference func() client.Entry
 }
 
 // begin records that a thread's open will be retried.
@@ -44,6 +53,43 @@ func (r *openRetries) begin(thread uint32, ttl time.Duration) {
 	if thread != 0 { // 0 stands for every thread in another PID namespace
 		r.m[thread] = openRetry{until: time.Now().Add(ttl)}
 	}
+}
+
+// noteTaken records, after begin, what has taken the name of a thread's create.
+func (r *openRetries) noteTaken(thread uint32, taken *takenName) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if again, ok := r.m[thread]; ok {
+		again.taken = taken
+		r.m[thread] = again
+	}
+}
+
+// takenAt returns, once, what had a name during a thread's first attempt to create it, or nil.
+func (r *openRetries) takenAt(thread uint32, at object.Spot) *takenName {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	again := r.m[thread]
+	taken := again.taken
+	if taken == nil || taken.at != at || time.Now().After(again.until) {
+		return nil
+	}
+	again.taken = nil
+	r.m[thread] = again
+	return taken
+}
+
+// lookupInWalk is client.Lookup for the kernel. If a create has met a symbolic link or a special file, its
+// second walk finds that even if it is gone: another create could meet the next one, and only the kernel
+// can open those.
+func (f *filesystem) lookupInWalk(ctx context.Context, thread uint32, at object.Spot) (client.Entry, error) {
+	e, err := f.client.Lookup(ctx, at)
+	if taken := f.retries.takenAt(thread, at); taken != nil && cluster.IsMissing(err) {
+		e, err = taken.reference(), nil
+		e.NameTTL = 0
+	}
+	f.retries.noteLookup(thread, e.Inode)
+	return e, err
 }
 
 // noteStatus records the status of a request that may belong to an open: ESTALE uses up the
@@ -77,7 +123,7 @@ func (r *openRetries) noteLookup(thread uint32, n *object.Inode) {
 	case again.missed && time.Now().After(again.until): // otherwise the first was a revalidation
 		delete(r.m, thread)
 	default:
-		r.m[thread] = openRetry{until: again.until, found: n.ID}
+		r.m[thread] = openRetry{until: again.until, found: n.ID, taken: again.taken}
 	}
 }
 
@@ -123,6 +169,9 @@ func (f *filesystem) openExisting(ctx context.Context, r *request, in *fuse.Crea
 	}
 	if st == statusStale {
 		f.retries.begin(in.Pid, f.retryWindow())
+		if n.Type != object.TypeRegular && !last {
+			f.retries.noteTaken(in.Pid, &takenName{at, reference})
+		}
 	}
 	if st != fuse.OK {
 		return st

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // contest has another client create the name "f" just before each create of the mount, and remove it
@@ -62,5 +63,32 @@ func TestCreateChecksThePermissionsOfANameThatIsTakenTwice(t *testing.T) {
 				t.Errorf("the file has %q, want %q; the shell says %q", got, c.want, out)
 			}
 		})
+	}
+}
+
+// Another client has the name only while the mount tries to create it.
+func TestCreateFollowsALinkThatKeepsTakingItsName(t *testing.T) {
+	dir, fake, _ := mount(t, nil)
+	top, other := root(t, fake), context.WithValue(t.Context(), elsewhere{}, true)
+	fake.PutRaw(top, "target", []byte("theirs"))
+	var created atomic.Bool
+	fake.SetBefore(func(ctx context.Context, op string) (err error) {
+		switch {
+		case ctx.Value(elsewhere{}) != nil:
+		case op == "create":
+			created.Store(true)
+			var link *object.Inode
+			if link, _, err = fake.Make(other, top, "f", api.NewNode{Type: api.Type(object.TypeSymlink), Target: "target"}); err == nil {
+				err = fake.Hold(other, []object.InodeID{link.ID}) // as a cluster leaves garbage alone for a moment
+			}
+		case op == "lookup" && !created.Swap(false):
+			_, _ = fake.Remove(other, top, "f")
+		}
+		return err
+	})
+	err := os.WriteFile(dir+"/f", []byte("mine"), 0o644)
+	fake.SetBefore(nil)
+	if ok(t, err); content(t, fake, "target") != "mine" {
+		t.Errorf("the link's target has %q", content(t, fake, "target"))
 	}
 }
