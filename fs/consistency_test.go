@@ -70,7 +70,7 @@ func TestLostAppendIsReported(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, fake, s := mount(t, losesAppends)
-			fake.SetBefore(failing("write", object.KindUnavailable))
+			fake.SetBefore(failingAmidChanges(t, fake, object.KindUnavailable))
 			fake.Calls()
 			f := appendTo(t, dir, "line\n")
 			eventually(t, "the flush was tried", func() bool { return fake.Calls()["write"] > 0 })
@@ -334,8 +334,8 @@ func TestLastCloseFlushes(t *testing.T) {
 	_, err = w.WriteString("late")
 	ok(t, err)
 	ok(t, w.Chmod(0o640))
-	fake.SetBefore(failing("write", object.KindUnavailable))
-	if err := w.Close(); !errors.Is(err, syscall.EIO) {
+	fake.SetBefore(failing("write", object.KindPermission))
+	if err := w.Close(); !errors.Is(err, syscall.EACCES) {
 		t.Fatalf("close: %v", err)
 	}
 	eventually(t, "the writer's handle is released", func() bool { return fs.Writers(s) == 0 })

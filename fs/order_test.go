@@ -50,7 +50,7 @@ func TestOrderingOperationsFlushFirst(t *testing.T) {
 	}
 }
 
-// Data that could not be flushed when its lock ended is never sent later.
+// Data that the cluster refused when its lock ended is never sent later.
 func TestNoWriteOutlivesItsLock(t *testing.T) {
 	dir, fake, _ := mount(t, slowWriteback)
 	f, ino := openLog(t, dir, fake, []byte("old"), 0)
@@ -59,7 +59,7 @@ func TestNoWriteOutlivesItsLock(t *testing.T) {
 	defer other.Close()
 	ok(t, unix.FcntlFlock(f.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}))
 	line(t, f, "new")
-	fake.SetBefore(failing("write", object.KindOverload))
+	fake.SetBefore(failing("write", object.KindPermission))
 	if f.Close() == nil {
 		t.Error("close tells no error")
 	}

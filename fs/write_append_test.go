@@ -1,6 +1,7 @@
 package fs_test
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -60,11 +62,30 @@ func losesAppends(o *fs.Options) {
 	fs.WithExpiredTokens(o)
 }
 
+// failingAmidChanges fails the mount's writes, and each time has another client change the file "log" and
+// restore its content. The file's version then says nothing of those writes.
+func failingAmidChanges(t testing.TB, fake *fstest.Fake, kind object.Kind) func(context.Context, string) error {
+	return func(ctx context.Context, op string) error {
+		if op != "write" || ctx.Value(elsewhere{}) != nil {
+			return nil
+		}
+		n, err := fake.Lookup(ctx, root(t, fake), "log")
+		if err == nil {
+			appendElsewhere(t, fake, n.ID, "other")
+			_, err = fake.SetAttr(context.Background(), n.ID, api.SetAttr{Size: &n.Size})
+		}
+		if err != nil {
+			t.Error(err)
+		}
+		return &object.Error{Kind: kind}
+	}
+}
+
 func TestChildExitDoesNotConsumeAppendError(t *testing.T) {
 	for name, ends := range map[string]func(*os.File) error{"fsync": (*os.File).Sync, "close": (*os.File).Close} {
 		t.Run(name, func(t *testing.T) {
 			dir, fake, _ := mount(t, losesAppends)
-			fake.SetBefore(failing("write", object.KindUnavailable))
+			fake.SetBefore(failingAmidChanges(t, fake, object.KindUnavailable))
 			fake.Calls()
 			f := appendTo(t, dir, "line\n")
 			eventually(t, "the flush was tried", func() bool { return fake.Calls()["write"] > 0 })
@@ -81,7 +102,7 @@ func TestChildExitDoesNotConsumeAppendError(t *testing.T) {
 
 func TestOtherCloseDoesNotConsumeAppendError(t *testing.T) {
 	dir, fake, _ := mount(t, losesAppends)
-	fake.SetBefore(failing("write", object.KindUnavailable))
+	fake.SetBefore(failingAmidChanges(t, fake, object.KindUnavailable))
 	fake.Calls()
 	f := appendTo(t, dir, "line\n")
 	eventually(t, "the flush was tried", func() bool { return fake.Calls()["write"] > 0 })

@@ -247,7 +247,7 @@ func TestPositionalChangeFailsWithTheAppend(t *testing.T) {
 				ok(t, err)
 				defer g.Close()
 				line(t, f, "mine\n")
-				fake.SetBefore(failing("write", kind))
+				fake.SetBefore(failingAmidChanges(t, fake, kind))
 				if err := change(g); !errors.Is(err, errno) {
 					t.Fatalf("%v, want %v", err, errno)
 				}
@@ -391,7 +391,7 @@ func TestUnreportedLossReachesLaterOpen(t *testing.T) {
 	dir, fake, s := mount(t, slowWithExpiredTokens)
 	f, ino := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
 	line(t, f, "mine\n")
-	fake.SetBefore(failing("write", object.KindUnavailable))
+	fake.SetBefore(failingAmidChanges(t, fake, object.KindUnavailable))
 	fs.Flush(s, ino) // as a stat does, which tells nobody
 	fake.SetBefore(nil)
 	// The second open comes after somebody was told.
@@ -405,5 +405,19 @@ func TestUnreportedLossReachesLaterOpen(t *testing.T) {
 	}
 	if err := f.Sync(); !errors.Is(err, syscall.EIO) {
 		t.Errorf("who appended: fsync: %v", err)
+	}
+}
+
+// The cluster may have forgotten the append's token, but the file's version shows that it has not happened.
+func TestOldAppendIsRepeatedIfTheFileIsUnchanged(t *testing.T) {
+	dir, fake, s := mount(t, slowWithExpiredTokens)
+	f, ino := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
+	line(t, f, "mine\n")
+	fake.SetBefore(failing("write", object.KindUnavailable))
+	fs.Flush(s, ino)
+	fake.SetBefore(nil)
+	ok(t, f.Sync())
+	if got := content(t, fake, "log"); got != "0123456789mine\n" {
+		t.Fatalf("%q", got)
 	}
 }

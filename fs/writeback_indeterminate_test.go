@@ -152,7 +152,7 @@ func TestIndeterminateWriteAllowsEmptyingFullDisk(t *testing.T) {
 	}
 }
 
-func TestLastCloseDropsIndeterminateTruncation(t *testing.T) {
+func TestLastCloseResolvesIndeterminateTruncation(t *testing.T) {
 	dir, fake, s := mount(t, slowWriteback)
 	before, _ := fs.WriteMemory(s)
 	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_TRUNC)
@@ -162,9 +162,9 @@ func TestLastCloseDropsIndeterminateTruncation(t *testing.T) {
 	if err := f.Close(); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("close: %v", err)
 	}
-	eventually(t, "nothing is kept", func() bool { used, _ := fs.WriteMemory(s); return used == before && fake.Tokens() == 0 })
 	fake.SetAfter(nil)
 	fake.SetBefore(nil)
+	eventually(t, "nothing is kept", func() bool { used, _ := fs.WriteMemory(s); return used == before && fake.Tokens() == 0 })
 	if got, err := os.ReadFile(filepath.Join(dir, "log")); err != nil || string(got) != "mine\n" {
 		t.Fatalf("%q, %v", got, err)
 	}

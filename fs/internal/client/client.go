@@ -205,6 +205,7 @@ func (c *Client) Start() {
 // Stop returns what the cluster has lent the client, and ends it. Call SyncAll first: unflushed
 // changes are lost.
 func (c *Client) Stop() {
+	c.Writer.Abandon()
 	c.atimes.flush(atimeShutdownWait)
 	c.references.ReleaseAll(c.Ops.Shutdown)
 	c.silly.removeAll()

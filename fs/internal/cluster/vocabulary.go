@@ -43,6 +43,12 @@ func OutcomeUnknown(err error) bool {
 	return true
 }
 
+// IsOutage reports whether a request has failed because the cluster cannot serve it now, so that a
+// repetition will get a verdict once it can.
+func IsOutage(err error) bool {
+	return object.IsKind(err, object.KindUnavailable) || object.IsKind(err, object.KindTimeout) || object.IsKind(err, object.KindOverload)
+}
+
 // ErrNotSent is in the error of a change that was never sent, because it had to follow a queued call
 // or a renewal of the session.
 var ErrNotSent = errors.New("the change was not sent")

@@ -26,13 +26,15 @@ type Table struct {
 	memory     *membuf.Limiter // for dirty and flushing layers
 	dropped    droppedFiles
 
-	mu   sync.Mutex // guards byID; taken before File.mu
-	byID map[object.InodeID]*File
+	mu      sync.Mutex // guards the maps; taken before File.mu
+	byID    map[object.InodeID]*File
+	overdue map[*File]uint64 // counts the closes that have left a file overdue
 }
 
 // NewTable returns an empty table, whose files buffer up to a number of bytes.
 func NewTable(t *inodes.Table, refs *session.References, memory int64) *Table {
-	return &Table{inodes: t, references: refs, memory: membuf.NewLimiter(memory), byID: map[object.InodeID]*File{}}
+	return &Table{inodes: t, references: refs, memory: membuf.NewLimiter(memory),
+		byID: map[object.InodeID]*File{}, overdue: map[*File]uint64{}}
 }
 
 // File is the state of an inode that is open or has unsent changes. It follows the inode through
@@ -162,6 +164,7 @@ func (t *Table) close(h *Handle, flushErr error) (lost *dirty.Layer, closed bool
 		}
 	}
 	delete(t.byID, fl.ID)
+	delete(t.overdue, fl)
 	t.inodes.Close(fl.ID, lost != nil)
 	return lost, true
 }

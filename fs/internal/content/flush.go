@@ -269,7 +269,7 @@ func (w *Writer) finish(fl *File, s *sender, job *flushJob) {
 	}
 	if job.err != nil {
 		w.failures.Add(1)
-		w.Log.Warn("a flush failed; retrying until the file is closed", "inode", fl.ID, "error", job.err)
+		w.Log.Warn("a flush failed; the mount keeps the changes and retries", "inode", fl.ID, "error", job.err)
 	}
 	close(job.done)
 }

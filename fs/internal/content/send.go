@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -200,7 +201,12 @@ func (s *sender) resolve() error {
 	if err != nil {
 		return err
 	}
-	p := s.pending
+	p, forgotten := s.pending, false
+	if !happened && !p.part.Empty() && time.Since(p.since) > s.w.TokenLife {
+		if forgotten, err = s.hasChanged(ctx); err != nil {
+			return err
+		}
+	}
 	p.token.Done()
 	*p.done, s.pending = happened, nil
 	if happened {
@@ -211,10 +217,20 @@ func (s *sender) resolve() error {
 	case happened:
 		s.noteAppended(p.extent, int(p.part.To-s.layer.Extents[p.extent].Off))
 		s.w.Events.DistrustPages(s.fl.ID) // another client may have appended first
-	case time.Since(p.since) > s.w.TokenLife:
+	case forgotten:
 		s.sent[p.extent], s.lost = true, errAppendForgotten
 	}
 	return nil
+}
+
+// hasChanged reports whether the file has another version than before the indeterminate request. If not,
+// that has not happened, whatever the cluster remembers.
+func (s *sender) hasChanged(ctx context.Context) (bool, error) {
+	n, err := s.w.Pipeline.Do(ctx, pipeline.Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) { return b.GetAttr(ctx, s.fl.ID) })
+	if cluster.IsOutage(err) {
+		return false, err
+	}
+	return err != nil || n.Version != s.baseVersion(), nil
 }
 
 // noteAppended records that the cluster has the first bytes of an appended extent.

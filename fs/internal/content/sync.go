@@ -45,7 +45,9 @@ func (w *Writer) Close(caller context.Context, who op.Caller, h *Handle) error {
 	}
 	// A child that inherited the descriptor also flushes when it exits, and ignores the result. So
 	// this works on a copy of lossesSeen.
-	return w.commit(caller, who, h.File, &seen, false)
+	err := w.commit(caller, who, h.File, &seen, false)
+	w.Files.noteOverdue(h.File, err)
+	return err
 }
 
 func (h *Handle) noteClose() (lossesSeen uint64) {
@@ -118,18 +120,19 @@ func (fl *File) noteReported(who op.Caller) {
 }
 
 // Release drops a handle. It flushes too, because pages of a shared mapping may arrive after the last
-// Close, and then calls unlock. Errors are logged, and reported by the next SyncAll.
+// Close, and then calls unlock. It lasts as long as an outage. Errors are logged, and reported by the
+// next SyncAll.
 func (w *Writer) Release(h *Handle, unlock func()) {
 	h.prefetch.Drop()
 	h.noteClose()
 	var err error
 	if h.Writable && h.File.needsReleaseFlush() {
-		err = w.Flush(context.Background(), h.File)
+		err = w.Deliver(h.File)
 	}
 	unlock()
 	lost, closed := w.Files.close(h, err)
 	for !closed {
-		err = w.Flush(context.Background(), h.File)
+		err = w.Deliver(h.File)
 		lost, closed = w.Files.close(h, err)
 	}
 	if lost != nil {

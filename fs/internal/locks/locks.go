@@ -96,7 +96,7 @@ func (m *Manager) Lock(by context.Context, ch *content.Handle, l object.Lock, wa
 	h := m.handleOf(ch, true)
 	had := h.file.holdsLock(l)
 	if had && !l.Exclusive { // a downgrade lets other clients read
-		if err := m.Writer.Await(by, ch.File); err != nil {
+		if err := m.flushGuarded(by, ch.File); err != nil {
 			return err
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Unlock flushes the file and then releases the owner's locks in a range. If the flush fails, the
-// locks stay.
+// Unlock flushes the file and then releases the owner's locks in a range. If the cluster refuses the
+// flush, the locks stay. If it is away, Unlock fails, and both follow in the background.
 func (m *Manager) Unlock(by context.Context, h *content.Handle, l object.Lock) error {
 	fl := m.fileOf(h.File, false)
 	if err := m.Writer.Check(h); err != nil || fl == nil {
@@ -24,7 +24,10 @@ func (m *Manager) Unlock(by context.Context, h *content.Handle, l object.Lock) e
 	if done(); err != nil || !fl.holdsLock(l) {
 		return err
 	}
-	if err := m.Writer.Await(by, fl.content); err != nil {
+	if err := m.flushGuarded(by, fl.content); err != nil {
+		if cluster.IsOutage(err) {
+			releaseAsync(fl, l, m.releaseDelivered)
+		}
 		return err
 	}
 	ctx, done = m.Ops.Begin(by)
@@ -34,6 +37,30 @@ func (m *Manager) Unlock(by context.Context, h *content.Handle, l object.Lock) e
 	}
 	err = awaitUnlock(ctx, releaseAsync(fl, l, m.release))
 	return cmp.Or(err, m.Writer.Check(h)) // the session may have ended first
+}
+
+// flushGuarded sends what must arrive before other clients may lock a file: its own changes, and those of
+// overdue files, which its locks may guard.
+func (m *Manager) flushGuarded(by context.Context, cf *content.File) error {
+	if err := m.Writer.Await(by, cf); err != nil {
+		return err
+	}
+	return m.Writer.AwaitOverdue(by)
+}
+
+// deliverGuarded is flushGuarded, repeated for as long as the cluster is away.
+func (m *Manager) deliverGuarded(cf *content.File) error {
+	err := m.Writer.Deliver(cf)
+	m.Writer.DeliverOverdue()
+	return err
+}
+
+// releaseDelivered is Unlock for a program that no longer waits.
+func (m *Manager) releaseDelivered(fl *file, l object.Lock) error {
+	if err := m.deliverGuarded(fl.content); err != nil {
+		return err
+	}
+	return m.release(fl, l)
 }
 
 func awaitUnlock(ctx context.Context, result <-chan error) error {
@@ -112,13 +139,13 @@ func (m *Manager) sendOnce(ls *session.Lease, b requester, ino object.InodeID, l
 }
 
 // releaseAtClose is release for a close, which cannot keep the lock. It flushes first, even if the
-// program was killed. If that fails under a write lock it drops the changes, which could otherwise
-// overwrite the next owner's.
+// program was killed. If the cluster refuses that under a write lock, it drops the changes, which could
+// otherwise overwrite the next owner's.
 func (m *Manager) releaseAtClose(fl *file, l object.Lock) error {
 	if !fl.holdsLock(l) {
 		return nil
 	}
-	if err := m.Writer.Flush(m.Ops.Context, fl.content); err != nil {
+	if err := m.deliverGuarded(fl.content); err != nil {
 		fl.mu.Lock()
 		wrote := slices.ContainsFunc(fl.held, func(o object.Lock) bool { return o.Mine(&l) && o.Exclusive })
 		lockers := map[*content.Handle]bool{}
@@ -175,16 +202,22 @@ func (m *Manager) awaitRelease(ctx context.Context, result <-chan error) error {
 // the locks as being released.
 func (m *Manager) Release(ch *content.Handle) {
 	h := m.handleOf(ch, false)
-	if h == nil {
-		m.Writer.Release(ch, func() {})
+	release := func() {
+		if h == nil {
+			m.Writer.Release(ch, func() {})
+		} else {
+			m.releaseHandle(h)
+		}
 		m.forgetIfClosed(ch.File)
+	}
+	if h == nil && !ch.File.State().Dirty { // it sends nothing
+		release()
 		return
 	}
 	result := make(chan error)
 	go func() {
 		defer close(result)
-		m.releaseHandle(h)
-		m.forgetIfClosed(ch.File)
+		release()
 	}()
 	_ = m.awaitRelease(m.Ops.Context, result) // fails only when the client ends
 }

@@ -286,3 +286,74 @@ func TestCloseOfALockedFileDoesNotOutlastAnOutage(t *testing.T) {
 		must(t, <-closed)
 	})
 }
+
+// posixOwner is the owner of POSIX locks. A flock has another.
+const posixOwner = owner + 1
+
+// closeInOutage closes a file as a program does, which gets an error.
+func (r *rivals) closeInOutage(h *client.Handle) {
+	r.t.Helper()
+	if r.holder.core.Close(r.t.Context(), r.holder, h, posixOwner) == nil {
+		r.t.Fatal("close has succeeded without the cluster")
+	}
+	r.holder.core.Release(h)
+}
+
+func TestFilesClosedInAnOutageAreDeliveredBeforeTheirLocksMove(t *testing.T) {
+	withRivals(t, func(t *testing.T, r *rivals) {
+		core, ctx := r.holder.core, t.Context()
+		posix := wholeLock
+		posix.Class, posix.Owner = object.LockPOSIX, posixOwner
+		must(t, errors.Join(core.Lock(ctx, r.data, posix, nil), r.write(r.data, 0, "old"), r.write(r.log, -1, "old"), core.SyncAll(ctx)))
+		for _, n := range r.cluster.Nodes {
+			n.Kill()
+		}
+		must(t, errors.Join(r.write(r.lock, 0, "LOCKED"), r.write(r.data, 0, "new"), r.write(r.log, -1, "new")))
+		for _, h := range []*client.Handle{r.lock, r.data, r.log} {
+			r.closeInOutage(h)
+		}
+		time.Sleep(2 * opTimeout)
+		for _, n := range r.cluster.Nodes {
+			n.Start()
+		}
+		simcluster.Eventually(t, "the lock", func() error { return r.other.core.Lock(ctx, r.wanted, wholeLock, nil) })
+		r.expectContent(map[string]string{"lock": "LOCKED", "data": "new", "log": "oldnew"})
+		must(t, core.SyncAll(ctx))
+	})
+}
+
+// Only the file's content cannot be sent, so the release of a lock would get through.
+func TestUnlockFollowsFilesWhoseCloseHasFailed(t *testing.T) {
+	withRivals(t, func(t *testing.T, r *rivals) {
+		core, ctx := r.holder.core, t.Context()
+		must(t, errors.Join(r.write(r.data, 0, "old"), core.SyncAll(ctx), r.write(r.data, 0, "new")))
+		r.holder.refusing.Store(true)
+		r.closeInOutage(r.data)
+		if core.Unlock(ctx, r.lock, wholeLock) == nil {
+			t.Error("the unlock has overtaken the data")
+		}
+		r.expectLocked()
+		r.holder.refusing.Store(false)
+		must(t, r.other.core.Lock(ctx, r.wanted, wholeLock, ctx))
+		r.expectContent(map[string]string{"data": "new"})
+	})
+}
+
+func TestClosedFileIsDroppedWithTheSession(t *testing.T) {
+	withRivals(t, func(t *testing.T, r *rivals) {
+		core, ctx := r.holder.core, t.Context()
+		must(t, errors.Join(r.write(r.data, 0, "old"), core.SyncAll(ctx), r.write(r.data, 0, "stale")))
+		r.cutHolderOff()
+		r.closeInOutage(r.data)
+		must(t, r.other.core.Lock(ctx, r.wanted, wholeLock, ctx))
+		r.other.open(r.at("data"), syscall.O_WRONLY, func(d descriptor) { d.write(opWrite, "newer", true) })
+		sim.Net(t).Heal()
+		simcluster.Eventually(t, "the release", func() error {
+			if core.Files.Get(r.data.File.ID) != nil {
+				return errors.New("the mount still has the file")
+			}
+			return nil
+		})
+		r.expectContent(map[string]string{"data": "newer"})
+	})
+}
