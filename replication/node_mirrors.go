@@ -80,3 +80,6 @@ func (n *Node) IsReadOnly(root object.InodeID) bool { return n.cluster.State().I
 func (n *Node) GrantMirror(ctx context.Context, user string, bucket object.InodeID) error {
 	return n.users.GrantMirror(ctx, mutationOf(ctx), user, bucket)
 }
+
+// FailingMirrors returns how many mirrors are failing, as far as this node knows. It never waits.
+func (n *Node) FailingMirrors() int { return n.mirrors.Failing() }

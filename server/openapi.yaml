@@ -2946,4 +2946,4 @@ components:
         file are inconsistent. `usage`: a bucket's recorded usage is wrong. `snapshots`: the records kept for snapshots are inconsistent.
         `replicas`: the replicas of a partition differ.
       enum: [missing-data, references, names, stray-data, not-checked, locks, usage, snapshots, replicas]
-    Health: {type: object, required: [status], additionalProperties: false, properties: {status: {type: string}, failed_disks: {type: integer, description: data disks that have failed or are missing}, faults: {type: string, description: faulty nodes and links elsewhere in the cluster}}}
+    Health: {type: object, required: [status], additionalProperties: false, properties: {status: {type: string}, failed_disks: {type: integer, description: data disks that have failed or are missing}, faults: {type: string, description: faulty nodes and links elsewhere in the cluster}, failing_mirrors: {type: integer, description: mirrors whose latest attempt has failed}}}

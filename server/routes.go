@@ -123,7 +123,7 @@ func (s *Server) unsupported(c *gin.Context, status int, message string) error {
 func (s *Server) healthz(c *gin.Context) error {
 	h := api.Health{Status: "ok"}
 	if s.attached.Load() {
-		h.FailedDisks = s.node.FailedDisks()
+		h.FailedDisks, h.FailingMirrors = s.node.FailedDisks(), s.node.FailingMirrors()
 		var faults []string
 		for _, f := range s.node.Faults() {
 			faults = append(faults, f.String())

@@ -37,7 +37,8 @@ func (a *app) healthCommand() *cobra.Command {
 are, which makes this a health check for scripts and containers.
 
 A new cluster serves before it is fault tolerant. --nodes also requires that many ready nodes and
-good health in 'bucketdb cluster status'; it needs credentials if the nodes require them.
+good health in 'bucketdb cluster status'; it needs credentials if the nodes require them. A failing
+mirror is mentioned, but does not change the exit code, because the other site may be the cause.
 
   bucketdb health --nodes 3 --wait 1m`,
 		Args: cobra.NoArgs,
@@ -98,6 +99,9 @@ func (a *app) health(ctx context.Context, h healthFlags) error {
 		}
 		if report.Faults != "" {
 			note += ", but " + report.Faults
+		}
+		if report.FailingMirrors > 0 {
+			note += fmt.Sprintf("; %s FAILING: see 'bucketdb mirror status'", plural(report.FailingMirrors, "mirror"))
 		}
 		if _, err := fmt.Fprintf(a.io.out, "%s is ready%s\n", e, note); err != nil {
 			return err

@@ -117,6 +117,11 @@ func TestVerifyAndHealthMentionAFailingMirror(t *testing.T) {
 	if got := s.ok("cluster", "status"); !regexp.MustCompile(`health .*mirrors? FAILING`).MatchString(got) {
 		t.Errorf("the status is %s", got)
 	}
+	for _, args := range [][]string{{"health"}, {"health", "--nodes", "1", "--wait", "1m"}} {
+		if got := s.ok(args...); !regexp.MustCompile(`mirrors? FAILING`).MatchString(got) {
+			t.Errorf("%s prints %s", args, got)
+		}
+	}
 }
 
 func TestDemoteWarnsWithoutThePreviewOfTheCluster(t *testing.T) {

@@ -398,6 +398,8 @@ type Health struct {
 	FailedDisks int `json:"failed_disks,omitempty"`
 	// Faults describes the faulty nodes and links elsewhere in the cluster. The node serves despite them.
 	Faults string `json:"faults,omitempty"`
+	// FailingMirrors counts the mirrors, from or to the cluster, whose latest attempt has failed.
+	FailingMirrors int `json:"failing_mirrors,omitempty"`
 }
 
 // The kinds of events.

@@ -47,7 +47,7 @@ func (svc *Service) Add(ctx context.Context, bucket string, s api.MirrorSettings
 		err = svc.update(ctx, m, func(m *record) error {
 			err := mayAdd(m, s)
 			if set(m); m.State != namespace.MirrorSending {
-				m.State, m.Since = namespace.MirrorSending, svc.now()
+				m.State, m.Since, m.Failing = namespace.MirrorSending, svc.now(), false
 			}
 			return err
 		})

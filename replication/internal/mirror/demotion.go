@@ -104,7 +104,7 @@ func (svc *Service) noteDemotion(ctx context.Context, m *record) error {
 	if err := svc.Coord.ConfirmSettings(ctx); err != nil || m.Remote == "" || svc.Cluster.Versioning(m.Bucket) == nil {
 		return err
 	}
-	return svc.updateNote(ctx, m, func(n *note) { n.Demoted = svc.now() })
+	return svc.markOwn(ctx, m)
 }
 
 // stopSending keeps the settings, with which a promotion can resume the mirror.

@@ -161,6 +161,7 @@ func TestFailbackKeepsTheVersionsOfTheFirstSite(t *testing.T) {
 				after := first.versions()
 				before["moved/file"] = before["dir/file"]
 				delete(before, "dir/file")
+				before["elsewhere"] = before["renamed"]
 				for key, want := range before {
 					got := after[key]
 					if key == "replaced" || key == "null" || key == "patched" {
@@ -173,7 +174,7 @@ func TestFailbackKeepsTheVersionsOfTheFirstSite(t *testing.T) {
 						t.Errorf("%s has the versions %.60q, want %.60q", key, got, want)
 					}
 				}
-				if got := first.awaitSent().LeftOut.NoncurrentVersions; got != 9 || len(after) != len(before) {
+				if got := first.awaitSent().LeftOut.NoncurrentVersions; got != 10 || len(after) != len(before) {
 					t.Errorf("%d noncurrent versions are counted, and %d keys have versions", got, len(after))
 				}
 				first.verify(second)
@@ -371,5 +372,51 @@ func TestDemotionIsPreviewedAndADrillIsReportedBetweenRounds(t *testing.T) {
 		source.put("more", nil)
 		previews(source, api.MirrorDemotion{})
 		target.link.whileClosed(func() { previews(source, api.MirrorDemotion{TargetError: "any", Unsent: true}) })
+	})
+}
+
+func TestFailbackKeepsVersionsWhateverTheClocks(t *testing.T) {
+	for _, rolledBack := range []bool{false, true} {
+		t.Run(fmt.Sprint("rolled back: ", rolledBack), func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				first, second := newPair(t, single)
+				must(t, first.node().SetVersioning(t.Context(), bucket, true))
+				first.put("file", []byte("first site"))
+				first.Nodes[0].Host.SetWallClockAhead(-5 * time.Minute)
+				first.addMirror()
+				first.awaitSent()
+				if rolledBack { // which restores the file as another inode
+					second.promote()
+					first.remove("file")
+					first.demote()
+					second.addMirror()
+				} else {
+					first.switchTo(second)
+				}
+				for round := range 3 {
+					second.put("file", fmt.Append(nil, round))
+					second.awaitSent()
+				}
+				second.demote()
+				first.promote()
+				kept := first.versions()["file"]
+				if last := kept[len(kept)-1]; last.content != "first site" || kept[1].content != last.content {
+					t.Errorf("the versions are %q", kept)
+				}
+			})
+		})
+	}
+}
+
+func TestPromotedTargetReportsASourceThatStillSends(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		source, target := newPair(t, single)
+		source.addMirror()
+		source.awaitSent()
+		target.promote()
+		target.awaitFailure("both sites are writable")
+		target.link.closed.Store(true)
+		time.Sleep(2 * time.Minute)
+		target.await("the end of the report", func(m api.Mirror) bool { return !m.Failing })
 	})
 }

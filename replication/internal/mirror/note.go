@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"encoding/json"
+	"reflect"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -14,8 +15,11 @@ const attrNote = namespace.SettingsXattr + "mirror"
 
 // note is what a target remembers beside its record, from which a node of 0.3.0 would drop new fields.
 type note struct {
-	// Demoted is when the bucket last stopped being a source, in Unix nanoseconds.
-	Demoted int64 `json:"demoted,omitempty"`
+	// Demoted has each partition's log index from when the bucket last stopped being a source.
+	Demoted []uint64 `json:"demoted_at,omitempty"`
+	// Restored is the latest modification time among the files from before that which a rollback has
+	// restored, as other inodes.
+	Restored int64 `json:"restored,omitempty"`
 	// Bytes and Inodes are the usage at the start of the latest transfer, where it exceeded the quota.
 	Bytes  int64 `json:"bytes,omitempty"`
 	Inodes int64 `json:"inodes,omitempty"`
@@ -36,7 +40,7 @@ func (svc *Service) readNote(ctx context.Context, m *record) (n note, _ error) {
 func (svc *Service) updateNote(ctx context.Context, m *record, change func(*note)) error {
 	old, err := svc.readNote(ctx, m)
 	next := old
-	if change(&next); err != nil || next == old {
+	if change(&next); err != nil || reflect.DeepEqual(next, old) {
 		return err
 	}
 	value, err := json.Marshal(next)

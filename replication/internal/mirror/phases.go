@@ -52,7 +52,8 @@ func (t *transfer) remove(ctx context.Context, out *pipeline, from position) err
 		return nil
 	}
 	return t.each(ctx, from.Key, func(p snapshots.Pair) error {
-		if p.New != nil || p.InRemoved {
+		makesWay := p.Old != nil && p.New != nil && p.Old.ID != p.New.ID && t.crowded[p.Old.ID]
+		if p.New != nil && !makesWay || p.InRemoved {
 			return nil
 		}
 		return out.add(ctx, p.Key, item{op: op{Key: p.OldKey}})

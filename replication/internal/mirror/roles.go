@@ -41,14 +41,19 @@ func (svc *Service) refuseClients(ctx context.Context, m *record) error {
 	}
 }
 
-// becomeTarget makes an empty bucket a target, or gives up if a file has arrived before the fence.
+// becomeTarget makes an empty bucket a target, or gives up if a file or an unfit setting has arrived
+// before the fence.
 func (svc *Service) becomeTarget(ctx context.Context, m *record) error {
 	if err := svc.refuseClients(ctx, m); err != nil {
 		return err
 	}
+	unfit := svc.checkTargetSettings(ctx, m, !m.AllowUnencrypted)
+	if unfit != nil && !object.IsKind(unfit, object.KindInvalid) {
+		return unfit
+	}
 	if empty, err := svc.Buckets.IsEmpty(ctx, m.Name, m.Bucket); err != nil {
 		return err
-	} else if !empty {
+	} else if !empty || unfit != nil {
 		return svc.update(ctx, m, whileIn(m, func(m *record) { m.State, m.Then = namespace.MirrorOpening, 0 }))
 	}
 	return svc.rebase(ctx, m, namespace.MirrorReceiving)
@@ -80,6 +85,9 @@ func (svc *Service) rollBack(ctx context.Context, m *record) error {
 	}
 	ctx = coord.WithGeneration(ctx, m.Generation)
 	err := svc.Snapshots.RollBack(ctx, svc.base(m))
+	if err == nil {
+		err = svc.markRestored(ctx, m)
+	}
 	if err == nil {
 		err = svc.rebase(ctx, m, next)
 	}

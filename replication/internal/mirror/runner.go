@@ -41,6 +41,7 @@ func (svc *Service) Run() {
 	tick := time.NewTicker(upkeepEvery)
 	defer tick.Stop()
 	for {
+		svc.countFailing(ctx)
 		running := workers
 		workers = map[task]context.CancelFunc{}
 		for _, m := range svc.ledRecords(ctx) {

@@ -5,6 +5,8 @@ package mirror
 import (
 	"context"
 	"log/slog"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -51,6 +53,7 @@ type Service struct {
 	Deps
 	codec   *codec
 	changed wait.Signal
+	failing atomic.Int64 // mirrors, when Run last looked
 }
 
 // New returns a service. Its owner runs Run.
@@ -107,7 +110,8 @@ func (svc *Service) updateFenced(ctx context.Context, m *record, change func(*re
 	if err := svc.store(ctx, m, true, change); err != nil {
 		return err
 	}
-	return svc.fence(ctx, m)
+	_, err := svc.fence(ctx, m)
+	return err
 }
 
 func (svc *Service) store(ctx context.Context, m *record, newGeneration bool, change func(*record) error) error {
@@ -140,15 +144,26 @@ func (svc *Service) commit(ctx context.Context, mut coord.Mutation, cmd *namespa
 	})
 }
 
-// fence records the generation of a record in every partition.
-func (svc *Service) fence(ctx context.Context, m *record) error {
+// fence records the generation of a record in every partition, and returns the log indexes of those
+// entries, by partition.
+func (svc *Service) fence(ctx context.Context, m *record) (indexes []uint64, _ error) {
 	f := m.Fence()
-	return svc.Coord.InEvery(ctx, 64, func(ctx context.Context, id object.PartitionID) (err error) {
-		if id != object.Control {
-			_, err = svc.Coord.Apply(ctx, id, &namespace.Command{Mirror: &namespace.MirrorOp{Fence: &f}})
+	var mu sync.Mutex // guards indexes
+	err := svc.Coord.InEvery(ctx, 64, func(ctx context.Context, id object.PartitionID) error {
+		if id == object.Control {
+			return nil
 		}
-		return err
+		r, err := svc.Coord.Apply(ctx, id, &namespace.Command{Mirror: &namespace.MirrorOp{Fence: &f}})
+		if err != nil {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		indexes = append(indexes, make([]uint64, max(0, int(id)+1-len(indexes)))...)
+		indexes[id] = r.Index
+		return nil
 	})
+	return indexes, err
 }
 
 // announce returns once no node that responds takes a read-only bucket for an ordinary one.

@@ -24,9 +24,6 @@ import (
 const (
 	// customerKeyPrefix begins the names of the snapshots that keep displaced SSE-C objects.
 	customerKeyPrefix = "sse-c-"
-	// clockSlack is how far the clock of the node that wrote a file may be ahead of the one that demoted
-	// its bucket.
-	clockSlack = 10 * time.Second
 
 	// In the phase finish, the key firstKey means that the quota was checked, and the offset settled that
 	// nothing is left to do.
@@ -41,7 +38,7 @@ type settler struct {
 	m          *record
 	base       *snapshots.Tree
 	versioning *control.Versioning // nil if no file becomes a version
-	demoted    int64
+	note       note
 
 	leftOut namespace.MirrorLeftOut
 	kept    *snapshots.Tree // the latest snapshot of SSE-C objects, once it was looked up
@@ -98,18 +95,18 @@ func (svc *Service) settle(ctx context.Context, m *record, budget time.Duration)
 }
 
 // findDemotion finds out which files become versions.
-func (s *settler) findDemotion(ctx context.Context) error {
+func (s *settler) findDemotion(ctx context.Context) (err error) {
 	v := s.Cluster.Versioning(s.m.Bucket)
 	if v == nil {
 		return nil
 	}
-	err := s.updateNote(ctx, s.m, func(n *note) {
-		if n.Demoted == 0 && s.m.Base.LeftOut.Versions > 0 { // 0.3.0 has demoted it
-			n.Demoted = s.m.Base.At
+	s.note, err = s.readNote(ctx, s.m)
+	if err == nil && s.note.Demoted == nil && s.m.Base.LeftOut.Versions > 0 { // 0.3.0 has demoted it
+		if err = s.markOwn(ctx, s.m); err == nil {
+			s.note, err = s.readNote(ctx, s.m)
 		}
-		s.demoted = n.Demoted
-	})
-	if s.demoted != 0 {
+	}
+	if s.note.Demoted != nil {
 		s.versioning = v
 	}
 	return err
@@ -117,7 +114,7 @@ func (s *settler) findDemotion(ctx context.Context) error {
 
 // isOwn reports whether a file is a version from before the demotion.
 func (s *settler) isOwn(n *object.Inode) bool {
-	return versions.Saves(s.versioning, n) && min(n.Ctime, n.LastModified()) <= s.demoted+int64(clockSlack)
+	return versions.Saves(s.versioning, n) && s.note.owns(n)
 }
 
 // advance stores how far the comparison is.
@@ -167,7 +164,8 @@ func (s *settler) keep(ctx context.Context, batch []snapshots.Pair) error {
 }
 
 // examine reports whether a pair's old file has lost its name, which a rename does not do, and saves it as
-// a version if necessary. A file that has only moved is saved when it is displaced at its new key.
+// a version if necessary. A file that has only moved with its directory is saved when it is displaced at
+// its new key. One that was renamed itself leaves a version at the old key too, as at a source.
 func (s *settler) examine(ctx context.Context, p snapshots.Pair) (unnamed, saved bool, _ error) {
 	now, err := s.Coord.GetAttr(ctx, p.Old.ID)
 	if err := types.IgnoreStale(err); err != nil {
@@ -175,7 +173,8 @@ func (s *settler) examine(ctx context.Context, p snapshots.Pair) (unnamed, saved
 	}
 	stays := p.New != nil && p.New.ID == p.Old.ID
 	unnamed = now == nil || now.Nlink == 0 || !stays && (now.Names() < p.Old.Names() || !now.IsIn(s.m.Bucket))
-	if !s.isOwn(p.Old) || !unnamed && !versions.Changed(p.Old, now) && s.isOwn(now) {
+	renamed := !unnamed && !stays && now.LastModified() != p.Old.LastModified()
+	if !s.isOwn(p.Old) || !unnamed && !renamed && !versions.Changed(p.Old, now) && s.isOwn(now) {
 		return unnamed, false, nil
 	}
 	r, err := snapshots.Inodes{Tree: s.base}.OpenInode(ctx, p.Old)

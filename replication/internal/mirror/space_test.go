@@ -268,5 +268,30 @@ func TestFileWithManyLinksArrives(t *testing.T) {
 		if o, err := target.node().Stat(t.Context(), bucket, "renamed"); err != nil || o.Inode.Nlink != names {
 			t.Errorf("the target has %+v: %v", o.Inode, err)
 		}
+
+		each := func(change func(i uint32) error) {
+			var all errgroup.Group
+			all.SetLimit(256)
+			for i := range names {
+				all.Go(func() error { return change(i) })
+			}
+			must(t, all.Wait())
+		}
+		source.rename("renamed", "1")
+		source.awaitSent()
+		target.link.whileClosed(func() {
+			each(func(i uint32) error {
+				return source.node().Rename(t.Context(), root, fmt.Sprint(i), root, fmt.Sprint("new", i), replication.RenameFlags{})
+			})
+		})
+		source.awaitSent()
+		target.link.whileClosed(func() { // a new name sorts before the one that another file takes
+			source.rename("new1", "early")
+			source.put("new1", nil)
+		})
+		source.awaitSent()
+		if o, err := target.node().Stat(t.Context(), bucket, "early"); err != nil || o.Inode.Nlink != names {
+			t.Errorf("the target has %+v: %v", o.Inode, err)
+		}
 	})
 }

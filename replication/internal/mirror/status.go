@@ -16,6 +16,9 @@ import (
 // lagSlack is how far the lag may exceed two intervals before a mirror counts as behind.
 const lagSlack = 30 * time.Second
 
+// sourceSilence is for how long a promoted bucket is failing after its source has contacted it.
+const sourceSilence = 2 * upkeepEvery
+
 var stateNames = map[namespace.MirrorState]api.MirrorState{
 	namespace.MirrorSending:   api.MirrorSending,
 	namespace.MirrorDemoting:  api.MirrorDemoting,
@@ -42,6 +45,12 @@ func (svc *Service) describe(m *record) api.Mirror {
 	}
 	if !m.Failing && strings.HasPrefix(m.Error, promotedText) { // following its advice would do harm now
 		out.LastError = "the target had been promoted"
+	}
+	if m.State == namespace.MirrorPromoted && m.Failing && svc.since(m.Failed) > sourceSilence {
+		out.Failing = false
+	}
+	if !out.Failing && strings.Contains(m.Error, stillSendingText) {
+		out.LastError = "both sites had been writable"
 	}
 	if !m.Base.ID.IsZero() {
 		out.Snapshot = m.Base.Snapshot
@@ -104,6 +113,15 @@ func (svc *Service) ListLocal(ctx context.Context) (list []api.Mirror) {
 		}))
 	}
 	return list
+}
+
+// Failing returns how many mirrors were failing at the last change of a record, or up to a minute ago. It
+// never waits.
+func (svc *Service) Failing() int { return int(svc.failing.Load()) }
+
+func (svc *Service) countFailing(ctx context.Context) {
+	failing := slices.DeleteFunc(svc.ListLocal(ctx), func(m api.Mirror) bool { return !m.Failing })
+	svc.failing.Store(int64(len(failing)))
 }
 
 func (svc *Service) describeAll(v *namespace.View) (list []api.Mirror, _ error) {

@@ -32,7 +32,9 @@ type transfer struct {
 	changes []snapshots.Pair // unless there are too many
 	count   int
 	// held has the base's keys of the inodes that have a new name.
-	held                           map[object.InodeID]string
+	held map[object.InodeID]string
+	// crowded has the held files that would have too many links with both their old and their new names.
+	crowded                        map[object.InodeID]bool
 	removes, renames, hasEncrypted bool
 	growth                         namespace.Usage
 	leftOut                        namespace.MirrorLeftOut
@@ -46,6 +48,8 @@ func (t *transfer) survey(ctx context.Context) (err error) {
 	}
 	t.held, t.leftOut = map[object.InodeID]string{}, t.m.Base.LeftOut
 	moved, linked := map[object.InodeID]*namespace.HintedInode{}, map[object.InodeID]bool{}
+	t.crowded = map[object.InodeID]bool{}
+	gained := map[object.InodeID]newNames{}
 	err = t.diff.Walk(ctx, "", func(p snapshots.Pair) error {
 		t.countLeftOut(p.Key, p.Old, -1)
 		t.countLeftOut(p.Key, p.New, 1)
@@ -69,6 +73,9 @@ func (t *transfer) survey(ctx context.Context) (err error) {
 		was, err := t.diff.OldFile(ctx, p.New.ID)
 		if was != nil {
 			moved[was.ID] = was
+			if max(was.Names(), p.New.Names()) > 1 {
+				gained[was.ID] = newNames{gained[was.ID].count + 1, p.New.Names()}
+			}
 		}
 		return err
 	})
@@ -76,8 +83,19 @@ func (t *transfer) survey(ctx context.Context) (err error) {
 		return err
 	}
 	t.leftOut = namespace.MirrorLeftOut{CustomerKeys: max(0, t.leftOut.CustomerKeys), Versions: max(0, t.leftOut.Versions)}
+	for id, names := range gained {
+		switch old := moved[id].Names(); {
+		case old >= object.MaxNlink && names.count == names.of: // no name would keep it, not even in the stash
+			delete(moved, id)
+		case old+names.count > object.MaxNlink:
+			t.crowded[id], t.removes = true, true
+		}
+	}
 	return t.holdFiles(ctx, moved)
 }
+
+// newNames says how many of a file's names are new.
+type newNames struct{ count, of uint32 }
 
 func (t *transfer) holdFiles(ctx context.Context, moved map[object.InodeID]*namespace.HintedInode) error {
 	files := make([]*namespace.HintedInode, 0, len(moved))

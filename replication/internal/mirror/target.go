@@ -73,6 +73,9 @@ func (svc *Service) handle(ctx context.Context, m *record, req *request, resp *r
 	case req.Commit != nil:
 		return svc.complete(ctx, m, req.Source, req.Commit)
 	case req.Apply == nil && req.Verify == nil && m.State != 0 && !isTarget(m): // its source is to learn the base
+		if m.State == namespace.MirrorPromoted && (!m.Failing || svc.since(m.Failed) > maxPause) {
+			svc.recordFailure(ctx, m, taskOf(m), errStillSending(m))
+		}
 		return nil
 	}
 	switch err := accepts(m, req.Source); {
@@ -99,6 +102,14 @@ func accepts(m *record, source string) error {
 		return object.Errorf(object.KindBusy, "bucket %s is returning to its last complete point", m.Name)
 	}
 	return nil
+}
+
+const stillSendingText = "its source still sends, so both sites are writable"
+
+// errStillSending is the failure of a promoted bucket that its source has contacted.
+func errStillSending(m *record) error {
+	return object.Errorf(object.KindConflict, "bucket %s has been promoted, but "+stillSendingText+
+		": \"bucketdb mirror status\" at the source's site says how to end that", m.Name)
 }
 
 func errOtherSource(m *record) error {
@@ -138,7 +149,7 @@ func (svc *Service) attach(ctx context.Context, m *record, source string, req *a
 		err = cmp.Or(wait.Sleep(ctx, 20*time.Millisecond), svc.reload(ctx, m))
 	}
 	if err == nil && !isTarget(m) {
-		return errNotEmpty(m)
+		return cmp.Or(svc.checkTargetSettings(ctx, m, req.Encrypted), errNotEmpty(m))
 	}
 	return err
 }
