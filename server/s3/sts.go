@@ -1,17 +1,12 @@
 package s3
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"encoding/xml"
 	"io"
-	"maps"
 	"net/http"
 	"net/url"
-	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,8 +14,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/auth"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/signin"
 )
 
@@ -32,20 +27,14 @@ const (
 	stsNamespace = "https://sts.amazonaws.com/doc/2011-06-15/"
 	// account stands in ARNs. A cluster is one account, so that of a request is ignored.
 	account = "000000000000"
-
-	minDuration      = 15 * time.Minute
-	maxSessionPolicy = 2048
 )
 
-var (
-	roleARN     = regexp.MustCompile(`^arn:[a-z-]+:iam::[0-9]*:role/([^/]+)$`)
-	sessionName = regexp.MustCompile(`^[\w+=,.@-]{2,64}$`)
-)
-
-// isSTS reports whether a request is for STS: S3 has no POST without a bucket.
+// isSTS reports whether a request is for STS: S3 has no POST without a bucket, and no parameter Action.
 func (g *Gateway) isSTS(r *http.Request) bool {
-	return r.Method == http.MethodPost && r.URL.Path == "/" && g.hostBucket(r) == "" &&
-		(strings.HasPrefix(r.Header.Get("Content-Type"), "application/x-www-form-urlencoded") || r.URL.Query().Has("Action"))
+	if r.URL.Path != "/" || r.Method != http.MethodPost && r.Method != http.MethodGet || g.hostBucket(r) != "" {
+		return false
+	}
+	return r.URL.Query().Has("Action") || r.Method == http.MethodPost && strings.HasPrefix(r.Header.Get("Content-Type"), "application/x-www-form-urlencoded")
 }
 
 // stsCall is one request for STS.
@@ -89,7 +78,7 @@ func (g *Gateway) serveSTS(c *gin.Context) error {
 		return g.door.SignIn().LogRefusal(c, err)
 	}
 	action := x.params.Get("Action")
-	result.XMLName.Local = action + "Result"
+	result.XMLName = xml.Name{Space: stsNamespace, Local: action + "Result"}
 	c.Writer.Header().Set("Cache-Control", "no-store")
 	return g.writeSTS(c, http.StatusOK, struct {
 		XMLName   xml.Name
@@ -107,9 +96,9 @@ func (x *stsCall) run() (stsResult, error) {
 	var serve func() (stsResult, error)
 	switch action {
 	case "AssumeRoleWithWebIdentity":
-		serve, known = x.assumeRoleWithWebIdentity, append(known, "WebIdentityToken")
+		serve, known = x.assumeRoleWithWebIdentity, append(known, "WebIdentityToken", "WebIdentityAccessToken") // MinIO's Go client adds the second
 	case "AssumeRole":
-		serve = x.assumeRole
+		serve, known = x.assumeRole, append(known, "ExternalId") // no role here has a condition on it
 	case "GetCallerIdentity":
 		serve, known = x.callerIdentity, known[:2]
 	case "":
@@ -118,10 +107,8 @@ func (x *stsCall) run() (stsResult, error) {
 	if version := x.params.Get("Version"); serve == nil || version != stsVersion {
 		return stsResult{}, fail("InvalidAction", "Could not find operation %.64s for version %.20s", action, version)
 	}
-	for _, name := range slices.Sorted(maps.Keys(x.params)) {
-		if !slices.Contains(known, name) && !strings.HasPrefix(name, "X-Amz-") || len(x.params[name]) > 1 {
-			return stsResult{}, fail(codeValidation, "the parameter %.64q is repeated, or is not supported for %s", name, action)
-		}
+	if err := x.checkParams(action, known); err != nil {
+		return stsResult{}, err
 	}
 	return serve()
 }
@@ -183,7 +170,8 @@ func (x *stsCall) assumeRole() (stsResult, error) {
 	if err != nil {
 		return stsResult{}, err
 	}
-	x.g.door.Audit(x.Context, "issued", k.Session.AccessKey)
+	x.g.door.Audit(x.Context, rest.Issued, k.Session.AccessKey)
+	x.auditLabels()
 	return resultOf(k), nil
 }
 
@@ -205,53 +193,10 @@ func (x *stsCall) assumeRoleWithWebIdentity() (stsResult, error) {
 	if err != nil {
 		return stsResult{}, err
 	}
+	x.g.door.Audit(x.Context, rest.Issued, k.Session.AccessKey)
 	result := resultOf(k)
 	result.Subject, result.Provider, result.Audience = verified.Subject, issuer, verified.Audience
 	return result, nil
-}
-
-// wish reads what the caller asks of a session. A caller has one role. Any other is refused, because
-// the caller may count on it to have fewer rights.
-func (x *stsCall) wish(role string, longest time.Duration) (w auth.Wish, _ error) {
-	named := roleARN.FindStringSubmatch(x.params.Get("RoleArn"))
-	switch w.Name = x.params.Get("RoleSessionName"); {
-	case named == nil:
-		return w, fail(codeValidation, "RoleArn is missing or malformed: give arn:aws:iam::%s:role/%s", account, role)
-	case named[1] != role:
-		return w, fail(codeAccessDenied, "the only role that this caller can assume is arn:aws:iam::%s:role/%s", account, role)
-	case !sessionName.MatchString(w.Name):
-		return w, fail(codeValidation, "RoleSessionName must have 2 to 64 characters from A-Z a-z 0-9 _ + = , . @ -")
-	}
-	if x.params.Has("DurationSeconds") {
-		seconds, err := number(x.params.Get("DurationSeconds"), int(minDuration.Seconds()), int(control.LongestSession.Seconds()))
-		if err != nil {
-			return w, fail(codeValidation, "DurationSeconds must be from %.0f to %.0f", minDuration.Seconds(), control.LongestSession.Seconds())
-		}
-		if w.Life = time.Duration(seconds) * time.Second; w.Life > longest {
-			return w, fail(codeValidation, "The requested DurationSeconds exceeds the MaxSessionDuration set for this role, which is %.0f.", longest.Seconds())
-		}
-	}
-	var err error
-	if x.params.Has("Policy") {
-		w.Policy, err = packPolicy(x.params.Get("Policy"))
-	}
-	return w, err
-}
-
-// packPolicy checks a session policy, and returns it without white space.
-func packPolicy(text string) (string, error) {
-	if len(text) > maxSessionPolicy {
-		return "", fail(codeValidation, "the Policy has %d bytes; up to %d are allowed", len(text), maxSessionPolicy)
-	}
-	var packed bytes.Buffer
-	_, err := policy.ParseSession([]byte(text))
-	if err == nil {
-		err = json.Compact(&packed, []byte(text))
-	}
-	if err != nil {
-		return "", fail("MalformedPolicyDocument", "%v", err)
-	}
-	return packed.String(), nil
 }
 
 func resultOf(k auth.Key) stsResult {
@@ -263,7 +208,7 @@ func resultOf(k auth.Key) stsResult {
 
 func assumedRoleOf(k auth.Key) *assumedRole {
 	name := k.Session.Name
-	if name == "" { // it did not come from STS
+	if name == "" { // it did not come from STS, or its client gave none
 		name = "login"
 	}
 	return &assumedRole{Arn: "arn:aws:sts::" + account + ":assumed-role/" + k.Identity().Role() + "/" + name, ID: k.User + ":" + name}

@@ -66,13 +66,13 @@ type written struct {
 }
 
 type writtenStatement struct {
-	Sid                   string
+	Sid                   string `json:",omitzero"`
 	Effect                string
-	Principal             json.RawMessage
-	NotPrincipal          json.RawMessage
-	Action, NotAction     texts
-	Resource, NotResource texts
-	Condition             map[string]map[string]texts
+	Principal             json.RawMessage             `json:",omitzero"`
+	NotPrincipal          json.RawMessage             `json:",omitzero"`
+	Action, NotAction     texts                       `json:",omitzero"`
+	Resource, NotResource texts                       `json:",omitzero"`
+	Condition             map[string]map[string]texts `json:",omitzero"`
 }
 
 func invalid(format string, args ...any) error {
@@ -88,6 +88,23 @@ func Parse(raw []byte, bucket string) (*Policy, error) {
 type scopeReader func(*statement, *writtenStatement) error
 
 func parseDocument(raw []byte, readScope scopeReader) (*Policy, error) {
+	list, err := statementsOf(raw)
+	if err != nil {
+		return nil, err
+	}
+	p := &Policy{}
+	for i, raw := range list {
+		s, err := parseStatement(raw, readScope)
+		if err != nil {
+			return nil, invalid("statement %d: %w", i+1, err)
+		}
+		p.statements = append(p.statements, s)
+	}
+	return p, nil
+}
+
+// statementsOf checks a policy's document, and returns its statements unread.
+func statementsOf(raw []byte) ([]json.RawMessage, error) {
 	if len(raw) > MaxSize {
 		return nil, invalid("the policy has %d bytes; up to %d are allowed", len(raw), MaxSize)
 	}
@@ -117,15 +134,7 @@ func parseDocument(raw []byte, readScope scopeReader) (*Policy, error) {
 	if len(list) == 0 {
 		return nil, invalid("the policy has no Statement")
 	}
-	p := &Policy{}
-	for i, raw := range list {
-		s, err := parseStatement(raw, readScope)
-		if err != nil {
-			return nil, invalid("statement %d: %w", i+1, err)
-		}
-		p.statements = append(p.statements, s)
-	}
-	return p, nil
+	return list, nil
 }
 
 // strictly reads one value of JSON, all of whose names have to be known.
@@ -140,9 +149,9 @@ func strictly(raw []byte, out any) error {
 	return invalid("the policy is malformed: %w", err)
 }
 
-func parseStatement(raw []byte, readScope scopeReader) (s statement, err error) {
-	var w writtenStatement
-	if err := strictly(raw, &w); err != nil {
+// read decodes a statement, and returns its effect, actions and resources as they are written.
+func (w *writtenStatement) read(raw []byte) (s statement, err error) {
+	if err := strictly(raw, w); err != nil {
 		return s, err
 	}
 	switch w.Effect {
@@ -158,7 +167,14 @@ func parseStatement(raw []byte, readScope scopeReader) (s statement, err error) 
 	if s.actions, err = choose("Action", w.Action, w.NotAction); err != nil {
 		return s, err
 	}
-	if s.resources, err = choose("Resource", w.Resource, w.NotResource); err != nil {
+	s.resources, err = choose("Resource", w.Resource, w.NotResource)
+	return s, err
+}
+
+func parseStatement(raw []byte, readScope scopeReader) (statement, error) {
+	var w writtenStatement
+	s, err := w.read(raw)
+	if err != nil {
 		return s, err
 	}
 	if err := readScope(&s, &w); err != nil {

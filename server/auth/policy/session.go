@@ -34,15 +34,22 @@ func (s *statement) readSessionScope(w *writtenStatement) error {
 		s.resources.any[i] = rest
 	}
 	for _, pattern := range s.actions.any {
-		known := like(strings.ToLower(pattern), strings.ToLower(listAllBuckets))
-		for name := range actions {
-			known = known || like(strings.ToLower(pattern), "s3:"+strings.ToLower(name))
-		}
-		if !known {
+		if !matchesAction(pattern) {
 			return invalid("the action %q is not an S3 action such as s3:GetObject or s3:ListBucket", pattern)
 		}
 	}
 	return nil
+}
+
+// matchesAction reports whether a pattern of a session policy matches an action of S3.
+func matchesAction(pattern string) bool {
+	pattern = strings.ToLower(pattern)
+	for name := range actions {
+		if like(pattern, "s3:"+strings.ToLower(name)) {
+			return true
+		}
+	}
+	return like(pattern, strings.ToLower(listAllBuckets))
 }
 
 // Allow reports whether every policy allows a request. One for which S3 has no action needs s3:*.

@@ -53,3 +53,43 @@ func TestSessionPolicyIsUnderstoodOrRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestPackedPolicyAllowsNoMoreThanItSays(t *testing.T) {
+	const all, key = `{"Effect":"Allow","Action":"*","Resource":"*"},`, `"arn:aws:kms:us-east-1:1:key/*"`
+	for statements, want := range map[string]string{
+		`{"Effect":"Allow","Action":["kms:Decrypt","s3:Get*","s3:HeadBucket"],"Resource":[` + key + `,"arn:aws-cn:s3:::a/*"]}`: "get a",
+		`{"Effect":"Allow","Action":"kms:*","Resource":"*","Condition":{"StringLike":{"kms:ViaService":"s3.*"}}}`:              "",
+		`{"Effect":"Allow","Action":"*","Resource":` + key + `}`:                                                               "",
+		`{"Effect":"Allow","Action":"*","Resource":"arn:aws:s3express:::a/*"}`:                                                 "",
+		`{"Effect":"Allow","NotAction":["iam:*","s3:Put*"],"NotResource":` + key + `}`:                                         "get a get b",
+		all + `{"Effect":"Deny","Action":"kms:*","Resource":"*"}`:                                                              "get a get b put a put b",
+		all + `{"Effect":"Deny","NotAction":"kms:*","Resource":"*"}`:                                                           "",
+		all + `{"Effect":"Deny","Action":"s3:Put*","NotResource":` + key + `}`:                                                 "get a get b",
+		all + `{"Effect":"Deny","Action":["kms:*","*:Put*"],"Resource":"arn:*:s3:::b/*"}`:                                      "get a get b put a",
+
+		all + `{"Effect":"Deny","Action":"s3:PutObjcet","Resource":"*"}`:                                       "refused",
+		all + `{"Effect":"Deny","Action":"sts:AssumeRole","Resource":"*"}`:                                     "refused",
+		all + `{"Effect":"Deny","Action":"*","Resource":"arn:aws:*:::b/*"}`:                                    "refused",
+		all + `{"Effect":"Deny","Action":"*","Resource":"arn:aws:s3:us-east-1:1:accesspoint/b"}`:               "refused",
+		`{"Effect":"Allow","NotAction":"s3:PutObjcet","Resource":"*"}`:                                         "refused",
+		`{"Effect":"Allow","Action":"*","Resource":"*","Condition":{"StringLike":{"kms:ViaService":"s3.*"}}}`:  "refused",
+		`{"Effect":"Allow","Action":"*","Resource":"*","Condition":{"StringLike":{"aws:PrincipalTag/a":"b"}}}`: "refused",
+		`{"Effect":"Allow","Action":"kms:*","Resource":"*","Principal":"*"}`:                                   "refused",
+	} {
+		got := []string{"refused"}
+		if packed, err := PackSession([]byte(`{"Statement":[` + statements + `]}`)); err == nil {
+			p, err := ParseSession([]byte(packed))
+			if got = nil; err != nil {
+				t.Fatalf("%s: %v", packed, err)
+			}
+			for _, request := range []string{"get a", "get b", "put a", "put b"} {
+				if verb, bucket, _ := strings.Cut(request, " "); (Limits{p}).Allow(Request{Action: "s3:" + verb + "object", Bucket: bucket, Key: "k"}) {
+					got = append(got, request)
+				}
+			}
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: %q, want %q", statements, got, want)
+		}
+	}
+}

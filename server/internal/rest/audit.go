@@ -24,6 +24,10 @@ func boundedAttr(name, text string) slog.Attr {
 // maxFields bounds the parameters, and the fields of a body, in an audit record.
 const maxFields = 16
 
+// Issued is the audit detail that names new temporary credentials. A request that has it is a change,
+// whatever its method.
+const Issued = "issued"
+
 // AuditDetail adds a field to the request's audit record.
 func (x *IO) AuditDetail(c *gin.Context, name, value string) {
 	if x.Audit == nil {
@@ -81,7 +85,7 @@ func (x *IO) WriteAudit(c *gin.Context, id string, err error) error {
 	switch {
 	case err != nil && slices.Contains([]object.Kind{object.KindUnauthenticated, object.KindPermission, object.KindInvalid, object.KindOverload}, object.KindOf(err)):
 		what = "refusal"
-	case IsRead(c.Request) || c.FullPath() == RenewPath:
+	case IsRead(c.Request) && c.GetStringMapStringSlice(detailsKey)[Issued] == nil || c.FullPath() == RenewPath:
 		return nil
 	}
 	auditNamed(x, c, c.Request.URL.Query(), First)
