@@ -1611,7 +1611,8 @@ paths:
       summary: Begin a device flow at a provider
       description: >-
         Show `url` and `user_code` to the user, and send `device` to POST /login/session every `interval` seconds.
-      requestBody: {required: true, content: {application/json: {schema: {type: object, required: [provider], additionalProperties: false, properties: {provider: {type: string}}}}}}
+        If that fails with `NotSupported`, the provider refuses this user the scope offline_access: begin again with `no_offline_access`.
+      requestBody: {required: true, content: {application/json: {schema: {type: object, required: [provider], additionalProperties: false, properties: {provider: {type: string}, no_offline_access: {type: boolean}}}}}}
       responses:
         "200": {description: The flow, content: {application/json: {schema: {$ref: "#/components/schemas/DeviceLogin"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -2116,6 +2117,7 @@ components:
       properties:
         path: {type: string, description: including the query; valid on the host that was asked}
         expires: {type: string, format: date-time, description: or earlier if the access key is revoked; absent if the node requires no credentials}
+        shortened: {type: boolean, description: "it ends earlier than asked, with the temporary credentials that made it"}
     Target:
       type: object
       required: [key]

@@ -472,7 +472,7 @@ func TestNothingOutlivesTemporaryCredentials(t *testing.T) {
 		f.want(403, "POST", "/users/app/keys", `{"access_key":"app","secret_key":"long-enough"}`, token)
 		f.want(403, "PUT", "/providers/corp", `{"issuer":"`+f.issuer.URL+`","client_id":"mine"}`, token)
 		cookie, link, child := f.logIn(s.Credentials()), f.share(token), f.assume(s.Credentials(), "")
-		if link.Expires.After(s.Expires) || strings.Contains(link.Path, s.SecretKey) {
+		if link.Expires.After(s.Expires) || !link.Shortened || f.share(as(f.root)).Shortened || strings.Contains(link.Path, s.SecretKey) {
 			t.Errorf("credentials until %v made the link %+v", s.Expires, link)
 		}
 		events, err := clientAt(t, f.addr, api.ClientOptions{Authorize: s.Credentials().Authorize(), Retries: -1}).Events(t.Context(), nil)

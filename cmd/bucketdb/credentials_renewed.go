@@ -3,12 +3,14 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -159,4 +161,10 @@ func (a *app) signInAt(endpoints []string, caFile string) (renew.SignIn, error) 
 		defer client.Close()
 		return client.SignIn(ctx, proof)
 	}, err
+}
+
+// warnShortened says that a link or a token ends with the temporary credentials that made it.
+func (a *app) warnShortened(what string, end time.Time) {
+	fmt.Fprintf(a.io.err, "bucketdb: the %s ends earlier than asked, at %s, with your temporary credentials; a longer one needs a permanent access key\n",
+		what, end.Local().Format(time.DateTime))
 }

@@ -18,6 +18,7 @@ import (
 )
 
 func (a *app) loginCommand() *cobra.Command {
+	var online bool
 	c := &cobra.Command{
 		Use:   "login [PROVIDER]",
 		Short: "Sign in through an identity provider",
@@ -27,8 +28,11 @@ you can read. Other commands and mounts use that file, and renew the credentials
 
   bucketdb login --endpoint https://store.example:9080`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return a.login(c.Context(), strings.Join(args, "")) },
+		RunE: func(c *cobra.Command, args []string) error {
+			return a.login(c.Context(), strings.Join(args, ""), online)
+		},
 	}
+	c.Flags().BoolVar(&online, "no-offline-access", false, "do not ask the provider for the scope offline_access")
 	a.clusterFlags(c)
 	a.loginFileFlag(c)
 	return c
@@ -38,7 +42,7 @@ func (a *app) loginFileFlag(c *cobra.Command) {
 	c.Flags().StringVar(&a.credentialsFile, "credentials-file", "", "`FILE` of the login (default: bucketdb/login in the user's configuration directory)")
 }
 
-func (a *app) login(ctx context.Context, provider string) (err error) {
+func (a *app) login(ctx context.Context, provider string, online bool) (err error) {
 	path, stored := a.loginPath(), renew.Login{Endpoints: a.endpoints}
 	if path == "" {
 		return cli.Usagef("there is no home directory for the login: name a file with --credentials-file")
@@ -59,13 +63,8 @@ func (a *app) login(ctx context.Context, provider string) (err error) {
 			return err
 		}
 	}
-	device, err := client.BeginDeviceLogin(ctx, provider)
-	if err != nil {
-		return cli.Advise(err, "An administrator sees the providers with 'bucketdb provider list'.")
-	}
-	fmt.Fprintf(a.io.err, "To sign in, open %s\nand confirm or enter the code %s\n", cli.Quote(cmp.Or(device.CompleteURL, device.URL)), cli.Quote(device.UserCode))
-	if stored.Term, err = awaitDevice(ctx, client, device); err != nil {
-		return cli.Advise(err, "Nothing was stored. Try again, or ask an administrator for access.")
+	if stored.Term, err = a.deviceFlow(ctx, client, provider, online); err != nil {
+		return err
 	}
 	if err := renew.Store(ctx, path, stored); err != nil {
 		return err
@@ -79,6 +78,25 @@ func (a *app) login(ctx context.Context, provider string) (err error) {
 	}
 	_, err = fmt.Fprintf(a.io.out, "Signed in as %s\n", userText(s.User, s.Person))
 	return err
+}
+
+// deviceFlow has the user sign in, and once more without offline access if the provider refuses that.
+func (a *app) deviceFlow(ctx context.Context, client *api.Client, provider string, online bool) (renew.Term, error) {
+	begin := client.BeginDeviceLogin
+	if online {
+		begin = client.BeginOnlineDeviceLogin
+	}
+	device, err := begin(ctx, provider)
+	if err != nil {
+		return renew.Term{}, cli.Advise(err, "An administrator sees the providers with 'bucketdb provider list'.")
+	}
+	fmt.Fprintf(a.io.err, "To sign in, open %s\nand confirm or enter the code %s\n", cli.Quote(cmp.Or(device.CompleteURL, device.URL)), cli.Quote(device.UserCode))
+	term, err := awaitDevice(ctx, client, device)
+	if !online && object.IsKind(err, object.KindNotSupported) {
+		fmt.Fprintln(a.io.err, "The provider refuses you offline access, so sign in once more without it. --no-offline-access skips the first attempt.")
+		return a.deviceFlow(ctx, client, provider, true)
+	}
+	return term, cli.Advise(err, "Nothing was stored. Try again, or ask an administrator for access.")
 }
 
 func userText(user, person string) string {
@@ -119,7 +137,7 @@ func awaitDevice(ctx context.Context, client *api.Client, device api.DeviceLogin
 		requested := time.Now()
 		s, err := client.SignIn(ctx, api.NewSession{Device: device.Device})
 		switch {
-		case object.IsKind(err, object.KindUnavailable), object.IsKind(err, object.KindOverload):
+		case object.IsKind(err, object.KindUnavailable), object.IsKind(err, object.KindOverload), object.IsKind(err, object.KindTimeout):
 			interval *= 2
 		case err != nil:
 			return renew.Term{}, err

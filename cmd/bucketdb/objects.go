@@ -310,7 +310,8 @@ func (a *app) shareCommand() *cobra.Command {
 		Use:   "share BUCKET/KEY",
 		Short: "Print a link with which anyone can download an object",
 		Long: `Print a presigned link with which anyone can download an object. It works until it expires, or
-until your access key is removed. It names the host in --endpoint, so use one that others can reach.`,
+until your access key is removed or your temporary credentials end. It names the host in --endpoint,
+so use one that others can reach.`,
 		Args: cobra.ExactArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			at, err := remote.ParseObject(args[0])
@@ -327,6 +328,9 @@ until your access key is removed. It names the host in --endpoint, so use one th
 			link := sharedLink{strings.TrimSuffix(client.Endpoint(), "/") + share.Path, share.Expires}
 			if link.Expires.IsZero() {
 				fmt.Fprintln(a.io.err, "This node asks for no credentials, so the link does not expire.")
+			}
+			if share.Shortened {
+				a.warnShortened("link", share.Expires)
 			}
 			return a.printLine(link, "%s", link.URL)
 		}),

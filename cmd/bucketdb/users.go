@@ -200,7 +200,13 @@ they are revoked or expire. A node is contacted only to get or renew temporary c
 			case life <= 0 || life > api.MaxTokenLife:
 				return cli.Usagef("--expires is %v: give a duration of up to %v", life, api.MaxTokenLife)
 			}
-			_, err = fmt.Fprintln(a.io.out, c.Token(time.Now().Add(life)))
+			until := time.Now().Add(life)
+			if k := a.renewal.keeper; k != nil && k.Session().Expires.Before(until) {
+				a.warnShortened("token", k.Session().Expires)
+			} else if k == nil && api.IsSessionToken(c.AccessKey) { // only the cluster knows when they end
+				fmt.Fprintln(a.io.err, "bucketdb: the token ends with your temporary credentials, which may be earlier than asked")
+			}
+			_, err = fmt.Fprintln(a.io.out, c.Token(until))
 			return err
 		},
 	}

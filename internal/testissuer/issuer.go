@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -36,11 +37,34 @@ type Issuer struct {
 	grants   map[string]*grant // by code, device code or refresh token; each is good once
 	requests int
 	instead  http.HandlerFunc
+	habits   Habits
+}
+
+// Habits are the ways in which real providers differ. The zero value is one that takes the client's
+// secret only in HTTP Basic, and always returns an ID token with all claims.
+type Habits struct {
+	// Authenticates reports whether a request has the client's credentials in the right place.
+	Authenticates func(r *http.Request, inHeader, inForm bool) bool
+	// DeviceSecretInForm: the device endpoint reads the secret only from the form, and a wrong one
+	// shows only after the user has signed in, as in Dex.
+	DeviceSecretInForm bool
+	// RefusesOfflineAt is the path that refuses the scope offline_access.
+	RefusesOfflineAt string
+	// RenewsIDToken reports whether the response to a refresh with this scope has an ID token.
+	RenewsIDToken func(scope string) bool
+	// RefusesRefreshScope: a refresh must name no scope.
+	RefusesRefreshScope bool
+	// UserInfo is the status with which that endpoint responds; 0: there is none.
+	UserInfo int
+	// Thin: ID tokens lack the groups, as in Okta.
+	Thin bool
 }
 
 type grant struct {
 	claims    Claims // nil: the user has not signed in yet
 	challenge string
+	scope     string
+	spoiled   bool // by a device request without the secret
 }
 
 // Start runs a provider on loopback until the test ends.
@@ -70,6 +94,13 @@ func (i *Issuer) Instead(h http.HandlerFunc) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.instead = h
+}
+
+// Behave replaces the provider's habits.
+func (i *Issuer) Behave(h Habits) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.habits = h
 }
 
 // Requests counts the requests so far.
@@ -112,7 +143,7 @@ func (i *Issuer) Authorize(address string, changes Claims) url.Values {
 	maps.Copy(claims, changes)
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.grants[code] = &grant{claims, u.Query().Get("code_challenge")}
+	i.grants[code] = &grant{claims: claims, challenge: u.Query().Get("code_challenge")}
 	return url.Values{"code": {code}, "state": u.Query()["state"], "iss": {i.URL}}
 }
 
@@ -135,6 +166,10 @@ func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer i.mu.Unlock()
+	if r.URL.Path == "/userinfo" && i.habits.UserInfo != http.StatusOK {
+		w.WriteHeader(i.habits.UserInfo)
+		return
+	}
 	body := i.respond(r)
 	w.Header().Set("Content-Type", "application/json")
 	if body["error"] != nil {
@@ -144,30 +179,65 @@ func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (i *Issuer) respond(r *http.Request) Claims {
-	switch id, secret, _ := r.BasicAuth(); {
+	id, secret, _ := r.BasicAuth()
+	inHeader := id == ClientID && secret == ClientSecret
+	inForm := r.FormValue("client_id") == ClientID && r.FormValue("client_secret") == ClientSecret
+	authentic, lenient := inHeader, r.URL.Path == "/device" && i.habits.DeviceSecretInForm
+	if i.habits.Authenticates != nil {
+		authentic = i.habits.Authenticates(r, inHeader, inForm)
+	}
+	switch {
 	case r.URL.Path == "/keys":
 		return Claims{"keys": []any{Claims{"kty": "unknown"}, i.key.Public()}}
+	case r.URL.Path == "/userinfo":
+		claims := Claims{"sub": "ana", "groups": []string{"all", "staff"}}
+		maps.Copy(claims, i.grants[strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer access-")].claims)
+		return claims
 	case r.Method == http.MethodGet:
-		return Claims{"issuer": i.URL, "jwks_uri": i.URL + "/keys", "authorization_endpoint": i.URL + "/auth", "token_endpoint": i.URL + "/token",
-			"device_authorization_endpoint": i.URL + "/device", "authorization_response_iss_parameter_supported": true}
-	case id != ClientID || secret != ClientSecret:
+		return i.discovery()
+	case !authentic && !lenient:
 		return Claims{"error": "invalid_client"}
-	case r.URL.Path == "/device":
-		code := rand.Text()
-		i.grants[code] = &grant{challenge: r.FormValue("code_challenge")}
-		return Claims{"device_code": code, "user_code": "ABCD", "verification_uri": i.URL + "/verify", "expires_in": 600, "interval": 1}
+	case r.URL.Path != "/device":
+		return i.redeem(r)
+	case i.habits.RefusesOfflineAt == "/device" && strings.Contains(r.FormValue("scope"), "offline_access"):
+		return Claims{"error": "invalid_scope"}
 	}
-	code := r.FormValue("code") + r.FormValue("device_code") + r.FormValue("refresh_token")
+	code := rand.Text()
+	i.grants[code] = &grant{challenge: r.FormValue("code_challenge"), scope: r.FormValue("scope"), spoiled: lenient && !inForm}
+	return Claims{"device_code": code, "user_code": "ABCD", "verification_uri": i.URL + "/verify", "expires_in": 600, "interval": 1}
+}
+
+func (i *Issuer) discovery() Claims {
+	document := Claims{"issuer": i.URL, "jwks_uri": i.URL + "/keys", "authorization_endpoint": i.URL + "/auth", "token_endpoint": i.URL + "/token",
+		"device_authorization_endpoint": i.URL + "/device", "authorization_response_iss_parameter_supported": true}
+	if i.habits.UserInfo != 0 {
+		document["userinfo_endpoint"] = i.URL + "/userinfo"
+	}
+	return document
+}
+
+func (i *Issuer) redeem(r *http.Request) Claims {
+	code, renews := r.FormValue("code")+r.FormValue("device_code")+r.FormValue("refresh_token"), r.Form.Has("refresh_token")
 	g := i.grants[code]
 	switch {
-	case g == nil, !r.Form.Has("refresh_token") && g.challenge != oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")):
+	case g == nil, !renews && g.challenge != oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")):
 		return Claims{"error": "invalid_grant", "error_description": "no grant " + code}
-	case g.claims == nil:
+	case g.claims == nil, g.spoiled:
 		return Claims{"error": "authorization_pending"}
+	case i.habits.RefusesOfflineAt == "/token" && strings.Contains(g.scope, "offline_access"):
+		return Claims{"error": "not_allowed"}
+	case i.habits.RefusesRefreshScope && r.Form.Has("scope"):
+		return Claims{"error": "invalid_scope"}
 	}
-	refresh := "refresh-" + rand.Text()
+	refresh, claims := "refresh-"+rand.Text(), maps.Clone(g.claims)
 	delete(i.grants, code)
 	i.grants[refresh] = g
-	return Claims{"access_token": "unused", "token_type": "Bearer", "refresh_token": refresh,
-		"id_token": i.Sign(jose.SigningKey{Algorithm: jose.EdDSA, Key: i.key}, g.claims)}
+	if i.habits.Thin {
+		claims["groups"] = nil
+	}
+	out := Claims{"access_token": "access-" + refresh, "token_type": "Bearer", "refresh_token": refresh}
+	if !renews || i.habits.RenewsIDToken == nil || i.habits.RenewsIDToken(r.FormValue("scope")) {
+		out["id_token"] = i.Sign(jose.SigningKey{Algorithm: jose.EdDSA, Key: i.key}, claims)
+	}
+	return out
 }

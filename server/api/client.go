@@ -52,8 +52,8 @@ type ClientOptions struct {
 	// KindUnavailable is retried like an outage, and any other is KindUnauthenticated.
 	Authorize func(*http.Request) error
 	// Reauthorize is called when a node refuses the credentials of an attempt that began at sent,
-	// after some request of this client has succeeded. If it reports that Authorize has got others
-	// since, the request is sent again. It may be nil.
+	// after some request of this client has succeeded. If it reports that another attempt may succeed,
+	// the request is sent again, to the next endpoint. It may be nil.
 	Reauthorize func(ctx context.Context, sent time.Time) bool
 	// Logger receives retries at debug level; nil: nothing is logged.
 	Logger *slog.Logger

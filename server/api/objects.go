@@ -221,11 +221,16 @@ func (c *Client) SetAttributes(ctx context.Context, bucket, key string, a SetAtt
 }
 
 // Share returns a link with which anyone can read an object, for whole seconds up to seven days.
-// The link is signed for the node that answered, which Endpoint then returns.
+// The link is signed for the node that answered, which Endpoint then returns. It ends no later
+// than temporary credentials do: see Share.Shortened.
 func (c *Client) Share(ctx context.Context, bucket, key string, life time.Duration) (s Share, err error) {
-	k := objectCall("share", "POST", bucket, key, url.Values{"share": {strconv.FormatInt(int64(life/time.Second), 10)}})
+	seconds := strconv.FormatInt(int64(life/time.Second), 10)
+	k := objectCall("share", "POST", bucket, key, url.Values{"share": {seconds}})
 	k.mutation, k.byKey = false, false
 	err = c.doJSON(ctx, k, &s)
+	if link, bad := url.Parse(s.Path); bad == nil && link.RawQuery != "" { // a node of 0.3.0 does not report it
+		s.Shortened = link.Query().Get("X-Amz-Expires") != seconds
+	}
 	return s, err
 }
 

@@ -69,6 +69,7 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 			return nil, k.fail(ended(ctx, err))
 		}
 		if c.mayReauthorize(err) && c.opts.Reauthorize(ctx, start) && again(ctx, p, c.opts.RetryFor) {
+			k.node = c.nextNode(k) // the fault may be this node's, such as its clock
 			continue
 		}
 		if k.noteOlder(err) {

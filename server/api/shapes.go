@@ -94,6 +94,8 @@ type BucketList struct {
 type Share struct {
 	Path    string    `json:"path"`             // with its query, at the host that was asked
 	Expires time.Time `json:"expires,omitzero"` // zero: the node asks nobody for credentials
+	// Shortened means that it ends earlier than asked, with the temporary credentials that made it.
+	Shortened bool `json:"shortened,omitempty"`
 }
 
 // Object is one object by its path.

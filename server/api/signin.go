@@ -56,6 +56,8 @@ type LoginProvider struct {
 // NewDeviceLogin is the body of POST /login/device.
 type NewDeviceLogin struct {
 	Provider string `json:"provider"`
+	// NoOfflineAccess leaves out the scope offline_access, unless the provider's settings name it.
+	NoOfflineAccess bool `json:"no_offline_access,omitempty"`
 }
 
 // DeviceLogin is a device flow that has begun (RFC 8628).
@@ -144,9 +146,16 @@ func (c *Client) LoginProviders(ctx context.Context) (p LoginProviders, err erro
 	return p, c.doJSON(ctx, &call{op: "providers", method: "GET", path: "/login/providers"}, &p)
 }
 
-// BeginDeviceLogin begins a device flow, which SignIn polls. It needs no credentials.
+// BeginDeviceLogin begins a device flow, which SignIn polls. It needs no credentials. If a poll fails
+// with KindNotSupported, the user may not have offline access: begin again with BeginOnlineDeviceLogin.
 func (c *Client) BeginDeviceLogin(ctx context.Context, provider string) (d DeviceLogin, err error) {
-	return d, c.askProvider(ctx, "sign in", "/login/device", NewDeviceLogin{provider}, &d)
+	return d, c.askProvider(ctx, "sign in", "/login/device", NewDeviceLogin{Provider: provider}, &d)
+}
+
+// BeginOnlineDeviceLogin is BeginDeviceLogin without the scope offline_access. It needs a node of
+// version 0.4.0.
+func (c *Client) BeginOnlineDeviceLogin(ctx context.Context, provider string) (d DeviceLogin, err error) {
+	return d, c.askProvider(ctx, "sign in", "/login/device", NewDeviceLogin{Provider: provider, NoOfflineAccess: true}, &d)
 }
 
 // SignIn returns temporary credentials. It needs no credentials.

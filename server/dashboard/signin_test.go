@@ -80,7 +80,8 @@ func TestEcosystemSignInBehindAProxy(t *testing.T) {
 	}
 	p.do(until(`document.querySelector('input[type="file"]')`), chromedp.SetUploadFiles(chromedp.CSS(`input[type="file"]:not([webkitdirectory])`), []string{note}),
 		press("note.txt"), until(`document.querySelector("pre")?.innerText === "hello"`), press("Close"),
-		press("Actions for note.txt"), press("Share…"), press("Create a link"), until(`document.querySelector("#field-link")?.value`))
+		press("Actions for note.txt"), press("Share…"), press("Create a link"), until(`document.querySelector("#field-link")?.value`),
+		says("dialog .notice", "earlier than you asked"))
 	resp, err := http.Get(look[string](p, `document.querySelector("#field-link").value`))
 	if err != nil {
 		t.Fatal(err)
@@ -95,6 +96,10 @@ func TestEcosystemSignInBehindAProxy(t *testing.T) {
 	if said := p.said(); len(said) > 0 {
 		t.Errorf("the browser's console says: %q", said)
 	}
+
+	t.Log("one refusal does not end a login that is valid")
+	p.do(until(`(window.checks = () => performance.getEntriesByName(new URL("login", location.href).href).length, window.before = checks(),
+		document.dispatchEvent(new Event("login-needed")))`), until(`checks() > before`), says(".who", "ana@example.com"))
 
 	t.Log("after a revocation the provider sends the browser straight back, and then no rule admits it")
 	p.do(press("Cancel"))

@@ -124,9 +124,13 @@ async function start(note) {
 }
 
 addEventListener("hashchange", () => main.isConnected && routeSafely());
-document.addEventListener("login-needed", () => {
-  if (!login?.user || !main.isConnected) return; // a wrong password, which the form tells itself
-  loginPage("Your login has expired. Log in again to continue.");
+let checking = false; // whether a refusal means that the login has ended
+document.addEventListener("login-needed", async () => {
+  if (!login?.user || !main.isConnected || checking) return; // a wrong password, which the form tells itself
+  checking = true;
+  const ended = await get("/login").then((now) => now.user !== login.user, (error) => error.status === 401);
+  checking = false;
+  if (ended) loginPage("Your login has expired. Log in again to continue.");
 });
 document.body.replaceChildren(page);
 finishSignIn().then(start);

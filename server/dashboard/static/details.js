@@ -16,7 +16,8 @@ export async function share(bucket, row, ends) {
   if (!link) return;
   const input = field("Link", { name: "link", value: new URL(located(link.path), location.href).href, readonly: true, onfocus: (event) => event.target.select() },
     link.expires ? `It is valid until ${when(link.expires)}, or until your access key or session is revoked.` : "This node does not require credentials: the link works for anyone who can reach it, as long as the file exists.");
-  await ask({ title: `Share ${row.name}`, action: "Copy the link", fields: [input], submit: () => copy(input.querySelector("input")) });
+  const warnings = link.shortened ? [h("p", { class: "notice", role: "alert" }, "The link ends earlier than you asked, with your session. A longer one needs a permanent access key.")] : [];
+  await ask({ title: `Share ${row.name}`, action: "Copy the link", fields: [...warnings, input], submit: () => copy(input.querySelector("input")) });
 }
 
 // copy takes a field's text to the clipboard. Pages without TLS have no other way than the old one.

@@ -225,7 +225,7 @@ func (s *Service) share(c *gin.Context, bucket, key string, q url.Values) error 
 		}
 		now, life := time.Now(), k.Within(time.Duration(seconds)*time.Second)
 		out.Path += "?" + sigv4.Presign("bucketdb", c.Request.Host, "/objects/"+bucket+"/"+key, k.ID, k.Secret, now, life).Encode()
-		out.Expires = now.Add(life).UTC().Truncate(time.Second)
+		out.Expires, out.Shortened = now.Add(life).UTC().Truncate(time.Second), life < time.Duration(seconds)*time.Second
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, out)
 }

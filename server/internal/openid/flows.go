@@ -4,23 +4,15 @@ import (
 	"context"
 	"crypto/subtle"
 	"errors"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
-	"golang.org/x/oauth2/clientcredentials"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-)
-
-// Errors of PollDevice after which the client polls again (RFC 8628, section 3.5).
-var (
-	ErrPending  = errors.New("authorization_pending")
-	ErrSlowDown = errors.New("slow_down")
 )
 
 // Browser is the state of an authorization code flow, which only the browser that began it may have.
@@ -35,12 +27,7 @@ type Browser struct {
 type Device struct {
 	Code     string `cbor:"1,keyasint"`
 	Verifier string `cbor:"2,keyasint"`
-}
-
-// Grant is what a token endpoint returned.
-type Grant struct {
-	*Token
-	Refresh string // "": it cannot be renewed
+	Scope    string `cbor:"3,keyasint,omitempty"` // as requested
 }
 
 func (c Client) config(m *metadata, scopes ...string) *oauth2.Config {
@@ -68,31 +55,33 @@ func (c Client) BeginBrowser(ctx context.Context, page string) (address string, 
 }
 
 // FinishBrowser redeems the authorization response that a browser has brought back.
-func (c Client) FinishBrowser(ctx context.Context, b Browser, response url.Values) (*Token, error) {
+func (c Client) FinishBrowser(ctx context.Context, b Browser, response url.Values) (g Grant, _ error) {
 	if subtle.ConstantTimeCompare([]byte(response.Get("state")), []byte(b.State)) != 1 {
-		return nil, object.Errorf(object.KindUnauthenticated, "the state is not that of the sign-in which this browser began last")
+		return g, object.Errorf(object.KindUnauthenticated, "the state is not that of the sign-in which this browser began last")
 	}
 	m, err := c.current(ctx)
 	switch issuer := response.Get("iss"); {
 	case err != nil:
-		return nil, err
+		return g, err
 	case issuer != c.issuer && (issuer != "" || m.NamesIssuers):
-		return nil, object.Errorf(object.KindUnauthenticated, "the response comes from the issuer %.200q, not from %s", issuer, c.issuer)
+		return g, object.Errorf(object.KindUnauthenticated, "the response comes from the issuer %.200q, not from %s", issuer, c.issuer)
 	case response.Has("error"):
-		return nil, refusal(response.Get("error"), response.Get("error_description"))
+		return g, refusal(response.Get("error"), response.Get("error_description"))
 	}
-	g, err := c.redeem(ctx, "authorization_code", "code", response.Get("code"), url.Values{"redirect_uri": {b.Page}, "code_verifier": {b.Verifier}})
-	if err != nil {
-		return nil, err
+	resp, err := c.redeem(ctx, "authorization_code", "code", response.Get("code"), url.Values{"redirect_uri": {b.Page}, "code_verifier": {b.Verifier}})
+	if err == nil {
+		g, err = c.grantOf(ctx, resp)
 	}
-	if subtle.ConstantTimeCompare([]byte(g.nonce), []byte(b.Nonce)) != 1 {
-		return nil, invalidToken("its nonce is not that of this sign-in")
+	if err == nil && subtle.ConstantTimeCompare([]byte(g.nonce), []byte(b.Nonce)) != 1 {
+		return Grant{}, invalidToken("its nonce is not that of this sign-in")
 	}
-	return g.Token, nil
+	return g, err
 }
 
-// BeginDevice begins a device flow. The response's DeviceCode is in the returned state, too.
-func (c Client) BeginDevice(ctx context.Context) (*oauth2.DeviceAuthResponse, Device, error) {
+// BeginDevice begins a device flow. The response's DeviceCode is in the returned state, too. With
+// offline it asks for the scope offline_access, without which most providers give no refresh token,
+// unless the provider refuses that.
+func (c Client) BeginDevice(ctx context.Context, offline bool) (*oauth2.DeviceAuthResponse, Device, error) {
 	m, err := c.current(ctx)
 	if err != nil {
 		return nil, Device{}, err
@@ -101,23 +90,23 @@ func (c Client) BeginDevice(ctx context.Context) (*oauth2.DeviceAuthResponse, De
 		return nil, Device{}, object.Errorf(object.KindInvalid, "the provider has no client ID, or does not offer the device flow")
 	}
 	config := c.config(m)
-	if m.Scopes == nil || slices.Contains(m.Scopes, oidc.ScopeOfflineAccess) {
+	if offline && (m.Scopes == nil || slices.Contains(m.Scopes, oidc.ScopeOfflineAccess)) {
 		config = c.config(m, oidc.ScopeOfflineAccess)
 	}
-	d := Device{Verifier: oauth2.GenerateVerifier()}
-	options, transport := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(d.Verifier)}, c.transport
-	if c.authStyle(m) == oauth2.AuthStyleInHeader { // DeviceAuth does not authenticate the client
-		transport = basicAuth{transport, c.settings}
-	} else if c.settings.ClientSecret != "" {
-		options = append(options, oauth2.SetAuthURLParam("client_secret", c.settings.ClientSecret))
-	}
+	d := Device{Verifier: oauth2.GenerateVerifier(), Scope: strings.Join(config.Scopes, " ")}
 	var resp *oauth2.DeviceAuthResponse
-	err = c.exchange(ctx, transport, "", func(ctx context.Context) (err error) {
-		if resp, err = config.DeviceAuth(ctx, options...); err == nil && (resp.DeviceCode == "" || resp.Expiry.IsZero()) {
+	// The form comes first, because Dex reads nothing else here, and says so only to the browser.
+	// Hydra wants the client's ID beside HTTP Basic, and Okta refuses it there.
+	_, err = c.exchange(ctx, []authMethod{inForm, inHeaderWithID, inHeader}, "", func(ctx context.Context) (err error) {
+		resp, err = config.DeviceAuth(ctx, oauth2.S256ChallengeOption(d.Verifier))
+		if err == nil && (resp.DeviceCode == "" || resp.Expiry.IsZero()) {
 			err = errors.New("its device authorization lacks the code or the expiry")
 		}
 		return err
 	})
+	if c.refusesOffline(d, err) {
+		return c.BeginDevice(ctx, false)
+	}
 	if err != nil {
 		return nil, Device{}, err
 	}
@@ -125,98 +114,24 @@ func (c Client) BeginDevice(ctx context.Context) (*oauth2.DeviceAuthResponse, De
 	return resp, d, nil
 }
 
-// PollDevice asks once whether the user has finished a device flow.
+// refusesOffline reports whether a flow may have failed for offline_access, which the provider's
+// settings do not name. Keycloak's code for a user without that role is not_allowed.
+func (c Client) refusesOffline(d Device, err error) bool {
+	return isRefusal(err, "invalid_scope", "not_allowed") &&
+		slices.Contains(strings.Fields(d.Scope), oidc.ScopeOfflineAccess) && !slices.Contains(c.settings.Scopes, oidc.ScopeOfflineAccess)
+}
+
+// PollDevice asks once whether the user has finished a device flow. KindNotSupported: a flow without
+// offline_access may succeed.
 func (c Client) PollDevice(ctx context.Context, d Device) (Grant, error) {
-	return c.redeem(ctx, "urn:ietf:params:oauth:grant-type:device_code", "device_code", d.Code, url.Values{"code_verifier": {d.Verifier}})
-}
-
-// Refresh redeems a refresh token. The grant has the same one unless the provider has replaced it.
-func (c Client) Refresh(ctx context.Context, token string) (Grant, error) {
-	return c.redeem(ctx, "refresh_token", "refresh_token", token, url.Values{})
-}
-
-// redeem sends one request to the token endpoint, and verifies the ID token in the response.
-func (c Client) redeem(ctx context.Context, grantType, name, secret string, params url.Values) (g Grant, _ error) {
-	m, err := c.current(ctx)
+	resp, err := c.redeem(ctx, "urn:ietf:params:oauth:grant-type:device_code", "device_code", d.Code, url.Values{"code_verifier": {d.Verifier}})
+	if c.refusesOffline(d, err) {
+		return Grant{}, object.Errorf(object.KindNotSupported, "sign in without the scope offline_access: %v", err)
+	}
 	if err != nil {
-		return g, err
-	}
-	params.Set("grant_type", grantType)
-	params.Set(name, secret)
-	config := clientcredentials.Config{ClientID: c.settings.ClientID, ClientSecret: c.settings.ClientSecret, TokenURL: m.endpoint.TokenURL,
-		AuthStyle: c.authStyle(m), EndpointParams: params}
-	var resp *oauth2.Token
-	if err := c.exchange(ctx, c.transport, secret, func(ctx context.Context) (err error) { resp, err = config.Token(ctx); return err }); err != nil {
-		return g, err
-	}
-	raw, _ := resp.Extra("id_token").(string)
-	if raw == "" {
-		return g, object.Errorf(object.KindUnauthenticated, "the provider returned no ID token")
-	}
-	if g.Token, err = c.Verify(ctx, raw); err != nil {
 		return Grant{}, err
 	}
-	// OpenID Connect Core, section 3.1.3.7
-	foreign := func(audience string) bool { return !c.accepts(audience) }
-	party := g.Values("azp")
-	if !slices.Contains(g.audiences, c.settings.ClientID) || slices.ContainsFunc(g.audiences, foreign) || len(party) > 0 && party[0] != c.settings.ClientID {
-		return Grant{}, invalidToken("its audience %.200q is not this cluster's client alone", strings.Join(g.audiences, " "))
-	}
-	g.Refresh = resp.RefreshToken
-	return g, nil
-}
-
-// exchange runs one request to an endpoint. Its error never shows the client's secret or another.
-func (c Client) exchange(ctx context.Context, transport http.RoundTripper, secret string, do func(context.Context) error) error {
-	defer c.waitingForEndpoints.leave()
-	if err := c.waitingForEndpoints.enter(); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(oidc.ClientContext(ctx, &http.Client{Transport: transport}), Timeout)
-	defer cancel()
-	err := do(ctx)
-	refused, responded := errors.AsType[*oauth2.RetrieveError](err)
-	switch {
-	case err == nil:
-		return nil
-	case !responded:
-		return unreachable(err)
-	case refused.ErrorCode == ErrPending.Error():
-		return ErrPending
-	case refused.ErrorCode == ErrSlowDown.Error():
-		return ErrSlowDown
-	case refused.ErrorCode == "" || refused.Response.StatusCode >= 500 || refused.Response.StatusCode == http.StatusTooManyRequests:
-		return unreachable(errors.New("it responded " + refused.Response.Status))
-	}
-	description := refused.ErrorDescription
-	for _, hidden := range []string{secret, c.settings.ClientSecret} {
-		if hidden != "" {
-			description = strings.ReplaceAll(description, hidden, "…")
-		}
-	}
-	return refusal(refused.ErrorCode, description)
-}
-
-func refusal(code, description string) error {
-	return object.Errorf(object.KindUnauthenticated, "the identity provider refused with %.40q: %.200q", code, description)
-}
-
-// authStyle is HTTP Basic, which is the default of OpenID Connect, if there is a secret to send.
-func (c Client) authStyle(m *metadata) oauth2.AuthStyle {
-	if c.settings.ClientSecret != "" && (m.AuthMethods == nil || slices.Contains(m.AuthMethods, "client_secret_basic")) {
-		return oauth2.AuthStyleInHeader
-	}
-	return oauth2.AuthStyleInParams
-}
-
-// basicAuth authenticates the client as in RFC 6749, section 2.3.1.
-type basicAuth struct {
-	http.RoundTripper
-	client *control.ProviderSettings
-}
-
-func (b basicAuth) RoundTrip(r *http.Request) (*http.Response, error) {
-	r = r.Clone(r.Context())
-	r.SetBasicAuth(url.QueryEscape(b.client.ClientID), url.QueryEscape(b.client.ClientSecret))
-	return b.RoundTripper.RoundTrip(r)
+	g, err := c.grantOf(ctx, resp)
+	g.Scope = grantedScope(resp, d.Scope)
+	return g, err
 }

@@ -125,6 +125,7 @@ type remote struct {
 	issuer    string
 	transport http.RoundTripper
 	known     atomic.Pointer[metadata]
+	wantsForm atomic.Bool // the token endpoint last accepted the client's secret in the form
 
 	waitingForKeys, waitingForEndpoints limit
 
@@ -137,6 +138,7 @@ type remote struct {
 // metadata is a provider's discovery document and its signing keys.
 type metadata struct {
 	Keys         string   `json:"jwks_uri"`
+	UserInfo     string   `json:"userinfo_endpoint"`
 	Scopes       []string `json:"scopes_supported"`
 	AuthMethods  []string `json:"token_endpoint_auth_methods_supported"`
 	NamesIssuers bool     `json:"authorization_response_iss_parameter_supported"` // RFC 9207
@@ -225,21 +227,8 @@ func (r *remote) fetch(ctx context.Context) (*metadata, error) {
 // fetchKeys returns the public signing keys of a key set. oidc.RemoteKeySet would never forget a
 // withdrawn key, and would fetch the set for every forged token.
 func fetchKeys(ctx context.Context, client *http.Client, address string) (keys []jose.JSONWebKey, _ error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
-	if err != nil {
-		return nil, err
-	}
-	req.Header.Set("Cache-Control", "no-cache")
-	resp, err := client.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s responded %s", address, resp.Status)
-	}
 	var set struct{ Keys []json.RawMessage }
-	if err := json.NewDecoder(resp.Body).Decode(&set); err != nil {
+	if err := getJSON(ctx, client, address, http.Header{"Cache-Control": {"no-cache"}}, &set); err != nil {
 		return nil, err
 	}
 	for _, raw := range set.Keys {
@@ -249,6 +238,32 @@ func fetchKeys(ctx context.Context, client *http.Client, address string) (keys [
 		}
 	}
 	return keys, nil
+}
+
+// errUnusable is in the error of a response that another attempt would get too.
+var errUnusable = errors.New("unusable response")
+
+func getJSON[T any](ctx context.Context, client *http.Client, address string, header http.Header, out *T) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return err
+	}
+	req.Header = header
+	resp, err := client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	switch {
+	case isTransient(resp.StatusCode):
+		return fmt.Errorf("%s responded %s", address, resp.Status)
+	case resp.StatusCode != http.StatusOK:
+		return fmt.Errorf("%w: %s responded %s", errUnusable, address, resp.Status)
+	}
+	if err := json.NewDecoder(resp.Body).Decode(out); err != nil {
+		return fmt.Errorf("%w: %w", errUnusable, err)
+	}
+	return nil
 }
 
 // Check fetches the provider's metadata, and reports whether the settings can work with it.

@@ -183,6 +183,9 @@ func (t *Token) Values(name string) []string {
 	return values
 }
 
+// Has reports whether the token has a claim, with whatever value.
+func (t *Token) Has(name string) bool { return lookup(t.claims, name) != nil }
+
 // lookup finds a nested claim. A name may itself have dots, as "kubernetes.io" does.
 func lookup(claims map[string]json.RawMessage, name string) json.RawMessage {
 	if value, found := claims[name]; found {

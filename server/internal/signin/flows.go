@@ -42,6 +42,10 @@ type state struct {
 
 	// Generation is that of the users when the state was made. A later revocation ends it.
 	Generation uint64 `cbor:"7,keyasint,omitempty"`
+
+	// A renewal has the scope of its grant, and what stands in for claims that a refresh does not bring.
+	Scope string    `cbor:"8,keyasint,omitempty"`
+	Last  admission `cbor:"9,keyasint,omitzero"`
 }
 
 // checkRevoked refuses a flow that began before its user's sessions were revoked.
@@ -113,23 +117,25 @@ func (s *Service) FinishBrowser(c *gin.Context, sealed string, response url.Valu
 	if err != nil {
 		return auth.Key{}, err
 	}
-	t, err := p.client.FinishBrowser(c.Request.Context(), st.Browser, response)
+	g, err := p.client.FinishBrowser(c.Request.Context(), st.Browser, response)
 	if err == nil {
-		err = st.checkRevoked(p, t)
+		err = st.checkRevoked(p, g.Token)
 	}
 	if err != nil {
 		return auth.Key{}, err
 	}
-	return s.issue(c, p, t, auth.Wish{Life: p.Settings.MaxSession})
+	p.complete(c.Request.Context(), &g)
+	k, _, err := s.issue(c, p, g, admission{}, auth.Wish{Life: p.Settings.MaxSession})
+	return k, err
 }
 
 // BeginDevice begins a device flow.
-func (s *Service) BeginDevice(c *gin.Context, name string) (out api.DeviceLogin, _ error) {
-	p, err := s.begin(c, name)
+func (s *Service) BeginDevice(c *gin.Context, in api.NewDeviceLogin) (out api.DeviceLogin, _ error) {
+	p, err := s.begin(c, in.Provider)
 	if err != nil {
 		return out, err
 	}
-	resp, device, err := p.client.BeginDevice(c.Request.Context())
+	resp, device, err := p.client.BeginDevice(c.Request.Context(), !in.NoOfflineAccess)
 	if err != nil {
 		return out, err
 	}
@@ -156,7 +162,8 @@ func (s *Service) PollDevice(c *gin.Context, sealed string) (api.Session, error)
 	case err != nil:
 		return api.Session{}, err
 	}
-	return s.issueRenewable(c, p, g)
+	p.complete(c.Request.Context(), &g)
+	return s.issueRenewable(c, p, g, admission{})
 }
 
 // Renew asks the provider again, so the new credentials follow the user's present claims.
@@ -169,25 +176,29 @@ func (s *Service) Renew(c *gin.Context, sealed string) (api.Session, error) {
 	if err := cmp.Or(auth.CheckRevoked(p.users, st.User, p.Name, st.Generation), s.exchanges.TakeSignIn(st.User)); err != nil {
 		return api.Session{}, err
 	}
-	g, err := p.client.Refresh(c.Request.Context(), st.Refresh)
+	g, err := p.client.Refresh(c.Request.Context(), st.Refresh, st.Scope)
 	if err != nil {
 		return api.Session{}, err
+	}
+	p.complete(c.Request.Context(), &g)
+	if g.Subject = cmp.Or(g.Subject, st.Last.Subject); g.Subject == "" { // a node of 0.3.0 has made the renewal
+		return api.Session{}, object.Errorf(object.KindUnauthenticated, "the provider returned no ID token: sign in again")
 	}
 	if control.FederatedUser(p.Name, g.Subject) != st.User { // OpenID Connect Core, section 12.2
 		return api.Session{}, object.Errorf(object.KindUnauthenticated, "the provider renewed the login of %s for another subject", st.User)
 	}
-	return s.issueRenewable(c, p, g)
+	return s.issueRenewable(c, p, g, st.Last)
 }
 
-func (s *Service) issueRenewable(c *gin.Context, p provider, g openid.Grant) (api.Session, error) {
-	k, err := s.issue(c, p, g.Token, auth.Wish{})
+func (s *Service) issueRenewable(c *gin.Context, p provider, g openid.Grant, last admission) (api.Session, error) {
+	k, admitted, err := s.issue(c, p, g, last, auth.Wish{})
 	if err != nil {
 		return api.Session{}, err
 	}
 	out := SessionOf(k)
 	if g.Refresh != "" {
 		out.Renewal, err = seal.Seal(p.users.SessionSecret, forRenewals,
-			&state{Provider: p.Name, Refresh: g.Refresh, User: k.User, Generation: p.users.Generation})
+			&state{Provider: p.Name, Refresh: g.Refresh, User: k.User, Generation: p.users.Generation, Scope: g.Scope, Last: admitted})
 	}
 	return out, err
 }

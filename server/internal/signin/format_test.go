@@ -2,6 +2,7 @@ package signin
 
 import (
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -19,7 +20,7 @@ func TestSealedFormats(t *testing.T) {
 	}
 	const renewal = "akpUYZsIk9hnfmWNy0Z85Q05Tt3NBfBSsRObbk5cnS-KywmsuHMzBB7xg9mun840J2HCvT6-0Aw"
 	st, err := seal.Open[state](secret, forRenewals, renewal)
-	if err != nil || *st != (state{Provider: "corp", Refresh: "refresh", User: "corp:ana", Generation: 2}) {
+	if err != nil || !reflect.DeepEqual(*st, state{Provider: "corp", Refresh: "refresh", User: "corp:ana", Generation: 2}) {
 		t.Errorf("the renewal is %+v, %v", st, err)
 	}
 	if _, err := seal.Open[state](secret, forDevices, renewal); err == nil {

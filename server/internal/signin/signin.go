@@ -134,25 +134,27 @@ func (s *Service) Exchange(c *gin.Context, v Verified, w auth.Wish) (auth.Key, e
 		rest.SetCaller(c, auth.Identity{User: control.FederatedUser(v.provider.Name, v.Subject)})
 		return auth.Key{}, err
 	}
-	return s.issue(c, v.provider, v.Token, w)
+	k, _, err := s.issue(c, v.provider, openid.Grant{Token: v.Token}, admission{}, w)
+	return k, err
 }
 
 // MaxSession is the longest life of the sessions of the token's provider.
 func (v Verified) MaxSession() time.Duration { return v.provider.Settings.MaxSession }
 
-// issue makes credentials for the subject of a token, and records that caller for the audit log.
-func (s *Service) issue(c *gin.Context, p provider, t *openid.Token, w auth.Wish) (auth.Key, error) {
-	user := control.FederatedUser(p.Name, t.Subject)
+// issue makes credentials for the subject of a grant, and records that caller for the audit log.
+func (s *Service) issue(c *gin.Context, p provider, g openid.Grant, last admission, w auth.Wish) (auth.Key, admission, error) {
+	user := control.FederatedUser(p.Name, g.Subject)
 	rest.SetCaller(c, auth.Identity{User: user})
-	conditions, err := s.admit(c.Request.Context(), p.Provider, t)
+	a, err := s.admit(c.Request.Context(), p.Provider, g, last)
 	if err != nil {
-		return auth.Key{}, err
+		return auth.Key{}, a, err
 	}
-	terms := auth.Terms{User: user, Expires: time.Now().Add(p.Settings.MaxSession).Unix(), Generation: p.users.Generation,
-		Provider: p.Name, Conditions: conditions, Person: t.Person()}
+	terms := auth.Terms{User: user, Expires: time.Unix(a.Confirmed, 0).Add(control.LongestSession).Unix(), Generation: p.users.Generation,
+		Provider: p.Name, Conditions: a.Conditions, Person: a.Person}
+	terms.Expires = min(terms.Expires, time.Now().Add(p.Settings.MaxSession).Unix())
 	k, err := auth.Issue(p.users, terms.Narrow(w))
 	if err == nil {
 		rest.SetCaller(c, k.Identity())
 	}
-	return k, err
+	return k, a, err
 }

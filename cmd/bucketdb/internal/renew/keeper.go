@@ -25,6 +25,8 @@ const (
 	// After a failure the delay doubles up to maxDelay, or to maxRefusedDelay after a refusal. A
 	// changed file ends it.
 	maxDelay, maxRefusedDelay = 8 * time.Second, time.Minute
+	// A refusal of a session is forgotten after so long without another.
+	refusalKept = 4 * maxDelay
 )
 
 // Term is a session with its times by this machine's wall clock.
@@ -71,7 +73,8 @@ type Keeper struct {
 	term      Term
 	sign      func(*http.Request) error
 	changedAt time.Time
-	refused   bool // a node has refused term
+	refusals  int // of term, each of a request that was sent after the one before
+	refusedAt time.Time
 	replaced  bool // term replaces one that was refused
 
 	attempted   chan struct{} // closed and replaced after each attempt
@@ -117,15 +120,30 @@ func (k *Keeper) Authorize(r *http.Request) error {
 	return sign(r)
 }
 
-// Reauthorize is api.ClientOptions.Reauthorize.
+// Reauthorize is api.ClientOptions.Reauthorize. A refusal starts a renewal. It may be the mistake of
+// one node or proxy, so the session stays in use. Each further refusal suspends it for a while.
 func (k *Keeper) Reauthorize(ctx context.Context, sent time.Time) bool {
 	k.mu.Lock()
-	if sent.After(k.changedAt) && !k.refused {
-		if k.refused = true; k.replaced && sent.Sub(k.changedAt) < tick {
+	if sent.After(k.changedAt) && !sent.Before(k.refusedAt) {
+		if !k.refused() {
+			k.refusals = 0
+		}
+		k.refusals, k.refusedAt = k.refusals+1, time.Now()
+		if k.replaced && sent.Sub(k.changedAt) < tick {
+			k.refusals++
 			k.fail(object.Errorf(object.KindUnauthenticated, "the node refuses credentials that were just issued: check its clock"))
 		}
 	}
+	once, attempted := k.refusals == 1 && k.attemptedAt.Before(k.refusedAt), k.attempted
 	k.mu.Unlock()
+	if once {
+		k.wake.Notify()
+		select {
+		case <-attempted:
+		case <-time.After(2 * tick): // the provider may hang
+		case <-ctx.Done():
+		}
+	}
 	_, err := k.signer(ctx)
 	return ctx.Err() == nil && !object.IsKind(err, object.KindUnauthenticated) // the next attempt reports an outage
 }
@@ -156,7 +174,12 @@ func (k *Keeper) signer(ctx context.Context) (func(*http.Request) error, error) 
 	}
 }
 
-func (k *Keeper) usable() bool { return !k.refused && k.term.valid() }
+func (k *Keeper) refused() bool { return k.refusals > 0 && time.Since(k.refusedAt) < refusalKept }
+
+func (k *Keeper) usable() bool {
+	suspended := k.refusals > 1 && time.Since(k.refusedAt) < min(time.Duration(k.refusals)*tick, maxDelay)
+	return !suspended && k.term.valid()
+}
 
 func isTransient(err error) bool {
 	switch object.KindOf(err) {
@@ -184,7 +207,7 @@ func (k *Keeper) run() {
 // isDue reports whether to attempt a renewal now, and logs the end of a session that was not renewed.
 func (k *Keeper) isDue() bool {
 	k.mu.Lock()
-	wanted, failed, before := k.refused || k.term.due(), k.failure != nil, k.file
+	wanted, failed, before := k.refused() || k.term.due(), k.failure != nil, k.file
 	waited := time.Since(k.attemptedAt) >= max(k.delay, tick)
 	if failed && !k.usable() && !k.stranded && k.Patient {
 		k.stranded = true
@@ -218,7 +241,7 @@ func (k *Keeper) attempt() {
 	k.attemptedAt, k.file = time.Now(), file
 	if next.valid() && next.Session.Token != current.Session.Token {
 		k.term, k.sign, k.changedAt = next, next.Session.Credentials().Authorize(), time.Now()
-		k.replaced, k.refused = k.refused, false
+		k.replaced, k.refusals = k.refused(), 0
 		k.Log.Debug("using new temporary credentials", "user", next.Session.User, "access_key", next.Session.AccessKey, "expires", next.Expires)
 	}
 	if err != nil {

@@ -168,6 +168,36 @@ func TestRefusedSessionIsReplacedOnce(t *testing.T) {
 	})
 }
 
+func TestOneRefusalDoesNotEndASessionThatCannotBeRenewed(t *testing.T) {
+	for _, patient := range []bool{false, true} {
+		for _, kind := range []object.Kind{object.KindUnauthenticated, object.KindUnavailable} {
+			synctest.Test(t, func(t *testing.T) {
+				c, path := &cluster{}, filepath.Join(t.TempDir(), "login")
+				c.login(t, path, "ana")
+				k := c.keep(t, c.loginFile(path), patient)
+				c.change(func() { c.failure = object.Errorf(kind, "no renewal") })
+				time.Sleep(5 * time.Second)
+				if again := k.Reauthorize(t.Context(), time.Now()); !again || authorize(k) != nil {
+					t.Fatalf("patient %v, %v: after one refusal: %v, %v", patient, kind, again, authorize(k))
+				}
+				c.change(func() {
+					if strings.Contains(c.log.String(), "no valid credentials") {
+						t.Errorf("the log has %s", &c.log)
+					}
+				})
+				time.Sleep(time.Millisecond)
+				waits := patient || kind == object.KindUnavailable
+				if again := k.Reauthorize(t.Context(), time.Now()); again != waits || authorize(k) == nil {
+					t.Fatalf("patient %v, %v: after two refusals: %v, %v", patient, kind, again, authorize(k))
+				}
+				if time.Sleep(maxDelay); authorize(k) != nil {
+					t.Errorf("the session is never tried again: %v", authorize(k))
+				}
+			})
+		}
+	}
+}
+
 func TestOnlyALoginIsReplacedOrRemoved(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "credentials")
 	if err := errors.Join(CheckReplaceable(path), os.WriteFile(path, []byte(api.NewCredentials().Text()), 0o600)); err != nil {
