@@ -3,6 +3,7 @@ package s3
 import (
 	"crypto/md5"
 	"encoding/base64"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -107,6 +108,44 @@ func TestFilesOfAMountAsObjects(t *testing.T) {
 		wantHeaders(f.ask("HEAD", "/box/e/", ""), "", "X-Amz-Meta-Color", "red", "Etag", `"`+empty)
 		if d, err := f.node.Stat(t.Context(), "box", "d/"); err != nil || d.Inode.Mode != 0o700 || d.Inode.Meta["color"] != "" {
 			t.Errorf("a directory that was copied onto itself is %+v: %v", d.Inode, err)
+		}
+	})
+}
+
+func TestSymlinkOfS3FSIsASymlink(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t)
+		const link = "X-Amz-Meta-Mode: 41471"
+		f.put("link", "a file that the link replaces")
+		for _, c := range []struct{ key, body, mode, target string }{
+			{"link", "../r 5.tar", link, "../r 5.tar"},
+			{"new/longest", strings.Repeat("x", object.MaxSymlink), link, strings.Repeat("x", object.MaxSymlink)},
+			{"too-long", strings.Repeat("x", object.MaxSymlink+1), link, ""},
+			{"empty", "", link, ""},
+			{"binary", "a\x00b", link, ""},
+			{"file", "x", "X-Amz-Meta-Mode: 33188", ""},
+			{"a.rclonelink", "x", "X-Amz-Meta-Mode: 120777", ""},
+		} {
+			put := f.ask("PUT", "/box/"+c.key, c.body, c.mode, "X-Amz-Meta-Uid: 7", "X-Amz-Meta-Mtime: 1000")
+			o, err := f.node.Stat(t.Context(), "box", c.key)
+			if err != nil {
+				t.Fatalf("%s: %d %s: %v", c.key, put.status, put.body, err)
+			}
+			if n := o.Inode; (n.Type == object.TypeSymlink) != (c.target != "") || n.Target != c.target || n.Size != int64(len(c.body)) ||
+				n.UID != 7 || n.Mtime != 1000e9 || c.target != "" && n.Mode != 0o777 {
+				t.Errorf("%s is %+v", c.key, n)
+			}
+			if got := f.ask("GET", "/box/"+c.key, ""); got.body != c.body || got.header.Get("Etag") != fmt.Sprintf(`"%x"`, md5.Sum([]byte(c.body))) {
+				t.Errorf("%s is read as %.40q, %v", c.key, got.body, got.header)
+			}
+		}
+		f.check([]exchange{
+			{"PUT", "/box/damaged", "x", []string{link, "Content-Md5: 1B2M2Y8AsgTpgAmY7PhCfg=="}, 400, "BadDigest"},
+			{"PUT", "/box/link", "x", []string{link, "If-None-Match: *"}, 412, ""},
+			{"PUT", "/box/link", "", []string{"X-Amz-Copy-Source: box/link", "X-Amz-Metadata-Directive: REPLACE", link, "X-Amz-Meta-Uid: 8"}, 200, ""},
+		}...)
+		if got := f.askREST("GET", "/objects/box/link"); got.body != "../r 5.tar" || got.header.Get("Bucketdb-Type") != "symlink" {
+			t.Errorf("after a chown the link is %q, %v", got.body, got.header)
 		}
 	})
 }

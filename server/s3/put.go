@@ -1,9 +1,11 @@
 package s3
 
 import (
+	"bytes"
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/xml"
+	"io"
 	"net/http"
 	"slices"
 	"strconv"
@@ -64,7 +66,17 @@ func (x objectCall) store(b *body, d *description, algorithm string, cond replic
 		d.record.ETag, d.record.Checksum, d.record.Whole = n.ETagValue, telling(d.key(), algorithm+":"+b.sum(algorithm)), true
 		d.seal(n)
 	}}
-	obj, err := x.node.Put(x.ctx, x.bucket, x.key, b.unsummed(), o)
+	content := b.unsummed()
+	if x.statesSymlink(d, b.size) {
+		target, err := io.ReadAll(b) // to its end, which verifies it
+		if err != nil {
+			return nil, err
+		}
+		if content = bytes.NewReader(target); int64(len(target)) == b.size && !bytes.Contains(target, []byte{0}) {
+			o.Symlink = string(target)
+		}
+	}
+	obj, err := x.node.Put(x.ctx, x.bucket, x.key, content, o)
 	if err != nil {
 		return nil, x.conditional(err, cond)
 	}
@@ -75,6 +87,18 @@ func (x objectCall) store(b *body, d *description, algorithm string, cond replic
 	}
 	x.g.door.Received(obj.Inode.ContentLength())
 	return obj.Inode, nil
+}
+
+// statesSymlink reports whether an upload is a symbolic link as s3fs-fuse stores one: st_mode in
+// decimal, and the target as the body. Mounts follow links, so anonymous clients and forms make none.
+// Nor does SSE-C, because a target is not encrypted.
+func (x objectCall) statesSymlink(d *description, size int64) bool {
+	const typeBits, symlink = 0o170000, 0o120000
+	if d.meta["mode"] == "" || x.operation != "PutObject" || x.who.User == "" || d.key() != nil || strings.HasSuffix(x.key, "/") {
+		return false
+	}
+	mode, err := strconv.ParseUint(d.meta["mode"], 10, 16)
+	return err == nil && mode&typeBits == symlink && size > 0 && size <= object.MaxSymlink
 }
 
 // retag replaces the tags of a directory.

@@ -38,6 +38,8 @@ type PutOptions struct {
 	// HasMode, HasUID and HasGID mark Mode, UID and GID as given even if they are 0. If only one of
 	// UID and GID is marked, the other is inherited.
 	HasMode, HasUID, HasGID bool
+	// Symlink makes Put store a symbolic link to this target, and ignore the body, Size and Encryption.
+	Symlink string
 }
 
 // Object is an inode together with its bucket and key.

@@ -61,6 +61,9 @@ func (svc *Service) putObject(
 		return nil, err
 	}
 	isDir := strings.HasSuffix(key, "/")
+	if o.Symlink != "" {
+		return svc.putSymlink(ctx, mut, bucket, key, o)
+	}
 	// A small body has no chunks, so its directory need not be resolved yet.
 	owner, inheritFrom := svc.Coord.RandomPartition(), object.RootInode
 	if isDir || o.Size < 0 || o.Size > object.MaxInline {
@@ -93,6 +96,17 @@ func (svc *Service) putObject(
 		return svc.putDirKey(ctx, mut, bucket, key, o)
 	}
 	return svc.commitObject(ctx, mut, bucket, key, rc, svc.NewPut(ctx, svc.NewInode(ctx, o, rc), o.Cond, ExplicitIn(o)))
+}
+
+// putSymlink stores a symbolic link as a copy of one does, with the target as its inline body.
+func (svc *Service) putSymlink(ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions) (*object.Inode, error) {
+	if strings.HasSuffix(key, "/") || len(o.Symlink) > object.MaxSymlink || strings.Contains(o.Symlink, "\x00") {
+		return nil, object.Errorf(object.KindInvalid, "a symbolic link needs a key that does not end in \"/\", and a target of up to %d bytes without NUL", object.MaxSymlink)
+	}
+	rc := &content.Received{Owner: svc.Coord.RandomPartition(), Body: namespace.Body{Size: int64(len(o.Symlink)), Inline: []byte(o.Symlink)}}
+	node := svc.NewInode(ctx, o, rc)
+	node.Type, node.Target, node.Mode, node.Size = object.TypeSymlink, o.Symlink, 0o777, rc.Body.Size
+	return svc.commitObject(ctx, mut, bucket, key, rc, svc.NewPut(ctx, node, o.Cond, ExplicitIn(o)))
 }
 
 // admit returns where an upload is likely to be stored, or refuses it for the quota before it begins.
