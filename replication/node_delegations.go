@@ -45,6 +45,16 @@ func WithHolder(ctx context.Context, id object.ClientID) context.Context {
 	return coord.WithHolder(ctx, id)
 }
 
+// WithHolderOf is WithHolder for an ID that a user has named. The holder is that of Node.HolderOf.
+func WithHolderOf(ctx context.Context, id object.ClientID, user string) context.Context {
+	return coord.WithHolderOf(ctx, id, user)
+}
+
+// HolderOf returns the holder that a user means by an ID. No other user can name that holder.
+func (n *Node) HolderOf(id object.ClientID, user string) object.ClientID {
+	return n.coord.BindHolder(id, user)
+}
+
 // Delegate returns a page of a directory, with a grant if its leader delegates it.
 func (n *Node) Delegate(ctx context.Context, req DelegationRequest) (*DelegationPage, error) {
 	return byID(ctx, n, req.Dir, func(dir *mirror.Shown) (*DelegationPage, error) { return n.shownPage(ctx, dir, req) },

@@ -242,3 +242,34 @@ func TestRestrictedUsersBatchRemovesOnlyItsOwnDirectories(t *testing.T) {
 		}
 	})
 }
+
+func TestHolderSecretIsWorthlessToAnotherUser(t *testing.T) {
+	t.Parallel()
+	h := newRestrictedHolder(t)
+	ben := clientAt(t, h.addr, api.ClientOptions{Authorize: h.fixture.user("ben").Authorize()})
+	h.grant("ben", "hers", "write")
+	root, stolen := h.roots["hers"], api.WithHolder(t.Context(), &h.holder)
+	g := h.acquire(root).Grant
+	_, _ = ben.RenewDelegations(stolen, root, api.DelegationRenewal{Node: g.Node, Epoch: g.Epoch, Seq: h.seq + 1, End: true}) // it may be refused
+	if !h.renews(g) {
+		t.Fatal("another user has ended the holder's delegations")
+	}
+
+	created := make(chan error, 1)
+	go func() {
+		_, _, err := ben.Create(stolen, root, "new", api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644})
+		created <- err
+	}()
+	check(t, harness.Poll(t.Context(), time.Minute, func() error {
+		if h.renews(g) && len(created) == 0 {
+			return fmt.Errorf("the directory is not recalled")
+		}
+		return nil
+	}))
+	if h.renews(g) {
+		t.Error("another user's change has passed for the holder's own")
+	}
+	_, err := h.user.RenewDelegations(stolen, root, api.DelegationRenewal{Node: g.Node, Epoch: g.Epoch, Seq: h.seq + 1, End: true})
+	check(t, err)
+	check(t, <-created)
+}

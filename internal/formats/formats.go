@@ -52,6 +52,7 @@ const (
 	Mirrors
 	Revisions
 	Recounts
+	BoundHolders
 
 	featureCount
 )
@@ -90,8 +91,9 @@ var table = [featureCount]row{
 	SplitDelegations: {"0.3.0", 21, 19, "delegations in split directories"},
 	Mirrors:          {"0.3.0", 22, 20, "mirrors and path hints"},
 
-	Revisions: {"0.4.0", 23, 21, "format revisions"},
-	Recounts:  {"0.4.0", 23, 21, "raising counts after a recovery"},
+	Revisions:    {"0.4.0", 23, 21, "format revisions"},
+	Recounts:     {"0.4.0", 23, 21, "raising counts after a recovery"},
+	BoundHolders: {"0.4.0", 23, 21, "holders of delegations that are bound to their users"},
 }
 
 // Features returns all features, oldest first.

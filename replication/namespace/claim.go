@@ -34,6 +34,9 @@ type DelegatedPut struct {
 	Batched bool `cbor:"5,keyasint,omitempty"`
 	// Unfilled marks the name, because the holder may queue a Fill. Since formats.QueuedTrees.
 	Unfilled bool `cbor:"6,keyasint,omitempty"`
+	// Unbound is the holder's ID from before the upgrade was finished, for which ID may be reserved
+	// instead. Since formats.BoundHolders.
+	Unbound HolderID `cbor:"7,keyasint,omitzero"`
 }
 
 // NewAttr are attributes that were set between a file's creation and its commit.
@@ -108,14 +111,8 @@ func (s *state) useIDs(d *DelegatedPut) *Result {
 	var session sessionRec
 	s.load(sessionKey(s.holder), &session)
 	session.Seen = max(session.Seen, s.now)
-	if d.ID != 0 {
-		i := slices.IndexFunc(session.Reserved, func(next object.InodeID) bool { return next <= d.ID && sameBirth(next, d.ID) })
-		if i < 0 {
-			return failf(object.KindInvalid, "inode ID %s is used, or was not reserved for this holder", d.ID)
-		}
-		if session.Reserved[i] = d.ID + 1; !sameBirth(d.ID, d.ID+1) {
-			session.Reserved = slices.Delete(session.Reserved, i, i+1)
-		}
+	if d.ID != 0 && !session.spend(d.ID) && !s.spendUnbound(d) {
+		return failf(object.KindInvalid, "inode ID %s is used, or was not reserved for this holder", d.ID)
 	}
 	if d.Reserve {
 		kept := session.Reserved[max(0, len(session.Reserved)+1-maxReserved):]
@@ -125,6 +122,32 @@ func (s *state) useIDs(d *DelegatedPut) *Result {
 		s.store(sessionKey(s.holder), &session)
 	}
 	return nil
+}
+
+// spendUnbound spends an ID that was reserved before holders were bound to their users.
+func (s *state) spendUnbound(d *DelegatedPut) bool {
+	if d.Unbound.IsZero() {
+		return false
+	}
+	var session sessionRec
+	if s.load(sessionKey(d.Unbound), &session); !session.spend(d.ID) {
+		return false
+	}
+	session.Seen = max(session.Seen, s.now)
+	s.store(sessionKey(d.Unbound), &session)
+	return true
+}
+
+// spend takes an ID, and those before it, out of its reserved range. It reports whether there is one.
+func (r *sessionRec) spend(id object.InodeID) bool {
+	i := slices.IndexFunc(r.Reserved, func(next object.InodeID) bool { return next <= id && sameBirth(next, id) })
+	if i < 0 {
+		return false
+	}
+	if r.Reserved[i] = id + 1; !sameBirth(id, id+1) {
+		r.Reserved = slices.Delete(r.Reserved, i, i+1)
+	}
+	return true
 }
 
 func sameBirth(a, b object.InodeID) bool {

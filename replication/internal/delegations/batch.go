@@ -56,6 +56,8 @@ type Call struct {
 	// ctime, which programs may have seen.
 	SeenChange uint64
 	SeenCtime  int64
+
+	unbound namespace.HolderID // see namespace.DelegatedPut
 }
 
 // Batch is a run of calls in one partition. Reserve asks for inode IDs there.
@@ -86,6 +88,11 @@ type Applied struct {
 func (svc *Service) ApplyBatch(ctx context.Context, mut coord.Mutation, b Batch) (Applied, error) {
 	if err := b.check(); err != nil {
 		return Applied{}, err
+	}
+	ctx, unbound := svc.Coord.PinHolder(ctx)
+	b.Calls = slices.Clone(b.Calls)
+	for i := range b.Calls {
+		b.Calls[i].unbound = unbound
 	}
 	if _, err := svc.requireHolder(ctx); err != nil {
 		return Applied{}, err
@@ -340,7 +347,7 @@ func (c Call) step() namespace.Step {
 	switch c.Op {
 	case OpCreate:
 		step.Put = &namespace.Put{Dir: c.Dir, Name: c.Name, Node: dentries.NewInode(c.Node.Type, c.Node), Umasked: c.Node.Umasked,
-			Exclusive: true, Mount: true, Parental: true, Delegated: &namespace.DelegatedPut{ID: c.Inode, Batched: true, Unfilled: c.Unfilled,
+			Exclusive: true, Mount: true, Parental: true, Delegated: &namespace.DelegatedPut{ID: c.Inode, Unbound: c.unbound, Batched: true, Unfilled: c.Unfilled,
 				Attr: &namespace.NewAttr{Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}}}
 		if node := &step.Put.Node; c.SeenCtime > node.Ctime-int64(maxCtimeSkew) && c.SeenCtime < node.Ctime+int64(maxCtimeSkew) {
 			node.Ctime = c.SeenCtime
@@ -391,7 +398,7 @@ func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) 
 		err = svc.commitOne(ctx, mut, c)
 	case c.Op == OpCreate && c.Node.Type == object.TypeRegular:
 		o := types.WriteOptions{Size: int64(len(c.Content)), Attr: c.Attr}
-		_, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, bytes.NewReader(c.Content), o, &namespace.DelegatedPut{ID: c.Inode})
+		_, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, bytes.NewReader(c.Content), o, &namespace.DelegatedPut{ID: c.Inode, Unbound: c.unbound})
 	case c.Op == OpCreate && c.Node.Type == object.TypeDirectory:
 		err = svc.Files.MkdirReserved(ctx, mut, step)
 	case c.Op == OpCreate && split:

@@ -37,6 +37,7 @@ type Creation struct {
 // taken. claimed reports that a file's entry, whose index is the inode's Change, has claimed the
 // directory as asked; its inode IDs from the second on are then reserved, if that was asked for.
 func (svc *Service) Create(ctx context.Context, mut coord.Mutation, c Creation) (n *object.Inode, claimed bool, err error) {
+	ctx, unbound := svc.Coord.PinHolder(ctx)
 	holder, err := svc.requireHolder(ctx)
 	if err != nil {
 		return nil, false, err
@@ -65,7 +66,7 @@ func (svc *Service) Create(ctx context.Context, mut coord.Mutation, c Creation) 
 			c.Dir, claimed = c.Part, claimed && !c.Claim // only a batch claims all parts
 		}
 		claimed = claimed && svc.Coord.KnownSplit(c.Dir) == nil
-		put := &namespace.DelegatedPut{ID: c.ID, Claim: claimed && c.Claim, Reserve: claimed && c.Reserve}
+		put := &namespace.DelegatedPut{ID: c.ID, Unbound: unbound, Claim: claimed && c.Claim, Reserve: claimed && c.Reserve}
 		n, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, c.Body, c.Write, put)
 		return n, (put.Claim || put.Reserve) && err == nil, err
 	}

@@ -26,7 +26,7 @@ var batchOps = map[string]replication.DelegatedOp{
 // batch is POST /fs/delegations/batch?json=. None of its calls can reach the directory of all
 // buckets.
 func (s *Service) batch(c *gin.Context) error {
-	if _, err := requireHolder(c); err != nil {
+	if _, err := s.requireHolder(c); err != nil {
 		return err
 	}
 	q := rest.Query(c)

@@ -28,6 +28,7 @@ type Node interface {
 	CreateDelegated(ctx context.Context, c replication.DelegatedCreation) (_ *object.Inode, claimed bool, _ error)
 	Delegate(ctx context.Context, req replication.DelegationRequest) (*replication.DelegationPage, error)
 	DelegateWithin(ctx context.Context, req replication.DelegationRequest, authorize func([]object.InodeID) error) (*replication.DelegationPage, error)
+	HolderOf(id object.ClientID, user string) object.ClientID
 	RenewDelegations(ctx context.Context, node string, req replication.DelegationRenewal) (*replication.DelegationRenewed, error)
 	RenewDelegationsWithin(ctx context.Context, node string, req replication.DelegationRenewal, authorize func([]object.InodeID) error) (*replication.DelegationRenewed, error)
 	Unclaim(ctx context.Context, claims []replication.DelegationClaim) error
@@ -52,13 +53,13 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", "/fs/delegations/unclaim", rest.Counted, rest.Write|rest.Scoped, s.unclaim)
 }
 
-// requireHolder is Holder for the routes that need one.
-func requireHolder(c *gin.Context) (object.ClientID, error) {
+// requireHolder returns the caller's holder, for the routes that need one.
+func (s *Service) requireHolder(c *gin.Context) (object.ClientID, error) {
 	id, err := rest.Holder(c)
 	if err == nil && id.IsZero() {
 		err = object.Errorf(object.KindInvalid, "the request needs the header %s", api.HeaderHolder)
 	}
-	return id, err
+	return s.Node.HolderOf(id, rest.Caller(c).User), err
 }
 
 // delegate is GET /fs/dirs/:inode/delegation?seq=&cursor=&limit=.
@@ -82,7 +83,7 @@ func (s *Service) delegate(c *gin.Context, dir object.InodeID) error {
 
 // page completes req from the request, and requests the delegation.
 func (s *Service) page(c *gin.Context, req replication.DelegationRequest) (_ *api.DelegatedPage, err error) {
-	if req.Holder, err = requireHolder(c); err != nil {
+	if req.Holder, err = s.requireHolder(c); err != nil {
 		return nil, err
 	}
 	req.Client = replication.DelegationClient{User: rest.Caller(c).User, Address: c.Request.RemoteAddr}
@@ -126,7 +127,7 @@ func leaseOf(l replication.DelegationLease) api.DelegationLease {
 
 // renew is POST /fs/delegations/renew.
 func (s *Service) renew(c *gin.Context) error {
-	holder, err := requireHolder(c)
+	holder, err := s.requireHolder(c)
 	if err != nil {
 		return err
 	}
@@ -182,7 +183,7 @@ func (s *Service) create(c *gin.Context) error {
 }
 
 func (s *Service) parseCreation(c *gin.Context) (ctx context.Context, in api.DelegatedCreate, out replication.DelegatedCreation, err error) {
-	if _, err = requireHolder(c); err != nil {
+	if _, err = s.requireHolder(c); err != nil {
 		return
 	}
 	e, err := rest.ParseEntry(c)

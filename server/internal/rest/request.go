@@ -189,7 +189,7 @@ func HolderContext(c *gin.Context) (context.Context, error) {
 	if err != nil || id.IsZero() {
 		return c.Request.Context(), err
 	}
-	return replication.WithHolder(c.Request.Context(), id), nil
+	return replication.WithHolderOf(c.Request.Context(), id, Caller(c).User), nil
 }
 
 // withGrant adds the grant that a request spends to its context. The ID is a hash of the user and
