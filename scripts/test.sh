@@ -111,6 +111,7 @@ ecosystem)
   compile "${packages[@]}" ./cmd/bucketdb
   # If one of these fails, its test fails too and says why.
   static -C integration/versity build -o /dev/null . || true
+  static -C integration/zitadel build -o /dev/null . || true
   static tool -modfile=scripts/tools/go.mod -n csi-sanity >/dev/null || true
   static run "$(grep -o 'github.com/CycloneDX/[^ ]*' scripts/release.sh)" version >/dev/null || true
   run all -run='^TestEcosystem' -parallel="$cores" "${packages[@]}" || status=$?
