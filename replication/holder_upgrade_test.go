@@ -52,5 +52,22 @@ func TestReservedIDsOutlastTheBindingOfTheirHolder(t *testing.T) {
 		assert.Kind(t, err, object.KindInvalid)
 		_, err = create("ana", "own", bound.ID+1)
 		must(t, err)
+		_, err = create("", "late", bound.ID+2) // as a node does that has not seen the upgrade finish
+		must(t, err)
 	})
+}
+
+// useBoundHolders reserves inode IDs under both IDs of a holder, and spends each under the other.
+func useBoundHolders(t *testing.T, n *Node) {
+	b, err := n.CreateBucket(t.Context(), "bound", "ana")
+	must(t, err)
+	h := newHolder(t, n)
+	create := func(user, name string, id object.InodeID) object.InodeID {
+		made, _, err := n.CreateDelegated(WithHolderOf(h.own(), h.id, user), DelegatedCreation{Dir: b.Root, Name: name,
+			Node: NewNode{Type: object.TypeRegular, Mode: 0o644}, Body: strings.NewReader(""), ID: id, Reserve: id == 0})
+		must(t, err)
+		return made.ID
+	}
+	create("ana", "b", create("", "a", 0)+1)
+	create("", "d", create("ana", "c", 0)+1)
 }

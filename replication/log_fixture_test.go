@@ -161,6 +161,7 @@ func recordFixture(t *testing.T) {
 	n := openNode(t, cfg)
 	usePreviousFeatures(t, n)
 	useRecount(t, n)
+	useBoundHolders(t, n)
 	useForest(t, n)
 	partitions, trimmed := logsOf(t, n)
 	if trimmed {

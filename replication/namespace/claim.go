@@ -111,12 +111,13 @@ func (s *state) useIDs(d *DelegatedPut) *Result {
 	var session sessionRec
 	s.load(sessionKey(s.holder), &session)
 	session.Seen = max(session.Seen, s.now)
-	if d.ID != 0 && !session.spend(d.ID) && !s.spendUnbound(d) {
+	if d.ID != 0 && !session.spend(d.ID) && !s.spendIn(d.Unbound, d.ID) && !s.spendIn(session.Bound, d.ID) {
 		return failf(object.KindInvalid, "inode ID %s is used, or was not reserved for this holder", d.ID)
 	}
 	if d.Reserve {
 		kept := session.Reserved[max(0, len(session.Reserved)+1-maxReserved):]
 		session.Reserved = append(kept, object.NewInodeID(s.part, s.index, 1))
+		s.recordBound(d.Unbound)
 	}
 	if d.ID != 0 || d.Reserve {
 		s.store(sessionKey(s.holder), &session)
@@ -124,18 +125,31 @@ func (s *state) useIDs(d *DelegatedPut) *Result {
 	return nil
 }
 
-// spendUnbound spends an ID that was reserved before holders were bound to their users.
-func (s *state) spendUnbound(d *DelegatedPut) bool {
-	if d.Unbound.IsZero() {
+// spendIn spends an ID that was reserved under the holder's other ID, on the other side of the end of
+// the upgrade.
+func (s *state) spendIn(other HolderID, id object.InodeID) bool {
+	if other.IsZero() {
 		return false
 	}
 	var session sessionRec
-	if s.load(sessionKey(d.Unbound), &session); !session.spend(d.ID) {
+	if s.load(sessionKey(other), &session); !session.spend(id) {
 		return false
 	}
 	session.Seen = max(session.Seen, s.now)
-	s.store(sessionKey(d.Unbound), &session)
+	s.store(sessionKey(other), &session)
 	return true
+}
+
+// recordBound leads a node that has not seen the end of the upgrade yet to the holder's reserved IDs.
+func (s *state) recordBound(unbound HolderID) {
+	if unbound.IsZero() {
+		return
+	}
+	var session sessionRec
+	if s.load(sessionKey(unbound), &session); session.Bound != s.holder {
+		session.Bound, session.Seen = s.holder, max(session.Seen, s.now)
+		s.store(sessionKey(unbound), &session)
+	}
 }
 
 // spend takes an ID, and those before it, out of its reserved range. It reports whether there is one.

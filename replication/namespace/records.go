@@ -305,6 +305,9 @@ type sessionRec struct {
 	Ended bool `cbor:"3,keyasint,omitempty"`
 	// Reserved has the next unused inode ID of each range that was reserved for a holder.
 	Reserved []object.InodeID `cbor:"4,keyasint,omitempty"`
+	// Bound is the ID for which this holder reserves once it is bound to its user. Since
+	// formats.BoundHolders.
+	Bound HolderID `cbor:"5,keyasint,omitzero"`
 }
 
 // UploadRec is a multipart upload under way.
