@@ -7,10 +7,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// startLoops starts the background work of all subsystems.
+// startLoops starts the background work of all subsystems, except for that of startServing.
 func (n *Node) startLoops() {
-	n.cluster.Awake.Start()
-	n.background.Go(func() { n.background.Every(n.cluster.Awake.Tick, func() { n.cluster.Awake.Now() }) })
 	n.recount.Start()
 	n.adopting.Lock()
 	n.startPartitionLoops()
@@ -43,10 +41,8 @@ func (n *Node) startLoops() {
 	n.background.Go(n.rewriter.RunWalks)
 	n.background.Go(n.rewriter.RunReencoding)
 	n.background.Go(n.rewriter.RunCleaner)
-	n.background.Go(n.snapshots.RunSchedules)
 	n.background.Go(n.snapshots.RunSurveys)
 	n.background.Go(n.snapshots.RunReconciler)
-	n.background.Go(n.mirrors.Run)
 	n.background.Go(n.gc.RunMetadataGC)
 	n.background.Go(n.events.RunFeeds)
 	n.background.Go(n.delegations.RunSweeper)
@@ -57,6 +53,16 @@ func (n *Node) startLoops() {
 	n.background.Go(func() { n.copies.Run(n.background.Context()) })
 	n.background.Go(func() { n.pins.Run(n.background.Context()) })
 	n.upgrade.Start()
+}
+
+// startServing starts the time in which clients must renew their leases, and the work that copies trees
+// as clients see them.
+func (n *Node) startServing() {
+	n.cluster.Awake.Start()
+	n.background.Go(func() { n.background.Every(n.cluster.Awake.Tick, func() { n.cluster.Awake.Now() }) })
+	n.background.Go(n.snapshots.RunSchedules)
+	n.background.Go(n.mirrors.Run)
+	n.ready.Store(true)
 }
 
 // startPartitionLoops starts the background work of the partitions that have none yet. The caller

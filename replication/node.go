@@ -107,7 +107,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if err := n.awaitDirectories(ctx, controlIndex); err != nil {
 		return nil, err
 	}
-	n.ready.Store(true)
+	n.startServing()
 	return n, nil
 }
 

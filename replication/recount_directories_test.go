@@ -89,6 +89,9 @@ func TestRecoveredNodeServesIfItCannotPlaceTheDirectories(t *testing.T) {
 					t.Errorf("the node started after %v, want a minute, and waited because %s", took, *reason.Load())
 				}
 				n := s.nodes[0]
+				if counted := n.cluster.Awake.Now(); counted > time.Second {
+					t.Errorf("%v count against the leases of clients that could not renew them", counted)
+				}
 				for range 20 { // so that both paths are cached
 					_, oldErr := n.Stat(ctx, "box", "stale/d/f")
 					_, newErr := n.Stat(ctx, move.bucket, "fresh/d/f")
