@@ -90,6 +90,8 @@ func TestOutageOfUserInfoDoesNotEndALogin(t *testing.T) {
 		f.issuer.Behave(habits{Thin: true, UserInfo: 503})
 		f.renew(&s)
 		f.renew(&s)
+		f.issuer.Behave(habits{Thin: true, UserInfo: 302}) // no outage, so it preserves no role
+		f.refused(api.NewSession{Renewal: s.Renewal}, object.KindPermission, "no rule")
 	})
 }
 

@@ -121,7 +121,7 @@ func (c Client) Complete(ctx context.Context, g *Grant) {
 		return getJSON(ctx, &http.Client{Transport: c.transport}, m.UserInfo, http.Header{"Authorization": {"Bearer " + g.access}}, &claims)
 	})
 	if err != nil {
-		g.Partial = g.Partial || !errors.Is(err, errUnusable)
+		g.Partial = g.Partial || !errors.As(err, new(unusable))
 		return
 	}
 	var subject string

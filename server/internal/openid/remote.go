@@ -97,10 +97,10 @@ type bounded struct {
 
 func (b bounded) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := control.CheckProviderURL("provider's endpoint", r.URL.String()); err != nil {
-		return nil, err
+		return nil, unusable{err}
 	}
 	if r.URL.Scheme != "https" && !b.local {
-		return nil, errors.New("the provider's endpoint must use https, as its issuer does")
+		return nil, unusable{errors.New("the provider's endpoint must use https, as its issuer does")}
 	}
 	resp, err := b.RoundTripper.RoundTrip(r)
 	if err != nil {
@@ -110,9 +110,9 @@ func (b bounded) RoundTrip(r *http.Request) (*http.Response, error) {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse+1))
 	switch {
 	case resp.StatusCode/100 == 3:
-		return nil, fmt.Errorf("it redirects to %.100q, and redirects are not followed", resp.Header.Get("Location"))
+		return nil, unusable{fmt.Errorf("it redirects to %.100q, and redirects are not followed", resp.Header.Get("Location"))}
 	case len(body) > maxResponse:
-		return nil, fmt.Errorf("its response has more than %d bytes", maxResponse)
+		return nil, unusable{fmt.Errorf("its response has more than %d bytes", maxResponse)}
 	case err != nil:
 		return nil, err
 	}
@@ -240,8 +240,10 @@ func fetchKeys(ctx context.Context, client *http.Client, address string) (keys [
 	return keys, nil
 }
 
-// errUnusable is in the error of a response that another attempt would get too.
-var errUnusable = errors.New("unusable response")
+// unusable marks an error that another attempt would get too.
+type unusable struct{ error }
+
+func (u unusable) Unwrap() error { return u.error }
 
 func getJSON[T any](ctx context.Context, client *http.Client, address string, header http.Header, out *T) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
@@ -258,10 +260,10 @@ func getJSON[T any](ctx context.Context, client *http.Client, address string, he
 	case isTransient(resp.StatusCode):
 		return fmt.Errorf("%s responded %s", address, resp.Status)
 	case resp.StatusCode != http.StatusOK:
-		return fmt.Errorf("%w: %s responded %s", errUnusable, address, resp.Status)
+		return unusable{fmt.Errorf("%s responded %s", address, resp.Status)}
 	}
 	if err := json.NewDecoder(resp.Body).Decode(out); err != nil {
-		return fmt.Errorf("%w: %w", errUnusable, err)
+		return unusable{fmt.Errorf("unusable response: %w", err)}
 	}
 	return nil
 }
