@@ -125,7 +125,7 @@ func (k *Keeper) Authorize(r *http.Request) error {
 func (k *Keeper) Reauthorize(ctx context.Context, sent time.Time) bool {
 	k.mu.Lock()
 	if sent.After(k.changedAt) && !sent.Before(k.refusedAt) {
-		if !k.refused() {
+		if sent.Sub(k.refusedAt) >= refusalKept { // however long the request took
 			k.refusals = 0
 		}
 		k.refusals, k.refusedAt = k.refusals+1, time.Now()
