@@ -144,6 +144,10 @@ func TestSymlinkOfS3FSIsASymlink(t *testing.T) {
 			{"PUT", "/box/link", "x", []string{link, "If-None-Match: *"}, 412, ""},
 			{"PUT", "/box/link", "", []string{"X-Amz-Copy-Source: box/link", "X-Amz-Metadata-Directive: REPLACE", link, "X-Amz-Meta-Uid: 8"}, 200, ""},
 		}...)
+		f.ask("PUT", "/box/secret", "x", link, "X-Amz-Server-Side-Encryption: AES256") // refused by a node without a key
+		if o, err := f.node.Stat(t.Context(), "box", "secret"); err == nil && o.Inode.SSE == nil {
+			t.Error("a request for encryption has stored plain text")
+		}
 		if got := f.askREST("GET", "/objects/box/link"); got.body != "../r 5.tar" || got.header.Get("Bucketdb-Type") != "symlink" {
 			t.Errorf("after a chown the link is %q, %v", got.body, got.header)
 		}

@@ -91,10 +91,10 @@ func (x objectCall) store(b *body, d *description, algorithm string, cond replic
 
 // statesSymlink reports whether an upload is a symbolic link as s3fs-fuse stores one: st_mode in
 // decimal, and the target as the body. Mounts follow links, so anonymous clients and forms make none.
-// Nor does SSE-C, because a target is not encrypted.
+// Nor does a request for encryption, because a target is not encrypted.
 func (x objectCall) statesSymlink(d *description, size int64) bool {
 	const typeBits, symlink = 0o170000, 0o120000
-	if d.meta["mode"] == "" || x.operation != "PutObject" || x.who.User == "" || d.key() != nil || strings.HasSuffix(x.key, "/") {
+	if d.meta["mode"] == "" || x.operation != "PutObject" || x.who.User == "" || d.encryption != nil || strings.HasSuffix(x.key, "/") {
 		return false
 	}
 	mode, err := strconv.ParseUint(d.meta["mode"], 10, 16)
