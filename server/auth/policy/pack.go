@@ -39,6 +39,17 @@ func PackSession(raw []byte) (string, error) {
 	return `{"Statement":[` + strings.Join(kept, ",") + `]}`, nil
 }
 
+// packedStatement is a writtenStatement that is encoded without its empty elements.
+type packedStatement struct {
+	Sid                   string `json:",omitzero"`
+	Effect                string
+	Principal             json.RawMessage             `json:",omitzero"`
+	NotPrincipal          json.RawMessage             `json:",omitzero"`
+	Action, NotAction     texts                       `json:",omitzero"`
+	Resource, NotResource texts                       `json:",omitzero"`
+	Condition             map[string]map[string]texts `json:",omitzero"`
+}
+
 // packStatement returns "" for a statement that applies to no request.
 func packStatement(raw []byte) (string, error) {
 	var w writtenStatement
@@ -71,7 +82,7 @@ func packStatement(raw []byte) (string, error) {
 	var packed bytes.Buffer
 	e := json.NewEncoder(&packed)
 	e.SetEscapeHTML(false)
-	if err := e.Encode(w); err != nil {
+	if err := e.Encode(packedStatement(w)); err != nil {
 		return "", err
 	}
 	_, err = parseStatement(packed.Bytes(), (*statement).readSessionScope)

@@ -66,13 +66,13 @@ type written struct {
 }
 
 type writtenStatement struct {
-	Sid                   string `json:",omitzero"`
+	Sid                   string
 	Effect                string
-	Principal             json.RawMessage             `json:",omitzero"`
-	NotPrincipal          json.RawMessage             `json:",omitzero"`
-	Action, NotAction     texts                       `json:",omitzero"`
-	Resource, NotResource texts                       `json:",omitzero"`
-	Condition             map[string]map[string]texts `json:",omitzero"`
+	Principal             json.RawMessage
+	NotPrincipal          json.RawMessage
+	Action, NotAction     texts
+	Resource, NotResource texts
+	Condition             map[string]map[string]texts
 }
 
 func invalid(format string, args ...any) error {

@@ -97,7 +97,7 @@ func (s *Service) finishBrowser(c *gin.Context, in api.BrowserReturn) error {
 
 // beginDevice is POST /login/device.
 func (s *Service) beginDevice(c *gin.Context, in api.NewDeviceLogin) error {
-	out, err := s.SignIn.BeginDevice(c, in)
+	out, err := s.SignIn.BeginDeviceLogin(c, in)
 	if err != nil {
 		return err
 	}

@@ -129,8 +129,13 @@ func (s *Service) FinishBrowser(c *gin.Context, sealed string, response url.Valu
 	return k, err
 }
 
-// BeginDevice begins a device flow.
-func (s *Service) BeginDevice(c *gin.Context, in api.NewDeviceLogin) (out api.DeviceLogin, _ error) {
+// BeginDevice is BeginDeviceLogin with a provider's name alone.
+func (s *Service) BeginDevice(c *gin.Context, name string) (api.DeviceLogin, error) {
+	return s.BeginDeviceLogin(c, api.NewDeviceLogin{Provider: name})
+}
+
+// BeginDeviceLogin begins a device flow.
+func (s *Service) BeginDeviceLogin(c *gin.Context, in api.NewDeviceLogin) (out api.DeviceLogin, _ error) {
 	p, err := s.begin(c, in.Provider)
 	if err != nil {
 		return out, err
