@@ -29,7 +29,9 @@ function rowOf(m) {
 
 /** @param {Mirror[]} [mirrors] @returns {string} a sentence about the worst of them, or "" if all are well */
 export function mirrorProblem(mirrors = []) {
-  const failing = mirrors.find((m) => m.failing), behind = mirrors.find((m) => m.behind);
+  // A source's error says what to do, and a promoted target's only points to it.
+  const failing = mirrors.find((m) => m.failing && m.state !== "promoted") ?? mirrors.find((m) => m.failing);
+  const behind = mirrors.find((m) => m.behind);
   if (failing) return `The mirror of ${failing.bucket} is failing: ${failing.last_error}`;
   return behind ? `The mirror of ${behind.bucket} is ${duration(behind.lag_seconds)} behind.` : "";
 }
