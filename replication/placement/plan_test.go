@@ -86,8 +86,9 @@ func TestMovesLeastCatches(t *testing.T) {
 	}
 }
 
-// TestJoinAndLeave: among equal nodes a join moves exactly what the newcomer
-// gets, which is its fair share rounded down or up; a leave and a drain exactly what the leaver had.
+// TestJoinAndLeave: among equal nodes a join moves exactly what the newcomer gets, which is its fair
+// share rounded down or up. A leave and a drain move exactly what the leaver had, unless no balanced
+// map allows that: the nodes that have room may hold the leaver's partitions already.
 func TestJoinAndLeave(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		count, rf := rapid.IntRange(3, 50).Draw(t, "nodes"), rapid.IntRange(1, 3).Draw(t, "rf")
@@ -101,14 +102,12 @@ func TestJoinAndLeave(t *testing.T) {
 			t.Fatalf("the join moved %d replicas, the newcomer has %d, its fair share is up to %d", n, got, fair)
 		}
 		who := rapid.IntRange(0, count).Draw(t, "leaver")
-		if count < rf {
-			return
-		}
-		drained := slices.Clone(nodes)
+		staying, drained := slices.Delete(slices.Clone(nodes), who, who+1), slices.Clone(nodes)
 		drained[who].Weight = 0
-		for _, rest := range [][]Node{slices.Delete(slices.Clone(nodes), who, who+1), drained} {
+		for _, rest := range [][]Node{staying, drained} {
 			left := mustPlan(t, rest, rf, joined)
-			if n, had := came(joined.Partitions, left.Partitions), loads(joined.Partitions)[nodes[who].ID]; n != had {
+			n, had := came(joined.Partitions, left.Partitions), loads(joined.Partitions)[nodes[who].ID]
+			if n < had || n > had && cheaper(staying, rf, joined.Partitions, left.Partitions) {
 				t.Fatalf("the leave moved %d replicas, the leaver had %d", n, had)
 			}
 			if n := loads(left.Partitions)[nodes[who].ID]; n != 0 {
