@@ -164,6 +164,19 @@ func TestDownFailsFastAndComesBack(t *testing.T) {
 	})
 }
 
+// A node may restart just before it is found faulty. Its new connection must not count as unstable.
+func TestInterruptEndsOnlyCallsInFlight(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		s, bk := NewSecret(), &book{}
+		a := open(t, bk, Options{Node: "a", Secrets: []Secret{s}})
+		open(t, bk, Options{Node: "b", Secrets: []Secret{s}})
+		for range 3 {
+			must(t, echo(t, a, "b", "x"))
+			a.Interrupt("b")
+		}
+	})
+}
+
 // TestCutAnywhere cuts the connection after each byte of greeting and call, in
 // both directions: every call ends, with an error that is honest about what it knows.
 func TestCutAnywhere(t *testing.T) {

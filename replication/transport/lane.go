@@ -140,7 +140,7 @@ func (l *lane) connected() {
 		link, err := l.dial(l.p.ctx)
 		if err == nil {
 			err = l.serve(link)
-			if failures++; time.Since(began) > laneStable {
+			if failures++; time.Since(began) > laneStable || errors.Is(err, errInterrupted) {
 				failures, up, warned = 0, time.Now(), false
 			}
 		} else {

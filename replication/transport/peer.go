@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -147,6 +148,9 @@ func (n *Node) Stalls(node string) bool {
 	})
 }
 
+// errInterrupted ends a connection that has not failed by itself, so its lane dials again at once.
+var errInterrupted = errors.New("is faulty")
+
 // Interrupt ends the calls in flight to a node, as the loss of their connection would.
 func (n *Node) Interrupt(node string) {
 	n.mu.RLock()
@@ -156,6 +160,6 @@ func (n *Node) Interrupt(node string) {
 		return
 	}
 	if l := p.call.ready(); l != nil {
-		l.fail(unavailable("node %s is faulty", node))
+		l.fail(unavailable("node %s %w", node, errInterrupted))
 	}
 }

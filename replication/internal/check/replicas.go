@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -24,6 +25,8 @@ const (
 	concurrentComparisons = 4
 	// compareAttempts allows for a replica that moves, restarts or skips the marker by a snapshot.
 	compareAttempts = 2
+	// retryPause precedes the second attempt. In that time a lost connection is dialed again.
+	retryPause = time.Second
 	// captureTimeout bounds the request to capture, which does no I/O.
 	captureTimeout = 10 * time.Second
 	// digestTimeout bounds the hashing of one replica, so that a hung disk is reported.
@@ -83,6 +86,9 @@ func (run *comparison) comparePartition(ctx context.Context, id object.Partition
 			return err
 		}
 		if err != nil || len(failures) > 0 && attempt < compareAttempts {
+			if err := wait.Sleep(ctx, retryPause); err != nil {
+				return err
+			}
 			continue
 		}
 		run.record(id, digests, failures)
