@@ -101,6 +101,7 @@ type Cache struct {
 	packing
 	changing map[object.InodeID]*flux
 	changed  recentFiles
+	plain    plainFiles
 	exclusive
 	queue *queue.Queue
 	deferral

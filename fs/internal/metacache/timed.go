@@ -133,8 +133,9 @@ func (c *Cache) NoteChange(ino object.InodeID, index uint64, some ...Kind) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.logChange(object.Spot{Dir: ino}, index, some...)
+	c.forgetXattrs(ino)
 	if d := c.timed[ino]; d != nil {
-		d.attr, d.noXattrs = nil, Stamp{}
+		d.attr = nil
 	}
 }
 
@@ -172,7 +173,7 @@ func (c *Cache) InvalidateAll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.invalidate(Listings, FileAttrs, DirAttrs)
-	c.lostGen = c.gen
+	c.lostGen, c.plain = c.gen, plainFiles{}
 	for _, d := range c.timed {
 		c.drop(d)
 	}
@@ -240,26 +241,4 @@ func (c *Cache) Get(ino object.InodeID) (*object.Inode, time.Duration) {
 		return nil, 0
 	}
 	return d.attr, c.Left(d.attrStamp)
-}
-
-// PutXattrs caches whether an inode has no extended attributes, unless it has changed since. One
-// that a delegation covers gets a record for that only if it is open.
-func (c *Cache) PutXattrs(n *object.Inode, s Stamp, open bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch d := c.timed[n.ID]; {
-	case c.outdated(n, s):
-	case len(n.Xattrs) == 0 && (open || c.cachedAttr(n.ID) == nil):
-		c.update(n.ID, func(d *record) { d.noXattrs = s })
-	case len(n.Xattrs) > 0 && d != nil:
-		d.noXattrs = Stamp{}
-	}
-}
-
-// HasNoXattrs reports whether the inode is cached as having no extended attributes.
-func (c *Cache) HasNoXattrs(ino object.InodeID) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	d := c.timed[ino]
-	return d != nil && c.Left(d.noXattrs) > 0
 }
