@@ -118,3 +118,31 @@ func TestUnmountOfAStoppedMountReturns(t *testing.T) {
 		t.Errorf("a program that still uses the mount gets %v, want ENOTCONN", err)
 	}
 }
+
+// Each attempt opens the root to flush the mount, which inotify shows.
+func TestUnmountTriesABusyMountAgain(t *testing.T) {
+	t.Parallel()
+	need.Root(t)
+	need.FUSE(t)
+	n := startNode(t)
+	cli(t, n, "mb", "box")
+	m := mount(t, n, "box")
+	held, err := unix.Open(m.Dir, unix.O_PATH|unix.O_CLOEXEC, 0)
+	check(t, err)
+	defer unix.Close(held)
+	watch, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
+	check(t, err)
+	defer unix.Close(watch)
+	_, err = unix.InotifyAddWatch(watch, m.Dir, unix.IN_OPEN|unix.IN_CLOSE) // equal events in a row would merge
+	check(t, err)
+
+	out, err := exec.Command(bin(t), "umount", m.Dir).CombinedOutput()
+	if err == nil || strings.Count(string(out), "busy") != 1 || !harness.Mounted(m.Dir) {
+		t.Fatalf("%v; mounted: %t\n%s", err, harness.Mounted(m.Dir), out)
+	}
+	size, err := unix.Read(watch, make([]byte, 4096))
+	check(t, err)
+	if attempts := size / (2 * unix.SizeofInotifyEvent); attempts < 2 {
+		t.Errorf("umount gave up after %d attempts", attempts)
+	}
+}

@@ -17,11 +17,12 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
 func (a *app) umountCommand() *cobra.Command {
 	var lazy, force bool
-	var wait time.Duration
+	var limit time.Duration
 	c := &cobra.Command{
 		Use:     "umount DIR",
 		Aliases: []string{"unmount"},
@@ -31,16 +32,16 @@ If something cannot be stored, fail and leave it mounted; --lazy unmounts in any
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			switch {
-			case wait <= 0 || c.Flags().Changed("wait") && (force || !lazy):
+			case limit <= 0 || c.Flags().Changed("wait") && (force || !lazy):
 				return cli.Usagef("--wait takes a positive duration, and needs --lazy without --force")
 			case force:
 				return forceUnmount(args[0], lazy)
 			}
-			return a.flushAndUnmount(c.Context(), args[0], lazy, wait)
+			return a.unmountWhenIdle(c.Context(), args[0], lazy, limit)
 		},
 	}
 	c.Flags().BoolVar(&lazy, "lazy", false, "detach the mount now, and end it once it is no longer in use")
-	c.Flags().DurationVar(&wait, "wait", 30*time.Second, "with --lazy, how long to wait for data to be stored before failing")
+	c.Flags().DurationVar(&limit, "wait", 30*time.Second, "with --lazy, how long to wait for data to be stored before failing")
 	c.Flags().BoolVar(&force, "force", false, "abort a hung mount without waiting for its data, which may be lost (root only)")
 	return c
 }
@@ -79,9 +80,27 @@ func forceUnmount(dir string, lazy bool) error {
 	return explainUnmount(dir, err)
 }
 
+// longestBusyPause limits the pauses between attempts to unmount, which double.
+const longestBusyPause = 400 * time.Millisecond
+
+// errMountBusy marks an unmount that the kernel refused. A failed flush never has it, because a second
+// flush would not report the loss.
+var errMountBusy = errors.New("device or resource busy")
+
+// unmountWhenIdle is flushAndUnmount, tried again for a moment while the mount is busy. Programs that
+// walk all mounts keep one busy for that long, and so may the mount's own replay for --notify.
+func (a *app) unmountWhenIdle(ctx context.Context, dir string, lazy bool, limit time.Duration) error {
+	for pause := 20 * time.Millisecond; ; pause *= 2 {
+		err := a.flushAndUnmount(ctx, dir, lazy, limit)
+		if !errors.Is(err, errMountBusy) || pause > longestBusyPause || wait.Sleep(ctx, pause) != nil {
+			return err
+		}
+	}
+}
+
 // flushAndUnmount returns nil only if dir is unmounted and all data written through it is stored,
-// or the mount was dead already, of which it warns. wait bounds the flush of a lazy unmount.
-func (a *app) flushAndUnmount(ctx context.Context, dir string, lazy bool, wait time.Duration) error {
+// or the mount was dead already, of which it warns. limit bounds the flush of a lazy unmount.
+func (a *app) flushAndUnmount(ctx context.Context, dir string, lazy bool, limit time.Duration) error {
 	root := holdRoot(dir)
 	if root == nil {
 		return explainUnmount(dir, unmount(ctx, dir, lazy))
@@ -92,12 +111,12 @@ func (a *app) flushAndUnmount(ctx context.Context, dir string, lazy bool, wait t
 			return explainUnmount(dir, err)
 		}
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, wait)
+		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
 	err := flushMount(ctx, root)
-	if errors.Is(err, unix.ENOTCONN) {
-		fmt.Fprintf(a.io.err, "bucketdb: warning: the mount on %s had died: data that programs had not closed or synced may be lost\n", cli.Quote(dir))
+	died := errors.Is(err, unix.ENOTCONN)
+	if died {
 		err = nil
 	}
 	if !lazy {
@@ -109,6 +128,9 @@ func (a *app) flushAndUnmount(ctx context.Context, dir string, lazy bool, wait t
 		if err := unmount(ctx, dir, false); err != nil {
 			return explainUnmount(dir, err)
 		}
+	}
+	if died {
+		fmt.Fprintf(a.io.err, "bucketdb: warning: the mount on %s had died: data that programs had not closed or synced may be lost\n", cli.Quote(dir))
 	}
 	if err != nil {
 		return cli.Advise(fmt.Errorf("%s is unmounted, but its data may not all be stored: %w", dir, err), "The mount's log names any file that was lost.")
@@ -181,13 +203,19 @@ func unmount(ctx context.Context, dir string, lazy bool) error {
 		if lazy {
 			flags = unix.MNT_DETACH
 		}
-		return unix.Unmount(dir, flags)
+		if err := unix.Unmount(dir, flags); err != unix.EBUSY {
+			return err
+		}
+		return errMountBusy
 	}
 	args := []string{"-u", "--", dir}
 	if lazy {
 		args = []string{"-u", "-z", "--", dir}
 	}
 	out, err := exec.CommandContext(ctx, "fusermount3", args...).CombinedOutput()
+	if err != nil && strings.Contains(strings.ToLower(string(out)), errMountBusy.Error()) {
+		return errMountBusy
+	}
 	if err != nil && len(out) > 0 {
 		return errors.New(strings.TrimPrefix(strings.TrimSpace(string(out)), "fusermount3: "))
 	}
