@@ -2,8 +2,10 @@ package integration
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -49,4 +51,42 @@ func TestMountTakesUpAChangedCredentialsFile(t *testing.T) {
 	}
 	addKey("")
 	check(t, write())
+}
+
+// The cluster would refuse the queued creates from another user.
+func TestWritebackMountKeepsItsUser(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "-partitions", "2", "-require-auth")
+	admin := client(t, n, api.ClientOptions{Authorize: rootOf(t, n).Authorize()})
+	_, err := admin.CreateBucket(t.Context(), "box", "")
+	check(t, err)
+	for _, user := range []string{"first", "second"} {
+		check(t, errors.Join(admin.AddUser(t.Context(), user), admin.Grant(t.Context(), user, api.Grant{Bucket: "box", Role: "write"})))
+	}
+	path := filepath.Join(t.TempDir(), "key")
+	addKey := func(user, instead string) string {
+		key, err := admin.AddKey(t.Context(), user, instead)
+		check(t, errors.Join(err, os.WriteFile(path+".new", []byte(key.Text()), 0o600), os.Rename(path+".new", path)))
+		return key.AccessKey
+	}
+	first := addKey("first", "")
+	m, files := mount(t, n, "box", "--credentials-file", path, "--writeback"), 0
+	createUntilLogged := func(texts ...string) {
+		t.Helper()
+		eventually(t, texts[0], func() bool {
+			for range 5 {
+				check(t, os.WriteFile(fmt.Sprint(m.Dir, "/", files), []byte("text"), 0o644))
+				files++
+			}
+			log := m.Log(1 << 20)
+			return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(log, text) })
+		})
+	}
+	createUntilLogged("mounted")
+	createUntilLogged("another user's key", addKey("second", ""))
+	createUntilLogged(addKey("first", first))
+	cli(t, n, "umount", m.Dir)
+	for i := range files {
+		wantObjectBytes(t, admin, "box", fmt.Sprint(i), []byte("text"))
+	}
 }

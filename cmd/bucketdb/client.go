@@ -57,7 +57,7 @@ func (a *app) client(o api.ClientOptions) (*api.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.Authorize, o.Reauthorize = file.authorize, file.reauthorize
+	o.Authorize, o.Reauthorize, a.keyFile = file.authorize, file.reauthorize, file
 	return a.clientAs(nil, o)
 }
 

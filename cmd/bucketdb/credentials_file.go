@@ -21,6 +21,8 @@ const (
 	// refused: a rotation revokes the old key before the new one can be stored.
 	rotationGrace = 3 * time.Second
 	rotationPoll  = 20 * time.Millisecond
+	// identifyTimeout bounds the question whose a new key is. It ends well within the grace.
+	identifyTimeout = time.Second
 )
 
 // credentialsFile authorizes requests with what a file contains now. It is safe for concurrent use.
@@ -37,15 +39,36 @@ type credentialsFile struct {
 	readAt    time.Time
 	reading   bool
 	failing   bool // the last read failed, and was logged
+
+	// Set by keepUser.
+	client  *api.Client
+	user    string
+	foreign api.Credentials // the last key that was another user's
 }
+
+// trialKey marks the context of a request that is signed with a key from the file that is not in use.
+type trialKey struct{}
 
 func followCredentials(path string, first api.Credentials, log *slog.Logger) (*credentialsFile, error) {
 	path, err := filepath.Abs(path) // a mount in the background leaves its directory
 	return &credentialsFile{path: path, log: log, current: first, sign: first.Authorize(), readAt: time.Now()}, err
 }
 
+// keepUser makes f ignore the keys of other users from now on. The cluster accepts the calls that a
+// mount has queued only from the user for whom it queued them. client must be the one that f serves.
+func (f *credentialsFile) keepUser(ctx context.Context, client *api.Client) error {
+	login, err := client.WhoAmI(ctx)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.client, f.user = client, login.User
+	return err
+}
+
 // authorize is api.ClientOptions.Authorize.
 func (f *credentialsFile) authorize(r *http.Request) error {
+	if key, ok := r.Context().Value(trialKey{}).(api.Credentials); ok {
+		return key.Authorize()(r)
+	}
 	f.mu.Lock()
 	f.rereadAfter(rereadEvery)
 	sign := f.sign
@@ -55,6 +78,9 @@ func (f *credentialsFile) authorize(r *http.Request) error {
 
 // reauthorize is api.ClientOptions.Reauthorize. After the grace, it waits only for one read.
 func (f *credentialsFile) reauthorize(ctx context.Context, sent time.Time) bool {
+	if ctx.Value(trialKey{}) != nil {
+		return false
+	}
 	for start := time.Now(); ; {
 		f.mu.Lock()
 		changed := !f.changedAt.Before(sent)
@@ -88,6 +114,9 @@ func (f *credentialsFile) reread() {
 	if err == nil && info.Mode().IsRegular() { // a pipe can be read only once
 		found, err = readCredentials(f.path)
 	}
+	if found != nil && !f.admits(*found) {
+		found = nil
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err != nil && !f.failing {
@@ -98,4 +127,32 @@ func (f *credentialsFile) reread() {
 		f.current, f.sign, f.changedAt, f.refusedAt = *found, found.Authorize(), time.Now(), time.Time{}
 		f.log.Info("using the new key in the credentials file", "access_key", fmt.Sprintf("%.128s", found.AccessKey)) // not a whole session token
 	}
+}
+
+// admits reports whether a key may replace the current one. If the cluster cannot say whose it is,
+// it may only once the current one is refused.
+func (f *credentialsFile) admits(key api.Credentials) bool {
+	f.mu.Lock()
+	client, user, current, foreign := f.client, f.user, f.current, f.foreign
+	f.mu.Unlock()
+	switch {
+	case user == "" || key == current:
+		return true
+	case key == foreign:
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.WithValue(context.Background(), trialKey{}, key), identifyTimeout)
+	defer cancel()
+	login, err := client.WhoAmI(ctx)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err != nil || login.User == "" {
+		return !f.refusedAt.IsZero()
+	}
+	if login.User != user {
+		f.foreign = key
+		f.log.Error("the credentials file has another user's key, which a mount with --writeback cannot take up; keeping the previous key until you mount again",
+			"user", user, "other", login.User)
+	}
+	return login.User == user
 }

@@ -213,6 +213,11 @@ func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted f
 	if err != nil {
 		return err
 	}
+	if o.Writeback && a.keyFile != nil {
+		if err := a.keyFile.keepUser(ctx, client); err != nil {
+			o.Logger.Warn("cannot learn the mount's user; give its credentials file no key of another user", "error", err)
+		}
+	}
 	defer announceHelper(cmp.Or(target, o.Dir), o.Logger)()
 	addReaderProcs(a.env, server.MemoryNeed())
 	mounted()

@@ -19,6 +19,7 @@ type app struct {
 	endpoints []string
 	// credentialsFile is that of --credentials-file.
 	credentialsFile string
+	keyFile         *credentialsFile // what the last client follows, or nil
 	tokenFile       string
 	renewal         *renewal
 	caFile          string
