@@ -97,6 +97,9 @@ func TestRecoveredNodeServesIfItCannotPlaceTheDirectories(t *testing.T) {
 					_, newErr := n.Stat(ctx, move.bucket, "fresh/d/f")
 					must(t, errors.Join(oldErr, newErr))
 				}
+				if s := recountOf(t, n); s == nil || !s.DirectoriesUnchecked {
+					t.Errorf("the status does not warn of the directories: %+v", s)
+				}
 				repaired.Store(true)
 				awaitRecount(t, n)
 				move.wantOneName(t, n)

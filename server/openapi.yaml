@@ -2852,6 +2852,7 @@ components:
       properties:
         raised: {type: integer, description: counts raised so far}
         waits_for_upgrade: {type: boolean, description: the remaining counts can be raised only once the upgrade is finished}
+        directories_unchecked: {type: boolean, description: a directory that was being moved may still have two names for the same files}
     Settings:
       type: object
       required: [rf, voters, gone_after, moves, moves_per_node, group_moves, groups_per_node, hold, repair_rate, rewrite_rate]

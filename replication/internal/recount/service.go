@@ -93,6 +93,8 @@ type Status struct {
 	Raised int64 // counts so far
 	// WaitsForUpgrade means that the remaining counts can be raised only once the upgrade is finished.
 	WaitsForUpgrade bool
+	// DirectoriesUnchecked means that the nodes serve although a directory may still have two names.
+	DirectoriesUnchecked bool
 }
 
 // Status returns nil unless this node's replica of the control group shows a recount.
@@ -104,7 +106,7 @@ func (svc *Service) Status() *Status {
 	if !known || !s.due {
 		return nil
 	}
-	return &Status{Raised: s.Raised, WaitsForUpgrade: svc.waits(s)}
+	return &Status{Raised: s.Raised, WaitsForUpgrade: svc.waits(s), DirectoriesUnchecked: s.Stage == placingDirectories}
 }
 
 // run continues the recount of an era until it ends or must wait, or this node no longer leads.

@@ -75,6 +75,7 @@ function judge({ old, nodes, progress: p, tolerance, mirrors, faults = [], faili
   if (full.length) return ["warn", `The disk of ${full.join(", ")} is full: add storage or remove data.`];
   if (mirrorProblem(mirrors)) return ["warn", mirrorProblem(mirrors)];
   if (failing.length) return ["warn", `Scheduled snapshots are failing in ${failing.map((f) => f.bucket).join(", ")}: ${failing[0].error}`];
+  if (p.recount?.directories_unchecked) return ["warn", "A directory that was moved shortly before the recovery may have two names for the same files. Remove neither."];
   if (p.recount?.waits_for_upgrade) return ["warn", "The recovery has left counts too low, and no space is freed until “bucketdb cluster upgrade finish” lets them be raised."];
   if (p.recount) return ["busy", "References are being recounted after a recovery, and no space is freed until then."];
   const unchecked = nodes.find((n) => nodes.length > 1 && n.reachable && n.groups && !n.chunks.compared);
