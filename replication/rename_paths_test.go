@@ -262,6 +262,93 @@ func TestLoopThroughAnUndecidedMoveIsRefused(t *testing.T) {
 	})
 }
 
+// The client did not name the directory that the rename was going to replace, so it cannot be stale.
+func TestRenameOutlivesTheDirectoryThatItReplaces(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes, ctx := threeNodes(t), t.Context()
+		n, other := nodes[0], nodes[1]
+		_, err := n.CreateBucket(ctx, "box", "me")
+		must(t, err)
+		settled(t, n)
+		root := mkdirs(t, n)
+		for name, rename := range map[string]func(to string) error{
+			"by key":   func(to string) error { return n.RenameObject(ctx, "box", "source/", "box", to+"/", RenameFlags{}) },
+			"by inode": func(to string) error { return n.Rename(ctx, root, "source", root, to, RenameFlags{}) },
+		} {
+			mkdirs(t, other, "source")
+			mkdirs(t, other, name)
+			var raced atomic.Bool
+			stop := interceptEntries(t, n, func(_ object.PartitionID, cmd *namespace.Command) error {
+				if cmd.Prepare == nil || raced.Swap(true) {
+					return nil
+				}
+				return other.Rmdir(ctx, root, name)
+			})
+			if err := rename(name); err != nil || !raced.Load() {
+				t.Errorf("%s: %v; raced: %t", name, err, raced.Load())
+			}
+			stop()
+		}
+	})
+}
+
+// A node whose clients move directories between buckets without a pause must let the others have a turn.
+func TestMovesBetweenBucketsTakeTurns(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes, ctx := threeNodes(t), t.Context()
+		buckets := [2]string{"box", "other"}
+		for _, name := range buckets {
+			_, err := nodes[0].CreateBucket(ctx, name, "me")
+			must(t, err)
+		}
+		settled(t, nodes[0])
+		for _, dir := range []string{"a", "b", "c"} {
+			mkdirs(t, nodes[0], dir)
+		}
+		for i, n := range nodes {
+			interceptEntries(t, n, func(_ object.PartitionID, cmd *namespace.Command) error {
+				if i > 0 || cmd.BeginRename == nil { // the busy node is the nearest to the record
+					time.Sleep(40 * time.Millisecond)
+				}
+				return nil
+			})
+		}
+		move := func(n *Node, dir string, round int) error {
+			key := func(round int) string { // each second move needs a new parent
+				if round%2 == 0 {
+					return dir
+				}
+				return fmt.Sprint(round, dir, dir)
+			}
+			return n.RenameObject(ctx, buckets[round%2], key(round), buckets[1-round%2], key(round+1), RenameFlags{})
+		}
+		var others atomic.Int64
+		var ended atomic.Bool
+		var movers sync.WaitGroup
+		defer movers.Wait()
+		defer ended.Store(true)
+		for _, dir := range []string{"a/", "b/"} {
+			movers.Go(func() {
+				for round := 0; !ended.Load(); round++ {
+					if err := move(nodes[0], dir, round); err != nil {
+						t.Error(err)
+						return
+					}
+					others.Add(1)
+				}
+			})
+		}
+		for round := range 6 {
+			before := others.Load()
+			must(t, move(nodes[1], "c/", round))
+			if passed := others.Load() - before; passed > 4 {
+				t.Errorf("move %d waited for %d of the other node's", round, passed)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+}
+
 // Each node tries to move its directory below the next one's, while one of them fails.
 func TestCompetingMovesFormNoLoop(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {

@@ -60,8 +60,15 @@ func (svc *Service) renameDir(ctx context.Context, mut coord.Mutation, rn Reques
 		return nil, err
 	}
 	defer done()
+	var replaced object.InodeID
 	r, err := svc.moveDirs(ctx, svc.addMoveEvents(ctx, mut, &rn, e), &dirRename{Request: rn, entry: e,
-		plan: func() (coord.Transaction, error) { return svc.planMove(ctx, rn, e) }})
+		plan: func() (tx coord.Transaction, err error) {
+			tx, replaced, err = svc.planMove(ctx, rn, e)
+			return tx, err
+		}})
+	if replaced != 0 && object.IsKind(err, object.KindStale) {
+		return r, cmp.Or(svc.againIfRemoved(ctx, rn, replaced), err)
+	}
 	if err == nil && !r.Recalled && rn.Dir == rn.NewDir {
 		svc.Touch(ctx, e.Inode, rn.NewDir, rn.NewName)
 	}
@@ -74,7 +81,19 @@ func (svc *Service) MoveDir(ctx context.Context, mut coord.Mutation, dir object.
 	rn := Request{Dir: dir, Name: e.Name, NewDir: newDir, NewName: newName, flags: types.RenameFlags{NoReplace: true}}
 	svc.route(&rn)
 	return svc.moveDirs(ctx, mut, &dirRename{Request: rn, entry: e,
-		plan: func() (coord.Transaction, error) { return svc.planMove(ctx, rn, e) }})
+		plan: func() (coord.Transaction, error) {
+			tx, _, err := svc.planMove(ctx, rn, e)
+			return tx, err
+		}})
+}
+
+// againIfRemoved restarts a rename if the directory that it was going to replace has lost that name.
+func (svc *Service) againIfRemoved(ctx context.Context, rn Request, replaced object.InodeID) error {
+	_, sub, err := svc.Paths.EntriesUnder(ctx, rn.Via, rn.NewDir, rn.NewName)
+	if err == nil && (sub == nil || sub.Inode != replaced) {
+		return coord.Again(object.Errorf(object.KindConflict, "the destination changed concurrently"))
+	}
+	return err
 }
 
 // againIfMoved restarts a rename that was refused for the state of its names, if one of them has changed
@@ -94,16 +113,16 @@ func (svc *Service) againIfMoved(ctx context.Context, dir object.InodeID, name s
 	return refusal
 }
 
-// planMove returns the transaction that moves a directory's name.
-func (svc *Service) planMove(ctx context.Context, rn Request, e *namespace.Entry) (tx coord.Transaction, _ error) {
+// planMove returns the transaction that moves a directory's name, and the directory that it replaces, or 0.
+func (svc *Service) planMove(ctx context.Context, rn Request, e *namespace.Entry) (tx coord.Transaction, replaced object.InodeID, _ error) {
 	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Via, rn.target, rn.NewName)
 	switch {
 	case err != nil:
-		return tx, err
+		return tx, 0, err
 	case old != nil && rn.Mount && sub == nil:
-		return tx, object.Errorf(object.KindNotDirectory, "the destination is not a directory")
+		return tx, 0, object.Errorf(object.KindNotDirectory, "the destination is not a directory")
 	case sub != nil && rn.flags.NoReplace:
-		return tx, object.Errorf(object.KindExists, "the destination already exists")
+		return tx, 0, object.Errorf(object.KindExists, "the destination already exists")
 	}
 	put := &namespace.PutDentry{Dir: rn.target, Name: rn.NewName, Inode: e.Inode, Type: object.TypeDirectory, Mount: rn.Mount,
 		Look: !rn.flags.NoReplace, Renamed: svc.Cluster.Uses(formats.Splits)}
@@ -120,7 +139,7 @@ func (svc *Service) planMove(ctx context.Context, rn Request, e *namespace.Entry
 		put.Replace = sub.Inode
 		tx.Operations = append(tx.Operations, coord.Operation{Partition: sub.Inode.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: sub.Inode}}})
 	}
-	return tx, nil
+	return tx, put.Replace, nil
 }
 
 // moveDirs commits a rename. It takes the record only if a directory may change its bucket or its

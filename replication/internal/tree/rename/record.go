@@ -3,12 +3,13 @@ package rename
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -25,7 +26,7 @@ func (svc *Service) moveUnderRecord(ctx context.Context, mut coord.Mutation, rn 
 		begin.Back = rn.back.Inode
 	}
 	var r *namespace.Result
-	err := svc.withRecord(ctx, begin, func(rec *namespace.DirRename) (ended bool, _ error) {
+	err := svc.withRecord(ctx, rn.tenure, begin, func(rec *namespace.DirRename) (ended bool, _ error) {
 		tx, err := svc.planUnderRecord(ctx, rn, rec)
 		if err != nil {
 			return true, err
@@ -42,27 +43,6 @@ func (svc *Service) moveUnderRecord(ctx context.Context, mut coord.Mutation, rn 
 		return ended, nil
 	})
 	return r, err
-}
-
-// withRecord calls move while holding the cluster's rename record. It releases the record only if
-// move reports ended; otherwise its next owner resolves this rename.
-func (svc *Service) withRecord(ctx context.Context, cmd *namespace.BeginRename, move func(*namespace.DirRename) (ended bool, _ error)) error {
-	select { // one at a time from this node
-	case svc.dirRename <- struct{}{}:
-		defer func() { <-svc.dirRename }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	cmd.Nonce = types.RandomID()
-	rec, err := svc.BeginRename(ctx, cmd)
-	if err != nil {
-		return err
-	}
-	ended, err := move(rec)
-	if ended {
-		svc.endRename(rec)
-	}
-	return err
 }
 
 func (svc *Service) planUnderRecord(ctx context.Context, rn *dirRename, rec *namespace.DirRename) (tx coord.Transaction, err error) {
@@ -103,7 +83,7 @@ func (svc *Service) revalidate(ctx context.Context, rn *dirRename) error {
 		return nil
 	}
 	if now, err := svc.Paths.ReadEpoch(ctx); err != nil || now != rn.Via.Epoch {
-		return coord.Again(errors.Join(err, object.Errorf(object.KindConflict, "a directory was renamed concurrently")))
+		return coord.Again(errors.Join(err, object.Errorf(object.KindConflict, "%w", errOutdatedKeys)))
 	}
 	return nil
 }
@@ -191,7 +171,7 @@ func (svc *Service) BeginRename(ctx context.Context, cmd *namespace.BeginRename)
 			predecessor, since = r.Rename.Nonce, time.Now()
 		}
 		if !svc.Cluster.Alone() && time.Since(since) < renameGrace {
-			if err := background.Backoff(ctx, 5); err != nil {
+			if err := wait.Sleep(ctx, recordPoll/2+rand.N(recordPoll/2)); err != nil {
 				return nil, err
 			}
 			continue
@@ -303,7 +283,7 @@ func (svc *Service) switchToPathEpochs(ctx context.Context) error {
 	if err := svc.Coord.Require(ctx, formats.Splits); err != nil {
 		return err
 	}
-	return svc.withRecord(ctx, &namespace.BeginRename{Local: true}, func(rec *namespace.DirRename) (_ bool, err error) {
+	return svc.withRecord(ctx, nil, &namespace.BeginRename{Local: true}, func(rec *namespace.DirRename) (_ bool, err error) {
 		if !rec.Local {
 			err = svc.RaiseEpochs(ctx, rec.Epoch)
 			rec.Local = err == nil

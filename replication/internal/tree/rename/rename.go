@@ -42,12 +42,12 @@ type Deps struct {
 // Service is safe for concurrent use.
 type Service struct {
 	Deps
-	dirRename chan struct{} // a semaphore: one of this node's renames at a time asks for the record
-	local     atomic.Bool   // namespace.DirRename.Local was seen
+	turns turns
+	local atomic.Bool // namespace.DirRename.Local was seen
 }
 
 // New returns a service with no rename in progress.
-func New(d Deps) *Service { return &Service{Deps: d, dirRename: make(chan struct{}, 1)} }
+func New(d Deps) *Service { return &Service{Deps: d, turns: turns{slot: make(chan struct{}, 1)}} }
 
 // Request is one rename with both ends resolved.
 type Request struct {
@@ -58,6 +58,7 @@ type Request struct {
 	Via           coord.Resolution
 	Ancestors     *namespace.Cascade // the ancestors of Dir
 	to            *paths.Location    // the destination, if known
+	tenure        *tenure            // of a rename by key
 	Replaces      *object.InodeID    // the inode that the destination must name (0: none); nil: any
 	Restore       bool               // the rename restores a noncurrent version
 	whiteout      *object.Inode      // the inode to create at the old name, if any
@@ -101,15 +102,17 @@ func (svc *Service) RenameObject(
 	}
 	err := errors.Join(paths.CheckPath(key), svc.Paths.CheckDestination(ctx, key, newBucket, newKey, false))
 	if err == nil {
+		var held tenure
+		defer svc.release(&held, true)
 		_, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-			return svc.renameKeys(ctx, mut, bucket, key, newBucket, newKey, f)
+			return svc.renameKeys(ctx, mut, &held, bucket, key, newBucket, newKey, f)
 		})
 	}
 	return object.WithOp(err, "rename", bucket, key)
 }
 
 func (svc *Service) renameKeys(
-	ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, f types.RenameFlags,
+	ctx context.Context, mut coord.Mutation, held *tenure, bucket, key, newBucket, newKey string, f types.RenameFlags,
 ) (r *namespace.Result, err error) {
 	from, err := svc.Paths.Locate(ctx, bucket, key)
 	if err != nil {
@@ -139,7 +142,7 @@ func (svc *Service) renameKeys(
 	}
 	return svc.Dentries.WithParents(ctx, mut, &to, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
 		rn := Request{Dir: from.Parent, Name: from.Name, NewDir: to.Parent, NewName: to.Name, flags: f, Via: from.Via.And(to.Via),
-			Ancestors: from.Ancestors, to: &to}
+			Ancestors: from.Ancestors, to: &to, tenure: held}
 		e, rename := file, svc.MoveFile
 		if from.IsDir {
 			e, rename = sub, svc.renameDir
