@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -40,10 +41,11 @@ type credentialsFile struct {
 	reading   bool
 	failing   bool // the last read failed, and was logged
 
-	// Set by keepUser.
-	client  *api.Client
-	user    string
-	foreign api.Credentials // the last key that was another user's
+	// These serve keepUser.
+	client      *api.Client     // nil: any key is taken
+	user        string          // "" until it is known
+	foreign     api.Credentials // the last key that was another user's
+	lastRefusal time.Time
 }
 
 // trialKey marks the context of a request that is signed with a key from the file that is not in use.
@@ -54,13 +56,22 @@ func followCredentials(path string, first api.Credentials, log *slog.Logger) (*c
 	return &credentialsFile{path: path, log: log, current: first, sign: first.Authorize(), readAt: time.Now()}, err
 }
 
-// keepUser makes f ignore the keys of other users from now on. The cluster accepts the calls that a
-// mount has queued only from the user for whom it queued them. client must be the one that f serves.
-func (f *credentialsFile) keepUser(ctx context.Context, client *api.Client) error {
+// keepUser makes f ignore the keys of other users. The cluster accepts the calls that a mount has queued
+// only from the user for whom it queued them. client is the one that f serves. Call learnUser next.
+func (f *credentialsFile) keepUser(client *api.Client) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.client = client
+}
+
+// learnUser asks whose the current key is. If that is nobody's or unknown, f takes any key again.
+func (f *credentialsFile) learnUser(ctx context.Context, client *api.Client) error {
 	login, err := client.WhoAmI(ctx)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.client, f.user = client, login.User
+	if f.user = login.User; f.user == "" {
+		f.client = nil
+	}
 	return err
 }
 
@@ -84,8 +95,8 @@ func (f *credentialsFile) reauthorize(ctx context.Context, sent time.Time) bool 
 	for start := time.Now(); ; {
 		f.mu.Lock()
 		changed := !f.changedAt.Before(sent)
-		if !changed && f.refusedAt.IsZero() {
-			f.refusedAt = start
+		if !changed {
+			f.refusedAt, f.lastRefusal = cmp.Or(f.refusedAt, start), time.Now()
 		}
 		read := f.readAt.After(start) && !f.reading || time.Since(start) > rereadEvery
 		hopeless := read && time.Since(f.refusedAt) > rotationGrace
@@ -130,13 +141,13 @@ func (f *credentialsFile) reread() {
 }
 
 // admits reports whether a key may replace the current one. If the cluster cannot say whose it is,
-// it may only once the current one is refused.
+// it may only while the current one is being refused.
 func (f *credentialsFile) admits(key api.Credentials) bool {
 	f.mu.Lock()
 	client, user, current, foreign := f.client, f.user, f.current, f.foreign
 	f.mu.Unlock()
 	switch {
-	case user == "" || key == current:
+	case client == nil || key == current:
 		return true
 	case key == foreign:
 		return false
@@ -146,8 +157,8 @@ func (f *credentialsFile) admits(key api.Credentials) bool {
 	login, err := client.WhoAmI(ctx)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err != nil || login.User == "" {
-		return !f.refusedAt.IsZero()
+	if err != nil || login.User == "" || user == "" {
+		return !f.refusedAt.IsZero() && time.Since(f.lastRefusal) < rotationGrace
 	}
 	if login.User != user {
 		f.foreign = key

@@ -198,6 +198,10 @@ func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted f
 	}
 	defer startTraces(a.env, o.Logger, "bucketdb-mount", o.Dir)()
 	o.Backend = fs.NewBackend(client)
+	keepsUser := o.Writeback && a.keyFile != nil
+	if keepsUser {
+		a.keyFile.keepUser(client)
+	}
 	var l net.Listener
 	if metrics != "" {
 		if l, err = listenHere(metrics); err != nil {
@@ -213,8 +217,8 @@ func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted f
 	if err != nil {
 		return err
 	}
-	if o.Writeback && a.keyFile != nil {
-		if err := a.keyFile.keepUser(ctx, client); err != nil {
+	if keepsUser { // only now, because Mount explains a cluster that does not respond
+		if err := a.keyFile.learnUser(ctx, client); err != nil {
 			o.Logger.Warn("cannot learn the mount's user; give its credentials file no key of another user", "error", err)
 		}
 	}
