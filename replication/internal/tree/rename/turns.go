@@ -17,15 +17,18 @@ const (
 	recordPoll = 30 * time.Millisecond
 	// maxTurn is for how long a node takes the record again without leaving the others a chance.
 	maxTurn = 500 * time.Millisecond
+	// maxPause bounds the pause that follows, which an election would otherwise prolong.
+	maxPause = time.Second
 )
 
 // errOutdatedKeys means that the rename epoch has risen since the keys were resolved. Nothing has been
 // done under the record then.
 var errOutdatedKeys = errors.New("a directory was renamed concurrently")
 
-// tenure is a request's hold on the record and on this node's turn.
+// tenure is a request's hold on this node's turn and on the record.
 type tenure struct {
-	rec *namespace.DirRename // nil: it has neither
+	hasTurn bool
+	rec     *namespace.DirRename // nil unless it has the record
 }
 
 // withRecord calls move while holding the cluster's rename record. It releases the record only if
@@ -35,52 +38,52 @@ type tenure struct {
 // caller must release, the record is kept for one more attempt.
 func (svc *Service) withRecord(
 	ctx context.Context, held *tenure, cmd *namespace.BeginRename, move func(*namespace.DirRename) (ended bool, _ error),
-) error {
-	mayKeep := held != nil && held.rec == nil
+) (err error) {
+	mayKeep, ended := held != nil && held.rec == nil, true
 	if held == nil {
 		held = &tenure{}
 	}
+	defer func() {
+		if !mayKeep || !errors.Is(err, errOutdatedKeys) {
+			svc.release(held, ended)
+		}
+	}()
 	if err := svc.acquire(ctx, held, cmd); err != nil {
 		return err
 	}
-	ended, err := move(held.rec)
-	if !mayKeep || !errors.Is(err, errOutdatedKeys) {
-		svc.release(held, ended)
-	}
+	ended = false // in case of a panic
+	ended, err = move(held.rec)
 	return err
 }
 
-// acquire takes the record. One that was kept is replaced, since the keys may lead elsewhere now.
+// acquire takes the turn and the record. One that was kept is replaced, since the keys may lead
+// elsewhere now.
 func (svc *Service) acquire(ctx context.Context, held *tenure, cmd *namespace.BeginRename) error {
 	if held.rec != nil {
 		cmd.Settled = held.rec.Nonce
 	} else if err := svc.turns.take(ctx, !svc.Cluster.Alone()); err != nil {
 		return err
 	}
-	cmd.Nonce = types.RandomID()
+	held.hasTurn, cmd.Nonce = true, types.RandomID()
 	rec, err := svc.BeginRename(ctx, cmd)
-	switch {
-	case err == nil:
+	if err == nil {
 		held.rec = rec
-	case held.rec != nil:
-		svc.release(held, true)
-	default:
-		svc.turns.leave()
 	}
 	return err
 }
 
-// release ends a tenure, if there is one. Unless the rename has ended, the record stays taken.
+// release ends a tenure, if it has begun. Unless the rename has ended, the record stays taken.
 func (svc *Service) release(held *tenure, ended bool) {
-	if held.rec == nil {
+	if !held.hasTurn {
 		return
 	}
-	if began := time.Now(); ended {
-		svc.endRename(held.rec)
+	defer svc.turns.leave()
+	rec := held.rec
+	if *held = (tenure{}); rec != nil && ended {
+		began := time.Now()
+		svc.endRename(rec)
 		svc.turns.noteRelease(time.Since(began))
 	}
-	held.rec = nil
-	svc.turns.leave()
 }
 
 // turns lets one of this node's renames at a time ask for the record. The next would get it before any
@@ -111,6 +114,8 @@ func (t *turns) take(ctx context.Context, shared bool) error {
 }
 
 // noteRelease records that the record is free. took is how long that entry needed, as a request will.
-func (t *turns) noteRelease(took time.Duration) { t.open = time.Now().Add(recordPoll + 2*took) }
+func (t *turns) noteRelease(took time.Duration) {
+	t.open = time.Now().Add(min(recordPoll+2*took, maxPause))
+}
 
 func (t *turns) leave() { <-t.slot }
