@@ -36,6 +36,12 @@ systemctl() {
 runuser() { "${@:4}"; }
 `
 
+// A node that was starved a moment ago is not ready for some seconds, so that question is repeated.
+var asksForReadiness = regexp.MustCompile(`(?m)^curl .*grep \^bucketdb_ready$`)
+
+const untilReady = `for _ in $$(seq 600); do shown=$$(${0}); if [ "$$shown" = "bucketdb_ready 1" ]; then break; fi; sleep 0.2; done
+echo "$$shown"`
+
 // TestEcosystemProductionGuide follows docs/production.md and then docs/recovery.md. Each machine's
 // system directories are below a directory of its own, and all share the files that the pages copy.
 func TestEcosystemProductionGuide(t *testing.T) {
@@ -50,7 +56,7 @@ func TestEcosystemProductionGuide(t *testing.T) {
 	for _, b := range blocks {
 		script += announce(b)
 		for _, machine := range machinesOf(b) {
-			script += "machine=" + machine + "\n" + onMachine(dir, machine, b.text)
+			script += "machine=" + machine + "\n" + onMachine(dir, machine, asksForReadiness.ReplaceAllString(b.text, untilReady))
 		}
 		if b.info == "yaml server" {
 			script += writeConfigs(dir, b.text)

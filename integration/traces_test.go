@@ -161,7 +161,7 @@ func TestTraces(t *testing.T) {
 	spans := startCollector(t, l)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Env: []string{"OTEL_EXPORTER_OTLP_ENDPOINT=http://" + l.Addr().String(), "OTEL_BSP_SCHEDULE_DELAY=50",
 		"OTEL_SERVICE_NAME=store", "OTEL_RESOURCE_ATTRIBUTES=deployment.environment.name=test"}})
-	client := anywhere(t, c, 0, api.ClientOptions{})
+	client := client(t, c.Nodes[0], api.ClientOptions{}) // it cannot move to another node
 	_, err = client.CreateBucket(t.Context(), "box", "")
 	check(t, err)
 

@@ -124,12 +124,11 @@ func wantReplicasEqual(t *testing.T, at *harness.Node, nodes []*harness.Node) {
 				t.Fatalf("the replicas differ: %q", finding.Problems)
 			}
 		}
-		if result.Replicas != want { // a replica that is catching up is left out
-			return fmt.Errorf("want %d compared replicas: %+v", want, result)
+		if result.Replicas != want || len(result.Uncompared) != len(old) { // one that is catching up or slow is left out
+			return fmt.Errorf("want %d compared replicas, and %d nodes left out: %+v", want, len(old), result)
 		}
 		return nil
 	}))
-	wantSame(t, "the number of nodes that were not compared", len(result.Uncompared), len(old))
 	for _, n := range old {
 		wantWords(t, strings.Join(result.Uncompared, "\n"), "node "+n.ID)
 	}

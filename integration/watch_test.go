@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/integration/proxy"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -91,9 +92,12 @@ func TestWatchFailsOver(t *testing.T) {
 		_, err := cl.Put(t.Context(), "box", key, strings.NewReader(key), api.PutOptions{})
 		check(t, err)
 	}
-	until := startWatch(t, strings.Join(c.Endpoints(0), ","))
+	second := proxy.New(t, c.Nodes[1].API)
+	second.Hang() // so that the stream opens at the first node, even if that is slow
+	until := startWatch(t, c.Nodes[0].URL()+",http://"+second.Addr())
 	put("d/before")
 	until("created d/before")
+	second.Resume()
 	check(t, c.Nodes[0].Kill())
 	until("missed")
 	put("d/after")
