@@ -22,8 +22,8 @@ func (n *Node) Ready() error {
 		return object.Errorf(object.KindUnavailable, "the node is starting or stopping: try again")
 	}
 	if (n.leaderless.Load() >= cutOffAfter || n.faults.Isolated()) && !n.knowsControlLeader() {
-		return object.Errorf(object.KindUnavailable, "the node is cut off from the majority of the cluster: "+
-			"check that the other nodes are running and that it can reach them")
+		return object.Errorf(object.KindUnavailable, "node %s is cut off from the majority of the cluster: "+
+			"check that the other nodes are running and that it can reach them", n.cluster.NodeID)
 	}
 	if f := n.faults.Own(); f != nil {
 		return object.Errorf(object.KindUnavailable, "%s", f)

@@ -18,7 +18,7 @@ func TestNodeWithoutMajorityIsNotReady(t *testing.T) {
 		must(t, nodes[2].Close())
 		waitFor(t, "the node to notice that it is cut off", func() bool {
 			err := n.Ready()
-			return err != nil && strings.Contains(err.Error(), "majority")
+			return err != nil && strings.Contains(err.Error(), "node n1 is cut off from the majority")
 		})
 		if st, err := n.Status(t.Context()); err != nil || st.Ready {
 			t.Errorf("Status reports ready %t, %v", st.Ready, err)

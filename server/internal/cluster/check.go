@@ -119,8 +119,9 @@ func finding(kind replication.ProblemKind) api.Finding {
 	f := api.Finding{Kind: kind.String()}
 	switch kind {
 	case replication.ProblemMissing:
-		f.Meaning = "This chunk's data is missing from the storage paths. Reads that need it fail with the error Corrupt; nothing else is affected."
-		f.Advice = "Check with 'bucketdb disk list' that no disk is missing. Look in quarantine/ under the storage paths for a " +
+		f.Meaning = "A node lacks this chunk. Reads use the other nodes' copies or shards. Only if too few are left do they fail, with the error Corrupt."
+		f.Advice = "While 'bucketdb cluster status' shows a fault or copies that are being repaired, wait for that to end and check again. " +
+			"Check with 'bucketdb disk list' that no disk is missing. Look in quarantine/ under the storage paths for a " +
 			"damaged copy. Otherwise restore the file from a backup, or upload the objects again: the node's log names " +
 			"each object that failed to read."
 	case replication.ProblemStray:
