@@ -30,12 +30,17 @@ import (
 
 // Of --memory, programMemory is for what Go's collector does not count: above all the program's
 // code and constants, about 55 MiB, all of which the kernel may map. The rest is twice
-// fs.Options.MemoryBytes.
+// fs.Options.MemoryBytes. The kernel's requests take 1 MiB each whatever the limit, so near the
+// minimum the buffers shrink further, to leave unbufferedMemory.
 const (
 	defaultMountMemory = 512 << 20
 	leastMountMemory   = 128 << 20
 	programMemory      = 64 << 20
+	unbufferedMemory   = 108 << 20
 )
+
+// bufferMemory returns the fs.Options.MemoryBytes for a limit on the whole process.
+func bufferMemory(limit int64) int64 { return min((limit-programMemory)/2, limit-unbufferedMemory) }
 
 // mountFlags are the settings of a mount.
 type mountFlags struct {
@@ -148,7 +153,7 @@ func (m *mountFlags) options(args []string) (fs.Options, error) {
 		NoDelegations: m.noDelegations, SyncCreate: m.syncCreate, Writeback: m.writeback, Notify: m.notify,
 		Sync: m.sync, StrictAtime: m.strictAtime, NoSymfollow: m.noSymfollow,
 		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, DirectIO: m.directIO, AllowSuid: m.allowSuid && !m.noSuid, AllowDev: m.allowDev && !m.noDev, Dedicated: true,
-		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: (int64(m.memory) - programMemory) / 2, CacheBytes: int64(m.cacheSize)}
+		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: bufferMemory(int64(m.memory)), CacheBytes: int64(m.cacheSize)}
 	if m.hard {
 		o.OpTimeout = fs.Forever
 	}
