@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -141,9 +142,26 @@ func (store *Store) FinishUpload(rc *Received, r *namespace.Result, err error) {
 	}
 }
 
+// discardWait is for how long a slow disk or node may delay the response that sends a client elsewhere.
+const discardWait = 2 * time.Second
+
 // Discard abandons a received body. It deletes at once the chunks that no entry can refer to, and
-// leaves the rest to the owner partition or the orphan audit.
+// leaves the rest to the owner partition or the orphan audit. In a cluster, a deletion that takes
+// longer than discardWait goes on in the background.
 func (store *Store) Discard(rc *Received) {
+	if len(rc.chunks) == 0 || store.Cluster.Alone() {
+		store.discard(rc)
+		return
+	}
+	abandoned, done := *rc, wait.NewSignal()
+	store.Background.Go(func() {
+		defer done.Notify()
+		store.discard(&abandoned)
+	})
+	_ = done.Sleep(store.Background.Context(), discardWait) // a node that closes waits for it
+}
+
+func (store *Store) discard(rc *Received) {
 	defer store.Orphans.EndUpload(rc.upload)
 	if len(rc.chunks) == 0 || rc.indeterminate && !rc.Body.Staged {
 		return
