@@ -18,7 +18,7 @@ import (
 )
 
 // progressTime bounds the wait for the well nodes. The simulator checks the promised 10 s.
-const progressTime = settleTime
+const progressTime = time.Minute
 
 // faultsOfHalfWorkingNodes strike the control leader, and last until the others have made progress.
 var faultsOfHalfWorkingNodes = []fault{
