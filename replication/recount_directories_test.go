@@ -76,14 +76,7 @@ func TestRecoveredNodeServesIfItCannotPlaceTheDirectories(t *testing.T) {
 				began := time.Now()
 				s.recover(func(cfg *Config) {
 					cfg.Waiting = func(what string) { reason.Store(&what) }
-					cfg.starting = func(n *Node) {
-						watchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
-							if c.Prepare != nil && !repaired.Load() {
-								return nil, object.Errorf(object.KindInvalid, "the test refuses transactions")
-							}
-							return propose()
-						})
-					}
+					cfg.starting = refuseTransactionsUntil(&repaired)
 				})
 				if took := time.Since(began); took < time.Minute || took > 2*time.Minute || !strings.Contains(*reason.Load(), "checking its directories") {
 					t.Errorf("the node started after %v, want a minute, and waited because %s", took, *reason.Load())
@@ -100,11 +93,50 @@ func TestRecoveredNodeServesIfItCannotPlaceTheDirectories(t *testing.T) {
 				if s := recountOf(t, n); s == nil || !s.DirectoriesUnchecked {
 					t.Errorf("the status does not warn of the directories: %+v", s)
 				}
+				wantRemovalsRefused(t, n)
 				repaired.Store(true)
 				awaitRecount(t, n)
 				move.wantOneName(t, n)
 				checkWholeAtRest(t, n)
 			})
+		})
+	}
+}
+
+// wantRemovalsRefused tries to remove the file box/stale/d/f by key, by name and in a batch.
+func wantRemovalsRefused(t *testing.T, n *Node) {
+	t.Helper()
+	ctx := WithHolder(t.Context(), object.ClientID{1})
+	file, err := n.Stat(ctx, "box", "stale/d/f")
+	must(t, err)
+	dir, err := n.Stat(ctx, "box", "stale/d/")
+	must(t, err)
+	assert.Kind(t, n.Delete(ctx, "box", "stale/d/f", Conditions{}), object.KindReadOnly)
+	assert.Kind(t, n.Unlink(ctx, dir.Inode.ID, "f"), object.KindReadOnly)
+	_, err = n.ApplyBatch(ctx, DelegatedBatch{Calls: []DelegatedCall{{Op: DelegatedUnlink, Dir: dir.Inode.ID, Name: "f", Inode: file.Inode.ID}}})
+	assert.Kind(t, err, object.KindReadOnly)
+}
+
+// Damage that never heals must not forbid removals for good.
+func TestLiftingTheHoldAllowsRemovalsInUncheckedDirectories(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		s := tornMoves["the move stands"].tear(t)
+		s.recover(func(cfg *Config) { cfg.starting = refuseTransactionsUntil(new(atomic.Bool)) })
+		n := s.nodes[0]
+		mustPut(t, n, "fresh/g", []byte("text"))
+		assert.Kind(t, n.Delete(t.Context(), "box", "fresh/g", Conditions{}), object.KindReadOnly)
+		liftHold(t, n)
+		must(t, n.Delete(t.Context(), "box", "fresh/g", Conditions{}))
+	})
+}
+
+func refuseTransactionsUntil(repaired *atomic.Bool) func(*Node) {
+	return func(n *Node) {
+		watchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
+			if c.Prepare != nil && !repaired.Load() {
+				return nil, object.Errorf(object.KindInvalid, "the test refuses transactions")
+			}
+			return propose()
 		})
 	}
 }

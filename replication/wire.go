@@ -222,7 +222,7 @@ func (n *Node) wireServices() {
 		Copies: n.copies, Keys: n.keys, Log: n.log, ChunkSize: n.cfg.ChunkSize,
 		EnsurePlacement: func(ctx context.Context, s object.Scheme) error { return n.buckets.EnsurePlacement(ctx, s) },
 	}, n.cfg.BufferMemory, n.cfg.rewriteRate)
-	n.coord.Restager = n.content
+	n.coord.Restager, n.coord.CheckRemoval = n.content, n.recount.CheckRemoval
 }
 
 // wireTree builds the operations on the namespace, and the workers that walk it.

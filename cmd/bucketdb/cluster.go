@@ -233,7 +233,7 @@ func healthText(p api.Progress, nodes []api.ClusterNode, faults ...api.Fault) st
 
 func recountText(r api.Recount) string {
 	if r.DirectoriesUnchecked {
-		return "a directory that was moved shortly before the recovery may have two names for the same files (remove neither)"
+		return "a directory that was moved shortly before the recovery may have two names for the same files (remove neither: the setting hold refuses all removals meanwhile)"
 	}
 	if r.WaitsForUpgrade {
 		return "the recovery has left counts too low and no space is freed until 'bucketdb cluster upgrade finish' lets them be raised"

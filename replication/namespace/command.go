@@ -2,6 +2,7 @@ package namespace
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -217,6 +218,12 @@ func (c *Command) Grows() bool {
 	return c.Put != nil || c.Tmpfile != nil || c.Draft != nil || c.Splice != nil && c.Splice.grows() || c.SetAttr != nil && c.SetAttr.SetMeta || c.LinkHere != nil || c.SetXattr != nil && !c.SetXattr.Remove || c.Stage != nil ||
 		c.NewUpload != nil || c.PutPart != nil || c.Lock != nil || c.Prepare != nil && c.Prepare.grows() ||
 		len(c.Creates()) > 0 || c.batch() != nil && c.batch().fills() || c.Catalog != nil && c.Catalog.Begin != nil
+}
+
+// Unlinks reports whether the command removes a file's name without giving it another.
+func (c *Command) Unlinks() bool {
+	return c.Unlink != nil || c.Decide != nil && c.Decide.Unlink != nil ||
+		c.batch() != nil && slices.ContainsFunc(c.batch().Steps, func(s Step) bool { return s.Unlink != nil })
 }
 
 func (c *Splice) grows() bool { return len(c.Data) > 0 || len(c.Extents) > 0 } // a hole frees

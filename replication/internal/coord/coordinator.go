@@ -50,7 +50,9 @@ type Coordinator struct {
 	// depend on the coordinator, so the node sets them after New, before it runs anything.
 	Access   *access.Partitions
 	Restager Restager
-	Hooks    Hooks
+	// CheckRemoval returns an error while no file may lose a name. The node sets it likewise.
+	CheckRemoval func(context.Context) error
+	Hooks        Hooks
 
 	table    partitionTable
 	loaded   atomic.Pointer[loadedState]

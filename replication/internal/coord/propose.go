@@ -22,6 +22,11 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 	if err := cmd.Check(); err != nil {
 		return nil, err
 	}
+	if cmd.Unlinks() {
+		if err := co.CheckRemoval(ctx); err != nil {
+			return nil, err
+		}
+	}
 	co.crossings.await(ctx, cmd)
 	co.setProtocol(ctx, cmd)
 	if cmd.Token != nil || ctx.Value(forHolderKey{}) != nil {

@@ -209,7 +209,8 @@ func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch)
 				return nil, nil, err
 			}
 		}
-		if err != nil || !mayQueue || svc.wasSplit(c) {
+		// A refused unlink must not take the calls before it along.
+		if err != nil || !mayQueue || svc.wasSplit(c) || c.Op == OpUnlink && svc.Coord.CheckRemoval(ctx) != nil {
 			calls = calls[:i]
 			break
 		}

@@ -32,8 +32,31 @@ func (svc *Service) AwaitDirectories(ctx context.Context, index uint64, waiting 
 	return nil
 }
 
+// CheckRemoval returns an error if the nodes serve although a directory may have two names, unless the
+// operator has lifted the hold that the recovery set.
+func (svc *Service) CheckRemoval(ctx context.Context) error {
+	if svc.Cluster.Recounted() {
+		return nil
+	}
+	s, known := svc.localState()
+	if !known || !s.hasUnplaced() {
+		return nil
+	}
+	root, err := svc.Coord.GetAttr(ctx, object.RootInode) // the local replica may lag
+	if err != nil || !stateOf(root, s.Era).hasUnplaced() {
+		return err
+	}
+	if cluster, err := svc.Coord.Control(ctx); err != nil || !cluster.Settings.Hold {
+		return err
+	}
+	return object.Errorf(object.KindReadOnly, "files cannot be removed until the recovered cluster has checked its directories, "+
+		"because one may have two names for the same files: see 'bucketdb cluster status'")
+}
+
+func (s state) hasUnplaced() bool { return s.due && s.Stage == placingDirectories }
+
 func (s state) admitsClients() bool {
-	return !s.due || s.Stage > placingDirectories || s.Overdue || s.Waiting
+	return !s.hasUnplaced() || s.Overdue || s.Waiting
 }
 
 // allRecount reports whether the other members know the recount. One that does not admits clients
@@ -57,8 +80,8 @@ func (svc *Service) admitIfOverdue(ctx context.Context, cause error) {
 	case svc.failingSince.IsZero():
 		svc.failingSince = time.Now()
 	case time.Since(svc.failingSince) >= maxFailing:
-		svc.Log.Error("serving although the directories could not be checked: remove no directory that was moved shortly before the "+
-			"recovery until the recount has ended, because it may have two names for the same files", "err", cause)
+		svc.Log.Error("serving although the directories could not be checked; removals are refused, because a directory that was "+
+			"moved shortly before the recovery may have two names for the same files", "err", cause)
 		s.Overdue = true
 		svc.Background.LogFailure("admitting clients after a recovery", svc.saveProgress(ctx, s.progress))
 	}

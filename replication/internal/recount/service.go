@@ -106,7 +106,7 @@ func (svc *Service) Status() *Status {
 	if !known || !s.due {
 		return nil
 	}
-	return &Status{Raised: s.Raised, WaitsForUpgrade: svc.waits(s), DirectoriesUnchecked: s.Stage == placingDirectories}
+	return &Status{Raised: s.Raised, WaitsForUpgrade: svc.waits(s), DirectoriesUnchecked: s.hasUnplaced()}
 }
 
 // run continues the recount of an era until it ends or must wait, or this node no longer leads.
