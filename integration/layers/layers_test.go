@@ -33,6 +33,7 @@ var floors = map[string]int{
 	"internal/testrand":       0,
 	"internal/textfile":       0,
 	"internal/sendgate":       0,
+	"internal/simhook":        1,
 	"internal/wait":           0,
 	"internal/warmup":         0,
 	"internal/lifecycle":      80,

@@ -1,0 +1,6 @@
+//go:build search
+
+package simhook
+
+// Enabled says that the build has the tag search.
+const Enabled = true
