@@ -108,6 +108,9 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.startServing()
+	if cfg.Env.Inspect != nil {
+		cfg.Env.Inspect(stores{n})
+	}
 	return n, nil
 }
 

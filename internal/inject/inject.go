@@ -26,6 +26,16 @@ type Env struct {
 
 	Protocol     uint64        // the newest that the node speaks, as if it ran an earlier release
 	UpgradeAfter time.Duration // the running time after which an upgrade finishes by itself
+
+	Inspect func(Stores) // is called once by a node that has started
+}
+
+// Stores shows what a node stores, until it is closed.
+type Stores interface {
+	// CountChunks returns the number of chunks and shards on its disks.
+	CountChunks(ctx context.Context) (int, error)
+	// EachKey visits the key of each record in its replicas. A key is valid only during the call.
+	EachKey(visit func(control bool, key []byte)) error
 }
 
 // Dialer returns e.Dial under d's timeout, or d's own function if e.Dial is nil.

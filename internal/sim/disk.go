@@ -36,6 +36,9 @@ type Disk struct {
 	full    atomic.Bool
 	tight   atomic.Bool
 	free    atomic.Uint64
+	failing atomic.Pointer[failure]
+
+	awaitSync func() // of the process that has mounted the disk
 }
 
 // NewDisk returns an empty disk.
@@ -43,12 +46,25 @@ func NewDisk(t testing.TB) *Disk {
 	t.Helper()
 	d := &Disk{Dir: t.TempDir(), t: t, memory: vfs.NewPowerCut()}
 	d.SetSyncLatency(SyncLatency)
-	d.must(d.memory.MkdirAll(opSetup, d.Dir, 0o755))
-	for dir := d.Dir; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		d.must(d.memory.SyncDir(opSetup, filepath.Dir(dir)))
-	}
+	d.MakeDir(d.Dir)
 	t.Cleanup(func() { d.memory.Discard() })
 	return d
+}
+
+// MakeDir durably creates a directory, which need not be below Dir.
+func (d *Disk) MakeDir(dir string) {
+	d.t.Helper()
+	defer d.syncAtOnce()()
+	d.must(d.memory.MkdirAll(opSetup, dir, 0o755))
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		d.must(d.memory.SyncDir(opSetup, filepath.Dir(dir)))
+	}
+}
+
+// syncAtOnce lets the simulator's own syncs take no time, even on a paused host, until restore.
+func (d *Disk) syncAtOnce() (restore func()) {
+	d.memory.DuringSync(nil)
+	return func() { d.memory.DuringSync(d.awaitSync) }
 }
 
 func (d *Disk) must(err error) {
@@ -75,7 +91,8 @@ func (d *Disk) SetNearlyFull(tight bool) { d.tight.Store(tight) }
 
 // Mount returns the filesystem for a process.
 func (d *Disk) Mount(p *Process) vfs.FS {
-	d.memory.DuringSync(func() { p.sleep(time.Duration(d.latency.Load())) })
+	d.awaitSync = func() { p.sleep(time.Duration(d.latency.Load())) }
+	d.memory.DuringSync(d.awaitSync)
 	return &diskFS{disk: d, memory: d.memory}
 }
 
@@ -180,7 +197,31 @@ func (f *diskFile) noSpace() error {
 	return &fs.PathError{Op: "write", Path: f.Name(), Err: syscall.ENOSPC}
 }
 
+func (f *diskFile) Read(b []byte) (int, error) {
+	if err := f.fs.disk.ioError("read", f.Name()); err != nil {
+		return 0, err
+	}
+	return f.File.Read(b)
+}
+
+func (f *diskFile) ReadAt(b []byte, off int64) (int, error) {
+	if err := f.fs.disk.ioError("read", f.Name()); err != nil {
+		return 0, err
+	}
+	return f.File.ReadAt(b, off)
+}
+
+func (f *diskFile) Sync(op vfs.Op) error {
+	if err := f.fs.disk.ioError("sync", f.Name()); err != nil {
+		return err
+	}
+	return f.File.Sync(op)
+}
+
 func (f *diskFile) Write(b []byte) (int, error) {
+	if err := f.fs.disk.ioError("write", f.Name()); err != nil {
+		return 0, err
+	}
 	if f.fs.disk.full.Load() {
 		return 0, f.noSpace()
 	}
@@ -188,6 +229,9 @@ func (f *diskFile) Write(b []byte) (int, error) {
 }
 
 func (f *diskFile) WriteAt(b []byte, off int64) (int, error) {
+	if err := f.fs.disk.ioError("write", f.Name()); err != nil {
+		return 0, err
+	}
 	if f.fs.disk.full.Load() {
 		if info, err := f.Stat(); err == nil && off+int64(len(b)) > info.Size() {
 			return 0, f.noSpace()

@@ -39,6 +39,7 @@ type link struct{ from, to *Host }
 type linkState struct {
 	cut        bool
 	firewalled bool // connections that are dialed over the link carry nothing
+	refused    bool // dials over the link fail
 	delay      time.Duration
 	loss       float64
 }
@@ -85,6 +86,20 @@ func (n *Network) CutOneWay(from, to *Host) {
 // other dials go on.
 func (n *Network) Firewall(from, to *Host) {
 	n.changeLink(from, to, func(s *linkState) { s.firewalled = true })
+}
+
+// Refuse closes a host's ports to another host: its dials fail at once, and the connections that it
+// has dialed are reset. Those that are dialed the other way go on.
+func (n *Network) Refuse(from, to *Host) {
+	n.changeLink(from, to, func(s *linkState) {
+		s.refused = true
+		for c := range n.conns {
+			if c.dialed == (link{from, to}) {
+				c.out.reset()
+				c.in.reset()
+			}
+		}
+	})
 }
 
 // Delay adds d to the latency of what one host sends to another from now on.
@@ -213,6 +228,8 @@ func (n *Network) connect(from *Process, at netip.AddrPort) (net.Conn, <-chan st
 	switch {
 	case from.killed:
 		return nil, nil, opError("dial", at, syscall.ENETDOWN)
+	case l != nil && n.links[link{from.host, l.owner.host}].refused:
+		return nil, nil, opError("dial", at, syscall.ECONNREFUSED)
 	case l != nil && !n.connects(link{from.host, l.owner.host}):
 		return nil, n.changed, nil
 	case l == nil || l.closed:

@@ -207,3 +207,19 @@ func TestBootClockKeepsItsValueWhenTheRateChanges(t *testing.T) {
 		}
 	})
 }
+
+func TestRefusedHostCannotDialUntilHealed(t *testing.T) {
+	Run(t, func(t *testing.T) {
+		p := newPair(t)
+		p.Refuse(p.server.host, p.Local)
+		p.send("a")
+		p.wantText("a")
+
+		p.Refuse(p.Local, p.server.host)
+		p.wantReadError(syscall.ECONNRESET)
+		_, err := p.Local.Env().Dial(t.Context(), "tcp", p.address)
+		wantError(t, err, syscall.ECONNREFUSED)
+		p.HealBetween(p.Local, p.server.host)
+		Dial(t, p.address)
+	})
+}

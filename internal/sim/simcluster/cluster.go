@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
@@ -26,7 +27,15 @@ type Options struct {
 	LargeDirectory int
 	// Configure changes the configuration of each node.
 	Configure func(*replication.Config)
-	Server    server.Options
+	// Env changes the environment of a node's process, at each start.
+	Env    func(*inject.Env)
+	Server server.Options
+	// S3 makes each node serve the S3 gateway and apply lifecycle rules, by its host's wall clock.
+	S3 bool
+	// Protocol is the first value of each Node.Protocol.
+	Protocol uint64
+	// Prefix starts the names of the nodes. The default is "n".
+	Prefix string
 	// Log receives what the nodes log, from level Info on. By default the test's log gets their
 	// warnings.
 	Log io.Writer
@@ -40,8 +49,6 @@ type Cluster struct {
 	options Options
 	log     slog.Handler
 }
-
-func nodeName(i int) string { return fmt.Sprint("n", i+1) }
 
 // Start founds a cluster, and waits until its partitions and chunks are where they belong. The test
 // must run inside sim.Run.

@@ -13,7 +13,7 @@ func TestHealthyJoinLogsNoProblem(t *testing.T) {
 		var log sim.Log
 		c := Start(t, Options{Nodes: 1, Log: &log})
 		for range 2 {
-			n := c.newNode()
+			n := c.NewNode()
 			n.Disk.SetSyncLatency(50 * time.Millisecond) // the others know of it before it has stored that it has joined
 			n.Start()
 			c.must(n.AwaitStart())

@@ -1,17 +1,26 @@
 package simcluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand"
+	"net"
 	"path/filepath"
+	"slices"
+	"sync"
 	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/inject"
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
+	"github.com/skshohagmiah/bucketdb/server/s3"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
 // shutdownTimeout is how long Stop waits for the requests in flight.
@@ -22,11 +31,16 @@ const shutdownTimeout = 10 * time.Second
 type Node struct {
 	Name string
 	API  string // the host:port of its REST API
+	S3   string // that of its S3 gateway, with Options.S3
 	Host *sim.Host
 	Disk *sim.Disk
+	// Protocol, unless 0, is the newest that the node speaks from its next start on, as if it ran an
+	// earlier release.
+	Protocol uint64
 
 	cluster *Cluster
 	config  replication.Config
+	added   int  // the number of data disks that were added
 	run     *run // nil while the node is down
 }
 
@@ -34,33 +48,45 @@ type Node struct {
 type run struct {
 	process *sim.Process
 	server  *server.Server
-	served  chan struct{} // closed when the server has ended
+	fs      vfs.FS
+	serving sync.WaitGroup // the servers and the expirer
 	cancel  context.CancelFunc
 	opened  chan struct{} // closed when the fields below are set
 	node    *replication.Node
+	stores  inject.Stores
 	err     error
 }
 
 // AddNode starts a node that joins the cluster, or founds it, and waits until it serves.
 func (c *Cluster) AddNode() *Node {
 	c.t.Helper()
-	n := c.newNode()
+	n := c.NewNode()
 	n.Start()
 	c.must(n.AwaitStart())
 	return n
 }
 
-// newNode adds a machine whose process has yet to start.
-func (c *Cluster) newNode() *Node {
+// NewNode adds a machine whose process has yet to start. It will join through the nodes that are
+// running now, or through all if none is.
+func (c *Cluster) NewNode() *Node {
 	network := sim.Net(c.t)
-	n := &Node{Name: nodeName(len(c.Nodes)), API: network.FreeAddress(), Host: network.NewHost(), Disk: sim.NewDisk(c.t), cluster: c}
+	n := &Node{
+		Name: fmt.Sprint(cmp.Or(c.options.Prefix, "n"), len(c.Nodes)+1), API: network.FreeAddress(),
+		Host: network.NewHost(), Disk: sim.NewDisk(c.t), Protocol: c.options.Protocol, cluster: c,
+	}
+	if c.options.S3 {
+		n.S3 = network.FreeAddress()
+	}
 	n.config = replication.Config{
 		NodeID: n.Name, API: n.API, Peer: network.FreeAddress(),
 		MetadataPath: n.Disk.Dir, StoragePaths: []string{filepath.Join(n.Disk.Dir, "chunks")},
 		Partitions: 4, ChunkSize: 64 << 10, Logger: slog.New(c.log).With("at", n.Name),
 	}
+	anyRunning := slices.ContainsFunc(c.Nodes, (*Node).Running)
 	for _, other := range c.Nodes {
-		n.config.Join = append(n.config.Join, other.config.Peer)
+		if other.Running() || !anyRunning {
+			n.config.Join = append(n.config.Join, other.config.Peer)
+		}
 	}
 	if c.options.Configure != nil {
 		c.options.Configure(&n.config)
@@ -84,27 +110,52 @@ func (n *Node) Start() {
 	c := n.cluster
 	c.t.Helper()
 	n.Host.PowerOn()
-	r := &run{process: n.Host.NewProcess(), opened: make(chan struct{}), served: make(chan struct{})}
+	r := &run{process: n.Host.NewProcess(), opened: make(chan struct{})}
+	r.fs = n.Disk.Mount(r.process)
 	config, options := n.config, c.options.Server
-	config.Env, config.FS, options.Logger = r.process.Env(), n.Disk.Mount(r.process), config.Logger
-	config.Env.LargeDirectory = c.options.LargeDirectory
+	config.Env, config.FS, options.Logger = n.env(r), r.fs, config.Logger
 	listener, err := config.Env.ListenTCP(context.Background(), n.API)
 	c.must(err)
+	var gateway net.Listener
+	if c.options.S3 {
+		options.Lifecycle = s3.Lifecycle()
+		gateway, err = config.Env.ListenTCP(context.Background(), n.S3)
+		c.must(err)
+	}
 	r.server, err = server.New(nil, options)
 	c.must(err)
 	var ctx context.Context
 	ctx, r.cancel = context.WithCancel(context.Background())
-	go func() {
-		defer close(r.served)
-		_ = r.server.Serve(listener) // fails when the process is killed
-	}()
-	go func() {
+	r.serving.Go(func() { _ = r.server.Serve(listener) }) // fails when the process is killed
+	r.serving.Go(func() {
 		defer close(r.opened)
-		if r.node, r.err = replication.Open(ctx, config); r.err == nil {
-			r.server.Attach(r.node)
+		if r.node, r.err = replication.Open(ctx, config); r.err != nil {
+			return
 		}
-	}()
+		r.server.Attach(r.node)
+		if gateway != nil {
+			r.serveS3(ctx, gateway, config)
+		}
+	})
 	n.run = r
+}
+
+func (n *Node) env(r *run) inject.Env {
+	env, o := r.process.Env(), n.cluster.options
+	env.LargeDirectory, env.Protocol = o.LargeDirectory, n.Protocol
+	env.Inspect = func(s inject.Stores) { r.stores = s }
+	if o.Env != nil {
+		o.Env(&env)
+	}
+	return env
+}
+
+// serveS3 starts the gateway and the expirer.
+func (r *run) serveS3(ctx context.Context, l net.Listener, config replication.Config) {
+	gateway, expirer := s3.New(r.server, s3.Options{}), lifecycle.NewExpirer(r.node, config.Logger)
+	expirer.Now = config.Env.WallClock
+	r.serving.Go(func() { _ = gateway.Serve(l) }) // fails when the process is killed
+	r.serving.Go(func() { expirer.Run(ctx) })
 }
 
 // AwaitStart waits until the node serves, or returns why it could not start.
@@ -171,8 +222,7 @@ func (n *Node) end(grace time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
 	_ = r.server.Shutdown(ctx) // cuts the requests that remain
-	<-r.served
-	if <-r.opened; r.err != nil {
+	if r.serving.Wait(); r.err != nil {
 		return nil
 	}
 	return r.node.Close()
