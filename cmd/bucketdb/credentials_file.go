@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 const (
@@ -22,8 +22,12 @@ const (
 	// refused: a rotation revokes the old key before the new one can be stored.
 	rotationGrace = 3 * time.Second
 	rotationPoll  = 20 * time.Millisecond
-	// identifyTimeout bounds the question whose a new key is. It ends well within the grace.
-	identifyTimeout = time.Second
+	// refusalMemory is the time after which a refusal is a new one, with a grace of its own.
+	refusalMemory = 10 * time.Second
+	// identifyTimeout bounds the question whose a new key is, so that a silent node is soon left. It
+	// doubles with each failure, up to maxIdentifyTimeout.
+	identifyTimeout    = time.Second
+	maxIdentifyTimeout = 16 * time.Second
 )
 
 // credentialsFile authorizes requests with what a file contains now. It is safe for concurrent use.
@@ -36,16 +40,18 @@ type credentialsFile struct {
 	current   api.Credentials
 	sign      func(*http.Request) error
 	changedAt time.Time
-	refusedAt time.Time // when current was first refused, or zero
-	readAt    time.Time
-	reading   bool
-	failing   bool // the last read failed, and was logged
+	// refusedAt and lastRefusal are when the latest run of refusals of current began and ended, or zero.
+	refusedAt, lastRefusal time.Time
+	readAt                 time.Time
+	reading                bool
+	failing                bool // the last read failed, and was logged
 
 	// These serve keepUser.
-	client      *api.Client     // nil: any key is taken
-	user        string          // "" until it is known
-	foreign     api.Credentials // the last key that was another user's
-	lastRefusal time.Time
+	client       *api.Client     // nil: any key is taken
+	user         string          // "" until it is known
+	foreign      api.Credentials // the last key that was another user's
+	trialTimeout time.Duration   // not 0 while the file has a key whose user the cluster has yet to name
+	stalled      bool            // requests wait for that name as in an outage, since current is refused
 }
 
 // trialKey marks the context of a request that is signed with a key from the file that is not in use.
@@ -82,8 +88,11 @@ func (f *credentialsFile) authorize(r *http.Request) error {
 	}
 	f.mu.Lock()
 	f.rereadAfter(rereadEvery)
-	sign := f.sign
+	sign, stalled := f.sign, f.stalled
 	f.mu.Unlock()
+	if stalled {
+		return object.Errorf(object.KindUnavailable, "the cluster has not said yet whose the new key in %s is", f.path)
+	}
 	return sign(r)
 }
 
@@ -96,16 +105,21 @@ func (f *credentialsFile) reauthorize(ctx context.Context, sent time.Time) bool 
 		f.mu.Lock()
 		changed := !f.changedAt.Before(sent)
 		if !changed {
-			f.refusedAt, f.lastRefusal = cmp.Or(f.refusedAt, start), time.Now()
+			if time.Since(f.lastRefusal) > refusalMemory {
+				f.refusedAt = start
+			}
+			f.lastRefusal = time.Now()
 		}
 		read := f.readAt.After(start) && !f.reading || time.Since(start) > rereadEvery
 		hopeless := read && time.Since(f.refusedAt) > rotationGrace
 		if !changed && !hopeless {
 			f.rereadAfter(0)
 		}
+		stalled := !changed && hopeless && f.trialTimeout != 0
+		f.stalled = f.stalled || stalled
 		f.mu.Unlock()
 		if changed || hopeless || wait.Sleep(ctx, rotationPoll) != nil {
-			return changed
+			return changed || stalled
 		}
 	}
 }
@@ -125,45 +139,52 @@ func (f *credentialsFile) reread() {
 	if err == nil && info.Mode().IsRegular() { // a pipe can be read only once
 		found, err = readCredentials(f.path)
 	}
-	if found != nil && !f.admits(*found) {
-		found = nil
+	admitted, undecided := false, false
+	if found != nil {
+		admitted, undecided = f.admits(*found)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if !undecided {
+		f.trialTimeout, f.stalled = 0, false
+	}
 	if err != nil && !f.failing {
 		f.log.Warn("cannot read the credentials file; keeping the previous key", "error", err)
 	}
 	f.reading, f.failing = false, err != nil
-	if found != nil && *found != f.current {
-		f.current, f.sign, f.changedAt, f.refusedAt = *found, found.Authorize(), time.Now(), time.Time{}
+	if admitted && *found != f.current {
+		f.current, f.sign, f.changedAt, f.lastRefusal = *found, found.Authorize(), time.Now(), time.Time{}
 		f.log.Info("using the new key in the credentials file", "access_key", fmt.Sprintf("%.128s", found.AccessKey)) // not a whole session token
 	}
 }
 
-// admits reports whether a key may replace the current one. If the cluster cannot say whose it is,
-// it may only while the current one is being refused.
-func (f *credentialsFile) admits(key api.Credentials) bool {
-	f.mu.Lock()
-	client, user, current, foreign := f.client, f.user, f.current, f.foreign
-	f.mu.Unlock()
-	switch {
-	case client == nil || key == current:
-		return true
-	case key == foreign:
-		return false
-	}
-	ctx, cancel := context.WithTimeout(context.WithValue(context.Background(), trialKey{}, key), identifyTimeout)
-	defer cancel()
-	login, err := client.WhoAmI(ctx)
+// admits reports whether a key may replace the current one. undecided means that the cluster did not
+// answer, and that the next read asks again.
+func (f *credentialsFile) admits(key api.Credentials) (admitted, undecided bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err != nil || login.User == "" || user == "" {
-		return !f.refusedAt.IsZero() && time.Since(f.lastRefusal) < rotationGrace
+	switch {
+	case f.client == nil || key == f.current:
+		return true, false
+	case key == f.foreign:
+		return false, false
+	case f.user == "": // the mount is starting, and needs some key that works
+		return time.Since(f.lastRefusal) < rotationGrace, false
 	}
-	if login.User != user {
+	f.trialTimeout = min(max(2*f.trialTimeout, identifyTimeout), maxIdentifyTimeout)
+	ctx, cancel := context.WithTimeout(context.WithValue(context.Background(), trialKey{}, key), f.trialTimeout)
+	defer cancel()
+	client := f.client
+	f.mu.Unlock()
+	login, err := client.WhoAmI(ctx)
+	f.mu.Lock()
+	if err != nil || login.User == "" { // a key that is refused may be too new for that node
+		return false, err != nil && !object.IsKind(err, object.KindUnauthenticated)
+	}
+	if login.User != f.user {
 		f.foreign = key
 		f.log.Error("the credentials file has another user's key, which a mount with --writeback cannot take up; keeping the previous key until you mount again",
-			"user", user, "other", login.User)
+			"user", f.user, "other", login.User)
 	}
-	return login.User == user
+	return login.User == f.user, false
 }
