@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -20,6 +21,8 @@ type Runner struct {
 	// A sync.WaitGroup would panic if a peer's request called Go while Stop waits.
 	ended   *sync.Cond // its lock guards running
 	running int
+
+	lateCleanups atomic.Int64
 }
 
 // New returns a Runner that reports failures to log.

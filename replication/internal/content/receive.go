@@ -1,12 +1,12 @@
 package content
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"io"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -131,55 +131,76 @@ func bodyError(err error) error {
 
 // FinishUpload ends an upload, given the outcome of the entry that was to commit it.
 func (store *Store) FinishUpload(rc *Received, r *namespace.Result, err error) {
-	switch {
-	case err == nil && !r.Recalled:
-		store.endCommitted(rc)
-	case err == nil:
-		store.Discard(rc) // replayed: an earlier attempt's body was committed
-	default:
-		rc.indeterminate = rc.indeterminate || types.IsIndeterminate(err)
-		store.Discard(rc)
-	}
+	store.FinishUploads([]*Received{rc}, r, err)
 }
 
-// discardWait is for how long a slow disk or node may delay the response that sends a client elsewhere.
-const discardWait = 2 * time.Second
-
-// Discard abandons a received body. It deletes at once the chunks that no entry can refer to, and
-// leaves the rest to the owner partition or the orphan audit. In a cluster, a deletion that takes
-// longer than discardWait goes on in the background.
-func (store *Store) Discard(rc *Received) {
-	if len(rc.chunks) == 0 || store.Cluster.Alone() {
-		store.discard(rc)
+// FinishUploads is FinishUpload for the bodies of one entry.
+func (store *Store) FinishUploads(bodies []*Received, r *namespace.Result, err error) {
+	if err == nil && !r.Recalled { // in a replay, an earlier attempt's bodies were committed
+		for _, rc := range bodies {
+			store.endCommitted(rc)
+		}
 		return
 	}
-	abandoned, done := *rc, wait.NewSignal()
-	store.Background.Go(func() {
-		defer done.Notify()
-		store.discard(&abandoned)
+	for _, rc := range bodies {
+		rc.indeterminate = rc.indeterminate || err != nil && types.IsIndeterminate(err)
+	}
+	store.Discard(bodies...)
+}
+
+// Discard abandons received bodies. It deletes at once the chunks that no entry can refer to, and
+// leaves the rest to the owner partition or the orphan audit. It waits as cleanUp does, once for all.
+func (store *Store) Discard(bodies ...*Received) {
+	var stored []Received // copies, since the step may outlast the call
+	for _, rc := range bodies {
+		if len(rc.chunks) == 0 || rc.indeterminate && !rc.Body.Staged {
+			store.Orphans.EndUpload(rc.upload)
+		} else {
+			stored = append(stored, *rc)
+		}
+	}
+	started := len(stored) == 0 || store.cleanUp(func(ctx context.Context) {
+		var failure error
+		for i := range stored {
+			failure = cmp.Or(failure, store.discard(ctx, &stored[i]))
+		}
+		if failure != nil {
+			store.Log.Warn("leaving the chunks of a failed upload to the orphan audit", "upload", stored[0].upload, "err", failure)
+		}
 	})
-	_ = done.Sleep(store.Background.Context(), discardWait) // a node that closes waits for it
-}
-
-func (store *Store) discard(rc *Received) {
-	defer store.Orphans.EndUpload(rc.upload)
-	if len(rc.chunks) == 0 || rc.indeterminate && !rc.Body.Staged {
+	if started {
 		return
 	}
-	ctx, cancel := store.Background.Detached()
-	defer cancel()
-	var err error
+	for _, rc := range stored {
+		if rc.Body.Staged {
+			store.Coord.DeferUnstage(rc.Owner, rc.Body.Content)
+		}
+		store.Orphans.EndUpload(rc.upload)
+	}
+}
+
+func (store *Store) discard(ctx context.Context, rc *Received) (err error) {
+	defer store.Orphans.EndUpload(rc.upload)
 	if rc.Body.Staged {
 		_, err = store.Coord.Propose(ctx, rc.Owner, &namespace.Command{Unstage: &namespace.Unstage{Content: rc.Body.Content}})
 	}
-	if err == nil && !rc.indeterminate {
-		err = store.Orphans.DropUnrecorded(ctx, rc.chunks, func(ctx context.Context, ids []object.ChunkID) error {
-			return store.Copies.DeleteAll(ctx, copies.SchemeOf(rc.scheme), ids)
-		})
+	if err != nil || rc.indeterminate {
+		return err
 	}
-	if err != nil {
-		store.Log.Warn("leaving the chunks of a failed upload to the orphan audit", "upload", rc.upload, "err", err)
+	return store.Orphans.DropUnrecorded(ctx, rc.chunks, func(ctx context.Context, ids []object.ChunkID) error {
+		return store.Copies.DeleteAll(ctx, copies.SchemeOf(rc.scheme), ids)
+	})
+}
+
+// cleanUp is Runner.CleanUp. A lone node waits for the step, since its clients have nowhere else to go.
+func (store *Store) cleanUp(step func(context.Context)) (started bool) {
+	if !store.Cluster.Alone() {
+		return store.Background.CleanUp(step)
 	}
+	ctx, cancel := store.Background.Detached()
+	defer cancel()
+	step(ctx)
+	return true
 }
 
 // endCommitted ends the upload of a committed body.

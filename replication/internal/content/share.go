@@ -155,16 +155,19 @@ func (store *Store) StageShared(
 	return err
 }
 
-// Unstage drops a staged content.
+// Unstage drops a staged content, or leaves it to the sweeper. It waits as cleanUp does.
 func (store *Store) Unstage(part object.PartitionID, body namespace.Body) {
 	if !body.Staged {
 		return
 	}
-	ctx, cancel := store.Background.Detached()
-	defer cancel()
-	if _, err := store.Coord.Propose(ctx, part,
-		&namespace.Command{Unstage: &namespace.Unstage{Content: body.Content}}); err != nil {
-		store.Log.Warn("leaving a staged content to the sweeper", "content", body.Content, "err", err)
+	started := store.cleanUp(func(ctx context.Context) {
+		if _, err := store.Coord.Propose(ctx, part,
+			&namespace.Command{Unstage: &namespace.Unstage{Content: body.Content}}); err != nil {
+			store.Log.Warn("leaving a staged content to the sweeper", "content", body.Content, "err", err)
+		}
+	})
+	if !started {
+		store.Coord.DeferUnstage(part, body.Content)
 	}
 }
 

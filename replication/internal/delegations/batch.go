@@ -296,15 +296,18 @@ func (svc *Service) commitCalls(
 			return svc.commitBatch(ctx, mut, calls[0].partition(), planned)
 		})
 	}
+	var proposed, unused []*content.Received
 	for i, body := range bodies {
 		switch {
 		case body == nil:
-		case stored != nil, err == nil && i >= int(r.Length):
-			svc.Files.Content.Discard(body)
+		case stored != nil, err == nil && (r.Recalled || i >= int(r.Length)):
+			unused = append(unused, body)
 		default:
-			svc.Files.Content.FinishUpload(body, r, err)
+			proposed = append(proposed, body)
 		}
 	}
+	svc.Files.Content.FinishUploads(proposed, r, err)
+	svc.Files.Content.Discard(unused...)
 	if stored != nil {
 		return svc.Coord.OrStoredResult(ctx, mut, stored)
 	}

@@ -52,10 +52,9 @@ func (enf *Enforcer) Charge(ctx context.Context, g Growth) (done func(), err err
 	go func() { latest <- enf.keepRenewed(renewing, q.Bucket, id, held.Index) }()
 	return func() {
 		stop()
-		ctx, cancel := enf.Background.Detached()
-		defer cancel()
-		// If this fails, the grant lapses.
-		_, _ = enf.changeLedger(ctx, &namespace.LedgerOp{Bucket: q.Bucket, Grant: id, Renew: &namespace.RenewGrant{Was: <-latest, Trim: d.need}})
+		enf.Background.CleanUp(func(ctx context.Context) { // otherwise the grant lapses
+			_, _ = enf.changeLedger(ctx, &namespace.LedgerOp{Bucket: q.Bucket, Grant: id, Renew: &namespace.RenewGrant{Was: <-latest, Trim: d.need}})
+		})
 	}, nil
 }
 
