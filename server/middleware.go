@@ -13,6 +13,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
@@ -65,7 +66,7 @@ func (s *Server) wrap(m *monitor.Route, t rest.Traffic, h rest.Handler) gin.Hand
 		s.logRequest(c, id[0], err, took, span)
 		endTrace(c, span, err, aborted)
 		s.audit(c, id[0], err)
-		if aborted {
+		if aborted || simhook.Enabled && c.GetHeader(api.HeaderSession) != "" && simhook.Strikes(simhook.LoseResponse) {
 			panic(http.ErrAbortHandler) // net/http cuts the connection and logs nothing
 		}
 	}

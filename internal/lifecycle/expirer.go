@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -92,7 +93,7 @@ func (e *Expirer) Watch(ctx context.Context, found func(bucket string)) {
 
 // repeat calls do at once, and then every expireEvery until ctx ends.
 func repeat(ctx context.Context, do func()) {
-	tick := time.NewTicker(expireEvery)
+	tick := time.NewTicker(simhook.Size(simhook.ExpireEvery, expireEvery))
 	defer tick.Stop()
 	for {
 		do()

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -48,6 +49,9 @@ func (p *Partitions) propose(ctx context.Context, id object.PartitionID, data []
 	var refused, unknown, why error // what was heard last, and why no more was
 	for ctx.Err() == nil {
 		node, o := p.attempt(ctx, &t, data, wait)
+		if o.state == stateDone && losesResult(repeatable) {
+			o = outcome{state: stateUnknown, err: unknownFor(pt, context.DeadlineExceeded)}
+		}
 		switch o.state {
 		case stateDone:
 			pt.led(node)
@@ -90,6 +94,11 @@ func (p *Partitions) propose(ctx context.Context, id object.PartitionID, data []
 		return nil, unknownFor(pt, unknown)
 	}
 	return nil, gaveUp(pt, cmp.Or(why, ctx.Err()), refused)
+}
+
+// losesResult is a fault point, and false in the product.
+func losesResult(repeatable bool) bool {
+	return repeatable && simhook.Strikes(simhook.LoseRepeatableResult) || !repeatable && simhook.Strikes(simhook.LoseResult)
 }
 
 func unknownFor(pt *partition, cause error) error {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -77,6 +78,7 @@ func (v *view) relieve() {
 			steps--
 		}
 		if steps != n.Shed && v.arrived(n.ID) {
+			simhook.Reach(simhook.NodeShed)
 			v.propose(&Command{Shed: &Shed{n.ID, steps, v.s.Epoch}})
 			return // it outdates any other
 		}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
@@ -246,7 +247,12 @@ func (p *put) run(ctx context.Context) (Chunk, error) {
 		p.l.refs.Add(1)
 		p.s.background(func() {
 			defer p.l.drop()
-			r := p.s.putTo(actx, sp, p.l, p.since)
+			var r result
+			if i == 2 && simhook.Strikes(simhook.FailChunkPut) {
+				r.err = object.Errorf(object.KindUnavailable, "a fault point has failed the put")
+			} else {
+				r = p.s.putTo(actx, sp, p.l, p.since)
+			}
 			cancel()
 			r.at = i
 			p.results <- r

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -73,6 +74,7 @@ func (p place) of(shard int) (list []spot) {
 
 // rebuild computes a range of a shard from the same range of others, step by step.
 func (s *Store) rebuild(ctx context.Context, p place, c Chunk, shard int, off int64, begun int, k *sink) error {
+	simhook.Reach(simhook.DegradedRead)
 	codec, err := s.codecs.get(c.Scheme)
 	if err != nil {
 		return err

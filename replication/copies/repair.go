@@ -8,6 +8,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -134,6 +135,7 @@ func (s *Store) restore(ctx context.Context, p place, c Chunk, data []byte, mend
 		return errors.Join(err, s.o.Local.Delete(ctx, c.ID))
 	}
 	if err == nil {
+		simhook.Reach(simhook.ChunkRepaired)
 		s.stats.repaired.Add(1)
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
@@ -126,7 +127,7 @@ func (f *fsm) retire() {
 func (f *fsm) passed(index uint64) {
 	f.mu.Lock()
 	f.seen = max(f.seen, index)
-	due := f.seen-f.checked >= compactEvery
+	due := f.seen-f.checked >= simhook.Size(simhook.LogTrimEvery, uint64(compactEvery))
 	if due {
 		f.checked = f.seen
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/wal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -226,7 +227,11 @@ func Open(cfg Config) (*Group, error) {
 		changed: make(chan struct{}), closing: make(chan struct{}),
 		stopped: make(chan struct{}), stuck: make(chan struct{}),
 		changing: turn{token: make(chan struct{}, 1)},
-		keep:     trailing{several: trailingOfSeveral, lagging: trailingForLagging, image: trailingForImage},
+		keep: trailing{
+			several: simhook.Size(simhook.LogTrailing, uint64(trailingOfSeveral)),
+			lagging: simhook.Size(simhook.LogTrailing, uint64(trailingForLagging)),
+			image:   trailingForImage,
+		},
 	}
 	g.initLease()
 	g.resigned.announce()

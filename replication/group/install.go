@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -92,6 +93,7 @@ func (g *Group) install(req *raft.InstallSnapshotRequest, resp *raft.InstallSnap
 	if err := g.clearImages(); err != nil {
 		return err
 	}
+	simhook.Reach(simhook.ImageInstalled)
 	g.log.Info("installing a snapshot from the leader", "leader", string(req.ID), "index", snap.index, "bytes", req.Size)
 	m, err := g.spool(req, r)
 	if err != nil {

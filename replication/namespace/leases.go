@@ -3,6 +3,7 @@ package namespace
 import (
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -114,7 +115,7 @@ const endedSeen = int64(time.Hour)
 
 // refuseEnded is the answer to an entry of a session that was ended.
 func (s *state) refuseEnded(session object.ClientID, rec *sessionRec) *Result {
-	if s.now-rec.Seen > endedSeen {
+	if s.now-rec.Seen > simhook.Size(simhook.SessionIdle, 24*endedSeen)/24 {
 		rec.Seen = s.now
 		s.store(sessionKey(session), rec)
 	}

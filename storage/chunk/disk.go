@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -185,6 +186,7 @@ func (d *disk) failure() error {
 func (d *disk) fail(err error) {
 	failure := &object.Error{Kind: object.KindInternal, Err: fmt.Errorf("%s accepts no writes (%w): check the disk, then restart", d.dir, err)}
 	if d.failed.CompareAndSwap(nil, failure) {
+		simhook.Reach(simhook.DiskFailed)
 		d.log.Error("a disk has failed, and takes no more writes", "dir", d.dir, "err", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -112,6 +113,7 @@ func (s *Store) compactPack(ctx context.Context, d *disk, p packInfo, pace func(
 			bytes += rest[n].span()
 		}
 		if err = pace(ctx, bytes); err == nil {
+			simhook.Reach(simhook.PackCompacted)
 			err = s.move(ctx, d, f, rest[:n])
 		}
 		rest = rest[n:]

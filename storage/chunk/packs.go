@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -22,7 +23,7 @@ type packLimits struct {
 }
 
 func defaultPackLimits() packLimits {
-	return packLimits{packBytes: 64 << 20, backlog: 4096, held: 1 << 20}
+	return packLimits{packBytes: simhook.Size(simhook.PackBytes, int64(64<<20)), backlog: 4096, held: 1 << 20}
 }
 
 // EnablePacks lets puts of up to 1 MiB go into packs. Call it only once no build that ignores packs

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -156,7 +157,7 @@ func (s *Store) putOn(ctx context.Context, d *disk, id object.ChunkID, p *encode
 	if old.exists() {
 		defer s.files.evict(id)
 	}
-	if p.length <= maxPacked && s.packing.Load() {
+	if int64(p.length) <= simhook.Size(simhook.PackedBytes, int64(maxPacked)) && s.packing.Load() {
 		return d.packs.append(p.record(id, old.location, sum))
 	}
 	f, err := s.createTemp(d, id)

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -120,6 +121,7 @@ func (g *grip) moveAway(ctx context.Context, d *disk, cause error) error {
 	g.files.evict(g.id)
 	g.stats.corrupt.Add(1)
 	g.findings = append(g.findings, cause)
+	simhook.Reach(simhook.ChunkQuarantined)
 	g.log.Error("a chunk failed a check and was quarantined", "chunk", g.id.String(), "file", to, "err", cause)
 	if e.exists() {
 		return nil

@@ -26,6 +26,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/fs/internal/space"
 	"github.com/skshohagmiah/bucketdb/internal/sendgate"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -155,7 +156,7 @@ func New(t Target, o Options) *Client {
 	c.Files = content.NewTable(c.Inodes, c.references, o.MemoryBytes/2)
 	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
 		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
-		TokenLife: cmp.Or(o.TokenLife, tokenLife)})
+		TokenLife: cmp.Or(o.TokenLife, simhook.Size(simhook.SessionIdle, 2*tokenLife)/2)})
 	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
 		Cache: c.Cache, Budget: readahead.NewBudget(o.MemoryBytes / 2), Disk: o.Disk})
 	c.locks = locks.New(locks.Options{Pipeline: c.pipeline, Backend: b, Ops: c.Ops, Session: c.session, Writer: c.Writer, Log: o.Log,

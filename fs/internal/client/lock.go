@@ -7,6 +7,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -72,6 +73,7 @@ func (c *Client) revoke(lost bool) (then func()) {
 			c.opts.Log.Info("the mount's session expired; it held no locks, so nothing is lost")
 		}
 	}
+	simhook.Reach(simhook.LocksLost)
 	queued := c.pipeline.Discard(object.Errorf(object.KindStale, "the mount has lost its locks"))
 	changed, writable := c.Files.DiscardAll(session.ErrLocksLost, queued)
 	c.Ops.SetGate(c.session.Gate())

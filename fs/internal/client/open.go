@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -46,7 +47,7 @@ func (c *Client) BeginOpen(caller context.Context, ino object.InodeID, flags uin
 		if known == 0 {
 			known = c.reader.VersionOnDisk(ino)
 		}
-		o.Inode, o.whole, err = c.pipeline.Open(ctx, ino, readahead.SmallFile, known)
+		o.Inode, o.whole, err = c.pipeline.Open(ctx, ino, simhook.Size(simhook.OpenBytes, readahead.SmallFile), known)
 	}
 	return o, err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/fs/internal/space"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -53,7 +54,7 @@ type Writer struct {
 // NewWriter returns a Writer. Call Run.
 func NewWriter(o WriterOptions) *Writer {
 	w := &Writer{WriterOptions: o, pieces: membuf.Pool{Size: dirty.PieceSize}, sending: make(chan struct{}, maxSending), turn: make(chan struct{}, 1)}
-	w.bodyLimit.Store(dirty.PieceSize)
+	w.bodyLimit.Store(simhook.Size(simhook.RequestBytes, int64(dirty.PieceSize)))
 	w.ranges.supported = o.Pipeline.WritesRanges()
 	return w
 }
@@ -269,6 +270,7 @@ func (w *Writer) finish(fl *File, s *sender, job *flushJob) {
 	}
 	if job.err != nil {
 		w.failures.Add(1)
+		simhook.Reach(simhook.FlushRetried)
 		w.Log.Warn("a flush failed; the mount keeps the changes and retries", "inode", fl.ID, "error", job.err)
 	}
 	close(job.done)

@@ -3,12 +3,14 @@ package content
 import (
 	"context"
 	"math"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -69,6 +71,7 @@ func (w *Writer) spill(fl *File, all bool) {
 		w.launchAll(fl)
 		return
 	}
+	simhook.Reach(simhook.Spilled)
 	w.launch(fl, fl.dirty.Take(all), &flushJob{spill: true})
 }
 
@@ -271,9 +274,11 @@ func (s *sender) publish(a api.SetAttr, done *bool) error {
 	p.Discard = d.Shape.Empty() && !s.cutDone // it holds only fragments of a layer that failed
 	s.discarding.Store(p.Discard)
 	return s.sendOnce(done, func(ctx context.Context) error {
+		simhook.Stall(ctx, simhook.StallBeforePublish, time.Second)
 		ctx = api.WithSteps(ctx, func(version uint64) { s.w.Inodes.NoteLocalVersion(s.fl.ID, 0, version) })
 		n, err := s.w.Pipeline.Do(ctx, pipeline.Op{Inode: s.fl.ID}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) { return b.Publish(ctx, s.fl.ID, p) })
 		if err == nil {
+			simhook.Reach(simhook.DraftPublished)
 			s.applyResult(n, 0)
 		}
 		return err

@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/fs/internal/space"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -173,7 +174,7 @@ func (w *Writer) put(fl *File, off int64, data []byte, appended bool) int64 {
 	before := fl.dirty.Memory
 	fl.dirty.Write(off, data, appended, now.UnixNano())
 	grown := fl.dirty.Memory - before
-	if (fl.dirty.Bytes >= spillAt || len(fl.dirty.Extents) >= maxDraftSpans) && fl.inFlight == nil && fl.flushWaiters.Load() == 0 {
+	if (fl.dirty.Bytes >= simhook.Size(simhook.SpillBytes, int64(spillAt)) || len(fl.dirty.Extents) >= maxDraftSpans) && fl.inFlight == nil && fl.flushWaiters.Load() == 0 {
 		w.spill(fl, false)
 	}
 	return grown

@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/internal/escape"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -188,6 +189,7 @@ func (f *Follower) Handle(e api.Event) {
 	survive := e.Kind == api.EventInode && f.pagesSurvive(e) // local events count too
 	switch {
 	case e.Kind == api.EventGap:
+		simhook.Reach(simhook.EventGap)
 		f.handleGap()
 	case e.Kind == api.EventHeartbeat || own:
 	case e.Kind == api.EventEntry && !f.Inodes.Has(dir):

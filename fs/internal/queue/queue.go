@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -184,8 +185,11 @@ func (q *Queue) openBatch() *batch {
 	return nil
 }
 
+// batchCalls is how many calls a batch takes.
+func batchCalls() int { return simhook.Size(simhook.BatchCalls, api.MaxBatchCalls) }
+
 func (b *batch) fits(calls, bytes int) bool {
-	return len(b.calls)+b.marks+calls <= api.MaxBatchCalls && b.bytes+bytes <= api.MaxBatchBytes-CallBytes
+	return len(b.calls)+b.marks+calls <= batchCalls() && b.bytes+bytes <= api.MaxBatchBytes-CallBytes
 }
 
 // IsMarked reports whether the call marks the name that it makes.

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -104,6 +106,7 @@ func (q *Queue) request(b *batch) (*api.BatchApplied, error) {
 	limit, done := q.Begin()
 	defer done()
 	defer context.AfterFunc(limit, cancel)()
+	simhook.Stall(ctx, simhook.StallBatch, time.Second)
 	resp, err := q.Cluster.ApplyBatch(ctx, req)
 	if err == nil {
 		resp.Calls, _ = slices.BinarySearch(starts, resp.Calls)
@@ -155,6 +158,7 @@ func (q *Queue) advanceConditions(commit Commit, exact map[object.InodeID]api.Se
 // fail reports the first calls of a batch as lost, and with them every queued unlink, which may
 // remove the only other copy of their data, and every rmdir, which depends on those.
 func (q *Queue) fail(first *batch, calls int, cause error) {
+	simhook.Reach(simhook.QueuedCallRefused)
 	q.Seal()
 	lost := map[*Call]bool{}
 	var reports []Failed

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -37,6 +38,7 @@ func (q *Queue) sealHead(b *batch, bytes int, age time.Duration) {
 	}
 	b.calls = slices.Delete(b.calls, cut, len(b.calls))
 	next := q.startBatch(b.holder, b.partition, batchDelay-time.Since(tail[0].queuedAt))
+	simhook.Reach(simhook.BatchTailKept)
 	next.calls = tail
 	for _, k := range tail {
 		q.grow(b, -k.bytes())
@@ -60,7 +62,7 @@ func (q *Queue) sealHead(b *batch, bytes int, age time.Duration) {
 func (b *batch) tailStart(bytes int, after time.Time) int {
 	rest, amended := b.bytes, uint64(0)
 	for i, k := range b.calls {
-		if i > 0 && amended < k.number && len(b.calls)-i <= tailCalls && rest <= bytes && k.queuedAt.After(after) {
+		if i > 0 && amended < k.number && len(b.calls)-i <= min(tailCalls, batchCalls()/4) && rest <= bytes && k.queuedAt.After(after) {
 			return i
 		}
 		rest, amended = rest-k.bytes(), max(amended, k.amended)

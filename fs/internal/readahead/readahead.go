@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
 	"github.com/skshohagmiah/bucketdb/internal/iobuf"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -245,6 +246,7 @@ func (p *Reader) streamFor(off, near int64) *stream {
 
 // extend starts the requests that a stream's window lacks. The caller holds the lock.
 func (p *Reader) extend(st *stream, of *object.Inode) {
+	step := simhook.Size(simhook.ReadAheadBytes, int64(segmentSize))
 	limit := min(st.next+min(2*st.run, maxWindow), of.Size)
 	for _, other := range p.streams {
 		if from := other.next - other.run; other.run >= segmentSize && from >= st.next {
@@ -252,7 +254,7 @@ func (p *Reader) extend(st *stream, of *object.Inode) {
 		}
 	}
 	for at := st.next; at < limit; {
-		whole := min(segmentSize-at%segmentSize, of.Size-at)
+		whole := min(step-at%step, of.Size-at)
 		if at%longSegment == 0 && at+longSegment <= of.Size && st.run >= maxWindow/2 && p.budget.isAmple() {
 			whole = longSegment
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sendgate"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -32,6 +33,7 @@ func (s *Session) lapse(l *Lease) {
 	l.unsure.Store(new(make(chan struct{})))
 	s.Fence.Unlock()
 	s.Unsure(locked)
+	simhook.Reach(simhook.SessionUnsure)
 	s.Log.Warn("the mount cannot confirm its locks; changes, and reads of locked files, wait until the cluster responds", "files", len(locked))
 }
 
@@ -41,6 +43,7 @@ func (s *Session) confirm(l *Lease) {
 	was := l.fresh(s.Now()) && l.wake()
 	s.Fence.Unlock()
 	if was {
+		simhook.Reach(simhook.SessionConfirmed)
 		s.Log.Info("the cluster has confirmed the mount's locks; nothing was lost")
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
@@ -69,7 +70,8 @@ func (mgr *Manager) repeat(wake <-chan struct{}, activity string, do func(contex
 		if remaining || err != nil { // a full disk signals for every chunk that it rejects
 			mgr.Background.Sleep(minRetryPause)
 		}
-		if next := compareInterval/2 + rand.N(compareInterval); remaining || err != nil {
+		every := simhook.Size(simhook.CompareEvery, compareInterval)
+		if next := every/2 + rand.N(every); remaining || err != nil {
 			timer.Reset(retryInterval)
 		} else {
 			timer.Reset(next)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -32,6 +33,8 @@ type scrubProgress struct {
 	Next  object.PartitionID `json:"next"`  // the next owner to scrub; 0 if no scrub is running
 }
 
+func scrubEvery() time.Duration { return simhook.Size(simhook.ScrubEvery, scrubInterval) }
+
 // untilDue returns the time until the next scrub. The first starts at a time of the week derived
 // from the store's ID, which differs between nodes and survives restarts.
 func (m scrubProgress) untilDue(store string) time.Duration {
@@ -40,9 +43,9 @@ func (m scrubProgress) untilDue(store string) time.Duration {
 		return 0
 	case m.Ended == 0:
 		phase := time.Duration(crc32.ChecksumIEEE([]byte(store))) * time.Second
-		return scrubInterval - (time.Duration(time.Now().UnixNano())+phase)%scrubInterval
+		return scrubEvery() - (time.Duration(time.Now().UnixNano())+phase)%scrubEvery()
 	}
-	return min(time.Until(time.Unix(m.Ended, 0).Add(scrubInterval)), scrubInterval) // the clock may have been wrong
+	return min(time.Until(time.Unix(m.Ended, 0).Add(scrubEvery())), scrubEvery()) // the clock may have been wrong
 }
 
 func (mgr *Manager) readScrubProgress() (m scrubProgress) {
@@ -84,7 +87,7 @@ func (mgr *Manager) RunScrub() {
 			default:
 			}
 		}
-		timer.Reset(scrubInterval)
+		timer.Reset(scrubEvery())
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -265,6 +266,15 @@ func (in *intake) mayCutShort() bool {
 	return in.size-in.total <= int64(namespace.MaxExtents-len(in.batch)-1)*in.store.ChunkSize
 }
 
+// extentsPerEntry returns how many extents are staged at a time. A search lowers that only for objects
+// and parts, because other bodies may have to fit into one entry.
+func (in *intake) extentsPerEntry() int {
+	if simhook.Enabled && in.max > namespace.MaxExtents*in.store.ChunkSize && in.max < object.MaxFileSize {
+		return simhook.Size(simhook.EntryExtents, namespace.MaxExtents)
+	}
+	return namespace.MaxExtents
+}
+
 // cut passes the pending pieces to a writer as one chunk and releases the unused reservation. A
 // piece that the reader is filling goes to the next chunk.
 func (in *intake) cut(ctx context.Context, end bool) error {
@@ -272,7 +282,7 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 	if len(in.pending) == 0 {
 		return nil
 	}
-	if len(in.batch) == namespace.MaxExtents {
+	if len(in.batch) == in.extentsPerEntry() {
 		exts, err := in.awaitWriters(ctx)
 		if err == nil {
 			err = in.stage(ctx, exts)

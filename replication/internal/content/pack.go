@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -74,6 +75,7 @@ func (store *Store) pack(ctx context.Context, r *Reader, run []object.Extent) er
 	}
 	// Pieces of a large file would pile up in the metadata.
 	toChunk := size >= minChunkBytes && r.inode.Size > store.ChunkSize
+	simhook.Reach(simhook.ExtentsConsolidated)
 	rc, err := store.receive(ctx, r.part.ID, r.inode.ID, &b, size, size, c, toChunk)
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -148,7 +149,7 @@ func (r *Reader) extentsIn(ctx context.Context, off, end int64) (list []object.E
 		return list, next, err
 	}
 	err = r.inPinnedView(ctx, func(v *namespace.View) (err error) {
-		list, next, err = r.extentsAt(v, off, end, pageExtents)
+		list, next, err = r.extentsAt(v, off, end, simhook.Size(simhook.ReadExtents, pageExtents))
 		return err
 	})
 	return list, next, err

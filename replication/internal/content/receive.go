@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -81,7 +82,7 @@ func (store *Store) receive(
 		return nil, errTooLarge(max)
 	case end && size >= 0 && int64(got) < size:
 		return nil, errIncomplete(int64(got), size)
-	case end && got <= object.MaxInline && !toChunk:
+	case end && got <= simhook.Size(simhook.InlineBytes, object.MaxInline) && !toChunk:
 		sum := sha256.Sum256(small[:got])
 		rc.SHA256, rc.Body = sum[:], namespace.Body{Size: int64(got), Inline: small[:got]}
 		// Inline bytes are changed in place, which would mix keystreams, so use an extent.

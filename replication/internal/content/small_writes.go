@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -38,7 +39,7 @@ func (s *fragmentation) record(ino object.InodeID) (due bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w, _ := s.files.Get(ino)
-	if w.count++; w.count >= max(w.due, compactAfter) {
+	if w.count++; w.count >= max(w.due, simhook.Size(simhook.SmallWrites, compactAfter)) {
 		w.count, due = 0, true
 	}
 	s.files.Add(ino, w)

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -94,7 +95,7 @@ func New(d Deps) *Coordinator {
 	co := &Coordinator{Deps: d}
 	co.Hooks.Timeout.Store(int64(proposeTimeout))
 	co.active.done = map[namespace.TxID]chan struct{}{}
-	co.splits.splits = cache.NewLRU[object.InodeID, *object.Split](maxCachedSplits)
+	co.splits.splits = cache.NewLRU[object.InodeID, *object.Split](simhook.Size(simhook.CachedSplits, maxCachedSplits))
 	co.Include(object.Control)
 	return co
 }

@@ -7,11 +7,13 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -159,6 +161,7 @@ func (co *Coordinator) follow(ctx context.Context, to *namespace.Redirect) error
 			return types.IgnoreStale(err)
 		}
 	}
+	simhook.Reach(simhook.StepCompleted)
 	err := co.CompleteStep(ctx, to.Dir)
 	if err != nil && types.IsIndeterminate(err) { // the caller has changed nothing
 		return object.Errorf(object.KindUnavailable, "the name is moving to a partition that does not respond: try again: %w", err)
@@ -204,6 +207,7 @@ func (co *Coordinator) CompleteStep(ctx context.Context, id object.InodeID) erro
 	} else if err != nil {
 		return err
 	}
+	simhook.Stall(ctx, simhook.StallBeforeSplitRelease, time.Second)
 	_, err = co.Apply(ctx, id.Partition(), &namespace.Command{Split: &namespace.SplitOp{Dir: id, Step: split.Steps + 1, Release: true}})
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -36,6 +37,7 @@ func (co *Coordinator) sendThawed(ctx context.Context, send sendFunc, id object.
 // awaitThaw waits for a freeze to end. After the freeze's timeout it ends it, which fails the
 // snapshot's attempt.
 func (co *Coordinator) awaitThaw(ctx context.Context, id object.PartitionID, f namespace.Frozen) error {
+	simhook.Reach(simhook.WriterFrozen)
 	for until, attempt := time.Now().Add(f.Timeout), 0; time.Now().Before(until); attempt++ {
 		if err := background.Backoff(ctx, min(attempt+1, 4)); err != nil {
 			return err
@@ -49,6 +51,7 @@ func (co *Coordinator) awaitThaw(ctx context.Context, id object.PartitionID, f n
 			return nil
 		}
 	}
+	simhook.Reach(simhook.ThawedByTimeout)
 	_, err := co.Propose(ctx, id, &namespace.Command{Cut: &namespace.CutOp{Snapshot: f.Snapshot, Thaw: &namespace.Thaw{Index: f.Index}}})
 	return err
 }

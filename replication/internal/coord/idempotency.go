@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -30,6 +31,7 @@ func (co *Coordinator) Idempotent(
 		if err != nil {
 			return nil, err
 		}
+		simhook.Reach(simhook.TokenReplayed)
 		return r, r.Err()
 	}
 	if mut.in != 0 {
@@ -61,6 +63,7 @@ func (co *Coordinator) Idempotent(
 	case err != nil && retry:
 		return co.OrStoredResult(ctx, mut, err)
 	case err == nil && r != nil && r.Recalled:
+		simhook.Reach(simhook.EntryRepeated)
 		return r, r.Err()
 	}
 	return r, err
@@ -162,6 +165,7 @@ func (co *Coordinator) OrStoredResult(ctx context.Context, mut Mutation, err err
 // ever will.
 func (co *Coordinator) fence(ctx context.Context, mut Mutation) (Mutation, *namespace.Result, error) {
 	mut.fence = types.RandomID()
+	simhook.Reach(simhook.RetryFenced)
 	var mu sync.Mutex // guards stored and ended
 	var stored *namespace.Result
 	var ended error

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -102,12 +103,15 @@ func (co *Coordinator) apply(
 				return r, err
 			}
 		case r.PathEpoch != 0 && attempt < maxConflicts: // usually another directory was renamed
+			simhook.Reach(simhook.PathEpochRetry)
 			if cmd.PathEpoch, err = mut.via.guard(ctx, id, r.PathEpoch); err != nil {
 				return r, err
 			}
 		case r.Redirect != nil:
+			simhook.Reach(simhook.Redirected)
 			return r, cmp.Or(co.follow(ctx, r.Redirect), Again(r.Err()))
 		case r.Short && mut.Spend != nil:
+			simhook.Reach(simhook.ShareRefilled)
 			if cmd.Spend, err = mut.Spend.Refill(ctx, id); err != nil {
 				return nil, err
 			}

@@ -5,12 +5,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // InView runs fn on a linearizable view of a partition.
 func (co *Coordinator) InView(ctx context.Context, id object.PartitionID, fn func(v *namespace.View) error) error {
+	simhook.Stall(ctx, simhook.StallBetweenReads, 100*time.Millisecond)
 	v, err := co.View(ctx, id)
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -25,6 +26,7 @@ func (co *Coordinator) AwaitTx(
 	ctx = notForHolder(ctx) // the transaction is somebody else's
 	if ownTx != nil {
 		if older(ref.ID, *ownTx) {
+			simhook.Reach(simhook.TransactionYielded)
 			return Again(object.Errorf(object.KindConflict, "an older operation on the same name takes precedence"))
 		}
 		return co.ResolveTx(ctx, ref, at)
@@ -45,6 +47,7 @@ func (co *Coordinator) AwaitTx(
 		case <-t.C:
 		}
 	}
+	simhook.Reach(simhook.TransactionResolved)
 	return co.ResolveTx(ctx, ref, at)
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -87,5 +88,6 @@ func (co *Coordinator) resolveIfOpen(ref namespace.TxRef, at object.PartitionID)
 	if err != nil || rec == nil {
 		return err
 	}
+	simhook.Reach(simhook.TransactionSwept)
 	return co.ResolveTx(ctx, ref, at)
 }

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 )
 
@@ -28,7 +29,7 @@ func (pool *tokenPool) take() types.Token {
 	pool.mu.Lock()
 	defer pool.mu.Unlock()
 	last := len(pool.free) - 1
-	if last < 0 || time.Since(pool.free[last].used) > maxTokenIdle {
+	if last < 0 || time.Since(pool.free[last].used) > simhook.Size(simhook.SessionIdle, 24*maxTokenIdle)/24 {
 		pool.free = nil
 		return NewSessionToken()
 	}

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -111,6 +113,7 @@ func (co *Coordinator) transact(ctx context.Context, mut Mutation, tx Transactio
 		}
 		return r, tx.prepareError(err)
 	}
+	simhook.Stall(ctx, simhook.StallBeforeDecide, time.Second)
 	r, steps, err := co.decide(ctx, mut, tx, ref, prepared)
 	if err != nil {
 		co.abort(ref, others, cancel)
@@ -123,6 +126,7 @@ func (co *Coordinator) transact(ctx context.Context, mut Mutation, tx Transactio
 	}
 	finish := func() {
 		defer cancel()
+		simhook.Stall(ctx, simhook.StallBeforeFinish, time.Second)
 		co.finish(ctx, namespace.Finish{Tx: ref.ID, Committed: true, Steps: steps}, others)
 	}
 	if tx.FinishLazily {

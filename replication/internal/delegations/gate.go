@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -250,6 +251,7 @@ func (t *table) awaitReturn(ctx context.Context, recalled []*delegation) error {
 		for d.share.byInode[d.dir] == d {
 			left := time.Until(d.share.until)
 			if left <= 0 {
+				simhook.Reach(simhook.RecallTimedOut)
 				break
 			}
 			if err := t.sleep(ctx, left); err != nil {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -64,6 +65,7 @@ func (svc *Service) inGrace(r access.Replica, describe func() change) bool {
 		own := claim.Holder == c.holder
 		inherited := isNew && svc.table.isInherited(id, tenure, claim, own)
 		if !own && (inherited || lapsed[claim.Holder]) {
+			simhook.Reach(simhook.ClaimInGrace)
 			return true
 		}
 	}

@@ -144,7 +144,7 @@ func (svc *Service) ReadFeed(req *FeedRequest) (*feedResponse, <-chan struct{}) 
 		since[id] = at
 	}
 	for ; a.Pos < h.next; a.Pos++ {
-		e := h.ring[a.Pos%ringSize]
+		e := h.ring[a.Pos%ringLength()]
 		if k := len(a.Events); k >= maxEvents && (a.Events[k-1].Part != uint16(e.Partition) || a.Events[k-1].Index != e.Index) {
 			break // never split the events of one entry
 		}

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -11,6 +12,8 @@ import (
 
 // ringSize is how many events a node keeps for subscribers that lag.
 const ringSize = 1 << 14
+
+func ringLength() uint64 { return simhook.Size(simhook.EventRing, uint64(ringSize)) }
 
 // hub keeps the latest events of all partitions in one ring, in arrival order. They come from local
 // replicas as entries are applied, and from feeds.
@@ -86,10 +89,10 @@ func (h *hub) Publish(p object.PartitionID, events []namespace.Event) {
 }
 
 func (h *hub) add(e Event) {
-	if len(h.ring) < ringSize {
+	if uint64(len(h.ring)) < ringLength() {
 		h.ring = append(h.ring, e)
 	} else {
-		slot := &h.ring[h.next%ringSize]
+		slot := &h.ring[h.next%ringLength()]
 		// The stream may have restarted at a later index, so lost must not fall.
 		h.lost[slot.Partition] = max(h.lost[slot.Partition], slot.Index)
 		*slot = e

@@ -112,7 +112,7 @@ func (s *Subscription) take() (list []Event, wake <-chan struct{}, closed bool) 
 		}
 	}
 	for ; s.pos < h.next; s.pos++ {
-		e := h.ring[s.pos%ringSize]
+		e := h.ring[s.pos%ringLength()]
 		// Keep an entry's events together, because a position names a whole entry.
 		if n := len(list); n >= maxEvents && (list[n-1].Partition != e.Partition || list[n-1].Index != e.Index) {
 			break

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -102,6 +103,7 @@ func (d *Detector) giveUp(r *coord.Replica, current map[string]Rank) {
 	switch {
 	case len(better) == 0:
 	case own == Faulty && d.dispensable(members, []string{d.Cluster.NodeID}, current) != nil:
+		simhook.Reach(simhook.Resigned)
 		r.Group.Resign(better[0].String())
 	case own != Faulty:
 		ctx, cancel := context.WithTimeout(d.Background.Context(), transferTimeout)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -65,6 +66,7 @@ func (gc *Collector) dropAbandoned(
 		if running[s.Owner] {
 			continue
 		}
+		simhook.Reach(simhook.StagedDropped)
 		if _, err := gc.Coord.Propose(gc.Background.Context(), part,
 			&namespace.Command{Unstage: &namespace.Unstage{Content: s.Content}}); err != nil {
 			return err

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -164,12 +165,13 @@ func (gc *Collector) reclaimList(p *progress, list []namespace.Garbage, seen uin
 	}
 	cmd := &namespace.Reclaim{Seen: seen}
 	for i, g := range list {
-		if free[i] && !p.drafts.isActive(g, DraftLeases*gc.LeasePeriod, gc.Cluster.Awake.Now()) {
+		if free[i] && !p.drafts.isActive(g, simhook.Size(simhook.DraftLife, DraftLeases*gc.LeasePeriod), gc.Cluster.Awake.Now()) {
 			cmd.Items = append(cmd.Items, g)
 		} else if !skipped {
 			first, skipped = g.At, true
 		}
 	}
+	simhook.Stall(gc.Background.Context(), simhook.StallBeforeReclaim, time.Second)
 	partial, err := gc.ReclaimItems(p.Partition, cmd)
 	if partial {
 		first, skipped = list[0].At, true

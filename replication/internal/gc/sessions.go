@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -14,12 +15,13 @@ import (
 // not idleness.
 func (gc *Collector) ExpireSessions() {
 	gc.Peers.Exchange() // a clock may have jumped since the last exchange
-	if skew := gc.Peers.MaxClockSkew(); skew > SessionIdle/4 {
+	idle := simhook.Size(simhook.SessionIdle, SessionIdle)
+	if skew := gc.Peers.MaxClockSkew(); skew > idle/4 {
 		gc.Background.LogFailure("expiring sessions", object.Errorf(object.KindPrecondition,
 			"the nodes' clocks are %v apart: no session expires until they agree", skew.Round(time.Second)))
 		return
 	}
-	gc.Background.LogFailure("expiring sessions", gc.EndIdleSessions(gc.Cluster.Now().Add(-SessionIdle-gc.Cluster.Awake.Asleep())))
+	gc.Background.LogFailure("expiring sessions", gc.EndIdleSessions(gc.Cluster.Now().Add(-idle-gc.Cluster.Awake.Asleep())))
 }
 
 // EndIdleSessions ends the sessions that have not been used since the given time.
@@ -49,6 +51,7 @@ func (gc *Collector) EndIdleSessions(since time.Time) error {
 
 // endSession ends a session in one partition, unless it was used after since.
 func (gc *Collector) endSession(ctx context.Context, part object.PartitionID, s object.ClientID, since time.Time) error {
+	simhook.Reach(simhook.IdleSessionEnded)
 	for {
 		r, err := gc.Coord.Propose(ctx, part, &namespace.Command{EndSession: &namespace.EndSession{
 			Session: s, Since: since.UnixNano(),

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -82,6 +83,7 @@ func (svc *Service) retire(ctx context.Context, l *control.Layout, u *use) error
 		return u.pace(err)
 	}
 	if err = svc.propose(ctx, control.Retire{Width: width, Since: since}); err == nil {
+		simhook.Reach(simhook.WidthRetired)
 		svc.Coord.Log.Info("retired an unused storage width", "width", width)
 	}
 	return u.pace(err)

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -37,6 +38,7 @@ func (mgr *Manager) endLeases(r *coord.Replica) error {
 	}
 	if expired := mgr.leases.expire(term, byState[namespace.LeaseActive], mgr.LeasePeriod, mgr.Cluster.Awake.Now()); len(expired) > 0 {
 		expired = expired[:min(len(expired), leaseBatch)] // the rest follow in the next round
+		simhook.Reach(simhook.LeaseExpired)
 		mgr.Log.Warn("ending sessions whose client lease was not renewed in time", "sessions", len(expired), "first", expired[0])
 		if err := mgr.setLease(expired, namespace.LeaseEnding, term); err != nil {
 			return err

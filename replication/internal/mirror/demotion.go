@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -120,6 +121,7 @@ func forgetTarget(m *record) {
 // followPromoted has a bucket return to its base, from which the other side has gone on. What it has
 // changed since stays in a snapshot.
 func (svc *Service) followPromoted(ctx context.Context, m *record) error {
+	simhook.Reach(simhook.FollowedPromoted)
 	if m.Base.Snapshot == "" {
 		return object.Errorf(object.KindConflict, "the target is writable, and never had a complete point: \"bucketdb mirror rm\" ends this mirror")
 	}

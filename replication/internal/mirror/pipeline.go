@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -69,7 +70,8 @@ type pipeline struct {
 
 // newPipeline also returns a context that ends when a request fails.
 func newPipeline(ctx context.Context, t *transfer, generation uint64, from position) (*pipeline, context.Context) {
-	p := &pipeline{transfer: t, generation: generation, partBytes: maxPartBytes, checkpoint: from, advanced: time.Now(), reported: time.Now()}
+	p := &pipeline{transfer: t, generation: generation, checkpoint: from, advanced: time.Now(), reported: time.Now()}
+	p.partBytes = simhook.Size(simhook.MirrorBytes, int64(maxPartBytes))
 	requests := int64(inFlight)
 	if t.m.Rate > 0 { // a request takes about a second, and those that wait carry an old checkpoint
 		p.partBytes = min(p.partBytes, t.m.Rate)
@@ -92,7 +94,7 @@ func (p *pipeline) add(ctx context.Context, key string, it item) error {
 // addAt is add for an operation that must wait for some requests.
 func (p *pipeline) addAt(ctx context.Context, at position, it item, after ...*job) error {
 	size := it.data + int64(len(it.Key)+len(it.Shared)+it.Attr.bytes()+64*len(it.Pieces))
-	if j := p.open; j != nil && (len(j.items) == batchOps || j.bytes+size > p.partBytes) {
+	if j := p.open; j != nil && (len(j.items) == simhook.Size(simhook.MirrorOperations, batchOps) || j.bytes+size > p.partBytes) {
 		if err := p.flush(ctx); err != nil {
 			return err
 		}
@@ -152,6 +154,7 @@ func (p *pipeline) run(ctx context.Context, j *job) error {
 			return ctx.Err()
 		}
 	}
+	simhook.Stall(ctx, simhook.StallMirror, time.Second)
 	req := &applyRequest{Generation: p.generation, Ops: make([]op, len(j.items))}
 	for i, it := range j.items {
 		var err error
@@ -177,7 +180,7 @@ func (p *pipeline) done() position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.jobs = p.jobs[slices.IndexFunc(p.jobs, func(j *job) bool { return !j.succeeded() }):] // the caller's has not
-	if time.Since(p.advanced) >= checkpointEvery {
+	if time.Since(p.advanced) >= simhook.Size(simhook.MirrorCheckpoint, checkpointEvery) {
 		p.checkpoint.Key, p.checkpoint.Offset, p.advanced = p.jobs[0].at.Key, p.jobs[0].at.Offset, time.Now()
 	}
 	return p.checkpoint

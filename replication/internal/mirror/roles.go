@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -84,6 +85,7 @@ func (svc *Service) rollBack(ctx context.Context, m *record) error {
 		return err
 	}
 	ctx = coord.WithGeneration(ctx, m.Generation)
+	simhook.Reach(simhook.PointRolledBack)
 	err := svc.Snapshots.RollBack(ctx, svc.base(m))
 	if err == nil {
 		err = svc.markRestored(ctx, m)

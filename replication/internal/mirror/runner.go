@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -118,7 +119,7 @@ func (w *worker) step(ctx context.Context, m *record) (time.Duration, error) {
 	case namespace.MirrorOpening:
 		return minPause, w.admitClients(ctx, m)
 	}
-	return upkeepEvery, w.Snapshots.PruneMirrored(ctx, m, earlierPoints, earlierPointsFor)
+	return upkeepEvery, w.Snapshots.PruneMirrored(ctx, m, earlierPoints, simhook.Size(simhook.EarlierPointLife, earlierPointsFor))
 }
 
 func (svc *Service) recordFailure(ctx context.Context, m *record, own task, failure error) {

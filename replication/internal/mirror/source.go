@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -133,10 +134,14 @@ func (w *worker) agreeOnBase(ctx context.Context, m *record, target *response) e
 		w.Background.LogFailure("comparing a mirror's point with its bucket", err) // the point is tried again
 		resume = !yields
 	}
+	if simhook.Enabled && resume {
+		simhook.Reach(simhook.PointResumed)
+	}
 	if dropped := m.Abandoned; !resume && (m.Next != nil || base.ID != m.Base.ID) {
 		err := w.updateNext(ctx, m, nextOf(m), func(m *record) {
 			if m.Abandoned = (namespace.MirrorPoint{}); m.Next != nil && m.Next.ID != base.ID {
 				m.Abandoned = m.Next.MirrorPoint
+				simhook.Reach(simhook.PointDropped)
 			}
 			m.Base, m.Next = base, nil
 		})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -295,7 +296,7 @@ func (svc *Service) complete(ctx context.Context, m *record, source string, req 
 		}
 	}))
 	if err == nil {
-		svc.Background.LogFailure("deleting earlier points of a mirror", svc.Snapshots.PruneMirrored(ctx, m, earlierPoints, earlierPointsFor))
+		svc.Background.LogFailure("deleting earlier points of a mirror", svc.Snapshots.PruneMirrored(ctx, m, earlierPoints, simhook.Size(simhook.EarlierPointLife, earlierPointsFor)))
 	}
 	return err
 }

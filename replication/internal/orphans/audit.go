@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
@@ -57,7 +58,7 @@ type Auditor struct {
 // Run audits at startup, when another node's process has ended along with its uploads, and hourly,
 // because an entry with an indeterminate outcome may have left chunks.
 func (au *Auditor) Run() {
-	tick := time.NewTicker(auditInterval)
+	tick := time.NewTicker(simhook.Size(simhook.AuditEvery, auditInterval))
 	defer tick.Stop()
 	for {
 		started := time.Now()
@@ -180,6 +181,7 @@ func (au *Auditor) auditChunks(ctx context.Context, owner object.PartitionID, id
 		if err := au.DropUnrecorded(ctx, ids, au.DeleteLocal); err != nil {
 			return err
 		}
+		simhook.Reach(simhook.OrphanRemoved)
 		au.Log.Info("dropped chunks of an upload that was never committed", "upload", upload, "chunks", len(ids))
 	}
 	return nil

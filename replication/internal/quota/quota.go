@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -116,6 +117,7 @@ func (enf *Enforcer) Check(ctx context.Context, mut coord.Mutation, g Growth) er
 }
 
 func errQuota(q control.Quota) error {
+	simhook.Reach(simhook.QuotaRefused)
 	switch {
 	case q.Bytes == 0:
 		return object.Errorf(object.KindQuota,

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -73,6 +74,7 @@ func (enf *Enforcer) makeWay(ctx context.Context, d *demand, own namespace.Grant
 	need := d.need.Over(mine)
 	switch {
 	case need.Fits(reachable):
+		simhook.Reach(simhook.SharesRecalled)
 		if err := enf.recallShares(ctx, d.quota.Bucket, recallable...); !types.IsTransient(err) {
 			return err
 		}
@@ -86,6 +88,7 @@ func (enf *Enforcer) makeWay(ctx context.Context, d *demand, own namespace.Grant
 // recallSpare makes the clients return their spare with their next renewals.
 func (enf *Enforcer) recallSpare(ctx context.Context, l *namespace.Ledger) (err error) {
 	if l.Recall == 0 {
+		simhook.Reach(simhook.GrantsRecalled)
 		_, err = enf.changeLedger(ctx, &namespace.LedgerOp{Bucket: l.Bucket, Recall: true})
 	}
 	return err

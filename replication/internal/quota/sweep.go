@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -122,7 +123,7 @@ func (sw *sweeper) sweepShares(ctx context.Context, id object.PartitionID, r *co
 	})
 	for ref, st := range shares {
 		// After a failure the rest only ages, so that a ledger that does not respond delays the pass once.
-		if sw.age(shareState{ref, st}) > idleLife && err == nil {
+		if sw.age(shareState{ref, st}) > simhook.Size(simhook.IdleShareLife, idleLife) && err == nil {
 			err = sw.forgetShare(ctx, id, ref)
 		}
 	}
@@ -144,7 +145,7 @@ func (sw *sweeper) sweepLedgers(ctx context.Context, _ object.PartitionID, r *co
 func (sw *sweeper) sweepLedger(ctx context.Context, l *namespace.Ledger) error {
 	q, _ := sw.Cluster.State().Quota(l.Bucket)
 	state := ledgerState{l.Bucket, l.Issued}
-	idle := sw.age(state) > idleLife
+	idle := sw.age(state) > simhook.Size(simhook.IdleShareLife, idleLife)
 	var errs []error
 	change := func(op namespace.LedgerOp) {
 		op.Bucket = l.Bucket
@@ -157,11 +158,12 @@ func (sw *sweeper) sweepLedger(ctx context.Context, l *namespace.Ledger) error {
 			if idle || sw.isOvercommitted(ctx, auditState{state, q}) {
 				errs = append(errs, sw.recallShares(ctx, l.Bucket, g))
 			}
-		case silent > grantLease && (!g.Lapsed || silent > lapsedLife):
+		case silent > grantLease && (!g.Lapsed || silent > simhook.Size(simhook.LapsedGrantLife, lapsedLife)):
 			if err := sw.recallShares(ctx, l.Bucket, g); err != nil {
 				errs = append(errs, err)
 				continue
 			}
+			simhook.Reach(simhook.GrantLapsed)
 			change(namespace.LedgerOp{Grant: g.ID, Lapse: &namespace.LapseGrant{Was: g.Renewed, Limit: lapsedLimit(q), Forfeit: g.Lapsed}})
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -117,6 +118,7 @@ func (c *creation) cutWithRetries(ctx context.Context) (rec namespace.SnapshotRe
 		rec, err = c.cut(ctx, freezeTimeout<<attempt)
 		switch {
 		case errors.Is(err, errCrossed):
+			simhook.Reach(simhook.WideSnapshot)
 			c.wide = true
 		case object.IsKind(err, object.KindConflict) && attempt+1 < maxAttempts:
 			attempt++
@@ -187,6 +189,7 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 	err = eachUpTo(last, func(id object.PartitionID) error {
 		return c.freeze(ctx, id, namespace.CutOp{Snapshot: ref, Wide: wide, Freeze: &namespace.Freeze{Base: base, Timeout: timeout}}, &frozen[id])
 	})
+	simhook.Stall(ctx, simhook.StallWhileFrozen, time.Second)
 	if err == nil && c.Coord.LastAnnounced() != last { // a frozen name may lead to a partition that is not frozen
 		err = object.Errorf(object.KindConflict, "partitions were added meanwhile")
 	}

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"maps"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -14,6 +15,8 @@ import (
 
 // dirPage is how many entries a walk holds of each directory.
 const dirPage = 512
+
+func walkPage() int { return simhook.Size(simhook.WalkPage, dirPage) }
 
 // dirCursor reads a directory in order. Directory 0 is empty.
 type dirCursor struct {
@@ -26,13 +29,13 @@ type dirCursor struct {
 // peek returns the next entry, or nil at the end.
 func (c *dirCursor) peek(ctx context.Context) (_ *object.DirEntry, err error) {
 	if len(c.page) == 0 && c.dir != 0 {
-		if c.page, err = c.read(ctx, c.dir, c.from, dirPage); err != nil {
+		if c.page, err = c.read(ctx, c.dir, c.from, walkPage()); err != nil {
 			return nil, err
 		}
-		if len(c.page) < dirPage {
+		if len(c.page) < walkPage() {
 			c.dir = 0
 		} else {
-			c.from = listing.StoredName(c.page[dirPage-1]) + "\x00"
+			c.from = listing.StoredName(c.page[walkPage()-1]) + "\x00"
 		}
 	}
 	if len(c.page) == 0 {

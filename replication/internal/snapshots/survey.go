@@ -46,7 +46,7 @@ type surveyor struct {
 func (s *surveyor) walk(ctx context.Context, dir object.InodeID) error {
 	for from := ""; ; {
 		foreign := map[object.PartitionID][]object.InodeID{}
-		list, err := s.allEntries(ctx, dir, from, dirPage, func(n *object.Inode) {
+		list, err := s.allEntries(ctx, dir, from, walkPage(), func(n *object.Inode) {
 			foreign[n.ID.Partition()] = append(foreign[n.ID.Partition()], n.ID)
 			s.mixed = s.mixed || n.IsDir()
 		})
@@ -68,9 +68,9 @@ func (s *surveyor) walk(ctx context.Context, dir object.InodeID) error {
 				return err
 			}
 		}
-		if len(list) < dirPage {
+		if len(list) < walkPage() {
 			return nil
 		}
-		from = listing.StoredName(list[dirPage-1]) + "\x00"
+		from = listing.StoredName(list[walkPage()-1]) + "\x00"
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -110,6 +111,7 @@ func (svc *Service) complete(ctx context.Context) error {
 	if err := svc.Coord.RaiseFloor(ctx, formats.Protocol); err != nil {
 		return err
 	}
+	simhook.Reach(simhook.UpgradeFinished)
 	svc.Log.Info("the upgrade is finished: the cluster uses the formats of this release", "release", formats.Release)
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -83,7 +84,7 @@ func (s *Service) events(c *gin.Context) error {
 	}
 	for {
 		events, err := nextEvents(ctx, sub, filter)
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || simhook.Strikes(simhook.DropEventStream) {
 			return nil // the client left, or the server is stopping: a stream has no other end
 		}
 		if err != nil {

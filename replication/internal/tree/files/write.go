@@ -5,7 +5,9 @@ import (
 	"context"
 	"io"
 	"slices"
+	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
@@ -41,6 +43,7 @@ func (svc *Service) Write(
 		}
 		return r.Inode, r.Offset, nil
 	}
+	simhook.Stall(ctx, simhook.StallAfterChunks, time.Second)
 	sp := &namespace.Splice{Inode: ino, Cond: types.LogConditions(o.Cond), Offset: off, Length: rc.Body.Size, Append: o.Append,
 		Truncate: o.Truncate,
 		Grow:     rc.Body.Size > 0, Content: types.NewContentID(), Attr: setAttr(ino, o.Attr), ETag: etag()}

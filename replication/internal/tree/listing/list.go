@@ -6,6 +6,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -32,6 +33,9 @@ func (svc *Service) List(ctx context.Context, bucket string, o types.ListOptions
 	if !ok {
 		return types.ListPage{}, nil
 	}
+	if simhook.Strikes(simhook.EndPageEarly) {
+		o.Limit = 1
+	}
 	var page types.ListPage
 	snap, firstAttempt := newSnapshot(svc), true
 	defer snap.close()
@@ -45,6 +49,7 @@ func (svc *Service) List(ctx context.Context, bucket string, o types.ListOptions
 			err = l.validate(firstAttempt)
 		}
 		if page = l.page; !firstAttempt {
+			simhook.Reach(simhook.ListingRepeated)
 			o.Limit = max(o.Limit/4, min(o.Limit, minBatch)) // a shorter walk sees fewer changes
 		}
 		firstAttempt = false
@@ -64,7 +69,7 @@ func beginPage(o *types.ListOptions) (from string, ok bool) {
 	if o.Limit <= 0 {
 		o.Limit = types.DefaultListLimit
 	}
-	o.Limit = min(o.Limit, types.MaxListLimit)
+	o.Limit = min(o.Limit, simhook.Size(simhook.ListingPage, types.MaxListLimit))
 	if o.After == "" || o.After < o.Prefix {
 		return o.Prefix, true
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
@@ -171,7 +172,7 @@ func (svc *Service) ShareParts(
 				}
 				covered = e.End()
 				for piece := range file.place(e) {
-					if len(batch) == namespace.MaxExtents || data+len(piece.Data) > 256<<10 {
+					if len(batch) == simhook.Size(simhook.EntryExtents, namespace.MaxExtents) || data+len(piece.Data) > 256<<10 {
 						if err := flush(); err != nil {
 							return body, err
 						}

@@ -10,7 +10,9 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
@@ -66,7 +68,7 @@ func (svc *Service) putObject(
 	}
 	// A small body has no chunks, so its directory need not be resolved yet.
 	owner, inheritFrom := svc.Coord.RandomPartition(), object.RootInode
-	if isDir || o.Size < 0 || o.Size > object.MaxInline {
+	if isDir || o.Size < 0 || o.Size > simhook.Size(simhook.InlineBytes, int64(object.MaxInline)) {
 		p, err := svc.admit(ctx, mut, bucket, key, max(0, o.Size))
 		if err != nil {
 			return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
@@ -95,6 +97,7 @@ func (svc *Service) putObject(
 		}
 		return svc.putDirKey(ctx, mut, bucket, key, o)
 	}
+	simhook.Stall(ctx, simhook.StallAfterChunks, time.Second)
 	return svc.commitObject(ctx, mut, bucket, key, rc, svc.NewPut(ctx, svc.NewInode(ctx, o, rc), o.Cond, ExplicitIn(o)))
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -45,10 +46,10 @@ const chargedTTL = time.Minute
 
 func newCaches() *caches {
 	c := &caches{
-		names:   cache.NewLRU[object.InodeID, string](4096),
+		names:   cache.NewLRU[object.InodeID, string](simhook.Size(simhook.CachedDirectories, 4096)),
 		charged: cache.NewLRU[object.InodeID, chargedBucket](4096),
-		dirs:    cache.NewLRU[dirPath, cachedDir](4096),
-		chains:  cache.NewLRU[dirPath, cachedDir](4096),
+		dirs:    cache.NewLRU[dirPath, cachedDir](simhook.Size(simhook.CachedDirectories, 4096)),
+		chains:  cache.NewLRU[dirPath, cachedDir](simhook.Size(simhook.CachedDirectories, 4096)),
 
 		guards:     cache.NewLRU[dirIn, guard](1 << 14),
 		dependents: cache.NewLRU[dirIn, uint64](1 << 16),

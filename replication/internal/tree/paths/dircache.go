@@ -5,6 +5,7 @@ import (
 	"math"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -99,7 +100,7 @@ func (res *Resolver) findInCachedDir(ctx context.Context, bucket, key string, w 
 		return Found{}, false
 	}
 	cached, ok := res.dirs.Get(at)
-	if !ok {
+	if !ok || simhook.Strikes(simhook.SkipDirectoryCache) {
 		return Found{}, false
 	}
 	req := &findRequest{Dir: res.Coord.FragmentOf(cached.dir(), name), Name: []byte(name), Want: w}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -19,6 +20,7 @@ import (
 func (res *Resolver) ReadDir(
 	ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool,
 ) ([]object.DirEntry, string, error) {
+	limit = min(limit, simhook.Size(simhook.DirectoryPage, limit))
 	entries, next, err := res.ReadPage(ctx, dir, cursor, limit, plus, true)
 	if plus {
 		entries = slices.DeleteFunc(entries, func(e object.DirEntry) bool { return e.Attr == nil })

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -324,6 +325,7 @@ func (svc *Service) WatchRecord() {
 		case rec.Active && rec.Nonce != owner:
 			owner, since = rec.Nonce, time.Now()
 		case rec.Active && time.Since(since) >= abandonedAfter:
+			simhook.Reach(simhook.RenameAbandoned)
 			svc.Background.LogFailure("resolving an abandoned directory rename", svc.Resolve(ctx, &rec))
 		case !rec.Active && !rec.Local:
 			svc.Background.LogFailure("switching to path epochs", svc.switchToPathEpochs(ctx))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -118,5 +119,6 @@ func (svc *Service) Step(ctx context.Context, id object.InodeID) (done bool, _ e
 	if _, err := svc.Coord.Apply(ctx, id.Partition(), &namespace.Command{Split: lock}); err != nil {
 		return false, err
 	}
+	simhook.Stall(ctx, simhook.StallAfterSplitLock, time.Second)
 	return false, svc.Coord.CompleteStep(ctx, id)
 }
