@@ -57,6 +57,8 @@ func (n *Node) Records() (map[string]int, error) {
 		kind := cmp.Or(recordKinds[key[0]], fmt.Sprintf("key %q", key[0]))
 		if control {
 			kind = "control: " + cmp.Or(controlKinds[key[0]], kind)
+		} else if key[0] == 'A' && len(key) == 3 { // the last share that was forgotten, which stays
+			kind = "quota share watermarks"
 		}
 		counts[kind]++
 	})
