@@ -64,6 +64,9 @@ type Options struct {
 	Logger *slog.Logger
 
 	MemTableBytes, BlockCacheBytes, IndexCacheBytes int64
+	// RoomBytes is the free disk space without which Open fails with KindNoSpace. The default is
+	// enough only to open the database.
+	RoomBytes int64
 
 	// InMemory keeps everything in memory, for tests that need no disk.
 	InMemory bool
@@ -117,7 +120,7 @@ func Open(opts Options) (*DB, error) {
 	var dir *directory
 	if !opts.InMemory {
 		var err error
-		if dir, err = openDirectory(opts.FS, opts.Dir, log); err != nil {
+		if dir, err = openDirectory(opts.FS, opts.Dir, orDefault(opts.RoomBytes, roomToOpen), log); err != nil {
 			return nil, err
 		}
 	}

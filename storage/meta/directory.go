@@ -34,9 +34,13 @@ const (
 	FormatName = "FORMAT"
 	cleanName  = "CLEAN"
 	damageName = "DAMAGED"
+	roomName   = "ROOM"
 	dataName   = "badger"
 	memSuffix  = ".mem"
 )
+
+// roomToOpen is small, because a node on a full disk still serves reads and deletes.
+const roomToOpen = 64 << 10
 
 // directory is the database's directory: LOCK, FORMAT, CLEAN and badger/.
 type directory struct {
@@ -51,7 +55,7 @@ func (d *directory) name(file string) string { return filepath.Join(d.path, file
 
 // openDirectory locks and checks the directory and prepares it for Badger: from
 // here on a stop is unclean until leaveClean.
-func openDirectory(fsys vfs.FS, path string, log *slog.Logger) (*directory, error) {
+func openDirectory(fsys vfs.FS, path string, room int64, log *slog.Logger) (*directory, error) {
 	d := &directory{fs: fsys, path: path}
 	if err := fsys.MkdirAll(OpMkdir, d.data(), 0o700); err != nil {
 		return nil, fmt.Errorf("creating the metadata directory: %w", err)
@@ -65,13 +69,13 @@ func openDirectory(fsys vfs.FS, path string, log *slog.Logger) (*directory, erro
 		return nil, fmt.Errorf("locking the metadata directory: %w", err)
 	}
 	d.lock = lock
-	if err := d.prepare(log); err != nil {
+	if err := d.prepare(room, log); err != nil {
 		return nil, errors.Join(err, d.unlock())
 	}
 	return d, nil
 }
 
-func (d *directory) prepare(log *slog.Logger) error {
+func (d *directory) prepare(room int64, log *slog.Logger) error {
 	if err := d.checkFormat(); err != nil {
 		return err
 	}
@@ -81,15 +85,33 @@ func (d *directory) prepare(log *slog.Logger) error {
 	if err := d.refuseUnlistedTables(); err != nil {
 		return err
 	}
-	if err := d.unsetClean(); err != nil {
-		return fmt.Errorf("removing the clean marker: %w", err)
-	}
 	dropped, err := d.dropMemLogs()
 	if err != nil {
 		return fmt.Errorf("removing memtable logs: %w", err)
 	}
+	if err := d.checkRoom(room); err != nil {
+		return err
+	}
+	if err := d.unsetClean(); err != nil {
+		return fmt.Errorf("removing the clean marker: %w", err)
+	}
 	if !d.clean && dropped > 0 {
 		log.Info("unclean stop: memtable logs dropped, the write-ahead log will be replayed", "files", dropped)
+	}
+	return nil
+}
+
+// checkRoom refuses a disk that lacks room bytes, since Badger would end the process with SIGBUS.
+// Only a write can tell, because root may use blocks that do not count as free. Like Badger's, it
+// bypasses d.fs.
+func (d *directory) checkRoom(room int64) error {
+	if u, err := d.fs.Usage(OpFormat, d.path); err != nil || u.FreeBytes >= uint64(room) {
+		return nil
+	}
+	trial := filepath.Join(d.data(), roomName)
+	defer os.Remove(trial)
+	if err := os.WriteFile(trial, make([]byte, room), 0o600); object.IsKind(err, object.KindNoSpace) {
+		return object.Errorf(object.KindNoSpace, "the disk of %s is full: free at least %d MiB there, and try again", d.path, (room-1)>>20+1)
 	}
 	return nil
 }

@@ -69,8 +69,11 @@ const replicasName = "replicas"
 func (d *Dir) ReplicaPath() string { return filepath.Join(d.MetadataPath, replicasName) }
 
 // OpenMetadata opens the metadata store, and takes its lock.
-func (d *Dir) OpenMetadata() (*meta.DB, error) {
-	db, err := meta.Open(meta.Options{FS: d.FS, Dir: d.metaPath(), MemTableBytes: d.MemTable, Logger: d.Log})
+func (d *Dir) OpenMetadata() (*meta.DB, error) { return d.openMetadata(0) }
+
+// openMetadata is OpenMetadata with meta.Options.RoomBytes.
+func (d *Dir) openMetadata(room int64) (*meta.DB, error) {
+	db, err := meta.Open(meta.Options{FS: d.FS, Dir: d.metaPath(), MemTableBytes: d.MemTable, RoomBytes: room, Logger: d.Log})
 	if err == nil && !db.Clean() { // an older build may have run since the mark was made
 		if err := d.removeMark(stoppedName); err != nil {
 			return nil, errors.Join(err, db.Close())

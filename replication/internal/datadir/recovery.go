@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -78,7 +79,8 @@ func openMember(d *Dir) (_ *stoppedNode, err error) {
 			err = errors.Join(err, s.close())
 		}
 	}()
-	if s.meta, err = d.OpenMetadata(); err != nil {
+	// No reserve protects a stopped node, so it needs the space of a flush.
+	if s.meta, err = d.openMetadata(2 * cmp.Or(d.MemTable, meta.DefaultMemTableBytes)); err != nil {
 		return nil, err
 	}
 	s.records, err = steward.ReadRecords(d.FS, d.MetadataPath)
