@@ -202,15 +202,23 @@ func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch)
 	}
 	// like maps each directory to its part or, if the batch creates it, to that of an ancestor that exists.
 	like, calls := map[object.InodeID]object.InodeID{}, oneTransaction(b.Calls)
+	var readOnly object.InodeID // its fence must not refuse the calls of other buckets
 	for i, c := range calls {
-		mayQueue := like[c.Dir] != 0 || svc.mayQueue(ctx, c.Dir)
+		together := true
+		if like[c.Dir] == 0 {
+			bucket, ok := svc.mayBatch(ctx, c.Dir)
+			if i == 0 {
+				readOnly = bucket
+			}
+			together = ok && bucket == readOnly && (readOnly == 0 || i > 0 || c.Op != OpClaim)
+		}
 		if c.Part != 0 && (i == 0 || c.Part != calls[i-1].Part || c.Dir != calls[i-1].Dir) {
 			if err = svc.checkPart(ctx, c.Dir, c.Part); err != nil && i == 0 {
 				return nil, nil, err
 			}
 		}
 		// A refused unlink must not take the calls before it along.
-		if err != nil || !mayQueue || svc.wasSplit(c) || c.Op == OpUnlink && svc.Coord.CheckRemoval(ctx) != nil {
+		if err != nil || !together || svc.wasSplit(c) || c.Op == OpUnlink && svc.Coord.CheckRemoval(ctx) != nil {
 			calls = calls[:i]
 			break
 		}
@@ -233,8 +241,20 @@ func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch)
 		r, err := svc.Coord.OrStoredResult(ctx, mut, err)
 		return r, nil, err
 	}
-	r, err := svc.Coord.StoredResult(ctx, mut) // an earlier attempt may have applied more
-	return cmp.Or(r, &namespace.Result{}), nil, err
+	r, err := svc.resultAlone(ctx, mut, b.Calls[0])
+	return r, nil, err
+}
+
+// resultAlone returns the result of a call that applyAlone has applied. The holder needs its entry
+// for the conditions of its later calls.
+func (svc *Service) resultAlone(ctx context.Context, mut coord.Mutation, c Call) (*namespace.Result, error) {
+	first := !mut.Token.Retry
+	mut.Token.Retry = !first || c.Op != OpClaim // a claim has no entry
+	r, err := svc.Coord.StoredResult(ctx, mut)
+	if r != nil && first { // otherwise an earlier attempt may have applied more
+		r = &namespace.Result{Index: r.Index}
+	}
+	return cmp.Or(r, &namespace.Result{}), err
 }
 
 // errSplit ends the attempt to apply calls together.
@@ -374,7 +394,7 @@ func (c Call) step() namespace.Step {
 	return step
 }
 
-// applyAlone applies a call as its own request would, in a directory that was split, or that mayQueue
+// applyAlone applies a call as its own request would, in a directory that was split, or that mayBatch
 // has refused, since the call was queued. It grants no claim.
 func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) (err error) {
 	step := c.step()

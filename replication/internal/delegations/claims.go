@@ -85,20 +85,29 @@ func (svc *Service) requireHolder(ctx context.Context) (holder namespace.HolderI
 	return holder, nil
 }
 
-// mayQueue reports whether calls in a directory may be queued: in a bucket with a quota, only by
-// a holder that takes grants. Before protocol 14, a batch makes no versions and no events. If the
-// directory is split, the node knows afterwards.
+// mayQueue reports whether a holder may queue further calls in a directory.
 func (svc *Service) mayQueue(ctx context.Context, dir object.InodeID) bool {
+	readOnly, ok := svc.mayBatch(ctx, dir)
+	return ok && readOnly == 0
+}
+
+// mayBatch reports whether calls in a directory may share an entry: in a bucket with a quota, only
+// those of a holder that takes grants. Before protocol 14, a batch makes no versions and no events.
+// If the directory is split, the node knows afterwards.
+//
+// readOnly is the directory's bucket if that is read-only, or about to be. Its holders have only
+// until their leases end to commit what they have queued, which is too short for one call at a time.
+func (svc *Service) mayBatch(ctx context.Context, dir object.InodeID) (readOnly object.InodeID, ok bool) {
 	d, err := svc.Coord.GetAttr(ctx, dir)
 	if err != nil {
-		return false
+		return 0, false
 	}
 	svc.Coord.LearnSplit(dir, d.Split)
 	bucket := d.Home()
 	if svc.Cluster.State().IsReadOnly(bucket) {
-		return false
+		readOnly = bucket
 	}
-	return svc.Files.Quota.AllowsQueue(ctx, bucket) && (svc.Cluster.Uses(formats.Tenants) || !svc.keepsHistory(bucket))
+	return readOnly, svc.Files.Quota.AllowsQueue(ctx, bucket) && (svc.Cluster.Uses(formats.Tenants) || !svc.keepsHistory(bucket))
 }
 
 func (svc *Service) keepsHistory(bucket object.InodeID) bool {

@@ -32,6 +32,7 @@ type change struct {
 	creates   []*namespace.Put // the holder's, which add to its delegations
 	removes   []object.InodeID // directories, which the holder names only by their parent
 	returns   bool             // it is a holder's return of claims
+	closes    bool             // it recalls all claims in a bucket that is becoming read-only
 }
 
 // Gate holds an entry until no delegation conflicts with it. It implements access.Config.Gate.
@@ -48,8 +49,21 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 		if err := awaitClaims(ctx, r); err != nil {
 			return nil, err
 		}
-		if final, err = svc.table.admit(ctx, id, describe); err != nil || !svc.inGrace(r, describe) {
-			return final, err
+		closing := false
+		if final, err = svc.table.admit(ctx, id, func() change { closing = describe().closes; return describe() }); err != nil {
+			return nil, err
+		}
+		if closing {
+			// A queued mkdir that was committed meanwhile has brought a claim of its own.
+			now, recalled := svc.describe(r, entry), describe().footprint
+			if slices.ContainsFunc(now.footprint, func(dir object.InodeID) bool { return !slices.Contains(recalled, dir) }) {
+				final()
+				describe = func() change { return now }
+				continue
+			}
+		}
+		if !svc.inGrace(r, describe) {
+			return final, nil
 		}
 		final()
 		if err := wait.Sleep(ctx, gracePoll); err != nil {
@@ -83,6 +97,7 @@ func (svc *Service) describe(r access.Replica, entry []byte) change {
 		c.footprint = []object.InodeID{cmd.Decide.ShareAttrs.Fragment}
 	case cmd.Cut != nil && cmd.Cut.Recall: // a mount may have queued calls that the snapshot has to include
 		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) { return v.ClaimedFor(cmd.Cut, dir) })
+		c.closes = svc.Cluster.State().IsReadOnly(cmd.Cut.Snapshot.Bucket)
 	case cmd.RaiseEpoch != nil && cmd.RaiseEpoch.Mark != nil: // or calls that its user may be about to lose the right to
 		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) {
 			n, err := v.Inode(dir)
