@@ -39,6 +39,8 @@ const (
 	memSuffix  = ".mem"
 )
 
+const opRoom vfs.Op = "meta.room"
+
 // roomToOpen is small, because a node on a full disk still serves reads and deletes.
 const roomToOpen = 64 << 10
 
@@ -105,7 +107,7 @@ func (d *directory) prepare(room int64, log *slog.Logger) error {
 // Only a write can tell, because root may use blocks that do not count as free. Like Badger's, it
 // bypasses d.fs.
 func (d *directory) checkRoom(room int64) error {
-	if u, err := d.fs.Usage(OpFormat, d.path); err != nil || u.FreeBytes >= uint64(room) {
+	if u, err := d.fs.Usage(opRoom, d.path); err != nil || u.FreeBytes >= uint64(room) {
 		return nil
 	}
 	trial := filepath.Join(d.data(), roomName)
