@@ -90,6 +90,26 @@ func TestDiffHasRenamedDirectoriesAndChangedRanges(t *testing.T) {
 	})
 }
 
+func TestDiffToAnEarlierSnapshotHasTheNamesOfNewFragments(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := openBox(t), t.Context()
+		mustPut(t, n, "dir/first", nil)
+		dir, err := n.Resolve(ctx, "box", "dir")
+		must(t, err)
+		snapshotBox(t, n, "earlier")
+		splitApart(t, n, dir.ID)
+		const added = 12
+		for i := range added {
+			mustPut(t, n, fmt.Sprint("dir/", i), nil)
+		}
+		snapshotBox(t, n, "later")
+		page, err := n.DiffSnapshots(ctx, "box", "later", "earlier", DiffOptions{})
+		if must(t, err); len(page.Changes) != added {
+			t.Errorf("the diff has %d changes, want %d", len(page.Changes), added)
+		}
+	})
+}
+
 func TestFirstSearchGivesAllOldFilesTheirHints(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := openBox(t), t.Context()

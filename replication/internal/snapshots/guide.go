@@ -85,7 +85,7 @@ func (g guide) namesFrom(dir object.InodeID, from string) []string {
 func (c *Comparison) buildGuide(ctx context.Context, changes namespace.Changes) (guide, error) {
 	g := guide{}
 	for _, at := range changes.Names {
-		dir, err := c.new.dir(ctx, at.Dir)
+		dir, err := c.placeOfNames(ctx, at.Dir)
 		if err != nil {
 			return nil, err
 		}
@@ -114,6 +114,20 @@ func (c *Comparison) buildGuide(ctx context.Context, changes namespace.Changes) 
 	found, err := c.new.files(ctx, files, false)
 	g.addPlaces(found)
 	return g, err
+}
+
+// placeOfNames returns where the new state has a directory, or the directory of a fragment. If that state is
+// the earlier one, it may be from before the fragment.
+func (c *Comparison) placeOfNames(ctx context.Context, id object.InodeID) (*place, error) {
+	dir, err := c.new.dir(ctx, id)
+	if to := c.new.state.snapshotID(); dir != nil || err != nil || to == 0 || to > c.old.state.snapshotID() {
+		return dir, err
+	}
+	later, err := c.old.member(ctx, id)
+	if later == nil || later.Fragment == nil {
+		return nil, err
+	}
+	return c.placeOfNames(ctx, later.Fragment.Of)
 }
 
 // addLinks adds all old names of the files that have or had several, and that have changed or moved with
