@@ -75,6 +75,27 @@ func TestUnreadableEntry(t *testing.T) {
 	})
 }
 
+// A follower has missed that a new replica has replaced another. When the leader fails, the two that are
+// left are a majority, and only the new one has the log to be elected.
+func TestLaggingFollowerVotesForANewMember(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		c, ctx := newCluster(t, 3), t.Context()
+		lead, lagging, replaced := c.all[0], c.all[1], c.all[2]
+		c.put(lead, "k")
+		c.same(c.all...)
+		c.net.setCut(lagging.addr, true)
+		added := c.start(c.replica("d/1", "d"), group.Config{Join: true})
+		must(t, lead.AddNonvoter(ctx, added.id, "d", group.Basis{}))
+		must(t, lead.Promote(within(t, 20*time.Second), added.id, group.Basis{}))
+		must(t, lead.Remove(ctx, replaced.id, group.Basis{}))
+		c.net.setCut(replaced.addr, true)
+		c.net.setCut(lead.addr, true)
+		c.net.setCut(lagging.addr, false)
+		c.put(c.leader(lagging, added), "later")
+		c.same(lagging, added)
+	})
+}
+
 // TestFullDiskAtStart: a replica starts on a full disk, and follows when there is room.
 func TestFullDiskAtStart(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {

@@ -276,10 +276,27 @@ func (g *Group) incoming(rpc raft.RPC) {
 		g.background.Go(func() { g.receive(rpc, req) })
 		return
 	}
-	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+	switch req := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
 		g.restartTimer(req)
+	case *raft.RequestVoteRequest:
+		g.admitCandidate(&req.RPCHeader)
+	case *raft.RequestPreVoteRequest:
+		g.admitCandidate(&req.RPCHeader)
 	}
 	g.deliver(rpc)
+}
+
+// admitCandidate has raft judge a candidate by its log, whatever this replica's configuration says (Raft
+// dissertation, section 4.1). raft refuses one that it does not know as a voter, although this replica may
+// only have missed its promotion. It uses the ID for nothing else, and stores a vote under the address.
+func (g *Group) admitCandidate(h *raft.RPCHeader) {
+	for _, s := range g.servers() {
+		if s.Suffrage == raft.Voter {
+			h.ID = []byte(s.ID)
+			return
+		}
+	}
 }
 
 // deliver gives raft a request; it is answered in any case.
