@@ -58,7 +58,7 @@ func (dp *Dispatcher) debounceBatch(p *coord.Partition, files []namespace.Unsett
 	var g errgroup.Group
 	g.SetLimit(maxParallelKeys)
 	for i, f := range files {
-		if f.Inode != nil && now-f.Ctime < quiet && now-f.Since < int64(maxDebounce) {
+		if f.Inode != nil && isRecent(f.Ctime, now, quiet) && isRecent(f.Since, now, int64(maxDebounce)) {
 			continue
 		}
 		g.Go(func() (err error) {
@@ -78,6 +78,10 @@ func (dp *Dispatcher) debounceBatch(p *coord.Partition, files []namespace.Unsett
 	_, err := dp.Coord.Apply(dp.Background.Context(), p.ID, &namespace.Command{Settle: &namespace.Settle{Files: due}})
 	return cmp.Or(err, failed)
 }
+
+// isRecent reports whether a time is less than a period from now. One that is far ahead comes from a
+// wrong clock, and waiting for it could take hours.
+func isRecent(at, now, period int64) bool { return max(now-at, at-now) < period }
 
 // noticeFor returns the notice for a quiet file. A notice without an inode means "retry later". One
 // without a key produces no event: the file lost its name, or its bucket has no webhook.
@@ -99,7 +103,7 @@ func (dp *Dispatcher) noticeFor(ctx context.Context, f *namespace.Unsettled) (no
 		e, err := dp.Paths.Entry(ctx, p.Dir, p.Name, false, nil)
 		if err != nil || e == nil || e.Inode != f.ID {
 			// A recent rename may not have recorded the new name yet.
-			if dp.Cluster.Now().UnixNano()-f.Ctime < 8*dp.Outboxes.QuietPeriod.Load() {
+			if isRecent(f.Ctime, dp.Cluster.Now().UnixNano(), 8*dp.Outboxes.QuietPeriod.Load()) {
 				notice = namespace.Notice{}
 			}
 			return err
