@@ -129,6 +129,7 @@ func (n *Node) foundOrJoin(ctx context.Context, listener net.Listener) error {
 			return err
 		}
 	}
+	n.background.Go(n.faults.Run) // registering needs a control leader that works
 	switch {
 	case n.steward.Joined():
 		if err := n.checkRecords(); err != nil {

@@ -21,7 +21,6 @@ func (n *Node) startLoops() {
 	n.background.Go(n.disks.WatchNearlyFull)
 	n.background.Go(n.disks.WatchStored)
 	n.background.Go(n.peers.Run)
-	n.background.Go(n.faults.Run)
 	n.background.Go(n.users.KeepFresh)
 	n.background.Go(n.watchControlLeader)
 	n.background.Go(n.admin.RunLeadershipShedding)

@@ -284,6 +284,27 @@ func TestOneSickNodeStopsNobody(t *testing.T) {
 	}
 }
 
+// A node that starts needs the control leader to register, and the others need it as a witness against that
+// leader.
+func TestNodeStartsBesideASickControlLeader(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		p := newPatient(t, 3)
+		restarted := p.others[0]
+		restarted.Kill()
+		for _, other := range p.others {
+			sim.Net(t).Firewall(other.Host, p.sick.Host)
+		}
+		defer sim.Net(t).Heal()
+		start := time.Now()
+		restarted.Start()
+		must(t, restarted.AwaitStart())
+		must(t, p.client(restarted).AddUser(t.Context(), "ana"))
+		if took := time.Since(start); took > 2*promisedWait {
+			t.Errorf("the node served after %v", took)
+		}
+	})
+}
+
 // Two of four witnesses make no node faulty, but they may be all the followers that a leader has.
 func TestLeaderThatItsFollowersCannotCallGivesWay(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
