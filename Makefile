@@ -8,7 +8,7 @@ SEARCH  ?= integration/simulate fs/internal/client/simulate
 STATIC = CGO_ENABLED=$(if $(findstring -race,$(GOFLAGS)),1,0) GOFLAGS="-trimpath $(GOFLAGS)" $(GO)
 SOAK   = AWS_EC2_METADATA_DISABLED=true $(STATIC) run ./integration/internal/soak -budget $(BUDGET) $(if $(SEED),-seed $(SEED))
 
-.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem slowest failures full full-nemesis full-rest full-exercise simulate simulate-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
+.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem slowest failures full full-nemesis full-rest full-exercise search simulate simulate-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
 
 ## run: build, start a node on ./data, mount it at ./mnt, until Ctrl-C
 run: build
@@ -76,6 +76,11 @@ full-nemesis full-exercise: go setup
 	@$(SOAK) -part $(@:full-%=%)
 full-rest: go setup-ecosystem
 	@$(SOAK) -part rest
+
+## search: search worlds in which all features meet, for BUDGET; SEED and ONLY repeat one, and ARGS are flags
+search: go
+	@$(STATIC) test -vet=off -tags search -coverpkg=./replication/...,./fs/internal/... -c -o bin/search ./fs/internal/search
+	@bin/search -test.run='^TestSearch$$' -keep=bin/simulate -budget=$(BUDGET) $(if $(SEED),-seed=$(SEED)) $(if $(ONLY),-only=$(ONLY)) $(ARGS)
 
 ## simulate: search simulated clusters and clients for bugs, for BUDGET; SEARCH and SEED repeat one scenario
 simulate: go

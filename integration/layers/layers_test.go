@@ -198,6 +198,8 @@ var floors = map[string]int{
 	"examples/go":  120,
 	"examples/s3":  120,
 
+	"fs/internal/search":            120,
+	"fs/internal/search/model":      0,
 	"fs/internal/client/simulate":   120,
 	"integration/simulate":          120,
 	"integration/workload":          90,

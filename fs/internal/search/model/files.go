@@ -1,0 +1,218 @@
+package model
+
+import "strings"
+
+// This file has the calls of a filesystem, as docs/semantics.md describes them. Each method makes a call,
+// and returns the result that it must have. If that is not success, the state is unusable.
+
+func (t *state) apply(s *step) Result {
+	switch {
+	case s.Op == Reset:
+		t.reset(s.Tree)
+		return Succeeded
+	case s.Op == Audit:
+		return successIf(t.audit(s.Tree) == "")
+	case s.Op == Scan:
+		return t.scan(s)
+	case s.Key != "":
+		return t.applyToKey(s)
+	case s.At.Name != "" && s.Op != Open:
+		return t.applyToSpot(s)
+	}
+	return t.applyToInode(s)
+}
+
+func successIf(ok bool) Result {
+	if ok {
+		return Succeeded
+	}
+	return never
+}
+
+// spot returns the name of a spot, if its directory is still linked.
+func (t *state) spot(s *step, at Spot) (name, bool) {
+	dir, ok := t.inode(s, at.Dir)
+	return name{dir, at.Name}, ok && t.nodes[dir].Links > 0
+}
+
+func (t *state) applyToInode(s *step) Result {
+	i, ok := t.inode(s, s.Inode)
+	n := t.nodes[i]
+	if !ok && s.Delay && s.Result == Succeeded { // a file that was removed before any call showed its number
+		return Succeeded
+	}
+	if !ok || n.Links == 0 && s.Result == Gone { // the cluster may have reclaimed it
+		return Gone
+	}
+	op := s.Op
+	switch s.part {
+	case firstPart:
+		t.held, n.Data = with(t.held, s.Call, ""), ""
+		return t.change(s, i, n)
+	case secondPart:
+		if _, truncated := t.held[s.Call]; !truncated {
+			return never
+		}
+		t.held, op = without(t.held, s.Call), Write
+	}
+	switch op {
+	case Open:
+		if at, ok := t.spot(s, s.At); ok && s.Writes && !t.keepContent(s, at, i) {
+			return never
+		}
+		return successIf(s.Mode == n.Mode || s.Mode == 0 || n.Mode == 0)
+	case List:
+		return successIf(t.lists(i, s.Entries))
+	case Read:
+		return successIf(n.Data == s.Data)
+	case Write:
+		n.Data = overwrite(n.Data, s.Offset, s.Data)
+	case Punch:
+		n.Data = overwrite(n.Data, s.Offset, zeros(min(s.Length, int64(len(n.Data))-s.Offset)))
+	case Append:
+		n.Data += s.Data
+	case Replace:
+		n.Data = s.Data
+	case Truncate:
+		n.Data = resize(n.Data, s.Offset)
+	case Increment:
+		if n.Data != s.Was {
+			return never
+		}
+		n.Data = s.Data
+	case Chmod:
+		n.Mode = s.Mode
+	case SetXattr:
+		n.Xattr = s.Data
+	}
+	return t.change(s, i, n)
+}
+
+func zeros(n int64) string { return strings.Repeat("\x00", int(max(n, 0))) }
+
+func resize(data string, size int64) string {
+	return data[:min(size, int64(len(data)))] + zeros(size-int64(len(data)))
+}
+
+func overwrite(data string, offset int64, part string) string {
+	if part == "" {
+		return data
+	}
+	return resize(data, offset) + part + data[min(int(offset)+len(part), len(data)):]
+}
+
+func (t *state) lists(dir id, entries map[string]Number) bool {
+	count := 0
+	for at, i := range t.names {
+		if at.dir == dir && at.name != Implicit {
+			if number, ok := entries[at.name]; !ok || !t.bind(i, number) {
+				return false
+			}
+			count++
+		}
+	}
+	if _, ok := entries[Implicit]; ok {
+		count++
+	}
+	return count == len(entries)
+}
+
+func (t *state) applyToSpot(s *step) Result {
+	at, ok := t.spot(s, s.At)
+	i, found := t.names[at]
+	switch {
+	case !ok:
+		return Gone
+	case s.Op == Link:
+		file, _ := t.find(s.Inode)
+		return t.link(s, file, at)
+	case s.Op == Create && found:
+		return Exists
+	case s.Op == Create:
+		return t.create(s, at, File{Type: s.Type, Mode: s.Mode, Data: s.Data})
+	case !found:
+		return Gone
+	case s.Op == Lookup:
+		return successIf(t.bind(i, s.Inode))
+	case s.Op != Rename:
+		return t.remove(s, at)
+	}
+	if to, ok := t.spot(s, s.To); ok {
+		return t.rename(s, at, to)
+	}
+	return Gone
+}
+
+func (t *state) create(s *step, at name, f File) Result {
+	f.Links = 1
+	made := id(s.Start)
+	t.names, t.nodes = with(t.names, at, made), with(t.nodes, made, node{File: f, changed: s.stamp, born: at.name})
+	return successIf(t.bind(made, s.Inode))
+}
+
+// link may find both that the file is gone and that the name is taken, and then reports either.
+func (t *state) link(s *step, file id, at name) Result {
+	n := t.nodes[file]
+	switch _, taken := t.names[at]; {
+	case taken && (n.Links > 0 || s.Result == Exists):
+		return Exists
+	case n.Links == 0:
+		return Gone
+	}
+	n.Links++
+	t.names = with(t.names, at, file)
+	return t.change(s, file, n)
+}
+
+func (t *state) remove(s *step, at name) Result {
+	i := t.names[at]
+	for inside := range t.names {
+		if inside.dir == i {
+			return NotEmpty
+		}
+	}
+	n := t.nodes[i]
+	n.Links--
+	if t.names = without(t.names, at); n.Type == Regular && s.Versioned {
+		n.keptAs = t.versionKey(at)
+	}
+	if r := t.change(s, i, n); r != Succeeded || n.Links > 0 || s.lastUse[n.Number] > s.Start {
+		return r
+	}
+	t.nodes = without(t.nodes, i) // so that the orders which differ only in it are one
+	return successIf(n.keptAs == "" || n.Number == 0 && s.stamp != 0 || s.nextAudit.hasVersion(n.keptAs, n.Data))
+}
+
+func (t *state) rename(s *step, from, to name) Result {
+	moved := t.names[from]
+	switch other, replaces := t.names[to]; {
+	case s.Exchange && !replaces:
+		return Gone
+	case s.Exclusive && replaces:
+		return Exists
+	case other == moved: // two links of one file both stay
+		return Succeeded
+	case s.Exchange:
+		t.names = with(with(t.names, from, other), to, moved)
+		return max(t.change(s, moved, t.nodes[moved]), t.change(s, other, t.nodes[other]))
+	case replaces && s.afterLoss && t.nodes[other].Type != Directory:
+		return never
+	case replaces:
+		if r := t.remove(s, to); r != Succeeded {
+			return r
+		}
+	}
+	t.names = with(without(t.names, from), to, moved)
+	return t.change(s, moved, t.nodes[moved])
+}
+
+// change replaces a node. A queued call takes effect after it has returned, but never on a change that
+// was begun since.
+func (t *state) change(s *step, i id, n node) Result {
+	if s.fate != unknown && n.changed > s.End {
+		return never
+	}
+	n.changed = max(n.changed, s.stamp)
+	t.nodes = with(t.nodes, i, n)
+	return Succeeded
+}

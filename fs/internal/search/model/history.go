@@ -1,0 +1,156 @@
+package model
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Clock orders all events of a simulation.
+type Clock struct{ last atomic.Int64 }
+
+// Tick returns a time later than all before.
+func (c *Clock) Tick() int64 { return c.last.Add(1) }
+
+// Excuse says what a fault allows to happen to a client's calls.
+type Excuse struct {
+	// Delay lets queued calls take effect late, or be lost. All other calls must behave as they do without
+	// a queue.
+	Delay bool
+	// Failure lets calls fail, and LostLocks lets the client's session end.
+	Failure, LostLocks bool
+	// Split lets the truncation of a Replace come before its write, as when both versions do not fit.
+	Split bool
+}
+
+// excused is an Excuse for the calls that began in a period.
+type excused struct {
+	Excuse
+	client   *Client
+	from, to int64
+}
+
+// Loss is a queued call that its mount has logged as lost.
+type Loss struct {
+	Client  *Client
+	Op      Op // Create, Write, Rename, Rmdir or Unlink
+	At      Spot
+	NewName string
+	Inode   Number
+	// Withheld says that it is a removal, which was undone because an earlier call was lost. Discarded says
+	// that the mount has given it up with its locks.
+	Withheld, Discarded bool
+	Cause               error
+
+	time int64
+}
+
+func (l Loss) String() string {
+	return fmt.Sprintf("[%d] %s has lost %s %x/%s (withheld: %t): %v", l.time, l.Client.Name, l.Op, l.At.Dir, l.At.Name, l.Withheld, l.Cause)
+}
+
+// History is what has happened below one directory. Its first call is a Reset. Its methods are safe for
+// concurrent use, except Check and String.
+type History struct {
+	Clock *Clock
+
+	mu       sync.Mutex // guards the fields below
+	calls    []*Call
+	losses   []Loss
+	excuses  []excused
+	implicit []Number // since the last Reset, after which numbers may be another cluster's
+	unknown  int
+}
+
+// Record runs a call, which fills in its results.
+func (h *History) Record(c *Call, run func()) {
+	c.Start, c.When = h.Clock.Tick(), time.Now()
+	run()
+	c.End = h.Clock.Tick()
+	h.Add(c)
+}
+
+// Add records a call that has its times already.
+func (h *History) Add(c *Call) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if c.Op == Reset {
+		h.implicit = nil
+	}
+	if c.implicit, h.calls = h.implicit, append(h.calls, c); c.Op.IsChange() && c.Result.IsUnknown() {
+		h.unknown++
+	}
+}
+
+// Len returns the number of calls so far.
+func (h *History) Len() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.calls)
+}
+
+// Unknown returns how many changes may still take effect, or never. Each doubles the work of Check.
+func (h *History) Unknown() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.unknown
+}
+
+// NoteLoss records a loss.
+func (h *History) NoteLoss(l Loss) {
+	l.time = h.Clock.Tick()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.losses = append(h.losses, l); l.Discarded {
+		h.unknown++
+	}
+}
+
+// NoteImplicit records a number that the directory Implicit has had.
+func (h *History) NoteImplicit(n Number) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.implicit = append(h.implicit, n)
+}
+
+// Excuse applies to the calls that a client has begun since a time. They must have ended.
+func (h *History) Excuse(c *Client, from int64, e Excuse) {
+	to := h.Clock.Tick()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.excuses = append(h.excuses, excused{e, c, from, to})
+}
+
+func (h *History) excuseAt(c *Client, at int64) Excuse {
+	for _, e := range h.excuses {
+		if e.client == c && e.from <= at && at <= e.to {
+			return e.Excuse
+		}
+	}
+	return Excuse{}
+}
+
+func (h *History) sortCalls() {
+	slices.SortStableFunc(h.calls, func(a, b *Call) int { return cmp.Compare(a.Start, b.Start) })
+}
+
+func (h *History) String() string {
+	var s strings.Builder
+	h.sortCalls()
+	for _, c := range h.calls {
+		if fmt.Fprintln(&s, c); c.Tree != nil {
+			fmt.Fprint(&s, c.Tree)
+		}
+	}
+	for _, l := range h.losses {
+		fmt.Fprintln(&s, l)
+	}
+	for _, e := range h.excuses {
+		fmt.Fprintf(&s, "[%d,%d] %s is excused: %+v\n", e.from, e.to, e.client.Name, e.Excuse)
+	}
+	return s.String()
+}

@@ -1,0 +1,136 @@
+package model
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// id identifies a node of the model. It is the start of the call that made it, or else negative.
+type id int64
+
+const top id = -1
+
+type name struct {
+	dir  id
+	name string
+}
+
+type node struct {
+	File
+	changed int64  // the latest start of a call that has changed it while another was queued
+	born    string // its first name
+	keptAs  string // the key of which it is a noncurrent version
+}
+
+// state is a local filesystem. It is a value: a method that changes a map copies that first.
+type state struct {
+	names map[name]id
+	nodes map[id]node
+	// held has the calls that are between their two parts, with what the first has read.
+	held map[*Call]string
+	// applied counts the queued calls of each mount that have taken effect.
+	applied map[*Client]int
+	// over says that every call which must take effect has, so the others never do.
+	over bool
+}
+
+func with[K comparable, V any](m map[K]V, k K, v V) map[K]V {
+	if m = maps.Clone(m); m == nil {
+		m = map[K]V{}
+	}
+	m[k] = v
+	return m
+}
+
+func without[K comparable, V any](m map[K]V, k K) map[K]V {
+	m = maps.Clone(m)
+	delete(m, k)
+	return m
+}
+
+func (t state) equal(other state) bool {
+	return t.over == other.over && maps.Equal(t.applied, other.applied) && maps.Equal(t.names, other.names) &&
+		maps.Equal(t.nodes, other.nodes) && maps.Equal(t.held, other.held)
+}
+
+// reset makes the state that of a tree.
+func (t *state) reset(tree *Tree) {
+	*t = state{names: map[name]id{}, nodes: map[id]node{top: {File: File{Type: Directory, Links: 1, Number: tree.Files[""].Number}}}, applied: t.applied}
+	files := maps.Clone(tree.Files)
+	files[Implicit+"/"], files[Implicit+"/"+Implicit+"/"] = File{Type: Directory}, File{Type: Directory}
+	for _, key := range slices.Sorted(maps.Keys(files))[1:] {
+		f := files[key]
+		at, _ := t.resolve(key)
+		made, linked := t.find(f.Number)
+		if f.Links = t.nodes[made].Links + 1; !linked {
+			made = top - id(len(t.nodes))
+		}
+		t.names[at], t.nodes[made] = made, node{File: f}
+	}
+}
+
+// resolve returns the name that a key stands for, if its directory exists.
+func (t *state) resolve(key string) (name, bool) {
+	at := name{top, strings.TrimSuffix(key, "/")}
+	for {
+		first, rest, nested := strings.Cut(at.name, "/")
+		if !nested {
+			return at, true
+		}
+		dir, ok := t.names[name{at.dir, first}]
+		if !ok {
+			return name{}, false
+		}
+		at = name{dir, rest}
+	}
+}
+
+// paths returns the node of every path.
+func (t *state) paths() map[string]id {
+	parents := map[id]name{}
+	for at, i := range t.names {
+		if t.nodes[i].Type == Directory {
+			parents[i] = at
+		}
+	}
+	paths := map[string]id{"": top}
+	for at, i := range t.names {
+		key := at.name
+		if t.nodes[i].Type == Directory {
+			key += "/"
+		}
+		for dir := at.dir; dir != top; dir = parents[dir].dir {
+			key = parents[dir].name + "/" + key
+		}
+		paths[key] = i
+	}
+	return paths
+}
+
+// tree returns what a reader should find. Its numbers are the model's own.
+func (t *state) tree(paths map[string]id) *Tree {
+	tree := &Tree{Files: map[string]File{}, Renumbered: true}
+	for key, i := range paths {
+		f := t.nodes[i].File
+		if f.Number = Number(i); f.Type == Directory {
+			f.Links = 0
+		}
+		tree.Files[key] = f
+	}
+	return tree
+}
+
+// audit describes how a tree that was found differs from the state, or returns "".
+func (t *state) audit(found *Tree) string {
+	paths := t.paths()
+	if difference := t.tree(paths).Differs(found); difference != "" {
+		return difference
+	}
+	for key, f := range found.Files {
+		if !found.Renumbered && !isImplicit(key) && !t.bind(paths[key], f.Number) {
+			return key + " has another inode number"
+		}
+	}
+	return t.auditVersions(found)
+}

@@ -1,0 +1,202 @@
+package search
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/diskcache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
+	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+var errCrashed = errors.New("the mount has crashed")
+
+// mount is a client on a machine of its own, under a frontend that stands in for the kernel. That
+// caches nothing, but looks names up, counts references and locks inodes.
+type mount struct {
+	*model.Client
+	site             *site
+	writeback, syncs bool
+	host             *sim.Host
+	os               *sim.Process
+	api              *api.Client
+	core             *client.Client
+
+	arena   atomic.Pointer[arena]
+	crashed atomic.Bool
+
+	// turn is held during each call on a mount with a queue, so that the model knows their order.
+	turn wait.Mutex
+	// moving is held by a rename or link, which flushes its file, and from an O_TRUNC until the write. The
+	// model takes those two for one change.
+	moving wait.Mutex
+
+	mu    sync.Mutex // guards the maps
+	locks map[model.Number]*wait.Mutex
+	names map[object.InodeID]object.Spot
+}
+
+// mount starts a mount, or returns nil if faults prevent that.
+func (s *site) mount(mode feature, rng *rand.Rand) *mount {
+	name, user := s.anyUser(rng)
+	m := &mount{Client: &model.Client{Name: fmt.Sprint(s.unique(name), "-", strings.TrimSuffix(string(mode), "-mounts"))}, site: s,
+		writeback: mode == writebackMounts, syncs: mode == syncMounts, host: s.newClientHost(),
+		locks: map[model.Number]*wait.Mutex{}, names: map[object.InodeID]object.Spot{}}
+	m.os = m.host.NewProcess()
+	m.host.SetClockRate(0.97 + 0.06*rng.Float64())
+	log, sign := slog.New(slog.NewTextHandler(&s.log, nil)).With("at", m.Name), user.Authorize()
+	logAndSign := func(r *http.Request) error {
+		log.Info(r.Method, "url", r.URL)
+		return sign(r)
+	}
+	var err error
+	if m.api, err = api.NewClient(s.endpoints(rng), api.ClientOptions{Env: m.os.Env(), Authorize: logAndSign, RetryFor: opTimeout, Retries: math.MaxInt}); err != nil {
+		panic(err)
+	}
+	target, err := client.Find(s.ctx, cluster.REST{Client: m.api}, bucket, "", opTimeout)
+	if !s.vet("mounting", err) {
+		m.api.Close()
+		return nil
+	}
+	o := client.Options{
+		Frontend: m, Log: log, Clock: m.host.BootClock, Writeback: m.writeback, NoDelegations: mode == noDelegations,
+		MemoryBytes: 64 << 20, CacheTTL: time.Second, OpTimeout: opTimeout, HoldRenew: 10 * time.Second,
+		WritebackDelay: 5 * time.Second, OverwriteDelay: sim.MaxDuration, // see moving
+	}
+	if s.adopts(mode); oneIn(rng, 2) && s.adopts(cacheDirs) {
+		if o.Disk, err = diskcache.Open(s.t.TempDir(), 64<<20, log); err != nil {
+			panic(err)
+		}
+	}
+	m.core = client.New(target, o)
+	logLoss := m.core.Cache.OnFailed
+	m.core.Cache.OnFailed = func(f queue.Failed) {
+		if !m.crashed.Load() {
+			m.arena.Load().NoteLoss(m.lossOf(f))
+		}
+		logLoss(f)
+	}
+	m.core.Start()
+	return m
+}
+
+var queuedOps = map[string]model.Op{api.BatchCreate: model.Create, api.BatchFill: model.Write, api.BatchRename: model.Rename,
+	api.BatchRmdir: model.Rmdir, api.BatchUnlink: model.Unlink}
+
+func (m *mount) lossOf(f queue.Failed) model.Loss {
+	return model.Loss{Client: m.Client, Op: queuedOps[f.Op], At: model.Spot{Dir: model.Number(f.Dir), Name: string(f.Name)},
+		NewName: string(f.NewName), Inode: model.Number(f.Inode), Withheld: f.Withheld, Discarded: hasLostLocks(f.Cause), Cause: f.Cause}
+}
+
+func hasLostLocks(err error) bool {
+	return object.IsKind(err, object.KindSessionEnded) || strings.Contains(fmt.Sprint(err), "has lost its locks")
+}
+
+// crash ends the mount's process. Its goroutines run on until unmount, but nothing hears of them.
+func (m *mount) crash() {
+	m.crashed.Store(true)
+	m.os.Kill()
+}
+
+func (m *mount) unmount() {
+	m.core.Stop()
+	m.api.Close()
+}
+
+func (m *mount) InvalidateName(object.Spot, object.InodeID)      {}
+func (m *mount) InvalidateInode(object.InodeID, bool, uint64)    {}
+func (m *mount) InvalidateAll()                                  {}
+func (m *mount) Revalidate(context.Context, *object.Inode) error { return nil }
+
+func (m *mount) NamesOf(ino object.InodeID) []object.Spot {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if at, ok := m.names[ino]; ok {
+		return []object.Spot{at}
+	}
+	return nil
+}
+
+func (m *mount) noteName(ino object.InodeID, at object.Spot) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.names[ino] = at
+}
+
+// lock locks inodes: a directory during a call on one of its names, and a file while it is open,
+// because the model has no unflushed data that programs could share.
+func (m *mount) lock(inos ...model.Number) (unlock func()) {
+	var locks []*wait.Mutex
+	m.mu.Lock()
+	for _, ino := range slices.Compact(slices.Sorted(slices.Values(inos))) {
+		m.locks[ino] = cmp.Or(m.locks[ino], new(wait.Mutex))
+		locks = append(locks, m.locks[ino])
+	}
+	m.mu.Unlock()
+	for _, l := range locks {
+		l.Lock()
+	}
+	return func() {
+		for _, l := range locks {
+			l.Unlock()
+		}
+	}
+}
+
+// resultOf classifies the error of a call.
+func (m *mount) resultOf(op model.Op, err error) model.Result {
+	switch {
+	case err == nil:
+		return model.Succeeded
+	case err == errCrashed:
+		return model.Crashed
+	case errors.Is(err, queue.ErrAfterRefusal):
+		return model.Blocked
+	case strings.Contains(err.Error(), "an earlier call could not be committed"):
+		return model.Reported
+	case hasLostLocks(err):
+		return model.LostLocks
+	case op.IsSync() && !cluster.IsGone(err), errors.As(err, new(flushError)) && !cluster.IsGone(err):
+		return model.Failed
+	}
+	return m.site.resultOf(err)
+}
+
+// flushError is an error after the mount had accepted data, which it may still deliver.
+type flushError struct{ error }
+
+func (e flushError) Unwrap() error { return e.error }
+
+// resultOf classifies the error of a request.
+func (s *site) resultOf(err error) model.Result {
+	switch {
+	case err == nil:
+		return model.Succeeded
+	case object.IsKind(err, object.KindExists):
+		return model.Exists
+	case cluster.IsGone(err):
+		return model.Gone
+	case object.IsKind(err, object.KindNotEmpty):
+		return model.NotEmpty
+	case s.isRefusal(err), object.IsKind(err, object.KindPrecondition):
+		return model.Refused
+	}
+	return model.Failed
+}
