@@ -49,12 +49,13 @@ type credentialsFile struct {
 	// These serve keepUser.
 	client       *api.Client     // nil: any key is taken
 	user         string          // "" until it is known
+	askAgain     bool            // the question whose current is has failed
 	foreign      api.Credentials // the last key that was another user's
 	trialTimeout time.Duration   // not 0 while the file has a key whose user the cluster has yet to name
 	stalled      bool            // requests wait for that name as in an outage, since current is refused
 }
 
-// trialKey marks the context of a request that is signed with a key from the file that is not in use.
+// trialKey marks the context of a request that is signed with a given key, and fails if that is refused.
 type trialKey struct{}
 
 func followCredentials(path string, first api.Credentials, log *slog.Logger) (*credentialsFile, error) {
@@ -70,15 +71,32 @@ func (f *credentialsFile) keepUser(client *api.Client) {
 	f.client = client
 }
 
-// learnUser asks whose the current key is. If that is nobody's or unknown, f takes any key again.
+// learnUser asks whose the current key is. If the cluster has no users, f takes any key again. After
+// an error, f asks again with each read of the file, and gives up no key that works.
 func (f *credentialsFile) learnUser(ctx context.Context, client *api.Client) error {
 	login, err := client.WhoAmI(ctx)
+	if err == nil && login.Required && login.User == "" {
+		err = object.Errorf(object.KindUnauthenticated, "a node does not accept the key from %s", f.path)
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.askAgain = err != nil; err != nil {
+		return err
+	}
 	if f.user = login.User; f.user == "" {
 		f.client = nil
 	}
-	return err
+	return nil
+}
+
+// learnUserAgain is learnUser in the background. The caller holds mu.
+func (f *credentialsFile) learnUserAgain() {
+	f.askAgain = false
+	ctx, cancel := context.WithTimeout(context.WithValue(context.Background(), trialKey{}, f.current), maxIdentifyTimeout)
+	go func(client *api.Client) {
+		defer cancel()
+		_ = f.learnUser(ctx, client) // the first failure was logged
+	}(f.client)
 }
 
 // authorize is api.ClientOptions.Authorize.
@@ -129,6 +147,9 @@ func (f *credentialsFile) rereadAfter(age time.Duration) {
 	if !f.reading && time.Since(f.readAt) >= age {
 		f.reading, f.readAt = true, time.Now()
 		go f.reread()
+		if f.askAgain {
+			f.learnUserAgain()
+		}
 	}
 }
 
@@ -168,7 +189,7 @@ func (f *credentialsFile) admits(key api.Credentials) (admitted, undecided bool)
 		return true, false
 	case key == f.foreign:
 		return false, false
-	case f.user == "": // the mount is starting, and needs some key that works
+	case f.user == "": // a refused key no longer tells, and the mount needs one that works
 		return time.Since(f.lastRefusal) < rotationGrace, false
 	}
 	f.trialTimeout = min(max(2*f.trialTimeout, identifyTimeout), maxIdentifyTimeout)

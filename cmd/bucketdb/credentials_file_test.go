@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"log/slog"
@@ -33,6 +34,14 @@ type keyCluster struct {
 }
 
 func newKeyCluster(t *testing.T) *keyCluster {
+	c, file := newUnknownUser(t)
+	if err := errors.Join(file.learnUser(t.Context(), c.client), c.request()); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func newUnknownUser(t *testing.T) (*keyCluster, *credentialsFile) {
 	c := &keyCluster{t: t, path: filepath.Join(t.TempDir(), "key")}
 	file, err := followCredentials(c.path, c.replaceKey("OLDKEY", "first"), slog.New(slog.DiscardHandler))
 	if err == nil {
@@ -44,10 +53,7 @@ func newKeyCluster(t *testing.T) *keyCluster {
 	}
 	t.Cleanup(func() { c.client.Close(); time.Sleep(time.Minute) }) // a read of the file ends
 	file.keepUser(c.client)
-	if err := errors.Join(file.learnUser(t.Context(), c.client), c.request()); err != nil {
-		t.Fatal(err)
-	}
-	return c
+	return c, file
 }
 
 // replaceKey revokes all keys, and stores a new one in the file.
@@ -114,6 +120,32 @@ func TestKeyIsTakenOnlyOnceItsUserIsKnown(t *testing.T) {
 			c.replaceKey("NEWKEY", "first")
 			if err := c.request(); err != nil {
 				t.Errorf("answers take %s: after a rotation: %v", slowness, err)
+			}
+		})
+	}
+}
+
+func TestUserIsLearnedLaterIfNotAtTheStart(t *testing.T) {
+	for name, obstruct := range map[string]func(*keyCluster){
+		"no answer":                 func(c *keyCluster) { c.slowDown(time.Hour) },
+		"a node that lacks the key": func(c *keyCluster) { c.accept(nil) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, file := newUnknownUser(t)
+			obstruct(c)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_ = file.learnUser(ctx, c.client)
+			c.slowDown(0)
+			c.accept(map[string]string{"OLDKEY": "first"})
+			time.Sleep(rereadEvery)
+			if err := c.request(); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(rereadEvery)
+			c.replaceKey("FOREIGNKEY", "second")
+			if err := c.request(); err == nil || c.served != "first" {
+				t.Errorf("%s: with another user's key, a request of %q ended with %v", name, c.served, err)
 			}
 		})
 	}

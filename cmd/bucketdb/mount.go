@@ -224,7 +224,7 @@ func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted f
 	}
 	if keepsUser { // only now, because Mount explains a cluster that does not respond
 		if err := a.keyFile.learnUser(ctx, client); err != nil {
-			o.Logger.Warn("cannot learn the mount's user; give its credentials file no key of another user", "error", err)
+			o.Logger.Warn("cannot learn the mount's user yet; it keeps its key until that is known, or the key is refused", "error", err)
 		}
 	}
 	defer announceHelper(cmp.Or(target, o.Dir), o.Logger)()
