@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/replication/recovery"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -23,6 +24,7 @@ func TestAdvice(t *testing.T) {
 		"no such host":              {object.Errorf(object.KindUnavailable, "no answer: %w", &net.DNSError{Name: "nosuch", IsNotFound: true}), "cannot resolve nosuch"},
 		"no such bucket":            {&object.Error{Kind: object.KindBucketNotFound, Err: &api.Problem{Message: "no bucket", Hint: "POST /buckets"}}, "bucketdb mb"},
 		"store in use":              {openAdvice(object.Errorf(object.KindBusy, "in use")), "stop it"},
+		"unfinished recovery":       {openAdvice(object.Errorf(object.KindBusy, "%w", recovery.ErrUnfinished)), "that command"},
 		"data of another user":      {openAdvice(&os.PathError{Op: "open", Path: "x", Err: syscall.EACCES}), "-metadata and -storage"},
 		"a file for a directory":    {openAdvice(&os.PathError{Op: "open", Path: "x", Err: syscall.ENOTDIR}), "-metadata and -storage"},
 		"disk full":                 {openAdvice(&os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC}), "Free some space"},

@@ -84,7 +84,7 @@ The exit code is 0 when the bucket is writable (with --no-wait: when the change 
 }
 
 func (a *app) mirrorDemoteCommand() *cobra.Command {
-	var yes, expected bool
+	var yes, expected, wasTarget bool
 	c := a.awaitedCommand(&cobra.Command{
 		Use:   "demote BUCKET",
 		Short: "Make a source read-only, and send the rest",
@@ -103,7 +103,9 @@ The exit code is 0 when that is done (with --no-wait: when the change is recorde
 			if expected, err = a.confirmDemotion(ctx, client, bucket, yes); err != nil {
 				return api.Mirror{}, err
 			}
-			return client.DemoteMirror(ctx, bucket)
+			m, err := client.DemoteMirror(ctx, bucket)
+			wasTarget = m.State != api.MirrorDemoting
+			return m, err
 		},
 		through: []api.MirrorState{api.MirrorDemoting, api.MirrorReverting, api.MirrorAttaching},
 		ends:    []api.MirrorState{api.MirrorReceiving},
@@ -114,6 +116,9 @@ The exit code is 0 when that is done (with --no-wait: when the change is recorde
 				}
 				return fmt.Sprintf("%s is read-only, and back at the last point that both sites have. The snapshot %s has its unsent changes.",
 					bucket, cli.Quote(m.Saved))
+			}
+			if wasTarget {
+				return bucket + " is a mirror's target already, and so is read-only. 'bucketdb mirror status' shows what it has."
 			}
 			if m.LeftOut != (api.MirrorLeftOut{}) {
 				return bucket + " is read-only, and the other site has all of it but " + leftOutText(m.LeftOut) + "."

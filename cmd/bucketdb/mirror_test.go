@@ -67,6 +67,7 @@ func TestMirrorCommands(t *testing.T) {
 	source.fails(exitFailure, "mirror rm", "remote", "rm", "dr")
 	source.fails(exitFailure, "promote the target", "mirror", "promote", "box")
 	target.fails(exitFailure, "mirror promote", "rm", "copy/d/a")
+	prints(target, "target already", "mirror", "demote", "copy")
 
 	prints(target, "copy is writable", "mirror", "promote", "copy")
 	source.Put("box", "unsent")

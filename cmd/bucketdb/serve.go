@@ -23,6 +23,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/recovery"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
@@ -302,6 +303,8 @@ func listen(ctx context.Context, address, flag string) (net.Listener, error) {
 // openAdvice says what to do about a store that does not open.
 func openAdvice(err error) error {
 	switch {
+	case errors.Is(err, recovery.ErrUnfinished):
+		return cli.Advise(err, "The node starts once that command has succeeded.")
 	case object.IsKind(err, object.KindBusy):
 		return cli.Advise(err, "Another process has this store open: stop it, or give this one other directories with -metadata and -storage.")
 	case object.IsKind(err, object.KindVersion):

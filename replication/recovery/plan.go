@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -23,6 +24,9 @@ const (
 	// margin keeps generations of replicas clear of those that lost entries have given.
 	margin = 1 << 20
 )
+
+// ErrUnfinished is in the chain of the error of a node that does not start during a recovery.
+var ErrUnfinished = errors.New("a recovery is unfinished")
 
 // Plan is a recovery, the same for every node that is left. Making it changes nothing.
 type Plan struct {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/replication/recovery"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/replication/wal"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
@@ -150,8 +151,8 @@ func (d *Dir) checkNotRecovering() error {
 	switch {
 	case err == nil:
 		return object.Errorf(object.KindBusy,
-			"a recovery of %s is unfinished: finish it with `bucketdb cluster recover --metadata %s --force`",
-			d.MetadataPath, d.MetadataPath)
+			"%w in %s: finish it with `bucketdb cluster recover --metadata %s --force`",
+			recovery.ErrUnfinished, d.MetadataPath, d.MetadataPath)
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	}
