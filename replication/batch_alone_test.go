@@ -1,8 +1,11 @@
 package replication
 
 import (
+	"path"
 	"slices"
+	"strconv"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -36,7 +39,131 @@ func TestCallAppliedAloneNamesItsEntry(t *testing.T) {
 	})
 }
 
-// A demotion waits for a mount only until its lease ends, so the queue must not go call by call.
+// sendTwice returns the response to the retry of a batch whose first response was lost.
+func (q *queue) sendTwice(b DelegatedBatch) DelegatedApplied {
+	q.t.Helper()
+	ctx := q.own()
+	_, err := q.n.ApplyBatch(ctx, b)
+	must(q.t, err)
+	applied, err := q.n.ApplyBatch(WithToken(ctx, Token{Session: q.session, Seq: q.seq, Retry: true}), b)
+	must(q.t, err)
+	return applied
+}
+
+func TestRetriedCallReportsOnlyIDsThatItReserved(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := openMember(t, testConfig(t))
+		_, err := n.CreateBucket(t.Context(), "box", "me")
+		must(t, err)
+		q := newQueue(t, n, dirApartFrom(t, n, "dir"))
+		retry := func(c DelegatedCall) (reserved bool) {
+			applied := q.sendTwice(DelegatedBatch{Calls: []DelegatedCall{c}, Reserve: true})
+			if applied.Index != 0 {
+				q.next = object.NewInodeID(c.Dir.Partition(), applied.Index, 1)
+			}
+			q.send(q.file("after-"+c.Name, "text"))
+			return applied.Index != 0
+		}
+		if !retry(q.mkdir("batched")) {
+			t.Error("the retry of a batch reports no IDs")
+		}
+		_, err = n.SetQuota(t.Context(), "box", Quota{Bytes: 1 << 30})
+		must(t, err)
+		link := q.call(DelegatedCreate, "link")
+		link.Node = NewNode{Type: object.TypeSymlink, Target: "there"}
+		retry(link)
+		retry(q.mkdir("alone"))
+	})
+}
+
+// The stored result of a write counts bytes where that of a batch counts calls.
+func TestRetriedFillReportsOnlyCallsThatWereApplied(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := openMember(t, testConfig(t))
+		_, err := n.CreateBucket(t.Context(), "box", "me")
+		must(t, err)
+		q := newQueue(t, n, dirApartFrom(t, n, "dir"))
+		q.send(q.file("early", ""), q.file("late", ""))
+		retry := func(name string, want int) {
+			fill := q.call(DelegatedFill, name)
+			fill.Content = []byte("text")
+			applied := q.sendTwice(DelegatedBatch{Calls: []DelegatedCall{fill, q.file("after-"+name, "text")}})
+			if applied.Calls != want {
+				t.Errorf("the retry that fills %s reports %d calls, want %d", name, applied.Calls, want)
+			}
+		}
+		retry("early", 2)
+		splitApart(t, n, q.ids["."])
+		retry("late", 1)
+	})
+}
+
+// The holder commits a call a second, so its lease ends long before its queue does.
+func TestRecallOfABucketWaitsForASlowQueue(t *testing.T) {
+	const calls, longest = 25, 5*time.Minute + 10*time.Second
+	for name, c := range map[string]struct {
+		demotes      bool
+		renews       bool
+		sends        int
+		acknowledges bool
+		least, most  time.Duration
+	}{
+		"snapshot":       {renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
+		"demotion":       {demotes: true, renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
+		"only batches":   {demotes: true, sends: calls, least: calls * time.Second, most: (calls + 20) * time.Second},
+		"dead":           {demotes: true, most: 13 * time.Second},
+		"dead, snapshot": {most: 3 * time.Second},
+		"never finishes": {demotes: true, renews: true, least: time.Minute, most: longest},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, ctx := newNode(t)
+				time.Sleep(10 * time.Second) // a new leader's grace period
+				q, root := newQueue(t, n, dirApartFrom(t, n, "dir")), boxRoot(t, n)
+				page := q.acquire(q.ids["."])
+				if c.demotes {
+					announceReadOnly(t, n, root)
+				}
+				start, took := time.Now(), make(chan time.Duration, 1)
+				go func() {
+					var err error
+					if c.demotes {
+						err = n.snapshots.Recall(ctx, root)
+					} else {
+						_, err = n.CreateSnapshot(ctx, "box", "slow")
+					}
+					if took <- time.Since(start); err != nil {
+						t.Error(err)
+					}
+				}()
+				dir := "."
+				for i := 0; len(took) == 0 && time.Since(start) < longest; i++ {
+					if i < c.sends {
+						time.Sleep(100 * time.Millisecond)
+						q.send(q.file(path.Join(dir, strconv.Itoa(i)), "text"))
+					}
+					if i == 0 && c.sends > 0 { // the rest of the queue is under a claim that is newer than the recall
+						dir = "sub"
+						q.send(q.mkdir(dir))
+						must(t, n.Unclaim(q.own(), []DelegationClaim{{Dir: q.ids["."], Index: page.Grant.Claim}}))
+					}
+					if i >= c.sends && c.acknowledges {
+						q.recalls(page)
+					} else if c.renews {
+						_, err := n.RenewDelegations(ctx, page.Grant.Node, DelegationRenewal{Holder: q.id, Epoch: page.Grant.Epoch})
+						must(t, err)
+					}
+					time.Sleep(900 * time.Millisecond)
+				}
+				if got := <-took; got < c.least || got > c.most {
+					t.Errorf("the recall took %v of simulated time, want %v to %v", got, c.least, c.most)
+				}
+			})
+		})
+	}
+}
+
+// A queue that goes call by call keeps a demotion waiting.
 func TestQueueIsCommittedInBatchesBeforeADemotion(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := openMember(t, testConfig(t))

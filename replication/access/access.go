@@ -57,6 +57,7 @@ type Config struct {
 
 	// Gate, if set, may delay an entry at the leader after Check. Unless it fails, final is called
 	// as by group.ProposeThen.
+	// After KindBusy the proposal fails, and after any other error it is attempted again.
 	Gate func(ctx context.Context, r Replica, entry []byte) (final func(), err error)
 
 	// Leases, if set, reports whether leaders are expected to have leases: see group.Config.

@@ -159,7 +159,9 @@ func (p *Partitions) proposeHere(ctx context.Context, l *local, data []byte, wai
 	final := func() {}
 	if p.cfg.Gate != nil {
 		var err error
-		if final, err = p.cfg.Gate(ctx, l.Replica, data); err != nil {
+		if final, err = p.cfg.Gate(ctx, l.Replica, data); object.IsKind(err, object.KindBusy) {
+			return outcome{state: stateFinal, err: err}
+		} else if err != nil {
 			return outcome{state: stateRefused, err: err}
 		}
 	}

@@ -164,6 +164,13 @@ func (r *sessionRec) spend(id object.InodeID) bool {
 	return true
 }
 
+// IsReserved reports whether a holder may still give an ID to a new inode.
+func (v *View) IsReserved(holder HolderID, id object.InodeID) (bool, error) {
+	var session sessionRec
+	_, err := v.load(sessionKey(holder), &session)
+	return session.spend(id), err
+}
+
 func sameBirth(a, b object.InodeID) bool {
 	return a.Partition() == b.Partition() && a.Born() == b.Born()
 }

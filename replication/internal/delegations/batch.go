@@ -119,7 +119,7 @@ func (svc *Service) ApplyBatch(ctx context.Context, mut coord.Mutation, b Batch)
 	if err != nil {
 		return Applied{}, err
 	}
-	out, err := svc.outcome(ctx, b, r)
+	out, err := svc.outcome(ctx, mut, b, r)
 	out.Claims = claims
 	return out, err
 }
@@ -133,21 +133,36 @@ func (svc *Service) ReplayBatch(ctx context.Context, mut coord.Mutation, b Batch
 	if err != nil || r == nil {
 		return Applied{}, err
 	}
-	return svc.outcome(ctx, b, r)
+	return svc.outcome(ctx, mut, b, r)
 }
 
 // outcome interprets the result of a batch's entry.
-func (svc *Service) outcome(ctx context.Context, b Batch, r *namespace.Result) (Applied, error) {
+func (svc *Service) outcome(ctx context.Context, mut coord.Mutation, b Batch, r *namespace.Result) (Applied, error) {
 	if err := r.Err(); err != nil {
 		return Applied{}, err
 	}
-	// The result of a call that was applied alone has no length.
-	out := Applied{Calls: min(max(int(r.Length), 1), len(b.Calls)), Entry: r.Index}
-	if int(r.Length) == len(b.Calls) {
+	// A retry gets the stored result of a call that was applied alone. That has no length, or that of a
+	// write, or that of a batch of one step which has reserved nothing.
+	steps := int(r.Length)
+	if r.Inode != nil {
+		steps = 0
+	}
+	out := Applied{Calls: min(max(steps, 1), len(b.Calls)), Entry: r.Index}
+	doubtful := mut.Token.Retry && b.Reserve && steps == 1 && b.Calls[0].Op != OpClaim
+	if steps == len(b.Calls) && (!doubtful || svc.hasReserved(ctx, b.Calls[0].partition(), r.Index)) {
 		out.Index = r.Index
 	}
 	out.Inodes = svc.readChanged(ctx, b.Calls[:out.Calls])
 	return out, nil
+}
+
+// hasReserved reports whether an entry is known to have reserved inode IDs for the holder of ctx.
+func (svc *Service) hasReserved(ctx context.Context, id object.PartitionID, index uint64) (reserved bool) {
+	err := svc.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
+		reserved, err = v.IsReserved(svc.Coord.Holder(ctx), object.NewInodeID(id, index, 1))
+		return err
+	})
+	return err == nil && reserved
 }
 
 func (c Call) needsTrees() bool {

@@ -95,8 +95,8 @@ func (svc *Service) mayQueue(ctx context.Context, dir object.InodeID) bool {
 // those of a holder that takes grants. Before protocol 14, a batch makes no versions and no events.
 // If the directory is split, the node knows afterwards.
 //
-// readOnly is the directory's bucket if that is read-only, or about to be. Its holders have only
-// until their leases end to commit what they have queued, which is too short for one call at a time.
+// readOnly is the directory's bucket if that is read-only, or about to be. The demotion waits for
+// what its holders have queued, which would take too long one call at a time.
 func (svc *Service) mayBatch(ctx context.Context, dir object.InodeID) (readOnly object.InodeID, ok bool) {
 	d, err := svc.Coord.GetAttr(ctx, dir)
 	if err != nil {

@@ -32,7 +32,8 @@ type change struct {
 	creates   []*namespace.Put // the holder's, which add to its delegations
 	removes   []object.InodeID // directories, which the holder names only by their parent
 	returns   bool             // it is a holder's return of claims
-	closes    bool             // it recalls all claims in a bucket that is becoming read-only
+	drains    bool             // it recalls all claims in a bucket, and its footprint is sorted
+	closes    bool             // that bucket is becoming read-only
 }
 
 // Gate holds an entry until no delegation conflicts with it. It implements access.Config.Gate.
@@ -45,28 +46,34 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 		return nil, errRecalling(id, err)
 	}
 	describe := sync.OnceValue(func() change { return svc.describe(r, entry) })
-	for {
+	for start := time.Now(); ; {
 		if err := awaitClaims(ctx, r); err != nil {
 			return nil, err
 		}
-		closing := false
-		if final, err = svc.table.admit(ctx, id, func() change { closing = describe().closes; return describe() }); err != nil {
+		var c change // stays empty in a partition without delegations
+		if final, err = svc.table.admit(ctx, id, func() change { c = describe(); return c }); err != nil {
 			return nil, err
 		}
-		if closing {
-			// A queued mkdir that was committed meanwhile has brought a claim of its own.
-			now, recalled := svc.describe(r, entry), describe().footprint
-			if slices.ContainsFunc(now.footprint, func(dir object.InodeID) bool { return !slices.Contains(recalled, dir) }) {
-				final()
-				describe = func() change { return now }
-				continue
-			}
+		poll, grown := gracePoll, false
+		if c.closes { // a queued mkdir that was committed meanwhile has brought a claim of its own
+			now := svc.describe(r, entry)
+			grown = slices.ContainsFunc(now.footprint, func(dir object.InodeID) bool {
+				_, recalled := slices.BinarySearch(c.footprint, dir)
+				return !recalled
+			})
+			describe = func() change { return now }
 		}
-		if !svc.inGrace(r, describe) {
+		switch {
+		case grown:
+		case c.drains && svc.isDraining(r, entry, c.closes):
+			poll = drainPoll
+		case !svc.inGrace(r, describe):
 			return final, nil
 		}
-		final()
-		if err := wait.Sleep(ctx, gracePoll); err != nil {
+		if final(); c.drains && time.Since(start) >= drainAttempt {
+			return nil, errDraining(id)
+		}
+		if err := wait.Sleep(ctx, poll); err != nil {
 			return nil, errRecalling(id, err)
 		}
 	}
@@ -97,7 +104,7 @@ func (svc *Service) describe(r access.Replica, entry []byte) change {
 		c.footprint = []object.InodeID{cmd.Decide.ShareAttrs.Fragment}
 	case cmd.Cut != nil && cmd.Cut.Recall: // a mount may have queued calls that the snapshot has to include
 		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) { return v.ClaimedFor(cmd.Cut, dir) })
-		c.closes = svc.Cluster.State().IsReadOnly(cmd.Cut.Snapshot.Bucket)
+		c.drains, c.closes = true, svc.Cluster.State().IsReadOnly(cmd.Cut.Snapshot.Bucket)
 	case cmd.RaiseEpoch != nil && cmd.RaiseEpoch.Mark != nil: // or calls that its user may be about to lose the right to
 		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) {
 			n, err := v.Inode(dir)
@@ -121,7 +128,7 @@ func (svc *Service) delegatedWhere(r access.Replica, selects func(*namespace.Vie
 	})
 }
 
-// delegatedDirs returns the delegated directories of a partition, once each.
+// delegatedDirs returns the delegated directories of a partition, sorted and once each.
 func (t *table) delegatedDirs(id object.PartitionID) (dirs []object.InodeID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -157,6 +164,9 @@ func (t *table) admit(ctx context.Context, id object.PartitionID, describe func(
 		t.mu.Unlock()
 		c = describe()
 		t.mu.Lock()
+	}
+	if h := t.holders[c.holder]; h != nil {
+		h.proposedAt = time.Now()
 	}
 	p.begin(&c)
 	if err := t.awaitReturn(ctx, t.recallConflicts(p, &c)); err != nil {

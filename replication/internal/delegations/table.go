@@ -57,12 +57,13 @@ type holder struct {
 	scope    *Scope // nil if its user may read all buckets
 	ended    bool   // it gets no more leases, and is dropped when the last has ended
 
-	seq       uint64 // the highest number of its requests
-	idleSeq   uint64 // the number of the request that last gave up its leases
-	lastSeen  time.Time
-	relayedAt time.Time // when another node last relayed one
-	shares    map[object.PartitionID]*share
-	inodes    int
+	seq        uint64 // the highest number of its requests
+	idleSeq    uint64 // the number of the request that last gave up its leases
+	lastSeen   time.Time
+	relayedAt  time.Time // when another node last relayed one
+	proposedAt time.Time // when an entry of its own last reached a gate
+	shares     map[object.PartitionID]*share
+	inodes     int
 
 	recalls    []*delegation // unacknowledged, in order
 	lastRecall uint64
@@ -112,7 +113,8 @@ type delegation struct {
 	files []object.InodeID
 	seq   uint64 // of the last request that was granted it
 
-	recall      uint64    // its number, once it is recalled
+	recall      uint64 // its number, once it is recalled
+	recalledAt  time.Time
 	deliveredAt time.Time // when the recall was first sent
 }
 
@@ -296,7 +298,7 @@ func (t *table) recall(d *delegation) bool {
 	}
 	h := d.share.holder
 	h.lastRecall++
-	d.recall = h.lastRecall
+	d.recall, d.recalledAt = h.lastRecall, time.Now()
 	h.recalls = append(h.recalls, d)
 	h.wakeRenewal()
 	t.stats.Recalls++

@@ -26,6 +26,8 @@ const (
 	pendingGrace = 5 * time.Second
 	// busyPause is the wait between attempts while too many buckets have wide snapshots.
 	busyPause = 250 * time.Millisecond
+	// recallPause is the wait between attempts while a mount commits its queue.
+	recallPause = 10 * time.Millisecond
 )
 
 // errCrossed ends an attempt that has to be repeated as a wide one.
@@ -236,8 +238,13 @@ func (svc *Service) Recall(ctx context.Context, root object.InodeID) error {
 
 func (svc *Service) recall(ctx context.Context, ref namespace.SnapshotRef, wide bool) error {
 	return svc.eachPartition(func(id object.PartitionID) error {
-		_, err := svc.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Wide: wide, Recall: true})
-		return err
+		for {
+			// The gate refuses the entry, without a result, for as long as it waits for a mount.
+			r, err := svc.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Wide: wide, Recall: true})
+			if r != nil || !object.IsKind(err, object.KindBusy) || wait.Sleep(ctx, recallPause) != nil {
+				return err
+			}
+		}
 	})
 }
 

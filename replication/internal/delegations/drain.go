@@ -1,0 +1,68 @@
+package delegations
+
+import (
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/access"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// The recall of a whole bucket, for a snapshot or a demotion, outwaits a holder's lease while that is
+// still sending its queue. See "Recalling a bucket" in DESIGN.md.
+
+const (
+	// drainSilence is how long a holder may send neither a renewal nor a batch.
+	drainSilence = 10 * time.Second
+	// maxDrain bounds the wait for a holder that never acknowledges. A queue has at most 4 MiB.
+	maxDrain = 5 * time.Minute
+	// drainAttempt is the time after which the gate has the entry proposed again. It is less than a
+	// proposal's first attempt may take.
+	drainAttempt = time.Second
+	drainPoll    = 100 * time.Millisecond
+)
+
+func errDraining(id object.PartitionID) error {
+	return object.Errorf(object.KindBusy, "a mount is still committing the calls that it has queued in partition %d: try again", id)
+}
+
+// isDraining reports whether the recall of a bucket must wait for a holder whose lease has ended.
+func (svc *Service) isDraining(r access.Replica, entry []byte, closes bool) bool {
+	draining := svc.table.drainingHolders(r.Group.ID(), closes, time.Now())
+	if len(draining) == 0 {
+		return false
+	}
+	claimed := svc.describe(r, entry).footprint // a queued mkdir may have added to it
+	v, err := r.Machine.Local()
+	if err != nil {
+		return false // the proposal fails too
+	}
+	defer v.Close()
+	for _, dir := range claimed {
+		if claim, err := v.Claim(dir); err == nil && draining[claim.Holder] {
+			return true
+		}
+	}
+	return false
+}
+
+// drainingHolders returns the live holders whose lease in a partition has ended before they acknowledged
+// a recall. Unless closes is set, one that has been silent since the recall counts as dead.
+func (t *table) drainingHolders(id object.PartitionID, closes bool, now time.Time) map[namespace.HolderID]bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	draining := map[namespace.HolderID]bool{}
+	for _, s := range t.partition(id).shares {
+		h := s.holder
+		if len(h.recalls) == 0 || s.until.After(now) || now.Sub(h.recalls[0].recalledAt) >= maxDrain {
+			continue
+		}
+		oldest := h.recalls[0]
+		for _, alive := range []time.Time{h.lastSeen, h.proposedAt, oldest.deliveredAt} {
+			if now.Sub(alive) < drainSilence && (closes || !alive.Before(oldest.recalledAt)) {
+				draining[h.id] = true
+			}
+		}
+	}
+	return draining
+}
