@@ -3,8 +3,11 @@ package coord
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
+	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -42,18 +45,20 @@ func (co *Coordinator) Idempotent(
 	retry := mut.isRetry()
 	mut.pending = &pendingEntries{}
 	var r *namespace.Result
+	fences := 0
 	err := co.Retry(ctx, func() (err error) {
 		mut := mut
 		if retry {
 			var stored *namespace.Result
-			if mut, stored, err = co.fence(ctx, mut); err != nil || stored != nil {
+			mut.fence, fences = newFence(fences), fences+1
+			if stored, err = co.fence(ctx, mut); err != nil || stored != nil {
 				r = stored
 				co.resumeFollowUp(ctx, stored)
 				return err
 			}
 		}
 		r, err = op(mut)
-		if retry && err != nil && r != nil && r.Fenced {
+		if fenced := mut.pending.fenced.Swap(false); retry && err != nil && (fenced || r != nil && r.Fenced) {
 			return Again(err) // a concurrent retry set a higher fence
 		}
 		return err
@@ -159,12 +164,20 @@ func (co *Coordinator) OrStoredResult(ctx context.Context, mut Mutation, err err
 	return nil, err
 }
 
-// fence makes the deciders refuse the in-flight entries of earlier attempts, and returns mut
-// with the new fence. If such an entry was already applied, it returns its stored result.
+// newFence returns the number of a retry's fence after it has tried so many. The highest number wins, and
+// that may be one of an attempt that has ended. So every second try sets a further leading bit, which
+// still leaves an attempt that is running the time to finish.
+func newFence(tried int) object.FenceID {
+	id := types.RandomID()
+	binary.BigEndian.PutUint64(id[:], binary.BigEndian.Uint64(id[:])|^(uint64(math.MaxUint64)>>(tried/2)))
+	return id
+}
+
+// fence makes the deciders refuse the in-flight entries of all attempts but the one with mut's fence.
+// If such an entry was already applied, it returns its stored result.
 // KindSessionEnded means that the session is ending, and that no earlier attempt took effect or
 // ever will.
-func (co *Coordinator) fence(ctx context.Context, mut Mutation) (Mutation, *namespace.Result, error) {
-	mut.fence = types.RandomID()
+func (co *Coordinator) fence(ctx context.Context, mut Mutation) (*namespace.Result, error) {
 	simhook.Reach(simhook.RetryFenced)
 	var mu sync.Mutex // guards stored and ended
 	var stored *namespace.Result
@@ -198,9 +211,9 @@ func (co *Coordinator) fence(ctx context.Context, mut Mutation) (Mutation, *name
 		err = g.Wait()
 	}
 	if stored != nil {
-		return mut, stored, nil
+		return stored, nil
 	}
-	return mut, nil, cmp.Or(err, ended)
+	return nil, cmp.Or(err, ended)
 }
 
 // pendingEntries records the partitions in which an entry of a mutation may still be applied. That
@@ -209,12 +222,17 @@ func (co *Coordinator) fence(ctx context.Context, mut Mutation) (Mutation, *name
 type pendingEntries struct {
 	mu         sync.Mutex
 	partitions map[object.PartitionID]bool
+	// fenced is set when another retry's fence has refused an entry. Not every operation returns that result.
+	fenced atomic.Bool
 }
 
 // observe updates the record with the result of an entry. The receiver may be nil.
 func (pending *pendingEntries) observe(id object.PartitionID, cmd *namespace.Command, r *namespace.Result) {
 	if pending == nil || cmd.Token == nil {
 		return
+	}
+	if r.Fenced {
+		pending.fenced.Store(true)
 	}
 	pending.mu.Lock()
 	defer pending.mu.Unlock()
