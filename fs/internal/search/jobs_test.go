@@ -263,6 +263,7 @@ func (j *job) visitOtherBucket() bool {
 	if j.has(tenants) {
 		return false
 	}
+	j.arena.unreported.Store(true) // the events of the moves stand for those of its files
 	other, prefix := j.unique("other"), j.arena.prefix
 	if _, err := j.admin.CreateBucket(j.ctx, other, ""); !j.vet("making a bucket", err) {
 		return false

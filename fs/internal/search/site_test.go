@@ -93,6 +93,7 @@ func (w *world) startSite(name string, nodes int, quota api.Quota, rng *rand.Ran
 		s.timeline.begin(string(faultPoints), nil, harmless)
 	}
 	s.root = s.cluster.RootCredentials()
+	time.Sleep(2 * time.Second) // each node learns of the key by itself
 	s.admin, s.gateway = s.connect(sim.Net(w.t).Local.Env(), s.root, rng), s.newS3(sim.Net(w.t).Local, s.root, branch(rng))
 	s.tenant = s.addUser("tenant")
 	s.empty = s.countRecords()
