@@ -86,7 +86,7 @@ search: go
 simulate: go
 	@$(STATIC) test -vet=off -count=1 -timeout=0 -p 2 $(addprefix ./,$(SEARCH)) -v -budget=$(BUDGET) $(if $(SEED),-seed=$(SEED))
 
-## simulate-planted: plant bugs, and fail unless a search finds each within five minutes
+## simulate-planted: plant bugs, and fail unless a search finds each within ten minutes
 simulate-planted: go
 	@$(STATIC) run ./integration/internal/planted
 
