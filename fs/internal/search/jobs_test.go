@@ -24,7 +24,10 @@ type job struct {
 	doubtful bool
 }
 
-const purges feature = "purge"
+const (
+	purges              feature = "purge"
+	movesBetweenBuckets feature = "move-between-buckets"
+)
 
 // jobs report whether they have done anything.
 var jobs = []action[func(*job) bool]{
@@ -32,7 +35,7 @@ var jobs = []action[func(*job) bool]{
 	{"lifecycle", (*job).expire},
 	{"delete-version", (*job).deleteVersion},
 	{"restore-version", (*job).restoreVersion},
-	{"move-between-buckets", (*job).visitOtherBucket},
+	{movesBetweenBuckets, (*job).visitOtherBucket},
 	{purges, nil}, // see runJob
 }
 

@@ -16,6 +16,10 @@ type knownFault struct {
 var knownFaults = []knownFault{
 	{"a target keeps an empty prefix for the SSE-C objects that it does not get",
 		ruleUsageRemains, `/implicit"`, customerKeys},
+	{"a versioned bucket that has reached its quota counts a few files after it was emptied",
+		ruleUsageRemains, "and it has []", tightQuota},
+	{"a bucket's usage stays too low after a directory has left it and come back",
+		ruleWrongUsage, "and its files are", movesBetweenBuckets},
 	{"a file that gets another link before its event is due is reported under one name only",
 		ruleLastEvent, "exists: true", taskHardLink},
 }

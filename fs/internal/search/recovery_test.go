@@ -54,6 +54,8 @@ func (s *site) check() {
 	})
 }
 
+const ruleWrongUsage = "a bucket's usage is not what it has"
+
 // checkUsage compares the bucket's usage with what it has.
 func (w *world) checkUsage() {
 	w.note("PHASE usage")
@@ -65,7 +67,7 @@ func (w *world) checkUsage() {
 	}) {
 		return
 	}
-	w.eventually("a bucket's usage is not what it has", func() error {
+	w.eventually(ruleWrongUsage, func() error {
 		b, err := s.admin.Bucket(w.ctx, bucket)
 		switch u := b.Usage; {
 		case err != nil || u == nil:

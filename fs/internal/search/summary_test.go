@@ -128,7 +128,7 @@ func (s *summary) describePairs() string {
 var exclusions = map[feature][]feature{
 	loneNode:   {spareNodes, erasureCodes},
 	tightQuota: {wideQuota},
-	tenants:    {"move-between-buckets"},
+	tenants:    {movesBetweenBuckets},
 }
 
 func canMeet(p pair) bool {
