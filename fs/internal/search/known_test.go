@@ -20,6 +20,8 @@ var knownFaults = []knownFault{
 		ruleUsageRemains, "and it has []", tightQuota},
 	{"a bucket's usage stays too low after a directory has left it and come back",
 		ruleWrongUsage, "and its files are", movesBetweenBuckets},
+	{"a file that was just removed can be linked again, because it lives on as a version",
+		"no order of the calls fits the model", " link ", taskHardLink},
 	{"a file that gets another link before its event is due is reported under one name only",
 		ruleLastEvent, "exists: true", taskHardLink},
 }

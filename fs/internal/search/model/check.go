@@ -144,7 +144,7 @@ func (h *History) overlapsReset(c *Call) bool {
 func checkFailures(steps []*step) *Violation {
 	for _, s := range steps {
 		switch {
-		case s.Result == LostLocks && !s.LostLocks:
+		case s.Result == LostLocks && !s.LostLocks && !s.lost: // a write to a lost file gets the same error
 			return violation("a mount has lost its locks although it was not cut off", s.Call)
 		case s.Result == Failed && s.Op != SyncAll && !s.Failure && !s.lost:
 			return violation("a call has failed although the faults allow none to", s.Call)
