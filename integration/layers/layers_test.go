@@ -16,6 +16,7 @@ const module = "github.com/skshohagmiah/bucketdb"
 // floors gives each package its floor: a package may import only packages on lower floors. A new
 // package declares its floor here.
 var floors = map[string]int{
+	"internal/ordered":        0,
 	"internal/cache":          0,
 	"internal/chunktest":      20,
 	"internal/namehash":       0,

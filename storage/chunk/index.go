@@ -6,8 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/tidwall/btree"
-
+	"github.com/skshohagmiah/bucketdb/internal/ordered"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -24,8 +23,8 @@ type index struct {
 	runs   []*run       // newest first
 	closed bool
 
-	mu      sync.Mutex           // guards what follows
-	recent  *btree.BTreeG[entry] // what the runs lack; an entry without a location is a deletion
+	mu      sync.Mutex         // guards what follows
+	recent  ordered.Set[entry] // what the runs lack; an entry without a location is a deletion
 	packs   map[uint32]packInfo
 	live    int64 // the sum over packs
 	backlog int64 // the work that recovery would have, in changes
@@ -40,7 +39,7 @@ type packInfo struct {
 
 func newIndex(d *disk) *index {
 	less := func(a, b entry) bool { return a.id.Compare(b.id) < 0 }
-	x := &index{disk: d, recent: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true}), packs: map[uint32]packInfo{}}
+	x := &index{disk: d, recent: ordered.NewSet(less, 0), packs: map[uint32]packInfo{}}
 	x.pages.New = func() any { return new(runPage) }
 	return x
 }
@@ -95,7 +94,7 @@ func (x *index) list(from object.ChunkID, limit int) (list []entry, err error) {
 }
 
 // sourcesFrom returns the entries from an ID on, newest source first. recent must not change.
-func sourcesFrom(id object.ChunkID, recent *btree.BTreeG[entry], runs []*run) []source {
+func sourcesFrom(id object.ChunkID, recent ordered.Set[entry], runs []*run) []source {
 	next, more := entry{id: id}, true
 	sources := []source{func() (list []entry, _ error) {
 		if more {
@@ -208,7 +207,7 @@ func (x *index) totals() (live, backlog int64) {
 // snapshot is the part of an index that is in memory, at a moment when no change was in progress.
 type snapshot struct {
 	position position
-	recent   *btree.BTreeG[entry]
+	recent   ordered.Set[entry]
 	packs    []packInfo
 	backlog  int64
 }

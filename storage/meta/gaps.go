@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/tidwall/btree"
+	"github.com/skshohagmiah/bucketdb/internal/ordered"
 )
 
 // This file lets scans seek past runs of deleted keys. See DESIGN.md, "Gaps".
@@ -29,8 +29,8 @@ type gaps struct {
 	// frozen is set if readers of different states share the set, so that none may add to it.
 	frozen bool
 
-	mu    sync.Mutex         // guards the fields below; taken last
-	tree  *btree.BTreeG[gap] // by lo; nil until the first gap
+	mu    sync.Mutex       // guards the fields below; taken last
+	tree  ordered.Set[gap] // by lo; nil until the first gap
 	bytes int
 }
 
@@ -85,10 +85,7 @@ func (s *gaps) exclude(key string) {
 // lastFrom returns the last gap that starts at or before key.
 func (s *gaps) lastFrom(key string) (last gap, ok bool) {
 	if s.bytes > 0 {
-		s.tree.Descend(gap{lo: key}, func(g gap) bool {
-			last, ok = g, true
-			return false
-		})
+		last, ok = s.tree.Floor(gap{lo: key})
 	}
 	return last, ok
 }
@@ -99,7 +96,7 @@ func (s *gaps) insert(g gap) {
 	}
 	if s.tree == nil {
 		less := func(a, b gap) bool { return a.lo < b.lo }
-		s.tree = btree.NewBTreeGOptions(less, btree.Options{Degree: overlayDegree, NoLocks: true})
+		s.tree = ordered.NewSet(less, overlayDegree)
 	}
 	s.tree.Set(g)
 	s.bytes += g.size()

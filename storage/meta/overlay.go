@@ -1,6 +1,6 @@
 package meta
 
-import "github.com/tidwall/btree"
+import "github.com/skshohagmiah/bucketdb/internal/ordered"
 
 // entry is one change that Badger does not have yet. It is never modified, only replaced.
 type entry struct {
@@ -19,7 +19,7 @@ func (e entry) size() int { return len(e.key) + len(e.value) + entryOverhead }
 // overlay is a set of changes in key order. A nil overlay is empty. Any number of goroutines may
 // read one that no longer changes, also while one of them forks it.
 type overlay struct {
-	tree *btree.BTreeG[entry]
+	tree ordered.Set[entry]
 	gaps *gaps // in what the changes and their base amount to
 	puts int   // counts calls of put
 }
@@ -33,7 +33,7 @@ func (o *overlay) fork() *overlay {
 		return &overlay{tree: o.tree.Copy(), gaps: o.gaps.fork()}
 	}
 	less := func(a, b entry) bool { return a.key < b.key }
-	return &overlay{tree: btree.NewBTreeGOptions(less, btree.Options{Degree: overlayDegree, NoLocks: true}), gaps: &gaps{}}
+	return &overlay{tree: ordered.NewSet(less, overlayDegree), gaps: &gaps{}}
 }
 
 func (o *overlay) get(key string) (entry, bool) {
@@ -53,11 +53,7 @@ func (o *overlay) put(e entry) {
 
 // from returns the first entry at or after key.
 func (o *overlay) from(key string) (first entry, ok bool) {
-	o.tree.Ascend(entry{key: key}, func(e entry) bool {
-		first, ok = e, true
-		return false
-	})
-	return first, ok
+	return o.tree.Ceiling(entry{key: key})
 }
 
 // below returns the last entry before key, or the last of all when open.
@@ -65,9 +61,5 @@ func (o *overlay) below(key string, open bool) (last entry, ok bool) {
 	if open {
 		return o.tree.Max()
 	}
-	o.tree.Descend(entry{key: key}, func(e entry) bool {
-		last, ok = e, e.key < key
-		return !ok
-	})
-	return last, ok
+	return o.tree.Lower(entry{key: key})
 }
