@@ -171,6 +171,18 @@ func (v *View) IsReserved(holder HolderID, id object.InodeID) (bool, error) {
 	return session.spend(id), err
 }
 
+// HasReservedUpTo reports whether any holder has inode IDs left that the entries up to an index reserved.
+// It may read all sessions of the partition.
+func (v *View) HasReservedUpTo(index uint64) (found bool, err error) {
+	err = v.snap.Ascend([]byte{keySession}, []byte{keySession + 1}, func(_, b []byte) (bool, error) {
+		var session sessionRec
+		err := codec.dec.Unmarshal(b, &session)
+		found = len(session.Reserved) > 0 && session.Reserved[0].Born() <= index
+		return !found, err
+	})
+	return found, err
+}
+
 func sameBirth(a, b object.InodeID) bool {
 	return a.Partition() == b.Partition() && a.Born() == b.Born()
 }

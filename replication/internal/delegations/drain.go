@@ -1,6 +1,7 @@
 package delegations
 
 import (
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/access"
@@ -65,4 +66,53 @@ func (t *table) drainingHolders(id object.PartitionID, closes bool, now time.Tim
 		}
 	}
 	return draining
+}
+
+// awaitsInherited reports whether an entry is the recall for a demotion, and must wait for queues from an
+// earlier term. A new leader has no record of those, so this also notes their batches.
+func (svc *Service) awaitsInherited(r access.Replica, describe func() change) bool {
+	id, tenure := r.Group.ID(), r.Group.Tenure()
+	age := time.Since(tenure.Since)
+	if age >= maxDrain {
+		return false
+	}
+	sending := time.Since(svc.table.lastInherited(id)) < drainSilence
+	if !sending && age >= drainSilence {
+		return false
+	}
+	c := describe()
+	if c.batch {
+		svc.table.noteBatch(id, tenure.Term, &c)
+	}
+	return c.closes && (sending || hadHolders(r, tenure.Index))
+}
+
+// hadHolders reports whether a mount may have queued creates in a partition before an entry.
+func hadHolders(r access.Replica, index uint64) bool {
+	v, err := r.Machine.Local()
+	if err != nil {
+		return false // the proposal fails too
+	}
+	defer v.Close()
+	reserved, err := v.HasReservedUpTo(index)
+	return reserved || err != nil
+}
+
+func (t *table) lastInherited(id object.PartitionID) time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.partition(id).inheritedAt
+}
+
+// noteBatch records the time of a batch that no delegation of this term covers.
+func (t *table) noteBatch(id object.PartitionID, term uint64, c *change) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if h := t.holders[c.holder]; h != nil {
+		s := h.shares[id]
+		if s != nil && s.term == term && slices.ContainsFunc(c.footprint, func(ino object.InodeID) bool { return s.byInode[ino] != nil }) {
+			return
+		}
+	}
+	t.partition(id).inheritedAt = time.Now()
 }

@@ -22,6 +22,8 @@ type partition struct {
 	opaque   int                    // entries whose footprint is not known
 	// carried has the last term in which each holder sent calls under a claim of an earlier one.
 	carried map[namespace.HolderID]uint64
+	// inheritedAt is when a new leader last got a batch under no delegation of its own term.
+	inheritedAt time.Time
 }
 
 // change is what the gate needs to know of an entry.
@@ -31,6 +33,7 @@ type change struct {
 	holder    namespace.HolderID
 	creates   []*namespace.Put // the holder's, which add to its delegations
 	removes   []object.InodeID // directories, which the holder names only by their parent
+	batch     bool             // it has calls that the holder had queued
 	returns   bool             // it is a holder's return of claims
 	drains    bool             // it recalls all claims in a bucket, and its footprint is sorted
 	closes    bool             // that bucket is becoming read-only
@@ -65,6 +68,8 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 		}
 		switch {
 		case grown:
+		case svc.awaitsInherited(r, describe):
+			c, poll = describe(), drainPoll
 		case c.drains && svc.isDraining(r, entry, c.closes):
 			poll = drainPoll
 		case !svc.inGrace(r, describe):
@@ -86,6 +91,7 @@ func (svc *Service) describe(r access.Replica, entry []byte) change {
 		return change{}
 	}
 	c := change{footprint: cmd.Footprint(), holder: cmd.Holder, creates: cmd.Creates(), removes: cmd.RemovedDirs()}
+	c.batch = cmd.Batch != nil || cmd.Decide != nil && cmd.Decide.Batch != nil
 	c.returns = cmd.Unclaim != nil && !cmd.Holder.IsZero()
 	if cmd.Finish != nil {
 		// Without a record, the Prepare is in flight or not yet applied here, or all is finished.

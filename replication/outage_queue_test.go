@@ -1,0 +1,55 @@
+package replication
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+)
+
+// A new leader knows no delegations, so it cannot recall them. The holder needs 5 s to find it, and then
+// commits a call a second.
+func TestDemotionWaitsForAQueueOfAnEarlierTerm(t *testing.T) {
+	for name, c := range map[string]struct {
+		mounted     bool
+		sends       int
+		least, most time.Duration
+	}{
+		"slow":     {mounted: true, sends: 20, least: 24 * time.Second, most: 36 * time.Second},
+		"dead":     {mounted: true, most: 11 * time.Second},
+		"no mount": {most: time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				cfg := testConfig(t)
+				n, q := openMember(t, cfg), &queue{testHolder: &testHolder{}}
+				_, err := n.CreateBucket(t.Context(), "box", "me")
+				if must(t, err); c.mounted {
+					q = newQueue(t, n, dirApartFrom(t, n, "dir"))
+					q.acquire(q.ids["."])
+				}
+				must(t, n.Close())
+				q.n = openMember(t, cfg)
+				root := boxRoot(t, q.n)
+				announceReadOnly(t, q.n, root)
+
+				start, took := time.Now(), make(chan time.Duration, 1)
+				go func() {
+					if err := q.n.snapshots.Recall(t.Context(), root); err != nil {
+						t.Error(err)
+					}
+					took <- time.Since(start)
+				}()
+				time.Sleep(5 * time.Second)
+				for i := range c.sends {
+					q.send(q.file(strconv.Itoa(i), "text"))
+					time.Sleep(time.Second)
+				}
+				if got := <-took; got < c.least || got > c.most {
+					t.Errorf("the recall took %v of simulated time, want %v to %v", got, c.least, c.most)
+				}
+			})
+		})
+	}
+}
