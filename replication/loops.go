@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/internal/gc"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -128,7 +129,7 @@ const janitorEvery = time.Minute
 func (n *Node) runJanitor() {
 	n.background.LogFailure("aborting abandoned multipart uploads", n.multipart.AbortAbandoned())
 	n.background.Every(janitorEvery, func() {
-		n.gc.ExpireSessions()
+		n.gc.ExpireSessions(gc.SessionGrace())
 		n.buckets.DropEndedWebhooks(n.cluster.Now())
 		n.background.LogFailure("aborting abandoned multipart uploads", n.multipart.AbortAbandoned())
 	})

@@ -53,3 +53,27 @@ func TestDemotionWaitsForAQueueOfAnEarlierTerm(t *testing.T) {
 		})
 	}
 }
+
+// The cluster is down for two days, and the mount reaches it a few minutes after its start.
+func TestLongOutageKeepsReservedIDsAndStoredResults(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		host, cfg := sim.Net(t).NewHost(), testConfig(t)
+		cfg.Env = host.Env()
+		n := openMember(t, cfg)
+		_, err := n.CreateBucket(t.Context(), "box", "me")
+		must(t, err)
+		q := newQueue(t, n, dirApartFrom(t, n, "dir"))
+		unanswered := q.file("unanswered", "text")
+		q.send(unanswered)
+		must(t, n.Close())
+
+		host.SetWallClockAhead(48 * time.Hour)
+		q.n = openMember(t, cfg)
+		time.Sleep(3 * time.Minute)
+		retry := WithToken(WithHolder(t.Context(), q.id), Token{Session: q.session, Seq: q.seq, Retry: true})
+		if _, err := q.n.ApplyBatch(retry, DelegatedBatch{Calls: []DelegatedCall{unanswered}}); err != nil {
+			t.Errorf("the retry of a batch that was applied: %v", err)
+		}
+		q.send(q.file("queued", "text"))
+	})
+}

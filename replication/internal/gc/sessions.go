@@ -10,10 +10,14 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// SessionGrace is how long a new leader ends no session. An outage makes all of them look idle, although
+// their mounts still need the stored results and the reserved inode IDs.
+func SessionGrace() time.Duration { return simhook.Size(simhook.SessionIdle, SessionIdle) / 24 }
+
 // ExpireSessions ends idle sessions. A session's last use is stamped by the node that served it, so
 // none is ended while the nodes' clocks are far apart. The time for which this node has stood still is
-// not idleness.
-func (gc *Collector) ExpireSessions() {
+// not idleness. It skips the partitions that this node has led for less than grace.
+func (gc *Collector) ExpireSessions(grace time.Duration) {
 	gc.Peers.Exchange() // a clock may have jumped since the last exchange
 	idle := simhook.Size(simhook.SessionIdle, SessionIdle)
 	if skew := gc.Peers.MaxClockSkew(); skew > idle/4 {
@@ -21,14 +25,19 @@ func (gc *Collector) ExpireSessions() {
 			"the nodes' clocks are %v apart: no session expires until they agree", skew.Round(time.Second)))
 		return
 	}
-	gc.Background.LogFailure("expiring sessions", gc.EndIdleSessions(gc.Cluster.Now().Add(-idle-gc.Cluster.Awake.Asleep())))
+	gc.Background.LogFailure("expiring sessions", gc.endIdleSessions(gc.Cluster.Now().Add(-idle-gc.Cluster.Awake.Asleep()), grace))
 }
 
 // EndIdleSessions ends the sessions that have not been used since the given time.
-func (gc *Collector) EndIdleSessions(since time.Time) error {
+func (gc *Collector) EndIdleSessions(since time.Time) error { return gc.endIdleSessions(since, 0) }
+
+func (gc *Collector) endIdleSessions(since time.Time, grace time.Duration) error {
 	for _, p := range gc.Coord.Partitions() {
 		r := p.LeaderReplica()
-		for after, more := (object.ClientID{}), r != nil; more; {
+		if r == nil || time.Since(r.Group.Tenure().Since) < grace {
+			continue
+		}
+		for after, more := (object.ClientID{}), true; more; {
 			v, err := r.Machine.Local()
 			if err != nil {
 				return err
