@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -68,9 +69,9 @@ violated or the check could not run; and 2 for a usage error.`,
 	return c
 }
 
-// check asks once: a check that takes too long would not be shorter the second time.
+// check asks each endpoint at most once: a check that takes too long would not be shorter the second time.
 func (a *app) check(ctx context.Context, timeout time.Duration) (api.CheckResult, error) {
-	client, err := a.client(api.ClientOptions{Retries: -1, AnswerTimeout: timeout + time.Second})
+	client, err := a.client(api.ClientOptions{Retries: cmp.Or(len(a.endpoints)-1, -1), AnswerTimeout: timeout + time.Second})
 	if err != nil {
 		return api.CheckResult{}, err
 	}

@@ -35,3 +35,10 @@ func TestAdvice(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusalByTheClusterDoesNotBlameFilePermissions(t *testing.T) {
+	refusal := object.Errorf(object.KindPermission, "the cluster continues without this node")
+	if text := cli.Format(openAdvice(refusal)); strings.Contains(text, "cannot write") {
+		t.Error(text)
+	}
+}

@@ -309,7 +309,7 @@ func openAdvice(err error) error {
 		return cli.Advise(err, "Another process has this store open: stop it, or give this one other directories with -metadata and -storage.")
 	case object.IsKind(err, object.KindVersion):
 		return cli.Advise(err, "Run the version of bucketdb that wrote it, or a newer one. No data was changed.")
-	case object.IsKind(err, object.KindPermission):
+	case object.IsKind(err, object.KindPermission) && errors.As(err, new(syscall.Errno)): // and not a refusal by other nodes
 		return cli.Advise(err, "This user cannot write there. Choose other directories with -metadata and -storage, or run as their owner.")
 	case errors.Is(err, syscall.ENOTDIR):
 		return cli.Advise(err, "A file exists where a directory is needed: choose other directories with -metadata and -storage.")

@@ -128,3 +128,14 @@ func TestCheckReportsTheReplicas(t *testing.T) {
 	wantRun(t, at(api.CheckResult{Node: "n1", Replicas: 12, Findings: []api.Finding{differs}}), "cluster check", exitFailure,
 		" +partition 2 differs on n2", "bucketdb: the cluster's replicas differ: 1 problem")
 }
+
+func TestCheckPassesOverANodeThatIsDown(t *testing.T) {
+	t.Parallel()
+	down := newFakeNode(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer down.Close()
+	up := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(api.CheckResult{Node: "n2", OK: true})
+	}))
+	defer up.Close()
+	wantRun(t, down.URL+","+up.URL, "cluster check", exitOK, "node +n2")
+}

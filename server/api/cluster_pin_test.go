@@ -1,7 +1,9 @@
 package api
 
 import (
+	"log/slog"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -55,6 +57,30 @@ func TestSlowCallsAreNotBrokenOff(t *testing.T) {
 		c := newTestClient(t, slow, slow)
 		if _, err := c.CompleteUpload(t.Context(), "b", "k", "u", nil, Conditions{}); err != nil || asked.Load() != 1 {
 			t.Errorf("asked %d times: %v", asked.Load(), err)
+		}
+	})
+}
+
+// A mount's calls only time out after a recovery, so its log has to say why.
+func TestClientLogsAnotherClusterOnce(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		var recovered atomic.Bool
+		node := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if w.Header().Set(HeaderCluster, "old"); recovered.Load() {
+				w.Header().Set(HeaderCluster, "new")
+				refuse(w, object.KindUnavailable)
+				return
+			}
+			_, _ = w.Write([]byte(`{"name":"b"}`))
+		})
+		var log strings.Builder
+		c := clientAt(t, []string{newNode(t, node).URL, newNode(t, node).URL}, ClientOptions{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		if _, err := c.Bucket(t.Context(), "b"); err != nil || log.Len() > 0 {
+			t.Fatalf("%v, and the log has %q", err, &log)
+		}
+		recovered.Store(true)
+		if _, err := c.Bucket(t.Context(), "b"); err == nil || strings.Count(log.String(), "another cluster") != 1 {
+			t.Errorf("%v, and the log has %q", err, &log)
 		}
 	})
 }

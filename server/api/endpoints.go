@@ -25,6 +25,7 @@ type endpoints struct {
 	current int        // the one that calls begin with
 	state   []rest
 	cluster string // that of the first answer
+	warned  bool   // an answer has come from another cluster
 }
 
 // rest is how an endpoint is doing.
@@ -38,13 +39,16 @@ func newEndpoints(urls []*url.URL) *endpoints {
 }
 
 // of notes the cluster that an answer came from. Of one node alone it is not asked: it may
-// be given another store.
-func (e *endpoints) of(cluster string) {
+// be given another store. It returns true for the first answer of another cluster.
+func (e *endpoints) of(cluster string) (warn bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.cluster == "" && len(e.urls) > 1 {
 		e.cluster = cluster
 	}
+	warn = !e.warned && cluster != "" && e.cluster != "" && cluster != e.cluster
+	e.warned = e.warned || warn
+	return warn
 }
 
 // expected is the cluster that all answers are to come from; "": not known.

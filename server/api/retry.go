@@ -196,7 +196,10 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 		}
 		return nil, connectionError(err, c.nodes.urls[node].Host)
 	}
-	c.nodes.of(resp.Header.Get(HeaderCluster))
+	if cluster := resp.Header.Get(HeaderCluster); c.nodes.of(cluster) {
+		c.opts.Logger.Warn("an endpoint belongs to another cluster, and is not used; after a recovery, restart this client or mount again",
+			"endpoint", c.nodes.urls[node].Host, "cluster", cluster, "expected", c.nodes.expected())
+	}
 	idle := c.opts.IdleTimeout
 	if k.stream {
 		idle = 0
