@@ -120,8 +120,9 @@ func (co *Coordinator) transact(ctx context.Context, mut Mutation, tx Transactio
 		return r, err
 	}
 	if r.Recalled {
-		// An earlier attempt of the mutation was decided, so this one must not take effect.
-		co.abort(ref, others, cancel)
+		// If an earlier attempt of the mutation was decided, this one must not take effect. But the
+		// stored result may also be that of this very Decide, which was sent twice.
+		r.Recalled = !co.abort(ref, others, cancel)
 		return r, nil
 	}
 	finish := func() {
@@ -187,8 +188,8 @@ func (co *Coordinator) decide(
 }
 
 // abort ends a transaction that failed or is indeterminate. If the decider has already committed
-// it, abort completes it instead.
-func (co *Coordinator) abort(ref namespace.TxRef, others []object.PartitionID, cancel context.CancelFunc) {
+// it, abort completes it instead. It reports whether it has learned of such a commit.
+func (co *Coordinator) abort(ref namespace.TxRef, others []object.PartitionID, cancel context.CancelFunc) (committed bool) {
 	defer cancel()
 	ctx, stop := co.Background.Detached()
 	defer stop()
@@ -196,9 +197,10 @@ func (co *Coordinator) abort(ref namespace.TxRef, others []object.PartitionID, c
 	if err != nil {
 		co.active.end(ref.ID)
 		co.Log.Warn("leaving an unfinished transaction to the sweeper", "tx", ref.ID, "err", err)
-		return
+		return false
 	}
 	co.finish(ctx, namespace.Finish{Tx: ref.ID, Committed: r.Outcome, Steps: r.Length}, others)
+	return r.Outcome
 }
 
 // finish completes or undoes every participant. The first goes last, because it holds the

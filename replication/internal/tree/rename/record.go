@@ -32,10 +32,11 @@ func (svc *Service) moveUnderRecord(ctx context.Context, mut coord.Mutation, rn 
 		if err != nil {
 			return true, err
 		}
-		// A replayed move is finished by the earlier attempt, or by the record's next owner. The name
-		// may refer to another directory by now.
-		if r, err = svc.Coord.Transact(ctx, mut, tx); err != nil || r.Recalled {
-			return err == nil || !types.IsIndeterminate(err), err
+		if r, err = svc.Coord.Transact(ctx, mut, tx); err != nil {
+			return !types.IsIndeterminate(err), err
+		}
+		if r.Recalled { // this attempt may have committed, or an earlier one that moved another directory
+			return svc.completeRecorded(ctx, rec) == nil, nil
 		}
 		ended = true
 		for _, m := range rn.moves() {
@@ -197,6 +198,11 @@ func (svc *Service) resolveRename(ctx context.Context, rec *namespace.DirRename)
 		return err
 	}
 	rec.Marked = rec.Labeled // it may have marked buckets itself
+	return svc.completeRecorded(ctx, rec)
+}
+
+// completeRecorded completes the moves of a record, if its transaction has committed.
+func (svc *Service) completeRecorded(ctx context.Context, rec *namespace.DirRename) error {
 	if err := svc.completeIfMoved(ctx, rec, rec.NewDir, rec.NewName, rec.Inode); err != nil || rec.Back == 0 {
 		return err
 	}
