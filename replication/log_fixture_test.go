@@ -162,6 +162,8 @@ func recordFixture(t *testing.T) {
 	usePreviousFeatures(t, n)
 	useRecount(t, n)
 	useBoundHolders(t, n)
+	useNamedLinks(t, n)
+	useForgottenBuckets(t, n)
 	useForest(t, n)
 	partitions, trimmed := logsOf(t, n)
 	if trimmed {

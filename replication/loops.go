@@ -26,6 +26,7 @@ func (n *Node) startLoops() {
 	n.background.Go(n.watchControlLeader)
 	n.background.Go(n.admin.RunLeadershipShedding)
 	n.background.Go(n.orphans.Run)
+	n.background.Go(n.vacuum.Run)
 	n.background.Go(n.gc.RunMetadataScrub)
 	n.background.Go(n.repair.RunRepair)
 	n.background.Go(n.repair.RunScrub)

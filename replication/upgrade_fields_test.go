@@ -117,6 +117,7 @@ func TestOpenUpgradeLogsNoNewField(t *testing.T) {
 		n := switchTo(t, openNode(t, cfg), formats.Protocol)
 		must(t, errors.Join(n.coord.Require(t.Context(), formats.Mirrors), n.HoldUpgrade(t.Context(), true)))
 		usePreviousFeatures(t, n)
+		useNamedLinks(t, n)
 		early, trimmed := logsOf(t, n)
 		if trimmed {
 			t.Error("entries were trimmed before they were inspected")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -59,5 +60,30 @@ func useVersionLinks(t *testing.T, n *Node) {
 	settleAll(t, n)
 	if i, err := n.GetAttr(ctx, file.ID); err != nil || i.Nlink != 7 || i.VersionLinks != 3 {
 		t.Fatalf("the file is %+v, %v; want 3 versions among 7 links", i, err)
+	}
+}
+
+func TestRemovedFileCannotBeLinkedThroughItsVersion(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		useNamedLinks(t, versionedNode(t))
+		n := nodeInOpenUpgrade(t)
+		_, err := n.CreateBucket(t.Context(), "box", "me")
+		must(t, errors.Join(err, n.SetVersioning(t.Context(), "box", true)))
+		useNamedLinks(t, n)
+	})
+}
+
+// useNamedLinks links a file that has versions, by one entry and by a transaction, until it has no name.
+func useNamedLinks(t *testing.T, n *Node) {
+	ctx, root := t.Context(), boxRoot(t, n)
+	file, dirs := mustPut(t, n, "named", []byte("x")).Inode.ID, []object.InodeID{root, dirApartFrom(t, n, "named-apart", root)}
+	for _, dir := range dirs {
+		_, err := n.Link(ctx, file, dir, "second")
+		must(t, errors.Join(err, n.Unlink(ctx, dir, "second")))
+	}
+	must(t, n.Unlink(ctx, root, "named"))
+	for _, dir := range dirs {
+		_, err := n.Link(ctx, file, dir, "second")
+		assert.Kind(t, err, object.KindStale)
 	}
 }

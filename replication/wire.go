@@ -50,6 +50,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/internal/upgrade"
 	"github.com/skshohagmiah/bucketdb/replication/internal/users"
+	"github.com/skshohagmiah/bucketdb/replication/internal/vacuum"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/pins"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -101,6 +102,7 @@ type subsystems struct {
 	clients     *clients.Service
 	outbox      *outbox.Dispatcher
 	rewriter    *rewrite.Rewriter
+	vacuum      *vacuum.Service
 }
 
 // wire builds the subsystems on the open stores. It starts nothing.
@@ -312,6 +314,7 @@ func (n *Node) wireTree() {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths,
 		Notices: n.notices, Versions: n.versions, Log: n.log,
 	})
+	n.vacuum = &vacuum.Service{Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths}
 	n.rewriter = &rewrite.Rewriter{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
 		Content: n.content, Listing: n.listing, Log: n.log, ReclaimInterval: n.cfg.reclaimEvery,

@@ -96,6 +96,7 @@ var floors = map[string]int{
 	"replication/internal/labels":         67,
 	"replication/internal/quota":          67,
 	"replication/internal/tree/listing":   67,
+	"replication/internal/vacuum":         67,
 	"replication/internal/growth":         68,
 	"replication/internal/tree/notices":   67,
 	"replication/internal/rewrite":        68,

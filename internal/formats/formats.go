@@ -16,7 +16,7 @@ const (
 	Directory = 21
 	// Revision tells apart the builds that lead to Release. Raise it with every change of what
 	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
-	Revision = 3
+	Revision = 4
 
 	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
 	PreviousRelease = "0.3.0"
@@ -53,6 +53,8 @@ const (
 	Revisions
 	Recounts
 	BoundHolders
+	ForgottenBuckets
+	NamedLinks
 
 	featureCount
 )
@@ -94,6 +96,9 @@ var table = [featureCount]row{
 	Revisions:    {"0.4.0", 23, 21, "format revisions"},
 	Recounts:     {"0.4.0", 23, 21, "raising counts after a recovery"},
 	BoundHolders: {"0.4.0", 23, 21, "holders of delegations that are bound to their users"},
+
+	ForgottenBuckets: {"0.4.0", 23, 21, "dropping the last records of deleted buckets"},
+	NamedLinks:       {"0.4.0", 23, 21, "links that are conditional on their file having a name"},
 }
 
 // Features returns all features, oldest first.

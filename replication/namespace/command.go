@@ -83,6 +83,7 @@ type Command struct {
 
 	RaiseSettings *RaiseSettings `cbor:"140,keyasint,omitempty"`
 	RaiseCounts   *RaiseCounts   `cbor:"210,keyasint,omitempty"`
+	ForgetBucket  *ForgetBucket  `cbor:"211,keyasint,omitempty"`
 
 	Catalog *CatalogOp `cbor:"92,keyasint,omitempty"`
 	Cut     *CutOp     `cbor:"93,keyasint,omitempty"`
@@ -208,7 +209,7 @@ func (c *Command) Repeatable() bool {
 		c.SetScheme != nil || c.Unstray != nil || c.StepRewrite != nil || c.DropLocks != nil || c.SetLease != nil || c.EndSessions != nil ||
 		c.Unclaim != nil || c.Told != nil || c.Watch != nil || c.Settle != nil || c.Control != nil || c.Unstage != nil || c.Reclaim != nil || c.Released != nil || c.Refuse != nil ||
 		c.RaiseSettings != nil || c.Paths != nil || c.Split != nil || c.Mirror != nil && c.Mirror.Fence != nil ||
-		c.Ledger != nil || c.CloseShare != nil ||
+		c.Ledger != nil || c.CloseShare != nil || c.ForgetBucket != nil ||
 		c.Labels != nil || c.Cut != nil || c.Catalog != nil && c.Catalog.Delete == nil && c.Catalog.Alias == nil
 }
 
@@ -363,6 +364,8 @@ type LinkHere struct {
 	Mount bool           `cbor:"4,keyasint,omitempty"`
 	// Version counts the link as a noncurrent version. Since formats.QueuedConditions.
 	Version bool `cbor:"5,keyasint,omitempty"`
+	// Named refuses a file whose links are all noncurrent versions. Since formats.NamedLinks.
+	Named bool `cbor:"210,keyasint,omitempty"`
 }
 
 // Tmpfile makes a regular file without a name, where a directory's files are born.

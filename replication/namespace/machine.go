@@ -388,6 +388,8 @@ func (s *state) dispatch(c *Command) *Result {
 		return s.changeSplit(c.Split)
 	case c.Mirror != nil:
 		return s.changeMirror(c.Mirror)
+	case c.ForgetBucket != nil:
+		return s.forgetBucket(c.ForgetBucket)
 	case c.Told != nil:
 		return s.told(c.Told)
 	case c.Watch != nil:

@@ -15,7 +15,7 @@ import (
 const SettingsXattr = "trusted.bucketdb."
 
 // MirrorFence admits only the mirror's entries of one generation, and clients' unless it is ReadOnly.
-// It is never dropped, and a lower generation never replaces it.
+// It stays until its bucket is deleted, and a lower generation never replaces it.
 type MirrorFence struct {
 	Bucket     object.InodeID `cbor:"1,keyasint"`
 	Generation uint64         `cbor:"2,keyasint"`
@@ -64,6 +64,15 @@ func (s *state) raiseMirrorFence(f MirrorFence) {
 		s.store(mirrorKey(mirrorFences, f.Bucket), &f)
 		covers := *s.covers
 		covers.fences = covers.fences.with(f)
+		s.covers = &covers
+	}
+}
+
+func (s *state) dropMirrorFence(bucket object.InodeID) {
+	if _, fenced := s.covers.fences.of[bucket]; fenced {
+		s.drop(mirrorKey(mirrorFences, bucket))
+		covers := *s.covers
+		covers.fences = s.loadFences()
 		s.covers = &covers
 	}
 }

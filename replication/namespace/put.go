@@ -393,7 +393,7 @@ func (s *state) linkHere(c *LinkHere) *Result {
 		return bad
 	}
 	r := s.inode(c.Inode)
-	if bad := r.takesName(); bad != nil {
+	if bad := r.takesName(c.Named); bad != nil {
 		return bad
 	}
 	if bad := s.free(c.Dir, c.Name, c.Mount); bad != nil {
@@ -425,10 +425,14 @@ func (r *inodeRec) addLink(version bool, bucket object.InodeID) {
 // uncountVersion takes one link out of VersionLinks, which lacks those of earlier protocols.
 func (r *inodeRec) uncountVersion() { r.I.VersionLinks -= min(r.I.VersionLinks, 1) }
 
-// takesName refuses what cannot have one more name; nil is an inode that is gone.
-func (r *inodeRec) takesName() *Result {
+// IsOnlyVersion reports whether a file has lost its last name, and remains as a noncurrent version.
+func IsOnlyVersion(file *object.Inode) bool { return file.Nlink > 0 && file.Names() == 0 }
+
+// takesName refuses what cannot have one more name; nil is an inode that is gone. named is as in
+// LinkHere.
+func (r *inodeRec) takesName(named bool) *Result {
 	switch {
-	case r == nil || r.I.Nlink == 0 && !r.Linkable:
+	case r == nil || r.I.Nlink == 0 && !r.Linkable, named && IsOnlyVersion(&r.I):
 		return failf(object.KindStale, "the file was deleted")
 	case r.I.IsDir():
 		return failf(object.KindPermission, "a directory cannot be hard-linked")

@@ -204,6 +204,7 @@ type Raise struct {
 	Quiet  bool           `cbor:"140,keyasint,omitempty"`
 	Bucket object.InodeID `cbor:"3,keyasint,omitempty"`   // in which it counts; 0: the inode's own
 	Hint   *object.Spot   `cbor:"180,keyasint,omitempty"` // as in Birth
+	Named  bool           `cbor:"210,keyasint,omitempty"` // as in LinkHere
 }
 
 // Moving marks a dentry that is being moved away. Committed: it goes.

@@ -143,7 +143,7 @@ func (s *state) markDead(h *Dead, ref *TxRef) *Result {
 
 func (s *state) raise(h *Raise) *Result {
 	r := s.inode(h.Inode)
-	if bad := r.takesName(); bad != nil {
+	if bad := r.takesName(h.Named); bad != nil {
 		return bad
 	}
 	r.addLink(h.Version, h.Bucket)

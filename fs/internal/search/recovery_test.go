@@ -173,7 +173,7 @@ func (s *site) namesBelow(dir object.InodeID) (paths []string) {
 // which the manual keeps for a day or more.
 var standingRecords = []string{"epochs", "settings epochs", "label marks", "quota share watermarks", "transaction watermarks",
 	"transaction outcomes", "directory renames", "nodes", "cluster map", "protocol floor", "users and keys",
-	"sessions", "stored results", "webhooks", "path dependents"}
+	"sessions", "stored results", "webhooks", "path dependents", "refused uploads"}
 
 // countRecords returns the most records of each kind that any node has.
 func (s *site) countRecords() map[string]int {
@@ -198,8 +198,13 @@ func (s *site) leftovers() error {
 	}
 	counts := s.countRecords()
 	counts["control: encryption settings"]-- // one says that the cluster has encrypted
+	remotes, err := s.admin.Remotes(s.ctx)
+	if err != nil {
+		return err
+	}
+	counts["control: mirrors"] -= len(remotes) // they belong to no bucket
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {
-		if counts[kind] > s.empty[kind] && !slices.Contains(slices.Concat(standingRecords, knownLeaks), strings.TrimPrefix(kind, "control: ")) {
+		if counts[kind] > s.empty[kind] && !slices.Contains(standingRecords, strings.TrimPrefix(kind, "control: ")) {
 			left = append(left, fmt.Sprintf("%d %s, not %d", counts[kind], kind, s.empty[kind]))
 		}
 	}

@@ -285,15 +285,15 @@ func (co *Coordinator) Prune(dir object.InodeID, at *namespace.Cascade) {
 func (co *Coordinator) pruneEmptied(list []namespace.Emptied) {
 	for _, e := range list {
 		ctx, cancel := co.Background.Detached()
-		if co.isEmpty(ctx, e.Dir) {
+		if co.IsEmpty(ctx, e.Dir) {
 			co.Prune(e.Dir, e.At)
 		}
 		cancel()
 	}
 }
 
-// isEmpty reports whether a directory and its fragments were each seen without entries.
-func (co *Coordinator) isEmpty(ctx context.Context, id object.InodeID) bool {
+// IsEmpty reports whether a directory and its fragments were each seen without entries.
+func (co *Coordinator) IsEmpty(ctx context.Context, id object.InodeID) bool {
 	var dir *object.Inode
 	empty := true
 	err := co.InView(ctx, id.Partition(), func(v *namespace.View) (err error) {
@@ -309,7 +309,7 @@ func (co *Coordinator) isEmpty(ctx context.Context, id object.InodeID) bool {
 		return err == nil && empty
 	}
 	co.LearnSplit(id, dir.Split)
-	return !slices.ContainsFunc(dir.Split.Fragments, func(fragment object.InodeID) bool { return !co.isEmpty(ctx, fragment) })
+	return !slices.ContainsFunc(dir.Split.Fragments, func(fragment object.InodeID) bool { return !co.IsEmpty(ctx, fragment) })
 }
 
 // splitAbove returns the directory and those of its split fragments that are known to lead to a partition.

@@ -55,10 +55,13 @@ type Auditor struct {
 	unanswered atomic.Int64 // queries for uploads that failed
 }
 
+// Interval returns the time between two periodic audits.
+func Interval() time.Duration { return simhook.Size(simhook.AuditEvery, auditInterval) }
+
 // Run audits at startup, when another node's process has ended along with its uploads, and hourly,
 // because an entry with an indeterminate outcome may have left chunks.
 func (au *Auditor) Run() {
-	tick := time.NewTicker(simhook.Size(simhook.AuditEvery, auditInterval))
+	tick := time.NewTicker(Interval())
 	defer tick.Stop()
 	for {
 		started := time.Now()

@@ -17,18 +17,23 @@ func (ed *Editor) CountsVersion(mut coord.Mutation) bool {
 	return mut.InVersions && ed.Coord.Cluster.Uses(formats.QueuedConditions)
 }
 
-// Link adds a name for an existing inode.
+// Link adds a name for an existing inode. For a mount, a file that remains only as a version is deleted.
 func (ed *Editor) Link(
 	ctx context.Context, mut coord.Mutation, ino, dir object.InodeID, name string, via coord.Resolution, mount bool,
 ) (*namespace.Result, error) {
 	dir = ed.Coord.FragmentOf(dir, name)
-	version := ed.CountsVersion(mut)
+	version, named := ed.CountsVersion(mut), mount && ed.Coord.Cluster.Uses(formats.NamedLinks)
+	if mount && !named {
+		if err := ed.checkNamed(ctx, ino); err != nil {
+			return nil, err
+		}
+	}
 	if ino.Partition() == dir.Partition() && !mut.KeepsCtime {
 		return ed.Coord.Commit(ctx, mut.Via(via), dir.Partition(), &namespace.Command{
-			LinkHere: &namespace.LinkHere{Inode: ino, Dir: dir, Name: name, Mount: mount, Version: version}})
+			LinkHere: &namespace.LinkHere{Inode: ino, Dir: dir, Name: name, Mount: mount, Version: version, Named: named}})
 	}
 	put := namespace.PutDentry{Dir: dir, Name: name, Inode: ino, Mount: mount}
-	raise := namespace.Raise{Inode: ino, Version: version, Quiet: mut.KeepsCtime}
+	raise := namespace.Raise{Inode: ino, Version: version, Quiet: mut.KeepsCtime, Named: named}
 	if !version {
 		raise.Hint = ed.Coord.Hint(dir, name)
 	}
@@ -38,6 +43,15 @@ func (ed *Editor) Link(
 		return ed.linkRemote(ctx, mut, raise, put, via)
 	}
 	return r, err
+}
+
+// checkNamed stands in for namespace.LinkHere.Named during an upgrade. It misses a concurrent removal.
+func (ed *Editor) checkNamed(ctx context.Context, ino object.InodeID) error {
+	file, err := ed.Coord.GetAttr(ctx, ino)
+	if err == nil && namespace.IsOnlyVersion(file) {
+		return object.Errorf(object.KindStale, "the file was deleted")
+	}
+	return types.IgnoreStale(err) // the entry refuses that itself
 }
 
 // linkRemote is Link as a transaction, which an inode in another partition than its new name needs.
