@@ -6,6 +6,7 @@ import (
 	"io"
 	"math/rand"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
@@ -64,5 +65,17 @@ func TestClientsOutliveEachFault(t *testing.T) {
 		restart(n3)
 		c.must(n1.AwaitStart())
 		writeAndReadAll()
+	})
+}
+
+// On a disk that syncs at once, the reads before and after a change of the users have the same time.
+func TestRootKeyIsKnownInTheInstantOfItsCreation(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		c := Start(t, Options{Nodes: 1})
+		c.Nodes[0].Disk.SetSyncLatency(0)
+		time.Sleep(time.Second)
+		if c.RootCredentials().AccessKey == "" {
+			t.Error("root has no key")
+		}
 	})
 }

@@ -91,7 +91,7 @@ func (svc *Service) read(ctx context.Context, since time.Time) (u *control.Users
 	}
 	generation := uint64(0)
 	if cached := svc.cache.current.Load(); cached != nil {
-		if !cached.readAt.Before(since) {
+		if cached.readAt.After(since) { // a read with the same time may have come first
 			return cached.Users, nil
 		}
 		generation = cached.Generation
