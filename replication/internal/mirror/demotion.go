@@ -100,10 +100,10 @@ func (w *worker) demote(ctx context.Context, m *record) error {
 	return w.update(ctx, m, whileIn(m, func(m *record) { stopSending(m, namespace.MirrorReceiving) }))
 }
 
-// noteDemotion records which files of a versioned source are its own versions.
+// noteDemotion records which files of a source are its own versions. Versioning may be enabled later.
 func (svc *Service) noteDemotion(ctx context.Context, m *record) error {
-	if err := svc.Coord.ConfirmSettings(ctx); err != nil || m.Remote == "" || svc.Cluster.Versioning(m.Bucket) == nil {
-		return err
+	if m.Remote == "" {
+		return nil
 	}
 	return svc.markOwn(ctx, m)
 }

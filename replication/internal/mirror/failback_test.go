@@ -183,6 +183,22 @@ func TestFailbackKeepsTheVersionsOfTheFirstSite(t *testing.T) {
 	}
 }
 
+func TestVersioningThatIsEnabledAfterADemotionKeepsTheSitesFiles(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		first, second := newPair(t, single)
+		first.put("key", []byte("own"))
+		first.addMirror()
+		first.awaitSent()
+		first.switchTo(second)
+		must(t, first.node().SetVersioning(t.Context(), bucket, true))
+		second.remove("key")
+		second.switchTo(first)
+		if got := first.versions()["key"]; len(got) != 1 || got[0].content != "own" {
+			t.Errorf("the removed file has the versions %q", got)
+		}
+	})
+}
+
 // The second site makes random changes, and the first is promoted in the middle of a transfer.
 func TestSearchForLostVersions(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
