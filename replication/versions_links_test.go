@@ -87,3 +87,43 @@ func useNamedLinks(t *testing.T, n *Node) {
 		assert.Kind(t, err, object.KindStale)
 	}
 }
+
+// A file that is linked under its old key is the current version there, and hidden among the older ones.
+func TestListingOfVersionsEndsWhenAFileHasReturnedToItsKey(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := versionedNode(t), t.Context()
+		mustPut(t, n, "k", []byte("0"))
+		file := mustPut(t, n, "k", []byte("1")).Inode
+		must(t, n.LinkObject(ctx, "box", "k", "box", "other"))
+		mustPut(t, n, "k", []byte("2"))
+		root, err := n.Resolve(ctx, "box", "")
+		must(t, err)
+		must(t, n.Unlink(ctx, root.ID, "k"))
+		_, err = n.Link(ctx, file.ID, root.ID, "k")
+		must(t, err)
+		wantVersions(t, n, "k 1", "k 2", "k 0", "other 1")
+	})
+}
+
+func TestCopyOfAnUnchangedVersionIsNeverListed(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := versionedNode(t), t.Context()
+		mustPut(t, n, "k", []byte("0"))
+		file := mustPut(t, n, "k", []byte("1")).Inode
+		root, err := n.Resolve(ctx, "box", "")
+		must(t, err)
+		must(t, n.Snap(ctx, file.ID, root.ID, "k")) // as an open for writing does
+		must(t, n.Unlink(ctx, root.ID, "k"))
+		mustPut(t, n, "k", []byte("2"))
+		page, err := n.Versions(ctx, "box", VersionOptions{})
+		must(t, err)
+		unchanged := page.Versions[1].ID
+		page, err = n.Versions(ctx, "box", VersionOptions{After: "k", AfterID: unchanged})
+		if must(t, err); len(page.Versions) != 1 {
+			t.Errorf("the last but one version is followed by %+v", page.Versions)
+		}
+		_, err = n.DeleteVersion(ctx, "box", "k", unchanged)
+		must(t, err)
+		wantVersions(t, n, "k 2", "k 0")
+	})
+}

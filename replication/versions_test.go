@@ -61,6 +61,9 @@ func versionsOf(t *testing.T, n *Node, limit int) (list []string) {
 		if page.Next == "" {
 			return list
 		}
+		if page.Next == o.After && page.NextID == o.AfterID {
+			t.Fatalf("the listing does not advance after %q", list)
+		}
 		o.After, o.AfterID = page.Next, page.NextID
 	}
 }

@@ -40,7 +40,7 @@ func (svc *Service) ExpireVersion(ctx context.Context, mut coord.Mutation, root 
 	case k == nil || k.Inode != v.Inode.ID:
 		return types.ErrNoVersion()
 	}
-	return svc.Versions.Drop(ctx, mut, root, v.Key, k.Name)
+	return svc.Versions.DropWithCopy(ctx, mut, root, v.Key, k)
 }
 
 // DeleteVersion permanently removes a version, and reports whether it was a delete marker. If it
@@ -77,7 +77,7 @@ func (svc *Service) deleteVersion(ctx context.Context, mut coord.Mutation, bucke
 	k, err := svc.Versions.Find(ctx, p.Bucket, key, id)
 	if err != nil || k != nil && !k.IsMarker() {
 		if err == nil {
-			err = svc.Versions.Drop(ctx, mut, p.Bucket, key, k.Name)
+			err = svc.Versions.DropWithCopy(ctx, mut, p.Bucket, key, k)
 		}
 		if object.IsKind(err, object.KindNotFound) {
 			err = coord.Again(err) // restored by a concurrent deletion of the marker above it

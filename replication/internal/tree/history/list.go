@@ -64,6 +64,10 @@ type VersionPage struct {
 	Next, NextID string
 }
 
+// noncurrentMark ends a cursor that is the last noncurrent version read. That may be a hidden link to the
+// current version, whose ID alone would start the key's noncurrent versions again.
+const noncurrentMark = "-"
+
 // versionEntry is a candidate for a page: a version or a common prefix.
 type versionEntry struct {
 	key        string
@@ -156,14 +160,34 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 	if end != "" {
 		all = slices.DeleteFunc(all, func(e versionEntry) bool { return e.key > end })
 	}
-	if page.fill(all, v, o, atCursor) {
+	previous, err := svc.versionAtCursor(ctx, root, v, o, atCursor)
+	if err != nil {
+		return false, err
+	}
+	if page.fill(all, v, o, atCursor, previous) {
 		return true, nil
 	}
 	page.Next, page.NextID = end, ""
 	if name, within := strings.CutPrefix(older.Next, paths.VersionsDir+"/"+end+"\x00"); within && end != "" {
-		page.NextID = name
+		page.NextID = name + noncurrentMark
 	}
 	return end != "", nil
+}
+
+// versionAtCursor returns the version that ended the previous page. It hides an equal copy that follows.
+func (svc *Service) versionAtCursor(
+	ctx context.Context, root object.InodeID, v *control.Versioning, o *VersionOptions, current *object.Inode,
+) (*object.Inode, error) {
+	id := strings.TrimSuffix(o.AfterID, noncurrentMark)
+	if id == "" || current != nil && versions.ID(versions.NameOf(v, current)) == versions.ID(id) {
+		return current, nil
+	}
+	k, err := svc.Versions.Find(ctx, root, o.After, id)
+	if err != nil || k == nil || k.IsMarker() {
+		return current, err
+	}
+	n, err := svc.Coord.GetAttr(ctx, k.Inode)
+	return n, types.IgnoreStale(err)
 }
 
 // noncurrentPage lists noncurrent versions. It leaves delimiters other than "/" to the caller,
@@ -205,7 +229,7 @@ func (svc *Service) noncurrentPage(
 }
 
 // fill adds entries until the page is full. They are sorted by key, the current version first.
-func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *VersionOptions, atCursor *object.Inode) (full bool) {
+func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *VersionOptions, atCursor, previous *object.Inode) (full bool) {
 	add := func(key, id string, as *Version) bool {
 		if len(p.Versions)+len(p.Prefixes) == o.Limit {
 			return false
@@ -218,7 +242,7 @@ func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *Version
 		return true
 	}
 	live, first := atCursor, o.AfterID == "" // the state of the key that ended the previous page
-	last, before := o.After, atCursor
+	last, before := o.After, previous
 	for i, e := range all {
 		if e.key != last || i == 0 && o.AfterID == "" {
 			last, live, first, before = e.key, nil, true, nil

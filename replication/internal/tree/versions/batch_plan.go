@@ -276,7 +276,7 @@ func (pl *planner) first(ctx context.Context, p *paths.Location, match func(*Non
 		return nil, err
 	}
 	if n, err := v.Inode(m.dir); err == nil && n.Split != nil {
-		err := pl.vs.eachNoncurrent(ctx, p.Bucket, p.Key, splitMirrorPage, func(k Noncurrent) bool {
+		err := pl.vs.eachNoncurrent(ctx, p.Bucket, p.Key, "", splitMirrorPage, func(k Noncurrent) bool {
 			if match(&k) {
 				found = &k
 			}

@@ -27,9 +27,9 @@ func (k *Noncurrent) IsMarker() bool { return k.Kind == kindMarker || k.Kind == 
 
 func (k *Noncurrent) isNull() bool { return k.Kind == kindNull || k.Kind == kindNullMarker }
 
-// eachNoncurrent calls f for a key's noncurrent versions, newest first, until f returns false.
-func (vs *Store) eachNoncurrent(ctx context.Context, root object.InodeID, key string, page int, f func(k Noncurrent) bool) error {
-	for from := ""; ; {
+// eachNoncurrent calls f for a key's noncurrent versions, newest first from a name on, until f returns false.
+func (vs *Store) eachNoncurrent(ctx context.Context, root object.InodeID, key, from string, page int, f func(k Noncurrent) bool) error {
+	for {
 		var list []Noncurrent
 		more := false
 		err := vs.Coord.Retry(ctx, func() error {
@@ -68,7 +68,7 @@ func (vs *Store) eachNoncurrent(ctx context.Context, root object.InodeID, key st
 
 // List returns a key's newest noncurrent versions, up to limit.
 func (vs *Store) List(ctx context.Context, root object.InodeID, key string, limit int) (list []Noncurrent, err error) {
-	err = vs.eachNoncurrent(ctx, root, key, limit, func(k Noncurrent) bool {
+	err = vs.eachNoncurrent(ctx, root, key, "", limit, func(k Noncurrent) bool {
 		list = append(list, k)
 		return len(list) < limit
 	})
@@ -77,7 +77,7 @@ func (vs *Store) List(ctx context.Context, root object.InodeID, key string, limi
 
 // FindNull scans a key's noncurrent versions for the null version. It returns nil if there is none.
 func (vs *Store) FindNull(ctx context.Context, root object.InodeID, key string) (found *Noncurrent, err error) {
-	err = vs.eachNoncurrent(ctx, root, key, types.DefaultListLimit, func(k Noncurrent) bool {
+	err = vs.eachNoncurrent(ctx, root, key, "", types.DefaultListLimit, func(k Noncurrent) bool {
 		if k.isNull() {
 			found = &k
 		}
