@@ -129,7 +129,7 @@ func TestCreatesStayQueuedInADirectoryBeyondMemory(t *testing.T) {
 	need.Long(t)
 	t.Parallel()
 	const files, more = 12_000, 100
-	n := nodeIn(t, memoryDir(t))
+	n := nodeIn(t, need.MemoryDir(t))
 	check(t, n.Start(t.Context()))
 	cli(t, n, "mb", "box")
 	m := mount(t, n, "box", "--memory", "128MiB", "--writeback")

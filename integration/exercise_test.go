@@ -32,7 +32,7 @@ func exerciseTime(t *testing.T, inARow int) time.Duration {
 func exercised(t *testing.T) *harness.Node {
 	need.FUSE(t)
 	need.Root(t) // modes that keep their owner out
-	n := nodeIn(t, memoryDir(t))
+	n := nodeIn(t, need.MemoryDir(t))
 	check(t, n.Start(t.Context()))
 	cli(t, n, "mb", "box")
 	return n

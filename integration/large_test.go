@@ -135,7 +135,7 @@ func watchMemory(t *testing.T, n *harness.Node) (peak func() int64) {
 func TestMostParts(t *testing.T) {
 	need.Long(t)
 	const count = 10_000
-	n := nodeIn(t, memoryDir(t))
+	n := nodeIn(t, need.MemoryDir(t))
 	check(t, n.Start(t.Context()))
 	cli(t, n, "mb", "box")
 	c := client(t, n, api.ClientOptions{})

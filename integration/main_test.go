@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -10,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -58,29 +56,13 @@ func runTests(m *testing.M) int {
 	}, Alone: []string{"TestUpgradeAndReturn"}})
 }
 
-// memoryDir is a directory in a tmpfs with room for it, or else on the disk.
-func memoryDir(t testing.TB) string {
-	const room = 4 << 30
-	tmpfs := cmp.Or(os.Getenv("BUCKETDB_TEST_TMPFS"), "/dev/shm")
-	var st syscall.Statfs_t
-	if syscall.Statfs(tmpfs, &st) != nil || st.Bavail*uint64(st.Bsize) < room {
-		return t.TempDir()
-	}
-	dir, err := os.MkdirTemp(tmpfs, "bucketdb-")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { check(t, os.RemoveAll(dir)) })
-	return dir
-}
-
 // dataDir is a directory for nodes. Only the full sizes use the disk: tests would spend most of
 // their time in fsync, which a busy disk delays beyond a client's deadline.
 func dataDir(t testing.TB) string {
 	if need.Full() {
 		return t.TempDir()
 	}
-	return memoryDir(t)
+	return need.MemoryDir(t)
 }
 
 func bin(testing.TB) string { return os.Getenv(binaryEnv) }

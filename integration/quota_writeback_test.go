@@ -15,7 +15,7 @@ import (
 func TestQuotaCostsFewRequests(t *testing.T) {
 	t.Parallel()
 	need.FUSE(t)
-	n, src := nodeIn(t, memoryDir(t)), t.TempDir()
+	n, src := nodeIn(t, need.MemoryDir(t)), t.TempDir()
 	check(t, n.Start(t.Context()))
 	sh(t, src, `for d in $(seq 12); do mkdir -p $d/0; head -c 40000 /dev/urandom > $d/large; for i in $(seq 24); do echo $d$i > $d/$i; done; done`)
 	buckets := 0
@@ -54,7 +54,7 @@ func TestQuotaCostsFewRequests(t *testing.T) {
 // Two mounts with --writeback fill a quota. Only creat and write fail, and all that they accept is stored.
 func TestQuotaNeverFailsTheQueue(t *testing.T) { // not in parallel: each process that another test starts would flush the open files
 	need.FUSE(t)
-	n := nodeIn(t, memoryDir(t))
+	n := nodeIn(t, need.MemoryDir(t))
 	check(t, n.Start(t.Context()))
 	const size = 1000
 	for bucket, quota := range map[string][]string{"files": {"--files", "302"}, "bytes": {"--bytes", fmt.Sprint(300 * size)}} {

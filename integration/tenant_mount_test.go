@@ -20,7 +20,7 @@ import (
 // startWithAuth starts a node that asks for credentials.
 func startWithAuth(t *testing.T, args ...string) *harness.Node {
 	need.FUSE(t)
-	n := nodeIn(t, memoryDir(t), args...)
+	n := nodeIn(t, need.MemoryDir(t), args...)
 	harness.RequireAuth(n)
 	check(t, n.Start(t.Context()))
 	return n

@@ -50,7 +50,7 @@ func TestBucketSettingsCostAMountNoRequests(t *testing.T) {
 	line, err := tryCLI(t, newNode(t), "encryption-key")
 	check(t, err)
 	check(t, os.WriteFile(keys, []byte(line), 0o600))
-	n := nodeIn(t, memoryDir(t), "--encryption-key-file", keys)
+	n := nodeIn(t, need.MemoryDir(t), "--encryption-key-file", keys)
 	check(t, n.Start(ctx))
 	events := &fileEvents{ids: map[string]bool{}, counts: map[string]int{}}
 	receiver := httptest.NewServer(events)

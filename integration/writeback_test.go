@@ -34,7 +34,7 @@ type queueing struct {
 
 func startQueueing(t *testing.T) queueing {
 	need.FUSE(t)
-	n := nodeIn(t, memoryDir(t))
+	n := nodeIn(t, need.MemoryDir(t))
 	check(t, n.Start(t.Context()))
 	cli(t, n, "mb", "box")
 	link := proxy.New(t, strings.TrimPrefix(n.URL(), "http://"))

@@ -97,7 +97,7 @@ var Knobs = map[Knob][]int64{
 	PackedBytes:       {1, 32 << 10},
 	LogTrailing:       {4, 32},
 	LogTrimEvery:      {16, 64},
-	CachedSplits:      {8},
+	CachedSplits:      {32}, // one request needs those of all its directories
 	CachedDirectories: {1, 4},
 	EntryExtents:      {1, 2},
 	ReadExtents:       {1, 3},

@@ -39,6 +39,8 @@ var (
 	chances map[Point]float64
 	luck    *rand.Rand
 	reached = map[string]bool{}
+	// traps has every stall that was passed, with the channel of an Ambush that waits for it, or nil.
+	traps = map[Point]chan struct{}{}
 )
 
 // Arm starts a plan. Call it before anything runs that reads a knob.
@@ -74,6 +76,34 @@ func Stall(ctx context.Context, p Point, most time.Duration) {
 	}
 }
 
+// Stalls returns the points of Stall that the product has passed.
+func Stalls() []Point {
+	mu.Lock()
+	defer mu.Unlock()
+	return slices.Sorted(maps.Keys(traps))
+}
+
+// Ambush waits until the product is at one of Stalls, where it then stays for the longest time, so that
+// a fault can strike between two phases. It returns false if ctx ends first.
+func Ambush(ctx context.Context, p Point) bool {
+	sprung := make(chan struct{})
+	swapTrap(p, sprung)
+	defer swapTrap(p, nil)
+	select {
+	case <-sprung:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func swapTrap(p Point, trap chan struct{}) (old chan struct{}) {
+	mu.Lock()
+	defer mu.Unlock()
+	old, traps[p] = traps[p], trap
+	return old
+}
+
 // Reach notes that the product is in a rare state.
 func Reach(p Probe) {
 	if Enabled {
@@ -93,7 +123,12 @@ func Size[T ~int | ~int64 | ~uint64](k Knob, normal T) T {
 }
 
 func stall(ctx context.Context, p Point, most time.Duration) {
-	if share := draw(p); share > 0 {
+	share := draw(p)
+	if trap := swapTrap(p, nil); trap != nil {
+		share = 1
+		close(trap)
+	}
+	if share > 0 {
 		_ = wait.Sleep(ctx, time.Duration(share*share*float64(most))) // the caller notices an ended ctx itself
 	}
 }

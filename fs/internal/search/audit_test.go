@@ -9,7 +9,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"github.com/skshohagmiah/bucketdb/fs/internal/history"
 	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -134,12 +133,14 @@ func (s *site) readArena(a *arena, links bool) (*model.Tree, error) {
 
 // listVersions returns the versions below a prefix, each key's latest first.
 func (s *site) listVersions(bucket, prefix string) (all []api.Version, _ error) {
-	for o := (api.ListOptions{Prefix: prefix}); ; {
+	for o, seen := (api.ListOptions{Prefix: prefix}), map[string]bool{}; !seen[o.Cursor]; {
+		seen[o.Cursor] = true
 		page, err := s.admin.Versions(s.ctx, bucket, o)
 		if all, o.Cursor = append(all, page.Versions...), page.Cursor; err != nil || o.Cursor == "" {
 			return all, err
 		}
 	}
+	return nil, fmt.Errorf("the listing of versions repeats itself after %s", versionIDs(all))
 }
 
 // readSnapshot reads a directory of a snapshot through REST.
@@ -165,49 +166,6 @@ func (s *site) readSnapshot(snapshot api.Snapshot, prefix string) (*model.Tree, 
 	}.read(&model.Tree{NoSecrets: true, Renumbered: true})
 }
 
-// readSnapshot reads a directory of a snapshot through the mount's .snapshots.
-func (m *mount) readSnapshot(name, prefix string) (*model.Tree, error) {
-	ctx, source := m.site.ctx, m.core.Snapshots
-	lookup := func(dir *history.Node, name string) (*history.Node, error) {
-		return source.Lookup(ctx, dir, strings.TrimSuffix(name, "/"), func(uint64) *history.Node { return nil })
-	}
-	top, err := source.FindRoot(ctx, m.core.Root.ID, nil)
-	for _, name := range []string{name, prefix} {
-		if err == nil {
-			top, err = lookup(top, name)
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	nodes := map[string]*history.Node{"": top}
-	return view{
-		open: func(key string, e object.DirEntry) (_ *object.Inode, _ string, err error) {
-			if key != "" {
-				if nodes[key], err = lookup(nodes[strings.TrimSuffix(strings.TrimSuffix(key, "/"), e.Name)], e.Name); err != nil {
-					return nil, "", err
-				}
-			}
-			n := nodes[key]
-			if n.Inode.Type != object.TypeRegular {
-				return n.Inode, "", nil
-			}
-			file, err := source.Open(ctx, n, false)
-			if err != nil {
-				return nil, "", err
-			}
-			data := make([]byte, n.Inode.Size)
-			size, err := source.Read(ctx, file, 0, data)
-			return n.Inode, string(data[:size]), err
-		},
-		list: func(key string, _ *object.Inode, cursor string) ([]object.DirEntry, string, error) {
-			ctx, done := m.core.Ops.Begin(ctx)
-			defer done()
-			return source.ReadDir(ctx, nodes[key], cursor, 1000)
-		},
-	}.read(&model.Tree{NoSecrets: true, Renumbered: true})
-}
-
 // audit reads an arena that nobody is changing, and records that. It returns nil if the world has ended.
 func (s *site) audit(a *arena, links bool) (tree *model.Tree) {
 	start := s.clock.Tick()
@@ -221,7 +179,7 @@ func (s *site) audit(a *arena, links bool) (tree *model.Tree) {
 	return tree
 }
 
-// auditArenas reads every arena through REST, and most through S3 or a new mount.
+// auditArenas reads every arena through REST, and again through S3 or a new mount.
 func (w *world) auditArenas() {
 	w.note("PHASE audit")
 	s, rng := w.source.Load(), w.rng("audit")
@@ -235,21 +193,40 @@ func (w *world) auditArenas() {
 		if a.final = s.audit(a, true); a.final == nil {
 			return
 		}
-		switch start := w.clock.Tick(); rng.IntN(3) {
-		case 0:
-			tree, err := s.gateway.readTree(w.ctx, a.prefix)
-			if err != nil {
-				w.failf(ruleFailedCall, "reading %s through S3 after all faults have ended: %v", a.prefix, err)
-				return
-			}
-			a.noteAudit("through S3", tree, start, w.clock.Tick())
-		case 1:
-			m.arena.Store(a)
-			p := &process{mount: m}
-			p.readTree(a.top)
-			p.forget()
+		m.arena.Store(a)
+		p, start := &process{mount: m}, w.clock.Tick()
+		through, read := "a new mount", p.readArena
+		if oneIn(rng, 2) {
+			through, read = "S3", func() (*model.Tree, error) { return s.gateway.readTree(w.ctx, a.prefix) }
+		}
+		tree, err := read()
+		if err == nil {
+			a.noteAudit("through "+through, tree, start, w.clock.Tick())
+			err = s.compareVersions(p, a, fmt.Sprint(rng.IntN(2)))
+		}
+		if err != nil {
+			w.failf(ruleFailedCall, "reading %s through %s after all faults have ended: %v", a.prefix, through, err)
 		}
 	}
+}
+
+// compareVersions checks that S3 and a mount have the versions of a shared name that REST has.
+func (s *site) compareVersions(p *process, a *arena, name string) error {
+	key := mainDirs[0] + name
+	all := a.final.Versions[key]
+	if all == nil {
+		return nil
+	}
+	noncurrent := all
+	if _, exists := a.final.Files[key]; exists {
+		noncurrent = all[:len(all)-1]
+	}
+	throughS3, s3Err := s.gateway.readVersions(s.ctx, a.prefix+key)
+	onMount, err := p.readVersions(model.Spot{Dir: a.dirs[0], Name: name})
+	if err = errors.Join(err, s3Err); err == nil && (!slices.Equal(throughS3, all) || !slices.Equal(onMount, slices.Sorted(slices.Values(noncurrent)))) {
+		s.failf("the APIs show different versions", "%s has %.12q through REST, %.12q through S3, and %.12q in .versions", a.prefix+key, all, throughS3, onMount)
+	}
+	return err
 }
 
 // wantSame is a finding if a tree is not as it must be. It reports whether it is.

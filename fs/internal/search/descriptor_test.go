@@ -87,17 +87,8 @@ func (p *process) read(at model.Spot) (data string, ok bool) {
 		return "", false
 	}
 	defer p.lock(c.Inode)()
-	ok = p.do(c, func() error {
-		o, err := p.core.BeginOpen(p.ctx(), object.InodeID(c.Inode), syscall.O_RDONLY)
-		if err != nil {
-			return err
-		}
-		h, err := p.core.Open(p.ctx(), o, nil)
-		if err != nil {
-			return err
-		}
-		defer p.core.Release(h)
-		c.Data, err = descriptor{p, h, at, c.Inode}.readAll(o.Inode.Size)
+	ok = p.do(c, func() (err error) {
+		c.Data, err = p.readFile(object.InodeID(c.Inode))
 		return err
 	})
 	return c.Data, ok
@@ -215,5 +206,6 @@ func (p *process) holdLock(at model.Spot, work func()) bool {
 		return false
 	}
 	work()
+	p.do(&model.Call{Op: model.Unlock}, func() error { return p.core.Unlock(p.ctx(), h, lock) })
 	return true
 }

@@ -113,7 +113,7 @@ var nodeFaults = []action[nodeFault]{
 	}}},
 	{fullDisk, nodeFault{impact: halfWorking, mayLast: true, strike: func(_ *nemesis, _ *site, node *simcluster.Node) func() {
 		node.Disk.SetFull(true)
-		return func() { node.Disk.SetFull(false) }
+		return func() { freeDisk(node) }
 	}}},
 	{"nearly-full-disk", nodeFault{impact: harmless, strike: func(n *nemesis, _ *site, node *simcluster.Node) func() {
 		node.Disk.SetNearlyFull(true) // stays, so that the node sheds data during later faults
@@ -123,7 +123,7 @@ var nodeFaults = []action[nodeFault]{
 	{failingDisk, nodeFault{impact: halfWorking, mayLast: true, losesData: true, strike: func(n *nemesis, _ *site, node *simcluster.Node) func() {
 		dir := pick(n.rng, node.DataDirs()...)
 		node.Disk.SetFailing(pick(n.rng, 0.05, 1), dir)
-		return func() { node.Disk.SetFailing(0, dir) }
+		return func() { node.Disk.SetFailing(0, dir); restartFailed(node) }
 	}}},
 	{damagedFiles, nodeFault{impact: absent, losesData: true, strike: func(n *nemesis, _ *site, node *simcluster.Node) func() {
 		for range 1 + n.rng.IntN(3) {
@@ -155,7 +155,7 @@ var clusterFaults = []action[func(*nemesis, *site)]{
 	{allDisksFull, func(n *nemesis, s *site) {
 		for _, node := range s.nodes() {
 			node.Disk.SetFull(true)
-			defer node.Disk.SetFull(false)
+			defer freeDisk(node)
 		}
 		n.sleep(time.Second + upTo(n.rng, 7*time.Second))
 	}},
@@ -170,6 +170,19 @@ var clusterFaults = []action[func(*nemesis, *site)]{
 		}
 		n.sleep(upTo(n.rng, 15*time.Second))
 	}},
+}
+
+func freeDisk(node *simcluster.Node) {
+	node.Disk.SetFull(false)
+	restartFailed(node)
+}
+
+// restartFailed starts a node again whose start a fault of its disk has ended.
+func restartFailed(node *simcluster.Node) {
+	if node.HasFailed() {
+		node.Kill()
+		node.Start()
+	}
 }
 
 // cutPower slows the disks first, so that the cut often finds a sync in progress.

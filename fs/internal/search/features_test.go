@@ -1,6 +1,7 @@
 package search
 
 import (
+	"cmp"
 	"hash/fnv"
 	"maps"
 	"math/rand/v2"
@@ -25,6 +26,7 @@ const (
 	cacheDirs       feature = "cache-dirs"
 	s3Clients       feature = "s3"
 	restClients     feature = "rest"
+	pinnedClients   feature = "pinned-clients"
 	tenants         feature = "tenants"
 
 	loneNode     feature = "lone-node"
@@ -42,8 +44,11 @@ const (
 	snapshots    feature = "snapshots"
 
 	largeFiles   feature = "large-files"
+	heldLocks    feature = "held-locks"
 	implicitDirs feature = "implicit-dirs"
 	doubleFaults feature = "double-faults"
+	busyOperator feature = "busy-operator"
+	ambushes     feature = "ambushes"
 	faultPoints  feature = "fault-points"
 	smallSizes   feature = "small-sizes"
 	replacements feature = "replace-node"
@@ -53,13 +58,28 @@ const (
 // chances has the share of the worlds that have each of those, and some actions.
 var chances = map[feature]float64{
 	defaultMounts: 0.7, writebackMounts: 0.7, syncMounts: 0.25, noDelegations: 0.25, cacheDirs: 0.2,
-	s3Clients: 0.6, restClients: 0.7, tenants: 0.5,
+	s3Clients: 0.6, restClients: 0.7, pinnedClients: 0.7, tenants: 0.5,
 	loneNode: 0.12, spareNodes: 0.3, upgrades: 0.12, splits: 0.4, shortLeases: 0.25,
 	versioning: 0.4, wideQuota: 0.3, tightQuota: 0.25, encryption: 0.3, erasureCodes: 0.6,
 	webhooks: 0.4, mirrors: 0.35, snapshots: 0.6,
-	largeFiles: 0.6, implicitDirs: 0.5, doubleFaults: 0.5, faultPoints: 0.5, smallSizes: 0.7, replacements: 0.5, leakCheck: 0.5,
+	largeFiles: 0.6, implicitDirs: 0.5, doubleFaults: 0.5, busyOperator: 0.25, ambushes: 0.5, faultPoints: 0.5,
+	smallSizes: 0.7, replacements: 0.5, leakCheck: 0.5,
 	// These need much else to happen.
-	switchSites: 0.7, customerKeys: 0.7, purges: 0.7,
+	switchSites: 0.7, customerKeys: 0.7, purges: 0.7, "stalled-leader": 0.8, "long-outage": 0.7, heldLocks: 0.6, "closed-peer-port": 0.8,
+	"mount-stalls": 0.7, "mount-cut-off": 0.7, taskCreate: 0.7, taskRemove: 0.7, taskOverwrite: 0.7, "fsync": 0.7,
+}
+
+// chancesBesideAMirror takes their place for what a mirror does not carry, or must make room for.
+var chancesBesideAMirror = map[feature]float64{s3Clients: 0.85, customerKeys: 0.85, versioning: 0.6, tightQuota: 0.5, "suspend-versioning": 0.25}
+
+// chancesInALightWorld takes their place in every second world. That has few nodes and few faults of them,
+// so it costs less time, and its clients meet more often.
+func chancesInALightWorld() map[feature]float64 {
+	light := map[feature]float64{loneNode: 0.9, mirrors: 0.5, splits: 0.15, snapshots: 0.3, faultPoints: 0.25, shortLeases: 0.1, "mount-loses-session": 0.2}
+	for _, f := range slices.Concat(featuresOf(nodeFaults), featuresOf(clusterFaults), featuresOf(machineChanges)) {
+		light[f] = 0.02
+	}
+	return light
 }
 
 // An action is a feature that happens at some moment.
@@ -75,8 +95,10 @@ func featuresOf[F any](actions []action[F]) (names []feature) {
 	return names
 }
 
+var hyphenator = strings.NewReplacer(" ", "-", ",", "", "'", "")
+
 func hookFeature[N ~string](name N) feature {
-	return feature(strings.ToLower(strings.NewReplacer(" ", "-", ",", "", "'", "").Replace(string(name))))
+	return feature(strings.ToLower(hyphenator.Replace(string(name))))
 }
 
 // allFeatures returns every feature once.
@@ -114,12 +136,16 @@ func newSwarm(seed uint64, only []feature) *swarm {
 		return s
 	}
 	density := pick(s.rng("density"), 0.25, 0.5, 0.5, 0.8)
+	odds := maps.Clone(chances)
+	draw := func(f feature) bool { return s.rng(string(f)).Float64() < cmp.Or(odds[f], density) }
+	if oneIn(s.rng("light"), 2) {
+		maps.Copy(odds, chancesInALightWorld())
+	}
+	if draw(mirrors) {
+		maps.Copy(odds, chancesBesideAMirror)
+	}
 	for _, f := range allFeatures() {
-		chance, fixed := chances[f]
-		if !fixed {
-			chance = density
-		}
-		if s.rng(string(f)).Float64() < chance {
+		if draw(f) {
 			s.enabled = append(s.enabled, f)
 		}
 	}
@@ -152,6 +178,14 @@ func (s *swarm) use(f feature) {
 	if uses := s.uses[f]; len(uses) == 0 || time.Since(uses[len(uses)-1]) > time.Second {
 		s.uses[f] = append(uses, time.Now())
 	}
+}
+
+// seldom returns true once in n times, or every second time for a busy operator.
+func (s *swarm) seldom(rng *rand.Rand, n int) bool {
+	if s.adopts(busyOperator) {
+		n = 2
+	}
+	return oneIn(rng, n)
 }
 
 // weighted returns the actions that a world has, each between one and eight times.

@@ -3,6 +3,8 @@ package search
 import (
 	"slices"
 	"strings"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
 )
 
 // knownFault is a fault of the product that is not fixed yet. A run counts its findings, and goes on.
@@ -16,6 +18,12 @@ type knownFault struct {
 var knownFaults = []knownFault{
 	{"a file that gets another link before its event is due is reported under one name only",
 		ruleLastEvent, "exists: true", taskHardLink},
+	{"a removal on a mount or by a rename stores no delete marker, so the one shown depends on the latest version",
+		ruleMarkerChanged, "", "delete-version"},
+	{"the deletion of a version stores no result, so its retry does not find the version",
+		ruleVersionMissing, "", "delete-version"},
+	{"a restricted user's retry is authorized before it is replayed, and fails if its directory is gone by then",
+		model.RuleAppliedButGone, "that this user cannot read", tenants},
 }
 
 // takeKnown removes the findings of known faults from a report, and names those.

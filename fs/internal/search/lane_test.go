@@ -33,7 +33,9 @@ func (l *lane) run(working context.Context) {
 	for working.Err() == nil && l.turns.Acquire(working, 1) == nil {
 		if s := l.source.Load(); s != l.site {
 			l.leave()
-			l.site = s
+			if l.site = s; l.has(purges) { // which displaces what the other site has
+				l.purgeArena()
+			}
 		}
 		l.takeTurn()
 		l.turns.Release(1)
@@ -58,7 +60,7 @@ func (l *lane) unmount(i int) {
 }
 
 func (l *lane) takeTurn() {
-	if l.overQuota.Swap(false) && oneIn(l.rng, 2) && l.purgeArena() || oneIn(l.rng, 4) && l.runJob() {
+	if l.overQuota.Swap(false) && oneIn(l.rng, 2) && l.purgeArena() || l.seldom(l.rng, 4) && l.runJob() {
 		return
 	}
 	start := time.Now()
@@ -108,7 +110,7 @@ func (e *episode) run() {
 		<-e.startVictim(victim, victimTasks)
 	}
 	close(e.struck)
-	if deck := weighted(e.swarm, mountFaults); victim != nil && len(deck) > 0 && !oneIn(e.rng, 3) && !e.site.timeline.hasHad(start, lastingFault) {
+	if deck := weighted(e.swarm, mountFaults); victim != nil && len(deck) > 0 && (victimTasks != nil || oneIn(e.rng, 2)) && !e.site.timeline.hasHad(start, lastingFault) {
 		fault = pick(e.rng, deck...)
 		e.use(fault.feature)
 		e.note("FAULT begins", "fault", fault.feature, "mount", victim.Name)
@@ -117,6 +119,7 @@ func (e *episode) run() {
 	}
 	e.programs.Wait()
 	e.settle()
+	e.auditCaches()
 	e.excuse(start, from, victim, fault.do.excuse)
 }
 
@@ -170,13 +173,15 @@ func (e *episode) castMounts() {
 var duels = [][2][]feature{
 	{{taskRemove, taskCopyAndRemove}, {taskOverwrite, taskAppend, taskRead, taskPut}},
 	{{taskRemove, taskCopyAndRemove, taskSaveByRename, taskCreate}, {taskOverwrite, taskCreate, taskPut}},
+	{{taskRemove, taskCreate, taskOverwrite, "truncate"}, {taskOverwrite, taskCreate, taskPut}},
+	{{taskRemove}, {taskOverwrite, taskAppend, "chmod", taskPut}},
 	{{taskRemoveTree, taskMakeTree}, {taskMakeTree, taskReadTree, taskScan}},
 	{{taskCreateTogether, taskRemove}, {taskOverwrite, taskAppend, taskRead, taskGet}},
 }
 
 // chooseTasks returns a duel, or nil for all tasks.
 func (e *episode) chooseTasks() (victim, others []feature) {
-	if duel := pick(e.rng, duels...); oneIn(e.rng, 2) {
+	if duel := pick(e.rng, duels...); oneIn(e.rng, 2) || len(e.cast) > 0 && e.cast[0].writeback && oneIn(e.rng, 3) {
 		return duel[0], duel[1]
 	}
 	return nil, nil
@@ -278,6 +283,17 @@ func (e *episode) settle() {
 			p.readTree(e.arena.top)
 			p.forget()
 		}
+	}
+}
+
+// auditCaches checks that a mount shows all changes a second after the last one.
+func (e *episode) auditCaches() {
+	if len(e.cast) == 0 || !e.arena.isUsable() || e.arena.Unknown() > 0 || !oneIn(e.rng, 4) || !e.sleep(time.Second) {
+		return
+	}
+	p, start := &process{mount: pick(e.rng, e.cast...)}, e.clock.Tick()
+	if tree, err := p.readArena(); err == nil {
+		e.arena.noteAudit("through "+p.Name, tree, start, e.clock.Tick())
 	}
 }
 

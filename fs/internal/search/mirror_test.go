@@ -56,6 +56,9 @@ func (s *site) addMirror() bool {
 	every := pick(s.rng("mirror interval"), 1.0, 3, 10)
 	return s.persist("adding the mirror", func() error {
 		_, err := s.admin.SetMirror(s.ctx, bucket, api.MirrorSettings{Remote: "other", RemoteBucket: bucket, EverySeconds: every, AllowUnencrypted: true})
+		if object.IsKind(err, object.KindInvalid) && s.target().timeline.isUnsettled(time.Now()) { // the kind of any error of a remote
+			err = object.Errorf(object.KindUnavailable, "%v", err)
+		}
 		return err
 	})
 }
@@ -95,6 +98,9 @@ func (s *site) demote() bool  { return s.become(api.MirrorReceiving, s.admin.Dem
 
 func (w *world) changeSites(operating context.Context) {
 	rng, deck := w.rng("site changes"), weighted(w.swarm, siteChanges)
+	if w.has(tightQuota) && wait.Sleep(operating, upTo(rng, time.Minute)) != nil { // a switch lifts the quota
+		return
+	}
 	for w.has(mirrors) && len(deck) > 0 && wait.Sleep(operating, 5*time.Second+upTo(rng, 20*time.Second)) == nil {
 		change, source := pick(rng, deck...), w.source.Load()
 		if source.awaitMirror(func(m api.Mirror) bool { return m.Snapshot != "" }) && w.targetTurn.Acquire(w.ctx, 1) == nil {
@@ -146,7 +152,7 @@ func (w *world) drill(source, target *site) {
 
 // moveClients makes the target the source, by a planned switch or as if the source were lost.
 func (w *world) moveClients(source, target *site, how feature) {
-	if w.has(tightQuota) { // what a site keeps from its time as the source counts too
+	if w.has(tightQuota) && !source.quotaLifted.Load() && source.awaitSent() { // what a site keeps from its time as the source counts too
 		for _, s := range w.sites {
 			s.liftQuota()
 		}

@@ -80,6 +80,9 @@ func (s *site) mount(mode feature, rng *rand.Rand) *mount {
 		MemoryBytes: 64 << 20, CacheTTL: time.Second, OpTimeout: opTimeout, HoldRenew: 10 * time.Second,
 		WritebackDelay: 5 * time.Second, OverwriteDelay: sim.MaxDuration, // see moving
 	}
+	if s.has(shortLeases) {
+		o.HoldRenew = 600 * time.Millisecond
+	}
 	if s.adopts(mode); oneIn(rng, 2) && s.adopts(cacheDirs) {
 		if o.Disk, err = diskcache.Open(s.t.TempDir(), 64<<20, log); err != nil {
 			panic(err)

@@ -1,11 +1,13 @@
 package search
 
 import (
+	"context"
 	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -26,17 +28,18 @@ func (n *nemesis) run(length time.Duration) {
 	pause := pick(n.rng, 3*time.Second, 3*time.Second, 25*time.Second)
 	for start := time.Now(); time.Since(start) < length && n.sleep(upTo(n.rng, pause)); {
 		s := pick(n.rng, n.source.Load(), pick(n.rng, n.sites...))
-		if len(changes) > 0 && oneIn(n.rng, 3) {
+		if len(changes) > 0 && n.seldom(n.rng, 3) {
 			change := pick(n.rng, changes...)
 			n.use(change.feature)
 			n.note("OPERATOR", "change", change.feature, "site", s.name)
 			change.do(n, s)
 		}
 		n.continueDrain(s)
+		n.ambush()
 		switch {
 		case s.upgrading.Load() && oneIn(n.rng, 2):
 			n.continueUpgrade(s)
-		case len(ofClusters) > 0 && oneIn(n.rng, 7):
+		case len(ofClusters) > 0 && n.seldom(n.rng, 7):
 			fault := pick(n.rng, ofClusters...)
 			end := n.begin(s, fault.feature, nil, severe)
 			fault.do(n, s)
@@ -44,6 +47,16 @@ func (n *nemesis) run(length time.Duration) {
 		case len(ofNodes) > 0:
 			n.round(s, ofNodes)
 		}
+	}
+}
+
+// ambush waits a while for the product to be between two phases of some protocol.
+func (n *nemesis) ambush() {
+	if stalls := simhook.Stalls(); len(stalls) > 0 && n.adopts(ambushes) {
+		ctx, cancel := context.WithTimeout(n.ctx, 4*time.Second)
+		defer cancel()
+		point := pick(n.rng, stalls...)
+		n.note("AMBUSH", "point", point, "reached", simhook.Ambush(ctx, point))
 	}
 }
 

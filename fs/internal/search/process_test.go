@@ -125,22 +125,26 @@ func (p *process) list(dir model.Number) map[string]object.FileType {
 	defer p.lock(dir)()
 	c, types := &model.Call{Op: model.List, Inode: dir, Entries: map[string]model.Number{}}, map[string]object.FileType{}
 	p.do(c, func() error {
-		d := p.core.OpenDir(object.InodeID(dir))
-		defer p.core.ReleaseDir(d)
-		for next, before := uint64(0), ^uint64(0); next != before; {
-			before = next
-			if err := p.core.ReadDir(p.ctx(), d, client.Listing{From: next, Attrs: true}, func(l client.Listed) bool {
-				if next = l.Next; l.Name != "." && l.Name != ".." {
-					c.Entries[l.Name], types[l.Name] = model.Number(l.Inode), l.Type
-				}
-				return true
-			}); err != nil {
-				return err
-			}
-		}
-		return nil
+		return p.readDir(object.InodeID(dir), func(l client.Listed) { c.Entries[l.Name], types[l.Name] = model.Number(l.Inode), l.Type })
 	})
 	return types
+}
+
+func (p *process) readDir(dir object.InodeID, visit func(client.Listed)) error {
+	d := p.core.OpenDir(dir)
+	defer p.core.ReleaseDir(d)
+	for next, before := uint64(0), ^uint64(0); next != before; {
+		before = next
+		if err := p.core.ReadDir(p.ctx(), d, client.Listing{From: next, Attrs: true}, func(l client.Listed) bool {
+			if next = l.Next; l.Name != "." && l.Name != ".." {
+				visit(l)
+			}
+			return true
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (p *process) mkdir(at model.Spot) {

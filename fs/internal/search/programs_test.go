@@ -39,7 +39,6 @@ const (
 	taskMakeTree       feature = "make-tree"
 	taskReadTree       feature = "read-tree"
 	taskRemoveTree     feature = "remove-tree"
-	taskHoldLock       feature = "hold-lock"
 	taskHardLink       feature = "hard-link"
 )
 
@@ -92,12 +91,12 @@ var mountTasks = []action[mountTask]{
 		p.list(at.Dir)
 		p.removeAll(at)
 	}},
+	{"scratch-file", editScratchFile},
 	{"fsync", syncFiles},
 	{"fsync-directory", func(p *program, names []model.Spot) { p.syncDir(names[0].Dir) }},
 	{"increment-under-lock", each(func(p *program, _ model.Spot) {
 		p.open(model.Spot{Dir: p.dirs()[1], Name: counter}, syscall.O_RDWR, func(d descriptor) { d.increment(pick(p.lane.world.rng("locks"), object.LockPOSIX, object.LockFlock)) })
 	})},
-	{taskHoldLock, nil}, // see run
 }
 
 func each(do func(p *program, at model.Spot)) mountTask {
@@ -246,16 +245,19 @@ func (p *program) removeAll(at model.Spot) {
 	}
 }
 
-// run does some tasks, with pauses of up to a limit. After taskHoldLock it does the rest under a lock.
+// run does some tasks, with pauses of up to a limit, and sometimes under a lock.
 func (p *program) run(deck []action[mountTask], count int, pause time.Duration) {
+	work := func() { p.runTasks(deck, count, pause) }
+	if !p.oneIn(2) || !p.lane.adopts(heldLocks) || !p.holdLock(model.Spot{Dir: p.dirs()[1], Name: guard}, work) {
+		work()
+	}
+}
+
+func (p *program) runTasks(deck []action[mountTask], count int, pause time.Duration) {
 	for ; count > 0 && len(deck) > 0 && !p.isDone(); count-- {
 		task := pick(p.rng, deck...)
 		p.lane.use(task.feature)
-		if task.do != nil {
-			task.do(p, p.someNames())
-		} else if p.holdLock(model.Spot{Dir: p.dirs()[1], Name: guard}, func() { p.run(deck, count-1, pause) }) {
-			count = 0
-		}
+		task.do(p, p.someNames())
 		if p.forget(); p.refused {
 			p.lane.overQuota.Store(true)
 		}
@@ -283,6 +285,15 @@ func (p *program) createFile(at model.Spot, data string) bool {
 		return false
 	}
 	return p.create(at, func(d descriptor) { d.write(model.Write, 0, data, p.oneIn(12)) })
+}
+
+// newData returns data whose flush is atomic. A larger one is not if a quota has no room for its draft.
+func (p *program) newData() string {
+	data := p.actor.newData()
+	if p.lane.has(tightQuota) {
+		data = data[:min(len(data), simhook.Size(simhook.RequestBytes, 1<<20))]
+	}
+	return data
 }
 
 // atomicData returns data that the mount sends in one request. A longer append may be split.

@@ -187,3 +187,21 @@ func (c *s3Store) readTree(ctx context.Context, prefix string) (*model.Tree, err
 	}
 	return tree, nil
 }
+
+// readVersions returns the contents of a key's versions, the oldest first.
+func (c *s3Store) readVersions(ctx context.Context, key string) (contents []string, _ error) {
+	for pages := s3.NewListObjectVersionsPaginator(c.sdk, &s3.ListObjectVersionsInput{Bucket: new(bucket), Prefix: &key}); pages.HasMorePages(); {
+		page, err := pages.NextPage(ctx, c.anyNode)
+		if err != nil {
+			return nil, fromS3(err)
+		}
+		for _, v := range page.Versions {
+			found, err := c.fetch(ctx, &s3.GetObjectInput{Bucket: new(bucket), Key: v.Key, VersionId: v.VersionId})
+			if contents = append(contents, found.data); err != nil {
+				return nil, err
+			}
+		}
+	}
+	slices.Reverse(contents)
+	return contents, nil
+}

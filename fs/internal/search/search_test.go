@@ -14,10 +14,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 )
@@ -25,10 +27,11 @@ import (
 var (
 	budget    = flag.Duration("budget", 0, "start worlds for this `TIME`")
 	fixedSeed = flag.Uint64("seed", 0, "run only the world of this `SEED`, again and again")
+	inOrder   = flag.Bool("in-order", false, "run the seeds from 1 on, and not random ones")
 	only      = flag.String("only", "", "give each world these `FEATURES`, separated by commas, and no others")
 	shrinkFor = flag.Duration("shrink", 5*time.Minute, "look for fewer features that show a finding for this `TIME`")
 	keepGoing = flag.Bool("keep-going", false, "spend the budget whatever is found, and shrink nothing")
-	keepIn    = flag.String("keep", "../../../bin/simulate", "save the histories and the log of each finding below this `DIR`")
+	keepIn    = flag.String("keep", "../../../bin/findings", "save the histories and the log of each finding below this `DIR`")
 	worldDir  = flag.String("world", "", "run one world in this process, and write its report to this `DIR`")
 )
 
@@ -65,11 +68,19 @@ func TestSearch(t *testing.T) {
 	start, sum := time.Now(), newSummary()
 	var mu sync.Mutex
 	var found []report
+	var started atomic.Uint64
 	var workers sync.WaitGroup
 	for range min(runtime.GOMAXPROCS(0), 1+int(*budget)) {
 		workers.Go(func() {
 			for more := true; more; {
-				r := spawn(t, cmp.Or(*fixedSeed, rand.Uint64N(1e12)+1), parseFeatures(*only), sum)
+				seed, features := cmp.Or(*fixedSeed, rand.Uint64N(1e12)+1), parseFeatures(*only)
+				if *inOrder {
+					seed = started.Add(1)
+				}
+				if *fixedSeed == 0 && features == nil {
+					features = sum.aim(seed)
+				}
+				r := spawn(t, seed, features, sum)
 				mu.Lock()
 				if len(r.Findings) > 0 {
 					found = append(found, r)
@@ -107,8 +118,10 @@ func spawn(t *testing.T, seed uint64, features []feature, sum *summary) report {
 		t.Error(err)
 	}
 	profile := filepath.Join(dir, "coverage")
-	child := exec.Command(os.Args[0], "-test.run=^TestSearch$", "-test.timeout=20m", "-world", dir, "-seed", fmt.Sprint(seed), "-only", joinFeatures(features))
-	if child.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400"); testing.CoverMode() != "" {
+	child := exec.Command(os.Args[0], "-test.run=^TestSearch$", "-test.timeout=5m", "-world", dir, "-seed", fmt.Sprint(seed), "-only", joinFeatures(features))
+	scratch := need.MemoryDir(t) // Badger's syncs are real
+	defer os.RemoveAll(scratch)
+	if child.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400", "TMPDIR="+scratch); testing.CoverMode() != "" {
 		child.Args = append(child.Args, "-test.coverprofile", profile)
 	}
 	output, failure := child.CombinedOutput()

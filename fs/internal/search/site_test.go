@@ -76,7 +76,7 @@ func (w *world) startSites() {
 	}
 	w.source.Store(w.startSite("a", nodes, quota, branch(rng)))
 	if w.adopts(mirrors) {
-		w.startSite("b", pick(rng, 1, 1, 3), quota, branch(rng))
+		w.startSite("b", pick(rng, 1, 1, 1, min(nodes, 3), 3), quota, branch(rng))
 		w.startMirror()
 	}
 	time.Sleep(2 * time.Second) // each node learns of the users by itself
@@ -93,7 +93,6 @@ func (w *world) startSite(name string, nodes int, quota api.Quota, rng *rand.Ran
 		s.timeline.begin(string(faultPoints), nil, harmless)
 	}
 	s.root = s.cluster.RootCredentials()
-	time.Sleep(2 * time.Second) // each node learns of the key by itself
 	s.admin, s.gateway = s.connect(sim.Net(w.t).Local.Env(), s.root, rng), s.newS3(sim.Net(w.t).Local, s.root, branch(rng))
 	s.tenant = s.addUser("tenant")
 	s.empty = s.countRecords()

@@ -98,19 +98,22 @@ func (s *summary) coverage(tree string) (run, all int) {
 	return run, all
 }
 
+// missingPairs returns the pairs that have not met, and how many can.
+func (s *summary) missingPairs() (missing []pair, possible int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := possiblePairs()
+	return slices.DeleteFunc(slices.Clone(all), func(p pair) bool { return s.pairs[p] }), len(all)
+}
+
 // describePairs names the pairs that have not met or, while those are many, the features that lack most.
 func (s *summary) describePairs() string {
 	const shown = 12
-	var missing []pair
-	features, lacks, possible := allFeatures(), map[feature]int{}, 0
-	for i, a := range features {
-		for _, b := range features[i+1:] {
-			if p := (pair{a, b}); canMeet(p) {
-				if possible++; !s.pairs[p] {
-					missing, lacks[a], lacks[b] = append(missing, p), lacks[a]+1, lacks[b]+1
-				}
-			}
-		}
+	missing, possible := s.missingPairs()
+	features, lacks := allFeatures(), map[feature]int{}
+	for _, p := range missing {
+		lacks[p[0]]++
+		lacks[p[1]]++
 	}
 	head := fmt.Sprintf("Pairs of features that never met: %d of %d", len(missing), possible)
 	if len(missing) <= 4*shown {
@@ -122,15 +125,4 @@ func (s *summary) describePairs() string {
 		worst = append(worst, fmt.Sprintf("%s (%d)", f, lacks[f]))
 	}
 	return fmt.Sprintf("%s, mostly with %s\n", head, strings.Join(worst, ", "))
-}
-
-// exclusions has the features that no world with another one uses.
-var exclusions = map[feature][]feature{
-	loneNode:   {spareNodes, erasureCodes},
-	tightQuota: {wideQuota},
-	tenants:    {movesBetweenBuckets},
-}
-
-func canMeet(p pair) bool {
-	return !slices.Contains(exclusions[p[0]], p[1]) && !slices.Contains(exclusions[p[1]], p[0])
 }

@@ -123,7 +123,8 @@ func (w *world) simulate(t *testing.T) {
 		operator.Wait()
 		clients.Wait()
 	}()
-	for i := range pick(w.rng("lanes"), 1, 1, 2, 2, 3) {
+	w.sites[0].startPinnedClients(working, &clients)
+	for i := range pick(w.rng("lanes"), 1, 1, 1, 1, 2, 2, 3) {
 		l := &lane{world: w, rng: w.rng(fmt.Sprint("lane ", i))}
 		w.lanes = append(w.lanes, l)
 		clients.Go(func() { l.run(working) })
@@ -159,6 +160,8 @@ func (w *world) disarmHooks() {
 	}
 }
 
+const ruleNoProgress = "clients make no progress beside a sick node"
+
 // requireProgress waits until each lane has had a whole turn after the faults were found.
 // That has no excuse for a failure.
 func (w *world) requireProgress() {
@@ -168,7 +171,10 @@ func (w *world) requireProgress() {
 	for _, l := range w.lanes {
 		before = append(before, l.finished.Load())
 	}
-	w.eventually("clients make no progress beside a sick node", func() error {
+	for _, s := range w.sites {
+		s.requireService()
+	}
+	w.eventually(ruleNoProgress, func() error {
 		for i, l := range w.lanes {
 			if l.finished.Load() < before[i]+2 {
 				return fmt.Errorf("lane %d has finished %d turns", i, l.finished.Load()-before[i])

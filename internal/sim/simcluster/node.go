@@ -168,6 +168,19 @@ func (n *Node) AwaitStart() error {
 	}
 }
 
+// HasFailed reports whether the process has ended because the node could not start.
+func (n *Node) HasFailed() bool {
+	if n.run == nil {
+		return false
+	}
+	select {
+	case <-n.run.opened:
+		return n.run.err != nil
+	default:
+		return false
+	}
+}
+
 // Store returns the running node behind the REST API, or nil until it has started.
 func (n *Node) Store() *replication.Node {
 	if n.run == nil {

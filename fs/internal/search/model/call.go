@@ -46,6 +46,9 @@ const (
 	Append    Op = "append"    // with O_APPEND
 	Increment Op = "increment" // under a lock, after reading Was
 
+	Unlock Op = "unlock" // a file that is only locked
+	Edit   Op = "edit"   // a Scratch file, of which no other client knows
+
 	Sync    Op = "fsync"    // the file Inode, which was found At
 	SyncDir Op = "fsyncdir" // Inode
 	SyncAll Op = "sync"
@@ -77,7 +80,7 @@ const AnyTime = 0
 
 // IsRead reports whether a call of this kind leaves all that clients see as it is.
 func (o Op) IsRead() bool {
-	return o == Lookup || o == List || o == Open || o == Read || o == Get || o == Scan || o == Audit
+	return o == Lookup || o == List || o == Open || o == Read || o == Get || o == Scan || o == Audit || o == Edit || o == Unlock
 }
 
 // IsSync reports whether it is a kind of fsync.

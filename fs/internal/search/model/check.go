@@ -92,20 +92,39 @@ func (h *History) Check(limit time.Duration) error {
 	noteAudits(all)
 	err := h.linearize(all, limit)
 	if v, ok := errors.AsType[*Violation](err); ok {
-		for _, s := range all {
-			s.nextAudit = nil
-		}
-		if h.linearize(all, limit) == nil {
-			v.Rule = "what a call has replaced is not among the versions"
-		}
+		return cmp.Or(h.diagnose(all, v, limit), v)
 	}
 	return err
+}
+
+// RuleAppliedButGone is that of a history which would fit if one change had taken effect despite its error.
+const RuleAppliedButGone = "a change that has taken effect has reported that its file is gone"
+
+// diagnose returns a more precise violation if the steps fit without one of the model's demands, or nil.
+func (h *History) diagnose(steps []*step, v *Violation, limit time.Duration) *Violation {
+	for _, s := range steps {
+		if s.fate != atOnce || s.Result != Gone || !s.Op.IsChange() || s.End == s.Start+1 { // it overlaps no other
+			continue
+		}
+		s.fate = unknown
+		err := h.linearize(steps, limit/10)
+		if s.fate = atOnce; err == nil {
+			return violation(RuleAppliedButGone, s.Call)
+		}
+	}
+	for _, s := range steps {
+		s.nextAudit = nil
+	}
+	if h.linearize(steps, limit) == nil {
+		return &Violation{"what a call has replaced is not among the versions", v.Detail}
+	}
+	return nil
 }
 
 func (h *History) stepsOf(c *Call) []*step {
 	s := &step{Call: c, Excuse: h.excuseAt(c.Client, c.Start), deadline: c.End}
 	switch r := c.Result; {
-	case c.Op == Reset && c.Tree == nil, c.Op.IsSync(), r == Blocked, r == Refused, r.IsUnknown() && c.Op.IsRead(), c.isOutdated(), h.overlapsReset(c):
+	case c.Op == Reset && c.Tree == nil, c.Op.IsSync(), c.Op == Edit, c.Op == Unlock, r == Blocked, r == Refused, r.IsUnknown() && c.Op.IsRead(), c.isOutdated(), h.overlapsReset(c):
 		s.fate = void
 	case r.IsUnknown():
 		s.fate, s.deadline = unknown, forever
@@ -146,6 +165,8 @@ func checkFailures(steps []*step) *Violation {
 		switch {
 		case s.Result == LostLocks && !s.LostLocks && !s.lost: // a write to a lost file gets the same error
 			return violation("a mount has lost its locks although it was not cut off", s.Call)
+		case s.Op == Edit && s.Result == Gone && !s.LostLocks:
+			return violation("an open file without a name is gone although its mount was not cut off", s.Call)
 		case s.Result == Failed && s.Op != SyncAll && !s.Failure && !s.lost:
 			return violation("a call has failed although the faults allow none to", s.Call)
 		}
@@ -186,9 +207,9 @@ func (t state) next(s *step) (states []any) {
 			if s.fate == queued {
 				after.applied = with(after.applied, s.Client, s.position+1)
 			}
-			states = append(states, after)
+			states = append(states, after.digested())
 		case s.fate == atOnce && got == s.Result:
-			states = append(states, before)
+			states = append(states, before.digested())
 		}
 	}
 	return states

@@ -94,3 +94,27 @@ func TestPointOfAMirrorShowsOneInstant(t *testing.T) {
 		}
 	}
 }
+
+func TestCounterAcceptsNoStaleSizeAndNoRepeatedAppend(t *testing.T) {
+	for size, fits := range []bool{false, true, true, false} {
+		var c Counter
+		if err := c.Begin(1)(1); err != nil {
+			t.Fatal(err)
+		}
+		c.Begin(1) // with an unknown outcome
+		if err := c.Begin(0)(int64(size)); (err == nil) != fits {
+			t.Errorf("a read of the size %d: %v", size, err)
+		}
+	}
+}
+
+func TestCheckNamesAChangeThatDeniesItsEffect(t *testing.T) {
+	h := &History{Clock: new(Clock)}
+	h.Record(&Call{Client: gateway, Op: Reset, Tree: treeWith("old")}, func() {})
+	h.Record(&Call{Client: mount, Op: Unlink, At: shared, Result: Gone}, func() {
+		h.Record(&Call{Client: gateway, Op: Get, Key: "a/f", Result: Gone}, func() {})
+	})
+	if v, ok := errors.AsType[*Violation](h.Check(time.Minute)); !ok || v.Rule != RuleAppliedButGone {
+		t.Errorf("got %v", v)
+	}
+}

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"hash/maphash"
 	"maps"
 	"slices"
 	"strings"
@@ -33,6 +34,8 @@ type state struct {
 	applied map[*Client]int
 	// over says that every call which must take effect has, so the others never do.
 	over bool
+	// digest tells most states apart quickly. Equal states have the same.
+	digest uint64
 }
 
 func with[K comparable, V any](m map[K]V, k K, v V) map[K]V {
@@ -49,8 +52,22 @@ func without[K comparable, V any](m map[K]V, k K) map[K]V {
 	return m
 }
 
+// digested returns the state with its digest. A sum does not depend on the order of a map.
+func (t state) digested() state {
+	t.digest = 0
+	for i, n := range t.nodes {
+		t.digest += maphash.Comparable(digestSeed, [...]int64{int64(i), int64(n.Number), int64(n.Mode), int64(len(n.Data)), n.changed})
+	}
+	for at, i := range t.names {
+		t.digest += maphash.Comparable(digestSeed, at) * uint64(i)
+	}
+	return t
+}
+
+var digestSeed = maphash.MakeSeed()
+
 func (t state) equal(other state) bool {
-	return t.over == other.over && maps.Equal(t.applied, other.applied) && maps.Equal(t.names, other.names) &&
+	return t.digest == other.digest && t.over == other.over && maps.Equal(t.applied, other.applied) && maps.Equal(t.names, other.names) &&
 		maps.Equal(t.nodes, other.nodes) && maps.Equal(t.held, other.held)
 }
 
