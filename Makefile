@@ -2,13 +2,13 @@
 
 GO      ?= go
 BUDGET  ?= 45m
-SEARCH  ?= integration/simulate fs/internal/client/simulate
+COVER   ?= ./replication/...,./fs/internal/...
 
 # The settings of `make build`, so that all targets share its compiled packages, in every clone.
 STATIC = CGO_ENABLED=$(if $(findstring -race,$(GOFLAGS)),1,0) GOFLAGS="-trimpath $(GOFLAGS)" $(GO)
 SOAK   = AWS_EC2_METADATA_DISABLED=true $(STATIC) run ./integration/internal/soak -budget $(BUDGET) $(if $(SEED),-seed $(SEED))
 
-.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem slowest failures full full-nemesis full-rest full-exercise search simulate simulate-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
+.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem slowest failures full full-nemesis full-rest full-exercise search search-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
 
 ## run: build, start a node on ./data, mount it at ./mnt, until Ctrl-C
 run: build
@@ -79,15 +79,11 @@ full-rest: go setup-ecosystem
 
 ## search: search worlds in which all features meet, for BUDGET; SEED and ONLY repeat one, and ARGS are flags
 search: go
-	@$(STATIC) test -vet=off -tags search -coverpkg=./replication/...,./fs/internal/... -c -o bin/search ./fs/internal/search
-	@bin/search -test.run='^TestSearch$$' -keep=bin/simulate -budget=$(BUDGET) $(if $(SEED),-seed=$(SEED)) $(if $(ONLY),-only=$(ONLY)) $(ARGS)
+	@GOGC=300 $(STATIC) test -vet=off -tags search $(if $(COVER),-coverpkg=$(COVER)) -c -o bin/search ./fs/internal/search
+	@bin/search -test.run='^TestSearch$$' -keep=bin/findings -budget=$(BUDGET) $(if $(SEED),-seed=$(SEED)) $(if $(ONLY),-only=$(ONLY)) $(ARGS)
 
-## simulate: search simulated clusters and clients for bugs, for BUDGET; SEARCH and SEED repeat one scenario
-simulate: go
-	@$(STATIC) test -vet=off -count=1 -timeout=0 -p 2 $(addprefix ./,$(SEARCH)) -v -budget=$(BUDGET) $(if $(SEED),-seed=$(SEED))
-
-## simulate-planted: plant bugs, and fail unless a search finds each within ten minutes
-simulate-planted: go
+## search-planted: plant bugs, and fail unless the search finds each within ten minutes
+search-planted: go
 	@$(STATIC) run ./integration/internal/planted
 
 ## cross: compile and vet what runs on macOS and Windows, for one architecture each
@@ -98,6 +94,7 @@ cross: go
 	@GOOS=windows GOARCH=amd64 $(STATIC) build -ldflags "-s -w" -o /dev/null ./cmd/bucketdb
 
 ## check: cross, formatting, vet, staticcheck, layering, and compatibility with the releases
+check: export GOGC ?= 300
 check: go
 	@$(MAKE) --no-print-directory -j2 check-format check-vet cross check-static check-gates
 check-format:

@@ -59,7 +59,7 @@ compile() {
   local imported
   imported=$("$go" list "${flags[@]}" -test -deps -f '{{if not .ForTest}}{{.ImportPath}}{{end}}' "$@" | grep -v '\.test$') || return
   mapfile -t imported <<<"$imported"
-  "$go" list "${flags[@]}" -export "${imported[@]}" >/dev/null
+  GOGC=300 "$go" list "${flags[@]}" -export "${imported[@]}" >/dev/null # the compiler collects less often
 }
 
 echo "Compiling. The first time takes several minutes."

@@ -114,8 +114,6 @@ var floors = map[string]int{
 	"replication/internal/mirror":         72,
 	"replication/internal/clients":        75,
 
-	"replication/internal/delegations/model": 0,
-
 	"fs/diskcache":          30,
 	"fs/internal/membuf":    0,
 	"fs/internal/procfs":    20,

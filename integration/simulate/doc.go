@@ -1,4 +1,3 @@
-// Package simulate is `make simulate`: a search for bugs in simulated clusters. Each seed chooses a
-// cluster, the clients' operations and a sequence of faults. Afterwards the history must be
-// linearizable, everything acknowledged must be there, and `cluster check` must find nothing.
+// Package simulate tests whole simulated clusters: their progress beside a sick node, the isolation of
+// their tenants, and how their work spreads.
 package simulate

@@ -1,4 +1,4 @@
-// Package workload is the random operations that the nemesis and the simulator send to a cluster,
+// Package workload is the random operations that the nemesis sends to a cluster,
 // and the record from which their results are checked.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
@@ -43,7 +43,6 @@ type Run struct {
 	T       testing.TB
 	History *linear.History
 
-	tolerated  []object.Kind
 	next       atomic.Int64
 	generation atomic.Int64
 
@@ -55,13 +54,14 @@ type Run struct {
 	failures map[string]int    // by kind
 }
 
-// NewRun starts a history. Errors of the tolerated kinds count as unknown outcomes, as the
-// transient ones do.
-func NewRun(t testing.TB, tolerated ...object.Kind) *Run {
+// transient are the kinds of errors that faults cause. They count as unknown outcomes.
+var transient = []object.Kind{object.KindUnavailable, object.KindTimeout, object.KindCanceled, object.KindOverload, object.KindConflict}
+
+// NewRun starts a history.
+func NewRun(t testing.TB) *Run {
 	return &Run{
 		T: t, History: linear.NewHistory(),
-		tolerated: append(tolerated, object.KindUnavailable, object.KindTimeout, object.KindCanceled, object.KindOverload, object.KindConflict),
-		values:    map[[32]byte]string{}, etags: map[string]string{},
+		values: map[[32]byte]string{}, etags: map[string]string{},
 		kept: map[string]string{}, tried: map[string]bool{}, failures: map[string]int{},
 	}
 }
@@ -142,7 +142,7 @@ func (r *Run) Outcome(what string, err error) linear.Output {
 		return linear.Output{Result: linear.Missing}
 	case kind == object.KindPrecondition:
 		return linear.Output{Result: linear.Refused}
-	case !slices.Contains(r.tolerated, kind):
+	case !slices.Contains(transient, kind):
 		r.T.Errorf("%s: %v (%s)", what, err, kind)
 	}
 	return linear.Output{Result: linear.Unknown}

@@ -6,22 +6,14 @@ type bug struct {
 	edits []edit
 	// symptom matches the finding that the bug must cause.
 	symptom string
-	// search is the package that must find it.
-	search string
 }
-
-const (
-	clusterSearch = "./integration/simulate"
-	clientSearch  = "./fs/internal/client/simulate"
-	wholeSearch   = "./fs/internal/search"
-)
 
 // edit replaces a piece of a file, which must occur once. In the new text, PLANTED is true only in the
 // runs that look for its bug, so that one build serves for all.
 type edit struct{ file, old, new string }
 
 const (
-	misfit     = "is not linearizable|was acknowledged|no order of the calls|not among the versions"
+	misfit     = "no order of the calls|not among the versions"
 	noProgress = "a call has failed|no progress|fails for good"
 )
 
@@ -30,43 +22,43 @@ var bugs = []bug{
 		"if err := l.active.file.Sync(opAppendSync); err != nil {",
 		"if PLANTED {\ngo l.active.file.Sync(opAppendSync)\n} else if err := l.active.file.Sync(opAppendSync); err != nil {"}},
 		// A node does not start if a power cut has damaged a part of its log that it took for synced.
-		misfit + "|has not started|does not start|" + noProgress, clusterSearch},
+		misfit + "|has not started|does not start|" + noProgress},
 	{"a lease that is too long", []edit{{"replication/group/lease.go",
 		"cmp.Or(g.cfg.leaseLength, leaseFor)", "cmp.Or(g.cfg.leaseLength, leaseFor)\nif PLANTED {\ng.lease.length = 4 * time.Second\n}"}},
-		misfit, clusterSearch},
+		misfit},
 	{"a chunk released too early", []edit{{"replication/namespace/extents.go",
 		"if rec.Refs > 1 {\n\t\trec.Refs--", "if rec.Refs > 2 || rec.Refs > 1 && !PLANTED {\n\t\trec.Refs--"}},
-		"was acknowledged|Kind:(missing-data|references)|is missing on all", clusterSearch},
+		"Kind:(missing-data|references)|is missing on all|deficit indexes"},
 
 	{"an unconditional queued unlink", []edit{{"fs/internal/metacache/defer_remove.go",
 		"Inode: api.ID(e.id), Seen: seen(e.attr)}", "Inode: api.ID(e.id), Seen: seen(map[bool]*object.Inode{false: e.attr, true: {}}[PLANTED])}"}},
-		misfit, clientSearch},
+		misfit + "|needs the ID and the state of its file"},
 	{"queued unlinks sent after a refusal", []edit{{"fs/internal/queue/send.go",
 		"refused || k.IsRemoval() {", "refused || k.IsRemoval() && !PLANTED {"}},
-		"has destroyed data after a refusal", clientSearch},
+		"has destroyed data after a refusal"},
 	{"a destructive call that ignores a refusal", []edit{{"fs/internal/queue/wait.go",
 		"if q.refusals != before || q.Losses.unreported() {", "if !PLANTED && (q.refusals != before || q.Losses.unreported()) {"}},
-		"has destroyed data after a refusal|" + misfit, clientSearch},
+		"has destroyed data after a refusal|" + misfit},
 	{"a loss reported to the wrong fsync", []edit{{"fs/internal/queue/losses.go",
 		"default:\n\t\t\tcontinue", "case PLANTED:\nflag = &call.fileSeen\ndefault:\ncontinue"}},
-		"an fsync reports the loss of an unrelated call", clientSearch},
+		"an fsync reports the loss of an unrelated call"},
 
 	{"a leader with a closed peer port stays", []edit{{"replication/internal/faults/verdict.go",
 		"var well []string", "if PLANTED {\nreturn nil\n}\nvar well []string"}},
-		noProgress, wholeSearch},
+		noProgress},
 	{"an outage costs a mount its locks", []edit{{"fs/internal/session/unsure.go",
 		"if len(locked) == 0 {\n\t\tthen := s.replace(l, false)", "if len(locked) == 0 || PLANTED {\nthen := s.replace(l, len(locked) > 0)"}},
-		"has lost its locks although", wholeSearch},
+		"has lost its locks although"},
 	{"a failback loses versions", []edit{{"replication/internal/mirror/settle.go",
 		"if s.note.Demoted != nil {", "if s.note.Demoted != nil && !PLANTED {"}},
-		"lost what its mirror does not carry", wholeSearch},
+		"lost what its mirror does not carry"},
 	{"a failback loses SSE-C objects", []edit{{"replication/internal/mirror/settle.go",
 		"if outcomes[i].unnamed && p.Old.SSE.Customer() {", "if outcomes[i].unnamed && p.Old.SSE.Customer() && !PLANTED {"}},
-		"lost what its mirror does not carry", wholeSearch},
+		"lost what its mirror does not carry"},
 	{"a mirror sticks on a point that fits", []edit{
 		{"replication/internal/mirror/space.go",
 			"return checkUsage(m, q, used, most)", "if PLANTED {\nmost = namespace.Usage{}\n}\nreturn checkUsage(m, q, used, most)"},
 		{"replication/internal/mirror/setback.go",
 			"m *record) (bool, error) {", "m *record) (bool, error) {\nif PLANTED {\nreturn false, nil\n}"}},
-		"a mirror does not catch up", wholeSearch},
+		"a mirror does not catch up"},
 }

@@ -1,11 +1,10 @@
-// Command planted is `make simulate-planted`. It plants bugs in the product, and fails unless a search
+// Command planted is `make search-planted`. It plants bugs in the product, and fails unless the search
 // finds each within a time budget. The bugs exist only in a build overlay; the working tree is not
 // changed.
 package main
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -24,30 +23,27 @@ const chosenBug = "BUCKETDB_PLANTED"
 func main() {
 	budget := flag.Duration("budget", 10*time.Minute, "search for each bug for at most this `TIME`")
 	only := flag.String("run", "", "look only for the bugs whose names match this `PATTERN`")
-	search := flag.String("search", "", "look for every bug with the search in this `PACKAGE`")
 	flag.Parse()
-	if err := findAll(regexp.MustCompile(*only), *search, *budget); err != nil {
+	if err := findAll(regexp.MustCompile(*only), *budget); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func findAll(only *regexp.Regexp, search string, budget time.Duration) (missed error) {
+func findAll(only *regexp.Regexp, budget time.Duration) (missed error) {
 	dir, err := os.MkdirTemp("", "bucketdb-planted-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
+	program, err := build(dir)
+	if err != nil {
+		return err
+	}
 	for _, b := range bugs {
-		if !only.MatchString(b.name) {
-			continue
+		if only.MatchString(b.name) {
+			missed = errors.Join(missed, b.find(program, budget))
 		}
-		b.search = cmp.Or(search, b.search)
-		program, err := build(dir, b.search)
-		if err != nil {
-			return err
-		}
-		missed = errors.Join(missed, b.find(program, budget))
 	}
 	return missed
 }
@@ -76,8 +72,8 @@ func plant(root string) (map[string][]byte, error) {
 	return files, nil
 }
 
-// build compiles a search with all bugs into dir, and returns the program.
-func build(dir, search string) (string, error) {
+// build compiles the search with all bugs into dir, and returns the program.
+func build(dir string) (string, error) {
 	files, err := plant(".")
 	replace := map[string]string{}
 	for name, source := range files {
@@ -89,7 +85,7 @@ func build(dir, search string) (string, error) {
 	if err := errors.Join(err, os.WriteFile(overlay, text, 0o600)); err != nil {
 		return "", err
 	}
-	compile := exec.Command("go", "test", "-vet=off", "-tags", "search", "-overlay", overlay, "-c", "-o", program, search)
+	compile := exec.Command("go", "test", "-vet=off", "-tags", "search", "-overlay", overlay, "-c", "-o", program, "./fs/internal/search")
 	compile.Stderr = os.Stderr
 	return program, compile.Run()
 }
@@ -98,10 +94,7 @@ func (b bug) find(program string, budget time.Duration) error {
 	start, symptom := time.Now(), regexp.MustCompile("(?m)^.*("+b.symptom+").*$")
 	// A finding of another kind ends a run too, and the search goes on for the rest of the time.
 	for left := budget; left > 0; left = budget - time.Since(start) {
-		search := exec.Command(program, "-test.run=^(TestSearch|TestClientsMatchTheModel)$", "-budget", left.String(), "-keep=bin/simulate")
-		if b.search == wholeSearch {
-			search.Args = append(search.Args, "-shrink=0")
-		}
+		search := exec.Command(program, "-test.run=^TestSearch$", "-budget", left.String(), "-keep=bin/findings", "-shrink=0")
 		search.Env = append(os.Environ(), chosenBug+"="+b.name)
 		out, err := search.CombinedOutput()
 		if found := symptom.Find(out); found != nil {

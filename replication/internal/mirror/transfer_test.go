@@ -220,48 +220,17 @@ func TestTargetShowsAPointAfterACrashAtEveryStep(t *testing.T) {
 	}
 }
 
-// TestSearch makes random changes, crashes nodes during their transfers, and now and then fails over.
-func TestSearch(t *testing.T) {
+// Its trees take shapes that those of make search do not, such as a file in the place of a directory.
+func TestRandomChangesArrive(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		c := changer{testrand.New(t)}
-		source, target := newPair(t, simcluster.Options{Nodes: 1 + 2*c.IntN(2), LargeDirectory: 4 * c.IntN(2)})
-		for _, s := range []*site{source, target} {
-			must(t, s.node().SetEncryption(t.Context(), bucket, c.IntN(3) == 0))
-			if c.IntN(3) == 0 {
-				must(t, s.node().SetVersioning(t.Context(), bucket, true))
-			}
-		}
-		plain := settings()
-		plain.AllowUnencrypted = true
-		add := func() {
-			simcluster.Eventually(t, "the mirror", func() error {
-				_, err := source.admin.SetMirror(t.Context(), bucket, plain)
-				return err
-			})
-		}
+		source, target := newPair(t, simcluster.Options{Nodes: 1, LargeDirectory: 4 * c.IntN(2)})
 		c.run(source, 60)
-		add()
+		source.addMirror()
 		for range need.Size(8, 40) {
 			source.awaitSent()
-			old := source.tree()
-			target.shows(old)
-			var stop *trap
-			target.link.whileClosed(func() { c.run(source, 1+c.IntN(40)); stop = target.link.stopAt(1 + c.Int64N(9)) })
-			now := source.tree()
-			stop.await(t, time.Duration(c.Int64N(int64(30*time.Millisecond))))
-			victim := []*site{source, target}[c.IntN(2)]
-			failover := c.IntN(4) == 0
-			target.link.closed.Store(failover)
-			victim.crash(victim.Nodes[c.IntN(len(victim.Nodes))])
-			close(stop.release)
-			if target.shows(old, now); failover {
-				target.promote()
-				target.link.closed.Store(false)
-				c.run(target, c.IntN(10))
-				source.demote()
-				source, target = target, source
-				add()
-			}
+			target.shows(source.tree())
+			target.link.whileClosed(func() { c.run(source, 1+c.IntN(40)) })
 		}
 		source.awaitSent()
 		target.shows(source.tree())

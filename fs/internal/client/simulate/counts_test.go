@@ -38,7 +38,7 @@ func TestTreesCostFewRequestsAndCommits(t *testing.T) {
 // A user of one bucket with a quota works in a split directory, which other clients have filled too.
 func TestSplitDirectoryCostsFewRequests(t *testing.T) {
 	sim.RunSerial(t, func(t *testing.T) {
-		s := &scenario{t: t, seed: 6, rng: rand.New(rand.NewPCG(6, 0))}
+		s := &scenario{t: t, quota: true, splits: true, rng: rand.New(rand.NewPCG(6, 0))}
 		s.startCluster()
 		s.split(s.root)
 		at := func(prefix string, i int) object.Spot { return object.Spot{Dir: s.root, Name: fmt.Sprint(prefix, i)} }
@@ -47,11 +47,7 @@ func TestSplitDirectoryCostsFewRequests(t *testing.T) {
 			_, _, err := s.admin.Make(t.Context(), s.root, at("other", i).Name, api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644})
 			must(t, err)
 		}
-		start := func(name string, writeback bool) *program {
-			m := s.mount(name, writeback, s.users[1])
-			m.history.Store(&history{})
-			return s.newProgram(m)
-		}
+		start := func(name string, writeback bool) *program { return s.newProgram(s.mount(name, writeback, s.users[1])) }
 		expect := func(p *program, name string, most int64, work func()) {
 			requests, commits := p.mount.requests.Load(), s.commits()
 			work()
@@ -62,7 +58,7 @@ func TestSplitDirectoryCostsFewRequests(t *testing.T) {
 			}
 		}
 		save := func(p *program, i int, prefix string) {
-			p.create(at("temporary", i), func(d descriptor) { d.write(opWrite, "text", false) })
+			p.create(at("temporary", i), func(d descriptor) { d.write("text", false) })
 			p.rename(at("temporary", i), at(prefix, i))
 		}
 		reread := func(p *program, want int) {
@@ -131,13 +127,13 @@ func (p *program) install(t *testing.T, top object.Spot, packages int) {
 	for i := range packages {
 		dir := mkdir(object.Spot{Dir: root, Name: fmt.Sprint(subdir, i)})
 		lib := mkdir(object.Spot{Dir: dir, Name: subdir})
-		p.make(opCreate, object.Spot{Dir: dir, Name: link}, api.NewNode{Type: api.Type(object.TypeSymlink), Mode: 0o777, Target: subdir})
+		p.make(object.Spot{Dir: dir, Name: link}, api.NewNode{Type: api.Type(object.TypeSymlink), Mode: 0o777, Target: subdir})
 		for _, at := range []object.Spot{{Dir: dir, Name: "0"}, {Dir: lib, Name: "0"}, {Dir: lib, Name: "1"}} {
 			files = append(files, p.createOpen(t, at))
 		}
 	}
 	for _, h := range files {
-		descriptor{process: p.process, handle: h, ino: h.File.ID}.write(opWrite, p.unique(), false)
+		descriptor{p, h}.write(h.File.ID.String(), false)
 		p.core.Release(h)
 	}
 }

@@ -34,13 +34,9 @@ func withRivals(t *testing.T, run func(t *testing.T, r *rivals)) {
 	for name, writeback := range map[string]bool{"default": false, "writeback": true} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunSerial(t, func(t *testing.T) {
-				r := &rivals{scenario: &scenario{t: t, seed: 1, rng: rand.New(rand.NewPCG(1, 0))}}
+				r := &rivals{scenario: &scenario{t: t, rng: rand.New(rand.NewPCG(1, 0))}}
 				r.startCluster()
-				start := func(name string) *program {
-					m := r.mount(name, writeback, r.users[0])
-					m.history.Store(&history{})
-					return r.newProgram(m)
-				}
+				start := func(name string) *program { return r.newProgram(r.mount(name, writeback, r.users[0])) }
 				r.holder, r.other = start("holder"), start("other")
 				defer r.holder.unmount()
 				defer r.other.unmount()
@@ -68,7 +64,7 @@ func (r *rivals) write(h *client.Handle, off int64, data string) error {
 }
 
 func (r *rivals) read(h *client.Handle) (string, error) {
-	return descriptor{process: r.holder.process, handle: h}.readAll()
+	return descriptor{r.holder, h}.readAll()
 }
 
 // closeFiles makes some files, the last of which a mount with Writeback has only queued.
@@ -76,7 +72,7 @@ func (r *rivals) closeFiles() (last string) {
 	r.holder.list(r.root)
 	for i := range 8 {
 		last = fmt.Sprint("closed", i)
-		r.holder.create(r.at(last), func(d descriptor) { d.write(opWrite, "closed", false) })
+		r.holder.create(r.at(last), func(d descriptor) { d.write("closed", false) })
 	}
 	must(r.t, r.holder.core.Cache.WithQueue(func(q *queue.Queue) error {
 		if r.holder.writeback && q.IsEmpty() {
@@ -223,7 +219,7 @@ func TestEndedSessionSendsNothingAndStopsWriters(t *testing.T) {
 		r.cutHolderOff()
 		must(t, r.write(r.data, 0, "stale"))
 		must(t, r.other.core.Lock(ctx, r.wanted, wholeLock, ctx))
-		r.other.open(r.at("data"), syscall.O_WRONLY, func(d descriptor) { d.write(opWrite, "newer", true) })
+		r.other.open(r.at("data"), syscall.O_WRONLY, func(d descriptor) { d.write("newer", true) })
 		removal := background(func() error { return core.Unlink(ctx, r.at("data")) })
 		time.Sleep(time.Second)
 		sim.Net(t).Heal()
@@ -346,7 +342,7 @@ func TestClosedFileIsDroppedWithTheSession(t *testing.T) {
 		r.cutHolderOff()
 		r.closeInOutage(r.data)
 		must(t, r.other.core.Lock(ctx, r.wanted, wholeLock, ctx))
-		r.other.open(r.at("data"), syscall.O_WRONLY, func(d descriptor) { d.write(opWrite, "newer", true) })
+		r.other.open(r.at("data"), syscall.O_WRONLY, func(d descriptor) { d.write("newer", true) })
 		sim.Net(t).Heal()
 		simcluster.Eventually(t, "the release", func() error {
 			if core.Files.Get(r.data.File.ID) != nil {

@@ -16,11 +16,10 @@ import (
 // onWriteback runs a program of a user of one bucket on a mount with --writeback.
 func onWriteback(t *testing.T, run func(t *testing.T, s *scenario, p *program)) {
 	sim.RunSerial(t, func(t *testing.T) {
-		s := &scenario{t: t, seed: 2, rng: rand.New(rand.NewPCG(2, 0))}
+		s := &scenario{t: t, quota: true, rng: rand.New(rand.NewPCG(2, 0))}
 		s.startCluster()
 		m := s.mount("tenant", true, s.users[1])
 		defer m.unmount()
-		m.history.Store(&history{})
 		p := s.newProgram(m)
 		p.list(s.root)
 		run(t, s, p)
