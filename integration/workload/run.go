@@ -43,6 +43,7 @@ type Run struct {
 	T       testing.TB
 	History *linear.History
 
+	tolerated  []object.Kind
 	next       atomic.Int64
 	generation atomic.Int64
 
@@ -54,14 +55,13 @@ type Run struct {
 	failures map[string]int    // by kind
 }
 
-// transient are the kinds of errors that faults cause. They count as unknown outcomes.
-var transient = []object.Kind{object.KindUnavailable, object.KindTimeout, object.KindCanceled, object.KindOverload, object.KindConflict}
-
-// NewRun starts a history.
-func NewRun(t testing.TB) *Run {
+// NewRun starts a history. Errors of the tolerated kinds count as unknown outcomes, as the
+// transient ones do.
+func NewRun(t testing.TB, tolerated ...object.Kind) *Run {
 	return &Run{
 		T: t, History: linear.NewHistory(),
-		values: map[[32]byte]string{}, etags: map[string]string{},
+		tolerated: append(tolerated, object.KindUnavailable, object.KindTimeout, object.KindCanceled, object.KindOverload, object.KindConflict),
+		values:    map[[32]byte]string{}, etags: map[string]string{},
 		kept: map[string]string{}, tried: map[string]bool{}, failures: map[string]int{},
 	}
 }
@@ -142,7 +142,7 @@ func (r *Run) Outcome(what string, err error) linear.Output {
 		return linear.Output{Result: linear.Missing}
 	case kind == object.KindPrecondition:
 		return linear.Output{Result: linear.Refused}
-	case !slices.Contains(transient, kind):
+	case !slices.Contains(r.tolerated, kind):
 		r.T.Errorf("%s: %v (%s)", what, err, kind)
 	}
 	return linear.Output{Result: linear.Unknown}
