@@ -127,3 +127,21 @@ func TestCopyOfAnUnchangedVersionIsNeverListed(t *testing.T) {
 		wantVersions(t, n, "k 2", "k 0")
 	})
 }
+
+func TestRefusedDeletionOfAVersionKeepsItsCopy(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := versionedNode(t), t.Context()
+		file := mustPut(t, n, "k", []byte("1")).Inode
+		root, err := n.Resolve(ctx, "box", "")
+		must(t, errors.Join(err, n.SetLocks(ctx, "box", Retention{})))
+		must(t, n.Snap(ctx, file.ID, root.ID, "k")) // the copy gets the file's first ID
+		mustPut(t, n, "k", []byte("2"))
+		page, err := n.Versions(ctx, "box", VersionOptions{})
+		must(t, errors.Join(err, n.Relock(ctx, file.ID, nil, new(true))))
+		if _, err := n.DeleteVersion(ctx, "box", "k", page.Versions[1].ID); err == nil {
+			t.Error("a version under a legal hold was deleted")
+		}
+		_, err = n.StatVersion(ctx, "box", "k", n.VersionOf(ctx, "box", file))
+		must(t, err)
+	})
+}

@@ -103,7 +103,7 @@ func (vs *Store) FindCopy(ctx context.Context, p *paths.Location, current *objec
 // DropWithCopy is Drop for a version that listings show. It first removes an equal copy, which the version
 // hides and which would take its place.
 func (vs *Store) DropWithCopy(ctx context.Context, mut coord.Mutation, root object.InodeID, key string, k *Noncurrent) error {
-	copied, err := vs.copyBehind(ctx, root, key, k)
+	copied, err := vs.copyBehind(ctx, mut, root, key, k)
 	if copied != nil {
 		err = types.IgnoreNotFound(vs.Drop(ctx, mut, root, key, copied.Name))
 	}
@@ -113,8 +113,9 @@ func (vs *Store) DropWithCopy(ctx context.Context, mut coord.Mutation, root obje
 	return vs.Drop(ctx, mut, root, key, k.Name)
 }
 
-// copyBehind returns the version before a noncurrent one if it is a copy of that, or nil.
-func (vs *Store) copyBehind(ctx context.Context, root object.InodeID, key string, k *Noncurrent) (older *Noncurrent, _ error) {
+// copyBehind returns the version before a noncurrent one if it is a copy of that, and no object lock
+// protects the original. Otherwise it returns nil.
+func (vs *Store) copyBehind(ctx context.Context, mut coord.Mutation, root object.InodeID, key string, k *Noncurrent) (older *Noncurrent, _ error) {
 	err := vs.eachNoncurrent(ctx, root, key, k.Name+"\x00", 1, func(next Noncurrent) bool {
 		older = &next
 		return false
@@ -127,7 +128,7 @@ func (vs *Store) copyBehind(ctx context.Context, root object.InodeID, key string
 		return nil, types.IgnoreStale(err)
 	}
 	original, err := vs.Coord.GetAttr(ctx, k.Inode)
-	if err != nil || !candidate.Copies(original) {
+	if err != nil || !candidate.Copies(original) || original.Retain.Holds(time.Now().UnixNano(), mut.BypassGovernance) {
 		return nil, types.IgnoreStale(err)
 	}
 	return older, nil
