@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -33,6 +34,8 @@ const (
 	auditBatch = 1024
 	// uploadsTimeout bounds that request.
 	uploadsTimeout = 5 * time.Second
+	// recordsPerChunk bounds the scan for a batch. An owner also has records of other nodes' chunks.
+	recordsPerChunk = 4
 	// incarnationOffset is where the random part of an upload ID ends. The remaining bytes are
 	// those of the uploading process's incarnation.
 	incarnationOffset = 10
@@ -145,7 +148,11 @@ func (au *Auditor) audit(ctx context.Context) error {
 			if more = errors.Is(err, errBatchFull); err != nil && !more {
 				return err
 			}
-			if err := au.auditChunks(ctx, owner, ids); err != nil {
+			suspects, err := au.withoutLive(ctx, owner, after, ids)
+			if err != nil {
+				return err
+			}
+			if err := au.auditChunks(ctx, owner, suspects); err != nil {
 				return err
 			}
 			if more {
@@ -154,6 +161,25 @@ func (au *Auditor) audit(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// withoutLive leaves out the chunks that one scan of their owner's records finds. The IDs follow after, in
+// order. Each of the rest costs two round trips if the owner is remote.
+func (au *Auditor) withoutLive(ctx context.Context, owner object.PartitionID, after object.ChunkID, ids []object.ChunkID) ([]object.ChunkID, error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	v, err := au.Coord.ScanView(ctx, owner)
+	if err != nil {
+		return nil, err
+	}
+	defer v.Close()
+	records, err := v.Chunks(after, recordsPerChunk*len(ids))
+	live := make(map[object.ChunkID]bool, len(records))
+	for _, r := range records {
+		live[r.ID] = true
+	}
+	return slices.DeleteFunc(slices.Clone(ids), func(id object.ChunkID) bool { return live[id] }), err
 }
 
 // auditChunks deletes the orphans among chunks of one owner.
