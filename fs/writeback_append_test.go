@@ -215,7 +215,8 @@ func TestPositionalChangeWaitsForAppendInFlight(t *testing.T) {
 			go func() { _, err := g.WriteAt([]byte("M"), 14); changed <- err }()
 			eventually(t, "the write waits for what is appended before it", func() bool { return fs.Draining(s) == 1 })
 			close(answer)
-			if err := <-synced; !object.IsKind(err, kind) {
+			// The waiting write may have given the append up before Sync reads the outcome.
+			if err := <-synced; !object.IsKind(err, kind) && (kind != object.KindUnavailable || !object.IsKind(err, object.KindIncomplete)) {
 				t.Fatalf("Sync: %v", err)
 			}
 			if err := <-changed; kind == object.KindNoSpace {

@@ -323,7 +323,8 @@ func (p *page) files() {
 	}
 
 	p.do(press("New folder"), write("field-name", "2026"), press("Create"), press("Actions for a note.txt"), press("Move…"),
-		write("field-folder", "2026/"), press("Move"), press("2026"), press("Actions for a note.txt"), press("Rename…"),
+		write("field-folder", "2026/"), press("Move"), until(`!document.querySelector('[aria-label="Actions for a note.txt"]')`),
+		press("2026"), press("Actions for a note.txt"), press("Rename…"),
 		write("field-name", "renamed.txt"), press("Rename"), until(`document.querySelector(".row a")?.innerText === "renamed.txt"`))
 	if o, err := p.client.Head(ctx, "photos", "2026/renamed.txt", api.Conditions{}); err != nil || o.Size != int64(len(small)) {
 		t.Errorf("%+v, %v", o, err)
