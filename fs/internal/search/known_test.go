@@ -24,6 +24,8 @@ var knownFaults = []knownFault{
 		ruleVersionMissing, "", "delete-version"},
 	{"a restricted user's retry is authorized before it is replayed, and fails if its directory is gone by then",
 		model.RuleAppliedButGone, "that this user cannot read", tenants},
+	{"a listing validates its names, but not the attributes of files that change meanwhile",
+		model.RuleMixedSizes, "", taskScan},
 }
 
 // takeKnown removes the findings of known faults from a report, and names those.

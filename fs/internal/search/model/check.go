@@ -47,6 +47,7 @@ type step struct {
 	// stamp is its start if a queued call that had returned by then may still take effect, and otherwise 0.
 	stamp     int64
 	nextAudit *Tree // see noteAudits
+	anySizes  bool  // see RuleMixedSizes
 }
 
 // Violation is a contradiction between a history and the manual.
@@ -100,6 +101,9 @@ func (h *History) Check(limit time.Duration) error {
 // RuleAppliedButGone is that of a history which would fit if one change had taken effect despite its error.
 const RuleAppliedButGone = "a change that has taken effect has reported that its file is gone"
 
+// RuleMixedSizes is that of a history which would fit without the sizes in listings that overlap other calls.
+const RuleMixedSizes = "a page has the keys of one instant, and sizes of others"
+
 // diagnose returns a more precise violation if the steps fit without one of the model's demands, or nil.
 func (h *History) diagnose(steps []*step, v *Violation, limit time.Duration) *Violation {
 	for _, s := range steps {
@@ -117,6 +121,13 @@ func (h *History) diagnose(steps []*step, v *Violation, limit time.Duration) *Vi
 	}
 	if h.linearize(steps, limit) == nil {
 		return &Violation{"what a call has replaced is not among the versions", v.Detail}
+	}
+	noteAudits(steps)
+	for _, s := range steps {
+		s.anySizes = s.End > s.Start+1
+	}
+	if h.linearize(steps, limit) == nil {
+		return &Violation{RuleMixedSizes, v.Detail}
 	}
 	return nil
 }

@@ -81,5 +81,5 @@ func (t *state) scan(s *step) Result {
 	if s.More {
 		want = want[:min(len(want), len(s.Sizes))]
 	}
-	return successIf(slices.Equal(want, s.Sizes))
+	return successIf(slices.EqualFunc(want, s.Sizes, func(a, b Size) bool { return a == b || s.anySizes && a.Key == b.Key }))
 }
