@@ -61,7 +61,7 @@ func TestRefusedAppendIsSentAgain(t *testing.T) {
 }
 
 // An append whose token the cluster may have forgotten is not repeated. The next durability call
-// reports it once; stat does not consume the error.
+// reports it once, and after a close so does Sync; stat does not consume the error.
 func TestLostAppendIsReported(t *testing.T) {
 	for name, report := range map[string]func(*os.File, *fs.Server) error{
 		"fsync": func(f *os.File, _ *fs.Server) error { return f.Sync() },
@@ -80,8 +80,18 @@ func TestLostAppendIsReported(t *testing.T) {
 			if err := report(f, s); err == nil {
 				t.Fatalf("no error, and the cluster holds %q", content(t, fake, "log"))
 			}
+			if name == "close" {
+				wantLossReported(t, s)
+			}
 			ok(t, s.Sync(t.Context()))
 		})
+	}
+}
+
+func wantLossReported(t *testing.T, s *fs.Server) {
+	t.Helper()
+	if s.Sync(t.Context()) == nil {
+		t.Error("Sync does not report the loss")
 	}
 }
 

@@ -84,7 +84,7 @@ func failingAmidChanges(t testing.TB, fake *fstest.Fake, kind object.Kind) func(
 func TestChildExitDoesNotConsumeAppendError(t *testing.T) {
 	for name, ends := range map[string]func(*os.File) error{"fsync": (*os.File).Sync, "close": (*os.File).Close} {
 		t.Run(name, func(t *testing.T) {
-			dir, fake, _ := mount(t, losesAppends)
+			dir, fake, s := mount(t, losesAppends)
 			fake.SetBefore(failingAmidChanges(t, fake, object.KindUnavailable))
 			fake.Calls()
 			f := appendTo(t, dir, "line\n")
@@ -95,6 +95,9 @@ func TestChildExitDoesNotConsumeAppendError(t *testing.T) {
 			ok(t, c.Run())
 			if err := ends(f); err == nil {
 				t.Errorf("%s succeeded, the cluster holds %q", name, content(t, fake, "log"))
+			}
+			if name == "close" {
+				wantLossReported(t, s)
 			}
 		})
 	}

@@ -224,6 +224,8 @@ func TestPositionalChangeWaitsForAppendInFlight(t *testing.T) {
 				ok(t, g.Sync())
 			} else if !errors.Is(err, syscall.EIO) {
 				t.Fatalf("the write after a lost append: %v", err)
+			} else if err := f.Sync(); !errors.Is(err, syscall.EIO) {
+				t.Fatalf("fsync of the lost append: %v", err)
 			}
 			if got := content(t, fake, "log"); got != want {
 				t.Fatalf("%q, want %q", got, want)

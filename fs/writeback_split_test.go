@@ -97,6 +97,7 @@ func TestA413ForEverySizeIsAnError(t *testing.T) {
 	if got := content(t, proxy.Fake, "f"); got != "old" {
 		t.Errorf("the cluster has %d bytes instead of the old content", len(got))
 	}
+	wantLossReported(t, s)
 }
 
 func TestSplitWriteSurvivesARefusedPart(t *testing.T) {

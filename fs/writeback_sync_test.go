@@ -151,7 +151,7 @@ func testUnmountReportsLoss(t *testing.T, statements string) {
 	}
 }
 
-func TestLossThatCloseReportedIsNotReportedAgain(t *testing.T) {
+func TestLossThatOnlyCloseReportedIsReportedOnceMore(t *testing.T) {
 	dir, fake, s := mount(t, slowWriteback)
 	locked, other := openFile(t, dir+"/locked"), openFile(t, dir+"/other")
 	ok(t, flockNow(locked, syscall.LOCK_EX))
@@ -163,7 +163,32 @@ func TestLossThatCloseReportedIsNotReportedAgain(t *testing.T) {
 		t.Errorf("close: %v", err)
 	}
 	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 1 })
+	wantLossReported(t, s)
 	ok(t, s.Sync(t.Context()))
+}
+
+func TestLossThatFsyncReportedIsNotReportedAgain(t *testing.T) {
+	dir, fake, s := mount(t, slowWriteback)
+	f := openFile(t, dir+"/f")
+	_, err := f.WriteString("refused")
+	ok(t, err)
+	fake.SetBefore(failing("write", object.KindPermission))
+	if synced, closed := f.Sync(), f.Close(); synced == nil || closed == nil {
+		t.Errorf("fsync returns %v, and close %v", synced, closed)
+	}
+	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
+	ok(t, s.Sync(t.Context()))
+}
+
+// A shell ignores the result of its own close.
+func TestSyncFailsOnceAfterALostRedirection(t *testing.T) {
+	dir, fake, s := mount(t, slowWriteback)
+	fake.SetBefore(failing("write", object.KindPermission))
+	ok(t, exec.Command("sh", "-c", `echo text >"$0"/f; true`, dir).Run())
+	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
+	if first, second := syncFrom(t, dir), syncFrom(t, dir); first || !second {
+		t.Errorf("the first sync succeeds: %v; the second: %v", first, second)
+	}
 }
 
 func TestFsyncOfTheRootKeepsPagesThatAreNotMapped(t *testing.T) {

@@ -45,8 +45,8 @@ func (c *Client) SyncDir(caller context.Context, d *Dir) error {
 	return c.reportLostCalls(d.ino, 0, &d.callsSeen)
 }
 
-// SyncRoot is SyncDir, and also flushes every file. Its caller may ignore the result, so it clears no
-// report of SyncAll. If own is not nil, only the errors of those files are returned.
+// SyncRoot is SyncDir, and also flushes every file. Its caller may ignore the result, so SyncAll
+// still reports what no close has. If own is not nil, only the errors of those files are returned.
 func (c *Client) SyncRoot(caller context.Context, d *Dir, own map[*content.File]bool) error {
 	ctx, stop := c.Ops.Wait(caller)
 	defer stop()

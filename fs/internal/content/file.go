@@ -62,9 +62,9 @@ type File struct {
 	uncovered  bool // the reservation may lack bytes that overwrite
 	handles    []*Handle
 	writers    int
-	unclosed   int  // writers with no descriptor closed yet, whose close will flush
-	reported   bool // a program has seen an error from close or fsync since the last write
-	mapped     bool // written through a mapping
+	unclosed   int      // writers with no descriptor closed yet, whose close will flush
+	reported   reporter // of an error since the last write
+	mapped     bool     // written through a mapping
 	dirty      *dirty.Layer
 	dirtyAt    time.Time    // when the flush timer started
 	flushing   *dirty.Layer // being sent; not modified meanwhile
@@ -77,7 +77,7 @@ type File struct {
 	lost         error  // the cause of the latest loss of changes that will not be retried
 	losses       uint64 // counts such losses; each handle tracks how many it has reported
 	lossesAtOpen uint64 // the initial lossesSeen of a new handle
-	lossesSeen   uint64 // losses that a program, Sync or an unmount is known to have seen
+	lossesSeen   uint64 // losses that an fsync or SyncAll has reported
 	// staleMappings is nonzero while mapped pages may have been written under locks that are lost.
 	staleMappings int
 
@@ -146,11 +146,11 @@ func (t *Table) close(h *Handle, flushErr error) (lost *dirty.Layer, closed bool
 	}
 	t.references.Remove(fl.ID)
 	switch {
-	case fl.reported:
+	case fl.reported == byFsync:
 	case fl.isDirty():
-		t.dropped.add(flushErr)
+		t.dropped.add(flushErr, fl.reported)
 	case fl.losses > fl.lossesSeen:
-		t.dropped.add(fl.lost)
+		t.dropped.add(fl.lost, fl.reported)
 	}
 	if fl.unresolved != nil && fl.inFlight == nil {
 		t.memory.Release(fl.requeue(fl.unresolved))

@@ -1,6 +1,7 @@
 package content
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -123,34 +124,39 @@ func (w *Writer) FailFill(ino object.InodeID, why error) {
 }
 
 // NoteLoss records a lost change for the next SyncAll.
-func (t *Table) NoteLoss(cause error) { t.dropped.add(cause) }
+func (t *Table) NoteLoss(cause error) { t.dropped.add(cause, byNoCall) }
 
-// droppedFiles counts files whose changes were dropped although no close or fsync had reported an
-// error for them. It is safe for concurrent use; its lock is taken last.
+// droppedFiles counts files whose changes were dropped although no fsync had reported an error for
+// them. It is safe for concurrent use; its lock is taken last.
 type droppedFiles struct {
-	mu    sync.Mutex
-	count int
-	cause error // of the first
-}
-
-func (d *droppedFiles) add(cause error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.count++; d.count == 1 {
-		d.cause = cause
+	mu sync.Mutex
+	// by has the files that no call has reported, and those whose close has.
+	by [byFsync]struct {
+		count int
+		cause error // of the first
 	}
 }
 
-// report returns an error for the files dropped since the count was last reset, or nil.
+func (d *droppedFiles) add(cause error, call reporter) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.by[call].count++; d.by[call].count == 1 {
+		d.by[call].cause = cause
+	}
+}
+
+// report returns an error for the dropped files, or nil. It forgets those whose close has failed, or one
+// refused copy would fail every later sync of the mount. With reset it forgets all.
 func (d *droppedFiles) report(reset bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.count == 0 {
+	unreported, closed := d.by[byNoCall], d.by[byClose]
+	if clear(d.by[byClose:]); reset {
+		clear(d.by[:])
+	}
+	if unreported.count+closed.count == 0 {
 		return nil
 	}
-	err := fmt.Errorf("changes to %d closed file(s) could not be stored and are lost; the mount's log lists them: %w", d.count, d.cause)
-	if reset {
-		d.count, d.cause = 0, nil
-	}
-	return err
+	return fmt.Errorf("changes to %d closed file(s) could not be stored and are lost; the mount's log lists them: %w",
+		unreported.count+closed.count, cmp.Or(unreported.cause, closed.cause))
 }

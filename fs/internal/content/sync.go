@@ -37,7 +37,7 @@ func (w *Writer) CheckChange(h *Handle) error {
 func (w *Writer) Close(caller context.Context, who op.Caller, h *Handle) error {
 	seen := h.noteClose()
 	if err := w.Check(h); err != nil {
-		h.File.noteReported(who)
+		h.File.noteReported(who, byClose)
 		return err
 	}
 	if !h.Writable {
@@ -45,7 +45,7 @@ func (w *Writer) Close(caller context.Context, who op.Caller, h *Handle) error {
 	}
 	// A child that inherited the descriptor also flushes when it exits, and ignores the result. So
 	// this works on a copy of lossesSeen.
-	err := w.commit(caller, who, h.File, &seen, false)
+	err := w.commit(caller, who, h.File, &seen, byClose)
 	w.Files.noteOverdue(h.File, err)
 	return err
 }
@@ -63,23 +63,23 @@ func (h *Handle) noteClose() (lossesSeen uint64) {
 // Sync makes a file's content and attributes durable.
 func (w *Writer) Sync(caller context.Context, who op.Caller, h *Handle) error {
 	if err := w.Check(h); err != nil {
-		h.File.noteReported(who)
+		h.File.noteReported(who, byFsync)
 		return err
 	}
-	return w.commit(caller, who, h.File, &h.lossesSeen, true)
+	return w.commit(caller, who, h.File, &h.lossesSeen, byFsync)
 }
 
-// commit flushes a file, and with durable also waits for the queue.
-func (w *Writer) commit(caller context.Context, who op.Caller, fl *File, seen *uint64, durable bool) error {
+// commit flushes a file, and for an fsync also waits for the queue.
+func (w *Writer) commit(caller context.Context, who op.Caller, fl *File, seen *uint64, call reporter) error {
 	ctx, stop := w.Ops.Wait(caller)
 	defer stop()
 	err := w.flushAndReport(ctx, fl, seen)
-	if err == nil && durable {
+	if err == nil && call == byFsync {
 		err = w.Pipeline.Drain(ctx)
 		err = cmp.Or(fl.takeLoss(seen), err) // its queued create may have failed meanwhile
 	}
 	if err != nil && ctx.Err() == nil {
-		fl.noteReported(who)
+		fl.noteReported(who, call)
 	}
 	return err
 }
@@ -106,16 +106,29 @@ func (fl *File) takeLoss(seen *uint64) error {
 	return nil
 }
 
-// noteReported records that a call returns an error, if the program is sure to see it. An error says
+// reporter is the call that has returned a file's error. Many programs ignore the result of close, as
+// shells do after a redirection, so only an fsync is the last report.
+type reporter uint8
+
+const (
+	byNoCall reporter = iota
+	byClose
+	byFsync
+)
+
+// noteReported records that a call returns an error, if that is sure to reach the program. An error says
 // nothing to the other processes that share a mapping.
-func (fl *File) noteReported(who op.Caller) {
+func (fl *File) noteReported(who op.Caller, call reporter) {
 	if !who.SeesErrors() {
 		return
 	}
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	if !fl.mapped {
-		fl.reported, fl.lossesSeen = true, fl.losses
+	if fl.mapped {
+		return
+	}
+	if fl.reported = max(fl.reported, call); call == byFsync {
+		fl.lossesSeen = fl.losses
 	}
 }
 
@@ -179,8 +192,8 @@ func (w *Writer) FlushMapped(fl *File, limit time.Duration) error {
 	}
 }
 
-// SyncFiles is SyncAll for a caller that may ignore the result, so it clears no report. If own is
-// not nil, only the errors of those files are returned.
+// SyncFiles is SyncAll for a caller that may ignore the result, so it clears the report only of what a
+// close has reported too. If own is not nil, only the errors of those files are returned.
 func (w *Writer) SyncFiles(ctx context.Context, own map[*File]bool) error {
 	err := w.eachFile(func(fl *File) error {
 		err := w.Flush(ctx, fl)
@@ -207,7 +220,7 @@ func (w *Writer) reportDropped(reset bool) error {
 }
 
 // SyncAll sends the changes of all files. It also reports, once, changes that were dropped
-// without any program getting an error.
+// without an fsync reporting that.
 func (w *Writer) SyncAll(ctx context.Context) error {
 	err := w.eachFile(func(fl *File) error { return w.flushAndReport(ctx, fl, &fl.lossesSeen) })
 	if err = errors.Join(err, w.Pipeline.Drain(ctx)); ctx.Err() != nil {

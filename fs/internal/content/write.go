@@ -82,7 +82,7 @@ func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written
 		return out, syscall.EFBIG
 	}
 	out.ModeChanged = in.KillSuid != nil && w.killSuid(fl, in.KillSuid)
-	fl.mapped, fl.reported = fl.mapped || in.Mapped, false
+	fl.mapped, fl.reported = fl.mapped || in.Mapped, byNoCall
 	out.AfterClose = in.Mapped && fl.unclosed == 0
 	parts := [2]dirty.Span{{From: out.Off, To: out.Off + length}}
 	if in.Admit != nil {
