@@ -61,13 +61,16 @@ func (k *kept) Settle(ctx context.Context, _ object.InodeID) (*object.Inode, int
 
 // once carries out a change of a file, unless its token has a result already.
 func (f *Fake) once(ctx context.Context, op string, ino object.InodeID, do func(n *object.Inode) (at int64, err error)) (*object.Inode, int64, error) {
-	n, unlock, err := f.get(ctx, op, ino)
-	if err != nil {
-		return nil, 0, err
-	}
 	k, _ := ctx.Value(keptKey{}).(*kept)
 	if k == nil {
 		k = &kept{f: f}
+	}
+	n, unlock, err := f.get(ctx, op, ino)
+	if err != nil {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		k.unheard = k.unheard || object.IsKind(err, object.KindUnavailable) // a client cannot tell how far it got
+		return nil, 0, err
 	}
 	if !k.settled {
 		k.settled = true

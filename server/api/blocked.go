@@ -144,6 +144,10 @@ func watchDial(dial inject.DialFunc) inject.DialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
 		if err != nil {
+			return nil, dialError{err}
+		}
+		if err := checkRetry(ctx); err != nil {
+			conn.Close()
 			return nil, err
 		}
 		return &watchedConn{Conn: socket.Wrap(conn), closed: make(chan struct{}), buffers: buffers}, nil

@@ -169,9 +169,9 @@ func newTransport(o ClientOptions) *http.Transport {
 // happened, or whose token makes a second one harmless, is repeated: connection
 // errors and the kinds Unavailable, Overload and Timeout, with jittered
 // back-off. A request whose body was partly read and cannot be read again (no
-// io.Seeker) is not repeated. Errors are *object.Error; their cause is a
-// *Problem where the server sent one. A span of OpenTelemetry that a call's context
-// has goes along (traceparent).
+// io.Seeker) is not repeated, nor is an append or an exchange after RetryLimit. Errors are
+// *object.Error; their cause is a *Problem where the server sent one. A span of
+// OpenTelemetry that a call's context has goes along (traceparent).
 //
 // Only a node's own response counts as a success or says anything about an object. A 200, 404 or
 // redirect from a proxy or another server is KindUnavailable.
@@ -260,6 +260,9 @@ type call struct {
 	stream   bool // its answer has no end: the idle timeout is the caller's
 	once     bool // it is not repeated
 	anyState bool // a node answers it even before it knows its cluster
+
+	cumulative bool      // it is an append or an exchange; see RetryLimit
+	riskedAt   time.Time // when its first attempt that may have been applied began
 
 	since string // the first release that has its route, if older endpoints are to be passed over
 	older []int  // the endpoints that lack it

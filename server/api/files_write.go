@@ -22,6 +22,7 @@ func (c *Client) Write(ctx context.Context, ino object.InodeID, off int64, body 
 		q.Set("truncate", "")
 	}
 	k := inodeCall("write", "PUT", ino, "/content", q)
+	k.cumulative = o.Append
 	if err := o.stamp(k, body); err != nil {
 		return nil, 0, err
 	}

@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"context"
+	"errors"
 	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -77,6 +78,8 @@ func (k *Kept) Settle(ctx context.Context, ino object.InodeID) (n *object.Inode,
 func (k *Kept) note(err error) {
 	switch object.KindOf(err) {
 	case object.KindUnavailable, object.KindTimeout, object.KindInternal, object.KindCanceled:
-		k.unheard.Store(err != nil || k.unheard.Load())
+		if err != nil && !errors.As(err, new(dialError)) {
+			k.unheard.Store(true)
+		}
 	}
 }

@@ -200,7 +200,7 @@ func (c *Client) verb(ctx context.Context, verb, bucket, key string, to Target, 
 		return err
 	}
 	cond.stamp(k)
-	k.slow, k.byKey = verb == "copy", false
+	k.slow, k.byKey, k.cumulative = verb == "copy", false, to.Exchange
 	return c.doJSON(ctx, k, out)
 }
 

@@ -41,7 +41,7 @@ func (c *Client) RenameAndStat(ctx context.Context, from, to object.Spot, f Rena
 }
 
 func renameCall(from, to object.Spot, f RenameFlags) (*call, error) {
-	k := &call{op: "rename", key: from.Name, method: "POST", path: "/fs/dirs/" + from.Dir.String() + "/rename", mutation: true}
+	k := &call{op: "rename", key: from.Name, method: "POST", path: "/fs/dirs/" + from.Dir.String() + "/rename", mutation: true, cumulative: f.Exchange}
 	req := RenameRequest{Name: Name(from.Name), NewDir: ID(to.Dir), NewName: Name(to.Name), NoReplace: f.NoReplace, Exchange: f.Exchange}
 	if !f.Whiteout {
 		return k.withJSON(req)

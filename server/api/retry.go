@@ -60,6 +60,9 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 			c.noteAnswer(k.node, resp)
 			return resp, nil
 		}
+		if errors.Is(err, ErrRetryLimit) {
+			return nil, k.fail(err)
+		}
 		if unanswered(err) && !errors.Is(ctx.Err(), context.Canceled) {
 			// Other calls need not find out by themselves that this node is silent.
 			c.nodes.failed(k.node)
@@ -146,6 +149,12 @@ func (c *Client) attemptWithToken(ctx context.Context, k *call, p *payload, kept
 	}
 	if k.header == nil {
 		k.header = http.Header{}
+	}
+	if k.cumulative {
+		ctx = c.limitRetry(ctx, k, kept)
+		if err := checkRetry(ctx); err != nil {
+			return nil, err
+		}
 	}
 	kept.s.stamp(k.header, kept.seq, kept.sent.Swap(true))
 	resp, err = c.attempt(ctx, k, k.node, p)

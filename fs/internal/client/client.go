@@ -77,9 +77,6 @@ type Options struct {
 // responseWait is the default of Options.ResponseWait.
 const responseWait = 300 * time.Millisecond
 
-// tokenLife is the default of Options.TokenLife. The cluster forgets a session after 24 idle hours.
-const tokenLife = 12 * time.Hour
-
 // Client is one client of a cluster. It is safe for concurrent use.
 //
 // Each call takes the context of its caller, which only says when that stops waiting. The client adds
@@ -156,7 +153,7 @@ func New(t Target, o Options) *Client {
 	c.Files = content.NewTable(c.Inodes, c.references, o.MemoryBytes/2)
 	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
 		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
-		TokenLife: cmp.Or(o.TokenLife, simhook.Size(simhook.SessionIdle, 2*tokenLife)/2)})
+		TokenLife: cmp.Or(o.TokenLife, simhook.Size(simhook.SessionIdle, 2*api.RetryLimit)/2)})
 	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
 		Cache: c.Cache, Budget: readahead.NewBudget(o.MemoryBytes / 2), Disk: o.Disk})
 	c.locks = locks.New(locks.Options{Pipeline: c.pipeline, Backend: b, Ops: c.Ops, Session: c.session, Writer: c.Writer, Log: o.Log,

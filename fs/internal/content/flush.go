@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/fs/internal/space"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -98,6 +99,9 @@ func (w *Writer) flush(ctx context.Context, fl *File) error {
 			return err
 		}
 		if ours && object.IsKind(job.err, object.KindNoSpace) && w.Space.AwaitReclaim(ctx, since) {
+			continue
+		}
+		if ours && errors.Is(job.err, api.ErrRetryLimit) { // the next job resolves the append
 			continue
 		}
 		// Unless the session had locks, the next one sends the changes.

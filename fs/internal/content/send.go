@@ -40,8 +40,10 @@ type sender struct {
 // Repeating it could append twice, or truncate what other clients have appended since.
 type indeterminate struct {
 	token cluster.Kept
-	done  *bool     // the sender's flag to set if it happened
-	since time.Time // by the wall clock, which counts suspension
+	done  *bool // the sender's flag to set if it happened
+	// since is when it was first sent, by the wall clock, which counts suspension. It is zero if no
+	// attempt has reached a node.
+	since time.Time
 	// An append has this part of an extent, in offsets of the layer. Otherwise part is empty.
 	extent int
 	part   dirty.Span
@@ -180,11 +182,15 @@ func (s *sender) sendOnce(done *bool, send func(ctx context.Context) error) erro
 	if err != nil {
 		return err
 	}
+	since := time.Now().Round(0)
 	err = send(ctx)
+	if cluster.IsOutage(err) && !token.Unheard() {
+		since = time.Time{}
+	}
 	// Evaluated at apply time, so it covers earlier attempts too.
 	refused := object.IsKind(err, object.KindPrecondition)
 	if err != nil && !refused && (cluster.OutcomeUnknown(err) || token.Unheard()) {
-		s.pending = &indeterminate{token: token, done: done, since: time.Now().Round(0)}
+		s.pending = &indeterminate{token: token, done: done, since: since}
 		return err
 	}
 	token.Done()
@@ -202,7 +208,7 @@ func (s *sender) resolve() error {
 		return err
 	}
 	p, forgotten := s.pending, false
-	if !happened && !p.part.Empty() && time.Since(p.since) > s.w.TokenLife {
+	if !happened && !p.part.Empty() && !p.since.IsZero() && time.Since(p.since) > s.w.TokenLife {
 		if forgotten, err = s.hasChanged(ctx); err != nil {
 			return err
 		}

@@ -39,6 +39,8 @@ type mount struct {
 	unheard  atomic.Bool  // the renewals of its session fail
 	refusing atomic.Bool  // its requests for a file's content fail
 	spoiling atomic.Bool  // batches are malformed, so that the cluster refuses them
+	// forgotten gives its changes tokens that the cluster does not know, as after a day without contact.
+	forgotten atomic.Bool
 
 	mu    sync.Mutex // guards names
 	names map[object.InodeID]object.Spot
@@ -68,6 +70,9 @@ func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mou
 		if m.refusing.Load() && path.Base(r.URL.Path) == "content" {
 			return object.Errorf(object.KindUnavailable, "the request is lost")
 		}
+		if m.forgotten.Load() && r.Header.Get(api.HeaderSession) != "" {
+			r.Header.Set(api.HeaderSession, object.ClientID{1}.String())
+		}
 		return sign(r)
 	}
 	var err error
@@ -78,7 +83,7 @@ func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mou
 	m.core = client.New(target, client.Options{
 		Frontend: m, Log: log, Clock: m.host.BootClock,
 		Writeback: writeback, MemoryBytes: 64 << 20, CacheTTL: time.Second, OpTimeout: opTimeout, HoldRenew: 10 * time.Second,
-		WritebackDelay: 5 * time.Second, OverwriteDelay: sim.MaxDuration,
+		WritebackDelay: 5 * time.Second, OverwriteDelay: sim.MaxDuration, TokenLife: s.tokenLife,
 	})
 	m.core.Start()
 	return m

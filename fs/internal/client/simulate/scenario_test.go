@@ -21,6 +21,8 @@ type scenario struct {
 	t *testing.T
 	// quota gives the bucket one, and splits has the cluster split directories of two names.
 	quota, splits bool
+	// tokenLife is that of the mounts' options.
+	tokenLife time.Duration
 
 	log     sim.Log
 	rng     *rand.Rand

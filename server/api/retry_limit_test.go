@@ -1,0 +1,91 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"math"
+	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// The first attempt gets no response. The machine is then suspended, at once or while it connects again.
+func TestCumulativeCallsAreNotRetriedOnceTheirTokenMayBeForgotten(t *testing.T) {
+	write := func(o WriteOptions) func(context.Context, *Client) error {
+		return func(ctx context.Context, c *Client) error {
+			_, _, err := c.Write(ctx, 7, 0, strings.NewReader("line"), o)
+			return err
+		}
+	}
+	for name, c := range map[string]struct {
+		send     func(context.Context, *Client) error
+		attempts int32
+	}{
+		"append":    {write(WriteOptions{Append: true}), 1},
+		"overwrite": {write(WriteOptions{}), 2},
+		"exchange of names": {func(ctx context.Context, c *Client) error {
+			return c.Rename(ctx, 7, "a", 7, "b", RenameFlags{Exchange: true})
+		}, 1},
+		"exchange of keys": {func(ctx context.Context, c *Client) error {
+			return c.RenameObject(ctx, "box", "a", Target{Key: "b", Exchange: true})
+		}, 1},
+	} {
+		for _, inDial := range []bool{false, true} {
+			sim.RunSerial(t, func(t *testing.T) {
+				host := sim.Net(t).NewHost()
+				var attempts atomic.Int32
+				node := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+					if attempts.Add(1) > 1 {
+						refuse(w, object.KindStale)
+						return
+					}
+					if !inDial {
+						host.SetWallClockAhead(RetryLimit)
+					}
+					panic(http.ErrAbortHandler)
+				}))
+				env := host.Env()
+				dial := env.Dial
+				env.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+					if attempts.Load() > 0 {
+						host.SetWallClockAhead(RetryLimit)
+					}
+					return dial(ctx, network, address)
+				}
+				client, err := NewClient([]string{node.URL}, ClientOptions{Env: env, RetryFor: sim.MaxDuration, Retries: math.MaxInt})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer client.Close()
+				err = c.send(t.Context(), client)
+				if attempts.Load() != c.attempts || errors.Is(err, ErrRetryLimit) != (c.attempts == 1) {
+					t.Errorf("%s, suspended in a dial: %v: %d attempts ended with %v", name, inDial, attempts.Load(), err)
+				}
+			})
+		}
+	}
+}
+
+func TestAppendThatHasReachedNoNodeIsRetriedForGood(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		network, host := sim.Net(t), sim.Net(t).NewHost()
+		node := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { refuse(w, object.KindStale) }))
+		client, err := NewClient([]string{node.URL}, ClientOptions{Env: host.Env(), RetryFor: sim.MaxDuration, Retries: math.MaxInt})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		network.Refuse(host, network.Local)
+		time.AfterFunc(time.Second, func() { host.SetWallClockAhead(4 * RetryLimit) })
+		time.AfterFunc(time.Minute, network.Heal)
+		if _, _, err := client.Append(t.Context(), 7, strings.NewReader("line"), WriteOptions{}); !object.IsKind(err, object.KindStale) {
+			t.Errorf("the node's response was not returned: %v", err)
+		}
+	})
+}
