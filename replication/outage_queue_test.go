@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // A new leader knows no delegations, so it cannot recall them. The holder needs 5 s to find it, and then
@@ -48,6 +49,53 @@ func TestDemotionWaitsForAQueueOfAnEarlierTerm(t *testing.T) {
 				}
 				if got := <-took; got < c.least || got > c.most {
 					t.Errorf("the recall took %v of simulated time, want %v to %v", got, c.least, c.most)
+				}
+			})
+		})
+	}
+}
+
+// The holder has no delegation, and reaches leaders that have led for long. Its queue passes through three
+// partitions, and stays in each for longer than a recall waits for a silent holder.
+func TestDemotionWaitsForALateQueue(t *testing.T) {
+	for name, c := range map[string]struct {
+		demoted     string
+		least, most time.Duration
+	}{
+		"its bucket":     {"box", 45 * time.Second, 56 * time.Second},
+		"another bucket": {"other", 0, time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, _ := newNode(t)
+				_, err := n.CreateBucket(t.Context(), "other", "me")
+				must(t, err)
+				var dirs []object.InodeID
+				var queues []*queue
+				for i := range 3 {
+					dirs = append(dirs, dirApartFrom(t, n, strconv.Itoa(i), dirs...))
+					queues = append(queues, newQueue(t, n, dirs[i]))
+				}
+				time.Sleep(15 * time.Second)
+				root, err := n.Lookup(t.Context(), object.RootInode, c.demoted)
+				must(t, err)
+				announceReadOnly(t, n, root.ID)
+
+				start, took := time.Now(), make(chan time.Duration, 1)
+				for i := range 45 {
+					q := queues[i/15]
+					if q.send(q.file(strconv.Itoa(i), "text")); i == 0 {
+						go func() {
+							if err := n.snapshots.Drain(t.Context(), root.ID); err != nil {
+								t.Error(err)
+							}
+							took <- time.Since(start)
+						}()
+					}
+					time.Sleep(time.Second)
+				}
+				if got := <-took; got < c.least || got > c.most {
+					t.Errorf("the demotion waited for %v of simulated time, want %v to %v", got, c.least, c.most)
 				}
 			})
 		})

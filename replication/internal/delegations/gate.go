@@ -22,8 +22,7 @@ type partition struct {
 	opaque   int                    // entries whose footprint is not known
 	// carried has the last term in which each holder sent calls under a claim of an earlier one.
 	carried map[namespace.HolderID]uint64
-	// inheritedAt is when a new leader last got a batch under no delegation of its own term.
-	inheritedAt time.Time
+	late    map[object.InodeID]lateQueue // by bucket
 }
 
 // change is what the gate needs to know of an entry.
@@ -33,10 +32,9 @@ type change struct {
 	holder    namespace.HolderID
 	creates   []*namespace.Put // the holder's, which add to its delegations
 	removes   []object.InodeID // directories, which the holder names only by their parent
-	batch     bool             // it has calls that the holder had queued
 	returns   bool             // it is a holder's return of claims
 	drains    bool             // it recalls all claims in a bucket, and its footprint is sorted
-	closes    bool             // that bucket is becoming read-only
+	closes    object.InodeID   // that bucket, if it is becoming read-only
 }
 
 // Gate holds an entry until no delegation conflicts with it. It implements access.Config.Gate.
@@ -49,16 +47,19 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 		return nil, errRecalling(id, err)
 	}
 	describe := sync.OnceValue(func() change { return svc.describe(r, entry) })
-	for start := time.Now(); ; {
+	for start, batch := time.Now(), namespace.HasBatch(entry); ; {
 		if err := awaitClaims(ctx, r); err != nil {
 			return nil, err
+		}
+		if batch {
+			svc.noteBatch(r, describe())
 		}
 		var c change // stays empty in a partition without delegations
 		if final, err = svc.table.admit(ctx, id, func() change { c = describe(); return c }); err != nil {
 			return nil, err
 		}
 		poll, grown := gracePoll, false
-		if c.closes { // a queued mkdir that was committed meanwhile has brought a claim of its own
+		if c.closes != 0 { // a queued mkdir that was committed meanwhile has brought a claim of its own
 			now := svc.describe(r, entry)
 			grown = slices.ContainsFunc(now.footprint, func(dir object.InodeID) bool {
 				_, recalled := slices.BinarySearch(c.footprint, dir)
@@ -68,9 +69,9 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 		}
 		switch {
 		case grown:
-		case svc.awaitsInherited(r, describe):
+		case svc.awaitsLateQueue(r, describe):
 			c, poll = describe(), drainPoll
-		case c.drains && svc.isDraining(r, entry, c.closes):
+		case c.drains && svc.isDraining(r, entry, c.closes != 0):
 			poll = drainPoll
 		case !svc.inGrace(r, describe):
 			return final, nil
@@ -91,7 +92,6 @@ func (svc *Service) describe(r access.Replica, entry []byte) change {
 		return change{}
 	}
 	c := change{footprint: cmd.Footprint(), holder: cmd.Holder, creates: cmd.Creates(), removes: cmd.RemovedDirs()}
-	c.batch = cmd.Batch != nil || cmd.Decide != nil && cmd.Decide.Batch != nil
 	c.returns = cmd.Unclaim != nil && !cmd.Holder.IsZero()
 	if cmd.Finish != nil {
 		// Without a record, the Prepare is in flight or not yet applied here, or all is finished.
@@ -110,7 +110,9 @@ func (svc *Service) describe(r access.Replica, entry []byte) change {
 		c.footprint = []object.InodeID{cmd.Decide.ShareAttrs.Fragment}
 	case cmd.Cut != nil && cmd.Cut.Recall: // a mount may have queued calls that the snapshot has to include
 		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) { return v.ClaimedFor(cmd.Cut, dir) })
-		c.drains, c.closes = true, svc.Cluster.State().IsReadOnly(cmd.Cut.Snapshot.Bucket)
+		if c.drains = true; svc.Cluster.State().IsReadOnly(cmd.Cut.Snapshot.Bucket) {
+			c.closes = cmd.Cut.Snapshot.Bucket
+		}
 	case cmd.RaiseEpoch != nil && cmd.RaiseEpoch.Mark != nil: // or calls that its user may be about to lose the right to
 		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) {
 			n, err := v.Inode(dir)

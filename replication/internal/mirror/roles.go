@@ -18,10 +18,8 @@ func (svc *Service) refuseClients(ctx context.Context, m *record) error {
 	if err := svc.announce(ctx, m); err != nil {
 		return err
 	}
-	for range 2 { // a queued mkdir brings a claim of its own
-		if err := svc.Snapshots.Recall(ctx, m.Bucket); err != nil {
-			return err
-		}
+	if err := svc.Snapshots.Drain(ctx, m.Bucket); err != nil {
+		return err
 	}
 	if err := svc.updateFenced(ctx, m, whileIn(m, func(*record) {})); err != nil {
 		return err

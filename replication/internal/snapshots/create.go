@@ -26,8 +26,6 @@ const (
 	pendingGrace = 5 * time.Second
 	// busyPause is the wait between attempts while too many buckets have wide snapshots.
 	busyPause = 250 * time.Millisecond
-	// recallPause is the wait between attempts while a mount commits its queue.
-	recallPause = 10 * time.Millisecond
 )
 
 // errCrossed ends an attempt that has to be repeated as a wide one.
@@ -180,7 +178,7 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 	ref, base := namespace.SnapshotRef{Bucket: c.root, ID: c.pending}, baseOf(earlier)
 	wide := c.wide || base == 0 && !c.Cluster.Uses(formats.Tenants) // a freeze says if labels suffice
 	last := c.Coord.LastAnnounced()
-	if err := c.recall(ctx, ref, wide); err != nil {
+	if _, err := c.recall(ctx, ref, wide); err != nil {
 		return rec, err
 	}
 
@@ -229,23 +227,6 @@ func (c *creation) record(earlier []namespace.SnapshotRec, now time.Time) namesp
 		rec.Name = freeName(earlier, c.prefix, now)
 	}
 	return rec
-}
-
-// Recall returns once the mounts have committed the calls that they had queued in a bucket.
-func (svc *Service) Recall(ctx context.Context, root object.InodeID) error {
-	return svc.recall(ctx, namespace.SnapshotRef{Bucket: root}, false)
-}
-
-func (svc *Service) recall(ctx context.Context, ref namespace.SnapshotRef, wide bool) error {
-	return svc.eachPartition(func(id object.PartitionID) error {
-		for {
-			// The gate refuses the entry, without a result, for as long as it waits for a mount.
-			r, err := svc.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Wide: wide, Recall: true})
-			if r != nil || !object.IsKind(err, object.KindBusy) || wait.Sleep(ctx, recallPause) != nil {
-				return err
-			}
-		}
-	})
 }
 
 // freeze freezes a partition, and resolves the renames that have intents there.
