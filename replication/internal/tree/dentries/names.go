@@ -114,6 +114,20 @@ func (ed *Editor) PutLocked(
 	})
 }
 
+// PutOverDangling applies a Put if its name still refers to the missing inode id. Only a transaction
+// checks that.
+func (ed *Editor) PutOverDangling(
+	ctx context.Context, mut coord.Mutation, p *paths.Location, put namespace.Put, id object.InodeID,
+) (*namespace.Result, error) {
+	put.Inode = id
+	return ed.Coord.Transact(ctx, mut, coord.Transaction{
+		Operations: []coord.Operation{{Partition: p.Dir.Partition(), Do: namespace.Half{Refs: &namespace.Refs{}}}},
+		Decider:    p.Dir.Partition(),
+		Via:        p.Via,
+		Decide:     func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Put: &put} },
+	})
+}
+
 // commitChecked calls send. If the result says that the name's inode must first be checked in
 // another partition, it calls locked, which checks and commits in one transaction. If that inode is
 // missing and the name still refers to it, it calls dangling.

@@ -351,19 +351,26 @@ func (res *Resolver) EntriesUnder(
 
 // InodeAt returns the inode that p names, or nil if the name is free or dangling.
 func (res *Resolver) InodeAt(ctx context.Context, p *Location) (current *object.Inode, dangling bool, err error) {
+	current, named, err := res.FileAt(ctx, p)
+	return current, current == nil && named != 0, err
+}
+
+// FileAt is InodeAt for a change that must replace nothing else. named is the ID that the name has,
+// also if it dangles, or 0 if it is free.
+func (res *Resolver) FileAt(ctx context.Context, p *Location) (current *object.Inode, named object.InodeID, err error) {
 	for previous := object.InodeID(0); ; {
 		file, _, err := res.EntriesUnder(ctx, p.Via, p.Dir, p.Name)
 		if err != nil || file == nil {
-			return nil, false, err
+			return nil, 0, err
 		}
 		current, err := res.Coord.GetAttr(ctx, file.Inode)
 		switch {
 		case err != nil && !object.IsKind(err, object.KindStale):
-			return nil, false, err
+			return nil, 0, err
 		case err == nil && current.Nlink > 0:
-			return current, false, nil
+			return current, file.Inode, nil
 		case previous == file.Inode:
-			return nil, true, nil // the name outlived its inode
+			return nil, file.Inode, nil // the name outlived its inode
 		}
 		previous = file.Inode
 	}

@@ -232,7 +232,9 @@ func (svc *Service) moveName(
 	ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry, recount *namespace.Recount,
 ) (*namespace.Result, error) {
 	srcPart, dstPart := rn.source.Partition(), rn.target.Partition()
-	if srcPart == dstPart && recount == nil && rn.whiteout == nil {
+	// A link to the moving file was not saved, so the source must not change. A Move does not check that.
+	unsaved := rn.Replaces != nil && *rn.Replaces == e.Inode && !rn.flags.NoReplace
+	if srcPart == dstPart && recount == nil && rn.whiteout == nil && !unsaved {
 		return svc.Coord.Commit(ctx, mut.Via(rn.Via), srcPart,
 			&namespace.Command{Move: &namespace.Move{Dir: rn.source, Name: rn.Name,
 				NewDir: rn.target, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount, Cascade: rn.Ancestors,
@@ -358,28 +360,25 @@ func (svc *Service) saveTarget(ctx context.Context, rn *Request, e *namespace.En
 	if v == nil {
 		return nil
 	}
-	current, dangling, err := svc.Paths.InodeAt(ctx, p)
-	if err != nil || dangling || current != nil && current.ID == e.Inode {
+	current, named, err := svc.Paths.FileAt(ctx, p)
+	if err != nil {
 		return err
+	}
+	if rn.Replaces = &named; named == e.Inode {
+		return nil
 	}
 	latest, err := svc.Versions.LatestTime(ctx, p, v, current)
 	if err != nil {
 		return err
 	}
 	incoming, err := svc.Coord.GetAttr(ctx, e.Inode)
-	if err != nil {
-		return types.IgnoreStale(err)
-	}
-	if incoming.Btime <= latest || incoming.Null == v.Enabled() {
+	if err == nil && (incoming.Btime <= latest || incoming.Null == v.Enabled()) {
 		born := &namespace.SetAttr{Inode: e.Inode, Born: max(time.Now().UnixNano(), latest+1), Null: !v.Enabled()}
-		if _, err := svc.Coord.Apply(ctx, e.Inode.Partition(), &namespace.Command{SetAttr: born}); err != nil {
-			return err
-		}
+		_, err = svc.Coord.Apply(ctx, e.Inode.Partition(), &namespace.Command{SetAttr: born})
 	}
-	if rn.Replaces = new(object.InodeID); current == nil {
-		return nil
+	if err := types.IgnoreStale(err); err != nil || current == nil {
+		return err
 	}
-	*rn.Replaces = current.ID
 	return svc.Versions.SaveCurrent(ctx, p, v, current)
 }
 

@@ -38,7 +38,7 @@ type Store struct {
 func (vs *Store) Replace(
 	ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put, v *control.Versioning,
 ) (*namespace.Result, error) {
-	current, dangling, err := vs.Paths.InodeAt(ctx, p)
+	current, named, err := vs.Paths.FileAt(ctx, p)
 	if err != nil {
 		return nil, err
 	}
@@ -54,13 +54,15 @@ func (vs *Store) Replace(
 		next.Node.Retain = &l
 	}
 	var r *namespace.Result
-	if current == nil {
-		if dangling && !put.Cond.Empty() {
-			return nil, object.Errorf(object.KindCorrupt, "the key refers to a missing inode: overwrite the object unconditionally")
-		}
-		next.Free = !dangling
+	switch {
+	case named == 0:
+		next.Free = true
 		r, err = vs.Coord.Commit(ctx, mut.Via(p.Via), p.Dir.Partition(), &namespace.Command{Put: &next})
-	} else {
+	case current == nil && !put.Cond.Empty():
+		return nil, object.Errorf(object.KindCorrupt, "the key refers to a missing inode: overwrite the object unconditionally")
+	case current == nil:
+		r, err = vs.Dentries.PutOverDangling(ctx, mut, p, next, named)
+	default:
 		if err := put.Cond.Check(current); err != nil {
 			return nil, err
 		}
@@ -189,13 +191,15 @@ func (vs *Store) DropAt(ctx context.Context, mut coord.Mutation, at *paths.Locat
 func (vs *Store) Delete(
 	ctx context.Context, mut coord.Mutation, p *paths.Location, c namespace.Cond, v *control.Versioning,
 ) (*namespace.Result, error) {
-	current, dangling, err := vs.Paths.InodeAt(ctx, p)
-	switch {
+	current, named, err := vs.Paths.FileAt(ctx, p)
+	switch dangling := current == nil && named != 0; {
 	case err != nil:
 		return nil, err
+	case dangling && !c.Empty():
+		return nil, paths.ErrDangling(named)
 	case dangling:
 		return vs.Coord.Commit(ctx, mut.Via(p.Via), p.Dir.Partition(), &namespace.Command{
-			Unlink: &namespace.Unlink{Dir: p.Dir, Name: p.Name, Cond: c, Cascade: p.Ancestors}})
+			Unlink: &namespace.Unlink{Dir: p.Dir, Name: p.Name, Inode: named, Cascade: p.Ancestors}})
 	}
 	if err := c.Check(current); err != nil {
 		return nil, err
@@ -258,17 +262,32 @@ func (vs *Store) AddDeleteMarker(ctx context.Context, mut coord.Mutation, bucket
 
 // Unlink is Delete for a mount.
 func (vs *Store) Unlink(ctx context.Context, mut coord.Mutation, p *paths.Location) (*namespace.Result, error) {
-	un := &namespace.Unlink{Dir: p.Dir, Name: p.Name, Mount: true}
-	current, _, err := vs.Paths.InodeAt(ctx, p)
+	current, named, err := vs.Paths.FileAt(ctx, p)
 	if err != nil {
 		return nil, err
 	}
-	if current == nil { // missing or dangling
+	if named == 0 { // an entry would remove a file that appears meanwhile, without saving it
+		return nil, vs.refuseUnlink(ctx, p)
+	}
+	un := &namespace.Unlink{Dir: p.Dir, Name: p.Name, Inode: named, Mount: true}
+	if current == nil { // dangling
 		return vs.Coord.Commit(ctx, mut, p.Dir.Partition(), &namespace.Command{Unlink: un})
 	}
 	if err := vs.SaveCurrent(ctx, p, vs.Cluster.Versioning(p.Bucket), current); err != nil {
 		return nil, err
 	}
-	un.Inode = current.ID
 	return vs.Dentries.UnlinkLocked(ctx, mut, coord.Resolution{}, un)
+}
+
+// refuseUnlink returns the error for the unlink of a name that had no file.
+func (vs *Store) refuseUnlink(ctx context.Context, p *paths.Location) error {
+	switch file, sub, err := vs.Paths.Entries(ctx, p.Dir, p.Name); {
+	case err != nil:
+		return err
+	case file != nil:
+		return coord.Again(object.Errorf(object.KindConflict, "the name was created concurrently"))
+	case sub != nil:
+		return object.Errorf(object.KindIsDirectory, "it is a directory")
+	}
+	return object.Errorf(object.KindNotFound, "no such name")
 }
