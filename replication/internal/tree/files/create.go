@@ -241,6 +241,13 @@ func (svc *Service) Link(ctx context.Context, mut coord.Mutation, ino, dir objec
 			return nil, svc.Quota.PreferExists(ctx, err, dir, name)
 		}
 		defer done()
+		p, err := svc.Paths.LocateVersioned(ctx, dir, name)
+		if err == nil {
+			err = svc.Versions.PrepareLink(ctx, p, ino)
+		}
+		if err != nil {
+			return nil, err
+		}
 		mut = svc.Notices.ForLink(ctx, mut, dir, name, ino, object.TypeRegular)
 		return svc.Dentries.Link(ctx, mut, ino, dir, name, coord.Resolution{}, true)
 	})

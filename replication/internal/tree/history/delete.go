@@ -123,11 +123,18 @@ func (svc *Service) deleteCurrent(
 	if err != nil {
 		return err
 	}
-	if len(older) > 0 && older[0].Name == versions.NameOf(v, current) { // left by an unfinished replacement
-		if err := types.IgnoreNotFound(svc.Versions.Drop(ctx, mut, p.Bucket, p.Key, older[0].Name)); err != nil {
+	if len(older) > 0 && older[0].Name == versions.NameOf(v, current) {
+		saved, err := svc.Coord.GetAttr(ctx, older[0].Inode)
+		if types.IgnoreStale(err) != nil {
 			return err
 		}
-		older = older[1:]
+		// An unfinished change has left it, unless it is another file with the same birth time.
+		if err != nil || saved.ID == current.ID || saved.CopyOf == current.ID {
+			if err := types.IgnoreNotFound(svc.Versions.Drop(ctx, mut, p.Bucket, p.Key, older[0].Name)); err != nil {
+				return err
+			}
+			older = older[1:]
+		}
 	}
 	switch {
 	case len(older) == 0 || older[0].IsMarker():

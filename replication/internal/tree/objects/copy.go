@@ -214,6 +214,9 @@ func (svc *Service) LinkObject(ctx context.Context, mut coord.Mutation, bucket, 
 				return nil, svc.Quota.PreferExists(ctx, err, p.Dir, p.Name)
 			}
 			defer done()
+			if err := svc.Versions.PrepareLink(ctx, &p, src.Inode); err != nil {
+				return nil, err
+			}
 			mut = svc.Notices.ForLink(ctx, mut, p.Dir, p.Name, src.Inode, object.TypeRegular)
 			return svc.Dentries.Link(ctx, mut, src.Inode, p.Dir, p.Name, p.Via, false)
 		})

@@ -38,6 +38,9 @@ func (svc *Service) PutFrom(
 // LinkAt gives an inode a free name.
 func (svc *Service) LinkAt(ctx context.Context, p *paths.Location, ino object.InodeID) error {
 	_, err := svc.Coord.Idempotent(ctx, coord.Mutation{}, func(mut coord.Mutation) (*namespace.Result, error) {
+		if err := svc.Versions.PrepareLink(ctx, p, ino); err != nil {
+			return nil, err
+		}
 		mut = svc.Notices.ForLink(ctx, mut, p.Dir, p.Name, ino, object.TypeRegular)
 		return svc.Dentries.Link(ctx, mut, ino, p.Dir, p.Name, coord.Resolution{}, false)
 	})

@@ -210,7 +210,7 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 		return nil, err
 	}
 	defer done()
-	if rn.Replaces == nil && !rn.flags.NoReplace {
+	if rn.Replaces == nil {
 		if err := svc.saveTarget(ctx, &rn, e); err != nil {
 			return nil, err
 		}
@@ -364,19 +364,17 @@ func (svc *Service) saveTarget(ctx context.Context, rn *Request, e *namespace.En
 	if err != nil {
 		return err
 	}
-	if rn.Replaces = &named; named == e.Inode {
+	if rn.Replaces = &named; named == e.Inode || named != 0 && rn.flags.NoReplace {
 		return nil
 	}
 	latest, err := svc.Versions.LatestTime(ctx, p, v, current)
 	if err != nil {
 		return err
 	}
-	incoming, err := svc.Coord.GetAttr(ctx, e.Inode)
-	if err == nil && (incoming.Btime <= latest || incoming.Null == v.Enabled()) {
-		born := &namespace.SetAttr{Inode: e.Inode, Born: max(time.Now().UnixNano(), latest+1), Null: !v.Enabled()}
-		_, err = svc.Coord.Apply(ctx, e.Inode.Partition(), &namespace.Command{SetAttr: born})
+	if rn.flags.NoReplace && !rn.Via.ByKey() && rn.Dir == rn.NewDir {
+		ctx = coord.ForHolder(ctx) // the call may be a queued one, for which a recall would wait
 	}
-	if err := types.IgnoreStale(err); err != nil || current == nil {
+	if err := svc.Versions.PrepareRename(ctx, v, e.Inode, latest); err != nil || current == nil {
 		return err
 	}
 	return svc.Versions.SaveCurrent(ctx, p, v, current)

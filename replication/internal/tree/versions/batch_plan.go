@@ -323,6 +323,9 @@ func (pl *planner) displace(ctx context.Context, p *paths.Location, v *control.V
 		return nil, err
 	}
 	name, linked, err := pl.versionName(ctx, p, m, v, file)
+	if born, _, ok := ParseName(strings.TrimPrefix(name, p.Name+"\x00")); ok { // later, if another version has its time
+		pl.latest[at] = born
+	}
 	if len(m.missing) > 0 {
 		m.dir = pl.vs.Coord.FragmentOf(m.dir, m.missing[0])
 	} else {

@@ -86,7 +86,8 @@ func (vs *Store) FindNull(ctx context.Context, root object.InodeID, key string) 
 	return found, err
 }
 
-// LatestTime returns the birth time of a key's newest version, and at least v.Since.
+// LatestTime returns the birth time of a key's newest version, and at least v.Since. That includes
+// the time under which current will be saved, if another version has its own.
 func (vs *Store) LatestTime(ctx context.Context, p *paths.Location, v *control.Versioning, current *object.Inode) (int64, error) {
 	at := v.Since
 	if current != nil {
@@ -94,7 +95,9 @@ func (vs *Store) LatestTime(ctx context.Context, p *paths.Location, v *control.V
 	}
 	last, err := vs.List(ctx, p.Bucket, p.Key, 1)
 	if len(last) > 0 {
-		at = max(at, last[0].Btime)
+		if at = max(at, last[0].Btime); current != nil && last[0].Inode != current.ID && last[0].Btime >= current.Btime {
+			at++
+		}
 	}
 	return at, err
 }

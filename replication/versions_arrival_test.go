@@ -1,0 +1,151 @@
+package replication
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// putBorn stores an object that was born some nanoseconds after a time which the clock has not reached.
+func putBorn(t *testing.T, n *Node, key, body string, after int64) *object.Inode {
+	t.Helper()
+	id := mustPut(t, n, key, []byte(body)).Inode.ID
+	born := time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano() + after
+	r, err := n.coord.Apply(t.Context(), id.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: id, Born: born}})
+	must(t, err)
+	return r.Inode
+}
+
+// The arriving file was born before, with, or after the key's versions. It is the latest one anyway.
+func TestRenamedFileIsTheLatestVersionWhateverItsBirthTime(t *testing.T) {
+	for name, flags := range map[string]RenameFlags{"exchange": {Exchange: true}, "no replace": {NoReplace: true}} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, ctx := versionedNode(t), t.Context()
+				root := boxRoot(t, n)
+				var want []string
+				for _, c := range []struct {
+					key, from string
+					born      int64
+					mount     bool
+				}{{"a", "x", -1, false}, {"b", "x", 0, false}, {"c", "dir/x", 0, false}, {"d", "x", 0, true}, {"e", "x", 9, true}} {
+					from := c.from + c.key
+					putBorn(t, n, c.key, "old", 0)
+					putBorn(t, n, from, "arrived", c.born)
+					if flags.Exchange {
+						mustPut(t, n, c.key, []byte("left"))
+					} else {
+						must(t, n.Unlink(ctx, root, c.key))
+					}
+					if c.mount {
+						must(t, n.Rename(ctx, root, from, root, c.key, flags))
+					} else {
+						must(t, n.RenameObject(ctx, "box", from, "box", c.key, flags))
+					}
+					if flags.Exchange {
+						_, err := n.DeleteVersion(ctx, "box", from, currentVersion(t, n, from))
+						must(t, err)
+					}
+					want = append(want, c.key+" arrived", c.key+" old")
+				}
+				wantVersions(t, n, want...)
+				must(t, n.Unlink(ctx, root, "a"))
+				wantVersions(t, n, append([]string{"a!"}, want...)...)
+			})
+		})
+	}
+}
+
+func currentVersion(t *testing.T, n *Node, key string) string {
+	t.Helper()
+	o, err := n.Stat(t.Context(), "box", key)
+	must(t, err)
+	return n.VersionOf(t.Context(), "box", o.Inode)
+}
+
+// Files from before versioning all have the null version.
+func TestArrivingNullVersionHidesNoOther(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		for _, key := range []string{"a", "b", "c", "x", "y", "z"} {
+			mustPut(t, n, key, []byte(key))
+		}
+		must(t, n.SetVersioning(ctx, "box", true))
+		root := boxRoot(t, n)
+		for _, key := range []string{"a", "b", "c"} {
+			must(t, n.Unlink(ctx, root, key))
+		}
+		mkdirs(t, n, "a")
+		must(t, n.Rename(ctx, root, "a", root, "x", RenameFlags{Exchange: true}))
+		must(t, n.RenameObject(ctx, "box", "y", "box", "b", RenameFlags{NoReplace: true}))
+		must(t, n.LinkObject(ctx, "box", "z", "box", "c"))
+		wantVersions(t, n, "a x", "a a", "b y", "b b", "c z", "c c", "z z")
+	})
+}
+
+func TestLinkHidesNoVersion(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := versionedNode(t), t.Context()
+		root := boxRoot(t, n)
+		for _, key := range []string{"a", "b"} {
+			putBorn(t, n, key, "old", 0)
+			must(t, n.Unlink(ctx, root, key))
+		}
+		putBorn(t, n, "x", "x", 0)
+		_, err := n.Link(ctx, putBorn(t, n, "y", "y", 0).ID, root, "b")
+		must(t, errors.Join(err, n.LinkObject(ctx, "box", "x", "box", "a")))
+		wantVersions(t, n, "a x", "a old", "b y", "b old", "x x", "y y")
+	})
+}
+
+func TestRefusedRenameOrLinkKeepsTheVersionID(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := versionedNode(t), t.Context()
+		putBorn(t, n, "k", "old", 0)
+		mustPut(t, n, "k", []byte("new"))
+		id := n.VersionOf(ctx, "box", putBorn(t, n, "x", "x", 0))
+		assert.Kind(t, n.RenameObject(ctx, "box", "x", "box", "k", RenameFlags{NoReplace: true}), object.KindExists)
+		assert.Kind(t, n.LinkObject(ctx, "box", "x", "box", "k"), object.KindExists)
+		if now := currentVersion(t, n, "x"); now != id {
+			t.Errorf("the version %s has become %s", id, now)
+		}
+	})
+}
+
+// The files of a renamed directory keep their birth times, so one can hide a version until it goes.
+func TestVersionOutlivesAFileWithItsID(t *testing.T) {
+	for name, c := range map[string]struct {
+		remove func(t *testing.T, n *Node, dir object.InodeID) error
+		want   []string
+	}{
+		"delete version": {func(t *testing.T, n *Node, _ object.InodeID) error {
+			_, err := n.DeleteVersion(t.Context(), "box", "d/k", currentVersion(t, n, "d/k"))
+			return err
+		}, []string{"d/k old"}},
+		"put": {func(t *testing.T, n *Node, _ object.InodeID) error {
+			mustPut(t, n, "d/k", []byte("new"))
+			return nil
+		}, []string{"d/k new", "d/k moved", "d/k old"}},
+		"rename on a mount": {func(t *testing.T, n *Node, dir object.InodeID) error {
+			newFile(t, n, dir, "temporary", "new")
+			return n.Rename(t.Context(), dir, "temporary", dir, "k", RenameFlags{})
+		}, []string{"d/k new", "d/k moved", "d/k old"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, ctx := versionedNode(t), t.Context()
+				dir := mkdirs(t, n, "e")
+				putBorn(t, n, "d/k", "old", 0)
+				putBorn(t, n, "e/k", "moved", 0)
+				must(t, errors.Join(n.Delete(ctx, "box", "d/k", Conditions{}), n.RenameObject(ctx, "box", "e/", "box", "d/", RenameFlags{})))
+				must(t, c.remove(t, n, dir))
+				wantVersions(t, n, c.want...)
+			})
+		})
+	}
+}
