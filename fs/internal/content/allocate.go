@@ -44,12 +44,17 @@ func (w *Writer) Allocate(caller context.Context, who op.Caller, h *Handle, a Al
 		return err
 	}
 	w.killSuidUnlessRoot(fl, who)
-	current := func(base *object.Inode) bool {
+	zeroesNothing := func(base *object.Inode) bool {
 		ctx, done := w.Ops.Begin(caller)
 		defer done()
-		return isCurrent(ctx, fl, base)
+		if length == 0 {
+			return isCurrent(ctx, fl, base)
+		}
+		// A hole past the end is never sent, so attributes whose event may be on its way will not do.
+		n, err := w.Pipeline.GetAttr(ctx, fl.ID)
+		return err == nil && n.Size <= off
 	}
-	if w.allocateLocally(fl, off, length, !a.KeepSize, current) || w.punchLocally(fl, off, length) {
+	if w.allocateLocally(fl, off, length, !a.KeepSize, zeroesNothing) || w.punchLocally(fl, off, length) {
 		return nil
 	}
 	if err := w.Await(caller, fl); err != nil || !a.Zero && a.KeepSize {
@@ -134,10 +139,10 @@ func (w *Writer) punchLocally(fl *File, off, length int64) bool {
 	return w.changeLocked(fl, func(l *dirty.Layer, now int64) { l.Punch(dirty.Span{From: off, To: off + length}, now) }) != nil
 }
 
-// sizeBeneath returns how long the file is beneath its dirty layer, and whether an unpublished cut
-// decides that. It is not ok while there are appends, whose offsets are unknown. The caller holds
-// fl.mu.
-func (fl *File) sizeBeneath() (size int64, cut, ok bool) {
+// sizeBeneath returns how long the file is beneath its dirty layer, and where an unpublished change
+// cuts it, or math.MaxInt64. It is not ok while there are appends, whose offsets are unknown. The
+// caller holds fl.mu.
+func (fl *File) sizeBeneath() (size, cut int64, ok bool) {
 	size = fl.base.Size
 	if fl.draft != nil {
 		size = fl.draft.Shape.Size(size)
@@ -145,26 +150,28 @@ func (fl *File) sizeBeneath() (size int64, cut, ok bool) {
 	if fl.flushing != nil {
 		size = fl.flushing.Size(size)
 	}
-	_, at := fl.unpublished()
-	return min(size, fl.dirty.CutAt()), at < math.MaxInt64, fl.mayChange(math.MaxInt64, false)
+	_, cut = fl.unpublished()
+	return min(size, fl.dirty.CutAt()), cut, fl.mayChange(math.MaxInt64, false)
 }
 
 // allocateLocally buffers a fallocate that zeroes no stored byte, and reports whether it did.
 // Programs do this to preallocate, to skip holes, and for each new cluster of a disk image.
-func (w *Writer) allocateLocally(fl *File, off, length int64, grow bool, isCurrent func(*object.Inode) bool) bool {
+// confirm reports whether that also holds with the changes of other clients.
+func (w *Writer) allocateLocally(fl *File, off, length int64, grow bool, confirm func(*object.Inode) bool) bool {
 	applies := func() (ok, cut bool) {
-		size, cut, ok := fl.sizeBeneath()
-		return ok && (off >= size || cut && length == 0), cut
+		size, cutAt, ok := fl.sizeBeneath()
+		onlyResizes := length == 0 && cutAt < math.MaxInt64
+		return ok && (off >= size || onlyResizes), off >= cutAt || onlyResizes
 	}
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	ok, cut := applies()
-	if base := fl.base; ok && !cut { // another client may have written there before this one took a lock
+	if base := fl.base; ok && !cut { // another client may have written there
 		fl.mu.Unlock()
-		current := isCurrent(base)
+		confirmed := confirm(base)
 		fl.mu.Lock()
 		ok, _ = applies()
-		ok = ok && current
+		ok = ok && confirmed
 	}
 	if size := fl.view().Size; !ok || !(grow && off+length > size || length > 0 && off < size) {
 		return ok
