@@ -2,10 +2,13 @@ package replication
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -48,6 +51,64 @@ func TestMkdirThatAnotherRetryHasFencedGoesOn(t *testing.T) {
 		})
 		if _, _, err = n.Create(retry, root.ID, "dir", NewNode{Type: object.TypeDirectory, Mode: 0o755}, true); err != nil || !fenced.Load() {
 			t.Errorf("mkdir returned %v; it was fenced: %t", err, fenced.Load())
+		}
+	})
+}
+
+// The retry fails before it has an entry to propose, while the entry of the first attempt is in flight.
+func TestRefusedRetryFencesTheFirstAttempt(t *testing.T) {
+	appendTo := func(ctx context.Context, n *Node) error {
+		_, err := patch(UnderKey(ctx, "box", "k"), n, "k", "+")
+		return err
+	}
+	copyIf := func(ctx context.Context, n *Node) error {
+		_, err := n.Copy(ctx, "box", "k", "box", "copy", CopyOptions{SourceCond: Conditions{IfMatch: []string{"tag"}}})
+		return err
+	}
+	for name, c := range map[string]struct {
+		change   func(context.Context, *Node) error
+		replaced bool
+		want     object.Kind
+	}{
+		"patch of a missing key":   {appendTo, false, object.KindNotFound},
+		"copy of a missing key":    {copyIf, false, object.KindNotFound},
+		"copy of a changed source": {copyIf, true, object.KindPrecondition},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, ctx := newNode(t)
+				_, err := n.Put(ctx, "box", "k", strings.NewReader("old"), PutOptions{Size: 3, ETag: "tag"})
+				must(t, err)
+				first, retry := attempts(ctx)
+				beforeEntry(n, func(c *namespace.Command) bool { return c.Token != nil }, func() {
+					must(t, n.RenameObject(ctx, "box", "k", "box", "away", RenameFlags{}))
+					if c.replaced {
+						mustPut(t, n, "k", []byte("new"))
+					}
+					assert.Kind(t, c.change(retry, n), c.want)
+					must(t, n.RenameObject(ctx, "box", "away", "box", "k", RenameFlags{}))
+				})
+				firstErr := c.change(first, n)
+				_, err = n.Stat(ctx, "box", "copy")
+				if got := string(mustGet(t, n, "k")); firstErr == nil || err == nil || got != "old" {
+					t.Errorf("the first attempt was applied after its retry had failed: %q, %v", got, errors.Join(firstErr, err))
+				}
+			})
+		})
+	}
+}
+
+func TestRetriedPartFindsItsResultWhenItsBodyCannotBeStored(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		up, err := n.CreateUpload(ctx, "box", "k", PutOptions{})
+		must(t, err)
+		first, retry := attempts(ctx)
+		part, err := n.PutPart(first, "box", "k", up.ID, 1, strings.NewReader("part"), 4)
+		must(t, err)
+		full := errReader{object.Errorf(object.KindNoSpace, "the disk is full")}
+		if again, err := n.PutPart(retry, "box", "k", up.ID, 1, full, 4); err != nil || again.ETag != part.ETag {
+			t.Errorf("the retry returned %+v, %v", again, err)
 		}
 	})
 }

@@ -416,3 +416,31 @@ func TestTokenMakesARetryHarmless(t *testing.T) {
 		f.want(409, "POST", "/buckets", `{"name":"tokens"}`, token(6)...)
 	})
 }
+
+func TestRetriedPatchSucceedsAfterItsKeyIsGone(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f, seq := newFixture(t, Options{}), 0
+		for _, versioned := range []bool{false, true} {
+			if versioned {
+				f.want(200, "PATCH", "/buckets/assets", `{"versioning":true}`)
+			}
+			for _, c := range []struct {
+				status              int
+				method, query, body string
+			}{
+				{200, "PATCH", "append", "more"}, {200, "PATCH", "truncate=1", ""}, {200, "PATCH", "attributes", `{"content_type":"a/b"}`},
+				{204, "PUT", "xattr=user.x", "x"},
+			} {
+				seq++
+				token := []string{"Bucketdb-Session: 000000000000000000000000000000aa", fmt.Sprintf("Bucketdb-Seq: %d", seq)}
+				f.want(201, "PUT", "/objects/assets/dir/t", "old")
+				first := f.want(c.status, c.method, "/objects/assets/dir/t?"+c.query, c.body, token...)
+				f.want(204, "DELETE", "/objects/assets/dir/t", "")
+				again := f.want(c.status, c.method, "/objects/assets/dir/t?"+c.query, c.body, append(token, "Bucketdb-Retry: 1")...)
+				if first.body != again.body {
+					t.Errorf("?%s returned %s, and its retry %s", c.query, first.body, again.body)
+				}
+			}
+		}
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"math"
 	"slices"
 	"sync"
@@ -162,6 +163,16 @@ func (co *Coordinator) OrStoredResult(ctx context.Context, mut Mutation, err err
 		return r, r.Err()
 	}
 	return nil, err
+}
+
+// Refuse ends a mutation that has failed with err before it could call Idempotent. A client takes a
+// refusal as final, so a retry first fences the attempts in flight, and returns the result of one that
+// was applied.
+func (co *Coordinator) Refuse(ctx context.Context, mut Mutation, err error) (*namespace.Result, error) {
+	if !mut.isRetry() || types.IsTransient(err) || types.IsIndeterminate(err) || errors.Is(err, ErrAgain) {
+		return co.OrStoredResult(ctx, mut, err)
+	}
+	return co.Idempotent(ctx, mut, func(Mutation) (*namespace.Result, error) { return nil, err })
 }
 
 // newFence returns the number of a retry's fence after it has tried so many. The highest number wins, and

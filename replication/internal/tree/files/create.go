@@ -182,7 +182,7 @@ func (svc *Service) CreateWith(
 		return nil, err
 	}
 	if err := svc.Quota.Check(ctx, mut, quota.Growth{In: dir, Usage: namespace.Usage{Bytes: max(0, o.Size), Inodes: 1}}); err != nil {
-		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	c, err := svc.Encryption.ForInode(ctx, dir)
 	rc := (*content.Received)(nil)
@@ -190,7 +190,7 @@ func (svc *Service) CreateWith(
 		rc, err = svc.Content.Receive(ctx, svc.Coord.FragmentOf(dir, name).Partition(), dir, body, o.Size, object.MaxFileSize, c)
 	}
 	if err != nil {
-		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	rec := dentries.NewInode(object.TypeRegular, node)
 	overlay(&rec, o.Attr)

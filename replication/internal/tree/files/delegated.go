@@ -37,7 +37,7 @@ func (svc *Service) CreateDelegated(
 		rc, err = svc.ReceiveNew(ctx, dir, c, &rec, body, o.Size)
 	}
 	if err != nil {
-		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, rc, d)
 	svc.Content.FinishUpload(rc, r, err)

@@ -134,10 +134,11 @@ func (svc *Service) changeRanges(
 	if err == nil {
 		err = receive(w, c)
 	}
-	if err == nil {
-		n, previous, err = svc.commitRanges(ctx, mut, w, c)
+	if err != nil {
+		n, err = coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
+		return n, 0, err
 	}
-	if err != nil { // an earlier attempt may have succeeded
+	if n, previous, err = svc.commitRanges(ctx, mut, w, c); err != nil { // an earlier attempt may have succeeded
 		n, err = coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
 		return n, 0, err
 	}

@@ -37,7 +37,7 @@ func (svc *Service) Write(
 		rc, err = svc.Content.Receive(ctx, ino.Partition(), ino, body, o.Size, namespace.MaxExtents*svc.ChunkSize, c)
 	}
 	if err != nil { // an earlier attempt may have succeeded, and used up the quota
-		r, err := svc.Coord.OrStoredResult(ctx, mut, err)
+		r, err := svc.Coord.Refuse(ctx, mut, err)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -106,7 +106,7 @@ func (svc *Service) CopyRange(
 	}
 	r, err := open()
 	if err != nil {
-		return spliceResult(svc.Coord.OrStoredResult(ctx, mut, err))
+		return spliceResult(svc.Coord.Refuse(ctx, mut, err))
 	}
 	defer r.Close()
 	length = min(length, r.Inode().Size-srcOff)

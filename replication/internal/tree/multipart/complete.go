@@ -51,11 +51,11 @@ func (svc *Service) completeUpload(
 	}
 	part, id, rec, err := svc.Find(ctx, bucket, key, upload)
 	if err != nil {
-		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	sources, err := svc.SelectParts(ctx, part, id, parts)
 	if err != nil {
-		return nil, err
+		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	node, given := objects.UploadInode(rec)
 	now := time.Now().UnixNano()

@@ -79,7 +79,7 @@ func (svc *Service) createUpload(
 	}
 	p, err := svc.Paths.Locate(ctx, bucket, key)
 	if err != nil {
-		return uploadOf(svc.Coord.OrStoredResult(ctx, mut, err))
+		return uploadOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	if p.IsDir {
 		return types.Upload{}, object.Errorf(object.KindInvalid, "a key that ends in \"/\" is a directory and takes no body")
@@ -90,7 +90,7 @@ func (svc *Service) createUpload(
 	}
 	c, err := svc.Encryption.ForObject(ctx, bucket, o.Encryption)
 	if err != nil {
-		return uploadOf(svc.Coord.OrStoredResult(ctx, mut, err))
+		return uploadOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	id := types.RandomID()
 	node := svc.Objects.NewInode(ctx, o, &content.Received{Cipher: c})
@@ -173,10 +173,10 @@ func (svc *Service) putPart(
 	}
 	part, id, rec, err := svc.Find(ctx, bucket, key, upload)
 	if err != nil {
-		return partOf(svc.Coord.OrStoredResult(ctx, mut, err))
+		return partOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	if err := svc.Quota.Check(ctx, mut, quota.Growth{In: rec.Bucket, Usage: namespace.Usage{Bytes: max(0, o.Size)}}); err != nil {
-		return types.Part{}, err
+		return partOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	c, err := svc.Content.PartCipher(rec.Node.SSE, o.Key)
 	if err != nil {
@@ -184,7 +184,7 @@ func (svc *Service) putPart(
 	}
 	rc, err := svc.Content.Receive(ctx, part, rec.Bucket, body, o.Size, svc.MaxObjectSize, c)
 	if err != nil {
-		return types.Part{}, err
+		return partOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	if len(rc.Body.Inline) > 0 { // parts are always stored as extents
 		rc.Body.Content = types.NewContentID()

@@ -59,12 +59,12 @@ func (svc *Service) copyObject(
 	}
 	r, err := open()
 	if err != nil {
-		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	defer r.Close()
 	src := r.Inode()
 	if err := checkConditions(o.SourceCond, src); err != nil {
-		return nil, err
+		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	if sameKey && o.Version == "" && o.Cond.Version == 0 { // do not overwrite a concurrent write
 		o.Cond.Version = src.Version
@@ -180,13 +180,13 @@ func (svc *Service) copyData(
 		owner = p.Dir.Partition()
 	}
 	if err := svc.Quota.Check(ctx, mut, svc.growthOfPut(&p, r.Inode().Size)); err != nil {
-		return nil, err
+		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	body, stop := content.Stream(ctx, r)
 	defer stop()
 	rc, err := svc.Content.Receive(ctx, owner, p.Dir, body, r.Inode().Size, object.MaxFileSize, c)
 	if err != nil {
-		return nil, err
+		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	return svc.commitObject(ctx, mut, bucket, key, rc, put)
 }

@@ -71,7 +71,7 @@ func (svc *Service) putObject(
 	if isDir || o.Size < 0 || o.Size > simhook.Size(simhook.InlineBytes, int64(object.MaxInline)) {
 		p, err := svc.admit(ctx, mut, bucket, key, max(0, o.Size))
 		if err != nil {
-			return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+			return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 		}
 		// The chunks belong to the partition of the object's directory. Missing directories inherit
 		// their settings from the deepest existing one.
@@ -88,7 +88,7 @@ func (svc *Service) putObject(
 		rc, err = svc.Content.Receive(ctx, owner, inheritFrom, body, o.Size, svc.MaxObjectSize, c)
 	}
 	if err != nil {
-		return coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	if isDir {
 		svc.Content.Discard(rc)

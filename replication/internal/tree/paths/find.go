@@ -187,7 +187,7 @@ func (res *Resolver) Stat(ctx context.Context, mut coord.Mutation, bucket, key s
 		if rec, err = res.StatKey(ctx, bucket, key); err == nil {
 			return types.Object{Bucket: bucket, Key: key, Inode: rec}, nil
 		}
-		r, err = res.Coord.OrStoredResult(ctx, mut, err) // an earlier attempt may have just committed
+		r, err = res.Coord.Refuse(ctx, mut, err) // an earlier attempt may have just committed
 	} else if err == nil {
 		err = r.Err()
 	}
