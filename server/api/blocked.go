@@ -144,7 +144,7 @@ func watchDial(dial inject.DialFunc) inject.DialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
 		if err != nil {
-			return nil, dialError{err}
+			return nil, err
 		}
 		if err := checkRetry(ctx); err != nil {
 			conn.Close()

@@ -261,8 +261,9 @@ type call struct {
 	once     bool // it is not repeated
 	anyState bool // a node answers it even before it knows its cluster
 
-	cumulative bool      // it is an append or an exchange; see RetryLimit
-	riskedAt   time.Time // when its first attempt that may have been applied began
+	cumulative bool        // it is an append or an exchange; see RetryLimit
+	riskedAt   time.Time   // when its first attempt that may have been applied began
+	unsent     atomic.Bool // its latest attempt has had no connection
 
 	since string // the first release that has its route, if older endpoints are to be passed over
 	older []int  // the endpoints that lack it

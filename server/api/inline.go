@@ -63,7 +63,7 @@ func (t *inline) RoundTrip(req *http.Request) (*http.Response, error) {
 		return t.Transport.RoundTrip(req)
 	}
 	ctx, key := req.Context(), req.URL.Scheme+"://"+req.URL.Host
-	c, err := t.take(ctx, key, req.URL)
+	c, err := traceConnection(ctx, req.URL.Host, func() (*inlineConn, error) { return t.take(ctx, key, req.URL) })
 	if err != nil {
 		return nil, err
 	}

@@ -3,7 +3,6 @@ package api
 import (
 	"bytes"
 	"context"
-	"errors"
 	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -78,7 +77,7 @@ func (k *Kept) Settle(ctx context.Context, ino object.InodeID) (n *object.Inode,
 func (k *Kept) note(err error) {
 	switch object.KindOf(err) {
 	case object.KindUnavailable, object.KindTimeout, object.KindInternal, object.KindCanceled:
-		if err != nil && !errors.As(err, new(dialError)) {
+		if err != nil {
 			k.unheard.Store(true)
 		}
 	}

@@ -150,13 +150,9 @@ func (c *Client) attemptWithToken(ctx context.Context, k *call, p *payload, kept
 	if k.header == nil {
 		k.header = http.Header{}
 	}
-	if k.cumulative {
-		ctx = c.limitRetry(ctx, k, kept)
-		if err := checkRetry(ctx); err != nil {
-			return nil, err
-		}
+	if kept.s.stamp(k.header, kept.seq, kept.sent.Swap(true)); k.cumulative {
+		return c.attemptCumulative(ctx, k, p, kept)
 	}
-	kept.s.stamp(k.header, kept.seq, kept.sent.Swap(true))
 	resp, err = c.attempt(ctx, k, k.node, p)
 	kept.note(err)
 	return resp, err
@@ -191,6 +187,7 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 		silent = time.AfterFunc(c.leaders.timeout, func() { cancelFor(errSilent) })
 		defer silent.Stop()
 	}
+	k.unsent.Store(false)
 	resp, err := c.roundTrip(req, k, p)
 	if silent != nil && k.isLargeRead() {
 		silent.Stop() // its body may take long, as long as it moves

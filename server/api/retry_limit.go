@@ -3,6 +3,8 @@ package api
 import (
 	"context"
 	"errors"
+	"net/http"
+	"net/http/httptrace"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
@@ -56,7 +58,36 @@ func checkRetry(ctx context.Context) error {
 	return nil
 }
 
-// dialError is the error of an attempt that has sent nothing.
-type dialError struct{ error }
+// attemptCumulative is attemptWithToken for a cumulative call. An attempt that has had no connection does
+// not make the call's outcome unknown.
+func (c *Client) attemptCumulative(ctx context.Context, k *call, p *payload, kept *Kept) (*http.Response, error) {
+	ctx = c.limitRetry(ctx, k, kept)
+	if err := checkRetry(ctx); err != nil {
+		return nil, err
+	}
+	// A transport that reports neither event may have sent anything.
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GetConn: func(string) { k.unsent.Store(true) },
+		GotConn: func(httptrace.GotConnInfo) { k.unsent.Store(false) },
+	})
+	k.unsent.Store(true)
+	resp, err := c.attempt(ctx, k, k.node, p)
+	if !k.unsent.Load() {
+		kept.note(err)
+	}
+	return resp, err
+}
 
-func (e dialError) Unwrap() error { return e.error }
+// traceConnection reports the two events of attemptCumulative for a transport other than net/http's.
+func traceConnection(ctx context.Context, host string, take func() (*inlineConn, error)) (*inlineConn, error) {
+	trace := httptrace.ContextClientTrace(ctx)
+	if trace == nil || trace.GetConn == nil || trace.GotConn == nil {
+		return take()
+	}
+	trace.GetConn(host)
+	conn, err := take()
+	if err == nil {
+		trace.GotConn(httptrace.GotConnInfo{Conn: conn})
+	}
+	return conn, err
+}

@@ -73,19 +73,43 @@ func TestCumulativeCallsAreNotRetriedOnceTheirTokenMayBeForgotten(t *testing.T) 
 }
 
 func TestAppendThatHasReachedNoNodeIsRetriedForGood(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		network, host := sim.Net(t), sim.Net(t).NewHost()
-		node := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { refuse(w, object.KindStale) }))
-		client, err := NewClient([]string{node.URL}, ClientOptions{Env: host.Env(), RetryFor: sim.MaxDuration, Retries: math.MaxInt})
-		if err != nil {
-			t.Fatal(err)
+	for _, obstacle := range []string{"refused", "dropped", "unsigned"} {
+		for _, size := range []int{1, 2 * watchedFrom} { // which take different transports
+			sim.RunSerial(t, func(t *testing.T) {
+				network, host, start := sim.Net(t), sim.Net(t).NewHost(), time.Now()
+				node := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { refuse(w, object.KindStale) }))
+				client, err := NewClient([]string{node.URL}, ClientOptions{Env: host.Env(), RetryFor: sim.MaxDuration, Retries: math.MaxInt,
+					Authorize: func(*http.Request) error {
+						if obstacle == "unsigned" && time.Since(start) < time.Minute {
+							return object.Errorf(object.KindUnavailable, "the credentials cannot be renewed")
+						}
+						return nil
+					}})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer client.Close()
+				if obstacle == "refused" {
+					network.Refuse(host, network.Local)
+				} else {
+					network.Cut(host, network.Local)
+				}
+				send := func(ctx context.Context) error {
+					_, _, err := client.Append(ctx, 7, strings.NewReader(strings.Repeat("x", size)), WriteOptions{})
+					return err
+				}
+				short, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				short, token := client.Keep(short)
+				if err := send(short); err == nil || token.Unheard() {
+					t.Errorf("%s, %d bytes: the outcome counts as unknown after %v", obstacle, size, err)
+				}
+				time.AfterFunc(10*time.Second, func() { host.SetWallClockAhead(4 * RetryLimit) })
+				time.AfterFunc(time.Minute, network.Heal)
+				if err := send(t.Context()); !object.IsKind(err, object.KindStale) {
+					t.Errorf("%s, %d bytes: the node's response was not returned: %v", obstacle, size, err)
+				}
+			})
 		}
-		defer client.Close()
-		network.Refuse(host, network.Local)
-		time.AfterFunc(time.Second, func() { host.SetWallClockAhead(4 * RetryLimit) })
-		time.AfterFunc(time.Minute, network.Heal)
-		if _, _, err := client.Append(t.Context(), 7, strings.NewReader("line"), WriteOptions{}); !object.IsKind(err, object.KindStale) {
-			t.Errorf("the node's response was not returned: %v", err)
-		}
-	})
+	}
 }
