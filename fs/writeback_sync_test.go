@@ -213,3 +213,20 @@ func TestFsyncOfTheRootKeepsPagesThatAreNotMapped(t *testing.T) {
 		return cached() == 1
 	})
 }
+
+func TestSyncFailsOnceAfterALossInAFileThatStaysOpen(t *testing.T) {
+	dir, fake, s := mount(t, slowWithExpiredTokens)
+	f, ino := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
+	reader, err := os.Open(f.Name())
+	ok(t, err)
+	defer reader.Close()
+	line(t, f, "mine\n")
+	fake.SetBefore(failingAmidChanges(t, fake, object.KindUnavailable))
+	fs.Flush(s, ino)
+	if fake.SetBefore(nil); f.Close() == nil {
+		t.Fatal("close does not report the loss")
+	}
+	if first, second := syncFrom(t, dir), syncFrom(t, dir); first || !second {
+		t.Errorf("the first sync succeeds: %v; the second: %v", first, second)
+	}
+}

@@ -202,10 +202,13 @@ func (w *Writer) SyncFiles(ctx context.Context, own map[*File]bool) error {
 		}
 		fl.mu.Lock()
 		defer fl.mu.Unlock()
-		if fl.losses > fl.lossesSeen {
-			return fl.lost
+		if fl.losses <= fl.lossesSeen {
+			return err
 		}
-		return err
+		if own == nil && fl.reported == byClose && ctx.Err() == nil {
+			fl.lossesSeen = fl.losses
+		}
+		return fl.lost
 	})
 	if err = errors.Join(err, w.Pipeline.Drain(ctx)); own != nil || ctx.Err() != nil { // a flush may only queue its data
 		return err
