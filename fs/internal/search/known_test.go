@@ -26,6 +26,8 @@ var knownFaults = []knownFault{
 		model.RuleAppliedButGone, "that this user cannot read", tenants},
 	{"a listing validates its names, but not the attributes of files that change meanwhile",
 		model.RuleMixedSizes, "", taskScan},
+	{"a link from another partition counts before its name exists, and does not hold up the removal of the last name",
+		model.RuleLateLink, "", taskHardLink},
 }
 
 // takeKnown removes the findings of known faults from a report, and names those.

@@ -48,6 +48,7 @@ type step struct {
 	stamp     int64
 	nextAudit *Tree // see noteAudits
 	anySizes  bool  // see RuleMixedSizes
+	lateLink  bool  // see RuleLateLink
 }
 
 // Violation is a contradiction between a history and the manual.
@@ -104,6 +105,10 @@ const RuleAppliedButGone = "a change that has taken effect has reported that its
 // RuleMixedSizes is that of a history which would fit without the sizes in listings that overlap other calls.
 const RuleMixedSizes = "a page has the keys of one instant, and sizes of others"
 
+// RuleLateLink is that of a history which would fit if a link could name a file that has lost its last name
+// during that call.
+const RuleLateLink = "a file has had no name until a link that was in progress has ended"
+
 // diagnose returns a more precise violation if the steps fit without one of the model's demands, or nil.
 func (h *History) diagnose(steps []*step, v *Violation, limit time.Duration) *Violation {
 	for _, s := range steps {
@@ -128,6 +133,12 @@ func (h *History) diagnose(steps []*step, v *Violation, limit time.Duration) *Vi
 	}
 	if h.linearize(steps, limit) == nil {
 		return &Violation{RuleMixedSizes, v.Detail}
+	}
+	for _, s := range steps {
+		s.anySizes, s.lateLink = false, true
+	}
+	if h.linearize(steps, limit) == nil {
+		return &Violation{RuleLateLink, v.Detail}
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package model
 
 import (
 	"errors"
+	"sync"
 	"testing"
 	"time"
 )
@@ -116,5 +117,23 @@ func TestCheckNamesAChangeThatDeniesItsEffect(t *testing.T) {
 	})
 	if v, ok := errors.AsType[*Violation](h.Check(time.Minute)); !ok || v.Rule != RuleAppliedButGone {
 		t.Errorf("got %v", v)
+	}
+}
+
+func TestCheckNamesALinkThatOutlastsTheLastName(t *testing.T) {
+	for overlaps, rule := range map[bool]string{true: RuleLateLink, false: "no order of the calls fits the model"} {
+		h := &History{Clock: new(Clock)}
+		h.Record(&Call{Client: gateway, Op: Reset, Tree: treeWith("old")}, func() {})
+		remove := sync.OnceFunc(func() {
+			h.Record(&Call{Client: gateway, Op: Delete, Key: "a/f"}, func() {})
+			h.Record(&Call{Client: gateway, Op: Get, Key: "a/g", Result: Gone}, func() {})
+		})
+		if !overlaps {
+			remove()
+		}
+		h.Record(&Call{Client: mount, Op: Link, Inode: file, At: Spot{dir, "g"}}, remove)
+		if v, ok := errors.AsType[*Violation](h.Check(time.Minute)); !ok || v.Rule != rule {
+			t.Errorf("the calls overlap: %v: got %v", overlaps, v)
+		}
 	}
 }

@@ -156,10 +156,10 @@ func (t *state) link(s *step, file id, at name) Result {
 	switch _, taken := t.names[at]; {
 	case taken && (n.Links > 0 || s.Result == Exists):
 		return Exists
-	case n.Links == 0:
+	case n.Links == 0 && !(s.lateLink && s.Result != Gone && n.unlinked > s.Start):
 		return Gone
 	}
-	n.Links++
+	n.Links, n.unlinked = n.Links+1, 0
 	t.names = with(t.names, at, file)
 	return t.change(s, file, n)
 }
@@ -172,7 +172,9 @@ func (t *state) remove(s *step, at name) Result {
 		}
 	}
 	n := t.nodes[i]
-	n.Links--
+	if n.Links--; n.Links == 0 && s.lateLink {
+		n.unlinked = s.End
+	}
 	if t.names = without(t.names, at); n.Type == Regular && s.Versioned {
 		n.keptAs = t.versionKey(at)
 	}

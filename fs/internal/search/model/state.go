@@ -19,9 +19,10 @@ type name struct {
 
 type node struct {
 	File
-	changed int64  // the latest start of a call that has changed it while another was queued
-	born    string // its first name
-	keptAs  string // the key of which it is a noncurrent version
+	changed  int64  // the latest start of a call that has changed it while another was queued
+	unlinked int64  // the end of the call that has removed its last name, for RuleLateLink
+	born     string // its first name
+	keptAs   string // the key of which it is a noncurrent version
 }
 
 // state is a local filesystem. It is a value: a method that changes a map copies that first.
