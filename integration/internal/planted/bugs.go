@@ -56,8 +56,7 @@ var bugs = []bug{
 		"if outcomes[i].unnamed && p.Old.SSE.Customer() {", "if outcomes[i].unnamed && p.Old.SSE.Customer() && !PLANTED {"}},
 		"lost what its mirror does not carry"},
 	{"a mirror sticks on a point that fits", []edit{
-		{"replication/internal/mirror/space.go",
-			"return checkUsage(m, q, used, most)", "if PLANTED {\nmost = namespace.Usage{}\n}\nreturn checkUsage(m, q, used, most)"},
+		{"replication/internal/quota/quota.go", "g.Exempt || coord.IsMirror(ctx) {", "g.Exempt || coord.IsMirror(ctx) && !PLANTED {"},
 		{"replication/internal/mirror/setback.go",
 			"m *record) (bool, error) {", "m *record) (bool, error) {\nif PLANTED {\nreturn false, nil\n}"}},
 		"a mirror does not catch up"},
