@@ -252,6 +252,11 @@ func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch)
 			return r, claims, err
 		}
 	}
+	if readOnly != 0 && b.Calls[0].Op != OpClaim {
+		if err := svc.announceCall(ctx, b.Calls[0].partition()); err != nil {
+			return nil, nil, err
+		}
+	}
 	if err = svc.applyAlone(ctx, mut, b.Calls[0]); err != nil {
 		r, err := svc.Coord.OrStoredResult(ctx, mut, err)
 		return r, nil, err

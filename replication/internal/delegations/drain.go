@@ -1,8 +1,7 @@
 package delegations
 
 import (
-	"cmp"
-	"maps"
+	"context"
 	"slices"
 	"time"
 
@@ -70,22 +69,13 @@ func (t *table) drainingHolders(id object.PartitionID, closes bool, now time.Tim
 	return draining
 }
 
-// lateQueue is a series of batches in a bucket that no delegation covers, and so no recall reaches. Their
-// holder queued them under an earlier leader, or before it was evicted.
-type lateQueue struct{ first, last time.Time }
-
-func (q lateQueue) isSending(now time.Time) bool { return now.Sub(q.last) < drainSilence }
-
 // awaitsLateQueue reports whether an entry is the recall for a demotion, and must wait for a queue that
-// is being sent without a delegation, or that a new leader has yet to see.
+// is being sent without a delegation, or that a new leader has yet to see. Any bucket's counts, since the
+// same queue may go on in this one.
 func (svc *Service) awaitsLateQueue(r access.Replica, describe func() change) bool {
-	tenure, sending := r.Group.Tenure(), svc.table.lateBuckets(r.Group.ID(), time.Now())
-	isNew := time.Since(tenure.Since) < drainSilence
-	if !isNew && len(sending) == 0 {
-		return false
-	}
-	c := describe()
-	return c.closes != 0 && (slices.Contains(sending, c.closes) || isNew && hadHolders(r, tenure.Index))
+	tenure := r.Group.Tenure()
+	isNew, sending := time.Since(tenure.Since) < drainSilence, time.Since(svc.table.lastLateBatch(r.Group.ID())) < drainSilence
+	return (isNew || sending) && describe().closes && (sending || hadHolders(r, tenure.Index))
 }
 
 // hadHolders reports whether a mount may have queued creates in a partition before an entry.
@@ -99,62 +89,42 @@ func hadHolders(r access.Replica, index uint64) bool {
 	return reserved || err != nil
 }
 
-// noteBatch records a batch if it belongs to a late queue.
-func (svc *Service) noteBatch(r access.Replica, c change) {
-	if svc.table.covers(r.Group.ID(), r.Group.Tenure().Term, &c) {
-		return
+// isClosing reports whether a bucket is becoming read-only, and does not refuse clients yet.
+func (svc *Service) isClosing(r access.Replica, bucket object.InodeID) bool {
+	if !svc.Cluster.State().IsReadOnly(bucket) {
+		return false
 	}
 	v, err := r.Machine.Local()
 	if err != nil {
-		return // the proposal fails too
+		return true // the proposal fails too
 	}
 	defer v.Close()
-	for _, ino := range c.footprint {
-		n, err := v.Inode(ino)
-		if err != nil || !n.IsDir() { // the batch may be creating it
-			continue
-		}
-		if !isFenced(v, n.Home()) {
-			svc.table.noteLate(r.Group.ID(), n.Home(), time.Now())
-		}
-		return
-	}
-}
-
-// isFenced reports whether a bucket refuses clients already, so that waiting for them is of no use.
-func isFenced(v *namespace.View, bucket object.InodeID) bool {
 	fences, _ := v.MirrorFences() // Apply reports a damaged record
-	return slices.ContainsFunc(fences, func(f namespace.MirrorFence) bool { return f.Bucket == bucket && f.ReadOnly })
+	return !slices.ContainsFunc(fences, func(f namespace.MirrorFence) bool { return f.Bucket == bucket && f.ReadOnly })
 }
 
-// covers reports whether a delegation of a term covers a part of a holder's entry.
-func (t *table) covers(id object.PartitionID, term uint64, c *change) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	h := t.holders[c.holder]
-	if h == nil {
-		return false
-	}
-	s := h.shares[id]
-	return s != nil && s.term == term && slices.ContainsFunc(c.footprint, func(ino object.InodeID) bool { return s.byInode[ino] != nil })
+// announceCall shows a partition's gate that a queued call is about to be applied alone, in entries that
+// look like anybody's. It proposes an empty batch.
+func (svc *Service) announceCall(ctx context.Context, id object.PartitionID) error {
+	_, err := svc.Coord.Propose(ctx, id, &namespace.Command{Holder: svc.Coord.Holder(ctx), Batch: &namespace.Batch{}})
+	return err
 }
 
-func (t *table) noteLate(id object.PartitionID, bucket object.InodeID, now time.Time) {
+func (t *table) lastLateBatch(id object.PartitionID) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	late := t.partition(id).late
-	maps.DeleteFunc(late, func(_ object.InodeID, q lateQueue) bool { return !q.isSending(now) })
-	late[bucket] = lateQueue{first: cmp.Or(late[bucket].first, now), last: now}
+	return t.partition(id).lateBatchAt
 }
 
-// lateBuckets returns the buckets with a late queue that a demotion waits for.
-func (t *table) lateBuckets(id object.PartitionID, now time.Time) (buckets []object.InodeID) {
+// noteBatch records the time of a batch that no delegation of this term covers.
+func (t *table) noteBatch(id object.PartitionID, term uint64, c change) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for bucket, q := range t.partition(id).late {
-		if q.isSending(now) && now.Sub(q.first) < maxDrain {
-			buckets = append(buckets, bucket)
+	if h := t.holders[c.holder]; h != nil {
+		s := h.shares[id]
+		if s != nil && s.term == term && slices.ContainsFunc(c.footprint, func(ino object.InodeID) bool { return s.byInode[ino] != nil }) {
+			return
 		}
 	}
-	return buckets
+	t.partition(id).lateBatchAt = time.Now()
 }

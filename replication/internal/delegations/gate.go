@@ -22,7 +22,8 @@ type partition struct {
 	opaque   int                    // entries whose footprint is not known
 	// carried has the last term in which each holder sent calls under a claim of an earlier one.
 	carried map[namespace.HolderID]uint64
-	late    map[object.InodeID]lateQueue // by bucket
+	// lateBatchAt is when the last batch came that no delegation covers.
+	lateBatchAt time.Time
 }
 
 // change is what the gate needs to know of an entry.
@@ -34,7 +35,7 @@ type change struct {
 	removes   []object.InodeID // directories, which the holder names only by their parent
 	returns   bool             // it is a holder's return of claims
 	drains    bool             // it recalls all claims in a bucket, and its footprint is sorted
-	closes    object.InodeID   // that bucket, if it is becoming read-only
+	closes    bool             // that bucket is becoming read-only
 }
 
 // Gate holds an entry until no delegation conflicts with it. It implements access.Config.Gate.
@@ -52,14 +53,14 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 			return nil, err
 		}
 		if batch {
-			svc.noteBatch(r, describe())
+			svc.table.noteBatch(id, r.Group.Tenure().Term, describe())
 		}
 		var c change // stays empty in a partition without delegations
 		if final, err = svc.table.admit(ctx, id, func() change { c = describe(); return c }); err != nil {
 			return nil, err
 		}
 		poll, grown := gracePoll, false
-		if c.closes != 0 { // a queued mkdir that was committed meanwhile has brought a claim of its own
+		if c.closes { // a queued mkdir that was committed meanwhile has brought a claim of its own
 			now := svc.describe(r, entry)
 			grown = slices.ContainsFunc(now.footprint, func(dir object.InodeID) bool {
 				_, recalled := slices.BinarySearch(c.footprint, dir)
@@ -71,7 +72,7 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 		case grown:
 		case svc.awaitsLateQueue(r, describe):
 			c, poll = describe(), drainPoll
-		case c.drains && svc.isDraining(r, entry, c.closes != 0):
+		case c.drains && svc.isDraining(r, entry, c.closes):
 			poll = drainPoll
 		case !svc.inGrace(r, describe):
 			return final, nil
@@ -110,9 +111,7 @@ func (svc *Service) describe(r access.Replica, entry []byte) change {
 		c.footprint = []object.InodeID{cmd.Decide.ShareAttrs.Fragment}
 	case cmd.Cut != nil && cmd.Cut.Recall: // a mount may have queued calls that the snapshot has to include
 		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) { return v.ClaimedFor(cmd.Cut, dir) })
-		if c.drains = true; svc.Cluster.State().IsReadOnly(cmd.Cut.Snapshot.Bucket) {
-			c.closes = cmd.Cut.Snapshot.Bucket
-		}
+		c.drains, c.closes = true, svc.isClosing(r, cmd.Cut.Snapshot.Bucket)
 	case cmd.RaiseEpoch != nil && cmd.RaiseEpoch.Mark != nil: // or calls that its user may be about to lose the right to
 		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) {
 			n, err := v.Inode(dir)

@@ -132,7 +132,7 @@ func newTable(lend lendFunc) *table {
 func (t *table) partition(id object.PartitionID) *partition {
 	p := t.partitions[id]
 	if p == nil {
-		p = &partition{inFlight: map[object.InodeID]int{}, carried: map[namespace.HolderID]uint64{}, late: map[object.InodeID]lateQueue{}}
+		p = &partition{inFlight: map[object.InodeID]int{}, carried: map[namespace.HolderID]uint64{}}
 		t.partitions[id] = p
 	}
 	return p

@@ -178,7 +178,7 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 	ref, base := namespace.SnapshotRef{Bucket: c.root, ID: c.pending}, baseOf(earlier)
 	wide := c.wide || base == 0 && !c.Cluster.Uses(formats.Tenants) // a freeze says if labels suffice
 	last := c.Coord.LastAnnounced()
-	if _, err := c.recall(ctx, ref, wide); err != nil {
+	if err := c.recall(ctx, ref, wide); err != nil {
 		return rec, err
 	}
 

@@ -13,36 +13,44 @@ import (
 const (
 	// recallPause is the wait between attempts while a mount commits its queue.
 	recallPause = 10 * time.Millisecond
-	// maxDrain is the time after which Drain starts no further recall.
+	// maxDrain bounds the wait for mounts.
 	maxDrain = 5 * time.Minute
 )
 
 // Recall returns once the mounts have committed the calls that they had queued in a bucket.
 func (svc *Service) Recall(ctx context.Context, root object.InodeID) error {
-	_, err := svc.recall(ctx, namespace.SnapshotRef{Bucket: root}, false)
-	return err
+	return svc.recall(ctx, namespace.SnapshotRef{Bucket: root}, false)
 }
 
 // Drain is Recall for a bucket that grants no more claims. A queue moves from one partition to the next,
 // and a queued mkdir brings a claim of its own. So Drain repeats the recall until no partition waits.
 func (svc *Service) Drain(ctx context.Context, root object.InodeID) error {
-	for start, first := time.Now(), true; ; first = false {
-		waited, err := svc.recall(ctx, namespace.SnapshotRef{Bucket: root}, false)
-		if err != nil || !first && (!waited || time.Since(start) >= maxDrain) {
+	for end, first := time.Now().Add(maxDrain), true; ; first = false {
+		waited, err := svc.recallUntil(ctx, namespace.CutOp{Snapshot: namespace.SnapshotRef{Bucket: root}}, end)
+		if err != nil || !first && !waited {
 			return err
 		}
 	}
 }
 
-// recall reports whether some partition has waited for a mount for more than one attempt.
-func (svc *Service) recall(ctx context.Context, ref namespace.SnapshotRef, wide bool) (bool, error) {
+func (svc *Service) recall(ctx context.Context, ref namespace.SnapshotRef, wide bool) error {
+	_, err := svc.recallUntil(ctx, namespace.CutOp{Snapshot: ref, Wide: wide}, time.Now().Add(maxDrain))
+	return err
+}
+
+// recallUntil gives the mounts up at end. It reports whether some partition had to be asked again.
+func (svc *Service) recallUntil(ctx context.Context, op namespace.CutOp, end time.Time) (bool, error) {
 	var waited atomic.Bool
+	op.Recall = true
 	err := svc.eachPartition(func(id object.PartitionID) error {
 		for {
 			// The gate refuses the entry, without a result, for as long as it waits for a mount.
-			r, err := svc.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Wide: wide, Recall: true})
+			r, err := svc.changeCut(ctx, id, op)
 			if r != nil || !object.IsKind(err, object.KindBusy) || wait.Sleep(ctx, recallPause) != nil {
 				return err
+			}
+			if time.Now().After(end) {
+				return nil
 			}
 			waited.Store(true)
 		}
