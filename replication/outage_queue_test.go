@@ -59,47 +59,73 @@ func TestDemotionWaitsForAQueueOfAnEarlierTerm(t *testing.T) {
 // partitions, and stays in each for longer than a recall waits for a silent holder.
 func TestDemotionWaitsForALateQueue(t *testing.T) {
 	for name, c := range map[string]struct {
-		demoted     string
-		least, most time.Duration
+		quota        Quota // has the node apply the calls one by one, since the holder takes no grants
+		calls        int
+		every, waits time.Duration
 	}{
-		"its bucket":     {"box", 45 * time.Second, 56 * time.Second},
-		"another bucket": {"other", 0, time.Second},
+		"batches":      {calls: 45, every: time.Second, waits: 54 * time.Second},
+		"single calls": {quota: Quota{Bytes: 1 << 30}, calls: 45, every: time.Second, waits: 54 * time.Second},
+		"no end":       {calls: 66, every: 5 * time.Second, waits: 5 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				n, _ := newNode(t)
-				_, err := n.CreateBucket(t.Context(), "other", "me")
-				must(t, err)
 				var dirs []object.InodeID
 				var queues []*queue
 				for i := range 3 {
 					dirs = append(dirs, dirApartFrom(t, n, strconv.Itoa(i), dirs...))
 					queues = append(queues, newQueue(t, n, dirs[i]))
 				}
-				time.Sleep(15 * time.Second)
-				root, err := n.Lookup(t.Context(), object.RootInode, c.demoted)
+				_, err := n.SetQuota(t.Context(), "box", c.quota)
 				must(t, err)
-				announceReadOnly(t, n, root.ID)
+				time.Sleep(15 * time.Second)
+				root := boxRoot(t, n)
+				announceReadOnly(t, n, root)
 
 				start, took := time.Now(), make(chan time.Duration, 1)
-				for i := range 45 {
-					q := queues[i/15]
+				for i := range c.calls {
+					q := queues[3*i/c.calls]
 					if q.send(q.file(strconv.Itoa(i), "text")); i == 0 {
 						go func() {
-							if err := n.snapshots.Drain(t.Context(), root.ID); err != nil {
+							if err := n.snapshots.Drain(t.Context(), root); err != nil {
 								t.Error(err)
 							}
 							took <- time.Since(start)
 						}()
 					}
-					time.Sleep(time.Second)
+					time.Sleep(c.every)
 				}
-				if got := <-took; got < c.least || got > c.most {
-					t.Errorf("the demotion waited for %v of simulated time, want %v to %v", got, c.least, c.most)
+				if got := <-took; got < c.waits || got > c.waits+4*time.Second {
+					t.Errorf("the demotion waited for %v of simulated time, want %v", got, c.waits)
 				}
 			})
 		})
 	}
+}
+
+// The node has led for hours when its clock is set, as after its virtual machine was paused for days.
+func TestClockStepKeepsReservedIDs(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		const grace = 10 * time.Second
+		host, cfg := sim.Net(t).NewHost(), testConfig(t)
+		cfg.Env = host.Env()
+		n := openMember(t, cfg)
+		_, err := n.CreateBucket(t.Context(), "box", "me")
+		must(t, err)
+		dir := dirApartFrom(t, n, "dir")
+		active, idle := newQueue(t, n, dir), newQueue(t, n, dir)
+		time.Sleep(2 * grace)
+
+		host.SetWallClockAhead(48 * time.Hour)
+		n.gc.ExpireSessions(grace)
+		active.send(active.file("first", "text"))
+		time.Sleep(grace)
+		n.gc.ExpireSessions(grace)
+		active.send(active.file("second", "text"))
+		if _, err := n.ApplyBatch(idle.own(), DelegatedBatch{Calls: []DelegatedCall{idle.file("late", "text")}}); err == nil {
+			t.Error("the IDs of an idle holder are still reserved")
+		}
+	})
 }
 
 // The cluster is down for two days, and the mount reaches it a few minutes after its start.

@@ -74,6 +74,8 @@ const (
 	EventRing        Knob = "events kept for a subscriber"
 	// A retry that comes later than this may be applied twice.
 	SessionIdle Knob = "life of an idle session"
+	// The cluster keeps them for at least the minute between two looks at the sessions.
+	ReservedIDLife Knob = "time for which a mount uses reserved inode IDs"
 	// A mount that is away for longer loses the changes in its drafts.
 	DraftLife Knob = "life of an idle draft"
 	// A mount that is away for longer loses the space that it has reserved.
@@ -111,6 +113,7 @@ var Knobs = map[Knob][]int64{
 	MirrorCheckpoint:  {1, int64(100 * time.Millisecond)},
 	EventRing:         {32, 256},
 	SessionIdle:       {int64(3 * time.Minute)},
+	ReservedIDLife:    {int64(30 * time.Second)},
 	DraftLife:         {int64(2 * time.Minute)},
 	LapsedGrantLife:   {int64(2 * time.Minute)},
 	IdleShareLife:     {int64(30 * time.Second)},

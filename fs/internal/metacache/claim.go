@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -21,8 +22,9 @@ const (
 	// claimReturn is how soon a claim is returned once its delegation is gone. A new leader makes
 	// other clients wait for that.
 	claimReturn = 100 * time.Millisecond
-	// rangeLife is how long reserved inode IDs are used. The cluster keeps them for a day.
-	rangeLife = time.Hour
+	// rangeLife is how long reserved inode IDs are used. The cluster keeps them for a day, and for an hour
+	// however wrong its clocks are.
+	rangeLife = 30 * time.Minute
 )
 
 // exclusive is the state of exclusive delegations.
@@ -64,7 +66,7 @@ func (c *Cache) rangeOf(id object.PartitionID) *queue.IDs {
 // idsLeft returns how many reserved IDs can be used in a partition.
 func (c *Cache) idsLeft(id object.PartitionID) int {
 	r := c.ranges[id]
-	if r == nil || c.Now()-r.Reserved > rangeLife {
+	if r == nil || c.Now()-r.Reserved > simhook.Size(simhook.ReservedIDLife, rangeLife) {
 		return 0
 	}
 	return r.Left
@@ -182,7 +184,10 @@ func (c *Cache) createFile(ctx context.Context, d *record, name string, node api
 	c.mu.Lock()
 	d.claim.requested, r.Requested = d.claim.requested && !in.Claim, r.Requested && !in.Reserve
 	if err != nil {
-		ch.end(err)
+		if ch.end(err); in.Inode != 0 && object.IsKind(err, object.KindInvalid) {
+			r.Left = 0 // the cluster may have forgotten them while this machine was paused
+			return nil, nil
+		}
 		return nil, err
 	}
 	out := &Created{Inode: resp.Attr.Inode(), Parent: resp.Parent.Inode()}

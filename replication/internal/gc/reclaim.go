@@ -49,6 +49,8 @@ type Collector struct {
 	// dropsDue counts the dropped replicas, and dropsDone those whose space has been reclaimed.
 	dropsDue, dropsDone atomic.Int64
 	reclaimed           atomic.Int64 // Cluster.Uptime at which dropsDone last rose
+	// idleSince has the time of Cluster.Awake at which ExpireSessions first found each session idle.
+	idleSince map[idleSession]time.Duration
 }
 
 const (

@@ -10,13 +10,23 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// SessionGrace is how long a new leader ends no session. An outage makes all of them look idle, although
-// their mounts still need the stored results and the reserved inode IDs.
+// SessionGrace is for how long a leader must itself have seen a session idle. An outage or a wrong clock
+// makes sessions look idle, although their mounts still need the stored results and the reserved inode IDs.
 func SessionGrace() time.Duration { return simhook.Size(simhook.SessionIdle, SessionIdle) / 24 }
 
-// ExpireSessions ends idle sessions. A session's last use is stamped by the node that served it, so
-// none is ended while the nodes' clocks are far apart. The time for which this node has stood still is
-// not idleness. It skips the partitions that this node has led for less than grace.
+// maxWatched bounds the idle sessions that a node watches at a time.
+const maxWatched = 1 << 18
+
+// idleSession is a session that looks idle to a partition's leader of one term.
+type idleSession struct {
+	partition object.PartitionID
+	term      uint64
+	id        object.ClientID
+}
+
+// ExpireSessions ends the sessions that have looked idle in each call for the time grace. A session's last
+// use is stamped by the node that served it, so none is ended while the nodes' clocks are far apart. The
+// time for which this node has stood still is not idleness. Calls must not overlap.
 func (gc *Collector) ExpireSessions(grace time.Duration) {
 	gc.Peers.Exchange() // a clock may have jumped since the last exchange
 	idle := simhook.Size(simhook.SessionIdle, SessionIdle)
@@ -25,16 +35,30 @@ func (gc *Collector) ExpireSessions(grace time.Duration) {
 			"the nodes' clocks are %v apart: no session expires until they agree", skew.Round(time.Second)))
 		return
 	}
-	gc.Background.LogFailure("expiring sessions", gc.endIdleSessions(gc.Cluster.Now().Add(-idle-gc.Cluster.Awake.Asleep()), grace))
+	earlier, now := gc.idleSince, gc.Cluster.Awake.Now()
+	gc.idleSince = map[idleSession]time.Duration{}
+	gc.Background.LogFailure("expiring sessions", gc.endIdleSessions(gc.Cluster.Now().Add(-idle-gc.Cluster.Awake.Asleep()), func(s idleSession) bool {
+		since, watched := earlier[s]
+		if !watched {
+			since = now
+		}
+		due := now-since >= grace
+		if !due && (watched || max(len(earlier), len(gc.idleSince)) < maxWatched) {
+			gc.idleSince[s] = since
+		}
+		return due
+	}))
 }
 
 // EndIdleSessions ends the sessions that have not been used since the given time.
-func (gc *Collector) EndIdleSessions(since time.Time) error { return gc.endIdleSessions(since, 0) }
+func (gc *Collector) EndIdleSessions(since time.Time) error {
+	return gc.endIdleSessions(since, func(idleSession) bool { return true })
+}
 
-func (gc *Collector) endIdleSessions(since time.Time, grace time.Duration) error {
+func (gc *Collector) endIdleSessions(since time.Time, isDue func(idleSession) bool) error {
 	for _, p := range gc.Coord.Partitions() {
 		r := p.LeaderReplica()
-		if r == nil || time.Since(r.Group.Tenure().Since) < grace {
+		if r == nil {
 			continue
 		}
 		for after, more := (object.ClientID{}), true; more; {
@@ -48,6 +72,9 @@ func (gc *Collector) endIdleSessions(since time.Time, grace time.Duration) error
 				return err
 			}
 			for _, s := range idle {
+				if !isDue(idleSession{p.ID, r.Group.Tenure().Term, s}) {
+					continue
+				}
 				if err := gc.endSession(gc.Background.Context(), p.ID, s, since); err != nil {
 					return err
 				}

@@ -39,7 +39,7 @@ type mount struct {
 	unheard  atomic.Bool  // the renewals of its session fail
 	refusing atomic.Bool  // its requests for a file's content fail
 	spoiling atomic.Bool  // batches are malformed, so that the cluster refuses them
-	// forgotten gives its changes tokens that the cluster does not know, as after a day without contact.
+	// forgotten gives it a session and a holder that the cluster does not know, as after a day without contact.
 	forgotten atomic.Bool
 
 	mu    sync.Mutex // guards names
@@ -72,6 +72,9 @@ func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mou
 		}
 		if m.forgotten.Load() && r.Header.Get(api.HeaderSession) != "" {
 			r.Header.Set(api.HeaderSession, object.ClientID{1}.String())
+		}
+		if holder := r.Header.Get(api.HeaderHolder); m.forgotten.Load() && holder != "" {
+			r.Header.Set(api.HeaderHolder, strings.Repeat("1", len(holder)))
 		}
 		return sign(r)
 	}

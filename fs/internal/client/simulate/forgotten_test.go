@@ -2,6 +2,7 @@ package simulate
 
 import (
 	"math/rand/v2"
+	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -68,5 +69,15 @@ func TestAppendThatHasReachedNoNodeOutlastsAnyOutage(t *testing.T) {
 		sim.Net(t).Heal()
 		simcluster.Eventually(t, "the flush", func() error { return r.holder.core.Sync(t.Context(), r.holder, r.log) })
 		r.expectContent(map[string]string{"log": "other;mine;"})
+	})
+}
+
+func TestCreateOutlastsItsReservedInodeID(t *testing.T) {
+	withAppender(t, func(t *testing.T, r *rivals) {
+		r.holder.list(r.root)
+		for i := range 8 {
+			r.holder.forgotten.Store(i >= 4)
+			r.holder.core.Release(r.create(strconv.Itoa(i)))
+		}
 	})
 }
