@@ -117,7 +117,37 @@ func TestRefusedRenameOrLinkKeepsTheVersionID(t *testing.T) {
 	})
 }
 
-// The files of a renamed directory keep their birth times, so one can hide a version until it goes.
+// The files of a renamed directory keep their birth times, so the version gets another ID.
+func TestRenamedDirectoryHidesNoVersion(t *testing.T) {
+	for name, null := range map[string]bool{"equal birth times": false, "null versions": true} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, ctx := newNode(t)
+				if null {
+					mustPut(t, n, "d/k", []byte("old"))
+					mustPut(t, n, "e/k", []byte("moved"))
+				}
+				if must(t, n.SetVersioning(ctx, "box", true)); !null {
+					putBorn(t, n, "d/k", "old", 0)
+					putBorn(t, n, "e/k", "moved", 0)
+				}
+				mustPut(t, n, "d/k", []byte("left"))
+				must(t, n.RenameObject(ctx, "box", "d/", "box", "e/", RenameFlags{Exchange: true}))
+				wantVersions(t, n, "d/k moved", "d/k old", "e/k left")
+				page, err := n.Versions(ctx, "box", VersionOptions{})
+				must(t, err)
+				old := page.Versions[1].ID
+				if page, err = n.Versions(ctx, "box", VersionOptions{After: "d/k", AfterID: old}); err != nil || len(page.Versions) != 1 {
+					t.Errorf("the version is followed by %+v, %v", page.Versions, err)
+				}
+				_, err = n.DeleteVersion(ctx, "box", "d/k", old)
+				must(t, err)
+				wantVersions(t, n, "d/k moved", "e/k left")
+			})
+		})
+	}
+}
+
 func TestVersionOutlivesAFileWithItsID(t *testing.T) {
 	for name, c := range map[string]struct {
 		remove func(t *testing.T, n *Node, dir object.InodeID) error

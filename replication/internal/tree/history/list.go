@@ -78,6 +78,13 @@ type versionEntry struct {
 	common bool
 }
 
+// sharesIDWith reports whether a noncurrent version is another object than the current one, but has its
+// ID. A null version that was stored while versioning was suspended supersedes the earlier one.
+func (e *versionEntry) sharesIDWith(v *control.Versioning, live *object.Inode) bool {
+	return versions.ID(versions.NameOf(v, live)) == versions.ID(e.noncurrent.Name) && !live.Null && !e.noncurrent.IsMarker() &&
+		e.attr.ID != live.ID && e.attr.CopyOf != live.ID && e.attr.ETag() != live.ETag()
+}
+
 // Current reads the current versions of objects, as readers of the bucket get them.
 type Current interface {
 	Stat(ctx context.Context, bucket, key string) (types.Object, error)
@@ -207,7 +214,7 @@ func (svc *Service) noncurrentPage(
 			versions.ID(versions.NameOf(v, atCursor)) == o.AfterID) {
 			break // all noncurrent versions follow
 		}
-		name := o.AfterID
+		name := versions.Unalias(o.AfterID)
 		if name == versions.NullVersion { // the client built the cursor from a version ID
 			k, err := svc.Versions.FindNull(ctx, root, o.After)
 			if err != nil {
@@ -268,6 +275,13 @@ func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *Version
 			continue
 		case before != nil && e.attr.Copies(before):
 			continue // a copy that still equals its original
+		case live != nil && e.sharesIDWith(v, live):
+			id := versions.Alias(e.noncurrent.Name)
+			if !add(e.key, id, &Version{Key: e.key, ID: id, Inode: e.attr}) {
+				return true
+			}
+			before = e.attr
+			continue
 		case live != nil && (versions.ID(versions.NameOf(v, live)) == versions.ID(e.noncurrent.Name) ||
 			e.noncurrent.IsMarker() && e.noncurrent.Btime > live.Btime):
 			continue // left by an unfinished replacement or deletion

@@ -107,6 +107,7 @@ func (vs *Store) Find(ctx context.Context, root object.InodeID, key, id string) 
 	if id == NullVersion {
 		return vs.FindNull(ctx, root, key)
 	}
+	id = Unalias(id)
 	born, kind, ok := ParseName(id)
 	if !ok {
 		return nil, nil

@@ -43,9 +43,38 @@ func ID(name string) string {
 	return name
 }
 
+// These kinds occur only in IDs. They stand for KindNumbered and kindNull.
+const (
+	kindAlias     = 'w'
+	kindNullAlias = 'o'
+)
+
+// Alias returns another ID of the version with a name suffix. It is listed under that while the
+// current file has its ID.
+func Alias(name string) string {
+	born, kind, _ := ParseName(name)
+	if kind == kindNull {
+		return FormatName(born, kindNullAlias)
+	}
+	return FormatName(born, kindAlias)
+}
+
+// Unalias is the inverse of Alias. It returns any other ID as it is.
+func Unalias(id string) string {
+	switch {
+	case len(id) != 17:
+		return id
+	case id[16] == kindAlias:
+		return id[:16] + string(KindNumbered)
+	case id[16] == kindNullAlias:
+		return id[:16] + string(kindNull)
+	}
+	return id
+}
+
 // VersionTime returns the birth time in a version ID, or the zero time for NullVersion.
 func VersionTime(id string) time.Time {
-	if born, _, ok := ParseName(id); ok {
+	if born, _, ok := ParseName(Unalias(id)); ok {
 		return time.Unix(0, born)
 	}
 	return time.Time{}
