@@ -60,10 +60,12 @@ test-stressed: go try-setup
 test-ecosystem: go setup-ecosystem
 	@GO=$(GO) scripts/test.sh ecosystem
 
-## slowest: the ten slowest tests of the last run of each tier
+## slowest: the slowest tests of the last run of each tier, by the clock and by CPU time
 slowest:
 	@echo "The ten slowest tests:"
 	@cat bin/test*.json | grep -v '"Test":"[^"]*/' | $(STATIC) tool -modfile=scripts/tools/go.mod gotestsum tool slowest --num 10
+	@echo "The ten that take most CPU time, of those with a process of their own:"
+	@cat bin/test*.json | grep -o '[0-9.]* s of CPU time: [A-Za-z0-9_]*' | sort -rn | head -10
 
 ## failures: why tests failed in the last run of each tier, without the nodes' logs
 failures:

@@ -72,6 +72,9 @@ func (t Test) Run(ctx context.Context) ([]byte, error) {
 	if err == nil {
 		err = supervise(ctx, cmd)
 	}
+	if err == nil && framing() != "" { // for `make slowest`; it includes the children that the test has waited for
+		fmt.Fprintf(&out, "%.1f s of CPU time: %s\n", (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds(), t.Name)
+	}
 	return out.bytes(), err
 }
 
