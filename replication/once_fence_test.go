@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -109,6 +110,30 @@ func TestRetriedPartFindsItsResultWhenItsBodyCannotBeStored(t *testing.T) {
 		full := errReader{object.Errorf(object.KindNoSpace, "the disk is full")}
 		if again, err := n.PutPart(retry, "box", "k", up.ID, 1, full, 4); err != nil || again.ETag != part.ETag {
 			t.Errorf("the retry returned %+v, %v", again, err)
+		}
+	})
+}
+
+// The mount reports a refused batch as lost, so the first attempt must not store it afterwards.
+func TestBatchThatAQuotaRefusesFencesTheFirstAttempt(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		q := newQueue(t, n, dirApartFrom(t, n, "dir"))
+		setQuota := func(bytes int64) {
+			_, err := n.SetQuota(ctx, "box", Quota{Bytes: bytes})
+			must(t, err)
+		}
+		first, retry := attempts(quota.WithClient(WithHolder(ctx, q.id), quota.Client{Queues: true}))
+		batch := DelegatedBatch{Calls: []DelegatedCall{q.file("f", "text")}}
+		beforeEntry(n, func(c *namespace.Command) bool { return c.Batch != nil }, func() {
+			setQuota(1)
+			_, err := n.ApplyBatch(retry, batch)
+			assert.Kind(t, err, object.KindQuota)
+			setQuota(0)
+		})
+		_, firstErr := n.ApplyBatch(first, batch)
+		if _, err := n.Stat(ctx, "box", "dir/f"); firstErr == nil || err == nil {
+			t.Errorf("the first attempt was applied after its retry had failed: %v", errors.Join(firstErr, err))
 		}
 	})
 }

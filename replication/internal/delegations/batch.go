@@ -258,7 +258,7 @@ func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch)
 		}
 	}
 	if err = svc.applyAlone(ctx, mut, b.Calls[0]); err != nil {
-		r, err := svc.Coord.OrStoredResult(ctx, mut, err)
+		r, err := svc.Coord.Refuse(ctx, mut, err)
 		return r, nil, err
 	}
 	r, err := svc.resultAlone(ctx, mut, b.Calls[0])
@@ -291,7 +291,7 @@ func (svc *Service) commitCalls(
 ) (r *namespace.Result, err error) {
 	ciphers, err := svc.ciphersFor(ctx, calls, like)
 	if err != nil {
-		return svc.Coord.OrStoredResult(ctx, mut, err)
+		return svc.Coord.Refuse(ctx, mut, err)
 	}
 	batch := &namespace.Batch{Steps: make([]namespace.Step, len(calls)), Reserve: reserve}
 	bodies := make([]*content.Received, len(calls))
@@ -349,7 +349,7 @@ func (svc *Service) commitCalls(
 	svc.Files.Content.FinishUploads(proposed, r, err)
 	svc.Files.Content.Discard(unused...)
 	if stored != nil {
-		return svc.Coord.OrStoredResult(ctx, mut, stored)
+		return svc.Coord.Refuse(ctx, mut, stored)
 	}
 	return r, err
 }

@@ -37,11 +37,11 @@ func (svc *Service) commitSpending(
 ) (*namespace.Result, error) {
 	covered, growth, err := svc.underOneQuota(ctx, calls, like)
 	if err != nil {
-		return svc.Coord.OrStoredResult(ctx, mut, err)
+		return svc.Coord.Refuse(ctx, mut, err)
 	}
 	spending, done, err := svc.Files.Quota.Spend(ctx, mut, growth)
 	if err != nil {
-		return svc.Coord.OrStoredResult(ctx, mut, err)
+		return svc.Coord.Refuse(ctx, mut, err)
 	}
 	defer done()
 	return svc.commitCalls(ctx, spending, covered, like, reserve && len(covered) == len(calls))
