@@ -52,6 +52,11 @@ func (n *Node) EarlierVersion(ctx context.Context, dir object.InodeID, name, id 
 	return n.history.NoncurrentVersion(ctx, dir, name, id)
 }
 
+// NeedsSnap reports whether a client must call Snap before it changes a file in place.
+func (n *Node) NeedsSnap(ctx context.Context, file *object.Inode) (bool, error) {
+	return n.versions.NeedsSnapshot(ctx, file)
+}
+
 // Snap keeps a file's content as a version before the file is changed in place.
 func (n *Node) Snap(ctx context.Context, ino, dir object.InodeID, name string) error {
 	return n.versions.Snapshot(ctx, ino, dir, name)

@@ -143,9 +143,10 @@ func (c *Client) OpenVersion(caller context.Context, ino object.InodeID) (*Handl
 	return c.reader.Open(n, nil, false), nil
 }
 
-// saveVersionOfClosed is saveVersion for a file that was not opened, and whose create may be queued.
+// saveVersionOfClosed is saveVersion for a file that was not opened. Its lookup does not rule a version out:
+// its create may be queued, or its directory may have moved.
 func (c *Client) saveVersionOfClosed(ctx context.Context, ino object.InodeID) error {
-	if _, versioned := c.Inodes.LastName(ino); versioned || !c.opts.Writeback {
+	if _, versioned := c.Inodes.LastName(ino); versioned {
 		return c.saveVersion(ctx, ino, false)
 	}
 	n, err := c.pipeline.GetRoom(ctx, ino)

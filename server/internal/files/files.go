@@ -23,12 +23,12 @@ import (
 // Node is what these routes use of the node.
 type Node interface {
 	Accessed(ctx context.Context, reads []replication.Access) error
-	ConfirmSettings(ctx context.Context, ino object.InodeID) error
 	CopyRange(ctx context.Context, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64) (*object.Inode, int64, error)
 	Discard(ctx context.Context, ino, draft object.InodeID) (*object.Inode, error)
 	Draft(ctx context.Context, ino object.InodeID) (*object.Inode, error)
 	GetAttr(ctx context.Context, ino object.InodeID) (i *object.Inode, err error)
 	Hold(ctx context.Context, session object.ClientID, inos []object.InodeID) error
+	NeedsSnap(ctx context.Context, file *object.Inode) (bool, error)
 	OpenInode(ctx context.Context, ino object.InodeID) (*replication.Reader, error)
 	OpenInodeAt(ctx context.Context, ino object.InodeID, from, to int64) (*replication.Reader, error)
 	PublishSteps(ctx context.Context, ino, draft object.InodeID, size int64, a replication.SetAttr) (*object.Inode, []uint64, error)
@@ -98,13 +98,14 @@ func (s *Service) getAttr(c *gin.Context, ino object.InodeID) error {
 		return s.getWithContent(c, ino, q)
 	}
 	n, err := s.Node.GetAttr(c.Request.Context(), ino)
-	if err == nil && q.Has("room") { // the response says whether the mount must save a version
-		err = s.Node.ConfirmSettings(c.Request.Context(), ino)
+	if err != nil || !q.Has("room") {
+		return s.Records.Write(c, n, err, "getattr", "")
 	}
-	if err == nil && q.Has("room") {
-		return s.IO.WriteJSON(c, http.StatusOK, s.Records.WithSpace(c, n))
+	opened := *n // do not modify the engine's record
+	if opened.Keeps, err = s.Node.NeedsSnap(c.Request.Context(), n); err != nil {
+		return object.WithOp(err, "getattr", "", "")
 	}
-	return s.Records.Write(c, n, err, "getattr", "")
+	return s.IO.WriteJSON(c, http.StatusOK, s.Records.WithSpace(c, &opened))
 }
 
 // setAttr is PATCH /fs/inodes/:inode.

@@ -21,6 +21,28 @@ import (
 // it.
 const maxSnapshotSize = 64 << 30
 
+// NeedsSnapshot reports whether a mount must call Snapshot before it changes a file. The file's label does
+// not decide that while its directory is moving between buckets, or if it has links in several.
+func (vs *Store) NeedsSnapshot(ctx context.Context, file *object.Inode) (needs bool, err error) {
+	if err := vs.Coord.ConfirmSettingsIn(ctx, file.ID.Partition()); err != nil {
+		return false, err
+	}
+	byLabel := func(n *object.Inode) bool { return vs.Cluster.IsVersioned(n) || vs.Cluster.HasWebhookFor(n) }
+	if s := vs.Cluster.State(); s == nil || len(s.Versioned)+len(s.Webhooks) == 0 || file.Type != object.TypeRegular || byLabel(file) {
+		return byLabel(file), nil
+	}
+	err = vs.Coord.InView(ctx, file.ID.Partition(), func(v *namespace.View) error {
+		marks, err := v.Marks()
+		if err != nil {
+			return err
+		}
+		n, err := v.Inode(file.ID) // it may have been relabeled since
+		needs = err == nil && (!marks.Trusts(n) || byLabel(n))
+		return err
+	})
+	return needs, err
+}
+
 // Snapshot saves a file as a noncurrent version before an in-place change, if its bucket is versioned.
 // The copy shares the file's chunks, and the file gets a later birth time, which makes it a new
 // version. Snapshot does nothing if the name no longer refers to ino.
