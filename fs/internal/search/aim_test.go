@@ -16,6 +16,7 @@ import (
 var prerequisites = sync.OnceValue(func() map[feature][]feature {
 	needs := map[feature][]feature{
 		erasureCodes: {spareNodes}, cacheDirs: {defaultMounts}, heldLocks: {defaultMounts}, doubleFaults: {"kill"}, replacements: {"kill"},
+		hoarder:   {tightQuota},
 		"restore": {snapshots}, "delete-version": {versioning, defaultMounts, taskOverwrite}, "restore-version": {versioning, defaultMounts, taskOverwrite},
 	}
 	add := func(features []feature, needed ...feature) {
@@ -40,6 +41,7 @@ var prerequisites = sync.OnceValue(func() map[feature][]feature {
 var exclusions = map[feature][]feature{
 	loneNode:   {spareNodes, erasureCodes, pinnedClients, doubleFaults, replacements, failingDisk, damagedFiles},
 	tightQuota: {wideQuota},
+	hoarder:    {wideQuota},
 	tenants:    {movesBetweenBuckets},
 }
 

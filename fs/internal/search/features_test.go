@@ -63,14 +63,14 @@ var chances = map[feature]float64{
 	versioning: 0.4, wideQuota: 0.3, tightQuota: 0.25, encryption: 0.3, erasureCodes: 0.6,
 	webhooks: 0.4, mirrors: 0.35, snapshots: 0.6,
 	largeFiles: 0.6, implicitDirs: 0.5, doubleFaults: 0.5, busyOperator: 0.25, ambushes: 0.5, faultPoints: 0.5,
-	smallSizes: 0.7, replacements: 0.5, leakCheck: 0.5,
+	smallSizes: 0.7, replacements: 0.5, leakCheck: 0.5, hoarder: 0.4,
 	// These need much else to happen.
 	switchSites: 0.7, customerKeys: 0.7, purges: 0.7, "stalled-leader": 0.8, "long-outage": 0.7, heldLocks: 0.6, "closed-peer-port": 0.8,
 	"mount-stalls": 0.7, "mount-cut-off": 0.7, taskCreate: 0.7, taskRemove: 0.7, taskOverwrite: 0.7, "fsync": 0.7,
 }
 
 // chancesBesideAMirror takes their place for what a mirror does not carry, or must make room for.
-var chancesBesideAMirror = map[feature]float64{s3Clients: 0.85, customerKeys: 0.85, versioning: 0.6, tightQuota: 0.5, "suspend-versioning": 0.25}
+var chancesBesideAMirror = map[feature]float64{s3Clients: 0.85, customerKeys: 0.85, versioning: 0.6, tightQuota: 0.5, hoarder: 0.7, "suspend-versioning": 0.25}
 
 // chancesInALightWorld takes their place in every second world. That has few nodes and few faults of them,
 // so it costs less time, and its clients meet more often.

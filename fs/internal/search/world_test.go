@@ -132,6 +132,7 @@ func (w *world) simulate(t *testing.T) {
 	clients.Go(func() { w.useSnapshots(working) })
 	operator.Go(func() { w.changeSettings(operating) })
 	operator.Go(func() { w.changeSites(operating) })
+	operator.Go(func() { w.hoard(operating) })
 
 	n := &nemesis{world: w, rng: w.rng("nemesis")}
 	n.run(30*time.Second + upTo(n.rng, time.Minute))
