@@ -74,6 +74,7 @@ var illnesses = []illness{
 		net.Lose(sick, other, 0.4)
 		net.Lose(other, sick, 0.4)
 	})},
+	{name: "lagging disk", strike: slowDisk(300 * time.Millisecond)},
 	{name: "slow disk", strike: slowDisk(3 * time.Second)},
 	{name: "hung disk", strike: slowDisk(sickTime)},
 	{name: "starved", strike: starve},

@@ -187,7 +187,9 @@ func (d *Detector) record(id string, r report) {
 
 // ownReport returns this node's report. The caller holds d.mu.
 func (d *Detector) ownReport() report {
-	r := report{Incarnation: d.Cluster.Incarnation, SlowDisk: d.disk.bad, SlowestSync: slices.Max(d.syncs[:])}
+	syncs := d.syncs
+	slices.Sort(syncs[:])
+	r := report{Incarnation: d.Cluster.Incarnation, SlowDisk: d.disk.bad, SlowestSync: syncs[len(syncs)-1], UsualSync: syncs[len(syncs)/2]}
 	for id, p := range d.peers {
 		if p.link.bad {
 			r.BadLinks = append(r.BadLinks, id)

@@ -13,6 +13,8 @@ func complains(of ...string) report { return report{BadLinks: of} }
 
 func TestVerdicts(t *testing.T) {
 	slow, busy := report{SlowDisk: true, SlowestSync: 3 * time.Second}, report{SlowestSync: time.Second}
+	syncs := func(usual time.Duration) report { return report{SlowestSync: usual, UsualSync: usual} }
+	lagging, quick := syncs(200*time.Millisecond), syncs(time.Millisecond)
 	for name, c := range map[string]struct {
 		members string
 		reports evidence
@@ -30,6 +32,10 @@ func TestVerdicts(t *testing.T) {
 		"slow disk":            {"abc", evidence{"a": slow, "b": {}, "c": {}}, []string{"a"}},
 		"all disks slow":       {"abc", evidence{"a": slow, "b": slow, "c": slow}, nil},
 		"slowest of the busy":  {"abc", evidence{"a": slow, "b": busy, "c": busy}, nil},
+		"lagging disk":         {"abc", evidence{"a": lagging, "b": quick, "c": quick}, []string{"a"}},
+		"lagging, others busy": {"abc", evidence{"a": lagging, "b": syncs(30 * time.Millisecond), "c": quick}, nil},
+		"lagging, others idle": {"abc", evidence{"a": lagging, "b": {}, "c": {}}, nil},
+		"one slow sync":        {"abc", evidence{"a": busy, "b": quick, "c": quick}, nil},
 		"slow, and one dead":   {"abc", evidence{"a": {SlowDisk: true, SlowestSync: time.Minute, BadLinks: []string{"c"}}, "b": complains("c")}, nil},
 		"a node and some link": {"abcde", evidence{"a": complains("b", "e"), "b": complains("e"), "c": complains("e"), "d": complains("e")}, []string{"e", "ab"}},
 	} {

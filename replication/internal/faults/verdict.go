@@ -16,10 +16,25 @@ type report struct {
 	// SlowDisk means that the log's syncs stall, and SlowestSync is the longest of late.
 	SlowDisk    bool          `cbor:"3,keyasint,omitempty"`
 	SlowestSync time.Duration `cbor:"4,keyasint,omitempty"`
+	// UsualSync is a time that some sync has reached in half of the recent rounds.
+	UsualSync time.Duration `cbor:"5,keyasint,omitempty"`
 }
 
-// slowerBy is how many times slower than most others a disk must be to count as a fault.
-const slowerBy = 4
+const (
+	// slowerBy is how many times slower than most others a disk that stalls must be to count as a fault.
+	slowerBy = 4
+	// A disk lags if its syncs usually take laggingSync. A change of many commits then outlasts a
+	// client's attempt. Busy disks can be as slow, so it takes a greater difference.
+	laggingSync = 100 * time.Millisecond
+	laggingBy   = 10
+)
+
+// hasSlowerDiskThan reports whether a node's disk is bad, and far slower than a witness's.
+func (r report) hasSlowerDiskThan(witness report) bool {
+	stalls := r.SlowDisk && !witness.SlowDisk && witness.SlowestSync*slowerBy < r.SlowestSync
+	lags := r.UsualSync >= laggingSync && witness.SlowestSync > 0 && witness.SlowestSync*laggingBy < r.UsualSync
+	return stalls || lags
+}
 
 // The causes of faults, as an operator reads them.
 const (
@@ -48,14 +63,14 @@ func (e evidence) causeAt(node string) string {
 		if e.isBad(node, other) {
 			badLinks++
 		}
-		if !r.SlowDisk && r.SlowestSync*slowerBy < e[node].SlowestSync {
+		if e[node].hasSlowerDiskThan(r) {
 			quicker++
 		}
 	}
 	switch {
 	case 2*badLinks > witnesses:
 		return causeLinks
-	case e[node].SlowDisk && 2*quicker > witnesses:
+	case 2*quicker > witnesses:
 		return causeDisk
 	}
 	return ""
