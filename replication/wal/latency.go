@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -9,9 +10,9 @@ import (
 
 // stopwatch times the batches. It is safe for concurrent use.
 type stopwatch struct {
-	mu      sync.Mutex
-	began   time.Time // of the batch in progress, or zero
-	slowest time.Duration
+	mu                sync.Mutex
+	began             time.Time // of the batch in progress, or zero
+	slowest, quickest time.Duration
 }
 
 func (s *stopwatch) start() {
@@ -23,7 +24,8 @@ func (s *stopwatch) start() {
 func (s *stopwatch) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.slowest, s.began = max(s.slowest, time.Since(s.began)), time.Time{}
+	took := time.Since(s.began)
+	s.slowest, s.quickest, s.began = max(s.slowest, took), min(cmp.Or(s.quickest, took), took), time.Time{}
 }
 
 // SlowestSync returns the longest time that a batch has taken to write and sync since the previous
@@ -37,6 +39,16 @@ func (l *Log) SlowestSync() time.Duration {
 		return max(slowest, time.Since(s.began))
 	}
 	return slowest
+}
+
+// QuickestSync returns the shortest time that a batch has taken since the previous call, or 0 if none
+// has ended.
+func (l *Log) QuickestSync() (quickest time.Duration) {
+	s := &l.stopwatch
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	quickest, s.quickest = s.quickest, 0
+	return quickest
 }
 
 // Sync writes and syncs without adding a record, so that SlowestSync has something to measure.

@@ -25,6 +25,9 @@ func TestSlowestSyncShowsADiskThatHangs(t *testing.T) {
 		if after, later := l.SlowestSync(), l.SlowestSync(); during != time.Second || after != 3*time.Second || later != 0 {
 			t.Errorf("the slowest sync was %v during one of 3 s, %v after it, and then %v", during, after, later)
 		}
+		if quickest, later := l.QuickestSync(), l.QuickestSync(); quickest == 0 || quickest >= time.Second || later != 0 {
+			t.Errorf("the quickest sync was %v, and then %v", quickest, later)
+		}
 		must(t, l.Close())
 		l, err = Open(o)
 		must(t, err)

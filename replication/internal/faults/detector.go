@@ -47,11 +47,12 @@ type Detector struct {
 	yielding sync.Map // the IDs of the partitions whose leadership is being given up
 	acting   bool     // the last round had faults; only Run uses it
 
-	mu    sync.Mutex // guards the fields below
-	peers map[string]*peer
-	disk  window
-	syncs [8]time.Duration // the slowest of each recent round
-	ranks ranks
+	mu       sync.Mutex // guards the fields below
+	peers    map[string]*peer
+	disk     window
+	syncs    [8]time.Duration // the slowest of each recent round
+	quickest [8]time.Duration
+	ranks    ranks
 }
 
 // peer is what this node knows of another.
@@ -122,10 +123,11 @@ func (d *Detector) sample(members []string, skipped int) {
 		}
 	}
 	copy(d.syncs[1:], d.syncs[:])
-	d.syncs[0] = d.WAL.SlowestSync()
+	copy(d.quickest[1:], d.quickest[:])
+	d.syncs[0], d.quickest[0] = d.WAL.SlowestSync(), d.WAL.QuickestSync()
 	d.disk.add(d.syncs[0] >= round, diskStalls)
 	// A node that leads nothing may have nothing to sync, and would not see how its disk does.
-	if d.disk.failures != 0 && d.syncing.CompareAndSwap(false, true) {
+	if (d.disk.failures != 0 || d.usualSync() >= laggingSync) && d.syncing.CompareAndSwap(false, true) {
 		d.Background.Go(func() {
 			defer d.syncing.Store(false)
 			_ = d.WAL.Sync() // a failure stops the log, which reports it
@@ -185,11 +187,16 @@ func (d *Detector) record(id string, r report) {
 	p.report, p.reported = r, time.Now()
 }
 
+// usualSync returns report.UsualSync. The caller holds d.mu.
+func (d *Detector) usualSync() time.Duration {
+	sorted := d.quickest
+	slices.Sort(sorted[:])
+	return sorted[len(sorted)/2]
+}
+
 // ownReport returns this node's report. The caller holds d.mu.
 func (d *Detector) ownReport() report {
-	syncs := d.syncs
-	slices.Sort(syncs[:])
-	r := report{Incarnation: d.Cluster.Incarnation, SlowDisk: d.disk.bad, SlowestSync: syncs[len(syncs)-1], UsualSync: syncs[len(syncs)/2]}
+	r := report{Incarnation: d.Cluster.Incarnation, SlowDisk: d.disk.bad, SlowestSync: slices.Max(d.syncs[:]), UsualSync: d.usualSync()}
 	for id, p := range d.peers {
 		if p.link.bad {
 			r.BadLinks = append(r.BadLinks, id)

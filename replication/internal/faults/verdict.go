@@ -16,7 +16,7 @@ type report struct {
 	// SlowDisk means that the log's syncs stall, and SlowestSync is the longest of late.
 	SlowDisk    bool          `cbor:"3,keyasint,omitempty"`
 	SlowestSync time.Duration `cbor:"4,keyasint,omitempty"`
-	// UsualSync is a time that some sync has reached in half of the recent rounds.
+	// UsualSync is a time that every sync has taken in half of the recent rounds.
 	UsualSync time.Duration `cbor:"5,keyasint,omitempty"`
 }
 
