@@ -37,7 +37,7 @@ func (gc *Collector) ExpireSessions(grace time.Duration) {
 	}
 	earlier, now := gc.idleSince, gc.Cluster.Awake.Now()
 	gc.idleSince = map[idleSession]time.Duration{}
-	gc.Background.LogFailure("expiring sessions", gc.endIdleSessions(gc.Cluster.Now().Add(-idle-gc.Cluster.Awake.Asleep()), func(s idleSession) bool {
+	err := gc.endIdleSessions(gc.Cluster.Now().Add(-idle-gc.Cluster.Awake.Asleep()), func(s idleSession) bool {
 		since, watched := earlier[s]
 		if !watched {
 			since = now
@@ -47,7 +47,10 @@ func (gc *Collector) ExpireSessions(grace time.Duration) {
 			gc.idleSince[s] = since
 		}
 		return due
-	}))
+	})
+	if gc.Background.LogFailure("expiring sessions", err); err != nil {
+		gc.idleSince = earlier // it has not visited all
+	}
 }
 
 // EndIdleSessions ends the sessions that have not been used since the given time.
