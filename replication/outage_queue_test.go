@@ -103,6 +103,26 @@ func TestDemotionWaitsForALateQueue(t *testing.T) {
 	}
 }
 
+// Such an unlink is a batch of one step, which no delegation covers.
+func TestDemotionDoesNotWaitForUnlinksInAVersionedBucket(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		demoted, err := n.CreateBucket(ctx, "other", "me")
+		must(t, err)
+		must(t, n.SetVersioning(ctx, "box", true))
+		mustPut(t, n, "plain", []byte("text"))
+		mustPut(t, n, "held", []byte("text"))
+		time.Sleep(15 * time.Second)
+		announceReadOnly(t, n, demoted.Root)
+		must(t, n.Unlink(ctx, boxRoot(t, n), "plain"))
+		must(t, n.Unlink(newHolder(t, n).own(), boxRoot(t, n), "held"))
+		start := time.Now()
+		if must(t, n.snapshots.Drain(ctx, demoted.Root)); time.Since(start) > time.Second {
+			t.Errorf("the demotion waited for %v of simulated time", time.Since(start))
+		}
+	})
+}
+
 // The node has led for hours when its clock is set, as after its virtual machine was paused for days.
 func TestClockStepKeepsReservedIDs(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {

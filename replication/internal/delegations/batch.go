@@ -241,6 +241,12 @@ func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch)
 			like[c.Inode] = like[c.Dir]
 		}
 	}
+	if readOnly != 0 && len(calls) <= 1 && b.Calls[0].Op != OpClaim {
+		if err := svc.announceCall(ctx, b.Calls[0].partition()); err != nil {
+			r, err := svc.Coord.Refuse(ctx, mut, err)
+			return r, nil, err
+		}
+	}
 	if len(calls) > 0 {
 		if c := calls[0]; c.Op == OpClaim && c.Part != 0 {
 			if claims, err = svc.claimParts(ctx, mut, c); err != nil {
@@ -250,11 +256,6 @@ func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch)
 		r, err := svc.commitSpending(ctx, mut, calls, like, b.Reserve && len(calls) == len(b.Calls))
 		if !errors.Is(err, errSplit) || types.IsIndeterminate(err) {
 			return r, claims, err
-		}
-	}
-	if readOnly != 0 && b.Calls[0].Op != OpClaim {
-		if err := svc.announceCall(ctx, b.Calls[0].partition()); err != nil {
-			return nil, nil, err
 		}
 	}
 	if err = svc.applyAlone(ctx, mut, b.Calls[0]); err != nil {

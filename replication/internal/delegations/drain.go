@@ -103,8 +103,18 @@ func (svc *Service) isClosing(r access.Replica, bucket object.InodeID) bool {
 	return !slices.ContainsFunc(fences, func(f namespace.MirrorFence) bool { return f.Bucket == bucket && f.ReadOnly })
 }
 
-// announceCall shows a partition's gate that a queued call is about to be applied alone, in entries that
-// look like anybody's. It proposes an empty batch.
+// isQueued reports whether a command is surely a batch of a queue. An ordinary unlink or rename in a
+// versioned bucket is a batch of one step too.
+func isQueued(cmd *namespace.Command) bool {
+	b := cmd.Batch
+	if cmd.Decide != nil {
+		b = cmd.Decide.Batch
+	}
+	return b != nil && !cmd.Holder.IsZero() && (len(b.Steps) != 1 || b.Steps[0].Displaced == nil)
+}
+
+// announceCall shows a partition's gate that a queued call is about to be applied by itself, in entries
+// that may look like anybody's. It proposes an empty batch.
 func (svc *Service) announceCall(ctx context.Context, id object.PartitionID) error {
 	_, err := svc.Coord.Propose(ctx, id, &namespace.Command{Holder: svc.Coord.Holder(ctx), Batch: &namespace.Batch{}})
 	return err
@@ -120,9 +130,9 @@ func (t *table) lastLateBatch(id object.PartitionID) time.Time {
 func (t *table) noteBatch(id object.PartitionID, term uint64, c change) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if h := t.holders[c.holder]; h != nil {
-		s := h.shares[id]
-		if s != nil && s.term == term && slices.ContainsFunc(c.footprint, func(ino object.InodeID) bool { return s.byInode[ino] != nil }) {
+	if h := t.holders[c.holder]; h != nil && h.shares[id] != nil && h.shares[id].term == term {
+		covered := slices.ContainsFunc(c.footprint, func(ino object.InodeID) bool { return h.shares[id].byInode[ino] != nil })
+		if covered || len(c.footprint) == 0 && len(h.recalls) > 0 { // isDraining waits for an announced call
 			return
 		}
 	}

@@ -33,6 +33,7 @@ type change struct {
 	holder    namespace.HolderID
 	creates   []*namespace.Put // the holder's, which add to its delegations
 	removes   []object.InodeID // directories, which the holder names only by their parent
+	queued    bool             // it is a batch of a holder's queue
 	returns   bool             // it is a holder's return of claims
 	drains    bool             // it recalls all claims in a bucket, and its footprint is sorted
 	closes    bool             // that bucket is becoming read-only
@@ -52,7 +53,7 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 		if err := awaitClaims(ctx, r); err != nil {
 			return nil, err
 		}
-		if batch {
+		if batch && describe().queued {
 			svc.table.noteBatch(id, r.Group.Tenure().Term, describe())
 		}
 		var c change // stays empty in a partition without delegations
@@ -93,6 +94,7 @@ func (svc *Service) describe(r access.Replica, entry []byte) change {
 		return change{}
 	}
 	c := change{footprint: cmd.Footprint(), holder: cmd.Holder, creates: cmd.Creates(), removes: cmd.RemovedDirs()}
+	c.queued = isQueued(cmd)
 	c.returns = cmd.Unclaim != nil && !cmd.Holder.IsZero()
 	if cmd.Finish != nil {
 		// Without a record, the Prepare is in flight or not yet applied here, or all is finished.
