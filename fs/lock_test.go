@@ -1,9 +1,11 @@
 package fs_test
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -128,6 +130,21 @@ func TestEndedSessionFailsLockHolders(t *testing.T) {
 	ok(t, flockNow(again, unix.LOCK_EX))
 }
 
+// outlastLease refuses renewals from now on, and returns once the mount's lease is too old.
+func outlastLease(t *testing.T, fake *fstest.Fake) {
+	t.Helper()
+	const attemptsPerLease = 30 // at most
+	var refused atomic.Int64
+	fake.SetBefore(func(_ context.Context, op string) error {
+		if op != "renew lease" {
+			return nil
+		}
+		refused.Add(1)
+		return &object.Error{Kind: object.KindUnavailable}
+	})
+	eventually(t, "renewals have failed for a whole lease", func() bool { return refused.Load() > attemptsPerLease })
+}
+
 // A mount that cannot renew its session drops the pages of its locked files. What a read then returns
 // depends on the next renewal.
 func TestUnsureMountAwaitsItsRenewal(t *testing.T) {
@@ -144,7 +161,7 @@ func TestUnsureMountAwaitsItsRenewal(t *testing.T) {
 			page, err := unix.Mmap(int(f.Fd()), 0, 1, unix.PROT_READ, unix.MAP_SHARED) // never touched
 			ok(t, err)
 			defer unix.Munmap(page)
-			fake.SetBefore(failing("renew lease", object.KindUnavailable))
+			outlastLease(t, fake) // the page alone proves nothing: the kernel may evict it at any time
 			eventually(t, "the page is dropped", func() bool {
 				var resident byte
 				_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&page[0])), 1, uintptr(unsafe.Pointer(&resident)))
