@@ -24,8 +24,6 @@ var knownFaults = []knownFault{
 		ruleVersionMissing, "", "delete-version"},
 	{"a restricted user's retry is authorized before it is replayed, and fails if its directory is gone by then",
 		model.RuleAppliedButGone, "that this user cannot read", tenants},
-	{"a listing validates its names, but not the attributes of files that change meanwhile",
-		model.RuleMixedSizes, "", taskScan},
 	{"a link from another partition counts before its name exists, and does not hold up the removal of the last name",
 		model.RuleLateLink, "", taskHardLink},
 }

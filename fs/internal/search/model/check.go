@@ -24,7 +24,7 @@ const (
 const forever = math.MaxInt64
 
 // part says how much of a call a step is. A copy reads and then writes, and a Replace that is split
-// truncates and then writes. Other clients' calls can come between the two.
+// truncates and then writes. Other clients' calls can come between the two. For a scan, see withScanWindows.
 type part int
 
 const (
@@ -47,7 +47,6 @@ type step struct {
 	// stamp is its start if a queued call that had returned by then may still take effect, and otherwise 0.
 	stamp     int64
 	nextAudit *Tree // see noteAudits
-	anySizes  bool  // see RuleMixedSizes
 	lateLink  bool  // see RuleLateLink
 }
 
@@ -94,6 +93,9 @@ func (h *History) Check(limit time.Duration) error {
 	noteAudits(all)
 	err := h.linearize(all, limit)
 	if v, ok := errors.AsType[*Violation](err); ok {
+		if h.linearize(withScanWindows(all), limit) == nil {
+			return nil
+		}
 		return cmp.Or(h.diagnose(all, v, limit), v)
 	}
 	return err
@@ -101,9 +103,6 @@ func (h *History) Check(limit time.Duration) error {
 
 // RuleAppliedButGone is that of a history which would fit if one change had taken effect despite its error.
 const RuleAppliedButGone = "a change that has taken effect has reported that its file is gone"
-
-// RuleMixedSizes is that of a history which would fit without the sizes in listings that overlap other calls.
-const RuleMixedSizes = "a page has the keys of one instant, and sizes of others"
 
 // RuleLateLink is that of a history which would fit if a link could name a file that has lost its last name
 // during that call.
@@ -129,13 +128,7 @@ func (h *History) diagnose(steps []*step, v *Violation, limit time.Duration) *Vi
 	}
 	noteAudits(steps)
 	for _, s := range steps {
-		s.anySizes = s.End > s.Start+1
-	}
-	if h.linearize(steps, limit) == nil {
-		return &Violation{RuleMixedSizes, v.Detail}
-	}
-	for _, s := range steps {
-		s.anySizes, s.lateLink = false, true
+		s.lateLink = true
 	}
 	if h.linearize(steps, limit) == nil {
 		return &Violation{RuleLateLink, v.Detail}

@@ -147,6 +147,7 @@ func (t *state) create(s *step, at name, f File) Result {
 	f.Links = 1
 	made := id(s.Start)
 	t.names, t.nodes = with(t.names, at, made), with(t.nodes, made, node{File: f, changed: s.stamp, born: at.name})
+	t.noteSize(made)
 	return successIf(t.bind(made, s.Inode))
 }
 
@@ -216,5 +217,6 @@ func (t *state) change(s *step, i id, n node) Result {
 	}
 	n.changed = max(n.changed, s.stamp)
 	t.nodes = with(t.nodes, i, n)
+	t.noteSize(i)
 	return Succeeded
 }

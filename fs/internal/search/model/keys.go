@@ -1,11 +1,5 @@
 package model
 
-import (
-	"cmp"
-	"slices"
-	"strings"
-)
-
 // This file has the calls of an object store: "Files and objects" in docs/semantics.md. Clients write only
 // keys whose directories exist or are Implicit.
 
@@ -67,19 +61,4 @@ func (t *state) put(s *step, key string, f File) Result {
 		return never
 	}
 	return t.create(s, at, f)
-}
-
-// scan checks one page of a listing, without its directories.
-func (t *state) scan(s *step) Result {
-	var want []Size
-	for key, i := range t.paths() {
-		if n := t.nodes[i]; n.Type != Directory && strings.HasPrefix(key, s.Key) && key > s.ToKey {
-			want = append(want, Size{key, int64(len(n.Data))})
-		}
-	}
-	slices.SortFunc(want, func(a, b Size) int { return cmp.Compare(a.Key, b.Key) })
-	if s.More {
-		want = want[:min(len(want), len(s.Sizes))]
-	}
-	return successIf(slices.EqualFunc(want, s.Sizes, func(a, b Size) bool { return a == b || s.anySizes && a.Key == b.Key }))
 }

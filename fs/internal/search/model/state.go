@@ -31,6 +31,8 @@ type state struct {
 	nodes map[id]node
 	// held has the calls that are between their two parts, with what the first has read.
 	held map[*Call]string
+	// hadSize says, for the scans in held, whether a file has had a size since their start.
+	hadSize map[listedSize]bool
 	// applied counts the queued calls of each mount that have taken effect.
 	applied map[*Client]int
 	// over says that every call which must take effect has, so the others never do.
@@ -69,7 +71,7 @@ var digestSeed = maphash.MakeSeed()
 
 func (t state) equal(other state) bool {
 	return t.digest == other.digest && t.over == other.over && maps.Equal(t.applied, other.applied) && maps.Equal(t.names, other.names) &&
-		maps.Equal(t.nodes, other.nodes) && maps.Equal(t.held, other.held)
+		maps.Equal(t.nodes, other.nodes) && maps.Equal(t.held, other.held) && maps.Equal(t.hadSize, other.hadSize)
 }
 
 // reset makes the state that of a tree.
