@@ -53,7 +53,7 @@ func (t *state) scan(s *step) Result {
 	if !slices.EqualFunc(keys, s.Sizes, func(key string, listed Size) bool { return key == listed.Key }) {
 		return never
 	}
-	_, inWindow := t.held[s.Call]
+	_, inWindow := t.held[s.Call] // an order with this step outside the two others is only stricter
 	for _, listed := range s.Sizes {
 		switch size := (listedSize{s.Call, files[listed.Key], listed.Bytes}); {
 		case inWindow:
