@@ -2,6 +2,7 @@ package integration
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -110,7 +111,8 @@ func TestReleasedDirectoryIsSplitUnderReleasedMounts(t *testing.T) {
 	oldBinary := releasedBinary(t, released.Second)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Binary: oldBinary})
 	f, keys := newFlatBucket(t, c), flatKeys("", splitFrom, false)
-	f.send(keys, f.put)
+	batched := f.fill(keys[:splitFrom-splitFrom/32], false) // which is much quicker than a PUT for each
+	f.send(keys[len(batched):], f.put)
 	upgrade := func(n *harness.Node) {
 		check(t, n.Stop())
 		n.Binary = bin(t)
@@ -177,22 +179,33 @@ func (f *flatBucket) cpu(call func()) (spent []float64, took time.Duration) {
 	return spent, time.Since(began)
 }
 
-// fill adds up to so many empty files in batches, as a mount would. It stops once the bucket is split.
-func (f *flatBucket) fill(count int) {
+// fill is createInBatches for the bucket's root.
+func (f *flatBucket) fill(keys []string, conditional bool) (created []string) {
 	ctx := api.WithHolder(f.t.Context(), &api.Holder{ID: fmt.Sprintf("%032x", rand.Uint64())})
 	b, err := f.clients[0].Bucket(ctx, mountLoadBucket)
 	check(f.t, err)
-	batch := api.Batch{Conditional: true, Reserve: true, Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: b.Root}}}
-	for ; count > 0; count -= len(batch.Calls) {
-		applied, err := f.clients[0].ApplyBatch(ctx, batch)
-		if check(f.t, err); applied.Index == 0 {
-			return
+	return createInBatches(ctx, f.t, f.clients[0], object.InodeID(b.Root), keys, conditional)
+}
+
+// createInBatches creates empty files as a mount does, whose holder ctx has. It stops early if it gets
+// no more inode IDs, as when a split begins. Nodes before 0.3.0 know no conditional batches.
+func createInBatches(ctx context.Context, t testing.TB, c *api.Client, dir object.InodeID, names []string, conditional bool) (created []string) {
+	batch := api.Batch{Conditional: conditional, Reserve: true, Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: api.ID(dir)}}}
+	for {
+		applied, err := c.ApplyBatch(ctx, batch)
+		check(t, err)
+		for _, call := range batch.Calls[:applied.Calls] {
+			if call.Op == api.BatchCreate {
+				created, names = append(created, names[0]), names[1:]
+			}
+		}
+		if applied.Index == 0 || len(names) == 0 {
+			return created
 		}
 		batch.Calls = nil
-		for i, key := range flatKeys("filler", api.MaxBatchCalls, false) {
-			id := object.NewInodeID(object.InodeID(b.Root).Partition(), applied.Index, uint8(1+i))
-			batch.Calls = append(batch.Calls, api.BatchCall{Op: api.BatchCreate, Dir: b.Root, Name: api.Name(key), Inode: api.ID(id),
-				Node: &api.NewNode{Type: api.Type(object.TypeRegular)}})
+		for i, name := range names[:min(len(names), api.MaxBatchCalls)] {
+			batch.Calls = append(batch.Calls, api.BatchCall{Op: api.BatchCreate, Dir: api.ID(dir), Name: api.Name(name),
+				Inode: api.ID(object.NewInodeID(dir.Partition(), applied.Index, uint8(1+i))), Node: regularFile()})
 		}
 	}
 }
@@ -223,7 +236,7 @@ func startSplitBucket(b *testing.B, nodes int) *measuredBucket {
 	f.send(flatKeys("dir/", unsplit, false), f.put)
 	slowest := f.send(flatKeys("early", 4*unsplit, false), f.put)
 	for !f.isSplit() {
-		f.fill(splitFrom / 4)
+		f.fill(flatKeys("filler", splitFrom/4, false), true)
 		slowest = max(slowest, f.send(flatKeys("meanwhile", unsplit/2, false), f.put))
 	}
 	fmt.Printf("%d nodes: the slowest PUT up to the end of the split took %v\n", nodes, slowest)

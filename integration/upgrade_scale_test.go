@@ -169,28 +169,14 @@ func changeSplitDirectory(t *testing.T, f recordFixture, suffix string) {
 	}
 }
 
-// createEmptyFiles creates files in batches, as a mount does, until there are so many. It stops early
-// if it gets no more inode IDs, as when the split begins.
+// createEmptyFiles calls createInBatches for the files that the bucket's root lacks to have so many.
 func (f recordFixture) createEmptyFiles(t *testing.T, count int) {
-	ctx, root := f.asHolder(t)
-	batch := api.Batch{Conditional: true, Reserve: true, Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: api.ID(root)}}}
-	for {
-		applied, err := f.rest.ApplyBatch(ctx, batch)
-		check(t, err)
-		for _, call := range batch.Calls[:applied.Calls] {
-			if call.Op == api.BatchCreate {
-				f.keys = append(f.keys, string(call.Name))
-			}
-		}
-		if applied.Index == 0 || len(f.keys) >= count {
-			return
-		}
-		batch.Calls = nil
-		for i := range api.MaxBatchCalls {
-			batch.Calls = append(batch.Calls, api.BatchCall{Op: api.BatchCreate, Dir: api.ID(root), Name: api.Name(fmt.Sprint(len(f.keys) + i)),
-				Inode: api.ID(object.NewInodeID(root.Partition(), applied.Index, uint8(1+i))), Node: regularFile()})
-		}
+	var names []string
+	for i := len(f.keys); i < count; i++ {
+		names = append(names, fmt.Sprint(i))
 	}
+	ctx, root := f.asHolder(t)
+	f.keys = append(f.keys, createInBatches(ctx, t, f.rest, root, names, f.conditional())...)
 }
 
 // spreads adds files to the bucket's root, and reports whether they are in several partitions. Their
