@@ -129,33 +129,19 @@ func (s *state) step(c *Step) *Result {
 	if bad != nil {
 		return bad
 	}
-	r := s.operate(c)
+	s.calledAt = c.At
+	r := stepOps.apply(s, c)
 	if r.Failed && linked != nil { // listings hide the link, and the next attempt reuses it
 		s.restoreStamps(linked)
 	}
 	return r
 }
 
-func (s *state) operate(c *Step) *Result {
-	switch s.calledAt = c.At; {
-	case c.Put != nil && c.Put.Delegated != nil && c.Put.Node.IsDir():
-		return s.mkdir(c.Put)
-	case c.Put != nil:
-		return s.put(c.Put, nil)
-	case c.Unlink != nil:
-		return s.unlink(c.Unlink, nil)
-	case c.Move != nil:
-		return s.move(c.Move)
-	case c.SetAttr != nil:
-		return s.setAttr(c.SetAttr)
-	case c.Claim != nil:
-		return s.claimNames(c.Claim)
-	case c.Rmdir != nil:
-		return s.rmdir(c.Rmdir)
-	case c.Fill != nil && c.Named != nil && c.Named.Inode == c.Fill.Inode:
-		return s.fill(c.Named, c.Fill)
+func (s *state) putOrMkdir(c *Put) *Result {
+	if c.Delegated != nil && c.Node.IsDir() {
+		return s.mkdir(c)
 	}
-	return failf(object.KindVersion, "a batch has an unknown operation: upgrade this node")
+	return s.put(c, nil)
 }
 
 // mkdir creates a directory in its parent's partition, which needs no transaction.
@@ -226,14 +212,13 @@ func (s *state) emptyDir(id object.InodeID) (*inodeRec, *Result) {
 	return dir, nil
 }
 
-func (c *Batch) fills() bool {
-	return slices.ContainsFunc(c.Steps, func(step Step) bool { return step.Fill != nil })
-}
-
-// fill applies a Fill. The name leads to the file. Its footprint is the directory, which covers only
-// files with one link.
-func (s *state) fill(name *Named, c *Splice) *Result {
-	out := s.fillEmpty(c)
+// fill applies a step's Fill to the file that its name leads to.
+func (s *state) fill(c *Step) *Result {
+	name := c.Named
+	if name == nil || name.Inode != c.Fill.Inode {
+		return unknownOperation(unknownStepOp)
+	}
+	out := s.fillEmpty(c.Fill)
 	if out.Failed {
 		return out
 	}
@@ -285,30 +270,6 @@ func (s *state) claimNames(c *ClaimNames) *Result {
 	dir.Claim = Claim{Holder: s.holder, Index: s.index, Batched: true}
 	s.storeInode(dir)
 	return out
-}
-
-func (f *footprint) addBatch(c *Batch) {
-	for _, step := range c.Steps {
-		if d := step.Displaced; d != nil && d.Name != "" { // Dir may be the bucket's root
-			f.add(d.Dir)
-		}
-		switch {
-		case step.Host != 0 && step.Named != nil:
-			f.add(step.Host, step.Named.Inode)
-		case step.Host != 0:
-			f.add(step.Host)
-		case step.Move != nil:
-			f.add(step.Move.Dir, step.Move.NewDir)
-		case step.Claim != nil:
-			f.add(step.Claim.Dir)
-		case step.Fill != nil && step.Named != nil:
-			f.add(step.Named.Dir)
-		case step.Rmdir != nil:
-			f.add(step.Rmdir.Dir, step.Rmdir.Inode)
-		default:
-			f.addDecide(&Decide{Put: step.Put, Unlink: step.Unlink, SetAttr: step.SetAttr})
-		}
-	}
 }
 
 // Creates returns the holder's creates in a command, in order.

@@ -161,8 +161,8 @@ func (s *state) restoreStamps(before *inodeRec) {
 }
 
 // decideLinks adds all of the names, or none.
-func (s *state) decideLinks(links []PutDentry, tx *TxID) *Result {
-	for _, l := range links {
+func (s *state) decideLinks(links *[]PutDentry, tx *TxID) *Result {
+	for _, l := range *links {
 		dir, bad := s.openDirFor(l.Dir, l.Name)
 		if bad == nil {
 			bad = cmp.Or(s.free(l.Dir, l.Name, false), s.checkCounted(l.Type, l.Counted, dir))
@@ -171,8 +171,8 @@ func (s *state) decideLinks(links []PutDentry, tx *TxID) *Result {
 			return bad
 		}
 	}
-	for i := range links {
-		if r := s.decidePutDentry(&links[i], tx); r.Failed {
+	for i := range *links {
+		if r := s.decidePutDentry(&(*links)[i], tx); r.Failed {
 			return r
 		}
 	}

@@ -152,46 +152,76 @@ func (c *census) countTx(k, b []byte) error {
 	}
 	for i := range rec.Halves {
 		h := &rec.Halves[i]
-		c.countHalf(h, committed && int64(h.Step) <= steps)
+		h.row().count(c, h, committed && int64(h.Step) <= steps)
 	}
 	return nil
 }
 
-// countHalf counts what finishHalf will do. Lowering a count is a reference until then, and so is a
-// name to come. A name that will go is none.
-func (c *census) countHalf(h *Half, committed bool) {
-	switch {
-	case h.Birth != nil && !committed && h.Birth.Node.Fragment == nil:
-		c.Link(h.Birth.Node.ID, 1, 0)
-	case h.Raise != nil && !committed:
-		c.Link(h.Raise.Inode, 1, 0)
-	case h.Hold != nil && committed:
-		c.Link(h.Hold.Inode, 1, 0)
-	case h.Recount != nil && !h.Recount.Dangling:
-		c.Link(h.Recount.Inode, 1, 0)
-	case h.Moving != nil:
-		if committed {
-			c.Link(h.Moving.Inode, -1, 0)
-		}
-		if w := h.Moving.Whiteout; w != nil && h.Moving.Type != object.TypeDirectory { // else it has its name already
-			c.Link(w.ID, 1, 0)
-		}
-	case h.Swap != nil:
-		from, to := h.Swap.names()
-		if committed {
-			c.Link(h.Swap.Inode, -1, 0)
-		}
-		if committed && from == to {
-			c.Link(h.Swap.To, 1, 0)
-		} else if !committed && from != to {
-			c.Link(h.Swap.To, -1, 0)
-		}
-	case h.Naming != nil && !committed:
-		c.Link(h.Naming.Inode, -1, 0)
-	case h.Queued != nil && h.Queued.Change != NameUnmarked && committed != (h.Queued.Change == NameAdded):
-		c.Link(h.Queued.Inode, -1, 0)
-	case h.Refs != nil && !committed:
-		for _, chunk := range h.Refs.Chunks {
+// The functions below count what finishing a participant's operation will do. Lowering a count is a
+// reference until then, and so is a name to come. A name that will go is none.
+
+func uncounted[T any](*census, *T, bool) {}
+
+func (c *census) countBirth(h *Birth, committed bool) {
+	if !committed && h.Node.Fragment == nil {
+		c.Link(h.Node.ID, 1, 0)
+	}
+}
+
+func (c *census) countRaise(h *Raise, committed bool) {
+	if !committed {
+		c.Link(h.Inode, 1, 0)
+	}
+}
+
+func (c *census) countHold(h *Hold, committed bool) {
+	if committed {
+		c.Link(h.Inode, 1, 0)
+	}
+}
+
+func (c *census) countRecount(h *Recount, _ bool) {
+	if !h.Dangling {
+		c.Link(h.Inode, 1, 0)
+	}
+}
+
+func (c *census) countMoving(h *Moving, committed bool) {
+	if committed {
+		c.Link(h.Inode, -1, 0)
+	}
+	if h.Whiteout != nil && h.Type != object.TypeDirectory { // else it has its name already
+		c.Link(h.Whiteout.ID, 1, 0)
+	}
+}
+
+func (c *census) countSwap(h *Swap, committed bool) {
+	from, to := h.names()
+	if committed {
+		c.Link(h.Inode, -1, 0)
+	}
+	if committed && from == to {
+		c.Link(h.To, 1, 0)
+	} else if !committed && from != to {
+		c.Link(h.To, -1, 0)
+	}
+}
+
+func (c *census) countNaming(h *Naming, committed bool) {
+	if !committed {
+		c.Link(h.Inode, -1, 0)
+	}
+}
+
+func (c *census) countQueued(h *QueuedName, committed bool) {
+	if h.Change != NameUnmarked && committed != (h.Change == NameAdded) {
+		c.Link(h.Inode, -1, 0)
+	}
+}
+
+func (c *census) countRefs(h *Refs, committed bool) {
+	if !committed {
+		for _, chunk := range h.Chunks {
 			c.Reference(chunk.ID, 1)
 		}
 	}

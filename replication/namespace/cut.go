@@ -180,8 +180,8 @@ func (s *state) frozenRenames(f *Frozen) (list []TxRef) {
 // renamesIn reports whether a transaction has an intent on a name that a freeze covers.
 func (s *state) renamesIn(f *Frozen, rec *txRec) bool {
 	return slices.ContainsFunc(rec.Halves, func(h Half) bool {
-		return h.Moving != nil && f.covers(s.inode(h.Moving.Dir)) || h.Swap != nil && f.covers(s.inode(h.Swap.Dir)) ||
-			h.Naming != nil && f.covers(s.inode(h.Naming.Dir)) || h.Queued != nil && f.covers(s.inode(h.Queued.Dir))
+		dir := h.row().renamesIn
+		return dir != nil && f.covers(s.inode(dir(&h)))
 	})
 }
 
@@ -202,16 +202,13 @@ func (f *Frozen) covers(r *inodeRec) bool {
 // refuseFrozen refuses a command that would change a frozen bucket. That includes a Finish, because
 // its decider may have made its cut before it decided.
 func (s *state) refuseFrozen(c *Command) *Result {
-	if len(s.covers.frozen) == 0 || c.Unclaim != nil {
+	if len(s.covers.frozen) == 0 || c.has(passesFreeze) {
 		return nil
 	}
-	inodes := c.Footprint()
-	if c.Rewrite != nil {
-		inodes = append(inodes, c.Rewrite.Dir)
-	}
+	inodes := c.guarded(freezeGuard)
 	var finished txRec
 	if c.Finish != nil && s.load(txKey(keyTx, c.Finish.Tx), &finished) {
-		(*footprint)(&inodes).addHalves(finished.Halves)
+		inodes = halvesFootprint(finished.Halves)
 	}
 	// No partition makes its cut before the creator has resolved every rename.
 	resolves := func(f *Frozen) bool {

@@ -278,7 +278,7 @@ func (s *state) raiseEpoch(c *RaiseEpoch) *Result {
 	return &Result{}
 }
 
-func (s *state) init() *Result {
+func (s *state) init(*Init) *Result {
 	if s.inode(object.RootInode) == nil {
 		s.storeInode(&inodeRec{I: object.Inode{ID: object.RootInode, Type: object.TypeDirectory, Mode: 0o755, Nlink: 2,
 			Atime: s.now, Mtime: s.now, Ctime: s.now, Btime: s.now, Version: s.index, Change: s.index}})

@@ -1,121 +1,136 @@
 package namespace
 
-import "github.com/skshohagmiah/bucketdb/storage/object"
+import (
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
 
 // Footprint returns the inodes through which a command may change what a mount shows: the
 // directories whose entries or claims it changes, and the inodes that it changes by ID. A file that
 // it reaches by name counts as its directory. Access times and how content is stored do not count.
 //
 // What a Finish changes is in its transaction's record: see View.FinishFootprint.
-func (c *Command) Footprint() []object.InodeID {
-	var inos footprint
-	switch {
-	case c.Decide != nil:
-		inos.addDecide(c.Decide)
-	case c.Prepare != nil:
-		inos.addHalves(c.Prepare.Halves)
-	case c.Move != nil:
-		inos.add(c.Move.Dir, c.Move.NewDir)
-	case c.LinkHere != nil:
-		inos.add(c.LinkHere.Dir, c.LinkHere.Inode)
-	case c.Publish != nil:
-		inos.add(c.Publish.Inode)
-	case c.Batch != nil:
-		inos.addBatch(c.Batch)
-	case c.Labels != nil && c.Labels.Step != nil:
-		inos.addRelabel(c.Labels.Step)
-	case c.Paths != nil && c.Paths.Renaming != 0:
-		inos.add(c.Paths.Renaming)
-	case c.Split != nil:
-		inos.add(c.Split.Dir)
-	case c.RaiseCounts != nil:
-		for _, d := range c.RaiseCounts.Links {
-			inos.add(d.Inode)
-		}
-	case c.Unclaim != nil:
-		for _, ref := range c.Unclaim.Claims {
-			inos.add(ref.Dir)
-		}
-	default:
-		inos.addDecide(&Decide{Put: c.Put, Splice: c.Splice, Unlink: c.Unlink, SetAttr: c.SetAttr, SetXattr: c.SetXattr,
-			SetScheme: c.SetScheme})
-	}
-	return inos
-}
+func (c *Command) Footprint() []object.InodeID { return commandOps.footprint(c) }
 
 // FinishFootprint is Footprint for the Finish of a transaction. found is false if this partition
 // has no record of it.
 func (v *View) FinishFootprint(id TxID) (_ []object.InodeID, found bool, err error) {
 	var rec txRec
 	found, err = v.load(txKey(keyTx, id), &rec)
-	var inos footprint
-	inos.addHalves(rec.Halves)
-	return inos, found, err
+	return halvesFootprint(rec.Halves), found, err
 }
 
+// footprint is the result of Command.Footprint. The caller may change it.
 type footprint []object.InodeID
 
-func (f *footprint) add(inos ...object.InodeID) { *f = append(*f, inos...) }
+// untouched is the footprint of an operation that changes nothing that a mount shows.
+func untouched[T any](*T) footprint { return nil }
 
-func (f *footprint) addDecide(d *Decide) {
-	switch {
-	case d.PutDentry != nil:
-		f.add(d.PutDentry.Dir)
-	case d.Links != nil:
-		for _, l := range *d.Links {
-			f.add(l.Dir)
-		}
-	case d.DropDentry != nil:
-		f.add(d.DropDentry.Dir)
-	case d.Lower != nil:
-		f.add(d.Lower.Inode)
-	case d.Put != nil:
-		f.add(d.Put.Dir)
-	case d.Splice != nil:
-		f.add(d.Splice.Inode)
-	case d.Unlink != nil:
-		f.add(d.Unlink.Dir)
-	case d.SetAttr != nil:
-		f.add(d.SetAttr.Inode)
-	case d.SetXattr != nil:
-		f.add(d.SetXattr.Inode)
-	case d.Split != nil:
-		f.add(d.Split.Dir)
-	case d.Create != nil:
-		f.add(d.Create.Dir)
-	case d.Batch != nil:
-		f.addBatch(d.Batch)
-	case d.Explicit != 0:
-		f.add(d.Explicit)
-	case d.SetScheme != nil: // a mount shows whether a file's bucket is versioned
-		f.add(d.SetScheme.Inodes...)
+func (c *Put) footprint() footprint        { return footprint{c.Dir} }
+func (c *Unlink) footprint() footprint     { return footprint{c.Dir} }
+func (c *Move) footprint() footprint       { return footprint{c.Dir, c.NewDir} }
+func (c *LinkHere) footprint() footprint   { return footprint{c.Dir, c.Inode} }
+func (c *Splice) footprint() footprint     { return footprint{c.Inode} }
+func (c *SetAttr) footprint() footprint    { return footprint{c.Inode} }
+func (c *SetXattr) footprint() footprint   { return footprint{c.Inode} }
+func (c *Publish) footprint() footprint    { return footprint{c.Inode} }
+func (c *SplitOp) footprint() footprint    { return footprint{c.Dir} }
+func (c *BeginSplit) footprint() footprint { return footprint{c.Dir} }
+func (c *PutDentry) footprint() footprint  { return footprint{c.Dir} }
+func (c *DropDentry) footprint() footprint { return footprint{c.Dir} }
+func (c *Lower) footprint() footprint      { return footprint{c.Inode} }
+func (c *ClaimNames) footprint() footprint { return footprint{c.Dir} }
+
+// A mount shows whether a file's bucket is versioned, which a SetScheme can change.
+func (c *SetScheme) footprint() footprint { return slices.Clone(c.Inodes) }
+
+func (c *PathOp) footprint() footprint { return valueIf(c.Renaming != 0, footprint{c.Renaming}) }
+
+func (c *LabelOp) footprint() (f footprint) {
+	if c.Step == nil {
+		return nil
 	}
+	if c.Step.Bucket != 0 {
+		f = append(f, c.Step.Dir)
+	}
+	for _, at := range c.Step.Files {
+		f = append(f, at.Dir)
+	}
+	return f
 }
 
-func (f *footprint) addHalves(halves []Half) {
-	for _, h := range halves {
+func (c *RaiseCounts) footprint() (f footprint) {
+	for _, d := range c.Links {
+		f = append(f, d.Inode)
+	}
+	return f
+}
+
+func (c *Unclaim) footprint() (f footprint) {
+	for _, ref := range c.Claims {
+		f = append(f, ref.Dir)
+	}
+	return f
+}
+
+func linksFootprint(links *[]PutDentry) (f footprint) {
+	for _, l := range *links {
+		f = append(f, l.Dir)
+	}
+	return f
+}
+
+func (c *Batch) footprint() (f footprint) {
+	for i := range c.Steps {
+		step := &c.Steps[i]
+		if d := step.Displaced; d != nil && d.Name != "" { // Dir may be the bucket's root
+			f = append(f, d.Dir)
+		}
 		switch {
-		case h.Dead != nil:
-			f.add(h.Dead.Dir)
-		case h.Raise != nil:
-			f.add(h.Raise.Inode)
-		case h.Moving != nil && h.Moving.Whiteout != nil && h.Moving.Type != object.TypeDirectory:
-			// The finish changes the file's ctime, and its new name may be in this partition.
-			f.add(h.Moving.Dir, h.Moving.Inode)
-		case h.Moving != nil:
-			f.add(h.Moving.Dir)
-		case h.Swap != nil:
-			f.add(h.Swap.Dir)
-		case h.Hold != nil:
-			f.add(h.Hold.Inode)
-		case h.Recount != nil:
-			f.add(h.Recount.Inode)
-		case h.Reparent != nil:
-			f.add(h.Reparent.Dir)
-		case h.Naming != nil:
-			f.add(h.Naming.Dir)
-		case h.Queued != nil:
-			f.add(h.Queued.Dir)
+		case step.Host == 0:
+			f = append(f, stepOps.footprint(step)...)
+		case step.Named == nil:
+			f = append(f, step.Host)
+		default:
+			f = append(f, step.Host, step.Named.Inode)
 		}
 	}
+	return f
+}
+
+func rmdirFootprint(c *DropDentry) footprint { return footprint{c.Dir, c.Inode} }
+
+// fillFootprint is the file's directory. That covers only files with one link, and a Fill refuses others.
+func fillFootprint(c *Step) footprint {
+	if c.Named == nil {
+		return nil
+	}
+	return footprint{c.Named.Dir}
+}
+
+func (c *Prepare) footprint() footprint { return halvesFootprint(c.Halves) }
+
+func halvesFootprint(halves []Half) (f footprint) {
+	for i := range halves {
+		f = append(f, halves[i].row().footprint(&halves[i])...)
+	}
+	return f
+}
+
+func (h *Dead) footprint() footprint       { return footprint{h.Dir} }
+func (h *Raise) footprint() footprint      { return footprint{h.Inode} }
+func (h *Swap) footprint() footprint       { return footprint{h.Dir} }
+func (h *Hold) footprint() footprint       { return footprint{h.Inode} }
+func (h *Recount) footprint() footprint    { return footprint{h.Inode} }
+func (h *Reparent) footprint() footprint   { return footprint{h.Dir} }
+func (h *Naming) footprint() footprint     { return footprint{h.Dir} }
+func (h *QueuedName) footprint() footprint { return footprint{h.Dir} }
+
+func (h *Moving) footprint() footprint {
+	if h.Whiteout != nil && h.Type != object.TypeDirectory {
+		// The finish changes the file's ctime, and its new name may be in this partition.
+		return footprint{h.Dir, h.Inode}
+	}
+	return footprint{h.Dir}
 }

@@ -214,10 +214,7 @@ func (s *state) refuseOutside(c *Command) *Result {
 	if c.Within == nil || !s.labels().Started {
 		return nil
 	}
-	inodes := c.Footprint()
-	if c.Tmpfile != nil {
-		inodes = append(inodes, c.Tmpfile.Dir)
-	}
+	inodes := c.guarded(tenantGuard)
 	slices.Sort(inodes)
 	for _, id := range slices.Compact(inodes) {
 		r := s.inode(id)

@@ -95,15 +95,6 @@ func (s *state) relabelName(c *RelabelName) *Result {
 	return &Result{}
 }
 
-func (f *footprint) addRelabel(c *RelabelStep) {
-	if c.Bucket != 0 {
-		f.add(c.Dir)
-	}
-	for _, at := range c.Files {
-		f.add(at.Dir)
-	}
-}
-
 // Relabelings returns the first items of the relabeling queue.
 func (v *View) Relabelings(limit int) (list []Relabeling, err error) {
 	err = eachRecord(v.snap, []byte{keyRelabel}, func(k []byte, rec *Relabeling) bool {

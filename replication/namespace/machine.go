@@ -252,7 +252,7 @@ func (s *state) apply(e group.Entry) *Result {
 	s.counting, s.unified, s.posts, s.idle = cmd.Counts, formats.UnifiedRules.In(cmd.Protocol), 0, false
 	s.holder, s.within, s.protocol, s.preserved, s.emptied = cmd.Holder, cmd.Within, cmd.Protocol, 0, nil
 	s.generation, s.marker = cmd.Generation, cmd.Unstage
-	if (cmd.Lock != nil || cmd.CancelLock != nil) && cmd.Token != nil && s.sessionEnded(cmd.Token.Session) {
+	if cmd.Token != nil && cmd.has(needsSession) && s.sessionEnded(cmd.Token.Session) {
 		return s.acknowledged(cmd.Token) // though it was granted once: it is lost
 	}
 	if cmd.Fence != nil && cmd.Token != nil {
@@ -269,7 +269,7 @@ func (s *state) apply(e group.Entry) *Result {
 	}
 	r := cmp.Or(s.refuseOutside(cmd), s.refuseFenced(cmd), s.named(cmd.Named), s.unchanged(cmd.Seen))
 	if r == nil {
-		r = s.spending(cmd.Spend, func() *Result { return s.dispatch(cmd) })
+		r = s.spending(cmd.Spend, func() *Result { return commandOps.apply(s, cmd) })
 	}
 	r.Index = e.Index
 	s.noted(cmd.Notices, r)
@@ -278,126 +278,6 @@ func (s *state) apply(e group.Entry) *Result {
 	}
 	s.remember(cmd.Token, r)
 	return r
-}
-
-func (s *state) dispatch(c *Command) *Result {
-	switch {
-	case c.Put != nil:
-		return s.put(c.Put, nil)
-	case c.Splice != nil:
-		return s.splice(c.Splice)
-	case c.Unlink != nil:
-		return s.unlink(c.Unlink, nil)
-	case c.SetAttr != nil:
-		return s.setAttr(c.SetAttr)
-	case c.Move != nil:
-		return s.move(c.Move)
-	case c.LinkHere != nil:
-		return s.linkHere(c.LinkHere)
-	case c.Accessed != nil:
-		return s.accessed(c.Accessed)
-	case c.Tmpfile != nil:
-		return s.tmpfile(c.Tmpfile)
-	case c.Draft != nil:
-		return s.draft(c.Draft)
-	case c.Publish != nil:
-		return s.publish(c.Publish)
-	case c.SetXattr != nil:
-		return s.setXattr(c.SetXattr)
-	case c.Stage != nil:
-		return s.stage(c.Stage)
-	case c.Unstage != nil:
-		return s.unstage(c.Unstage)
-	case c.Reclaim != nil:
-		return s.reclaim(c.Reclaim)
-	case c.Keep != nil:
-		return s.keep(c.Keep)
-	case c.Released != nil:
-		return s.released(c.Released)
-	case c.Refuse != nil:
-		return s.refuseUpload(c.Refuse)
-	case c.NewUpload != nil:
-		return s.newUpload(c.NewUpload)
-	case c.PutPart != nil:
-		return s.putPart(c.PutPart)
-	case c.EndUpload != nil:
-		return s.endUpload(c.EndUpload)
-	case c.Compact != nil:
-		return s.compact(c.Compact)
-	case c.Prepare != nil:
-		return s.prepare(c.Prepare)
-	case c.Decide != nil:
-		return s.decide(c.Decide)
-	case c.RefuseTx != nil:
-		return s.refuseTx(c.RefuseTx)
-	case c.Finish != nil:
-		return s.finish(c.Finish)
-	case c.Init != nil:
-		return s.init()
-	case c.RaiseEpoch != nil:
-		return s.raiseEpoch(c.RaiseEpoch)
-	case c.RaiseSettings != nil:
-		return s.raiseSettings(c.RaiseSettings)
-	case c.RaiseCounts != nil:
-		return s.raiseCounts(c.RaiseCounts)
-	case c.BeginRename != nil:
-		return s.beginRename(c.BeginRename)
-	case c.EndRename != nil:
-		return s.endRename(c.EndRename)
-	case c.EndSession != nil:
-		return s.endSession(c.EndSession)
-	case c.Control != nil:
-		return s.control(c.Control)
-	case c.SetScheme != nil:
-		return s.setScheme(c.SetScheme)
-	case c.Unstray != nil:
-		return s.unstray(c.Unstray)
-	case c.Rewrite != nil:
-		return s.rewrite(c.Rewrite)
-	case c.StepRewrite != nil:
-		return s.stepRewrite(c.StepRewrite)
-	case c.Lock != nil:
-		return s.lock(c.Lock)
-	case c.Unlock != nil:
-		return s.unlock(c.Unlock)
-	case c.CancelLock != nil:
-		return s.cancelLock(c.CancelLock)
-	case c.DropLocks != nil:
-		return s.dropLocks(c.DropLocks)
-	case c.SetLease != nil:
-		return s.setLease(c.SetLease)
-	case c.EndSessions != nil:
-		return s.endSessions(c.EndSessions)
-	case c.Unclaim != nil:
-		return s.unclaim(c.Unclaim)
-	case c.Batch != nil:
-		return s.applyBatch(c.Batch)
-	case c.Catalog != nil:
-		return s.changeCatalog(c.Catalog)
-	case c.Cut != nil:
-		return s.changeCut(c.Cut)
-	case c.Ledger != nil:
-		return s.changeLedger(c.Ledger)
-	case c.CloseShare != nil:
-		return s.closeShare(c.CloseShare)
-	case c.Labels != nil:
-		return s.changeLabels(c.Labels)
-	case c.Paths != nil:
-		return s.changePaths(c.Paths)
-	case c.Split != nil:
-		return s.changeSplit(c.Split)
-	case c.Mirror != nil:
-		return s.changeMirror(c.Mirror)
-	case c.ForgetBucket != nil:
-		return s.forgetBucket(c.ForgetBucket)
-	case c.Told != nil:
-		return s.told(c.Told)
-	case c.Watch != nil:
-		return s.watch(c.Watch)
-	case c.Settle != nil:
-		return s.settle(c.Settle)
-	}
-	return failf(object.KindVersion, "a log entry has an unknown operation: upgrade this node")
 }
 
 func failf(k object.Kind, format string, args ...any) *Result {

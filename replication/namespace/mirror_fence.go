@@ -2,7 +2,6 @@ package namespace
 
 import (
 	"maps"
-	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -99,27 +98,15 @@ func Superseded() *Result {
 	return failf(object.KindBusy, "a later attempt or a promotion has superseded this transfer")
 }
 
-// bucketsChangedBy returns the buckets whose files a command changes. The cluster's own upkeep changes
-// none, and neither does a step that cannot be refused, or a bucket's setting.
+// bucketsChangedBy returns the buckets whose files a command changes. A bucket's setting is no file.
 func (s *state) bucketsChangedBy(c *Command) (buckets []object.InodeID) {
-	var inodes []object.InodeID
-	switch a, x, d := c.SetAttr, c.SetXattr, c.Decide; {
-	case c.NewUpload != nil:
+	switch x := c.SetXattr; {
+	case c.NewUpload != nil: // the bucket's root may be in another partition
 		return []object.InodeID{c.NewUpload.Rec.Bucket}
-	case c.Tmpfile != nil:
-		inodes = []object.InodeID{c.Tmpfile.Dir}
-	case c.Draft != nil:
-		inodes = []object.InodeID{c.Draft.Inode}
-	case c.Labels != nil, c.Paths != nil, c.Split != nil, c.Unclaim != nil, c.SetScheme != nil, c.RaiseCounts != nil,
-		c.Publish != nil && c.Publish.Discard:
-	case a != nil && (a.Parent != 0 || a.Renamed || a.Moving): // they follow a rename
-	case x != nil && strings.HasPrefix(x.Name, SettingsXattr) && s.isBucketRoot(x.Inode):
-	case d != nil && (d.Lower != nil || d.SetScheme != nil || d.Split != nil || d.Explicit != 0):
-	case c.Prepare != nil && !slices.ContainsFunc(c.Prepare.Halves, func(h Half) bool { return h.Recount == nil }):
-	default:
-		inodes = c.Footprint()
+	case c.has(passesFence), x != nil && strings.HasPrefix(x.Name, SettingsXattr) && s.isBucketRoot(x.Inode):
+		return nil
 	}
-	for _, id := range inodes {
+	for _, id := range c.guarded(fenceGuard) {
 		if r := s.inode(id); r != nil {
 			buckets = append(buckets, r.I.Labels()...)
 		}

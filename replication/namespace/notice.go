@@ -117,15 +117,6 @@ func noticeKey(bucket object.InodeID, id NoticeID) []byte {
 	return binary.BigEndian.AppendUint16(be64(be64([]byte{keyNotice}, uint64(bucket)), id.Index), id.Ord)
 }
 
-// Names reports whether the command changes what a key leads to, alone or as the deciding step of a transaction.
-func (c *Command) Names() bool {
-	if d := c.Decide; d != nil {
-		return d.Stage == nil
-	}
-	a := c.SetAttr // that of a directory: whether it is an object itself
-	return c.Put != nil || c.Batch != nil || c.Unlink != nil || c.Move != nil || c.LinkHere != nil || a != nil && (a.Explicit || a.Unmark)
-}
-
 // noted files what the entry that was just applied brought.
 func (s *state) noted(list []Notice, r *Result) {
 	if r.Failed || r.Outcome || s.idle { // a repeated step, or a rename that changed nothing

@@ -70,6 +70,10 @@ func (s *state) fence(t *Token) *Result {
 	return &Result{Index: s.index}
 }
 
+// fenceWithoutToken refuses a Fence that names no attempt. state.apply handles the others, before it
+// replays a result.
+func (s *state) fenceWithoutToken(*Fence) *Result { return unknownOperation(unknownCommandOp) }
+
 // remember keeps a result for its token and drops those that are acknowledged.
 func (s *state) remember(t *Token, r *Result) {
 	if t == nil || r.transient() {

@@ -46,11 +46,12 @@ func (s *state) prepare(c *Prepare) *Result {
 	}
 	var r *Result
 	for i := range c.Halves {
-		if r = s.half(&c.Halves[i], &ref); r.Failed {
+		h := &c.Halves[i]
+		if r = h.row().prepare(s, h, &ref); r.Failed {
 			for j := range i { // all or nothing
 				s.finishHalf(&c.Halves[j], &Finish{Tx: ref.ID})
 			}
-			r.Length = int64(c.Halves[i].Step)
+			r.Length = int64(h.Step)
 			return r
 		}
 	}
@@ -64,40 +65,6 @@ func (s *state) prepare(c *Prepare) *Result {
 		r.Mark = s.mark()
 	}
 	return r
-}
-
-func (s *state) half(h *Half, ref *TxRef) *Result {
-	switch {
-	case h.Birth != nil:
-		return s.birth(h.Birth)
-	case h.Dead != nil:
-		return s.markDead(h.Dead, ref)
-	case h.Raise != nil && h.Raise.Quiet:
-		var r *Result
-		s.quietly(h.Raise.Inode, func() { r = s.raise(h.Raise) })
-		return r
-	case h.Raise != nil:
-		return s.raise(h.Raise)
-	case h.Moving != nil:
-		return s.markMoving(h.Moving, ref)
-	case h.Hold != nil:
-		return s.hold(h.Hold, ref)
-	case h.Refs != nil:
-		return s.takeRefs(h.Refs)
-	case h.Swap != nil:
-		return s.markSwap(h.Swap, ref)
-	case h.Stay != nil:
-		return s.stay(h.Stay, ref)
-	case h.Recount != nil:
-		return s.recount(h.Recount)
-	case h.Reparent != nil:
-		return s.markReparenting(h.Reparent, ref)
-	case h.Naming != nil:
-		return s.markNaming(h.Naming, ref)
-	case h.Queued != nil:
-		return s.markQueued(h.Queued, ref)
-	}
-	return failf(object.KindVersion, "unknown participant operation in a transaction: upgrade this node")
 }
 
 func (s *state) birth(h *Birth) *Result {
@@ -139,6 +106,14 @@ func (s *state) markDead(h *Dead, ref *TxRef) *Result {
 	d.Dead = ref
 	s.storeInode(d)
 	return &Result{Inode: &d.I}
+}
+
+func (s *state) prepareRaise(h *Raise) (r *Result) {
+	if !h.Quiet {
+		return s.raise(h)
+	}
+	s.quietly(h.Inode, func() { r = s.raise(h) })
+	return r
 }
 
 func (s *state) raise(h *Raise) *Result {
@@ -254,7 +229,10 @@ func (s *state) decide(c *Decide) *Result {
 	if r := s.decided(c.Tx); r != nil {
 		return r
 	}
-	r := s.act(c)
+	if bad := s.checkHeld(c); bad != nil {
+		return bad
+	}
+	r := decisionOps.apply(s, c)
 	if r.Failed {
 		return r // no outcome: whoever settles it refuses it then
 	}
@@ -271,58 +249,18 @@ func (c *Decide) Steps(r *Result) int64 {
 	return r.Length
 }
 
-func (s *state) act(c *Decide) *Result {
-	if bad := s.checkHeld(c); bad != nil {
-		return bad
+// decideName is decidePutDentry, but a hidden name that a holder adds leaves its directory's times.
+func (s *state) decideName(c *PutDentry, tx *TxID) (r *Result) {
+	if !isHidden(c.Name) || s.holder.IsZero() {
+		return s.decidePutDentry(c, tx)
 	}
-	switch {
-	case c.PutDentry != nil && isHidden(c.PutDentry.Name) && !s.holder.IsZero():
-		var r *Result
-		s.quietly(c.PutDentry.Dir, func() { r = s.decidePutDentry(c.PutDentry, &c.Tx) })
-		return r
-	case c.Relabel != nil:
-		return s.relabelName(c.Relabel)
-	case c.PutDentry != nil:
-		return s.decidePutDentry(c.PutDentry, &c.Tx)
-	case c.Links != nil:
-		return s.decideLinks(*c.Links, &c.Tx)
-	case c.DropDentry != nil:
-		return s.decideDropDentry(c.DropDentry, &c.Tx)
-	case c.Lower != nil:
-		s.lower(c.Lower.Inode, c.Lower.In)
-		return &Result{}
-	case c.DropRefs != nil:
-		return s.dropRefs(c.DropRefs)
-	case c.Put != nil:
-		return s.put(c.Put, &c.Tx)
-	case c.Unlink != nil:
-		return s.unlink(c.Unlink, &c.Tx)
-	case c.Stage != nil:
-		return s.stage(c.Stage)
-	case c.Splice != nil:
-		return s.splice(c.Splice)
-	case c.SetAttr != nil:
-		return s.setAttr(c.SetAttr)
-	case c.SetXattr != nil:
-		return s.setXattr(c.SetXattr)
-	case c.SetScheme != nil:
-		return s.setScheme(c.SetScheme)
-	case c.Watch != nil:
-		return s.watch(c.Watch)
-	case c.Split != nil:
-		return s.beginSplit(c.Split)
-	case c.Create != nil:
-		return s.createNamed(c.Create)
-	case c.ShareAttrs != nil:
-		return s.shareAttrs(c.ShareAttrs)
-	case c.Explicit != 0:
-		return s.makeExplicit(c.Explicit)
-	case c.Post != nil:
-		return s.postNamed(c.Post)
-	case c.Batch != nil:
-		return s.applyBatch(c.Batch)
-	}
-	return failf(object.KindVersion, "unknown transaction step: upgrade this node")
+	s.quietly(c.Dir, func() { r = s.decidePutDentry(c, tx) })
+	return r
+}
+
+func (s *state) decideLower(c *Lower) *Result {
+	s.lower(c.Inode, c.In)
+	return &Result{}
 }
 
 // decided is the answer of a transaction whose fate is known, else nil.
@@ -489,59 +427,51 @@ func (s *state) finish(c *Finish) *Result {
 	return &Result{}
 }
 
-func (s *state) finishHalf(h *Half, c *Finish) {
-	switch {
-	case h.Birth != nil && !c.Committed && h.Birth.Origin != nil:
-		s.lower(h.Birth.Node.ID, 0) // its content has to be reclaimed
-	case h.Birth != nil && !c.Committed:
-		if r := s.inode(h.Birth.Node.ID); r != nil {
-			s.dropInode(r)
-		}
-	case h.Dead != nil:
-		s.finishDead(h.Dead, c)
-	case h.Raise != nil && h.Raise.Quiet && !c.Committed:
-		s.quietly(h.Raise.Inode, func() { s.finishRaise(h.Raise, c) })
-	case h.Raise != nil:
-		s.finishRaise(h.Raise, c)
-	case h.Moving != nil:
-		s.finishMoving(h.Moving, c)
-	case h.Swap != nil:
-		s.finishSwap(h.Swap, c)
-	case h.Hold != nil:
-		s.finishHold(h.Hold, c)
-	case h.Stay != nil:
-		s.finishStay(h.Stay, c)
-	case h.Recount != nil:
-		s.finishRecount(h.Recount, c)
-	case h.Reparent != nil:
-		s.finishReparenting(h.Reparent, c)
-	case h.Naming != nil:
-		s.finishNaming(h.Naming, c)
-	case h.Queued != nil:
-		s.finishQueued(h.Queued, c)
-	case h.Refs != nil && !c.Committed:
-		for _, ch := range h.Refs.Chunks {
-			s.unrefLocal(ch.ID)
-			if h.Refs.New {
-				s.storeRaw(refusedKey(ch.ID.Upload), []byte{}) // its files go: it cannot come back
-			}
+func (s *state) finishHalf(h *Half, c *Finish) { h.row().finish(s, h, c) }
+
+func (s *state) finishBirth(h *Birth, c *Finish) {
+	if c.Committed {
+		return
+	}
+	if h.Origin != nil {
+		s.lower(h.Node.ID, 0) // its content has to be reclaimed
+	} else if r := s.inode(h.Node.ID); r != nil {
+		s.dropInode(r)
+	}
+}
+
+func (s *state) finishRefs(h *Refs, c *Finish) {
+	if c.Committed {
+		return
+	}
+	for _, ch := range h.Chunks {
+		s.unrefLocal(ch.ID)
+		if h.New {
+			s.storeRaw(refusedKey(ch.ID.Upload), []byte{}) // its files go: it cannot come back
 		}
 	}
 }
 
 func (s *state) finishRaise(h *Raise, c *Finish) {
-	if !c.Committed {
-		if r := s.inode(h.Inode); r != nil && h.Version {
-			r.uncountVersion()
+	switch {
+	case c.Committed:
+		if r := s.inode(h.Inode); r != nil && r.Linkable {
+			r.Linkable = false
 			s.storeInode(r)
 		}
-		s.lower(h.Inode, h.Bucket)
-		return
+	case h.Quiet:
+		s.quietly(h.Inode, func() { s.undoRaise(h) })
+	default:
+		s.undoRaise(h)
 	}
-	if r := s.inode(h.Inode); r != nil && r.Linkable {
-		r.Linkable = false
+}
+
+func (s *state) undoRaise(h *Raise) {
+	if r := s.inode(h.Inode); r != nil && h.Version {
+		r.uncountVersion()
 		s.storeInode(r)
 	}
+	s.lower(h.Inode, h.Bucket)
 }
 
 func (s *state) finishDead(h *Dead, c *Finish) {

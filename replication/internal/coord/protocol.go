@@ -113,8 +113,7 @@ var ruleChanges = [...]formats.Feature{formats.Revisions, formats.Mirrors, forma
 // setProtocol chooses the rules by which a command is applied. Only a client's change raises the
 // floor, so a cluster that was not written to can still return to the build that it came from.
 func (co *Coordinator) setProtocol(ctx context.Context, c *namespace.Command) {
-	if c.Put != nil || c.Splice != nil || c.SetAttr != nil || c.Move != nil || c.Publish != nil || c.Tmpfile != nil ||
-		c.Prepare != nil || c.Batch != nil {
+	if c.RaisesFloor() {
 		co.Unified(ctx)
 	}
 	for _, f := range ruleChanges {
