@@ -25,6 +25,10 @@ func (svc *Service) DeleteWithMarker(
 		return "", err
 	}
 	marker, merr := svc.Versions.AddDeleteMarker(ctx, mut, bucket, key, err == nil)
+	if err == nil && (object.IsKind(merr, object.KindReadOnly) || object.IsKind(merr, object.KindNoSpace)) {
+		// A refusal would deny the deletion, and no retry could add the marker. Listings imply one.
+		return svc.Versions.LatestMarker(ctx, bucket, key), nil
+	}
 	if merr != nil || marker != "" {
 		err = merr
 	}

@@ -127,6 +127,6 @@ func (vs *Store) Find(ctx context.Context, root object.InodeID, key, id string) 
 }
 
 // ImpliedMarker returns the ID of the delete marker shown for a missing key whose newest version is
-// not a marker. That happens when a mount removes or renames the file, or a node stops between the
-// two steps of a deletion.
+// not a marker. That happens when a mount removes or renames the file, or the second step of a
+// deletion fails.
 func ImpliedMarker(latest *Noncurrent) string { return FormatName(latest.Btime+1, kindMarker) }
