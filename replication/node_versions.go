@@ -22,7 +22,7 @@ func (n *Node) VersioningOf(root object.InodeID) (enabled, ever bool) {
 	return n.cluster.VersioningOf(root)
 }
 
-// Keeps reports whether a file is in a bucket with versioning enabled.
+// Keeps reports whether a file is saved as a version before it is changed in place.
 func (n *Node) Keeps(i *object.Inode) bool {
 	return n.cluster.IsVersioned(i)
 }

@@ -43,14 +43,22 @@ func (m *Member) VersioningOf(root object.InodeID) (enabled, ever bool) {
 	return v != nil && v.Enabled(), v != nil
 }
 
-// IsVersioned reports whether i is a regular file in a bucket with versioning enabled.
+// IsNullVersion reports whether an object was stored while its bucket's versioning was not enabled.
+func IsNullVersion(v *control.Versioning, i *object.Inode) bool { return i.Null || i.Btime < v.Since }
+
+// SavesVersion reports whether a file's content stays as a noncurrent version when it is changed,
+// replaced or deleted. v is nil in a bucket that was never versioned.
+func SavesVersion(v *control.Versioning, i *object.Inode) bool {
+	return v != nil && (v.Enabled() || !IsNullVersion(v, i))
+}
+
+// IsVersioned reports whether i is a regular file that its bucket saves as a version before a change.
 func (m *Member) IsVersioned(i *object.Inode) bool {
 	s := m.State()
 	if s == nil || len(s.Versioned) == 0 || i.Type != object.TypeRegular {
 		return false
 	}
-	v := s.Versioning(i.Home())
-	return v != nil && v.Enabled()
+	return SavesVersion(s.Versioning(i.Home()), i)
 }
 
 // SettingsDigest returns the digest of the adopted state.

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
@@ -114,7 +115,7 @@ func (s *settler) findDemotion(ctx context.Context) (err error) {
 
 // isOwn reports whether a file is a version from before the demotion.
 func (s *settler) isOwn(n *object.Inode) bool {
-	return versions.Saves(s.versioning, n) && s.note.owns(n)
+	return cluster.SavesVersion(s.versioning, n) && s.note.owns(n)
 }
 
 // advance stores how far the comparison is.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -35,7 +35,7 @@ func (p *plan) add(n *object.Inode, reencrypted bool) {
 
 // remove counts the loss of one name of n, which may be nil, in a bucket with versioning v.
 func (p *plan) remove(n *object.Inode, bucket object.InodeID, v *control.Versioning) {
-	if n == nil || n.Bucket != bucket || versions.Saves(v, n) {
+	if n == nil || n.Bucket != bucket || cluster.SavesVersion(v, n) {
 		return
 	}
 	p.mu.Lock()

@@ -3,6 +3,7 @@ package files
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
@@ -41,7 +42,7 @@ func (svc *Service) inPlace(
 		}
 	}
 	var verify func(context.Context, namespace.TxID) error
-	if enabled, _ := svc.Cluster.VersioningOf(p.Bucket); enabled && createsVersion(cmd) && !p.IsDir {
+	if svc.Cluster.Versioning(p.Bucket) != nil && createsVersion(cmd) && !p.IsDir {
 		if verify, err = svc.saveVersion(ctx, &p, ino, cmd); err != nil {
 			return nil, svc.Paths.ConfirmRefusal(ctx, &p, err)
 		}
@@ -77,6 +78,9 @@ func (svc *Service) saveVersion(
 	saved, _, err := svc.Paths.InodeAt(ctx, p)
 	if err != nil || saved == nil || saved.ID != ino {
 		return nil, err // the commit reports what happened to the file
+	}
+	if !cluster.SavesVersion(svc.Cluster.Versioning(p.Bucket), saved) {
+		return nil, nil
 	}
 	if cmd.Splice != nil {
 		if err := cmd.Splice.Cond.Check(saved); err != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -36,7 +37,7 @@ func (vs *Store) PrepareLink(ctx context.Context, p *paths.Location, ino object.
 		return nil
 	}
 	file, err := vs.Coord.GetAttr(ctx, ino)
-	if err != nil || file.IsDir() || !Saves(v, file) || file.Retain.Holds(time.Now().UnixNano(), false) {
+	if err != nil || file.IsDir() || !cluster.SavesVersion(v, file) || file.Retain.Holds(time.Now().UnixNano(), false) {
 		return types.IgnoreStale(err)
 	}
 	hidden, err := vs.Find(ctx, p.Bucket, p.Key, ID(NameOf(v, file)))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -315,7 +316,7 @@ func (pl *planner) displace(ctx context.Context, p *paths.Location, v *control.V
 		return &namespace.Displaced{}, err
 	}
 	d := &namespace.Displaced{Inode: file.ID, Btime: file.Btime}
-	if pl.latest[at] = file.Btime; file.Nlink == 0 || !Saves(v, file) {
+	if pl.latest[at] = file.Btime; file.Nlink == 0 || !cluster.SavesVersion(v, file) {
 		return d, nil
 	}
 	m, err := pl.mirrorOf(ctx, p.Parent, p.Ancestors)
@@ -357,7 +358,7 @@ func (pl *planner) versionName(
 	ctx context.Context, p *paths.Location, m mirror, v *control.Versioning, file *object.Inode,
 ) (name string, linked bool, err error) {
 	suffix := NameOf(v, file)
-	if isNull(v, file) {
+	if cluster.IsNullVersion(v, file) {
 		other, err := pl.first(ctx, p, (*Noncurrent).isNull)
 		if err != nil {
 			return "", false, err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
@@ -86,10 +87,11 @@ func (vs *Store) ChargeCopy(ctx context.Context, p *paths.Location, file *object
 	return vs.Quota.Charge(ctx, g)
 }
 
-// SaveCopy saves a copy of the current version and, if c holds, makes the file a newer version.
+// SaveCopy saves a copy of the current version and, if c holds, makes the file a newer version. While
+// versioning is suspended, that is the null version, which is not saved again.
 func (vs *Store) SaveCopy(ctx context.Context, p *paths.Location, current *object.Inode, c namespace.Cond) error {
 	v := vs.Cluster.Versioning(p.Bucket)
-	if current.Type != object.TypeRegular || current.Size > maxSnapshotSize || v == nil || !v.Enabled() ||
+	if current.Type != object.TypeRegular || current.Size > maxSnapshotSize || !cluster.SavesVersion(v, current) ||
 		current.Retain.Holds(time.Now().UnixNano(), false) {
 		return nil
 	}
@@ -98,13 +100,16 @@ func (vs *Store) SaveCopy(ctx context.Context, p *paths.Location, current *objec
 		return err
 	}
 	defer r.Close()
+	if !cluster.SavesVersion(v, r.Inode()) { // a concurrent caller has saved it
+		return nil
+	}
 	if err := vs.AddCopy(ctx, p, v, r); err != nil {
 		return err
 	}
 	latest, err := vs.LatestTime(ctx, p, v, current)
 	if err == nil {
 		_, err = vs.Coord.Apply(ctx, current.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: current.ID,
-			Born: max(time.Now().UnixNano(), latest+1), Cond: c, KeepCtime: vs.Cluster.Uses(formats.Tenants)}})
+			Born: max(time.Now().UnixNano(), latest+1), Null: !v.Enabled(), Cond: c, KeepCtime: vs.Cluster.Uses(formats.Tenants)}})
 	}
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
@@ -24,7 +25,7 @@ func (vs *Store) SaveDisplaced(ctx context.Context, p *paths.Location, v *contro
 	node.Atime, node.Mtime, node.Modified, node.Btime, node.Null = src.Atime, src.Mtime, src.LastModified(), src.Btime, src.Null
 	name := NameOf(v, src)
 	taken := current != nil && ID(NameOf(v, current)) == ID(name)
-	if !taken && isNull(v, src) {
+	if !taken && cluster.IsNullVersion(v, src) {
 		other, err := vs.FindNull(ctx, p.Bucket, p.Key)
 		if err != nil {
 			return false, err

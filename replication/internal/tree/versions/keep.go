@@ -72,7 +72,7 @@ func (vs *Store) Replace(
 		r, err = vs.Dentries.PutLocked(ctx, mut, p, &next, current.ID)
 	}
 	// If the replaced object was the null version, there is no other to drop.
-	if err == nil && !v.Enabled() && (current == nil || !isNull(v, current)) {
+	if err == nil && !v.Enabled() && (current == nil || !cluster.IsNullVersion(v, current)) {
 		vs.dropNull(ctx, mut, p)
 	}
 	return r, err
@@ -81,7 +81,7 @@ func (vs *Store) Replace(
 // SaveCurrent saves the current version as noncurrent, unless it is the null version and versioning is
 // suspended.
 func (vs *Store) SaveCurrent(ctx context.Context, p *paths.Location, v *control.Versioning, current *object.Inode) error {
-	if !Saves(v, current) {
+	if !cluster.SavesVersion(v, current) {
 		return nil
 	}
 	return vs.linkVersion(ctx, coord.Mutation{InVersions: true}, p, v, current)
@@ -89,22 +89,16 @@ func (vs *Store) SaveCurrent(ctx context.Context, p *paths.Location, v *control.
 
 // SaveSeen is SaveCurrent for a change that is conditional on the file's ctime, and may be repeated.
 func (vs *Store) SaveSeen(ctx context.Context, p *paths.Location, v *control.Versioning, current *object.Inode) error {
-	if !Saves(v, current) {
+	if !cluster.SavesVersion(v, current) {
 		return nil
 	}
 	return vs.linkVersion(ctx, coord.Mutation{InVersions: true, KeepsCtime: true}, p, v, current)
 }
 
-// Saves reports whether a file stays as a noncurrent version when its key is replaced or deleted. v is
-// nil in a bucket that was never versioned.
-func Saves(v *control.Versioning, i *object.Inode) bool {
-	return v != nil && (v.Enabled() || !isNull(v, i))
-}
-
 // linkVersion links the current version of a key into the hidden directory.
 func (vs *Store) linkVersion(ctx context.Context, mut coord.Mutation, p *paths.Location, v *control.Versioning, i *object.Inode) error {
 	name, born := NameOf(v, i), i.Btime
-	if isNull(v, i) {
+	if cluster.IsNullVersion(v, i) {
 		switch other, err := vs.FindNull(ctx, p.Bucket, p.Key); {
 		case err != nil:
 			return err

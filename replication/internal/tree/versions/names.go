@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -80,12 +81,9 @@ func VersionTime(id string) time.Time {
 	return time.Time{}
 }
 
-// isNull reports whether an object is a null version.
-func isNull(v *control.Versioning, i *object.Inode) bool { return i.Null || i.Btime < v.Since }
-
 // NameOf returns the name suffix that an object has, or would have, as a noncurrent version.
 func NameOf(v *control.Versioning, i *object.Inode) string {
-	if isNull(v, i) {
+	if cluster.IsNullVersion(v, i) {
 		return FormatName(i.Btime, kindNull)
 	}
 	return FormatName(i.Btime, KindNumbered)

@@ -1,0 +1,46 @@
+package replication
+
+import (
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+)
+
+// Suspending stops new versions. It must not cost one that the bucket has.
+func TestChangeInPlaceKeepsAVersionFromBeforeTheSuspension(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := versionedNode(t), t.Context()
+		root, byKey, mounted := boxRoot(t, n), mustPut(t, n, "key", []byte("old")).Inode, mustPut(t, n, "mount", []byte("old")).Inode
+		id := n.versions.VersionID(root, byKey)
+		must(t, n.SetVersioning(ctx, "box", false))
+		if !n.Keeps(mounted) {
+			t.Error("a mount would not have the file saved")
+		}
+		var writers sync.WaitGroup
+		for range 3 {
+			writers.Go(func() {
+				appending := WriteOptions{Size: 1, Append: true}
+				_, _, err := n.Write(UnderKey(ctx, "box", "key"), byKey.ID, 0, strings.NewReader("+"), appending)
+				if err == nil {
+					err = n.Snap(ctx, mounted.ID, root, "mount")
+				}
+				if err == nil {
+					_, _, err = n.Write(ctx, mounted.ID, 0, strings.NewReader("+"), appending)
+				}
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		writers.Wait()
+		wantVersions(t, n, "key old+++", "key old", "mount old+++", "mount old")
+		if saved, err := n.StatVersion(ctx, "box", "key", id); err != nil || saved.Inode.Size != byKey.Size {
+			t.Errorf("version %s is %+v, %v", id, saved.Inode, err)
+		}
+		mustPut(t, n, "key", []byte("new"))
+		must(t, n.Unlink(ctx, root, "mount"))
+		wantVersions(t, n, "key new", "key old", "mount!", "mount old")
+	})
+}
