@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -242,7 +243,21 @@ func (j *job) deleteVersion() bool {
 	if now, err := j.readVersion(bucket, key, ""); !j.isTransient(err) && (now.data != next.data || (err != nil) != want[0].Marker) {
 		j.failf(rule, "%s has %s (%v), want %s", key, model.Describe(now.data), err, model.Describe(next.data))
 	}
+	if !want[0].Marker {
+		j.makeParentsExplicit(key)
+	}
 	return true
+}
+
+// makeParentsExplicit follows a version that has come back into directories which were removed. They
+// are implicit, and the model expects that only of those named model.Implicit.
+func (j *job) makeParentsExplicit(key string) {
+	for dir := path.Dir(strings.TrimPrefix(key, j.arena.prefix)); dir != "."; dir = path.Dir(dir) {
+		if _, existed := j.before.Files[dir+"/"]; !existed && path.Base(dir) != model.Implicit {
+			_, err := j.admin.Put(j.ctx, bucket, j.arena.prefix+dir+"/", strings.NewReader(""), api.PutOptions{})
+			j.doubtful = !j.vet("making "+dir+" explicit", err) || j.doubtful
+		}
+	}
 }
 
 func versionIDs(versions []api.Version) string {
@@ -268,6 +283,7 @@ func (j *job) restoreVersion() bool {
 		want := &model.Tree{Files: maps.Clone(j.before.Files), ContentOnly: true}
 		want.Files[strings.TrimPrefix(key, j.arena.prefix)] = model.File{Data: old.data}
 		j.want("restoring a version has not brought it back", want, keeps)
+		j.makeParentsExplicit(key)
 	}
 	return true
 }
