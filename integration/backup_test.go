@@ -199,6 +199,7 @@ func oneVersionEach(t *testing.T, dir string) {
 
 // TestBackupGoesOn: a backup that was killed is gone on with, and the next one reads only what changed.
 func TestBackupGoesOn(t *testing.T) {
+	need.Long(t)
 	n := startNode(t)
 	c := client(t, n, api.ClientOptions{})
 	_, err := c.CreateBucket(t.Context(), "box", "")

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -25,6 +26,7 @@ import (
 // Reading the object is an error that the client notices, also when the answer
 // has begun; never does one wrong byte come. Everything else goes on as before.
 func TestDamagedChunk(t *testing.T) {
+	need.Long(t)
 	flip := func(c chunktest.Chunk) error { return c.Flip(c.Size/2, 0x10) }
 	for _, c := range []struct {
 		name   string

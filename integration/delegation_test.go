@@ -101,6 +101,7 @@ func TestColdWalkPrefetchesListings(t *testing.T) {
 }
 
 func TestDelegatedMountSeesEveryChangeAtOnce(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	n := startNode(t)
 	cli(t, n, "mb", "box")
@@ -205,6 +206,7 @@ func TestCreateIsCommittedWhenItReturns(t *testing.T) {
 
 // Each round hands a name from one client to the other faster than an event travels.
 func TestOpenFollowsAnotherClientsNames(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	n := startNode(t)
 	cli(t, n, "mb", "box")

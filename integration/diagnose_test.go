@@ -13,11 +13,13 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 // TestDiagnose: the archive has what every node knows, and none of the secrets that were planted where they could get into it.
 func TestDiagnose(t *testing.T) {
+	need.Long(t)
 	const chosen = `pass&word+of-root`
 	dir := dataDir(t)
 	c, err := harness.NewCluster(t.Context(), harness.ClusterOptions{Binary: bin(t), Dir: dir, Nodes: 2,

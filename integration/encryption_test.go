@@ -14,11 +14,14 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
 // TestEncryption: what a mount writes into a bucket with default encryption is on no disk as it was written, is read through
 // every door, and says through S3 that it is encrypted. What a client keeps the key of opens nowhere else.
 func TestEncryption(t *testing.T) {
+	need.Long(t)
 	keys := filepath.Join(t.TempDir(), "keys")
 	line, err := tryCLI(t, newNode(t), "encryption-key")
 	check(t, err)

@@ -56,11 +56,13 @@ func exercises(t *testing.T, ops int, run func(posix.Exercise, testing.TB), flag
 
 // Random operations on a file, compared with the filesystem of the temporary directory.
 func TestExerciseFile(t *testing.T) {
+	need.Long(t)
 	exercises(t, need.Size(1000, 1_000_000), posix.Exercise.File)
 }
 
 // Random operations on a tree of files, directories and links.
 func TestExerciseTree(t *testing.T) {
+	need.Long(t)
 	exercises(t, need.Size(1000, 1_000_000), posix.Exercise.Tree, "--cache-ttl", "0") // to see at once what the other one has done
 }
 
@@ -81,6 +83,7 @@ func TestExerciseThreads(t *testing.T) {
 
 // A mount that reads and writes past the kernel's pages has none, and gives the same answers, also beside mappings.
 func TestExerciseDirectIO(t *testing.T) {
+	need.Long(t)
 	n := exercised(t)
 	dirs := []string{mount(t, n, "box", "--direct-io").Dir, mount(t, n, "box", "--direct-io").Dir}
 	sh(t, dirs[0], `head -c 100000 /dev/zero >old; touch -d yesterday old; cat old >/dev/null`)
@@ -106,6 +109,7 @@ func cachedPages(t *testing.T, path string) uint64 {
 
 // Readers at the end of a growing file never get the zeros that the kernel's last page has behind it.
 func TestExerciseFollowers(t *testing.T) {
+	need.Long(t)
 	n := exercised(t)
 	here, there := mount(t, n, "box").Dir, mount(t, n, "box").Dir
 	lines, limit := need.Size(100, 10_000), exerciseTime(t, 4)

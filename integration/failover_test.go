@@ -111,6 +111,7 @@ func clientOf(t *testing.T, list []*served) *api.Client {
 // middle of their work. No call fails, nothing happens twice, no byte is wrong, and a
 // file that is open without a name lives on.
 func TestFailover(t *testing.T) {
+	need.Long(t)
 	nodes := threeServed(t)
 	for _, round := range []struct {
 		name       string
@@ -324,6 +325,7 @@ func (w *failoverWork) openOnMount(nodes []*served) (after func(failed time.Time
 
 // A node that is cut off from the others keeps its streams of events open, and has no news. A mount whose caches never expire shows changes all the same.
 func TestMountAtANodeThatIsCutOff(t *testing.T) {
+	need.Long(t)
 	need.FUSE(t)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Spaces: true})
 	cl := anywhere(t, c, 1, api.ClientOptions{})

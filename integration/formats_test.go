@@ -20,6 +20,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/chunktest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -122,6 +123,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 // of a cluster: it ends and says why, changes nothing, and the others go on. With the right
 // program the node takes part again and has what it missed.
 func TestMemberOfANewerFormat(t *testing.T) {
+	need.Long(t)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3})
 	cl := anywhere(t, c, 0, api.ClientOptions{})
 	_, err := cl.CreateBucket(t.Context(), "box", "")

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -17,6 +18,7 @@ import (
 // TestClientReachesLeaders counts the requests that arrive at a node that does not lead their
 // partition. The client knows the nodes by other addresses than the cluster does.
 func TestClientReachesLeaders(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	var file atomic.Uint64 // that the requests are about
 	var hops, elsewhere atomic.Int32

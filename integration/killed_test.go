@@ -163,6 +163,7 @@ func others(c *harness.Cluster, but int) (nodes []*harness.Node) {
 // that is retried, every partition soon serves again, and the node that comes back
 // is repaired byte for byte, all under load.
 func TestNodeKilledUnderLoad(t *testing.T) {
+	need.Long(t)
 	seed := testrand.Seed(t)
 	partitions := need.Size(4, 64)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Args: []string{"-partitions", fmt.Sprint(partitions)}})

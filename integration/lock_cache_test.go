@@ -76,6 +76,7 @@ func (r *recaller) do(ctx context.Context, call func() error) error {
 }
 
 func TestCachedLocks(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	n, a := mounted(t)
 	b, c := mount(t, n, "box", "--no-delegations"), client(t, n, api.ClientOptions{})
@@ -277,6 +278,7 @@ func sqliteShell(t *testing.T, path string) (run func(statements string) error) 
 }
 
 func TestSQLiteWithCachedLocks(t *testing.T) {
+	need.Long(t)
 	need.Command(t, "sqlite3")
 	t.Parallel()
 	n, a := mounted(t)

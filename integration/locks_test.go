@@ -86,6 +86,7 @@ func mountAnywhere(t *testing.T, endpoints []string, args ...string) *harness.Mo
 // others after its lease. When the latter goes on, its programs are told, and nothing that
 // they wrote under the lock goes over what the next owner wrote.
 func TestLostMounts(t *testing.T) {
+	need.Long(t)
 	need.FUSE(t)
 	nodes := threeServed(t)
 	var endpoints []string

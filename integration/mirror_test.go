@@ -45,6 +45,7 @@ func mirroredMounts(t *testing.T) (source, target *harness.Node, here, there *ha
 }
 
 func TestTargetHasASoundDatabaseAndRepositoryAfterTheSourceIsKilled(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	need.Command(t, "sqlite3", "git")
 	source, target, here, there := mirroredMounts(t)
@@ -91,6 +92,7 @@ func TestTargetHasASoundDatabaseAndRepositoryAfterTheSourceIsKilled(t *testing.T
 }
 
 func TestPlannedSwitchKeepsWhatMountsHaveQueued(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	need.Command(t, "rsync")
 	source, target, here, there := mirroredMounts(t)

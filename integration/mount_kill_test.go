@@ -10,11 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
 // A mount is killed while files are written in all kinds of ways, and with more than it has memory for: each is what it was at
 // its last fsync or close.
 func TestMountKilledWhileWriting(t *testing.T) {
+	need.Long(t)
 	n, other := mounted(t)
 	m, err := harness.StartMount(t.Context(), n.Binary, n.URL(), "box", t.TempDir()+"/mnt", "--memory", "128MiB", "--overwrite-delay", "30m")
 	check(t, err)

@@ -183,6 +183,7 @@ func TestSparseFile(t *testing.T) {
 
 // Thousands of files are read when all are open.
 func TestManyOpenFiles(t *testing.T) {
+	need.Long(t)
 	var limit syscall.Rlimit
 	check(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
 	open := min(need.Size(1100, 10_000), int(limit.Cur)-1000) // what this process may; the mount has no such limit

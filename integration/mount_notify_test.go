@@ -30,6 +30,7 @@ import (
 )
 
 func TestNotifyReportsMountsAndS3(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	need.FUSE(t)
 	address := addresses(t, 1)[0]
@@ -189,6 +190,7 @@ func TestNotifyMountExitsWhenKilled(t *testing.T) {
 }
 
 func TestNotifyMountUnmountsDuringReplays(t *testing.T) {
+	need.Long(t)
 	need.FUSE(t)
 	need.Root(t)
 	n := startNode(t)

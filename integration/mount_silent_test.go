@@ -83,6 +83,7 @@ func TestMountOfAStoppedServer(t *testing.T) {
 
 // Calls that may take long, as a copy or the end of a large change, go to another node when theirs stands still.
 func TestLongCallsBesideAStoppedNode(t *testing.T) {
+	need.Long(t)
 	t.Parallel() // it waits most of the time
 	need.FUSE(t)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3})

@@ -47,6 +47,7 @@ func sourceTree(t *testing.T) string {
 const facts = `cd "$1" && find . \( -type d -printf '%P %y %m %U %G %T@\n' \) -o -printf '%P %y %m %U %G %n %s %T@ %l\n' | sort`
 
 func TestRealTree(t *testing.T) {
+	need.Long(t)
 	need.Command(t, "rsync")
 	need.Root(t)
 	src := sourceTree(t)
@@ -114,6 +115,7 @@ func lineDiff(t *testing.T, want, got string) string {
 }
 
 func TestGit(t *testing.T) {
+	need.Long(t)
 	need.Command(t, "git")
 	_, m := mounted(t)
 	src := t.TempDir()

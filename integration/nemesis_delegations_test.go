@@ -63,6 +63,7 @@ var fullDelegationFaults = []delegationFault{
 // them undisturbed, and only then injects its fault and starts the writers. In every second pass of a
 // long run, the fault also hits a third mount, which has queued calls.
 func TestLinearizableDelegations(t *testing.T) {
+	need.Long(t)
 	need.FUSE(t)
 	length := envDuration(t, "BUCKETDB_NEMESIS", need.Size(0, time.Hour)) // 0: each fault once
 	n := newDelegationNemesis(t)

@@ -269,6 +269,7 @@ func (n *nemesis) rage(t *testing.T, length time.Duration) {
 // drains and weighs nodes, what clients of all nodes and of mounts see is linearizable, and
 // nothing acknowledged is lost, of copies and of shards. Every snapshot is crash-consistent.
 func TestLinearizable(t *testing.T) {
+	need.Long(t)
 	need.FUSE(t)
 	c := newCluster(t, harness.ClusterOptions{Nodes: need.Size(4, 5), Spaces: true})
 	first := anywhere(t, c, 0, api.ClientOptions{})

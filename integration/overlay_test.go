@@ -49,6 +49,7 @@ func mountOverlay(t *testing.T, lower, dir, options string) (merged string, unmo
 }
 
 func TestMountIsTheUpperDirectoryOfAnOverlay(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	need.Root(t)
 	need.FUSE(t)

@@ -15,6 +15,7 @@ import (
 
 // Our POSIX suite on a mount of three nodes, all of it in processes of their own.
 func TestPOSIXSuite(t *testing.T) {
+	need.Long(t)
 	need.FUSE(t)
 	need.Root(t) // other users enter, and a read-only mount
 	n := newCluster(t, harness.ClusterOptions{Nodes: 3}).Nodes[1]

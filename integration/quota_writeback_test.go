@@ -13,6 +13,7 @@ import (
 )
 
 func TestQuotaCostsFewRequests(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	need.FUSE(t)
 	n, src := nodeIn(t, need.MemoryDir(t)), t.TempDir()

@@ -101,6 +101,7 @@ mkdir /mnt/docs; mount --fstab fstab /mnt/docs; cmp fstab /mnt/docs/one; umount 
 
 // TestLibraryOfTheReadme runs its lines of Go.
 func TestLibraryOfTheReadme(t *testing.T) {
+	need.Long(t)
 	root, err := harness.Root()
 	check(t, err)
 	dir := t.TempDir()

@@ -46,6 +46,7 @@ func expectAtMost(t *testing.T, most int, attempt func() map[string]int) {
 }
 
 func TestWritebackQueuesRsyncAndGit(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	need.Command(t, "rsync", "git")
 	q, repository := startQueueing(t), t.TempDir()
@@ -71,6 +72,7 @@ func TestWritebackQueuesRsyncAndGit(t *testing.T) {
 }
 
 func TestWritebackQueuesParallelCopies(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	q := startQueueing(t)
 	src, entries := goTree(t, "go")

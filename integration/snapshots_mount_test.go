@@ -22,6 +22,7 @@ func wantErrno(t *testing.T, what string, err error, want syscall.Errno) {
 }
 
 func TestSnapshotsOnMount(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	need.FUSE(t)
 	need.Root(t)
@@ -114,6 +115,7 @@ func TestSnapshotHasQueuedFiles(t *testing.T) {
 
 // A user who may only read cannot take snapshots, but can use them.
 func TestSnapshotsForReaders(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	need.FUSE(t)
 	n, dir := startNode(t, "--require-auth"), t.TempDir()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
 // says waits until a node that is starting answers 503 with words of what it waits for, on
@@ -49,6 +50,7 @@ func says(t *testing.T, n *harness.Node, words ...string) {
 // TestStartingNodeSaysWhatItWaitsFor: a joiner before its cluster is there, and one of two nodes
 // without the other, answer at once; then they serve.
 func TestStartingNodeSaysWhatItWaitsFor(t *testing.T) {
+	need.Long(t)
 	c, err := harness.NewCluster(t.Context(), harness.ClusterOptions{Binary: bin(t), Dir: dataDir(t), Nodes: 2, Args: []string{"-partitions", "4"}})
 	check(t, err)
 	t.Cleanup(func() {

@@ -151,6 +151,7 @@ func eventually(t testing.TB, what string, ok func() bool) {
 
 // TestCompressionOfABucket: every holder compresses as the bucket says, whatever its own flag, also when it gets the chunk by a repair.
 func TestCompressionOfABucket(t *testing.T) {
+	need.Long(t)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3})
 	first, dir := c.Nodes[0], t.TempDir()
 	sh(t, dir, `seq -f "line %g is like all the others" 30000 > text`)

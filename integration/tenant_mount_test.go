@@ -48,6 +48,7 @@ var treeWork = []struct {
 }
 
 func TestRequestCountsDoNotDependOnUserOrSettings(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	need.Command(t, "tar", "rsync")
 	keys, archive := filepath.Join(t.TempDir(), "keys"), filepath.Join(t.TempDir(), "tar")
@@ -138,6 +139,7 @@ func TestRequestCountsDoNotDependOnUserOrSettings(t *testing.T) {
 }
 
 func TestPOSIXSuiteAsTenant(t *testing.T) {
+	need.Long(t)
 	need.FUSE(t)
 	need.Root(t)
 	n := newCluster(t, harness.ClusterOptions{Nodes: 3, Auth: true}).Nodes[1]
@@ -146,6 +148,7 @@ func TestPOSIXSuiteAsTenant(t *testing.T) {
 }
 
 func TestWritebackPOSIXAsTenant(t *testing.T) {
+	need.Long(t)
 	need.Root(t)
 	n := startWithAuth(t)
 	as := deployBucket(t, n, harness.Tenancy(), "box")

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -156,6 +157,7 @@ func traceparent(sc trace.SpanContext) string {
 
 // TestTraces: a PUT and a GET of a client that has a trace go on with it, through the node that was asked to the disks of the others.
 func TestTraces(t *testing.T) {
+	need.Long(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	spans := startCollector(t, l)

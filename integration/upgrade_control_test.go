@@ -21,6 +21,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -286,6 +287,7 @@ func verifyWebhook(t *testing.T, f recordFixture) {
 
 // A node of the first release cannot parse such a policy, and would deny everything in the bucket.
 func TestMixedClusterRefusesExtendedPolicies(t *testing.T) {
+	need.Long(t)
 	c, s := startReleasedCluster(t, released.First)
 	gateway, bucket := c.Nodes[0], "box"
 	check(t, gateway.Stop())

@@ -82,6 +82,7 @@ func TestWatchSeesMountsAndS3(t *testing.T) {
 }
 
 func TestWatchFailsOver(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3})
 	cl := anywhere(t, c, 1, api.ClientOptions{})

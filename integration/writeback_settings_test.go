@@ -44,6 +44,7 @@ func (e *fileEvents) under(prefix string) map[string]int {
 }
 
 func TestBucketSettingsCostAMountNoRequests(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	need.FUSE(t)
 	keys, src, ctx := filepath.Join(t.TempDir(), "keys"), t.TempDir(), t.Context()

@@ -133,6 +133,7 @@ func treeOf(root string) (map[string]string, error) {
 }
 
 func TestWritebackRequestCounts(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	q, src := startQueueing(t), t.TempDir()
 	sh(t, src, `for d in a b c d e f; do mkdir -p $d/0; head -c 40000 /dev/urandom > $d/large; : > $d/empty
@@ -348,6 +349,7 @@ func TestWritebackIsRecalled(t *testing.T) {
 }
 
 func TestWritebackPOSIX(t *testing.T) {
+	need.Long(t)
 	n := exercised(t)
 	m := mount(t, n, "box", "--writeback", "--allow-other")
 	runPOSIXSuite(t, n, m)
@@ -367,6 +369,7 @@ func runGoFuseSuiteBriefly(t *testing.T, m *harness.Mount) {
 }
 
 func TestWritebackExercise(t *testing.T) {
+	need.Long(t)
 	for mounts, flags := range map[int][]string{1: {"--writeback"}, 2: {"--writeback", "--cache-ttl", "0"}} {
 		t.Run(fmt.Sprint(mounts), func(t *testing.T) {
 			t.Parallel()

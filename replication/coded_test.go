@@ -47,6 +47,7 @@ func diskBytes(t testing.TB, nodes []*Node) (sum int64) {
 // TestFourPlusTwo: six nodes keep a bucket as 4+2, at 1.5 times its size; any two of
 // them may be lost, and what cannot be kept on six nodes is refused.
 func TestFourPlusTwo(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes := nodesOf(t, 6, 5, need.Size(2, 4))
 		ctx := t.Context()
@@ -177,6 +178,7 @@ func TestFourPlusTwo(t *testing.T) {
 // TestReplicasBecomeShards: data of three copies gets into shards on six nodes while it
 // is written, and while nodes that rewrite it stop and come back; the copies go.
 func TestReplicasBecomeShards(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes := nodesOf(t, 6, 3, need.Size(2, 4))
 		ctx, coded := t.Context(), mustScheme(t, "rs:4+2")

@@ -159,6 +159,7 @@ func newToken() Token { return Token{Session: types.RandomID(), Seq: 1} }
 // after it came back the tree is sound at every node. Each node is the coordinator at
 // each step, or, quick, from step to step another one.
 func TestCoordinatorVanishesAtEveryStep(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		c := newCrew(t)
 		ops, turn, rounds := crashOps(), c.rng.IntN(len(c.nodes)), 0
@@ -240,6 +241,7 @@ func (c *crew) vanish(ops []crashOp, crashAt, who int) (longer []crashOp) {
 // way. The operation goes on through whoever leads then, or answers that it did not come about.
 // Each node is closed at each step, or, quick, from step to step another one.
 func TestLeaderClosedAtEveryStep(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		c := newCrew(t)
 		ops := crashOps()

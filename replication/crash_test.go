@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -219,6 +220,7 @@ func (op *crashOp) outcome(ctx context.Context, n *Node, tr crashTree, answer er
 // TestCrashAtEveryStep lets the coordinator vanish before each step of each
 // two-partition operation; whoever comes after must find, and leave, a sound tree.
 func TestCrashAtEveryStep(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	for _, op := range append(crashOps(), copyOp()) {
 		t.Run(op.name, func(t *testing.T) {

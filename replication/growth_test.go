@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -71,6 +72,7 @@ func dirFrom(t *testing.T, n *Node, first object.PartitionID) string {
 // Two clients write and rename directories while partitions are added and a node is down. The
 // partitions open only when it is back, and a node that joins later needs no flag.
 func TestPartitionsAreAddedUnderLoad(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes := members(t, 3, func(_ int, cfg *Config) { cfg.Logger = nil })
 		settled(t, nodes[0])
@@ -123,6 +125,7 @@ func TestPartitionsAreAddedUnderLoad(t *testing.T) {
 
 // Partitions whose first replica was on a lost node start again on the others.
 func TestFormingPartitionsSurviveTheLossOfTheirFounder(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes := members(t, 4, func(_ int, cfg *Config) { cfg.Logger = nil })
 		inForce(t, nodes[0], 4, 3)
@@ -247,6 +250,7 @@ func TestRecoveryWhilePartitionsAreAdded(t *testing.T) {
 
 // A width stays while a bucket, a chunk or an upload uses it. Then it goes, and a drain ends.
 func TestWidthIsRetiredWithItsLastChunk(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes, ctx := nodesOf(t, 4, 3, 4), t.Context()
 		n, coded := nodes[1], mustScheme(t, "rs:3+1")

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -49,6 +50,7 @@ func (s *stalled) Read(p []byte) (int, error) {
 // there are chunks of memory, keep nobody else from storing objects. In the end
 // they are stored as they are.
 func TestBodiesThatTrickle(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		n := roomyNode(t)
 		const slow = 24
@@ -105,6 +107,7 @@ func wantNoMemoryLost(t *testing.T, n *Node) {
 
 // TestMemoryIsGivenBack: whatever ends a body, its memory is free again.
 func TestMemoryIsGivenBack(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		n := roomyNode(t)
 		broken := errors.New("the cable was pulled")

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
@@ -191,6 +192,7 @@ func (f *forest) run(steps int) {
 }
 
 func TestLabelsFollowMovesAndCrashes(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		cfg := testConfig(t)
 		cfg.Partitions, cfg.LeasePeriod = 3, time.Second

@@ -113,6 +113,7 @@ func pageOf(state map[string]object.InodeID, o ListOptions, next string) (list [
 // put, deleted and renamed, and directories, too. What a page shows is what was there at one moment after
 // the call began, not something of each.
 func TestPageIsOfOneMoment(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		seed := int64(testrand.Seed(t))
 		n, _ := newNode(t)

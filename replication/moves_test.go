@@ -148,6 +148,7 @@ func (o objectSet) check(t testing.TB, n *Node) {
 // TestChunksMove: what a node wrote alone, and what is written while others join, ends at
 // all three holders; then any one of them may be lost.
 func TestChunksMove(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		first := joinNode(t, nil, "n1")
 		if _, err := first.CreateBucket(t.Context(), "box", "me"); err != nil {
@@ -210,6 +211,7 @@ func trioOf(t *testing.T, objects objectSet, count int) []*Node {
 // TestFourthNode joins under load: no operation fails, what moves is what has to move,
 // and who holds a chunk no more drops it.
 func TestFourthNode(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		wrote := objectSet{}
 		trio := trioOf(t, wrote, need.Size(120, 400)) // enough for chance to spread them evenly
@@ -420,6 +422,7 @@ func readBack(ctx context.Context, n *Node, key, want string) error {
 // TestGoneNodeReplaced: a node that is gone longer than GoneAfter is replaced by an
 // empty one, and the chunks are three times there again.
 func TestGoneNodeReplaced(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		wrote := objectSet{}
 		nodes := trioOf(t, wrote, need.Size(30, 300))
@@ -486,6 +489,7 @@ func TestGoneNodeReplaced(t *testing.T) {
 // TestCorruptFilesRepaired damages chunk files of one node at random places: the
 // scrub finds every one, and they come back whole from the others.
 func TestCorruptFilesRepaired(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		wrote := objectSet{}
 		nodes := trioOf(t, wrote, need.Size(40, 700))

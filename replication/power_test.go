@@ -221,6 +221,7 @@ func powerCalls(t *testing.T) (work, recovery map[vfs.Op]int) {
 // under, and at random calls; during recovery too. Afterwards the store holds
 // what was acknowledged, at most what was under way besides, whole, and is sound.
 func TestPowerCut(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	var work, recovery map[vfs.Op]int
 	sim.RunSerial(t, func(t *testing.T) { work, recovery = powerCalls(t) })

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/diskspace"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
@@ -81,6 +82,7 @@ func TestDataLeavesAFullNodeAndReturns(t *testing.T) {
 
 // Every survivor takes a part of a lost node's chunks.
 func TestRepairUsesAllNodes(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes := members(t, 7, func(_ int, cfg *Config) { cfg.Logger, cfg.Env.ChunkGroups, cfg.ChunkSize = nil, 128, 64<<10 })
 		placed(t, nodes[0], 3, nodes...)

@@ -206,6 +206,7 @@ func wantOnlyProblem(t *testing.T, n *Node, text string) {
 }
 
 func TestRecountSavesWhatALostTailLeftUncounted(t *testing.T) {
+	need.Long(t)
 	data := randomBytes(1, 100_000)
 	move := func(t *testing.T, n *Node, from, to string) {
 		must(t, n.RenameObject(t.Context(), "box", from, "box", to, RenameFlags{}))
@@ -439,6 +440,7 @@ func TestRecountBalancesAtEveryStep(t *testing.T) {
 
 // A client removes and renames names throughout, and the node that runs the recount fails halfway.
 func TestRecountUnderTrafficAndFailure(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes := members(t, 4, func(_ int, cfg *Config) { cfg.Partitions = 4 })
 		inForce(t, nodes[0], 4, 3)

@@ -285,6 +285,7 @@ func (m *snapshotModel) restore(s [2]string, as string) {
 }
 
 func TestSnapshotsShowWhatTheBucketHad(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		cfg, ctx := testConfig(t), t.Context()
 		cfg.Partitions = 3

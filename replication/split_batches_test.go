@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -172,6 +173,7 @@ func TestRefusalInASplitDirectoryLeavesAPrefix(t *testing.T) {
 
 // The decider applies six of the calls. Its node crashes before each entry in turn.
 func TestBatchInASplitDirectoryIsAtomic(t *testing.T) {
+	need.Long(t)
 	for crashAt := int64(1); crashAt <= 7; crashAt++ {
 		simulateCase(t, crashAt, func(t *testing.T) {
 			n, ctx := newNode(t)

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -181,6 +182,7 @@ func (m *splitModel) verify() {
 }
 
 func TestSplitDirectoryMatchesAModel(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := newNode(t)
 		_, err := n.SetQuota(ctx, "box", Quota{Bytes: 1 << 30})
@@ -521,6 +523,7 @@ func TestVersionsInSplitDirectories(t *testing.T) {
 
 // A writer creates the next key before it deletes the last, while others keep changing every fragment.
 func TestListingOfASplitDirectoryShowsOneInstant(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes, ctx := threeNodes(t), t.Context()
 		n := nodes[0]
@@ -574,6 +577,7 @@ func splitOf(t *testing.T, n *Node, dir object.InodeID) (fragments int, finished
 }
 
 func TestLargeDirectoryIsSplitUnderLoad(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		const large = 1500
 		nodes := members(t, 3, func(_ int, cfg *Config) { cfg.Env.LargeDirectory = large })
@@ -624,6 +628,7 @@ func TestLargeDirectoryIsSplitUnderLoad(t *testing.T) {
 // A single node of the previous protocol stores the directory. It is split without a further write,
 // once there are other nodes and its mount has gone, and again when the cluster has grown.
 func TestStoredDirectoryIsSplitAsTheClusterGrows(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		cfg, ctx := memberConfig(t, "n1"), t.Context()
 		cfg.Partitions, cfg.Env.LargeDirectory = 8, 20
@@ -680,6 +685,7 @@ func TestDelegatedDirectoryIsNotSplit(t *testing.T) {
 
 // The files were created in another order than that of their names.
 func TestFilesFromBeforeASplitAreListedInFewCalls(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes, ctx := members(t, 4, nil), t.Context()
 		inForce(t, nodes[0], 4, 3)

@@ -3,11 +3,14 @@ package replication
 import (
 	"fmt"
 	"testing"
+
+	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
 // Each way to empty a prefix takes its first entry again and again. Stepping over the earlier deletions
 // would cost half their number each time, for every scan.
 func TestEmptyingAPrefixSkipsEarlierDeletions(t *testing.T) {
+	need.Long(t)
 	const objects, maxSteps = 400, 100
 	numbered := func(i int) string { return fmt.Sprintf("dir/%04d", i) }
 	takeVersion := func(t *testing.T, n *Node) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -111,6 +112,7 @@ func previousSchema(t *testing.T) schema {
 
 // A replica of the previous release would ignore a new field, and differ from the others silently.
 func TestOpenUpgradeLogsNoNewField(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		previous, cfg := previousSchema(t), testConfig(t)
 		cfg.Partitions, cfg.Env.Protocol = 2, formats.PreviousProtocol

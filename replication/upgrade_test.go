@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -166,6 +167,7 @@ func TestBriefRunKeepsTheRunningTime(t *testing.T) {
 }
 
 func TestFinishNeedsEveryMemberOnThisBuild(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes, ctx := previousCluster(t, 3), t.Context()
 		nodes[0], nodes[1] = switchTo(t, nodes[0], formats.Protocol), switchTo(t, nodes[1], formats.Protocol)
@@ -197,6 +199,7 @@ func TestFinishNeedsEveryMemberOnThisBuild(t *testing.T) {
 }
 
 func TestUpgradeFinishesAfterEveryNodeHasRunThePeriod(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes := openUpgrade(t, 3)
 		time.Sleep(trial * 2 / 3)
@@ -272,6 +275,7 @@ func TestConfiguredHoldOfAFollowerBindsTheLeader(t *testing.T) {
 
 // The floor stays until every store is sealed, and the finish continues without its coordinator.
 func TestInterruptedFinishContinuesByItself(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes, ctx := openUpgrade(t, 3), t.Context()
 		must(t, nodes[0].HoldUpgrade(ctx, true))
@@ -303,6 +307,7 @@ func TestInterruptedFinishContinuesByItself(t *testing.T) {
 // Holds come and go on two nodes while the upgrade is due, and the third node restarts. A hold that
 // was acknowledged keeps it open; one that is refused has lost against the finish.
 func TestHoldCompetesWithTheAutomaticFinish(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes, ctx := openUpgrade(t, 3), t.Context()
 		must(t, nodes[0].HoldUpgrade(ctx, true))
@@ -333,6 +338,7 @@ func TestHoldCompetesWithTheAutomaticFinish(t *testing.T) {
 
 // Released builds have left any floor up to 22. Each rises to 22 with the first write, and no further.
 func TestEveryReleasedFloorRisesToThePreviousRelease(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		for floor := formats.Drafts.Protocol(); floor <= formats.PreviousProtocol; floor++ {
 			cfg, ctx := testConfig(t), t.Context()

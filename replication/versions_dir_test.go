@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -54,6 +55,7 @@ func earlierIn(t *testing.T, n *Node, dir object.InodeID, limit int) (list []str
 
 // TestEarlierVersionsOfADirectory finds them by the directory's number, under the path that it has now.
 func TestEarlierVersionsOfADirectory(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		n := versionedNode(t)
 		ctx := t.Context()

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -248,6 +249,7 @@ func TestVersionsAreHidden(t *testing.T) {
 
 // TestNoVersionIsLost puts, deletes and moves on few keys at the same time: whatever was acknowledged is a version, once.
 func TestNoVersionIsLost(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		n := versionedNode(t)
 		const workers, each, keys = 6, 25, 3
@@ -313,6 +315,7 @@ func TestNoVersionIsLost(t *testing.T) {
 
 // TestVersionsOnThreeNodes: once a node says that a bucket keeps versions, all nodes keep them.
 func TestVersionsOnThreeNodes(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		nodes := threeNodes(t)
 		ctx := t.Context()

@@ -456,6 +456,7 @@ func TestOutboxIsBounded(t *testing.T) {
 // TestWebhookSurvivesItsLeaders: of three nodes the one that leads everything is closed, before it could tell anybody and while it does.
 // Every change that was acknowledged is told.
 func TestWebhookSurvivesItsLeaders(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		c := newCrew(t)
 		r := newReceiver(t)
@@ -514,6 +515,7 @@ func TestWebhookSurvivesItsLeaders(t *testing.T) {
 // TestWebhookHearsOfWhatHappened: the coordinator vanishes before each step of operations on two partitions. What happened all the same is
 // told, and nothing else.
 func TestWebhookHearsOfWhatHappened(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := newNode(t)
 		n.outbox.Outboxes.DebounceInterval.Store(int64(10 * time.Millisecond))

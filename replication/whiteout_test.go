@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -218,6 +219,7 @@ func TestWhiteoutNeedsEveryNodeUpgraded(t *testing.T) {
 // rename moves the first one's whiteout. A reader never finds the name free, nor the old entry after
 // a new name.
 func TestTwoClientsWhiteOutOneNameWhileANodeFails(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		c, ctx := newCrew(t), t.Context()
 		for round := range 8 {

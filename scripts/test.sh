@@ -14,6 +14,10 @@ go=${GO:-go} tier=${1:-quick} cores=$(nproc)
 mkdir -p bin
 export AWS_EC2_METADATA_DISABLED=true CGO_ENABLED=0
 
+# The monitor thread of each busy Go process wakes every 20 µs. With dozens of nodes on a few cores,
+# that costs up to a fifth of their CPU time. Child processes inherit this slack for their timers.
+{ echo 1000000 >/proc/self/timerslack_ns; } 2>/dev/null || true
+
 # Most tests keep their nodes in a tmpfs, if one has 4 GiB free and can run programs. They would
 # otherwise spend their time in fsync, which a busy disk delays beyond any deadline.
 tmpfs=${BUCKETDB_TEST_TMPFS:-/dev/shm}

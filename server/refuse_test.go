@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -112,6 +113,7 @@ func TestDatesOfWritesMustBeUnderstood(t *testing.T) {
 }
 
 func TestListingsAreBoundedInBytes(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		f := newFixture(t, Options{})
 		ctx := context.Background()
@@ -169,6 +171,7 @@ func TestListingsAreBoundedInBytes(t *testing.T) {
 }
 
 func TestLongLinksShortenADirectoryPage(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		f := newFixture(t, Options{})
 		ctx := context.Background()

@@ -23,6 +23,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3filter"
 	"github.com/getkin/kin-openapi/routers"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -287,6 +288,7 @@ func TestObjectRoundTrip(t *testing.T) {
 }
 
 func TestKeysArriveExactly(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		f := newFixture(t, Options{})
 		keys := map[string]string{ // path as sent → key

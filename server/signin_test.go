@@ -15,6 +15,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testissuer"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -262,6 +263,7 @@ func TestSigningKeysAreCachedAndRotated(t *testing.T) {
 }
 
 func TestProviderThatFails(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		f := newSignInFixture(t, nil)
 		elsewhere := testissuer.Start(t, sim.Env(t))

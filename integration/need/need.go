@@ -33,7 +33,7 @@ func Skip(t testing.TB, format string, args ...any) {
 	t.Skipf(format, args...)
 }
 
-// Long marks a test that takes ten seconds of CPU time or more, or waits for a minute. It is skipped
+// Long marks a test that takes two seconds of CPU time or more, or waits for a minute. It is skipped
 // with -short, as in `make test`.
 func Long(t testing.TB) {
 	t.Helper()

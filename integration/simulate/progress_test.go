@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -248,6 +249,7 @@ func (p *patient) awaitRecovery() {
 // Whatever is wrong with one node of three, the others serve within 10 s and keep doing so, a
 // client of all nodes sees no error, and the cluster names the fault until it has ended.
 func TestOneSickNodeStopsNobody(t *testing.T) {
+	need.Long(t)
 	for _, ill := range illnesses {
 		t.Run(ill.name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {

@@ -77,6 +77,7 @@ func untilCut(t *testing.T) func(error) bool {
 }
 
 func TestPowerCutAtEveryStepOfPacks(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	dry := vfs.NewPowerCut()
 	packScript(t, dry, untilCut(t))
@@ -101,6 +102,7 @@ func TestPowerCutAtEveryStepOfPacks(t *testing.T) {
 // The process is killed at each call, and the power fails at each call of the next start or right
 // after it. What that start has shown must then be so.
 func TestPowerCutInRecovery(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	dry := vfs.NewPowerCut()
 	packScript(t, dry, untilCut(t))
@@ -136,6 +138,7 @@ func TestPowerCutInRecovery(t *testing.T) {
 
 // Writers, deleters, compaction and checkpoints race until the power fails.
 func TestPowerCutUnderConcurrentLoad(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	for round := range 12 {
 		disk := vfs.NewPowerCut()

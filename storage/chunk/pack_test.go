@@ -358,6 +358,7 @@ func TestFilesAndRecordsMix(t *testing.T) {
 
 // Whichever call fails, acknowledged changes survive a power cut, and a restart clears the fault.
 func TestPackFaults(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	for _, op := range []vfs.Op{
 		OpMkdir, OpPack, vfs.WriteOp(OpPack), OpPackSync, OpDirSync, OpErase, vfs.WriteOp(OpErase), OpEraseSync, OpPackRemove,

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -111,8 +112,14 @@ func (l *ledger) check(t *testing.T, s *Store) {
 	}
 }
 
-func TestPowerCutAtEveryCall(t *testing.T)          { cutAtEveryCall(t, false) }
-func TestPowerCutAtEveryCallWithPacks(t *testing.T) { cutAtEveryCall(t, true) }
+func TestPowerCutAtEveryCall(t *testing.T) {
+	need.Long(t)
+	cutAtEveryCall(t, false)
+}
+func TestPowerCutAtEveryCallWithPacks(t *testing.T) {
+	need.Long(t)
+	cutAtEveryCall(t, true)
+}
 
 func cutAtEveryCall(t *testing.T, packs bool) {
 	t.Parallel()

@@ -17,6 +17,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4/table"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -25,6 +26,7 @@ import (
 // TestCompactionsAreBooked: every key that compactions read is accounted for, so
 // the lines of Badger's log that this stands on are still there.
 func TestCompactionsAreBooked(t *testing.T) {
+	need.Long(t)
 	db := open(t, small(t.TempDir()))
 	defer db.Close()
 	deadline := time.Now().Add(2 * time.Minute)

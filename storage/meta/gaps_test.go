@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
 func numbered(i int) []byte { return fmt.Appendf(nil, "%05d", i) }
@@ -46,6 +48,7 @@ func head(t *testing.T, r Reader, reverse bool) (key string) {
 const maxDeadSteps = 2 * minGap
 
 func TestTakingTheHeadCostsNoMoreWithHistory(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	const keys = 1500
 	for _, tc := range []struct {
@@ -120,6 +123,7 @@ func TestGapsOutlastInsertsAndOldSnapshots(t *testing.T) {
 
 // Runs of keys are set and deleted, also from within scans, while old snapshots go on scanning.
 func TestGapsChangeNoResult(t *testing.T) {
+	need.Long(t)
 	t.Parallel()
 	const keys = 300
 	p, rng := openUntimed(t, t.TempDir()).Partition(0), rand.New(rand.NewPCG(9, 10))

@@ -38,6 +38,7 @@ func (h deepLog) Enabled(context.Context, slog.Level) bool { return true }
 
 // A log that is slow, and deep, is no damage.
 func TestSlowDeepLogIsNoDamage(t *testing.T) {
+	need.Long(t)
 	opts := small(t.TempDir())
 	opts.Logger = slog.New(deepLog{slog.DiscardHandler, new(atomic.Int64)})
 	db := open(t, opts)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
@@ -19,6 +20,7 @@ import (
 )
 
 func TestTargetIsReadOnlyAndKeepsItsOwnSnapshots(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, single)
 		source.changeEveryWay(0)
@@ -88,6 +90,7 @@ func filesOf(all tree) tree {
 }
 
 func TestPromotionRollsBackThroughCrashesAndStopsTheSource(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, single)
 		source.changeEveryWay(0)
@@ -202,6 +205,7 @@ func TestDemotionWithoutACommonPointIsRefused(t *testing.T) {
 }
 
 func TestDemotionLosesNoWriteWhileANodeFails(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, simcluster.Options{})
 		source.addMirror()
@@ -249,6 +253,7 @@ func TestDemotionLosesNoWriteWhileANodeFails(t *testing.T) {
 }
 
 func TestMirrorContinuesWithoutEachNode(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, simcluster.Options{})
 		source.addMirror()

@@ -181,6 +181,7 @@ func TestSubscribersOfATargetHearOnlyOfNewPoints(t *testing.T) {
 
 // Each side loses power before, while and after the target handles each message of a round.
 func TestTargetShowsAPointAfterACrashAtEveryStep(t *testing.T) {
+	need.Long(t)
 	for _, crashed := range []string{"source", "target"} {
 		t.Run(crashed, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {

@@ -5,12 +5,14 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 // The mount has had no event yet, so its cached size ends before the hole.
 func TestHoleReachesWhatAnotherClientHasAppended(t *testing.T) {
+	need.Long(t)
 	withRivals(t, func(t *testing.T, r *rivals) {
 		p, ctx := r.holder, t.Context()
 		for name, size := range map[string]*int64{"unchanged": nil, "extended": new(int64(12))} {

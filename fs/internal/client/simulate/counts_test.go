@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -16,6 +17,7 @@ import (
 // A user of one bucket with a quota makes 120 directories, 60 links and 180 files as npm does, and
 // removes them as rm -rf does. Simulated time keeps the counts independent of the machine.
 func TestTreesCostFewRequestsAndCommits(t *testing.T) {
+	need.Long(t)
 	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
 		m, top := p.mount, object.Spot{Dir: s.root, Name: subdir}
 		expect := func(name string, most int64, work func()) {
@@ -37,6 +39,7 @@ func TestTreesCostFewRequestsAndCommits(t *testing.T) {
 
 // A user of one bucket with a quota works in a split directory, which other clients have filled too.
 func TestSplitDirectoryCostsFewRequests(t *testing.T) {
+	need.Long(t)
 	sim.RunSerial(t, func(t *testing.T) {
 		s := &scenario{t: t, quota: true, splits: true, rng: rand.New(rand.NewPCG(6, 0))}
 		s.startCluster()

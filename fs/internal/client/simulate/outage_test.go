@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -113,6 +114,7 @@ func background(do func() error) <-chan error {
 
 // All nodes are down for longer than a lease and an operation's timeout.
 func TestOutageCostsNoLockAndNoData(t *testing.T) {
+	need.Long(t)
 	withRivals(t, func(t *testing.T, r *rivals) {
 		unlinked := r.create("unlinked")
 		must(t, r.write(unlinked, 0, "nameless"))
@@ -244,6 +246,7 @@ func TestEndedSessionSendsNothingAndStopsWriters(t *testing.T) {
 
 // A session that ends without locks costs nothing, even if a lock was asked for during the outage.
 func TestSessionWithoutLocksEndsWithoutLoss(t *testing.T) {
+	need.Long(t)
 	withRivals(t, func(t *testing.T, r *rivals) {
 		core, ctx := r.holder.core, t.Context()
 		must(t, core.Unlock(ctx, r.lock, wholeLock))
@@ -320,6 +323,7 @@ func TestFilesClosedInAnOutageAreDeliveredBeforeTheirLocksMove(t *testing.T) {
 
 // Only the file's content cannot be sent, so the release of a lock would get through.
 func TestUnlockFollowsFilesWhoseCloseHasFailed(t *testing.T) {
+	need.Long(t)
 	withRivals(t, func(t *testing.T, r *rivals) {
 		core, ctx := r.holder.core, t.Context()
 		must(t, errors.Join(r.write(r.data, 0, "old"), core.SyncAll(ctx), r.write(r.data, 0, "new")))

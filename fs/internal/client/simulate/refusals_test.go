@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -61,6 +62,7 @@ func TestWritesBehindARefusedFillAreNotSent(t *testing.T) {
 
 // A mark outlasts its claim, and the claim of a create does not cover directories.
 func TestRmdirOfAnEarlierMarkIsSeenAtOnce(t *testing.T) {
+	need.Long(t)
 	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
 		top := object.Spot{Dir: s.root, Name: subdir}
 		p.install(t, top, 8)
