@@ -34,3 +34,5 @@ func (s stores) EachKey(visit func(control bool, key []byte)) (err error) {
 	}
 	return err
 }
+
+func (s stores) WatchProposals(see func(entry []byte)) { s.node.coord.Hooks.Watch.Store(&see) }

@@ -36,6 +36,8 @@ type Stores interface {
 	CountChunks(ctx context.Context) (int, error)
 	// EachKey visits the key of each record in its replicas. A key is valid only during the call.
 	EachKey(visit func(control bool, key []byte)) error
+	// WatchProposals has the node pass each entry that it proposes from now on to a function.
+	WatchProposals(see func(entry []byte))
 }
 
 // Dialer returns e.Dial under d's timeout, or d's own function if e.Dial is nil.

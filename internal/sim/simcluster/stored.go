@@ -63,3 +63,10 @@ func (n *Node) Records() (map[string]int, error) {
 		counts[kind]++
 	})
 }
+
+// WatchProposals has a running node pass each entry that it proposes to a function, until it stops.
+func (n *Node) WatchProposals(see func(entry []byte)) {
+	s, err := n.stores()
+	n.cluster.must(err)
+	s.WatchProposals(see)
+}

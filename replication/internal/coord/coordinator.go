@@ -84,6 +84,8 @@ type Hooks struct {
 	BeforePropose atomic.Pointer[func(object.PartitionID) error]
 	// Propose replaces Access.Propose, to lose requests or responses.
 	Propose atomic.Pointer[func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error)]
+	// Watch sees each entry before it is sent.
+	Watch atomic.Pointer[func(entry []byte)]
 	// BetweenReads runs between two reads that a concurrent change may separate.
 	BetweenReads atomic.Pointer[func()]
 	// Timeout is the value of Coordinator.Timeout, in nanoseconds.

@@ -50,6 +50,9 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 	if f := co.Hooks.Propose.Load(); f != nil {
 		send = *f
 	}
+	if f := co.Hooks.Watch.Load(); f != nil {
+		(*f)(data)
+	}
 	r, err := co.sendThawed(ctx, send, id, data)
 	if err != nil && cmd.Unstage != nil {
 		co.DeferUnstage(id, cmd.Unstage.Content)

@@ -1,3 +1,3 @@
 // Package simulate tests the client without a kernel on a simulated cluster: its counts of requests,
-// and what it does in outages and after refusals.
+// what it does in outages and after refusals, and how its results compare with those of S3 and REST.
 package simulate

@@ -26,7 +26,8 @@ const (
 type program struct {
 	*mount
 	ctx      context.Context
-	failures int // errors other than a missing file
+	failures int   // errors other than a missing file
+	failure  error // the first of them
 }
 
 func (s *scenario) newProgram(m *mount) *program { return &program{mount: m, ctx: s.t.Context()} }
@@ -39,7 +40,7 @@ func (*program) SeesErrors() bool             { return true }
 // count notes the outcome of a call, and reports whether that has succeeded.
 func (p *program) count(err error) bool {
 	if err != nil && !cluster.IsGone(err) {
-		p.failures++
+		p.failures, p.failure = p.failures+1, cmp.Or(p.failure, err)
 	}
 	return err == nil
 }

@@ -53,13 +53,17 @@ func (s *scenario) split(dir object.InodeID) {
 }
 
 func (s *scenario) startCluster() {
-	t, ctx := s.t, s.t.Context()
 	large, partitions := 0, 2
 	if s.splits {
 		large, partitions = 2, 3
 	}
-	s.cluster = simcluster.Start(t, simcluster.Options{Log: &s.log, Server: server.Options{RequireAuth: true},
+	s.cluster = simcluster.Start(s.t, simcluster.Options{Log: &s.log, Server: server.Options{RequireAuth: true},
 		LargeDirectory: large, Configure: func(c *replication.Config) { c.Partitions = partitions }})
+	s.addBucketAndUser()
+}
+
+func (s *scenario) addBucketAndUser() {
+	t, ctx := s.t, s.t.Context()
 	root := s.cluster.RootCredentials()
 	s.admin = s.cluster.Client(sim.Net(t).Local, api.ClientOptions{Authorize: root.Authorize()})
 	b, err := s.admin.MakeBucket(ctx, api.NewBucket{Name: bucket})
