@@ -104,10 +104,11 @@ func (s *site) options(nodes int, rng *rand.Rand) simcluster.Options {
 	keys := filepath.Join(s.t.TempDir(), "keys")
 	must(s.t, os.WriteFile(keys, []byte(sse.NewKey(time.Now())), 0o600))
 	large, lease, segment := pick(rng, 2, 2, 6), pick(rng, 2*time.Second, 5*time.Second), pick[int64](rng, 1<<20, 4<<20)
+	chunkSize := pick[int64](s.rng("chunks of "+s.name), 64<<10, 64<<10, 80_000, 128<<10)
 	o := simcluster.Options{Nodes: nodes, Prefix: s.name, S3: true, Log: &s.log, Server: server.Options{RequireAuth: true},
 		Env: func(e *inject.Env) { e.WALSegment, e.MemTable = segment, 2<<20 },
 		Configure: func(c *replication.Config) {
-			if c.Partitions, c.EncryptionKeyFile = s.partitions, keys; s.adopts(shortLeases) {
+			if c.Partitions, c.ChunkSize, c.EncryptionKeyFile = s.partitions, chunkSize, keys; s.adopts(shortLeases) {
 				c.LeasePeriod = lease
 			}
 		}}
