@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Suspending stops new versions. It must not cost one that the bucket has.
@@ -42,5 +43,28 @@ func TestChangeInPlaceKeepsAVersionFromBeforeTheSuspension(t *testing.T) {
 		mustPut(t, n, "key", []byte("new"))
 		must(t, n.Unlink(ctx, root, "mount"))
 		wantVersions(t, n, "key new", "key old", "mount!", "mount old")
+	})
+}
+
+func TestOpenWithoutAWriteCostsNoVersionDuringTheSuspension(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := versionedNode(t), t.Context()
+		must(t, n.SetVersioning(ctx, "box", false))
+		mustPut(t, n, "over-null", []byte("null"))
+		must(t, n.SetVersioning(ctx, "box", true))
+		root, files := boxRoot(t, n), map[string]object.InodeID{}
+		for _, key := range []string{"alone", "linked", "over-null"} {
+			files[key] = mustPut(t, n, key, []byte("old")).Inode.ID
+		}
+		_, err := n.Link(ctx, files["linked"], root, "link")
+		must(t, err)
+		must(t, n.SetVersioning(ctx, "box", false))
+		for key, ino := range files {
+			must(t, n.Snap(ctx, ino, root, key))
+		}
+		_, err = n.DeleteVersion(ctx, "box", "alone", "null")
+		must(t, err)
+		must(t, n.Unlink(ctx, root, "link"))
+		wantVersions(t, n, "alone old", "link!", "link old", "linked old", "over-null old", "over-null null")
 	})
 }

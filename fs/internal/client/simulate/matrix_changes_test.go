@@ -33,6 +33,7 @@ var changes = []change{
 	{"overwrite", "f=old", overwrite("f", "new")},
 	{"overwrite again", "f=older f=old", overwrite("f", "new")},
 	{"overwrite a link", "f=old g=@f", overwrite("g", "new")},
+	{"open without a write", "f=old", touch("f")},
 	{"append", "f=old", appendTo("f", "+new")},
 	{"truncate", "f=old", setAttr("f", api.SetAttr{Size: new(int64(1))})},
 	{"chmod", "f=old", setAttr("f", api.SetAttr{Mode: new(uint32(0o600))})},
@@ -57,6 +58,7 @@ var changes = []change{
 	{"rmdir", "d/", rmdir("d")},
 	{"rename a directory", "d/ d/f=old", rename("d/", "e/", false)},
 	{"delete the latest version", "f=older f=old", deleteVersion("f", latest)},
+	{"overwrite and delete that version", "f=old", inOrder(put("f", "new"), deleteVersion("f", latest))},
 	{"delete the oldest version", "f=older f=old", deleteVersion("f", oldest)},
 	{"restore the oldest version", "f=older f=old", restoreVersion("f", oldest)},
 	{"overwrite and restore a snapshot", "f=old", undone(overwrite("f", "new"))},
@@ -108,6 +110,12 @@ func create(name, data string) ways {
 func overwrite(name, data string) ways {
 	return put(name, data).onMount(func(c *cell, p *program) {
 		p.open(c.at(name), syscall.O_WRONLY|syscall.O_TRUNC, func(d descriptor) { d.write(data, false) })
+	})
+}
+
+func touch(name string) ways {
+	return ways{}.onMount(func(c *cell, p *program) {
+		p.open(c.at(name), syscall.O_WRONLY, func(d descriptor) { p.count(p.core.Close(c.ctx, p, d.handle, owner)) })
 	})
 }
 

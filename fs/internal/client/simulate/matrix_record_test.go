@@ -55,8 +55,18 @@ func (c *cell) outcome() string {
 	versions := map[string][]string{}
 	for _, v := range c.versions("") {
 		if key := string(v.Object.Key); c.shows(key) {
-			versions[key] = append(versions[key], c.describe(v))
+			text := c.describe(v)
+			if c.everVersioned && v.ID == "null" && !strings.HasSuffix(key, "/") {
+				text += " null"
+			}
+			versions[key] = append(versions[key], text)
 		}
+	}
+	outside, err := c.admin.List(c.ctx, otherBucket, api.ListOptions{Prefix: c.prefix})
+	must(c.t, err)
+	for _, o := range outside.Objects {
+		name := c.key(otherBucket)
+		versions[name] = append(versions[name], strings.TrimPrefix(string(o.Key), c.prefix))
 	}
 	text := cmp.Or(c.byName(versions), "nothing")
 	if events := c.byName(c.events.all()); events != "" {

@@ -56,7 +56,10 @@ func quota(q api.Quota) func(*matrix) error {
 }
 
 func versioning(on bool) func(*matrix) error {
-	return func(m *matrix) error { return errorOf(m.admin.SetVersioning(m.ctx, bucket, on)) }
+	return func(m *matrix) error {
+		m.everVersioned = true
+		return errorOf(m.admin.SetVersioning(m.ctx, bucket, on))
+	}
 }
 
 func (m *matrix) retainByDefault() error {
@@ -119,11 +122,12 @@ func compareRecords(t *testing.T, got, want string) {
 // matrix is one node with one setting.
 type matrix struct {
 	*scenario
-	ctx         context.Context
-	rest        *api.Client
-	s3, adminS3 *s3.Client
-	proposed    atomic.Int64 // see countEntry
-	events      eventLog
+	ctx           context.Context
+	rest          *api.Client
+	s3, adminS3   *s3.Client
+	proposed      atomic.Int64 // see countEntry
+	events        eventLog
+	everVersioned bool
 }
 
 // cell is one change through one API, in a directory of its own.

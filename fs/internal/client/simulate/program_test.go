@@ -27,7 +27,7 @@ type program struct {
 	*mount
 	ctx      context.Context
 	failures int   // errors other than a missing file
-	failure  error // the first of them
+	failure  error // the first error, unless a lookup has only missed its name
 }
 
 func (s *scenario) newProgram(m *mount) *program { return &program{mount: m, ctx: s.t.Context()} }
@@ -40,7 +40,10 @@ func (*program) SeesErrors() bool             { return true }
 // count notes the outcome of a call, and reports whether that has succeeded.
 func (p *program) count(err error) bool {
 	if err != nil && !cluster.IsGone(err) {
-		p.failures, p.failure = p.failures+1, cmp.Or(p.failure, err)
+		p.failures++
+	}
+	if err != nil && p.failure == nil {
+		p.failure = err
 	}
 	return err == nil
 }
@@ -55,7 +58,13 @@ func (p *program) enter(e client.Entry, err error) object.InodeID {
 }
 
 // find returns the inode of a name, or 0. That may be outdated.
-func (p *program) find(at object.Spot) object.InodeID { return p.enter(p.core.Lookup(p.ctx, at)) }
+func (p *program) find(at object.Spot) object.InodeID {
+	e, err := p.core.Lookup(p.ctx, at)
+	if cluster.IsGone(err) {
+		return 0
+	}
+	return p.enter(e, err)
+}
 
 // lookup is find for an open, which verifies the name, and starts again if that has changed.
 func (p *program) lookup(at object.Spot) object.InodeID {

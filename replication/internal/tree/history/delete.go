@@ -26,7 +26,7 @@ func (svc *Service) DeleteWithMarker(
 	}
 	marker, merr := svc.Versions.AddDeleteMarker(ctx, mut, bucket, key, err == nil)
 	if err == nil && (object.IsKind(merr, object.KindReadOnly) || object.IsKind(merr, object.KindNoSpace)) {
-		// A refusal would deny the deletion, and no retry could add the marker. Listings imply one.
+		// A refusal would say that the object still exists. Listings imply a marker.
 		return svc.Versions.LatestMarker(ctx, bucket, key), nil
 	}
 	if merr != nil || marker != "" {

@@ -273,7 +273,7 @@ func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *Version
 			}
 			live, first, before = e.live, false, e.live
 			continue
-		case before != nil && e.attr.Copies(before):
+		case before != nil && versions.Hides(before, e.attr):
 			continue // a copy that still equals its original
 		case live != nil && e.sharesIDWith(v, live):
 			id := versions.Alias(e.noncurrent.Name)

@@ -87,8 +87,7 @@ func (vs *Store) ChargeCopy(ctx context.Context, p *paths.Location, file *object
 	return vs.Quota.Charge(ctx, g)
 }
 
-// SaveCopy saves a copy of the current version and, if c holds, makes the file a newer version. While
-// versioning is suspended, that is the null version, which is not saved again.
+// SaveCopy saves a copy of the current version and, if c holds, makes the file a newer version.
 func (vs *Store) SaveCopy(ctx context.Context, p *paths.Location, current *object.Inode, c namespace.Cond) error {
 	v := vs.Cluster.Versioning(p.Bucket)
 	if current.Type != object.TypeRegular || current.Size > maxSnapshotSize || !cluster.SavesVersion(v, current) ||
@@ -106,12 +105,33 @@ func (vs *Store) SaveCopy(ctx context.Context, p *paths.Location, current *objec
 	if err := vs.AddCopy(ctx, p, v, r); err != nil {
 		return err
 	}
+	null, err := vs.becomesNull(ctx, p, v, r.Inode())
+	if err != nil {
+		return err
+	}
 	latest, err := vs.LatestTime(ctx, p, v, current)
 	if err == nil {
 		_, err = vs.Coord.Apply(ctx, current.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: current.ID,
-			Born: max(time.Now().UnixNano(), latest+1), Null: !v.Enabled(), Cond: c, KeepCtime: vs.Cluster.Uses(formats.Tenants)}})
+			Born: max(time.Now().UnixNano(), latest+1), Null: null, Cond: c, KeepCtime: vs.Cluster.Uses(formats.Tenants)}})
 	}
 	return err
+}
+
+// becomesNull reports whether a file that was just saved goes on as the null version, which suspended
+// versioning does not save again. The change may never come, so that must not cost the key's earlier
+// null version, or the version that the file is under another key.
+func (vs *Store) becomesNull(ctx context.Context, p *paths.Location, v *control.Versioning, file *object.Inode) (bool, error) {
+	if v.Enabled() || file.Nlink != 1 {
+		return false, nil
+	}
+	earlier, err := vs.FindNull(ctx, p.Bucket, p.Key)
+	return earlier == nil, err
+}
+
+// Hides reports whether the version before a file is only its copy for a change that has not come. A
+// numbered version stays one of its own behind the null version, which may be replaced unsaved.
+func Hides(file, before *object.Inode) bool {
+	return before.Copies(file) && (before.Null || !file.Null)
 }
 
 // FindCopy returns the newest noncurrent version if it is a copy of the current one, or nil.
@@ -121,7 +141,7 @@ func (vs *Store) FindCopy(ctx context.Context, p *paths.Location, current *objec
 		return nil, err
 	}
 	i, err := vs.Coord.GetAttr(ctx, first[0].Inode)
-	if err != nil || !i.Copies(current) {
+	if err != nil || !Hides(current, i) {
 		return nil, types.IgnoreStale(err)
 	}
 	return &first[0], nil
@@ -155,7 +175,7 @@ func (vs *Store) copyBehind(ctx context.Context, mut coord.Mutation, root object
 		return nil, types.IgnoreStale(err)
 	}
 	original, err := vs.Coord.GetAttr(ctx, k.Inode)
-	if err != nil || !candidate.Copies(original) || original.Retain.Holds(time.Now().UnixNano(), mut.BypassGovernance) {
+	if err != nil || !Hides(original, candidate) || original.Retain.Holds(time.Now().UnixNano(), mut.BypassGovernance) {
 		return nil, types.IgnoreStale(err)
 	}
 	return older, nil
