@@ -2,6 +2,7 @@ package replication
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -178,4 +179,31 @@ func TestVersionOutlivesAFileWithItsID(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestVersionThatWasSavedUnderAnotherIDReturnsWithThat(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := versionedNode(t), t.Context()
+		putBorn(t, n, "d/k", "old", 0)
+		putBorn(t, n, "e/k", "moved", 0)
+		must(t, errors.Join(n.Delete(ctx, "box", "d/k", Conditions{}), n.RenameObject(ctx, "box", "e/", "box", "d/", RenameFlags{})))
+		mustPut(t, n, "d/k", []byte("new"))
+		ids := func() (all []string) {
+			page, err := n.Versions(ctx, "box", VersionOptions{})
+			must(t, err)
+			for _, v := range page.Versions {
+				if v.Key == "d/k" {
+					all = append(all, v.ID)
+				}
+			}
+			return all
+		}
+		before := ids()
+		_, err := n.DeleteVersion(ctx, "box", "d/k", before[0])
+		must(t, err)
+		if after := ids(); !slices.Equal(after, before[1:]) {
+			t.Errorf("the versions %q have become %q", before, after)
+		}
+		wantVersions(t, n, "d/k moved", "d/k old")
+	})
 }

@@ -186,6 +186,9 @@ func (svc *Service) restore(ctx context.Context, p *paths.Location, name string,
 		if missing = e == nil; err != nil || missing {
 			return err
 		}
+		if err := svc.Versions.PrepareRestore(ctx, e.Inode, name); err != nil {
+			return err
+		}
 		if svc.Dentries.CountsVersion(mut) { // first, so that a crash leaves too high a link count, never 0
 			_, err := svc.Coord.Apply(ctx, e.Inode.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: e.Inode, Promoted: true}})
 			if err := types.IgnoreStale(err); err != nil {

@@ -54,6 +54,18 @@ func (vs *Store) PrepareLink(ctx context.Context, p *paths.Location, ino object.
 	return vs.advanceBirth(ctx, ino, latest, false)
 }
 
+// PrepareRestore gives a noncurrent version the birth time in its name, so that it keeps its ID as the
+// current one. The two differ if another version had its ID when it was saved. A file with other links
+// keeps the ID that it has there.
+func (vs *Store) PrepareRestore(ctx context.Context, ino object.InodeID, name string) error {
+	born, kind, _ := ParseName(name)
+	file, err := vs.Coord.GetAttr(ctx, ino)
+	if err == nil && kind == KindNumbered && file.Nlink == 1 && (file.Btime < born || file.Null) {
+		_, err = vs.Coord.Apply(ctx, ino.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Born: born}})
+	}
+	return types.IgnoreStale(err)
+}
+
 func (vs *Store) advanceBirth(ctx context.Context, ino object.InodeID, after int64, null bool) error {
 	born := &namespace.SetAttr{Inode: ino, Born: max(time.Now().UnixNano(), after+1), Null: null}
 	_, err := vs.Coord.Apply(ctx, ino.Partition(), &namespace.Command{SetAttr: born})
