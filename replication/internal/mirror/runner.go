@@ -80,6 +80,7 @@ func (svc *Service) ledRecords(ctx context.Context) (list []record) {
 type worker struct {
 	*Service
 	contacted time.Time // when a source last reached its target
+	restUntil time.Time // see restFactor
 	setback   setback
 }
 

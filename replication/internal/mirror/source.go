@@ -13,6 +13,9 @@ import (
 
 // send runs a round if one is due, and returns the time until the next step.
 func (w *worker) send(ctx context.Context, m *record) (time.Duration, error) {
+	if rest := time.Until(w.restUntil); rest > 0 && m.Next == nil {
+		return rest, nil
+	}
 	age := time.Duration(w.now() - m.Base.At)
 	due := m.Next != nil || m.Failing || m.Succeeded <= m.Since || age < 0 || age >= m.Every
 	if !due && time.Since(w.contacted) < upkeepEvery {
@@ -175,19 +178,27 @@ func (svc *Service) confirmBase(ctx context.Context, m *record, p *peer) (bool, 
 	})
 }
 
+// A snapshot holds up writers, and aborts the renames in progress. So however late the next one is, it
+// waits for restFactor times as long as the last one took, up to maxRest.
+const (
+	restFactor = 4
+	maxRest    = 10 * time.Second
+)
+
 // takePoint takes the snapshot that is to be sent next.
-func (svc *Service) takePoint(ctx context.Context, m *record) error {
-	at := svc.now()
-	rec, err := svc.Snapshots.CreateForMirror(ctx, m, "")
+func (w *worker) takePoint(ctx context.Context, m *record) error {
+	at, began := w.now(), time.Now()
+	rec, err := w.Snapshots.CreateForMirror(ctx, m, "")
+	w.restUntil = time.Now().Add(min(restFactor*time.Since(began), maxRest))
 	if err != nil {
 		return err
 	}
 	point := namespace.MirrorPoint{ID: types.RandomID(), Snapshot: rec.Name, SnapshotID: rec.ID, At: at}
-	ctx, cancel := svc.Background.Detached()
+	ctx, cancel := w.Background.Detached()
 	defer cancel()
-	err = svc.updateNext(ctx, m, object.TxID{}, func(m *record) { m.Next, m.Sent = &namespace.MirrorTransfer{MirrorPoint: point}, 0 })
+	err = w.updateNext(ctx, m, object.TxID{}, func(m *record) { m.Next, m.Sent = &namespace.MirrorTransfer{MirrorPoint: point}, 0 })
 	if err != nil { // this is refused if the record has the point after all
-		svc.Background.LogFailure("deleting a mirror's unused snapshot", svc.Snapshots.DeleteMirrored(ctx, m.Bucket, point))
+		w.Background.LogFailure("deleting a mirror's unused snapshot", w.Snapshots.DeleteMirrored(ctx, m.Bucket, point))
 	}
 	return err
 }
