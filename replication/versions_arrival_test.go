@@ -3,6 +3,7 @@ package replication
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -205,5 +206,18 @@ func TestVersionThatWasSavedUnderAnotherIDReturnsWithThat(t *testing.T) {
 			t.Errorf("the versions %q have become %q", before, after)
 		}
 		wantVersions(t, n, "d/k moved", "d/k old")
+	})
+}
+
+func TestChangeOfAnArrivedNullVersionHidesNoOther(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		mustPut(t, n, "d/k", []byte("old"))
+		moved := mustPut(t, n, "e/k", []byte("moved")).Inode.ID
+		must(t, n.SetVersioning(ctx, "box", true))
+		must(t, errors.Join(n.Delete(ctx, "box", "d/k", Conditions{}), n.RenameObject(ctx, "box", "e/", "box", "d/", RenameFlags{})))
+		_, _, err := n.Write(UnderKey(ctx, "box", "d/k"), moved, 0, strings.NewReader("+"), WriteOptions{Size: 1, Append: true})
+		must(t, err)
+		wantVersions(t, n, "d/k moved+", "d/k moved", "d/k old")
 	})
 }

@@ -198,7 +198,15 @@ func (vs *Store) AddCopy(ctx context.Context, p *paths.Location, v *control.Vers
 		src.Xattrs, src.ETagValue
 	node.Mtime, node.Btime, node.Null, node.CopyOf, node.CopyAt = src.Mtime, src.Btime, src.Null, src.ID, src.Version
 	node.SSE = src.SSE
-	for name := NameOf(v, src); ; name = FormatName(node.Btime, KindNumbered) {
+	name := NameOf(v, src)
+	taken, err := vs.hasOtherNull(ctx, p, name)
+	if err != nil {
+		return err
+	}
+	if taken { // the file has come with its directory: keep both
+		name, node.Null = FormatName(node.Btime, KindNumbered), false
+	}
+	for ; ; name = FormatName(node.Btime, KindNumbered) {
 		at, err := vs.Locate(ctx, p.Bucket, p.Key, name)
 		if err != nil {
 			return err

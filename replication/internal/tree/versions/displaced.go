@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
@@ -24,14 +23,11 @@ func (vs *Store) SaveDisplaced(ctx context.Context, p *paths.Location, v *contro
 	node.ContentType, node.Meta, node.SHA256, node.SSE = src.ContentType, src.Meta, src.SHA256, src.SSE
 	node.Atime, node.Mtime, node.Modified, node.Btime, node.Null = src.Atime, src.Mtime, src.LastModified(), src.Btime, src.Null
 	name := NameOf(v, src)
-	taken := current != nil && ID(NameOf(v, current)) == ID(name)
-	if !taken && cluster.IsNullVersion(v, src) {
-		other, err := vs.FindNull(ctx, p.Bucket, p.Key)
-		if err != nil {
-			return false, err
-		}
-		taken = other != nil && other.Name != name
+	taken, err := vs.hasOtherNull(ctx, p, name)
+	if err != nil {
+		return false, err
 	}
+	taken = taken || current != nil && ID(NameOf(v, current)) == ID(name)
 	for ; ; taken = true {
 		if taken {
 			node.Btime, node.Null = node.Btime-1, false

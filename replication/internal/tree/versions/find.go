@@ -86,6 +86,16 @@ func (vs *Store) FindNull(ctx context.Context, root object.InodeID, key string) 
 	return found, err
 }
 
+// hasOtherNull reports whether saving a version under a name would give a key two null versions, of
+// which clients could reach only one.
+func (vs *Store) hasOtherNull(ctx context.Context, p *paths.Location, name string) (bool, error) {
+	if ID(name) != NullVersion {
+		return false, nil
+	}
+	other, err := vs.FindNull(ctx, p.Bucket, p.Key)
+	return other != nil && other.Name != name, err
+}
+
 // LatestTime returns the birth time of a key's newest version, and at least v.Since. That includes
 // the time under which current will be saved, if another version has its own.
 func (vs *Store) LatestTime(ctx context.Context, p *paths.Location, v *control.Versioning, current *object.Inode) (int64, error) {
