@@ -165,6 +165,9 @@ func (d descriptor) takeLock(lock object.Lock) error {
 // increment adds one to the number in the file, under a lock.
 func (d descriptor) increment(class object.LockClass) {
 	c, lock := &model.Call{Op: model.Increment, Inode: d.ino}, object.Lock{Class: class, Owner: owner, Exclusive: true, Last: object.LastByte}
+	if class == object.LockFlock { // the kernel names the open file as its owner, and the process at a close
+		lock.Owner += uint64(d.site.serial.Add(1))
+	}
 	d.do(c, func() (err error) {
 		defer func() { err = cmp.Or(err, d.close(nil, false)) }()
 		if err := d.takeLock(lock); err != nil {

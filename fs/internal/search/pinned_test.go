@@ -32,17 +32,19 @@ func (s *site) startPinnedClients(working context.Context, clients *sync.WaitGro
 	tallies := s.makeTallies()
 	for _, node := range s.nodes() {
 		c := s.cluster.Client(s.newClientHost(), api.ClientOptions{Authorize: s.root.Authorize()}, node)
-		rng := s.rng("pinned to " + node.Name)
-		clients.Go(func() {
-			for wait.Sleep(working, upTo(rng, 400*time.Millisecond)) == nil {
-				if !s.timeline.isUnsettled(time.Now().Add(recoveryTime)) && !oneIn(rng, 5) {
-					continue // few requests are needed between faults
+		for i, file := range tallies { // a partition that does not respond must not hold up the others
+			rng := s.rng(fmt.Sprint("pinned to ", node.Name, "/", i))
+			clients.Go(func() {
+				for wait.Sleep(working, upTo(rng, 400*time.Millisecond)) == nil {
+					if !s.timeline.isUnsettled(time.Now().Add(recoveryTime)) && !oneIn(rng, 5) {
+						continue // few requests are needed between faults
+					}
+					if err := file.use(working, c, oneIn(rng, 3)); err != nil {
+						s.failf("no order of the calls fits the model", "through %s: %v", node.Name, err)
+					}
 				}
-				if err := pick(rng, tallies...).use(working, c, oneIn(rng, 3)); err != nil {
-					s.failf("no order of the calls fits the model", "through %s: %v", node.Name, err)
-				}
-			}
-		})
+			})
+		}
 	}
 }
 

@@ -222,6 +222,7 @@ func (t state) next(s *step) (states []any) {
 			if s.fate == queued {
 				after.applied = with(after.applied, s.Client, s.position+1)
 			}
+			after.noteKeys()
 			states = append(states, after.digested())
 		case s.fate == atOnce && got == s.Result:
 			states = append(states, before.digested())

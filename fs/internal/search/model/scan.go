@@ -6,13 +6,15 @@ import (
 	"strings"
 )
 
-// A page of a listing has the keys of one instant. Each size is one that the key's file had at some instant
-// of the request, as docs/limits.md says.
+// A page of a listing has the keys of one instant. Each size is one that the key, or its file of that instant,
+// had at some instant of the request, as docs/limits.md says.
 
-// listedSize is a size on a page, and a file that may have had it.
+// listedSize is a size on a page. In state.hadSize it is true with either a file or a key that has had the
+// size, and false with both if one of them must have it.
 type listedSize struct {
 	page  *Call
 	file  id
+	key   string
 	bytes int64
 }
 
@@ -55,9 +57,9 @@ func (t *state) scan(s *step) Result {
 	}
 	_, inWindow := t.held[s.Call] // an order with this step outside the two others is only stricter
 	for _, listed := range s.Sizes {
-		switch size := (listedSize{s.Call, files[listed.Key], listed.Bytes}); {
+		switch size := (listedSize{s.Call, files[listed.Key], listed.Key, listed.Bytes}); {
 		case inWindow:
-			t.hadSize = with(t.hadSize, size, t.hadSize[size])
+			t.hadSize = with(t.hadSize, size, false)
 		case size.bytes != int64(len(t.nodes[size.file].Data)):
 			return never
 		}
@@ -70,18 +72,37 @@ func (t *state) noteSize(i id) {
 	bytes := int64(len(t.nodes[i].Data))
 	for c := range t.held {
 		if slices.ContainsFunc(c.Sizes, func(listed Size) bool { return listed.Bytes == bytes }) {
-			t.hadSize = with(t.hadSize, listedSize{c, i, bytes}, true)
+			t.hadSize = with(t.hadSize, listedSize{page: c, file: i, bytes: bytes}, true)
 		}
 	}
 }
 
-// endScan requires that each file of a page has had its size by now.
+// noteKeys records which keys have the size that a scan in progress lists.
+func (t *state) noteKeys() {
+	for c := range t.held {
+		if len(c.Sizes) == 0 {
+			continue
+		}
+		files := t.paths()
+		for _, listed := range c.Sizes {
+			size := listedSize{page: c, key: listed.Key, bytes: listed.Bytes}
+			if i, ok := files[listed.Key]; ok && !t.hadSize[size] && int64(len(t.nodes[i].Data)) == listed.Bytes {
+				t.hadSize = with(t.hadSize, size, true)
+			}
+		}
+	}
+}
+
+// endScan requires that each key of a page, or its file, has had its size by now.
 func (t *state) endScan(page *Call) Result {
 	_, fits := t.held[page]
-	t.held, t.hadSize = without(t.held, page), maps.Clone(t.hadSize)
-	for size, had := range t.hadSize {
+	had := t.hadSize
+	t.held, t.hadSize = without(t.held, page), maps.Clone(had)
+	for size := range had {
 		if size.page == page {
-			fits = fits && had
+			ofFile, ofKey := size, size
+			ofFile.key, ofKey.file = "", 0
+			fits = fits && (had[ofFile] || had[ofKey])
 			delete(t.hadSize, size)
 		}
 	}

@@ -33,3 +33,17 @@ func TestPageHasOnlySizesFromDuringItsRequest(t *testing.T) {
 		}
 	}
 }
+
+func TestPageMayHaveTheSizeOfAFileThatWasReplacedMeanwhile(t *testing.T) {
+	for size, fits := range map[int64]bool{3: true, 5: true, 1: false} {
+		h := &History{Clock: new(Clock)}
+		h.Record(&Call{Client: gateway, Op: Reset, Tree: treeWith("old")}, func() {})
+		h.Record(&Call{Client: gateway, Op: Scan, Sizes: []Size{{"a/f", size}, {"a/g", 1}}}, func() {
+			h.Record(&Call{Client: gateway, Op: Put, Key: "a/f", Data: "newer"}, func() {})
+			h.Record(&Call{Client: gateway, Op: Put, Key: "a/g", Data: "g"}, func() {})
+		})
+		if err := h.Check(time.Minute); (err == nil) != fits {
+			t.Errorf("the size %d: %v", size, err)
+		}
+	}
+}

@@ -31,7 +31,7 @@ type state struct {
 	nodes map[id]node
 	// held has the calls that are between their two parts, with what the first has read.
 	held map[*Call]string
-	// hadSize says, for the scans in held, whether a file has had a size since their start.
+	// hadSize says, for the scans in held, whether a file or a key has had a size since their start.
 	hadSize map[listedSize]bool
 	// applied counts the queued calls of each mount that have taken effect.
 	applied map[*Client]int
