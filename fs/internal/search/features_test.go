@@ -70,7 +70,10 @@ var chances = map[feature]float64{
 }
 
 // chancesBesideAMirror takes their place for what a mirror does not carry, or must make room for.
-var chancesBesideAMirror = map[feature]float64{s3Clients: 0.85, customerKeys: 0.85, versioning: 0.6, tightQuota: 0.5, hoarder: 0.7, "suspend-versioning": 0.25}
+var chancesBesideAMirror = map[feature]float64{
+	s3Clients: 0.85, customerKeys: 0.85, versioning: 0.6, tightQuota: 0.5, hoarder: 0.85, "suspend-versioning": 0.25,
+	smallSizes: 0.9, hookFeature(simhook.MirrorBytes): 0.9, // no file is large enough for two messages of the usual size
+}
 
 // chancesInALightWorld takes their place in every second world. That has few nodes and few faults of them,
 // so it costs less time, and its clients meet more often.
