@@ -85,6 +85,17 @@ func chancesInALightWorld() map[feature]float64 {
 	return light
 }
 
+// sparseDensity is the share of the other features that a sparse world has. Its few faults and tasks recur
+// often, which a bug needs if it shows only in some occurrences of one of them.
+const sparseDensity = 0.08
+
+// chancesInASparseWorld leaves out what costs most time.
+var chancesInASparseWorld = map[feature]float64{
+	defaultMounts: 0.3, syncMounts: 0.1, noDelegations: 0.1, cacheDirs: 0.05, spareNodes: 0.1, upgrades: 0.03, splits: 0.1,
+	snapshots: 0.15, largeFiles: 0.3, faultPoints: 0.15, replacements: 0.1, leakCheck: 0.1, webhooks: 0.15, "long-outage": 0.2,
+	tightQuota: 0.5,
+}
+
 // An action is a feature that happens at some moment.
 type action[F any] struct {
 	feature
@@ -138,9 +149,12 @@ func newSwarm(seed uint64, only []feature) *swarm {
 	if only != nil {
 		return s
 	}
-	density := pick(s.rng("density"), 0.25, 0.5, 0.5, 0.8)
+	density := pick(s.rng("density"), sparseDensity, sparseDensity, sparseDensity, 0.25, 0.5, 0.5, 0.8)
 	odds := maps.Clone(chances)
 	draw := func(f feature) bool { return s.rng(string(f)).Float64() < cmp.Or(odds[f], density) }
+	if density == sparseDensity {
+		maps.Copy(odds, chancesInASparseWorld)
+	}
 	if oneIn(s.rng("light"), 2) {
 		maps.Copy(odds, chancesInALightWorld())
 	}
