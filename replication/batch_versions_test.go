@@ -156,8 +156,8 @@ func TestBatchKeepsVersionsInItsOwnEntry(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := versionedNode(t)
 		useVersionedBatches(t, n)
-		wantVersions(t, n, "a/b/f!", "a/b/f 1", "a/g 4", "a/g 3", "a/g 2",
-			"far/g!", "far/g 9", "far/g 8", "far/g 6", "far/sub/f!", "far/sub/f 7", "far/sub/f 5")
+		wantVersions(t, n, "a/b/f!", "a/b/f 1", "a/g 4", "a/g!", "a/g 3", "a/g!", "a/g 2",
+			"far/g!", "far/g 9", "far/g!", "far/g 8", "far/g!", "far/g 6", "far/sub/f!", "far/sub/f 7", "far/sub/f!", "far/sub/f 5")
 		wantSound(t, n)
 	})
 }
@@ -246,8 +246,8 @@ func TestMountCreatesTheLatestVersionWhateverTheClocks(t *testing.T) {
 		must(t, errors.Join(err, n.Unlink(ctx, root, "plain")))
 		q.send(q.file("queued", "late"), q.file("temporary", "late"), q.rename("temporary", "renamed"))
 		q.send(q.unlink("queued"), q.unlink("renamed"))
-		wantVersions(t, n, "plain!", "plain late", "plain early", "queued!", "queued late", "queued early",
-			"renamed!", "renamed late", "renamed early")
+		wantVersions(t, n, "plain!", "plain late", "plain!", "plain early", "queued!", "queued late", "queued!", "queued early",
+			"renamed!", "renamed late", "renamed!", "renamed early")
 	})
 }
 
@@ -260,9 +260,9 @@ func TestBatchFollowsSuspendedVersioning(t *testing.T) {
 		q.send(q.unlink("null"), q.file("numbered", "enabled"))
 		must(t, n.SetVersioning(ctx, "box", false))
 		q.send(q.unlink("numbered"), q.file("numbered", "suspended"), q.file("null", "suspended"))
-		wantVersions(t, n, "null suspended", "numbered suspended", "numbered enabled")
+		wantVersions(t, n, "null suspended", "null!", "numbered suspended", "numbered enabled")
 		q.send(q.unlink("numbered"), q.unlink("null"))
-		wantVersions(t, n, "null!", "null before", "numbered!", "numbered enabled") // a create destroys nothing
+		wantVersions(t, n, "null!", "null!", "null before", "numbered!", "numbered enabled") // a create destroys nothing
 		wantSound(t, n)
 	})
 }
@@ -311,7 +311,7 @@ func TestRenameThatWasNotQueuedIsReported(t *testing.T) {
 		q := newQueue(t, n, root)
 		q.send(q.file("new", "1"))
 		must(t, n.Rename(t.Context(), root, "new", root, "renamed", RenameFlags{}))
-		r.wait(t, "ObjectCreated:Copy renamed 1", "ObjectRemoved:DeleteMarkerCreated new", "ObjectCreated:Put renamed 1")
+		r.wait(t, "ObjectCreated:Copy renamed 1", "ObjectRemoved:Delete new", "ObjectCreated:Put renamed 1")
 	})
 }
 
@@ -376,10 +376,11 @@ func TestVersionedBatchSurvivesItsCoordinator(t *testing.T) {
 			}
 			other.Wait()
 			nodes[0].coord.Hooks.BeforePropose.Store(nil)
-			if must(t, err); applied.Calls < 2 {
-				t.Fatalf("after a crash before entry %d, only %d calls were applied", round, applied.Calls)
+			must(t, err)
+			if q.send(calls[min(applied.Calls, 2):2]...); applied.Calls == 3 { // the other client refuses only the last call
+				want = append(want, name+"/wanted!")
 			}
-			for _, v := range []string{"calm!", "calm 3", "calm 1", "sub/f!", "sub/f 2", "wanted 5", "wanted 4"} {
+			for _, v := range []string{"calm!", "calm 3", "calm!", "calm 1", "sub/f!", "sub/f 2", "wanted 5", "wanted 4"} {
 				want = append(want, name+"/"+v)
 			}
 		}

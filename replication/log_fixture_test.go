@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -156,18 +157,19 @@ func logsOf(t *testing.T, n *Node) (partitions []partitionFixture, trimmed bool)
 
 // recordFixture uses the features of the newest protocol, and saves the logs and their outcome.
 func recordFixture(t *testing.T) {
-	cfg := testConfig(t)
+	cfg := configWithKey(t)
 	cfg.Partitions = 2
 	n := openNode(t, cfg)
-	usePreviousFeatures(t, n)
-	useRecount(t, n)
-	useBoundHolders(t, n)
-	useNamedLinks(t, n)
-	useForgottenBuckets(t, n)
-	useForest(t, n)
-	partitions, trimmed := logsOf(t, n)
-	if trimmed {
-		t.Fatal("a log was trimmed: record again, with another seed")
+	var partitions []partitionFixture
+	for _, use := range []func(*testing.T, *Node){usePreviousFeatures, useRecount, useBoundHolders, useNamedLinks, useForgottenBuckets,
+		useVersionEdits, useMountRetention, useEncryptedArrivals, useLinkEvents, useForest} {
+		use(t, n)
+		later, _ := logsOf(t, n) // entries that were trimmed before they were read fail the replay
+		for i, earlier := range partitions {
+			last := earlier.Entries[len(earlier.Entries)-1].Index
+			later[i].Entries = append(earlier.Entries, slices.DeleteFunc(later[i].Entries, func(e group.Entry) bool { return e.Index <= last })...)
+		}
+		partitions = later
 	}
 	text, err := json.MarshalIndent(partitions, "", " ")
 	must(t, err)

@@ -59,12 +59,12 @@ func (n *Node) NeedsSnap(ctx context.Context, file *object.Inode) (bool, error) 
 
 // Snap keeps a file's content as a version before the file is changed in place.
 func (n *Node) Snap(ctx context.Context, ino, dir object.InodeID, name string) error {
-	return n.versions.Snapshot(ctx, ino, dir, name)
+	return n.files.Snapshot(ctx, ino, dir, name)
 }
 
 // DeleteMarked is Delete as in S3: in a versioned bucket it adds a delete marker.
 func (n *Node) DeleteMarked(ctx context.Context, bucket, key string, c Conditions) (marker string, err error) {
-	return n.history.DeleteWithMarker(ctx, mutationOf(ctx), bucket, key, c)
+	return n.objects.DeleteWithMarker(ctx, mutationOf(ctx), bucket, key, c)
 }
 
 // Versions lists the versions of a bucket's objects.
@@ -83,6 +83,18 @@ func (n *Node) SetLocks(ctx context.Context, bucket string, r Retention) error {
 		return object.WithOp(err, "set object lock", bucket, "")
 	}
 	return n.buckets.SetLocks(ctx, mutationOf(ctx), bucket, r)
+}
+
+// HasMountRetention reports whether a bucket's default retention covers the files of mounts.
+func (n *Node) HasMountRetention(root object.InodeID) bool {
+	v := n.cluster.Versioning(root)
+	return v != nil && v.MountRetention
+}
+
+// SetMountRetention sets whether a file without a retention gets the bucket's default one when it becomes
+// a noncurrent version. Until then it stays writable, and cannot be deleted by its version ID.
+func (n *Node) SetMountRetention(ctx context.Context, bucket string, on bool) error {
+	return n.buckets.SetMountRetention(ctx, mutationOf(ctx), bucket, on)
 }
 
 // Relock changes a file's retention, its legal hold, or both.

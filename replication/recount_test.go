@@ -434,6 +434,7 @@ func TestRecountBalancesAtEveryStep(t *testing.T) {
 		useSplitBatches(t, n)
 		must(t, n.SetVersioning(ctx, "box", true))
 		useVersionLinks(t, n)
+		useVersionEdits(t, n)
 		newForest(t, n).run(need.Size(50, 500))
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -390,7 +391,7 @@ func TestVersionedUnlinkIsRoutedAgainAfterASplit(t *testing.T) {
 		mustPut(t, n, "dir/file", nil)
 		splitApart(t, n, dir)
 		attrOf(t, n, dir) // the node learns of the split
-		_, _, err := n.versions.CommitCall(ctx, coord.Mutation{}, namespace.Step{Unlink: &namespace.Unlink{Dir: dir, Name: "file", Mount: true}})
+		_, err := n.pipeline.Attempt(ctx, coord.Mutation{}, pipeline.Step{Step: namespace.Step{Unlink: &namespace.Unlink{Dir: dir, Name: "file", Mount: true}}})
 		if !errors.Is(err, coord.ErrAgain) {
 			t.Errorf("an unlink that was routed before: %v", err)
 		}
@@ -445,7 +446,7 @@ func TestRefusalByKeyIsCheckedAgainstRenames(t *testing.T) {
 		_, err := n.paths.ChangeAt(ctx, "box", "a/key", func(p *paths.Location) (*namespace.Result, error) {
 			must(t, n.RenameObject(ctx, "box", "a/", "box", "b/", RenameFlags{Exchange: true}))
 			must(t, n.Delete(ctx, "box", "b/key", Conditions{}))
-			return n.versions.Delete(ctx, coord.Mutation{}, p, namespace.Cond{}, n.cluster.Versioning(p.Bucket))
+			return n.pipeline.Attempt(ctx, coord.Mutation{}, pipeline.Step{Step: namespace.Step{Unlink: &namespace.Unlink{Dir: p.Dir, Name: p.Name}}, Location: p})
 		})
 		if !errors.Is(err, coord.ErrAgain) {
 			t.Errorf("the delete of a key that existed throughout: %v", err)
@@ -496,7 +497,7 @@ func TestQueuedUnlinkInASplitDirectoryCanBeRepeated(t *testing.T) {
 		time.Sleep(time.Second)
 		var interrupted atomic.Bool
 		interceptEntries(t, n, func(_ object.PartitionID, cmd *namespace.Command) error {
-			if cmd.Prepare != nil && cmd.Prepare.Halves[0].Hold != nil && interrupted.CompareAndSwap(false, true) {
+			if cmd.Prepare != nil && cmd.Prepare.Halves[len(cmd.Prepare.Halves)-1].Hold != nil && interrupted.CompareAndSwap(false, true) {
 				return coord.Again(errors.New("an older transaction takes precedence"))
 			}
 			return nil

@@ -17,7 +17,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // schema has the CBOR keys of each struct in a log entry, and for each key the struct that it holds,
@@ -114,12 +116,15 @@ func previousSchema(t *testing.T) schema {
 func TestOpenUpgradeLogsNoNewField(t *testing.T) {
 	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
-		previous, cfg := previousSchema(t), testConfig(t)
+		previous, cfg := previousSchema(t), configWithKey(t)
 		cfg.Partitions, cfg.Env.Protocol = 2, formats.PreviousProtocol
 		n := switchTo(t, openNode(t, cfg), formats.Protocol)
 		must(t, errors.Join(n.coord.Require(t.Context(), formats.Mirrors), n.HoldUpgrade(t.Context(), true)))
 		usePreviousFeatures(t, n)
 		useNamedLinks(t, n)
+		_, err := n.CreateBucket(t.Context(), "safe", "me")
+		must(t, errors.Join(err, n.SetEncryption(t.Context(), "safe", true), n.LinkObject(t.Context(), "box", "linked", "safe", "linked")))
+		assert.Kind(t, n.SetMountRetention(t.Context(), "box", false), object.KindVersion)
 		early, trimmed := logsOf(t, n)
 		if trimmed {
 			t.Error("entries were trimmed before they were inspected")

@@ -49,11 +49,15 @@ func TestRenamedFileIsTheLatestVersionWhateverItsBirthTime(t *testing.T) {
 					} else {
 						must(t, n.RenameObject(ctx, "box", from, "box", c.key, flags))
 					}
+					between := c.key + "!"
 					if flags.Exchange {
-						_, err := n.DeleteVersion(ctx, "box", from, currentVersion(t, n, from))
-						must(t, err)
+						between = c.key + " left"
+						for range 2 { // what has arrived there, and what has left
+							_, err := n.DeleteVersion(ctx, "box", from, currentVersion(t, n, from))
+							must(t, err)
+						}
 					}
-					want = append(want, c.key+" arrived", c.key+" old")
+					want = append(want, c.key+" arrived", between, c.key+" old")
 				}
 				wantVersions(t, n, want...)
 				must(t, n.Unlink(ctx, root, "a"))
@@ -86,7 +90,7 @@ func TestArrivingNullVersionHidesNoOther(t *testing.T) {
 		must(t, n.Rename(ctx, root, "a", root, "x", RenameFlags{Exchange: true}))
 		must(t, n.RenameObject(ctx, "box", "y", "box", "b", RenameFlags{NoReplace: true}))
 		must(t, n.LinkObject(ctx, "box", "z", "box", "c"))
-		wantVersions(t, n, "a x", "a a", "b y", "b b", "c z", "c c", "z z")
+		wantVersions(t, n, "a x", "a!", "a a", "b y", "b!", "b b", "c z", "c!", "c c", "y!", "y y", "z z")
 	})
 }
 
@@ -101,7 +105,7 @@ func TestLinkHidesNoVersion(t *testing.T) {
 		putBorn(t, n, "x", "x", 0)
 		_, err := n.Link(ctx, putBorn(t, n, "y", "y", 0).ID, root, "b")
 		must(t, errors.Join(err, n.LinkObject(ctx, "box", "x", "box", "a")))
-		wantVersions(t, n, "a x", "a old", "b y", "b old", "x x", "y y")
+		wantVersions(t, n, "a x", "a!", "a old", "b y", "b!", "b old", "x x", "y y")
 	})
 }
 
@@ -158,15 +162,15 @@ func TestVersionOutlivesAFileWithItsID(t *testing.T) {
 		"delete version": {func(t *testing.T, n *Node, _ object.InodeID) error {
 			_, err := n.DeleteVersion(t.Context(), "box", "d/k", currentVersion(t, n, "d/k"))
 			return err
-		}, []string{"d/k old"}},
+		}, []string{"d/k!", "d/k old"}},
 		"put": {func(t *testing.T, n *Node, _ object.InodeID) error {
 			mustPut(t, n, "d/k", []byte("new"))
 			return nil
-		}, []string{"d/k new", "d/k moved", "d/k old"}},
+		}, []string{"d/k new", "d/k moved", "d/k!", "d/k old"}},
 		"rename on a mount": {func(t *testing.T, n *Node, dir object.InodeID) error {
 			newFile(t, n, dir, "temporary", "new")
 			return n.Rename(t.Context(), dir, "temporary", dir, "k", RenameFlags{})
-		}, []string{"d/k new", "d/k moved", "d/k old"}},
+		}, []string{"d/k new", "d/k moved", "d/k!", "d/k old"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
@@ -205,7 +209,7 @@ func TestVersionThatWasSavedUnderAnotherIDReturnsWithThat(t *testing.T) {
 		if after := ids(); !slices.Equal(after, before[1:]) {
 			t.Errorf("the versions %q have become %q", before, after)
 		}
-		wantVersions(t, n, "d/k moved", "d/k old")
+		wantVersions(t, n, "d/k moved", "d/k!", "d/k old")
 	})
 }
 
@@ -218,6 +222,6 @@ func TestChangeOfAnArrivedNullVersionHidesNoOther(t *testing.T) {
 		must(t, errors.Join(n.Delete(ctx, "box", "d/k", Conditions{}), n.RenameObject(ctx, "box", "e/", "box", "d/", RenameFlags{})))
 		_, _, err := n.Write(UnderKey(ctx, "box", "d/k"), moved, 0, strings.NewReader("+"), WriteOptions{Size: 1, Append: true})
 		must(t, err)
-		wantVersions(t, n, "d/k moved+", "d/k moved", "d/k old")
+		wantVersions(t, n, "d/k moved+", "d/k moved", "d/k!", "d/k old")
 	})
 }

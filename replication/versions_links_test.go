@@ -15,7 +15,7 @@ func TestLinkCountLeavesOutNoncurrentVersions(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		for _, partitions := range []int{1, 4} { // a link is one entry, or mostly a transaction
 			cfg, ctx := testConfig(t), t.Context()
-			cfg.Partitions = partitions
+			cfg.Partitions, cfg.Env.Protocol = partitions, formats.PreviousProtocol // later ones save copies of such files
 			n := openNode(t, cfg)
 			_, err := n.CreateBucket(ctx, "box", "me")
 			must(t, errors.Join(err, n.SetVersioning(ctx, "box", true), n.coord.Require(ctx, formats.QueuedConditions)))
@@ -58,18 +58,19 @@ func useVersionLinks(t *testing.T, n *Node) {
 		}
 	}
 	settleAll(t, n)
-	if i, err := n.GetAttr(ctx, file.ID); err != nil || i.Nlink != 7 || i.VersionLinks != 3 {
-		t.Fatalf("the file is %+v, %v; want 3 versions among 7 links", i, err)
+	saved, links := uint32(3), uint32(7)
+	if n.cluster.Uses(formats.VersionEdits) { // which saves copies
+		saved, links = 0, 1
+	}
+	if i, err := n.GetAttr(ctx, file.ID); err != nil || i.Nlink != links || i.VersionLinks != saved {
+		t.Fatalf("the file is %+v, %v; want %d versions among %d links", i, err, saved, links)
 	}
 }
 
 func TestRemovedFileCannotBeLinkedThroughItsVersion(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		useNamedLinks(t, versionedNode(t))
-		n := nodeInOpenUpgrade(t)
-		_, err := n.CreateBucket(t.Context(), "box", "me")
-		must(t, errors.Join(err, n.SetVersioning(t.Context(), "box", true)))
-		useNamedLinks(t, n)
+		useNamedLinks(t, versionedNodeInOpenUpgrade(t))
 	})
 }
 
@@ -91,7 +92,7 @@ func useNamedLinks(t *testing.T, n *Node) {
 // A file that is linked under its old key is the current version there, and hidden among the older ones.
 func TestListingOfVersionsEndsWhenAFileHasReturnedToItsKey(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		n, ctx := versionedNode(t), t.Context()
+		n, ctx := versionedNodeInOpenUpgrade(t), t.Context()
 		mustPut(t, n, "k", []byte("0"))
 		file := mustPut(t, n, "k", []byte("1")).Inode
 		must(t, n.LinkObject(ctx, "box", "k", "box", "other"))
@@ -117,14 +118,14 @@ func TestCopyOfAnUnchangedVersionIsNeverListed(t *testing.T) {
 		mustPut(t, n, "k", []byte("2"))
 		page, err := n.Versions(ctx, "box", VersionOptions{})
 		must(t, err)
-		unchanged := page.Versions[1].ID
+		unchanged := page.Versions[2].ID
 		page, err = n.Versions(ctx, "box", VersionOptions{After: "k", AfterID: unchanged})
 		if must(t, err); len(page.Versions) != 1 {
 			t.Errorf("the last but one version is followed by %+v", page.Versions)
 		}
 		_, err = n.DeleteVersion(ctx, "box", "k", unchanged)
 		must(t, err)
-		wantVersions(t, n, "k 2", "k 0")
+		wantVersions(t, n, "k 2", "k!", "k 0")
 	})
 }
 

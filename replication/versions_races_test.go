@@ -8,7 +8,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -26,13 +25,13 @@ func beforeEntry(n *Node, match func(*namespace.Command) bool, do func()) {
 
 // changesName accepts the first entry of a rename, a put or an unlink.
 func changesName(c *namespace.Command) bool {
-	return c.Move != nil || c.Put != nil || c.Unlink != nil || c.Prepare != nil
+	return c.Move != nil || c.Put != nil || c.Unlink != nil || c.Batch != nil || c.Prepare != nil
 }
 
 func TestRenameOntoAnotherLinkSavesWhatArrivesMeanwhile(t *testing.T) {
 	for replaced, want := range map[string][]string{
 		"to":   {"to linked", "to late", "to linked"},
-		"from": {"from!", "from linked", "to late", "to linked"},
+		"from": {"from!", "from late", "from linked", "to late", "to linked"},
 	} {
 		t.Run(replaced, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
@@ -98,19 +97,13 @@ func TestChangeOfADanglingNameSavesWhatArrivesMeanwhile(t *testing.T) {
 	}
 }
 
-// A mount's unlink gets here if its file was in another partition, and has been removed since.
 func TestUnlinkOfAFreeNameRemovesNothing(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := versionedNode(t), t.Context()
 		mkdirs(t, n, "dir")
-		unlink := func(name string) error {
-			p, err := n.paths.LocateVersioned(ctx, boxRoot(t, n), name)
-			must(t, err)
-			_, err = n.versions.Unlink(ctx, coord.Mutation{}, p)
-			return err
-		}
+		unlink := func(name string) error { return n.Unlink(ctx, boxRoot(t, n), name) }
 		assert.Kind(t, unlink("dir"), object.KindIsDirectory)
-		beforeEntry(n, func(c *namespace.Command) bool { return c.Unlink != nil }, func() { mustPut(t, n, "k", []byte("late")) })
+		beforeEntry(n, (*namespace.Command).Unlinks, func() { mustPut(t, n, "k", []byte("late")) })
 		assert.Kind(t, unlink("k"), object.KindNotFound)
 	})
 }

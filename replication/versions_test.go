@@ -14,11 +14,17 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+func versionedNodeInOpenUpgrade(t *testing.T) *Node {
+	n := nodeInOpenUpgrade(t)
+	_, err := n.CreateBucket(t.Context(), "box", "me")
+	must(t, errors.Join(err, n.SetVersioning(t.Context(), "box", true)))
+	return n
+}
 
 func versionedNode(t *testing.T) *Node {
 	t.Helper()
@@ -147,11 +153,11 @@ func TestVersionsAfterRenames(t *testing.T) {
 			}
 		}
 		rename("b", "a")
-		wantVersions(t, n, "a b", "a a")
+		wantVersions(t, n, "a b", "a a", "b!", "b b")
 		mustPut(t, n, "g", []byte("older"))
 		mustPut(t, n, "a", []byte("newer"))
 		rename("g", "a")
-		wantVersions(t, n, "a older", "a newer", "a b", "a a")
+		wantVersions(t, n, "a older", "a newer", "a b", "a a", "b!", "b b")
 		marker, err := n.DeleteMarked(ctx, "box", "a", Conditions{})
 		if err != nil {
 			t.Fatal(err)
@@ -169,7 +175,7 @@ func TestVersionsAfterRenames(t *testing.T) {
 		mustPut(t, n, "a", []byte("null"))
 		mustPut(t, n, "h", []byte("null2"))
 		rename("h", "a")
-		wantVersions(t, n, "a null2", "a older", "a newer", "a b")
+		wantVersions(t, n, "a null2", "a older", "a newer", "a b", "b!", "b b")
 	})
 }
 
@@ -371,39 +377,16 @@ func TestVersionsOnThreeNodes(t *testing.T) {
 // its successor.
 func TestOvertakenWriterSavesNoVersion(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		n, ctx := versionedNode(t), t.Context()
-		o, err := n.Put(ctx, "box", "k", strings.NewReader("1"), PutOptions{Size: 1})
-		if err != nil {
-			t.Fatal(err)
-		}
-		p, err := n.paths.Locate(ctx, "box", "k")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := n.Snap(ctx, o.Inode.ID, p.Dir, "k"); err != nil {
-			t.Fatal(err)
-		}
-		late, err := n.content.OpenInode(ctx, o.Inode.ID)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer late.Close()
-		for range 2 {
-			_, _, err := n.Write(UnderKey(ctx, "box", "k"), o.Inode.ID, 0, strings.NewReader("+"), WriteOptions{Size: 1, Append: true})
-			if err != nil {
-				t.Fatal(err)
+		for _, n := range []*Node{versionedNode(t), versionedNodeInOpenUpgrade(t)} {
+			ctx, file := t.Context(), mustPut(t, n, "k", []byte("1")).Inode.ID
+			grow := func() {
+				_, _, err := n.Write(UnderKey(ctx, "box", "k"), file, 0, strings.NewReader("+"), WriteOptions{Size: 1, Append: true})
+				must(t, err)
 			}
-		}
-		if err := n.versions.AddCopy(ctx, &p, n.cluster.Versioning(p.Bucket), late); !errors.Is(err, coord.ErrAgain) {
-			t.Errorf("saving the outdated state: %v", err)
-		}
-		page, err := n.Versions(ctx, "box", VersionOptions{})
-		var sizes []int64
-		for _, v := range page.Versions {
-			sizes = append(sizes, v.Inode.Size)
-		}
-		if err != nil || !slices.Equal(sizes, []int64{3, 2, 1}) {
-			t.Errorf("versions of %v bytes, %v", sizes, err)
+			grow()
+			beforeEntry(n, changesName, func() { grow(); grow() })
+			must(t, n.Snap(ctx, file, boxRoot(t, n), "k"))
+			wantVersions(t, n, "k 1+++", "k 1++", "k 1+", "k 1")
 		}
 	})
 }

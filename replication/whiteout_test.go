@@ -135,7 +135,7 @@ func TestWhiteoutIsTheLatestVersionOfItsKey(t *testing.T) {
 		mustPut(t, n, "to", []byte("3"))
 		must(t, n.Rename(ctx, root, "from", root, "to", RenameFlags{Whiteout: true}))
 		must(t, n.Unlink(ctx, root, "from"))
-		wantVersions(t, n, "from!", "from ", "from 1", "to 2", "to 3")
+		wantVersions(t, n, "from!", "from ", "from 2", "from 1", "to 2", "to 3")
 		checkAtRest(t, n)
 	})
 }

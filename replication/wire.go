@@ -30,6 +30,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/orphans"
 	"github.com/skshohagmiah/bucketdb/replication/internal/outbox"
 	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/recount"
 	"github.com/skshohagmiah/bucketdb/replication/internal/replicas"
@@ -89,6 +90,7 @@ type subsystems struct {
 	notices     *notices.Notifier
 	dentries    *dentries.Editor
 	versions    *versions.Store
+	pipeline    *pipeline.Pipeline
 	rename      *rename.Service
 	objects     *objects.Service
 	multipart   *multipart.Service
@@ -253,22 +255,26 @@ func (n *Node) wireTree() {
 	}
 	n.versions = &versions.Store{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Content: n.content,
-		Paths: n.paths, Quota: n.quota, Notices: n.notices, Dentries: n.dentries,
+		Paths: n.paths, Quota: n.quota, Dentries: n.dentries,
 	}
+	n.pipeline = &pipeline.Pipeline{
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths,
+		Quota: n.quota, Encryption: n.encryption, Notices: n.notices, Dentries: n.dentries, Versions: n.versions,
+	}
+	n.coord.DetachVersion = n.pipeline.DetachVersion
 	n.rename = rename.New(rename.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths,
-		Quota: n.quota, Notices: n.notices, Dentries: n.dentries, Versions: n.versions,
-		Log: n.log,
+		Dentries: n.dentries, Pipeline: n.pipeline, Log: n.log,
 	})
 	n.recount.Labels, n.recount.Renames = n.labels, n.rename
 	n.objects = &objects.Service{
-		Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths, Quota: n.quota,
+		Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths, Pipeline: n.pipeline,
 		Encryption: n.encryption, Notices: n.notices, Dentries: n.dentries,
 		Versions: n.versions, MaxObjectSize: n.cfg.MaxObjectSize,
 	}
 	n.multipart = &multipart.Service{
 		Background: n.background, Coord: n.coord, Content: n.content, Paths: n.paths,
-		Quota: n.quota, Encryption: n.encryption, Dentries: n.dentries, Objects: n.objects,
+		Quota: n.quota, Encryption: n.encryption, Objects: n.objects,
 		Log: n.log, MaxObjectSize: n.cfg.MaxObjectSize,
 	}
 	n.history = &history.Service{
@@ -286,7 +292,7 @@ func (n *Node) wireTree() {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, OpenFiles: n.openFiles,
 		Content: n.content, Paths: n.paths, Quota: n.quota, Encryption: n.encryption,
 		Notices: n.notices, Dentries: n.dentries, Versions: n.versions, Buckets: n.buckets,
-		ChunkSize: n.cfg.ChunkSize,
+		Pipeline: n.pipeline, ChunkSize: n.cfg.ChunkSize,
 	}
 	n.snapshots = snapshots.New(snapshots.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths,
@@ -300,7 +306,7 @@ func (n *Node) wireTree() {
 	})
 	n.delegations = delegations.New(delegations.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Files: n.files,
-		Labels: n.labels, Rename: n.rename, FS: n.cfg.FS, MetadataPath: n.cfg.MetadataPath,
+		Pipeline: n.pipeline, Labels: n.labels, Rename: n.rename, FS: n.cfg.FS, MetadataPath: n.cfg.MetadataPath,
 	})
 	n.splitter = split.New(split.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord,

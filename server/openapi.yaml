@@ -2145,6 +2145,7 @@ components:
         storage: {$ref: "#/components/schemas/Storage"}
         quota: {$ref: "#/components/schemas/Quota"}
         versioning: {type: boolean, description: whether replaced and deleted objects are kept as versions}
+        mount_retention: {type: boolean, description: whether a file without a retention gets the default one when it becomes a noncurrent version}
         compression: {$ref: "#/components/schemas/Compression"}
         encryption: {type: boolean, description: whether new data is encrypted}
         webhook: {$ref: "#/components/schemas/Webhook"}
@@ -2237,6 +2238,7 @@ components:
         rewriting: {$ref: "#/components/schemas/Rewriting"}
         quota: {$ref: "#/components/schemas/Quota"}
         versioning: {type: string, enum: [enabled, suspended], description: absent if the bucket was never versioned}
+        mount_retention: {type: boolean, description: the default retention covers the files of mounts}
         compression: {$ref: "#/components/schemas/Compression"}
         encryption: {type: boolean, description: new data is encrypted}
         usage: {$ref: "#/components/schemas/BucketUsage", description: only in responses about a single bucket}

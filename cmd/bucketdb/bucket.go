@@ -20,11 +20,18 @@ import (
 
 func (a *app) bucketCommand() *cobra.Command {
 	c := &cobra.Command{Use: "bucket", Short: "Show or change bucket settings"}
-	for _, sub := range []*cobra.Command{a.quotaCommand(), a.versioningCommand(), a.compressionCommand(), a.encryptionCommand(), a.webhookCommand(), a.lifecycleCommand(), a.policyCommand()} {
+	for _, sub := range []*cobra.Command{a.quotaCommand(), a.versioningCommand(), a.mountRetentionCommand(), a.compressionCommand(), a.encryptionCommand(), a.webhookCommand(), a.lifecycleCommand(), a.policyCommand()} {
 		a.endpointFlag(sub)
 		c.AddCommand(sub)
 	}
 	return c
+}
+
+func onOff(on bool) string {
+	if on {
+		return "on"
+	}
+	return "off"
 }
 
 // switchCommand shows or sets something of a bucket that is on or off.
@@ -212,12 +219,7 @@ older data. Data cannot be recovered without its key, so back up the file.
 }
 
 func (a *app) encryptionCommand() *cobra.Command {
-	c := a.switchCommand("encryption", (*api.Client).SetEncryption, func(b api.Bucket) string {
-		if b.Encryption {
-			return "on"
-		}
-		return "off"
-	})
+	c := a.switchCommand("encryption", (*api.Client).SetEncryption, func(b api.Bucket) string { return onOff(b.Encryption) })
 	c.Short = "Show or set a bucket's default encryption"
 	c.Long = "Show or set whether new data in a bucket is encrypted, whether it is written through S3, REST or\n" +
 		"a mount. Existing data is not changed. The nodes must run with --encryption-key-file."

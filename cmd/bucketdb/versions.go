@@ -22,6 +22,16 @@ func (a *app) versioningCommand() *cobra.Command {
 	return c
 }
 
+func (a *app) mountRetentionCommand() *cobra.Command {
+	c := a.switchCommand("mount-retention", (*api.Client).SetMountRetention, func(b api.Bucket) string { return onOff(b.MountRetention) })
+	c.Short = "Show or set whether default retention covers a mount's files"
+	c.Long = "Show or set whether the default retention of object lock covers files that are written on a mount.\n" +
+		"With it on, such a file stays writable while it is current, but cannot be deleted by its version ID.\n" +
+		"Each version is locked from the moment at which it is overwritten, renamed or removed. The bucket\n" +
+		"needs a default retention, which S3 clients set. off leaves existing locks in place."
+	return c
+}
+
 func (a *app) versionsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "versions BUCKET[/PREFIX]",

@@ -16,7 +16,7 @@ const (
 	Directory = 21
 	// Revision tells apart the builds that lead to Release. Raise it with every change of what
 	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
-	Revision = 4
+	Revision = 5
 
 	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
 	PreviousRelease = "0.3.0"
@@ -55,6 +55,10 @@ const (
 	BoundHolders
 	ForgottenBuckets
 	NamedLinks
+	VersionEdits
+	MountRetention
+	EncryptedArrivals
+	LinkEvents
 
 	featureCount
 )
@@ -97,8 +101,12 @@ var table = [featureCount]row{
 	Recounts:     {"0.4.0", 23, 21, "raising counts after a recovery"},
 	BoundHolders: {"0.4.0", 23, 21, "holders of delegations that are bound to their users"},
 
-	ForgottenBuckets: {"0.4.0", 23, 21, "dropping the last records of deleted buckets"},
-	NamedLinks:       {"0.4.0", 23, 21, "links that are conditional on their file having a name"},
+	ForgottenBuckets:  {"0.4.0", 23, 21, "dropping the last records of deleted buckets"},
+	NamedLinks:        {"0.4.0", 23, 21, "links that are conditional on their file having a name"},
+	VersionEdits:      {"0.4.0", 23, 21, "versions and delete markers that are committed with their change"},
+	MountRetention:    {"0.4.0", 23, 21, "default retention for the files of mounts"},
+	EncryptedArrivals: {"0.4.0", 23, 21, "encrypting a file that enters an encrypted bucket"},
+	LinkEvents:        {"0.4.0", 23, 21, "events for all names of a file"},
 }
 
 // Features returns all features, oldest first.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -233,7 +234,7 @@ func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *Con
 		return r.Noncurrent != nil || r.Expiration != nil && r.Expiration.Markers != nil
 	})
 	o := replication.VersionOptions{Prefix: prefix, Limit: expirePage}
-	for last, newer, since := "", 0, int64(0); some; {
+	for last, deleted, newer, since := "", false, 0, int64(0); some; {
 		if err := e.pages.Wait(ctx); err != nil {
 			return err
 		}
@@ -244,9 +245,9 @@ func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *Con
 		if err := e.same(ctx, b); err != nil {
 			return err
 		}
-		for _, v := range page.Versions {
+		for i, v := range page.Versions {
 			if v.Key != last {
-				last, newer, since = v.Key, 0, 0
+				last, deleted, newer, since = v.Key, v.Marker, 0, 0
 			}
 			replaced := since // by a version that was made then
 			if since = v.Inode.Btime; v.Latest && v.Marker {
@@ -259,11 +260,9 @@ func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *Con
 					newer++
 				}
 			case v.Marker && rules.unmarked(v.Key, v.Inode):
-				own, err := e.node.Versions(ctx, b.Name, replication.VersionOptions{Prefix: v.Key, Limit: 2})
-				if err != nil {
+				if err := e.endLoneMarker(ctx, b, v.Key, t); err != nil {
 					return err
 				}
-				ends = len(own.Versions) > 0 && own.Versions[0].ID == v.ID && (len(own.Versions) == 1 || own.Versions[1].Key != v.Key)
 			}
 			if !ends || v.Inode.Retain.Holds(e.Now().UnixNano(), false) {
 				continue
@@ -274,10 +273,28 @@ func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *Con
 			if err := t.note("versions", &t.versions, e.node.EndVersion(ctx, b.Root, v)); err != nil {
 				return err
 			}
+			if oldest := i+1 == len(page.Versions) || page.Versions[i+1].Key != v.Key; oldest && deleted {
+				if err := e.endLoneMarker(ctx, b, v.Key, t); err != nil {
+					return err
+				}
+			}
 		}
 		o.After, o.AfterID, some = page.Next, page.NextID, page.Next != ""
 	}
 	return nil
+}
+
+// endLoneMarker removes a key's delete marker if that is all that is left of the key.
+func (e *Expirer) endLoneMarker(ctx context.Context, b replication.Bucket, key string, t *tally) error {
+	page, err := e.node.Versions(ctx, b.Name, replication.VersionOptions{Prefix: key, Limit: 2})
+	own := slices.DeleteFunc(page.Versions, func(v replication.Version) bool { return v.Key != key })
+	if err != nil || len(own) != 1 || !own[0].Marker {
+		return err
+	}
+	if err := e.ends.Wait(ctx); err != nil {
+		return err
+	}
+	return t.note("versions", &t.versions, e.node.EndVersion(ctx, b.Root, own[0]))
 }
 
 // same is an error where the name leads to another bucket by now, its rules are others, or another node takes over: who takes a wrong

@@ -23,6 +23,9 @@ type Versioning struct {
 	// Locks: its objects can be locked. So it keeps versions for ever.
 	Locks  bool      `cbor:"2,keyasint,omitempty"`
 	Retain Retention `cbor:"3,keyasint"`
+	// MountRetention gives Retain to a file that lacks it when the file becomes a noncurrent version. Nodes
+	// compare the JSON of their settings, so it is left out of that while it is off.
+	MountRetention bool `cbor:"5,keyasint,omitempty" json:",omitempty"`
 }
 
 // Retention is for how long new objects are locked; the zero Retention: they are not.
@@ -48,6 +51,8 @@ type SetVersioning struct {
 	Now     int64          `cbor:"4,keyasint,omitempty"` // the proposer's clock, ns
 	// Locks lets objects be locked from now on, and sets how long new ones are.
 	Locks *Retention `cbor:"5,keyasint,omitempty"`
+	// MountRetention, alone, sets Versioning.MountRetention. Since formats.MountRetention.
+	MountRetention *bool `cbor:"6,keyasint,omitempty"`
 }
 
 func versionsKey(bucket object.InodeID) []byte {
@@ -69,6 +74,14 @@ func (s *change) setVersioning(c *SetVersioning) *Result {
 	}
 	switch {
 	case s.err != nil:
+		return done()
+	case c.MountRetention != nil && *c.MountRetention == v.MountRetention:
+		return done()
+	case c.MountRetention != nil && *c.MountRetention && v.Retain.Mode == object.NoRetention:
+		return failf(object.KindConflict, "the bucket has no default retention: set one first, with S3's PutObjectLockConfiguration")
+	case c.MountRetention != nil:
+		v.MountRetention = *c.MountRetention
+		s.store(key, v)
 		return done()
 	case c.Locks != nil && !v.Enabled():
 		return failf(object.KindConflict, "Object Lock requires versioning: enable versioning first")

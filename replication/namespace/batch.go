@@ -17,6 +17,9 @@ type Batch struct {
 	Steps []Step `cbor:"1,keyasint"`
 	// Reserve reserves this entry's inode IDs for the holder, if every step is applied.
 	Reserve bool `cbor:"2,keyasint,omitempty"`
+	// Single marks a batch of one step that no holder has queued. Any client may send it, and gets the
+	// result of its operation. Since formats.VersionEdits.
+	Single bool `cbor:"210,keyasint,omitempty"`
 }
 
 // Step has exactly one operation.
@@ -36,6 +39,8 @@ type Step struct {
 	// Host, if set, says that the step's names are in a split directory, and that participants change
 	// them. It is the part of that directory in this partition. Since formats.SplitDelegations.
 	Host object.InodeID `cbor:"170,keyasint,omitempty"`
+	// Versions takes the place of Displaced since formats.VersionEdits.
+	Versions *[]VersionEdit `cbor:"210,keyasint,omitempty"`
 
 	// Put creates a file or a directory, with a reserved ID. A directory is born claimed.
 	Put     *Put        `cbor:"10,keyasint,omitempty"`
@@ -99,9 +104,17 @@ func (s *state) applyBatch(c *Batch) *Result {
 		return failf(object.KindInvalid, "a batch needs an idempotency token, and has up to %d steps", MaxSteps)
 	}
 	defer func() { s.calledAt = 0 }()
+	s.pendingPuts = 0
+	for i := range c.Steps {
+		s.pendingPuts += valueIf(c.Steps[i].Put != nil, 1)
+	}
+	if c.Single && c.isSingleCall() {
+		return s.applySingle(&c.Steps[0])
+	}
 	out := &Result{}
 	for i := range c.Steps {
 		r := s.step(&c.Steps[i])
+		s.pendingPuts -= valueIf(c.Steps[i].Put != nil, 1)
 		if r.Failed && i == 0 {
 			r.Again = r.replan // there is no path to resolve
 			return r
@@ -118,12 +131,29 @@ func (s *state) applyBatch(c *Batch) *Result {
 	return out
 }
 
+func (s *state) applySingle(c *Step) *Result {
+	r := s.step(c)
+	if r.Failed {
+		return r
+	}
+	if r.Length = 1; c.Move != nil {
+		s.completeStep(c, r)
+	} else {
+		s.noted(c.notices(), r)
+	}
+	return r
+}
+
 func (s *state) step(c *Step) *Result {
 	if c.Host != 0 {
 		return s.stepApart(c)
 	}
 	if bad := cmp.Or(s.named(c.Named), s.unchanged(c.Seen)); bad != nil {
 		return bad
+	}
+	if c.Versions != nil {
+		s.calledAt = c.At
+		return s.editingVersions(c)
 	}
 	linked, bad := s.keepDisplaced(c)
 	if bad != nil {
@@ -270,6 +300,14 @@ func (s *state) claimNames(c *ClaimNames) *Result {
 	dir.Claim = Claim{Holder: s.holder, Index: s.index, Batched: true}
 	s.storeInode(dir)
 	return out
+}
+
+// attributes returns the most bytes of metadata and extended attributes that a step brings.
+func (c *Batch) attributes() (most int) {
+	for i := range c.Steps {
+		most = max(most, stepOps.attributes(&c.Steps[i]))
+	}
+	return most
 }
 
 // Creates returns the holder's creates in a command, in order.

@@ -9,7 +9,7 @@ import (
 )
 
 // This file has what a step of a batch does in a bucket with versioning or a webhook. All of it is
-// since formats.Tenants. See "Versions in batches" in ../internal/tree/DESIGN.md.
+// since formats.Tenants. See ../internal/pipeline/DESIGN.md.
 
 // MaxVersionDirs is how many directories of noncurrent versions one batch may create. They take the
 // inode IDs that its steps leave, so the batch must reserve none.
@@ -41,10 +41,9 @@ func (c *Reborn) Apply(file *object.Inode) {
 	}
 }
 
-// isSingleCall reports whether a batch is one unlink or rename in a versioned bucket, which any
-// client may send.
+// isSingleCall reports whether a batch is one call in a versioned bucket, which any client may send.
 func (c *Batch) isSingleCall() bool {
-	return len(c.Steps) == 1 && c.Steps[0].Displaced != nil && !c.Reserve
+	return len(c.Steps) == 1 && (c.Single || c.Steps[0].Displaced != nil) && !c.Reserve
 }
 
 // DisplacedAt returns the name whose file the step may displace.

@@ -82,6 +82,8 @@ type Command struct {
 	RaiseSettings *RaiseSettings `cbor:"140,keyasint,omitempty"`
 	RaiseCounts   *RaiseCounts   `cbor:"210,keyasint,omitempty"`
 	ForgetBucket  *ForgetBucket  `cbor:"211,keyasint,omitempty"`
+	ReserveIDs    *ReserveIDs    `cbor:"212,keyasint,omitempty"`
+	Encrypt       *Encrypt       `cbor:"213,keyasint,omitempty"`
 
 	Catalog *CatalogOp `cbor:"92,keyasint,omitempty"`
 	Cut     *CutOp     `cbor:"93,keyasint,omitempty"`
@@ -179,10 +181,10 @@ func (c *Command) sizeHint() int {
 		return head + each*len(c.Stage.Body.Extents)
 	case c.Batch != nil:
 		size := head + each*len(c.Batch.Steps)
-		for _, put := range c.Creates() {
-			size += (&Command{Put: put}).sizeHint() - each
-		}
 		for _, step := range c.Batch.Steps {
+			if size += each * len(step.edits()); step.Put != nil {
+				size += (&Command{Put: step.Put}).sizeHint() - each
+			}
 			if step.Fill != nil {
 				size += (&Command{Splice: step.Fill}).sizeHint()
 			}

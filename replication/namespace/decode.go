@@ -62,11 +62,11 @@ func commonInode(b []byte) (n *object.Inode, ok bool) {
 		switch key = d.keyAfter(key); key {
 		case 1:
 			d.inode(n)
-		case 4, 7, 8, 130:
+		case 4, 7, 8, 130, 213:
 			d.bool()
-		case 5, 6, 10, 13, 14, 16, 131:
+		case 5, 6, 10, 13, 14, 16, 131, 210:
 			d.uint64()
-		case 17:
+		case 17, 212:
 			d.span(cborBytes)
 		default:
 			d.failed = true

@@ -35,6 +35,7 @@ func (c *Splice) footprint() footprint     { return footprint{c.Inode} }
 func (c *SetAttr) footprint() footprint    { return footprint{c.Inode} }
 func (c *SetXattr) footprint() footprint   { return footprint{c.Inode} }
 func (c *Publish) footprint() footprint    { return footprint{c.Inode} }
+func (c *Encrypt) footprint() footprint    { return footprint{c.Inode} }
 func (c *SplitOp) footprint() footprint    { return footprint{c.Dir} }
 func (c *BeginSplit) footprint() footprint { return footprint{c.Dir} }
 func (c *PutDentry) footprint() footprint  { return footprint{c.Dir} }
@@ -87,6 +88,11 @@ func (c *Batch) footprint() (f footprint) {
 		if d := step.Displaced; d != nil && d.Name != "" { // Dir may be the bucket's root
 			f = append(f, d.Dir)
 		}
+		for _, e := range step.edits() {
+			if e.Dir != 0 {
+				f = append(f, e.Dir)
+			}
+		}
 		switch {
 		case step.Host == 0:
 			f = append(f, stepOps.footprint(step)...)
@@ -126,6 +132,9 @@ func (h *Recount) footprint() footprint    { return footprint{h.Inode} }
 func (h *Reparent) footprint() footprint   { return footprint{h.Dir} }
 func (h *Naming) footprint() footprint     { return footprint{h.Dir} }
 func (h *QueuedName) footprint() footprint { return footprint{h.Dir} }
+
+func (h *SaveFile) footprint() footprint    { return footprint{h.Inode} }
+func (h *NameVersion) footprint() footprint { return footprint{h.Dir} }
 
 func (h *Moving) footprint() footprint {
 	if h.Whiteout != nil && h.Type != object.TypeDirectory {

@@ -103,3 +103,10 @@ func (c *CutView) HintedInode(id object.InodeID) (*HintedInode, error) {
 	}
 	return nil, err
 }
+
+// Hints returns the names that an inode remembers. One that was deleted has none.
+func (v *View) Hints(id object.InodeID) ([]object.Spot, error) {
+	var r inodeRec
+	_, err := v.load(inodeKey(id), &r)
+	return r.Hints.spots(), err
+}

@@ -219,8 +219,10 @@ type state struct {
 	posts    uint16 // notices
 	idle     bool   // it changed nothing that a notice is of, and succeeded
 	// preserved is the bytes that it has copied to the history of snapshots.
-	preserved int
-	marker    *Unstage // its operation, if that may be the marker of a Capture
+	preserved   int
+	copied      int      // the CopyCost of the files that it has copied
+	pendingPuts int      // the Puts that its batch has yet to apply, each of which takes an inode ID
+	marker      *Unstage // its operation, if that may be the marker of a Capture
 
 	// of the whole batch
 	txLow   uint64
@@ -251,7 +253,7 @@ func (s *state) apply(e group.Entry) *Result {
 	s.index, s.term, s.now, s.births, s.txs, s.trash, s.drive = e.Index, e.Term, cmd.Now, 0, 0, 0, nil
 	s.counting, s.unified, s.posts, s.idle = cmd.Counts, formats.UnifiedRules.In(cmd.Protocol), 0, false
 	s.holder, s.within, s.protocol, s.preserved, s.emptied = cmd.Holder, cmd.Within, cmd.Protocol, 0, nil
-	s.generation, s.marker = cmd.Generation, cmd.Unstage
+	s.generation, s.marker, s.copied = cmd.Generation, cmd.Unstage, 0
 	if cmd.Token != nil && cmd.has(needsSession) && s.sessionEnded(cmd.Token.Session) {
 		return s.acknowledged(cmd.Token) // though it was granted once: it is lost
 	}

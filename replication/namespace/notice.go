@@ -33,6 +33,9 @@ type Notice struct {
 	// In, in a Settle, is the directory or fragment that has the name, if that is in another partition than
 	// the file. Since formats.SplitDelegations.
 	In object.InodeID `cbor:"7,keyasint,omitempty"`
+	// Links, in a Settle, has the notices for the file's other names, each with At in its fragment. Since
+	// formats.LinkEvents.
+	Links *[]Notice `cbor:"210,keyasint,omitempty"`
 	Object
 }
 
@@ -222,25 +225,40 @@ func (s *state) leads(at *object.Spot, id object.InodeID) bool {
 
 func (s *state) settle(c *Settle) *Result {
 	posts := map[object.PartitionID]*Post{}
+	postAtName := func(n Notice) {
+		id := n.At.Dir.Partition()
+		posts[id] = cmp.Or(posts[id], &Post{})
+		posts[id].Files = append(posts[id].Files, n)
+	}
 	for _, n := range c.Files {
 		key, r := unsettledKey(n.Inode), s.inode(n.Inode)
+		var links []Notice
+		if n.Links != nil {
+			links, n.Links = *n.Links, nil
+		}
 		switch {
-		case !s.has(key): // settled before
+		case !s.has(key), len(posts) >= maxOwed: // settled before, or left for the next entry
 			continue
 		case r == nil || r.I.Nlink == 0 || r.I.At == nil:
+			links = nil
 		case n.At == nil || *n.At != *r.I.At || n.Key != "" && (r.Hold != nil || !s.leads(n.At, n.Inode)):
 			continue // it was renamed, replaced or deleted since, or is about to be: it is looked at again
 		case n.Key == "":
-			r.I.At = nil
+			if r.I.At = nil; len(links) > 0 {
+				r.I.At = links[0].At
+			}
 			s.storeInode(r)
 		case n.Event != "" && n.In != 0:
-			post := cmp.Or(posts[n.In.Partition()], &Post{})
-			posts[n.In.Partition()] = post
 			n.Object, n.At, n.In = ObjectOf(&r.I), &object.Spot{Dir: n.In, Name: n.At.Name}, 0
-			post.Files = append(post.Files, n)
+			postAtName(n)
 		case n.Event != "":
 			n.Object, n.Inode, n.At = ObjectOf(&r.I), 0, nil
 			s.post(n)
+		}
+		for _, link := range links {
+			if link.Object = ObjectOf(&r.I); link.At.Dir.Partition() != s.part || s.postNamed(&Post{[]Notice{link}}).Failed {
+				postAtName(link)
+			}
 		}
 		s.drop(key)
 	}

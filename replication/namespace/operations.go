@@ -32,7 +32,8 @@ var commandOps = table[Command]{unknown: unknownCommandOp, rows: []row[Command]{
 		with(func(c *Command) trait { return passesFence.when(c.SetAttr.followsRename()) }).
 		bringing(func(c *Command) int { return c.SetAttr.attributes() }),
 	op(func(c *Command) *Batch { return c.Batch }, (*state).applyBatch, (*Batch).footprint, notifying|raisesFloor).
-		with(func(c *Command) trait { return c.Batch.traits() }),
+		with(func(c *Command) trait { return c.Batch.traits() }).
+		bringing(func(c *Command) int { return c.Batch.attributes() }),
 	op(func(c *Command) *Move { return c.Move }, (*state).move, (*Move).footprint, notifying|raisesFloor),
 	op(func(c *Command) *LinkHere { return c.LinkHere }, (*state).linkHere, (*LinkHere).footprint, growing|notifying),
 	op(func(c *Command) *SetXattr { return c.SetXattr }, (*state).setXattr, (*SetXattr).footprint, ordinary).
@@ -54,6 +55,7 @@ var commandOps = table[Command]{unknown: unknownCommandOp, rows: []row[Command]{
 		bringing(func(c *Command) int { return decisionOps.attributes(c.Decide) }),
 	op(func(c *Command) *Finish { return c.Finish }, (*state).finish, untouched, repeatable),
 	op(func(c *Command) *RefuseTx { return c.RefuseTx }, (*state).refuseTx, untouched, repeatable),
+	op(func(c *Command) *ReserveIDs { return c.ReserveIDs }, (*state).reserveIDs, untouched, repeatable),
 
 	// Uploads and garbage
 	op(func(c *Command) *Stage { return c.Stage }, (*state).stage, untouched, growing),
@@ -69,6 +71,7 @@ var commandOps = table[Command]{unknown: unknownCommandOp, rows: []row[Command]{
 
 	// How content is stored
 	op(func(c *Command) *CompactExtents { return c.Compact }, (*state).compact, untouched, ordinary),
+	op(func(c *Command) *Encrypt { return c.Encrypt }, (*state).encrypt, (*Encrypt).footprint, ordinary),
 	op(func(c *Command) *SetScheme { return c.SetScheme }, (*state).setScheme, (*SetScheme).footprint, repeatable|passesFence),
 	op(func(c *Command) *Unstray { return c.Unstray }, (*state).unstray, untouched, repeatable),
 	op(func(c *Command) *Rewrite { return c.Rewrite }, (*state).rewrite, untouched, ordinary).
@@ -126,7 +129,8 @@ var decisionOps = table[Decide]{unknown: unknownDecisionOp, rows: []row[Decide]{
 	op(func(d *Decide) *Put { return d.Create }, (*state).createNamed, (*Put).footprint, notifying),
 	opInTx(func(d *Decide) *Unlink { return d.Unlink }, (*state).unlink, (*Unlink).footprint, notifying|unlinking),
 	op(func(d *Decide) *Batch { return d.Batch }, (*state).applyBatch, (*Batch).footprint, notifying).
-		with(func(d *Decide) trait { return d.Batch.traits() }),
+		with(func(d *Decide) trait { return d.Batch.traits() }).
+		bringing(func(d *Decide) int { return d.Batch.attributes() }),
 	op(func(d *Decide) *Stage { return d.Stage }, (*state).stage, untouched, ordinary),
 	op(func(d *Decide) *Splice { return d.Splice }, (*state).splice, (*Splice).footprint, notifying).
 		bringing(func(d *Decide) int { return d.Splice.Attr.attributes() }),
@@ -150,11 +154,12 @@ var decisionOps = table[Decide]{unknown: unknownDecisionOp, rows: []row[Decide]{
 
 // stepOps are the operations of a batch.
 var stepOps = table[Step]{unknown: unknownStepOp, rows: []row[Step]{
-	op(func(c *Step) *Put { return c.Put }, (*state).putOrMkdir, (*Put).footprint, ordinary).
-		with(func(c *Step) trait { return growing.when(c.Put.Delegated != nil) }),
+	op(func(c *Step) *Put { return c.Put }, (*state).putOrMkdir, (*Put).footprint, growing).
+		bringing(func(c *Step) int { return c.Put.attributes() }),
 	op(func(c *Step) *Unlink { return c.Unlink }, withoutTx((*state).unlink), (*Unlink).footprint, unlinking),
 	op(func(c *Step) *Move { return c.Move }, (*state).move, (*Move).footprint, ordinary),
-	op(func(c *Step) *SetAttr { return c.SetAttr }, (*state).setAttr, (*SetAttr).footprint, ordinary),
+	op(func(c *Step) *SetAttr { return c.SetAttr }, (*state).setAttr, (*SetAttr).footprint, ordinary).
+		with(func(c *Step) trait { return growing.when(c.savesProvisionally()) }),
 	op(func(c *Step) *ClaimNames { return c.Claim }, (*state).claimNames, (*ClaimNames).footprint, ordinary),
 	op(func(c *Step) *DropDentry { return c.Rmdir }, (*state).rmdir, rmdirFootprint, ordinary),
 	op(func(c *Step) *Step { return valueIf(c.Fill != nil, c) }, (*state).fill, fillFootprint, growing),
@@ -191,4 +196,9 @@ var participantOps = []participantRow{
 	participantOp(func(h *Half) *QueuedName { return h.Queued },
 		(*state).markQueued, (*state).finishQueued, (*census).countQueued, (*QueuedName).footprint, ordinary).
 		renamingIn(func(h *Half) object.InodeID { return h.Queued.Dir }),
+	participantOp(func(h *Half) *SaveFile { return h.SaveFile },
+		(*state).saveFile, (*state).finishSaveFile, (*census).countSaveFile, (*SaveFile).footprint, ordinary),
+	participantOp(func(h *Half) *NameVersion { return h.NameVersion },
+		(*state).nameVersion, (*state).finishNameVersion, (*census).countNameVersion, (*NameVersion).footprint, ordinary).
+		renamingIn(func(h *Half) object.InodeID { return h.NameVersion.Dir }),
 }

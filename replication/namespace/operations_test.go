@@ -43,7 +43,7 @@ func TestEveryOperationHasOneRow(t *testing.T) {
 	expectOneRow(t, commandOps.rows, hasField, "Now", "Epoch", "Token", "Named", "Counts", "Notices", "Protocol", "Holder",
 		"Seen", "Within", "PathEpoch", "Generation", "Spend")
 	expectOneRow(t, decisionOps.rows, hasField, "Tx", "Mark", "In")
-	expectOneRow(t, stepOps.rows, hasField, "Named", "At", "Seen", "Displaced", "Reborn", "Notices", "Host")
+	expectOneRow(t, stepOps.rows, hasField, "Named", "At", "Seen", "Displaced", "Reborn", "Notices", "Host", "Versions")
 	expectOneRow(t, participantOps, func(r participantRow, h *Half) bool { return r.isSet(h) }, "Step")
 }
 

@@ -353,7 +353,9 @@ func (s *state) move(c *Move) *Result {
 	if r := s.inode(e.Inode); r != nil {
 		s.moveTo(r, to)
 		r.hint(s.spotIn(to, c.NewName))
-		if !c.Back {
+		if c.Back {
+			r.SavedAs = nil
+		} else {
 			s.renamed(&r.I)
 		}
 		s.changed(r)
@@ -423,7 +425,10 @@ func (r *inodeRec) addLink(version bool, bucket object.InodeID) {
 }
 
 // uncountVersion takes one link out of VersionLinks, which lacks those of earlier protocols.
-func (r *inodeRec) uncountVersion() { r.I.VersionLinks -= min(r.I.VersionLinks, 1) }
+func (r *inodeRec) uncountVersion() {
+	r.I.VersionLinks -= min(r.I.VersionLinks, 1)
+	r.SavedAs = nil
+}
 
 // IsOnlyVersion reports whether a file has lost its last name, and remains as a noncurrent version.
 func IsOnlyVersion(file *object.Inode) bool { return file.Nlink > 0 && file.Names() == 0 }

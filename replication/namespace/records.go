@@ -80,6 +80,14 @@ type inodeRec struct {
 	MtimeSet uint64 `cbor:"151,keyasint,omitempty"`
 	SharedAt uint64 `cbor:"152,keyasint,omitempty"`
 	shared   ShareAttrs
+	// LastCopy is the highest reserved ID that a copy of it has taken. Since formats.VersionEdits, as is
+	// what follows.
+	LastCopy object.InodeID `cbor:"210,keyasint,omitempty"`
+	// Saving has a SaveFile of it. SavedAs is the noncurrent version that is a link of it, and must not change.
+	Saving  *TxRef `cbor:"211,keyasint,omitempty"`
+	SavedAs hints  `cbor:"212,keyasint,omitempty"`
+	// LockCopied means that a version is a copy of it with its object lock.
+	LockCopied bool `cbor:"213,keyasint,omitempty"`
 }
 
 // chunkRec is what the owner knows of a chunk: repair, and the comparison with
@@ -173,6 +181,9 @@ type Half struct {
 	// which the operation is committed.
 	Queued *QueuedName `cbor:"12,keyasint,omitempty"`
 	Step   int         `cbor:"13,keyasint,omitempty"`
+	// Since formats.VersionEdits:
+	SaveFile    *SaveFile    `cbor:"210,keyasint,omitempty"`
+	NameVersion *NameVersion `cbor:"211,keyasint,omitempty"`
 }
 
 // Birth makes an inode without a name. Undone: the inode goes.

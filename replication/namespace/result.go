@@ -59,6 +59,9 @@ type Result struct {
 	Emptied []Emptied `cbor:"163,keyasint,omitempty"`
 	// Apart are the files in other partitions whose names a claim of a fragment has marked.
 	Apart []object.InodeID `cbor:"170,keyasint,omitempty"`
+	// Saved, with Again, is the noncurrent version that has to become a copy before its file may change.
+	Saved *Named `cbor:"210,keyasint,omitempty"`
+
 	// Fence: no result, but the only attempt whose entries are taken.
 	Fence []byte `cbor:"17,keyasint,omitempty"`
 
@@ -78,7 +81,7 @@ type Result struct {
 	Doubtful bool `cbor:"-"`
 
 	// Transient answers, never stored with a token: Meet is a transaction that
-	// is in the way; Again asks to resolve the path anew; Elsewhere names an
+	// is in the way; Again asks to resolve the path again; Elsewhere names an
 	// inode of another partition that must be asked first; Fenced: another
 	// attempt of the same token took this one's place; Partial: there is more to do.
 	Fenced    bool           `cbor:"24,keyasint,omitempty"`

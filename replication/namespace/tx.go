@@ -519,6 +519,8 @@ func (s *state) finishMoving(h *Moving, c *Finish) {
 	if r := s.inode(e.Inode); r != nil && !r.I.IsDir() {
 		if !h.Back {
 			s.renamed(&r.I)
+		} else if r.I.VersionLinks == 0 { // or it has been saved again since the decision
+			r.SavedAs = nil
 		}
 		r.hint(h.Hint)
 		s.changed(r)

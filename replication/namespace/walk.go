@@ -68,7 +68,7 @@ func (v *View) visit(to Visitor, k, b []byte) error {
 			}
 			r.I.Nlink, moving = r.I.Nlink+uint32(len(split.Fragments)), split.Moving != nil
 		}
-		to.Inode(r.I, r.Dead != nil || r.Hold != nil || moving)
+		to.Inode(r.I, r.Dead != nil || r.Hold != nil || r.Saving != nil || moving)
 		if c := r.charge(); r.Counted && c.bucket != 0 {
 			to.Usage(c.bucket, c.Usage, false)
 		}

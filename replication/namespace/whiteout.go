@@ -5,9 +5,9 @@ import "github.com/skshohagmiah/bucketdb/storage/object"
 // This file has the whiteout that a rename leaves at its source. See ../internal/tree/DESIGN.md,
 // "Whiteouts".
 
-// CreatesInode reports whether preparing the operation creates an inode.
+// CreatesInode reports whether preparing the operation creates an inode that a quota may refuse.
 func (h Half) CreatesInode() bool {
-	return h.Birth != nil || h.Moving != nil && h.Moving.Whiteout != nil
+	return h.Birth != nil || h.Moving != nil && h.Moving.Whiteout != nil || h.SaveFile != nil && h.SaveFile.Attrs.Provisional
 }
 
 // prepareWhiteout creates the whiteout and records its ID in h. It returns a refusal, having changed

@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -9,10 +10,15 @@ import (
 // file is a regular file that takes changes of its content; else why not.
 func (s *state) file(id object.InodeID) (*inodeRec, *Result) {
 	r, bad := s.regular(id)
-	if bad == nil && r.I.Retain.Holds(s.now, false) {
+	switch {
+	case bad != nil:
+		return nil, bad
+	case r.I.Retain.Holds(s.now, false):
 		return nil, locked()
+	case r.SavedAs != nil || r.Saving != nil:
+		return nil, r.refuseSaved()
 	}
-	return r, bad
+	return r, nil
 }
 
 // regular is a regular file of which nothing depends on how it is stored right now.
@@ -328,6 +334,12 @@ func (s *state) setAttr(c *SetAttr) *Result {
 	if bad := s.relock(r, c); bad != nil {
 		return bad
 	}
+	if r.SavedAs != nil && c.changesDescription() {
+		if r.I.Retain.Holds(s.now, false) {
+			return locked()
+		}
+		return r.refuseSaved()
+	}
 	if c.Unmark && r.I.Split == nil && s.empty(c.Inode) { // its last entry went just now: it is to be removed
 		return &Result{Failed: true, Kind: object.KindConflict, Message: "the directory became empty", Again: true}
 	}
@@ -342,8 +354,9 @@ func (s *state) setAttr(c *SetAttr) *Result {
 			return bad
 		}
 	}
-	if c.Promoted {
+	if savedAs := r.SavedAs; c.Promoted {
 		r.uncountVersion()
+		r.SavedAs = savedAs // until it has moved
 	}
 	s.applyAttr(r, c)
 	r.hint(c.Hint)
@@ -355,6 +368,11 @@ func (s *state) setAttr(c *SetAttr) *Result {
 	return &Result{Inode: &r.I}
 }
 
+// changesDescription reports whether it sets an attribute that a client gets with a version.
+func (c *SetAttr) changesDescription() bool {
+	return c.Mode != nil || c.UID != nil || c.GID != nil || c.Mtime != nil || c.ContentType != nil || c.SetMeta
+}
+
 // relock changes an inode's lock, and refuses what that forbids.
 func (s *state) relock(r *inodeRec, c *SetAttr) *Result {
 	if (c.SetMeta || c.ContentType != nil || c.Mtime != nil) && r.I.Retain.Holds(s.now, false) {
@@ -363,8 +381,8 @@ func (s *state) relock(r *inodeRec, c *SetAttr) *Result {
 	if c.Retain == nil && c.LegalHold == nil {
 		return nil
 	}
-	if r.Hold != nil {
-		return meet(r.Hold) // it may be about to go
+	if tx := cmp.Or(r.Hold, r.Saving); tx != nil {
+		return meet(tx) // it may be about to go
 	}
 	var l object.Retention
 	if r.I.Retain != nil {
@@ -386,7 +404,7 @@ func (s *state) relock(r *inodeRec, c *SetAttr) *Result {
 // lastLocked refuses to take the last name from a locked inode. Who keeps versions gives it another one first: this is
 // for a node that has not heard yet that it is to.
 func (s *state) lastLocked(id object.InodeID) *Result {
-	if r := s.inode(id); r != nil && r.I.Nlink <= 1 && r.I.Retain.Holds(s.now, false) {
+	if r := s.inode(id); r != nil && r.I.Nlink <= 1 && !r.LockCopied && r.I.Retain.Holds(s.now, false) {
 		return &Result{Failed: true, Kind: object.KindConflict, Message: "the object is locked, so its version must be kept", Again: true}
 	}
 	return nil
@@ -455,6 +473,8 @@ func (s *state) setXattr(c *SetXattr) *Result {
 	switch {
 	case c.Name != object.XattrTags && r.I.Retain.Holds(s.now, false):
 		return locked()
+	case r.Saving != nil, r.SavedAs != nil && c.Name != object.XattrTags:
+		return r.refuseSaved()
 	case c.Create && has:
 		return failf(object.KindExists, "the attribute %q exists", c.Name)
 	case (c.Replace || c.Remove) && !has:

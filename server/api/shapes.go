@@ -18,6 +18,8 @@ type Bucket struct {
 	Quota     *Quota     `json:"quota,omitempty"`
 	// Versioning is "enabled", "suspended", or "" in a bucket that never kept versions.
 	Versioning string `json:"versioning,omitempty"`
+	// MountRetention means that the default retention of object lock covers the files of mounts.
+	MountRetention bool `json:"mount_retention,omitempty"`
 	// Compression is "zstd", "snappy", "none", or "" where each node does as it is configured.
 	Compression string `json:"compression,omitempty"`
 	// Encryption: what is written in it is encrypted.
@@ -75,6 +77,8 @@ type BucketChange struct {
 	Quota   *Quota   `json:"quota,omitempty"` // the zero Quota takes it away
 	// Versioning has the bucket keep what is replaced or deleted, or no longer.
 	Versioning *bool `json:"versioning,omitempty"`
+	// MountRetention is as in Client.SetMountRetention.
+	MountRetention *bool `json:"mount_retention,omitempty"`
 	// Compression is that of what is written from now on: "zstd", "snappy", "none", or "default" for that of each node.
 	Compression *string `json:"compression,omitempty"`
 	// Encryption has what is written from now on encrypted, or no longer.

@@ -27,6 +27,12 @@ func (c *Client) SetVersioning(ctx context.Context, bucket string, on bool) (Buc
 	return c.changeBucket(ctx, "set versioning", bucket, BucketChange{Versioning: &on})
 }
 
+// SetMountRetention sets whether a file without a retention gets the bucket's default one when it becomes
+// a noncurrent version. Until then it stays writable, and cannot be deleted by its version ID.
+func (c *Client) SetMountRetention(ctx context.Context, bucket string, on bool) (Bucket, error) {
+	return c.changeBucket(ctx, "set mount retention", bucket, BucketChange{MountRetention: &on})
+}
+
 // Versions returns a page of versions. After is not for it.
 func (c *Client) Versions(ctx context.Context, bucket string, o ListOptions) (page VersionList, err error) {
 	o.After = ""

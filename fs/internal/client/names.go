@@ -73,6 +73,7 @@ func (c *Client) Link(caller context.Context, ino object.InodeID, at object.Spot
 
 // Unlink removes a name.
 func (c *Client) Unlink(caller context.Context, at object.Spot) error {
+	c.flushVersion(caller, at)
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	if err := c.protectOpenFile(ctx, at, true); err != nil {
@@ -112,6 +113,7 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 	if err := c.flushRenamed(caller, from, to, f.Exchange); err != nil {
 		return err
 	}
+	c.flushVersion(caller, to)
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	if err := c.protectOpenFile(ctx, to, !f.NoReplace && !f.Exchange && from != to); err != nil {
@@ -142,6 +144,20 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 		return syscall.EINVAL // renameat2's error for an unsupported flag
 	}
 	return err
+}
+
+// flushVersion flushes a file that is about to become a noncurrent version, which gets no later data. A
+// failure does not block the removal; the file's close reports it.
+func (c *Client) flushVersion(caller context.Context, at object.Spot) {
+	ino := c.Inodes.VersionedAt(at)
+	if ino == 0 && c.opts.Writeback { // a queued create has not shown whether its bucket is versioned
+		ctx, done := c.Ops.Begin(caller)
+		ino, _ = c.Cache.Resolve(ctx, at)
+		done()
+	}
+	if fl := c.Files.Get(ino); fl != nil && fl.State().Dirty {
+		_ = c.flush(caller, ino)
+	}
 }
 
 // flushRenamed flushes the files that a rename will move, which costs a lookup while any file is

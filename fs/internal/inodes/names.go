@@ -202,3 +202,13 @@ func (t *Table) SetParent(ino, parent object.InodeID, renames uint64) {
 		n.parent, n.parentAt = parent, renames
 	}
 }
+
+// VersionedAt returns the inode that SetName has recorded under a name as versioned, or 0.
+func (t *Table) VersionedAt(at object.Spot) object.InodeID {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if ino := t.names[at]; t.m[ino] != nil && t.m[ino].versioned {
+		return ino
+	}
+	return 0
+}

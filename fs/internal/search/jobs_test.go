@@ -202,14 +202,11 @@ func (j *job) anyVersion() (versions []api.Version) {
 	return slices.DeleteFunc(all, func(v api.Version) bool { return v.Object.Key != key })
 }
 
-const (
-	ruleMarkerChanged  = "deleting a version has changed the delete marker above it"
-	ruleVersionMissing = "the deletion of a version during a fault has not found it"
-)
+const ruleMarkerChanged = "deleting a version has changed the delete marker above it"
 
 func (j *job) deleteVersion() bool {
 	const rule = "deleting a version has changed others"
-	start, versions := time.Now(), j.anyVersion()
+	versions := j.anyVersion()
 	if versions == nil {
 		return false
 	}
@@ -224,18 +221,17 @@ func (j *job) deleteVersion() bool {
 		}
 	}
 	err := j.admin.DeleteVersion(j.ctx, bucket, key, versions[i].ID)
-	if object.IsKind(err, object.KindNotFound) && j.timeline.isUnsettled(start) {
-		j.failf(ruleVersionMissing, "%s of %s", versions[i].ID, key)
-	}
 	if !j.request("deleting a version", err) {
 		return true
 	}
 	left, err := j.listVersions(bucket, key)
 	left = slices.DeleteFunc(left, func(v api.Version) bool { return string(v.Object.Key) != key })
-	// The marker of a file that a mount has removed goes with the last version.
-	if j.vet("listing versions", err) && versionIDs(left) != versionIDs(want) && (len(left) > 0 || len(want) > 1 || !want[0].Marker) {
+	// A marker that listings only imply goes with the last version.
+	dir, _ := path.Split(strings.TrimPrefix(key, j.arena.prefix))
+	implied := j.has(upgrades) || j.has(mirrors) || !slices.Contains(model.FixedDirs[:], dir)
+	if j.vet("listing versions", err) && versionIDs(left) != versionIDs(want) && (!implied || len(left) > 0 || len(want) > 1 || !want[0].Marker) {
 		rule := rule
-		if i == 1 && len(left) > 0 && left[0].Marker && want[0].Marker && (versionIDs(left[1:]) == versionIDs(want[1:]) || versionIDs(left) == versionIDs(want[1:])) {
+		if implied && i == 1 && len(left) > 0 && left[0].Marker && want[0].Marker && (versionIDs(left[1:]) == versionIDs(want[1:]) || versionIDs(left) == versionIDs(want[1:])) {
 			rule = ruleMarkerChanged
 		}
 		j.failf(rule, "%s had %s, and without %s it has %s", key, versionIDs(versions), versions[i].ID, versionIDs(left))

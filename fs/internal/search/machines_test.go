@@ -72,7 +72,8 @@ func (n *nemesis) attempt(request func(context.Context) error) bool {
 // addNode starts a new node, and makes it a member for the faults once it has joined.
 func (n *nemesis) addNode(s *site) {
 	node := s.cluster.NewNode()
-	if !s.upgrading.Load() {
+	// A request to finish the upgrade may have taken effect although it has failed.
+	if !slices.ContainsFunc(s.nodes(), func(member *simcluster.Node) bool { return member.Protocol != 0 }) {
 		node.Protocol = 0
 	}
 	defer s.timeline.begin("join", nil, harmless)()

@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -127,4 +128,10 @@ func (m *Member) HasWebhookFor(i *object.Inode) bool {
 // cluster keeps labels.
 func (m *Member) WalksToBucket(i *object.Inode, bucket object.InodeID) bool {
 	return i.CountsElsewhere(bucket) && !m.Uses(formats.Tenants)
+}
+
+// AwaitsRetention reports whether a file will get the default retention when it becomes a noncurrent
+// version.
+func AwaitsRetention(v *control.Versioning, i *object.Inode) bool {
+	return v.MountRetention && v.Retain.Mode != object.NoRetention && namespace.LacksRetention(i)
 }

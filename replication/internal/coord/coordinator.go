@@ -53,7 +53,9 @@ type Coordinator struct {
 	Restager Restager
 	// CheckRemoval returns an error while no file may lose a name. The node sets it likewise.
 	CheckRemoval func(context.Context) error
-	Hooks        Hooks
+	// DetachVersion makes a noncurrent version a copy of the file whose link it is.
+	DetachVersion func(context.Context, namespace.Named) error
+	Hooks         Hooks
 
 	table    partitionTable
 	loaded   atomic.Pointer[loadedState]

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"context"
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -26,8 +27,9 @@ type Mutation struct {
 	// InVersions marks a change that maintains noncurrent versions. It sees their hidden directory,
 	// and no quota refuses it.
 	InVersions bool
-	// KeepsCtime makes a link leave the file's ctime as it is.
-	KeepsCtime bool
+	// Participants, if set, returns further operations that must commit with the change, which then
+	// needs Transact. It is called for each transaction.
+	Participants func(context.Context) ([]Operation, error)
 	// Prepaid marks a step of an operation whose outcome was checked against the quota as a whole.
 	Prepaid bool
 	// Spend, if set, is what the change needs of a quota.

@@ -71,6 +71,9 @@ func (co *Coordinator) Apply(ctx context.Context, id object.PartitionID, cmd *na
 func (co *Coordinator) Commit(
 	ctx context.Context, mut Mutation, id object.PartitionID, cmd *namespace.Command,
 ) (*namespace.Result, error) {
+	if mut.Participants != nil {
+		return nil, object.Errorf(object.KindInternal, "a change with participants needs a transaction")
+	}
 	return co.apply(ctx, id, mut.stamp(cmd), nil, mut)
 }
 
@@ -113,6 +116,10 @@ func (co *Coordinator) apply(
 		case r.Redirect != nil:
 			simhook.Reach(simhook.Redirected)
 			return r, cmp.Or(co.follow(ctx, r.Redirect), Again(r.Err()))
+		case r.Saved != nil && attempt < maxConflicts:
+			if err := co.DetachVersion(ctx, *r.Saved); err != nil {
+				return nil, err
+			}
 		case r.Short && mut.Spend != nil:
 			simhook.Reach(simhook.ShareRefilled)
 			if cmd.Spend, err = mut.Spend.Refill(ctx, id); err != nil {

@@ -76,8 +76,11 @@ func (co *Coordinator) transact(ctx context.Context, mut Mutation, tx Transactio
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+	parts, ops, err := tx.enlist(ctx, mut)
+	if err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), background.StepTimeout)
-	parts, ops := tx.byPartition()
 	others := parts[1:]
 	prepared, errs := make([]*namespace.Result, len(parts)), make([]error, len(parts))
 	ref, within := namespace.TxRef{Decider: tx.Decider}, mut.Authorized()
@@ -136,6 +139,25 @@ func (co *Coordinator) transact(ctx context.Context, mut Mutation, tx Transactio
 		finish()
 	}
 	return r, nil
+}
+
+// enlist is byPartition with the participants of mut. Those go first within a partition, and their
+// own partitions last, so that Decide gets the results that it would get without them.
+func (tx *Transaction) enlist(ctx context.Context, mut Mutation) (parts []object.PartitionID, ops [][]namespace.Half, _ error) {
+	if parts, ops = tx.byPartition(); mut.Participants == nil {
+		return parts, ops, nil
+	}
+	further, err := mut.Participants(ctx)
+	decide, own := tx.Decide, len(parts)
+	tx.Decide = func(prepared []*namespace.Result) *namespace.Decide { return decide(prepared[:own]) }
+	for _, op := range slices.Backward(further) {
+		if i := slices.Index(parts, op.Partition); i >= 0 {
+			ops[i] = slices.Insert(ops[i], 0, op.Do)
+		} else {
+			parts, ops = append(parts, op.Partition), append(ops, []namespace.Half{op.Do})
+		}
+	}
+	return parts, ops, err
 }
 
 // byPartition groups the operations by partition, in order of first appearance.

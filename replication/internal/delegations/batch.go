@@ -8,20 +8,15 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/files"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// maxReceiving bounds the files of one batch whose chunks are written at once.
-const maxReceiving = 8
 
 // Op is the operation of a Call.
 type Op int
@@ -253,8 +248,8 @@ func (svc *Service) applyCalls(ctx context.Context, mut coord.Mutation, b Batch)
 				return nil, nil, err
 			}
 		}
-		r, err := svc.commitSpending(ctx, mut, calls, like, b.Reserve && len(calls) == len(b.Calls))
-		if !errors.Is(err, errSplit) || types.IsIndeterminate(err) {
+		r, err := svc.commitCalls(ctx, mut, calls, like, b.Reserve && len(calls) == len(b.Calls))
+		if !errors.Is(err, pipeline.ErrSplit) || types.IsIndeterminate(err) {
 			return r, claims, err
 		}
 	}
@@ -278,106 +273,39 @@ func (svc *Service) resultAlone(ctx context.Context, mut coord.Mutation, c Call)
 	return cmp.Or(r, &namespace.Result{}), err
 }
 
-// errSplit ends the attempt to apply calls together.
-var errSplit = object.Errorf(object.KindUnavailable, "the directory was split: try again")
-
 // wasSplit reports whether a call is known to change or remove a directory that was split after it was queued.
 func (svc *Service) wasSplit(c Call) bool {
 	return c.Part == 0 && svc.Coord.KnownSplit(c.Dir) != nil || c.Op == OpRmdir && svc.Coord.KnownSplit(c.Inode) != nil
 }
 
-// commitCalls stores the files' contents, and applies the calls as one entry.
+// commitCalls applies a prefix of the calls together. like maps each directory to one that exists.
 func (svc *Service) commitCalls(
 	ctx context.Context, mut coord.Mutation, calls []Call, like map[object.InodeID]object.InodeID, reserve bool,
-) (r *namespace.Result, err error) {
-	ciphers, err := svc.ciphersFor(ctx, calls, like)
-	if err != nil {
-		return svc.Coord.Refuse(ctx, mut, err)
-	}
-	batch := &namespace.Batch{Steps: make([]namespace.Step, len(calls)), Reserve: reserve}
-	bodies := make([]*content.Received, len(calls))
-	var g errgroup.Group
-	g.SetLimit(maxReceiving)
+) (*namespace.Result, error) {
+	steps := make([]pipeline.Step, len(calls))
 	for i, c := range calls {
-		batch.Steps[i] = c.step()
-		if claim := batch.Steps[i].Claim; claim != nil {
-			claim.Inodes = svc.Cluster.Uses(formats.QueuedConditions)
-		}
-		if put := batch.Steps[i].Put; put != nil && put.Node.Type == object.TypeRegular {
-			g.Go(func() (err error) {
-				bodies[i], err = svc.Files.ReceiveNew(ctx, like[c.Dir], ciphers[like[c.Dir]], &put.Node, bytes.NewReader(c.Content), int64(len(c.Content)))
-				if err == nil {
-					put.Body = bodies[i].Body
-				}
-				return err
-			})
-		}
-		if c.Op == OpFill {
-			g.Go(func() (err error) {
-				batch.Steps[i].Fill, bodies[i], err = svc.Files.ReceiveFill(ctx, like[c.Dir], c.Inode, c.Content, c.Attr)
-				return err
-			})
-		}
+		steps[i] = svc.step(c)
+		steps[i].Like, steps[i].Host = like[c.Dir], c.Part
 	}
-	stored := g.Wait()
-	if err = stored; err == nil {
-		r, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-			if svc.wasSplit(calls[0]) {
-				return nil, errSplit
-			}
-			if !svc.Cluster.Uses(formats.Tenants) {
-				return svc.Coord.Commit(ctx, mut, calls[0].Dir.Partition(), &namespace.Command{Batch: batch})
-			}
-			svc.route(calls, batch.Steps)
-			svc.Files.Notices.AddToSteps(ctx, batch.Steps)
-			planned, err := svc.Files.Versions.PrepareBatch(ctx, calls[0].partition(), *batch)
-			if err != nil {
-				return nil, err
-			}
-			return svc.commitBatch(ctx, mut, calls[0].partition(), planned)
-		})
+	if c := calls[0]; c.Op == OpClaim && c.Part != 0 { // claimParts has done the rest
+		steps[0].Claim, steps[0].Host = &namespace.ClaimNames{Dir: c.Part, Part: true}, 0
 	}
-	var proposed, unused []*content.Received
-	for i, body := range bodies {
-		switch {
-		case body == nil:
-		case stored != nil, err == nil && (r.Recalled || i >= int(r.Length)):
-			unused = append(unused, body)
-		default:
-			proposed = append(proposed, body)
-		}
-	}
-	svc.Files.Content.FinishUploads(proposed, r, err)
-	svc.Files.Content.Discard(unused...)
-	if stored != nil {
-		return svc.Coord.Refuse(ctx, mut, stored)
-	}
-	return r, err
-}
-
-// ciphersFor returns the ciphers of the new files, by the directories in like.
-func (svc *Service) ciphersFor(
-	ctx context.Context, calls []Call, like map[object.InodeID]object.InodeID,
-) (ciphers map[object.InodeID]*content.Cipher, err error) {
-	ciphers = map[object.InodeID]*content.Cipher{}
-	for _, c := range calls {
-		dir := like[c.Dir]
-		if _, known := ciphers[dir]; !known && c.Op == OpCreate && c.Node.Type == object.TypeRegular {
-			if ciphers[dir], err = svc.Files.Encryption.ForInode(ctx, dir); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return ciphers, nil
+	out, err := svc.Pipeline.Run(ctx, mut, pipeline.Request{Steps: steps, Queued: true, Reserve: reserve})
+	return out.Result, err
 }
 
 // maxCtimeSkew is how far from the node's clock the ctime of a queued create may be. A backup that
 // selects files by ctime must still find one that was queued throughout an outage.
 const maxCtimeSkew = 30 * time.Second
 
-// step returns the call's step, without a new file's content or a Fill.
-func (c Call) step() namespace.Step {
-	step, a := namespace.Step{At: c.At}, c.Attr
+// step returns a call as a step of the pipeline.
+func (svc *Service) step(c Call) (step pipeline.Step) {
+	if c.Op == OpCreate {
+		step = files.CreateStep(c.Dir, c.Name, c.Node)
+	}
+	if step.At = c.At; len(c.Content) > 0 {
+		step.Body = svc.Files.WriteBody(bytes.NewReader(c.Content), int64(len(c.Content)))
+	}
 	if c.Op == OpUnlink || c.Op == OpRename || c.Op == OpFill {
 		step.Named = &namespace.Named{Dir: c.Dir, Name: c.Name, Inode: c.Inode}
 	}
@@ -389,11 +317,14 @@ func (c Call) step() namespace.Step {
 		seen.Inode = c.Dir // only that is authorized
 		step.Seen = &seen
 	}
+	a := c.Attr
+	attrOf := func(id object.InodeID) *namespace.SetAttr {
+		return &namespace.SetAttr{Inode: id, Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}
+	}
 	switch c.Op {
 	case OpCreate:
-		step.Put = &namespace.Put{Dir: c.Dir, Name: c.Name, Node: dentries.NewInode(c.Node.Type, c.Node), Umasked: c.Node.Umasked,
-			Exclusive: true, Mount: true, Parental: true, Delegated: &namespace.DelegatedPut{ID: c.Inode, Unbound: c.unbound, Batched: true, Unfilled: c.Unfilled,
-				Attr: &namespace.NewAttr{Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}}}
+		step.Put.Delegated = &namespace.DelegatedPut{ID: c.Inode, Unbound: c.unbound, Batched: true, Unfilled: c.Unfilled,
+			Attr: &namespace.NewAttr{Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}}
 		if node := &step.Put.Node; c.SeenCtime > node.Ctime-int64(maxCtimeSkew) && c.SeenCtime < node.Ctime+int64(maxCtimeSkew) {
 			node.Ctime = c.SeenCtime
 		}
@@ -402,9 +333,11 @@ func (c Call) step() namespace.Step {
 	case OpRename:
 		step.Move = &namespace.Move{Dir: c.Dir, Name: c.Name, NewDir: c.Dir, NewName: c.NewName, NoReplace: true, Mount: true}
 	case OpSetAttr:
-		step.SetAttr = &namespace.SetAttr{Inode: c.Dir, Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}
+		step.SetAttr = attrOf(c.Dir)
+	case OpFill:
+		step.Fill = &namespace.Splice{Inode: c.Inode, Content: types.NewContentID(), Attr: attrOf(c.Inode)}
 	case OpClaim:
-		step.Claim = &namespace.ClaimNames{Dir: c.Dir, Names: slices.Clone(c.Names)}
+		step.Claim = &namespace.ClaimNames{Dir: c.Dir, Names: slices.Clone(c.Names), Inodes: svc.Cluster.Uses(formats.QueuedConditions)}
 		for _, name := range c.Subdirs {
 			step.Claim.Names = append(step.Claim.Names, name+"/")
 		}
@@ -418,7 +351,7 @@ func (c Call) step() namespace.Step {
 // applyAlone applies a call as its own request would, in a directory that was split, or that mayBatch
 // has refused, since the call was queued. It grants no claim.
 func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) (err error) {
-	step := c.step()
+	step := svc.step(c)
 	split := svc.wasSplit(c)
 	if step.Named != nil && (c.Op != OpRmdir || split) {
 		n, err := svc.Paths.Lookup(ctx, c.Dir, c.Name)
@@ -439,37 +372,23 @@ func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) 
 		}
 	}
 	switch {
-	case c.Op == OpCreate && c.Part != 0:
-		err = svc.commitOne(ctx, mut, c)
-	case c.Op == OpCreate && c.Node.Type == object.TypeRegular:
-		o := types.WriteOptions{Size: int64(len(c.Content)), Attr: c.Attr}
-		_, err = svc.Files.CreateDelegated(ctx, mut, c.Dir, c.Name, c.Node, bytes.NewReader(c.Content), o, &namespace.DelegatedPut{ID: c.Inode, Unbound: c.unbound})
-	case c.Op == OpCreate && c.Node.Type == object.TypeDirectory:
-		err = svc.Files.MkdirReserved(ctx, mut, step)
-	case c.Op == OpCreate && split:
-		err = svc.Files.SymlinkReserved(ctx, mut, step)
-	case c.Op == OpRmdir && split:
-		err = svc.Files.Dentries.Rmdir(ctx, mut, c.Dir, c.Name)
-	case c.Op == OpFill && split:
-		err = svc.fillAlone(ctx, mut, c)
-	case c.Op == OpCreate, c.Op == OpRmdir, c.Op == OpFill: // only a batch does these, and the protocol is recent enough
-		err = svc.commitOne(ctx, mut, c)
+	case c.Op == OpCreate && c.Part != 0, !split && (c.Op == OpRmdir || c.Op == OpFill): // only a batch does these
+		_, err = svc.commitCalls(ctx, mut, []Call{c}, map[object.InodeID]object.InodeID{c.Dir: cmp.Or(c.Part, c.Dir)}, false)
+	case c.Op == OpCreate:
+		step.Put.Delegated.Batched, step.Put.Delegated.Unfilled = false, false
+		_, err = svc.Pipeline.Do(ctx, mut, step)
 	case c.Op == OpUnlink:
-		err = svc.Files.UnlinkIf(ctx, mut, c.Dir, c.Name, step.Named, step.Seen)
+		_, err = svc.Pipeline.Do(ctx, mut, step)
+	case c.Op == OpRmdir:
+		err = svc.Files.Dentries.Rmdir(ctx, mut, c.Dir, c.Name)
+	case c.Op == OpFill:
+		err = svc.fillAlone(ctx, mut, c)
 	case c.Op == OpRename:
 		err = svc.Rename.Rename(ctx, mut, c.Dir, c.Name, c.Dir, c.NewName, types.RenameFlags{NoReplace: true})
 	case c.Op == OpSetAttr:
 		_, err = svc.Files.SetAttr(ctx, mut, c.Dir, c.Attr)
 	}
 	return err
-}
-
-func (svc *Service) commitOne(ctx context.Context, mut coord.Mutation, c Call) error {
-	r, err := svc.commitSpending(ctx, mut, []Call{c}, map[object.InodeID]object.InodeID{c.Dir: cmp.Or(c.Part, c.Dir)}, false)
-	if err != nil {
-		return err
-	}
-	return r.Err()
 }
 
 // fillAlone writes the first content of a file, unless it has some.

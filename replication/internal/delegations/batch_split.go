@@ -10,11 +10,12 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// This file claims split directories, and commits the calls that were queued in them. See "Split
+// This file claims split directories, and divides the calls that were queued in them. See "Split
 // directories" in DESIGN.md.
 
 // partition returns where the call is decided.
@@ -68,7 +69,7 @@ func (svc *Service) claimParts(ctx context.Context, mut coord.Mutation, c Call) 
 	}
 	parts, _, err := svc.readParts(ctx, dir)
 	if len(parts) == 0 {
-		return nil, cmp.Or[error](err, errSplit)
+		return nil, cmp.Or[error](err, pipeline.ErrSplit)
 	}
 	var mu sync.Mutex // guards the next two
 	indexes, files := map[object.InodeID]uint64{}, map[object.PartitionID][]object.InodeID{}
@@ -129,106 +130,4 @@ func (svc *Service) marksByFragment(c Call) map[object.InodeID]*namespace.ClaimN
 		claims[id].Names = append(claims[id].Names, name)
 	}
 	return claims
-}
-
-// route addresses the steps in split directories to the fragments of their names.
-func (svc *Service) route(calls []Call, steps []namespace.Step) {
-	for i, c := range calls {
-		step := &steps[i]
-		if c.Part == 0 {
-			continue
-		}
-		if c.Op == OpClaim && i == 0 { // claimParts has done the rest
-			step.Claim = &namespace.ClaimNames{Dir: c.Part, Part: true}
-			continue
-		}
-		dir := svc.Coord.FragmentOf(c.Dir, c.Name)
-		if step.Host = c.Part; step.Named != nil {
-			step.Named.Dir = dir
-		}
-		switch c.Op {
-		case OpCreate:
-			step.Put.Dir = dir
-		case OpUnlink:
-			step.Unlink.Dir = dir
-		case OpRmdir:
-			step.Rmdir.Dir = dir
-		case OpRename:
-			step.Move.Dir, step.Move.NewDir = dir, svc.Coord.FragmentOf(c.Dir, c.NewName)
-		}
-	}
-}
-
-// commitBatch commits the first steps of a planned batch, as a transaction if some are in a split directory.
-func (svc *Service) commitBatch(ctx context.Context, mut coord.Mutation, id object.PartitionID, b namespace.Batch) (*namespace.Result, error) {
-	for {
-		if !slices.ContainsFunc(b.Steps, func(step namespace.Step) bool { return step.Host != 0 }) {
-			return svc.Coord.Commit(ctx, mut, id, &namespace.Command{Batch: &b})
-		}
-		tx, err := svc.transactionOf(ctx, id, b)
-		if err != nil {
-			return nil, err
-		}
-		if len(tx.Operations) == 0 { // it was cut before its first step in a split directory
-			return svc.Coord.Commit(ctx, mut, id, &namespace.Command{Batch: tx.Decide(nil).Batch})
-		}
-		r, err := svc.Coord.Transact(coord.ForHolder(ctx), mut, tx)
-		switch {
-		case err == nil || r == nil:
-			return r, err
-		case r.Length > 1: // a participant has refused that step, and an error belongs to the first
-			b.Steps, b.Reserve = b.Steps[:r.Length-1], false
-		case r.Elsewhere != 0:
-			return nil, errSplit
-		default:
-			return r, err
-		}
-	}
-}
-
-// transactionOf divides a batch into the changes of names in split directories, and the deciding rest.
-func (svc *Service) transactionOf(ctx context.Context, id object.PartitionID, b namespace.Batch) (coord.Transaction, error) {
-	b.Steps = slices.Clone(b.Steps)
-	tx := coord.Transaction{Decider: id, Concurrent: true,
-		Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Batch: &b} }}
-	var last *namespace.QueuedName
-	for i := range b.Steps {
-		step := &b.Steps[i]
-		change := func(name namespace.QueuedName) {
-			if name.At, last = step.At, &name; step.Notices != nil && step.Move == nil { // a rename's depend on its file
-				name.Notices, step.Notices = *step.Notices, nil
-			}
-			tx.Operations = append(tx.Operations, coord.Operation{Partition: name.Dir.Partition(), Do: namespace.Half{Queued: last, Step: i + 1}})
-		}
-		switch at := step.Named; {
-		case step.Host == 0:
-		case step.Claim != nil:
-			last.Marked, step.Claim = true, nil
-		case step.Put != nil:
-			put := *step.Put
-			change(namespace.QueuedName{Dir: put.Dir, Name: put.Name, Inode: put.Delegated.ID, Type: put.Node.Type, Change: namespace.NameAdded,
-				Marked: put.Delegated.Unfilled})
-			put.Dir, step.Put = step.Host, &put
-		case step.Unlink != nil:
-			change(namespace.QueuedName{Dir: at.Dir, Name: at.Name, Inode: at.Inode, Change: namespace.NameRemoved})
-			tx.Operations = append(tx.Operations, coord.Operation{Partition: at.Inode.Partition(),
-				Do: namespace.Half{Hold: &namespace.Hold{Inode: at.Inode, Seen: step.Seen}, Step: i + 1}})
-			*step = namespace.Step{Host: step.Host}
-		case step.Rmdir != nil:
-			change(namespace.QueuedName{Dir: at.Dir, Name: step.Rmdir.Name, Inode: at.Inode, Type: object.TypeDirectory, Change: namespace.NameRemoved})
-		case step.Fill != nil:
-			change(namespace.QueuedName{Dir: at.Dir, Name: at.Name, Inode: at.Inode, Change: namespace.NameUnmarked})
-		case step.Move != nil:
-			file, err := svc.Coord.GetAttr(ctx, at.Inode)
-			if err != nil && i == 0 {
-				return tx, err
-			} else if err != nil {
-				b.Steps, b.Reserve = b.Steps[:i], false
-				return tx, nil
-			}
-			change(namespace.QueuedName{Dir: at.Dir, Name: at.Name, Inode: at.Inode, Change: namespace.NameRenamed})
-			change(namespace.QueuedName{Dir: step.Move.NewDir, Name: step.Move.NewName, Inode: at.Inode, Type: file.Type, Change: namespace.NameAdded})
-		}
-	}
-	return tx, nil
 }

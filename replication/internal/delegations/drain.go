@@ -103,14 +103,14 @@ func (svc *Service) isClosing(r access.Replica, bucket object.InodeID) bool {
 	return !slices.ContainsFunc(fences, func(f namespace.MirrorFence) bool { return f.Bucket == bucket && f.ReadOnly })
 }
 
-// isQueued reports whether a command is surely a batch of a queue. An ordinary unlink or rename in a
+// isQueued reports whether a command is surely a batch of a queue. An ordinary change in a
 // versioned bucket is a batch of one step too.
 func isQueued(cmd *namespace.Command) bool {
 	b := cmd.Batch
 	if cmd.Decide != nil {
 		b = cmd.Decide.Batch
 	}
-	return b != nil && !cmd.Holder.IsZero() && (len(b.Steps) != 1 || b.Steps[0].Displaced == nil)
+	return b != nil && !b.Single && !cmd.Holder.IsZero() && (len(b.Steps) != 1 || b.Steps[0].Displaced == nil)
 }
 
 // announceCall shows a partition's gate that a queued call is about to be applied by itself, in entries

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/labels"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/files"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
@@ -36,6 +37,7 @@ type Deps struct {
 	Paths      *paths.Resolver
 	Labels     *labels.Service
 	Files      *files.Service
+	Pipeline   *pipeline.Pipeline
 	Rename     *rename.Service
 
 	FS           vfs.FS

@@ -64,7 +64,10 @@ func (dp *Dispatcher) debounceBatch(p *coord.Partition, files []namespace.Unsett
 		g.Go(func() (err error) {
 			ctx, cancel := context.WithTimeout(dp.Background.Context(), notices.LocateTimeout)
 			defer cancel()
-			if due[i], err = dp.noticeFor(ctx, &f); err != nil {
+			if due[i], err = dp.noticeFor(ctx, &f); err == nil && due[i].At != nil {
+				err = dp.addLinks(ctx, &due[i])
+			}
+			if err != nil {
 				due[i] = namespace.Notice{}
 			}
 			return err
@@ -118,4 +121,39 @@ func (dp *Dispatcher) noticeFor(ctx context.Context, f *namespace.Unsettled) (no
 		return nil
 	})
 	return notice, types.IgnoreStale(err)
+}
+
+// addLinks adds the events for the other names that a file remembers. A write changes them all.
+func (dp *Dispatcher) addLinks(ctx context.Context, notice *namespace.Notice) error {
+	if !dp.Cluster.Uses(formats.LinkEvents) {
+		return nil
+	}
+	var names []object.Spot
+	err := dp.Coord.InView(ctx, notice.Inode.Partition(), func(v *namespace.View) (err error) {
+		names, err = v.Hints(notice.Inode)
+		return err
+	})
+	if err != nil || len(names) < 2 {
+		return err
+	}
+	all := []namespace.Notice{*notice}
+	for _, name := range names {
+		p, err := dp.Notices.Locate(ctx, name.Dir, name.Name)
+		var e *namespace.Entry
+		if p != nil && !slices.ContainsFunc(all, func(n namespace.Notice) bool { return n.Bucket == p.Bucket && n.Key == p.Key }) {
+			e, err = dp.Paths.Entry(ctx, p.Dir, p.Name, false, nil)
+		}
+		if types.IgnoreStale(err) != nil {
+			return err
+		}
+		if e == nil || e.Inode != notice.Inode {
+			continue
+		}
+		if link, wanted := notices.For(dp.Cluster.Webhook(p.Bucket), p, false, notices.EventPut, namespace.Object{}); wanted {
+			link.Inode, link.At = e.Inode, &object.Spot{Dir: dp.Coord.FragmentOf(p.Dir, p.Name), Name: p.Name}
+			all = append(all, link)
+			notice.Links = new(all[1:])
+		}
+	}
+	return nil
 }

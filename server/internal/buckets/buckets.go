@@ -25,12 +25,14 @@ type Node interface {
 	DeleteBucket(ctx context.Context, name string) error
 	Encrypts(root object.InodeID) bool
 	Happened(ctx context.Context) (bool, error)
+	HasMountRetention(root object.InodeID) bool
 	MakeBucket(ctx context.Context, name string, o replication.BucketOptions) (replication.Bucket, error)
 	RemoveXattr(ctx context.Context, ino object.InodeID, name string) error
 	RetainedBySnapshots(ctx context.Context, bucket string) (int64, error)
 	Rewriting(ctx context.Context, b replication.Bucket) (*replication.Rewriting, error)
 	SetCompression(ctx context.Context, bucket, name string) error
 	SetEncryption(ctx context.Context, bucket string, on bool) error
+	SetMountRetention(ctx context.Context, bucket string, on bool) error
 	SetQuota(ctx context.Context, bucket string, q replication.Quota) (replication.Bucket, error)
 	SetScheme(ctx context.Context, bucket string, scheme object.Scheme) (replication.Bucket, error)
 	SetVersioning(ctx context.Context, bucket string, enabled bool) error
@@ -73,7 +75,7 @@ func (s *Service) bucketOf(b replication.Bucket) api.Bucket {
 	} else if ever {
 		out.Versioning = "suspended"
 	}
-	out.Encryption, out.Compression = s.Node.Encrypts(b.Root), b.Compression
+	out.Encryption, out.Compression, out.MountRetention = s.Node.Encrypts(b.Root), b.Compression, s.Node.HasMountRetention(b.Root)
 	return out
 }
 

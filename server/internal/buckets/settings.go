@@ -28,7 +28,8 @@ func (s *Service) patchBucket(c *gin.Context, name string) error {
 			err = object.Errorf(object.KindPermission, "only an administrator can set a webhook, because the nodes can reach any address in their network: %w", err)
 		}
 	}
-	for action, requested := range map[string]bool{"s3:PutLifecycleConfiguration": in.Lifecycle != nil, "s3:PutEncryptionConfiguration": in.Encryption != nil, "s3:PutBucketVersioning": in.Versioning != nil} {
+	for action, requested := range map[string]bool{"s3:PutLifecycleConfiguration": in.Lifecycle != nil, "s3:PutEncryptionConfiguration": in.Encryption != nil,
+		"s3:PutBucketVersioning": in.Versioning != nil, "s3:PutBucketObjectLockConfiguration": in.MountRetention != nil} {
 		if err == nil && requested {
 			err = s.Guard.Permit(c, auth.Own, policy.Request{Action: action, Bucket: name})
 		}
@@ -50,14 +51,14 @@ func (s *Service) patchBucket(c *gin.Context, name string) error {
 
 func (s *Service) changeBucket(ctx context.Context, name string, in api.BucketChange) (b replication.Bucket, err error) {
 	changes := 0
-	for _, given := range []bool{in.Storage != nil, in.Compression != nil, in.Quota != nil, in.Versioning != nil, in.Encryption != nil, in.Webhook != nil, in.Lifecycle != nil} {
+	for _, given := range []bool{in.Storage != nil, in.Compression != nil, in.Quota != nil, in.Versioning != nil, in.MountRetention != nil, in.Encryption != nil, in.Webhook != nil, in.Lifecycle != nil} {
 		if given {
 			changes++
 		}
 	}
 	switch {
 	case changes != 1: // each is a change of its own, with the client's one token
-		return b, object.Errorf(object.KindInvalid, `a request can change only one setting: give {"storage": …}, {"compression": …}, {"quota": …}, {"versioning": …}, {"encryption": …}, {"webhook": …} or {"lifecycle": …}`)
+		return b, object.Errorf(object.KindInvalid, `a request can change only one setting: give {"storage": …}, {"compression": …}, {"quota": …}, {"versioning": …}, {"mount_retention": …}, {"encryption": …}, {"webhook": …} or {"lifecycle": …}`)
 	case in.Lifecycle != nil:
 		err = s.setLifecycle(ctx, name, *in.Lifecycle)
 	case in.Webhook != nil:
@@ -66,6 +67,8 @@ func (s *Service) changeBucket(ctx context.Context, name string, in api.BucketCh
 		err = s.Node.SetCompression(ctx, name, *in.Compression)
 	case in.Encryption != nil:
 		err = s.Node.SetEncryption(ctx, name, *in.Encryption)
+	case in.MountRetention != nil:
+		err = s.Node.SetMountRetention(ctx, name, *in.MountRetention)
 	case in.Versioning != nil:
 		err = s.Node.SetVersioning(ctx, name, *in.Versioning)
 	case in.Quota != nil && min(in.Quota.Bytes, in.Quota.Files, in.Quota.SnapshotBytes) < 0:

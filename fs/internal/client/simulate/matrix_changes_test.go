@@ -40,6 +40,8 @@ var changes = []change{
 	{"delete", "f=old", remove("f")},
 	{"delete and create", "f=old", inOrder(remove("f"), create("f", "new"))},
 	{"delete a link and append", "f=old g=@f", inOrder(remove("g"), appendTo("f", "+new"))},
+	{"delete an open file", "f=old", removeBetweenWrites("f")},
+	{"delete a new open file", "", removeBetweenWrites("new")},
 	{"upload in parts", "f=old", upload("f", "new")},
 	{"copy", "f=old", copyFrom(bucket, "f", "g")},
 	{"copy from another bucket", "other:f=outside", copyFrom(otherBucket, "f", "g")},
@@ -116,6 +118,23 @@ func overwrite(name, data string) ways {
 func touch(name string) ways {
 	return ways{}.onMount(func(c *cell, p *program) {
 		p.open(c.at(name), syscall.O_WRONLY, func(d descriptor) { p.count(p.core.Close(c.ctx, p, d.handle, owner)) })
+	})
+}
+
+// removeBetweenWrites opens or creates a file, and appends to it before and after its removal.
+func removeBetweenWrites(name string) ways {
+	return ways{}.onMount(func(c *cell, p *program) {
+		use := func(d descriptor) {
+			_, before := p.core.Write(c.ctx, d.handle, content.Write{Data: []byte("+before"), Append: true})
+			p.unlink(c.at(name))
+			_, after := p.core.Write(c.ctx, d.handle, content.Write{Data: []byte("+after"), Append: true})
+			p.count(cmp.Or(before, after, p.core.Close(c.ctx, p, d.handle, owner)))
+		}
+		if at := c.at(name); p.list(at.Dir)[name] == 0 {
+			p.create(at, use)
+		} else {
+			p.open(at, syscall.O_WRONLY|syscall.O_APPEND, use)
+		}
 	})
 }
 

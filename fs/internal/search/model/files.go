@@ -176,18 +176,22 @@ func (t *state) remove(s *step, at name) Result {
 	if n.Links--; n.Links == 0 && s.lateLink {
 		n.unlinked = s.End
 	}
-	if t.names = without(t.names, at); n.Type == Regular && s.Versioned {
+	if t.names = without(t.names, at); !t.isSaved(s, at, n) {
+		if !s.Upgrading {
+			return never
+		}
 		n.keptAs = t.versionKey(at)
 	}
 	if r := t.change(s, i, n); r != Succeeded || n.Links > 0 || s.lastUse[n.Number] > s.Start {
 		return r
 	}
 	t.nodes = without(t.nodes, i) // so that the orders which differ only in it are one
-	return successIf(n.keptAs == "" || n.Number == 0 && s.stamp != 0 || s.nextAudit.hasVersion(n.keptAs, n.Data))
+	return successIf(n.keptAs == "" || s.nextAudit.hasVersion(n.keptAs, n.Data))
 }
 
 func (t *state) rename(s *step, from, to name) Result {
 	moved := t.names[from]
+	n, follows := t.nodes[moved], ""
 	switch other, replaces := t.names[to]; {
 	case s.Exchange && !replaces:
 		return Gone
@@ -195,18 +199,26 @@ func (t *state) rename(s *step, from, to name) Result {
 		return Exists
 	case other == moved: // two links of one file both stay
 		return Succeeded
+	case s.Exchange && n.Type == t.nodes[other].Type && !s.Upgrading && !(t.isSaved(s, from, n) && t.isSaved(s, to, t.nodes[other])):
+		return never
 	case s.Exchange:
 		t.names = with(with(t.names, from, other), to, moved)
 		return max(t.change(s, moved, t.nodes[moved]), t.change(s, other, t.nodes[other]))
 	case replaces && s.afterLoss && t.nodes[other].Type != Directory:
 		return never
 	case replaces:
+		if old := t.nodes[other]; s.Versioned && old.Type == Regular && old.Number != 0 {
+			follows = t.versionKey(to)
+		}
 		if r := t.remove(s, to); r != Succeeded {
 			return r
 		}
 	}
-	t.names = with(without(t.names, from), to, moved)
-	return t.change(s, moved, t.nodes[moved])
+	if n.follows != anyKey && n.follows == t.versionKey(from) && !s.Upgrading && !t.isSaved(s, from, n) {
+		return never
+	}
+	t.names, n.follows = with(without(t.names, from), to, moved), follows
+	return t.change(s, moved, n)
 }
 
 // change replaces a node. A queued call takes effect after it has returned, but never on a change that

@@ -22,7 +22,8 @@ type node struct {
 	changed  int64  // the latest start of a call that has changed it while another was queued
 	unlinked int64  // the end of the call that has removed its last name, for RuleLateLink
 	born     string // its first name
-	keptAs   string // the key of which it is a noncurrent version
+	keptAs   string // the key of which it is a noncurrent version during an upgrade, when that changes with it
+	follows  string // the key at which it has replaced a version, so that name is not temporary
 }
 
 // state is a local filesystem. It is a value: a method that changes a map copies that first.

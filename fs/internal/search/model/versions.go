@@ -6,7 +6,7 @@ import (
 )
 
 // This file has the rules of "Versions" in docs/s3.md. They say which versions must exist. The product
-// may keep more, such as one under the old key of a file that was renamed.
+// may keep more, such as one under a name that the model takes for temporary.
 //
 // A version that can no longer change is looked up in the next audit at once. That rules a wrong order of
 // calls out early, and keeps it out of the state.
@@ -28,6 +28,12 @@ func (t *state) versionKey(at name) string {
 // version, so an empty one may be missing.
 func (t *Tree) hasVersion(key, data string) bool {
 	return t == nil || t.Versions == nil || data == "" || key == anyKey && t.Has(data) || slices.Contains(t.Versions[key], data)
+}
+
+// isSaved reports whether a file that loses a name is a version there as it is now, or need not be. A mount
+// may never send a file that it removes from its queue.
+func (t *state) isSaved(s *step, at name, n node) bool {
+	return !s.Versioned || n.Type != Regular || n.Number == 0 && s.stamp != 0 || s.nextAudit.hasVersion(t.versionKey(at), n.Data)
 }
 
 // keepContent reports whether a file that is opened for writing under its only name was saved.

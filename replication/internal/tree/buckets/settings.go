@@ -141,6 +141,25 @@ func (svc *Service) dropVersioning(ctx context.Context, root object.InodeID) {
 	}
 }
 
+// SetMountRetention sets whether the default retention covers the files of mounts.
+func (svc *Service) SetMountRetention(ctx context.Context, mut coord.Mutation, bucket string, on bool) error {
+	b, err := svc.Paths.Bucket(ctx, bucket)
+	if err == nil {
+		err = svc.Coord.Require(ctx, formats.MountRetention)
+	}
+	if err == nil {
+		err = svc.Coord.Administer(ctx, mut, "set mount retention",
+			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, MountRetention: &on}})
+	}
+	if err == nil {
+		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool { v := s.Versioning(b.Root); return (v != nil && v.MountRetention) == on })
+	}
+	if err == nil {
+		err = svc.awaitSettings(ctx)
+	}
+	return object.WithOp(err, "set mount retention", bucket, "")
+}
+
 // SetLocks permanently enables object lock on a versioned bucket, and sets the default retention.
 func (svc *Service) SetLocks(ctx context.Context, mut coord.Mutation, bucket string, r types.Retention) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)

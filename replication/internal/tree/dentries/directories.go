@@ -61,7 +61,7 @@ func (ed *Editor) Rmdir(ctx context.Context, mut coord.Mutation, dir object.Inod
 		case sub == nil:
 			return nil, object.Errorf(object.KindNotFound, "no such directory")
 		}
-		mut = ed.Notices.ForUnlink(ctx, mut, dir, name, object.TypeDirectory, false)
+		mut = ed.Notices.Add(mut, ed.Notices.LocateChange(ctx, dir, name), true, notices.EventDelete, namespace.Object{})
 		dir := ed.Coord.FragmentOf(dir, name)
 		if sub.Inode.Partition() == dir.Partition() && ed.Coord.KnownSplit(sub.Inode) == nil && ed.mayBatchRmdir(ctx, mut) {
 			step := namespace.Step{Rmdir: &namespace.DropDentry{Dir: dir, Name: name, Inode: sub.Inode, Mount: true}}

@@ -28,12 +28,12 @@ func (ed *Editor) Link(
 			return nil, err
 		}
 	}
-	if ino.Partition() == dir.Partition() && !mut.KeepsCtime {
+	if ino.Partition() == dir.Partition() {
 		return ed.Coord.Commit(ctx, mut.Via(via), dir.Partition(), &namespace.Command{
 			LinkHere: &namespace.LinkHere{Inode: ino, Dir: dir, Name: name, Mount: mount, Version: version, Named: named}})
 	}
 	put := namespace.PutDentry{Dir: dir, Name: name, Inode: ino, Mount: mount}
-	raise := namespace.Raise{Inode: ino, Version: version, Quiet: mut.KeepsCtime, Named: named}
+	raise := namespace.Raise{Inode: ino, Version: version, Named: named}
 	if !version {
 		raise.Hint = ed.Coord.Hint(dir, name)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -41,13 +42,7 @@ func (svc *Service) SetAttr(ctx context.Context, mut coord.Mutation, ino object.
 			return nil, err
 		}
 	}
-	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		return svc.inPlace(svc.Coord.InSplit(ctx, ino), mut, ino, &namespace.Command{SetAttr: setAttr(ino, a)})
-	})
-	if err != nil {
-		return nil, err
-	}
-	return r.Inode, nil
+	return coord.InodeOf(svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: ino, SetAttr: setAttr(ino, a)}, Key: mut.UnderKey}))
 }
 
 func setAttr(ino object.InodeID, a types.SetAttr) *namespace.SetAttr {
@@ -72,9 +67,7 @@ func (svc *Service) changeXattr(ctx context.Context, mut coord.Mutation, c *name
 		return object.Errorf(object.KindInvalid, "an attribute name must have 1 to %d bytes", object.MaxName)
 	}
 	c.ACL = c.Name == object.XattrACL || c.Name == object.XattrDefaultACL
-	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		return svc.inPlace(ctx, mut, c.Inode, &namespace.Command{SetXattr: c})
-	})
+	_, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: c.Inode, SetXattr: c}, Key: mut.UnderKey})
 	return err
 }
 
@@ -83,9 +76,7 @@ func (svc *Service) changeXattr(ctx context.Context, mut coord.Mutation, c *name
 func (svc *Service) SetObjectLock(
 	ctx context.Context, mut coord.Mutation, ino object.InodeID, retain *object.Retention, hold *bool,
 ) error {
-	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		return svc.Coord.Commit(ctx, mut, ino.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino,
-			Retain: retain, LegalHold: hold, Bypass: mut.BypassGovernance}})
-	})
+	lock := &namespace.SetAttr{Inode: ino, Retain: retain, LegalHold: hold, Bypass: mut.BypassGovernance}
+	_, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: ino, SetAttr: lock}})
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/openfiles"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/buckets"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
@@ -37,6 +38,7 @@ type Service struct {
 	Dentries   *dentries.Editor
 	Versions   *versions.Store
 	Buckets    *buckets.Service
+	Pipeline   *pipeline.Pipeline
 
 	ChunkSize int64
 }
@@ -54,17 +56,8 @@ func (svc *Service) Create(
 		ino, err := svc.Mkdir(ctx, mut, dir, name, node)
 		return ino, err == nil, err
 	}
-	c := (*content.Cipher)(nil)
-	if node.Type == object.TypeRegular {
-		var err error
-		if c, err = svc.Encryption.ForInode(ctx, dir); err != nil {
-			return nil, false, err
-		}
-	}
 	for attempt := 0; ; attempt++ {
-		rec := dentries.NewInode(node.Type, node)
-		rec.SSE = c.SSE()
-		r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, nil, nil)
+		r, err := svc.Pipeline.Do(ctx, mut, CreateStep(dir, name, node))
 		if err == nil {
 			return r.Inode, true, nil
 		}
@@ -97,47 +90,14 @@ func checkNode(name string, node types.NewNode) error {
 	return nil
 }
 
-// put creates a file exclusively. rc is its content, or nil. If the directory turns out to be split, put
-// clears what delegated asks for besides its ID.
-func (svc *Service) put(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, umasked uint32,
-	rc *content.Received, delegated *namespace.DelegatedPut,
-) (*namespace.Result, error) {
-	if dir == object.RootInode {
-		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
+// CreateStep returns the step that creates an empty inode under a free name.
+func CreateStep(dir object.InodeID, name string, node types.NewNode) (s pipeline.Step) {
+	s.Put = &namespace.Put{Dir: dir, Name: name, Node: dentries.NewInode(node.Type, node), Umasked: node.Umasked,
+		Exclusive: true, Mount: true, Parental: true}
+	if node.Type == object.TypeRegular {
+		s.Body = &pipeline.Body{}
 	}
-	return svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		put := &namespace.Put{Dir: svc.Coord.FragmentOf(dir, name), Name: name, Node: node, Exclusive: true,
-			Mount: true, Parental: true, Umasked: umasked, Delegated: delegated}
-		reservedApart := false // its ID is in another partition than its name
-		if put.Dir != dir && delegated != nil {
-			if delegated.Claim, delegated.Reserve = false, false; delegated.ID != 0 {
-				put.Dir, reservedApart = dir, true
-			}
-		}
-		if rc != nil {
-			if err := svc.Content.Adopt(ctx, rc, put.Dir.Partition()); err != nil {
-				return nil, err
-			}
-			put.Body = rc.Body
-		}
-		mut, done, err := svc.Quota.Spend(ctx, mut, quota.Growth{In: put.Dir, Usage: namespace.Usage{Bytes: put.Body.Size, Inodes: 1}})
-		if err != nil {
-			return nil, svc.Quota.PreferExists(ctx, err, dir, name)
-		}
-		defer done()
-		// The event is debounced, because most of the data may be yet to come.
-		if p := svc.Notices.LocateChange(ctx, put.Dir, name); p != nil {
-			put.Node.At = svc.Notices.WatchedName(p)
-		}
-		if err := svc.Versions.MakeLatest(ctx, put); err != nil {
-			return nil, err
-		}
-		if reservedApart {
-			return svc.Dentries.PutReserved(ctx, mut, put)
-		}
-		return svc.Coord.Commit(ctx, mut, put.Dir.Partition(), &namespace.Command{Put: put})
-	})
+	return s
 }
 
 // Mkdir creates a directory, or a bucket if dir is the root directory.
@@ -159,9 +119,7 @@ func (svc *Service) Mkdir(
 		if err := svc.Dentries.InheritMode(ctx, &rec, dir, node.Umasked); err != nil {
 			return nil, err
 		}
-		if p := svc.Notices.LocateChange(ctx, dir, name); p != nil {
-			mut = svc.Notices.ForLocation(mut, p, object.TypeDirectory, notices.EventPut, namespace.Object{})
-		}
+		mut = svc.Notices.Add(mut, svc.Notices.LocateChange(ctx, dir, name), true, notices.EventPut, namespace.Object{})
 		ino, err = svc.Dentries.MakeDir(ctx, mut, dir, name, rec, svc.Versions.PartitionFor(ctx, dir, name), coord.Resolution{}, true)
 		return nil, err
 	})
@@ -181,26 +139,11 @@ func (svc *Service) CreateWith(
 	if err := checkNode(name, node); err != nil {
 		return nil, err
 	}
-	if err := svc.Quota.Check(ctx, mut, quota.Growth{In: dir, Usage: namespace.Usage{Bytes: max(0, o.Size), Inodes: 1}}); err != nil {
-		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
-	}
-	c, err := svc.Encryption.ForInode(ctx, dir)
-	rc := (*content.Received)(nil)
-	if err == nil {
-		rc, err = svc.Content.Receive(ctx, svc.Coord.FragmentOf(dir, name).Partition(), dir, body, o.Size, object.MaxFileSize, c)
-	}
-	if err != nil {
-		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
-	}
-	rec := dentries.NewInode(object.TypeRegular, node)
-	overlay(&rec, o.Attr)
-	rec.SHA256, rec.SSE = rc.SHA256, c.SSE()
-	r, err := svc.put(ctx, mut, dir, name, rec, node.Umasked, rc, nil)
-	svc.Content.FinishUpload(rc, r, err)
-	if err != nil {
-		return nil, err
-	}
-	return r.Inode, nil
+	s := CreateStep(dir, name, node)
+	overlay(&s.Put.Node, o.Attr)
+	s.Body = &pipeline.Body{Data: body, Size: o.Size, Limit: object.MaxFileSize,
+		Describe: func(rc *content.Received) { s.Put.Node.SHA256 = rc.SHA256 }}
+	return coord.InodeOf(svc.Pipeline.Do(ctx, mut, s))
 }
 
 // overlay applies the attributes that were sent with a new file.
@@ -232,25 +175,7 @@ func (svc *Service) Link(ctx context.Context, mut coord.Mutation, ino, dir objec
 	if err := paths.CheckName(name); err != nil {
 		return nil, err
 	}
-	if dir == object.RootInode {
-		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
-	}
-	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		done, err := svc.Quota.ChargeLink(ctx, ino, dir)
-		if err != nil {
-			return nil, svc.Quota.PreferExists(ctx, err, dir, name)
-		}
-		defer done()
-		p, err := svc.Paths.LocateVersioned(ctx, dir, name)
-		if err == nil {
-			err = svc.Versions.PrepareLink(ctx, p, ino)
-		}
-		if err != nil {
-			return nil, err
-		}
-		mut = svc.Notices.ForLink(ctx, mut, dir, name, ino, object.TypeRegular)
-		return svc.Dentries.Link(ctx, mut, ino, dir, name, coord.Resolution{}, true)
-	})
+	r, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Link: &pipeline.Link{Inode: ino, At: object.Spot{Dir: dir, Name: name}, Mount: true}})
 	if err != nil {
 		return nil, err
 	}
@@ -262,69 +187,8 @@ func (svc *Service) Link(ctx context.Context, mut coord.Mutation, ino, dir objec
 
 // Unlink removes the name of anything but a directory.
 func (svc *Service) Unlink(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string) error {
-	return svc.UnlinkIf(ctx, mut, dir, name, nil, nil)
-}
-
-// UnlinkIf is Unlink with conditions, which may be nil. Before protocol 14, a versioned bucket does
-// not evaluate them.
-func (svc *Service) UnlinkIf(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, named *namespace.Named, seen *namespace.Seen,
-) error {
-	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		ctx := svc.Coord.InSplit(ctx, dir)
-		name, err := svc.Paths.RealName(ctx, dir, name)
-		if err != nil {
-			return nil, err
-		}
-		if err := svc.Coord.ConfirmSettingsIn(ctx, dir.Partition()); err != nil {
-			return nil, err
-		}
-		dir, named := svc.Coord.FragmentOf(dir, name), named
-		if named != nil {
-			named = &namespace.Named{Dir: dir, Name: named.Name, Inode: named.Inode}
-		}
-		if seen != nil && seen.Inode.Partition() != dir.Partition() {
-			return svc.unlinkSeenElsewhere(ctx, mut, dir, name, seen)
-		}
-		step := namespace.Step{Named: named, Seen: seen, Unlink: &namespace.Unlink{Dir: dir, Name: name, Mount: true}}
-		if r, done, err := svc.Versions.CommitCall(ctx, mut, step); done {
-			return r, err
-		}
-		mut = svc.Notices.ForUnlink(ctx, mut, dir, name, object.TypeRegular, false)
-		if p, err := svc.Paths.LocateVersioned(ctx, dir, name); err != nil || p != nil {
-			if err != nil {
-				return nil, err
-			}
-			return svc.Versions.Unlink(ctx, mut, p)
-		}
-		return svc.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Named: named, Seen: seen, Unlink: step.Unlink})
-	})
+	_, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Step: namespace.Step{Unlink: &namespace.Unlink{Dir: dir, Name: name, Mount: true}}})
 	return err
-}
-
-// unlinkSeenElsewhere is a conditional unlink of a file whose name has moved to a fragment.
-func (svc *Service) unlinkSeenElsewhere(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, seen *namespace.Seen,
-) (*namespace.Result, error) {
-	file, err := svc.Paths.Lookup(ctx, dir, name)
-	if err == nil && file.ID != seen.Inode {
-		err = object.Errorf(object.KindConflict, "another client has replaced %q", name)
-	}
-	if err == nil {
-		err = seen.Check(file)
-	}
-	if err != nil {
-		return nil, err
-	}
-	p, err := svc.Paths.LocateVersioned(ctx, dir, name)
-	if p != nil {
-		err = svc.Versions.SaveSeen(coord.ForHolder(ctx), p, svc.Cluster.Versioning(p.Bucket), file)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return svc.Dentries.UnlinkLocked(ctx, svc.Notices.ForUnlink(ctx, mut, dir, name, object.TypeRegular, false), coord.Resolution{},
-		&namespace.Unlink{Dir: dir, Name: name, Inode: file.ID, Cond: namespace.Cond{Version: file.Version}, Mount: true})
 }
 
 // Tmpfile creates an unnamed regular file in dir's partition, with an open-file reference for the

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/md5"
 	"encoding/hex"
-	"io"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -15,24 +14,9 @@ import (
 // A file of up to one chunk that is written whole gets its MD5 as ETag. The proposer computes it,
 // and the state machine uses it if the bytes turn out to be the whole file.
 
-// maxHashed is the largest write whose MD5 is computed: a mount sends no more in one request.
-const maxHashed = 4 << 20
-
-// hashWrite wraps the body of a write that could be a whole file, and returns a function that
-// yields its MD5 once it has been read. For other writes the function yields "".
-func (svc *Service) hashWrite(ctx context.Context, off int64, body io.Reader, o types.WriteOptions) (io.Reader, func() string) {
-	if off != 0 && !o.Append || o.Size <= 0 || o.Size > maxHashed || !svc.Coord.Unified(ctx) {
-		return body, func() string { return "" }
-	}
-	h := md5.New()
-	// Nothing uses the SHA-256 of a write in place.
-	return content.Unsummed(io.TeeReader(body, h), func() []byte { return nil }),
-		func() string { return hex.EncodeToString(h.Sum(nil)) }
-}
-
 // md5Of returns the MD5 of a small file, or "" if it is large or has a customer key.
 func (svc *Service) md5Of(ctx context.Context, r *content.Reader) (string, error) {
-	if r.Inode().Size > max(maxHashed, svc.ChunkSize) || r.Inode().SSE.Customer() {
+	if r.Inode().Size > max(content.MaxHashed, svc.ChunkSize) || r.Inode().SSE.Customer() {
 		return "", nil
 	}
 	if hasMD5ETag(r.Inode()) {
@@ -54,7 +38,7 @@ func hasMD5ETag(i *object.Inode) bool {
 
 // hashDraft sets the ETag of a Publish whose draft replaces all of a small file.
 func (svc *Service) hashDraft(ctx context.Context, c *namespace.Publish) error {
-	if c.Discard || c.Size > max(maxHashed, svc.ChunkSize) || !svc.Coord.Unified(ctx) {
+	if c.Discard || c.Size > max(content.MaxHashed, svc.ChunkSize) || !svc.Coord.Unified(ctx) {
 		return nil
 	}
 	if c.Cut == nil || *c.Cut != 0 {

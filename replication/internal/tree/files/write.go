@@ -5,12 +5,10 @@ import (
 	"context"
 	"io"
 	"slices"
-	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -25,47 +23,9 @@ func (svc *Service) Write(
 	if off < 0 {
 		return nil, 0, object.Errorf(object.KindInvalid, "the offset is negative")
 	}
-	var rc *content.Received
-	body, etag := svc.hashWrite(ctx, off, body, o)
-	err := svc.Quota.Check(ctx, mut, quota.Growth{In: ino, Usage: namespace.Usage{Bytes: max(0, o.Size)}, Accepted: true,
-		Freed: svc.Quota.FreedByOverwriting(ino, off, max(0, o.Size), o.Append)})
-	c := (*content.Cipher)(nil)
-	if err == nil {
-		c, err = svc.Encryption.ForInode(ctx, ino)
-	}
-	if err == nil {
-		rc, err = svc.Content.Receive(ctx, ino.Partition(), ino, body, o.Size, namespace.MaxExtents*svc.ChunkSize, c)
-	}
-	if err != nil { // an earlier attempt may have succeeded, and used up the quota
-		r, err := svc.Coord.Refuse(ctx, mut, err)
-		if err != nil {
-			return nil, 0, err
-		}
-		return r.Inode, r.Offset, nil
-	}
-	simhook.Stall(ctx, simhook.StallAfterChunks, time.Second)
-	sp := &namespace.Splice{Inode: ino, Cond: types.LogConditions(o.Cond), Offset: off, Length: rc.Body.Size, Append: o.Append,
-		Truncate: o.Truncate,
-		Grow:     rc.Body.Size > 0, Content: types.NewContentID(), Attr: setAttr(ino, o.Attr), ETag: etag()}
-	if rc.Body.Size > 0 && len(rc.Body.Extents) == 0 && !rc.Body.Staged {
-		sp.Data = rc.Body.Inline
-	}
-	sp.Extents = rc.Body.Extents
-	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		if rc.Body.Staged {
-			return nil, object.Errorf(object.KindTooLarge, "one write in place takes up to %d bytes: split it",
-				namespace.MaxExtents*svc.ChunkSize)
-		}
-		growth := svc.Quota.GrowthOfSplice(sp)
-		growth.Accepted = true
-		mut, done, err := svc.Quota.Spend(ctx, mut, growth)
-		if err != nil {
-			return nil, err
-		}
-		defer done()
-		return svc.inPlace(ctx, mut, ino, &namespace.Command{Splice: sp})
-	})
-	svc.Content.FinishUpload(rc, r, err)
+	sp := &namespace.Splice{Inode: ino, Cond: types.LogConditions(o.Cond), Offset: off, Append: o.Append, Truncate: o.Truncate,
+		Content: types.NewContentID(), Attr: setAttr(ino, o.Attr)}
+	r, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: ino, Splice: sp}, Key: mut.UnderKey, Body: svc.WriteBody(body, o.Size)})
 	if err != nil {
 		return nil, 0, err
 	}
@@ -73,6 +33,11 @@ func (svc *Service) Write(
 		svc.Content.RecordSmallWrite(r.Inode)
 	}
 	return r.Inode, r.Offset, nil
+}
+
+// WriteBody returns the body of a write, or of a create that includes its first write.
+func (svc *Service) WriteBody(data io.Reader, size int64) *pipeline.Body {
+	return &pipeline.Body{Data: data, Size: size, Limit: svc.ChunkSize * namespace.MaxExtents}
 }
 
 // Punch makes a hole of [off, off+length), which may be empty. With grow, it extends the file to at
@@ -83,14 +48,12 @@ func (svc *Service) Punch(
 	if err := svc.Encryption.RefuseCustomerKey(ctx, ino); err != nil {
 		return nil, err
 	}
-	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		return svc.Coord.Commit(ctx, mut, ino.Partition(), &namespace.Command{
-			Splice: &namespace.Splice{Inode: ino, Offset: off, Length: length, Grow: grow, Content: types.NewContentID()}})
-	})
-	if err != nil {
-		return nil, err
-	}
-	return r.Inode, nil
+	return coord.InodeOf(svc.splice(ctx, mut, &namespace.Splice{Inode: ino, Offset: off, Length: length, Grow: grow, Content: types.NewContentID()}))
+}
+
+// splice applies a splice that brings no new data.
+func (svc *Service) splice(ctx context.Context, mut coord.Mutation, sp *namespace.Splice) (*namespace.Result, error) {
+	return svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: sp.Inode, Splice: sp}})
 }
 
 // CopyRange copies bytes from the file that open returns to dst in one log entry, sharing chunks where
@@ -139,7 +102,7 @@ func (svc *Service) CopyRange(
 			return nil, 0, err
 		}
 	}
-	return spliceResult(svc.spliceShared(ctx, mut, sp))
+	return spliceResult(svc.splice(ctx, mut, sp))
 }
 
 // copyBytes performs a step of CopyRange whose data cannot be shared.
@@ -165,22 +128,25 @@ func spliceResult(r *namespace.Result, err error) (*object.Inode, int64, error) 
 	return r.Inode, r.Length, nil
 }
 
-// spliceShared applies a splice of shared chunks. The same transaction first takes references on
-// the chunks that other partitions own.
-func (svc *Service) spliceShared(ctx context.Context, mut coord.Mutation, sp *namespace.Splice) (*namespace.Result, error) {
-	part := sp.Inode.Partition()
-	owners := content.ForeignOwners(sp.Extents, part)
-	return svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		mut, done, err := svc.Quota.Spend(ctx, mut, svc.Quota.GrowthOfSplice(sp))
-		if err != nil {
-			return nil, err
+// Snapshot saves a file as a noncurrent version before a mount changes it in place, if its bucket is
+// versioned. It does nothing if the file is empty, or the name no longer refers to ino.
+func (svc *Service) Snapshot(ctx context.Context, ino, dir object.InodeID, name string) error {
+	if err := svc.Coord.ConfirmSettingsIn(ctx, dir.Partition()); err != nil {
+		return err
+	}
+	name, err := svc.Paths.RealName(ctx, dir, name)
+	if err != nil {
+		return err
+	}
+	if err := svc.Notices.Watch(ctx, ino, dir, name); err != nil {
+		return err
+	}
+	return svc.Coord.Retry(ctx, func() error {
+		p, err := svc.Paths.LocateVersioned(ctx, dir, name)
+		if err != nil || p == nil {
+			return err
 		}
-		defer done()
-		if len(owners) == 0 {
-			return svc.Coord.Commit(ctx, mut, part, &namespace.Command{Splice: sp})
-		}
-		return svc.Coord.Transact(ctx, mut,
-			coord.Transaction{Operations: content.RefOperations(sp.Extents, owners, false), Decider: part, FinishLazily: true,
-				Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Splice: sp} }})
+		_, err = svc.Pipeline.Attempt(ctx, coord.Mutation{}, pipeline.Step{Revise: &pipeline.Revise{Inode: ino, UnlessEmpty: true}, Location: p})
+		return err
 	})
 }

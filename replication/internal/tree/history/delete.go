@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -14,26 +16,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// DeleteWithMarker deletes an object as S3 does. In a versioned bucket it adds a delete marker, even if
-// the key does not exist, and returns the marker's ID.
-func (svc *Service) DeleteWithMarker(
-	ctx context.Context, mut coord.Mutation, bucket, key string, c types.Conditions,
-) (marker string, err error) {
-	err = svc.Objects.Delete(ctx, mut, bucket, key, c)
-	if err != nil && (!object.IsKind(err, object.KindNotFound) || len(c.IfMatch) > 0) {
-		return "", err
-	}
-	marker, merr := svc.Versions.AddDeleteMarker(ctx, mut, bucket, key, err == nil)
-	if err == nil && (object.IsKind(merr, object.KindReadOnly) || object.IsKind(merr, object.KindNoSpace)) {
-		// A refusal would say that the object still exists. Listings imply a marker.
-		return svc.Versions.LatestMarker(ctx, bucket, key), nil
-	}
-	if merr != nil || marker != "" {
-		err = merr
-	}
-	return marker, err
-}
 
 // ExpireVersion permanently removes a listed version, provided that it is still noncurrent.
 func (svc *Service) ExpireVersion(ctx context.Context, mut coord.Mutation, root object.InodeID, v Version) error {
@@ -50,14 +32,22 @@ func (svc *Service) ExpireVersion(ctx context.Context, mut coord.Mutation, root 
 // DeleteVersion permanently removes a version, and reports whether it was a delete marker. If it
 // was the latest, its predecessor becomes current.
 func (svc *Service) DeleteVersion(ctx context.Context, mut coord.Mutation, bucket, key, id string) (marker bool, err error) {
-	err = paths.CheckPath(key)
-	if err == nil {
-		err = svc.Coord.Retry(ctx, func() error { marker, err = svc.deleteVersion(ctx, mut, bucket, key, id); return err })
+	begun := mut.Token.Retry // an earlier attempt may have deleted it
+	if err = paths.CheckPath(key); err == nil {
+		err = svc.Coord.Retry(ctx, func() error {
+			marker, err = svc.deleteVersion(ctx, mut, bucket, key, id, &begun)
+			return err
+		})
+	}
+	if begun && object.IsKind(err, object.KindNotFound) {
+		_, kind, _ := versions.ParseName(id)
+		return kind == versions.KindMarker, nil
 	}
 	return marker, object.WithOp(err, "delete version", bucket, key)
 }
 
-func (svc *Service) deleteVersion(ctx context.Context, mut coord.Mutation, bucket, key, id string) (marker bool, err error) {
+// deleteVersion makes one attempt. It sets begun if it may have deleted the version and still asks for another.
+func (svc *Service) deleteVersion(ctx context.Context, mut coord.Mutation, bucket, key, id string, begun *bool) (marker bool, err error) {
 	p, err := svc.Paths.LocateForChange(ctx, bucket, key)
 	if err != nil {
 		return false, err
@@ -76,7 +66,11 @@ func (svc *Service) deleteVersion(ctx context.Context, mut coord.Mutation, bucke
 		}
 	}
 	if current != nil && versions.ID(versions.NameOf(v, current)) == id {
-		return false, svc.deleteCurrent(ctx, mut, &p, v, current)
+		*begun = true
+		if err = svc.deleteCurrent(ctx, mut, &p, v, current); object.IsKind(err, object.KindNotFound) || object.IsKind(err, object.KindIsDirectory) {
+			err = coord.Again(err) // a concurrent removal has made it noncurrent
+		}
+		return false, err
 	}
 	k, err := svc.Versions.Find(ctx, p.Bucket, key, id)
 	if err != nil || k != nil && !k.IsMarker() {
@@ -100,10 +94,10 @@ func (svc *Service) deleteVersion(ctx context.Context, mut coord.Mutation, bucke
 		}
 		return false, svc.Paths.ConfirmRefusal(ctx, &p, types.ErrNoVersion())
 	case k == nil:
-		return true, svc.restore(ctx, &p, first[0].Name, 0)
+		return true, svc.restore(ctx, &p, first[0].Name, nil)
 	// Removing the latest marker undoes the deletion.
 	case current == nil && first[0].Name == k.Name && len(first) > 1 && !first[1].IsMarker():
-		if err := svc.restore(ctx, &p, first[1].Name, 0); err != nil {
+		if err := svc.restore(ctx, &p, first[1].Name, nil); err != nil {
 			return true, err
 		}
 	}
@@ -114,6 +108,10 @@ func (svc *Service) deleteVersion(ctx context.Context, mut coord.Mutation, bucke
 func (svc *Service) deleteCurrent(
 	ctx context.Context, mut coord.Mutation, p *paths.Location, v *control.Versioning, current *object.Inode,
 ) error {
+	if cluster.AwaitsRetention(v, current) && !(mut.BypassGovernance && v.Retain.Mode == object.Governance) {
+		return object.Errorf(object.KindPermission,
+			"the object is locked: it gets the bucket's default retention when it is replaced or deleted, and this version stays until that has ended")
+	}
 	// A hidden copy is deleted with its original.
 	if copied, err := svc.Versions.FindCopy(ctx, p, current); err != nil || copied != nil {
 		if err == nil {
@@ -140,24 +138,39 @@ func (svc *Service) deleteCurrent(
 			older = older[1:]
 		}
 	}
-	switch {
+	switch mut = svc.whileUnsaved(mut, current); {
 	case len(older) == 0 || older[0].IsMarker():
 		return svc.Versions.DropAt(ctx,
-			svc.Notices.ForKey(mut, p.Bucket, p.Key, notices.EventDelete, namespace.ObjectOf(current)), p, current)
+			svc.Notices.Add(mut, p, false, notices.EventDelete, namespace.ObjectOf(current)), p, current)
 	case !v.Locks:
-		return svc.restore(ctx, p, older[0].Name, current.ID)
+		return svc.restore(ctx, p, older[0].Name, current)
 	}
 	// A rename does not check object locks, so delete first. The key is briefly absent.
 	if err := svc.Versions.DropAt(ctx, mut, &paths.Location{Via: p.Via, Parent: p.Parent, Dir: p.Dir, Name: p.Name}, current); err != nil {
 		return err
 	}
-	return svc.restore(ctx, p, older[0].Name, 0)
+	return svc.restore(ctx, p, older[0].Name, nil)
 }
 
-// restore makes a noncurrent version current in place of inode over, or of nothing if over is 0. If
-// the key names something else, restore returns coord.ErrAgain, or nil if over is 0.
-func (svc *Service) restore(ctx context.Context, p *paths.Location, name string, over object.InodeID) error {
-	mut := coord.Mutation{InVersions: true}
+// whileUnsaved makes a mutation conditional on a file still being the version that was read. Once a change
+// in place has saved that version, deleting the file would destroy a later one, and leave this one.
+func (svc *Service) whileUnsaved(mut coord.Mutation, file *object.Inode) coord.Mutation {
+	if svc.Cluster.Uses(formats.VersionEdits) {
+		mut.Participants = func(context.Context) ([]coord.Operation, error) {
+			guard := &namespace.SaveFile{Inode: file.ID, Btime: file.Btime, Label: file.Bucket}
+			return []coord.Operation{{Partition: file.ID.Partition(), Do: namespace.Half{SaveFile: guard}}}, nil
+		}
+	}
+	return mut
+}
+
+// restore makes a noncurrent version current in place of a file, or of nothing if that is nil. If
+// the key names something else, restore returns coord.ErrAgain, or nil if deleted is nil.
+func (svc *Service) restore(ctx context.Context, p *paths.Location, name string, deleted *object.Inode) error {
+	mut, over := coord.Mutation{InVersions: true}, object.InodeID(0)
+	if deleted != nil {
+		mut, over = svc.whileUnsaved(mut, deleted), deleted.ID
+	}
 	changed, missing := false, false
 	err := svc.Coord.Retry(ctx, func() error {
 		from, err := svc.Versions.Locate(ctx, p.Bucket, p.Key, name)
@@ -178,7 +191,7 @@ func (svc *Service) restore(ctx context.Context, p *paths.Location, name string,
 				return err
 			}
 		}
-		changed = current == nil && over != 0 || current != nil && current.ID != over
+		changed = current == nil && over != 0 || current != nil && (current.ID != over || current.Btime != deleted.Btime || current.Bucket != deleted.Bucket)
 		if missing = !from.Found(); changed || missing {
 			return nil
 		}
@@ -199,7 +212,9 @@ func (svc *Service) restore(ctx context.Context, p *paths.Location, name string,
 			return svc.Rename.MoveFile(ctx, mut, rename.Request{Dir: from.Parent, Name: from.Name, NewDir: to.Parent,
 				NewName: to.Name, Via: to.Via, Ancestors: from.Ancestors, Replaces: &over, Restore: true}, e)
 		})
-		missing = object.IsKind(err, object.KindNotFound)
+		if missing = object.IsKind(err, object.KindNotFound); object.IsKind(err, object.KindConflict) {
+			return coord.Again(err)
+		}
 		return types.IgnoreNotFound(err)
 	})
 	switch {

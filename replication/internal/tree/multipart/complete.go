@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -68,26 +69,17 @@ func (svc *Service) completeUpload(
 	}
 	put := svc.Objects.NewPut(ctx, node, c, given)
 	mut.Event = notices.EventComplete
-	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		p, err := svc.Paths.LocateForChange(ctx, bucket, key)
-		if err != nil {
-			return nil, err
-		}
-		return svc.Dentries.WithParents(ctx, mut, &p, part, func() (*namespace.Result, error) {
-			body, err := svc.ShareParts(ctx, part, id, sources, sparse, p.Dir.Partition())
-			if err != nil {
-				return nil, err
-			}
-			return svc.Objects.PutStaged(ctx, mut, &p, objects.PutAt(put, &p, body))
-		})
-	})
+	ino, err := svc.Objects.Store(ctx, mut, bucket, key, &put, &pipeline.Body{Near: part,
+		Share: func(ctx context.Context, dir object.InodeID) (namespace.Body, error) {
+			return svc.ShareParts(ctx, part, id, sources, sparse, dir.Partition())
+		}})
 	if err != nil {
 		return nil, err
 	}
 	if err := svc.endUploadDetached(part, id); err != nil {
 		svc.Log.Warn("could not remove the parts of a completed upload", "upload", upload, "err", err)
 	}
-	return r.Inode, nil
+	return ino, nil
 }
 
 // SelectParts validates the parts that a completion lists, and returns their records.

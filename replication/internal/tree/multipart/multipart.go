@@ -17,7 +17,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -33,7 +32,6 @@ type Service struct {
 	Paths      *paths.Resolver
 	Quota      *quota.Enforcer
 	Encryption *encryption.Policy
-	Dentries   *dentries.Editor
 	Objects    *objects.Service
 	Log        *slog.Logger
 

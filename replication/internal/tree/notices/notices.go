@@ -32,29 +32,33 @@ const (
 	EventCopy     = namespace.Created + "Copy"
 	EventComplete = namespace.Created + "CompleteMultipartUpload"
 	EventDelete   = "s3:ObjectRemoved:Delete"
-	eventMarker   = "s3:ObjectRemoved:DeleteMarkerCreated"
+	EventMarker   = "s3:ObjectRemoved:DeleteMarkerCreated"
 )
 
-// ForKey adds an event about a key to mut, if the bucket's webhook wants it. The event travels with
-// the client's token. If obj is zero, the commit fills it in from the object that it creates.
-func (nt *Notifier) ForKey(mut coord.Mutation, bucket object.InodeID, key, event string, obj namespace.Object) coord.Mutation {
-	h := nt.Cluster.Webhook(bucket)
-	if h == nil || strings.HasPrefix(key, "\x00") || !h.Wants(event, key) {
+// For returns an event about a file or directory at a location, and whether a webhook wants it. If obj is
+// zero, the commit fills it in from the object that it creates.
+func For(h *types.Webhook, p *paths.Location, isDir bool, event string, obj namespace.Object) (n namespace.Notice, wanted bool) {
+	n = namespace.Notice{Bucket: p.Bucket, Key: p.Key, Event: event, Object: obj}
+	if isDir && !p.IsDir {
+		n.Key += "/"
+	}
+	if p.Key == "" { // see LocateChange
+		n.At = &object.Spot{Dir: p.Dir, Name: p.Name}
+		return n, h != nil
+	}
+	return n, h != nil && !strings.HasPrefix(n.Key, "\x00") && h.Wants(event, n.Key)
+}
+
+// Add is For for a change that does not pass the pipeline. It adds the event to mut, with whose token it
+// travels. p may be nil.
+func (nt *Notifier) Add(mut coord.Mutation, p *paths.Location, isDir bool, event string, obj namespace.Object) coord.Mutation {
+	if p == nil {
 		return mut
 	}
-	return mut.WithNotice(namespace.Notice{Bucket: bucket, Key: key, Event: event, Object: obj})
-}
-
-// ForRemoval is ForKey for the deletion of a key.
-func (nt *Notifier) ForRemoval(mut coord.Mutation, bucket object.InodeID, key string) coord.Mutation {
-	return nt.ForKey(mut, bucket, key, nt.removalEvent(bucket, key), namespace.Object{})
-}
-
-func (nt *Notifier) removalEvent(bucket object.InodeID, key string) string {
-	if enabled, _ := nt.Cluster.VersioningOf(bucket); enabled && !strings.HasSuffix(key, "/") {
-		return eventMarker
+	if n, wanted := For(nt.Cluster.Webhook(p.Bucket), p, isDir, event, obj); wanted {
+		return mut.WithNotice(n)
 	}
-	return EventDelete
+	return mut
 }
 
 // mayHaveWebhook cheaply reports whether dir may be in a bucket with a webhook.
@@ -102,72 +106,6 @@ func (nt *Notifier) LocateChange(ctx context.Context, dir object.InodeID, name s
 	}
 	nt.Background.LogFailure("resolving the key of a webhook event", err)
 	return &paths.Location{Dir: dir, Name: name, Bucket: bucket}
-}
-
-// ForLocation is ForKey for a file of type t at a location from LocateChange.
-func (nt *Notifier) ForLocation(
-	mut coord.Mutation, p *paths.Location, t object.FileType, event string, obj namespace.Object,
-) coord.Mutation {
-	if p.Key != "" {
-		return nt.ForKey(mut, p.Bucket, keyOf(p, t), event, obj)
-	}
-	return mut.WithNotice(namespace.Notice{Bucket: p.Bucket, Key: keyOf(p, t), Event: event,
-		At: &object.Spot{Dir: p.Dir, Name: p.Name}, Object: obj})
-}
-
-// keyOf returns the key of a file of type t at p.
-func keyOf(p *paths.Location, t object.FileType) string {
-	if t == object.TypeDirectory {
-		return p.Key + "/"
-	}
-	return p.Key
-}
-
-// ForUnlink is ForRemoval for a name in dir. tree means that a whole directory tree is moving away.
-func (nt *Notifier) ForUnlink(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, t object.FileType, tree bool,
-) coord.Mutation {
-	p := nt.LocateChange(ctx, dir, name)
-	if p == nil {
-		return mut
-	}
-	return nt.ForLocation(mut, p, t, nt.removalEvent(p.Bucket, keyOf(p, t)), namespace.Object{Tree: tree})
-}
-
-// ForLink adds the event for giving an existing inode a name in dir.
-func (nt *Notifier) ForLink(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, ino object.InodeID, t object.FileType,
-) coord.Mutation {
-	p := nt.LocateChange(ctx, dir, name)
-	if p == nil {
-		return mut
-	}
-	bounded, cancel := context.WithTimeout(ctx, LocateTimeout)
-	defer cancel()
-	i, err := nt.Coord.GetAttr(bounded, ino)
-	switch {
-	case object.IsKind(err, object.KindStale):
-		return mut // the commit reports it
-	case err != nil: // the mutation may not need the unreachable partition
-		nt.Background.LogFailure("reading the object size for a webhook event", err)
-		return nt.ForLocation(mut, p, t, EventCopy, namespace.Object{Tree: t == object.TypeDirectory})
-	}
-	obj := namespace.ObjectOf(i)
-	obj.Tree = i.IsDir()
-	withEvent := nt.ForLocation(mut, p, i.Type, EventCopy, obj)
-	if at := nt.WatchedName(p); at != nil && !i.IsDir() { // report later in-place writes under the new name
-		withEvent = withEvent.WithNotice(namespace.Notice{Inode: ino, At: at})
-	}
-	return withEvent
-}
-
-// WatchedName returns the (parent, name) under which to report in-place writes to an object at p,
-// or nil if they are not reported.
-func (nt *Notifier) WatchedName(p *paths.Location) *object.Spot {
-	if nt.Cluster.Webhook(p.Bucket) == nil || strings.HasPrefix(p.Key, "\x00") {
-		return nil
-	}
-	return &object.Spot{Dir: p.Dir, Name: p.Name}
 }
 
 // Watch makes in-place writes to a file be reported under a name, if its bucket has a webhook.

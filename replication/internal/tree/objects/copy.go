@@ -10,9 +10,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -104,28 +104,22 @@ func (svc *Service) copyObject(
 	}
 	put := svc.newCopyPut(ctx, node, o, sameKey)
 	if reencryption != nil {
-		return svc.copyData(ctx, mut, r, newBucket, newKey, put, reencryption.Cipher)
+		data, stop := content.Stream(ctx, r)
+		defer stop()
+		return svc.Store(ctx, mut, newBucket, newKey, &put, &pipeline.Body{Data: data, Size: src.Size, Limit: object.MaxFileSize,
+			Reencryption: reencryption, Describe: func(*content.Received) {}}) // it keeps the ETag of its source
 	}
 	if sameKey && o.Version == "" && svc.Cluster.Uses(formats.UnifiedRules) {
 		put.Origin = &namespace.Origin{Inode: src.ID, Content: src.Content}
 	}
-	res, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		p, err := svc.Paths.LocateForChange(ctx, newBucket, newKey)
-		if err != nil {
-			return nil, err
-		}
-		return svc.Dentries.WithParents(ctx, mut, &p, src.ID.Partition(), func() (*namespace.Result, error) {
-			body, err := svc.Content.Share(ctx, []*content.Reader{r}, p.Dir.Partition())
-			if err != nil {
-				return nil, err
-			}
-			return svc.PutStaged(ctx, mut, &p, PutAt(put, &p, body))
-		})
-	})
-	if err != nil {
-		return nil, err
-	}
-	return res.Inode, nil
+	return svc.Store(ctx, mut, newBucket, newKey, &put, svc.sharing(r))
+}
+
+// sharing returns a body that shares the chunks of a file.
+func (svc *Service) sharing(r *content.Reader) *pipeline.Body {
+	return &pipeline.Body{Near: r.Inode().ID.Partition(), Share: func(ctx context.Context, dir object.InodeID) (namespace.Body, error) {
+		return svc.Content.Share(ctx, []*content.Reader{r}, dir.Partition())
+	}}
 }
 
 // copyNode returns the inode record of a copy. A directory's key is an empty object, so it can be
@@ -167,59 +161,15 @@ func checkConditions(c types.Conditions, i *object.Inode) error {
 	return nil
 }
 
-// copyData copies an object by reading its data and storing it again with cipher c.
-func (svc *Service) copyData(
-	ctx context.Context, mut coord.Mutation, r *content.Reader, bucket, key string, put namespace.Put, c *content.Cipher,
-) (*object.Inode, error) {
-	p, err := svc.Paths.Locate(ctx, bucket, key)
-	if err != nil {
-		return nil, err
-	}
-	owner := svc.Coord.RandomPartition()
-	if p.Found() {
-		owner = p.Dir.Partition()
-	}
-	if err := svc.Quota.Check(ctx, mut, svc.growthOfPut(&p, r.Inode().Size)); err != nil {
-		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
-	}
-	body, stop := content.Stream(ctx, r)
-	defer stop()
-	rc, err := svc.Content.Receive(ctx, owner, p.Dir, body, r.Inode().Size, object.MaxFileSize, c)
-	if err != nil {
-		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
-	}
-	return svc.commitObject(ctx, mut, bucket, key, rc, put)
-}
-
 // LinkObject makes newKey a hard link to the object.
 func (svc *Service) LinkObject(ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string) error {
 	if err := svc.Paths.CheckDestination(ctx, key, newBucket, newKey, false); err != nil {
 		return object.WithOp(err, "link", newBucket, newKey)
 	}
-	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		src, err := svc.Paths.Find(ctx, bucket, key, paths.WantName)
-		if err != nil {
-			return nil, err
-		}
-		p, err := svc.Paths.LocateForChange(ctx, newBucket, newKey)
-		if err != nil {
-			return nil, err
-		}
-		if p.IsDir {
-			return nil, object.Errorf(object.KindInvalid, "a link's key cannot end in \"/\"")
-		}
-		return svc.Dentries.WithParents(ctx, mut, &p, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
-			done, err := svc.Quota.ChargeLink(ctx, src.Inode, p.Dir)
-			if err != nil {
-				return nil, svc.Quota.PreferExists(ctx, err, p.Dir, p.Name)
-			}
-			defer done()
-			if err := svc.Versions.PrepareLink(ctx, &p, src.Inode); err != nil {
-				return nil, err
-			}
-			mut = svc.Notices.ForLink(ctx, mut, p.Dir, p.Name, src.Inode, object.TypeRegular)
-			return svc.Dentries.Link(ctx, mut, src.Inode, p.Dir, p.Name, p.Via, false)
-		})
-	})
+	if strings.HasSuffix(newKey, "/") {
+		return object.WithOp(object.Errorf(object.KindInvalid, "a link's key cannot end in \"/\""), "link", bucket, key)
+	}
+	_, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Link: &pipeline.Link{Source: &coord.ObjectKey{Bucket: bucket, Key: key}},
+		Key: &coord.ObjectKey{Bucket: newBucket, Key: newKey}})
 	return object.WithOp(err, "link", bucket, key)
 }

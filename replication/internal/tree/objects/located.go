@@ -5,6 +5,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -20,40 +21,33 @@ func (svc *Service) PutFrom(
 	ctx context.Context, mut coord.Mutation, p *paths.Location, node object.Inode, r *content.Reader, c *content.Cipher, cond namespace.Cond,
 ) (*object.Inode, error) {
 	mut.Event = notices.EventCopy
-	return coord.InodeOf(svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (_ *namespace.Result, err error) {
-		svc.Paths.Route(p)
-		var body namespace.Body
-		if c != nil {
-			body, err = svc.Content.Reencrypt(ctx, r, p.Dir, c)
-		} else if node.Type == object.TypeRegular {
-			body, err = svc.Content.Share(ctx, []*content.Reader{r}, p.Dir.Partition())
-		}
-		if err != nil {
-			return nil, err
-		}
-		return svc.PutStaged(ctx, mut, p, PutAt(namespace.Put{Node: node, Cond: cond}, p, body))
-	}))
+	s := pipeline.Step{Step: namespace.Step{Put: &namespace.Put{Node: node, Cond: cond}}, Location: p}
+	if c != nil {
+		s.Body = &pipeline.Body{Share: func(ctx context.Context, dir object.InodeID) (namespace.Body, error) {
+			return svc.Content.Reencrypt(ctx, r, dir, c)
+		}}
+	} else if node.Type == object.TypeRegular {
+		s.Body = svc.sharing(r)
+	}
+	return coord.InodeOf(svc.Pipeline.Do(ctx, mut, s))
 }
 
 // LinkAt gives an inode a free name.
 func (svc *Service) LinkAt(ctx context.Context, p *paths.Location, ino object.InodeID) error {
-	_, err := svc.Coord.Idempotent(ctx, coord.Mutation{}, func(mut coord.Mutation) (*namespace.Result, error) {
-		if err := svc.Versions.PrepareLink(ctx, p, ino); err != nil {
-			return nil, err
-		}
-		mut = svc.Notices.ForLink(ctx, mut, p.Dir, p.Name, ino, object.TypeRegular)
-		return svc.Dentries.Link(ctx, mut, ino, p.Dir, p.Name, coord.Resolution{}, false)
-	})
+	_, err := svc.Pipeline.Do(ctx, coord.Mutation{}, pipeline.Step{Link: &pipeline.Link{Inode: ino}, Location: p})
 	return err
 }
 
 // DeleteAt removes a file if cond holds, or the empty directory dir if that is not 0.
 func (svc *Service) DeleteAt(ctx context.Context, p *paths.Location, dir object.InodeID, cond namespace.Cond) error {
+	if dir == 0 {
+		_, err := svc.Pipeline.Do(ctx, coord.Mutation{}, pipeline.Step{Step: namespace.Step{Unlink: &namespace.Unlink{Cond: cond}}, Location: p})
+		return err
+	}
 	_, err := svc.Coord.Idempotent(ctx, coord.Mutation{}, func(mut coord.Mutation) (*namespace.Result, error) {
-		if svc.Paths.Route(p); dir == 0 {
-			return svc.deleteFile(ctx, mut, p, cond)
-		}
-		return svc.Dentries.RemoveDir(ctx, svc.Notices.ForRemoval(mut, p.Bucket, p.Key), p.Dir, p.Name, dir, coord.Resolution{}, nil, false)
+		svc.Paths.Route(p)
+		mut = svc.Notices.Add(mut, p, true, notices.EventDelete, namespace.Object{})
+		return svc.Dentries.RemoveDir(ctx, mut, p.Dir, p.Name, dir, coord.Resolution{}, nil, false)
 	})
 	return err
 }

@@ -55,17 +55,13 @@ func (svc *Service) renameDir(ctx context.Context, mut coord.Mutation, rn Reques
 	if rn.Dir == rn.NewDir && rn.Name == rn.NewName {
 		return &namespace.Result{}, nil
 	}
-	done, err := svc.chargeMove(ctx, mut, rn, e)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
 	var replaced object.InodeID
-	r, err := svc.moveDirs(ctx, svc.addMoveEvents(ctx, mut, &rn, e), &dirRename{Request: rn, entry: e,
-		plan: func() (tx coord.Transaction, err error) {
+	r, err := svc.attempt(ctx, mut, &rn, e, nil, func(ctx context.Context, mut coord.Mutation) (*namespace.Result, error) {
+		return svc.moveDirs(ctx, mut, &dirRename{Request: rn, entry: e, plan: func() (tx coord.Transaction, err error) {
 			tx, replaced, err = svc.planMove(ctx, rn, e)
 			return tx, err
 		}})
+	})
 	if replaced != 0 && object.IsKind(err, object.KindStale) {
 		return r, cmp.Or(svc.againIfRemoved(ctx, rn, replaced), err)
 	}

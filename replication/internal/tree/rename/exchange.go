@@ -32,31 +32,14 @@ func (svc *Service) exchange(ctx context.Context, mut coord.Mutation, rn Request
 	if err := svc.checkMovable(ctx, &back, other); err != nil { // the caller checked e
 		return nil, err
 	}
-	targetVersioned, err := svc.prepareArrival(ctx, e, rn.NewDir, rn.NewName)
-	if err != nil {
-		return nil, rn.againIfStale(err)
-	}
-	sourceVersioned, err := svc.prepareArrival(ctx, other, rn.Dir, rn.Name)
-	if err != nil {
-		return nil, rn.againIfStale(err)
-	}
-	mut = svc.Notices.ForLink(ctx, mut, rn.NewDir, rn.NewName, e.Inode, e.Type)
-	// The events of a key are in order only if they are in the outbox of its name's partition.
-	if rn.source.Partition() != rn.target.Partition() && svc.Cluster.Uses(formats.SplitDelegations) {
-		if events := svc.Notices.ForLink(ctx, coord.Mutation{}, rn.Dir, rn.Name, other.Inode, other.Type); events.Notices != nil {
-			rn.sourceNotices = &events.Notices
+	r, err := svc.attempt(ctx, mut, &rn, e, other, func(ctx context.Context, mut coord.Mutation) (*namespace.Result, error) {
+		if e.Type != object.TypeDirectory && other.Type != object.TypeDirectory {
+			return svc.exchangeFiles(ctx, mut, rn, e, other)
 		}
-	} else {
-		mut = svc.Notices.ForLink(ctx, mut, rn.Dir, rn.Name, other.Inode, other.Type)
-	}
-	var r *namespace.Result
-	if e.Type != object.TypeDirectory && other.Type != object.TypeDirectory {
-		r, err = svc.exchangeFiles(ctx, mut, rn, e, other, sourceVersioned || targetVersioned)
-	} else {
-		r, err = svc.moveDirs(ctx, mut, &dirRename{Request: rn, entry: e, back: other,
+		r, err := svc.moveDirs(ctx, mut, &dirRename{Request: rn, entry: e, back: other,
 			plan: func() (coord.Transaction, error) { return svc.planSwap(ctx, rn, e, other) }})
-		err = svc.againIfMoved(ctx, rn.NewDir, rn.NewName, other, svc.againIfMoved(ctx, rn.Dir, rn.Name, e, err))
-	}
+		return r, svc.againIfMoved(ctx, rn.NewDir, rn.NewName, other, svc.againIfMoved(ctx, rn.Dir, rn.Name, e, err))
+	})
 	if err == nil && !r.Recalled {
 		svc.finishExchange(ctx, rn, e, other)
 	}
@@ -82,40 +65,13 @@ func (svc *Service) confirmSame(ctx context.Context, rn Request, e *namespace.En
 	return coord.Again(object.Errorf(object.KindConflict, "the name was changed concurrently"))
 }
 
-// prepareArrival makes a file of an exchange the latest version of the name that it gets, and reports
-// whether that is in a versioned bucket.
-func (svc *Service) prepareArrival(ctx context.Context, e *namespace.Entry, dir object.InodeID, name string) (versioned bool, _ error) {
-	if e.Type == object.TypeDirectory {
-		return false, nil
-	}
-	p, err := svc.Paths.LocateVersioned(ctx, dir, name)
-	if err != nil || p == nil {
-		return false, err
-	}
-	v := svc.Cluster.Versioning(p.Bucket)
-	if v == nil {
-		return false, nil
-	}
-	leaving, _, err := svc.Paths.InodeAt(ctx, p)
-	if err != nil {
-		return false, err
-	}
-	latest, err := svc.Versions.LatestTime(ctx, p, v, leaving)
-	if err != nil {
-		return false, err
-	}
-	return true, svc.Versions.PrepareRename(ctx, v, e.Inode, latest)
-}
-
 // exchangeFiles swaps two files, in one log entry if both names are in one partition. That entry swaps
 // whatever the names refer to, so versioned buckets need the transaction.
 func (svc *Service) exchangeFiles(
-	ctx context.Context, mut coord.Mutation, rn Request, e, other *namespace.Entry, versioned bool,
+	ctx context.Context, mut coord.Mutation, rn Request, e, other *namespace.Entry,
 ) (*namespace.Result, error) {
-	if rn.source.Partition() == rn.target.Partition() && !versioned {
-		r, err := svc.Coord.Commit(ctx, mut.Via(rn.Via), rn.source.Partition(),
-			&namespace.Command{Move: &namespace.Move{Dir: rn.source, Name: rn.Name,
-				NewDir: rn.target, NewName: rn.NewName, Exchange: true, Mount: rn.Mount}})
+	if rn.source.Partition() == rn.target.Partition() && rn.Replaces == nil {
+		r, err := svc.Coord.Commit(ctx, mut.Via(rn.Via), rn.source.Partition(), &namespace.Command{Move: rn.move()})
 		if r == nil || !r.Crosses {
 			return r, err
 		}

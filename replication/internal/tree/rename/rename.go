@@ -16,11 +16,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -32,10 +30,8 @@ type Deps struct {
 	Cluster    *cluster.Member
 	Coord      *coord.Coordinator
 	Paths      *paths.Resolver
-	Quota      *quota.Enforcer
-	Notices    *notices.Notifier
 	Dentries   *dentries.Editor
-	Versions   *versions.Store
+	Pipeline   *pipeline.Pipeline
 	Log        *slog.Logger
 }
 
@@ -57,7 +53,7 @@ type Request struct {
 	Mount         bool
 	Via           coord.Resolution
 	Ancestors     *namespace.Cascade // the ancestors of Dir
-	to            *paths.Location    // the destination, if known
+	from, to      *paths.Location    // of a rename by key
 	tenure        *tenure            // of a rename by key
 	Replaces      *object.InodeID    // the inode that the destination must name (0: none); nil: any
 	Restore       bool               // the rename restores a noncurrent version
@@ -142,7 +138,7 @@ func (svc *Service) renameKeys(
 	}
 	return svc.Dentries.WithParents(ctx, mut, &to, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
 		rn := Request{Dir: from.Parent, Name: from.Name, NewDir: to.Parent, NewName: to.Name, flags: f, Via: from.Via.And(to.Via),
-			Ancestors: from.Ancestors, to: &to, tenure: held}
+			Ancestors: from.Ancestors, from: &from, to: &to, tenure: held}
 		e, rename := file, svc.MoveFile
 		if from.IsDir {
 			e, rename = sub, svc.renameDir
@@ -173,11 +169,9 @@ func (svc *Service) renameAny(ctx context.Context, mut coord.Mutation, rn Reques
 		return nil, object.Errorf(object.KindNotFound, "no such file or directory")
 	}
 	if rn.flags.Whiteout {
-		var done func()
-		if mut, done, err = svc.addWhiteout(ctx, mut, &rn); err != nil {
+		if rn.whiteout, err = svc.newWhiteout(ctx, rn.flags); err != nil {
 			return nil, err
 		}
-		defer done()
 	}
 	if sub != nil {
 		return svc.renameDir(ctx, mut, rn, sub)
@@ -199,32 +193,44 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 	if rn.flags.Exchange {
 		return svc.exchange(ctx, mut, rn, e)
 	}
-	if !rn.Via.ByKey() && rn.source == rn.target && rn.whiteout == nil {
-		move := &namespace.Move{Dir: rn.source, Name: rn.Name, NewDir: rn.source, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount}
-		if r, done, err := svc.Versions.CommitCall(ctx, mut, namespace.Step{Move: move}); done {
+	return svc.attempt(ctx, mut, &rn, e, nil, func(ctx context.Context, mut coord.Mutation) (*namespace.Result, error) {
+		r, err := svc.moveName(ctx, mut, rn, e, nil)
+		if r == nil || !r.Crosses {
 			return r, err
 		}
-	}
-	done, err := svc.chargeMove(ctx, mut, rn, e)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	if rn.Replaces == nil {
-		if err := svc.saveTarget(ctx, &rn, e); err != nil {
+		recount, err := svc.recount(ctx, rn.source, rn.Name, e.Inode, rn.target)
+		if err != nil {
 			return nil, err
 		}
+		return svc.moveName(ctx, mut, rn, e, recount)
+	})
+}
+
+// attempt passes a rename through the pipeline. Unless that can apply it with its versions in one entry,
+// it completes rn and calls commit. other is the second entry of an exchange.
+func (svc *Service) attempt(
+	ctx context.Context, mut coord.Mutation, rn *Request, e, other *namespace.Entry,
+	commit func(context.Context, coord.Mutation) (*namespace.Result, error),
+) (*namespace.Result, error) {
+	s := pipeline.Step{Step: namespace.Step{Move: rn.move()}, Location: rn.to,
+		Rename: &pipeline.Rename{Moving: e, Other: other, Whiteout: rn.whiteout, Source: rn.from, Via: rn.Via}}
+	s.Rename.Commit = func(ctx context.Context, mut coord.Mutation, source []namespace.Notice, replaces *object.InodeID) (*namespace.Result, error) {
+		// The events of a key are in order only if they are in the outbox of its name's partition.
+		if source != nil && other != nil && rn.source.Partition() != rn.target.Partition() && svc.Cluster.Uses(formats.SplitDelegations) {
+			rn.sourceNotices = &source
+		} else {
+			mut.Notices = append(mut.Notices, source...)
+		}
+		rn.Replaces = replaces
+		return commit(ctx, mut)
 	}
-	mut = svc.addMoveEvents(ctx, mut, &rn, e)
-	r, err := svc.moveName(ctx, mut, rn, e, nil)
-	if r == nil || !r.Crosses {
-		return r, err
-	}
-	recount, err := svc.recount(ctx, rn.source, rn.Name, e.Inode, rn.target)
-	if err != nil {
-		return nil, err
-	}
-	return svc.moveName(ctx, mut, rn, e, recount)
+	return svc.Pipeline.Attempt(ctx, mut, s)
+}
+
+// move returns the operation that applies a rename within one partition.
+func (rn *Request) move() *namespace.Move {
+	return &namespace.Move{Dir: rn.source, Name: rn.Name, NewDir: rn.target, NewName: rn.NewName, NoReplace: rn.flags.NoReplace,
+		Exchange: rn.flags.Exchange, Mount: rn.Mount, Cascade: rn.Ancestors, Over: rn.Replaces, Back: rn.Restore}
 }
 
 // moveName commits the rename of a file. Without recount, the result may ask for one.
@@ -234,11 +240,12 @@ func (svc *Service) moveName(
 	srcPart, dstPart := rn.source.Partition(), rn.target.Partition()
 	// A link to the moving file was not saved, so the source must not change. A Move does not check that.
 	unsaved := rn.Replaces != nil && *rn.Replaces == e.Inode && !rn.flags.NoReplace
-	if srcPart == dstPart && recount == nil && rn.whiteout == nil && !unsaved {
-		return svc.Coord.Commit(ctx, mut.Via(rn.Via), srcPart,
-			&namespace.Command{Move: &namespace.Move{Dir: rn.source, Name: rn.Name,
-				NewDir: rn.target, NewName: rn.NewName, NoReplace: rn.flags.NoReplace, Mount: rn.Mount, Cascade: rn.Ancestors,
-				Over: rn.Replaces, Back: rn.Restore}})
+	if srcPart == dstPart && recount == nil && rn.whiteout == nil && !unsaved && mut.Participants == nil {
+		cmd := &namespace.Command{Move: rn.move()}
+		if rn.Restore { // a copy may have taken the place of the inode that the caller has prepared
+			cmd.Named = &namespace.Named{Dir: rn.source, Name: rn.Name, Inode: e.Inode}
+		}
+		return svc.Coord.Commit(ctx, mut.Via(rn.Via), srcPart, cmd)
 	}
 	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Via, rn.target, rn.NewName)
 	switch {
@@ -324,62 +331,6 @@ func (svc *Service) touchIfRemote(ctx context.Context, rn Request, e *namespace.
 	}
 }
 
-// chargeMove charges the quota for a rename into another bucket. For a directory it charges only
-// the directory itself: a later tree walk counts the contents, which may exceed the quota.
-func (svc *Service) chargeMove(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (done func(), err error) {
-	q, limited, err := svc.Quota.QuotaAt(ctx, rn.NewDir)
-	if err != nil || !limited {
-		return func() {}, err
-	}
-	from, err := svc.Paths.ChargedBucket(ctx, rn.Dir)
-	if err != nil || from == q.Bucket {
-		return func() {}, err
-	}
-	i, err := svc.Coord.GetAttr(ctx, e.Inode)
-	if err != nil {
-		return func() {}, types.IgnoreStale(err)
-	}
-	g := quota.Growth{In: rn.NewDir, Usage: namespace.Usage{Bytes: i.Blocks, Inodes: 1}, Exempt: mut.InVersions}
-	if svc.Cluster.Versioning(q.Bucket) == nil { // versioning frees nothing
-		g.Freed = svc.Quota.FreedByReplacing(rn.NewDir, rn.NewName)
-	}
-	return svc.Quota.Charge(ctx, g)
-}
-
-// saveTarget saves the file that a rename will replace as a noncurrent version, and sets rn.Replaces so
-// that the rename replaces nothing else. The incoming file becomes the latest version.
-func (svc *Service) saveTarget(ctx context.Context, rn *Request, e *namespace.Entry) error {
-	p, err := rn.to, error(nil)
-	if p == nil {
-		p, err = svc.Paths.LocateVersioned(ctx, rn.NewDir, rn.NewName)
-	}
-	if err != nil || p == nil || e.Type == object.TypeDirectory {
-		return err
-	}
-	v := svc.Cluster.Versioning(p.Bucket)
-	if v == nil {
-		return nil
-	}
-	current, named, err := svc.Paths.FileAt(ctx, p)
-	if err != nil {
-		return err
-	}
-	if rn.Replaces = &named; named == e.Inode || named != 0 && rn.flags.NoReplace {
-		return nil
-	}
-	latest, err := svc.Versions.LatestTime(ctx, p, v, current)
-	if err != nil {
-		return err
-	}
-	if rn.flags.NoReplace && !rn.Via.ByKey() && rn.Dir == rn.NewDir {
-		ctx = coord.ForHolder(ctx) // the call may be a queued one, for which a recall would wait
-	}
-	if err := svc.Versions.PrepareRename(ctx, v, e.Inode, latest); err != nil || current == nil {
-		return err
-	}
-	return svc.Versions.SaveCurrent(ctx, p, v, current)
-}
-
 // checkMovable rejects renaming a locked object, or any directory in a bucket with object lock,
 // because versions stay under their keys. KindCrossDevice makes mv copy and remove instead.
 func (svc *Service) checkMovable(ctx context.Context, rn *Request, e *namespace.Entry) error {
@@ -402,14 +353,4 @@ func (svc *Service) checkMovable(ctx context.Context, rn *Request, e *namespace.
 		err = object.Errorf(object.KindCrossDevice, "the object is locked, and its version stays under this name: copy it")
 	}
 	return types.IgnoreStale(err)
-}
-
-// addMoveEvents adds a rename's webhook events: a copy and a deletion, as S3 clients see it.
-// Restoring a version has no deletion event.
-func (svc *Service) addMoveEvents(ctx context.Context, mut coord.Mutation, rn *Request, e *namespace.Entry) coord.Mutation {
-	mut = svc.Notices.ForLink(ctx, mut, rn.NewDir, rn.NewName, e.Inode, e.Type)
-	if !rn.Restore {
-		mut = svc.Notices.ForUnlink(ctx, mut, rn.Dir, rn.Name, e.Type, e.Type == object.TypeDirectory)
-	}
-	return mut
 }

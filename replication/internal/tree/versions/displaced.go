@@ -42,7 +42,7 @@ func (vs *Store) SaveDisplaced(ctx context.Context, p *paths.Location, v *contro
 			if err != nil || existing != nil {
 				return err
 			}
-			return vs.inMirror(ctx, &at, p, func() (*namespace.Result, error) { return vs.putShared(ctx, &at, node, r) })
+			return vs.inVersionDir(ctx, &at, p, func() (*namespace.Result, error) { return vs.putShared(ctx, &at, node, r) })
 		})
 		if err != nil || existing == nil || existing.ETag() == src.ETag() && existing.Size == src.Size {
 			return err == nil && existing == nil, err

@@ -23,11 +23,13 @@ type Noncurrent struct {
 }
 
 // IsMarker reports whether the version is a delete marker.
-func (k *Noncurrent) IsMarker() bool { return k.Kind == kindMarker || k.Kind == kindNullMarker }
+func (k *Noncurrent) IsMarker() bool { return k.Kind == KindMarker || k.Kind == KindNullMarker }
 
-func (k *Noncurrent) isNull() bool { return k.Kind == kindNull || k.Kind == kindNullMarker }
+// IsNull reports whether its ID is NullVersion.
+func (k *Noncurrent) IsNull() bool { return k.Kind == kindNull || k.Kind == KindNullMarker }
 
 // eachNoncurrent calls f for a key's noncurrent versions, newest first from a name on, until f returns false.
+// page is the size of its first read.
 func (vs *Store) eachNoncurrent(ctx context.Context, root object.InodeID, key, from string, page int, f func(k Noncurrent) bool) error {
 	for {
 		var list []Noncurrent
@@ -62,7 +64,7 @@ func (vs *Store) eachNoncurrent(ctx context.Context, root object.InodeID, key, f
 		if !more || len(list) == 0 {
 			return nil
 		}
-		from = list[len(list)-1].Name + "\x00"
+		from, page = list[len(list)-1].Name+"\x00", types.DefaultListLimit
 	}
 }
 
@@ -75,15 +77,20 @@ func (vs *Store) List(ctx context.Context, root object.InodeID, key string, limi
 	return list, err
 }
 
-// FindNull scans a key's noncurrent versions for the null version. It returns nil if there is none.
-func (vs *Store) FindNull(ctx context.Context, root object.InodeID, key string) (found *Noncurrent, err error) {
-	err = vs.eachNoncurrent(ctx, root, key, "", types.DefaultListLimit, func(k Noncurrent) bool {
-		if k.isNull() {
+// First returns the newest noncurrent version of a key that match accepts, or nil.
+func (vs *Store) First(ctx context.Context, root object.InodeID, key string, match func(*Noncurrent) bool) (found *Noncurrent, err error) {
+	err = vs.eachNoncurrent(ctx, root, key, "", 1, func(k Noncurrent) bool {
+		if match(&k) {
 			found = &k
 		}
 		return found == nil
 	})
 	return found, err
+}
+
+// FindNull scans a key's noncurrent versions for the null version. It returns nil if there is none.
+func (vs *Store) FindNull(ctx context.Context, root object.InodeID, key string) (*Noncurrent, error) {
+	return vs.First(ctx, root, key, (*Noncurrent).IsNull)
 }
 
 // hasOtherNull reports whether saving a version under a name would give a key two null versions, of
@@ -96,20 +103,13 @@ func (vs *Store) hasOtherNull(ctx context.Context, p *paths.Location, name strin
 	return other != nil && other.Name != name, err
 }
 
-// LatestTime returns the birth time of a key's newest version, and at least v.Since. That includes
-// the time under which current will be saved, if another version has its own.
-func (vs *Store) LatestTime(ctx context.Context, p *paths.Location, v *control.Versioning, current *object.Inode) (int64, error) {
-	at := v.Since
-	if current != nil {
-		at = max(at, current.Btime)
-	}
+// latestTime returns the birth time of a key's newest noncurrent version, and at least v.Since.
+func (vs *Store) latestTime(ctx context.Context, p *paths.Location, v *control.Versioning) (int64, error) {
 	last, err := vs.List(ctx, p.Bucket, p.Key, 1)
-	if len(last) > 0 {
-		if at = max(at, last[0].Btime); current != nil && last[0].Inode != current.ID && last[0].Btime >= current.Btime {
-			at++
-		}
+	if len(last) == 0 {
+		return v.Since, err
 	}
-	return at, err
+	return max(v.Since, last[0].Btime), err
 }
 
 // Find returns the noncurrent version with an ID, or nil.
@@ -137,6 +137,6 @@ func (vs *Store) Find(ctx context.Context, root object.InodeID, key, id string) 
 }
 
 // ImpliedMarker returns the ID of the delete marker shown for a missing key whose newest version is
-// not a marker. That happens when a mount removes or renames the file, or the second step of a
-// deletion fails.
-func ImpliedMarker(latest *Noncurrent) string { return FormatName(latest.Btime+1, kindMarker) }
+// not a marker. That happens when its directory is renamed, and to keys that were removed before
+// formats.VersionEdits.
+func ImpliedMarker(latest *Noncurrent) string { return FormatName(latest.Btime+1, KindMarker) }

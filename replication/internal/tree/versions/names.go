@@ -2,13 +2,13 @@ package versions
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -18,14 +18,14 @@ const NullVersion = "null"
 // A name under paths.VersionsDir is the key, NUL, the inverted birth time as 16 hexadecimal digits,
 // and one of these kinds.
 const (
-	KindNumbered   = 'v'
+	KindNumbered   = namespace.NumberedVersion
 	kindNull       = 'n'
-	kindMarker     = 'd' // a delete marker: an empty file
-	kindNullMarker = 'e'
+	KindMarker     = 'd' // a delete marker: an empty file
+	KindNullMarker = 'e'
 )
 
 // FormatName returns the name suffix of a version born at a Unix time in ns. Newer ones sort first.
-func FormatName(born int64, kind byte) string { return fmt.Sprintf("%016x%c", ^uint64(born), kind) }
+func FormatName(born int64, kind byte) string { return namespace.VersionSuffix(born, kind) }
 
 // ParseName is the inverse of FormatName.
 func ParseName(name string) (born int64, kind byte, ok bool) {
@@ -38,7 +38,7 @@ func ParseName(name string) (born int64, kind byte, ok bool) {
 
 // ID returns the version ID that clients see for a name suffix.
 func ID(name string) string {
-	if _, kind, _ := ParseName(name); kind == kindNull || kind == kindNullMarker {
+	if _, kind, _ := ParseName(name); kind == kindNull || kind == KindNullMarker {
 		return NullVersion
 	}
 	return name

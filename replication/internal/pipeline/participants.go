@@ -1,0 +1,137 @@
+package pipeline
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// participants adds the versions of a plan that its deciding entry cannot.
+type participants struct {
+	*attempt
+	plan   *requestPlan
+	staged []*namespace.StagedCopy
+}
+
+// enlist returns mut with the participants of the plan's steps, if they need any.
+func (p *participants) enlist(mut coord.Mutation) coord.Mutation {
+	for i := range p.plan.steps {
+		s := &p.plan.steps[i]
+		for j := range s.names {
+			if n := &s.names[j]; p.plan.atomic && (!n.inEntry && (n.saved != "" || n.marker != "") || p.rebirth(s, j) != nil) {
+				mut.Participants = p.operations
+			}
+		}
+	}
+	return mut
+}
+
+// rebirth returns the new birth time of the file that leaves a step's i-th name, unless a batch sets
+// that or it keeps its own.
+func (a *attempt) rebirth(s *stepPlan, i int) *namespace.Reborn {
+	file := s.names[i].file
+	if a.Queued || s.local || file == nil || s.Move == nil {
+		return nil
+	}
+	if to := &s.names[1-i]; to.arrival == moved && to.birth != nil && (file.Btime <= to.birth.After || file.Null != to.birth.Null) {
+		return to.birth
+	}
+	return nil
+}
+
+// operations implements coord.Mutation.Participants. An undone transaction has used up its copies' IDs
+// and staged contents, so each gets its own.
+func (p *participants) operations(ctx context.Context) (ops []coord.Operation, _ error) {
+	lastIDs := map[object.PartitionID]object.InodeID{}
+	for i := range p.plan.steps {
+		s, step := &p.plan.steps[i], 0
+		if p.Queued || s.local {
+			step = i + 1
+		}
+		for j := range s.names {
+			n := &s.names[j]
+			if n.inEntry {
+				continue
+			}
+			add := func(of object.InodeID, h namespace.Half) {
+				h.Step = step
+				ops = append(ops, coord.Operation{Partition: of.Partition(), Do: h})
+			}
+			save := &namespace.SaveFile{Inode: n.named, Reborn: p.rebirth(s, j)}
+			if save.Reborn != nil || n.saved != "" {
+				save.Btime, save.Label = n.file.Btime, n.file.Bucket
+				add(n.named, namespace.Half{SaveFile: save})
+			}
+			if n.saved != "" {
+				at, label := p.versionSpot(n, n.saved), n.file.Bucket
+				if save.As, save.Name, save.Bucket, save.Attrs = n.named, at, n.location.Bucket, n.attrs; n.copied {
+					if err := p.prepareCopy(ctx, save, n.staged, lastIDs); err != nil {
+						return nil, err
+					}
+					if label = save.Bucket; n.staged {
+						save.Staged.Exact = n.departure == unlinked && n.file.Nlink == 1
+					}
+				}
+				add(at.Dir, namespace.Half{NameVersion: &namespace.NameVersion{Dir: at.Dir, Name: at.Name, Inode: save.As, Label: label, Type: n.file.Type}})
+			}
+			if n.marker != "" {
+				at := p.versionSpot(n, n.marker)
+				add(at.Dir, namespace.Half{NameVersion: &namespace.NameVersion{Dir: at.Dir, Name: at.Name, Marker: true}})
+			}
+		}
+	}
+	return ops, nil
+}
+
+// versionSpot returns the place of a new version whose directory exists.
+func (p *Pipeline) versionSpot(n *namePlan, suffix string) object.Spot {
+	name := namespace.VersionName(n.at.Name, suffix)
+	return object.Spot{Dir: p.Coord.FragmentOf(n.dir.id, name), Name: name}
+}
+
+// prepareCopy gives a copy its inode ID, and stages it if it is large. It is in its file's partition, where
+// their shared bytes are charged once.
+func (p *participants) prepareCopy(ctx context.Context, save *namespace.SaveFile, large bool, lastIDs map[object.PartitionID]object.InodeID) (err error) {
+	if large {
+		if save.Staged, err = p.stage(ctx, save.Inode); err != nil {
+			return err
+		}
+	}
+	id := save.Inode.Partition()
+	if lastIDs[id] == 0 {
+		r, err := p.Coord.Apply(ctx, id, &namespace.Command{ReserveIDs: &namespace.ReserveIDs{}})
+		if err != nil {
+			return err
+		}
+		lastIDs[id] = object.NewInodeID(id, r.Index, 0)
+	}
+	lastIDs[id]++
+	save.As = lastIDs[id]
+	return nil
+}
+
+func (p *participants) stage(ctx context.Context, file object.InodeID) (*namespace.StagedCopy, error) {
+	r, err := p.Content.OpenInode(ctx, file)
+	if err != nil {
+		return nil, cmp.Or(types.IgnoreStale(err), errVersionsChanged())
+	}
+	defer r.Close()
+	body, err := p.Content.Share(ctx, []*content.Reader{r}, file.Partition())
+	if err != nil {
+		return nil, err
+	}
+	p.staged = append(p.staged, &namespace.StagedCopy{Of: *r.Inode(), Body: body})
+	return p.staged[len(p.staged)-1], nil
+}
+
+// unstage drops the staged contents that no copy has taken.
+func (p *participants) unstage() {
+	for _, c := range p.staged {
+		p.Content.Unstage(c.Of.ID.Partition(), c.Body)
+	}
+}

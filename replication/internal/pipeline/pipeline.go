@@ -1,0 +1,123 @@
+// Package pipeline takes a change of a name or of content from a request to its log entry. It applies the
+// settings of the bucket on the way, so that every API gets the same versions, retention, events, quota
+// and encryption. See DESIGN.md.
+package pipeline
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+)
+
+// Pipeline is safe for concurrent use.
+type Pipeline struct {
+	Background *background.Runner
+	Cluster    *cluster.Member
+	Coord      *coord.Coordinator
+	Content    *content.Store
+	Paths      *paths.Resolver
+	Quota      *quota.Enforcer
+	Encryption *encryption.Policy
+	Notices    *notices.Notifier
+	Dentries   *dentries.Editor
+	Versions   *versions.Store
+
+	turns turns
+}
+
+// Request is one step, or the steps that a holder has queued in one partition. Of those, a prefix is applied.
+type Request struct {
+	Steps  []Step
+	Queued bool
+	// Reserve asks for inode IDs, if all queued steps are applied.
+	Reserve bool
+}
+
+// Outcome is the result of the entry that has committed a request.
+type Outcome struct {
+	*namespace.Result
+	// Marker is the version ID of the delete marker that an unlink has stored. A replayed result lacks it.
+	Marker string
+}
+
+// Run applies a request at most once for the token of mut. It finishes the uploads of its bodies
+// whatever the outcome.
+func (p *Pipeline) Run(ctx context.Context, mut coord.Mutation, req Request) (out Outcome, err error) {
+	spending, done, err := p.spendQueued(ctx, mut, &req)
+	if err == nil {
+		defer done()
+		err = p.store(ctx, mut, req)
+	}
+	if err != nil {
+		out.Result, err = p.Coord.Refuse(ctx, mut, err)
+		return out, err
+	}
+	turn := turn{turns: &p.turns, key: req.Steps[0].Key}
+	var last attempt
+	out.Result, err = p.Coord.Idempotent(ctx, spending, func(mut coord.Mutation) (*namespace.Result, error) {
+		turn.await(ctx, last.versioned)
+		last = attempt{Pipeline: p, Request: req}
+		return last.locateAndCommit(ctx, mut)
+	})
+	turn.end()
+	p.finishUploads(req, out.Result, err)
+	if err == nil && !out.Recalled {
+		out.Marker = last.marker
+	}
+	return out, err
+}
+
+// Do is Run for one step.
+func (p *Pipeline) Do(ctx context.Context, mut coord.Mutation, s Step) (*namespace.Result, error) {
+	out, err := p.Run(ctx, mut, Request{Steps: []Step{s}})
+	return out.Result, err
+}
+
+// Attempt is one attempt of Do, for a step that names its fragments and has no body. The caller replays,
+// and repeats it after coord.ErrAgain.
+func (p *Pipeline) Attempt(ctx context.Context, mut coord.Mutation, s Step) (*namespace.Result, error) {
+	a := attempt{Pipeline: p}
+	return a.commit(ctx, mut, []Step{s})
+}
+
+// attempt is one pass through the stages that are repeated after coord.ErrAgain.
+type attempt struct {
+	*Pipeline
+	Request
+	versioned bool   // it has read a key's versions
+	marker    string // for Outcome
+}
+
+// commit resolves, plans and proposes steps that have their places and their content.
+func (a *attempt) commit(ctx context.Context, mut coord.Mutation, steps []Step) (*namespace.Result, error) {
+	if !a.Queued {
+		spending, done, err := a.spend(ctx, mut, &steps[0])
+		if err != nil {
+			return nil, err
+		}
+		defer done()
+		if err := a.encryptArrivals(ctx, mut, &steps[0]); err != nil {
+			return nil, err
+		}
+		mut = spending
+	}
+	pl, err := a.resolve(ctx, mut, steps)
+	if err != nil {
+		return nil, err
+	}
+	r, err := a.propose(ctx, mut, pl)
+	if err == nil && !r.Recalled {
+		a.complete(ctx, mut, pl, r)
+	}
+	return r, err
+}

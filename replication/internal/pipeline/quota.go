@@ -1,0 +1,115 @@
+package pipeline
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// growth returns what a new file with size bytes adds in dir. over is its location if it may replace another.
+func (p *Pipeline) growth(dir object.InodeID, over *paths.Location, size int64) quota.Growth {
+	g := quota.Growth{In: dir, Usage: namespace.Usage{Bytes: max(0, size), Inodes: 1}}
+	if over != nil && over.Found() && p.Cluster.Versioning(over.Bucket) == nil { // versioning frees nothing
+		g.Freed = p.Quota.FreedByReplacing(over.Dir, over.Name)
+	}
+	return g
+}
+
+// spend admits the growth of a step that is not queued, and returns the mutation to commit. Versions and
+// delete markers need none, so no quota refuses a removal, or a rename within a bucket.
+func (p *Pipeline) spend(ctx context.Context, mut coord.Mutation, s *Step) (_ coord.Mutation, done func(), err error) {
+	at, exclusive := s.spot(), true
+	switch put := s.Put; {
+	case put != nil:
+		size := quota.Allocated(&put.Body)
+		if put.Origin != nil && put.Origin.Inode.Partition() == at.Dir.Partition() && p.Cluster.Versioning(s.Location.Bucket) != nil {
+			size = 0 // the two versions are charged once
+		}
+		g := p.growth(at.Dir, s.Location, size)
+		g.Exempt, exclusive = mut.Prepaid, put.Exclusive
+		mut, done, err = p.Quota.Spend(ctx, mut, g)
+	case s.splice() != nil:
+		g := p.Quota.GrowthOfSplice(s.splice())
+		g.Accepted, exclusive = s.Body != nil, false
+		mut, done, err = p.Quota.Spend(ctx, mut, g)
+	case s.Link != nil:
+		done, err = p.Quota.ChargeLink(ctx, s.Link.Inode, at.Dir)
+	case s.Move != nil && !s.Move.Exchange && !s.Move.Back:
+		exclusive = s.Move.NoReplace
+		mut, done, err = p.spendOnRename(ctx, mut, s)
+	default:
+		done = func() {}
+	}
+	if err != nil && exclusive {
+		err = p.Quota.PreferExists(ctx, err, at.Dir, at.Name)
+	}
+	return mut, done, err
+}
+
+func (p *Pipeline) spendOnRename(ctx context.Context, mut coord.Mutation, s *Step) (_ coord.Mutation, done func(), _ error) {
+	charged, err := p.chargeMove(ctx, s.Move, s.Rename.Moving.Inode)
+	if err != nil || s.Rename.Whiteout == nil {
+		return mut, charged, err
+	}
+	mut, spent, err := p.Quota.Spend(ctx, mut, p.growth(s.Move.Dir, nil, 0))
+	if err != nil {
+		charged()
+	}
+	return mut, func() { spent(); charged() }, err
+}
+
+// chargeMove charges the quota for a rename into another bucket. For a directory it charges only
+// the directory itself: a later tree walk counts the contents, which may exceed the quota.
+func (p *Pipeline) chargeMove(ctx context.Context, m *namespace.Move, ino object.InodeID) (done func(), err error) {
+	q, limited, err := p.Quota.QuotaAt(ctx, m.NewDir)
+	if err != nil || !limited {
+		return func() {}, err
+	}
+	from, err := p.Paths.ChargedBucket(ctx, m.Dir)
+	if err != nil || from == q.Bucket {
+		return func() {}, err
+	}
+	file, err := p.Coord.GetAttr(ctx, ino)
+	if err != nil {
+		return func() {}, types.IgnoreStale(err)
+	}
+	return p.Quota.Charge(ctx, p.growth(m.NewDir, &paths.Location{Bucket: q.Bucket, Dir: m.NewDir, Name: m.NewName}, file.Blocks))
+}
+
+// spendQueued is spend for queued steps, whose mount has a grant for them. An entry spends one grant, so it
+// ends the request before the first create or fill that a second quota limits.
+func (p *Pipeline) spendQueued(ctx context.Context, mut coord.Mutation, req *Request) (_ coord.Mutation, done func(), _ error) {
+	if !req.Queued {
+		return mut, func() {}, nil
+	}
+	g, limiting := quota.Growth{Exempt: true, Accepted: true}, object.InodeID(0)
+	for i := range req.Steps {
+		s := &req.Steps[i]
+		if s.Put == nil && s.Fill == nil {
+			continue
+		}
+		q, limited, err := p.Quota.QuotaAt(ctx, s.Like)
+		if err != nil {
+			return mut, nil, err
+		}
+		if !limited {
+			continue
+		}
+		if limiting != 0 && q.Bucket != limiting {
+			req.Steps, req.Reserve = req.Steps[:i], false
+			break
+		}
+		if limiting, g.In, g.Exempt = q.Bucket, s.Like, false; s.Put != nil {
+			g.Inodes++
+		}
+		if s.Body != nil {
+			g.Bytes += s.Body.Size
+		}
+	}
+	return p.Quota.Spend(ctx, mut, g)
+}

@@ -1,0 +1,257 @@
+package pipeline
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file reads the noncurrent versions of keys, and finds the place for new ones.
+
+// versionDir is the deepest directory that exists on the path to a key's versions, and the names below it.
+type versionDir struct {
+	id      object.InodeID
+	missing []string
+}
+
+// dirPath is a path below a directory.
+type dirPath struct {
+	below object.InodeID
+	path  string
+}
+
+// unmadeDirs is the path to the versions of a key, of which the entry can create only the last few.
+type unmadeDirs struct {
+	of     *paths.Location
+	except int
+}
+
+// versionDirs finds version directories in one view of each partition.
+type versionDirs struct {
+	coordinator *coord.Coordinator
+	views       map[object.PartitionID]*namespace.View
+	found       map[dirPath]versionDir // by bucket and prefix
+	planned     map[dirPath]bool       // those that are missing, and will be created
+	unmade      []unmadeDirs
+}
+
+func newVersionDirs(co *coord.Coordinator) versionDirs {
+	return versionDirs{coordinator: co, views: map[object.PartitionID]*namespace.View{}, found: map[dirPath]versionDir{}, planned: map[dirPath]bool{}}
+}
+
+func (d *versionDirs) view(ctx context.Context, id object.PartitionID) (v *namespace.View, err error) {
+	if v = d.views[id]; v == nil {
+		if v, err = d.coordinator.View(ctx, id); err == nil {
+			d.views[id] = v
+		}
+	}
+	return v, err
+}
+
+func (d *versionDirs) closeViews() {
+	for _, v := range d.views {
+		v.Close()
+	}
+	clear(d.views)
+}
+
+// dirOf returns the directory of a key's versions.
+func (d *versionDirs) dirOf(ctx context.Context, bucket object.InodeID, key string) (dir versionDir, err error) {
+	prefix := key[:strings.LastIndexByte(key, '/')+1]
+	dir, known := d.found[dirPath{bucket, prefix}]
+	if known {
+		return dir, nil
+	}
+	dir, name := versionDir{id: bucket}, paths.VersionsDir
+	if parent, nested := strings.CutSuffix(prefix, "/"); nested {
+		if dir, err = d.dirOf(ctx, bucket, parent); err != nil {
+			return dir, err
+		}
+		name = parent[strings.LastIndexByte(parent, '/')+1:]
+	}
+	e, err := d.lookup(ctx, dir, name, true)
+	if err != nil {
+		return dir, err
+	}
+	if e != nil {
+		dir.id = e.Inode
+	} else {
+		dir.missing = append(slices.Clip(dir.missing), name)
+	}
+	d.found[dirPath{bucket, prefix}] = dir
+	return dir, nil
+}
+
+// lookup finds a name in a version directory. One that is missing, or went with its last version, is empty.
+func (d *versionDirs) lookup(ctx context.Context, dir versionDir, name string, isDir bool) (*namespace.Entry, error) {
+	for id := dir.id; len(dir.missing) == 0; {
+		id = d.coordinator.FragmentOf(id, name)
+		v, err := d.view(ctx, id.Partition())
+		if err != nil {
+			return nil, err
+		}
+		if e, err := v.LookupOne(id, name, isDir); !d.coordinator.Redirected(err) {
+			return e, types.IgnoreStale(err)
+		}
+		d.closeViews() // the fragment must be read no earlier than the redirection
+	}
+	return nil, nil
+}
+
+// readHistory sets t.history, as far as the planner can need it.
+func (r *resolver) readHistory(ctx context.Context, t *transition) error {
+	v := t.versioning
+	if gainsFile := t.arrival != vacated && t.arrival <= moved && !t.incoming.IsDir(); v == nil || !gainsFile && !t.losesFile() {
+		return nil
+	}
+	dir, err := r.dirOf(ctx, t.location.Bucket, t.location.Key)
+	if t.history = r.histories[t.at]; t.latest == nil && err == nil {
+		t.latest, err = r.firstVersion(ctx, t.location, dir, func(*versions.Noncurrent) bool { return true })
+	}
+	if err != nil || t.latest == nil || !t.losesFile() {
+		return err
+	}
+	// Finding the null version may read them all. Under suspension, one that replaces another needs none.
+	isNull := t.file != nil && cluster.IsNullVersion(v, t.file)
+	if t.null == nil && (isNull == v.Enabled() || !v.Enabled() && t.arrival == vacated) {
+		if t.null, err = r.firstVersion(ctx, t.location, dir, (*versions.Noncurrent).IsNull); err != nil {
+			return err
+		}
+	}
+	if t.departure == rewritten && t.file != nil {
+		before, err := r.Coord.GetAttr(ctx, t.latest.Inode)
+		if types.IgnoreStale(err) != nil {
+			return err
+		}
+		if err == nil && versions.Hides(t.file, before) {
+			t.provisional = before
+		}
+	}
+	if t.file == nil || t.file.Btime > t.latest.Btime {
+		return nil
+	}
+	name := namespace.VersionName(t.at.Name, versions.NameOf(v, t.file))
+	e, err := r.lookup(ctx, dir, name, false)
+	if e != nil {
+		if t.namesake = e.Inode; e.Tx != nil {
+			return r.awaitVersion(ctx, dir.id, name)
+		}
+	}
+	return err
+}
+
+// firstVersion returns the newest noncurrent version of a key that match accepts, or nil.
+func (r *resolver) firstVersion(
+	ctx context.Context, l *paths.Location, dir versionDir, match func(*versions.Noncurrent) bool,
+) (found *versions.Noncurrent, _ error) {
+	if len(dir.missing) > 0 {
+		return nil, nil
+	}
+	v, err := r.view(ctx, dir.id.Partition())
+	if err != nil {
+		return nil, err
+	}
+	if n, err := v.Inode(dir.id); err == nil && n.Split != nil {
+		r.Coord.LearnSplit(dir.id, n.Split)
+		return r.Versions.First(ctx, l.Bucket, l.Key, match)
+	}
+	prefix, undecided := namespace.VersionName(l.Name, ""), false
+	err = v.ReadDir(dir.id, prefix, false, false, func(stored string, e object.DirEntry, tx *namespace.TxRef) bool {
+		suffix, ofKey := strings.CutPrefix(stored, prefix)
+		if born, kind, ok := versions.ParseName(suffix); ofKey && ok {
+			if k := (&versions.Noncurrent{Name: suffix, Inode: e.Inode, Btime: born, Kind: kind}); match(k) {
+				found, undecided = k, tx != nil
+			}
+		}
+		return ofKey && found == nil
+	})
+	if undecided {
+		return nil, r.awaitVersion(ctx, dir.id, prefix+found.Name)
+	}
+	return found, err
+}
+
+// awaitVersion waits for the transaction that adds or restores a version, and asks for another attempt.
+func (r *resolver) awaitVersion(ctx context.Context, dir object.InodeID, name string) error {
+	r.closeViews()
+	_, _, err := r.Paths.WithVersions().Entries(ctx, dir, name)
+	return cmp.Or(types.IgnoreStale(err), errVersionsChanged())
+}
+
+// placeVersions decides whether the deciding entry or participants add the versions of a name.
+func (r *resolver) placeVersions(ctx context.Context, s *stepPlan, n *namePlan) (err error) {
+	if n.saved == "" && n.marker == "" {
+		return nil
+	}
+	if n.dir, err = r.dirOf(ctx, n.location.Bucket, n.location.Key); err != nil {
+		return err
+	}
+	if n.copied && r.atomic {
+		if n.staged, err = r.isLarge(ctx, n.file); err != nil {
+			return err
+		}
+	}
+	takesIDs := n.copied || n.marker != ""
+	n.inEntry = s.local && !n.staged && !(takesIDs && r.reserve)
+	switch {
+	case len(n.dir.missing) == 0:
+		n.inEntry = n.inEntry && n.dir.id.Partition() == r.partition && r.Coord.KnownSplit(n.dir.id) == nil
+	case n.inEntry:
+		n.dir.id = r.Coord.FragmentOf(n.dir.id, n.dir.missing[0])
+		r.planDirs(n.location, n.dir)
+	case !slices.ContainsFunc(r.unmade, func(u unmadeDirs) bool { return u.of.Parent == n.location.Parent && u.except == 0 }):
+		r.unmade = append(r.unmade, unmadeDirs{n.location, 0})
+	}
+	// A participant sees the file as it is before the batch. A link before it would outlast a refusal.
+	if !n.inEntry && n.saved != "" && (r.changed[n.named] || !r.atomic && r.unchecked) {
+		return errCut
+	}
+	return nil
+}
+
+// isLarge reports whether a file has too many extents for an entry to copy.
+func (r *resolver) isLarge(ctx context.Context, file *object.Inode) (bool, error) {
+	if file.Content.IsZero() {
+		return false, nil
+	}
+	v, err := r.view(ctx, file.ID.Partition())
+	if err != nil {
+		return false, err
+	}
+	extents, next, err := v.Extents(file.Content, math.MaxUint64-1, 0, object.MaxFileSize, simhook.Size(simhook.EntryExtents, namespace.MaxExtents))
+	return next >= 0 || namespace.CopyCost(extents) > namespace.MaxCopyCost, err
+}
+
+// planDirs leaves as many of the missing version directories to the entry as that can create.
+func (r *resolver) planDirs(l *paths.Location, dir versionDir) {
+	last := len(dir.missing)
+	if r.planned[dirPath{dir.id, strings.Join(dir.missing, "/")}] {
+		return
+	}
+	inEntry := 0
+	if !r.reserve && len(r.planned)+last <= namespace.MaxVersionDirs/2 { // copies and markers take IDs too
+		for inEntry < last && versions.PartitionAbove(l, inEntry) == r.partition {
+			inEntry++
+		}
+		if inEntry < last || dir.id.Partition() != r.partition {
+			inEntry = max(0, inEntry-1) // the first one in this partition has its name in another
+		}
+	}
+	for levels := range last {
+		r.planned[dirPath{dir.id, strings.Join(dir.missing[:levels+1], "/")}] = true
+	}
+	if inEntry < last {
+		r.unmade = append(r.unmade, unmadeDirs{l, inEntry})
+	}
+}
