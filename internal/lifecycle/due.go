@@ -156,3 +156,9 @@ func (l *Configuration) under(acts func(*Rule) bool) (prefix string, some bool) 
 	}
 	return strings.ToValidUTF8(prefix, ""), some
 }
+
+// decidesMarkers reports whether a rule says if a key's lone delete marker is to end. Otherwise the marker
+// ends with the last version, or each file that a mount has ever removed would leave one.
+func (l *Configuration) decidesMarkers(key string, n *object.Inode) bool {
+	return l.ends(key, n, func(r *Rule) bool { return r.Expiration != nil && r.Expiration.Markers != nil })
+}

@@ -273,7 +273,7 @@ func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *Con
 			if err := t.note("versions", &t.versions, e.node.EndVersion(ctx, b.Root, v)); err != nil {
 				return err
 			}
-			if oldest := i+1 == len(page.Versions) || page.Versions[i+1].Key != v.Key; oldest && deleted {
+			if oldest := i+1 == len(page.Versions) || page.Versions[i+1].Key != v.Key; oldest && deleted && !rules.decidesMarkers(v.Key, v.Inode) {
 				if err := e.endLoneMarker(ctx, b, v.Key, t); err != nil {
 					return err
 				}

@@ -158,6 +158,15 @@ func TestLifecycleOfVersions(t *testing.T) {
 		set("<NoncurrentVersionExpiration><NoncurrentDays>3</NoncurrentDays></NoncurrentVersionExpiration><Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>")
 		round(6, "log/o!="+marker+"*")
 		round(7)
+
+		const noncurrent = "<NoncurrentVersionExpiration><NoncurrentDays>3</NoncurrentDays></NoncurrentVersionExpiration>"
+		set(noncurrent)
+		f.put("log/o", "4")
+		f.drop("log/o", "")
+		round(8)
+		set(noncurrent + "<Expiration><ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker></Expiration>")
+		f.put("log/o", "5")
+		round(9, "log/o!="+*f.drop("log/o", "").VersionId+"*")
 	})
 }
 
