@@ -33,7 +33,7 @@ func (b *bench) objectLines() (lines []line) {
 			add(method, largeSize, readers, true)
 		}
 	}
-	return append(lines, b.objectLine(clientAPI, get, smallSize, readers), b.objectLine(clientAPI, head, smallSize, readers),
+	return append(lines, b.overwriteLine(), b.objectLine(clientAPI, get, smallSize, readers), b.objectLine(clientAPI, head, smallSize, readers),
 		line{row: row{"S3: 64 MiB GET right after its PUT", mibPerSecond}, samples: 4, optional: true, stage: besideFirst,
 			on: hasAPI(s3API), prepare: b.needAPI(s3API), measure: getAfterPut},
 		line{row: row{"upload of the tree: bucketdb sync, or rclone to MinIO", milliseconds}, samples: 1, optional: true, programs: []string{"rclone"},
@@ -71,6 +71,15 @@ func (b *bench) objectLine(apiName, method string, size, clients int) line {
 		return rate * request.each, err
 	}
 	return l
+}
+
+// overwriteLine has each client replace a few keys of its own, again and again.
+func (b *bench) overwriteLine() line {
+	request := load{size: smallSize, method: http.MethodPut, key: func(_, _, i int) string { return fmt.Sprint("replaced/", i%(4*readers)) }}
+	return line{row: row{fmt.Sprintf("S3: 4 KiB overwrite, %d clients", readers), perSecond}, samples: 2, on: hasAPI(s3API), prepare: b.needAPI(s3API),
+		measure: func(t *target) (float64, error) {
+			return b.load(readers, b.window, func(w, i int) error { return t.apis[s3API].do(&request, w+i, i*readers+w) })
+		}}
 }
 
 func (d *frontend) putIfMissing(key string, size int) error {

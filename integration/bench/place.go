@@ -96,14 +96,14 @@ func (b *bench) mountBucket(d *deployment, bucket string, endpoints []string) (*
 }
 
 // loopback mounts a new directory through go-fuse's loopback, which shows the cost of FUSE alone.
-func (b *bench) loopback() (*place, error) {
+func (b *bench) loopback(kind role) (*place, error) {
 	dir, err := os.MkdirTemp(b.dir, "loopback-")
 	if err != nil {
 		return nil, err
 	}
 	p := &place{dir: filepath.Join(dir, "mnt"), backing: filepath.Join(dir, "data")}
 	p.mount = func() error {
-		stop, err := startLoopback(b.ctx, dir)
+		stop, err := startLoopback(b.ctx, kind, dir)
 		if err == nil {
 			p.unmount = func() error { stop(); return nil }
 		}

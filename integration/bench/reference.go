@@ -27,7 +27,7 @@ import (
 
 // reference is what this program does when it is started as one of the things that we compare with:
 // "http ADDRESS" answers constant bytes, to REST through gin and to S3 through net/http, and
-// "loopback DIR" is go-fuse's loopback of DIR/data on DIR/mnt.
+// "loopback DIR" is go-fuse's loopback of DIR/data on DIR/mnt. "synced DIR" is that below a syncedFS.
 func reference(kind, arg string) error {
 	switch kind {
 	case "http":
@@ -38,7 +38,7 @@ func reference(kind, arg string) error {
 		mux.Handle("/"+s3Bucket, verified(constants))
 		mux.Handle("/"+s3Bucket+"/", verified(constants))
 		return http.ListenAndServe(arg, mux)
-	case "loopback":
+	case string(loopback), string(syncedLoopback):
 		root, err := gofs.NewLoopbackRoot(filepath.Join(arg, "data"))
 		if err != nil {
 			return err
@@ -49,8 +49,18 @@ func reference(kind, arg string) error {
 		o.DisabledCapabilities = fuse.CAP_PASSTHROUGH // with it, reads and writes would not go through FUSE
 		// go-fuse logs each reply that is too large to splice, and then sends it as a copy.
 		o.MountOptions.Logger = log.New(io.Discard, "", 0)
-		s, err := gofs.Mount(filepath.Join(arg, "mnt"), root, o)
+		served := gofs.NewNodeFS(root, o)
+		if role(kind) == syncedLoopback {
+			if served, err = newSyncedFS(served, filepath.Join(arg, "log")); err != nil {
+				return err
+			}
+		}
+		s, err := fuse.NewServer(served, filepath.Join(arg, "mnt"), &o.MountOptions)
 		if err != nil {
+			return err
+		}
+		go s.Serve()
+		if err := s.WaitMount(); err != nil {
 			return err
 		}
 		s.Wait()
@@ -109,13 +119,13 @@ func (b *bench) startBareHTTP(t *target) error {
 }
 
 // startLoopback mounts dir/data on dir/mnt by go-fuse's loopback.
-func startLoopback(ctx context.Context, dir string) (stop func(), err error) {
+func startLoopback(ctx context.Context, kind role, dir string) (stop func(), err error) {
 	for _, d := range []string{"data", "mnt"} {
 		if err := os.MkdirAll(filepath.Join(dir, d), 0o755); err != nil {
 			return nil, err
 		}
 	}
-	end, err := startReference("loopback", dir)
+	end, err := startReference(string(kind), dir)
 	if err != nil {
 		return nil, err
 	}

@@ -18,20 +18,22 @@ import (
 type role string
 
 const (
-	current       role = "this build"
-	usualSize     role = "usual size" // this build again, in the scale lines
-	latestRelease role = "release"
-	firstRelease  role = "first"
-	asRoot        role = "root"
-	loopback      role = "loopback" // go-fuse's
-	bareDisk      role = "disk"
-	bareHTTP      role = "http"
-	peerMinIO     role = "minio"
-	peerSeaweedFS role = "weed"
+	current        role = "this build"
+	usualSize      role = "usual size" // this build again, in the scale lines
+	latestRelease  role = "release"
+	firstRelease   role = "first"
+	asRoot         role = "root"
+	loopback       role = "loopback" // go-fuse's
+	syncedLoopback role = "synced"
+	unversioned    role = "plain" // this build again
+	bareDisk       role = "disk"
+	bareHTTP       role = "http"
+	peerMinIO      role = "minio"
+	peerSeaweedFS  role = "weed"
 )
 
 func parseRoles(list string) (roles []role, err error) {
-	known := []role{latestRelease, firstRelease, asRoot, loopback, bareDisk, bareHTTP, peerMinIO, peerSeaweedFS}
+	known := []role{latestRelease, firstRelease, asRoot, unversioned, loopback, syncedLoopback, bareDisk, bareHTTP, peerMinIO, peerSeaweedFS}
 	for name := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' }) {
 		if !slices.Contains(known, role(name)) || slices.Contains(roles, role(name)) {
 			return nil, fmt.Errorf("-beside: %q is repeated, or none of %v", name, known)
@@ -95,6 +97,7 @@ func (b *bench) withTargets(roles []role, nodes int, measure func([]*target) err
 // starter returns the function that starts a target, or nil if its program is not installed.
 func (b *bench) starter(t *target, nodes int) func() error {
 	buckets := b.bucketsOf(b.root || t.role == asRoot || t.role == firstRelease)
+	buckets.Versioning = buckets.Versioning && t.role != unversioned
 	build := func(binary string) func() error {
 		return func() error { return b.startBuild(t, binary, buckets, nodes) }
 	}
@@ -118,8 +121,8 @@ func (b *bench) starter(t *target, nodes int) func() error {
 	case firstRelease:
 		b.note("The client of %s is root.", released.First.Name())
 		return release(released.First)
-	case loopback:
-		t.mount = b.loopback
+	case loopback, syncedLoopback:
+		t.mount = func() (*place, error) { return b.loopback(t.role) }
 	case bareDisk:
 		t.mount = b.plainDirectory
 	case bareHTTP:
