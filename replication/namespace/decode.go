@@ -3,6 +3,7 @@ package namespace
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -57,22 +58,64 @@ func commonDentry(b []byte) (r dentryRec, ok bool) {
 }
 
 func commonInode(b []byte) (n *object.Inode, ok bool) {
-	d, n := decoder{rest: b}, new(object.Inode)
+	var rest inodeRec
+	n = new(object.Inode)
+	return n, commonRecordInto(b, n, &rest)
+}
+
+// decodeInodeRec decodes a whole record. The result shares no memory with b.
+func decodeInodeRec(b []byte) (*inodeRec, error) {
+	r := new(inodeRec)
+	if commonRecordInto(b, &r.I, r) {
+		r.Hints, r.SavedAs = slices.Clone(r.Hints), slices.Clone(r.SavedAs)
+		return r, nil
+	}
+	*r = inodeRec{}
+	return r, codec.dec.Unmarshal(b, r)
+}
+
+// commonRecordInto decodes a record's inode into n, and the rest into r, whose hints then point into b.
+func commonRecordInto(b []byte, n *object.Inode, r *inodeRec) (ok bool) {
+	d := decoder{rest: b}
 	for left, key := d.length(cborMap), uint64(0); left > 0 && !d.failed; left-- {
 		switch key = d.keyAfter(key); key {
 		case 1:
 			d.inode(n)
-		case 4, 7, 8, 130, 213:
-			d.bool()
-		case 5, 6, 10, 13, 14, 16, 131, 210:
-			d.uint64()
-		case 17, 212:
-			d.span(cborBytes)
+		case 4:
+			r.Still = d.bool()
+		case 5:
+			r.Kept = d.uint64()
+		case 6:
+			r.Gone = d.uint64()
+		case 7:
+			r.Linkable = d.bool()
+		case 8:
+			r.Counted = d.bool()
+		case 10:
+			r.Next = object.InodeID(d.uint64())
+		case 13:
+			r.Since = d.uint64()
+		case 14:
+			r.InlineSince = d.uint64()
+		case 16:
+			r.MarkedIn = object.InodeID(d.uint64())
+		case 17:
+			r.Hints = d.span(cborBytes)
+		case 130:
+			r.Unlinked = d.bool()
+		case 131:
+			r.Uncharged = d.int64()
+		case 210:
+			r.LastCopy = object.InodeID(d.uint64())
+		case 212:
+			r.SavedAs = d.span(cborBytes)
+		case 213:
+			r.LockCopied = d.bool()
 		default:
 			d.failed = true
 		}
 	}
-	return n, d.done()
+	return d.done()
 }
 
 func (d *decoder) inode(n *object.Inode) {

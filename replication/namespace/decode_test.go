@@ -20,14 +20,15 @@ func encoded(t testing.TB, record any) []byte {
 
 // commonRecord has a distinct value in every field that commonInode decodes.
 func commonRecord() inodeRec {
-	return inodeRec{Still: true, Kept: 1, Gone: 2, Linkable: true, Counted: true, Next: 3, I: object.Inode{
-		ID: 1 << 60, Type: object.TypeSymlink, Mode: 0o644, UID: 1 << 31, GID: 24, Nlink: 23, Size: 1 << 40,
-		Atime: 1<<62 + 1, Mtime: 1<<62 + 2, Ctime: 1<<62 + 3, Btime: 1<<62 + 4, Version: 256, Change: 65536,
-		Content: object.ContentID{1, 15: 2}, Inline: true, Target: "\xff", Rdev: 5, Parent: 6, Implicit: true,
-		ContentType: "text/plain", ETagValue: "tag", SHA256: []byte{7}, Meta: map[string]string{"a": "b", "c": ""},
-		Xattrs: map[string][]byte{"d": {8}, "e": {}}, Blocks: 9, Scheme: 10, Bucket: 11, Null: true, CopyOf: 12,
-		CopyAt: 13, DraftOf: 14, Modified: 15, Previous: 16, Moved: 17, VersionLinks: 18,
-	}}
+	return inodeRec{Still: true, Kept: 1, Gone: 2, Linkable: true, Counted: true, Next: 3, Since: 4, InlineSince: 5, MarkedIn: 6,
+		Hints: hints{7}, Unlinked: true, Uncharged: 8, LastCopy: 9, SavedAs: hints{10}, LockCopied: true, I: object.Inode{
+			ID: 1 << 60, Type: object.TypeSymlink, Mode: 0o644, UID: 1 << 31, GID: 24, Nlink: 23, Size: 1 << 40,
+			Atime: 1<<62 + 1, Mtime: 1<<62 + 2, Ctime: 1<<62 + 3, Btime: 1<<62 + 4, Version: 256, Change: 65536,
+			Content: object.ContentID{1, 15: 2}, Inline: true, Target: "\xff", Rdev: 5, Parent: 6, Implicit: true,
+			ContentType: "text/plain", ETagValue: "tag", SHA256: []byte{7}, Meta: map[string]string{"a": "b", "c": ""},
+			Xattrs: map[string][]byte{"d": {8}, "e": {}}, Blocks: 9, Scheme: 10, Bucket: 11, Null: true, CopyOf: 12,
+			CopyAt: 13, DraftOf: 14, Modified: 15, Previous: 16, Moved: 17, VersionLinks: 18,
+		}}
 }
 
 func TestCommonRecordsSkipTheCodec(t *testing.T) {
@@ -35,9 +36,10 @@ func TestCommonRecordsSkipTheCodec(t *testing.T) {
 	rec := commonRecord()
 	b := encoded(t, rec)
 	n, ok := commonInode(b)
+	whole, _ := decodeInodeRec(b)
 	clear(b) // the store reuses it
-	if !ok || !reflect.DeepEqual(*n, rec.I) {
-		t.Errorf("decoded %v:\n got %+v\nwant %+v", ok, *n, rec.I)
+	if !ok || !reflect.DeepEqual(*whole, rec) || !reflect.DeepEqual(*n, rec.I) {
+		t.Errorf("decoded %v:\n got %+v\nwant %+v", ok, *whole, rec)
 	}
 	dentry := dentryRec{Inode: 1 << 60, Type: object.TypeDirectory, Renamed: 1 << 50, Copied: 6}
 	if got, ok := commonDentry(encoded(t, dentry)); !ok || got != dentry {
@@ -67,6 +69,9 @@ func FuzzDecodeRecords(f *testing.F) {
 		want := codec.dec.Unmarshal(b, &inode)
 		if n, err := decodeInode(b); (err == nil) != (want == nil) || err == nil && !reflect.DeepEqual(*n, inode.I) {
 			t.Errorf("inode %+v, %v; the codec returns %+v, %v", n, err, inode.I, want)
+		}
+		if r, err := decodeInodeRec(b); (err == nil) != (want == nil) || err == nil && !reflect.DeepEqual(*r, inode) {
+			t.Errorf("record %+v, %v; the codec returns %+v, %v", r, err, inode, want)
 		}
 		var dentry dentryRec
 		want = codec.dec.Unmarshal(b, &dentry)

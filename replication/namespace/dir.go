@@ -9,8 +9,17 @@ import (
 )
 
 func (s *state) inode(id object.InodeID) *inodeRec {
-	r := new(inodeRec)
-	if id.Partition() != s.part || !s.load(inodeKey(id), r) {
+	if id.Partition() != s.part {
+		return nil
+	}
+	key := inodeKey(id)
+	b, found := s.loadRaw(key)
+	if !found {
+		return nil
+	}
+	r, err := decodeInodeRec(b)
+	if err != nil {
+		s.fail(wrapUnreadable(key, err))
 		return nil
 	}
 	if r.Counted {

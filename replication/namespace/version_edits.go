@@ -108,11 +108,15 @@ func (s *state) editingVersions(c *Step) *Result {
 		}
 	}
 	for _, e := range edits {
-		if e.link != nil && e.Copy {
+		if e.link == nil {
+			continue
+		}
+		if e.Copy {
 			e.link.Inode = s.newID()
 			s.storeCopy(s.describeCopy(e.link.Inode, &e.file.I, e.bucket, e.Attrs), &e.file.I, e.extents)
-		} else if e.link != nil {
-			s.prepareRaise(e.link)
+		} else if r := s.inode(e.Inode); r != nil {
+			r.addLink(true, e.link.Bucket)
+			s.storeInode(r)
 		}
 	}
 	r := stepOps.apply(s, c)

@@ -27,7 +27,7 @@ func (res *Resolver) ChangeAt(
 	at, _, cacheable := res.splitKey(bucket, key)
 	var settled uint64
 	if cacheable {
-		settled = res.settledEpoch()
+		settled = res.pathCacheEpoch()
 	}
 	if p, ok := res.locateUnconfirmed(at, key, settled); ok {
 		r, err := change(&p)
@@ -58,7 +58,7 @@ func (res *Resolver) ChangeAt(
 // Guess is Locate for a caller that needs only a likely location. That may be Unconfirmed.
 func (res *Resolver) Guess(ctx context.Context, bucket, key string) (Location, error) {
 	if at, _, cacheable := res.splitKey(bucket, key); cacheable {
-		if p, ok := res.locateUnconfirmed(at, key, res.settledEpoch()); ok {
+		if p, ok := res.locateUnconfirmed(at, key, res.pathCacheEpoch()); ok {
 			return p, nil
 		}
 	}

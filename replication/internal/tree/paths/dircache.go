@@ -54,13 +54,19 @@ func (res *Resolver) splitKey(bucket, key string) (dir dirPath, name string, ok 
 	return dirPath{bucket, key[:i]}, key[i:], i < len(key) && i <= object.MaxKey && !res.seesVersions && !res.Cluster.Alone()
 }
 
+// pathCacheEpoch is settledEpoch for the caches that lead from keys to directories. A single node needs
+// none, because its own replicas cache each step.
+func (res *Resolver) pathCacheEpoch() uint64 {
+	if res.Cluster.Alone() {
+		return 0
+	}
+	return res.settledEpoch()
+}
+
 // settledEpoch returns a rename epoch that all later renames under the record will exceed, after all
 // earlier ones have ended. It returns 0 if the local control replica shows none. That replica may be
 // stale, because such an epoch stays one.
 func (res *Resolver) settledEpoch() uint64 {
-	if res.Cluster.Alone() {
-		return 0
-	}
 	control := res.Coord.Partitions()[object.Control].Local()
 	if control == nil {
 		return 0
@@ -141,7 +147,7 @@ func (res *Resolver) RootByName(ctx context.Context, bucket string) (object.Inod
 	if root, ok := res.confirmCachedRoot(ctx, at); ok {
 		return root, nil
 	}
-	settled := res.settledEpoch()
+	settled := res.pathCacheEpoch()
 	b, err := res.Bucket(ctx, bucket)
 	if err == nil && settled != 0 {
 		res.dirs.Add(at.clone(), cachedDir{epoch: settled, root: b.Root})

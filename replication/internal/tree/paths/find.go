@@ -41,7 +41,7 @@ func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (foun
 	case ok:
 		return found, nil
 	}
-	settled := res.settledEpoch()
+	settled := res.pathCacheEpoch()
 	if found, ok := res.findSpeculatively(ctx, bucket, key, w, settled); ok {
 		return found, nil
 	}
