@@ -113,7 +113,9 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 	if err := c.flushRenamed(caller, from, to, f.Exchange); err != nil {
 		return err
 	}
-	c.flushVersion(caller, to)
+	if !f.NoReplace {
+		c.flushVersion(caller, to)
+	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	if err := c.protectOpenFile(ctx, to, !f.NoReplace && !f.Exchange && from != to); err != nil {
@@ -150,13 +152,16 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 // failure does not block the removal; the file's close reports it.
 func (c *Client) flushVersion(caller context.Context, at object.Spot) {
 	ino := c.Inodes.VersionedAt(at)
-	if ino == 0 && c.opts.Writeback { // a queued create has not shown whether its bucket is versioned
+	versioned := ino != 0
+	if !versioned && c.opts.Writeback { // a queued create has not shown whether its bucket is versioned
 		ctx, done := c.Ops.Begin(caller)
 		ino, _ = c.Cache.Resolve(ctx, at)
 		done()
 	}
-	if fl := c.Files.Get(ino); fl != nil && fl.State().Dirty {
-		_ = c.flush(caller, ino)
+	if fl := c.Files.Get(ino); fl != nil {
+		if state := fl.State(); state.Dirty && (versioned || state.Stored.Size == 0) {
+			_ = c.flush(caller, ino)
+		}
 	}
 }
 

@@ -44,7 +44,7 @@ type mount struct {
 
 	// turn is held during each call on a mount with a queue, so that the model knows their order.
 	turn wait.Mutex
-	// moving is held by a rename or link, which flushes its file, and from an O_TRUNC until the write. The
+	// moving is held by a call that flushes the file at a name, and from an O_TRUNC until the write. The
 	// model takes those two for one change.
 	moving wait.Mutex
 

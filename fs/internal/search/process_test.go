@@ -187,6 +187,10 @@ func (p *process) link(from, to model.Spot) {
 
 func (p *process) unlink(at model.Spot) {
 	if p.find(at) != 0 {
+		if s := p.site; s.has(versioning) || s.has("enable-versioning") || s.has(webhooks) { // it then flushes its file
+			p.moving.Lock()
+			defer p.moving.Unlock()
+		}
 		defer p.lock(at.Dir)()
 		p.do(&model.Call{Op: model.Unlink, At: at, Destroys: true}, func() error { return p.core.Unlink(p.ctx(), spot(at)) })
 	}
