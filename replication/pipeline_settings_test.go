@@ -18,7 +18,7 @@ import (
 func TestMountRetentionLocksWhatBecomesNoncurrent(t *testing.T) {
 	eachArrangement(t, func(t *testing.T, n *Node, how string) {
 		ctx := t.Context()
-		assert.Kind(t, n.SetMountRetention(ctx, "box", true), object.KindConflict)
+		assert.Kind(t, n.SetMountRetention(ctx, "box", true), object.KindInvalid)
 		must(t, errors.Join(n.SetLocks(ctx, "box", Retention{Mode: object.Governance, Days: 1}), n.SetMountRetention(ctx, "box", true)))
 		for _, c := range versionedChanges {
 			p := arrange(t, n, how, c.name)
@@ -26,6 +26,9 @@ func TestMountRetentionLocksWhatBecomesNoncurrent(t *testing.T) {
 			id := currentVersion(t, n, key)
 			_, err := n.DeleteVersion(ctx, "box", key, id)
 			assert.Kind(t, err, object.KindPermission)
+			if c.name == "patch" { // an earlier open has left a copy with that ID
+				must(t, n.Snap(ctx, p.f, p.dir, "f"))
+			}
 			time.Sleep(time.Second)
 			until := time.Now().AddDate(0, 0, 1).UnixNano()
 			must(t, c.do(ctx, p))
@@ -89,7 +92,7 @@ func useEncryptedArrivals(t *testing.T, n *Node) {
 	assert.Kind(t, err, object.KindCrossDevice)
 	must(t, errors.Join(n.RenameObject(ctx, "open", "renamed", "safe", "renamed", RenameFlags{}), n.LinkObject(ctx, "open", "linked", "safe", "linked"),
 		n.RenameObject(ctx, "safe", "exchanged", "open", "exchanged", RenameFlags{Exchange: true}),
-		n.RenameObject(ctx, "open", "tree/", "safe", "tree/", RenameFlags{})))
+		n.RenameObject(ctx, "open", "tree/sub/f", "safe", "tree/sub/f", RenameFlags{})))
 	cipher, err := n.content.ClusterCipher()
 	must(t, err)
 	for key, data := range files {

@@ -51,13 +51,7 @@ func arrange(t *testing.T, n *Node, how, name string) arrangement {
 }
 
 func (p arrangement) history() string {
-	var list []string
-	for _, v := range versionsOf(p.T, p.n, 1000) {
-		if v, ok := strings.CutPrefix(v, p.prefix); ok {
-			list = append(list, v)
-		}
-	}
-	return strings.Join(list, ", ")
+	return strings.ReplaceAll(strings.Join(versionsIn(p.T, p.n, VersionOptions{Prefix: p.prefix}), ", "), p.prefix, "")
 }
 
 func (p arrangement) want(history string) {

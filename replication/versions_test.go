@@ -39,9 +39,14 @@ func versionedNode(t *testing.T) *Node {
 }
 
 // versionsOf are the contents of all versions, "KEY BODY", or "KEY!" of a delete marker, the latest of each key first.
-func versionsOf(t *testing.T, n *Node, limit int) (list []string) {
+func versionsOf(t *testing.T, n *Node, limit int) []string {
 	t.Helper()
-	for o := (VersionOptions{Limit: limit}); ; {
+	return versionsIn(t, n, VersionOptions{Limit: limit})
+}
+
+func versionsIn(t *testing.T, n *Node, o VersionOptions) (list []string) {
+	t.Helper()
+	for {
 		page, err := n.Versions(t.Context(), "box", o)
 		if err != nil {
 			t.Fatal(err)

@@ -289,7 +289,7 @@ func (n *Node) wireTree() {
 		Dentries: n.dentries, Labels: n.labels, Keys: n.keys, PrepareRenames: n.rename.Prepare,
 	}
 	n.files = &files.Service{
-		Background: n.background, Cluster: n.cluster, Coord: n.coord, OpenFiles: n.openFiles,
+		Background: n.background, Coord: n.coord, OpenFiles: n.openFiles,
 		Content: n.content, Paths: n.paths, Quota: n.quota, Encryption: n.encryption,
 		Notices: n.notices, Dentries: n.dentries, Versions: n.versions, Buckets: n.buckets,
 		Pipeline: n.pipeline, ChunkSize: n.cfg.ChunkSize,

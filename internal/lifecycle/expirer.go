@@ -259,7 +259,8 @@ func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *Con
 				if ends = rules.outdated(v.Key, v.Inode, replaced, newer, e.Now()); !v.Marker {
 					newer++
 				}
-			case v.Marker && rules.unmarked(v.Key, v.Inode):
+			case v.Marker && rules.unmarked(v.Key, v.Inode),
+				v.Marker && !rules.decidesMarkers(v.Key, v.Inode) && rules.outdated(v.Key, v.Inode, 0, 0, e.Now()): // a round has left it
 				if err := e.endLoneMarker(ctx, b, v.Key, t); err != nil {
 					return err
 				}

@@ -78,7 +78,7 @@ func (s *change) setVersioning(c *SetVersioning) *Result {
 	case c.MountRetention != nil && *c.MountRetention == v.MountRetention:
 		return done()
 	case c.MountRetention != nil && *c.MountRetention && v.Retain.Mode == object.NoRetention:
-		return failf(object.KindConflict, "the bucket has no default retention: set one first, with S3's PutObjectLockConfiguration")
+		return failf(object.KindInvalid, "the bucket has no default retention: set one first, with S3's PutObjectLockConfiguration")
 	case c.MountRetention != nil:
 		v.MountRetention = *c.MountRetention
 		s.store(key, v)

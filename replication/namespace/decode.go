@@ -8,8 +8,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A listing decodes a dentry and an inode for each key, and the reflection in package cbor would
-// take a third of its time. The functions here decode the common records directly. They leave all
+// A listing decodes a dentry and an inode for each key, and an entry decodes several inodes. The
+// reflection in package cbor would take a third of a listing's time.
+//
+// The functions here decode the common records directly. They leave all
 // others to the codec, including damaged records and those with a field that is not listed here.
 
 // decodeDentry decodes a dentryRec.

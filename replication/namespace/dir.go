@@ -250,6 +250,7 @@ func (s *state) lower(id, in object.InodeID) {
 	}
 	r.uncountLink(in)
 	if r.I.Nlink--; r.I.Nlink == 0 {
+		r.SavedAs = nil
 		s.labelNameless(r)
 	}
 	s.changed(r)

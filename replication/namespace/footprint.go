@@ -137,7 +137,7 @@ func (h *SaveFile) footprint() footprint    { return footprint{h.Inode} }
 func (h *NameVersion) footprint() footprint { return footprint{h.Dir} }
 
 func (h *Moving) footprint() footprint {
-	if h.Whiteout != nil && h.Type != object.TypeDirectory {
+	if (h.Whiteout != nil || h.Nearby) && h.Type != object.TypeDirectory {
 		// The finish changes the file's ctime, and its new name may be in this partition.
 		return footprint{h.Dir, h.Inode}
 	}

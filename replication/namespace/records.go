@@ -233,6 +233,8 @@ type Moving struct {
 	// Removal is posted when the name goes, in order with the other notices of its key. Since formats.Splits.
 	Removal *Notice      `cbor:"165,keyasint,omitempty"`
 	Hint    *object.Spot `cbor:"180,keyasint,omitempty"` // as in Birth
+	// Nearby says that the new name is in this partition. Since formats.VersionEdits.
+	Nearby bool `cbor:"210,keyasint,omitempty"`
 }
 
 // Swap marks a name that is to lead elsewhere, one side of an exchange. Where a

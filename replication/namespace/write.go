@@ -397,6 +397,7 @@ func (s *state) relock(r *inodeRec, c *SetAttr) *Result {
 	if c.LegalHold != nil {
 		l.Hold = *c.LegalHold
 	}
+	r.LockCopied = false
 	r.I.Retain = &l // also where nothing is left: S3 tells a hold that ended from none
 	return nil
 }

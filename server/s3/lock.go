@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"encoding/xml"
 	"net/http"
@@ -340,7 +341,8 @@ func (x metadataCall) relock(retain *object.Retention, hold *bool) error {
 	if err != nil {
 		return err
 	}
-	for version := x.node.VersionOf(ctx, x.bucket, n); ; { // a copy may take the file's place as this version meanwhile
+	version := cmp.Or(x.query.Get("versionId"), x.node.VersionOf(ctx, x.bucket, n))
+	for { // a copy may take the file's place as this version meanwhile
 		if err := x.node.Relock(ctx, n.ID, retain, hold); err != nil {
 			return lockedError(err)
 		}

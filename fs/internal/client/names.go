@@ -153,15 +153,18 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 func (c *Client) flushVersion(caller context.Context, at object.Spot) {
 	ino := c.Inodes.VersionedAt(at)
 	versioned := ino != 0
-	if !versioned && c.opts.Writeback { // a queued create has not shown whether its bucket is versioned
+	if !versioned {
 		ctx, done := c.Ops.Begin(caller)
 		ino, _ = c.Cache.Resolve(ctx, at)
 		done()
 	}
-	if fl := c.Files.Get(ino); fl != nil {
-		if state := fl.State(); state.Dirty && (versioned || state.Stored.Size == 0) {
-			_ = c.flush(caller, ino)
-		}
+	fl := c.Files.Get(ino)
+	if fl == nil {
+		return
+	}
+	// A queued create has not shown whether its bucket is versioned.
+	if s := fl.State(); s.Dirty && (versioned || s.Stored.Keeps || c.opts.Writeback && s.Stored.Size == 0) {
+		_ = c.flush(caller, ino)
 	}
 }
 

@@ -32,7 +32,7 @@ func (p *Pipeline) detach(ctx context.Context, version namespace.Named) error {
 	}
 	dir := p.Coord.FragmentOf(version.Dir, version.Name)
 	save := &namespace.SaveFile{Inode: file.ID, Btime: file.Btime, Label: file.Bucket, Detach: true, Name: object.Spot{Dir: version.Dir, Name: version.Name}}
-	decision := &namespace.Decide{DropRefs: &namespace.DropRefs{}} // a no-op, for a version whose name a recovery has lost
+	decision := &namespace.Decide{DropRefs: &namespace.DropRefs{}} // a no-op, for a version that was restored, or lost in a recovery
 	if e != nil && e.Inode == file.ID {
 		parent, err := p.Coord.GetAttr(ctx, dir)
 		if err != nil {
@@ -47,10 +47,18 @@ func (p *Pipeline) detach(ctx context.Context, version namespace.Named) error {
 		decision = &namespace.Decide{PutDentry: &namespace.PutDentry{Dir: dir, Name: version.Name, Inode: save.As, Type: file.Type,
 			Replace: file.ID, From: save.Bucket, Counted: save.Bucket}}
 	}
+	unchanged := func(ctx context.Context, _ namespace.TxID) error { // the file may have been saved there again
+		now, _, err := p.Paths.WithVersions().Entries(ctx, version.Dir, version.Name)
+		if now != nil && now.Inode == file.ID && save.As == 0 {
+			return errVersionsChanged()
+		}
+		return types.IgnoreStale(err)
+	}
 	_, err = p.Coord.Transact(ctx, coord.Mutation{InVersions: true}, coord.Transaction{
-		Operations: []coord.Operation{{Partition: file.ID.Partition(), Do: namespace.Half{SaveFile: save}}},
-		Decider:    dir.Partition(),
-		Decide:     func([]*namespace.Result) *namespace.Decide { return decision },
+		Operations:   []coord.Operation{{Partition: file.ID.Partition(), Do: namespace.Half{SaveFile: save}}},
+		Decider:      dir.Partition(),
+		BeforeDecide: unchanged,
+		Decide:       func([]*namespace.Result) *namespace.Decide { return decision },
 	})
 	return err
 }

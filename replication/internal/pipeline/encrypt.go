@@ -5,14 +5,13 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // encryptArrivals keeps a rename or a link from bringing unencrypted data into an encrypted bucket. A
-// request by key encrypts it first. A mount's call must not take that long, so it is refused in the way
+// request by key encrypts a file first. A mount's call must not take that long, so it is refused in the way
 // that makes mv copy.
 func (p *Pipeline) encryptArrivals(ctx context.Context, mut coord.Mutation, s *Step) error {
 	if s.Link == nil && s.Rename == nil || !p.Cluster.Uses(formats.EncryptedArrivals) {
@@ -35,8 +34,8 @@ func (p *Pipeline) encryptArrivals(ctx context.Context, mut coord.Mutation, s *S
 		case err != nil || plain == nil:
 		case s.Location == nil:
 			err = object.Errorf(object.KindCrossDevice, "the bucket encrypts its data, and this is not encrypted: copy it")
-		default:
-			err = p.encryptTree(ctx, coord.Mutation{Within: mut.Within}, plain)
+		case !plain.IsDir(): // the cost of a rename must not depend on the size of its tree
+			err = p.encryptFile(ctx, coord.Mutation{Within: mut.Within}, plain.ID)
 		}
 		if types.IgnoreStale(err) != nil { // the commit reports what is gone
 			return err
@@ -68,28 +67,6 @@ func (p *Pipeline) entersUnencrypted(ctx context.Context, id, from, to object.In
 }
 
 func isUnencrypted(n *object.Inode) bool { return n.Type == object.TypeRegular && n.SSE == nil }
-
-// encryptTree encrypts a file, or those below a directory. What it has done stays if it fails.
-func (p *Pipeline) encryptTree(ctx context.Context, mut coord.Mutation, n *object.Inode) error {
-	if isUnencrypted(n) {
-		return p.encryptFile(ctx, mut, n.ID)
-	}
-	for names := (paths.Names{Limit: types.DefaultListLimit}); n.IsDir(); {
-		_, entries, stored, err := p.Paths.ReadEntries(ctx, nil, n.ID, names, false, false)
-		for i := 0; i < len(entries) && err == nil; i++ {
-			var child *object.Inode
-			if child, err = p.Coord.GetAttr(ctx, entries[i].Inode); err == nil {
-				err = p.encryptTree(ctx, mut, child)
-			}
-			err = types.IgnoreStale(err)
-		}
-		if err != nil || len(entries) < names.Limit {
-			return err
-		}
-		names.From = stored[len(stored)-1] + "\x00"
-	}
-	return nil
-}
 
 func (p *Pipeline) encryptFile(ctx context.Context, mut coord.Mutation, id object.InodeID) error {
 	c, err := p.Content.ClusterCipher()

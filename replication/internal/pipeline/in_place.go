@@ -1,8 +1,10 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -22,19 +24,19 @@ type Change struct {
 	SetXattr *namespace.SetXattr
 }
 
-func (p *Pipeline) commitInPlace(ctx context.Context, mut coord.Mutation, s *Step) (*namespace.Result, error) {
-	mut, done, err := p.spend(ctx, mut, s)
+func (a *attempt) commitInPlace(ctx context.Context, mut coord.Mutation, s *Step) (*namespace.Result, error) {
+	mut, done, err := a.spend(ctx, mut, s)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
 	c, id := s.Change, s.Change.Inode.Partition()
 	if c.SetAttr != nil {
-		ctx = p.Coord.InSplit(ctx, c.Inode)
+		ctx = a.Coord.InSplit(ctx, c.Inode)
 	}
 	if sp := c.Splice; sp != nil && sp.Existing {
 		if owners := content.ForeignOwners(sp.Extents, id); len(owners) > 0 { // it takes references to their chunks
-			return p.Coord.Transact(ctx, mut, coord.Transaction{
+			return a.Coord.Transact(ctx, mut, coord.Transaction{
 				Operations: content.RefOperations(sp.Extents, owners, false), Decider: id, FinishLazily: true,
 				Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Splice: sp} },
 			})
@@ -42,23 +44,23 @@ func (p *Pipeline) commitInPlace(ctx context.Context, mut coord.Mutation, s *Ste
 	}
 	cmd := &namespace.Command{Splice: c.Splice, SetAttr: c.SetAttr, SetXattr: c.SetXattr}
 	if s.Key != nil {
-		return p.commitUnderKey(ctx, mut, s.Key, c.Inode, cmd)
+		return a.commitUnderKey(ctx, mut, s.Key, c.Inode, cmd)
 	}
-	return p.Coord.Commit(ctx, mut, id, cmd)
+	return a.Coord.Commit(ctx, mut, id, cmd)
 }
 
 // commitUnderKey applies a change if a key still names the file, with its version and its event. The same
 // entry checks the name if it can; otherwise the name is under an intent lock during the change. See
 // ../tree/DESIGN.md, "Operations by key".
-func (p *Pipeline) commitUnderKey(
+func (a *attempt) commitUnderKey(
 	ctx context.Context, mut coord.Mutation, at *coord.ObjectKey, ino object.InodeID, cmd *namespace.Command,
 ) (*namespace.Result, error) {
-	l, err := p.Paths.LocateForChange(ctx, at.Bucket, at.Key)
+	l, err := a.Paths.LocateForChange(ctx, at.Bucket, at.Key)
 	if err != nil {
 		return nil, err
 	}
 	if !l.Found() {
-		if err := p.Paths.Recheck(ctx, &l); err != nil {
+		if err := a.Paths.Recheck(ctx, &l); err != nil {
 			return nil, err
 		}
 		return nil, types.ErrNoObject()
@@ -68,21 +70,22 @@ func (p *Pipeline) commitUnderKey(
 		name.Name += "/"
 	}
 	if createsVersion(cmd) && !l.IsDir {
-		if err := p.Notices.Watch(ctx, ino, l.Dir, l.Name); err != nil {
+		if err := a.Notices.Watch(ctx, ino, l.Dir, l.Name); err != nil {
 			return nil, err
 		}
 	}
 	var verify func(context.Context, namespace.TxID) error
-	if p.Cluster.Versioning(l.Bucket) != nil && createsVersion(cmd) && !l.IsDir {
-		if verify, err = p.saveVersion(ctx, &l, ino, cmd); err != nil {
-			return nil, p.Paths.ConfirmRefusal(ctx, &l, err)
+	if a.Cluster.Versioning(l.Bucket) != nil && createsVersion(cmd) && !l.IsDir {
+		a.versioned = true
+		if verify, err = a.saveVersion(ctx, &l, ino, cmd); err != nil {
+			return nil, a.Paths.ConfirmRefusal(ctx, &l, err)
 		}
 	}
 	if verify == nil && l.Dir.Partition() == ino.Partition() {
 		cmd.Named = name
-		return p.Coord.Commit(ctx, mut.Via(l.Via), ino.Partition(), cmd)
+		return a.Coord.Commit(ctx, mut.Via(l.Via), ino.Partition(), cmd)
 	}
-	return p.Coord.Transact(ctx, mut, coord.Transaction{
+	return a.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations:   []coord.Operation{{Partition: l.Dir.Partition(), Do: namespace.Half{Stay: name}}},
 		Decider:      ino.Partition(),
 		Via:          l.Via,
@@ -103,14 +106,14 @@ func createsVersion(cmd *namespace.Command) bool {
 // saveVersion saves the file at l as a noncurrent version before cmd changes it in place. Call
 // verify under the intent lock on the name, which blocks other writers by key. It returns
 // coord.ErrAgain if the file changed after it was saved.
-func (p *Pipeline) saveVersion(
+func (a *attempt) saveVersion(
 	ctx context.Context, l *paths.Location, ino object.InodeID, cmd *namespace.Command,
 ) (verify func(context.Context, namespace.TxID) error, err error) {
-	saved, _, err := p.Paths.InodeAt(ctx, l)
+	saved, _, err := a.Paths.InodeAt(ctx, l)
 	if err != nil || saved == nil || saved.ID != ino {
 		return nil, err // the commit reports what happened to the file
 	}
-	if !cluster.SavesVersion(p.Cluster.Versioning(l.Bucket), saved) {
+	if !cluster.SavesVersion(a.Cluster.Versioning(l.Bucket), saved) {
 		return nil, nil
 	}
 	if cmd.Splice != nil {
@@ -118,19 +121,66 @@ func (p *Pipeline) saveVersion(
 			return nil, err
 		}
 	}
-	done, err := p.Versions.ChargeCopy(ctx, l, saved)
+	done, err := a.Versions.ChargeCopy(ctx, l, saved)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	if _, err := p.Attempt(ctx, coord.Mutation{}, Step{Revise: &Revise{Inode: ino, Version: saved.Version}, Location: l}); err != nil {
+	if _, err := a.Attempt(ctx, coord.Mutation{}, Step{Revise: &Revise{Inode: ino, Version: saved.Version}, Location: l}); err != nil {
 		return nil, err
 	}
 	return func(ctx context.Context, _ namespace.TxID) error {
-		current, err := p.Coord.GetAttr(ctx, ino)
+		current, err := a.Coord.GetAttr(ctx, ino)
 		if err == nil && versions.Changed(saved, current) {
 			return versions.ErrChanged()
 		}
 		return types.IgnoreStale(err)
 	}, nil
+}
+
+// proposeRevision commits a Revise as a change of the file's birth time. Only its plan shows whether it
+// adds a file.
+func (a *attempt) proposeRevision(ctx context.Context, mut coord.Mutation, pl *requestPlan, others *participants) (r *namespace.Result, err error) {
+	s := &pl.steps[0]
+	if len(s.names) == 0 || s.names[0].birth == nil {
+		return &namespace.Result{}, nil
+	}
+	n := &s.names[0]
+	if n.saved == "" && n.attrs.Retain != nil {
+		extend := &namespace.SetAttr{Inode: n.provisional.ID, Retain: n.attrs.Retain, Bypass: true}
+		if _, err := a.Coord.Apply(ctx, extend.Inode.Partition(), &namespace.Command{SetAttr: extend}); object.IsKind(err, object.KindPermission) {
+			return nil, errVersionsChanged() // another has extended it further
+		} else if err != nil {
+			return nil, replanIfOvertaken(err)
+		}
+	}
+	s.SetAttr = &namespace.SetAttr{Inode: n.named, Born: n.birth.Btime, Null: n.birth.Null, KeepCtime: a.Cluster.Uses(formats.Tenants)}
+	if s.SetAttr.Cond.Version = s.Revise.Version; n.saved == "" { // it relies on an earlier copy
+		s.SetAttr.Cond.Version = cmp.Or(s.Revise.Version, n.file.Version)
+	} else if pl.atomic {
+		g := a.growth(n.at.Dir, nil, 0)
+		g.Partition = n.named.Partition()
+		spending, done, err := a.Quota.Spend(ctx, mut, g)
+		if err != nil {
+			return nil, err
+		}
+		defer done()
+		mut = spending
+	}
+	switch s.local = s.local && (n.inEntry || n.saved == ""); {
+	case s.local:
+		r, err = a.proposeBatch(ctx, mut, pl, others)
+	case !pl.atomic:
+		r, err = a.Coord.Apply(ctx, n.named.Partition(), &namespace.Command{SetAttr: s.SetAttr})
+	default:
+		stay := namespace.Half{Stay: &namespace.Named{Dir: n.at.Dir, Name: n.at.Name, Inode: n.named}}
+		r, err = a.Coord.Transact(ctx, others.enlist(mut), coord.Transaction{
+			Operations: []coord.Operation{{Partition: pl.partition, Do: stay}}, Decider: n.named.Partition(), Via: s.via(),
+			Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{SetAttr: s.SetAttr} },
+		})
+	}
+	if object.IsKind(err, object.KindPrecondition) || object.IsKind(err, object.KindNotFound) || object.IsKind(err, object.KindConflict) {
+		err = versions.ErrChanged()
+	}
+	return r, err
 }

@@ -161,9 +161,14 @@ func (r rules) planRevision(t *transition) (e effects) {
 		file.Size > maxRevisedSize && !cluster.AwaitsRetention(v, file) {
 		return e
 	}
-	if t.provisional == nil || cluster.AwaitsRetention(v, file) && !t.provisional.Retain.Holds(r.now, false) {
+	if earlier := t.provisional; earlier == nil {
 		r.save(t, &e)
 		e.copied, e.attrs.Provisional = true, true
+	} else if until := v.Retain.Until(r.now); cluster.AwaitsRetention(v, file) && (earlier.Retain == nil || earlier.Retain.Until < until) {
+		e.attrs.Retain = &object.Retention{Mode: v.Retain.Mode, Until: until} // for that copy, whose period begins only now
+		if earlier.Retain != nil && earlier.Retain.Mode == object.Compliance {
+			e.attrs.Retain.Mode = object.Compliance
+		}
 	}
 	// Suspended versioning does not save the null version again. The change may never come, so that must not
 	// cost the key's earlier one, or the version that the file is under another key. An earlier release would

@@ -135,6 +135,7 @@ func TestPlan(t *testing.T) {
 		{"default retention", put, locking, bornAt(50), none, "link v50, born 100, retained", "link v50, born 100, retained"},
 		{"writable while current", create, retaining, nil, none, "born 100", "born 100"},
 		{"mount retention", unlink, retaining, bornAt(50), none, "copy v50, locked, marker d100", "link v50, locked"},
+		{"retention begins again", revise, retaining, bornAt(50), history{provisional: bornAt(40, lockedUntil(200))}, "locked, born 100", "locked, born 100"},
 		{"retention served", unlink, retaining, bornAt(50, lockedUntil(60)), none, "link v50, marker d100", "link v50"},
 		{"written after that", unlink, retaining, bornAt(70, lockedUntil(60)), none, "copy v70, locked, marker d100", "link v70, locked"},
 

@@ -1,15 +1,12 @@
 package pipeline
 
 import (
-	"cmp"
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // This file turns a plan into one entry, or into a transaction if it spans partitions.
@@ -92,45 +89,6 @@ func (p *Pipeline) proposeUnlink(ctx context.Context, mut coord.Mutation, s *ste
 		return p.Dentries.Unlink(ctx, mut, s.Location, un.Cond)
 	}
 	return p.Coord.Commit(ctx, mut.Via(s.via()), un.Dir.Partition(), &namespace.Command{Named: s.Named, Seen: s.Seen, Unlink: un})
-}
-
-// proposeRevision commits a Revise as a change of the file's birth time. Only its plan shows whether it
-// adds a file.
-func (a *attempt) proposeRevision(ctx context.Context, mut coord.Mutation, pl *requestPlan, others *participants) (r *namespace.Result, err error) {
-	s := &pl.steps[0]
-	if len(s.names) == 0 || s.names[0].birth == nil {
-		return &namespace.Result{}, nil
-	}
-	n := &s.names[0]
-	s.SetAttr = &namespace.SetAttr{Inode: n.named, Born: n.birth.Btime, Null: n.birth.Null, KeepCtime: a.Cluster.Uses(formats.Tenants)}
-	if s.SetAttr.Cond.Version = s.Revise.Version; n.saved == "" { // it relies on an earlier copy
-		s.SetAttr.Cond.Version = cmp.Or(s.Revise.Version, n.file.Version)
-	} else if pl.atomic {
-		g := a.growth(n.at.Dir, nil, 0)
-		g.Partition = n.named.Partition()
-		spending, done, err := a.Quota.Spend(ctx, mut, g)
-		if err != nil {
-			return nil, err
-		}
-		defer done()
-		mut = spending
-	}
-	switch s.local = s.local && (n.inEntry || n.saved == ""); {
-	case s.local:
-		r, err = a.proposeBatch(ctx, mut, pl, others)
-	case !pl.atomic:
-		r, err = a.Coord.Apply(ctx, n.named.Partition(), &namespace.Command{SetAttr: s.SetAttr})
-	default:
-		stay := namespace.Half{Stay: &namespace.Named{Dir: n.at.Dir, Name: n.at.Name, Inode: n.named}}
-		r, err = a.Coord.Transact(ctx, others.enlist(mut), coord.Transaction{
-			Operations: []coord.Operation{{Partition: pl.partition, Do: stay}}, Decider: n.named.Partition(), Via: s.via(),
-			Decide: func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{SetAttr: s.SetAttr} },
-		})
-	}
-	if object.IsKind(err, object.KindPrecondition) || object.IsKind(err, object.KindNotFound) || object.IsKind(err, object.KindConflict) {
-		err = versions.ErrChanged()
-	}
-	return r, err
 }
 
 // proposeBatch commits the first steps of a plan.

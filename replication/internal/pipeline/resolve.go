@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -97,38 +96,6 @@ func (a *attempt) resolve(ctx context.Context, mut coord.Mutation, steps []Step)
 			}
 		}
 	}
-}
-
-// prepareLink keeps a new link from hiding a version that has its file's ID.
-func (p *Pipeline) prepareLink(ctx context.Context, s *Step) (err error) {
-	l := s.Location
-	if l == nil {
-		if l, err = p.Paths.LocateVersioned(ctx, s.Link.At.Dir, s.Link.At.Name); err != nil {
-			return err
-		}
-	}
-	if err := p.checkLinkRetention(ctx, s.Link.Inode, l); err != nil {
-		return err
-	}
-	return p.Versions.PrepareLink(ctx, l, s.Link.Inode)
-}
-
-// checkLinkRetention refuses a link between buckets of which one has mount retention. A write through the
-// other name would save no version there. to may be nil if its bucket is not versioned.
-func (p *Pipeline) checkLinkRetention(ctx context.Context, id object.InodeID, to *paths.Location) error {
-	state := p.Cluster.State()
-	if state == nil || !slices.ContainsFunc(state.Versioned, func(v *control.Versioning) bool { return v.MountRetention }) {
-		return nil
-	}
-	retains := func(bucket object.InodeID) bool { v := state.Versioning(bucket); return v != nil && v.MountRetention }
-	file, err := p.Coord.GetAttr(ctx, id)
-	if err != nil || to != nil && file.IsIn(to.Bucket) {
-		return types.IgnoreStale(err)
-	}
-	if to != nil && retains(to.Bucket) || slices.ContainsFunc(file.Labels(), retains) {
-		return object.Errorf(object.KindCrossDevice, "a bucket with mount retention shares no file with another: copy it")
-	}
-	return nil
 }
 
 func (r *resolver) planAll(ctx context.Context, steps []Step) error {

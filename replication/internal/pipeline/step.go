@@ -9,7 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Step is an operation, its place and its body. Unless Key or At is set, the operation names its
+// Step is an operation, its place and its body. Unless Key or Location is set, the operation names its
 // directory by ID, and the pipeline finds the fragment.
 type Step struct {
 	// The operation is in Step, with its conditions, or else it is Link, Revise or Change.

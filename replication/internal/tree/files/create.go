@@ -7,7 +7,6 @@ import (
 	"io"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
@@ -27,7 +26,6 @@ import (
 // Service is safe for concurrent use.
 type Service struct {
 	Background *background.Runner
-	Cluster    *cluster.Member
 	Coord      *coord.Coordinator
 	OpenFiles  *openfiles.Service
 	Content    *content.Store

@@ -96,7 +96,7 @@ func (svc *Service) deleteVersion(ctx context.Context, mut coord.Mutation, bucke
 	case k == nil:
 		return true, svc.restore(ctx, &p, first[0].Name, nil)
 	// Removing the latest marker undoes the deletion.
-	case current == nil && first[0].Name == k.Name && len(first) > 1 && !first[1].IsMarker():
+	case current == nil && len(first) > 1 && first[0].Name == k.Name && !first[1].IsMarker():
 		if err := svc.restore(ctx, &p, first[1].Name, nil); err != nil {
 			return true, err
 		}
@@ -149,7 +149,13 @@ func (svc *Service) deleteCurrent(
 	if err := svc.Versions.DropAt(ctx, mut, &paths.Location{Via: p.Via, Parent: p.Parent, Dir: p.Dir, Name: p.Name}, current); err != nil {
 		return err
 	}
-	return svc.restore(ctx, p, older[0].Name, nil)
+	return svc.Coord.Retry(ctx, func() error { // the predecessor may expire meanwhile
+		older, err := svc.Versions.List(ctx, p.Bucket, p.Key, 1)
+		if err != nil || len(older) == 0 || older[0].IsMarker() {
+			return err
+		}
+		return svc.restore(ctx, p, older[0].Name, nil)
+	})
 }
 
 // whileUnsaved makes a mutation conditional on a file still being the version that was read. Once a change

@@ -265,6 +265,7 @@ func (svc *Service) moveName(
 	}
 	ops := []coord.Operation{rn.SourceIntent(e)}
 	ops[0].Do.Moving.Hint = svc.Coord.Hint(rn.NewDir, rn.NewName)
+	ops[0].Do.Moving.Nearby = srcPart == dstPart && svc.Cluster.Uses(formats.VersionEdits)
 	// The events of a key are in order only if they are in the outbox of its name's partition.
 	if i := slices.IndexFunc(mut.Notices, isRemoval); i >= 0 && svc.Cluster.Uses(formats.Splits) {
 		ops[0].Do.Moving.Removal = &mut.Notices[i]
