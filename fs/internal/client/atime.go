@@ -149,7 +149,7 @@ func (a *atimeBatcher) markSent(r api.Access) {
 // sendAtimes stores access times, and applies them to what is cached.
 func (c *Client) sendAtimes(ctx context.Context, reads []api.Access) error {
 	if !lacksLabels(c.User) { // such a user has no way to store them
-		if err := c.pipeline.Accessed(ctx, reads); err != nil {
+		if err := c.Pipeline.Accessed(ctx, reads); err != nil {
 			return err
 		}
 	}

@@ -26,13 +26,13 @@ func (c *Client) show(n *object.Inode) *object.Inode {
 // GetAttr implements stat(2), and says for how long the frontend may cache the result. A directory or
 // FIFO that is gone at the cluster, but still in use here, has its last attributes and no links.
 func (c *Client) GetAttr(caller context.Context, ino object.InodeID) (*object.Inode, time.Duration, error) {
-	if n, left := c.cachedAttr(ino); n != nil && !c.Cache.LacksCtime(ino) {
+	if n, left := c.cachedAttr(ino); n != nil && !c.Pipeline.LacksCtime(ino) {
 		return c.show(c.atimes.overlay(n)), left, nil
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	n, err := c.rootOr(ctx, ino, c.getattr)
-	if err == nil && c.Cache.LacksCtime(ino) && c.pipeline.Drain(ctx) == nil { // in an outage, stat has the provisional one
+	if err == nil && c.Pipeline.LacksCtime(ino) && c.Pipeline.Drain(ctx) == nil { // in an outage, stat has the provisional one
 		n, err = c.getattr(ctx, ino)
 	}
 	if err == nil {
@@ -48,7 +48,7 @@ func (c *Client) GetAttr(caller context.Context, ino object.InodeID) (*object.In
 
 // AttrTTL limits for how long the frontend may cache attributes that do not come from GetAttr.
 func (c *Client) AttrTTL(ino object.InodeID, most time.Duration) time.Duration {
-	if c.Cache.LacksCtime(ino) {
+	if c.Pipeline.LacksCtime(ino) {
 		return 0
 	}
 	return most
@@ -73,7 +73,7 @@ func (c *Client) getattr(ctx context.Context, ino object.InodeID) (*object.Inode
 			return c.atimes.overlay(n), nil
 		}
 	}
-	n, err := c.pipeline.GetAttr(ctx, ino)
+	n, err := c.Pipeline.GetAttr(ctx, ino)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (c *Client) changeKeepingPrivileges(caller context.Context, who op.Caller, 
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	before, err := c.pipeline.GetAttr(ctx, ino)
+	before, err := c.Pipeline.GetAttr(ctx, ino)
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +140,7 @@ func (c *Client) changeAttr(caller context.Context, who op.Caller, ino object.In
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	if a.Size != nil && (h == nil || h.File.State().Stored.Size > *a.Size) {
-		if err := c.pipeline.AwaitSuccess(ctx); err != nil {
+		if err := c.Pipeline.AwaitSuccess(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -183,7 +183,7 @@ func (c *Client) setattr(ctx context.Context, ino object.InodeID, a api.SetAttr,
 		}
 	}
 	stamp := c.Cache.Stamp()
-	n, err := c.pipeline.SetAttr(ctx, ino, a)
+	n, err := c.Pipeline.SetAttr(ctx, ino, a)
 	if err != nil {
 		c.invalidateAttrs()
 		return nil, err
@@ -206,7 +206,7 @@ func (c *Client) modeAfter(ctx context.Context, ino object.InodeID, who op.Calle
 	hasWriters := false
 	if fl := c.Files.Get(ino); fl != nil {
 		n, hasWriters = fl.View(), fl.State().Writers > 0
-	} else if n, err = c.pipeline.GetAttr(ctx, ino); err != nil {
+	} else if n, err = c.Pipeline.GetAttr(ctx, ino); err != nil {
 		return nil, err
 	}
 	switch mode := content.ModeWithoutSuid(n, who); {

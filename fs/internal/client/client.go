@@ -21,7 +21,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
-	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/fs/internal/space"
@@ -92,12 +91,12 @@ type Client struct {
 	Files  *content.Table
 	Writer *content.Writer
 
+	Pipeline  *pipeline.Pipeline
 	Snapshots *history.Snapshots // nil if the cluster has none
 	Versions  *history.Versions
 	Metrics   *Metrics
 
 	opts       Options
-	pipeline   *pipeline.Pipeline
 	session    *session.Session
 	references *session.References
 	space      *space.Reserver
@@ -136,56 +135,61 @@ func New(t Target, o Options) *Client {
 	c.Ops = &op.Runner{Context: ctx, Timeout: o.OpTimeout, Before: func() { c.session.Current() }, After: c.Metrics.observe}
 	c.Ops.SetGate(c.session.Gate())
 	c.space = space.New(space.Options{Ops: c.Ops, Backend: b, Unsent: c.unsent})
+	reads, changes := c.delegator()
 	c.Cache = metacache.New(metacache.Options{
-		Client: c.delegator(), Log: o.Log, MemoryBytes: o.MemoryBytes / 8 * 3, MaxTTL: o.CacheTTL, NamesOnly: getsOnlyNames(t.User), LacksLabels: lacksLabels(t.User),
+		Client: reads, Log: o.Log, MemoryBytes: o.MemoryBytes / 8 * 3, MaxTTL: o.CacheTTL, NamesOnly: getsOnlyNames(t.User), LacksLabels: lacksLabels(t.User),
 		Now: clock, Begin: c.Ops.Background, CachedVersion: c.Inodes.FullyCachedVersion,
-		Writeback: o.Writeback && !lacksLabels(t.User), Losses: &queue.Losses{}, ReserveFile: c.space.ReserveFile,
+	})
+	c.Pipeline = pipeline.New(pipeline.Options{
+		Backend: b, Delegated: changes, Cache: c.Cache, Writeback: o.Writeback && !lacksLabels(t.User), ReserveFile: c.space.ReserveFile,
 		PathOf: c.pathOf, IsOpen: c.Inodes.IsOpen, OnApplied: c.callsApplied, OnFailed: c.callFailed,
-		Keep: func(ctx context.Context) (context.Context, func()) {
+		BatchToken: func(ctx context.Context) (context.Context, func()) {
 			ctx, token := b.Keep(sendgate.With(api.WithGrant(ctx, secret), c.session.Gate()))
 			return ctx, token.Done
 		},
 	})
-	c.pipeline = pipeline.New(b, c.Cache)
-	c.Events = events.New(events.Options{Context: ctx, Open: b.Events, GetAttr: c.pipeline.GetAttr, Cache: c.Cache, Inodes: c.Inodes,
+	c.Events = events.New(events.Options{Context: ctx, Open: b.Events, GetAttr: c.Pipeline.GetAttr, Cache: c.Cache, Inodes: c.Inodes,
 		Frontend: o.Frontend, Log: o.Log, ResponseWait: cmp.Or(o.ResponseWait, responseWait)})
-	c.references = session.NewReferences(referenceBackend{b, c.pipeline, t.User, c.openFile}, o.Log)
+	c.references = session.NewReferences(referenceBackend{b, c.Pipeline, t.User, c.openFile}, o.Log)
 	c.Files = content.NewTable(c.Inodes, c.references, o.MemoryBytes/2)
-	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
+	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.Pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
 		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
 		TokenLife: cmp.Or(o.TokenLife, simhook.Size(simhook.SessionIdle, 2*api.RetryLimit)/2)})
-	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
+	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.Pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
 		Cache: c.Cache, Budget: readahead.NewBudget(o.MemoryBytes / 2), Disk: o.Disk})
-	c.locks = locks.New(locks.Options{Pipeline: c.pipeline, Backend: b, Ops: c.Ops, Session: c.session, Writer: c.Writer, Log: o.Log,
+	c.locks = locks.New(locks.Options{Pipeline: c.Pipeline, Backend: b, Ops: c.Ops, Session: c.session, Writer: c.Writer, Log: o.Log,
 		Cover: c.Cache.Cover, Revalidate: c.revalidate})
 	if b, ok := b.(session.RecallBackend); ok && c.Cache.Client != nil {
 		c.locks.Recalls = session.NewRecalls(b)
 	}
 	c.atimes = &atimeBatcher{off: o.ReadOnly || o.NoAtime, strict: o.StrictAtime, ops: c.Ops, send: c.sendAtimes, log: o.Log,
 		sending: make(chan struct{}, 1), pending: map[object.InodeID]api.Access{}}
-	c.dirs = &dirLister{source: c.pipeline, additions: newAdditions(), cache: c.Cache, memory: membuf.NewLimiter(o.MemoryBytes / 8)}
-	c.Versions = &history.Versions{Backend: b, Drain: c.pipeline.Drain}
+	c.dirs = &dirLister{source: c.Pipeline, additions: newAdditions(), cache: c.Cache, memory: membuf.NewLimiter(o.MemoryBytes / 8)}
+	c.Versions = &history.Versions{Backend: b, Drain: c.Pipeline.Drain}
 	if source, ok := b.(history.Source); ok {
-		c.Snapshots = &history.Snapshots{Source: source, Live: c.pipeline, Ops: c.Ops, Inodes: c.Inodes, Budget: c.reader.Budget,
+		c.Snapshots = &history.Snapshots{Source: source, Live: c.Pipeline, Ops: c.Ops, Inodes: c.Inodes, Budget: c.reader.Budget,
 			Bucket: t.Bucket, Root: t.Root.ID}
 	}
 	if lacksLabels(t.User) {
-		c.silly = newSillyNames(c.pipeline, c.Inodes, c.Ops, o.Log, t.User)
+		c.silly = newSillyNames(c.Pipeline, c.Inodes, c.Ops, o.Log, t.User)
 	}
 	c.registerGauges()
 	return c
 }
 
 // delegator returns the Backend if the client asks it for delegations, and otherwise nil.
-func (c *Client) delegator() metacache.Client {
-	b, ok := c.Backend.(metacache.Client)
+func (c *Client) delegator() (metacache.Client, pipeline.Delegated) {
+	b, ok := c.Backend.(interface {
+		metacache.Client
+		pipeline.Delegated
+	})
 	switch {
 	case !ok || c.opts.NoDelegations:
-		return nil
+		return nil, nil
 	case getsOnlyNames(c.User):
-		return noSmallFiles{b}
+		return noSmallFiles{b}, b
 	}
-	return b
+	return b, b
 }
 
 // Start launches the background work.
@@ -207,7 +211,7 @@ func (c *Client) Stop() {
 	c.atimes.flush(atimeShutdownWait)
 	c.references.ReleaseAll(c.Ops.Shutdown)
 	c.silly.removeAll()
-	c.Cache.Close()
+	c.Pipeline.Close()
 	c.space.ReturnGrants()
 	c.session.Close(c.Ops.Shutdown)
 	c.quit()
@@ -226,6 +230,6 @@ func (c *Client) openFile(ino object.InodeID) *content.File { return c.Files.Get
 // order.
 func (c *Client) unsent(in object.InodeID, growth bool) space.Amount {
 	buffered := c.Files.Unsent(in, growth)
-	bytes, files := c.Cache.Queued(in)
+	bytes, files := c.Pipeline.Queued(in)
 	return space.Amount{Bytes: buffered + bytes, Files: files}
 }

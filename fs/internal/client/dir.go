@@ -13,7 +13,7 @@ func (c *Client) OpenDir(ino object.InodeID) *Dir { return c.OpenSyntheticDir(in
 // OpenSyntheticDir opens a listing of package history. ino and parent are what "." and ".." show.
 func (c *Client) OpenSyntheticDir(ino, parent object.InodeID, fetch PageFunc) *Dir {
 	d := &Dir{ino: ino, parent: parent, fetch: fetch}
-	d.callsSeen.Store(c.Cache.Losses.Count())
+	d.callsSeen.Store(c.Pipeline.Losses.Count())
 	c.dirs.rewind(d)
 	return d
 }
@@ -105,7 +105,7 @@ func (c *Client) parentOf(ctx context.Context, d *Dir) object.InodeID {
 	}
 	parent, renames := c.Inodes.Parent(d.ino)
 	if parent == 0 {
-		if n, err := c.pipeline.GetAttr(ctx, d.ino); err == nil {
+		if n, err := c.Pipeline.GetAttr(ctx, d.ino); err == nil {
 			parent = n.Parent
 			c.Inodes.SetParent(d.ino, parent, renames)
 		}

@@ -90,6 +90,6 @@ func (c *Client) addsToListing(ctx context.Context, to object.Spot) bool {
 	if !c.dirs.additions.isListed(to.Dir) {
 		return false
 	}
-	_, err := c.pipeline.Lookup(ctx, to.Dir, to.Name)
+	_, err := c.Pipeline.Lookup(ctx, to.Dir, to.Name)
 	return cluster.IsMissing(err)
 }

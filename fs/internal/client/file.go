@@ -88,7 +88,7 @@ func (c *Client) Seek(caller context.Context, h *Handle, off int64, hole bool) (
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	return c.pipeline.Seek(ctx, h.File.ID, off, cluster.DiskBlock, hole)
+	return c.Pipeline.Seek(ctx, h.File.ID, off, cluster.DiskBlock, hole)
 }
 
 // Warm puts a range of a file into Options.Disk, and returns how many bytes it had to fetch.
@@ -108,7 +108,7 @@ func (c *Client) Prefetched() int64 {
 func (c *Client) Poll(caller context.Context, fl *content.File) error {
 	ctx, stop := c.Ops.Wait(caller)
 	defer stop()
-	n, err := c.pipeline.GetAttr(ctx, fl.ID)
+	n, err := c.Pipeline.GetAttr(ctx, fl.ID)
 	if err != nil || n.Version <= c.Inodes.PageVersion(fl.ID) {
 		return err
 	}

@@ -33,7 +33,7 @@ func (c *Client) revalidate(caller context.Context, fl *content.File) error {
 	defer done()
 	c.Cache.Invalidate(metacache.Listings) // the previous owner may have changed names
 	stamp := c.Cache.Stamp()
-	n, err := c.pipeline.GetAttr(ctx, fl.ID)
+	n, err := c.Pipeline.GetAttr(ctx, fl.ID)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (c *Client) revoke(lost bool) (then func()) {
 		}
 	}
 	simhook.Reach(simhook.LocksLost)
-	queued := c.pipeline.Discard(object.Errorf(object.KindStale, "the mount has lost its locks"))
+	queued := c.Pipeline.Discard(object.Errorf(object.KindStale, "the mount has lost its locks"))
 	changed, writable := c.Files.DiscardAll(session.ErrLocksLost, queued)
 	c.Ops.SetGate(c.session.Gate())
 	return func() {

@@ -28,7 +28,7 @@ func (c *Client) Lookup(caller context.Context, at object.Spot) (Entry, error) {
 	c.dirs.lookupsIn(at.Dir).Add(1)
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	n, stamp, err := c.Cache.LookupRecent(ctx, at, c.pipeline)
+	n, stamp, err := c.Cache.LookupRecent(ctx, at, c.Pipeline)
 	if err != nil {
 		return Entry{}, err
 	}
@@ -44,9 +44,9 @@ func (c *Client) LookupID(caller context.Context, ino object.InodeID, parent boo
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	n, err := c.pipeline.GetAttr(ctx, ino)
+	n, err := c.Pipeline.GetAttr(ctx, ino)
 	if err == nil && parent {
-		n, err = c.pipeline.GetAttr(ctx, n.Parent)
+		n, err = c.Pipeline.GetAttr(ctx, n.Parent)
 	}
 	if err != nil {
 		return Entry{}, err
@@ -62,7 +62,7 @@ func (c *Client) LookupID(caller context.Context, ino object.InodeID, parent boo
 func (c *Client) Resolve(caller context.Context, at object.Spot) (object.InodeID, error) {
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	return c.pipeline.Resolve(ctx, at)
+	return c.Pipeline.Resolve(ctx, at)
 }
 
 // Reader reads names and attributes as this client sees them, and gives the frontend no references.
@@ -72,7 +72,7 @@ type Reader interface {
 }
 
 // Reader returns the client's Reader. Its contexts must come from Ops.
-func (c *Client) Reader() Reader { return c.pipeline }
+func (c *Client) Reader() Reader { return c.Pipeline }
 
 // Forget drops references to an inode.
 func (c *Client) Forget(ino object.InodeID, count uint64) { c.Inodes.Forget(ino, count) }
@@ -120,7 +120,7 @@ func (c *Client) trackName(n *object.Inode, at object.Spot) time.Duration {
 func (c *Client) Readlink(caller context.Context, ino object.InodeID, atime bool) (string, error) {
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	n, err := c.pipeline.GetAttr(ctx, ino)
+	n, err := c.Pipeline.GetAttr(ctx, ino)
 	switch {
 	case err != nil:
 		return "", err

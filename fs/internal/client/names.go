@@ -38,7 +38,7 @@ func (c *Client) create(ctx context.Context, at object.Spot, node api.NewNode, m
 		return nil, stamp, syscall.ENAMETOOLONG
 	}
 	undo := c.Events.Announce(at, false)
-	made, err := c.pipeline.Create(ctx, at, node, mayQueue)
+	made, err := c.Pipeline.Create(ctx, at, node, mayQueue)
 	if err != nil {
 		c.invalidateAttrs()
 		undo()
@@ -61,7 +61,7 @@ func (c *Client) Link(caller context.Context, ino object.InodeID, at object.Spot
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	undo, stamp := c.Events.Announce(at, false), c.Cache.Stamp()
-	n, err := c.pipeline.Link(ctx, ino, at)
+	n, err := c.Pipeline.Link(ctx, ino, at)
 	if c.invalidateAttrs(); err != nil {
 		undo()
 		return Entry{}, err
@@ -80,7 +80,7 @@ func (c *Client) Unlink(caller context.Context, at object.Spot) error {
 		return err
 	}
 	undo, stamp := c.Events.Announce(at, true), c.Cache.Stamp()
-	parent, err := c.pipeline.Unlink(ctx, at)
+	parent, err := c.Pipeline.Unlink(ctx, at)
 	c.space.NoteFreed()
 	c.Cache.Invalidate(metacache.Listings, metacache.FileAttrs)
 	if c.cacheParent(parent, stamp); err != nil {
@@ -94,9 +94,9 @@ func (c *Client) Rmdir(caller context.Context, at object.Spot) error {
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	undo, since := c.Events.Announce(at, true), time.Now()
-	err := c.pipeline.Rmdir(ctx, at)
+	err := c.Pipeline.Rmdir(ctx, at)
 	for c.silly.retriesRmdir(ctx, err, since) {
-		err = c.pipeline.Rmdir(ctx, at)
+		err = c.Pipeline.Rmdir(ctx, at)
 	}
 	if c.invalidateAttrs(); err != nil {
 		undo()
@@ -126,7 +126,7 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 	if c.Inodes.PathHints {
 		c.Inodes.BeginRename(from, to, f.Exchange)
 	}
-	merged, err := c.pipeline.Rename(ctx, from, to, f)
+	merged, err := c.Pipeline.Rename(ctx, from, to, f)
 	if merged { // the cluster never has the old name
 		c.Events.Withdraw(from, false)
 		c.Events.Withdraw(from, true)
@@ -177,7 +177,7 @@ func (c *Client) flushRenamed(caller context.Context, from, to object.Spot, exch
 	find := func(at object.Spot) (*object.Inode, error) {
 		ctx, done := c.Ops.Begin(caller)
 		defer done()
-		return c.pipeline.Lookup(ctx, at.Dir, at.Name)
+		return c.Pipeline.Lookup(ctx, at.Dir, at.Name)
 	}
 	n, err := find(from)
 	if err == nil {

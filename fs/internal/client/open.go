@@ -39,15 +39,15 @@ func (c *Client) BeginOpen(caller context.Context, ino object.InodeID, flags uin
 	o = Opening{Flags: flags, stamp: c.Cache.Stamp()}
 	switch {
 	case writes(flags):
-		o.Inode, err = c.pipeline.GetRoom(ctx, ino)
+		o.Inode, err = c.Pipeline.GetRoom(ctx, ino)
 	case c.opts.CacheTTL == 0:
-		o.Inode, err = c.pipeline.GetAttr(ctx, ino)
+		o.Inode, err = c.Pipeline.GetAttr(ctx, ino)
 	default:
 		known := c.Inodes.FullyCachedVersion(ino)
 		if known == 0 {
 			known = c.reader.VersionOnDisk(ino)
 		}
-		o.Inode, o.whole, err = c.pipeline.Open(ctx, ino, simhook.Size(simhook.OpenBytes, readahead.SmallFile), known)
+		o.Inode, o.whole, err = c.Pipeline.Open(ctx, ino, simhook.Size(simhook.OpenBytes, readahead.SmallFile), known)
 	}
 	return o, err
 }
@@ -58,7 +58,7 @@ func (c *Client) Open(caller context.Context, o Opening, killSuid op.Caller) (*H
 	defer done()
 	n, truncates := o.Inode, o.Flags&syscall.O_TRUNC != 0
 	if truncates && n.Size > 0 {
-		if err := c.pipeline.AwaitSuccess(ctx); err != nil {
+		if err := c.Pipeline.AwaitSuccess(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -107,7 +107,7 @@ func (c *Client) Tmpfile(caller context.Context, dir object.InodeID, node api.Ne
 	defer done()
 	node.Exclusive = flags&syscall.O_EXCL != 0
 	stamp := c.Cache.Stamp()
-	n, err := c.pipeline.Do(ctx, pipeline.Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) { return b.Tmpfile(ctx, dir, node) })
+	n, err := c.Pipeline.Do(ctx, pipeline.Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) { return b.Tmpfile(ctx, dir, node) })
 	if err != nil {
 		return nil, Entry{}, err
 	}
@@ -128,7 +128,7 @@ func (c *Client) Existing(caller context.Context, at object.Spot) (n *object.Ino
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	stamp := c.Cache.Stamp()
-	n, err = c.pipeline.Lookup(ctx, at.Dir, at.Name)
+	n, err = c.Pipeline.Lookup(ctx, at.Dir, at.Name)
 	return n, err == nil && !n.Keeps && !lacksLabels(c.User), func() Entry { return c.reference(at, n, stamp, true) }, err
 }
 
@@ -136,7 +136,7 @@ func (c *Client) Existing(caller context.Context, at object.Spot) (n *object.Ino
 func (c *Client) OpenVersion(caller context.Context, ino object.InodeID) (*Handle, error) {
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	n, err := c.pipeline.GetAttr(ctx, ino)
+	n, err := c.Pipeline.GetAttr(ctx, ino)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (c *Client) saveVersionOfClosed(ctx context.Context, ino object.InodeID) er
 	if _, versioned := c.Inodes.LastName(ino); versioned {
 		return c.saveVersion(ctx, ino, false)
 	}
-	n, err := c.pipeline.GetRoom(ctx, ino)
+	n, err := c.Pipeline.GetRoom(ctx, ino)
 	if err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func (c *Client) saveVersion(ctx context.Context, ino object.InodeID, keeps bool
 	if at == nil || !versioned && !keeps {
 		return nil
 	}
-	_, err := c.pipeline.Do(ctx, pipeline.Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
+	_, err := c.Pipeline.Do(ctx, pipeline.Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
 		return nil, b.Snap(ctx, ino, at.Dir, at.Name)
 	})
 	if cluster.IsGone(err) {

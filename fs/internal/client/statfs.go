@@ -43,7 +43,7 @@ func (c *Client) StatFS(caller context.Context, ino object.InodeID) (*api.Usage,
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	return lastKnown(ctx, &c.lastUsage, func(ctx context.Context) (*api.Usage, error) {
-		u, err := c.pipeline.StatFS(ctx, ino)
+		u, err := c.Pipeline.StatFS(ctx, ino)
 		return &u, err
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -39,7 +40,7 @@ func (c *Client) Sync(caller context.Context, who op.Caller, h *Handle) error {
 func (c *Client) SyncDir(caller context.Context, d *Dir) error {
 	ctx, stop := c.Ops.Wait(caller)
 	defer stop()
-	if err := c.pipeline.Drain(ctx); err != nil {
+	if err := c.Pipeline.Drain(ctx); err != nil {
 		return err
 	}
 	return c.reportLostCalls(d.ino, 0, &d.callsSeen)
@@ -68,14 +69,14 @@ func (c *Client) SyncAll(caller context.Context) error {
 // reportLostCalls returns the error that an fsync of a file or directory owes for queued calls. seen
 // belongs to its descriptor, and ctime is 0 for a directory.
 func (c *Client) reportLostCalls(ino object.InodeID, ctime int64, seen *atomic.Uint64) error {
-	if c.Cache.Losses.Count() > 0 && c.Cache.Losses.Report(ino, c.opts.Frontend.NamesOf(ino), ctime, seen) {
+	if c.Pipeline.Losses.Count() > 0 && c.Pipeline.Losses.Report(ino, c.opts.Frontend.NamesOf(ino), ctime, seen) {
 		return errCallFailed
 	}
 	return nil
 }
 
 // callsApplied replaces provisional inodes.
-func (c *Client) callsApplied(results []metacache.Applied) {
+func (c *Client) callsApplied(results []pipeline.Applied) {
 	for _, r := range results {
 		if r.Own {
 			c.Events.NoteOwn(r.Inode)
@@ -102,7 +103,7 @@ func (c *Client) callFailed(f queue.Failed) {
 	}
 	// The cause's own kind, such as EEXIST, would make no sense from fsync.
 	c.Files.NoteLoss(object.Errorf(object.KindInternal, "%s %s: %v", f.Op, where, f.Cause))
-	c.Cache.Losses.Add(f)
+	c.Pipeline.Losses.Add(f)
 	if fl := c.Files.Get(ino); fl != nil && f.Node != nil {
 		c.Writer.FailCreate(fl, errCallFailed)
 	}

@@ -40,7 +40,7 @@ func (c *Client) Xattrs(caller context.Context, ino object.InodeID) (map[string]
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	stamp := c.Cache.Stamp()
-	n, err := c.rootOr(ctx, ino, c.pipeline.GetAttr) // ls -l of the root's parent requests them
+	n, err := c.rootOr(ctx, ino, c.Pipeline.GetAttr) // ls -l of the root's parent requests them
 	if err != nil {
 		return nil, err
 	}
@@ -120,11 +120,11 @@ func (c *Client) aclAsMode(ino object.InodeID, x Xattr) (mode uint32, ok bool) {
 }
 
 func (c *Client) dropSetgid(ctx context.Context, ino object.InodeID) error {
-	n, err := c.pipeline.GetAttr(ctx, ino)
+	n, err := c.Pipeline.GetAttr(ctx, ino)
 	if err != nil || n.Mode&object.ModeSetgid == 0 {
 		return err
 	}
-	if n, err = c.pipeline.SetAttr(ctx, ino, api.SetAttr{Mode: new(n.Mode &^ object.ModeSetgid)}); err == nil {
+	if n, err = c.Pipeline.SetAttr(ctx, ino, api.SetAttr{Mode: new(n.Mode &^ object.ModeSetgid)}); err == nil {
 		c.Events.NoteOwn(n)
 	}
 	return err
@@ -135,7 +135,7 @@ func (c *Client) dropSetgid(ctx context.Context, ino object.InodeID) error {
 func (c *Client) RemoveXattr(caller context.Context, ino object.InodeID, name string) (*object.Inode, error) {
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	n, err := c.pipeline.GetAttr(ctx, ino)
+	n, err := c.Pipeline.GetAttr(ctx, ino)
 	if err != nil {
 		return nil, err
 	}
@@ -156,12 +156,12 @@ func (c *Client) RemoveXattr(caller context.Context, ino object.InodeID, name st
 // changeXattr sends a change, invalidates the inode whatever the outcome, and fetches it again if
 // it is open or the change is to an ACL.
 func (c *Client) changeXattr(ctx context.Context, ino object.InodeID, name string, send pipeline.Send) (*object.Inode, error) {
-	_, err := c.pipeline.Do(ctx, pipeline.Op{Inode: ino}, send)
+	_, err := c.Pipeline.Do(ctx, pipeline.Op{Inode: ino}, send)
 	c.Cache.NoteChange(ino, 0, metacache.Listings)
 	if err != nil || !c.Inodes.IsOpen(ino) && !IsACL(name) {
 		return nil, err
 	}
-	n, err := c.pipeline.GetAttr(ctx, ino)
+	n, err := c.Pipeline.GetAttr(ctx, ino)
 	if err != nil {
 		return nil, nil // the change has succeeded
 	}

@@ -43,7 +43,7 @@ func NewReader(w *Writer, o ReaderOptions) *Reader { return &Reader{o, w} }
 // Open returns a new handle of a file, whose whole content may have arrived with n.
 func (r *Reader) Open(n *object.Inode, whole []byte, write bool) *Handle {
 	h := r.writer.Files.open(n, write, func(fl *File) *readahead.Reader { return readahead.NewReader(r.Budget, fileSource{r, fl}) })
-	h.CallsSeen.Store(r.Cache.Losses.Count())
+	h.CallsSeen.Store(r.Pipeline.Losses.Count())
 	h.prefetch.Seed(whole, n.Version, r.Cache.TTL())
 	return h
 }

@@ -319,7 +319,7 @@ func (s *sender) expectPages(cond *api.Conditions) uint64 {
 // queued create. It never waits, and reports false if the layer must be sent instead.
 func (s *sender) joinCreate() bool {
 	l := s.layer
-	if !s.w.Cache.Writeback || len(l.Extents) != 1 || l.Extents[0].Off != 0 || l.End != l.Bytes || len(l.Holes) > 0 || l.Cut >= 0 ||
+	if !s.w.Pipeline.Writeback || len(l.Extents) != 1 || l.Extents[0].Off != 0 || l.End != l.Bytes || len(l.Holes) > 0 || l.Cut >= 0 ||
 		l.Bytes > s.w.bodyLimit.Load() || s.fl.currentDraft() != nil || !s.w.Session.Fence.TryRLock() {
 		return false
 	}

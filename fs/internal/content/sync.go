@@ -32,7 +32,7 @@ func (w *Writer) CheckChange(h *Handle) error {
 	return errLostData
 }
 
-// Close flushes a file when a descriptor of the handle is closed. With the cache's Writeback its
+// Close flushes a file when a descriptor of the handle is closed. With the pipeline's Writeback its
 // data may only be queued. It need not be the last descriptor, but no further close can be expected.
 func (w *Writer) Close(caller context.Context, who op.Caller, h *Handle) error {
 	seen := h.noteClose()
@@ -218,7 +218,7 @@ func (w *Writer) SyncFiles(ctx context.Context, own map[*File]bool) error {
 
 // reportDropped returns an error for all changes that were dropped, queued calls among them.
 func (w *Writer) reportDropped(reset bool) error {
-	defer w.Cache.Losses.ReportAll(w.Cache.Losses.Count())
+	defer w.Pipeline.Losses.ReportAll(w.Pipeline.Losses.Count())
 	return w.Files.dropped.report(reset)
 }
 

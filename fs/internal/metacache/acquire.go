@@ -29,11 +29,15 @@ type acquisitions struct {
 	watches   []*watch
 	demand    *simplelru.LRU[object.InodeID, *demand]
 	offUntil  time.Duration
-	granted   bool // the last acquisition was granted
-	supported bool // one ever was, so every node accepts the name of a holder
-	// conditional says that the cluster evaluates the conditions of queued calls, and trees that it
-	// takes an rmdir or a symbolic link as one.
-	conditional, trees bool
+	supported bool // an acquisition was granted once, so every node accepts the name of a holder
+	support   Support
+}
+
+// Support is what the responses to acquisitions have shown of the cluster.
+type Support struct {
+	Granted     bool // it has granted the last one
+	Conditional bool // it evaluates the conditions of queued calls
+	Trees       bool // it takes an rmdir or a symbolic link as a queued call
 }
 
 // demand describes the use of an undelegated directory.
@@ -58,7 +62,7 @@ func (c *Cache) beginWatch() *watch {
 	for id := range c.changing {
 		w.touched[id] = true
 	}
-	for id := range c.queue.Pending() {
+	for id := range c.writer.Pending() {
 		w.touched[id] = true
 	}
 	c.watches = append(c.watches, w)
@@ -93,7 +97,7 @@ func (c *Cache) demandOf(id object.InodeID) *demand {
 }
 
 // enabled reports whether the cluster is assumed to know delegations.
-func (c *Cache) enabled() bool { return c.Client != nil && !c.closed && c.Now() >= c.offUntil }
+func (c *Cache) enabled() bool { return c.Client != nil && !c.mu.IsClosed() && c.Now() >= c.offUntil }
 
 // noteUnsupported turns delegations off for a while if err says that the node has none for this
 // client, and reports that. Such a request has done nothing.
@@ -115,13 +119,13 @@ func (c *Cache) mayAcquire(id object.InodeID) bool {
 	if d := c.dirs[id]; d != nil && slices.ContainsFunc(d.parts, func(p part) bool { return p.channel.stalled }) {
 		return false
 	}
-	return id.Partition() != object.Control && c.changing[id] == nil && c.queue.Pending()[id] == 0 && c.enabled()
+	return id.Partition() != object.Control && c.changing[id] == nil && c.writer.Pending()[id] == 0 && c.enabled()
 }
 
 // awaitAcquisition waits for a directory's request in flight, releasing mu meanwhile.
 func (c *Cache) awaitAcquisition(ctx context.Context, id object.InodeID) {
 	if done, busy := c.acquiring[id]; busy {
-		c.wait(ctx, done)
+		c.mu.Await(ctx, done)
 	}
 }
 
@@ -144,7 +148,7 @@ func (c *Cache) acquire(ctx context.Context, id object.InodeID, cursor string, l
 	if err != nil {
 		c.noteUnsupported(err)
 	} else {
-		c.granted = len(partsOf(page)) > 0
+		c.support.Granted = len(partsOf(page)) > 0
 	}
 	if err == nil && c.install(page, cursor, w) != nil {
 		c.demand.Remove(id)
@@ -159,7 +163,7 @@ func (c *Cache) acquire(ctx context.Context, id object.InodeID, cursor string, l
 // install caches a page that was requested under w, and returns its directory if that is delegated.
 func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *record {
 	id, grants := object.InodeID(page.Dir.ID), partsOf(page)
-	if len(grants) == 0 || w.spoiled || c.closed {
+	if len(grants) == 0 || w.spoiled || c.mu.IsClosed() {
 		return nil
 	}
 	parts, usable := make([]part, 0, len(grants)), true
@@ -170,7 +174,7 @@ func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *recor
 		}
 		// The node has begun a lease, so its recalls need an answer even if the page is of no use.
 		ch := c.channelOf(g, at)
-		c.supported, c.conditional, c.trees = true, c.conditional || g.Conditional, c.trees || g.Trees
+		c.supported, c.support.Conditional, c.support.Trees = true, c.support.Conditional || g.Conditional, c.support.Trees || g.Trees
 		c.activate(ch, c.Now())
 		parts = append(parts, part{at, p.Ways, p.Index, ch, g.Lease.Term})
 	}
@@ -190,7 +194,7 @@ func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *recor
 	}
 	if d == nil {
 		d = c.addDir(id, parts)
-		d.entries = make(map[string]*entry, len(page.Entries))
+		d.entries = make(map[string]*Entry, len(page.Entries))
 	}
 	d.attr, d.misses, d.quotaIn = cacheable(page.Dir.Inode(), nil), 0, object.InodeID(page.Dir.RoomIn)
 	c.chargeAttr(d, &d.attrBytes, d.attr)

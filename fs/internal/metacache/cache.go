@@ -2,8 +2,8 @@
 // delegation, and then answers exactly as the cluster would, or until a deadline, which an event may
 // bring forward. replication/internal/delegations/DESIGN.md has the protocol of delegations.
 //
-// One mutex guards the cache and its queue. It is never held during a request, and nothing here
-// calls the frontend, so a recall waits for no lock of the kernel.
+// It sends no change: its Writer does, and shows them to it through a View. One mutex guards both. It is
+// never held during a request, and nothing here calls the frontend, so a recall waits for no kernel lock.
 package metacache
 
 import (
@@ -12,26 +12,20 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
-	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Client is the part of api.Client that a Cache uses.
 type Client interface {
-	GetAttr(ctx context.Context, ino object.InodeID) (*object.Inode, error)
 	Delegate(ctx context.Context, dir object.InodeID, seq uint64, cursor string, limit int) (*api.DelegatedPage, error)
 	RenewDelegations(ctx context.Context, near object.InodeID, r api.DelegationRenewal) (*api.DelegationsRenewed, error)
-	CreateDelegated(ctx context.Context, dir object.InodeID, name string, in api.DelegatedCreate, content []byte) (*api.DelegatedCreated, error)
-	ApplyBatch(ctx context.Context, b api.Batch) (*api.BatchApplied, error)
-	RenameAndStat(ctx context.Context, from, to object.Spot, f api.RenameFlags) (*api.Renamed, error)
-	Unclaim(ctx context.Context, claims []api.DirectoryClaim) error
 	SmallFiles(ctx context.Context, inos []object.InodeID, most int) ([]api.SmallFile, error)
 }
 
@@ -52,23 +46,6 @@ type Options struct {
 	Begin func() (context.Context, func())
 	// CachedVersion returns the version of a file that the frontend has cached whole, or 0.
 	CachedVersion func(object.InodeID) uint64
-
-	// Writeback lets calls in claimed directories return before their commit.
-	Writeback bool
-	Losses    *queue.Losses
-	// Keep returns a context with an idempotency token, and the function that ends the token. PathOf
-	// returns a directory's path. Neither may call the Cache.
-	Keep   func(context.Context) (context.Context, func())
-	PathOf func(object.InodeID) string
-	// IsOpen reports whether a program has a file open. It must not call the Cache.
-	IsOpen func(object.InodeID) bool
-	// ReserveFile takes one file of the client's grant in a bucket with a quota. done is called,
-	// perhaps under the Cache's lock, once Queued counts the file or never will.
-	ReserveFile func(ctx context.Context, bucket object.InodeID) (ok bool, done func())
-	// OnApplied is called when queued calls were committed, and OnFailed when one never will be. No
-	// later change is sent until they return.
-	OnApplied func([]Applied)
-	OnFailed  func(queue.Failed)
 }
 
 // Cache is safe for concurrent use. The inodes that it returns under a delegation are the caller's,
@@ -78,12 +55,8 @@ type Cache struct {
 	StreamOpen    atomic.Bool // the event stream is open
 	StreamCurrent atomic.Bool // it has delivered within ShortTTL, and its node is not behind
 
-	ctx  context.Context // ends with Close
-	stop context.CancelFunc
-	wg   sync.WaitGroup
-
-	mu       sync.Mutex // guards the fields below, and all that they point to
-	closed   bool
+	mu       *op.Monitor // guards the fields below, and all that they point to
+	writer   Writer
 	holder   string
 	seq      uint64
 	channels map[channelID]*channel
@@ -91,7 +64,7 @@ type Cache struct {
 
 	dirs, timed      map[object.InodeID]*record // under a delegation, and with a deadline
 	recent, expiring list.List                  // of those, the last used first
-	files            map[object.InodeID]*entry  // those that a delegation covers
+	files            map[object.InodeID]*Entry  // those that a delegation covers
 	bytes            int64                      // of all records
 	timedBytes       int64                      // of those with a deadline
 	grants           uint64
@@ -102,9 +75,6 @@ type Cache struct {
 	changing map[object.InodeID]*flux
 	changed  recentFiles
 	plain    plainFiles
-	exclusive
-	queue *queue.Queue
-	deferral
 	prefetcher
 }
 
@@ -116,7 +86,7 @@ type record struct {
 
 	attr      *object.Inode // nil if unknown
 	attrBytes int64
-	entries   map[string]*entry // those that are not packed
+	entries   map[string]*Entry // those that are not packed
 	listing   *listing          // nil when outdated
 
 	// Exactly one of these is set, and says for how long the record is valid.
@@ -127,8 +97,6 @@ type record struct {
 // delegation makes a directory's record exact, for as long as each of its parts has a lease.
 type delegation struct {
 	parts   []part         // the directory itself, and its fragments if it is split
-	births  int            // counts the queued creates
-	turn    int            // the index of the part that hosts them
 	grant   uint64         // numbers the delegations of the client
 	quotaIn object.InodeID // its bucket, if that has a quota
 
@@ -142,8 +110,7 @@ type delegation struct {
 	complete bool
 	misses   int // requests that a refresh would have saved
 
-	claim claimState
-	walk  walkState
+	walk walkState
 }
 
 // isUnlisted reports whether d has no record of a name, which then does not exist if d is complete.
@@ -152,20 +119,20 @@ func (c *Cache) isUnlisted(d *record, name string) bool {
 	return !unknown && c.entry(d, name) == nil
 }
 
-// entry is a name in a directory.
-type entry struct {
-	parent *record
-	name   string
-	id     object.InodeID
-	typ    object.FileType
-	attr   *object.Inode // if known; under a delegation, only of a covered file
-	// coverable is set unless the leader has declined to cover the file.
-	coverable bool
-	marked    bool // its removal may be queued under a claim
-	// fillsIn is the claimState.round in which its first content may be queued, or 0.
-	fillsIn   uint32
+// Entry is a name in a directory.
+type Entry struct {
+	Name string
+	ID   object.InodeID
+	Type object.FileType
+	// The Writer keeps these here, so that they end with the entry. Only Marked survives packing.
+	Marked   bool          // its removal may be queued under a claim
+	FillsIn  uint32        // the round of the claim in which its first content may be queued, or 0
+	QueuedAt time.Duration // when its create was queued, or 0
+
+	parent    *record
+	attr      *object.Inode // if known; under a delegation, only of a covered file
 	attrBytes int64
-	queuedAt  time.Duration // when its create was queued, or 0
+	coverable bool // unless the leader has declined to cover the file
 }
 
 // The approximate sizes of a loose entry without its name, of attributes without their texts, of both
@@ -176,16 +143,13 @@ const (
 	delegationBytes        = 720
 )
 
-// New returns an empty cache.
+// New returns an empty cache. Call Attach before any other method.
 func New(o Options) *Cache {
 	c := &Cache{Options: o, holder: newHolder(), channels: map[channelID]*channel{}, idleSeq: map[string]uint64{},
-		dirs: map[object.InodeID]*record{}, timed: map[object.InodeID]*record{}, files: map[object.InodeID]*entry{}, changing: map[object.InodeID]*flux{}}
-	c.ctx, c.stop = context.WithCancel(context.Background())
+		dirs: map[object.InodeID]*record{}, timed: map[object.InodeID]*record{}, files: map[object.InodeID]*Entry{}, changing: map[object.InodeID]*flux{}}
+	c.mu = op.NewMonitor(o.Begin)
 	c.acquiring = map[object.InodeID]chan struct{}{}
 	c.demand, _ = simplelru.NewLRU[object.InodeID, *demand](maxDemands, nil) // the size is valid
-	c.claims, c.ranges = map[object.InodeID]claim{}, map[object.PartitionID]*queue.IDs{}
-	c.queue = queue.New(queue.Options{Lock: &c.mu, Cluster: o.Client, Cache: outcomes{c}, Losses: o.Losses, MemoryBytes: o.MemoryBytes,
-		Now: o.Now, Context: c.ctx, Go: c.background, Begin: c.begin, Keep: o.Keep})
 	c.contents, _ = simplelru.NewLRU(maxContents, func(_ object.InodeID, f api.SmallFile) { c.contentBytes -= int64(f.Size) })
 	return c
 }
@@ -194,37 +158,6 @@ func newHolder() string {
 	var id object.ClientID
 	rand.Read(id[:]) // never fails
 	return hex.EncodeToString(id[:])
-}
-
-// closeWait bounds how long Close waits for the cluster, which forgets a silent holder by itself.
-const closeWait = 2 * time.Second
-
-// Close returns all claims and delegations. Call Drain first.
-func (c *Cache) Close() {
-	defer time.AfterFunc(closeWait, c.stop).Stop()
-	c.returnClaims(0)
-	c.mu.Lock()
-	c.reset()
-	c.closed = true
-	c.mu.Unlock()
-	c.wg.Wait()
-	c.stop()
-}
-
-// background runs work in a goroutine, unless the cache is closed. The caller holds mu.
-func (c *Cache) background(work func()) bool {
-	if !c.closed {
-		c.wg.Go(work)
-	}
-	return !c.closed
-}
-
-// begin is Begin for a request that Close ends.
-func (c *Cache) begin() (context.Context, func()) {
-	ctx, done := c.Begin()
-	ctx, cancel := context.WithCancel(ctx)
-	stop := context.AfterFunc(c.ctx, cancel)
-	return ctx, func() { stop(); cancel(); done() }
 }
 
 // Directories returns how many directories are delegated.
@@ -237,13 +170,12 @@ func (c *Cache) Directories() int {
 // reset drops everything and continues as a new holder, so that a change of the old one that is
 // still in flight recalls like anybody's.
 func (c *Cache) reset() {
-	c.queue.Seal()
+	c.writer.HolderEnding()
 	for _, ch := range c.channels {
 		c.endChannel(ch)
 	}
 	c.spoilWatches()
 	c.holder = newHolder()
-	clear(c.ranges)
 }
 
 // asHolder returns the context of a request that must not end this holder's claims.
@@ -279,19 +211,13 @@ func (c *Cache) drop(d *record) {
 	}
 	c.recent.Remove(d.recent)
 	c.bytes, c.looseFiles, c.packedFiles = c.bytes-d.bytes, c.looseFiles-d.loose, c.packedFiles-d.files
-	if _, claimed := c.claims[d.id]; claimed {
-		c.sweepWithin(claimReturn)
-	}
-	if c.queue.Pending()[d.id] > 0 {
-		c.orphan(d)
-	}
+	c.writer.Dropped(d.id)
 }
 
 // addDir records the delegation of a directory, of which nothing is known yet.
 func (c *Cache) addDir(id object.InodeID, parts []part) *record {
 	c.grants++
-	d := &record{id: id, entries: map[string]*entry{}, delegation: &delegation{parts: parts, grant: c.grants, unknown: map[string]int{},
-		claim: claimState{round: 1}}}
+	d := &record{id: id, entries: map[string]*Entry{}, delegation: &delegation{parts: parts, grant: c.grants, unknown: map[string]int{}}}
 	d.recent = c.recent.PushFront(d)
 	c.dirs[id] = d
 	for _, p := range parts {
@@ -310,7 +236,7 @@ func (c *Cache) giveUp(d *record) {
 
 // limit returns the memory for records and queued calls, and used how much of it they take.
 func (c *Cache) limit() int64 { return c.MemoryBytes - c.contentLimit() }
-func (c *Cache) used() int64  { return c.bytes + c.queue.Bytes() }
+func (c *Cache) used() int64  { return c.bytes + c.writer.Bytes() }
 
 // trim drops the records that have expired, of which those with a deadline get a quarter of the memory
 // at most. Beyond the limit it packs the least recently used directories, and then gives them up. A
@@ -326,7 +252,7 @@ func (c *Cache) trim() {
 	for c.used() > c.limit() && c.recent.Len() > 0 {
 		switch d := c.recent.Back().Value.(*record); {
 		case int64(c.looseFiles)*fileBytes > c.limit()/8 && c.packOldest(c.limit()*15/16):
-		case d.complete && d.claim.held && d.count() > pageSize && !d.namesOnly:
+		case d.complete && c.writer.IsClaimed(d.id) && d.count() > pageSize && !d.namesOnly:
 			c.keepNamesOnly(d)
 		default:
 			c.giveUp(d)
@@ -343,9 +269,9 @@ func (c *Cache) charge(d *record, bytes int64) {
 }
 
 // put sets a name. attr is its inode's, or nil. Under a delegation it must be a covered file's.
-func (c *Cache) put(d *record, name string, id object.InodeID, typ object.FileType, attr *object.Inode) *entry {
+func (c *Cache) put(d *record, name string, id object.InodeID, typ object.FileType, attr *object.Inode) *Entry {
 	c.forget(d, name)
-	e := &entry{name: name, id: id, typ: typ}
+	e := &Entry{Name: name, ID: id, Type: typ}
 	if attr != nil {
 		e.attr = cacheable(attr, nil)
 	}
@@ -354,31 +280,31 @@ func (c *Cache) put(d *record, name string, id object.InodeID, typ object.FileTy
 }
 
 // insert adds a loose entry under a name that d does not have.
-func (c *Cache) insert(d *record, e *entry) {
-	e.parent, d.entries[e.name] = d, e
-	c.charge(d, entryBytes+int64(len(e.name)))
+func (c *Cache) insert(d *record, e *Entry) {
+	e.parent, d.entries[e.Name] = d, e
+	c.charge(d, entryBytes+int64(len(e.Name)))
 	c.countLoose(d, e, +1)
 	if e.attr == nil {
 		return
 	}
 	if c.chargeAttr(d, &e.attrBytes, e.attr); d.delegation != nil {
-		if other := c.files[e.id]; other != nil {
+		if other := c.files[e.ID]; other != nil {
 			c.uncover(other)
 		}
-		c.files[e.id] = e
+		c.files[e.ID] = e
 	}
 }
 
 // remove undoes insert.
-func (c *Cache) remove(d *record, e *entry) {
+func (c *Cache) remove(d *record, e *Entry) {
 	c.uncover(e)
-	delete(d.entries, e.name)
-	c.charge(d, -entryBytes-int64(len(e.name))-e.attrBytes)
+	delete(d.entries, e.Name)
+	c.charge(d, -entryBytes-int64(len(e.Name))-e.attrBytes)
 	c.countLoose(d, e, -1)
 }
 
-func (c *Cache) countLoose(d *record, e *entry, by int) {
-	if d.delegation != nil && e.typ != object.TypeDirectory {
+func (c *Cache) countLoose(d *record, e *Entry, by int) {
+	if d.delegation != nil && e.Type != object.TypeDirectory {
 		d.loose, c.looseFiles = d.loose+by, c.looseFiles+by
 	}
 }
@@ -398,9 +324,9 @@ func (c *Cache) forget(d *record, name string) {
 	d.listing = nil
 }
 
-func (c *Cache) uncover(e *entry) {
-	if c.files[e.id] == e {
-		delete(c.files, e.id)
+func (c *Cache) uncover(e *Entry) {
+	if c.files[e.ID] == e {
+		delete(c.files, e.ID)
 	}
 	e.attr = nil
 }
@@ -413,16 +339,4 @@ func cacheable(n, old *object.Inode) *object.Inode {
 	// The node that responded may not know of versioning yet. A change of it ends the delegation.
 	kept.Keeps = n.Keeps || old != nil && old.Keeps
 	return &kept
-}
-
-// wait releases mu until event is closed or ctx ends, and reports whether the former happened.
-func (c *Cache) wait(ctx context.Context, event <-chan struct{}) bool {
-	c.mu.Unlock()
-	defer c.mu.Lock()
-	select {
-	case <-event:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -16,11 +16,11 @@ type flux struct {
 	latest  *object.Inode // of their results
 }
 
-// Change is one of this client's own changes, from BeginChange until End. It recalls no delegation of
-// this holder, so it must name everything that it may change.
+// Change is one of this client's own changes, from Begin until End. It recalls no delegation of
+// this holder, so it must name everything that it may change. Recording its response needs no lock.
 type Change struct {
+	Holder *api.Holder
 	cache  *Cache
-	holder *api.Holder
 	inodes []object.InodeID
 	names  []changedName
 	// Set these from the response, before End.
@@ -31,7 +31,7 @@ type Change struct {
 type changedName struct {
 	dir    *record // nil if it is not delegated
 	name   string
-	before *entry
+	before *Entry
 	known  bool // before is certain
 
 	resolved bool // the result is certain: after, or no entry
@@ -39,49 +39,22 @@ type changedName struct {
 	covered  bool
 }
 
-// BeginChange commits what is queued, and begins a change to an inode, or 0, and names.
-// Send its one request with the returned context.
-func (c *Cache) BeginChange(ctx context.Context, ino object.InodeID, names ...object.Spot) (context.Context, *Change, error) {
-	var inodes []object.InodeID
-	if ino != 0 {
-		inodes = append(inodes, ino)
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.neverFill(ino)
-	if err := c.awaitCommitted(ctx, inodes, names...); err != nil {
-		return nil, nil, err
-	}
-	ch := c.beginChange(c.holder, inodes, names...)
-	return ch.requestContext(ctx), ch, nil
-}
-
-// awaitCommitted is awaitTurn, after which no queued call changes these inodes or names.
-func (c *Cache) awaitCommitted(ctx context.Context, inodes []object.InodeID, names ...object.Spot) error {
-	err := c.queue.AwaitTurn(ctx)
-	for err == nil && c.isPending(inodes, names) { // other programs have queued more meanwhile
-		err = c.queue.AwaitTurn(ctx)
-	}
-	return err
-}
-
-// requestContext names the holder, unless the change goes through an alias. It then changes another
+// Context names the holder, unless the change goes through an alias. It then changes another
 // name, so it must recall the directory.
-func (ch *Change) requestContext(ctx context.Context) context.Context {
-	if !ch.cache.supported || len(ch.inodes) == 0 || slices.ContainsFunc(ch.names, func(n changedName) bool { return isAlias(n.name) }) {
+func (ch *Change) Context(ctx context.Context) context.Context {
+	if !ch.cache.supported || len(ch.inodes) == 0 || slices.ContainsFunc(ch.names, func(n changedName) bool { return IsAlias(n.name) }) {
 		return ctx
 	}
-	return api.WithHolder(ctx, ch.holder)
+	return api.WithHolder(ctx, ch.Holder)
 }
 
-// isPending reports whether a queued call changes one of the inodes, or the directory of a name.
-func (c *Cache) isPending(inodes []object.InodeID, names []object.Spot) bool {
-	return slices.ContainsFunc(inodes, func(id object.InodeID) bool { return c.queue.Pending()[id] > 0 }) ||
-		slices.ContainsFunc(names, func(at object.Spot) bool { return c.queue.Pending()[at.Dir] > 0 })
-}
-
-func (c *Cache) beginChange(holder string, inodes []object.InodeID, names ...object.Spot) *Change {
-	ch := &Change{cache: c, holder: &api.Holder{ID: holder}, inodes: inodes}
+// Begin begins a change that is sent by itself, to an inode, or 0, and to names.
+func (v View) Begin(ino object.InodeID, names ...object.Spot) *Change {
+	c := v.cache
+	ch := &Change{cache: c, Holder: &api.Holder{ID: c.holder}}
+	if ino != 0 {
+		ch.inodes = append(ch.inodes, ino)
+	}
 	for _, at := range names {
 		if !slices.Contains(ch.inodes, at.Dir) {
 			ch.inodes = append(ch.inodes, at.Dir)
@@ -129,15 +102,11 @@ func (ch *Change) Linked(n, parent *object.Inode) {
 	ch.names[0].resolved, ch.names[0].after, ch.parent = true, n, parent
 }
 
+// Covered records that the delegation covers the linked file, because that has a reserved ID.
+func (ch *Change) Covered() { ch.names[0].covered = true }
+
 // End applies what was recorded, unless the request failed with err.
 func (ch *Change) End(err error) {
-	c := ch.cache
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	ch.end(err)
-}
-
-func (ch *Change) end(err error) {
 	c := ch.cache
 	if err != nil {
 		ch.results, ch.parent = nil, nil
@@ -148,9 +117,9 @@ func (ch *Change) end(err error) {
 		}
 	}
 	for _, id := range ch.inodes {
-		c.endFlux(id, ch.withLinks(ch.resultFor(id)))
+		c.endFlux(id, ch.withLinks(ch.Result(id)))
 	}
-	if len(ch.inodes) > 0 && ch.indeterminate(err) && ch.holder.ID == c.holder {
+	if len(ch.inodes) > 0 && ch.indeterminate(err) && ch.Holder.ID == c.holder {
 		c.reset()
 	}
 	c.trim()
@@ -162,7 +131,7 @@ func (ch *Change) indeterminate(err error) bool {
 	case object.KindUnavailable, object.KindTimeout, object.KindInternal, object.KindCanceled:
 		return err != nil
 	}
-	return err != nil && ch.holder.Retried.Load()
+	return err != nil && ch.Holder.Retried.Load()
 }
 
 func (c *Cache) endName(n changedName, succeeded bool) {
@@ -191,8 +160,8 @@ func (c *Cache) changedMeanwhile(d *record, name string) bool {
 	return overlap
 }
 
-// resultFor returns the whole state in which the change left an inode, or nil if that is unknown.
-func (ch *Change) resultFor(id object.InodeID) *object.Inode {
+// Result returns the whole state in which the change left an inode, or nil if that is unknown.
+func (ch *Change) Result(id object.InodeID) *object.Inode {
 	for _, n := range ch.results {
 		if n.ID == id {
 			return n
@@ -229,7 +198,6 @@ func (ch *Change) withLinks(n *object.Inode) *object.Inode {
 func (c *Cache) endFlux(id object.InodeID, result *object.Inode) {
 	f := c.changing[id]
 	if f.unknown = f.unknown || result == nil; !f.unknown {
-		c.lowSpace = c.lowSpace || result.Room != nil
 		if f.latest == nil || f.latest.Change <= result.Change {
 			f.latest = result
 		}

@@ -92,7 +92,7 @@ func (c *Cache) unleased(d *record, at time.Duration) (first *part) {
 func (c *Cache) activate(ch *channel, at time.Duration) {
 	if ch.usedAt = at; !ch.polling {
 		ch.urgent = true
-		ch.polling = c.background(func() { c.poll(ch) })
+		ch.polling = c.mu.Go(func() { c.poll(ch) })
 	}
 }
 
@@ -126,7 +126,7 @@ func (c *Cache) use(ctx context.Context, id object.InodeID) *record {
 		}
 		ch.urgent, waited = true, append(waited, ch)
 		limit, cancel := context.WithTimeout(ctx, leaseWait)
-		renewed := c.wait(limit, ch.renewed)
+		renewed := c.mu.Await(limit, ch.renewed)
 		if cancel(); !renewed {
 			ch.stalled = true
 			return nil
@@ -149,7 +149,7 @@ func (c *Cache) poll(ch *channel) {
 	defer c.mu.Unlock()
 	defer func() { ch.polling = false }()
 	for acked := uint64(0); c.channels[ch.channelID] == ch; {
-		if c.sendRecalled() {
+		if c.writer.AwaitDropped(pollWait) {
 			acked = ch.recalled
 		}
 		if c.channels[ch.channelID] != ch {
@@ -180,12 +180,12 @@ func (c *Cache) nextRenewal(ch *channel, acked uint64) api.DelegationRenewal {
 		if len(req.Returned) == api.MaxDelegationList {
 			break
 		}
-		if c.queue.Pending()[dir] == 0 {
+		if c.writer.Pending()[dir] == 0 {
 			req.Returned = append(req.Returned, api.ID(id))
 		}
 	}
 	switch {
-	case c.Now()-ch.usedAt > idleAfter && c.queue.IsEmpty():
+	case c.Now()-ch.usedAt > idleAfter && len(c.writer.Pending()) == 0:
 		req.Idle, c.idleSeq[ch.node] = true, c.seq
 		for _, same := range c.channels {
 			if same.node == ch.node {
@@ -202,7 +202,7 @@ func (c *Cache) nextRenewal(ch *channel, acked uint64) api.DelegationRenewal {
 // renew sends a renewal, releasing mu meanwhile.
 func (c *Cache) renew(ch *channel, req api.DelegationRenewal) (*api.DelegationsRenewed, error) {
 	// A deadline would make the client avoid the endpoint, although the fault may be the leader's.
-	ctx, cancel := context.WithCancel(api.WithHolder(c.ctx, &api.Holder{ID: ch.holder}))
+	ctx, cancel := context.WithCancel(api.WithHolder(c.mu.Context, &api.Holder{ID: ch.holder}))
 	defer cancel()
 	defer time.AfterFunc(pollTimeout, cancel).Stop()
 	ch.cancel = cancel
@@ -247,25 +247,12 @@ func (c *Cache) closeChannel(ch *channel) {
 // endChannel closes a channel of a holder that ends, and tells the node.
 func (c *Cache) endChannel(ch *channel) {
 	c.closeChannel(ch)
-	c.background(func() {
+	c.mu.Go(func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.sendRecalled() { // otherwise the lease runs out
+		if c.writer.AwaitDropped(pollWait) { // otherwise the lease runs out
 			c.seq++
 			_, _ = c.renew(ch, api.DelegationRenewal{Node: ch.node, Epoch: ch.epoch, Seq: c.seq, End: true})
 		}
 	})
-}
-
-// sendRecalled waits for the calls whose delegation is gone, and reports whether recalls may be
-// acknowledged. It waits only briefly, because the lease needs renewing meanwhile.
-func (c *Cache) sendRecalled() bool {
-	if c.queue.Has(c.recalled) {
-		ctx, cancel := context.WithTimeout(c.ctx, pollWait)
-		defer cancel()
-		if c.queue.Await(ctx, c.recalled) != nil && c.queue.Has(c.recalled) {
-			c.wait(ctx, nil) // a failure must not turn the renewals into a busy loop
-		}
-	}
-	return !c.queue.Has(c.recalled)
 }

@@ -25,11 +25,11 @@ func (c *Cache) Resolve(ctx context.Context, at object.Spot) (ino object.InodeID
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	d := c.use(ctx, at.Dir)
-	if d == nil || isAlias(at.Name) {
+	if d == nil || IsAlias(at.Name) {
 		return 0, false
 	}
 	if e := c.entry(d, at.Name); e != nil {
-		return e.id, true
+		return e.ID, true
 	}
 	return 0, d.complete && c.isUnlisted(d, at.Name)
 }
@@ -39,7 +39,7 @@ func (c *Cache) Resolve(ctx context.Context, at object.Spot) (ino object.InodeID
 func (c *Cache) Resolving(ctx context.Context, dir object.InodeID) (context.Context, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	err := c.queue.DrainFor(ctx, dir)
+	err := c.writer.DrainFor(ctx, dir)
 	if err == nil {
 		c.noteMiss(ctx, dir)
 	}
@@ -71,7 +71,7 @@ func (c *Cache) coverableIn(ino object.InodeID) *record {
 			continue
 		}
 		for _, e := range d.entries {
-			if e.id == ino && e.coverable {
+			if e.ID == ino && e.coverable {
 				return d
 			}
 		}

@@ -47,7 +47,7 @@ func (d *record) firstBlock(name string) int {
 }
 
 // entry returns the entry of a name in a delegated directory, or nil.
-func (c *Cache) entry(d *record, name string) *entry {
+func (c *Cache) entry(d *record, name string) *Entry {
 	if e := d.entries[name]; e != nil || d.delegation == nil || d.files == 0 {
 		return e
 	}
@@ -58,7 +58,7 @@ func (c *Cache) entry(d *record, name string) *entry {
 }
 
 // unpack replaces a block by its files, and returns those.
-func (c *Cache) unpack(d *record, i int) []*entry {
+func (c *Cache) unpack(d *record, i int) []*Entry {
 	files := c.decode(d.blocks[i])
 	c.countBlock(d, d.blocks[i], -1)
 	d.blocks[i].files, d.blocks[i].data, d.listing = 0, nil, nil
@@ -69,10 +69,10 @@ func (c *Cache) unpack(d *record, i int) []*entry {
 }
 
 // decode returns the files of a block, as amended.
-func (c *Cache) decode(b block) []*entry {
+func (c *Cache) decode(b block) []*Entry {
 	files := b.decode()
 	for _, e := range files {
-		switch a, ok := c.amendments[e.id]; {
+		switch a, ok := c.amendments[e.ID]; {
 		case !ok || e.attr == nil:
 		case a == amendment{}:
 			e.attr = nil
@@ -103,7 +103,7 @@ func (c *Cache) unpackPage(d *record, cursor string, limit int) {
 		}
 		merged := slices.Clone(l.entries[from:to]) // subdirectories
 		for _, e := range c.unpack(d, i) {
-			merged = append(merged, listed{e.name, e})
+			merged = append(merged, listed{e.Name, e})
 		}
 		slices.SortFunc(merged, listed.compare)
 		l.entries, d.listing = slices.Replace(l.entries, from, to, merged...), l // saves sorting it all again
@@ -125,14 +125,14 @@ func (c *Cache) packOldest(target int64) bool {
 // pack moves a directory's loose files into blocks, but for those that this client is changing.
 func (c *Cache) pack(d *record) {
 	blocks := make([]block, 0, len(d.blocks)+d.loose/blockFiles)
-	var run []*entry
+	var run []*Entry
 	endRun := func() {
 		for parts := (len(run) + blockFiles - 1) / blockFiles; parts > 0; parts-- {
 			part := run[:len(run)/parts]
 			b := encode(part, !d.namesOnly)
 			for _, e := range part {
 				if e.attr != nil { // otherwise another of its names may be packed, and need the amendment
-					delete(c.amendments, e.id)
+					delete(c.amendments, e.ID)
 				}
 				c.remove(d, e)
 			}
@@ -142,16 +142,16 @@ func (c *Cache) pack(d *record) {
 	}
 	rest := slices.DeleteFunc(d.blocks, block.isEmpty)
 	for _, l := range d.sorted().entries {
-		for len(rest) > 0 && rest[0].first < l.key && l.typ != object.TypeDirectory {
+		for len(rest) > 0 && rest[0].first < l.key && l.Type != object.TypeDirectory {
 			endRun()
 			blocks, rest = append(blocks, rest[0]), rest[1:]
 		}
 		switch {
-		case l.typ == object.TypeDirectory:
-		case c.changing[l.id] != nil || c.queue.Pending()[l.id] > 0:
+		case l.Type == object.TypeDirectory:
+		case c.changing[l.ID] != nil || c.writer.Pending()[l.ID] > 0:
 			endRun()
 		default:
-			run = append(run, l.entry)
+			run = append(run, l.Entry)
 		}
 	}
 	endRun()

@@ -33,8 +33,8 @@ func (b block) isEmpty() bool { return b.files == 0 }
 func (b block) bytes() int64 { return int64(96 + len(b.first) + len(b.last) + cap(b.data)) }
 
 // encode returns the block of some sorted files.
-func encode(files []*entry, withAttrs bool) block {
-	b := block{first: files[0].name, last: files[len(files)-1].name, leastID: math.MaxUint64, files: len(files)}
+func encode(files []*Entry, withAttrs bool) block {
+	b := block{first: files[0].Name, last: files[len(files)-1].Name, leastID: math.MaxUint64, files: len(files)}
 	w, name, before := make([]byte, 0, 96*len(files)), "", &object.Inode{}
 	put := func(values ...int64) {
 		for _, v := range values {
@@ -44,19 +44,19 @@ func encode(files []*entry, withAttrs bool) block {
 	putText := func(s string) { w = append(binary.AppendVarint(w, int64(len(s))), s...) }
 	var id object.InodeID
 	for _, e := range files {
-		n, flags := e.attr, flagIf(e.coverable && withAttrs, isCoverable)|flagIf(e.marked, isMarked)
+		n, flags := e.attr, flagIf(e.coverable && withAttrs, isCoverable)|flagIf(e.Marked, isMarked)
 		if n != nil && withAttrs {
 			flags |= hasAttr | flagIf(n.Mode != before.Mode || n.UID != before.UID || n.GID != before.GID || n.VersionLinks != before.VersionLinks, hasKind) |
 				flagIf(n.Target != "" || n.Rdev != 0 || len(n.Xattrs) > 0, hasRare) | flagIf(n.Ticket != 0, hasTicket) | flagIf(n.Keeps, isKept)
 		}
 		shared := 0
-		for shared < min(len(name), len(e.name)) && name[shared] == e.name[shared] {
+		for shared < min(len(name), len(e.Name)) && name[shared] == e.Name[shared] {
 			shared++
 		}
-		w = append(w, flags, byte(e.typ))
-		put(int64(e.id-id), int64(shared))
-		putText(e.name[shared:])
-		id, name, b.leastID, b.mostID = e.id, e.name, min(b.leastID, e.id), max(b.mostID, e.id)
+		w = append(w, flags, byte(e.Type))
+		put(int64(e.ID-id), int64(shared))
+		putText(e.Name[shared:])
+		id, name, b.leastID, b.mostID = e.ID, e.Name, min(b.leastID, e.ID), max(b.mostID, e.ID)
 		if flags&hasAttr == 0 {
 			continue
 		}
@@ -91,7 +91,7 @@ func flagIf(set bool, flag byte) byte {
 }
 
 // decode is the inverse of encode.
-func (b block) decode() []*entry {
+func (b block) decode() []*Entry {
 	r, name, before := b.data, "", &object.Inode{}
 	get := func() int64 {
 		v, size := binary.Varint(r)
@@ -103,17 +103,17 @@ func (b block) decode() []*entry {
 		return s
 	}
 	var id object.InodeID
-	files := make([]*entry, b.files)
+	files := make([]*Entry, b.files)
 	for i := range files {
 		head := getBytes(2)
 		id += object.InodeID(get())
 		name = name[:get()]
 		name += string(getBytes(get()))
-		flags, e := head[0], &entry{name: name, id: id, typ: object.FileType(head[1])}
-		if e.coverable, e.marked, files[i] = flags&isCoverable != 0, flags&isMarked != 0, e; flags&hasAttr == 0 {
+		flags, e := head[0], &Entry{Name: name, ID: id, Type: object.FileType(head[1])}
+		if e.coverable, e.Marked, files[i] = flags&isCoverable != 0, flags&isMarked != 0, e; flags&hasAttr == 0 {
 			continue
 		}
-		n := &object.Inode{ID: id, Type: e.typ, Nlink: 1, Keeps: flags&isKept != 0, Size: get(),
+		n := &object.Inode{ID: id, Type: e.Type, Nlink: 1, Keeps: flags&isKept != 0, Size: get(),
 			Mode: before.Mode, UID: before.UID, GID: before.GID, VersionLinks: before.VersionLinks}
 		n.Blocks = n.Size + get()
 		n.Version = id.Born() + uint64(get())

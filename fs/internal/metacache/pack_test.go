@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -19,7 +18,7 @@ import (
 
 // tree is a cluster of directories whose files nobody else changes. It counts the listings.
 type tree struct {
-	fakeCluster
+	Client
 	file     func(dir, i int) (name string, n *object.Inode) // in the order of their names
 	perDir   int
 	listings int
@@ -42,6 +41,17 @@ func (f *tree) Delegate(_ context.Context, id object.InodeID, _ uint64, cursor s
 	return page, nil
 }
 
+func (f *tree) lease() api.DelegationLease {
+	return api.DelegationLease{Partition: 1, Term: 1, Millis: 3_600_000}
+}
+
+func (f *tree) RenewDelegations(ctx context.Context, _ object.InodeID, r api.DelegationRenewal) (*api.DelegationsRenewed, error) {
+	if r.WaitMillis > 0 {
+		<-ctx.Done()
+	}
+	return &api.DelegationsRenewed{Leases: []api.DelegationLease{f.lease()}}, nil
+}
+
 func keyOf(name string, n *object.Inode) string {
 	if n.IsDir() {
 		return name + "/"
@@ -50,10 +60,11 @@ func keyOf(name string, n *object.Inode) string {
 }
 
 func newTree(t *testing.T, memory int64, perDir int, file func(dir, i int) (string, *object.Inode)) (*Cache, *tree) {
-	f := &tree{fakeCluster: fakeCluster{dir: dirID(0)}, file: file, perDir: perDir}
-	c := New(Options{Client: f, Log: slog.New(slog.DiscardHandler), MemoryBytes: memory, Now: session.SinceBoot, Losses: &queue.Losses{},
+	f := &tree{file: file, perDir: perDir}
+	c := New(Options{Client: f, Log: slog.New(slog.DiscardHandler), MemoryBytes: memory, Now: session.SinceBoot,
 		Begin: func() (context.Context, func()) { return context.Background(), func() {} }})
-	t.Cleanup(c.Close)
+	view, monitor := c.Attach(&fakeWriter{pending: map[object.InodeID]int{}})
+	t.Cleanup(func() { monitor.Close(view.Reset) })
 	return c, f
 }
 
@@ -152,12 +163,16 @@ func TestPackedFilesFollowOwnChanges(t *testing.T) {
 					t.Fatalf("seed %d: %d entries", seed, i)
 				}
 			case 1, 2:
-				_, change, _ := c.BeginChange(t.Context(), n.ID)
+				c.mu.Lock()
+				change := View{c}.Begin(n.ID)
 				n.Size, n.Change = n.Size/2, n.Change+1
 				change.Returned(new(*n))
 				change.End(nil)
+				c.mu.Unlock()
 			case 3, 4:
-				c.Accessed([]api.Access{{Inode: api.ID(n.ID), Was: n.Atime, At: n.Atime + 1}})
+				c.mu.Lock()
+				View{c}.Accessed([]api.Access{{Inode: api.ID(n.ID), Was: n.Atime, At: n.Atime + 1}})
+				c.mu.Unlock()
 				n.Atime++
 			case 5: // so many other changes that they are applied to the blocks
 				c.mu.Lock()
@@ -204,11 +219,13 @@ func TestLinkMakesAPackedFileUnknown(t *testing.T) {
 	}
 	pack(0)
 	name, n := file(0, 1)
-	_, change, _ := c.BeginChange(t.Context(), n.ID, object.Spot{Dir: dirID(1), Name: "link"})
+	c.mu.Lock()
+	change := View{c}.Begin(n.ID, object.Spot{Dir: dirID(1), Name: "link"})
 	n.Nlink = 2
 	change.Returned(n)
 	change.Linked(n, nil)
 	change.End(nil)
+	c.mu.Unlock()
 	pack(1)
 	if got, _ := c.Lookup(t.Context(), dirID(0), name); got != nil && got.Nlink != 2 {
 		t.Errorf("the cache has %d links", got.Nlink)

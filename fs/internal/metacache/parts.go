@@ -32,14 +32,14 @@ func partsOf(page *api.DelegatedPage) []api.DelegatedPart {
 	return []api.DelegatedPart{{ID: page.Dir.ID, Grant: page.Grant}}
 }
 
-// partFor returns the part that has a name.
-func (d *record) partFor(name string) part {
+// PartFor returns the part that has a name.
+func (d *Dir) PartFor(name string) object.InodeID {
 	for _, p := range d.parts[1:] {
 		if p.ways != 0 && namehash.Of(name)%p.ways == p.index {
-			return p
+			return p.id
 		}
 	}
-	return d.parts[0]
+	return d.parts[0].id
 }
 
 // partIn returns a part in the partition of a covered file, or else the directory's own.
@@ -47,27 +47,8 @@ func (d *record) partIn(id object.PartitionID) part {
 	return d.parts[max(0, slices.IndexFunc(d.parts, func(p part) bool { return p.id.Partition() == id }))]
 }
 
-// host returns the part in whose partition the next queued create is born. The parts take turns, so
-// that the files spread. The directory's own comes first, because only that can make it explicit.
-func (d *record) host() part { return d.parts[d.turn] }
-
-// noteBirth counts a queued create, and passes the turn on to another partition when it is due.
-func (d *record) noteBirth() {
-	if d.births++; d.births%spreadAfter != 0 {
-		return
-	}
-	for d.turn = (d.turn + 1) % len(d.parts); d.partIn(d.host().id.Partition()) != d.host(); {
-		d.turn = (d.turn + 1) % len(d.parts)
-	}
-}
-
-// via returns the BatchCall.Part of a call that is decided by a part.
-func (d *record) via(p part) api.ID {
-	if !d.isSplit() {
-		return 0
-	}
-	return api.ID(p.id)
-}
+// PartIn returns the ID of that part.
+func (d *Dir) PartIn(id object.PartitionID) object.InodeID { return d.partIn(id).id }
 
 // returnParts has the nodes told that some delegations of a directory are not used.
 func (c *Cache) returnParts(dir object.InodeID, parts []part) {

@@ -84,7 +84,7 @@ func (c *Cache) enqueue(ids []object.InodeID) {
 		}
 	}
 	c.toFetch = c.toFetch[max(0, len(c.toFetch)-maxQueuedDirs):]
-	for c.workers < min(maxPrefetchers, len(c.toFetch)) && c.background(c.prefetchDirs) {
+	for c.workers < min(maxPrefetchers, len(c.toFetch)) && c.mu.Go(c.prefetchDirs) {
 		c.workers++
 	}
 }
@@ -96,7 +96,7 @@ func (c *Cache) prefetchDirs() {
 		id := c.toFetch[len(c.toFetch)-1]
 		c.toFetch = c.toFetch[:len(c.toFetch)-1]
 		c.mu.Unlock()
-		ctx, done := c.begin()
+		ctx, done := c.mu.Begin()
 		c.mu.Lock()
 		if c.dirs[id] == nil && c.mayAcquire(id) {
 			_, _ = c.acquire(ctx, id, "", pageSize) // the walker's own request reports an error
@@ -113,7 +113,7 @@ func (c *Cache) Open(ctx context.Context, ino object.InodeID, most int, known ui
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n = c.attr(ctx, ino)
-	if n == nil || !isSmall(n, most) || n.Version == known || c.changed.has(ino) || c.queue.Born(ino) != nil {
+	if n == nil || !isSmall(n, most) || n.Version == known || c.changed.has(ino) {
 		return n, nil
 	}
 	inOrder := c.noteOpen(c.files[ino], most)
@@ -156,14 +156,14 @@ func (c *Cache) takeContent(n *object.Inode) []byte {
 
 // noteOpen records that a small file's content is needed, and reports whether it is the next such
 // file of a program that reads them in order.
-func (c *Cache) noteOpen(e *entry, most int) (inOrder bool) {
+func (c *Cache) noteOpen(e *Entry, most int) (inOrder bool) {
 	d, last := e.parent, e.parent.walk.opened
 	if d.listing == nil && len(d.entries) > pageSize && !d.walk.isWalking(c.Now()) {
 		return false // not worth a sort
 	}
-	d.walk.opened = e.name
+	d.walk.opened = e.Name
 	next := c.smallAfter(d, last, most, 1)
-	inOrder = len(next) > 0 && next[0].ID == e.id
+	inOrder = len(next) > 0 && next[0].ID == e.ID
 	// The first file of a directory counts if the one opened before it was in order too.
 	walking := last != "" || c.inOrder
 	if c.inOrder = inOrder; !inOrder {
@@ -176,7 +176,7 @@ func (c *Cache) noteOpen(e *entry, most int) (inOrder bool) {
 func (c *Cache) smallAfter(d *record, name string, most, limit int) (files []object.Inode) {
 	rest := d.sorted().after(name)
 	for _, e := range rest[:min(len(rest), 4*api.MaxSmallFiles)] {
-		if n := c.fileAttr(e.entry); n != nil && isSmall(n, most) {
+		if n := c.fileAttr(e.Entry); n != nil && isSmall(n, most) {
 			if files = append(files, *n); len(files) == limit {
 				break
 			}
@@ -187,13 +187,13 @@ func (c *Cache) smallAfter(d *record, name string, most, limit int) (files []obj
 
 // readBatch reads a small file and those that follow it in one request, releasing mu meanwhile.
 // Each batch in a directory is twice the last.
-func (c *Cache) readBatch(ctx context.Context, first *entry, most int) {
+func (c *Cache) readBatch(ctx context.Context, first *Entry, most int) {
 	d := first.parent
 	d.walk.batch = min(max(2*d.walk.batch, firstBatch), api.MaxSmallFiles)
-	following := c.smallAfter(d, first.name, most, d.walk.batch-1)
+	following := c.smallAfter(d, first.Name, most, d.walk.batch-1)
 	room := min(batchBytes, c.contentLimit()/2) - first.attr.Size
 	c.mu.Unlock()
-	ids := []object.InodeID{first.id}
+	ids := []object.InodeID{first.ID}
 	for _, f := range following {
 		if room -= f.Size; room >= 0 && c.CachedVersion(f.ID) != f.Version {
 			ids = append(ids, f.ID)

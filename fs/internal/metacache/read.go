@@ -15,8 +15,8 @@ import (
 // up. With more of them than these, one request is cheaper.
 const maxMissingFiles, maxMissingDirs = 4, 32
 
-// isAlias reports whether only the cluster can tell which entry a name stands for.
-func isAlias(name string) bool {
+// IsAlias reports whether only the cluster can tell which entry a name stands for.
+func IsAlias(name string) bool {
 	_, _, ok := escape.AliasStem(name)
 	return ok
 }
@@ -27,7 +27,7 @@ func isAlias(name string) bool {
 func (c *Cache) Reading(ctx context.Context) (context.Context, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	err := c.queue.Drain(ctx)
+	err := c.writer.Drain(ctx)
 	return c.asHolder(ctx), err
 }
 
@@ -50,7 +50,7 @@ func (c *Cache) hasAllNames(ctx context.Context, id object.InodeID) bool {
 
 // Lookup resolves a name if the cache can. n is nil if the name does not exist.
 func (c *Cache) Lookup(ctx context.Context, id object.InodeID, name string) (n *object.Inode, ok bool) {
-	if isAlias(name) {
+	if IsAlias(name) {
 		return nil, false
 	}
 	c.mu.Lock()
@@ -64,9 +64,9 @@ func (c *Cache) Lookup(ctx context.Context, id object.InodeID, name string) (n *
 		switch {
 		case e == nil && c.isUnlisted(d, name):
 			return nil, d.complete
-		case e != nil && e.typ == object.TypeDirectory:
+		case e != nil && e.Type == object.TypeDirectory:
 			// As at a node, the attributes are read after the name.
-			n = c.subdirAttr(ctx, d, e.id)
+			n = c.subdirAttr(ctx, d, e.ID)
 			return n, n != nil
 		case e != nil && c.fileAttr(e) != nil:
 			return new(*e.attr), true
@@ -77,8 +77,8 @@ func (c *Cache) Lookup(ctx context.Context, id object.InodeID, name string) (n *
 }
 
 // fileAttr returns an entry's cached attributes, or nil.
-func (c *Cache) fileAttr(e *entry) *object.Inode {
-	if c.changing[e.id] != nil {
+func (c *Cache) fileAttr(e *Entry) *object.Inode {
+	if c.changing[e.ID] != nil {
 		return nil
 	}
 	return e.attr
@@ -127,7 +127,7 @@ func (c *Cache) GetAttr(ctx context.Context, ino object.InodeID, fetch func() (*
 	if n := c.attr(ctx, ino); n != nil {
 		return n, nil
 	}
-	if err := c.queue.DrainFor(ctx, ino); err != nil {
+	if err := c.writer.DrainFor(ctx, ino); err != nil {
 		return nil, err
 	}
 	d, e := c.dirs[ino], c.files[ino]
@@ -196,15 +196,13 @@ func (c *Cache) setAttr(n *object.Inode) {
 }
 
 // Accessed applies access times that the cluster has taken. They recall no delegation.
-func (c *Cache) Accessed(reads []api.Access) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (v View) Accessed(reads []api.Access) {
+	c := v.cache
 	for _, a := range reads {
 		if n := c.cachedAttr(object.InodeID(a.Inode)); n != nil && n.Atime == a.Was {
 			n.Atime = a.At // callers only ever get copies
 		}
 		c.amend(object.InodeID(a.Inode), amendment{a.Was, a.At})
-		c.neverFill(object.InodeID(a.Inode))
 	}
 }
 
@@ -216,7 +214,7 @@ type listing struct {
 
 type listed struct {
 	key string // the name, with a slash after a directory's
-	*entry
+	*Entry
 }
 
 func (a listed) compare(b listed) int { return cmp.Compare(a.key, b.key) }
@@ -228,15 +226,15 @@ func (d *record) sorted() *listing {
 	}
 	l := &listing{entries: make([]listed, 0, len(d.entries))}
 	for name, e := range d.entries {
-		if e.typ == object.TypeDirectory {
+		if e.Type == object.TypeDirectory {
 			name += "/"
 		}
 		l.entries = append(l.entries, listed{name, e})
 	}
 	slices.SortFunc(l.entries, listed.compare)
 	for _, e := range l.entries {
-		if e.typ == object.TypeDirectory {
-			l.subdirs = append(l.subdirs, e.id)
+		if e.Type == object.TypeDirectory {
+			l.subdirs = append(l.subdirs, e.ID)
 		}
 	}
 	d.listing = l
@@ -266,15 +264,15 @@ func (c *Cache) ReadDir(ctx context.Context, id object.InodeID, cursor string, l
 		defer c.noteListing(id)
 	}
 	d := c.open(ctx, id)
-	if d != nil && d.namesOnly && !d.claim.held && cursor == "" { // it is no longer being filled
+	if d != nil && d.namesOnly && !c.writer.IsClaimed(d.id) && cursor == "" { // it is no longer being filled
 		c.giveUp(d)
 		d = nil
 	}
 	if page := c.cachedPage(d, cursor, limit, plus); page != nil {
 		return page, nil
 	}
-	if !c.queue.IsEmpty() { // the page may show directories that they change
-		if err := c.queue.Drain(ctx); err != nil {
+	if len(c.writer.Pending()) > 0 { // the page may show directories that they change
+		if err := c.writer.Drain(ctx); err != nil {
 			return nil, err
 		}
 		d = c.dirs[id]
@@ -315,12 +313,12 @@ func (c *Cache) cachedPage(d *record, cursor string, limit int, plus bool) *Page
 	}
 	at, missingFiles, missingDirs := c.Now(), 0, 0
 	for i, e := range entries {
-		page.Entries[i].Dentry = object.Dentry{Name: e.name, Inode: e.id, Type: e.typ}
+		page.Entries[i].Dentry = object.Dentry{Name: e.Name, Inode: e.ID, Type: e.Type}
 		var n *object.Inode
-		switch sub := c.dirs[e.id]; {
+		switch sub := c.dirs[e.ID]; {
 		case !plus:
-		case e.typ != object.TypeDirectory:
-			if n = c.fileAttr(e.entry); n == nil {
+		case e.Type != object.TypeDirectory:
+			if n = c.fileAttr(e.Entry); n == nil {
 				missingFiles++
 			}
 		case sub == nil:

@@ -130,7 +130,7 @@ func (c *Cache) putPage(dir object.InodeID, p *page, entries []object.DirEntry, 
 	c.update(dir, func(d *record) {
 		c.dropPage(d)
 		d.scan = cmp.Or(d.scan, &scan{})
-		d.scan.page, d.entries = p, make(map[string]*entry, len(entries))
+		d.scan.page, d.entries = p, make(map[string]*Entry, len(entries))
 		for _, e := range entries {
 			if e.Attr == nil || !e.Plain || e.Type != object.TypeDirectory && more && e.Name+"/" > p.end {
 				c.forget(d, e.Name)

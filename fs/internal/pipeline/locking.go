@@ -9,7 +9,7 @@ import (
 
 // Locking returns a request for a lock.
 func (p *Pipeline) Locking(ino object.InodeID, l object.Lock) cluster.Locking {
-	return orderedLocking{p.backend.Locking(ino, l), p}
+	return orderedLocking{p.Backend.Locking(ino, l), p}
 }
 
 // orderedLocking commits the queued calls before it takes or releases a lock.

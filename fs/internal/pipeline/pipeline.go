@@ -5,22 +5,89 @@ package pipeline
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/internal/sendgate"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Pipeline is safe for concurrent use. Each of its calls is one linearizable step.
-type Pipeline struct {
-	backend cluster.Backend
-	cache   *metacache.Cache
+// Delegated is the part of api.Client that changes directories as the holder of their delegations.
+type Delegated interface {
+	CreateDelegated(ctx context.Context, dir object.InodeID, name string, in api.DelegatedCreate, content []byte) (*api.DelegatedCreated, error)
+	ApplyBatch(ctx context.Context, b api.Batch) (*api.BatchApplied, error)
+	RenameAndStat(ctx context.Context, from, to object.Spot, f api.RenameFlags) (*api.Renamed, error)
+	Unclaim(ctx context.Context, claims []api.DirectoryClaim) error
 }
 
-// New returns the pipeline to a cluster. The cache has its queue.
-func New(b cluster.Backend, c *metacache.Cache) *Pipeline { return &Pipeline{b, c} }
+// Options configure a Pipeline. It shares the cache's lock, clock, log and memory.
+type Options struct {
+	Backend   cluster.Backend
+	Delegated Delegated // nil if the cache asks for no delegations
+	Cache     *metacache.Cache
+
+	// Writeback lets calls in claimed directories return before their commit.
+	Writeback bool
+	// BatchToken returns a context with an idempotency token, and the function that ends the token.
+	// PathOf returns a directory's path. Neither may call the Pipeline or the Cache.
+	BatchToken func(context.Context) (context.Context, func())
+	PathOf     func(object.InodeID) string
+	// IsOpen reports whether a program has a file open. It must not call the Pipeline or the Cache.
+	IsOpen func(object.InodeID) bool
+	// ReserveFile takes one file of the client's grant in a bucket with a quota. done is called,
+	// perhaps under the lock, once Queued counts the file or never will.
+	ReserveFile func(ctx context.Context, bucket object.InodeID) (ok bool, done func())
+	// OnApplied is called when queued calls were committed, and OnFailed when one never will be. No
+	// later change is sent until they return.
+	OnApplied func([]Applied)
+	OnFailed  func(queue.Failed)
+}
+
+// Pipeline is safe for concurrent use. Each of its calls is one linearizable step.
+type Pipeline struct {
+	Options
+	Losses queue.Losses
+
+	// mu guards the fields below and the cache, so that a call is checked, queued and shown in one
+	// step, which no recall can divide. It is never held during a request.
+	mu    *op.Monitor
+	view  metacache.View
+	queue *queue.Queue
+	dirs  map[object.InodeID]*dir
+	exclusive
+	late     lateCalls
+	creates  int // counts up to spreadAfter
+	removals removals
+}
+
+// New returns the pipeline to a cluster, as the writer of a new cache.
+func New(o Options) *Pipeline {
+	p := &Pipeline{Options: o, dirs: map[object.InodeID]*dir{}}
+	p.claims, p.ranges = map[object.InodeID]claim{}, map[object.PartitionID]*queue.IDs{}
+	w := &writer{pipeline: p}
+	p.view, p.mu = o.Cache.Attach(w)
+	p.queue = queue.New(queue.Options{Monitor: p.mu, Cluster: o.Delegated, Owner: outcomes{p}, Losses: &p.Losses,
+		MemoryBytes: o.Cache.MemoryBytes, Now: o.Cache.Now, Keep: o.BatchToken})
+	w.Queue = p.queue
+	return p
+}
+
+func (p *Pipeline) now() time.Duration { return p.Cache.Now() }
+
+// closeWait bounds how long Close waits for the cluster, which forgets a silent holder by itself.
+const closeWait = 2 * time.Second
+
+// Close returns all claims and delegations, and ends the cache. Call Drain first.
+func (p *Pipeline) Close() {
+	defer time.AfterFunc(closeWait, p.mu.Cancel).Stop()
+	p.returnClaims(0)
+	p.mu.Close(p.view.Reset)
+}
 
 // Op says what a change touches and what it depends on. Every change follows all queued calls, so
 // that a crash leaves a prefix. Changes that are sent by themselves do not wait for each other.
@@ -41,7 +108,7 @@ type Send func(ctx context.Context, b cluster.Backend) (*object.Inode, error)
 // cluster.ErrNotSent, the change was not sent.
 func (p *Pipeline) Do(ctx context.Context, o Op, send Send) (n *object.Inode, err error) {
 	err = p.do(ctx, o, func(ctx context.Context, change *metacache.Change) (err error) {
-		if n, err = send(ctx, p.backend); o.Inode != 0 {
+		if n, err = send(ctx, p.Backend); o.Inode != 0 {
 			change.Returned(n)
 		}
 		return err
@@ -58,13 +125,39 @@ func (p *Pipeline) do(ctx context.Context, o Op, send func(context.Context, *met
 	if err := pass(ctx); err != nil {
 		return err
 	}
-	ctx, change, err := p.cache.BeginChange(ctx, o.Inode, o.Names...)
-	if err != nil {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.neverFill(o.Inode)
+	if err := p.awaitCommitted(ctx, o); err != nil {
 		return err
 	}
-	err = send(ctx, change)
+	change := p.view.Begin(o.Inode, o.Names...)
+	ctx = change.Context(ctx)
+	p.mu.Unlock()
+	err := send(ctx, change)
+	p.mu.Lock()
 	change.End(err)
+	p.lowSpace = p.lowSpace || showsLowSpace(change.Result(o.Inode))
 	return err
+}
+
+// showsLowSpace reports whether the inode in a response, or nil, says that the disks are low.
+func showsLowSpace(n *object.Inode) bool { return n != nil && n.Room != nil }
+
+// awaitCommitted is AwaitTurn, after which no queued call changes o's inode or the directory of a name.
+func (p *Pipeline) awaitCommitted(ctx context.Context, o Op) error {
+	inDir := func(at object.Spot) bool { return p.queue.Pending()[at.Dir] > 0 }
+	err := p.queue.AwaitTurn(ctx)
+	for err == nil && (p.queue.Pending()[o.Inode] > 0 || slices.ContainsFunc(o.Names, inDir)) { // other programs have queued more
+		err = p.queue.AwaitTurn(ctx)
+	}
+	return err
+}
+
+func (p *Pipeline) locked(do func() error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return do()
 }
 
 // pass waits while the client is unsure of its session. The REST client waits again before each
@@ -78,42 +171,43 @@ func pass(ctx context.Context) error {
 
 // Drain returns once every queued call is durable or lost.
 func (p *Pipeline) Drain(ctx context.Context) error {
-	return p.cache.WithQueue(func(q *queue.Queue) error { return q.Drain(ctx) })
+	return p.locked(func() error { return p.queue.Drain(ctx) })
 }
 
 // drainFor is Drain if a queued call changes one of these inodes.
 func (p *Pipeline) drainFor(ctx context.Context, inos ...object.InodeID) error {
-	return p.cache.WithQueue(func(q *queue.Queue) error { return q.DrainFor(ctx, inos...) })
+	return p.locked(func() error { return p.queue.DrainFor(ctx, inos...) })
 }
 
 // AwaitTurn waits as an Op does, for a change that needs no request.
 func (p *Pipeline) AwaitTurn(ctx context.Context) error {
-	return p.cache.WithQueue(func(q *queue.Queue) error { return q.AwaitTurn(ctx) })
+	return p.locked(func() error { return p.queue.AwaitTurn(ctx) })
 }
 
 // AwaitFill waits until a file's queued first content is durable or reported as lost.
 func (p *Pipeline) AwaitFill(ctx context.Context, ino object.InodeID) error {
-	return p.cache.WithQueue(func(q *queue.Queue) error { return q.AwaitFill(ctx, ino) })
+	return p.locked(func() error { return p.queue.AwaitFill(ctx, ino) })
 }
 
 // AwaitSuccess waits as an Op that destroys data does, for such a change that is buffered.
 func (p *Pipeline) AwaitSuccess(ctx context.Context) error {
-	return p.cache.WithQueue(func(q *queue.Queue) error { return q.AwaitSuccess(ctx) })
+	return p.locked(func() error { return p.queue.AwaitSuccess(ctx) })
 }
 
 // Discard is that of queue.Queue.
 func (p *Pipeline) Discard(cause error) (files []object.InodeID) {
-	_ = p.cache.WithQueue(func(q *queue.Queue) error { files = q.Discard(cause); return nil })
-	return files
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.queue.Discard(cause)
 }
 
 // Keep is that of cluster.Backend.
 func (p *Pipeline) Keep(ctx context.Context) (context.Context, cluster.Kept) {
-	return p.backend.Keep(ctx)
+	return p.Backend.Keep(ctx)
 }
 
 // WritesRanges reports whether a Send gets a cluster.RangeWriter.
 func (p *Pipeline) WritesRanges() bool {
-	_, ok := p.backend.(cluster.RangeWriter)
+	_, ok := p.Backend.(cluster.RangeWriter)
 	return ok
 }

@@ -7,9 +7,9 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -29,29 +29,24 @@ const (
 
 // Options configure a Queue. All are required.
 type Options struct {
-	// Lock guards the queue. Its methods need it held, and those that wait release it meanwhile.
-	Lock    sync.Locker
+	// Monitor guards the queue, whose methods need it locked. Those that wait release it meanwhile.
+	Monitor *op.Monitor
 	Cluster interface {
 		ApplyBatch(ctx context.Context, b api.Batch) (*api.BatchApplied, error)
 	}
-	Cache  Cache
+	Owner  Owner
 	Losses *Losses
 	// MemoryBytes is the memory that the queue shares with the cache.
 	MemoryBytes int64
 	// Now reads a clock that counts suspension.
 	Now func() time.Duration
-	// Context ends the sending. Go starts a goroutine, unless the client has ended. Begin returns the
-	// context of one attempt. Keep returns one with an idempotency token, and the function that ends
-	// the token.
-	Context context.Context
-	Go      func(func()) bool
-	Begin   func() (context.Context, func())
-	Keep    func(context.Context) (context.Context, func())
+	// Keep returns a context with an idempotency token, and the function that ends the token.
+	Keep func(context.Context) (context.Context, func())
 }
 
-// Cache shows the effects of queued calls, and so must learn their outcomes. No later call is sent
+// Owner shows the effects of queued calls, and so must learn their outcomes. No later call is sent
 // until its methods return.
-type Cache interface {
+type Owner interface {
 	// Sealing reports a create that can no longer be amended. It may set Unfilled.
 	Sealing(*Call)
 	// Committing precedes the removal of committed calls from the queue. It may release the lock.
@@ -68,7 +63,7 @@ type Commit struct {
 	Inodes  []*object.Inode // of its Attrs
 	Done    []*Call
 	Changed map[object.InodeID]int // how many of those calls change an inode
-	// Stamped has the inodes whose Change is the entry: those of Changed, but for a directory in which
+	// Stamped says of each of those whether its Change is the entry. It is not for a directory in which
 	// files were only filled.
 	Stamped map[object.InodeID]bool
 }
@@ -102,6 +97,12 @@ type IDs struct {
 	Reserved  time.Duration // when, by Options.Now
 	Requested bool          // by a request in flight, or by a batch
 	InUse     bool          // by a create in flight; the cluster takes the IDs only in order
+}
+
+// Take returns the next ID. One must be left.
+func (r *IDs) Take() api.ID {
+	r.Next, r.Left = r.Next+1, r.Left-1
+	return api.ID(r.Next - 1)
 }
 
 // ReservedBy returns the IDs that the entry at an index has reserved.
@@ -197,9 +198,6 @@ func (k *Call) IsMarked() bool { return k.mark != "" }
 
 // Bytes returns the memory that the calls take.
 func (q *Queue) Bytes() int64 { return q.bytes }
-
-// IsEmpty reports whether every call has ended.
-func (q *Queue) IsEmpty() bool { return len(q.batches) == 0 }
 
 // Pending returns, for each inode, how many calls change it. The caller must not modify that.
 func (q *Queue) Pending() map[object.InodeID]int { return q.pending }
@@ -309,8 +307,8 @@ func (q *Queue) startBatch(holder string, partition object.PartitionID, delay ti
 	q.last++
 	b := &batch{number: q.last, holder: holder, partition: partition, born: map[object.InodeID]*Call{}, limit: api.MaxBatchCalls}
 	b.timer = time.AfterFunc(delay, func() {
-		q.Lock.Lock()
-		defer q.Lock.Unlock()
+		q.Monitor.Lock()
+		defer q.Monitor.Unlock()
 		if q.openBatch() == b {
 			q.sealHead(b, tailBytes, tailAge)
 		}
@@ -340,11 +338,11 @@ func (q *Queue) Seal() {
 	if b := q.openBatch(); b != nil {
 		for _, k := range b.calls {
 			if k.Op == api.BatchCreate {
-				q.Cache.Sealing(k)
+				q.Owner.Sealing(k)
 			}
 		}
 		b.born = nil
 		b.timer.Stop()
-		q.sending = q.sending || q.Go(q.sendBatches)
+		q.sending = q.sending || q.Monitor.Go(q.sendBatches)
 	}
 }

@@ -14,8 +14,8 @@ import (
 
 // sendBatches sends the sealed batches, one request at a time.
 func (q *Queue) sendBatches() {
-	q.Lock.Lock()
-	defer q.Lock.Unlock()
+	q.Monitor.Lock()
+	defer q.Monitor.Unlock()
 	for len(q.batches) > 0 && q.batches[0].born == nil {
 		b := q.batches[0]
 		if q.failure = q.sendBatch(b); len(b.calls) == 0 {
@@ -27,9 +27,9 @@ func (q *Queue) sendBatches() {
 		close(q.tried)
 		q.tried = make(chan struct{})
 		if q.failure != nil {
-			q.Lock.Unlock()
-			_ = wait.Sleep(q.Context, retryDelay) // sendBatch checks the context
-			q.Lock.Lock()
+			q.Monitor.Unlock()
+			_ = wait.Sleep(q.Monitor.Context, retryDelay) // sendBatch checks the context
+			q.Monitor.Lock()
 		}
 	}
 	q.sending = false
@@ -38,7 +38,7 @@ func (q *Queue) sendBatches() {
 // sendBatch makes one attempt, releasing the lock meanwhile, and removes the calls that have ended.
 // It returns an error if the attempt must be repeated.
 func (q *Queue) sendBatch(b *batch) error {
-	if q.Context.Err() != nil {
+	if q.Monitor.Context.Err() != nil {
 		b.discarded = object.Errorf(object.KindUnavailable, "the mount ended before the cluster responded")
 	}
 	if b.discarded != nil {
@@ -101,9 +101,9 @@ func (q *Queue) request(b *batch) (*api.BatchApplied, error) {
 	}
 	ctx, cancel := context.WithCancel(api.WithHolder(b.token, &api.Holder{ID: b.holder}))
 	defer cancel()
-	q.Lock.Unlock()
-	defer q.Lock.Lock()
-	limit, done := q.Begin()
+	q.Monitor.Unlock()
+	defer q.Monitor.Lock()
+	limit, done := q.Monitor.Begin()
 	defer done()
 	defer context.AfterFunc(limit, cancel)()
 	simhook.Stall(ctx, simhook.StallBatch, time.Second)
@@ -121,20 +121,19 @@ func (q *Queue) applied(b *batch, resp *api.BatchApplied) {
 	commit := Commit{BatchApplied: resp, Done: b.calls[:resp.Calls], Changed: map[object.InodeID]int{}, Stamped: map[object.InodeID]bool{}}
 	for _, k := range commit.Done {
 		for _, id := range k.changes() {
-			if commit.Changed[id]++; k.Op != api.BatchFill || id != k.Directory() {
-				commit.Stamped[id] = true
-			}
+			commit.Changed[id]++
+			commit.Stamped[id] = commit.Stamped[id] || k.Op != api.BatchFill || id != k.Directory()
 		}
 	}
 	for _, r := range resp.Attrs {
 		commit.Inodes = append(commit.Inodes, r.Inode())
 	}
-	q.Cache.Committing(commit)
+	q.Owner.Committing(commit)
 	for _, k := range commit.Done {
 		q.forgetCall(b, k)
 	}
 	b.calls = b.calls[resp.Calls:]
-	q.advanceConditions(commit, q.Cache.Committed(commit))
+	q.advanceConditions(commit, q.Owner.Committed(commit))
 	if b.reserve != nil && len(b.calls) == 0 && resp.Index != 0 {
 		*b.reserve = ReservedBy(b.partition, resp.Index, q.Now())
 	}
@@ -171,7 +170,7 @@ func (q *Queue) fail(first *batch, calls int, cause error) {
 		}
 	}
 	q.failing = true
-	q.Cache.Failed(reports)
+	q.Owner.Failed(reports)
 	q.failing = false
 	q.refusals++
 	for _, b := range q.batches {

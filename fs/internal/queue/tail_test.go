@@ -2,10 +2,10 @@ package queue
 
 import (
 	"context"
-	"sync"
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -13,8 +13,8 @@ import (
 func TestReservationFollowsTheCallsThatUseOlderIDs(t *testing.T) {
 	const calls = 2 * tailCalls
 	for reservedBy, inTail := range map[uint64]bool{calls - tailCalls: false, calls: true} {
-		q := New(Options{Lock: &sync.Mutex{}, Cache: noCache{}, Go: func(func()) bool { return false }}) // nothing is sent
-		q.Lock.Lock()
+		q := unsent(Options{Monitor: op.NewMonitor(nil)})
+		q.Monitor.Lock()
 		for i := range calls {
 			q.Push("", &Call{BatchCall: api.BatchCall{Op: api.BatchCreate, Inode: api.ID(i + 1)}})
 		}
@@ -24,14 +24,21 @@ func TestReservationFollowsTheCallsThatUseOlderIDs(t *testing.T) {
 		if tail := q.openBatch(); (tail.reserve != nil) != inTail || (head.reserve != nil) == inTail {
 			t.Errorf("for call %d the head reserves %v, and the tail %v", reservedBy, head.reserve, tail.reserve)
 		}
-		q.Lock.Unlock()
+		q.Monitor.Unlock()
 	}
 }
 
-// noCache serves a queue that sends nothing.
-type noCache struct{ Cache }
+// unsent returns a queue that sends nothing by itself.
+func unsent(o Options) *Queue {
+	q := New(o)
+	q.Owner, q.sending = noOwner{}, true
+	return q
+}
 
-func (noCache) Sealing(*Call) {}
+// noOwner serves a queue that sends nothing.
+type noOwner struct{ Owner }
+
+func (noOwner) Sealing(*Call) {}
 
 // refusingCluster refuses every batch with an error.
 type refusingCluster struct{ err error }
@@ -42,11 +49,11 @@ func (c refusingCluster) ApplyBatch(context.Context, api.Batch) (*api.BatchAppli
 
 func TestRefusedCredentialsLoseNoCall(t *testing.T) {
 	begin := func() (context.Context, func()) { return t.Context(), func() {} }
-	q := New(Options{Lock: &sync.Mutex{}, Cache: noCache{}, Go: func(func()) bool { return false }, Context: t.Context(), Begin: begin,
+	q := unsent(Options{Monitor: op.NewMonitor(begin),
 		Keep:    func(context.Context) (context.Context, func()) { return begin() },
 		Cluster: refusingCluster{object.Errorf(object.KindUnauthenticated, "expired")}})
-	q.Lock.Lock()
-	defer q.Lock.Unlock()
+	q.Monitor.Lock()
+	defer q.Monitor.Unlock()
 	q.Push("", &Call{BatchCall: api.BatchCall{Op: api.BatchCreate, Inode: 1}})
 	q.Seal()
 	if b := q.batches[0]; q.sendBatch(b) == nil || len(b.calls) != 1 {

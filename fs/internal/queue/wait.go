@@ -19,13 +19,7 @@ var ErrAfterRefusal = object.Errorf(object.KindInternal, "an earlier call was lo
 // Await returns once the batches up to a number have ended, or an attempt has failed.
 func (q *Queue) Await(ctx context.Context, number uint64) error {
 	for q.Has(number) {
-		tried := q.tried
-		q.Lock.Unlock()
-		select {
-		case <-tried:
-			q.Lock.Lock()
-		case <-ctx.Done():
-			q.Lock.Lock()
+		if !q.Monitor.Await(ctx, q.tried) {
 			return context.Cause(ctx)
 		}
 		if q.failure != nil && q.Has(number) {

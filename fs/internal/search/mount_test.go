@@ -89,8 +89,8 @@ func (s *site) mount(mode feature, rng *rand.Rand) *mount {
 		}
 	}
 	m.core = client.New(target, o)
-	logLoss := m.core.Cache.OnFailed
-	m.core.Cache.OnFailed = func(f queue.Failed) {
+	logLoss := m.core.Pipeline.OnFailed
+	m.core.Pipeline.OnFailed = func(f queue.Failed) {
 		if !m.crashed.Load() {
 			m.arena.Load().NoteLoss(m.lossOf(f))
 		}

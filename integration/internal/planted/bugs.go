@@ -30,8 +30,8 @@ var bugs = []bug{
 		"if rec.Refs > 1 {\n\t\trec.Refs--", "if rec.Refs > 2 || rec.Refs > 1 && !PLANTED {\n\t\trec.Refs--"}},
 		"Kind:(missing-data|references)|is missing on all|deficit indexes"},
 
-	{"an unconditional queued unlink", []edit{{"fs/internal/metacache/defer_remove.go",
-		"Inode: api.ID(e.id), Seen: seen(e.attr)}", "Inode: api.ID(e.id), Seen: seen(map[bool]*object.Inode{false: e.attr, true: {}}[PLANTED])}"}},
+	{"an unconditional queued unlink", []edit{{"fs/internal/pipeline/queue_remove.go",
+		"Inode: api.ID(e.ID), Seen: seen(d.FileAttr(e))}", "Inode: api.ID(e.ID), Seen: seen(map[bool]*object.Inode{false: d.FileAttr(e), true: {}}[PLANTED])}"}},
 		misfit + "|needs the ID and the state of its file"},
 	{"queued unlinks sent after a refusal", []edit{{"fs/internal/queue/send.go",
 		"refused || k.IsRemoval() {", "refused || k.IsRemoval() && !PLANTED {"}},

@@ -12,7 +12,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
-	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
@@ -75,12 +74,10 @@ func (r *rivals) closeFiles() (last string) {
 		last = fmt.Sprint("closed", i)
 		r.holder.create(r.at(last), func(d descriptor) { d.write("closed", false) })
 	}
-	must(r.t, r.holder.core.Cache.WithQueue(func(q *queue.Queue) error {
-		if r.holder.writeback && q.IsEmpty() {
-			return errors.New("nothing is queued")
-		}
-		return nil
-	}))
+	_, free := r.holder.core.Pipeline.Queued(0)
+	if _, underQuota := r.holder.core.Pipeline.Queued(r.root); r.holder.writeback && free+underQuota == 0 {
+		r.t.Fatal("nothing is queued")
+	}
 	return last
 }
 

@@ -1,9 +1,10 @@
-package metacache
+package pipeline
 
 import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -28,39 +29,39 @@ type lateCalls struct {
 
 func (l *lateCalls) continues(now time.Duration) bool { return l.running > 0 || now < l.until }
 
-// BeginUnqueued must precede a small change to a file that could not be queued. Call end afterwards.
-func (c *Cache) BeginUnqueued(ino object.InodeID) (end func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.beginLate(c.files[ino]) {
+// beginUnqueued must precede a small change to a file that could not be queued. Call end afterwards.
+func (p *Pipeline) beginUnqueued(ino object.InodeID) (end func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.beginLate(p.view.File(ino)) {
 		return func() {}
 	}
 	return func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.endLate()
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.endLate()
 	}
 }
 
 // beginLate counts a call on a file if it is late, and reports that. e may be nil.
-func (c *Cache) beginLate(e *entry) bool {
-	if e == nil || e.queuedAt == 0 || c.Now()-e.queuedAt > lateAge {
+func (p *Pipeline) beginLate(e *metacache.Entry) bool {
+	if e == nil || e.QueuedAt == 0 || p.now()-e.QueuedAt > lateAge {
 		return false
 	}
-	if !c.late.continues(c.Now()) && !c.queue.HasOnlyOtherBirths(e.id) {
+	if !p.late.continues(p.now()) && !p.queue.HasOnlyOtherBirths(e.ID) {
 		return false
 	}
-	c.late.running++
+	p.late.running++
 	return true
 }
 
-func (c *Cache) endLate() { c.late.running, c.late.until = c.late.running-1, c.Now()+latePause }
+func (p *Pipeline) endLate() { p.late.running, p.late.until = p.late.running-1, p.now()+latePause }
 
 // awaitLateCalls waits briefly for late calls to cease, releasing mu meanwhile.
-func (c *Cache) awaitLateCalls(ctx context.Context) {
-	for limit := c.Now() + maxLateWait; c.late.continues(c.Now()) && c.Now() < limit && ctx.Err() == nil; {
-		c.mu.Unlock()
+func (p *Pipeline) awaitLateCalls(ctx context.Context) {
+	for limit := p.now() + maxLateWait; p.late.continues(p.now()) && p.now() < limit && ctx.Err() == nil; {
+		p.mu.Unlock()
 		_ = wait.Sleep(ctx, latePause/4) // the loop checks the context
-		c.mu.Lock()
+		p.mu.Lock()
 	}
 }

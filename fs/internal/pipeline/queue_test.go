@@ -1,4 +1,4 @@
-package metacache
+package pipeline
 
 import (
 	"cmp"
@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -25,7 +27,8 @@ type fileState struct {
 
 // fakeCluster has one directory, and records its state after each entry.
 type fakeCluster struct {
-	Client
+	metacache.Client
+	Delegated
 	t   *testing.T
 	dir object.InodeID
 
@@ -81,6 +84,11 @@ func (f *fakeCluster) ApplyBatch(_ context.Context, b api.Batch) (*api.BatchAppl
 	return &api.BatchApplied{Calls: len(b.Calls), Index: f.index, Entry: f.index, Attrs: []*api.Record{api.Inode{Inode: dir}.Record()}}, nil
 }
 
+func newCache(f *fakeCluster) *metacache.Cache {
+	return metacache.New(metacache.Options{Client: f, Log: slog.New(slog.DiscardHandler), MemoryBytes: 64 << 20, Now: session.SinceBoot,
+		Begin: func() (context.Context, func()) { return context.Background(), func() {} }})
+}
+
 // copier copies files as rsync does: a create, a write, a chmod and a rename.
 type copier struct {
 	step int
@@ -92,60 +100,58 @@ type copier struct {
 func copyFiles(t *testing.T, copiers, calls int) (sent int) {
 	ctx, random := t.Context(), rand.New(rand.NewPCG(uint64(copiers), 0))
 	fake := &fakeCluster{t: t, dir: object.NewInodeID(1, 1, 0), index: 1, files: map[object.InodeID]fileState{}}
-	c := New(Options{Client: fake, Log: slog.New(slog.DiscardHandler), MemoryBytes: 64 << 20, Writeback: true, Now: session.SinceBoot,
-		Begin:  func() (context.Context, func()) { return context.Background(), func() {} },
-		Keep:   func(ctx context.Context) (context.Context, func()) { return ctx, func() {} },
-		PathOf: object.InodeID.String, OnApplied: func([]Applied) {}, Losses: &queue.Losses{},
-		OnFailed: func(f queue.Failed) { t.Errorf("a call has failed: %v", f.Cause) }})
-	defer c.Close()
+	p := New(Options{Delegated: fake, Cache: newCache(fake), Writeback: true, PathOf: object.InodeID.String, OnApplied: func([]Applied) {},
+		BatchToken: func(ctx context.Context) (context.Context, func()) { return ctx, func() {} },
+		OnFailed:   func(f queue.Failed) { t.Errorf("a call has failed: %v", f.Cause) }})
+	defer p.Close()
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	_, err := c.ReadDir(ctx, fake.dir, "", pageSize, true)
+	_, _, err := p.ReadDir(ctx, fake.dir, "", 1000, true)
 	must(err)
-	c.spaceKnown = true
+	p.spaceKnown = true
 
 	files, programs := map[object.InodeID]fileState{}, make([]copier, copiers)
 	states := map[string]bool{fmt.Sprint(files): true}
 	for i := range calls {
-		p := &programs[random.IntN(copiers)]
+		program := &programs[random.IntN(copiers)]
 		var n *object.Inode
-		file, queued := files[p.ino], false
-		switch p.step {
+		file, queued := files[program.ino], false
+		switch program.step {
 		case 0:
 			file = fileState{name: fmt.Sprint(".tmp", i), mode: 0o600}
-			c.mu.Lock()
-			created, err := c.queueCreate(ctx, object.Spot{Dir: fake.dir, Name: file.name}, api.NewNode{Type: api.Type(object.TypeRegular), Mode: file.mode})
-			c.mu.Unlock()
+			p.mu.Lock()
+			created, err := p.queueCreate(ctx, object.Spot{Dir: fake.dir, Name: file.name}, api.NewNode{Type: api.Type(object.TypeRegular), Mode: file.mode})
+			p.mu.Unlock()
 			if must(err); created == nil { // the first of a series
 				continue
 			}
-			n, p.ino = created.Inode, created.Inode.ID
+			n, program.ino = created.Inode, created.Inode.ID
 		case 1:
 			if file.size = 10; random.IntN(50) == 0 {
 				file.size = 1 + random.IntN(maxQueuedContent)
 			}
-			n, err = c.QueueWrite(ctx, p.ino, make([]byte, file.size), api.WriteOptions{Size: int64(file.size)})
+			n, err = p.queueWrite(ctx, program.ino, make([]byte, file.size), api.WriteOptions{Size: int64(file.size)})
 		case 2:
 			file.mode = 0o644
-			n, err = c.QueueSetAttr(ctx, p.ino, api.SetAttr{Mode: &file.mode})
+			n, err = p.queueSetAttr(ctx, program.ino, api.SetAttr{Mode: &file.mode})
 		case 3:
 			from := object.Spot{Dir: fake.dir, Name: file.name}
 			file.name = fmt.Sprint(i)
-			queued, _, err = c.QueueRename(ctx, from, object.Spot{Dir: fake.dir, Name: file.name}, api.RenameFlags{})
+			queued, _, err = p.queueRename(ctx, from, object.Spot{Dir: fake.dir, Name: file.name}, api.RenameFlags{})
 		}
 		if must(err); n == nil && !queued {
-			must(c.WithQueue(func(q *queue.Queue) error { return q.Drain(ctx) }))
-			fake.files[p.ino] = file
+			must(p.Drain(ctx))
+			fake.files[program.ino] = file
 			sent++
 		}
-		files[p.ino], p.step = file, (p.step+1)%4
+		files[program.ino], program.step = file, (program.step+1)%4
 		states[fmt.Sprint(files)] = true
 	}
-	must(c.WithQueue(func(q *queue.Queue) error { return q.Drain(ctx) }))
+	must(p.Drain(ctx))
 	for i, state := range fake.states {
 		if !states[state] {
 			t.Fatalf("no prefix of the calls leads to the state after entry %d", i)
@@ -177,21 +183,23 @@ func TestBatchesOfSeveralProgramsEndAtAPrefix(t *testing.T) {
 }
 
 func TestQueueingResumesOnceTheDisksHaveSpace(t *testing.T) {
-	c := New(Options{Writeback: true, Now: session.SinceBoot})
-	c.conditional = true
+	fake := &fakeCluster{t: t, dir: object.NewInodeID(1, 1, 0)}
+	p := New(Options{Delegated: fake, Cache: newCache(fake), Writeback: true})
+	defer p.Close()
+	if _, _, err := p.ReadDir(t.Context(), fake.dir, "", 1000, true); err != nil {
+		t.Fatal(err)
+	}
 	file := &object.Inode{ID: object.NewInodeID(1, 2, 0), Type: object.TypeRegular, Room: new(int64(1))}
-	_, change, err := c.BeginChange(t.Context(), file.ID)
+	_, err := p.Do(t.Context(), Op{Inode: file.ID}, func(context.Context, cluster.Backend) (*object.Inode, error) { return file, nil })
 	if err != nil {
 		t.Fatal(err)
 	}
-	change.Returned(file)
-	change.End(nil)
 	for _, n := range []*object.Inode{nil, file, {Type: object.TypeFIFO}} {
-		if c.NoteSpace(n); c.mayClaim() {
+		if p.noteSpace(n); p.mayClaim() {
 			t.Fatalf("calls are queued again after the create of %+v", n)
 		}
 	}
-	if c.NoteSpace(&object.Inode{Type: object.TypeRegular}); !c.mayClaim() {
+	if p.noteSpace(&object.Inode{Type: object.TypeRegular}); !p.mayClaim() {
 		t.Error("no calls are queued although the disks have space again")
 	}
 }

@@ -1,0 +1,58 @@
+package metacache
+
+import (
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// BeginMkdir is Begin for a mkdir that asks for the new directory's delegation, as request seq. After
+// End, call install with the response, or nil. It reports whether that has added the directory.
+func (v View) BeginMkdir(at object.Spot) (_ *Change, seq uint64, install func(*api.DelegatedCreated) bool) {
+	c, w := v.cache, v.cache.beginWatch()
+	return v.Begin(0, at), w.seq, func(resp *api.DelegatedCreated) bool {
+		if c.endWatch(w); resp == nil {
+			return false
+		}
+		c.support.Granted = resp.Page != nil && resp.Page.Grant != nil
+		return c.support.Granted && c.dirs[object.InodeID(resp.Attr.ID)] == nil && c.install(resp.Page, "", w) != nil
+	}
+}
+
+// BeginRename is Begin for a rename. renamed records its response, so that the calls that follow need no
+// request to read the inodes in it.
+func (v View) BeginRename(from, to object.Spot, f api.RenameFlags) (ch *Change, renamed func(*api.Renamed)) {
+	// The leader covers a file for the directory in which it has found it.
+	var covered *object.Inode
+	var ino object.InodeID
+	if d := v.cache.dirs[from.Dir]; d != nil && from.Dir == to.Dir {
+		if e := v.cache.entry(d, from.Name); e != nil && e.attr != nil {
+			covered, ino = e.attr, e.ID
+		}
+	}
+	ch = v.Begin(ino, from, to)
+	return ch, func(resp *api.Renamed) {
+		for _, dir := range resp.Dirs {
+			ch.Returned(dir.Inode())
+		}
+		if !f.Exchange && from != to {
+			ch.moved(resp.Attr.Inode(), covered)
+		}
+		if f.Whiteout { // the old name is not free, and the response lacks its inode
+			ch.names[0].resolved = false
+		}
+	}
+}
+
+// moved records that the change has renamed its first name to its second, which now leads to n.
+// covered is the file's earlier state, if the delegation still covers it. Either may be nil.
+func (ch *Change) moved(n, covered *object.Inode) {
+	// A rename between two links of a file does nothing.
+	from, to := &ch.names[0], &ch.names[1]
+	from.resolved = from.before != nil && to.known && (to.before == nil || to.before.ID != from.before.ID)
+	to.resolved, to.after = n != nil, n
+	// In a versioned bucket the target may be a copy.
+	if to.covered = n != nil && covered != nil && n.ID == covered.ID; to.covered {
+		to.after = cacheable(n, covered)
+		ch.Returned(to.after)
+	}
+}

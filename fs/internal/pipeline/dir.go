@@ -1,0 +1,115 @@
+package pipeline
+
+import (
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// dir is a delegated directory, with the pipeline's state of it. Both end with the delegation.
+type dir struct {
+	*metacache.Dir
+	claim  claimState
+	births int // counts the queued creates
+	turn   int // the index of the part that hosts them
+}
+
+// dir returns a delegated directory, with or without a lease, or nil.
+func (p *Pipeline) dir(id object.InodeID) *dir {
+	if p.dirs[id] == nil {
+		if cached := p.view.Dir(id); cached != nil {
+			p.dirs[id] = &dir{Dir: cached, claim: claimState{round: 1}}
+		}
+	}
+	return p.dirs[id]
+}
+
+// use returns a directory whose names are all cached under a lease, unless its claim was refused, or
+// nil. It may release mu.
+func (p *Pipeline) use(ctx context.Context, id object.InodeID) *dir {
+	if !p.view.Use(ctx, id) || p.dir(id).claim.refused {
+		return nil
+	}
+	return p.dir(id)
+}
+
+func (d *dir) isSplit() bool { return len(d.Parts) > 1 }
+
+// host returns the part in whose partition the next queued create is born. The parts take turns, so
+// that the files spread. The directory's own comes first, because only that can make it explicit.
+func (d *dir) host() object.InodeID { return d.Parts[d.turn] }
+
+// noteBirth counts a queued create, and passes the turn on to another partition when it is due.
+func (d *dir) noteBirth() {
+	if d.births++; d.births%spreadAfter != 0 {
+		return
+	}
+	for d.turn = (d.turn + 1) % len(d.Parts); d.PartIn(d.host().Partition()) != d.host(); {
+		d.turn = (d.turn + 1) % len(d.Parts)
+	}
+}
+
+// via returns the BatchCall.Part of a call that is decided by a part.
+func (d *dir) via(part object.InodeID) api.ID {
+	if !d.isSplit() {
+		return 0
+	}
+	return api.ID(part)
+}
+
+// coveredFile returns the entry of a file whose attributes are cached, or nil.
+func (d *dir) coveredFile(name string) *metacache.Entry {
+	if e := d.Entry(name); e != nil && d.FileAttr(e) != nil {
+		return e
+	}
+	return nil
+}
+
+// writer is the pipeline as the cache sees it.
+type writer struct {
+	*queue.Queue
+	pipeline *Pipeline
+	dropped  uint64 // the batches up to this number have calls whose delegation is gone
+}
+
+func (w *writer) IsClaimed(id object.InodeID) bool { return w.pipeline.isClaimed(id) }
+
+func (w *writer) HolderEnding() {
+	w.Seal()
+	clear(w.pipeline.ranges)
+}
+
+// Dropped has a directory's claim returned and its calls sent. The leader learns of a new directory's
+// delegation only through its parent's, so those are given up too.
+func (w *writer) Dropped(id object.InodeID) {
+	p := w.pipeline
+	delete(p.dirs, id)
+	if _, claimed := p.claims[id]; claimed {
+		p.sweepWithin(claimReturn)
+	}
+	if w.Pending()[id] == 0 {
+		return
+	}
+	w.dropped = w.Barrier()
+	for k := range w.All() {
+		if d := p.dir(object.InodeID(k.Inode)); d != nil && k.Directory() == id {
+			d.GiveUp()
+		}
+	}
+}
+
+// AwaitDropped waits only briefly, because the lease needs renewing meanwhile.
+func (w *writer) AwaitDropped(limit time.Duration) bool {
+	if w.Has(w.dropped) {
+		ctx, cancel := context.WithTimeout(w.Monitor.Context, limit)
+		defer cancel()
+		if w.Await(ctx, w.dropped) != nil && w.Has(w.dropped) {
+			w.Monitor.Await(ctx, nil) // a failure must not turn the renewals into a busy loop
+		}
+	}
+	return !w.Has(w.dropped)
+}
