@@ -162,7 +162,7 @@ func recordFixture(t *testing.T) {
 	n := openNode(t, cfg)
 	var partitions []partitionFixture
 	for _, use := range []func(*testing.T, *Node){usePreviousFeatures, useRecount, useBoundHolders, useNamedLinks, useForgottenBuckets,
-		useVersionEdits, useMountRetention, useEncryptedArrivals, useLinkEvents, useForest} {
+		useVersionEdits, useMountRetention, useEncryptedArrivals, useLinkEvents, usePurges, useForest} {
 		use(t, n)
 		later, _ := logsOf(t, n) // entries that were trimmed before they were read fail the replay
 		for i, earlier := range partitions {

@@ -126,7 +126,8 @@ func useLinkEvents(t *testing.T, n *Node) {
 }
 
 func TestSettingsCoverEveryWayToAName(t *testing.T) {
-	for name, use := range map[string]func(*testing.T, *Node){"retention": useMountRetention, "encryption": useEncryptedArrivals, "events": useLinkEvents} {
+	for name, use := range map[string]func(*testing.T, *Node){"retention": useMountRetention, "encryption": useEncryptedArrivals, "events": useLinkEvents,
+		"purges": usePurges} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				n := openNode(t, configWithKey(t))

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -190,18 +189,7 @@ func TestDeletedVersionDoesNotReturn(t *testing.T) {
 					if deletionFirst {
 						first, second = second, first
 					}
-					var entries atomic.Int64
-					var other sync.WaitGroup
-					beforeEntry(n, func(c *namespace.Command) bool {
-						return (changesName(c) || c.Decide != nil) && entries.Add(1) == entry
-					}, func() {
-						other.Go(second)
-						time.Sleep(time.Second)
-					})
-					first()
-					other.Wait()
-					n.coord.Hooks.Propose.Store(nil)
-					met = entries.Load() >= entry
+					met = interleave(n, entry, first, second)
 					if _, err := n.StatVersion(ctx, "box", p.prefix+"f", id); met && !object.IsKind(err, object.KindNotFound) {
 						t.Errorf("%s has %s: %v", p.prefix, p.history(), err)
 					}

@@ -4,19 +4,18 @@ import (
 	"context"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // The bucket is demoted, or the disk fills, between a deletion and its marker.
 func TestDeletionSucceedsAlthoughItsMarkerIsRefused(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n, ctx := versionedNode(t), t.Context()
+	eachProtocol(t, func(t *testing.T, n *Node) {
+		ctx := t.Context()
 		mustPut(t, n, "f", []byte("1"))
 		for _, kind := range []object.Kind{object.KindReadOnly, object.KindNoSpace} {
 			refuseMarkers := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
-				if cmd, err := namespace.DecodeCommand(entry); err == nil && cmd.Put != nil {
+				if cmd, err := namespace.DecodeCommand(entry); err == nil && (cmd.Put != nil || cmd.Batch != nil && cmd.Grows()) {
 					return nil, object.Errorf(kind, "refused")
 				}
 				return n.coord.Access.Propose(ctx, id, entry)

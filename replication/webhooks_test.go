@@ -280,7 +280,7 @@ func TestWebhookHearsOfEveryChange(t *testing.T) {
 				mustPut(t, n, "v", []byte("1"))
 				mustPut(t, n, "v", []byte("12"))
 			}, []string{"ObjectCreated:Put v 1", "ObjectCreated:Put v 2"}},
-			{func() { deleteLatest(t, n, "v") }, []string{"ObjectCreated:Copy v 1"}}, // the one before it is the object again
+			{func() { deleteLatest(t, n, "v") }, []string{"ObjectRemoved:Delete v", "ObjectCreated:Copy v 1"}}, // the one before it is the object again
 			{func() { deleteLatest(t, n, "v") }, []string{"ObjectRemoved:Delete v"}},
 		} {
 			n.outbox.Outboxes.QuietPeriod.Store(int64(time.Hour)) // however long it takes, a file is told as the step leaves it

@@ -280,8 +280,7 @@ func (n *Node) wireTree() {
 	n.history = &history.Service{
 		Current: n,
 		Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Listing: n.listing,
-		Notices: n.notices, Dentries: n.dentries, Versions: n.versions, Rename: n.rename,
-		Objects: n.objects,
+		Versions: n.versions, Pipeline: n.pipeline, Objects: n.objects,
 	}
 	n.buckets = &buckets.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers,

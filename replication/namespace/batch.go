@@ -53,6 +53,8 @@ type Step struct {
 	// Fill writes the first content of the file that Named leads to, and ends its mark. Since
 	// formats.QueuedTrees.
 	Fill *Splice `cbor:"16,keyasint,omitempty"`
+	// Vacant is for a step that only adds a delete marker. Since formats.VersionEdits.
+	Vacant *Vacant `cbor:"211,keyasint,omitempty"`
 }
 
 // ClaimNames claims a directory for batches, and marks the names that the holder may remove. That of

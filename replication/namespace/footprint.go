@@ -29,6 +29,7 @@ func untouched[T any](*T) footprint { return nil }
 
 func (c *Put) footprint() footprint        { return footprint{c.Dir} }
 func (c *Unlink) footprint() footprint     { return footprint{c.Dir} }
+func (c *Vacant) footprint() footprint     { return footprint{c.At.Dir} }
 func (c *Move) footprint() footprint       { return footprint{c.Dir, c.NewDir} }
 func (c *LinkHere) footprint() footprint   { return footprint{c.Dir, c.Inode} }
 func (c *Splice) footprint() footprint     { return footprint{c.Inode} }

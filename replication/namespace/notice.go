@@ -47,6 +47,8 @@ type Object struct {
 	Born        int64  `cbor:"13,keyasint,omitempty"` // which, with Null, tells the version
 	Null        bool   `cbor:"14,keyasint,omitempty"`
 	Tree        bool   `cbor:"15,keyasint,omitempty"` // a directory that was renamed, with all that is under it
+	// Version is the ID of a version that was deleted. Since formats.VersionEdits.
+	Version string `cbor:"211,keyasint,omitempty"`
 }
 
 // Created reports whether the key leads to something new.

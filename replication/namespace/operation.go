@@ -1,6 +1,10 @@
 package namespace
 
-import "github.com/skshohagmiah/bucketdb/storage/object"
+import (
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
 
 // A Command, a Decide, a Step and a Half each have exactly one operation. All that differs from one
 // operation to the next is in its row of operations.go. This file has the columns, and reads them.
@@ -179,12 +183,16 @@ func (h *Half) row() *participantRow {
 	return new(participantOp(func(h *Half) *Half { return h }, refuse, func(*state, *Half, *Finish) {}, uncounted, untouched, ordinary))
 }
 
-// traits are those of any of its operations, but it passes a fence only if all do.
+// traits are those of any of its operations, but it passes a fence only if all do. A link in exchange
+// for another is no growth, so that a full disk does not refuse the deletion of a version.
 func (c *Prepare) traits() trait {
 	some, all := ordinary, passesFence
 	for i := range c.Halves {
 		h := &c.Halves[i]
 		t := h.row().traits(h)
+		if h.Raise != nil && slices.ContainsFunc(c.Halves, func(o Half) bool { return o.Hold != nil && o.Hold.Inode == h.Raise.Inode }) {
+			t &^= growing
+		}
 		some, all = some|t, all&t
 	}
 	return some&^passesFence | all

@@ -163,6 +163,7 @@ var stepOps = table[Step]{unknown: unknownStepOp, rows: []row[Step]{
 	op(func(c *Step) *ClaimNames { return c.Claim }, (*state).claimNames, (*ClaimNames).footprint, ordinary),
 	op(func(c *Step) *DropDentry { return c.Rmdir }, (*state).rmdir, rmdirFootprint, ordinary),
 	op(func(c *Step) *Step { return valueIf(c.Fill != nil, c) }, (*state).fill, fillFootprint, growing),
+	op(func(c *Step) *Vacant { return c.Vacant }, (*state).vacant, (*Vacant).footprint, growing),
 }}
 
 // participantOps are the operations that a transaction prepares. A row has the functions that prepare

@@ -36,6 +36,19 @@ type VersionEdit struct {
 	Attrs   VersionAttrs `cbor:"11,keyasint,omitzero"`
 }
 
+// Vacant changes nothing. The step has to be planned again unless the stored name At is free, and Latest,
+// if set, holds.
+type Vacant struct {
+	At     object.Spot `cbor:"1,keyasint"`
+	Latest *Named      `cbor:"2,keyasint,omitempty"`
+}
+
+func (s *state) vacant(c *Vacant) *Result {
+	name, _ := plainName(c.At.Name)
+	_, bad := s.openDirFor(c.At.Dir, name)
+	return cmp.Or(orReplan(cmp.Or(bad, s.free(c.At.Dir, c.At.Name, false), s.named(c.Latest))), &Result{})
+}
+
 // VersionAttrs are how a saved version differs from its file.
 type VersionAttrs struct {
 	// Provisional marks a copy for a change in place. It is hidden for as long as it equals the file.

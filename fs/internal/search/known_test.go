@@ -18,8 +18,8 @@ type knownFault struct {
 var knownFaults = []knownFault{
 	{"until an upgrade is finished, a file that gets another link before its event is due is reported under one name only",
 		ruleLastEvent, "exists: true", upgrades},
-	{"a directory's rename, a mirror and an unfinished upgrade store no delete marker, so the one shown depends on the latest version",
-		ruleMarkerChanged, "", "delete-version"},
+	{"until an upgrade is finished, a delete marker that listings only imply depends on the latest version",
+		ruleMarkerChanged, "", upgrades},
 	{"a restricted user's retry is authorized before it is replayed, and fails if its directory is gone by then",
 		model.RuleAppliedButGone, "that this user cannot read", tenants},
 	{"a link from another partition counts before its name exists, and does not hold up the removal of the last name",

@@ -457,7 +457,7 @@ func (dp *Dispatcher) send(p *coord.Partition, h *types.Webhook, w *namespace.Po
 func (dp *Dispatcher) EventOf(p *coord.Partition, h *types.Webhook, w *namespace.Posted) webhook.Event {
 	// The time distinguishes the events of a restored cluster, which repeats log indexes.
 	id := fmt.Sprintf("%s-%d-%d-%d-%x", dp.Cluster.ClusterID(), p.ID, w.ID.Index, w.ID.Ord, w.Time)
-	e := webhook.Event{ID: id, Name: w.Event, Time: time.Unix(0, w.Time), Bucket: h.Name, Key: w.Key, Tree: w.Tree}
+	e := webhook.Event{ID: id, Name: w.Event, Time: time.Unix(0, w.Time), Bucket: h.Name, Key: w.Key, Tree: w.Tree, Version: w.Version}
 	if w.Born != 0 {
 		e.Version = dp.Versions.VersionID(h.Bucket, &object.Inode{Type: object.TypeRegular, Btime: w.Born, Null: w.Null})
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
-	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -24,6 +23,8 @@ func (a *attempt) locateAndCommit(ctx context.Context, mut coord.Mutation) (*nam
 		return a.commitQueued(ctx, mut)
 	case s.Change != nil:
 		return a.commitInPlace(ctx, mut, &s)
+	case s.Purge != nil:
+		return a.commitPurge(ctx, mut, &s)
 	case s.Key != nil:
 		return a.commitByKey(ctx, mut, s)
 	case s.Location != nil:
@@ -122,14 +123,18 @@ func (a *attempt) commitAt(ctx context.Context, mut coord.Mutation, s Step, l *p
 		return nil, coord.ErrAgain // handing the chunks over takes entries
 	case l.Found():
 	case s.Unlink != nil:
-		return nil, types.ErrNoObject()
+		return a.markVacant(ctx, mut, s, l)
 	case s.Put != nil:
 		if err := s.Put.Cond.Check(nil); err != nil {
 			return nil, a.Paths.ConfirmRefusal(ctx, l, err)
 		}
 	}
 	return a.Dentries.WithParents(ctx, mut, l, near, func() (*namespace.Result, error) {
-		return a.commitWithBody(ctx, mut, s.atLocation(l))
+		r, err := a.commitWithBody(ctx, mut, s.atLocation(l))
+		if s.Marks && r == nil && object.IsKind(err, object.KindNotFound) {
+			return a.markVacant(ctx, mut, s, l)
+		}
+		return r, err
 	})
 }
 

@@ -79,6 +79,10 @@ func (p *participants) operations(ctx context.Context) (ops []coord.Operation, _
 				}
 				add(at.Dir, namespace.Half{NameVersion: &namespace.NameVersion{Dir: at.Dir, Name: at.Name, Inode: save.As, Label: label, Type: n.file.Type}})
 			}
+			if s.Vacant != nil && n.latest != nil {
+				latest := p.latestOf(n)
+				add(latest.Dir, namespace.Half{Stay: latest})
+			}
 			if n.marker != "" {
 				at := p.versionSpot(n, n.marker)
 				add(at.Dir, namespace.Half{NameVersion: &namespace.NameVersion{Dir: at.Dir, Name: at.Name, Marker: true}})

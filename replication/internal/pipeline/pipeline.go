@@ -46,7 +46,8 @@ type Request struct {
 // Outcome is the result of the entry that has committed a request.
 type Outcome struct {
 	*namespace.Result
-	// Marker is the version ID of the delete marker that an unlink has stored. A replayed result lacks it.
+	// Marker is the version ID of the delete marker that an unlink has stored, or a Purge has deleted.
+	// A replayed result lacks it.
 	Marker string
 }
 

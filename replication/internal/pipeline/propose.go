@@ -29,6 +29,8 @@ func (a *attempt) propose(ctx context.Context, mut coord.Mutation, pl *requestPl
 	switch s := &pl.steps[0]; {
 	case s.Revise != nil:
 		return a.proposeRevision(ctx, mut, pl, others)
+	case s.Vacant != nil && s.names[0].inEntry:
+		s.Vacant.Latest = a.latestOf(&s.names[0])
 	case !a.Queued && (!s.local || s.Put != nil && s.names[0].named == 0):
 		return a.proposeOperation(ctx, others.enlist(mut), s)
 	}
@@ -134,7 +136,7 @@ func (pl *requestPlan) logStep(s *stepPlan) namespace.Step {
 		if n.arrival == moved {
 			step.Reborn = n.birth
 		}
-		if s.local && n.losesFile() {
+		if s.local && n.losesFile() && (s.Vacant == nil || n.inEntry) {
 			edits = append(edits, pl.edit(n))
 		}
 		for _, event := range n.events {

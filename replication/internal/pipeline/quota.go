@@ -39,7 +39,7 @@ func (p *Pipeline) spend(ctx context.Context, mut coord.Mutation, s *Step) (_ co
 		mut, done, err = p.Quota.Spend(ctx, mut, g)
 	case s.Link != nil:
 		done, err = p.Quota.ChargeLink(ctx, s.Link.Inode, at.Dir)
-	case s.Move != nil && !s.Move.Exchange && !s.Move.Back:
+	case s.Move != nil && !s.Move.Exchange:
 		exclusive = s.Move.NoReplace
 		mut, done, err = p.spendOnRename(ctx, mut, s)
 	default:

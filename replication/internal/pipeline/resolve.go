@@ -135,7 +135,7 @@ func (s *Step) movesDirectory() bool {
 
 // ignoresVersions reports whether a step needs its keys only for events, and so must not fail without them.
 func (s *Step) ignoresVersions() bool {
-	return s.Link != nil || s.Move != nil && s.Move.Back || s.movesDirectory() && s.Rename.Other == nil && s.Rename.Whiteout == nil
+	return s.Link != nil || s.movesDirectory() && s.Rename.Other == nil && s.Rename.Whiteout == nil
 }
 
 // isSeenElsewhere reports whether the entry of a single step cannot check the state of its file.

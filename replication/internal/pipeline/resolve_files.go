@@ -13,6 +13,9 @@ import (
 // readFiles reads the files that lose their names in a step, and evaluates its conditions. The entry
 // does that again; failing early leaves no version directory behind.
 func (r *resolver) readFiles(ctx context.Context, s *stepPlan) (err error) {
+	if s.Vacant != nil {
+		return nil
+	}
 	for i := range s.names {
 		switch n := &s.names[i]; {
 		case !n.losesFile():

@@ -203,7 +203,7 @@ func (r *resolver) placeVersions(ctx context.Context, s *stepPlan, n *namePlan) 
 		}
 	}
 	takesIDs := n.copied || n.marker != ""
-	n.inEntry = s.local && !n.staged && !(takesIDs && r.reserve)
+	n.inEntry = s.local && n.location.Found() && !n.staged && !(takesIDs && r.reserve)
 	switch {
 	case len(n.dir.missing) == 0:
 		n.inEntry = n.inEntry && n.dir.id.Partition() == r.partition && r.Coord.KnownSplit(n.dir.id) == nil

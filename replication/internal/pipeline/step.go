@@ -12,15 +12,16 @@ import (
 // Step is an operation, its place and its body. Unless Key or Location is set, the operation names its
 // directory by ID, and the pipeline finds the fragment.
 type Step struct {
-	// The operation is in Step, with its conditions, or else it is Link, Revise or Change.
+	// The operation is in Step, with its conditions, or else it is Link, Revise, Change or Purge.
 	namespace.Step
 	Link   *Link
 	Revise *Revise
 	Change *Change
+	Purge  *Purge
 	// Rename goes with a Move that is not queued.
 	Rename *Rename
 
-	// Key is the place of a Put, an Unlink or a Link. Missing directories are created for a new name.
+	// Key is the place of a Put, an Unlink, a Link or a Purge. Missing directories are created for a new name.
 	// For a Change it is a condition.
 	Key *coord.ObjectKey
 	// Location is that place if the caller has resolved it. For a Move it is the destination.
@@ -29,7 +30,7 @@ type Step struct {
 	Like object.InodeID
 
 	Body *Body
-	// Marks makes an Unlink store a delete marker as S3 does, also while versioning is suspended.
+	// Marks makes an Unlink store a delete marker as S3 does, also under suspension or for a missing key.
 	Marks bool
 
 	// reservedApart means that a Put's reserved ID is from its directory, which has been split since.
@@ -80,7 +81,7 @@ func (s *Step) spot() object.Spot {
 		return object.Spot{Dir: s.Rmdir.Dir, Name: s.Rmdir.Name}
 	case s.Link != nil:
 		return s.Link.At
-	case s.Revise != nil:
+	case s.Revise != nil, s.Vacant != nil:
 		return object.Spot{Dir: s.Location.Dir, Name: s.Location.Name}
 	}
 	return object.Spot{}
@@ -135,7 +136,7 @@ func (s *Step) transitions(event string) []transition {
 		t.arrival, t.incoming = created, &s.Put.Node
 	case s.Put != nil:
 		t.departure, t.arrival, t.incoming, t.event = unlinked, stored, &s.Put.Node, event
-	case s.Unlink != nil:
+	case s.Unlink != nil, s.Vacant != nil:
 		t.departure, t.marks = unlinked, s.Marks
 	case s.Rmdir != nil:
 		t.departure, t.wasDir = unlinked, true
@@ -160,9 +161,6 @@ func (s *Step) transitionsOfMove(to transition) []transition {
 	to.departure, to.incoming = unlinked, &object.Inode{ID: rn.Moving.Inode, Type: rn.Moving.Type}
 	from.location, from.wasDir = rn.Source, to.incoming.IsDir()
 	switch {
-	case s.Move.Back:
-		to.departure, to.arrival = stays, restored
-		return []transition{to}
 	case rn.Other != nil:
 		from.departure, from.arrival, from.incoming = exchanged, moved, &object.Inode{ID: rn.Other.Inode, Type: rn.Other.Type}
 		to.departure, to.wasDir = exchanged, from.incoming.IsDir()

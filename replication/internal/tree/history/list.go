@@ -11,12 +11,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -28,10 +26,8 @@ type Service struct {
 	Coord    *coord.Coordinator
 	Paths    *paths.Resolver
 	Listing  *listing.Service
-	Notices  *notices.Notifier
-	Dentries *dentries.Editor
 	Versions *versions.Store
-	Rename   *rename.Service
+	Pipeline *pipeline.Pipeline
 	Objects  *objects.Service
 	Current  Current
 }

@@ -27,10 +27,14 @@ func (svc *Service) Delete(ctx context.Context, mut coord.Mutation, bucket, key 
 func (svc *Service) DeleteWithMarker(
 	ctx context.Context, mut coord.Mutation, bucket, key string, c types.Conditions,
 ) (marker string, err error) {
+	atomic := svc.Cluster.Uses(formats.VersionEdits)
 	switch marker, err = svc.delete(ctx, mut, bucket, key, c, true); {
 	case marker != "" || err != nil && (!object.IsKind(err, object.KindNotFound) || len(c.IfMatch) > 0):
 		return marker, err
-	case err == nil && svc.Cluster.Uses(formats.VersionEdits): // it was replayed, or the bucket has no versions
+	case !atomic:
+	case err != nil:
+		return "", err
+	default: // it was replayed, or the bucket has no versions
 		return svc.Versions.LatestMarker(ctx, bucket, key), nil
 	}
 	marker, merr := svc.Versions.AddDeleteMarker(ctx, mut, bucket, key, err == nil)

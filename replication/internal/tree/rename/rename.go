@@ -56,7 +56,6 @@ type Request struct {
 	from, to      *paths.Location    // of a rename by key
 	tenure        *tenure            // of a rename by key
 	Replaces      *object.InodeID    // the inode that the destination must name (0: none); nil: any
-	Restore       bool               // the rename restores a noncurrent version
 	whiteout      *object.Inode      // the inode to create at the old name, if any
 	// source and target are the fragments of Dir and NewDir that have the names.
 	source, target object.InodeID
@@ -230,7 +229,7 @@ func (svc *Service) attempt(
 // move returns the operation that applies a rename within one partition.
 func (rn *Request) move() *namespace.Move {
 	return &namespace.Move{Dir: rn.source, Name: rn.Name, NewDir: rn.target, NewName: rn.NewName, NoReplace: rn.flags.NoReplace,
-		Exchange: rn.flags.Exchange, Mount: rn.Mount, Cascade: rn.Ancestors, Over: rn.Replaces, Back: rn.Restore}
+		Exchange: rn.flags.Exchange, Mount: rn.Mount, Cascade: rn.Ancestors, Over: rn.Replaces}
 }
 
 // moveName commits the rename of a file. Without recount, the result may ask for one.
@@ -241,11 +240,7 @@ func (svc *Service) moveName(
 	// A link to the moving file was not saved, so the source must not change. A Move does not check that.
 	unsaved := rn.Replaces != nil && *rn.Replaces == e.Inode && !rn.flags.NoReplace
 	if srcPart == dstPart && recount == nil && rn.whiteout == nil && !unsaved && mut.Participants == nil {
-		cmd := &namespace.Command{Move: rn.move()}
-		if rn.Restore { // a copy may have taken the place of the inode that the caller has prepared
-			cmd.Named = &namespace.Named{Dir: rn.source, Name: rn.Name, Inode: e.Inode}
-		}
-		return svc.Coord.Commit(ctx, mut.Via(rn.Via), srcPart, cmd)
+		return svc.Coord.Commit(ctx, mut.Via(rn.Via), srcPart, &namespace.Command{Move: rn.move()})
 	}
 	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Via, rn.target, rn.NewName)
 	switch {
@@ -321,7 +316,7 @@ func (rn *Request) SourceIntent(e *namespace.Entry) coord.Operation {
 	dir := cmp.Or(rn.source, rn.Dir)
 	return coord.Operation{Partition: dir.Partition(),
 		Do: namespace.Half{Moving: &namespace.Moving{Dir: dir, Name: rn.Name, Type: e.Type,
-			Inode: e.Inode, Cascade: rn.Ancestors, Explicit: rn.Mount, Back: rn.Restore, Whiteout: rn.whiteout}}}
+			Inode: e.Inode, Cascade: rn.Ancestors, Explicit: rn.Mount, Whiteout: rn.whiteout}}}
 }
 
 // touchIfRemote touches a renamed file that lives in another partition than its old name. r.Made is
@@ -335,7 +330,7 @@ func (svc *Service) touchIfRemote(ctx context.Context, rn Request, e *namespace.
 // checkMovable rejects renaming a locked object, or any directory in a bucket with object lock,
 // because versions stay under their keys. KindCrossDevice makes mv copy and remove instead.
 func (svc *Service) checkMovable(ctx context.Context, rn *Request, e *namespace.Entry) error {
-	if s := svc.Cluster.State(); rn.Restore || s == nil ||
+	if s := svc.Cluster.State(); s == nil ||
 		!slices.ContainsFunc(s.Versioned, func(v *control.Versioning) bool { return v.Locks }) {
 		return nil
 	}

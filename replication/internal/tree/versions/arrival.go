@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -48,11 +49,10 @@ func (vs *Store) PrepareLink(ctx context.Context, p *paths.Location, ino object.
 // PrepareRestore gives a noncurrent version the birth time in its name, so that it keeps its ID as the
 // current one. The two differ if another version had its ID when it was saved. A file with other links
 // keeps the ID that it has there.
-func (vs *Store) PrepareRestore(ctx context.Context, ino object.InodeID, name string) error {
+func (vs *Store) PrepareRestore(ctx context.Context, file *object.Inode, name string) (*object.Inode, error) {
 	born, kind, _ := ParseName(name)
-	file, err := vs.Coord.GetAttr(ctx, ino)
-	if err == nil && kind == KindNumbered && file.Nlink == 1 && (file.Btime < born || file.Null) {
-		_, err = vs.Coord.Apply(ctx, ino.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: ino, Born: born}})
+	if kind != KindNumbered || file.Nlink != 1 || file.Btime >= born && !file.Null {
+		return file, nil
 	}
-	return types.IgnoreStale(err)
+	return coord.InodeOf(vs.Coord.Apply(ctx, file.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: file.ID, Born: born}}))
 }

@@ -3,7 +3,6 @@ package versions
 import (
 	"context"
 	"maps"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -70,40 +69,6 @@ func (vs *Store) FindCopy(ctx context.Context, p *paths.Location, current *objec
 		return nil, types.IgnoreStale(err)
 	}
 	return &first[0], nil
-}
-
-// DropWithCopy is Drop for a version that listings show. It first removes an equal copy, which the version
-// hides and which would take its place.
-func (vs *Store) DropWithCopy(ctx context.Context, mut coord.Mutation, root object.InodeID, key string, k *Noncurrent) error {
-	copied, err := vs.copyBehind(ctx, mut, root, key, k)
-	if copied != nil {
-		err = types.IgnoreNotFound(vs.Drop(ctx, mut, root, key, copied.Name))
-	}
-	if err != nil {
-		return err
-	}
-	return vs.Drop(ctx, mut, root, key, k.Name)
-}
-
-// copyBehind returns the version before a noncurrent one if it is a copy of that, and no object lock
-// protects the original. Otherwise it returns nil.
-func (vs *Store) copyBehind(ctx context.Context, mut coord.Mutation, root object.InodeID, key string, k *Noncurrent) (older *Noncurrent, _ error) {
-	err := vs.eachNoncurrent(ctx, root, key, k.Name+"\x00", 1, func(next Noncurrent) bool {
-		older = &next
-		return false
-	})
-	if err != nil || older == nil {
-		return nil, err
-	}
-	candidate, err := vs.Coord.GetAttr(ctx, older.Inode)
-	if err != nil || candidate.CopyOf != k.Inode {
-		return nil, types.IgnoreStale(err)
-	}
-	original, err := vs.Coord.GetAttr(ctx, k.Inode)
-	if err != nil || !Hides(original, candidate) || original.Retain.Holds(time.Now().UnixNano(), mut.BypassGovernance) {
-		return nil, types.IgnoreStale(err)
-	}
-	return older, nil
 }
 
 // Changed reports whether two states of a file differ in what a version records.

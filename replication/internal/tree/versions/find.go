@@ -69,8 +69,13 @@ func (vs *Store) eachNoncurrent(ctx context.Context, root object.InodeID, key, f
 }
 
 // List returns a key's newest noncurrent versions, up to limit.
-func (vs *Store) List(ctx context.Context, root object.InodeID, key string, limit int) (list []Noncurrent, err error) {
-	err = vs.eachNoncurrent(ctx, root, key, "", limit, func(k Noncurrent) bool {
+func (vs *Store) List(ctx context.Context, root object.InodeID, key string, limit int) ([]Noncurrent, error) {
+	return vs.ListFrom(ctx, root, key, "", limit)
+}
+
+// ListFrom is List from a name suffix on.
+func (vs *Store) ListFrom(ctx context.Context, root object.InodeID, key, from string, limit int) (list []Noncurrent, err error) {
+	err = vs.eachNoncurrent(ctx, root, key, from, limit, func(k Noncurrent) bool {
 		list = append(list, k)
 		return len(list) < limit
 	})

@@ -55,14 +55,14 @@ func (vs *Store) Drop(ctx context.Context, mut coord.Mutation, root object.Inode
 		if err == nil && current == nil { // missing or dangling
 			_, err = vs.Dentries.Unlink(ctx, mut, &at, namespace.Cond{})
 		} else if err == nil {
-			err = vs.DropAt(ctx, mut, &at, current)
+			err = vs.dropAt(ctx, mut, &at, current)
 		}
 		return err
 	})
 }
 
-// DropAt permanently removes the version i at a location, unless it is locked. Other links remain.
-func (vs *Store) DropAt(ctx context.Context, mut coord.Mutation, at *paths.Location, i *object.Inode) error {
+// dropAt permanently removes the version i at a location, unless it is locked. Other links remain.
+func (vs *Store) dropAt(ctx context.Context, mut coord.Mutation, at *paths.Location, i *object.Inode) error {
 	_, err := vs.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations: []coord.Operation{{Partition: i.ID.Partition(),
 			Do: namespace.Half{Hold: &namespace.Hold{Inode: i.ID, Final: true, Bypass: mut.BypassGovernance,
@@ -78,7 +78,7 @@ func (vs *Store) DropAt(ctx context.Context, mut coord.Mutation, at *paths.Locat
 
 // AddDeleteMarker adds a delete marker to a key and returns its ID, or "" in an unversioned bucket.
 // A quota never blocks a deletion, so the marker may exceed it. If nothing was deleted and the
-// quota is full, no marker is added.
+// quota is full, no marker is added. Since formats.VersionEdits, package pipeline adds all markers.
 func (vs *Store) AddDeleteMarker(ctx context.Context, mut coord.Mutation, bucket, key string, deleted bool) (string, error) {
 	if strings.HasSuffix(key, "/") || !deleted && paths.CheckKey(key, true) != nil {
 		return "", nil
