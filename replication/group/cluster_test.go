@@ -30,9 +30,10 @@ type counter struct {
 	*meta.Partition
 	onRestore func(io.Reader) io.Reader // nil, or what happens to a state on its way
 	afterward func() error
-	stopDrop  bool                   // a restore ends in the middle of dropping what was before
-	onApplied atomic.Pointer[func()] // called by the next Applied, once
-	onApply   atomic.Pointer[func()] // called by the next Apply, once, before it does anything
+	stopDrop  bool                        // a restore ends in the middle of dropping what was before
+	onApplied atomic.Pointer[func()]      // called by the next Applied, once
+	onApply   atomic.Pointer[func()]      // called by the next Apply, once, before it does anything
+	evaluated atomic.Pointer[group.Entry] // the last that EvaluateAhead has got
 }
 
 func (c *counter) Applied() uint64 {

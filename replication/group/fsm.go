@@ -25,8 +25,9 @@ type failure struct{ err error }
 type fsm struct {
 	g *Group
 
-	applying wait.Mutex // held during Machine.Apply; guards retired
-	retired  bool       // the machine must not be touched any more
+	applying wait.Mutex   // held during Machine.Apply; guards retired
+	retired  bool         // the machine must not be touched any more
+	ahead    chan []Entry // to evaluateAhead
 
 	mu      sync.Mutex // guards what follows
 	seen    uint64     // highest index that came by; raft's no-ops and barriers never do
@@ -52,7 +53,7 @@ var (
 )
 
 func newFSM(g *Group, snap snapshotRecord) *fsm {
-	f := &fsm{g: g, seen: snap.index, checked: snap.index}
+	f := &fsm{g: g, seen: snap.index, checked: snap.index, ahead: make(chan []Entry)}
 	if snap.index != 0 {
 		f.configs = []inForce{snap.conf}
 		f.lone.Store(onlyVoter(snap.conf.config.Servers, g.cfg.Node))

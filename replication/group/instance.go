@@ -60,6 +60,9 @@ func (g *Group) start(snap snapshotRecord) error {
 		}
 		g.watch(i, observed)
 	})
+	if m, ok := g.cfg.Machine.(evaluator); ok {
+		g.background.Go(func() { i.fsm.evaluateAhead(m, i.done) })
+	}
 	g.notify()
 	return nil
 }

@@ -50,14 +50,18 @@ func (l *logs) DeleteRange(lo, hi uint64) error {
 // StoreLog is StoreLogs of one entry.
 func (l *logs) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs is raft.LogStore's. A leader sends the entries to its followers while it syncs them.
+// StoreLogs is raft.LogStore's. A leader sends the entries to its followers, and evaluates them, while it
+// syncs them.
 func (l *logs) StoreLogs(entries []*raft.Log) error {
 	if len(entries) > 0 {
 		l.g.rhythm.stores(entries[len(entries)-1].Index, time.Now())
 	}
 	var written func()
 	if i := l.g.now(); i != nil && i.State() == raft.Leader && !changesMembers(entries) {
-		written = func() { i.link.pipelines.sendEarly(entries, i.CommitIndex()) }
+		written = func() {
+			i.link.pipelines.sendEarly(entries, i.CommitIndex())
+			i.fsm.offerAhead(entries)
+		}
 	}
 	for {
 		err := l.StoreLogsNotify(entries, written)

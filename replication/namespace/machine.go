@@ -76,6 +76,7 @@ type Machine struct {
 	// covers is nil until a batch has read it from the store.
 	covers   atomic.Pointer[coverage]
 	captures captures
+	ahead    *evaluation // by EvaluateAhead, until the next batch
 }
 
 // New makes a machine.
@@ -104,32 +105,14 @@ func (m *Machine) Apply(entries []group.Entry) ([]any, error) {
 
 // batch applies as many entries as fit one transaction of the store.
 func (m *Machine) batch(entries []group.Entry, results []any) (int, error) {
-	txn := m.o.Store.Begin()
+	ev := m.resumeAhead(entries)
+	if ev == nil {
+		ev = m.evaluate(entries)
+	}
+	s, txn, n := ev.state, ev.state.txn, copy(results, ev.results)
 	defer txn.Discard()
-	s := &state{txn: txn, part: m.o.Partition, txLow: m.txLow.Load(), covers: m.covers.Load()}
-	if s.covers == nil {
-		s.covers = s.loadCoverage()
-	}
-	n := 0
-	for _, e := range entries {
-		results[n] = s.apply(e)
-		n++
-		if object.IsKind(s.err, object.KindTooLarge) {
-			txn.Discard()
-			return m.withoutLast(entries[:n], results[:n])
-		}
-		if s.err != nil {
-			return 0, s.err
-		}
-		// A control state change is written alone, which bounds the replay after a crash
-		// (../DESIGN.md, "Start and stop").
-		if keys, bytes := txn.Size(); s.controlled || keys > m.o.MaxKeys/2 || bytes > m.o.MaxBytes/2 ||
-			m.captures.awaits(s.marker) {
-			break
-		}
-	}
-	switch s.storeUsage(); {
-	case object.IsKind(s.err, object.KindTooLarge): // the last entry had left no room for it
+	switch {
+	case object.IsKind(s.err, object.KindTooLarge):
 		txn.Discard()
 		return m.withoutLast(entries[:n], results[:n])
 	case s.err != nil:

@@ -252,3 +252,45 @@ func TestViewsShareABaseUntilTheNextCommit(t *testing.T) {
 		}
 	}
 }
+
+func TestSuspendedTransactionResumesOnlyOnItsOwnState(t *testing.T) {
+	t.Parallel()
+	db := openUntimed(t, t.TempDir())
+	other := db.Partition(100)
+	changeOther := func(*Partition) {
+		putBuffered(t, other, other.Applied()+1, "x", "y")
+		must(t, other.drain())
+	}
+	commit := func(p *Partition) { putBuffered(t, p, 2, "a", "2") }
+	drain := func(p *Partition) { must(t, p.drain()) }
+	for i, c := range []struct {
+		name      string
+		drained   bool // before the transaction
+		meanwhile func(*Partition)
+		want      map[string]string
+	}{
+		{"another partition changes beside a buffer", false, changeOther, map[string]string{"a": "1", "b": "new"}},
+		{"another partition changes", true, changeOther, map[string]string{"a": "1", "b": "new"}},
+		{"a commit", false, commit, map[string]string{"a": "2"}},
+		{"a commit that leaves no buffer", true, func(p *Partition) { commit(p); drain(p) }, map[string]string{"a": "2"}},
+		{"a drain", false, drain, map[string]string{"a": "1"}},
+		{"the partition is dropped", true, func(p *Partition) { must(t, p.DropAll(t.Context())) }, nil},
+	} {
+		p := db.Partition(object.PartitionID(i))
+		if putBuffered(t, p, 1, "a", "1"); c.drained {
+			drain(p)
+		}
+		before, tx := listAll(t, p), p.Begin()
+		must(t, tx.Set([]byte("b"), []byte("new")))
+		resume := tx.Suspend()
+		if got := listAll(t, p); got != before {
+			t.Errorf("%s: a reader sees %q before the commit", c.name, got)
+		}
+		if c.meanwhile(p); resume() {
+			must(t, tx.CommitBuffered(3))
+		}
+		if got, want := listAll(t, p), modelList(c.want, "", "", false); got != want {
+			t.Errorf("%s: got %q, want %q", c.name, got, want)
+		}
+	}
+}

@@ -120,6 +120,23 @@ func (t *Txn) Discard() {
 	t.part.writing.Unlock()
 }
 
+// Suspend ends the Txn like Discard, but keeps its changes in memory. resume opens it again, unless
+// another Txn has begun since or the write buffer was drained. It may be called once, or never.
+func (t *Txn) Suspend() (resume func() bool) {
+	p, builtOn := t.part, t.part.buffer
+	t.Discard()
+	return func() bool {
+		p.writing.Lock()
+		if p.txns != t.number || p.buffer != builtOn {
+			p.writing.Unlock()
+			return false
+		}
+		now := p.current() // a later version of the database differs only in other partitions
+		t.base, t.gaps, t.ended = now.base, now.gaps, false
+		return true
+	}
+}
+
 // forget commits the Txn without the partition's applied index.
 func (t *Txn) forget() error {
 	if err := t.writeThrough(0, func(w *badger.Txn, _ int) error { return w.Delete(t.part.appliedKey()) }); err != nil {
