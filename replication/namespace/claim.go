@@ -223,15 +223,3 @@ func (v *View) ClaimOver(ino object.InodeID) (Claim, error) {
 	}
 	return v.Claim(r.MarkedIn)
 }
-
-// HasBatch reports whether an entry has calls that a holder had queued. It skips all else, and so costs
-// less than DecodeCommand.
-func HasBatch(entry []byte) bool {
-	var c struct {
-		Batch  *struct{} `cbor:"91,keyasint"`
-		Decide struct {
-			Batch *struct{} `cbor:"170,keyasint"`
-		} `cbor:"31,keyasint"`
-	}
-	return len(entry) > 0 && codec.dec.Unmarshal(entry[1:], &c) == nil && (c.Batch != nil || c.Decide.Batch != nil)
-}

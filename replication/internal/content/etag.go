@@ -17,6 +17,5 @@ func (store *Store) WithMD5(ctx context.Context, body io.Reader, size int64) (io
 		return body, func() string { return "" }
 	}
 	h := md5.New()
-	// Nothing uses the SHA-256 of a write in place.
-	return Unsummed(io.TeeReader(body, h), func() []byte { return nil }), func() string { return hex.EncodeToString(h.Sum(nil)) }
+	return unhashed(io.TeeReader(body, h)), func() string { return hex.EncodeToString(h.Sum(nil)) }
 }

@@ -1,6 +1,9 @@
 package content
 
 import (
+	"bytes"
+	"crypto/sha256"
+	"io"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -40,6 +43,25 @@ func TestBodyOfOneChunkIsHashedOnce(t *testing.T) {
 		in.hashPending(false)
 		if got := in.bodyHash != nil; got != wantSecondHash {
 			t.Errorf("declared size %d: second hash %v, want %v", size, got, wantSecondHash)
+		}
+	}
+}
+
+func TestInlineBodyIsHashedOnlyIfNeeded(t *testing.T) {
+	t.Parallel()
+	data := []byte("small")
+	r, computed, given := bytes.NewReader(data), sha256.Sum256(data), [sha256.Size]byte{1}
+	for name, c := range map[string]struct {
+		body io.Reader
+		want []byte
+	}{
+		"plain":    {r, computed[:]},
+		"unsummed": {Unsummed(r, func() []byte { return given[:] }), computed[:]},
+		"verified": {Verified(r, given), given[:]},
+		"unhashed": {unhashed(r), nil},
+	} {
+		if got := inlineSum(c.body, data); !bytes.Equal(got, c.want) {
+			t.Errorf("%s: got %x, want %x", name, got, c.want)
 		}
 	}
 }

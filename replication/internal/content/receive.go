@@ -33,18 +33,33 @@ type Received struct {
 // Unsummed wraps a body so that its SHA-256 is not computed, unless it has only one chunk. sum is
 // called at the end of the body and returns the hash if the caller knows it, or nil. Do not use it
 // for parts of a multipart upload, whose ETag derives from the hash.
-func Unsummed(r io.Reader, sum func() []byte) io.Reader { return &unsummed{r, sum, false} }
+func Unsummed(r io.Reader, sum func() []byte) io.Reader { return &unsummed{Reader: r, sum: sum} }
+
+// unhashed wraps a body whose SHA-256 nothing uses, such as that of a write in place.
+func unhashed(r io.Reader) io.Reader {
+	return &unsummed{Reader: r, sum: func() []byte { return nil }, unused: true}
+}
 
 // Verified wraps a body whose reader fails before its last bytes unless they have the given SHA-256.
 // A body of one chunk then needs no hashing at all. With a wrong hash, its chunk would be corrupt.
 func Verified(r io.Reader, sum [sha256.Size]byte) io.Reader {
-	return &unsummed{r, func() []byte { return sum[:] }, true}
+	return &unsummed{Reader: r, sum: func() []byte { return sum[:] }, verified: true}
 }
 
 type unsummed struct {
 	io.Reader
 	sum      func() []byte
 	verified bool
+	unused   bool
+}
+
+// inlineSum returns the SHA-256 of data, which is all that r has yielded.
+func inlineSum(r io.Reader, data []byte) []byte {
+	if u, ok := r.(*unsummed); ok && (u.verified || u.unused) {
+		return u.sum()
+	}
+	sum := sha256.Sum256(data)
+	return sum[:]
 }
 
 // Receive reads a body to its end. It keeps a small body in memory for the log entry, and stores a
@@ -83,8 +98,7 @@ func (store *Store) receive(
 	case end && size >= 0 && int64(got) < size:
 		return nil, errIncomplete(int64(got), size)
 	case end && got <= simhook.Size(simhook.InlineBytes, object.MaxInline) && !toChunk:
-		sum := sha256.Sum256(small[:got])
-		rc.SHA256, rc.Body = sum[:], namespace.Body{Size: int64(got), Inline: small[:got]}
+		rc.SHA256, rc.Body = inlineSum(r, small[:got]), namespace.Body{Size: int64(got), Inline: small[:got]}
 		// Inline bytes are changed in place, which would mix keystreams, so use an extent.
 		if c != nil && got > 0 {
 			e := object.Extent{Length: int64(got), Data: small[:got], Cipher: c.key.New()}

@@ -41,7 +41,7 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, co.Timeout())
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, proposedKey{}, proposed{data, cmd}), co.Timeout())
 	defer cancel()
 	send := co.Access.Propose
 	if cmd.Repeatable() {

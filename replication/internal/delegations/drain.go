@@ -29,12 +29,12 @@ func errDraining(id object.PartitionID) error {
 }
 
 // isDraining reports whether the recall of a bucket must wait for a holder whose lease has ended.
-func (svc *Service) isDraining(r access.Replica, entry []byte, closes bool) bool {
+func (svc *Service) isDraining(r access.Replica, cmd *namespace.Command, closes bool) bool {
 	draining := svc.table.drainingHolders(r.Group.ID(), closes, time.Now())
 	if len(draining) == 0 {
 		return false
 	}
-	claimed := svc.describe(r, entry).footprint // a queued mkdir may have added to it
+	claimed := svc.describe(r, cmd).footprint // a queued mkdir may have added to it
 	v, err := r.Machine.Local()
 	if err != nil {
 		return false // the proposal fails too

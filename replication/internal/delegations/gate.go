@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/access"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -48,12 +49,16 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 	if err := svc.restart.await(ctx); err != nil {
 		return nil, errRecalling(id, err)
 	}
-	describe := sync.OnceValue(func() change { return svc.describe(r, entry) })
-	for start, batch := time.Now(), namespace.HasBatch(entry); ; {
+	cmd, err := coord.CommandOf(ctx, entry)
+	if err != nil {
+		cmd = &namespace.Command{} // such an entry changes nothing
+	}
+	describe := sync.OnceValue(func() change { return svc.describe(r, cmd) })
+	for start := time.Now(); ; {
 		if err := awaitClaims(ctx, r); err != nil {
 			return nil, err
 		}
-		if batch && describe().queued {
+		if isQueued(cmd) {
 			svc.table.noteBatch(id, r.Group.Tenure().Term, describe())
 		}
 		var c change // stays empty in a partition without delegations
@@ -62,7 +67,7 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 		}
 		poll, grown := gracePoll, false
 		if c.closes { // a queued mkdir that was committed meanwhile has brought a claim of its own
-			now := svc.describe(r, entry)
+			now := svc.describe(r, cmd)
 			grown = slices.ContainsFunc(now.footprint, func(dir object.InodeID) bool {
 				_, recalled := slices.BinarySearch(c.footprint, dir)
 				return !recalled
@@ -73,7 +78,7 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 		case grown:
 		case svc.awaitsLateQueue(r, describe):
 			c, poll = describe(), drainPoll
-		case c.drains && svc.isDraining(r, entry, c.closes):
+		case c.drains && svc.isDraining(r, cmd, c.closes):
 			poll = drainPoll
 		case !svc.inGrace(r, describe):
 			return final, nil
@@ -87,12 +92,8 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 	}
 }
 
-// describe decodes an entry. One that cannot be decoded changes nothing.
-func (svc *Service) describe(r access.Replica, entry []byte) change {
-	cmd, err := namespace.DecodeCommand(entry)
-	if err != nil {
-		return change{}
-	}
+// describe returns what a command changes in the replica's current state.
+func (svc *Service) describe(r access.Replica, cmd *namespace.Command) change {
 	c := change{footprint: cmd.Footprint(), holder: cmd.Holder, creates: cmd.Creates(), removes: cmd.RemovedDirs()}
 	c.queued = isQueued(cmd)
 	c.returns = cmd.Unclaim != nil && !cmd.Holder.IsZero()

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
+	"github.com/skshohagmiah/bucketdb/server/internal/records"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/scope"
 	"github.com/skshohagmiah/bucketdb/server/internal/wire"
@@ -130,7 +131,7 @@ func (s *Service) unlink(c *gin.Context, e rest.Entry) error {
 		return object.WithOp(err, op, "", e.Name)
 	}
 	if e.Query.Has("parent") {
-		return s.IO.WriteJSON(c, http.StatusOK, api.Removed{Parent: s.Records.Parent(c, e.Dir, e.Name)})
+		return s.IO.WriteJSON(c, http.StatusOK, records.Removed{Parent: s.Records.Parent(c, e.Dir, e.Name).Record()})
 	}
 	return s.IO.NoContent(c, nil)
 }

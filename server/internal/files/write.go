@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
+	"github.com/skshohagmiah/bucketdb/server/internal/records"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/scope"
 	"github.com/skshohagmiah/bucketdb/server/internal/wire"
@@ -37,7 +38,7 @@ func (s *Service) writeContent(c *gin.Context, ino object.InodeID) error {
 		return object.WithOp(err, "write", "", "")
 	}
 	s.IO.CountReceived(max(o.Size, 0))
-	return s.IO.WriteJSON(c, http.StatusOK, api.Written{Inode: s.Records.WithSpace(c, n), Offset: at})
+	return s.IO.WriteJSON(c, http.StatusOK, records.Written{Attr: s.Records.WithSpace(c, n).Record(), Offset: at})
 }
 
 // punch is DELETE /fs/inodes/:inode/content?offset=&length=[&grow].

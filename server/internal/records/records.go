@@ -97,3 +97,14 @@ func (b Builder) WithSpace(c *gin.Context, n *object.Inode) api.Inode {
 	}
 	return api.Inode{Inode: &out}
 }
+
+// Written is api.Written with a record, which encodes in one pass.
+type Written struct {
+	Attr   *api.Record `json:"attr"`
+	Offset int64       `json:"offset"`
+}
+
+// Removed is the same for api.Removed.
+type Removed struct {
+	Parent *api.Record `json:"parent,omitzero"`
+}

@@ -207,6 +207,9 @@ func (x *IO) ReadVerified(c *gin.Context, limit int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(digests) == 0 {
+		return value, nil
+	}
 	checked, err := httpx.Verify(bytes.NewReader(value), int64(len(value)), digests)
 	if err != nil {
 		return nil, err
