@@ -73,7 +73,9 @@ func (c *Client) Link(caller context.Context, ino object.InodeID, at object.Spot
 
 // Unlink removes a name.
 func (c *Client) Unlink(caller context.Context, at object.Spot) error {
-	c.flushVersion(caller, at)
+	if err := c.flushVersion(caller, at); err != nil {
+		return err
+	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	if err := c.protectOpenFile(ctx, at, true); err != nil {
@@ -114,7 +116,9 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 		return err
 	}
 	if !f.NoReplace {
-		c.flushVersion(caller, to)
+		if err := c.flushVersion(caller, to); err != nil {
+			return err
+		}
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
@@ -148,9 +152,8 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 	return err
 }
 
-// flushVersion flushes a file that is about to become a noncurrent version, which gets no later data. A
-// failure does not block the removal; the file's close reports it.
-func (c *Client) flushVersion(caller context.Context, at object.Spot) {
+// flushVersion flushes a file that is about to become a noncurrent version, which gets no later data.
+func (c *Client) flushVersion(caller context.Context, at object.Spot) error {
 	ino := c.Inodes.VersionedAt(at)
 	versioned := ino != 0
 	if !versioned {
@@ -160,12 +163,13 @@ func (c *Client) flushVersion(caller context.Context, at object.Spot) {
 	}
 	fl := c.Files.Get(ino)
 	if fl == nil {
-		return
+		return nil
 	}
 	// A queued create has not shown whether its bucket is versioned.
 	if s := fl.State(); s.Dirty && (versioned || s.Stored.Keeps || c.opts.Writeback && s.Stored.Size == 0) {
-		_ = c.flush(caller, ino)
+		return c.Writer.FlushVersion(caller, fl)
 	}
+	return nil
 }
 
 // flushRenamed flushes the files that a rename will move, which costs a lookup while any file is

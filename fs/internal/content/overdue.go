@@ -28,9 +28,14 @@ func (w *Writer) Deliver(fl *File) error {
 	}
 }
 
+// lacksVerdict reports whether an outage or a signal has ended the wait for a flush.
+func lacksVerdict(err error) bool {
+	return cluster.IsOutage(err) || object.IsKind(err, object.KindCanceled)
+}
+
 // noteOverdue records a close that has failed.
 func (t *Table) noteOverdue(fl *File, err error) {
-	if cluster.IsOutage(err) || object.IsKind(err, object.KindCanceled) {
+	if lacksVerdict(err) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if t.byID[fl.ID] == fl {
@@ -61,7 +66,7 @@ func (w *Writer) eachOverdue(flush func(*File) error) error {
 	closes := maps.Clone(t.overdue)
 	t.mu.Unlock()
 	return op.Parallel(maxSending, slices.Collect(maps.Keys(closes)), func(fl *File) error {
-		if err := flush(fl); cluster.IsOutage(err) || object.IsKind(err, object.KindCanceled) {
+		if err := flush(fl); lacksVerdict(err) {
 			return err
 		}
 		t.mu.Lock()

@@ -95,6 +95,20 @@ func (w *Writer) flushAndReport(ctx context.Context, fl *File, seen *uint64) err
 	return err
 }
 
+// FlushVersion is Await before a removal that makes the file a noncurrent version. It fails only if the
+// cluster has given no verdict, so that a full bucket can still be emptied. The file's close and fsync
+// report a refusal, even if a later flush succeeds: that no longer reaches the version.
+func (w *Writer) FlushVersion(caller context.Context, fl *File) error {
+	err := w.Await(caller, fl)
+	if err == nil || lacksVerdict(err) {
+		return err
+	}
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	fl.lost, fl.losses = err, fl.losses+1
+	return nil
+}
+
 // takeLoss returns a loss that seen does not count yet, and counts it.
 func (fl *File) takeLoss(seen *uint64) error {
 	fl.mu.Lock()
