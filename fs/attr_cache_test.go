@@ -5,18 +5,21 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 )
 
 // costs runs do in new directories until it costs what it should: the beginning of the
 // event stream ends what is known, once.
-func costs(t *testing.T, dir string, fake *fstest.Fake, want string, do func(dir string)) {
+func costs(t *testing.T, dir string, cluster testCluster, want string, do func(dir string)) {
 	t.Helper()
+	if onNode() { // a delegation answers the lookups
+		want = strings.Replace(want, " lookup:7", "", 1)
+	}
 	last := ""
 	defer func() {
 		if last != want {
@@ -24,9 +27,9 @@ func costs(t *testing.T, dir string, fake *fstest.Fake, want string, do func(dir
 		}
 	}()
 	eventually(t, "it costs "+want, func() bool {
-		fake.Calls()
+		cluster.Calls()
 		do(filepath.Join(dir, fmt.Sprint(time.Now().UnixNano())))
-		calls := fake.Calls()
+		calls := cluster.Calls()
 		for _, background := range []string{"events", "hold", "release", "accessed"} {
 			delete(calls, background)
 		}
@@ -37,7 +40,7 @@ func costs(t *testing.T, dir string, fake *fstest.Fake, want string, do func(dir
 
 func TestTreeOperationsSendNoRedundantRequests(t *testing.T) {
 	// However slow the machine is.
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	const files = 3 // without a delegation, each missing name costs a lookup, and fill has two for a file
 	name := func(d string, i int) string { return filepath.Join(d, fmt.Sprint("f", i)) }
 	fill := func(d string) {
@@ -49,15 +52,19 @@ func TestTreeOperationsSendNoRedundantRequests(t *testing.T) {
 			ok(t, os.WriteFile(name(d, i), []byte("content"), 0o600))
 		}
 	}
-	costs(t, dir, fake, "map[create:4 lookup:7 write:3]", fill)
-	costs(t, dir, fake, "map[create:4 lookup:7 unlink:3 write:3]", func(d string) {
+	costs(t, dir, cluster, "map[create:4 lookup:7 write:3]", fill)
+	costs(t, dir, cluster, "map[create:4 lookup:7 unlink:3 write:3]", func(d string) {
 		fill(d)
 		for i := range files {
 			ok(t, syscall.Unlink(name(d, i)))
 		}
 	})
 	// tar looks at each file again when it has read it.
-	costs(t, dir, fake, "map[content:3 create:4 lookup:7 open:3 write:3]", func(d string) {
+	want := "map[content:3 create:4 lookup:7 open:3 write:3]"
+	if onNode() { // it also answers the opens
+		want = "map[create:4 read:3 write:3]"
+	}
+	costs(t, dir, cluster, want, func(d string) {
 		fill(d)
 		for i := range files {
 			f, err := os.Open(name(d, i))
@@ -76,8 +83,8 @@ func TestTreeOperationsSendNoRedundantRequests(t *testing.T) {
 
 // Cached attributes reflect local changes at once, and remote ones after their event.
 func TestAttributeCacheFollowsChanges(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
-	eventually(t, "the stream is open", func() bool { return fake.Calls()["events"] > 0 })
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	eventually(t, "the stream is open", func() bool { return cluster.Calls()["events"] > 0 })
 	d := filepath.Join(dir, "d")
 	ok(t, os.Mkdir(d, 0o755))
 	stat := func(f *os.File) *syscall.Stat_t {
@@ -122,12 +129,12 @@ func TestAttributeCacheFollowsChanges(t *testing.T) {
 		t.Errorf("mode %o after chmod", mode)
 	}
 
-	parent, err := fake.Lookup(t.Context(), root(t, fake), "d")
+	parent, err := cluster.Lookup(t.Context(), root(t, cluster), "d")
 	ok(t, err)
 	if _, err := os.Stat(a); !os.IsNotExist(err) {
 		t.Fatal(err)
 	}
-	fake.PutRaw(parent.ID, "a", []byte("others'"))
+	cluster.PutRaw(parent.ID, "a", []byte("others'"))
 	eventually(t, "what others make in a new directory is there", func() bool { _, err := os.Stat(a); return err == nil })
 	eventually(t, "and its mtime has moved", func() bool { return stat(folder).Mtim.Nano() > mtime })
 }

@@ -16,12 +16,12 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"golang.org/x/sys/unix"
 )
 
 func ok(t testing.TB, err error) {
@@ -60,9 +60,9 @@ func failing(op string, k object.Kind) func(context.Context, string) error {
 	}
 }
 
-func root(t testing.TB, fake *fstest.Fake) object.InodeID {
+func root(t testing.TB, cluster testCluster) object.InodeID {
 	t.Helper()
-	n, err := fake.Lookup(context.Background(), object.RootInode, "b")
+	n, err := cluster.Lookup(context.Background(), object.RootInode, "box")
 	ok(t, err)
 	return n.ID
 }
@@ -70,10 +70,10 @@ func root(t testing.TB, fake *fstest.Fake) object.InodeID {
 // A file that is copied with its attributes costs a create and a write.
 func TestCopiedFileCostsTwoRequests(t *testing.T) {
 	// However slow the machine is.
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	_, err := os.Stat(dir)
 	ok(t, err)
-	fake.Calls()
+	cluster.Calls()
 	f, err := os.OpenFile(filepath.Join(dir, "f"), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	ok(t, err)
 	_, err = f.WriteString("content")
@@ -84,14 +84,14 @@ func TestCopiedFileCostsTwoRequests(t *testing.T) {
 	acl := object.ACL{{Tag: object.ACLUserObj, Perm: 6}, {Tag: object.ACLGroupObj, Perm: 4}, {Tag: object.ACLOther, Perm: 4}}
 	ok(t, unix.Fsetxattr(int(f.Fd()), object.XattrACL, acl.Encode(), 0))
 	ok(t, f.Close())
-	calls := fake.Calls()
+	calls := cluster.Calls()
 	for _, background := range []string{"events", "hold", "release"} {
 		delete(calls, background)
 	}
 	if fmt.Sprint(calls) != "map[create:1 lookup:1 write:1]" {
 		t.Fatalf("requests: %v", calls)
 	}
-	n, err := fake.Lookup(t.Context(), root(t, fake), "f")
+	n, err := cluster.Lookup(t.Context(), root(t, cluster), "f")
 	ok(t, err)
 	if n.Mode != 0o644 || n.UID != 1 || n.GID != 2 || n.Size != 7 {
 		t.Fatalf("%+v", n)
@@ -100,28 +100,28 @@ func TestCopiedFileCostsTwoRequests(t *testing.T) {
 
 // close and fsync report a failed flush, and the data is sent once the cluster recovers.
 func TestFlushErrorIsReportedAndRetried(t *testing.T) {
-	dir, fake, s := mount(t, nil)
+	dir, cluster, s := mount(t, nil)
 	p := filepath.Join(dir, "f")
 	f, err := os.Create(p)
 	ok(t, err)
 	_, err = f.WriteString("keep me")
 	ok(t, err)
-	fake.SetBefore(failing("write", object.KindNoSpace))
+	cluster.SetBefore(failing("write", object.KindNoSpace))
 	if err := f.Sync(); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("fsync: %v", err)
 	}
 	if err := s.Sync(t.Context()); !object.IsKind(err, object.KindNoSpace) {
 		t.Fatalf("Sync: %v", err)
 	}
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 	ok(t, f.Sync())
 	_, err = f.WriteString(" and lose me")
 	ok(t, err)
-	fake.SetBefore(failing("write", object.KindUnavailable))
+	cluster.SetBefore(failing("write", object.KindUnavailable))
 	if err := f.Close(); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("close: %v", err)
 	}
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 	eventually(t, "the file holds what fsync confirmed", func() bool {
 		b, err := os.ReadFile(p)
 		return err == nil && strings.HasPrefix(string(b), "keep me")
@@ -131,10 +131,10 @@ func TestFlushErrorIsReportedAndRetried(t *testing.T) {
 // Writers wait for memory; they never take more than there is.
 func TestWriteMemoryIsBounded(t *testing.T) {
 	const memory = 16 << 20
-	dir, fake, s := mount(t, func(o *fs.Options) { o.MemoryBytes = memory })
+	dir, cluster, s := mount(t, func(o *fs.Options) { o.MemoryBytes = memory })
 	var inFlight atomic.Int64
 	var begun, overlapped atomic.Bool
-	fake.SetBefore(func(_ context.Context, op string) error {
+	cluster.SetBefore(func(_ context.Context, op string) error {
 		if op == "write" {
 			if inFlight.Add(1) > 1 {
 				overlapped.Store(true)
@@ -170,8 +170,8 @@ func TestWriteMemoryIsBounded(t *testing.T) {
 }
 
 func TestUnresponsiveClusterTimesOutWithEIO(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout = 5 * time.Second })
-	fake.SetBefore(func(ctx context.Context, op string) error {
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.OpTimeout = 5 * time.Second })
+	cluster.SetBefore(func(ctx context.Context, op string) error {
 		if op == "lookup" {
 			<-ctx.Done()
 			return ctx.Err()
@@ -182,14 +182,14 @@ func TestUnresponsiveClusterTimesOutWithEIO(t *testing.T) {
 	if !errors.Is(err, syscall.EIO) {
 		t.Fatalf("stat: %v", err)
 	}
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 }
 
 // A process that waits for the cluster can be killed, whatever the deadline.
 func TestSignalEndsTheWait(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout = time.Hour })
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.OpTimeout = time.Hour })
 	asked := make(chan struct{}, 8)
-	fake.SetBefore(func(ctx context.Context, op string) error {
+	cluster.SetBefore(func(ctx context.Context, op string) error {
 		if op == "lookup" {
 			asked <- struct{}{}
 			<-ctx.Done()
@@ -208,20 +208,21 @@ func TestSignalEndsTheWait(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("a killed process still hangs in the mount")
 	}
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 }
 
 // Illegal names, and objects that share a name with a directory, are hidden.
 func TestUnrepresentableNamesAreHidden(t *testing.T) {
-	dir, fake, s := mount(t, nil)
-	b := root(t, fake)
+	onlyOnFake(t, "a node lists such names under aliases")
+	dir, cluster, s := mount(t, nil)
+	b := root(t, cluster)
 	ok(t, os.Mkdir(filepath.Join(dir, "a"), 0o755))
 	ok(t, os.Mkdir(filepath.Join(dir, "z"), 0o755))
 	for _, name := range []string{"q/r", ".", "..", "x\x00y", strings.Repeat("l", 300), "a", "z", "plain"} {
-		fake.PutRaw(b, name, []byte("object"))
+		cluster.PutRaw(b, name, []byte("object"))
 	}
 	for i := range 1200 {
-		fake.PutRaw(b, fmt.Sprintf("a!%04d", i), nil) // between "a" and "a/": on another page
+		cluster.PutRaw(b, fmt.Sprintf("a!%04d", i), nil) // between "a" and "a/": on another page
 	}
 	entries, err := os.ReadDir(dir)
 	ok(t, err)
@@ -244,13 +245,13 @@ func TestUnrepresentableNamesAreHidden(t *testing.T) {
 }
 
 func TestRemoteChangesAppearBeforeTTL(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
-	b, p := root(t, fake), filepath.Join(dir, "f")
-	eventually(t, "the stream is open", func() bool { return fake.Calls()["events"] > 0 })
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	b, p := root(t, cluster), filepath.Join(dir, "f")
+	eventually(t, "the stream is open", func() bool { return cluster.Calls()["events"] > 0 })
 	if _, err := os.Stat(p); !errors.Is(err, iofs.ErrNotExist) {
 		t.Fatal(err)
 	}
-	ino := fake.PutRaw(b, "f", []byte("one"))
+	ino := cluster.PutRaw(b, "f", []byte("one"))
 	reads := func(want string) func() bool {
 		return func() bool { got, err := os.ReadFile(p); return err == nil && string(got) == want }
 	}
@@ -260,28 +261,28 @@ func TestRemoteChangesAppearBeforeTTL(t *testing.T) {
 	defer f.Close()
 	_, err = io.ReadAll(f)
 	ok(t, err)
-	_, _, err = fake.Write(t.Context(), ino, 1, strings.NewReader("NE, and more"), api.WriteOptions{})
+	_, _, err = cluster.Write(t.Context(), ino, 1, strings.NewReader("NE, and more"), api.WriteOptions{})
 	ok(t, err)
 	eventually(t, "an open file shows another's write", func() bool {
 		buf := make([]byte, 64)
 		n, _ := f.ReadAt(buf, 0)
 		return string(buf[:n]) == "oNE, and more"
 	})
-	eventually(t, "the open file is held", func() bool { return fake.Held() > 0 })
-	fake.PutRaw(b, "f", []byte("replaced"))
+	eventually(t, "the open file is held", func() bool { return cluster.Held() > 0 })
+	cluster.PutRaw(b, "f", []byte("replaced"))
 	eventually(t, "a replaced file appears", reads("replaced"))
 	buf := make([]byte, 64)
 	if n, _ := f.ReadAt(buf, 0); string(buf[:n]) != "oNE, and more" {
 		t.Fatalf("the handle follows the name: %q", buf[:n])
 	}
-	_, err = fake.Remove(t.Context(), b, "f")
+	_, err = cluster.Remove(t.Context(), b, "f")
 	ok(t, err)
 	eventually(t, "a removed file goes", func() bool { _, err := os.Stat(p); return errors.Is(err, iofs.ErrNotExist) })
 }
 
 func TestLocalDirectoryChangesKeepGetcwd(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
-	eventually(t, "the stream is open", func() bool { return fake.Calls()["events"] > 0 })
+	dir, cluster, _ := mount(t, nil)
+	eventually(t, "the stream is open", func() bool { return cluster.Calls()["events"] > 0 })
 	// Not by cmd.Dir, as in TestCreateRaceKeepsPermissions.
 	cmd := exec.Command("/bin/sh", "-ec", `cd "$1"; mkdir d0; cd d0; mv ../d0 ../d1; for i in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16; do /bin/pwd -P; done`, "sh", dir)
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -290,12 +291,12 @@ func TestLocalDirectoryChangesKeepGetcwd(t *testing.T) {
 }
 
 func TestCloseToOpenHoldsWithoutEvents(t *testing.T) {
-	fake := fstest.NewFake("b")
+	cluster := newCluster(t)
 	quiet := func(o *fs.Options) { o.CacheTTL = time.Millisecond }
-	d1, _ := mountOn(t, fake, quiet)
-	d2, _ := mountOn(t, fake, quiet)
-	fake.SetBefore(failing("events", object.KindUnavailable))
-	fake.BreakEvents()
+	d1, _ := mountOn(t, cluster, quiet)
+	d2, _ := mountOn(t, cluster, quiet)
+	cluster.SetBefore(failing("events", object.KindUnavailable))
+	cluster.BreakEvents()
 	for i := range 50 {
 		want := fmt.Sprintf("round %d %s", i, strings.Repeat("x", i*i))
 		from, to := d1, d2
@@ -313,9 +314,9 @@ func TestCloseToOpenHoldsWithoutEvents(t *testing.T) {
 }
 
 func TestConcurrentAppendsFromTwoMountsSurvive(t *testing.T) {
-	fake := fstest.NewFake("b")
-	d1, _ := mountOn(t, fake, nil)
-	d2, _ := mountOn(t, fake, nil)
+	cluster := newCluster(t)
+	d1, _ := mountOn(t, cluster, nil)
+	d2, _ := mountOn(t, cluster, nil)
 	const rounds = 40
 	errs := make(chan error, 2)
 	for i, d := range []string{d1, d2} {
@@ -336,9 +337,9 @@ func TestConcurrentAppendsFromTwoMountsSurvive(t *testing.T) {
 	}
 	ok(t, <-errs)
 	ok(t, <-errs)
-	n, err := fake.Lookup(t.Context(), root(t, fake), "log")
+	n, err := cluster.Lookup(t.Context(), root(t, cluster), "log")
 	ok(t, err)
-	if lines := strings.Count(string(fake.Content(n.ID)), "\n"); lines != 2*rounds {
+	if lines := strings.Count(string(cluster.Content(n.ID)), "\n"); lines != 2*rounds {
 		t.Fatalf("%d lines, want %d", lines, 2*rounds)
 	}
 }
@@ -346,38 +347,38 @@ func TestConcurrentAppendsFromTwoMountsSurvive(t *testing.T) {
 // A small file is opened and read with one request.
 func TestSmallFileIsOneRequest(t *testing.T) {
 	// However slow the machine is.
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	body := bytes.Repeat([]byte("x"), 20_000)
 	tries := 0
 	// The stream's beginning drops pages once.
 	eventually(t, "a file is read with one request", func() bool {
 		tries++
 		name := fmt.Sprint(tries)
-		fake.PutRaw(root(t, fake), name, body)
+		cluster.PutRaw(root(t, cluster), name, body)
 		_, err := os.Stat(filepath.Join(dir, name))
 		ok(t, err)
-		fake.Calls()
+		cluster.Calls()
 		got, err := os.ReadFile(filepath.Join(dir, name))
 		ok(t, err)
 		if !bytes.Equal(got, body) {
 			t.Fatalf("%d bytes came of %d", len(got), len(body))
 		}
-		calls := fake.Calls()
+		calls := cluster.Calls()
 		return calls["open"] == 1 && calls["content"] == 1 && calls["read"]+calls["getattr"] == 0
 	})
 }
 
 func TestUnchangedFileKeepsPageCache(t *testing.T) {
-	dir, fake, s := mount(t, nil)
-	fake.PutRaw(root(t, fake), "f", bytes.Repeat([]byte("x"), 50_000))
+	dir, cluster, s := mount(t, nil)
+	cluster.PutRaw(root(t, cluster), "f", bytes.Repeat([]byte("x"), 50_000))
 	reads := func() int {
 		_, err := os.ReadFile(filepath.Join(dir, "f"))
 		ok(t, err)
-		calls := fake.Calls()
+		calls := cluster.Calls()
 		return calls["read"] + calls["content"]
 	}
 	// The beginning of the stream, and what it tells of the new file, drop pages.
-	eventually(t, "all events are heard", func() bool { return fake.Heard() && fs.InvalidationsSent(s) })
+	eventually(t, "all events are heard", func() bool { return cluster.Heard() && fs.InvalidationsSent(s) })
 	fs.WithoutRecalls(s) // so would a late heartbeat
 	eventually(t, "the pages are kept", func() bool { return reads() == 0 && fs.InvalidationsSent(s) && reads() == 0 })
 	n := 0
@@ -390,10 +391,10 @@ func TestUnchangedFileKeepsPageCache(t *testing.T) {
 }
 
 func TestRootMkdirCreatesBucket(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.Bucket = "" })
-	ok(t, os.WriteFile(filepath.Join(dir, "b", "f"), []byte("x"), 0o600))
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.Bucket = "" })
+	ok(t, os.WriteFile(filepath.Join(dir, "box", "f"), []byte("x"), 0o600))
 	ok(t, os.Mkdir(filepath.Join(dir, "new"), 0o755))
-	_, err := fake.Lookup(t.Context(), object.RootInode, "new")
+	_, err := cluster.Lookup(t.Context(), object.RootInode, "new")
 	ok(t, err)
 	ok(t, os.Remove(filepath.Join(dir, "new")))
 	if err := os.WriteFile(filepath.Join(dir, "f"), nil, 0o600); !errors.Is(err, syscall.EACCES) {
@@ -402,26 +403,26 @@ func TestRootMkdirCreatesBucket(t *testing.T) {
 }
 
 func TestMountValidatesAndAppliesOptions(t *testing.T) {
-	fake := fstest.NewFake("b")
-	b := root(t, fake)
-	fake.PutRaw(b, "f", []byte("x"))
+	cluster := newCluster(t)
+	b := root(t, cluster)
+	cluster.PutRaw(b, "f", []byte("x"))
 	for _, c := range []struct {
 		o    fs.Options
 		want object.Kind
 	}{
 		{fs.Options{Dir: t.TempDir()}, object.KindInvalid},
-		{fs.Options{Backend: fake}, object.KindInvalid},
-		{fs.Options{Backend: fake, Dir: t.TempDir(), Bucket: "none"}, object.KindBucketNotFound},
-		{fs.Options{Backend: fake, Dir: t.TempDir(), Bucket: "b", Prefix: "x/y"}, object.KindNotFound},
-		{fs.Options{Backend: fake, Dir: t.TempDir(), Bucket: "b", Prefix: "f"}, object.KindNotDirectory},
-		{fs.Options{Backend: fake, Dir: t.TempDir() + "/no", Bucket: "b"}, object.KindNotFound},
-		{fs.Options{Backend: fake, Dir: t.TempDir(), Bucket: "b", UIDs: fs.IDMap{{0, 0, 0}}}, object.KindInvalid},
+		{fs.Options{Backend: cluster}, object.KindInvalid},
+		{fs.Options{Backend: cluster, Dir: t.TempDir(), Bucket: "none"}, object.KindBucketNotFound},
+		{fs.Options{Backend: cluster, Dir: t.TempDir(), Bucket: "box", Prefix: "x/y"}, object.KindNotFound},
+		{fs.Options{Backend: cluster, Dir: t.TempDir(), Bucket: "box", Prefix: "f"}, object.KindNotDirectory},
+		{fs.Options{Backend: cluster, Dir: t.TempDir() + "/no", Bucket: "box"}, object.KindNotFound},
+		{fs.Options{Backend: cluster, Dir: t.TempDir(), Bucket: "box", UIDs: fs.IDMap{{0, 0, 0}}}, object.KindInvalid},
 	} {
 		if _, err := fs.Mount(t.Context(), c.o); !object.IsKind(err, c.want) {
 			t.Errorf("%+v: %v, want %v", c.o, err, c.want)
 		}
 	}
-	dir, _ := mountOn(t, fake, func(o *fs.Options) { o.ReadOnly = true; o.UIDs = fs.IDMap{{1000, 0, 10}} })
+	dir, _ := mountOn(t, cluster, func(o *fs.Options) { o.ReadOnly = true; o.UIDs = fs.IDMap{{1000, 0, 10}} })
 	if err := os.WriteFile(filepath.Join(dir, "g"), nil, 0o600); !errors.Is(err, syscall.EROFS) {
 		t.Fatalf("writing to a read-only mount: %v", err)
 	}
@@ -452,10 +453,10 @@ func TestCopyUpdatesSourceAtime(t *testing.T) {
 // Owners are stored as the maps say, and shown as they were given.
 func TestIDsAreMapped(t *testing.T) {
 	need.Root(t)
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.UIDs, o.GIDs = fs.IDMap{{0, 5000, 2}}, fs.IDMap{{0, 7000, 2}} })
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.UIDs, o.GIDs = fs.IDMap{{0, 5000, 2}}, fs.IDMap{{0, 7000, 2}} })
 	want := func(plus uint32) {
 		t.Helper()
-		n, err := fake.Lookup(t.Context(), root(t, fake), "f")
+		n, err := cluster.Lookup(t.Context(), root(t, cluster), "f")
 		ok(t, err)
 		var st syscall.Stat_t
 		ok(t, syscall.Stat(dir+"/f", &st))
@@ -476,7 +477,7 @@ func TestIDsAreMapped(t *testing.T) {
 }
 
 func TestBusyUnmountFailsButFlushes(t *testing.T) {
-	dir, fake, s := mount(t, nil)
+	dir, cluster, s := mount(t, nil)
 	f, err := os.Create(filepath.Join(dir, "f"))
 	ok(t, err)
 	_, err = f.WriteString("flushed")
@@ -484,14 +485,14 @@ func TestBusyUnmountFailsButFlushes(t *testing.T) {
 	if err := s.Unmount(); !object.IsKind(err, object.KindBusy) {
 		t.Fatalf("unmount with an open file: %v", err)
 	}
-	n, err := fake.Lookup(t.Context(), root(t, fake), "f")
+	n, err := cluster.Lookup(t.Context(), root(t, cluster), "f")
 	ok(t, err)
-	if string(fake.Content(n.ID)) != "flushed" {
+	if string(cluster.Content(n.ID)) != "flushed" {
 		t.Fatal("unmount did not flush")
 	}
 	ok(t, f.Close())
 	ok(t, s.Unmount())
-	if fake.Held() != 0 {
+	if cluster.Held() != 0 {
 		t.Fatal("files are still held after the mount")
 	}
 }

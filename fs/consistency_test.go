@@ -23,11 +23,11 @@ import (
 )
 
 // content is what the cluster holds under a name of the bucket.
-func content(t testing.TB, fake *fstest.Fake, name string) string {
+func content(t testing.TB, cluster testCluster, name string) string {
 	t.Helper()
-	n, err := fake.Lookup(context.Background(), root(t, fake), name)
+	n, err := cluster.Lookup(context.Background(), root(t, cluster), name)
 	ok(t, err)
-	return string(fake.Content(n.ID))
+	return string(cluster.Content(n.ID))
 }
 
 // appendTo opens a new file for appending and writes a line.
@@ -46,14 +46,14 @@ func appendTo(t testing.TB, dir, line string) *os.File {
 func TestRefusedAppendIsSentAgain(t *testing.T) {
 	for _, k := range []object.Kind{object.KindNoSpace, object.KindQuota, object.KindOverload} {
 		t.Run(k.String(), func(t *testing.T) {
-			dir, fake, _ := mount(t, func(o *fs.Options) { o.WritebackDelay = time.Hour })
+			dir, cluster, _ := mount(t, func(o *fs.Options) { o.WritebackDelay = time.Hour })
 			f := appendTo(t, dir, "line\n")
-			fake.SetBefore(failing("write", k))
+			cluster.SetBefore(failing("write", k))
 			_, err := f.Stat() // flushes, and keeps the error to itself
 			ok(t, err)
-			fake.SetBefore(nil)
+			cluster.SetBefore(nil)
 			ok(t, f.Sync())
-			if got := content(t, fake, "log"); got != "line\n" {
+			if got := content(t, cluster, "log"); got != "line\n" {
 				t.Fatalf("fsync succeeded, the cluster holds %q", got)
 			}
 		})
@@ -69,16 +69,16 @@ func TestLostAppendIsReported(t *testing.T) {
 		"Sync":  func(_ *os.File, s *fs.Server) error { return s.Sync(context.Background()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, fake, s := mount(t, losesAppends)
-			fake.SetBefore(failingAmidChanges(t, fake, object.KindUnavailable))
-			fake.Calls()
+			dir, cluster, s := mount(t, losesAppends)
+			cluster.SetBefore(failingAmidChanges(t, cluster, object.KindUnavailable))
+			cluster.Calls()
 			f := appendTo(t, dir, "line\n")
-			eventually(t, "the flush was tried", func() bool { return fake.Calls()["write"] > 0 })
-			fake.SetBefore(nil)
+			eventually(t, "the flush was tried", func() bool { return cluster.Calls()["write"] > 0 })
+			cluster.SetBefore(nil)
 			_, err := f.Stat()
 			ok(t, err)
 			if err := report(f, s); err == nil {
-				t.Fatalf("no error, and the cluster holds %q", content(t, fake, "log"))
+				t.Fatalf("no error, and the cluster holds %q", content(t, cluster, "log"))
 			}
 			if name == "close" {
 				wantLossReported(t, s)
@@ -98,9 +98,8 @@ func wantLossReported(t *testing.T, s *fs.Server) {
 // A file that is open here lives on after its last name is gone, for more
 // than a lease.
 func TestUnlinkedFileOutlivesItsLease(t *testing.T) {
-	fake := fstest.NewFake("b")
-	fake.SetLease(8 * time.Second) // longer than a busy machine delays a renewal
-	dir, _ := mountOn(t, fake, func(o *fs.Options) { o.HoldRenew = 200 * time.Millisecond })
+	cluster := newClusterWithLease(t, 8*time.Second) // longer than a busy machine delays a renewal
+	dir, _ := mountOn(t, cluster, func(o *fs.Options) { o.HoldRenew = 200 * time.Millisecond })
 	f, err := os.OpenFile(filepath.Join(dir, "f"), os.O_CREATE|os.O_RDWR, 0o600)
 	ok(t, err)
 	defer f.Close()
@@ -123,9 +122,9 @@ func TestUnlinkedFileOutlivesItsLease(t *testing.T) {
 
 func TestFtruncateAppliesToRemoteWrites(t *testing.T) {
 	for name, write := range map[string][]string{"": nil, "42\n": {"42\n"}, "ab\x00d": {"ab", "d"}} {
-		fake := fstest.NewFake("b")
-		d1, _ := mountOn(t, fake, nil)
-		d2, _ := mountOn(t, fake, nil)
+		cluster := newCluster(t)
+		d1, _ := mountOn(t, cluster, nil)
+		d2, _ := mountOn(t, cluster, nil)
 		ok(t, os.WriteFile(filepath.Join(d1, "pid"), nil, 0o600))
 		f, err := os.OpenFile(filepath.Join(d1, "pid"), os.O_RDWR, 0)
 		ok(t, err)
@@ -138,7 +137,7 @@ func TestFtruncateAppliesToRemoteWrites(t *testing.T) {
 			off += int64(len(w)) + 1
 		}
 		ok(t, f.Close())
-		if got := content(t, fake, "pid"); got != name {
+		if got := content(t, cluster, "pid"); got != name {
 			t.Fatalf("the file holds %q, want %q", got, name)
 		}
 	}
@@ -149,9 +148,9 @@ type elsewhere struct{}
 
 // rewriting makes each read find a file of other content: size bytes of one
 // letter. The mount's own writes are refused, so that they stay unflushed.
-func rewriting(t *testing.T, fake *fstest.Fake, ino object.InodeID, size int) {
+func rewriting(t *testing.T, cluster testCluster, ino object.InodeID, size int) {
 	var round atomic.Int64
-	fake.SetBefore(func(ctx context.Context, op string) error {
+	cluster.SetBefore(func(ctx context.Context, op string) error {
 		switch {
 		case op == "write" && ctx.Value(elsewhere{}) == nil:
 			return &object.Error{Kind: object.KindNoSpace}
@@ -160,26 +159,26 @@ func rewriting(t *testing.T, fake *fstest.Fake, ino object.InodeID, size int) {
 		}
 		n := int(round.Add(1))
 		body := bytes.Repeat([]byte{byte('a' + n%26)}, size)
-		_, _, err := fake.Write(context.WithValue(ctx, elsewhere{}, true), ino, 0, bytes.NewReader(body), api.WriteOptions{Truncate: true})
+		_, _, err := cluster.Write(context.WithValue(ctx, elsewhere{}, true), ino, 0, bytes.NewReader(body), api.WriteOptions{Truncate: true})
 		return err
 	})
-	t.Cleanup(func() { fake.SetBefore(nil) })
+	t.Cleanup(func() { cluster.SetBefore(nil) })
 }
 
 // A read returns one version even under a continuous remote writer.
 func TestReadIsNotTorn(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.WritebackDelay = time.Hour })
-	ino := fake.PutRaw(root(t, fake), "f", bytes.Repeat([]byte("."), 4000))
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.WritebackDelay = time.Hour })
+	ino := cluster.PutRaw(root(t, cluster), "f", bytes.Repeat([]byte("."), 4000))
 	f, err := os.OpenFile(filepath.Join(dir, "f"), os.O_RDWR, 0)
 	ok(t, err)
 	defer f.Close()
 	_, err = f.WriteAt([]byte("MINE"), 2000) // two spans must come from the cluster
 	ok(t, err)
-	rewriting(t, fake, ino, 4000)
+	rewriting(t, cluster, ino, 4000)
 	buf := make([]byte, 4000)
 	_, err = f.ReadAt(buf, 0)
 	ok(t, err)
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 	if string(buf[2000:2004]) != "MINE" {
 		t.Fatalf("our own write is not seen: %q", buf[2000:2004])
 	}
@@ -192,14 +191,14 @@ func TestReadIsNotTorn(t *testing.T) {
 // permissions of the file that is there.
 func TestCreateRaceKeepsPermissions(t *testing.T) {
 	need.Root(t) // to act as somebody else
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.AllowOther = true })
-	b := root(t, fake)
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.AllowOther = true })
+	b := root(t, cluster)
 	ok(t, os.Chmod(dir, 0o777))
 	ok(t, os.Chmod(filepath.Dir(dir), 0o755))
-	fake.SetBefore(func(_ context.Context, op string) error {
+	cluster.SetBefore(func(_ context.Context, op string) error {
 		if op == "create" {
-			fake.SetBefore(nil)
-			fake.PutRaw(b, "f", []byte("root's"))
+			cluster.SetBefore(nil)
+			cluster.PutRaw(b, "f", []byte("root's"))
 		}
 		return nil
 	})
@@ -210,7 +209,7 @@ func TestCreateRaceKeepsPermissions(t *testing.T) {
 	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(strings.ToLower(string(out)), "permission denied") {
 		t.Errorf("writing root's file as nobody: %v %s", err, out)
 	}
-	if got := content(t, fake, "f"); got != "root's" {
+	if got := content(t, cluster, "f"); got != "root's" {
 		t.Fatalf("root's file holds %q", got)
 	}
 }
@@ -218,19 +217,20 @@ func TestCreateRaceKeepsPermissions(t *testing.T) {
 // An ACL's event arrives while the kernel requests the mode. An invalidation then would make it
 // discard the reply and use the old mode.
 func TestLateACLEventDoesNotDenyAccess(t *testing.T) {
+	onlyOnFake(t, "under a delegation there is no getattr request to delay")
 	need.Root(t) // to act as somebody else
-	dir, fake, server := mount(t, func(o *fs.Options) { o.AllowOther = true })
+	dir, cluster, server := mount(t, func(o *fs.Options) { o.AllowOther = true })
 	ok(t, os.Chmod(dir, 0o701)) // no bits of a group: nobody asks for its ACL
 	ok(t, os.Chmod(filepath.Dir(dir), 0o755))
 	ok(t, os.Mkdir(dir+"/d", 0o700))
-	heard := func() bool { return fake.Heard() && fs.InvalidationsSent(server) }
+	heard := func() bool { return cluster.Heard() && fs.InvalidationsSent(server) }
 	eventually(t, "the events of the start are heard", heard)
-	fake.HoldEvents(true)
+	cluster.HoldEvents(true)
 	const nobody = 65534
 	list := object.ACL{{Tag: object.ACLUserObj, Perm: 7}, {Tag: object.ACLUser, Perm: 7, ID: nobody}, {Tag: object.ACLGroupObj}, {Tag: object.ACLMask, Perm: 7}, {Tag: object.ACLOther}}
 	ok(t, unix.Setxattr(dir+"/d", object.XattrACL, list.Encode(), 0))
-	came := onNextGetattr(fake, func() bool {
-		fake.HoldEvents(false)
+	came := onNextGetattr(cluster, func() bool {
+		cluster.HoldEvents(false)
 		return within(20*time.Second, heard)
 	})
 	cmd := exec.Command("/bin/sh", "-c", `echo hello > "$1/d/f"`, "sh", dir)
@@ -244,11 +244,11 @@ func TestLateACLEventDoesNotDenyAccess(t *testing.T) {
 }
 
 func TestLateMkdirEventKeepsGetcwd(t *testing.T) {
-	dir, fake, server := mount(t, nil)
-	heard := func() bool { return fake.Heard() && fs.InvalidationsSent(server) }
+	dir, cluster, server := mount(t, nil)
+	heard := func() bool { return cluster.Heard() && fs.InvalidationsSent(server) }
 	eventually(t, "the events of the start are heard", heard)
-	fake.HoldEvents(true)
-	_, _, err := fake.Make(t.Context(), root(t, fake), "d", api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755})
+	cluster.HoldEvents(true)
+	_, _, err := cluster.Make(t.Context(), root(t, cluster), "d", api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755})
 	ok(t, err)
 	cmd := exec.Command("/bin/sh", "-c", `cd "$1/d" && echo in && read -r line && exec readlink /proc/self/cwd`, "sh", dir)
 	in, err := cmd.StdinPipe()
@@ -258,7 +258,7 @@ func TestLateMkdirEventKeepsGetcwd(t *testing.T) {
 	ok(t, cmd.Start())
 	_, err = io.ReadFull(out, make([]byte, 3))
 	ok(t, err)
-	fake.HoldEvents(false)
+	cluster.HoldEvents(false)
 	eventually(t, "the event is heard", heard)
 	_, err = io.WriteString(in, "\n")
 	ok(t, err)
@@ -272,24 +272,24 @@ func TestLateMkdirEventKeepsGetcwd(t *testing.T) {
 // Setting a directory's ACL must not wait for an entry invalidation, which needs the directory's
 // lock.
 func TestSetACLDoesNotDeadlockWithInvalidation(t *testing.T) {
-	dir, fake, server := mount(t, func(o *fs.Options) { o.OpTimeout = fs.Forever })
+	dir, cluster, server := mount(t, func(o *fs.Options) { o.OpTimeout = fs.Forever })
 	ok(t, os.Mkdir(dir+"/d", 0o700))
 	info, err := os.Stat(dir + "/d")
 	ok(t, err)
 	ino := object.InodeID(info.Sys().(*syscall.Stat_t).Ino)
-	fake.PutRaw(ino, "x", nil)
+	cluster.PutRaw(ino, "x", nil)
 	eventually(t, "the name shows", func() bool {
 		_, err := os.Stat(dir + "/d/x")
-		return err == nil && fake.Heard() && fs.InvalidationsSent(server)
+		return err == nil && cluster.Heard() && fs.InvalidationsSent(server)
 	})
-	fake.SetBefore(func(ctx context.Context, op string) error {
+	cluster.SetBefore(func(ctx context.Context, op string) error {
 		if op != "setxattr" {
 			return nil
 		}
-		if _, err := fake.Remove(ctx, ino, "x"); err != nil {
+		if _, err := cluster.Remove(ctx, ino, "x"); err != nil {
 			return err
 		}
-		if !within(20*time.Second, func() bool { return fake.Heard() && !fs.InvalidationsSent(server) }) {
+		if !within(20*time.Second, func() bool { return cluster.Heard() && !fs.InvalidationsSent(server) }) {
 			return errors.New("the notifier does not wait for the directory: this shows nothing")
 		}
 		return nil
@@ -308,12 +308,12 @@ func TestSetACLDoesNotDeadlockWithInvalidation(t *testing.T) {
 // The owner of such a file opens what is there; O_EXCL is refused.
 func TestCreateRaceOpensOrRefuses(t *testing.T) {
 	for flag, want := range map[int]error{0: nil, os.O_EXCL: os.ErrExist} {
-		dir, fake, _ := mount(t, nil)
-		b := root(t, fake)
-		fake.SetBefore(func(_ context.Context, op string) error {
+		dir, cluster, _ := mount(t, nil)
+		b := root(t, cluster)
+		cluster.SetBefore(func(_ context.Context, op string) error {
 			if op == "create" {
-				fake.SetBefore(nil)
-				fake.PutRaw(b, "f", []byte("there"))
+				cluster.SetBefore(nil)
+				cluster.PutRaw(b, "f", []byte("there"))
 			}
 			return nil
 		})
@@ -335,7 +335,7 @@ func TestCreateRaceOpensOrRefuses(t *testing.T) {
 // The last close of a file sends what an earlier close could not, whatever the
 // handle was opened for.
 func TestLastCloseFlushes(t *testing.T) {
-	dir, fake, s := mount(t, func(o *fs.Options) { o.WritebackDelay = time.Hour })
+	dir, cluster, s := mount(t, func(o *fs.Options) { o.WritebackDelay = time.Hour })
 	p := filepath.Join(dir, "f")
 	w, err := os.Create(p)
 	ok(t, err)
@@ -344,38 +344,39 @@ func TestLastCloseFlushes(t *testing.T) {
 	_, err = w.WriteString("late")
 	ok(t, err)
 	ok(t, w.Chmod(0o640))
-	fake.SetBefore(failing("write", object.KindPermission))
+	cluster.SetBefore(failing("write", object.KindPermission))
 	if err := w.Close(); !errors.Is(err, syscall.EACCES) {
 		t.Fatalf("close: %v", err)
 	}
 	eventually(t, "the writer's handle is released", func() bool { return fs.Writers(s) == 0 })
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 	ok(t, r.Close())
 	eventually(t, "the cluster has it", func() bool {
-		n, err := fake.Lookup(t.Context(), root(t, fake), "f")
-		return err == nil && n.Mode&0o777 == 0o640 && string(fake.Content(n.ID)) == "late"
+		n, err := cluster.Lookup(t.Context(), root(t, cluster), "f")
+		return err == nil && n.Mode&0o777 == 0o640 && string(cluster.Content(n.ID)) == "late"
 	})
 }
 
 func TestReadOnlyOpenWithOTruncTruncates(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
-	fake.PutRaw(root(t, fake), "f", []byte("old"))
+	dir, cluster, _ := mount(t, nil)
+	cluster.PutRaw(root(t, cluster), "f", []byte("old"))
 	f, err := os.OpenFile(filepath.Join(dir, "f"), os.O_RDONLY|os.O_TRUNC, 0)
 	ok(t, err)
 	ok(t, f.Close())
-	if got := content(t, fake, "f"); got != "" {
+	if got := content(t, cluster, "f"); got != "" {
 		t.Fatalf("the cluster holds %q", got)
 	}
 }
 
 // Open-file references live in one node's memory, so they are sent again after a failover.
 func TestOpenFilesAreReportedToTheNextNode(t *testing.T) {
-	fake := fstest.NewFake("b")
-	dir, _ := mountOn(t, fake, func(o *fs.Options) { o.HoldRenew = time.Hour })
+	onlyOnFake(t, "it replaces the node")
+	cluster := fstest.NewFake("box")
+	dir, _ := mountOn(t, cluster, func(o *fs.Options) { o.HoldRenew = time.Hour })
 	f, err := os.Create(filepath.Join(dir, "f"))
 	ok(t, err)
 	defer f.Close()
-	eventually(t, "the file is held", func() bool { return fake.Held() == 1 })
-	fake.SetEndpoint("another node")
-	eventually(t, "the file is held there", func() bool { return fake.Held() == 1 })
+	eventually(t, "the file is held", func() bool { return cluster.Held() == 1 })
+	cluster.SetEndpoint("another node")
+	eventually(t, "the file is held there", func() bool { return cluster.Held() == 1 })
 }

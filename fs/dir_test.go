@@ -11,16 +11,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 )
 
 // Under memory pressure listing pages are short, but names and positions stay correct.
 func TestShortListingPagesKeepPositions(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.MemoryBytes = 16 << 20 })
+	costlyOnNode(t)
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.MemoryBytes = 16 << 20 })
 	var want []string
 	for i := range 1500 {
 		want = append(want, fmt.Sprintf("%04d", i))
-		fake.PutRaw(root(t, fake), want[i], nil)
+		cluster.PutRaw(root(t, cluster), want[i], nil)
 	}
 	some := func(fd int) []string { // fewer than the kernel is told at a time
 		buf := make([]byte, 1000)
@@ -50,7 +50,7 @@ func TestShortListingPagesKeepPositions(t *testing.T) {
 	fd := openBare(t, dir, unix.O_RDONLY)
 	for names := some(fd); len(names) > 0; names = some(fd) {
 		for _, name := range names {
-			_, _ = fake.Remove(t.Context(), root(t, fake), name) // what comes twice shows below
+			_, _ = cluster.Remove(t.Context(), root(t, cluster), name) // what comes twice shows below
 		}
 		got = append(got, names...)
 	}
@@ -60,16 +60,17 @@ func TestShortListingPagesKeepPositions(t *testing.T) {
 }
 
 func TestListingsCarryAttributesWhereTheyAreUsed(t *testing.T) {
+	costlyOnNode(t)
 	// list fills a directory before it is mounted, and lists it, calling each for every name.
-	list := func(files int, each func(dir, name string)) (*fstest.Fake, *fs.Server) {
-		dir, fake, s := mount(t, func(o *fs.Options) {
+	list := func(files int, each func(dir, name string)) (testCluster, *fs.Server) {
+		dir, cluster, s := mount(t, func(o *fs.Options) {
 			o.CacheTTL = time.Hour // however slow the machine is
-			fake := o.Backend.(*fstest.Fake)
+			cluster := o.Backend.(testCluster)
 			for i := range files {
-				fake.PutRaw(root(t, fake), fmt.Sprintf("%04d", i), nil)
+				cluster.PutRaw(root(t, cluster), fmt.Sprintf("%04d", i), nil)
 			}
 		})
-		fake.Calls()
+		cluster.Calls()
 		fd, buf, listed := openBare(t, dir, unix.O_RDONLY), make([]byte, 4096), 0
 		for n := 1; n > 0; {
 			var err error
@@ -84,7 +85,7 @@ func TestListingsCarryAttributesWhereTheyAreUsed(t *testing.T) {
 		if listed != files {
 			t.Fatalf("%d of %d names were listed", listed, files)
 		}
-		return fake, s
+		return cluster, s
 	}
 	skip := func(_, _ string) {}
 	// A stall of the event stream invalidates listings, and then the case is repeated.
@@ -96,17 +97,20 @@ func TestListingsCarryAttributesWhereTheyAreUsed(t *testing.T) {
 		t.Errorf("a listing of names left %d inodes in the kernel, want only the first page", fs.Inodes(s))
 	}
 	eventually(t, "listing with stat costs one listing and one lookup for each page", func() bool {
-		fake, _ := list(2100, func(dir, name string) { ok(t, unix.Stat(dir+"/"+name, new(unix.Stat_t))) })
-		calls := fake.Calls()
+		cluster, _ := list(2100, func(dir, name string) { ok(t, unix.Stat(dir+"/"+name, new(unix.Stat_t))) })
+		calls := cluster.Calls()
+		if onNode() { // a delegation answers the lookups
+			return calls["readdir"] == 3 && calls["lookup"] == 0
+		}
 		return calls["readdir"] == 3 && calls["lookup"] == 3 // the probe, and the last name of two pages
 	})
 }
 
 func TestListingOmitsTheNamesThatItsMountAdds(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
+	dir, cluster, _ := mount(t, nil)
 	const files = 1100 // two pages
 	for i := range files {
-		fake.PutRaw(root(t, fake), fmt.Sprintf("f%04d", i), nil)
+		cluster.PutRaw(root(t, cluster), fmt.Sprintf("f%04d", i), nil)
 	}
 	d, err := os.Open(dir)
 	ok(t, err)

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/internal/testrand"
 )
 
@@ -19,9 +18,9 @@ func noise(size int) []byte {
 
 // A later or concurrent mount reads cached content without fetching it.
 func TestCacheDirOutlivesTheMount(t *testing.T) {
-	fake, cache := fstest.NewFake("b"), t.TempDir()
+	cluster, cache := newCluster(t), t.TempDir()
 	body := noise(5<<20 + 1234)
-	n, err := fake.GetAttr(t.Context(), fake.PutRaw(root(t, fake), "f", body))
+	n, err := cluster.GetAttr(t.Context(), cluster.PutRaw(root(t, cluster), "f", body))
 	ok(t, err)
 	same := func(dir string) {
 		t.Helper()
@@ -30,14 +29,14 @@ func TestCacheDirOutlivesTheMount(t *testing.T) {
 		}
 	}
 	cached := func(o *fs.Options) { o.CacheDir = cache }
-	dir, first := mountOn(t, fake, cached)
+	dir, first := mountOn(t, cluster, cached)
 	same(dir)
 	eventually(t, "all of it is kept", func() bool { return fs.CacheHas(first, n) })
-	for _, b := range []fs.Backend{fake, fake.Another()} {
+	for _, b := range []fs.Backend{cluster, cluster.Another()} {
 		dir, _ := mountOn(t, b, cached)
-		fake.Calls()
+		cluster.Calls()
 		same(dir)
-		if calls := fake.Calls(); calls["read"] != 0 {
+		if calls := cluster.Calls(); calls["read"] != 0 {
 			t.Errorf("the cluster was asked: %v", calls)
 		}
 		stats, err := os.ReadFile(filepath.Join(dir, ".stats"))
@@ -49,12 +48,12 @@ func TestCacheDirOutlivesTheMount(t *testing.T) {
 }
 
 func TestUnusableCacheDirFailsMount(t *testing.T) {
-	fake, dir := fstest.NewFake("b"), t.TempDir()
+	cluster, dir := newCluster(t), t.TempDir()
 	for what, set := range map[string]func(*fs.Options){
 		"too small": func(o *fs.Options) { o.CacheDir, o.CacheBytes = t.TempDir(), 1 },
 		"a file":    func(o *fs.Options) { o.CacheDir = "/dev/null" },
 	} {
-		o := fs.Options{Backend: fake, Bucket: "b", Dir: dir}
+		o := fs.Options{Backend: cluster, Bucket: "box", Dir: dir}
 		set(&o)
 		if s, err := fs.Mount(t.Context(), o); err == nil || !strings.Contains(err.Error(), "cache directory") {
 			t.Errorf("%s: %v", what, err)

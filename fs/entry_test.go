@@ -16,16 +16,16 @@ import (
 // lookup each.
 func TestSequentialLookupsUseListings(t *testing.T) {
 	// However slow the machine is.
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	const files = 400
 	name := func(d string, i int) string { return filepath.Join(d, fmt.Sprintf("f%03d", i)) }
 	fill := func(d string) {
-		n, _, err := fake.Make(t.Context(), root(t, fake), filepath.Base(d), api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755})
+		n, _, err := cluster.Make(t.Context(), root(t, cluster), filepath.Base(d), api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755})
 		ok(t, err)
 		for i := range files {
-			fake.PutRaw(n.ID, filepath.Base(name(d, i)), make([]byte, i))
+			cluster.PutRaw(n.ID, filepath.Base(name(d, i)), make([]byte, i))
 		}
-		fake.Calls()
+		cluster.Calls()
 	}
 	// Events of what was made may still be on their way: then it costs more, and the next try is a
 	// better one.
@@ -35,7 +35,7 @@ func TestSequentialLookupsUseListings(t *testing.T) {
 			d := filepath.Join(dir, fmt.Sprint(time.Now().UnixNano()))
 			fill(d)
 			do(d)
-			calls := fake.Calls()
+			calls := cluster.Calls()
 			return calls["lookup"]+calls["readdir"]+calls["getattr"] <= most
 		})
 	}

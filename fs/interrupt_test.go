@@ -32,7 +32,7 @@ func TestOnlyTerminatingSignalsInterruptCalls(t *testing.T) {
 			heard := make(chan os.Signal, 10)
 			signal.Notify(heard, of.signal)
 			defer signal.Stop(heard)
-			dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout = 5 * time.Minute })
+			dir, cluster, _ := mount(t, func(o *fs.Options) { o.OpTimeout = 5 * time.Minute })
 			f, err := os.Create(dir + "/f")
 			ok(t, err)
 			defer f.Close()
@@ -42,7 +42,7 @@ func TestOnlyTerminatingSignalsInterruptCalls(t *testing.T) {
 			} {
 				_, err := f.WriteString("x")
 				ok(t, err)
-				if err := signalled(of.signal, delay, fake.SetBefore, call); !errors.Is(err, of.want) {
+				if err := signalled(of.signal, delay, cluster.SetBefore, call); !errors.Is(err, of.want) {
 					t.Errorf("%s after %v says %v, want %v", name, of.signal, err, of.want)
 				}
 			}

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -38,14 +37,14 @@ func TestSendfileAndCopySeeRemoteAppends(t *testing.T) {
 	} {
 		for _, after := range []string{"open", "lock"} {
 			t.Run(call+" after "+after, func(t *testing.T) {
-				dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
-				fake.HoldEvents(true)
-				ino := fake.PutRaw(root(t, fake), "log", []byte("old"))
+				dir, cluster, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+				cluster.HoldEvents(true)
+				ino := cluster.PutRaw(root(t, cluster), "log", []byte("old"))
 				from := openBare(t, dir+"/log", unix.O_RDONLY)
 				// The kernel has the last page, with zeros behind.
 				_, err := unix.Pread(from, make([]byte, 3), 0)
 				ok(t, err)
-				appendElsewhere(t, fake, ino, more)
+				appendElsewhere(t, cluster, ino, more)
 				if after == "open" {
 					from = openBare(t, dir+"/log", unix.O_RDONLY)
 				} else {
@@ -57,7 +56,7 @@ func TestSendfileAndCopySeeRemoteAppends(t *testing.T) {
 				}
 				ok(t, err)
 				ok(t, unix.Fsync(to))
-				if got := content(t, fake, "copy"); got != "old"+more {
+				if got := content(t, cluster, "copy"); got != "old"+more {
 					t.Errorf("the copy has %d bytes, and begins with %.10q", len(got), got)
 				}
 			})
@@ -67,22 +66,22 @@ func TestSendfileAndCopySeeRemoteAppends(t *testing.T) {
 
 // The kernel checks a copy within a file against its cached size, which no notification lowers.
 func TestCopyWithinFileSeesRemoteTruncation(t *testing.T) {
-	dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
-	awaitEventStream(t, fake)
-	fake.HoldEvents(true)
+	dir, cluster, s := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	awaitEventStream(t, cluster)
+	cluster.HoldEvents(true)
 	stalls := 0
 	for i := range 200 { // an invalidation that races with the reply rarely hits it
 		name := "log" + strconv.Itoa(i)
-		ino := fake.PutRaw(root(t, fake), name, []byte("0123456789"))
+		ino := cluster.PutRaw(root(t, cluster), name, []byte("0123456789"))
 		openBare(t, dir+"/"+name, unix.O_RDONLY)
-		_, err := fake.SetAttr(t.Context(), ino, api.SetAttr{Size: new(int64(2))})
+		_, err := cluster.SetAttr(t.Context(), ino, api.SetAttr{Size: new(int64(2))})
 		ok(t, err)
 		if i%2 == 1 { // as a poll or a recall does
-			fake.SetBefore(func(context.Context, string) error { fs.InvalidateAttrs(s, ino); return nil })
+			cluster.SetBefore(func(context.Context, string) error { fs.InvalidateAttrs(s, ino); return nil })
 		}
 		start := time.Now()
 		fd, from, to := openBare(t, dir+"/"+name, unix.O_RDWR), int64(0), int64(4)
-		fake.SetBefore(nil)
+		cluster.SetBefore(nil)
 		if time.Since(start) >= fs.SizeWait { // the machine stalled for longer than invalidations wait
 			if stalls++; stalls > 20 {
 				t.Fatalf("%d of %d opens took %v or longer", stalls, i+1, fs.SizeWait)
@@ -91,16 +90,16 @@ func TestCopyWithinFileSeesRemoteTruncation(t *testing.T) {
 		}
 		_, err = unix.CopyFileRange(fd, &from, fd, &to, 8, 0)
 		ok(t, err)
-		if got := content(t, fake, name); got != "01\x00\x0001" {
+		if got := content(t, cluster, name); got != "01\x00\x0001" {
 			t.Fatalf("%s has %q", name, got)
 		}
 	}
 }
 
 func TestFlushKeepsReportedCtime(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.CacheTTL = -1 })
-	f, ino := openLog(t, dir, fake, []byte("old"), 0)
-	awaitEventStream(t, fake)
+	dir, cluster, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.CacheTTL = -1 })
+	f, ino := openLog(t, dir, cluster, []byte("old"), 0)
+	awaitEventStream(t, cluster)
 	ctime := func() int64 {
 		var st unix.Stat_t
 		ok(t, unix.Stat(dir+"/log", &st))
@@ -109,7 +108,7 @@ func TestFlushKeepsReportedCtime(t *testing.T) {
 	for name, change := range map[string]func(){
 		"chmod":             func() { ok(t, os.Chmod(dir+"/log", 0o600)) },
 		"a write here":      func() { line(t, f, "x"); ok(t, f.Sync()) },
-		"a write elsewhere": func() { appendElsewhere(t, fake, ino, "x") },
+		"a write elsewhere": func() { appendElsewhere(t, cluster, ino, "x") },
 	} {
 		line(t, f, "new")
 		written := ctime()
@@ -125,27 +124,27 @@ func TestFlushKeepsReportedCtime(t *testing.T) {
 	ok(t, err)
 	line(t, f, "new")
 	written := ctime()
-	appendElsewhere(t, fake, ino, "x")
+	appendElsewhere(t, cluster, ino, "x")
 	ok(t, f.Sync())
 	eventually(t, "a write of another between stat and fsync moves the ctime", func() bool { return ctime() > written })
 }
 
 // awaitEventStream waits until the mount receives events, since the start of the stream clears its
 // caches.
-func awaitEventStream(t *testing.T, fake *fstest.Fake) {
+func awaitEventStream(t *testing.T, cluster testCluster) {
 	t.Helper()
-	fake.PutRaw(root(t, fake), "event", nil)
-	eventually(t, "the mount listens", fake.Heard)
+	cluster.PutRaw(root(t, cluster), "event", nil)
+	eventually(t, "the mount listens", cluster.Heard)
 }
 
 // The zeros past the end of the last page never show, however long earlier pages take to drop.
 func TestRemoteAppendExposesNoZeros(t *testing.T) {
 	const size = 1<<20 + 3
-	dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = -1 })
-	ino := fake.PutRaw(root(t, fake), "log", bytes.Repeat([]byte("x"), size))
-	awaitEventStream(t, fake)
+	dir, cluster, s := mount(t, func(o *fs.Options) { o.CacheTTL = -1 })
+	ino := cluster.PutRaw(root(t, cluster), "log", bytes.Repeat([]byte("x"), size))
+	awaitEventStream(t, cluster)
 	eventually(t, "the kernel is told", func() bool { return fs.InvalidationsSent(s) })
-	fake.HoldEvents(true)
+	cluster.HoldEvents(true)
 	fd, out := openBare(t, dir+"/log", unix.O_RDONLY), t.TempDir()+"/out"
 	to := openBare(t, out, unix.O_WRONLY|unix.O_CREAT)
 	ok(t, unix.Fadvise(fd, 0, 0, unix.FADV_RANDOM))
@@ -155,9 +154,9 @@ func TestRemoteAppendExposesNoZeros(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	var first atomic.Bool
-	fake.SetBefore(func(_ context.Context, op string) error {
+	cluster.SetBefore(func(_ context.Context, op string) error {
 		if op == "read" && !first.Swap(true) { // an early page is locked now
-			appendElsewhere(t, fake, ino, "new")
+			appendElsewhere(t, cluster, ino, "new")
 			wg.Go(func() { _ = unix.Fstat(fd, new(unix.Stat_t)) })
 			<-time.After(300 * time.Millisecond) // a slow answer
 		}
@@ -176,16 +175,16 @@ func TestRemoteAppendExposesNoZeros(t *testing.T) {
 
 // The kernel discards a reply that overlaps an invalidation, so one with a new mode must not.
 func TestGrowingFileGetsNewMode(t *testing.T) {
-	dir, fake, s := mount(t, func(o *fs.Options) { o.CacheTTL = -1 })
-	ino := fake.PutRaw(root(t, fake), "log", []byte("old"))
-	awaitEventStream(t, fake)
+	dir, cluster, s := mount(t, func(o *fs.Options) { o.CacheTTL = -1 })
+	ino := cluster.PutRaw(root(t, cluster), "log", []byte("old"))
+	awaitEventStream(t, cluster)
 	eventually(t, "the kernel is told", func() bool { return fs.InvalidationsSent(s) })
-	fake.HoldEvents(true)
+	cluster.HoldEvents(true)
 	fd := openBare(t, dir+"/log", unix.O_RDONLY)
 	mode := uint32(0o600)
-	_, err := fake.SetAttr(t.Context(), ino, api.SetAttr{Mode: &mode})
+	_, err := cluster.SetAttr(t.Context(), ino, api.SetAttr{Mode: &mode})
 	ok(t, err)
-	appendElsewhere(t, fake, ino, "new")
+	appendElsewhere(t, cluster, ino, "new")
 	var st unix.Statx_t
 	for _, how := range []int{unix.AT_STATX_FORCE_SYNC, unix.AT_STATX_DONT_SYNC} {
 		ok(t, unix.Statx(fd, "", unix.AT_EMPTY_PATH|how, unix.STATX_MODE, &st))
@@ -197,11 +196,11 @@ func TestGrowingFileGetsNewMode(t *testing.T) {
 
 // A reader may fetch the last page while a direct append is in flight.
 func TestLocalAppendExposesNoZeros(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
+	dir, cluster, s := mount(t, slowWriteback)
 	if !fs.MapsDirect(s) {
 		need.Skip(t, "readers cannot do without pages, or could not map the file: that came with Linux 6.6")
 	}
-	f, _ := openLog(t, dir, fake, []byte("x"), os.O_APPEND)
+	f, _ := openLog(t, dir, cluster, []byte("x"), os.O_APPEND)
 	var wg sync.WaitGroup
 	var size atomic.Int64
 	var over atomic.Bool
@@ -226,8 +225,8 @@ func TestLocalAppendExposesNoZeros(t *testing.T) {
 // A writer keeps an uncached last page locked until its reply, so the mount must not wait to drop
 // it.
 func TestWriteToCachedLastPageDoesNotDeadlock(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
-	f, _ := openLog(t, dir, fake, []byte("old"), os.O_RDWR)
+	dir, cluster, _ := mount(t, nil)
+	f, _ := openLog(t, dir, cluster, []byte("old"), os.O_RDWR)
 	want := "old"
 	for _, dropped := range []bool{true, false, true} {
 		_, err := f.ReadAt(make([]byte, 3), 0)
@@ -246,8 +245,8 @@ func TestWriteToCachedLastPageDoesNotDeadlock(t *testing.T) {
 
 // Each thread reads its own write while the others cause invalidations and readahead.
 func TestThreadsReadTheirWrites(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
-	f, _ := openLog(t, dir, fake, make([]byte, 1<<16), os.O_RDWR)
+	dir, cluster, _ := mount(t, nil)
+	f, _ := openLog(t, dir, cluster, make([]byte, 1<<16), os.O_RDWR)
 	for _, size := range []int{8192, 3000} {
 		var wg sync.WaitGroup
 		for thread := range 4 {
@@ -271,15 +270,15 @@ func TestThreadsReadTheirWrites(t *testing.T) {
 }
 
 func TestFollowerSeesFinalAppendOffsets(t *testing.T) {
-	dir, fake, _ := mount(t, slowWriteback)
-	f, ino := openLog(t, dir, fake, nil, os.O_APPEND)
+	dir, cluster, _ := mount(t, slowWriteback)
+	f, ino := openLog(t, dir, cluster, nil, os.O_APPEND)
 	fd, buf := openBare(t, dir+"/log", unix.O_RDONLY), make([]byte, 4)
 	line(t, f, "aaaa")
 	_, err := unix.Pread(fd, buf, 0)
 	ok(t, err)
-	appendElsewhere(t, fake, ino, "bb")
+	appendElsewhere(t, cluster, ino, "bb")
 	ok(t, f.Sync())
-	if got := content(t, fake, "log"); !strings.HasPrefix(got, string(buf)) {
+	if got := content(t, cluster, "log"); !strings.HasPrefix(got, string(buf)) {
 		t.Errorf("%q was read at the beginning of %q", buf, got)
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -23,16 +22,16 @@ const cachedSize = 256 << 10
 // cachedFile is an open file that the kernel has cached in full.
 type cachedFile struct {
 	*os.File
-	t    *testing.T
-	ino  object.InodeID
-	fake *fstest.Fake
-	s    *fs.Server
+	t       *testing.T
+	ino     object.InodeID
+	cluster testCluster
+	s       *fs.Server
 }
 
 func openCached(t *testing.T) *cachedFile {
-	dir, fake, s := mount(t, func(o *fs.Options) { slowWriteback(o); fs.AwaitResponsesForever(o) })
-	f, ino := openLog(t, dir, fake, bytes.Repeat([]byte("."), cachedSize), os.O_RDWR)
-	c := &cachedFile{f, t, ino, fake, s}
+	dir, cluster, s := mount(t, func(o *fs.Options) { slowWriteback(o); fs.AwaitResponsesForever(o) })
+	f, ino := openLog(t, dir, cluster, bytes.Repeat([]byte("."), cachedSize), os.O_RDWR)
+	c := &cachedFile{f, t, ino, cluster, s}
 	c.settle()
 	c.relock()
 	eventually(t, "the file is cached", func() bool { return c.fetches() == 0 })
@@ -41,16 +40,16 @@ func openCached(t *testing.T) *cachedFile {
 
 // settle waits until the kernel has been told of all changes.
 func (c *cachedFile) settle() {
-	eventually(c.t, "all events are delivered", func() bool { return c.fake.Heard() && fs.InvalidationsSent(c.s) })
+	eventually(c.t, "all events are delivered", func() bool { return c.cluster.Heard() && fs.InvalidationsSent(c.s) })
 }
 
 // fetches reads the whole file and returns the number of requests for content.
 func (c *cachedFile) fetches() int {
-	c.fake.Calls()
+	c.cluster.Calls()
 	if _, err := c.ReadAt(make([]byte, cachedSize), 0); err != io.EOF {
 		ok(c.t, err)
 	}
-	return c.fake.Calls()["read"]
+	return c.cluster.Calls()["read"]
 }
 
 func (c *cachedFile) relock() {
@@ -66,7 +65,7 @@ func (c *cachedFile) byteAt(off int64) string {
 }
 
 func (c *cachedFile) writeElsewhere(off int64, text string) {
-	_, _, err := c.fake.Write(c.t.Context(), c.ino, off, strings.NewReader(text), api.WriteOptions{})
+	_, _, err := c.cluster.Write(c.t.Context(), c.ino, off, strings.NewReader(text), api.WriteOptions{})
 	ok(c.t, err)
 }
 
@@ -83,7 +82,7 @@ func TestLocalWritesKeepPageCache(t *testing.T) {
 			c.fetches()
 		},
 		"an event before its response": func(c *cachedFile) {
-			c.fake.SetAfter(func(context.Context, string) error { within(time.Minute, c.fake.Heard); return nil })
+			c.cluster.SetAfter(func(context.Context, string) error { within(time.Minute, c.cluster.Heard); return nil })
 			writeAt(c.t, c.File, 0, "a")
 			writeAt(c.t, c.File, 9000, "b")
 		},
@@ -114,13 +113,13 @@ func TestLocalWritesKeepPageCache(t *testing.T) {
 func TestRemoteWriteBeforeLocalFlushDropsPages(t *testing.T) {
 	for name, reveal := range map[string]func(*cachedFile){
 		"a lock":     (*cachedFile).relock,
-		"its event":  func(c *cachedFile) { c.fake.HoldEvents(false); c.settle() },
-		"lost event": func(c *cachedFile) { c.fake.BreakEvents() },
+		"its event":  func(c *cachedFile) { c.cluster.HoldEvents(false); c.settle() },
+		"lost event": func(c *cachedFile) { c.cluster.BreakEvents() },
 	} {
 		for _, offsets := range [][]int64{{0}, {0, 9000}} {
 			t.Run(name, func(t *testing.T) {
 				c := openCached(t)
-				c.fake.HoldEvents(true)
+				c.cluster.HoldEvents(true)
 				c.writeElsewhere(100_000, "X")
 				for _, off := range offsets {
 					writeAt(t, c.File, off, "a")
@@ -138,10 +137,11 @@ func TestRemoteWriteBeforeLocalFlushDropsPages(t *testing.T) {
 
 func TestRemoteWriteDuringLocalFlushDropsPages(t *testing.T) {
 	c := openCached(t)
-	c.fake.SetBefore(func(ctx context.Context, op string) error {
-		if op == "publish" {
-			_, _, err := c.fake.Write(context.Background(), c.ino, 100_000, strings.NewReader("X"), api.WriteOptions{})
-			within(time.Minute, c.fake.Heard)
+	c.cluster.SetBefore(func(ctx context.Context, op string) error {
+		if op == "publish" || onNode() && op == "write" { // a node takes both ranges without a draft
+			c.cluster.SetBefore(nil)
+			_, _, err := c.cluster.Write(context.Background(), c.ino, 100_000, strings.NewReader("X"), api.WriteOptions{})
+			within(time.Minute, c.cluster.Heard)
 			return err
 		}
 		return nil
@@ -159,7 +159,7 @@ func TestNewMtimeImpliesNewData(t *testing.T) {
 	c := openCached(t)
 	before, err := c.Stat()
 	ok(t, err)
-	c.fake.HoldEvents(true)
+	c.cluster.HoldEvents(true)
 	c.writeElsewhere(0, "X")
 	eventually(t, "the mtime changes", func() bool {
 		now, err := c.Stat()
@@ -172,12 +172,12 @@ func TestNewMtimeImpliesNewData(t *testing.T) {
 
 func TestPagesAreCheckedWithoutEvents(t *testing.T) {
 	c := openCached(t)
-	c.fake.SetBefore(failing("events", object.KindUnavailable))
-	c.fake.BreakEvents()
+	c.cluster.SetBefore(failing("events", object.KindUnavailable))
+	c.cluster.BreakEvents()
 	c.writeElsewhere(0, "X")
 	eventually(t, "the remote write shows", func() bool { return c.byteAt(0) == "X" })
-	c.fake.SetBefore(func(context.Context, string) error { return &object.Error{Kind: object.KindUnavailable} })
-	defer c.fake.SetBefore(nil)
+	c.cluster.SetBefore(func(context.Context, string) error { return &object.Error{Kind: object.KindUnavailable} })
+	defer c.cluster.SetBefore(nil)
 	eventually(t, "a read fails while the cluster is unreachable", func() bool {
 		_, err := c.ReadAt(make([]byte, 1), 0)
 		return err != nil
@@ -186,8 +186,8 @@ func TestPagesAreCheckedWithoutEvents(t *testing.T) {
 
 // The content that came with the open must not refill the page cache after a remote write.
 func TestDroppedPagesAreNotRefilledFromOldContent(t *testing.T) {
-	dir, fake, s := mount(t, nil)
-	c := &cachedFile{t: t, ino: fake.PutRaw(root(t, fake), "f", []byte("old")), fake: fake, s: s}
+	dir, cluster, s := mount(t, nil)
+	c := &cachedFile{t: t, ino: cluster.PutRaw(root(t, cluster), "f", []byte("old")), cluster: cluster, s: s}
 	c.settle()
 	var err error
 	c.File, err = os.Open(dir + "/f")

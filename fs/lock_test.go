@@ -19,8 +19,8 @@ import (
 )
 
 func TestLocksConformAcrossMounts(t *testing.T) {
-	a, fake, _ := mount(t, nil)
-	b, _ := mountOn(t, fake.Another(), nil)
+	a, cluster, _ := mount(t, nil)
+	b, _ := mountOn(t, cluster.Another(), nil)
 	fstest.Locks(t, a, b)
 }
 
@@ -50,10 +50,10 @@ func inode(t *testing.T, f *os.File) object.InodeID {
 
 // Taking a lock reveals remote writes to an open, cached file, even without events.
 func TestLockRevalidates(t *testing.T) {
-	a, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
-	fake.SetBefore(failing("events", object.KindUnavailable))
-	fake.BreakEvents()
-	b, _ := mountOn(t, fake.Another(), func(o *fs.Options) { o.CacheTTL = time.Hour })
+	a, cluster, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	cluster.SetBefore(failing("events", object.KindUnavailable))
+	cluster.BreakEvents()
+	b, _ := mountOn(t, cluster.Another(), func(o *fs.Options) { o.CacheTTL = time.Hour })
 	fa := openFile(t, filepath.Join(a, "f"))
 	_, err := fa.WriteString("before")
 	ok(t, err)
@@ -89,7 +89,7 @@ func readsEIO(t *testing.T, f *os.File) {
 // When a session ends, its lock holders get EIO and unsent changes are dropped. Other files keep
 // working.
 func TestEndedSessionFailsLockHolders(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.WritebackDelay = time.Hour })
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.WritebackDelay = time.Hour })
 	locked, data, free := openFile(t, filepath.Join(dir, "lock")), openFile(t, filepath.Join(dir, "data")), openFile(t, filepath.Join(dir, "free"))
 	_, err := free.WriteString("free")
 	ok(t, err)
@@ -100,7 +100,7 @@ func TestEndedSessionFailsLockHolders(t *testing.T) {
 	ok(t, flockNow(locked, unix.LOCK_EX))
 	_, err = data.WriteString("guarded by the lock")
 	ok(t, err)
-	fake.EndSession(fake.Session())
+	cluster.EndSession(cluster.Session())
 	// The mount learns of it, and has this lock under its next session.
 	ok(t, flockNow(free, unix.LOCK_EX))
 	readsEIO(t, locked)
@@ -117,13 +117,13 @@ func TestEndedSessionFailsLockHolders(t *testing.T) {
 		}
 	}
 	ok(t, data.Sync()) // it was told once
-	if got := fake.Content(inode(t, data)); len(got) != 0 {
+	if got := cluster.Content(inode(t, data)); len(got) != 0 {
 		t.Errorf("the cluster has %q, which another one's lock guards by now", got)
 	}
 	_, err = free.WriteString(" to go on")
 	ok(t, err)
 	ok(t, free.Sync())
-	if got := string(fake.Content(inode(t, free))); got != "free to go on" {
+	if got := string(cluster.Content(inode(t, free))); got != "free to go on" {
 		t.Errorf("%q", got)
 	}
 	again := openFile(t, filepath.Join(dir, "lock"))
@@ -131,11 +131,11 @@ func TestEndedSessionFailsLockHolders(t *testing.T) {
 }
 
 // outlastLease refuses renewals from now on, and returns once the mount's lease is too old.
-func outlastLease(t *testing.T, fake *fstest.Fake) {
+func outlastLease(t *testing.T, cluster testCluster) {
 	t.Helper()
 	const attemptsPerLease = 30 // at most
 	var refused atomic.Int64
-	fake.SetBefore(func(_ context.Context, op string) error {
+	cluster.SetBefore(func(_ context.Context, op string) error {
 		if op != "renew lease" {
 			return nil
 		}
@@ -148,20 +148,21 @@ func outlastLease(t *testing.T, fake *fstest.Fake) {
 // A mount that cannot renew its session drops the pages of its locked files. What a read then returns
 // depends on the next renewal.
 func TestUnsureMountAwaitsItsRenewal(t *testing.T) {
+	onlyOnFake(t, "it needs a cluster that keeps a session beyond its lease")
 	for name, ends := range map[string]bool{"the session lives": false, "the session has ended": true} {
 		t.Run(name, func(t *testing.T) {
-			dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout = time.Hour; slowWriteback(o) })
-			ino := fake.PutRaw(root(t, fake), "f", []byte("x"))
+			dir, cluster, _ := mount(t, func(o *fs.Options) { o.OpTimeout = time.Hour; slowWriteback(o) })
+			ino := cluster.PutRaw(root(t, cluster), "f", []byte("x"))
 			f := openFile(t, filepath.Join(dir, "f"))
-			fake.SetLockLease(time.Second)
+			cluster.(*fstest.Fake).SetLockLease(time.Second)
 			ok(t, flockNow(f, unix.LOCK_EX))
-			session := fake.Locks(ino)[0].Session
+			session := cluster.(*fstest.Fake).Locks(ino)[0].Session
 			_, err := f.ReadAt(make([]byte, 1), 0)
 			ok(t, err)
 			page, err := unix.Mmap(int(f.Fd()), 0, 1, unix.PROT_READ, unix.MAP_SHARED) // never touched
 			ok(t, err)
 			defer unix.Munmap(page)
-			outlastLease(t, fake) // the page alone proves nothing: the kernel may evict it at any time
+			outlastLease(t, cluster) // the page alone proves nothing: the kernel may evict it at any time
 			eventually(t, "the page is dropped", func() bool {
 				var resident byte
 				_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&page[0])), 1, uintptr(unsafe.Pointer(&resident)))
@@ -172,11 +173,11 @@ func TestUnsureMountAwaitsItsRenewal(t *testing.T) {
 			var want error
 			if ends {
 				want = syscall.EIO
-				fake.EndSession(session)
+				cluster.EndSession(session)
 			}
-			fake.SetBefore(nil)
-			if err := <-read; !errors.Is(err, want) || (fake.Session() != session) != ends {
-				t.Errorf("read: %v, want %v; the session was %s and is %s", err, want, session, fake.Session())
+			cluster.SetBefore(nil)
+			if err := <-read; !errors.Is(err, want) || (cluster.Session() != session) != ends {
+				t.Errorf("read: %v, want %v; the session was %s and is %s", err, want, session, cluster.Session())
 			}
 			if ends {
 				ok(t, flockNow(openFile(t, filepath.Join(dir, "f")), unix.LOCK_EX))
@@ -187,16 +188,16 @@ func TestUnsureMountAwaitsItsRenewal(t *testing.T) {
 
 // The kernel's dirty pages are unsent changes too.
 func TestEndedSessionDropsDirtyMappings(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
-	fake.PutRaw(root(t, fake), "data", []byte("old"))
-	locked := openFile(t, filepath.Join(dir, "lock"))
+	dir, cluster, s := mount(t, slowWriteback)
+	cluster.PutRaw(root(t, cluster), "data", []byte("old"))
+	locked, free := openFile(t, filepath.Join(dir, "lock")), openFile(t, filepath.Join(dir, "free"))
 	ok(t, flockNow(locked, unix.LOCK_EX))
 	exit := withMappings(t, filepath.Join(dir, "data"), `ctypes.memmove(a, b"new", 3)`)
-	fake.EndSession(fake.Session())
-	ok(t, flockNow(openFile(t, filepath.Join(dir, "free")), unix.LOCK_EX))
+	cluster.EndSession(cluster.Session())
+	ok(t, flockNow(free, unix.LOCK_EX))
 	exit()
 	_ = s.Sync(t.Context()) // reports the loss
-	if got := content(t, fake, "data"); got != "old" {
+	if got := content(t, cluster, "data"); got != "old" {
 		t.Errorf("the file has %q, which was written under the lost lock", got)
 	}
 	eventually(t, "every loss is reported", func() bool { return fs.OpenFiles(s) == 2 && s.Sync(t.Context()) == nil })
@@ -204,33 +205,34 @@ func TestEndedSessionDropsDirtyMappings(t *testing.T) {
 
 // A lock that was granted although both the request and its cancellation failed is released.
 func TestIndeterminateLockIsReleased(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
+	dir, cluster, _ := mount(t, nil)
 	f, g := openFile(t, filepath.Join(dir, "f")), openFile(t, filepath.Join(dir, "f"))
 	lost := failing("lock", object.KindUnavailable)
-	fake.SetAfter(lost)
+	cluster.SetAfter(lost)
 	ok(t, flockNow(f, unix.LOCK_EX)) // asked at once, the cluster says that it was granted
 	ok(t, flockNow(f, unix.LOCK_UN))
-	fake.SetBefore(failing("cancel lock", object.KindUnavailable))
+	cluster.SetBefore(failing("cancel lock", object.KindUnavailable))
 	if err := flockNow(f, unix.LOCK_EX); !errors.Is(err, syscall.EIO) {
 		t.Errorf("%v, want EIO", err)
 	}
-	if len(fake.Locks(inode(t, f))) != 1 {
+	whole := object.Lock{Class: object.LockFlock, Exclusive: true, Last: object.LastByte}
+	if held, err := cluster.Another().TestLock(t.Context(), inode(t, f), whole); err != nil || held == nil {
 		t.Fatal("the cluster has no lock, and this test shows nothing")
 	}
-	fake.SetAfter(nil)
-	fake.SetBefore(nil)
+	cluster.SetAfter(nil)
+	cluster.SetBefore(nil)
 	ok(t, flockNow(g, unix.LOCK_EX))
 }
 
 // A clean unmount closes the session. A mount that takes no lock opens none.
 func TestSessionIsOpenedOnlyForLocks(t *testing.T) {
 	fstest.RequireFUSE(t)
-	fake := fstest.NewFake("b")
+	cluster := newCluster(t)
 	for _, lock := range []bool{false, true} {
-		fake.Calls()
+		cluster.Calls()
 		func() {
 			dir := t.TempDir()
-			s, err := fs.Mount(t.Context(), fs.Options{Backend: fake, Bucket: "b", Dir: dir})
+			s, err := fs.Mount(t.Context(), fs.Options{Backend: cluster, Bucket: "box", Dir: dir})
 			ok(t, err)
 			defer func() { ok(t, s.Unmount()) }()
 			f, err := os.Create(filepath.Join(dir, "f"))
@@ -241,14 +243,14 @@ func TestSessionIsOpenedOnlyForLocks(t *testing.T) {
 			}
 		}()
 		want := map[bool]int{true: 1}[lock]
-		if calls := fake.Calls(); calls["open lease"] != want || calls["close lease"] != want {
+		if calls := cluster.Calls(); calls["open lease"] != want || calls["close lease"] != want {
 			t.Errorf("with a lock: %v; %v", lock, calls)
 		}
 	}
 }
 
 func TestLocalLocksSendNoRequests(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.LocalLocks = true })
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.LocalLocks = true })
 	f, g := openFile(t, filepath.Join(dir, "f")), openFile(t, filepath.Join(dir, "f"))
 	ok(t, flockNow(f, unix.LOCK_EX))
 	if err := flockNow(g, unix.LOCK_EX); !errors.Is(err, syscall.EAGAIN) {
@@ -256,7 +258,7 @@ func TestLocalLocksSendNoRequests(t *testing.T) {
 	}
 	ok(t, flockNow(f, unix.LOCK_UN))
 	ok(t, flockNow(g, unix.LOCK_EX))
-	if calls := fake.Calls(); calls["lock"] != 0 {
+	if calls := cluster.Calls(); calls["lock"] != 0 {
 		t.Errorf("requests: %v", calls)
 	}
 }

@@ -17,7 +17,7 @@ import (
 
 // Random operations on one open file agree with a byte slice, with the disk cache enabled.
 func TestFileMatchesByteSlice(t *testing.T) {
-	dir, fake, s := mount(t, func(o *fs.Options) { o.WritebackDelay, o.CacheDir = 20*time.Millisecond, t.TempDir() })
+	dir, cluster, s := mount(t, func(o *fs.Options) { o.WritebackDelay, o.CacheDir = 20*time.Millisecond, t.TempDir() })
 	file := atomic.Int64{}
 	rapid.Check(t, func(t *rapid.T) {
 		p := filepath.Join(dir, fmt.Sprint("m", file.Add(1)))
@@ -46,7 +46,7 @@ func TestFileMatchesByteSlice(t *testing.T) {
 			},
 			"spill": func(*rapid.T) { fs.Spill(s) },
 			"failed flush": func(t *rapid.T) {
-				set := rapid.SampledFrom([]func(func(context.Context, string) error){fake.SetBefore, fake.SetAfter}).Draw(t, "when")
+				set := rapid.SampledFrom([]func(func(context.Context, string) error){cluster.SetBefore, cluster.SetAfter}).Draw(t, "when")
 				set(loseResponses(rapid.SampledFrom([]string{"draft", "punch", "write", "publish"}).Draw(t, "op"), rapid.Int64Range(1, 2).Draw(t, "nth")))
 				_ = f.Sync()
 				set(nil)

@@ -30,9 +30,9 @@ func anyHas(pattern, text string) bool {
 
 // serveWedging is a mount whose file is changed by others while a read of it gets no answer.
 func serveWedging(t *testing.T, dir string) {
-	fake := fstest.NewFake("b")
+	fake := fstest.NewFake("box")
 	ino := fake.PutRaw(root(t, fake), "f", make([]byte, 1<<20))
-	s, err := fs.Mount(t.Context(), fs.Options{Backend: fake, Bucket: "b", Dir: dir, OpTimeout: fs.Forever})
+	s, err := fs.Mount(t.Context(), fs.Options{Backend: fake, Bucket: "box", Dir: dir, OpTimeout: fs.Forever})
 	ok(t, err)
 	awaitEventStream(t, fake)
 	fake.SetBefore(func(ctx context.Context, op string) error {
@@ -49,6 +49,7 @@ func serveWedging(t *testing.T, dir string) {
 // A mount that is killed while the kernel has it wait for a page, which waits for the mount, cannot
 // end by itself.
 func TestWedgedMountIsReplaced(t *testing.T) {
+	onlyOnFake(t, "it kills the process that would run the node")
 	const child = "BUCKETDB_TEST_WEDGE"
 	if dir := os.Getenv(child); dir != "" {
 		serveWedging(t, dir)
@@ -78,7 +79,7 @@ func TestWedgedMountIsReplaced(t *testing.T) {
 		}
 		return seen > 10
 	})
-	next := fs.Options{Backend: fstest.NewFake("b"), Bucket: "b", Dir: dir}
+	next := fs.Options{Backend: fstest.NewFake("box"), Bucket: "box", Dir: dir}
 	if _, err := fs.Mount(t.Context(), next); err == nil {
 		t.Fatal("a mount that lives was replaced")
 	}

@@ -23,23 +23,24 @@ func TestMain(m *testing.M) {
 	}}))
 }
 
-// mount mounts a fake cluster's bucket "b".
-func mount(t *testing.T, set func(*fs.Options)) (string, *fstest.Fake, *fs.Server) {
+// mount mounts a new cluster's bucket "box".
+func mount(t *testing.T, set func(*fs.Options)) (string, testCluster, *fs.Server) {
 	t.Helper()
-	fake := fstest.NewFake("b")
-	dir, s := mountOn(t, fake, set)
+	cluster := newCluster(t)
+	dir, s := mountOn(t, cluster, set)
 	eventually(t, "events come, without which nothing is believed for long", func() bool { return fs.UsesFullTTL(s) })
-	return dir, fake, s
+	return dir, cluster, s
 }
 
 func mountOn(t *testing.T, b fs.Backend, set func(*fs.Options)) (string, *fs.Server) {
 	t.Helper()
 	fstest.RequireFUSE(t)
 	dir := t.TempDir()
-	o := fs.Options{Backend: b, Bucket: "b", Dir: dir, Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	o := fs.Options{Backend: b, Bucket: "box", Dir: dir, Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))}
 	if set != nil {
 		set(&o)
 	}
+	o.Backend = forMount(o.Backend)
 	s, err := fs.Mount(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)

@@ -17,7 +17,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/inotify"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -27,49 +26,49 @@ import (
 // notified is a mount with Notify, and another client that changes its bucket.
 type notified struct {
 	*testing.T
-	dir    string
-	fake   *fstest.Fake
-	server *fs.Server
-	root   object.InodeID
-	marks  int
+	dir     string
+	cluster testCluster
+	server  *fs.Server
+	root    object.InodeID
+	marks   int
 }
 
 func mountNotified(t *testing.T, set func(*fs.Options)) *notified {
-	dir, fake, s := mount(t, func(o *fs.Options) {
+	dir, cluster, s := mount(t, func(o *fs.Options) {
 		if o.Notify = true; set != nil {
 			set(o)
 		}
 	})
-	return &notified{T: t, dir: dir, fake: fake, server: s, root: root(t, fake)}
+	return &notified{T: t, dir: dir, cluster: cluster, server: s, root: root(t, cluster)}
 }
 
 func (m *notified) make(dir object.InodeID, name string, kind object.FileType) object.InodeID {
 	m.Helper()
-	n, _, err := m.fake.Make(m.Context(), dir, name, api.NewNode{Type: api.Type(kind), Mode: 0o755, Exclusive: true})
+	n, _, err := m.cluster.Make(m.Context(), dir, name, api.NewNode{Type: api.Type(kind), Mode: 0o755, Exclusive: true})
 	ok(m, err)
 	return n.ID
 }
 
 func (m *notified) write(ino object.InodeID, text string) {
 	m.Helper()
-	_, _, err := m.fake.Write(m.Context(), ino, 0, strings.NewReader(text), api.WriteOptions{Size: int64(len(text))})
+	_, _, err := m.cluster.Write(m.Context(), ino, 0, strings.NewReader(text), api.WriteOptions{Size: int64(len(text))})
 	ok(m, err)
 }
 
 func (m *notified) chmod(ino object.InodeID) {
 	m.Helper()
-	_, err := m.fake.SetAttr(m.Context(), ino, api.SetAttr{Mode: new(uint32(0o700))})
+	_, err := m.cluster.SetAttr(m.Context(), ino, api.SetAttr{Mode: new(uint32(0o700))})
 	ok(m, err)
 }
 
 func (m *notified) rename(dir object.InodeID, name string, newDir object.InodeID, newName string) {
 	m.Helper()
-	ok(m, m.fake.Rename(m.Context(), dir, name, newDir, newName, api.RenameFlags{}))
+	ok(m, m.cluster.Rename(m.Context(), dir, name, newDir, newName, api.RenameFlags{}))
 }
 
 func (m *notified) remove(dir object.InodeID, name string) {
 	m.Helper()
-	_, err := m.fake.Remove(m.Context(), dir, name)
+	_, err := m.cluster.Remove(m.Context(), dir, name)
 	ok(m, err)
 }
 
@@ -91,8 +90,8 @@ func (m *notified) expect(w *inotify.Watcher, want ...string) {
 
 // late makes changes whose events arrive only afterwards.
 func (m *notified) late(changes func()) {
-	m.fake.HoldEvents(true)
-	defer m.fake.HoldEvents(false)
+	m.cluster.HoldEvents(true)
+	defer m.cluster.HoldEvents(false)
 	changes()
 }
 
@@ -121,7 +120,7 @@ func TestNotifyReportsEachKindOfChange(t *testing.T) {
 			}
 			m := mountNotified(t, set)
 			w := inotify.Watch(t, m.dir)
-			m.fake.Calls()
+			m.cluster.Calls()
 			f := m.make(m.root, "f", object.TypeRegular)
 			m.expect(w, "CREATE f")
 			m.write(f, "text")
@@ -130,13 +129,17 @@ func TestNotifyReportsEachKindOfChange(t *testing.T) {
 			m.expect(w, "ATTRIB f")
 			m.rename(m.root, "f", m.root, "g")
 			m.expect(w, "MOVED_FROM f", "MOVED_TO g")
-			m.fake.PutRaw(m.root, "g", []byte("replaced"))
+			m.cluster.PutRaw(m.root, "g", []byte("replaced"))
 			m.expect(w, "CREATE g", "MODIFY g", "CLOSE_WRITE g")
 			d := m.make(m.root, "d", object.TypeDirectory)
 			m.expect(w, "CREATE d/")
 			w.Add(m.dir+"/d", "d/")
 			m.rename(m.root, "g", d, "h")
-			m.expect(w, "MOVED_FROM g", "MOVED_TO d/h")
+			moved := []string{"MOVED_FROM g", "MOVED_TO d/h"}
+			if d.Partition() != m.root.Partition() { // the file's ctime changes in an entry of its own
+				moved = append(moved, "ATTRIB d/h")
+			}
+			m.expect(w, moved...)
 			if text, err := os.ReadFile(m.dir + "/d/h"); string(text) != "replaced" {
 				t.Fatalf("content: %q, %v", text, err)
 			}
@@ -144,11 +147,11 @@ func TestNotifyReportsEachKindOfChange(t *testing.T) {
 			m.expect(w, "DELETE d/h")
 			m.make(m.root, "e", object.TypeDirectory)
 			m.expect(w, "CREATE e/")
-			ok(t, m.fake.Rmdir(t.Context(), m.root, "e"))
+			ok(t, m.cluster.Rmdir(t.Context(), m.root, "e"))
 			m.expect(w, "DELETE e/")
 
 			// Only the other client has changed anything.
-			calls := m.fake.Calls()
+			calls := m.cluster.Calls()
 			for _, read := range []string{"lookup", "getattr", "readdir", "open", "content", "read", "hold", "release", "accessed", "events"} {
 				delete(calls, read)
 			}
@@ -166,8 +169,8 @@ func TestNotifyReportsOwnChangesOnce(t *testing.T) {
 	m := mountNotified(t, nil)
 	w := inotify.Watch(t, m.dir)
 	// Each event overtakes the response to its request.
-	m.fake.SetAfter(func(context.Context, string) error {
-		within(time.Second, m.fake.Heard)
+	m.cluster.SetAfter(func(context.Context, string) error {
+		within(time.Second, m.cluster.Heard)
 		return nil
 	})
 	f := m.dir + "/f"
@@ -193,11 +196,11 @@ func TestNotifyReportsOwnChangesOnce(t *testing.T) {
 }
 
 func TestNotifyFindsFilesThatWereNeverLookedUp(t *testing.T) {
-	fake := fstest.NewFake("b")
-	m := &notified{T: t, fake: fake, root: root(t, fake)}
+	cluster := newCluster(t)
+	m := &notified{T: t, cluster: cluster, root: root(t, cluster)}
 	inbox := m.make(m.make(m.root, "a", object.TypeDirectory), "inbox", object.TypeDirectory)
 	f := m.make(inbox, "f", object.TypeRegular)
-	m.dir, m.server = mountOn(t, fake, func(o *fs.Options) { o.Notify = true })
+	m.dir, m.server = mountOn(t, cluster, func(o *fs.Options) { o.Notify = true })
 	w := inotify.Watch(t, m.dir)
 	w.Add(m.dir+"/a/inbox", "inbox/")
 	if fs.Prunes(m.server) { // a watch keeps neither the directory's name nor its parent
@@ -262,17 +265,17 @@ func TestNotifyKeepsMountsAndTheirFiles(t *testing.T) {
 func TestNotifyNeverCallsAnotherMount(t *testing.T) {
 	need.Root(t)
 	m := mountNotified(t, nil)
-	other, _ := mountOn(t, m.fake, nil)
+	other, _ := mountOn(t, m.cluster, nil)
 	ok(t, unix.Mount(other, m.dir, "", unix.MS_BIND, ""))
 	defer func() { ok(t, unix.Unmount(m.dir, 0)) }()
 	m.late(func() {
 		m.make(m.root, "f", object.TypeRegular)
 		m.remove(m.root, "f")
 		m.make(m.root, "f", object.TypeRegular)
-		m.fake.Calls()
+		m.cluster.Calls()
 	})
 	eventually(t, "the three changes fail", func() bool { return m.missed("error") == 3 })
-	if calls := m.fake.Calls(); calls["unlink"]+calls["create"] > 0 {
+	if calls := m.cluster.Calls(); calls["unlink"]+calls["create"] > 0 {
 		t.Errorf("requests: %v", calls)
 	}
 }
@@ -281,7 +284,7 @@ func TestNotifyReportsANameThatWasLookedUpFirst(t *testing.T) {
 	m := mountNotified(t, nil)
 	w := inotify.Watch(t, m.dir)
 	m.late(func() {
-		m.fake.PutRaw(m.root, "open", []byte("text"))
+		m.cluster.PutRaw(m.root, "open", []byte("text"))
 		f, err := os.Open(m.dir + "/open")
 		ok(t, err)
 		t.Cleanup(func() { f.Close() })
@@ -319,9 +322,10 @@ func TestNotifyKeepsLocalLocks(t *testing.T) {
 }
 
 func TestNotifyReportsLostEvents(t *testing.T) {
+	costlyOnNode(t)
 	m := mountNotified(t, nil)
 	w := inotify.Watch(t, m.dir)
-	m.fake.BreakEvents()
+	m.cluster.BreakEvents()
 	if w.Until("ATTRIB /"); m.missed("gap") != 1 {
 		t.Errorf("%v gaps are counted", m.missed("gap"))
 	}
@@ -331,22 +335,23 @@ func TestNotifyReportsLostEvents(t *testing.T) {
 			t.Fatal("the queue has no limit")
 		}
 		for j := range 1000 {
-			m.fake.PutRaw(m.root, fmt.Sprint(i, "-", j), nil)
+			m.cluster.PutRaw(m.root, fmt.Sprint(i, "-", j), nil)
 		}
-		eventually(t, "the events arrive", m.fake.Heard)
+		eventually(t, "the events arrive", m.cluster.Heard)
 	}
 	resume()
 	w.Until("ATTRIB /")
 }
 
 func TestNotifyReportsWritesThatItCannotName(t *testing.T) {
-	fake := fstest.NewFake("b")
-	m := &notified{T: t, fake: fake, root: root(t, fake)}
+	costlyOnNode(t)
+	cluster := newCluster(t)
+	m := &notified{T: t, cluster: cluster, root: root(t, cluster)}
 	var last object.InodeID
 	for i := range 2100 { // the index takes 2,048
-		last = fake.PutRaw(m.root, fmt.Sprintf("%04d", i), nil)
+		last = cluster.PutRaw(m.root, fmt.Sprintf("%04d", i), nil)
 	}
-	m.dir, m.server = mountOn(t, fake, func(o *fs.Options) { o.Notify, o.MemoryBytes = true, 16<<20 })
+	m.dir, m.server = mountOn(t, cluster, func(o *fs.Options) { o.Notify, o.MemoryBytes = true, 16<<20 })
 	w := inotify.Watch(t, m.dir)
 	m.write(last, "text")
 	if w.Until("ATTRIB /"); m.missed("unnamed") == 0 {
@@ -355,18 +360,18 @@ func TestNotifyReportsWritesThatItCannotName(t *testing.T) {
 }
 
 func TestNotifyReportsRemovalsInARemovedTree(t *testing.T) {
-	fake := fstest.NewFake("b")
-	m := &notified{T: t, fake: fake, root: root(t, fake)}
+	cluster := newCluster(t)
+	m := &notified{T: t, cluster: cluster, root: root(t, cluster)}
 	a := m.make(m.root, "a", object.TypeDirectory)
 	b := m.make(a, "b", object.TypeDirectory)
 	m.make(b, "f", object.TypeRegular)
-	m.dir, m.server = mountOn(t, fake, func(o *fs.Options) { o.Notify = true })
+	m.dir, m.server = mountOn(t, cluster, func(o *fs.Options) { o.Notify = true })
 	w := inotify.Watch(t, m.dir)
 	w.Add(m.dir+"/a", "a/")
 	w.Add(m.dir+"/a/b", "b/")
 	m.late(func() {
 		m.remove(b, "f")
-		ok(t, errors.Join(fake.Rmdir(t.Context(), a, "b"), fake.Rmdir(t.Context(), m.root, "a")))
+		ok(t, errors.Join(cluster.Rmdir(t.Context(), a, "b"), cluster.Rmdir(t.Context(), m.root, "a")))
 	})
 	if w.Until("ATTRIB /"); m.missed("removed") == 0 {
 		t.Error("the missed removals are not counted")
@@ -376,7 +381,7 @@ func TestNotifyReportsRemovalsInARemovedTree(t *testing.T) {
 func TestUnmountEndsAReplayThatWaitsForTheCluster(t *testing.T) {
 	m := mountNotified(t, func(o *fs.Options) { o.OpTimeout = fs.Forever })
 	var waiting atomic.Bool
-	m.fake.SetBefore(func(ctx context.Context, op string) error {
+	m.cluster.SetBefore(func(ctx context.Context, op string) error {
 		if op == "lookup" {
 			waiting.Store(true)
 			<-ctx.Done()
@@ -389,7 +394,7 @@ func TestUnmountEndsAReplayThatWaitsForTheCluster(t *testing.T) {
 }
 
 func TestNotifyRefusesAReadOnlyMount(t *testing.T) {
-	_, err := fs.Mount(t.Context(), fs.Options{Backend: fstest.NewFake("b"), Bucket: "b", Dir: t.TempDir(), Notify: true, ReadOnly: true})
+	_, err := fs.Mount(t.Context(), fs.Options{Backend: newCluster(t), Bucket: "box", Dir: t.TempDir(), Notify: true, ReadOnly: true})
 	if !object.IsKind(err, object.KindInvalid) {
 		t.Fatal(err)
 	}
@@ -431,15 +436,15 @@ func TestNotifyUnderConflictingChanges(t *testing.T) {
 		for range 8 {
 			switch rand.IntN(3) {
 			case 0:
-				m.fake.PutRaw(m.root, pick(), []byte(pick()))
+				m.cluster.PutRaw(m.root, pick(), []byte(pick()))
 			case 1:
-				_, _ = m.fake.Remove(ctx, m.root, pick()) // it may be missing
+				_, _ = m.cluster.Remove(ctx, m.root, pick()) // it may be missing
 			case 2:
-				_ = m.fake.Rename(ctx, m.root, pick(), m.root, pick(), api.RenameFlags{})
+				_ = m.cluster.Rename(ctx, m.root, pick(), m.root, pick(), api.RenameFlags{})
 			}
 		}
 		// A name that only the other client changes exists for certain.
-		m.fake.PutRaw(m.root, "stable", nil)
+		m.cluster.PutRaw(m.root, "stable", nil)
 		var st unix.Stat_t
 		if err := unix.Lstat(m.dir+"/stable", &st); errors.Is(err, unix.ENOENT) {
 			t.Error("an existing name is missing")
@@ -452,7 +457,7 @@ func TestNotifyUnderConflictingChanges(t *testing.T) {
 	for _, name := range names {
 		eventually(t, "the kernel agrees on "+name, func() bool {
 			var st unix.Stat_t
-			n, _ := m.fake.Lookup(ctx, m.root, name)
+			n, _ := m.cluster.Lookup(ctx, m.root, name)
 			if err := unix.Lstat(m.dir+"/"+name, &st); n == nil || err != nil {
 				return n == nil && err == unix.ENOENT
 			}

@@ -21,7 +21,7 @@ func statOf(t *testing.T, path string) (st unix.Stat_t) {
 
 func TestGenericMountOptions(t *testing.T) {
 	need.Root(t)
-	dir, fake, _ := mount(t, func(o *fs.Options) {
+	dir, cluster, _ := mount(t, func(o *fs.Options) {
 		slowWriteback(o)
 		o.Sync, o.StrictAtime, o.NoSymfollow, o.Owner, o.Group = true, true, true, new(uint32(1234)), new(uint32(0))
 	})
@@ -30,7 +30,7 @@ func TestGenericMountOptions(t *testing.T) {
 		ok(t, err)
 		_, err = f.WriteString("data")
 		ok(t, err)
-		if got := content(t, fake, name); got != "data" {
+		if got := content(t, cluster, name); got != "data" {
 			t.Errorf("sync: after a write to %s the cluster has %q", name, got)
 		}
 		ok(t, f.Close())

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -39,11 +38,11 @@ func TestOrderingOperationsFlushFirst(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.CacheTTL = time.Hour })
-			f, ino := openLog(t, dir, fake, []byte("old"), c.flags)
+			dir, cluster, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.CacheTTL = time.Hour })
+			f, ino := openLog(t, dir, cluster, []byte("old"), c.flags)
 			line(t, f, "new")
 			ok(t, c.then(dir+"/log"))
-			if got := string(fake.Content(ino)); got[len(got)-3:] != "new" {
+			if got := string(cluster.Content(ino)); got[len(got)-3:] != "new" {
 				t.Errorf("the cluster has %q", got)
 			}
 		})
@@ -52,30 +51,30 @@ func TestOrderingOperationsFlushFirst(t *testing.T) {
 
 // Data that the cluster refused when its lock ended is never sent later.
 func TestNoWriteOutlivesItsLock(t *testing.T) {
-	dir, fake, _ := mount(t, slowWriteback)
-	f, ino := openLog(t, dir, fake, []byte("old"), 0)
+	dir, cluster, _ := mount(t, slowWriteback)
+	f, ino := openLog(t, dir, cluster, []byte("old"), 0)
 	other, err := os.OpenFile(dir+"/log", os.O_WRONLY, 0)
 	ok(t, err)
 	defer other.Close()
 	ok(t, unix.FcntlFlock(f.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}))
 	line(t, f, "new")
-	fake.SetBefore(failing("write", object.KindPermission))
+	cluster.SetBefore(failing("write", object.KindPermission))
 	if f.Close() == nil {
 		t.Error("close tells no error")
 	}
-	fake.SetBefore(nil)
-	if err, got := other.Sync(), string(fake.Content(ino)); err == nil || got != "old" {
+	cluster.SetBefore(nil)
+	if err, got := other.Sync(), string(cluster.Content(ino)); err == nil || got != "old" {
 		t.Errorf("fsync says %v, and the cluster has %q", err, got)
 	}
 }
 
 func TestDirectAppenderReadsRemoteAppends(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
-	ino := fake.PutRaw(root(t, fake), "log", []byte("old"))
+	dir, cluster, _ := mount(t, nil)
+	ino := cluster.PutRaw(root(t, cluster), "log", []byte("old"))
 	f, err := os.OpenFile(dir+"/log", os.O_RDWR|os.O_APPEND, 0)
 	ok(t, err)
 	defer f.Close()
-	appendElsewhere(t, fake, ino, "new")
+	appendElsewhere(t, cluster, ino, "new")
 	eventually(t, "it is read", func() bool { n, _ := f.ReadAt(make([]byte, 3), 3); return n == 3 })
 }
 
@@ -92,9 +91,10 @@ func TestRemovedFIFOKeepsAttributes(t *testing.T) {
 }
 
 func TestDirectoryPositionSurvivesRewind(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
+	costlyOnNode(t)
+	dir, cluster, _ := mount(t, nil)
 	for i := range 3000 {
-		fake.PutRaw(root(t, fake), fmt.Sprintf("%04d", i), nil)
+		cluster.PutRaw(root(t, cluster), fmt.Sprintf("%04d", i), nil)
 	}
 	fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	ok(t, err)
@@ -123,8 +123,8 @@ func TestDirectoryPositionSurvivesRewind(t *testing.T) {
 
 // This runs the real programs on a fresh mount, since ls also requests ACLs and labels.
 func TestDfAndLsSurviveUnresponsiveCluster(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout, o.CacheTTL = fs.Forever, -1 })
-	defer stallCluster(fake)()
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.OpTimeout, o.CacheTTL = fs.Forever, -1 })
+	defer stallCluster(cluster)()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, args := range [][]string{{"df", dir}, {"ls", "-ld", dir}} {
@@ -135,13 +135,13 @@ func TestDfAndLsSurviveUnresponsiveCluster(t *testing.T) {
 }
 
 func TestReadAndFsyncTimeOutWithEIO(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout = 5 * time.Second })
-	fake.PutRaw(root(t, fake), "f", make([]byte, 1<<20))
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.OpTimeout = 5 * time.Second })
+	cluster.PutRaw(root(t, cluster), "f", make([]byte, 1<<20))
 	f, err := os.OpenFile(dir+"/f", os.O_RDWR, 0)
 	ok(t, err)
 	defer f.Close()
 	line(t, f, "new")
-	defer stallCluster(fake)()
+	defer stallCluster(cluster)()
 	_, err = f.ReadAt(make([]byte, 10), 500_000)
 	for _, err := range []error{err, f.Sync()} {
 		if !errors.Is(err, syscall.EIO) {
@@ -152,16 +152,17 @@ func TestReadAndFsyncTimeOutWithEIO(t *testing.T) {
 
 // The mount asks the kernel to evict inodes beyond its memory budget.
 func TestInodesAreBounded(t *testing.T) {
-	dir, fake, s := mount(t, func(o *fs.Options) { o.MemoryBytes, o.CacheTTL = 16<<20, time.Hour })
+	costlyOnNode(t)
+	dir, cluster, s := mount(t, func(o *fs.Options) { o.MemoryBytes, o.CacheTTL = 16<<20, time.Hour })
 	if !fs.Prunes(s) {
 		need.Skip(t, "the kernel cannot be asked to forget inodes: that came with Linux 6.18")
 	}
 	for d := range 160 {
 		ok(t, os.Mkdir(fmt.Sprint(dir, "/", d), 0o755))
-		n, err := fake.Lookup(t.Context(), root(t, fake), fmt.Sprint(d))
+		n, err := cluster.Lookup(t.Context(), root(t, cluster), fmt.Sprint(d))
 		ok(t, err)
 		for i := range 100 {
-			fake.PutRaw(n.ID, fmt.Sprint(i), nil)
+			cluster.PutRaw(n.ID, fmt.Sprint(i), nil)
 		}
 	}
 	ok(t, exec.Command("du", "-s", dir).Run())
@@ -169,10 +170,10 @@ func TestInodesAreBounded(t *testing.T) {
 }
 
 func TestUnsentAppendsDoNotHideRemoteOnes(t *testing.T) {
-	dir, fake, _ := mount(t, slowWriteback)
-	f, ino := openLog(t, dir, fake, nil, os.O_RDWR|os.O_APPEND)
+	dir, cluster, _ := mount(t, slowWriteback)
+	f, ino := openLog(t, dir, cluster, nil, os.O_RDWR|os.O_APPEND)
 	line(t, f, "aa\n")
-	appendElsewhere(t, fake, ino, "bbbbbb\n")
+	appendElsewhere(t, cluster, ino, "bbbbbb\n")
 	buf, n := make([]byte, 20), 0
 	eventually(t, "more is read", func() bool { n, _ = unix.Pread(int(f.Fd()), buf, 0); return n > 3 })
 	if got := string(buf[:n]); got != "bbbbbb\naa\n" {
@@ -182,12 +183,12 @@ func TestUnsentAppendsDoNotHideRemoteOnes(t *testing.T) {
 
 // A closed file's lock does not conflict, although RELEASE arrives after close returns.
 func TestClosedLockIsNotFound(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
-	f, _ := openLog(t, dir, fake, nil, 0)
+	dir, cluster, _ := mount(t, nil)
+	f, _ := openLog(t, dir, cluster, nil, 0)
 	other := openBare(t, f.Name(), unix.O_RDWR)
 	l := unix.Flock_t{Type: unix.F_WRLCK}
 	ok(t, unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &l))
-	delayOps(fake, 200*time.Millisecond, "unlock")
+	delayOps(cluster, 200*time.Millisecond, "unlock")
 	ok(t, f.Close())
 	ok(t, unix.FcntlFlock(uintptr(other), unix.F_OFD_GETLK, &l))
 	if l.Type != unix.F_UNLCK {
@@ -198,14 +199,15 @@ func TestClosedLockIsNotFound(t *testing.T) {
 // The kernel tries an open only twice, yet a lock file that others keep creating and removing
 // opens.
 func TestCreateSucceedsOnContestedName(t *testing.T) {
+	onlyOnFake(t, "it forges the responses to lookups, which a delegation makes needless")
 	for _, found := range []bool{false, true} {
-		fake := fstest.NewFake("b")
-		fake.HoldEvents(true)
-		dir, _ := mountOn(t, &contested{Fake: fake, found: found}, func(o *fs.Options) { o.CacheTTL = time.Hour })
+		cluster := newCluster(t)
+		cluster.HoldEvents(true)
+		dir, _ := mountOn(t, &contested{testCluster: cluster, found: found}, func(o *fs.Options) { o.CacheTTL = time.Hour })
 		if err := os.WriteFile(dir+"/lock", []byte("x"), 0o644); err != nil {
 			t.Errorf("where lookups find it (%v): %v", found, err)
 		}
-		if !found && content(t, fake, "lock") != "x" {
+		if !found && content(t, cluster, "lock") != "x" {
 			t.Error("it was not written")
 		}
 	}
@@ -214,7 +216,7 @@ func TestCreateSucceedsOnContestedName(t *testing.T) {
 // contested is a cluster in which others remove a name after each lookup that found it, or else
 // make it before each create.
 type contested struct {
-	*fstest.Fake
+	testCluster
 	found bool
 	made  atomic.Int32 // it stays from the third time on
 }
@@ -227,7 +229,7 @@ func (c *contested) put(ctx context.Context, dir object.InodeID, name string) (*
 func (c *contested) Lookup(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error) {
 	switch {
 	case name != "lock" || c.made.Load() >= 3:
-		return c.Fake.Lookup(ctx, dir, name)
+		return c.testCluster.Lookup(ctx, dir, name)
 	case !c.found:
 		return nil, &object.Error{Kind: object.KindNotFound}
 	}
@@ -244,5 +246,5 @@ func (c *contested) Make(ctx context.Context, dir object.InodeID, name string, n
 		return nil, nil, err
 	}
 	c.made.Add(1)
-	return c.Fake.Make(ctx, dir, name, node)
+	return c.testCluster.Make(ctx, dir, name, node)
 }

@@ -14,17 +14,17 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"golang.org/x/sys/unix"
 )
 
 // stallCluster blocks every request until the returned function is called.
-func stallCluster(fake *fstest.Fake) (end func()) {
+func stallCluster(cluster testCluster) (end func()) {
 	over := make(chan struct{})
-	fake.SetBefore(func(ctx context.Context, _ string) error {
+	cluster.SetBefore(func(ctx context.Context, _ string) error {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -32,15 +32,15 @@ func stallCluster(fake *fstest.Fake) (end func()) {
 			return nil
 		}
 	})
-	return func() { fake.SetBefore(nil); close(over) }
+	return func() { cluster.SetBefore(nil); close(over) }
 }
 
 // df and stat of the mount point do not wait for an unresponsive cluster.
 func TestRootUsesLastKnownValues(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout, o.CacheTTL = 5*time.Minute, -1 })
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.OpTimeout, o.CacheTTL = 5*time.Minute, -1 })
 	var before, after syscall.Statfs_t
 	ok(t, syscall.Statfs(dir, &before))
-	defer stallCluster(fake)()
+	defer stallCluster(cluster)()
 	start := time.Now()
 	ok(t, syscall.Statfs(dir, &after))
 	if after.Blocks != before.Blocks {
@@ -56,26 +56,26 @@ func TestRootUsesLastKnownValues(t *testing.T) {
 }
 
 func TestSubdirectoryStatTimesOut(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.OpTimeout, o.CacheTTL = 5*time.Second, -1 })
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.OpTimeout, o.CacheTTL = 5*time.Second, -1 })
 	ok(t, os.Mkdir(dir+"/d", 0o755))
-	defer stallCluster(fake)()
+	defer stallCluster(cluster)()
 	if _, err := os.Stat(dir + "/d"); !errors.Is(err, syscall.EIO) {
 		t.Errorf("stat says %v, not EIO", err)
 	}
 }
 
 // strictStatFS refuses unknown inodes in StatFS, as a cluster does.
-type strictStatFS struct{ *fstest.Fake }
+type strictStatFS struct{ testCluster }
 
 func (b strictStatFS) StatFS(ctx context.Context, ino object.InodeID) (api.Usage, error) {
 	if _, err := b.GetAttr(ctx, ino); err != nil {
 		return api.Usage{}, err
 	}
-	return b.Fake.StatFS(ctx, ino)
+	return b.testCluster.StatFS(ctx, ino)
 }
 
 func TestStatfsOfStatsFile(t *testing.T) {
-	dir, _ := mountOn(t, strictStatFS{fstest.NewFake("b")}, nil)
+	dir, _ := mountOn(t, strictStatFS{newCluster(t)}, nil)
 	var root, stats syscall.Statfs_t
 	ok(t, syscall.Statfs(dir, &root))
 	ok(t, syscall.Statfs(dir+"/.stats", &stats))
@@ -85,7 +85,7 @@ func TestStatfsOfStatsFile(t *testing.T) {
 }
 
 func TestStatsFileServesMetrics(t *testing.T) {
-	dir, fake, s := mount(t, nil)
+	dir, cluster, s := mount(t, nil)
 	ok(t, os.WriteFile(dir+"/f", make([]byte, 12345), 0o644))
 	text, err := os.ReadFile(dir + "/.stats")
 	if err != nil || !strings.Contains(string(text), "bucketdb_mount_written_bytes_total 12345\n") {
@@ -105,9 +105,9 @@ func TestStatsFileServesMetrics(t *testing.T) {
 	if err != nil || len(families) == 0 {
 		t.Errorf("%d families, %v", len(families), err)
 	}
-	bucket, err := fake.Lookup(t.Context(), object.RootInode, "b")
+	bucket, err := cluster.Lookup(t.Context(), object.RootInode, "box")
 	ok(t, err)
-	fake.PutRaw(bucket.ID, ".stats", []byte("mine"))
+	cluster.PutRaw(bucket.ID, ".stats", []byte("mine"))
 	eventually(t, "the bucket's own .stats shows", func() bool {
 		text, err := os.ReadFile(dir + "/.stats")
 		return err == nil && string(text) == "mine"
@@ -117,17 +117,17 @@ func TestStatsFileServesMetrics(t *testing.T) {
 // A remotely unlinked file that is still alive does not open through a cached name. A database
 // would replay a deleted journal.
 func TestStaleDentryDoesNotOpenUnlinkedFile(t *testing.T) {
-	fake := fstest.NewFake("b")
-	fake.SetBefore(failing("events", object.KindUnavailable))
-	dir, _ := mountOn(t, fake, func(o *fs.Options) { o.CacheTTL = time.Hour })
-	bucket, err := fake.Lookup(t.Context(), object.RootInode, "b")
+	cluster := newCluster(t)
+	cluster.SetBefore(failing("events", object.KindUnavailable))
+	dir, _ := mountOn(t, cluster, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	bucket, err := cluster.Lookup(t.Context(), object.RootInode, "box")
 	ok(t, err)
 	// Not by a file that this mount has open for a moment longer.
-	ino := fake.PutRaw(bucket.ID, "f", []byte("x"))
+	ino := cluster.PutRaw(bucket.ID, "f", []byte("x"))
 	_, err = os.Stat(dir + "/f")
 	ok(t, err)
-	ok(t, fake.Hold(t.Context(), []object.InodeID{ino}))
-	_, err = fake.Remove(t.Context(), bucket.ID, "f")
+	ok(t, cluster.Hold(t.Context(), []object.InodeID{ino}))
+	_, err = cluster.Remove(t.Context(), bucket.ID, "f")
 	ok(t, err)
 	if f, err := os.Open(dir + "/f"); !errors.Is(err, syscall.ENOENT) {
 		t.Errorf("it opens: %v", errors.Join(err, f.Close()))
@@ -139,16 +139,16 @@ func TestStaleDentryDoesNotOpenUnlinkedFile(t *testing.T) {
 
 // An open sees the whole of a remotely extended file, even without events.
 func TestLongerVersionIsReadWhole(t *testing.T) {
-	fake := fstest.NewFake("b")
-	fake.SetBefore(failing("events", object.KindUnavailable))
-	dir, _ := mountOn(t, fake, func(o *fs.Options) { o.CacheTTL = time.Hour })
-	bucket, err := fake.Lookup(t.Context(), object.RootInode, "b")
+	cluster := newCluster(t)
+	cluster.SetBefore(failing("events", object.KindUnavailable))
+	dir, _ := mountOn(t, cluster, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	bucket, err := cluster.Lookup(t.Context(), object.RootInode, "box")
 	ok(t, err)
-	ino := fake.PutRaw(bucket.ID, "f", []byte("short"))
+	ino := cluster.PutRaw(bucket.ID, "f", []byte("short"))
 	_, err = os.Stat(dir + "/f")
 	ok(t, err)
 	const want = "not so short any more"
-	_, _, err = fake.Write(t.Context(), ino, 0, strings.NewReader(want), api.WriteOptions{Size: int64(len(want))})
+	_, _, err = cluster.Write(t.Context(), ino, 0, strings.NewReader(want), api.WriteOptions{Size: int64(len(want))})
 	ok(t, err)
 	f, err := os.Open(dir + "/f")
 	ok(t, err)
@@ -160,17 +160,17 @@ func TestLongerVersionIsReadWhole(t *testing.T) {
 
 // The event of a change that a lock already revealed arrives while the kernel requests the size.
 func TestLateEventDoesNotShortenRead(t *testing.T) {
-	readsAllWhile(t, true, func(fake *fstest.Fake, _ object.InodeID, heard func() bool) bool {
-		fake.HoldEvents(false)
+	readsAllWhile(t, true, func(cluster testCluster, _ object.InodeID, heard func() bool) bool {
+		cluster.HoldEvents(false)
 		return within(20*time.Second, heard)
 	})
 }
 
 // A remote chmod during the kernel's request for the size is delivered after the reply.
 func TestRemoteChmodDoesNotShortenRead(t *testing.T) {
-	readsAllWhile(t, false, func(fake *fstest.Fake, ino object.InodeID, heard func() bool) bool {
+	readsAllWhile(t, false, func(cluster testCluster, ino object.InodeID, heard func() bool) bool {
 		mode := uint32(0o600)
-		_, err := fake.SetAttr(context.Background(), ino, api.SetAttr{Mode: &mode})
+		_, err := cluster.SetAttr(context.Background(), ino, api.SetAttr{Mode: &mode})
 		// It is not to be, as long as the answer is not there.
 		_ = within(200*time.Millisecond, heard)
 		return err == nil
@@ -180,24 +180,24 @@ func TestRemoteChmodDoesNotShortenRead(t *testing.T) {
 // readsAllWhile has others write a file, and reads it under a lock. During the kernel's question
 // for the size something happens, which says whether it did. late: the events of the write come
 // when that gives them out.
-func readsAllWhile(t *testing.T, late bool, during func(fake *fstest.Fake, ino object.InodeID, heard func() bool) bool) {
+func readsAllWhile(t *testing.T, late bool, during func(cluster testCluster, ino object.InodeID, heard func() bool) bool) {
 	t.Helper()
-	fake := fstest.NewFake("b")
-	dir, server := mountOn(t, fake, func(o *fs.Options) { o.CacheTTL = time.Nanosecond })
-	bucket, err := fake.Lookup(t.Context(), object.RootInode, "b")
+	cluster := newCluster(t)
+	dir, server := mountOn(t, cluster, func(o *fs.Options) { o.CacheTTL = time.Nanosecond })
+	bucket, err := cluster.Lookup(t.Context(), object.RootInode, "box")
 	ok(t, err)
-	ino := fake.PutRaw(bucket.ID, "f", nil)
+	ino := cluster.PutRaw(bucket.ID, "f", nil)
 	f := openFile(t, dir+"/f")
 	ok(t, flockNow(f, unix.LOCK_SH))
 	ok(t, flockNow(f, unix.LOCK_UN))
-	heard := func() bool { return fake.Heard() && fs.InvalidationsSent(server) }
+	heard := func() bool { return cluster.Heard() && fs.InvalidationsSent(server) }
 	eventually(t, "the events of the start are heard", heard)
-	fake.HoldEvents(late)
+	cluster.HoldEvents(late)
 	const want = "not empty any more"
-	_, _, err = fake.Write(t.Context(), ino, 0, strings.NewReader(want), api.WriteOptions{Size: int64(len(want))})
+	_, _, err = cluster.Write(t.Context(), ino, 0, strings.NewReader(want), api.WriteOptions{Size: int64(len(want))})
 	ok(t, err)
 	ok(t, flockNow(f, unix.LOCK_SH))
-	happened := onNextGetattr(fake, func() bool { return during(fake, ino, heard) })
+	happened := onNextGetattr(cluster, func() bool { return during(cluster, ino, heard) })
 	if got, err := io.ReadAll(f); err != nil || string(got) != want {
 		t.Errorf("%q is read, %v", got, err)
 	}
@@ -208,10 +208,10 @@ func readsAllWhile(t *testing.T, late bool, during func(fake *fstest.Fake, ino o
 }
 
 // onNextGetattr runs do during the next GetAttr request, and records its result.
-func onNextGetattr(fake *fstest.Fake, do func() bool) *atomic.Bool {
+func onNextGetattr(cluster testCluster, do func() bool) *atomic.Bool {
 	happened := new(atomic.Bool)
 	asked := sync.OnceFunc(func() { happened.Store(do()) })
-	fake.SetBefore(func(_ context.Context, op string) error {
+	cluster.SetBefore(func(_ context.Context, op string) error {
 		if op == "getattr" {
 			asked()
 		}
@@ -222,13 +222,13 @@ func onNextGetattr(fake *fstest.Fake, do func() bool) *atomic.Bool {
 
 // Prefetched data is not served after a remote write.
 func TestPrefetchedBytesAreCurrent(t *testing.T) {
-	fake := fstest.NewFake("b")
-	fake.SetBefore(failing("events", object.KindUnavailable))
-	dir, _ := mountOn(t, fake, func(o *fs.Options) { o.CacheTTL = time.Nanosecond })
-	bucket, err := fake.Lookup(t.Context(), object.RootInode, "b")
+	cluster := newCluster(t)
+	cluster.SetBefore(failing("events", object.KindUnavailable))
+	dir, _ := mountOn(t, cluster, func(o *fs.Options) { o.CacheTTL = time.Nanosecond })
+	bucket, err := cluster.Lookup(t.Context(), object.RootInode, "box")
 	ok(t, err)
 	const size, piece = 1 << 20, 64 << 10
-	ino := fake.PutRaw(bucket.ID, "f", bytes.Repeat([]byte("a"), size))
+	ino := cluster.PutRaw(bucket.ID, "f", bytes.Repeat([]byte("a"), size))
 	f, err := os.OpenFile(dir+"/f", os.O_RDWR|os.O_APPEND, 0) // past the kernel's pages
 	ok(t, err)
 	defer f.Close()
@@ -237,7 +237,7 @@ func TestPrefetchedBytesAreCurrent(t *testing.T) {
 		_, err = io.ReadFull(f, b)
 		ok(t, err)
 	}
-	_, _, err = fake.Write(t.Context(), ino, 0, bytes.NewReader(bytes.Repeat([]byte("b"), size)), api.WriteOptions{Size: size})
+	_, _, err = cluster.Write(t.Context(), ino, 0, bytes.NewReader(bytes.Repeat([]byte("b"), size)), api.WriteOptions{Size: size})
 	ok(t, err)
 	if _, err = io.ReadFull(f, b); err != nil || !bytes.Equal(b, bytes.Repeat([]byte("b"), piece)) {
 		t.Errorf("%.10q… is read, %v", b, err)

@@ -11,24 +11,23 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// otherClient changes a fake cluster by path.
+// otherClient changes a new cluster by path.
 type otherClient struct {
-	t     *testing.T
-	fake  *fstest.Fake
-	mount *fs.Server
+	t       *testing.T
+	cluster testCluster
+	mount   *fs.Server
 }
 
 func (o otherClient) inode(p string) object.InodeID {
-	ino := root(o.t, o.fake)
+	ino := root(o.t, o.cluster)
 	for name := range strings.SplitSeq(p, "/") {
 		if name != "." {
-			n, err := o.fake.Lookup(o.t.Context(), ino, name)
+			n, err := o.cluster.Lookup(o.t.Context(), ino, name)
 			ok(o.t, err)
 			ino = n.ID
 		}
@@ -37,19 +36,19 @@ func (o otherClient) inode(p string) object.InodeID {
 }
 
 func (o otherClient) put(p, content string) {
-	o.fake.PutRaw(o.inode(path.Dir(p)), path.Base(p), []byte(content))
+	o.cluster.PutRaw(o.inode(path.Dir(p)), path.Base(p), []byte(content))
 }
 
 func (o otherClient) make(p string, t object.FileType, target string) {
-	_, _, err := o.fake.Make(o.t.Context(), o.inode(path.Dir(p)), path.Base(p), api.NewNode{Type: api.Type(t), Mode: 0o755, Target: api.Name(target)})
+	_, _, err := o.cluster.Make(o.t.Context(), o.inode(path.Dir(p)), path.Base(p), api.NewNode{Type: api.Type(t), Mode: 0o755, Target: api.Name(target)})
 	ok(o.t, err)
 }
 
 func (o otherClient) move(from, to string) {
-	ok(o.t, o.fake.Rename(o.t.Context(), o.inode(path.Dir(from)), path.Base(from), o.inode(path.Dir(to)), path.Base(to), api.RenameFlags{}))
+	ok(o.t, o.cluster.Rename(o.t.Context(), o.inode(path.Dir(from)), path.Base(from), o.inode(path.Dir(to)), path.Base(to), api.RenameFlags{}))
 }
 
-func (o otherClient) read(p string) string { return string(o.fake.Content(o.inode(p))) }
+func (o otherClient) read(p string) string { return string(o.cluster.Content(o.inode(p))) }
 
 // expire ends the TTL of one name in the mount's kernel.
 func (o otherClient) expire(dir, name string) { fs.ExpireName(o.mount, o.inode(dir), name) }
@@ -66,14 +65,14 @@ func (o otherClient) rotate() {
 // cachedTree returns a mount whose kernel has cached "top/sub/f", and "link" to "top". It gets no
 // more events.
 func cachedTree(t *testing.T, set func(*fs.Options)) (dir string, other otherClient) {
-	dir, fake, s := mount(t, set)
-	awaitEventStream(t, fake)
+	dir, cluster, s := mount(t, set)
+	awaitEventStream(t, cluster)
 	ok(t, errors.Join(os.MkdirAll(dir+"/top/sub", 0o755), os.WriteFile(dir+"/top/sub/f", []byte("old"), 0o644),
 		os.Symlink("top", dir+"/link"), os.WriteFile(dir+"/lock", nil, 0o644)))
-	eventually(t, "all is heard", func() bool { return fake.Heard() && fs.InvalidationsSent(s) })
-	fake.HoldEvents(true)
+	eventually(t, "all is heard", func() bool { return cluster.Heard() && fs.InvalidationsSent(s) })
+	cluster.HoldEvents(true)
 	wantContent(t, dir+"/link/sub/f", "old")
-	return dir, otherClient{t, fake, s}
+	return dir, otherClient{t, cluster, s}
 }
 
 func wantContent(t *testing.T, path, want string) {
@@ -184,11 +183,11 @@ func TestInvalidationKeepsMountsBelow(t *testing.T) {
 	for kernel, set := range kernels {
 		for cause, ttl := range map[string]time.Duration{"a lock": time.Second, "lost events": time.Hour} {
 			t.Run(cause+" on "+kernel, func(t *testing.T) {
-				dir, fake, s := mount(t, func(o *fs.Options) { set(o); o.CacheTTL = ttl })
+				dir, cluster, s := mount(t, func(o *fs.Options) { set(o); o.CacheTTL = ttl })
 				if kernel == "this kernel" && fs.KernelExpires(s) != fs.CanExpire(s) {
 					t.Error("the mount has not found go-fuse's device")
 				}
-				awaitEventStream(t, fake)
+				awaitEventStream(t, cluster)
 				source := t.TempDir() + "/conf"
 				ok(t, errors.Join(os.WriteFile(source, []byte("real"), 0o644), os.Mkdir(dir+"/app", 0o755),
 					os.WriteFile(dir+"/app/conf", []byte("placeholder"), 0o644), os.WriteFile(dir+"/witness", nil, 0o644)))
@@ -196,12 +195,12 @@ func TestInvalidationKeepsMountsBelow(t *testing.T) {
 				t.Cleanup(func() { _ = unix.Unmount(dir+"/app/conf", unix.MNT_DETACH) })
 				lock := openBare(t, dir+"/app/../witness", unix.O_RDWR)
 
-				fake.HoldEvents(true)
-				otherClient{t, fake, s}.move("witness", "moved")
+				cluster.HoldEvents(true)
+				otherClient{t, cluster, s}.move("witness", "moved")
 				if cause == "a lock" {
 					ok(t, unix.Flock(lock, unix.LOCK_EX))
 				} else {
-					fake.BreakEvents()
+					cluster.BreakEvents()
 				}
 				eventually(t, "the names are invalidated", func() bool {
 					_, err := os.Stat(dir + "/witness")

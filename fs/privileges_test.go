@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -49,11 +48,11 @@ func TestChownClearsPrivilegesThatWereJustSet(t *testing.T) {
 }
 
 // sharedMount is a mount that other users can reach.
-func sharedMount(t *testing.T) (string, *fstest.Fake) {
+func sharedMount(t *testing.T) (string, testCluster) {
 	need.Root(t)
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.AllowOther = true })
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.AllowOther = true })
 	ok(t, errors.Join(os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o777)))
-	return dir, fake
+	return dir, cluster
 }
 
 // asNobody runs a command as an unprivileged user.

@@ -19,14 +19,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // delayOps delays the given requests, up to their deadline.
-func delayOps(fake *fstest.Fake, d time.Duration, ops ...string) {
-	fake.SetBefore(func(ctx context.Context, op string) error {
+func delayOps(cluster testCluster, d time.Duration, ops ...string) {
+	cluster.SetBefore(func(ctx context.Context, op string) error {
 		if !slices.Contains(ops, op) {
 			return nil
 		}
@@ -41,6 +40,7 @@ func delayOps(fake *fstest.Fake, d time.Duration, ops ...string) {
 
 // The timeout applies to an unresponsive cluster, not to a long flush that makes progress.
 func TestSlowFlushDoesNotTimeOut(t *testing.T) {
+	onlyOnFake(t, "a node takes the ranges in too few requests")
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for name, call := range map[string]func(f *os.File) error{
@@ -62,14 +62,14 @@ func TestSlowFlushDoesNotTimeOut(t *testing.T) {
 			return err
 		},
 	} {
-		dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout, o.MemoryBytes = 8*time.Second, 16<<20 })
-		f, _ := openLog(t, dir, fake, []byte("old"), os.O_RDWR)
+		dir, cluster, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout, o.MemoryBytes = 8*time.Second, 16<<20 })
+		f, _ := openLog(t, dir, cluster, []byte("old"), os.O_RDWR)
 		ok(t, unix.Flock(int(f.Fd()), unix.LOCK_EX))
 		for i := range int64(200) { // 25 rounds of requests
 			_, err := f.WriteAt([]byte("x"), 2*i)
 			ok(t, err)
 		}
-		delayOps(fake, 400*time.Millisecond, "write")
+		delayOps(cluster, 400*time.Millisecond, "write")
 		wg.Go(func() {
 			if err := call(f); err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -81,13 +81,14 @@ func TestSlowFlushDoesNotTimeOut(t *testing.T) {
 // No signal reaches an exiting process, so it must not wait forever, or once per file. Its data is
 // still sent.
 func TestExitDoesNotHangOnUnresponsiveCluster(t *testing.T) {
+	costlyOnNode(t)
 	const files, hasty = 400, 6 * time.Second
 	for name, c := range map[string]struct {
 		timeout time.Duration
 		signal  syscall.Signal
 	}{"exit": {time.Hour, 0}, "exit, hard": {fs.Forever, 0}, "exit, hasty": {hasty, 0}, "killed": {time.Hour, syscall.SIGKILL}, "terminated": {fs.Forever, syscall.SIGTERM}} {
 		t.Run(name, func(t *testing.T) {
-			dir, fake, s := mount(t, func(o *fs.Options) {
+			dir, cluster, s := mount(t, func(o *fs.Options) {
 				slowWriteback(o)
 				if o.OpTimeout, o.CacheTTL = c.timeout, time.Hour; c.signal == 0 && c.timeout != hasty {
 					fs.ShortExitTimeout(o)
@@ -105,7 +106,7 @@ func TestExitDoesNotHangOnUnresponsiveCluster(t *testing.T) {
 			for i := range files {
 				line(t, openFile(t, dir+"/"+strconv.Itoa(i)), "written")
 			}
-			answer := stallCluster(fake)
+			answer := stallCluster(cluster)
 			if c.signal == 0 {
 				ok(t, in.Close())
 			} else {
@@ -123,19 +124,20 @@ func TestExitDoesNotHangOnUnresponsiveCluster(t *testing.T) {
 				ok(t, s.Sync(t.Context()))
 			}
 			for i := range files {
-				eventually(t, "it is stored", func() bool { return content(t, fake, strconv.Itoa(i)) == "written" })
+				eventually(t, "it is stored", func() bool { return content(t, cluster, strconv.Itoa(i)) == "written" })
 			}
 		})
 	}
 }
 
 func TestExitWaitsForSlowCluster(t *testing.T) {
+	onlyOnFake(t, "a node takes the ranges in one request")
 	need.Command(t, "perl")
-	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout = 12 * time.Second })
-	fake.PutRaw(root(t, fake), "f", []byte("...."))
-	delayOps(fake, 6500*time.Millisecond, "draft", "write", "publish")
+	dir, cluster, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout = 12 * time.Second })
+	cluster.PutRaw(root(t, cluster), "f", []byte("...."))
+	delayOps(cluster, 6500*time.Millisecond, "draft", "write", "publish")
 	ok(t, exec.Command("perl", "-MPOSIX", "-e", `open F, "+<", $ARGV[0] or die; syswrite F, "a"; sysseek F, 2, 0; syswrite F, "b"; _exit 0`, dir+"/f").Run())
-	if got := content(t, fake, "f"); got != "a.b." {
+	if got := content(t, cluster, "f"); got != "a.b." {
 		t.Errorf("%q", got)
 	}
 }
@@ -145,16 +147,16 @@ func TestBackgroundErrorIsLogged(t *testing.T) {
 	log, err := os.Create(t.TempDir() + "/log")
 	ok(t, err)
 	t.Cleanup(func() { log.Close() })
-	dir, fake, _ := mount(t, func(o *fs.Options) {
+	dir, cluster, _ := mount(t, func(o *fs.Options) {
 		o.WritebackDelay, o.Logger = 50*time.Millisecond, slog.New(slog.NewTextHandler(log, nil))
 	})
-	f, _ := openLog(t, dir, fake, nil, 0)
-	fake.SetBefore(failing("write", object.KindQuota))
+	f, _ := openLog(t, dir, cluster, nil, 0)
+	cluster.SetBefore(failing("write", object.KindQuota))
 	line(t, f, "late")
 	eventually(t, "the log tells", func() bool { text, _ := os.ReadFile(log.Name()); return bytes.Contains(text, []byte("a flush failed")) })
 	if err := f.Sync(); !errors.Is(err, syscall.EDQUOT) {
 		t.Errorf("fsync: %v", err)
 	}
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 	ok(t, f.Sync())
 }

@@ -12,13 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 func TestClearingAppendFlagAllowsPwrite(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
+	dir, cluster, _ := mount(t, nil)
 	f := appendTo(t, dir, "0123456789")
 	ok(t, f.Sync())
 	flags, err := unix.FcntlInt(f.Fd(), unix.F_GETFL, 0)
@@ -29,14 +28,14 @@ func TestClearingAppendFlagAllowsPwrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	ok(t, f.Sync())
-	if got := content(t, fake, "log"); got != "01AB456789" {
+	if got := content(t, cluster, "log"); got != "01AB456789" {
 		t.Errorf("%q", got)
 	}
 }
 
 func TestSettingAppendFlagKeepsRemoteAppends(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
-	ino := fake.PutRaw(root(t, fake), "log", []byte("0123456789"))
+	dir, cluster, _ := mount(t, nil)
+	ino := cluster.PutRaw(root(t, cluster), "log", []byte("0123456789"))
 	f, err := os.OpenFile(filepath.Join(dir, "log"), os.O_WRONLY, 0)
 	ok(t, err)
 	defer f.Close()
@@ -47,11 +46,11 @@ func TestSettingAppendFlagKeepsRemoteAppends(t *testing.T) {
 	_, err = f.WriteString("mine\n")
 	ok(t, err)
 	// Another mount appends before this one flushes
-	if _, _, err := fake.Write(t.Context(), ino, 0, strings.NewReader("other\n"), api.WriteOptions{Append: true}); err != nil {
+	if _, _, err := cluster.Write(t.Context(), ino, 0, strings.NewReader("other\n"), api.WriteOptions{Append: true}); err != nil {
 		t.Fatal(err)
 	}
 	ok(t, f.Sync())
-	if got := content(t, fake, "log"); got != "0123456789other\nmine\n" {
+	if got := content(t, cluster, "log"); got != "0123456789other\nmine\n" {
 		t.Errorf("%q", got)
 	}
 }
@@ -64,15 +63,15 @@ func losesAppends(o *fs.Options) {
 
 // failingAmidChanges fails the mount's writes, and each time has another client change the file "log" and
 // restore its content. The file's version then says nothing of those writes.
-func failingAmidChanges(t testing.TB, fake *fstest.Fake, kind object.Kind) func(context.Context, string) error {
+func failingAmidChanges(t testing.TB, cluster testCluster, kind object.Kind) func(context.Context, string) error {
 	return func(ctx context.Context, op string) error {
 		if op != "write" || ctx.Value(elsewhere{}) != nil {
 			return nil
 		}
-		n, err := fake.Lookup(ctx, root(t, fake), "log")
+		n, err := cluster.Lookup(ctx, root(t, cluster), "log")
 		if err == nil {
-			appendElsewhere(t, fake, n.ID, "other")
-			_, err = fake.SetAttr(context.Background(), n.ID, api.SetAttr{Size: &n.Size})
+			appendElsewhere(t, cluster, n.ID, "other")
+			_, err = cluster.SetAttr(context.Background(), n.ID, api.SetAttr{Size: &n.Size})
 		}
 		if err != nil {
 			t.Error(err)
@@ -84,17 +83,17 @@ func failingAmidChanges(t testing.TB, fake *fstest.Fake, kind object.Kind) func(
 func TestChildExitDoesNotConsumeAppendError(t *testing.T) {
 	for name, ends := range map[string]func(*os.File) error{"fsync": (*os.File).Sync, "close": (*os.File).Close} {
 		t.Run(name, func(t *testing.T) {
-			dir, fake, s := mount(t, losesAppends)
-			fake.SetBefore(failingAmidChanges(t, fake, object.KindUnavailable))
-			fake.Calls()
+			dir, cluster, s := mount(t, losesAppends)
+			cluster.SetBefore(failingAmidChanges(t, cluster, object.KindUnavailable))
+			cluster.Calls()
 			f := appendTo(t, dir, "line\n")
-			eventually(t, "the flush was tried", func() bool { return fake.Calls()["write"] > 0 })
-			fake.SetBefore(nil)
+			eventually(t, "the flush was tried", func() bool { return cluster.Calls()["write"] > 0 })
+			cluster.SetBefore(nil)
 			c := exec.Command("true")
 			c.Stdout = f
 			ok(t, c.Run())
 			if err := ends(f); err == nil {
-				t.Errorf("%s succeeded, the cluster holds %q", name, content(t, fake, "log"))
+				t.Errorf("%s succeeded, the cluster holds %q", name, content(t, cluster, "log"))
 			}
 			if name == "close" {
 				wantLossReported(t, s)
@@ -104,16 +103,16 @@ func TestChildExitDoesNotConsumeAppendError(t *testing.T) {
 }
 
 func TestOtherCloseDoesNotConsumeAppendError(t *testing.T) {
-	dir, fake, _ := mount(t, losesAppends)
-	fake.SetBefore(failingAmidChanges(t, fake, object.KindUnavailable))
-	fake.Calls()
+	dir, cluster, _ := mount(t, losesAppends)
+	cluster.SetBefore(failingAmidChanges(t, cluster, object.KindUnavailable))
+	cluster.Calls()
 	f := appendTo(t, dir, "line\n")
-	eventually(t, "the flush was tried", func() bool { return fake.Calls()["write"] > 0 })
-	fake.SetBefore(nil)
+	eventually(t, "the flush was tried", func() bool { return cluster.Calls()["write"] > 0 })
+	cluster.SetBefore(nil)
 	g, err := os.OpenFile(filepath.Join(dir, "log"), os.O_WRONLY, 0)
 	ok(t, err)
 	t.Log("close of the other:", g.Close())
 	if err := f.Sync(); err == nil {
-		t.Errorf("fsync succeeded, the cluster holds %q", content(t, fake, "log"))
+		t.Errorf("fsync succeeded, the cluster holds %q", content(t, cluster, "log"))
 	}
 }

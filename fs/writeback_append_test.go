@@ -35,17 +35,17 @@ func slowWithExpiredTokens(o *fs.Options) {
 }
 
 // appendElsewhere appends as another mount does.
-func appendElsewhere(t testing.TB, fake *fstest.Fake, ino object.InodeID, s string) {
+func appendElsewhere(t testing.TB, cluster testCluster, ino object.InodeID, s string) {
 	ctx := context.WithValue(context.Background(), elsewhere{}, true)
-	if _, _, err := fake.Write(ctx, ino, 0, strings.NewReader(s), api.WriteOptions{Append: true}); err != nil {
+	if _, _, err := cluster.Write(ctx, ino, 0, strings.NewReader(s), api.WriteOptions{Append: true}); err != nil {
 		t.Error(err)
 	}
 }
 
 // between runs do before each request op of the mount but the first.
-func between(fake *fstest.Fake, op string, do func()) {
+func between(cluster testCluster, op string, do func()) {
 	var n atomic.Int64
-	fake.SetBefore(func(ctx context.Context, o string) error {
+	cluster.SetBefore(func(ctx context.Context, o string) error {
 		if o == op && ctx.Value(elsewhere{}) == nil && n.Add(1) > 1 {
 			do()
 		}
@@ -54,12 +54,12 @@ func between(fake *fstest.Fake, op string, do func()) {
 }
 
 // openLog opens the bucket's file "log" of content, for writing unless flags say otherwise.
-func openLog(t testing.TB, dir string, fake *fstest.Fake, content []byte, flags int) (*os.File, object.InodeID) {
+func openLog(t testing.TB, dir string, cluster testCluster, content []byte, flags int) (*os.File, object.InodeID) {
 	t.Helper()
 	if flags&os.O_RDWR == 0 {
 		flags |= os.O_WRONLY
 	}
-	ino := fake.PutRaw(root(t, fake), "log", content)
+	ino := cluster.PutRaw(root(t, cluster), "log", content)
 	f, err := os.OpenFile(filepath.Join(dir, "log"), flags, 0)
 	ok(t, err)
 	t.Cleanup(func() { f.Close() })
@@ -74,12 +74,12 @@ func line(t testing.TB, f *os.File, s string) {
 
 // One appending write(2) arrives in one piece, wherever the file ends.
 func TestAppendIsNotTorn(t *testing.T) {
-	dir, fake, _ := mount(t, slowWriteback)
-	f, ino := openLog(t, dir, fake, bytes.Repeat([]byte("."), piece-2), os.O_APPEND)
+	dir, cluster, _ := mount(t, slowWriteback)
+	f, ino := openLog(t, dir, cluster, bytes.Repeat([]byte("."), piece-2), os.O_APPEND)
 	line(t, f, "line\n")
-	between(fake, "write", func() { appendElsewhere(t, fake, ino, "other\n") })
+	between(cluster, "write", func() { appendElsewhere(t, cluster, ino, "other\n") })
 	ok(t, f.Sync())
-	if got := content(t, fake, "log")[piece-2:]; !strings.Contains(got, "line\n") {
+	if got := content(t, cluster, "log")[piece-2:]; !strings.Contains(got, "line\n") {
 		t.Fatalf("%q", got)
 	}
 }
@@ -88,18 +88,18 @@ func TestAppendIsNotTorn(t *testing.T) {
 func TestLargeAppendsSplitBetweenWrites(t *testing.T) {
 	for name, mode := range map[string]int{"write only": os.O_WRONLY, "read and write": os.O_RDWR} {
 		t.Run(name, func(t *testing.T) {
-			dir, fake, s := mount(t, slowWriteback)
+			dir, cluster, s := mount(t, slowWriteback)
 			if mode == os.O_RDWR && !fs.MapsDirect(s) {
 				need.Skip(t, "this kernel cuts at the ends of pages what is open for reading too: it is older than 6.6")
 			}
-			f, ino := openLog(t, dir, fake, nil, os.O_APPEND|mode)
-			between(fake, "write", func() { appendElsewhere(t, fake, ino, "|") })
+			f, ino := openLog(t, dir, cluster, nil, os.O_APPEND|mode)
+			between(cluster, "write", func() { appendElsewhere(t, cluster, ino, "|") })
 			const size, count = 1_000_003, 9
 			for i := range count {
 				ok(t, writev(f, bytes.Repeat([]byte{byte('a' + i)}, size)))
 			}
 			ok(t, f.Sync())
-			got := content(t, fake, "log")
+			got := content(t, cluster, "log")
 			for i := range count {
 				c := string(rune('a' + i))
 				if n := strings.LastIndex(got, c) + 1 - strings.Index(got, c); n != size {
@@ -124,8 +124,8 @@ func writev(f *os.File, p []byte) error {
 
 // A reader that uses the page cache sees direct appends.
 func TestReaderSeesAppends(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
-	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	f, _ := openLog(t, dir, cluster, []byte("0123456789"), os.O_APPEND)
 	r, err := os.Open(filepath.Join(dir, "log"))
 	ok(t, err)
 	defer r.Close()
@@ -143,10 +143,10 @@ func TestReaderSeesAppends(t *testing.T) {
 
 // A file that is open for appending can be mapped, and both kinds of write survive.
 func TestMappingCoexistsWithAppends(t *testing.T) {
-	dir, fake, _ := mount(t, nil)
-	fake.PutRaw(root(t, fake), "log", []byte("0123456789"))
+	dir, cluster, _ := mount(t, nil)
+	cluster.PutRaw(root(t, cluster), "log", []byte("0123456789"))
 	fstest.MapAppended(t, filepath.Join(dir, "log"))
-	if got := content(t, fake, "log"); got != "012M456789mine\n" {
+	if got := content(t, cluster, "log"); got != "012M456789mine\n" {
 		t.Fatalf("%q", got)
 	}
 }
@@ -175,13 +175,13 @@ var positional = map[string]struct {
 func TestPositionalChangeFlushesAppendsFirst(t *testing.T) {
 	for name, c := range positional {
 		t.Run(name, func(t *testing.T) {
-			dir, fake, _ := mount(t, slowWriteback)
-			f, ino := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
+			dir, cluster, _ := mount(t, slowWriteback)
+			f, ino := openLog(t, dir, cluster, []byte("0123456789"), os.O_APPEND)
 			line(t, f, "mine\n")
-			appendElsewhere(t, fake, ino, "other\n")
+			appendElsewhere(t, cluster, ino, "other\n")
 			ok(t, c.change(dir, f))
 			ok(t, f.Sync())
-			if got := content(t, fake, "log"); got != c.want {
+			if got := content(t, cluster, "log"); got != c.want {
 				t.Fatalf("%q, want %q", got, c.want)
 			}
 		})
@@ -192,18 +192,18 @@ func TestPositionalChangeFlushesAppendsFirst(t *testing.T) {
 func TestPositionalChangeWaitsForAppendInFlight(t *testing.T) {
 	for kind, want := range map[object.Kind]string{object.KindNoSpace: positional["pwrite"].want, object.KindUnavailable: "0123456789other\n"} {
 		t.Run(kind.String(), func(t *testing.T) {
-			dir, fake, s := mount(t, slowWithExpiredTokens)
-			f, ino := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
+			dir, cluster, s := mount(t, slowWithExpiredTokens)
+			f, ino := openLog(t, dir, cluster, []byte("0123456789"), os.O_APPEND)
 			g, err := os.OpenFile(filepath.Join(dir, "log"), os.O_WRONLY, 0)
 			ok(t, err)
 			defer g.Close()
 			line(t, f, "mine\n")
 			asked, answer := make(chan struct{}), make(chan struct{})
-			fake.SetBefore(func(ctx context.Context, op string) error {
+			cluster.SetBefore(func(ctx context.Context, op string) error {
 				if op != "write" || ctx.Value(elsewhere{}) != nil {
 					return nil
 				}
-				fake.SetBefore(nil)
+				cluster.SetBefore(nil)
 				close(asked)
 				<-answer
 				return &object.Error{Kind: kind}
@@ -211,7 +211,7 @@ func TestPositionalChangeWaitsForAppendInFlight(t *testing.T) {
 			synced, changed := make(chan error, 1), make(chan error, 1)
 			go func() { synced <- s.Sync(context.Background()) }()
 			<-asked
-			appendElsewhere(t, fake, ino, "other\n")
+			appendElsewhere(t, cluster, ino, "other\n")
 			go func() { _, err := g.WriteAt([]byte("M"), 14); changed <- err }()
 			eventually(t, "the write waits for what is appended before it", func() bool { return fs.Draining(s) == 1 })
 			close(answer)
@@ -227,7 +227,7 @@ func TestPositionalChangeWaitsForAppendInFlight(t *testing.T) {
 			} else if err := f.Sync(); !errors.Is(err, syscall.EIO) {
 				t.Fatalf("fsync of the lost append: %v", err)
 			}
-			if got := content(t, fake, "log"); got != want {
+			if got := content(t, cluster, "log"); got != want {
 				t.Fatalf("%q, want %q", got, want)
 			}
 		})
@@ -243,18 +243,18 @@ func TestPositionalChangeFailsWithTheAppend(t *testing.T) {
 			"extend": func(g *os.File) error { return g.Truncate(23) },
 		} {
 			t.Run(name+" "+kind.String(), func(t *testing.T) {
-				dir, fake, s := mount(t, slowWithExpiredTokens)
-				f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
+				dir, cluster, s := mount(t, slowWithExpiredTokens)
+				f, _ := openLog(t, dir, cluster, []byte("0123456789"), os.O_APPEND)
 				// An open may stat the file, and that sends what it has.
 				g, err := os.OpenFile(filepath.Join(dir, "log"), os.O_WRONLY, 0)
 				ok(t, err)
 				defer g.Close()
 				line(t, f, "mine\n")
-				fake.SetBefore(failingAmidChanges(t, fake, kind))
+				cluster.SetBefore(failingAmidChanges(t, cluster, kind))
 				if err := change(g); !errors.Is(err, errno) {
 					t.Fatalf("%v, want %v", err, errno)
 				}
-				fake.SetBefore(nil)
+				cluster.SetBefore(nil)
 				want, err := "0123456789", f.Sync()
 				if kind == object.KindNoSpace {
 					ok(t, err)
@@ -262,7 +262,7 @@ func TestPositionalChangeFailsWithTheAppend(t *testing.T) {
 				} else if !errors.Is(err, syscall.EIO) {
 					t.Fatalf("fsync: %v, and the appended bytes are lost", err)
 				}
-				if got := content(t, fake, "log"); got != want {
+				if got := content(t, cluster, "log"); got != want {
 					t.Fatalf("%q, want %q", got, want)
 				}
 				_ = s.Sync(t.Context())
@@ -273,27 +273,27 @@ func TestPositionalChangeFailsWithTheAppend(t *testing.T) {
 
 // Truncating to zero sends no data, so it works on a full disk.
 func TestTruncateToZeroDropsAppends(t *testing.T) {
-	dir, fake, _ := mount(t, slowWriteback)
-	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
+	dir, cluster, _ := mount(t, slowWriteback)
+	f, _ := openLog(t, dir, cluster, []byte("0123456789"), os.O_APPEND)
 	line(t, f, "mine\n")
-	fake.SetBefore(failing("write", object.KindNoSpace))
+	cluster.SetBefore(failing("write", object.KindNoSpace))
 	ok(t, f.Truncate(0))
 	ok(t, f.Sync())
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 	line(t, f, "after\n")
 	ok(t, f.Sync())
-	if got := content(t, fake, "log"); got != "after\n" {
+	if got := content(t, cluster, "log"); got != "after\n" {
 		t.Fatalf("%q", got)
 	}
 }
 
 func TestAppendAfterTruncateKeepsRemoteAppends(t *testing.T) {
-	dir, fake, _ := mount(t, slowWriteback)
-	f, ino := openLog(t, dir, fake, []byte("old"), os.O_APPEND|os.O_TRUNC)
+	dir, cluster, _ := mount(t, slowWriteback)
+	f, ino := openLog(t, dir, cluster, []byte("old"), os.O_APPEND|os.O_TRUNC)
 	var once sync.Once
-	fake.SetBefore(func(ctx context.Context, op string) error {
+	cluster.SetBefore(func(ctx context.Context, op string) error {
 		if op == "write" && ctx.Value(elsewhere{}) == nil {
-			once.Do(func() { appendElsewhere(t, fake, ino, "other\n") })
+			once.Do(func() { appendElsewhere(t, cluster, ino, "other\n") })
 		}
 		return nil
 	})
@@ -302,45 +302,45 @@ func TestAppendAfterTruncateKeepsRemoteAppends(t *testing.T) {
 		line(t, f, big)
 	}
 	ok(t, f.Sync())
-	if got, want := content(t, fake, "log"), "other\n"+strings.Repeat(big, 5); got != want {
+	if got, want := content(t, cluster, "log"), "other\n"+strings.Repeat(big, 5); got != want {
 		t.Fatalf("%.20q… (%d bytes), want %.20q… (%d)", got, len(got), want, len(want))
 	}
 }
 
 // A truncation and an extension apply before later appends.
 func TestAppendFollowsExtension(t *testing.T) {
-	dir, fake, _ := mount(t, slowWriteback)
-	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
+	dir, cluster, _ := mount(t, slowWriteback)
+	f, _ := openLog(t, dir, cluster, []byte("0123456789"), os.O_APPEND)
 	ok(t, f.Truncate(2))
 	ok(t, f.Truncate(5))
 	line(t, f, "mine\n")
 	ok(t, f.Sync())
-	if got := content(t, fake, "log"); got != "01\x00\x00\x00mine\n" {
+	if got := content(t, cluster, "log"); got != "01\x00\x00\x00mine\n" {
 		t.Fatalf("%q", got)
 	}
 }
 
 // A truncation is not repeated after a later request fails, so remote writes survive.
 func TestTruncationIsNotRepeated(t *testing.T) {
-	dir, fake, _ := mount(t, slowWriteback)
-	f, ino := openLog(t, dir, fake, []byte("0123456789"), 0)
+	dir, cluster, _ := mount(t, slowWriteback)
+	f, ino := openLog(t, dir, cluster, []byte("0123456789"), 0)
 	ok(t, f.Truncate(2))
 	ok(t, f.Truncate(30))
 	_, err := f.WriteAt([]byte("AB"), 4)
 	ok(t, err)
 	_, err = f.WriteAt([]byte("CD"), 8)
 	ok(t, err)
-	fake.SetBefore(failing("write", object.KindNoSpace))
+	cluster.SetBefore(failing("write", object.KindNoSpace))
 	if err := f.Sync(); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatal(err)
 	}
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 	ctx := context.WithValue(t.Context(), elsewhere{}, true)
-	if _, _, err := fake.Write(ctx, ino, 2, strings.NewReader("other"), api.WriteOptions{}); err != nil {
+	if _, _, err := cluster.Write(ctx, ino, 2, strings.NewReader("other"), api.WriteOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	ok(t, f.Sync())
-	if got, want := content(t, fake, "log"), "01otABerCD"+strings.Repeat("\x00", 20); !strings.HasPrefix(got, "01ot") || len(got) != len(want) {
+	if got, want := content(t, cluster, "log"), "01otABerCD"+strings.Repeat("\x00", 20); !strings.HasPrefix(got, "01ot") || len(got) != len(want) {
 		t.Fatalf("%q", got)
 	}
 }
@@ -348,10 +348,10 @@ func TestTruncationIsNotRepeated(t *testing.T) {
 // Two mounts append while one writes past the end. Each line appears once, whole, and no writer
 // starves.
 func TestAppendersAndPositionalWriterMakeProgress(t *testing.T) {
-	fake := fstest.NewFake("b")
-	d1, _ := mountOn(t, fake, nil)
-	d2, _ := mountOn(t, fake, nil)
-	g, _ := openLog(t, d1, fake, nil, 0)
+	cluster := newCluster(t)
+	d1, _ := mountOn(t, cluster, nil)
+	d2, _ := mountOn(t, cluster, nil)
+	g, _ := openLog(t, d1, cluster, nil, 0)
 	const rounds = 60
 	var wg sync.WaitGroup
 	for i, d := range []string{d1, d1, d2} {
@@ -378,7 +378,7 @@ func TestAppendersAndPositionalWriterMakeProgress(t *testing.T) {
 	wg.Wait()
 	ok(t, g.Sync())
 	seen := map[string]int{}
-	for _, l := range regexp.MustCompile(`<\d \d+>\n`).FindAllString(content(t, fake, "log"), -1) {
+	for _, l := range regexp.MustCompile(`<\d \d+>\n`).FindAllString(content(t, cluster, "log"), -1) {
 		seen[l]++
 	}
 	for i := range 3 {
@@ -391,12 +391,12 @@ func TestAppendersAndPositionalWriterMakeProgress(t *testing.T) {
 }
 
 func TestUnreportedLossReachesLaterOpen(t *testing.T) {
-	dir, fake, s := mount(t, slowWithExpiredTokens)
-	f, ino := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
+	dir, cluster, s := mount(t, slowWithExpiredTokens)
+	f, ino := openLog(t, dir, cluster, []byte("0123456789"), os.O_APPEND)
 	line(t, f, "mine\n")
-	fake.SetBefore(failingAmidChanges(t, fake, object.KindUnavailable))
+	cluster.SetBefore(failingAmidChanges(t, cluster, object.KindUnavailable))
 	fs.Flush(s, ino) // as a stat does, which tells nobody
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 	// The second open comes after somebody was told.
 	for i, want := range []error{syscall.EIO, nil} {
 		g, err := os.OpenFile(filepath.Join(dir, "log"), os.O_WRONLY, 0)
@@ -413,14 +413,14 @@ func TestUnreportedLossReachesLaterOpen(t *testing.T) {
 
 // The cluster may have forgotten the append's token, but the file's version shows that it has not happened.
 func TestOldAppendIsRepeatedIfTheFileIsUnchanged(t *testing.T) {
-	dir, fake, s := mount(t, slowWithExpiredTokens)
-	f, ino := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
+	dir, cluster, s := mount(t, slowWithExpiredTokens)
+	f, ino := openLog(t, dir, cluster, []byte("0123456789"), os.O_APPEND)
 	line(t, f, "mine\n")
-	fake.SetBefore(failing("write", object.KindUnavailable))
+	cluster.SetBefore(failing("write", object.KindUnavailable))
 	fs.Flush(s, ino)
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 	ok(t, f.Sync())
-	if got := content(t, fake, "log"); got != "0123456789mine\n" {
+	if got := content(t, cluster, "log"); got != "0123456789mine\n" {
 		t.Fatalf("%q", got)
 	}
 }

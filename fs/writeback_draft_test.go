@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -24,16 +25,16 @@ func writeAt(t *testing.T, f *os.File, off int64, text string) {
 }
 
 func TestDraftPreservesRemoteWrites(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
-	f, ino := openLog(t, dir, fake, []byte("0123456789"), 0)
+	dir, cluster, s := mount(t, slowWriteback)
+	f, ino := openLog(t, dir, cluster, []byte("0123456789"), 0)
 	writeAt(t, f, 1, "a")
 	writeAt(t, f, 8, "b")
 	fs.Spill(s)
-	_, _, err := fake.Write(t.Context(), ino, 4, strings.NewReader("X"), api.WriteOptions{})
+	_, _, err := cluster.Write(t.Context(), ino, 4, strings.NewReader("X"), api.WriteOptions{})
 	ok(t, err)
-	appendElsewhere(t, fake, ino, "Y")
+	appendElsewhere(t, cluster, ino, "Y")
 	ok(t, f.Close())
-	if got := content(t, fake, "log"); got != "0a23X567b9Y" {
+	if got := content(t, cluster, "log"); got != "0a23X567b9Y" {
 		t.Fatalf("%q", got)
 	}
 }
@@ -41,35 +42,35 @@ func TestDraftPreservesRemoteWrites(t *testing.T) {
 // A draft whose Publish response is lost is published once, and stays readable meanwhile.
 func TestIndeterminatePublishHappensOnce(t *testing.T) {
 	for made, want := range map[bool]string{true: "0M23other", false: "0M23"} {
-		dir, fake, s := mount(t, slowWriteback)
-		f, ino := openLog(t, dir, fake, []byte("0123456789"), 0)
+		dir, cluster, s := mount(t, slowWriteback)
+		f, ino := openLog(t, dir, cluster, []byte("0123456789"), 0)
 		ok(t, f.Truncate(4))
 		writeAt(t, f, 1, "M")
 		fs.Spill(s)
-		lose := map[bool]func(func(context.Context, string) error){true: fake.SetAfter, false: fake.SetBefore}[made]
+		lose := map[bool]func(func(context.Context, string) error){true: cluster.SetAfter, false: cluster.SetBefore}[made]
 		lose(loseResponses("publish", 1))
 		if err := s.Sync(t.Context()); !object.IsKind(err, object.KindUnavailable) {
 			t.Fatalf("Sync: %v", err)
 		}
 		lose(nil)
-		appendElsewhere(t, fake, ino, "other")
+		appendElsewhere(t, cluster, ino, "other")
 		if got, err := os.ReadFile(filepath.Join(dir, "log")); err != nil || !bytes.HasPrefix(got, []byte("0M23")) {
 			t.Errorf("meanwhile: %q, %v", got, err)
 		}
 		ok(t, f.Close())
-		if got := content(t, fake, "log"); got != want || fake.Tokens() != 0 {
-			t.Errorf("%q, want %q; %d tokens", got, want, fake.Tokens())
+		if got := content(t, cluster, "log"); got != want || cluster.Tokens() != 0 {
+			t.Errorf("%q, want %q; %d tokens", got, want, cluster.Tokens())
 		}
 	}
 }
 
 func TestFlushBypassesDraftWithoutSpace(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
-	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_TRUNC)
+	dir, cluster, s := mount(t, slowWriteback)
+	f, _ := openLog(t, dir, cluster, []byte("0123456789"), os.O_TRUNC)
 	line(t, f, "one ")
 	fs.Spill(s)
 	var freed atomic.Bool
-	fake.SetBefore(func(ctx context.Context, op string) error {
+	cluster.SetBefore(func(ctx context.Context, op string) error {
 		if freed.CompareAndSwap(false, op == "publish"); freed.Load() {
 			return nil
 		}
@@ -77,70 +78,70 @@ func TestFlushBypassesDraftWithoutSpace(t *testing.T) {
 	})
 	line(t, f, "two")
 	ok(t, f.Close())
-	if got := content(t, fake, "log"); got != "one two" {
+	if got := content(t, cluster, "log"); got != "one two" {
 		t.Fatalf("%q", got)
 	}
 }
 
 func TestOverwriteIsFlushedAfterDelay(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { o.WritebackDelay, o.OverwriteDelay = time.Hour, 20*time.Millisecond })
-	f, _ := openLog(t, dir, fake, []byte("0123456789"), 0)
+	dir, cluster, _ := mount(t, func(o *fs.Options) { o.WritebackDelay, o.OverwriteDelay = time.Hour, 20*time.Millisecond })
+	f, _ := openLog(t, dir, cluster, []byte("0123456789"), 0)
 	writeAt(t, f, 0, "new")
-	eventually(t, "it shows", func() bool { return content(t, fake, "log") == "new3456789" })
+	eventually(t, "it shows", func() bool { return content(t, cluster, "log") == "new3456789" })
 }
 
 // A flush of many extents stops starting requests after the first failure.
 func TestFlushEndsAtItsFirstError(t *testing.T) {
-	dir, fake, _ := mount(t, slowWriteback)
-	f, _ := openLog(t, dir, fake, nil, 0)
+	dir, cluster, _ := mount(t, slowWriteback)
+	f, _ := openLog(t, dir, cluster, nil, 0)
 	for i := range int64(200) {
 		writeAt(t, f, 2*i, "x")
 	}
-	fake.SetBefore(loseResponses("write", 1))
-	fake.Calls()
-	if err, tried := f.Sync(), fake.Calls()["write"]; err == nil || tried > 16 {
+	cluster.SetBefore(loseResponses("write", 1))
+	cluster.Calls()
+	if err, tried := f.Sync(), cluster.Calls()["write"]; err == nil || tried > 16 {
 		t.Errorf("%v after %d writes", err, tried)
 	}
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 }
 
 // A writer that waits for memory resumes when the cluster recovers, not after the flush delay.
 func TestBlockedWriterResumesAfterRecovery(t *testing.T) {
-	dir, fake, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.MemoryBytes = 16 << 20 })
-	f, _ := openLog(t, dir, fake, []byte("old"), os.O_TRUNC)
+	dir, cluster, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.MemoryBytes = 16 << 20 })
+	f, _ := openLog(t, dir, cluster, []byte("old"), os.O_TRUNC)
 	var tries atomic.Int32
-	fake.SetBefore(func(ctx context.Context, op string) error {
+	cluster.SetBefore(func(ctx context.Context, op string) error {
 		if op == "draft" && tries.Add(1) <= 2 {
 			return failing(op, object.KindOverload)(ctx, op)
 		}
 		return nil
 	})
 	_, err := f.Write(make([]byte, 12<<20))
-	if got := content(t, fake, "log"); err != nil || got != "old" {
+	if got := content(t, cluster, "log"); err != nil || got != "old" {
 		t.Errorf("%v; the file shows %d bytes", err, len(got))
 	}
 }
 
 func TestLostDraftFailsWriterAndKeepsFile(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
-	f, _ := openLog(t, dir, fake, []byte("old"), os.O_TRUNC)
+	dir, cluster, s := mount(t, slowWriteback)
+	f, _ := openLog(t, dir, cluster, []byte("old"), os.O_TRUNC)
 	line(t, f, "one ")
 	fs.Spill(s)
-	fake.SetBefore(failing("publish", object.KindStale))
+	cluster.SetBefore(failing("publish", object.KindStale))
 	lost := f.Sync()
-	if _, err := f.WriteString("two"); lost == nil || err == nil || content(t, fake, "log") != "old" {
+	if _, err := f.WriteString("two"); lost == nil || err == nil || content(t, cluster, "log") != "old" {
 		t.Errorf("fsync says %v, the next write %v", lost, err)
 	}
 	ok(t, os.WriteFile(dir+"/log", []byte("new"), 0o600))
 }
 
 func TestFlushWaitsForReclaimedSpace(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
-	f, _ := openLog(t, dir, fake, []byte("old"), os.O_TRUNC)
+	dir, cluster, s := mount(t, slowWriteback)
+	f, _ := openLog(t, dir, cluster, []byte("old"), os.O_TRUNC)
 	line(t, f, "one ")
 	fs.Spill(s)
 	var tries atomic.Int32
-	fake.SetBefore(func(ctx context.Context, op string) error {
+	cluster.SetBefore(func(ctx context.Context, op string) error {
 		if op == "write" && tries.Add(1) <= 2 {
 			return failing(op, object.KindNoSpace)(ctx, op)
 		}
@@ -153,21 +154,25 @@ func TestFlushWaitsForReclaimedSpace(t *testing.T) {
 // With no space the file stays unchanged and no draft remains. A log can be rotated, but cannot
 // replace another file.
 func TestFullQuotaAllowsOnlyRenameToNewName(t *testing.T) {
-	dir, fake, _ := mount(t, slowWriteback)
+	dir, cluster, _ := mount(t, slowWriteback)
 	ok(t, os.WriteFile(dir+"/good", nil, 0o600))
-	f, ino := openLog(t, dir, fake, []byte("old"), 0)
-	before, err := fake.GetAttr(t.Context(), ino)
+	f, ino := openLog(t, dir, cluster, []byte("old"), 0)
+	before, err := cluster.GetAttr(t.Context(), ino)
 	ok(t, err)
-	inodes := fake.Inodes()
+	count := func() int { return 0 } // a node takes both ranges in one request, without a draft
+	if fake, ok := cluster.(*fstest.Fake); ok {
+		count = fake.Inodes
+	}
+	inodes := count()
 	writeAt(t, f, 0, "a")
 	writeAt(t, f, 2, "b")
-	fake.SetBefore(failing("write", object.KindQuota))
-	defer fake.SetBefore(nil)
+	cluster.SetBefore(failing("write", object.KindQuota))
+	defer cluster.SetBefore(nil)
 	if err := os.Rename(dir+"/log", dir+"/good"); !errors.Is(err, syscall.EDQUOT) {
 		t.Errorf("a rename over another file: %v", err)
 	}
 	ok(t, os.Rename(dir+"/log", dir+"/log.1"))
-	if after, err := fake.GetAttr(t.Context(), ino); err != nil || after.Version != before.Version || fake.Inodes() != inodes {
-		t.Errorf("%+v, %v; %d inodes more", after, err, fake.Inodes()-inodes)
+	if after, err := cluster.GetAttr(t.Context(), ino); err != nil || after.Version != before.Version || count() != inodes {
+		t.Errorf("%+v, %v; %d inodes more", after, err, count()-inodes)
 	}
 }

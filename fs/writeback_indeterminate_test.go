@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -66,31 +65,31 @@ func TestIndeterminateTruncationHappensOnce(t *testing.T) {
 	for name, c := range truncations {
 		for _, made := range []bool{true, false} {
 			t.Run(map[bool]string{true: "made: ", false: "not made: "}[made]+name, func(t *testing.T) {
-				dir, fake, s := mount(t, slowWriteback)
-				fake.WithoutDrafts() // with them: TestIndeterminatePublishHappensOnce
-				f, ino := openLog(t, dir, fake, []byte("0123456789"), c.flags)
+				dir, cluster, s := mount(t, slowWriteback)
+				cluster.WithoutDrafts() // with them: TestIndeterminatePublishHappensOnce
+				f, ino := openLog(t, dir, cluster, []byte("0123456789"), c.flags)
 				c.change(t, f)
 				if made {
-					fake.SetAfter(loseResponses(c.op, max(c.nth, 1)))
+					cluster.SetAfter(loseResponses(c.op, max(c.nth, 1)))
 				} else {
-					fake.SetBefore(loseResponses(c.op, max(c.nth, 1)))
+					cluster.SetBefore(loseResponses(c.op, max(c.nth, 1)))
 				}
 				if err := s.Sync(t.Context()); !object.IsKind(err, object.KindUnavailable) {
 					t.Fatalf("Sync: %v", err)
 				}
-				fake.SetAfter(nil)
-				fake.SetBefore(nil)
+				cluster.SetAfter(nil)
+				cluster.SetBefore(nil)
 				want := c.want
 				if made {
-					appendElsewhere(t, fake, ino, "other")
+					appendElsewhere(t, cluster, ino, "other")
 					want = c.after
 				}
 				ok(t, f.Sync())
 				ok(t, f.Close())
-				if got := content(t, fake, "log"); got != want {
+				if got := content(t, cluster, "log"); got != want {
 					t.Fatalf("%q, want %q", got, want)
 				}
-				if n := fake.Tokens(); n != 0 {
+				if n := cluster.Tokens(); n != 0 {
 					t.Errorf("%d tokens are kept for good", n)
 				}
 			})
@@ -110,23 +109,23 @@ func TestChangesFollowIndeterminateTruncation(t *testing.T) {
 		"again":   {func(f *os.File) error { _, err := f.Write([]byte("more\n")); return err }, "mine\nmore\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, fake, s := mount(t, slowWriteback)
-			f, ino := openLog(t, dir, fake, []byte("0123456789"), os.O_TRUNC)
+			dir, cluster, s := mount(t, slowWriteback)
+			f, ino := openLog(t, dir, cluster, []byte("0123456789"), os.O_TRUNC)
 			line(t, f, "mine\n")
-			fake.SetAfter(loseResponses("write", 1))
+			cluster.SetAfter(loseResponses("write", 1))
 			if err := s.Sync(t.Context()); err == nil {
 				t.Fatal("no error")
 			}
-			appendElsewhere(t, fake, ino, "other")
-			fake.SetAfter(nil)
-			fake.SetBefore(loseResponses("settle", 1)) // a first look fails too
+			appendElsewhere(t, cluster, ino, "other")
+			cluster.SetAfter(nil)
+			cluster.SetBefore(loseResponses("settle", 1)) // a first look fails too
 			if err := s.Sync(t.Context()); !object.IsKind(err, object.KindUnavailable) {
 				t.Fatalf("Sync: %v", err)
 			}
 			ok(t, c.change(f))
-			fake.SetBefore(nil)
+			cluster.SetBefore(nil)
 			ok(t, f.Sync())
-			if got := content(t, fake, "log"); got != c.want {
+			if got := content(t, cluster, "log"); got != c.want {
 				t.Fatalf("%q, want %q", got, c.want)
 			}
 		})
@@ -134,37 +133,37 @@ func TestChangesFollowIndeterminateTruncation(t *testing.T) {
 }
 
 func TestIndeterminateWriteAllowsEmptyingFullDisk(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
-	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_TRUNC)
+	dir, cluster, s := mount(t, slowWriteback)
+	f, _ := openLog(t, dir, cluster, []byte("0123456789"), os.O_TRUNC)
 	line(t, f, "mine\n")
-	fake.SetBefore(loseResponses("write", 1))
+	cluster.SetBefore(loseResponses("write", 1))
 	if err := s.Sync(t.Context()); err == nil {
 		t.Fatal("no error")
 	}
-	fake.SetBefore(failing("write", object.KindNoSpace))
+	cluster.SetBefore(failing("write", object.KindNoSpace))
 	if err := f.Sync(); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("fsync: %v", err)
 	}
 	ok(t, f.Truncate(0))
 	ok(t, f.Sync())
-	if got := content(t, fake, "log"); got != "" {
+	if got := content(t, cluster, "log"); got != "" {
 		t.Fatalf("%q", got)
 	}
 }
 
 func TestLastCloseResolvesIndeterminateTruncation(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
+	dir, cluster, s := mount(t, slowWriteback)
 	before, _ := fs.WriteMemory(s)
-	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_TRUNC)
+	f, _ := openLog(t, dir, cluster, []byte("0123456789"), os.O_TRUNC)
 	line(t, f, "mine\n")
-	fake.SetAfter(loseResponses("write", 1))
-	fake.SetBefore(loseResponses("settle", 1))
+	cluster.SetAfter(loseResponses("write", 1))
+	cluster.SetBefore(loseResponses("settle", 1))
 	if err := f.Close(); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("close: %v", err)
 	}
-	fake.SetAfter(nil)
-	fake.SetBefore(nil)
-	eventually(t, "nothing is kept", func() bool { used, _ := fs.WriteMemory(s); return used == before && fake.Tokens() == 0 })
+	cluster.SetAfter(nil)
+	cluster.SetBefore(nil)
+	eventually(t, "nothing is kept", func() bool { used, _ := fs.WriteMemory(s); return used == before && cluster.Tokens() == 0 })
 	if got, err := os.ReadFile(filepath.Join(dir, "log")); err != nil || string(got) != "mine\n" {
 		t.Fatalf("%q, %v", got, err)
 	}
@@ -172,37 +171,37 @@ func TestLastCloseResolvesIndeterminateTruncation(t *testing.T) {
 
 // An append that was refused after an unanswered attempt may have happened.
 func TestAppendRefusedAfterLostResponseIsNotRetried(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
-	f, _ := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
+	dir, cluster, s := mount(t, slowWriteback)
+	f, _ := openLog(t, dir, cluster, []byte("0123456789"), os.O_APPEND)
 	line(t, f, "mine\n")
-	fake.SetAfter(failing("write", object.KindNoSpace))
+	cluster.SetAfter(failing("write", object.KindNoSpace))
 	if err := s.Sync(t.Context()); !object.IsKind(err, object.KindNoSpace) {
 		t.Fatalf("Sync: %v", err)
 	}
-	fake.SetAfter(nil)
+	cluster.SetAfter(nil)
 	ok(t, f.Sync())
 	ok(t, s.Sync(t.Context()))
-	if got := content(t, fake, "log"); got != "0123456789mine\n" {
+	if got := content(t, cluster, "log"); got != "0123456789mine\n" {
 		t.Fatalf("%q", got)
 	}
 }
 
 // An append is stored once, whether its request or its response was lost.
 func TestIndeterminateAppendIsResolved(t *testing.T) {
-	for name, lose := range map[string]func(*fstest.Fake, func(context.Context, string) error){
-		"request": (*fstest.Fake).SetBefore, "response": (*fstest.Fake).SetAfter,
+	for name, lose := range map[string]func(testCluster, func(context.Context, string) error){
+		"request": testCluster.SetBefore, "response": testCluster.SetAfter,
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, fake, s := mount(t, slowWriteback)
-			f, ino := openLog(t, dir, fake, []byte("old\n"), os.O_APPEND)
+			dir, cluster, s := mount(t, slowWriteback)
+			f, ino := openLog(t, dir, cluster, []byte("old\n"), os.O_APPEND)
 			line(t, f, "one\n")
-			lose(fake, failing("write", object.KindUnavailable))
+			lose(cluster, failing("write", object.KindUnavailable))
 			fs.Flush(s, ino)
-			lose(fake, nil)
+			lose(cluster, nil)
 			line(t, f, "two\n")
 			ok(t, f.Sync())
-			if got := content(t, fake, "log"); got != "old\none\ntwo\n" || fake.Tokens() != 0 {
-				t.Errorf("the file has %q, and %d tokens remain", got, fake.Tokens())
+			if got := content(t, cluster, "log"); got != "old\none\ntwo\n" || cluster.Tokens() != 0 {
+				t.Errorf("the file has %q, and %d tokens remain", got, cluster.Tokens())
 			}
 		})
 	}
@@ -210,24 +209,24 @@ func TestIndeterminateAppendIsResolved(t *testing.T) {
 
 // A failed If-Match is a definite outcome, so the rewrite is sent again without it.
 func TestRewriteRetriesWithoutFailedCondition(t *testing.T) {
-	dir, fake, _ := mount(t, slowWriteback)
+	dir, cluster, _ := mount(t, slowWriteback)
 	name := filepath.Join(dir, "log")
 	ok(t, os.WriteFile(name, []byte("0123456789"), 0o600)) // by this mount: it knows the version
-	n, err := fake.Lookup(t.Context(), root(t, fake), "log")
+	n, err := cluster.Lookup(t.Context(), root(t, cluster), "log")
 	ok(t, err)
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	ok(t, err)
 	ok(t, f.Truncate(0))
 	line(t, f, "mine\n")
 	var first atomic.Bool
-	fake.SetBefore(func(ctx context.Context, op string) error {
+	cluster.SetBefore(func(ctx context.Context, op string) error {
 		if op == "write" && ctx.Value(elsewhere{}) == nil && first.CompareAndSwap(false, true) {
-			appendElsewhere(t, fake, n.ID, "other")
+			appendElsewhere(t, cluster, n.ID, "other")
 		}
 		return nil
 	})
 	ok(t, f.Close())
-	if got := content(t, fake, "log"); got != "mine\n" || !first.Load() {
+	if got := content(t, cluster, "log"); got != "mine\n" || !first.Load() {
 		t.Fatalf("%q", got)
 	}
 }

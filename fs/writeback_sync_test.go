@@ -53,17 +53,17 @@ func syncDir(t *testing.T, dir string) error {
 }
 
 func TestMappedWritesAfterTheLastCloseAreDurable(t *testing.T) {
-	dir, fake, _ := mount(t, slowWriteback)
+	dir, cluster, _ := mount(t, slowWriteback)
 	ok(t, os.WriteFile(dir+"/f", []byte("old"), 0o644))
 	// The second mapping holds back the RELEASE, which would flush too.
 	withMappings(t, dir+"/f", `os.close(fd); ctypes.memmove(a, b"new", 3); libc.munmap(a, size)`)
-	if got := content(t, fake, "f"); got != "new" {
+	if got := content(t, cluster, "f"); got != "new" {
 		t.Errorf("after munmap the cluster has %q", got)
 	}
 }
 
 func TestFsyncOfTheRootFlushesTheMount(t *testing.T) {
-	dir, fake, _ := mount(t, slowWriteback)
+	dir, cluster, _ := mount(t, slowWriteback)
 	ok(t, os.WriteFile(dir+"/mapped", []byte("old"), 0o644))
 	withMappings(t, dir+"/mapped", `ctypes.memmove(a, b"new", 3)`)
 	f, err := os.Create(dir + "/open")
@@ -71,13 +71,13 @@ func TestFsyncOfTheRootFlushesTheMount(t *testing.T) {
 	defer f.Close()
 	_, err = io.WriteString(f, "written")
 	ok(t, err)
-	fake.SetBefore(failing("write", object.KindNoLocks))
+	cluster.SetBefore(failing("write", object.KindNoLocks))
 	if err := syncDir(t, dir); !errors.Is(err, syscall.ENOLCK) {
 		t.Errorf("while writes fail: %v", err)
 	}
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 	ok(t, syncDir(t, dir))
-	if got := content(t, fake, "mapped") + " " + content(t, fake, "open"); got != "new written" {
+	if got := content(t, cluster, "mapped") + " " + content(t, cluster, "open"); got != "new written" {
 		t.Errorf("the cluster has %q", got)
 	}
 }
@@ -90,7 +90,7 @@ func syncFrom(t *testing.T, args ...string) bool {
 }
 
 func TestFsyncOfTheRootSparesApplications(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
+	dir, cluster, s := mount(t, slowWriteback)
 	ok(t, os.WriteFile(dir+"/other", []byte("old"), 0o644))
 	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
 	runtime.LockOSThread() // the thread that opens the file must outlive the test's calls
@@ -98,17 +98,17 @@ func TestFsyncOfTheRootSparesApplications(t *testing.T) {
 	openFile(t, dir+"/db")
 	exit := withMappings(t, dir+"/other", `os.write(fd, b"new")`)
 
-	if !syncFrom(t, "-d", dir) || content(t, fake, "other") != "old" {
+	if !syncFrom(t, "-d", dir) || content(t, cluster, "other") != "old" {
 		t.Error("fdatasync of the root failed, or flushed a file")
 	}
-	fake.SetBefore(failing("write", object.KindPermission))
+	cluster.SetBefore(failing("write", object.KindPermission))
 	if err := syncDir(t, dir); err != nil {
 		t.Errorf("a database got another program's error: %v", err)
 	}
 	if syncFrom(t, dir) {
 		t.Error("sync succeeded while writes fail")
 	}
-	fake.SetBefore(nil)
+	cluster.SetBefore(nil)
 	exit()
 	ok(t, s.Sync(t.Context()))
 }
@@ -125,12 +125,12 @@ func TestUnmountReportsLostWrites(t *testing.T) {
 
 func testUnmountReportsLoss(t *testing.T, statements string) {
 	fstest.RequireFUSE(t)
-	fake, dir := fstest.NewFake("b"), t.TempDir()
-	s, err := fs.Mount(t.Context(), fs.Options{Backend: fake, Bucket: "b", Dir: dir})
+	cluster, dir := newCluster(t), t.TempDir()
+	s, err := fs.Mount(t.Context(), fs.Options{Backend: cluster, Bucket: "box", Dir: dir})
 	ok(t, err)
 	t.Cleanup(func() { _ = s.Unmount() })
 	ok(t, os.WriteFile(dir+"/f", []byte("old"), 0o644))
-	fake.SetBefore(failing("write", object.KindPermission))
+	cluster.SetBefore(failing("write", object.KindPermission))
 	withMappings(t, dir+"/f", statements)()
 	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
 
@@ -152,12 +152,12 @@ func testUnmountReportsLoss(t *testing.T, statements string) {
 }
 
 func TestLossThatOnlyCloseReportedIsReportedOnceMore(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
+	dir, cluster, s := mount(t, slowWriteback)
 	locked, other := openFile(t, dir+"/locked"), openFile(t, dir+"/other")
 	ok(t, flockNow(locked, syscall.LOCK_EX))
 	_, err := locked.WriteString("guarded by the lock")
 	ok(t, err)
-	fake.EndSession(fake.Session())
+	cluster.EndSession(cluster.Session())
 	ok(t, flockNow(other, syscall.LOCK_EX)) // the mount learns that the session has ended
 	if err := locked.Close(); !errors.Is(err, syscall.EIO) {
 		t.Errorf("close: %v", err)
@@ -168,11 +168,11 @@ func TestLossThatOnlyCloseReportedIsReportedOnceMore(t *testing.T) {
 }
 
 func TestLossThatFsyncReportedIsNotReportedAgain(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
+	dir, cluster, s := mount(t, slowWriteback)
 	f := openFile(t, dir+"/f")
 	_, err := f.WriteString("refused")
 	ok(t, err)
-	fake.SetBefore(failing("write", object.KindPermission))
+	cluster.SetBefore(failing("write", object.KindPermission))
 	if synced, closed := f.Sync(), f.Close(); synced == nil || closed == nil {
 		t.Errorf("fsync returns %v, and close %v", synced, closed)
 	}
@@ -182,8 +182,8 @@ func TestLossThatFsyncReportedIsNotReportedAgain(t *testing.T) {
 
 // A shell ignores the result of its own close.
 func TestSyncFailsOnceAfterALostRedirection(t *testing.T) {
-	dir, fake, s := mount(t, slowWriteback)
-	fake.SetBefore(failing("write", object.KindPermission))
+	dir, cluster, s := mount(t, slowWriteback)
+	cluster.SetBefore(failing("write", object.KindPermission))
 	ok(t, exec.Command("sh", "-c", `echo text >"$0"/f; true`, dir).Run())
 	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
 	if first, second := syncFrom(t, dir), syncFrom(t, dir); first || !second {
@@ -215,15 +215,15 @@ func TestFsyncOfTheRootKeepsPagesThatAreNotMapped(t *testing.T) {
 }
 
 func TestSyncFailsOnceAfterALossInAFileThatStaysOpen(t *testing.T) {
-	dir, fake, s := mount(t, slowWithExpiredTokens)
-	f, ino := openLog(t, dir, fake, []byte("0123456789"), os.O_APPEND)
+	dir, cluster, s := mount(t, slowWithExpiredTokens)
+	f, ino := openLog(t, dir, cluster, []byte("0123456789"), os.O_APPEND)
 	reader, err := os.Open(f.Name())
 	ok(t, err)
 	defer reader.Close()
 	line(t, f, "mine\n")
-	fake.SetBefore(failingAmidChanges(t, fake, object.KindUnavailable))
+	cluster.SetBefore(failingAmidChanges(t, cluster, object.KindUnavailable))
 	fs.Flush(s, ino)
-	if fake.SetBefore(nil); f.Close() == nil {
+	if cluster.SetBefore(nil); f.Close() == nil {
 		t.Fatal("close does not report the loss")
 	}
 	if first, second := syncFrom(t, dir), syncFrom(t, dir); first || !second {

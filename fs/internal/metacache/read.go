@@ -291,7 +291,10 @@ func (c *Cache) ReadDir(ctx context.Context, id object.InodeID, cursor string, l
 	page := &Page{Entries: make([]object.DirEntry, len(acquired.Entries)), Next: string(acquired.Cursor)}
 	for i, e := range acquired.Entries {
 		n := e.Attr.Inode()
-		page.Entries[i] = object.DirEntry{Dentry: object.Dentry{Name: string(e.Name), Inode: n.ID, Type: n.Type}, Attr: n, Plain: e.Plain}
+		page.Entries[i].Dentry = object.Dentry{Name: string(e.Name), Inode: n.ID, Type: n.Type}
+		if plus { // otherwise the frontend would make an inode of each name
+			page.Entries[i].Attr, page.Entries[i].Plain = n, e.Plain
+		}
 	}
 	return page, nil
 }
