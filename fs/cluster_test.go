@@ -104,7 +104,7 @@ func runOnNode(t *testing.T) {
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)*7/8)
 		defer cancel()
 	}
-	if out, err := test.Run(ctx); err != nil {
+	if out, err := test.Run(ctx); err != nil || strings.Contains(string(out), "no tests to run") {
 		t.Errorf("with %s=node: %v\n%s", clusterEnv, err, out)
 	}
 }
