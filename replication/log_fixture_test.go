@@ -162,7 +162,8 @@ func recordFixture(t *testing.T) {
 	n := openNode(t, cfg)
 	var partitions []partitionFixture
 	for _, use := range []func(*testing.T, *Node){usePreviousFeatures, useRecount, useBoundHolders, useNamedLinks, useForgottenBuckets,
-		useVersionEdits, useMountRetention, useEncryptedArrivals, useLinkEvents, usePurges, useForest} {
+		useVersionEdits, useMountRetention, useEncryptedArrivals, useWritesAcrossAnEncryption, useEncryptedTree,
+		useLinkEvents, usePurges, useForest} {
 		use(t, n)
 		later, _ := logsOf(t, n) // entries that were trimmed before they were read fail the replay
 		for i, earlier := range partitions {

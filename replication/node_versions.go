@@ -102,6 +102,11 @@ func (n *Node) Relock(ctx context.Context, ino object.InodeID, retain *object.Re
 	return n.files.SetObjectLock(ctx, mutationOf(ctx), ino, retain, hold)
 }
 
+// RelockVersion is Relock for a version of an object, which may pass from one inode to another.
+func (n *Node) RelockVersion(ctx context.Context, bucket, key, id string, retain *object.Retention, hold *bool) error {
+	return n.history.SetObjectLock(ctx, mutationOf(ctx), bucket, key, id, retain, hold)
+}
+
 // OpenVersion pins a version of an object ("": the current one) for reading.
 func (n *Node) OpenVersion(ctx context.Context, bucket, key, id string) (r *Reader, err error) {
 	return byKey(ctx, n, bucket, func(base *SnapshotTree) (*Reader, error) { return n.openShown(ctx, base, key, id) },

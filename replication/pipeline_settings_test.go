@@ -53,7 +53,10 @@ func useMountRetention(t *testing.T, n *Node) {
 	open, err := n.OpenInode(ctx, written.ID)
 	must(t, err)
 	defer open.Close()
-	must(t, errors.Join(n.Relock(ctx, held.ID, nil, new(true)), n.Unlink(ctx, b.Root, "written"), n.Unlink(ctx, b.Root, "held"),
+	must(t, arrangement{n: n, f: written.ID}.write(WithToken(ctx, newToken()), 0, "3"))
+	written = attrOf(t, n, written.ID)
+	must(t, errors.Join(n.RelockVersion(ctx, b.Name, "held", n.VersionOf(ctx, b.Name, held), nil, new(true)),
+		n.Unlink(ctx, b.Root, "written"), n.Unlink(ctx, b.Root, "held"),
 		n.Relock(ctx, held.ID, nil, new(false))))
 	writeAt(t, n, written.ID, 0, []byte("late"))
 	for key, file := range map[string]*object.Inode{"written": written, "held": held} {

@@ -38,6 +38,8 @@ type Command struct {
 	// Generation, unless 0, makes it a mirror's entry. Since formats.Mirrors, as is Mirror.
 	Generation uint64    `cbor:"180,keyasint,omitempty"`
 	Mirror     *MirrorOp `cbor:"181,keyasint,omitempty"`
+	// Writer is recorded in the files that the entry creates for a mount, or writes. Since formats.MountRetention.
+	Writer object.ClientID `cbor:"220,keyasint,omitzero"`
 
 	Put      *Put      `cbor:"10,keyasint,omitempty"`
 	Unlink   *Unlink   `cbor:"11,keyasint,omitempty"`
@@ -130,11 +132,13 @@ type Cond struct {
 	NotAfter int64 `cbor:"3,keyasint,omitempty"`
 	// Version: the content has exactly this version. 0: no condition.
 	Version uint64 `cbor:"4,keyasint,omitempty"`
+	// Btime, unless 0, is its birth time. Since formats.VersionEdits.
+	Btime int64 `cbor:"210,keyasint,omitempty"`
 }
 
 // Empty reports whether there is nothing to judge.
 func (c *Cond) Empty() bool {
-	return len(c.Match) == 0 && len(c.NoneMatch) == 0 && c.NotAfter == 0 && c.Version == 0
+	return len(c.Match) == 0 && len(c.NoneMatch) == 0 && c.NotAfter == 0 && c.Version == 0 && c.Btime == 0
 }
 
 // Named is a name, as it is stored (a directory's with its "/"), that leads to an inode.

@@ -149,7 +149,9 @@ type SetAttr struct {
 	Promoted bool `cbor:"22,keyasint,omitempty"`
 	// KeepCtime leaves the ctime, for a change that no program has made. Since formats.Tenants.
 	KeepCtime bool `cbor:"150,keyasint,omitempty"`
-	// Hint goes with Renamed. Like, alone, has the attributes that a mirror sends. Since formats.Mirrors.
+	// Unlocked, with Born, has the change planned again if the file is locked. Since formats.VersionEdits.
+	Unlocked bool `cbor:"210,keyasint,omitempty"`
+	// Hint goes with Renamed or Born. Like, alone, has the attributes that a mirror sends. Since formats.Mirrors.
 	Hint   *object.Spot  `cbor:"180,keyasint,omitempty"`
 	Like   *object.Inode `cbor:"181,keyasint,omitempty"`
 	Change               // of the size

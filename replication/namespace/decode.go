@@ -113,6 +113,12 @@ func commonRecordInto(b []byte, n *object.Inode, r *inodeRec) (ok bool) {
 			r.SavedAs = d.span(cborBytes)
 		case 213:
 			r.LockCopied = d.bool()
+		case 214:
+			r.Encrypted = d.bool()
+		case 215:
+			id := d.span(cborBytes)
+			copy(r.Writer[:], id)
+			d.failed = d.failed || len(id) != len(r.Writer)
 		default:
 			d.failed = true
 		}

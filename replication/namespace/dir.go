@@ -184,7 +184,7 @@ func checkCond(c *Cond, ino *object.Inode) *Result {
 		return failf(object.KindPrecondition, "the object matches If-None-Match")
 	case c.NotAfter != 0 && (ino == nil || ino.LastModified()/int64(time.Second) > c.NotAfter/int64(time.Second)):
 		return failf(object.KindPrecondition, "the object was modified after the given time")
-	case c.Version != 0 && (ino == nil || ino.Version != c.Version):
+	case c.Version != 0 && (ino == nil || ino.Version != c.Version), c.Btime != 0 && (ino == nil || ino.Btime != c.Btime):
 		return failf(object.KindPrecondition, "the content was changed concurrently")
 	}
 	return nil

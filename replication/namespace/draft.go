@@ -57,7 +57,7 @@ func (s *state) draft(c *Draft) *Result {
 	}
 	d := object.Inode{ID: s.newID(), Type: object.TypeRegular, DraftOf: c.Inode, Version: s.index, Change: s.index,
 		Scheme: r.I.Scheme, Bucket: r.I.Bucket, SSE: r.I.SSE}
-	s.storeInode(&inodeRec{I: d})
+	s.storeInode(&inodeRec{I: d, Encrypted: r.Encrypted})
 	s.trashed(garbageRec{Inode: d.ID, What: garbageInode, Draft: true})
 	return &Result{Inode: &d}
 }
@@ -77,6 +77,8 @@ func (s *state) publish(c *Publish) *Result {
 	case c.Discard:
 		s.endDraft(d)
 		return &Result{Inode: &r.I}
+	case r.Encrypted && d.I.SSE == nil:
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the file is encrypted, and its draft is not", Again: true}
 	case min(cut, c.Size) < 0 || max(cut, c.Size) > object.MaxFileSize || c.Content.IsZero():
 		return failf(object.KindInvalid, "the offset exceeds the maximum file size")
 	}

@@ -2,6 +2,7 @@ package namespace
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -32,10 +33,19 @@ func (s *state) encrypt(c *Encrypt) *Result {
 		s.retire(r, garbageContent)
 	}
 	r.I.ETagValue = r.I.ETag()
-	r.I.Version, r.I.SSE = s.index, c.SSE
+	r.I.Version, r.I.SSE, r.Encrypted = s.index, c.SSE, true
 	if s.attach(&r.I, &c.Body); c.Body.Staged && (c.Body.Mixed || c.Body.Made != r.I.Scheme) {
 		s.stray(r.I.ID)
 	}
 	s.changed(r)
 	return &Result{}
+}
+
+// refusePlaintext refuses a write whose data was stored before its file was encrypted. The refusal is not
+// stored for the token, so a retry can succeed.
+func (r *inodeRec) refusePlaintext(c *Splice) *Result {
+	if r.Encrypted && (len(c.Data) > 0 || slices.ContainsFunc(c.Extents, func(e object.Extent) bool { return e.Cipher == nil })) {
+		return failf(object.KindUnavailable, "the file was encrypted during the write: send it again")
+	}
+	return nil
 }

@@ -76,9 +76,13 @@ type HintedInode struct {
 	Hints []object.Spot
 	// Dying means that a transaction is removing the directory, so its name may be gone.
 	Dying bool
+	// Writer is the Command.Writer of the last change of its content.
+	Writer object.ClientID
 }
 
-func (r *inodeRec) hinted() *HintedInode { return &HintedInode{&r.I, r.Hints.spots(), r.Dead != nil} }
+func (r *inodeRec) hinted() *HintedInode {
+	return &HintedInode{&r.I, r.Hints.spots(), r.Dead != nil, r.Writer}
+}
 
 // HintedInode returns an inode of the partition, or nil if there is none.
 func (v *View) HintedInode(id object.InodeID) (*HintedInode, error) {

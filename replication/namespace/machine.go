@@ -192,6 +192,7 @@ type state struct {
 	protocol uint64 // of the command
 	unified  bool   // Command.Protocol is at least formats.UnifiedRules
 	holder   HolderID
+	writer   object.ClientID
 	within   *Within
 	calledAt int64 // Step.At, during a step
 	births   uint8
@@ -236,7 +237,7 @@ func (s *state) apply(e group.Entry) *Result {
 	s.index, s.term, s.now, s.births, s.txs, s.trash, s.drive = e.Index, e.Term, cmd.Now, 0, 0, 0, nil
 	s.counting, s.unified, s.posts, s.idle = cmd.Counts, formats.UnifiedRules.In(cmd.Protocol), 0, false
 	s.holder, s.within, s.protocol, s.preserved, s.emptied = cmd.Holder, cmd.Within, cmd.Protocol, 0, nil
-	s.generation, s.marker, s.copied = cmd.Generation, cmd.Unstage, 0
+	s.generation, s.marker, s.copied, s.writer = cmd.Generation, cmd.Unstage, 0, cmd.Writer
 	if cmd.Token != nil && cmd.has(needsSession) && s.sessionEnded(cmd.Token.Session) {
 		return s.acknowledged(cmd.Token) // though it was granted once: it is lost
 	}

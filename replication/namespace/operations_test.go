@@ -40,7 +40,7 @@ func expectOneRow[U, R any](t *testing.T, rows []R, isSet func(R, *U) bool, head
 func hasField[U any](r row[U], u *U) bool { return r.isSet(u) }
 
 func TestEveryOperationHasOneRow(t *testing.T) {
-	expectOneRow(t, commandOps.rows, hasField, "Now", "Epoch", "Token", "Named", "Counts", "Notices", "Protocol", "Holder",
+	expectOneRow(t, commandOps.rows, hasField, "Now", "Epoch", "Token", "Named", "Counts", "Notices", "Protocol", "Holder", "Writer",
 		"Seen", "Within", "PathEpoch", "Generation", "Spend")
 	expectOneRow(t, decisionOps.rows, hasField, "Tx", "Mark", "In")
 	expectOneRow(t, stepOps.rows, hasField, "Named", "At", "Seen", "Displaced", "Reborn", "Notices", "Host", "Versions")

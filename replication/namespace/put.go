@@ -66,7 +66,12 @@ func (s *state) createFile(c *Put, dir *inodeRec, old *dentryRec) *Result {
 		c.Delegated.Attr.setOnNew(&node)
 	}
 	node.Scheme, node.Bucket = dir.I.Scheme, s.home(dir)
-	s.chainAfter(c.Origin, s.storeNew(&node, &c.Body, s.spotIn(dir, c.Name)))
+	r := s.storeNew(&node, &c.Body, s.spotIn(dir, c.Name))
+	if c.Mount && !s.writer.IsZero() {
+		r.Writer = s.writer
+		s.storeInode(r)
+	}
+	s.chainAfter(c.Origin, r)
 	if c.Mount { // its content is yet to come
 		s.unsettled(&node)
 	}

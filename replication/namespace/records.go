@@ -88,6 +88,10 @@ type inodeRec struct {
 	SavedAs hints  `cbor:"212,keyasint,omitempty"`
 	// LockCopied means that a version is a copy of it with its object lock.
 	LockCopied bool `cbor:"213,keyasint,omitempty"`
+	// Encrypted means that an Encrypt has changed it, or its file if it is a draft.
+	Encrypted bool `cbor:"214,keyasint,omitempty"`
+	// Writer is the Command.Writer of the last change of its content.
+	Writer object.ClientID `cbor:"215,keyasint,omitzero"`
 }
 
 // chunkRec is what the owner knows of a chunk: repair, and the comparison with

@@ -46,6 +46,8 @@ type Rewrite struct {
 	Progress Progress `cbor:"5,keyasint"`
 	// Keep: Scheme is the one that the directory has already.
 	Keep bool `cbor:"7,keyasint,omitempty"`
+	// Encrypt has the walk encrypt the files too. Since formats.EncryptedArrivals.
+	Encrypt bool `cbor:"210,keyasint,omitempty"`
 }
 
 // Progress is how far a Rewrite is.
@@ -198,7 +200,10 @@ func (s *state) rewrite(c *Rewrite) *Result {
 		d.I.Bucket = c.Bucket
 	}
 	s.storeInode(d)
-	s.store(rewriteKey(c.Dir), &Rewrite{Dir: c.Dir, Scheme: scheme, Bucket: c.Bucket, Begun: s.index, Started: s.now, Progress: Progress{Pass: 1}})
+	var replaced Rewrite
+	s.load(rewriteKey(c.Dir), &replaced)
+	s.store(rewriteKey(c.Dir), &Rewrite{Dir: c.Dir, Scheme: scheme, Bucket: c.Bucket, Begun: s.index, Started: s.now, Progress: Progress{Pass: 1},
+		Encrypt: c.Encrypt || replaced.Encrypt})
 	s.strayed = true
 	return &Result{Inode: &d.I}
 }

@@ -33,6 +33,8 @@ type SaveFile struct {
 	// Name is that of the version. With Detach, the file is that version now, and ceases to be.
 	Name   object.Spot `cbor:"10,keyasint,omitzero"`
 	Detach bool        `cbor:"11,keyasint,omitempty"`
+	// Unlocked refuses a locked file, which cannot be renamed.
+	Unlocked bool `cbor:"12,keyasint,omitempty"`
 }
 
 // StagedCopy is a state of a file with too many extents for one entry.
@@ -51,6 +53,9 @@ func (s *state) saveFile(h *SaveFile, ref *TxRef) *Result {
 	}
 	if r.I.Btime != h.Btime || r.I.Bucket != h.Label || h.Detach && !slices.Contains(r.SavedAs.spots(), h.Name) {
 		return errReplan()
+	}
+	if h.Unlocked && r.I.Retain.Holds(s.now, false) {
+		return lockedIn()
 	}
 	switch h.As {
 	case 0:

@@ -52,7 +52,7 @@ func (s *state) splice(c *Splice) *Result {
 	if bad != nil {
 		return bad
 	}
-	if bad := checkCond(&c.Cond, &r.I); bad != nil {
+	if bad := cmp.Or(r.refusePlaintext(c), checkCond(&c.Cond, &r.I)); bad != nil {
 		return bad
 	}
 	if bad := c.Attr.fits(&r.I); bad != nil {
@@ -102,7 +102,7 @@ func (s *state) splice(c *Splice) *Result {
 
 // written stamps a file whose content this entry changes.
 func (s *state) written(r *inodeRec) {
-	r.I.Version, r.I.Mtime = s.index, s.now
+	r.I.Version, r.I.Mtime, r.Writer = s.index, s.now, s.writer
 	r.I.ETagValue, r.I.SHA256 = "", nil
 	delete(r.I.Xattrs, object.XattrCapability)
 	s.describeWritten(&r.I)
@@ -377,6 +377,9 @@ func (c *SetAttr) changesDescription() bool {
 func (s *state) relock(r *inodeRec, c *SetAttr) *Result {
 	if (c.SetMeta || c.ContentType != nil || c.Mtime != nil) && r.I.Retain.Holds(s.now, false) {
 		return locked()
+	}
+	if c.Unlocked && r.I.Retain.Holds(s.now, false) {
+		return errReplan()
 	}
 	if c.Retain == nil && c.LegalHold == nil {
 		return nil

@@ -18,7 +18,7 @@ type objectStore interface {
 	List(ctx context.Context, bucket string, o replication.ListOptions) (replication.ListPage, error)
 	OpenVersion(ctx context.Context, bucket, key, id string) (r *replication.Reader, err error)
 	Put(ctx context.Context, bucket, key string, body io.Reader, o replication.PutOptions) (replication.Object, error)
-	Relock(ctx context.Context, ino object.InodeID, retain *object.Retention, hold *bool) error
+	RelockVersion(ctx context.Context, bucket, key, id string, retain *object.Retention, hold *bool) error
 	Stat(ctx context.Context, bucket, key string) (replication.Object, error)
 	StatVersion(ctx context.Context, bucket, key, id string) (o replication.Object, err error)
 	VersionOf(ctx context.Context, bucket string, i *object.Inode) string

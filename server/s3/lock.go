@@ -342,19 +342,10 @@ func (x metadataCall) relock(retain *object.Retention, hold *bool) error {
 		return err
 	}
 	version := cmp.Or(x.query.Get("versionId"), x.node.VersionOf(ctx, x.bucket, n))
-	for { // a copy may take the file's place as this version meanwhile
-		if err := x.node.Relock(ctx, n.ID, retain, hold); err != nil {
-			return lockedError(err)
-		}
-		o, err := x.node.StatVersion(ctx, x.bucket, x.key, version)
-		if err != nil {
-			return err
-		}
-		if o.Inode.ID == n.ID {
-			return x.empty(http.StatusOK)
-		}
-		n = o.Inode
+	if err := x.node.RelockVersion(ctx, x.bucket, x.key, version, retain, hold); err != nil {
+		return lockedError(err)
 	}
+	return x.empty(http.StatusOK)
 }
 
 // lockedError is what S3 says where a lock forbids something.

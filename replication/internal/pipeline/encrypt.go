@@ -1,24 +1,26 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// encryptArrivals keeps a rename or a link from bringing unencrypted data into an encrypted bucket. A
-// request by key encrypts a file first. A mount's call must not take that long, so it is refused in the way
-// that makes mv copy.
-func (p *Pipeline) encryptArrivals(ctx context.Context, mut coord.Mutation, s *Step) error {
+// unencryptedArrivals returns the files that a rename or a link by key has to encrypt for their new bucket.
+// A mount's call must not take that long, so it is refused in the way that makes mv copy.
+func (p *Pipeline) unencryptedArrivals(ctx context.Context, s *Step) (files []object.InodeID, _ error) {
 	if s.Link == nil && s.Rename == nil || !p.Cluster.Uses(formats.EncryptedArrivals) {
-		return nil
+		return nil, nil
 	}
 	if err := p.Coord.ConfirmSettingsIn(ctx, s.spot().Dir.Partition()); err != nil || !p.Cluster.State().Encrypts(0) {
-		return err
+		return nil, err
 	}
 	names := s.transitions("")
 	for i, t := range names {
@@ -34,14 +36,14 @@ func (p *Pipeline) encryptArrivals(ctx context.Context, mut coord.Mutation, s *S
 		case err != nil || plain == nil:
 		case s.Location == nil:
 			err = object.Errorf(object.KindCrossDevice, "the bucket encrypts its data, and this is not encrypted: copy it")
-		case !plain.IsDir(): // the cost of a rename must not depend on the size of its tree
-			err = p.encryptFile(ctx, coord.Mutation{Within: mut.Within}, plain.ID)
+		case !plain.IsDir(): // package rewrite encrypts a tree after its rename
+			files = append(files, plain.ID)
 		}
 		if types.IgnoreStale(err) != nil { // the commit reports what is gone
-			return err
+			return nil, err
 		}
 	}
-	return nil
+	return files, nil
 }
 
 // entersUnencrypted returns an inode that comes into an encrypted bucket and may have unencrypted data, or
@@ -60,30 +62,41 @@ func (p *Pipeline) entersUnencrypted(ctx context.Context, id, from, to object.In
 		return nil, err
 	}
 	n, err := p.Coord.GetAttr(ctx, id)
-	if err != nil || !isUnencrypted(n) && (!n.IsDir() || id == from || state.Encrypts(source.Home())) {
+	if err != nil || !content.IsUnencrypted(n) && (!n.IsDir() || id == from || state.Encrypts(source.Home())) {
 		return nil, err
 	}
 	return n, nil
 }
 
-func isUnencrypted(n *object.Inode) bool { return n.Type == object.TypeRegular && n.SSE == nil }
+// encryptArrivals encrypts the files of a step that has been planned, unless its entry would refuse it.
+// The step then has to be planned again.
+func (p *Pipeline) encryptArrivals(ctx context.Context, mut coord.Mutation, s *Step, files []object.InodeID) error {
+	l, state := s.Location, p.Cluster.State()
+	if state.IsReadOnly(l.Bucket) || s.Rename != nil && state.IsReadOnly(s.Rename.Source.Bucket) {
+		return object.Errorf(object.KindReadOnly, "the bucket is the read-only side of a mirror: \"bucketdb mirror promote\" makes it writable")
+	}
+	if s.Link != nil || s.Move.NoReplace {
+		if _, named, err := p.Paths.FileAt(ctx, l); err != nil || named != 0 {
+			return cmp.Or[error](err, object.Errorf(object.KindExists, "the destination already exists"))
+		}
+	}
+	for _, id := range files {
+		if err := p.Content.EncryptFile(ctx, coord.Mutation{Within: mut.Within}, id); types.IgnoreStale(err) != nil {
+			return err
+		}
+	}
+	return versions.ErrChanged()
+}
 
-func (p *Pipeline) encryptFile(ctx context.Context, mut coord.Mutation, id object.InodeID) error {
-	c, err := p.Content.ClusterCipher()
-	if err != nil {
+// encryptDraft encrypts a draft whose file has been encrypted since it began.
+func (p *Pipeline) encryptDraft(ctx context.Context, c *namespace.Publish) error {
+	file, err := p.Coord.GetAttr(ctx, c.Inode)
+	if err != nil || file.SSE == nil {
 		return err
 	}
-	file, err := p.Content.OpenInode(ctx, id)
-	if err != nil {
+	draft, err := p.Coord.GetAttr(ctx, c.Draft)
+	if err != nil || draft.SSE != nil || draft.DraftOf != file.ID {
 		return err
 	}
-	defer file.Close()
-	body, err := p.Content.Reencrypt(ctx, file, id, c)
-	if err != nil {
-		return err
-	}
-	op := &namespace.Encrypt{Inode: id, Version: file.Inode().Version, Body: body, SSE: c.SSE()}
-	r, err := p.Coord.Commit(ctx, mut, id.Partition(), &namespace.Command{Encrypt: op})
-	p.Content.FinishStaged(id.Partition(), body, r, err)
-	return err
+	return p.Content.EncryptFile(ctx, coord.Mutation{}, c.Draft)
 }

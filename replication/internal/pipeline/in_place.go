@@ -3,11 +3,13 @@ package pipeline
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -22,6 +24,17 @@ type Change struct {
 	Splice   *namespace.Splice
 	SetAttr  *namespace.SetAttr
 	SetXattr *namespace.SetXattr
+	// Draft begins a draft of the file, and Publish ends one.
+	Draft   *namespace.Draft
+	Publish *namespace.Publish
+	// Charge, if set, takes the place of the growth that the operation shows.
+	Charge *Charge
+}
+
+// Charge is growth, and the mutation of the client whose grant it spends.
+type Charge struct {
+	quota.Growth
+	Client coord.Mutation
 }
 
 func (a *attempt) commitInPlace(ctx context.Context, mut coord.Mutation, s *Step) (*namespace.Result, error) {
@@ -31,6 +44,12 @@ func (a *attempt) commitInPlace(ctx context.Context, mut coord.Mutation, s *Step
 	}
 	defer done()
 	c, id := s.Change, s.Change.Inode.Partition()
+	cmd := &namespace.Command{Splice: c.Splice, SetAttr: c.SetAttr, SetXattr: c.SetXattr, Draft: c.Draft}
+	if s.Key == nil && (createsVersion(cmd) || c.Publish != nil && !c.Publish.Discard) {
+		if mut, err = a.retainBefore(ctx, mut, c); err != nil {
+			return nil, err
+		}
+	}
 	if c.SetAttr != nil {
 		ctx = a.Coord.InSplit(ctx, c.Inode)
 	}
@@ -42,23 +61,43 @@ func (a *attempt) commitInPlace(ctx context.Context, mut coord.Mutation, s *Step
 			})
 		}
 	}
-	cmd := &namespace.Command{Splice: c.Splice, SetAttr: c.SetAttr, SetXattr: c.SetXattr}
-	if s.Key != nil {
-		return a.commitUnderKey(ctx, mut, s.Key, c.Inode, cmd)
+	switch {
+	case c.Publish != nil:
+		return a.publish(ctx, mut, c.Publish)
+	case s.Location != nil:
+		return a.commitUnderKey(ctx, mut, *s.Location, c.Inode, cmd)
+	case s.Key != nil:
+		l, err := a.Paths.LocateForChange(ctx, s.Key.Bucket, s.Key.Key)
+		if err != nil {
+			return nil, err
+		}
+		return a.commitUnderKey(ctx, mut, l, c.Inode, cmd)
 	}
 	return a.Coord.Commit(ctx, mut, id, cmd)
+}
+
+// publish proposes a Publish until its draft has ended.
+func (a *attempt) publish(ctx context.Context, mut coord.Mutation, c *namespace.Publish) (*namespace.Result, error) {
+	for reached := int64(0); ; {
+		r, err := a.Coord.Commit(ctx, mut, c.Inode.Partition(), &namespace.Command{Publish: c})
+		switch {
+		case errors.Is(err, coord.ErrAgain):
+			return r, cmp.Or(a.encryptDraft(ctx, c), err)
+		case err != nil || !r.Partial:
+			return r, err
+		case r.Offset <= reached:
+			return nil, object.Errorf(object.KindConflict, "the draft changed while it was being published: publish it again")
+		}
+		reached, a.partial = r.Offset, append(a.partial, r.Inode.Version)
+	}
 }
 
 // commitUnderKey applies a change if a key still names the file, with its version and its event. The same
 // entry checks the name if it can; otherwise the name is under an intent lock during the change. See
 // ../tree/DESIGN.md, "Operations by key".
 func (a *attempt) commitUnderKey(
-	ctx context.Context, mut coord.Mutation, at *coord.ObjectKey, ino object.InodeID, cmd *namespace.Command,
-) (*namespace.Result, error) {
-	l, err := a.Paths.LocateForChange(ctx, at.Bucket, at.Key)
-	if err != nil {
-		return nil, err
-	}
+	ctx context.Context, mut coord.Mutation, l paths.Location, ino object.InodeID, cmd *namespace.Command,
+) (_ *namespace.Result, err error) {
 	if !l.Found() {
 		if err := a.Paths.Recheck(ctx, &l); err != nil {
 			return nil, err
@@ -70,7 +109,7 @@ func (a *attempt) commitUnderKey(
 		name.Name += "/"
 	}
 	if createsVersion(cmd) && !l.IsDir {
-		if err := a.Notices.Watch(ctx, ino, l.Dir, l.Name); err != nil {
+		if err := cmp.Or(a.Notices.Watch(ctx, ino, l.Dir, l.Name), a.RetainLinks(ctx, ino, &l)); err != nil {
 			return nil, err
 		}
 	}
@@ -155,6 +194,9 @@ func (a *attempt) proposeRevision(ctx context.Context, mut coord.Mutation, pl *r
 		}
 	}
 	s.SetAttr = &namespace.SetAttr{Inode: n.named, Born: n.birth.Btime, Null: n.birth.Null, KeepCtime: a.Cluster.Uses(formats.Tenants)}
+	if s.SetAttr.Unlocked = pl.atomic && n.versioning.Locks; n.versioning.MountRetention { // an old file may lack the hint
+		s.SetAttr.Hint = a.Coord.Hint(n.at.Dir, n.at.Name)
+	}
 	if s.SetAttr.Cond.Version = s.Revise.Version; n.saved == "" { // it relies on an earlier copy
 		s.SetAttr.Cond.Version = cmp.Or(s.Revise.Version, n.file.Version)
 	} else if pl.atomic {

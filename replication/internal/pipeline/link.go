@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -27,11 +26,13 @@ func (p *Pipeline) prepareLink(ctx context.Context, s *Step) (err error) {
 // checkLinkRetention refuses a link between buckets of which one has mount retention. A write through the
 // other name would save no version there. to may be nil if its bucket is not versioned.
 func (p *Pipeline) checkLinkRetention(ctx context.Context, id object.InodeID, to *paths.Location) error {
-	state := p.Cluster.State()
-	if state == nil || !slices.ContainsFunc(state.Versioned, func(v *control.Versioning) bool { return v.MountRetention }) {
+	if !p.hasMountRetention() {
 		return nil
 	}
-	retains := func(bucket object.InodeID) bool { v := state.Versioning(bucket); return v != nil && v.MountRetention }
+	retains := func(bucket object.InodeID) bool {
+		v := p.Cluster.Versioning(bucket)
+		return v != nil && v.MountRetention
+	}
 	file, err := p.Coord.GetAttr(ctx, id)
 	if err != nil || to != nil && file.IsIn(to.Bucket) {
 		return types.IgnoreStale(err)

@@ -23,12 +23,18 @@ func (p *participants) enlist(mut coord.Mutation) coord.Mutation {
 	for i := range p.plan.steps {
 		s := &p.plan.steps[i]
 		for j := range s.names {
-			if n := &s.names[j]; p.plan.atomic && (!n.inEntry && (n.saved != "" || n.marker != "") || p.rebirth(s, j) != nil) {
+			if n := &s.names[j]; p.plan.atomic && (!n.inEntry && (n.saved != "" || n.marker != "") || p.rebirth(s, j) != nil || p.mustBeUnlocked(s, n)) {
 				mut.Participants = p.operations
 			}
 		}
 	}
 	return mut
+}
+
+// mustBeUnlocked reports whether a participant has to refuse a file that has been locked since it was read,
+// and would take that lock to another key.
+func (a *attempt) mustBeUnlocked(s *stepPlan, n *namePlan) bool {
+	return !a.Queued && !s.local && n.file != nil && n.versioning != nil && n.versioning.Locks && (n.departure == renamed || n.departure == exchanged)
 }
 
 // rebirth returns the new birth time of the file that leaves a step's i-th name, unless a batch sets
@@ -62,8 +68,8 @@ func (p *participants) operations(ctx context.Context) (ops []coord.Operation, _
 				h.Step = step
 				ops = append(ops, coord.Operation{Partition: of.Partition(), Do: h})
 			}
-			save := &namespace.SaveFile{Inode: n.named, Reborn: p.rebirth(s, j)}
-			if save.Reborn != nil || n.saved != "" {
+			save := &namespace.SaveFile{Inode: n.named, Reborn: p.rebirth(s, j), Unlocked: p.mustBeUnlocked(s, n)}
+			if save.Reborn != nil || save.Unlocked || n.saved != "" {
 				save.Btime, save.Label = n.file.Btime, n.file.Bucket
 				add(n.named, namespace.Half{SaveFile: save})
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Pipeline is safe for concurrent use.
@@ -49,6 +50,8 @@ type Outcome struct {
 	// Marker is the version ID of the delete marker that an unlink has stored, or a Purge has deleted.
 	// A replayed result lacks it.
 	Marker string
+	// Partial has the versions that a file went through during a Publish of several entries.
+	Partial []uint64
 }
 
 // Run applies a request at most once for the token of mut. It finishes the uploads of its bodies
@@ -64,15 +67,18 @@ func (p *Pipeline) Run(ctx context.Context, mut coord.Mutation, req Request) (ou
 		return out, err
 	}
 	turn := turn{turns: &p.turns, key: req.Steps[0].Key}
+	defer turn.end()
+	if p.hasMountRetention() {
+		spending.Writer = mut.Token.Session
+	}
 	var last attempt
 	out.Result, err = p.Coord.Idempotent(ctx, spending, func(mut coord.Mutation) (*namespace.Result, error) {
 		turn.await(ctx, last.versioned)
-		last = attempt{Pipeline: p, Request: req}
+		last = attempt{Pipeline: p, Request: req, partial: last.partial}
 		return last.locateAndCommit(ctx, mut)
 	})
-	turn.end()
 	p.finishUploads(req, out.Result, err)
-	if err == nil && !out.Recalled {
+	if out.Partial = last.partial; err == nil && !out.Recalled {
 		out.Marker = last.marker
 	}
 	return out, err
@@ -88,6 +94,9 @@ func (p *Pipeline) Do(ctx context.Context, mut coord.Mutation, s Step) (*namespa
 // and repeats it after coord.ErrAgain.
 func (p *Pipeline) Attempt(ctx context.Context, mut coord.Mutation, s Step) (*namespace.Result, error) {
 	a := attempt{Pipeline: p}
+	if s.Change != nil {
+		return a.commitInPlace(ctx, mut, &s)
+	}
 	return a.commit(ctx, mut, []Step{s})
 }
 
@@ -95,19 +104,22 @@ func (p *Pipeline) Attempt(ctx context.Context, mut coord.Mutation, s Step) (*na
 type attempt struct {
 	*Pipeline
 	Request
-	versioned bool   // it has read a key's versions
-	marker    string // for Outcome
+	versioned bool // it has read a key's versions
+	// These are for Outcome.
+	marker  string
+	partial []uint64
 }
 
 // commit resolves, plans and proposes steps that have their places and their content.
 func (a *attempt) commit(ctx context.Context, mut coord.Mutation, steps []Step) (*namespace.Result, error) {
+	var unencrypted []object.InodeID
 	if !a.Queued {
 		spending, done, err := a.spend(ctx, mut, &steps[0])
 		if err != nil {
 			return nil, err
 		}
 		defer done()
-		if err := a.encryptArrivals(ctx, mut, &steps[0]); err != nil {
+		if unencrypted, err = a.unencryptedArrivals(ctx, &steps[0]); err != nil {
 			return nil, err
 		}
 		mut = spending
@@ -115,6 +127,9 @@ func (a *attempt) commit(ctx context.Context, mut coord.Mutation, steps []Step) 
 	pl, err := a.resolve(ctx, mut, steps)
 	if err != nil {
 		return nil, err
+	}
+	if unencrypted != nil {
+		return nil, a.encryptArrivals(ctx, mut, &steps[0], unencrypted)
 	}
 	r, err := a.propose(ctx, mut, pl)
 	if err == nil && !r.Recalled {

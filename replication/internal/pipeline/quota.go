@@ -33,6 +33,10 @@ func (p *Pipeline) spend(ctx context.Context, mut coord.Mutation, s *Step) (_ co
 		g := p.growth(at.Dir, s.Location, size)
 		g.Exempt, exclusive = mut.Prepaid, put.Exclusive
 		mut, done, err = p.Quota.Spend(ctx, mut, g)
+	case s.Change != nil && s.Change.Charge != nil:
+		var client coord.Mutation
+		client, done, err = p.Quota.Spend(ctx, s.Change.Charge.Client, s.Change.Charge.Growth)
+		mut.Spend, exclusive = client.Spend, false
 	case s.splice() != nil:
 		g := p.Quota.GrowthOfSplice(s.splice())
 		g.Accepted, exclusive = s.Body != nil, false

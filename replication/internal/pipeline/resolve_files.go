@@ -35,6 +35,8 @@ func (r *resolver) readFiles(ctx context.Context, s *stepPlan) (err error) {
 		}
 	}
 	switch dangling := n.file == nil && n.named != 0; {
+	case s.Revise != nil && s.Revise.Required && n.named != s.Revise.Inode:
+		return errVersionsChanged()
 	case s.Revise != nil:
 		if n.file != nil && (n.named != s.Revise.Inode || s.Revise.UnlessEmpty && n.file.Size == 0) {
 			n.file = nil

@@ -22,7 +22,7 @@ type Step struct {
 	Rename *Rename
 
 	// Key is the place of a Put, an Unlink, a Link or a Purge. Missing directories are created for a new name.
-	// For a Change it is a condition.
+	// For a Change it is a condition, as is Location.
 	Key *coord.ObjectKey
 	// Location is that place if the caller has resolved it. For a Move it is the destination.
 	Location *paths.Location
@@ -53,6 +53,8 @@ type Revise struct {
 	Inode       object.InodeID
 	Version     uint64
 	UnlessEmpty bool
+	// Required returns coord.ErrAgain for another inode too.
+	Required bool
 }
 
 // Rename has what a Move needs that one entry may be unable to apply.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -34,7 +35,7 @@ func (rw *Rewriter) WalkAll(p *coord.Partition, r *coord.Replica) (remaining boo
 	v.Close()
 	var errs []error
 	for i := range list {
-		if err := rw.walk(p, &list[i]); !object.IsKind(err, object.KindPrecondition) { // a newer setting replaced the walk
+		if err := rw.walk(p, &list[i]); !object.IsKind(err, object.KindPrecondition) { // the walk was replaced, or has to wait
 			errs = append(errs, err)
 		}
 	}
@@ -80,7 +81,13 @@ func (rw *Rewriter) saveProgress(w *namespace.Rewrite, done bool) error {
 
 // walkStep corrects the scheme and owning bucket of the next page of names. It updates a directory
 // before listing it, so that entries created later inherit the new values.
-func (rw *Rewriter) walkStep(w *namespace.Rewrite) error {
+func (rw *Rewriter) walkStep(w *namespace.Rewrite) (err error) {
+	encrypts := false
+	if w.Encrypt {
+		if encrypts, err = rw.followBucket(w); err != nil {
+			return err
+		}
+	}
 	progress := &w.Progress
 	set := func(id object.PartitionID, batch schemeBatch) error {
 		progress.Changed += uint64(len(batch.list))
@@ -91,6 +98,9 @@ func (rw *Rewriter) walkStep(w *namespace.Rewrite) error {
 	}
 	upToDate := func(i *object.Inode) bool { return i.Scheme == w.Scheme && !rw.Cluster.WalksToBucket(i, w.Bucket) }
 	page, err := rw.Listing.Scan(rw.Background.Context(), w.Dir, progress.After, walkPage, func(d *object.Inode) error {
+		if encrypts && d.Home() != w.Bucket { // mounts create unencrypted files in it until then
+			return object.Errorf(object.KindPrecondition, "the directory awaits its new label")
+		}
 		if progress.Seen++; upToDate(d) {
 			return nil
 		}
@@ -103,6 +113,11 @@ func (rw *Rewriter) walkStep(w *namespace.Rewrite) error {
 	for _, o := range page.Objects {
 		if o.Inode.IsDir() {
 			continue // updated by the callback above
+		}
+		if encrypts && content.IsUnencrypted(o.Inode) {
+			if err := rw.encrypt(w, o); err != nil {
+				return err
+			}
 		}
 		if progress.Seen++; upToDate(o.Inode) {
 			continue

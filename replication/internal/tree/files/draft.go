@@ -5,6 +5,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -22,14 +23,8 @@ func (svc *Service) Draft(ctx context.Context, mut coord.Mutation, ino object.In
 	if err := svc.Encryption.RefuseCustomerKey(ctx, ino); err != nil {
 		return nil, err
 	}
-	return coord.InodeOf(svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		mut, done, err := svc.Quota.Spend(ctx, mut, quota.Growth{In: ino, Usage: namespace.Usage{Inodes: 1}})
-		if err != nil {
-			return nil, err
-		}
-		defer done()
-		return svc.Coord.Commit(ctx, mut, ino.Partition(), &namespace.Command{Draft: &namespace.Draft{Inode: ino}})
-	}))
+	charge := &pipeline.Charge{Growth: quota.Growth{In: ino, Usage: namespace.Usage{Inodes: 1}}, Client: mut}
+	return coord.InodeOf(svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: ino, Draft: &namespace.Draft{Inode: ino}, Charge: charge}}))
 }
 
 // Publish truncates a file to a.Size if that is set, overlays the draft, extends the file to at
@@ -64,18 +59,8 @@ func (svc *Service) endDraft(
 	if err := svc.hashDraft(ctx, c); err != nil {
 		return nil, nil, err
 	}
-	file, err = coord.InodeOf(svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		for reached := int64(0); ; {
-			r, err := svc.Coord.Commit(ctx, mut, c.Inode.Partition(), &namespace.Command{Publish: c})
-			if err != nil || !r.Partial {
-				return r, err
-			}
-			if r.Offset <= reached {
-				return nil, object.Errorf(object.KindConflict, "the draft changed while it was being published: publish it again")
-			}
-			reached, steps = r.Offset, append(steps, r.Inode.Version)
-		}
-	}))
+	out, err := svc.Pipeline.Run(ctx, mut, pipeline.Request{Steps: []pipeline.Step{{Change: &pipeline.Change{Inode: c.Inode, Publish: c}}}})
+	file, err = coord.InodeOf(out.Result, err)
 	svc.Content.MoveSmallWrites(c.Draft, file)
-	return file, steps, err
+	return file, out.Partial, err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -196,17 +197,9 @@ func (svc *Service) commitRanges(
 func (svc *Service) commitSplice(
 	ctx context.Context, mut, client coord.Mutation, w *rangeWrite, sp *namespace.Splice,
 ) (*namespace.Result, error) {
-	return svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		if w.data != nil {
-			spending, done, err := svc.Quota.Spend(ctx, client, w.growth())
-			if err != nil {
-				return nil, err
-			}
-			defer done()
-			mut.Spend = spending.Spend
-		}
-		return svc.Coord.Commit(ctx, mut, w.ino.Partition(), &namespace.Command{Splice: sp})
-	})
+	charge := &pipeline.Charge{Growth: w.growth(), Client: client}
+	charge.Exempt = w.data == nil
+	return svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: sp.Inode, Splice: sp, Charge: charge}})
 }
 
 func (svc *Service) finishUpload(w *rangeWrite, r *namespace.Result, err error) {

@@ -143,6 +143,9 @@ func (svc *Service) Snapshot(ctx context.Context, ino, dir object.InodeID, name 
 	}
 	return svc.Coord.Retry(ctx, func() error {
 		p, err := svc.Paths.LocateVersioned(ctx, dir, name)
+		if err == nil {
+			err = svc.Pipeline.RetainLinks(ctx, ino, p)
+		}
 		if err != nil || p == nil {
 			return err
 		}

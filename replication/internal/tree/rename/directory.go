@@ -230,7 +230,7 @@ func (svc *Service) fencePaths(ctx context.Context, rn *dirRename) error {
 }
 
 // adopt gives a moved inode the scheme of its new directory and, in a cluster without labels, its
-// bucket. It is idempotent.
+// bucket. It has a directory encrypted for its new bucket. It is idempotent.
 func (svc *Service) adopt(ctx context.Context, dir, moved object.InodeID, t object.FileType) error {
 	to, err := svc.Coord.GetAttr(ctx, dir)
 	if err != nil {
@@ -238,12 +238,13 @@ func (svc *Service) adopt(ctx context.Context, dir, moved object.InodeID, t obje
 	}
 	ino, err := svc.Coord.GetAttr(ctx, moved)
 	home := to.Home()
-	if err != nil || ino.Scheme == to.Scheme && !svc.Cluster.WalksToBucket(ino, home) {
+	encrypt := err == nil && ino.IsDir() && ino.Home() != home && home != 0 && svc.Cluster.Uses(formats.EncryptedArrivals) && svc.Cluster.State().Encrypts(home)
+	if err != nil || ino.Scheme == to.Scheme && !svc.Cluster.WalksToBucket(ino, home) && !encrypt {
 		return types.IgnoreStale(err)
 	}
 	cmd := &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: []object.InodeID{moved}, Scheme: to.Scheme, Bucket: home}}
 	if t == object.TypeDirectory {
-		cmd = &namespace.Command{Rewrite: &namespace.Rewrite{Dir: moved, Scheme: to.Scheme, Bucket: home}}
+		cmd = &namespace.Command{Rewrite: &namespace.Rewrite{Dir: moved, Scheme: to.Scheme, Bucket: home, Encrypt: encrypt}}
 	}
 	_, err = svc.Coord.Apply(ctx, moved.Partition(), cmd)
 	return types.IgnoreStale(err)

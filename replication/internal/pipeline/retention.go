@@ -1,0 +1,150 @@
+package pipeline
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file keeps mount retention from depending on a client's Revise. See DESIGN.md, "Mount retention".
+
+// revisionGrace is how much earlier than a change the retention of its provisional copy may have begun.
+const revisionGrace = time.Minute
+
+// hasMountRetention reports whether any bucket has that setting.
+func (p *Pipeline) hasMountRetention() bool {
+	state := p.Cluster.State()
+	return state != nil && slices.ContainsFunc(state.Versioned, func(v *control.Versioning) bool { return v.MountRetention })
+}
+
+// destroys reports whether a change may lose any of a file's content or of its description.
+func (c *Change) destroys(file *object.Inode) bool {
+	switch {
+	case c.Splice != nil:
+		return !c.Splice.Append && c.Splice.Offset < file.Size
+	case c.SetAttr != nil && c.SetAttr.Size != nil:
+		return *c.SetAttr.Size < file.Size
+	}
+	return true
+}
+
+// retainBefore precedes a change by inode ID. It returns mut without its Writer if the file goes on to have
+// content of another session that no version has.
+func (p *Pipeline) retainBefore(ctx context.Context, mut coord.Mutation, c *Change) (coord.Mutation, error) {
+	file, err := p.readRetained(ctx, c.Inode)
+	switch {
+	case file == nil || !mut.Writer.IsZero() && file.Writer == mut.Writer:
+	case c.destroys(file.Inode):
+		err = p.reviseRetained(coord.ForHolder(ctx), file) // a recall would wait for this very request
+	default:
+		mut.Writer = object.ClientID{}
+	}
+	return mut, err
+}
+
+// RetainLinks saves a file in the buckets with mount retention that have links of it, before a Revise at a
+// location. That may be nil.
+func (p *Pipeline) RetainLinks(ctx context.Context, id object.InodeID, revised *paths.Location) error {
+	file, err := p.readRetained(ctx, id)
+	if file == nil {
+		return err
+	}
+	if revised != nil {
+		delete(file.unsaved, revised.Bucket)
+	}
+	return p.reviseRetained(ctx, file)
+}
+
+// retainedFile is a file with the buckets that may have to retain its content, and have no copy of it.
+type retainedFile struct {
+	*namespace.HintedInode
+	unsaved map[object.InodeID]bool
+}
+
+// readRetained returns nil if there are no such buckets.
+func (p *Pipeline) readRetained(ctx context.Context, id object.InodeID) (*retainedFile, error) {
+	if !p.hasMountRetention() || coord.IsMirror(ctx) {
+		return nil, nil
+	}
+	file := &retainedFile{}
+	var before *namespace.HintedInode
+	var marks namespace.Marks
+	err := p.Coord.InView(ctx, id.Partition(), func(v *namespace.View) (err error) {
+		if marks, err = v.Marks(); err != nil {
+			return err
+		}
+		if file.HintedInode, err = v.HintedInode(id); file.HintedInode != nil && file.Previous != 0 {
+			before, err = v.HintedInode(file.Previous)
+		}
+		return err
+	})
+	if err != nil || file.HintedInode == nil || file.Type != object.TypeRegular || file.Size == 0 || file.Names() == 0 {
+		return nil, err
+	}
+	file.unsaved = map[object.InodeID]bool{}
+	buckets := file.Labels()
+	if slices.ContainsFunc(buckets, marks.IsMoving) { // its directory may have moved to any of those
+		buckets = slices.Concat(buckets, marks.Buckets)
+	}
+	for _, bucket := range buckets {
+		v := p.Cluster.Versioning(bucket)
+		if v == nil || !cluster.AwaitsRetention(v, file.Inode) {
+			continue
+		}
+		until := v.Retain.Until(time.Now().Add(-revisionGrace).UnixNano())
+		if before == nil || before.Bucket != bucket || !before.Copies(file.Inode) || before.Retain == nil || before.Retain.Until < until {
+			file.unsaved[bucket] = true
+		}
+	}
+	if len(file.unsaved) == 0 {
+		return nil, nil
+	}
+	return file, nil
+}
+
+// reviseRetained saves a file under one of its names in each of those buckets.
+func (p *Pipeline) reviseRetained(ctx context.Context, file *retainedFile) error {
+	found := map[object.Spot]bool{}
+	for _, at := range file.Hints {
+		if len(file.unsaved) == 0 {
+			break
+		}
+		l, err := p.locateHint(ctx, at, file.ID)
+		if err != nil {
+			return err
+		} else if l == nil {
+			continue
+		}
+		if found[object.Spot{Dir: l.Parent, Name: l.Name}] = true; file.unsaved[l.Bucket] {
+			if _, err := p.Attempt(ctx, coord.Mutation{}, Step{Revise: &Revise{Inode: file.ID, Required: true}, Location: l}); err != nil {
+				return err
+			}
+			delete(file.unsaved, l.Bucket)
+		}
+	}
+	missed := slices.ContainsFunc(file.Labels(), func(bucket object.InodeID) bool { return file.unsaved[bucket] })
+	if missed && len(found) < int(file.Names()) { // a rename may be about to record the name
+		return coord.Again(object.Errorf(object.KindConflict, "a bucket retains the versions of this file: open it by its name in that bucket"))
+	}
+	return nil
+}
+
+// locateHint returns the location of a path hint, or nil if that no longer leads to its file.
+func (p *Pipeline) locateHint(ctx context.Context, at object.Spot, id object.InodeID) (*paths.Location, error) {
+	l, err := p.Paths.LocateName(ctx, at.Dir, at.Name, func(object.InodeID) bool { return true })
+	if l == nil {
+		return nil, types.IgnoreStale(err)
+	}
+	if _, named, err := p.Paths.FileAt(ctx, l); named != id {
+		return nil, types.IgnoreStale(err)
+	}
+	return l, nil
+}

@@ -1,0 +1,39 @@
+package rewrite
+
+import (
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file has what a walk does for a directory that has moved into an encrypted bucket.
+
+// followBucket adopts the settings that the directory's bucket has now, since encrypting may take long.
+func (rw *Rewriter) followBucket(w *namespace.Rewrite) (encrypts bool, _ error) {
+	ctx := rw.Background.Context()
+	root, err := rw.Listing.Paths.BucketRoot(ctx, w.Dir)
+	if err != nil {
+		return false, types.IgnoreStale(err)
+	}
+	bucket, err := rw.Coord.GetAttr(ctx, root)
+	if err != nil {
+		return false, types.IgnoreStale(err)
+	}
+	w.Scheme, w.Bucket = bucket.Scheme, root
+	err = rw.Coord.ConfirmSettings(ctx)
+	return rw.Cluster.State().Encrypts(root), err
+}
+
+// encrypt encrypts a file. One that is being written, or cannot be read, is left to the next pass.
+func (rw *Rewriter) encrypt(w *namespace.Rewrite, o types.Object) error {
+	w.Progress.Changed++
+	err := rw.Content.EncryptFile(rw.Background.Context(), coord.Mutation{}, o.Inode.ID)
+	if !object.IsKind(err, object.KindConflict) && !object.IsKind(err, object.KindCorrupt) {
+		return types.IgnoreStale(err)
+	}
+	if w.Progress.Pass == maxWalkPasses {
+		rw.Log.Warn("a file that has moved into an encrypted bucket stays unencrypted: copy it onto itself", "dir", w.Dir, "path", o.Key, "err", err)
+	}
+	return nil
+}

@@ -1,0 +1,121 @@
+package replication
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+func retainMounts(t *testing.T, n *Node) {
+	must(t, errors.Join(n.SetLocks(t.Context(), "box", Retention{Mode: object.Governance, Days: 1}), n.SetMountRetention(t.Context(), "box", true)))
+}
+
+// clientSession returns the contexts of one client's changes.
+func clientSession(t *testing.T) func() context.Context {
+	token := newToken()
+	return func() context.Context {
+		token.Seq++
+		return WithToken(t.Context(), token)
+	}
+}
+
+func (p arrangement) write(ctx context.Context, offset int64, data string) error {
+	_, _, err := p.n.Write(ctx, p.f, offset, strings.NewReader(data), WriteOptions{Size: int64(len(data))})
+	return err
+}
+
+// overwrites are the ways to write x over f by its inode ID.
+var overwrites = map[string]func(context.Context, arrangement) error{
+	"write": func(ctx context.Context, p arrangement) error { return p.write(ctx, 0, "x") },
+	"ranges": func(ctx context.Context, p arrangement) error {
+		_, _, err := p.n.WriteRanges(ctx, p.f, []Range{{Length: 1}}, strings.NewReader("x"), SetAttr{})
+		return err
+	},
+	"truncate": func(ctx context.Context, p arrangement) error {
+		_, err := p.n.SetAttr(p.Context(), p.f, SetAttr{Size: new(int64(0))})
+		return cmp.Or(err, p.write(ctx, 0, "x"))
+	},
+	"draft": func(ctx context.Context, p arrangement) error {
+		draft, err := p.n.Draft(p.Context(), p.f)
+		must(p, err)
+		writeAt(p.T, p.n, draft.ID, 0, []byte("x"))
+		_, err = p.n.Publish(ctx, p.f, draft.ID, 1, SetAttr{})
+		return err
+	},
+}
+
+func TestMountRetentionCoversWritesWithoutAnOpen(t *testing.T) {
+	eachArrangement(t, func(t *testing.T, n *Node, how string) {
+		retainMounts(t, n)
+		for name, overwrite := range overwrites {
+			p, one, other := arrange(t, n, how, name), clientSession(t), clientSession(t)
+			id := currentVersion(t, n, name+"/f")
+			must(t, errors.Join(overwrite(one(), p), p.write(one(), 0, "y"), p.write(other(), 1, "+")))
+			p.want("f y+, " + arranged)
+			must(t, p.write(other(), 0, "z"))
+			p.want("f z+, f y+, " + arranged)
+			_, err := n.DeleteVersion(t.Context(), "box", name+"/f", id)
+			assert.Kind(t, err, object.KindPermission)
+		}
+	})
+}
+
+func TestMountRetentionCoversEarlierLinks(t *testing.T) {
+	eachArrangement(t, func(t *testing.T, n *Node, how string) {
+		p, ctx, mount := arrange(t, n, how, "d"), t.Context(), clientSession(t)
+		plain, err := n.CreateBucket(ctx, "plain", "me")
+		must(t, errors.Join(err, n.LinkObject(ctx, "box", "d/f", "plain", "f")))
+		retainMounts(t, n)
+		for _, data := range []string{"1", "2"} {
+			must(t, errors.Join(n.Snap(ctx, p.f, plain.Root, "f"), p.write(mount(), 0, data)))
+		}
+		must(t, p.write(UnderKey(mount(), "plain", "f"), 0, "3"))
+		p.want("f 3, f 2, f 1, " + arranged)
+	})
+}
+
+func TestLockStaysWithItsVersion(t *testing.T) {
+	eachArrangement(t, func(t *testing.T, n *Node, how string) {
+		ctx := t.Context()
+		must(t, n.SetLocks(ctx, "box", Retention{}))
+		for _, c := range versionedChanges {
+			for first := range 2 {
+				p := arrange(t, n, how, fmt.Sprint(c.name, first))
+				key := p.prefix + "f"
+				id := currentVersion(t, n, key)
+				pair := []func(){func() { must(t, n.RelockVersion(ctx, "box", key, id, nil, new(true))) }, func() { _ = c.do(ctx, p) }}
+				beforeEntry(n, func(c *namespace.Command) bool { return changesName(c) || c.SetAttr != nil }, pair[1-first])
+				pair[first]()
+				page, err := n.Versions(ctx, "box", VersionOptions{Prefix: p.prefix})
+				must(t, err)
+				locked := slices.DeleteFunc(page.Versions, func(v Version) bool { return v.Inode.Retain == nil })
+				if len(locked) != 1 || locked[0].Key != key || locked[0].ID != id {
+					t.Errorf("locking %s of %s has locked %+v", id, key, locked)
+				}
+			}
+		}
+	})
+}
+
+func TestMountRetentionCoversAFileThatAwaitsItsLabel(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := versionedNode(t), t.Context()
+		retainMounts(t, n)
+		_, err := n.CreateBucket(ctx, "open", "me")
+		must(t, err)
+		p, written := arrangement{T: t, n: n, prefix: "d/", f: putUnencrypted(t, n, "d/f")}, make(chan struct{})
+		beforeEntry(n, func(c *namespace.Command) bool { return c.Labels != nil && c.Labels.Step != nil }, func() { <-written })
+		defer close(written)
+		must(t, errors.Join(n.RenameObject(ctx, "open", "d/", "box", "d/", RenameFlags{}), p.write(ctx, 0, "x")))
+		p.want("f xlain, f plain")
+	})
+}
