@@ -57,19 +57,6 @@ var bugs = []bug{
 		"lost what its mirror does not carry"},
 	{"a mirror sticks on a point that fits", []edit{
 		{"replication/internal/quota/quota.go", "g.Exempt || coord.IsMirror(ctx) {", "g.Exempt || coord.IsMirror(ctx) && !PLANTED {"},
-		{"replication/internal/mirror/apply_files.go", "import (", "import (\n\"github.com/skshohagmiah/bucketdb/replication/internal/quota\""},
-		{"replication/internal/mirror/apply_files.go", "return a.Dentries.Put(ctx, mut, at, &put)", `if PLANTED {
-			g := quota.Growth{In: at.Dir, Usage: namespace.Usage{Inodes: 1}, Freed: a.Quota.FreedByReplacing(at.Dir, name)}
-			if rc != nil || o.Open == openCopy {
-				g.Bytes = put.Body.Size
-			}
-			var done func()
-			if mut, done, err = a.Quota.Spend(ctx, mut, g); err != nil {
-				return nil, err
-			}
-			defer done()
-		}
-		return a.Dentries.Put(ctx, mut, at, &put)`},
 		{"replication/internal/mirror/setback.go",
 			"m *record) (bool, error) {", "m *record) (bool, error) {\nif PLANTED {\nreturn false, nil\n}"}},
 		"a mirror does not catch up"},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -215,14 +216,14 @@ func (a *applier) link(ctx context.Context, file, dir object.InodeID, name strin
 	})
 }
 
+// locate returns a location without a key, at which the pipeline saves no versions.
 func (a *applier) locate(dir object.InodeID, name string) *paths.Location {
 	return &paths.Location{Bucket: a.m.Bucket, Parent: dir, Dir: a.Coord.FragmentOf(dir, name), Name: name}
 }
 
 func (a *applier) unlink(ctx context.Context, dir object.InodeID, name string) error {
-	return types.IgnoreNotFound(a.once(ctx, func(mut coord.Mutation) (*namespace.Result, error) {
-		return a.Dentries.Unlink(ctx, mut, a.locate(dir, name), namespace.Cond{})
-	}))
+	_, err := a.Files.Pipeline.Do(ctx, coord.Mutation{}, pipeline.Step{Step: namespace.Step{Unlink: &namespace.Unlink{}}, Location: a.locate(dir, name)})
+	return types.IgnoreNotFound(err)
 }
 
 func (a *applier) purge(ctx context.Context, _ *op) error {
@@ -298,7 +299,7 @@ func (a *applier) describeDir(ctx context.Context, o *op) error {
 
 // imprint gives an inode exactly these attributes.
 func (a *applier) imprint(ctx context.Context, id object.InodeID, attr *attributes) error {
-	return a.once(ctx, func(mut coord.Mutation) (*namespace.Result, error) {
-		return a.Coord.Commit(ctx, mut, id.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: id, Like: new(attr.inode())}})
-	})
+	like := &namespace.SetAttr{Inode: id, Like: new(attr.inode())}
+	_, err := a.Files.Pipeline.Do(ctx, coord.Mutation{}, pipeline.Step{Change: &pipeline.Change{Inode: id, SetAttr: like}})
+	return err
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -94,7 +96,7 @@ func (a *applier) lookup(ctx context.Context, dir object.InodeID, name string) (
 
 // put creates a file with an operation's attributes. Its content is whole, that of o.Shared, or a hole.
 func (a *applier) put(ctx context.Context, dir object.InodeID, name string, o *op, whole *piece) (file object.InodeID, _ error) {
-	put := namespace.Put{Name: name, Node: o.Attr.inode(), Exclusive: o.Open == openLinked}
+	put := namespace.Put{Dir: dir, Name: name, Node: o.Attr.inode(), Exclusive: o.Open == openLinked}
 	put.Node.Ctime = time.Now().UnixNano()
 	if _, complete := o.wholeContent(); !complete { // a rollback must not take it for the file that it replaces
 		put.Node.ETagValue, put.Node.SHA256 = "", nil
@@ -107,32 +109,18 @@ func (a *applier) put(ctx context.Context, dir object.InodeID, name string, o *o
 		}
 		put.Node.SSE, put.Body = cipher.SSE(), namespace.Body{Size: o.Attr.Size, Content: types.NewContentID()}
 	}
-	var rc *content.Received
-	if whole != nil {
-		body := content.Verified(bytes.NewReader(whole.Data), [sha256.Size]byte(whole.SHA256))
-		if rc, err = a.Content.Receive(ctx, a.Coord.FragmentOf(dir, name).Partition(), dir, body, whole.Length, object.MaxFileSize, cipher); err != nil {
-			return 0, err
-		}
+	s := pipeline.Step{Step: namespace.Step{Put: &put}, Location: a.locate(dir, name)}
+	switch {
+	case whole != nil:
+		s.Body = &pipeline.Body{Data: content.Verified(bytes.NewReader(whole.Data), [sha256.Size]byte(whole.SHA256)), Size: whole.Length,
+			Limit: object.MaxFileSize, Reencryption: &encryption.Reencryption{Cipher: cipher},
+			Describe: func(*content.Received) {}} // it keeps the source's ETag
+	case o.Open == openCopy:
+		s.Body = &pipeline.Body{Share: func(ctx context.Context, dir object.InodeID) (namespace.Body, error) {
+			return a.share(ctx, o.Shared, dir, cipher)
+		}}
 	}
-	r, err := a.Coord.Idempotent(ctx, coord.Mutation{}, func(mut coord.Mutation) (r *namespace.Result, err error) {
-		at, put := a.locate(dir, name), put
-		switch put.Dir = at.Dir; {
-		case rc != nil:
-			err = a.Content.Adopt(ctx, rc, at.Dir.Partition())
-			put.Body = rc.Body
-		case o.Open == openCopy:
-			if put.Body, err = a.share(ctx, o.Shared, at.Dir, cipher); err == nil {
-				defer func() { a.Content.FinishStaged(at.Dir.Partition(), put.Body, r, err) }()
-			}
-		}
-		if err != nil {
-			return nil, err
-		}
-		return a.Dentries.Put(ctx, mut, at, &put)
-	})
-	if rc != nil {
-		a.Content.FinishUpload(rc, r, err)
-	}
+	r, err := a.Files.Pipeline.Do(ctx, coord.Mutation{}, s)
 	if err != nil {
 		return 0, err
 	}

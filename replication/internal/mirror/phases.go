@@ -22,12 +22,12 @@ const (
 
 // sendPhases sends all operations from a position on.
 func (t *transfer) sendPhases(ctx context.Context, generation uint64, from position) error {
-	phases := [...]func(context.Context, *pipeline, position) error{
+	phases := [...]func(context.Context, *transmitter, position) error{
 		phaseHold: t.hold, phaseRemove: t.remove, phasePurge: t.purge, phaseAttach: t.attach,
 		phaseFiles: t.files, phaseDirs: t.dirs, phaseFinish: t.finish,
 	}
 	for ; int(from.Phase) < len(phases); from = (position{Phase: from.Phase + 1}) {
-		out, ctx := newPipeline(ctx, t, generation, from)
+		out, ctx := newTransmitter(ctx, t, generation, from)
 		if err := out.close(phases[from.Phase](ctx, out, from)); err != nil {
 			return err
 		}
@@ -35,7 +35,7 @@ func (t *transfer) sendPhases(ctx context.Context, generation uint64, from posit
 	return nil
 }
 
-func (t *transfer) hold(ctx context.Context, out *pipeline, from position) error {
+func (t *transfer) hold(ctx context.Context, out *transmitter, from position) error {
 	byKey := func(a, b object.InodeID) int { return cmp.Compare(t.held[a], t.held[b]) }
 	for _, id := range slices.SortedFunc(maps.Keys(t.held), byKey) {
 		if key := t.held[id]; key >= from.Key {
@@ -47,7 +47,7 @@ func (t *transfer) hold(ctx context.Context, out *pipeline, from position) error
 	return nil
 }
 
-func (t *transfer) remove(ctx context.Context, out *pipeline, from position) error {
+func (t *transfer) remove(ctx context.Context, out *transmitter, from position) error {
 	if !t.removes {
 		return nil
 	}
@@ -60,14 +60,14 @@ func (t *transfer) remove(ctx context.Context, out *pipeline, from position) err
 	})
 }
 
-func (t *transfer) purge(ctx context.Context, out *pipeline, _ position) error {
+func (t *transfer) purge(ctx context.Context, out *transmitter, _ position) error {
 	if !t.removes {
 		return nil
 	}
 	return out.add(ctx, "", item{})
 }
 
-func (t *transfer) attach(ctx context.Context, out *pipeline, from position) error {
+func (t *transfer) attach(ctx context.Context, out *transmitter, from position) error {
 	if !t.renames {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (t *transfer) attach(ctx context.Context, out *pipeline, from position) err
 	})
 }
 
-func (t *transfer) files(ctx context.Context, out *pipeline, from position) error {
+func (t *transfer) files(ctx context.Context, out *transmitter, from position) error {
 	sent := map[object.InodeID]bool{}
 	return t.each(ctx, from.Key, func(p snapshots.Pair) error {
 		switch n := p.New; {
@@ -161,7 +161,7 @@ func (t *transfer) differences(ctx context.Context, base, n *object.Inode, from 
 
 // file sends a file's changes from an offset on. If one operation takes them all, it shares a request
 // with others. Otherwise the parts travel in parallel, after the file was opened, and before it is finished.
-func (t *transfer) file(ctx context.Context, out *pipeline, first op, base, n *object.Inode, from int64) error {
+func (t *transfer) file(ctx context.Context, out *transmitter, first op, base, n *object.Inode, from int64) error {
 	var opened *job
 	var parts []*job
 	part := item{file: n, op: op{Key: first.Key}}
@@ -206,7 +206,7 @@ func (t *transfer) file(ctx context.Context, out *pipeline, first op, base, n *o
 	return out.addAt(ctx, position{Key: first.Key, Offset: n.Size}, item{op: op{Key: first.Key, Attr: first.Attr, Finish: true}}, parts...)
 }
 
-func (t *transfer) dirs(ctx context.Context, out *pipeline, from position) error {
+func (t *transfer) dirs(ctx context.Context, out *transmitter, from position) error {
 	return t.each(ctx, from.Key, func(p snapshots.Pair) error {
 		if p.New == nil || !p.New.IsDir() {
 			return nil
@@ -215,7 +215,7 @@ func (t *transfer) dirs(ctx context.Context, out *pipeline, from position) error
 	})
 }
 
-func (t *transfer) finish(ctx context.Context, out *pipeline, _ position) error {
+func (t *transfer) finish(ctx context.Context, out *transmitter, _ position) error {
 	root, err := t.diff.Root(ctx)
 	if err != nil {
 		return err

@@ -51,8 +51,8 @@ func (j *job) succeeded() bool {
 	}
 }
 
-// pipeline sends the operations of one phase, in parallel requests. One goroutine adds to it.
-type pipeline struct {
+// transmitter sends the operations of one phase, in parallel requests. One goroutine adds to it.
+type transmitter struct {
 	*transfer
 	generation uint64
 	partBytes  int64
@@ -68,9 +68,9 @@ type pipeline struct {
 	advanced   time.Time
 }
 
-// newPipeline also returns a context that ends when a request fails.
-func newPipeline(ctx context.Context, t *transfer, generation uint64, from position) (*pipeline, context.Context) {
-	p := &pipeline{transfer: t, generation: generation, checkpoint: from, advanced: time.Now(), reported: time.Now()}
+// newTransmitter also returns a context that ends when a request fails.
+func newTransmitter(ctx context.Context, t *transfer, generation uint64, from position) (*transmitter, context.Context) {
+	p := &transmitter{transfer: t, generation: generation, checkpoint: from, advanced: time.Now(), reported: time.Now()}
 	p.partBytes = simhook.Size(simhook.MirrorBytes, int64(maxPartBytes))
 	requests := int64(inFlight)
 	if t.m.Rate > 0 { // a request takes about a second, and those that wait carry an old checkpoint
@@ -87,12 +87,12 @@ func newPipeline(ctx context.Context, t *transfer, generation uint64, from posit
 }
 
 // add adds an operation to the open batch. A resumed transfer that begins at key would repeat it.
-func (p *pipeline) add(ctx context.Context, key string, it item) error {
+func (p *transmitter) add(ctx context.Context, key string, it item) error {
 	return p.addAt(ctx, position{Key: key}, it)
 }
 
 // addAt is add for an operation that must wait for some requests.
-func (p *pipeline) addAt(ctx context.Context, at position, it item, after ...*job) error {
+func (p *transmitter) addAt(ctx context.Context, at position, it item, after ...*job) error {
 	size := it.data + int64(len(it.Key)+len(it.Shared)+it.Attr.bytes()+64*len(it.Pieces))
 	if j := p.open; j != nil && (len(j.items) == simhook.Size(simhook.MirrorOperations, batchOps) || j.bytes+size > p.partBytes) {
 		if err := p.flush(ctx); err != nil {
@@ -107,7 +107,7 @@ func (p *pipeline) addAt(ctx context.Context, at position, it item, after ...*jo
 }
 
 // send is addAt for an operation that ends its request, which it returns.
-func (p *pipeline) send(ctx context.Context, at position, it item, after ...*job) (*job, error) {
+func (p *transmitter) send(ctx context.Context, at position, it item, after ...*job) (*job, error) {
 	if err := p.addAt(ctx, at, it, after...); err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func (p *pipeline) send(ctx context.Context, at position, it item, after ...*job
 }
 
 // flush starts the open batch, once fewer than inFlight are running.
-func (p *pipeline) flush(ctx context.Context) error {
+func (p *transmitter) flush(ctx context.Context) error {
 	j := p.open
 	if p.open = nil; j == nil || ctx.Err() != nil {
 		return ctx.Err()
@@ -133,7 +133,7 @@ func (p *pipeline) flush(ctx context.Context) error {
 }
 
 // close sends the rest and waits for all requests, unless adding them has failed.
-func (p *pipeline) close(failed error) error {
+func (p *transmitter) close(failed error) error {
 	defer p.cancel()
 	if failed == nil {
 		failed = p.flush(p.ctx)
@@ -146,7 +146,7 @@ func (p *pipeline) close(failed error) error {
 	return cmp.Or(p.group.Wait(), failed)
 }
 
-func (p *pipeline) run(ctx context.Context, j *job) error {
+func (p *transmitter) run(ctx context.Context, j *job) error {
 	for _, earlier := range j.after {
 		select {
 		case <-earlier.done:
@@ -176,7 +176,7 @@ func (p *pipeline) run(ctx context.Context, j *job) error {
 
 // done returns a position before which everything has been applied. It changes only now and then,
 // because the target stores each.
-func (p *pipeline) done() position {
+func (p *transmitter) done() position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.jobs = p.jobs[slices.IndexFunc(p.jobs, func(j *job) bool { return !j.succeeded() }):] // the caller's has not
@@ -187,7 +187,7 @@ func (p *pipeline) done() position {
 }
 
 // load reads an operation's data.
-func (p *pipeline) load(ctx context.Context, it item) (op, error) {
+func (p *transmitter) load(ctx context.Context, it item) (op, error) {
 	if it.data == 0 {
 		return it.op, nil
 	}
