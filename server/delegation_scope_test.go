@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -272,4 +273,40 @@ func TestHolderSecretIsWorthlessToAnotherUser(t *testing.T) {
 	_, err := h.user.RenewDelegations(stolen, root, api.DelegationRenewal{Node: g.Node, Epoch: g.Epoch, Seq: h.seq + 1, End: true})
 	check(t, err)
 	check(t, <-created)
+}
+
+func TestRestrictedUsersRemovalIsReplayedAfterItsDirectoryIsGone(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		h := newRestrictedHolder(t)
+		h.grant("ana", "hers", "write")
+		root := h.roots["hers"]
+		for name, remove := range map[string]func(context.Context, object.InodeID) error{
+			"unlink": func(ctx context.Context, dir object.InodeID) error { return h.user.Unlink(ctx, dir, "f") },
+			"unlink and stat": func(ctx context.Context, dir object.InodeID) error {
+				_, err := h.user.Remove(ctx, dir, "f")
+				return err
+			},
+			"rename": func(ctx context.Context, dir object.InodeID) error {
+				return h.user.Rename(ctx, dir, "f", root, "f", api.RenameFlags{})
+			},
+		} {
+			dir, _, err := h.user.Create(t.Context(), root, "dir", api.NewNode{Type: api.Type(object.TypeDirectory)})
+			check(t, err)
+			_, _, err = h.user.Create(t.Context(), dir.ID, "f", api.NewNode{Type: api.Type(object.TypeRegular)})
+			check(t, err)
+			ctx, token := h.user.Keep(t.Context())
+			check(t, errors.Join(remove(ctx, dir.ID), h.user.Rmdir(t.Context(), root, "dir")))
+			if err := remove(ctx, dir.ID); err != nil {
+				t.Errorf("the retry of %s: %v", name, err)
+			}
+			token.Done()
+			ctx, token = h.user.Keep(t.Context())
+			for range 2 {
+				if err := remove(ctx, h.roots["secret"]); !object.IsKind(err, object.KindStale) {
+					t.Errorf("%s in another bucket: %v", name, err)
+				}
+			}
+			token.Done()
+		}
+	})
 }

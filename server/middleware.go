@@ -20,6 +20,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/internal/chunkhint"
 	"github.com/skshohagmiah/bucketdb/server/internal/monitor"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
+	"github.com/skshohagmiah/bucketdb/server/internal/scope"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
@@ -28,7 +29,10 @@ func (s *Server) handle(method, path string, t rest.Traffic, n rest.Need, h rest
 	if t != rest.Exempt { // probes and browsers add parameters of their own
 		h = s.strict(method, path, h)
 	}
-	s.engine.Handle(method, path, s.wrap(s.monitor.Route(method, path), t, s.guarded(path, n, h)))
+	if h = s.guarded(path, n, h); n&rest.Replayed != 0 {
+		h = scope.Replaying(s.io, func() *scope.Guard { return s.scope }, h)
+	}
+	s.engine.Handle(method, path, s.wrap(s.monitor.Route(method, path), t, h))
 }
 
 // wrap surrounds every handler: request ID, trace, error response, metrics, log and audit.
