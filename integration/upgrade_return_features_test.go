@@ -61,6 +61,9 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "mirror", write: writeMirror, verify: verifyAndEndMirror},
 		{name: "settings", write: writeRepairRate, verify: verifyRepairRate},
 		{name: "growth", write: writeGrowth, verify: verifyGrowth},
+		{name: "version-edits", write: writeVersionEdits, verify: verifyVersionEdits},
+		{name: "mount-retention", write: writeMountRetention, verify: verifyMountRetention, tryEarly: setMountRetention},
+		{name: "encrypted-arrivals", write: writeEncryptedArrivals, verify: verifyEncryptedArrivals},
 	}
 }
 

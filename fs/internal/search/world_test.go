@@ -133,6 +133,7 @@ func (w *world) simulate(t *testing.T) {
 	operator.Go(func() { w.changeSettings(operating) })
 	operator.Go(func() { w.changeSites(operating) })
 	operator.Go(func() { w.hoard(operating) })
+	operator.Go(func() { w.archive(operating) })
 
 	n := &nemesis{world: w, rng: w.rng("nemesis")}
 	n.run(30*time.Second + upTo(n.rng, time.Minute))

@@ -1,0 +1,114 @@
+package search
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	s3types "github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	archivist feature = "archivist"
+	// vault is a bucket with encryption and mount retention, and inbox has neither.
+	vault, inbox = "vault", "inbox"
+)
+
+// archive is a neighbor that moves files into the vault, and then tries to destroy them.
+func (w *world) archive(operating context.Context) {
+	s, opened := w.sites[0], false
+	for rng := w.rng("archivist"); w.has(archivist) && wait.Sleep(operating, upTo(rng, 6*time.Second)) == nil; {
+		if opened = opened || !s.upgrading.Load() && s.persist("opening the vault", s.openVault); opened {
+			w.use(archivist)
+			s.vet("archiving", s.deposit(rng))
+		}
+	}
+}
+
+func (s *site) openVault() error {
+	for _, name := range []string{vault, inbox} {
+		if _, err := s.admin.CreateBucket(s.ctx, name, ""); ignoring(err, object.KindExists) != nil {
+			return err
+		}
+	}
+	_, err := s.admin.SetEncryption(s.ctx, vault, true)
+	if err == nil {
+		_, err = s.admin.SetVersioning(s.ctx, vault, true)
+	}
+	if err != nil {
+		return err
+	}
+	retention := &s3types.DefaultRetention{Mode: s3types.ObjectLockRetentionModeGovernance, Days: new(int32(1))}
+	_, err = s.gateway.sdk.PutObjectLockConfiguration(s.ctx, &s3.PutObjectLockConfigurationInput{Bucket: new(vault),
+		ObjectLockConfiguration: &s3types.ObjectLockConfiguration{ObjectLockEnabled: s3types.ObjectLockEnabledEnabled,
+			Rule: &s3types.ObjectLockRule{DefaultRetention: retention}}}, s.gateway.anyNode)
+	if err = fromS3(err); err == nil {
+		_, err = s.admin.SetMountRetention(s.ctx, vault, true)
+	}
+	return err
+}
+
+// deposit moves a new file into the vault, alone or with its directory. Its content must be encrypted there,
+// and outlast whatever follows.
+func (s *site) deposit(rng *rand.Rand) error {
+	dir := s.unique("d") + "/"
+	key, data := dir+"f", strings.Repeat(dir, pick(rng, 1, 100, 30_000))
+	o, err := s.admin.Put(s.ctx, inbox, key, strings.NewReader(data), api.PutOptions{})
+	if moved := pick(rng, dir, key); err == nil {
+		err = s.admin.RenameObject(s.ctx, inbox, moved, api.Target{Bucket: vault, Key: api.Name(moved)})
+	}
+	if err != nil {
+		return err
+	}
+	s.eventually("a file stays unencrypted in an encrypted bucket", func() error {
+		head, err := s.gateway.sdk.HeadObject(s.ctx, &s3.HeadObjectInput{Bucket: new(vault), Key: &key}, s.gateway.anyNode)
+		if err == nil && head.ServerSideEncryption == "" {
+			err = fmt.Errorf("%s is not encrypted", key)
+		}
+		return err
+	})
+	stored, err := s.listVersions(vault, key)
+	if err != nil {
+		return err
+	}
+	s.vet("changing "+key, s.displace(rng, key, object.InodeID(o.Inode)))
+	const rule = "mount retention has not kept a version"
+	if err := s.admin.DeleteVersion(s.ctx, vault, key, stored[0].ID); !object.IsKind(err, object.KindPermission) && !s.isTransient(err) {
+		s.failf(rule, "deleting %s of %s: %v", stored[0].ID, key, err)
+	}
+	found, err := s.readVersion(vault, key, stored[0].ID)
+	if err == nil && found.data != data {
+		s.failf(rule, "%s has %s, want %s", key, model.Describe(found.data), model.Describe(data))
+	}
+	return err
+}
+
+// displace takes a file's content from its key. It asks for no version.
+func (s *site) displace(rng *rand.Rand, key string, file object.InodeID) (err error) {
+	switch rng.IntN(4) {
+	case 0:
+		_, _, err = s.admin.Write(s.ctx, file, 0, strings.NewReader("x"), api.WriteOptions{})
+	case 1:
+		_, _, err = s.admin.WriteRanges(s.ctx, file, []api.Range{{Length: 1}, {Offset: 2, Length: 1}}, []byte("xy"), api.SetAttr{})
+	case 2:
+		err = s.admin.RenameObject(s.ctx, vault, key, api.Target{Bucket: inbox, Key: api.Name(key)})
+	default:
+		err = s.admin.Delete(s.ctx, vault, key, api.Conditions{})
+	}
+	return err
+}
+
+// deleteRetained deletes a version in the vault despite its retention.
+func (s *site) deleteRetained(key, id string) error {
+	_, err := s.gateway.sdk.DeleteObject(s.ctx,
+		&s3.DeleteObjectInput{Bucket: new(vault), Key: &key, VersionId: &id, BypassGovernanceRetention: new(true)}, s.gateway.anyNode)
+	return fromS3(err)
+}
