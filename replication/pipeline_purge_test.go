@@ -263,3 +263,15 @@ func usePurges(t *testing.T, n *Node) {
 	purge(2, "ObjectCreated:Copy k 1")
 	purge(0)
 }
+
+func TestPurgeNeedsNoFreeSpace(t *testing.T) {
+	eachArrangement(t, func(t *testing.T, n *Node, how string) {
+		for _, c := range purges {
+			p := arrange(t, n, how, c.name)
+			id := c.prepare(p)
+			beforeEntry(n, (*namespace.Command).Grows, func() { t.Errorf("a full disk would refuse to delete the %s version", c.name) })
+			must(t, p.purge(t.Context(), id))
+			n.coord.Hooks.Propose.Store(nil)
+		}
+	})
+}

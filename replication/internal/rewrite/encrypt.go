@@ -22,7 +22,12 @@ func (rw *Rewriter) followBucket(w *namespace.Rewrite) (encrypts bool, _ error) 
 	}
 	w.Scheme, w.Bucket = bucket.Scheme, root
 	err = rw.Coord.ConfirmSettings(ctx)
-	return rw.Cluster.State().Encrypts(root), err
+	state := rw.Cluster.State()
+	if state.IsReadOnly(root) { // that may last for good, and a walk makes all snapshots wide
+		rw.Log.Warn("a directory that has moved into an encrypted bucket may stay unencrypted, because that was demoted", "dir", w.Dir)
+		w.Encrypt = false
+	}
+	return w.Encrypt && state.Encrypts(root), err
 }
 
 // encrypt encrypts a file. One that is being written, or cannot be read, is left to the next pass.
