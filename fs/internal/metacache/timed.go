@@ -94,7 +94,7 @@ func (c *Cache) Fresh(at object.Spot, n *object.Inode, s Stamp) bool {
 }
 
 func (c *Cache) fresh(at object.Spot, n *object.Inode, s Stamp) bool {
-	if _, _, IsAlias := escape.AliasStem(at.Name); IsAlias { // events have the real name
+	if _, _, isAlias := escape.AliasStem(at.Name); isAlias { // events have the real name
 		at.Name = ""
 	}
 	return c.valid(s, Listings) && !c.outdated(n, s) && c.lastChange(at).gen <= s.gen

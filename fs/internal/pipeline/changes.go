@@ -126,13 +126,14 @@ func (p *Pipeline) sendRename(ctx context.Context, from, to object.Spot, f api.R
 	}
 	change, renamed := p.view.BeginRename(from, to, f)
 	ctx, resp := change.Context(ctx), &api.Renamed{}
-	p.mu.Unlock()
-	if p.Delegated != nil {
-		resp, err = p.Delegated.RenameAndStat(ctx, from, to, f)
-	} else {
-		err = p.Backend.Rename(ctx, from.Dir, from.Name, to.Dir, to.Name, f)
-	}
-	if p.mu.Lock(); err == nil {
+	p.unlocked(func() {
+		if p.Delegated != nil {
+			resp, err = p.Delegated.RenameAndStat(ctx, from, to, f)
+		} else {
+			err = p.Backend.Rename(ctx, from.Dir, from.Name, to.Dir, to.Name, f)
+		}
+	})
+	if err == nil {
 		renamed(resp)
 	}
 	change.End(err)

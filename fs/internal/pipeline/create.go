@@ -78,9 +78,9 @@ func (p *Pipeline) noteSpace(n *object.Inode) {
 
 // sendCreate sends a create as the holder, and ends its change. It releases mu meanwhile.
 func (p *Pipeline) sendCreate(ctx context.Context, change *metacache.Change, at object.Spot, in api.DelegatedCreate) (out *Created, resp *api.DelegatedCreated, err error) {
-	p.mu.Unlock()
-	resp, err = p.Delegated.CreateDelegated(api.WithHolder(ctx, change.Holder), at.Dir, at.Name, in, nil)
-	p.mu.Lock()
+	p.unlocked(func() {
+		resp, err = p.Delegated.CreateDelegated(api.WithHolder(ctx, change.Holder), at.Dir, at.Name, in, nil)
+	})
 	defer change.End(err)
 	if err != nil {
 		return nil, nil, err

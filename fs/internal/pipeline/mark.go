@@ -146,9 +146,9 @@ func (p *Pipeline) claimDirs(ctx context.Context, markings []marking, needsIDs b
 	}
 	r.Requested = r.Requested || batch.Reserve
 	ctx = api.WithHolder(ctx, &api.Holder{ID: p.view.Holder()})
-	p.mu.Unlock()
-	resp, err := p.Delegated.ApplyBatch(ctx, batch)
-	p.mu.Lock()
+	var resp *api.BatchApplied
+	var err error
+	p.unlocked(func() { resp, err = p.Delegated.ApplyBatch(ctx, batch) })
 	if r.Requested = r.Requested && !batch.Reserve; err != nil || cmp.Or(resp.Index, resp.Entry) == 0 {
 		first.claim.refused = true
 		return

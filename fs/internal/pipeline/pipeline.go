@@ -133,9 +133,8 @@ func (p *Pipeline) do(ctx context.Context, o Op, send func(context.Context, *met
 	}
 	change := p.view.Begin(o.Inode, o.Names...)
 	ctx = change.Context(ctx)
-	p.mu.Unlock()
-	err := send(ctx, change)
-	p.mu.Lock()
+	var err error
+	p.unlocked(func() { err = send(ctx, change) })
 	change.End(err)
 	p.lowSpace = p.lowSpace || showsLowSpace(change.Result(o.Inode))
 	return err
@@ -158,6 +157,13 @@ func (p *Pipeline) locked(do func() error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return do()
+}
+
+// unlocked releases mu for a request. It locks again even after a panic, for the caller's deferred Unlock.
+func (p *Pipeline) unlocked(send func()) {
+	p.mu.Unlock()
+	defer p.mu.Lock()
+	send()
 }
 
 // pass waits while the client is unsure of its session. The REST client waits again before each
