@@ -60,6 +60,24 @@ func useEncryptedTree(t *testing.T, n *Node) {
 	})
 }
 
+func returnBeforeRelabeling(t *testing.T, n *Node) {
+	ctx, returned := t.Context(), make(chan struct{})
+	_, err := n.Put(ctx, "safe", "out/sub/", strings.NewReader(""), PutOptions{})
+	must(t, err)
+	watchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
+		if c.Labels != nil && c.Labels.Step != nil {
+			<-returned
+		}
+		return propose()
+	})
+	err = n.RenameObject(ctx, "safe", "out/", "open", "out/", RenameFlags{})
+	putUnencrypted(t, n, "out/sub/f")
+	err = errors.Join(err, n.RenameObject(ctx, "open", "out/sub/", "safe", "back/", RenameFlags{}))
+	close(returned)
+	must(t, err)
+	eventually(t, "the encryption of a directory", func() error { return checkEncrypted(t, n, "back/f", "plain") })
+}
+
 func refuseArrivals(t *testing.T, n *Node) {
 	ctx, file := t.Context(), putUnencrypted(t, n, "refused")
 	assert.Kind(t, n.RenameObject(ctx, "open", "refused", "safe", "renamed", RenameFlags{NoReplace: true}), object.KindExists)
@@ -73,7 +91,9 @@ func refuseArrivals(t *testing.T, n *Node) {
 }
 
 func TestEncryptionCoversWhatArrivesAndNothingElse(t *testing.T) {
-	for name, use := range map[string]func(*testing.T, *Node){"writes": useWritesAcrossAnEncryption, "tree": useEncryptedTree, "refusals": refuseArrivals} {
+	for name, use := range map[string]func(*testing.T, *Node){
+		"writes": useWritesAcrossAnEncryption, "tree": useEncryptedTree, "refusals": refuseArrivals, "return": returnBeforeRelabeling,
+	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				n := openNode(t, configWithKey(t))

@@ -223,6 +223,25 @@ func TestOneOfTwoClientsPurgesAVersionWhileANodeFails(t *testing.T) {
 	})
 }
 
+func TestPurgeSparesAPredecessorThatIsALinkOfTheFile(t *testing.T) {
+	eachProtocol(t, func(t *testing.T, n *Node) {
+		ctx := t.Context()
+		mustPut(t, n, "k", []byte("1"))
+		first := currentVersion(t, n, "k")
+		must(t, errors.Join(n.LinkObject(ctx, "box", "k", "box", "other"), n.Unlink(ctx, boxRoot(t, n), "k"),
+			n.RenameObject(ctx, "box", "other", "box", "k", RenameFlags{})))
+		second := currentVersion(t, n, "k")
+		marker, err := n.DeleteVersion(ctx, "box", "k", second)
+		if must(t, err); marker || first == second {
+			t.Fatalf("%s, which followed %s, was a marker: %v", second, first, marker)
+		}
+		_, err = n.StatVersion(ctx, "box", "k", first)
+		must(t, err)
+		_, err = n.StatVersion(ctx, "box", "k", second)
+		assert.Kind(t, err, object.KindNotFound)
+	})
+}
+
 func TestImpliedMarkerOutlastsTheVersionBelowIt(t *testing.T) {
 	eachArrangement(t, func(t *testing.T, n *Node, how string) {
 		p := arrange(t, n, how, "d")

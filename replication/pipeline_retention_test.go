@@ -119,3 +119,61 @@ func TestMountRetentionCoversAFileThatAwaitsItsLabel(t *testing.T) {
 		p.want("f xlain, f plain")
 	})
 }
+
+func TestMountRetentionKeepsAWriteThatOvertakesAnother(t *testing.T) {
+	eachArrangement(t, func(t *testing.T, n *Node, how string) {
+		retainMounts(t, n)
+		for name, overwrite := range overwrites {
+			p, slow, quick := arrange(t, n, how, name), clientSession(t), clientSession(t)
+			beforeEntry(n, func(c *namespace.Command) bool {
+				return c.Splice != nil && c.Splice.Inode == p.f || c.Publish != nil || c.SetAttr != nil && c.SetAttr.Size != nil
+			}, func() { must(t, p.write(quick(), 0, "q")) })
+			must(t, overwrite(slow(), p))
+			p.want("f x, f q, " + arranged)
+		}
+	})
+}
+
+func TestMountRetentionCoversMetadataThatComesWithGrowth(t *testing.T) {
+	eachArrangement(t, func(t *testing.T, n *Node, how string) {
+		retainMounts(t, n)
+		resized, appended := arrange(t, n, how, "resized"), arrange(t, n, how, "appended")
+		_, err := n.SetAttr(t.Context(), resized.f, SetAttr{Size: new(int64(1)), ContentType: new("a/b")})
+		must(t, err)
+		resized.want("f f, " + arranged)
+		_, _, err = n.Write(t.Context(), appended.f, 0, strings.NewReader("+"), WriteOptions{Size: 1, Append: true, Attr: SetAttr{ContentType: new("a/b")}})
+		must(t, err)
+		appended.want("f f+, " + arranged)
+	})
+}
+
+func TestRetainedFileIsWritableAfterItsRenameLostItsCoordinator(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := versionedNode(t)
+		retainMounts(t, n)
+		p := arrange(t, n, "file apart", "d")
+		watchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
+			if c.SetAttr != nil && c.SetAttr.Renamed {
+				return nil, errors.New("the node has died")
+			}
+			return propose()
+		})
+		must(t, n.Rename(t.Context(), p.dir, "f", p.dir, "h", RenameFlags{}))
+		must(t, p.write(t.Context(), 0, "x"))
+		if got := p.history(); !strings.HasSuffix(got, "h x, h f") {
+			t.Errorf("the versions are %s", got)
+		}
+	})
+}
+
+// useOvertakenWrite follows useMountRetention. Its file is renamed across partitions first.
+func useOvertakenWrite(t *testing.T, n *Node) {
+	root, err := n.Resolve(t.Context(), "retained", "")
+	must(t, err)
+	from, to := dirIn(t, n, root.ID, "from", 1), dirIn(t, n, root.ID, "to", 2)
+	p := arrangement{T: t, n: n, f: newFile(t, n, from, "f", "1").ID}
+	must(t, n.Rename(t.Context(), from, "f", to, "f", RenameFlags{}))
+	beforeEntry(n, func(c *namespace.Command) bool { return c.Splice != nil }, func() { must(t, p.write(clientSession(t)(), 0, "2")) })
+	must(t, p.write(clientSession(t)(), 0, "3"))
+	n.coord.Hooks.Propose.Store(nil)
+}

@@ -40,6 +40,8 @@ type Command struct {
 	Mirror     *MirrorOp `cbor:"181,keyasint,omitempty"`
 	// Writer is recorded in the files that the entry creates for a mount, or writes. Since formats.MountRetention.
 	Writer object.ClientID `cbor:"220,keyasint,omitzero"`
+	// Retained, if set, is a condition. Since formats.MountRetention.
+	Retained *Retained `cbor:"221,keyasint,omitempty"`
 
 	Put      *Put      `cbor:"10,keyasint,omitempty"`
 	Unlink   *Unlink   `cbor:"11,keyasint,omitempty"`

@@ -49,6 +49,23 @@ func (s *state) vacant(c *Vacant) *Result {
 	return cmp.Or(orReplan(cmp.Or(bad, s.free(c.At.Dir, c.At.Name, false), s.named(c.Latest))), &Result{})
 }
 
+// Retained is the content for which a change under mount retention was planned. The change has to be planned
+// again if another session has written the file since, because no version has that write.
+type Retained struct {
+	Inode   object.InodeID `cbor:"1,keyasint"`
+	Version uint64         `cbor:"2,keyasint"`
+}
+
+func (s *state) retained(c *Retained) *Result {
+	if c == nil {
+		return nil
+	}
+	if r := s.inode(c.Inode); r != nil && r.I.Version != c.Version && (s.writer.IsZero() || r.Writer != s.writer) {
+		return errReplan()
+	}
+	return nil
+}
+
 // VersionAttrs are how a saved version differs from its file.
 type VersionAttrs struct {
 	// Provisional marks a copy for a change in place. It is hidden for as long as it equals the file.

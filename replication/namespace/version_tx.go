@@ -35,6 +35,8 @@ type SaveFile struct {
 	Detach bool        `cbor:"11,keyasint,omitempty"`
 	// Unlocked refuses a locked file, which cannot be renamed.
 	Unlocked bool `cbor:"12,keyasint,omitempty"`
+	// Hint, if set, is the name that a rename gives it.
+	Hint *object.Spot `cbor:"13,keyasint,omitempty"`
 }
 
 // StagedCopy is a state of a file with too many extents for one entry.
@@ -116,6 +118,9 @@ func (s *state) finishSaveFile(h *SaveFile, c *Finish) {
 	r := s.inode(h.Inode)
 	if r == nil {
 		return
+	}
+	if c.Committed {
+		r.hint(h.Hint)
 	}
 	switch r.Saving = nil; {
 	case c.Committed && h.Detach:

@@ -14,8 +14,9 @@ import (
 type Mutation struct {
 	// Token makes the change idempotent. Only the entry that commits the change carries it.
 	Token types.Token
-	// Writer is for namespace.Command.
-	Writer object.ClientID
+	// Writer and Retained are for namespace.Command.
+	Writer   object.ClientID
+	Retained *namespace.Retained
 	// SameInodes says that every attempt names the same inodes, rather than resolving a path to them.
 	SameInodes bool
 	// Notices are the webhook events that this entry adds to the outbox.
@@ -105,7 +106,7 @@ func (m Mutation) isRetry() bool { return m.Token.Retry && !m.Token.Session.IsZe
 // stamp makes cmd the entry that commits m.
 func (m Mutation) stamp(cmd *namespace.Command) *namespace.Command {
 	cmd.Token, cmd.Within, cmd.Epoch = m.LogToken(), m.Authorized(), earliest(cmd.Epoch, m.via.Epoch)
-	if cmd.Writer = m.Writer; m.Notices != nil && cmd.Names() {
+	if cmd.Writer, cmd.Retained = m.Writer, m.Retained; m.Notices != nil && cmd.Names() {
 		cmd.Notices = m.Notices
 	}
 	return cmd

@@ -89,6 +89,9 @@ func (a *attempt) publish(ctx context.Context, mut coord.Mutation, c *namespace.
 			return nil, object.Errorf(object.KindConflict, "the draft changed while it was being published: publish it again")
 		}
 		reached, a.partial = r.Offset, append(a.partial, r.Inode.Version)
+		if mut.Retained != nil {
+			mut.Retained = &namespace.Retained{Inode: c.Inode, Version: r.Inode.Version}
+		}
 	}
 }
 

@@ -69,6 +69,9 @@ func (p *participants) operations(ctx context.Context) (ops []coord.Operation, _
 				ops = append(ops, coord.Operation{Partition: of.Partition(), Do: h})
 			}
 			save := &namespace.SaveFile{Inode: n.named, Reborn: p.rebirth(s, j), Unlocked: p.mustBeUnlocked(s, n)}
+			if save.Unlocked { // mount retention finds a file's key by its hint, so no crash may lose that
+				save.Hint = &s.names[1-j].at
+			}
 			if save.Reborn != nil || save.Unlocked || n.saved != "" {
 				save.Btime, save.Label = n.file.Btime, n.file.Bucket
 				add(n.named, namespace.Half{SaveFile: save})

@@ -84,8 +84,10 @@ func (pl *purgePlan) uncover(v *storedVersion) {
 	switch {
 	case v.IsMarker():
 		pl.witness = v
+	case v.Inode == pl.named && pl.unlinks && v.Name != versions.NameOf(pl.versioning, pl.current.file):
+		// An earlier protocol has saved the same file under an older ID. It would return with the deleted one.
 	case v.Inode == pl.named: // an earlier protocol has linked the file, and an inode takes only one Hold
-		pl.preliminary = pl.unlinks && v.Name == versions.NameOf(pl.versioning, pl.current.file)
+		pl.preliminary = pl.unlinks
 		pl.unlinks, pl.witness, pl.dropped = false, pl.current, append(pl.dropped, v)
 	default:
 		pl.restored = v

@@ -27,11 +27,12 @@ func (p *Pipeline) hasMountRetention() bool {
 
 // destroys reports whether a change may lose any of a file's content or of its description.
 func (c *Change) destroys(file *object.Inode) bool {
+	describes := func(a *namespace.SetAttr) bool { return a != nil && (a.SetMeta || a.ContentType != nil) }
 	switch {
 	case c.Splice != nil:
-		return !c.Splice.Append && c.Splice.Offset < file.Size
+		return !c.Splice.Append && c.Splice.Offset < file.Size || describes(c.Splice.Attr)
 	case c.SetAttr != nil && c.SetAttr.Size != nil:
-		return *c.SetAttr.Size < file.Size
+		return *c.SetAttr.Size < file.Size || describes(c.SetAttr)
 	}
 	return true
 }
@@ -40,10 +41,16 @@ func (c *Change) destroys(file *object.Inode) bool {
 // content of another session that no version has.
 func (p *Pipeline) retainBefore(ctx context.Context, mut coord.Mutation, c *Change) (coord.Mutation, error) {
 	file, err := p.readRetained(ctx, c.Inode)
+	if file == nil {
+		return mut, err
+	}
+	mut.Retained = &namespace.Retained{Inode: file.ID, Version: file.Version}
 	switch {
-	case file == nil || !mut.Writer.IsZero() && file.Writer == mut.Writer:
+	case len(file.unsaved) == 0 || !mut.Writer.IsZero() && file.Writer == mut.Writer:
 	case c.destroys(file.Inode):
 		err = p.reviseRetained(coord.ForHolder(ctx), file) // a recall would wait for this very request
+	case c.Splice != nil && c.Splice.Append: // it destroys no concurrent write either
+		mut.Writer, mut.Retained = object.ClientID{}, nil
 	default:
 		mut.Writer = object.ClientID{}
 	}
@@ -69,7 +76,7 @@ type retainedFile struct {
 	unsaved map[object.InodeID]bool
 }
 
-// readRetained returns nil if there are no such buckets.
+// readRetained returns nil if no bucket retains the file.
 func (p *Pipeline) readRetained(ctx context.Context, id object.InodeID) (*retainedFile, error) {
 	if !p.hasMountRetention() || coord.IsMirror(ctx) {
 		return nil, nil
@@ -86,10 +93,9 @@ func (p *Pipeline) readRetained(ctx context.Context, id object.InodeID) (*retain
 		}
 		return err
 	})
-	if err != nil || file.HintedInode == nil || file.Type != object.TypeRegular || file.Size == 0 || file.Names() == 0 {
+	if err != nil || file.HintedInode == nil || file.Type != object.TypeRegular || file.Names() == 0 {
 		return nil, err
 	}
-	file.unsaved = map[object.InodeID]bool{}
 	buckets := file.Labels()
 	if slices.ContainsFunc(buckets, marks.IsMoving) { // its directory may have moved to any of those
 		buckets = slices.Concat(buckets, marks.Buckets)
@@ -99,12 +105,16 @@ func (p *Pipeline) readRetained(ctx context.Context, id object.InodeID) (*retain
 		if v == nil || !cluster.AwaitsRetention(v, file.Inode) {
 			continue
 		}
+		if file.unsaved == nil {
+			file.unsaved = map[object.InodeID]bool{}
+		}
 		until := v.Retain.Until(time.Now().Add(-revisionGrace).UnixNano())
-		if before == nil || before.Bucket != bucket || !before.Copies(file.Inode) || before.Retain == nil || before.Retain.Until < until {
+		copied := before != nil && before.Bucket == bucket && before.Copies(file.Inode) && before.Retain != nil && before.Retain.Until >= until
+		if file.Size > 0 && !copied {
 			file.unsaved[bucket] = true
 		}
 	}
-	if len(file.unsaved) == 0 {
+	if file.unsaved == nil {
 		return nil, nil
 	}
 	return file, nil

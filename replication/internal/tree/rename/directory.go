@@ -229,6 +229,20 @@ func (svc *Service) fencePaths(ctx context.Context, rn *dirRename) error {
 	return err
 }
 
+// needsEncryption reports whether an inode is a directory that may have entered an encrypted bucket. Its
+// label can still name that bucket if it has left only just before.
+func (svc *Service) needsEncryption(ctx context.Context, moved *object.Inode, bucket object.InodeID) (needs bool, err error) {
+	if !moved.IsDir() || bucket == 0 || !svc.Cluster.Uses(formats.EncryptedArrivals) || !svc.Cluster.State().Encrypts(bucket) {
+		return false, nil
+	}
+	err = svc.Coord.InView(ctx, moved.ID.Partition(), func(v *namespace.View) error {
+		marks, err := v.Marks()
+		needs = moved.Home() != bucket || marks.IsMoving(bucket)
+		return err
+	})
+	return needs, err
+}
+
 // adopt gives a moved inode the scheme of its new directory and, in a cluster without labels, its
 // bucket. It has a directory encrypted for its new bucket. It is idempotent.
 func (svc *Service) adopt(ctx context.Context, dir, moved object.InodeID, t object.FileType) error {
@@ -237,8 +251,11 @@ func (svc *Service) adopt(ctx context.Context, dir, moved object.InodeID, t obje
 		return types.IgnoreStale(err) // the destination was deleted
 	}
 	ino, err := svc.Coord.GetAttr(ctx, moved)
+	if err != nil {
+		return types.IgnoreStale(err)
+	}
 	home := to.Home()
-	encrypt := err == nil && ino.IsDir() && ino.Home() != home && home != 0 && svc.Cluster.Uses(formats.EncryptedArrivals) && svc.Cluster.State().Encrypts(home)
+	encrypt, err := svc.needsEncryption(ctx, ino, home)
 	if err != nil || ino.Scheme == to.Scheme && !svc.Cluster.WalksToBucket(ino, home) && !encrypt {
 		return types.IgnoreStale(err)
 	}
