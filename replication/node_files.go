@@ -99,7 +99,7 @@ func (n *Node) Rmdir(ctx context.Context, dir object.InodeID, name string) error
 			return err
 		}
 	}
-	return n.dentries.Rmdir(ctx, mutationOf(ctx).In(dir), dir, name)
+	return n.pipeline.Rmdir(ctx, mutationOf(ctx).In(dir), dir, name)
 }
 
 // SetXattr sets an extended attribute. create and replace are as in setxattr(2).

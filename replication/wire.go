@@ -251,7 +251,6 @@ func (n *Node) wireTree() {
 	}
 	n.dentries = &dentries.Editor{
 		Background: n.background, Coord: n.coord, Paths: n.paths, Quota: n.quota,
-		Notices: n.notices,
 	}
 	n.versions = &versions.Store{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Content: n.content,
@@ -269,8 +268,7 @@ func (n *Node) wireTree() {
 	n.recount.Labels, n.recount.Renames = n.labels, n.rename
 	n.objects = &objects.Service{
 		Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths, Pipeline: n.pipeline,
-		Encryption: n.encryption, Notices: n.notices, Dentries: n.dentries,
-		Versions: n.versions, MaxObjectSize: n.cfg.MaxObjectSize,
+		Encryption: n.encryption, Versions: n.versions, MaxObjectSize: n.cfg.MaxObjectSize,
 	}
 	n.multipart = &multipart.Service{
 		Background: n.background, Coord: n.coord, Content: n.content, Paths: n.paths,
@@ -285,7 +283,7 @@ func (n *Node) wireTree() {
 	n.buckets = &buckets.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
 		Content: n.content, Paths: n.paths, Listing: n.listing, Encryption: n.encryption,
-		Dentries: n.dentries, Labels: n.labels, Keys: n.keys, PrepareRenames: n.rename.Prepare,
+		Dentries: n.dentries, Pipeline: n.pipeline, Labels: n.labels, Keys: n.keys, PrepareRenames: n.rename.Prepare,
 	}
 	n.files = &files.Service{
 		Background: n.background, Coord: n.coord, OpenFiles: n.openFiles,
@@ -295,7 +293,7 @@ func (n *Node) wireTree() {
 	}
 	n.snapshots = snapshots.New(snapshots.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths,
-		Dentries: n.dentries, Objects: n.objects, Buckets: n.buckets, Quota: n.quota, Encryption: n.encryption,
+		Objects: n.objects, Buckets: n.buckets, Quota: n.quota, Encryption: n.encryption,
 		Peers: n.peers, Interval: janitorEvery,
 	})
 	n.mirrors = mirror.New(mirror.Deps{

@@ -2,7 +2,6 @@ package coord
 
 import (
 	"context"
-	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -70,12 +69,6 @@ func (m Mutation) In(ino object.InodeID) Mutation {
 // Via returns m for an entry that is refused with ErrAgain once its keys lead elsewhere.
 func (m Mutation) Via(r Resolution) Mutation {
 	m.via = r
-	return m
-}
-
-// WithNotice returns m with one more webhook event.
-func (m Mutation) WithNotice(n namespace.Notice) Mutation {
-	m.Notices = append(slices.Clip(m.Notices), n)
 	return m
 }
 

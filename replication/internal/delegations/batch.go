@@ -380,7 +380,7 @@ func (svc *Service) applyAlone(ctx context.Context, mut coord.Mutation, c Call) 
 	case c.Op == OpUnlink:
 		_, err = svc.Pipeline.Do(ctx, mut, step)
 	case c.Op == OpRmdir:
-		err = svc.Files.Dentries.Rmdir(ctx, mut, c.Dir, c.Name)
+		err = svc.Pipeline.Rmdir(ctx, mut, c.Dir, c.Name)
 	case c.Op == OpFill:
 		err = svc.fillAlone(ctx, mut, c)
 	case c.Op == OpRename:

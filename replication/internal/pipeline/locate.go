@@ -25,6 +25,12 @@ func (a *attempt) locateAndCommit(ctx context.Context, mut coord.Mutation) (*nam
 		return a.commitInPlace(ctx, mut, &s)
 	case s.Purge != nil:
 		return a.commitPurge(ctx, mut, &s)
+	case s.MakeDir != nil:
+		return a.makeDir(ctx, mut, &s)
+	case s.MarkDir != nil:
+		return a.markDir(ctx, mut, &s)
+	case s.RemoveDir != nil:
+		return a.removeDir(ctx, mut, &s)
 	case s.Key != nil:
 		return a.commitByKey(ctx, mut, s)
 	case s.Location != nil:

@@ -271,8 +271,9 @@ func (r rules) planEvents(t *transition, e *effects) {
 	}
 	isDir, name := t.incoming.IsDir(), &object.Spot{Dir: t.location.Dir, Name: t.location.Name}
 	switch {
+	case t.arrival == created && t.incoming.Implicit: // it is no object
 	case t.arrival == created && isDir:
-		add(notices.EventPut, true, namespace.Object{})
+		add(cmp.Or(t.event, notices.EventPut), true, namespace.Object{})
 	case t.arrival == created:
 		e.watched = name
 	case t.arrival == stored: // the entry describes the object

@@ -12,12 +12,15 @@ import (
 // Step is an operation, its place and its body. Unless Key or Location is set, the operation names its
 // directory by ID, and the pipeline finds the fragment.
 type Step struct {
-	// The operation is in Step, with its conditions, or else it is Link, Revise, Change or Purge.
+	// The operation is in Step, with its conditions, or else in one of the fields before Rename.
 	namespace.Step
-	Link   *Link
-	Revise *Revise
-	Change *Change
-	Purge  *Purge
+	Link      *Link
+	Revise    *Revise
+	Change    *Change
+	Purge     *Purge
+	MakeDir   *MakeDir
+	MarkDir   *MarkDir
+	RemoveDir *RemoveDir
 	// Rename goes with a Move that is not queued.
 	Rename *Rename
 

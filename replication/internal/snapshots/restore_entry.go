@@ -6,7 +6,6 @@ import (
 	"math"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -53,21 +52,18 @@ func kindOf(have *object.DirEntry) types.ChangeKind {
 
 // createDir restores a directory that the target lacks.
 func (r *pass) createDir(ctx context.Context, at *paths.Location, src *object.Inode) error {
-	node, made := newLike(r.edited(src)), new(object.Inode)
+	node, made := newLike(r.edited(src)), object.InodeID(0)
 	node.Parent, node.ETagValue = at.Parent, ""
 	_, err := r.admit(ctx, at.Key, nil, false)
 	if err == nil && r.plan != nil {
 		r.plan.add(src, false)
 	} else if err == nil { // in the partition of the original, which has its files' chunks
-		err = r.Coord.Retry(ctx, func() (err error) {
-			made, err = r.Dentries.MakeDir(ctx, r.mut, at.Parent, at.Name, node, src.ID.Partition(), coord.Resolution{}, false)
-			return err
-		})
+		made, err = r.Objects.MakeDirAt(ctx, r.mut, at, node, src.ID.Partition())
 	}
 	if fatal := r.record(at.Key, types.ChangeAdded, err); err != nil {
 		return fatal
 	}
-	return r.restoreDir(ctx, at.Key, src, made.ID, true)
+	return r.restoreDir(ctx, at.Key, src, made, true)
 }
 
 // restoreFile returns the inode that has the snapshot's file under the key, or 0 if none does.

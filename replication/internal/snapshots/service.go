@@ -20,7 +20,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/buckets"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -36,7 +35,6 @@ type Deps struct {
 	Peers      *peers.Tracker
 	Content    *content.Store
 	Paths      *paths.Resolver
-	Dentries   *dentries.Editor
 	Objects    *objects.Service
 	Buckets    *buckets.Service
 	Quota      *quota.Enforcer

@@ -7,11 +7,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -24,7 +22,6 @@ type Editor struct {
 	Coord      *coord.Coordinator
 	Paths      *paths.Resolver
 	Quota      *quota.Enforcer
-	Notices    *notices.Notifier
 }
 
 // NewInode returns the record of a new inode, with all times set to now.
@@ -47,35 +44,6 @@ func (ed *Editor) ReplayedDir(ctx context.Context, r *namespace.Result, requeste
 		return &requested, nil
 	}
 	return ino, err
-}
-
-// Rmdir removes an empty directory.
-func (ed *Editor) Rmdir(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string) error {
-	_, err := ed.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		name, file, sub, err := ed.Paths.MountEntry(ctx, dir, name)
-		switch {
-		case err != nil:
-			return nil, err
-		case sub == nil && file != nil:
-			return nil, object.Errorf(object.KindNotDirectory, "it is not a directory")
-		case sub == nil:
-			return nil, object.Errorf(object.KindNotFound, "no such directory")
-		}
-		mut = ed.Notices.Add(mut, ed.Notices.LocateChange(ctx, dir, name), true, notices.EventDelete, namespace.Object{})
-		dir := ed.Coord.FragmentOf(dir, name)
-		if sub.Inode.Partition() == dir.Partition() && ed.Coord.KnownSplit(sub.Inode) == nil && ed.mayBatchRmdir(ctx, mut) {
-			step := namespace.Step{Rmdir: &namespace.DropDentry{Dir: dir, Name: name, Inode: sub.Inode, Mount: true}}
-			return ed.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Batch: &namespace.Batch{Steps: []namespace.Step{step}}})
-		}
-		return ed.RemoveDir(ctx, mut, dir, name, sub.Inode, coord.Resolution{}, nil, true)
-	})
-	return err
-}
-
-// mayBatchRmdir reports whether mut is a holder's, and every node can apply namespace.Step.Rmdir.
-// Holders are the clients that create directories in their parent's partition.
-func (ed *Editor) mayBatchRmdir(ctx context.Context, mut coord.Mutation) bool {
-	return !mut.Token.Session.IsZero() && !ed.Coord.Holder(ctx).IsZero() && ed.Coord.Cluster.Uses(formats.PagedChunks)
 }
 
 // RemoveDir removes the empty directory ino and its name in one transaction.

@@ -109,22 +109,13 @@ func (svc *Service) Mkdir(
 		}
 		return ino, err
 	}
-	var ino *object.Inode
 	rec := dentries.NewInode(object.TypeDirectory, node)
 	rec.Parent = dir
-	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (_ *namespace.Result, err error) {
-		rec := rec // each attempt inherits afresh
-		if err := svc.Dentries.InheritMode(ctx, &rec, dir, node.Umasked); err != nil {
-			return nil, err
-		}
-		mut = svc.Notices.Add(mut, svc.Notices.LocateChange(ctx, dir, name), true, notices.EventPut, namespace.Object{})
-		ino, err = svc.Dentries.MakeDir(ctx, mut, dir, name, rec, svc.Versions.PartitionFor(ctx, dir, name), coord.Resolution{}, true)
-		return nil, err
-	})
-	if err == nil && ino == nil {
+	r, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{MakeDir: &pipeline.MakeDir{At: object.Spot{Dir: dir, Name: name}, Node: rec, Umasked: node.Umasked}})
+	if err == nil && r.Recalled {
 		return svc.Dentries.ReplayedDir(ctx, r, rec)
 	}
-	return ino, err
+	return coord.InodeOf(r, err)
 }
 
 // CreateWith atomically and durably creates a regular file with its content and attributes. It

@@ -49,18 +49,6 @@ func For(h *types.Webhook, p *paths.Location, isDir bool, event string, obj name
 	return n, h != nil && !strings.HasPrefix(n.Key, "\x00") && h.Wants(event, n.Key)
 }
 
-// Add is For for a change that does not pass the pipeline. It adds the event to mut, with whose token it
-// travels. p may be nil.
-func (nt *Notifier) Add(mut coord.Mutation, p *paths.Location, isDir bool, event string, obj namespace.Object) coord.Mutation {
-	if p == nil {
-		return mut
-	}
-	if n, wanted := For(nt.Cluster.Webhook(p.Bucket), p, isDir, event, obj); wanted {
-		return mut.WithNotice(n)
-	}
-	return mut
-}
-
 // mayHaveWebhook cheaply reports whether dir may be in a bucket with a webhook.
 func (nt *Notifier) mayHaveWebhook(ctx context.Context, dir object.InodeID) (bool, error) {
 	if !nt.Cluster.HasWebhooks() {

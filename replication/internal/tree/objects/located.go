@@ -13,7 +13,7 @@ import (
 )
 
 // These operations serve a caller that walks directories itself. They observe the bucket's quota,
-// versioning and webhook, but create and remove no directory.
+// versioning and webhook, but create and remove no parent directory.
 
 // PutFrom stores a new inode with exactly the attributes of node and the content of r, if cond holds.
 // It shares the content, or stores it again under c if that is not nil.
@@ -40,14 +40,23 @@ func (svc *Service) LinkAt(ctx context.Context, p *paths.Location, ino object.In
 
 // DeleteAt removes a file if cond holds, or the empty directory dir if that is not 0.
 func (svc *Service) DeleteAt(ctx context.Context, p *paths.Location, dir object.InodeID, cond namespace.Cond) error {
+	s := pipeline.Step{Location: p}
 	if dir == 0 {
-		_, err := svc.Pipeline.Do(ctx, coord.Mutation{}, pipeline.Step{Step: namespace.Step{Unlink: &namespace.Unlink{Cond: cond}}, Location: p})
-		return err
+		s.Unlink = &namespace.Unlink{Cond: cond}
+	} else {
+		s.RemoveDir = &pipeline.RemoveDir{Inode: dir}
 	}
-	_, err := svc.Coord.Idempotent(ctx, coord.Mutation{}, func(mut coord.Mutation) (*namespace.Result, error) {
-		svc.Paths.Route(p)
-		mut = svc.Notices.Add(mut, p, true, notices.EventDelete, namespace.Object{})
-		return svc.Dentries.RemoveDir(ctx, mut, p.Dir, p.Name, dir, coord.Resolution{}, nil, false)
-	})
+	_, err := svc.Pipeline.Do(ctx, coord.Mutation{}, s)
 	return err
+}
+
+// MakeDirAt creates a directory with exactly the attributes of node, in a partition.
+func (svc *Service) MakeDirAt(
+	ctx context.Context, mut coord.Mutation, p *paths.Location, node object.Inode, in object.PartitionID,
+) (object.InodeID, error) {
+	r, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{MakeDir: &pipeline.MakeDir{Node: node, Partition: in}, Location: p})
+	if err != nil {
+		return 0, err
+	}
+	return r.Made, nil
 }

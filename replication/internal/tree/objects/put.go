@@ -4,10 +4,8 @@
 package objects
 
 import (
-	"cmp"
 	"context"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -16,7 +14,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -31,8 +28,6 @@ type Service struct {
 	Content    *content.Store
 	Paths      *paths.Resolver
 	Encryption *encryption.Policy
-	Notices    *notices.Notifier
-	Dentries   *dentries.Editor
 	Versions   *versions.Store
 	Pipeline   *pipeline.Pipeline
 
@@ -125,33 +120,9 @@ func (svc *Service) NewInode(ctx context.Context, o types.PutOptions, rc *conten
 func (svc *Service) putDirKey(
 	ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions,
 ) (*object.Inode, error) {
-	c := types.LogConditions(o.Cond)
-	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		p, err := svc.Paths.LocateForChange(ctx, bucket, key)
-		if err != nil {
-			return nil, err
-		}
-		if p.Missing = append(slices.Clone(p.Missing), p.Name); len(p.Missing) == 1 {
-			if _, err := svc.Paths.Enter(ctx, &p); err != nil {
-				return nil, err
-			}
-		}
-		if !p.Found() {
-			if err := c.Check(nil); err != nil {
-				return nil, svc.Paths.ConfirmRefusal(ctx, &p, err)
-			}
-		}
-		return svc.Dentries.WithParents(ctx, mut, &p, svc.Coord.RandomPartition(), func() (*namespace.Result, error) {
-			mut := svc.Notices.Add(mut, &p, true, cmp.Or(mut.Event, notices.EventPut), namespace.Object{})
-			a := &namespace.SetAttr{Inode: p.Parent, Explicit: true, Cond: c, Meta: o.Meta, SetMeta: o.Meta != nil}
-			if err := svc.applyDirAttributes(ctx, a, o); err != nil {
-				return nil, err
-			}
-			return svc.Coord.Commit(ctx, mut.Via(p.Via), p.Parent.Partition(), &namespace.Command{SetAttr: a})
-		})
-	})
-	if err != nil {
-		return nil, err
-	}
-	return r.Inode, nil
+	mark := &pipeline.MarkDir{Cond: types.LogConditions(o.Cond), Describe: func(a *namespace.SetAttr) error {
+		a.Meta, a.SetMeta = o.Meta, o.Meta != nil
+		return svc.applyDirAttributes(ctx, a, o)
+	}}
+	return coord.InodeOf(svc.Pipeline.Do(ctx, mut, pipeline.Step{Key: &coord.ObjectKey{Bucket: bucket, Key: key}, MarkDir: mark}))
 }
