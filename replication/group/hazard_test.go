@@ -3,6 +3,7 @@ package group_test
 import (
 	"context"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -123,6 +124,33 @@ func TestFullDiskAtStart(t *testing.T) {
 		disk.Clear()
 		c.same(c.all...)
 	})
+}
+
+func TestLeaderWithAFullLogLeavesTheEntryToASuccessor(t *testing.T) {
+	for voters, want := range map[int]object.Kind{1: object.KindNoSpace, 2: object.KindNoSpace, 3: object.KindUnavailable} {
+		t.Run(strconv.Itoa(voters), func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				c := newCluster(t, voters)
+				disks := map[*replica]*vfs.Faulty{}
+				for _, r := range c.all {
+					disks[r] = c.onFaulty(r)
+				}
+				c.put(c.leader(), "earlier")
+				full := c.leader()
+				for _, op := range writeLog {
+					disks[full].Fail(op, syscall.ENOSPC)
+				}
+				defer disks[full].Clear()
+				_, err := full.Propose(t.Context(), []byte("k"))
+				if wantKind(t, "a proposal on a full disk", err, want); want == object.KindUnavailable {
+					next := c.leader(slices.DeleteFunc(slices.Clone(c.all), func(r *replica) bool { return r == full })...)
+					if c.put(next, "k"); next.m.count("k") != 1 {
+						t.Errorf("the entry was applied %d times", next.m.count("k"))
+					}
+				}
+			})
+		})
+	}
 }
 
 // TestFullDiskAtMemberChange: a leader that cannot write a new list of members to its

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -140,12 +141,19 @@ func (g *Group) settle(o outcome) (any, error) {
 		return nil, g.notLeader()
 	case errors.Is(o.err, raft.ErrEnqueueTimeout):
 		return nil, object.Errorf(object.KindOverload, "partition %d is too busy; try again", g.cfg.ID)
+	case errors.As(o.err, &ours) && ours.Kind == object.KindNoSpace && g.isDispensable(): // raft steps down
+		return nil, object.Errorf(object.KindUnavailable, "the disk of the leader of partition %d is full: another node is taking over: %w", g.cfg.ID, o.err)
 	case errors.As(o.err, &ours) && certain(ours.Kind):
 		return nil, o.err
 	}
 	// Lost leadership, a shutdown or a failed log write: a later leader, or this
 	// node after a restart, may find the entry in its log and commit it.
 	return nil, unknown(g, o.err)
+}
+
+// isDispensable reports whether the other voters are a majority.
+func (g *Group) isDispensable() bool {
+	return len(slices.DeleteFunc(g.Members(), func(m Member) bool { return !m.Voter })) > 2
 }
 
 // refusal reports whether raft did nothing because it does not lead, or is about
