@@ -283,7 +283,7 @@ func (n *Node) wireTree() {
 	n.buckets = &buckets.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
 		Content: n.content, Paths: n.paths, Listing: n.listing, Encryption: n.encryption,
-		Dentries: n.dentries, Pipeline: n.pipeline, Labels: n.labels, Keys: n.keys, PrepareRenames: n.rename.Prepare,
+		Dentries: n.dentries, Labels: n.labels, Keys: n.keys, PrepareRenames: n.rename.Prepare, Rmdir: n.pipeline.Rmdir,
 	}
 	n.files = &files.Service{
 		Background: n.background, Coord: n.coord, OpenFiles: n.openFiles,

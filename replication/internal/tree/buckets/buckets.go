@@ -12,7 +12,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/labels"
 	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -33,11 +32,12 @@ type Service struct {
 	Listing    *listing.Service
 	Encryption *encryption.Policy
 	Dentries   *dentries.Editor
-	Pipeline   *pipeline.Pipeline
 	Labels     *labels.Service
 	Keys       *sse.File
 	// PrepareRenames is rename.Service.Prepare.
 	PrepareRenames func(context.Context)
+	// Rmdir is pipeline.Pipeline.Rmdir.
+	Rmdir func(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string) error
 }
 
 // CreateBucket is MakeBucket with default settings.
@@ -101,9 +101,9 @@ func (svc *Service) DeleteBucket(ctx context.Context, mut coord.Mutation, name s
 			root = b.Root
 		}
 	}
-	err := svc.Pipeline.Rmdir(ctx, mut, object.RootInode, name)
+	err := svc.Rmdir(ctx, mut, object.RootInode, name)
 	if object.IsKind(err, object.KindNotEmpty) && svc.clearImplicit(ctx, name) {
-		err = svc.Pipeline.Rmdir(ctx, mut, object.RootInode, name)
+		err = svc.Rmdir(ctx, mut, object.RootInode, name)
 	}
 	if object.IsKind(err, object.KindNotFound) {
 		err = object.Errorf(object.KindBucketNotFound, "there is no bucket %s", name)
