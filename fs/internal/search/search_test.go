@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -127,7 +128,7 @@ func spawn(t *testing.T, seed uint64, features []feature, sum *summary) report {
 	output, failure := child.CombinedOutput()
 	r := report{Seed: seed, Features: newSwarm(seed, features).enabled}
 	if text, err := os.ReadFile(filepath.Join(dir, "report.json")); err != nil || json.Unmarshal(text, &r) != nil || failure != nil && len(r.Findings) == 0 {
-		r.Findings = []finding{{"the world has crashed or hangs", fmt.Sprintf("%v\n%.3000s", failure, output)}}
+		r.Findings = []finding{{"the world has crashed or hangs", fmt.Sprintf("%v\n%.3000s", failure, withoutWaiting(string(output)))}}
 	}
 	sum.add(r, profile, child.ProcessState.UserTime()+child.ProcessState.SystemTime())
 	if len(r.Findings) == 0 {
@@ -139,6 +140,11 @@ func spawn(t *testing.T, seed uint64, features []feature, sum *summary) report {
 	fmt.Printf("FINDING in seed %d: %s: %.2000s\nIts histories and its log are in %s\n\n", seed, r.Findings[0].Rule, r.Findings[0].Detail, dir)
 	return r
 }
+
+var waitingGoroutine = regexp.MustCompile(`(?m)^goroutine \d+ \[(chan |select|sleep|sync)(.+\n)+\n?`)
+
+// withoutWaiting leaves the goroutines of a dump that have crashed or spin, which a short excerpt would lack.
+func withoutWaiting(output string) string { return waitingGoroutine.ReplaceAllString(output, "") }
 
 // shrink returns fewer features with which a finding of the same rule recurs. It turns off ever smaller
 // runs of them. A run that does not show the finding may only have had another schedule.

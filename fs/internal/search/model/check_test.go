@@ -137,3 +137,24 @@ func TestCheckNamesALinkThatOutlastsTheLastName(t *testing.T) {
 		}
 	}
 }
+
+// A call with an unknown outcome outlives a switch of sites, after which its numbers are those of other inodes.
+func TestCallFromAnotherSiteKeepsTheStateATree(t *testing.T) {
+	for _, call := range []*Call{
+		{Op: Create, At: Spot{file, "g"}},
+		{Op: Link, Inode: dir, At: Spot{dir, "g"}},
+		{Op: Rename, At: Spot{1, "a"}, To: Spot{dir, "g"}},
+		{Op: Rename, At: shared, To: Spot{1, "a"}, Exchange: true},
+		{Op: Put, Key: "a/f/g"},
+	} {
+		call.Client, call.Result = mount, Failed
+		h := &History{Clock: new(Clock)}
+		h.Record(call, func() {})
+		h.Record(&Call{Client: gateway, Op: Reset, Tree: treeWith("old")}, func() {})
+		h.Record(&Call{Client: gateway, Op: Audit, Tree: treeWith("old")}, func() {})
+		h.Excuse(mount, 0, Excuse{Failure: true})
+		if err := h.Check(time.Minute); err != nil {
+			t.Errorf("%v: %v", call, err)
+		}
+	}
+}

@@ -32,7 +32,7 @@ func successIf(ok bool) Result {
 // spot returns the name of a spot, if its directory is still linked.
 func (t *state) spot(s *step, at Spot) (name, bool) {
 	dir, ok := t.inode(s, at.Dir)
-	return name{dir, at.Name}, ok && t.nodes[dir].Links > 0
+	return name{dir, at.Name}, ok && t.nodes[dir].Type == Directory && t.nodes[dir].Links > 0
 }
 
 func (t *state) applyToInode(s *step) Result {
@@ -155,6 +155,8 @@ func (t *state) create(s *step, at name, f File) Result {
 func (t *state) link(s *step, file id, at name) Result {
 	n := t.nodes[file]
 	switch _, taken := t.names[at]; {
+	case n.Type == Directory:
+		return never
 	case taken && (n.Links > 0 || s.Result == Exists):
 		return Exists
 	case n.Links == 0 && !(s.lateLink && s.Result != Gone && n.unlinked > s.Start):
@@ -199,6 +201,8 @@ func (t *state) rename(s *step, from, to name) Result {
 		return Exists
 	case other == moved: // two links of one file both stay
 		return Succeeded
+	case t.contains(moved, to.dir), s.Exchange && t.contains(other, from.dir):
+		return never
 	case s.Exchange && n.Type == t.nodes[other].Type && !s.Upgrading && !(t.isSaved(s, from, n) && t.isSaved(s, to, t.nodes[other])):
 		return never
 	case s.Exchange:

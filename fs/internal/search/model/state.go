@@ -100,11 +100,21 @@ func (t *state) resolve(key string) (name, bool) {
 			return at, true
 		}
 		dir, ok := t.names[name{at.dir, first}]
-		if !ok {
+		if !ok || t.nodes[dir].Type != Directory {
 			return name{}, false
 		}
 		at = name{dir, rest}
 	}
+}
+
+// contains reports whether a node is a directory or one of its ancestors.
+func (t *state) contains(outer, dir id) bool {
+	for at, i := range t.names {
+		if i == dir && dir != outer {
+			return t.contains(outer, at.dir)
+		}
+	}
+	return dir == outer
 }
 
 // paths returns the node of every path.
