@@ -327,6 +327,24 @@ func (c *Command) Creates() (puts []*Put) {
 	return puts
 }
 
+// ClaimedDirs returns the directories that a command claims other than by creating them, once each.
+func (c *Command) ClaimedDirs() (dirs []object.InodeID) {
+	for _, put := range c.Creates() {
+		if put.Delegated.Claim {
+			dirs = append(dirs, put.Dir)
+		}
+	}
+	if b := c.batch(); b != nil {
+		for _, step := range b.Steps {
+			if step.Claim != nil {
+				dirs = append(dirs, step.Claim.Dir)
+			}
+		}
+	}
+	slices.Sort(dirs)
+	return slices.Compact(dirs)
+}
+
 // RemovedDirs returns the directories that a command removes without a transaction, other than by a
 // queued call.
 func (c *Command) RemovedDirs() (dirs []object.InodeID) {

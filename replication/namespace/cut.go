@@ -327,6 +327,9 @@ func (v *View) CoveredBuckets() (list []object.InodeID, err error) {
 	return list, err
 }
 
+// Quiesces reports whether op is a recall that a freeze will follow.
+func (op *CutOp) Quiesces() bool { return op.Recall && op.Snapshot.ID != 0 }
+
 // ClaimedFor reports whether a mount may have queued calls in a directory that op's cut will have.
 func (v *View) ClaimedFor(op *CutOp, dir object.InodeID) (bool, error) {
 	var r inodeRec

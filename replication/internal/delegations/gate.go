@@ -25,6 +25,8 @@ type partition struct {
 	carried map[namespace.HolderID]uint64
 	// lateBatchAt is when the last batch came that no delegation covers.
 	lateBatchAt time.Time
+	quiesced    map[object.InodeID]quiescence // by bucket
+	claiming    map[*change][]*object.Inode   // the claims in flight that their holders can use
 }
 
 // change is what the gate needs to know of an entry.
@@ -34,6 +36,7 @@ type change struct {
 	holder    namespace.HolderID
 	creates   []*namespace.Put // the holder's, which add to its delegations
 	removes   []object.InodeID // directories, which the holder names only by their parent
+	claims    []*object.Inode  // directories that the holder has no claim on yet
 	queued    bool             // it is a batch of a holder's queue
 	returns   bool             // it is a holder's return of claims
 	drains    bool             // it recalls all claims in a bucket, and its footprint is sorted
@@ -53,6 +56,9 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 	if err != nil {
 		cmd = &namespace.Command{} // such an entry changes nothing
 	}
+	if cmd.Cut != nil { // another partition's recall, and then the freeze, may each take a proposal's time
+		svc.table.noteCut(id, cmd.Cut, 2*svc.Coord.Timeout())
+	}
 	describe := sync.OnceValue(func() change { return svc.describe(r, cmd) })
 	for start := time.Now(); ; {
 		if err := awaitClaims(ctx, r); err != nil {
@@ -66,7 +72,7 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 			return nil, err
 		}
 		poll, grown := gracePoll, false
-		if c.closes { // a queued mkdir that was committed meanwhile has brought a claim of its own
+		if c.closes || c.drains && cmd.Cut.Quiesces() { // a queued mkdir that was committed meanwhile has brought a claim of its own
 			now := svc.describe(r, cmd)
 			grown = slices.ContainsFunc(now.footprint, func(dir object.InodeID) bool {
 				_, recalled := slices.BinarySearch(c.footprint, dir)
@@ -95,7 +101,7 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 // describe returns what a command changes in the replica's current state.
 func (svc *Service) describe(r access.Replica, cmd *namespace.Command) change {
 	c := change{footprint: cmd.Footprint(), holder: cmd.Holder, creates: cmd.Creates(), removes: cmd.RemovedDirs()}
-	c.queued = isQueued(cmd)
+	c.queued, c.claims = isQueued(cmd), newClaims(r, cmd)
 	c.returns = cmd.Unclaim != nil && !cmd.Holder.IsZero()
 	if cmd.Finish != nil {
 		// Without a record, the Prepare is in flight or not yet applied here, or all is finished.
@@ -113,7 +119,11 @@ func (svc *Service) describe(r access.Replica, cmd *namespace.Command) change {
 	case cmd.Decide != nil && cmd.Decide.ShareAttrs != nil: // the fragment's mtime is part of the directory's
 		c.footprint = []object.InodeID{cmd.Decide.ShareAttrs.Fragment}
 	case cmd.Cut != nil && cmd.Cut.Recall: // a mount may have queued calls that the snapshot has to include
-		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) { return v.ClaimedFor(cmd.Cut, dir) })
+		inFlight := svc.table.claimsInFlight(r.Group.ID()) // before the view, which has those that end meanwhile
+		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) {
+			claimed, err := v.ClaimedFor(cmd.Cut, dir)
+			return claimed || inFlight[dir], err
+		})
 		c.drains, c.closes = true, svc.isClosing(r, cmd.Cut.Snapshot.Bucket)
 	case cmd.RaiseEpoch != nil && cmd.RaiseEpoch.Mark != nil: // or calls that its user may be about to lose the right to
 		c.footprint = svc.delegatedWhere(r, func(v *namespace.View, dir object.InodeID) (bool, error) {
@@ -203,6 +213,7 @@ func (p *partition) begin(c *change) {
 }
 
 func (t *table) finish(p *partition, c *change) {
+	delete(p.claiming, c)
 	for _, ino := range c.footprint {
 		if p.inFlight[ino]--; p.inFlight[ino] == 0 {
 			delete(p.inFlight, ino)
@@ -240,7 +251,7 @@ func (t *table) recallConflicts(p *partition, c *change) (conflicts []*delegatio
 		for _, put := range c.creates {
 			t.coverCreated(own, put)
 		}
-		for _, dir := range c.removes {
+		for _, dir := range append(p.admitClaims(c), c.removes...) {
 			if d := own.byInode[dir]; d != nil {
 				t.recall(d)
 				conflicts = append(conflicts, d)

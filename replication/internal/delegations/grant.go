@@ -72,6 +72,7 @@ type window struct {
 	term    uint64
 	touched map[object.InodeID]bool
 	spoiled bool // anything may have changed
+	claimed bool // the directory was read with a claim
 }
 
 func (w *window) note(c *change) {
@@ -117,6 +118,7 @@ func (svc *Service) grantHere(ctx context.Context, req *Request) (*Page, error) 
 		return nil, err
 	}
 	if w != nil && plain {
+		w.claimed = claim.Index != 0
 		page.Grant = svc.grant(req, w, page, state, arrived)
 	}
 	if page.Grant != nil && claim.Holder == req.Holder {
@@ -228,7 +230,7 @@ func (t *table) grant(req *Request, w *window, page *Page, state *control.State,
 	defer t.mu.Unlock()
 	now, id := time.Now(), req.Dir.Partition()
 	term, left := t.lend(id)
-	if w.spoiled || w.touched[req.Dir] || term != w.term || left <= 0 {
+	if w.spoiled || w.touched[req.Dir] || term != w.term || left <= 0 || w.claimed && t.partition(id).isQuiesced(page.Dir) {
 		return nil
 	}
 	h := t.findHolder(req, state, now)

@@ -127,6 +127,11 @@ func (svc *Service) grantPart(ctx context.Context, req *Request, w *window, arri
 		if page.Dir, err = v.Inode(req.Dir); err != nil || w == nil {
 			return err
 		}
+		claim, err := v.Claim(req.Dir)
+		if err != nil {
+			return err
+		}
+		w.claimed = claim.Index != 0
 		marks, err := v.Marks()
 		if err != nil {
 			return err

@@ -132,7 +132,8 @@ func newTable(lend lendFunc) *table {
 func (t *table) partition(id object.PartitionID) *partition {
 	p := t.partitions[id]
 	if p == nil {
-		p = &partition{inFlight: map[object.InodeID]int{}, carried: map[namespace.HolderID]uint64{}}
+		p = &partition{inFlight: map[object.InodeID]int{}, carried: map[namespace.HolderID]uint64{},
+			quiesced: map[object.InodeID]quiescence{}, claiming: map[*change][]*object.Inode{}}
 		t.partitions[id] = p
 	}
 	return p

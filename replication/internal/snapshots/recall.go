@@ -2,10 +2,11 @@ package snapshots
 
 import (
 	"context"
-	"sync/atomic"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -38,22 +39,26 @@ func (svc *Service) recall(ctx context.Context, ref namespace.SnapshotRef, wide 
 	return err
 }
 
-// recallUntil gives the mounts up at end. It reports whether some partition had to be asked again.
-func (svc *Service) recallUntil(ctx context.Context, op namespace.CutOp, end time.Time) (bool, error) {
-	var waited atomic.Bool
+// recallUntil gives the mounts up at end. It reports whether some partition had to be asked again. For a
+// snapshot it then asks all of them again, which keeps the bucket quiesced.
+func (svc *Service) recallUntil(ctx context.Context, op namespace.CutOp, end time.Time) (waited bool, _ error) {
 	op.Recall = true
-	err := svc.eachPartition(func(id object.PartitionID) error {
-		for {
-			// The gate refuses the entry, without a result, for as long as it waits for a mount.
-			r, err := svc.changeCut(ctx, id, op)
-			if r != nil || !object.IsKind(err, object.KindBusy) || wait.Sleep(ctx, recallPause) != nil {
-				return err
-			}
-			if time.Now().After(end) {
+	last := svc.Coord.LastAnnounced()
+	for done := make([]bool, last+1); ; waited = true {
+		err := eachUpTo(last, func(id object.PartitionID) error {
+			if done[id] && !op.Quiesces() {
 				return nil
 			}
-			waited.Store(true)
+			// The gate refuses the entry, without a result, for as long as it waits for a mount.
+			r, err := svc.changeCut(ctx, id, op)
+			if r == nil && object.IsKind(err, object.KindBusy) && wait.Sleep(ctx, recallPause) == nil {
+				return nil
+			}
+			done[id] = true
+			return err
+		})
+		if err != nil || !slices.Contains(done[coord.FirstData:], false) || time.Now().After(end) {
+			return waited, err
 		}
-	})
-	return waited.Load(), err
+	}
 }
