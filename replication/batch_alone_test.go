@@ -9,6 +9,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -106,14 +108,17 @@ func TestRecallOfABucketWaitsForASlowQueue(t *testing.T) {
 		renews       bool
 		sends        int
 		acknowledges bool
+		listed       bool // by another client, which ends the claim
 		least, most  time.Duration
 	}{
-		"snapshot":       {renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
-		"demotion":       {demotes: true, renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
-		"only batches":   {demotes: true, sends: calls, least: calls * time.Second, most: (calls + 20) * time.Second},
-		"dead":           {demotes: true, most: 13 * time.Second},
-		"dead, snapshot": {most: 3 * time.Second},
-		"never finishes": {demotes: true, renews: true, least: time.Minute, most: longest},
+		"snapshot":         {renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
+		"demotion":         {demotes: true, renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
+		"listed, snapshot": {listed: true, renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
+		"listed, demotion": {listed: true, demotes: true, renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
+		"only batches":     {demotes: true, sends: calls, least: calls * time.Second, most: (calls + 20) * time.Second},
+		"dead":             {demotes: true, most: 13 * time.Second},
+		"dead, snapshot":   {most: 3 * time.Second},
+		"never finishes":   {demotes: true, renews: true, least: time.Minute, most: longest},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
@@ -147,6 +152,10 @@ func TestRecallOfABucketWaitsForASlowQueue(t *testing.T) {
 						q.send(q.mkdir(dir))
 						must(t, n.Unclaim(q.own(), []DelegationClaim{{Dir: q.ids["."], Index: page.Grant.Claim}}))
 					}
+					if i == 12 && c.listed {
+						_, _, err := n.ReadDir(ctx, q.ids[dir], "", 100, false)
+						must(t, err)
+					}
 					if i >= c.sends && c.acknowledges {
 						q.recalls(page)
 					} else if c.renews {
@@ -161,6 +170,27 @@ func TestRecallOfABucketWaitsForASlowQueue(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFailedSnapshotLetsMountsQueueAgain(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		time.Sleep(10 * time.Second) // a new leader's grace period
+		q := newQueue(t, n, dirApartFrom(t, n, "dir"))
+		watchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
+			r, err := propose()
+			if c.Cut != nil && c.Cut.Recall {
+				return nil, object.Errorf(object.KindNoSpace, "the disk is full")
+			}
+			return r, err
+		})
+		_, err := n.CreateSnapshot(ctx, "box", "failed")
+		assert.Kind(t, err, object.KindNoSpace)
+		time.Sleep(time.Second)
+		if g := q.acquire(q.ids["."]).Grant; g == nil || g.Claim == 0 {
+			t.Errorf("the grant of a claimed directory is %+v", g)
+		}
+	})
 }
 
 // A queue that goes call by call keeps a demotion waiting.

@@ -45,7 +45,28 @@ func (svc *Service) isDraining(r access.Replica, cmd *namespace.Command, closes 
 			return true
 		}
 	}
-	return false
+	// Another client may have ended the claims when the lease did.
+	return slices.ContainsFunc(svc.table.recalledFromSenders(r.Group.ID(), draining), func(id object.InodeID) bool {
+		dir, err := v.Inode(id)
+		return err == nil && (cmd.Cut.Wide || dir.IsIn(cmd.Cut.Snapshot.Bucket))
+	})
+}
+
+// recalledFromSenders returns the directories of a partition that these holders have yet to return, if they
+// are still sending their queues.
+func (t *table) recalledFromSenders(id object.PartitionID, holders map[namespace.HolderID]bool) (dirs []object.InodeID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.partition(id).shares {
+		if h := s.holder; holders[h.id] && time.Since(h.queuedAt) < drainSilence {
+			for _, d := range h.recalls {
+				if d.share == s {
+					dirs = append(dirs, d.dir)
+				}
+			}
+		}
+	}
+	return dirs
 }
 
 // drainingHolders returns the live holders whose lease in a partition has ended before they acknowledged

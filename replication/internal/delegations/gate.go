@@ -36,11 +36,11 @@ type change struct {
 	holder    namespace.HolderID
 	creates   []*namespace.Put // the holder's, which add to its delegations
 	removes   []object.InodeID // directories, which the holder names only by their parent
-	claims    []*object.Inode  // directories that the holder has no claim on yet
-	queued    bool             // it is a batch of a holder's queue
-	returns   bool             // it is a holder's return of claims
-	drains    bool             // it recalls all claims in a bucket, and its footprint is sorted
-	closes    bool             // that bucket is becoming read-only
+	claims    []claimedDir
+	queued    bool // it is a batch of a holder's queue
+	returns   bool // it is a holder's return of claims
+	drains    bool // it recalls all claims in a bucket, and its footprint is sorted
+	closes    bool // that bucket is becoming read-only
 }
 
 // Gate holds an entry until no delegation conflicts with it. It implements access.Config.Gate.
@@ -101,7 +101,7 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 // describe returns what a command changes in the replica's current state.
 func (svc *Service) describe(r access.Replica, cmd *namespace.Command) change {
 	c := change{footprint: cmd.Footprint(), holder: cmd.Holder, creates: cmd.Creates(), removes: cmd.RemovedDirs()}
-	c.queued, c.claims = isQueued(cmd), newClaims(r, cmd)
+	c.queued, c.claims = isQueued(cmd), claimsOf(r, cmd)
 	c.returns = cmd.Unclaim != nil && !cmd.Holder.IsZero()
 	if cmd.Finish != nil {
 		// Without a record, the Prepare is in flight or not yet applied here, or all is finished.
@@ -186,7 +186,9 @@ func (t *table) admit(ctx context.Context, id object.PartitionID, describe func(
 		t.mu.Lock()
 	}
 	if h := t.holders[c.holder]; h != nil {
-		h.proposedAt = time.Now()
+		if h.proposedAt = time.Now(); c.queued {
+			h.queuedAt = h.proposedAt
+		}
 	}
 	p.begin(&c)
 	if err := t.awaitReturn(ctx, t.recallConflicts(p, &c)); err != nil {

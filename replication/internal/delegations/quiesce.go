@@ -16,6 +16,7 @@ import (
 type quiescence struct {
 	snapshot uint64
 	wide     bool      // it extends to all buckets
+	thawed   bool      // it has ended, and is remembered because a recall may come late
 	until    time.Time // in case no thaw comes
 }
 
@@ -25,26 +26,29 @@ func (t *table) noteCut(id object.PartitionID, op *namespace.CutOp, limit time.D
 	defer t.mu.Unlock()
 	p, now, ref := t.partition(id), time.Now(), op.Snapshot
 	maps.DeleteFunc(p.quiesced, func(_ object.InodeID, q quiescence) bool { return !q.until.After(now) })
-	switch {
-	case ref.ID < p.quiesced[ref.Bucket].snapshot: // a later attempt has superseded it
-	case op.Quiesces():
-		p.quiesced[ref.Bucket] = quiescence{snapshot: ref.ID, wide: op.Wide, until: now.Add(limit)}
-	case op.Thaw != nil:
-		delete(p.quiesced, ref.Bucket)
+	switch q := p.quiesced[ref.Bucket]; {
+	case ref.ID < q.snapshot, ref.ID == q.snapshot && q.thawed:
+	case op.Quiesces(), op.Thaw != nil:
+		p.quiesced[ref.Bucket] = quiescence{snapshot: ref.ID, wide: op.Wide, thawed: op.Thaw != nil, until: now.Add(limit)}
 	}
 }
 
 func (p *partition) isQuiesced(dir *object.Inode) bool {
 	for bucket, q := range p.quiesced {
-		if (q.wide || dir.IsIn(bucket)) && q.until.After(time.Now()) {
+		if (q.wide || dir.IsIn(bucket)) && !q.thawed && q.until.After(time.Now()) {
 			return true
 		}
 	}
 	return false
 }
 
-// newClaims returns the existing directories that a command claims, and that its holder has no claim on.
-func newClaims(r access.Replica, cmd *namespace.Command) (dirs []*object.Inode) {
+// claimedDir is an existing directory that an entry claims.
+type claimedDir struct {
+	*object.Inode
+	renewed bool // the holder has a claim on it, so the entry may be part of its queue
+}
+
+func claimsOf(r access.Replica, cmd *namespace.Command) (dirs []claimedDir) {
 	claimed := cmd.ClaimedDirs()
 	if len(claimed) == 0 {
 		return nil
@@ -55,30 +59,29 @@ func newClaims(r access.Replica, cmd *namespace.Command) (dirs []*object.Inode) 
 	}
 	defer v.Close()
 	for _, id := range claimed {
-		if claim, err := v.Claim(id); err == nil && claim.Holder != cmd.Holder {
+		if claim, err := v.Claim(id); err == nil {
 			if dir, err := v.Inode(id); err == nil {
-				dirs = append(dirs, dir)
+				dirs = append(dirs, claimedDir{dir, claim.Holder == cmd.Holder})
 			}
 		}
 	}
 	return dirs
 }
 
-// admitClaims returns the quiesced directories that c claims. Its holder must return them first, so that it
-// cannot use the claims. The other claims are recorded as in flight.
+// admitClaims returns the quiesced directories that c claims anew. Its holder must return them first, so that
+// it cannot use the claims. The other claims are recorded as in flight.
 func (p *partition) admitClaims(c *change) (quiesced []object.InodeID) {
 	for _, dir := range c.claims {
-		if p.isQuiesced(dir) {
+		if !dir.renewed && p.isQuiesced(dir.Inode) {
 			quiesced = append(quiesced, dir.ID)
 		} else {
-			p.claiming[c] = append(p.claiming[c], dir)
+			p.claiming[c] = append(p.claiming[c], dir.Inode)
 		}
 	}
 	return quiesced
 }
 
-// claimsInFlight returns the quiesced directories whose claims had passed the gate before, and may not be
-// applied yet.
+// claimsInFlight returns the quiesced directories whose claims admitClaims has recorded.
 func (t *table) claimsInFlight(id object.PartitionID) map[object.InodeID]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -62,6 +62,7 @@ type holder struct {
 	lastSeen   time.Time
 	relayedAt  time.Time // when another node last relayed one
 	proposedAt time.Time // when an entry of its own last reached a gate
+	queuedAt   time.Time // the same for a batch of its queue
 	shares     map[object.PartitionID]*share
 	inodes     int
 

@@ -115,7 +115,9 @@ func (c *creation) cutWithRetries(ctx context.Context) (rec namespace.SnapshotRe
 		if err := c.begin(ctx); err != nil {
 			return rec, notCreated(err)
 		}
-		rec, err = c.cut(ctx, freezeTimeout<<attempt)
+		if rec, err = c.cut(ctx, freezeTimeout<<attempt); err != nil {
+			c.endRecall(namespace.SnapshotRef{Bucket: c.root, ID: c.pending})
+		}
 		switch {
 		case errors.Is(err, errCrossed):
 			simhook.Reach(simhook.WideSnapshot)

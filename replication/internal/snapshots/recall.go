@@ -51,14 +51,25 @@ func (svc *Service) recallUntil(ctx context.Context, op namespace.CutOp, end tim
 			}
 			// The gate refuses the entry, without a result, for as long as it waits for a mount.
 			r, err := svc.changeCut(ctx, id, op)
-			if r == nil && object.IsKind(err, object.KindBusy) && wait.Sleep(ctx, recallPause) == nil {
-				return nil
+			if done[id] = r != nil || !object.IsKind(err, object.KindBusy) || wait.Sleep(ctx, recallPause) != nil; done[id] {
+				return err
 			}
-			done[id] = true
-			return err
+			return nil
 		})
 		if err != nil || !slices.Contains(done[coord.FirstData:], false) || time.Now().After(end) {
 			return waited, err
 		}
 	}
+}
+
+// endRecall lets the mounts queue calls again after an attempt has failed. A thaw that names no freeze
+// changes nothing else.
+func (svc *Service) endRecall(ref namespace.SnapshotRef) {
+	svc.Background.Go(func() {
+		ctx := svc.Background.Context()
+		_ = svc.eachPartition(func(id object.PartitionID) error { // otherwise the leader ends it after a while
+			_, err := svc.changeCut(ctx, id, namespace.CutOp{Snapshot: ref, Thaw: &namespace.Thaw{}})
+			return err
+		})
+	})
 }
