@@ -7,7 +7,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -147,6 +151,96 @@ func TestMountRetentionCoversMetadataThatComesWithGrowth(t *testing.T) {
 	})
 }
 
+func TestSteadyWriterYieldsToAChangeWhoseVersionIsSaved(t *testing.T) {
+	eachArrangement(t, func(t *testing.T, n *Node, how string) {
+		retainMounts(t, n)
+		for name, o := range map[string]WriteOptions{"appends": {Size: 1, Append: true}, "overwrites": {Size: 1}} {
+			p, steady := arrange(t, n, how, name), clientSession(t)
+			watchEntries(n, func(_ *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
+				time.Sleep(5 * time.Millisecond)
+				return propose()
+			})
+			var writer errgroup.Group
+			var stop atomic.Bool
+			writer.Go(func() (err error) {
+				for err == nil && !stop.Load() {
+					_, _, err = n.Write(steady(), p.f, 0, strings.NewReader("+"), o)
+				}
+				return err
+			})
+			time.Sleep(102 * time.Millisecond)
+			err := p.write(clientSession(t)(), 0, "x")
+			stop.Store(true)
+			must(t, errors.Join(err, writer.Wait()))
+			// Each change of the writer saves one.
+			if added := strings.Count(p.history(), ",") - strings.Count(arranged, ","); added > 3 {
+				t.Errorf("one write among %s has added %d versions", name, added)
+			}
+		}
+	})
+}
+
+func TestWriterStopsYieldingToAChangeThatNeverComes(t *testing.T) {
+	eachArrangement(t, func(t *testing.T, n *Node, how string) {
+		retainMounts(t, n)
+		p := arrange(t, n, how, "d")
+		watchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
+			if c.Splice != nil && c.Splice.Offset == 0 {
+				return nil, object.Errorf(object.KindNoSpace, "the disk is full")
+			}
+			return propose()
+		})
+		assert.Kind(t, p.write(clientSession(t)(), 0, "x"), object.KindNoSpace)
+		for i, limit := range []time.Duration{2 * time.Second, 100 * time.Millisecond} {
+			start := time.Now()
+			if must(t, p.write(t.Context(), int64(1+i), "+")); time.Since(start) > limit {
+				t.Errorf("write %d took %v", i, time.Since(start))
+			}
+		}
+	})
+}
+
+func TestRefusedConditionLeavesNoRetainedVersion(t *testing.T) {
+	eachArrangement(t, func(t *testing.T, n *Node, how string) {
+		retainMounts(t, n)
+		p := arrange(t, n, how, "d")
+		_, _, err := n.Write(t.Context(), p.f, 0, strings.NewReader("x"), WriteOptions{Size: 1, Cond: Conditions{Version: 1}})
+		assert.Kind(t, err, object.KindPrecondition)
+		must(t, p.write(t.Context(), 1, "+"))
+		p.want("f f+" + strings.TrimPrefix(arranged, "f f"))
+	})
+}
+
+func TestMountRetentionKeepsTheMetadataOfAnotherSession(t *testing.T) {
+	eachArrangement(t, func(t *testing.T, n *Node, how string) {
+		retainMounts(t, n)
+		p, one, other := arrange(t, n, how, "d"), clientSession(t), clientSession(t)
+		describe := func(ctx context.Context, contentType string) {
+			_, err := n.SetAttr(ctx, p.f, SetAttr{ContentType: &contentType})
+			must(t, err)
+		}
+		must(t, p.write(one(), 0, "x"))
+		describe(other(), "a/1")
+		describe(one(), "a/2")
+		p.want("f x, f x, f x, " + arranged)
+
+		beforeEntry(n, func(c *namespace.Command) bool { return c.SetAttr != nil && c.SetAttr.ContentType != nil },
+			func() { describe(clientSession(t)(), "a/3") })
+		describe(other(), "a/4")
+		p.want("f x, f x, f x, f x, f x, " + arranged)
+	})
+}
+
+func TestOneRangeCanBePunchedUnderMountRetention(t *testing.T) {
+	eachArrangement(t, func(t *testing.T, n *Node, how string) {
+		retainMounts(t, n)
+		p := arrange(t, n, how, "d")
+		_, _, err := n.PunchRanges(t.Context(), p.f, []Range{{Length: 1}})
+		must(t, err)
+		p.want("f \x00, " + arranged)
+	})
+}
+
 func TestRetainedFileIsWritableAfterItsRenameLostItsCoordinator(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := versionedNode(t)
@@ -175,5 +269,8 @@ func useOvertakenWrite(t *testing.T, n *Node) {
 	must(t, n.Rename(t.Context(), from, "f", to, "f", RenameFlags{}))
 	beforeEntry(n, func(c *namespace.Command) bool { return c.Splice != nil }, func() { must(t, p.write(clientSession(t)(), 0, "2")) })
 	must(t, p.write(clientSession(t)(), 0, "3"))
+	beforeEntry(n, func(c *namespace.Command) bool { return c.SetAttr != nil && c.SetAttr.SetMeta }, func() { must(t, p.write(t.Context(), 1, "+")) })
+	_, err = n.SetAttr(clientSession(t)(), p.f, SetAttr{ContentType: new("a/b"), Meta: map[string]string{"a": "b"}})
+	must(t, errors.Join(err, p.write(clientSession(t)(), 0, "4")))
 	n.coord.Hooks.Propose.Store(nil)
 }

@@ -151,6 +151,8 @@ type SetAttr struct {
 	KeepCtime bool `cbor:"150,keyasint,omitempty"`
 	// Unlocked, with Born, has the change planned again if the file is locked. Since formats.VersionEdits.
 	Unlocked bool `cbor:"210,keyasint,omitempty"`
+	// AwaitChange, with Born, is for Retained.Yields. Since formats.MountRetention.
+	AwaitChange bool `cbor:"211,keyasint,omitempty"`
 	// Hint goes with Renamed or Born. Like, alone, has the attributes that a mirror sends. Since formats.Mirrors.
 	Hint   *object.Spot  `cbor:"180,keyasint,omitempty"`
 	Like   *object.Inode `cbor:"181,keyasint,omitempty"`

@@ -76,7 +76,7 @@ type HintedInode struct {
 	Hints []object.Spot
 	// Dying means that a transaction is removing the directory, so its name may be gone.
 	Dying bool
-	// Writer is the Command.Writer of the last change of its content.
+	// Writer is the Command.Writer of the last change of its content, content type or metadata.
 	Writer object.ClientID
 }
 

@@ -90,8 +90,10 @@ type inodeRec struct {
 	LockCopied bool `cbor:"213,keyasint,omitempty"`
 	// Encrypted means that an Encrypt has changed it, or its file if it is a draft.
 	Encrypted bool `cbor:"214,keyasint,omitempty"`
-	// Writer is the Command.Writer of the last change of its content.
+	// Writer is the Command.Writer of the last change of its content, content type or metadata.
 	Writer object.ClientID `cbor:"215,keyasint,omitzero"`
+	// AwaitsChange lasts from a SetAttr.AwaitChange to the next such change.
+	AwaitsChange bool `cbor:"216,keyasint,omitempty"`
 }
 
 // chunkRec is what the owner knows of a chunk: repair, and the comparison with

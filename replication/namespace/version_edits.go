@@ -3,6 +3,7 @@ package namespace
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -49,18 +50,34 @@ func (s *state) vacant(c *Vacant) *Result {
 	return cmp.Or(orReplan(cmp.Or(bad, s.free(c.At.Dir, c.At.Name, false), s.named(c.Latest))), &Result{})
 }
 
-// Retained is the content for which a change under mount retention was planned. The change has to be planned
-// again if another session has written the file since, because no version has that write.
+// Retained is the state for which a change under mount retention was planned. The change has to be planned
+// again if another session has changed the file since, because no version has that change.
 type Retained struct {
-	Inode   object.InodeID `cbor:"1,keyasint"`
-	Version uint64         `cbor:"2,keyasint"`
+	Inode object.InodeID `cbor:"1,keyasint"`
+	// Version is 0 for a change that suits any state.
+	Version     uint64            `cbor:"2,keyasint"`
+	ContentType string            `cbor:"3,keyasint,omitempty"`
+	Meta        map[string]string `cbor:"4,keyasint,omitempty"`
+	// Yields has the change planned again while the file awaits another, for which it was saved.
+	Yields bool `cbor:"5,keyasint,omitempty"`
+}
+
+// RetainedAs returns the condition that a file is as it was read.
+func RetainedAs(file *object.Inode) *Retained {
+	return &Retained{Inode: file.ID, Version: file.Version, ContentType: file.ContentType, Meta: file.Meta}
+}
+
+func (c *Retained) matches(file *object.Inode) bool {
+	return c.Version == 0 || c.Version == file.Version && c.ContentType == file.ContentType && maps.Equal(c.Meta, file.Meta)
 }
 
 func (s *state) retained(c *Retained) *Result {
 	if c == nil {
 		return nil
 	}
-	if r := s.inode(c.Inode); r != nil && r.I.Version != c.Version && (s.writer.IsZero() || r.Writer != s.writer) {
+	switch r := s.inode(c.Inode); {
+	case r == nil:
+	case c.Yields && r.AwaitsChange, !c.matches(&r.I) && (s.writer.IsZero() || r.Writer != s.writer):
 		return errReplan()
 	}
 	return nil

@@ -102,7 +102,8 @@ func (s *state) splice(c *Splice) *Result {
 
 // written stamps a file whose content this entry changes.
 func (s *state) written(r *inodeRec) {
-	r.I.Version, r.I.Mtime, r.Writer = s.index, s.now, s.writer
+	r.I.Version, r.I.Mtime = s.index, s.now
+	r.Writer, r.AwaitsChange = s.writer, false
 	r.I.ETagValue, r.I.SHA256 = "", nil
 	delete(r.I.Xattrs, object.XattrCapability)
 	s.describeWritten(&r.I)
@@ -436,6 +437,7 @@ func (s *state) applyAttr(r *inodeRec, c *SetAttr) {
 	}
 	if c.Born != 0 {
 		r.I.Btime, r.I.Null = max(r.I.Btime, c.Born), c.Null
+		r.AwaitsChange = r.AwaitsChange || c.AwaitChange
 	}
 	set(&r.I.UID, c.UID)
 	set(&r.I.GID, c.GID)
@@ -455,6 +457,9 @@ func (s *state) applyAttr(r *inodeRec, c *SetAttr) {
 	}
 	if c.SetMeta {
 		r.I.Meta = c.Meta
+	}
+	if c.ContentType != nil || c.SetMeta {
+		r.Writer, r.AwaitsChange = s.writer, false
 	}
 	if c.Parent != 0 {
 		r.I.Parent = c.Parent

@@ -90,7 +90,7 @@ func (a *attempt) publish(ctx context.Context, mut coord.Mutation, c *namespace.
 		}
 		reached, a.partial = r.Offset, append(a.partial, r.Inode.Version)
 		if mut.Retained != nil {
-			mut.Retained = &namespace.Retained{Inode: c.Inode, Version: r.Inode.Version}
+			mut.Retained = namespace.RetainedAs(r.Inode)
 		}
 	}
 }
@@ -198,7 +198,7 @@ func (a *attempt) proposeRevision(ctx context.Context, mut coord.Mutation, pl *r
 	}
 	s.SetAttr = &namespace.SetAttr{Inode: n.named, Born: n.birth.Btime, Null: n.birth.Null, KeepCtime: a.Cluster.Uses(formats.Tenants)}
 	if s.SetAttr.Unlocked = pl.atomic && n.versioning.Locks; n.versioning.MountRetention { // an old file may lack the hint
-		s.SetAttr.Hint = a.Coord.Hint(n.at.Dir, n.at.Name)
+		s.SetAttr.Hint, s.SetAttr.AwaitChange = a.Coord.Hint(n.at.Dir, n.at.Name), s.Revise.Imminent
 	}
 	if s.SetAttr.Cond.Version = s.Revise.Version; n.saved == "" { // it relies on an earlier copy
 		s.SetAttr.Cond.Version = cmp.Or(s.Revise.Version, n.file.Version)

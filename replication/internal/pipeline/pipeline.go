@@ -5,6 +5,7 @@ package pipeline
 
 import (
 	"context"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -71,10 +72,10 @@ func (p *Pipeline) Run(ctx context.Context, mut coord.Mutation, req Request) (ou
 	if p.hasMountRetention() {
 		spending.Writer = mut.Token.Session
 	}
-	var last attempt
+	last := attempt{began: time.Now()}
 	out.Result, err = p.Coord.Idempotent(ctx, spending, func(mut coord.Mutation) (*namespace.Result, error) {
 		turn.await(ctx, last.versioned)
-		last = attempt{Pipeline: p, Request: req, partial: last.partial}
+		last = attempt{Pipeline: p, Request: req, began: last.began, partial: last.partial}
 		return last.locateAndCommit(ctx, mut)
 	})
 	p.finishUploads(req, out.Result, err)
@@ -104,7 +105,8 @@ func (p *Pipeline) Attempt(ctx context.Context, mut coord.Mutation, s Step) (*na
 type attempt struct {
 	*Pipeline
 	Request
-	versioned bool // it has read a key's versions
+	began     time.Time // the first attempt of a Run
+	versioned bool      // it has read a key's versions
 	// These are for Outcome.
 	marker  string
 	partial []uint64

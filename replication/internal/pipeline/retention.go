@@ -19,6 +19,9 @@ import (
 // revisionGrace is how much earlier than a change the retention of its provisional copy may have begun.
 const revisionGrace = time.Minute
 
+// maxYield is how long a change waits for another one, whose version is saved but which may never come.
+const maxYield = time.Second
+
 // hasMountRetention reports whether any bucket has that setting.
 func (p *Pipeline) hasMountRetention() bool {
 	state := p.Cluster.State()
@@ -37,24 +40,40 @@ func (c *Change) destroys(file *object.Inode) bool {
 	return true
 }
 
+// check evaluates the conditions of a change.
+func (c *Change) check(file *object.Inode) error {
+	switch {
+	case c.Splice != nil:
+		return c.Splice.Cond.Check(file)
+	case c.SetAttr != nil:
+		return c.SetAttr.Cond.Check(file)
+	}
+	return nil
+}
+
 // retainBefore precedes a change by inode ID. It returns mut without its Writer if the file goes on to have
 // content of another session that no version has.
-func (p *Pipeline) retainBefore(ctx context.Context, mut coord.Mutation, c *Change) (coord.Mutation, error) {
-	file, err := p.readRetained(ctx, c.Inode)
+func (a *attempt) retainBefore(ctx context.Context, mut coord.Mutation, c *Change) (coord.Mutation, error) {
+	file, err := a.readRetained(ctx, c.Inode)
 	if file == nil {
 		return mut, err
 	}
-	mut.Retained = &namespace.Retained{Inode: file.ID, Version: file.Version}
+	mut.Retained = namespace.RetainedAs(file.Inode)
 	switch {
-	case len(file.unsaved) == 0 || !mut.Writer.IsZero() && file.Writer == mut.Writer:
+	case !mut.Writer.IsZero() && file.Writer == mut.Writer:
 	case c.destroys(file.Inode):
-		err = p.reviseRetained(coord.ForHolder(ctx), file) // a recall would wait for this very request
+		if err := c.check(file.Inode); err != nil { // nobody could delete its version
+			return mut, err
+		}
+		return mut, a.reviseRetained(coord.ForHolder(ctx), file, true) // a recall would wait for this very request
+	case len(file.unsaved) == 0:
 	case c.Splice != nil && c.Splice.Append: // it destroys no concurrent write either
-		mut.Writer, mut.Retained = object.ClientID{}, nil
+		mut.Writer, mut.Retained = object.ClientID{}, &namespace.Retained{Inode: file.ID}
 	default:
 		mut.Writer = object.ClientID{}
 	}
-	return mut, err
+	mut.Retained.Yields = time.Since(a.began) < maxYield
+	return mut, nil
 }
 
 // RetainLinks saves a file in the buckets with mount retention that have links of it, before a Revise at a
@@ -67,7 +86,7 @@ func (p *Pipeline) RetainLinks(ctx context.Context, id object.InodeID, revised *
 	if revised != nil {
 		delete(file.unsaved, revised.Bucket)
 	}
-	return p.reviseRetained(ctx, file)
+	return p.reviseRetained(ctx, file, false)
 }
 
 // retainedFile is a file with the buckets that may have to retain its content, and have no copy of it.
@@ -121,7 +140,7 @@ func (p *Pipeline) readRetained(ctx context.Context, id object.InodeID) (*retain
 }
 
 // reviseRetained saves a file under one of its names in each of those buckets.
-func (p *Pipeline) reviseRetained(ctx context.Context, file *retainedFile) error {
+func (p *Pipeline) reviseRetained(ctx context.Context, file *retainedFile, imminent bool) error {
 	found := map[object.Spot]bool{}
 	for _, at := range file.Hints {
 		if len(file.unsaved) == 0 {
@@ -134,7 +153,7 @@ func (p *Pipeline) reviseRetained(ctx context.Context, file *retainedFile) error
 			continue
 		}
 		if found[object.Spot{Dir: l.Parent, Name: l.Name}] = true; file.unsaved[l.Bucket] {
-			if _, err := p.Attempt(ctx, coord.Mutation{}, Step{Revise: &Revise{Inode: file.ID, Required: true}, Location: l}); err != nil {
+			if _, err := p.Attempt(ctx, coord.Mutation{}, Step{Revise: &Revise{Inode: file.ID, Required: true, Imminent: imminent}, Location: l}); err != nil {
 				return err
 			}
 			delete(file.unsaved, l.Bucket)

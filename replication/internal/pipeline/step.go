@@ -58,6 +58,8 @@ type Revise struct {
 	UnlessEmpty bool
 	// Required returns coord.ErrAgain for another inode too.
 	Required bool
+	// Imminent says that the caller proposes its change next, and that other writers should yield to it.
+	Imminent bool
 }
 
 // Rename has what a Move needs that one entry may be unable to apply.

@@ -240,7 +240,8 @@ func (svc *Service) readGaps(ctx context.Context, w *rangeWrite, c *content.Ciph
 		return nil, nil, object.Errorf(object.KindInvalid, "it is not a regular file")
 	}
 	// The splice would charge a version for the gaps. Mount retention may save one right before it.
-	if v := svc.Coord.Cluster.Versioning(file.Bucket); file.Previous != 0 || v != nil && v.MountRetention && file.DraftOf == 0 {
+	v, oneHole := svc.Coord.Cluster.Versioning(file.Bucket), w.data == nil && len(w.ranges) == 1
+	if !oneHole && (file.Previous != 0 || v != nil && v.MountRetention && file.DraftOf == 0) {
 		return file, nil, object.Errorf(object.KindConflict, "the file shares data with a noncurrent version: change one range at a time")
 	}
 	tooMany := object.Errorf(object.KindTooLarge, "too many extents lie in and between the ranges: send fewer at a time")
