@@ -186,9 +186,9 @@ func TestFailedSnapshotLetsMountsQueueAgain(t *testing.T) {
 		})
 		_, err := n.CreateSnapshot(ctx, "box", "failed")
 		assert.Kind(t, err, object.KindNoSpace)
-		time.Sleep(time.Second)
-		if g := q.acquire(q.ids["."]).Grant; g == nil || g.Claim == 0 {
-			t.Errorf("the grant of a claimed directory is %+v", g)
+		start := time.Now()
+		if g := q.acquire(q.ids["."]).Grant; g.Claim == 0 || time.Since(start) > 2*time.Second {
+			t.Errorf("the grant of a claimed directory is %+v, after %v of simulated time", g, time.Since(start))
 		}
 	})
 }
