@@ -468,7 +468,10 @@ func (s *state) finishRaise(h *Raise, c *Finish) {
 
 func (s *state) undoRaise(h *Raise) {
 	if r := s.inode(h.Inode); r != nil && h.Version {
-		r.uncountVersion()
+		savedAs := r.SavedAs
+		if r.uncountVersion(); r.I.VersionLinks > 0 { // the change that has overtaken this one has saved it
+			r.SavedAs = savedAs
+		}
 		s.storeInode(r)
 	}
 	s.lower(h.Inode, h.Bucket)

@@ -73,7 +73,7 @@ func (s *state) saveFile(h *SaveFile, ref *TxRef) *Result {
 	if r = s.inode(h.Inode); r == nil { // the store has failed
 		return errReplan()
 	}
-	if r.Saving, h.WasNull = ref, r.I.Null; h.As == h.Inode {
+	if r.Saving, h.WasNull = ref, r.I.Null; h.As == h.Inode && r.SavedAs == nil { // an abort must leave an earlier one
 		r.SavedAs = hints{}.with(h.Name)
 	}
 	if s.storeInode(r); h.Reborn != nil {
@@ -126,6 +126,7 @@ func (s *state) finishSaveFile(h *SaveFile, c *Finish) {
 	case c.Committed && h.Detach:
 		r.uncountVersion()
 	case c.Committed && h.As == h.Inode:
+		r.SavedAs = hints{}.with(h.Name)
 		h.Attrs.lock(&r.I)
 	case !c.Committed && h.Reborn != nil && r.I.Btime == max(h.Btime, h.Reborn.Btime):
 		r.I.Btime, r.I.Null = h.Btime, h.WasNull
