@@ -35,7 +35,7 @@ func (w *world) archive(operating context.Context) {
 
 func (s *site) openVault() error {
 	for _, name := range []string{vault, inbox} {
-		if _, err := s.admin.CreateBucket(s.ctx, name, ""); ignoring(err, object.KindExists) != nil {
+		if _, err := s.admin.CreateBucket(s.ctx, name, ""); ignoring(err, object.KindBucketExists) != nil {
 			return err
 		}
 	}
