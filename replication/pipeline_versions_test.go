@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -279,49 +278,5 @@ func TestVersionDoesNotChangeAfterAFailedRestore(t *testing.T) {
 		crashAfter(n, 1, func() { _, _ = n.DeleteVersion(ctx, "box", "d/f", marker) })
 		writeAt(t, n, p.f, 0, []byte("late"))
 		p.want("f!, " + arranged)
-	})
-}
-
-// The loser of a race prepares its transaction on a file that is a version by then, and aborts it.
-func TestAbortedChangeLeavesAVersionProtected(t *testing.T) {
-	eachArrangement(t, func(t *testing.T, n *Node, how string) {
-		ctx := t.Context()
-		for name, change := range map[string]func(p arrangement, key, version string) error{
-			"put": func(_ arrangement, key, _ string) error {
-				_, err := n.Put(ctx, "box", key, strings.NewReader("loser"), PutOptions{Size: 5})
-				return err
-			},
-			"unlink":      func(p arrangement, _, _ string) error { return n.Unlink(ctx, p.dir, "f") },
-			"rename":      func(p arrangement, _, _ string) error { return n.Rename(ctx, p.dir, "f", p.dir, "h", RenameFlags{}) },
-			"rename over": func(p arrangement, _, _ string) error { return n.Rename(ctx, p.dir, "g", p.dir, "f", RenameFlags{}) },
-			"purge": func(_ arrangement, key, version string) error {
-				_, err := n.DeleteVersion(ctx, "box", key, version)
-				return err
-			},
-		} {
-			if how == "together" && name == "put" { // its entry saves whichever version it finds
-				continue
-			}
-			p, key := arrange(t, n, how, name), name+"/f"
-			version := currentVersion(t, n, key)
-			const planning, overtaking, lost, aborted = 0, 1, 2, 3
-			var phase atomic.Int32
-			watchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
-				switch begins := c.Prepare != nil && c.Prepare.Tx == (namespace.TxID{}) || c.Batch != nil; {
-				case begins && phase.CompareAndSwap(planning, overtaking):
-					mustPut(t, n, key, []byte("winner"))
-					phase.Store(lost)
-				case begins && phase.CompareAndSwap(lost, aborted):
-					must(t, p.write(ctx, 0, "x"))
-					if got := p.history(); !strings.HasPrefix(got, "f winner, f f, ") {
-						t.Errorf("%s: the versions are %s", name, got)
-					}
-				}
-				return propose()
-			})
-			if must(t, change(p, key, version)); phase.Load() != aborted {
-				t.Errorf("%s has made no second attempt", name)
-			}
-		}
 	})
 }

@@ -78,10 +78,12 @@ type HintedInode struct {
 	Dying bool
 	// Writer is the Command.Writer of the last change of its content, content type or metadata.
 	Writer object.ClientID
+	// Saving means that a transaction is saving the file, and Saved that a version is a link of it that must not change.
+	Saving, Saved bool
 }
 
 func (r *inodeRec) hinted() *HintedInode {
-	return &HintedInode{&r.I, r.Hints.spots(), r.Dead != nil, r.Writer}
+	return &HintedInode{&r.I, r.Hints.spots(), r.Dead != nil, r.Writer, r.Saving != nil, r.SavedAs != nil}
 }
 
 // HintedInode returns an inode of the partition, or nil if there is none.

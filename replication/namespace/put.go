@@ -429,10 +429,12 @@ func (r *inodeRec) addLink(version bool, bucket object.InodeID) {
 	}
 }
 
-// uncountVersion takes one link out of VersionLinks, which lacks those of earlier protocols.
+// uncountVersion takes one link out of VersionLinks, which lacks those of earlier protocols. A transaction
+// may have added it to a file that is a version, and stays one.
 func (r *inodeRec) uncountVersion() {
-	r.I.VersionLinks -= min(r.I.VersionLinks, 1)
-	r.SavedAs = nil
+	if r.I.VersionLinks -= min(r.I.VersionLinks, 1); r.I.VersionLinks == 0 {
+		r.SavedAs = nil
+	}
 }
 
 // IsOnlyVersion reports whether a file has lost its last name, and remains as a noncurrent version.
@@ -444,6 +446,8 @@ func (r *inodeRec) takesName(named bool) *Result {
 	switch {
 	case r == nil || r.I.Nlink == 0 && !r.Linkable, named && IsOnlyVersion(&r.I):
 		return failf(object.KindStale, "the file was deleted")
+	case named && r.Saving != nil: // it may become a version itself, because it has only one name
+		return meet(r.Saving)
 	case r.I.IsDir():
 		return failf(object.KindPermission, "a directory cannot be hard-linked")
 	case r.I.Nlink >= object.MaxNlink:

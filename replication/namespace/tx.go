@@ -194,6 +194,9 @@ func (s *state) hold(h *Hold, ref *TxRef) *Result {
 	if r.Hold != nil {
 		return meet(r.Hold)
 	}
+	if r.Saving != nil && r.Saving.ID != ref.ID {
+		return meet(r.Saving)
+	}
 	if bad := checkCond(&h.Cond, &r.I); bad != nil {
 		return bad
 	}
@@ -468,10 +471,7 @@ func (s *state) finishRaise(h *Raise, c *Finish) {
 
 func (s *state) undoRaise(h *Raise) {
 	if r := s.inode(h.Inode); r != nil && h.Version {
-		savedAs := r.SavedAs
-		if r.uncountVersion(); r.I.VersionLinks > 0 { // the change that has overtaken this one has saved it
-			r.SavedAs = savedAs
-		}
+		r.uncountVersion()
 		s.storeInode(r)
 	}
 	s.lower(h.Inode, h.Bucket)

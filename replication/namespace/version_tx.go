@@ -88,7 +88,7 @@ func (s *state) prepareCopy(h *SaveFile, r *inodeRec) (bad *Result) {
 	switch {
 	case h.As <= r.LastCopy: // an attempt that was undone has used the ID, and its garbage may remain
 		bad = errReplan()
-	case h.Staged != nil && h.Staged.Exact && h.Staged.Of.Version != r.I.Version:
+	case h.Staged != nil && h.Staged.Exact && !RetainedAs(&h.Staged.Of).matches(&r.I):
 		bad = errReplan()
 	case h.Staged != nil:
 		bad = s.checkBody(&h.Staged.Body)
@@ -125,8 +125,11 @@ func (s *state) finishSaveFile(h *SaveFile, c *Finish) {
 	switch r.Saving = nil; {
 	case c.Committed && h.Detach:
 		r.uncountVersion()
+		r.SavedAs = nil // also if the count is too high
 	case c.Committed && h.As == h.Inode:
-		r.SavedAs = hints{}.with(h.Name)
+		if r.I.Nlink > 0 { // or the version has been dropped since the decision
+			r.SavedAs = hints{}.with(h.Name)
+		}
 		h.Attrs.lock(&r.I)
 	case !c.Committed && h.Reborn != nil && r.I.Btime == max(h.Btime, h.Reborn.Btime):
 		r.I.Btime, r.I.Null = h.Btime, h.WasNull

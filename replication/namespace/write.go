@@ -335,8 +335,8 @@ func (s *state) setAttr(c *SetAttr) *Result {
 	if bad := s.relock(r, c); bad != nil {
 		return bad
 	}
-	if r.SavedAs != nil && c.changesDescription() {
-		if r.I.Retain.Holds(s.now, false) {
+	if (r.SavedAs != nil || r.Saving != nil) && c.changesDescription() {
+		if r.SavedAs != nil && r.I.Retain.Holds(s.now, false) {
 			return locked()
 		}
 		return r.refuseSaved()

@@ -67,6 +67,9 @@ type history struct {
 	latest, null *versions.Noncurrent
 	// namesake is the inode under the suffix that the leaving file would have, or 0.
 	namesake object.InodeID
+	// overtaken means that another change has saved the leaving file since it was read. That version is gone
+	// if the file has its name again by the commit.
+	overtaken bool
 	// provisional is the inode of latest, if that is a copy which still equals a file that is rewritten.
 	provisional *object.Inode
 }
@@ -137,13 +140,18 @@ func (r rules) check(t *transition) error {
 	return nil
 }
 
+// isLinked reports whether the version that the leaving file would become is a link of it already.
+func (t *transition) isLinked() bool {
+	return t.file != nil && (t.namesake == t.file.ID || t.latest != nil && t.latest.Inode == t.file.ID && (t.namesake != 0 || t.null != nil))
+}
+
 // planVersion keeps the file that loses its name. It is saved itself only if nothing else can reach it.
 func (r rules) planVersion(t *transition, e *effects) {
 	file := t.file
 	if !r.isRecorded(t) || file == nil || file.Nlink == 0 || !cluster.SavesVersion(t.versioning, file) {
 		return
 	}
-	if t.namesake == file.ID || t.latest != nil && t.latest.Inode == file.ID && (t.namesake != 0 || t.null != nil) {
+	if t.isLinked() && !t.overtaken {
 		return // an unfinished change of an earlier protocol has linked it
 	}
 	r.save(t, e)

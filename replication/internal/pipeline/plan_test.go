@@ -108,6 +108,7 @@ func TestPlan(t *testing.T) {
 		{"one of two links", unlink, enabled, bornAt(50, twoLinks), none, "copy v50, marker d100", "link v50"},
 		{"ID taken", unlink, enabled, bornAt(50), history{latest: only(60, 'v').latest, namesake: 9}, "link v60+, marker d100", "link v60+"},
 		{"linked already", unlink, enabled, bornAt(50), history{latest: only(50, 'v').latest, namesake: 7}, "marker d100", ""},
+		{"linked by a rival", unlink, enabled, bornAt(50), history{latest: only(50, 'v').latest, namesake: 7, overtaken: true}, "link v50+, marker d100", "link v50+"},
 		{"second null", unlink, enabled, bornAt(50, null), only(5, 'n'), "link v50, marker d100", "link v50"},
 		{"hidden marker", unlink, enabled, bornAt(50), only(60, 'd'), "link v50, marker d100, drop d60", "link v50"},
 

@@ -165,7 +165,7 @@ func (r *resolver) planStep(ctx context.Context, s *stepPlan) (err error) {
 	for i := range s.names {
 		n := &s.names[i]
 		r.describeIncoming(ctx, n)
-		if err := cmp.Or(r.check(&n.transition), r.readHistory(ctx, &n.transition)); err != nil {
+		if err := cmp.Or(r.check(&n.transition), r.readHistory(ctx, &n.transition), r.readOvertaken(ctx, &n.transition)); err != nil {
 			return err
 		}
 		n.effects = r.plan(&n.transition)

@@ -151,6 +151,18 @@ func (r *resolver) readHistory(ctx context.Context, t *transition) error {
 	return err
 }
 
+// readOvertaken tells the link of a concurrent change from one that an earlier protocol has left.
+func (r *resolver) readOvertaken(ctx context.Context, t *transition) error {
+	if !r.atomic || !t.isLinked() {
+		return nil
+	}
+	return r.Coord.InView(ctx, t.file.ID.Partition(), func(v *namespace.View) error {
+		now, err := v.HintedInode(t.file.ID)
+		t.overtaken = now == nil || now.Saved || now.Nlink < 2
+		return err
+	})
+}
+
 // firstVersion returns the newest noncurrent version of a key that match accepts, or nil.
 func (r *resolver) firstVersion(
 	ctx context.Context, l *paths.Location, dir versionDir, match func(*versions.Noncurrent) bool,

@@ -129,7 +129,7 @@ func (p *Pipeline) readRetained(ctx context.Context, id object.InodeID) (*retain
 		}
 		until := v.Retain.Until(time.Now().Add(-revisionGrace).UnixNano())
 		copied := before != nil && before.Bucket == bucket && before.Copies(file.Inode) && before.Retain != nil && before.Retain.Until >= until
-		if file.Size > 0 && !copied {
+		if file.Size > 0 && (!copied || file.Saving) { // an abort would take that copy away
 			file.unsaved[bucket] = true
 		}
 	}

@@ -17,12 +17,13 @@ func (ed *Editor) CountsVersion(mut coord.Mutation) bool {
 	return mut.InVersions && ed.Coord.Cluster.Uses(formats.QueuedConditions)
 }
 
-// Link adds a name for an existing inode. For a mount, a file that remains only as a version is deleted.
+// Link adds a name for an existing inode. For a client, a file that remains only as a version is deleted.
 func (ed *Editor) Link(
 	ctx context.Context, mut coord.Mutation, ino, dir object.InodeID, name string, via coord.Resolution, mount bool,
 ) (*namespace.Result, error) {
 	dir = ed.Coord.FragmentOf(dir, name)
-	version, named := ed.CountsVersion(mut), mount && ed.Coord.Cluster.Uses(formats.NamedLinks)
+	forClient := mount || !mut.InVersions && !coord.IsMirror(ctx)
+	version, named := ed.CountsVersion(mut), forClient && ed.Coord.Cluster.Uses(formats.NamedLinks)
 	if mount && !named {
 		if err := ed.checkNamed(ctx, ino); err != nil {
 			return nil, err
