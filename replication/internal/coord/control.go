@@ -17,6 +17,16 @@ func (co *Coordinator) Control(ctx context.Context) (state *control.State, err e
 	return state, err
 }
 
+// AwaitAdoption returns once this node has adopted the control state that is current now, or a later one.
+// A setting's own value may never show, because another client can overwrite it at once.
+func (co *Coordinator) AwaitAdoption(ctx context.Context) error {
+	current, err := co.Control(ctx)
+	if err != nil {
+		return err
+	}
+	return co.Cluster.AwaitState(ctx, func(s *control.State) bool { return s.Epoch >= current.Epoch })
+}
+
 // ControlState reads the control state, linearizably or from the local replica. It implements
 // steward.Config.State.
 func (co *Coordinator) ControlState(ctx context.Context, linearizable bool) (*control.State, error) {

@@ -115,7 +115,7 @@ func (pol *Policy) Set(ctx context.Context, mut coord.Mutation, root object.Inod
 	err := pol.Coord.Administer(ctx, mut, "set encryption",
 		&control.Command{SetEncryption: &control.SetEncryption{Bucket: root, Off: off}})
 	if err == nil {
-		err = pol.Cluster.AwaitState(ctx, func(s *control.State) bool { return s.Encrypts(root) == !off })
+		err = pol.Coord.AwaitAdoption(ctx)
 	}
 	if err == nil {
 		err = pol.Coord.AnnounceSettings(ctx)

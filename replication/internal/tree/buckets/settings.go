@@ -80,10 +80,7 @@ func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket str
 			&namespace.Command{Rewrite: &namespace.Rewrite{Dir: b.Root, Keep: true, Bucket: b.Root}})
 	}
 	if err == nil {
-		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool {
-			now, _ := s.Quota(b.Root)
-			return now.Bytes == q.Bytes && now.Inodes == q.Inodes && now.SnapshotBytes == q.SnapshotBytes
-		})
+		err = svc.Coord.AwaitAdoption(ctx)
 	}
 	if err == nil && svc.Cluster.Uses(formats.Tenants) {
 		err = svc.awaitSettings(ctx)
@@ -113,10 +110,7 @@ func (svc *Service) SetVersioning(ctx context.Context, mut coord.Mutation, bucke
 			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Enabled: enabled, Now: time.Now().UnixNano()}})
 	}
 	if err == nil {
-		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool {
-			v := s.Versioning(b.Root)
-			return v != nil && v.Enabled() == enabled || v == nil && !enabled
-		})
+		err = svc.Coord.AwaitAdoption(ctx)
 	}
 	if err == nil {
 		err = svc.awaitSettings(ctx)
@@ -152,7 +146,7 @@ func (svc *Service) SetMountRetention(ctx context.Context, mut coord.Mutation, b
 			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, MountRetention: &on}})
 	}
 	if err == nil {
-		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool { v := s.Versioning(b.Root); return (v != nil && v.MountRetention) == on })
+		err = svc.Coord.AwaitAdoption(ctx)
 	}
 	if err == nil {
 		err = svc.awaitSettings(ctx)
@@ -168,8 +162,7 @@ func (svc *Service) SetLocks(ctx context.Context, mut coord.Mutation, bucket str
 			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Locks: &r}})
 	}
 	if err == nil {
-		err = svc.Cluster.AwaitState(ctx,
-			func(s *control.State) bool { v := s.Versioning(b.Root); return v != nil && v.Locks && v.Retain == r })
+		err = svc.Coord.AwaitAdoption(ctx)
 	}
 	if err == nil {
 		err = svc.awaitSettings(ctx)
@@ -192,10 +185,7 @@ func (svc *Service) SetWebhook(ctx context.Context, mut coord.Mutation, bucket s
 			&control.Command{SetWebhook: &control.SetWebhook{Bucket: b.Root, Hook: h}})
 	}
 	if err == nil {
-		err = svc.Cluster.AwaitState(ctx, func(s *control.State) bool {
-			now := s.Webhook(b.Root)
-			return (now == nil) == (h == nil) && (h == nil || now.Same(h))
-		})
+		err = svc.Coord.AwaitAdoption(ctx)
 	}
 	if err == nil {
 		err = svc.awaitSettings(ctx)
