@@ -68,7 +68,7 @@ func claimsOf(r access.Replica, cmd *namespace.Command) (dirs []claimedDir) {
 	return dirs
 }
 
-// admitClaims returns the quiesced directories that c claims anew. Its holder must return them first, so that
+// admitClaims returns the quiesced directories that c newly claims. Its holder must return them first, so that
 // it cannot use the claims. The other claims are recorded as in flight.
 func (p *partition) admitClaims(c *change) (quiesced []object.InodeID) {
 	for _, dir := range c.claims {
