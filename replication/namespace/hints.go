@@ -80,10 +80,12 @@ type HintedInode struct {
 	Writer object.ClientID
 	// Saving means that a transaction is saving the file, and Saved that a version is a link of it that must not change.
 	Saving, Saved bool
+	// Hold is the transaction that has an intent lock on the file, and lowers its link count if it commits.
+	Hold *TxRef
 }
 
 func (r *inodeRec) hinted() *HintedInode {
-	return &HintedInode{&r.I, r.Hints.spots(), r.Dead != nil, r.Writer, r.Saving != nil, r.SavedAs != nil}
+	return &HintedInode{&r.I, r.Hints.spots(), r.Dead != nil, r.Writer, r.Saving != nil, r.SavedAs != nil, r.Hold}
 }
 
 // HintedInode returns an inode of the partition, or nil if there is none.

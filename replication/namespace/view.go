@@ -365,6 +365,22 @@ func (v *View) Open(behind TxID, limit int) (list []TxRef, err error) {
 	return list, err
 }
 
+// DeferredLowers lists the deferred operations that have yet to lower an inode's link count.
+func (v *View) DeferredLowers(id object.InodeID) (list []TxRef, err error) {
+	start := txKey(keyTx, TxID{First: v.part, Seq: v.txLow})
+	err = v.snap.Ascend(start, after(start[:3]), func(_, b []byte) (bool, error) {
+		var r txRec
+		if err := codec.dec.Unmarshal(b, &r); err != nil {
+			return false, err
+		}
+		if r.Owed != nil && r.Owed.Lower != nil && r.Owed.Lower.Inode == id {
+			list = append(list, r.Ref)
+		}
+		return true, nil
+	})
+	return list, err
+}
+
 // Garbage is a piece of garbage, named by where it stands.
 type Garbage struct {
 	At    uint64         `cbor:"1,keyasint"`

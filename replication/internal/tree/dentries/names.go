@@ -3,6 +3,7 @@ package dentries
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -29,7 +30,14 @@ func (ed *Editor) Link(
 			return nil, err
 		}
 	}
-	if ino.Partition() == dir.Partition() {
+	var w *witness
+	if forClient {
+		var err error
+		if w, err = ed.findWitness(ctx, ino); err != nil {
+			return nil, err
+		}
+	}
+	if ino.Partition() == dir.Partition() && (w == nil || w.isBeside()) {
 		return ed.Coord.Commit(ctx, mut.Via(via), dir.Partition(), &namespace.Command{
 			LinkHere: &namespace.LinkHere{Inode: ino, Dir: dir, Name: name, Mount: mount, Version: version, Named: named}})
 	}
@@ -38,10 +46,10 @@ func (ed *Editor) Link(
 	if !version {
 		raise.Hint = ed.Coord.Hint(dir, name)
 	}
-	r, err := ed.linkRemote(ctx, mut, raise, put, via)
+	r, err := ed.linkRemote(ctx, mut, raise, put, w, via)
 	if r != nil && r.Crosses {
 		raise.Bucket = r.From
-		return ed.linkRemote(ctx, mut, raise, put, via)
+		return ed.linkRemote(ctx, mut, raise, put, w, via)
 	}
 	return r, err
 }
@@ -55,13 +63,22 @@ func (ed *Editor) checkNamed(ctx context.Context, ino object.InodeID) error {
 	return types.IgnoreStale(err) // the entry refuses that itself
 }
 
-// linkRemote is Link as a transaction, which an inode in another partition than its new name needs.
+// linkRemote is Link as a transaction, which it needs unless the inode and both names are in one
+// partition. w may be nil.
 func (ed *Editor) linkRemote(
-	ctx context.Context, mut coord.Mutation, raise namespace.Raise, put namespace.PutDentry, via coord.Resolution,
+	ctx context.Context, mut coord.Mutation, raise namespace.Raise, put namespace.PutDentry, w *witness, via coord.Resolution,
 ) (*namespace.Result, error) {
+	ops := []coord.Operation{{Partition: put.Inode.Partition(), Do: namespace.Half{Raise: &raise}}}
+	if w != nil {
+		// The Raise recalls queued calls that the intent would block. Its result must be its partition's last.
+		ops = append(ops, coord.Operation{Partition: w.Dir.Partition(), Do: namespace.Half{Stay: &w.Named}})
+		if ops[0].Partition == ops[1].Partition {
+			slices.Reverse(ops)
+		}
+	}
 	var rec *object.Inode
 	r, err := ed.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations:   []coord.Operation{{Partition: put.Inode.Partition(), Do: namespace.Half{Raise: &raise}}},
+		Operations:   ops,
 		Decider:      put.Dir.Partition(),
 		Via:          via,
 		FinishLazily: true,
@@ -71,6 +88,9 @@ func (ed *Editor) linkRemote(
 			return &namespace.Decide{PutDentry: &put}
 		},
 	})
+	if rec == nil && r != nil && (r.Kind == object.KindNotFound || r.Kind == object.KindConflict) {
+		return nil, errNamesChanged() // the witness is gone or replaced
+	}
 	if err == nil && !r.Recalled {
 		r.Inode = rec
 	}

@@ -168,10 +168,14 @@ func (svc *Service) Link(ctx context.Context, mut coord.Mutation, ino, dir objec
 	if err != nil {
 		return nil, err
 	}
-	if r.Inode == nil {
-		return svc.Coord.GetAttr(ctx, ino)
+	if r.Inode != nil {
+		return r.Inode, nil
 	}
-	return r.Inode, nil
+	file, err := svc.Coord.GetAttr(ctx, ino) // the stored result of a transaction has no record
+	if object.IsKind(err, object.KindStale) {
+		return &object.Inode{ID: ino, Type: object.TypeRegular}, nil
+	}
+	return file, err
 }
 
 // Unlink removes the name of anything but a directory.

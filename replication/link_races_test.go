@@ -1,0 +1,129 @@
+package replication
+
+import (
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// These tests let a link meet the removal of its file's last name.
+
+// The link is delayed before its decision. Once a reader has found neither name, it must fail.
+func TestLinkDoesNotOutlastTheLastName(t *testing.T) {
+	for _, test := range []struct {
+		name     string
+		from, to int // directories; the file's inode is in the partition of the first
+		replace  bool
+	}{
+		{"unlink beside the inode", 0, 1, false},
+		{"rename over a name beside the inode", 0, 1, true},
+		{"unlink beside the new name", 1, 1, false},
+		{"link beside the inode", 1, 0, false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, ctx := newNode(t)
+				a, b := apart(t, n)
+				dirs := []object.InodeID{a, b}
+				from, to, f := dirs[test.from], dirs[test.to], newFile(t, n, a, "new", "content")
+				must(t, n.Rename(ctx, a, "new", from, "f", RenameFlags{}))
+				newFile(t, n, from, "other", "other")
+				removed := false
+				beforeEntry(n, func(c *namespace.Command) bool { return c.Decide != nil || c.LinkHere != nil }, func() {
+					if test.replace {
+						must(t, n.Rename(ctx, from, "other", from, "f", RenameFlags{}))
+					} else {
+						must(t, n.Unlink(ctx, from, "f"))
+					}
+					_, err := n.Lookup(ctx, to, "g")
+					removed = object.IsKind(err, object.KindNotFound)
+				})
+				_, err := n.Link(ctx, f.ID, to, "g")
+				if assert.Kind(t, err, object.KindStale); !removed {
+					t.Error("the file has had a name all the time")
+				}
+				settleAll(t, n)
+				wantSound(t, n)
+			})
+		})
+	}
+}
+
+// A name in another partition than its inode goes before the link count falls.
+func TestLinkDoesNotReviveAFileWhoseCountIsYetToFall(t *testing.T) {
+	for name, test := range map[string]struct{ conditional, besideInode bool }{
+		"deferred": {false, false}, "deferred, beside the inode": {false, true},
+		"conditional": {true, false}, "conditional, beside the inode": {true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, ctx := newNode(t)
+				a, b := apart(t, n)
+				at, err := n.paths.LocateName(ctx, b, "f", func(object.InodeID) bool { return true })
+				must(t, err)
+				f, to := newFile(t, n, a, "f", "content"), b
+				if must(t, n.Rename(ctx, a, "f", b, "f", RenameFlags{})); test.besideInode {
+					to = a
+				}
+				linked := make(chan error, 1)
+				beforeEntry(n, func(c *namespace.Command) bool { return c.Finish != nil || c.Decide != nil && c.Decide.Lower != nil }, func() {
+					_, err := n.Lookup(ctx, b, "f")
+					assert.Kind(t, err, object.KindNotFound)
+					go func() {
+						_, err := n.Link(ctx, f.ID, to, "g")
+						linked <- err
+					}()
+					time.Sleep(time.Second)
+				})
+				var cond Conditions
+				if test.conditional {
+					cond.IfMatch = []string{f.ETag()}
+				}
+				must(t, n.Delete(ctx, "box", at.Key, cond))
+				assert.Kind(t, <-linked, object.KindStale)
+				settleAll(t, n)
+				wantSound(t, n)
+			})
+		})
+	}
+}
+
+func TestLinkFindsAnotherWitnessAfterARename(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		a, b := apart(t, n)
+		f := newFile(t, n, a, "f", "content")
+		beforeEntry(n, func(c *namespace.Command) bool { return c.Prepare != nil }, func() {
+			must(t, n.Rename(ctx, a, "f", a, "h", RenameFlags{}))
+		})
+		linked, err := n.Link(ctx, f.ID, b, "g")
+		if must(t, err); linked.ID != f.ID || linked.Nlink != 2 {
+			t.Errorf("the link returns %+v", linked)
+		}
+	})
+}
+
+func TestRetryOfALinkSucceedsAfterItsFileIsGone(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		a, b := apart(t, n)
+		f, token := newFile(t, n, a, "f", "content"), Token{Session: object.ClientID{1}, Seq: 1}
+		_, err := n.Link(WithToken(ctx, token), f.ID, b, "g")
+		must(t, err)
+		must(t, n.Unlink(ctx, a, "f"))
+		must(t, n.Unlink(ctx, b, "g"))
+		waitFor(t, "the inode to go", func() bool {
+			_, err := n.GetAttr(ctx, f.ID)
+			return object.IsKind(err, object.KindStale)
+		})
+		token.Retry = true
+		linked, err := n.Link(WithToken(ctx, token), f.ID, b, "g")
+		if must(t, err); linked.ID != f.ID {
+			t.Errorf("the retry returns %+v", linked)
+		}
+	})
+}
