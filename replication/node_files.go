@@ -235,6 +235,24 @@ func (n *Node) Happened(ctx context.Context) (bool, error) {
 	return n.coord.AlreadySucceeded(ctx, mutationOf(ctx))
 }
 
+// StoredResult is what a change by inode ID has stored for its retries.
+type StoredResult struct {
+	// Inode is the record as the change left it. A transaction that adds a name stores only the ID, in Made.
+	Inode *object.Inode
+	Made  object.InodeID
+	// Offset and Length are those of a write or a copy.
+	Offset, Length int64
+}
+
+// StoredResult returns the result of an earlier attempt with ctx's token, or nil unless one succeeded.
+func (n *Node) StoredResult(ctx context.Context) (*StoredResult, error) {
+	r, err := n.coord.StoredResult(ctx, mutationOf(ctx))
+	if r == nil || r.Failed {
+		return nil, err
+	}
+	return &StoredResult{Inode: r.Inode, Made: r.Made, Offset: r.Offset, Length: r.Length}, err
+}
+
 // Rename moves a name, as renameat2(2) does.
 func (n *Node) Rename(ctx context.Context, dir object.InodeID, name string, newDir object.InodeID, newName string, f RenameFlags) error {
 	return n.rename.Rename(ctx, mutationOf(ctx).In(newDir), dir, name, newDir, newName, f)

@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/internal/chunkhint"
 	"github.com/skshohagmiah/bucketdb/server/internal/monitor"
+	"github.com/skshohagmiah/bucketdb/server/internal/records"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/scope"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -29,9 +30,8 @@ func (s *Server) handle(method, path string, t rest.Traffic, n rest.Need, h rest
 	if t != rest.Exempt { // probes and browsers add parameters of their own
 		h = s.strict(method, path, h)
 	}
-	if h = s.guarded(path, n, h); n&rest.Replayed != 0 {
-		h = scope.Replaying(s.io, func() *scope.Guard { return s.scope }, h)
-	}
+	parts := func() (records.Builder, *scope.Guard) { return records.Builder{Node: s.node, IO: s.io}, s.scope }
+	h = records.Replaying(method, path, parts, s.guarded(path, n, h))
 	s.engine.Handle(method, path, s.wrap(s.monitor.Route(method, path), t, h))
 }
 

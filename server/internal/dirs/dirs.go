@@ -58,12 +58,12 @@ func (s *Service) Register(handle rest.Router) {
 	handle("GET", "/fs/dirs/:inode/entry", rest.Counted, rest.Read|rest.Scoped|rest.AtRoot, rest.With(rest.ParseEntry, s.lookup))
 	handle("POST", "/fs/dirs/:inode/entry", rest.Counted, rest.Write|rest.Scoped, rest.With(s.newEntry, s.create))
 	handle("PUT", "/fs/dirs/:inode/entry", rest.Counted, rest.Write|rest.Scoped, rest.With(s.newEntry, s.createWith))
-	handle("DELETE", "/fs/dirs/:inode/entry", rest.Counted, rest.Write|rest.Scoped|rest.Replayed, rest.With(rest.ParseEntry, s.unlink))
+	handle("DELETE", "/fs/dirs/:inode/entry", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.ParseEntry, s.unlink))
 	handle("POST", "/fs/dirs/:inode/tmpfile", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.tmpfile))
 	handle("POST", "/fs/dirs/:inode/link", rest.Counted, rest.Write|rest.Scoped, rest.With(s.newEntry, s.link))
 	handle("POST", "/fs/dirs/:inode/snap", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.saveVersion))
-	handle("POST", "/fs/dirs/:inode/rename", rest.Counted, rest.Write|rest.Scoped|rest.Replayed, rest.With(rest.Inode, s.rename))
-	handle("POST", "/fs/dirs/:inode/whiteout", rest.Counted, rest.Write|rest.Scoped|rest.Replayed, rest.With(rest.Inode, s.whiteout))
+	handle("POST", "/fs/dirs/:inode/rename", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.rename))
+	handle("POST", "/fs/dirs/:inode/whiteout", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.whiteout))
 }
 
 // lookup is GET /fs/dirs/:inode/entry?name=.

@@ -64,10 +64,7 @@ const (
 	Write        = Need(auth.Write) + AnyUser
 	Own          = Need(auth.Own) + AnyUser
 
-	// Replayed, with Scoped, marks a mutation whose response needs no records. Its retry succeeds even if
-	// its directories are gone.
-	Replayed Need = 1 << 4
-	Member   Need = 1 << 5 // a role on some bucket
+	Member Need = 1 << 5 // a role on some bucket
 	// Scoped, with Read or Write, also admits a caller who has the role on only some buckets. The
 	// inode in the path is authorized before the handler, which must authorize all others.
 	Scoped Need = 1 << 6
@@ -75,7 +72,7 @@ const (
 )
 
 // Action returns the role in a need.
-func (n Need) Action() auth.Action { return auth.Action(n&^(Scoped|AtRoot|Replayed) - AnyUser) }
+func (n Need) Action() auth.Action { return auth.Action(n&^(Scoped|AtRoot) - AnyUser) }
 
 // RenewPath is the route that active mounts poll. It changes no stored state.
 const RenewPath = "/fs/delegations/renew"

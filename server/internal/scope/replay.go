@@ -1,35 +1,59 @@
 package scope
 
 import (
-	"cmp"
-	"net/http"
-
 	"github.com/gin-gonic/gin"
 
-	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Replaying wraps the authorization and the handler of a route with rest.Replayed. A directory that is gone
-// cannot be authorized, so it reports the success of an earlier attempt itself. That response has no
-// records, and is the same for a directory that is hidden. guard is called only once a node is attached.
-func Replaying(x *rest.IO, guard func() *Guard, h rest.Handler) rest.Handler {
-	return func(c *gin.Context) error {
-		refusal := h(c)
-		if !object.IsKind(refusal, object.KindStale) || stateOf(c) == nil {
-			return refusal
-		}
-		ctx, err := rest.Unconditional(c)
-		if err != nil {
-			return refusal
-		}
-		if done, err := guard().Node.Happened(ctx); !done {
-			return cmp.Or(err, refusal)
-		}
-		if c.Request.URL.Query().Has("parent") {
-			return x.WriteJSON(c, http.StatusOK, api.Removed{})
-		}
-		return x.NoContent(c, nil)
+// Replay returns the result of an earlier attempt of a restricted caller's request, or nil if none has
+// succeeded. Its inode has yet to pass AllowStored or Current.
+func (g *Guard) Replay(c *gin.Context) (*replication.StoredResult, error) {
+	ctx, _, err := rest.Mutation(c)
+	if err != nil {
+		return nil, nil // no attempt can have passed the same check
 	}
+	return g.Node.StoredResult(ctx)
+}
+
+// AllowStored lets the response include the record in a stored result, if the caller may change one of the
+// buckets that the inode was in then. The token may be that of any other request.
+func (g *Guard) AllowStored(c *gin.Context, n *object.Inode) (err error) {
+	st := stateOf(c)
+	for _, root := range n.Labels() {
+		if err = g.AllowBuckets(c, n.ID, auth.Write, []object.InodeID{root}); !IsForbidden(err) {
+			break
+		}
+	}
+	if err == nil {
+		err = g.readLabels(c, n.ID) // for its ticket
+	}
+	if st.found[n.ID] = err == nil; n.Names() == 0 && !st.tickets.admit(n.ID) {
+		st.tickets.mac = nil // the record does not prove that the caller has seen a name
+	}
+	return err
+}
+
+// Current returns an inode for the response, or nil if it is gone or hidden from the caller.
+func (g *Guard) Current(c *gin.Context, ino object.InodeID) (*object.Inode, error) {
+	err := g.readLabels(c, ino)
+	if err == nil {
+		err = g.Authorize(c, ino, auth.Read)
+	}
+	if err == nil {
+		return stateOf(c).labels[ino].Inode, nil
+	}
+	if IsForbidden(err) {
+		err = nil
+	}
+	return nil, err
+}
+
+// MarkGone lets the response include, without a ticket, a record that stands in for such an inode.
+func MarkGone(c *gin.Context, n *object.Inode) {
+	st := stateOf(c)
+	st.found[n.ID], st.tickets.mac = true, nil
 }

@@ -29,9 +29,9 @@ type Node interface {
 	Buckets(ctx context.Context) ([]replication.Bucket, error)
 	DirHomes(ctx context.Context, dir object.InodeID) (roots []object.InodeID, err error)
 	FileHomes(ctx context.Context, ino object.InodeID, at object.Spot) (roots []object.InodeID, err error)
-	Happened(ctx context.Context) (bool, error)
 	Labels(ctx context.Context, inos ...object.InodeID) (map[object.InodeID]replication.Label, error)
 	Lookup(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error)
+	StoredResult(ctx context.Context) (*replication.StoredResult, error)
 	TicketSecret(ctx context.Context) ([]byte, error)
 }
 
