@@ -88,7 +88,10 @@ func (r *receiver) contradicts(a *arena, tree *model.Tree) error {
 	for _, dir := range mainDirs {
 		for i := range sharedNames {
 			key := path.Join(dir, fmt.Sprint(i))
-			_, exists := tree.Files[key]
+			file, exists := tree.Files[key]
+			if _, early := a.linkedEarly.Load(file.Number); exists && early {
+				continue // the older formats report a file under its latest name only
+			}
 			if heard := r.heard[a.prefix+key]; exists != (len(heard) > 0 && heard[len(heard)-1].created) {
 				return fmt.Errorf("%s exists: %t, and the webhook has heard %+v", a.prefix+key, exists, heard)
 			}
@@ -96,8 +99,6 @@ func (r *receiver) contradicts(a *arena, tree *model.Tree) error {
 	}
 	return nil
 }
-
-const ruleLastEvent = "a key's last event is not its last change"
 
 func (w *world) checkEvents() {
 	source := w.source.Load()
@@ -110,7 +111,7 @@ func (w *world) checkEvents() {
 	}
 	for _, a := range w.arenas.followed() {
 		if a.final != nil && !a.unreported.Load() {
-			w.eventually(ruleLastEvent, func() error { return source.events.contradicts(a, a.final) })
+			w.eventually("a key's last event is not its last change", func() error { return source.events.contradicts(a, a.final) })
 		}
 	}
 }

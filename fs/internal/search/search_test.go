@@ -48,7 +48,6 @@ type report struct {
 	Seed     uint64
 	Features []feature
 	Findings []finding
-	Known    []string // the known faults that it has met
 
 	Pairs                       []pair
 	Reached                     []string
@@ -183,7 +182,6 @@ func runWorld(t *testing.T) {
 			}
 		}
 		r.Findings, r.Pairs, r.Reached = append(w.findings.list, violations...), w.pairs(), simhook.Reached()
-		r.takeKnown()
 		must(t, w.save(r, len(r.Findings) > 0 || t.Failed() || testing.Verbose()))
 	}()
 	sim.RunSerial(t, func(t *testing.T) {

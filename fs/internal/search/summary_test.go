@@ -25,7 +25,6 @@ type summary struct {
 	simulated, cpu                      time.Duration
 	pairs                               map[pair]bool
 	reached                             map[string]bool
-	known                               map[string]int
 	blocks                              map[block]bool // whether each has run
 }
 
@@ -36,7 +35,7 @@ type block struct {
 }
 
 func newSummary() *summary {
-	return &summary{pairs: map[pair]bool{}, reached: map[string]bool{}, known: map[string]int{}, blocks: map[block]bool{}}
+	return &summary{pairs: map[pair]bool{}, reached: map[string]bool{}, blocks: map[block]bool{}}
 }
 
 func (s *summary) add(r report, profile string, cpu time.Duration) {
@@ -47,9 +46,6 @@ func (s *summary) add(r report, profile string, cpu time.Duration) {
 	s.simulated, s.cpu = s.simulated+r.Simulated, s.cpu+cpu
 	for _, p := range r.Pairs {
 		s.pairs[p] = true
-	}
-	for _, name := range r.Known {
-		s.known[name]++
 	}
 	for _, name := range r.Reached {
 		s.reached[name] = true
@@ -66,9 +62,6 @@ func (s *summary) String() string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "%d worlds, %d calls in %d histories (%d undecided), %v of simulated time in %v of CPU time\n",
 		s.worlds, s.calls, s.histories, s.undecided, s.simulated.Round(time.Second), s.cpu.Round(time.Second))
-	for _, name := range slices.Sorted(maps.Keys(s.known)) {
-		fmt.Fprintf(&text, "Known fault, met %d times: %s\n", s.known[name], name)
-	}
 	if simhook.Enabled {
 		fmt.Fprintf(&text, "Probes never reached, of %d: %q\n", len(simhook.Probes), unreached(s, simhook.Probes))
 		fmt.Fprintf(&text, "Fault points that never struck, of %d: %q\n", len(simhook.Points), unreached(s, slices.Sorted(maps.Keys(simhook.Points))))
