@@ -170,6 +170,49 @@ func TestPurgesAreSerializable(t *testing.T) {
 	})
 }
 
+// The deletion is planned before the purge has any intent, and commits right before its decision.
+func TestPurgeOfAMarkerUndoesNoLaterDeletion(t *testing.T) {
+	for name, prepare := range map[string]func(arrangement) (deletion func()){
+		"object": func(p arrangement) func() {
+			mustPut(p.T, p.n, "d/f", []byte("new"))
+			return p.mark
+		},
+		"batch": func(p arrangement) func() {
+			q := newQueue(p.T, p.n, p.dir)
+			return func() { q.send(q.file("f", "new"), q.unlink("f")) }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n := versionedNode(t)
+				p := arrange(t, n, "together", "d")
+				p.mark()
+				var began, delays, decided atomic.Bool
+				var deletion sync.WaitGroup
+				planned, deciding := make(chan struct{}), make(chan struct{})
+				watchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
+					switch {
+					case c.Prepare != nil && !began.Swap(true):
+						remove := prepare(p)
+						delays.Store(true)
+						deletion.Go(remove)
+						<-planned
+					case c.Batch != nil && delays.Swap(false):
+						close(planned)
+						<-deciding
+					case c.Decide != nil && !decided.Swap(true):
+						close(deciding)
+						deletion.Wait()
+					}
+					return propose()
+				})
+				must(t, p.purge(t.Context(), p.versionID(0)))
+				p.want("f!, f new, " + arranged)
+			})
+		})
+	}
+}
+
 // interleave starts second before an entry of first, and reports whether that has so many.
 func interleave(n *Node, entry int64, first, second func()) bool {
 	var entries atomic.Int64

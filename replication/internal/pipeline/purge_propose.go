@@ -151,9 +151,26 @@ func (tx *purgeTx) verify(ctx context.Context, _ namespace.TxID) error {
 	case tx.unlinks: // the decision's refusal would be final, although the version may have been saved
 		return tx.checkFirst(ctx, tx.current.named(), tx.location.Name)
 	case tx.restored != nil: // the key is free too if it was written and deleted since
+		if err := tx.checkKey(ctx); err != nil { // first, because a later file's deletion meets the intents
+			return err
+		}
 		return tx.checkFirst(ctx, tx.newest.named(), namespace.VersionName(tx.location.Name, ""))
 	}
 	return nil
+}
+
+// checkKey asks for another attempt if the key has got a file. Its deletion may have been planned before
+// the intents, and would free the key again.
+func (tx *purgeTx) checkKey(ctx context.Context) error {
+	l := tx.location
+	_, err := tx.Coord.InFragment(ctx, l.Dir, l.Name, func(v *namespace.View, dir object.InodeID) error {
+		e, err := v.LookupOne(dir, l.Name, false)
+		if e != nil && e.Inode != tx.named {
+			return errVersionsChanged()
+		}
+		return err
+	})
+	return err
 }
 
 // checkFirst asks for another attempt unless an entry is the first of its directory from a name on. It

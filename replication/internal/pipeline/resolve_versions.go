@@ -229,6 +229,10 @@ func (r *resolver) placeVersions(ctx context.Context, s *stepPlan, n *namePlan) 
 	if !n.inEntry && n.saved != "" && (r.changed[n.named] || !r.atomic && r.unchecked) {
 		return errCut
 	}
+	// A Purge that makes an older version current would see neither this file nor its version.
+	if r.files[n.at] != nil && n.latest != nil && n.latest.Inode != 0 {
+		return errCut
+	}
 	return nil
 }
 
