@@ -4,6 +4,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -119,4 +120,38 @@ func TestLinkByKeyDoesNotNameASourceThatHasBecomeAVersion(t *testing.T) {
 		assert.Kind(p.T, p.n.LinkObject(p.Context(), "box", "d/f", "box", "d/h"), object.KindStale)
 		p.want("f new, " + arranged)
 	})
+}
+
+func TestLateStepOfARenameLeavesAVersionAsItIs(t *testing.T) {
+	for how, isLate := range map[string]func(*namespace.Command) bool{
+		"together":   func(c *namespace.Command) bool { return c.Finish != nil },
+		"file apart": func(c *namespace.Command) bool { return c.SetAttr != nil && c.SetAttr.Renamed },
+	} {
+		t.Run(how, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, ctx := versionedNode(t), t.Context()
+				p, to := arrange(t, n, how, "d"), dirIn(t, n, boxRoot(t, n), "e", 2)
+				source := "f"
+				if how == "together" { // no SaveFile makes others wait for the rename of a temporary name
+					source = "temporary"
+					newFile(t, n, p.dir, source, "text")
+				}
+				var saved Object
+				var version string
+				beforeEntry(n, isLate, func() {
+					version = currentVersion(t, n, "e/h")
+					mustPut(t, n, "e/h", []byte("new"))
+					var err error
+					saved, err = n.StatVersion(ctx, "box", "e/h", version)
+					must(t, err)
+					time.Sleep(time.Second)
+				})
+				must(t, n.Rename(ctx, p.dir, source, to, "h", RenameFlags{}))
+				now, err := n.StatVersion(ctx, "box", "e/h", version)
+				if must(t, err); now.Inode.LastModified() != saved.Inode.LastModified() {
+					t.Errorf("the version's Last-Modified has moved by %v", time.Duration(now.Inode.LastModified()-saved.Inode.LastModified()))
+				}
+			})
+		})
+	}
 }

@@ -520,9 +520,10 @@ func (s *state) finishMoving(h *Moving, c *Finish) {
 		s.cascade(d, h.Cascade)
 	}
 	if r := s.inode(e.Inode); r != nil && !r.I.IsDir() {
-		if !h.Back {
+		switch { // it may have been saved since the decision
+		case !h.Back && r.SavedAs == nil:
 			s.renamed(&r.I)
-		} else if r.I.VersionLinks == 0 { // or it has been saved again since the decision
+		case h.Back && r.I.VersionLinks == 0:
 			r.SavedAs = nil
 		}
 		r.hint(h.Hint)

@@ -314,6 +314,12 @@ func (s *state) setAttr(c *SetAttr) *Result {
 		s.storeInode(r)
 		return &Result{}
 	}
+	if c.Renamed && r.SavedAs != nil { // it has become a version since its rename
+		if tx := cmp.Or(r.Hold, r.Saving); tx != nil {
+			return meet(tx)
+		}
+		return &Result{Inode: &r.I}
+	}
 	if r.Still && (c.Mode != nil || c.UID != nil || c.GID != nil) {
 		return meet(r.Hold)
 	}
