@@ -155,3 +155,16 @@ func TestLateStepOfARenameLeavesAVersionAsItIs(t *testing.T) {
 		})
 	}
 }
+
+func TestRenameOfATemporaryNameSavesAFileThatHasReplacedIt(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := versionedNode(t), t.Context()
+		p := arrange(t, n, "together", "d")
+		apart := dirIn(t, n, boxRoot(t, n), "apart", 2)
+		newFile(t, n, apart, "t", "first")
+		must(t, n.Rename(ctx, apart, "t", p.dir, "t", RenameFlags{}))
+		beforeEntry(n, changesName, func() { mustPut(t, n, "d/t", []byte("late")) })
+		must(t, n.Rename(ctx, p.dir, "t", p.dir, "u", RenameFlags{}))
+		p.want(arranged + ", t!, t late, t first, u late")
+	})
+}

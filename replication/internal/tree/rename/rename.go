@@ -237,8 +237,9 @@ func (svc *Service) moveName(
 	ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry, recount *namespace.Recount,
 ) (*namespace.Result, error) {
 	srcPart, dstPart := rn.source.Partition(), rn.target.Partition()
-	// A link to the moving file was not saved, so the source must not change. A Move does not check that.
-	unsaved := rn.Replaces != nil && *rn.Replaces == e.Inode && !rn.flags.NoReplace
+	// The source must not change if it is a temporary name, or the destination is a link to its file, because
+	// nothing was saved. A Move does not check that.
+	unsaved := rn.Replaces != nil && (svc.Cluster.Uses(formats.VersionEdits) || *rn.Replaces == e.Inode && !rn.flags.NoReplace)
 	if srcPart == dstPart && recount == nil && rn.whiteout == nil && !unsaved && mut.Participants == nil {
 		return svc.Coord.Commit(ctx, mut.Via(rn.Via), srcPart, &namespace.Command{Move: rn.move()})
 	}
