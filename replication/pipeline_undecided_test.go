@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -166,5 +167,40 @@ func TestRenameOfATemporaryNameSavesAFileThatHasReplacedIt(t *testing.T) {
 		beforeEntry(n, changesName, func() { mustPut(t, n, "d/t", []byte("late")) })
 		must(t, n.Rename(ctx, p.dir, "t", p.dir, "u", RenameFlags{}))
 		p.want(arranged + ", t!, t late, t first, u late")
+	})
+}
+
+// linkAgain leaves a version of f under the free key h, so that another link there needs a new version ID.
+func (p arrangement) linkAgain(before func()) error {
+	_, err := p.n.Link(p.Context(), p.f, p.dir, "h")
+	must(p, errors.Join(err, p.n.Unlink(p.Context(), p.dir, "h")))
+	before()
+	_, err = p.n.Link(p.Context(), p.f, p.dir, "h")
+	return err
+}
+
+func TestRefusedLinkOfAVersionLeavesItsID(t *testing.T) {
+	withVersionsApart(t, func(p arrangement) {
+		version := currentVersion(p.T, p.n, "d/f")
+		assert.Kind(p.T, p.linkAgain(p.mark), object.KindStale)
+		must(p, p.purge(p.Context(), p.versionID(0)))
+		if now := currentVersion(p.T, p.n, "d/f"); now != version {
+			p.Errorf("the version %s has returned as %s", version, now)
+		}
+	})
+}
+
+func TestLinkLeavesTheIDOfAFileThatIsLockedMeanwhile(t *testing.T) {
+	withVersionsApart(t, func(p arrangement) {
+		must(p, p.n.SetLocks(p.Context(), "box", Retention{}))
+		version := currentVersion(p.T, p.n, "d/f")
+		must(p, p.linkAgain(func() {
+			beforeEntry(p.n, func(c *namespace.Command) bool { return c.SetAttr != nil }, func() {
+				must(p, p.n.RelockVersion(p.Context(), "box", "d/f", version, nil, new(true)))
+			})
+		}))
+		if now := currentVersion(p.T, p.n, "d/f"); now != version {
+			p.Errorf("the locked version %s has become %s", version, now)
+		}
 	})
 }

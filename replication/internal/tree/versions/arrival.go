@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -17,7 +18,7 @@ import (
 
 // PrepareLink makes a file the latest version of the free key p, if it would hide a version with the
 // same ID there. Otherwise it keeps its ID, by which clients know it under its other keys, and so
-// does a locked file. p is nil outside versioned buckets.
+// do a locked file and a noncurrent version. p is nil outside versioned buckets.
 func (vs *Store) PrepareLink(ctx context.Context, p *paths.Location, ino object.InodeID) error {
 	if p == nil {
 		return nil
@@ -27,7 +28,8 @@ func (vs *Store) PrepareLink(ctx context.Context, p *paths.Location, ino object.
 		return nil
 	}
 	file, err := vs.Coord.GetAttr(ctx, ino)
-	if err != nil || file.IsDir() || !cluster.SavesVersion(v, file) || file.Retain.Holds(time.Now().UnixNano(), false) {
+	if err != nil || file.IsDir() || namespace.IsOnlyVersion(file) || !cluster.SavesVersion(v, file) ||
+		file.Retain.Holds(time.Now().UnixNano(), false) {
 		return types.IgnoreStale(err)
 	}
 	hidden, err := vs.Find(ctx, p.Bucket, p.Key, ID(NameOf(v, file)))
@@ -41,7 +43,7 @@ func (vs *Store) PrepareLink(ctx context.Context, p *paths.Location, ino object.
 	if err != nil {
 		return err
 	}
-	born := &namespace.SetAttr{Inode: ino, Born: max(time.Now().UnixNano(), latest+1)}
+	born := &namespace.SetAttr{Inode: ino, Born: max(time.Now().UnixNano(), latest+1), Unlocked: vs.Cluster.Uses(formats.VersionEdits)}
 	_, err = vs.Coord.Apply(ctx, ino.Partition(), &namespace.Command{SetAttr: born})
 	return types.IgnoreStale(err)
 }
