@@ -193,6 +193,28 @@ func TestFailedSnapshotLetsMountsQueueAgain(t *testing.T) {
 	})
 }
 
+func TestSnapshotsDoNotPauseADelegation(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		time.Sleep(10 * time.Second) // a new leader's grace period
+		q := newQueue(t, n, dirApartFrom(t, n, "dir"))
+		page := q.acquire(q.ids["."])
+		for i := range 3 {
+			created := make(chan error, 1)
+			go func() {
+				_, err := n.CreateSnapshot(ctx, "box", strconv.Itoa(i))
+				created <- err
+			}()
+			waitFor(t, "the recall", func() bool { return slices.Contains(q.recalls(page), q.ids["."]) })
+			must(t, <-created)
+			start := time.Now()
+			if page = q.acquire(q.ids["."]); time.Since(start) > time.Second {
+				t.Errorf("after snapshot %d, the grant took %v of simulated time", i, time.Since(start))
+			}
+		}
+	})
+}
+
 // A queue that goes call by call keeps a demotion waiting.
 func TestQueueIsCommittedInBatchesBeforeADemotion(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {

@@ -243,7 +243,7 @@ func (t *table) recallConflicts(p *partition, c *change) (conflicts []*delegatio
 					continue
 				}
 				conflicts = append(conflicts, d)
-				if t.recall(d) && !slices.Contains(contended, d.dir) {
+				if t.recall(d) && !c.drains && !slices.Contains(contended, d.dir) {
 					contended = append(contended, d.dir)
 				}
 			}
