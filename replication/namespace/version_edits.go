@@ -67,8 +67,9 @@ func RetainedAs(file *object.Inode) *Retained {
 	return &Retained{Inode: file.ID, Version: file.Version, ContentType: file.ContentType, Meta: file.Meta}
 }
 
-func (c *Retained) matches(file *object.Inode) bool {
-	return c.Version == 0 || c.Version == file.Version && c.ContentType == file.ContentType && maps.Equal(c.Meta, file.Meta)
+// Matches reports whether a file still has that content, content type and metadata.
+func (c *Retained) Matches(file *object.Inode) bool {
+	return c.Version == file.Version && c.ContentType == file.ContentType && maps.Equal(c.Meta, file.Meta)
 }
 
 func (s *state) retained(c *Retained) *Result {
@@ -77,7 +78,7 @@ func (s *state) retained(c *Retained) *Result {
 	}
 	switch r := s.inode(c.Inode); {
 	case r == nil:
-	case c.Yields && r.AwaitsChange, !c.matches(&r.I) && (s.writer.IsZero() || r.Writer != s.writer):
+	case c.Yields && r.AwaitsChange, c.Version != 0 && !c.Matches(&r.I) && (s.writer.IsZero() || r.Writer != s.writer):
 		return errReplan()
 	}
 	return nil

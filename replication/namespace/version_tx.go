@@ -88,7 +88,7 @@ func (s *state) prepareCopy(h *SaveFile, r *inodeRec) (bad *Result) {
 	switch {
 	case h.As <= r.LastCopy: // an attempt that was undone has used the ID, and its garbage may remain
 		bad = errReplan()
-	case h.Staged != nil && h.Staged.Exact && !RetainedAs(&h.Staged.Of).matches(&r.I):
+	case h.Staged != nil && h.Staged.Exact && !RetainedAs(&h.Staged.Of).Matches(&r.I):
 		bad = errReplan()
 	case h.Staged != nil:
 		bad = s.checkBody(&h.Staged.Body)

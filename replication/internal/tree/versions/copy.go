@@ -2,7 +2,6 @@ package versions
 
 import (
 	"context"
-	"maps"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -73,8 +72,7 @@ func (vs *Store) FindCopy(ctx context.Context, p *paths.Location, current *objec
 
 // Changed reports whether two states of a file differ in what a version records.
 func Changed(before, after *object.Inode) bool {
-	return before.Version != after.Version || before.ContentType != after.ContentType ||
-		!maps.Equal(before.Meta, after.Meta)
+	return !namespace.RetainedAs(before).Matches(after)
 }
 
 // ErrChanged returns the coord.ErrAgain for a file that changed while it was being saved.
