@@ -1,6 +1,10 @@
 package namespace
 
-import "github.com/skshohagmiah/bucketdb/storage/object"
+import (
+	"cmp"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
 
 // A batch with calls in a split directory is a transaction. The fragments prepare the changes of the
 // names, and the batch decides them, with what happens to the inodes. All of it is since
@@ -28,6 +32,7 @@ type QueuedName struct {
 	At     int64           `cbor:"7,keyasint,omitempty"` // as in Step
 	// Notices are posted with the change, in order with the other notices of its key.
 	Notices []Notice `cbor:"8,keyasint,omitempty"`
+	Unused  Unused   `cbor:"210,keyasint,omitzero"` // as in Put
 }
 
 func (s *state) markQueued(h *QueuedName, ref *TxRef) *Result {
@@ -37,7 +42,7 @@ func (s *state) markQueued(h *QueuedName, ref *TxRef) *Result {
 	}
 	stored := storedName(h.Name, h.Type)
 	if h.Change == NameAdded {
-		if bad := s.free(h.Dir, h.Name, true); bad != nil {
+		if bad := cmp.Or(s.free(h.Dir, h.Name, true), s.checkUnused(h.Unused, h.Dir, h.Name)); bad != nil {
 			return bad
 		}
 		s.storeNewDentry(dir, stored, dentryRec{Inode: h.Inode, Type: h.Type, Tx: ref})
@@ -80,6 +85,9 @@ func (s *state) finishQueued(h *QueuedName, c *Finish) {
 		s.dropDentry(dir, h.Name, e, Event{Removed: h.Inode})
 	default:
 		s.dropDentry(dir, h.Name, e, s.unnamed(h.Inode))
+	}
+	if h.Change != NameAdded && h.Type != object.TypeDirectory {
+		s.recordRemoval(h.Dir, h.Name)
 	}
 	s.calledAt = h.At
 	s.touchDir(dir, links, false) // the decider has made the directory explicit

@@ -38,6 +38,8 @@ type Put struct {
 	Origin    *Origin    `cbor:"15,keyasint,omitempty"`
 	// Delegated has what only the holder of a delegation asks for. Since formats.Delegations.
 	Delegated *DelegatedPut `cbor:"16,keyasint,omitempty"`
+	// Unused, if set, is a condition for a free name. Since formats.VersionEdits.
+	Unused Unused `cbor:"210,keyasint,omitzero"`
 }
 
 func (c *Put) attributes() int { return object.AttributeBytes(c.Node.Xattrs, c.Node.Meta) }
@@ -90,6 +92,8 @@ type Move struct {
 	Over *object.InodeID `cbor:"9,keyasint,omitempty"`
 	// Back: a version comes back to its name, which a lock does not keep it from.
 	Back bool `cbor:"10,keyasint,omitempty"`
+	// Unused, if set, is a condition for a free name. Since formats.VersionEdits.
+	Unused Unused `cbor:"210,keyasint,omitzero"`
 }
 
 // LinkHere adds a name to an inode of the same partition.

@@ -79,6 +79,8 @@ type PutDentry struct {
 	In      object.InodeID `cbor:"121,keyasint,omitempty"`
 	// Renamed gives the name of a directory an Entry.Renamed. Since formats.Splits.
 	Renamed bool `cbor:"160,keyasint,omitempty"`
+	// Unused, if set, is a condition for a free name. Since formats.VersionEdits.
+	Unused Unused `cbor:"210,keyasint,omitzero"`
 }
 
 // DropDentry drops a directory's name, if it still leads to that directory.

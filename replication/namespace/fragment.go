@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"github.com/skshohagmiah/bucketdb/internal/namehash"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -216,16 +217,17 @@ func (v *View) NamesUnchanged(now *object.Inode, since uint64, matters func(stor
 // Naming reserves a free name for an inode that the decider creates, with an ID that was reserved for
 // a holder before the directory was split. Committed: the name leads to it.
 type Naming struct {
-	Dir   object.InodeID  `cbor:"1,keyasint"`
-	Name  string          `cbor:"2,keyasint"`
-	Inode object.InodeID  `cbor:"3,keyasint"`
-	Type  object.FileType `cbor:"4,keyasint"`
+	Dir    object.InodeID  `cbor:"1,keyasint"`
+	Name   string          `cbor:"2,keyasint"`
+	Inode  object.InodeID  `cbor:"3,keyasint"`
+	Type   object.FileType `cbor:"4,keyasint"`
+	Unused Unused          `cbor:"210,keyasint,omitzero"` // as in Put
 }
 
 func (s *state) markNaming(h *Naming, ref *TxRef) *Result {
 	dir, bad := s.openDirFor(h.Dir, h.Name)
 	if bad == nil {
-		bad = s.free(h.Dir, h.Name, true)
+		bad = cmp.Or(s.free(h.Dir, h.Name, true), s.checkUnused(h.Unused, h.Dir, h.Name))
 	}
 	if bad != nil {
 		return bad

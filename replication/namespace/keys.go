@@ -40,6 +40,7 @@ const (
 
 	keySettings = 'V' // data partitions only: → settings epoch(8)
 	keyCounts   = 'I' // → index(8) of the last entry that changed a deficit
+	keyRemoval  = 'F' // slot(2) → removalRec
 
 	keyOutbox    = 'b' // bucket's root directory(8) → outboxRec
 	keyNotice    = 'p' // bucket's root directory(8) index(8) ordinal(2) → Notice

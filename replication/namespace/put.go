@@ -151,7 +151,7 @@ func (s *state) target(c *Put, ref *TxID) (*dentryRec, *Result) {
 			return nil, bad
 		}
 	}
-	return old, nil
+	return old, s.checkUnused(c.Unused, c.Dir, c.Name)
 }
 
 // checkBody refuses a content whose chunks may not be committed. It changes nothing.
@@ -283,6 +283,8 @@ func (s *state) unlink(c *Unlink, ref *TxID) *Result {
 	s.touchDir(dir, 0, c.Mount)
 	if ref == nil { // else the transaction's hold takes the link off
 		s.unlinked(e)
+	} else {
+		s.recordRemoval(c.Dir, c.Name)
 	}
 	s.cascade(dir, c.Cascade)
 	return &Result{}
@@ -343,7 +345,7 @@ func (s *state) move(c *Move) *Result {
 			return bad
 		}
 	}
-	if bad := s.mayCarry(e, from, to); bad != nil {
+	if bad := cmp.Or(s.checkUnused(c.Unused, c.NewDir, c.NewName), s.mayCarry(e, from, to)); bad != nil {
 		return bad
 	}
 	s.dropDentry(from, c.Name, e, Event{})

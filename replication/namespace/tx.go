@@ -371,7 +371,7 @@ func (s *state) decidePutDentry(c *PutDentry, tx *TxID) *Result {
 			return bad
 		}
 	}
-	if bad := s.checkCounted(c.Type, c.Counted, dir); bad != nil {
+	if bad := cmp.Or(s.checkUnused(c.Unused, c.Dir, c.Name), s.checkCounted(c.Type, c.Counted, dir)); bad != nil {
 		return bad
 	}
 	subdirs := 0
@@ -515,6 +515,8 @@ func (s *state) finishMoving(h *Moving, c *Finish) {
 		subdirs := 0
 		if h.Type == object.TypeDirectory {
 			subdirs = -1
+		} else if !h.Back {
+			s.recordRemoval(h.Dir, h.Name)
 		}
 		s.touchDir(d, subdirs, h.Explicit)
 		s.cascade(d, h.Cascade)

@@ -37,7 +37,7 @@ type VersionEdit struct {
 	Attrs   VersionAttrs `cbor:"11,keyasint,omitzero"`
 }
 
-// Vacant changes nothing. The step has to be planned again unless the stored name At is free, and Latest,
+// Vacant changes no name. The step has to be planned again unless the stored name At is free, and Latest,
 // if set, holds.
 type Vacant struct {
 	At     object.Spot `cbor:"1,keyasint"`
@@ -47,7 +47,11 @@ type Vacant struct {
 func (s *state) vacant(c *Vacant) *Result {
 	name, _ := plainName(c.At.Name)
 	_, bad := s.openDirFor(c.At.Dir, name)
-	return cmp.Or(orReplan(cmp.Or(bad, s.free(c.At.Dir, c.At.Name, false), s.named(c.Latest))), &Result{})
+	if bad = cmp.Or(bad, s.free(c.At.Dir, c.At.Name, false), s.named(c.Latest)); bad != nil {
+		return orReplan(bad)
+	}
+	s.recordRemoval(c.At.Dir, c.At.Name)
+	return &Result{}
 }
 
 // Retained is the state for which a change under mount retention was planned. The change has to be planned
@@ -175,6 +179,13 @@ func (s *state) editingVersions(c *Step) *Result {
 		case !r.Failed && e.Dir != 0:
 			s.applyEdit(e)
 		}
+	}
+	switch {
+	case r.Failed:
+	case c.Unlink != nil:
+		s.recordRemoval(c.Unlink.Dir, c.Unlink.Name)
+	case c.Move != nil:
+		s.recordRemoval(c.Move.Dir, c.Move.Name)
 	}
 	return r
 }

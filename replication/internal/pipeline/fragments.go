@@ -27,7 +27,7 @@ func (p *Pipeline) changesInFragments(ctx context.Context, b *namespace.Batch) (
 		case step.Put != nil:
 			put := *step.Put
 			change(namespace.QueuedName{Dir: put.Dir, Name: put.Name, Inode: put.Delegated.ID, Type: put.Node.Type, Change: namespace.NameAdded,
-				Marked: put.Delegated.Unfilled})
+				Marked: put.Delegated.Unfilled, Unused: put.Unused})
 			put.Dir, step.Put = step.Host, &put
 		case step.Unlink != nil:
 			change(namespace.QueuedName{Dir: at.Dir, Name: at.Name, Inode: at.Inode, Change: namespace.NameRemoved})
@@ -47,7 +47,8 @@ func (p *Pipeline) changesInFragments(ctx context.Context, b *namespace.Batch) (
 				return ops, nil
 			}
 			change(namespace.QueuedName{Dir: at.Dir, Name: at.Name, Inode: at.Inode, Change: namespace.NameRenamed})
-			change(namespace.QueuedName{Dir: step.Move.NewDir, Name: step.Move.NewName, Inode: at.Inode, Type: file.Type, Change: namespace.NameAdded})
+			change(namespace.QueuedName{Dir: step.Move.NewDir, Name: step.Move.NewName, Inode: at.Inode, Type: file.Type, Change: namespace.NameAdded,
+				Unused: step.Move.Unused})
 		}
 	}
 	return ops, nil

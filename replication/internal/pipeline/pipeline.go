@@ -75,7 +75,7 @@ func (p *Pipeline) Run(ctx context.Context, mut coord.Mutation, req Request) (ou
 	last := attempt{began: time.Now()}
 	out.Result, err = p.Coord.Idempotent(ctx, spending, func(mut coord.Mutation) (*namespace.Result, error) {
 		turn.await(ctx, last.versioned)
-		last = attempt{Pipeline: p, Request: req, began: last.began, partial: last.partial}
+		last = attempt{Pipeline: p, Request: req, began: last.began, repeated: last.Pipeline != nil, partial: last.partial}
 		return last.locateAndCommit(ctx, mut)
 	})
 	p.finishUploads(req, out.Result, err)
@@ -106,6 +106,7 @@ type attempt struct {
 	*Pipeline
 	Request
 	began     time.Time // the first attempt of a Run
+	repeated  bool      // it is not that one
 	versioned bool      // it has read a key's versions
 	// These are for Outcome.
 	marker  string

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -34,6 +35,8 @@ type stepPlan struct {
 	conditional bool
 	// local means that one step of a batch can check that, and apply the operation.
 	local bool
+	// unused is the condition for its spot, in case that is free.
+	unused namespace.Unused
 }
 
 // namePlan is a transition, its effects, and where those go.
@@ -161,6 +164,9 @@ func (r *resolver) planStep(ctx context.Context, s *stepPlan) (err error) {
 			return err
 		}
 		s.local = r.isLocal(s)
+	}
+	if err := r.requireUnused(ctx, s); err != nil {
+		return err
 	}
 	for i := range s.names {
 		n := &s.names[i]

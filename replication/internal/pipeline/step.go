@@ -71,7 +71,7 @@ type Rename struct {
 	Source   *paths.Location // if the caller has resolved it
 	Via      coord.Resolution
 	// Commit applies the rename with the events of its destination, which are in mut, and those of its
-	// source. replaces, unless nil, is what the destination must name.
+	// source. replaces, unless nil, is what the destination must name. It must keep Move.Unused too.
 	Commit func(ctx context.Context, mut coord.Mutation, source []namespace.Notice, replaces *object.InodeID) (*namespace.Result, error)
 }
 

@@ -210,7 +210,8 @@ func (ed *Editor) UnlinkLocked(
 // PutReserved applies a Put with an inode ID that was reserved in its directory's partition, although
 // the name belongs to a fragment by now.
 func (ed *Editor) PutReserved(ctx context.Context, mut coord.Mutation, put *namespace.Put) (*namespace.Result, error) {
-	name := &namespace.Naming{Dir: ed.Coord.FragmentOf(put.Dir, put.Name), Name: put.Name, Inode: put.Delegated.ID, Type: put.Node.Type}
+	name := &namespace.Naming{Dir: ed.Coord.FragmentOf(put.Dir, put.Name), Name: put.Name, Inode: put.Delegated.ID, Type: put.Node.Type,
+		Unused: put.Unused}
 	return ed.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations: []coord.Operation{{Partition: name.Dir.Partition(), Do: namespace.Half{Naming: name}}},
 		Decider:    put.Dir.Partition(),

@@ -56,6 +56,7 @@ type Request struct {
 	from, to      *paths.Location    // of a rename by key
 	tenure        *tenure            // of a rename by key
 	Replaces      *object.InodeID    // the inode that the destination must name (0: none); nil: any
+	unused        namespace.Unused   // the condition for a free destination
 	whiteout      *object.Inode      // the inode to create at the old name, if any
 	// source and target are the fragments of Dir and NewDir that have the names.
 	source, target object.InodeID
@@ -220,7 +221,7 @@ func (svc *Service) attempt(
 		} else {
 			mut.Notices = append(mut.Notices, source...)
 		}
-		rn.Replaces = replaces
+		rn.Replaces, rn.unused = replaces, s.Move.Unused
 		return commit(ctx, mut)
 	}
 	return svc.Pipeline.Attempt(ctx, mut, s)
@@ -229,7 +230,7 @@ func (svc *Service) attempt(
 // move returns the operation that applies a rename within one partition.
 func (rn *Request) move() *namespace.Move {
 	return &namespace.Move{Dir: rn.source, Name: rn.Name, NewDir: rn.target, NewName: rn.NewName, NoReplace: rn.flags.NoReplace,
-		Exchange: rn.flags.Exchange, Mount: rn.Mount, Cascade: rn.Ancestors, Over: rn.Replaces}
+		Exchange: rn.flags.Exchange, Mount: rn.Mount, Cascade: rn.Ancestors, Over: rn.Replaces, Unused: rn.unused}
 }
 
 // moveName commits the rename of a file. Without recount, the result may ask for one.
@@ -255,7 +256,7 @@ func (svc *Service) moveName(
 		return nil, coord.Again(object.Errorf(object.KindConflict, "the destination changed concurrently"))
 	}
 	put := &namespace.PutDentry{Dir: rn.target, Name: rn.NewName, Inode: e.Inode, Type: e.Type, Mount: rn.Mount,
-		Look: !rn.flags.NoReplace, Moved: true}
+		Look: !rn.flags.NoReplace, Moved: true, Unused: rn.unused}
 	if old != nil {
 		put.Replace = old.Inode
 	}
