@@ -3,6 +3,7 @@ package pipeline
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -48,6 +49,8 @@ type lineage struct {
 	// newest is noncurrent, and is not read if the target is current.
 	target, current, newest *storedVersion
 	older                   []*storedVersion // those right below the target
+	// superseded is the noncurrent null version, if the target is current and has taken that ID from it.
+	superseded *storedVersion
 }
 
 // maxOlder covers a hidden copy, what an unfinished change has left, and the predecessor.
@@ -69,7 +72,7 @@ func (a *attempt) commitPurge(ctx context.Context, mut coord.Mutation, s *Step) 
 	if err := a.readLineage(ctx, h); err != nil {
 		return nil, a.Paths.ConfirmRefusal(ctx, &l, err)
 	}
-	pl, err := rules{atomic: a.Cluster.Uses(formats.VersionEdits)}.planPurge(h)
+	pl, err := rules{now: time.Now().UnixNano(), atomic: a.Cluster.Uses(formats.VersionEdits)}.planPurge(h)
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +110,9 @@ func (p *Pipeline) readLineage(ctx context.Context, h *lineage) (err error) {
 	}
 	if h.isWanted(h.current) {
 		h.target = h.current
-		h.older, err = p.readVersions(ctx, h.location, "", maxOlder)
+		if h.older, err = p.readVersions(ctx, h.location, "", maxOlder); err == nil && h.older != nil && h.current.file.Null {
+			h.superseded, err = p.readNull(ctx, h.location)
+		}
 		return err
 	}
 	k, err := p.Versions.Find(ctx, h.location.Bucket, h.location.Key, h.ID)
@@ -132,6 +137,19 @@ func (p *Pipeline) readLineage(ctx context.Context, h *lineage) (err error) {
 	}
 	h.target, h.older = list[0], list[1:]
 	return nil
+}
+
+// readNull returns the noncurrent null version of a key, or nil.
+func (p *Pipeline) readNull(ctx context.Context, l *paths.Location) (*storedVersion, error) {
+	k, err := p.Versions.FindNull(ctx, l.Bucket, l.Key)
+	if k == nil {
+		return nil, err
+	}
+	list, err := p.readVersions(ctx, l, k.Name, 1)
+	if len(list) == 0 || list[0].Noncurrent != *k {
+		return nil, cmp.Or(err, errVersionsChanged())
+	}
+	return list[0], nil
 }
 
 func (h *lineage) isWanted(current *storedVersion) bool {

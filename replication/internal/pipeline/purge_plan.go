@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
@@ -56,6 +57,11 @@ func (r rules) planPurge(h *lineage) (*purgePlan, error) {
 		pl.witness = h.current
 	default:
 		pl.uncover(below)
+	}
+	if k := h.superseded; k != nil && !h.current.file.Retain.Holds(r.now, h.bypass) &&
+		!slices.ContainsFunc(pl.dropped, func(v *storedVersion) bool { return v.Name == k.Name }) {
+		// It would return with the deleted ID.
+		return &purgePlan{rules: r, lineage: h, dropped: []*storedVersion{k}, witness: h.current, preliminary: true}, nil
 	}
 	return pl, nil
 }
