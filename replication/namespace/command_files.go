@@ -157,6 +157,8 @@ type SetAttr struct {
 	Unlocked bool `cbor:"210,keyasint,omitempty"`
 	// AwaitChange, with Born, is for Retained.Yields. Since formats.MountRetention.
 	AwaitChange bool `cbor:"211,keyasint,omitempty"`
+	// ForLink, with Born, refuses a file that LinkHere.Named would refuse. Since formats.VersionEdits.
+	ForLink bool `cbor:"212,keyasint,omitempty"`
 	// Hint goes with Renamed or Born. Like, alone, has the attributes that a mirror sends. Since formats.Mirrors.
 	Hint   *object.Spot  `cbor:"180,keyasint,omitempty"`
 	Like   *object.Inode `cbor:"181,keyasint,omitempty"`

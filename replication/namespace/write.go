@@ -320,6 +320,11 @@ func (s *state) setAttr(c *SetAttr) *Result {
 		}
 		return &Result{Inode: &r.I}
 	}
+	if c.ForLink {
+		if bad := r.takesName(true); bad != nil {
+			return bad
+		}
+	}
 	if r.Still && (c.Mode != nil || c.UID != nil || c.GID != nil) {
 		return meet(r.Hold)
 	}

@@ -43,7 +43,8 @@ func (vs *Store) PrepareLink(ctx context.Context, p *paths.Location, ino object.
 	if err != nil {
 		return err
 	}
-	born := &namespace.SetAttr{Inode: ino, Born: max(time.Now().UnixNano(), latest+1), Unlocked: vs.Cluster.Uses(formats.VersionEdits)}
+	checks := vs.Cluster.Uses(formats.VersionEdits)
+	born := &namespace.SetAttr{Inode: ino, Born: max(time.Now().UnixNano(), latest+1), Unlocked: checks, ForLink: checks}
 	_, err = vs.Coord.Apply(ctx, ino.Partition(), &namespace.Command{SetAttr: born})
 	return types.IgnoreStale(err)
 }
