@@ -213,10 +213,12 @@ func (s *state) completeMove(c *Step, id object.InodeID) (notices []Notice, file
 	for _, n := range c.notices() {
 		if n.Event == "" { // the name under which later writes are reported
 			n.Inode = id
-		} else if pending.Unreported && c.Named != nil {
-			continue
 		}
-		notices = append(notices, n)
+		if !pending.Unreported || c.Named == nil {
+			notices = append(notices, n)
+		} else if n.Event == "" {
+			s.setWatchedName(id, n.At)
+		}
 	}
-	return notices, file
+	return s.noticesOfRename(id, notices), file
 }

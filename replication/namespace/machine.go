@@ -258,7 +258,11 @@ func (s *state) apply(e group.Entry) *Result {
 		r = s.spending(cmd.Spend, func() *Result { return commandOps.apply(s, cmd) })
 	}
 	r.Index = e.Index
-	s.noted(cmd.Notices, r)
+	if cmd.Move != nil && r.Made != 0 {
+		s.noted(s.noticesOfRename(r.Made, cmd.Notices), r)
+	} else {
+		s.noted(cmd.Notices, r)
+	}
 	if !r.Failed {
 		r.Drive, r.Emptied = append(r.Drive, s.drive...), s.emptied
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -18,6 +19,9 @@ import (
 
 // Created begins the names of events of keys that lead to something new.
 const Created = "s3:ObjectCreated:"
+
+// Deleted is the event of a removal that stores no delete marker.
+const Deleted = "s3:ObjectRemoved:Delete"
 
 // Notice is a change of an object that a webhook is to be told of.
 type Notice struct {
@@ -111,7 +115,8 @@ type Backlog struct {
 
 type unsettledRec struct {
 	Since int64 `cbor:"1,keyasint"` // the clock of the first change that was not told
-	// Unreported means that a batch has created the file, which has had no event yet.
+	// Unreported means that a mount has created the file, which has had no event yet. Before
+	// formats.LinkEvents, only a batch sets it.
 	Unreported bool `cbor:"140,keyasint,omitempty"`
 }
 
@@ -175,11 +180,32 @@ func (s *state) awaitBacklogs(bucket object.InodeID, list []Backlog) {
 }
 
 // unsettled files a file whose content this entry changes, where somebody is to be told.
-func (s *state) unsettled(i *object.Inode) {
+func (s *state) unsettled(i *object.Inode) { s.unsettle(i, false) }
+
+func (s *state) unsettle(i *object.Inode, unreported bool) {
 	if key := unsettledKey(i.ID); i.At != nil && !s.has(key) {
-		s.store(key, &unsettledRec{Since: s.now})
+		s.store(key, &unsettledRec{Since: s.now, Unreported: unreported})
 		s.posted = true
 	}
+}
+
+// noticesOfRename returns those to store for a file that has been renamed. The receiver has not heard of
+// an unreported file's old name, and the event for its new name takes the place of the pending one.
+func (s *state) noticesOfRename(id object.InodeID, planned []Notice) (notices []Notice) {
+	var pending unsettledRec
+	if len(planned) == 0 || !formats.LinkEvents.In(s.protocol) || !s.load(unsettledKey(id), &pending) || !pending.Unreported {
+		return planned
+	}
+	for _, n := range planned {
+		if r := s.inode(id); r != nil && n.Created() {
+			n.Object = ObjectOf(&r.I) // it may have been written since the plan
+			s.drop(unsettledKey(id))
+		}
+		if n.Event != Deleted {
+			notices = append(notices, n)
+		}
+	}
+	return notices
 }
 
 func (s *state) told(c *Told) *Result {
@@ -205,7 +231,16 @@ func (s *state) watch(c *Watch) *Result {
 	return &Result{}
 }
 
+// watched has a file's writes reported under another name, of which the receiver may have heard.
 func (s *state) watched(id object.InodeID, at *object.Spot) {
+	var pending unsettledRec
+	if formats.LinkEvents.In(s.protocol) && s.load(unsettledKey(id), &pending) && pending.Unreported {
+		s.store(unsettledKey(id), &unsettledRec{Since: pending.Since})
+	}
+	s.setWatchedName(id, at)
+}
+
+func (s *state) setWatchedName(id object.InodeID, at *object.Spot) {
 	if r := s.inode(id); r != nil && !r.I.IsDir() {
 		r.I.At = at
 		s.storeInode(r)

@@ -73,7 +73,7 @@ func (s *state) createFile(c *Put, dir *inodeRec, old *dentryRec) *Result {
 	}
 	s.chainAfter(c.Origin, r)
 	if c.Mount { // its content is yet to come
-		s.unsettled(&node)
+		s.unsettle(&node, formats.LinkEvents.In(s.protocol))
 	}
 	return &Result{Inode: &node, Created: old == nil}
 }

@@ -31,7 +31,7 @@ const (
 	EventPut      = namespace.Created + "Put"
 	EventCopy     = namespace.Created + "Copy"
 	EventComplete = namespace.Created + "CompleteMultipartUpload"
-	EventDelete   = "s3:ObjectRemoved:Delete"
+	EventDelete   = namespace.Deleted
 	EventMarker   = "s3:ObjectRemoved:DeleteMarkerCreated"
 )
 
