@@ -311,7 +311,10 @@ func TestRenameThatWasNotQueuedIsReported(t *testing.T) {
 		q := newQueue(t, n, root)
 		q.send(q.file("new", "1"))
 		must(t, n.Rename(t.Context(), root, "new", root, "renamed", RenameFlags{}))
-		r.wait(t, "ObjectCreated:Copy renamed 1", "ObjectRemoved:Delete new", "ObjectCreated:Put renamed 1")
+		r.wait(t, "ObjectCreated:Copy renamed 1")
+		time.Sleep(time.Minute) // no Put follows
+		must(t, n.Rename(t.Context(), root, "renamed", root, "again", RenameFlags{}))
+		r.wait(t, "ObjectCreated:Copy again 1", "ObjectRemoved:DeleteMarkerCreated renamed")
 	})
 }
 
