@@ -24,12 +24,12 @@ const (
 // leadership transfer is stuck.
 type instance struct {
 	*raft.Raft
-	fsm   *fsm
-	link  *link
-	rpcs  chan raft.RPC // requests of other replicas; see link
-	slots chan struct{} // one token for each proposal under way
-	done  chan struct{} // closed when it has stopped: no future of it resolves any more
-	told  chan struct{} // closed when OnLeader will not be called for it any more
+	*batcher
+	fsm  *fsm
+	link *link
+	rpcs chan raft.RPC // requests of other replicas; see link
+	done chan struct{} // closed when it has stopped: no future of it resolves any more
+	told chan struct{} // closed when OnLeader will not be called for it any more
 }
 
 // now is the present instance, which may have stopped.
@@ -38,8 +38,8 @@ func (g *Group) now() *instance { return g.current.Load() }
 // start starts raft from the snapshot record. life is held, or nobody else is there yet.
 func (g *Group) start(snap snapshotRecord) error {
 	i := &instance{
-		fsm: newFSM(g, snap), rpcs: make(chan raft.RPC),
-		slots: make(chan struct{}, g.cfg.MaxInflight), done: make(chan struct{}), told: make(chan struct{}),
+		batcher: &batcher{slots: make(chan struct{}, g.cfg.MaxInflight)},
+		fsm:     newFSM(g, snap), rpcs: make(chan raft.RPC), done: make(chan struct{}), told: make(chan struct{}),
 	}
 	i.link = newLink(g, i.rpcs)
 	r, err := g.newRaft(i)

@@ -54,33 +54,33 @@ func (g *Group) propose(ctx context.Context, data []byte, final func()) (any, er
 		final()
 		return nil, err
 	}
-	final = sync.OnceFunc(final)
-	done, slots := make(chan outcome, 1), r.slots
-	// A goroutine of its own, because raft's futures know no context; it holds
-	// the slot until the outcome is there, whether anyone still waits or not.
-	go func() {
-		f := r.Apply(data, enqueueTimeout)
-		err := f.Error()
-		o := outcome{err: err}
-		if err == nil {
-			o.result = f.Response()
-		}
-		final()
-		done <- o
-		<-slots // not r's: raft may never answer once it has stopped, and this must not hold the node then
-	}()
-	select {
-	case o := <-done:
-		return g.settle(o)
-	case <-ctx.Done():
-		return nil, unknown(g, ctx.Err())
-	case <-resigned:
-		return nil, unknown(g, errResigned)
-	case <-r.done:
-		final()
+	p := &proposal{raft: r.Raft, data: data, final: sync.OnceFunc(final), done: make(chan outcome, 1)}
+	if r.fsm.lone.Load() {
+		r.enqueue(p)
+	} else {
+		r.submit(p)
 	}
 	select {
-	case o := <-done:
+	case o := <-p.done:
+		return g.settle(o)
+	case <-ctx.Done():
+		if r.withdraw(p) {
+			return nil, g.notProposed(ctx, r)
+		}
+		return nil, unknown(g, ctx.Err())
+	case <-resigned:
+		if r.withdraw(p) {
+			return nil, g.notLeader()
+		}
+		return nil, unknown(g, errResigned)
+	case <-r.done:
+		if r.withdraw(p) {
+			return nil, g.refused()
+		}
+		p.final()
+	}
+	select {
+	case o := <-p.done:
 		return g.settle(o)
 	default:
 		return nil, unknown(g, raft.ErrRaftShutdown)
@@ -103,6 +103,11 @@ func (g *Group) take(ctx context.Context, r *instance) error {
 			return g.refused()
 		}
 	}
+	return g.notProposed(ctx, r)
+}
+
+// notProposed is the error for a change whose context has ended before raft got it.
+func (g *Group) notProposed(ctx context.Context, r *instance) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return &object.Error{Kind: object.KindCanceled, Err: ctx.Err()}
 	}
