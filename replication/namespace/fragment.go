@@ -2,6 +2,7 @@ package namespace
 
 import (
 	"cmp"
+
 	"github.com/skshohagmiah/bucketdb/internal/namehash"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

@@ -172,7 +172,7 @@ func (s *site) namesBelow(dir object.InodeID) (paths []string) {
 // standingRecords are the kinds whose number depends on the partitions, the nodes and the users, or
 // which the manual keeps for a day or more.
 var standingRecords = []string{"epochs", "settings epochs", "label marks", "quota share watermarks", "transaction watermarks",
-	"transaction outcomes", "directory renames", "nodes", "cluster map", "protocol floor", "users and keys",
+	"transaction outcomes", "directory renames", "nodes", "cluster map", "protocol floor", "users and keys", "removal slots",
 	"sessions", "stored results", "webhooks", "path dependents", "refused uploads"}
 
 // countRecords returns the most records of each kind that any node has.

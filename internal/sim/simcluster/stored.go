@@ -14,7 +14,7 @@ var recordKinds = map[byte]string{
 	'g': "staged contents", 't': "transactions", 'k': "transaction outcomes", 'w': "transaction watermarks",
 	's': "stored results", 'S': "sessions", 'm': "multipart uploads", 'q': "parts", 'E': "epochs",
 	'R': "directory renames", 'x': "files to re-encode", 'W': "directories to re-encode", 'l': "locks",
-	'L': "lock owners", 'j': "client leases", 'U': "usage", 'V': "settings epochs", 'I': "deficit indexes",
+	'L': "lock owners", 'j': "client leases", 'U': "usage", 'V': "settings epochs", 'I': "deficit indexes", 'F': "removal slots",
 	'b': "outboxes", 'p': "outbox events", 'v': "debounced files", 'Q': "quota ledgers and grants",
 	'A': "quota shares", 'M': "label marks", 'N': "relabelings", 'B': "snapshot catalogs", 'T': "snapshots",
 	'K': "snapshot covers", 'G': "snapshot cuts", 'D': "dropped snapshots", 'h': "history",
