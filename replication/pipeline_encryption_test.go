@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -79,28 +78,6 @@ func returnBeforeRelabeling(t *testing.T, n *Node) {
 	eventually(t, "the encryption of a directory", func() error { return checkEncrypted(t, n, "back/f", "plain") })
 }
 
-func moveWithinDuringRelabeling(t *testing.T, n *Node) {
-	ctx, moved := t.Context(), make(chan struct{})
-	must(t, n.SetEncryption(ctx, "safe", false))
-	old, err := n.Put(ctx, "safe", "a/old/f", strings.NewReader("plain"), PutOptions{Size: 5})
-	must(t, errors.Join(err, n.SetEncryption(ctx, "safe", true)))
-	putUnencrypted(t, n, "other/f")
-	watchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
-		if c.Labels != nil && c.Labels.Step != nil {
-			<-moved
-		}
-		return propose()
-	})
-	err = errors.Join(n.RenameObject(ctx, "open", "other/", "safe", "other/", RenameFlags{}),
-		n.RenameObject(ctx, "safe", "a/old/", "safe", "old/", RenameFlags{}))
-	close(moved)
-	must(t, err)
-	eventually(t, "the encryption of a directory", func() error { return checkEncrypted(t, n, "other/f", "plain") })
-	if time.Sleep(time.Minute); attrOf(t, n, old.Inode.ID).SSE != nil {
-		t.Error("a move within the bucket has encrypted a file")
-	}
-}
-
 func refuseArrivals(t *testing.T, n *Node) {
 	ctx, file := t.Context(), putUnencrypted(t, n, "refused")
 	assert.Kind(t, n.RenameObject(ctx, "open", "refused", "safe", "renamed", RenameFlags{NoReplace: true}), object.KindExists)
@@ -116,7 +93,6 @@ func refuseArrivals(t *testing.T, n *Node) {
 func TestEncryptionCoversWhatArrivesAndNothingElse(t *testing.T) {
 	for name, use := range map[string]func(*testing.T, *Node){
 		"writes": useWritesAcrossAnEncryption, "tree": useEncryptedTree, "refusals": refuseArrivals, "return": returnBeforeRelabeling,
-		"within": moveWithinDuringRelabeling,
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {

@@ -22,8 +22,6 @@ type dirRename struct {
 	entry, back *namespace.Entry // back moves the other way in an exchange; else it is nil
 	// plan returns the transaction that changes the names.
 	plan func() (coord.Transaction, error)
-	// stays is set under the record, once both ends are known to be in one bucket.
-	stays bool
 }
 
 // moves returns the directories that move, with their new parents.
@@ -232,15 +230,14 @@ func (svc *Service) fencePaths(ctx context.Context, rn *dirRename) error {
 }
 
 // needsEncryption reports whether an inode is a directory that may have entered an encrypted bucket. Its
-// label can still name that bucket if it has left only just before. stayed means that the move is known to be
-// within one bucket.
-func (svc *Service) needsEncryption(ctx context.Context, moved *object.Inode, bucket object.InodeID, stayed bool) (needs bool, err error) {
+// label can still name that bucket if it has left only just before.
+func (svc *Service) needsEncryption(ctx context.Context, moved *object.Inode, bucket object.InodeID) (needs bool, err error) {
 	if !moved.IsDir() || bucket == 0 || !svc.Cluster.Uses(formats.EncryptedArrivals) || !svc.Cluster.State().Encrypts(bucket) {
 		return false, nil
 	}
 	err = svc.Coord.InView(ctx, moved.ID.Partition(), func(v *namespace.View) error {
 		marks, err := v.Marks()
-		needs = moved.Home() != bucket || !stayed && marks.IsMoving(bucket)
+		needs = moved.Home() != bucket || marks.IsMoving(bucket)
 		return err
 	})
 	return needs, err
@@ -248,7 +245,7 @@ func (svc *Service) needsEncryption(ctx context.Context, moved *object.Inode, bu
 
 // adopt gives a moved inode the scheme of its new directory and, in a cluster without labels, its
 // bucket. It has a directory encrypted for its new bucket. It is idempotent.
-func (svc *Service) adopt(ctx context.Context, dir, moved object.InodeID, t object.FileType, stayed bool) error {
+func (svc *Service) adopt(ctx context.Context, dir, moved object.InodeID, t object.FileType) error {
 	to, err := svc.Coord.GetAttr(ctx, dir)
 	if err != nil {
 		return types.IgnoreStale(err) // the destination was deleted
@@ -258,7 +255,7 @@ func (svc *Service) adopt(ctx context.Context, dir, moved object.InodeID, t obje
 		return types.IgnoreStale(err)
 	}
 	home := to.Home()
-	encrypt, err := svc.needsEncryption(ctx, ino, home, stayed)
+	encrypt, err := svc.needsEncryption(ctx, ino, home)
 	if err != nil || ino.Scheme == to.Scheme && !svc.Cluster.WalksToBucket(ino, home) && !encrypt {
 		return types.IgnoreStale(err)
 	}

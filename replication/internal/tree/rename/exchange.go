@@ -119,9 +119,9 @@ func (svc *Service) finishExchange(ctx context.Context, rn Request, e, other *na
 	svc.Touch(ctx, e.Inode, rn.NewDir, rn.NewName)
 	svc.Touch(ctx, other.Inode, rn.Dir, rn.Name)
 	if e.Type != object.TypeDirectory {
-		svc.Background.LogFailure("updating the scheme of an exchanged file", svc.adopt(ctx, rn.NewDir, e.Inode, e.Type, false))
+		svc.Background.LogFailure("updating the scheme of an exchanged file", svc.adopt(ctx, rn.NewDir, e.Inode, e.Type))
 	}
 	if other.Type != object.TypeDirectory {
-		svc.Background.LogFailure("updating the scheme of an exchanged file", svc.adopt(ctx, rn.Dir, other.Inode, other.Type, false))
+		svc.Background.LogFailure("updating the scheme of an exchanged file", svc.adopt(ctx, rn.Dir, other.Inode, other.Type))
 	}
 }

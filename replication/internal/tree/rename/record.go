@@ -40,7 +40,7 @@ func (svc *Service) moveUnderRecord(ctx context.Context, mut coord.Mutation, rn 
 		}
 		ended = true
 		for _, m := range rn.moves() {
-			ended = svc.completeMove(rn, rec, m) && ended
+			ended = svc.completeMove(rn.Request, rec, m) && ended
 		}
 		return ended, nil
 	})
@@ -69,7 +69,7 @@ func (svc *Service) planUnderRecord(ctx context.Context, rn *dirRename, rec *nam
 		if err := fence(ctx, own); err != nil {
 			return err
 		}
-		return svc.raiseForMove(ctx, rn, rec)
+		return svc.raiseForMove(ctx, rn.Request, rec)
 	}
 	return tx, nil
 }
@@ -104,7 +104,7 @@ func (svc *Service) recordMoveTimes(ctx context.Context, rn *dirRename) error {
 }
 
 // raiseForMove raises the rename epoch everywhere. If it marks buckets, it sets rec.Marked.
-func (svc *Service) raiseForMove(ctx context.Context, rn *dirRename, rec *namespace.DirRename) error {
+func (svc *Service) raiseForMove(ctx context.Context, rn Request, rec *namespace.DirRename) error {
 	// Fencing a slow rename spends the epoch that the next record gets if that rename ends after all.
 	// Paths were resolved under it before the intents existed, so raising it would reject none.
 	current, err := svc.Paths.CurrentEpoch(ctx)
@@ -114,22 +114,22 @@ func (svc *Service) raiseForMove(ctx context.Context, rn *dirRename, rec *namesp
 	if current >= rec.Epoch {
 		return coord.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
 	}
-	crossed, err := svc.crossedBuckets(ctx, rn.Request, rec)
+	crossed, err := svc.crossedBuckets(ctx, rn, rec)
 	if err != nil {
 		return err
 	}
-	rec.Marked, rn.stays = rec.Marked || crossed != nil, rec.Labeled && crossed == nil
+	rec.Marked = rec.Marked || crossed != nil
 	return svc.raiseEverywhere(ctx, &namespace.RaiseEpoch{Epoch: rec.Epoch, Mark: crossed})
 }
 
 // completeMove updates a directory that has moved, and reports whether it could. It runs before the
 // record is released, so that a successor finishes the work after a failure.
-func (svc *Service) completeMove(rn *dirRename, rec *namespace.DirRename, m namespace.Reparent) bool {
+func (svc *Service) completeMove(rn Request, rec *namespace.DirRename, m namespace.Reparent) bool {
 	ctx, cancel := svc.Background.Detached()
 	defer cancel()
 	var err error
 	if rn.Dir != rn.NewDir {
-		err = svc.reparent(ctx, rec, m, rn.stays)
+		err = svc.reparent(ctx, rec, m)
 	}
 	if err == nil {
 		err = svc.relabel(ctx, rec, m.Dir)
@@ -142,12 +142,12 @@ func (svc *Service) completeMove(rn *dirRename, rec *namespace.DirRename, m name
 
 // reparent updates a moved directory's scheme and bucket, unless it was deleted. Before the cluster has
 // path epochs, the transaction has not updated its parent pointer either.
-func (svc *Service) reparent(ctx context.Context, rec *namespace.DirRename, m namespace.Reparent, stayed bool) (err error) {
+func (svc *Service) reparent(ctx context.Context, rec *namespace.DirRename, m namespace.Reparent) (err error) {
 	if !rec.Local {
 		_, err = svc.Coord.Apply(ctx, m.Dir.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: m.Dir, Parent: m.Parent}})
 	}
 	if err == nil {
-		err = svc.adopt(ctx, m.Parent, m.Dir, object.TypeDirectory, stayed)
+		err = svc.adopt(ctx, m.Parent, m.Dir, object.TypeDirectory)
 	}
 	return types.IgnoreStale(err)
 }
@@ -229,7 +229,7 @@ func (svc *Service) completeIfMoved(ctx context.Context, rec *namespace.DirRenam
 	} else if at, _, err := svc.peekSubdir(ctx, dir, name); at == nil || at.Inode != moved {
 		return err
 	}
-	if err := svc.reparent(ctx, rec, namespace.Reparent{Dir: moved, Parent: dir}, false); err != nil {
+	if err := svc.reparent(ctx, rec, namespace.Reparent{Dir: moved, Parent: dir}); err != nil {
 		return err
 	}
 	return svc.relabel(ctx, rec, moved)
