@@ -259,6 +259,7 @@ func (n *Node) wireTree() {
 	n.pipeline = &pipeline.Pipeline{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths,
 		Quota: n.quota, Encryption: n.encryption, Notices: n.notices, Dentries: n.dentries, Versions: n.versions,
+		VersionDirs: pipeline.NewVersionDirCache(),
 	}
 	n.coord.DetachVersion = n.pipeline.DetachVersion
 	n.rename = rename.New(rename.Deps{

@@ -34,6 +34,8 @@ type Pipeline struct {
 	Dentries   *dentries.Editor
 	Versions   *versions.Store
 
+	VersionDirs VersionDirCache
+
 	turns turns
 }
 

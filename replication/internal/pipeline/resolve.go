@@ -111,7 +111,7 @@ func (r *resolver) planAll(ctx context.Context, steps []Step) error {
 	if !r.hasSettings() && !r.isSeenElsewhere(first) || r.Queued && !r.Cluster.Uses(formats.Tenants) {
 		return nil // before that protocol, nothing is queued in a bucket with such settings
 	}
-	r.dirs, r.versionDirs = r.locator(ctx, steps), newVersionDirs(r.Coord)
+	r.dirs, r.versionDirs = r.locator(ctx, steps), r.newVersionDirs()
 	defer r.closeViews()
 	if r.Queued {
 		r.files, r.histories = map[object.Spot]*object.Inode{}, map[object.Spot]history{}

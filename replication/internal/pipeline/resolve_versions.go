@@ -9,7 +9,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -18,96 +17,6 @@ import (
 )
 
 // This file reads the noncurrent versions of keys, and finds the place for new ones.
-
-// versionDir is the deepest directory that exists on the path to a key's versions, and the names below it.
-type versionDir struct {
-	id      object.InodeID
-	missing []string
-}
-
-// dirPath is a path below a directory.
-type dirPath struct {
-	below object.InodeID
-	path  string
-}
-
-// unmadeDirs is the path to the versions of a key, of which the entry can create only the last few.
-type unmadeDirs struct {
-	of     *paths.Location
-	except int
-}
-
-// versionDirs finds version directories in one view of each partition.
-type versionDirs struct {
-	coordinator *coord.Coordinator
-	views       map[object.PartitionID]*namespace.View
-	found       map[dirPath]versionDir // by bucket and prefix
-	planned     map[dirPath]bool       // those that are missing, and will be created
-	unmade      []unmadeDirs
-}
-
-func newVersionDirs(co *coord.Coordinator) versionDirs {
-	return versionDirs{coordinator: co, views: map[object.PartitionID]*namespace.View{}, found: map[dirPath]versionDir{}, planned: map[dirPath]bool{}}
-}
-
-func (d *versionDirs) view(ctx context.Context, id object.PartitionID) (v *namespace.View, err error) {
-	if v = d.views[id]; v == nil {
-		if v, err = d.coordinator.View(ctx, id); err == nil {
-			d.views[id] = v
-		}
-	}
-	return v, err
-}
-
-func (d *versionDirs) closeViews() {
-	for _, v := range d.views {
-		v.Close()
-	}
-	clear(d.views)
-}
-
-// dirOf returns the directory of a key's versions.
-func (d *versionDirs) dirOf(ctx context.Context, bucket object.InodeID, key string) (dir versionDir, err error) {
-	prefix := key[:strings.LastIndexByte(key, '/')+1]
-	dir, known := d.found[dirPath{bucket, prefix}]
-	if known {
-		return dir, nil
-	}
-	dir, name := versionDir{id: bucket}, paths.VersionsDir
-	if parent, nested := strings.CutSuffix(prefix, "/"); nested {
-		if dir, err = d.dirOf(ctx, bucket, parent); err != nil {
-			return dir, err
-		}
-		name = parent[strings.LastIndexByte(parent, '/')+1:]
-	}
-	e, err := d.lookup(ctx, dir, name, true)
-	if err != nil {
-		return dir, err
-	}
-	if e != nil {
-		dir.id = e.Inode
-	} else {
-		dir.missing = append(slices.Clip(dir.missing), name)
-	}
-	d.found[dirPath{bucket, prefix}] = dir
-	return dir, nil
-}
-
-// lookup finds a name in a version directory. One that is missing, or went with its last version, is empty.
-func (d *versionDirs) lookup(ctx context.Context, dir versionDir, name string, isDir bool) (*namespace.Entry, error) {
-	for id := dir.id; len(dir.missing) == 0; {
-		id = d.coordinator.FragmentOf(id, name)
-		v, err := d.view(ctx, id.Partition())
-		if err != nil {
-			return nil, err
-		}
-		if e, err := v.LookupOne(id, name, isDir); !d.coordinator.Redirected(err) {
-			return e, types.IgnoreStale(err)
-		}
-		d.closeViews() // the fragment must be read no earlier than the redirection
-	}
-	return nil, nil
-}
 
 // readHistory sets t.history, as far as the planner can need it.
 func (r *resolver) readHistory(ctx context.Context, t *transition) error {
