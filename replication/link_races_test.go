@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -125,5 +126,35 @@ func TestRetryOfALinkSucceedsAfterItsFileIsGone(t *testing.T) {
 		if must(t, err); linked.ID != f.ID {
 			t.Errorf("the retry returns %+v", linked)
 		}
+	})
+}
+
+// The link has found a witness beside the inode, and needs only one entry.
+func TestLinkInOneEntryChecksItsWitness(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		a, b := apart(t, n)
+		f := newFile(t, n, a, "first", "content")
+		for _, at := range []object.Spot{{Dir: b, Name: "apart"}, {Dir: a, Name: "last"}} {
+			_, err := n.Link(ctx, f.ID, at.Dir, at.Name)
+			must(t, err)
+		}
+		settleAll(t, n)
+		unlinked := make(chan error, 1)
+		beforeEntry(n, func(c *namespace.Command) bool { return c.LinkHere != nil }, func() {
+			must(t, errors.Join(n.Unlink(ctx, a, "first"), n.Unlink(ctx, a, "last")))
+			nameless := make(chan struct{})
+			beforeEntry(n, func(c *namespace.Command) bool { return c.Decide != nil && c.Decide.Lower != nil }, func() {
+				close(nameless)
+				time.Sleep(time.Second)
+			})
+			go func() { unlinked <- n.Unlink(ctx, b, "apart") }()
+			<-nameless
+		})
+		_, err := n.Link(ctx, f.ID, a, "late")
+		assert.Kind(t, err, object.KindStale)
+		must(t, <-unlinked)
+		settleAll(t, n)
+		wantSound(t, n)
 	})
 }

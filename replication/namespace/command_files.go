@@ -106,6 +106,9 @@ type LinkHere struct {
 	Version bool `cbor:"5,keyasint,omitempty"`
 	// Named refuses a file whose links are all noncurrent versions. Since formats.NamedLinks.
 	Named bool `cbor:"210,keyasint,omitempty"`
+	// Witness, if set, is another name of the file, without which the link has to be planned again. Since
+	// formats.NamedLinks.
+	Witness *Named `cbor:"211,keyasint,omitempty"`
 }
 
 // Tmpfile makes a regular file without a name, where a directory's files are born.

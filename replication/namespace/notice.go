@@ -196,8 +196,13 @@ func (s *state) noticesOfRename(id object.InodeID, planned []Notice) (notices []
 	if len(planned) == 0 || !formats.LinkEvents.In(s.protocol) || !s.load(unsettledKey(id), &pending) || !pending.Unreported {
 		return planned
 	}
+	r := s.inode(id)
+	// A link's Watch may be late, and the webhook may not want a notice whose key is yet to be found.
+	if r == nil || r.I.Names() > 1 || slices.ContainsFunc(planned, func(n Notice) bool { return n.Created() && n.At != nil }) {
+		return planned
+	}
 	for _, n := range planned {
-		if r := s.inode(id); r != nil && n.Created() {
+		if n.Created() {
 			n.Object = ObjectOf(&r.I) // it may have been written since the plan
 			s.drop(unsettledKey(id))
 		}

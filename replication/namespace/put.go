@@ -402,7 +402,7 @@ func (s *state) linkHere(c *LinkHere) *Result {
 		return bad
 	}
 	r := s.inode(c.Inode)
-	if bad := r.takesName(c.Named); bad != nil {
+	if bad := cmp.Or(r.takesName(c.Named), orReplan(s.named(c.Witness))); bad != nil {
 		return bad
 	}
 	if bad := s.free(c.Dir, c.Name, c.Mount); bad != nil {

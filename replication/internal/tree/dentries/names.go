@@ -38,8 +38,11 @@ func (ed *Editor) Link(
 		}
 	}
 	if ino.Partition() == dir.Partition() && (w == nil || w.isBeside()) {
-		return ed.Coord.Commit(ctx, mut.Via(via), dir.Partition(), &namespace.Command{
-			LinkHere: &namespace.LinkHere{Inode: ino, Dir: dir, Name: name, Mount: mount, Version: version, Named: named}})
+		link := &namespace.LinkHere{Inode: ino, Dir: dir, Name: name, Mount: mount, Version: version, Named: named}
+		if named && w != nil {
+			link.Witness = &w.Named
+		}
+		return ed.Coord.Commit(ctx, mut.Via(via), dir.Partition(), &namespace.Command{LinkHere: link})
 	}
 	put := namespace.PutDentry{Dir: dir, Name: name, Inode: ino, Mount: mount}
 	raise := namespace.Raise{Inode: ino, Version: version, Named: named}
