@@ -32,7 +32,7 @@ func arrange(t *testing.T, n *Node, how, name string) arrangement {
 	ctx, root := t.Context(), boxRoot(t, n)
 	p := arrangement{T: t, n: n, prefix: name + "/", dir: dirIn(t, n, root, name, 1)}
 	if how == "versions apart" {
-		must(t, n.versions.MakeDirs(ctx, &paths.Location{Bucket: root, Key: p.prefix + "f", Dir: object.NewInodeID(2, 1, 0)}, 0))
+		must(t, n.versions.MakeDirs(ctx, &paths.Location{Bucket: root, Key: p.prefix + "f", Dir: object.NewInodeID(2, 1, 0)}, 0, false))
 	}
 	from := p.dir
 	if how == "file apart" {

@@ -159,7 +159,7 @@ func participantOp[T any](
 		finish:    func(s *state, h *Half, c *Finish) { finish(s, field(h), c) },
 		count:     func(c *census, h *Half, committed bool) { count(c, field(h), committed) },
 		footprint: func(h *Half) footprint { return touches(field(h)) },
-		traits:    func(h *Half) trait { return t | growing.when(h.CreatesInode()) },
+		traits:    func(h *Half) trait { return t | growing.when(h.CreatesInode() && (h.Birth == nil || !h.Birth.ForRemoval)) },
 	}
 }
 

@@ -170,7 +170,7 @@ var stepOps = table[Step]{unknown: unknownStepOp, rows: []row[Step]{
 // it, finish it and count it in a census.
 var participantOps = []participantRow{
 	participantOp(func(h *Half) *Birth { return h.Birth },
-		withoutIntent((*state).birth), (*state).finishBirth, (*census).countBirth, untouched, growing),
+		withoutIntent((*state).birth), (*state).finishBirth, (*census).countBirth, untouched, ordinary),
 	participantOp(func(h *Half) *Dead { return h.Dead },
 		(*state).markDead, (*state).finishDead, uncounted, (*Dead).footprint, ordinary),
 	participantOp(func(h *Half) *Raise { return h.Raise },

@@ -202,6 +202,9 @@ type Birth struct {
 	ClaimFor HolderID `cbor:"4,keyasint,omitzero"`
 	// Hint is the name that it is to get. Since formats.Mirrors.
 	Hint *object.Spot `cbor:"180,keyasint,omitempty"`
+	// ForRemoval marks a version directory that a removal or a rename needs. A full disk refuses neither of
+	// those, and so not this. Since formats.VersionEdits.
+	ForRemoval bool `cbor:"210,keyasint,omitempty"`
 }
 
 // Dead marks an empty directory so that it takes no entry. Committed: it goes.

@@ -29,6 +29,8 @@ type Mutation struct {
 	// InVersions marks a change that maintains noncurrent versions. It sees their hidden directory,
 	// and no quota refuses it.
 	InVersions bool
+	// ForRemoval, with InVersions, is for namespace.Birth.
+	ForRemoval bool
 	// Participants, if set, returns further operations that must commit with the change, which then
 	// needs Transact. It is called for each transaction.
 	Participants func(context.Context) ([]Operation, error)
@@ -56,7 +58,7 @@ func NewSessionToken() types.Token { return types.Token{Session: types.RandomID(
 // Auxiliary returns the mutation for a step that prepares or follows m's commit, and so must use
 // neither its token nor its notices.
 func (m Mutation) Auxiliary() Mutation {
-	return Mutation{Event: m.Event, BypassGovernance: m.BypassGovernance, InVersions: m.InVersions, Prepaid: m.Prepaid}
+	return Mutation{Event: m.Event, BypassGovernance: m.BypassGovernance, InVersions: m.InVersions, ForRemoval: m.ForRemoval, Prepaid: m.Prepaid}
 }
 
 // In returns m for a change that is committed in ino's partition, which then confirms the bucket

@@ -93,8 +93,9 @@ func (a *attempt) resolve(ctx context.Context, mut coord.Mutation, steps []Step)
 		if made {
 			return nil, errVersionsChanged()
 		}
+		forRemoval := r.atomic && slices.ContainsFunc(steps, Step.takesName)
 		for _, m := range r.unmade { // a recall of the mount's delegations would wait for this very request
-			if err := a.Versions.MakeDirs(coord.ForHolder(ctx), m.of, m.except); err != nil {
+			if err := a.Versions.MakeDirs(coord.ForHolder(ctx), m.of, m.except, forRemoval); err != nil {
 				return nil, err
 			}
 		}
@@ -130,6 +131,9 @@ func (r *resolver) planAll(ctx context.Context, steps []Step) error {
 	}
 	return nil
 }
+
+// takesName reports whether a step removes or renames something.
+func (s Step) takesName() bool { return s.Unlink != nil || s.Move != nil }
 
 func (s *Step) movesDirectory() bool {
 	rn := s.Rename

@@ -28,7 +28,7 @@ func (p *Pipeline) hasSettings() bool {
 // locator finds the keys of names by ID, in buckets with a setting that goes by key. Where no step takes a
 // name from a file, it passes over other buckets without reading their directories.
 func (r *resolver) locator(ctx context.Context, steps []Step) *paths.BatchLocator {
-	destroys := slices.ContainsFunc(steps, func(s Step) bool { return s.Unlink != nil || s.Move != nil })
+	destroys := slices.ContainsFunc(steps, Step.takesName)
 	return r.Paths.NewBatchLocator(func(dir object.InodeID, name string) (l *paths.Location, err error) {
 		switch {
 		case steps[0].ignoresVersions():

@@ -158,7 +158,7 @@ func (ed *Editor) MakeDir(
 	}
 	defer done()
 	var created *object.Inode
-	birth := &namespace.Birth{Node: node, ClaimFor: mut.ClaimFor, Hint: ed.Coord.Hint(dir, name)}
+	birth := &namespace.Birth{Node: node, ClaimFor: mut.ClaimFor, Hint: ed.Coord.Hint(dir, name), ForRemoval: mut.ForRemoval}
 	r, err := ed.Coord.Transact(ctx, mut, coord.Transaction{
 		Operations:   []coord.Operation{{Partition: part, Do: namespace.Half{Birth: birth}}},
 		Decider:      dir.Partition(),

@@ -23,11 +23,12 @@ func PartitionAbove(p *paths.Location, levels int) object.PartitionID {
 
 // makeDirs creates the missing directories of at, the location of a version of p, except for the
 // last few. It updates at.
-func (vs *Store) makeDirs(ctx context.Context, at, p *paths.Location, except int) error {
+func (vs *Store) makeDirs(ctx context.Context, at, p *paths.Location, except int, forRemoval bool) error {
+	mut := coord.Mutation{InVersions: true, ForRemoval: forRemoval}
 	for len(at.Missing) > except {
 		rest := at.Missing[1:]
 		at.Missing = at.Missing[:1]
-		if err := vs.Dentries.MakeMissing(ctx, coord.Mutation{InVersions: true}, at, PartitionAbove(p, len(rest))); err != nil {
+		if err := vs.Dentries.MakeMissing(ctx, mut, at, PartitionAbove(p, len(rest))); err != nil {
 			return err
 		}
 		at.Missing = rest
@@ -37,18 +38,19 @@ func (vs *Store) makeDirs(ctx context.Context, at, p *paths.Location, except int
 }
 
 // MakeDirs creates the directories on the path to the versions of p, except for the last few.
-func (vs *Store) MakeDirs(ctx context.Context, p *paths.Location, except int) error {
+// forRemoval is as in namespace.Birth.
+func (vs *Store) MakeDirs(ctx context.Context, p *paths.Location, except int, forRemoval bool) error {
 	at, err := vs.Locate(ctx, p.Bucket, p.Key, "")
 	if err != nil {
 		return err
 	}
-	return vs.makeDirs(ctx, &at, p, except)
+	return vs.makeDirs(ctx, &at, p, except, forRemoval)
 }
 
 // inVersionDir calls op once the directory of at exists. If that fails, it prunes the new directories.
 func (vs *Store) inVersionDir(ctx context.Context, at, p *paths.Location, op func() (*namespace.Result, error)) error {
 	found := at.Found()
-	err := vs.makeDirs(ctx, at, p, 0)
+	err := vs.makeDirs(ctx, at, p, 0, false)
 	if err == nil {
 		_, err = op()
 	}
