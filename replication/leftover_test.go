@@ -120,7 +120,8 @@ func TestAllUploadsOfAGoneBucketEndInOneRound(t *testing.T) {
 }
 
 // On a disk that hangs a change ends after a while, with an error that says
-// that its outcome is not known; so does a caller without a deadline.
+// that its outcome is not known; so does a caller without a deadline. Those that wait
+// behind it are withdrawn, and never applied.
 func TestHangingDiskHoldsNobody(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg := testConfig(t)
@@ -146,10 +147,10 @@ func TestHangingDiskHoldsNobody(t *testing.T) {
 			ended <- err
 			ended <- n.Rename(context.Background(), root, "f", root, "g", RenameFlags{})
 		}()
-		for range 3 {
+		for _, want := range []object.Kind{object.KindTimeout, object.KindUnavailable, object.KindUnavailable} {
 			select {
 			case err := <-ended:
-				assert.Kind(t, err, object.KindTimeout)
+				assert.Kind(t, err, want)
 			case <-time.After(2 * time.Minute):
 				close(back)
 				t.Fatal("a change waits for the disk without end")
@@ -161,6 +162,9 @@ func TestHangingDiskHoldsNobody(t *testing.T) {
 			_, err := n.Put(t.Context(), "box", "k2", strings.NewReader("x"), PutOptions{Size: 1})
 			return err == nil
 		})
+		if now, err := n.Lookup(t.Context(), root, "f"); err != nil || now.Meta != nil {
+			t.Errorf("a withdrawn change was applied: %+v, %v", now, err)
+		}
 		if err := n.Close(); err != nil {
 			t.Fatal(err)
 		}
