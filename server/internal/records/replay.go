@@ -98,7 +98,7 @@ func Replaying(method, path string, parts func() (Builder, *scope.Guard), h rest
 			return b.IO.NoContent(c, nil)
 		}
 		n, err := how.inode(c, guard, r)
-		if n == nil || scope.IsForbidden(err) {
+		if n == nil && err == nil || scope.IsForbidden(err) {
 			return refusal
 		} else if err != nil {
 			return err
@@ -116,7 +116,7 @@ func (how replay) inode(c *gin.Context, guard *scope.Guard, r *replication.Store
 		return nil, nil
 	}
 	n, err := guard.Current(c, r.Made)
-	if n == nil {
+	if n == nil && err == nil {
 		n = &object.Inode{ID: r.Made, Type: how.made, Mode: 0o755}
 		scope.MarkGone(c, n)
 	}

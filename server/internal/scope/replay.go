@@ -37,22 +37,20 @@ func (g *Guard) AllowStored(c *gin.Context, n *object.Inode) (err error) {
 	return err
 }
 
-// Current returns an inode for the response, or nil if it is gone or hidden from the caller.
+// Current returns an inode for the response, or nil if it is gone. It refuses one that is hidden from the
+// caller.
 func (g *Guard) Current(c *gin.Context, ino object.InodeID) (*object.Inode, error) {
-	err := g.readLabels(c, ino)
-	if err == nil {
-		err = g.Authorize(c, ino, auth.Read)
+	if err := g.readLabels(c, ino); err != nil {
+		return nil, err
 	}
-	if err == nil {
-		return stateOf(c).labels[ino].Inode, nil
+	n := stateOf(c).labels[ino].Inode
+	if n == nil || n.Names() == 0 {
+		return nil, nil
 	}
-	if IsForbidden(err) {
-		err = nil
-	}
-	return nil, err
+	return n, g.Authorize(c, ino, auth.Read)
 }
 
-// MarkGone lets the response include, without a ticket, a record that stands in for such an inode.
+// MarkGone lets the response include, without a ticket, a record that stands in for an inode that is gone.
 func MarkGone(c *gin.Context, n *object.Inode) {
 	st := stateOf(c)
 	st.found[n.ID], st.tickets.mac = true, nil
