@@ -159,9 +159,12 @@ func participantOp[T any](
 		finish:    func(s *state, h *Half, c *Finish) { finish(s, field(h), c) },
 		count:     func(c *census, h *Half, committed bool) { count(c, field(h), committed) },
 		footprint: func(h *Half) footprint { return touches(field(h)) },
-		traits:    func(h *Half) trait { return t | growing.when(h.CreatesInode() && (h.Birth == nil || !h.Birth.ForRemoval)) },
+		traits:    func(h *Half) trait { return t | growing.when(h.addsInode()) },
 	}
 }
+
+// addsInode reports whether the operation creates an inode that a full disk refuses.
+func (h *Half) addsInode() bool { return h.CreatesInode() && (h.Birth == nil || !h.Birth.ForRemoval) }
 
 // withoutIntent prepares an operation that blocks no other.
 func withoutIntent[T any](prepare func(*state, *T) *Result) func(*state, *T, *TxRef) *Result {
