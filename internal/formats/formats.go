@@ -59,6 +59,8 @@ const (
 	MountRetention
 	EncryptedArrivals
 	LinkEvents
+	UserLimits
+	UnfinishedUsage
 
 	featureCount
 )
@@ -107,6 +109,8 @@ var table = [featureCount]row{
 	MountRetention:    {"0.4.0", 23, 21, "default retention for the files of mounts"},
 	EncryptedArrivals: {"0.4.0", 23, 21, "encrypting a file that enters an encrypted bucket"},
 	LinkEvents:        {"0.4.0", 23, 21, "events for all names of a file"},
+	UserLimits:        {"0.4.0", 23, 21, "limits of users"},
+	UnfinishedUsage:   {"0.4.0", 23, 21, "counting unfinished and nameless data"},
 }
 
 // Features returns all features, oldest first.
