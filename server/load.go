@@ -1,0 +1,33 @@
+package server
+
+import (
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/gin-gonic/gin"
+
+	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
+)
+
+// isLoad reports whether a route's requests count as load. Monitoring and long polls do not.
+func isLoad(path string, t rest.Traffic) bool {
+	return t == rest.Counted && path != "/login" && !strings.HasPrefix(path, "/cluster")
+}
+
+// beginLoad counts a request as in flight, if there is a node yet. Then endLoad must follow.
+func (s *Server) beginLoad() bool {
+	attached := s.attached.Load()
+	if attached {
+		s.node.BeginRequest()
+	}
+	return attached
+}
+
+// endLoad adds a request that has ended to the node's history.
+func (s *Server) endLoad(c *gin.Context, start time.Time, took time.Duration) {
+	s.node.EndRequest()
+	s.node.RecordRequest(replication.ServedRequest{Start: start, Took: took, Sent: int64(max(c.Writer.Size(), 0)),
+		Received: rest.ReceivedBytes(c.Request), Failed: c.Writer.Status() >= http.StatusInternalServerError})
+}
