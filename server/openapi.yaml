@@ -1572,6 +1572,37 @@ paths:
       responses:
         "204": {description: The rule is set}
         default: {$ref: "#/components/responses/Problem"}
+  /limits:
+    get:
+      tags: [users]
+      operationId: listLimits
+      summary: The caller's limits, and for an administrator all stored limits
+      description: >-
+        Any user may call it. Among the effective limits, one that is absent bounds nothing.
+      responses:
+        "200":
+          description: The limits
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [effective, stored]
+                additionalProperties: false
+                properties:
+                  effective: {$ref: "#/components/schemas/Limits"}
+                  stored: {type: array, items: {$ref: "#/components/schemas/StoredLimits"}}
+        default: {$ref: "#/components/responses/Problem"}
+    patch:
+      tags: [users]
+      operationId: setLimits
+      summary: Change the limits of a user, of a provider's rules, or the default
+      description: >-
+        Name either a user, or a provider and the claims of one of its rules. Limits that the request does not mention stay. It needs a finished
+        upgrade.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/LimitsChange"}}}}
+      responses:
+        "204": {description: The limits are set}
+        default: {$ref: "#/components/responses/Problem"}
   /login/providers:
     get:
       tags: [users]
@@ -1819,7 +1850,38 @@ components:
               name: {type: string}
               settings: {$ref: "#/components/schemas/ProviderSettings"}
               has_client_secret: {type: boolean}
+              limits: {type: array, items: {$ref: "#/components/schemas/StoredLimits"}}
               rules: {type: array, items: {$ref: "#/components/schemas/Rule"}}
+    Limits:
+      type: object
+      description: "-1 is unlimited; a stored limit that is absent is inherited"
+      additionalProperties: false
+      properties:
+        buckets: {type: integer, description: how many buckets the user may have}
+        quota_bytes: {type: integer, description: the quota of each bucket that the user creates}
+        quota_files: {type: integer}
+        quota_snapshot_bytes: {type: integer}
+        public: {type: boolean, description: "whether policies and ACLs may open the user's buckets to everyone"}
+        requests_per_second: {type: integer, description: on each node}
+        bytes_per_second: {type: integer, description: on each node}
+    StoredLimits:
+      type: object
+      required: [limits]
+      additionalProperties: false
+      properties:
+        user: {type: string, description: "a local user, `PROVIDER:SUBJECT`, or `*` for the default"}
+        provider: {type: string}
+        claims: {type: object, additionalProperties: {type: string}}
+        limits: {$ref: "#/components/schemas/Limits"}
+    LimitsChange:
+      type: object
+      additionalProperties: false
+      properties:
+        user: {type: string, description: "a local user, `PROVIDER:SUBJECT`, or `*` for the default"}
+        provider: {type: string}
+        claims: {type: object, additionalProperties: {type: string}}
+        set: {$ref: "#/components/schemas/Limits"}
+        inherit: {type: array, items: {type: string}, description: the names of limits to remove}
     Rule:
       type: object
       required: [claims, bucket, role]
@@ -1874,6 +1936,7 @@ components:
             additionalProperties: false
             properties:
               name: {type: string}
+              limits: {$ref: "#/components/schemas/Limits"}
               keys:
                 type: array
                 items: {type: object, required: [access_key, created], additionalProperties: false, properties: {access_key: {type: string}, created: {type: string, format: date-time}}}
@@ -2649,6 +2712,7 @@ components:
         upgrade: {$ref: "#/components/schemas/Upgrade"}
         mirrors: {type: array, items: {$ref: "#/components/schemas/Mirror"}}
         faults: {type: array, items: {$ref: "#/components/schemas/Fault"}}
+        quota_evaders: {type: integer, description: "how many users and providers can create buckets without a quota, if some bucket has one"}
         failing_schedules: {type: array, items: {$ref: "#/components/schemas/ScheduleFailure"}}
         version: {type: string}
         started: {type: string, format: date-time}

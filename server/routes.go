@@ -71,7 +71,7 @@ func (s *Server) Attach(node *replication.Node) {
 	f.delegations = delegations.Service{Node: node, IO: s.io, Scope: s.scope, Keys: keys, Records: builder, Polls: polls}
 	f.events = events.Service{Node: node, Guard: s.guard, Scope: s.scope, Streams: newLimit(), Closing: s.closing}
 	f.cluster = cluster.Service{Node: node, IO: s.io, Closing: s.closing}
-	f.users = users.Service{Node: node, IO: s.io, SignIn: s.signIn}
+	f.users = users.Service{Node: node, IO: s.io, Guard: s.guard, SignIn: s.signIn}
 	f.login = login.Service{Node: node, IO: s.io, Required: s.opts.RequireAuth, Authority: s.authority, SignIn: s.signIn}
 	s.attached.Store(true)
 }

@@ -125,6 +125,12 @@ func (s *change) apply(c *Command) *Result {
 		return s.shed(c.Shed)
 	case c.Retire != nil:
 		return s.retire(c.Retire)
+	case (c.SetLimits != nil || c.AdmitBucket != nil) && !s.floor().Has(formats.UserLimits):
+		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: finish its upgrade first", formats.UserLimits.Protocol())
+	case c.SetLimits != nil:
+		return s.setLimits(c.SetLimits)
+	case c.AdmitBucket != nil:
+		return s.admitBucket(c.AdmitBucket)
 	}
 	if r := s.users(c); r != nil {
 		return r

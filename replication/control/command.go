@@ -41,6 +41,10 @@ type Command struct {
 	SetGrant   *SetGrant   `cbor:"55,keyasint,omitempty"`
 	SignIn     *SignIn     `cbor:"56,keyasint,omitempty"`
 
+	// These need formats.UserLimits.
+	SetLimits   *SetLimits   `cbor:"57,keyasint,omitempty"`
+	AdmitBucket *AdmitBucket `cbor:"58,keyasint,omitempty"`
+
 	SetQuota *SetQuota `cbor:"60,keyasint,omitempty"`
 
 	SetVersioning *SetVersioning `cbor:"70,keyasint,omitempty"`

@@ -36,6 +36,8 @@ type Provider struct {
 	Rules    []Rule           `cbor:"2,keyasint,omitempty"`
 	// Since is the generation at which it was added, or 0 if it is removed.
 	Since uint64 `cbor:"3,keyasint,omitempty"`
+	// Limits are those of its rules, by Rule.Condition. Since formats.UserLimits.
+	Limits map[uint64]Limits `cbor:"4,keyasint,omitempty"`
 }
 
 // ProviderSettings say where a provider is, and which of its tokens are meant for this cluster.

@@ -96,10 +96,18 @@ func (s *change) setProvider(name string, settings *ProviderSettings, generation
 	return done()
 }
 
-func (s *change) changeProvider(c *SignIn) *Result {
-	p := s.provider(c.Provider)
+func (s *change) existingProvider(name string) (*Provider, *Result) {
+	p := s.provider(name)
 	if p == nil || p.Since == 0 {
-		return failf(object.KindNotFound, "there is no provider %q: 'bucketdb provider list' lists the providers", c.Provider)
+		return nil, failf(object.KindNotFound, "there is no provider %q: 'bucketdb provider list' lists the providers", name)
+	}
+	return p, nil
+}
+
+func (s *change) changeProvider(c *SignIn) *Result {
+	p, bad := s.existingProvider(c.Provider)
+	if bad != nil {
+		return bad
 	}
 	if c.Remove {
 		p = &Provider{Settings: ProviderSettings{Issuer: p.Settings.Issuer}}
@@ -131,6 +139,7 @@ func (p *Provider) setRule(r Rule) *Result {
 	switch {
 	case i >= 0 && r.Grant.Role == RoleNone:
 		p.Rules = slices.Delete(p.Rules, i, i+1)
+		p.pruneLimits()
 	case i >= 0:
 		p.Rules[i] = r
 	case r.Grant.Role == RoleNone: // a misspelled claim must not look like a withdrawn role
@@ -146,14 +155,22 @@ func (p *Provider) setRule(r Rule) *Result {
 // maxFederatedUser allows for a subject of 255 bytes, all of them escaped.
 const maxFederatedUser = 800
 
-func (s *change) revoke(c *SignIn, users *usersRecord) *Result {
-	provider, subject, federated := strings.Cut(c.Revoke, ":")
+// checkUserName refuses a name that is neither a local user's nor one that a provider could give.
+func (s *change) checkUserName(name string) *Result {
+	provider, subject, federated := strings.Cut(name, ":")
 	if !federated {
-		if _, bad := s.existing(c.Revoke); bad != nil {
+		if _, bad := s.existing(name); bad != nil {
 			return bad
 		}
-	} else if s.provider(provider) == nil || subject == "" || len(c.Revoke) > maxFederatedUser {
-		return failf(object.KindNotFound, "%.100q is not PROVIDER:SUBJECT with the name of a provider", c.Revoke)
+	} else if s.provider(provider) == nil || subject == "" || len(name) > maxFederatedUser {
+		return failf(object.KindNotFound, "%.100q is not PROVIDER:SUBJECT with the name of a provider", name)
+	}
+	return nil
+}
+
+func (s *change) revoke(c *SignIn, users *usersRecord) *Result {
+	if bad := s.checkUserName(c.Revoke); bad != nil {
+		return bad
 	}
 	key := accessKeyOf(accessRevoked, c.Revoke)
 	if _, found := s.get(key); !found {

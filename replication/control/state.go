@@ -29,6 +29,9 @@ const (
 	accessProvider = 'p' // name → Provider
 	accessRevoked  = 'r' // user's name → Revocation
 	accessSecret   = 's' // → Users.SessionSecret
+
+	accessLimits    = 'l' // user's name, or AllUsers → UserLimits
+	accessCreations = 'c' // hash of a user's name(1) → Creations
 )
 
 func nodeKey(id NodeID) []byte { return append([]byte{keyNode}, id...) }

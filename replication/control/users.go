@@ -113,6 +113,8 @@ type Users struct {
 	Revoked   map[string]Revocation // by user
 	// SessionSecret seals temporary credentials. It is nil until the first are needed.
 	SessionSecret []byte
+
+	Limits map[string]UserLimits // by user, or AllUsers
 }
 
 // Key finds an access key and its user; false: there is none.
@@ -157,6 +159,9 @@ func LoadUsers(r Reader) (*Users, error) {
 		return nil, err
 	}
 	if err := u.loadSignIn(r); err != nil {
+		return nil, err
+	}
+	if err := u.loadLimits(r); err != nil {
 		return nil, err
 	}
 	err = r.Ascend(userKey(""), []byte{keyAccess, accessUser + 1}, func(k, v []byte) (bool, error) {

@@ -195,6 +195,9 @@ func (s *change) removeUser(c *RemoveUser) *Result {
 	for _, k := range u.Keys {
 		s.put(accessKeyKey(k.ID), nil, nil)
 	}
+	if _, found := s.get(accessKeyOf(accessLimits, c.Name)); found {
+		s.put(accessKeyOf(accessLimits, c.Name), nil, nil)
+	}
 	s.putUser(c.Name, nil, -1)
 	return done()
 }

@@ -1,6 +1,9 @@
 package namespace
 
-import "github.com/skshohagmiah/bucketdb/storage/object"
+import (
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
 
 // The operations of two-phase commits and of directory renames.
 
@@ -81,6 +84,8 @@ type PutDentry struct {
 	Renamed bool `cbor:"160,keyasint,omitempty"`
 	// Unused, if set, is a condition for a free name. Since formats.VersionEdits.
 	Unused Unused `cbor:"210,keyasint,omitzero"`
+	// Admit, for a new bucket, is applied with the name. Since formats.UserLimits.
+	Admit *control.AdmitBucket `cbor:"240,keyasint,omitempty"`
 }
 
 // DropDentry drops a directory's name, if it still leads to that directory.

@@ -29,6 +29,25 @@ func (s *state) control(data []byte) *Result {
 	return &Result{Failed: r.Failed, Kind: r.Kind, Message: r.Message, Control: r}
 }
 
+// admitBucket applies PutDentry.Admit, if there is one. No later step may refuse the name.
+func (s *state) admitBucket(c *PutDentry) *Result {
+	if c.Admit == nil {
+		return nil
+	}
+	admit := *c.Admit
+	admit.Bucket = c.Inode
+	data, err := (&control.Command{AdmitBucket: &admit}).Encode()
+	s.fail(err)
+	if r := s.control(data); r.Failed {
+		r.Again = r.Kind == object.KindConflict
+		return r
+	}
+	return nil
+}
+
+// Creations is control.Creations, of a view of partition 0.
+func (v *View) Creations(user string) (uint64, error) { return control.Creations(v.snap, user) }
+
 // Control is the control state; KindNotFound where no cluster was ever
 // bootstrapped. Of a view of partition 0. Do not modify it: others have parts of it.
 func (v *View) Control() (*control.State, error) { return control.Load(v.snap, v.layouts) }

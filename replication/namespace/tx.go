@@ -374,6 +374,9 @@ func (s *state) decidePutDentry(c *PutDentry, tx *TxID) *Result {
 	if bad := cmp.Or(s.checkUnused(c.Unused, c.Dir, c.Name), s.checkCounted(c.Type, c.Counted, dir)); bad != nil {
 		return bad
 	}
+	if bad := s.admitBucket(c); bad != nil {
+		return bad
+	}
 	subdirs := 0
 	if isDir && old == nil {
 		subdirs = 1

@@ -39,6 +39,9 @@ type Cluster struct {
 
 	Tolerance *Tolerance `json:"tolerance,omitempty"` // absent from older releases
 	Disks     []Disk     `json:"disks,omitempty"`     // of the nodes that responded
+	// QuotaEvaders counts the users and providers that can create buckets without a quota, although
+	// some bucket has one. Administrators do not count.
+	QuotaEvaders int `json:"quota_evaders,omitempty"`
 }
 
 // Fault is a node that half works, or a link between two nodes that both work.

@@ -109,6 +109,7 @@ type Provider struct {
 	Settings  ProviderSettings `json:"settings"`
 	HasSecret bool             `json:"has_client_secret"`
 	Rules     []Rule           `json:"rules"`
+	Limits    []StoredLimits   `json:"limits,omitempty"` // of its rules
 }
 
 // Rule gives a role in a bucket to the identities whose tokens have all of some claims.

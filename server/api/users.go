@@ -19,6 +19,7 @@ type User struct {
 	Name   string      `json:"name"`
 	Keys   []AccessKey `json:"keys"`
 	Grants []Grant     `json:"grants"`
+	Limits Limits      `json:"limits,omitzero"` // the effective ones
 }
 
 // AccessKey is one access key of a user.

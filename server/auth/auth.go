@@ -184,6 +184,7 @@ type standing struct {
 	bucket *knownBucket // nil: there is none, or Everything was asked for
 	// unconfirmed means that this node may have missed a grant, and cannot find out.
 	unconfirmed bool
+	users       *control.Users
 }
 
 // confirm returns the result of a decision. A client takes a refusal as final, so one that rests on
@@ -214,6 +215,7 @@ func (a *Authority) standingAt(ctx context.Context, who Identity, bucket string,
 	if err != nil {
 		return s, err
 	}
+	s.users = users
 	s.unconfirmed = now && users.Unconfirmed || who.User == "" && a.node.Ready() != nil
 	u, err := userOf(users, who)
 	if err != nil {
@@ -356,6 +358,9 @@ func (s *standing) judge(what Action, r *policy.Request) error {
 	decision := policy.Silent
 	if s.bucket != nil && !(s.role == control.RoleOwner && policy.IsAboutPolicy(r.Action)) { // or an owner could lock everybody out for ever
 		decision = s.bucket.rules.Decide(r)
+		if decision == policy.Allowed && !granted && !s.users.MayBePublic(s.bucket.Owner) {
+			decision = s.bucket.named.Decide(r)
+		}
 	}
 	switch {
 	case decision == policy.Denied && granted:
@@ -376,8 +381,9 @@ func (s *standing) onList(r *policy.Request) bool {
 	if b == nil || !b.listed {
 		return false
 	}
-	return b.list.Allows(r, false, b.single) ||
-		r.List != nil && policy.OnObjects(r.Action) && policy.KeptList(r.List(), b.Root.String()).Allows(r, true, b.single)
+	single := b.single || !s.users.MayBePublic(b.Owner)
+	return b.list.Allows(r, false, single) ||
+		r.List != nil && policy.OnObjects(r.Action) && policy.KeptList(r.List(), b.Root.String()).Allows(r, true, single)
 }
 
 // letIn reports whether what a policy allows counts. Who is not known never changes a bucket itself, whatever its policy says.

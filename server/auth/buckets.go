@@ -40,7 +40,8 @@ func newBuckets() *buckets {
 type knownBucket struct {
 	replication.Bucket
 	rules  *policy.Policy
-	closed bool // nobody comes in without credentials, whatever the rules say
+	named  *policy.Policy // the rules that hold if the bucket may not be public
+	closed bool           // nobody comes in without credentials, whatever the rules say
 	list   *policy.List
 	listed bool // access lists count
 	single bool // and let in single users alone
@@ -52,6 +53,7 @@ type knownBucket struct {
 func newKnown(b replication.Bucket, asked time.Time) *knownBucket {
 	k := &knownBucket{asked: asked, tried: asked, size: len(b.Xattrs[policy.Attribute]) + len(b.Xattrs[policy.ListAttribute])}
 	k.rules = policy.Kept(b.Xattrs[policy.Attribute])
+	k.named = k.rules.WithoutEveryone()
 	block := policy.KeptBlock(b.Xattrs[policy.BlockAttribute])
 	k.closed, k.single = block.RestrictPublicBuckets && k.rules.Public(), block.IgnorePublicAcls
 	if k.listed = policy.HasLists(b.Xattrs[policy.OwnershipAttribute]); k.listed {

@@ -69,6 +69,7 @@ type Session struct {
 type resolution struct {
 	generation uint64
 	user       *control.User
+	limits     control.EffectiveLimits
 	err        error
 }
 
@@ -111,13 +112,19 @@ func userOf(users *control.Users, who Identity) (*control.User, error) {
 }
 
 func (s *Session) user(users *control.Users) (*control.User, error) {
+	r := s.resolution(users)
+	return r.user, r.err
+}
+
+func (s *Session) resolution(users *control.Users) *resolution {
 	r := s.resolved.Load()
 	if r == nil || r.generation != users.Generation {
 		r = &resolution{generation: users.Generation}
 		r.user, r.err = s.resolve(users)
+		r.limits = users.LimitsOf(r.user, s.Conditions)
 		s.resolved.Store(r)
 	}
-	return r.user, r.err
+	return r
 }
 
 func (s *Session) resolve(users *control.Users) (*control.User, error) {

@@ -193,11 +193,22 @@ func (x *call) keepList(b replication.Bucket, grants []policy.Grant) ([]byte, er
 	case l.Public() && policy.KeptBlock(b.Xattrs[policy.BlockAttribute]).BlockPublicAcls:
 		return nil, fail(codeAccessDenied, "the ACL is public, which the bucket's public access block forbids: change that first")
 	}
+	if err := x.allowList(b.Owner, l); err != nil {
+		return nil, err
+	}
 	raw, err := json.Marshal(l)
 	if err != nil {
 		return nil, object.Errorf(object.KindInternal, "ACL: %w", err)
 	}
 	return raw, nil
+}
+
+// allowList refuses a public list if the limits of the caller or of the bucket's owner forbid it.
+func (x *call) allowList(owner string, l *policy.List) error {
+	if !l.Public() {
+		return nil
+	}
+	return x.g.authority().AllowPublic(x.ctx, x.who, owner)
 }
 
 // headerGrants reads x-amz-acl, which has a name for a whole list, or x-amz-grant-*. Groups come first, and then users by name.

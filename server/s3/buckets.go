@@ -153,8 +153,17 @@ func (x bucketCall) createBucket() error {
 			return err
 		}
 	}
-	b, err := x.node.MakeBucket(x.ctx, x.bucket, replication.BucketOptions{Owner: x.who.User})
+	if err := x.allowList(x.who.User, &policy.List{Grants: grants}); err != nil {
+		return err
+	}
+	allowance, err := x.g.authority().Allowance(x.ctx, x.who)
+	if err != nil {
+		return err
+	}
+	b, err := x.node.MakeBucket(x.ctx, x.bucket, replication.BucketOptions{Owner: x.who.User, Allowance: allowance})
 	switch {
+	case object.IsKind(err, object.KindQuota):
+		return fail("TooManyBuckets", "%v", err)
 	case object.IsKind(err, object.KindBucketExists):
 		if b, lookErr := x.node.Bucket(x.ctx, x.bucket); lookErr == nil && b.Owner == x.who.User {
 			return fail(codeBucketYours, "")

@@ -26,7 +26,7 @@ func (x *call) checkPolicy(raw []byte) ([]byte, error) {
 	case err != nil:
 		return nil, fail(codeMalformedPolicy, "%v", err)
 	}
-	return raw, nil
+	return raw, x.g.authority().AllowPolicy(x.ctx, x.who, b.Owner, raw)
 }
 
 // policyStatus tells whether the policy or the access list lets in everybody.
@@ -40,10 +40,14 @@ func (x bucketCall) policyStatus() error {
 	if len(raw) == 0 && !open {
 		return fail(codeNoPolicy, "")
 	}
+	users, err := x.node.UsersNow(x.ctx)
+	if err != nil {
+		return err
+	}
 	return x.xml(struct {
 		XMLName  xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ PolicyStatus"`
 		IsPublic bool
-	}{IsPublic: open || policy.Kept(raw).Public()})
+	}{IsPublic: (open || policy.Kept(raw).Public()) && users.MayBePublic(b.Owner)})
 }
 
 type publicAccessBlock struct {

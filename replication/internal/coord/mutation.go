@@ -3,6 +3,7 @@ package coord
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -40,6 +41,8 @@ type Mutation struct {
 	Spend *Spend
 	// ClaimFor, if set, claims the directory that the change creates for that holder.
 	ClaimFor namespace.HolderID
+	// Admit, if set, is for the namespace.PutDentry of the bucket that the change creates.
+	Admit *control.AdmitBucket
 	// Within, if set, returns the buckets in which the change has been authorized so far, or nil for all.
 	Within func() *namespace.Within
 

@@ -73,6 +73,7 @@ func (r *restorer) run(ctx context.Context) (none types.RestoreProgress, err err
 			return none, err
 		}
 	}
+	var growth namespace.Usage
 	if limited := r.target.Quota.Limits(); !r.rollsBack && (limited || r.cipher != nil) {
 		p := r.newPass(newPlan(), types.RestoreOptions{})
 		if err = p.walk(ctx); err == nil {
@@ -81,18 +82,19 @@ func (r *restorer) run(ctx context.Context) (none types.RestoreProgress, err err
 		if err != nil {
 			return none, err
 		}
-		if r.mut.Prepaid = limited; limited && r.target.Root != 0 {
-			done, err := r.Quota.Charge(ctx, quota.Growth{In: r.target.Root, Usage: p.plan.growth})
-			if err != nil {
-				return none, err
-			}
-			defer done()
-		}
+		r.mut.Prepaid, growth = limited, p.plan.growth
 	}
 	if r.o.As != "" {
 		if err := r.openClone(ctx); err != nil {
 			return none, err
 		}
+	}
+	if r.mut.Prepaid && !r.rollsBack {
+		done, err := r.Quota.Charge(ctx, quota.Growth{In: r.target.Root, Usage: growth})
+		if err != nil {
+			return none, err
+		}
+		defer done()
 	}
 	p := r.newPass(nil, r.o)
 	if err = p.outcome(p.walk(ctx)); err == nil && r.o.As != "" {

@@ -90,8 +90,9 @@ func (r *restorer) findClone(ctx context.Context) error {
 	clone, err := r.Paths.Bucket(ctx, r.o.As)
 	switch {
 	case object.IsKind(err, object.KindBucketNotFound):
-		r.target = types.Bucket{Name: r.o.As, Scheme: r.target.Scheme, Compression: r.target.Compression}
-		return nil
+		r.target = types.Bucket{Name: r.o.As, Scheme: r.target.Scheme, Compression: r.target.Compression, Quota: r.o.Allowance.Quota}
+		_, err = r.Buckets.Admit(ctx, r.o.As, r.o.Allowance) // before the walk, and for a dry run
+		return err
 	case err != nil:
 		return err
 	case !bytes.Equal(clone.Xattrs[attrCloning], r.cloneMarker()) || clone.Owner != r.o.Owner:
@@ -109,12 +110,13 @@ func (r *restorer) openClone(ctx context.Context) error {
 		want := r.edited(r.src)
 		xattrs := namespace.WithSettingsOf(want.Xattrs, map[string][]byte{attrCloning: r.cloneMarker()})
 		root, err := r.Buckets.CreateRoot(ctx, coord.Mutation{}, r.o.As,
-			types.BucketOptions{Owner: r.o.Owner, Scheme: r.target.Scheme, Compression: r.target.Compression},
+			types.BucketOptions{Owner: r.o.Owner, Scheme: r.target.Scheme, Compression: r.target.Compression, Allowance: r.o.Allowance},
 			types.NewNode{Mode: want.Mode, UID: want.UID, GID: want.GID, Xattrs: xattrs})
 		if err != nil {
 			return err
 		}
 		r.target = paths.AsBucket(r.o.As, root)
+		r.target.Quota = r.o.Allowance.Quota
 	}
 	if r.cipher == nil {
 		return nil

@@ -17,6 +17,8 @@ type Bucket struct {
 	Created     time.Time
 	Quota       Quota             // from this node's map
 	Xattrs      map[string][]byte // of the root directory, where APIs store settings; read-only
+	// Creator is a user other than Owner against whose Allowance the bucket counts, or "".
+	Creator string
 }
 
 // Quota limits a bucket's usage. Zero means unlimited.
@@ -35,6 +37,7 @@ type BucketOptions struct {
 	Owner       string
 	Scheme      object.Scheme // replication or erasure coding; zero: the default
 	Compression string        // as SetCompression takes it; "": the default
+	Allowance   Allowance
 }
 
 // Retention is the default object lock of a bucket's new objects.

@@ -17,6 +17,8 @@ type NewNode struct {
 	// Umasked holds the permission bits that the caller's umask removed from Mode. They apply after
 	// all in a directory with a default ACL.
 	Umasked uint32
+	// Allowance applies to a directory in the root directory, which is a bucket.
+	Allowance Allowance
 }
 
 // SetAttr changes the attributes that are not nil. Times are Unix nanoseconds. The proposer's clock

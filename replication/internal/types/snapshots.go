@@ -77,6 +77,8 @@ type RestoreOptions struct {
 	Path string
 	// As names a new bucket to restore into, and Owner its owner. "" restores in place.
 	As, Owner string
+	// Allowance applies to that new bucket.
+	Allowance Allowance
 	// KeepNew spares the files that the snapshot lacks, which are otherwise deleted.
 	KeepNew bool
 	// DryRun changes nothing, and reports what the restore would do.

@@ -44,6 +44,14 @@ func (svc *Service) Users(ctx context.Context) (*control.Users, error) {
 	return svc.fetch(ctx, now.Add(-RefreshAfter))
 }
 
+// Cached returns the cached users at any age, or nil if they have never been read.
+func (svc *Service) Cached() *control.Users {
+	if cached := svc.cache.current.Load(); cached != nil {
+		return cached.Users
+	}
+	return nil
+}
+
 // KeepFresh reads the users ahead of requests, until the node closes. When the control group loses
 // its quorum, an idle node can so take a failed one's clients over, and no request waits for a read.
 func (svc *Service) KeepFresh() {

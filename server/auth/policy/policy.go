@@ -134,6 +134,24 @@ func (p *Policy) Public() bool {
 	})
 }
 
+// AllowsEveryone reports whether an Allow has the principal "*". Unlike Public it disregards
+// conditions, since a list of networks can cover all addresses.
+func (p *Policy) AllowsEveryone() bool {
+	return p != nil && slices.ContainsFunc(p.statements, allowsEveryone)
+}
+
+// WithoutEveryone returns the policy without the statements that AllowsEveryone finds.
+func (p *Policy) WithoutEveryone() *Policy {
+	if !p.AllowsEveryone() {
+		return p
+	}
+	named := *p
+	named.statements = slices.DeleteFunc(slices.Clone(p.statements), allowsEveryone)
+	return &named
+}
+
+func allowsEveryone(s statement) bool { return s.allow && s.everyone }
+
 // Extended reports whether the policy uses variables, or condition keys or operators that came with
 // version 8 of the protocol. An older node cannot parse such a policy, and would deny everything.
 func (p *Policy) Extended() bool {

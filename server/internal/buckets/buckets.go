@@ -120,6 +120,9 @@ func (s *Service) createBucket(c *gin.Context) error {
 	if o.Owner, err = s.Guard.NewOwner(c, string(in.Name), in.Owner); err != nil {
 		return err
 	}
+	if o.Allowance, err = s.Guard.Allowance(c); err != nil {
+		return err
+	}
 	if in.Storage != nil {
 		if o.Scheme, err = in.Storage.Scheme(); err != nil {
 			return object.WithOp(err, "create bucket", string(in.Name), "")

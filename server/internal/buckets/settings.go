@@ -200,6 +200,9 @@ func (s *Service) putPolicy(c *gin.Context) error {
 	if err := policy.CheckNew(raw, b.Name, b.Xattrs, func() bool { return s.Node.Upgraded(ctx) }); err != nil {
 		return err
 	}
+	if err := s.Guard.Authority.AllowPolicy(ctx, rest.Caller(c), b.Owner, raw); err != nil {
+		return err
+	}
 	if err := s.Node.SetXattr(ctx, b.Root, policy.Attribute, raw, false, false); err != nil {
 		return object.WithOp(err, "set policy", b.Name, "")
 	}

@@ -31,6 +31,7 @@ type Node interface {
 	HoldUpgrade(ctx context.Context, hold bool) error
 	LabelProgress(ctx context.Context) *replication.LabelProgress
 	LoadHistory(ctx context.Context) replication.LoadHistory
+	QuotaEvaders() []string
 	Remove(ctx context.Context, node string) error
 	SetWeight(ctx context.Context, node string, weight uint32) error
 	SetZone(ctx context.Context, node, zone string) error
@@ -92,6 +93,7 @@ func (s *Service) cluster(c *gin.Context) error {
 		out.Faults = append(out.Faults, api.Fault{Node: f.Node, Peer: f.Peer, Message: f.String()})
 	}
 	out.Mirrors = st.Mirrors
+	out.QuotaEvaders = len(s.Node.QuotaEvaders())
 	out.Labels = (*api.LabelProgress)(s.Node.LabelProgress(ctx))
 	if v, err := s.Node.View(ctx); err == nil {
 		for _, f := range v.FailingSchedules {

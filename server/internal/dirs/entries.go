@@ -38,6 +38,11 @@ func (s *Service) create(c *gin.Context, e rest.Entry) error {
 	if err := scope.AllowNew(c, node); err != nil {
 		return err
 	}
+	if e.Dir == object.RootInode {
+		if node.Allowance, err = s.Guard.Allowance(c); err != nil {
+			return err
+		}
+	}
 	n, created, err := s.Node.Create(ctx, e.Dir, e.Name, node, in.Exclusive)
 	if err == nil {
 		err = s.Scope.MarkCreated(c, e.Dir, e.Name, n)

@@ -103,6 +103,11 @@ func (g *Guard) NewOwner(c *gin.Context, bucket, named string) (string, error) {
 	return named, nil
 }
 
+// Allowance returns the limits under which the caller creates a bucket.
+func (g *Guard) Allowance(c *gin.Context) (replication.Allowance, error) {
+	return g.Authority.Allowance(c.Request.Context(), rest.Caller(c))
+}
+
 // Permit refuses what the caller's role does not allow, or the bucket's policy denies. A policy's
 // Allow counts only for plain reads and listings (PermitRoute): most other REST requests do more
 // than the closest S3 action.

@@ -55,6 +55,9 @@ func (s *Service) restore(c *gin.Context) error {
 		if o.Owner, err = s.Guard.NewOwner(c, in.As, in.Owner); err != nil {
 			return err
 		}
+		if o.Allowance, err = s.Guard.Allowance(c); err != nil {
+			return err
+		}
 		o.Edit = func(n *object.Inode) { delete(n.Xattrs, policy.ListAttribute) } // a clone is not public because its source is
 	}
 

@@ -48,6 +48,7 @@ func (s *Service) listProviders(c *gin.Context) error {
 				shown.Rules = append(shown.Rules, rule)
 			}
 		}
+		shown.Limits = limitsOfRules(users.Providers[name])
 		out.Providers = append(out.Providers, shown)
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, out)
@@ -85,17 +86,23 @@ func (s *Service) setRule(c *gin.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	rule := &control.Rule{}
+	rule := &control.Rule{Claims: claimsOf(in.Claims)}
 	if rule.Grant, err = s.grantOf(ctx, api.Grant{Bucket: in.Bucket, Role: in.Role}); err != nil {
 		return err
 	}
 	var claims []string
-	for _, claim := range slices.Sorted(maps.Keys(in.Claims)) {
-		rule.Claims = append(rule.Claims, control.Claim{Name: claim, Value: in.Claims[claim]})
-		claims = append(claims, claim+"="+in.Claims[claim])
+	for _, claim := range rule.Claims {
+		claims = append(claims, claim.Name+"="+claim.Value)
 	}
 	s.IO.AuditDetail(c, "claims", strings.Join(claims, " "))
 	return s.IO.NoContent(c, s.Node.ChangeSignIn(ctx, control.SignIn{Provider: name, Rule: rule}))
+}
+
+func claimsOf(in map[string]string) (sorted []control.Claim) {
+	for _, name := range slices.Sorted(maps.Keys(in)) {
+		sorted = append(sorted, control.Claim{Name: name, Value: in[name]})
+	}
+	return sorted
 }
 
 // explain is POST /providers/explain.
@@ -111,17 +118,22 @@ func (s *Service) explain(c *gin.Context) error {
 	return s.IO.WriteJSON(c, http.StatusOK, out)
 }
 
-// revokeSessions is DELETE /users/:user/sessions. A subject may be escaped, as in its user's name,
-// or written as the provider shows it.
-func (s *Service) revokeSessions(c *gin.Context, user string) error {
+// canonicalUser returns a user's name. A subject may be escaped, as in that name, or written as the
+// provider shows it.
+func canonicalUser(user string) string {
 	if provider, subject, federated := strings.Cut(user, ":"); federated {
 		if plain, err := url.PathUnescape(subject); err != nil || control.FederatedUser(provider, plain) != user {
 			user = control.FederatedUser(provider, subject)
 		}
 	}
+	return user
+}
+
+// revokeSessions is DELETE /users/:user/sessions.
+func (s *Service) revokeSessions(c *gin.Context, user string) error {
 	ctx, err := rest.Unconditional(c)
 	if err == nil {
-		err = s.Node.ChangeSignIn(ctx, control.SignIn{Revoke: user})
+		err = s.Node.ChangeSignIn(ctx, control.SignIn{Revoke: canonicalUser(user)})
 	}
 	return s.IO.NoContent(c, err)
 }

@@ -1,4 +1,4 @@
-// Package users serves users, their access keys and their roles, and identity providers.
+// Package users serves users, their access keys, roles and limits, and identity providers.
 package users
 
 import (
@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/guard"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/signin"
@@ -30,6 +31,7 @@ type Node interface {
 	GrantMirror(ctx context.Context, user string, bucket object.InodeID) error
 	RemoveKey(ctx context.Context, user, id string) error
 	RemoveUser(ctx context.Context, name string) error
+	SetLimits(ctx context.Context, c control.SetLimits) error
 	UsersNow(ctx context.Context) (*control.Users, error)
 }
 
@@ -37,6 +39,7 @@ type Node interface {
 type Service struct {
 	Node   Node
 	IO     *rest.IO
+	Guard  *guard.Guard
 	SignIn *signin.Service
 }
 
@@ -48,6 +51,8 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", "/users/:user/keys", rest.Counted, rest.Own, rest.With(userParam, s.addKey))
 	handle("DELETE", "/users/:user/keys/:key", rest.Counted, rest.Own, rest.With(userParam, s.removeKey))
 	handle("PUT", "/users/:user/grants", rest.Counted, rest.Own, rest.With(userParam, s.grant))
+	handle("GET", "/limits", rest.Counted, rest.AnyUser, s.listLimits)
+	handle("PATCH", "/limits", rest.Counted, rest.Own, s.setLimits)
 	s.registerProviders(handle)
 }
 
@@ -63,7 +68,9 @@ func (s *Service) listUsers(c *gin.Context) error {
 	}
 	out := api.Users{Users: []api.User{}}
 	for _, u := range users.ByName {
-		out.Users = append(out.Users, userOf(u, names))
+		shown := userOf(u, names)
+		shown.Limits = effectiveLimits(users.LimitsOf(u, nil))
+		out.Users = append(out.Users, shown)
 	}
 	slices.SortFunc(out.Users, func(a, b api.User) int { return strings.Compare(a.Name, b.Name) })
 	return s.IO.WriteJSON(c, http.StatusOK, out)

@@ -52,7 +52,9 @@ func (svc *Service) MakeBucket(ctx context.Context, mut coord.Mutation, name str
 	if err != nil {
 		return types.Bucket{}, object.WithOp(err, "create bucket", name, "")
 	}
-	return paths.AsBucket(name, ino), nil
+	b := paths.AsBucket(name, ino)
+	b.Quota = svc.Cluster.Quota(b.Root)
+	return b, nil
 }
 
 // CreateRoot creates a bucket whose root directory has the attributes of node, and returns that
@@ -76,11 +78,17 @@ func (svc *Service) CreateRoot(
 	rec := dentries.NewInode(object.TypeDirectory, node)
 	rec.Parent, rec.Scheme = object.RootInode, o.Scheme
 	rec.Meta = map[string]string{paths.MetaOwner: o.Owner}
+	if creator := o.Allowance.Creator; creator != "" && creator != o.Owner {
+		rec.Meta[paths.MetaCreator] = creator
+	}
 	if compression != nil {
 		rec.Xattrs = map[string][]byte{content.AttrCompression: compression}
 		maps.Copy(rec.Xattrs, node.Xattrs)
 	}
 	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (r *namespace.Result, err error) {
+		if mut.Admit, err = svc.Admit(ctx, name, o.Allowance); err != nil {
+			return nil, err
+		}
 		ino, err = svc.Dentries.MakeDir(ctx, mut, object.RootInode, name, rec, svc.Coord.RandomPartition(), coord.Resolution{}, true)
 		return nil, err
 	})
@@ -88,7 +96,12 @@ func (svc *Service) CreateRoot(
 		return nil, object.Errorf(object.KindBucketExists, "the bucket %s exists", name)
 	}
 	if err == nil && ino == nil { // an earlier attempt's result
-		return svc.Dentries.ReplayedDir(ctx, r, rec)
+		ino, err = svc.Dentries.ReplayedDir(ctx, r, rec)
+	}
+	if err == nil && o.Allowance.Quota != (types.Quota{}) {
+		if err = svc.Coord.AwaitAdoption(ctx); err == nil {
+			err = svc.awaitSettings(ctx)
+		}
 	}
 	return ino, err
 }

@@ -166,7 +166,7 @@ func (ed *Editor) MakeDir(
 		FinishLazily: true,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			created = prepared[0].Inode
-			put := &namespace.PutDentry{Dir: dir, Name: name, Inode: created.ID, Type: object.TypeDirectory, Mount: mount}
+			put := &namespace.PutDentry{Dir: dir, Name: name, Inode: created.ID, Type: object.TypeDirectory, Mount: mount, Admit: mut.Admit}
 			if dir != object.RootInode {
 				put.Inherits, put.Like, put.Home = true, node.Scheme, &node.Bucket
 			}

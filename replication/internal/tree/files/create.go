@@ -103,7 +103,7 @@ func (svc *Service) Mkdir(
 	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode,
 ) (*object.Inode, error) {
 	if dir == object.RootInode {
-		ino, err := svc.Buckets.CreateRoot(ctx, mut, name, types.BucketOptions{}, node)
+		ino, err := svc.Buckets.CreateRoot(ctx, mut, name, types.BucketOptions{Allowance: node.Allowance}, node)
 		if object.IsKind(err, object.KindBucketExists) {
 			err = object.Errorf(object.KindExists, "the bucket exists")
 		}

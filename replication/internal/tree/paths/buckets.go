@@ -14,9 +14,12 @@ import (
 // MetaOwner is the metadata key under which a bucket's root directory stores the owner.
 const MetaOwner = "bucketdb-owner"
 
+// MetaCreator is the key for types.Bucket.Creator.
+const MetaCreator = "bucketdb-creator"
+
 // AsBucket describes the bucket whose root directory is ino, without its quota.
 func AsBucket(name string, ino *object.Inode) types.Bucket {
-	return types.Bucket{Name: name, Root: ino.ID, Owner: ino.Meta[MetaOwner], Scheme: ino.Scheme,
+	return types.Bucket{Name: name, Root: ino.ID, Owner: ino.Meta[MetaOwner], Creator: ino.Meta[MetaCreator], Scheme: ino.Scheme,
 		Compression: content.CompressionOf(ino), Created: time.Unix(0, ino.Btime), Xattrs: ino.Xattrs}
 }
 

@@ -1,0 +1,59 @@
+package buckets
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Admit checks that an allowance has room for a bucket, and returns what the creating entry must
+// carry, or nil. It fails with KindPermission if the user may have no bucket, and with KindQuota if
+// no further one. KindBucketExists comes first, since many clients create a bucket to see if it exists.
+func (svc *Service) Admit(ctx context.Context, name string, a types.Allowance) (*control.AdmitBucket, error) {
+	if a == (types.Allowance{}) {
+		return nil, nil
+	}
+	if err := svc.Coord.Require(ctx, formats.UserLimits); err != nil {
+		return nil, err
+	}
+	admit := &control.AdmitBucket{Creator: a.Creator,
+		Quota: control.Quota{Bytes: a.Quota.Bytes, Inodes: a.Quota.Inodes, SnapshotBytes: a.Quota.SnapshotBytes}}
+	if a.Creator == "" {
+		return admit, nil
+	}
+	switch _, err := svc.Paths.Bucket(ctx, name); {
+	case err == nil:
+		return nil, object.Errorf(object.KindBucketExists, "the bucket %s exists", name)
+	case !object.IsKind(err, object.KindBucketNotFound):
+		return nil, err
+	case a.Buckets == 0:
+		return nil, object.Errorf(object.KindPermission, "user %q may not create buckets: an administrator can allow it with 'bucketdb user limit'", a.Creator)
+	}
+	err := svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
+		admit.Seen, err = v.Creations(a.Creator) // first, so that it changes if the count misses a bucket
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return admit, svc.checkCount(ctx, a)
+}
+
+func (svc *Service) checkCount(ctx context.Context, a types.Allowance) error {
+	all, err := svc.Paths.Buckets(ctx)
+	count := int64(0)
+	for _, b := range all {
+		if b.Owner == a.Creator || b.Creator == a.Creator {
+			count++
+		}
+	}
+	if count >= a.Buckets {
+		return object.Errorf(object.KindQuota, "user %q has reached the limit on buckets, with %d of %d: "+
+			"delete one, or ask an administrator to raise it with 'bucketdb user limit'", a.Creator, count, a.Buckets)
+	}
+	return err
+}

@@ -1,0 +1,133 @@
+package users
+
+import (
+	"encoding/json"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/gin-gonic/gin"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// listLimits is GET /limits.
+func (s *Service) listLimits(c *gin.Context) error {
+	users, err := s.Node.UsersNow(c.Request.Context())
+	if err != nil {
+		return err
+	}
+	admin, err := s.Guard.Everywhere(c, auth.Own)
+	if err != nil {
+		return err
+	}
+	out := api.LimitsList{Stored: []api.StoredLimits{}}
+	if s.Guard.Required {
+		out.Effective = effectiveLimits(auth.LimitsOf(users, rest.Caller(c)))
+	}
+	if admin {
+		for _, name := range slices.Sorted(maps.Keys(users.Limits)) {
+			if l := users.Limits[name].Limits; len(l) > 0 {
+				out.Stored = append(out.Stored, api.StoredLimits{User: name, Limits: limitsOf(l)})
+			}
+		}
+		for _, name := range slices.Sorted(maps.Keys(users.Providers)) {
+			out.Stored = append(out.Stored, limitsOfRules(users.Providers[name])...)
+		}
+	}
+	return s.IO.WriteJSON(c, http.StatusOK, out)
+}
+
+// setLimits is PATCH /limits.
+func (s *Service) setLimits(c *gin.Context) error {
+	ctx, in, err := rest.JSONMutation[api.LimitsChange](c, s.IO)
+	if err != nil {
+		return err
+	}
+	change := control.SetLimits{User: canonicalUser(in.User), Provider: in.Provider, Claims: claimsOf(in.Claims), Set: parseLimits(in.Set)}
+	all := append(slices.Sorted(maps.Keys(numbersOf(&in.Set))), control.LimitPublic)
+	for _, name := range in.Inherit {
+		i := slices.IndexFunc(all, func(l control.Limit) bool { return l.String() == name })
+		if i < 0 {
+			return object.Errorf(object.KindInvalid, "there is no limit %.100q: the limits are %v", name, all)
+		}
+		change.Inherit = append(change.Inherit, all[i])
+	}
+	if len(change.Set)+len(change.Inherit) == 0 {
+		return object.Errorf(object.KindInvalid, "nothing to change: give set, inherit or both")
+	}
+	detail, err := json.Marshal(in)
+	if err != nil {
+		return err
+	}
+	s.IO.AuditDetail(c, "limits", string(detail))
+	return s.IO.NoContent(c, s.Node.SetLimits(ctx, change))
+}
+
+// numbersOf returns the fields of all limits but control.LimitPublic.
+func numbersOf(l *api.Limits) map[control.Limit]**int64 {
+	return map[control.Limit]**int64{control.LimitBuckets: &l.Buckets, control.LimitQuotaBytes: &l.QuotaBytes,
+		control.LimitQuotaFiles: &l.QuotaFiles, control.LimitQuotaSnapshotBytes: &l.QuotaSnapshotBytes,
+		control.LimitRequests: &l.RequestsPerSecond, control.LimitBytes: &l.BytesPerSecond}
+}
+
+func parseLimits(in api.Limits) control.Limits {
+	out := control.Limits{}
+	for l, field := range numbersOf(&in) {
+		if value := *field; value != nil && *value == api.Unlimited {
+			out[l] = control.Unlimited
+		} else if value != nil {
+			out[l] = *value
+		}
+	}
+	if in.Public != nil && *in.Public {
+		out[control.LimitPublic] = control.Unlimited
+	} else if in.Public != nil {
+		out[control.LimitPublic] = 0
+	}
+	return out
+}
+
+func limitsOf(in control.Limits) (out api.Limits) {
+	for l, field := range numbersOf(&out) {
+		if value, set := in[l]; value == control.Unlimited {
+			*field = new(api.Unlimited)
+		} else if set {
+			*field = &value
+		}
+	}
+	if value, set := in[control.LimitPublic]; set {
+		out.Public = new(value != 0)
+	}
+	return out
+}
+
+func effectiveLimits(in control.EffectiveLimits) api.Limits {
+	bounding := control.Limits{}
+	for l, value := range in {
+		if value != control.Unlimited {
+			bounding[control.Limit(l)] = value
+		}
+	}
+	return limitsOf(bounding)
+}
+
+// limitsOfRules returns the limits of each set of claims, in the order of the rules.
+func limitsOfRules(p *control.Provider) (list []api.StoredLimits) {
+	left := maps.Clone(p.Limits)
+	for _, r := range p.Rules {
+		if l, found := left[r.Condition]; found {
+			delete(left, r.Condition)
+			claims := map[string]string{}
+			for _, c := range r.Claims {
+				claims[c.Name] = c.Value
+			}
+			list = append(list, api.StoredLimits{Provider: p.Name, Claims: claims, Limits: limitsOf(l)})
+		}
+	}
+	return list
+}
