@@ -1,0 +1,79 @@
+package fair
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+// stepTimeout bounds the wait of a request that has begun. It then proceeds without a turn, before its
+// client takes the node for dead.
+const stepTimeout = 3 * time.Second
+
+// Request is the context of a user's request. Work without one belongs to the user "", and takes no
+// turns.
+type Request struct {
+	context.Context
+
+	user      atomic.Pointer[string]
+	scheduler atomic.Pointer[Scheduler]
+	first     atomic.Pointer[Turn]
+}
+
+type requestKey struct{}
+
+// Value implements context.Context.
+func (r *Request) Value(key any) any {
+	if key == (requestKey{}) {
+		return r
+	}
+	return r.Context.Value(key)
+}
+
+func requestOf(ctx context.Context) *Request {
+	r, _ := ctx.Value(requestKey{}).(*Request)
+	return r
+}
+
+// SetUser names the request's user.
+func (r *Request) SetUser(name string) { r.user.Store(&name) }
+
+// Schedule waits for the request's first turn, which lasts until Step or Yield. It reports whether it
+// has got one.
+func (r *Request) Schedule(s *Scheduler, cost Cost, timeout time.Duration) bool {
+	t := s.Take(r, User(r), cost, timeout)
+	r.scheduler.Store(s)
+	r.first.Swap(t).End()
+	return t != nil
+}
+
+// User returns the user for whom ctx works.
+func User(ctx context.Context) string {
+	if r := requestOf(ctx); r != nil {
+		if name := r.user.Load(); name != nil {
+			return *name
+		}
+	}
+	return ""
+}
+
+// Step waits for a turn for one part of a long request, such as a chunk. The first part inherits the
+// request's own. The caller must End the result, which may be nil.
+func Step(ctx context.Context, cost Cost) *Turn {
+	r := requestOf(ctx)
+	if r == nil {
+		return nil
+	}
+	t := r.first.Swap(nil)
+	if s := r.scheduler.Load(); t == nil && s != nil {
+		t = s.Take(ctx, User(r), cost, stepTimeout)
+	}
+	return t
+}
+
+// Yield ends a request's first turn, because it has ended or is about to wait.
+func Yield(ctx context.Context) {
+	if r := requestOf(ctx); r != nil {
+		r.first.Swap(nil).End()
+	}
+}
