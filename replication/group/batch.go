@@ -5,6 +5,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/skshohagmiah/bucketdb/internal/fair"
 )
 
 // This file passes proposals to raft. See DESIGN.md, "Batches of a sole voter".
@@ -16,6 +18,8 @@ type proposal struct {
 	// for it must not keep the node in memory.
 	raft  *raft.Raft
 	data  []byte
+	user  string
+	round int // for interleave
 	final func()
 	done  chan outcome // has room for the outcome
 }
@@ -23,7 +27,7 @@ type proposal struct {
 // batcher is safe for concurrent use. It waits for raft in goroutines of its own, because raft's futures
 // take no context.
 type batcher struct {
-	slots chan struct{} // one token for each proposal under way
+	slots *fair.Pool // one unit for each proposal under way
 
 	mu      sync.Mutex // guards the fields below
 	busy    bool       // a batch of enqueue is being committed
@@ -57,9 +61,30 @@ func (b *batcher) next() []*proposal {
 	if b.busy = n > 0; !b.busy {
 		return nil
 	}
+	if n < len(b.waiting) {
+		interleave(b.waiting)
+	}
 	batch := slices.Clone(b.waiting[:n])
 	b.waiting = slices.Delete(b.waiting, 0, n)
 	return batch
+}
+
+// interleave orders proposals so that their users take turns, and keeps the order of each user's.
+func interleave(list []*proposal) {
+	counts := map[string]int{}
+	for _, p := range list {
+		p.round = counts[p.user]
+		counts[p.user]++
+	}
+	if len(counts) > 1 {
+		slices.SortStableFunc(list, func(a, b *proposal) int { return a.round - b.round })
+	}
+}
+
+// inflight returns the number of proposals under way, and its limit.
+func (b *batcher) inflight() (n, limit int) {
+	used, _ := b.slots.Usage()
+	return int(used), int(b.slots.Capacity())
 }
 
 // withdraw ends a proposal that is still waiting, and reports whether it was.
@@ -72,7 +97,7 @@ func (b *batcher) withdraw(p *proposal) bool {
 	b.mu.Unlock()
 	if i >= 0 {
 		p.final()
-		<-b.slots
+		b.slots.Release(p.user, 1)
 	}
 	return i >= 0
 }
@@ -90,6 +115,6 @@ func (b *batcher) commit(batch []*proposal) {
 		}
 		p.final()
 		p.done <- o
-		<-b.slots
+		b.slots.Release(p.user, 1)
 	}
 }

@@ -313,11 +313,12 @@ func (g *Group) Stats() Stats {
 	r := g.now()
 	first, _ := g.cfg.Log.FirstIndex() // cannot fail: the index is in memory
 	snap, _, _ := g.cfg.Log.Snapshot()
+	inflight, limit := r.inflight()
 	return Stats{
 		State: g.state(r), Leader: leader, Term: r.CurrentTerm(),
 		FirstIndex: first, LastIndex: r.LastIndex(), Committed: r.CommitIndex(),
 		Applied: g.cfg.Machine.Applied(), Durable: g.cfg.Machine.Durable(),
-		Inflight: len(r.slots), InflightLimit: cap(r.slots), SnapshotIndex: snap, ReadyTerm: g.ready.Load(),
+		Inflight: inflight, InflightLimit: limit, SnapshotIndex: snap, ReadyTerm: g.ready.Load(),
 	}
 }
 
@@ -409,13 +410,8 @@ func (g *Group) Close() error {
 func (g *Group) drain(r *instance) {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
-	for range cap(r.slots) {
-		select {
-		case r.slots <- struct{}{}:
-		case <-ctx.Done():
-			return
-		case <-r.done:
-			return
-		}
-	}
+	r.awaitSlots(ctx, drainer, r.slots.Capacity(), nil)
 }
+
+// drainer is no user's name. It holds no slot, so nobody passes it.
+const drainer = "\x00"

@@ -497,8 +497,9 @@ func TestProposalsInFlightAreBounded(t *testing.T) {
 		n := openNode(t, t.TempDir(), 1, small)
 		waitReady(t, n)
 		g := n.groups[0]
-		for range cap(g.now().slots) {
-			g.now().slots <- struct{}{}
+		slots := g.now().slots
+		if err := slots.Acquire(t.Context(), "", slots.Capacity()); err != nil {
+			t.Fatal(err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
@@ -510,9 +511,7 @@ func TestProposalsInFlightAreBounded(t *testing.T) {
 		if _, err := g.Propose(ctx, nil); !object.IsKind(err, object.KindCanceled) {
 			t.Errorf("cancelled: %v", err)
 		}
-		for range cap(g.now().slots) {
-			<-g.now().slots
-		}
+		slots.Release("", slots.Capacity())
 		n.close(t)
 	})
 }

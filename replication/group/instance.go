@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -38,7 +39,7 @@ func (g *Group) now() *instance { return g.current.Load() }
 // start starts raft from the snapshot record. life is held, or nobody else is there yet.
 func (g *Group) start(snap snapshotRecord) error {
 	i := &instance{
-		batcher: &batcher{slots: make(chan struct{}, g.cfg.MaxInflight)},
+		batcher: &batcher{slots: fair.NewPool(int64(g.cfg.MaxInflight), 0)},
 		fsm:     newFSM(g, snap), rpcs: make(chan raft.RPC), done: make(chan struct{}), told: make(chan struct{}),
 	}
 	i.link = newLink(g, i.rpcs)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
@@ -49,12 +50,12 @@ func (g *Group) propose(ctx context.Context, data []byte, final func()) (any, er
 		final()
 		return nil, object.Errorf(object.KindTooLarge, "a change of %d bytes is too large for the log of partition %d (at most %d): split it", len(data), g.cfg.ID, MaxEntry)
 	}
-	r, resigned := g.now(), g.resigned.await()
-	if err := g.take(ctx, r); err != nil {
+	r, resigned, user := g.now(), g.resigned.await(), fair.User(ctx)
+	if err := g.take(ctx, r, user); err != nil {
 		final()
 		return nil, err
 	}
-	p := &proposal{raft: r.Raft, data: data, final: sync.OnceFunc(final), done: make(chan outcome, 1)}
+	p := &proposal{raft: r.Raft, data: data, user: user, final: sync.OnceFunc(final), done: make(chan outcome, 1)}
 	if r.fsm.lone.Load() {
 		r.enqueue(p)
 	} else {
@@ -88,22 +89,32 @@ func (g *Group) propose(ctx context.Context, data []byte, final func()) (any, er
 }
 
 // take takes a slot for a proposal, or says why there will be none.
-func (g *Group) take(ctx context.Context, r *instance) error {
+func (g *Group) take(ctx context.Context, r *instance, user string) error {
 	if err := g.mayLead(); err != nil {
 		return err
 	}
-	if ctx.Err() == nil { // select would not prefer an end that is there already
-		select {
-		case r.slots <- struct{}{}:
-			return nil
-		case <-ctx.Done():
-		case <-g.closing:
-			return g.err()
-		case <-r.done:
-			return g.refused()
-		}
+	if ctx.Err() == nil && (r.slots.TryAcquire(user, 1) || r.awaitSlots(ctx, user, 1, g.closing)) {
+		return nil
 	}
-	return g.notProposed(ctx, r)
+	if ctx.Err() != nil {
+		return g.notProposed(ctx, r)
+	}
+	return g.refused()
+}
+
+// awaitSlots takes n slots, unless ctx ends, the instance stops or stop is closed first.
+func (r *instance) awaitSlots(ctx context.Context, user string, n int64, stop <-chan struct{}) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		defer cancel()
+		select {
+		case <-ctx.Done():
+		case <-stop:
+		case <-r.done:
+		}
+	}()
+	return r.slots.Acquire(ctx, user, n) == nil
 }
 
 // notProposed is the error for a change whose context has ended before raft got it.
@@ -111,10 +122,10 @@ func (g *Group) notProposed(ctx context.Context, r *instance) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return &object.Error{Kind: object.KindCanceled, Err: ctx.Err()}
 	}
-	if len(r.slots) < cap(r.slots) {
+	if n, limit := r.inflight(); n < limit {
 		return g.tooLate(ctx)
 	}
-	return object.Errorf(object.KindOverload, "partition %d: more than %d changes are in progress; try again", g.cfg.ID, cap(r.slots))
+	return object.Errorf(object.KindOverload, "partition %d: more than %d changes are in progress; try again", g.cfg.ID, r.slots.Capacity())
 }
 
 // tooLate is the error for a change whose deadline passed although the group was not busy.

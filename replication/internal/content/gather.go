@@ -1,6 +1,7 @@
 package content
 
 import (
+	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -24,7 +25,7 @@ type gathered struct {
 func (p *readPipe) add(e object.Extent, last bool) error {
 	g := &p.gathered
 	small := e.Length <= maxGatheredExtent
-	if !small || len(g.extents) == maxGathered || g.bytes+e.Length > readBufferSize {
+	if !small || len(g.extents) == maxGathered || g.bytes+e.Length > pieceSize && g.bytes+e.Length > min(readBufferSize, p.window()) {
 		if err := p.flush(); err != nil {
 			return err
 		}
@@ -48,12 +49,41 @@ func (p *readPipe) advance(from, to int64) error {
 
 // flush reads and sends the extents that add held back.
 func (p *readPipe) flush() error {
-	extents := p.gathered.extents
-	if len(extents) == 0 {
-		return nil
-	}
-	buf := make([]byte, p.gathered.bytes)
+	extents, bytes := p.gathered.extents, p.gathered.bytes
 	p.gathered = gathered{extents: extents[:0]}
+	for len(extents) > 0 {
+		b, err := p.borrow(bytes)
+		if err != nil {
+			return err
+		}
+		var run []object.Extent
+		run, extents = cutRun(extents, int64(len(b.data)))
+		err = p.sendRun(run, b.data)
+		if p.giveBack(b); err != nil {
+			return err
+		}
+		bytes -= int64(len(b.data))
+	}
+	return nil
+}
+
+// cutRun splits extents after so many of their bytes.
+func cutRun(extents []object.Extent, bytes int64) (run, rest []object.Extent) {
+	for i, e := range extents {
+		switch {
+		case bytes == 0:
+			return extents[:i], extents[i:]
+		case bytes < e.Length:
+			extents[i] = e.Piece(e.Offset+bytes, e.End())
+			return append(extents[:i:i], e.Piece(e.Offset, e.Offset+bytes)), extents[i:]
+		}
+		bytes -= e.Length
+	}
+	return extents, nil
+}
+
+// sendRun reads extents into buf, which has their length, and writes them.
+func (p *readPipe) sendRun(extents []object.Extent, buf []byte) error {
 	ranges := make([]copies.Range, 0, len(extents))
 	for i := range extents {
 		e := &extents[i]
@@ -67,8 +97,13 @@ func (p *readPipe) flush() error {
 	if err := p.r.pin.Err(); err != nil {
 		return err
 	}
-	if failed, err := p.r.store.Copies.ReadRanges(p.ctx, ranges); err != nil {
+	turn := fair.Step(p.ctx, fair.Compute)
+	failed, err := p.r.store.Copies.ReadRanges(p.ctx, ranges)
+	if turn.End(); err != nil {
 		return chunkError(ranges[failed].Chunk.ID, err)
+	}
+	if err := p.drain(0); err != nil { // so that no part of buf is queued
+		return err
 	}
 	for i := range extents {
 		e := &extents[i]

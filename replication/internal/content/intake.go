@@ -12,6 +12,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/fair"
+	"github.com/skshohagmiah/bucketdb/internal/iobuf"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -31,16 +33,19 @@ const (
 	slowChunkAge       = time.Second
 	stallTimeout       = 200 * time.Millisecond
 	stallCheckInterval = 100 * time.Millisecond
+	// A body counts as slow for slowBytes after a piece that took stallTimeout.
+	slowBytes = 8 * pieceSize
 )
 
 // intake splits one body into chunks. A separate goroutine reads the body, so that a stalled body
 // can still be cut; further goroutines write the chunks.
 //
-// A chunk starts with a reservation of one piece and reserves the rest only when that is full.
-// While other requests wait for memory, a slow chunk ends early and releases its reservation, so a
-// trickling body occupies a single piece.
+// A chunk's first piece needs no reservation. Once it is full, a quick body reserves the whole chunk. A
+// slow one reserves piece by piece while memory is plentiful, and otherwise ends its chunk early, so it
+// occupies a single piece.
 type intake struct {
 	store     *Store
+	user      string
 	rc        *Received
 	r         io.Reader
 	size, max int64
@@ -63,7 +68,8 @@ type intake struct {
 	started      time.Time
 	lastProgress time.Time // when the reader last delivered or received a piece
 	lent         int64     // pieces that the reader has
-	reserved     int64     // pieces reserved but not taken
+	reserved     int64     // pieces of the budget; at least all pending and lent ones but one
+	slowFor      int64     // bytes until the body counts as quick again
 }
 
 // readResult is one piece read from the body. Only the last may be partly filled.
@@ -72,6 +78,7 @@ type readResult struct {
 	n     int
 	end   bool
 	err   error
+	took  time.Duration
 }
 
 func newIntake(store *Store, rc *Received, r io.Reader, head []byte, size, max int64) *intake {
@@ -89,17 +96,17 @@ func newIntake(store *Store, rc *Received, r io.Reader, head []byte, size, max i
 
 // run ingests the body. Nothing reads the body after run returns.
 func (in *intake) run(ctx context.Context) error {
+	in.user = fair.User(ctx)
 	in.newWriters(ctx)
 	go in.read()
 	err := in.consume(ctx)
 	close(in.empty)
 	for p := range in.empty {
-		in.store.bufs.put(p)
+		iobuf.Put(p)
 	}
-	in.store.bufs.put(in.pending...)
-	in.store.bufs.release(in.reserved)
+	in.release(in.pending, in.reserved)
 	for r := range in.filled {
-		in.store.bufs.put(r.piece)
+		iobuf.Put(r.piece)
 		if r.err != nil && errors.Is(err, context.Canceled) && ctx.Err() != nil {
 			err = bodyError(r.err) // the client disconnected, and the body's error says more
 		}
@@ -118,8 +125,9 @@ func (in *intake) run(ctx context.Context) error {
 func (in *intake) read() {
 	defer close(in.filled)
 	for p := range in.empty {
+		start := time.Now()
 		n, end, err := fill(in.r, p)
-		in.filled <- readResult{p, n, end, err}
+		in.filled <- readResult{p, n, end, err, time.Since(start)}
 		if end || err != nil {
 			return
 		}
@@ -131,15 +139,17 @@ func (in *intake) consume(ctx context.Context) error {
 	ticker := time.NewTicker(stallCheckInterval)
 	defer ticker.Stop()
 	for {
-		if err := in.feedReader(); err != nil {
-			return err
+		in.feedReader()
+		var check <-chan time.Time
+		if in.reserved > 0 {
+			check = ticker.C
 		}
 		select {
 		case r := <-in.filled:
 			if done, err := in.addPiece(ctx, r); done || err != nil {
 				return err
 			}
-		case <-ticker.C:
+		case <-check:
 			if err := in.yieldMemory(ctx); err != nil {
 				return err
 			}
@@ -149,47 +159,30 @@ func (in *intake) consume(ctx context.Context) error {
 	}
 }
 
-// feedReader lends empty pieces to the reader, reserving memory at the start of a chunk.
-func (in *intake) feedReader() error {
-	bufs := in.store.bufs
-	if in.lent == 0 && in.reserved == 0 && len(in.pending) == 0 {
-		pieces := int64(1)
-		if in.inMemory {
-			pieces = in.chunkPieces()
-		}
-		if err := bufs.reserve(in.wctx, pieces, bufferTimeout); err != nil {
-			return err
-		}
-		in.reserved, in.started, in.lastProgress = pieces, time.Now(), time.Now()
+// feedReader lends the reserved pieces to the reader, or else the one that needs no reservation.
+func (in *intake) feedReader() {
+	if in.lent == 0 && len(in.pending) == 0 {
+		in.started, in.lastProgress = time.Now(), time.Now()
 	}
-	for in.lent < readAhead && in.reserved > 0 {
-		in.empty <- bufs.take()
+	for in.lent == 0 || in.lent < readAhead && int64(len(in.pending))+in.lent < in.reserved {
+		in.empty <- iobuf.Get(pieceSize)
 		in.lent++
-		in.reserved--
 	}
-	return nil
-}
-
-// chunkPieces returns the size of the current chunk in pieces: the configured chunk size, or the
-// rest of the body if that is smaller.
-func (in *intake) chunkPieces() int64 {
-	n := piecesFor(in.store.ChunkSize)
-	if in.size >= 0 {
-		n = min(n, max(1, piecesFor(in.size-in.total)))
-	}
-	return n
 }
 
 // addPiece appends a piece to the current chunk. It reports done once the body has ended and all
 // chunks are written.
 func (in *intake) addPiece(ctx context.Context, r readResult) (done bool, err error) {
 	in.lent--
+	if in.slowFor -= int64(r.n); r.took >= stallTimeout {
+		in.slowFor = slowBytes
+	}
 	in.lastProgress = time.Now()
 	if r.n > 0 {
 		in.pending = append(in.pending, r.piece[:r.n])
 		in.total += int64(r.n)
 	} else {
-		in.store.bufs.put(r.piece)
+		iobuf.Put(r.piece)
 	}
 	switch {
 	case r.err != nil:
@@ -213,21 +206,37 @@ func (in *intake) addPiece(ctx context.Context, r readResult) (done bool, err er
 // grow cuts the current chunk if it is full, and otherwise reserves memory for the rest of it.
 func (in *intake) grow(ctx context.Context) error {
 	rest := in.missingPieces()
+	budget, unreserved := in.store.uploads, int64(len(in.pending))-in.reserved
 	if rest <= 0 {
+		if unreserved > 0 && budget.TryAcquire(in.user, unreserved) {
+			in.reserved += unreserved // so that the next chunk need not wait for this one
+		}
 		return in.cut(ctx, false)
 	}
-	if in.lent > 0 || in.reserved > 0 {
+	if in.lent > 0 || unreserved < 0 {
 		return nil
 	}
-	err := in.store.bufs.reserve(in.wctx, rest, reserveTimeout)
-	switch {
+	mayCut, timeout := !in.inMemory && in.mayCutShort(), bufferTimeout
+	if mayCut && in.slowFor > 0 {
+		if used, _ := budget.Usage(); used >= budget.Capacity()/2 || !budget.TryAcquire(in.user, unreserved) {
+			return in.cut(ctx, false)
+		}
+		in.reserved += unreserved
+		return nil
+	}
+	if mayCut {
+		timeout = reserveTimeout
+	}
+	switch err := budget.AcquireWithin(in.wctx, in.user, unreserved+rest, timeout); {
 	case err == nil:
-		in.reserved, in.lastProgress = rest, time.Now()
+		in.reserved, in.started, in.lastProgress = in.reserved+unreserved+rest, time.Now(), time.Now()
 		return nil
-	case object.IsKind(err, object.KindOverload) && in.mayCutShort():
+	case in.wctx.Err() != nil:
+		return in.wctx.Err()
+	case mayCut:
 		return in.cut(ctx, false)
 	}
-	return err
+	return object.Errorf(object.KindOverload, "timed out waiting for buffer memory: try again")
 }
 
 // missingPieces returns how many more pieces the current chunk needs.
@@ -243,10 +252,11 @@ func (in *intake) missingPieces() int64 {
 func (in *intake) yieldMemory(ctx context.Context) error {
 	age := time.Since(in.started)
 	slow := age >= slowChunkAge || time.Since(in.lastProgress) >= stallTimeout
+	_, contended := in.store.uploads.Usage()
 	switch {
-	case in.inMemory || len(in.pending) == 0 || !slow || !in.store.bufs.hasWaiters():
+	case in.inMemory || !slow || !contended:
 		return nil
-	case in.mayCutShort():
+	case len(in.pending) == 0 || in.mayCutShort():
 		return in.cut(ctx, false)
 	case age > bufferTimeout/2:
 		return object.Errorf(object.KindOverload, "the body is arriving too slowly while other requests wait for memory: try again")
@@ -305,10 +315,14 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 	if in.rc.Cipher != nil {
 		e.Cipher = in.rc.Cipher.key.New()
 	}
-	pieces, wctx := in.pending, in.wctx
+	pieces, wctx, written := in.pending, in.wctx, make(chan struct{})
+	reserved := min(in.reserved, int64(len(pieces)))
+	in.reserved -= reserved
 	in.ordinal, in.pending, in.started = in.ordinal+1, nil, time.Now()
 	in.batch, in.rc.chunks = append(in.batch, e), append(in.rc.chunks, e.Chunk)
 	in.writers.Go(func() error {
+		defer close(written)
+		defer fair.Step(wctx, fair.Compute).End()
 		if e.Cipher != nil {
 			s := in.rc.Cipher.key.Stream(e.Cipher, 0)
 			for _, p := range pieces {
@@ -316,11 +330,14 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 			}
 		}
 		c, err := in.store.Copies.PutPiecesHash(wctx, e.Chunk, copies.SchemeOf(e.Scheme), pieces, sha, func() {
-			in.store.bufs.put(pieces...)
+			in.release(pieces, reserved)
 		})
 		e.SHA256 = c.SHA256
 		return err
 	})
+	if reserved < int64(len(pieces)) && !end {
+		<-written // the chunk has the body's one piece without a reservation
+	}
 	return nil
 }
 
@@ -329,15 +346,24 @@ func (in *intake) releaseUnused() {
 	for {
 		select {
 		case p := <-in.empty:
-			in.store.bufs.put(p)
+			iobuf.Put(p)
 			in.lent--
 			continue
 		default:
 		}
 		break
 	}
-	in.store.bufs.release(in.reserved)
-	in.reserved = 0
+	unused := max(0, in.reserved-int64(len(in.pending))-max(0, in.lent-1))
+	in.release(nil, unused)
+	in.reserved -= unused
+}
+
+// release returns pieces, and a number of them to the budget.
+func (in *intake) release(pieces [][]byte, reserved int64) {
+	for _, p := range pieces {
+		iobuf.Put(p)
+	}
+	in.store.uploads.Release(in.user, reserved)
 }
 
 func (in *intake) newWriters(ctx context.Context) {

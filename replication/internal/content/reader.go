@@ -132,7 +132,7 @@ func (r *Reader) prefetchExtents(v *namespace.View, from, to int64) error {
 
 // extentsIn returns the extents that overlap [off, end). If next is not negative, the list is
 // complete only up to next.
-func (r *Reader) extentsIn(ctx context.Context, off, end int64) (list []object.Extent, next int64, err error) {
+func (r *Reader) extentsIn(ctx context.Context, off, end int64, limit int) (list []object.Extent, next int64, err error) {
 	if a := &r.prefetched; off >= a.from && off < a.to {
 		next = -1
 		if a.to < end {
@@ -149,7 +149,7 @@ func (r *Reader) extentsIn(ctx context.Context, off, end int64) (list []object.E
 		return list, next, err
 	}
 	err = r.inPinnedView(ctx, func(v *namespace.View) (err error) {
-		list, next, err = r.extentsAt(v, off, end, simhook.Size(simhook.ReadExtents, pageExtents))
+		list, next, err = r.extentsAt(v, off, end, min(limit, simhook.Size(simhook.ReadExtents, pageExtents)))
 		return err
 	})
 	return list, next, err
@@ -158,8 +158,13 @@ func (r *Reader) extentsIn(ctx context.Context, off, end int64) (list []object.E
 // EachExtent calls fn, in order, for each extent of the pinned version that overlaps [off, end),
 // clipped to that range.
 func EachExtent(ctx context.Context, r *Reader, off, end int64, fn func(e object.Extent) error) error {
+	return r.eachExtent(ctx, off, end, func() int { return pageExtents }, fn)
+}
+
+// eachExtent is EachExtent with pages of a length that can change.
+func (r *Reader) eachExtent(ctx context.Context, off, end int64, perPage func() int, fn func(e object.Extent) error) error {
 	for off < end {
-		list, next, err := r.extentsIn(ctx, off, end)
+		list, next, err := r.extentsIn(ctx, off, end, perPage())
 		if err != nil {
 			return err
 		}
@@ -193,8 +198,8 @@ func (r *Reader) WriteRange(ctx context.Context, w io.Writer, off, length int64)
 		return r.writeInline(w, off, end)
 	}
 	pos := off
-	pipe := newReadPipe(ctx, r, w, off)
-	err := EachExtent(ctx, r, off, end, func(e object.Extent) error {
+	pipe := newReadPipe(ctx, r, w, off, end)
+	err := r.eachExtent(ctx, off, end, pipe.extentsPerPage, func(e object.Extent) error {
 		if e.Offset < pos {
 			return object.Errorf(object.KindCorrupt, "extents of inode %s overlap at %d: run bucketdb cluster check",
 				r.inode.ID, e.Offset)

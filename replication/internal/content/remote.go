@@ -23,7 +23,7 @@ func (r *Reader) IsRelayed(ctx context.Context, off int64) bool {
 	if r.store.Cluster.Alone() || r.inode.Content.IsZero() || off < 0 || off >= r.inode.Size {
 		return false
 	}
-	list, _, err := r.extentsIn(ctx, off, off+1)
+	list, _, err := r.extentsIn(ctx, off, off+1, pageExtents)
 	return err == nil && len(list) > 0 && r.nodesElsewhere(&list[0]) != nil
 }
 

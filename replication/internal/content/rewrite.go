@@ -126,7 +126,7 @@ func (store *Store) moveCiphertext(ctx context.Context, r *Reader, e object.Exte
 	raw := e
 	raw.Cipher = nil
 	var b bytes.Buffer
-	p := newReadPipe(ctx, r, &b, 0)
+	p := newReadPipe(ctx, r, &b, e.Offset, e.End())
 	if err := p.close(p.sendExtent(raw)); err != nil {
 		return err
 	}

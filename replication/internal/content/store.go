@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -39,7 +40,8 @@ type Store struct {
 	// RewritePacer limits the bytes that are rewritten in the background.
 	RewritePacer *copies.Pacer
 
-	bufs          *bufferPool
+	uploads       *fair.Pool // of pieces
+	downloads     *readBudget
 	fragmentation fragmentation
 	compacting    chan struct{} // a semaphore that bounds concurrent compactions
 	compressions  compressionCache
@@ -53,7 +55,8 @@ func New(d Deps, bufferMemory, rewriteRate int64) *Store {
 	return &Store{
 		Deps:          d,
 		RewritePacer:  copies.NewPacer(rewriteRate),
-		bufs:          newBufferPool(bufferMemory, d.ChunkSize),
+		uploads:       newUploadBudget(bufferMemory, d.ChunkSize),
+		downloads:     newReadBudget(),
 		fragmentation: fragmentation{files: cache.NewLRU[object.InodeID, smallWrites](10_000)},
 		compressions:  compressionCache{byRoot: cache.NewLRU[object.InodeID, cachedCompression](maxCachedCompressions)},
 		extents:       cache.NewLRU[window, windowExtents](maxWindows),

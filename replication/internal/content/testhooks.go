@@ -13,9 +13,7 @@ func PrefetchedExtents(r *Reader) int { return len(r.prefetched.list) }
 
 // BuffersAreFree reports whether no body holds any of the buffer budget.
 func BuffersAreFree(store *Store) bool {
-	if !store.bufs.sem.TryAcquire(store.bufs.total) {
-		return false
-	}
-	store.bufs.sem.Release(store.bufs.total)
-	return true
+	uploads, _ := store.uploads.Usage()
+	downloads, _ := store.downloads.Usage()
+	return uploads+downloads == 0
 }
