@@ -35,6 +35,7 @@ const (
 type frontend struct {
 	bases, lists []string // URLs, one of each node: that which a key follows, and that of the listing
 	send         func(method, url string, size int) (int64, error)
+	close        func() // closes the idle connections of a REST frontend
 }
 
 // load is one operation, again and again.
@@ -105,7 +106,7 @@ func restFrontend(authorize func(*http.Request) error, urls ...string) *frontend
 		bases = append(bases, url+"/objects/"+restBucket+"/")
 		lists = append(lists, fmt.Sprintf("%s/buckets/%s/objects?prefix=names/&limit=%d", url, restBucket, listed))
 	}
-	return &frontend{bases: bases, lists: lists,
+	return &frontend{bases: bases, lists: lists, close: c.CloseIdleConnections,
 		send: func(method, url string, size int) (int64, error) {
 			if method != http.MethodPut {
 				size = 0
