@@ -4,15 +4,21 @@ import (
 	"errors"
 	"net"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/socket"
 )
 
+// From manyConnections on, the kernel buffers only maxUnsent bytes for each further one. Its memory
+// counts against a container's limit too.
+const manyConnections, maxUnsent = 128, 128 << 10
+
 // progressListener accepts connections whose writes fail only when the peer stops reading.
 type progressListener struct {
 	net.Listener
 	idle time.Duration
+	open *atomic.Int64 // the server's connections
 }
 
 func (l progressListener) Accept() (net.Conn, error) {
@@ -20,7 +26,10 @@ func (l progressListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &progressConn{Conn: socket.Wrap(conn), idle: l.idle}, nil
+	if conn = socket.Wrap(conn); l.open.Load() >= manyConnections {
+		socket.LimitUnsent(conn, maxUnsent)
+	}
+	return &progressConn{Conn: conn, idle: l.idle}, nil
 }
 
 // progressConn manages its own write deadline. It belongs below TLS, which does not survive an

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
+	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/server/internal/monitor"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
@@ -98,9 +99,11 @@ func (d *Door) Writer(c *gin.Context) io.Writer { return rest.ClientWriter{W: c.
 // Received counts the bytes of a stored body.
 func (d *Door) Received(bytes int64) { d.s.io.CountReceived(bytes) }
 
-// Enter records the authenticated caller for the audit log and the rate limit. It returns
-// KindOverload if the access key has exceeded its rate.
-func (d *Door) Enter(c *gin.Context, who auth.Identity) error { return d.s.enter(c, who) }
+// Enter records the authenticated caller for the audit log and waits for its turn. It returns
+// KindOverload if the access key or its user has exceeded a rate, or has too many requests.
+func (d *Door) Enter(c *gin.Context, who auth.Identity) error {
+	return d.s.enter(c, who, rest.Counted, false)
+}
 
 func (d *Door) serve(c *gin.Context) {
 	start, id := time.Now(), d.s.ids.of(c.Request)
@@ -130,9 +133,10 @@ func (d *Door) serve(c *gin.Context) {
 }
 
 func (d *Door) admit(c *gin.Context, h func(*gin.Context) error) error {
-	defer d.s.inFlight.Add(-1)
-	if limit := d.s.opts.MaxInFlight; d.s.inFlight.Add(1) > int64(limit) {
-		return object.Errorf(object.KindOverload, "the server has reached its limit of %d requests in flight", limit)
+	r, err := d.s.admission.Begin(c, admit.Ordinary)
+	defer r.End()
+	if err != nil {
+		return err
 	}
 	if err := d.s.starting(); err != nil {
 		return err

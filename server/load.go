@@ -13,7 +13,7 @@ import (
 
 // isLoad reports whether a route's requests count as load. Monitoring and long polls do not.
 func isLoad(path string, t rest.Traffic) bool {
-	return t == rest.Counted && path != "/login" && !strings.HasPrefix(path, "/cluster")
+	return t.TakesSlot() && path != "/login" && !strings.HasPrefix(path, "/cluster")
 }
 
 // beginLoad counts a request as in flight, if there is a node yet. Then endLoad must follow.

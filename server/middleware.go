@@ -30,7 +30,7 @@ func (s *Server) handle(method, path string, t rest.Traffic, n rest.Need, h rest
 		h = s.strict(method, path, h)
 	}
 	parts := func() (records.Builder, *scope.Guard) { return records.Builder{Node: s.node, IO: s.io}, s.scope }
-	h = records.Replaying(method, path, parts, s.guarded(path, n, h))
+	h = records.Replaying(method, path, parts, s.guarded(path, t, n, h))
 	s.engine.Handle(method, path, s.wrap(s.monitor.Route(method, path), t, h))
 }
 
@@ -53,7 +53,7 @@ func (s *Server) wrap(m *monitor.Route, t rest.Traffic, h rest.Handler) gin.Hand
 			}
 		}
 		var span tracing.Span
-		if t == rest.Counted && tracing.On() { // the others are endless, or polled
+		if t.TakesSlot() && tracing.On() { // the others are endless, or polled
 			span = s.trace(c, c.Request.Method+" "+c.FullPath(), c.FullPath(), id[0])
 		}
 		load := isLoad(c.FullPath(), t) && s.beginLoad()
@@ -77,14 +77,18 @@ func (s *Server) wrap(m *monitor.Route, t rest.Traffic, h rest.Handler) gin.Hand
 
 // admit runs the handler if the limits and the origin allow it.
 func (s *Server) admit(c *gin.Context, t rest.Traffic, h rest.Handler) error {
-	load, limit := &s.inFlight, s.opts.MaxInFlight
-	if t == rest.Streaming {
-		load, limit = &s.streams, s.opts.MaxStreams
-	}
-	if t != rest.Exempt {
-		defer load.Add(-1)
-		if load.Add(1) > int64(limit) {
-			return object.Errorf(object.KindOverload, "the server has reached its limit of %d requests in flight", limit)
+	switch {
+	case t == rest.Streaming:
+		end, err := s.beginStream()
+		defer end()
+		if err != nil {
+			return err
+		}
+	case t.TakesSlot():
+		r, err := s.admission.Begin(c, classOf(c.FullPath(), t))
+		defer r.End()
+		if err != nil {
+			return err
 		}
 	}
 	if err := cmp.Or(s.checkForwarded(c.Request), s.checkOrigin(c.Request), checkPath(c.Request)); err != nil {
@@ -118,8 +122,11 @@ func (s *Server) run(c *gin.Context, h rest.Handler) (err error) {
 }
 
 // guarded authenticates and authorizes before a handler, if the server requires credentials.
-func (s *Server) guarded(path string, n rest.Need, h rest.Handler) rest.Handler {
-	if !s.opts.RequireAuth || n == rest.Public {
+func (s *Server) guarded(path string, t rest.Traffic, n rest.Need, h rest.Handler) rest.Handler {
+	if !s.opts.RequireAuth {
+		return asOneUser(h)
+	}
+	if n == rest.Public {
 		return h
 	}
 	inBucket := strings.Contains(path, "/:bucket") && n != rest.AnyUser
@@ -132,7 +139,7 @@ func (s *Server) guarded(path string, n rest.Need, h rest.Handler) rest.Handler 
 		if err != nil && !(inBucket && auth.IsAnonymous(c.Request)) {
 			return err
 		}
-		if err := s.enter(c, who); err != nil {
+		if err := s.enter(c, who, t, true); err != nil {
 			return err
 		}
 		switch {
@@ -153,12 +160,6 @@ func (s *Server) guarded(path string, n rest.Need, h rest.Handler) rest.Handler 
 		}
 		return h(c)
 	}
-}
-
-// enter records the caller, and counts the request against the rate of its access key.
-func (s *Server) enter(c *gin.Context, who auth.Identity) error {
-	rest.SetCaller(c, who)
-	return s.opts.Rates.Take(who)
 }
 
 // logRequest logs the server's own failures as errors, other 5xx responses as warnings, and the

@@ -1714,6 +1714,16 @@ paths:
       description: >-
         Needs no credentials, and succeeds also while the node starts or is cut off. Use it to decide whether to restart a node.
       responses: {"200": {$ref: "#/components/responses/Health"}, default: {$ref: "#/components/responses/Problem"}}
+  /pace:
+    get:
+      tags: [cluster]
+      operationId: pace
+      summary: The caller's rate limits and debt at this node
+      description: >-
+        Like every response to a user with a rate limit, this one has the header
+        `Bucketdb-Pace: requests-wait=MS, bytes-wait=MS, bytes-rate=BYTES`. The waits say when the user is within each limit again.
+        No limit counts or refuses this request.
+      responses: {"204": {description: Only the header}, default: {$ref: "#/components/responses/Problem"}}
   /readyz:
     get:
       tags: [cluster]

@@ -24,6 +24,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/diagnose"
+	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/compact"
 	"github.com/skshohagmiah/bucketdb/server/internal/guard"
 	"github.com/skshohagmiah/bucketdb/server/internal/monitor"
@@ -53,8 +54,9 @@ const (
 type Options struct {
 	// MaxObjectSize bounds one body, in bytes; 0: DefaultMaxObjectSize.
 	MaxObjectSize int64
-	// MaxInFlight bounds the concurrent requests; more get KindOverload. Event streams and long
-	// polls count against MaxStreams instead.
+	// MaxInFlight bounds the concurrent requests. More wait for a few seconds, and then get
+	// KindOverload. A slow transfer counts as a third, and users with few requests can exceed the
+	// limit by a quarter. Event streams and long polls count against MaxStreams instead.
 	MaxInFlight int
 	MaxStreams  int
 	// MaxConnections bounds the open connections of all frontends; more are closed at once.
@@ -114,16 +116,17 @@ func (o Options) complete() (Options, error) {
 // Server serves one node. It is safe for concurrent use. It does not own the
 // node: close that after Shutdown.
 type Server struct {
-	opts    Options
-	log     *slog.Logger
-	engine  *gin.Engine
-	io      *rest.IO
-	monitor *monitor.Monitor
-	compact *compact.Server
-	ids     requestIDs
-	origins *http.CrossOriginProtection
-	header  []string        // value of the Server header
-	names   map[string]bool // host names that clients may use
+	opts      Options
+	log       *slog.Logger
+	engine    *gin.Engine
+	io        *rest.IO
+	admission *admit.Controller
+	monitor   *monitor.Monitor
+	compact   *compact.Server
+	ids       requestIDs
+	origins   *http.CrossOriginProtection
+	header    []string        // value of the Server header
+	names     map[string]bool // host names that clients may use
 
 	contract   []byte                 // the OpenAPI document
 	parameters map[string][]parameter // of queries, by operation
@@ -140,7 +143,6 @@ type Server struct {
 
 	refusalLog  rate.Sometimes // limits the warnings about too many connections
 	connections atomic.Int64
-	inFlight    atomic.Int64
 	streams     atomic.Int64
 
 	closing context.Context // ends when Shutdown begins
@@ -177,7 +179,9 @@ func New(node *replication.Node, opts Options) (*Server, error) {
 	s.io = &rest.IO{IdleTimeout: opts.IdleTimeout, MaxObjectSize: opts.MaxObjectSize, MaxInFlight: opts.MaxInFlight,
 		Received: s.monitor.Received, Audit: opts.Audit}
 	s.compact = &compact.Server{Handler: s.engine, Connections: &s.connections, Closing: s.closing, Log: s.log}
+	s.admission = admit.New(opts.MaxInFlight)
 	s.routes()
+	s.registerAdmission()
 	if node != nil {
 		s.Attach(node)
 	}
@@ -242,7 +246,7 @@ func (s *Server) accept(l net.Listener, routes http.Handler) error {
 	}
 	s.http = append(s.http, h)
 	s.mu.Unlock()
-	l = progressListener{l, s.opts.IdleTimeout}
+	l = progressListener{l, s.opts.IdleTimeout, &s.connections}
 	if s.opts.TLS != nil {
 		l = tls.NewListener(l, s.opts.TLS)
 	}

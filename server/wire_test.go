@@ -64,9 +64,9 @@ func TestTruncatedAndAbandonedUploads(t *testing.T) {
 			}
 			conn = sim.Dial(t, f.addr) // this one goes away without a word
 			fmt.Fprintf(conn, "PUT /objects/assets/cut HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s", size, strings.Repeat("x", size-1))
-			eventually(t, "the upload begins", func() bool { return f.s.inFlight.Load() == 1 })
+			eventually(t, "the upload begins", func() bool { return f.s.admission.SlotsInUse() > 0 })
 			sim.Net(t).Drop(sim.Net(t).Local, f.host)
-			eventually(t, "the upload ends", func() bool { return f.s.inFlight.Load() == 0 })
+			eventually(t, "the upload ends", func() bool { return f.s.admission.SlotsInUse() == 0 })
 		}
 		conn := sim.Dial(t, f.addr)
 		fmt.Fprintf(conn, "PUT /objects/assets/cut HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n")
@@ -133,11 +133,11 @@ func TestReaderThatStallsIsCut(t *testing.T) {
 		conn := sim.Dial(t, f.addr)
 		fmt.Fprintf(conn, "GET /objects/assets/big HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		time.Sleep(DefaultIdleTimeout)
-		if f.s.inFlight.Load() != 1 {
+		if f.s.admission.SlotsInUse() == 0 {
 			t.Fatal("the read ended before the idle timeout")
 		}
 		time.Sleep(DefaultIdleTimeout/4 + time.Second) // the attempt that filled the buffers does not count
-		if f.s.inFlight.Load() != 0 {
+		if f.s.admission.SlotsInUse() != 0 {
 			t.Error("the read goes on after the idle timeout")
 		}
 	})
@@ -160,7 +160,7 @@ func TestOverload(t *testing.T) {
 		f := newFixture(t, Options{MaxInFlight: 1})
 		conn := sim.Dial(t, f.addr)
 		fmt.Fprintf(conn, "PUT /objects/assets/slow HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5\r\n\r\n")
-		eventually(t, "the first request runs", func() bool { return f.s.inFlight.Load() == 1 })
+		eventually(t, "the first request runs", func() bool { return f.s.admission.SlotsInUse() > 0 })
 		if a := f.want(503, "GET", "/buckets", ""); a.header.Get(api.HeaderError) != "Overload" || a.header.Get("Retry-After") == "" {
 			t.Errorf("%v", a.header)
 		}
@@ -270,7 +270,7 @@ func TestPanicsAndRequestIDs(t *testing.T) {
 		if err == nil {
 			t.Error("a body that broke off ended cleanly")
 		}
-		if s.inFlight.Load() != 0 {
+		if s.admission.SlotsInUse() != 0 {
 			t.Error("requests are still counted")
 		}
 	})
@@ -286,7 +286,7 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 		defer stream.Close()
 		conn := sim.Dial(t, f.addr)
 		fmt.Fprintf(conn, "PUT /objects/assets/last HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5\r\n\r\nhel")
-		eventually(t, "the request runs", func() bool { return f.s.inFlight.Load() == 1 })
+		eventually(t, "the request runs", func() bool { return f.s.admission.SlotsInUse() > 0 })
 		done := make(chan error, 1)
 		go func() { done <- f.s.Shutdown(context.Background()) }()
 		for {

@@ -6,3 +6,6 @@ import "net"
 
 // Wrap returns c.
 func Wrap(c net.Conn) net.Conn { return c }
+
+// LimitUnsent does nothing.
+func LimitUnsent(net.Conn, int) {}

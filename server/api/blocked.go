@@ -26,8 +26,10 @@ import (
 func (c *Client) roundTrip(req *http.Request, k *call, p *payload) (*http.Response, error) {
 	client := c.opts.HTTPClient
 	switch {
-	case k.slow || req.Body != nil && p.large():
-		client = c.opts.slow // watchWrite knows how long the answer of a body may take
+	case k.slow:
+		client = c.opts.slow
+	case req.Body != nil && p.large():
+		client = c.opts.upload // watchWrite knows how long the answer of a body may take
 	case k.consume != nil && (req.Body == nil || p.memory):
 		client = c.opts.quick
 	}

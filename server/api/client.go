@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -14,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/server/internal/readwire"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -80,6 +82,7 @@ type ClientOptions struct {
 
 	quick   *http.Client // of calls that send little, and whose answer is read at once
 	slow    *http.Client // of calls that take long
+	upload  *http.Client // of large bodies; if patient, only watchWrite times their answers
 	patient bool         // slow waits longer than HTTPClient
 }
 
@@ -125,9 +128,11 @@ func (o ClientOptions) complete(nodes int) (ClientOptions, error) {
 			patient.AnswerTimeout = slowAnswer
 			o.patient = true
 			o.slow = &http.Client{Transport: newTransport(patient)}
+			patient.AnswerTimeout = 0
+			o.upload = &http.Client{Transport: newTransport(patient)}
 		}
 	}
-	o.HTTPClient, o.quick, o.slow = direct(o.HTTPClient), direct(o.quick), direct(o.slow)
+	o.HTTPClient, o.quick, o.slow, o.upload = direct(o.HTTPClient), direct(o.quick), direct(o.slow), direct(cmp.Or(o.upload, o.slow))
 	return o, nil
 }
 
@@ -172,6 +177,9 @@ func newTransport(o ClientOptions) *http.Transport {
 // io.Seeker) is not repeated, nor is an append or an exchange after RetryLimit. Errors are
 // *object.Error; their cause is a *Problem where the server sent one. A span of
 // OpenTelemetry that a call's context has goes along (traceparent).
+//
+// A request that the user's rate limit refuses is repeated for as long as its context lasts, unless
+// Retries is negative.
 //
 // Only a node's own response counts as a success or says anything about an object. A 200, 404 or
 // redirect from a proxy or another server is KindUnavailable.
@@ -242,6 +250,7 @@ func (c *Client) Close() {
 	c.opts.HTTPClient.CloseIdleConnections()
 	c.opts.quick.CloseIdleConnections()
 	c.opts.slow.CloseIdleConnections()
+	c.opts.upload.CloseIdleConnections()
 }
 
 // call is one operation, of one or several attempts.
@@ -280,6 +289,7 @@ type call struct {
 	byKey    bool
 	affinity time.Duration // for which later mutations follow no hint
 	prefer   string        // the hint that it asks for, if any
+	onCredit bool          // this attempt asks for credit
 	hinted   bool          // this attempt follows a hint
 
 	node int // that answered, once do has returned
@@ -319,12 +329,15 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 	}
 	if body := p.open(); body != nil {
 		req.Body, req.ContentLength = body, p.size
-		if p.size < 0 || p.size > expectOver {
+		if p.size < 0 || p.size > expectOver || p.rewind == nil && !p.memory {
 			req.Header.Set("Expect", "100-continue")
 		}
 	}
 	if k.prefer != "" {
 		req.Header.Set("Prefer", k.prefer)
+	}
+	if k.onCredit = credit.Of(ctx).IsLimited(); k.onCredit {
+		req.Header.Add("Prefer", credit.Prefer)
 	}
 	setHolder(ctx, req.Header)
 	setGrant(ctx, req.Header)
@@ -342,5 +355,5 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 }
 
 // expectOver is the size from which a body waits for the server's word, so that
-// a refusal costs no upload and leaves the body unread.
+// a refusal costs no upload and leaves the body unread. So does one that cannot be read again.
 const expectOver = 1 << 20

@@ -109,6 +109,7 @@ func (c *Client) attemptCompact(ctx context.Context, k *call, node int, p *paylo
 		c.compact.offers[node].pause()
 		return nil, false, nil
 	}
+	c.notePace(ctx, node, resp)
 	err = checkResponse(k, resp)
 	if c.noteHints(k, node, resp, err); err != nil {
 		return nil, true, err

@@ -321,7 +321,7 @@ func mayBeLocal(err error) bool {
 // Unless done, the call goes on as if there had been no hint.
 func (c *Client) tryHinted(ctx context.Context, k *call, p *payload, kept *Kept) (_ *http.Response, done bool, _ error) {
 	k.hinted = true
-	resp, err := c.attemptWithToken(ctx, k, p, kept)
+	resp, _, err := c.attemptWithinRate(ctx, k, p, kept)
 	k.hinted = false
 	switch {
 	case err == nil:

@@ -47,6 +47,9 @@ func problemOf(resp *http.Response) error {
 	if p.RequestID == "" {
 		p.RequestID = resp.Header.Get(HeaderRequestID)
 	}
+	if resp.StatusCode == http.StatusTooManyRequests {
+		return &object.Error{Kind: kind, Err: throttled{&p}}
+	}
 	return &object.Error{Kind: kind, Err: &p}
 }
 

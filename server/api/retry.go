@@ -54,8 +54,7 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		if err := k.passGate(ctx); err != nil {
 			return nil, err
 		}
-		start := time.Now()
-		resp, err := c.attemptWithToken(ctx, k, p, kept)
+		resp, start, err := c.attemptWithinRate(ctx, k, p, kept)
 		if err == nil {
 			c.noteAnswer(k.node, resp)
 			return resp, nil
@@ -175,7 +174,7 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 		if !c.opts.patient || k.slow {
 			answer = nil
 		}
-		watched, stop := watchWrite(ctx, p.last, c.opts.IdleTimeout, answer, cancelFor)
+		watched, stop := watchWrite(ctx, p.last, c.opts.IdleTimeout, answer, func() bool { return c.isPacing(ctx, node) }, cancelFor)
 		defer stop()
 		req = req.WithContext(watched)
 	}
@@ -211,6 +210,7 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 		idle = 0
 	}
 	resp.Body = newAnswer(resp.Body, idle, cancel)
+	c.notePace(ctx, node, resp)
 	err = checkResponse(k, resp)
 	if c.noteHints(k, node, resp, err); err != nil {
 		resp.Body.Close()

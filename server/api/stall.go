@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http/httptrace"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -23,7 +24,8 @@ var errSilent = errors.New("the node is not responding")
 // which it knows no limit. (A process that is stopped keeps its connections open.)
 // answer, of how many bytes were sent, is the time for the answer after that; nil: it is the
 // HTTP client's. The returned context belongs into the request, and stop is called when the attempt ends.
-func watchWrite(ctx context.Context, g *guard, stall time.Duration, answer func(sent int64) time.Duration, cancel func(why error)) (_ context.Context, stop func()) {
+// Both times begin again if paced, which is asked while they run, reports that the user's rate is the cause.
+func watchWrite(ctx context.Context, g *guard, stall time.Duration, answer func(sent int64) time.Duration, paced func() bool, cancel func(why error)) (_ context.Context, stop func()) {
 	done := make(chan struct{})
 	written := wait.NewSignal()
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteRequest: func(w httptrace.WroteRequestInfo) {
@@ -36,6 +38,17 @@ func watchWrite(ctx context.Context, g *guard, stall time.Duration, answer func(
 		tick := time.NewTicker(max(stall/4, time.Millisecond))
 		defer tick.Stop()
 		last, since := int64(-1), time.Now()
+		var excused atomic.Bool
+		overdue := func(limit time.Duration) bool {
+			if excused.Swap(false) {
+				since = time.Now()
+			}
+			if time.Since(since) >= limit {
+				return true
+			}
+			go func() { excused.CompareAndSwap(false, paced()) }() // a silent node must not delay its own timeout
+			return false
+		}
 		for {
 			select {
 			case <-done:
@@ -45,15 +58,19 @@ func watchWrite(ctx context.Context, g *guard, stall time.Duration, answer func(
 					return
 				}
 				sent, _ := g.progress()
-				if d := answer(sent); !closedWithin(done, d) {
-					cancel(fmt.Errorf("%w: it received the body but sent no response within %s", errSilent, d))
+				d := answer(sent)
+				for since = time.Now(); !closedWithin(done, min(d/4, d-time.Since(since))); {
+					if overdue(d) {
+						cancel(fmt.Errorf("%w: it received the body but sent no response within %s", errSilent, d))
+						break
+					}
 				}
 				return
 			case now := <-tick.C:
 				given, reading := g.progress()
 				if given != last || reading {
 					last, since = given, now
-				} else if given > 0 && now.Sub(since) >= stall {
+				} else if given > 0 && overdue(stall) {
 					cancel(fmt.Errorf("%w: it accepted no data for %s", errSilent, stall))
 					return
 				}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/xml"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -22,6 +21,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
+	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/snapview"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -316,6 +316,9 @@ func (g *Gateway) write(c *gin.Context, status int, v any) error {
 
 // send answers with a whole document.
 func (g *Gateway) send(c *gin.Context, status int, contentType string, raw []byte) error {
+	if err := admit.Of(c.Request.Context()).SendDocument(len(raw)); err != nil {
+		return err
+	}
 	h := c.Writer.Header()
 	h.Set("Content-Type", contentType)
 	h.Set("Content-Length", strconv.Itoa(len(raw)))
@@ -345,5 +348,7 @@ func (x *call) readText(limit int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return io.ReadAll(b)
+	r := admit.Of(x.ctx)
+	r.Unmetered()
+	return r.ReadDocument(b, limit)
 }

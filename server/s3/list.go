@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -114,7 +115,7 @@ func (x listCall) list(after string) (l listing, err error) {
 		return l, err
 	}
 	l.page, err = x.node.List(x.ctx, x.bucket, replication.ListOptions{
-		Prefix: x.query.Get("prefix"), Delimiter: x.query.Get("delimiter"), After: after, Limit: l.max})
+		Prefix: x.query.Get("prefix"), Delimiter: x.query.Get("delimiter"), After: after, Limit: admit.Of(x.ctx).PageLimit(l.max)})
 	return l, err
 }
 

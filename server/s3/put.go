@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/escape"
+	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
@@ -442,6 +443,7 @@ func (x objectCall) deleteObjects() error {
 	}
 	done := make([]removed, len(errs))
 	inParallel(len(errs), func(i int) {
+		defer fair.Step(x.ctx, fair.Commit).End()
 		o := in.Objects[i]
 		switch {
 		case errs[i] != nil:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
+	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -218,7 +219,8 @@ func (x listCall) listVersions() error {
 	prefix, delimiter := x.query.Get("prefix"), x.query.Get("delimiter")
 	var page replication.VersionPage
 	if max > 0 {
-		page, err = x.node.Versions(x.ctx, x.bucket, replication.VersionOptions{Prefix: prefix, Delimiter: delimiter, After: key, AfterID: id, Limit: max})
+		page, err = x.node.Versions(x.ctx, x.bucket, replication.VersionOptions{Prefix: prefix, Delimiter: delimiter, After: key, AfterID: id,
+			Limit: admit.Of(x.ctx).PageLimit(max)})
 		if err != nil {
 			return err
 		}

@@ -26,6 +26,9 @@ type Reading struct {
 
 // Read fills buf up to the end of the file.
 func (c *Client) Read(caller context.Context, h *Handle, r Reading, buf []byte) (int, error) {
+	if err := c.Ops.Credit.AwaitData(caller, 0); err != nil {
+		return 0, err
+	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	n, err := c.reader.Read(ctx, h, r.Off, buf, r.Direct, r.Loan)
@@ -44,6 +47,9 @@ func (c *Client) Read(caller context.Context, h *Handle, r Reading, buf []byte) 
 // Write buffers data. Close, Sync or a timer flushes it.
 func (c *Client) Write(caller context.Context, h *Handle, w content.Write) (content.Written, error) {
 	if !w.Mapped { // those must not hold up the drop of their pages
+		if err := c.Ops.Credit.AwaitData(caller, len(w.Data)); err != nil {
+			return content.Written{}, err
+		}
 		c.locks.BeforeWrite(caller, h)
 	}
 	out, err := c.Writer.Write(caller, h, w)
@@ -93,6 +99,9 @@ func (c *Client) Seek(caller context.Context, h *Handle, off int64, hole bool) (
 
 // Warm puts a range of a file into Options.Disk, and returns how many bytes it had to fetch.
 func (c *Client) Warm(caller context.Context, h *Handle, off, length int64) (int64, error) {
+	if err := c.Ops.Credit.AwaitData(caller, 0); err != nil {
+		return 0, err
+	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	return c.reader.Warm(ctx, h, off, length)

@@ -13,11 +13,17 @@ import (
 
 // TestLock is locks.Manager.Test.
 func (c *Client) TestLock(caller context.Context, h *Handle, l object.Lock) (*object.Lock, error) {
+	if err := c.Ops.Credit.AwaitCall(caller); err != nil {
+		return nil, err
+	}
 	return c.locks.Test(caller, h, l)
 }
 
 // Lock is locks.Manager.Lock.
 func (c *Client) Lock(caller context.Context, h *Handle, l object.Lock, waiting context.Context) error {
+	if err := c.Ops.Credit.AwaitCall(caller); err != nil {
+		return err
+	}
 	return c.locks.Lock(caller, h, l, waiting)
 }
 
@@ -29,7 +35,7 @@ func (c *Client) Unlock(caller context.Context, h *Handle, l object.Lock) error 
 // revalidate makes reads under a new lock see what the previous owner wrote. If it fails, the lock
 // must not be used.
 func (c *Client) revalidate(caller context.Context, fl *content.File) error {
-	ctx, done := c.Ops.Begin(caller)
+	ctx, done := c.Ops.BeginNow(caller)
 	defer done()
 	c.Cache.Invalidate(metacache.Listings) // the previous owner may have changed names
 	stamp := c.Cache.Stamp()

@@ -100,6 +100,9 @@ func (s *Snapshots) Open(caller context.Context, n *Node, cached bool) (*File, e
 
 // Read serves prefetched data, or else the cluster's.
 func (s *Snapshots) Read(caller context.Context, h *File, off int64, buf []byte) (int, error) {
+	if err := s.Ops.Credit.AwaitData(caller, 0); err != nil {
+		return 0, err
+	}
 	ctx, done := s.Ops.Begin(caller)
 	defer done()
 	buf = buf[:max(0, min(int64(len(buf)), h.node.Inode.Size-off))]

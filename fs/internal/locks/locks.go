@@ -72,7 +72,7 @@ func (m *Manager) Test(by context.Context, ch *content.Handle, l object.Lock) (*
 	if err := m.Writer.Check(ch); err != nil {
 		return nil, err
 	}
-	ctx, done := m.Ops.Begin(by)
+	ctx, done := m.Ops.BeginNow(by)
 	defer done()
 	fl := m.fileOf(ch.File, true)
 	o, err := m.Pipeline.TestLock(ctx, fl.ino, l)
@@ -100,7 +100,7 @@ func (m *Manager) Lock(by context.Context, ch *content.Handle, l object.Lock, wa
 			return err
 		}
 	}
-	begin, caller := m.Ops.Begin, by
+	begin, caller := m.Ops.BeginNow, by
 	if waiting != nil {
 		begin, caller = m.Ops.Wait, waiting
 	}
@@ -128,7 +128,7 @@ func (m *Manager) confirmGrant(by context.Context, ch *content.Handle) error {
 		return err
 	}
 	if m.Session.Current() == nil {
-		ctx, done := m.Ops.Begin(by)
+		ctx, done := m.Ops.BeginNow(by)
 		defer done()
 		if err := sendgate.Pass(ctx); err != nil {
 			return err

@@ -19,7 +19,7 @@ func (m *Manager) Unlock(by context.Context, h *content.Handle, l object.Lock) e
 	if err := m.Writer.Check(h); err != nil || fl == nil {
 		return err
 	}
-	ctx, done := m.Ops.Begin(by)
+	ctx, done := m.Ops.BeginNow(by)
 	err := fl.awaitLockOps(ctx, l.Owner)
 	if done(); err != nil || !fl.holdsLock(l) {
 		return err
@@ -30,7 +30,7 @@ func (m *Manager) Unlock(by context.Context, h *content.Handle, l object.Lock) e
 		}
 		return err
 	}
-	ctx, done = m.Ops.Begin(by)
+	ctx, done = m.Ops.BeginNow(by)
 	defer done()
 	if cached, _ := m.unlockCached(ctx, fl, l); cached { // otherwise release goes on trying
 		return nil

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
@@ -46,6 +47,8 @@ type Runner struct {
 	// Before and After, if not nil, are called around each operation with a deadline.
 	Before func()
 	After  func(ctx context.Context, start time.Time)
+	// Credit, if not nil, is the debt that the user's rate limits make calls wait for.
+	Credit *credit.Account
 
 	gated atomic.Pointer[context.Context] // Context with the latest gate
 }
@@ -63,8 +66,19 @@ func (r *Runner) parent() context.Context {
 
 // Begin returns the context of one operation, and the function that ends it. The context expires at
 // Timeout, and is canceled with caller, whose values it does not have. An operation that begins
-// within another is a part of that one.
+// within another is a part of that one. Any other first waits for the user's rate limit.
 func (r *Runner) Begin(caller context.Context) (context.Context, func()) {
+	outer, nested := caller.(*operation)
+	if !nested {
+		_ = r.Credit.AwaitCall(caller) // if the caller has left, the operation ends at once
+	} else if outer.timeout > 0 {
+		return outer, func() {}
+	}
+	return r.begin(caller)
+}
+
+// BeginNow is Begin without that wait, for an operation that other clients may be waiting for.
+func (r *Runner) BeginNow(caller context.Context) (context.Context, func()) {
 	if outer, ok := caller.(*operation); ok && outer.timeout > 0 {
 		return outer, func() {}
 	}

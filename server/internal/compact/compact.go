@@ -21,6 +21,8 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/credit"
+	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/readwire"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -176,12 +178,13 @@ var responseBuffers = sync.Pool{New: func() any { return new([coalesced + 512]by
 // compactWriter is the http.ResponseWriter of an upgraded connection. Responses must declare their
 // length.
 type compactWriter struct {
-	conn   io.Writer
-	header http.Header
-	status int
-	begun  bool
-	left   int64 // bytes of the body
-	err    error
+	conn     io.Writer
+	header   http.Header
+	status   int
+	begun    bool
+	onCredit bool
+	left     int64 // bytes of the body
+	err      error
 }
 
 var errBrokenResponse = object.Errorf(object.KindInternal, "the response does not have its declared length, or cannot be encoded")
@@ -189,7 +192,7 @@ var errBrokenResponse = object.Errorf(object.KindInternal, "the response does no
 // serve responds to one request. After an error the connection is unusable.
 func (w *compactWriter) serve(h http.Handler, r *http.Request) (err error) {
 	clear(w.header)
-	w.status, w.begun = http.StatusOK, false
+	w.status, w.begun, w.onCredit = http.StatusOK, false, admit.AsksForCredit(r)
 	defer func() {
 		if recover() != nil { // http.ErrAbortHandler; the middleware recovers and logs the others
 			err = http.ErrAbortHandler
@@ -214,6 +217,9 @@ func (w *compactWriter) Write(b []byte) (int, error) {
 		buf := responseBuffers.Get().(*[coalesced + 512]byte)
 		defer responseBuffers.Put(buf)
 		length, err := strconv.ParseInt(rest.First(w.header["Content-Length"]), 10, 64)
+		if !w.onCredit {
+			delete(w.header, credit.Header)
+		}
 		var ok bool
 		if head, ok = (readwire.Response{Status: w.status, Length: length, Header: w.header}).Append(buf[:0]); err != nil || !ok {
 			w.err = errBrokenResponse

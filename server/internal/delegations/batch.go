@@ -1,7 +1,6 @@
 package delegations
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"net/http"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/wire"
@@ -99,15 +99,15 @@ func (s *Service) applyAllowed(ctx context.Context, c *gin.Context, batch replic
 }
 
 func (s *Service) readBatch(c *gin.Context) ([]byte, error) {
-	body, size, err := s.IO.OpenWhole(c)
+	body, _, err := s.IO.OpenWhole(c)
 	if err != nil {
 		return nil, err
 	}
-	buf := bytes.NewBuffer(make([]byte, 0, min(max(size, 0), api.MaxBatchBytes)+bytes.MinRead))
-	if _, err = buf.ReadFrom(io.LimitReader(body, api.MaxBatchBytes+1)); err == nil && buf.Len() > api.MaxBatchBytes {
+	raw, err := admit.Of(c.Request.Context()).ReadDocument(io.LimitReader(body, api.MaxBatchBytes+1), api.MaxBatchBytes)
+	if err == nil && len(raw) > api.MaxBatchBytes {
 		err = rest.TooLarge(api.MaxBatchBytes)
 	}
-	return buf.Bytes(), err
+	return raw, err
 }
 
 // parseBatch parses an api.Batch of the given length, followed by the contents of its files.

@@ -49,8 +49,8 @@ func (s *Service) Register(handle rest.Router) {
 	handle("GET", "/fs/dirs/:inode/delegation", rest.Counted, rest.Read|rest.Scoped, rest.With(rest.Inode, s.delegate))
 	handle("PUT", "/fs/dirs/:inode/delegation", rest.Counted, rest.Write|rest.Scoped, s.create)
 	handle("POST", rest.RenewPath, rest.Streaming, rest.Read|rest.Scoped, s.renew)
-	handle("POST", "/fs/delegations/batch", rest.Counted, rest.Write|rest.Scoped, s.batch)
-	handle("POST", "/fs/delegations/unclaim", rest.Counted, rest.Write|rest.Scoped, s.unclaim)
+	handle("POST", "/fs/delegations/batch", rest.Flush, rest.Write|rest.Scoped, s.batch)
+	handle("POST", "/fs/delegations/unclaim", rest.Urgent, rest.Write|rest.Scoped, s.unclaim)
 }
 
 // requireHolder returns the caller's holder, for the routes that need one.
@@ -65,7 +65,7 @@ func (s *Service) requireHolder(c *gin.Context) (object.ClientID, error) {
 // delegate is GET /fs/dirs/:inode/delegation?seq=&cursor=&limit=.
 func (s *Service) delegate(c *gin.Context, dir object.InodeID) error {
 	q := rest.Query(c)
-	limit, err := wire.DirLimit(q)
+	limit, err := wire.DirLimit(c, q)
 	if err != nil {
 		return err
 	}

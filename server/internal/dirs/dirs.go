@@ -94,7 +94,7 @@ func (s *Service) lookupBucket(c *gin.Context, name string) error {
 // readDir is GET /fs/dirs/:inode/entries?cursor=&limit=[&plus|&all].
 func (s *Service) readDir(c *gin.Context, dir object.InodeID) error {
 	q := rest.Query(c)
-	limit, err := wire.DirLimit(q)
+	limit, err := wire.DirLimit(c, q)
 	if err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (s *Service) writeEntries(c *gin.Context, entries []object.DirEntry, next s
 // listNoncurrent is GET /fs/dirs/:inode/versions?cursor=&limit=[&name=[&version=]].
 func (s *Service) listNoncurrent(c *gin.Context, dir object.InodeID) error {
 	q := rest.Query(c)
-	limit, err := wire.DirLimit(q)
+	limit, err := wire.DirLimit(c, q)
 	if err != nil {
 		return err
 	}

@@ -42,12 +42,12 @@ type Service struct {
 func (s *Service) Register(handle rest.Router) {
 	handle("POST", "/fs/inodes/:inode/locks", rest.Counted, rest.Read|rest.Scoped, s.lock)
 	handle("POST", "/fs/inodes/:inode/locks/wait", rest.Streaming, rest.Read|rest.Scoped, s.waitForLock)
-	handle("POST", "/fs/inodes/:inode/locks/cancel", rest.Counted, rest.Read|rest.Scoped, rest.With(rest.Inode, s.cancelLock))
+	handle("POST", "/fs/inodes/:inode/locks/cancel", rest.Urgent, rest.Read|rest.Scoped, rest.With(rest.Inode, s.cancelLock))
 	handle("GET", "/fs/inodes/:inode/locks", rest.Counted, rest.Read|rest.Scoped, rest.WithPair(lockInQuery, s.testLock))
-	handle("DELETE", "/fs/inodes/:inode/locks", rest.Counted, rest.Read|rest.Scoped, rest.WithPair(lockInQuery, s.unlock))
-	handle("POST", "/fs/sessions/:session", rest.Counted, rest.Member, rest.With(rest.Session, s.lease))
-	handle("PUT", "/fs/sessions/:session", rest.Counted, rest.Member, rest.With(rest.Session, s.lease))
-	handle("DELETE", "/fs/sessions/:session", rest.Counted, rest.Member, rest.With(rest.Session, s.closeLease))
+	handle("DELETE", "/fs/inodes/:inode/locks", rest.Urgent, rest.Read|rest.Scoped, rest.WithPair(lockInQuery, s.unlock))
+	handle("POST", "/fs/sessions/:session", rest.Urgent, rest.Member, rest.With(rest.Session, s.lease))
+	handle("PUT", "/fs/sessions/:session", rest.Urgent, rest.Member, rest.With(rest.Session, s.lease))
+	handle("DELETE", "/fs/sessions/:session", rest.Urgent, rest.Member, rest.With(rest.Session, s.closeLease))
 	handle("GET", "/fs/sessions/:session/recalls", rest.Streaming, rest.Read|rest.Scoped, s.recalls)
 }
 

@@ -8,11 +8,12 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
@@ -55,7 +56,8 @@ type Service struct {
 	Guard *guard.Guard
 	Keys  snapview.Keys
 
-	zips atomic.Int64 // downloads in progress
+	zipsOnce sync.Once
+	zips     *fair.Pool
 }
 
 // Register declares the routes.

@@ -84,11 +84,12 @@ func FuzzZipNamesStayInside(f *testing.F) {
 func TestZipsAreLimited(t *testing.T) {
 	t.Parallel()
 	var s Service
-	s.zips.Store(maxZips)
+	s.zipSlots().TryAcquire("", maxZips)
 	c, _ := gin.CreateTestContext(httptest.NewRecorder())
 	c.Request = httptest.NewRequest("GET", "/buckets/assets/zip", nil)
-	if err := s.getZip(c, "assets"); !object.IsKind(err, object.KindOverload) || s.zips.Load() != maxZips {
-		t.Errorf("%v, with %d zips counted", err, s.zips.Load())
+	err := s.getZip(c, "assets")
+	if used, _ := s.zips.Usage(); !object.IsKind(err, object.KindOverload) || used != maxZips {
+		t.Errorf("%v, with %d zips counted", err, used)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/snapview"
@@ -29,6 +30,12 @@ const (
 	maxZips        = 16
 )
 
+// zipSlots has a reserve for the users who have none of the maxZips.
+func (s *Service) zipSlots() *fair.Pool {
+	s.zipsOnce.Do(func() { s.zips = fair.NewPool(maxZips, maxZips/4) })
+	return s.zips
+}
+
 // getZip is GET /buckets/:bucket/zip?prefix=. It lists and authorizes the whole folder first, so
 // that most failures get an error response. After a later one the archive has no directory and the
 // connection is cut: no file is ever left out silently.
@@ -37,10 +44,11 @@ func (s *Service) getZip(c *gin.Context, bucket string) error {
 	if folder != "" && !strings.HasSuffix(folder, "/") {
 		return object.Errorf(object.KindInvalid, "the prefix %q is not a folder: end it with /", folder)
 	}
-	defer s.zips.Add(-1)
-	if s.zips.Add(1) > maxZips {
+	user := rest.Caller(c).User
+	if !s.zipSlots().TryAcquire(user, 1) {
 		return object.Errorf(object.KindOverload, "the server has reached its limit of %d zip downloads at a time", maxZips)
 	}
+	defer s.zipSlots().Release(user, 1)
 	store, err := s.Keys.Store(c, bucket, folder)
 	if err != nil {
 		return err

@@ -37,7 +37,8 @@ const (
 var (
 	requestHeaders = []string{"Authorization", "Bucketdb-Cluster", "Bucketdb-Way", "Bucketdb-Holder", "Prefer", "Traceparent", "Tracestate",
 		"Bucketdb-Ticket"}
-	responseHeaders = []string{"Bucketdb-Cluster", "Bucketdb-Error", "Bucketdb-Leads", "Content-Range", "X-Request-Id", "Bucketdb-Chunks"}
+	responseHeaders = []string{"Bucketdb-Cluster", "Bucketdb-Error", "Bucketdb-Leads", "Content-Range", "X-Request-Id", "Bucketdb-Chunks",
+		"Bucketdb-Pace"} // only for a request that asks for credit: older clients refuse it
 )
 
 // Request asks for a range of a file. Version 0 accepts any version.

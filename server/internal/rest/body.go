@@ -15,6 +15,7 @@ import (
 	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/internal/strictjson"
+	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -50,14 +51,15 @@ func ReceivedBytes(r *http.Request) int64 {
 // body is a request's body, bounded in size and idle time, whose errors have kinds.
 // No "100 Continue" is sent before the first Read.
 type body struct {
-	r     io.Reader
-	rc    *http.ResponseController
-	idle  time.Duration
-	limit int64 // bytes that may still come
-	max   int64
-	armed time.Time
-	ended bool
-	fixed bool // its deadline is not renewed
+	r       io.Reader
+	request *admit.Request // may be nil
+	rc      *http.ResponseController
+	idle    time.Duration
+	limit   int64 // bytes that may still come
+	max     int64
+	armed   time.Time
+	ended   bool
+	fixed   bool // its deadline is not renewed
 
 	left int64 // of the declared length; < 0: that is unknown
 	// authorize, if set, runs before Read returns the last bytes, which the client can delay.
@@ -75,7 +77,8 @@ func (x *IO) BoundBody(c *gin.Context, limit int64) { x.newBody(c, limit) }
 
 // newBody replaces the request's body, so that BoundDrain finds it.
 func (x *IO) newBody(c *gin.Context, limit int64) *body {
-	b := &body{r: c.Request.Body, rc: http.NewResponseController(c.Writer), idle: x.IdleTimeout, limit: limit, max: limit, left: c.Request.ContentLength}
+	b := &body{r: c.Request.Body, request: admit.Of(c.Request.Context()),
+		rc: http.NewResponseController(c.Writer), idle: x.IdleTimeout, limit: limit, max: limit, left: c.Request.ContentLength}
 	if v, ok := c.Get(bodyEndKey); ok && b.left != 0 {
 		b.authorize = v.(func() error)
 	}
@@ -149,7 +152,7 @@ func (b *body) Read(p []byte) (int, error) {
 		b.armed = now
 		_ = b.rc.SetReadDeadline(now.Add(b.idle)) // a handler without a connection (a test's) has no deadline to set
 	}
-	n, err := b.r.Read(p)
+	n, err := b.r.Read(p[:b.request.BeforeRead(len(p))])
 	b.received.Add(int64(n))
 	if b.limit -= int64(n); b.limit < 0 {
 		err = TooLarge(b.max)
@@ -165,7 +168,7 @@ func (b *body) Read(p []byte) (int, error) {
 	} else if err != nil {
 		err = bodyError(err, b.idle)
 	}
-	if b.left > 0 {
+	if b.request.Moved(n); b.left > 0 {
 		b.left -= int64(n)
 	}
 	if b.authorize != nil && (err == io.EOF || err == nil && b.left == 0) {
@@ -203,7 +206,7 @@ func (x *IO) ReadVerified(c *gin.Context, limit int64) ([]byte, error) {
 	if c.Request.ContentLength > limit {
 		return nil, TooLarge(limit)
 	}
-	value, err := io.ReadAll(x.newBody(c, limit))
+	value, err := admit.Of(c.Request.Context()).ReadDocument(x.newBody(c, limit), limit)
 	if err != nil {
 		return nil, err
 	}
@@ -219,6 +222,7 @@ func (x *IO) ReadVerified(c *gin.Context, limit int64) ([]byte, error) {
 
 // ReadJSON reads a small JSON body.
 func (x *IO) ReadJSON(c *gin.Context, out any) error {
+	admit.Of(c.Request.Context()).Unmetered()
 	raw, err := x.ReadVerified(c, maxJSONBody)
 	if err != nil {
 		return err

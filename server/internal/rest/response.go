@@ -16,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/cborpage"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -49,6 +50,9 @@ func (x *IO) SendJSON(c *gin.Context, status int, raw []byte) error {
 
 // SendDocument responds with an encoded document of any media type.
 func (x *IO) SendDocument(c *gin.Context, status int, mediaType string, raw []byte) error {
+	if err := admit.Of(c.Request.Context()).SendDocument(len(raw)); err != nil {
+		return err
+	}
 	h := c.Writer.Header()
 	h["Content-Type"] = []string{mediaType}
 	h["Content-Length"] = []string{strconv.Itoa(len(raw))}
@@ -111,6 +115,9 @@ func Begin(c *gin.Context, status int, length int64) {
 
 // WriteBytes responds with binary data.
 func WriteBytes(c *gin.Context, body []byte) error {
+	if err := admit.Of(c.Request.Context()).SendData(len(body)); err != nil {
+		return err
+	}
 	h := c.Writer.Header()
 	h["Content-Type"] = []string{"application/octet-stream"}
 	h["X-Content-Type-Options"] = []string{"nosniff"}
@@ -152,7 +159,15 @@ func (x *IO) WriteError(c *gin.Context, err error, id string) bool {
 	if kind == object.KindUnavailable || kind == object.KindOverload {
 		header["Retry-After"] = []string{"1"}
 	}
-	return x.WriteJSON(c, api.Status(kind), ProblemOf(err, id)) == nil
+	return x.WriteJSON(c, statusOf(err), ProblemOf(err, id)) == nil
+}
+
+// statusOf returns the status of an error response.
+func statusOf(err error) int {
+	if admit.IsThrottled(err) {
+		return http.StatusTooManyRequests
+	}
+	return api.Status(object.KindOf(err))
 }
 
 // ProblemOf returns the body of an error response.
@@ -161,6 +176,9 @@ func ProblemOf(err error, requestID string) api.Problem {
 	p := api.Problem{Kind: kind.String(), Message: err.Error(), Hint: api.Hint(kind), RequestID: requestID}
 	if errors.Is(err, replication.ErrSnapshotLimit) { // the hint of its kind would not help
 		p.Hint = "delete snapshots that you no longer need, or let the bucket's schedule keep fewer"
+	}
+	if admit.IsThrottled(err) {
+		p.Hint = "slow down, or ask the administrator to raise the limit"
 	}
 	if h, ok := errors.AsType[hinted](err); ok {
 		p.Hint = h.hint
@@ -192,7 +210,7 @@ func Severity(err error) (level slog.Level, p *PanicError) {
 	switch {
 	case errors.As(err, &p), object.IsKind(err, object.KindInternal), object.IsKind(err, object.KindCorrupt):
 		return slog.LevelError, p
-	case api.Status(object.KindOf(err)) >= 500:
+	case statusOf(err) >= 500:
 		return slog.LevelWarn, nil
 	}
 	return slog.LevelDebug, nil

@@ -50,7 +50,14 @@ const (
 	Counted   Traffic = iota // MaxInFlight
 	Streaming                // MaxStreams: streams and long polls
 	Exempt                   // none, and served before the node is attached: health and metrics
+	// Flush is Counted for what must not wait, because other clients wait for it or a lease runs out. It
+	// counts against the user's rates, but the user's later requests pay for it.
+	Flush
+	Urgent // Flush that no rate counts: it renews a session, or returns a lock or a claim
 )
+
+// TakesSlot reports whether the requests count against MaxInFlight.
+func (t Traffic) TakesSlot() bool { return t != Streaming && t != Exempt }
 
 // Need is what a route requires of its caller if the server requires credentials. A role is needed
 // on the bucket in the path, or else on all buckets.

@@ -128,7 +128,7 @@ func (s *Service) getInode(c *gin.Context, t *replication.SnapshotTree) error {
 // readDir is GET /buckets/:bucket/snapshots/:snapshot/entries?key=&cursor=&limit=.
 func (s *Service) readDir(c *gin.Context, t *replication.SnapshotTree) error {
 	q := c.Request.URL.Query()
-	limit, err := wire.DirLimit(q)
+	limit, err := wire.DirLimit(c, q)
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/guard"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
@@ -165,10 +166,15 @@ func Usage(u replication.Usage) api.Usage {
 // DefaultDirLimit is the default size of a directory page.
 const DefaultDirLimit = 1000
 
-// DirLimit returns the number of entries that a query requests for a page of a directory.
-func DirLimit(q url.Values) (int, error) {
+// DirLimit returns the number of entries for a page of a directory: as many as the query requests,
+// unless memory is scarce.
+func DirLimit(c *gin.Context, q url.Values) (int, error) {
 	limit, err := httpx.IntParam(q, "limit", DefaultDirLimit, 1, math.MaxInt32)
-	return int(min(limit, replication.MaxListLimit)), err
+	return pageLimit(c, limit), err
+}
+
+func pageLimit(c *gin.Context, requested int64) int {
+	return admit.Of(c.Request.Context()).PageLimit(int(min(requested, replication.MaxListLimit)))
 }
 
 // maxPageBytes is the approximate limit of a page, before it is encoded.
@@ -223,7 +229,7 @@ func BucketPage(c *gin.Context) (bucket string, q url.Values, after string, limi
 	if err != nil {
 		return
 	}
-	limit = int(min(n, replication.MaxListLimit))
+	limit = pageLimit(c, n)
 	after = q.Get("after")
 	if q.Has("cursor") {
 		after, err = DecodeCursor(q.Get("cursor"))

@@ -1,0 +1,106 @@
+package admit
+
+import (
+	"bytes"
+	"io"
+	"time"
+)
+
+// A document is a body that is in memory as a whole, such as a listing, for as long as its client takes.
+
+const (
+	documentMemory = 48 << 20
+	// smallDocument needs no budget: the request's slot bounds it.
+	smallDocument = 48 << 10
+	// maxCharge is the most that one document counts, so that any can use the reserve.
+	maxCharge = documentMemory / 3
+
+	// entryBytes is the memory that an entry usually takes while its page is built and encoded.
+	entryBytes = 1 << 10
+	// shortPage is the number of entries that usually make a small document.
+	shortPage   = 100
+	pageTimeout = 500 * time.Millisecond
+)
+
+// PageLimit reserves the memory for a listing of up to limit entries, and returns how many it may have.
+// Those are fewer if the user's other listings, or their slow readers, hold its share.
+func (r *Request) PageLimit(limit int) int {
+	if r == nil || limit <= shortPage || r.holdDocument(int64(limit)*entryBytes, 0) {
+		return limit
+	}
+	if !r.holdDocument(int64(limit)*entryBytes, pageTimeout) {
+		limit = shortPage
+	}
+	_ = r.takeTurn() // the wait has ended its first one; without another it goes on all the same
+	return limit
+}
+
+// ReadDocument reads a body that ends or fails within limit bytes. It waits for memory once the body is
+// known not to be small.
+func (r *Request) ReadDocument(body io.Reader, limit int64) ([]byte, error) {
+	if r == nil {
+		return io.ReadAll(body)
+	}
+	size, declared := r.http.ContentLength, true
+	var b bytes.Buffer
+	if size < 0 || size > limit {
+		size, declared = limit, false
+		if n, err := b.ReadFrom(io.LimitReader(body, smallDocument)); err != nil || n < smallDocument {
+			return b.Bytes(), err
+		}
+	}
+	if !r.holdDocument(size, slotTimeout) {
+		return nil, r.noMemory()
+	}
+	if declared {
+		b.Grow(int(size) + bytes.MinRead)
+	}
+	_, err := b.ReadFrom(body)
+	if err == nil && b.Len() > smallBody {
+		err = r.takeTurn() // for the parsing; the wait for the client has ended its first one
+	}
+	return b.Bytes(), err
+}
+
+// SendDocument is SendData for a response without file data.
+func (r *Request) SendDocument(size int) error {
+	r.Unmetered()
+	return r.SendData(size)
+}
+
+// SendData precedes a response that is already in memory, and so cannot wait for any. It never refuses
+// the response to a change, which has been made.
+func (r *Request) SendData(size int) error {
+	if r == nil || r.ended {
+		return nil
+	}
+	if r.keepDocument(int64(size)); r.holdDocument(int64(size), 0) || !r.isRead() {
+		return nil
+	}
+	return r.noMemory()
+}
+
+func (r *Request) noMemory() error {
+	return r.overload("this user's other requests hold its share of the memory for listings and other documents: try again")
+}
+
+// holdDocument raises the request's reservation to size bytes.
+func (r *Request) holdDocument(size int64, timeout time.Duration) bool {
+	more, pool := min(size, maxCharge)-r.document, r.c.documents
+	if size <= smallDocument || more <= 0 {
+		return true
+	}
+	if !pool.TryAcquire(r.queue, more) && (timeout == 0 || pool.AcquireWithin(r, r.queue, more, timeout) != nil) {
+		return false
+	}
+	r.document += more
+	return true
+}
+
+// keepDocument lowers the request's reservation to size bytes.
+func (r *Request) keepDocument(size int64) {
+	if r.document > size {
+		r.c.documents.Release(r.queue, r.document-size)
+		r.document = size
+	}
+}
