@@ -75,6 +75,7 @@ type (
 	CheckReport = check.Report
 
 	BucketUsage    = quota.BucketUsage
+	BucketHoldings = quota.BucketHoldings
 	ReserveOptions = quota.ReserveOptions
 	Reservation    = quota.Reservation
 	QuotaClient    = quota.Client

@@ -164,7 +164,9 @@ func (f *forest) checkAtRest() {
 			got[n.Home()] = 1
 		}
 		for _, b := range n.Buckets {
-			got[b.Bucket] = b.Links
+			if got[b.Bucket] = b.Links; b.Bucket != n.Home() && f.n.cluster.Uses(formats.UnfinishedUsage) {
+				inodes[b.Bucket]++
+			}
 		}
 		if !maps.Equal(got, want) || len(n.Buckets) == 1 {
 			f.t.Errorf("inode %s counts the links %v, and has %v", ino, got, want)

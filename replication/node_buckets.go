@@ -35,6 +35,11 @@ func (n *Node) Buckets(ctx context.Context) ([]Bucket, error) {
 	return n.paths.Buckets(ctx)
 }
 
+// BucketHoldings returns a bucket's usage with its unfinished uploads and nameless files.
+func (n *Node) BucketHoldings(ctx context.Context, b Bucket) (BucketHoldings, error) {
+	return n.quota.BucketHoldings(ctx, b)
+}
+
 // BucketUsage returns the bytes and inodes that a bucket uses.
 func (n *Node) BucketUsage(ctx context.Context, b Bucket) (BucketUsage, error) {
 	return n.quota.BucketUsage(ctx, b)

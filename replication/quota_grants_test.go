@@ -115,6 +115,7 @@ func useGrants(t *testing.T, n *Node) {
 	must(t, err)
 	mustPut(t, n, "by-the-node", []byte("text"))
 	assert.Kind(t, putSize(n, t.Context(), "box", "too-large", 10<<20), object.KindQuota)
+	must(t, beginUpload(t, n, "parts").put(n, 1, 100))
 	time.Sleep(15 * time.Second)
 	must(t, lapsed.write(n, 100))
 	unlinkOpen(t, n, returned, "returned")

@@ -66,7 +66,8 @@ func TestLinkFromAnotherBucketIsCharged(t *testing.T) {
 		assert.Kind(t, n.LinkObject(ctx, "other", "large", "box", "large"), object.KindQuota)
 		_, err = n.Link(ctx, small.ID, root, "small")
 		must(t, err)
-		must(t, putSize(n, ctx, "box", "rest", 1000))
+		assert.Kind(t, putSize(n, ctx, "box", "rest", 997), object.KindQuota)
+		must(t, putSize(n, ctx, "box", "rest", 996))
 		_, err = n.Link(ctx, small.ID, root, "again") // the bucket has it already
 		must(t, err)
 	})

@@ -187,7 +187,7 @@ func (n *Node) wireServices() {
 	n.users = users.New(users.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord,
 	})
-	n.openFiles = &openfiles.Service{Coord: n.coord}
+	n.openFiles = &openfiles.Service{Cluster: n.cluster, Coord: n.coord}
 	n.locks = locks.New(locks.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Log: n.log,
 		LeasePeriod: n.cfg.LeasePeriod,
@@ -240,7 +240,7 @@ func (n *Node) wireTree() {
 	n.growth = &growth.Service{Background: n.background, Cluster: n.cluster, Coord: n.coord, Labels: n.labels, Orphans: n.orphans}
 	n.quota = quota.New(quota.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
-		Content: n.content, Paths: n.paths,
+		Content: n.content, Paths: n.paths, OpenFiles: n.openFiles,
 	})
 	n.encryption = &encryption.Policy{
 		Cluster: n.cluster, Coord: n.coord, Peers: n.peers, Content: n.content, Paths: n.paths,
@@ -335,6 +335,7 @@ func (n *Node) handleCalls() {
 	n.repair.HandleCalls()
 	n.paths.HandleCalls()
 	n.quota.HandleCalls()
+	n.openFiles.HandleCalls()
 	n.delegations.HandleCalls()
 	n.clients.HandleCalls()
 	n.load.HandleCalls()

@@ -88,6 +88,7 @@ type Command struct {
 	ForgetBucket  *ForgetBucket  `cbor:"211,keyasint,omitempty"`
 	ReserveIDs    *ReserveIDs    `cbor:"212,keyasint,omitempty"`
 	Encrypt       *Encrypt       `cbor:"213,keyasint,omitempty"`
+	Dismiss       *Dismiss       `cbor:"214,keyasint,omitempty"`
 
 	Catalog *CatalogOp `cbor:"92,keyasint,omitempty"`
 	Cut     *CutOp     `cbor:"93,keyasint,omitempty"`

@@ -78,7 +78,7 @@ func (s *state) raiseLinks(d LinkDeficit) {
 		r.addLink(false, d.BucketFor(&r.I))
 	}
 	if revived {
-		r.Linkable, r.Unlinked, r.Uncharged = false, false, 0
+		r.Linkable, r.Unlinked, r.MayBeOpen, r.Uncharged = false, false, false, 0
 		// The cuts that were made meanwhile have its name, and only a record with links is preserved.
 		s.store(inodeKey(r.I.ID), r)
 	}

@@ -119,6 +119,8 @@ func commonRecordInto(b []byte, n *object.Inode, r *inodeRec) (ok bool) {
 			id := d.span(cborBytes)
 			copy(r.Writer[:], id)
 			d.failed = d.failed || len(id) != len(r.Writer)
+		case 217:
+			r.MayBeOpen = d.bool()
 		default:
 			d.failed = true
 		}

@@ -23,7 +23,7 @@ func (s *state) inode(id object.InodeID) *inodeRec {
 		return nil
 	}
 	if r.Counted {
-		r.was = r.charge()
+		r.was = r.charges()
 	}
 	if r.I.Split != nil {
 		r.shared = r.sharing()
@@ -42,7 +42,7 @@ func (s *state) storeInode(r *inodeRec) {
 
 func (s *state) dropInode(r *inodeRec) {
 	s.preserveInode(r)
-	s.count(r.was, -1)
+	s.recharge(r, charges{})
 	s.drop(inodeKey(r.I.ID))
 }
 

@@ -254,7 +254,7 @@ func (s *state) kept(item Garbage, seen uint64) bool {
 func (s *state) keep(c *Keep) *Result {
 	for _, id := range c.Inodes {
 		if r := s.inode(id); r != nil {
-			r.Kept = s.index
+			r.Kept, r.MayBeOpen = s.index, r.MayBeOpen || r.Unlinked && s.countsUnfinished()
 			s.storeInode(r)
 		}
 	}

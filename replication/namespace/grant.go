@@ -17,22 +17,6 @@ type GrantID = object.ClientID
 // MaxGrants bounds the clients' grants in one bucket.
 const MaxGrants = 1024
 
-// Min returns the smaller bytes and the smaller inodes of two.
-func (u Usage) Min(v Usage) Usage { return Usage{min(u.Bytes, v.Bytes), min(u.Inodes, v.Inodes)} }
-
-// Max returns the larger bytes and the larger inodes of two.
-func (u Usage) Max(v Usage) Usage { return Usage{max(u.Bytes, v.Bytes), max(u.Inodes, v.Inodes)} }
-
-// Over returns how far u exceeds v, and zero where it does not.
-func (u Usage) Over(v Usage) Usage { return u.Minus(v).Max(Usage{}) }
-
-// Div returns an nth of u.
-func (u Usage) Div(n int64) Usage { return Usage{u.Bytes / n, u.Inodes / n} }
-
-// Fits reports whether a growth of u fits in left. What does not grow always fits, so that a bucket
-// over its quota remains usable.
-func (u Usage) Fits(left Usage) bool { return u.Over(left.Max(Usage{})) == Usage{} }
-
 // Ledger is the grants of a bucket.
 type Ledger struct {
 	// Born is the entry that opened the ledger, or 0 if it is not open.
@@ -90,7 +74,9 @@ func (h Headroom) In(l *Ledger) Usage {
 	if h.Born != l.Born {
 		return Usage{}
 	}
-	return h.Free.Minus(l.Issued.Minus(h.Issued))
+	issued := l.Issued.Minus(h.Issued)
+	// The quota that was issued may be that of files which have become nameless since.
+	return h.Free.Minus(issued).Minus(issued.AsUnfinished())
 }
 
 // LedgerOp changes a bucket's ledger. It has at most one operation; without any it opens the ledger.
@@ -227,7 +213,7 @@ func (s *state) renewGrant(op *LedgerOp) *Result {
 	if g.Renewed != c.Was || g.Lapsed != c.Lapsed {
 		return ledgerChanged()
 	}
-	if !found && !s.admitGrant(op.Bucket) {
+	if !found && !s.admitGrant(op.Bucket, c.Brief) {
 		return failf(object.KindBusy, "%d clients already hold grants of this bucket's quota: write without one", MaxGrants)
 	}
 	if c.Revive {
@@ -243,8 +229,11 @@ func (s *state) renewGrant(op *LedgerOp) *Result {
 }
 
 // admitGrant reports whether a bucket can have another grant. It may forfeit a lapsed one for that.
-func (s *state) admitGrant(bucket object.InodeID) bool {
+func (s *state) admitGrant(bucket object.InodeID, brief bool) bool {
 	all := s.grants(bucket)
+	if s.countsUnfinished() { // clients and the nodes' own changes do not crowd each other out
+		all = slices.DeleteFunc(all, func(g *Grant) bool { return g.ID.IsZero() || (g.Brief && !g.Lapsed) != brief })
+	}
 	if len(all) < MaxGrants {
 		return true
 	}

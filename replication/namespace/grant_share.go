@@ -26,7 +26,7 @@ func (st ShareState) Left() Usage {
 }
 
 // Spend makes an entry conditional on a grant's share in its partition having Need left. The share
-// is debited with what the entry adds to the bucket's usage, up to Need.
+// is debited with what the entry adds to the bucket's holdings, up to Need.
 type Spend struct {
 	Bucket    object.InodeID     `cbor:"1,keyasint"`
 	Grant     GrantID            `cbor:"2,keyasint,omitzero"`
@@ -34,6 +34,14 @@ type Spend struct {
 	Need      Usage              `cbor:"4,keyasint"`
 	// Share, if set, is what the ledger has allotted to Partition. The partition learns of it this way.
 	Share Share `cbor:"5,keyasint,omitzero"`
+}
+
+// debit returns what a change of the bucket's holdings costs. A replaced file is still stored, so it
+// lowers nothing.
+func (c *Spend) debit(change Usage) Usage {
+	stored := change.Finished().Plus(change.Unfinished())
+	ofQuota := stored.Max(change.Finished()).Max(Usage{}).Min(c.Need)
+	return ofQuota.Plus(stored.Over(ofQuota).AsUnfinished().Min(c.Need))
 }
 
 // ShareRef names a share in the partition that spends it.
@@ -92,9 +100,9 @@ func (s *state) spending(c *Spend, operation func() *Result) *Result {
 	if c.Partition != s.part || !c.Need.Fits(st.Left()) {
 		return &Result{Failed: true, Kind: object.KindUnavailable, Message: "the partition's share of the quota is used up: try again", Short: true}
 	}
-	before := s.usage[c.Bucket]
+	before := s.usage[c.Bucket].total()
 	r := operation()
-	if debit := s.usage[c.Bucket].Over(before).Min(c.Need); debit != (Usage{}) || c.Share.ID != 0 && !st.Closed {
+	if debit := c.debit(s.usage[c.Bucket].total().Minus(before)); debit != (Usage{}) || c.Share.ID != 0 && !st.Closed {
 		st.Spent = st.Spent.Plus(debit)
 		s.store(shareKey(c.Bucket, c.Grant), &st)
 	}

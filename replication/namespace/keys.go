@@ -36,10 +36,11 @@ const (
 	keyLocks   = 'l' // inode(8) → locksRec
 	keyLocker  = 'L' // session(16) inode(8) → nothing: the session has locks on the inode
 	keyLease   = 'j' // control group only: session(16) → leaseRec
-	keyUsage   = 'U' // bucket's root directory(8) → Usage: of its inodes here
+	keyUsage   = 'U' // bucket's root directory(8) → Holdings: what this partition has of it
 
 	keySettings = 'V' // data partitions only: → settings epoch(8)
 	keyCounts   = 'I' // → index(8) of the last entry that changed a deficit
+	keyNameless = 'H' // bucket(8) inode(8) → NamelessFile
 	keyRemoval  = 'F' // slot(2) → removalRec
 
 	keyOutbox    = 'b' // bucket's root directory(8) → outboxRec

@@ -215,9 +215,9 @@ type state struct {
 	touched touched
 	// controlled: the control state may have changed.
 	controlled bool
-	strayed    bool                     // a stray or a Rewrite was filed
-	posted     bool                     // a notice was, or an unsettled file
-	usage      map[object.InodeID]Usage // by which that of buckets changed
+	strayed    bool                        // a stray or a Rewrite was filed
+	posted     bool                        // a notice was, or an unsettled file
+	usage      map[object.InodeID]Holdings // by which that of buckets changed
 	unlocks    []object.InodeID
 	covers     *coverage
 	marks      *Marks           // nil until labels has read them

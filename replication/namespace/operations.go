@@ -102,6 +102,7 @@ var commandOps = table[Command]{unknown: unknownCommandOp, rows: []row[Command]{
 	op(func(c *Command) *ForgetBucket { return c.ForgetBucket }, (*state).forgetBucket, untouched, repeatable),
 	op(func(c *Command) *LedgerOp { return c.Ledger }, (*state).changeLedger, untouched, repeatable),
 	op(func(c *Command) *CloseShare { return c.CloseShare }, (*state).closeShare, untouched, repeatable),
+	op(func(c *Command) *Dismiss { return c.Dismiss }, (*state).dismiss, untouched, repeatable),
 	op(func(c *Command) *Told { return c.Told }, (*state).told, untouched, repeatable),
 	op(func(c *Command) *Watch { return c.Watch }, (*state).watch, untouched, repeatable),
 	op(func(c *Command) *Settle { return c.Settle }, (*state).settle, untouched, repeatable),

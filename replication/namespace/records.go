@@ -49,7 +49,7 @@ type inodeRec struct {
 	Linkable bool `cbor:"7,keyasint,omitempty"`
 	// Counted: it is in its bucket's usage, for was as this entry found it.
 	Counted bool `cbor:"8,keyasint,omitempty"`
-	was     charge
+	was     charges
 	// Published: of a draft whose Publish takes several entries.
 	Published *published `cbor:"9,keyasint,omitempty"`
 	// Next is the later version that is charged for all its bytes except Unshared, or 0.
@@ -94,6 +94,10 @@ type inodeRec struct {
 	Writer object.ClientID `cbor:"215,keyasint,omitzero"`
 	// AwaitsChange lasts from a SetAttr.AwaitChange to the next such change.
 	AwaitsChange bool `cbor:"216,keyasint,omitempty"`
+	// MayBeOpen means that it counts as a nameless file of Uncharged bytes, and CountsInAll that it counts
+	// in every bucket of its label. Since formats.UnfinishedUsage.
+	MayBeOpen   bool `cbor:"217,keyasint,omitempty"`
+	CountsInAll bool `cbor:"218,keyasint,omitempty"`
 }
 
 // chunkRec is what the owner knows of a chunk: repair, and the comparison with
@@ -342,6 +346,8 @@ type UploadRec struct {
 	Name    string         `cbor:"5,keyasint"`           // the bucket's name
 	Inherit bool           `cbor:"6,keyasint,omitempty"` // as in Put
 	Ended   bool           `cbor:"7,keyasint,omitempty"` // its parts are being given up
+	// CountedIn is the bucket in whose Holdings it is, or 0. Since formats.UnfinishedUsage.
+	CountedIn object.InodeID `cbor:"8,keyasint,omitempty"`
 }
 
 // PartRec is one part of a multipart upload.
@@ -354,6 +360,8 @@ type PartRec struct {
 	Mtime   int64            `cbor:"6,keyasint"`
 	// Checksum is what the door through which it came keeps with it.
 	Checksum string `cbor:"7,keyasint,omitempty"`
+	// CountedIn is as in UploadRec.
+	CountedIn object.InodeID `cbor:"8,keyasint,omitempty"`
 }
 
 // DirRename is the record in the control group that serialises the directory renames which involve

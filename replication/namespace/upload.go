@@ -6,8 +6,15 @@ import "github.com/skshohagmiah/bucketdb/storage/object"
 // part is a content of its own; completion copies the parts' extents into a
 // new content and puts that.
 
+// uploaded returns the holdings of so many uploads and bytes of parts.
+func uploaded(uploads, bytes int64) Holdings {
+	return Holdings{Uploads: Usage{Bytes: bytes, Inodes: uploads}}
+}
+
 func (s *state) newUpload(c *NewUpload) *Result {
 	if !s.has(uploadKey(c.ID)) {
+		c.Rec.CountedIn = valueIf(s.countsUnfinished(), c.Rec.Bucket)
+		s.count(c.Rec.CountedIn, uploaded(1, 0))
 		s.store(uploadKey(c.ID), &c.Rec)
 	}
 	return &Result{Upload: c}
@@ -29,13 +36,15 @@ func (s *state) putPart(c *PutPart) *Result {
 	var old PartRec
 	key := partKey(c.Upload, c.Part.Number)
 	if s.load(key, &old) {
+		s.count(old.CountedIn, uploaded(0, -old.Size))
 		s.trashed(garbageRec{Content: old.Content, What: garbageContent})
 	}
 	s.addExtents(c.Body.Content, c.Body.Extents, 0, true)
 	if c.Body.Staged {
 		s.drop(stagedKey(c.Body.Content))
 	}
-	c.Part.Content = c.Body.Content
+	c.Part.Content, c.Part.CountedIn = c.Body.Content, valueIf(s.countsUnfinished(), up.Bucket)
+	s.count(c.Part.CountedIn, uploaded(0, c.Part.Size))
 	s.store(key, &c.Part)
 	return &Result{Part: &c.Part}
 }
@@ -56,14 +65,16 @@ func (s *state) endUpload(c *EndUpload) *Result {
 			s.fail(err)
 			return false
 		}
+		s.count(p.CountedIn, uploaded(0, -p.Size))
 		keys, parts = append(keys, append([]byte(nil), k...)), append(parts, p.Content)
 		return len(keys) < partsStep
 	})
 	done := len(keys) < partsStep
 	var up UploadRec
-	if done {
+	if found := s.load(uploadKey(c.Upload), &up); done {
+		s.count(up.CountedIn, uploaded(-1, 0))
 		s.drop(uploadKey(c.Upload))
-	} else if s.load(uploadKey(c.Upload), &up) {
+	} else if found {
 		up.Ended = true // the rest is found and given up, whatever happens to the proposer
 		s.store(uploadKey(c.Upload), &up)
 	}

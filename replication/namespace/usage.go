@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -8,20 +9,25 @@ import (
 // of which it has inodes, and every entry that changes one of them keeps it right. The sum over
 // the partitions is what a quota bounds.
 //
-// An inode counts in the first bucket of its label (label.go). Inodes of earlier releases have none,
+// An inode counts in the buckets of its label (label.go). Inodes of earlier releases have none,
 // and count once they are verified.
 
-// Usage is what a bucket holds.
-type Usage struct {
-	Bytes  int64 `cbor:"1,keyasint,omitempty"` // allocated, as in object.Inode.Blocks
-	Inodes int64 `cbor:"2,keyasint,omitempty"`
+// Holdings is all that a bucket stores, apart from what its snapshots retain.
+type Holdings struct {
+	Usage
+	// Uploads is its multipart uploads, each as one inode, and Nameless its removed files that may be
+	// open. Since formats.UnfinishedUsage.
+	Uploads  Usage `cbor:"10,keyasint,omitzero"`
+	Nameless Usage `cbor:"11,keyasint,omitzero"`
 }
 
-// Plus is the sum of two.
-func (u Usage) Plus(v Usage) Usage { return Usage{u.Bytes + v.Bytes, u.Inodes + v.Inodes} }
+// Add returns the sum of two.
+func (h Holdings) Add(o Holdings) Holdings {
+	return Holdings{h.Usage.Plus(o.Usage), h.Uploads.Plus(o.Uploads), h.Nameless.Plus(o.Nameless)}
+}
 
-// Minus is the difference of two.
-func (u Usage) Minus(v Usage) Usage { return Usage{u.Bytes - v.Bytes, u.Inodes - v.Inodes} }
+// total returns the holdings in the terms of grants.
+func (h Holdings) total() Usage { return h.Usage.Plus(h.Uploads.Plus(h.Nameless).AsUnfinished()) }
 
 // charge is what one inode counts for, and in which bucket.
 type charge struct {
@@ -50,16 +56,55 @@ func (r *inodeRec) charge() charge {
 	return charge{r.I.Bucket, Usage{Bytes: bytes, Inodes: 1}}
 }
 
-func (s *state) count(c charge, times int64) {
-	if c.bucket == 0 {
+// charges is all that one inode counts for.
+type charges struct {
+	charge
+	linked   []charge // in the further buckets that have its names
+	nameless charge
+}
+
+func (r *inodeRec) charges() charges {
+	c := charges{charge: r.charge()}
+	if r.CountsInAll {
+		for _, bucket := range r.I.Labels()[1:] {
+			c.linked = append(c.linked, charge{bucket, Usage{Bytes: r.I.Blocks, Inodes: 1}})
+		}
+	}
+	if r.MayBeOpen {
+		c.nameless = charge{r.I.Bucket, Usage{Bytes: r.Uncharged, Inodes: 1}}
+	}
+	return c
+}
+
+// each calls fn with the charges, multiplied by times. The bucket of an absent one is 0.
+func (c *charges) each(times int64, fn func(bucket object.InodeID, h Holdings)) {
+	fn(c.bucket, Holdings{Usage: c.times(times)})
+	for _, l := range c.linked {
+		fn(l.bucket, Holdings{Usage: l.times(times)})
+	}
+	fn(c.nameless.bucket, Holdings{Nameless: c.nameless.times(times)})
+}
+
+func (s *state) count(bucket object.InodeID, change Holdings) {
+	if bucket == 0 {
 		return
 	}
 	if s.usage == nil {
-		s.usage = map[object.InodeID]Usage{}
+		s.usage = map[object.InodeID]Holdings{}
 	}
-	u := s.usage[c.bucket]
-	s.usage[c.bucket] = Usage{u.Bytes + times*c.Bytes, u.Inodes + times*c.Inodes}
+	s.usage[bucket] = s.usage[bucket].Add(change)
 }
+
+// recharge replaces what an inode counts for.
+func (s *state) recharge(r *inodeRec, now charges) {
+	r.was.each(-1, s.count)
+	now.each(1, s.count)
+	s.listNameless(r, now.nameless)
+	r.was = now
+}
+
+// countsUnfinished reports whether the entry begins to count uploads, nameless files and further links.
+func (s *state) countsUnfinished() bool { return formats.UnfinishedUsage.In(s.protocol) }
 
 // counted brings a bucket's usage in line with an inode that is about to be stored.
 func (s *state) counted(r *inodeRec) {
@@ -68,26 +113,26 @@ func (s *state) counted(r *inodeRec) {
 	}
 	if r.Unlinked {
 		r.Uncharged = min(r.Uncharged, r.I.Blocks)
-	} else if r.isNameless() && s.labels().Started {
-		r.Unlinked, r.Uncharged = true, r.I.Blocks
+	} else if r.isNameless() && (s.countsUnfinished() || s.labels().Started) {
+		r.Unlinked, r.Uncharged, r.MayBeOpen = true, r.I.Blocks, s.countsUnfinished()
 	}
+	r.CountsInAll = r.I.Buckets != nil && (r.CountsInAll || s.countsUnfinished())
 	if r.charge().bucket != r.was.bucket {
 		s.leaveChain(r)
 	}
-	s.count(r.was, -1)
-	r.Counted, r.was = true, r.charge()
-	s.count(r.was, 1)
+	r.Counted = true
+	s.recharge(r, r.charges())
 }
 
 // storeUsage writes what a batch changed of the buckets' usage.
 func (s *state) storeUsage() {
 	for bucket, change := range s.usage {
-		if change == (Usage{}) {
+		if change == (Holdings{}) {
 			continue
 		}
-		var u Usage
+		var u Holdings
 		s.load(usageKey(bucket), &u)
-		if u = u.Plus(change); u == (Usage{}) {
+		if u = u.Add(change); u == (Holdings{}) {
 			s.drop(usageKey(bucket))
 		} else {
 			s.store(usageKey(bucket), &u)
@@ -97,9 +142,12 @@ func (s *state) storeUsage() {
 
 // Usage is what this partition has of a bucket, named by its root directory.
 func (v *View) Usage(bucket object.InodeID) (u Usage, err error) {
-	b, found, err := v.snap.Get(usageKey(bucket))
-	if err != nil || !found {
-		return u, err
-	}
-	return u, codec.dec.Unmarshal(b, &u)
+	h, err := v.Holdings(bucket)
+	return h.Usage, err
+}
+
+// Holdings is Usage with the bucket's unfinished data.
+func (v *View) Holdings(bucket object.InodeID) (h Holdings, err error) {
+	_, err = v.load(usageKey(bucket), &h)
+	return h, err
 }

@@ -22,11 +22,17 @@ type Visitor struct {
 	// Locks is called for each inode with locks, and for each record that says it has
 	// some; fault: what is wrong with them.
 	Locks func(id object.InodeID, fault string)
-	// Usage is called for each inode that counts in a bucket, with what it counts for, and (recorded) for
-	// each record of a bucket's usage.
+	// Usage is called for each inode, upload and part that counts in a bucket, with what it counts for, and
+	// (recorded) for each record of a bucket's usage.
 	Usage func(bucket object.InodeID, u Usage, recorded bool)
 	// SnapshotFault is called for each inconsistency in what the partition keeps for snapshots.
 	SnapshotFault func(fault string)
+}
+
+func (to Visitor) count(bucket object.InodeID, h Holdings) {
+	if bucket != 0 {
+		to.Usage(bucket, h.total(), false)
+	}
 }
 
 // walkBreath is how many records Walk shows between two looks at its context.
@@ -69,15 +75,27 @@ func (v *View) visit(to Visitor, k, b []byte) error {
 			r.I.Nlink, moving = r.I.Nlink+uint32(len(split.Fragments)), split.Moving != nil
 		}
 		to.Inode(r.I, r.Dead != nil || r.Hold != nil || r.Saving != nil || moving)
-		if c := r.charge(); r.Counted && c.bucket != 0 {
-			to.Usage(c.bucket, c.Usage, false)
+		if c := r.charges(); r.Counted {
+			c.each(1, to.count)
 		}
-	case keyUsage:
-		var u Usage
-		if err := decode(b, &u); err != nil {
+	case keyUpload:
+		var r UploadRec
+		if err := decode(b, &r); err != nil {
 			return err
 		}
-		to.Usage(object.InodeID(binary.BigEndian.Uint64(k[1:])), u, true)
+		to.count(r.CountedIn, uploaded(1, 0))
+	case keyPart:
+		var r PartRec
+		if err := decode(b, &r); err != nil {
+			return err
+		}
+		to.count(r.CountedIn, uploaded(0, r.Size))
+	case keyUsage:
+		var h Holdings
+		if err := decode(b, &h); err != nil {
+			return err
+		}
+		to.Usage(bucketOfKey(k), h.total(), true)
 	case keyDentry:
 		var r dentryRec
 		if err := decode(b, &r); err != nil {

@@ -260,6 +260,14 @@ func (p *Partition) needed(items []Item) []bool {
 	return out
 }
 
+// IsHeld reports whether a session has an open-file reference to an inode at this node.
+func (p *Partition) IsHeld(ino object.InodeID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.expire(ino, p.t.o.Awake())
+	return len(p.holds[ino]) > 0
+}
+
 func (v *versions) add(at uint64) {
 	if v.first.count == 0 {
 		v.first = pinned{at: at, count: 1}

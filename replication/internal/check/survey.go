@@ -143,8 +143,8 @@ func (c *checker) reportUsage(part object.PartitionID, t usageDiff) {
 	for bucket, diff := range t {
 		if diff != (namespace.Usage{}) && len(t) < maxUsageBuckets {
 			c.addProblem(ProblemUsage,
-				"partition %d: the recorded usage of the bucket with root %s is off by %d bytes and %d files",
-				part, bucket, -diff.Bytes, -diff.Inodes)
+				"partition %d: the recorded usage of the bucket with root %s is off by %d bytes and %d files, and its unfinished data by %d and %d",
+				part, bucket, -diff.Bytes, -diff.Inodes, -diff.UnfinishedBytes, -diff.UnfinishedInodes)
 		}
 	}
 }

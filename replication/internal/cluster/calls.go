@@ -14,15 +14,16 @@ import (
 // These are the transport methods that the node's subsystems serve. The numbers cross the wire:
 // never reuse one.
 const (
-	MethodUploads  uint16 = 0x60 // orphans: which of these uploads are in progress
-	MethodEvents   uint16 = 0x61 // events: long poll for the events of partitions
-	MethodStatus   uint16 = 0x62 // peers: exchange disk, clock and key status
-	MethodInfo     uint16 = 0x63 // peers: node info, in JSON
-	MethodRanges   uint16 = 0x64 // chunks: ask a leader which chunks the caller must store
-	MethodTransfer uint16 = 0x65 // admin: ask a leader to transfer its leadership
-	MethodKeepLead uint16 = 0x66 // admin: ask the new leader to keep the leadership
-	MethodSpace    uint16 = 0x67 // quota: free space
-	MethodProbe    uint16 = 0x68 // faults: exchange reports of bad links and slow disks
+	MethodUploads   uint16 = 0x60 // orphans: which of these uploads are in progress
+	MethodEvents    uint16 = 0x61 // events: long poll for the events of partitions
+	MethodStatus    uint16 = 0x62 // peers: exchange disk, clock and key status
+	MethodInfo      uint16 = 0x63 // peers: node info, in JSON
+	MethodRanges    uint16 = 0x64 // chunks: ask a leader which chunks the caller must store
+	MethodTransfer  uint16 = 0x65 // admin: ask a leader to transfer its leadership
+	MethodKeepLead  uint16 = 0x66 // admin: ask the new leader to keep the leadership
+	MethodSpace     uint16 = 0x67 // quota: free space
+	MethodProbe     uint16 = 0x68 // faults: exchange reports of bad links and slow disks
+	MethodOpenFiles uint16 = 0x6f // openfiles: which of these files have references
 
 	MethodLease      uint16 = 0x70 // locks: register or renew a client lease
 	MethodLockWait   uint16 = 0x71 // locks: long poll for one lock
@@ -61,7 +62,7 @@ var MethodNames = map[uint16]string{
 	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load", MethodProbe: "Probe",
 	MethodFind: "Find", MethodInodes: "Inodes",
 	MethodEndUploads: "EndUploads", MethodSeal: "Seal", MethodCapture: "Capture", MethodDigest: "Digest",
-	MethodPauseCrossings: "PauseCrossings",
+	MethodPauseCrossings: "PauseCrossings", MethodOpenFiles: "OpenFiles",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	access.MethodLeasedIndexes: "LeasedIndexes",
 	steward.MethodReport:       "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",

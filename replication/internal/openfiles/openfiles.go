@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -17,7 +18,10 @@ import (
 
 // Service is safe for concurrent use.
 type Service struct {
-	Coord *coord.Coordinator
+	Cluster *cluster.Member
+	Coord   *coord.Coordinator
+
+	silent silentNodes
 }
 
 // Acquire takes or renews a session's open-file references. Each lasts until Release, or until no node

@@ -6,7 +6,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
-	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -15,7 +14,7 @@ import (
 func (p *Pipeline) growth(dir object.InodeID, over *paths.Location, size int64) quota.Growth {
 	g := quota.Growth{In: dir, Usage: namespace.Usage{Bytes: max(0, size), Inodes: 1}}
 	if over != nil && over.Found() && p.Cluster.Versioning(over.Bucket) == nil { // versioning frees nothing
-		g.Freed = p.Quota.FreedByReplacing(over.Dir, over.Name)
+		g.Freed, g.Replaces = p.Quota.FreedByReplacing(over.Dir, over.Name), &object.Spot{Dir: over.Dir, Name: over.Name}
 	}
 	return g
 }
@@ -31,6 +30,9 @@ func (p *Pipeline) spend(ctx context.Context, mut coord.Mutation, s *Step) (_ co
 			size = 0 // the two versions are charged once
 		}
 		g := p.growth(at.Dir, s.Location, size)
+		if s.Body != nil && s.Body.Parts { // they leave the allowance to the replaced file
+			g.Replaces = nil
+		}
 		g.Exempt, exclusive = mut.Prepaid, put.Exclusive
 		mut, done, err = p.Quota.Spend(ctx, mut, g)
 	case s.Change != nil && s.Change.Charge != nil:
@@ -42,8 +44,14 @@ func (p *Pipeline) spend(ctx context.Context, mut coord.Mutation, s *Step) (_ co
 		g.Accepted, exclusive = s.Body != nil, false
 		mut, done, err = p.Quota.Spend(ctx, mut, g)
 	case s.Link != nil:
-		done, err = p.Quota.ChargeLink(ctx, s.Link.Inode, at.Dir)
-	case s.Move != nil && !s.Move.Exchange:
+		done, err = p.Quota.ChargeArrival(ctx, s.Link.Inode, quota.Growth{In: at.Dir})
+	case s.Change != nil && s.Change.Publish != nil && !s.Change.Publish.Discard:
+		exclusive = false
+		done, err = p.Quota.ChargePublish(ctx, s.Change.Publish)
+	case s.Move != nil && s.Move.Exchange:
+		exclusive = false
+		done, err = p.chargeExchange(ctx, s)
+	case s.Move != nil:
 		exclusive = s.Move.NoReplace
 		mut, done, err = p.spendOnRename(ctx, mut, s)
 	default:
@@ -67,22 +75,35 @@ func (p *Pipeline) spendOnRename(ctx context.Context, mut coord.Mutation, s *Ste
 	return mut, func() { spent(); charged() }, err
 }
 
-// chargeMove charges the quota for a rename into another bucket. For a directory it charges only
-// the directory itself: a later tree walk counts the contents, which may exceed the quota.
+// chargeExchange charges each side of an exchange between buckets.
+func (p *Pipeline) chargeExchange(ctx context.Context, s *Step) (done func(), _ error) {
+	m := s.Move
+	forth, err := p.chargeMove(ctx, m, s.Rename.Moving.Inode)
+	if err != nil {
+		return nil, err
+	}
+	back, err := p.chargeMove(ctx, &namespace.Move{Dir: m.NewDir, NewDir: m.Dir, NewName: m.Name, Exchange: true}, s.Rename.Other.Inode)
+	if err != nil {
+		forth()
+	}
+	return func() { back(); forth() }, err
+}
+
+// chargeMove charges the quota for a rename into another bucket.
 func (p *Pipeline) chargeMove(ctx context.Context, m *namespace.Move, ino object.InodeID) (done func(), err error) {
 	q, limited, err := p.Quota.QuotaAt(ctx, m.NewDir)
 	if err != nil || !limited {
-		return func() {}, err
+		return func() { p.Paths.ForgetCharged(ino) }, err
 	}
 	from, err := p.Paths.ChargedBucket(ctx, m.Dir)
 	if err != nil || from == q.Bucket {
 		return func() {}, err
 	}
-	file, err := p.Coord.GetAttr(ctx, ino)
-	if err != nil {
-		return func() {}, types.IgnoreStale(err)
+	g := p.growth(m.NewDir, &paths.Location{Bucket: q.Bucket, Dir: m.NewDir, Name: m.NewName}, 0)
+	if m.Exchange { // the other file leaves the bucket
+		g.Replaces = nil
 	}
-	return p.Quota.Charge(ctx, p.growth(m.NewDir, &paths.Location{Bucket: q.Bucket, Dir: m.NewDir, Name: m.NewName}, file.Blocks))
+	return p.Quota.ChargeArrival(ctx, ino, g)
 }
 
 // spendQueued is spend for queued steps, whose mount has a grant for them. An entry spends one grant, so it

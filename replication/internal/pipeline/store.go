@@ -37,6 +37,8 @@ type Body struct {
 	// created in the partition Near.
 	Share func(ctx context.Context, dir object.InodeID) (namespace.Body, error)
 	Near  object.PartitionID
+	// Parts means that the chunks are those of an upload, which ends afterwards.
+	Parts bool
 
 	received *content.Received
 }

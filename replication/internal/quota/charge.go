@@ -25,7 +25,7 @@ func (enf *Enforcer) Charge(ctx context.Context, g Growth) (done func(), err err
 	if !enf.UsesGrants(ctx) {
 		return enf.chargeBySum(ctx, coord.Mutation{}, q, g)
 	}
-	d, id := newDemand(q, g), types.RandomID()
+	d, id := enf.newDemand(q, g), types.RandomID()
 	var held *namespace.Result
 	err = enf.contend(ctx, d, nodesGrant(), func(since time.Time) (*tally, error) {
 		if d.need == (namespace.Usage{}) {
@@ -70,18 +70,4 @@ func (enf *Enforcer) keepRenewed(ctx context.Context, bucket object.InodeID, id 
 		}
 	}
 	return renewed
-}
-
-// ChargeLink is Charge for a file's first name in the bucket of dir. The file counts there once it
-// loses its other names, and an unlink is never refused.
-func (enf *Enforcer) ChargeLink(ctx context.Context, ino, dir object.InodeID) (done func(), err error) {
-	q, limited, err := enf.QuotaAt(ctx, dir)
-	if err != nil || !limited {
-		return func() {}, err
-	}
-	file, err := enf.Coord.GetAttr(ctx, ino)
-	if err != nil || file.IsDir() || file.IsIn(q.Bucket) {
-		return func() {}, types.IgnoreStale(err) // the link reports what is wrong with the file
-	}
-	return enf.Charge(ctx, Growth{In: dir, Usage: namespace.Usage{Bytes: file.Blocks, Inodes: 1}})
 }

@@ -92,7 +92,7 @@ func (enf *Enforcer) reserveGrant(ctx context.Context, mut coord.Mutation, q con
 		t := r.tally
 		out.Quota, out.Contested = true, missing.Fits(t.left(q).Minus(r.got))
 		awaited := t.awaited(req.grant, cmp.Or(t.ledger.Recall, math.MaxUint64)) // or the recall begins below
-		out.Recalling = missing.Fits(t.headroom(q).Free.Plus(t.shares[nodesGrant()]).Plus(awaited))
+		out.Recalling = missing.Fits(t.reachable(q).Plus(awaited))
 		if out.Contested {
 			err = enf.recallSpare(ctx, t.ledger)
 		}
@@ -105,6 +105,11 @@ func (enf *Enforcer) renew(ctx context.Context, req renewal) (renewed, error) {
 	t, err := enf.tally(ctx, req.quota.Bucket, time.Now())
 	if err == nil && t.ledger.Born == 0 && req.most != (namespace.Usage{}) {
 		t, err = enf.openTally(ctx, t.ledger, time.Now())
+	}
+	if err == nil && t.namelessTakeQuota(req.quota) {
+		if _, err = enf.dismissClosed(ctx, t); err == nil {
+			t, err = enf.tally(ctx, req.quota.Bucket, time.Now())
+		}
 	}
 	if err != nil {
 		return renewed{}, err
@@ -155,7 +160,7 @@ func (req renewal) target(t *tally, g namespace.Grant) namespace.Usage {
 // needs them, and its own, if it must give up more than its pool.
 func (req renewal) sharesInTheWay(t *tally, g namespace.Grant) (recall []namespace.Grant) {
 	missing, free := req.least.Over(t.assured(g)), t.headroom(req.quota).Free
-	if nodes, found := t.ledger.Grant(nodesGrant()); found && !missing.Fits(free) && missing.Fits(free.Plus(t.counted(nodes))) {
+	if nodes, found := t.ledger.Grant(nodesGrant()); found && !missing.Fits(free) && missing.Fits(t.reachable(req.quota)) {
 		recall = append(recall, nodes)
 	}
 	ending, tight := req.most == namespace.Usage{}, t.ledger.Recall != 0 || free != free.Max(namespace.Usage{})

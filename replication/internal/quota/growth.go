@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
@@ -24,7 +25,11 @@ type Growth struct {
 	// Freed, if not nil, returns the usage of what the change replaces. It is called only if the
 	// growth does not fit otherwise.
 	Freed func(ctx context.Context) (namespace.Usage, error)
+	// Replaces, if not nil, is the name of the file that Freed counts, which stays stored while it is open.
+	Replaces *object.Spot
 }
+
+func (g Growth) partition() object.PartitionID { return cmp.Or(g.Partition, g.In.Partition()) }
 
 // FreedByReplacing returns a Growth.Freed for a change that replaces the file at dir and name.
 func (enf *Enforcer) FreedByReplacing(dir object.InodeID, name string) func(context.Context) (namespace.Usage, error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/openfiles"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -30,6 +31,7 @@ type Deps struct {
 	Disks      *diskspace.Monitor
 	Content    *content.Store
 	Paths      *paths.Resolver
+	OpenFiles  *openfiles.Service
 }
 
 // Enforcer enforces quotas and grants reservations. It is safe for concurrent use.
@@ -49,10 +51,13 @@ func New(d Deps) *Enforcer {
 // BucketUsage is the bytes and inodes that a bucket uses.
 type BucketUsage = namespace.Usage
 
+// BucketHoldings is a bucket's usage and its unfinished data.
+type BucketHoldings = namespace.Holdings
+
 // QuotaAt returns the quota that applies to an inode and to anything created in it.
 func (enf *Enforcer) QuotaAt(ctx context.Context, id object.InodeID) (q control.Quota, ok bool, err error) {
 	s := enf.Cluster.State()
-	if s == nil || len(s.Quotas) == 0 {
+	if s == nil || len(s.Quotas) == 0 || id == 0 {
 		return q, false, nil
 	}
 	bucket, err := enf.Paths.ChargedBucket(ctx, id)
@@ -66,6 +71,9 @@ func (enf *Enforcer) QuotaAt(ctx context.Context, id object.InodeID) (q control.
 // quotaFor returns the quota that limits a growth, if any does.
 func (enf *Enforcer) quotaFor(ctx context.Context, g Growth) (q control.Quota, ok bool, err error) {
 	if g.Exempt || coord.IsMirror(ctx) { // a mirror's target checks whole points
+		return q, false, nil
+	}
+	if g.Finished() == (namespace.Usage{}) && !enf.hasAllowance() {
 		return q, false, nil
 	}
 	q, ok, err = enf.QuotaAt(ctx, g.In)
@@ -89,11 +97,12 @@ func (enf *Enforcer) Check(ctx context.Context, mut coord.Mutation, g Growth) er
 	if err != nil || !ok {
 		return err
 	}
-	d, own := newDemand(q, g), nodesGrant()
+	g.Replaces = nil // whether that file is open matters only when it is replaced
+	d, own := enf.newDemand(q, g), nodesGrant()
 	if g.Accepted {
 		own = grantOf(ctx, mut)
 	}
-	if enf.seemsCovered(ctx, g.In.Partition(), q.Bucket, own, d.need) {
+	if enf.seemsCovered(ctx, g.partition(), q.Bucket, own, d.need) {
 		return nil
 	}
 	for since := recently(); ; {
@@ -107,7 +116,7 @@ func (enf *Enforcer) Check(ctx context.Context, mut coord.Mutation, g Growth) er
 		case since != d.arrived:
 			since = d.arrived
 		case d.freed == nil:
-			return errQuota(q)
+			return d.refusal(t, t.left(q))
 		default:
 			if err := d.deductFreed(ctx); err != nil {
 				return err
@@ -134,7 +143,13 @@ func errQuota(q control.Quota) error {
 
 // BucketUsage returns a bucket's current usage, or an error if a partition does not respond. Inodes
 // that predate usage accounting count once the bucket's scheme or quota has been set.
-func (enf *Enforcer) BucketUsage(ctx context.Context, b types.Bucket) (sum BucketUsage, failed error) {
+func (enf *Enforcer) BucketUsage(ctx context.Context, b types.Bucket) (BucketUsage, error) {
+	h, err := enf.BucketHoldings(ctx, b)
+	return h.Usage, err
+}
+
+// BucketHoldings is BucketUsage with the bucket's unfinished data.
+func (enf *Enforcer) BucketHoldings(ctx context.Context, b types.Bucket) (sum BucketHoldings, failed error) {
 	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -142,7 +157,7 @@ func (enf *Enforcer) BucketUsage(ctx context.Context, b types.Bucket) (sum Bucke
 		r, err := enf.readPartition(ctx, &namespace.Ledger{Bucket: b.Root}, id)
 		mu.Lock()
 		defer mu.Unlock()
-		if sum = sum.Plus(r.used); err != nil {
+		if sum = sum.Add(r.used); err != nil {
 			failed = err
 		}
 	})
@@ -155,7 +170,7 @@ func (enf *Enforcer) RecentUsage(ctx context.Context, bucket object.InodeID) (na
 	if err != nil {
 		return namespace.Usage{}, err
 	}
-	return t.used, nil
+	return t.used.Usage, nil
 }
 
 // usageTimeout bounds BucketUsage.

@@ -60,8 +60,12 @@ func errContended() error {
 // makeWay recalls what keeps a demand from fitting, or returns KindQuota if waiting longer is of no
 // use.
 func (enf *Enforcer) makeWay(ctx context.Context, d *demand, own namespace.GrantID, t *tally, waited time.Duration) error {
+	t, cleared, err := enf.clearUnfinished(ctx, d, t)
+	if err != nil || cleared {
+		return err
+	}
 	nodes, _ := t.ledger.Grant(nodesGrant())
-	recallable, reachable := []namespace.Grant{nodes}, t.headroom(d.quota).Free.Plus(t.counted(nodes))
+	recallable, reachable := []namespace.Grant{nodes}, t.reachable(d.quota)
 	var mine namespace.Usage
 	if g, found := t.ledger.Grant(own); found && !own.IsZero() {
 		recallable, mine = append(recallable, g), g.Pool.Plus(t.shares[own])
@@ -82,7 +86,7 @@ func (enf *Enforcer) makeWay(ctx context.Context, d *demand, own namespace.Grant
 	case waited < recallWait && need.Fits(reachable.Plus(t.awaited(own, d.renewed))), waited < quotaWait && d.need.Fits(t.left(d.quota)):
 		return enf.recallSpare(ctx, t.ledger)
 	}
-	return errQuota(d.quota)
+	return d.refusal(t, t.free(d.quota, namespace.Usage{}))
 }
 
 // recallSpare makes the clients return their spare with their next renewals.

@@ -15,6 +15,19 @@ import (
 // the mutation to commit instead. The caller must call done when the change has ended, successfully
 // or not.
 func (enf *Enforcer) Spend(ctx context.Context, mut coord.Mutation, g Growth) (_ coord.Mutation, done func(), err error) {
+	charged, err := enf.chargeOtherLinks(ctx, g)
+	if err != nil {
+		return mut, nil, err
+	}
+	mut, spent, err := enf.spendAtHome(ctx, mut, g)
+	if err != nil {
+		charged()
+	}
+	return mut, func() { spent(); charged() }, err
+}
+
+// spendAtHome is Spend in the first bucket of g.In.
+func (enf *Enforcer) spendAtHome(ctx context.Context, mut coord.Mutation, g Growth) (_ coord.Mutation, done func(), err error) {
 	q, ok, err := enf.quotaFor(ctx, g)
 	if err != nil || !ok {
 		return mut, func() { enf.consumeReservation(ctx, mut, g) }, err
@@ -23,10 +36,7 @@ func (enf *Enforcer) Spend(ctx context.Context, mut coord.Mutation, g Growth) (_
 		done, err = enf.chargeBySum(ctx, mut, q, g)
 		return mut, done, err
 	}
-	f := &funding{Enforcer: enf, demand: newDemand(q, g), partition: g.Partition}
-	if f.partition == 0 {
-		f.partition = g.In.Partition()
-	}
+	f := &funding{Enforcer: enf, demand: enf.newDemand(q, g), partition: g.partition()}
 	if g.Accepted {
 		f.client = grantOf(ctx, mut)
 	}
@@ -216,21 +226,28 @@ func (f *funding) openShare(ctx context.Context, g namespace.Grant) (st namespac
 // what is available, because a tree spans many partitions, and doubles up to a large part.
 func (f *funding) extra(available namespace.Usage, large, small int64, has namespace.Share) namespace.Usage {
 	most := namespace.Usage{Bytes: 4 << 30, Inodes: 1 << 16}
+	if f.need.Unfinished() != (namespace.Usage{}) {
+		most = most.AsUnfinished()
+	}
 	return limited(f.quota, available.Div(small).Max(has.Size).Min(available.Div(large)).Min(most))
 }
 
 // demand is a change's claim on a quota.
 type demand struct {
-	arrived time.Time
-	quota   control.Quota
-	need    namespace.Usage
-	freed   func(context.Context) (namespace.Usage, error) // nil once it is deducted
+	arrived  time.Time
+	quota    control.Quota
+	need     namespace.Usage
+	freed    func(context.Context) (namespace.Usage, error) // nil once it is deducted
+	replaces *object.Spot                                   // as in Growth
 	// renewed is the ledger's latest renewal when the demand first had to wait.
 	renewed uint64
 }
 
-func newDemand(q control.Quota, g Growth) *demand {
-	return &demand{arrived: time.Now(), quota: q, need: limited(q, g.Usage), freed: g.Freed}
+func (enf *Enforcer) newDemand(q control.Quota, g Growth) *demand {
+	if !enf.hasAllowance() {
+		g.Replaces = nil
+	}
+	return &demand{arrived: time.Now(), quota: q, need: limited(q, g.Usage), freed: g.Freed, replaces: g.Replaces}
 }
 
 // needsNewTally reports whether a cached tally is too near the limit to admit the demand. It lacks the
@@ -240,9 +257,12 @@ func (d *demand) needsNewTally(t *tally, free namespace.Usage) bool {
 	return !t.started.After(d.arrived) && !d.need.Fits(free.Div(margin))
 }
 
-// deductFreed lowers the need by what the change replaces.
+// deductFreed lowers the need by what the change replaces. For a whole file it needs the allowance instead.
 func (d *demand) deductFreed(ctx context.Context) error {
 	freed, err := d.freed(ctx)
+	if d.replaces != nil {
+		d.need = d.need.Plus(d.need.Min(freed).AsUnfinished())
+	}
 	d.need, d.freed = d.need.Over(freed), nil
 	return err
 }

@@ -14,7 +14,7 @@ import (
 // covers it, it sums the reservations and the usage. Several nodes together can exceed the quota by
 // their changes in flight.
 func (enf *Enforcer) chargeBySum(ctx context.Context, mut coord.Mutation, q control.Quota, g Growth) (done func(), err error) {
-	d, a := newDemand(q, g), enf.account(q.Bucket)
+	d, a := enf.newDemand(q, g), enf.account(q.Bucket)
 	if g.Accepted {
 		d.need = d.need.Over(namespace.Usage{Bytes: enf.reservations.granted(reservationKey{mut.Token.Session, q.Bucket})})
 	}

@@ -33,7 +33,9 @@ type tally struct {
 	started time.Time
 	ledger  *namespace.Ledger
 	parts   map[object.PartitionID]reading
-	used    namespace.Usage
+	used    namespace.Holdings
+	// allowance means that the cluster bounds unfinished data.
+	allowance bool
 	// shares has what is left of each grant's shares together, and unread the part of that in
 	// partitions that did not respond, which may be spent already.
 	shares, unread map[namespace.GrantID]namespace.Usage
@@ -43,12 +45,19 @@ type tally struct {
 
 // reading is a partition's usage of a bucket and its shares, at one moment.
 type reading struct {
-	used   namespace.Usage
+	used   namespace.Holdings
 	shares map[namespace.ShareRef]namespace.ShareState
 }
 
-// left returns what the usage leaves of a quota, ignoring grants. It may be negative.
-func (t *tally) left(q control.Quota) namespace.Usage { return limitsOf(q).Minus(t.used) }
+// left returns what the usage leaves of a quota, and the uploads of its allowance. It ignores grants
+// and nameless files, which may be about to go, and may be negative.
+func (t *tally) left(q control.Quota) namespace.Usage {
+	left := limitsOf(q).Minus(t.used.Usage)
+	if t.allowance {
+		left = left.Plus(limitsOf(q).Minus(t.used.Uploads).AsUnfinished())
+	}
+	return left
+}
 
 // counted returns how much of a grant counts against the quota.
 func (t *tally) counted(g namespace.Grant) namespace.Usage {
@@ -63,14 +72,30 @@ func (t *tally) assured(g namespace.Grant) namespace.Usage { return t.counted(g)
 
 // headroom returns what is neither used nor granted.
 func (t *tally) headroom(q control.Quota) namespace.Headroom {
-	free := t.left(q)
+	return namespace.Headroom{Born: t.ledger.Born, Issued: t.ledger.Issued, Free: t.free(q, t.granted())}
+}
+
+// reachable returns what is free once the nodes' shares are recalled.
+func (t *tally) reachable(q control.Quota) namespace.Usage {
+	return t.free(q, t.granted().Minus(t.shares[nodesGrant()]))
+}
+
+func (t *tally) granted() (sum namespace.Usage) {
 	for _, g := range t.ledger.Grants {
-		free = free.Minus(t.counted(g))
+		sum = sum.Plus(t.counted(g))
 	}
-	if t.incomplete != nil {
+	return sum
+}
+
+// free returns what the holdings and so much in grants leave. What exceeds the allowance is taken from
+// the quota.
+func (t *tally) free(q control.Quota, granted namespace.Usage) namespace.Usage {
+	free := t.left(q).Minus(granted).Minus(t.used.Nameless.AsUnfinished())
+	excess := namespace.Usage{}.Over(free.Unfinished())
+	if free = free.Minus(excess).Plus(excess.AsUnfinished()); t.incomplete != nil {
 		free = free.Min(namespace.Usage{})
 	}
-	return namespace.Headroom{Born: t.ledger.Born, Issued: t.ledger.Issued, Free: free}
+	return free
 }
 
 // awaited returns what clients will give up if a change waits: the spare of those that have renewed
@@ -104,10 +129,10 @@ func limitsOf(q control.Quota) namespace.Usage {
 // limited returns the part of u that a quota limits. Grants hold nothing else.
 func limited(q control.Quota, u namespace.Usage) namespace.Usage {
 	if q.Bytes == 0 {
-		u.Bytes = 0
+		u.Bytes, u.UnfinishedBytes = 0, 0
 	}
 	if q.Inodes == 0 {
-		u.Inodes = 0
+		u.Inodes, u.UnfinishedInodes = 0, 0
 	}
 	return u.Max(namespace.Usage{})
 }
@@ -116,6 +141,8 @@ func limited(q control.Quota, u namespace.Usage) namespace.Usage {
 type account struct {
 	tallying semaphore // guards last
 	last     *tally
+	// dismissing keeps writers from dismissing the same files at once.
+	dismissing semaphore
 
 	mu        sync.Mutex
 	inFlight  namespace.Usage // of chargeBySum
@@ -152,7 +179,7 @@ func (enf *Enforcer) account(bucket object.InodeID) *account {
 	if a, ok := enf.accounts.Get(bucket); ok {
 		return a
 	}
-	a := &account{tallying: make(semaphore, 1), allotting: map[object.PartitionID]semaphore{}}
+	a := &account{tallying: make(semaphore, 1), dismissing: make(semaphore, 1), allotting: map[object.PartitionID]semaphore{}}
 	if other, ok, _ := enf.accounts.PeekOrAdd(bucket, a); ok {
 		return other
 	}
@@ -170,11 +197,11 @@ func (enf *Enforcer) tally(ctx context.Context, bucket object.InodeID, since tim
 		return nil, err
 	}
 	defer a.tallying.release()
-	if a.last != nil && a.last.started.After(since) {
+	if a.last != nil && a.last.started.After(since) && a.last.allowance == enf.hasAllowance() {
 		return a.last, nil
 	}
 	time.Sleep(time.Until(since.Add(1))) // a coarse or simulated clock may not have moved
-	t := &tally{started: time.Now(), parts: map[object.PartitionID]reading{},
+	t := &tally{started: time.Now(), allowance: enf.hasAllowance(), parts: map[object.PartitionID]reading{},
 		shares: map[namespace.GrantID]namespace.Usage{}, unread: map[namespace.GrantID]namespace.Usage{}}
 	var err error
 	if t.ledger, err = enf.ledger(ctx, bucket); err != nil {
@@ -190,7 +217,7 @@ func (enf *Enforcer) tally(ctx context.Context, bucket object.InodeID, since tim
 		mu.Lock()
 		defer mu.Unlock()
 		if known {
-			t.parts[id], t.used = r, t.used.Plus(r.used)
+			t.parts[id], t.used = r, t.used.Add(r.used)
 		} else {
 			t.incomplete = object.Errorf(object.KindUnavailable,
 				"nothing was changed, because the bucket's usage in partition %d is unknown: try again: %v", id, err)
@@ -233,7 +260,7 @@ func (r *reading) read(v *namespace.View, l *namespace.Ledger, id object.Partiti
 			break
 		}
 	}
-	r.used, err = v.Usage(l.Bucket)
+	r.used, err = v.Holdings(l.Bucket)
 	return err
 }
 

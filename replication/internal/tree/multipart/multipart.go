@@ -98,9 +98,8 @@ func (svc *Service) createUpload(
 	}
 	rec := namespace.UploadRec{Bucket: p.Bucket, Name: bucket, Key: key, Started: time.Now().UnixNano(), Node: node,
 		Inherit: !given.Mode}
-	return uploadOf(svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		return svc.Coord.Commit(ctx, mut, part, &namespace.Command{NewUpload: &namespace.NewUpload{ID: id, Part: part, Rec: rec}})
-	}))
+	g := quota.Growth{In: p.Bucket, Partition: part, Usage: namespace.Usage{UnfinishedInodes: 1}}
+	return uploadOf(svc.commit(ctx, mut, g, namespace.Command{NewUpload: &namespace.NewUpload{ID: id, Part: part, Rec: rec}}))
 }
 
 // uploadOf unpacks the result of NewUpload, which may be replayed.
@@ -173,7 +172,8 @@ func (svc *Service) putPart(
 	if err != nil {
 		return partOf(svc.Coord.Refuse(ctx, mut, err))
 	}
-	if err := svc.Quota.Check(ctx, mut, quota.Growth{In: rec.Bucket, Usage: namespace.Usage{Bytes: max(0, o.Size)}}); err != nil {
+	g := svc.growthOfPart(part, id, rec, number, o.Size)
+	if err := svc.checkPart(ctx, mut, rec, g); err != nil {
 		return partOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	c, err := svc.Content.PartCipher(rec.Node.SSE, o.Key)
@@ -197,10 +197,8 @@ func (svc *Service) putPart(
 	} else {
 		partRec.ETag = hex.EncodeToString(rc.SHA256[:16])
 	}
-	r, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
-		return svc.Coord.Commit(ctx, mut, part,
-			&namespace.Command{PutPart: &namespace.PutPart{Upload: id, Part: partRec, Body: rc.Body}})
-	})
+	g.UnfinishedBytes = partRec.Size
+	r, err := svc.commit(ctx, mut, g, namespace.Command{PutPart: &namespace.PutPart{Upload: id, Part: partRec, Body: rc.Body}})
 	svc.Content.FinishUpload(rc, r, err)
 	return partOf(r, err)
 }

@@ -203,13 +203,24 @@ func (res *Resolver) BucketAt(ctx context.Context, root object.InodeID) (string,
 // ChargedBucket returns the bucket whose quota an inode and its new children count towards. It
 // returns 0 if there is none or the inode was deleted.
 func (res *Resolver) ChargedBucket(ctx context.Context, id object.InodeID) (object.InodeID, error) {
-	if c, ok := res.charged.Get(id); ok && time.Since(c.read) <= chargedTTL {
-		return c.root, nil
+	roots, err := res.ChargedBuckets(ctx, id)
+	return roots[0], err
+}
+
+// ChargedBuckets returns ChargedBucket, followed by the other buckets that have links of a file. The
+// caller must not change the list.
+func (res *Resolver) ChargedBuckets(ctx context.Context, id object.InodeID) ([]object.InodeID, error) {
+	if c, ok := res.charged.Get(id); ok && !time.Now().After(c.expires) {
+		return c.roots, nil
 	}
 	ino, err := res.Coord.GetAttr(ctx, id)
 	if err != nil {
-		return 0, types.IgnoreStale(err) // the mutation itself reports it
+		return []object.InodeID{0}, types.IgnoreStale(err) // the mutation itself reports it
 	}
-	res.charged.Add(id, chargedBucket{ino.Home(), time.Now()})
-	return ino.Home(), nil
+	roots := ino.Labels()
+	res.charged.Add(id, chargedBucket{roots, time.Now().Add(chargedTTL(ino))})
+	return roots, nil
 }
+
+// ForgetCharged drops the cached ChargedBuckets of an inode.
+func (res *Resolver) ForgetCharged(id object.InodeID) { res.charged.Remove(id) }

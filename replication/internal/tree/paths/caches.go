@@ -19,7 +19,7 @@ type caches struct {
 	dirRoots epochCache[object.InodeID]
 	// names maps directories to their names. Entries are hints, verified on each use.
 	names cache.LRU[object.InodeID, string]
-	// charged maps inodes to the bucket they are charged to. Entries expire after chargedTTL.
+	// charged maps inodes to the buckets they are charged to. Entries expire after chargedTTL.
 	charged cache.LRU[object.InodeID, chargedBucket]
 	// dirs maps the paths of directories to their inodes. Entries are verified on each use.
 	dirs    cache.LRU[dirPath, cachedDir]
@@ -38,11 +38,20 @@ type caches struct {
 }
 
 type chargedBucket struct {
-	root object.InodeID
-	read time.Time
+	roots   []object.InodeID
+	expires time.Time
 }
 
-const chargedTTL = time.Minute
+// chargedTTL bounds how long a node misses that another has moved or linked an inode into a bucket.
+func chargedTTL(ino *object.Inode) time.Duration {
+	switch {
+	case ino.Home() == ino.ID || ino.DraftOf != 0: // these never move
+		return time.Minute
+	case ino.IsDir():
+		return 10 * time.Second
+	}
+	return time.Second
+}
 
 func newCaches() *caches {
 	c := &caches{
