@@ -16,7 +16,9 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/group"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
@@ -127,6 +129,19 @@ func usePreviousFeatures(t *testing.T, n *Node) {
 	useMirrors(t, n)
 }
 
+// useUserLimits sets limits, and creates one bucket more than they allow.
+func useUserLimits(t *testing.T, n *Node) {
+	ctx, claims := t.Context(), []control.Claim{{Name: "groups", Value: "guests"}}
+	must(t, n.ChangeSignIn(ctx, control.SignIn{Provider: "corp", Rule: &control.Rule{Claims: claims, Grant: control.Grant{Bucket: object.RootInode, Role: control.RoleRead}}}))
+	must(t, n.SetLimits(ctx, control.SetLimits{User: control.AllUsers, Set: control.Limits{control.LimitBuckets: 1, control.LimitPublic: 0}}))
+	must(t, n.SetLimits(ctx, control.SetLimits{Provider: "corp", Claims: claims, Set: control.Limits{control.LimitRequests: 100}}))
+	o := BucketOptions{Owner: "corp:ana", Allowance: Allowance{Creator: "corp:ana", Buckets: 1, Quota: Quota{Bytes: 1 << 20}}}
+	_, err := n.MakeBucket(ctx, "allowed", o)
+	must(t, err)
+	_, err = n.MakeBucket(ctx, "one-too-many", o)
+	assert.Kind(t, err, object.KindQuota)
+}
+
 // useForest adds random changes across buckets. They may take so long that the logs are trimmed.
 func useForest(t *testing.T, n *Node) {
 	forest := newForest(t, n)
@@ -163,7 +178,7 @@ func recordFixture(t *testing.T) {
 	var partitions []partitionFixture
 	for _, use := range []func(*testing.T, *Node){usePreviousFeatures, useRecount, useBoundHolders, useNamedLinks, useForgottenBuckets,
 		useVersionEdits, useMountRetention, useEncryptedArrivals, useWritesAcrossAnEncryption, useEncryptedTree,
-		useLinkEvents, usePurges, useOvertakenWrite, useOvertakenArrivals, useTemporaryNames, useUnfinishedData, useForest} {
+		useLinkEvents, usePurges, useOvertakenWrite, useOvertakenArrivals, useTemporaryNames, useUnfinishedData, useUserLimits, useForest} {
 		use(t, n)
 		later, _ := logsOf(t, n) // entries that were trimmed before they were read fail the replay
 		for i, earlier := range partitions {

@@ -2268,6 +2268,16 @@ components:
         bytes: {type: integer, format: int64, minimum: 0, description: "total size of its files, regardless of copies"}
         files: {type: integer, format: int64, minimum: 0, description: files and directories}
         snapshot_bytes: {type: integer, format: int64, minimum: 0, description: new snapshots are refused while the others retain this much}
+    UnfinishedUsage:
+      type: object
+      description: What a bucket stores besides its usage. Together that may take the quota once more.
+      required: [upload_bytes, uploads, nameless_bytes, nameless_files]
+      additionalProperties: false
+      properties:
+        upload_bytes: {type: integer, format: int64, description: in the parts of multipart uploads}
+        uploads: {type: integer, format: int64, description: that are neither completed nor aborted}
+        nameless_bytes: {type: integer, format: int64}
+        nameless_files: {type: integer, format: int64, description: "removed files that are still open, or not yet reclaimed"}
     BucketUsage:
       type: object
       description: A bucket's usage.
@@ -2315,6 +2325,7 @@ components:
         compression: {$ref: "#/components/schemas/Compression"}
         encryption: {type: boolean, description: new data is encrypted}
         usage: {$ref: "#/components/schemas/BucketUsage", description: only in responses about a single bucket}
+        unfinished: {$ref: "#/components/schemas/UnfinishedUsage", description: "comes with `usage`, unless it is all zero"}
         webhook: {$ref: "#/components/schemas/Webhook"}
         lifecycle: {type: array, items: {$ref: "#/components/schemas/LifecycleRule"}, description: "only in responses about a single bucket, if the caller may see the rules"}
     BucketList:

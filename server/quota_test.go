@@ -67,3 +67,26 @@ func TestQuotaBindsTheOwner(t *testing.T) {
 		f.want(200, "PATCH", "/buckets/box", `{"quota":{"bytes":5000}}`, as(ana))
 	})
 }
+
+func TestBucketShowsItsUnfinishedData(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f, ctx := newFixture(t, Options{}), t.Context()
+		f.want(201, "POST", "/buckets", `{"name":"box"}`)
+		f.want(200, "PATCH", "/buckets/box", `{"quota":{"bytes":10}}`)
+		u, err := f.client.CreateUpload(ctx, "box", "key", api.PutOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for number := 1; number <= 2; number++ {
+			if _, err = f.client.PutPart(ctx, "box", "key", u.ID, number, strings.NewReader("a part"), 6); (err == nil) != (number == 1) {
+				t.Errorf("part %d: %v", number, err)
+			}
+		}
+		f.want(201, "PUT", "/objects/box/file", "old")
+		f.want(204, "DELETE", "/objects/box/file", "")
+		const want = `"unfinished":{"upload_bytes":6,"uploads":1,"nameless_bytes":3,"nameless_files":1}`
+		if a := f.want(200, "GET", "/buckets/box", ""); !strings.Contains(a.body, want) {
+			t.Error(a.body)
+		}
+	})
+}

@@ -69,8 +69,10 @@ func (a *app) quotaCommand() *cobra.Command {
 		Short: "Show or set a bucket's quota",
 		Long: "Show a bucket's usage and quota, or set the quota. A write that would exceed it fails with\n" +
 			"EDQUOT on a mount, 507 through REST and QuotaExceeded through S3. Each file counts once,\n" +
-			"regardless of copies or shards; a file with hard links in several buckets counts in one.\n" +
+			"regardless of copies or shards; a file with hard links in several buckets counts in each.\n" +
 			"Data already over the quota is kept. An omitted limit means no limit.\n\n" +
+			"Unfinished multipart uploads and removed files that are still open may together take the quota\n" +
+			"once more. They are shown as unfinished, while the bucket has any.\n\n" +
 			"While the bucket's snapshots retain --snapshot-bytes or more of deleted and overwritten data,\n" +
 			"new snapshots are refused. Writes and deletes go on.\n\n" +
 			"Changing a quota requires the owner role on all buckets, as it also limits the bucket's owner.",
@@ -116,6 +118,11 @@ func describeUsage(b api.Bucket) (rows [][2]string) {
 	size := func(n int64) string { return cli.Bytes(uint64(n)) }
 	count := func(n int64) string { return fmt.Sprint(n) }
 	rows = [][2]string{{"bytes", of(u.Bytes, q.Bytes, size)}, {"files", of(u.Files, q.Files, count)}}
+	if x := b.Unfinished; x != nil {
+		rows = append(rows, [2]string{"unfinished", of(x.UploadBytes+x.NamelessBytes, q.Bytes, size)},
+			[2]string{"  uploads", fmt.Sprintf("%d, with %s", x.Uploads, size(x.UploadBytes))},
+			[2]string{"  removed files", fmt.Sprintf("%d, with %s, open or not yet reclaimed", x.NamelessFiles, size(x.NamelessBytes))})
+	}
 	if u.SnapshotBytes > 0 || q.SnapshotBytes > 0 {
 		rows = append(rows, [2]string{"snapshots", of(u.SnapshotBytes, q.SnapshotBytes, size)})
 	}

@@ -26,6 +26,8 @@ type Bucket struct {
 	Encryption bool `json:"encryption,omitempty"`
 	// Usage is there in the answers about this one bucket, unless a part of the cluster does not tell.
 	Usage *BucketUsage `json:"usage,omitempty"`
+	// Unfinished comes with Usage, unless the bucket has no such data.
+	Unfinished *UnfinishedUsage `json:"unfinished,omitempty"`
 	// Webhook is there in the answers about this one bucket to administrators.
 	Webhook *Webhook `json:"webhook,omitempty"`
 	// Lifecycle is there in the answers about this one bucket to who may see it: nil does not say that there are no rules.
@@ -60,6 +62,15 @@ type BucketUsage struct {
 	Bytes         int64 `json:"bytes"`
 	Files         int64 `json:"files"`
 	SnapshotBytes int64 `json:"snapshot_bytes,omitempty"` // that only its snapshots have
+}
+
+// UnfinishedUsage is what a bucket stores besides its BucketUsage. Together that may take the quota once more.
+type UnfinishedUsage struct {
+	UploadBytes int64 `json:"upload_bytes"` // in the parts of multipart uploads
+	Uploads     int64 `json:"uploads"`
+	// These are of removed files that are still open, or not yet reclaimed.
+	NamelessBytes int64 `json:"nameless_bytes"`
+	NamelessFiles int64 `json:"nameless_files"`
 }
 
 // NewBucket is the body of POST /buckets.

@@ -116,7 +116,7 @@ func verdictOf(c code) verdict {
 	case codeInsufficientStorage:
 		return verdict{507, "No space left on device."}
 	case codeQuotaExceeded:
-		return verdict{507, "The bucket's quota does not allow this request."}
+		return verdict{507, "The bucket's quota does not allow this request. Unfinished uploads and removed files that are still open also take space."}
 	case codeInternal:
 		return verdict{500, "We encountered an internal error, please try again."}
 	case codeInvalidBucketName:

@@ -20,7 +20,7 @@ import (
 // Node is what these routes use of the node.
 type Node interface {
 	Bucket(ctx context.Context, name string) (replication.Bucket, error)
-	BucketUsage(ctx context.Context, b replication.Bucket) (replication.BucketUsage, error)
+	BucketHoldings(ctx context.Context, b replication.Bucket) (replication.BucketHoldings, error)
 	Buckets(ctx context.Context) ([]replication.Bucket, error)
 	DeleteBucket(ctx context.Context, name string) error
 	Encrypts(root object.InodeID) bool
@@ -82,9 +82,10 @@ func (s *Service) bucketOf(b replication.Bucket) api.Bucket {
 // bucketWithUsage describes a bucket with its usage and the progress of its rewriting.
 func (s *Service) bucketWithUsage(ctx context.Context, b replication.Bucket) (api.Bucket, error) {
 	out := s.bucketOf(b)
-	if u, err := s.Node.BucketUsage(ctx, b); err == nil { // omitted while a partition has no leader
+	if u, err := s.Node.BucketHoldings(ctx, b); err == nil { // omitted while a partition has no leader
 		if retained, err := s.Node.RetainedBySnapshots(ctx, b.Name); err == nil {
 			out.Usage = &api.BucketUsage{Bytes: u.Bytes, Files: u.Inodes, SnapshotBytes: retained}
+			out.Unfinished = unfinishedOf(u)
 		}
 	}
 	r, err := s.Node.Rewriting(ctx, b)
@@ -92,6 +93,14 @@ func (s *Service) bucketWithUsage(ctx context.Context, b replication.Bucket) (ap
 		out.Rewriting = &api.Rewriting{Started: r.Started.UTC(), Pass: r.Pass, Seen: r.Seen, Walked: r.Walked, Left: r.Left}
 	}
 	return out, err
+}
+
+func unfinishedOf(h replication.BucketHoldings) *api.UnfinishedUsage {
+	u := api.UnfinishedUsage{UploadBytes: h.Uploads.Bytes, Uploads: h.Uploads.Inodes, NamelessBytes: h.Nameless.Bytes, NamelessFiles: h.Nameless.Inodes}
+	if u == (api.UnfinishedUsage{}) {
+		return nil
+	}
+	return &u
 }
 
 // listBuckets is GET /buckets.
