@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -49,7 +50,9 @@ type Writer struct {
 	sentAt    atomic.Pointer[time.Time] // when the cluster last accepted data
 	bodyLimit atomic.Int64              // the most bytes per write request
 	failures  atomic.Uint64             // failed flushes
-	ranges    rangeRoute
+
+	warnedOfCrowd sync.Once
+	ranges        rangeRoute
 }
 
 // NewWriter returns a Writer. Call Run.

@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/space"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -18,11 +19,11 @@ import (
 const largeAllocation = 1 << 30
 
 // reserveWrite is space.Reserver.ReserveWrite, if the file needs that.
-func (w *Writer) reserveWrite(caller context.Context, fl *File, off, length int64, appended bool) (taken func(), err error) {
+func (w *Writer) reserveWrite(caller context.Context, fl *File, off, length int64, appended bool) (_ space.Cover, taken func(), err error) {
 	fl.mu.Lock()
 	if fl.reserveIn == 0 {
 		fl.mu.Unlock()
-		return func() {}, nil
+		return space.Full, func() {}, nil
 	}
 	file := &shortOfSpace{w: w, fl: fl, in: fl.reserveIn, at: dirty.Span{From: off, To: off + length}}
 	write := space.Write{In: fl.reserveIn, Granted: fl.granted, Length: length, Growth: length, File: file}
@@ -32,11 +33,23 @@ func (w *Writer) reserveWrite(caller context.Context, fl *File, off, length int6
 		}
 	}
 	fl.mu.Unlock()
-	covered, taken, err := w.Space.ReserveWrite(caller, write)
-	if err == nil && !covered {
+	cover, taken, err := w.Space.ReserveWrite(caller, write)
+	if err == nil && cover != space.Full {
 		fl.setUncovered(true)
 	}
-	return taken, err
+	return cover, taken, err
+}
+
+// writeThrough sends a write that could get no reservation, so that it still reports a lack of space.
+// After other errors the data stays buffered, as usual.
+func (w *Writer) writeThrough(caller context.Context, fl *File) error {
+	w.warnedOfCrowd.Do(func() {
+		w.Log.Warn("too many mounts have reserved space in a bucket; this one sends each write at once until it gets a reservation", "inode", fl.ID)
+	})
+	if err := w.Await(caller, fl); cluster.IsNoSpace(err) {
+		return err
+	}
+	return nil
 }
 
 // shortOfSpace is the space.File of a write.

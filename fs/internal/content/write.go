@@ -48,6 +48,12 @@ func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written
 	if in.Off < 0 || in.Off > object.MaxFileSize-length {
 		return out, syscall.EFBIG
 	}
+	var cover space.Cover
+	defer func() { // once the file's lock and the reservation are released
+		if err == nil && cover == space.Crowded && !in.Mapped {
+			err = w.writeThrough(caller, fl)
+		}
+	}()
 	fl.mu.Lock()
 	held := fl.dirty.Cost(in.Off, len(in.Data), in.Append)
 	fl.mu.Unlock()
@@ -57,7 +63,7 @@ func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written
 		}
 	}
 	defer func() { w.Files.memory.Release(held) }()
-	taken, err := w.reserveWrite(caller, fl, in.Off, length, in.Append)
+	cover, taken, err := w.reserveWrite(caller, fl, in.Off, length, in.Append)
 	defer taken()
 	if err == nil {
 		err = w.admit(caller, fl, in.Off+length, in.Append)

@@ -72,13 +72,24 @@ type File interface {
 	Growth(ctx context.Context, estimate int64, refine bool) int64
 }
 
-// ReserveWrite refuses a write that does not fit the cluster. covered says that all of its bytes are
-// reserved, even those that overwrite. The caller must call taken, even after an error, once the
-// bytes are buffered or never will be.
+// Cover says what is reserved for a write that was not refused.
+type Cover int
+
+const (
+	// Partial may lack some bytes, such as those that overwrite.
+	Partial Cover = iota
+	// Full has all of its bytes.
+	Full
+	// Crowded has none, because too many clients have reservations. Only sending it shows whether it fits.
+	Crowded
+)
+
+// ReserveWrite refuses a write that does not fit the cluster. The caller must call taken, even after
+// an error, once the bytes are buffered or never will be.
 //
 // After a refusal, unsent data may need less space than its size, because it overwrites. So one
 // writer at a time sends it, and then reserves only the bytes that it adds.
-func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (covered bool, taken func(), err error) {
+func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, taken func(), err error) {
 	r, took, last := sr.open(w.In, w.Granted), w.Length, false
 	taken = sync.OnceFunc(func() {
 		if sr.close(r, Amount{Bytes: took}); last {
@@ -88,10 +99,21 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (covered bool,
 	// Overwrites use credit too while there is some, because they may pass through a draft.
 	ok, st := sr.take(r, Amount{Bytes: w.Length})
 	if ok {
-		return true, taken, nil
+		return Full, taken, nil
+	}
+	cover := func() Cover {
+		sr.mu.Lock()
+		defer sr.mu.Unlock()
+		switch {
+		case took >= w.Length:
+			return Full
+		case r.crowded:
+			return Crowded
+		}
+		return Partial
 	}
 	if took = 0; st.failed && !st.limited {
-		return false, taken, nil
+		return cover(), taken, nil
 	}
 	if w.Growth > 0 || !st.refused || st.versioned {
 		ctx, done := sr.Ops.Begin(caller)
@@ -100,7 +122,7 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (covered bool,
 			took = w.Length
 		}
 		if outcome != refused {
-			return outcome == reserved, taken, err
+			return cover(), taken, err
 		}
 		st.versioned = got.Versioned
 	}
@@ -108,10 +130,10 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (covered bool,
 		w.Growth = w.Length
 	}
 	if w.Growth <= 0 {
-		return false, taken, nil
+		return Partial, taken, nil
 	}
 	if err := w.File.Flush(caller); cluster.IsNoSpace(err) {
-		return false, taken, err
+		return Partial, taken, err
 	}
 	ctx, done := sr.Ops.Begin(caller)
 	defer done()
@@ -119,12 +141,12 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (covered bool,
 	case sr.lastSpace <- struct{}{}:
 		last = true
 	case <-ctx.Done():
-		return false, taken, context.Cause(ctx)
+		return Partial, taken, context.Cause(ctx)
 	}
 	if need := w.File.Growth(ctx, w.Growth, !st.versioned); need > 0 {
 		took, err = sr.reserveLast(ctx, r, need)
 	}
-	return took >= w.Length, taken, err
+	return cover(), taken, err
 }
 
 // reserveOutcome is how a write's request for a reservation has ended.
