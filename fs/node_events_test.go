@@ -94,6 +94,21 @@ func (c nodeClient) Events(ctx context.Context) (fs.EventStream, error) {
 	if err != nil {
 		return nil, err
 	}
+	return c.follow(ctx, source), nil
+}
+
+func (c nodeClient) BucketEvents(ctx context.Context, root object.InodeID) (fs.EventStream, bool, error) {
+	if err := c.begin(ctx, "events"); err != nil {
+		return nil, false, err
+	}
+	source, whole, err := c.REST.BucketEvents(ctx, root)
+	if err != nil {
+		return nil, false, err
+	}
+	return c.follow(ctx, source), whole, nil
+}
+
+func (c nodeClient) follow(ctx context.Context, source fs.EventStream) *nodeStream {
 	s := &nodeStream{nodeEvents: c.nodeEvents, released: make(wait.Signal, 1), arrived: make(chan api.Event)}
 	s.ctx, s.stop = context.WithCancel(ctx)
 	context.AfterFunc(s.ctx, func() { _ = source.Close() })
@@ -102,7 +117,7 @@ func (c nodeClient) Events(ctx context.Context) (fs.EventStream, error) {
 	defer s.mu.Unlock()
 	s.catchUp()
 	s.begun, s.handled, s.streams = maps.Clone(s.published), maps.Clone(s.published), append(s.streams, s)
-	return s, nil
+	return s
 }
 
 func (s *nodeStream) receive(source fs.EventStream) {

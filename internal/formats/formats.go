@@ -61,6 +61,7 @@ const (
 	LinkEvents
 	UserLimits
 	UnfinishedUsage
+	BucketStreams
 
 	featureCount
 )
@@ -111,6 +112,7 @@ var table = [featureCount]row{
 	LinkEvents:        {"0.4.0", 23, 21, "events for all names of a file"},
 	UserLimits:        {"0.4.0", 23, 21, "limits of users"},
 	UnfinishedUsage:   {"0.4.0", 23, 21, "counting unfinished and nameless data"},
+	BucketStreams:     {"0.4.0", 23, 21, "event streams of one bucket"},
 }
 
 // Features returns all features, oldest first.

@@ -92,11 +92,15 @@ func (c *coverage) preserving(r *inodeRec) (buckets []object.InodeID) {
 }
 
 // trackBuckets keeps an inode that has left a bucket preserved for it, as long as that has cuts.
+// It also tells that bucket's mounts.
 func (s *state) trackBuckets(r *inodeRec) {
 	covered := func(bucket object.InodeID) bool { _, ok := s.covers.of[bucket]; return ok }
 	for _, left := range append([]object.InodeID{r.home}, r.others...) {
 		if !r.belongsTo(left) && covered(left) {
 			r.Also = append(r.Also, left)
+		}
+		if left != 0 && !r.I.IsIn(left) && r.I.DraftOf == 0 && r.I.Fragment == nil {
+			s.event(Event{Inode: r.I.ID, Bucket: left, Left: true})
 		}
 	}
 	if r.home != r.I.Home() && r.I.IsDir() {

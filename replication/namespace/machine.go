@@ -31,6 +31,7 @@ type Event struct {
 	Version  uint64
 	Time     time.Time
 	Mirrored bool // a mirror's step, which no reader sees
+	Left     bool // nothing but that Inode's label has lost Bucket
 }
 
 // Options of a Machine.

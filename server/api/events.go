@@ -18,6 +18,13 @@ import (
 // HeartbeatEvery is how often a stream carries a line at least.
 const HeartbeatEvery = 500 * time.Millisecond
 
+// HeaderEventsOf asks for the events of one bucket, by the ID of its root. The response repeats it,
+// unless it is the whole stream.
+const HeaderEventsOf = "Events-Of"
+
+// EventLeft is the kind of event that says that Inode is no longer in the stream's bucket.
+const EventLeft = "left"
+
 // streamSilence is how long a stream may be silent before it counts as dead.
 const streamSilence = 6 * HeartbeatEvery
 
@@ -63,6 +70,7 @@ type EventStream struct {
 	lines *bufio.Reader
 	stop  context.CancelFunc
 	timer *time.Timer
+	whole bool
 }
 
 // Events opens a stream of changes behind the given positions; a partition that
@@ -73,6 +81,22 @@ func (c *Client) Events(ctx context.Context, since map[object.PartitionID]uint64
 	if len(since) > 0 {
 		k.query = url.Values{"since": {FormatSince(since)}}
 	}
+	return c.openEvents(ctx, k)
+}
+
+// BucketEvents is Events from now on, without the changes that are certainly outside the bucket with
+// a root directory. An inode whose record names that bucket is covered until an EventLeft names it,
+// or until a gap. A cluster whose upgrade from 0.3.0 is not finished sends the whole stream instead.
+func (c *Client) BucketEvents(ctx context.Context, root object.InodeID) (*EventStream, error) {
+	k := &call{op: "events", method: "GET", path: "/events", stream: true}
+	k.set(HeaderEventsOf, root.String())
+	return c.openEvents(ctx, k)
+}
+
+// IsWhole reports whether the stream has the changes of all buckets that its user may read.
+func (s *EventStream) IsWhole() bool { return s.whole }
+
+func (c *Client) openEvents(ctx context.Context, k *call) (*EventStream, error) {
 	ctx, stop := context.WithCancel(ctx)
 	resp, err := c.do(ctx, k)
 	if err != nil {
@@ -80,6 +104,7 @@ func (c *Client) Events(ctx context.Context, since map[object.PartitionID]uint64
 		return nil, err
 	}
 	s := &EventStream{nodes: c.nodes, node: k.node, body: resp.Body, lines: bufio.NewReaderSize(resp.Body, 64<<10), stop: stop}
+	s.whole = resp.Header.Get(HeaderEventsOf) == ""
 	s.timer = time.AfterFunc(streamSilence, stop)
 	if _, err := s.Next(); err != nil {
 		s.Close()

@@ -120,6 +120,7 @@ type Record struct {
 
 	VersionLinks uint32 `json:"version_links,omitempty"` // how many of Nlink are noncurrent versions
 	Ticket       Ticket `json:"ticket,omitzero"`
+	Bucket       ID     `json:"bucket,omitzero"` // the root of a bucket that has it; see Client.BucketEvents
 }
 
 // MarshalJSON writes the record.
@@ -137,6 +138,9 @@ func (i Inode) Record() *Record {
 		Inline: n.Inline, Target: Name(n.Target), Rdev: n.Rdev, Parent: ID(n.Parent), Implicit: n.Implicit,
 		ContentType: n.ContentType, GivenETag: n.ETagValue != "", SHA256: n.SHA256, Meta: n.Meta, VersionLinks: n.VersionLinks,
 		Ticket: Ticket(n.Ticket),
+	}
+	if !n.BucketHidden {
+		w.Bucket = ID(n.Bucket)
 	}
 	if n.Type == object.TypeRegular {
 		w.ETag = n.ETag()
@@ -166,6 +170,7 @@ func (w *Record) Inode() *object.Inode {
 		Blocks: w.Blocks, Room: w.Room, RoomIn: object.InodeID(w.RoomIn), Keeps: w.Keeps, Atime: w.Atime, Mtime: w.Mtime, Ctime: w.Ctime, Btime: w.Btime, Modified: w.Modified, Version: w.Version, Change: w.Change,
 		Inline: w.Inline, Target: string(w.Target), Rdev: w.Rdev, Parent: object.InodeID(w.Parent), Implicit: w.Implicit,
 		ContentType: w.ContentType, SHA256: w.SHA256, Meta: w.Meta, VersionLinks: w.VersionLinks, Ticket: uint64(w.Ticket),
+		Bucket: object.InodeID(w.Bucket),
 	}
 	if w.GivenETag {
 		n.ETagValue = w.ETag

@@ -135,6 +135,8 @@ type Inode struct {
 	Ticket uint64 `cbor:"-"`
 	// Keeps: its bucket keeps versions, so who is about to change the file in place asks for one first. It is never stored.
 	Keeps bool `cbor:"-"`
+	// BucketHidden keeps Bucket out of the record for a user who may not read that bucket. It is never stored.
+	BucketHidden bool `cbor:"-"`
 	// Room is how many bytes more its bucket can take, where that is bounded and was asked for. It is never stored.
 	Room *int64 `cbor:"-"`
 	// RoomIn goes with Room: the directory at which some of it is reserved, as a rule the bucket's root.

@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/history"
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -27,7 +28,7 @@ func (c *Client) show(n *object.Inode) *object.Inode {
 // FIFO that is gone at the cluster, but still in use here, has its last attributes and no links.
 func (c *Client) GetAttr(caller context.Context, ino object.InodeID) (*object.Inode, time.Duration, error) {
 	if n, left := c.cachedAttr(ino); n != nil && !c.Pipeline.LacksCtime(ino) {
-		return c.show(c.atimes.overlay(n)), left, nil
+		return c.show(c.atimes.overlay(n)), c.coveredTTL(n, left), nil
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
@@ -36,7 +37,7 @@ func (c *Client) GetAttr(caller context.Context, ino object.InodeID) (*object.In
 		n, err = c.getattr(ctx, ino)
 	}
 	if err == nil {
-		return c.show(n), c.Cache.TTL(), nil
+		return c.show(n), c.coveredTTL(n, c.Cache.TTL()), nil
 	}
 	if last := c.Inodes.LastAttr(ino); last != nil && cluster.IsGone(err) {
 		n = new(*last)
@@ -44,6 +45,17 @@ func (c *Client) GetAttr(caller context.Context, ino object.InodeID) (*object.In
 		return n, c.Cache.TTL(), nil
 	}
 	return nil, 0, err
+}
+
+// cover is Events.Cover for a view. That of an open file may name an earlier bucket, and its open has
+// covered it.
+func (c *Client) cover(n *object.Inode) bool { return c.Inodes.IsOpen(n.ID) || c.Events.Cover(n) }
+
+func (c *Client) coveredTTL(n *object.Inode, ttl time.Duration) time.Duration {
+	if !c.cover(n) {
+		return min(ttl, metacache.ShortTTL)
+	}
+	return ttl
 }
 
 // AttrTTL limits for how long the frontend may cache attributes that do not come from GetAttr.
@@ -167,6 +179,7 @@ func (c *Client) changeAttr(caller context.Context, who op.Caller, ino object.In
 	if h != nil && change.KillSuid {
 		c.Writer.KillSuid(h.File, who) // again, in case the response shows a mode set by another client
 	}
+	c.cover(n)
 	return c.Inodes.Show(n, false), nil
 }
 

@@ -148,7 +148,8 @@ func New(t Target, o Options) *Client {
 			return ctx, token.Done
 		},
 	})
-	c.Events = events.New(events.Options{Context: ctx, Open: b.Events, GetAttr: c.Pipeline.GetAttr, Cache: c.Cache, Inodes: c.Inodes,
+	c.Events = events.New(events.Options{Context: ctx, Backend: b, Bucket: t.BucketRoot, Root: t.Root.ID,
+		GetAttr: c.Pipeline.GetAttr, Cache: c.Cache, Inodes: c.Inodes,
 		Frontend: o.Frontend, Log: o.Log, ResponseWait: cmp.Or(o.ResponseWait, responseWait)})
 	c.references = session.NewReferences(referenceBackend{b, c.Pipeline, t.User, c.openFile}, o.Log)
 	c.Files = content.NewTable(c.Inodes, c.references, o.MemoryBytes/2)

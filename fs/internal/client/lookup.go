@@ -55,6 +55,7 @@ func (c *Client) LookupID(caller context.Context, ino object.InodeID, parent boo
 		return Entry{}, syscall.ESTALE
 	}
 	c.Inodes.Remember(n.ID)
+	c.Events.Cover(n)
 	return Entry{Inode: c.show(c.view(n))}, nil
 }
 
@@ -88,8 +89,8 @@ func (c *Client) IsUnlinked(n *object.Inode) bool {
 func (c *Client) reference(at object.Spot, n *object.Inode, stamp metacache.Stamp, open bool) Entry {
 	c.Inodes.Remember(n.ID)
 	ttl := c.Cache.Left(stamp)
-	// Its event has passed: nothing would correct it.
-	if c.Cache.LongTTL() && c.Cache.Outdated(n, stamp) {
+	// Its event has passed, or may not come: nothing would correct it.
+	if !c.Events.Cover(n) || c.Cache.LongTTL() && c.Cache.Outdated(n, stamp) {
 		ttl = min(ttl, metacache.ShortTTL)
 	}
 	nameTTL := min(ttl, c.trackName(n, at))

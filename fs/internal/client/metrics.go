@@ -59,6 +59,12 @@ func (c *Client) registerGauges() {
 			}
 			return 0
 		}),
+		gauge("events_of_one_bucket", "1 while the event stream omits the changes in other buckets.", func() float64 {
+			if c.Events.IsNarrow() {
+				return 1
+			}
+			return 0
+		}),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "bucketdb_mount_hidden_names_total",
 			Help: "Directory entries omitted because no path can name them."}, func() float64 { return float64(c.dirs.hidden.Load()) }))
 	if disk := c.opts.Disk; disk != nil {

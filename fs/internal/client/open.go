@@ -68,6 +68,7 @@ func (c *Client) Open(caller context.Context, o Opening, killSuid op.Caller) (*H
 		}
 	}
 	h := c.reader.Open(n, o.whole, writes(o.Flags))
+	c.Events.CoverOpen(n, o.stamp)
 	if c.Cache.Put(n, o.stamp); h.Writable {
 		c.Cache.PutXattrs(n, o.stamp, true) // for aclAsMode
 	}
@@ -95,7 +96,7 @@ func (c *Client) Create(caller context.Context, at object.Spot, node api.NewNode
 	if err != nil {
 		return nil, Entry{}, err
 	}
-	return c.openNew(n, flags), c.reference(at, n, stamp, true), nil
+	return c.openNew(n, stamp, flags), c.reference(at, n, stamp, true), nil
 }
 
 // Tmpfile creates and opens an unnamed regular file. It can be linked unless flags has O_EXCL.
@@ -113,11 +114,12 @@ func (c *Client) Tmpfile(caller context.Context, dir object.InodeID, node api.Ne
 	}
 	c.Events.NoteOwn(n)
 	defer c.references.MarkRegistered(n.ID)
-	return c.openNew(n, flags), c.reference(object.Spot{Dir: dir}, n, stamp, true), nil
+	return c.openNew(n, stamp, flags), c.reference(object.Spot{Dir: dir}, n, stamp, true), nil
 }
 
-func (c *Client) openNew(n *object.Inode, flags uint32) *Handle {
+func (c *Client) openNew(n *object.Inode, stamp metacache.Stamp, flags uint32) *Handle {
 	h := c.reader.Open(n, nil, writes(flags))
+	c.Events.CoverOpen(n, stamp)
 	c.Inodes.KeepPages(n.ID, n.Version)
 	return h
 }

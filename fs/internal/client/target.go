@@ -16,6 +16,8 @@ type Target struct {
 	Backend cluster.Backend
 	Bucket  string // "" for all of them
 	Root    *object.Inode
+	// BucketRoot is the root directory of Bucket, or 0.
+	BucketRoot object.InodeID
 	// Snapshot is the root if that lies in a snapshot. Root is then the bucket's, and serves only
 	// StatFS.
 	Snapshot *history.Node
@@ -28,7 +30,7 @@ func Find(ctx context.Context, b cluster.Backend, bucket, prefix string, timeout
 	limit, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	t = Target{Backend: b, Bucket: bucket}
-	if t.Root, t.Snapshot, err = findRoot(limit, b, bucket, prefix); err != nil {
+	if t.Root, t.Snapshot, err = t.findRoot(limit, prefix); err != nil {
 		return t, err
 	}
 	if t.User, err = whoAmI(ctx, b); err != nil {
@@ -40,7 +42,9 @@ func Find(ctx context.Context, b cluster.Backend, bucket, prefix string, timeout
 	return t, nil
 }
 
-func findRoot(ctx context.Context, b cluster.Backend, bucket, prefix string) (dir *object.Inode, _ *history.Node, err error) {
+// findRoot also sets BucketRoot.
+func (t *Target) findRoot(ctx context.Context, prefix string) (dir *object.Inode, _ *history.Node, err error) {
+	b, bucket := t.Backend, t.Bucket
 	if bucket == "" {
 		dir, err = b.GetAttr(ctx, object.RootInode) // fail early if the cluster is unreachable
 		return dir, nil, err
@@ -63,7 +67,9 @@ func findRoot(ctx context.Context, b cluster.Backend, bucket, prefix string) (di
 		if err != nil {
 			return nil, nil, err
 		}
-		dir = n
+		if dir = n; i == 0 {
+			t.BucketRoot = n.ID
+		}
 	}
 	return dir, nil, nil
 }

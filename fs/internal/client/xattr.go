@@ -44,6 +44,7 @@ func (c *Client) Xattrs(caller context.Context, ino object.InodeID) (map[string]
 	if err != nil {
 		return nil, err
 	}
+	c.Events.Cover(n)
 	c.Cache.PutXattrs(n, stamp, c.Inodes.IsOpen(ino))
 	return n.Xattrs, nil
 }

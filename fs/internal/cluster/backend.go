@@ -120,6 +120,12 @@ type RangeWriter interface {
 	PunchRanges(ctx context.Context, ino object.InodeID, ranges []api.Range) (*object.Inode, uint64, error)
 }
 
+// BucketStreamer is the optional part of a Backend that streams the changes of one bucket. whole says
+// that the cluster sends all changes instead.
+type BucketStreamer interface {
+	BucketEvents(ctx context.Context, root object.InodeID) (_ EventStream, whole bool, err error)
+}
+
 // REST is the Backend over the REST API.
 type REST struct{ *api.Client }
 
@@ -128,3 +134,8 @@ var _ RangeWriter = REST{}
 func (c REST) Keep(ctx context.Context) (context.Context, Kept)  { return c.Client.Keep(ctx) }
 func (c REST) Events(ctx context.Context) (EventStream, error)   { return c.Client.Events(ctx, nil) }
 func (c REST) Locking(ino object.InodeID, l object.Lock) Locking { return c.Client.Locking(ino, l) }
+
+func (c REST) BucketEvents(ctx context.Context, root object.InodeID) (_ EventStream, whole bool, err error) {
+	s, err := c.Client.BucketEvents(ctx, root)
+	return s, err == nil && s.IsWhole(), err
+}

@@ -51,7 +51,9 @@ type Frontend interface {
 // Options configure a Follower. All are required.
 type Options struct {
 	Context  context.Context // ends with the client
-	Open     func(context.Context) (cluster.EventStream, error)
+	Backend  cluster.Backend
+	Bucket   object.InodeID // the root of the mounted bucket; 0 for all buckets
+	Root     object.InodeID // the mounted directory
 	GetAttr  func(context.Context, object.InodeID) (*object.Inode, error)
 	Cache    *metacache.Cache
 	Inodes   *inodes.Table
@@ -74,6 +76,8 @@ type Follower struct {
 	begun      atomic.Bool         // the stream has been open at some time
 	linkChecks *semaphore.Weighted // bounds the checks in dropEntry
 
+	scope scope
+
 	mu         sync.Mutex // guards the fields below
 	ownChanges *simplelru.LRU[logEntry, struct{}]
 	// announced counts local name changes until their events arrive. The frontend has already applied
@@ -84,13 +88,20 @@ type Follower struct {
 // New returns a Follower. Call Run.
 func New(o Options) *Follower {
 	own, _ := simplelru.NewLRU[logEntry, struct{}](maxOwnChanges, nil) // the size is valid
-	return &Follower{Options: o, attempted: make(chan struct{}), ownChanges: own, announced: map[nameChange]int{}, linkChecks: semaphore.NewWeighted(maxUnlinked)}
+	return &Follower{Options: o, scope: newScope(),
+		attempted: make(chan struct{}), ownChanges: own, announced: map[nameChange]int{}, linkChecks: semaphore.NewWeighted(maxUnlinked)}
 }
 
 // Run follows the event stream, and reconnects when it breaks.
 func (f *Follower) Run() {
+	var checks sync.WaitGroup
+	defer checks.Wait()
+	checks.Go(f.runChecks)
 	for first := true; f.Context.Err() == nil; first = false {
 		err, delay := f.follow(first), reconnectDelay
+		if f.scope.end() {
+			continue
+		}
 		if err != nil && f.Context.Err() == nil {
 			f.Log.Debug("the event stream broke; names and attributes expire by TTL until it reconnects", "error", err)
 		}
@@ -105,7 +116,7 @@ func (f *Follower) Run() {
 func (f *Follower) Attempted() <-chan struct{} { return f.attempted }
 
 func (f *Follower) follow(first bool) error {
-	stream, err := f.Open(f.Context)
+	stream, err := f.open()
 	if f.listening.Store(err == nil); first {
 		close(f.attempted)
 	}
@@ -125,6 +136,7 @@ func (f *Follower) follow(first bool) error {
 	silent := time.AfterFunc(metacache.ShortTTL, f.streamStalled)
 	defer func() { silent.Stop(); f.streamStalled() }()
 	f.handleGap() // changes before the stream began are unknown
+	f.scope.begin()
 	f.begun.Store(true)
 	f.Cache.StreamCurrent.Store(true)
 	for behind := false; ; {
@@ -135,7 +147,7 @@ func (f *Follower) follow(first bool) error {
 		if e.Kind == api.EventHeartbeat {
 			behind = e.Behind
 		}
-		if silent.Reset(metacache.ShortTTL); behind {
+		if silent.Reset(metacache.ShortTTL); behind || f.scope.isOverdue() {
 			f.streamStalled()
 		} else {
 			f.Cache.StreamCurrent.Store(true)
@@ -168,14 +180,23 @@ func (f *Follower) followNames(stream cluster.EventStream) error {
 func (f *Follower) handleGap() {
 	f.invalidateAll()
 	f.forgetAnnounced()
-	for _, ino := range f.Inodes.NoteGap() {
+	f.scope.doubt(f.Cache.Stamp())
+	open := f.Inodes.NoteGap()
+	for _, ino := range open {
 		f.DistrustPages(ino)
+	}
+	if f.scope.verify(open...); f.Root != f.Bucket {
+		f.scope.verify(f.Root)
 	}
 }
 
 // Handle processes one event.
 func (f *Follower) Handle(e api.Event) {
 	ino, dir := object.InodeID(e.Inode), object.InodeID(e.Dir)
+	if e.Kind == api.EventLeft {
+		f.handleDeparture(ino)
+		return
+	}
 	at := object.Spot{Dir: dir, Name: string(e.Name)}
 	own := f.isOwn(logEntry{e.Partition, e.Index})
 	found := false // the frontend already has the name, and dropping it would break getcwd

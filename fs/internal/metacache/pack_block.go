@@ -26,6 +26,7 @@ const (
 	hasRare   // a target, device or extended attributes
 	hasTicket // Inode.Ticket
 	isKept    // Inode.Keeps
+	hasBucket // its bucket differs from the previous file's
 )
 
 func (b block) isEmpty() bool { return b.files == 0 }
@@ -47,7 +48,8 @@ func encode(files []*Entry, withAttrs bool) block {
 		n, flags := e.attr, flagIf(e.coverable && withAttrs, isCoverable)|flagIf(e.Marked, isMarked)
 		if n != nil && withAttrs {
 			flags |= hasAttr | flagIf(n.Mode != before.Mode || n.UID != before.UID || n.GID != before.GID || n.VersionLinks != before.VersionLinks, hasKind) |
-				flagIf(n.Target != "" || n.Rdev != 0 || len(n.Xattrs) > 0, hasRare) | flagIf(n.Ticket != 0, hasTicket) | flagIf(n.Keeps, isKept)
+				flagIf(n.Target != "" || n.Rdev != 0 || len(n.Xattrs) > 0, hasRare) | flagIf(n.Ticket != 0, hasTicket) | flagIf(n.Keeps, isKept) |
+				flagIf(n.Bucket != before.Bucket, hasBucket)
 		}
 		shared := 0
 		for shared < min(len(name), len(e.Name)) && name[shared] == e.Name[shared] {
@@ -65,6 +67,9 @@ func encode(files []*Entry, withAttrs bool) block {
 			n.Ctime-before.Ctime, n.Btime-n.Ctime, n.Mtime-n.Ctime-(before.Mtime-before.Ctime), n.Atime-n.Btime-(before.Atime-before.Btime))
 		if flags&hasKind != 0 {
 			put(int64(n.Mode), int64(n.UID), int64(n.GID), int64(n.VersionLinks))
+		}
+		if flags&hasBucket != 0 {
+			put(int64(n.Bucket))
 		}
 		if flags&hasTicket != 0 {
 			w = binary.LittleEndian.AppendUint64(w, n.Ticket)
@@ -124,6 +129,9 @@ func (b block) decode() []*Entry {
 		n.Atime = n.Btime + before.Atime - before.Btime + get()
 		if flags&hasKind != 0 {
 			n.Mode, n.UID, n.GID, n.VersionLinks = uint32(get()), uint32(get()), uint32(get()), uint32(get())
+		}
+		if n.Bucket = before.Bucket; flags&hasBucket != 0 {
+			n.Bucket = object.InodeID(get())
 		}
 		if flags&hasTicket != 0 {
 			n.Ticket = binary.LittleEndian.Uint64(getBytes(8))

@@ -67,7 +67,7 @@ func (c *Cache) create(d *record, k api.BatchCall) *object.Inode {
 		n.Target, n.Size, n.ETagValue = string(node.Target), int64(len(node.Target)), ""
 	}
 	n.Inherit(d.attr, node.Umasked)
-	n.RoomIn = d.quotaIn
+	n.RoomIn, n.Bucket = d.quotaIn, d.attr.Home()
 	if !n.IsDir() {
 		c.put(d, string(k.Name), id, n.Type, n).coverable = true
 		c.changed.add(n)

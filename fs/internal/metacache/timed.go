@@ -36,6 +36,9 @@ type Stamp struct {
 	ttl  time.Duration
 }
 
+// Precedes reports whether something was invalidated after s, and before later.
+func (s Stamp) Precedes(later Stamp) bool { return s.gen < later.gen }
+
 // Kind is a kind of cached entry.
 type Kind int
 

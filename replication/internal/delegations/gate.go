@@ -18,6 +18,8 @@ import (
 // have no final outcome yet. The latter outlive a term.
 type partition struct {
 	shares   []*share
+	spanning []*share // those with a span
+	covered  coverCounts
 	windows  []*window
 	inFlight map[object.InodeID]int // by footprint
 	opaque   int                    // entries whose footprint is not known
@@ -185,13 +187,15 @@ func (t *table) admit(ctx context.Context, id object.PartitionID, describe func(
 		c = describe()
 		t.mu.Lock()
 	}
+	var own *share
 	if h := t.holders[c.holder]; h != nil {
+		own = h.shares[id]
 		if h.proposedAt = time.Now(); c.queued {
 			h.queuedAt = h.proposedAt
 		}
 	}
 	p.begin(&c)
-	if err := t.awaitReturn(ctx, t.recallConflicts(p, &c)); err != nil {
+	if err := t.awaitReturn(ctx, t.recallConflicts(p, own, &c)); err != nil {
 		t.finish(p, &c)
 		return nil, errRecalling(id, err)
 	}
@@ -228,13 +232,12 @@ func (t *table) finish(p *partition, c *change) {
 	}
 }
 
-// recallConflicts recalls the delegations that c conflicts with, and returns them.
-func (t *table) recallConflicts(p *partition, c *change) (conflicts []*delegation) {
+// recallConflicts recalls the delegations that c conflicts with, and returns them. own is the share
+// of its holder, or nil.
+func (t *table) recallConflicts(p *partition, own *share, c *change) (conflicts []*delegation) {
 	var contended []object.InodeID
-	var own *share
-	for _, s := range p.shares {
-		if s.holder.id == c.holder {
-			own = s
+	for _, s := range p.candidates(own, c.footprint) {
+		if s == own {
 			continue
 		}
 		for _, ino := range c.footprint {
@@ -277,7 +280,7 @@ func (t *table) coverCreated(s *share, put *namespace.Put) {
 	if put.Node.IsDir() {
 		d = &delegation{share: s, dir: created}
 		t.stats.Grants++
-	} else if s.holder.inodes >= spanAfter && len(d.files) >= spanFiles && s.extendSpan(d, created) {
+	} else if s.holder.inodes >= spanAfter && len(d.files) >= spanFiles && t.partition(s.partition).extendSpan(d, created) {
 		return
 	}
 	t.cover(d, created)

@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -27,6 +29,9 @@ const (
 	sweepEvery = 5 * time.Second
 	// callTimeout bounds a call to another node, beyond the time that it is asked to wait.
 	callTimeout = time.Second
+	// maxRelayedWaits bounds the renewals that wait at other nodes. Each takes one of the 512 calls that
+	// the transport allows to a peer, which reads and proposals need too.
+	maxRelayedWaits = 128
 )
 
 // Deps is everything that a Service uses.
@@ -50,6 +55,7 @@ type Service struct {
 	Deps
 	table   *table
 	restart *restartGuard
+	relayed *semaphore.Weighted // the renewals that wait at other nodes
 }
 
 // New returns a service that has granted nothing. The caller must have locked the node's directory.
@@ -60,7 +66,8 @@ func New(d Deps) *Service {
 		}
 		return 0, 0
 	}
-	return &Service{Deps: d, table: newTable(lend), restart: newRestartGuard(d.FS, d.MetadataPath)}
+	return &Service{Deps: d, table: newTable(lend, d.Coord.Log), restart: newRestartGuard(d.FS, d.MetadataPath),
+		relayed: semaphore.NewWeighted(maxRelayedWaits)}
 }
 
 // HandleCalls registers the handlers for calls from other nodes.
@@ -99,11 +106,27 @@ func (svc *Service) Renew(ctx context.Context, node string, req Renewal) (*Renew
 		return svc.renewHere(ctx, &req)
 	}
 	if s := svc.Cluster.State(); s != nil && s.Node(control.NodeID(node)) != nil {
-		if resp, err := call[Renewed](ctx, svc, node, cluster.MethodDelegations, &req, min(req.Wait, MaxWait)); err == nil {
+		if resp, err := svc.relay(ctx, node, req); err == nil {
 			return resp, nil
 		}
 	}
 	return &Renewed{Ended: true}, ctx.Err()
+}
+
+// relay passes a renewal on. Beyond maxRelayedWaits it waits here, after the response, so that a
+// recall reaches the holder with its next renewal.
+func (svc *Service) relay(ctx context.Context, node string, req Renewal) (*Renewed, error) {
+	var pause time.Duration
+	if req.Wait = min(req.Wait, MaxWait); req.Wait > 0 && svc.relayed.TryAcquire(1) {
+		defer svc.relayed.Release(1)
+	} else {
+		pause, req.Wait = req.Wait, 0
+	}
+	resp, err := call[Renewed](ctx, svc, node, cluster.MethodDelegations, &req, req.Wait)
+	if err == nil && pause > 0 && !resp.Ended && len(resp.Recalls) == 0 {
+		err = wait.Sleep(ctx, pause)
+	}
+	return resp, err
 }
 
 func (svc *Service) renewHere(ctx context.Context, req *Renewal) (*Renewed, error) {

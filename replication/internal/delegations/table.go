@@ -1,10 +1,13 @@
 package delegations
 
 import (
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -17,7 +20,7 @@ const (
 	// of one holder, and maxHolders the holders.
 	maxInodes       = 2 << 20
 	maxHolderInodes = maxInodes * 5 / 8
-	maxHolders      = 1024
+	maxHolders      = 16 << 10
 	// Once a holder has spanAfter inodes, new files in a directory with spanFiles form a span.
 	spanAfter = 192 << 10
 	spanFiles = 32 << 10
@@ -38,6 +41,9 @@ type lendFunc func(object.PartitionID) (term uint64, left time.Duration)
 // table has the delegations that a node has granted. It is safe for concurrent use.
 type table struct {
 	lend lendFunc // called with mu held, so that no transfer misses a lease
+
+	log     *slog.Logger
+	fullLog rate.Sometimes
 
 	mu         sync.Mutex // guards the fields below, and all that they point to
 	holders    map[namespace.HolderID]*holder
@@ -97,10 +103,11 @@ func (s *share) covering(ino object.InodeID) [2]*delegation {
 }
 
 // extendSpan makes a change of ino recall d, unless another delegation owns the span.
-func (s *share) extendSpan(d *delegation, ino object.InodeID) bool {
+func (p *partition) extendSpan(d *delegation, ino object.InodeID) bool {
+	s := d.share
 	switch s.span.owner {
 	case nil:
-		s.span = span{d, ino, ino}
+		s.span, p.spanning = span{d, ino, ino}, append(p.spanning, s)
 	case d:
 		s.span = span{d, min(s.span.first, ino), max(s.span.last, ino)}
 	}
@@ -124,8 +131,9 @@ type recallHistory struct {
 	repeated bool
 }
 
-func newTable(lend lendFunc) *table {
-	return &table{lend: lend, holders: map[namespace.HolderID]*holder{}, partitions: map[object.PartitionID]*partition{},
+func newTable(lend lendFunc, log *slog.Logger) *table {
+	return &table{lend: lend, log: log, fullLog: rate.Sometimes{Interval: time.Minute},
+		holders: map[namespace.HolderID]*holder{}, partitions: map[object.PartitionID]*partition{},
 		recalled: cache.NewLRU[object.InodeID, recallHistory](maxContended)}
 }
 
@@ -133,7 +141,7 @@ func newTable(lend lendFunc) *table {
 func (t *table) partition(id object.PartitionID) *partition {
 	p := t.partitions[id]
 	if p == nil {
-		p = &partition{inFlight: map[object.InodeID]int{}, carried: map[namespace.HolderID]uint64{},
+		p = &partition{covered: coverCounts{}, inFlight: map[object.InodeID]int{}, carried: map[namespace.HolderID]uint64{},
 			quiesced: map[object.InodeID]quiescence{}, claiming: map[*change][]*object.Inode{}}
 		t.partitions[id] = p
 	}
@@ -191,8 +199,13 @@ func (t *table) hasRoom(h *holder, n int, now time.Time) bool {
 	return false
 }
 
-// dropIdlest drops the holder without a lease that was seen longest ago, if there is one.
+// dropIdlest makes room in a full table: it drops the holder without a lease that was seen longest
+// ago, if there is one.
 func (t *table) dropIdlest(except *holder, now time.Time) bool {
+	t.fullLog.Do(func() {
+		t.log.Warn("this node's table of delegations is full, so some mounts lose their caches or get none, and send more requests",
+			"mounts", len(t.holders), "max_mounts", maxHolders, "inodes", t.inodes, "max_inodes", maxInodes)
+	})
 	var idlest *holder
 	for _, h := range t.holders {
 		if h != except && !h.hasLease(now) && (idlest == nil || h.lastSeen.Before(idlest.lastSeen)) {
@@ -253,14 +266,24 @@ func (t *table) findShare(h *holder, id object.PartitionID, term uint64, now tim
 }
 
 func (t *table) dropShare(s *share) {
-	t.count(s, -len(s.byInode))
+	for ino := range s.byInode {
+		t.count(s, ino, -1)
+	}
 	clear(s.byInode)
+	t.dropSpan(s)
 	delete(s.holder.shares, s.partition)
 	p := t.partition(s.partition)
 	p.shares = slices.DeleteFunc(p.shares, func(other *share) bool { return other == s })
 }
 
-func (t *table) count(s *share, inodes int) {
+func (t *table) dropSpan(s *share) {
+	p := t.partition(s.partition)
+	s.span, p.spanning = span{}, slices.DeleteFunc(p.spanning, func(other *share) bool { return other == s })
+}
+
+// count records that a share has gained or lost an inode.
+func (t *table) count(s *share, ino object.InodeID, inodes int) {
+	t.partition(s.partition).covered.add(ino, inodes)
 	s.holder.inodes += inodes
 	t.inodes += inodes
 }
@@ -272,7 +295,7 @@ func (t *table) cover(d *delegation, ino object.InodeID) {
 		return
 	}
 	if s.byInode[ino] == nil {
-		t.count(s, 1)
+		t.count(s, ino, 1)
 	}
 	if s.byInode[ino] = d; ino != d.dir {
 		d.files = append(d.files, ino)
@@ -284,11 +307,11 @@ func (t *table) drop(d *delegation) {
 	for _, ino := range append(d.files, d.dir) {
 		if d.share.byInode[ino] == d {
 			delete(d.share.byInode, ino)
-			t.count(d.share, -1)
+			t.count(d.share, ino, -1)
 		}
 	}
 	if d.files = nil; d.share.span.owner == d {
-		d.share.span = span{}
+		t.dropSpan(d.share)
 	}
 	t.notify()
 }

@@ -1,6 +1,7 @@
 package delegations
 
 import (
+	"log/slog"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -26,12 +27,13 @@ type bench struct {
 	*testing.T
 	*table
 	term, seq, epoch uint64
+	logged           sim.Log
 }
 
 func onBench(t *testing.T, test func(b *bench)) {
 	sim.Run(t, func(t *testing.T) {
 		b := &bench{T: t, term: 1}
-		b.table = newTable(func(object.PartitionID) (uint64, time.Duration) { return b.term, testLease })
+		b.table = newTable(func(object.PartitionID) (uint64, time.Duration) { return b.term, testLease }, slog.New(slog.NewTextHandler(&b.logged, nil)))
 		test(b)
 	})
 }

@@ -4,10 +4,11 @@
 // While anybody subscribes, a feed long-polls another node, preferably the leader, for each
 // partition without a local replica. Any replica can continue a feed, because its position is a
 // Raft index. While events may be late, [Service.Behind] says so, and mounts then cache for at most
-// a second.
+// a second. DESIGN.md describes the streams of single buckets.
 package events
 
 import (
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
@@ -58,4 +59,18 @@ const (
 	KindEntry Kind = "entry" // a dentry was put, replaced or dropped
 	KindInode Kind = "inode" // attributes or content changed
 	KindGap   Kind = "gap"   // the partition's events up to Index are lost: drop what is cached of it
+	KindLeft  Kind = "left"  // Inode is no longer in Bucket; only that bucket's subscribers get it
 )
+
+// Shared is an event in the ring, which all subscribers share and none may modify.
+type Shared struct {
+	Event
+	once    sync.Once
+	encoded []byte
+}
+
+// Encoded returns what encode has made of the event for the first caller.
+func (e *Shared) Encoded(encode func(*Event) []byte) []byte {
+	e.once.Do(func() { e.encoded = encode(&e.Event) })
+	return e.encoded
+}

@@ -27,6 +27,8 @@ type FeedRequest struct {
 	Process object.IncarnationID `cbor:"1,keyasint"` // the process that Pos refers to
 	Pos     uint64               `cbor:"2,keyasint"` // where to resume in its ring
 	Parts   []FeedPart           `cbor:"3,keyasint"`
+	// Departures asks for events of KindLeft, which 0.3.0 would reject.
+	Departures bool `cbor:"4,keyasint,omitempty"`
 }
 
 // FeedPart is a position in a partition's stream.
@@ -82,7 +84,7 @@ func decodeFeedResponse(b []byte, req *FeedRequest) (a feedResponse, err error) 
 		valid = valid && requested[g.ID]
 	}
 	for _, e := range a.Events {
-		valid = valid && requested[e.Part] && (e.Kind == KindEntry || e.Kind == KindInode)
+		valid = valid && requested[e.Part] && (e.Kind == KindEntry || e.Kind == KindInode || e.Kind == KindLeft)
 	}
 	if !valid {
 		return a, object.Errorf(object.KindInternal, "an event feed response has events that were not requested")
@@ -148,13 +150,16 @@ func (svc *Service) ReadFeed(req *FeedRequest) (*feedResponse, <-chan struct{}) 
 		if k := len(a.Events); k >= maxEvents && (a.Events[k-1].Part != uint16(e.Partition) || a.Events[k-1].Index != e.Index) {
 			break // never split the events of one entry
 		}
+		if e.Kind == KindLeft && !req.Departures {
+			continue
+		}
 		if at, ok := since[e.Partition]; ok && e.Index > at && e.Kind != KindGap { // gaps come from h.lost
 			a.Events = append(a.Events, feedEvent{Part: uint16(e.Partition), Index: e.Index, Kind: e.Kind, Dir: e.Dir,
 				Name: []byte(e.Name), Inode: e.Inode,
 				Removed: e.Removed, Unlinked: e.Unlinked, Bucket: e.Bucket, Version: e.Version, Time: e.Time.UnixNano()})
 		}
 	}
-	return a, h.wake
+	return a, h.whole.changes()
 }
 
 // HandleCalls registers the handler for calls from other nodes.

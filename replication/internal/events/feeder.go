@@ -164,7 +164,7 @@ func (f *feeder) run(node string, fd *feed) {
 func (h *hub) request(parts []object.PartitionID) *FeedRequest {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	a := &FeedRequest{}
+	a := &FeedRequest{Departures: true}
 	for _, p := range parts {
 		last, known := h.last[p]
 		a.Parts = append(a.Parts, FeedPart{ID: uint16(p), Index: last, Now: !known})
@@ -205,17 +205,13 @@ func (h *hub) ingest(generation uint64, a *feedResponse) {
 	}
 	// An entry's events arrive in one response, so any at or below the previous position are
 	// duplicates from another node.
-	before, added := maps.Clone(h.last), false
+	before := maps.Clone(h.last)
 	for _, e := range a.Events {
 		if p := object.PartitionID(e.Part); e.Index > before[p] {
 			h.add(Event{Partition: p, Index: e.Index, Kind: e.Kind, Dir: e.Dir, Name: string(e.Name), Inode: e.Inode,
 				Removed: e.Removed, Unlinked: e.Unlinked, Bucket: e.Bucket, Version: e.Version, Time: time.Unix(0, e.Time)})
-			h.last[p], added = e.Index, true
+			h.last[p] = e.Index
 		}
-	}
-	if added {
-		close(h.wake)
-		h.wake = make(chan struct{})
 	}
 }
 

@@ -19,12 +19,15 @@ func ringLength() uint64 { return simhook.Size(simhook.EventRing, uint64(ringSiz
 // replicas as entries are applied, and from feeds.
 type hub struct {
 	mu     sync.Mutex
-	ring   []Event // holds positions [next-len(ring), next), each at position % ringSize
+	ring   []*Shared // holds positions [next-len(ring), next), each at position % ringSize
 	next   uint64
 	lost   map[object.PartitionID]uint64 // the highest index whose events are unavailable
 	last   map[object.PartitionID]uint64 // the highest index received
-	wake   chan struct{}                 // closed and replaced when events are added
 	closed bool
+
+	whole   topic                     // lists no positions, because it has all
+	common  topic                     // the events for all buckets; it has no subscribers of its own
+	buckets map[object.InodeID]*topic // those with subscribers
 
 	subs       int         // open subscriptions
 	generation uint64      // incremented when subs rises from 0
@@ -34,8 +37,8 @@ type hub struct {
 }
 
 func newHub() *hub {
-	return &hub{lost: map[object.PartitionID]uint64{}, last: map[object.PartitionID]uint64{}, wake: make(chan struct{}),
-		reassign: wait.NewSignal()}
+	return &hub{lost: map[object.PartitionID]uint64{}, last: map[object.PartitionID]uint64{},
+		buckets: map[object.InodeID]*topic{}, reassign: wait.NewSignal()}
 }
 
 // Start records the index at which a newly opened local replica begins to publish.
@@ -63,8 +66,6 @@ func (h *hub) gapLocked(bucket object.InodeID, p object.PartitionID, applied uin
 	h.lost[p] = max(h.lost[p], applied)
 	h.last[p] = max(h.last[p], applied)
 	h.add(Event{Partition: p, Index: applied, Kind: KindGap, Bucket: bucket, Time: time.Now()})
-	close(h.wake)
-	h.wake = make(chan struct{})
 }
 
 // Publish adds the events of applied entries, except those that a feed has already delivered. It
@@ -75,27 +76,36 @@ func (h *hub) Publish(p object.PartitionID, events []namespace.Event) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	at, added := h.last[p], false
+	at := h.last[p]
 	for _, e := range events {
 		if e.Index > at && !e.Mirrored {
 			h.add(asEvent(p, e))
-			h.last[p], added = e.Index, true
+			h.last[p] = e.Index
 		}
-	}
-	if added {
-		close(h.wake)
-		h.wake = make(chan struct{})
 	}
 }
 
+// add appends an event to the ring, and wakes those who get it.
 func (h *hub) add(e Event) {
 	if uint64(len(h.ring)) < ringLength() {
-		h.ring = append(h.ring, e)
-	} else {
-		slot := &h.ring[h.next%ringLength()]
+		h.ring = append(h.ring, nil)
+	}
+	slot := &h.ring[h.next%ringLength()]
+	if old := *slot; old != nil {
 		// The stream may have restarted at a later index, so lost must not fall.
-		h.lost[slot.Partition] = max(h.lost[slot.Partition], slot.Index)
-		*slot = e
+		h.lost[old.Partition] = max(h.lost[old.Partition], old.Index)
+		if t := h.topicOf(&old.Event); t != nil {
+			t.evict(h.next - ringLength())
+		}
+	}
+	*slot = &Shared{Event: e}
+	t := h.topicOf(&e)
+	if t != nil {
+		t.positions = append(t.positions, h.next)
+		t.notify()
+	}
+	if h.whole.notify(); t == &h.common {
+		h.wakeAll()
 	}
 	h.next++
 }
@@ -104,6 +114,8 @@ func asEvent(p object.PartitionID, e namespace.Event) Event {
 	kind := KindInode
 	if e.Dir != 0 {
 		kind = KindEntry
+	} else if e.Left {
+		kind = KindLeft
 	}
 	return Event{Partition: p, Index: e.Index, Kind: kind, Dir: e.Dir, Name: e.Name, Inode: e.Inode, Removed: e.Removed,
 		Unlinked: e.Unlinked, Bucket: e.Bucket, Version: e.Version, Time: e.Time}
@@ -113,9 +125,6 @@ func asEvent(p object.PartitionID, e namespace.Event) Event {
 func (h *hub) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.closed {
-		h.closed = true
-		close(h.wake)
-		h.wake = make(chan struct{})
-	}
+	h.closed = true
+	h.wakeAll()
 }

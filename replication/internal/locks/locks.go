@@ -57,7 +57,7 @@ type Manager struct {
 
 // New returns a manager with no waiters.
 func New(d Deps) *Manager {
-	mgr := &Manager{Deps: d, RemoteWaits: make(chan struct{}, maxRemoteWaits), recalls: newRecalls()}
+	mgr := &Manager{Deps: d, RemoteWaits: make(chan struct{}, maxRemoteWaits), recalls: newRecalls(d.Log)}
 	mgr.registered = cache.NewLRU[object.ClientID, time.Duration](maxRegistered)
 	mgr.queues, mgr.batches = newQueueTable(mgr), newBatcher(mgr)
 	return mgr

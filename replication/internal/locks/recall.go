@@ -2,12 +2,15 @@ package locks
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+	"golang.org/x/time/rate"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
@@ -31,19 +34,26 @@ const (
 	recallLimit   = 10 * time.Second
 	// maxMailboxes bounds the sessions whose polls a node remembers, and maxMailbox the undelivered
 	// recalls of each. maxRecalls bounds the markers whose recalls it remembers.
-	maxMailboxes, maxMailbox, maxRecalls = 1 << 12, 1 << 10, 1 << 12
+	maxMailboxes, maxMailbox, maxRecalls = 1 << 14, 1 << 10, 1 << 12
 )
 
 // recalls is a node's state for recalling cached locks.
 type recalls struct {
 	mu        sync.Mutex // guards the fields below, and every mailbox
-	mailboxes cache.LRU[object.ClientID, *mailbox]
+	mailboxes *simplelru.LRU[object.ClientID, *mailbox]
 	started   cache.LRU[recallRequest, chan struct{}] // closed when the recall has ended
 }
 
-func newRecalls() *recalls {
-	return &recalls{mailboxes: cache.NewLRU[object.ClientID, *mailbox](maxMailboxes),
-		started: cache.NewLRU[recallRequest, chan struct{}](maxRecalls)}
+func newRecalls(log *slog.Logger) *recalls {
+	fullLog := rate.Sometimes{Interval: time.Minute}
+	mailboxes, _ := simplelru.NewLRU(maxMailboxes, func(_ object.ClientID, evicted *mailbox) { // the size is valid
+		if time.Now().Before(evicted.nextPoll) {
+			fullLog.Do(func() {
+				log.Warn("too many mounts with cached locks poll this node, so a free lock may appear taken: spread them over more nodes", "limit", maxMailboxes)
+			})
+		}
+	})
+	return &recalls{mailboxes: mailboxes, started: cache.NewLRU[recallRequest, chan struct{}](maxRecalls)}
 }
 
 // mailbox has the recalls for a session that polls this node.

@@ -25,6 +25,7 @@ func Redact(c *gin.Context, n *object.Inode) *object.Inode {
 		return nil
 	}
 	shown := WithoutInternals(n)
+	shown.BucketHidden = st.allowed[n.Bucket] == 0
 	shown.Ticket = uint64(st.tickets.issue(n))
 	return shown
 }
@@ -32,7 +33,7 @@ func Redact(c *gin.Context, n *object.Inode) *object.Inode {
 // WithoutInternals returns an inode as users with only some buckets may see it.
 func WithoutInternals(n *object.Inode) *object.Inode {
 	redacted := *n // do not modify the engine's record
-	redacted.Xattrs = maps.Clone(n.Xattrs)
+	redacted.Xattrs, redacted.BucketHidden = maps.Clone(n.Xattrs), true
 	maps.DeleteFunc(redacted.Xattrs, func(name string, _ []byte) bool { return IsFrontendXattr(name) })
 	if n.Parent == object.RootInode {
 		redacted.Meta = nil // it names the bucket's owner

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/events"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -42,6 +43,11 @@ type mount struct {
 	// forgotten gives it a session and a holder that the cluster does not know, as after a day without contact.
 	forgotten atomic.Bool
 
+	deaf     atomic.Bool   // it can open no event stream
+	streams  atomic.Int64  // that it has asked for
+	heard    atomic.Int64  // events other than heartbeats
+	reported atomic.Uint64 // the inode that an event has last invalidated
+
 	mu    sync.Mutex // guards names
 	names map[object.InodeID]object.Spot
 }
@@ -62,6 +68,11 @@ func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mou
 		if log.Info(r.Method, "url", r.URL); !slices.Contains(periodic, path.Base(r.URL.Path)) {
 			if m.requests.Add(1); r.Method != http.MethodGet {
 				m.changes.Add(1)
+			}
+		}
+		if r.URL.Path == "/events" {
+			if m.streams.Add(1); m.deaf.Load() {
+				return object.Errorf(object.KindUnavailable, "the stream is lost")
 			}
 		}
 		if m.spoiling.Load() && path.Base(r.URL.Path) == "batch" {
@@ -88,6 +99,11 @@ func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mou
 		Writeback: writeback, MemoryBytes: 64 << 20, CacheTTL: time.Second, OpTimeout: opTimeout, HoldRenew: 10 * time.Second,
 		WritebackDelay: 5 * time.Second, OverwriteDelay: sim.MaxDuration, TokenLife: s.tokenLife,
 	})
+	m.core.Events.Observe = func(e api.Event, _ bool) {
+		if e.Kind != api.EventHeartbeat {
+			m.heard.Add(1)
+		}
+	}
 	m.core.Start()
 	return m
 }
@@ -98,9 +114,14 @@ func (m *mount) unmount() {
 }
 
 func (m *mount) InvalidateName(object.Spot, object.InodeID)      {}
-func (m *mount) InvalidateInode(object.InodeID, bool, uint64)    {}
 func (m *mount) InvalidateAll()                                  {}
 func (m *mount) Revalidate(context.Context, *object.Inode) error { return nil }
+
+func (m *mount) InvalidateInode(ino object.InodeID, _ bool, index uint64) {
+	if index != events.Always {
+		m.reported.Store(uint64(ino))
+	}
+}
 
 func (m *mount) NamesOf(ino object.InodeID) []object.Spot {
 	m.mu.Lock()

@@ -1,0 +1,46 @@
+package server
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+func TestBucketStreamRefusesBadRequests(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{})
+		for _, c := range [][2]string{{"", "photos"}, {"", "0000000000000000"}, {"", object.RootInode.String()}, {"?since=1:1", "0008000000000100"}} {
+			if a := f.ask("GET", "/events"+c[0], "", api.HeaderEventsOf+": "+c[1]); a.status != 400 || !strings.Contains(fmt.Sprintf("%s", a.body), api.HeaderEventsOf) {
+				t.Errorf("%q: %d %s", c, a.status, a.body)
+			}
+		}
+	})
+}
+
+func TestUnreadableBucketStaysHiddenFromStreamsAndRecords(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		h, ctx := newRestrictedHolder(t), t.Context()
+		stream, err := h.user.BucketEvents(ctx, h.roots["secret"])
+		check(t, err)
+		defer stream.Close()
+		h.put("secret", "file")
+		file, err := h.client.Lookup(ctx, h.roots["secret"], "file")
+		check(t, err)
+		for range 3 {
+			if e, err := stream.Next(); err != nil || e.Inode != 0 {
+				t.Fatalf("the user saw %+v: %v", e, err)
+			}
+		}
+		_, err = h.client.Link(ctx, file.ID, h.roots["hers"], "link")
+		check(t, err)
+		link, err := h.user.Lookup(ctx, h.roots["hers"], "link")
+		check(t, err)
+		if file.Bucket != h.roots["secret"] || link.Bucket != 0 {
+			t.Errorf("root sees the bucket %s, and the user %s", file.Bucket, link.Bucket)
+		}
+	})
+}
