@@ -60,6 +60,9 @@ func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mou
 	for _, i := range s.rng.Perm(len(s.cluster.Nodes)) {
 		endpoints = append(endpoints, s.cluster.Nodes[i].API)
 	}
+	if s.endpoint != "" {
+		endpoints = []string{s.endpoint}
+	}
 	log, sign := slog.New(slog.NewTextHandler(&s.log, nil)).With("at", name), user.Authorize()
 	logAndSign := func(r *http.Request) error {
 		if m.unheard.Load() && r.Method == http.MethodPut && strings.HasPrefix(r.URL.Path, "/fs/sessions/") {

@@ -23,6 +23,8 @@ type scenario struct {
 	quota, splits bool
 	// tokenLife is that of the mounts' options.
 	tokenLife time.Duration
+	// endpoint, if set, is the only one that new mounts get.
+	endpoint string
 
 	log     sim.Log
 	rng     *rand.Rand
