@@ -2,8 +2,10 @@ package server
 
 import (
 	"fmt"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -14,7 +16,7 @@ func TestBucketStreamRefusesBadRequests(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		f := newFixture(t, Options{})
 		for _, c := range [][2]string{{"", "photos"}, {"", "0000000000000000"}, {"", object.RootInode.String()}, {"?since=1:1", "0008000000000100"}} {
-			if a := f.ask("GET", "/events"+c[0], "", api.HeaderEventsOf+": "+c[1]); a.status != 400 || !strings.Contains(fmt.Sprintf("%s", a.body), api.HeaderEventsOf) {
+			if a := f.ask("GET", "/events"+c[0], "", api.HeaderEventsOf+": "+c[1]); a.status != 400 || !strings.Contains(a.body, api.HeaderEventsOf) {
 				t.Errorf("%q: %d %s", c, a.status, a.body)
 			}
 		}
@@ -41,6 +43,42 @@ func TestUnreadableBucketStaysHiddenFromStreamsAndRecords(t *testing.T) {
 		check(t, err)
 		if file.Bucket != h.roots["secret"] || link.Bucket != 0 {
 			t.Errorf("root sees the bucket %s, and the user %s", file.Bucket, link.Bucket)
+		}
+	})
+}
+
+// stalledWriter is a client that accepts each write only when the test receives it.
+type stalledWriter struct {
+	*httptest.ResponseRecorder
+	writes chan string
+	left   <-chan struct{}
+}
+
+func (w stalledWriter) Write(b []byte) (int, error) {
+	select {
+	case w.writes <- string(b):
+	case <-w.left:
+	}
+	return len(b), nil
+}
+
+func TestStalledStreamHoldsOneSmallBatch(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f, ctx := newFixture(t, Options{}), t.Context()
+		_, err := f.client.CreateBucket(ctx, "long", "admin")
+		check(t, err)
+		w := stalledWriter{httptest.NewRecorder(), make(chan string), ctx.Done()}
+		go f.s.Handler().ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "http://localhost/events", nil))
+		const names = 60
+		for i := range names { // JSON takes six bytes for each "<"
+			_, err := f.client.Put(ctx, "long", fmt.Sprint(strings.Repeat("<", 250), i), strings.NewReader(""), api.PutOptions{})
+			check(t, err)
+		}
+		for seen, start := 0, time.Now(); seen < names; {
+			batch := <-w.writes
+			if seen += strings.Count(batch, `"entry"`); len(batch) > 32<<10 || time.Since(start) > 0 {
+				t.Fatalf("a write of %d bytes after %v, with %d names so far", len(batch), time.Since(start), seen)
+			}
 		}
 	})
 }

@@ -337,7 +337,7 @@ func TestUsageHidesUnreadableBuckets(t *testing.T) {
 
 func TestRestrictedLockWaitsLeaveStreamsFree(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		f := newFixture(t, Options{RequireAuth: true, MaxStreams: 4})
+		f := newFixture(t, Options{RequireAuth: true, MaxStreams: 1})
 		ana := f.user("ana")
 		_, err := f.client.CreateBucket(t.Context(), "hers", "admin")
 		check(t, err)
@@ -350,7 +350,14 @@ func TestRestrictedLockWaitsLeaveStreamsFree(t *testing.T) {
 		}
 		f.want(200, "POST", "/fs/sessions/"+strings.Repeat("5", 32), "", as(ana))
 		var second answered
-		f.meanwhile = func() { second = wait("6") }
+		f.meanwhile = func() {
+			second = wait("6")
+			if stream, err := f.client.Events(t.Context(), nil); err != nil {
+				t.Errorf("an event stream at the same time: %v", err)
+			} else {
+				stream.Close()
+			}
+		}
 		if a := f.callRoute("POST /fs/inodes/:inode/locks/wait", inodeRoutes()["POST /fs/inodes/:inode/locks/wait"], at, at, at.hints[0], as(ana)); a.status != 200 {
 			t.Errorf("the first wait: %d %s", a.status, a.body)
 		}

@@ -382,7 +382,9 @@ func TestShutdownEndsWaits(t *testing.T) {
 			_, err := waits.Wait(t.Context())
 			done <- err
 		}()
-		eventually(t, "the wait arrives", func() bool { return f.s.streams.Load() > 0 })
+		eventually(t, "the wait arrives", func() bool {
+			return strings.Contains(f.ask("GET", "/metrics", "").body, `bucketdb_http_streams{route="/fs/inodes/:inode/locks/wait"} 1`)
+		})
 		if err := f.s.Shutdown(t.Context()); err != nil {
 			t.Fatal(err)
 		}

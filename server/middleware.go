@@ -26,6 +26,9 @@ import (
 )
 
 func (s *Server) handle(method, path string, t rest.Traffic, n rest.Need, h rest.Handler) {
+	if t == rest.Streaming {
+		h = s.limitStreams(path, h)
+	}
 	if t != rest.Exempt { // probes and browsers add parameters of their own
 		h = s.strict(method, path, h)
 	}
@@ -77,14 +80,7 @@ func (s *Server) wrap(m *monitor.Route, t rest.Traffic, h rest.Handler) gin.Hand
 
 // admit runs the handler if the limits and the origin allow it.
 func (s *Server) admit(c *gin.Context, t rest.Traffic, h rest.Handler) error {
-	switch {
-	case t == rest.Streaming:
-		end, err := s.beginStream()
-		defer end()
-		if err != nil {
-			return err
-		}
-	case t.TakesSlot():
+	if t.TakesSlot() {
 		r, err := s.admission.Begin(c, classOf(c.FullPath(), t))
 		defer r.End()
 		if err != nil {

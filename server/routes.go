@@ -57,8 +57,7 @@ func (s *Server) Attach(node *replication.Node) {
 	s.clusterID, s.nodeTag = []string{node.ClusterID()}, []string{chunkhint.Tag(node.NodeID())}
 	s.guard = &guard.Guard{Required: s.opts.RequireAuth, Authority: s.authority, Keys: keys, RestateSnapshot: f.snapshots.Restate}
 	s.scope, s.signIn = scope.New(node, s.guard), signin.New(node, s.opts.Env, s.log)
-	newLimit := func() *scope.StreamLimit { return &scope.StreamLimit{MaxStreams: s.opts.MaxStreams} }
-	polls, builder := newLimit(), records.Builder{Node: node, IO: s.io}
+	builder := records.Builder{Node: node, IO: s.io}
 
 	f.objects = objects.Service{Node: node, IO: s.io, Guard: s.guard, Keys: keys}
 	f.buckets = buckets.Service{Node: node, IO: s.io, Guard: s.guard, Forget: s.authority.Forget,
@@ -67,9 +66,9 @@ func (s *Server) Attach(node *replication.Node) {
 	f.mirrors = mirrors.Service{Node: node, IO: s.io, Guard: s.guard, Closing: s.closing, Log: s.log}
 	f.files = files.Service{Node: node, IO: s.io, Guard: s.guard, Scope: s.scope, Records: builder}
 	f.dirs = dirs.Service{Node: node, IO: s.io, Guard: s.guard, Scope: s.scope, Keys: keys, Records: builder}
-	f.locks = locks.Service{Node: node, IO: s.io, Waits: newLimit(), Polls: polls, Closing: s.closing}
-	f.delegations = delegations.Service{Node: node, IO: s.io, Scope: s.scope, Keys: keys, Records: builder, Polls: polls}
-	f.events = events.Service{Node: node, Guard: s.guard, Scope: s.scope, Streams: newLimit(), Closing: s.closing}
+	f.locks = locks.Service{Node: node, IO: s.io, Closing: s.closing}
+	f.delegations = delegations.Service{Node: node, IO: s.io, Scope: s.scope, Keys: keys, Records: builder}
+	f.events = events.Service{Node: node, Guard: s.guard, Scope: s.scope, Closing: s.closing}
 	f.cluster = cluster.Service{Node: node, IO: s.io, Closing: s.closing}
 	f.users = users.Service{Node: node, IO: s.io, Guard: s.guard, SignIn: s.signIn}
 	f.login = login.Service{Node: node, IO: s.io, Required: s.opts.RequireAuth, Authority: s.authority, SignIn: s.signIn}

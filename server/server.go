@@ -56,7 +56,7 @@ type Options struct {
 	MaxObjectSize int64
 	// MaxInFlight bounds the concurrent requests. More wait for a few seconds, and then get
 	// KindOverload. A slow transfer counts as a third, and users with few requests can exceed the
-	// limit by a quarter. Event streams and long polls count against MaxStreams instead.
+	// limit by a quarter. Event streams and long polls count against MaxStreams instead, each route by itself.
 	MaxInFlight int
 	MaxStreams  int
 	// MaxConnections bounds the open connections of all frontends; more are closed at once.
@@ -143,7 +143,6 @@ type Server struct {
 
 	refusalLog  rate.Sometimes // limits the warnings about too many connections
 	connections atomic.Int64
-	streams     atomic.Int64
 
 	closing context.Context // ends when Shutdown begins
 	close   context.CancelFunc

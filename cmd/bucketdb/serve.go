@@ -64,6 +64,7 @@ type serverFlags struct {
 	root                                 *api.Credentials // given ones
 	partitions, keyRate                  int
 	chunkSize, maxObject, reserve        size
+	maxStreams                           int
 	maxRequests, maxConnections          int
 	buffers                              size
 	idle, grace                          time.Duration
@@ -129,7 +130,8 @@ a second signal exits immediately. Acknowledged writes are on disk either way.
 	f.BoolVar(&s.requireAuth, "require-auth", false, "require credentials on loopback too; they are always required on other addresses, or when root credentials are given")
 	f.BoolVar(&s.allowAnonymous, "allow-anonymous", false, "disable authentication: anyone who can reach the node can do everything")
 	f.IntVar(&s.keyRate, "key-rate", 0, "maximum `NUMBER` of requests per second for each access key on this node; 0 is unlimited")
-	f.IntVar(&s.maxRequests, "max-requests", server.DefaultMaxInFlight, "maximum `NUMBER` of concurrent requests, and of event streams; further ones get 503")
+	f.IntVar(&s.maxRequests, "max-requests", server.DefaultMaxInFlight, "maximum `NUMBER` of concurrent requests; further ones get 503")
+	f.IntVar(&s.maxStreams, "max-streams", 0, "maximum `NUMBER` of event streams, and of each kind of long poll; a mount needs one of each; 0 follows --max-requests")
 	f.IntVar(&s.maxConnections, "max-connections", server.DefaultMaxConnections, "maximum `NUMBER` of open client connections")
 	f.DurationVar(&s.idle, "idle-timeout", server.DefaultIdleTimeout, "abort a request whose client has neither sent nor read for this `TIME`")
 	f.Var(&s.buffers, "buffer-memory", "total memory for request bodies; at least two chunks")
@@ -219,7 +221,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	var waiting atomic.Pointer[string]
 	cfg.Cluster.Waiting = func(what string) { waiting.Store(&what) }
 	srv, err := server.New(nil, server.Options{Logger: logger, RequireAuth: ask, Rates: auth.NewRates(s.keyRate), TLS: secure, Audit: audit, AllowAnonymous: s.allowAnonymous, MaxObjectSize: cfg.MaxObjectSize, AllowHosts: append(s.hosts, s.api, s.advertise),
-		MaxInFlight: s.maxRequests, MaxStreams: s.maxRequests, MaxConnections: s.maxConnections, IdleTimeout: s.idle,
+		MaxInFlight: s.maxRequests, MaxStreams: cmp.Or(s.maxStreams, s.maxRequests), MaxConnections: s.maxConnections, IdleTimeout: s.idle,
 		Lifecycle: s3.Lifecycle(), Log: s.log, Settings: s.settings, Waiting: func() string { return *cmp.Or(waiting.Load(), new(string)) }})
 	if err != nil {
 		return err

@@ -39,7 +39,8 @@ func (b *bench) selectLines() ([]line, error) {
 	if err != nil {
 		return nil, fmt.Errorf("-only: %w", err)
 	}
-	lines := slices.Concat([]line{b.idleLine()}, b.mountLines(), b.objectLines(), b.neighborLines(), b.nodeLines(), b.snapshotLines(), b.mirrorLines(), b.failureLines())
+	lines := slices.Concat([]line{b.idleLine()}, b.mountLines(), b.objectLines(), b.neighborLines(), b.manyMountLines(),
+		b.nodeLines(), b.snapshotLines(), b.mirrorLines(), b.failureLines())
 	if strings.Contains(strings.ToLower(b.only), "scale") { // a bare "GET" does not ask for these
 		lines = slices.Concat(lines, b.objectScaleLines(), b.snapshotScaleLines(), b.mountScaleLines())
 	}

@@ -184,6 +184,8 @@ func newTransport(o ClientOptions) *http.Transport {
 // Only a node's own response counts as a success or says anything about an object. A 200, 404 or
 // redirect from a proxy or another server is KindUnavailable.
 type Client struct {
+	streamWarning atomic.Int64 // when warnOfStreamLimit last logged, in Unix seconds
+
 	opts    ClientOptions
 	nodes   *endpoints
 	leaders *leaders      // nil if hints are not followed

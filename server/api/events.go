@@ -141,3 +141,15 @@ func (s *EventStream) Close() error {
 	s.stop()
 	return s.body.Close()
 }
+
+// warnOfStreamLimit logs, once a minute, that a node refuses event streams or long polls. Their
+// callers try again or do without, so nothing else would show it. 0.3.0 names no flag.
+func (c *Client) warnOfStreamLimit(k *call, node int, err error) {
+	if !object.IsKind(err, object.KindOverload) || k.op != "events" && !strings.Contains(err.Error(), "--max-streams") {
+		return
+	}
+	if last, now := c.streamWarning.Load(), time.Now().Unix(); now-last >= 60 && c.streamWarning.CompareAndSwap(last, now) {
+		c.opts.Logger.Warn("a node has too many streams; unless another has room, this client caches less and may miss notifications",
+			"endpoint", c.nodes.urls[node].Host, "op", k.op, "error", err)
+	}
+}

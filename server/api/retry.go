@@ -214,6 +214,7 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 	err = checkResponse(k, resp)
 	if c.noteHints(k, node, resp, err); err != nil {
 		resp.Body.Close()
+		c.warnOfStreamLimit(k, node, err)
 		return nil, err
 	}
 	if k.consume != nil {

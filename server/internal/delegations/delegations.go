@@ -41,7 +41,6 @@ type Service struct {
 	Scope   *scope.Guard
 	Keys    snapview.Keys
 	Records records.Builder
-	Polls   *scope.StreamLimit // shared with polls for lock recalls
 }
 
 // Register declares the routes.
@@ -266,10 +265,6 @@ func (s *Service) authorizedPage(c *gin.Context, req replication.DelegationReque
 func (s *Service) authorizedRenewal(c *gin.Context, node string, req replication.DelegationRenewal) (*replication.DelegationRenewed, error) {
 	if !scope.ReadsSome(c) {
 		return s.Node.RenewDelegations(c.Request.Context(), node, req)
-	}
-	defer s.Polls.Leave()
-	if err := s.Polls.Enter("renewals"); err != nil {
-		return nil, err
 	}
 	return s.Node.RenewDelegationsWithin(c.Request.Context(), node, req, func(buckets []object.InodeID) error {
 		return s.Scope.AllowBuckets(c, 0, auth.Read, buckets)

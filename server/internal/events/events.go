@@ -32,7 +32,6 @@ type Service struct {
 	Node    Node
 	Guard   *guard.Guard
 	Scope   *scope.Guard
-	Streams *scope.StreamLimit
 	Closing context.Context // ends when the shutdown begins
 }
 
@@ -52,10 +51,6 @@ func (s *Service) events(c *gin.Context) error {
 	if scope.ReadsSome(c) {
 		if len(since) > 0 { // a directory may have been in another bucket then
 			return object.Errorf(object.KindPermission, "past events need a role on all buckets: omit since")
-		}
-		defer s.Streams.Leave()
-		if err := s.Streams.Enter("event streams"); err != nil {
-			return err
 		}
 		st.filter = &streamFilter{Node: s.Node, scope: s.Scope, request: c}
 	}

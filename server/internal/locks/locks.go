@@ -13,7 +13,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
-	"github.com/skshohagmiah/bucketdb/server/internal/scope"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -33,9 +32,7 @@ type Node interface {
 type Service struct {
 	Node    Node
 	IO      *rest.IO
-	Waits   *scope.StreamLimit
-	Polls   *scope.StreamLimit // shared with renewals of delegations
-	Closing context.Context    // ends when the shutdown begins
+	Closing context.Context // ends when the shutdown begins
 }
 
 // Register declares the routes.
@@ -72,12 +69,6 @@ func (s *Service) closeLease(c *gin.Context, session object.ClientID) error {
 
 // recalls is GET /fs/sessions/:session/recalls?wait_ms=.
 func (s *Service) recalls(c *gin.Context) error {
-	if scope.ReadsSome(c) { // counted with renewals, so that these polls take no stream from a waiter
-		defer s.Polls.Leave()
-		if err := s.Polls.Enter("polls"); err != nil {
-			return err
-		}
-	}
 	session, err := rest.Session(c)
 	if err != nil {
 		return err
@@ -130,12 +121,6 @@ func (s *Service) lock(c *gin.Context) error {
 
 // waitForLock is POST /fs/inodes/:inode/locks/wait.
 func (s *Service) waitForLock(c *gin.Context) error {
-	if scope.IsRestricted(c) { // all users share the streams
-		defer s.Waits.Leave()
-		if err := s.Waits.Enter("lock waits"); err != nil {
-			return err
-		}
-	}
 	ctx, ino, l, wait, err := s.lockRequest(c)
 	if err == nil && wait == 0 {
 		err = object.Errorf(object.KindInvalid, "wait_ms is missing: give 1 to %d", replication.MaxLockWait.Milliseconds())

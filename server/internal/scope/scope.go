@@ -9,7 +9,6 @@ import (
 	"context"
 	"net/http"
 	"slices"
-	"sync/atomic"
 
 	"github.com/gin-gonic/gin"
 
@@ -54,23 +53,6 @@ func IsRestricted(c *gin.Context) bool { return stateOf(c) != nil }
 
 // BucketOf returns the root of a bucket in which an inode was authorized for a restricted caller.
 func BucketOf(c *gin.Context, ino object.InodeID) object.InodeID { return stateOf(c).buckets[ino][0] }
-
-// StreamLimit keeps one kind of stream of restricted callers to a quarter of all streams.
-type StreamLimit struct {
-	MaxStreams int
-	count      atomic.Int64
-}
-
-// Enter counts a stream, and fails beyond the limit. Call Leave in either case.
-func (l *StreamLimit) Enter(what string) error {
-	if most := int64(max(1, l.MaxStreams/4)); l.count.Add(1) > most {
-		return object.Errorf(object.KindOverload, "the server has reached its limit of %d %s by users without a role on all buckets: try again later", most, what)
-	}
-	return nil
-}
-
-// Leave undoes Enter.
-func (l *StreamLimit) Leave() { l.count.Add(-1) }
 
 // stateKey is the key of the state in gin's context.
 const stateKey = "bucketdb.limits"

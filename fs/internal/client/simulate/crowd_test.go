@@ -10,7 +10,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
-	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -127,7 +126,7 @@ func (c *crowd) checkRestart() {
 
 func TestThousandMounts(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		c := startNeighbors(t, simcluster.Options{Server: server.Options{MaxStreams: 8192}}).startCrowd(need.Size(40, 1000))
+		c := startNeighbors(t, simcluster.Options{}).startCrowd(need.Size(40, 1000))
 		c.checkCostOfChanges()
 		c.checkRecall("cached")
 		c.checkRestart()
@@ -138,7 +137,7 @@ func TestThousandMounts(t *testing.T) {
 func TestRelayedRenewalsLeaveCallsFree(t *testing.T) {
 	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
-		s := startNeighbors(t, simcluster.Options{Server: server.Options{MaxStreams: 8192}})
+		s := startNeighbors(t, simcluster.Options{})
 		file := s.put(bucket, "cached/first")
 		var relay *simcluster.Node
 		for _, n := range s.cluster.Nodes {
