@@ -65,6 +65,9 @@ func (s *Service) events(c *gin.Context) error {
 	defer cancel()
 	defer context.AfterFunc(s.Closing, cancel)()
 	rest.SetStreamHeaders(c.Writer.Header())
+	if c.Request.ProtoMajor == 1 { // net/http takes three system calls for a large chunk, and a stream has no end to mark
+		c.Header("Transfer-Encoding", "identity")
+	}
 	c.Status(http.StatusOK)
 	return st.run(ctx)
 }

@@ -20,7 +20,7 @@ import (
 const (
 	// A stream that has caught up pauses for pausePerStream times the streams that get its events,
 	// within these bounds. The least lets a change's response arrive before its event.
-	pausePerStream     = 3 * time.Millisecond
+	pausePerStream     = 4 * time.Millisecond
 	minPause, maxPause = 10 * time.Millisecond, 250 * time.Millisecond
 	// batchBytes bounds one write. A line has at most lineBytes, and escapedBytes for each byte of its name.
 	batchBytes              = 32 << 10
