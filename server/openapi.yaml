@@ -1220,8 +1220,13 @@ paths:
         The first line is a heartbeat; every later change is reported. A line is sent at least every 500 ms. An event of kind `gap` means
         that its partition's events before its index were lost. A heartbeat with `"behind": true` means that changes may be reported late
         until a heartbeat without it arrives: the node has lost contact with a partition's leader, and may be cut off. A user with
-        only some buckets gets their `entry` events, and cannot use `since`.
+        only some buckets gets their events, and cannot use `since`.
+
+        With `Events-Of`, the stream omits changes that are certainly in other buckets. It covers an inode whose record names that `bucket`
+        until a gap, or until an event of kind `left` names the inode. The response repeats the header, unless an upgrade from 0.3.0 is
+        not finished: it is then the whole stream.
       parameters:
+        - {name: Events-Of, in: header, schema: {type: string}, description: "the inode ID of a bucket's root; not with since"}
         - {name: since, in: query, schema: {type: string}, description: "PARTITION:INDEX,PARTITION:INDEX; a partition that is absent starts now"}
       responses:
         "200": {description: The stream, content: {application/x-ndjson: {schema: {type: string}}}}
@@ -2396,6 +2401,7 @@ components:
         size: {type: integer, format: int64}
         blocks: {type: integer, format: int64, description: allocated bytes}
         room: {type: integer, format: int64, description: "approximate space left in its bucket, if low; only in responses to create and write"}
+        bucket: {$ref: "#/components/schemas/ID", description: "the root of a bucket that has it, unless it is a root itself or the user may not read that bucket; it lags while a directory moves between buckets"}
         room_in: {$ref: "#/components/schemas/ID", description: "with room, or if a quota applies: the directory at which to reserve space (POST /fs/dirs/{inode}/room)"}
         keeps: {type: boolean, description: "its bucket has versioning or a webhook, so clients must announce in-place changes (POST /fs/dirs/{inode}/snap)"}
         atime: {$ref: "#/components/schemas/Nanoseconds"}
