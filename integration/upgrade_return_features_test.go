@@ -64,6 +64,8 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "version-edits", write: writeVersionEdits, verify: verifyVersionEdits},
 		{name: "mount-retention", write: writeMountRetention, verify: verifyMountRetention, tryEarly: setMountRetention},
 		{name: "encrypted-arrivals", write: writeEncryptedArrivals, verify: verifyEncryptedArrivals},
+		{name: "unfinished-data", write: writeUnfinishedData, verify: verifyUnfinishedData},
+		{name: "user-limits", write: writeUserLimits, verify: verifyUserLimits, tryEarly: setUserLimits},
 	}
 }
 

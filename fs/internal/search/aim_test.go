@@ -16,7 +16,7 @@ import (
 var prerequisites = sync.OnceValue(func() map[feature][]feature {
 	needs := map[feature][]feature{
 		erasureCodes: {spareNodes}, cacheDirs: {defaultMounts}, heldLocks: {defaultMounts}, doubleFaults: {"kill"}, replacements: {"kill"},
-		hoarder:   {tightQuota},
+		hoarder: {tightQuota}, userRates: {tenants, defaultMounts},
 		"restore": {snapshots}, "delete-version": {versioning, defaultMounts, taskOverwrite}, "restore-version": {versioning, defaultMounts, taskOverwrite},
 	}
 	add := func(features []feature, needed ...feature) {
@@ -43,6 +43,7 @@ var exclusions = map[feature][]feature{
 	tightQuota: {wideQuota},
 	hoarder:    {wideQuota},
 	tenants:    {movesBetweenBuckets},
+	userRates:  {movesBetweenBuckets},
 }
 
 func canMeet(a, b feature) bool {

@@ -55,7 +55,7 @@ type mount struct {
 
 // mount starts a mount, or returns nil if faults prevent that.
 func (s *site) mount(mode feature, rng *rand.Rand) *mount {
-	name, user := s.anyUser(rng)
+	name, user := s.retryingUser(rng)
 	m := &mount{Client: &model.Client{Name: fmt.Sprint(s.unique(name), "-", strings.TrimSuffix(string(mode), "-mounts"))}, site: s,
 		writeback: mode == writebackMounts, syncs: mode == syncMounts, host: s.newClientHost(),
 		locks: map[model.Number]*wait.Mutex{}, names: map[object.InodeID]object.Spot{}}

@@ -47,7 +47,7 @@ type storeClient struct {
 func (s *site) newStoreClients(rng *rand.Rand) []*storeClient {
 	clients := []*storeClient{}
 	for range 1 + rng.IntN(2) {
-		if name, key := s.anyUser(rng); s.adopts(restClients) {
+		if name, key := s.retryingUser(rng); s.adopts(restClients) {
 			c := s.connect(s.newClientHost().Env(), key, rng)
 			clients = append(clients, &storeClient{&model.Client{Name: s.unique(name) + "-rest"}, restStore{c}, s, c})
 		}

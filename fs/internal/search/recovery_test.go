@@ -140,8 +140,8 @@ func (s *site) deleteBucket(name string) {
 	})
 	if !ok || !s.eventually(ruleUsageRemains, func() error {
 		b, err := s.admin.Bucket(s.ctx, name)
-		if err == nil && (b.Usage == nil || *b.Usage != api.BucketUsage{}) {
-			err = fmt.Errorf("%s at site %s: %+v, and it has %q", name, s.name, b.Usage, s.namesBelow(object.InodeID(b.Root)))
+		if err == nil && (b.Usage == nil || *b.Usage != api.BucketUsage{} || b.Unfinished != nil) {
+			err = fmt.Errorf("%s at site %s: %+v and %+v, and it has %q", name, s.name, b.Usage, b.Unfinished, s.namesBelow(object.InodeID(b.Root)))
 		}
 		return err
 	}) {

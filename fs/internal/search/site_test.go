@@ -36,12 +36,13 @@ type site struct {
 	// weak is the only node that loses data, so that the others can repair it. It is nil on a lone node.
 	weak *simcluster.Node
 
-	admin        *api.Client
-	gateway      *s3Store // as root
-	root, tenant api.Credentials
-	bucketRoot   object.InodeID
-	quota        api.Quota
-	empty        map[string]int // the records of the cluster before it had a bucket
+	admin         *api.Client
+	gateway       *s3Store // as root
+	root, tenant  api.Credentials
+	slow, glutton api.Credentials // the users with limits
+	bucketRoot    object.InodeID
+	quota         api.Quota
+	empty         map[string]int // the records of the cluster before it had a bucket
 
 	// versioned is set while versioning is known to be enabled. The others say that an operator has
 	// begun to enable it, and to suspend it.
@@ -94,7 +95,7 @@ func (w *world) startSite(name string, nodes int, quota api.Quota, rng *rand.Ran
 	}
 	s.root = s.cluster.RootCredentials()
 	s.admin, s.gateway = s.connect(sim.Net(w.t).Local.Env(), s.root, rng), s.newS3(sim.Net(w.t).Local, s.root, branch(rng))
-	s.tenant = s.addUser("tenant")
+	s.tenant, s.slow, s.glutton = s.addUser("tenant"), s.addUser(slowUser), s.addUser(string(glutton))
 	s.empty = s.countRecords()
 	s.makeBucket(rng)
 	return s
@@ -136,7 +137,8 @@ func (s *site) makeBucket(rng *rand.Rand) {
 		settings.Storage = &shards
 	}
 	b, err := s.admin.MakeBucket(s.ctx, settings)
-	must(s.t, errors.Join(err, s.admin.Grant(s.ctx, "tenant", api.Grant{Bucket: bucket, Role: "write"})))
+	write := api.Grant{Bucket: bucket, Role: "write"}
+	must(s.t, errors.Join(err, s.admin.Grant(s.ctx, "tenant", write), s.admin.Grant(s.ctx, slowUser, write)))
 	if s.bucketRoot = object.InodeID(b.Root); s.quota != (api.Quota{}) {
 		_, err = s.admin.SetQuota(s.ctx, bucket, s.quota)
 		must(s.t, err)

@@ -134,6 +134,8 @@ func (w *world) simulate(t *testing.T) {
 	operator.Go(func() { w.changeSites(operating) })
 	operator.Go(func() { w.hoard(operating) })
 	operator.Go(func() { w.archive(operating) })
+	operator.Go(func() { w.overeat(operating) })
+	operator.Go(func() { w.limitRates(operating) })
 
 	n := &nemesis{world: w, rng: w.rng("nemesis")}
 	n.run(30*time.Second + upTo(n.rng, time.Minute))
