@@ -83,8 +83,8 @@ func Of(ctx context.Context) *Account {
 	return a
 }
 
-// IsLimited reports whether a node has reported a limit. a may be nil.
-func (a *Account) IsLimited() bool { return a != nil && a.limited.Load() }
+// isLimited reports whether a node has reported a limit. a may be nil.
+func (a *Account) isLimited() bool { return a != nil && a.limited.Load() }
 
 // Note records a node's report.
 func (a *Account) Note(p Pace, refresh Refresh) {
@@ -104,7 +104,7 @@ func (a *Account) Note(p Pace, refresh Refresh) {
 
 // AwaitCall waits until a program may make another call, or ctx ends.
 func (a *Account) AwaitCall(ctx context.Context) error {
-	if !a.IsLimited() {
+	if !a.isLimited() {
 		return nil
 	}
 	a.mu.Lock()
@@ -115,7 +115,7 @@ func (a *Account) AwaitCall(ctx context.Context) error {
 
 // AwaitData waits until a program may read, or write so many bytes, or ctx ends.
 func (a *Account) AwaitData(ctx context.Context, written int) error {
-	if !a.IsLimited() {
+	if !a.isLimited() {
 		return nil
 	}
 	a.mu.Lock()

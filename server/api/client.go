@@ -291,7 +291,6 @@ type call struct {
 	byKey    bool
 	affinity time.Duration // for which later mutations follow no hint
 	prefer   string        // the hint that it asks for, if any
-	onCredit bool          // this attempt asks for credit
 	hinted   bool          // this attempt follows a hint
 
 	node int // that answered, once do has returned
@@ -338,7 +337,7 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 	if k.prefer != "" {
 		req.Header.Set("Prefer", k.prefer)
 	}
-	if k.onCredit = credit.Of(ctx).IsLimited(); k.onCredit {
+	if credit.Of(ctx) != nil {
 		req.Header.Add("Prefer", credit.Prefer)
 	}
 	setHolder(ctx, req.Header)

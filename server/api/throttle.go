@@ -34,8 +34,7 @@ func (c *Client) attemptWithinRate(ctx context.Context, k *call, p *payload, kep
 		if !isThrottled(err) || c.opts.Retries < 0 || !again(ctx, p, c.opts.RetryFor) {
 			return resp, start, err
 		}
-		mayGetCredit := !k.onCredit && credit.Of(ctx).IsLimited()
-		if !mayGetCredit && sleep(ctx, throttledDelay/2+rand.N(throttledDelay)) != nil {
+		if sleep(ctx, throttledDelay/2+rand.N(throttledDelay)) != nil {
 			return nil, start, err
 		}
 		if err := k.passGate(ctx); err != nil {
@@ -63,6 +62,9 @@ func (c *Client) paceAt(ctx context.Context, node int) (p credit.Pace, err error
 // isPacing reports whether a node that seems stalled says that it is slowing this user's bodies down.
 // The buffers of a connection can hold minutes of a low rate.
 func (c *Client) isPacing(ctx context.Context, node int) bool {
+	if c.opts.Authorize == nil {
+		return false // only users can upload under a limit
+	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	p, err := c.paceAt(ctx, node)

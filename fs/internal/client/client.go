@@ -24,6 +24,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/fs/internal/space"
+	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -124,7 +125,8 @@ func New(t Target, o Options) *Client {
 	c.lastUsage.Store(t.Usage)
 	c.Inodes.Remember(t.Root.ID) // frontends reference it without a lookup, and never forget it
 
-	ctx, quit := context.WithCancel(api.WithGrant(context.Background(), secret))
+	debt := new(credit.Account)
+	ctx, quit := context.WithCancel(api.WithGrant(credit.With(context.Background(), debt), secret))
 	if c.Inodes.PathHints = isRestricted(t.User); c.Inodes.PathHints {
 		ctx = api.WithTickets(api.WithWays(ctx, c.Inodes.Hints), c.ticketOf)
 	}
@@ -132,7 +134,7 @@ func New(t Target, o Options) *Client {
 	c.session = session.New(session.Options{Backend: b, Log: o.Log, Now: clock,
 		Locked: func() []object.InodeID { return c.locks.Locked() }, Unsure: c.hideLocked, Revoke: c.revoke})
 	// A lease that is too old is noticed first, for example after the machine was suspended.
-	c.Ops = &op.Runner{Context: ctx, Timeout: o.OpTimeout, Before: func() { c.session.Current() }, After: c.Metrics.observe}
+	c.Ops = &op.Runner{Context: ctx, Timeout: o.OpTimeout, Credit: debt, Before: func() { c.session.Current() }, After: c.Metrics.observe}
 	c.Ops.SetGate(c.session.Gate())
 	c.space = space.New(space.Options{Ops: c.Ops, Backend: b, Unsent: c.unsent})
 	reads, changes := c.delegator()
@@ -144,7 +146,7 @@ func New(t Target, o Options) *Client {
 		Backend: b, Delegated: changes, Cache: c.Cache, Writeback: o.Writeback && !lacksLabels(t.User), ReserveFile: c.space.ReserveFile,
 		PathOf: c.pathOf, IsOpen: c.Inodes.IsOpen, OnApplied: c.callsApplied, OnFailed: c.callFailed,
 		BatchToken: func(ctx context.Context) (context.Context, func()) {
-			ctx, token := b.Keep(sendgate.With(api.WithGrant(ctx, secret), c.session.Gate()))
+			ctx, token := b.Keep(sendgate.With(api.WithGrant(credit.With(ctx, debt), secret), c.session.Gate()))
 			return ctx, token.Done
 		},
 	})

@@ -70,10 +70,10 @@ func (s *Service) Register(handle rest.Router) {
 	handle("GET", "/fs/inodes/:inode/seek", rest.Counted, rest.Read|rest.Scoped, rest.With(rest.Inode, s.seek))
 	handle("PUT", "/fs/inodes/:inode/xattr", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.setXattr))
 	handle("DELETE", "/fs/inodes/:inode/xattr", rest.Counted, rest.Write|rest.Scoped, s.removeXattr)
-	handle("POST", "/fs/hold", rest.Flush, rest.Read|rest.Scoped, s.addOpenRefs)
-	handle("POST", "/fs/release", rest.Flush, rest.Read|rest.Scoped, s.dropOpenRefs)
+	handle("POST", "/fs/hold", rest.Urgent, rest.Read|rest.Scoped, s.addOpenRefs)
+	handle("POST", "/fs/release", rest.Urgent, rest.Read|rest.Scoped, s.dropOpenRefs)
 	handle("POST", "/fs/accessed", rest.Counted, rest.Read|rest.Scoped, s.accessed)
-	handle("POST", "/fs/dirs/:inode/room", rest.Flush, rest.Write|rest.Scoped, rest.With(rest.Inode, s.reserve))
+	handle("POST", "/fs/dirs/:inode/room", rest.Urgent, rest.Write|rest.Scoped, rest.With(rest.Inode, s.reserve))
 	handle("GET", "/fs/contents", rest.Counted, rest.Read|rest.Scoped, s.smallFiles)
 	handle("GET", "/fs/usage", rest.Counted, rest.Read|rest.Scoped, s.usage)
 }

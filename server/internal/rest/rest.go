@@ -50,10 +50,10 @@ const (
 	Counted   Traffic = iota // MaxInFlight
 	Streaming                // MaxStreams: streams and long polls
 	Exempt                   // none, and served before the node is attached: health and metrics
-	// Flush is Counted for what must not wait, because other clients wait for it or a lease runs out. It
+	// Flush is Counted for what must not wait, because other clients may wait for it. It
 	// counts against the user's rates, but the user's later requests pay for it.
 	Flush
-	Urgent // Flush that no rate counts: it renews a session, or returns a lock or a claim
+	Urgent // Flush that no rate counts: it renews or returns what a mount holds
 )
 
 // TakesSlot reports whether the requests count against MaxInFlight.

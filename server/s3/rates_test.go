@@ -1,0 +1,32 @@
+package s3
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+)
+
+// Anonymous clients together have the default limits.
+func TestUserRatesSlowS3Down(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.put("k", strings.Repeat("x", 110_000))
+		f.rule(`"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/*"`)
+		rates := control.Limits{control.LimitRequests: 1, control.LimitBytes: 10_000}
+		if err := f.node.SetLimits(t.Context(), control.SetLimits{User: "*", Set: rates}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+		start := time.Now()
+		if a := f.unsigned("GET", "/box/k", ""); len(a.body) != 110_000 || time.Since(start).Round(time.Second) != 10*time.Second {
+			t.Errorf("%d bytes took %v", len(a.body), time.Since(start))
+		}
+		f.unsigned("HEAD", "/box/k", "")
+		if a := f.unsigned("GET", "/box/k", ""); a.status != 503 || !strings.Contains(a.body, "<Code>SlowDown</Code>") {
+			t.Errorf("the second request of a second: %d %.200s", a.status, a.body)
+		}
+	})
+}
