@@ -103,7 +103,7 @@ func TestListingsGetShortOnlyForTheUserWhoHoldsTheMemory(t *testing.T) {
 			return lengths
 		}
 		closeAll := f.stall(20, careless, "POST /buckets", 4<<20)
-		if got := fmt.Sprint(pages(careless), pages(quiet)); got != "[100 30] [130]" {
+		if got := fmt.Sprint(pages(careless), pages(quiet)); got != "[64 64 2] [130]" {
 			t.Errorf("the pages of the two users have %s keys", got)
 		}
 		closeAll()

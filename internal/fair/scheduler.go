@@ -15,7 +15,8 @@ type Cost int
 // The costs of turns.
 const (
 	Commit  Cost = 1 // it mostly waits for a log, whose batches need several at a time
-	Compute Cost = 4 // a whole processor
+	Store   Cost = 4 // it hashes a chunk, and waits for disks
+	Compute Cost = 8 // a whole processor
 )
 
 const (
@@ -27,7 +28,9 @@ const (
 
 	probeInterval = 2 * time.Millisecond
 	// targetDelay is how long a runnable goroutine may wait for a processor.
-	targetDelay = 500 * time.Microsecond
+	targetDelay = time.Millisecond
+	// Beyond longDelay probes are rare, so each shrinks the window in proportion.
+	longDelay = 5 * time.Millisecond
 	// timerSlack is how late the timers of an idle process can be.
 	timerSlack = 2 * time.Millisecond
 	// The factors by which a probe changes the window.
@@ -39,7 +42,7 @@ const (
 // in its own queue and not in Go's, where everybody would. It is safe for concurrent use.
 type Scheduler struct {
 	minWindow Cost
-	probe     func() (congested bool) // takes probeInterval
+	probe     func() (delay time.Duration) // takes probeInterval
 
 	mu       sync.Mutex // guards the fields below, the flows and the turns
 	flows    map[string]*flow
@@ -71,13 +74,13 @@ func NewScheduler() *Scheduler {
 	return &Scheduler{minWindow: Compute * Cost(max(1, runtime.GOMAXPROCS(0)-1)), probe: probe, flows: map[string]*flow{}, window: math.Inf(1)}
 }
 
-// probe sleeps, and reports whether it then had to wait for a processor.
-func probe() (congested bool) {
+// probe sleeps, and returns how long it then had to wait for a processor.
+func probe() time.Duration {
 	start := time.Now()
 	time.Sleep(probeInterval)
 	woken := time.Now()
 	runtime.Gosched()
-	return time.Since(woken) > targetDelay || woken.Sub(start) > probeInterval+timerSlack
+	return max(time.Since(woken), woken.Sub(start)-probeInterval-timerSlack)
 }
 
 // Take waits for a turn. It returns nil after timeout, or when ctx ends.
@@ -189,7 +192,7 @@ func (s *Scheduler) adapt() {
 }
 
 // adjust applies the result of a probe, and reports whether turns still wait.
-func (s *Scheduler) adjust(congested bool) bool {
+func (s *Scheduler) adjust(delay time.Duration) bool {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -201,8 +204,8 @@ func (s *Scheduler) adjust(congested bool) bool {
 		quietest, busiest = min(quietest, peak), max(busiest, peak)
 	}
 	if len(s.flows) > 1 {
-		if congested {
-			s.window = min(s.window, float64(busiest)) * shrink
+		if delay > targetDelay {
+			s.window = min(s.window, float64(busiest)) * min(shrink, float64(longDelay)/float64(delay))
 		} else {
 			s.window *= grow
 		}

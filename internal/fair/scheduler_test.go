@@ -22,7 +22,11 @@ func onMachine(t *testing.T, run func(*testing.T, *machine)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		m := &machine{Scheduler: NewScheduler(), ctx: ctx, processors: make(chan struct{}, 2)}
-		m.minWindow, m.probe = Compute, func() bool { time.Sleep(probeInterval); return m.runnable.Load() > 0 }
+		m.minWindow, m.probe = Compute, func() time.Duration {
+			delay := time.Duration(m.runnable.Load()) * time.Millisecond / 2
+			time.Sleep(probeInterval + delay)
+			return delay
+		}
 		defer func() { stop(); m.clients.Wait(); time.Sleep(time.Second) }()
 		run(t, m)
 	})
@@ -66,7 +70,7 @@ func TestQuietUserDoesNotWaitBehindAFlood(t *testing.T) {
 		time.Sleep(time.Second)
 		done.Store(0)
 		for range 10 {
-			if took := m.request("quiet", m.compute); took > 3*time.Millisecond {
+			if took := m.request("quiet", m.compute); took > 4*time.Millisecond {
 				t.Errorf("a request took %v; the first one %v", took, first)
 			}
 			time.Sleep(100 * time.Millisecond)
@@ -108,7 +112,7 @@ func TestWindowOpensWhileProcessorsAreIdle(t *testing.T) {
 
 func TestBlockedTurnDoesNotStopItsUser(t *testing.T) {
 	onMachine(t, func(t *testing.T, m *machine) {
-		m.runnable.Add(1)
+		m.runnable.Add(4)
 		m.request("quiet", m.compute)
 		m.window = float64(Compute)
 		defer m.Take(m.ctx, "user", Compute, 0).End()

@@ -33,8 +33,9 @@ const (
 	slowChunkAge       = time.Second
 	stallTimeout       = 200 * time.Millisecond
 	stallCheckInterval = 100 * time.Millisecond
-	// A body counts as slow for slowBytes after a piece that took stallTimeout.
-	slowBytes = 8 * pieceSize
+	// A body is slow while it lags more than slowLag bytes behind quickRate, in bytes a second. The lag is
+	// remembered up to maxLag, because a slow body seems quick after it has waited for the node.
+	quickRate, slowLag, maxLag = 1 << 20, 2 * pieceSize, 4 << 20
 )
 
 // intake splits one body into chunks. A separate goroutine reads the body, so that a stalled body
@@ -69,7 +70,7 @@ type intake struct {
 	lastProgress time.Time // when the reader last delivered or received a piece
 	lent         int64     // pieces that the reader has
 	reserved     int64     // pieces of the budget; at least all pending and lent ones but one
-	slowFor      int64     // bytes until the body counts as quick again
+	lag          int64     // bytes behind quickRate
 }
 
 // readResult is one piece read from the body. Only the last may be partly filled.
@@ -174,9 +175,7 @@ func (in *intake) feedReader() {
 // chunks are written.
 func (in *intake) addPiece(ctx context.Context, r readResult) (done bool, err error) {
 	in.lent--
-	if in.slowFor -= int64(r.n); r.took >= stallTimeout {
-		in.slowFor = slowBytes
-	}
+	in.lag = min(max(in.lag+int64(r.took.Seconds()*quickRate)-int64(r.n), 0), maxLag)
 	in.lastProgress = time.Now()
 	if r.n > 0 {
 		in.pending = append(in.pending, r.piece[:r.n])
@@ -217,7 +216,7 @@ func (in *intake) grow(ctx context.Context) error {
 		return nil
 	}
 	mayCut, timeout := !in.inMemory && in.mayCutShort(), bufferTimeout
-	if mayCut && in.slowFor > 0 {
+	if mayCut && in.lag > slowLag {
 		if used, _ := budget.Usage(); used >= budget.Capacity()/2 || !budget.TryAcquire(in.user, unreserved) {
 			return in.cut(ctx, false)
 		}
@@ -322,7 +321,7 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 	in.batch, in.rc.chunks = append(in.batch, e), append(in.rc.chunks, e.Chunk)
 	in.writers.Go(func() error {
 		defer close(written)
-		defer fair.Step(wctx, fair.Compute).End()
+		defer fair.Step(wctx, fair.Store).End()
 		if e.Cipher != nil {
 			s := in.rc.Cipher.key.Stream(e.Cipher, 0)
 			for _, p := range pieces {

@@ -46,7 +46,8 @@ const (
 type Controller struct {
 	unidentified *fair.Pool // slots of requests whose user is not known yet
 	slots        *fair.Pool
-	documents    *fair.Pool // bytes
+	documents    *fair.Pool   // bytes
+	inTransit    atomic.Int64 // those of them that clients are sending or receiving
 	turns        *fair.Scheduler
 	limiters     cache.LRU[limiterKey, *limiter]
 	throttled    atomic.Int64
@@ -81,11 +82,12 @@ type Request struct {
 	writer writer
 	class  Class
 
-	caller   Caller
-	queue    string // the user's name in the pools
-	ended    bool
-	onCredit bool
-	document int64 // bytes that it holds of Controller.documents
+	caller    Caller
+	queue     string // the user's name in the pools
+	ended     bool
+	onCredit  bool
+	document  int64 // bytes that it holds of Controller.documents
+	inTransit int64 // its part of Controller.inTransit
 
 	mu        sync.Mutex // guards the fields below
 	pool      *fair.Pool // of its slot
@@ -167,6 +169,7 @@ func (r *Request) isRead() bool {
 // End releases what the request holds.
 func (r *Request) End() {
 	r.ended = true
+	r.setInTransit(0)
 	fair.Yield(r)
 	r.keepOfSlot(0)
 	r.keepDocument(0)

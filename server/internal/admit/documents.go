@@ -11,15 +11,15 @@ import (
 const (
 	documentMemory = 48 << 20
 	// smallDocument needs no budget: the request's slot bounds it.
-	smallDocument = 48 << 10
+	smallDocument = 96 << 10
 	// maxCharge is the most that one document counts, so that any can use the reserve.
 	maxCharge = documentMemory / 3
 
 	// entryBytes is the memory that an entry usually takes while its page is built and encoded.
 	entryBytes = 1 << 10
-	// shortPage is the number of entries that usually make a small document.
-	shortPage   = 100
-	pageTimeout = 500 * time.Millisecond
+	// shortPage is the number of entries that make a small document even with the longest keys.
+	shortPage   = 64
+	pageTimeout = 3 * time.Second
 )
 
 // PageLimit reserves the memory for a listing of up to limit entries, and returns how many it may have.
@@ -27,6 +27,9 @@ const (
 func (r *Request) PageLimit(limit int) int {
 	if r == nil || limit <= shortPage || r.holdDocument(int64(limit)*entryBytes, 0) {
 		return limit
+	}
+	if r.c.inTransit.Load() > documentMemory/2 {
+		return shortPage // clients decide when memory is free again
 	}
 	if !r.holdDocument(int64(limit)*entryBytes, pageTimeout) {
 		limit = shortPage
@@ -55,7 +58,9 @@ func (r *Request) ReadDocument(body io.Reader, limit int64) ([]byte, error) {
 	if declared {
 		b.Grow(int(size) + bytes.MinRead)
 	}
+	r.setInTransit(r.document)
 	_, err := b.ReadFrom(body)
+	r.setInTransit(0)
 	if err == nil && b.Len() > smallBody {
 		err = r.takeTurn() // for the parsing; the wait for the client has ended its first one
 	}
@@ -75,9 +80,15 @@ func (r *Request) SendData(size int) error {
 		return nil
 	}
 	if r.keepDocument(int64(size)); r.holdDocument(int64(size), 0) || !r.isRead() {
+		r.setInTransit(r.document)
 		return nil
 	}
 	return r.noMemory()
+}
+
+func (r *Request) setInTransit(bytes int64) {
+	r.c.inTransit.Add(bytes - r.inTransit)
+	r.inTransit = bytes
 }
 
 func (r *Request) noMemory() error {

@@ -1,0 +1,99 @@
+package replication
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/fair"
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+)
+
+// stalledWriter accepts nothing until its context ends.
+type stalledWriter struct{ context.Context }
+
+func (w stalledWriter) Write([]byte) (int, error) {
+	<-w.Done()
+	return 0, w.Err()
+}
+
+// longestWrite is a buffer that notes the length of its longest write.
+type longestWrite struct {
+	bytes.Buffer
+	longest int
+}
+
+func (w *longestWrite) Write(b []byte) (int, error) {
+	w.longest = max(w.longest, len(b))
+	return w.Buffer.Write(b)
+}
+
+// The file has whole chunks, runs of small extents, embedded data and holes.
+func TestReadsAreWholeWhileStalledOnesHoldTheBudget(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, want := roomyNode(t), append(randomBytes(1, 5<<20), make([]byte, 2<<20)...)
+		obj, err := n.Put(t.Context(), "box", "k", bytes.NewReader(want[:5<<20]), PutOptions{Size: 5 << 20})
+		if err != nil {
+			t.Fatal(err)
+		}
+		end := 4 << 20
+		for i := range 24 {
+			patch, off := randomBytes(int64(i), []int{100, 70_001, 150_000}[i%3]), end+9000
+			end = off + copy(want[off:], patch)
+			if _, _, err := n.Write(t.Context(), obj.Inode.ID, int64(off), bytes.NewReader(patch), WriteOptions{Size: int64(len(patch))}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		r, err := n.OpenInode(t.Context(), obj.Inode.ID)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		read := func(user string, w io.Writer) error {
+			ctx := &fair.Request{Context: t.Context()}
+			ctx.SetUser(user)
+			return r.WriteRange(ctx, w, 0, int64(end))
+		}
+		stalled, release := context.WithCancel(t.Context())
+		var all sync.WaitGroup
+		for range 20 {
+			all.Go(func() { _ = read("careless", stalledWriter{stalled}) })
+			time.Sleep(time.Millisecond)
+		}
+		for user, buffer := range map[string]int{"careless": 64 << 10, "quiet": 1 << 20} {
+			var got longestWrite
+			if err := read(user, &got); err != nil || !bytes.Equal(got.Bytes(), want[:end]) || got.longest != buffer {
+				t.Errorf("%s read %d of %d bytes, up to %d at a time: %v", user, got.Len(), end, got.longest, err)
+			}
+		}
+		release()
+		all.Wait()
+		wantNoMemoryLost(t, n)
+	})
+}
+
+// More bodies stall within their first piece than the budget has pieces.
+func TestStalledUploadsHoldNoBudget(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		const slow = 150
+		n, sent, end := roomyNode(t), make(chan struct{}, slow), make(chan struct{})
+		var all sync.WaitGroup
+		for range slow {
+			all.Go(func() {
+				_, _ = n.Put(t.Context(), "box", "slow", &stalled{bytes.NewReader(make([]byte, 20_000)), sent, end}, PutOptions{Size: 1 << 20})
+			})
+		}
+		time.Sleep(time.Second)
+		start := time.Now()
+		_, err := n.Put(t.Context(), "box", "quick", io.MultiReader(bytes.NewReader(make([]byte, 2<<20))), PutOptions{Size: 2 << 20})
+		if err != nil || time.Since(start) > 100*time.Millisecond {
+			t.Errorf("the quick upload took %v: %v", time.Since(start), err)
+		}
+		close(end)
+		all.Wait()
+		wantNoMemoryLost(t, n)
+	})
+}
