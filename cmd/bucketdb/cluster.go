@@ -105,6 +105,10 @@ func (a *app) printStatus(s api.Cluster) error {
 	if u := openUpgrade(s); u != nil {
 		fmt.Fprintf(w, "upgrade\t%s\n", upgradeSummary(*u))
 	}
+	if s.QuotaEvaders > 0 {
+		fmt.Fprintf(w, "warning\tsome buckets have quotas, but %d of the users and providers can create buckets without one: "+
+			"set --quota or --buckets 0 with 'bucketdb user limit'\n", s.QuotaEvaders)
+	}
 	for _, f := range s.FailingSchedules {
 		fmt.Fprintf(w, "snapshots\tthe schedule of %s is %s\n", cli.Quote(f.Bucket), failureText(f))
 	}

@@ -19,7 +19,7 @@ import (
 
 func (a *app) providerCommand() *cobra.Command {
 	c := &cobra.Command{Use: "provider", Short: "Set up single sign-on with OpenID Connect providers"}
-	c.AddCommand(a.providerSetCommand(), a.providerGrantCommand(), a.providerListCommand(), a.providerExplainCommand(),
+	c.AddCommand(a.providerSetCommand(), a.providerGrantCommand(), a.providerLimitCommand(), a.providerListCommand(), a.providerExplainCommand(),
 		a.clientCommand(&cobra.Command{Use: "rm NAME", Short: "Remove a provider with its rules, and end its sessions"}, 1,
 			func(ctx context.Context, client *api.Client, args []string) error {
 				return adviseOnProvider(client.RemoveProvider(ctx, args[0]))
@@ -85,24 +85,33 @@ lead into objects. The role none removes the rule.
   bucketdb provider grant corp photos write groups=editors
   bucketdb provider grant k8s models read 'sub=system:serviceaccount:serving:*'`,
 	}, 0, func(ctx context.Context, client *api.Client, args []string) error {
-		rule := api.Rule{Bucket: api.Name(args[1]), Role: args[2], Claims: map[string]string{}}
-		for _, arg := range args[3:] {
-			name, value, ok := strings.Cut(arg, "=")
-			if _, twice := rule.Claims[name]; !ok || twice {
-				return cli.Usagef("%q is not CLAIM=VALUE, or names a claim for the second time", arg)
-			}
-			rule.Claims[name] = value
+		claims, err := parseClaims(args[3:])
+		if err != nil {
+			return err
 		}
+		rule := api.Rule{Bucket: api.Name(args[1]), Role: args[2], Claims: claims}
 		return adviseOnProvider(client.SetRule(ctx, args[0], rule))
 	})
 	c.Args = asUsage(cobra.MinimumNArgs(4))
 	return c
 }
 
-func claimsText(r api.Rule) string {
+func parseClaims(args []string) (map[string]string, error) {
+	claims := map[string]string{}
+	for _, arg := range args {
+		name, value, ok := strings.Cut(arg, "=")
+		if _, twice := claims[name]; !ok || twice {
+			return nil, cli.Usagef("%q is not CLAIM=VALUE, or names a claim for the second time", arg)
+		}
+		claims[name] = value
+	}
+	return claims, nil
+}
+
+func claimsText(values map[string]string) string {
 	var claims []string
-	for _, name := range slices.Sorted(maps.Keys(r.Claims)) {
-		claims = append(claims, cli.Quote(name+"="+r.Claims[name]))
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		claims = append(claims, cli.Quote(name+"="+values[name]))
 	}
 	return strings.Join(claims, " ")
 }
@@ -134,7 +143,10 @@ func printProvider(w io.Writer, p api.Provider) {
 		}
 	}
 	for _, r := range p.Rules {
-		fmt.Fprintf(w, "rule\t%s:%s for %s\n", cli.Quote(r.Bucket), r.Role, claimsText(r))
+		fmt.Fprintf(w, "rule\t%s:%s for %s\n", cli.Quote(r.Bucket), r.Role, claimsText(r.Claims))
+	}
+	for _, l := range p.Limits {
+		fmt.Fprintf(w, "limits\t%s for %s\n", limitsText(l.Limits), claimsText(l.Claims))
 	}
 }
 
@@ -181,7 +193,7 @@ func (a *app) printExplanation(e api.Explanation) error {
 		fmt.Fprintf(w, "user\t%s\ntoken expires\t%s\n", userText(e.User, e.Person), e.Expires.Local().Format(time.DateTime))
 	}
 	for _, o := range e.Rules {
-		if rule := cli.Quote(o.Rule.Bucket) + ":" + o.Rule.Role + " for " + claimsText(o.Rule); o.Matches {
+		if rule := cli.Quote(o.Rule.Bucket) + ":" + o.Rule.Role + " for " + claimsText(o.Rule.Claims); o.Matches {
 			fmt.Fprintf(w, "matches\t%s\n", rule)
 		} else {
 			fmt.Fprintf(w, "does not match\t%s: %s\n", rule, cli.Quote(o.Reason))

@@ -62,6 +62,7 @@ type serverFlags struct {
 	s3                                   string
 	s3Domains                            []string
 	root                                 *api.Credentials // given ones
+	limits                               initialLimits
 	partitions, keyRate                  int
 	chunkSize, maxObject, reserve        size
 	maxStreams                           int
@@ -129,6 +130,7 @@ a second signal exits immediately. Acknowledged writes are on disk either way.
 	f.BoolVar(&s.noLeaderLeases, "no-leader-leases", false, "ask a majority before every read; set it on all nodes if a clock may stop, as in a paused virtual machine")
 	f.BoolVar(&s.requireAuth, "require-auth", false, "require credentials on loopback too; they are always required on other addresses, or when root credentials are given")
 	f.BoolVar(&s.allowAnonymous, "allow-anonymous", false, "disable authentication: anyone who can reach the node can do everything")
+	f.Var(&s.limits, "initial-limits", "default `LIMITS` of users, stored if the cluster has none; named as in 'bucketdb user limit', such as buckets=5,quota=10G,public=no")
 	f.IntVar(&s.keyRate, "key-rate", 0, "maximum `NUMBER` of requests per second for each access key on this node; 0 is unlimited")
 	f.IntVar(&s.maxRequests, "max-requests", server.DefaultMaxInFlight, "maximum `NUMBER` of concurrent requests; further ones get 503")
 	f.IntVar(&s.maxStreams, "max-streams", 0, "maximum `NUMBER` of event streams, and of each kind of long poll; a mount needs one of each; 0 follows --max-requests")
@@ -235,6 +237,9 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	}
 	if err != nil {
 		return errors.Join(openAdvice(err), s.stop(srv, logger))
+	}
+	if err := s.limits.ensure(ctx, db.Node(), logger); err != nil {
+		return errors.Join(err, s.stop(srv, logger), db.Close())
 	}
 	endRoot := func() {}
 	if ask || s3ln != nil {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,8 +21,8 @@ import (
 
 // userCommands are the verbs on users, their keys and what they may do.
 func (a *app) userCommands() []*cobra.Command {
-	users := &cobra.Command{Use: "user", Short: "Add, remove and list users"}
-	users.AddCommand(a.userAddCommand(), a.userRmCommand(), a.userListCommand(), a.userRevokeCommand())
+	users := &cobra.Command{Use: "user", Short: "Add, remove, list and limit users"}
+	users.AddCommand(a.userAddCommand(), a.userRmCommand(), a.userListCommand(), a.userRevokeCommand(), a.userLimitCommand(), a.userLimitsCommand())
 	keys := &cobra.Command{Use: "key", Short: "Add, remove and rotate access keys"}
 	keys.AddCommand(a.keyAddCommand(), a.keyRmCommand(), a.keyRotateCommand())
 	return []*cobra.Command{users, keys, a.grantCommand(), a.tokenCommand(), a.providerCommand(), a.loginCommand(), a.logoutCommand()}
@@ -32,7 +33,7 @@ func (a *app) userAddCommand() *cobra.Command {
 		Use:   "add NAME",
 		Short: "Create a user with an access key",
 		Long: `Create a user with an access key, and print the key as a credentials file. The secret is shown
-only once. The user can create and own buckets, and use other buckets as granted:
+only once. The user can create buckets within its limits, and use other buckets as granted:
 
   bucketdb user add ana > ana.credentials
   bucketdb grant ana photos read`,
@@ -97,10 +98,17 @@ func (a *app) userRmCommand() *cobra.Command {
 }
 
 func (a *app) userListCommand() *cobra.Command {
-	return shown(a, &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List users, their access keys and grants"},
+	return shown(a, &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List users, their access keys, grants and limits"},
 		(*api.Client).Users, func(list api.Users) error {
 			w := columns(a.io.out)
-			fmt.Fprintln(w, "USER\tACCESS KEYS\tGRANTS")
+			limited := slices.ContainsFunc(list.Users, func(u api.User) bool { return u.Limits != api.Limits{} })
+			row := func(user, keys, grants, limits string) {
+				if limited {
+					grants += "\t" + limits
+				}
+				fmt.Fprintf(w, "%s\t%s\t%s\n", user, keys, grants)
+			}
+			row("USER", "ACCESS KEYS", "GRANTS", "LIMITS")
 			for _, u := range list.Users {
 				var keys, grants []string
 				for _, k := range u.Keys {
@@ -109,7 +117,7 @@ func (a *app) userListCommand() *cobra.Command {
 				for _, g := range u.Grants {
 					grants = append(grants, cli.Quote(g.Bucket)+":"+g.Role)
 				}
-				fmt.Fprintf(w, "%s\t%s\t%s\n", cli.Quote(u.Name), orDash(strings.Join(keys, " ")), orDash(strings.Join(grants, " ")))
+				row(cli.Quote(u.Name), orDash(strings.Join(keys, " ")), orDash(strings.Join(grants, " ")), limitsText(u.Limits))
 			}
 			return w.Flush()
 		})

@@ -75,6 +75,7 @@ spec:
             - --id=$(POD_NAME)
             - --advertise=$(POD_NAME).bucketdb-nodes
             - --bootstrap
+            - "--initial-limits=buckets=5,quota=10G,quota-files=1000000,quota-snapshots=10G,public=no,requests=5000,bandwidth=500M"
             - --cluster-secret-file=/secret/cluster.secret
             - --s3=:9000
           env:

@@ -21,17 +21,29 @@ type SetLimits struct {
 	Conditions []uint64 `cbor:"6,keyasint,omitempty"`
 }
 
+// Validate reports what is wrong with the limits, as KindInvalid.
+func (limits Limits) Validate() error {
+	least := [limitCount]int64{LimitQuotaBytes: 1, LimitQuotaFiles: 1, LimitQuotaSnapshotBytes: 1, LimitRequests: 1, LimitBytes: LeastRate}
+	for _, l := range slices.Sorted(maps.Keys(limits)) {
+		switch {
+		case l >= limitCount:
+			return object.Errorf(object.KindInvalid, "there is no limit with the number %d", l)
+		case limits[l] < least[l]:
+			return object.Errorf(object.KindInvalid, "the limit %s is %d: give at least %d, or make it unlimited", l, limits[l], least[l])
+		}
+	}
+	return nil
+}
+
 func (c *SetLimits) check() *Result {
 	if (c.User == "") == (c.Provider == "") || c.User != "" && len(c.Claims) > 0 {
 		return failf(object.KindInvalid, "limits need either a user, which is * for the default, or a provider and claims")
 	}
-	least := [limitCount]int64{LimitQuotaBytes: 1, LimitQuotaFiles: 1, LimitQuotaSnapshotBytes: 1, LimitRequests: 1, LimitBytes: LeastRate}
+	if err := c.Set.Validate(); err != nil {
+		return failed(err)
+	}
 	for _, l := range slices.Sorted(maps.Keys(c.Set)) {
 		switch {
-		case l >= limitCount:
-			return failf(object.KindInvalid, "there is no limit with the number %d", l)
-		case c.Set[l] < least[l]:
-			return failf(object.KindInvalid, "the limit %s is %d: give at least %d, or make it unlimited", l, c.Set[l], least[l])
 		case slices.Contains(c.Inherit, l):
 			return failf(object.KindInvalid, "the limit %s cannot be both set and inherited", l)
 		case c.User == RootUser && l != LimitPublic:

@@ -34,6 +34,10 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
+# The default limits of users, which a new cluster stores when it is founded; "" sets none. Change
+# them later with "bucketdb user limit '*'", whose flags these are. See docs/tenants.md.
+initialLimits: buckets=5,quota=10G,quota-files=1000000,quota-snapshots=10G,public=no,requests=5000,bandwidth=500M
+
 # Further flags of "bucketdb server", such as --key-rate=100
 args: []
 

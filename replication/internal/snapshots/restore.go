@@ -89,7 +89,7 @@ func (r *restorer) run(ctx context.Context) (none types.RestoreProgress, err err
 			return none, err
 		}
 	}
-	if r.mut.Prepaid && !r.rollsBack {
+	if r.mut.Prepaid {
 		done, err := r.Quota.Charge(ctx, quota.Growth{In: r.target.Root, Usage: growth})
 		if err != nil {
 			return none, err

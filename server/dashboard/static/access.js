@@ -40,11 +40,25 @@ function quotaText({ bytes: size, files } = {}) {
 
 async function showUsers(place, load) {
   const { users } = await get("/users");
-  place.replaceChildren(users.length ? table(["Name", "Access keys", "Permissions", ""], users.map((u) => [
+  place.replaceChildren(users.length ? table(["Name", "Access keys", "Permissions", "Limits", ""], users.map((u) => [
     u.name, h("ul", {}, u.keys.map((k) => h("li", {}, h("code", {}, k.access_key), h("span", { class: "note" }, ` since ${when(k.created)}`)))),
     u.name === "root" ? "everything" : h("ul", {}, u.grants.map((g) => h("li", {}, grantText(g)))),
+    limitsText(u.limits),
     menu(`Actions for ${u.name}`, () => userActions(u, load)),
   ])) : h("p", { class: "note" }, "No users: this node does not require credentials. Create users before other machines can reach it, and start it with --require-auth."));
+}
+
+/**
+ * @param {{buckets?: number, quota_bytes?: number, quota_files?: number, quota_snapshot_bytes?: number, public?: boolean,
+ *   requests_per_second?: number, bytes_per_second?: number}} [l]
+ * @returns {string}
+ */
+function limitsText(l = {}) {
+  const quota = [l.quota_bytes && bytes(l.quota_bytes), l.quota_files && count(l.quota_files, "file"),
+    l.quota_snapshot_bytes && `${bytes(l.quota_snapshot_bytes)} of snapshots`].filter(Boolean).join(", ");
+  const buckets = l.buckets === 0 ? ["no new buckets"] : [l.buckets && count(l.buckets, "bucket"), quota && `${quota} in a new bucket`];
+  return [...buckets, l.public === false && "nothing public", l.requests_per_second && `${count(l.requests_per_second, "request")}/s`,
+    l.bytes_per_second && `${bytes(l.bytes_per_second)}/s`].filter(Boolean).join("; ") || "–";
 }
 
 function grantText({ bucket, role }) {

@@ -75,6 +75,9 @@ spec:
             - --advertise=$(POD_NAME).{{ $nodes }}
             {{- if .Values.found }}
             - --bootstrap
+            {{- with .Values.initialLimits }}
+            - {{ printf "--initial-limits=%s" . | quote }}
+            {{- end }}
             {{- else }}
             - --join={{ range $i := until (int .Values.replicas) }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}.{{ $nodes }}:8080{{ end }}
             {{- end }}

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"log/slog"
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/server"
+)
+
+func TestUserLimitSetsShowsAndRemovesLimits(t *testing.T) {
+	s := newSession(t)
+	says := func(want string, args ...string) {
+		t.Helper()
+		if _, out, errs := s.run(args...); !strings.Contains(out+errs, want) {
+			t.Errorf("%v lacks %q: %s%s", args, want, out, errs)
+		}
+	}
+	s.ok("user", "add", "ana")
+	s.ok("bucket", "quota", "box", "--bytes", "1M")
+	says("can create buckets without one", "cluster", "status")
+	s.ok("user", "limit", "*", "--buckets", "0", "--quota", "1.5G", "--public", "no")
+	s.ok("user", "limit", "ana", "--buckets", "unlimited", "--requests", "010", "--bandwidth", "5M")
+	says("  quota=1536M public=no requests=10 bandwidth=5M\n", "user", "list")
+	s.ok("user", "limit", "ana", "--requests", "inherit")
+	says("  buckets=unlimited bandwidth=5M\n", "user", "limits")
+	says("name a limit", "user", "limit", "ana")
+	says("give a whole number", "user", "limit", "ana", "--buckets", "-1")
+	says("give yes, no or inherit", "user", "limit", "ana", "--public", "maybe")
+	says("there is no provider", "provider", "limit", "corp", "groups=staff", "--buckets", "1")
+	if code, _, errs := command(t, testnode.Upgraded(t).Addr, "user", "limit", "*", "--buckets", "1"); code == 0 || !strings.Contains(errs, "upgrade finish") {
+		t.Errorf("during an upgrade it exits with %d: %s", code, errs)
+	}
+}
+
+func TestInitialLimitsDoNotReplaceTheDefault(t *testing.T) {
+	t.Parallel()
+	n, node := testnode.Start(t, "", server.Options{})
+	var flag initialLimits
+	for _, text := range []string{"buckets=2,quota=1K, public=no,requests=unlimited", "buckets=9"} {
+		n.Check(flag.Set(text))
+		n.Check(flag.ensure(t.Context(), node, slog.New(slog.DiscardHandler)))
+	}
+	want := control.Limits{control.LimitBuckets: 2, control.LimitQuotaBytes: 1024, control.LimitPublic: 0}
+	if got := node.CachedUsers().Limits[control.AllUsers].Limits; !maps.Equal(got, want) {
+		t.Errorf("the default is %v", got)
+	}
+	for _, bad := range []string{"speed=1", "buckets", "quota=0"} {
+		if flag.Set(bad) == nil {
+			t.Errorf("%q is accepted", bad)
+		}
+	}
+}
