@@ -18,8 +18,8 @@ func TestLoadHistoryCoversTheCluster(t *testing.T) {
 		cfg = memberConfig(t, "n2")
 		cfg.Partitions, cfg.Join = 1, []string{first.cfg.Peer}
 		second := openMember(t, cfg)
-		first.RecordRequest(ServedRequest{Start: time.Now(), Sent: 1000})
-		second.RecordRequest(ServedRequest{Start: time.Now(), Received: 1000})
+		first.RecordRequest(ServedRequest{Start: time.Now(), Sent: 1000, User: "ana"})
+		second.RecordRequest(ServedRequest{Start: time.Now(), Received: 1000, User: "ana"})
 		shows := func(n *Node, received bool, problem string) func() error {
 			return func() error {
 				h := n.LoadHistory(t.Context())
@@ -30,6 +30,9 @@ func TestLoadHistoryCoversTheCluster(t *testing.T) {
 				problems := strings.Join(h.Problems, "")
 				if out == 0 || (in > 0) != received || !strings.Contains(problems, problem) || (problems == "") != (problem == "") {
 					return fmt.Errorf("%+v", h)
+				}
+				if b := n.Busiest(t.Context(), 60); len(b.Users) != 1 || (b.Users[0].Sum.Requests == 2) != received || (b.Problems == nil) != received {
+					return fmt.Errorf("%+v", b)
 				}
 				return nil
 			}

@@ -50,6 +50,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/internal/upgrade"
+	"github.com/skshohagmiah/bucketdb/replication/internal/usage"
 	"github.com/skshohagmiah/bucketdb/replication/internal/users"
 	"github.com/skshohagmiah/bucketdb/replication/internal/vacuum"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -66,6 +67,7 @@ type subsystems struct {
 	host        *replicas.Host
 	disks       *diskspace.Monitor
 	load        *load.Service
+	usage       *usage.Service
 	events      *events.Service
 	users       *users.Service
 	openFiles   *openfiles.Service
@@ -232,6 +234,8 @@ func (n *Node) wireServices() {
 // wireTree builds the operations on the namespace, and the workers that walk it.
 func (n *Node) wireTree() {
 	n.paths = paths.New(paths.Deps{Cluster: n.cluster, Coord: n.coord, Content: n.content})
+	n.usage = usage.New(usage.Deps{Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths})
+	n.load.Catalog = n.usage
 	n.listing = &listing.Service{Coord: n.coord, Paths: n.paths}
 	n.labels = labels.New(labels.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord,

@@ -25,9 +25,15 @@ func (s *Server) beginLoad() bool {
 	return attached
 }
 
-// endLoad adds a request that has ended to the node's history.
+// endLoad adds a request that has ended to the history of the node, of its user and of its bucket.
 func (s *Server) endLoad(c *gin.Context, start time.Time, took time.Duration) {
 	s.node.EndRequest()
-	s.node.RecordRequest(replication.ServedRequest{Start: start, Took: took, Sent: int64(max(c.Writer.Size(), 0)),
-		Received: rest.ReceivedBytes(c.Request), Failed: c.Writer.Status() >= http.StatusInternalServerError})
+	status := c.Writer.Status()
+	r := replication.ServedRequest{Start: start, Took: took, Sent: int64(max(c.Writer.Size(), 0)), Received: rest.ReceivedBytes(c.Request),
+		Failed: status >= http.StatusInternalServerError, Refused: status/100 == 4, User: rest.Caller(c).User}
+	r.Bucket, r.Inode, r.Found = rest.Subject(c)
+	if status == http.StatusUnauthorized {
+		r.Inode = 0 // an unauthenticated client must not cause reads of inodes
+	}
+	s.node.RecordRequest(r)
 }

@@ -1341,6 +1341,51 @@ paths:
       responses:
         "200": {description: What it had, content: {application/json: {schema: {$ref: "#/components/schemas/Eviction"}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /usage:
+    get:
+      tags: [buckets]
+      operationId: usageReport
+      summary: What is stored, by bucket and by owner
+      description: >-
+        Covers the buckets that the caller may read. It fails while a partition does not respond.
+      responses:
+        "200":
+          description: The report
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [time, buckets, owners]
+                additionalProperties: false
+                properties:
+                  time: {type: string, format: date-time}
+                  buckets: {type: array, items: {$ref: "#/components/schemas/UsageRow"}}
+                  owners: {type: array, items: {$ref: "#/components/schemas/UsageRow"}}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/busiest:
+    get:
+      tags: [cluster]
+      operationId: busiest
+      summary: The recent traffic of the ten busiest users and buckets
+      description: >-
+        Sums the 50 busiest of each node, where a request counts like 64 KiB. Nodes keep this history in memory only.
+      parameters:
+        - {name: minutes, in: query, schema: {type: integer, minimum: 1, maximum: 60, default: 60}, description: how far to look back}
+      responses:
+        "200":
+          description: The busiest first
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [times, users, buckets]
+                additionalProperties: false
+                properties:
+                  times: {type: array, items: {type: string, format: date-time}, description: "the end of each minute, and now"}
+                  users: {type: array, items: {$ref: "#/components/schemas/TenantHistory"}}
+                  buckets: {type: array, items: {$ref: "#/components/schemas/TenantHistory"}}
+                  problems: {type: array, items: {type: string}, description: the nodes whose traffic is missing}
+        default: {$ref: "#/components/responses/Problem"}
   /cluster/load:
     get:
       tags: [cluster]
@@ -1867,6 +1912,34 @@ components:
               has_client_secret: {type: boolean}
               limits: {type: array, items: {$ref: "#/components/schemas/StoredLimits"}}
               rules: {type: array, items: {$ref: "#/components/schemas/Rule"}}
+    UsageRow:
+      type: object
+      required: [owner, bytes, files, snapshot_bytes, upload_bytes, nameless_bytes]
+      additionalProperties: false
+      properties:
+        bucket: {type: string, description: in the row of a bucket}
+        owner: {type: string}
+        buckets: {type: integer, description: in the row of an owner}
+        bytes: {type: integer, description: as the quota counts them}
+        files: {type: integer, description: files and directories}
+        versions: {type: integer, description: noncurrent versions and delete markers; absent until they have been counted}
+        snapshot_bytes: {type: integer, description: what only snapshots retain}
+        upload_bytes: {type: integer, description: of unfinished multipart uploads}
+        nameless_bytes: {type: integer, description: of removed files that may still be open}
+        quota: {$ref: "#/components/schemas/Quota"}
+    TenantHistory:
+      type: object
+      required: [name, requests, refused, failed, sent, received, request_rates, byte_rates]
+      additionalProperties: false
+      properties:
+        name: {type: string}
+        requests: {type: integer, description: in the whole period}
+        refused: {type: integer, description: with status 4xx}
+        failed: {type: integer, description: with status 5xx}
+        sent: {type: integer, description: bytes}
+        received: {type: integer, description: bytes}
+        request_rates: {type: array, items: {type: number}, description: "per second, for each of the times"}
+        byte_rates: {type: array, items: {type: number}, description: "sent and received per second, likewise"}
     Limits:
       type: object
       description: "-1 is unlimited; a stored limit that is absent is inherited"

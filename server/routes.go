@@ -29,6 +29,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/internal/signin"
 	"github.com/skshohagmiah/bucketdb/server/internal/snapshots"
 	"github.com/skshohagmiah/bucketdb/server/internal/snapview"
+	"github.com/skshohagmiah/bucketdb/server/internal/usage"
 	"github.com/skshohagmiah/bucketdb/server/internal/users"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -47,6 +48,7 @@ type families struct {
 	events      events.Service
 	cluster     cluster.Service
 	users       users.Service
+	usage       usage.Service
 	login       login.Service
 }
 
@@ -72,6 +74,8 @@ func (s *Server) Attach(node *replication.Node) {
 	f.cluster = cluster.Service{Node: node, IO: s.io, Closing: s.closing}
 	f.users = users.Service{Node: node, IO: s.io, Guard: s.guard, SignIn: s.signIn}
 	f.login = login.Service{Node: node, IO: s.io, Required: s.opts.RequireAuth, Authority: s.authority, SignIn: s.signIn}
+	f.usage = usage.Service{Node: node, IO: s.io, Guard: s.guard}
+	s.monitor.Registry.MustRegister(&usage.Collector{Node: node})
 	s.attached.Store(true)
 }
 
@@ -87,7 +91,7 @@ func (s *Server) monitoredNode() monitor.Node {
 func (s *Server) routes() {
 	f := &s.families
 	for _, register := range []func(rest.Router){f.objects.Register, f.buckets.Register, f.snapshots.Register, f.files.Register, f.dirs.Register,
-		f.mirrors.Register, f.locks.Register, f.delegations.Register, f.events.Register, f.cluster.Register, f.users.Register, f.login.Register} {
+		f.mirrors.Register, f.locks.Register, f.delegations.Register, f.events.Register, f.cluster.Register, f.users.Register, f.usage.Register, f.login.Register} {
 		register(s.handle)
 	}
 	s.handle("GET", "/fs/reads", rest.Counted, rest.Member, s.compact.Upgrade)

@@ -28,7 +28,7 @@ func (a *app) objectCommands() []*cobra.Command {
 	for _, c := range commands {
 		a.endpointFlag(c)
 	}
-	return append(commands, a.bucketCommand(), a.snapshotCommand(), a.remoteCommand(), a.mirrorCommand(), a.backupCommand(), a.importCommand(), a.warmupCommand(), a.topCommand())
+	return append(commands, a.bucketCommand(), a.snapshotCommand(), a.remoteCommand(), a.mirrorCommand(), a.backupCommand(), a.importCommand(), a.warmupCommand(), a.topCommand(), a.usageCommand())
 }
 
 func (a *app) lsCommand() *cobra.Command {

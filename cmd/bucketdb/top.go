@@ -17,6 +17,7 @@ import (
 const (
 	leastTopInterval = 10 * time.Millisecond
 	topOperations    = 10 // rows in the table; --json has all
+	topTenants       = 5  // likewise
 	clearScreen      = "\x1b[H\x1b[2J"
 )
 
@@ -25,13 +26,15 @@ func (a *app) topCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "top [MOUNTPOINT]",
 		Short: "Show live rates and latencies of the cluster or a mount",
-		Long: `Show rates and latencies over each interval: of every node and of the busiest operations, or of the
-mount on MOUNTPOINT. A terminal is redrawn; any other output gets one report after another.
+		Long: `Show rates and latencies over each interval: of every node and of the busiest operations, users and
+buckets, or of the mount on MOUNTPOINT. A terminal is redrawn; any other output gets one report after
+another.
 
 Nodes that --endpoint does not name are reached at the addresses that they advertise. Requests that
 wait for events or locks count only as ACTIVE. ERRORS are responses with status 5xx, or a mount's
 operations that timed out. P50 and P99 are estimates from histograms whose buckets grow by a factor
-of 4; MEAN is exact. A mount does not see what the kernel serves from its caches.`,
+of 4; MEAN is exact. A mount does not see what the kernel serves from its caches. REFUSED are
+responses with status 4xx.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if o.Interval < leastTopInterval {
@@ -110,6 +113,17 @@ func printCluster(w io.Writer, r top.Report) {
 	}
 	for _, op := range r.Operations[:min(len(r.Operations), topOperations)] {
 		fmt.Fprintf(w, "%s\t%s\n", cli.OneLine(op.Operation), requestCells(op.Requests))
+	}
+	printTenants(w, "USER", r.Users)
+	printTenants(w, "BUCKET", r.Buckets)
+}
+
+func printTenants(w io.Writer, kind string, list []top.Tenant) {
+	if len(list) > 0 {
+		fmt.Fprintf(w, "\n%s\tOPS/S\tERRORS/S\tREFUSED/S\tIN/S\tOUT/S\n", kind)
+	}
+	for _, t := range list[:min(len(list), topTenants)] {
+		fmt.Fprintf(w, "%s\t%.1f\t%.1f\t%.1f\t%s\t%s\n", cli.Quote(t.Name), t.Rate, t.Errors, t.Refused, sizeCell(t.Received), sizeCell(t.Sent))
 	}
 }
 

@@ -85,6 +85,18 @@ groups:
         annotations:
           summary: "{{ $value }} mirrors keep failing"
           description: "'bucketdb mirror status' names the buckets and the errors."
+      - alert: BucketDBQuotaNearlyFull
+        expr: |
+          max by (bucket) (
+            bucketdb_bucket_bytes / (bucketdb_bucket_quota_bytes > 0) > 0.9
+              or bucketdb_bucket_files / (bucketdb_bucket_quota_files > 0) > 0.9
+              or bucketdb_bucket_snapshot_bytes / (bucketdb_bucket_quota_snapshot_bytes > 0) > 0.9
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Bucket {{ $labels.bucket }} has used {{ $value | humanizePercentage }} of its quota
+          description: "'bucketdb bucket quota' shows what is nearly full, and raises the quota."
       - alert: BucketDBErrors
         expr: |
           sum by (instance) (rate(bucketdb_http_requests_total{status="5xx"}[5m]))

@@ -38,3 +38,25 @@ tests:
           - {labels: '{alertname="BucketDBMirrorBehind", severity="warning"}', value: 1}
           - {labels: '{alertname="BucketDBMirrorFailing", severity="warning"}', value: 1}
           - {labels: '{alertname="BucketDBErrors", severity="warning"}', value: 1}
+  - name: a quota is nearly full
+    interval: 1m
+    input_series:
+      - {series: 'bucketdb_bucket_bytes{instance="n1", bucket="large"}', values: "95x20"}
+      - {series: 'bucketdb_bucket_quota_bytes{instance="n1", bucket="large"}', values: "100x20"}
+      - {series: 'bucketdb_bucket_bytes{instance="n1", bucket="many"}', values: "1x20"}
+      - {series: 'bucketdb_bucket_quota_bytes{instance="n1", bucket="many"}', values: "100x20"}
+      - {series: 'bucketdb_bucket_files{instance="n1", bucket="many"}', values: "95x20"}
+      - {series: 'bucketdb_bucket_quota_files{instance="n1", bucket="many"}', values: "100x20"}
+      - {series: 'bucketdb_bucket_snapshot_bytes{instance="n1", bucket="old"}', values: "95x20"}
+      - {series: 'bucketdb_bucket_quota_snapshot_bytes{instance="n1", bucket="old"}', values: "100x20"}
+      - {series: 'bucketdb_bucket_bytes{instance="n1", bucket="roomy"}', values: "85x20"}
+      - {series: 'bucketdb_bucket_quota_bytes{instance="n1", bucket="roomy"}', values: "100x20"}
+      - {series: 'bucketdb_bucket_bytes{instance="n1", bucket="unlimited"}', values: "95x20"}
+      - {series: 'bucketdb_bucket_quota_bytes{instance="n1", bucket="unlimited"}', values: "0x20"}
+    promql_expr_test:
+      - expr: count by (bucket) (ALERTS{alertname="BucketDBQuotaNearlyFull", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{bucket="large"}', value: 1}
+          - {labels: '{bucket="many"}', value: 1}
+          - {labels: '{bucket="old"}', value: 1}

@@ -97,6 +97,7 @@ var floors = map[string]int{
 	"replication/internal/encryption":     67,
 	"replication/internal/labels":         67,
 	"replication/internal/quota":          67,
+	"replication/internal/usage":          67,
 	"replication/internal/tree/listing":   67,
 	"replication/internal/vacuum":         67,
 	"replication/internal/growth":         68,
@@ -180,6 +181,7 @@ var floors = map[string]int{
 	"server/internal/mirrors":     85,
 	"server/internal/objects":     85,
 	"server/internal/snapshots":   85,
+	"server/internal/usage":       85,
 	"server/internal/users":       85,
 
 	"cmd/bucketdb/internal/cli":       61,

@@ -60,7 +60,7 @@ func TestEcosystemAccessible(t *testing.T) {
 	look[bool](p, source+"\n;true")
 	for _, scheme := range []string{"light", "dark"} {
 		p.do(prefer(scheme))
-		for view, there := range map[string]string{"files": ".buckets a", "files/photos/": ".row a", "cluster": ".map .cell", "mounts": ".mounts table", "admin": "table"} {
+		for view, there := range map[string]string{"files": ".buckets a", "files/photos/": ".row a", "cluster": ".map .cell", "usage": ".usage .plot", "mounts": ".mounts table", "admin": "table"} {
 			p.do(show(view), chromedp.WaitVisible(chromedp.CSS(there)))
 			check(view + ", " + scheme)
 		}

@@ -629,7 +629,7 @@ func (p *page) looks() {
 	}
 	for _, width := range []int64{320, 768, 1280} {
 		p.do(chromedp.EmulateViewport(width, 700))
-		for view, there := range map[string]string{"files": ".buckets a", "files/photos/": ".row a", "cluster": ".map .cell", "mounts": ".mounts table", "events": ".bar button", "admin": "table"} {
+		for view, there := range map[string]string{"files": ".buckets a", "files/photos/": ".row a", "cluster": ".map .cell", "usage": ".usage .plot", "mounts": ".mounts table", "events": ".bar button", "admin": "table"} {
 			p.do(show(view), chromedp.WaitVisible(chromedp.CSS(there)))
 			p.fits(fmt.Sprintf("%s at %d pixels", view, width))
 			p.picture(fmt.Sprintf("%s-%d", strings.ReplaceAll(view, "/", "-"), width))

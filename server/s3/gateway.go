@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 	"github.com/skshohagmiah/bucketdb/server/internal/admit"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/snapview"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -112,6 +113,7 @@ func (g *Gateway) pick(r *http.Request) (string, func(*gin.Context) error) {
 	return name, func(c *gin.Context) error {
 		x := &call{Context: c, g: g, node: g.door.Node(), ctx: c.Request.Context(), bucket: bucket, key: key, query: q, operation: name, rawKey: rawKey}
 		c.Writer.Header()[headerHost] = c.Writer.Header()["Server"]
+		rest.NoteBucket(c, &x.bucket)
 		x.shareWithOrigin()
 		if err != nil { // whoever asks
 			return failedCall{x}.withDetails(err)

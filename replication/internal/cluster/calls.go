@@ -38,7 +38,8 @@ const (
 
 	MethodLockRecall uint16 = 0x8a // locks: leave a recall for a session that polls the node
 
-	MethodLoad uint16 = 0x90 // load: the last hour of a node's client traffic
+	MethodLoad    uint16 = 0x90 // load: the last hour of a node's client traffic
+	MethodBusiest uint16 = 0x91 // load: that of its busiest users and buckets
 
 	MethodFind   uint16 = 0x98 // paths: read a file by name at its partition's leader
 	MethodInodes uint16 = 0x99 // paths: read the inodes of a page there
@@ -60,7 +61,7 @@ var MethodNames = map[uint16]string{
 	MethodLease: "Lease", MethodLockWait: "LockWait", MethodLockQueues: "LockQueues", MethodLockBatch: "LockCrowd",
 	MethodDelegate: "Delegate", MethodDelegations: "RenewDelegations",
 	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load", MethodProbe: "Probe",
-	MethodFind: "Find", MethodInodes: "Inodes",
+	MethodFind: "Find", MethodInodes: "Inodes", MethodBusiest: "Busiest",
 	MethodEndUploads: "EndUploads", MethodSeal: "Seal", MethodCapture: "Capture", MethodDigest: "Digest",
 	MethodPauseCrossings: "PauseCrossings", MethodOpenFiles: "OpenFiles",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",

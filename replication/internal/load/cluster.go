@@ -26,6 +26,10 @@ type Service struct {
 	Recorder
 	Cluster *cluster.Member
 	Started time.Time
+	Catalog Catalog
+
+	users, buckets tenantTable
+	roots          rootCache
 }
 
 // Point is the cluster's traffic in the ten to twenty seconds before Time. Rates are per second.
@@ -59,26 +63,37 @@ func (svc *Service) HandleCalls() {
 	svc.Cluster.Net.HandleCall(cluster.MethodLoad, func(context.Context, transport.Peer, []byte) ([]byte, error) {
 		return cbor.Marshal(svc.report())
 	})
+	svc.Cluster.Net.HandleCall(cluster.MethodBusiest, func(_ context.Context, _ transport.Peer, req []byte) ([]byte, error) {
+		var minutes int64
+		if err := cbor.Unmarshal(req, &minutes); err != nil {
+			return nil, err
+		}
+		return cbor.Marshal(svc.tenantReport(minutes))
+	})
 }
 
 // History sums the traffic of all nodes that respond.
 func (svc *Service) History(ctx context.Context) History {
-	others := svc.Cluster.Others()
 	own := svc.report()
-	reports, errs := make([]report, len(others)), make([]error, len(others))
+	others, problems := collect[report](ctx, svc.Cluster, cluster.MethodLoad, nil)
+	return History{Points: sum(time.Unix(0, own.Now), append(others, own)), Problems: problems}
+}
+
+// collect calls all other nodes, and returns their reports and why any are missing.
+func collect[R any](ctx context.Context, m *cluster.Member, method uint16, minutes *int64) (all []R, problems []string) {
+	others := m.Others()
+	reports, errs := make([]R, len(others)), make([]error, len(others))
 	var g errgroup.Group
 	g.SetLimit(callConcurrency)
 	for i, node := range others {
 		g.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, callTimeout)
 			defer cancel()
-			reports[i], errs[i] = cluster.Call[report](ctx, svc.Cluster, node, cluster.MethodLoad, nil)
+			reports[i], errs[i] = cluster.Call[R](ctx, m, node, method, minutes)
 			return nil
 		})
 	}
 	_ = g.Wait() // the goroutines report through errs
-	all := []report{own}
-	var problems []string
 	for i, err := range errs {
 		if err != nil {
 			problems = append(problems, problemOf(others[i], err))
@@ -87,7 +102,7 @@ func (svc *Service) History(ctx context.Context) History {
 		}
 	}
 	slices.Sort(problems)
-	return History{Points: sum(time.Unix(0, own.Now), all), Problems: problems}
+	return all, problems
 }
 
 func problemOf(node string, err error) string {

@@ -1,11 +1,13 @@
-// Package load keeps the last hour of a node's client traffic in memory, and sums it over the
-// cluster. It runs no goroutine, so an idle node pays nothing.
+// Package load keeps the last hour of a node's client traffic in memory, in total and by user and
+// bucket, and sums it over the cluster. It runs no goroutine, so an idle node pays nothing.
 package load
 
 import (
 	"math"
 	"sync"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 const (
@@ -72,6 +74,14 @@ type Request struct {
 	Took           time.Duration
 	Sent, Received int64 // bytes of the bodies
 	Failed         bool  // by a fault of the server
+	Refused        bool  // by a fault of the client
+
+	User string // "": Anonymous
+	// Bucket is the one that the request names, which may not exist. Without one, it counts for the bucket
+	// of Found, an inode that it has read or changed, or else for that of the Inode that it names.
+	Bucket string
+	Found  *object.Inode
+	Inode  object.InodeID
 }
 
 // Recorder is the history of one node. Its zero value is empty, and it is safe for concurrent use.

@@ -11,12 +11,14 @@ import { decodeKey } from "./keys.js";
 import { mountsView } from "./mounts.js";
 import { finishSignIn, providerButtons } from "./signin.js";
 import { snapshotsView } from "./snapshots.js";
+import { usageView } from "./usage.js";
 
 // views: each function gets the rest of the address and who is logged in, and returns { element, close }.
 const views = [
   { name: "files", title: "Files", open: filesView, needs: () => true },
   { name: "snapshots", title: "Snapshots", open: snapshotsView, needs: () => true, within: "files" },
   { name: "cluster", title: "Cluster", open: clusterView, needs: (login) => login.role },
+  { name: "usage", title: "Usage", open: usageView, needs: (login) => login.role },
   { name: "mounts", title: "Mounts", open: mountsView, needs: (login) => login.role === "owner" },
   { name: "events", title: "Events", open: eventsView, needs: (login) => login.role },
   { name: "admin", title: "Admin", open: accessView, needs: (login) => login.role === "owner" },

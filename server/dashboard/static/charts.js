@@ -1,5 +1,13 @@
 // Line charts over time, drawn by uPlot, which index.html loads as a global.
 import { h, setText } from "./dom.js";
+import { bytes, number } from "./format.js";
+
+export const periods = [[3600, "Last hour"], [900, "Last 15 minutes"], [300, "Last 5 minutes"]];
+export const powersOfTwo = Array.from({ length: 50 }, (_, i) => 2 ** i);
+/** @param {number} v */
+export const byteRate = (v) => `${bytes(v).replace(/\.0+ /, " ")}/s`;
+/** @param {number} v */
+export const requestRate = (v) => `${number(v < 100 ? Number(v.toPrecision(2)) : Math.round(v))}/s`;
 
 const height = 170;
 const clock = new Intl.DateTimeFormat(undefined, { hour: "2-digit", minute: "2-digit", hourCycle: "h23" });
@@ -9,7 +17,7 @@ const dark = matchMedia("(prefers-color-scheme: dark)");
 /**
  * @typedef {object} Series
  * @property {string} name
- * @property {"accent" | "second" | "bad"} color a variable of style.css
+ * @property {"accent" | "second" | "third" | "fourth" | "quiet" | "bad"} color a variable of style.css
  */
 
 /**

@@ -1,8 +1,8 @@
 // The client traffic of the whole cluster during the last hour.
 import { get } from "./api.js";
-import { chart } from "./charts.js";
+import { byteRate, chart, periods, powersOfTwo, requestRate } from "./charts.js";
 import { h, sentence, setText } from "./dom.js";
-import { bytes, duration, latency, number } from "./format.js";
+import { duration, latency } from "./format.js";
 
 /**
  * @typedef {object} Point A point of GET /cluster/load. Rates are per second.
@@ -15,9 +15,6 @@ import { bytes, duration, latency, number } from "./format.js";
  * @property {number} [p99]
  */
 
-const spans = [[3600, "Last hour"], [900, "Last 15 minutes"], [300, "Last 5 minutes"]];
-const powersOfTwo = Array.from({ length: 50 }, (_, i) => 2 ** i);
-
 /**
  * loadSection shows the graphs, and names the nodes that they lack.
  * @returns {{element: HTMLElement, update: (signal: AbortSignal, nodes: () => {id: string, started?: string}[]) => Promise<void>, close: () => void}}
@@ -25,11 +22,11 @@ const powersOfTwo = Array.from({ length: 50 }, (_, i) => 2 ** i);
 export function loadSection() {
   const two = (first, second, color = "second") => [{ name: first, color: "accent" }, { name: second, color }];
   const charts = [
-    [["sent", "received"], chart("Throughput", two("read", "written"), (v) => `${bytes(v).replace(/\.0+ /, " ")}/s`, powersOfTwo)],
-    [["requests", "failed"], chart("Requests", two("total", "failed", "bad"), (v) => `${number(v < 100 ? Number(v.toPrecision(2)) : Math.round(v))}/s`)],
+    [["sent", "received"], chart("Throughput", two("read", "written"), byteRate, powersOfTwo)],
+    [["requests", "failed"], chart("Requests", two("total", "failed", "bad"), requestRate)],
     [["p50", "p99"], chart("Latency", two("p50", "p99"), latency)],
   ];
-  const span = h("select", { "aria-label": "Period of the graphs", onchange: draw }, spans.map(([value, text]) => h("option", { value }, text)));
+  const span = h("select", { "aria-label": "Period of the graphs", onchange: draw }, periods.map(([value, text]) => h("option", { value }, text)));
   const missing = h("p", { class: "note missing", role: "status" });
   const element = h("div", {}, h("div", { class: "bar head" }, h("h2", {}, "Load of the cluster"), span), missing,
     h("div", { class: "charts" }, charts.map(([, c]) => c.element)));

@@ -44,6 +44,7 @@ func (s *Service) readContent(c *gin.Context, ino object.InodeID) error {
 			return object.Errorf(object.KindPrecondition, "the content has version %d, not %d", got, want)
 		}
 	}
+	rest.NoteInode(c, r.Inode())
 	hintChunks(c, r, from)
 	return wire.ServeContent(c, r)
 }
@@ -156,5 +157,6 @@ func (s *Service) appendSmall(c *gin.Context, to *bytes.Buffer, ino object.Inode
 		to.Truncate(before)
 		return api.SmallFile{}, false
 	}
+	rest.NoteInode(c, n)
 	return api.SmallFile{Inode: api.ID(ino), Version: n.Version, Size: int(n.Size)}, true
 }

@@ -35,6 +35,7 @@ type Builder struct {
 // Of returns an inode as a mount gets it, marked if its bucket has versioning or a webhook.
 func (b Builder) Of(c *gin.Context, n *object.Inode) api.Inode {
 	n = scope.Redact(c, n)
+	rest.NoteInode(c, n)
 	if n == nil || !b.Node.Keeps(n) && !b.Node.Watches(n) {
 		return api.Inode{Inode: n}
 	}

@@ -24,13 +24,16 @@ type Report struct {
 	Nodes      []Node      `json:"nodes,omitempty"`
 	Total      *Node       `json:"total,omitempty"`      // of the nodes that responded
 	Operations []Operation `json:"operations,omitempty"` // the busiest first
+	Users      []Tenant    `json:"users,omitempty"`      // likewise
+	Buckets    []Tenant    `json:"buckets,omitempty"`    // likewise
 }
 
 // series identifies a sample by the labels that top uses.
 type series struct {
 	name      string
 	operation string // method and route
-	label     string // the value of le, status or by
+	label     string // the value of le, status, by or kind
+	tenant    string // the value of user or bucket
 }
 
 func (s series) isCounter() bool {
@@ -58,7 +61,8 @@ func parseSamples(page io.Reader) (samples, error) {
 		m, value := s.Metric, float64(s.Value)
 		if !slices.Contains(idleRoutes, string(m["route"])) && !math.IsNaN(value) && !math.IsInf(value, 0) {
 			operation := strings.TrimSpace(string(m["method"] + " " + m["route"]))
-			all[series{string(m[model.MetricNameLabel]), operation, string(cmp.Or(m["le"], m["status"], m["by"]))}] += value
+			label, tenant := cmp.Or(m["le"], m["status"], m["by"], m["kind"]), cmp.Or(m["user"], m["bucket"])
+			all[series{string(m[model.MetricNameLabel]), operation, string(label), string(tenant)}] += value
 		}
 	}
 	return all, err
@@ -71,6 +75,9 @@ func (s samples) ratesSince(previous samples, elapsed time.Duration) samples {
 	}
 	rates := make(samples, len(s))
 	for key, value := range s {
+		if previous.mayOmit(key) {
+			continue // its whole count would look like one interval's
+		}
 		if key.isCounter() {
 			value = max(0, value-previous[key]) / elapsed.Seconds()
 		}
@@ -180,7 +187,7 @@ func clusterReport(nodes []*source) Report {
 			total[key] += value
 		}
 	}
-	r.Total = new(total.node(""))
+	r.Total, r.Users, r.Buckets = new(total.node("")), total.tenants("user"), total.tenants("bucket")
 	for key, value := range total {
 		if operations[key.operation] == nil {
 			operations[key.operation] = samples{}

@@ -24,7 +24,7 @@ func (res *Resolver) BucketByRoot(ctx context.Context, root object.InodeID) (typ
 	}
 	name := ""
 	if alive && ino.Parent == object.RootInode {
-		name = res.localBucketName(root)
+		name = res.LocalBucketName(root)
 	}
 	if name == "" {
 		if name, err = res.BucketAt(ctx, root); err != nil {
@@ -36,8 +36,8 @@ func (res *Resolver) BucketByRoot(ctx context.Context, root object.InodeID) (typ
 	return b, nil
 }
 
-// localBucketName returns the name that the local control replica has for a bucket, or "".
-func (res *Resolver) localBucketName(root object.InodeID) (name string) {
+// LocalBucketName returns the name that the local control replica has for a bucket, or "".
+func (res *Resolver) LocalBucketName(root object.InodeID) (name string) {
 	if name, ok := res.names.Get(root); ok {
 		return name
 	}

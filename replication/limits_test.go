@@ -1,0 +1,80 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+func TestBucketLimitHoldsUnderConcurrentCreations(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes, quota := threeNodes(t), Quota{Bytes: 64 << 10}
+		inForce(t, nodes[0], 3, 3)
+		var leader *Node
+		var others []*Node
+		for _, n := range nodes {
+			if n.LeadsControlGroup() {
+				leader = n
+			} else {
+				others = append(others, n)
+			}
+		}
+		race := func(user string, meanwhile func()) {
+			o := BucketOptions{Owner: user, Allowance: Allowance{Creator: user, Buckets: 3, Quota: quota}}
+			var made atomic.Int64
+			var clients sync.WaitGroup
+			for i := range 8 {
+				clients.Go(func() {
+					name := fmt.Sprint(user, "-", i)
+					err := resend(t.Context(), coord.NewSessionToken(), func(ctx context.Context) error {
+						_, err := others[i%2].MakeBucket(ctx, name, o)
+						return err
+					})
+					if err == nil {
+						made.Add(1)
+						if b, err := others[1-i%2].Bucket(t.Context(), name); err == nil && b.Quota != quota {
+							t.Errorf("the other node sees %s with the quota %+v", name, b.Quota)
+						}
+					} else if !object.IsKind(err, object.KindQuota) {
+						t.Errorf("creating %s: %v", name, err)
+					}
+				})
+			}
+			meanwhile()
+			clients.Wait()
+			all, err := others[0].Buckets(t.Context())
+			owned := 0
+			for _, b := range all {
+				if b.Owner == user {
+					owned++
+					_, err := others[1].Put(t.Context(), b.Name, "big", strings.NewReader(strings.Repeat("x", 100<<10)), PutOptions{Size: 100 << 10})
+					assert.Kind(t, err, object.KindQuota)
+				}
+			}
+			if err != nil || owned != 3 || made.Load() != 3 {
+				t.Fatalf("%s has %d buckets after %d successes, want 3: %v", user, owned, made.Load(), err)
+			}
+		}
+		race("ana", func() {})
+		race("ben", func() {
+			for deadline := time.Now().Add(time.Minute); len(leader.cluster.State().Quotas) == 3 && time.Now().Before(deadline); {
+				time.Sleep(100 * time.Microsecond)
+			}
+			if err := leader.Close(); err != nil {
+				t.Error(err)
+			}
+		})
+		if quotas := others[0].cluster.State().Quotas; len(quotas) != 6 {
+			t.Errorf("refused buckets have left quotas: %v", quotas)
+		}
+	})
+}
