@@ -79,6 +79,7 @@ spec:
             - --s3=:9000
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: BUCKETDB_DEFAULT_MAX_STREAMS, value: "4096"} # each pod's mount needs one
             - {name: BUCKETDB_ROOT_USER, valueFrom: {secretKeyRef: {name: bucketdb, key: root-user, optional: true}}}
             - {name: BUCKETDB_ROOT_PASSWORD, valueFrom: {secretKeyRef: {name: bucketdb, key: root-password, optional: true}}}
           ports:

@@ -127,7 +127,7 @@ func TestPackedFilesFollowOwnChanges(t *testing.T) {
 		nameOf := func(i int) string { return fmt.Sprintf("%04d%s", i, strings.Repeat("\xff", i%3)) }
 		for dir := range dirs {
 			for i := range perDir {
-				n := &object.Inode{ID: object.NewInodeID(1, uint64(100+dir*perDir+i), 1), Type: object.TypeRegular, Nlink: 1, Mode: random.Uint32N(2), UID: random.Uint32N(2) << 31,
+				n := &object.Inode{ID: object.NewInodeID(1, uint64(100+dir*perDir+i), 1), Type: object.TypeRegular, Nlink: 1, Bucket: object.InodeID(random.Uint32N(2)), Mode: random.Uint32N(2), UID: random.Uint32N(2) << 31,
 					Size: random.Int64(), Blocks: random.Int64(), Atime: int64(random.Uint64()), Mtime: int64(random.Uint64()), Ctime: int64(random.Uint64()), Btime: int64(random.Uint64()),
 					Version: random.Uint64(), Change: random.Uint64N(1 << 40), Ticket: random.Uint64N(2) << 63, Keeps: i%2 == 0}
 				switch random.IntN(20) {

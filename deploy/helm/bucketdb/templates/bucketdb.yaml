@@ -97,6 +97,7 @@ spec:
             {{- end }}
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: BUCKETDB_DEFAULT_MAX_STREAMS, value: "4096"} # each pod's mount needs one
             - {name: BUCKETDB_ROOT_USER, valueFrom: {secretKeyRef: {name: {{ .Values.secret }}, key: root-user, optional: true}}}
             - {name: BUCKETDB_ROOT_PASSWORD, valueFrom: {secretKeyRef: {name: {{ .Values.secret }}, key: root-password, optional: true}}}
             {{- range .Values.extraEnv }}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
@@ -87,6 +88,7 @@ func (s neighbors) wantReport(when string, ino object.InodeID, mounts ...*progra
 
 // Five nodes, so that some events come through feeds. Root and a tenant hold the inodes.
 func TestMountFollowsWhatLeavesItsBucket(t *testing.T) {
+	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
 		s, ctx := startNeighbors(t, simcluster.Options{Nodes: 5}), t.Context()
 		bystander := s.follower(1)
