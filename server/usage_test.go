@@ -42,10 +42,10 @@ func TestUsageReportShowsOnlyReadableBuckets(t *testing.T) {
 				t.Errorf("the report has %+v, and the bucket %+v", got, b.Usage)
 			}
 		}
-		if o := r.Owners[0]; o.Owner != "ana" || o.Buckets != 2 || o.Bytes != 4*64<<10 || *o.Versions != 3 || o.Quota.Bytes != 2e6 || o.UploadBytes != 64<<10 {
-			t.Errorf("the first owner is %+v, with %d versions", o, *o.Versions)
+		if o := r.Owners[1]; o.Owner != "ana" || o.Buckets != 2 || o.Bytes != 4*64<<10 || *o.Versions != 3 || o.Quota.Bytes != 2e6 || o.UploadBytes != 64<<10 {
+			t.Errorf("the second owner is %+v, with %d versions", o, *o.Versions)
 		}
-		f.mentions(f.want(200, "GET", "/usage", "", ana), "plain", "!assets", "!root")
+		f.mentions(f.want(200, "GET", "/usage", "", ana), "plain", "!assets", "!admin")
 		f.mentions(f.want(200, "GET", "/metrics", "", as(f.root)), `bucket_bytes{bucket="plain"} 65536`, `bucket_versions{bucket="versioned"} 3`,
 			`bucket_snapshot_bytes{bucket="plain"} 65536`, `bucket_upload_bytes{bucket="plain"} 65536`, `bucket_quota_bytes{bucket="plain"} 1e+06`)
 	})

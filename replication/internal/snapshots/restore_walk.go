@@ -177,8 +177,9 @@ func (e refusal) Unwrap() error { return e.error }
 
 func isRefusal(err error) bool { return errors.As(err, new(refusal)) }
 
-func (r *restorer) allow(key string, deletes bool) error {
-	if r.o.Allow != nil {
+func (r *pass) allow(key string, deletes bool) error {
+	// A user has no role in a clone until it exists, so the plan that sizes one counts every key.
+	if sizesClone := r.plan != nil && r.o.As != "" && !r.o.DryRun; r.o.Allow != nil && !sizesClone {
 		if err := r.o.Allow(key, deletes); err != nil {
 			return refusal{err}
 		}
