@@ -118,10 +118,13 @@ func (d *Door) serve(c *gin.Context) {
 	err := d.admit(c, h)
 	d.s.monitor.InFlight.Dec()
 	aborted := err != nil && (c.Writer.Written() || d.o.Refuse(c, err, id[0]) != nil)
-	elapsed := time.Since(start)
-	d.metrics[operation].Observe(c.Writer.Status(), elapsed, c.Writer.Size())
+	elapsed, status := time.Since(start), c.Writer.Status()
+	if admit.IsThrottled(err) {
+		status = http.StatusTooManyRequests // S3 says 503, but the node has not failed
+	}
+	d.metrics[operation].Observe(status, elapsed, c.Writer.Size())
 	if load {
-		d.s.endLoad(c, start, elapsed)
+		d.s.endLoad(c, status, start, elapsed)
 	}
 	d.s.logRequest(c, id[0], err, elapsed, span)
 	endTrace(c, span, err, aborted)

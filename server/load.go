@@ -26,9 +26,8 @@ func (s *Server) beginLoad() bool {
 }
 
 // endLoad adds a request that has ended to the history of the node, of its user and of its bucket.
-func (s *Server) endLoad(c *gin.Context, start time.Time, took time.Duration) {
+func (s *Server) endLoad(c *gin.Context, status int, start time.Time, took time.Duration) {
 	s.node.EndRequest()
-	status := c.Writer.Status()
 	r := replication.ServedRequest{Start: start, Took: took, Sent: int64(max(c.Writer.Size(), 0)), Received: rest.ReceivedBytes(c.Request),
 		Failed: status >= http.StatusInternalServerError, Refused: status/100 == 4, User: rest.Caller(c).User}
 	r.Bucket, r.Inode, r.Found = rest.Subject(c)

@@ -35,7 +35,7 @@ func BenchmarkRecordLoad(b *testing.B) {
 			rest.SetCaller(c, auth.Identity{User: "ana"})
 			for b.Loop() {
 				s.beginLoad()
-				s.endLoad(c, start, time.Millisecond)
+				s.endLoad(c, c.Writer.Status(), start, time.Millisecond)
 			}
 		})
 	}

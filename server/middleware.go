@@ -67,7 +67,7 @@ func (s *Server) wrap(m *monitor.Route, t rest.Traffic, h rest.Handler) gin.Hand
 		took := time.Since(start)
 		m.Observe(c.Writer.Status(), took, c.Writer.Size())
 		if load {
-			s.endLoad(c, start, took)
+			s.endLoad(c, c.Writer.Status(), start, took)
 		}
 		s.logRequest(c, id[0], err, took, span)
 		endTrace(c, span, err, aborted)

@@ -1,9 +1,13 @@
 package s3
 
 import (
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -27,6 +31,11 @@ func TestUserRatesSlowS3Down(t *testing.T) {
 		f.unsigned("HEAD", "/box/k", "")
 		if a := f.unsigned("GET", "/box/k", ""); a.status != 503 || !strings.Contains(a.body, "<Code>SlowDown</Code>") {
 			t.Errorf("the second request of a second: %d %.200s", a.status, a.body)
+		}
+		page := httptest.NewRecorder()
+		promhttp.HandlerFor(f.s.Metrics().(prometheus.Gatherer), promhttp.HandlerOpts{}).ServeHTTP(page, httptest.NewRequest("GET", "/", nil))
+		if want := `route="GetObject",status="4xx"} 1`; !strings.Contains(page.Body.String(), want) {
+			t.Errorf("the refusal counts as the node's failure: the metrics lack %s", want)
 		}
 	})
 }
