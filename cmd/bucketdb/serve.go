@@ -132,7 +132,7 @@ a second signal exits immediately. Acknowledged writes are on disk either way.
 	f.BoolVar(&s.allowAnonymous, "allow-anonymous", false, "disable authentication: anyone who can reach the node can do everything")
 	f.Var(&s.limits, "initial-limits", "default `LIMITS` of users, stored if the cluster has none; named as in 'bucketdb user limit', such as buckets=5,quota=10G,public=no")
 	f.IntVar(&s.keyRate, "key-rate", 0, "maximum `NUMBER` of requests per second for each access key on this node; 0 is unlimited")
-	f.IntVar(&s.maxRequests, "max-requests", server.DefaultMaxInFlight, "maximum `NUMBER` of concurrent requests; further ones get 503")
+	f.IntVar(&s.maxRequests, "max-requests", server.DefaultMaxInFlight, "maximum `NUMBER` of concurrent requests; further ones queue by user, and get 503 after 4 s")
 	f.IntVar(&s.maxStreams, "max-streams", 0, "maximum `NUMBER` of event streams, and of each kind of long poll; a mount needs one of each; 0 follows --max-requests")
 	f.IntVar(&s.maxConnections, "max-connections", server.DefaultMaxConnections, "maximum `NUMBER` of open client connections")
 	f.DurationVar(&s.idle, "idle-timeout", server.DefaultIdleTimeout, "abort a request whose client has neither sent nor read for this `TIME`")
