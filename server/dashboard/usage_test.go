@@ -28,6 +28,8 @@ func TestEcosystemUsage(t *testing.T) {
 		says(".stored", "50% of 1.00 MiB"), says(".stored", "<b>ana</b>"), until(`document.querySelectorAll('.plot[aria-label*="at most"]').length === 4`))
 	p.fits("usage")
 	p.picture("usage")
+	p.do(chromedp.EmulateViewport(320, 700))
+	p.fits("usage on a phone")
 	p.do(show("admin"), says("main", "no new buckets"))
 	if said := p.said(); len(said) > 0 {
 		t.Errorf("the browser's console says: %q", said)
