@@ -1,6 +1,8 @@
 package rest
 
 import (
+	"strconv"
+
 	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -30,8 +32,10 @@ func Subject(c *gin.Context) (bucket string, ino object.InodeID, found *object.I
 	if name, ok := noted.(*string); ok {
 		return *name, 0, nil
 	}
-	if c.Param("inode") != "" {
-		ino, _ = Inode(c) // likewise
+	if digits := c.Param("inode"); digits != "" {
+		if id, err := strconv.ParseUint(digits, 16, 64); err == nil { // Inode would allocate
+			ino = object.InodeID(id)
+		}
 	}
 	found, _ = noted.(*object.Inode)
 	return "", ino, found
