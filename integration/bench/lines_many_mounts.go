@@ -158,12 +158,13 @@ func (b *bench) restartUnderMounts(t *target) (float64, error) {
 		for _, n := range t.nodes.Nodes {
 			g.Go(func() error { return n.Start(b.ctx) })
 		}
-		g.Go(func() error {
-			return b.inAll(dirs, func(dir string) error {
-				return os.WriteFile(filepath.Join(dir, filepath.Base(dir)), []byte("back"), 0o644)
-			})
+		if err := g.Wait(); err != nil {
+			return 0, err
+		}
+		b.note("In the restart under mounts, starting %d node(s) took %v.", len(t.nodes.Nodes), time.Since(start).Round(time.Millisecond))
+		err := b.inAll(dirs, func(dir string) error {
+			return os.WriteFile(filepath.Join(dir, filepath.Base(dir)), []byte("back"), 0o644)
 		})
-		err := g.Wait()
 		return time.Since(start).Seconds() * 1000, err
 	})
 }

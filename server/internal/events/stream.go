@@ -18,9 +18,9 @@ import (
 
 // replication/internal/events/DESIGN.md, "Writing a stream", has the reasons for these.
 const (
-	// A stream that has caught up pauses for pausePerStream times the streams that get its events,
+	// A stream that has caught up pauses for pausePerStream times the other streams that get its events,
 	// within these bounds. The least lets a change's response arrive before its event.
-	pausePerStream     = 4 * time.Millisecond
+	pausePerStream     = 12 * time.Millisecond
 	minPause, maxPause = 10 * time.Millisecond, 250 * time.Millisecond
 	// batchBytes bounds one write. A line has at most lineBytes, and escapedBytes for each byte of its name.
 	batchBytes              = 32 << 10
@@ -72,7 +72,7 @@ func (st *stream) run(ctx context.Context) error {
 }
 
 func (st *stream) interval() time.Duration {
-	return min(max(time.Duration(st.sub.Audience())*pausePerStream, minPause), maxPause)
+	return min(max(time.Duration(st.sub.Audience()-1)*pausePerStream, minPause), maxPause)
 }
 
 func (st *stream) pause(ctx context.Context) {

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -126,7 +127,10 @@ func (c *crowd) checkRestart() {
 
 func TestThousandMounts(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		c := startNeighbors(t, simcluster.Options{}).startCrowd(need.Size(40, 1000))
+		s := startNeighbors(t, simcluster.Options{})
+		_, err := s.admin.SetQuota(t.Context(), bucket, api.Quota{Bytes: 1 << 40})
+		must(t, err)
+		c := s.startCrowd(need.Size(40, 1000))
 		c.checkCostOfChanges()
 		c.checkRecall("cached")
 		c.checkRestart()
