@@ -1,8 +1,6 @@
 package rest
 
 import (
-	"strconv"
-
 	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -32,10 +30,8 @@ func Subject(c *gin.Context) (bucket string, ino object.InodeID, found *object.I
 	if name, ok := noted.(*string); ok {
 		return *name, 0, nil
 	}
-	if digits := c.Param("inode"); digits != "" {
-		if id, err := strconv.ParseUint(digits, 16, 64); err == nil { // Inode would allocate
-			ino = object.InodeID(id)
-		}
+	if c.Param("inode") != "" {
+		ino, _ = Inode(c) // likewise
 	}
 	found, _ = noted.(*object.Inode)
 	return "", ino, found

@@ -37,7 +37,7 @@ func (res *Resolver) BucketByRoot(ctx context.Context, root object.InodeID) (typ
 }
 
 // LocalBucketName returns the name that the local control replica has for a bucket, or "".
-func (res *Resolver) LocalBucketName(root object.InodeID) (name string) {
+func (res *Resolver) LocalBucketName(root object.InodeID) string {
 	if name, ok := res.names.Get(root); ok {
 		return name
 	}
@@ -50,6 +50,7 @@ func (res *Resolver) LocalBucketName(root object.InodeID) (name string) {
 		return ""
 	}
 	defer v.Close()
+	name := "" // it escapes, so a cache hit must not declare it
 	_ = v.ReadDir(object.RootInode, "", false, false, func(_ string, e object.DirEntry, _ *namespace.TxRef) bool { // BucketAt reports damage
 		if e.Inode == root {
 			name = e.Name
