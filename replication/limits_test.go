@@ -78,3 +78,43 @@ func TestBucketLimitHoldsUnderConcurrentCreations(t *testing.T) {
 		}
 	})
 }
+
+func TestQuotaEndsWithItsOwnBucket(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		create := func() {
+			_, err := n.MakeBucket(ctx, "again", BucketOptions{Allowance: Allowance{Quota: Quota{Bytes: 1000}}})
+			must(t, err)
+		}
+		wantQuotas := func(want int, after string) {
+			must(t, n.coord.AwaitAdoption(ctx))
+			if quotas := n.cluster.State().Quotas; len(quotas) != want {
+				t.Errorf("after %s, the quotas are %v, want %d", after, quotas, want)
+			}
+		}
+		create()
+		token := coord.NewSessionToken()
+		must(t, n.DeleteBucket(WithToken(ctx, token), "again"))
+		create()
+		token.Retry = true
+		must(t, n.DeleteBucket(WithToken(ctx, token), "again"))
+		wantQuotas(1, "a repeated deletion of the earlier bucket")
+		must(t, n.DeleteBucket(ctx, "again"))
+		create()
+		must(t, n.Rmdir(ctx, object.RootInode, "again"))
+		wantQuotas(0, "rmdir")
+	})
+}
+
+func TestUploadOfADeletedBucketTakesNoParts(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		up, err := n.CreateUpload(ctx, "box", "big", PutOptions{})
+		must(t, err)
+		must(t, n.DeleteBucket(ctx, "box"))
+		_, err = n.MakeBucket(ctx, "box", BucketOptions{Allowance: Allowance{Quota: Quota{Bytes: 1000}}})
+		must(t, err)
+		_, err = n.PutPart(ctx, "box", "big", up.ID, 1, strings.NewReader(strings.Repeat("x", 100_000)), 100_000)
+		assert.Kind(t, err, object.KindNotFound)
+	})
+}

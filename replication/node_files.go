@@ -98,6 +98,7 @@ func (n *Node) Rmdir(ctx context.Context, dir object.InodeID, name string) error
 		if err := n.snapshots.ReleaseBucket(ctx, name); err != nil {
 			return err
 		}
+		return n.buckets.RemoveRoot(ctx, mutationOf(ctx).In(dir), name)
 	}
 	return n.pipeline.Rmdir(ctx, mutationOf(ctx).In(dir), dir, name)
 }

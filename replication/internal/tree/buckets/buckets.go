@@ -108,6 +108,18 @@ func (svc *Service) CreateRoot(
 
 // DeleteBucket deletes an empty bucket. It returns KindNotEmpty if the bucket has entries.
 func (svc *Service) DeleteBucket(ctx context.Context, mut coord.Mutation, name string) error {
+	err := svc.RemoveRoot(ctx, mut, name)
+	if object.IsKind(err, object.KindNotEmpty) && svc.clearImplicit(ctx, name) {
+		err = svc.RemoveRoot(ctx, mut, name)
+	}
+	if object.IsKind(err, object.KindNotFound) {
+		err = object.Errorf(object.KindBucketNotFound, "there is no bucket %s", name)
+	}
+	return object.WithOp(err, "delete bucket", name, "")
+}
+
+// RemoveRoot removes a bucket's root directory as rmdir does, and then the bucket's settings.
+func (svc *Service) RemoveRoot(ctx context.Context, mut coord.Mutation, name string) error {
 	root := object.InodeID(0)
 	if s := svc.Cluster.State(); s != nil && len(s.Quotas)+len(s.Versioned)+len(s.Encrypted)+len(s.Webhooks) > 0 {
 		if b, err := svc.Paths.Bucket(ctx, name); err == nil {
@@ -115,19 +127,20 @@ func (svc *Service) DeleteBucket(ctx context.Context, mut coord.Mutation, name s
 		}
 	}
 	err := svc.Rmdir(ctx, mut, object.RootInode, name)
-	if object.IsKind(err, object.KindNotEmpty) && svc.clearImplicit(ctx, name) {
-		err = svc.Rmdir(ctx, mut, object.RootInode, name)
-	}
-	if object.IsKind(err, object.KindNotFound) {
-		err = object.Errorf(object.KindBucketNotFound, "there is no bucket %s", name)
-	}
-	if err == nil {
+	if err == nil && root != 0 && svc.isDeleted(ctx, name, root) {
 		svc.dropQuota(ctx, root)
 		svc.dropVersioning(ctx, root)
 		svc.dropEncryption(ctx, root)
 		svc.endWebhook(ctx, root)
 	}
-	return object.WithOp(err, "delete bucket", name, "")
+	return err
+}
+
+// isDeleted reports whether a bucket is certainly gone. A successful rmdir does not prove that: it
+// may be the stored result of a request that deleted an earlier bucket of the same name.
+func (svc *Service) isDeleted(ctx context.Context, name string, root object.InodeID) bool {
+	b, err := svc.Paths.Bucket(ctx, name)
+	return object.IsKind(err, object.KindBucketNotFound) || err == nil && b.Root != root
 }
 
 // IsEmpty reports whether a bucket has neither entries nor noncurrent versions.

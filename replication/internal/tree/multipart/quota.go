@@ -23,6 +23,12 @@ func (svc *Service) growthOfPart(in object.PartitionID, id object.UploadID, rec 
 
 // checkPart refuses a part before its body is read, if there is no space for it or for an object of its size.
 func (svc *Service) checkPart(ctx context.Context, mut coord.Mutation, rec *namespace.UploadRec, g quota.Growth) error {
+	// An upload outlives its bucket and that bucket's quota, until AbortAbandoned finds it.
+	if gone, err := svc.Coord.IsGone(ctx, rec.Bucket); err != nil {
+		return err
+	} else if gone {
+		return object.Errorf(object.KindNotFound, "no such multipart upload: its bucket was deleted")
+	}
 	replaced := func(ctx context.Context) (namespace.Usage, error) {
 		l, err := svc.Paths.Locate(ctx, rec.Name, rec.Key)
 		if err != nil || !l.Found() {
