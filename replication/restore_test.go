@@ -202,6 +202,27 @@ func TestRestoreChecksTheQuotaOfItsResultAndDeletesLast(t *testing.T) {
 	})
 }
 
+func TestRestorePaysForKeysThatItsPlanLacked(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		mustPut(t, n, "old", randomBytes(1, 40_000))
+		snapshotBox(t, n, "s")
+		must(t, n.Delete(ctx, "box", "old", Conditions{}))
+		mustPut(t, n, "new", randomBytes(2, 40_000))
+		_, err := n.SetQuota(ctx, "box", Quota{Bytes: 50_000})
+		must(t, err)
+		var planned atomic.Bool
+		_, err = n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{KeepNew: true, Allow: func(string, bool) error {
+			if planned.Swap(true) {
+				return nil
+			}
+			return object.Errorf(object.KindPermission, "the policy denies it for now")
+		}})
+		assert.Kind(t, err, object.KindQuota)
+		wantKeys(t, n, "new")
+	})
+}
+
 func TestRestoreOfAPathReplacesANameOfAnotherType(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := newNode(t)

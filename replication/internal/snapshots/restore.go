@@ -42,7 +42,7 @@ type restorer struct {
 	target    types.Bucket
 	cipher    *content.Cipher // for the target's new files, or nil
 	displaced *displaced      // or nil
-	mut       coord.Mutation  // of each write
+	paid      *plan           // what the quota was charged for, or nil
 
 	undoMu wait.Mutex // guards undo; held while it is created
 	undo   *Tree
@@ -73,7 +73,6 @@ func (r *restorer) run(ctx context.Context) (none types.RestoreProgress, err err
 			return none, err
 		}
 	}
-	var growth namespace.Usage
 	if limited := r.target.Quota.Limits(); !r.rollsBack && (limited || r.cipher != nil) {
 		p := r.newPass(newPlan(), types.RestoreOptions{})
 		if err = p.walk(ctx); err == nil {
@@ -82,15 +81,17 @@ func (r *restorer) run(ctx context.Context) (none types.RestoreProgress, err err
 		if err != nil {
 			return none, err
 		}
-		r.mut.Prepaid, growth = limited, p.plan.growth
+		if limited {
+			r.paid = p.plan
+		}
 	}
 	if r.o.As != "" {
 		if err := r.openClone(ctx); err != nil {
 			return none, err
 		}
 	}
-	if r.mut.Prepaid {
-		done, err := r.Quota.Charge(ctx, quota.Growth{In: r.target.Root, Usage: growth})
+	if r.paid != nil {
+		done, err := r.Quota.Charge(ctx, quota.Growth{In: r.target.Root, Usage: r.paid.growth})
 		if err != nil {
 			return none, err
 		}

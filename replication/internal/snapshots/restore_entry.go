@@ -58,7 +58,7 @@ func (r *pass) createDir(ctx context.Context, at *paths.Location, src *object.In
 	if err == nil && r.plan != nil {
 		r.plan.add(src, false)
 	} else if err == nil { // in the partition of the original, which has its files' chunks
-		made, err = r.Objects.MakeDirAt(ctx, r.mut, at, node, src.ID.Partition())
+		made, err = r.Objects.MakeDirAt(ctx, r.mutationFor(src), at, node, src.ID.Partition())
 	}
 	if fatal := r.record(at.Key, types.ChangeAdded, err); err != nil {
 		return fatal
@@ -126,7 +126,7 @@ func (r *pass) write(ctx context.Context, at *paths.Location, src *object.Inode,
 		r.planRemoval(have)
 		return plannedInode, nil
 	}
-	n, err := r.Objects.PutFrom(ctx, r.mut, at, node, data, c, cond)
+	n, err := r.Objects.PutFrom(ctx, r.mutationFor(src), at, node, data, c, cond)
 	if err != nil {
 		return 0, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -17,6 +18,7 @@ import (
 type plan struct {
 	mu        sync.Mutex
 	growth    namespace.Usage
+	added     namespace.Usage           // the growth before removals, less what prepay has spent
 	encrypted int64                     // bytes that are stored again
 	unlinked  map[object.InodeID]uint32 // the names that files with several have lost
 }
@@ -27,10 +29,29 @@ func newPlan() *plan { return &plan{unlinked: map[object.InodeID]uint32{}} }
 func (p *plan) add(n *object.Inode, reencrypted bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.growth = p.growth.Plus(namespace.Usage{Bytes: n.Blocks, Inodes: 1})
+	size := namespace.Usage{Bytes: n.Blocks, Inodes: 1}
+	p.growth, p.added = p.growth.Plus(size), p.added.Plus(size)
 	if reencrypted {
 		p.encrypted += n.Blocks
 	}
+}
+
+// prepay reports whether what is left of the plan covers a new inode, and if so spends that much.
+func (p *plan) prepay(n *object.Inode) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	left := p.added.Minus(namespace.Usage{Bytes: n.Blocks, Inodes: 1})
+	if left.Bytes < 0 || left.Inodes < 0 {
+		return false
+	}
+	p.added = left
+	return true
+}
+
+// mutationFor returns the mutation that restores an inode. Permissions and the target can change
+// after the plan, so what exceeds it is charged like any other write.
+func (r *restorer) mutationFor(n *object.Inode) coord.Mutation {
+	return coord.Mutation{Prepaid: r.paid != nil && r.paid.prepay(n)}
 }
 
 // remove counts the loss of one name of n, which may be nil, in a bucket with versioning v.
