@@ -113,7 +113,7 @@ func describeUsage(b api.Bucket) (rows [][2]string) {
 		if quota == 0 {
 			return text(used) + ", no quota"
 		}
-		return fmt.Sprintf("%s of %s (%.0f%%)", text(used), text(quota), 100*float64(used)/float64(quota))
+		return fmt.Sprintf("%s of %s (%.0f%%)", text(used), text(quota), 100*(float64(used)/float64(quota)))
 	}
 	size := func(n int64) string { return cli.Bytes(uint64(n)) }
 	count := func(n int64) string { return fmt.Sprint(n) }

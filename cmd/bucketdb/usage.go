@@ -86,7 +86,7 @@ func figureCells(f api.UsageFigures) string {
 		quota = cli.Bytes(uint64(f.Quota.Bytes))
 	}
 	if f.Quota != (api.Quota{}) {
-		used = fmt.Sprintf("%d%%", int64(100*f.Fullness()))
+		used = fmt.Sprintf("%.0f%%", 100*f.Fullness())
 	}
 	return fmt.Sprintf("%s\t%d\t%s\t%s\t%s\t%s\t%s", cli.Bytes(uint64(f.Bytes)), f.Files, cmp.Or(versionsCell(f), "?"),
 		cli.Bytes(uint64(f.SnapshotBytes)), cli.Bytes(uint64(f.UploadBytes+f.NamelessBytes)), quota, used)

@@ -10,11 +10,11 @@ func TestUsagePrintsTablesCSVAndJSON(t *testing.T) {
 	s := newSession(t)
 	_, err := s.Client.CreateBucket(t.Context(), "007", "=1+1")
 	s.Check(err)
-	s.ok("bucket", "quota", "007", "--files", "4")
+	s.ok("bucket", "quota", "007", "--files", "6")
 	s.Put("007", "a")
 	for args, want := range map[string]string{
-		"":                 `(?s)^BUCKET +OWNER .*\n007 +\S+ .* 25%\nbox +- .*\nOWNER +BUCKETS .*\n- +2 `,
-		"--csv":            `^bucket,owner,bytes,.*\n'007,'=1\+1,\d+,1,0,0,0,0,0,4,0\nbox,,.*\nother,.*\n$`,
+		"":                 `(?s)^BUCKET +OWNER .*\n007 +\S+ .* 17%\nbox +- .*\nOWNER +BUCKETS .*\n- +2 `,
+		"--csv":            `^bucket,owner,bytes,.*\n'007,'=1\+1,\d+,1,0,0,0,0,0,6,0\nbox,,.*\nother,.*\n$`,
 		"--csv --by owner": `^owner,buckets,bytes,.*\n,2,.*\n'=1\+1,1,.*\n$`,
 		"--json":           `"bucket": ?"007",\s*"owner": ?"=1\+1"`,
 		"--by size":        "give bucket or owner",

@@ -104,5 +104,5 @@ function quotaCell(b) {
   const parts = { bytes, files: (n) => count(n, "file"), snapshot_bytes: (n) => `${bytes(n)} for snapshots` };
   const [fullest] = Object.entries(parts).filter(([part]) => b.quota?.[part])
     .map(([part, text]) => ({ share: b[part] / b.quota[part], of: text(b.quota[part]) })).sort((x, y) => y.share - x.share);
-  return fullest ? h("span", { class: fullest.share > 0.9 ? "problem" : "" }, `${Math.floor(100 * fullest.share)}% of ${fullest.of}`) : "–";
+  return fullest ? h("span", { class: fullest.share > 0.9 ? "problem" : "" }, `${Math.round(100 * fullest.share)}% of ${fullest.of}`) : "–";
 }
