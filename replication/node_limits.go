@@ -4,11 +4,15 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/buckets"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 )
 
 // Allowance is what a user's limits say about a new bucket.
 type Allowance = types.Allowance
+
+// ErrBucketLimit tells the KindQuota of a user with too many buckets from that of a full bucket.
+var ErrBucketLimit = buckets.ErrLimit
 
 // SetLimits changes the limits of a user, of a provider's rules, or the default.
 func (n *Node) SetLimits(ctx context.Context, c control.SetLimits) error {

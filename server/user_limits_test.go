@@ -42,9 +42,9 @@ func TestLimitsBindEveryWayToCreateABucket(t *testing.T) {
 		f.want(201, "POST", "/buckets/old/snapshots", `{"name":"s"}`, ana)
 		refusesAll := func(status int, cause string) {
 			t.Helper()
-			f.mentions(f.want(status, "POST", "/buckets", `{"name":"more"}`, ana), cause)
-			f.mentions(f.want(status, "POST", mkdir+"more", dir, ana), cause)
-			f.mentions(f.want(status, "POST", clone, `{"as":"more"}`, ana), cause)
+			f.mentions(f.want(status, "POST", "/buckets", `{"name":"more"}`, ana), cause, "!remove objects")
+			f.mentions(f.want(status, "POST", mkdir+"more", dir, ana), cause, "!remove objects")
+			f.mentions(f.want(status, "POST", clone, `{"as":"more"}`, ana), cause, "!remove objects")
 			f.want(409, "POST", "/buckets", `{"name":"old"}`, ana)
 		}
 		f.limit(`{"user":"*","set":{"buckets":0,"quota_bytes":10000}}`)
@@ -52,6 +52,7 @@ func TestLimitsBindEveryWayToCreateABucket(t *testing.T) {
 
 		f.limit(`{"user":"ana","set":{"buckets":4}}`)
 		f.mentions(f.want(full, "POST", clone, `{"as":"cloned"}`, ana), "its quota is 10000")
+		f.mentions(f.want(200, "POST", clone, `{"as":"cloned","dry_run":true}`, ana), `"key":"x"`, "its quota is 10000")
 		f.want(404, "GET", "/buckets/cloned", "", ana)
 		f.limit(`{"user":"ana","set":{"quota_bytes":30000,"quota_files":9,"quota_snapshot_bytes":7}}`)
 		const quota = `"quota":{"bytes":30000,"files":9,"snapshot_bytes":7}`

@@ -177,6 +177,9 @@ func ProblemOf(err error, requestID string) api.Problem {
 	if errors.Is(err, replication.ErrSnapshotLimit) { // the hint of its kind would not help
 		p.Hint = "delete snapshots that you no longer need, or let the bucket's schedule keep fewer"
 	}
+	if errors.Is(err, replication.ErrBucketLimit) {
+		p.Hint = "'bucketdb user limits' shows your limits, and 'bucketdb usage' the buckets with their owners"
+	}
 	if admit.IsThrottled(err) {
 		p.Hint = "slow down, or ask the administrator to raise the limit"
 	}

@@ -49,7 +49,7 @@ func (s *Service) restore(c *gin.Context) error {
 		}
 	}
 	if s.Guard.Required {
-		o.Allow = func(key string, deletes bool) error { return s.permitRestore(c, t, in.As, key, deletes) }
+		o.Allow = func(key string, deletes bool) error { return s.permitRestore(c, t, in, key, deletes) }
 	}
 	if in.As != "" {
 		if o.Owner, err = s.Guard.NewOwner(c, in.As, in.Owner); err != nil {
@@ -87,9 +87,9 @@ func (s *Service) permitDryRun(c *gin.Context, from *replication.SnapshotTree, p
 		Alias: snapview.Key(from.Snapshot().Name, path), Query: url.Values{"prefix": {path}}})
 }
 
-// permitRestore authorizes one key of a restore, in place or into the bucket clone.
-func (s *Service) permitRestore(c *gin.Context, from *replication.SnapshotTree, clone, key string, deletes bool) error {
-	ctx, bucket := c.Request.Context(), from.Snapshot().Bucket
+// permitRestore authorizes one key of a restore, in place or into a clone.
+func (s *Service) permitRestore(c *gin.Context, from *replication.SnapshotTree, in api.RestoreRequest, key string, deletes bool) error {
+	ctx, bucket, clone := c.Request.Context(), from.Snapshot().Bucket, in.As
 	if _, err := s.Guard.CallerKey(c); err != nil {
 		return err
 	}
@@ -101,6 +101,10 @@ func (s *Service) permitRestore(c *gin.Context, from *replication.SnapshotTree, 
 			Tags: func() ([]byte, error) { return guard.TagsOf(from.Inode(ctx, key)) }}
 		if err := s.Guard.Permit(c, auth.Own, get); err != nil {
 			return err
+		}
+		if in.DryRun { // the caller would own the clone, but has no role in it yet
+			change.HTTP, change.REST = c.Request, true
+			return rest.Caller(c).CheckLimits(change)
 		}
 	}
 	return s.Guard.Permit(c, auth.Own, change)

@@ -2,6 +2,7 @@ package buckets
 
 import (
 	"context"
+	"errors"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -9,6 +10,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+// ErrLimit is in the chain of the KindQuota error of a user who can have no more buckets.
+var ErrLimit = errors.New("the limit on buckets")
 
 // Admit checks that an allowance has room for a bucket, and returns what the creating entry must
 // carry, or nil. It fails with KindPermission if the user may have no bucket, and with KindQuota if
@@ -52,8 +56,8 @@ func (svc *Service) checkCount(ctx context.Context, a types.Allowance) error {
 		}
 	}
 	if count >= a.Buckets {
-		return object.Errorf(object.KindQuota, "user %q has reached the limit on buckets, with %d of %d: "+
-			"delete one, or ask an administrator to raise it with 'bucketdb user limit'", a.Creator, count, a.Buckets)
+		return object.Errorf(object.KindQuota, "user %q has reached %w, with %d of %d: "+
+			"delete one, or ask an administrator to raise it with 'bucketdb user limit'", a.Creator, ErrLimit, count, a.Buckets)
 	}
 	return err
 }
