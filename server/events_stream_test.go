@@ -1,6 +1,7 @@
 package server
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http/httptest"
 	"strings"
@@ -78,6 +79,39 @@ func TestStalledStreamHoldsOneSmallBatch(t *testing.T) {
 			batch := <-w.writes
 			if seen += strings.Count(batch, `"entry"`); len(batch) > 32<<10 || time.Since(start) > 0 {
 				t.Fatalf("a write of %d bytes after %v, with %d names so far", len(batch), time.Since(start), seen)
+			}
+		}
+	})
+}
+
+// A client resumes after the last index that it has seen, and a stream can end after any write.
+func TestStreamWritesTheEventsOfAnEntryTogether(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f, ctx := newFixture(t, Options{}), t.Context()
+		_, err := f.client.CreateBucket(ctx, "long", "admin")
+		check(t, err)
+		name := func(i int) string { return fmt.Sprint(strings.Repeat("n", 250-2*i), i) }
+		_, err = f.client.Put(ctx, "long", name(0), strings.NewReader(""), api.PutOptions{})
+		check(t, err)
+		w := stalledWriter{httptest.NewRecorder(), make(chan string), ctx.Done()}
+		go f.s.Handler().ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "http://localhost/events", nil))
+		<-w.writes
+		const renames = 60
+		for i := range renames {
+			check(t, f.client.RenameObject(ctx, "long", name(i), api.Target{Bucket: "long", Key: api.Name(name(i + 1))}))
+		}
+		var last api.Event
+		for done, start := false, time.Now(); !done; {
+			for i, line := range strings.Split(strings.TrimSpace(<-w.writes), "\n") {
+				var e api.Event
+				check(t, json.Unmarshal([]byte(line), &e))
+				if i == 0 && e.Index != 0 && e.Partition == last.Partition && e.Index == last.Index {
+					t.Fatalf("two writes share the entry %d:%d", e.Partition, e.Index)
+				}
+				last, done = e, done || string(e.Name) == name(renames)
+			}
+			if time.Since(start) > time.Minute {
+				t.Fatal("the last rename was not reported")
 			}
 		}
 	})

@@ -107,12 +107,15 @@ func (st *stream) await(ctx context.Context) error {
 	}
 }
 
-// read takes as many events as fit one write, beside a heartbeat and a gap.
+// read takes as many events as fit one write, beside a heartbeat and a gap. It adds the rest of the
+// last log entry, because a client resumes after whole entries.
 func (st *stream) read() (wake <-chan struct{}, err error) {
 	size := 2 * lineBytes
 	wake, err = st.sub.Read(func(e *replication.SharedEvent) bool {
 		if size += lineBytes + escapedBytes*len(e.Name); size > batchBytes && len(st.batch) > 0 {
-			return false
+			if last := st.batch[len(st.batch)-1]; e.Partition != last.Partition || e.Index != last.Index {
+				return false
+			}
 		}
 		st.batch = append(st.batch, e)
 		return true
