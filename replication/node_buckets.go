@@ -67,6 +67,11 @@ func (n *Node) GrantsQuota(bucket object.InodeID) bool {
 	return n.quota.Grants(bucket)
 }
 
+// OtherQuotas returns the buckets, apart from its first, whose quotas limit a file's bytes.
+func (n *Node) OtherQuotas(file *object.Inode) []object.InodeID {
+	return n.quota.OtherQuotas(file)
+}
+
 // Reserve reserves space in a directory's bucket, for 10 s, for the client of ctx.
 func (n *Node) Reserve(ctx context.Context, dir object.InodeID, o ReserveOptions) (Reservation, error) {
 	return n.quota.Reserve(ctx, mutationOf(ctx), dir, o)

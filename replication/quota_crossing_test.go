@@ -76,3 +76,44 @@ func TestMovedDirectoriesDoNotPileUpOverAQuota(t *testing.T) {
 		assert.Kind(t, n.RenameObject(ctx, "box", "a/", "other", "a/", RenameFlags{}), object.KindQuota)
 	})
 }
+
+func TestAcceptedDataOverdrawsTheBucketOfALink(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, file := boxAndOther(t)
+		ctx := WithQuotaClient(t.Context(), QuotaClient{Grant: object.ClientID{1}, Queues: true})
+		must(t, errors.Join(n.LinkObject(ctx, "other", "file", "box", "file"), putSize(n, ctx, "box", "full", 1000)))
+		add := func(size int64) error {
+			_, _, err := n.Write(ctx, file, 0, bytes.NewReader(make([]byte, size)), WriteOptions{Size: size, Append: true})
+			return err
+		}
+		must(t, add(600))
+		draft, err := n.Draft(ctx, file)
+		must(t, err)
+		writeAt(t, n, draft.ID, 600, make([]byte, 400))
+		_, err = n.Publish(ctx, file, draft.ID, 0, SetAttr{})
+		must(t, err)
+		assert.Kind(t, add(1), object.KindQuota)
+		wantUsage(t, n, "box", BucketUsage{Bytes: 2000, Inodes: 2})
+	})
+}
+
+func TestFullBucketAllowsRewritingALinkedSparseFile(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, file := boxAndOther(t)
+		ctx := t.Context()
+		writeAt(t, n, file, 1<<20, make([]byte, 1000))
+		must(t, n.LinkObject(ctx, "other", "file", "box", "file"))
+		publish := func(off int, cut *int64) error {
+			draft, err := n.Draft(ctx, file)
+			must(t, err)
+			writeAt(t, n, draft.ID, off, make([]byte, 1000))
+			_, err = n.Publish(ctx, file, draft.ID, 0, SetAttr{Size: cut})
+			return err
+		}
+		must(t, publish(1<<20, nil))
+		assert.Kind(t, publish(1<<20+1, nil), object.KindQuota)
+		assert.Kind(t, publish(1<<20+1, new(int64(1<<20+500))), object.KindQuota)
+		must(t, publish(2<<20, new(int64(0))))
+		wantUsage(t, n, "box", BucketUsage{Bytes: 1000, Inodes: 1})
+	})
+}

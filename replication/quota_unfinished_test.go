@@ -299,3 +299,22 @@ func TestDataFromBeforeAnUpgradeLeavesTheCountsExact(t *testing.T) {
 		checkWholeAtRest(t, n)
 	})
 }
+
+func TestOwnPartsDoNotRefuseACompletion(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		limitBox(t, []*Node{n}, Quota{Bytes: 100})
+		holdOpen(t, n, mustPut(t, n, "old", make([]byte, 80)).Inode.ID)
+		u := beginUpload(t, n, "new")
+		complete := func() error {
+			_, err := n.CompleteUpload(ctx, "box", u.Key, u.ID, []Part{{Number: 1}}, Conditions{})
+			return err
+		}
+		must(t, u.put(n, 1, 80))
+		assert.Kind(t, complete(), object.KindQuota)
+		must(t, n.Delete(ctx, "box", "old", Conditions{}))
+		assert.Kind(t, putSize(n, ctx, "box", "other", 80), object.KindQuota)
+		must(t, complete())
+		wantUnfinished(t, n, BucketUsage{}, BucketUsage{Bytes: 80, Inodes: 1})
+	})
+}

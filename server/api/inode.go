@@ -121,6 +121,8 @@ type Record struct {
 	VersionLinks uint32 `json:"version_links,omitempty"` // how many of Nlink are noncurrent versions
 	Ticket       Ticket `json:"ticket,omitzero"`
 	Bucket       ID     `json:"bucket,omitzero"` // the root of a bucket that has it; see Client.BucketEvents
+
+	WriteThrough bool `json:"write_through,omitempty"`
 }
 
 // MarshalJSON writes the record.
@@ -134,7 +136,8 @@ func (i Inode) Record() *Record {
 	}
 	w := &Record{
 		ID: ID(n.ID), Type: Type(n.Type), Mode: n.Mode, UID: n.UID, GID: n.GID, Nlink: n.Nlink, Size: n.Size, Blocks: n.Blocks, Room: n.Room, RoomIn: ID(n.RoomIn), Keeps: n.Keeps,
-		Atime: n.Atime, Mtime: n.Mtime, Ctime: n.Ctime, Btime: n.Btime, Modified: n.Modified, Version: n.Version, Change: n.Change,
+		WriteThrough: n.WriteThrough,
+		Atime:        n.Atime, Mtime: n.Mtime, Ctime: n.Ctime, Btime: n.Btime, Modified: n.Modified, Version: n.Version, Change: n.Change,
 		Inline: n.Inline, Target: Name(n.Target), Rdev: n.Rdev, Parent: ID(n.Parent), Implicit: n.Implicit,
 		ContentType: n.ContentType, GivenETag: n.ETagValue != "", SHA256: n.SHA256, Meta: n.Meta, VersionLinks: n.VersionLinks,
 		Ticket: Ticket(n.Ticket),
@@ -167,7 +170,8 @@ func (w *Record) Inode() *object.Inode {
 	}
 	n := &object.Inode{
 		ID: object.InodeID(w.ID), Type: object.FileType(w.Type), Mode: w.Mode, UID: w.UID, GID: w.GID, Nlink: w.Nlink, Size: w.Size,
-		Blocks: w.Blocks, Room: w.Room, RoomIn: object.InodeID(w.RoomIn), Keeps: w.Keeps, Atime: w.Atime, Mtime: w.Mtime, Ctime: w.Ctime, Btime: w.Btime, Modified: w.Modified, Version: w.Version, Change: w.Change,
+		Blocks: w.Blocks, Room: w.Room, RoomIn: object.InodeID(w.RoomIn), Keeps: w.Keeps, WriteThrough: w.WriteThrough,
+		Atime: w.Atime, Mtime: w.Mtime, Ctime: w.Ctime, Btime: w.Btime, Modified: w.Modified, Version: w.Version, Change: w.Change,
 		Inline: w.Inline, Target: string(w.Target), Rdev: w.Rdev, Parent: object.InodeID(w.Parent), Implicit: w.Implicit,
 		ContentType: w.ContentType, SHA256: w.SHA256, Meta: w.Meta, VersionLinks: w.VersionLinks, Ticket: uint64(w.Ticket),
 		Bucket: object.InodeID(w.Bucket),

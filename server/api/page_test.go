@@ -15,7 +15,7 @@ import (
 func TestListingsAreTheSameInBothEncodings(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		full := &object.Inode{ID: 0x0003000012345678, Type: object.TypeRegular, Mode: 0o7777, UID: 1, GID: 2, Nlink: 3, VersionLinks: 1, Size: 4, Blocks: 5,
-			Room: new(int64(0)), RoomIn: 6, Keeps: true, Atime: math.MinInt64, Mtime: math.MaxInt64, Ctime: 7, Btime: 8, Modified: 9,
+			Room: new(int64(0)), RoomIn: 6, Keeps: true, WriteThrough: true, Atime: math.MinInt64, Mtime: math.MaxInt64, Ctime: 7, Btime: 8, Modified: 9,
 			Version: 10, Change: 11, Inline: true, Target: "\xfe", Rdev: 12, Parent: 13, Implicit: true, ContentType: "text/plain",
 			ETagValue: "tag", SHA256: []byte{1, 2}, Meta: map[string]string{"k": "ü"}, Xattrs: map[string][]byte{"user.\xff": {0}}}
 		want := []object.DirEntry{

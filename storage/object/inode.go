@@ -135,6 +135,8 @@ type Inode struct {
 	Ticket uint64 `cbor:"-"`
 	// Keeps: its bucket keeps versions, so who is about to change the file in place asks for one first. It is never stored.
 	Keeps bool `cbor:"-"`
+	// WriteThrough means that the quota of another link's bucket applies, so writes should not be buffered. It is never stored.
+	WriteThrough bool `cbor:"-"`
 	// BucketHidden keeps Bucket out of the record for a user who may not read that bucket. It is never stored.
 	BucketHidden bool `cbor:"-"`
 	// Room is how many bytes more its bucket can take, where that is bounded and was asked for. It is never stored.

@@ -60,6 +60,7 @@ type File struct {
 	reserveIn  object.InodeID
 	granted    bool // a quota is the only reason for that
 	uncovered  bool // the reservation may lack bytes that overwrite
+	unbuffered bool // as Inode.WriteThrough
 	handles    []*Handle
 	writers    int
 	unclosed   int      // writers with no descriptor closed yet, whose close will flush

@@ -37,15 +37,17 @@ func (w *Writer) reserveWrite(caller context.Context, fl *File, off, length int6
 	if err == nil && cover != space.Full {
 		fl.setUncovered(true)
 	}
+	if cover == space.Crowded {
+		w.warnedOfCrowd.Do(func() {
+			w.Log.Warn("too many mounts have reserved space in a bucket; this one sends each write at once until it gets a reservation", "inode", fl.ID)
+		})
+	}
 	return cover, taken, err
 }
 
-// writeThrough sends a write that could get no reservation, so that it still reports a lack of space.
+// writeThrough sends a write that no reservation covers, so that it still reports a lack of space.
 // After other errors the data stays buffered, as usual.
 func (w *Writer) writeThrough(caller context.Context, fl *File) error {
-	w.warnedOfCrowd.Do(func() {
-		w.Log.Warn("too many mounts have reserved space in a bucket; this one sends each write at once until it gets a reservation", "inode", fl.ID)
-	})
 	if err := w.Await(caller, fl); cluster.IsNoSpace(err) {
 		return err
 	}
@@ -190,5 +192,8 @@ func (fl *File) noteSpace(n *object.Inode) {
 func (fl *File) noteSpaceLocked(n *object.Inode) {
 	if n.RoomIn != 0 { // not every response says
 		fl.reserveIn, fl.granted = n.RoomIn, n.Room == nil
+	}
+	if n.ID == fl.ID { // not its draft
+		fl.unbuffered = n.WriteThrough || fl.unbuffered && n.Nlink > 1
 	}
 }

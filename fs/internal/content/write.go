@@ -49,8 +49,9 @@ func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written
 		return out, syscall.EFBIG
 	}
 	var cover space.Cover
+	var unbuffered bool
 	defer func() { // once the file's lock and the reservation are released
-		if err == nil && cover == space.Crowded && !in.Mapped {
+		if err == nil && (cover == space.Crowded || unbuffered) && !in.Mapped {
 			err = w.writeThrough(caller, fl)
 		}
 	}()
@@ -72,6 +73,7 @@ func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written
 		return out, err
 	}
 	defer fl.mu.Unlock()
+	unbuffered = fl.unbuffered
 	size := fl.view().Size
 	if out.Off = in.Off; in.Append {
 		out.Off = size

@@ -31,10 +31,13 @@ func (p *Pipeline) spend(ctx context.Context, mut coord.Mutation, s *Step) (_ co
 		}
 		g := p.growth(at.Dir, s.Location, size)
 		if s.Body != nil && s.Body.Parts { // they leave the allowance to the replaced file
-			g.Replaces = nil
+			g.Replaces, g.Completes = nil, s.Body.Counted
 		}
 		g.Exempt, exclusive = mut.Prepaid, put.Exclusive
 		mut, done, err = p.Quota.Spend(ctx, mut, g)
+		if object.IsKind(err, object.KindQuota) && g.Completes != (namespace.Usage{}) { // its own parts may be in the way
+			done, err = p.Quota.Charge(ctx, g)
+		}
 	case s.Change != nil && s.Change.Charge != nil:
 		var client coord.Mutation
 		client, done, err = p.Quota.Spend(ctx, s.Change.Charge.Client, s.Change.Charge.Growth)

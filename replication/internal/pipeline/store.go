@@ -39,6 +39,8 @@ type Body struct {
 	Near  object.PartitionID
 	// Parts means that the chunks are those of an upload, which ends afterwards.
 	Parts bool
+	// Counted is what those parts and their upload take of the bucket's allowance.
+	Counted namespace.Usage
 
 	received *content.Received
 }

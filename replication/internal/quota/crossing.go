@@ -61,6 +61,14 @@ func (enf *Enforcer) bucketsOf(ctx context.Context, ino object.InodeID) ([]objec
 	return enf.Paths.ChargedBuckets(ctx, ino)
 }
 
+// OtherQuotas returns the buckets, apart from its first, whose quotas limit a file's bytes.
+func (enf *Enforcer) OtherQuotas(file *object.Inode) []object.InodeID {
+	if len(file.Buckets) < 2 || !enf.hasAllowance() {
+		return nil
+	}
+	return slices.DeleteFunc(file.Labels()[1:], func(b object.InodeID) bool { return enf.Cluster.Quota(b).Bytes == 0 })
+}
+
 // chargeOtherLinks charges the bytes of a growth in all but the first bucket of its file.
 func (enf *Enforcer) chargeOtherLinks(ctx context.Context, g Growth) (done func(), _ error) {
 	if g.Exempt || g.Bytes == 0 {
@@ -93,8 +101,12 @@ func (enf *Enforcer) ChargePublish(ctx context.Context, c *namespace.Publish) (d
 	if err != nil {
 		return func() {}, types.IgnoreStale(err)
 	}
-	growth := min(draft.Blocks, max(file.Size, draft.Size)-file.Blocks)
-	return enf.chargeEach(ctx, buckets, Growth{Usage: namespace.Usage{Bytes: growth}})
+	most := min(draft.Blocks, max(file.Size, draft.Size)-file.Blocks) // if the draft fills holes first
+	freed := func(ctx context.Context) (namespace.Usage, error) {
+		replaced, err := enf.replacedByDraft(ctx, c)
+		return namespace.Usage{Bytes: max(0, most-(draft.Blocks-replaced))}, types.IgnoreStale(err)
+	}
+	return enf.chargeEach(ctx, buckets, Growth{Usage: namespace.Usage{Bytes: most}, Accepted: true, Freed: freed})
 }
 
 func (enf *Enforcer) chargeEach(ctx context.Context, buckets []object.InodeID, g Growth) (done func(), _ error) {

@@ -27,6 +27,9 @@ type Growth struct {
 	Freed func(ctx context.Context) (namespace.Usage, error)
 	// Replaces, if not nil, is the name of the file that Freed counts, which stays stored while it is open.
 	Replaces *object.Spot
+	// Completes is the unfinished data of the upload that the change ends. Only Charge discounts it,
+	// because a share would outlast a completion that fails.
+	Completes namespace.Usage
 }
 
 func (g Growth) partition() object.PartitionID { return cmp.Or(g.Partition, g.In.Partition()) }
@@ -59,16 +62,46 @@ func (enf *Enforcer) FreedByOverwriting(
 			return u, types.IgnoreStale(err)
 		}
 		defer r.Close()
-		end := min(off+length, r.Inode().Size)
-		if r.Inode().Content.IsZero() || r.Inode().Blocks >= r.Inode().Size { // no holes
-			return namespace.Usage{Bytes: max(0, end-off)}, nil
-		}
-		err = content.EachExtent(ctx, r, off, end, func(e object.Extent) error {
-			u.Bytes += max(0, min(e.Offset+e.Length, end)-max(e.Offset, off))
-			return nil
-		})
+		u.Bytes, err = allocatedIn(ctx, r, off, off+length)
 		return u, err
 	}
+}
+
+// allocatedIn returns the bytes that a file has from off to end, without its holes.
+func allocatedIn(ctx context.Context, r *content.Reader, off, end int64) (sum int64, err error) {
+	end = min(end, r.Inode().Size)
+	if r.Inode().Content.IsZero() || r.Inode().Blocks >= r.Inode().Size { // no holes
+		return max(0, end-off), nil
+	}
+	err = content.EachExtent(ctx, r, off, end, func(e object.Extent) error {
+		sum += max(0, min(e.End(), end)-max(e.Offset, off))
+		return nil
+	})
+	return sum, err
+}
+
+// replacedByDraft returns the bytes that a file loses to a Publish.
+func (enf *Enforcer) replacedByDraft(ctx context.Context, c *namespace.Publish) (sum int64, _ error) {
+	file, err := enf.Content.OpenInode(ctx, c.Inode)
+	if err != nil {
+		return 0, err
+	}
+	defer file.Close()
+	draft, err := enf.Content.OpenInode(ctx, c.Draft)
+	if err != nil {
+		return 0, err
+	}
+	defer draft.Close()
+	cut := *cmp.Or(c.Cut, &file.Inode().Size)
+	if sum, err = allocatedIn(ctx, file, max(0, cut), object.MaxFileSize); err != nil {
+		return 0, err
+	}
+	err = content.EachExtent(ctx, draft, 0, min(cut, draft.Inode().Size), func(e object.Extent) error {
+		under, err := allocatedIn(ctx, file, e.Offset, min(e.End(), cut))
+		sum += under
+		return err
+	})
+	return sum, err
 }
 
 // Allocated returns the bytes that a body occupies. A copy keeps the holes of its source.

@@ -28,6 +28,13 @@ func (t *tally) withNameless(u namespace.Usage) *tally {
 	return &other
 }
 
+// withoutUpload returns the tally as it will be once an upload has ended.
+func (t *tally) withoutUpload(u namespace.Usage) *tally {
+	other := *t
+	other.used.Uploads = t.used.Uploads.Over(u)
+	return &other
+}
+
 // namelessTakeQuota reports whether nameless files reach beyond the allowance.
 func (t *tally) namelessTakeQuota(q control.Quota) bool {
 	return t.headroom(q).Free.Finished() != t.withNameless(namespace.Usage{}).headroom(q).Free.Finished()

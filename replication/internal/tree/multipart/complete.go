@@ -69,7 +69,7 @@ func (svc *Service) completeUpload(
 	}
 	put := svc.Objects.NewPut(ctx, node, c, given)
 	mut.Event = notices.EventComplete
-	ino, err := svc.Objects.Store(ctx, mut, bucket, key, &put, &pipeline.Body{Near: part, Parts: true,
+	ino, err := svc.Objects.Store(ctx, mut, bucket, key, &put, &pipeline.Body{Near: part, Parts: true, Counted: countedUsage(rec, sources),
 		Share: func(ctx context.Context, dir object.InodeID) (namespace.Body, error) {
 			return svc.ShareParts(ctx, part, id, sources, sparse, dir.Partition())
 		}})

@@ -21,6 +21,19 @@ func (svc *Service) growthOfPart(in object.PartitionID, id object.UploadID, rec 
 	return quota.Growth{In: rec.Bucket, Partition: in, Usage: namespace.Usage{UnfinishedBytes: max(0, size)}, Freed: replaced}
 }
 
+// countedUsage returns what an upload and some of its parts add to the bucket's uploads.
+func countedUsage(rec *namespace.UploadRec, parts []namespace.PartRec) (u namespace.Usage) {
+	if rec.CountedIn != 0 {
+		u.Inodes = 1
+	}
+	for _, p := range parts {
+		if p.CountedIn != 0 {
+			u.Bytes += p.Size
+		}
+	}
+	return u
+}
+
 // checkPart refuses a part before its body is read, if there is no space for it or for an object of its size.
 func (svc *Service) checkPart(ctx context.Context, mut coord.Mutation, rec *namespace.UploadRec, g quota.Growth) error {
 	// An upload outlives its bucket and that bucket's quota, until AbortAbandoned finds it.
