@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -105,6 +106,11 @@ func TestListingsGetShortOnlyForTheUserWhoHoldsTheMemory(t *testing.T) {
 		closeAll := f.stall(20, careless, "POST /buckets", 4<<20)
 		if got := fmt.Sprint(pages(careless), pages(quiet)); got != "[64 64 2] [130]" {
 			t.Errorf("the pages of the two users have %s keys", got)
+		}
+		dir := "/fs/dirs/" + f.resolved("").String() + "/entries"
+		f.want(503, "GET", dir, "", as(careless))
+		if a := f.want(200, "GET", dir, "", as(careless), "Prefer: credit"); strings.Count(a.body, `"name"`) != 130 {
+			t.Error("a mount got a short page")
 		}
 		closeAll()
 		if time.Sleep(time.Second); len(pages(careless)) != 1 {

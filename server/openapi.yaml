@@ -1771,7 +1771,7 @@ paths:
       summary: The caller's rate limits and debt at this node
       description: >-
         Like every response to a user with a rate limit, this one has the header
-        `Bucketdb-Pace: requests-wait=MS, bytes-wait=MS, bytes-rate=BYTES`. The waits say when the user is within each limit again.
+        `Bucketdb-Pace: requests-wait=MS, bytes-wait=MS, requests-rate=N, bytes-rate=N`. The waits say when the user is within each limit again.
         No limit counts or refuses this request.
       responses: {"204": {description: Only the header}, default: {$ref: "#/components/responses/Problem"}}
   /readyz:

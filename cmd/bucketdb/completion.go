@@ -109,10 +109,15 @@ func places(ctx context.Context, client *api.Client, typed string) ([]string, er
 		}
 		return names, err
 	}
-	page, err := client.List(ctx, bucket, api.ListOptions{Prefix: prefix, Delimiter: "/"})
+	const enough = 1000
 	var names []string
-	for _, o := range remote.Merge(page) {
-		names = append(names, strings.TrimSuffix(typed, prefix)+string(o.Key))
+	for options := (api.ListOptions{Prefix: prefix, Delimiter: "/"}); ; {
+		page, err := client.List(ctx, bucket, options)
+		for _, o := range remote.Merge(page) {
+			names = append(names, strings.TrimSuffix(typed, prefix)+string(o.Key))
+		}
+		if options.Cursor = page.Cursor; err != nil || page.Cursor == "" || len(names) >= enough {
+			return names, err
+		}
 	}
-	return names, err
 }

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
-
-	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
 const (
@@ -23,36 +21,38 @@ const (
 	// Path is the route that responds with only that header.
 	Path = "/pace"
 
-	paceFormat = "requests-wait=%d, bytes-wait=%d, bytes-rate=%d"
+	paceFormat = "requests-wait=%d, bytes-wait=%d, requests-rate=%d, bytes-rate=%d"
 
 	// writeBurst bounds the bytes that programs write before a node has reported them.
 	writeBurst = 8 << 20
 	// refreshInterval is how often a paused mount asks whether the limit has changed.
 	refreshInterval = 2 * time.Second
+	// hurryAfter is how long a pause may hold up a caller of Hurry.
+	hurryAfter = 50 * time.Millisecond
 )
 
 // Pace is a user's debt at one node.
 type Pace struct {
-	RequestsWait, BytesWait time.Duration // until the user is within each limit again
-	BytesPerSecond          int64         // 0 is no limit
+	RequestsWait, BytesWait           time.Duration // until the user is within each limit again
+	RequestsPerSecond, BytesPerSecond int64         // 0 is no limit
 }
 
 // String returns the value of Header, whose waits are in milliseconds.
 func (p Pace) String() string {
-	return fmt.Sprintf(paceFormat, p.RequestsWait.Milliseconds(), p.BytesWait.Milliseconds(), p.BytesPerSecond)
+	return fmt.Sprintf(paceFormat, p.RequestsWait.Milliseconds(), p.BytesWait.Milliseconds(), p.RequestsPerSecond, p.BytesPerSecond)
 }
 
 // Parse reverses Pace.String.
-func Parse(header string) (_ Pace, ok bool) {
+func Parse(header string) (p Pace, ok bool) {
 	var requests, bytes uint32
-	var perSecond int64
 	if header == "" {
 		return Pace{}, false
 	}
-	if _, err := fmt.Sscanf(header, paceFormat, &requests, &bytes, &perSecond); err != nil || perSecond < 0 {
+	if _, err := fmt.Sscanf(header, paceFormat, &requests, &bytes, &p.RequestsPerSecond, &p.BytesPerSecond); err != nil || min(p.RequestsPerSecond, p.BytesPerSecond) < 0 {
 		return Pace{}, false
 	}
-	return Pace{time.Duration(requests) * time.Millisecond, time.Duration(bytes) * time.Millisecond, perSecond}, true
+	p.RequestsWait, p.BytesWait = time.Duration(requests)*time.Millisecond, time.Duration(bytes)*time.Millisecond
+	return p, true
 }
 
 // Refresh asks a node for the current Pace, which is zero if the user has no limit.
@@ -64,7 +64,8 @@ type Account struct {
 
 	mu              sync.Mutex // guards the fields below
 	requests, bytes time.Time  // when each debt is paid at all nodes
-	perSecond       int64
+	rates           [2]int64
+	released        chan struct{} // closed to end the current pauses; nil if there is none
 	writes          *rate.Limiter // nil without a limit on bytes
 	refresh         Refresh
 	refreshed       time.Time
@@ -92,70 +93,105 @@ func (a *Account) Note(p Pace, refresh Refresh) {
 	a.limited.Store(true)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if p.BytesPerSecond != a.perSecond { // the nodes have forgiven the debt
-		if a.perSecond, a.bytes, a.writes = p.BytesPerSecond, now, nil; a.perSecond > 0 {
-			a.writes = rate.NewLimiter(rate.Limit(a.perSecond), int(max(writeBurst, min(a.perSecond, 1<<30))))
+	if rates := [2]int64{p.RequestsPerSecond, p.BytesPerSecond}; rates != a.rates { // the nodes have forgiven the debt
+		if a.rates, a.requests, a.bytes, a.writes = rates, now, now, nil; p.BytesPerSecond > 0 {
+			a.writes = rate.NewLimiter(rate.Limit(p.BytesPerSecond), int(max(writeBurst, min(p.BytesPerSecond, 1<<30))))
 		}
+		a.release()
 	}
 	a.requests = now.Add(max(a.requests.Sub(now), p.RequestsWait))
 	a.bytes = now.Add(max(a.bytes.Sub(now), p.BytesWait))
 	a.refresh, a.refreshed = refresh, now
 }
 
-// AwaitCall waits until a program may make another call, or ctx ends.
-func (a *Account) AwaitCall(ctx context.Context) error {
+// release ends the current pauses. The caller holds a.mu.
+func (a *Account) release() {
+	if a.released != nil {
+		close(a.released)
+		a.released = nil
+	}
+}
+
+// Hurry ends all pauses, again and again, unless done is called soon. The debt stays.
+func (a *Account) Hurry() (done func()) {
 	if !a.isLimited() {
-		return nil
+		return func() {}
 	}
 	a.mu.Lock()
-	pause := time.Until(a.requests)
-	a.mu.Unlock()
-	return sleep(ctx, pause)
+	defer a.mu.Unlock()
+	var timer *time.Timer
+	timer = time.AfterFunc(hurryAfter, func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if timer != nil {
+			a.release()
+			timer.Reset(hurryAfter)
+		}
+	})
+	return func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		timer.Stop()
+		timer = nil
+	}
 }
+
+// AwaitCall waits until a program may make another call, or ctx ends.
+func (a *Account) AwaitCall(ctx context.Context) error { return a.await(ctx, false, 0) }
 
 // AwaitData waits until a program may read, or write so many bytes, or ctx ends.
 func (a *Account) AwaitData(ctx context.Context, written int) error {
+	return a.await(ctx, true, written)
+}
+
+func (a *Account) await(ctx context.Context, data bool, written int) error {
 	if !a.isLimited() {
 		return nil
 	}
-	a.mu.Lock()
-	pause, perSecond := max(time.Until(a.bytes), time.Until(a.requests)), a.perSecond
-	if written > 0 && a.writes != nil {
-		pause = max(pause, a.writes.ReserveN(time.Now(), min(written, writeBurst)).Delay())
-	}
-	a.mu.Unlock()
-	for end := time.Now().Add(pause); time.Now().Before(end) && a.currentRate(ctx) == perSecond; {
-		if err := sleep(ctx, min(time.Until(end), refreshInterval)); err != nil {
-			return err
+	for end, released := a.beginPause(data, written); time.Now().Before(end); {
+		a.refreshIfStale(ctx)
+		select {
+		case <-time.After(min(time.Until(end), refreshInterval)):
+		case <-released:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		}
 	}
 	return nil
 }
 
-// currentRate returns the limit on bytes, which it asks for if no node has reported it lately.
-func (a *Account) currentRate(ctx context.Context) int64 {
+func (a *Account) beginPause(data bool, written int) (end time.Time, released <-chan struct{}) {
+	now := time.Now()
 	a.mu.Lock()
-	perSecond, refresh, stale := a.perSecond, a.refresh, time.Since(a.refreshed) >= refreshInterval
+	defer a.mu.Unlock()
+	pause := a.requests.Sub(now)
+	if data {
+		pause = max(pause, a.bytes.Sub(now))
+	}
+	if written > 0 && a.writes != nil {
+		pause = max(pause, a.writes.ReserveN(now, min(written, writeBurst)).DelayFrom(now))
+	}
+	if a.released == nil {
+		a.released = make(chan struct{})
+	}
+	return now.Add(pause), a.released
+}
+
+// refreshIfStale asks for the limits if no node has reported them lately.
+func (a *Account) refreshIfStale(ctx context.Context) {
+	a.mu.Lock()
+	refresh, stale := a.refresh, time.Since(a.refreshed) >= refreshInterval
 	if stale {
 		a.refreshed = time.Now()
 	}
 	a.mu.Unlock()
 	if !stale {
-		return perSecond
+		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, refreshInterval)
+	ctx, cancel := context.WithTimeout(ctx, refreshInterval/4)
 	defer cancel()
-	p, err := refresh(ctx)
-	if err != nil {
-		return perSecond // the pause ends by itself
+	if p, err := refresh(ctx); err == nil { // otherwise the pause ends by itself
+		a.Note(p, refresh)
 	}
-	a.Note(p, refresh)
-	return p.BytesPerSecond
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	if d > 0 && wait.Sleep(ctx, d) != nil {
-		return context.Cause(ctx)
-	}
-	return nil
 }

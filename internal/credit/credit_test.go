@@ -1,14 +1,15 @@
 package credit
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
 )
 
 func FuzzParse(f *testing.F) {
-	f.Add("requests-wait=1, bytes-wait=2500, bytes-rate=1024")
-	f.Add("requests-wait=-1, bytes-wait=99999999999999999, bytes-rate=")
+	f.Add("requests-wait=1, bytes-wait=2500, requests-rate=5, bytes-rate=1024")
+	f.Add("requests-wait=-1, bytes-wait=99999999999999999, requests-rate=5, bytes-rate=")
 	f.Fuzz(func(t *testing.T, header string) {
 		p, _ := Parse(header)
 		if again, ok := Parse(p.String()); !ok || again != p || min(p.RequestsWait, p.BytesWait) < 0 || p.BytesPerSecond < 0 {
@@ -29,6 +30,22 @@ func TestWritesKeepToTheRateBeforeANodeSeesThem(t *testing.T) {
 		}
 		if took := time.Since(start); took != 12*time.Second {
 			t.Errorf("20 MiB, of which 8 are a burst, took %v", took)
+		}
+	})
+}
+
+func TestPauseEndsEarlyForAHurryAndForALiftedLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var a Account
+		start := time.Now()
+		a.Note(Pace{RequestsWait: time.Hour, RequestsPerSecond: 1}, func(context.Context) (Pace, error) { return Pace{}, nil })
+		done := a.Hurry()
+		if err := a.AwaitData(t.Context(), 0); err != nil || time.Since(start) != hurryAfter {
+			t.Errorf("in a hurry, a read waited %v: %v", time.Since(start), err)
+		}
+		done()
+		if err := a.AwaitCall(t.Context()); err != nil || time.Since(start) != hurryAfter+refreshInterval {
+			t.Errorf("the next call went on after %v: %v", time.Since(start), err)
 		}
 	})
 }

@@ -51,6 +51,15 @@ func (p *Pool) Usage() (used int64, contended bool) {
 	return p.used, len(p.queued) > 0
 }
 
+// Held returns the units that a user holds.
+func (p *Pool) Held(user string) int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	a := p.account(user)
+	defer p.dropIfIdle(a)
+	return a.held
+}
+
 // TryAcquire takes n units if that needs no wait.
 func (p *Pool) TryAcquire(user string, n int64) bool {
 	p.mu.Lock()

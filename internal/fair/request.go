@@ -35,6 +35,12 @@ func requestOf(ctx context.Context) *Request {
 	return r
 }
 
+const laneSeparator = "\x00"
+
+// Lane returns the name for those of a user's requests that must not queue behind the others. To a Pool
+// it is another user. In a Scheduler it has its own queue for the user's window.
+func Lane(user, lane string) string { return user + laneSeparator + lane }
+
 // SetUser names the request's user.
 func (r *Request) SetUser(name string) { r.user.Store(&name) }
 

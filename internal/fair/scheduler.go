@@ -5,6 +5,7 @@ import (
 	"context"
 	"math"
 	"runtime"
+	"strings"
 	"sync"
 	"time"
 )
@@ -53,10 +54,12 @@ type Scheduler struct {
 
 // flow is the turns of one active user.
 type flow struct {
-	running, waiting list.List // of *Turn, oldest first
-	load, demand     Cost      // of the running turns; of those and the waiting ones
-	peak, lastPeak   Cost      // the highest demand since the last sweep, and before it
-	last             time.Time // when it last asked for a turn
+	running        list.List    // of *Turn, oldest first
+	waiting        [2]list.List // likewise: the main lane and the others, which alternate
+	next           int          // the index in waiting that is served next
+	load, demand   Cost         // of the running turns; of those and the waiting ones
+	peak, lastPeak Cost         // the highest demand since the last sweep, and before it
+	last           time.Time    // when it last asked for a turn
 }
 
 // Turn is the permission to run one step of a request.
@@ -89,6 +92,7 @@ func (s *Scheduler) Take(ctx context.Context, user string, cost Cost, timeout ti
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sweep(now)
+	user, lane, _ := strings.Cut(user, laneSeparator)
 	f := s.flows[user]
 	if f == nil {
 		f = new(flow)
@@ -100,17 +104,18 @@ func (s *Scheduler) Take(ctx context.Context, user string, cost Cost, timeout ti
 		s.adapting = true
 		go s.adapt()
 	}
-	if f.waiting.Len() == 0 && s.start(t, now) {
+	if f.queued() == 0 && s.start(t, now) {
 		return t
 	}
 	t.granted = make(chan struct{})
-	place := f.waiting.PushBack(t)
+	queue := &f.waiting[min(len(lane), 1)]
+	place := queue.PushBack(t)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if await(ctx, &s.mu, t.granted) {
 		return t
 	}
-	f.waiting.Remove(place)
+	queue.Remove(place)
 	f.demand -= cost
 	return nil
 }
@@ -131,7 +136,7 @@ func (s *Scheduler) Waiting() (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, f := range s.flows {
-		n += f.waiting.Len()
+		n += f.queued()
 	}
 	return n
 }
@@ -154,9 +159,16 @@ func (t *Turn) stop() {
 	}
 }
 
+func (f *flow) queued() int { return f.waiting[0].Len() + f.waiting[1].Len() }
+
 func (s *Scheduler) dispatch(f *flow) {
-	for f.waiting.Len() > 0 && s.start(f.waiting.Front().Value.(*Turn), time.Now()) {
-		close(f.waiting.Remove(f.waiting.Front()).(*Turn).granted)
+	for ; f.queued() > 0; f.next ^= 1 {
+		if queue := &f.waiting[f.next]; queue.Len() > 0 {
+			if !s.start(queue.Front().Value.(*Turn), time.Now()) {
+				return
+			}
+			close(queue.Remove(queue.Front()).(*Turn).granted)
+		}
 	}
 }
 
@@ -215,7 +227,7 @@ func (s *Scheduler) adjust(delay time.Duration) bool {
 	s.adapting = false
 	for _, f := range s.flows {
 		s.dispatch(f)
-		s.adapting = s.adapting || f.waiting.Len() > 0
+		s.adapting = s.adapting || f.queued() > 0
 	}
 	return s.adapting
 }

@@ -75,6 +75,9 @@ func TestQuietUserDoesNotWaitBehindAFlood(t *testing.T) {
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
+		if took := m.request(Lane("flood", "mount"), m.compute); took > 6*time.Millisecond {
+			t.Errorf("a request in another lane of the flooding user took %v", took)
+		}
 		if done.Load() < 1800 {
 			t.Errorf("the flood made %d of 2,000 possible requests", done.Load())
 		}

@@ -133,7 +133,7 @@ func (w *Write) Admit(size int64) (skip dirty.Span) {
 // only if it must wait.
 func (k *Kernel) AfterWrite(caller context.Context, ops *op.Runner, w *Write) error {
 	if w.late != nil {
-		ctx, done := ops.Begin(caller)
+		ctx, done := ops.BeginNow(caller)
 		defer done()
 		if err := k.repairPages(ctx, w.File, w.late, w.Data, w.isDirect()); err != nil {
 			// After EINTR the program would write the data again.

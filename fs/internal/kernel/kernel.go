@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/events"
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -28,6 +29,7 @@ type Core struct {
 	Inodes *inodes.Table
 	Cache  *metacache.Cache
 	Events *events.Follower
+	Credit *credit.Account
 	// Overlay is that of content.Table, and the others are the client's.
 	Overlay func(*object.Inode) *object.Inode
 	Resolve func(context.Context, object.Spot) (object.InodeID, error)
@@ -53,7 +55,7 @@ type Kernel struct {
 	Paths *Paths
 	table *table
 
-	server *fuse.Server
+	server notifier
 	device syscall.RawConn // for expiring names; nil if the kernel cannot
 	ctx    context.Context // ends with Stop
 	stop   context.CancelFunc
@@ -79,7 +81,8 @@ func New() *Kernel {
 // Attach names the server that gets the notifications. With expire they expire names, if the kernel
 // can do that.
 func (k *Kernel) Attach(s *fuse.Server, expire bool) {
-	if k.server = s; expire {
+	k.server = notifier{s, k.Credit}
+	if expire {
 		k.device = expiryDevice(s)
 	}
 }

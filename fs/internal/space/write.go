@@ -116,7 +116,7 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, take
 		return cover(), taken, nil
 	}
 	if w.Growth > 0 || !st.refused || st.versioned {
-		ctx, done := sr.Ops.Begin(caller)
+		ctx, done := sr.Ops.BeginNow(caller)
 		got, outcome, err := sr.reserveForWrite(ctx, r, spaceRequest{need: Amount{Bytes: w.Length}, spare: true})
 		if done(); outcome == reserved {
 			took = w.Length
@@ -135,7 +135,7 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, take
 	if err := w.File.Flush(caller); cluster.IsNoSpace(err) {
 		return Partial, taken, err
 	}
-	ctx, done := sr.Ops.Begin(caller)
+	ctx, done := sr.Ops.BeginNow(caller)
 	defer done()
 	select {
 	case sr.lastSpace <- struct{}{}:

@@ -217,7 +217,7 @@ func (in *intake) grow(ctx context.Context) error {
 	}
 	mayCut, timeout := !in.inMemory && in.mayCutShort(), bufferTimeout
 	if mayCut && in.lag > slowLag {
-		if used, _ := budget.Usage(); used >= budget.Capacity()/2 || !budget.TryAcquire(in.user, unreserved) {
+		if budget.Held(in.user) >= budget.Capacity()/2 || !budget.TryAcquire(in.user, unreserved) {
 			return in.cut(ctx, false)
 		}
 		in.reserved += unreserved

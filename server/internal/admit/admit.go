@@ -5,6 +5,7 @@ package admit
 import (
 	"context"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -138,8 +139,12 @@ type Caller struct {
 func (r *Request) Enter(caller Caller) error {
 	r.keepOfSlot(0)
 	r.keepDocument(0)
-	if r.caller, r.queue = caller, caller.User; r.class >= Flush {
-		r.queue += "\x00urgent" // so that it passes the user's own flood
+	r.caller, r.queue = caller, caller.User
+	r.onCredit = r.class == Flush || caller.ReportPace && AsksForCredit(r.http) && strings.HasPrefix(r.http.URL.Path, "/fs/")
+	if r.class >= Flush {
+		r.queue = fair.Lane(caller.User, "urgent")
+	} else if r.onCredit {
+		r.queue = fair.Lane(caller.User, "mount") // an unlock may be waiting for this flush
 	}
 	r.SetUser(r.queue)
 	if err := r.checkRates(); err != nil {

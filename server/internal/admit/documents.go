@@ -22,21 +22,33 @@ const (
 	pageTimeout = 3 * time.Second
 )
 
-// PageLimit reserves the memory for a listing of up to limit entries, and returns how many it may have.
-// Those are fewer if the user's other listings, or their slow readers, hold its share.
+// ReservePage waits for the memory for a listing of up to limit entries. It fails if the user's other
+// listings, or their slow readers, hold its share.
+func (r *Request) ReservePage(limit int) error {
+	size := int64(limit) * entryBytes
+	if r == nil || r.holdDocument(size, 0) {
+		return nil
+	}
+	if r.c.waitsForClients() {
+		return r.noMemory()
+	}
+	held := r.holdDocument(size, pageTimeout)
+	if err := r.takeTurn(); err != nil || held { // the wait has ended its first one
+		return err
+	}
+	return r.noMemory()
+}
+
+// PageLimit is ReservePage for a page that may be short instead. It returns how many entries it may have.
 func (r *Request) PageLimit(limit int) int {
-	if r == nil || limit <= shortPage || r.holdDocument(int64(limit)*entryBytes, 0) {
-		return limit
+	if r.ReservePage(limit) != nil {
+		return min(limit, shortPage)
 	}
-	if r.c.inTransit.Load() > documentMemory/2 {
-		return shortPage // clients decide when memory is free again
-	}
-	if !r.holdDocument(int64(limit)*entryBytes, pageTimeout) {
-		limit = shortPage
-	}
-	_ = r.takeTurn() // the wait has ended its first one; without another it goes on all the same
 	return limit
 }
+
+// waitsForClients reports whether clients, and not the node's own work, hold up the memory.
+func (c *Controller) waitsForClients() bool { return c.inTransit.Load() > documentMemory/2 }
 
 // ReadDocument reads a body that ends or fails within limit bytes. It waits for memory once the body is
 // known not to be small.
@@ -79,8 +91,10 @@ func (r *Request) SendData(size int) error {
 	if r == nil || r.ended {
 		return nil
 	}
-	if r.keepDocument(int64(size)); r.holdDocument(int64(size), 0) || !r.isRead() {
-		r.setInTransit(r.document)
+	if r.keepDocument(int64(size)); r.holdDocument(int64(size), 0) || !r.isRead() || !r.c.waitsForClients() {
+		if size > smallDocument {
+			r.setInTransit(int64(size))
+		}
 		return nil
 	}
 	return r.noMemory()

@@ -54,14 +54,13 @@ func AsksForCredit(r *http.Request) bool {
 // checkRates counts the request, or refuses it.
 func (r *Request) checkRates() error {
 	l := r.c.limiterOf(r.caller)
-	r.onCredit = r.class == Flush || r.caller.ReportPace && AsksForCredit(r.http) && strings.HasPrefix(r.http.URL.Path, "/fs/")
 	r.mu.Lock()
 	r.limiter = l
 	r.mu.Unlock()
 	if l == nil || r.class == Urgent {
 		return nil
 	}
-	exceeded, delay := l.admit(r.onCredit)
+	exceeded, delay := l.admit(r.onCredit, strings.HasSuffix(r.http.URL.Path, "/content"))
 	if exceeded == "" {
 		return nil
 	}
@@ -108,12 +107,12 @@ type limiter struct {
 }
 
 // admit counts a request. Otherwise it names the limit, and says how long to delay the refusal.
-func (l *limiter) admit(onCredit bool) (exceeded string, delay time.Duration) {
+func (l *limiter) admit(onCredit, movesData bool) (exceeded string, delay time.Duration) {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case onCredit && l.bytes.debt(now) > l.bytes.cost(byteCredit), !onCredit && l.bytes.paced.Sub(now) > maxBacklog:
+	case onCredit && movesData && l.bytes.debt(now) > l.bytes.cost(byteCredit), !onCredit && l.bytes.paced.Sub(now) > maxBacklog:
 		exceeded = fmt.Sprint(l.bytes.perSecond, " bytes")
 	case onCredit && l.requests.debt(now) <= l.requests.cost(requestCredit):
 		l.requests.charge(now, 1, true)
@@ -135,7 +134,8 @@ func (l *limiter) chargeBytes(n int64, onCredit bool) (pause time.Duration) {
 	return l.bytes.charge(time.Now(), n, onCredit)
 }
 
-// piece returns how many bytes a transfer moves between two pauses.
+// piece returns how many bytes a transfer moves between two pauses. Those are bounded, so the pieces
+// shrink while many transfers build up a backlog.
 func (l *limiter) piece() int {
 	const least, most = 4 << 10, 1 << 20
 	l.mu.Lock()
@@ -143,14 +143,15 @@ func (l *limiter) piece() int {
 	if l.bytes.perSecond == 0 {
 		return most
 	}
-	return int(min(max(l.bytes.perSecond/64, least), most))
+	halvings := max(time.Until(l.bytes.paced), 0) / (maxPause / 16)
+	return int(max(min(l.bytes.perSecond/64, most)>>halvings, least))
 }
 
 func (l *limiter) pace() credit.Pace {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return credit.Pace{RequestsWait: l.requests.debt(now), BytesWait: l.bytes.debt(now), BytesPerSecond: l.bytes.perSecond}
+	return credit.Pace{RequestsWait: l.requests.debt(now), BytesWait: l.bytes.debt(now), RequestsPerSecond: l.requests.perSecond, BytesPerSecond: l.bytes.perSecond}
 }
 
 // meter is a token bucket in the form of a virtual clock, which can run into debt. Traffic that is not

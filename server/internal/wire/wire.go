@@ -166,15 +166,14 @@ func Usage(u replication.Usage) api.Usage {
 // DefaultDirLimit is the default size of a directory page.
 const DefaultDirLimit = 1000
 
-// DirLimit returns the number of entries for a page of a directory: as many as the query requests,
-// unless memory is scarce.
+// DirLimit returns the number of entries that a query requests for a page of a directory, and reserves
+// their memory. It never shortens the page: a mount that reads one again relies on its length.
 func DirLimit(c *gin.Context, q url.Values) (int, error) {
 	limit, err := httpx.IntParam(q, "limit", DefaultDirLimit, 1, math.MaxInt32)
-	return pageLimit(c, limit), err
-}
-
-func pageLimit(c *gin.Context, requested int64) int {
-	return admit.Of(c.Request.Context()).PageLimit(int(min(requested, replication.MaxListLimit)))
+	if limit = min(limit, replication.MaxListLimit); err == nil {
+		err = admit.Of(c.Request.Context()).ReservePage(int(limit))
+	}
+	return int(limit), err
 }
 
 // maxPageBytes is the approximate limit of a page, before it is encoded.
@@ -229,7 +228,7 @@ func BucketPage(c *gin.Context) (bucket string, q url.Values, after string, limi
 	if err != nil {
 		return
 	}
-	limit = pageLimit(c, n)
+	limit = admit.Of(c.Request.Context()).PageLimit(int(min(n, replication.MaxListLimit)))
 	after = q.Get("after")
 	if q.Has("cursor") {
 		after, err = DecodeCursor(q.Get("cursor"))
