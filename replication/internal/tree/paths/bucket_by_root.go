@@ -50,7 +50,7 @@ func (res *Resolver) LocalBucketName(root object.InodeID) string {
 		return ""
 	}
 	defer v.Close()
-	name := "" // it escapes, so a cache hit must not declare it
+	name := ""                                                                                                     // it escapes, so a cache hit must not declare it
 	_ = v.ReadDir(object.RootInode, "", false, false, func(_ string, e object.DirEntry, _ *namespace.TxRef) bool { // BucketAt reports damage
 		if e.Inode == root {
 			name = e.Name
