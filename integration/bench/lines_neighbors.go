@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/integration/harness"
 )
 
 const (
@@ -110,7 +112,13 @@ func (b *bench) quietLatency(t *target, kind flood, flooded *deployment) (time.D
 		return 0, err
 	}
 	defer stop()
-	if err := b.sleep(5 * b.window); err != nil {
+	flowing := func() error {
+		if f.served.Load() == 0 {
+			return errors.New("no request of the flood was served")
+		}
+		return nil
+	}
+	if err := errors.Join(b.sleep(5*b.window), harness.Poll(b.ctx, operationTime, flowing)); err != nil {
 		return 0, err
 	}
 	var times []time.Duration
@@ -126,9 +134,6 @@ func (b *bench) quietLatency(t *target, kind flood, flooded *deployment) (time.D
 			continue
 		}
 		times, start = append(times, took), time.Now()
-	}
-	if f.served.Load() == 0 && !b.short {
-		return 0, errors.New("no request of the flood was served")
 	}
 	if slices.Sort(times); len(times) == 0 {
 		return time.Since(began), nil
