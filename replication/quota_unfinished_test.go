@@ -211,7 +211,7 @@ func openAroundADismissal(t *testing.T, before bool) {
 		if cmd.Dismiss != nil && before {
 			holdOpen(t, n, file)
 		} else if cmd.Dismiss != nil {
-			defer holdOpen(t, n, file)
+			defer func() { holdOpen(t, n, file) }()
 		}
 		return send()
 	})

@@ -12,7 +12,7 @@ import (
 const (
 	// userRates slows down the tenant's mounts and REST clients. That excuses no failure.
 	userRates feature = "user-rates"
-	slowUser          = "slow"
+	slowUser  string  = "slow"
 )
 
 // limit sets a user's limits as soon as the site's formats allow that, and reports whether it has.
