@@ -1,6 +1,7 @@
 // Package credit lets a mount keep to its user's limits by itself. Nodes serve its requests at once and
 // report the debt, and the mount delays the next calls of its programs. So no limit delays a flush that
-// another client waits for, and none makes a request miss its deadline.
+// another client waits for, and none makes a request miss its deadline. A mirror does the same between
+// its messages.
 package credit
 
 import (
@@ -11,11 +12,15 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
 const (
 	// Prefer is the value of the Prefer header that asks for credit.
 	Prefer = "credit"
+	// PreferOverdraft also asks for the further credit of requests that other clients wait for.
+	PreferOverdraft = Prefer + "=overdraft"
 	// Header has a Pace, on the REST responses to a user with a limit.
 	Header = "Bucketdb-Pace"
 	// Path is the route that responds with only that header.
@@ -61,6 +66,8 @@ type Refresh func(context.Context) (Pace, error)
 // Account is a mount's debt. Its zero value has none, and it is safe for concurrent use.
 type Account struct {
 	limited atomic.Bool
+	urged   atomic.Int32              // calls of Urge that are not done
+	refused atomic.Pointer[time.Time] // when a rate last refused a request
 
 	mu              sync.Mutex // guards the fields below
 	requests, bytes time.Time  // when each debt is paid at all nodes
@@ -112,7 +119,54 @@ func (a *Account) release() {
 	}
 }
 
-// Hurry ends all pauses, again and again, unless done is called soon. The debt stays.
+// BytesPerSecond returns the limit that a node has last reported, or 0.
+func (a *Account) BytesPerSecond() int64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.rates[1]
+}
+
+// Urge has all requests ask for the overdraft until done is called, because another client may be waiting
+// for one of them, or for one that is queued behind them. a may be nil.
+func (a *Account) Urge() (done func()) {
+	if a == nil {
+		return func() {}
+	}
+	a.urged.Add(1)
+	return func() { a.urged.Add(-1) }
+}
+
+// IsUrged reports whether requests should ask for the overdraft. a may be nil.
+func (a *Account) IsUrged() bool { return a != nil && a.urged.Load() > 0 }
+
+// BackOff records that a rate has refused a request, and waits for d. If the request was not urged, the
+// wait ends once it is. a may be nil.
+func (a *Account) BackOff(ctx context.Context, d time.Duration, urged bool) error {
+	if a == nil {
+		return wait.Sleep(ctx, d)
+	}
+	a.refused.Store(new(time.Now()))
+	for ; d > 0 && (urged || !a.IsUrged()); d -= hurryAfter {
+		if err := wait.Sleep(ctx, min(d, hurryAfter)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// SinceRefusal returns the later of start and the last refusal by a rate. A timeout counts from there,
+// because a node that refuses is alive. a may be nil.
+func (a *Account) SinceRefusal(start time.Time) time.Time {
+	if a != nil {
+		if at := a.refused.Load(); at != nil && at.After(start) {
+			return *at
+		}
+	}
+	return start
+}
+
+// Hurry urges the requests and ends all pauses, again and again, unless done is called soon. The debt
+// stays.
 func (a *Account) Hurry() (done func()) {
 	if !a.isLimited() {
 		return func() {}
@@ -120,10 +174,14 @@ func (a *Account) Hurry() (done func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var timer *time.Timer
+	var relax func()
 	timer = time.AfterFunc(hurryAfter, func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		if timer != nil {
+			if relax == nil {
+				relax = a.Urge()
+			}
 			a.release()
 			timer.Reset(hurryAfter)
 		}
@@ -132,7 +190,9 @@ func (a *Account) Hurry() (done func()) {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		timer.Stop()
-		timer = nil
+		if timer = nil; relax != nil {
+			relax()
+		}
 	}
 }
 

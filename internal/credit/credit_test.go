@@ -43,7 +43,10 @@ func TestPauseEndsEarlyForAHurryAndForALiftedLimit(t *testing.T) {
 		if err := a.AwaitData(t.Context(), 0); err != nil || time.Since(start) != hurryAfter {
 			t.Errorf("in a hurry, a read waited %v: %v", time.Since(start), err)
 		}
-		done()
+		urged := a.IsUrged()
+		if done(); !urged || a.IsUrged() {
+			t.Errorf("urged in a hurry: %v; after it: %v", urged, a.IsUrged())
+		}
 		if err := a.AwaitCall(t.Context()); err != nil || time.Since(start) != hurryAfter+refreshInterval {
 			t.Errorf("the next call went on after %v: %v", time.Since(start), err)
 		}

@@ -337,7 +337,9 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 	if k.prefer != "" {
 		req.Header.Set("Prefer", k.prefer)
 	}
-	if credit.Of(ctx) != nil {
+	if account := credit.Of(ctx); account.IsUrged() {
+		req.Header.Add("Prefer", credit.PreferOverdraft)
+	} else if account != nil {
 		req.Header.Add("Prefer", credit.Prefer)
 	}
 	setHolder(ctx, req.Header)

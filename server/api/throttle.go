@@ -28,13 +28,13 @@ func isThrottled(err error) bool {
 // attemptWithinRate is attemptWithToken until the user's rate allows the request. It also returns when
 // the last attempt began.
 func (c *Client) attemptWithinRate(ctx context.Context, k *call, p *payload, kept *Kept) (*http.Response, time.Time, error) {
-	for {
-		start := time.Now()
+	for account := credit.Of(ctx); ; {
+		start, urged := time.Now(), account.IsUrged()
 		resp, err := c.attemptWithToken(ctx, k, p, kept)
 		if !isThrottled(err) || c.opts.Retries < 0 || !again(ctx, p, c.opts.RetryFor) {
 			return resp, start, err
 		}
-		if sleep(ctx, throttledDelay/2+rand.N(throttledDelay)) != nil {
+		if account.BackOff(ctx, throttledDelay/2+rand.N(throttledDelay), urged) != nil {
 			return nil, start, err
 		}
 		if err := k.passGate(ctx); err != nil {

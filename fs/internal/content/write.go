@@ -189,8 +189,8 @@ func (w *Writer) put(fl *File, off int64, data []byte, appended bool) int64 {
 }
 
 // waitForMemory spills all files and acquires n bytes of memory. It waits beyond OpTimeout only
-// while the cluster accepts data and no flush fails. Writers are served in order, so that small
-// writes cannot starve a large one.
+// while the cluster accepts data and no flush fails, or while the user's rate refuses requests.
+// Writers are served in order, so that small writes cannot starve a large one.
 func (w *Writer) waitForMemory(by context.Context, n int64) error {
 	ctx, done := w.Ops.Wait(by)
 	defer done()
@@ -204,6 +204,7 @@ func (w *Writer) waitForMemory(by context.Context, n int64) error {
 		return context.Cause(ctx)
 	}
 	for !w.Files.memory.TryAcquire(n) {
+		since = w.Ops.Credit.SinceRefusal(since)
 		waited := w.Stalled(since)
 		if w.failures.Load() != failures {
 			waited = time.Since(since)

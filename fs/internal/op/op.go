@@ -65,8 +65,9 @@ func (r *Runner) parent() context.Context {
 }
 
 // Begin returns the context of one operation, and the function that ends it. The context expires at
-// Timeout, and is canceled with caller, whose values it does not have. An operation that begins
-// within another is a part of that one. Any other first waits for the user's rate limit.
+// Timeout, which begins again whenever the user's rate refuses a request. It is canceled with caller,
+// whose values it does not have. An operation that begins within another is a part of that one. Any
+// other first waits for the user's rate limit.
 func (r *Runner) Begin(caller context.Context) (context.Context, func()) {
 	outer, nested := caller.(*operation)
 	if !nested {
@@ -102,7 +103,7 @@ func (r *Runner) Wait(caller context.Context) (context.Context, func()) {
 }
 
 func (r *Runner) begin(caller context.Context) (context.Context, func()) {
-	o := &operation{caller: caller, start: time.Now(), timeout: r.Timeout}
+	o := &operation{caller: caller, start: time.Now(), timeout: r.Timeout, credit: r.Credit}
 	if r.Before != nil {
 		r.Before()
 	}
@@ -139,7 +140,8 @@ type operation struct {
 	parent  context.Context
 	caller  context.Context
 	start   time.Time
-	timeout time.Duration // 0 for none
+	timeout time.Duration   // 0 for none
+	credit  *credit.Account // may be nil
 
 	mu    sync.Mutex // guards changes to the fields below
 	ended atomic.Bool
@@ -152,7 +154,9 @@ type armedOperation struct {
 	stop func()
 }
 
-func (o *operation) Deadline() (time.Time, bool) { return o.start.Add(o.timeout), o.timeout > 0 }
+func (o *operation) Deadline() (time.Time, bool) {
+	return o.credit.SinceRefusal(o.start).Add(o.timeout), o.timeout > 0
+}
 
 func (o *operation) Done() <-chan struct{} { return o.arm().Done() }
 
@@ -182,17 +186,18 @@ func (o *operation) arm() *armedOperation {
 	if a := o.armed.Load(); a != nil {
 		return a
 	}
-	a := &armedOperation{o.parent, func() {}}
+	limited, expire := o.parent, func() {}
 	if o.timeout > 0 {
-		a.Context, a.stop = context.WithDeadline(o.parent, o.start.Add(o.timeout))
+		limited, expire = withMovingDeadline(o.parent, o)
 	}
-	if o.timeout == 0 || o.caller.Done() != nil {
-		ctx, cancel := context.WithCancelCause(a.Context)
+	ctx, cancel := context.WithCancelCause(limited)
+	a := &armedOperation{ctx, func() { cancel(nil); expire() }}
+	if o.caller.Done() != nil {
 		if o.caller.Err() != nil {
 			cancel(context.Cause(o.caller))
 		}
-		detach, expire := context.AfterFunc(o.caller, func() { cancel(context.Cause(o.caller)) }), a.stop
-		a.Context, a.stop = ctx, func() { detach(); cancel(nil); expire() }
+		detach := context.AfterFunc(o.caller, func() { cancel(context.Cause(o.caller)) })
+		a.stop = func() { detach(); cancel(nil); expire() }
 	}
 	if o.ended.Load() {
 		a.stop()

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
@@ -72,4 +74,22 @@ func TestOperationEndsWhetherOrNotAnythingWaits(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestRefusalByARateRestartsTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, start := &Runner{Context: t.Context(), Timeout: time.Minute, Credit: new(credit.Account)}, time.Now()
+		ctx, done := r.Background()
+		defer done()
+		child, cancel := context.WithCancel(ctx)
+		defer cancel()
+		for range 5 {
+			if err := r.Credit.BackOff(child, 30*time.Second, false); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if <-child.Done(); time.Since(start) != 3*time.Minute || !errors.Is(child.Err(), context.DeadlineExceeded) {
+			t.Errorf("after a last refusal at 2m, it ended at %v: %v", time.Since(start), child.Err())
+		}
+	})
 }
