@@ -154,6 +154,7 @@ var floors = map[string]int{
 	"server/internal/snapview":     80,
 	"server/internal/readwire":     20,
 	"server/internal/chunkhint":    0,
+	"server/internal/conns":        0,
 	"server/internal/fragmenthint": 20,
 	"server/internal/admit":        80,
 	"server/internal/httpx":        80,
