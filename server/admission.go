@@ -1,12 +1,15 @@
 package server
 
 import (
+	"context"
+
 	"github.com/gin-gonic/gin"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/internal/admit"
+	"github.com/skshohagmiah/bucketdb/server/internal/conns"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 )
 
@@ -27,7 +30,8 @@ func classOf(path string, t rest.Traffic) admit.Class {
 // request may run. Other clients wait for long polls too, so no rate refuses one.
 func (s *Server) enter(c *gin.Context, who auth.Identity, t rest.Traffic, isREST bool) error {
 	rest.SetCaller(c, who)
-	if t == rest.Counted || t == rest.Exempt {
+	conns.Of(c.Request.Context()).Claim(who.User, !rest.IsRead(c.Request))
+	if t == rest.Counted || t == rest.Data || t == rest.Exempt {
 		if err := s.opts.Rates.Take(who); err != nil {
 			return err
 		}
@@ -36,19 +40,55 @@ func (s *Server) enter(c *gin.Context, who auth.Identity, t rest.Traffic, isREST
 	if r == nil {
 		return nil
 	}
-	return r.Enter(admit.Caller{User: who.User, ReportPace: isREST, Rates: func() admit.Rates {
+	caller := admit.Caller{User: who.User, ReportPace: isREST, MovesData: t == rest.Data, Rates: func() admit.Rates {
 		requests, bytes := s.authority.RatesOf(r, who)
 		return admit.Rates{Requests: requests, Bytes: bytes}
-	}})
+	}}
+	if who.User == "" {
+		bucket, _, _ := rest.Subject(c)
+		caller.Queue = s.bucketQueue(r, bucket, true)
+	} else if who.Session != nil {
+		for _, condition := range who.Session.Conditions {
+			caller.Rules += condition // each is a digest
+		}
+	}
+	return r.Enter(caller)
 }
 
-// asOneUser is guarded for a server without credentials, which cannot tell its clients apart.
-func asOneUser(h rest.Handler) rest.Handler {
+// anonymousQueue begins the names of the queues of anonymous clients, and no user's name.
+const anonymousQueue = "/"
+
+// bucketQueue returns the queue of a bucket's anonymous clients. That is the common one, "", unless the
+// bucket exists and, if required, is public: a client gains nothing by trying other names.
+func (s *Server) bucketQueue(ctx context.Context, bucket string, mustBePublic bool) string {
+	if bucket == "" {
+		return ""
+	}
+	if exists, public := s.authority.Exposure(ctx, bucket); public || exists && !mustBePublic {
+		return anonymousQueue + bucket
+	}
+	return ""
+}
+
+// unguarded is guarded for a server without credentials. It takes each address for a user, since a mount
+// names no bucket. A proxy's clients have one address and can forge its headers, so they queue by bucket.
+func (s *Server) unguarded(h rest.Handler) rest.Handler {
 	return func(c *gin.Context) error {
-		if r := admit.Of(c.Request.Context()); r != nil {
-			if err := r.Enter(admit.Caller{}); err != nil {
-				return err
-			}
+		conn := conns.Of(c.Request.Context())
+		conn.Claim("", !rest.IsRead(c.Request))
+		r := admit.Of(c.Request.Context())
+		if r == nil {
+			return h(c)
+		}
+		var caller admit.Caller
+		if rest.ForwardedBy(c.Request) != "" {
+			bucket, _, _ := rest.Subject(c)
+			caller.Queue = s.bucketQueue(r, bucket, false)
+		} else {
+			caller.Queue = conn.AddressGroup()
+		}
+		if err := r.Enter(caller); err != nil {
+			return err
 		}
 		return h(c)
 	}

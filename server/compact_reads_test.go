@@ -183,7 +183,7 @@ func TestCompactReads(t *testing.T) {
 			c := clientAt(t, addr, api.ClientOptions{Retries: -1})
 			wantRange(ctx, t, c, file.ID, content, 0, 9)
 			wantRange(ctx, t, c, file.ID, content, 0, 9)
-			if n := s.connections.Load(); n != 1 {
+			if n := s.connections.Len(); n != 1 {
 				t.Errorf("%d connections are counted, want the upgraded one", n)
 			}
 			check(t, s.Shutdown(ctx))

@@ -1,43 +1,71 @@
 package server
 
 import (
+	"context"
+	"crypto/tls"
 	"errors"
 	"net"
+	"net/http"
 	"os"
-	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/socket"
+	"github.com/skshohagmiah/bucketdb/server/internal/conns"
 )
 
 // From manyConnections on, the kernel buffers only maxUnsent bytes for each further one. Its memory
 // counts against a container's limit too.
 const manyConnections, maxUnsent = 128, 128 << 10
 
-// progressListener accepts connections whose writes fail only when the peer stops reading.
+// progressListener accepts connections within MaxConnections, whose writes fail only when the peer stops
+// reading.
 type progressListener struct {
 	net.Listener
-	idle time.Duration
-	open *atomic.Int64 // the server's connections
+	s *Server
 }
 
 func (l progressListener) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
+	for s := l.s; ; {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		if conn = socket.Wrap(conn); s.connections.Len() >= manyConnections {
+			socket.LimitUnsent(conn, maxUnsent)
+		}
+		place, full := s.connections.Admit(conn)
+		if full {
+			s.refusalLog.Do(func() {
+				s.log.Warn("closing connections: raise --max-connections, or find out which clients hold them", "limit", s.opts.MaxConnections)
+			})
+		}
+		if place != nil {
+			return &progressConn{Conn: conn, idle: s.opts.IdleTimeout, place: place}, nil
+		}
 	}
-	if conn = socket.Wrap(conn); l.open.Load() >= manyConnections {
-		socket.LimitUnsent(conn, maxUnsent)
-	}
-	return &progressConn{Conn: conn, idle: l.idle}, nil
 }
+
+// placeOf returns the place of a connection that a progressListener has accepted.
+func placeOf(c net.Conn) *conns.Conn {
+	if secure, ok := c.(*tls.Conn); ok {
+		c = secure.NetConn()
+	}
+	return c.(*progressConn).place
+}
+
+func connContext(ctx context.Context, c net.Conn) context.Context { return placeOf(c).Attach(ctx) }
+
+func noteConnState(c net.Conn, state http.ConnState) { placeOf(c).SetState(state) }
 
 // progressConn manages its own write deadline. It belongs below TLS, which does not survive an
 // expired deadline.
 type progressConn struct {
 	net.Conn
-	idle time.Duration
+	idle  time.Duration
+	place *conns.Conn
 }
+
+func (c *progressConn) Close() error { return c.place.Close() }
 
 // Write fails once the peer has accepted no byte for the idle time, however long all of b takes.
 //

@@ -120,7 +120,7 @@ func (s *Server) run(c *gin.Context, h rest.Handler) (err error) {
 // guarded authenticates and authorizes before a handler, if the server requires credentials.
 func (s *Server) guarded(path string, t rest.Traffic, n rest.Need, h rest.Handler) rest.Handler {
 	if !s.opts.RequireAuth {
-		return asOneUser(h)
+		return s.unguarded(h)
 	}
 	if n == rest.Public {
 		return h

@@ -26,6 +26,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/diagnose"
 	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/compact"
+	"github.com/skshohagmiah/bucketdb/server/internal/conns"
 	"github.com/skshohagmiah/bucketdb/server/internal/guard"
 	"github.com/skshohagmiah/bucketdb/server/internal/monitor"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
@@ -59,7 +60,8 @@ type Options struct {
 	// limit by a quarter. Event streams and long polls count against MaxStreams instead, each route by itself.
 	MaxInFlight int
 	MaxStreams  int
-	// MaxConnections bounds the open connections of all frontends; more are closed at once.
+	// MaxConnections bounds the open connections of all frontends. At the limit, a new one displaces
+	// one of the user who has most.
 	MaxConnections int
 	// IdleTimeout ends a request whose body, or whose reader, makes no progress.
 	// There is no limit on the whole time of a transfer that goes on.
@@ -142,7 +144,7 @@ type Server struct {
 	nodeTag   []string // value of the header by which chunk hints name this node
 
 	refusalLog  rate.Sometimes // limits the warnings about too many connections
-	connections atomic.Int64
+	connections *conns.Table
 
 	closing context.Context // ends when Shutdown begins
 	close   context.CancelFunc
@@ -177,7 +179,8 @@ func New(node *replication.Node, opts Options) (*Server, error) {
 	s.monitor = monitor.New(s.monitoredNode, opts.Log, opts.Settings)
 	s.io = &rest.IO{IdleTimeout: opts.IdleTimeout, MaxObjectSize: opts.MaxObjectSize, MaxInFlight: opts.MaxInFlight,
 		Received: s.monitor.Received, Audit: opts.Audit}
-	s.compact = &compact.Server{Handler: s.engine, Connections: &s.connections, Closing: s.closing, Log: s.log}
+	s.connections = conns.NewTable(opts.MaxConnections)
+	s.compact = &compact.Server{Handler: s.engine, Closing: s.closing, Log: s.log}
 	s.admission = admit.New(opts.MaxInFlight)
 	s.routes()
 	s.registerAdmission()
@@ -231,8 +234,8 @@ func (s *Server) Serve(l net.Listener) error {
 func (s *Server) accept(l net.Listener, routes http.Handler) error {
 	h := &http.Server{
 		Handler:           routes,
-		BaseContext:       rest.ServedContext,
-		ConnState:         s.countConnection,
+		ConnContext:       connContext,
+		ConnState:         noteConnState,
 		ReadHeaderTimeout: readHeaderTimeout,
 		IdleTimeout:       rest.KeepAliveTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
@@ -245,7 +248,7 @@ func (s *Server) accept(l net.Listener, routes http.Handler) error {
 	}
 	s.http = append(s.http, h)
 	s.mu.Unlock()
-	l = progressListener{l, s.opts.IdleTimeout, &s.connections}
+	l = progressListener{l, s}
 	if s.opts.TLS != nil {
 		l = tls.NewListener(l, s.opts.TLS)
 	}
@@ -253,21 +256,6 @@ func (s *Server) accept(l net.Listener, routes http.Handler) error {
 		return object.WithOp(err, "serve "+l.Addr().String(), "", "")
 	}
 	return nil
-}
-
-// countConnection keeps to MaxConnections.
-func (s *Server) countConnection(c net.Conn, state http.ConnState) {
-	switch state {
-	case http.StateNew:
-		if s.connections.Add(1) > int64(s.opts.MaxConnections) {
-			s.refusalLog.Do(func() {
-				s.log.Warn("refusing connections: raise --max-connections, or find out which clients hold them", "limit", s.opts.MaxConnections)
-			})
-			_ = c.Close() // it ends as any other
-		}
-	case http.StateClosed, http.StateHijacked:
-		s.connections.Add(-1)
-	}
 }
 
 // Shutdown stops accepting, ends event streams, and waits for the requests in

@@ -193,3 +193,20 @@ func TestStatusCountsWhoCanAvoidQuotas(t *testing.T) {
 		status(`"quota_evaders":1`)
 	})
 }
+
+func TestSessionsWithDifferentRatesShareOneAllowance(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newSignInFixture(t, nil)
+		f.rule("assets", "read", "groups", "web")
+		slow, fast := bearerOf(f.session(nil)), bearerOf(f.session(claims{"groups": []string{"staff", "web"}}))
+		f.limit(`{"provider":"corp","claims":{"groups":"staff"},"set":{"requests_per_second":2}}`)
+		f.limit(`{"provider":"corp","claims":{"groups":"web"},"set":{"requests_per_second":4}}`)
+		f.want(200, "GET", "/buckets", "", slow)
+		f.want(200, "GET", "/buckets", "", fast)
+		f.want(200, "GET", "/buckets", "", fast)
+		f.want(429, "GET", "/buckets", "", fast)
+		f.want(429, "GET", "/buckets", "", slow)
+		f.limit(`{"provider":"corp","claims":{"groups":"staff"},"set":{"requests_per_second":3}}`)
+		f.want(200, "GET", "/buckets", "", slow) // a change forgives the debt
+	})
+}

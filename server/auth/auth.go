@@ -288,6 +288,9 @@ func (a *Authority) PermitAll(ctx context.Context, who Identity, what Action, r 
 			}
 			good = good && refused[i] == nil
 		}
+		if good && count > 0 && who.User == "" && s.bucket != nil {
+			s.bucket.public.Store(true) // perhaps by an object's access list
+		}
 		if good || who.User == "" { // strangers cause no questions: a new policy lets them in within 5 s
 			break
 		}

@@ -3,6 +3,7 @@ package auth
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
@@ -19,6 +20,8 @@ const (
 	bucketKept = time.Minute
 	// bucketPatience bounds the wait for an answer while what is known is still good.
 	bucketPatience = time.Second
+	// exposureTimeout bounds a lookup of Exposure, and is the pause after one that finds nothing.
+	exposureTimeout = 100 * time.Millisecond
 
 	maxBuckets  = 10_000   // remembered ones
 	maxPolicies = 16 << 20 // bytes of their policies, as they are written
@@ -29,6 +32,8 @@ type buckets struct {
 	mu    sync.Mutex // guards the rest, and tried of each
 	known *simplelru.LRU[string, *knownBucket]
 	size  int // bytes of policies
+	// missed is when Exposure last looked for a bucket in vain.
+	missed time.Time
 }
 
 func newBuckets() *buckets {
@@ -43,8 +48,9 @@ type knownBucket struct {
 	named  *policy.Policy // the rules that hold if the bucket may not be public
 	closed bool           // nobody comes in without credentials, whatever the rules say
 	list   *policy.List
-	listed bool // access lists count
-	single bool // and let in single users alone
+	listed bool        // access lists count
+	single bool        // and let in single users alone
+	public atomic.Bool // its policy admits everyone, or an anonymous request was admitted
 	size   int
 	asked  time.Time // it is no older than this
 	tried  time.Time // when somebody last went to ask
@@ -59,6 +65,7 @@ func newKnown(b replication.Bucket, asked time.Time) *knownBucket {
 	if k.listed = policy.HasLists(b.Xattrs[policy.OwnershipAttribute]); k.listed {
 		k.list = policy.KeptList(b.Xattrs[policy.ListAttribute], b.Root.String())
 	}
+	k.public.Store(!k.closed && k.rules.AllowsEveryone())
 	b.Xattrs = nil // it may be large
 	k.Bucket = b
 	return k
@@ -92,9 +99,12 @@ func (a *Authority) bucketAt(ctx context.Context, name string, root object.Inode
 	case err != nil:
 		return nil, err
 	}
-	k = newKnown(b, asked)
-	a.buckets.note(name, k)
-	return k, nil
+	fresh := newKnown(b, asked)
+	if k != nil && k.Root == b.Root && k.public.Load() {
+		fresh.public.Store(true)
+	}
+	a.buckets.note(name, fresh)
+	return fresh, nil
 }
 
 func (a *Authority) readBucket(ctx context.Context, name string, root object.InodeID) (replication.Bucket, error) {
@@ -133,6 +143,25 @@ func (b *buckets) note(name string, k *knownBucket) {
 	for b.size += k.size; b.size > maxPolicies; {
 		b.known.RemoveOldest()
 	}
+}
+
+// Exposure reports whether a bucket is known to exist, and to admit anonymous requests. The result may be
+// old, and authorizes nothing. It is cheap for any name, so it may precede a request's queue and rate.
+func (a *Authority) Exposure(ctx context.Context, bucket string) (exists, public bool) {
+	b := a.buckets
+	b.mu.Lock()
+	k, _ := b.known.Get(bucket)
+	lookUp := k == nil && time.Since(b.missed) >= exposureTimeout
+	if b.mu.Unlock(); lookUp {
+		ctx, cancel := context.WithTimeout(ctx, exposureTimeout)
+		defer cancel()
+		if k, _ = a.bucket(ctx, bucket, false); k == nil { // the request meets an error again by itself
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			b.missed = time.Now()
+		}
+	}
+	return k != nil, k != nil && k.public.Load()
 }
 
 // Forget has a bucket's owner and policy asked for anew by the next request at this node. Others learn of a change within 5 s.

@@ -196,24 +196,23 @@ func TestSlowLoris(t *testing.T) {
 	})
 }
 
-// TestConnectionsAreBounded: one too many is closed, and there is room again when another has gone.
+// TestConnectionsAreBounded: for one too many, the one that has been idle longest is closed.
 func TestConnectionsAreBounded(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		f := newFixture(t, func(o *server.Options) { o.MaxConnections = 2 }) // the fixture's client has one
-		var open []net.Conn
-		served := func() bool {
-			c := sim.Dial(t, f.addr)
-			open = append(open, c)
-			fmt.Fprint(c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-			_, err := c.Read(make([]byte, 1))
+		f := newFixture(t, func(o *server.Options) { o.MaxConnections = 3 }) // the fixture's client has one
+		served := func(c net.Conn) bool {
+			fmt.Fprint(c, "HEAD / HTTP/1.1\r\nHost: x\r\n\r\n")
+			_, err := c.Read(make([]byte, 4<<10))
 			return err == nil
 		}
-		if first, _, third := served(), served(), served(); !first || third {
-			t.Fatalf("the first is served: %v; the third: %v", first, third)
+		var open []net.Conn
+		for i := range 4 {
+			if open = append(open, sim.Dial(t, f.addr)); !served(open[i]) {
+				t.Fatalf("connection %d is not served", i)
+			}
 		}
-		open[0].Close()
-		if !served() {
-			t.Fatal("there is no room again")
+		if first, last := served(open[0]), served(open[3]); first || !last {
+			t.Fatalf("the first is still served: %v; the last: %v", first, last)
 		}
 	})
 }

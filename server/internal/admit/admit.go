@@ -3,9 +3,9 @@
 package admit
 
 import (
+	"cmp"
 	"context"
 	"net/http"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,7 +50,7 @@ type Controller struct {
 	documents    *fair.Pool   // bytes
 	inTransit    atomic.Int64 // those of them that clients are sending or receiving
 	turns        *fair.Scheduler
-	limiters     cache.LRU[limiterKey, *limiter]
+	limiters     cache.LRU[string, *ledger] // by user
 	throttled    atomic.Int64
 }
 
@@ -59,7 +59,7 @@ func New(maxRequests int) *Controller {
 	n := int64(min(maxRequests, 1<<30))
 	return &Controller{unidentified: fair.NewPool(n*slot, 0), slots: fair.NewPool(n*slot, n/4*slot),
 		documents: fair.NewPool(documentMemory, documentMemory/2), turns: fair.NewScheduler(),
-		limiters: cache.NewLRU[limiterKey, *limiter](maxLimiters)}
+		limiters: cache.NewLRU[string, *ledger](maxLimiters)}
 }
 
 // SlotsInUse returns the number of slots that users hold.
@@ -129,22 +129,28 @@ func (c *Controller) Begin(g *gin.Context, class Class) (*Request, error) {
 // Caller is an authenticated user, or with an empty name all anonymous clients.
 type Caller struct {
 	User string
+	// Queue, if not empty, replaces User in the queues, but not for the rates.
+	Queue string
+	// Rules tells apart those of a user's sessions whose rates may differ.
+	Rules uint64
 	// Rates returns the user's current limits. It may be nil.
 	Rates func() Rates
 	// ReportPace adds credit.Header to the response, and lets the request ask for credit.
 	ReportPace bool
+	// MovesData says that the route is for the file data of a client on credit.
+	MovesData bool
 }
 
 // Enter waits until a request of this caller may run. Its errors are KindOverload, or the context's.
 func (r *Request) Enter(caller Caller) error {
 	r.keepOfSlot(0)
 	r.keepDocument(0)
-	r.caller, r.queue = caller, caller.User
-	r.onCredit = r.class == Flush || caller.ReportPace && AsksForCredit(r.http) && strings.HasPrefix(r.http.URL.Path, "/fs/")
+	r.caller, r.queue = caller, cmp.Or(caller.Queue, caller.User)
+	r.onCredit = r.class == Flush || caller.ReportPace && AsksForCredit(r.http)
 	if r.class >= Flush {
-		r.queue = fair.Lane(caller.User, "urgent")
+		r.queue = fair.Lane(r.queue, "urgent")
 	} else if r.onCredit {
-		r.queue = fair.Lane(caller.User, "mount") // an unlock may be waiting for this flush
+		r.queue = fair.Lane(r.queue, "mount") // an unlock may be waiting for this flush
 	}
 	r.SetUser(r.queue)
 	if err := r.checkRates(); err != nil {

@@ -26,6 +26,8 @@ const (
 
 	// The debt up to which requests are served on credit. It covers what mounts can have buffered.
 	requestCredit, byteCredit = 1 << 14, 1 << 30
+	// overdraft times as much is lent for requests that other clients wait for.
+	overdraft = 4
 
 	// A client that retries at once gets only refusalsPerSecond refusals without a delay. That is shorter
 	// than the second for which clients wait for "100 Continue".
@@ -47,8 +49,25 @@ func IsThrottled(err error) bool {
 }
 
 // AsksForCredit reports whether a request's client keeps to the rates by itself.
-func AsksForCredit(r *http.Request) bool {
-	return slices.ContainsFunc(r.Header["Prefer"], func(v string) bool { return strings.Contains(v, credit.Prefer) })
+func AsksForCredit(r *http.Request) bool { return prefers(r, credit.Prefer) }
+
+func prefers(r *http.Request, what string) bool {
+	return slices.ContainsFunc(r.Header["Prefer"], func(v string) bool { return strings.Contains(v, what) })
+}
+
+// loan is the debt up to which a request is served at once. It is zero for one that is not on credit.
+type loan struct{ requests, bytes int64 }
+
+func (r *Request) loan() loan {
+	switch {
+	case !r.onCredit:
+		return loan{}
+	case r.class == Flush || prefers(r.http, credit.PreferOverdraft):
+		return loan{overdraft * requestCredit, overdraft * byteCredit}
+	case r.caller.MovesData:
+		return loan{requestCredit, byteCredit}
+	}
+	return loan{requestCredit, overdraft * byteCredit} // it may still carry some data
 }
 
 // checkRates counts the request, or refuses it.
@@ -60,7 +79,7 @@ func (r *Request) checkRates() error {
 	if l == nil || r.class == Urgent {
 		return nil
 	}
-	exceeded, delay := l.admit(r.onCredit, strings.HasSuffix(r.http.URL.Path, "/content"))
+	exceeded, delay := l.admit(r.loan())
 	if exceeded == "" {
 		return nil
 	}
@@ -83,38 +102,56 @@ func (c *Controller) limiterOf(caller Caller) *limiter {
 	if rates == (Rates{}) {
 		return nil
 	}
-	key := limiterKey{caller.User, rates}
-	if l, found := c.limiters.Get(key); found {
+	book, found := c.limiters.Get(caller.User)
+	if !found {
+		book = new(ledger)
+		if first, found, _ := c.limiters.PeekOrAdd(caller.User, book); found {
+			book = first
+		}
+	}
+	return book.limiter(caller.Rules, rates)
+}
+
+// ledger is what one user has used. It counts time and not units, so sessions with different rates can
+// share it: each pays at its own rate, and together they stay within the highest.
+type ledger struct {
+	mu                        sync.Mutex // guards the fields below
+	requests, bytes, refusals clocks
+	limiters                  map[uint64]*limiter // by Caller.Rules
+}
+
+// limiter returns the limiter of the sessions with some rules. A change of their rates forgives the debt.
+func (b *ledger) limiter(rules uint64, rates Rates) *limiter {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	l := b.limiters[rules]
+	if l != nil && rates == (Rates{l.requests.perSecond, l.bytes.perSecond}) {
 		return l
 	}
-	l := &limiter{requests: meter{perSecond: rates.Requests}, bytes: meter{perSecond: rates.Bytes}, refusals: meter{perSecond: refusalsPerSecond}}
-	if first, found, _ := c.limiters.PeekOrAdd(key, l); found {
-		return first
+	if l != nil || b.limiters == nil {
+		b.requests, b.bytes, b.limiters = clocks{}, clocks{}, map[uint64]*limiter{}
 	}
+	l = &limiter{&b.mu, newMeter(rates.Requests, &b.requests), newMeter(rates.Bytes, &b.bytes), newMeter(refusalsPerSecond, &b.refusals)}
+	b.limiters[rules] = l
 	return l
 }
 
-// limiterKey has the rates, so that a change of them forgives the debt.
-type limiterKey struct {
-	user  string
-	rates Rates
-}
-
-// limiter has the meters of one user. It is safe for concurrent use.
+// limiter charges a ledger at some rates. It is safe for concurrent use.
 type limiter struct {
-	mu                        sync.Mutex // guards the meters
+	mu                        *sync.Mutex // the ledger's
 	requests, bytes, refusals meter
 }
 
 // admit counts a request. Otherwise it names the limit, and says how long to delay the refusal.
-func (l *limiter) admit(onCredit, movesData bool) (exceeded string, delay time.Duration) {
+func (l *limiter) admit(lent loan) (exceeded string, delay time.Duration) {
+	onCredit := lent != loan{}
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case onCredit && movesData && l.bytes.debt(now) > l.bytes.cost(byteCredit), !onCredit && l.bytes.paced.Sub(now) > maxBacklog:
+	case onCredit && l.bytes.debt(now) > l.bytes.cost(lent.bytes), !onCredit && l.bytes.paced.Sub(now) > maxBacklog:
 		exceeded = fmt.Sprint(l.bytes.perSecond, " bytes")
-	case onCredit && l.requests.debt(now) <= l.requests.cost(requestCredit):
+	case onCredit && l.requests.debt(now) <= l.requests.cost(lent.requests):
 		l.requests.charge(now, 1, true)
 		return "", 0
 	case l.requests.tryCharge(now):
@@ -158,16 +195,27 @@ func (l *limiter) pace() credit.Pace {
 // on credit has a second clock, which assures it half of the rate: it would otherwise starve behind the
 // debt of the user's mounts.
 type meter struct {
-	perSecond int64     // 0 is no limit
-	all       time.Time // when all traffic is paid for
-	paced     time.Time // when the traffic that is not on credit may go on; never after all
+	perSecond int64 // 0 is no limit
+	*clocks
+}
+
+type clocks struct {
+	all   time.Time // when all traffic is paid for
+	paced time.Time // when the traffic that is not on credit may go on; never after all
+}
+
+func newMeter(perSecond int64, shared *clocks) meter {
+	if perSecond == 0 { // the debt of the user's other sessions does not hold it up
+		shared = new(clocks)
+	}
+	return meter{perSecond, shared}
 }
 
 func (m *meter) cost(n int64) time.Duration {
 	if m.perSecond == 0 {
 		return 0
 	}
-	return time.Duration(float64(n) / float64(m.perSecond) * float64(time.Second))
+	return time.Duration(min(float64(n)/float64(m.perSecond)*float64(time.Second), 1<<61)) // sums must not overflow
 }
 
 func (m *meter) debt(now time.Time) time.Duration { return max(m.all.Sub(now), 0) }
@@ -185,10 +233,9 @@ func (m *meter) charge(now time.Time, n int64, onCredit bool) time.Duration {
 
 // tryCharge counts one unit if it need not wait.
 func (m *meter) tryCharge(now time.Time) bool {
-	after := *m
-	if m.perSecond > 0 && after.charge(now, 1, false) > 0 {
+	if before := *m.clocks; m.perSecond > 0 && m.charge(now, 1, false) > 0 {
+		*m.clocks = before
 		return false
 	}
-	*m = after
 	return true
 }

@@ -1,16 +1,20 @@
 package admit
 
 import (
+	"fmt"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/credit"
 )
 
 func TestDebtOfMountsLeavesOthersHalfTheRate(t *testing.T) {
 	start := time.Unix(1000, 0)
-	m, now := meter{perSecond: 100}, start
+	m, now := newMeter(100, new(clocks)), start
 	m.charge(now, 10_000, true)
 	for range 110 {
 		now = now.Add(max(m.charge(now, 10, false), 0))
@@ -22,17 +26,25 @@ func TestDebtOfMountsLeavesOthersHalfTheRate(t *testing.T) {
 }
 
 func TestCreditIsBounded(t *testing.T) {
-	l := &limiter{bytes: meter{perSecond: 1 << 10}}
-	l.chargeBytes(byteCredit/2, true)
-	if exceeded, _ := l.admit(true, true); exceeded != "" {
-		t.Errorf("half the credit exceeds %s", exceeded)
+	l := new(ledger).limiter(0, Rates{Bytes: 1 << 10})
+	request := func(class Class, movesData bool, prefer string) *Request {
+		return &Request{class: class, onCredit: true, caller: Caller{MovesData: movesData}, http: &http.Request{Header: http.Header{"Prefer": {prefer}}}}
 	}
-	l.chargeBytes(byteCredit, true)
-	if exceeded, _ := l.admit(true, true); exceeded == "" {
-		t.Error("a client that never pauses is still served")
-	}
-	if exceeded, _ := l.admit(true, false); exceeded != "" {
-		t.Error("the debt of bytes refuses a batch")
+	requests := []*Request{request(Ordinary, true, credit.Prefer), request(Ordinary, true, credit.PreferOverdraft),
+		request(Ordinary, false, credit.Prefer), request(Flush, false, "")}
+	for _, step := range []struct {
+		bytes  int64
+		served string
+	}{{byteCredit / 2, "[true true true true]"}, {byteCredit, "[false true true true]"}, {(overdraft - 1) * byteCredit, "[false false false false]"}} {
+		l.chargeBytes(step.bytes, true)
+		var served []bool
+		for _, r := range requests {
+			exceeded, _ := l.admit(r.loan())
+			served = append(served, exceeded == "")
+		}
+		if fmt.Sprint(served) != step.served {
+			t.Errorf("after %d more bytes, data, awaited data, a lookup and a batch are served: %v", step.bytes, served)
+		}
 	}
 }
 

@@ -16,13 +16,13 @@ import (
 	"net/url"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/server/internal/admit"
+	"github.com/skshohagmiah/bucketdb/server/internal/conns"
 	"github.com/skshohagmiah/bucketdb/server/internal/readwire"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -31,10 +31,9 @@ import (
 // Server serves the upgraded connections, which net/http does not track. It is safe for concurrent
 // use.
 type Server struct {
-	Handler     http.Handler    // serves the REST request of each message
-	Connections *atomic.Int64   // counts all open connections
-	Closing     context.Context // ends when the shutdown begins
-	Log         *slog.Logger
+	Handler http.Handler    // serves the REST request of each message
+	Closing context.Context // ends when the shutdown begins
+	Log     *slog.Logger
 
 	serving sync.WaitGroup
 
@@ -65,7 +64,7 @@ func (s *Server) Upgrade(c *gin.Context) error {
 	if err != nil {
 		return object.WithOp(err, "upgrade", "", "")
 	}
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(conns.Of(r.Context()).Context())
 	common := &http.Request{Method: http.MethodGet, Proto: r.Proto, ProtoMajor: r.ProtoMajor, ProtoMinor: r.ProtoMinor,
 		Host: r.Host, RemoteAddr: r.RemoteAddr, TLS: r.TLS, Body: http.NoBody, Header: http.Header{"User-Agent": r.Header["User-Agent"]}}
 	rc := &readConn{Conn: conn, in: buffered.Reader, upgrade: common.WithContext(ctx), cancel: cancel}
@@ -73,10 +72,8 @@ func (s *Server) Upgrade(c *gin.Context) error {
 		rc.cut()
 		return nil
 	}
-	s.Connections.Add(1) // net/http has stopped counting it
 	go func() {
 		defer s.remove(rc)
-		defer s.Connections.Add(-1)
 		defer rc.cut()
 		s.serveReads(rc)
 	}()
@@ -86,11 +83,13 @@ func (s *Server) Upgrade(c *gin.Context) error {
 // serveReads confirms the upgrade, and serves requests until the connection or the server ends.
 func (s *Server) serveReads(rc *readConn) {
 	_, err := io.WriteString(rc, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+readwire.Protocol+"\r\n\r\n")
-	w := &compactWriter{conn: rc, header: http.Header{}}
+	w, place := &compactWriter{conn: rc, header: http.Header{}}, conns.Of(rc.upgrade.Context())
 	// The deadline is set first, so that it cannot replace the one of a shutdown.
 	for err == nil && rc.SetReadDeadline(time.Now().Add(rest.KeepAliveTimeout)) == nil && s.Closing.Err() == nil {
 		var r readwire.Request
+		place.SetState(http.StateIdle)
 		if r, err = readwire.ReadRequest(rc.in); err == nil {
+			place.SetState(http.StateActive)
 			err = w.serve(s.Handler, rc.restRequest(r))
 		}
 	}

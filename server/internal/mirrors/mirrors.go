@@ -59,7 +59,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", mirrorRoute+"/demote", rest.Counted, rest.Own, rest.With(rest.Bucket, s.demote))
 	handle("GET", mirrorRoute+"/demotion", rest.Counted, rest.Own, rest.With(rest.Bucket, s.previewDemotion))
 	handle("POST", mirrorRoute+"/verify", rest.Counted, rest.Own, rest.With(rest.Bucket, s.verify))
-	handle("POST", mirrorRoute+"/messages", rest.Counted, rest.Read, rest.With(rest.Bucket, s.receive))
+	handle("POST", mirrorRoute+"/messages", rest.Data, rest.Read, rest.With(rest.Bucket, s.receive))
 }
 
 func remoteParam(c *gin.Context) (string, error) {

@@ -3,7 +3,6 @@ package rest
 import (
 	"context"
 	"crypto/sha256"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/conns"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/server/internal/readwire"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -231,18 +231,10 @@ func ForwardedBy(r *http.Request) string {
 	return ""
 }
 
-// servedKey marks the contexts of connections that the server accepted itself.
-type servedKey struct{}
-
-// ServedContext returns the base context of the server's own connections.
-func ServedContext(net.Listener) context.Context {
-	return context.WithValue(context.Background(), servedKey{}, servedKey{})
-}
-
 // MayUpgrade reports whether a request came straight from its client. A proxy, or a program that
 // wraps Handler, expects to see every request.
 func MayUpgrade(r *http.Request) bool {
-	return r.Context().Value(servedKey{}) != nil && ForwardedBy(r) == ""
+	return conns.Of(r.Context()) != nil && ForwardedBy(r) == ""
 }
 
 // OfferUpgrade offers compact reads to the client of a read.

@@ -54,6 +54,7 @@ const (
 	// counts against the user's rates, but the user's later requests pay for it.
 	Flush
 	Urgent // Flush that no rate counts: it renews or returns what a mount holds
+	Data   // Counted for the file data of a mount or a mirror, which the debt of bytes refuses first
 )
 
 // TakesSlot reports whether the requests count against MaxInFlight.

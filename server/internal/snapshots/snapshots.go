@@ -56,7 +56,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", snapshotRoute+"/restore", rest.Counted, rest.Own, s.restore)
 	handle("GET", snapshotRoute+"/inode", rest.Counted, rest.Read, rest.With(s.tree, s.getInode))
 	handle("GET", snapshotRoute+"/entries", rest.Counted, rest.Read, rest.With(s.tree, s.readDir))
-	handle("GET", snapshotRoute+"/content", rest.Counted, rest.Read, rest.With(s.tree, s.readContent))
+	handle("GET", snapshotRoute+"/content", rest.Data, rest.Read, rest.With(s.tree, s.readContent))
 	handle("GET", snapshotRoute+"/seek", rest.Counted, rest.Read, rest.With(s.tree, s.seek))
 }
 
