@@ -62,6 +62,9 @@ func (c *Client) Write(caller context.Context, h *Handle, w content.Write) (cont
 // Close implements close(2) of one descriptor, whose POSIX locks belong to owner. Earlier writes are
 // durable when it succeeds, or with Options.Writeback at least queued.
 func (c *Client) Close(caller context.Context, who op.Caller, h *Handle, owner uint64) error {
+	if c.locks.IsLocked(h.File) { // the release of its locks follows this flush
+		defer c.Ops.Credit.Urge()()
+	}
 	err := c.Writer.Close(caller, who, h)
 	return cmp.Or(err, c.locks.Close(caller, h, owner))
 }

@@ -19,9 +19,14 @@ func (c *Client) TestLock(caller context.Context, h *Handle, l object.Lock) (*ob
 	return c.locks.Test(caller, h, l)
 }
 
-// Lock is locks.Manager.Lock.
+// Lock is locks.Manager.Lock. Neither writes through a mapping nor unlocks pause for the user's rate, so
+// this pauses for their bytes.
 func (c *Client) Lock(caller context.Context, h *Handle, l object.Lock, waiting context.Context) error {
-	if err := c.Ops.Credit.AwaitCall(caller); err != nil {
+	err := c.Ops.Credit.AwaitCall(caller)
+	if err == nil && h.File.State().Mapped {
+		err = c.Ops.Credit.AwaitData(caller, 0)
+	}
+	if err != nil {
 		return err
 	}
 	return c.locks.Lock(caller, h, l, waiting)

@@ -257,13 +257,15 @@ type State struct {
 	Writers int
 	// Draining says that a change waits for appends to be sent.
 	Draining bool
+	// Mapped says that it was written through a shared mapping.
+	Mapped bool
 }
 
 // State returns the file's state.
 func (fl *File) State() State {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	return State{fl.base, fl.isDirty(), len(fl.handles), fl.writers, fl.draining != nil}
+	return State{fl.base, fl.isDirty(), len(fl.handles), fl.writers, fl.draining != nil, fl.mapped}
 }
 
 // NoteDropped makes the next read fetch the inode first. A frontend that gets no attributes between

@@ -42,6 +42,7 @@ func (m *Manager) Unlock(by context.Context, h *content.Handle, l object.Lock) e
 // flushGuarded sends what must arrive before other clients may lock a file: its own changes, and those of
 // overdue files, which its locks may guard.
 func (m *Manager) flushGuarded(by context.Context, cf *content.File) error {
+	defer m.Ops.Credit.Urge()()
 	if err := m.Writer.Await(by, cf); err != nil {
 		return err
 	}
@@ -50,6 +51,7 @@ func (m *Manager) flushGuarded(by context.Context, cf *content.File) error {
 
 // deliverGuarded is flushGuarded, repeated for as long as the cluster is away.
 func (m *Manager) deliverGuarded(cf *content.File) error {
+	defer m.Ops.Credit.Urge()()
 	err := m.Writer.Deliver(cf)
 	m.Writer.DeliverOverdue()
 	return err
@@ -159,6 +161,17 @@ func (m *Manager) releaseAtClose(fl *file, l object.Lock) error {
 	return m.release(fl, l)
 }
 
+// IsLocked reports whether a program holds a lock on a file.
+func (m *Manager) IsLocked(cf *content.File) bool {
+	fl := m.fileOf(cf, false)
+	if fl == nil {
+		return false
+	}
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	return len(fl.held) > 0
+}
+
 // Close releases an owner's POSIX locks when it closes any descriptor of the file.
 func (m *Manager) Close(by context.Context, ch *content.Handle, owner uint64) error {
 	fl := m.fileOf(ch.File, false)
@@ -234,6 +247,9 @@ func (m *Manager) releaseHandle(h *handle) {
 	delete(fl.handles, ch)
 	fl.mu.Unlock()
 	close(h.released)
+	if m.IsLocked(ch.File) {
+		defer m.Ops.Credit.Urge()()
+	}
 	m.Writer.Release(ch, func() {
 		for i, o := range owners {
 			waits[i]()

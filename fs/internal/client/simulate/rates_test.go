@@ -1,6 +1,7 @@
 package simulate
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -8,8 +9,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // withLimitedHolder runs a test in both modes. The holder is a tenant with a quota and these rates, and
@@ -79,4 +85,109 @@ func TestRateDelaysNoUnlock(t *testing.T) {
 			t.Errorf("it went on %v after the limit was lifted", time.Since(start))
 		}
 	})
+}
+
+const slowRate = 64 << 10
+
+// withUsedCredit runs a test in which another client of the holder's user has used up the credit at the
+// mounts' one node, and five minutes of the rate beyond it. The holder has locked a file before.
+func withUsedCredit(t *testing.T, run func(t *testing.T, r *rivals, locked *client.Handle)) {
+	sim.RunSerial(t, func(t *testing.T) {
+		r, ctx := &rivals{scenario: &scenario{t: t, rng: rand.New(rand.NewPCG(1, 0))}}, t.Context()
+		r.startCluster()
+		r.endpoint = r.cluster.Nodes[0].API
+		must(t, r.admin.SetLimits(ctx, api.LimitsChange{User: "tenant", Set: api.Limits{BytesPerSecond: new(int64(slowRate))}}))
+		time.Sleep(2 * time.Second)
+		r.holder, r.other = r.newProgram(r.mount("holder", false, r.users[1])), r.newProgram(r.mount("other", false, r.users[0]))
+		defer r.holder.unmount()
+		defer r.other.unmount()
+		locked, sparse, buf := r.create("lock"), r.create("sparse").File.ID, make([]byte, 1<<30/8+300*slowRate/8)
+		must(t, r.holder.core.Lock(ctx, locked, wholeLock, nil))
+		_, err := r.admin.SetAttr(ctx, sparse, api.SetAttr{Size: new(int64(len(buf)))})
+		must(t, err)
+		for range 8 {
+			_, err = r.holder.api.ReadRange(credit.With(ctx, new(credit.Account)), sparse, 0, buf, 0)
+			must(t, err)
+		}
+		run(t, r, locked)
+	})
+}
+
+// writeMapped writes as the kernel does for a shared mapping.
+func (r *rivals) writeMapped(h *client.Handle, size int) error {
+	for page, off := make([]byte, 128<<10), 0; off < size; off += len(page) {
+		if _, err := r.holder.core.Write(r.t.Context(), h, content.Write{Off: int64(off), Data: page, Mapped: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *rivals) expectSize(h *client.Handle, size int64) {
+	r.t.Helper()
+	n, err := r.admin.GetAttr(r.t.Context(), h.File.ID)
+	if must(r.t, err); n.Size != size {
+		r.t.Errorf("the cluster has %d of %d bytes", n.Size, size)
+	}
+}
+
+func TestMappingBeyondTheCreditSlowsDownAndFailsNothing(t *testing.T) {
+	withUsedCredit(t, func(t *testing.T, r *rivals, h *client.Handle) {
+		const size = 40 << 20 // more than the mount can buffer
+		start := time.Now()
+		must(t, r.writeMapped(h, size))
+		must(t, r.holder.core.Writer.Sync(t.Context(), r.holder, h))
+		if r.expectSize(h, size); time.Since(start) < size/slowRate*time.Second {
+			t.Errorf("it took only %v", time.Since(start))
+		}
+	})
+}
+
+func TestWaitForTheRateEndsOnASignalAndInAnOutage(t *testing.T) {
+	withUsedCredit(t, func(t *testing.T, r *rivals, h *client.Handle) {
+		must(t, r.writeMapped(h, 1<<20))
+		ctx, signal := context.WithCancelCause(t.Context())
+		time.AfterFunc(2*opTimeout, func() { signal(op.ErrInterrupted) })
+		if err := r.holder.core.Writer.Sync(ctx, r.holder, h); !object.IsKind(err, object.KindCanceled) {
+			t.Fatalf("an fsync until a signal: %v", err)
+		}
+		r.holder.refusing.Store(true)
+		start := time.Now()
+		if err := r.holder.core.Writer.Sync(t.Context(), r.holder, h); err == nil || time.Since(start) > 2*opTimeout+time.Second {
+			t.Errorf("in an outage, an fsync ended after %v: %v", time.Since(start), err)
+		}
+		r.holder.refusing.Store(false)
+		must(t, r.holder.core.Writer.Sync(t.Context(), r.holder, h))
+		r.expectSize(h, 1<<20)
+	})
+}
+
+func TestUsedCreditDelaysNoUnlock(t *testing.T) {
+	for name, release := range map[string]func(*program, *client.Handle) error{
+		"unlock": func(p *program, h *client.Handle) error { return p.core.Unlock(p.ctx, h, wholeLock) },
+		"close":  func(p *program, h *client.Handle) error { return p.core.Close(p.ctx, p, h, wholeLock.Owner) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withUsedCredit(t, func(t *testing.T, r *rivals, h *client.Handle) {
+				must(t, r.writeMapped(h, 1<<20))
+				synced := background(func() error { return r.holder.core.Writer.Sync(t.Context(), r.holder, h) })
+				if time.Sleep(10 * time.Second); len(synced) > 0 {
+					t.Fatalf("a flush that no other client waits for was not held back: %v", <-synced)
+				}
+				start := time.Now()
+				if must(t, release(r.holder, h)); time.Since(start) > 200*time.Millisecond {
+					t.Errorf("it took %v", time.Since(start))
+				}
+				must(t, <-synced)
+				r.expectSize(h, 1<<20)
+
+				// Otherwise a program that writes through a mapping under locks would never pause.
+				ctx, cancel := context.WithTimeout(t.Context(), opTimeout)
+				defer cancel()
+				if r.holder.core.Lock(ctx, h, wholeLock, nil) == nil {
+					t.Error("the next lock did not wait for the debt")
+				}
+			})
+		})
+	}
 }
