@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 // With a slow disk a round outlasts the interval, and each of its snapshots aborts the renames in progress.
@@ -33,5 +35,27 @@ func TestLateRoundsLeaveTimeForRenames(t *testing.T) {
 			t.Errorf("an exchange of about a dozen entries took %v on average", mean)
 		}
 		source.awaitSent()
+	})
+}
+
+func TestLowRateOfTheRemoteUserOnlySlowsAMirror(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		source, target := newPair(t, single)
+		const size, rate = 3 << 20, 16 << 10
+		limits := api.Limits{RequestsPerSecond: new(int64(2)), BytesPerSecond: new(int64(rate))}
+		must(t, target.admin.SetLimits(t.Context(), api.LimitsChange{User: "far", Set: limits}))
+		source.put("large", testrand.Bytes(1, size))
+		start := time.Now()
+		source.addMirror()
+		source.await("the first point", func(m api.Mirror) bool {
+			if m.LastError != "" {
+				t.Fatalf("after %v: %s", time.Since(start), m.LastError)
+			}
+			return m.Snapshot != ""
+		})
+		if took, sent := time.Since(start), target.link.bytes.Load(); took < (size/rate-10)*time.Second || sent > size*11/10 {
+			t.Errorf("%d bytes were sent in %v", sent, took)
+		}
+		target.shows(source.tree())
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/pace"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -24,7 +25,8 @@ type peer struct {
 	client                 *api.Client
 	source, remote, bucket string
 	tls, allowUnencrypted  bool
-	pacer                  *pace.Pacer // or nil
+	pacer                  *pace.Pacer    // or nil
+	debt                   credit.Account // to the limits of the remote's user
 	sent                   atomic.Int64
 }
 
@@ -60,18 +62,32 @@ func (p *peer) mustEncrypt(encrypted bool) (bool, error) {
 	return true, nil
 }
 
+// pause waits until the rates allow a request of size bytes. The target serves it on credit, because a
+// body that it slowed down would outlast answerTimeout, or the timeout of a proxy.
+func (p *peer) pause(ctx context.Context, req request, size int) error {
+	if p.pacer != nil {
+		if err := p.pacer.Wait(ctx, int64(size)); err != nil {
+			return err
+		}
+	}
+	if req.Apply == nil {
+		return p.debt.AwaitCall(ctx)
+	}
+	return p.debt.AwaitData(ctx, 0)
+}
+
 // call sends a request. One that changes files is sent only once.
 func (p *peer) call(ctx context.Context, req request) (*response, error) {
 	req.Version, req.Source = wireVersion, p.source
 	message, err := encode(p.codec, &req)
-	if err == nil && p.pacer != nil {
-		err = p.pacer.Wait(ctx, int64(len(message)))
+	if err == nil {
+		err = p.pause(ctx, req, len(message))
 	}
 	if err != nil {
 		return nil, err
 	}
 	p.sent.Add(int64(len(message)))
-	answer, err := p.client.SendMirrorMessage(ctx, p.bucket, message, req.Apply == nil)
+	answer, err := p.client.SendMirrorMessage(credit.With(ctx, &p.debt), p.bucket, message, req.Apply == nil)
 	switch kind := object.KindOf(err); {
 	case err == nil:
 		return decode[response](p.codec, answer)

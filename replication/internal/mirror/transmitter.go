@@ -73,9 +73,11 @@ func newTransmitter(ctx context.Context, t *transfer, generation uint64, from po
 	p := &transmitter{transfer: t, generation: generation, checkpoint: from, advanced: time.Now(), reported: time.Now()}
 	p.partBytes = simhook.Size(simhook.MirrorBytes, int64(maxPartBytes))
 	requests := int64(inFlight)
-	if t.m.Rate > 0 { // a request takes about a second, and those that wait carry an old checkpoint
-		p.partBytes = min(p.partBytes, t.m.Rate)
-		requests = min(requests, 2+2*t.m.Rate/p.partBytes)
+	for _, rate := range []int64{t.m.Rate, t.peer.debt.BytesPerSecond()} {
+		if rate > 0 { // a request takes about a second, and those that wait carry an old checkpoint
+			p.partBytes = min(p.partBytes, max(rate, minRate))
+			requests = min(requests, 2+2*min(rate/p.partBytes, inFlight))
+		}
 	}
 	if from.Phase == phaseAttach {
 		requests = 1 // parents come first
