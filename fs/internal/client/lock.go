@@ -20,8 +20,12 @@ func (c *Client) TestLock(caller context.Context, h *Handle, l object.Lock) (*ob
 }
 
 // Lock is locks.Manager.Lock. Neither writes through a mapping nor unlocks pause for the user's rate, so
-// this pauses for their bytes.
+// this pauses for their bytes. Other clients may be waiting for a downgrade, so that never pauses.
 func (c *Client) Lock(caller context.Context, h *Handle, l object.Lock, waiting context.Context) error {
+	if c.locks.IsDowngrade(h.File, l) {
+		defer c.Ops.Credit.Urge()()
+		return c.locks.Lock(caller, h, l, waiting)
+	}
 	err := c.Ops.Credit.AwaitCall(caller)
 	if err == nil && h.File.State().Mapped {
 		err = c.Ops.Credit.AwaitData(caller, 0)

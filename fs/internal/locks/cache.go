@@ -119,6 +119,7 @@ func (m *Manager) runCache(fl *file, c *lockCache) {
 		m.Cover(ctx, fl.ino)
 	}()
 	c.awaitStop(fl)
+	defer m.Ops.Credit.Urge()() // unlike an unlock, a downgrade counts against the user's rate
 	<-c.turn
 	m.trim(fl, c)
 	if err := m.send(c.lease, m.Backend, fl.ino, marker, sendUnlock); err != nil {

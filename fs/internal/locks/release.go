@@ -172,6 +172,24 @@ func (m *Manager) IsLocked(cf *content.File) bool {
 	return len(fl.held) > 0
 }
 
+// IsDowngrade reports whether l makes an exclusive lock shared, and adds no range to those of its owner.
+func (m *Manager) IsDowngrade(cf *content.File, l object.Lock) bool {
+	fl := m.fileOf(cf, false)
+	if fl == nil || l.Exclusive {
+		return false
+	}
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	missing, lowers := []object.Lock{l}, false
+	for _, o := range fl.held {
+		if o.Mine(&l) && o.Meets(&l) {
+			missing, _ = object.WithoutLock(missing, &o)
+			lowers = lowers || o.Exclusive
+		}
+	}
+	return lowers && len(missing) == 0
+}
+
 // Close releases an owner's POSIX locks when it closes any descriptor of the file.
 func (m *Manager) Close(by context.Context, ch *content.Handle, owner uint64) error {
 	fl := m.fileOf(ch.File, false)

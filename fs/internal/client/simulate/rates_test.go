@@ -89,28 +89,53 @@ func TestRateDelaysNoUnlock(t *testing.T) {
 
 const slowRate = 64 << 10
 
-// withUsedCredit runs a test in which another client of the holder's user has used up the credit at the
-// mounts' one node, and five minutes of the rate beyond it. The holder has locked a file before.
-func withUsedCredit(t *testing.T, run func(t *testing.T, r *rivals, locked *client.Handle)) {
+// atOneNode runs a test in which both mounts use one node. The holder is a tenant, and has locked a file.
+func atOneNode(t *testing.T, writeback bool, run func(t *testing.T, r *rivals, locked *client.Handle)) {
 	sim.RunSerial(t, func(t *testing.T) {
-		r, ctx := &rivals{scenario: &scenario{t: t, rng: rand.New(rand.NewPCG(1, 0))}}, t.Context()
+		r := &rivals{scenario: &scenario{t: t, rng: rand.New(rand.NewPCG(1, 0))}}
 		r.startCluster()
 		r.endpoint = r.cluster.Nodes[0].API
-		must(t, r.admin.SetLimits(ctx, api.LimitsChange{User: "tenant", Set: api.Limits{BytesPerSecond: new(int64(slowRate))}}))
-		time.Sleep(2 * time.Second)
-		r.holder, r.other = r.newProgram(r.mount("holder", false, r.users[1])), r.newProgram(r.mount("other", false, r.users[0]))
+		r.holder, r.other = r.newProgram(r.mount("holder", writeback, r.users[1])), r.newProgram(r.mount("other", false, r.users[0]))
 		defer r.holder.unmount()
 		defer r.other.unmount()
-		locked, sparse, buf := r.create("lock"), r.create("sparse").File.ID, make([]byte, 1<<30/8+300*slowRate/8)
-		must(t, r.holder.core.Lock(ctx, locked, wholeLock, nil))
-		_, err := r.admin.SetAttr(ctx, sparse, api.SetAttr{Size: new(int64(len(buf)))})
-		must(t, err)
-		for range 8 {
-			_, err = r.holder.api.ReadRange(credit.With(ctx, new(credit.Account)), sparse, 0, buf, 0)
-			must(t, err)
-		}
+		locked := r.create("lock")
+		must(t, r.holder.core.Lock(t.Context(), locked, wholeLock, nil))
 		run(t, r, locked)
 	})
+}
+
+func (r *rivals) limitHolder(rates api.Limits) {
+	must(r.t, r.admin.SetLimits(r.t.Context(), api.LimitsChange{User: "tenant", Set: rates}))
+	time.Sleep(2 * time.Second)
+}
+
+// limitBytes limits the holder's user. With useCredit, another of its clients uses up the credit, and five
+// minutes of the rate beyond it.
+func (r *rivals) limitBytes() (useCredit func()) {
+	sparse, buf, ctx := r.create("sparse"), make([]byte, 1<<30/8+300*slowRate/8), r.t.Context()
+	must(r.t, r.holder.core.Sync(ctx, r.holder, sparse))
+	_, err := r.admin.SetAttr(ctx, sparse.File.ID, api.SetAttr{Size: new(int64(len(buf)))})
+	must(r.t, err)
+	r.limitHolder(api.Limits{BytesPerSecond: new(int64(slowRate))})
+	return func() {
+		for range 8 {
+			_, err = r.holder.api.ReadRange(credit.With(ctx, new(credit.Account)), sparse.File.ID, 0, buf, 0)
+			must(r.t, err)
+		}
+	}
+}
+
+func withUsedCredit(t *testing.T, run func(t *testing.T, r *rivals, locked *client.Handle)) {
+	atOneNode(t, false, func(t *testing.T, r *rivals, locked *client.Handle) {
+		r.limitBytes()()
+		run(t, r, locked)
+	})
+}
+
+func sharedLock() object.Lock {
+	l := wholeLock
+	l.Exclusive = false
+	return l
 }
 
 // writeMapped writes as the kernel does for a shared mapping.
@@ -164,8 +189,9 @@ func TestWaitForTheRateEndsOnASignalAndInAnOutage(t *testing.T) {
 
 func TestUsedCreditDelaysNoUnlock(t *testing.T) {
 	for name, release := range map[string]func(*program, *client.Handle) error{
-		"unlock": func(p *program, h *client.Handle) error { return p.core.Unlock(p.ctx, h, wholeLock) },
-		"close":  func(p *program, h *client.Handle) error { return p.core.Close(p.ctx, p, h, wholeLock.Owner) },
+		"unlock":    func(p *program, h *client.Handle) error { return p.core.Unlock(p.ctx, h, wholeLock) },
+		"downgrade": func(p *program, h *client.Handle) error { return p.core.Lock(p.ctx, h, sharedLock(), nil) },
+		"close":     func(p *program, h *client.Handle) error { return p.core.Close(p.ctx, p, h, wholeLock.Owner) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withUsedCredit(t, func(t *testing.T, r *rivals, h *client.Handle) {
@@ -186,6 +212,70 @@ func TestUsedCreditDelaysNoUnlock(t *testing.T) {
 				defer cancel()
 				if r.holder.core.Lock(ctx, h, wholeLock, nil) == nil {
 					t.Error("the next lock did not wait for the debt")
+				}
+			})
+		})
+	}
+}
+
+// While a flush is refused, the holder queues calls under a claim.
+func TestUsedCreditDelaysNoRecall(t *testing.T) {
+	atOneNode(t, true, func(t *testing.T, r *rivals, h *client.Handle) {
+		r.limitBytes()()
+		must(t, r.writeMapped(h, 1<<20))
+		synced := background(func() error { return r.holder.core.Writer.Sync(t.Context(), r.holder, h) })
+		time.Sleep(10 * time.Second)
+		r.holder.list(r.root)
+		const files = 8
+		for i := range files { // without data, which would pause
+			r.holder.create(r.at(fmt.Sprint(i)), func(descriptor) {})
+		}
+		if _, queued := r.holder.core.Pipeline.Queued(0); queued == 0 {
+			t.Fatal("nothing is queued")
+		}
+		start := time.Now()
+		if names := r.other.list(r.root); names[fmt.Sprint(files-1)] == 0 || time.Since(start) > 200*time.Millisecond {
+			t.Errorf("after %v, the other mount has listed %v", time.Since(start), names)
+		}
+		if len(synced) > 0 {
+			t.Fatalf("a flush that no other client waits for was not held back: %v", <-synced)
+		}
+		must(t, <-synced)
+	})
+}
+
+func TestUsedCreditOfRequestsDelaysNoDowngrade(t *testing.T) {
+	for name, locks := range map[string]int{"at the cluster": 0, "cached": 20} {
+		t.Run(name, func(t *testing.T) {
+			atOneNode(t, false, func(t *testing.T, r *rivals, h *client.Handle) {
+				ctx, core := t.Context(), r.holder.core
+				o, err := r.other.core.BeginOpen(ctx, h.File.ID, syscall.O_RDWR)
+				must(t, err)
+				wanted, err := r.other.core.Open(ctx, o, nil)
+				must(t, err)
+				for range locks {
+					must(t, core.Lock(ctx, h, wholeLock, nil))
+					time.Sleep(20 * time.Millisecond)
+				}
+				limited := background(func() error { r.limitHolder(api.Limits{RequestsPerSecond: new(int64(1))}); return nil })
+				for ; len(limited) == 0; time.Sleep(20 * time.Millisecond) {
+					if locks > 0 { // an idle cache would end
+						must(t, core.Lock(ctx, h, wholeLock, nil))
+					}
+				}
+				careless := new(credit.Account)
+				defer careless.Urge()()
+				must(t, op.Parallel(128, make([]int, 1<<14+100), func(int) error {
+					_, err := r.holder.api.GetAttr(credit.With(ctx, careless), h.File.ID)
+					return err
+				}))
+				_, err = r.holder.api.GetAttr(ctx, h.File.ID) // it takes the half of the rate that is left
+				must(t, err)
+
+				start := time.Now()
+				must(t, core.Lock(ctx, h, sharedLock(), nil))
+				if must(t, r.other.core.Lock(ctx, wanted, sharedLock(), ctx)); time.Since(start) > 200*time.Millisecond {
+					t.Errorf("a reader got the lock after %v", time.Since(start))
 				}
 			})
 		})
