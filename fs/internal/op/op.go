@@ -92,6 +92,7 @@ func (r *Runner) Background() (context.Context, func()) { return r.begin(context
 // Shutdown is Background for a cleanup request, which has a short deadline whatever Timeout is.
 func (r *Runner) Shutdown() (context.Context, func()) {
 	ctx, done := r.begin(context.Background())
+	ctx.(*operation).credit = nil // a child relies on an earlier deadline of its parent, so that must not move
 	short, stop := context.WithTimeout(ctx, shutdownTimeout)
 	return short, func() { stop(); done() }
 }

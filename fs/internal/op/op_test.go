@@ -93,3 +93,16 @@ func TestRefusalByARateRestartsTheTimeout(t *testing.T) {
 		}
 	})
 }
+
+func TestRefusalByARateDoesNotProlongAShutdown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, start := &Runner{Context: t.Context(), Timeout: shutdownTimeout / 2, Credit: new(credit.Account)}, time.Now()
+		ctx, done := r.Shutdown()
+		defer done()
+		for time.Since(start) < time.Hour && r.Credit.BackOff(ctx, time.Second, false) == nil {
+		}
+		if time.Since(start) > shutdownTimeout {
+			t.Errorf("a cleanup request went on for %v", time.Since(start))
+		}
+	})
+}
