@@ -1,8 +1,10 @@
 package server
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -208,5 +210,20 @@ func TestSessionsWithDifferentRatesShareOneAllowance(t *testing.T) {
 		f.want(429, "GET", "/buckets", "", slow)
 		f.limit(`{"provider":"corp","claims":{"groups":"staff"},"set":{"requests_per_second":3}}`)
 		f.want(200, "GET", "/buckets", "", slow) // a change forgives the debt
+	})
+}
+
+func TestTransferKeepsItsRateWhenItsSessionEnds(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		const size, rate = 1 << 20, 64 << 10
+		f := newSignInFixture(t, nil)
+		f.want(201, "PUT", "/objects/assets/x", strings.Repeat("x", size), as(f.root))
+		f.limit(fmt.Sprintf(`{"provider":"corp","claims":{"groups":"staff"},"set":{"bytes_per_second":%d}}`, rate))
+		session := f.session(nil)
+		time.AfterFunc(time.Second, func() { check(t, f.client.RevokeSessions(t.Context(), session.User)) })
+		start := time.Now()
+		if f.want(200, "GET", "/objects/assets/x", "", bearerOf(session)); time.Since(start) < (size/rate-2)*time.Second {
+			t.Errorf("it took only %v", time.Since(start))
+		}
 	})
 }

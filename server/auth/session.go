@@ -121,10 +121,22 @@ func (s *Session) resolution(users *control.Users) *resolution {
 	if r == nil || r.generation != users.Generation {
 		r = &resolution{generation: users.Generation}
 		r.user, r.err = s.resolve(users)
-		r.limits = users.LimitsOf(r.user, s.Conditions)
+		if r.err == nil {
+			r.limits = users.LimitsOf(r.user, s.Conditions)
+		} else { // its transfers may still be running
+			r.limits = users.LimitsOf(s.formerUser(users), s.Conditions)
+		}
 		s.resolved.Store(r)
 	}
 	return r
+}
+
+// formerUser returns the user of a session that has ended, or nil. It serves only to find limits.
+func (s *Session) formerUser(users *control.Users) *control.User {
+	if p := users.Providers[s.Provider]; p != nil {
+		return &control.User{Name: s.User, Grants: GrantsOf(p, s.Conditions)}
+	}
+	return users.ByName[s.User]
 }
 
 func (s *Session) resolve(users *control.Users) (*control.User, error) {
