@@ -1,12 +1,16 @@
 package server
 
 import (
+	"bufio"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 )
 
@@ -60,5 +64,38 @@ func TestClientsOfAnOpenNodeQueueByBucketBehindAProxy(t *testing.T) {
 			return fmt.Sprint("PUT /objects/assets/x HTTP/1.1\r\nX-Forwarded-For: 192.0.2.", i)
 		})
 		f.wantAtOnce(201, "PUT", "/objects/quiet/x", "hello", "X-Forwarded-For: 192.0.2.1")
+	})
+}
+
+func TestAnonymousClientsGetNoCredit(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{RequireAuth: true})
+		f.want(204, "PUT", "/buckets/assets/policy", policyFor(`"*"`, "assets"), as(f.root))
+		f.want(201, "PUT", "/objects/assets/x", "x", as(f.root))
+		f.limit(`{"user":"*","set":{"requests_per_second":1}}`)
+		time.Sleep(2 * time.Second)
+		f.want(200, "GET", "/objects/assets/x", "", "Prefer: "+credit.Prefer)
+		f.want(429, "GET", "/objects/assets/x", "", "Prefer: "+credit.Prefer)
+	})
+}
+
+func TestClientsOfAnOpenNodeShareStreamsByAddress(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{MaxStreams: 4})
+		events := head("GET /events", "Accept: */*")
+		for range 4 {
+			f.send(events)
+		}
+		other, err := sim.Net(t).NewHost().Env().Dial(t.Context(), "tcp", f.addr)
+		check(t, err)
+		defer other.Close()
+		status := func(conn net.Conn) string {
+			_, _ = io.WriteString(conn, events)               // an error shows in the response
+			line, _ := bufio.NewReader(conn).ReadString('\n') // likewise
+			return line
+		}
+		if same, another := status(f.send("")), status(other); !strings.Contains(same, "503") || !strings.Contains(another, "200") {
+			t.Errorf("the address that has all streams got %q, and another %q", same, another)
+		}
 	})
 }

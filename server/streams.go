@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/skshohagmiah/bucketdb/server/internal/conns"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -37,8 +38,11 @@ func (s *Server) limitStreams(route string, h rest.Handler) rest.Handler {
 		ctx, cancel := context.WithCancel(request.Context())
 		defer cancel()
 		slot := &streamSlot{user: rest.Caller(c).User, cancel: cancel}
+		if slot.user == "" { // only a node that requires no credentials lets such a client get here
+			slot.user = conns.Of(ctx).AddressGroup()
+		}
 		if !slots.take(slot) {
-			return refuse(object.KindOverload, slot.user)
+			return refuse(object.KindOverload, rest.Caller(c).User)
 		}
 		defer slots.release(slot)
 		open.Inc()
@@ -48,7 +52,7 @@ func (s *Server) limitStreams(route string, h rest.Handler) rest.Handler {
 		err := h(c)
 		if ctx.Err() != nil && request.Context().Err() == nil {
 			// It was displaced. KindOverload would say that it has had no effect.
-			if refusal := refuse(object.KindUnavailable, slot.user); err != nil {
+			if refusal := refuse(object.KindUnavailable, rest.Caller(c).User); err != nil {
 				return refusal
 			}
 		}

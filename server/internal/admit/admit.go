@@ -86,7 +86,6 @@ type Request struct {
 	caller    Caller
 	queue     string // the user's name in the pools
 	ended     bool
-	onCredit  bool
 	document  int64 // bytes that it holds of Controller.documents
 	inTransit int64 // its part of Controller.inTransit
 
@@ -98,6 +97,7 @@ type Request struct {
 	moved     int64       // bytes of file data
 	limiter   *limiter    // nil if the user has no limit
 	unmetered bool
+	onCredit  bool // Enter sets it before any transfer
 }
 
 type requestKey struct{}
@@ -135,7 +135,7 @@ type Caller struct {
 	Rules uint64
 	// Rates returns the user's current limits. It may be nil.
 	Rates func() Rates
-	// ReportPace adds credit.Header to the response, and lets the request ask for credit.
+	// ReportPace adds credit.Header to the response, and lets a user's request ask for credit.
 	ReportPace bool
 	// MovesData says that the route is for the file data of a client on credit.
 	MovesData bool
@@ -146,7 +146,7 @@ func (r *Request) Enter(caller Caller) error {
 	r.keepOfSlot(0)
 	r.keepDocument(0)
 	r.caller, r.queue = caller, cmp.Or(caller.Queue, caller.User)
-	r.onCredit = r.class == Flush || caller.ReportPace && AsksForCredit(r.http)
+	r.onCredit = r.class == Flush || caller.ReportPace && caller.User != "" && AsksForCredit(r.http)
 	if r.class >= Flush {
 		r.queue = fair.Lane(r.queue, "urgent")
 	} else if r.onCredit {

@@ -28,6 +28,9 @@ const (
 	requestCredit, byteCredit = 1 << 14, 1 << 30
 	// overdraft times as much is lent for requests that other clients wait for.
 	overdraft = 4
+	// wholeOnCredit is more than a mount or a mirror moves in one request. A transfer that is longer loses its
+	// credit once the overdraft is used up.
+	wholeOnCredit = 32 << 20
 
 	// A client that retries at once gets only refusalsPerSecond refusals without a delay. That is shorter
 	// than the second for which clients wait for "100 Continue".
@@ -163,6 +166,13 @@ func (l *limiter) admit(lent loan) (exceeded string, delay time.Duration) {
 		delay = refusalDelay
 	}
 	return exceeded, delay
+}
+
+// isOverdrawn reports whether the debt of bytes exceeds all that is lent.
+func (l *limiter) isOverdrawn() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.bytes.debt(time.Now()) > l.bytes.cost(overdraft*byteCredit)
 }
 
 func (l *limiter) chargeBytes(n int64, onCredit bool) (pause time.Duration) {

@@ -69,3 +69,23 @@ func TestThousandTransfersKeepToTheRate(t *testing.T) {
 		}
 	})
 }
+
+func TestOneTransferCannotOutrunTheOverdraft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const rate, size = 10 << 20, 2 * overdraft * byteCredit
+		c, start, caller := New(1), time.Now(), Caller{Rates: func() Rates { return Rates{Bytes: rate} }}
+		move := func(size int64) {
+			r := &Request{c: c, caller: caller, limiter: c.limiterOf(caller), onCredit: true}
+			for r.Context = t.Context(); r.moved < size; {
+				r.Moved(r.transfer(1 << 20))
+			}
+		}
+		if move(size); time.Since(start) < size/2/rate*time.Second {
+			t.Errorf("twice the overdraft moved in %v", time.Since(start))
+		}
+		start = time.Now()
+		if move(16 << 20); time.Since(start) > 0 {
+			t.Errorf("a mount's request that was admitted took %v", time.Since(start))
+		}
+	})
+}

@@ -68,6 +68,9 @@ func (r *Request) charge(n int64) (pause time.Duration) {
 		r.limiter = r.c.limiterOf(r.caller)
 	}
 	if r.limiter != nil {
+		if r.onCredit && r.moved > wholeOnCredit && r.limiter.isOverdrawn() {
+			r.onCredit = false
+		}
 		pause = r.limiter.chargeBytes(n, r.onCredit)
 	}
 	if r.moved <= smallBody {
