@@ -67,9 +67,9 @@ func (n *Node) GrantsQuota(bucket object.InodeID) bool {
 	return n.quota.Grants(bucket)
 }
 
-// OtherQuotas returns the buckets, apart from its first, whose quotas limit a file's bytes.
-func (n *Node) OtherQuotas(file *object.Inode) []object.InodeID {
-	return n.quota.OtherQuotas(file)
+// LimitsLinks reports whether a file has links in several buckets, of which one has a quota of bytes.
+func (n *Node) LimitsLinks(file *object.Inode) bool {
+	return n.quota.LimitsLinks(file)
 }
 
 // Reserve reserves space in a directory's bucket, for 10 s, for the client of ctx.

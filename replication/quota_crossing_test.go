@@ -2,8 +2,12 @@ package replication
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
@@ -77,23 +81,98 @@ func TestMovedDirectoriesDoNotPileUpOverAQuota(t *testing.T) {
 	})
 }
 
-func TestAcceptedDataOverdrawsTheBucketOfALink(t *testing.T) {
+// asMount returns the context of a client that buffers what its grant covers.
+func asMount(t *testing.T) context.Context {
+	return WithQuotaClient(t.Context(), QuotaClient{Grant: object.ClientID{1}, Queues: true})
+}
+
+func appendSize(ctx context.Context, n *Node, file object.InodeID, size int64) error {
+	_, _, err := n.Write(ctx, file, 0, bytes.NewReader(make([]byte, size)), WriteOptions{Size: size, Append: true})
+	return err
+}
+
+// limitOther gives the bucket "other" a quota of bytes, and returns its root.
+func limitOther(t *testing.T, n *Node, size int64) object.InodeID {
+	b, err := n.SetQuota(t.Context(), "other", Quota{Bytes: size})
+	must(t, err)
+	return b.Root
+}
+
+func TestBucketOfALinkNeverRefusesAMountsData(t *testing.T) {
+	for name, quota := range map[string]int64{"limited": 20_000, "unlimited": 0} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, file := boxAndOther(t)
+				ctx := asMount(t)
+				limitOther(t, n, quota)
+				must(t, errors.Join(n.LinkObject(ctx, "other", "file", "box", "file"), putSize(n, ctx, "box", "full", 1000)))
+				must(t, appendSize(ctx, n, file, 6000))
+				for i := range 2 {
+					draft, err := n.Draft(ctx, file)
+					must(t, err)
+					writeAt(t, n, draft.ID, 6000+i*7000, make([]byte, 7000))
+					if i == 1 { // the file leaves the bucket in which its draft counts
+						must(t, n.Delete(ctx, "other", "file", Conditions{}))
+					}
+					_, err = n.Publish(ctx, file, draft.ID, 0, SetAttr{})
+					must(t, err)
+				}
+				wantUsage(t, n, "box", BucketUsage{Bytes: 21_000, Inodes: 2})
+				assert.Kind(t, putSize(n, ctx, "box", "more", 1), object.KindQuota)
+			})
+		})
+	}
+}
+
+func TestLinksMadeWhileEmptyDoNotMultiplyAQuota(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, _ := boxAndOther(t)
+		ctx, other := asMount(t), limitOther(t, n, 1000)
+		var files []object.InodeID
+		for i := range 10 {
+			files = append(files, newFile(t, n, other, fmt.Sprint(i), "").ID)
+			must(t, n.LinkObject(ctx, "other", fmt.Sprint(i), "box", fmt.Sprint(i)))
+		}
+		for i, file := range files {
+			r, err := n.Reserve(WithToken(ctx, Token{Session: object.ClientID{1}, Seq: uint64(i + 1)}), other, ReserveOptions{Least: 1000, Most: 1000, QuotaOnly: true})
+			must(t, err)
+			if err = appendSize(ctx, n, file, 1000); r.Bytes == 1000 {
+				must(t, err)
+			} else {
+				assert.Kind(t, err, object.KindQuota)
+			}
+			must(t, n.Delete(ctx, "other", fmt.Sprint(i), Conditions{}))
+			time.Sleep(time.Duration(i) * 5 * time.Second) // of the simulated clock: waiting must gain nothing
+		}
+		wantUsage(t, n, "box", BucketUsage{Bytes: 3000, Inodes: 10}) // its quota, and twice the other's
+		err := putSize(n, ctx, "other", "more", 1)
+		if assert.Kind(t, err, object.KindQuota); !strings.Contains(err.Error(), "2000 bytes") {
+			t.Errorf("the refusal does not name its cause: %v", err)
+		}
+
+		must(t, errors.Join(n.Delete(ctx, "box", "0", Conditions{}), n.Delete(ctx, "box", "1", Conditions{})))
+		eventually(t, "the quota to be free again", func() error { return putSize(n, ctx, "other", "more", 1000) })
+	})
+}
+
+func TestUserOfOnlyALinksBucketSpendsItsGrantThere(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, file := boxAndOther(t)
-		ctx := WithQuotaClient(t.Context(), QuotaClient{Grant: object.ClientID{1}, Queues: true})
-		must(t, errors.Join(n.LinkObject(ctx, "other", "file", "box", "file"), putSize(n, ctx, "box", "full", 1000)))
-		add := func(size int64) error {
-			_, _, err := n.Write(ctx, file, 0, bytes.NewReader(make([]byte, size)), WriteOptions{Size: size, Append: true})
+		box := boxRoot(t, n)
+		must(t, n.LinkObject(t.Context(), "other", "file", "box", "file"))
+		ctx := WithAuthorized(asMount(t), func() *Authorized { return &Authorized{Buckets: []object.InodeID{box}} })
+		_, err := n.Reserve(WithToken(ctx, Token{Session: object.ClientID{1}, Seq: 1}), box, ReserveOptions{Least: 1000, Most: 1000, QuotaOnly: true})
+		must(t, errors.Join(err, appendSize(ctx, n, file, 600)))
+		publish := func(off, size int) error {
+			draft, err := n.Draft(ctx, file)
+			must(t, err)
+			writeAt(t, n, draft.ID, off, make([]byte, size))
+			_, err = n.Publish(ctx, file, draft.ID, 0, SetAttr{})
 			return err
 		}
-		must(t, add(600))
-		draft, err := n.Draft(ctx, file)
-		must(t, err)
-		writeAt(t, n, draft.ID, 600, make([]byte, 400))
-		_, err = n.Publish(ctx, file, draft.ID, 0, SetAttr{})
-		must(t, err)
-		assert.Kind(t, add(1), object.KindQuota)
-		wantUsage(t, n, "box", BucketUsage{Bytes: 2000, Inodes: 2})
+		must(t, publish(600, 400))
+		assert.Kind(t, appendSize(ctx, n, file, 1), object.KindQuota)
+		assert.Kind(t, publish(1000, 1), object.KindQuota)
 	})
 }
 

@@ -2476,7 +2476,7 @@ components:
         room: {type: integer, format: int64, description: "approximate space left in its bucket, if low; only in responses to create and write"}
         bucket: {$ref: "#/components/schemas/ID", description: "the root of a bucket that has it, unless it is a root itself or the user may not read that bucket; it lags while a directory moves between buckets"}
         room_in: {$ref: "#/components/schemas/ID", description: "with room, or if a quota applies: the directory at which to reserve space (POST /fs/dirs/{inode}/room)"}
-        write_through: {type: boolean, description: "the quota of another link's bucket applies too, so clients should send each write at once"}
+        write_through: {type: boolean, description: "another bucket's quota may refuse a write, so clients should send each write at once"}
         keeps: {type: boolean, description: "its bucket has versioning or a webhook, so clients must announce in-place changes (POST /fs/dirs/{inode}/snap)"}
         atime: {$ref: "#/components/schemas/Nanoseconds"}
         mtime: {$ref: "#/components/schemas/Nanoseconds"}

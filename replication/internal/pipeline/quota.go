@@ -50,7 +50,7 @@ func (p *Pipeline) spend(ctx context.Context, mut coord.Mutation, s *Step) (_ co
 		done, err = p.Quota.ChargeArrival(ctx, s.Link.Inode, quota.Growth{In: at.Dir})
 	case s.Change != nil && s.Change.Publish != nil && !s.Change.Publish.Discard:
 		exclusive = false
-		done, err = p.Quota.ChargePublish(ctx, s.Change.Publish)
+		mut, done, err = p.Quota.SpendOnPublish(ctx, mut, s.Change.Publish)
 	case s.Move != nil && s.Move.Exchange:
 		exclusive = false
 		done, err = p.chargeExchange(ctx, s)

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -26,19 +25,6 @@ func (enf *Enforcer) Charge(ctx context.Context, g Growth) (done func(), err err
 	if !enf.UsesGrants(ctx) {
 		return enf.chargeBySum(ctx, coord.Mutation{}, q, g)
 	}
-	if c, _ := ctx.Value(clientKey{}).(Client); !g.Accepted || !c.Queues || q.Bytes == 0 {
-		return enf.chargeByGrant(ctx, q, g)
-	}
-	// A mount has acknowledged the data without a grant of this bucket, so it may overdraw the quota.
-	raised := q
-	raised.Bytes = limitsOf(q).Bytes + lapsedLimit(q).Bytes
-	if done, err = enf.chargeByGrant(ctx, raised, g); object.IsKind(err, object.KindQuota) {
-		err = errQuota(q)
-	}
-	return done, err
-}
-
-func (enf *Enforcer) chargeByGrant(ctx context.Context, q control.Quota, g Growth) (done func(), err error) {
 	d, id := enf.newDemand(q, g), types.RandomID()
 	var held *namespace.Result
 	err = enf.contend(ctx, d, nodesGrant(), func(since time.Time) (*tally, error) {

@@ -61,64 +61,76 @@ func (enf *Enforcer) bucketsOf(ctx context.Context, ino object.InodeID) ([]objec
 	return enf.Paths.ChargedBuckets(ctx, ino)
 }
 
-// OtherQuotas returns the buckets, apart from its first, whose quotas limit a file's bytes.
-func (enf *Enforcer) OtherQuotas(file *object.Inode) []object.InodeID {
-	if len(file.Buckets) < 2 || !enf.hasAllowance() {
-		return nil
-	}
-	return slices.DeleteFunc(file.Labels()[1:], func(b object.InodeID) bool { return enf.Cluster.Quota(b).Bytes == 0 })
+// LimitsLinks reports whether a file has links in several buckets, of which one has a quota of bytes.
+func (enf *Enforcer) LimitsLinks(file *object.Inode) bool {
+	return len(file.Buckets) > 1 && enf.hasAllowance() &&
+		slices.ContainsFunc(file.Labels(), func(b object.InodeID) bool { return enf.Cluster.Quota(b).Bytes > 0 })
 }
 
-// chargeOtherLinks charges the bytes of a growth in all but the first bucket of its file.
-func (enf *Enforcer) chargeOtherLinks(ctx context.Context, g Growth) (done func(), _ error) {
-	if g.Exempt || g.Bytes == 0 {
-		return func() {}, nil
+// spendInEach is Spend in several buckets of a file. The entry spends a grant in the bucket in which its
+// client has one, and the others are charged. first is where the bytes count in any case: one of the
+// buckets, or that of a draft. It answers for a mount's data if another bucket refuses that.
+func (enf *Enforcer) spendInEach(
+	ctx context.Context, mut coord.Mutation, g Growth, buckets []object.InodeID, first object.InodeID,
+) (_ coord.Mutation, done func(), err error) {
+	within := mut.Authorized()
+	isAuthorized := func(b object.InodeID) bool { return within == nil || slices.Contains(within.Buckets, b) }
+	own := first
+	if i := slices.IndexFunc(buckets, isAuthorized); i >= 0 && !isAuthorized(first) && !g.left {
+		own = buckets[i]
 	}
-	buckets, err := enf.bucketsOf(ctx, g.In)
-	if err != nil || len(buckets) < 2 {
-		return func() {}, err
+	c, _ := ctx.Value(clientKey{}).(Client)
+	mayOverdraw := g.Accepted && c.Queues && (isAuthorized(first) || enf.Cluster.Quota(first).Bytes > 0)
+
+	g.Partition, done = g.partition(), func() {}
+	if g.In = own; slices.Contains(buckets, own) { // before any debt, which a refusal here would leave behind
+		if mut, done, err = enf.spendAtHome(ctx, mut, g); err != nil {
+			return mut, nil, err
+		}
 	}
 	g.Inodes = 0
-	return enf.chargeEach(ctx, buckets[1:], g)
+	for _, g.In = range buckets {
+		if g.In == own {
+			continue
+		}
+		charged, err := enf.Charge(ctx, g)
+		if err != nil && mayOverdraw && g.In != first {
+			charged, err = func() {}, enf.overdraw(ctx, first, g)
+		}
+		if err != nil {
+			done()
+			return mut, nil, err
+		}
+		earlier := done
+		done = func() { charged(); earlier() }
+	}
+	return mut, done, nil
 }
 
-// ChargePublish is Charge for those buckets of a file in which its draft does not count.
-func (enf *Enforcer) ChargePublish(ctx context.Context, c *namespace.Publish) (done func(), _ error) {
-	buckets, err := enf.bucketsOf(ctx, c.Inode)
-	if err != nil || buckets == nil {
-		return func() {}, err
+// SpendOnPublish is Spend for those buckets of a file in which its draft does not count.
+func (enf *Enforcer) SpendOnPublish(ctx context.Context, mut coord.Mutation, c *namespace.Publish) (_ coord.Mutation, done func(), _ error) {
+	all, err := enf.bucketsOf(ctx, c.Inode)
+	if err != nil || all == nil {
+		return mut, func() {}, err
 	}
 	counted, err := enf.Paths.ChargedBucket(ctx, c.Draft)
-	buckets = slices.DeleteFunc(slices.Clone(buckets), func(b object.InodeID) bool { return b == counted })
+	buckets := slices.DeleteFunc(slices.Clone(all), func(b object.InodeID) bool { return b == counted })
 	if err != nil || len(buckets) == 0 {
-		return func() {}, err
+		return mut, func() {}, err
 	}
 	file, err := enf.Coord.GetAttr(ctx, c.Inode)
 	if err != nil {
-		return func() {}, types.IgnoreStale(err)
+		return mut, func() {}, types.IgnoreStale(err)
 	}
 	draft, err := enf.Coord.GetAttr(ctx, c.Draft)
 	if err != nil {
-		return func() {}, types.IgnoreStale(err)
+		return mut, func() {}, types.IgnoreStale(err)
 	}
 	most := min(draft.Blocks, max(file.Size, draft.Size)-file.Blocks) // if the draft fills holes first
 	freed := func(ctx context.Context) (namespace.Usage, error) {
 		replaced, err := enf.replacedByDraft(ctx, c)
 		return namespace.Usage{Bytes: max(0, most-(draft.Blocks-replaced))}, types.IgnoreStale(err)
 	}
-	return enf.chargeEach(ctx, buckets, Growth{Usage: namespace.Usage{Bytes: most}, Accepted: true, Freed: freed})
-}
-
-func (enf *Enforcer) chargeEach(ctx context.Context, buckets []object.InodeID, g Growth) (done func(), _ error) {
-	done = func() {}
-	for _, g.In = range buckets {
-		charged, err := enf.Charge(ctx, g)
-		if err != nil {
-			done()
-			return nil, err
-		}
-		earlier := done
-		done = func() { charged(); earlier() }
-	}
-	return done, nil
+	g := Growth{In: c.Inode, Usage: namespace.Usage{Bytes: most}, Accepted: true, Freed: freed, left: len(buckets) == len(all)}
+	return enf.spendInEach(ctx, mut, g, buckets, counted)
 }

@@ -30,6 +30,9 @@ type Growth struct {
 	// Completes is the unfinished data of the upload that the change ends. Only Charge discounts it,
 	// because a share would outlast a completion that fails.
 	Completes namespace.Usage
+
+	// left marks the publishing of a draft whose file has left the bucket in which the draft counts.
+	left bool
 }
 
 func (g Growth) partition() object.PartitionID { return cmp.Or(g.Partition, g.In.Partition()) }

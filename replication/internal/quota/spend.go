@@ -15,15 +15,15 @@ import (
 // the mutation to commit instead. The caller must call done when the change has ended, successfully
 // or not.
 func (enf *Enforcer) Spend(ctx context.Context, mut coord.Mutation, g Growth) (_ coord.Mutation, done func(), err error) {
-	charged, err := enf.chargeOtherLinks(ctx, g)
-	if err != nil {
-		return mut, nil, err
+	if !g.Exempt && g.Bytes > 0 {
+		buckets, err := enf.bucketsOf(ctx, g.In)
+		if err != nil {
+			return mut, nil, err
+		} else if len(buckets) > 1 {
+			return enf.spendInEach(ctx, mut, g, buckets, buckets[0])
+		}
 	}
-	mut, spent, err := enf.spendAtHome(ctx, mut, g)
-	if err != nil {
-		charged()
-	}
-	return mut, func() { spent(); charged() }, err
+	return enf.spendAtHome(ctx, mut, g)
 }
 
 // spendAtHome is Spend in the first bucket of g.In.

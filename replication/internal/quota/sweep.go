@@ -38,6 +38,8 @@ type sweeper struct {
 	*Enforcer
 	// seen has since when each state that the last sweep met has lasted, and meeting those of this one.
 	seen, meeting map[any]time.Duration
+	// owed has what each debt was when its timing began.
+	owed map[debtState]namespace.Usage
 }
 
 // The states that a sweeper times.
@@ -67,7 +69,7 @@ type (
 
 // RunSweeper lets grants lapse, and removes unused shares and ledgers, until the node closes.
 func (enf *Enforcer) RunSweeper() {
-	ledgers, shares := &sweeper{Enforcer: enf}, &sweeper{Enforcer: enf}
+	ledgers, shares := &sweeper{Enforcer: enf, owed: map[debtState]namespace.Usage{}}, &sweeper{Enforcer: enf}
 	sweptAll := time.Now()
 	enf.Background.Every(sweepEvery, func() {
 		s := enf.Cluster.State()
@@ -102,6 +104,7 @@ func (sw *sweeper) pass(selected func(object.PartitionID) bool, sweep func(conte
 		}
 	}
 	sw.seen = sw.meeting
+	sw.forgetDebts()
 }
 
 // age returns how long a state has lasted.
@@ -158,6 +161,8 @@ func (sw *sweeper) sweepLedger(ctx context.Context, l *namespace.Ledger) error {
 			if idle || sw.isOvercommitted(ctx, auditState{state, q}) {
 				errs = append(errs, sw.recallShares(ctx, l.Bucket, g))
 			}
+		case overdrawnBy(g.ID) != 0:
+			errs = append(errs, sw.sweepDebt(ctx, l.Bucket, g))
 		case silent > grantLease && (!g.Lapsed || silent > simhook.Size(simhook.LapsedGrantLife, lapsedLife)):
 			if err := sw.recallShares(ctx, l.Bucket, g); err != nil {
 				errs = append(errs, err)

@@ -25,6 +25,8 @@ const (
 	silentFor                       = 30 * time.Second
 	// maxAccounts bounds the buckets, including deleted ones, whose tallies are cached.
 	maxAccounts = 4096
+	// unlimited stands for an absent limit.
+	unlimited = 1 << 61
 )
 
 // tally is a bucket's usage and grants. The ledger was read before the partitions, so whatever
@@ -34,6 +36,7 @@ type tally struct {
 	ledger  *namespace.Ledger
 	parts   map[object.PartitionID]reading
 	used    namespace.Holdings
+	owed    namespace.Usage // the bucket's debts, as unfinished data
 	// allowance means that the cluster bounds unfinished data.
 	allowance bool
 	// shares has what is left of each grant's shares together, and unread the part of that in
@@ -49,19 +52,19 @@ type reading struct {
 	shares map[namespace.ShareRef]namespace.ShareState
 }
 
-// left returns what the usage leaves of a quota, and the uploads of its allowance. It ignores grants
-// and nameless files, which may be about to go, and may be negative.
+// left returns what the usage leaves of a quota, and the uploads and debts of its allowance. It ignores
+// grants and nameless files, which may be about to go, and may be negative.
 func (t *tally) left(q control.Quota) namespace.Usage {
 	left := limitsOf(q).Minus(t.used.Usage)
 	if t.allowance {
-		left = left.Plus(limitsOf(q).Minus(t.used.Uploads).AsUnfinished())
+		left = left.Plus(limitsOf(q).Minus(t.used.Uploads).AsUnfinished()).Minus(t.owed)
 	}
 	return left
 }
 
 // counted returns how much of a grant counts against the quota.
 func (t *tally) counted(g namespace.Grant) namespace.Usage {
-	if g.Lapsed {
+	if g.Lapsed || overdrawnBy(g.ID) != 0 {
 		return t.shares[g.ID]
 	}
 	return t.shares[g.ID].Plus(g.Pool)
@@ -115,7 +118,6 @@ func (t *tally) awaited(except namespace.GrantID, since uint64) (sum namespace.U
 
 // limitsOf returns a quota as a usage, with an unreachable value for each absent limit.
 func limitsOf(q control.Quota) namespace.Usage {
-	const unlimited = 1 << 61
 	u := namespace.Usage{Bytes: unlimited, Inodes: unlimited}
 	if q.Bytes > 0 {
 		u.Bytes = min(q.Bytes, unlimited)
@@ -206,6 +208,11 @@ func (enf *Enforcer) tally(ctx context.Context, bucket object.InodeID, since tim
 	var err error
 	if t.ledger, err = enf.ledger(ctx, bucket); err != nil {
 		return nil, err
+	}
+	for _, g := range t.ledger.Grants {
+		if overdrawnBy(g.ID) != 0 {
+			t.owed = t.owed.Plus(g.Pool)
+		}
 	}
 	var mu sync.Mutex
 	enf.eachPartition(func(id object.PartitionID) {

@@ -156,6 +156,11 @@ func (d *demand) refusal(t *tally, free namespace.Usage) error {
 		return errQuota(d.quota)
 	}
 	simhook.Reach(simhook.QuotaRefused)
+	if owed := t.owed.UnfinishedBytes; owed > 0 {
+		return object.Errorf(object.KindQuota,
+			"the bucket's files have grown by %d bytes beyond the quotas of other buckets that have links to them, which counts as "+
+				"its unfinished data: free space in those buckets, or raise a quota (bucketdb bucket quota)", owed)
+	}
 	uploads, nameless := t.used.Uploads, t.used.Nameless
 	return object.Errorf(object.KindQuota,
 		"the bucket's unfinished uploads (%d, with %d bytes) and removed files that are still open (%d, with %d bytes) "+

@@ -21,7 +21,7 @@ type Node interface {
 	DiskRoom(ctx context.Context, ino *object.Inode) (left int64, few bool)
 	GrantsQuota(bucket object.InodeID) bool
 	Keeps(i *object.Inode) bool
-	OtherQuotas(file *object.Inode) []object.InodeID
+	LimitsLinks(file *object.Inode) bool
 	QuotaRoom(ctx context.Context, bucket object.InodeID) (left int64, few bool)
 	Room(ctx context.Context, ino *object.Inode) (left int64, few bool)
 	Watches(i *object.Inode) bool
@@ -97,15 +97,7 @@ func (b Builder) WithSpace(c *gin.Context, n *object.Inode) api.Inode {
 	if low {
 		out.Room, out.RoomIn = &left, in
 	}
-	others := b.Node.OtherQuotas(n)
-	if out.WriteThrough = len(others) > 0; seesDisks { // the caller knows all buckets
-		for _, other := range others {
-			// A refused reservation stops a mount before it overdraws, even one that ignores WriteThrough.
-			if left, low := b.Node.QuotaRoom(ctx, other); low && left == 0 {
-				out.Room, out.RoomIn = &left, other
-			}
-		}
-	}
+	out.WriteThrough = b.Node.LimitsLinks(n) && !scope.IsAuthorizedAtHome(c, n)
 	return api.Inode{Inode: &out}
 }
 

@@ -142,6 +142,21 @@ func (g *Guard) VisibleResults(c *gin.Context, b replication.DelegatedBatch, ino
 	})
 }
 
+// IsAuthorizedAtHome reports whether the request was authorized in the first bucket of an inode, and not
+// only through a link in another.
+func IsAuthorizedAtHome(c *gin.Context, n *object.Inode) bool {
+	st := stateOf(c)
+	if st == nil {
+		return true
+	}
+	for _, buckets := range st.buckets {
+		if slices.Contains(buckets, n.Home()) {
+			return true
+		}
+	}
+	return false
+}
+
 // ReservationBucket returns the bucket in which the caller reserves space for an inode, or 0. That
 // is one of its own, even if the inode counts in another. seesDisks reports whether it may learn
 // how full the disks are.
@@ -150,10 +165,8 @@ func ReservationBucket(c *gin.Context, n *object.Inode) (bucket object.InodeID, 
 	if st == nil || st.readsAll {
 		return cmp.Or(n.Home(), object.RootInode), true
 	}
-	for _, buckets := range st.buckets {
-		if slices.Contains(buckets, n.Home()) {
-			return n.Home(), false
-		}
+	if IsAuthorizedAtHome(c, n) {
+		return n.Home(), false
 	}
 	if ino, err := rest.Inode(c); err == nil && len(st.buckets[ino]) > 0 {
 		return st.buckets[ino][0], false

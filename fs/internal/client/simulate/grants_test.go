@@ -6,7 +6,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/integration/need"
@@ -56,40 +55,80 @@ func TestWriteReportsTheQuotaWhenAllGrantsAreTaken(t *testing.T) {
 	})
 }
 
-func TestWriteReportsTheQuotaOfALinksBucket(t *testing.T) {
+func TestLinkIntoAFullBucketLosesNoAcceptedData(t *testing.T) {
 	sim.RunSerial(t, func(t *testing.T) {
 		s, ctx := &scenario{t: t, rng: rand.New(rand.NewPCG(1, 0))}, t.Context()
 		s.cluster = simcluster.Start(t, simcluster.Options{Nodes: 1, Log: &s.log, Server: server.Options{RequireAuth: true}})
 		s.addBucketAndUser()
-		// The tenant cannot reserve space in the other bucket, so only the end of the overdraft stops it.
-		for i, c := range []struct {
-			name string
-			most int64
-		}{{"of-root", 4000}, {"of-tenant", 5000}} {
-			_, err := s.admin.MakeBucket(ctx, api.NewBucket{Name: api.Name(c.name)})
+		for i, name := range []string{"of-root", "of-tenant"} {
+			_, err := s.admin.SetQuota(ctx, bucket, api.Quota{Bytes: int64(i+1) * 10_000})
 			must(t, err)
-			_, err = s.admin.SetQuota(ctx, c.name, api.Quota{Bytes: 2500})
-			must(t, err)
-			p := s.newProgram(s.mount(c.name, false, s.users[i]))
+			s.makeLimitedBucket(name, 100)
+			p := s.newProgram(s.mount(name, false, s.users[i]))
 			defer p.unmount()
-			h := p.createOpen(t, object.Spot{Dir: s.root, Name: c.name})
-			must(t, s.admin.LinkObject(ctx, bucket, c.name, api.Target{Bucket: api.Name(c.name), Key: "link"}))
-			var accepted int64
-			for accepted < 10_000 {
-				if _, err = p.core.Write(ctx, h, content.Write{Off: accepted, Data: make([]byte, 1000)}); err != nil {
-					break
-				}
-				accepted += 1000
-				must(t, p.core.Sync(ctx, p, h))
-				time.Sleep(2 * time.Second) // the node's tally expires
+			h := p.createOpen(t, object.Spot{Dir: s.root, Name: name})
+			_, err = p.core.Write(ctx, h, content.Write{Data: make([]byte, 5000)})
+			must(t, err)
+			must(t, s.admin.LinkObject(ctx, bucket, name, api.Target{Bucket: api.Name(name), Key: "link"}))
+			must(t, p.core.Sync(ctx, p, h))
+			if size := p.fill(t, h, 5000); size != 10_000 {
+				t.Errorf("%s: %d bytes were accepted, want all that its own quota allows", name, size)
 			}
-			if !errors.Is(err, syscall.EDQUOT) && !object.IsKind(err, object.KindQuota) {
-				t.Errorf("%s: the last write: %v", c.name, err)
-			}
-			file, err := s.admin.Lookup(ctx, s.root, c.name)
-			if must(t, err); file.Size != accepted || accepted < 2000 || accepted > c.most {
-				t.Errorf("%s: %d bytes were accepted and %d stored, want 2000 to %d", c.name, accepted, file.Size, c.most)
+			file, err := s.admin.Lookup(ctx, s.root, name)
+			if must(t, err); file.Size != 10_000 {
+				t.Errorf("%s: %d bytes were stored", name, file.Size)
 			}
 		}
 	})
+}
+
+func TestWriteThroughALinkReportsEachQuota(t *testing.T) {
+	for name, c := range map[string]struct{ first, own int64 }{"first": {3000, 9000}, "own": {9000, 3000}} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunSerial(t, func(t *testing.T) {
+				s, ctx := &scenario{t: t, rng: rand.New(rand.NewPCG(1, 0))}, t.Context()
+				s.cluster = simcluster.Start(t, simcluster.Options{Nodes: 1, Log: &s.log, Server: server.Options{RequireAuth: true}})
+				s.addBucketAndUser()
+				s.makeLimitedBucket("first", c.first)
+				_, err := s.admin.SetQuota(ctx, bucket, api.Quota{Bytes: c.own})
+				must(t, err)
+				_, err = s.admin.Put(ctx, "first", "file", strings.NewReader(""), api.PutOptions{})
+				must(t, errors.Join(err, s.admin.LinkObject(ctx, "first", "file", api.Target{Bucket: bucket, Key: "link"})))
+				p := s.newProgram(s.mount(name, false, s.users[1]))
+				defer p.unmount()
+				accepted := p.fill(t, p.openToWrite(t, object.Spot{Dir: s.root, Name: "link"}), 0)
+				file, err := s.admin.Lookup(ctx, s.root, "link")
+				if must(t, err); accepted != 3000 || file.Size != accepted {
+					t.Errorf("%d bytes were accepted and %d stored, want 3000", accepted, file.Size)
+				}
+			})
+		})
+	}
+}
+
+func (s *scenario) makeLimitedBucket(name string, quota int64) {
+	_, err := s.admin.MakeBucket(s.t.Context(), api.NewBucket{Name: api.Name(name)})
+	must(s.t, err)
+	_, err = s.admin.SetQuota(s.t.Context(), name, api.Quota{Bytes: quota})
+	must(s.t, err)
+}
+
+// fill extends a file until a quota refuses a write, and returns the size that was accepted.
+func (p *program) fill(t *testing.T, h *content.Handle, size int64) int64 {
+	for ; size < 30_000; size += 1000 {
+		_, err := p.core.Write(t.Context(), h, content.Write{Off: size, Data: make([]byte, 1000)})
+		if errors.Is(err, syscall.EDQUOT) || object.IsKind(err, object.KindQuota) {
+			break
+		}
+		must(t, errors.Join(err, p.core.Sync(t.Context(), p, h)))
+	}
+	return size
+}
+
+func (p *program) openToWrite(t *testing.T, at object.Spot) *content.Handle {
+	o, err := p.core.BeginOpen(p.ctx, p.lookup(at), syscall.O_WRONLY)
+	must(t, err)
+	h, err := p.core.Open(p.ctx, o, nil)
+	must(t, err)
+	return h
 }
