@@ -289,6 +289,7 @@ func (n *Node) wireTree() {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
 		Content: n.content, Paths: n.paths, Listing: n.listing, Encryption: n.encryption,
 		Dentries: n.dentries, Labels: n.labels, Keys: n.keys, PrepareRenames: n.rename.Prepare, Rmdir: n.pipeline.Rmdir,
+		Quota: n.quota, AbortUploads: n.multipart.AbortAllOf,
 	}
 	n.files = &files.Service{
 		Background: n.background, Coord: n.coord, OpenFiles: n.openFiles,

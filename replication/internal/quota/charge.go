@@ -61,6 +61,28 @@ func (enf *Enforcer) Charge(ctx context.Context, g Growth) (done func(), err err
 	}, nil
 }
 
+// ChargePeak is Charge for a change that adds up to peak, before its removals bring that down to g.Usage.
+// The difference is unfinished data, unless the quota itself has space for it.
+func (enf *Enforcer) ChargePeak(ctx context.Context, g Growth, peak namespace.Usage) (done func(), err error) {
+	q, ok, err := enf.QuotaAt(ctx, g.In)
+	if err != nil || !ok {
+		return func() {}, err
+	}
+	if !enf.hasAllowance() {
+		return enf.Charge(ctx, g)
+	}
+	growth := limited(q, g.Usage)
+	surplus := limited(q, peak).Over(growth)
+	g.Usage = growth.Plus(surplus.AsUnfinished())
+	if done, err = enf.Charge(ctx, g); object.IsKind(err, object.KindQuota) && surplus != (namespace.Usage{}) {
+		g.Usage = growth.Plus(surplus)
+		if done, other := enf.Charge(ctx, g); other == nil {
+			return done, nil
+		}
+	}
+	return done, err
+}
+
 // keepRenewed renews a charge's grant until ctx ends. It takes and returns its Grant.Renewed.
 func (enf *Enforcer) keepRenewed(ctx context.Context, bucket object.InodeID, id namespace.GrantID, renewed uint64) uint64 {
 	for wait.Sleep(ctx, chargeRenewal) == nil {

@@ -57,7 +57,7 @@ type reading struct {
 func (t *tally) left(q control.Quota) namespace.Usage {
 	left := limitsOf(q).Minus(t.used.Usage)
 	if t.allowance {
-		left = left.Plus(limitsOf(q).Minus(t.used.Uploads).AsUnfinished()).Minus(t.owed)
+		left = left.Plus(allowanceOf(q).Minus(t.used.Uploads).AsUnfinished()).Minus(t.owed)
 	}
 	return left
 }
@@ -91,11 +91,12 @@ func (t *tally) granted() (sum namespace.Usage) {
 }
 
 // free returns what the holdings and so much in grants leave. What exceeds the allowance is taken from
-// the quota.
+// the quota, and the reverse.
 func (t *tally) free(q control.Quota, granted namespace.Usage) namespace.Usage {
 	free := t.left(q).Minus(granted).Minus(t.used.Nameless.AsUnfinished())
-	excess := namespace.Usage{}.Over(free.Unfinished())
-	if free = free.Minus(excess).Plus(excess.AsUnfinished()); t.incomplete != nil {
+	excess := namespace.Usage{}.Over(free)
+	free = free.Finished().Minus(limited(q, excess.Unfinished())).Plus(free.Unfinished().Over(excess.Finished()).AsUnfinished())
+	if t.incomplete != nil {
 		free = free.Min(namespace.Usage{})
 	}
 	return free
@@ -128,13 +129,27 @@ func limitsOf(q control.Quota) namespace.Usage {
 	return u
 }
 
+// allowanceOf returns the limits of a bucket's unfinished data. A quota of only bytes limits the number
+// of uploads too, to as many as could fill it with their metadata.
+func allowanceOf(q control.Quota) namespace.Usage {
+	const leastUploads, bytesPerUpload = 1024, 128 << 10
+	u := limitsOf(q)
+	if q.Inodes == 0 && q.Bytes > 0 {
+		u.Inodes = max(leastUploads, u.Bytes/bytesPerUpload)
+	}
+	return u
+}
+
 // limited returns the part of u that a quota limits. Grants hold nothing else.
 func limited(q control.Quota, u namespace.Usage) namespace.Usage {
 	if q.Bytes == 0 {
 		u.Bytes, u.UnfinishedBytes = 0, 0
 	}
 	if q.Inodes == 0 {
-		u.Inodes, u.UnfinishedInodes = 0, 0
+		u.Inodes = 0
+	}
+	if q.Bytes == 0 && q.Inodes == 0 {
+		u.UnfinishedInodes = 0
 	}
 	return u.Max(namespace.Usage{})
 }

@@ -161,9 +161,13 @@ func (d *demand) refusal(t *tally, free namespace.Usage) error {
 			"the bucket's files have grown by %d bytes beyond the quotas of other buckets that have links to them, which counts as "+
 				"its unfinished data: free space in those buckets, or raise a quota (bucketdb bucket quota)", owed)
 	}
+	if !t.used.Usage.Fits(limitsOf(d.quota)) {
+		return object.Errorf(object.KindQuota,
+			"the bucket is over its quota, which leaves less for unfinished data: delete data, or raise the quota (bucketdb bucket quota)")
+	}
 	uploads, nameless := t.used.Uploads, t.used.Nameless
 	return object.Errorf(object.KindQuota,
 		"the bucket's unfinished uploads (%d, with %d bytes) and removed files that are still open (%d, with %d bytes) "+
-			"may together take only as much as its quota: complete or abort uploads, close the files, or raise the quota (bucketdb bucket quota)",
+			"may together take only as much as its quota allows: complete or abort uploads, close the files, or raise the quota (bucketdb bucket quota)",
 		uploads.Inodes, uploads.Bytes, nameless.Inodes, nameless.Bytes)
 }

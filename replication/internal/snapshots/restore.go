@@ -91,7 +91,7 @@ func (r *restorer) run(ctx context.Context) (none types.RestoreProgress, err err
 		}
 	}
 	if r.paid != nil {
-		done, err := r.Quota.Charge(ctx, quota.Growth{In: r.target.Root, Usage: r.paid.growth})
+		done, err := r.Quota.ChargePeak(ctx, quota.Growth{In: r.target.Root, Usage: r.paid.growth}, r.paid.added)
 		if err != nil {
 			return none, err
 		}

@@ -56,9 +56,9 @@ func (r *pass) createDir(ctx context.Context, at *paths.Location, src *object.In
 	node.Parent, node.ETagValue = at.Parent, ""
 	_, err := r.admit(ctx, at.Key, nil, false)
 	if err == nil && r.plan != nil {
-		r.plan.add(src, false)
+		r.plan.add(src, false, false)
 	} else if err == nil { // in the partition of the original, which has its files' chunks
-		made, err = r.Objects.MakeDirAt(ctx, r.mutationFor(src), at, node, src.ID.Partition())
+		made, err = r.Objects.MakeDirAt(ctx, r.mutationFor(src, nil), at, node, src.ID.Partition())
 	}
 	if fatal := r.record(at.Key, types.ChangeAdded, err); err != nil {
 		return fatal
@@ -122,11 +122,11 @@ func (r *pass) write(ctx context.Context, at *paths.Location, src *object.Inode,
 		}
 	}
 	if r.plan != nil {
-		r.plan.add(src, c != nil)
+		r.plan.add(src, c != nil, r.isInPlace(src, attrOf(have)))
 		r.planRemoval(have)
 		return plannedInode, nil
 	}
-	n, err := r.Objects.PutFrom(ctx, r.mutationFor(src), at, node, data, c, cond)
+	n, err := r.Objects.PutFrom(ctx, r.mutationFor(src, attrOf(have)), at, node, data, c, cond)
 	if err != nil {
 		return 0, err
 	}

@@ -19,18 +19,22 @@ type plan struct {
 	mu        sync.Mutex
 	growth    namespace.Usage
 	added     namespace.Usage           // the growth before removals, less what prepay has spent
+	inPlace   namespace.Usage           // the part of added that only replaces as much
+	lean      bool                      // added lacks inPlace
 	encrypted int64                     // bytes that are stored again
 	unlinked  map[object.InodeID]uint32 // the names that files with several have lost
 }
 
 func newPlan() *plan { return &plan{unlinked: map[object.InodeID]uint32{}} }
 
-// add counts a new inode.
-func (p *plan) add(n *object.Inode, reencrypted bool) {
+// add counts a new inode. inPlace is as restorer.isInPlace returns.
+func (p *plan) add(n *object.Inode, reencrypted, inPlace bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	size := namespace.Usage{Bytes: n.Blocks, Inodes: 1}
-	p.growth, p.added = p.growth.Plus(size), p.added.Plus(size)
+	if p.growth, p.added = p.growth.Plus(size), p.added.Plus(size); inPlace {
+		p.inPlace = p.inPlace.Plus(size)
+	}
 	if reencrypted {
 		p.encrypted += n.Blocks
 	}
@@ -48,10 +52,18 @@ func (p *plan) prepay(n *object.Inode) bool {
 	return true
 }
 
-// mutationFor returns the mutation that restores an inode. Permissions and the target can change
-// after the plan, so what exceeds it is charged like any other write.
-func (r *restorer) mutationFor(n *object.Inode) coord.Mutation {
-	return coord.Mutation{Prepaid: r.paid != nil && r.paid.prepay(n)}
+// isInPlace reports whether writing n frees at least as much, by replacing have, which may be nil.
+func (r *restorer) isInPlace(n, have *object.Inode) bool {
+	return have != nil && have.Nlink == 1 && have.Blocks >= n.Blocks && r.Cluster.Versioning(r.target.Root) == nil
+}
+
+// mutationFor returns the mutation that restores an inode in place of have, which may be nil. Permissions
+// and the target can change after the plan, so what exceeds it is charged like any other write.
+func (r *restorer) mutationFor(n, have *object.Inode) coord.Mutation {
+	if r.paid == nil || r.paid.lean && r.isInPlace(n, have) {
+		return coord.Mutation{}
+	}
+	return coord.Mutation{Prepaid: r.paid.prepay(n)}
 }
 
 // remove counts the loss of one name of n, which may be nil, in a bucket with versioning v.
@@ -71,8 +83,9 @@ func (p *plan) remove(n *object.Inode, bucket object.InodeID, v *control.Version
 	p.growth = p.growth.Minus(namespace.Usage{Bytes: n.Blocks, Inodes: 1})
 }
 
-// checkFit fails if the target would end beyond its quota, or the disks lack the space. As for any
-// write, a bucket that is beyond its quota may change as long as it does not grow.
+// checkFit fails if the target would end beyond its quota or pass twice that on the way, or if the disks
+// lack the space. As for any write, a bucket that is beyond its quota may change as long as it does
+// not grow. It may make the plan lean.
 func (r *restorer) checkFit(ctx context.Context, p *plan) error {
 	final := p.growth
 	if r.target.Root != 0 {
@@ -81,6 +94,10 @@ func (r *restorer) checkFit(ctx context.Context, p *plan) error {
 			return err
 		}
 		final = final.Plus(used)
+		// A bucket beyond its quota may lack the allowance, but accepts ordinary overwrites that do not grow.
+		if q := r.target.Quota; q.Bytes > 0 && used.Bytes > q.Bytes || q.Inodes > 0 && used.Inodes > q.Inodes {
+			p.added, p.lean = p.added.Minus(p.inPlace), true
+		}
 	}
 	if r.o.DryRun && r.o.OnUsage != nil {
 		r.o.OnUsage(final)
@@ -93,11 +110,20 @@ func (r *restorer) checkFit(ctx context.Context, p *plan) error {
 		return object.Errorf(object.KindQuota, "nothing was changed, because bucket %s would end with %d %s, and its quota is %d: %s",
 			r.target.Name, would, what, quota, advice)
 	}
+	overshoots := func(what string, would, quota int64) error {
+		return object.Errorf(object.KindQuota, "nothing was changed, because a restore writes before it deletes, so bucket %s would pass through %d %s, "+
+			"more than twice its quota of %d: complete an interrupted restore, or delete files first", r.target.Name, would, what, quota)
+	}
+	peak := final.Minus(p.growth).Plus(p.added)
 	switch q := r.target.Quota; {
 	case q.Bytes > 0 && p.growth.Bytes > 0 && final.Bytes > q.Bytes:
 		return exceeds("bytes", final.Bytes, q.Bytes)
 	case q.Inodes > 0 && p.growth.Inodes > 0 && final.Inodes > q.Inodes:
 		return exceeds("files and directories", final.Inodes, q.Inodes)
+	case q.Bytes > 0 && p.added.Bytes > 0 && peak.Bytes-q.Bytes > q.Bytes:
+		return overshoots("bytes", peak.Bytes, q.Bytes)
+	case q.Inodes > 0 && p.added.Inodes > 0 && peak.Inodes-q.Inodes > q.Inodes:
+		return overshoots("files and directories", peak.Inodes, q.Inodes)
 	case p.encrypted == 0:
 		return nil
 	}

@@ -2,6 +2,9 @@ package multipart
 
 import (
 	"context"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -18,6 +21,64 @@ func (svc *Service) AbortUpload(ctx context.Context, mut coord.Mutation, bucket,
 		return svc.endUpload(ctx, mut, part, id)
 	})
 	return object.WithOp(err, "abort upload", bucket, key)
+}
+
+// AbortAllOf removes the counted uploads of a deleted bucket, even if the client has gone. What it
+// misses is left to AbortAbandoned.
+func (svc *Service) AbortAllOf(bucket object.InodeID) error {
+	const parallelPartitions = 64
+	ctx, cancel := svc.Background.Detached()
+	defer cancel()
+	var partitions errgroup.Group
+	partitions.SetLimit(parallelPartitions)
+	for part := range svc.Coord.PartitionIDs(coord.FirstData) {
+		partitions.Go(func() error { return svc.abortAllIn(ctx, part, bucket) })
+	}
+	return partitions.Wait()
+}
+
+func (svc *Service) abortAllIn(ctx context.Context, part object.PartitionID, bucket object.InodeID) error {
+	const parallelUploads = 16
+	for after := (object.UploadID{}); ; {
+		ids, err := svc.uploadsOf(ctx, part, bucket, after)
+		if err != nil {
+			return err
+		}
+		var uploads errgroup.Group
+		uploads.SetLimit(parallelUploads)
+		for _, id := range ids {
+			after = id
+			uploads.Go(func() error {
+				_, err := svc.endUpload(ctx, coord.Mutation{}, part, id)
+				return err
+			})
+		}
+		if err := uploads.Wait(); err != nil || len(ids) < coord.ScanBatch {
+			return err
+		}
+	}
+}
+
+// uploadsOf returns a batch of a bucket's uploads in a partition, unless none counts there. It waits
+// only briefly, so that a partition which is down does not hold up the deletion of a bucket.
+func (svc *Service) uploadsOf(
+	ctx context.Context, part object.PartitionID, bucket object.InodeID, after object.UploadID,
+) (ids []object.UploadID, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	err = svc.Coord.InView(ctx, part, func(v *namespace.View) error {
+		ids = nil
+		if h, err := v.Holdings(bucket); err != nil || h.Uploads == (namespace.Usage{}) {
+			return err
+		}
+		return v.Uploads(after, func(id object.UploadID, r namespace.UploadRec) bool {
+			if r.Bucket == bucket {
+				ids = append(ids, id)
+			}
+			return len(ids) < coord.ScanBatch
+		})
+	})
+	return ids, err
 }
 
 // AbortAbandoned removes, in the partitions that this node leads, the uploads whose removal was

@@ -210,15 +210,30 @@ func (res *Resolver) ChargedBucket(ctx context.Context, id object.InodeID) (obje
 // ChargedBuckets returns ChargedBucket, followed by the other buckets that have links of a file. The
 // caller must not change the list.
 func (res *Resolver) ChargedBuckets(ctx context.Context, id object.InodeID) ([]object.InodeID, error) {
-	if c, ok := res.charged.Get(id); ok && !time.Now().After(c.expires) {
+	control := res.Coord.Partitions()[object.Control].Local()
+	if c, ok := res.charged.Get(id); ok && !time.Now().After(c.expires) && c.holdsAt(control) {
 		return c.roots, nil
 	}
+	// A move between buckets raises the epoch and marks them before any label changes. The local replica
+	// will do for that, and needs no quorum.
+	var epoch uint64
+	var marks namespace.Marks
+	cacheable := control != nil && coord.InLocalView(ctx, control, func(v *namespace.View) (err error) {
+		if epoch, err = v.Epoch(); err == nil {
+			marks, err = v.Marks()
+		}
+		return err
+	}) == nil
 	ino, err := res.Coord.GetAttr(ctx, id)
 	if err != nil {
 		return []object.InodeID{0}, types.IgnoreStale(err) // the mutation itself reports it
 	}
 	roots := ino.Labels()
-	res.charged.Add(id, chargedBucket{roots, time.Now().Add(chargedTTL(ino))})
+	if neverMoves(ino) {
+		res.charged.Add(id, chargedBucket{roots: roots, expires: time.Now().Add(chargedTTL(ino))})
+	} else if cacheable && !slices.ContainsFunc(roots, marks.IsMoving) {
+		res.charged.Add(id, chargedBucket{roots, time.Now().Add(chargedTTL(ino)), epoch})
+	}
 	return roots, nil
 }
 

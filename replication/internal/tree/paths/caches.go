@@ -7,6 +7,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -40,12 +41,25 @@ type caches struct {
 type chargedBucket struct {
 	roots   []object.InodeID
 	expires time.Time
+	epoch   uint64 // the rename epoch in which it was read, or 0 if the inode never moves
 }
+
+// holdsAt reports whether no directory has moved since, as far as a replica of the control group knows.
+func (c chargedBucket) holdsAt(control *coord.Replica) bool {
+	if c.epoch == 0 || control == nil {
+		return c.epoch == 0
+	}
+	epoch, _ := control.Machine.Epoch()
+	return epoch == c.epoch
+}
+
+// neverMoves reports whether an inode stays in its bucket: it is the root of one, or a draft.
+func neverMoves(ino *object.Inode) bool { return ino.Home() == ino.ID || ino.DraftOf != 0 }
 
 // chargedTTL bounds how long a node misses that another has moved or linked an inode into a bucket.
 func chargedTTL(ino *object.Inode) time.Duration {
 	switch {
-	case ino.Home() == ino.ID || ino.DraftOf != 0: // these never move
+	case neverMoves(ino):
 		return time.Minute
 	case ino.IsDir():
 		return 10 * time.Second
