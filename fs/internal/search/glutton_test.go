@@ -36,7 +36,11 @@ func (w *world) overeat(operating context.Context) {
 		w.use(glutton)
 		if owned := s.grabBuckets(clients); len(owned) == gluttonBuckets {
 			i := rng.IntN(gluttonBuckets)
-			(&feast{site: s, bucket: owned[i], other: owned[1-i]}).run(operating, clients, rng)
+			if f := (&feast{site: s, bucket: owned[i], other: owned[1-i]}); rng.IntN(2) == 0 {
+				f.run(operating, clients, rng)
+			} else {
+				f.playTrick(operating, clients[0], rng)
+			}
 		}
 	}
 }
@@ -103,12 +107,16 @@ func (f *feast) run(operating context.Context, clients []*api.Client, rng *rand.
 	}
 	all.Wait()
 	named, parts, open := f.named.Load(), f.parts.Load(), f.open.Load()
-	if f.lostOpen.Load() || slices.ContainsFunc(f.timeline.since(start), func(d disturbance) bool { return d.impact > harmless || f.has(shortLeases) }) {
+	if f.lostOpen.Load() || f.wasDisturbed(start) {
 		open = 0 // a node that is away reports no open files
 	}
 	if max(named, parts) > gluttonQuota || named+parts+open > 2*gluttonQuota {
 		f.failf(ruleOverBound, "%s has %d bytes in files, %d in parts and %d in open files, and a quota of %d", f.bucket, named, parts, open, gluttonQuota)
 	}
+	f.empty()
+}
+
+func (f *feast) empty() {
 	for _, name := range []string{f.bucket, f.other} {
 		f.vet("emptying "+name, f.neverRefused(f.purge(name, "")))
 	}
