@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/replication/internal/load"
 )
 
@@ -22,6 +23,10 @@ func (n *Node) BeginRequest() { n.load.Begin() }
 
 // EndRequest undoes BeginRequest.
 func (n *Node) EndRequest() { n.load.End() }
+
+// ShareScheduler lets the scheduler of this node's server and those of the other nodes know each
+// other's users.
+func (n *Node) ShareScheduler(s *fair.Scheduler) { n.faults.Turns.Store(s) }
 
 // LoadHistory sums the recorded requests of all nodes. It reports nodes that do not respond in the
 // history, not as an error.

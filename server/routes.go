@@ -76,6 +76,7 @@ func (s *Server) Attach(node *replication.Node) {
 	f.login = login.Service{Node: node, IO: s.io, Required: s.opts.RequireAuth, Authority: s.authority, SignIn: s.signIn}
 	f.usage = usage.Service{Node: node, IO: s.io, Guard: s.guard}
 	s.monitor.Registry.MustRegister(&usage.Collector{Node: node})
+	node.ShareScheduler(s.admission.Scheduler())
 	s.attached.Store(true)
 }
 

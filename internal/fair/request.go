@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// stepTimeout bounds the wait of a request that has begun. It then proceeds without a turn, before its
-// client takes the node for dead.
-const stepTimeout = 3 * time.Second
+// stepTimeout bounds the wait of a request that has begun, which then proceeds without a turn. A flood
+// whose queue is longer than that is not held back at all.
+const stepTimeout = 20 * time.Second
 
 // Request is the context of a user's request. Work without one belongs to the user "", and takes no
 // turns.

@@ -3,7 +3,6 @@ package fair
 import (
 	"container/list"
 	"context"
-	"math"
 	"runtime"
 	"strings"
 	"sync"
@@ -16,9 +15,11 @@ type Cost int
 // The costs of turns.
 const (
 	Commit  Cost = 1 // it mostly waits for a log, whose batches need several at a time
-	Store   Cost = 4 // it hashes a chunk, and waits for disks
 	Compute Cost = 8 // a whole processor
 )
+
+// Store returns the cost of storing a chunk, which is hashed and copied, and then waits for disks.
+func Store(bytes int64) Cost { return min(Commit+Cost(bytes>>17), Compute) }
 
 const (
 	// activeFor is how long after its last turn a user is still protected from the others.
@@ -26,27 +27,21 @@ const (
 	// turnLength is how long a turn counts. A longer one waits for something, perhaps for a request
 	// that is queued behind it.
 	turnLength = 200 * time.Millisecond
-
-	probeInterval = 2 * time.Millisecond
-	// targetDelay is how long a runnable goroutine may wait for a processor.
-	targetDelay = time.Millisecond
-	// Beyond longDelay probes are rare, so each shrinks the window in proportion.
-	longDelay = 5 * time.Millisecond
-	// timerSlack is how late the timers of an idle process can be.
-	timerSlack = 2 * time.Millisecond
-	// The factors by which a probe changes the window.
-	shrink, grow = 0.8, 1.05
+	// maxRest bounds the pause after a turn that was larger than the window.
+	maxRest = 50 * time.Millisecond
 )
 
-// Scheduler lets each user run as many turns at a time as fit a common window. The window is unlimited
-// for a lone user. With several it shrinks while goroutines wait for processors, so that a flood waits
-// in its own queue and not in Go's, where everybody would. It is safe for concurrent use.
+// Scheduler lets each user run as many turns at a time as fit a common window. The window shrinks
+// while goroutines wait for processors, so that a flood waits in its own queue and not in Go's, where
+// everybody would. It is safe for concurrent use.
 type Scheduler struct {
-	minWindow Cost
-	probe     func() (delay time.Duration) // takes probeInterval
+	processors int
+	probe      func() (delay time.Duration) // takes probeInterval
 
 	mu       sync.Mutex // guards the fields below, the flows and the turns
 	flows    map[string]*flow
+	peers    map[string]peer // by node
+	shared   bool            // several users are active, here or at other nodes
 	window   float64
 	adapting bool // a goroutine runs adapt
 	swept    time.Time
@@ -60,6 +55,7 @@ type flow struct {
 	load, demand   Cost         // of the running turns; of those and the waiting ones
 	peak, lastPeak Cost         // the highest demand since the last sweep, and before it
 	last           time.Time    // when it last asked for a turn
+	rested         time.Time    // no turn starts before then
 }
 
 // Turn is the permission to run one step of a request.
@@ -74,16 +70,13 @@ type Turn struct {
 
 // NewScheduler returns a scheduler for the processors of this process.
 func NewScheduler() *Scheduler {
-	return &Scheduler{minWindow: Compute * Cost(max(1, runtime.GOMAXPROCS(0)-1)), probe: probe, flows: map[string]*flow{}, window: math.Inf(1)}
+	return newScheduler(runtime.GOMAXPROCS(0), probe)
 }
 
-// probe sleeps, and returns how long it then had to wait for a processor.
-func probe() time.Duration {
-	start := time.Now()
-	time.Sleep(probeInterval)
-	woken := time.Now()
-	runtime.Gosched()
-	return max(time.Since(woken), woken.Sub(start)-probeInterval-timerSlack)
+func newScheduler(processors int, probe func() time.Duration) *Scheduler {
+	s := &Scheduler{processors: processors, probe: probe, flows: map[string]*flow{}, peers: map[string]peer{}}
+	s.window = s.initialWindow()
+	return s
 }
 
 // Take waits for a turn. It returns nil after timeout, or when ctx ends.
@@ -97,14 +90,16 @@ func (s *Scheduler) Take(ctx context.Context, user string, cost Cost, timeout ti
 	if f == nil {
 		f = new(flow)
 		s.flows[user] = f
+		s.countUsers()
 	}
 	f.demand += cost
 	t.flow, f.last, f.peak = f, now, max(f.peak, f.demand)
-	if len(s.flows) > 1 && f.demand > s.minWindow && !s.adapting {
+	started := f.queued() == 0 && s.start(t, now)
+	if (!started || s.shared && float64(f.demand) > s.floor()) && !s.adapting {
 		s.adapting = true
 		go s.adapt()
 	}
-	if f.queued() == 0 && s.start(t, now) {
+	if started {
 		return t
 	}
 	t.granted = make(chan struct{})
@@ -127,6 +122,10 @@ func (t *Turn) End() {
 	}
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
+	if excess := float64(t.cost)/t.s.window - 1; excess > 0 && t.place != nil && t.flow.queued() > 0 {
+		now := time.Now()
+		t.flow.rested = now.Add(min(time.Duration(excess*float64(now.Sub(t.began))), maxRest))
+	}
 	t.stop()
 	t.s.dispatch(t.flow)
 }
@@ -141,10 +140,11 @@ func (s *Scheduler) Waiting() (n int) {
 	return n
 }
 
-// start runs a turn if it fits its user's window.
+// start runs a turn if it fits its user's window. One that is larger than the window runs alone, and
+// its user then rests for the difference.
 func (s *Scheduler) start(t *Turn, now time.Time) bool {
 	f := t.flow
-	if float64(f.load+t.cost) > s.window {
+	if f.load > 0 && float64(f.load+t.cost) > s.window || now.Before(f.rested) {
 		return false
 	}
 	f.load += t.cost
@@ -177,57 +177,4 @@ func (f *flow) expire(now time.Time) {
 	for e := f.running.Front(); e != nil && now.Sub(e.Value.(*Turn).began) >= turnLength; e = f.running.Front() {
 		e.Value.(*Turn).stop()
 	}
-}
-
-// sweep forgets old peaks and inactive users, once a second.
-func (s *Scheduler) sweep(now time.Time) {
-	if now.Sub(s.swept) < time.Second {
-		return
-	}
-	s.swept = now
-	for user, f := range s.flows {
-		f.expire(now)
-		f.lastPeak, f.peak = f.peak, f.demand
-		if f.demand == 0 && now.Sub(f.last) >= activeFor {
-			delete(s.flows, user)
-		}
-	}
-	if len(s.flows) < 2 {
-		s.window = math.Inf(1)
-	}
-}
-
-// adapt adjusts the window once, and then for as long as turns wait.
-func (s *Scheduler) adapt() {
-	for s.adjust(s.probe()) {
-	}
-}
-
-// adjust applies the result of a probe, and reports whether turns still wait.
-func (s *Scheduler) adjust(delay time.Duration) bool {
-	now := time.Now()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.sweep(now)
-	quietest, busiest := Cost(math.MaxInt), Cost(0)
-	for _, f := range s.flows {
-		f.expire(now)
-		peak := max(f.peak, f.lastPeak)
-		quietest, busiest = min(quietest, peak), max(busiest, peak)
-	}
-	if len(s.flows) > 1 {
-		if delay > targetDelay {
-			s.window = min(s.window, float64(busiest)) * min(shrink, float64(longDelay)/float64(delay))
-		} else {
-			s.window *= grow
-		}
-		// A window below the quietest user's demand would protect nobody.
-		s.window = max(s.window, float64(max(s.minWindow, quietest)))
-	}
-	s.adapting = false
-	for _, f := range s.flows {
-		s.dispatch(f)
-		s.adapting = s.adapting || f.queued() > 0
-	}
-	return s.adapting
 }

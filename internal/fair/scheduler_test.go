@@ -21,12 +21,12 @@ type machine struct {
 func onMachine(t *testing.T, run func(*testing.T, *machine)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
-		m := &machine{Scheduler: NewScheduler(), ctx: ctx, processors: make(chan struct{}, 2)}
-		m.minWindow, m.probe = Compute, func() time.Duration {
+		m := &machine{ctx: ctx, processors: make(chan struct{}, 2)}
+		m.Scheduler = newScheduler(cap(m.processors), func() time.Duration {
 			delay := time.Duration(m.runnable.Load()) * time.Millisecond / 2
 			time.Sleep(probeInterval + delay)
 			return delay
-		}
+		})
 		defer func() { stop(); m.clients.Wait(); time.Sleep(time.Second) }()
 		run(t, m)
 	})
@@ -63,15 +63,17 @@ func (m *machine) flood(user string, clients int, work func()) *atomic.Int64 {
 func TestQuietUserDoesNotWaitBehindAFlood(t *testing.T) {
 	onMachine(t, func(t *testing.T, m *machine) {
 		done := m.flood("flood", 256, m.compute)
-		if time.Sleep(time.Second); m.Waiting() > 0 {
-			t.Errorf("%d turns of a lone user wait", m.Waiting())
+		if time.Sleep(time.Second); done.Load() < 1990 {
+			t.Errorf("a lone user made %d of 2,000 possible requests", done.Load())
 		}
-		first := m.request("quiet", m.compute)
+		if took := m.request("quiet", m.compute); took > 2*loneDelay {
+			t.Errorf("the first request took %v", took)
+		}
 		time.Sleep(time.Second)
 		done.Store(0)
 		for range 10 {
 			if took := m.request("quiet", m.compute); took > 4*time.Millisecond {
-				t.Errorf("a request took %v; the first one %v", took, first)
+				t.Errorf("a request took %v", took)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -81,8 +83,113 @@ func TestQuietUserDoesNotWaitBehindAFlood(t *testing.T) {
 		if done.Load() < 1800 {
 			t.Errorf("the flood made %d of 2,000 possible requests", done.Load())
 		}
-		if time.Sleep(activeFor + time.Second); m.Waiting() > 0 {
-			t.Errorf("%d turns wait for a user who has left", m.Waiting())
+		time.Sleep(activeFor + time.Second)
+		if running := 256 - m.Waiting(); running < 2*loneTurns {
+			t.Errorf("only %d turns run after the other user has left", running)
+		}
+	})
+}
+
+// report passes the users of another node to the machine, as the nodes' probes do.
+func (m *machine) report(users ...string) {
+	other := newScheduler(2, m.probe)
+	m.clients.Go(func() {
+		for ; m.ctx.Err() == nil; time.Sleep(600 * time.Millisecond) {
+			for _, user := range users {
+				other.Take(m.ctx, user, Commit, time.Minute).End()
+			}
+			m.SetPeer("other", other.Report())
+		}
+	})
+}
+
+func TestFloodYieldsToAUserOfAnotherNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		elsewhere []string
+		yields    bool
+	}{
+		"nobody":         {nil, false},
+		"the same user":  {[]string{"flood"}, false},
+		"another user":   {[]string{"quiet"}, true},
+		"both":           {[]string{"flood", "quiet"}, true},
+		"more than fits": {[]string{"flood", "quiet", "second", "third"}, true},
+	} {
+		onMachine(t, func(t *testing.T, m *machine) {
+			m.flood("flood", 256, m.compute)
+			m.report(c.elsewhere...)
+			time.Sleep(2 * time.Second)
+			start := time.Now()
+			m.compute() // work that the other node has passed on takes no turn
+			if took := time.Since(start); (took <= 4*time.Millisecond) != c.yields {
+				t.Errorf("with %s at the other node, its work took %v", name, took)
+			}
+		})
+	}
+}
+
+func TestBurstAfterAFloodDoesNotQueue(t *testing.T) {
+	onMachine(t, func(t *testing.T, m *machine) {
+		m.report("quiet")
+		var flood sync.WaitGroup
+		for range 1000 {
+			flood.Go(func() { m.request("flood", m.compute) })
+		}
+		flood.Wait()
+		time.Sleep(2 * time.Second)
+		for i := range 2 * loneTurns {
+			if m.Take(m.ctx, "flood", Compute, 0) == nil {
+				t.Fatalf("request %d must wait", i)
+			}
+		}
+	})
+}
+
+func TestSilentNodeStopsCounting(t *testing.T) {
+	onMachine(t, func(t *testing.T, m *machine) {
+		m.flood("flood", 256, m.compute)
+		m.SetPeer("other", []Demand{{"quiet", Commit}})
+		time.Sleep(activeFor + 2*time.Second)
+		if running := 256 - m.Waiting(); running < 2*loneTurns {
+			t.Errorf("only %d turns run", running)
+		}
+	})
+}
+
+func TestFloodLeavesProcessorsToTheWorkOfOtherNodes(t *testing.T) {
+	onMachine(t, func(t *testing.T, m *machine) {
+		m.runnable.Add(4) // the processors stay busy, whatever the window
+		m.report("quiet")
+		done := m.flood("flood", 256, func() { time.Sleep(10 * time.Millisecond) })
+		time.Sleep(time.Second)
+		done.Store(0)
+		if time.Sleep(time.Second); done.Load() < 20 || done.Load() > 26 {
+			t.Errorf("the flood ran for %d %% of the time, want a quarter", done.Load())
+		}
+	})
+}
+
+func TestStepsKeepTheirTurnsInALongQueue(t *testing.T) {
+	onMachine(t, func(t *testing.T, m *machine) {
+		const clients, chunk = 256, 50 // the queue takes over six seconds
+		for range clients {
+			m.clients.Go(func() {
+				r := &Request{Context: m.ctx}
+				r.SetUser("flood")
+				r.Schedule(m.Scheduler, Commit, time.Minute)
+				for Yield(r); m.ctx.Err() == nil; {
+					turn := Step(r, Store(4<<20))
+					for i := 0; i < chunk && m.ctx.Err() == nil; i++ {
+						m.compute()
+					}
+					turn.End()
+				}
+			})
+		}
+		for i := range 100 {
+			if took := m.request("quiet", m.compute); took > 4*time.Millisecond && i > 20 {
+				t.Fatalf("request %d took %v", i, took)
+			}
+			time.Sleep(100 * time.Millisecond)
 		}
 	})
 }

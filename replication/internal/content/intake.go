@@ -321,7 +321,7 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 	in.batch, in.rc.chunks = append(in.batch, e), append(in.rc.chunks, e.Chunk)
 	in.writers.Go(func() error {
 		defer close(written)
-		defer fair.Step(wctx, fair.Store).End()
+		turn := fair.Step(wctx, fair.Store(length)) // it lasts until the copies after the quorum are stored too
 		if e.Cipher != nil {
 			s := in.rc.Cipher.key.Stream(e.Cipher, 0)
 			for _, p := range pieces {
@@ -330,6 +330,7 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 		}
 		c, err := in.store.Copies.PutPiecesHash(wctx, e.Chunk, copies.SchemeOf(e.Scheme), pieces, sha, func() {
 			in.release(pieces, reserved)
+			turn.End()
 		})
 		e.SHA256 = c.SHA256
 		return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -40,6 +41,8 @@ type Detector struct {
 	Coord      *coord.Coordinator
 	Log        *slog.Logger
 	WAL        *wal.Log
+	// Turns is the scheduler of this node's clients, once it has any.
+	Turns atomic.Pointer[fair.Scheduler]
 
 	own      atomic.Pointer[types.Fault] // this node's, if it is Faulty
 	isolated atomic.Bool
@@ -185,6 +188,9 @@ func (d *Detector) record(id string, r report) {
 		d.ranks.pardon(id)
 	}
 	p.report, p.reported = r, time.Now()
+	if turns := d.Turns.Load(); turns != nil {
+		turns.SetPeer(id, r.Users)
+	}
 }
 
 // usualSync returns report.UsualSync. The caller holds d.mu.
@@ -201,6 +207,9 @@ func (d *Detector) ownReport() report {
 		if p.link.bad {
 			r.BadLinks = append(r.BadLinks, id)
 		}
+	}
+	if turns := d.Turns.Load(); turns != nil {
+		r.Users = turns.Report()
 	}
 	return r
 }

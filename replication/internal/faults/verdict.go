@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -18,6 +19,8 @@ type report struct {
 	SlowestSync time.Duration `cbor:"4,keyasint,omitempty"`
 	// UsualSync is a time that every sync has taken in half of the recent rounds.
 	UsualSync time.Duration `cbor:"5,keyasint,omitempty"`
+	// Users is no evidence. It travels with the probes, so that it needs no messages of its own.
+	Users []fair.Demand `cbor:"6,keyasint,omitempty"`
 }
 
 const (

@@ -68,6 +68,9 @@ func (c *Controller) SlotsInUse() float64 {
 	return float64(used) / slot
 }
 
+// Scheduler returns the scheduler in which requests take their turns.
+func (c *Controller) Scheduler() *fair.Scheduler { return c.turns }
+
 // Waiting returns the number of requests, and of their steps, that wait for a turn.
 func (c *Controller) Waiting() float64 { return float64(c.turns.Waiting()) }
 
