@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -64,11 +65,14 @@ type Authority struct {
 	logins   *logins
 	buckets  *buckets
 	sessions cache.LRU[string, *Session] // by token
+
+	signingKeys *sigv4.KeyCache
 }
 
 // New makes the authority of a node.
 func New(node *replication.Node) *Authority {
-	return &Authority{node: node, logins: newLogins(), buckets: newBuckets(), sessions: cache.NewLRU[string, *Session](maxOpened)}
+	return &Authority{node: node, logins: newLogins(), buckets: newBuckets(), sessions: cache.NewLRU[string, *Session](maxOpened),
+		signingKeys: sigv4.NewKeyCache()}
 }
 
 // Key finds an access key. KindPermission: there is none. One that was made a moment ago is found

@@ -312,7 +312,7 @@ func (a *Authority) AssumeRole(ctx context.Context, from Key, w Wish) (Key, erro
 // Verifier completes v for one request, which may have a session token. Once v has verified a
 // signature, signer is the key that made it.
 func (a *Authority) Verifier(ctx context.Context, v sigv4.Verifier, token string) (_ *sigv4.Verifier, signer *Key, err error) {
-	signer = &Key{}
+	signer, v.Keys = &Key{}, a.signingKeys
 	if !api.IsSessionToken(token) { // clients send other services' tokens along with a permanent key
 		v.Secret = func(ctx context.Context, id string) (_ string, err error) {
 			*signer, err = a.Key(ctx, id)

@@ -18,12 +18,9 @@ type signer struct {
 	scope string // "TIME\nDATE/REGION/SERVICE/aws4_request\n"
 }
 
-func newSigner(secret string, c claim) signer {
-	key := []byte("AWS4" + secret)
-	for _, part := range []string{c.date, c.region, c.service, terminal} {
-		key = mac(key, part)
-	}
-	return signer{key: key, scope: c.at.Format(timeFormat) + "\n" + c.scope + "\n"}
+// newSigner takes the signing key from keys, which may be nil.
+func newSigner(secret string, c claim, keys *KeyCache) signer {
+	return signer{key: keys.derive(secret, c), scope: c.at.Format(timeFormat) + "\n" + c.scope + "\n"}
 }
 
 func mac(key []byte, text string) []byte {

@@ -16,7 +16,7 @@ func Presign(service, host, path, accessKey, secret string, at time.Time, life t
 	c := claim{date: date, region: region, service: service, scope: date + "/" + region + "/" + service + "/" + terminal, at: at}
 	q := url.Values{"X-Amz-Algorithm": {algorithm}, "X-Amz-Credential": {accessKey + "/" + c.scope}, "X-Amz-Date": {at.Format(timeFormat)},
 		"X-Amz-Expires": {strconv.FormatInt(int64(life/time.Second), 10)}, "X-Amz-SignedHeaders": {"host"}}
-	s := newSigner(secret, c)
+	s := newSigner(secret, c, nil)
 	q.Set("X-Amz-Signature", s.request(&http.Request{Method: http.MethodGet, Host: host}, escape(path, true), q, []string{"host"}, UnsignedPayload))
 	return q
 }

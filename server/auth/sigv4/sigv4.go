@@ -47,6 +47,8 @@ type Verifier struct {
 	Payload string
 	// Now is the clock; nil: time.Now.
 	Now func() time.Time
+	// Keys saves deriving the signing key for each request; nil: it is derived.
+	Keys *KeyCache
 }
 
 // Signed is a request whose signature holds.
@@ -188,7 +190,7 @@ func (v *Verifier) signerOf(ctx context.Context, c *claim, code Code) (signer, e
 	if err != nil {
 		return signer{}, err
 	}
-	return newSigner(secret, *c), nil
+	return newSigner(secret, *c, v.Keys), nil
 }
 
 func (v *Verifier) secret(ctx context.Context, accessKey string) (string, error) {

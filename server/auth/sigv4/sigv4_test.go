@@ -200,7 +200,7 @@ func TestZeroLength(t *testing.T) {
 	r.ContentLength = 0
 	headers := "content-length;host;x-amz-content-sha256;x-amz-date"
 	c := claim{date: "20130524", region: "us-east-1", service: "s3", scope: "20130524/us-east-1/s3/aws4_request", at: today}
-	s := newSigner(secret, c)
+	s := newSigner(secret, c, nil)
 	want := s.sign(algorithm, hashOf("PUT\n/b/k\n\ncontent-length:0\nhost:h\nx-amz-content-sha256:"+emptyHash+"\nx-amz-date:20130524T000000Z\n\n"+headers+"\n"+emptyHash))
 	r.Header.Set("Authorization", algorithm+" Credential="+keyID+"/"+c.scope+",SignedHeaders="+headers+",Signature="+want)
 	if _, err := verifierAt(today).Verify(r); err != nil {
