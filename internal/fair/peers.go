@@ -1,6 +1,7 @@
 package fair
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"time"
@@ -11,7 +12,7 @@ import (
 
 // Demand is the most that an active user has lately wanted to run at one node. It crosses the wire.
 type Demand struct {
-	User string `cbor:"1,keyasint"`
+	User []byte `cbor:"1,keyasint"` // CBOR's text would have to be UTF-8
 	Peak Cost   `cbor:"2,keyasint"`
 }
 
@@ -30,8 +31,8 @@ func (s *Scheduler) Report() (quietest []Demand) {
 	defer s.mu.Unlock()
 	s.sweep(time.Now())
 	for user, f := range s.flows {
-		quietest = append(quietest, Demand{user, f.recentPeak()})
-		slices.SortFunc(quietest, func(a, b Demand) int { return cmp.Or(cmp.Compare(a.Peak, b.Peak), cmp.Compare(a.User, b.User)) })
+		quietest = append(quietest, Demand{[]byte(user), f.recentPeak()})
+		slices.SortFunc(quietest, func(a, b Demand) int { return cmp.Or(cmp.Compare(a.Peak, b.Peak), bytes.Compare(a.User, b.User)) })
 		quietest = quietest[:min(len(quietest), reportedUsers)]
 	}
 	return quietest
@@ -57,7 +58,7 @@ func (s *Scheduler) Shared() bool {
 func (s *Scheduler) remoteUsers(yield func(Demand) bool) {
 	for _, p := range s.peers {
 		for _, d := range p.users {
-			if s.flows[d.User] == nil && !yield(d) {
+			if s.flows[string(d.User)] == nil && !yield(d) {
 				return
 			}
 		}

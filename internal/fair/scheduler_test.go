@@ -147,7 +147,7 @@ func TestBurstAfterAFloodDoesNotQueue(t *testing.T) {
 func TestSilentNodeStopsCounting(t *testing.T) {
 	onMachine(t, func(t *testing.T, m *machine) {
 		m.flood("flood", 256, m.compute)
-		m.SetPeer("other", []Demand{{"quiet", Commit}})
+		m.SetPeer("other", []Demand{{[]byte("quiet"), Commit}})
 		time.Sleep(activeFor + 2*time.Second)
 		if running := 256 - m.Waiting(); running < 2*loneTurns {
 			t.Errorf("only %d turns run", running)
