@@ -208,7 +208,7 @@ func (x *call) allowList(owner string, l *policy.List) error {
 	if !l.Public() {
 		return nil
 	}
-	return x.g.authority().AllowPublic(x.ctx, x.who, owner)
+	return withCause(x.g.authority().AllowPublic(x.ctx, x.who, owner))
 }
 
 // headerGrants reads x-amz-acl, which has a name for a whole list, or x-amz-grant-*. Groups come first, and then users by name.

@@ -164,6 +164,8 @@ func (x bucketCall) createBucket() error {
 	switch {
 	case object.IsKind(err, object.KindQuota):
 		return fail("TooManyBuckets", "%v", err)
+	case object.IsKind(err, object.KindPermission):
+		return withCause(err)
 	case object.IsKind(err, object.KindBucketExists):
 		if b, lookErr := x.node.Bucket(x.ctx, x.bucket); lookErr == nil && b.Owner == x.who.User {
 			return fail(codeBucketYours, "")

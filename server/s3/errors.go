@@ -294,6 +294,15 @@ func fail(c code, format string, args ...any) error {
 	return &object.Error{Kind: kindOf(c), Err: &refusal{code: c, detail: fmt.Sprintf(format, args...)}}
 }
 
+// withCause puts the cause of a denial into the message, which is all that clients print. It is for
+// refusals by a user's limits, whose cause is no secret to that user.
+func withCause(err error) error {
+	if object.IsKind(err, object.KindPermission) {
+		return fail(codeAccessDenied, "%v", err)
+	}
+	return err
+}
+
 // tell adds elements to an error in S3's own words: names, and their values.
 func tell(err error, pairs ...string) error {
 	var r *refusal

@@ -26,7 +26,7 @@ func (x *call) checkPolicy(raw []byte) ([]byte, error) {
 	case err != nil:
 		return nil, fail(codeMalformedPolicy, "%v", err)
 	}
-	return raw, x.g.authority().AllowPolicy(x.ctx, x.who, b.Owner, raw)
+	return raw, withCause(x.g.authority().AllowPolicy(x.ctx, x.who, b.Owner, raw))
 }
 
 // policyStatus tells whether the policy or the access list lets in everybody.

@@ -35,8 +35,14 @@ func TestUserLimitsApplyToBucketsAndACLs(t *testing.T) {
 				}
 			}
 		}
+		wantDenial := func(what string, err error, cause string) {
+			t.Helper()
+			if wantCode(t, what, err, "AccessDenied"); err != nil && !strings.Contains(err.Error(), cause) {
+				t.Errorf("%s: %v, want %q", what, err, cause)
+			}
+		}
 		limit(control.Limits{control.LimitBuckets: 0})
-		wantCode(t, "no buckets", create(mine, ""), "AccessDenied")
+		wantDenial("no buckets", create(mine, ""), "may not create buckets")
 		limit(control.Limits{control.LimitBuckets: 1, control.LimitQuotaBytes: 1 << 20})
 		wantCode(t, "the first", create(mine, types.BucketCannedACLPublicRead), "")
 		wantCode(t, "the same", create(mine, ""), "BucketAlreadyOwnedByYou")
@@ -54,11 +60,11 @@ func TestUserLimitsApplyToBucketsAndACLs(t *testing.T) {
 		limit(control.Limits{control.LimitBuckets: 2, control.LimitPublic: 0})
 		anonymous(403)
 		f.want(200, "GET", "/mine?policyStatus", "", "<IsPublic>false<")
-		wantCode(t, "a public object", putPublic(), "AccessDenied")
+		wantDenial("a public object", putPublic(), "may not make anything public")
 		_, err := guest.PutBucketPolicy(ctx, &sdk.PutBucketPolicyInput{Bucket: &mine, Policy: new(`{"Statement":{"Effect":"Allow","Principal":"*",
 			"Action":"s3:GetObject","Resource":"arn:aws:s3:::mine/*","Condition":{"IpAddress":{"aws:SourceIp":"127.0.0.0/8"}}}}`)})
-		wantCode(t, "a policy for a network", err, "AccessDenied")
-		wantCode(t, "a bucket for all users", create("second", types.BucketCannedACLAuthenticatedRead), "AccessDenied")
+		wantDenial("a policy for a network", err, "may not make anything public")
+		wantDenial("a bucket for all users", create("second", types.BucketCannedACLAuthenticatedRead), "may not make anything public")
 		wantCode(t, "a private one of that name", create("second", ""), "")
 	})
 }
