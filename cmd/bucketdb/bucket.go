@@ -84,11 +84,12 @@ func (a *app) quotaCommand() *cobra.Command {
 		if bounded && (none || files < 0 || bytes == 0 && files == 0 && snapshotBytes == 0) {
 			return cli.Usagef("give a positive --bytes, --files or --snapshot-bytes, or --none alone")
 		}
-		b, err := api.Bucket{}, error(nil)
-		if bounded || none {
+		b, err := client.Bucket(ctx, name)
+		if old := b.Quota; bounded || none { // the bucket is read only for the warning
 			b, err = client.SetQuota(ctx, name, api.Quota{Bytes: int64(bytes), Files: files, SnapshotBytes: int64(snapshotBytes)})
-		} else {
-			b, err = client.Bucket(ctx, name)
+			if err == nil && bounded && old != nil {
+				a.warnOfOmittedLimits(c, *old)
+			}
 		}
 		return a.describe(err, b, describeUsage(b))
 	})
@@ -98,6 +99,22 @@ func (a *app) quotaCommand() *cobra.Command {
 	c.Flags().BoolVar(&none, "none", false, "remove the quota")
 	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
 	return c
+}
+
+// warnOfOmittedLimits names the parts of a quota that the command has removed by leaving them out.
+func (a *app) warnOfOmittedLimits(c *cobra.Command, old api.Quota) {
+	var omitted string
+	for _, part := range []struct {
+		flag  string
+		limit int64
+	}{{"bytes", old.Bytes}, {"files", old.Files}, {"snapshot-bytes", old.SnapshotBytes}} {
+		if part.limit > 0 && !c.Flags().Changed(part.flag) {
+			omitted += fmt.Sprintf(" --%s %d", part.flag, part.limit)
+		}
+	}
+	if omitted != "" {
+		fmt.Fprintf(a.io.err, "bucketdb: the limits that you omitted were removed; to keep them, repeat the command with%s\n", omitted)
+	}
 }
 
 // describeUsage is what a bucket holds, and may hold.

@@ -36,6 +36,21 @@ func TestUserLimitSetsShowsAndRemovesLimits(t *testing.T) {
 	}
 }
 
+func TestQuotaNamesTheLimitsThatItRemoves(t *testing.T) {
+	s := newSession(t)
+	for _, c := range []struct{ flags, warning string }{
+		{"--bytes 1M --files 10 --snapshot-bytes 1K", ""},
+		{"--bytes 2M", "repeat the command with --files 10 --snapshot-bytes 1024\n"},
+		{"--bytes 0 --files 5", ""},
+		{"--none", ""},
+	} {
+		code, _, errs := s.run(append([]string{"bucket", "quota", "box"}, strings.Fields(c.flags)...)...)
+		if code != 0 || !strings.HasSuffix(errs, c.warning) || (errs == "") != (c.warning == "") {
+			t.Errorf("%s exits with %d: %s", c.flags, code, errs)
+		}
+	}
+}
+
 func TestInitialLimitsDoNotReplaceTheDefault(t *testing.T) {
 	t.Parallel()
 	n, node := testnode.Start(t, "", server.Options{})
