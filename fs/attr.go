@@ -121,6 +121,9 @@ func (f *filesystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fu
 	defer r.end()
 	change := client.AttrChange{SetAttr: a, KillSuid: in.Valid&fuse.FATTR_KILL_SUIDGID != 0}
 	change.KeepPrivileges = f.grants.noteSetAttr(f.inodeID(in.NodeId), in.Pid, a)
+	if err := r.completeKillSuid(f.inodeID(in.NodeId), &change); err != nil {
+		return statusOfInode(err)
+	}
 	if fh, ok := in.GetFh(); ok {
 		if h := f.handles.file(fh); h != nil && h.Writable {
 			change.Handle = h.Handle

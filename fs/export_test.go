@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/hanwen/go-fuse/v2/fuse"
-
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/events"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
@@ -21,7 +19,7 @@ func CacheHas(s *Server, n *object.Inode) bool {
 }
 
 // MapsDirect reports whether the kernel can map direct I/O files.
-func MapsDirect(s *Server) bool { return s.fs.mapsDirect }
+func MapsDirect(s *Server) bool { return s.fs.mapsDirect() }
 
 // Flush flushes a file and ignores the result, as stat does.
 func Flush(s *Server, ino object.InodeID) {
@@ -33,7 +31,7 @@ func UsesFullTTL(s *Server) bool { return s.fs.client.Cache.TTL() == s.fs.opts.C
 
 // Prunes reports whether the kernel forgets inodes when it is asked to, and Inodes how many it
 // knows.
-func Prunes(s *Server) bool { return s.fuse.KernelSettings().SupportsNotify(fuse.NOTIFY_PRUNE) }
+func Prunes(s *Server) bool { return !s.fs.kernel.Lacks(kernel.Prune) }
 
 func Inodes(s *Server) int { return s.fs.client.Inodes.Len() }
 
@@ -44,12 +42,15 @@ func ShortExitTimeout(o *Options) { o.exitTimeout = time.Second }
 func WithoutRecalls(s *Server) { s.fs.kernel.NoRecalls.Store(true) }
 
 // WithoutExpiry treats the kernel as one before Linux 6.5.
-func WithoutExpiry(o *Options) { o.withoutExpiry = true }
+func WithoutExpiry(o *Options) { o.masked |= kernel.ExpireNames }
+
+// Without treats the kernel as one that lacks some features.
+func Without(masked kernel.Features) func(*Options) { return func(o *Options) { o.masked |= masked } }
 
 // KernelExpires reports whether the kernel can expire names, and CanExpire whether the mount uses
 // that.
 func KernelExpires(s *Server) bool {
-	return s.fuse.KernelSettings().Flags64()&fuse.CAP_HAS_EXPIRE_ONLY != 0
+	return kernel.Missing(s.fuse.KernelSettings())&kernel.ExpireNames == 0
 }
 
 func CanExpire(s *Server) bool { return s.fs.kernel.CanExpire() }

@@ -45,8 +45,11 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	// A mapped page goes to the kernel's offset whatever the flags.
 	mapped := in.WriteFlags&fuse.WRITE_CACHE != 0
 	w := kernel.Write{File: h.cached, In: in, Data: data, Appended: in.Flags&syscall.O_APPEND != 0 && !mapped}
-	written, err := f.client.Write(r, h.Handle, content.Write{Off: int64(in.Offset), Data: data, Append: w.Appended, Mapped: mapped,
-		KillSuid: r.killsSuid(in.WriteFlags & fuse.WRITE_KILL_SUIDGID), Admit: w.Admit})
+	change := content.Write{Off: int64(in.Offset), Data: data, Append: w.Appended, Mapped: mapped, Admit: w.Admit}
+	if !mapped { // a page has no caller
+		change.KillSuid = r.killsSuid(in.WriteFlags & fuse.WRITE_KILL_SUIDGID)
+	}
+	written, err := f.client.Write(r, h.Handle, change)
 	if written.ModeChanged {
 		defer f.kernel.DropAttrs(h.cached)
 	}
@@ -57,7 +60,7 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 		return 0, statusOfInode(err)
 	}
 	// The kernel assumed a different end of file, or is too old to drop what a direct write covers.
-	if written.Off != int64(in.Offset) || f.kernel.TracksPages && h.direct && !w.Appended && !f.mapsDirect {
+	if written.Off != int64(in.Offset) || f.kernel.TracksPages && h.direct && !w.Appended && !f.mapsDirect() {
 		f.client.Events.DistrustPages(h.File.ID)
 	}
 	switch {

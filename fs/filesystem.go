@@ -22,11 +22,10 @@ import (
 type filesystem struct {
 	fuse.RawFileSystem // returns ENOSYS for unimplemented operations
 
-	opts       Options
-	client     *client.Client
-	kernel     *kernel.Kernel
-	disk       *diskcache.Cache // nil if there is none
-	mapsDirect bool             // direct I/O files can be mapped (Linux 6.6); set before the first request
+	opts   Options
+	client *client.Client
+	kernel *kernel.Kernel
+	disk   *diskcache.Cache // nil if there is none
 
 	handles       handleTable
 	retries       openRetries
@@ -54,6 +53,9 @@ func newFilesystem(o Options, t client.Target, disk *diskcache.Cache) *filesyste
 func (f *filesystem) String() string { return "bucketdb" }
 
 func (f *filesystem) SetDebug(bool) {}
+
+// mapsDirect reports whether a handle that bypasses the page cache can be mapped.
+func (f *filesystem) mapsDirect() bool { return !f.kernel.Lacks(kernel.MapDirect) }
 
 func (f *filesystem) inodeID(id uint64) object.InodeID { return f.kernel.InodeID(id) }
 

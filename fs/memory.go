@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/history"
+	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
@@ -29,7 +30,7 @@ const (
 // kernel cannot be asked to evict inodes, so the result grows with their number.
 func (s *Server) MemoryNeed() int64 {
 	memory := s.fs.opts.MemoryBytes
-	if s.fuse.KernelSettings().SupportsNotify(fuse.NOTIFY_PRUNE) {
+	if !s.fs.kernel.Lacks(kernel.Prune) {
 		return 2 * memory
 	}
 	return 2*memory + max(0, int64(s.fs.client.Inodes.Len())*nodeBytes-memory/4) +
@@ -39,7 +40,7 @@ func (s *Server) MemoryNeed() int64 {
 // trim drops idle prefetched data and asks the kernel to evict excess inodes, until the mount ends.
 // Older kernels evict only under memory pressure.
 func (f *filesystem) trim(server *fuse.Server) {
-	prunes := server.KernelSettings().SupportsNotify(fuse.NOTIFY_PRUNE)
+	prunes := !f.kernel.Lacks(kernel.Prune)
 	for wait.Sleep(f.client.Ops.Context, trimEvery) == nil {
 		if f.client.Prefetched() > 0 {
 			for _, h := range f.handles.files() {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/fs/internal/notify"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -125,8 +126,8 @@ type Options struct {
 
 	// exitTimeout is how long an exiting process waits for a cluster that accepts no data.
 	exitTimeout time.Duration
-	// withoutExpiry treats the kernel as one that cannot expire names.
-	withoutExpiry bool
+	// masked has the features that the mount does without, as if the kernel lacked them.
+	masked kernel.Features
 	// responseWait and tokenLife are those of client.Options.
 	responseWait, tokenLife time.Duration
 }
@@ -221,8 +222,7 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 		raw.client.Stop()
 		return nil, &object.Error{Op: "mount", Bucket: o.Bucket, Key: o.Prefix, Err: fmt.Errorf("cannot mount on %s: %s (%s)", o.Dir, mountAdvice(o), strings.TrimSpace(err.Error()))}
 	}
-	raw.mapsDirect = srv.KernelSettings().Flags64()&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0
-	raw.kernel.Attach(srv, !o.withoutExpiry)
+	raw.kernel.Attach(srv, o.masked)
 	s := &Server{fs: raw, fuse: srv, dir: o.Dir, replayer: replayer, done: make(chan struct{})}
 	raw.kernel.Start()
 	raw.client.Start()
@@ -238,6 +238,7 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 		}
 	}
 	raw.raiseReadAhead(o.Dir)
+	raw.kernel.LogMissing()
 	o.Logger.Info("mounted", "dir", o.Dir, "bucket", o.Bucket, "prefix", o.Prefix)
 	return s, nil
 }
@@ -336,6 +337,7 @@ func mountOptions(o Options) *fuse.MountOptions {
 		Logger:        slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
 		ExtraCapabilities: fuse.CAP_ATOMIC_O_TRUNC | fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_DIRECT_IO_ALLOW_MMAP |
 			fuse.CAP_DONT_MASK | fuse.CAP_SETXATTR_EXT | fuse.CAP_EXPORT_SUPPORT,
+		DisabledCapabilities: o.masked.Flags(),
 	}
 	m.PanicHandler = func(p any) fuse.Status {
 		o.Logger.Error("panic in a FUSE handler", "panic", p, "stack", string(debug.Stack()))

@@ -69,6 +69,9 @@ func (f *filesystem) open(ctx context.Context, thread uint32, try openAttempt, o
 		go f.release(h) // it may be the last handle by now, and have to flush
 		return status(err)
 	}
+	if try.flags&syscall.O_TRUNC != 0 && try.killSuid != nil {
+		f.showClearedBits(h, n.Mode)
+	}
 	if f.fillOpen(out, h); f.client.KeepPages(o) {
 		h.cached.NoteKept()
 		out.OpenFlags |= fuse.FOPEN_KEEP_CACHE
@@ -106,9 +109,9 @@ func (f *filesystem) useDirectIO(h *handle, flags uint32) bool {
 		return true
 	}
 	if flags&syscall.O_APPEND != 0 {
-		return flags&syscall.O_ACCMODE == syscall.O_WRONLY || f.mapsDirect
+		return flags&syscall.O_ACCMODE == syscall.O_WRONLY || f.mapsDirect()
 	}
-	return !h.Writable && f.mapsDirect && h.cached.Appenders.Load() > 0
+	return !h.Writable && f.mapsDirect() && h.cached.Appenders.Load() > 0
 }
 
 // recentlyModified is how long after its last change a file is assumed to be growing.
@@ -118,7 +121,7 @@ const recentlyModified = time.Minute
 // PID namespace, so procfs.AwaitRun cannot wait for it when the file grows. Idle files stay cached;
 // otherwise a mount in a container would give outside programs no cache at all.
 func (f *filesystem) isInvisibleReader(h *handle, n *object.Inode) bool {
-	return h.opener == 0 && !h.Writable && f.mapsDirect && time.Since(time.Unix(0, n.Mtime)).Abs() < recentlyModified
+	return h.opener == 0 && !h.Writable && f.mapsDirect() && time.Since(time.Unix(0, n.Mtime)).Abs() < recentlyModified
 }
 
 // countAppender adjusts the file's appender count if the handle is one.

@@ -4,6 +4,9 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -52,4 +55,41 @@ func (g *grants) noteSetAttr(ino object.InodeID, thread uint32, a api.SetAttr) (
 		g.add(ino, thread)
 	}
 	return granted && (chown || a.Size != nil)
+}
+
+// completeKillSuid decides whether a change of size or owner clears setuid and setgid, if the kernel
+// does not say. Such a kernel may send a mode with it, but leaves setgid in that unless the group may
+// execute the file.
+func (r *request) completeKillSuid(ino object.InodeID, change *client.AttrChange) error {
+	modifies := change.Size != nil || change.UID != nil || change.GID != nil
+	if !r.f.kernel.Lacks(kernel.KillSuid) || !modifies || r.IsRoot() {
+		return nil
+	}
+	if change.KillSuid = true; change.Mode == nil || *change.Mode&syscall.S_ISGID == 0 {
+		return nil
+	}
+	n, _, err := r.f.client.GetAttr(r, ino)
+	if err != nil || n.IsDir() {
+		return err
+	}
+	changed := *n
+	changed.Mode = *change.Mode
+	change.Mode = new(content.ModeWithoutSuid(&changed, r))
+	return nil
+}
+
+// completeKillSetgid decides whether an ACL clears setgid, if the kernel does not say. As with chmod,
+// only root and the members of the file's group keep it.
+func (r *request) completeKillSetgid(ino object.InodeID, x *client.Xattr) (err error) {
+	if !r.f.kernel.Lacks(kernel.KillSetgidForACL) || x.Name != object.XattrACL || r.IsRoot() {
+		return nil
+	}
+	var n *object.Inode
+	if fl := r.f.client.Files.Get(ino); fl != nil { // GetAttr would flush a new file
+		n = fl.View()
+	} else if n, _, err = r.f.client.GetAttr(r, ino); err != nil {
+		return err
+	}
+	x.KillSetgid = !r.InGroupOf(n)
+	return nil
 }

@@ -48,9 +48,14 @@ func TestChownClearsPrivilegesThatWereJustSet(t *testing.T) {
 }
 
 // sharedMount is a mount that other users can reach.
-func sharedMount(t *testing.T) (string, testCluster) {
+func sharedMount(t *testing.T, also ...func(*fs.Options)) (string, testCluster) {
 	need.Root(t)
-	dir, cluster, _ := mount(t, func(o *fs.Options) { o.AllowOther = true })
+	dir, cluster, _ := mount(t, func(o *fs.Options) {
+		o.AllowOther = true
+		for _, set := range also {
+			set(o)
+		}
+	})
 	ok(t, errors.Join(os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o777)))
 	return dir, cluster
 }

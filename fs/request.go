@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/procfs"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -184,14 +185,17 @@ func (r *request) SeesErrors() bool {
 	return procfs.Visible(r.caller.Pid) && !procfs.Exiting(r.caller.Pid)
 }
 
-// killsSuid returns the caller if the kernel says that it may not keep setuid and setgid, or nil.
-// The mount clears those itself (HANDLE_KILLPRIV_V2). Otherwise the kernel would send a GETATTR
-// before each chown and a GETXATTR before each write.
+// killsSuid returns a caller that modifies a file, if it may not keep setuid and setgid, or nil. flag
+// is the kernel's verdict. The mount clears those bits itself (HANDLE_KILLPRIV_V2). Otherwise the
+// kernel would send a GETATTR before each chown and a GETXATTR before each write.
+//
+// A kernel without that feature gives no verdict. It clears the bits by the mode that it has cached,
+// and not at all for O_TRUNC, so the mount goes by the caller's ID.
 func (r *request) killsSuid(flag uint32) op.Caller {
-	if flag == 0 {
-		return nil
+	if flag != 0 || r.f.kernel.Lacks(kernel.KillSuid) && !r.IsRoot() {
+		return r
 	}
-	return r
+	return nil
 }
 
 // exits tracks the exiting threads that have stopped waiting. It is safe for concurrent use.

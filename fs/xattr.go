@@ -133,6 +133,9 @@ func (f *filesystem) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name 
 	}
 	r := f.request(cancel, &in.InHeader)
 	defer r.end()
+	if err := r.completeKillSetgid(f.inodeID(in.NodeId), &x); err != nil {
+		return statusOfInode(err)
+	}
 	n, err := f.client.SetXattr(r, f.inodeID(in.NodeId), x)
 	if err == nil && name == object.XattrCapability {
 		f.grants.add(f.inodeID(in.NodeId), in.Pid)

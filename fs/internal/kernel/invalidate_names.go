@@ -19,12 +19,12 @@ import (
 // anyInode, in a link, stands for every inode.
 const anyInode = ^object.InodeID(0)
 
-// expiryDevice returns the server's /dev/fuse if the kernel can expire names, or nil. go-fuse has no
-// method for that message and does not export the device. TestInvalidationKeepsMountsBelow detects a
-// release that keeps it elsewhere.
+// expiryDevice returns the server's /dev/fuse, or nil. go-fuse has no method for expiring a name and
+// does not export the device. TestInvalidationKeepsMountsBelow detects a release that
+// keeps it elsewhere.
 func expiryDevice(s *fuse.Server) syscall.RawConn {
 	holder := reflect.ValueOf(s).Elem().FieldByName("fuseFD")
-	if s.KernelSettings().Flags64()&fuse.CAP_HAS_EXPIRE_ONLY == 0 || holder.Kind() != reflect.Pointer {
+	if holder.Kind() != reflect.Pointer {
 		return nil
 	}
 	file := holder.Elem().FieldByName("file")
@@ -65,7 +65,7 @@ func (k *Kernel) ExpireMissing(ctx context.Context, at object.Spot) error {
 // Evict asks the kernel to drop an inode and its names unless they are in use, and reports whether
 // it can do that.
 func (k *Kernel) Evict(ino object.InodeID) bool {
-	return k.server.PruneNotify([]uint64{k.NodeID(ino)}) == fuse.OK
+	return !k.Lacks(Prune) && k.server.PruneNotify([]uint64{k.NodeID(ino)}) == fuse.OK
 }
 
 // expireNow returns once the kernel uses none of these links, unless it is valid.

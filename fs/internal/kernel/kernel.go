@@ -55,11 +55,12 @@ type Kernel struct {
 	Paths *Paths
 	table *table
 
-	server notifier
-	device syscall.RawConn // for expiring names; nil if the kernel cannot
-	ctx    context.Context // ends with Stop
-	stop   context.CancelFunc
-	wg     sync.WaitGroup
+	server  notifier
+	missing Features
+	device  syscall.RawConn // for expiring names; nil if the kernel cannot
+	ctx     context.Context // ends with Stop
+	stop    context.CancelFunc
+	wg      sync.WaitGroup
 
 	wake         wait.Signal // the queue has work
 	recallNeeded wait.Signal // events were lost
@@ -78,11 +79,11 @@ func New() *Kernel {
 	return k
 }
 
-// Attach names the server that gets the notifications. With expire they expire names, if the kernel
-// can do that.
-func (k *Kernel) Attach(s *fuse.Server, expire bool) {
-	k.server = notifier{s, k.Credit}
-	if expire {
+// Attach names the server that gets the notifications, before it serves a request. The kernel is
+// treated as if it lacked the masked features too.
+func (k *Kernel) Attach(s *fuse.Server, masked Features) {
+	k.server, k.missing = notifier{s, k.Credit}, Missing(s.KernelSettings())|masked
+	if !k.Lacks(ExpireNames) {
 		k.device = expiryDevice(s)
 	}
 }
