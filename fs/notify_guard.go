@@ -78,6 +78,10 @@ func (g *replayGuard) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name str
 		return g.lookupDestination(out)
 	case notify.Truth:
 		e, err := g.f.client.Lookup(g.replayer.Context(), at)
+		if err == nil && !g.replayer.Admits(e.Inode.ID) {
+			g.f.client.Forget(e.Inode.ID, 1)
+			return statusDeclined
+		}
 		if err == nil {
 			g.f.fillEntry(out, e)
 			return fuse.OK

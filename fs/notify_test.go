@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/integration/inotify"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -111,6 +112,7 @@ func (m *notified) missed(reason string) float64 {
 
 func TestNotifyReportsEachKindOfChange(t *testing.T) {
 	for name, set := range map[string]func(*fs.Options){"default": nil, "without expiry": fs.WithoutExpiry,
+		"without pruning": fs.Without(kernel.Prune), "without both": fs.Without(kernel.Prune | kernel.ExpireNames),
 		"long TTL":    func(o *fs.Options) { o.CacheTTL = time.Hour },
 		"no TTL":      func(o *fs.Options) { o.CacheTTL = -1 },
 		"other owner": func(o *fs.Options) { o.Owner, o.AllowOther = new(uint32(1234)), true }} {

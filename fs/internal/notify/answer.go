@@ -119,6 +119,18 @@ func (r *Replayer) decide(k *call, at object.Spot, n *object.Inode) (Answer, err
 	return Missing, nil
 }
 
+// Admits reports whether the kernel may be given an inode that a lookup has found with Truth. A walk
+// gets only the one that it expects. Another has replaced that, and its own event is still to come,
+// which could not be IN_CREATE once the kernel has the name.
+func (r *Replayer) Admits(ino object.InodeID) bool {
+	k := r.current()
+	if k.op == walk && k.ino != 0 && k.ino != ino {
+		r.Fail(errUnreachable)
+		return false
+	}
+	return true
+}
+
 // Fail records why a request of the call in progress has failed.
 func (r *Replayer) Fail(err error) {
 	k := r.current()

@@ -87,11 +87,15 @@ func (r *Replayer) open(ctx context.Context, path []object.Spot, ino object.Inod
 	if err != nil {
 		return -1, err
 	}
-	for _, at := range path {
+	for i, at := range path {
+		next := ino
+		if i+1 < len(path) {
+			next = path[i+1].Dir
+		}
 		// Each step is verified, so that the thread takes only locks that it has excluded others from.
 		dir := fd
 		if err = r.verify(ctx, dir, at.Dir); err == nil {
-			fd, err = r.step(ctx, dir, at.Name)
+			fd, err = r.step(ctx, dir, at.Name, next)
 		}
 		if unix.Close(dir); err != nil {
 			return -1, err
@@ -104,9 +108,9 @@ func (r *Replayer) open(ctx context.Context, path []object.Spot, ino object.Inod
 	return fd, nil
 }
 
-// step opens one name with O_PATH.
-func (r *Replayer) step(ctx context.Context, dir int, name string) (fd int, err error) {
-	err = r.perform(ctx, &call{op: walk}, func() error {
+// step opens one name with O_PATH, which should lead to ino.
+func (r *Replayer) step(ctx context.Context, dir int, name string, ino object.InodeID) (fd int, err error) {
+	err = r.perform(ctx, &call{op: walk, ino: ino}, func() error {
 		fd, err = unix.Openat2(dir, name, &unix.OpenHow{Flags: unix.O_PATH | unix.O_NOFOLLOW,
 			Resolve: unix.RESOLVE_NO_XDEV | unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_BENEATH})
 		return err
@@ -179,7 +183,7 @@ func (r *Replayer) between(ctx context.Context, k *call, fresh bool) error {
 // onFile makes the calls of Write or Touch on a name.
 func (r *Replayer) onFile(ctx context.Context, k *call, fresh bool) error {
 	return r.withDirs(ctx, []object.InodeID{k.at.Dir}, k.ino, fresh, func(fds []int) error {
-		fd, err := r.step(ctx, fds[0], k.at.Name)
+		fd, err := r.step(ctx, fds[0], k.at.Name, k.ino)
 		if err == nil {
 			defer unix.Close(fd)
 			err = r.verify(ctx, fd, k.ino)
