@@ -226,7 +226,9 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 	s := &Server{fs: raw, fuse: srv, dir: o.Dir, replayer: replayer, done: make(chan struct{})}
 	raw.kernel.Start()
 	raw.client.Start()
-	go s.serve()
+	connected, disconnected := context.WithCancel(context.Background())
+	go s.serve(disconnected)
+	markServing(connected, o)
 	if !o.Dedicated { // on Linux the mount exists once NewServer returns
 		if err := srv.WaitMount(); err != nil {
 			return nil, errors.Join(object.WithOp(err, "mount", o.Bucket, o.Prefix), s.Unmount())
@@ -243,10 +245,11 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 	return s, nil
 }
 
-func (s *Server) serve() {
+func (s *Server) serve(disconnected func()) {
 	var trimming sync.WaitGroup
 	trimming.Go(func() { s.fs.trim(s.fuse) })
 	s.fuse.Serve()
+	disconnected()
 	if s.replayer != nil {
 		s.replayer.Stop()
 	}

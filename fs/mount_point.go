@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,21 +22,48 @@ import (
 // exit. That happens if one of its threads is invalidating a page that is locked for an unanswered
 // request: the wait is uninterruptible, and keeps /dev/fuse open. It sends that mount no request.
 func abortWedged(dir string) error {
-	var st unix.Statx_t
-	if top, _ := MountedAt(dir); top != "fuse."+fuseName || unix.Statx(unix.AT_FDCWD, dir, unix.AT_STATX_DONT_SYNC, 0, &st) != nil ||
-		!procfs.ServedByKilled(st.Dev_minor) {
+	top, _ := topMount(dir)
+	if top.kind != "fuse."+fuseName {
 		return nil
 	}
-	var err error
+	connection, err := connectionOf(dir)
+	if err != nil || !procfs.ServedByKilled(connection, top.owner()) {
+		return nil
+	}
 	if os.Geteuid() == 0 { // containers have no /sys/fs/fuse
 		err = unix.Unmount(dir, unix.MNT_FORCE|unix.MNT_DETACH)
 	} else {
-		err = os.WriteFile(fmt.Sprintf("/sys/fs/fuse/connections/%d/abort", st.Dev_minor), []byte("1"), 0)
+		err = os.WriteFile(fmt.Sprintf("/sys/fs/fuse/connections/%d/abort", connection), []byte("1"), 0)
 	}
 	if err != nil {
 		return object.Errorf(object.KindBusy, "%s holds a mount whose process was killed but has not exited; as root, run: umount -f -l %s: %w", dir, dir, err)
 	}
 	return nil
+}
+
+// connectionOf returns the number of the FUSE connection that is mounted on dir, without a request.
+func connectionOf(dir string) (uint32, error) {
+	var st unix.Statx_t
+	dir, err := filepath.Abs(dir) // "." would be the directory that the mount covers
+	if err != nil {
+		return 0, err
+	}
+	err = unix.Statx(unix.AT_FDCWD, dir, unix.AT_STATX_DONT_SYNC, 0, &st)
+	return st.Dev_minor, os.NewSyscallError("statx", err)
+}
+
+// markServing lets a later abortWedged find this process, until ctx ends.
+func markServing(ctx context.Context, o Options) {
+	var mark io.Closer
+	connection, err := connectionOf(o.Dir)
+	if err == nil {
+		mark, err = procfs.MarkServing(connection)
+	}
+	if err != nil {
+		o.Logger.Warn("if this mount is killed, the next one may need 'umount -f' first", "dir", o.Dir, "error", err)
+		return
+	}
+	context.AfterFunc(ctx, func() { mark.Close() })
 }
 
 // mountAdvice suggests a remedy for a mount that the system refused.
@@ -90,9 +118,29 @@ func checkMountPoint(ctx context.Context, o Options) error {
 // MountedAt returns the type of the topmost mount on dir, such as fuse.bucketdb, or "" if there is
 // none. It sends no request to that filesystem, which may be hung or dead.
 func MountedAt(dir string) (string, error) {
+	top, err := topMount(dir)
+	return top.kind, err
+}
+
+// mountEntry is a line of the mount table.
+type mountEntry struct{ kind, options string }
+
+// owner returns the user who has made a FUSE mount, or unknownID.
+func (m mountEntry) owner() uint32 {
+	for option := range strings.SplitSeq(m.options, ",") {
+		var uid uint32
+		if _, err := fmt.Sscanf(option, "user_id=%d", &uid); err == nil {
+			return uid
+		}
+	}
+	return unknownID
+}
+
+// topMount returns the topmost mount on dir, or the zero value.
+func topMount(dir string) (top mountEntry, _ error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
-		return "", err
+		return top, err
 	}
 	if target, err := os.Readlink(dir); err == nil {
 		dir = filepath.Join(filepath.Dir(dir), target)
@@ -105,10 +153,9 @@ func MountedAt(dir string) (string, error) {
 		dir = filepath.Join(parent, filepath.Base(dir))
 	}
 	mounts, err := os.ReadFile("/proc/self/mounts")
-	top := ""
 	for line := range strings.Lines(string(mounts)) {
-		if f := strings.Fields(line); len(f) > 2 && unescape(f[1]) == dir {
-			top = f[2]
+		if f := strings.Fields(line); len(f) > 3 && unescape(f[1]) == dir {
+			top = mountEntry{f[2], f[3]}
 		}
 	}
 	return top, err

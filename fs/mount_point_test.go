@@ -28,6 +28,15 @@ func anyHas(pattern, text string) bool {
 	})
 }
 
+// hasMark reports whether a process has the mark of procfs.MarkServing.
+func hasMark(proc string) bool {
+	files, _ := filepath.Glob(proc + "/fd/*")
+	return slices.ContainsFunc(files, func(p string) bool {
+		target, _ := os.Readlink(p)
+		return strings.Contains(target, "bucketdb-fuse-connection-")
+	})
+}
+
 // serveWedging is a mount whose file is changed by others while a read of it gets no answer.
 func serveWedging(t *testing.T, dir string) {
 	fake := fstest.NewFake("box")
@@ -67,8 +76,8 @@ func TestWedgedMountIsReplaced(t *testing.T) {
 	_, err = bufio.NewReader(out).ReadString('\n')
 	ok(t, err)
 	proc := fmt.Sprint("/proc/", server.Process.Pid)
-	if !anyHas(proc+"/fdinfo/*", "fuse_connection") {
-		need.Skip(t, "the kernel does not tell who serves a mount: that came with Linux 6.16")
+	if !hasMark(proc) { // without it, this test would pass only from Linux 6.16
+		t.Error("the mount does not show which connection it serves")
 	}
 	reader := exec.Command("cat", dir+"/f")
 	ok(t, reader.Start())

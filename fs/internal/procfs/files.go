@@ -2,10 +2,14 @@ package procfs
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -40,21 +44,44 @@ func readMappings(path, suffix string, into map[object.InodeID]bool) bool {
 	return err == nil && len(text) > 0
 }
 
-// ServedByKilled reports whether a killed thread still has a FUSE connection's device open. It
-// needs Linux 6.16.
-func ServedByKilled(connection uint32) bool {
+// markName is the name of the file by which a process shows that it serves a FUSE connection.
+func markName(connection uint32) string { return fmt.Sprint("bucketdb-fuse-connection-", connection) }
+
+// MarkServing shows ServedByKilled that this process serves a FUSE connection, until the result is
+// closed. The kernel itself shows that only from Linux 6.16. The mark is an open file, so it lasts
+// exactly as long as the device does in a process that cannot exit.
+func MarkServing(connection uint32) (io.Closer, error) {
+	fd, err := unix.MemfdCreate(markName(connection), unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, os.NewSyscallError("memfd_create", err)
+	}
+	return os.NewFile(uintptr(fd), markName(connection)), nil
+}
+
+// ServedByKilled reports whether a killed thread still has the device of a FUSE connection open,
+// which the user owner has mounted.
+func ServedByKilled(connection, owner uint32) bool {
 	threads, _ := filepath.Glob("/proc/[0-9]*/task/*")
 	for _, thread := range threads {
 		id, _ := strconv.ParseUint(filepath.Base(thread), 10, 32)
-		if _, killed := PendingSignals(uint32(id)); !killed {
-			continue
-		}
-		files, _ := filepath.Glob(thread + "/fdinfo/*")
-		for _, file := range files {
-			if info, _ := os.ReadFile(file); strings.Contains(string(info), fmt.Sprintf("fuse_connection:\t%d\n", connection)) {
-				return true
-			}
+		if _, killed := PendingSignals(uint32(id)); killed && serves(uint32(id), connection, owner) {
+			return true
 		}
 	}
 	return false
+}
+
+// serves reports whether a thread has a connection's device or its mark open. Anyone can make a mark,
+// so only the owner's counts.
+func serves(thread, connection, owner uint32) bool {
+	ids, visible := IDsOf(thread)
+	dir := fmt.Sprintf("/proc/%d/task/%[1]d/", thread)
+	files, _ := os.ReadDir(dir + "fd")
+	return slices.ContainsFunc(files, func(file os.DirEntry) bool {
+		if target, _ := os.Readlink(dir + "fd/" + file.Name()); target == "/memfd:"+markName(connection)+" (deleted)" {
+			return visible && ids.UID == owner
+		}
+		info, _ := os.ReadFile(dir + "fdinfo/" + file.Name())
+		return strings.Contains(string(info), fmt.Sprintf("fuse_connection:\t%d\n", connection))
+	})
 }

@@ -20,6 +20,8 @@
 //     caller gave up either finds no directory, or makes the removal fail until it is unmounted.
 //   - The Mounter never unmounts when it stops. It leaves mounts that fail with ENOTCONN, because
 //     a restarted container would write to a bare directory, on the node's disk, without an error.
+//   - The Mounter aborts the connection of a mount that was killed but cannot exit, so that calls
+//     on it fail instead of hanging.
 //   - Requests choose neither the cluster's address nor any local file but the target path.
 //
 // Mounting and unmounting are system calls: the image has no mount(8) or fusermount.

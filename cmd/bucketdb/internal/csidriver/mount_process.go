@@ -16,6 +16,7 @@ import (
 	"strings"
 	"sync"
 
+	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -31,6 +32,7 @@ type mountProcess struct {
 	cmd    *exec.Cmd
 	exited chan struct{}
 	key    *keyFile // nil for an anonymous mount
+	device uint64   // of its filesystem
 }
 
 // startMount returns once the mount is usable or has failed. The end of ctx kills it.
@@ -57,7 +59,7 @@ func startMount(ctx context.Context, command []string, want publication, secrets
 		key.close()
 		return nil, status.Error(codes.Internal, err.Error())
 	}
-	p, mounted := &mountProcess{want, cmd, make(chan struct{}), key}, make(chan struct{})
+	p, mounted := &mountProcess{publication: want, cmd: cmd, exited: make(chan struct{}), key: key}, make(chan struct{})
 	var complaint string // valid once it has exited
 	go func() {
 		defer close(p.exited)
@@ -69,6 +71,10 @@ func startMount(ctx context.Context, command []string, want publication, secrets
 	}()
 	select {
 	case <-mounted:
+		if p.device, err = deviceOf(unix.AT_FDCWD, want.dir); err != nil {
+			log.Warn("cannot inspect the new mount", "error", err)
+		}
+		go p.abortIfWedged(log)
 		return p, nil
 	case <-p.exited:
 	}
@@ -122,10 +128,10 @@ func relayLog(ctx context.Context, output io.Reader, log *slog.Logger, mounted f
 	}
 }
 
-// kill does not wait: on older kernels a killed mount may not exit until the next one replaces it.
+// kill ends the process and its connection, and does not wait.
 func (p *mountProcess) kill() error {
-	if err := p.cmd.Process.Kill(); !errors.Is(err, os.ErrProcessDone) {
+	if err := p.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
-	return nil
+	return p.abortConnection()
 }
