@@ -27,6 +27,7 @@ func (f *filesystem) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (
 	defer r.end()
 	// Use the request's flags, since fcntl(F_SETFL) can change them after the open.
 	reading := client.Reading{Off: int64(in.Offset), Direct: h.direct, NoAtime: isSynthetic(in.NodeId) || in.Flags&syscall.O_NOATIME != 0}
+	reading.Shared = !h.direct && !f.mapsDirect() // see useDirectIO
 	reply, err := f.kernel.Read(h.cached, in, buf, func(buf []byte, loan *readahead.Loan) (int, error) {
 		reading.Loan = loan
 		return f.client.Read(r, h.Handle, reading, buf)
@@ -45,6 +46,7 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	// A mapped page goes to the kernel's offset whatever the flags.
 	mapped := in.WriteFlags&fuse.WRITE_CACHE != 0
 	w := kernel.Write{File: h.cached, In: in, Data: data, Appended: in.Flags&syscall.O_APPEND != 0 && !mapped}
+	w.Uncache = w.Appended && !h.direct && !f.mapsDirect()
 	change := content.Write{Off: int64(in.Offset), Data: data, Append: w.Appended, Mapped: mapped, Admit: w.Admit}
 	if !mapped { // a page has no caller
 		change.KillSuid = r.killsSuid(in.WriteFlags & fuse.WRITE_KILL_SUIDGID)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -196,9 +197,15 @@ func TestGrowingFileGetsNewMode(t *testing.T) {
 
 // A reader may fetch the last page while a direct append is in flight.
 func TestLocalAppendExposesNoZeros(t *testing.T) {
-	dir, cluster, s := mount(t, slowWriteback)
-	if !fs.MapsDirect(s) {
-		need.Skip(t, "readers cannot do without pages, or could not map the file: that came with Linux 6.6")
+	t.Run("this kernel", func(t *testing.T) { appendAmidReaders(t, 0) })
+	t.Run("an old kernel", func(t *testing.T) { appendAmidReaders(t, kernel.MapDirect) })
+}
+
+func appendAmidReaders(t *testing.T, masked kernel.Features) {
+	dir, cluster, s := mount(t, func(o *fs.Options) { slowWriteback(o); fs.Without(masked)(o) })
+	lines := 2000
+	if !fs.MapsDirect(s) { // each append waits until the readers have run
+		lines = 200
 	}
 	f, _ := openLog(t, dir, cluster, []byte("x"), os.O_APPEND)
 	var wg sync.WaitGroup
@@ -216,7 +223,7 @@ func TestLocalAppendExposesNoZeros(t *testing.T) {
 			}
 		})
 	}
-	for range 2000 {
+	for range lines {
 		line(t, f, "line\n")
 		size.Add(5)
 	}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -109,6 +110,51 @@ func TestUnprivilegedChangesClearSetuidAndSetgid(t *testing.T) {
 			check("an ACL", setACL, false, 5, 0o2755, 0o755)
 			check("an ACL", setACL, false, nobody, 0o2755, 0o2755)
 			check("an ACL", setACL, true, 5, 0o2755, 0o2755)
+		})
+	}
+}
+
+// An append has no final offset until it is sent, so a follower must not get it from the mount's buffer,
+// nor from pages that the write has filled.
+func TestFollowerReadsWhatTheLogEndsUpHolding(t *testing.T) {
+	page := os.Getpagesize()
+	for name, c := range map[string]struct {
+		masked         kernel.Features
+		writer, reader int
+		record         int
+	}{
+		"this kernel":               {0, os.O_WRONLY, unix.O_RDONLY, 3},
+		"an old kernel":             {kernel.MapDirect, os.O_WRONLY, unix.O_RDONLY, 3},
+		"a follower that can write": {kernel.MapDirect, os.O_WRONLY, unix.O_RDWR, 3},
+		"a writer that can read":    {kernel.MapDirect, os.O_RDWR, unix.O_RDONLY, 3},
+		"whole pages":               {kernel.MapDirect, os.O_RDWR, unix.O_RDONLY, 2 * page},
+		"parts of pages":            {kernel.MapDirect, os.O_RDWR, unix.O_RDONLY, 2*page + 100},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, cluster, _ := mount(t, func(o *fs.Options) { slowWriteback(o); fs.Without(c.masked)(o) })
+			own, ino := openLog(t, dir, cluster, nil, os.O_APPEND|c.writer)
+			follower := openBare(t, dir+"/log", c.reader)
+			var seen []byte
+			follow := func(most int) {
+				buf := make([]byte, most)
+				n, err := unix.Read(follower, buf)
+				ok(t, err)
+				seen = append(seen, buf[:n]...)
+			}
+			for i := range 3 {
+				line(t, own, strings.Repeat(string(rune('a'+i)), c.record))
+				follow(c.record)
+				appendElsewhere(t, cluster, ino, strings.Repeat(string(rune('A'+i)), c.record))
+				ok(t, own.Sync())
+				held := content(t, cluster, "log")
+				eventually(t, "the follower catches up", func() bool { follow(len(held)); return len(seen) >= len(held) })
+				if string(seen) != held {
+					t.Fatalf("the follower read %q, the log holds %q", slices.Compact(seen), slices.Compact([]byte(held)))
+				}
+			}
+			mapped, err := unix.Mmap(openBare(t, dir+"/log", unix.O_RDONLY), 0, 1, unix.PROT_READ, unix.MAP_SHARED)
+			ok(t, err)
+			ok(t, unix.Munmap(mapped))
 		})
 	}
 }

@@ -56,8 +56,8 @@ func (h *Handle) DropIdle() { h.prefetch.DropIdle() }
 // loan is as for readahead.Reader.Read.
 func (r *Reader) Read(ctx context.Context, h *Handle, off int64, buf []byte, direct bool, loan *readahead.Loan) (int, error) {
 	end := off + int64(len(buf))
-	if direct && !h.Writable && h.File.hasAppendsBefore(end) {
-		_ = r.writer.Flush(ctx, h.File) // as a stat would; errors belong to the writer
+	if direct && !h.Writable {
+		r.SendAppends(ctx, h.File, end)
 	}
 	if err := r.catchUp(ctx, h.File); err != nil {
 		return 0, err
@@ -70,6 +70,14 @@ func (r *Reader) Read(ctx context.Context, h *Handle, off int64, buf []byte, dir
 		}
 	}
 	return r.read(ctx, h, off, buf, loan)
+}
+
+// SendAppends flushes a file that has unsent appends before an offset, as a stat would. Until then
+// their offset is not final, since another client may append first. Errors belong to the writer.
+func (r *Reader) SendAppends(ctx context.Context, fl *File, before int64) {
+	if fl.hasAppendsBefore(before) {
+		_ = r.writer.Flush(ctx, fl)
+	}
 }
 
 // readDraft fills spans of buf, which starts at file offset off, from a draft. over reports that

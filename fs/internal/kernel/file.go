@@ -104,7 +104,9 @@ type Write struct {
 	In       *fuse.WriteIn
 	Data     []byte
 	Appended bool
-	late     *racingWrite // if cached pages may lack it
+	// Uncache says that the write is an append through the page cache, which must not keep its bytes.
+	Uncache bool
+	late    *racingWrite // if cached pages may lack it
 }
 
 func (w *Write) span() dirty.Span {
@@ -119,11 +121,14 @@ func (w *Write) Admit(size int64) (skip dirty.Span) {
 	if w.In.WriteFlags&fuse.WRITE_CACHE != 0 {
 		return w.File.pages.beginWriteback(at)
 	}
+	// The kernel keeps a page that the write fills, and one that it had before. That is the last page,
+	// which beginWrite knows of, unless the file is longer than the kernel assumes.
+	uncache := w.Uncache && (size != at.From || dirty.RoundUp(at.From, memoryPage())+memoryPage() <= at.To)
 	grown := max(size, at.To)
 	if w.Appended {
 		size, grown = at.From, size+int64(len(w.Data)) // the kernel's size
 	}
-	if w.late = w.File.pages.beginWrite(at, size); w.late != nil && !w.late.pastEOF.Empty() && w.isDirect() {
+	if w.late = w.File.pages.beginWrite(at, size, uncache); w.late != nil && !w.late.pastEOF.Empty() && w.isDirect() {
 		w.File.GrownSize.Store(grown) // a stat may report the new size before this reply does
 	}
 	return dirty.Span{}

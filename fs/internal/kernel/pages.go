@@ -189,14 +189,17 @@ type racingWrite struct {
 
 // beginWrite is called from content.Write.Admit for each write(2) into a file of the given size. It
 // returns nil if no page can lack the write. Otherwise page writeback skips its bytes until
-// endWrite. The kernel starts a file's next write only after this one's reply.
-func (pt *pageTracker) beginWrite(s dirty.Span, size int64) *racingWrite {
+// endWrite. The kernel starts a file's next write only after this one's reply. With uncache, all
+// pages of the write are dropped unseen.
+func (pt *pageTracker) beginWrite(s dirty.Span, size int64, uncache bool) *racingWrite {
 	mark, held := pt.tail()
 	pt.mu.Lock()
 	defer pt.mu.Unlock()
 	pt.empty = false
 	var behind dirty.Span
-	if held {
+	if uncache {
+		behind = s
+	} else if held {
 		behind = dirty.Span{From: size, To: dirty.RoundUp(size, memoryPage())}.Intersect(s)
 	}
 	suspect := pt.fetched.Intersect(s).Hull(behind)
