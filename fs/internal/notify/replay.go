@@ -269,6 +269,7 @@ func (r *Replayer) edited(ctx context.Context, c *change) error {
 				content, attrs = c.since(d.reported)
 			}
 		})
+		attrs = attrs && !r.isUnlinked(ctx, c.ino)
 		for _, step := range []struct {
 			wanted bool
 			op     Op
@@ -282,6 +283,13 @@ func (r *Replayer) edited(ctx context.Context, c *change) error {
 		}
 	}
 	return failure
+}
+
+// isUnlinked reports whether a file is known to have lost its last name. That changes its attributes,
+// but is reported by the name's own event, which may not have reached the kernel's cache yet.
+func (r *Replayer) isUnlinked(ctx context.Context, ino object.InodeID) bool {
+	n, err := r.Cluster.GetAttr(ctx, ino)
+	return cluster.IsGone(err) || err == nil && n.Nlink == 0
 }
 
 // since reports what the edits after a log index have changed.
