@@ -30,8 +30,14 @@ func stat(thread uint32) []string {
 }
 
 // Exiting reports whether a thread is exiting, which is when it closes its files.
+//
+// So does one in execve, under a lock that a read of its stat file waits for. Its status file needs no
+// lock, and shows memory, which an exiting thread has given up by then.
 func Exiting(thread uint32) bool {
 	const flagsAt, pfExiting = 6, 0x4
+	if _, hasMemory := status(thread)["VmSize"]; hasMemory {
+		return false
+	}
 	fields := stat(thread)
 	if len(fields) <= flagsAt {
 		return false
@@ -108,4 +114,4 @@ func RunUnlessBlocked(do func(), expected func() bool) {
 }
 
 // Visible reports whether this process can inspect a thread.
-func Visible(thread uint32) bool { return len(stat(thread)) > 0 }
+func Visible(thread uint32) bool { return len(status(thread)) > 0 }
