@@ -80,6 +80,18 @@ func TestRestoreThatAddsNothingNeedsNoAllowance(t *testing.T) {
 	})
 }
 
+func TestUploadsDoNotRefuseARestoreThatOnlyOverwrites(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, _ := newNode(t)
+		limitBox(t, []*Node{n}, Quota{Bytes: 1000})
+		mustPut(t, n, "file", randomBytes(1, 900))
+		snapshotBox(t, n, "s")
+		must(t, beginUpload(t, n, "other").put(n, 1, 200))
+		mustPut(t, n, "file", randomBytes(2, 900))
+		restoreBox(t, n, "s", RestoreOptions{})
+	})
+}
+
 // tenantsBucket creates a bucket with a quota of 1,000 bytes, for a user who may have three.
 func tenantsBucket(t *testing.T, n *Node, name string) Bucket {
 	b, err := n.MakeBucket(t.Context(), name, BucketOptions{Owner: "ana", Allowance: Allowance{Creator: "ana", Buckets: 3, Quota: Quota{Bytes: 1000}}})

@@ -8,7 +8,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -91,7 +90,7 @@ func (r *restorer) run(ctx context.Context) (none types.RestoreProgress, err err
 		}
 	}
 	if r.paid != nil {
-		done, err := r.Quota.ChargePeak(ctx, quota.Growth{In: r.target.Root, Usage: r.paid.growth}, r.paid.added)
+		done, err := r.charge(ctx)
 		if err != nil {
 			return none, err
 		}

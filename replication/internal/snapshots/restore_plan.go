@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -50,6 +51,25 @@ func (p *plan) prepay(n *object.Inode) bool {
 	}
 	p.added = left
 	return true
+}
+
+// makeLean leaves the writes that only replace as much to be charged one by one, as ordinary overwrites.
+// It reports whether that lowers the peak.
+func (p *plan) makeLean() bool {
+	if p.lean {
+		return false
+	}
+	p.added, p.lean = p.added.Minus(p.inPlace), true
+	return p.inPlace != namespace.Usage{}
+}
+
+// charge sets aside the growth and the peak of r.paid. The caller must call done when the restore has ended.
+func (r *restorer) charge(ctx context.Context) (done func(), err error) {
+	g := quota.Growth{In: r.target.Root, Usage: r.paid.growth}
+	if done, err = r.Quota.ChargePeak(ctx, g, r.paid.added); object.IsKind(err, object.KindQuota) && r.paid.makeLean() {
+		return r.Quota.ChargePeak(ctx, g, r.paid.added)
+	}
+	return done, err
 }
 
 // isInPlace reports whether writing n frees at least as much, by replacing have, which may be nil.
@@ -96,7 +116,7 @@ func (r *restorer) checkFit(ctx context.Context, p *plan) error {
 		final = final.Plus(used)
 		// A bucket beyond its quota may lack the allowance, but accepts ordinary overwrites that do not grow.
 		if q := r.target.Quota; q.Bytes > 0 && used.Bytes > q.Bytes || q.Inodes > 0 && used.Inodes > q.Inodes {
-			p.added, p.lean = p.added.Minus(p.inPlace), true
+			p.makeLean()
 		}
 	}
 	if r.o.DryRun && r.o.OnUsage != nil {
