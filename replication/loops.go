@@ -122,7 +122,7 @@ func (n *Node) compactPacks() {
 	})
 }
 
-// janitorEvery is how often abandoned sessions, webhooks and multipart uploads are removed.
+// janitorEvery is how often abandoned sessions, webhooks, quotas and multipart uploads are removed.
 const janitorEvery = time.Minute
 
 // runJanitor removes what no client will come back for. That may take long, so it is apart from the
@@ -133,5 +133,6 @@ func (n *Node) runJanitor() {
 		n.gc.ExpireSessions(gc.SessionGrace())
 		n.buckets.DropEndedWebhooks(n.cluster.Now())
 		n.background.LogFailure("aborting abandoned multipart uploads", n.multipart.AbortAbandoned())
+		n.background.LogFailure("removing the quotas of deleted buckets", n.buckets.ReleaseQuotas())
 	})
 }

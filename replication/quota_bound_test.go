@@ -142,14 +142,18 @@ func TestDeletingTheOldBucketOfADirectoryGainsNothing(t *testing.T) {
 		n, ctx := newNode(t)
 		tenantsBucket(t, n, "kept")
 		for i := range 5 {
-			tenantsBucket(t, n, "passing")
+			passing := tenantsBucket(t, n, "passing")
 			must(t, putSize(n, ctx, "passing", "dir/sub/file", 900))
 			dir := fmt.Sprint(i, "/")
 			if err := n.RenameObject(ctx, "passing", "dir/", "kept", dir, RenameFlags{}); object.IsKind(err, object.KindQuota) {
 				break
 			}
 			must(t, n.DeleteBucket(ctx, "passing"))
+			if used, err := n.BucketUsage(ctx, passing); err != nil || used.Bytes == 0 {
+				t.Fatalf("the deletion has waited for the relabeling: %+v, %v", used, err)
+			}
 			assert.Kind(t, putSize(n, ctx, "kept", dir+"sub/large", 5000), object.KindQuota)
+			waitFor(t, "the labels", func() bool { marks := n.LabelMarks(); return !marks.Any() })
 		}
 		if stored := listedBytes(t, n, "kept"); stored != 1800 {
 			t.Errorf("the bucket has %d bytes", stored)

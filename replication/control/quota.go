@@ -23,6 +23,9 @@ type Quota struct {
 	Inodes int64          `cbor:"2,keyasint,omitempty"` // files, directories and everything else
 	// SnapshotBytes limits what its snapshots retain. Since version 14 of the protocol.
 	SnapshotBytes int64 `cbor:"3,keyasint,omitempty"`
+	// Creator is the user among whose buckets this one counts, even after its deletion. Since
+	// formats.UserLimits. An empty one must not change the digest of the settings, which is of JSON.
+	Creator string `cbor:"4,keyasint,omitempty" json:",omitempty"`
 }
 
 // SetQuota gives a bucket a quota, or takes it away where it bounds nothing.

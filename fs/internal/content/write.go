@@ -51,7 +51,7 @@ func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written
 	var cover space.Cover
 	var unbuffered bool
 	defer func() { // once the file's lock and the reservation are released
-		if err == nil && (cover == space.Crowded || unbuffered) && !in.Mapped {
+		if err == nil && (cover == space.Crowded || cover == space.Gone || unbuffered) && !in.Mapped {
 			err = w.writeThrough(caller, fl)
 		}
 	}()

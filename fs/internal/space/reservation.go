@@ -89,6 +89,7 @@ type reservation struct {
 	granted   bool // it is a grant of a quota, and the disks are not low
 	versioned bool // overwrites need space too
 	crowded   bool // the last request found too many reservations of other clients
+	gone      bool // it was for a grant, and found the bucket deleted or forbidden
 	users     int  // calls that are using it
 	renewing  bool // run is renewing it
 
@@ -216,6 +217,7 @@ func (sr *Reserver) reserve(ctx context.Context, r *reservation, a spaceRequest)
 	if r.failedAt = (time.Time{}); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 		r.failedAt = time.Now()
 	}
+	r.gone = r.granted && (object.IsKind(err, object.KindStale) || object.IsKind(err, object.KindPermission))
 	if r.crowded = object.IsKind(err, object.KindBusy); err == nil || !isPassing(err) {
 		sr.unlimited[r.dir] = !got.Granted && !got.Anywhere
 	}

@@ -82,6 +82,8 @@ const (
 	Full
 	// Crowded has none, because too many clients have reservations. Only sending it shows whether it fits.
 	Crowded
+	// Gone is like Crowded, but because the client may no longer ask, as in a deleted bucket.
+	Gone
 )
 
 // ReserveWrite refuses a write that does not fit the cluster. The caller must call taken, even after
@@ -109,6 +111,8 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, take
 			return Full
 		case r.crowded:
 			return Crowded
+		case r.gone:
+			return Gone
 		}
 		return Partial
 	}

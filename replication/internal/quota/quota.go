@@ -3,6 +3,7 @@
 package quota
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -60,12 +61,21 @@ func (enf *Enforcer) QuotaAt(ctx context.Context, id object.InodeID) (q control.
 	if s == nil || len(s.Quotas) == 0 || id == 0 {
 		return q, false, nil
 	}
-	bucket, err := enf.Paths.ChargedBucket(ctx, id)
+	bucket, err := enf.bucketOf(ctx, id)
 	if err != nil {
 		return q, false, err
 	}
 	q, _ = s.Quota(bucket)
 	return q, q.Bytes > 0 || q.Inodes > 0, nil
+}
+
+// bucketOf returns the bucket in which an inode counts. The root of a deleted bucket still stands for it
+// while it has a quota.
+func (enf *Enforcer) bucketOf(ctx context.Context, id object.InodeID) (object.InodeID, error) {
+	if enf.Cluster.Quota(id).Limits() {
+		return id, nil
+	}
+	return enf.Paths.ChargedBucket(ctx, id)
 }
 
 // quotaFor returns the quota that limits a growth, if any does.
@@ -164,6 +174,24 @@ func (enf *Enforcer) BucketHoldings(ctx context.Context, b types.Bucket) (sum Bu
 	return sum, object.WithOp(failed, "usage", b.Name, "")
 }
 
+// IsUsed reports whether anything counts in a bucket, apart from nameless files that are not open. It
+// fails if a partition does not respond, or after usageTimeout.
+func (enf *Enforcer) IsUsed(ctx context.Context, bucket object.InodeID) (used bool, failed error) {
+	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	enf.eachPartition(func(id object.PartitionID) {
+		r, err := enf.readPartition(ctx, &namespace.Ledger{Bucket: bucket}, id)
+		if r.used.Nameless != (namespace.Usage{}) {
+			r.used.Nameless, err = enf.dismissIn(ctx, bucket, id)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		used, failed = used || r.used != BucketHoldings{}, cmp.Or(failed, err)
+	})
+	return used, failed
+}
+
 // RecentUsage is BucketUsage by a tally that may be a second old, and so usually takes no request.
 func (enf *Enforcer) RecentUsage(ctx context.Context, bucket object.InodeID) (namespace.Usage, error) {
 	t, err := enf.tally(ctx, bucket, recently())
@@ -173,5 +201,5 @@ func (enf *Enforcer) RecentUsage(ctx context.Context, bucket object.InodeID) (na
 	return t.used.Usage, nil
 }
 
-// usageTimeout bounds BucketUsage.
+// usageTimeout bounds BucketUsage and IsUsed.
 const usageTimeout = 2 * time.Second

@@ -69,7 +69,7 @@ func (enf *Enforcer) Reserve(ctx context.Context, mut coord.Mutation, dir object
 	if err := enf.Coord.ConfirmSettingsIn(ctx, dir.Partition()); err != nil {
 		return Reservation{}, err
 	}
-	owner, err := enf.Paths.ChargedBucket(ctx, dir)
+	owner, err := enf.bucketOf(ctx, dir)
 	if err != nil {
 		return Reservation{}, err
 	}

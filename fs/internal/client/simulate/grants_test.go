@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/integration/need"
@@ -100,6 +101,30 @@ func TestWriteThroughALinkReportsEachQuota(t *testing.T) {
 				file, err := s.admin.Lookup(ctx, s.root, "link")
 				if must(t, err); accepted != 3000 || file.Size != accepted {
 					t.Errorf("%d bytes were accepted and %d stored, want 3000", accepted, file.Size)
+				}
+			})
+		})
+	}
+}
+
+func TestOpenFileOfADeletedBucketStaysWritableWithinItsQuota(t *testing.T) {
+	for i, name := range []string{"root", "tenant"} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunSerial(t, func(t *testing.T) {
+				s, ctx := &scenario{t: t, rng: rand.New(rand.NewPCG(1, 0))}, t.Context()
+				s.cluster = simcluster.Start(t, simcluster.Options{Nodes: 1, Log: &s.log, Server: server.Options{RequireAuth: true}})
+				s.addBucketAndUser()
+				_, err := s.admin.SetQuota(ctx, bucket, api.Quota{Bytes: 5000})
+				must(t, err)
+				p := s.newProgram(s.mount(name, false, s.users[i]))
+				defer p.unmount()
+				h := p.createOpen(t, object.Spot{Dir: s.root, Name: "file"})
+				_, err = p.core.Write(ctx, h, content.Write{Data: make([]byte, 1000)})
+				must(t, errors.Join(err, p.core.Sync(ctx, p, h)))
+				time.Sleep(10 * time.Second) // of the simulated clock: the mount reports the file, and returns its grant
+				must(t, errors.Join(s.admin.Delete(ctx, bucket, "file", api.Conditions{}), s.admin.DeleteBucket(ctx, bucket)))
+				if size := p.fill(t, h, 1000); size != 6000 {
+					t.Errorf("the file has grown to %d bytes, want its quota more than it had", size)
 				}
 			})
 		})

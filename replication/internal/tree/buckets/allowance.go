@@ -3,6 +3,7 @@ package buckets
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -37,18 +38,28 @@ func (svc *Service) Admit(ctx context.Context, name string, a types.Allowance) (
 	case a.Buckets == 0:
 		return nil, object.Errorf(object.KindPermission, "user %q may not create buckets: an administrator can allow it with 'bucketdb user limit'", a.Creator)
 	}
+	if a.Quota.Limits() {
+		admit.Quota.Creator = a.Creator
+	}
+	var state *control.State
 	err := svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
-		admit.Seen, err = v.Creations(a.Creator) // first, so that it changes if the count misses a bucket
+		if admit.Seen, err = v.Creations(a.Creator); err == nil { // first, so that it changes if the count misses a bucket
+			state, err = v.Control()
+		}
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return admit, svc.checkCount(ctx, a)
+	return admit, svc.checkCount(ctx, a, state.Quotas)
 }
 
-func (svc *Service) checkCount(ctx context.Context, a types.Allowance) error {
+// checkCount counts a user's buckets, including the deleted ones whose quotas are still in use.
+func (svc *Service) checkCount(ctx context.Context, a types.Allowance, quotas []control.Quota) error {
 	all, err := svc.Paths.Buckets(ctx)
+	if err != nil {
+		return err
+	}
 	count := int64(0)
 	for _, b := range all {
 		if b.Owner == a.Creator || b.Creator == a.Creator {
@@ -59,5 +70,19 @@ func (svc *Service) checkCount(ctx context.Context, a types.Allowance) error {
 		return object.Errorf(object.KindQuota, "user %q has reached %w, with %d of %d: "+
 			"delete one, or ask an administrator to raise it with 'bucketdb user limit'", a.Creator, ErrLimit, count, a.Buckets)
 	}
-	return err
+	deleted := slices.DeleteFunc(unlisted(quotas, all), func(q control.Quota) bool { return q.Creator != a.Creator })
+	excess := count + int64(len(deleted)) + 1 - a.Buckets
+	for i := 0; i < len(deleted) && excess > 0; i++ {
+		released, err := svc.releaseIfDeleted(ctx, deleted[i])
+		if err != nil {
+			return object.Errorf(object.KindUnavailable, "nothing was changed, because a deleted bucket of user %q may still hold data: try again: %v", a.Creator, err)
+		} else if released {
+			excess--
+		}
+	}
+	if excess > 0 {
+		return object.Errorf(object.KindQuota, "user %q has reached %w of %d, because a deleted bucket counts while it holds data, "+
+			"such as removed files that are still open: close them, and try again", a.Creator, ErrLimit, a.Buckets)
+	}
+	return nil
 }

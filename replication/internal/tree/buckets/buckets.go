@@ -4,9 +4,7 @@ package buckets
 import (
 	"context"
 	"maps"
-	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
@@ -132,49 +130,14 @@ func (svc *Service) RemoveRoot(ctx context.Context, mut coord.Mutation, name str
 			root = b.Root
 		}
 	}
-	limited := root != 0 && svc.Cluster.Quota(root).Limits()
-	if limited {
-		if err := svc.awaitDeparted(ctx, name, root); err != nil {
-			return err
-		}
-	}
 	err := svc.Rmdir(ctx, mut, object.RootInode, name)
 	if err == nil && root != 0 && svc.isDeleted(ctx, name, root) {
-		if limited { // its creator may have another in its place now
-			svc.Background.LogFailure("aborting the uploads of a deleted bucket", svc.AbortUploads(root))
-		}
-		svc.dropQuota(ctx, root)
+		svc.endQuota(ctx, root)
 		svc.dropVersioning(ctx, root)
 		svc.dropEncryption(ctx, root)
 		svc.endWebhook(ctx, root)
 	}
 	return err
-}
-
-// awaitDeparted waits while an empty bucket is still charged for a directory that has moved out of it.
-// Without the bucket, that directory would be under no quota until it is relabeled.
-func (svc *Service) awaitDeparted(ctx context.Context, name string, root object.InodeID) error {
-	const poll = 100 * time.Millisecond
-	for start := time.Now(); time.Since(start) < svc.Coord.Timeout(); {
-		var marks namespace.Marks
-		err := svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
-			marks, err = v.Marks()
-			return err
-		})
-		if err != nil || !marks.IsMoving(root) {
-			return err
-		}
-		if empty, err := svc.IsEmpty(ctx, name, root); err != nil || !empty {
-			return nil // the removal reports it
-		}
-		if used, err := svc.Quota.BucketUsage(ctx, types.Bucket{Name: name, Root: root}); err == nil && used == (namespace.Usage{}) {
-			return nil
-		}
-		if err := wait.Sleep(ctx, poll); err != nil {
-			return err
-		}
-	}
-	return object.Errorf(object.KindUnavailable, "nothing was changed, because a directory that has moved out of the bucket still counts in its quota: try again")
 }
 
 // isDeleted reports whether a bucket is certainly gone. A successful rmdir does not prove that: it

@@ -72,8 +72,9 @@ func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket str
 			return types.Bucket{}, object.WithOp(err, "set quota", bucket, "")
 		}
 	}
+	was, _ := svc.Cluster.State().Quota(b.Root)
 	c := &control.Command{SetQuota: &control.SetQuota{Bucket: b.Root,
-		Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes, SnapshotBytes: q.SnapshotBytes}}}
+		Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes, SnapshotBytes: q.SnapshotBytes, Creator: was.Creator}}}
 	if err = svc.Coord.Administer(ctx, mut, "set quota", c); err == nil && !svc.Cluster.Uses(formats.Tenants) {
 		// Start a tree walk to count what has not been counted yet.
 		_, err = svc.Coord.Commit(ctx, coord.Mutation{Token: coord.NewSessionToken()}, b.Root.Partition(),
@@ -90,16 +91,6 @@ func (svc *Service) SetQuota(ctx context.Context, mut coord.Mutation, bucket str
 	}
 	b.Quota = q
 	return b, nil
-}
-
-// dropQuota removes the quota of a deleted bucket. One left by a crash is harmless, because inode
-// IDs are never reused.
-func (svc *Service) dropQuota(ctx context.Context, root object.InodeID) {
-	if root != 0 && svc.Cluster.Quota(root) != (types.Quota{}) {
-		err := svc.Coord.Administer(ctx, coord.Mutation{}, "drop quota",
-			&control.Command{SetQuota: &control.SetQuota{Bucket: root}})
-		svc.Background.LogFailure("removing a deleted bucket's quota", err)
-	}
 }
 
 // SetVersioning enables or suspends versioning. Existing versions remain.
