@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -9,6 +10,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -66,5 +69,21 @@ func TestQuotaOfADeletedBucketLimitsItsOpenFiles(t *testing.T) {
 		if must(t, err); len(n.cluster.State().Quotas) != 1 || !b.Quota.Limits() {
 			t.Errorf("the quotas are %v, want only that of the empty bucket %s", n.cluster.State().Quotas, b.Root)
 		}
+	})
+}
+
+func TestHangingNodeDoesNotPreventReplacingABucket(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes, ctx := twoNodes(t, nil), t.Context()
+		n := nodes[0]
+		nodes[1].cluster.Net.HandleCall(cluster.MethodOpenFiles, func(context.Context, transport.Peer, []byte) ([]byte, error) {
+			return nil, wait.Sleep(ctx, time.Minute)
+		})
+		must(t, makeOnlyBucket(t, n, "ana"))
+		_, release := deleteWithOpenFile(t, n, "ana")
+		assert.Kind(t, makeOnlyBucket(t, n, "ana"), object.KindQuota)
+		release()
+		must(t, makeOnlyBucket(t, n, "ana"))
+		must(t, n.DeleteBucket(ctx, "ana"))
 	})
 }

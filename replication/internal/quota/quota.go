@@ -175,9 +175,9 @@ func (enf *Enforcer) BucketHoldings(ctx context.Context, b types.Bucket) (sum Bu
 }
 
 // IsUsed reports whether anything counts in a bucket, apart from nameless files that are not open. It
-// fails if a partition does not respond, or after usageTimeout.
+// fails if a partition does not respond.
 func (enf *Enforcer) IsUsed(ctx context.Context, bucket object.InodeID) (used bool, failed error) {
-	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
+	ctx, cancel := context.WithTimeout(ctx, enf.Coord.Timeout())
 	defer cancel()
 	var mu sync.Mutex
 	enf.eachPartition(func(id object.PartitionID) {
@@ -201,5 +201,5 @@ func (enf *Enforcer) RecentUsage(ctx context.Context, bucket object.InodeID) (na
 	return t.used.Usage, nil
 }
 
-// usageTimeout bounds BucketUsage and IsUsed.
+// usageTimeout bounds BucketUsage.
 const usageTimeout = 2 * time.Second

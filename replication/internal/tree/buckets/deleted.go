@@ -3,6 +3,7 @@ package buckets
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -12,6 +13,9 @@ import (
 
 // A bucket's quota outlives the bucket while anything counts in it. See "Deleted buckets" in
 // ../../quota/DESIGN.md.
+
+// releaseWait bounds how long a deletion tries to release the quota.
+const releaseWait = 2 * time.Second
 
 // endQuota aborts the uploads of a bucket that has just been deleted, and releases its quota. What it
 // cannot do at once is left to the janitor.
@@ -25,6 +29,8 @@ func (svc *Service) endQuota(ctx context.Context, root object.InodeID) {
 		err = svc.AbortUploads(root)
 	}
 	if err == nil {
+		ctx, cancel := context.WithTimeout(ctx, releaseWait)
+		defer cancel()
 		_, err = svc.releaseQuota(ctx, q)
 	}
 	svc.Background.LogFailure("removing a deleted bucket's uploads and quota", err)
