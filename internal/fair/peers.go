@@ -3,6 +3,7 @@ package fair
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"slices"
 	"time"
 )
@@ -32,10 +33,15 @@ func (s *Scheduler) Report() (quietest []Demand) {
 	s.sweep(time.Now())
 	for user, f := range s.flows {
 		quietest = append(quietest, Demand{[]byte(user), f.recentPeak()})
-		slices.SortFunc(quietest, func(a, b Demand) int { return cmp.Or(cmp.Compare(a.Peak, b.Peak), bytes.Compare(a.User, b.User)) })
+		slices.SortFunc(quietest, compareDemands)
 		quietest = quietest[:min(len(quietest), reportedUsers)]
 	}
 	return quietest
+}
+
+// compareDemands puts the quietest first, and users who are pausing last.
+func compareDemands(a, b Demand) int {
+	return cmp.Or(cmp.Compare(cmp.Or(a.Peak, math.MaxInt), cmp.Or(b.Peak, math.MaxInt)), bytes.Compare(a.User, b.User))
 }
 
 // SetPeer records another node's Report, which counts for as long as a user stays active.

@@ -2,13 +2,18 @@ package fair
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 	"time"
 )
 
-// stepTimeout bounds the wait of a request that has begun, which then proceeds without a turn. A flood
-// whose queue is longer than that is not held back at all.
-const stepTimeout = 20 * time.Second
+const (
+	// stepTimeout bounds the wait of a request that has begun, which then proceeds without a turn. A
+	// flood whose queue is longer than that is not held back at all.
+	stepTimeout = 20 * time.Second
+	// laneStepTimeout takes its place in a mount's lane, so that the mount never takes the node for dead.
+	laneStepTimeout = 3 * time.Second
+)
 
 // Request is the context of a user's request. Work without one belongs to the user "", and takes no
 // turns.
@@ -72,7 +77,11 @@ func Step(ctx context.Context, cost Cost) *Turn {
 	}
 	t := r.first.Swap(nil)
 	if s := r.scheduler.Load(); t == nil && s != nil {
-		t = s.Take(ctx, User(r), cost, stepTimeout)
+		user, timeout := User(r), stepTimeout
+		if strings.Contains(user, laneSeparator) {
+			timeout = laneStepTimeout
+		}
+		t = s.Take(ctx, user, cost, timeout)
 	}
 	return t
 }

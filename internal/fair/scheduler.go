@@ -27,8 +27,12 @@ const (
 	// turnLength is how long a turn counts. A longer one waits for something, perhaps for a request
 	// that is queued behind it.
 	turnLength = 200 * time.Millisecond
-	// maxRest bounds the pause after a turn that was larger than the window.
-	maxRest = 50 * time.Millisecond
+	// maxRest bounds the pause after a turn that was larger than the window. A user with no more than
+	// shortQueue waiting turns, such as those of one transfer, does not pause.
+	maxRest, shortQueue = 50 * time.Millisecond, 4
+	// overdueAfter is how long a turn waits before its user gets all spare processors. It is below the
+	// five seconds after which a client tries another node.
+	overdueAfter = 4 * time.Second
 )
 
 // Scheduler lets each user run as many turns at a time as fit a common window. The window shrinks
@@ -55,7 +59,7 @@ type flow struct {
 	load, demand   Cost         // of the running turns; of those and the waiting ones
 	peak, lastPeak Cost         // the highest demand since the last sweep, and before it
 	last           time.Time    // when it last asked for a turn
-	rested         time.Time    // no turn starts before then
+	rested         time.Time    // no turn of the main lane starts before then
 }
 
 // Turn is the permission to run one step of a request.
@@ -63,7 +67,8 @@ type Turn struct {
 	s       *Scheduler
 	flow    *flow
 	cost    Cost
-	began   time.Time
+	inLane  bool          // it is not in the main lane
+	began   time.Time     // to run, or before that to wait
 	place   *list.Element // in flow.running; nil before and after
 	granted chan struct{} // nil unless it has waited
 }
@@ -81,11 +86,12 @@ func newScheduler(processors int, probe func() time.Duration) *Scheduler {
 
 // Take waits for a turn. It returns nil after timeout, or when ctx ends.
 func (s *Scheduler) Take(ctx context.Context, user string, cost Cost, timeout time.Duration) *Turn {
-	t, now := &Turn{s: s, cost: cost}, time.Now()
+	now := time.Now()
+	user, lane, _ := strings.Cut(user, laneSeparator)
+	t := &Turn{s: s, cost: cost, inLane: lane != "", began: now}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sweep(now)
-	user, lane, _ := strings.Cut(user, laneSeparator)
 	f := s.flows[user]
 	if f == nil {
 		f = new(flow)
@@ -122,7 +128,7 @@ func (t *Turn) End() {
 	}
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()
-	if excess := float64(t.cost)/t.s.window - 1; excess > 0 && t.place != nil && t.flow.queued() > 0 {
+	if excess := float64(t.cost)/t.s.window - 1; excess > 0 && t.place != nil && t.flow.queued() > shortQueue {
 		now := time.Now()
 		t.flow.rested = now.Add(min(time.Duration(excess*float64(now.Sub(t.began))), maxRest))
 	}
@@ -143,8 +149,13 @@ func (s *Scheduler) Waiting() (n int) {
 // start runs a turn if it fits its user's window. One that is larger than the window runs alone, and
 // its user then rests for the difference.
 func (s *Scheduler) start(t *Turn, now time.Time) bool {
-	f := t.flow
-	if f.load > 0 && float64(f.load+t.cost) > s.window || now.Before(f.rested) {
+	f, window := t.flow, s.window
+	if now.Sub(t.began) >= overdueAfter {
+		window = max(window, s.spare())
+	} else if !t.inLane && now.Before(f.rested) {
+		return false
+	}
+	if f.load > 0 && float64(f.load+t.cost) > window {
 		return false
 	}
 	f.load += t.cost
@@ -161,13 +172,16 @@ func (t *Turn) stop() {
 
 func (f *flow) queued() int { return f.waiting[0].Len() + f.waiting[1].Len() }
 
+// dispatch starts a user's waiting turns until one does not fit.
 func (s *Scheduler) dispatch(f *flow) {
 	for ; f.queued() > 0; f.next ^= 1 {
-		if queue := &f.waiting[f.next]; queue.Len() > 0 {
-			if !s.start(queue.Front().Value.(*Turn), time.Now()) {
-				return
-			}
+		queue, now := &f.waiting[f.next], time.Now()
+		switch {
+		case queue.Len() == 0:
+		case s.start(queue.Front().Value.(*Turn), now):
 			close(queue.Remove(queue.Front()).(*Turn).granted)
+		case f.next == 1 || f.waiting[1].Len() == 0 || !now.Before(f.rested): // the other lanes pass a rest
+			return
 		}
 	}
 }

@@ -159,11 +159,39 @@ func TestFloodLeavesProcessorsToTheWorkOfOtherNodes(t *testing.T) {
 	onMachine(t, func(t *testing.T, m *machine) {
 		m.runnable.Add(4) // the processors stay busy, whatever the window
 		m.report("quiet")
-		done := m.flood("flood", 256, func() { time.Sleep(10 * time.Millisecond) })
+		work := func() { time.Sleep(10 * time.Millisecond) }
+		done := m.flood("flood", 256, work)
 		time.Sleep(time.Second)
 		done.Store(0)
 		if time.Sleep(time.Second); done.Load() < 20 || done.Load() > 26 {
 			t.Errorf("the flood ran for %d %% of the time, want a quarter", done.Load())
+		}
+		for range 10 {
+			if took := m.request(Lane("flood", "mount"), work); took > 25*time.Millisecond {
+				t.Errorf("a request of the user's mount took %v", took)
+			}
+		}
+		time.Sleep(10 * time.Second)
+		if took := m.request("flood", work); took > overdueAfter+time.Second/2 {
+			t.Errorf("a request of the flood took %v", took)
+		}
+	})
+}
+
+func TestPausingUserDoesNotShrinkTheWindowOfAQuietOne(t *testing.T) {
+	onMachine(t, func(t *testing.T, m *machine) {
+		m.runnable.Add(4)
+		m.report()
+		m.flood("flood", 256, m.compute)
+		m.Take(m.ctx, "pausing", Commit, time.Minute).End()
+		for i := range 40 { // it wants two turns at a time
+			first, second := m.Take(m.ctx, "quiet", Compute, time.Second), m.Take(m.ctx, "quiet", Compute, 0)
+			if second == nil && i >= 30 {
+				t.Fatalf("the quiet user's turn waits in round %d", i)
+			}
+			first.End()
+			second.End()
+			time.Sleep(100 * time.Millisecond)
 		}
 	})
 }

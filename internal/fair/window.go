@@ -46,12 +46,14 @@ func (s *Scheduler) floor() float64 {
 	if !s.shared {
 		return s.initialWindow()
 	}
-	spare := float64(Compute) * float64(max(1, s.processors-1))
 	if len(s.peers) > 0 {
-		return spare * ownShare
+		return s.spare() * ownShare
 	}
-	return spare
+	return s.spare()
 }
+
+// spare returns the window that fills all processors but one.
+func (s *Scheduler) spare() float64 { return float64(Compute) * float64(max(1, s.processors-1)) }
 
 // sweep forgets old peaks, inactive users and silent nodes, once a second.
 func (s *Scheduler) sweep(now time.Time) {
@@ -77,14 +79,24 @@ func (s *Scheduler) sweep(now time.Time) {
 	}
 }
 
-// demands returns those of the quietest active user in the cluster, and of the busiest at this node.
+// demands returns those of the quietest user in the cluster, and of the busiest at this node. A user who
+// is pausing has none, which counts as the quietest only beside a single other user.
 func (s *Scheduler) demands() (quietest, busiest Cost) {
-	quietest = math.MaxInt
+	quietest, working := math.MaxInt, 0
+	count := func(peak Cost) {
+		if peak > 0 {
+			quietest, working = min(quietest, peak), working+1
+		}
+	}
 	for _, f := range s.flows {
-		quietest, busiest = min(quietest, f.recentPeak()), max(busiest, f.recentPeak())
+		count(f.recentPeak())
+		busiest = max(busiest, f.recentPeak())
 	}
 	for d := range s.remoteUsers {
-		quietest = min(quietest, d.Peak)
+		count(d.Peak)
+	}
+	if working < 2 {
+		return 0, busiest
 	}
 	return quietest, busiest
 }

@@ -321,16 +321,22 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 	in.batch, in.rc.chunks = append(in.batch, e), append(in.rc.chunks, e.Chunk)
 	in.writers.Go(func() error {
 		defer close(written)
-		turn := fair.Step(wctx, fair.Store(length)) // it lasts until the copies after the quorum are stored too
+		// The turn lasts until the copies after the quorum are stored too, which releases the pieces. Those
+		// of a coded chunk are released before any shard is sent, so its turn ends at the quorum.
+		scheme, turn := copies.SchemeOf(e.Scheme), fair.Step(wctx, fair.Store(length))
+		if scheme.Coded() {
+			defer turn.End()
+		}
 		if e.Cipher != nil {
 			s := in.rc.Cipher.key.Stream(e.Cipher, 0)
 			for _, p := range pieces {
 				s.Apply(p)
 			}
 		}
-		c, err := in.store.Copies.PutPiecesHash(wctx, e.Chunk, copies.SchemeOf(e.Scheme), pieces, sha, func() {
-			in.release(pieces, reserved)
-			turn.End()
+		c, err := in.store.Copies.PutPiecesHash(wctx, e.Chunk, scheme, pieces, sha, func() {
+			if in.release(pieces, reserved); !scheme.Coded() {
+				turn.End()
+			}
 		})
 		e.SHA256 = c.SHA256
 		return err

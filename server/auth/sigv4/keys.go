@@ -13,8 +13,8 @@ const (
 )
 
 // KeyCache has recent signing keys. Deriving one takes four of the five HMACs of a request. An entry
-// is found by the secret, which every request looks up, so it does not outlive a revocation. It is
-// safe for concurrent use.
+// is found by the secret, which every request looks up, so it is of no use after a revocation. It
+// is safe for concurrent use.
 type KeyCache struct{ keys cache.LRU[keyInput, []byte] }
 
 // keyInput is all that a signing key depends on.

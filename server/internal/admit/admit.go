@@ -152,7 +152,7 @@ func (r *Request) Enter(caller Caller) error {
 	r.onCredit = r.class == Flush || caller.ReportPace && caller.User != "" && AsksForCredit(r.http)
 	if r.class >= Flush {
 		r.queue = fair.Lane(r.queue, "urgent")
-	} else if r.onCredit {
+	} else if AsksForCredit(r.http) {
 		r.queue = fair.Lane(r.queue, "mount") // an unlock may be waiting for this flush
 	}
 	r.SetUser(r.queue)
