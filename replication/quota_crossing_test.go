@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -194,5 +195,22 @@ func TestFullBucketAllowsRewritingALinkedSparseFile(t *testing.T) {
 		assert.Kind(t, publish(1<<20+1, new(int64(1<<20+500))), object.KindQuota)
 		must(t, publish(2<<20, new(int64(0))))
 		wantUsage(t, n, "box", BucketUsage{Bytes: 1000, Inodes: 1})
+	})
+}
+
+func TestFullLedgerRefusesNoDataOfALinkedFile(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, file := boxAndOther(t)
+		ctx, other := asMount(t), limitOther(t, n, 20_000)
+		must(t, errors.Join(n.LinkObject(ctx, "other", "file", "box", "file"), putSize(n, ctx, "box", "full", 1000)))
+		for i := 0; ; i++ {
+			op := &namespace.LedgerOp{Bucket: other, Grant: namespace.GrantID{1, byte(i >> 8), byte(i)}, Renew: &namespace.RenewGrant{Brief: true}}
+			if _, err := n.coord.Apply(t.Context(), other.Partition(), &namespace.Command{Ledger: op}); err != nil || i > namespace.MaxGrants {
+				assert.Kind(t, err, object.KindBusy)
+				break
+			}
+		}
+		must(t, appendSize(ctx, n, file, 6000))
+		wantUsage(t, n, "box", BucketUsage{Bytes: 7000, Inodes: 2})
 	})
 }

@@ -40,7 +40,9 @@ func (enf *Enforcer) overdraw(ctx context.Context, debtor object.InodeID, g Grow
 	}
 	for attempt := 0; d.need.Bytes > 0; attempt++ {
 		err := enf.addDebt(ctx, debtor, debtTo(g.In), d.need.Bytes)
-		if !object.IsKind(err, object.KindConflict) {
+		if object.IsKind(err, object.KindBusy) { // a full ledger must not lose data; the file still counts in the debtor
+			return nil
+		} else if !object.IsKind(err, object.KindConflict) {
 			return err
 		} else if attempt == maxRefills {
 			return errContended()
