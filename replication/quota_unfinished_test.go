@@ -204,8 +204,9 @@ func TestFileThatIsOpenedAroundItsDismissalCounts(t *testing.T) {
 
 func openAroundADismissal(t *testing.T, before bool) {
 	n, ctx := newNode(t)
+	u := beginUpload(t, n, "parts") // under a quota, that would leave a share from which the part is paid
 	limitBox(t, []*Node{n}, Quota{Bytes: 1000})
-	u, file := beginUpload(t, n, "parts"), mustPut(t, n, "file", make([]byte, 1000)).Inode.ID
+	file := mustPut(t, n, "file", make([]byte, 1000)).Inode.ID
 	must(t, n.Delete(ctx, "box", "file", Conditions{}))
 	intercept(t, n, func(cmd *namespace.Command, send func() (*namespace.Result, error)) (*namespace.Result, error) {
 		if cmd.Dismiss != nil && before {
