@@ -203,13 +203,23 @@ func TestFullLedgerRefusesNoDataOfALinkedFile(t *testing.T) {
 		n, file := boxAndOther(t)
 		ctx, other := asMount(t), limitOther(t, n, 20_000)
 		must(t, errors.Join(n.LinkObject(ctx, "other", "file", "box", "file"), putSize(n, ctx, "box", "full", 1000)))
-		for i := 0; ; i++ {
-			op := &namespace.LedgerOp{Bucket: other, Grant: namespace.GrantID{1, byte(i >> 8), byte(i)}, Renew: &namespace.RenewGrant{Brief: true}}
-			if _, err := n.coord.Apply(t.Context(), other.Partition(), &namespace.Command{Ledger: op}); err != nil || i > namespace.MaxGrants {
-				assert.Kind(t, err, object.KindBusy)
-				break
-			}
+		change := func(op *namespace.LedgerOp) error {
+			_, err := n.coord.Apply(t.Context(), other.Partition(), &namespace.Command{Ledger: op})
+			return err
 		}
+		must(t, change(&namespace.LedgerOp{Bucket: other}))
+		var ledger *namespace.Ledger
+		must(t, n.coord.InView(ctx, other.Partition(), func(v *namespace.View) (err error) {
+			ledger, err = v.Ledger(other)
+			return err
+		}))
+		var err error
+		for i := 0; err == nil && i <= namespace.MaxGrants; i++ {
+			err = change(&namespace.LedgerOp{Bucket: other, Grant: namespace.GrantID{2, byte(i >> 8), byte(i)},
+				Issue: namespace.Usage{UnfinishedBytes: 1}, Renew: &namespace.RenewGrant{Brief: true},
+				Headroom: namespace.Headroom{Born: ledger.Born, Issued: ledger.Issued, Free: namespace.Usage{UnfinishedBytes: 20_000}}})
+		}
+		assert.Kind(t, err, object.KindBusy)
 		must(t, appendSize(ctx, n, file, 6000))
 		wantUsage(t, n, "box", BucketUsage{Bytes: 7000, Inodes: 2})
 	})
