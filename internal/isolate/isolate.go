@@ -118,7 +118,7 @@ func needsOneProcess() bool {
 
 // framing is the byte by which `go test -json` tells status lines from a test's own output.
 func framing() string {
-	if testFlag("v").String() == "test2json" {
+	if v := flag.Lookup("test.v"); v != nil && v.Value.String() == "test2json" { // only a test binary has the flag
 		return "\x16"
 	}
 	return ""
