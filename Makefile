@@ -7,8 +7,9 @@ COVER   ?= ./replication/...,./fs/internal/...
 # The settings of `make build`, so that all targets share its compiled packages, in every clone.
 STATIC = CGO_ENABLED=$(if $(findstring -race,$(GOFLAGS)),1,0) GOFLAGS="-trimpath $(GOFLAGS)" $(GO)
 SOAK   = AWS_EC2_METADATA_DISABLED=true $(STATIC) run ./integration/internal/soak -budget $(BUDGET) $(if $(SEED),-seed $(SEED))
+KERNELS = CGO_ENABLED=0 $(GO) run -trimpath ./integration/internal/kernels $(if $(filter 1,$(KVM)),-kvm)
 
-.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem slowest failures full full-nemesis full-rest full-exercise search search-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
+.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem test-kernels test-kernels-smoke slowest failures full full-nemesis full-rest full-exercise search search-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
 
 ## run: build, start a node on ./data, mount it at ./mnt, until Ctrl-C
 run: build
@@ -60,6 +61,16 @@ test-stressed: go try-setup
 test-ecosystem: go setup-ecosystem
 	@GO=$(GO) scripts/test.sh ecosystem
 
+## test-kernels: the mount's tests under Debian's Linux 5.10, 6.1 and 6.12 in qemu; KERNEL and ONLY choose, KVM=1 uses KVM, and ARGS are flags
+test-kernels: go
+	@scripts/setup.sh kernels
+	@$(KERNELS) $(if $(KERNEL),-kernels=$(KERNEL)) $(if $(ONLY),-only='$(value ONLY)') $(ARGS)
+
+## test-kernels-smoke: a few of them under 6.1
+test-kernels-smoke: go
+	@scripts/setup.sh kernels
+	@$(KERNELS) -kernels=6.1 -selection=scripts/kernels-smoke.txt
+
 ## slowest: the slowest tests of the last run of each tier, by the clock and by CPU time
 slowest:
 	@echo "The ten slowest tests:"
@@ -103,10 +114,10 @@ check-format:
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go' 2>/dev/null || find . -name '*.go')); \
 	  if [ -n "$$unformatted" ]; then echo "run gofmt -w on:" $$unformatted; exit 1; fi
 check-vet:
-	@$(STATIC) vet ./...
+	@$(STATIC) vet -tags guest ./...
 # These two use the packages that vet has compiled.
 check-static: check-vet
-	@$(STATIC) tool staticcheck ./...
+	@$(STATIC) tool staticcheck -tags guest ./...
 check-gates: check-vet
 	@$(STATIC) run ./integration/internal/prepare
 	@$(STATIC) test -vet=off -count=1 ./integration/layers ./integration/internal/apigate

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# scripts/setup.sh [ecosystem]: installs the programs that `make test` drives, or also those of
-# `make test-ecosystem`, where they are missing. Quiet unless it fails.
+# scripts/setup.sh [ecosystem|kernels]: installs the programs that `make test` drives, or also those
+# of `make test-ecosystem` or `make test-kernels`, where they are missing. Quiet unless it fails.
 set -euo pipefail
 
 missing=()
@@ -19,6 +19,13 @@ need iptables-restore iptables
 monitoring() { true; }
 charts() { true; }
 proxy() { true; }
+if [ "${1:-}" = kernels ]; then
+  need qemu-system-x86_64 qemu-system-x86
+  need /sbin/depmod kmod
+  need /sbin/mkfs.ext4 e2fsprogs
+  need xz xz-utils
+  [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || missing+=(debian-archive-keyring)
+fi
 if [ "${1:-}" = ecosystem ]; then
   need aws awscli # these are clients of S3
   need s3cmd s3cmd

@@ -225,6 +225,8 @@ var floors = map[string]int{
 	"integration/bench":             120,
 	"integration/internal/apigate":  120,
 	"integration/internal/prepare":  120,
+	"integration/internal/kernels":  120,
+	"integration/internal/cache":    0,
 	"integration/internal/soak":     120,
 	"integration/internal/failures": 0,
 	"integration/internal/skipped":  0,

@@ -11,9 +11,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"syscall"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/internal/cache"
 )
 
 // Release is a commit whose programs and data every later build must support.
@@ -90,7 +90,7 @@ func Prepare(ctx context.Context, progress io.Writer, short bool) error {
 		if _, err := r.Source(ctx); err != nil {
 			continue
 		}
-		if dir, err := r.cacheDir("bin"); err != nil || !exists(dir) {
+		if !cache.Has(filepath.Join(string(r), "bin")) {
 			fmt.Fprintf(progress, "Building release %s for the tests. This happens once.\n", r.Name())
 		}
 		if _, err := r.Binary(ctx); err != nil {
@@ -100,47 +100,8 @@ func Prepare(ctx context.Context, progress io.Writer, short bool) error {
 	return nil
 }
 
-func (r Release) cacheDir(name string) (string, error) {
-	cache, err := os.UserCacheDir()
-	return filepath.Join(cache, "bucketdb-tests", string(r), name), err
-}
-
-// cached returns a directory in the user's cache, and has fill populate it if it is missing. One
-// caller fills it while those of all processes wait. It appears by one rename, so an interrupted
-// fill leaves none.
 func (r Release) cached(name string, fill func(dir string) error) (string, error) {
-	dir, err := r.cacheDir(name)
-	if err != nil || exists(dir) {
-		return dir, err
-	}
-	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
-		return "", err
-	}
-	lock, err := os.Create(dir + ".lock")
-	if err != nil {
-		return "", err
-	}
-	defer lock.Close()
-	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
-		return "", fmt.Errorf("lock %s: %w", lock.Name(), err)
-	}
-	if exists(dir) {
-		return dir, nil
-	}
-	partial, err := os.MkdirTemp(filepath.Dir(dir), name+".partial-")
-	if err != nil {
-		return "", err
-	}
-	defer os.RemoveAll(partial)
-	if err := fill(partial); err != nil {
-		return "", err
-	}
-	return dir, os.Rename(partial, dir)
-}
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
+	return cache.Dir(filepath.Join(string(r), name), fill)
 }
 
 func run(cmd *exec.Cmd) error {

@@ -1,0 +1,4 @@
+package main
+
+// readTSC returns the time stamp counter.
+func readTSC() int64
