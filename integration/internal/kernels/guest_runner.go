@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"sync"
@@ -51,21 +52,26 @@ func runPlan() error {
 	if err != nil {
 		return err
 	}
+	return errors.Join(p.runAll(port, p.runTest), port.Close()) // Close waits until all is sent
+}
+
+// runAll sends the result of each test as it ends.
+func (p plan) runAll(results io.Writer, run func(index int) (result, error)) error {
 	var sending sync.Mutex
 	var group errgroup.Group
 	group.SetLimit(p.Parallel)
 	for i := range p.Tests {
 		group.Go(func() error {
-			res, err := p.runTest(i)
+			res, err := run(i)
 			if err != nil {
 				return err
 			}
 			sending.Lock()
 			defer sending.Unlock()
-			return json.NewEncoder(port).Encode(res)
+			return json.NewEncoder(results).Encode(res)
 		})
 	}
-	return errors.Join(group.Wait(), port.Close()) // Close waits until all is sent
+	return group.Wait()
 }
 
 func (p plan) runTest(index int) (result, error) {

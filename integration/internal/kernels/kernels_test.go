@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -40,6 +41,22 @@ func TestSelectionChoosesByFileAndPattern(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%q with -only=%q gives %s, want %s", c.selection, c.only, got, c.want)
 		}
+	}
+}
+
+func TestEveryResultReachesTheHost(t *testing.T) {
+	p, logs := plan{Parallel: 4, Tests: slices.Repeat([]test{{Name: "TestA"}}, 20)}, t.TempDir()
+	var port strings.Builder
+	err := p.runAll(&port, func(i int) (result, error) {
+		res := result{Index: i, Log: fmt.Sprint(i), Error: strings.Repeat("killed", i%2)}
+		return res, os.WriteFile(filepath.Join(logs, res.Log), []byte("--- PASS: TestA (0.1s)\n"), 0o644)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := report{out: io.Discard, logs: logs, tests: p.Tests}
+	if err := r.follow(strings.NewReader(port.String()), func() {}); err != nil || r.passed != 10 || len(r.failed) != 10 {
+		t.Errorf("%d passed and %d failed: %v", r.passed, len(r.failed), err)
 	}
 }
 

@@ -45,7 +45,10 @@ func TestConcurrentCallersFillTheCacheOnce(t *testing.T) {
 				begun.Wait()
 				return os.WriteFile(filepath.Join(dir, "file"), nil, 0o600)
 			})
-			if err != nil || !exists(filepath.Join(dir, "file")) {
+			if err == nil {
+				_, err = os.Stat(filepath.Join(dir, "file"))
+			}
+			if err != nil {
 				t.Errorf("%s is not filled: %v", dir, err)
 			}
 		})
