@@ -75,6 +75,10 @@ type Options struct {
 	// request that keeps Go's poller from blocking on it, and a process killed during that request
 	// hangs until umount -f.
 	Dedicated bool
+	// Guarded keeps a dead mount beneath this one. Once this one has died or was unmounted, and
+	// while the next replaces it, Dir fails with ENOTCONN instead of showing the local directory.
+	// The guard stays until it is unmounted too, even if Mount fails. It needs root and Dedicated.
+	Guarded bool
 	// LocalLocks leaves flock and fcntl locks to the kernel. They then apply to this machine only,
 	// and cost no requests.
 	LocalLocks bool
@@ -165,6 +169,8 @@ func (o Options) complete() (Options, error) {
 		return o, object.Errorf(object.KindInvalid, "prefix %q needs a bucket; use BUCKET/%s", o.Prefix, o.Prefix)
 	case (o.AllowSuid || o.AllowDev) && os.Geteuid() != 0:
 		return o, object.Errorf(object.KindPermission, "only root can allow setuid programs and devices; mount as root or omit the option")
+	case o.Guarded && (os.Geteuid() != 0 || !o.Dedicated):
+		return o, object.Errorf(object.KindInvalid, "a guarded mount needs root, and a process of its own")
 	case o.Writeback && (o.Sync || o.SyncCreate || o.NoDelegations):
 		return o, object.Errorf(object.KindInvalid, "writeback cannot be combined with sync, sync-create or no-delegations; omit one of them")
 	case o.MemoryBytes < minMemoryBytes:
@@ -185,6 +191,7 @@ type Server struct {
 	done chan struct{} // closed when the mount is gone and everything is flushed
 	err  error         // of the last flush; valid after done
 
+	unmount  func() error
 	replayer *notify.Replayer // nil without Options.Notify
 }
 
@@ -217,13 +224,13 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 		options.DisabledCapabilities |= fuse.CAP_AUTO_INVAL_DATA
 	}
 	handler, replayer := withNotify(raw, readOnlyGuard{withSnapshots(raw, withVersions(raw)), target.Snapshot != nil})
-	srv, err := fuse.NewServer(handler, o.Dir, options)
+	srv, unmount, err := newFUSEServer(handler, o, options)
 	if err != nil {
 		raw.client.Stop()
 		return nil, &object.Error{Op: "mount", Bucket: o.Bucket, Key: o.Prefix, Err: fmt.Errorf("cannot mount on %s: %s (%s)", o.Dir, mountAdvice(o), strings.TrimSpace(err.Error()))}
 	}
 	raw.kernel.Attach(srv, o.masked)
-	s := &Server{fs: raw, fuse: srv, dir: o.Dir, replayer: replayer, done: make(chan struct{})}
+	s := &Server{fs: raw, fuse: srv, unmount: unmount, dir: o.Dir, replayer: replayer, done: make(chan struct{})}
 	raw.kernel.Start()
 	raw.client.Start()
 	connected, disconnected := context.WithCancel(context.Background())
@@ -283,7 +290,7 @@ func (s *Server) Unmount() error {
 	if s.replayer != nil {
 		defer s.replayer.Pause()()
 	}
-	if err := s.fuse.Unmount(); err != nil {
+	if err := s.unmount(); err != nil {
 		busy := object.Errorf(object.KindBusy, "%s is in use; close the programs that use it (fuser -vm %s lists them) and try again: %w", s.dir, s.dir, err)
 		return errors.Join(object.WithOp(busy, "unmount", "", ""), ferr)
 	}

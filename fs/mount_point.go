@@ -90,6 +90,9 @@ func mountAdvice(o Options) string {
 // checkMountPoint validates the mount point. It removes a BucketDB mount whose process has died,
 // which would return ENOTCONN until unmounted.
 func checkMountPoint(ctx context.Context, o Options) error {
+	if o.Guarded {
+		return placeGuard(o)
+	}
 	if err := abortWedged(o.Dir); err != nil {
 		return err
 	}
@@ -137,10 +140,19 @@ func (m mountEntry) owner() uint32 {
 }
 
 // topMount returns the topmost mount on dir, or the zero value.
-func topMount(dir string) (top mountEntry, _ error) {
+func topMount(dir string) (mountEntry, error) {
+	stack, err := mountsOn(dir)
+	if len(stack) == 0 {
+		return mountEntry{}, err
+	}
+	return stack[len(stack)-1], err
+}
+
+// mountsOn returns the mounts on dir, the topmost last.
+func mountsOn(dir string) (stack []mountEntry, _ error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
-		return top, err
+		return nil, err
 	}
 	if target, err := os.Readlink(dir); err == nil {
 		dir = filepath.Join(filepath.Dir(dir), target)
@@ -155,10 +167,10 @@ func topMount(dir string) (top mountEntry, _ error) {
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	for line := range strings.Lines(string(mounts)) {
 		if f := strings.Fields(line); len(f) > 3 && unescape(f[1]) == dir {
-			top = mountEntry{f[2], f[3]}
+			stack = append(stack, mountEntry{f[2], f[3]})
 		}
 	}
-	return top, err
+	return stack, err
 }
 
 // unmountDead unmounts a dead BucketDB mount.

@@ -45,7 +45,7 @@ func bufferMemory(limit int64) int64 { return min((limit-programMemory)/2, limit
 // mountFlags are the settings of a mount.
 type mountFlags struct {
 	background, readOnly, noExec, noAtime, noDirAtime, hard, localLocks, directIO, versions bool
-	remount, allowOther, allowSuid, allowDev, noSuid, noDev                                 bool
+	remount, guarded, allowOther, allowSuid, allowDev, noSuid, noDev                        bool
 	sync, strictAtime, noSymfollow, noDelegations, syncCreate, writeback, notify            bool
 	owner, group                                                                            string
 	cacheTTL, opTimeout, overwriteDelay                                                     time.Duration
@@ -127,6 +127,8 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 	f.BoolVar(&m.noSuid, "no-suid", false, "override --allow-suid, as nosuid in fstab does")
 	f.BoolVar(&m.noDev, "no-dev", false, "override --allow-dev, as nodev in fstab does")
 	f.BoolVar(&m.remount, "remount", false, "set --read-only, --sync, --no-exec, --no-symfollow, --allow-suid and --allow-dev on the existing mount at DIR (root only)")
+	f.BoolVar(&m.guarded, "guarded", false, "keep a dead mount beneath this one, for the CSI driver")
+	f.Lookup("guarded").Hidden = true
 	f.StringSliceVar(&m.uids, "uid-map", nil, "map user IDs: `LOCAL:STORED[:COUNT]`; unmapped IDs appear as nobody")
 	f.StringSliceVar(&m.gids, "gid-map", nil, "map group IDs: `LOCAL:STORED[:COUNT]`")
 	f.BoolVar(&m.localLocks, "local-locks", false, "keep flock and fcntl locks local to this machine")
@@ -152,7 +154,7 @@ func (m *mountFlags) options(args []string) (fs.Options, error) {
 	o := fs.Options{ReadOnly: m.readOnly, NoExec: m.noExec, AllowOther: m.allowOther, LocalLocks: m.localLocks, Versions: m.versions,
 		NoDelegations: m.noDelegations, SyncCreate: m.syncCreate, Writeback: m.writeback, Notify: m.notify,
 		Sync: m.sync, StrictAtime: m.strictAtime, NoSymfollow: m.noSymfollow,
-		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, DirectIO: m.directIO, AllowSuid: m.allowSuid && !m.noSuid, AllowDev: m.allowDev && !m.noDev, Dedicated: true,
+		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, DirectIO: m.directIO, AllowSuid: m.allowSuid && !m.noSuid, AllowDev: m.allowDev && !m.noDev, Dedicated: true, Guarded: m.guarded,
 		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: bufferMemory(int64(m.memory)), CacheBytes: int64(m.cacheSize)}
 	if m.hard {
 		o.OpTimeout = fs.Forever
