@@ -26,6 +26,7 @@ import (
 type csiMachine struct {
 	t       *testing.T
 	dir     string // the kubelet's; its subdirectory pods is a shared mount
+	binary  string // of new containers
 	node    *harness.Node
 	admin   *api.Client
 	secrets map[string]string
@@ -39,7 +40,7 @@ func newCSIMachine(t *testing.T) *csiMachine {
 	need.Root(t)
 	need.FUSE(t)
 	root := api.NewCredentials()
-	m := &csiMachine{t: t, dir: t.TempDir(), node: newNode(t, "-partitions", "2"),
+	m := &csiMachine{t: t, dir: t.TempDir(), binary: bin(t), node: newNode(t, "-partitions", "2"),
 		secrets: map[string]string{"access_key": root.AccessKey, "secret_key": root.SecretKey + "\n"}}
 	m.node.Env = []string{"BUCKETDB_ROOT_USER=" + root.AccessKey, "BUCKETDB_ROOT_PASSWORD=" + root.SecretKey}
 	check(t, m.node.Start(t.Context()))
@@ -80,7 +81,7 @@ func (m *csiMachine) container(name string, args ...string) *csiContainer {
 	sh(m.t, m.dir, `mkdir -p "$1"/{proc,dev,csi} "$1$PWD"/pods; touch "$1"/bucketdb
 mount --bind "$2" "$1"/bucketdb; mount --bind sockets "$1"/csi; mount --bind pods "$1$PWD"/pods
 mount -t proc proc "$1"/proc; cp -a /dev/{fuse,null} "$1"/dev
-for library in $(ldd "$2" 2>/dev/null | grep -o '/[^ ]*'); do cp -L --parents "$library" "$1"; done # with -race`, c.root, bin(m.t))
+for library in $(ldd "$2" 2>/dev/null | grep -o '/[^ ]*'); do cp -L --parents "$library" "$1"; done # with -race`, c.root, m.binary)
 	m.t.Cleanup(func() {
 		c.kill()
 		if log := c.log(); m.t.Failed() || strings.Contains(log, "DATA RACE") || strings.Contains(log, strings.TrimSpace(m.secrets["secret_key"])) {
@@ -125,6 +126,14 @@ func (c *csiContainer) kill() {
 	if err := c.cmd.Wait(); !errors.As(err, new(*exec.ExitError)) {
 		c.t.Errorf("a killed process ended with %v", err)
 	}
+}
+
+// replace restarts the container with another build.
+func (c *csiContainer) replace(binary string) {
+	c.kill()
+	sh(c.t, c.root, `mount --bind "$1" bucketdb
+for library in $(ldd "$1" 2>/dev/null | grep -o '/[^ ]*'); do cp -nL --parents "$library" .; done`, binary)
+	c.start()
 }
 
 func (c *csiContainer) log() string {

@@ -327,34 +327,6 @@ func TestCSIReplacesDeadMounts(t *testing.T) {
 	check(t, m.unpublish("pvc-1", "a"))
 }
 
-func TestCSIRemountLetsTheKubeletBindASubPathAgain(t *testing.T) {
-	t.Parallel()
-	m := newCSIMachine(t)
-	m.start(m.node.URL())
-	check(t, m.create("pvc-1", 1<<30, nil))
-	const volume, bind = "pod/volumes/kubernetes.io~csi/pvc-1/mount", "pod/volume-subpaths/pvc-1/app/0"
-	check(t, os.MkdirAll(filepath.Dir(m.path(volume)), 0o755))
-	check(t, m.publish(m.request("pvc-1", volume)))
-	check(t, os.Mkdir(m.path(volume+"/data"), 0o755))
-	check(t, os.WriteFile(m.path(volume+"/data/f"), []byte("text"), 0o644))
-	startContainer := func() { // as the kubelet does, which gives up if it cannot look at the bind mount
-		t.Helper()
-		check(t, os.MkdirAll(m.path(bind), 0o755))
-		check(t, unix.Statfs(m.path(bind), new(unix.Statfs_t)))
-		check(t, unix.Mount(m.path(volume+"/data"), m.path(bind), "", unix.MS_BIND, ""))
-		m.wantFile(bind+"/f", []byte("text"))
-	}
-	t.Cleanup(func() { _ = unix.Unmount(m.path(bind), unix.MNT_DETACH) })
-	startContainer()
-	pid, _ := m.mountProcess(volume)
-	check(t, syscall.Kill(pid, syscall.SIGKILL))
-	m.awaitDead(bind)
-	check(t, m.publish(m.request("pvc-1", volume)))
-	startContainer()
-	check(t, unix.Unmount(m.path(bind), unix.MNT_DETACH))
-	check(t, m.unpublish("pvc-1", volume))
-}
-
 func TestCSIUnpublishReportsLostWrites(t *testing.T) {
 	t.Parallel()
 	m := newCSIMachine(t)

@@ -18,8 +18,12 @@
 //     only the snapshots that it named: "csi-NAME", and "clone-for-BUCKET" while it clones a volume.
 //   - Only the Driver creates and removes target directories. A mount that completes after its
 //     caller gave up either finds no directory, or makes the removal fail until it is unmounted.
-//   - The Mounter never unmounts when it stops. It leaves mounts that fail with ENOTCONN, because
-//     a restarted container would write to a bare directory, on the node's disk, without an error.
+//   - A published target is never bare: a container that started then would write to the node's
+//     disk without an error. Each mount lies on a guard, a dead mount of the same volume, so the
+//     target fails with ENOTCONN whether the mount dies, is unmounted, or is being replaced. A dead
+//     mount without a guard, as release 0.3.0 leaves it, becomes the guard of the next. Only
+//     unpublishing, or the failure of the call that placed it, removes a guard.
+//   - The same holds for the kubelet's bind mounts of a subPath: see rebindSubPaths.
 //   - The Mounter aborts the connection of a mount that was killed but cannot exit, so that calls
 //     on it fail instead of hanging.
 //   - Requests choose neither the cluster's address nor any local file but the target path.

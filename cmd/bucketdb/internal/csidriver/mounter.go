@@ -67,7 +67,7 @@ func syncMount(dir string) error {
 	return root.Sync()
 }
 
-// NodePublishVolume mounts a volume on an existing directory, in place of a dead mount if there is
+// NodePublishVolume mounts a volume on an existing directory, on top of a dead mount if there is
 // one. Kubernetes repeats the call for as long as the pod runs.
 func (m *Mounter) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolumeRequest) (*csi.NodePublishVolumeResponse, error) {
 	want, err := parsePublication(r)
@@ -90,17 +90,30 @@ func (m *Mounter) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolum
 		return nil, err
 	case found == somethingElse:
 		return nil, status.Errorf(codes.AlreadyExists, "something else is mounted on %s", want.dir)
-	case found == nothing || running == nil || isDead(want.dir):
+	case found == nothing:
 		if err := m.mount(ctx, want, r.Secrets); err != nil {
+			if left := removeDeadMounts(want.dir, r.VolumeId); left != nil {
+				return nil, stillMounted(errors.Join(err, left))
+			}
 			return nil, err
 		}
-		if err := detachDeadSubPaths(want); err != nil { // the volume itself works
-			m.Logger.Warn("cannot detach a dead subPath; delete the pod", "dir", want.dir, "error", err)
+	case running == nil || isDead(want.dir):
+		if err := m.mount(ctx, want, r.Secrets); err != nil {
+			return nil, stillMounted(err)
 		}
 	case running.publication != want:
 		return nil, status.Errorf(codes.AlreadyExists, "the volume is mounted on %s with other options", want.dir)
 	}
+	if err := rebindSubPaths(want); err != nil { // the volume itself works
+		m.Logger.Warn("cannot replace a dead subPath; delete the pod", "dir", want.dir, "error", err)
+	}
 	return &csi.NodePublishVolumeResponse{}, nil
+}
+
+// stillMounted reports a failure that leaves a dead mount. After a final code, the kubelet might take
+// the target to be empty, and never unpublish it.
+func stillMounted(err error) error {
+	return status.Errorf(codes.Unavailable, "cannot replace the dead mount: %s", status.Convert(asStatus(err)).Message())
 }
 
 // isDead reports whether the mount on dir has lost its process. It calls statfs, because the kernel

@@ -88,6 +88,9 @@ func (n *node) NodeUnpublishVolume(ctx context.Context, r *csi.NodeUnpublishVolu
 		if err := n.Unmount(context.WithoutCancel(ctx), dir); err != nil {
 			return nil, status.Error(codes.Internal, err.Error())
 		}
+		if err := removeDeadMounts(dir, r.VolumeId); err != nil {
+			return nil, status.Error(codes.Internal, err.Error())
+		}
 		n.Logger.Info("unmounted", "volume", r.VolumeId, "dir", dir)
 	}
 	if err := unix.Rmdir(dir); err != nil && err != unix.ENOENT {

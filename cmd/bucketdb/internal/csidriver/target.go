@@ -4,7 +4,6 @@ package csidriver
 
 import (
 	"cmp"
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -40,15 +39,15 @@ const (
 	somethingElse
 )
 
-var escapePath = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`).Replace
+// unescape decodes a path of the mount table (proc_pid_mounts(5)).
+var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace
 
 // occupantOf looks up the topmost mount on a result of targetPath.
 func occupantOf(dir, volumeID string) (occupant, error) {
 	table, err := mount.ParseMountInfo("/proc/self/mountinfo")
-	dir = escapePath(dir)
 	for _, m := range slices.Backward(table) {
 		switch {
-		case m.MountPoint != dir:
+		case unescape(m.MountPoint) != dir:
 		case m.FsType == fsType && m.Source == "bucketdb:"+volumeID:
 			return thisVolume, nil
 		default:
@@ -58,20 +57,16 @@ func occupantOf(dir, volumeID string) (occupant, error) {
 	return nothing, err
 }
 
-// detachDeadSubPaths removes the kubelet's bind mounts of a volume's earlier, dead mount. The kubelet
-// fails on those, but binds a missing one again when the container restarts. It publishes on
-// POD/volumes/PLUGIN/NAME/mount, and binds under POD/volume-subpaths/NAME.
-func detachDeadSubPaths(p publication) error {
-	name := filepath.Dir(p.dir)
-	binds := filepath.Join(name, "../../../volume-subpaths", filepath.Base(name)) + "/"
-	table, err := mount.ParseMountInfo("/proc/self/mountinfo")
-	for _, m := range slices.Backward(table) {
-		below, ok := strings.CutPrefix(m.MountPoint, escapePath(binds))
-		if ok && m.FsType == fsType && m.Source == "bucketdb:"+p.volume.id() && isDead(binds+below) {
-			err = errors.Join(err, os.NewSyscallError("umount", unix.Unmount(binds+below, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)))
+// removeDeadMounts unmounts the dead mounts of a volume from the top of dir, its guard among them.
+func removeDeadMounts(dir, volumeID string) error {
+	for {
+		if found, err := occupantOf(dir, volumeID); err != nil || found != thisVolume || !isDead(dir) {
+			return err
+		}
+		if err := unix.Unmount(dir, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); err != nil {
+			return &os.PathError{Op: "umount", Path: dir, Err: err}
 		}
 	}
-	return err
 }
 
 // publication is a valid NodePublishVolumeRequest.

@@ -89,7 +89,7 @@ func FuzzRequestText(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if v, err := parseVolume(text); err == nil && (v.id() != text || escapePath(text) != text) {
+		if v, err := parseVolume(text); err == nil && (v.id() != text || strings.ContainsAny(text, " \t\n\\")) {
 			t.Errorf("the ID %q is read as %+v", text, v)
 		}
 		bucket := bucketFor(text)
