@@ -29,8 +29,9 @@ type manifest struct {
 		Template       struct {
 			Metadata struct{ Labels map[string]string }
 			Spec     struct {
-				Containers []container
-				Volumes    []struct{ Name string }
+				Containers       []container
+				Volumes          []struct{ Name string }
+				ImagePullSecrets []struct{ Name string } `yaml:"imagePullSecrets"`
 			}
 		}
 	}

@@ -9,6 +9,8 @@ replicas: 3
 # There is no public image yet: "make docker" makes one; push it to your registry.
 # Give each version its own tag: "helm rollback" returns to a tag, whatever that names by then.
 image: bucketdb:0.4.0
+# Secrets for a private registry, which every pod gets: [{name: registry}]
+imagePullSecrets: []
 
 # A secret with the key cluster.secret ("bucketdb cluster secret" prints one), and with root-user and root-password, or without them:
 # then the first node makes root's credentials, and shows them in its log once.
@@ -44,7 +46,12 @@ args: []
 resources:
   requests: {cpu: 500m, memory: 1Gi}
 
-# The CSI driver, which serves buckets as ReadWriteMany volumes: see docs/packaging.md.
+# An upgrade that would harm running volumes is refused, with the steps to take. Some steps end with
+# setting this to the number of the new revision. It then has no effect on later ones.
+confirmRevision: 0
+
+# The CSI driver, which serves buckets as ReadWriteMany volumes: see docs/packaging.md. Its pods on
+# the machines need the Pod Security level "privileged". All other pods meet "restricted".
 csi:
   enabled: false
   driverName: csi.bucketdb # each release in one Kubernetes cluster needs its own

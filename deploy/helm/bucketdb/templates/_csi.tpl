@@ -3,12 +3,29 @@
 {app.kubernetes.io/name: bucketdb-csi-{{ index . 1 }}, app.kubernetes.io/instance: {{ (first .).Release.Name }}}
 {{- end }}
 
+{{/* The URLs of the cluster. */}}
+{{- define "csi.endpoint" -}}
+{{- $service := printf "%s://%s.%s.svc:9080" (ternary "https" "http" (eq (include "tls" .) "true")) .Release.Name .Release.Namespace -}}
+{{ join "," .Values.csi.endpoints | default $service }}
+{{- end }}
+
 {{/* The flags that say where the cluster is. */}}
 {{- define "csi.cluster" -}}
-{{- $service := printf "%s://%s.%s.svc:9080" (ternary "https" "http" (eq (include "tls" .) "true")) .Release.Name .Release.Namespace -}}
-- {{ printf "--endpoint=%s" (join "," .Values.csi.endpoints | default $service) | quote }}
+- {{ printf "--endpoint=%s" (include "csi.endpoint" .) | quote }}
 {{- if .Values.csi.caSecret }}
 - --ca-file=/ca/ca.crt
+{{- end }}
+{{- end }}
+
+{{/* The parameters of the StorageClass. */}}
+{{- define "csi.parameters" -}}
+{{- $csi := .Values.csi -}}
+{{- range $use, $secret := dict "provisioner" $csi.secret "controller-expand" $csi.secret "node-publish" ($csi.mountSecret | default $csi.secret) }}
+csi.storage.k8s.io/{{ $use }}-secret-name: {{ quote $secret }}
+csi.storage.k8s.io/{{ $use }}-secret-namespace: {{ quote $.Release.Namespace }}
+{{- end }}
+{{- range $key, $value := $csi.storageClass.parameters }}
+{{ $key }}: {{ quote $value }}
 {{- end }}
 {{- end }}
 
@@ -30,6 +47,9 @@
 priorityClassName: system-node-critical
 automountServiceAccountToken: false
 enableServiceLinks: false
+{{- with include "pullSecrets" . }}
+imagePullSecrets: {{ . }}
+{{- end }}
 nodeSelector: {{ toJson $csi.nodeSelector }}
 tolerations: {{ toJson $csi.tolerations }}
 securityContext: {runAsUser: 0, runAsGroup: 0}

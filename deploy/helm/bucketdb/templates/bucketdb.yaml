@@ -58,6 +58,9 @@ spec:
     spec:
       terminationGracePeriodSeconds: 120 # requests in flight finish, then the store is closed
       automountServiceAccountToken: false
+      {{- with include "pullSecrets" . }}
+      imagePullSecrets: {{ . }}
+      {{- end }}
       enableServiceLinks: false # its variables begin with BUCKETDB_, as those of settings do
       securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:

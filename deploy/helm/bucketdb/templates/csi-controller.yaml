@@ -68,6 +68,9 @@ spec:
     spec:
       serviceAccountName: {{ $name }}
       enableServiceLinks: false
+      {{- with include "pullSecrets" . }}
+      imagePullSecrets: {{ . }}
+      {{- end }}
       nodeSelector: {kubernetes.io/os: linux}
       # One user for all containers, because the socket admits only its owner.
       securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}

@@ -22,13 +22,7 @@ allowVolumeExpansion: true
 reclaimPolicy: {{ $csi.storageClass.reclaimPolicy }}
 mountOptions: {{ toJson $csi.storageClass.mountOptions }}
 parameters:
-  {{- range $use, $secret := dict "provisioner" $csi.secret "controller-expand" $csi.secret "node-publish" ($csi.mountSecret | default $csi.secret) }}
-  csi.storage.k8s.io/{{ $use }}-secret-name: {{ quote $secret }}
-  csi.storage.k8s.io/{{ $use }}-secret-namespace: {{ quote $.Release.Namespace }}
-  {{- end }}
-  {{- range $key, $value := $csi.storageClass.parameters }}
-  {{ $key }}: {{ quote $value }}
-  {{- end }}
+  {{- include "csi.parameters" $ | trim | nindent 2 }}
 {{- end }}
 {{- with ($csi.snapshotClass).name }}
 ---
