@@ -178,7 +178,8 @@ func recordFixture(t *testing.T) {
 	var partitions []partitionFixture
 	for _, use := range []func(*testing.T, *Node){usePreviousFeatures, useRecount, useBoundHolders, useNamedLinks, useForgottenBuckets,
 		useVersionEdits, useMountRetention, useEncryptedArrivals, useWritesAcrossAnEncryption, useEncryptedTree,
-		useLinkEvents, usePurges, useOvertakenWrite, useOvertakenArrivals, useTemporaryNames, useUnfinishedData, useUserLimits, useForest} {
+		useLinkEvents, usePurges, useOvertakenWrite, useOvertakenArrivals, useTemporaryNames, useUnfinishedData, useUserLimits,
+		useUnlabeledFiles, useForest} {
 		use(t, n)
 		later, _ := logsOf(t, n) // entries that were trimmed before they were read fail the replay
 		for i, earlier := range partitions {

@@ -56,7 +56,7 @@ func (s *state) draft(c *Draft) *Result {
 		return failf(object.KindInvalid, "the file is already a draft: write to it")
 	}
 	d := object.Inode{ID: s.newID(), Type: object.TypeRegular, DraftOf: c.Inode, Version: s.index, Change: s.index,
-		Scheme: r.I.Scheme, Bucket: r.I.Bucket, SSE: r.I.SSE}
+		Scheme: r.I.Scheme, Bucket: r.I.Bucket, FormerBucket: r.I.FormerBucket, SSE: r.I.SSE}
 	s.storeInode(&inodeRec{I: d, Encrypted: r.Encrypted})
 	s.trashed(garbageRec{Inode: d.ID, What: garbageInode, Draft: true})
 	return &Result{Inode: &d}

@@ -190,14 +190,15 @@ func (s *state) linksChanged(r *inodeRec) {
 }
 
 // labelNameless settles the label of a file without a name, which nothing will correct later. If
-// the label may be outdated, it becomes the bucket that the coordinator has verified, or none.
+// the label may be outdated, it becomes the bucket that the coordinator has verified, or none. A
+// file without a label still counts in its former bucket.
 func (s *state) labelNameless(r *inodeRec) {
 	switch m := s.labels(); {
 	case !m.Started || !m.Covers(r.I.Bucket):
 	case s.within != nil && len(s.within.Buckets) == 1:
 		r.I.Bucket = s.within.Buckets[0]
 	case m.IsMoving(r.I.Bucket):
-		r.I.Bucket = 0
+		r.I.Bucket, r.I.FormerBucket = 0, valueIf(s.countsUnfinished(), r.I.Bucket)
 	}
 }
 

@@ -1,6 +1,8 @@
 package namespace
 
 import (
+	"cmp"
+
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -38,14 +40,18 @@ type charge struct {
 // isNameless reports whether a file has no name and can get none. A draft is not a file.
 func (r *inodeRec) isNameless() bool { return r.I.Nlink == 0 && !r.Linkable && r.I.DraftOf == 0 }
 
+// chargedBucket returns the first bucket in which the inode itself counts. A bucket's root counts in none.
+func (r *inodeRec) chargedBucket() object.InodeID { return cmp.Or(r.I.Bucket, r.I.FormerBucket) }
+
 // charge is what the inode counts for as it is now. A nameless file counts only for what it has
 // grown since, so that removing a file frees its space at once. A draft counts in full.
 func (r *inodeRec) charge() charge {
+	bucket := r.chargedBucket()
 	switch {
-	case r.I.Bucket == 0 || r.I.Fragment != nil:
+	case bucket == 0 || r.I.Fragment != nil:
 		return charge{}
 	case r.isNameless() && r.Unlinked && r.I.Blocks > r.Uncharged:
-		return charge{r.I.Bucket, Usage{Bytes: r.I.Blocks - r.Uncharged}}
+		return charge{bucket, Usage{Bytes: r.I.Blocks - r.Uncharged}}
 	case r.isNameless():
 		return charge{}
 	}
@@ -53,7 +59,7 @@ func (r *inodeRec) charge() charge {
 	if r.Next != 0 {
 		bytes = min(bytes, r.Unshared.bytes())
 	}
-	return charge{r.I.Bucket, Usage{Bytes: bytes, Inodes: 1}}
+	return charge{bucket, Usage{Bytes: bytes, Inodes: 1}}
 }
 
 // charges is all that one inode counts for.
@@ -71,7 +77,7 @@ func (r *inodeRec) charges() charges {
 		}
 	}
 	if r.MayBeOpen {
-		c.nameless = charge{r.I.Bucket, Usage{Bytes: r.Uncharged, Inodes: 1}}
+		c.nameless = charge{r.chargedBucket(), Usage{Bytes: r.Uncharged, Inodes: 1}}
 	}
 	return c
 }
@@ -115,6 +121,9 @@ func (s *state) counted(r *inodeRec) {
 		r.Uncharged = min(r.Uncharged, r.I.Blocks)
 	} else if r.isNameless() && (s.countsUnfinished() || s.labels().Started) {
 		r.Unlinked, r.Uncharged, r.MayBeOpen = true, r.I.Blocks, s.countsUnfinished()
+	}
+	if r.I.Bucket != 0 {
+		r.I.FormerBucket = 0
 	}
 	r.CountsInAll = r.I.Buckets != nil && (r.CountsInAll || s.countsUnfinished())
 	if r.charge().bucket != r.was.bucket {

@@ -1,6 +1,7 @@
 package object
 
 import (
+	"cmp"
 	"maps"
 	"mime"
 	"path"
@@ -131,6 +132,8 @@ type Inode struct {
 	Split       *Split    `cbor:"40,keyasint,omitempty"`
 	Fragment    *Fragment `cbor:"41,keyasint,omitempty"`
 	NameChanges uint64    `cbor:"42,keyasint,omitempty"`
+	// FormerBucket is the bucket in which a file without names counts if it has no Bucket. It gives no access.
+	FormerBucket InodeID `cbor:"43,keyasint,omitempty"`
 	// Ticket lets a user with only some buckets reach the file after it has lost its last name. It is never stored.
 	Ticket uint64 `cbor:"-"`
 	// Keeps: its bucket keeps versions, so who is about to change the file in place asks for one first. It is never stored.
@@ -195,6 +198,9 @@ func (i *Inode) Home() InodeID {
 	}
 	return i.Bucket
 }
+
+// ChargedBucket returns the bucket whose quota limits the inode, and what is made in it.
+func (i *Inode) ChargedBucket() InodeID { return cmp.Or(i.Home(), i.FormerBucket) }
 
 // IsDir reports whether it is a directory.
 func (i *Inode) IsDir() bool { return i.Type == TypeDirectory }

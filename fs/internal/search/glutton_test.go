@@ -32,12 +32,11 @@ func (w *world) overeat(operating context.Context) {
 		return
 	}
 	clients := []*api.Client{s.connect(s.newClientHost().Env(), s.glutton, rng), s.connect(s.newClientHost().Env(), s.glutton, rng)}
-	moves := &directoryMoves{allowed: rng.IntN(3) == 0}
 	for wait.Sleep(operating, upTo(rng, 4*time.Second)) == nil {
 		w.use(glutton)
 		if owned := s.grabBuckets(clients); len(owned) == gluttonBuckets {
 			i := rng.IntN(gluttonBuckets)
-			if f := (&feast{site: s, bucket: owned[i], other: owned[1-i], moves: moves}); rng.IntN(2) == 0 {
+			if f := (&feast{site: s, bucket: owned[i], other: owned[1-i]}); rng.IntN(2) == 0 {
 				f.run(operating, clients, rng)
 			} else {
 				f.playTrick(operating, clients[0], rng)
@@ -78,7 +77,6 @@ func (s *site) grabBuckets(clients []*api.Client) (owned []string) {
 type feast struct {
 	*site
 	bucket, other string
-	moves         *directoryMoves
 	// These are bytes: in files with a name, in parts, and in open files, which may have lost theirs.
 	named, parts, open atomic.Int64
 	// lostOpen means that a reference may have expired.
@@ -109,7 +107,7 @@ func (f *feast) run(operating context.Context, clients []*api.Client, rng *rand.
 	}
 	all.Wait()
 	named, parts, open := f.named.Load(), f.parts.Load(), f.open.Load()
-	if f.lostOpen.Load() || f.wasDisturbed(start) || f.moves.made {
+	if f.lostOpen.Load() || f.wasDisturbed(start) {
 		open = 0 // a node that is away reports no open files
 	}
 	if max(named, parts) > gluttonQuota || named+parts+open > 2*gluttonQuota {

@@ -20,16 +20,8 @@ import (
 // helping is the size of a trick's files. Two do not fit the quota.
 const helping = gluttonQuota * 9 / 10
 
-// directoryMoves says whether the glutton moves directories between its buckets. That marks them, for as
-// long as any client's moves keep the verifier busy, and a file that is removed in a marked bucket counts
-// in none. So only some worlds have such moves, and the others check the bound on open files throughout.
-type directoryMoves struct{ allowed, made bool }
-
 func (f *feast) playTrick(operating context.Context, c *api.Client, rng *rand.Rand) {
-	trick := pick(rng, f.growLinked, f.interruptRestores)
-	if f.moves.allowed && rng.IntN(2) == 0 {
-		trick, f.moves.made = f.moveDirectories, true
-	}
+	trick := pick(rng, f.growLinked, f.moveDirectories, f.interruptRestores)
 	f.vet("overfilling "+f.bucket, ignoring(trick(operating, c, rng), object.KindQuota))
 	f.empty()
 }

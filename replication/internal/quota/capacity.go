@@ -137,7 +137,7 @@ func (enf *Enforcer) UsageAt(ctx context.Context, ino object.InodeID) (types.Usa
 // client that buffers writes should then request a reservation.
 func (enf *Enforcer) FreeSpace(ctx context.Context, ino *object.Inode) (left int64, low bool) {
 	left, low = enf.FreeDisks(ctx, ino.Scheme)
-	if quota, low := enf.FreeQuota(ctx, ino.Home()); low && quota < left {
+	if quota, low := enf.FreeQuota(ctx, ino.ChargedBucket()); low && quota < left {
 		return quota, true
 	}
 	return left, low

@@ -163,7 +163,7 @@ func IsAuthorizedAtHome(c *gin.Context, n *object.Inode) bool {
 func ReservationBucket(c *gin.Context, n *object.Inode) (bucket object.InodeID, seesDisks bool) {
 	st := stateOf(c)
 	if st == nil || st.readsAll {
-		return cmp.Or(n.Home(), object.RootInode), true
+		return cmp.Or(n.ChargedBucket(), object.RootInode), true
 	}
 	if IsAuthorizedAtHome(c, n) {
 		return n.Home(), false

@@ -229,6 +229,7 @@ func (res *Resolver) ChargedBuckets(ctx context.Context, id object.InodeID) ([]o
 		return []object.InodeID{0}, types.IgnoreStale(err) // the mutation itself reports it
 	}
 	roots := ino.Labels()
+	roots[0] = ino.ChargedBucket()
 	if neverMoves(ino) {
 		res.charged.Add(id, chargedBucket{roots: roots, expires: time.Now().Add(chargedTTL(ino))})
 	} else if cacheable && !slices.ContainsFunc(roots, marks.IsMoving) {
