@@ -1,5 +1,5 @@
-// Package bucketdb embeds BucketDB, an object store that is also a filesystem,
-// in another Go program.
+// Package bucketdb embeds BucketDB, an object store that is also a filesystem, in another Go
+// program.
 //
 //	cfg := bucketdb.DefaultConfig()
 //	db, err := bucketdb.NewBucketDB(cfg)
@@ -9,12 +9,14 @@
 //	err = db.PutObject("assets", "video.mp4", data, nil)
 //	data, err = db.GetObject("assets", "video.mp4", nil)
 //
-// A success answer means that the data and its name are on disk, fsynced. Every
-// operation on one object is one linearizable step. Embedded alone, a BucketDB
-// opens no port.
+// When a write returns without an error, its data and its name are synced to disk. Every operation
+// on one object is linearizable. A BucketDB that is not part of a cluster opens no port.
 //
-// Each operation comes plain and with a context (PutObject, PutObjectContext).
-// Errors are of type *object.Error; object.KindOf tells what went wrong.
+// The basic operations exist with and without a context, as PutObjectContext and PutObject do.
+// Errors have the type *object.Error, and object.KindOf returns their kind, such as KindNotFound.
+//
+// To use a cluster that runs in other processes, import package server/api instead. Package fs
+// mounts a cluster, and package backup backs it up.
 package bucketdb
 
 import (
@@ -29,7 +31,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// BucketDB is one node, embedded. It is safe for concurrent use.
+// BucketDB is an embedded node. It is safe for concurrent use.
 type BucketDB struct {
 	node      *replication.Node
 	expirer   *lifecycle.Expirer
@@ -42,11 +44,12 @@ type worker struct {
 	done   sync.WaitGroup
 }
 
-// NewBucketDB opens the store that cfg describes, creating it where there is
-// none, and returns when it can serve. nil is DefaultConfig. Errors: KindInvalid
-// names the field that is wrong, KindBusy another process that has the store
-// open, KindVersion a store that a newer BucketDB wrote. A node that joins a cluster
-// waits for it until the context of Open ends. Close it when done.
+// NewBucketDB opens the store that cfg describes, or creates it, and returns when it is ready. A
+// nil cfg means DefaultConfig. The caller must close the result.
+//
+// It fails with KindInvalid if a field of cfg is wrong, with KindBusy if another process has the
+// store open, and with KindVersion if a newer release wrote the store. A node that joins a cluster
+// waits until that responds; use Open to bound the wait.
 func NewBucketDB(cfg *Config) (*BucketDB, error) {
 	return Open(context.Background(), cfg)
 }
@@ -84,25 +87,25 @@ func (db *BucketDB) startLifecycle(expire bool, logger *slog.Logger) {
 	})
 }
 
-// LifecycleMetrics count what Config.LifecycleExpiry deleted and failed to delete. Register them
-// with the program's Prometheus registry.
+// LifecycleMetrics returns the counters of what Config.LifecycleExpiry deleted and failed to
+// delete. Register them with the program's Prometheus registry.
 func (db *BucketDB) LifecycleMetrics() []prometheus.Collector { return db.expirer.Metrics() }
 
-// Close stops the node cleanly. What was acknowledged is on disk already.
+// Close stops the node cleanly. Acknowledged writes are durable even without it.
 func (db *BucketDB) Close() error {
 	db.lifecycle.cancel()
 	db.lifecycle.done.Wait()
 	return db.node.Close()
 }
 
-// Node is the node itself, for doors such as package server that show it to others.
+// Node returns the underlying node, which a frontend such as package server needs.
 func (db *BucketDB) Node() *replication.Node { return db.node }
 
-// JoinToken is the secret that other nodes need to join the cluster that this node
-// founded, if this very start made it; else "". Keep it as you would a password.
+// JoinToken returns the secret that other nodes need to join this node's cluster. It returns ""
+// unless this call of Open generated the secret. Store it as you would a password.
 func (db *BucketDB) JoinToken() string { return db.node.JoinToken() }
 
-// IsNotFound reports whether err says that there is no such object or bucket.
+// IsNotFound reports whether err means that an object or a bucket does not exist.
 func IsNotFound(err error) bool {
 	return object.IsKind(err, object.KindNotFound) || object.IsKind(err, object.KindBucketNotFound)
 }

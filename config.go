@@ -12,7 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// The defaults.
+// Defaults of Config.
 const (
 	DefaultNodeID        = "n1"
 	DefaultChunkSize     = 4 << 20
@@ -25,96 +25,104 @@ const (
 	DefaultMetadataReserve = replication.DefaultMetadataReserve
 )
 
-// Limits of the settings.
+// Limits of Config.
 const (
 	MinChunkSize  = 64 << 10 // one frame
 	MaxChunkSize  = 64 << 20
 	MaxPartitions = object.MaxPartitions - 1 // partition 0 is the control group
 )
 
-// Config says where and how a BucketDB keeps its data. Sizes are bytes. A field that is
-// left zero takes its default.
+// Config describes where and how a BucketDB stores its data. Sizes are in bytes, and a zero field
+// takes its default.
 type Config struct {
-	// ChunkSize is the size at which objects are cut.
+	// ChunkSize is the size of the chunks into which objects are split.
 	ChunkSize int64
 	// StoragePath is the directory of the chunks.
 	StoragePath string
-	// ExtraStoragePaths are further ones, usually one a disk.
+	// ExtraStoragePaths are more directories for chunks, usually one for each disk.
 	ExtraStoragePaths []string
-	// MetadataPath is the directory of names, attributes and the log.
+	// MetadataPath is the directory of the metadata and the write-ahead log.
 	MetadataPath string
-	// MetadataReserve is the free space on the disk of MetadataPath below which
-	// nothing new is taken (KindNoSpace); reading and deleting go on. 0 is
-	// DefaultMetadataReserve, negative is none: then a disk that fills up ends
-	// the process.
+	// MetadataReserve is the free space on the disk of MetadataPath below which writes fail with
+	// KindNoSpace. Reads and deletions still work. 0 means DefaultMetadataReserve. A negative value
+	// disables the reserve, and a full disk then ends the process.
 	MetadataReserve int64
-	// MaxObjectSize is the largest body of one write. Multipart uploads and
-	// files written in pieces may grow beyond it.
+	// MaxObjectSize is the largest body of one write. Multipart uploads, and files that take
+	// several writes, may be larger.
 	MaxObjectSize int64
-	// CompressionType is "none", "snappy" or "zstd". Chunks that do not shrink
-	// are stored as they are.
+	// CompressionType is "none", "snappy" or "zstd". Chunks that do not shrink are stored
+	// uncompressed.
 	CompressionType string
-	// Partitions is the number of Raft groups of a new store. One that exists, or joins a cluster,
-	// ignores it.
+	// Partitions is the number of Raft groups of a new store. It is ignored if the store exists or
+	// joins a cluster.
 	Partitions int
-	// BufferMemory bounds the bytes of all bodies that are in memory at a time; at least two chunks are taken. 0: replication.DefaultBufferMemory.
+	// BufferMemory bounds the memory for the content of all reads and writes together, and is
+	// raised to two chunks if it is less. 0 means replication.DefaultBufferMemory.
 	BufferMemory int64
-	// EncryptionKeyFile has the master keys of server-side encryption, a line ID:BASE64 for each, the current one first; the
-	// same on every node of a cluster. It is followed while the node runs. "": nothing can be encrypted, nor read that is.
+	// EncryptionKeyFile names the file with the master keys for server-side encryption. It has one
+	// line ID:BASE64 for each key, the current key first, and must be the same on every node. The
+	// node reloads it when it changes. Without it, the node can neither write nor read encrypted
+	// data.
 	EncryptionKeyFile string
-	// LifecycleExpiry makes this node delete the objects, versions and uploads that the lifecycle
-	// rules of their buckets make due. Set it on every node: each applies the rules of the buckets
+	// LifecycleExpiry makes this node delete the objects, versions and uploads that have expired by
+	// their buckets' lifecycle rules. Set it on every node: each applies the rules of the buckets
 	// that it leads. Without it the node logs a warning for each such bucket.
 	LifecycleExpiry bool
 	// HoldUpgrade keeps an upgrade from finishing by itself while this node runs, so that the program
 	// can return to the previous release. Otherwise it finishes once every node has run this version
 	// for seven days. BucketDB.FinishUpgrade overrides it, and a new store has nothing to hold.
 	HoldUpgrade bool
-	// Cluster makes the node part of a cluster; its zero value is a node alone.
+	// Cluster makes the node part of a cluster. The zero value is a standalone node.
 	Cluster ClusterConfig
-	// Logger receives what a person should know; nil: nothing is logged.
+	// Logger receives the node's log. If it is nil, nothing is logged.
 	Logger *slog.Logger
 }
 
-// ClusterConfig is a node's part in a cluster. Without an HTTPAddr the node is alone
-// and opens no port.
+// ClusterConfig describes a node's place in a cluster. Without HTTPAddr, the node is standalone and
+// opens no port.
 type ClusterConfig struct {
-	NodeID    string // this node's name, unique in the cluster; "" is DefaultNodeID
-	APIAddr   string // where clients reach this node, host:port, as the cluster tells them; "": nowhere
-	Bootstrap bool   // start a new cluster of which this is the first node; a node that joins none always does
-	// HTTPAddr is where this node listens for other nodes, host:port. Off loopback
-	// the cluster has a secret, and what nodes say is encrypted.
+	NodeID    string // unique in the cluster; "" means DefaultNodeID
+	APIAddr   string // the host:port that the cluster advertises to clients for this node, or ""
+	Bootstrap bool   // founds a new cluster; implied if the node joins none
+	// HTTPAddr is the host:port on which this node listens for other nodes. Unless it is a loopback
+	// address, the cluster has a secret, and traffic between nodes is encrypted.
 	HTTPAddr string
-	// Advertise is where others reach this node, a host or host:port. "": at HTTPAddr or,
-	// where that is a wildcard, at this machine's only address.
+	// Advertise is the host or host:port at which other nodes reach this one. The default is
+	// HTTPAddr or, if that is a wildcard, this machine's only address.
 	Advertise string
-	// Join are nodes (their HTTPAddr) of a cluster that a new store joins. One that belongs to a
-	// cluster already finds it again without.
+	// Join lists the HTTPAddr of members of the cluster that a new store joins. A store that is
+	// already a member does not need it.
 	Join []string
-	// Secret of the cluster, as BucketDB.JoinToken gives it at the first node; or
-	// SecretFile that holds it, one a line while they are changed, the current one first; it
-	// is followed while the node runs. Both "": what the store keeps. A node that founds
-	// a cluster off loopback makes one.
+	// Secret is the cluster's secret, as BucketDB.JoinToken returns it on the first node.
+	// SecretFile names a file that has it instead, and that the node reloads when it changes.
+	// During a rotation the file has one secret on each line, the current one first. If both are
+	// empty, the node uses the secret in its store. A node that founds a cluster on a non-loopback
+	// address generates one.
 	Secret, SecretFile string
-	// Closed has a cluster that this node founds on loopback get a secret, too: for nodes that ask clients for credentials.
+	// Closed gives a new cluster a secret even on loopback. Set it if the nodes require credentials
+	// from clients.
 	Closed bool
-	// ReplicationFactor is how many nodes keep each partition, as a setting of the cluster
-	// that this node founds. 0: 3.
+	// ReplicationFactor is the number of replicas of each partition. It applies only when this node
+	// founds a cluster. The default is 3.
 	ReplicationFactor int
-	// Zone names what fails together with this node (a rack, a site): copies are kept in different ones, and
-	// read in the own one first. Weight is its share of the data, beside others of 100; 0: 100. Both count when
-	// the node starts or joins a cluster, and are settings of the cluster then.
+	// Zone names the node's failure domain, such as a rack or a site. Copies are placed in
+	// different zones, and reads prefer the node's own. Weight sets the node's share of the data,
+	// relative to the default of 100. Both apply when the node founds or joins a cluster, which
+	// stores them.
 	Zone   string
 	Weight int
-	// Waiting is told what Open waits for, in words for people, whenever that changes: other nodes,
-	// a majority. It must not block, and may be called from several goroutines. nil: nobody asks.
+	// Waiting, if not nil, is called with a description of what Open is waiting for, such as other
+	// nodes or a quorum, whenever that changes. It must not block, and may be called from several
+	// goroutines.
 	Waiting func(what string)
-	// NoLeaderLeases makes a leader ask a majority before every read. Set it on all nodes if a
-	// machine's clock may stop while the others run, as in a paused virtual machine.
+	// NoLeaderLeases makes a leader confirm its leadership with a quorum before every read. Set it
+	// on all nodes if a machine's clock may stop while the others run, as in a paused virtual
+	// machine.
 	NoLeaderLeases bool
 }
 
-// DefaultConfig is a node alone that keeps its data below the working directory.
+// DefaultConfig returns the configuration of a standalone node that stores its data under the
+// working directory.
 func DefaultConfig() *Config {
 	return &Config{
 		ChunkSize:       DefaultChunkSize,
@@ -139,7 +147,8 @@ func (c *Config) withDefaults() *Config {
 	return &out
 }
 
-// Validate says which field is wrong (KindInvalid) and what it may be. Zero fields are valid.
+// Validate returns a KindInvalid error that names the first wrong field and its valid values. Zero
+// fields are valid.
 func (c *Config) Validate() error {
 	c = c.withDefaults()
 	switch {

@@ -131,8 +131,8 @@ func ExampleBucketDB_AllObjects() {
 	// 2026/b.jpg 10
 }
 
-// Two writers want to create one object: the condition is judged where the
-// write happens, so exactly one of them does.
+// Two writers want to create one object. The condition is evaluated atomically with the
+// write, so exactly one of them succeeds.
 func ExamplePutObjectOptions_ifNoneMatch() {
 	db, done := open()
 	defer done()
@@ -146,4 +146,30 @@ func ExamplePutObjectOptions_ifNoneMatch() {
 	// Output:
 	// true
 	// true
+}
+
+// Take a snapshot, and later return the bucket to it.
+func ExampleBucketDB_RestoreSnapshot() {
+	db, done := open()
+	defer done()
+	ctx := context.Background()
+	if err := errors.Join(db.CreateBucket("site", "admin"), db.PutObject("site", "index.html", []byte("good"), nil)); err != nil {
+		log.Fatal(err)
+	}
+	if _, err := db.CreateSnapshot(ctx, "site", "before-deploy"); err != nil {
+		log.Fatal(err)
+	}
+	if err := db.PutObject("site", "index.html", []byte("broken"), nil); err != nil {
+		log.Fatal(err)
+	}
+
+	if _, err := db.RestoreSnapshot(ctx, "site", "before-deploy", nil); err != nil {
+		log.Fatal(err)
+	}
+	page, err := db.GetObject("site", "index.html", nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("%s\n", page)
+	// Output: good
 }

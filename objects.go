@@ -10,15 +10,14 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// CreateBucketContext makes a bucket. KindBucketExists when the name is taken,
-// KindInvalid when it is no name for a bucket.
+// CreateBucketContext creates a bucket. It fails with KindBucketExists if the name is taken, and
+// with KindInvalid if it is not a valid bucket name.
 func (db *BucketDB) CreateBucketContext(ctx context.Context, name, owner string) error {
 	return db.MakeBucket(ctx, name, &BucketOptions{Owner: owner})
 }
 
-// MakeBucket makes a bucket with settings; nil are the defaults. Errors as of
-// CreateBucketContext, and KindInvalid when the cluster has too few nodes for
-// BucketOptions.Storage.
+// MakeBucket is CreateBucketContext with options, which may be nil. It also fails with KindInvalid
+// if the cluster has too few nodes for BucketOptions.Storage.
 func (db *BucketDB) MakeBucket(ctx context.Context, name string, opts *BucketOptions) error {
 	o, err := opts.node()
 	if err == nil {
@@ -27,9 +26,9 @@ func (db *BucketDB) MakeBucket(ctx context.Context, name string, opts *BucketOpt
 	return object.WithOp(err, "create bucket", name, "")
 }
 
-// SetBucketStorage changes how a bucket's data is kept (see BucketOptions.Storage):
-// what is written from now on at once, what is there in the background.
-// KindBucketNotFound; KindInvalid when it cannot be, or the cluster has too few nodes.
+// SetBucketStorage changes a bucket's storage scheme; see BucketOptions.Storage. New writes use it
+// at once, and existing data is rewritten in the background. It fails with KindBucketNotFound, or
+// with KindInvalid if the scheme is invalid or needs more nodes than the cluster has.
 func (db *BucketDB) SetBucketStorage(ctx context.Context, name, storage string) error {
 	scheme, err := object.ParseScheme(storage)
 	if err == nil {
@@ -38,7 +37,7 @@ func (db *BucketDB) SetBucketStorage(ctx context.Context, name, storage string) 
 	return object.WithOp(err, "set storage", name, "")
 }
 
-// DeleteBucketContext removes an empty bucket. KindBucketNotFound, KindNotEmpty.
+// DeleteBucketContext deletes an empty bucket. It fails with KindBucketNotFound or KindNotEmpty.
 func (db *BucketDB) DeleteBucketContext(ctx context.Context, name string) error {
 	return object.WithOp(db.node.DeleteBucket(ctx, name), "delete bucket", name, "")
 }
@@ -56,15 +55,15 @@ func (db *BucketDB) ListBucketsContext(ctx context.Context) ([]*Bucket, error) {
 	return buckets, nil
 }
 
-// PutObjectContext stores data under key, replacing what was there in one step.
+// PutObjectContext stores data under key, and atomically replaces any object that is there.
 func (db *BucketDB) PutObjectContext(ctx context.Context, bucket, key string, data []byte, opts *PutObjectOptions) (*Object, error) {
 	return db.PutObjectStreamContext(ctx, bucket, key, bytes.NewReader(data), int64(len(data)), opts)
 }
 
-// PutObjectStreamContext stores what body yields, up to its end. size is its
-// length, -1 when it is not known; a body of another length stores nothing
-// (KindIncomplete, KindTooLarge), and so does an error of body, which is
-// returned. Readers see the old object until the new one is durable.
+// PutObjectStreamContext stores the content of body under key. size is its length, or -1 if that is
+// unknown. Nothing is stored if the body is shorter (KindIncomplete) or longer (KindTooLarge), or
+// if reading it fails, in which case that error is returned. Readers see the old object until the
+// new one is durable.
 func (db *BucketDB) PutObjectStreamContext(ctx context.Context, bucket, key string, body io.Reader, size int64, opts *PutObjectOptions) (*Object, error) {
 	o, err := db.node.Put(ctx, bucket, key, body, opts.put(size))
 	if err != nil {
@@ -73,8 +72,8 @@ func (db *BucketDB) PutObjectStreamContext(ctx context.Context, bucket, key stri
 	return newObject(o), nil
 }
 
-// GetObjectContext returns the object's bytes, or those of a range of it. It
-// needs memory for all of them: use OpenObject for large ones.
+// GetObjectContext returns the content of an object, or a range of it. The result is held in
+// memory, so use OpenObject for large objects.
 func (db *BucketDB) GetObjectContext(ctx context.Context, bucket, key string, opts *GetObjectOptions) ([]byte, error) {
 	r, err := db.OpenObject(ctx, bucket, key, opts)
 	if err != nil {
@@ -89,7 +88,7 @@ func (db *BucketDB) GetObjectContext(ctx context.Context, bucket, key string, op
 	return buf.Bytes(), nil
 }
 
-// HeadObjectContext describes an object. KindNotFound when there is none.
+// HeadObjectContext returns an object's metadata, or fails with KindNotFound.
 func (db *BucketDB) HeadObjectContext(ctx context.Context, bucket, key string) (*Object, error) {
 	o, err := db.node.Stat(ctx, bucket, key)
 	if err != nil {
@@ -98,12 +97,12 @@ func (db *BucketDB) HeadObjectContext(ctx context.Context, bucket, key string) (
 	return newObject(o), nil
 }
 
-// DeleteObjectContext removes an object. KindNotFound when there is none.
+// DeleteObjectContext deletes an object, or fails with KindNotFound.
 func (db *BucketDB) DeleteObjectContext(ctx context.Context, bucket, key string) error {
 	return object.WithOp(db.node.Delete(ctx, bucket, key, replication.Conditions{}), "delete", bucket, key)
 }
 
-// CopyObjectContext makes newKey a copy of key that shares its chunks: no data moves.
+// CopyObjectContext copies an object. The copy shares the source's chunks, so no data is moved.
 func (db *BucketDB) CopyObjectContext(ctx context.Context, bucket, key, newBucket, newKey string) (*Object, error) {
 	o, err := db.node.Copy(ctx, bucket, key, newBucket, newKey, replication.CopyOptions{})
 	if err != nil {
@@ -112,16 +111,15 @@ func (db *BucketDB) CopyObjectContext(ctx context.Context, bucket, key, newBucke
 	return newObject(o), nil
 }
 
-// RenameObjectContext moves an object, or a directory (keys ending in "/"), in
-// one step whose cost does not grow with what is under it. What newKey named is
-// replaced.
+// RenameObjectContext atomically renames an object, or a directory if both keys end in "/". The
+// cost does not depend on the directory's size. An object under newKey is replaced.
 func (db *BucketDB) RenameObjectContext(ctx context.Context, bucket, key, newBucket, newKey string) error {
 	err := db.node.RenameObject(ctx, bucket, key, newBucket, newKey, replication.RenameFlags{})
 	return object.WithOp(err, "rename", bucket, key)
 }
 
-// ListObjectsContext returns a page of a bucket's keys. A page that starts after
-// a write has returned sees it.
+// ListObjectsContext returns one page of a bucket's keys. A page reflects every write that returned
+// before the call.
 func (db *BucketDB) ListObjectsContext(ctx context.Context, bucket string, opts *ListObjectsOptions) (*ListObjectsResult, error) {
 	o := opts.node()
 	page, err := db.node.List(ctx, bucket, o)
@@ -139,8 +137,8 @@ func newListResult(page replication.ListPage) *ListObjectsResult {
 	return result
 }
 
-// AllObjects walks every key with the prefix, in order, a page at a time: its
-// memory does not grow with the bucket. It ends after the first error.
+// AllObjects iterates over the objects with a prefix, in key order. It reads one page at a time, so
+// its memory use is constant. It stops after the first error.
 func (db *BucketDB) AllObjects(ctx context.Context, bucket, prefix string) iter.Seq2[*Object, error] {
 	return func(yield func(*Object, error) bool) {
 		o := ListObjectsOptions{Prefix: prefix}

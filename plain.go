@@ -37,8 +37,8 @@ func (db *BucketDB) GetObject(bucket, key string, opts *GetObjectOptions) ([]byt
 	return db.GetObjectContext(context.Background(), bucket, key, opts)
 }
 
-// GetObjectAsStream reads an object as a stream, whatever its size, in bounded
-// memory. Close the stream.
+// GetObjectAsStream returns a stream of an object's content, which uses bounded memory whatever the
+// size. The caller must close it.
 func (db *BucketDB) GetObjectAsStream(bucket, key string, opts *GetObjectOptions) (io.ReadCloser, *Object, error) {
 	r, err := db.OpenObject(context.Background(), bucket, key, opts)
 	if err != nil {
@@ -47,7 +47,7 @@ func (db *BucketDB) GetObjectAsStream(bucket, key string, opts *GetObjectOptions
 	return r, r.Object(), nil
 }
 
-// GetObjectMetadata describes an object; it is HeadObjectContext without a context.
+// GetObjectMetadata is HeadObjectContext without a context.
 func (db *BucketDB) GetObjectMetadata(bucket, key string) (*Object, error) {
 	return db.HeadObjectContext(context.Background(), bucket, key)
 }
@@ -67,8 +67,8 @@ func (db *BucketDB) RenameObject(bucket, key, newBucket, newKey string) error {
 	return db.RenameObjectContext(context.Background(), bucket, key, newBucket, newKey)
 }
 
-// ListObjects returns the first limit objects with the prefix (0: 1,000);
-// ListObjectsContext has the further pages.
+// ListObjects returns the first limit objects with a prefix, or the first 1,000 if limit is 0. Use
+// ListObjectsContext for further pages.
 func (db *BucketDB) ListObjects(bucket, prefix string, limit int) (*ListObjectsResult, error) {
 	return db.ListObjectsContext(context.Background(), bucket, &ListObjectsOptions{Prefix: prefix, Limit: limit})
 }

@@ -15,14 +15,13 @@ import (
 // paid by the call, small enough to have many readers.
 const readAhead = 1 << 20
 
-// ObjectReader reads one version of an object, or of a range of it: what it
-// returns is of that version from first byte to last, whatever happens to the
-// object meanwhile. Every byte was checked against its checksum.
+// ObjectReader reads an object, or a range of it. All bytes come from the version that was opened,
+// even if the object is replaced or deleted meanwhile, and all are verified against their
+// checksums.
 //
-// It is an io.ReadSeekCloser (http.ServeContent takes it), an io.ReaderAt and an
-// io.WriterTo (io.Copy streams). ReadAt may be called concurrently; the others
-// share one position and must not. Close it: the version's chunks are kept on
-// disk meanwhile.
+// It implements io.ReadSeekCloser, which http.ServeContent accepts, as well as io.ReaderAt and
+// io.WriterTo. ReadAt may be called concurrently; the other methods share one position and may not.
+// The version's chunks stay on disk until Close.
 type ObjectReader struct {
 	ctx   context.Context
 	r     *replication.Reader
@@ -35,8 +34,8 @@ type ObjectReader struct {
 	close sync.Once
 }
 
-// OpenObject pins the object's current version for reading; ctx bounds all that
-// the reader does. KindNotFound, KindRange, KindPrecondition.
+// OpenObject opens the current version of an object for reading. ctx also applies to every read. It
+// fails with KindNotFound, KindRange or KindPrecondition.
 func (db *BucketDB) OpenObject(ctx context.Context, bucket, key string, opts *GetObjectOptions) (*ObjectReader, error) {
 	r, err := db.node.OpenObject(ctx, bucket, key)
 	if err != nil {
@@ -61,13 +60,13 @@ func newObjectReader(ctx context.Context, r *replication.Reader, bucket, key str
 	return &ObjectReader{ctx: ctx, r: r, info: info, base: off, size: n}, nil
 }
 
-// Object describes the version that is read.
+// Object returns the metadata of the version that is open.
 func (o *ObjectReader) Object() *Object { return o.info }
 
-// Size is the number of bytes from first to last: of the range, where one was asked for.
+// Size returns the length of the object, or of the range if one was requested.
 func (o *ObjectReader) Size() int64 { return o.size }
 
-// Read reads on, as io.Reader.
+// Read implements io.Reader.
 func (o *ObjectReader) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
@@ -97,7 +96,7 @@ func (o *ObjectReader) fill() error {
 	return nil
 }
 
-// ReadAt reads at an offset of the range, as io.ReaderAt.
+// ReadAt implements io.ReaderAt. Offsets are relative to the range.
 func (o *ObjectReader) ReadAt(p []byte, off int64) (int, error) {
 	if off < 0 {
 		return 0, o.failed(object.Errorf(object.KindInvalid, "the offset %d is negative", off))
@@ -116,7 +115,7 @@ func (o *ObjectReader) ReadAt(p []byte, off int64) (int, error) {
 	return int(n), nil
 }
 
-// Seek moves the position, as io.Seeker.
+// Seek implements io.Seeker.
 func (o *ObjectReader) Seek(offset int64, whence int) (int64, error) {
 	switch whence {
 	case io.SeekCurrent:
@@ -131,7 +130,7 @@ func (o *ObjectReader) Seek(offset int64, whence int) (int64, error) {
 	return offset, nil
 }
 
-// WriteTo streams the rest to w, as io.WriterTo.
+// WriteTo implements io.WriterTo.
 func (o *ObjectReader) WriteTo(w io.Writer) (int64, error) {
 	n := o.size - o.pos
 	if n <= 0 {
@@ -143,7 +142,7 @@ func (o *ObjectReader) WriteTo(w io.Writer) (int64, error) {
 	return c.n, o.failed(err)
 }
 
-// Close gives the version up. It is safe to call twice.
+// Close releases the version. It is safe to call twice.
 func (o *ObjectReader) Close() error {
 	o.close.Do(o.r.Close)
 	return nil

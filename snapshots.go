@@ -54,8 +54,9 @@ type RestoreOptions struct {
 // RestoreProgress counts the files and directories that a restore has handled.
 type RestoreProgress struct{ Restored, Deleted, Unchanged, Failed int64 }
 
-// CreateSnapshot takes a crash-consistent snapshot of a bucket, without copying data. An empty name
-// stands for the time. KindExists if the name is taken; KindQuota if the bucket has too many.
+// CreateSnapshot takes a crash-consistent snapshot of a bucket, without copying data. If name is
+// empty, the snapshot is named after the current time. It fails with KindExists if the name is
+// taken, and with KindQuota if the bucket has too many snapshots.
 func (db *BucketDB) CreateSnapshot(ctx context.Context, bucket, name string) (*Snapshot, error) {
 	s, err := db.node.CreateSnapshot(ctx, bucket, name)
 	if err != nil {
@@ -79,13 +80,15 @@ func (db *BucketDB) SnapshotUsage(ctx context.Context, bucket string) (map[uint6
 	return db.node.SnapshotUsage(ctx, bucket)
 }
 
-// DeleteSnapshot deletes a snapshot. Its space is freed in the background. KindNotFound.
+// DeleteSnapshot deletes a snapshot, or fails with KindNotFound. Its space is freed in the
+// background.
 func (db *BucketDB) DeleteSnapshot(ctx context.Context, bucket, name string) error {
 	return db.node.DeleteSnapshot(ctx, bucket, name)
 }
 
-// DiffSnapshots walks what changed under a prefix from one snapshot to another or, if to is "", to
-// the bucket as it is, in key order. It ends after the first error.
+// DiffSnapshots iterates, in key order, over the changes under a prefix from one snapshot to
+// another. If to is "", it compares with the bucket's current state. It stops after the first
+// error.
 func (db *BucketDB) DiffSnapshots(ctx context.Context, bucket, from, to, prefix string) iter.Seq2[*SnapshotChange, error] {
 	side := func(key string, n *object.Inode) *Object {
 		if n == nil {
@@ -162,7 +165,7 @@ func (db *BucketDB) SetSnapshotSchedule(ctx context.Context, bucket string, s Sn
 // use and needs no closing. Once the snapshot is deleted, reads fail with KindStale.
 type SnapshotReader struct{ tree *replication.SnapshotTree }
 
-// OpenSnapshot returns a reader of a snapshot. KindNotFound.
+// OpenSnapshot returns a reader of a snapshot, or fails with KindNotFound.
 func (db *BucketDB) OpenSnapshot(ctx context.Context, bucket, name string) (*SnapshotReader, error) {
 	t, err := db.node.OpenSnapshot(ctx, bucket, name)
 	if err != nil {

@@ -8,21 +8,20 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Bucket is one bucket.
+// Bucket describes a bucket.
 type Bucket struct {
 	Name      string
 	Owner     string
 	CreatedAt time.Time
-	Storage   string // how its data is kept: see BucketOptions
+	Storage   string // its storage scheme; see BucketOptions
 }
 
 // BucketOptions are the settings of a bucket.
 type BucketOptions struct {
 	Owner string
-	// Storage is how its data is kept: "replicated:3" (the default) as three copies,
-	// "rs:4+2" as four data and two parity shards of Reed-Solomon, any four of which
-	// give it back. Each copy or shard is on a node of its own; up to three copies work
-	// with fewer nodes, too.
+	// Storage is the storage scheme. "replicated:3", the default, stores three copies. "rs:4+2"
+	// stores four data and two parity shards (Reed-Solomon), of which any four restore the data.
+	// Each copy or shard needs its own node, but up to three copies also work in a smaller cluster.
 	Storage string
 }
 
@@ -43,7 +42,7 @@ type Object struct {
 	Size        int64
 	ContentType string
 	ETag        string // opaque, without quotes; different for different contents
-	SHA256      []byte // of the whole content; nil where it is not known
+	SHA256      []byte // of the whole content; nil if unknown
 	Metadata    map[string]string
 	CreatedAt   time.Time
 	UpdatedAt   time.Time // the POSIX mtime, which clients can set; see LastModified
@@ -67,14 +66,14 @@ func newObject(o replication.Object) *Object {
 	}
 }
 
-// PutObjectOptions go with a write; nil is the zero value.
+// PutObjectOptions are the options of a write. nil means the zero value.
 type PutObjectOptions struct {
 	ContentType string
-	Metadata    map[string]string // names are kept in lower case
-	// IfMatch stores only over an object with this ETag ("*": any).
+	Metadata    map[string]string // names are stored in lower case
+	// IfMatch allows the write only if the current object has this ETag. "*" matches any object.
 	IfMatch string
-	// IfNoneMatch stores only where there is no object with this ETag ("*":
-	// none at all). A condition that does not hold is KindPrecondition.
+	// IfNoneMatch allows the write only if no object with this ETag is there. "*" requires that the
+	// key is unused. A write whose condition fails returns KindPrecondition.
 	IfNoneMatch string
 }
 
@@ -106,11 +105,11 @@ func lowerNames(m map[string]string) map[string]string {
 	return out
 }
 
-// GetObjectOptions select what of an object is read; nil is the zero value: all.
+// GetObjectOptions select a range of an object. nil, like the zero value, selects all of it.
 type GetObjectOptions struct {
-	RangeStart int64 // offset of the first byte; negative: that many bytes before the end
-	RangeEnd   int64 // offset behind the last byte; 0: the end
-	// IfMatch reads only the object with this ETag; another is KindPrecondition.
+	RangeStart int64 // offset of the first byte; if negative, relative to the end
+	RangeEnd   int64 // offset after the last byte; 0 means the end
+	// IfMatch makes the read fail with KindPrecondition unless the object has this ETag.
 	IfMatch string
 }
 
@@ -137,12 +136,12 @@ func (o *GetObjectOptions) slice(size int64) (off, n int64, err error) {
 	return off, end - off, nil
 }
 
-// ListObjectsOptions select a page of a bucket's keys; nil is the zero value.
+// ListObjectsOptions select a page of a bucket's keys. nil means the zero value.
 type ListObjectsOptions struct {
 	Prefix    string
-	Delimiter string // "/" shows one level: what lies below is grouped into Prefixes
-	After     string // only keys that sort behind it: NextMarker of the page before
-	Limit     int    // of the page, up to 10,000; 0: 1,000
+	Delimiter string // "/" lists one level, and groups deeper keys into Prefixes
+	After     string // lists only keys that sort after it; pass the previous NextMarker
+	Limit     int    // the page size, up to 10,000; 0 means 1,000
 }
 
 func (o *ListObjectsOptions) node() replication.ListOptions {
@@ -156,6 +155,6 @@ func (o *ListObjectsOptions) node() replication.ListOptions {
 type ListObjectsResult struct {
 	Objects     []*Object
 	Prefixes    []string // what Delimiter grouped, in order
-	IsTruncated bool     // there are more
+	IsTruncated bool     // more keys follow
 	NextMarker  string   // After for the next page; "" on the last
 }

@@ -14,20 +14,20 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Options go with a backup and with a restore.
+// Options are the options of a backup, a restore or a check.
 type Options struct {
-	Jobs  int         // files at a time
-	Moved func(int64) // is told of bytes that were moved; nil: nobody is
+	Jobs  int         // the number of files that are processed concurrently
+	Moved func(int64) // if not nil, is called with the number of bytes of each transfer
 	// FromSnapshot names the bucket's snapshot that a backup reads. "" takes a temporary one.
 	FromSnapshot string
 }
 
-// Report is what came of a backup or a restore.
+// Report is the result of a backup, a restore or a check.
 type Report struct {
-	Entries int64 // names
-	Bytes   int64 // of content that was moved
-	Missing int64 // names without what they stand for
-	// Problems say why, up to maxProblems of them.
+	Entries int64 // files, directories and other names
+	Bytes   int64 // of content that was transferred
+	Missing int64 // names whose file could not be read or restored
+	// Problems gives the reasons for the first 100 of those.
 	Problems []Problem
 	// NoSnapshot is why a backup could not use a snapshot, and so read the bucket file by file.
 	NoSnapshot error
@@ -35,7 +35,7 @@ type Report struct {
 	AlreadyRestored bool
 }
 
-// Problem is a name that did not make it.
+// Problem is a path that could not be backed up, restored or verified, and the reason.
 type Problem struct {
 	Path string
 	Why  string
@@ -86,8 +86,9 @@ type run struct {
 	root    object.InodeID
 }
 
-// Backup makes a snapshot of a bucket. Content that an earlier one has, or a run that was broken off, is not read again.
-// Where it fails, the next call goes on from there; a name that is damaged in the cluster is told in the report.
+// Backup writes a new snapshot of a bucket to the directory. It does not read content again that an
+// earlier snapshot or an interrupted run has stored, so after an error the next call resumes. Files
+// that are damaged in the cluster do not cause an error: they are counted in Report.Missing.
 func (d *Dir) Backup(ctx context.Context, client *api.Client, bucket string, o Options) (Snapshot, Report, error) {
 	s, report, err := d.backup(ctx, client, bucket, o, nil)
 	if refused := (byKeyError{}); errors.As(err, &refused) {

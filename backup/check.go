@@ -11,7 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Check reads everything there is, and tells what is damaged or missing: pieces by the path of their files, snapshots by theirs.
+// Check reads and verifies the whole directory. The report lists each damaged or missing piece or
+// snapshot by the path of its file.
 func (d *Dir) Check(ctx context.Context, o Options) (report Report, err error) {
 	found := make(chan Problem)
 	g, ctx := errgroup.WithContext(ctx)

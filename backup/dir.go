@@ -42,7 +42,7 @@ type Dir struct {
 	closer io.Closer // closes root, and unlocks it if this is the writer
 }
 
-// Open opens a directory with backups.
+// Open opens a backup directory for reading.
 func Open(path string) (*Dir, error) {
 	if _, err := os.Stat(filepath.Join(path, snapshotsDir)); err != nil {
 		return nil, fmt.Errorf("%s has no backup: 'bucketdb backup create %s' creates one (%w)", path, path, err)
@@ -51,7 +51,8 @@ func Open(path string) (*Dir, error) {
 	return &Dir{path: path, root: f, closer: f}, err
 }
 
-// Create is Open for who writes, one at a time. It makes the directory where there is none.
+// Create opens a backup directory for writing, and creates it if necessary. It fails with KindBusy
+// if another writer has it open, and with KindInvalid if it contains other files.
 func Create(path string) (*Dir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, err
@@ -104,7 +105,7 @@ func (d *Dir) prepare() error {
 	return os.WriteFile(filepath.Join(d.path, extractor), extractPy, 0o700)
 }
 
-// Close ends the use of the directory.
+// Close closes the directory, and releases the lock of Create.
 func (d *Dir) Close() error { return d.closer.Close() }
 
 func (d *Dir) piecePath(sum []byte) string {
@@ -193,14 +194,15 @@ func (d *Dir) read(p Piece) ([]byte, error) {
 	return raw, nil
 }
 
-// Snapshot names one state of a bucket.
+// Snapshot identifies one backup of a bucket.
 type Snapshot struct {
 	Bucket string
 	Name   string
 	path   string
 }
 
-// Snapshots lists what there is of a bucket, or of all with "", the oldest first.
+// Snapshots lists the backups of a bucket, oldest first. If bucket is "", it lists those of all
+// buckets.
 func (d *Dir) Snapshots(bucket string) ([]Snapshot, error) { return d.list(bucket, ending) }
 
 // Unfinished lists the buckets whose backup was started but has no complete snapshot.

@@ -1,4 +1,9 @@
-// Package backup keeps snapshots of buckets in a local directory, and brings them back through any node's API.
+// Package backup copies snapshots of buckets to a local directory, and restores them through any
+// node's REST API. Backups are incremental, and equal content is stored once.
+//
+// Use Create and Dir.Backup to write a backup, and Open, Dir.Snapshots and Dir.Restore to restore
+// one. Header, Entry and End are the lines of a snapshot's file, for programs that read a backup
+// themselves.
 package backup
 
 import (
@@ -28,24 +33,24 @@ type Header struct {
 	Started time.Time  `json:"started"`
 }
 
-// Entry is one name of a bucket. They stand in byte order, so what is in a directory follows it.
-// A directory that was listed only in part is repeated after its entries, with Missing.
+// Entry is one name in a bucket. Entries are sorted by path, so a directory precedes its contents.
+// A directory that could be listed only in part is repeated after its entries, with Missing.
 type Entry struct {
-	Path    api.Name  `json:"path"` // in the bucket; a directory's ends in "/", and the bucket's own is ""
+	Path    api.Name  `json:"path"` // relative to the bucket, whose root is ""; a directory's ends in "/"
 	Node    api.Inode `json:"node,omitzero"`
-	Pieces  []Piece   `json:"pieces,omitempty"` // of a file's content; what none covers is a hole
-	Link    api.Name  `json:"link,omitempty"`   // an entry before this one, of which it is another name
+	Pieces  []Piece   `json:"pieces,omitempty"` // of a file's content; gaps between them are holes
+	Link    api.Name  `json:"link,omitempty"`   // the path of an earlier entry, of which this is a hard link
 	Missing string    `json:"missing,omitempty"`
 }
 
-// Piece is a part of a file's content, which is kept under its SHA-256.
+// Piece is a range of a file's content. It is stored under its SHA-256.
 type Piece struct {
 	Offset int64      `json:"offset"`
 	Size   int64      `json:"size"`
 	SHA256 api.Digest `json:"sha256"`
 }
 
-// End is the last line of a snapshot: without it, it is not whole.
+// End is the last line of a snapshot. A snapshot without it is incomplete.
 type End struct {
 	Entries  int64      `json:"entries"`
 	Missing  int64      `json:"missing"`

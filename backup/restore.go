@@ -46,9 +46,10 @@ type link struct {
 	e    *Entry
 }
 
-// Restore makes a bucket of a snapshot. It replaces nothing: the bucket must be new, empty, or what this restore left of it
-// when it was broken off. Files appear whole, with all that belongs to them, or not at all. A bucket into which
-// the snapshot has been restored already is left alone, and reported as such.
+// Restore restores a snapshot into a bucket. It overwrites nothing: the bucket must be new, empty,
+// or the result of an interrupted restore of the same snapshot. Each file appears atomically, with
+// its attributes. A bucket into which the snapshot has already been restored is not changed; see
+// Report.AlreadyRestored.
 func (d *Dir) Restore(ctx context.Context, client *api.Client, s Snapshot, bucket string, o Options) (Report, error) {
 	in, err := openSnapshot(s.path)
 	if err != nil {

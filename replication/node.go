@@ -1,5 +1,6 @@
-// Package replication is one storage node. It runs the partitions' Raft groups, stores chunks, and
-// offers the namespace as one linearizable whole, by key (objects) and by inode ID (files).
+// Package replication, exported only for compatibility, is one storage node. It runs the
+// partitions' Raft groups, stores chunks, and offers the namespace as one linearizable whole, by
+// key (objects) and by inode ID (files).
 //
 // The package itself only configures a node, wires its subsystems (wire.go) and forwards calls to
 // them (node_*.go). The subsystems are the packages under internal, which DESIGN.md maps.

@@ -1,6 +1,7 @@
-// Package diskcache keeps bytes that never change in files of a local directory, up to a size. They are checked at
-// each read; what is damaged or torn is dropped and never told. Several processes may share a directory, and any
-// of them may be killed at any time. A directory that is full, read-only, hung or removed is bypassed until it works again.
+// Package diskcache, exported only for compatibility, keeps bytes that never change in files of a
+// local directory, up to a size. They are checked at each read; what is damaged or torn is dropped
+// and never told. Several processes may share a directory, and any of them may be killed at any
+// time. A directory that is full, read-only, hung or removed is bypassed until it works again.
 package diskcache
 
 import (

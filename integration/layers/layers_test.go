@@ -21,6 +21,7 @@ var floors = map[string]int{
 	"internal/chunktest":      20,
 	"internal/namehash":       0,
 	"internal/escape":         0,
+	"internal/examplenode":    100,
 	"internal/credit":         1,
 	"internal/fair":           0,
 	"internal/filelock":       0,
@@ -253,6 +254,7 @@ var unreachable = map[string][]string{
 // pkg is what `go list -json` tells of one package.
 type pkg struct {
 	ImportPath string
+	Name, Doc  string
 	Imports    []string
 	Deps       []string
 	Standard   bool
@@ -328,7 +330,7 @@ func TestThisTestCatches(t *testing.T) {
 // list asks the go command for the module's packages, tests aside.
 func list(t *testing.T) []pkg {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-e", "-json=ImportPath,Imports,Deps,Standard,Error,Dir,GoFiles,TestGoFiles,XTestGoFiles,TestImports,XTestImports", "./...")
+	cmd := exec.Command("go", "list", "-e", "-json=ImportPath,Name,Doc,Imports,Deps,Standard,Error,Dir,GoFiles,TestGoFiles,XTestGoFiles,TestImports,XTestImports", "./...")
 	cmd.Dir = "../.."
 	out, err := cmd.Output()
 	if err != nil {

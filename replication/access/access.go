@@ -1,5 +1,5 @@
-// Package access routes proposals and linearizable reads from any node to the replicas of a
-// partition. See DESIGN.md.
+// Package access, exported only for compatibility, routes proposals and linearizable reads from any
+// node to the replicas of a partition. See DESIGN.md.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package access

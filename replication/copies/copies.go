@@ -1,6 +1,6 @@
-// Package copies stores each chunk on several nodes, as copies or Reed-Solomon shards. A put is
-// acknowledged once a quorum has it durably; a read uses the nearest intact copy and hedges. See
-// DESIGN.md.
+// Package copies, exported only for compatibility, stores each chunk on several nodes, as copies or
+// Reed-Solomon shards. A put is acknowledged once a quorum has it durably; a read uses the nearest
+// intact copy and hedges. See DESIGN.md.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package copies

@@ -1,5 +1,5 @@
-// Package group runs one partition's Raft group: hashicorp/raft over the shared write-ahead log and
-// a state machine with its own storage. See DESIGN.md.
+// Package group, exported only for compatibility, runs one partition's Raft group: hashicorp/raft
+// over the shared write-ahead log and a state machine with its own storage. See DESIGN.md.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package group

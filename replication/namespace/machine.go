@@ -1,6 +1,6 @@
-// Package namespace is the state machine of a partition: a filesystem whose
-// files can be replaced whole. Apply is deterministic; clocks and random
-// numbers travel in the entry.
+// Package namespace, exported only for compatibility, is the state machine of a partition: a
+// filesystem whose files can be replaced whole. Apply is deterministic; clocks and random numbers
+// travel in the entry.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package namespace

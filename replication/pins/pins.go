@@ -1,6 +1,6 @@
-// Package pins protects data in use from reclamation. Each coordinator tracks the versions that its
-// readers pin and the files that sessions have open, and a partition's leader queries all
-// coordinators before it reclaims anything. See DESIGN.md.
+// Package pins, exported only for compatibility, protects data in use from reclamation. Each
+// coordinator tracks the versions that its readers pin and the files that sessions have open, and a
+// partition's leader queries all coordinators before it reclaims anything. See DESIGN.md.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package pins

@@ -1,5 +1,6 @@
-// Package placement decides which nodes hold the replicas of partitions and the
-// chunks: pure functions from nodes and today's map to tomorrow's, the same on every node.
+// Package placement, exported only for compatibility, decides which nodes hold the replicas of
+// partitions and the chunks: pure functions from nodes and today's map to tomorrow's, the same on
+// every node.
 //
 // Nothing here reads a clock, a disk or a random number, and no floating point
 // is involved, so that equal arguments give equal results on every machine. The

@@ -1,6 +1,6 @@
-// Package recovery plans the recovery of a cluster that has permanently lost a majority, from the
-// reports of the surviving nodes. It is pure: package replication reads the reports and applies the
-// plan on stopped nodes. See DESIGN.md.
+// Package recovery, exported only for compatibility, plans the recovery of a cluster that has
+// permanently lost a majority, from the reports of the surviving nodes. It is pure: package
+// replication reads the reports and applies the plan on stopped nodes. See DESIGN.md.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package recovery

@@ -1,5 +1,5 @@
-// Package remote lets a node read a partition that it has no replica of: a
-// consistent view stays open at a replica, and is read in bounded steps.
+// Package remote, exported only for compatibility, lets a node read a partition that it has no
+// replica of: a consistent view stays open at a replica, and is read in bounded steps.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package remote

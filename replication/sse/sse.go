@@ -1,4 +1,5 @@
-// Package sse implements server-side encryption: the master key file and the keystream of a chunk.
+// Package sse, exported only for compatibility, implements server-side encryption: the master key
+// file and the keystream of a chunk.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package sse

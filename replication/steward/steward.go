@@ -1,5 +1,6 @@
-// Package steward is the reconciler: it observes this node and its peers, and executes the steps
-// that control.Next returns until the replicas match the plan. See DESIGN.md.
+// Package steward, exported only for compatibility, is the reconciler: it observes this node and
+// its peers, and executes the steps that control.Next returns until the replicas match the plan.
+// See DESIGN.md.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package steward

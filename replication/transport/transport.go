@@ -1,6 +1,6 @@
-// Package transport connects nodes. Each node has one listener, authenticated and encrypted with
-// the cluster secret, that carries the Raft messages of all groups, calls and bulk data. See
-// DESIGN.md.
+// Package transport, exported only for compatibility, connects nodes. Each node has one listener,
+// authenticated and encrypted with the cluster secret, that carries the Raft messages of all
+// groups, calls and bulk data. See DESIGN.md.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package transport

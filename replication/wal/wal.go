@@ -1,5 +1,5 @@
-// Package wal is one segmented write-ahead log shared by all Raft groups of a
-// node: each group's raft.LogStore and raft.StableStore, with group commit.
+// Package wal, exported only for compatibility, is one segmented write-ahead log shared by all Raft
+// groups of a node: each group's raft.LogStore and raft.StableStore, with group commit.
 //
 // DESIGN.md beside this file has the format, the protocol, and what a crash
 // leaves at each step.

@@ -1,5 +1,6 @@
-// Package webhook delivers object changes to an HTTP server as S3 event messages, in the form that
-// MinIO sends, signed according to Standard Webhooks (standardwebhooks.com).
+// Package webhook, exported only for compatibility, delivers object changes to an HTTP server as S3
+// event messages, in the form that MinIO sends, signed according to Standard Webhooks
+// (standardwebhooks.com).
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package webhook

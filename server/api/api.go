@@ -1,50 +1,54 @@
-// Package api is BucketDB's REST contract: the shapes that cross the wire, the
-// header names, the tables from error kinds to HTTP, and the Client that the
-// mount, the command line and the tests use.
+// Package api is the Go client of BucketDB's REST API. It also defines that API's JSON types, its
+// headers, and the HTTP status of each kind of error. Start with NewClient.
 //
-// The contract shows one namespace two ways: by path under /objects (what curl
-// uses) and by inode number under /fs (what a mount uses, so that a handle
-// follows the file and not its name). openapi.yaml in package server says the
-// same in the form that tools read.
+// The API offers one namespace in two ways. Methods such as Client.Put, Client.Get and Client.List
+// address objects by bucket and key, and suit most programs. Methods such as Client.Lookup and
+// Client.Write address files by inode ID, which stays valid across renames; mounts use those.
+// Delegations, batches and reservations serve the mount's caches, and other programs do not need
+// them. The file openapi.yaml in package server describes the same API for tools.
 //
-// Names are bytes. In a URL they are percent-encoded; in JSON they are a Name.
-// Inode numbers are 16 hexadecimal digits. Times that a mount needs are decimal
-// strings of nanoseconds since 1970; those that people read are RFC 3339.
+// Errors have the type *object.Error, and object.KindOf returns their kind, such as KindNotFound.
+//
+// Names are arbitrary bytes. They are percent-encoded in a URL, and a Name in JSON. Inode IDs are
+// 16 hexadecimal digits. File times are decimal strings of nanoseconds since 1970, and other times
+// follow RFC 3339.
 package api
 
-// Headers of requests.
+// Request headers.
 const (
-	// HeaderSession, HeaderSeq, HeaderAck and HeaderRetry carry the token that
-	// makes a mutation exactly-once: 32 hexadecimal digits that name the client
-	// process, the mutation's number (from 1), the number up to which no result
-	// is needed any more, and "1" when the request may have been sent before.
+	// HeaderSession, HeaderSeq, HeaderAck and HeaderRetry carry a mutation's idempotency token. In
+	// that order they are: 32 hexadecimal digits that identify the client, the mutation's sequence
+	// number (from 1), the number up to which the client no longer needs results, and "1" if the
+	// request may have been sent before.
 	HeaderSession = "Bucketdb-Session"
 	HeaderSeq     = "Bucketdb-Seq"
 	HeaderAck     = "Bucketdb-Ack"
 	HeaderRetry   = "Bucketdb-Retry"
 
-	// HeaderCSRF, with any value, is in each request of the dashboard's own pages. A change by the
-	// cookie of a login needs it: pages of others cannot send it.
+	// HeaderCSRF is sent, with any value, in each request of the dashboard. A mutation that is
+	// authenticated by a login cookie needs it, because other sites cannot send it.
 	HeaderCSRF = "Bucketdb-Csrf"
 
 	// HeaderPath repeats the request's percent-encoded path, without the prefix of a proxy. A node
 	// refuses the request (Invalid) if a proxy has rewritten the path to another one.
 	HeaderPath = "Bucketdb-Path"
 
-	// HeaderNode is a NewNode as JSON, with a create that carries its content. Of a PUT by key only its xattrs and etag count.
+	// HeaderNode is a NewNode as JSON, in a create whose body is the file's content. A PUT by key
+	// uses only its xattrs and etag.
 	HeaderNode = "Bucketdb-Node"
-	// HeaderAttr is a SetAttr as JSON: attributes that travel with a write.
+	// HeaderAttr is a SetAttr as JSON. It is applied together with a write.
 	HeaderAttr = "Bucketdb-Attr"
 
-	// HeaderWay is a name that leads to a file which the request names by its inode number: INODE/DIRECTORY/NAME, the name percent-encoded. A user
-	// without a role on all buckets needs it for a file with names in two, and while a bucket's labels are being verified.
+	// HeaderWay is a path hint for a file that the request names by inode ID: INODE/DIRECTORY/NAME,
+	// with the name percent-encoded. A user without a role on all buckets needs it for a file with
+	// links in two buckets, and while a bucket's labels are being verified.
 	HeaderWay = "Bucketdb-Way"
 	// HeaderTicket is the Ticket of a file that the request names. Such a user needs it once the file has lost its name.
 	HeaderTicket = "Bucketdb-Ticket"
 
-	// HeaderMode (octal), HeaderUID, HeaderGID (decimal) and HeaderMtime
-	// (nanoseconds since 1970) describe the file that a PUT makes, and stand in
-	// the answers to GET and HEAD (user and group only where one is not 0).
+	// HeaderMode (octal), HeaderUID, HeaderGID (decimal) and HeaderMtime (nanoseconds since 1970)
+	// set the attributes of the file that a PUT creates. Responses to GET and HEAD have them too,
+	// but omit the user and group if both are 0.
 	HeaderMode  = "Bucketdb-Mode"
 	HeaderUID   = "Bucketdb-Uid"
 	HeaderGID   = "Bucketdb-Gid"
@@ -55,24 +59,24 @@ const (
 	HeaderTarget = "Bucketdb-Target"
 )
 
-// Headers of answers.
+// Response headers.
 const (
-	// HeaderError is the kind of an error, also where an answer has no body.
+	// HeaderError is the kind of an error. It is present even if the response has no body.
 	HeaderError = "Bucketdb-Error"
-	// HeaderInode and HeaderVersion tell which file and which version of its
-	// content was read.
+	// HeaderInode and HeaderVersion identify the file that was read, and the version of its
+	// content.
 	HeaderInode   = "Bucketdb-Inode"
 	HeaderVersion = "Bucketdb-Version"
-	// HeaderSHA256 is the SHA-256 of the whole content, hexadecimal, where known.
+	// HeaderSHA256 is the hexadecimal SHA-256 of the whole content, if that is known.
 	HeaderSHA256 = "Bucketdb-Sha256"
-	// HeaderRecord says that the answer's body is a record as JSON, of so many bytes,
-	// and behind it the file's whole content.
+	// HeaderRecord is the length of the JSON record with which the response's body begins. The
+	// file's whole content follows it.
 	HeaderRecord = "Bucketdb-Record"
 	// HeaderLeads is a hint: hexadecimal bytes in which bit P%8 of byte P/8 is set if the responding
 	// node leads partition P. A node sends it if the request's Prefer header is PreferLeads.
 	HeaderLeads = "Bucketdb-Leads"
-	// HeaderFaulty is in the responses of a node that half works while most others are well. A client
-	// that knows another node should go there.
+	// HeaderFaulty marks the responses of a degraded node while most others are healthy. A client
+	// that knows another node should switch to it.
 	HeaderFaulty = "Bucketdb-Faulty"
 )
 
@@ -80,15 +84,15 @@ const (
 // they do not know, but refuse unknown headers that begin with "Bucketdb-".
 const PreferLeads = "bucketdb-leads"
 
-// Headers of both.
+// Headers of both requests and responses.
 const (
-	// HeaderCluster is the id of the cluster. A request that names another than its
-	// node's is refused (Unavailable): a client of several nodes must not mix two clusters.
+	// HeaderCluster is the cluster's ID. A node refuses a request that names another cluster
+	// (Unavailable), so that a client with several endpoints cannot mix two.
 	HeaderCluster = "Bucketdb-Cluster"
-	// HeaderRequestID names one request in logs and errors. A client may give
-	// one (up to 128 letters, digits, '-', '_', '.').
+	// HeaderRequestID identifies a request in logs and errors. A client may set it, to at most 128
+	// letters, digits, '-', '_' and '.'.
 	HeaderRequestID = "X-Request-Id"
-	// HeaderMeta starts the name of each header of user metadata.
+	// HeaderMeta is the prefix of the headers that carry user metadata.
 	HeaderMeta = "X-Bucketdb-Meta-"
 )
 

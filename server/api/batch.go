@@ -30,7 +30,7 @@ const (
 	BatchFill    = "fill"    // the empty file Inode, which Name must lead to, with Content and Attr; needs Delegation.Trees
 )
 
-// Batch is a run of a holder's calls in directories of one partition.
+// Batch is a sequence of calls that a holder of delegations makes in directories of one partition.
 type Batch struct {
 	Calls   []BatchCall `json:"calls"`
 	Reserve bool        `json:"reserve,omitempty"` // asks for inode IDs in that partition

@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// CheckResult is the answer to GET /cluster/check: what the node that answered
-// looked at, and which invariants of its store do not hold.
+// CheckResult is the response to GET /cluster/check. It counts what was examined, and lists the
+// invariants that are violated.
 type CheckResult struct {
 	Node string `json:"node"`
 	OK   bool   `json:"ok"` // no findings other than stray-data, which needs no action
@@ -15,9 +15,9 @@ type CheckResult struct {
 	Dentries int `json:"dentries"`
 	Extents  int `json:"extents"`
 	Chunks   int `json:"chunks"`
-	// Open counts changes under way and Garbage what waits to be reclaimed:
-	// neither is a fault. With both at zero the check is exact; else a finding
-	// may be about a change that is not finished.
+	// Open counts unfinished changes, and Garbage what is waiting to be reclaimed. Neither is a
+	// fault. If both are zero, the check is exact; otherwise a finding may be due to an unfinished
+	// change.
 	Open    int `json:"open"`
 	Garbage int `json:"garbage"`
 
@@ -26,39 +26,38 @@ type CheckResult struct {
 	Replicas   int      `json:"replicas"`
 	Uncompared []string `json:"uncompared,omitempty"`
 
-	Findings  []Finding `json:"findings"`            // one a kind, the gravest first
+	Findings  []Finding `json:"findings"`            // one for each kind, the most severe first
 	Truncated bool      `json:"truncated,omitempty"` // there are more problems than the findings list
 }
 
-// Finding is a kind of invariant that does not hold, with the places where it
-// was found broken.
+// Finding is one kind of violated invariant, with the places where it was found.
 type Finding struct {
 	Kind      FindingKind `json:"kind"`
-	Meaning   string      `json:"meaning"`             // what it does to the data
+	Meaning   string      `json:"meaning"`             // the effect on the data
 	Advice    string      `json:"advice"`              // what to do
-	Problems  []string    `json:"problems"`            // where, in words that may change
+	Problems  []string    `json:"problems"`            // the places, in wording that may change
 	Truncated bool        `json:"truncated,omitempty"` // there are more of this kind
 	Unlisted  int         `json:"unlisted,omitempty"`  // how many more
 }
 
-// FindingKind is what is wrong, for programs: its values do not change. A newer
-// server may know more of them.
+// FindingKind identifies a finding for programs. Its values are stable, but a newer node may add
+// more.
 type FindingKind = string
 
-// The kinds of findings: the gravest first, but for those that came later.
+// The kinds of findings.
 const (
-	FindingMissing    FindingKind = "missing-data" // a chunk is on record, its file is not on disk
-	FindingReferences FindingKind = "references"   // a chunk's count of references is wrong
-	FindingNames      FindingKind = "names"        // names, inodes and link counts do not fit together
-	FindingStray      FindingKind = "stray-data"   // a chunk's file is on disk and no record names it
-	FindingUnchecked  FindingKind = "not-checked"  // a node did not answer: what it has is not known
-	FindingLocks      FindingKind = "locks"        // the locks of a file do not fit together
-	FindingUsage      FindingKind = "usage"        // a bucket's usage is not what its files add up to
+	FindingMissing    FindingKind = "missing-data" // a recorded chunk is not on disk
+	FindingReferences FindingKind = "references"   // a chunk's reference count is wrong
+	FindingNames      FindingKind = "names"        // names, inodes and link counts are inconsistent
+	FindingStray      FindingKind = "stray-data"   // a chunk is on disk, but nothing refers to it
+	FindingUnchecked  FindingKind = "not-checked"  // a node did not respond, so its data was not checked
+	FindingLocks      FindingKind = "locks"        // the locks of a file are inconsistent
+	FindingUsage      FindingKind = "usage"        // a bucket's usage is not the sum of its files
 	FindingSnapshots  FindingKind = "snapshots"    // what a partition keeps for snapshots is inconsistent
 	FindingReplicas   FindingKind = "replicas"     // the replicas of a partition differ
 )
 
-// Problems is the number of problems that the findings list.
+// Problems returns the number of problems that the findings list.
 func (r *CheckResult) Problems() (n int) {
 	for _, f := range r.Findings {
 		n += len(f.Problems)
@@ -66,10 +65,9 @@ func (r *CheckResult) Problems() (n int) {
 	return n
 }
 
-// Check has the node that answers compare its store with its invariants. It
-// reads all metadata and the names of all chunk files, none of their bytes, and
-// nothing comes before it is done: give ctx and ClientOptions.AnswerTimeout the
-// time that a store of that size needs. KindBusy: another check is running.
+// Check verifies the invariants of the store. It reads all metadata and lists all chunks, but does
+// not read their content. The node responds only when it is done, so a large store needs a long ctx
+// and ClientOptions.AnswerTimeout. It fails with KindBusy if another check is running.
 func (c *Client) Check(ctx context.Context) (r CheckResult, err error) {
 	const absent = -1
 	r.Replicas = absent

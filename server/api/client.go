@@ -41,23 +41,25 @@ const (
 	bodyRate = 2 << 20
 )
 
-// ClientOptions configure a Client; the zero value is good.
+// ClientOptions configure a Client. The zero value is valid.
 type ClientOptions struct {
-	// HTTPClient replaces the one that the timeouts below would make. A copy of
-	// it is used, which follows no redirect.
+	// HTTPClient, if not nil, replaces the HTTP client that the timeouts below configure. The
+	// Client uses a copy of it that follows no redirects.
 	HTTPClient *http.Client
-	// Session names this client in the tokens of its mutations; zero: a random one.
+	// Session identifies this client in its idempotency tokens. The default is random.
 	Session object.ClientID
-	// RootCAs are the authorities whose certificates are believed under https; nil: the system's.
+	// RootCAs are the certificate authorities that are trusted for https. The default is the
+	// system's.
 	RootCAs *x509.CertPool
-	// Authorize adds credentials to each attempt of each request; nil: none. An error of
-	// KindUnavailable is retried like an outage, and any other is KindUnauthenticated.
+	// Authorize, if not nil, adds credentials to each attempt of each request; see
+	// Credentials.Authorize. An error of KindUnavailable is retried like an outage, and any other
+	// becomes KindUnauthenticated.
 	Authorize func(*http.Request) error
 	// Reauthorize is called when a node refuses the credentials of an attempt that began at sent,
 	// after some request of this client has succeeded. If it reports that another attempt may succeed,
 	// the request is sent again, to the next endpoint. It may be nil.
 	Reauthorize func(ctx context.Context, sent time.Time) bool
-	// Logger receives retries at debug level; nil: nothing is logged.
+	// Logger, if not nil, receives retries at debug level.
 	Logger *slog.Logger
 	// UserAgent is sent with each request.
 	UserAgent string
@@ -65,16 +67,17 @@ type ClientOptions struct {
 	// or stores its chunk.
 	NoLeaderHints bool
 
-	Retries        int           // attempts after the first; 0: DefaultRetries for each node, negative: none
-	RetryFor       time.Duration // no attempt starts when nothing got on for so long in all: no byte of a body was sent, no answer came
+	Retries        int           // attempts after the first; 0 means DefaultRetries for each node, and a negative value none
+	RetryFor       time.Duration // ends retries after so much time in total without progress, which is a response or sent bytes
 	ConnectTimeout time.Duration
-	// AnswerTimeout is from the sent request to the first byte of the answer; 0:
-	// DefaultAnswerTimeout, and with several nodes a part of RetryFor that lets
-	// each be asked, 5 s at most. Where it is 0, a body adds what it takes at 2 MiB/s.
+	// AnswerTimeout bounds the time from the end of a request to the first byte of its response.
+	// The default is DefaultAnswerTimeout for one endpoint. For several it is a share of RetryFor
+	// that lets each be tried, and at most 5 s. The default is extended by the time that the
+	// request's body takes at 2 MiB/s.
 	AnswerTimeout time.Duration
-	// IdleTimeout is without a byte of the answer's body, or of the request's that
-	// the node takes; 0: DefaultIdleTimeout, and with several nodes twice the
-	// AnswerTimeout if that is less.
+	// IdleTimeout bounds the time in which a request's or a response's body makes no progress. The
+	// default is DefaultIdleTimeout or, with several endpoints, twice AnswerTimeout if that is
+	// less.
 	IdleTimeout time.Duration
 
 	// Env is for BucketDB's own tests.
@@ -162,27 +165,25 @@ func newTransport(o ClientOptions) *http.Transport {
 	}
 }
 
-// Client speaks to a cluster through any of its nodes: it stays with one while that
-// answers, and goes on with the next when it does not. A node that did not answer is
-// left alone for a while, a second at first. It is safe for concurrent use.
+// Client talks to a cluster through any of its nodes. It uses one endpoint for as long as that
+// responds, and then fails over to the next. It avoids a failed endpoint for a while, at first for
+// a second. It is safe for concurrent use.
 //
-// A small request about a file or directory goes first to the endpoint that leads its partition, and
-// a large ReadRange to one that stores its chunk, if those are known; see
+// A small request about a file or directory goes first to the endpoint that leads its partition,
+// and a large ReadRange to one that stores its chunk, if those are known; see
 // ClientOptions.NoLeaderHints. The client contacts only the given endpoints.
 //
-// Every mutation carries a token, and only an attempt that may not have
-// happened, or whose token makes a second one harmless, is repeated: connection
-// errors and the kinds Unavailable, Overload and Timeout, with jittered
-// back-off. A request whose body was partly read and cannot be read again (no
-// io.Seeker) is not repeated, nor is an append or an exchange after RetryLimit. Errors are
-// *object.Error; their cause is a *Problem where the server sent one. A span of
-// OpenTelemetry that a call's context has goes along (traceparent).
+// Every mutation carries an idempotency token, so a retry never applies it twice. The client
+// retries connection errors and the kinds Unavailable, Overload and Timeout, with jittered backoff.
+// It does not retry a request whose body is partly read and is no io.Seeker, or an append or an
+// exchange after RetryLimit. A request that the user's rate limit refuses is retried for as long as
+// its context lasts, unless Retries is negative.
 //
-// A request that the user's rate limit refuses is repeated for as long as its context lasts, unless
-// Retries is negative.
+// Errors are *object.Error, and wrap a *Problem if the node sent one. Only a node's own response
+// counts as a success or says anything about an object. A 200, 404 or redirect from a proxy or
+// another server is KindUnavailable.
 //
-// Only a node's own response counts as a success or says anything about an object. A 200, 404 or
-// redirect from a proxy or another server is KindUnavailable.
+// If a call's context has an OpenTelemetry span, the request propagates it in a traceparent header.
 type Client struct {
 	streamWarning atomic.Int64 // when warnOfStreamLimit last logged, in Unix seconds
 
@@ -195,8 +196,8 @@ type Client struct {
 	accepted atomic.Bool // some request has succeeded
 }
 
-// NewClient makes a client of the nodes at the given URLs, such as
-// "http://127.0.0.1:9080"; "host:port" means http. It does not connect.
+// NewClient returns a client of the nodes at the given URLs, such as "http://127.0.0.1:9080". An
+// endpoint without a scheme uses http. NewClient does not connect.
 func NewClient(endpoints []string, opts ClientOptions) (*Client, error) {
 	if len(endpoints) == 0 {
 		return nil, object.Errorf(object.KindInvalid, "no endpoint given; name at least one, such as http://127.0.0.1:9080")
@@ -231,12 +232,14 @@ func parseEndpoint(s string) (*url.URL, error) {
 	return u, nil
 }
 
-// Session is the id that this client's mutations, holds and locks carry now.
+// Session returns the ID that this client's mutations, open-file references and locks currently
+// carry.
 func (c *Client) Session() object.ClientID { return c.session.Load().uid }
 
-// NewSession goes on under another session, after one was ended (KindSessionEnded). What
-// was begun before, Kept and Locking included, stays with the old one, which does nothing
-// more; its locks are lost, and its holds end with their lease: tell the cluster of open files anew.
+// NewSession starts a new session, after the cluster has ended the old one (KindSessionEnded).
+// Calls that began earlier, and their Kept and Locking values, stay with the old session, which can
+// change nothing. Its locks are lost, and its open-file references expire with their lease, so call
+// Hold again for the files that are open.
 func (c *Client) NewSession() error {
 	var id object.ClientID
 	if _, err := rand.Read(id[:]); err != nil {
@@ -246,7 +249,7 @@ func (c *Client) NewSession() error {
 	return nil
 }
 
-// Close drops idle connections. Calls under way are not disturbed.
+// Close closes idle connections. It does not interrupt calls in progress.
 func (c *Client) Close() {
 	c.leaders.cancelProbes()
 	c.opts.HTTPClient.CloseIdleConnections()

@@ -9,17 +9,17 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Cluster is the answer to GET /cluster: the node that answers, and a summary of
-// the cluster.
+// Cluster is the response to GET /cluster. It describes the responding node and summarizes the
+// cluster.
 type Cluster struct {
 	Node       string      `json:"node"`
 	Version    string      `json:"version"`
 	Started    time.Time   `json:"started"`
 	Ready      bool        `json:"ready"`
 	Usage      Usage       `json:"usage"`
-	Partitions []Partition `json:"partitions"` // those that this node carries
+	Partitions []Partition `json:"partitions"` // those of which this node has a replica
 
-	// Faults are the nodes that half work and the links that fail, as this node sees them.
+	// Faults are the degraded nodes and failing links, as this node sees them.
 	Faults []Fault `json:"faults,omitempty"`
 	// FailingSchedules are the first 100 snapshot schedules whose latest attempt failed.
 	FailingSchedules []ScheduleFailure `json:"failing_schedules,omitempty"`
@@ -30,9 +30,9 @@ type Cluster struct {
 	// Upgrade is absent from nodes before 0.4.0, and from one that has no map yet.
 	Upgrade *Upgrade `json:"upgrade,omitempty"`
 
-	Cluster  string        `json:"cluster"` // its id
+	Cluster  string        `json:"cluster"` // its ID
 	Epoch    uint64        `json:"epoch"`   // of the cluster's map
-	Old      bool          `json:"old"`     // the control group did not answer: this is what the node last heard
+	Old      bool          `json:"old"`     // the control group did not respond, so this is the node's last known state
 	Settings Settings      `json:"settings"`
 	Nodes    []ClusterNode `json:"nodes"`
 	Progress Progress      `json:"progress"`
@@ -44,7 +44,7 @@ type Cluster struct {
 	QuotaEvaders int `json:"quota_evaders,omitempty"`
 }
 
-// Fault is a node that half works, or a link between two nodes that both work.
+// Fault is a degraded node, or a failing link between two healthy nodes.
 type Fault struct {
 	Node    string `json:"node"`
 	Peer    string `json:"peer,omitempty"` // the other end of a link
@@ -54,7 +54,7 @@ type Fault struct {
 // Tolerance says how many more nodes may fail now, whichever they are.
 type Tolerance struct {
 	Failures int `json:"failures"` // while all data stays readable
-	Losses   int `json:"losses"`   // for good, while a copy of all data remains; beyond failures, that takes a recovery
+	Losses   int `json:"losses"`   // permanently, while a copy of all data remains; more than Failures need a recovery
 }
 
 // Disk is one data disk of a node.
@@ -68,15 +68,14 @@ type Disk struct {
 	FreeBytes  uint64 `json:"free_bytes"`
 }
 
-// Nodes is the answer to GET /cluster/nodes.
+// Nodes is the response to GET /cluster/nodes.
 type Nodes struct {
 	Epoch uint64        `json:"epoch"`
 	Old   bool          `json:"old"`
-	Nodes []ClusterNode `json:"nodes"` // by id
+	Nodes []ClusterNode `json:"nodes"` // sorted by ID
 }
 
-// ClusterNode is one node of the cluster: what is on record of it, and what it told
-// just now.
+// ClusterNode describes a node: its entry in the cluster's map, and its current status.
 type ClusterNode struct {
 	ID          string `json:"id"`
 	State       string `json:"state"`          // joining, up, draining, gone, removed
@@ -89,14 +88,14 @@ type ClusterNode struct {
 	MaxProtocol uint64 `json:"max_protocol"`
 
 	Replicas        int    `json:"replicas"`         // of partitions
-	PlannedReplicas int    `json:"planned_replicas"` // that it shall have
-	Groups          int    `json:"groups"`           // chunk groups that name it
+	PlannedReplicas int    `json:"planned_replicas"` // that the plan gives it
+	Groups          int    `json:"groups"`           // chunk groups that include it
 	PlannedGroups   int    `json:"planned_groups"`
 	Empty           bool   `json:"empty"`          // it can be removed
-	Note            string `json:"note,omitempty"` // what stands in the way of what was asked for
+	Note            string `json:"note,omitempty"` // what delays a requested change
 
 	Reachable bool      `json:"reachable"`
-	Error     string    `json:"error,omitempty"` // why it is not
+	Error     string    `json:"error,omitempty"` // why it is unreachable
 	Ready     bool      `json:"ready"`
 	Full      bool      `json:"full"` // its disk is down to the reserve
 	Version   string    `json:"version,omitempty"`
@@ -116,28 +115,28 @@ type Stored struct {
 	MetadataBytes int64 `json:"metadata_bytes"` // its metadata store and WAL, which hold small files too
 }
 
-// Chunks is what a node knows of the chunks that it has to hold; counts are since it
-// started.
+// Chunks reports the health of the chunks that a node must store. Its counters start with the
+// node's process.
 type Chunks struct {
-	UnderReplicated int64 `json:"under_replicated"` // live chunks that it lacked when it last compared, less those fetched since
+	UnderReplicated int64 `json:"under_replicated"` // live chunks that it lacked at the last comparison, less those fetched since
 	Corrupt         int64 `json:"corrupt"`          // copies and shards found damaged
 	Repaired        int64 `json:"repaired"`         // fetched from others, also of groups that moved here
 	RepairedBytes   int64 `json:"repaired_bytes"`
-	Failed          int64 `json:"failed"`        // repairs that came to nothing several times; the comparisons go on with them
-	Lost            int64 `json:"lost"`          // live chunks of which no holder has a good copy
+	Failed          int64 `json:"failed"`        // repairs that failed repeatedly; later comparisons retry them
+	Lost            int64 `json:"lost"`          // live chunks of which no node has a good copy
 	Dropped         int64 `json:"dropped"`       // files of chunks that moved away
-	Waiting         int   `json:"waiting"`       // copies known to be missing or bad, here or at nodes that do not answer, and not dealt with yet
+	Waiting         int   `json:"waiting"`       // known missing or bad copies, here or on unreachable nodes, that await repair
 	BytesToGo       int64 `json:"bytes_to_go"`   // that it lacks, and an estimate of those that are to move to it
-	MovingGroups    int   `json:"moving_groups"` // chunk groups of the cluster that are on their way
+	MovingGroups    int   `json:"moving_groups"` // chunk groups of the cluster that are moving
 	MovesLeft       int   `json:"moves_left"`    // slots of groups that are not where they are planned
-	Compared        int64 `json:"compared"`      // when its files were last compared with the owners' lists, Unix seconds; 0: not yet
-	Scrubbed        int64 `json:"scrubbed"`      // when all its chunk files had last been read and checked, Unix seconds; 0: never
-	Scrubbing       int64 `json:"scrubbing"`     // how far the scrub that is under way is, 1 to 99 percent; 0: none is
-	Rate            int64 `json:"rate"`          // bytes per second that repairs, and moves, may take now
-	Speed           int64 `json:"speed"`         // bytes per second that they have lately fetched
+	Compared        int64 `json:"compared"`      // when its files were last compared with the metadata, in Unix seconds; 0 if never
+	Scrubbed        int64 `json:"scrubbed"`      // when the last scrub of all its chunks ended, in Unix seconds; 0 if never
+	Scrubbing       int64 `json:"scrubbing"`     // the progress of the running scrub, from 1 to 99 percent; 0 if none runs
+	Rate            int64 `json:"rate"`          // the current limit for repairs, and for moves, in bytes per second
+	Speed           int64 `json:"speed"`         // their recent throughput, in bytes per second
 }
 
-// Placement is the answer to GET /cluster/partitions.
+// Placement is the response to GET /cluster/partitions.
 type Placement struct {
 	Epoch      uint64            `json:"epoch"`
 	Old        bool              `json:"old"`
@@ -145,7 +144,7 @@ type Placement struct {
 	Groups     []GroupsOfWidth   `json:"groups"`
 }
 
-// PlacedPartition is where a partition's replicas are, and shall be.
+// PlacedPartition lists the current and the planned replicas of a partition.
 type PlacedPartition struct {
 	ID       object.PartitionID `json:"id"`
 	Leader   string             `json:"leader,omitempty"`
@@ -154,9 +153,9 @@ type PlacedPartition struct {
 	Since    uint64             `json:"since"`   // epoch at which its replicas last changed
 	Replicas []Replica          `json:"replicas"`
 	Planned  []string           `json:"planned"` // nodes, the preferred leader first
-	Good     int                `json:"good"`    // replicas in force on nodes that answer
+	Good     int                `json:"good"`    // replicas in force on nodes that respond
 	Wanted   int                `json:"wanted"`
-	Settled  bool               `json:"settled"` // all is as planned
+	Settled  bool               `json:"settled"` // the replicas match the plan
 }
 
 // Replica is one replica of a partition.
@@ -167,21 +166,21 @@ type Replica struct {
 	Lost  bool   `json:"lost"`
 }
 
-// GroupsOfWidth counts the chunk groups whose chunks have so many holders.
+// GroupsOfWidth counts the chunk groups that place each chunk on the same number of nodes.
 type GroupsOfWidth struct {
 	Width   int `json:"width"`
 	Groups  int `json:"groups"`
 	Stable  int `json:"stable"`
-	Joint   int `json:"joint"`   // written at old and new holders
-	Copying int `json:"copying"` // joint, and the new holders are being filled
-	Behind  int `json:"behind"`  // not as planned
-	Short   int `json:"short"`   // a holder is missing or gone
+	Joint   int `json:"joint"`   // written to both their old and their new nodes
+	Copying int `json:"copying"` // joint, and being copied to the new nodes
+	Behind  int `json:"behind"`  // not yet as planned
+	Short   int `json:"short"`   // with a node that is missing or gone
 }
 
-// Progress is what is left to do until everything is where it shall be.
+// Progress is the work that remains until the placement matches the plan.
 type Progress struct {
 	Done            bool `json:"done"`
-	Planned         bool `json:"planned"` // false: the plan is about to be made anew
+	Planned         bool `json:"planned"` // false if the plan is about to be recomputed
 	Partitions      int  `json:"partitions"`
 	PartitionsLeft  int  `json:"partitions_left"`
 	UnderReplicated int  `json:"under_replicated"` // partitions
@@ -192,12 +191,12 @@ type Progress struct {
 	Adding          int  `json:"adding,omitempty"`               // partitions that take no data yet
 	Suggested       int  `json:"suggested_partitions,omitempty"` // set if the nodes have outgrown the data partitions
 
-	BytesToGo   int64 `json:"bytes_to_go"`            // of chunks, at the nodes that answered
-	ShortChunks int64 `json:"short_chunks"`           // that a holder lacks
-	LostChunks  int64 `json:"lost_chunks"`            // that nobody has whole, once for each holder
+	BytesToGo   int64 `json:"bytes_to_go"`            // of chunks, on the nodes that responded
+	ShortChunks int64 `json:"short_chunks"`           // that one of their nodes lacks
+	LostChunks  int64 `json:"lost_chunks"`            // that no node has intact, counted once for each of their nodes
 	ReportsToGo int64 `json:"reports_to_go"`          // of missing or bad copies
-	Speed       int64 `json:"speed,omitempty"`        // bytes per second that repairs and moves have lately fetched
-	SecondsLeft int64 `json:"seconds_left,omitempty"` // an estimate for BytesToGo; 0: unknown
+	Speed       int64 `json:"speed,omitempty"`        // the recent throughput of repairs and moves, in bytes per second
+	SecondsLeft int64 `json:"seconds_left,omitempty"` // an estimate for BytesToGo; 0 if unknown
 
 	// Recount is set from a recovery until all counts have been raised. Nothing is reclaimed meanwhile.
 	Recount *Recount `json:"recount,omitempty"`
@@ -213,22 +212,23 @@ type Recount struct {
 	DirectoriesUnchecked bool `json:"directories_unchecked,omitempty"`
 }
 
-// Settings are the cluster's.
+// Settings are the settings of a cluster.
 type Settings struct {
 	RF            int    `json:"rf"`              // replicas of each partition
 	Voters        int    `json:"voters"`          // of the control group
-	GoneAfter     string `json:"gone_after"`      // silence after which others take over, such as "10m0s"
+	GoneAfter     string `json:"gone_after"`      // how long a node may be silent before it is replaced, such as "10m0s"
 	Moves         int    `json:"moves"`           // partitions that move at once
-	MovesPerNode  int    `json:"moves_per_node"`  // of them, those that touch one node
+	MovesPerNode  int    `json:"moves_per_node"`  // those of them that involve one node
 	GroupMoves    int    `json:"group_moves"`     // chunk groups that move at once
-	GroupsPerNode int    `json:"groups_per_node"` // of them, those that touch one node
+	GroupsPerNode int    `json:"groups_per_node"` // those of them that involve one node
 	Hold          bool   `json:"hold"`            // no chunk's data is dropped; set by a recovery
-	// Of each node, in bytes a second; 0: its own, which for repairs follows the clients' load.
-	RepairRate  int64 `json:"repair_rate"`  // of mending chunks, and as much again of moving them
-	RewriteRate int64 `json:"rewrite_rate"` // of rewriting what is of a bucket whose storage has changed
+	// These limit each node, in bytes per second. With 0 a node chooses, and adapts repairs to the
+	// clients' load.
+	RepairRate  int64 `json:"repair_rate"`  // for repairs, and separately for moves
+	RewriteRate int64 `json:"rewrite_rate"` // for rewriting a bucket whose storage scheme has changed
 }
 
-// SettingsChange is the body of PATCH /cluster/settings; nil leaves a setting as it is.
+// SettingsChange is the body of PATCH /cluster/settings. A nil field leaves its setting unchanged.
 type SettingsChange struct {
 	RF            *int    `json:"rf,omitempty"`
 	Voters        *int    `json:"voters,omitempty"`
@@ -242,7 +242,7 @@ type SettingsChange struct {
 	RewriteRate   *int64  `json:"rewrite_rate,omitempty"`
 }
 
-// NodeChange is the body of PATCH /cluster/nodes/NODE; nil leaves a field as it is.
+// NodeChange is the body of PATCH /cluster/nodes/NODE. A nil field is left unchanged.
 type NodeChange struct {
 	Weight *uint32 `json:"weight,omitempty"`
 	Zone   *string `json:"zone,omitempty"`
@@ -255,33 +255,33 @@ type Growth struct {
 
 // LeadershipTransfer is the body of POST /cluster/partitions/PARTITION/transfer.
 type LeadershipTransfer struct {
-	Node string `json:"node,omitempty"` // that is to lead; "": any other that can
-	Keep string `json:"keep,omitempty"` // how long before it goes back to the preferred node, as "10m"; "": ten minutes
+	Node string `json:"node,omitempty"` // the new leader; "" means any other eligible node
+	Keep string `json:"keep,omitempty"` // the time until the preferred node leads again, such as "10m", which is the default
 }
 
-// Leadership is the answer to it: who leads now.
+// Leadership is the response to a LeadershipTransfer. It names the current leader.
 type Leadership struct {
 	Partition object.PartitionID `json:"partition"`
 	Leader    string             `json:"leader"`
 }
 
-// Cluster tells of the node that answers, and of the cluster.
+// Cluster describes the responding node and the cluster.
 func (c *Client) Cluster(ctx context.Context) (s Cluster, err error) {
 	return s, c.doJSON(ctx, &call{op: "cluster", method: "GET", path: "/cluster"}, &s)
 }
 
-// ClusterNodes lists the nodes, removed ones among them.
+// ClusterNodes lists the nodes, including removed ones.
 func (c *Client) ClusterNodes(ctx context.Context) (n Nodes, err error) {
 	return n, c.doJSON(ctx, &call{op: "nodes", method: "GET", path: "/cluster/nodes"}, &n)
 }
 
-// ClusterPartitions tells where every partition's replicas are.
+// ClusterPartitions returns the placement of every partition's replicas.
 func (c *Client) ClusterPartitions(ctx context.Context) (p Placement, err error) {
 	return p, c.doJSON(ctx, &call{op: "partitions", method: "GET", path: "/cluster/partitions"}, &p)
 }
 
-// Drain begins to empty a node, or (undo) takes that back. It returns when that is
-// on record; ClusterNodes shows when the node is empty.
+// Drain begins to move all data off a node, or cancels that if undo is set. It returns once the
+// request is stored; ClusterNodes shows when the node is empty.
 func (c *Client) Drain(ctx context.Context, node string, undo bool) error {
 	method := "POST"
 	if undo {
@@ -290,7 +290,7 @@ func (c *Client) Drain(ctx context.Context, node string, undo bool) error {
 	return c.doJSON(ctx, &call{op: "drain", method: method, path: nodePath(node) + "/drain"}, nil)
 }
 
-// RemoveNode ends a node's membership for ever; KindBusy says what to wait for.
+// RemoveNode removes a node from the cluster permanently. A KindBusy error says what to wait for.
 func (c *Client) RemoveNode(ctx context.Context, node string) error {
 	// The answer takes over five seconds when the node is silent.
 	return c.doJSON(ctx, &call{op: "remove", method: "DELETE", path: nodePath(node), slow: true}, nil)
@@ -305,8 +305,8 @@ func (c *Client) ChangeNode(ctx context.Context, node string, change NodeChange)
 	return c.doJSON(ctx, k, nil)
 }
 
-// Grow raises the number of data partitions. It returns when that is on record; they take data once
-// Progress.Adding is 0. To repeat it is harmless.
+// Grow raises the number of data partitions. It returns once the request is stored; the new
+// partitions take data when Progress.Adding is 0. It is safe to repeat.
 func (c *Client) Grow(ctx context.Context, partitions int) error {
 	k, err := (&call{op: "add partitions", method: "POST", path: "/cluster/partitions"}).withJSON(Growth{partitions})
 	if err != nil {
@@ -315,8 +315,9 @@ func (c *Client) Grow(ctx context.Context, partitions int) error {
 	return c.doJSON(ctx, k, nil)
 }
 
-// TransferLeadership has another node lead a partition for a while, and returns which.
-// KindBusy, KindInvalid and KindNotFound say why that node cannot; to repeat it is harmless.
+// TransferLeadership makes another node the leader of a partition for a limited time, and returns
+// that node. It fails with KindBusy, KindInvalid or KindNotFound if the node cannot lead. It is
+// safe to repeat.
 func (c *Client) TransferLeadership(ctx context.Context, partition object.PartitionID, to LeadershipTransfer) (l Leadership, err error) {
 	k, err := (&call{op: "transfer leadership", method: "POST", path: fmt.Sprintf("/cluster/partitions/%d/transfer", partition)}).withJSON(to)
 	if err != nil {
@@ -325,7 +326,8 @@ func (c *Client) TransferLeadership(ctx context.Context, partition object.Partit
 	return l, c.doJSON(ctx, k, &l)
 }
 
-// Diagnosis opens what a node knows of itself, a tar archive without secrets. The caller closes it.
+// Diagnosis returns a tar archive of a node's diagnostic data, without secrets. The caller must
+// close it.
 func (c *Client) Diagnosis(ctx context.Context) (io.ReadCloser, error) {
 	resp, err := c.do(ctx, &call{op: "diagnose", method: "GET", path: "/diagnosis", anyState: true})
 	if err != nil {
@@ -334,7 +336,7 @@ func (c *Client) Diagnosis(ctx context.Context) (io.ReadCloser, error) {
 	return resp.Body, nil
 }
 
-// ClusterSettings are the cluster's settings.
+// ClusterSettings returns the cluster's settings.
 func (c *Client) ClusterSettings(ctx context.Context) (s Settings, err error) {
 	return s, c.doJSON(ctx, &call{op: "settings", method: "GET", path: "/cluster/settings"}, &s)
 }

@@ -20,10 +20,10 @@ type Credentials struct{ AccessKey, SecretKey string }
 // over all before it. So a token is made without asking anybody, and ends with its key.
 const tokenPrefix = "bdt1."
 
-// MaxTokenLife bounds how long a bearer token can be good.
+// MaxTokenLife is the longest validity of a bearer token.
 const MaxTokenLife = 366 * 24 * time.Hour
 
-// Token makes a bearer token that is good until a time.
+// Token returns a bearer token that is valid until the given time.
 func (c Credentials) Token(until time.Time) string {
 	claim := tokenPrefix + c.AccessKey + "." + strconv.FormatInt(until.Unix(), 10)
 	return claim + "." + c.mac(claim)
@@ -35,7 +35,8 @@ func (c Credentials) mac(claim string) string {
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// TokenKey is the access key that a bearer token names, unverified; "": it is no token.
+// TokenKey returns the access key in a bearer token, without verifying it. It returns "" if the
+// token is malformed.
 func TokenKey(token string) string {
 	rest, ours := strings.CutPrefix(token, tokenPrefix)
 	for range 2 {
@@ -47,7 +48,8 @@ func TokenKey(token string) string {
 	return rest
 }
 
-// CheckToken verifies a bearer token of these credentials. KindUnauthenticated: it is wrong, or has expired.
+// CheckToken verifies a bearer token against these credentials. It fails with KindUnauthenticated
+// if the token is wrong or has expired.
 func (c Credentials) CheckToken(token string, now time.Time) error {
 	end := max(0, strings.LastIndexByte(token, '.'))
 	claim, mac := token[:end], strings.TrimPrefix(token[end:], ".")
@@ -70,7 +72,8 @@ const (
 	clientRenew = time.Minute
 )
 
-// Authorize is ClientOptions.Authorize with short-lived tokens: the secret never travels.
+// Authorize returns a function for ClientOptions.Authorize. It sends short-lived tokens, and never
+// the secret.
 func (c Credentials) Authorize() func(*http.Request) error {
 	var mu sync.Mutex
 	var value string

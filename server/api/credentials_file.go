@@ -8,7 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Text is the file that ParseCredentials reads.
+// Text returns the credentials in the format that ParseCredentials reads.
 func (c Credentials) Text() string {
 	secret := c.SecretKey
 	if unquote(secret) != secret {

@@ -138,8 +138,8 @@ func pause(failures int) time.Duration {
 	return d*3/4 + rand.N(d/4)
 }
 
-// Endpoint is the address of the node that calls begin with at present, unless they follow a leader
-// hint. What is kept at one node only (what Hold reports) has to be sent to another one again.
+// Endpoint returns the address of the node to which calls currently go first, unless they follow a
+// leader hint. Open-file references live in one node's memory, so call Hold again when it changes.
 func (c *Client) Endpoint() string {
 	c.nodes.mu.Lock()
 	defer c.nodes.mu.Unlock()

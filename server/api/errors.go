@@ -4,16 +4,16 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Problem is the body of every error answer. It is also what the Client puts
-// into object.Error.Err, so errors.As(err, &problem) yields hint and request id.
+// Problem is the body of every error response. The Client's errors wrap it, so errors.As finds the
+// hint and the request ID.
 type Problem struct {
-	Kind      string `json:"kind"`       // object.Kind by name
+	Kind      string `json:"kind"`       // the name of an object.Kind
 	Message   string `json:"message"`    // what happened
 	Hint      string `json:"hint"`       // what to do
-	RequestID string `json:"request_id"` // to find it in the server's log
+	RequestID string `json:"request_id"` // identifies the request in the node's log
 }
 
-// Error is the message.
+// Error returns the message.
 func (p *Problem) Error() string { return p.Message }
 
 // verdict is how one kind shows itself over HTTP.
@@ -112,8 +112,8 @@ func verdictOfFault(k object.Kind) verdict {
 	}
 }
 
-// Status is the HTTP status of a kind.
+// Status returns the HTTP status for a kind of error.
 func Status(k object.Kind) int { return verdictOf(k).status }
 
-// Hint is what to do about a kind of error.
+// Hint returns advice for a kind of error.
 func Hint(k object.Kind) string { return verdictOf(k).hint }

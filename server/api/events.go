@@ -15,7 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// HeartbeatEvery is how often a stream carries a line at least.
+// HeartbeatEvery is the longest interval between two lines of an event stream.
 const HeartbeatEvery = 500 * time.Millisecond
 
 // HeaderEventsOf asks for the events of one bucket, by the ID of its root. The response repeats it,
@@ -28,7 +28,7 @@ const EventLeft = "left"
 // streamSilence is how long a stream may be silent before it counts as dead.
 const streamSilence = 6 * HeartbeatEvery
 
-// FormatSince writes positions as the events query takes them:
+// FormatSince formats positions for the query of an event stream, as
 // "partition:index,partition:index".
 func FormatSince(since map[object.PartitionID]uint64) string {
 	ids := make([]int, 0, len(since))
@@ -43,7 +43,7 @@ func FormatSince(since map[object.PartitionID]uint64) string {
 	return strings.Join(parts, ",")
 }
 
-// ParseSince reads what FormatSince wrote; "" is no position.
+// ParseSince parses the result of FormatSince. The empty string has no positions.
 func ParseSince(s string) (map[object.PartitionID]uint64, error) {
 	since := map[object.PartitionID]uint64{}
 	if s == "" {
@@ -73,9 +73,9 @@ type EventStream struct {
 	whole bool
 }
 
-// Events opens a stream of changes behind the given positions; a partition that
-// is absent starts now. When it returns, the stream has begun: its first line,
-// a heartbeat, was read, and every later change will be told. The caller closes it.
+// Events opens a stream of the changes after the given positions. A partition without a position
+// starts at the present. When Events returns, it has read the first heartbeat, and the stream will
+// deliver every later change. The caller must close it.
 func (c *Client) Events(ctx context.Context, since map[object.PartitionID]uint64) (*EventStream, error) {
 	k := &call{op: "events", method: "GET", path: "/events", stream: true}
 	if len(since) > 0 {
@@ -113,11 +113,10 @@ func (c *Client) openEvents(ctx context.Context, k *call) (*EventStream, error) 
 	return s, nil
 }
 
-// Next waits for the next event, heartbeats among them. It fails with
-// KindUnavailable when the stream broke or was silent for three seconds: open
-// another one behind the last positions. A caller that pauses for as long ends
-// the stream too, so that it does not take a backlog for the present.
-// Not safe for concurrent use.
+// Next waits for the next event, which may be a heartbeat. It fails with KindUnavailable if the
+// stream breaks or is silent for three seconds; open another at the last positions then. A caller
+// that pauses for as long also ends the stream, so that it cannot mistake a backlog for the
+// present. Next is not safe for concurrent use.
 func (s *EventStream) Next() (Event, error) {
 	s.timer.Reset(streamSilence)
 	line, err := s.lines.ReadBytes('\n')
@@ -134,7 +133,7 @@ func (s *EventStream) Next() (Event, error) {
 	return e, nil
 }
 
-// Close ends the stream; it may be called while Next waits.
+// Close ends the stream. It may be called while Next is waiting.
 func (s *EventStream) Close() error {
 	s.ended.Store(true)
 	s.timer.Stop()

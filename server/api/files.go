@@ -22,12 +22,12 @@ type RenameFlags struct {
 	UID, GID uint32
 }
 
-// WriteOptions go with a change of a file's content in place.
+// WriteOptions are the options of a write to an existing file.
 type WriteOptions struct {
 	Size     int64   // as in PutOptions
-	Append   bool    // write at the end, wherever that is when it is applied
-	Truncate bool    // the file ends where the write ends
-	Attr     SetAttr // attributes that travel with the write (Size must be nil)
+	Append   bool    // write at the file's end, as it is when the write is applied
+	Truncate bool    // truncate the file at the end of the write
+	Attr     SetAttr // attributes to set atomically with the write; Size must be nil
 	SHA256   []byte  // the body's digest, as in PutOptions
 	Cond     Conditions
 }
@@ -63,12 +63,12 @@ func (c *Client) inode(ctx context.Context, k *call) (*object.Inode, error) {
 	return n, k.whole(nil, n)
 }
 
-// Lookup returns the inode behind a name of a directory.
+// Lookup returns the inode with a name in a directory.
 func (c *Client) Lookup(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error) {
 	return c.inode(ctx, entryCall("lookup", "GET", dir, name, nil))
 }
 
-// Resolve walks a path of a bucket ("" is its root), following no symlink.
+// Resolve returns the inode at a path in a bucket, whose root is "". It does not follow symlinks.
 func (c *Client) Resolve(ctx context.Context, bucket, path string) (*object.Inode, error) {
 	return c.inode(ctx, &call{op: "resolve", bucket: bucket, key: path, method: "GET", path: "/fs/resolve",
 		query: url.Values{"bucket": {bucket}, "path": {path}}})
@@ -79,14 +79,15 @@ func (c *Client) GetAttr(ctx context.Context, ino object.InodeID) (*object.Inode
 	return c.inode(ctx, inodeCall("getattr", "GET", ino, "", nil))
 }
 
-// GetRoom is GetAttr for who is about to write a file: the record has Room, where that is little.
+// GetRoom is GetAttr for a client that is about to write to the file. If free space is low, the
+// record has it in Room.
 func (c *Client) GetRoom(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
 	return c.inode(ctx, inodeCall("getattr", "GET", ino, "", url.Values{"room": {""}}))
 }
 
-// Open returns an inode's record as GetAttr does, and with it the whole content of a
-// regular file of 1 to most bytes, unless it is of the version that is known (0: none
-// is) or cannot be read; then content is nil.
+// Open is GetAttr that also returns the content of a regular file of 1 to most bytes. The content
+// is nil for other files, if it cannot be read, and if its version is known, which is the version
+// that the caller has cached, or 0.
 func (c *Client) Open(ctx context.Context, ino object.InodeID, most int, known uint64) (n *object.Inode, content []byte, err error) {
 	q := url.Values{"content": {strconv.Itoa(most)}}
 	if known != 0 {
@@ -128,7 +129,7 @@ func splitRecord(length string, raw []byte) (n *object.Inode, content []byte, er
 	return out.Inode(), content, nil
 }
 
-// SetAttr changes attributes, the size among them, and returns the new record.
+// SetAttr changes attributes, including the size, and returns the new record.
 func (c *Client) SetAttr(ctx context.Context, ino object.InodeID, a SetAttr) (*object.Inode, error) {
 	k, err := inodeCall("setattr", "PATCH", ino, "", nil).withJSON(a)
 	if err != nil {
@@ -137,9 +138,9 @@ func (c *Client) SetAttr(ctx context.Context, ino object.InodeID, a SetAttr) (*o
 	return c.inode(ctx, k)
 }
 
-// ReadDir returns up to limit entries behind cursor ("" starts; any name may be one) and
-// the next cursor ("" at the end); with plus, each with its inode where at hand, but
-// without extended attributes and user metadata: GetAttr has those.
+// ReadDir returns up to limit entries after cursor, and the next cursor. Pass "" to start; any name
+// is a valid cursor, and the last page returns "". With plus, entries include their inodes if those
+// are readily available, but without extended attributes and user metadata, which GetAttr returns.
 func (c *Client) ReadDir(ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool) ([]object.DirEntry, string, error) {
 	q := url.Values{}
 	if plus {
@@ -148,8 +149,8 @@ func (c *Client) ReadDir(ctx context.Context, dir object.InodeID, cursor string,
 	return c.readDir(ctx, dir, "entries", cursor, limit, q)
 }
 
-// AllEntries is ReadDir with plus, and with what no mount shows: files beside directories of their names, and names whose
-// file is lost, without Attr.
+// AllEntries is ReadDir with plus that also returns what mounts hide: a file that has the same name
+// as a directory, and a name whose file is lost, which has no Attr.
 func (c *Client) AllEntries(ctx context.Context, dir object.InodeID, cursor string, limit int) ([]object.DirEntry, string, error) {
 	return c.readDir(ctx, dir, "entries", cursor, limit, url.Values{"all": {""}})
 }
@@ -176,8 +177,8 @@ func (c *Client) dirPage(ctx context.Context, k *call, cursor string, limit int)
 	return out, string(page.Cursor), nil
 }
 
-// Create makes a node of any type. When the name is taken: KindExists if
-// node.Exclusive, else the regular file there, with created == false.
+// Create creates an inode of any type. If the name is taken, it fails with KindExists if
+// node.Exclusive is set, and otherwise returns the existing regular file, with created false.
 func (c *Client) Create(ctx context.Context, dir object.InodeID, name string, node NewNode) (ino *object.Inode, created bool, err error) {
 	k, err := entryCall("create", "POST", dir, name, nil).withJSON(node)
 	if err != nil {
@@ -188,8 +189,8 @@ func (c *Client) Create(ctx context.Context, dir object.InodeID, name string, no
 	return out.Attr.Inode(), out.Created, err
 }
 
-// Make is an exclusive Create that also returns the directory's record after it, without
-// extended attributes; nil where that was not to be had.
+// Make is an exclusive Create that also returns the directory's updated record, without extended
+// attributes. That is nil if the node could not provide it.
 func (c *Client) Make(ctx context.Context, dir object.InodeID, name string, node NewNode) (n, parent *object.Inode, err error) {
 	node.Exclusive = true
 	k, err := entryCall("create", "POST", dir, name, url.Values{"parent": {""}}).withJSON(node)
@@ -201,8 +202,8 @@ func (c *Client) Make(ctx context.Context, dir object.InodeID, name string, node
 	return out.Attr.Inode(), out.Parent.Inode(), err
 }
 
-// CreateWith makes a regular file with its whole content and attributes in one
-// step; KindExists when the name is taken.
+// CreateWith atomically creates a regular file with its content and attributes. It fails with
+// KindExists if the name is taken.
 func (c *Client) CreateWith(ctx context.Context, dir object.InodeID, name string, node NewNode, body io.Reader, o WriteOptions) (*object.Inode, error) {
 	k := entryCall("create", "PUT", dir, name, nil)
 	raw, err := json.Marshal(node)
@@ -216,8 +217,8 @@ func (c *Client) CreateWith(ctx context.Context, dir object.InodeID, name string
 	return c.inode(ctx, k)
 }
 
-// Tmpfile makes a regular file without a name, which lives while this client's
-// session holds it. Link gives it one, unless node.Exclusive.
+// Tmpfile creates a regular file without a name, which exists for as long as this client's session
+// has a reference to it. Link can give it a name, unless node.Exclusive is set.
 func (c *Client) Tmpfile(ctx context.Context, dir object.InodeID, node NewNode) (*object.Inode, error) {
 	k, err := (&call{op: "tmpfile", method: "POST", path: "/fs/dirs/" + dir.String() + "/tmpfile", mutation: true}).withJSON(TmpfileRequest{c.session.Load().id, node})
 	if err != nil {
@@ -226,7 +227,7 @@ func (c *Client) Tmpfile(ctx context.Context, dir object.InodeID, node NewNode) 
 	return c.inode(ctx, k)
 }
 
-// Link gives an inode another name.
+// Link creates a hard link to an inode.
 func (c *Client) Link(ctx context.Context, ino, dir object.InodeID, name string) (*object.Inode, error) {
 	k := entryCall("link", "POST", dir, name, nil)
 	k.path, k.inodes = "/fs/dirs/"+dir.String()+"/link", []object.InodeID{ino}
@@ -237,7 +238,7 @@ func (c *Client) Link(ctx context.Context, ino, dir object.InodeID, name string)
 	return c.inode(ctx, k)
 }
 
-// Unlink removes a name that is not a directory's.
+// Unlink removes the name of anything but a directory.
 func (c *Client) Unlink(ctx context.Context, dir object.InodeID, name string) error {
 	return c.doJSON(ctx, entryCall("unlink", "DELETE", dir, name, nil), nil)
 }
@@ -247,14 +248,14 @@ func (c *Client) Rmdir(ctx context.Context, dir object.InodeID, name string) err
 	return c.doJSON(ctx, entryCall("rmdir", "DELETE", dir, name, url.Values{"dir": {""}}), nil)
 }
 
-// Remove is an Unlink that also returns the directory's record after it, as Make does.
+// Remove is Unlink that also returns the directory's updated record, as Make does.
 func (c *Client) Remove(ctx context.Context, dir object.InodeID, name string) (parent *object.Inode, err error) {
 	var out changeResponse
 	err = c.doJSON(ctx, entryCall("unlink", "DELETE", dir, name, url.Values{"parent": {""}}), &out)
 	return out.Parent.Inode(), err
 }
 
-// Rename moves an entry, over what is there unless the flags say otherwise.
+// Rename moves an entry. It replaces the target, unless the flags say otherwise.
 func (c *Client) Rename(ctx context.Context, dir object.InodeID, name string, newDir object.InodeID, newName string, f RenameFlags) error {
 	k, err := renameCall(object.Spot{Dir: dir, Name: name}, object.Spot{Dir: newDir, Name: newName}, f)
 	if err != nil {
@@ -263,9 +264,9 @@ func (c *Client) Rename(ctx context.Context, dir object.InodeID, name string, ne
 	return c.doJSON(ctx, k, nil)
 }
 
-// ReadRange fills dst with the file's bytes from off on and returns how many
-// there were: fewer than len(dst) only where the file ends. With version != 0
-// it fails with KindPrecondition when the content is of another one.
+// ReadRange reads a file into dst, starting at off, and returns the number of bytes. That is less
+// than len(dst) only at the end of the file. If version is not 0, it fails with KindPrecondition
+// unless the content has that version.
 func (c *Client) ReadRange(ctx context.Context, ino object.InodeID, off int64, dst []byte, version uint64) (int, error) {
 	k := contentCall(ino, off, int64(len(dst)), version)
 	k.read = &readwire.Request{Inode: ino, Version: version, Offset: off, Length: int64(len(dst))}
@@ -298,9 +299,10 @@ func (c *Client) readRange(ctx context.Context, k *call, off int64, dst []byte) 
 	return n, nil
 }
 
-// Seek is the first offset from off on that has data, or that has none (hole): the
-// end of the file is one. It goes by blocks of so many bytes, from 1 on: one with any
-// data is data. KindRange where off is not in the file, or no data follows.
+// Seek returns the first offset at or after off that has data or, if hole is set, that is in a
+// hole. The end of the file counts as a hole. It works in blocks of the given size, at least 1, and
+// a block with any data counts as data. It fails with KindRange if off is outside the file, or if
+// no data follows.
 func (c *Client) Seek(ctx context.Context, ino object.InodeID, off, block int64, hole bool) (int64, error) {
 	return c.seek(ctx, inodeCall("seek", "GET", ino, "/seek", url.Values{}), off, block, hole)
 }
@@ -316,8 +318,8 @@ func (c *Client) seek(ctx context.Context, k *call, off, block int64, hole bool)
 	return out.Offset, err
 }
 
-// OpenRange streams n bytes of the file from off on, or to its end with n < 0.
-// The caller closes it. A body that breaks off ends in an error.
+// OpenRange streams n bytes of a file, starting at off, or the rest of it if n is negative. The
+// caller must close the stream. A truncated response ends in an error.
 func (c *Client) OpenRange(ctx context.Context, ino object.InodeID, off, n int64, version uint64) (io.ReadCloser, error) {
 	return c.openRange(ctx, contentCall(ino, off, n, version), off, n)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Write changes bytes in place, durable and visible when it returns. It
-// returns the new record and where the bytes went.
+// Write writes to a file at an offset. The data is durable and visible when it returns. It returns
+// the new record, and the offset at which the data was written.
 func (c *Client) Write(ctx context.Context, ino object.InodeID, off int64, body io.Reader, o WriteOptions) (*object.Inode, int64, error) {
 	q := url.Values{"offset": {strconv.FormatInt(off, 10)}}
 	if o.Append {
@@ -38,8 +38,8 @@ func (c *Client) Append(ctx context.Context, ino object.InodeID, body io.Reader,
 	return c.Write(ctx, ino, 0, body, o)
 }
 
-// Punch makes a hole of [off, off+length). The size stays, or with grow becomes at
-// least off+length; then the hole may be empty.
+// Punch makes a hole of [off, off+length). The file's size is unchanged, unless grow is set: it
+// then becomes at least off+length, and length may be 0.
 func (c *Client) Punch(ctx context.Context, ino object.InodeID, off, length int64, grow bool) (*object.Inode, error) {
 	q := url.Values{"offset": {strconv.FormatInt(off, 10)}, "length": {strconv.FormatInt(length, 10)}}
 	if grow {
@@ -48,8 +48,8 @@ func (c *Client) Punch(ctx context.Context, ino object.InodeID, off, length int6
 	return c.inode(ctx, inodeCall("punch", "DELETE", ino, "/content", q))
 }
 
-// CopyRange shares bytes of src with dst and moves no data. It returns dst's
-// new record and how many bytes were copied.
+// CopyRange copies a range of src to dst by sharing its chunks, so no data is moved. It returns
+// dst's new record and the number of bytes copied.
 func (c *Client) CopyRange(ctx context.Context, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64) (*object.Inode, int64, error) {
 	k, err := inodeCall("copy range", "POST", dst, "/copy", nil).withJSON(CopyRange{
 		Source: ID(src), SourceOffset: srcOff, Offset: dstOff, Length: length})
@@ -64,14 +64,16 @@ func (c *Client) CopyRange(ctx context.Context, src object.InodeID, srcOff int64
 	return n, out.Length, k.whole(err, n)
 }
 
-// Draft makes a draft of a regular file: an empty file without a name, to be written and read by its number, of which the file
-// shows nothing until Publish. One that is not written for an hour is gone. KindVersion, KindNotSupported: a node is of a release without drafts.
+// Draft creates a draft of a regular file. A draft is an empty, nameless file that is written and
+// read by its ID, and that does not affect the file until Publish. It expires after an hour without
+// writes. Draft fails with KindVersion or KindNotSupported if a node's release lacks drafts.
 func (c *Client) Draft(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
 	return c.inode(ctx, inodeCall("draft", "POST", ino, "/draft", nil))
 }
 
-// Publish lays what a draft holds over its file, which stays as it is where the draft has a hole, ends the draft, and returns the
-// file's new record. KindStale: the file is gone, or has no such draft.
+// Publish applies a draft to its file, deletes the draft, and returns the file's new record. Where
+// the draft has a hole, the file keeps its content. It fails with KindStale if the file was deleted
+// or has no such draft.
 func (c *Client) Publish(ctx context.Context, ino object.InodeID, p Publish) (*object.Inode, error) {
 	k, err := inodeCall("publish", "POST", ino, "/publish", nil).withJSON(p)
 	if err != nil {
@@ -99,8 +101,8 @@ func (k *call) whole(err error, n *object.Inode) error {
 	return err
 }
 
-// SetXattr sets an extended attribute; create and replace as XATTR_CREATE
-// (KindExists) and XATTR_REPLACE (KindNoAttr).
+// SetXattr sets an extended attribute. create acts as XATTR_CREATE and may cause KindExists;
+// replace acts as XATTR_REPLACE and may cause KindNoAttr.
 func (c *Client) SetXattr(ctx context.Context, ino object.InodeID, name string, value []byte, create, replace bool) error {
 	q := url.Values{"name": {name}}
 	if create {
@@ -114,18 +116,18 @@ func (c *Client) SetXattr(ctx context.Context, ino object.InodeID, name string, 
 	return c.doJSON(ctx, k, nil)
 }
 
-// RemoveXattr removes one; KindNoAttr when there is none.
+// RemoveXattr removes an extended attribute, or fails with KindNoAttr.
 func (c *Client) RemoveXattr(ctx context.Context, ino object.InodeID, name string) error {
 	return c.doJSON(ctx, inodeCall("remove xattr", "DELETE", ino, "/xattr", url.Values{"name": {name}}), nil)
 }
 
-// Hold keeps unlinked files alive while this client's session has them open;
-// with no inode it renews the session.
+// Hold takes open-file references, which keep files alive after they are unlinked. Without inodes,
+// it renews the session's references.
 func (c *Client) Hold(ctx context.Context, inos []object.InodeID) error {
 	return c.holdOrRelease(ctx, "hold", inos)
 }
 
-// Release ends holds.
+// Release drops open-file references.
 func (c *Client) Release(ctx context.Context, inos []object.InodeID) error {
 	return c.holdOrRelease(ctx, "release", inos)
 }
@@ -144,7 +146,8 @@ func (c *Client) holdOrRelease(ctx context.Context, op string, inos []object.Ino
 	return c.doJSON(ctx, k, nil)
 }
 
-// Accessed tells of up to MaxAccesses reads. An inode with another atime by now keeps it.
+// Accessed reports up to MaxAccesses reads, to update access times. An inode whose access time is
+// no longer Access.Was is left unchanged.
 func (c *Client) Accessed(ctx context.Context, reads []Access) error {
 	k, err := (&call{op: "accessed", method: "POST", path: "/fs/accessed", mutation: true}).withJSON(AccessedRequest{reads})
 	if err != nil {
@@ -153,7 +156,8 @@ func (c *Client) Accessed(ctx context.Context, reads []Access) error {
 	return c.doJSON(ctx, k, nil)
 }
 
-// StatFS tells the capacity of the cluster, as the bucket of an inode has it: no more than its quota. 0: of none.
+// StatFS returns the capacity of the cluster, limited by the quota of the inode's bucket. If ino is
+// 0, no quota applies.
 func (c *Client) StatFS(ctx context.Context, ino object.InodeID) (u Usage, err error) {
 	k := &call{op: "statfs", method: "GET", path: "/fs/usage"}
 	if ino != 0 {
@@ -162,8 +166,8 @@ func (c *Client) StatFS(ctx context.Context, ino object.InodeID) (u Usage, err e
 	return u, c.doJSON(ctx, k, &u)
 }
 
-// Health asks one endpoint, by its place in NewClient's list, whether it is
-// ready to serve; it asks once.
+// Health checks whether an endpoint is ready to serve, without retrying. endpoint is an index into
+// the list that NewClient was given.
 func (c *Client) Health(ctx context.Context, endpoint int) error {
 	_, err := c.HealthReport(ctx, endpoint)
 	return err

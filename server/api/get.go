@@ -13,17 +13,17 @@ import (
 
 // GetOptions select what a Get returns.
 type GetOptions struct {
-	Range   *object.Range // nil: the whole object
+	Range   *object.Range // nil means the whole object
 	Cond    Conditions
-	Version string // id of a version; "": whatever the key leads to
+	Version string // a version ID; "" means the current version
 }
 
-// Reader is the body of a Get. A body that the server broke off ends in an
-// error, never in a clean io.EOF. Where a node dies in mid-body the rest is
-// asked of the next one, under the ETag of the first answer.
+// Reader is the body of a Get. A truncated response ends in an error, never in io.EOF. If the node
+// fails midway, the Reader requests the rest from the next one, on condition that the ETag is the
+// same.
 type Reader struct {
 	Object       // Size is that of the whole object
-	Length int64 // of what this reader yields
+	Length int64 // the number of bytes that this reader returns
 
 	c    *Client
 	ctx  context.Context // of the Get, for the requests that go on with it
@@ -35,7 +35,7 @@ type Reader struct {
 	id   string // of the version that was asked for
 }
 
-// Get opens an object for reading. The caller closes the reader.
+// Get opens an object for reading. The caller must close the reader.
 func (c *Client) Get(ctx context.Context, bucket, key string, o GetOptions) (*Reader, error) {
 	k := objectCall("get", "GET", bucket, key, ofVersion(o.Version))
 	o.Cond.stamp(k)
@@ -102,7 +102,7 @@ func rangeSpec(r object.Range) string {
 	return strconv.FormatInt(r.Start, 10) + "-" + strconv.FormatInt(r.End, 10)
 }
 
-// Read reads the body; not safe for concurrent use.
+// Read implements io.Reader. It is not safe for concurrent use.
 func (r *Reader) Read(b []byte) (int, error) {
 	for {
 		if r.next >= r.end {
@@ -147,5 +147,5 @@ func (r *Reader) resume(cause error) error {
 	return nil
 }
 
-// Close ends the reading.
+// Close closes the body.
 func (r *Reader) Close() error { return r.body.Close() }

@@ -9,10 +9,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// ID is an inode number on the wire: 16 hexadecimal digits; "" is none.
+// ID is an inode ID in JSON: 16 hexadecimal digits, or "" for none.
 type ID object.InodeID
 
-// MarshalText writes the digits.
+// MarshalText implements encoding.TextMarshaler.
 func (i ID) MarshalText() ([]byte, error) {
 	if i == 0 {
 		return nil, nil
@@ -20,7 +20,7 @@ func (i ID) MarshalText() ([]byte, error) {
 	return []byte(object.InodeID(i).String()), nil
 }
 
-// UnmarshalText reads them.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (i *ID) UnmarshalText(b []byte) error {
 	if len(b) == 0 {
 		*i = 0
@@ -31,13 +31,13 @@ func (i *ID) UnmarshalText(b []byte) error {
 	return err
 }
 
-// Digest is bytes in hexadecimal digits; "" is none.
+// Digest is a hash, which is hexadecimal in JSON. It is empty if there is none.
 type Digest []byte
 
-// MarshalText writes the digits.
+// MarshalText implements encoding.TextMarshaler.
 func (d Digest) MarshalText() ([]byte, error) { return []byte(hex.EncodeToString(d)), nil }
 
-// UnmarshalText reads them.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Digest) UnmarshalText(b []byte) error {
 	raw, err := hex.DecodeString(string(b))
 	if err != nil {
@@ -52,11 +52,10 @@ func typeNames() [8]string {
 	return [8]string{"", "file", "dir", "symlink", "fifo", "socket", "char", "block"}
 }
 
-// Type is a file type on the wire: "file", "dir", "symlink", "fifo", "socket",
-// "char" or "block".
+// Type is a file type in JSON: "file", "dir", "symlink", "fifo", "socket", "char" or "block".
 type Type object.FileType
 
-// MarshalText writes the word.
+// MarshalText implements encoding.TextMarshaler.
 func (t Type) MarshalText() ([]byte, error) {
 	names := typeNames()
 	if int(t) >= len(names) {
@@ -65,7 +64,7 @@ func (t Type) MarshalText() ([]byte, error) {
 	return []byte(names[t]), nil
 }
 
-// UnmarshalText reads it.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (t *Type) UnmarshalText(b []byte) error {
 	for i, name := range typeNames() {
 		if i > 0 && name == string(b) {
@@ -82,11 +81,12 @@ type Xattr struct {
 	Value []byte `json:"value"`
 }
 
-// Inode carries an object.Inode losslessly through JSON, except for the id of
-// its content, which is the engine's own affair. The zero Inode is null.
+// Inode encodes an object.Inode as JSON, without the fields that only nodes use, such as its
+// content ID. The zero Inode is null.
 type Inode struct{ *object.Inode }
 
-// Record is the JSON of an Inode. Listings have it in that one's place: encoding/json goes over what a Marshaler writes or reads twice.
+// Record is the JSON form of an Inode. Listings use it directly, because encoding/json scans the
+// text of a Marshaler twice.
 type Record struct {
 	ID          ID                `json:"inode"`
 	Type        Type              `json:"type"`
@@ -103,7 +103,7 @@ type Record struct {
 	Mtime       int64             `json:"mtime,string"`
 	Ctime       int64             `json:"ctime,string"`
 	Btime       int64             `json:"btime,string"`
-	Modified    int64             `json:"last_modified,string,omitempty"` // 0: Mtime is the Last-Modified
+	Modified    int64             `json:"last_modified,string,omitempty"` // if 0, Mtime is the Last-Modified time
 	Version     uint64            `json:"version"`
 	Change      uint64            `json:"change"`
 	Inline      bool              `json:"inline,omitempty"`
@@ -125,10 +125,10 @@ type Record struct {
 	WriteThrough bool `json:"write_through,omitempty"`
 }
 
-// MarshalJSON writes the record.
+// MarshalJSON implements json.Marshaler.
 func (i Inode) MarshalJSON() ([]byte, error) { return json.Marshal(i.Record()) }
 
-// Record is the inode as the wire has it; nil of none.
+// Record returns the JSON form of the inode, or nil for the zero Inode.
 func (i Inode) Record() *Record {
 	n := i.Inode
 	if n == nil {
@@ -155,7 +155,7 @@ func (i Inode) Record() *Record {
 	return w
 }
 
-// UnmarshalJSON reads what MarshalJSON wrote.
+// UnmarshalJSON implements json.Unmarshaler.
 func (i *Inode) UnmarshalJSON(b []byte) error {
 	var w *Record
 	err := json.Unmarshal(b, &w)
@@ -163,7 +163,7 @@ func (i *Inode) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// Inode is Inode.Record's inverse.
+// Inode is the inverse of Inode.Record.
 func (w *Record) Inode() *object.Inode {
 	if w == nil {
 		return nil

@@ -8,11 +8,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Kept is the token of one mutation, kept beyond its call. A call that ends
-// without an answer leaves open whether the change was made, or is yet to be
-// made by a request that is still on its way; sent again by another call, with
-// another token, it may be made twice. Settle finds out, and makes sure. The
-// cluster keeps the mutation's result until Done.
+// Kept is the idempotency token of one mutation, which outlives its call. If a call ends without a
+// response, the mutation may have been applied, or a delayed request may still apply it. Repeating
+// it with a new token could apply it twice. Settle determines the outcome, and makes it final. The
+// cluster stores the mutation's result until Done.
 type Kept struct {
 	c       *Client
 	s       *session // that it is of
@@ -24,9 +23,9 @@ type Kept struct {
 
 type keptKey struct{}
 
-// Keep returns a context for one mutation of this client, and the token that
-// it will carry. Give the context to one call only: a second mutation would be
-// answered with the result of the first. Call Done in the end.
+// Keep returns a context for one mutation, and the token that the mutation will carry. Use the
+// context for one call only, because a second would get the result of the first. The caller must
+// call Done.
 func (c *Client) Keep(ctx context.Context) (context.Context, *Kept) {
 	s := c.session.Load()
 	k := &Kept{c: c, s: s, seq: s.begin()}
@@ -41,23 +40,22 @@ func (c *Client) kept(ctx context.Context) *Kept {
 	return nil
 }
 
-// Unheard reports whether the mutation may have been made, or may yet be,
-// although its call failed.
+// Unheard reports whether the outcome is indeterminate: the call failed, but the mutation may have
+// been applied, or may still be.
 func (k *Kept) Unheard() bool { return k.unheard.Load() }
 
-// Done says that the mutation's result is not asked for any more. The first
-// call counts.
+// Done lets the cluster forget the mutation's result. Further calls have no effect.
 func (k *Kept) Done() {
 	if k.over.CompareAndSwap(false, true) {
 		k.s.end(k.seq)
 	}
 }
 
-// Settle decides what came of the mutation, which changed the file ino (by
-// SetAttr, Write, Append, Punch, CopyRange or Publish). happened: it was made, once, and n
-// and at are what its call would have returned. Otherwise it was not, and never
-// will be: whatever is still on its way is refused. With an error that is still
-// open; Settle again. It carries no content, so it works on a full disk.
+// Settle determines the outcome of a SetAttr, Write, Append, Punch, CopyRange or Publish on the
+// file ino. If happened is true, the mutation was applied once, and n and at are what its call
+// would have returned. Otherwise it was not applied, and any delayed request will be refused. After
+// an error the outcome is still indeterminate, so call Settle again. It sends no content, and so
+// works on a full disk.
 func (k *Kept) Settle(ctx context.Context, ino object.InodeID) (n *object.Inode, at int64, happened bool, err error) {
 	k.sent.Store(true)
 	ctx = context.WithValue(ctx, keptKey{}, k)

@@ -11,33 +11,36 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/strictjson"
 )
 
-// LifecycleRule ends what a bucket has no use for any more, in the background. It is for the objects that all of Prefix, Tags, Above and
-// Below fit, and needs at least one of the other fields, which say what ends. Days are over with the first midnight (UTC) after them.
+// LifecycleRule deletes expired data in the background. It applies to the objects that match all of
+// Prefix, Tags, Above and Below, and needs at least one of the other fields, which say what
+// expires. A period of days is rounded up to the next midnight UTC.
 type LifecycleRule struct {
 	ID     string            `json:"id,omitempty"`
-	Off    bool              `json:"off,omitempty"` // the rule is kept, and does nothing
+	Off    bool              `json:"off,omitempty"` // disables the rule
 	Prefix string            `json:"prefix,omitempty"`
 	Tags   map[string]string `json:"tags,omitempty"`
 	Above  *int64            `json:"above,omitempty"` // bytes
 	Below  *int64            `json:"below,omitempty"`
 
-	// Days after its last change, or on Date (a midnight, UTC), an object is deleted. Where the bucket keeps versions it becomes one.
+	// An object expires Days after its last change, or on Date, which is a midnight UTC. In a
+	// versioned bucket it becomes a noncurrent version.
 	Days int32     `json:"days,omitempty"`
 	Date time.Time `json:"date,omitzero"`
-	// VersionDays after it was replaced or deleted a version ends, unless it is one of the KeepVersions latest of its key.
+	// A version expires VersionDays after it became noncurrent, unless it is among the KeepVersions
+	// newest of its key.
 	VersionDays  int32 `json:"version_days,omitempty"`
 	KeepVersions int32 `json:"keep_versions,omitempty"`
-	// Markers ends delete markers behind which there is no version any more.
+	// Markers deletes the delete markers of keys that have no versions left.
 	Markers *bool `json:"markers,omitempty"`
-	// UploadDays after its start a multipart upload ends that nobody completed.
+	// An incomplete multipart upload is aborted UploadDays after its start.
 	UploadDays int32 `json:"upload_days,omitempty"`
 }
 
-// LifecycleRules are rules that somebody sets. From JSON they come only if all that stands there is understood: a rule would end more than it says
-// without a field that is misspelt, null, or there twice.
+// LifecycleRules are the rules in a request. They are decoded strictly, because ignoring a
+// misspelled, null or duplicate field could make a rule delete more than was intended.
 type LifecycleRules []LifecycleRule
 
-// UnmarshalJSON refuses what is not understood.
+// UnmarshalJSON refuses unknown, null and duplicate fields.
 func (l *LifecycleRules) UnmarshalJSON(raw []byte) error {
 	if err := strictjson.Unmarshal(raw, (*[]LifecycleRule)(l)); err != nil {
 		return err
@@ -54,7 +57,8 @@ func (l *LifecycleRules) UnmarshalJSON(raw []byte) error {
 	}
 }
 
-// SetLifecycle has a bucket go by these rules from now on, and by none of before. KindInvalid says what is wrong with one.
+// SetLifecycle replaces all lifecycle rules of a bucket. It fails with KindInvalid if a rule is
+// invalid.
 func (c *Client) SetLifecycle(ctx context.Context, bucket string, rules []LifecycleRule) (Bucket, error) {
 	if rules == nil {
 		rules = []LifecycleRule{} // null would be no change

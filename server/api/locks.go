@@ -10,10 +10,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// LockClass is the class of a lock on the wire: "posix", "flock" or "marker".
+// LockClass is the class of a lock in JSON: "posix", "flock" or "marker".
 type LockClass object.LockClass
 
-// MarshalText writes the word.
+// MarshalText implements encoding.TextMarshaler.
 func (l LockClass) MarshalText() ([]byte, error) {
 	switch object.LockClass(l) {
 	case object.LockPOSIX:
@@ -26,7 +26,7 @@ func (l LockClass) MarshalText() ([]byte, error) {
 	return nil, object.Errorf(object.KindInternal, "lock class %d has no name", l)
 }
 
-// UnmarshalText reads it.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (l *LockClass) UnmarshalText(b []byte) error {
 	switch string(b) {
 	case "posix":
@@ -44,15 +44,15 @@ func (l *LockClass) UnmarshalText(b []byte) error {
 // Lock is one advisory lock.
 type Lock struct {
 	Class     LockClass `json:"class"`
-	Session   string    `json:"session,omitempty"` // in answers: whose it is, if it is the one that asks
+	Session   string    `json:"session,omitempty"` // in a response, the lock's session, if that is the caller's
 	Owner     uint64    `json:"owner,string"`
 	Exclusive bool      `json:"exclusive,omitempty"`
-	First     int64     `json:"first"` // byte
-	Last      int64     `json:"last"`  // byte, included; 2^63-1: to the end of the file
+	First     int64     `json:"first"` // the offset of the first byte
+	Last      int64     `json:"last"`  // the offset of the last byte; 2^63-1 means the end of the file
 	PID       uint32    `json:"pid,omitempty"`
 }
 
-// LockOf is a lock on the wire.
+// LockOf converts a lock to its JSON form.
 func LockOf(l object.Lock) Lock {
 	w := Lock{Class: LockClass(l.Class), Owner: l.Owner, Exclusive: l.Exclusive, First: l.First, Last: l.Last, PID: l.PID}
 	if !l.Session.IsZero() {
@@ -61,7 +61,7 @@ func LockOf(l object.Lock) Lock {
 	return w
 }
 
-// Object is the lock that was on the wire.
+// Object is the inverse of LockOf.
 func (l Lock) Object() (out object.Lock, err error) {
 	out = object.Lock{Class: object.LockClass(l.Class), Owner: l.Owner, Exclusive: l.Exclusive, First: l.First, Last: l.Last, PID: l.PID}
 	if l.Session != "" {
@@ -72,21 +72,21 @@ func (l Lock) Object() (out object.Lock, err error) {
 	return out, out.Check()
 }
 
-// LockRequest is the body of POST /fs/inodes/INODE/locks and its /wait. Without First the
-// lock begins with byte 0, without Last it goes to the end of the file.
+// LockRequest is the body of POST /fs/inodes/INODE/locks and its /wait. First defaults to 0, and
+// Last to the end of the file.
 type LockRequest struct {
 	Lock
-	First  *int64 `json:"first,omitempty"` // these two in place of Lock's
+	First  *int64 `json:"first,omitempty"` // First and Last override those of Lock
 	Last   *int64 `json:"last,omitempty"`
-	WaitMS int64  `json:"wait_ms,omitempty"` // of /wait
+	WaitMS int64  `json:"wait_ms,omitempty"` // only for /wait
 }
 
-// LockRequestOf asks for a lock, and waits (0: it does not).
+// LockRequestOf returns the request for a lock. A wait of 0 does not block.
 func LockRequestOf(l object.Lock, wait time.Duration) LockRequest {
 	return LockRequest{Lock: LockOf(l), First: &l.First, Last: &l.Last, WaitMS: wait.Milliseconds()}
 }
 
-// Object is the lock that is asked for. Errors: KindInvalid.
+// Object returns the requested lock, or fails with KindInvalid.
 func (r LockRequest) Object() (object.Lock, error) {
 	l := r.Lock
 	l.First, l.Last = 0, object.LastByte
@@ -99,30 +99,31 @@ func (r LockRequest) Object() (object.Lock, error) {
 	return l.Object()
 }
 
-// LockAnswer says whether a lock was granted, or would be, and else one that is in the way.
+// LockAnswer says whether a lock was, or would be, granted. If not, it has a conflicting lock.
 type LockAnswer struct {
 	Granted  bool  `json:"granted"`
 	Conflict *Lock `json:"conflict,omitempty"`
 }
 
-// Lease is how long a session may lock without being renewed.
+// Lease is the time for which a client lease lasts without a renewal.
 type Lease struct {
 	LeaseMS int64 `json:"lease_ms"`
 }
 
-// OpenLease registers this client's session, so that it may lock, and returns for how long.
-// Renew it within that time, counted from before the call: else the session is ended, its
-// locks go to others, and no mutation of this client is made any more (KindSessionEnded).
+// OpenLease starts this session's client lease, which locks need, and returns its duration. Renew
+// it within that time, measured from before the call. Otherwise the cluster ends the session and
+// releases its locks, and its mutations fail with KindSessionEnded.
 func (c *Client) OpenLease(ctx context.Context) (time.Duration, error) {
 	return c.lease(ctx, "register session", http.MethodPost)
 }
 
-// RenewLease begins the lease anew, at a moment within the call. KindSessionEnded: it is too late.
+// RenewLease restarts the client lease at some moment during the call. It fails with
+// KindSessionEnded if the lease has expired.
 func (c *Client) RenewLease(ctx context.Context) (time.Duration, error) {
 	return c.lease(ctx, "renew session", http.MethodPut)
 }
 
-// CloseLease ends the session: this client can make no mutation any more.
+// CloseLease ends the session. Its further mutations fail.
 func (c *Client) CloseLease(ctx context.Context) error {
 	return c.doJSON(ctx, &call{op: "close session", method: http.MethodDelete, path: "/fs/sessions/" + c.session.Load().id}, nil)
 }
@@ -147,8 +148,8 @@ func (c *Client) LockRecalls(ctx context.Context, wait time.Duration) ([]uint32,
 	return out.Markers, err
 }
 
-// Locking is one request for a lock, which may be asked more than once: the cluster has
-// one answer for it. It is for one goroutine; call Done in the end.
+// Locking is one request for a lock. It may be sent several times, and the cluster gives it one
+// outcome. It is not safe for concurrent use. The caller must call Done.
 type Locking struct {
 	c     *Client
 	ino   object.InodeID
@@ -162,7 +163,7 @@ type Locking struct {
 // cluster keeps the results of all later mutations of its session.
 const maxLockToken = time.Minute
 
-// Locking begins a request for a lock of this client's session (l.Session is not looked at).
+// Locking prepares a request for a lock in this client's session. l.Session is ignored.
 func (c *Client) Locking(ino object.InodeID, l object.Lock) *Locking {
 	k := &Locking{c: c, ino: ino, lock: l, most: maxLockToken}
 	k.begin()
@@ -179,15 +180,16 @@ const lockWaitPath = "/locks/wait"
 // maxLockPoll is the longest that one request waits for a lock.
 const maxLockPoll = 10 * time.Second
 
-// Try asks once, without a wait; ask once, and not after Wait. Not granted, conflict is a
-// lock in the way. Errors: KindPrecondition (OpenLease first), KindSessionEnded,
-// KindNoLocks, KindStale; after KindTimeout and KindUnavailable Cancel finds out.
+// Try requests the lock without waiting. Call it at most once, and not after Wait. If the lock is
+// not granted, conflict is a conflicting lock. It fails with KindPrecondition before OpenLease, or
+// with KindSessionEnded, KindNoLocks or KindStale. After KindTimeout or KindUnavailable, Cancel
+// determines the outcome.
 func (l *Locking) Try(ctx context.Context) (granted bool, conflict *object.Lock, err error) {
 	return l.ask(ctx, "/locks", LockRequestOf(l.lock, 0))
 }
 
-// Wait asks, and waits some seconds for what is in the way. Not granted: call it again, or
-// Cancel. Errors as Try's, and KindDeadlock, after which nothing is left to cancel.
+// Wait requests the lock, and waits a few seconds for conflicting locks. If it is not granted, call
+// Wait again, or Cancel. It fails as Try does, or with KindDeadlock, which needs no Cancel.
 func (l *Locking) Wait(ctx context.Context) (granted bool, err error) {
 	if time.Since(l.began) > l.most { // it goes on with another token, at the end of the queue
 		if granted, err := l.Cancel(ctx); granted || err != nil {
@@ -220,30 +222,30 @@ func (l *Locking) ask(ctx context.Context, path string, body any) (granted bool,
 	return out.Granted, nil, nil
 }
 
-// Unlock gives up what the lock's owner has in its range; ask nothing else of the request
-// but Cancel, where an error leaves open whether that was done.
+// Unlock releases the owner's locks in the range. The request can then be used only for Cancel, if
+// an error has left the outcome indeterminate.
 func (l *Locking) Unlock(ctx context.Context) error {
 	return l.c.doJSON(context.WithValue(ctx, keptKey{}, l.kept), inodeCall("unlock", http.MethodDelete, l.ino, "/locks", lockQuery(l.lock)), nil)
 }
 
-// Cancel ends the request: it was granted (or done) before, or it never will be. With an error that
-// is still open; Cancel again.
+// Cancel ends the request, and reports whether it took effect. If not, it never will. After an
+// error the outcome is still indeterminate, so call Cancel again.
 func (l *Locking) Cancel(ctx context.Context) (granted bool, err error) {
 	var out LockAnswer
 	err = l.c.doJSON(context.WithValue(ctx, keptKey{}, l.kept), inodeCall("cancel lock", http.MethodPost, l.ino, "/locks/cancel", nil), &out)
 	return out.Granted, err
 }
 
-// Done says that nothing more is asked about this request.
+// Done lets the cluster forget the request's outcome.
 func (l *Locking) Done() { l.kept.Done() }
 
-// Unlock gives up what an owner of this client's session has in a range.
+// Unlock releases the locks that an owner in this client's session has in a range.
 func (c *Client) Unlock(ctx context.Context, ino object.InodeID, l object.Lock) error {
 	return c.doJSON(ctx, inodeCall("unlock", http.MethodDelete, ino, "/locks", lockQuery(l)), nil)
 }
 
-// TestLock is a lock that is in the way of one that an owner of this client's session would
-// take; nil: there is none.
+// TestLock returns a lock that conflicts with l for an owner in this client's session, or nil if
+// there is none.
 func (c *Client) TestLock(ctx context.Context, ino object.InodeID, l object.Lock) (*object.Lock, error) {
 	q := lockQuery(l)
 	q.Set("session", c.session.Load().id)

@@ -7,7 +7,7 @@ import (
 	"strconv"
 )
 
-// CreateUpload starts a multipart upload; the options' Size and SHA256 are not used.
+// CreateUpload starts a multipart upload. It ignores o.Size and o.SHA256.
 func (c *Client) CreateUpload(ctx context.Context, bucket, key string, o PutOptions) (u Upload, err error) {
 	k := objectCall("create upload", "POST", bucket, key, url.Values{"uploads": {""}})
 	o.SHA256 = nil
@@ -15,15 +15,15 @@ func (c *Client) CreateUpload(ctx context.Context, bucket, key string, o PutOpti
 	return u, c.doJSON(ctx, k, &u)
 }
 
-// PutPart stores one part (1 to 10000); a second one of the same number
-// replaces the first. size as in PutOptions.Size.
+// PutPart stores the part with a number from 1 to 10,000, and replaces any earlier part with that
+// number. size is as in PutOptions.
 func (c *Client) PutPart(ctx context.Context, bucket, key, upload string, number int, body io.Reader, size int64) (p Part, err error) {
 	k := objectCall("put part", "PUT", bucket, key, url.Values{"upload": {upload}, "part": {strconv.Itoa(number)}})
 	k.body, k.size = body, size
 	return p, c.doJSON(ctx, k, &p)
 }
 
-// Parts lists the parts stored so far, those with numbers behind after.
+// Parts lists the stored parts whose numbers are above after.
 func (c *Client) Parts(ctx context.Context, bucket, key, upload string, after, limit int) (l PartList, err error) {
 	q := url.Values{"upload": {upload}, "after": {strconv.Itoa(after)}}
 	if limit > 0 {
@@ -32,7 +32,7 @@ func (c *Client) Parts(ctx context.Context, bucket, key, upload string, after, l
 	return l, c.doJSON(ctx, objectCall("list parts", "GET", bucket, key, q), &l)
 }
 
-// CompleteUpload makes the parts, in the order given, the object's content.
+// CompleteUpload creates the object from the parts, in the given order.
 func (c *Client) CompleteUpload(ctx context.Context, bucket, key, upload string, parts []Part, cond Conditions) (obj Object, err error) {
 	return c.complete(ctx, bucket, key, upload, PartList{Parts: parts}, cond)
 }
@@ -56,12 +56,12 @@ func (c *Client) complete(ctx context.Context, bucket, key, upload string, list 
 	return obj, c.doJSON(ctx, k, &obj)
 }
 
-// AbortUpload drops an upload and its parts.
+// AbortUpload deletes an upload and its parts.
 func (c *Client) AbortUpload(ctx context.Context, bucket, key, upload string) error {
 	return c.doJSON(ctx, objectCall("abort upload", "DELETE", bucket, key, url.Values{"upload": {upload}}), nil)
 }
 
-// Uploads lists the uploads under way in a bucket.
+// Uploads lists the unfinished uploads of a bucket.
 func (c *Client) Uploads(ctx context.Context, bucket, prefix, cursor string, limit int) (l UploadList, err error) {
 	q := url.Values{}
 	if prefix != "" {

@@ -16,8 +16,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Conditions are those of HTTP. ETags stand without quotes; "*" means any
-// existing object. The server judges them where the change is applied.
+// Conditions are HTTP's preconditions. ETags have no quotes, and "*" matches any existing object.
+// The node evaluates them atomically with the change.
 type Conditions struct {
 	IfMatch           []string
 	IfNoneMatch       []string
@@ -52,21 +52,21 @@ func joinETags(list []string) string {
 	return strings.Join(quoted, ", ")
 }
 
-// PutOptions go with a whole-object write.
+// PutOptions are the options of a write of a whole object.
 type PutOptions struct {
-	// Size is the body's length when > 0; otherwise it is asked of the body, and
-	// one that does not know is sent chunked.
+	// Size, if positive, is the length of the body. Otherwise the client takes the length from the
+	// body if it can, and else uses chunked encoding.
 	Size        int64
 	ContentType string
 	Meta        map[string]string // names without prefix; values in UTF-8
-	Mode        uint32            // 0: the server's default
+	Mode        uint32            // 0 means the node's default
 	UID, GID    uint32
-	Mtime       time.Time // zero: now
-	SHA256      []byte    // the body's digest, checked by the server before anything is stored
+	Mtime       time.Time // zero means now
+	SHA256      []byte    // the body's digest, which the node verifies before it stores the object
 	Cond        Conditions
-	// Xattrs and ETag are what an object that comes from another store has from the start.
+	// Xattrs and ETag preserve those of an object that is imported from another store.
 	Xattrs []Xattr
-	ETag   string // of the content; "": the server's own
+	ETag   string // "" lets the node choose
 }
 
 func (o PutOptions) stamp(k *call) {
@@ -119,19 +119,19 @@ func (c *Client) Buckets(ctx context.Context) ([]Bucket, error) {
 	return out.Buckets, err
 }
 
-// Bucket describes one.
+// Bucket describes a bucket.
 func (c *Client) Bucket(ctx context.Context, name string) (b Bucket, err error) {
 	err = c.doJSON(ctx, &call{op: "bucket", bucket: name, method: "GET", path: "/buckets/" + EscapeKey(name)}, &b)
 	return b, err
 }
 
-// CreateBucket makes a bucket with default settings; KindBucketExists when there is one.
+// CreateBucket creates a bucket with default settings, or fails with KindBucketExists.
 func (c *Client) CreateBucket(ctx context.Context, name, owner string) (Bucket, error) {
 	return c.MakeBucket(ctx, NewBucket{Name: Name(name), Owner: owner})
 }
 
-// MakeBucket makes a bucket; KindBucketExists when there is one, KindInvalid when the
-// cluster cannot keep its data as it says.
+// MakeBucket creates a bucket with settings. It fails with KindBucketExists, or with KindInvalid if
+// the cluster cannot provide its storage scheme.
 func (c *Client) MakeBucket(ctx context.Context, in NewBucket) (b Bucket, err error) {
 	k, err := (&call{op: "create bucket", bucket: string(in.Name), method: "POST", path: "/buckets", mutation: true}).withJSON(in)
 	if err != nil {
@@ -140,15 +140,14 @@ func (c *Client) MakeBucket(ctx context.Context, in NewBucket) (b Bucket, err er
 	return b, c.doJSON(ctx, k, &b)
 }
 
-// DeleteBucket removes an empty bucket; KindNotEmpty otherwise.
+// DeleteBucket deletes an empty bucket, or fails with KindNotEmpty.
 func (c *Client) DeleteBucket(ctx context.Context, name string) error {
 	return c.doJSON(ctx, &call{op: "delete bucket", bucket: name, method: "DELETE", path: "/buckets/" + EscapeKey(name), mutation: true}, nil)
 }
 
-// Put stores the body as the whole object. The body is not closed. It is sent
-// again after a failure only where it is an io.Seeker or was not read yet. A body
-// whose Read blocks does not hold up the end of ctx: that Read is then left to
-// itself, and is the last one.
+// Put stores body as an object, and does not close it. A failed request is retried only if the body
+// is an io.Seeker or has not been read. Put returns when ctx ends even if a Read of the body is
+// blocked, and calls no further Read.
 func (c *Client) Put(ctx context.Context, bucket, key string, body io.Reader, o PutOptions) (obj Object, err error) {
 	k := objectCall("put", "PUT", bucket, key, nil)
 	k.body, k.size = body, o.Size
@@ -158,8 +157,8 @@ func (c *Client) Put(ctx context.Context, bucket, key string, body io.Reader, o 
 	return obj, err
 }
 
-// Head describes an object; it fails with KindNotModified or KindPrecondition
-// as the conditions say.
+// Head returns an object's metadata. If a condition does not hold, it fails with KindNotModified or
+// KindPrecondition.
 func (c *Client) Head(ctx context.Context, bucket, key string, cond Conditions) (Object, error) {
 	k := objectCall("head", "HEAD", bucket, key, nil)
 	cond.stamp(k)
@@ -171,7 +170,7 @@ func (c *Client) Head(ctx context.Context, bucket, key string, cond Conditions) 
 	return objectOfHeaders(bucket, key, resp)
 }
 
-// Delete removes an object; KindNotFound when there is none.
+// Delete deletes an object, or fails with KindNotFound.
 func (c *Client) Delete(ctx context.Context, bucket, key string, cond Conditions) error {
 	k := objectCall("delete", "DELETE", bucket, key, nil)
 	cond.stamp(k)
@@ -183,13 +182,13 @@ func (c *Client) RenameObject(ctx context.Context, bucket, key string, to Target
 	return c.verb(ctx, "rename", bucket, key, to, Conditions{}, nil)
 }
 
-// Copy makes to a copy of an object; it shares the data and moves none. cond is
-// about the target.
+// Copy copies an object. The copy shares the source's chunks, so no data is moved. cond applies to
+// the target.
 func (c *Client) Copy(ctx context.Context, bucket, key string, to Target, cond Conditions) (obj Object, err error) {
 	return obj, c.verb(ctx, "copy", bucket, key, to, cond, &obj)
 }
 
-// LinkObject makes to another name of the same file.
+// LinkObject creates a hard link to an object.
 func (c *Client) LinkObject(ctx context.Context, bucket, key string, to Target) error {
 	return c.verb(ctx, "link", bucket, key, to, Conditions{}, nil)
 }
@@ -204,14 +203,14 @@ func (c *Client) verb(ctx context.Context, verb, bucket, key string, to Target, 
 	return c.doJSON(ctx, k, out)
 }
 
-// Attributes is the record of the file behind a key.
+// Attributes returns the inode of the file with a key.
 func (c *Client) Attributes(ctx context.Context, bucket, key string) (*object.Inode, error) {
 	var out Inode
 	err := c.doJSON(ctx, objectCall("attributes", "GET", bucket, key, url.Values{"attributes": {""}}), &out)
 	return out.Inode, err
 }
 
-// SetAttributes changes the attributes of the file or directory behind a key.
+// SetAttributes changes the attributes of the file or directory with a key.
 func (c *Client) SetAttributes(ctx context.Context, bucket, key string, a SetAttr) (obj Object, err error) {
 	k, err := objectCall("setattr", "PATCH", bucket, key, url.Values{"attributes": {""}}).withJSON(a)
 	if err == nil {
@@ -238,9 +237,9 @@ func (c *Client) Share(ctx context.Context, bucket, key string, life time.Durati
 type ListOptions struct {
 	Prefix    string
 	Delimiter string
-	Cursor    string // of the page before; "" for the first
-	After     string // only keys behind it; an alternative to Cursor
-	Limit     int    // 0: the server's default
+	Cursor    string // from the previous page; "" for the first
+	After     string // lists only keys that sort after it; an alternative to Cursor
+	Limit     int    // 0 means the node's default
 }
 
 func (o ListOptions) query() url.Values {

@@ -6,58 +6,61 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Bucket is one bucket.
+// Bucket describes a bucket. Rewriting, Usage, Unfinished, Webhook and Lifecycle appear only in
+// responses about this one bucket.
 type Bucket struct {
 	Name    Name      `json:"name"`
 	Owner   string    `json:"owner,omitempty"`
 	Root    ID        `json:"root"` // the inode of its root directory
 	Created time.Time `json:"created"`
 	Storage Storage   `json:"storage"`
-	// Rewriting is there, in the answers about this one bucket, while its data follows Storage.
+	// Rewriting is set while its data is being rewritten in the scheme of Storage.
 	Rewriting *Rewriting `json:"rewriting,omitempty"`
 	Quota     *Quota     `json:"quota,omitempty"`
-	// Versioning is "enabled", "suspended", or "" in a bucket that never kept versions.
+	// Versioning is "enabled", "suspended", or "" if it was never enabled.
 	Versioning string `json:"versioning,omitempty"`
 	// MountRetention means that the default retention of object lock covers the files of mounts.
 	MountRetention bool `json:"mount_retention,omitempty"`
-	// Compression is "zstd", "snappy", "none", or "" where each node does as it is configured.
+	// Compression is "zstd", "snappy", "none", or "" if each node uses its own setting.
 	Compression string `json:"compression,omitempty"`
-	// Encryption: what is written in it is encrypted.
+	// Encryption means that new data is encrypted.
 	Encryption bool `json:"encryption,omitempty"`
-	// Usage is there in the answers about this one bucket, unless a part of the cluster does not tell.
+	// Usage is nil if a partition does not respond.
 	Usage *BucketUsage `json:"usage,omitempty"`
 	// Unfinished comes with Usage, unless the bucket has no such data.
 	Unfinished *UnfinishedUsage `json:"unfinished,omitempty"`
-	// Webhook is there in the answers about this one bucket to administrators.
+	// Webhook is shown only to administrators.
 	Webhook *Webhook `json:"webhook,omitempty"`
-	// Lifecycle is there in the answers about this one bucket to who may see it: nil does not say that there are no rules.
+	// Lifecycle is shown only to users who may read it, so nil does not mean that there are no
+	// rules.
 	Lifecycle []LifecycleRule `json:"lifecycle,omitzero"`
 }
 
-// Webhook is who is told of changes in a bucket.
+// Webhook is an HTTP server that is notified of the changes in a bucket.
 type Webhook struct {
-	URL string `json:"url"` // http or https; "", in a change, is none
-	// Events are names of S3's (s3:ObjectCreated:Put), or the beginnings of some with a "*"; none: all.
+	URL string `json:"url"` // http or https; "" removes the webhook
+	// Events are S3 event names, such as s3:ObjectCreated:Put, or prefixes of them that end in "*".
+	// An empty list means all.
 	Events []string `json:"events,omitempty"`
 	Prefix string   `json:"prefix,omitempty"` // of keys
 	Suffix string   `json:"suffix,omitempty"`
-	// Authorization is the value of that header, and Secret, in base64, what messages are signed with. Answers only say, by
-	// Authorized and Signed, whether there are any.
+	// Authorization is the value of that header, and Secret is the base64 key that signs messages.
+	// Responses omit both; Authorized and Signed say whether they are set.
 	Authorization string `json:"authorization,omitempty"`
 	Secret        string `json:"secret,omitempty"`
 	Authorized    bool   `json:"authorized,omitempty"`
 	Signed        bool   `json:"signed,omitempty"`
 }
 
-// Quota bounds what a bucket holds; 0 bounds nothing.
+// Quota limits what a bucket stores. A field that is 0 sets no limit.
 type Quota struct {
-	Bytes int64 `json:"bytes,omitempty"` // of its files, each once, whatever the copies
+	Bytes int64 `json:"bytes,omitempty"` // of file content, before replication
 	Files int64 `json:"files,omitempty"` // files and directories
 	// SnapshotBytes is how much its snapshots may retain before new ones are refused.
 	SnapshotBytes int64 `json:"snapshot_bytes,omitempty"`
 }
 
-// BucketUsage is what a bucket holds, in the terms of Quota.
+// BucketUsage is what a bucket stores, in the units of Quota.
 type BucketUsage struct {
 	Bytes         int64 `json:"bytes"`
 	Files         int64 `json:"files"`
@@ -77,43 +80,45 @@ type UnfinishedUsage struct {
 type NewBucket struct {
 	Name    Name     `json:"name"`
 	Owner   string   `json:"owner,omitempty"`
-	Storage *Storage `json:"storage,omitempty"` // nil: the default, three copies
-	// Compression is as in BucketChange; "": the default.
+	Storage *Storage `json:"storage,omitempty"` // nil means three copies
+	// Compression is as in BucketChange. "" means the default.
 	Compression string `json:"compression,omitempty"`
 }
 
 // BucketChange is the body of PATCH /buckets/BUCKET.
 type BucketChange struct {
 	Storage *Storage `json:"storage,omitempty"`
-	Quota   *Quota   `json:"quota,omitempty"` // the zero Quota takes it away
-	// Versioning has the bucket keep what is replaced or deleted, or no longer.
+	Quota   *Quota   `json:"quota,omitempty"` // the zero Quota removes it
+	// Versioning enables or suspends versioning.
 	Versioning *bool `json:"versioning,omitempty"`
 	// MountRetention is as in Client.SetMountRetention.
 	MountRetention *bool `json:"mount_retention,omitempty"`
-	// Compression is that of what is written from now on: "zstd", "snappy", "none", or "default" for that of each node.
+	// Compression applies to new data: "zstd", "snappy", "none", or "default" for each node's own
+	// setting.
 	Compression *string `json:"compression,omitempty"`
-	// Encryption has what is written from now on encrypted, or no longer.
+	// Encryption turns the encryption of new data on or off.
 	Encryption *bool `json:"encryption,omitempty"`
-	// Webhook takes the place of the one before, secrets and all.
+	// Webhook replaces the previous one, including its secrets.
 	Webhook *Webhook `json:"webhook,omitempty"`
-	// Lifecycle takes the place of all rules before; an empty list takes them away.
+	// Lifecycle replaces all rules. An empty list removes them.
 	Lifecycle *LifecycleRules `json:"lifecycle,omitempty"`
 }
 
-// BucketList is the answer to GET /buckets, in name order.
+// BucketList is the response to GET /buckets, in name order.
 type BucketList struct {
 	Buckets []Bucket `json:"buckets"`
 }
 
-// Share is a link to an object, good for everybody until it expires, and no longer than the access key that asked for it is there.
+// Share is a link with which anyone can read an object. It is valid until it expires, or until the
+// access key that created it is removed.
 type Share struct {
-	Path    string    `json:"path"`             // with its query, at the host that was asked
-	Expires time.Time `json:"expires,omitzero"` // zero: the node asks nobody for credentials
+	Path    string    `json:"path"`             // with its query, relative to the node that responded
+	Expires time.Time `json:"expires,omitzero"` // zero if the node requires no credentials
 	// Shortened means that it ends earlier than asked, with the temporary credentials that made it.
 	Shortened bool `json:"shortened,omitempty"`
 }
 
-// Object is one object by its path.
+// Object describes an object.
 type Object struct {
 	Bucket      Name              `json:"bucket"`
 	Key         Name              `json:"key"`
@@ -128,13 +133,13 @@ type Object struct {
 	// LastModified is when the content under the key last changed. Modified is the POSIX mtime, which
 	// clients can set.
 	LastModified time.Time `json:"last_modified,omitzero"`
-	Type         Type      `json:"type,omitempty"`   // of what is neither a file nor a directory
+	Type         Type      `json:"type,omitempty"`   // set unless it is a regular file or a directory
 	Target       Name      `json:"target,omitempty"` // of a symlink, which is also its content
 	// Mode has the permission bits, in List and Get only. 0 may also mean that the node does not send them.
 	Mode uint32 `json:"mode,omitempty"`
 }
 
-// ObjectOf describes an inode as the object that it is under a path.
+// ObjectOf returns the description of an inode as the object with a key.
 func ObjectOf(bucket, key string, n *object.Inode) Object {
 	o := Object{
 		Bucket: Name(bucket), Key: Name(key), Size: n.Size, ETag: n.ETag(), SHA256: n.SHA256, Modified: time.Unix(0, n.Mtime).UTC(),
@@ -152,24 +157,24 @@ func ObjectOf(bucket, key string, n *object.Inode) Object {
 type ObjectList struct {
 	Objects  []Object `json:"objects"`
 	Prefixes []Name   `json:"prefixes,omitempty"` // common prefixes, where a delimiter was given
-	Cursor   string   `json:"cursor,omitempty"`   // asks for the next page; "" on the last
+	Cursor   string   `json:"cursor,omitempty"`   // requests the next page; "" on the last
 }
 
-// Target is the body of ?rename, ?copy and ?link: where to.
+// Target is the destination of a rename, a copy or a link.
 type Target struct {
-	Bucket Name `json:"bucket,omitempty"` // "": the same bucket
+	Bucket Name `json:"bucket,omitempty"` // "" means the source's bucket
 	Key    Name `json:"key"`
 
-	NoReplace bool `json:"no_replace,omitempty"` // refuse when the target exists; a link always does
+	NoReplace bool `json:"no_replace,omitempty"` // fail if the target exists, as a link always does
 	Exchange  bool `json:"exchange,omitempty"`   // rename: swap the two
 
-	Replace     bool              `json:"replace,omitempty"` // copy: content type and metadata from here, not from the source
+	Replace     bool              `json:"replace,omitempty"` // copy: use this content type and metadata, not the source's
 	ContentType string            `json:"content_type,omitempty"`
 	Meta        map[string]string `json:"meta,omitempty"`
-	SourceMatch []string          `json:"source_match,omitempty"` // copy: the source's ETag is one of these
+	SourceMatch []string          `json:"source_match,omitempty"` // copy: the source must have one of these ETags
 }
 
-// Upload is a multipart upload under way.
+// Upload is an unfinished multipart upload.
 type Upload struct {
 	ID      string    `json:"upload"`
 	Bucket  Name      `json:"bucket"`
@@ -177,7 +182,7 @@ type Upload struct {
 	Started time.Time `json:"started"`
 }
 
-// UploadList is a page of the uploads under way.
+// UploadList is a page of unfinished uploads.
 type UploadList struct {
 	Uploads []Upload `json:"uploads"`
 	Cursor  string   `json:"cursor,omitempty"`
@@ -217,7 +222,7 @@ type DataRange struct {
 // MaxDataRanges is how many ranges of a SparseFile fit into one request, beside all its parts.
 const MaxDataRanges = 1 << 15
 
-// NewNode describes an inode to be made.
+// NewNode describes an inode to create.
 type NewNode struct {
 	Type   Type   `json:"type"`
 	Mode   uint32 `json:"mode"` // 07777
@@ -225,27 +230,28 @@ type NewNode struct {
 	GID    uint32 `json:"gid,omitempty"`
 	Rdev   uint32 `json:"rdev,omitempty"`
 	Target Name   `json:"target,omitempty"` // of a symlink
-	// Umasked are the permission bits that the maker's umask took from Mode. They
-	// count in a directory with a default ACL, which stands in for the umask.
+	// Umasked are the permission bits that the caller's umask removed from Mode. They apply in a
+	// directory with a default ACL, which replaces the umask.
 	Umasked uint32 `json:"umasked,omitempty"`
-	// Xattrs and ETag are what a file that comes back from a backup has from the start. A directory takes neither.
+	// Xattrs and ETag preserve those of a restored file. A directory accepts neither.
 	Xattrs []Xattr `json:"xattrs,omitempty"`
-	ETag   string  `json:"etag,omitempty"` // of the content that comes with it; "": the server's own
+	ETag   string  `json:"etag,omitempty"` // of the content in the same request; "" lets the node choose
 
-	// Exclusive refuses a name that is taken; else the regular file that has it is the answer.
+	// Exclusive makes the create fail if the name is taken. Otherwise it returns the existing
+	// regular file.
 	Exclusive bool `json:"exclusive,omitempty"`
 }
 
-// Created is the answer to a create.
+// Created is the response to a create.
 type Created struct {
 	Inode   Inode `json:"attr"`
-	Created bool  `json:"created"` // false: it was there already
-	// Parent is the directory's record after it, as a listing shows one, where that was
-	// asked for and is at hand.
+	Created bool  `json:"created"` // false if the file already existed
+	// Parent is the directory's updated record, as a listing has it, if that was requested and is
+	// available.
 	Parent Inode `json:"parent,omitzero"`
 }
 
-// Removed is the answer to a removal with ?parent.
+// Removed is the response to a removal with ?parent.
 type Removed struct {
 	Parent Inode `json:"parent,omitzero"` // as in Created
 }
@@ -259,7 +265,7 @@ type SetAttr struct {
 	Atime       *int64            `json:"atime,string,omitempty"`
 	Mtime       *int64            `json:"mtime,string,omitempty"`
 	ContentType *string           `json:"content_type,omitempty"`
-	Meta        map[string]string `json:"meta,omitempty"` // the whole new set
+	Meta        map[string]string `json:"meta,omitempty"` // replaces all user metadata
 }
 
 // IsZero reports whether it changes nothing.
@@ -268,8 +274,8 @@ func (a SetAttr) IsZero() bool {
 		a.ContentType == nil && a.Meta == nil
 }
 
-// Written is the answer to a write: the new record, and where the bytes went or
-// how many were copied.
+// Written is the response to a write. It has the new record, and the offset of the data or the
+// number of bytes copied.
 type Written struct {
 	Inode  Inode `json:"attr"`
 	Offset int64 `json:"offset"`
@@ -278,7 +284,7 @@ type Written struct {
 	Previous uint64 `json:"previous_version,omitempty"`
 }
 
-// Place is the answer to a seek.
+// Place is the response to a seek.
 type Place struct {
 	Offset int64 `json:"offset"`
 }
@@ -291,40 +297,41 @@ type CopyRange struct {
 	Length       int64 `json:"length"`
 }
 
-// Publish is the body of a request that has a file show its draft.
+// Publish is the body of a request that applies a draft to its file.
 type Publish struct {
 	Draft ID `json:"draft"`
-	// MinSize is how long the file is afterwards at least.
+	// MinSize is the least size that the file has afterwards.
 	MinSize int64 `json:"min_size,omitempty"`
-	// Attr are set with it. Size is where the file is cut before.
+	// Attr is set with the content. Its Size truncates the file before the draft is applied.
 	Attr SetAttr `json:"attr"`
-	// Discard ends the draft, and leaves the file as it is.
+	// Discard deletes the draft, and leaves the file unchanged.
 	Discard bool `json:"discard,omitempty"`
 }
 
-// DirEntry is one entry of a directory; Inode is there when it was asked for.
+// DirEntry is one entry of a directory. It has the inode's record if that was requested.
 type DirEntry struct {
 	Name Name    `json:"name"`
 	ID   ID      `json:"inode"`
 	Type Type    `json:"type"`
 	Attr *Record `json:"attr,omitempty"`
-	// Plain: it has no extended attributes. (Those of others are left out of Attr.)
+	// Plain means that the inode has no extended attributes. Attr omits them in any case.
 	Plain bool `json:"plain,omitempty"`
 }
 
 // DirPage is a page of a directory.
 type DirPage struct {
 	Entries []DirEntry `json:"entries"`
-	Cursor  Name       `json:"cursor,omitempty"` // asks for the next page; "" at the end
+	Cursor  Name       `json:"cursor,omitempty"` // requests the next page; "" on the last
 }
 
-// TmpfileRequest describes a regular file without a name, which a session holds.
+// TmpfileRequest describes a regular file without a name, to which a session gets an open-file
+// reference.
 type TmpfileRequest struct {
 	Session string  `json:"session"`
-	Node    NewNode `json:"node"` // exclusive: it never gets a name
+	Node    NewNode `json:"node"` // if Exclusive, the file cannot be linked
 }
 
-// LinkRequest names the inode that gets another name.
+// LinkRequest names the inode to link.
 type LinkRequest struct {
 	Inode ID `json:"inode"`
 }
@@ -353,18 +360,18 @@ type HoldRequest struct {
 	Tickets map[ID]Ticket `json:"tickets,omitempty"`
 }
 
-// MaxAccesses is how many reads one request tells of at most.
+// MaxAccesses is the most reads that one request reports.
 const MaxAccesses = 1000
 
-// Access is a read of an inode at a time, which had the atime Was before (both in
-// nanoseconds since 1970).
+// Access is a read of an inode at a time. Was is the access time that it replaces. Both are in
+// nanoseconds since 1970.
 type Access struct {
 	Inode ID    `json:"inode"`
 	Was   int64 `json:"was"`
 	At    int64 `json:"at"`
 }
 
-// AccessedRequest tells when files were read last.
+// AccessedRequest reports when files were last read.
 type AccessedRequest struct {
 	Reads []Access `json:"reads"`
 }
@@ -378,7 +385,7 @@ type Usage struct {
 	Quota       bool   `json:"quota,omitempty"` // a bucket's quota leaves less than the disks have
 }
 
-// ReserveRequest says how much room a session wants to have in a bucket, in bytes and in all.
+// ReserveRequest sets how many bytes in total a session wants reserved in a bucket.
 type ReserveRequest struct {
 	Least int64 `json:"least"`
 	Most  int64 `json:"most"`
@@ -387,15 +394,15 @@ type ReserveRequest struct {
 	MostFiles  int64 `json:"most_files,omitempty"`
 }
 
-// Reservation is the room that a session has in a bucket.
+// Reservation is the space that is reserved for a session in a bucket.
 type Reservation struct {
-	Bytes     int64 `json:"bytes"`               // fewer than the least that was asked for: refused
-	Quota     bool  `json:"quota,omitempty"`     // of a refusal: the quota is in the way, not the disks
-	Contested bool  `json:"contested,omitempty"` // of a refusal: there would be room but for other reservations
+	Bytes     int64 `json:"bytes"`               // less than the requested minimum means a refusal
+	Quota     bool  `json:"quota,omitempty"`     // the refusal is due to the quota, not the disks
+	Contested bool  `json:"contested,omitempty"` // the refusal is due to other reservations
 	Files     int64 `json:"files,omitempty"`     // as Bytes
-	Recalling bool  `json:"recalling,omitempty"` // of a refusal: it ends once other clients return their spare
+	Recalling bool  `json:"recalling,omitempty"` // the refusal ends once other clients return their spare
 	Anywhere  bool  `json:"anywhere,omitempty"`  // it is a grant, which writes through any node spend
-	Versioned bool  `json:"versioned,omitempty"` // overwrites use it up too
+	Versioned bool  `json:"versioned,omitempty"` // overwrites also consume it
 	Granted   bool  `json:"granted,omitempty"`   // it is a grant, even if the disks are low and it is not Anywhere
 }
 
@@ -408,7 +415,7 @@ type Partition struct {
 	Durable uint64             `json:"durable"`
 }
 
-// Health is the answer to GET /healthz and /readyz.
+// Health is the response to GET /healthz and /readyz.
 type Health struct {
 	Status string `json:"status"` // "ok"
 	// FailedDisks counts the data disks that have failed or are missing. The node serves without them.
@@ -421,25 +428,26 @@ type Health struct {
 
 // The kinds of events.
 const (
-	EventEntry     = "entry"     // a directory entry was put, replaced or dropped
+	EventEntry     = "entry"     // a directory entry was created, replaced or removed
 	EventInode     = "inode"     // attributes or content changed
-	EventGap       = "gap"       // events of the partition up to Index are lost: drop what was cached of it
-	EventHeartbeat = "heartbeat" // the stream lives; the first line of a stream is one
+	EventGap       = "gap"       // the partition's events up to Index are lost, so discard what is cached of it
+	EventHeartbeat = "heartbeat" // the stream is alive; every stream begins with one
 )
 
-// Event is one line of the event stream. Within a partition Index never falls,
-// and several events of one index are one change.
+// Event is one line of the event stream. Within a partition, Index never decreases, and events with
+// the same index belong to one change.
 type Event struct {
 	Kind      string             `json:"kind"`
 	Partition object.PartitionID `json:"partition"`
 	Index     uint64             `json:"index,omitempty"`
 	Dir       ID                 `json:"dir,omitzero"`
 	Name      Name               `json:"name,omitempty"`
-	Inode     ID                 `json:"inode,omitzero"`    // none: the entry is gone
-	Removed   ID                 `json:"removed,omitzero"`  // what an entry led to that is gone or replaced, if it is known to have no other name
-	Unlinked  ID                 `json:"unlinked,omitzero"` // in its place, where that is not known: it lives in another partition
+	Inode     ID                 `json:"inode,omitzero"`    // absent if the entry was removed
+	Removed   ID                 `json:"removed,omitzero"`  // the inode of a removed or replaced entry, if it is known to have no other name
+	Unlinked  ID                 `json:"unlinked,omitzero"` // set instead of Removed if the inode is in another partition
 	Version   uint64             `json:"version,omitempty"`
 	Time      time.Time          `json:"time,omitzero"`
-	// Behind, of a heartbeat: until one without it, changes may be told late, since the node misses a partition's leader.
+	// Behind, in a heartbeat, means that the node has lost contact with a partition's leader.
+	// Changes may arrive late until a heartbeat lacks it.
 	Behind bool `json:"behind,omitempty"`
 }

@@ -13,7 +13,7 @@ const SessionTokenPrefix = "bds1~"
 // IsSessionToken reports whether a text claims to be a session token of BucketDB.
 func IsSessionToken(s string) bool { return strings.HasPrefix(s, SessionTokenPrefix) }
 
-// Session is a set of temporary credentials: the answer to POST /login/session.
+// Session is a set of temporary credentials, and the response to POST /login/session.
 type Session struct {
 	// Pending says that a device flow has not ended, and then there is nothing else but SlowDown.
 	Pending  bool `json:"pending,omitempty"`
@@ -30,7 +30,7 @@ type Session struct {
 	Renewal string `json:"renewal,omitempty"`
 }
 
-// Credentials are those for REST, where the session token takes the place of the access key.
+// Credentials returns the credentials for REST, in which the session token replaces the access key.
 func (s Session) Credentials() Credentials {
 	return Credentials{AccessKey: s.Token, SecretKey: s.SecretKey}
 }
@@ -42,7 +42,8 @@ type NewSession struct {
 	Renewal string `json:"renewal,omitempty"` // of a Session
 }
 
-// LoginProviders is the answer to GET /login/providers: those at which people can sign in.
+// LoginProviders is the response to GET /login/providers. It lists those at which people can sign
+// in.
 type LoginProviders struct {
 	Providers []LoginProvider `json:"providers"` // by name
 }
@@ -76,7 +77,7 @@ type NewBrowserLogin struct {
 	Page     string `json:"page"` // one of the provider's dashboard URLs
 }
 
-// BrowserLogin is the answer to POST /login/browser.
+// BrowserLogin is the response to POST /login/browser.
 type BrowserLogin struct {
 	URL string `json:"url"`
 }
@@ -98,7 +99,7 @@ type ProviderSettings struct {
 	MaxSession    int64    `json:"max_session_seconds,omitempty"` // 0: 12 hours
 }
 
-// Providers is the answer to GET /providers.
+// Providers is the response to GET /providers.
 type Providers struct {
 	Providers []Provider `json:"providers"` // by name
 }

@@ -75,7 +75,7 @@ type SnapshotChange struct {
 // SnapshotDiff is a page of changes in key order. It may be empty although more follow.
 type SnapshotDiff struct {
 	Changes []SnapshotChange `json:"changes"`
-	Cursor  string           `json:"cursor,omitempty"` // asks for the next page; "" on the last
+	Cursor  string           `json:"cursor,omitempty"` // requests the next page; "" on the last
 	// Ranges, if they were asked for, has an element for each change: where the content of a modified file
 	// may differ.
 	Ranges [][]ChangedRange `json:"ranges,omitempty"`
@@ -151,7 +151,8 @@ func snapshotCall(op, method, bucket, name, sub string) (*call, error) {
 	return k, nil
 }
 
-// CreateSnapshot takes a crash-consistent snapshot of a bucket. An empty name stands for the time.
+// CreateSnapshot takes a crash-consistent snapshot of a bucket. If name is empty, the snapshot is
+// named after the current time.
 func (c *Client) CreateSnapshot(ctx context.Context, bucket, name string) (s Snapshot, err error) {
 	k, err := snapshotsCall("create snapshot", "POST", bucket).withJSON(NewSnapshot{name})
 	if err != nil {

@@ -13,26 +13,25 @@ const (
 	StorageRS         = "rs"
 )
 
-// Storage says how a bucket's data is kept: as copies, each on a node of its own, or
-// as data and parity shards of Reed-Solomon, of which any Data give it back.
+// Storage is a bucket's storage scheme: copies on separate nodes, or Reed-Solomon data and parity
+// shards, of which any Data restore the content.
 type Storage struct {
 	Type   string `json:"type"`             // StorageReplicated or StorageRS
 	Copies int    `json:"copies,omitempty"` // of StorageReplicated: 1 to 64
 	Data   int    `json:"data,omitempty"`   // of StorageRS: at least 2
-	Parity int    `json:"parity,omitempty"` // of StorageRS: at least 1; 64 together with Data
+	Parity int    `json:"parity,omitempty"` // of StorageRS: at least 1, and at most 64 together with Data
 }
 
-// Rewriting is how far the data that was there before a change of Storage is with
-// following it. It ends by being no longer there.
+// Rewriting is the progress of rewriting a bucket's existing data after a change of its Storage.
 type Rewriting struct {
 	Started time.Time `json:"started"`
 	Pass    int       `json:"pass"`   // over the bucket's names; the last one finds nothing to change
 	Seen    uint64    `json:"seen"`   // names that this pass has seen
-	Walked  bool      `json:"walked"` // the passes are over
-	Left    uint64    `json:"left"`   // then: about the files of the whole cluster that are to be rewritten
+	Walked  bool      `json:"walked"` // all passes are complete
+	Left    uint64    `json:"left"`   // then an estimate of the files in the whole cluster that remain to be rewritten
 }
 
-// StorageOf is a scheme as the contract shows it.
+// StorageOf converts a scheme to its JSON form.
 func StorageOf(s object.Scheme) Storage {
 	data, parity := s.Split()
 	if data == 1 {
@@ -41,7 +40,7 @@ func StorageOf(s object.Scheme) Storage {
 	return Storage{Type: StorageRS, Data: data, Parity: parity}
 }
 
-// Scheme is the scheme that s describes; KindInvalid says what is wrong with it.
+// Scheme is the inverse of StorageOf. It fails with KindInvalid if s is invalid.
 func (s Storage) Scheme() (object.Scheme, error) {
 	switch {
 	case s.Type != StorageReplicated && s.Type != StorageRS:
@@ -60,30 +59,33 @@ func (s Storage) Scheme() (object.Scheme, error) {
 	return object.NewScheme(s.Data, s.Parity)
 }
 
-// SetStorage changes how a bucket's data is kept: what is written from now on at
-// once, what is there in the background (Bucket.Rewriting). KindInvalid: it cannot
-// be, or the cluster has too few nodes for it.
+// SetStorage changes a bucket's storage scheme. New writes use it at once, and existing data is
+// rewritten in the background; see Bucket.Rewriting. It fails with KindInvalid if the scheme is
+// invalid or needs more nodes than the cluster has.
 func (c *Client) SetStorage(ctx context.Context, bucket string, s Storage) (b Bucket, err error) {
 	return c.changeBucket(ctx, "set storage", bucket, BucketChange{Storage: &s})
 }
 
-// SetQuota bounds what a bucket holds: what would take it over answers KindQuota. The zero Quota bounds nothing.
+// SetQuota sets a bucket's quota. Writes that would exceed it fail with KindQuota. The zero Quota
+// removes it.
 func (c *Client) SetQuota(ctx context.Context, bucket string, q Quota) (Bucket, error) {
 	return c.changeBucket(ctx, "set quota", bucket, BucketChange{Quota: &q})
 }
 
-// SetCompression says how what is written in a bucket from now on is compressed: "zstd", "snappy", "none" or "default", else KindInvalid.
+// SetCompression sets the compression of a bucket's new data: "zstd", "snappy", "none" or
+// "default". Any other name is KindInvalid.
 func (c *Client) SetCompression(ctx context.Context, bucket, name string) (Bucket, error) {
 	return c.changeBucket(ctx, "set compression", bucket, BucketChange{Compression: &name})
 }
 
-// SetEncryption has what is written in a bucket from now on encrypted, or no longer. KindNotSupported: the node has no keys for that.
+// SetEncryption turns the encryption of a bucket's new data on or off. It fails with
+// KindNotSupported if the node has no master keys.
 func (c *Client) SetEncryption(ctx context.Context, bucket string, on bool) (Bucket, error) {
 	return c.changeBucket(ctx, "set encryption", bucket, BucketChange{Encryption: &on})
 }
 
-// SetWebhook has somebody told of changes in a bucket from now on, in the place of who was told before; without a URL nobody is. Only
-// administrators may: the nodes send requests to wherever it says.
+// SetWebhook sets or replaces a bucket's webhook, or removes it if h has no URL. Only
+// administrators may call it, because the nodes send requests to that URL.
 func (c *Client) SetWebhook(ctx context.Context, bucket string, h Webhook) (Bucket, error) {
 	return c.changeBucket(ctx, "set webhook", bucket, BucketChange{Webhook: &h})
 }

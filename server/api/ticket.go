@@ -12,10 +12,10 @@ import (
 // users without a role on all buckets get and need tickets. Its text has 16 hexadecimal digits.
 type Ticket uint64
 
-// MarshalText writes the digits.
+// MarshalText implements encoding.TextMarshaler.
 func (t Ticket) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "%016x", uint64(t)), nil }
 
-// UnmarshalText reads them.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (t *Ticket) UnmarshalText(b []byte) error {
 	n, err := strconv.ParseUint(string(b), 16, 64)
 	if err != nil {
@@ -27,7 +27,8 @@ func (t *Ticket) UnmarshalText(b []byte) error {
 
 type ticketsKey struct{}
 
-// WithTickets has calls by inode ID send their files' tickets. tickets returns 0 where it has none.
+// WithTickets returns a context in which calls by inode ID send their files' tickets. tickets
+// returns 0 for a file without one.
 func WithTickets(ctx context.Context, tickets func(object.InodeID) Ticket) context.Context {
 	return context.WithValue(ctx, ticketsKey{}, tickets)
 }

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// AllBuckets, as the bucket of a grant, is all of them, and the cluster.
+// AllBuckets, as the bucket of a grant, stands for every bucket and for the cluster itself.
 const AllBuckets = "*"
 
-// Users is the answer to GET /users.
+// Users is the response to GET /users.
 type Users struct {
 	Users []User `json:"users"` // by name
 }
@@ -28,16 +28,16 @@ type AccessKey struct {
 	Created time.Time `json:"created"`
 }
 
-// Grant is what a user may do in a bucket.
+// Grant is a user's role in a bucket.
 type Grant struct {
 	Bucket Name   `json:"bucket"` // or AllBuckets
-	Role   string `json:"role"`   // read, write, owner; none takes it back
+	Role   string `json:"role"`   // read, write or owner; none revokes the grant
 }
 
-// Login is the answer to GET and POST /login: who uses a browser.
+// Login is the response to GET and POST /login. It describes the caller.
 type Login struct {
-	Required bool   `json:"required"`       // the node asks for credentials
-	User     string `json:"user,omitempty"` // "": nobody is logged in, or nobody has to
+	Required bool   `json:"required"`       // the node requires credentials
+	User     string `json:"user,omitempty"` // "" if nobody is logged in, or no login is required
 	Role     string `json:"role,omitempty"` // in all buckets: read, write, owner
 	// Labels says that the cluster knows each inode's bucket, so that this user, who lacks the write
 	// role on all buckets, can use batches, tickets and all events in some.
@@ -58,15 +58,15 @@ type NewUser struct {
 	Name string `json:"name"`
 }
 
-// NewKey is the body of POST /users/USER/keys. The client makes the secret, so that a request
-// that is repeated after a lost answer is the same.
+// NewKey is the body of POST /users/USER/keys. The client generates the secret, so that a retry
+// after a lost response is identical.
 type NewKey struct {
 	AccessKey string `json:"access_key"`
 	SecretKey string `json:"secret_key"`
-	Instead   string `json:"instead,omitempty"` // an access key of the user that ends in the same step
+	Instead   string `json:"instead,omitempty"` // an access key of the user to remove atomically
 }
 
-// NewCredentials makes an access key and its secret.
+// NewCredentials generates an access key and its secret.
 func NewCredentials() Credentials {
 	return Credentials{AccessKey: "BD" + rand.Text()[:18], SecretKey: rand.Text() + rand.Text()[:14]}
 }
@@ -76,24 +76,24 @@ func (c *Client) Users(ctx context.Context) (u Users, err error) {
 	return u, c.doJSON(ctx, &call{op: "users", method: "GET", path: "/users"}, &u)
 }
 
-// AddUser makes a user without keys.
+// AddUser creates a user without keys.
 func (c *Client) AddUser(ctx context.Context, name string) error {
 	return c.change(ctx, &call{op: "add user", method: "POST", path: "/users"}, NewUser{name})
 }
 
-// RemoveUser ends a user with all keys and grants.
+// RemoveUser deletes a user, with its keys and grants.
 func (c *Client) RemoveUser(ctx context.Context, name string) error {
 	return c.change(ctx, &call{op: "remove user", method: "DELETE", path: userPath(name)}, nil)
 }
 
-// AddKey gives a user new credentials and returns them: nobody shows the secret again. instead, if
-// not "", is an access key of the user that ends in the same step.
+// AddKey creates an access key for a user, and returns it with its secret, which cannot be
+// retrieved later. If instead is not "", that access key of the user is removed atomically.
 func (c *Client) AddKey(ctx context.Context, user, instead string) (Credentials, error) {
 	made := NewCredentials()
 	return made, c.change(ctx, &call{op: "add key", method: "POST", path: userPath(user) + "/keys"}, NewKey{made.AccessKey, made.SecretKey, instead})
 }
 
-// RemoveKey ends an access key.
+// RemoveKey deletes an access key.
 func (c *Client) RemoveKey(ctx context.Context, user, id string) error {
 	return c.change(ctx, &call{op: "remove key", method: "DELETE", path: userPath(user) + "/keys/" + EscapeKey(id)}, nil)
 }

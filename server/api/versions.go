@@ -11,18 +11,19 @@ import (
 type Version struct {
 	Object Object `json:"object"`
 	ID     string `json:"id"`
-	Latest bool   `json:"latest,omitempty"` // what the key leads to, or the delete marker because of which it leads to nothing
+	Latest bool   `json:"latest,omitempty"` // the current version of its key, which may be a delete marker
 	Marker bool   `json:"marker,omitempty"` // a delete marker, which has no content
 }
 
-// VersionList is a page of the versions of a bucket's objects, by key, the latest of each first.
+// VersionList is a page of a bucket's versions, sorted by key, and newest first within a key.
 type VersionList struct {
 	Versions []Version `json:"versions"`
 	Prefixes []Name    `json:"prefixes,omitempty"`
-	Cursor   string    `json:"cursor,omitempty"` // asks for the next page; "" on the last
+	Cursor   string    `json:"cursor,omitempty"` // requests the next page; "" on the last
 }
 
-// SetVersioning has a bucket keep what is replaced or deleted, or no longer; what it has kept stays.
+// SetVersioning enables or suspends a bucket's versioning. Suspending it keeps the existing
+// versions.
 func (c *Client) SetVersioning(ctx context.Context, bucket string, on bool) (Bucket, error) {
 	return c.changeBucket(ctx, "set versioning", bucket, BucketChange{Versioning: &on})
 }
@@ -33,7 +34,7 @@ func (c *Client) SetMountRetention(ctx context.Context, bucket string, on bool) 
 	return c.changeBucket(ctx, "set mount retention", bucket, BucketChange{MountRetention: &on})
 }
 
-// Versions returns a page of versions. After is not for it.
+// Versions returns a page of versions. o.After does not apply.
 func (c *Client) Versions(ctx context.Context, bucket string, o ListOptions) (page VersionList, err error) {
 	o.After = ""
 	k := &call{op: "list versions", bucket: bucket, method: "GET", path: "/buckets/" + EscapeKey(bucket) + "/versions", query: o.query()}
@@ -47,12 +48,13 @@ func ofVersion(id string) url.Values {
 	return url.Values{"version": {id}}
 }
 
-// DeleteVersion removes a version for good. Where it was the latest, the one before it is the object again.
+// DeleteVersion deletes a version permanently. If it was the current one, the previous version
+// becomes current.
 func (c *Client) DeleteVersion(ctx context.Context, bucket, key, id string) error {
 	return c.doJSON(ctx, objectCall("delete version", "DELETE", bucket, key, url.Values{"version": {id}}), nil)
 }
 
-// Restore makes a copy of a version the latest one, whatever the key leads to now. No data is moved.
+// Restore makes a copy of a version the current version of its key. No data is moved.
 func (c *Client) Restore(ctx context.Context, bucket, key, id string) (obj Object, err error) {
 	k, err := objectCall("restore", "POST", bucket, key, url.Values{"copy": {""}, "version": {id}}).withJSON(Target{Key: Name(key)})
 	if err != nil {
@@ -62,7 +64,8 @@ func (c *Client) Restore(ctx context.Context, bucket, key, id string) (obj Objec
 	return obj, c.doJSON(ctx, k, &obj)
 }
 
-// VersionBefore is the version that a key led to before the latest one: what Restore brings back. KindNotFound: there is none.
+// VersionBefore returns the version that precedes a key's current one, for use with Restore. It
+// fails with KindNotFound if there is none.
 func (c *Client) VersionBefore(ctx context.Context, bucket, key string) (v Version, err error) {
 	for o := (ListOptions{Prefix: key}); ; {
 		page, err := c.Versions(ctx, bucket, o)
@@ -86,8 +89,8 @@ type Snap struct {
 	Inode ID   `json:"inode"`
 }
 
-// Snap keeps the content of a file as a version, where its bucket keeps them, before it is changed in place. A name that leads elsewhere by
-// now keeps nothing.
+// Snap saves a file's content as a noncurrent version, if its bucket is versioned. Call it before
+// changing the file in place. It does nothing if the name no longer refers to the file.
 func (c *Client) Snap(ctx context.Context, ino, dir object.InodeID, name string) error {
 	k, err := (&call{op: "snap", key: name, method: "POST", path: "/fs/dirs/" + dir.String() + "/snap", inodes: []object.InodeID{ino}}).withJSON(Snap{Name(name), ID(ino)})
 	if err != nil {
@@ -97,18 +100,20 @@ func (c *Client) Snap(ctx context.Context, ino, dir object.InodeID, name string)
 	return c.doJSON(ctx, k, nil)
 }
 
-// EarlierFiles is a page of the files of a directory that have earlier versions, removed ones too, each with the number of the latest of those. KindNotFound:
-// its bucket never kept versions. Cursors are as in ReadDir.
+// EarlierFiles returns a page of the names in a directory that have noncurrent versions, including
+// removed names. Each entry has the inode ID of its newest one. Cursors are as in ReadDir. It fails
+// with KindNotFound if the bucket was never versioned.
 func (c *Client) EarlierFiles(ctx context.Context, dir object.InodeID, cursor string, limit int) ([]object.DirEntry, string, error) {
 	return c.readDir(ctx, dir, "versions", cursor, limit, url.Values{})
 }
 
-// EarlierVersions is a page of the versions that a name of a directory led to before, the latest first: entries that are named by their ids, with their records.
+// EarlierVersions returns a page of the noncurrent versions of a name in a directory, newest first.
+// Each entry is named by its version ID, and has its record.
 func (c *Client) EarlierVersions(ctx context.Context, dir object.InodeID, name, cursor string, limit int) ([]object.DirEntry, string, error) {
 	return c.readDir(ctx, dir, "versions", cursor, limit, url.Values{"name": {name}})
 }
 
-// EarlierVersion is one of EarlierVersions. KindNotFound: there is none of this id.
+// EarlierVersion returns one of EarlierVersions by its ID, or fails with KindNotFound.
 func (c *Client) EarlierVersion(ctx context.Context, dir object.InodeID, name, id string) (*object.Inode, error) {
 	list, _, err := c.readDir(ctx, dir, "versions", "", 0, url.Values{"name": {name}, "version": {id}})
 	if err == nil && (len(list) != 1 || list[0].Attr == nil) {

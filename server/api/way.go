@@ -11,8 +11,8 @@ import (
 // waysKey is where a context has what WithWays gave it.
 type waysKey struct{}
 
-// WithWays has calls by inode number tell names that lead there (HeaderWay), as a user without a role on all buckets
-// may need to. ways returns nil where none is known.
+// WithWays returns a context in which calls by inode ID send path hints (HeaderWay), which a user
+// without a role on all buckets may need. ways returns nil for an inode without known names.
 func WithWays(ctx context.Context, ways func(object.InodeID) []object.Spot) context.Context {
 	return context.WithValue(ctx, waysKey{}, ways)
 }
@@ -30,12 +30,12 @@ func (k *call) tellWays(ctx context.Context, add func(name, value string)) {
 	}
 }
 
-// FormatWay is a value of HeaderWay: a name that leads to an inode.
+// FormatWay returns the value of HeaderWay for an inode and one of its names.
 func FormatWay(ino object.InodeID, at object.Spot) string {
 	return ino.String() + "/" + at.Dir.String() + "/" + url.PathEscape(at.Name)
 }
 
-// ParseWay reads what FormatWay wrote.
+// ParseWay is the inverse of FormatWay.
 func ParseWay(s string) (ino object.InodeID, at object.Spot, err error) {
 	parts := strings.Split(s, "/")
 	if len(parts) == 3 {
@@ -52,7 +52,8 @@ func ParseWay(s string) (ino object.InodeID, at object.Spot, err error) {
 	return ino, at, nil
 }
 
-// WhoAmI tells who this client is to the node, and the role that it has in all buckets.
+// WhoAmI returns the user as which this client is authenticated, and that user's role on all
+// buckets.
 func (c *Client) WhoAmI(ctx context.Context) (l Login, err error) {
 	return l, c.doJSON(ctx, &call{op: "get identity", method: "GET", path: "/login"}, &l)
 }

@@ -1,5 +1,6 @@
-// Package dashboard embeds the web page that a node serves at / of its API: plain HTML, CSS and ES
-// modules that get all their data from the REST API. See DESIGN.md.
+// Package dashboard, exported only for compatibility, embeds the web page that a node serves at /
+// of its API: plain HTML, CSS and ES modules that get all their data from the REST API. See
+// DESIGN.md.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package dashboard

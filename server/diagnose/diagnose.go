@@ -1,4 +1,5 @@
-// Package diagnose buffers the end of a log, and redacts secrets from text that leaves the cluster.
+// Package diagnose, exported only for compatibility, buffers the end of a log, and redacts secrets
+// from text that leaves the cluster.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package diagnose

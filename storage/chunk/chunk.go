@@ -1,6 +1,6 @@
-// Package chunk stores immutable chunks on one node's disks. Each chunk is a file or a record in a
-// pack, and is durable before Put returns. Every byte is verified before it is returned. See
-// storage/DESIGN.md.
+// Package chunk, exported only for compatibility, stores immutable chunks on one node's disks. Each
+// chunk is a file or a record in a pack, and is durable before Put returns. Every byte is verified
+// before it is returned. See storage/DESIGN.md.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package chunk

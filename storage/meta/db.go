@@ -1,5 +1,6 @@
-// Package meta keeps one node's metadata: one Badger database, cut into ordered
-// key ranges by partition. After any stop, a partition's state is a prefix of its commits.
+// Package meta, exported only for compatibility, keeps one node's metadata: one Badger database,
+// cut into ordered key ranges by partition. After any stop, a partition's state is a prefix of its
+// commits.
 //
 // DESIGN.md beside this file says why the memtable logs are never read.
 //

@@ -1,5 +1,6 @@
-// Package tracing has what the others need of OpenTelemetry to make spans and to hand them from node to node. Without Use, which
-// the program calls when it was configured to, nothing is made, and asking costs one atomic load.
+// Package tracing, exported only for compatibility, has what the others need of OpenTelemetry to
+// make spans and to hand them from node to node. Without Use, which the program calls when it was
+// configured to, nothing is made, and asking costs one atomic load.
 //
 // The provider is ours and not OpenTelemetry's global one: Badger would begin a trace there for each of its compactions. A program that
 // has the library in it, and wants the library's spans below its own, calls Use(otel.GetTracerProvider()).

@@ -1,6 +1,6 @@
-// Package vfs is the one small filesystem interface through which every durable
-// file operation goes, so that a test can fail, delay or tear exactly one call
-// and can cut power (drop what was not fsynced).
+// Package vfs, exported only for compatibility, is the one small filesystem interface through which
+// every durable file operation goes, so that a test can fail, delay or tear exactly one call and
+// can cut power (drop what was not fsynced).
 //
 // Badger keeps its own files and does not pass through here; what protects it
 // is described in storage/DESIGN.md.

@@ -1,5 +1,6 @@
-// Package policy parses and evaluates Amazon S3 bucket policies. It rejects anything unsupported
-// when the policy is set, because an ignored statement could be a Deny.
+// Package policy, exported only for compatibility, parses and evaluates Amazon S3 bucket policies.
+// It rejects anything unsupported when the policy is set, because an ignored statement could be a
+// Deny.
 //
 // This package is an implementation detail of BucketDB and is not meant to be used as an API.
 package policy

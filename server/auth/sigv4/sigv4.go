@@ -1,4 +1,5 @@
-// Package sigv4 verifies AWS Signature Version 4 of HTTP requests, in header and query, and decodes the bodies that are signed with them.
+// Package sigv4, exported only for compatibility, verifies AWS Signature Version 4 of HTTP
+// requests, in header and query, and decodes the bodies that are signed with them.
 //
 // The canonical request is made here and not by the AWS SDK's signer, which decides by itself what it signs: never a
 // Content-Length of 0 (s3cmd and the Java SDK do). The tests hold the two against each other.
