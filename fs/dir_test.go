@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
 // Under memory pressure listing pages are short, but names and positions stay correct.
@@ -131,5 +132,50 @@ func TestListingOmitsTheNamesThatItsMountAdds(t *testing.T) {
 	ok(t, err)
 	if names, err = d.Readdirnames(0); err != nil || len(names) != files+2 {
 		t.Errorf("after a rewind it has %d names, want %d: %v", len(names), files+2, err)
+	}
+}
+
+// readAsServer opens a directory, reads one buffer from a position, and closes it, as an NFS server does.
+func readAsServer(t *testing.T, dir string, from int64) (names []string, next int64, end bool) {
+	fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	ok(t, err)
+	defer unix.Close(fd)
+	_, err = unix.Seek(fd, from, io.SeekStart)
+	ok(t, err)
+	buf := make([]byte, 4096)
+	n, err := unix.Getdents(fd, buf)
+	ok(t, err)
+	_, _, names = unix.ParseDirent(buf[:n], -1, nil)
+	next, err = unix.Seek(fd, 0, io.SeekCurrent)
+	ok(t, err)
+	return names, next, n == 0
+}
+
+func TestListingWithAnOpenForEachBuffer(t *testing.T) {
+	want := make([]string, 100_000)
+	if onNode() {
+		want = want[:need.Size(300, len(want))]
+	}
+	dir, cluster, _ := mount(t, func(o *fs.Options) {
+		cluster := o.Backend.(testCluster)
+		box := root(t, cluster)
+		for i := range want {
+			want[i] = fmt.Sprintf("file-%06d", i)
+			cluster.PutRaw(box, want[i], nil)
+		}
+	})
+	box := root(t, cluster)
+	for _, removes := range []bool{false, true} {
+		var got []string
+		for names, at, end := readAsServer(t, dir, 0); !end && len(got) <= len(want); names, at, end = readAsServer(t, dir, at) {
+			got = append(got, names...)
+			for i := 0; removes && i < len(names); i++ {
+				_, err := cluster.Remove(t.Context(), box, names[i])
+				ok(t, err)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("removes=%v: %d of %d names were listed", removes, len(got), len(want))
+		}
 	}
 }

@@ -114,9 +114,14 @@ func (f *Fake) ReadDir(ctx context.Context, dir object.InodeID, cursor string, l
 	}
 	defer unlock()
 	var keys []string
+	end := "" // no later key is needed, which saves sorting a large directory
 	for key := range f.dirs[dir] {
-		if key > cursor {
-			keys = append(keys, key)
+		if key <= cursor || end != "" && key > end {
+			continue
+		}
+		if keys = append(keys, key); len(keys)/2 > limit {
+			sort.Strings(keys)
+			keys, end = keys[:limit+1], keys[limit]
 		}
 	}
 	sort.Strings(keys)

@@ -167,7 +167,8 @@ func New(t Target, o Options) *Client {
 	}
 	c.atimes = &atimeBatcher{off: o.ReadOnly || o.NoAtime, strict: o.StrictAtime, ops: c.Ops, send: c.sendAtimes, log: o.Log,
 		sending: make(chan struct{}, 1), pending: map[object.InodeID]api.Access{}}
-	c.dirs = &dirLister{source: c.Pipeline, additions: newAdditions(), cache: c.Cache, memory: membuf.NewLimiter(o.MemoryBytes / 8)}
+	c.dirs = &dirLister{source: c.Pipeline, additions: newAdditions(), cache: c.Cache, memory: membuf.NewLimiter(o.MemoryBytes / 16),
+		positions: newPositions(o.MemoryBytes / 16)}
 	c.Versions = &history.Versions{Backend: b, Drain: c.Pipeline.Drain}
 	if source, ok := b.(history.Source); ok {
 		c.Snapshots = &history.Snapshots{Source: source, Live: c.Pipeline, Ops: c.Ops, Inodes: c.Inodes, Budget: c.reader.Budget,

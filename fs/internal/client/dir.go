@@ -34,7 +34,7 @@ type Listed struct {
 
 // Listing says what ReadDir lists.
 type Listing struct {
-	From    uint64 // 0, or a Listed.Next
+	From    uint64 // 0, or a Listed.Next of any open of the directory
 	Attrs   bool   // the frontend wants attributes, so that find and ls -l need no lookup per file
 	NoAtime bool
 }
@@ -62,36 +62,20 @@ func (c *Client) ReadDir(caller context.Context, d *Dir, l Listing, add func(Lis
 	if l.From < posDot && !addDot(".", d.ino, posDot) || l.From < posDotDot && !addDot("..", c.parentOf(ctx, d), posDotDot) {
 		return nil
 	}
-	number, i := 0, 0
-	if l.From >= firstEntry {
-		number, i = int((l.From-firstEntry)/pageSize), int((l.From-firstEntry)%pageSize)+1
-	}
-	for added, first := false, number; ; number, i = number+1, 0 {
-		page, err := c.dirs.page(ctx, d, number, l.Attrs && (number == 0 || c.dirs.usesAttrs(d)))
-		switch {
-		case err != nil && added:
-			return nil // the next call returns the error
-		case page == nil:
-			return err
-		}
-		for ; i < len(page.entries); i++ {
-			if !add(Listed{&page.entries[i], firstEntry + uint64(number)*pageSize + uint64(i), page}) {
-				return nil
-			}
-			added = true
-		}
-		if added && (d.short[number] || number-first+1 >= keepPages) {
-			// The frontend may come back for any entry of this call, so its page must stay cached.
-			return nil
+	rest, err := c.dirs.after(ctx, d, max(l.From, posDotDot), l.Attrs)
+	for i := range rest {
+		if !add(Listed{&rest[i].DirEntry, rest[i].pos, d.page}) {
+			break
 		}
 	}
+	return err
 }
 
 // Reference is Lookup for an entry that ReadDir is adding, if that needs no request. Listings omit
 // extended attributes, including ACLs, so entries that have any are left to a lookup.
 func (c *Client) Reference(d *Dir, l Listed) (_ Entry, ok bool) {
 	at := object.Spot{Dir: d.ino, Name: l.Name}
-	if l.Attr == nil || !l.Plain || l.DirEntry == l.page.probe || !c.Cache.Fresh(at, l.Attr, l.page.stamp) {
+	if l.Attr == nil || !l.Plain || l.Name == l.page.probe || !c.Cache.Fresh(at, l.Attr, l.page.stamp) {
 		return Entry{}, false
 	}
 	return c.reference(at, l.Attr, l.page.stamp, false), true

@@ -71,14 +71,14 @@ func (a *additions) add(at object.Spot) {
 	}
 }
 
-// omit removes the added names from a page of a listing.
-func (a *additions) omit(d *Dir, page []object.DirEntry) []object.DirEntry {
+// omit returns a page of a listing without the added names.
+func (a *additions) omit(d *Dir, page []dirEntry) []dirEntry {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(d.added) == 0 {
 		return page
 	}
-	return slices.DeleteFunc(page, func(e object.DirEntry) bool {
+	return slices.DeleteFunc(slices.Clone(page), func(e dirEntry) bool {
 		_, added := d.added[maphash.String(a.seed, e.Name)]
 		return added
 	})

@@ -16,7 +16,8 @@ import (
 type dirLister struct {
 	source    metacache.Source
 	cache     *metacache.Cache
-	memory    *membuf.Limiter // for cached pages
+	memory    *membuf.Limiter // for the pages of open directories
+	positions *positions
 	additions *additions
 	hidden    atomic.Int64 // entries dropped by filterVisible
 
@@ -43,23 +44,10 @@ const (
 	entryBytes = 400
 )
 
-// keepPages is how many pages an open directory caches. The frontend may come back for entries that
-// did not fit its buffer. Seeking further back costs a request.
-const keepPages = 3
-
-// Directory positions. Entry i of page p is at firstEntry + p*pageSize + i, so seekdir needs no
-// table.
-const (
-	posDot     = 1
-	posDotDot  = 2
-	firstEntry = 3
-)
-
 // PageFunc fetches a page of a directory, as cluster.Backend.ReadDir does.
 type PageFunc func(ctx context.Context, cursor string, limit int) ([]object.DirEntry, string, error)
 
-// Dir is an open directory, listed page by page in bounded memory. Positions stay valid while
-// it is open.
+// Dir is an open directory, listed page by page in bounded memory. See "Listings" in fs/DESIGN.md.
 type Dir struct {
 	callsSeen atomic.Uint64 // for queue.Losses.Report
 
@@ -72,91 +60,145 @@ type Dir struct {
 	added map[uint64]struct{} // hashes of the names that it omits; guarded by additions.mu
 
 	mu      wait.Mutex // guards the fields below; held during this handle's requests
-	cursors []string   // cursors[p] fetches page p
-	short   []bool     // short[p] fixes page p's length, so that positions are stable
-	last    int        // the last page, or -1 if not known yet
-	pages   map[int]*dirPage
-	lookups uint32 // lookupsIn at the last rewind
+	page    *dirPage   // that of the last reply, or nil
+	from    uint64     // the position at which the listing entered page
+	rest    []dirEntry // the entries of page from there on, without those that it omits
+	lookups uint32     // lookupsIn at the last rewind
 }
 
-// dirPage is one page of a listing, without the entries that no path can name.
+// dirPage is one page of a listing, without the entries that no path can name. Opens share it, and
+// do not modify it.
 type dirPage struct {
-	entries []object.DirEntry
+	entries []dirEntry
+	next    string // the cursor of the next page; "" at the end
 	stamp   metacache.Stamp
-	memory  int64            // bytes charged to dirLister.memory
-	probe   *object.DirEntry // the entry, if any, that is left to a lookup; see ReadDir
+	memory  int64  // its approximate size
+	probe   string // the name, if any, that is left to a lookup; see ReadDir
 }
 
-// rewind discards the cached pages. The caller holds d.mu or is the only user of d.
-func (dl *dirLister) rewind(d *Dir) {
-	for _, p := range d.pages {
-		dl.memory.Release(p.memory)
+type dirEntry struct {
+	object.DirEntry
+	pos uint64 // the position after it
+}
+
+// indexAfter returns the index of the entry that follows a position, or 0 if none has that.
+func indexAfter(entries []dirEntry, pos uint64) int {
+	for i := range entries {
+		if entries[i].pos == pos {
+			return i + 1
+		}
 	}
+	return 0
+}
+
+// rewind ends a listing. The caller holds d.mu or is the only user of d.
+func (dl *dirLister) rewind(d *Dir) {
+	dl.leave(d)
 	dl.additions.end(d, true)
-	d.cursors, d.last, d.pages = []string{""}, -1, map[int]*dirPage{}
 	d.lookups = dl.lookupsIn(d.ino).Load()
 }
 
-// page returns a page of the listing, or nil past the last. The caller holds d.mu.
-func (dl *dirLister) page(ctx context.Context, d *Dir, number int, plus bool) (*dirPage, error) {
-	if p := d.pages[number]; p != nil {
-		return p, nil
+func (dl *dirLister) leave(d *Dir) {
+	if d.page != nil {
+		dl.memory.Release(d.page.memory)
 	}
-	for d.last < 0 && number >= len(d.cursors) { // a position from before a rewind
-		if _, err := dl.page(ctx, d, len(d.cursors)-1, false); err != nil {
-			return nil, err
-		}
-	}
-	if d.last >= 0 && number > d.last || number >= len(d.cursors) {
-		return nil, nil
-	}
-	const whole = pageSize * entryBytes
-	fits := dl.memory.TryAcquire(whole)
-	if fits {
-		defer dl.memory.Release(whole) // the actual size is charged below
-	}
-	if number == len(d.short) {
-		d.short = append(d.short, !fits)
-	}
-	limit := pageSize
-	if d.short[number] {
-		limit = shortPage
-	}
-	p := &dirPage{stamp: dl.cache.Stamp()}
-	var next string
-	var err error
-	if d.fetch != nil {
-		p.entries, next, err = d.fetch(ctx, d.cursors[number], limit)
-	} else if p.entries, next, err = dl.source.ReadDir(ctx, d.ino, d.cursors[number], limit, plus); err == nil {
-		p.entries, err = dl.filterVisible(ctx, d.ino, p.entries[:min(len(p.entries), pageSize)], next != "")
-	}
-	if err != nil {
-		return nil, err
-	}
-	if p.entries = dl.additions.omit(d, p.entries); next == "" {
+	d.page, d.rest = nil, nil
+}
+
+// enter makes p, from an index on, the page that follows a position. The caller holds d.mu.
+func (dl *dirLister) enter(d *Dir, from uint64, p *dirPage, index int) {
+	dl.leave(d)
+	dl.memory.Release(-p.memory)
+	d.page, d.from, d.rest = p, from, dl.additions.omit(d, p.entries[index:])
+	if p.next == "" {
 		dl.additions.end(d, false)
 	} else if d.fetch == nil {
 		dl.additions.begin(d)
 	}
-	if number == 0 && next != "" && len(p.entries) > 0 {
-		p.probe = &p.entries[0]
-	}
-	if next == "" {
-		d.last = number
-	} else if number+1 == len(d.cursors) {
-		d.cursors = append(d.cursors, next)
-	}
-	for _, e := range p.entries {
-		if p.memory += entryBytes + int64(len(e.Name)); e.Attr != nil {
-			p.memory += int64(len(e.Attr.Target))
+}
+
+// after returns the entries of d.page that follow a position, and none only at the end of the
+// directory. The caller holds d.mu.
+func (dl *dirLister) after(ctx context.Context, d *Dir, pos uint64, attrs bool) ([]dirEntry, error) {
+	attrs = attrs && (pos == posDotDot || dl.usesAttrs(d))
+	index := indexAfter(d.rest, pos)
+	if index == 0 && (d.page == nil || d.from != pos) {
+		if err := dl.seek(ctx, d, pos, attrs); err != nil {
+			return nil, err
 		}
 	}
-	dl.memory.Release(-p.memory)
-	d.pages[number] = p
-	for old, page := range d.pages {
-		if old <= number-keepPages || old > number {
-			dl.memory.Release(page.memory)
-			delete(d.pages, old)
+	for ; index == len(d.rest) && d.page.next != ""; index = 0 {
+		if err := dl.enterAt(ctx, d, pos, d.page.next, attrs); err != nil {
+			return nil, err
+		}
+	}
+	return d.rest[index:], nil
+}
+
+// seek enters the page that follows a position.
+func (dl *dirLister) seek(ctx context.Context, d *Dir, pos uint64, attrs bool) error {
+	if pos == posDotDot {
+		return dl.enterAt(ctx, d, pos, "", attrs)
+	}
+	at, recent := dl.positions.find(d.ino, pos)
+	switch {
+	case recent != nil:
+		dl.enter(d, pos, recent, indexAfter(recent.entries, pos))
+		return nil
+	case at.exact:
+		return dl.enterAt(ctx, d, pos, at.cursor, attrs)
+	}
+	for cursor := at.cursor; ; {
+		p, err := dl.fetch(ctx, d, cursor, false)
+		if err != nil {
+			return err
+		}
+		if index := indexAfter(p.entries, pos); index > 0 {
+			dl.positions.add(d, cursor, p)
+			dl.enter(d, pos, p, index)
+			return nil
+		}
+		if cursor = p.next; cursor == "" { // the name is gone, and only a repetition skips nothing
+			return dl.enterAt(ctx, d, pos, at.cursor, attrs)
+		}
+	}
+}
+
+// enterAt fetches the page at a cursor, and enters it.
+func (dl *dirLister) enterAt(ctx context.Context, d *Dir, from uint64, cursor string, attrs bool) error {
+	p, err := dl.fetch(ctx, d, cursor, attrs)
+	if err == nil {
+		dl.positions.add(d, cursor, p)
+		dl.enter(d, from, p, 0)
+	}
+	return err
+}
+
+// fetch requests the page at a cursor.
+func (dl *dirLister) fetch(ctx context.Context, d *Dir, cursor string, attrs bool) (_ *dirPage, err error) {
+	const whole = pageSize * entryBytes
+	limit := shortPage
+	if dl.memory.TryAcquire(whole) {
+		limit = pageSize
+		defer dl.memory.Release(whole) // enter charges the actual size
+	}
+	p := &dirPage{stamp: dl.cache.Stamp()}
+	var entries []object.DirEntry
+	if d.fetch != nil {
+		entries, p.next, err = d.fetch(ctx, cursor, limit)
+	} else if entries, p.next, err = dl.source.ReadDir(ctx, d.ino, cursor, limit, attrs); err == nil {
+		entries, err = dl.filterVisible(ctx, d.ino, entries, p.next != "")
+	}
+	if err != nil {
+		return nil, err
+	}
+	if cursor == "" && p.next != "" && len(entries) > 0 {
+		p.probe = entries[0].Name
+	}
+	p.entries = withPositions(entries)
+	for _, e := range entries {
+		if p.memory += entryBytes + int64(len(e.Name)); e.Attr != nil {
+			p.memory += int64(len(e.Attr.Target))
 		}
 	}
 	return p, nil
@@ -176,7 +218,7 @@ func (dl *dirLister) filterVisible(ctx context.Context, dir object.InodeID, all 
 	if len(all) > 0 {
 		lastKey = all[len(all)-1].Name
 	}
-	shown := all[:0:0]
+	shown := make([]object.DirEntry, 0, len(all))
 	for _, e := range all {
 		hide := !cluster.IsLegalName(e.Name)
 		if e.Type != object.TypeDirectory && !hide {
