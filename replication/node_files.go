@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mirror"
 	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -41,6 +42,28 @@ func (n *Node) GetAttr(ctx context.Context, ino object.InodeID) (i *object.Inode
 		i, err := n.coord.GetAttr(ctx, ino)
 		return n.paths.WithFragments(ctx, i, err)
 	})
+}
+
+// LatestNames returns the names that an inode was given last, the newest first. They may be outdated or
+// incomplete, so the caller looks them up.
+func (n *Node) LatestNames(ctx context.Context, ino object.InodeID) (names []object.Spot, err error) {
+	var hints []object.Spot
+	err = n.coord.InView(ctx, ino.Partition(), func(v *namespace.View) (err error) {
+		hints, err = v.Hints(ino)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, at := range hints {
+		switch dir, err := n.coord.GetAttr(ctx, at.Dir); {
+		case err == nil: // it may be a fragment
+			names = append(names, object.Spot{Dir: dir.Directory(), Name: at.Name})
+		case !object.IsKind(err, object.KindStale):
+			return nil, err
+		}
+	}
+	return names, nil
 }
 
 // ChangedDir is GetAttr for a directory in which the caller has just changed these names. If it is

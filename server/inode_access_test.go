@@ -83,6 +83,7 @@ func inodeRoutes() map[string]inodeRoute {
 		"PATCH /fs/inodes/:inode/content":  {query: "?ranges=0-0,2-2", body: text("xy"), changes: true},
 		"DELETE /fs/inodes/:inode/content": {query: "?offset=0&length=1", changes: true},
 		"GET /fs/inodes/:inode/seek":       {query: "?offset=0"},
+		"GET /fs/inodes/:inode/names":      {},
 		"PUT /fs/inodes/:inode/xattr":      {query: "?name=user.a", body: text("x"), changes: true},
 		"DELETE /fs/inodes/:inode/xattr":   {query: "?name=user.a", changes: true},
 		"POST /fs/inodes/:inode/copy": {body: func(_, with target) string {
@@ -649,6 +650,27 @@ func TestTenantSeesWhatItChangesAndNothingElse(t *testing.T) {
 		_, err = ana.ApplyBatch(ctx, api.Batch{Conditional: true, Calls: []api.BatchCall{{Op: api.BatchSetAttr, Dir: api.ID(at.dir),
 			Inode: api.ID(at.dir + 1<<20), Attr: api.SetAttr{Mode: new(uint32(0o700))}, Seen: api.SeenState{Change: dir.Change, Ctime: dir.Ctime}}}})
 		check(t, err)
+	})
+}
+
+func TestLatestNamesOmitUnreadableBuckets(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{RequireAuth: true})
+		ana := clientAt(t, f.addr, api.ClientOptions{Authorize: f.user("ana").Authorize()})
+		f.grant("ana", "assets", "write")
+		secret, err := f.client.CreateBucket(t.Context(), "secret", "admin")
+		check(t, err)
+		at := f.target("assets")
+		hers, other := object.Spot{Dir: at.dir, Name: at.name}, object.Spot{Dir: object.InodeID(secret.Root), Name: "link"}
+		_, err = f.client.Link(t.Context(), at.file, other.Dir, other.Name)
+		check(t, err)
+		if names, err := f.client.LatestNames(t.Context(), at.file); err != nil || !slices.Equal(names, []object.Spot{other, hers}) {
+			t.Errorf("root gets %v, %v", names, err)
+		}
+		hinted := api.WithWays(t.Context(), func(object.InodeID) []object.Spot { return []object.Spot{hers} })
+		if names, err := ana.LatestNames(hinted, at.file); err != nil || !slices.Equal(names, []object.Spot{hers}) {
+			t.Errorf("the user of one bucket gets %v, %v", names, err)
+		}
 	})
 }
 

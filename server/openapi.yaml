@@ -815,6 +815,33 @@ paths:
           description: Found
           content: {application/json: {schema: {type: object, required: [offset], additionalProperties: false, properties: {offset: {type: integer}}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /fs/inodes/{inode}/names:
+    parameters: [{$ref: "#/components/parameters/inode"}]
+    get:
+      tags: [files]
+      operationId: latestNames
+      x-mount-only: true
+      summary: The latest names of a file, for a file handle
+      description: >-
+        Up to 16 names, the newest first, in the directories that the caller may read. They may be outdated or incomplete, so look each one up.
+      responses:
+        "200":
+          description: The names
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [names]
+                additionalProperties: false
+                properties:
+                  names:
+                    type: array
+                    items:
+                      type: object
+                      required: [dir, name]
+                      additionalProperties: false
+                      properties: {dir: {$ref: "#/components/schemas/ID"}, name: {$ref: "#/components/schemas/Name"}}
+        default: {$ref: "#/components/responses/Problem"}
   /fs/inodes/{inode}/xattr:
     parameters: [{$ref: "#/components/parameters/inode"}, {$ref: "#/components/parameters/name"}]
     put:

@@ -79,6 +79,28 @@ func (c *Client) GetAttr(ctx context.Context, ino object.InodeID) (*object.Inode
 	return c.inode(ctx, inodeCall("getattr", "GET", ino, "", nil))
 }
 
+// LatestNames is the response to GET /fs/inodes/INODE/names.
+type LatestNames struct {
+	Names []NameInDir `json:"names"`
+}
+
+// NameInDir is a name in a directory.
+type NameInDir struct {
+	Dir  ID   `json:"dir"`
+	Name Name `json:"name"`
+}
+
+// LatestNames returns up to 16 names that an inode was given, the newest first. They may be outdated or
+// incomplete, so look each one up. A node without the route returns KindNotFound.
+func (c *Client) LatestNames(ctx context.Context, ino object.InodeID) (names []object.Spot, err error) {
+	var out LatestNames
+	err = c.doJSON(ctx, inodeCall("names", "GET", ino, "/names", nil), &out)
+	for _, at := range out.Names {
+		names = append(names, object.Spot{Dir: object.InodeID(at.Dir), Name: string(at.Name)})
+	}
+	return names, err
+}
+
 // GetRoom is GetAttr for a client that is about to write to the file. If free space is low, the
 // record has it in Room.
 func (c *Client) GetRoom(ctx context.Context, ino object.InodeID) (*object.Inode, error) {

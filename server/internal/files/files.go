@@ -28,6 +28,7 @@ type Node interface {
 	Draft(ctx context.Context, ino object.InodeID) (*object.Inode, error)
 	GetAttr(ctx context.Context, ino object.InodeID) (i *object.Inode, err error)
 	Hold(ctx context.Context, session object.ClientID, inos []object.InodeID) error
+	LatestNames(ctx context.Context, ino object.InodeID) ([]object.Spot, error)
 	NeedsSnap(ctx context.Context, file *object.Inode) (bool, error)
 	OpenInode(ctx context.Context, ino object.InodeID) (*replication.Reader, error)
 	OpenInodeAt(ctx context.Context, ino object.InodeID, from, to int64) (*replication.Reader, error)
@@ -68,6 +69,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", "/fs/inodes/:inode/draft", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.draft))
 	handle("POST", "/fs/inodes/:inode/publish", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.publish))
 	handle("GET", "/fs/inodes/:inode/seek", rest.Counted, rest.Read|rest.Scoped, rest.With(rest.Inode, s.seek))
+	handle("GET", "/fs/inodes/:inode/names", rest.Counted, rest.Read|rest.Scoped, rest.With(rest.Inode, s.latestNames))
 	handle("PUT", "/fs/inodes/:inode/xattr", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.setXattr))
 	handle("DELETE", "/fs/inodes/:inode/xattr", rest.Counted, rest.Write|rest.Scoped, s.removeXattr)
 	handle("POST", "/fs/hold", rest.Urgent, rest.Read|rest.Scoped, s.addOpenRefs)
@@ -106,6 +108,24 @@ func (s *Service) getAttr(c *gin.Context, ino object.InodeID) error {
 		return object.WithOp(err, "getattr", "", "")
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, s.Records.WithSpace(c, &opened))
+}
+
+// latestNames is GET /fs/inodes/:inode/names. It omits those in directories that the caller may not read.
+func (s *Service) latestNames(c *gin.Context, ino object.InodeID) error {
+	names, err := s.Node.LatestNames(c.Request.Context(), ino)
+	if err != nil {
+		return object.WithOp(err, "names", "", "")
+	}
+	out := api.LatestNames{Names: []api.NameInDir{}}
+	for _, at := range names {
+		switch err := s.Scope.Authorize(c, at.Dir, auth.Read); {
+		case err == nil:
+			out.Names = append(out.Names, api.NameInDir{Dir: api.ID(at.Dir), Name: api.Name(at.Name)})
+		case !object.IsKind(err, object.KindStale) && !object.IsKind(err, object.KindPermission):
+			return err
+		}
+	}
+	return s.IO.WriteJSON(c, http.StatusOK, out)
 }
 
 // setAttr is PATCH /fs/inodes/:inode.
