@@ -129,6 +129,7 @@ func (f *filesystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fu
 			change.Handle = h.Handle
 		}
 	}
+	change.Commit = f.commitsFor(in.Pid)
 	n, err := f.client.SetAttr(r, r, f.inodeID(in.NodeId), change)
 	if err != nil {
 		return statusOfInode(err)

@@ -27,7 +27,7 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 		if err == nil {
 			f.fillEntry(out, e)
 		}
-		return statusOfInode(err)
+		return statusOfHandle(err)
 	}
 	e, err := f.lookupInWalk(ctx, in.Pid, at)
 	switch {

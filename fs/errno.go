@@ -76,4 +76,13 @@ func statusOfInode(err error) fuse.Status {
 	return status(err)
 }
 
+// statusOfHandle is statusOfInode for the lookup of a file handle. An NFS server retries after ETIMEDOUT,
+// and takes the handle for stale after any other error.
+func statusOfHandle(err error) fuse.Status {
+	if st := statusOfInode(err); st != fuse.EIO {
+		return st
+	}
+	return fuse.Status(syscall.ETIMEDOUT)
+}
+
 const statusStale = fuse.Status(syscall.ESTALE)

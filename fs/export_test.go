@@ -2,7 +2,10 @@ package fs
 
 import (
 	"context"
+	"syscall"
 	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/events"
@@ -124,3 +127,11 @@ func WithExpiredTokens(o *Options) { o.tokenLife = time.Nanosecond }
 
 // OpenFiles counts the files that are open or have unsent changes.
 func OpenFiles(s *Server) int { return len(s.fs.client.Files.All()) }
+
+// ExportWarningsOf is Options.ExportWarnings for another /proc.
+var ExportWarningsOf = Options.exportWarnings
+
+// LookUpHandle sends what the kernel does for the handle of an inode that it lacks.
+func LookUpHandle(s *Server, ino object.InodeID) syscall.Errno {
+	return syscall.Errno(s.fs.Lookup(nil, &fuse.InHeader{NodeId: uint64(ino)}, ".", new(fuse.EntryOut)))
+}

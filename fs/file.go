@@ -68,7 +68,7 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	switch {
 	case written.AfterClose:
 		err = f.client.Writer.FlushMapped(h.File, f.opts.exitTimeout)
-	case h.direct && in.Flags&syscall.O_DSYNC != 0: // O_SYNC includes this bit
+	case h.commits, h.direct && in.Flags&syscall.O_DSYNC != 0: // O_SYNC includes this bit
 		err = f.client.Writer.Sync(r, r, h.Handle)
 	}
 	return uint32(len(data)), statusOfInode(err)
@@ -128,6 +128,9 @@ func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fus
 	if err == nil && !a.KeepSize {
 		f.kernel.NoteGrown(h.cached, a.Off+a.Length)
 	}
+	if err == nil && h.commits {
+		err = f.client.Sync(r, r, h.Handle)
+	}
 	return statusOfInode(err)
 }
 
@@ -144,6 +147,9 @@ func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRang
 	copied, err := f.client.Copy(r, r, src.Handle, from, dst.Handle, int64(in.OffOut), int64(min(in.Len, math.MaxInt64)))
 	if err == nil && copied > 0 {
 		f.kernel.BeforeCopy(dst.cached, int64(in.OffOut)+copied)
+	}
+	if err == nil && dst.commits {
+		err = f.client.Sync(r, r, dst.Handle)
 	}
 	return uint32(copied), statusOfInode(err)
 }

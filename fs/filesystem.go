@@ -38,13 +38,13 @@ func newFilesystem(o Options, t client.Target, disk *diskcache.Cache) *filesyste
 	k := kernel.New()
 	c := client.New(t, client.Options{Frontend: k, DropPages: k.DropPagesNow, Log: o.Logger.With("component", "fs"), Dir: o.Dir,
 		ReadOnly: o.ReadOnly, NoAtime: o.NoAtime, NoDirAtime: o.NoDirAtime, StrictAtime: o.StrictAtime,
-		NoDelegations: o.NoDelegations, Writeback: o.Writeback, MemoryBytes: o.MemoryBytes, Disk: disk,
+		NoDelegations: o.NoDelegations, Writeback: o.Writeback, ByHandle: o.Export, MemoryBytes: o.MemoryBytes, Disk: disk,
 		CacheTTL: o.CacheTTL, OpTimeout: o.OpTimeout, WritebackDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
 		HoldRenew: o.HoldRenew, ResponseWait: o.responseWait, TokenLife: o.tokenLife})
 	k.Core = kernel.Core{Root: t.Root.ID, Credit: c.Ops.Credit, Inodes: c.Inodes, Cache: c.Cache, Events: c.Events,
 		Overlay: c.Files.Overlay, Resolve: c.Resolve, Poll: c.Poll}
 	k.Log, k.Debug = o.Logger.With("component", "fs"), o.Debug
-	k.TracksPages = o.CacheTTL >= metacache.ShortTTL && !o.DirectIO && !c.Cache.NamesOnly
+	k.TracksPages = (o.CacheTTL >= metacache.ShortTTL || o.Export) && !o.DirectIO && !c.Cache.NamesOnly
 	k.BeforeEntry(t.Root.ID, object.Spot{}, time.Time{}, 0) // the kernel never forgets its root
 	return &filesystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), opts: o, client: c, kernel: k, disk: disk,
 		snapshotNodes: newNodeTable[snapshotPath, *history.Node](firstSnapshotNode, firstPlaceholder)}

@@ -96,6 +96,11 @@ type Options struct {
 	// two options above.
 	Writeback bool
 
+	// Export prepares the mount for the kernel's NFS server and for Samba. It implies AllowOther,
+	// caches names and attributes only under delegations, and commits each change of the NFS server
+	// before it returns. It excludes Writeback and a positive CacheTTL. See also ExportWarnings.
+	Export bool
+
 	// Versions adds an unlisted, read-only .versions to every directory, with the noncurrent
 	// versions of its files.
 	Versions bool
@@ -143,7 +148,11 @@ func (o Options) complete() (Options, error) {
 			*d = v
 		}
 	}
-	orElse(&o.CacheTTL, DefaultCacheTTL)
+	if o.Export {
+		o.AllowOther = true
+	} else {
+		orElse(&o.CacheTTL, DefaultCacheTTL)
+	}
 	orElse(&o.OpTimeout, DefaultOpTimeout)
 	orElse(&o.WritebackDelay, DefaultWritebackDelay)
 	orElse(&o.OverwriteDelay, DefaultOverwriteDelay)
@@ -173,6 +182,10 @@ func (o Options) complete() (Options, error) {
 		return o, object.Errorf(object.KindInvalid, "a guarded mount needs root, and a process of its own")
 	case o.Writeback && (o.Sync || o.SyncCreate || o.NoDelegations):
 		return o, object.Errorf(object.KindInvalid, "writeback cannot be combined with sync, sync-create or no-delegations; omit one of them")
+	case o.Export && o.Writeback:
+		return o, object.Errorf(object.KindInvalid, "export cannot be combined with writeback, which could lose what an NFS server has acknowledged; omit writeback")
+	case o.Export && o.CacheTTL > 0:
+		return o, object.Errorf(object.KindInvalid, "export cannot be combined with a cache-ttl, which could hide another gateway's changes; omit cache-ttl")
 	case o.MemoryBytes < minMemoryBytes:
 		return o, object.Errorf(object.KindInvalid, "a memory limit of %d bytes is too small; the minimum is %d", o.MemoryBytes, minMemoryBytes)
 	case o.OverwriteDelay > maxOverwriteDelay:
@@ -220,7 +233,7 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 	raw := newFilesystem(o, target, disk)
 	options := mountOptions(o)
 	options.EnableSymlinkCaching = raw.kernel.CachesLinks()
-	if raw.kernel.TracksPages {
+	if raw.kernel.TracksPages && !o.Export { // an export's reads must not wait for an event
 		options.DisabledCapabilities |= fuse.CAP_AUTO_INVAL_DATA
 	}
 	handler, replayer := withNotify(raw, readOnlyGuard{withSnapshots(raw, withVersions(raw)), target.Snapshot != nil})
@@ -253,8 +266,9 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 }
 
 func (s *Server) serve(disconnected func()) {
-	var trimming sync.WaitGroup
-	trimming.Go(func() { s.fs.trim(s.fuse) })
+	var background sync.WaitGroup
+	background.Go(func() { s.fs.trim(s.fuse) })
+	background.Go(s.fs.watchExport)
 	s.fuse.Serve()
 	disconnected()
 	if s.replayer != nil {
@@ -263,7 +277,7 @@ func (s *Server) serve(disconnected func()) {
 	s.err = s.fs.client.SyncAll(context.Background())
 	s.fs.client.Stop()
 	s.fs.kernel.Stop()
-	trimming.Wait()
+	background.Wait()
 	close(s.done)
 }
 
@@ -339,7 +353,7 @@ func mountOptions(o Options) *fuse.MountOptions {
 		DirectMount:   os.Geteuid() == 0,
 		EnableAcl:     true,
 		// It takes the caller's IDs out of most requests, and only other users need it.
-		IDMappedMount: o.AllowOther,
+		IDMappedMount: o.AllowOther && !o.Export,
 		EnableLocks:   !o.LocalLocks,
 		// For data in memory, splice costs three system calls and saves nothing.
 		DisableSplice: true,

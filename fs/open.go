@@ -26,7 +26,7 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 	defer done()
 	ino := f.inodeID(in.NodeId)
 	try := openAttempt{ino: ino, flags: in.Flags, killSuid: r.killsSuid(in.Mode & fuse.OPEN_KILL_SUIDGID),
-		linked: f.retries.found(in.Pid, ino), canRetry: f.retries.canRetry(in.Pid), path: f.kernel.Paths.Begin(ctx, ino)}
+		linked: f.retries.found(in.Pid, ino), canRetry: !f.opts.Export && f.retries.canRetry(in.Pid), path: f.kernel.Paths.Begin(ctx, ino)}
 	f.retries.end(in.Pid)
 	return f.open(ctx, in.Pid, try, out)
 }
@@ -45,6 +45,7 @@ func (f *filesystem) open(ctx context.Context, thread uint32, try openAttempt, o
 	o, err := f.client.BeginOpen(ctx, try.ino, try.flags)
 	var outdated error
 	if try.path != nil {
+		o.ByHandle = try.path.IsNameless()
 		if outdated = f.kernel.Paths.Finish(thread, try.path, false); outdated != nil && status(outdated) != statusStale {
 			return status(outdated)
 		}
@@ -84,7 +85,8 @@ func (f *filesystem) open(ctx context.Context, thread uint32, try openAttempt, o
 
 func (f *filesystem) newHandle(opened *client.Handle, thread, flags uint32) *handle {
 	h := &handle{Handle: opened, cached: f.kernel.Open(opened.File), opener: thread,
-		mappable: flags&syscall.O_ACCMODE == syscall.O_RDWR, noAtime: flags&syscall.O_NOATIME != 0}
+		mappable: flags&syscall.O_ACCMODE == syscall.O_RDWR, noAtime: flags&syscall.O_NOATIME != 0,
+		commits: opened.Writable && f.commitsFor(thread)}
 	h.direct = f.useDirectIO(h, flags)
 	h.countAppender(1)
 	return h

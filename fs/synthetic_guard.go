@@ -20,9 +20,10 @@ func (g readOnlyGuard) unlessSynthetic(do func() fuse.Status, ids ...uint64) fus
 	return do()
 }
 
-// Lookup refuses file handles, because synthetic IDs last only while the kernel references them.
+// Lookup refuses file handles, because synthetic IDs last only while the kernel references them. A
+// mounted snapshot has no others.
 func (g readOnlyGuard) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
-	if in.NodeId >= firstVersionNode && (name == "." || name == "..") {
+	if (g.syntheticRoot || in.NodeId >= firstVersionNode) && (name == "." || name == "..") {
 		return fuse.Status(syscall.ESTALE)
 	}
 	return g.RawFileSystem.Lookup(cancel, in, name, out)

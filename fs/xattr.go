@@ -117,7 +117,8 @@ func (o *Options) storedACL(value []byte) ([]byte, fuse.Status) {
 // SetXAttr sets an extended attribute.
 func (f *filesystem) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name string, data []byte) fuse.Status {
 	x := client.Xattr{Name: name, Value: append([]byte(nil), data...), Create: in.Flags&unix.XATTR_CREATE != 0,
-		Replace: in.Flags&unix.XATTR_REPLACE != 0, KillSetgid: in.SetXAttrFlags&fuse.SETXATTR_ACL_KILL_SGID != 0}
+		Replace: in.Flags&unix.XATTR_REPLACE != 0, KillSetgid: in.SetXAttrFlags&fuse.SETXATTR_ACL_KILL_SGID != 0,
+		Commit: f.commitsFor(in.Pid)}
 	st := status(client.CheckXattrName(name))
 	switch {
 	case st != fuse.OK:

@@ -27,6 +27,8 @@ import (
 //	```text                  help that a test of cmd/bucketdb writes
 //	```yaml prometheus       settings that TestEcosystemMonitoring has checked
 //	```nginx                 settings that TestEcosystemNginx runs
+//	```ini smb.conf          a share that TestEcosystemSamba serves, from the mount of "fstab gateway"
+//	```exports               the same for the NFS tests of `make test-kernels`, with "sysctl" and "fstab client"
 //	```mermaid               a diagram
 //	```sh setup              commands that need the internet, which the others have not; they run first
 //	```python example        a program
@@ -123,7 +125,8 @@ func runPage(t *testing.T, root string, blocks []fence) {
 		case b.info == "python example":
 			commands.WriteString(said + "python3 - <<'END-OF-PROGRAM'\n" + b.text + "END-OF-PROGRAM\n")
 		case b.info == "output" && i > 0, machinesOf(b) != nil, slices.Contains([]string{"sh docker", "sh machines", "sh on machines",
-			"fstab", "yaml prometheus", "yaml server", "yaml generated", "text", "nginx", "mermaid"}, b.info):
+			"fstab", "yaml prometheus", "yaml server", "yaml generated", "text", "nginx", "mermaid",
+			"fstab gateway", "fstab client", "exports", "sysctl", "ini smb.conf"}, b.info):
 		case kind == "go" && file != "":
 			source, err := os.ReadFile(filepath.Join(root, file))
 			if err != nil || !strings.Contains(string(source), b.text) {

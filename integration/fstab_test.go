@@ -113,10 +113,6 @@ func TestFileHandles(t *testing.T) {
 	if mode := sh(t, "/", `stat --cached=always -c %a "$1"`, below.Dir); mode != "700\n" {
 		t.Errorf("the way up from there has given the mounted directory the mode %s", mode)
 	}
-	cli(t, n, "bucket", "versioning", "box", "on")
-	if _, err := open(mount(t, n, "box"), "a/b/file", unix.O_WRONLY); !errors.Is(err, unix.ESTALE) {
-		t.Errorf("a change that would leave no version: %v", err)
-	}
 }
 
 // TestMountOfANormalUser goes through fusermount3. In a mount namespace of its own /dev/fuse is for everybody, as on most machines.

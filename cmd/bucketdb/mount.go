@@ -46,7 +46,7 @@ func bufferMemory(limit int64) int64 { return min((limit-programMemory)/2, limit
 type mountFlags struct {
 	background, readOnly, noExec, noAtime, noDirAtime, hard, localLocks, directIO, versions bool
 	remount, guarded, allowOther, allowSuid, allowDev, noSuid, noDev                        bool
-	sync, strictAtime, noSymfollow, noDelegations, syncCreate, writeback, notify            bool
+	sync, strictAtime, noSymfollow, noDelegations, syncCreate, writeback, notify, export    bool
 	owner, group                                                                            string
 	cacheTTL, opTimeout, overwriteDelay                                                     time.Duration
 	memory, cacheSize                                                                       size
@@ -77,6 +77,9 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 			if m.hard && c.Flags().Changed("op-timeout") {
 				return cli.Usagef("--hard and --op-timeout cannot be used together")
 			}
+			if m.export && !c.Flags().Changed("cache-ttl") {
+				m.cacheTTL = 0
+			}
 			if m.memory < leastMountMemory {
 				return cli.Usagef("--memory limits the whole process and must be at least %dMiB", leastMountMemory>>20)
 			}
@@ -97,6 +100,11 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 				}
 				if o.Writeback {
 					a.warnWithoutHelper()
+				}
+				if m.background { // otherwise the log has them
+					for _, warning := range o.ExportWarnings() {
+						fmt.Fprintln(a.io.err, "bucketdb: warning:", warning)
+					}
 				}
 				mounted = a.whileWaiting(o.OpTimeout)
 				defer mounted()
@@ -138,6 +146,7 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 	f.BoolVar(&m.directIO, "direct-io", false, "bypass the kernel's page cache")
 	f.BoolVar(&m.versions, "versions", false, "show earlier versions of files, read-only, under the unlisted DIR/.versions/NAME/TIME-ID")
 	f.BoolVar(&m.notify, "notify", false, "make inotify report the changes of other clients; excludes --read-only")
+	f.BoolVar(&m.export, "export", false, "prepare the mount for the kernel's NFS server or Samba; implies --allow-other and --cache-ttl 0, and excludes --writeback")
 	f.DurationVar(&m.cacheTTL, "cache-ttl", fs.DefaultCacheTTL, "`TIME` to cache names and attributes without a delegation, and in the kernel; 0 disables that")
 	f.DurationVar(&m.opTimeout, "op-timeout", fs.DefaultOpTimeout, "`TIME` after which an operation with no response fails with EIO")
 	f.DurationVar(&m.overwriteDelay, "overwrite-delay", fs.DefaultOverwriteDelay, "`TIME` after which overwritten data is flushed without fsync or close")
@@ -152,7 +161,7 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 // options are those of package fs, without the backend.
 func (m *mountFlags) options(args []string) (fs.Options, error) {
 	o := fs.Options{ReadOnly: m.readOnly, NoExec: m.noExec, AllowOther: m.allowOther, LocalLocks: m.localLocks, Versions: m.versions,
-		NoDelegations: m.noDelegations, SyncCreate: m.syncCreate, Writeback: m.writeback, Notify: m.notify,
+		NoDelegations: m.noDelegations, SyncCreate: m.syncCreate, Writeback: m.writeback, Notify: m.notify, Export: m.export,
 		Sync: m.sync, StrictAtime: m.strictAtime, NoSymfollow: m.noSymfollow,
 		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, DirectIO: m.directIO, AllowSuid: m.allowSuid && !m.noSuid, AllowDev: m.allowDev && !m.noDev, Dedicated: true, Guarded: m.guarded,
 		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: bufferMemory(int64(m.memory)), CacheBytes: int64(m.cacheSize)}

@@ -102,6 +102,8 @@ type AttrChange struct {
 	// KeepPrivileges says that a new owner, or the size that the file has, leaves those bits and the
 	// file's capabilities, whatever KillSuid says.
 	KeepPrivileges bool
+	// Commit makes the change durable before it returns.
+	Commit bool
 }
 
 // SetAttr changes attributes. An ftruncate, and any change to a file with unflushed writes, is sent
@@ -170,8 +172,9 @@ func (c *Client) changeAttr(caller context.Context, who op.Caller, ino object.In
 		}
 	}
 	n, err = c.setattr(ctx, ino, a, h != nil)
-	if err == nil && a.Mode != nil && n.Xattrs[object.XattrACL] != nil {
-		err = c.flush(caller, ino) // the frontend checks the ACL, which the cluster derives from the mode
+	// The frontend checks the ACL, which the cluster derives from the mode.
+	if err == nil && (change.Commit || a.Mode != nil && n.Xattrs[object.XattrACL] != nil) {
+		err = c.flush(caller, ino)
 	}
 	if err != nil {
 		return nil, err

@@ -62,6 +62,8 @@ type Options struct {
 
 	ReadOnly, NoAtime, NoDirAtime, StrictAtime bool
 	NoDelegations, Writeback                   bool
+	// ByHandle says that any call may have reached its file by a handle, and not by a current name.
+	ByHandle bool
 
 	MemoryBytes int64
 	Disk        *diskcache.Cache // nil if there is none; the Client closes it
@@ -105,7 +107,8 @@ type Client struct {
 	locks      *locks.Manager
 	atimes     *atimeBatcher
 	dirs       *dirLister
-	silly      *sillyNames // nil unless the user lacksLabels
+	silly      *sillyNames   // nil unless the user lacksLabels
+	searching  chan struct{} // semaphore: held during a search for a file's name
 
 	lastRoot  atomic.Pointer[object.Inode] // the fallbacks of lastKnown
 	lastUsage atomic.Pointer[api.Usage]
@@ -116,7 +119,7 @@ type Client struct {
 
 // New returns a client of a target. Call Start.
 func New(t Target, o Options) *Client {
-	c := &Client{Target: t, opts: o, Inodes: inodes.New()}
+	c := &Client{Target: t, opts: o, Inodes: inodes.New(), searching: make(chan struct{}, 1)}
 	b, secret, clock := t.Backend, space.NewSecret(), o.Clock
 	if clock == nil {
 		clock = session.SinceBoot

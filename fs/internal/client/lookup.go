@@ -35,30 +35,6 @@ func (c *Client) Lookup(caller context.Context, at object.Spot) (Entry, error) {
 	return c.reference(at, n, stamp, false), nil
 }
 
-// LookupID returns an inode, or its parent, for a file handle (open_by_handle_at, NFS). A file that
-// needs a name to be modified, as in a versioned bucket, gets ESTALE and must be reopened by name.
-// The entry has no TTL, because an event may have passed meanwhile.
-func (c *Client) LookupID(caller context.Context, ino object.InodeID, parent bool) (Entry, error) {
-	if parent && ino == c.Root.ID {
-		return Entry{}, syscall.ENOENT
-	}
-	ctx, done := c.Ops.Begin(caller)
-	defer done()
-	n, err := c.Pipeline.GetAttr(ctx, ino)
-	if err == nil && parent {
-		n, err = c.Pipeline.GetAttr(ctx, n.Parent)
-	}
-	if err != nil {
-		return Entry{}, err
-	}
-	if aboveRoot := n.ID == object.RootInode && n.ID != c.Root.ID; aboveRoot || c.IsUnlinked(n) || n.Keeps && !n.IsDir() {
-		return Entry{}, syscall.ESTALE
-	}
-	c.Inodes.Remember(n.ID)
-	c.Events.Cover(n)
-	return Entry{Inode: c.show(c.view(n))}, nil
-}
-
 // Resolve returns the inode that a name leads to now, or 0, without a reference.
 func (c *Client) Resolve(caller context.Context, at object.Spot) (object.InodeID, error) {
 	ctx, done := c.Ops.Begin(caller)

@@ -23,6 +23,9 @@ type Handle = content.Handle
 type Opening struct {
 	Inode *object.Inode // as the cluster has it
 	Flags uint32        // of open(2)
+	// ByHandle may be set if no current name has led to it.
+	ByHandle bool
+
 	stamp metacache.Stamp
 	whole []byte // its content, if that came with it
 }
@@ -63,7 +66,7 @@ func (c *Client) Open(caller context.Context, o Opening, killSuid op.Caller) (*H
 		}
 	}
 	if writes(o.Flags) {
-		if err := c.saveVersion(ctx, n.ID, n.Keeps); err != nil {
+		if err := c.saveVersion(ctx, n, o.ByHandle); err != nil {
 			return nil, err
 		}
 	}
@@ -148,28 +151,43 @@ func (c *Client) OpenVersion(caller context.Context, ino object.InodeID) (*Handl
 // saveVersionOfClosed is saveVersion for a file that was not opened. Its lookup does not rule a version out:
 // its create may be queued, or its directory may have moved.
 func (c *Client) saveVersionOfClosed(ctx context.Context, ino object.InodeID) error {
-	if _, versioned := c.Inodes.LastName(ino); versioned {
-		return c.saveVersion(ctx, ino, false)
+	if at, versioned := c.Inodes.LastName(ino); versioned && !c.opts.ByHandle {
+		return c.snap(ctx, ino, *at)
 	}
 	n, err := c.Pipeline.GetRoom(ctx, ino)
 	if err != nil {
 		return err
 	}
-	return c.saveVersion(ctx, ino, n.Keeps)
+	return c.saveVersion(ctx, n, false)
 }
 
-// saveVersion saves a file's content as a version before it is modified, if its bucket is versioned.
-// keeps is Inode.Keeps, if the caller has just read it.
-func (c *Client) saveVersion(ctx context.Context, ino object.InodeID, keeps bool) error {
-	at, versioned := c.Inodes.LastName(ino)
-	if at == nil && keeps { // the client has not known that: the create was queued, or the setting is new
-		if names := c.opts.Frontend.NamesOf(ino); len(names) > 0 {
+// saveVersion saves a file's content as a version before it is modified, if its bucket is versioned. n is
+// from GetRoom, and byHandle as in Opening.
+func (c *Client) saveVersion(ctx context.Context, n *object.Inode, byHandle bool) error {
+	at, versioned := c.Inodes.LastName(n.ID)
+	if !versioned && !n.Keeps {
+		return nil
+	}
+	if at == nil { // the client has not known that: the create was queued, or the setting is new
+		if names := c.opts.Frontend.NamesOf(n.ID); len(names) > 0 {
 			at = &names[len(names)-1]
 		}
 	}
-	if at == nil || !versioned && !keeps {
+	if (at == nil || byHandle || c.opts.ByHandle) && n.Names() > 0 {
+		found, err := c.locate(ctx, n, at)
+		if err != nil {
+			return err
+		}
+		at = &found
+	}
+	if at == nil {
 		return nil
 	}
+	return c.snap(ctx, n.ID, *at)
+}
+
+// snap saves a file's content as a version of a name.
+func (c *Client) snap(ctx context.Context, ino object.InodeID, at object.Spot) error {
 	_, err := c.Pipeline.Do(ctx, pipeline.Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
 		return nil, b.Snap(ctx, ino, at.Dir, at.Name)
 	})

@@ -70,12 +70,14 @@ type Xattr struct {
 	Create, Replace bool
 	// KillSetgid says that the caller sets an ACL and may not keep the setgid bit.
 	KillSetgid bool
+	// Commit is as in AttrChange.
+	Commit bool
 }
 
 // SetXattr sets an extended attribute. For an access ACL the cluster also updates the mode. It
 // returns the inode afterwards if it has sent an ACL, and otherwise perhaps nil.
 func (c *Client) SetXattr(caller context.Context, ino object.InodeID, x Xattr) (*object.Inode, error) {
-	if mode, ok := c.aclAsMode(ino, x); ok {
+	if mode, ok := c.aclAsMode(ino, x); ok && !x.Commit {
 		ctx, done := c.Ops.Begin(caller)
 		defer done()
 		_, err := c.setattr(ctx, ino, api.SetAttr{Mode: &mode}, false)

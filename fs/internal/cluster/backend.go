@@ -120,6 +120,11 @@ type RangeWriter interface {
 	PunchRanges(ctx context.Context, ino object.InodeID, ranges []api.Range) (*object.Inode, uint64, error)
 }
 
+// NameFinder is the optional part of a Backend that remembers the names of files.
+type NameFinder interface {
+	LatestNames(ctx context.Context, ino object.InodeID) ([]object.Spot, error)
+}
+
 // BucketStreamer is the optional part of a Backend that streams the changes of one bucket. whole says
 // that the cluster sends all changes instead.
 type BucketStreamer interface {
@@ -129,7 +134,10 @@ type BucketStreamer interface {
 // REST is the Backend over the REST API.
 type REST struct{ *api.Client }
 
-var _ RangeWriter = REST{}
+var (
+	_ RangeWriter = REST{}
+	_ NameFinder  = REST{}
+)
 
 func (c REST) Keep(ctx context.Context) (context.Context, Kept)  { return c.Client.Keep(ctx) }
 func (c REST) Events(ctx context.Context) (EventStream, error)   { return c.Client.Events(ctx, nil) }

@@ -67,6 +67,9 @@ func (p *Paths) Begin(ctx context.Context, ino object.InodeID) *Check {
 	return c
 }
 
+// IsNameless reports whether the kernel is known to have reached the inode without a name, as by a handle.
+func (c *Check) IsNameless() bool { return c.ino != 0 && c.whole && len(c.links) == 0 }
+
 // isCurrent waits for the check, and reports whether every name still leads where the kernel thinks.
 func (c *Check) isCurrent() (bool, error) {
 	if c.lookups != nil {

@@ -35,7 +35,7 @@ func stat(thread uint32) []string {
 // lock, and shows memory, which an exiting thread has given up by then.
 func Exiting(thread uint32) bool {
 	const flagsAt, pfExiting = 6, 0x4
-	if _, hasMemory := status(thread)["VmSize"]; hasMemory {
+	if IsProgram(thread) {
 		return false
 	}
 	fields := stat(thread)
@@ -44,6 +44,12 @@ func Exiting(thread uint32) bool {
 	}
 	flags, _ := strconv.ParseUint(fields[flagsAt], 10, 64)
 	return flags&pfExiting != 0
+}
+
+// IsProgram reports whether a thread is visible, and is neither the kernel's nor exiting.
+func IsProgram(thread uint32) bool {
+	_, hasMemory := status(thread)["VmSize"]
+	return hasMemory
 }
 
 // SameProcess reports whether two threads are visible and belong to one process.
