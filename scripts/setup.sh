@@ -19,6 +19,7 @@ need iptables-restore iptables
 monitoring() { true; }
 charts() { true; }
 proxy() { true; }
+shares() { true; }
 if [ "${1:-}" = kernels ]; then
   need qemu-system-x86_64 qemu-system-x86
   need /sbin/depmod kmod
@@ -38,13 +39,16 @@ if [ "${1:-}" = ecosystem ]; then
   need groff groff-base # reads the manual
   need systemd-analyze systemd # looks at the units
   [ -e /usr/share/bash-completion/bash_completion ] || missing+=(bash-completion)
+  need smbclient smbclient # the shares of docs/export.md
+  need smbpasswd samba-common-bin
   need dockerd docker.io # the image and the compose file
   need docker-compose docker-compose
   monitoring() { command -v prometheus && command -v promtool; } >/dev/null
   proxy() { command -v nginx; } >/dev/null # the configuration of docs/proxy.md
+  shares() { smbd --version; } >/dev/null 2>&1 # it runs only with the libraries of its own version
   charts() { command -v helm || ! command -v micromamba; } >/dev/null # Debian has no helm, conda-forge has
 fi
-wanted="${missing[*]}$(monitoring || echo ' prometheus')$(proxy || echo ' nginx')$(charts || echo ' helm')"
+wanted="${missing[*]}$(monitoring || echo ' prometheus')$(proxy || echo ' nginx')$(shares || echo ' samba')$(charts || echo ' helm')"
 [ -n "$wanted" ] || exit 0
 
 if ! command -v apt-get >/dev/null; then
@@ -61,6 +65,7 @@ install_missing() {
   # Their programs alone: the packages would have a server run from now on.
   monitoring || (cd "$tmp" && apt-get download prometheus && dpkg-deb -x prometheus_*.deb . && $sudo install usr/bin/prometheus usr/bin/promtool /usr/local/bin/) || return
   proxy || (cd "$tmp" && apt-get download nginx && dpkg-deb -x nginx_*.deb . && $sudo install usr/sbin/nginx /usr/local/bin/) || return
+  shares || (cd "$tmp" && $sudo apt-get install -y --no-install-recommends samba-libs && apt-get download samba && dpkg-deb -x samba_*.deb . && $sudo install usr/sbin/smbd /usr/local/bin/) || return
   charts || { micromamba create -y -p "$tmp/helm" -c conda-forge kubernetes-helm && $sudo install "$tmp/helm/bin/helm" /usr/local/bin/; }
 }
 if ! install_missing >"$tmp/log" 2>&1; then
