@@ -9,7 +9,7 @@ STATIC = CGO_ENABLED=$(if $(findstring -race,$(GOFLAGS)),1,0) GOFLAGS="-trimpath
 SOAK   = AWS_EC2_METADATA_DISABLED=true $(STATIC) run ./integration/internal/soak -budget $(BUDGET) $(if $(SEED),-seed $(SEED))
 KERNELS = CGO_ENABLED=0 $(GO) run -trimpath ./integration/internal/kernels $(if $(filter 1,$(KVM)),-kvm)
 
-.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem test-kernels test-kernels-smoke slowest failures full full-nemesis full-rest full-exercise search search-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
+.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem test-kernels test-kernels-smoke test-kubernetes slowest failures full full-nemesis full-rest full-exercise search search-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
 
 ## run: build, start a node on ./data, mount it at ./mnt, until Ctrl-C
 run: build
@@ -71,6 +71,10 @@ test-kernels-smoke: go
 	@scripts/setup.sh kernels
 	@$(KERNELS) -kernels=6.1 -selection=scripts/kernels-smoke.txt
 
+## test-kubernetes: the chart and the CSI driver on a real kubelet, as root; RUN selects tests
+test-kubernetes: go setup
+	@GO=$(GO) integration/kubernetes/run.sh
+
 ## slowest: the slowest tests of the last run of each tier, by the clock and by CPU time
 slowest:
 	@echo "The ten slowest tests:"
@@ -114,10 +118,10 @@ check-format:
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go' 2>/dev/null || find . -name '*.go')); \
 	  if [ -n "$$unformatted" ]; then echo "run gofmt -w on:" $$unformatted; exit 1; fi
 check-vet:
-	@$(STATIC) vet -tags guest ./...
+	@$(STATIC) vet -tags guest,kubernetes ./...
 # These two use the packages that vet has compiled.
 check-static: check-vet
-	@$(STATIC) tool staticcheck -tags guest ./...
+	@$(STATIC) tool staticcheck -tags guest,kubernetes ./...
 check-gates: check-vet
 	@$(STATIC) run ./integration/internal/prepare
 	@$(STATIC) test -vet=off -count=1 ./integration/layers ./integration/internal/apigate

@@ -231,6 +231,10 @@ var floors = map[string]int{
 	"integration/internal/soak":     120,
 	"integration/internal/failures": 0,
 	"integration/internal/skipped":  0,
+
+	"integration/kubernetes":         110,
+	"integration/kubernetes/standin": 0,
+	"integration/kubernetes/writer":  0,
 }
 
 // onlyStd lists the packages that import the standard library alone.
