@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 )
 
 // costs runs do in new directories until it costs what it should: the beginning of the
@@ -40,7 +41,7 @@ func costs(t *testing.T, dir string, cluster testCluster, want string, do func(d
 
 func TestTreeOperationsSendNoRedundantRequests(t *testing.T) {
 	// However slow the machine is.
-	dir, cluster, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	dir, cluster, s := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	const files = 3 // without a delegation, each missing name costs a lookup, and fill has two for a file
 	name := func(d string, i int) string { return filepath.Join(d, fmt.Sprint("f", i)) }
 	fill := func(d string) {
@@ -63,6 +64,8 @@ func TestTreeOperationsSendNoRedundantRequests(t *testing.T) {
 	want := "map[content:3 create:4 lookup:7 open:3 write:3]"
 	if onNode() { // it also answers the opens
 		want = "map[create:4 read:3 write:3]"
+	} else if fs.Lacks(s, kernel.KillSuid) { // a kernel that old forgets the mode at a write, and needs it to open
+		want = strings.Replace(want, " lookup", " getattr:3 lookup", 1)
 	}
 	costs(t, dir, cluster, want, func(d string) {
 		fill(d)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	iofs "io/fs"
+	"iter"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -36,6 +38,19 @@ func eventually(t testing.TB, what string, check func() bool) {
 	t.Helper()
 	if !within(time.Minute, check) {
 		t.Fatal("never: " + what)
+	}
+}
+
+// tries counts the attempts to provoke a race. A machine so slow that they take more than 15 s makes
+// fewer, but at least a tenth, unless the tests have their full sizes.
+func tries(most int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		start := time.Now()
+		for i := range most {
+			if !need.Full() && i >= most/10 && time.Since(start) > 15*time.Second || !yield(i) {
+				return
+			}
+		}
 	}
 }
 
@@ -70,7 +85,7 @@ func root(t testing.TB, cluster testCluster) object.InodeID {
 // A file that is copied with its attributes costs a create and a write.
 func TestCopiedFileCostsTwoRequests(t *testing.T) {
 	// However slow the machine is.
-	dir, cluster, _ := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
+	dir, cluster, s := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	_, err := os.Stat(dir)
 	ok(t, err)
 	cluster.Calls()
@@ -87,6 +102,13 @@ func TestCopiedFileCostsTwoRequests(t *testing.T) {
 	calls := cluster.Calls()
 	for _, background := range []string{"events", "hold", "release"} {
 		delete(calls, background)
+	}
+	if fs.Lacks(s, kernel.KillSuid) { // it precedes chown with a stat, which sends the file
+		for op, most := range map[string]int{"getattr": 1, "setattr": 2, "setxattr": 1} {
+			if calls[op] <= most {
+				delete(calls, op)
+			}
+		}
 	}
 	if fmt.Sprint(calls) != "map[create:1 lookup:1 write:1]" {
 		t.Fatalf("requests: %v", calls)

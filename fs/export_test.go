@@ -24,6 +24,9 @@ func CacheHas(s *Server, n *object.Inode) bool {
 // MapsDirect reports whether the kernel can map direct I/O files.
 func MapsDirect(s *Server) bool { return s.fs.mapsDirect() }
 
+// Lacks reports whether the mount does without a feature of the kernel.
+func Lacks(s *Server, f kernel.Features) bool { return s.fs.kernel.Lacks(f) }
+
 // Flush flushes a file and ignores the result, as stat does.
 func Flush(s *Server, ino object.InodeID) {
 	_ = s.fs.client.Writer.Await(context.Background(), s.fs.client.Files.Get(ino))

@@ -70,8 +70,8 @@ func TestCopyWithinFileSeesRemoteTruncation(t *testing.T) {
 	dir, cluster, s := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	awaitEventStream(t, cluster)
 	cluster.HoldEvents(true)
-	stalls := 0
-	for i := range 200 { // an invalidation that races with the reply rarely hits it
+	var checked [2]int // without and with an invalidation
+	try := func(i int) {
 		name := "log" + strconv.Itoa(i)
 		ino := cluster.PutRaw(root(t, cluster), name, []byte("0123456789"))
 		openBare(t, dir+"/"+name, unix.O_RDONLY)
@@ -84,16 +84,25 @@ func TestCopyWithinFileSeesRemoteTruncation(t *testing.T) {
 		fd, from, to := openBare(t, dir+"/"+name, unix.O_RDWR), int64(0), int64(4)
 		cluster.SetBefore(nil)
 		if time.Since(start) >= fs.SizeWait { // the machine stalled for longer than invalidations wait
-			if stalls++; stalls > 20 {
-				t.Fatalf("%d of %d opens took %v or longer", stalls, i+1, fs.SizeWait)
-			}
-			continue
+			return
 		}
+		checked[i%2]++
 		_, err = unix.CopyFileRange(fd, &from, fd, &to, 8, 0)
 		ok(t, err)
 		if got := content(t, cluster, name); got != "01\x00\x0001" {
 			t.Fatalf("%s has %q", name, got)
 		}
+	}
+	made := 0
+	for range tries(200) { // an invalidation that races with the reply rarely hits it
+		try(made)
+		made++
+	}
+	for ; min(checked[0], checked[1]) < 10; made++ {
+		if made == 400 {
+			t.Fatalf("of 200 opens of each kind, only %v took less than %v", checked, fs.SizeWait)
+		}
+		try(made)
 	}
 }
 
@@ -223,7 +232,7 @@ func appendAmidReaders(t *testing.T, masked kernel.Features) {
 			}
 		})
 	}
-	for range lines {
+	for range tries(lines) {
 		line(t, f, "line\n")
 		size.Add(5)
 	}
@@ -259,7 +268,7 @@ func TestThreadsReadTheirWrites(t *testing.T) {
 		for thread := range 4 {
 			wg.Go(func() {
 				got, at := make([]byte, size), int64(thread*size)
-				for round := range need.Size(300, 1500) {
+				for round := range tries(need.Size(300, 1500)) {
 					want := bytes.Repeat([]byte{byte(round)}, size)
 					_, err := f.WriteAt(want, at)
 					if err == nil {

@@ -434,7 +434,7 @@ func TestNotifyUnderConflictingChanges(t *testing.T) {
 			}
 		})
 	}
-	for range need.Size(60, 600) {
+	for range tries(need.Size(60, 600)) {
 		for range 8 {
 			switch rand.IntN(3) {
 			case 0:

@@ -20,7 +20,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
-	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -89,9 +88,7 @@ func TestLargeAppendsSplitBetweenWrites(t *testing.T) {
 	for name, mode := range map[string]int{"write only": os.O_WRONLY, "read and write": os.O_RDWR} {
 		t.Run(name, func(t *testing.T) {
 			dir, cluster, s := mount(t, slowWriteback)
-			if mode == os.O_RDWR && !fs.MapsDirect(s) {
-				need.Skip(t, "this kernel cuts at the ends of pages what is open for reading too: it is older than 6.6")
-			}
+			maySplit := mode == os.O_RDWR && !fs.MapsDirect(s) // as the manual says under Kernels
 			f, ino := openLog(t, dir, cluster, nil, os.O_APPEND|mode)
 			between(cluster, "write", func() { appendElsewhere(t, cluster, ino, "|") })
 			const size, count = 1_000_003, 9
@@ -100,14 +97,17 @@ func TestLargeAppendsSplitBetweenWrites(t *testing.T) {
 			}
 			ok(t, f.Sync())
 			got := content(t, cluster, "log")
+			if !strings.Contains(got, "|") {
+				t.Error("the test had no other's append come between")
+			}
+			if maySplit {
+				got = strings.ReplaceAll(got, "|", "")
+			}
 			for i := range count {
 				c := string(rune('a' + i))
 				if n := strings.LastIndex(got, c) + 1 - strings.Index(got, c); n != size {
 					t.Errorf("write %d of %d bytes lies in %d", i, size, n)
 				}
-			}
-			if !strings.Contains(got, "|") {
-				t.Error("the test had no other's append come between")
 			}
 		})
 	}

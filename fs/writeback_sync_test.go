@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -198,12 +199,15 @@ func TestFsyncOfTheRootKeepsPagesThatAreNotMapped(t *testing.T) {
 	db := openFile(t, dir+"/db")
 	_, err := db.Write(make([]byte, os.Getpagesize()))
 	ok(t, err)
-	cached := func() uint64 {
-		var stat unix.Cachestat_t
-		if err := unix.Cachestat(uint(db.Fd()), &unix.CachestatRange{}, &stat, 0); err != nil {
-			need.Skip(t, "the page cache cannot be inspected without cachestat (Linux 6.5): %v", err)
+	cached := func() byte { // the mapping is never touched, and is gone before the next fsync
+		page, err := unix.Mmap(int(db.Fd()), 0, os.Getpagesize(), unix.PROT_READ, unix.MAP_PRIVATE)
+		ok(t, err)
+		var resident byte
+		_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&page[0])), uintptr(len(page)), uintptr(unsafe.Pointer(&resident)))
+		if ok(t, unix.Munmap(page)); errno != 0 {
+			t.Fatal("mincore:", errno)
 		}
-		return stat.Cache
+		return resident & 1
 	}
 	// Memory pressure may take the page as well, but not every time.
 	eventually(t, "a page survives the fsync", func() bool {
