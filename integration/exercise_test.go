@@ -32,8 +32,13 @@ func exerciseTime(t *testing.T, inARow int) time.Duration {
 func exercised(t *testing.T) *harness.Node {
 	need.FUSE(t)
 	need.Root(t) // modes that keep their owner out
-	n := nodeIn(t, need.MemoryDir(t))
-	check(t, n.Start(t.Context()))
+	var n *harness.Node
+	if usesHostNode() {
+		n = hostNode(t)
+	} else {
+		n = nodeIn(t, need.MemoryDir(t))
+		check(t, n.Start(t.Context()))
+	}
 	cli(t, n, "mb", "box")
 	return n
 }
@@ -47,7 +52,8 @@ func exercises(t *testing.T, ops int, run func(posix.Exercise, testing.TB), flag
 			n := exercised(t)
 			e := posix.Exercise{Control: t.TempDir(), Seed: seed(t, uint64(len(mounts))), Ops: ops, Limit: exerciseTime(t, 1), Turn: 50}
 			for _, flags := range mounts {
-				e.Dirs = append(e.Dirs, mount(t, n, "box", flags...).Dir)
+				m := mount(t, n, "box", flags...)
+				e.Dirs, e.NoZeroRange = append(e.Dirs, m.Dir), kernelLacks(m, "ZERO_RANGE")
 			}
 			run(e, t)
 		})

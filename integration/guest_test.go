@@ -3,26 +3,12 @@
 package integration
 
 import (
-	"fmt"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/skshohagmiah/bucketdb/integration/harness"
 )
-
-// hostNode is the node that runs outside the guest, and so at full speed. All tests share it, so
-// each needs buckets of its own. It cannot be stopped, and has no log here.
-func hostNode(t testing.TB) *harness.Node {
-	t.Helper()
-	address, ok := strings.CutPrefix(os.Getenv("BUCKETDB_TEST_NODE"), "http://")
-	if !ok {
-		t.Fatal("this test runs only in a guest of `make test-kernels`")
-	}
-	return &harness.Node{Binary: bin(t), API: address}
-}
 
 // A mount logs once the features that the table does not mark "yes" for its kernel, and no others.
 func TestManualListsWhatTheKernelLacks(t *testing.T) {
@@ -46,9 +32,8 @@ func TestManualListsWhatTheKernelLacks(t *testing.T) {
 		}
 	}
 
-	bucket := fmt.Sprint("lacks-", os.Getpid())
-	cli(t, n, "mb", bucket)
-	log := mount(t, n, bucket).Log(1 << 20)
+	cli(t, n, "mb", "box")
+	log := mount(t, n, "box").Log(1 << 20)
 	lines := regexp.MustCompile(`lacks=(\S+)`).FindAllStringSubmatch(log, -1)
 	if len(lines) != 1 || lines[0][1] != strings.Join(want, ",") {
 		t.Errorf("by the manual Linux %s lacks %v, but the mount logs:\n%s", series, want, log)

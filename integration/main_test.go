@@ -114,8 +114,28 @@ func nodeIn(t testing.TB, dir string, args ...string) *harness.Node {
 
 func startNode(t testing.TB, args ...string) *harness.Node {
 	t.Helper()
+	if len(args) == 0 && usesHostNode() {
+		return hostNode(t)
+	}
 	n := newNode(t, args...)
 	check(t, n.Start(t.Context()))
+	return n
+}
+
+// usesHostNode reports whether scripts/kernels.txt has this test take hostNode for its own.
+func usesHostNode() bool { return os.Getenv("BUCKETDB_TEST_ON_HOST") == "1" }
+
+// hostNode is the new node that `make test-kernels` runs for this test outside the guest, and so at
+// full speed. The test cannot stop it.
+func hostNode(t testing.TB) *harness.Node {
+	t.Helper()
+	address, ok := strings.CutPrefix(os.Getenv("BUCKETDB_TEST_NODE"), "http://")
+	if !ok {
+		t.Fatal("this test runs only in a guest of `make test-kernels`")
+	}
+	n := &harness.Node{Binary: bin(t), API: address}
+	c := client(t, n, api.ClientOptions{Retries: -1})
+	check(t, harness.Poll(t.Context(), 2*time.Minute, func() error { return c.Health(t.Context(), 0) }))
 	return n
 }
 

@@ -21,7 +21,11 @@ func TestMountKilledWhileWriting(t *testing.T) {
 	m, err := harness.StartMount(t.Context(), n.Binary, n.URL(), "box", t.TempDir()+"/mnt", "--memory", "128MiB", "--overwrite-delay", "30m")
 	check(t, err)
 	defer m.Detach()
-	before, after := make([]byte, 10<<20+1), make([]byte, 21<<20+2)
+	unit := 1 << 20
+	if usesHostNode() { // an emulated guest moves few megabytes a second
+		unit = 16 << 10
+	}
+	before, after := make([]byte, 10*unit+1), make([]byte, 21*unit+2)
 	_, _ = rand.Read(before)
 	_, _ = rand.Read(after)
 	check(t, os.WriteFile(m.Dir+"/source", after, 0o644))
@@ -37,7 +41,7 @@ func TestMountKilledWhileWriting(t *testing.T) {
 		"small":    {os.O_TRUNC, func(f *os.File) { write(f, 0, 100) }, after[:100]},
 		"anew":     {os.O_TRUNC, func(f *os.File) { write(f, 0, len(after)) }, after},
 		"in place": {0, func(f *os.File) { write(f, 5000, len(after)) }, append(before[:5000:5000], after[5000:]...)},
-		"cut":      {0, func(f *os.File) { write(f, 0, len(after)); check(t, f.Truncate(1<<20)) }, after[:1<<20]},
+		"cut":      {0, func(f *os.File) { write(f, 0, len(after)); check(t, f.Truncate(int64(unit))) }, after[:unit]},
 		"reserved": {os.O_TRUNC, func(f *os.File) {
 			check(t, unix.Fallocate(int(f.Fd()), 0, 0, 200))
 			write(f, 0, 100)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	"github.com/hanwen/go-fuse/v2/posixtest"
@@ -18,7 +19,12 @@ func TestPOSIXSuite(t *testing.T) {
 	need.Long(t)
 	need.FUSE(t)
 	need.Root(t) // other users enter, and a read-only mount
-	n := newCluster(t, harness.ClusterOptions{Nodes: 3}).Nodes[1]
+	var n *harness.Node
+	if usesHostNode() {
+		n = hostNode(t)
+	} else {
+		n = newCluster(t, harness.ClusterOptions{Nodes: 3}).Nodes[1]
+	}
 	cli(t, n, "mb", "box")
 	runPOSIXSuite(t, n, mount(t, n, "box", "--allow-other"))
 }
@@ -31,7 +37,13 @@ func runPOSIXSuite(t *testing.T, n *harness.Node, m *harness.Mount, flags ...str
 	}
 	sh(t, m.Dir, `ls; mkdir ro suite; mkdir ro/d; echo x > ro/f; ln -s f ro/l; chmod 777 suite`)
 	ro := mount(t, n, "box/ro", append(flags, "--read-only")...)
-	posix.Run(t, posix.Options{Dir: m.Dir + "/suite", Elsewhere: t.TempDir(), ReadOnly: ro.Dir, MountPoint: m.Dir})
+	posix.Run(t, posix.Options{Dir: m.Dir + "/suite", Elsewhere: t.TempDir(), ReadOnly: ro.Dir, MountPoint: m.Dir,
+		NoTmpfile: kernelLacks(m, "TMPFILE"), NoZeroRange: kernelLacks(m, "ZERO_RANGE")})
+}
+
+// kernelLacks reports whether a mount has logged that its kernel lacks a feature.
+func kernelLacks(m *harness.Mount, feature string) bool {
+	return regexp.MustCompile(`lacks=\S*\b` + feature + `\b`).MatchString(m.Log(1 << 20))
 }
 
 // go-fuse's own suite.
@@ -56,8 +68,13 @@ func TestGoFuseSuite(t *testing.T) {
 func TestSetuidOfAnotherMount(t *testing.T) {
 	need.Root(t)
 	need.Command(t, "setpriv", "perl")
-	n, here := mounted(t)
-	there := mount(t, n, "box", "--cache-ttl", "0")
+	n := exercised(t)
+	here, there := mount(t, n, "box", "--allow-other"), mount(t, n, "box", "--allow-other", "--cache-ttl", "0")
+	caller := "--bounding-set -fsetid"
+	if kernelLacks(here, "HANDLE_KILLPRIV_V2") { // the mount then goes by the user ID
+		caller = "--reuid 65534 --regid 65534 --clear-groups"
+		sh(t, "/", `chmod 777 "$1"; chmod 755 "${1%/*}" "${2%/*}" "${1%/*/*}"`, here.Dir, there.Dir)
+	}
 	for i, c := range []struct{ do, want string }{
 		{`chmod 04644, $there; syswrite F, "x"`, "644"},
 		{`chmod 04644, $there; truncate F, 5`, "644"},
@@ -65,7 +82,7 @@ func TestSetuidOfAnotherMount(t *testing.T) {
 	} {
 		script := `($here, $there) = @ARGV; open F, "+>", $here or die; syswrite F, "before"; close F; open F, "+<", $here or die; ` + c.do + `; close F or die`
 		name := fmt.Sprint("/f", i)
-		if out := sh(t, "/", `setpriv --bounding-set -fsetid perl -e "$@"; stat -c %a "$3"`, script, here.Dir+name, there.Dir+name); out != c.want+"\n" {
+		if out := sh(t, "/", "setpriv "+caller+` perl -e "$@"; stat -c %a "$3"`, script, here.Dir+name, there.Dir+name); out != c.want+"\n" {
 			t.Errorf("after %s the mode is %s", c.do, out)
 		}
 	}

@@ -9,7 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func tmpfileChecks() []check {
+func tmpfileChecks(o Options) []check {
+	if o.NoTmpfile {
+		return []check{{"tmpfile refused", false, func(x *env) { x.is(tryOpen(x.dir, unix.O_TMPFILE|unix.O_RDWR, 0o600), unix.EOPNOTSUPP) }}}
+	}
 	return []check{
 		{"tmpfile", false, tmpfile},
 		{"tmpfile linked", false, tmpfileLinked},
@@ -279,6 +282,11 @@ func zeroRange(x *env) {
 	f := x.file("f", "0123456789", 0o600)
 	fd := x.open(f, unix.O_RDWR, 0)
 	defer unix.Close(fd)
+	if x.NoZeroRange {
+		x.is(unix.Fallocate(fd, unix.FALLOC_FL_ZERO_RANGE, 2, 3), unix.EOPNOTSUPP)
+		x.content(f, "0123456789")
+		return
+	}
 	x.ok(unix.Fallocate(fd, unix.FALLOC_FL_ZERO_RANGE, 2, 3))
 	x.content(f, "01\x00\x00\x0056789")
 	x.ok(unix.Fallocate(fd, unix.FALLOC_FL_ZERO_RANGE|unix.FALLOC_FL_KEEP_SIZE, 8, 100))

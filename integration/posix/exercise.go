@@ -28,6 +28,8 @@ type Exercise struct {
 	Turn int
 	// Watcher is the directory by way of a mount that only looks, at a tree after each turn; "": none does.
 	Watcher string
+	// NoZeroRange says that the mounts lack FALLOC_FL_ZERO_RANGE, so ranges are only allocated.
+	NoZeroRange bool
 }
 
 // exercise is one run.

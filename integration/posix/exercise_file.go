@@ -41,8 +41,11 @@ type fileOp struct {
 	run    func(f *os.File, s span) ([]byte, error)
 }
 
-func fileOps() []fileOp {
+func fileOps(noZeroRange bool) []fileOp {
 	allocate := func(mode uint32) func(f *os.File, s span) ([]byte, error) {
+		if noZeroRange {
+			mode &^= unix.FALLOC_FL_ZERO_RANGE
+		}
 		return func(f *os.File, s span) ([]byte, error) {
 			return nil, unix.Fallocate(int(f.Fd()), mode, s.off, int64(len(s.data)))
 		}
@@ -166,7 +169,7 @@ const life = 1000
 // then, and whenever another mount takes its turn.
 func (e Exercise) File(t testing.TB) {
 	x := e.start(t)
-	ops, noise := fileOps(), testrand.Bytes(e.Seed, 4<<20)
+	ops, noise := fileOps(e.NoZeroRange), testrand.Bytes(e.Seed, 4<<20)
 	name := "/exercised0"
 	want := x.reopen(nil, e.Control+name)
 	var got *os.File

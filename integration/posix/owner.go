@@ -237,6 +237,9 @@ func privRoot(x *env) {
 
 func privFallocate(x *env) {
 	for name, mode := range map[string]uint32{"fallocate": 0, "punch hole": unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE, "zero range": unix.FALLOC_FL_ZERO_RANGE} {
+		if x.NoZeroRange && mode == unix.FALLOC_FL_ZERO_RANGE {
+			continue
+		}
 		p := privileged(x, "f", 0o6777)
 		x.as(bob, guests, func() {
 			x.is(withFile(p, unix.O_WRONLY, func(fd int) error { return unix.Fallocate(fd, mode, 0, 4096) }), nil, name)

@@ -36,6 +36,8 @@ type Options struct {
 	MountPoint string
 	// Missing names the checks that this filesystem is known to fail, and why.
 	Missing map[string]string
+	// NoTmpfile and NoZeroRange say that O_TMPFILE and FALLOC_FL_ZERO_RANGE must fail with EOPNOTSUPP.
+	NoTmpfile, NoZeroRange bool
 }
 
 // Ids that own nothing anywhere.
@@ -63,7 +65,7 @@ type env struct {
 // so the filesystem must not depend on this process.
 func Run(t *testing.T, o Options, only ...string) {
 	leftOut := map[string]bool{"read-only": o.ReadOnly == "", "mount point busy": o.MountPoint == ""}
-	for _, c := range checks() {
+	for _, c := range checks(o) {
 		if leftOut[c.name] || len(only) > 0 && !containsAny(c.name, only) {
 			continue
 		}
@@ -306,11 +308,11 @@ func (x *env) nextTick(t int64) {
 	}
 }
 
-func checks() []check {
+func checks(o Options) []check {
 	var all []check
 	for _, family := range [][]check{
 		openChecks(), dirChecks(), linkChecks(), renameChecks(), nodeChecks(), pathChecks(), modeChecks(), ownerChecks(), privChecks(),
-		timeChecks(), permissionChecks(), xattrChecks(), aclChecks(), tmpfileChecks(), mapChecks(), allocChecks(), copyChecks(), dataChecks(),
+		timeChecks(), permissionChecks(), xattrChecks(), aclChecks(), tmpfileChecks(o), mapChecks(), allocChecks(), copyChecks(), dataChecks(),
 		readOnlyChecks(),
 	} {
 		all = append(all, family...)
