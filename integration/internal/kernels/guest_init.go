@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
 
 	"golang.org/x/sys/unix"
 )
@@ -21,6 +22,7 @@ const (
 // initGuest is a guest's first process. It sets the machine up, reaps orphans while the runner
 // works, and powers off. If it returns, the kernel panics and qemu exits.
 func initGuest() error {
+	runtime.LockOSThread() // a child inherits the timer slack of its thread
 	p, err := readPlan()
 	if err != nil {
 		return err
@@ -79,6 +81,8 @@ func setUpGuest(p plan) error {
 		}
 	}
 	err := errors.Join(unix.Chmod("/tmp", 0o1777), unix.Chmod("/dev/fuse", 0o666), unix.Sethostname([]byte("guest")))
+	// As in scripts/test.sh: the short sleeps of Go's runtime are dear, all the more when emulated.
+	err = errors.Join(err, unix.Prctl(unix.PR_SET_TIMERSLACK, 1e6, 0, 0, 0))
 	for link, target := range map[string]string{
 		"/dev/fd": "/proc/self/fd", "/dev/stdin": "fd/0", "/dev/stdout": "fd/1", "/dev/stderr": "fd/2",
 		"/etc/mtab": "/proc/self/mounts", "/var/run": "/run", "/var/tmp": "/tmp",
@@ -88,12 +92,12 @@ func setUpGuest(p plan) error {
 	for name, value := range map[string]string{
 		"PATH": guestPrograms + ":/usr/sbin:/usr/bin", "HOME": "/root", "AWS_EC2_METADATA_DISABLED": "true",
 		"BUCKETDB_REQUIRE_ALL": "1", "BUCKETDB_TEST_BINARY": guestPrograms + "/bucketdb", "BUCKETDB_TEST_KERNEL": p.Kernel,
-		"BUCKETDB_TEST_NODE": "http://" + nodeAddress, "BUCKETDB_TEST_LOGS": guestLogs,
+		"BUCKETDB_TEST_LOGS": guestLogs,
 		// With one, a test that starts a program while it has a file of its own mount open blocks for good.
 		"GOMAXPROCS": "4",
 	} {
 		err = errors.Join(err, os.Setenv(name, value))
 	}
-	const network = "ip link set lo up && ip address add " + guestAddress + " dev eth0 && ip link set eth0 up"
+	const network = "ip link set lo up && ip address add 10.0.2.15/24 dev eth0 && ip link set eth0 up"
 	return errors.Join(err, run(context.Background(), "sh", "-c", network))
 }

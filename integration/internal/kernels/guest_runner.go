@@ -84,8 +84,11 @@ func (p plan) runTest(index int) (result, error) {
 	ctx, cancel := context.WithTimeoutCause(context.Background(), p.Deadline+20*time.Second, fmt.Errorf("it did not end within %s", p.Deadline))
 	defer cancel()
 	defer time.AfterFunc(p.Deadline*9/10, logBlockedTasks).Stop()
+	if address := p.nodeAddress(index); address != "" {
+		t.Env = append(t.Env, "BUCKETDB_TEST_NODE=http://"+address)
+	}
 	out, err := isolate.Test{Binary: filepath.Join(guestPrograms, t.binary()), Dir: filepath.Join(guestSource, t.Package),
-		Name: t.Name, Subtests: t.Subtests, Args: []string{"-test.v", fmt.Sprint("-test.timeout=", p.Deadline)}}.Run(ctx)
+		Name: t.Name, Subtests: t.Subtests, Env: t.Env, Args: []string{"-test.v", fmt.Sprint("-test.timeout=", p.Deadline)}}.Run(ctx)
 	res := result{Index: index, Log: fmt.Sprintf("%s.%d.log", t.Name, index), Took: time.Since(start)}
 	if err != nil {
 		res.Error = err.Error()

@@ -26,7 +26,10 @@ func TestSelectionChoosesByFileAndPattern(t *testing.T) {
 		{"a/*_test.go  Three|Two\na/x_test.go\n", "", "[a TestTwo a TestThree a TestOne]"},
 		{"a/x_test.go One/sub", "", "[a TestOne/sub]"},
 		{"a/x_test.go One", "Three", "[a TestThree]"},
-		{"a/x_test.go\na/y_test.go One", "", `list: no test matches "a/y_test.go One"`},
+		{"a/x_test.go\na/y_test.go One", "", `list: "a/y_test.go One": no test matches`},
+		{"a/*_test.go except=TestOne,TestThree", "", "[a TestTwo]"},
+		{"a/x_test.go One linux=5.10\na/x_test.go", "", "[a TestTwo]"},
+		{"a/x_test.go linux=6.2", "", `list: "a/x_test.go linux=6.2": unexpected "linux=6.2"`},
 		{"a/x_test.go", "Main", `no test in the packages of list matches "Main"`},
 	} {
 		tests, err := selectTests(fstest.MapFS{
@@ -34,7 +37,7 @@ func TestSelectionChoosesByFileAndPattern(t *testing.T) {
 			"a/x_test.go": {Data: []byte("func TestOne(t *testing.T) {}\nfunc TestTwo(t *testing.T) {}\nfunc TestMain(m *testing.M) {}\n")},
 			"a/y_test.go": {Data: []byte("func TestThree(t *testing.T) {}\n")},
 		}, "list", c.only)
-		got := fmt.Sprint(tests)
+		got := fmt.Sprint(options{count: 1}.plan("6.1", tests).Tests)
 		if err != nil {
 			got = err.Error()
 		}
@@ -55,7 +58,7 @@ func TestEveryResultReachesTheHost(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := report{out: io.Discard, logs: logs, tests: p.Tests}
-	if err := r.follow(strings.NewReader(port.String()), func() {}); err != nil || r.passed != 10 || len(r.failed) != 10 {
+	if err := r.follow(strings.NewReader(port.String()), func(int) error { return nil }); err != nil || r.passed != 10 || len(r.failed) != 10 {
 		t.Errorf("%d passed and %d failed: %v", r.passed, len(r.failed), err)
 	}
 }
@@ -74,7 +77,7 @@ func TestGuestPassesOnlyIfAllRanAndTheKernelIsQuiet(t *testing.T) {
 		"a hung task":  {log: pass, console: "[  242.0] INFO: task cat:9 blocked for more than 120 seconds.\r\n", want: "task cat:9"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := report{out: io.Discard, logs: t.TempDir(), tests: []test{{"a", "TestA", c.subtests}}}
+			r := report{out: io.Discard, logs: t.TempDir(), tests: []test{{Name: "TestA", Subtests: c.subtests}}}
 			for file, text := range map[string]string{"a.log": c.log, consoleLog: c.console} {
 				if err := os.WriteFile(filepath.Join(r.logs, file), []byte(text), 0o644); err != nil {
 					t.Fatal(err)
@@ -84,7 +87,7 @@ func TestGuestPassesOnlyIfAllRanAndTheKernelIsQuiet(t *testing.T) {
 			if c.log != "" {
 				results, _ = json.Marshal(result{Log: "a.log", Error: c.exit})
 			}
-			if err := r.follow(strings.NewReader(string(results)), func() {}); err != nil {
+			if err := r.follow(strings.NewReader(string(results)), func(int) error { return nil }); err != nil {
 				t.Fatal(err)
 			}
 			if err := r.verdict(); (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {

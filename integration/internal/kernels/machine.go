@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"os"
 	"os/exec"
 	"runtime"
@@ -13,14 +11,6 @@ import (
 	"strings"
 	"syscall"
 	"time"
-
-	"github.com/skshohagmiah/bucketdb/integration/harness"
-)
-
-// Addresses in qemu's user-mode network.
-const (
-	guestAddress = "10.0.2.15/24"
-	nodeAddress  = "10.0.2.100:9080"
 )
 
 // machine is what a guest is made of.
@@ -29,11 +19,14 @@ type machine struct {
 	kernel, version string // as from fetchKernel
 	packages        string // as from fetchPackages
 	scratch, logs   string // directories
-	node            string // the address of the host's node
+	nodes           *nodes
 }
 
 // testKernel boots a guest that carries out a plan, and prints the results as they arrive.
 func testKernel(ctx context.Context, o options, p plan) (err error) {
+	if len(p.Tests) == 0 {
+		return errors.New("no selected test runs under this kernel")
+	}
 	m := machine{options: o, logs: outputDir + "/" + p.Kernel}
 	if m.kernel, m.version, err = fetchKernel(ctx, p.Kernel); err != nil {
 		return err
@@ -49,17 +42,13 @@ func testKernel(ctx context.Context, o options, p plan) (err error) {
 		run(ctx, "/sbin/mkfs.ext4", "-q", "-N", "400000", "-J", "size=16", "-E", "lazy_itable_init=0,nodiscard", m.scratch+"/disk", "20G")); err != nil {
 		return err
 	}
-	node, err := harness.NewNode(programsDir+"/bucketdb", m.scratch, "-partitions", "4")
-	if err != nil {
+	if m.nodes, err = newNodes(p, m.scratch, m.logs); err != nil {
 		return err
 	}
-	if err := node.Start(ctx); err != nil {
+	defer func() { err = errors.Join(err, m.nodes.close()) }()
+	if err := m.nodes.advance(p.Parallel + 1); err != nil {
 		return err
 	}
-	defer func() {
-		err = errors.Join(err, node.Kill(), os.WriteFile(m.logs+"/node.log", []byte(node.Log(1<<20)), 0o644))
-	}()
-	m.node = node.API
 	fmt.Printf("Linux %s: %d tests, with their logs in %s\n", m.version, len(p.Tests), m.logs)
 	return m.run(ctx, p)
 }
@@ -69,7 +58,7 @@ func (m machine) run(ctx context.Context, p plan) error {
 	defer runtime.UnlockOSThread()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	args, err := m.arguments()
+	args, err := m.arguments(p)
 	if err != nil {
 		return err
 	}
@@ -87,7 +76,11 @@ func (m machine) run(ctx context.Context, p plan) error {
 	watchdog := time.AfterFunc(silence, func() { cancel(fmt.Errorf("the guest hangs: it has reported nothing for %s", silence)) })
 	defer watchdog.Stop()
 	report := report{out: os.Stdout, logs: m.logs, tests: p.Tests, verbose: m.verbose}
-	if err := report.follow(results, func() { watchdog.Reset(silence) }); err != nil {
+	ended := func(index int) error {
+		watchdog.Reset(silence)
+		return errors.Join(m.nodes.advance(1), m.nodes.stop(index))
+	}
+	if err := report.follow(results, ended); err != nil {
 		cancel(err)
 	}
 	if err = qemu.Wait(); ctx.Err() != nil {
@@ -100,7 +93,7 @@ func (m machine) run(ctx context.Context, p plan) error {
 	return errors.Join(err, report.verdict())
 }
 
-func (m machine) arguments() ([]string, error) {
+func (m machine) arguments(p plan) ([]string, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -110,8 +103,9 @@ func (m machine) arguments() ([]string, error) {
 		"mitigations=off cryptomgr.notests init_on_alloc=0 nokaslr"
 	args := []string{"-accel", "kvm", "-cpu", "host"}
 	if !m.kvm {
+		// Vector, AES and CRC instructions are slower to emulate than the code that replaces them. And
 		// qemu can reuse the code that it has translated only if programs keep their addresses.
-		args, boot = []string{"-accel", "tcg", "-cpu", "Westmere"}, boot+fmt.Sprintf(" norandmaps tsc=reliable tsc_early_khz=%d", hostKHz())
+		args, boot = []string{"-accel", "tcg", "-cpu", "qemu64"}, boot+fmt.Sprintf(" norandmaps transparent_hugepage=never tsc=reliable tsc_early_khz=%d", hostKHz())
 	}
 	escape := strings.NewReplacer(",", ",,").Replace
 	for tag, dir := range map[string]string{"usr": "/usr", "kernel": m.kernel + "/usr", "packages": m.packages + "/usr", "source": ".", "programs": programsDir, "logs": m.logs} {
@@ -121,12 +115,17 @@ func (m machine) arguments() ([]string, error) {
 		}
 		args = append(args, "-virtfs", share)
 	}
-	return append(args, "-smp", strconv.Itoa(m.cpus), "-m", "3G", "-nodefaults", "-display", "none", "-no-reboot",
+	network := "user,id=net,restrict=on,ipv6=off"
+	for i, n := range m.nodes.byTest {
+		if n != nil {
+			network += fmt.Sprintf(",guestfwd=tcp:%s-cmd:'%s' %s %s", p.nodeAddress(i), escape(self), roleRelay, n.API)
+		}
+	}
+	return append(args, "-smp", strconv.Itoa(m.cpus), "-m", "3G", "-nodefaults", "-global", "virtio-pci.disable-modern=on", "-display", "none", "-no-reboot",
 		"-kernel", m.kernel+"/boot/vmlinuz-"+m.version, "-initrd", m.scratch+"/root.cpio", "-append", boot,
 		"-serial", "file:"+m.logs+"/"+consoleLog, "-serial", "stdio",
 		"-drive", "format=raw,if=virtio,cache=unsafe,file="+escape(m.scratch)+"/disk",
-		"-netdev", fmt.Sprintf("user,id=net,restrict=on,ipv6=off,guestfwd=tcp:%s-cmd:'%s' %s %s", nodeAddress, escape(self), roleRelay, m.node),
-		"-device", "virtio-net-pci,netdev=net,romfile="), nil
+		"-netdev", network, "-device", "virtio-net-pci,netdev=net,romfile="), nil
 }
 
 // hostKHz measures the host's time stamp counter, which an emulated guest reads. The guest's own
@@ -147,19 +146,4 @@ func hostKHz() int64 {
 	time.Sleep(100 * time.Millisecond)
 	end, last := sample()
 	return (last - first) * 1000 / end.Sub(start).Microseconds()
-}
-
-// relay joins one connection of the guest, which qemu passes as standard input and output, to the node.
-func relay(address string) error {
-	conn, err := net.Dial("tcp", address)
-	if err != nil {
-		return err
-	}
-	// Standard error is that connection too, so an error only ends it.
-	go func() {
-		_, _ = io.Copy(conn, os.Stdin)
-		_ = conn.(*net.TCPConn).CloseWrite()
-	}()
-	_, _ = io.Copy(os.Stdout, conn)
-	return nil
 }

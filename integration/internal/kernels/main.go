@@ -2,13 +2,13 @@
 //
 // A guest sees the host's /usr and the source tree, both read-only, so it has the host's programs.
 // Its kernel's modules and the packages of guestPackages are laid over /usr. Its network reaches
-// nothing but one node, which runs on the host. This program is also the guest's first process.
+// nothing but nodes that run on the host. This program is also the guest's first process.
 //
 // Tests are compiled with the build tag "guest", run as root, and get these variables:
 //
 //	BUCKETDB_TEST_BINARY  the path of bucketdb, which is also on the PATH
 //	BUCKETDB_TEST_KERNEL  the kernel's series, such as 6.1
-//	BUCKETDB_TEST_NODE    the URL of the host's node, which all tests of a guest share
+//	BUCKETDB_TEST_NODE    in package integration, the URL of a new node on the host
 //	BUCKETDB_TEST_LOGS    a directory that outlives the guest
 package main
 
@@ -22,6 +22,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -56,7 +57,7 @@ func main() {
 	case args[0] == roleRunner:
 		err = runPlan()
 	case args[0] == roleRelay:
-		err = relay(args[1])
+		relay(args[1])
 	default:
 		var o options
 		flag.StringVar(&o.kernels, "kernels", "5.10,6.1,6.12", "the kernels to boot, one after the other")
@@ -114,13 +115,9 @@ func testKernels(ctx context.Context, o options) error {
 	if err := compile(ctx, selected); err != nil {
 		return err
 	}
-	var tests []test
-	for range o.count {
-		tests = append(tests, selected...)
-	}
 	var failures error
 	for series := range strings.SplitSeq(o.kernels, ",") {
-		if err := testKernel(ctx, o, plan{Kernel: series, Tests: tests, Parallel: o.parallel, Deadline: o.deadline}); err != nil {
+		if err := testKernel(ctx, o, o.plan(series, selected)); err != nil {
 			failures = errors.Join(failures, fmt.Errorf("under Linux %s: %w", series, err))
 		}
 		if ctx.Err() != nil {
@@ -128,6 +125,22 @@ func testKernels(ctx context.Context, o options) error {
 		}
 	}
 	return failures
+}
+
+// plan returns the work of one guest.
+func (o options) plan(series string, selected []test) plan {
+	p := plan{Kernel: series, Parallel: o.parallel, Deadline: o.deadline}
+	for _, t := range slices.Repeat(selected, o.count) {
+		for _, name := range []string{"BUCKETDB_SEED", "BUCKETDB_TEST_CLUSTER"} {
+			if value, ok := os.LookupEnv(name); ok {
+				t.Env = append(slices.Clip(t.Env), name+"="+value)
+			}
+		}
+		if t.Kernels == nil || slices.Contains(t.Kernels, series) {
+			p.Tests = append(p.Tests, t)
+		}
+	}
+	return p
 }
 
 // compile puts bucketdb and the tests' binaries into programsDir.

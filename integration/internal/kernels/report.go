@@ -28,9 +28,9 @@ type report struct {
 	failed []string
 }
 
-// follow reads results until the guest ends, and calls progress for each.
-func (r *report) follow(results io.Reader, progress func()) error {
-	for decoder := json.NewDecoder(results); ; progress() {
+// follow reads results until the guest ends, and calls ended for each.
+func (r *report) follow(results io.Reader, ended func(index int) error) error {
+	for decoder := json.NewDecoder(results); ; {
 		var res result
 		if err := decoder.Decode(&res); errors.Is(err, io.EOF) {
 			return nil
@@ -39,7 +39,7 @@ func (r *report) follow(results io.Reader, progress func()) error {
 		}
 		t, path := r.tests[res.Index], filepath.Join(r.logs, res.Log)
 		log, err := os.ReadFile(path)
-		if err != nil {
+		if err := errors.Join(err, ended(res.Index)); err != nil {
 			return err
 		}
 		if why := failure(t, res, string(log)); why != "" {
