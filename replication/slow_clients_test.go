@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -94,6 +95,42 @@ func TestStalledUploadsHoldNoBudget(t *testing.T) {
 		}
 		close(end)
 		all.Wait()
+		wantNoMemoryLost(t, n)
+	})
+}
+
+// countedBody counts the bytes that have been read of it.
+type countedBody struct {
+	io.Reader
+	read atomic.Int64
+}
+
+func (b *countedBody) Read(p []byte) (int, error) {
+	n, err := b.Reader.Read(p)
+	b.read.Add(int64(n))
+	return n, err
+}
+
+func TestUploadIsReceivedInItsTurn(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, turns, request := roomyNode(t), fair.NewScheduler(), &fair.Request{Context: t.Context()}
+		request.SetUser("flood")
+		request.Schedule(turns, fair.Commit, time.Second)
+		fair.Yield(request)
+		earlier := turns.Take(t.Context(), "flood", 1<<30, time.Second) // fills any window
+		body := &countedBody{Reader: bytes.NewReader(randomBytes(1, 1<<20))}
+		stored := make(chan error)
+		go func() {
+			_, err := n.Put(request, "box", "k", body, PutOptions{Size: 1 << 20})
+			stored <- err
+		}()
+		time.Sleep(100 * time.Millisecond)
+		if read := body.read.Load(); read != 64<<10 || turns.Waiting() != 1 {
+			t.Errorf("%d bytes were read, and %d turns wait", read, turns.Waiting())
+		}
+		earlier.End()
+		must(t, <-stored)
+		time.Sleep(time.Second) // the scheduler's probe ends
 		wantNoMemoryLost(t, n)
 	})
 }

@@ -25,8 +25,10 @@ const (
 	// activeFor is how long after its last turn a user is still protected from the others.
 	activeFor = 5 * time.Second
 	// turnLength is how long a turn counts. A longer one waits for something, perhaps for a request
-	// that is queued behind it.
-	turnLength = 200 * time.Millisecond
+	// that is queued behind it. clientTurn takes its place while the turn may be waiting for a client.
+	turnLength, clientTurn = 200 * time.Millisecond, 20 * time.Millisecond
+	// starvedTurn replaces both while the processors are overloaded, which then explains a long turn.
+	starvedTurn = time.Second
 	// maxRest bounds the pause after a turn that was larger than the window. A user with no more than
 	// shortQueue waiting turns, such as those of one transfer, does not pause.
 	maxRest, shortQueue = 50 * time.Millisecond, 4
@@ -47,6 +49,7 @@ type Scheduler struct {
 	peers    map[string]peer // by node
 	shared   bool            // several users are active, here or at other nodes
 	window   float64
+	starved  bool // the last probe waited for more than loneDelay
 	adapting bool // a goroutine runs adapt
 	swept    time.Time
 }
@@ -68,6 +71,7 @@ type Turn struct {
 	flow    *flow
 	cost    Cost
 	inLane  bool          // it is not in the main lane
+	awaits  bool          // it may be waiting for its client
 	began   time.Time     // to run, or before that to wait
 	place   *list.Element // in flow.running; nil before and after
 	granted chan struct{} // nil unless it has waited
@@ -136,6 +140,23 @@ func (t *Turn) End() {
 	t.s.dispatch(t.flow)
 }
 
+// AwaitClient marks a turn, which may be nil, as one that depends on its client until Resume. It ends by
+// itself if the client is slow.
+func (t *Turn) AwaitClient() { t.setAwaits(true) }
+
+// Resume undoes AwaitClient, and reports whether the turn is still running.
+func (t *Turn) Resume() bool { return t.setAwaits(false) }
+
+func (t *Turn) setAwaits(awaits bool) (running bool) {
+	if t == nil {
+		return false
+	}
+	t.s.mu.Lock()
+	defer t.s.mu.Unlock()
+	t.awaits = awaits
+	return t.place != nil
+}
+
 // Waiting returns the number of turns that are queued.
 func (s *Scheduler) Waiting() (n int) {
 	s.mu.Lock()
@@ -186,9 +207,13 @@ func (s *Scheduler) dispatch(f *flow) {
 	}
 }
 
-// expire stops the turns that have outlasted turnLength.
-func (f *flow) expire(now time.Time) {
-	for e := f.running.Front(); e != nil && now.Sub(e.Value.(*Turn).began) >= turnLength; e = f.running.Front() {
-		e.Value.(*Turn).stop()
+// expire stops the turns that have outlasted their length.
+func (f *flow) expire(now time.Time, starved bool) {
+	for e := f.running.Front(); e != nil; {
+		t := e.Value.(*Turn)
+		e = e.Next()
+		if age := now.Sub(t.began); age >= starvedTurn || !starved && (age >= turnLength || t.awaits && age >= clientTurn) {
+			t.stop()
+		}
 	}
 }

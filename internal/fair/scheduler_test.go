@@ -259,3 +259,36 @@ func TestBlockedTurnDoesNotStopItsUser(t *testing.T) {
 		}
 	})
 }
+
+func TestTurnsKeepCountingWhileProcessorsAreOverloaded(t *testing.T) {
+	onMachine(t, func(t *testing.T, m *machine) {
+		m.runnable.Add(40)
+		m.flood("flood", 256, func() { time.Sleep(2 * starvedTurn) })
+		for _, want := range []int{2 * loneTurns, 4 * loneTurns} {
+			time.Sleep(starvedTurn * 9 / 10)
+			if begun := 256 - m.Waiting(); begun != want {
+				t.Errorf("%d requests have begun, want %d", begun, want)
+			}
+		}
+	})
+}
+
+func TestTurnEndsEarlyOnlyIfItsClientIsSlow(t *testing.T) {
+	for arrival, wantWait := range map[time.Duration]time.Duration{clientTurn / 2: turnLength, 2 * clientTurn: clientTurn} {
+		onMachine(t, func(t *testing.T, m *machine) {
+			m.runnable.Add(4)
+			m.request("quiet", m.compute)
+			m.window = float64(Compute)
+			turn := m.Take(m.ctx, "user", Compute, 0)
+			turn.AwaitClient()
+			m.clients.Go(func() {
+				if time.Sleep(arrival); turn.Resume() != (arrival < clientTurn) {
+					t.Errorf("Resume is wrong after %v", arrival)
+				}
+			})
+			if took := m.request("user", func() {}); took != wantWait {
+				t.Errorf("beside a client that took %v, the next request waited %v", arrival, took)
+			}
+		})
+	}
+}

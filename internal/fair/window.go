@@ -62,7 +62,7 @@ func (s *Scheduler) sweep(now time.Time) {
 	}
 	s.swept = now
 	for user, f := range s.flows {
-		f.expire(now)
+		f.expire(now, s.starved && s.adapting)
 		f.lastPeak, f.peak = f.peak, f.demand
 		if f.demand == 0 && now.Sub(f.last) >= activeFor {
 			delete(s.flows, user)
@@ -114,6 +114,7 @@ func (s *Scheduler) adjust(delay time.Duration) bool {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.starved = delay > loneDelay
 	s.sweep(now)
 	quietest, busiest := s.demands()
 	target, floor := loneDelay, s.floor()
@@ -128,7 +129,7 @@ func (s *Scheduler) adjust(delay time.Duration) bool {
 	s.window = max(s.window, floor)
 	s.adapting = false
 	for _, f := range s.flows {
-		f.expire(now)
+		f.expire(now, s.starved)
 		s.dispatch(f)
 		s.adapting = s.adapting || f.queued() > 0
 	}

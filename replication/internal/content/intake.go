@@ -43,7 +43,7 @@ const (
 //
 // A chunk's first piece needs no reservation. Once it is full, a quick body reserves the whole chunk. A
 // slow one reserves piece by piece while memory is plentiful, and otherwise ends its chunk early, so it
-// occupies a single piece.
+// occupies a single piece. A quick body also takes the chunk's turn before it receives the rest.
 type intake struct {
 	store     *Store
 	user      string
@@ -71,6 +71,8 @@ type intake struct {
 	lent         int64     // pieces that the reader has
 	reserved     int64     // pieces of the budget; at least all pending and lent ones but one
 	lag          int64     // bytes behind quickRate
+	turn         *fair.Turn
+	turnless     bool // awaitTurn got none, so the chunk does not wait again
 }
 
 // readResult is one piece read from the body. Only the last may be partly filled.
@@ -101,6 +103,7 @@ func (in *intake) run(ctx context.Context) error {
 	in.newWriters(ctx)
 	go in.read()
 	err := in.consume(ctx)
+	in.passTurn().End()
 	close(in.empty)
 	for p := range in.empty {
 		iobuf.Put(p)
@@ -228,6 +231,7 @@ func (in *intake) grow(ctx context.Context) error {
 	}
 	switch err := budget.AcquireWithin(in.wctx, in.user, unreserved+rest, timeout); {
 	case err == nil:
+		in.awaitTurn()
 		in.reserved, in.started, in.lastProgress = in.reserved+unreserved+rest, time.Now(), time.Now()
 		return nil
 	case in.wctx.Err() != nil:
@@ -236,6 +240,24 @@ func (in *intake) grow(ctx context.Context) error {
 		return in.cut(ctx, false)
 	}
 	return object.Errorf(object.KindOverload, "timed out waiting for buffer memory: try again")
+}
+
+// awaitTurn waits for the turn of the current chunk. Copying and hashing it take processor time too, so a
+// burst of uploads would otherwise delay other users until all its bodies have arrived.
+func (in *intake) awaitTurn() {
+	in.passTurn().End()
+	in.turn = fair.Step(in.wctx, fair.Store((int64(len(in.pending))+in.missingPieces())*pieceSize))
+	in.turn.AwaitClient()
+	in.turnless = in.turn == nil
+}
+
+// passTurn hands the chunk's turn to the caller. It returns nil if there is none, or if it has ended.
+func (in *intake) passTurn() (turn *fair.Turn) {
+	if in.turn.Resume() {
+		turn = in.turn
+	}
+	in.turn = nil
+	return turn
 }
 
 // missingPieces returns how many more pieces the current chunk needs.
@@ -319,11 +341,16 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 	in.reserved -= reserved
 	in.ordinal, in.pending, in.started = in.ordinal+1, nil, time.Now()
 	in.batch, in.rc.chunks = append(in.batch, e), append(in.rc.chunks, e.Chunk)
+	turn, turnless := in.passTurn(), in.turnless
+	in.turnless = false
 	in.writers.Go(func() error {
 		defer close(written)
+		if turn == nil && !turnless {
+			turn = fair.Step(wctx, fair.Store(length))
+		}
 		// The turn lasts until the copies after the quorum are stored too, which releases the pieces. Those
 		// of a coded chunk are released before any shard is sent, so its turn ends at the quorum.
-		scheme, turn := copies.SchemeOf(e.Scheme), fair.Step(wctx, fair.Store(length))
+		scheme := copies.SchemeOf(e.Scheme)
 		if scheme.Coded() {
 			defer turn.End()
 		}
