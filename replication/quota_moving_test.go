@@ -97,6 +97,20 @@ func TestQuotaLimitsFilesWithoutALabel(t *testing.T) {
 	}
 }
 
+func TestTemporaryFileIsNotChargedAgainForItsName(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		limitBox(t, []*Node{n}, Quota{Bytes: 1000})
+		markBucket(t, n, "box")
+		file, err := n.Tmpfile(ctx, object.ClientID{1}, boxRoot(t, n), NewNode{}, true)
+		must(t, err)
+		must(t, appendSize(ctx, n, file.ID, 600))
+		_, err = n.Link(ctx, file.ID, boxRoot(t, n), "file")
+		must(t, err)
+		assert.Kind(t, putSize(n, ctx, "box", "more", 401), object.KindQuota)
+	})
+}
+
 func TestLinkedTemporaryFileCountsOnlyWhereItsNameIs(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := newNode(t)

@@ -112,9 +112,14 @@ func (b *countedBody) Read(p []byte) (int, error) {
 }
 
 func TestUploadIsReceivedInItsTurn(t *testing.T) {
+	t.Run("user", func(t *testing.T) { wantReadBeforeTurn(t, "flood", 64<<10) })
+	t.Run("mount", func(t *testing.T) { wantReadBeforeTurn(t, fair.Lane("flood", "mount"), 1<<20) })
+}
+
+func wantReadBeforeTurn(t *testing.T, user string, want int64) {
 	sim.Run(t, func(t *testing.T) {
 		n, turns, request := roomyNode(t), fair.NewScheduler(), &fair.Request{Context: t.Context()}
-		request.SetUser("flood")
+		request.SetUser(user)
 		request.Schedule(turns, fair.Commit, time.Second)
 		fair.Yield(request)
 		earlier := turns.Take(t.Context(), "flood", 1<<30, time.Second) // fills any window
@@ -125,7 +130,7 @@ func TestUploadIsReceivedInItsTurn(t *testing.T) {
 			stored <- err
 		}()
 		time.Sleep(100 * time.Millisecond)
-		if read := body.read.Load(); read != 64<<10 || turns.Waiting() != 1 {
+		if read := body.read.Load(); read != want || turns.Waiting() == 0 {
 			t.Errorf("%d bytes were read, and %d turns wait", read, turns.Waiting())
 		}
 		earlier.End()

@@ -46,6 +46,9 @@ const laneSeparator = "\x00"
 // it is another user. In a Scheduler it has its own queue for the user's window.
 func Lane(user, lane string) string { return user + laneSeparator + lane }
 
+// IsLane reports whether a name is a result of Lane.
+func IsLane(user string) bool { return strings.Contains(user, laneSeparator) }
+
 // SetUser names the request's user.
 func (r *Request) SetUser(name string) { r.user.Store(&name) }
 
@@ -78,7 +81,7 @@ func Step(ctx context.Context, cost Cost) *Turn {
 	t := r.first.Swap(nil)
 	if s := r.scheduler.Load(); t == nil && s != nil {
 		user, timeout := User(r), stepTimeout
-		if strings.Contains(user, laneSeparator) {
+		if IsLane(user) {
 			timeout = laneStepTimeout
 		}
 		t = s.Take(ctx, user, cost, timeout)

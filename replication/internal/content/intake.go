@@ -245,6 +245,9 @@ func (in *intake) grow(ctx context.Context) error {
 // awaitTurn waits for the turn of the current chunk. Copying and hashing it take processor time too, so a
 // burst of uploads would otherwise delay other users until all its bodies have arrived.
 func (in *intake) awaitTurn() {
+	if fair.IsLane(in.user) {
+		return // a mount sends few bodies at a time, and several waits in a row would outlast its timeout
+	}
 	in.passTurn().End()
 	in.turn = fair.Step(in.wctx, fair.Store((int64(len(in.pending))+in.missingPieces())*pieceSize))
 	in.turn.AwaitClient()

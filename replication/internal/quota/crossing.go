@@ -22,7 +22,7 @@ func (enf *Enforcer) ChargeArrival(ctx context.Context, ino object.InodeID, g Gr
 		return forget, err
 	}
 	n, err := enf.Coord.GetAttr(ctx, ino)
-	if err != nil || n.IsIn(q.Bucket) {
+	if err != nil || n.IsIn(q.Bucket) || n.FormerBucket == q.Bucket {
 		return forget, types.IgnoreStale(err) // the change reports what is wrong with the inode
 	}
 	g.Usage = namespace.Usage{Bytes: max(1, n.Blocks), Inodes: 1}
