@@ -130,6 +130,9 @@ func TestEcosystemChartRefusesWhatWouldBreakVolumes(t *testing.T) {
 	if got := refusal(t, live, ""); !strings.Contains(got, "enforce=privileged") || refusal(t, live, "csi.enabled=false") != "" {
 		t.Errorf("only the driver needs more than the level baseline: %q", got)
 	}
+	if got := refusal(t, live, "confirmRevision=1"); got != "" {
+		t.Errorf("in an exempt namespace: %s", got)
+	}
 }
 
 func TestEcosystemChartGivesEveryPodThePullSecrets(t *testing.T) {

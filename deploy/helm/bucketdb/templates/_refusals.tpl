@@ -15,10 +15,11 @@ Remove it, and create a Service of your own for another port.
 
 {{- define "refuse.podSecurity" -}}
 {{- $level := dig "namespace" "metadata" "labels" "pod-security.kubernetes.io/enforce" "privileged" .live -}}
-{{- if and (.chart.Values.csi).enabled (ne $level "privileged") }}
+{{- if and (.chart.Values.csi).enabled (ne $level "privileged") (not .confirmed) }}
 
 The CSI driver needs the Pod Security level "privileged", and this namespace enforces {{ quote $level }}:
   kubectl label namespace {{ .chart.Release.Namespace }} --overwrite pod-security.kubernetes.io/enforce=privileged
+If Kubernetes exempts the namespace from that, {{ .confirm }} instead.
 {{- end -}}
 {{- end }}
 
