@@ -102,7 +102,8 @@ func (db *BucketDB) DeleteObjectContext(ctx context.Context, bucket, key string)
 	return object.WithOp(db.node.Delete(ctx, bucket, key, replication.Conditions{}), "delete", bucket, key)
 }
 
-// CopyObjectContext copies an object. The copy shares the source's chunks, so no data is moved.
+// CopyObjectContext copies an object. The copy shares the source's chunks, so no data is moved
+// unless the target needs another encryption.
 func (db *BucketDB) CopyObjectContext(ctx context.Context, bucket, key, newBucket, newKey string) (*Object, error) {
 	o, err := db.node.Copy(ctx, bucket, key, newBucket, newKey, replication.CopyOptions{})
 	if err != nil {

@@ -48,8 +48,9 @@ func (c *Client) Punch(ctx context.Context, ino object.InodeID, off, length int6
 	return c.inode(ctx, inodeCall("punch", "DELETE", ino, "/content", q))
 }
 
-// CopyRange copies a range of src to dst by sharing its chunks, so no data is moved. It returns
-// dst's new record and the number of bytes copied.
+// CopyRange copies a range of src to dst by sharing its chunks, so no data is moved unless the
+// target needs another encryption. It returns dst's new record and the number of bytes copied,
+// which may be less than length.
 func (c *Client) CopyRange(ctx context.Context, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64) (*object.Inode, int64, error) {
 	k, err := inodeCall("copy range", "POST", dst, "/copy", nil).withJSON(CopyRange{
 		Source: ID(src), SourceOffset: srcOff, Offset: dstOff, Length: length})

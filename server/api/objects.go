@@ -182,8 +182,8 @@ func (c *Client) RenameObject(ctx context.Context, bucket, key string, to Target
 	return c.verb(ctx, "rename", bucket, key, to, Conditions{}, nil)
 }
 
-// Copy copies an object. The copy shares the source's chunks, so no data is moved. cond applies to
-// the target.
+// Copy copies an object. The copy shares the source's chunks, so no data is moved unless the target
+// needs another encryption. cond applies to the target.
 func (c *Client) Copy(ctx context.Context, bucket, key string, to Target, cond Conditions) (obj Object, err error) {
 	return obj, c.verb(ctx, "copy", bucket, key, to, cond, &obj)
 }

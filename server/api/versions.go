@@ -54,7 +54,7 @@ func (c *Client) DeleteVersion(ctx context.Context, bucket, key, id string) erro
 	return c.doJSON(ctx, objectCall("delete version", "DELETE", bucket, key, url.Values{"version": {id}}), nil)
 }
 
-// Restore makes a copy of a version the current version of its key. No data is moved.
+// Restore makes a copy of a version the current version of its key. The copy shares its chunks.
 func (c *Client) Restore(ctx context.Context, bucket, key, id string) (obj Object, err error) {
 	k, err := objectCall("restore", "POST", bucket, key, url.Values{"copy": {""}, "version": {id}}).withJSON(Target{Key: Name(key)})
 	if err != nil {
