@@ -112,16 +112,18 @@ func (b *countedBody) Read(p []byte) (int, error) {
 }
 
 func TestUploadIsReceivedInItsTurn(t *testing.T) {
-	t.Run("user", func(t *testing.T) { wantReadBeforeTurn(t, "flood", 64<<10) })
-	t.Run("mount", func(t *testing.T) { wantReadBeforeTurn(t, fair.Lane("flood", "mount"), 1<<20) })
+	t.Run("shared", func(t *testing.T) { wantReadBeforeTurn(t, "flood", "quiet", 64<<10) })
+	t.Run("alone", func(t *testing.T) { wantReadBeforeTurn(t, "flood", "flood", 1<<20) })
+	t.Run("mount", func(t *testing.T) { wantReadBeforeTurn(t, fair.Lane("flood", "mount"), "quiet", 1<<20) })
 }
 
-func wantReadBeforeTurn(t *testing.T, user string, want int64) {
+func wantReadBeforeTurn(t *testing.T, user, neighbor string, want int64) {
 	sim.Run(t, func(t *testing.T) {
 		n, turns, request := roomyNode(t), fair.NewScheduler(), &fair.Request{Context: t.Context()}
 		request.SetUser(user)
 		request.Schedule(turns, fair.Commit, time.Second)
 		fair.Yield(request)
+		turns.Take(t.Context(), neighbor, fair.Commit, time.Second).End()
 		earlier := turns.Take(t.Context(), "flood", 1<<30, time.Second) // fills any window
 		body := &countedBody{Reader: bytes.NewReader(randomBytes(1, 1<<20))}
 		stored := make(chan error)

@@ -46,8 +46,7 @@ const laneSeparator = "\x00"
 // it is another user. In a Scheduler it has its own queue for the user's window.
 func Lane(user, lane string) string { return user + laneSeparator + lane }
 
-// IsLane reports whether a name is a result of Lane.
-func IsLane(user string) bool { return strings.Contains(user, laneSeparator) }
+func isLane(user string) bool { return strings.Contains(user, laneSeparator) }
 
 // SetUser names the request's user.
 func (r *Request) SetUser(name string) { r.user.Store(&name) }
@@ -81,12 +80,23 @@ func Step(ctx context.Context, cost Cost) *Turn {
 	t := r.first.Swap(nil)
 	if s := r.scheduler.Load(); t == nil && s != nil {
 		user, timeout := User(r), stepTimeout
-		if IsLane(user) {
+		if isLane(user) {
 			timeout = laneStepTimeout
 		}
 		t = s.Take(ctx, user, cost, timeout)
 	}
 	return t
+}
+
+// ReceivesInTurns reports whether a request must have a turn to receive a chunk. A user alone delays
+// nobody. A mount sends few bodies at a time, and several waits in a row would outlast its timeout.
+func ReceivesInTurns(ctx context.Context) bool {
+	r := requestOf(ctx)
+	if r == nil || isLane(User(r)) {
+		return false
+	}
+	s := r.scheduler.Load()
+	return s != nil && s.Shared()
 }
 
 // Yield ends a request's first turn, because it has ended or is about to wait.

@@ -43,7 +43,7 @@ const (
 //
 // A chunk's first piece needs no reservation. Once it is full, a quick body reserves the whole chunk. A
 // slow one reserves piece by piece while memory is plentiful, and otherwise ends its chunk early, so it
-// occupies a single piece. A quick body also takes the chunk's turn before it receives the rest.
+// occupies a single piece. On a shared node, a quick body takes the chunk's turn before it receives the rest.
 type intake struct {
 	store     *Store
 	user      string
@@ -245,8 +245,8 @@ func (in *intake) grow(ctx context.Context) error {
 // awaitTurn waits for the turn of the current chunk. Copying and hashing it take processor time too, so a
 // burst of uploads would otherwise delay other users until all its bodies have arrived.
 func (in *intake) awaitTurn() {
-	if fair.IsLane(in.user) {
-		return // a mount sends few bodies at a time, and several waits in a row would outlast its timeout
+	if !fair.ReceivesInTurns(in.wctx) {
+		return
 	}
 	in.passTurn().End()
 	in.turn = fair.Step(in.wctx, fair.Store((int64(len(in.pending))+in.missingPieces())*pieceSize))
