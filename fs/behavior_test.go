@@ -41,13 +41,16 @@ func eventually(t testing.TB, what string, check func() bool) {
 	}
 }
 
-// tries counts the attempts to provoke a race. A machine so slow that they take more than 15 s makes
-// fewer, but at least a tenth, unless the tests have their full sizes.
+// inGuest reports whether the test runs in a guest of `make test-kernels`, which is usually emulated.
+func inGuest() bool { return os.Getenv("BUCKETDB_TEST_KERNEL") != "" }
+
+// tries counts the attempts to provoke a race. A guest so slow that they take more than 15 s makes
+// fewer, but at least a tenth.
 func tries(most int) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		start := time.Now()
 		for i := range most {
-			if !need.Full() && i >= most/10 && time.Since(start) > 15*time.Second || !yield(i) {
+			if inGuest() && i >= most/10 && time.Since(start) > 15*time.Second || !yield(i) {
 				return
 			}
 		}

@@ -98,6 +98,9 @@ func TestCopyWithinFileSeesRemoteTruncation(t *testing.T) {
 		try(made)
 		made++
 	}
+	if stalls := made - checked[0] - checked[1]; stalls > 20 && !inGuest() {
+		t.Fatalf("%d of %d opens took %v or longer", stalls, made, fs.SizeWait)
+	}
 	for ; min(checked[0], checked[1]) < 10; made++ {
 		if made == 400 {
 			t.Fatalf("of 200 opens of each kind, only %v took less than %v", checked, fs.SizeWait)
