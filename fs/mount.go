@@ -129,8 +129,8 @@ type Options struct {
 	HoldRenew time.Duration
 
 	Logger *slog.Logger
-	// log every FUSE message; for development only, as sendfile and the like may miss remote
-	// appends
+	// Debug logs every FUSE message. It is for development only, because sendfile and the like may
+	// then miss remote appends.
 	Debug bool
 
 	// exitTimeout is how long an exiting process waits for a cluster that accepts no data.
@@ -204,7 +204,7 @@ type Server struct {
 	done chan struct{} // closed when the mount is gone and everything is flushed
 	err  error         // of the last flush; valid after done
 
-	unmount  func() error
+	mounted  unmounter
 	replayer *notify.Replayer // nil without Options.Notify
 }
 
@@ -237,13 +237,13 @@ func Mount(ctx context.Context, o Options) (*Server, error) {
 		options.DisabledCapabilities |= fuse.CAP_AUTO_INVAL_DATA
 	}
 	handler, replayer := withNotify(raw, readOnlyGuard{withSnapshots(raw, withVersions(raw)), target.Snapshot != nil})
-	srv, unmount, err := newFUSEServer(handler, o, options)
+	srv, mounted, err := newFUSEServer(handler, o, options)
 	if err != nil {
 		raw.client.Stop()
 		return nil, &object.Error{Op: "mount", Bucket: o.Bucket, Key: o.Prefix, Err: fmt.Errorf("cannot mount on %s: %s (%s)", o.Dir, mountAdvice(o), strings.TrimSpace(err.Error()))}
 	}
 	raw.kernel.Attach(srv, o.masked)
-	s := &Server{fs: raw, fuse: srv, unmount: unmount, dir: o.Dir, replayer: replayer, done: make(chan struct{})}
+	s := &Server{fs: raw, fuse: srv, mounted: mounted, dir: o.Dir, replayer: replayer, done: make(chan struct{})}
 	raw.kernel.Start()
 	raw.client.Start()
 	connected, disconnected := context.WithCancel(context.Background())
@@ -304,7 +304,7 @@ func (s *Server) Unmount() error {
 	if s.replayer != nil {
 		defer s.replayer.Pause()()
 	}
-	if err := s.unmount(); err != nil {
+	if err := s.mounted.Unmount(); err != nil {
 		busy := object.Errorf(object.KindBusy, "%s is in use; close the programs that use it (fuser -vm %s lists them) and try again: %w", s.dir, s.dir, err)
 		return errors.Join(object.WithOp(busy, "unmount", "", ""), ferr)
 	}

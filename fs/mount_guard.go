@@ -86,11 +86,28 @@ func mountOnTop(dir string, m *fuse.MountOptions) (device int, err error) {
 	return device, nil
 }
 
-// newFUSEServer mounts handler on o.Dir, and returns its server and the function that unmounts it.
-func newFUSEServer(handler fuse.RawFileSystem, o Options, m *fuse.MountOptions) (_ *fuse.Server, unmount func() error, _ error) {
+// unmounter is a fuse.Server or a guardedMount.
+type unmounter interface{ Unmount() error }
+
+// guardedMount is a mount on top of a guard.
+type guardedMount struct {
+	dir        string
+	connection uint32
+}
+
+// Unmount unmounts it, and never its guard or a successor.
+func (g guardedMount) Unmount() error {
+	if top, err := connectionOf(g.dir); err != nil || top != g.connection {
+		return nil // it is unmounted already
+	}
+	return os.NewSyscallError("umount", unix.Unmount(g.dir, unix.UMOUNT_NOFOLLOW))
+}
+
+// newFUSEServer mounts handler on o.Dir, and returns its server and what unmounts it.
+func newFUSEServer(handler fuse.RawFileSystem, o Options, m *fuse.MountOptions) (*fuse.Server, unmounter, error) {
 	if !o.Guarded {
 		srv, err := fuse.NewServer(handler, o.Dir, m)
-		return srv, srv.Unmount, err
+		return srv, srv, err
 	}
 	device, err := mountOnTop(o.Dir, m)
 	if err != nil {
@@ -103,10 +120,5 @@ func newFUSEServer(handler fuse.RawFileSystem, o Options, m *fuse.MountOptions) 
 	}
 	m.DirectMount, m.DirectMountStrict = false, false
 	srv, err := fuse.NewServer(handler, fmt.Sprint("/dev/fd/", device), m) // go-fuse's name for a descriptor
-	return srv, func() error {
-		if top, err := connectionOf(o.Dir); err != nil || top != own {
-			return nil // it is unmounted already: this is the guard, or a successor
-		}
-		return os.NewSyscallError("umount", unix.Unmount(o.Dir, unix.UMOUNT_NOFOLLOW))
-	}, err
+	return srv, guardedMount{o.Dir, own}, err
 }
