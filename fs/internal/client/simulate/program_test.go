@@ -87,12 +87,17 @@ func (p *program) lookup(at object.Spot) object.InodeID {
 func (p *program) list(dir object.InodeID) map[string]object.InodeID {
 	d, entries := p.core.OpenDir(dir), map[string]object.InodeID{}
 	defer p.core.ReleaseDir(d)
-	p.count(p.core.ReadDir(p.ctx, d, client.Listing{Attrs: true}, func(l client.Listed) bool {
-		if l.Name != "." && l.Name != ".." {
-			entries[l.Name] = l.Inode
-		}
-		return true
-	}))
+	var err error
+	for listing, added := (client.Listing{Attrs: true}), true; added && err == nil; {
+		added = false
+		err = p.core.ReadDir(p.ctx, d, listing, func(l client.Listed) bool {
+			if listing.From, added = l.Next, true; l.Name != "." && l.Name != ".." {
+				entries[l.Name] = l.Inode
+			}
+			return true
+		})
+	}
+	p.count(err)
 	return entries
 }
 
