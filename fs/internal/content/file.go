@@ -239,6 +239,18 @@ func (fl *File) view() *object.Inode {
 	return &n
 }
 
+// ctime returns that of view, without allocating. The caller holds fl.mu.
+func (fl *File) ctime() int64 {
+	ctime := max(fl.base.Ctime, fl.dirty.Ctime)
+	if fl.draft != nil {
+		ctime = max(ctime, fl.draft.Shape.Ctime)
+	}
+	if fl.flushing != nil {
+		ctime = max(ctime, fl.flushing.Ctime)
+	}
+	return ctime
+}
+
 // isDirty reports whether there is anything to send. The caller holds fl.mu.
 func (fl *File) isDirty() bool { return fl.flushing != nil || fl.draft != nil || !fl.dirty.Empty() }
 

@@ -113,14 +113,22 @@ func (w *Writer) changeLocked(fl *File, do func(l *dirty.Layer, now int64)) *obj
 	if len(fl.handles) == 0 {
 		return nil
 	}
-	now := time.Now()
-	if fl.dirty.Empty() {
+	w.Files.memory.Release(-fl.change(do))
+	return fl.view()
+}
+
+// change applies a change to the dirty layer, and returns the memory added. It raises the ctime even
+// if the stored one is from a node whose clock is ahead. The caller holds fl.mu.
+func (fl *File) change(do func(l *dirty.Layer, now int64)) (grown int64) {
+	l, now := fl.dirty, time.Now()
+	if l.Empty() {
 		fl.dirtyAt = now
 	}
-	before := fl.dirty.Memory
-	do(fl.dirty, now.UnixNano())
-	w.Files.memory.Release(before - fl.dirty.Memory)
-	return fl.view()
+	memory, ctime := l.Memory, fl.ctime()
+	if do(l, now.UnixNano()); l.Ctime == now.UnixNano() {
+		l.Ctime = max(l.Ctime, ctime+1)
+	}
+	return l.Memory - memory
 }
 
 // mayChange reports whether an append, or a positional change that ends at offset to, can enter the
@@ -174,14 +182,8 @@ func (w *Writer) admit(caller context.Context, fl *File, to int64, appended bool
 // put writes to the dirty layer, spills if enough has accumulated, and returns the memory added.
 // The caller holds fl.mu.
 func (w *Writer) put(fl *File, off int64, data []byte, appended bool) int64 {
-	now := time.Now()
-	if fl.dirty.Empty() {
-		fl.dirtyAt = now
-	}
 	fl.dirty.Pool = &w.pieces
-	before := fl.dirty.Memory
-	fl.dirty.Write(off, data, appended, now.UnixNano())
-	grown := fl.dirty.Memory - before
+	grown := fl.change(func(l *dirty.Layer, now int64) { l.Write(off, data, appended, now) })
 	if (fl.dirty.Bytes >= simhook.Size(simhook.SpillBytes, int64(spillAt)) || len(fl.dirty.Extents) >= maxDraftSpans) && fl.inFlight == nil && fl.flushWaiters.Load() == 0 {
 		w.spill(fl, false)
 	}
