@@ -108,7 +108,7 @@ type Client struct {
 	atimes     *atimeBatcher
 	dirs       *dirLister
 	silly      *sillyNames   // nil unless the user lacksLabels
-	searching  chan struct{} // semaphore: held during a search for a file's name
+	searching  chan struct{} // semaphore: held during each request of a search for a file's name
 
 	lastRoot  atomic.Pointer[object.Inode] // the fallbacks of lastKnown
 	lastUsage atomic.Pointer[api.Usage]

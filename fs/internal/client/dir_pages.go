@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -84,7 +85,7 @@ type dirEntry struct {
 // indexAfter returns the index of the entry that follows a position, or 0 if none has that.
 func indexAfter(entries []dirEntry, pos uint64) int {
 	for i := range entries {
-		if entries[i].pos == pos {
+		if standsFor(pos, entries[i].pos) {
 			return i + 1
 		}
 	}
@@ -192,6 +193,7 @@ func (dl *dirLister) fetch(ctx context.Context, d *Dir, cursor string, attrs boo
 	if err != nil {
 		return nil, err
 	}
+	op.NoteProgress(ctx) // a seek may read the whole directory
 	if cursor == "" && p.next != "" && len(entries) > 0 {
 		p.probe = entries[0].Name
 	}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"math"
 	"sync"
 	"time"
 
@@ -29,14 +30,23 @@ func cursorAfter(e *object.DirEntry) string {
 	return e.Name
 }
 
+// positionOf makes a position of a hash. A 32-bit program's telldir returns only the lower half. So
+// that half is positive and not that of a dot, and the upper one is not zero.
+func positionOf(hash uint64) uint64 {
+	return max(hash>>32&math.MaxInt32, 1)<<32 | max(hash&math.MaxInt32, firstEntry)
+}
+
+// standsFor reports whether what a program seeks is a position, or its lower half.
+func standsFor(sought, pos uint64) bool { return sought == pos || sought == pos&math.MaxInt32 }
+
 // withPositions gives each entry of a page a position of its own. NFS clients keep positions across
 // upgrades of the mount, so the hash must not change.
 func withPositions(page []object.DirEntry) []dirEntry {
 	entries, taken := make([]dirEntry, len(page)), make(map[uint64]struct{}, len(page))
 	for i := range page {
-		pos := max(xxhash.Sum64String(cursorAfter(&page[i]))>>1, firstEntry)
+		pos := positionOf(xxhash.Sum64String(cursorAfter(&page[i])))
 		for taken[pos] = struct{}{}; len(taken) == i; taken[pos] = struct{}{} {
-			pos = max((pos+1)<<1>>1, firstEntry)
+			pos = positionOf(pos + 1)
 		}
 		entries[i] = dirEntry{page[i], pos}
 	}
@@ -130,7 +140,7 @@ func (t *positions) find(dir object.InodeID, pos uint64) (at place, recent *dirP
 			continue
 		}
 		for _, p := range pages[i].places {
-			if p.pos == pos {
+			if standsFor(pos, p.pos) {
 				at, newest = p, pages[i]
 				break
 			}

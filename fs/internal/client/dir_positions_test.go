@@ -7,9 +7,11 @@ import (
 	"sort"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/escape"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -19,6 +21,7 @@ type sortedDir struct {
 	stub
 	keys     []string
 	requests int
+	delay    time.Duration // of each request
 }
 
 func newSortedDir(n int, format string) *sortedDir {
@@ -47,8 +50,11 @@ func (d *sortedDir) Lookup(context.Context, object.InodeID, string) (*object.Ino
 	return &object.Inode{Type: object.TypeRegular}, nil
 }
 
-func (d *sortedDir) ReadDir(_ context.Context, _ object.InodeID, cursor string, limit int, _ bool) (page []object.DirEntry, next string, _ error) {
+func (d *sortedDir) ReadDir(ctx context.Context, _ object.InodeID, cursor string, limit int, _ bool) (page []object.DirEntry, next string, _ error) {
 	d.requests++
+	if err := wait.Sleep(ctx, d.delay); err != nil {
+		return nil, "", err
+	}
 	keys := d.keys[sort.Search(len(d.keys), func(i int) bool { return d.keys[i] > cursor }):]
 	if len(keys) > limit {
 		keys, next = keys[:limit], keys[limit-1]
@@ -107,6 +113,32 @@ func TestListingContinuesInAnotherOpen(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestListingContinuesAtAPositionOf32Bits(t *testing.T) {
+	d := newSortedDir(2500, "f%04d")
+	c := newClient(t, d)
+	for listed, at := 0, uint64(0); listed < 2400; {
+		_, at = readOnce(t, c, at, 100)
+		listed += 100
+		for name, c := range map[string]*Client{"known": c, "unknown": newClient(t, d)} {
+			if names, _ := readOnce(t, c, uint64(int32(at)), 1); !slices.Equal(names, d.keys[listed:listed+1]) {
+				t.Fatalf("the %s position before %s is followed by %q", name, d.keys[listed], names)
+			}
+		}
+	}
+}
+
+func TestSeekMayTakeLongerThanTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSortedDir(5000, "f%04d")
+		c := newClient(t, d)
+		d.delay = c.opts.OpTimeout * 2 / 3
+		at := withPositions([]object.DirEntry{{Dentry: object.Dentry{Name: "f4998"}}})[0].pos
+		if names, _ := readOnce(t, c, at, 10); !slices.Equal(names, d.keys[4999:]) {
+			t.Errorf("the position is followed by %q", names)
+		}
+	})
 }
 
 func TestListingContinuesAfterARemovedName(t *testing.T) {
@@ -173,7 +205,7 @@ func TestPositionsAreBounded(t *testing.T) {
 func TestNamesWithOneHashGetDifferentPositions(t *testing.T) {
 	same := object.DirEntry{Dentry: object.Dentry{Name: "a"}}
 	e := withPositions([]object.DirEntry{same, same, same})
-	const hashOfA = 0xd24ec4f1a98c6e5b >> 1
+	const hashOfA = 0xd24ec4f1a98c6e5b &^ (1<<63 | 1<<31)
 	if e[0].pos != hashOfA || e[1].pos != hashOfA+1 || e[2].pos != hashOfA+2 {
 		t.Errorf("the positions are %#x, %#x and %#x", e[0].pos, e[1].pos, e[2].pos)
 	}

@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -129,14 +130,8 @@ func (c *Client) latestNames(ctx context.Context, ino object.InodeID) (current [
 	return current, nil
 }
 
-// search looks through the mounted tree for a name of a file.
+// search looks through the mounted tree for a name of a file. The timeout applies to each page.
 func (c *Client) search(ctx context.Context, ino object.InodeID) (object.Spot, error) {
-	select {
-	case c.searching <- struct{}{}:
-		defer func() { <-c.searching }()
-	case <-ctx.Done():
-		return object.Spot{}, context.Cause(ctx)
-	}
 	type unread struct {
 		dir    object.InodeID
 		cursor string
@@ -144,11 +139,11 @@ func (c *Client) search(ctx context.Context, ino object.InodeID) (object.Spot, e
 	for stack := []unread{{dir: c.Root.ID}}; len(stack) > 0; {
 		at := stack[len(stack)-1]
 		stack = stack[:len(stack)-1]
-		page, next, err := c.Pipeline.ReadDir(ctx, at.dir, at.cursor, pageSize, false)
+		page, next, err := c.searchPage(ctx, at.dir, at.cursor)
 		if err != nil && !isUnreachable(err) {
 			return object.Spot{}, err
 		}
-		if next != "" {
+		if op.NoteProgress(ctx); next != "" {
 			stack = append(stack, unread{at.dir, next})
 		}
 		for _, e := range page {
@@ -160,4 +155,16 @@ func (c *Client) search(ctx context.Context, ino object.InodeID) (object.Spot, e
 		}
 	}
 	return object.Spot{}, errNoName
+}
+
+// searchPage reads a page for a search. Searches take turns, so that together they send one request at
+// a time.
+func (c *Client) searchPage(ctx context.Context, dir object.InodeID, cursor string) ([]object.DirEntry, string, error) {
+	select {
+	case c.searching <- struct{}{}:
+		defer func() { <-c.searching }()
+	case <-ctx.Done():
+		return nil, "", context.Cause(ctx)
+	}
+	return c.Pipeline.ReadDir(ctx, dir, cursor, pageSize, false)
 }

@@ -103,6 +103,14 @@ func (r *Runner) Wait(caller context.Context) (context.Context, func()) {
 	return o, o.end
 }
 
+// NoteProgress restarts the timeout of an operation that takes any number of requests, after one of
+// them has succeeded. ctx is from Begin.
+func NoteProgress(ctx context.Context) {
+	if o, ok := ctx.(*operation); ok {
+		o.progress.Store(int64(time.Since(o.start)))
+	}
+}
+
 func (r *Runner) begin(caller context.Context) (context.Context, func()) {
 	o := &operation{caller: caller, start: time.Now(), timeout: r.Timeout, credit: r.Credit}
 	if r.Before != nil {
@@ -144,6 +152,8 @@ type operation struct {
 	timeout time.Duration   // 0 for none
 	credit  *credit.Account // may be nil
 
+	progress atomic.Int64 // the time.Duration from start to the last NoteProgress
+
 	mu    sync.Mutex // guards changes to the fields below
 	ended atomic.Bool
 	armed atomic.Pointer[armedOperation]
@@ -156,7 +166,7 @@ type armedOperation struct {
 }
 
 func (o *operation) Deadline() (time.Time, bool) {
-	return o.credit.SinceRefusal(o.start).Add(o.timeout), o.timeout > 0
+	return o.credit.SinceRefusal(o.start.Add(time.Duration(o.progress.Load()))).Add(o.timeout), o.timeout > 0
 }
 
 func (o *operation) Done() <-chan struct{} { return o.arm().Done() }
