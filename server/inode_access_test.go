@@ -474,9 +474,11 @@ func TestInodeAccessFollowsMoves(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.want(200, "GET", file, "", as(ana), at.hints[0])
+		f.want(200, "GET", file, "", as(ana)) // as by a file handle
 		if err := f.client.Unlink(ctx, at.dir, "renamed"); err != nil {
 			t.Fatal(err)
 		}
+		refused("a file whose stored name is outdated", f.ask("GET", file, "", as(ana)))
 		refused("a file whose last name is elsewhere", f.ask("GET", file, "", as(ana), at.hints[0]))
 		refused("the same by its true way", f.ask("GET", file, "", as(ana), api.HeaderWay+": "+api.FormatWay(at.file, object.Spot{Dir: roots[1], Name: "linked"})))
 
@@ -496,15 +498,14 @@ func TestInodeAccessFollowsMoves(t *testing.T) {
 		}
 		refused("a directory that was moved", f.ask("GET", in, "", as(ana)))
 		refused("a file in it", f.ask("GET", path, "", as(ana), other.hints[0]))
+		// Neither the root directory nor a deleted bucket contains files.
+		refused("a file said to be at the top", f.ask("GET", path, "", as(ana), api.HeaderWay+": "+api.FormatWay(other.file, object.Spot{Dir: object.RootInode, Name: "x"})))
+		refused("ways in a circle", f.ask("GET", path, "", as(ana), hintHeader(other.file, target{dir: at.file, name: "x"}), hintHeader(at.file, target{dir: other.file, name: "x"})))
 		if err := f.client.Rename(ctx, roots[1], "d", roots[0], name, api.RenameFlags{}); err != nil {
 			t.Fatal(err)
 		}
 		f.want(200, "GET", in, "", as(ana))
 		f.want(200, "GET", path, "", as(ana), other.hints[0])
-
-		// Neither the root directory nor a deleted bucket contains files.
-		refused("a file said to be at the top", f.ask("GET", path, "", as(ana), api.HeaderWay+": "+api.FormatWay(other.file, object.Spot{Dir: object.RootInode, Name: "x"})))
-		refused("ways in a circle", f.ask("GET", path, "", as(ana), hintHeader(other.file, target{dir: at.file, name: "x"}), hintHeader(at.file, target{dir: other.file, name: "x"})))
 
 		// The role is revoked.
 		f.grant("ana", "hers", "read")

@@ -142,15 +142,27 @@ func (g *Guard) bucketsOfInode(
 		}
 		return roots, err
 	}
-	return g.bucketsByHints(c, st, ino, action)
+	roots, err := g.bucketsByHints(c, st.hints[ino], ino, action)
+	if !isMissing(err) || n.Names() == 0 {
+		return roots, err
+	}
+	// A client that has only a file handle knows no name, or an outdated one.
+	stored, err := g.Node.LatestNames(c.Request.Context(), ino)
+	if err != nil && !isMissing(err) {
+		return nil, err
+	}
+	if roots, err = g.bucketsByHints(c, stored, ino, action); IsForbidden(err) {
+		return nil, StaleError(ino) // a refusal at a former name would show that the file exists
+	}
+	return roots, err
 }
 
 // bucketsByHints returns the roots of the buckets in which a hint leads to a file. It searches only
 // directories in which the caller may perform the action.
-func (g *Guard) bucketsByHints(c *gin.Context, st *state, ino object.InodeID, action auth.Action) (roots []object.InodeID, err error) {
+func (g *Guard) bucketsByHints(c *gin.Context, hints []object.Spot, ino object.InodeID, action auth.Action) (roots []object.InodeID, err error) {
 	ctx := c.Request.Context()
 	var lookupErr error // from a hint that may be correct
-	for _, at := range st.hints[ino] {
+	for _, at := range hints {
 		if roots, err = g.Node.DirHomes(ctx, at.Dir); err == nil {
 			err = g.AllowBuckets(c, ino, action, roots)
 		}

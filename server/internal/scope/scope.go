@@ -29,6 +29,7 @@ type Node interface {
 	DirHomes(ctx context.Context, dir object.InodeID) (roots []object.InodeID, err error)
 	FileHomes(ctx context.Context, ino object.InodeID, at object.Spot) (roots []object.InodeID, err error)
 	Labels(ctx context.Context, inos ...object.InodeID) (map[object.InodeID]replication.Label, error)
+	LatestNames(ctx context.Context, ino object.InodeID) ([]object.Spot, error)
 	Lookup(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error)
 	StoredResult(ctx context.Context) (*replication.StoredResult, error)
 	TicketSecret(ctx context.Context) ([]byte, error)
