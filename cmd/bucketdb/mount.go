@@ -135,6 +135,7 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 	f.BoolVar(&m.noSuid, "no-suid", false, "override --allow-suid, as nosuid in fstab does")
 	f.BoolVar(&m.noDev, "no-dev", false, "override --allow-dev, as nodev in fstab does")
 	f.BoolVar(&m.remount, "remount", false, "set --read-only, --sync, --no-exec, --no-symfollow, --allow-suid and --allow-dev on the existing mount at DIR (root only)")
+	f.BoolVar(&a.loadBalancer, "load-balancer", false, "the one endpoint leads to several nodes, so connect again when one of them fails")
 	f.BoolVar(&m.guarded, "guarded", false, "keep a dead mount beneath this one, for the CSI driver")
 	f.Lookup("guarded").Hidden = true
 	f.StringSliceVar(&m.uids, "uid-map", nil, "map user IDs: `LOCAL:STORED[:COUNT]`; unmapped IDs appear as nobody")
@@ -204,7 +205,7 @@ func (m *mountFlags) options(args []string) (fs.Options, error) {
 // mount serves a mount until it is unmounted or ctx ends, and calls mounted once programs can use it.
 func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted func() bool) error {
 	a.renewal.patient = true
-	client, err := a.client(api.ClientOptions{RetryFor: o.OpTimeout, Retries: math.MaxInt})
+	client, err := a.client(api.ClientOptions{RetryFor: o.OpTimeout, Retries: math.MaxInt, LoadBalancer: a.loadBalancer})
 	if err != nil {
 		return err
 	}

@@ -24,6 +24,7 @@ type app struct {
 	renewal         *renewal
 	caFile          string
 	noLeaderHints   bool
+	loadBalancer    bool
 	asJSON          bool // --json
 	logLevel        string
 	logFormat       string

@@ -102,6 +102,29 @@ func TestKillingAComponentLosesNoWrite(t *testing.T) {
 	}
 }
 
+// A frozen node keeps its connections open, as one does whose machine has vanished.
+func TestFrozenNodeFailsNoWrite(t *testing.T) {
+	a := newApp(t, commonRelease(t))
+	a.claim("data", "")
+	a.startWriters()
+	nodes := processes(`^/bucketdb server --id=common-`)
+	if len(nodes) != 3 {
+		t.Fatalf("%d nodes run", len(nodes))
+	}
+	for _, pid := range nodes {
+		func() {
+			check(t, syscall.Kill(pid, syscall.SIGSTOP))
+			defer func() { _ = syscall.Kill(pid, syscall.SIGCONT) }() // the kubelet may have killed it
+			a.awaitWrites()
+		}()
+		a.awaitAll(t)
+		a.awaitWrites()
+	}
+	a.stopPods()
+	a.wantNoFailure()
+	a.wantAllStored()
+}
+
 // With a long cache-ttl the kubelet cannot tell that a mount is dead, and starts containers on it.
 func TestKillingCachedMountsLosesNoWrite(t *testing.T) {
 	a := newApp(t, commonRelease(t))

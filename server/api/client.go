@@ -33,6 +33,10 @@ const (
 	// maxAnswerTimeout is the longest default with several nodes: a node that
 	// hangs must leave time to ask the others.
 	maxAnswerTimeout = 5 * time.Second
+	// balancedNodes is how many nodes a load balancer is taken to have.
+	balancedNodes = 3
+	// minBalancedTimeout outlasts a mount's polls, since a timeout there closes all idle connections.
+	minBalancedTimeout = 2 * time.Second
 	// slowAnswer takes its place for calls whose work grows with an object's size, and that
 	// begin anew when they are broken off.
 	slowAnswer = 2 * time.Minute
@@ -66,6 +70,9 @@ type ClientOptions struct {
 	// NoLeaderHints sends every request to the current endpoint, even if another leads its partition
 	// or stores its chunk.
 	NoLeaderHints bool
+	// LoadBalancer says that the only endpoint passes each connection to one of several nodes. The
+	// client then gets the timeouts of several endpoints, and leaves a node by connecting again.
+	LoadBalancer bool
 
 	Retries        int           // attempts after the first; 0 means DefaultRetries for each node, and a negative value none
 	RetryFor       time.Duration // ends retries after so much time in total without progress, which is a response or sent bytes
@@ -111,6 +118,10 @@ func (o ClientOptions) complete(nodes int) (ClientOptions, error) {
 	explicit := o.AnswerTimeout != 0
 	orElse(&o.RetryFor, DefaultRetryFor)
 	orElse(&o.ConnectTimeout, DefaultConnectTimeout)
+	if o.LoadBalancer = o.LoadBalancer && nodes == 1; o.LoadBalancer {
+		nodes = balancedNodes
+		orElse(&o.AnswerTimeout, min(max(o.RetryFor/(2*balancedNodes), minBalancedTimeout), maxAnswerTimeout))
+	}
 	if nodes > 1 {
 		orElse(&o.AnswerTimeout, min(o.RetryFor/time.Duration(2*nodes), maxAnswerTimeout))
 		orElse(&o.IdleTimeout, min(2*o.AnswerTimeout, DefaultIdleTimeout)) // the next node has the rest
@@ -252,6 +263,10 @@ func (c *Client) NewSession() error {
 // Close closes idle connections. It does not interrupt calls in progress.
 func (c *Client) Close() {
 	c.leaders.cancelProbes()
+	c.closeIdle()
+}
+
+func (c *Client) closeIdle() {
 	c.opts.HTTPClient.CloseIdleConnections()
 	c.opts.quick.CloseIdleConnections()
 	c.opts.slow.CloseIdleConnections()
@@ -260,6 +275,8 @@ func (c *Client) Close() {
 
 // call is one operation, of one or several attempts.
 type call struct {
+	silences int // the attempts that have ended with errSilent
+
 	op       string
 	bucket   string
 	key      string

@@ -67,6 +67,12 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 			c.nodes.failed(k.node)
 			c.leaders.failed(k.node)
 		}
+		if errors.Is(err, errSilent) {
+			k.silences++
+		}
+		if c.opts.LoadBalancer && object.IsKind(err, object.KindUnavailable) && !errors.Is(ctx.Err(), context.Canceled) {
+			c.closeIdle() // any of them may lead to that node
+		}
 		if ctx.Err() != nil {
 			return nil, k.fail(ended(ctx, err))
 		}
@@ -109,7 +115,11 @@ func (k *call) passGate(ctx context.Context) error {
 
 // noteAnswer stays with an endpoint that has served a call, unless it says that it is faulty.
 func (c *Client) noteAnswer(node int, resp *http.Response) {
-	if len(c.nodes.urls) > 1 && resp != nil && resp.Header[HeaderFaulty] != nil {
+	faulty := resp != nil && resp.Header[HeaderFaulty] != nil
+	if faulty && c.opts.LoadBalancer {
+		c.closeIdle()
+	}
+	if faulty && len(c.nodes.urls) > 1 {
 		c.nodes.failed(node)
 		c.leaders.failed(node)
 	} else {
@@ -180,6 +190,10 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 	}
 	if k.slow && c.opts.patient && len(c.nodes.urls) > 1 {
 		defer c.watchNode(ctx, k, node, cancelFor)()
+	}
+	if k.slow && c.opts.patient && c.opts.LoadBalancer && !k.once && (k.mutation || k.method == http.MethodGet) {
+		// No probe is sure to reach the same node, so each attempt gets twice as long as the last.
+		defer time.AfterFunc(c.opts.AnswerTimeout<<min(k.silences, 10), func() { cancelFor(errSilent) }).Stop()
 	}
 	var silent *time.Timer
 	if k.hinted {

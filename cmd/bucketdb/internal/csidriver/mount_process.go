@@ -48,7 +48,8 @@ func startMount(ctx context.Context, command []string, want publication, secrets
 		return nil, err
 	}
 	cmd := exec.CommandContext(ctx, command[0], slices.Concat(command[1:], []string{
-		"--log-format=json", "--log-level=" + level, "--allow-other", "--guarded", "--options=" + want.options, "--", id, want.dir})...)
+		"--log-format=json", "--log-level=" + level, "--allow-other", "--guarded", "--load-balancer",
+		"--options=" + want.options, "--", id, want.dir})...)
 	cmd.Env = mountEnvironment()
 	key.passTo(cmd)
 	output, err := cmd.StderrPipe()
