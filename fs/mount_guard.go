@@ -43,19 +43,35 @@ func placeGuard(o Options) error {
 	}
 }
 
-// hasDied reports whether the topmost mount on dir has lost its process. It aborts the connection of
-// a wedged one, as abortWedged does, but leaves it mounted.
+// hasDied reports whether the topmost mount on dir has lost its process.
 func hasDied(dir string, top mountEntry) bool {
+	abortInPlace(dir, top)
+	return unix.Statfs(dir, new(unix.Statfs_t)) == unix.ENOTCONN
+}
+
+// AbortWedged fails all calls on the BucketDB mounts whose process was killed but cannot exit, which
+// would otherwise hang. They stay mounted. It needs root.
+func AbortWedged() error {
+	table, err := mountTable()
+	for _, m := range table {
+		if m.kind == "fuse."+fuseName {
+			abortInPlace(m.dir, m)
+		}
+	}
+	return err
+}
+
+// abortInPlace is abortWedged, but leaves the mount where it is.
+func abortInPlace(dir string, top mountEntry) {
 	root, err := unix.Open(dir, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return false
+		return
 	}
 	defer unix.Close(root)
 	if connection, err := connectionOf(dir); err == nil && procfs.ServedByKilled(connection, top.owner()) {
 		// This aborts, and then fails, because the descriptor keeps the mount busy.
 		_ = unix.Unmount(fmt.Sprint("/proc/self/fd/", root), unix.MNT_FORCE)
 	}
-	return unix.Fstatfs(root, new(unix.Statfs_t)) == unix.ENOTCONN
 }
 
 // mountOnTop mounts on dir, and returns the connection's descriptor. go-fuse cannot do that on a dead

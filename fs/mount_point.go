@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -126,7 +127,7 @@ func MountedAt(dir string) (string, error) {
 }
 
 // mountEntry is a line of the mount table.
-type mountEntry struct{ kind, options string }
+type mountEntry struct{ dir, kind, options string }
 
 // owner returns the user who has made a FUSE mount, or unknownID.
 func (m mountEntry) owner() uint32 {
@@ -149,7 +150,7 @@ func topMount(dir string) (mountEntry, error) {
 }
 
 // mountsOn returns the mounts on dir, the topmost last.
-func mountsOn(dir string) (stack []mountEntry, _ error) {
+func mountsOn(dir string) ([]mountEntry, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, err
@@ -164,13 +165,19 @@ func mountsOn(dir string) (stack []mountEntry, _ error) {
 	if parent, err := filepath.EvalSymlinks(filepath.Dir(dir)); err == nil {
 		dir = filepath.Join(parent, filepath.Base(dir))
 	}
+	table, err := mountTable()
+	return slices.DeleteFunc(table, func(m mountEntry) bool { return m.dir != dir }), err
+}
+
+// mountTable returns all mounts, in the order in which they were made.
+func mountTable() (table []mountEntry, _ error) {
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	for line := range strings.Lines(string(mounts)) {
-		if f := strings.Fields(line); len(f) > 3 && unescape(f[1]) == dir {
-			stack = append(stack, mountEntry{f[2], f[3]})
+		if f := strings.Fields(line); len(f) > 3 {
+			table = append(table, mountEntry{unescape(f[1]), f[2], f[3]})
 		}
 	}
-	return stack, err
+	return table, err
 }
 
 // unmountDead unmounts a dead BucketDB mount.

@@ -55,9 +55,26 @@ func serveWedging(t *testing.T, dir string) {
 	ok(t, s.Wait())
 }
 
-// A mount that is killed while the kernel has it wait for a page, which waits for the mount, cannot
-// end by itself.
 func TestWedgedMountIsReplaced(t *testing.T) {
+	endWedgedMount(t, func(next fs.Options) {
+		s, err := fs.Mount(t.Context(), next)
+		ok(t, err)
+		ok(t, s.Unmount())
+	})
+}
+
+func TestWedgedMountIsAbortedInPlace(t *testing.T) {
+	endWedgedMount(t, func(next fs.Options) {
+		ok(t, fs.AbortWedged())
+		if err := unix.Statfs(next.Dir, new(unix.Statfs_t)); err != unix.ENOTCONN {
+			t.Errorf("statfs: %v", err)
+		}
+	})
+}
+
+// endWedgedMount kills a mount while the kernel has it wait for a page, which waits for the mount. It
+// cannot exit until end has run.
+func endWedgedMount(t *testing.T, end func(next fs.Options)) {
 	onlyOnFake(t, "it kills the process that would run the node")
 	const child = "BUCKETDB_TEST_WEDGE"
 	if dir := os.Getenv(child); dir != "" {
@@ -92,14 +109,13 @@ func TestWedgedMountIsReplaced(t *testing.T) {
 	if _, err := fs.Mount(t.Context(), next); err == nil {
 		t.Fatal("a mount that lives was replaced")
 	}
+	ok(t, fs.AbortWedged())
+	ok(t, unix.Statfs(dir, new(unix.Statfs_t)))
 	ok(t, server.Process.Kill())
 	rescue := time.AfterFunc(30*time.Second, force)
-	s, err := fs.Mount(t.Context(), next)
-	if !rescue.Stop() {
-		t.Error("the next mount hangs")
+	if end(next); !rescue.Stop() {
+		t.Error("the directory hangs")
 	}
-	ok(t, err)
-	ok(t, s.Unmount())
 	if reader.Wait() == nil {
 		t.Error("the reader got no error")
 	}

@@ -103,8 +103,8 @@ func TestCSISubPathsAreNeverBare(t *testing.T) {
 	const volume, binds = "pod/volumes/kubernetes.io~csi/pvc-1/mount", "pod/volume-subpaths/pvc-1/app/"
 	check(t, os.MkdirAll(filepath.Dir(m.path(volume)), 0o755))
 	check(t, m.publish(m.request("pvc-1", volume)))
-	// As the kubelet binds them. The spare is what a crash of the mounter leaves.
-	sh(t, m.dir, `mkdir -p "$1"/{"a b/data",gone,link} "$2"/{0,2,3} "$2".spare/0; echo text >"$1/a b/data/f"; touch "$2"/1
+	// As the kubelet binds them, which is about to bind the last. The spare is what a crash of the mounter leaves.
+	sh(t, m.dir, `mkdir -p "$1"/{"a b/data",gone,link} "$2"/{0,2,3,4} "$2".spare/0; echo text >"$1/a b/data/f"; touch "$2"/1
 mount --bind "$1/a b/data" "$2"/0; mount --bind "$1/a b/data/f" "$2"/1; mount --bind "$1"/gone "$2"/2; mount --bind "$1"/link "$2"/3
 mount --bind "$1/a b" "$2".spare/0; rmdir "$1"/{gone,link}; ln -s "a b" "$1"/link`, m.path(volume), m.path(binds))
 	for range 2 {
@@ -114,7 +114,7 @@ mount --bind "$1/a b" "$2".spare/0; rmdir "$1"/{gone,link}; ln -s "a b" "$1"/lin
 		}, binds+"0", binds+"1")
 		m.wantFile(binds+"0/f", []byte("text\n"))
 		m.wantFile(binds+"1", []byte("text\n"))
-		for _, missing := range []string{"2", "3"} {
+		for _, missing := range []string{"2", "3", "4"} {
 			if err := os.WriteFile(m.path(binds+missing+"/f"), nil, 0o644); !errors.Is(err, syscall.EROFS) {
 				t.Errorf("a write to a subPath that is gone: %v", err)
 			}

@@ -126,6 +126,11 @@ func TestEcosystemChartRefusesWhatWouldBreakVolumes(t *testing.T) {
 	if got := refusal(t, live, secure); got != "" {
 		t.Errorf("after the steps: %s", got)
 	}
+	for _, change := range []string{"replicas=1", "found=true", "secret=other"} {
+		if got := refusal(t, live, change); !strings.Contains(got, "cluster drain") || refusal(t, live, change+",confirmRevision=1") != "" {
+			t.Errorf("without mounts, only a confirmation may permit %s: %q", change, got)
+		}
+	}
 	live = jsonMap{"namespace": jsonMap{"metadata": jsonMap{"labels": jsonMap{"pod-security.kubernetes.io/enforce": "baseline"}}}}
 	if got := refusal(t, live, ""); !strings.Contains(got, "enforce=privileged") || refusal(t, live, "csi.enabled=false") != "" {
 		t.Errorf("only the driver needs more than the level baseline: %q", got)

@@ -67,7 +67,12 @@ func TestChangedValuesReachTheMountsOrAreRefused(t *testing.T) {
 		a.wantRefusal(t, values, text)
 	}
 
-	// A new key reaches the mounts through the Secret.
+	const options = "csi.storageClass.mountOptions={noexec}"
+	followAdvice(t, a.wantRefusal(t, options))
+	check(t, a.upgrade(options))
+	a.awaitWrites()
+
+	// A new key reaches the mounts through the Secret, although their options are outdated.
 	c := a.client(t)
 	previous := a.kubectl(t, "get", "secret", "bucketdb-csi", "--output=go-template={{base64decode .data.access_key}}")
 	key, err := c.AddKey(t.Context(), "csi", "")
@@ -79,10 +84,6 @@ func TestChangedValuesReachTheMountsOrAreRefused(t *testing.T) {
 	check(t, c.RemoveKey(t.Context(), "csi", previous))
 	a.awaitWrites()
 
-	const options = "csi.storageClass.mountOptions={noexec}"
-	followAdvice(t, a.wantRefusal(t, options))
-	check(t, a.upgrade(options))
-	a.awaitWrites()
 	a.start(pod{name: "new", claim: "data"})
 	a.in("new", "grep -c ' /v .*noexec' /proc/mounts", "1")
 	a.stopPods()

@@ -14,6 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/skshohagmiah/bucketdb/fs"
 )
 
 // Mounter starts the mounts of one node for the Driver, and outlives it.
@@ -38,6 +40,9 @@ func (m *Mounter) Serve(ctx context.Context, socket string) error {
 	lifetime, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
 	m.lifetime, m.mounts = lifetime, map[string]*mountProcess{}
+	if err := fs.AbortWedged(); err != nil { // those of a mounter that was killed with them
+		m.Logger.Warn("cannot look for killed mounts that hang", "error", err)
+	}
 	s := newServer(m.Logger)
 	csi.RegisterNodeServer(s, m)
 	err := serve(ctx, s, socket, s.Stop)
@@ -82,7 +87,7 @@ func (m *Mounter) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolum
 	m.mu.Lock()
 	running := m.mounts[want.dir]
 	m.mu.Unlock()
-	if running != nil && running.publication == want {
+	if running != nil && running.volume == want.volume { // also if its options were changed since
 		m.renewKey(ctx, running, r.Secrets)
 	}
 	switch found, err := occupantOf(want.dir, r.VolumeId); {

@@ -66,10 +66,23 @@ func rebindContainer(volume, dir string) error {
 			err = errors.Join(err, mountPlaceholder(target))
 		}
 	}
-	if err == nil {
+	if err = errors.Join(err, addPlaceholders(dir, spare)); err == nil {
 		err = os.NewSyscallError("renameat2", unix.Renameat2(unix.AT_FDCWD, spare, unix.AT_FDCWD, dir, unix.RENAME_EXCHANGE))
 	}
 	return errors.Join(err, removeBinds(spare))
+}
+
+// addPlaceholders gives a spare the entries that it lacks, which the kubelet was binding. The container's
+// runtime would create a missing one on the machine's disk.
+func addPlaceholders(dir, spare string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		target := filepath.Join(spare, e.Name())
+		if _, missing := os.Lstat(target); errors.Is(missing, fs.ErrNotExist) {
+			err = errors.Join(err, mountPlaceholder(target))
+		}
+	}
+	return err
 }
 
 // bindSubPath creates target, and binds a file or directory of the volume on it. Pods control the

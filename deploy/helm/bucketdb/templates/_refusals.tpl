@@ -35,6 +35,40 @@ If Kubernetes exempts the namespace from that, {{ .confirm }} instead.
 {{- range (first .).volumes }}{{ if eq .name $name }}{{ (.secret).secretName | default (.hostPath).path }}{{ end }}{{ end -}}
 {{- end }}
 
+{{/* A line for each setting that differs, given as (list WHAT RUNNING WANTED). */}}
+{{- define "changes" -}}
+{{- range uniq . -}}
+{{- $wanted := last . | default "" | toString -}}
+{{- if ne (index . 1) $wanted }}
+  * {{ first . }} from '{{ index . 1 }}' to '{{ $wanted }}'
+{{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/* These stop the cluster itself, so it does not help to stop the mounts first. */}}
+{{- define "refuse.nodes" -}}
+{{- $values := .chart.Values -}}
+{{- $settings := list -}}
+{{- with .live.nodes -}}
+{{- $pod := .spec.template.spec -}}
+{{- $settings = append $settings (list "secret" (include "sourceOf" (list $pod "secret")) $values.secret) -}}
+{{- with include "sourceOf" (list $pod "encryption") -}}
+{{- $settings = append $settings (list "encryptionKeySecret" . $values.encryptionKeySecret) -}}
+{{- end -}}
+{{- $replicas := ternary 1 (int $values.replicas) $values.found -}}
+{{- if lt $replicas (int .spec.replicas) -}}
+{{- $settings = append $settings (list "the number of nodes" (toString (int .spec.replicas)) (toString $replicas)) -}}
+{{- end -}}
+{{- end -}}
+{{- $changes := include "changes" $settings -}}
+{{- if and $changes (not .confirmed) }}
+
+These changes can stop the cluster, or make its data unreadable:{{ $changes }}
+Run "bucketdb cluster drain" for each node that goes, and copy the secrets and keys that are in use
+into a new Secret. Then {{ .confirm }}.
+{{- end -}}
+{{- end }}
+
 {{/*
 A mount keeps the address and the authority that it started with, and ends with its mounter. This
 compares with the mounters' pods, which may be older than their DaemonSet.
@@ -51,7 +85,6 @@ compares with the mounters' pods, which may be older than their DaemonSet.
 {{- end -}}
 {{- end -}}
 
-{{- /* Each is (list WHAT RUNNING WANTED). */ -}}
 {{- $settings := list (list "csi.enabled" "true" (toString (not (not $csi.enabled)))) -}}
 {{- if $csi.enabled -}}
 {{- range $mounters -}}
@@ -72,36 +105,19 @@ compares with the mounters' pods, which may be older than their DaemonSet.
 {{- $pod := .spec.template.spec -}}
 {{- $settings = concat $settings (list
       (list "the nodes' protocol" ((first $pod.containers).readinessProbe.httpGet.scheme | default "HTTP") (ternary "HTTPS" "HTTP" (eq (include "tls" $.chart) "true")))
-      (list "tlsSecret" (include "sourceOf" (list $pod "tls")) $values.tlsSecret)
-      (list "secret" (include "sourceOf" (list $pod "secret")) $values.secret)) -}}
-{{- with include "sourceOf" (list $pod "encryption") -}}
-{{- $settings = append $settings (list "encryptionKeySecret" . $values.encryptionKeySecret) -}}
-{{- end -}}
-{{- $replicas := ternary 1 (int $values.replicas) $values.found -}}
-{{- if lt $replicas (int .spec.replicas) -}}
-{{- $settings = append $settings (list "the number of nodes" (toString (int .spec.replicas)) (toString $replicas)) -}}
-{{- end -}}
+      (list "tlsSecret" (include "sourceOf" (list $pod "tls")) $values.tlsSecret)) -}}
 {{- end -}}
 
-{{- $changes := list -}}
-{{- range $settings -}}
-{{- $wanted := last . | default "" | toString -}}
-{{- if ne (index . 1) $wanted -}}
-{{- $changes = append $changes (printf "%s from '%s' to '%s'" (first .) (index . 1) $wanted) -}}
-{{- end -}}
-{{- end -}}
+{{- $changes := include "changes" $settings -}}
 {{- if and $mounters $changes (not .confirmed) }}
 
-The mounts that are running cannot follow these changes:
-{{- range uniq $changes }}
-  * {{ . }}
-{{- end }}
+The mounts that are running cannot follow these changes:{{ $changes }}
 Take these steps:
   1. Stop the pods that use this release's volumes. The volumes keep their data.
   2. kubectl delete daemonset {{ $release.Name }}-csi-mounter --namespace {{ $release.Namespace }} --cascade=foreground
   3. Repeat this upgrade, and start the pods when it has rolled out.
-If the mounts will go on working, as with a certificate of the same authority, or with fewer nodes
-after "bucketdb cluster drain", {{ .confirm }} instead.
+If the mounts will go on working, as with a certificate of the same authority,
+{{ .confirm }} instead.
 {{- end -}}
 {{- end }}
 

@@ -7,7 +7,7 @@ cannot work or would not reach the volumes that exist. Each "refuse" template pr
       "confirm" (printf "repeat this upgrade with --set confirmRevision=%d" (int .Release.Revision)) -}}
 {{- $reasons := cat (include "refuse.port" .) (include "refuse.podSecurity" $with) -}}
 {{- if $live.driver -}}
-{{- $reasons = cat $reasons (include "refuse.mounts" $with) (include "refuse.volumes" $with) -}}
+{{- $reasons = cat $reasons (include "refuse.nodes" $with) (include "refuse.mounts" $with) (include "refuse.volumes" $with) -}}
 {{- end -}}
 {{- with trim $reasons -}}
 {{- fail (printf "nothing was changed.\n\n%s" .) -}}
