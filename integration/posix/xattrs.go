@@ -2,6 +2,7 @@ package posix
 
 import (
 	"bytes"
+	"os"
 	"slices"
 	"strings"
 
@@ -197,8 +198,22 @@ func xattrTrusted(x *env) {
 	x.ok(unix.Removexattr(f, "trusted.a"))
 }
 
+// guardsSecurity reports whether the kernel keeps users from changing security.* attributes. That is up
+// to its security modules, and Debian's Linux 6.1 lets them on every filesystem.
+func (x *env) guardsSecurity() (guarded bool) {
+	if x.Elsewhere == "" {
+		return true
+	}
+	f, err := os.CreateTemp(x.Elsewhere, "")
+	x.ok(err)
+	defer f.Close()
+	x.ok(os.Remove(f.Name()))
+	x.as(alice, staff, func() { guarded = unix.Fsetxattr(int(f.Fd()), "security.test", nil, 0) != nil })
+	return guarded
+}
+
 func xattrSecurity(x *env) {
-	f := x.file("f", "", 0o666)
+	f, guarded := x.file("f", "", 0o666), x.guardsSecurity()
 	x.ok(unix.Setxattr(f, "security.test", []byte("label"), 0))
 	got, err := x.value(f, "security.test")
 	x.ok(err)
@@ -207,8 +222,10 @@ func xattrSecurity(x *env) {
 		got, err := x.value(f, "security.test")
 		x.ok(err) // everybody may read them
 		eq(x, got, "label")
-		x.is(unix.Setxattr(f, "security.test", []byte("x"), 0), unix.EPERM)
-		x.is(unix.Removexattr(f, "security.test"), unix.EPERM)
+		if guarded {
+			x.is(unix.Setxattr(f, "security.test", []byte("x"), 0), unix.EPERM)
+			x.is(unix.Removexattr(f, "security.test"), unix.EPERM)
+		}
 	})
 	x.ok(unix.Removexattr(f, "security.test"))
 	_, err = x.value(f, "security.test")
