@@ -98,7 +98,11 @@ func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 	}
 	f.kernel.BeginGetAttr(ino, f.opts.OpTimeout)
 	defer f.kernel.EndGetAttr(ino)
-	n, ttl, err := f.client.GetAttr(r, ino)
+	get := f.client.GetAttr
+	if ino == f.client.Root.ID && f.commitsFor(in.Pid) { // NFS clients check their cached names by these
+		get = f.client.GetCurrentAttr
+	}
+	n, ttl, err := get(r, ino)
 	if err != nil {
 		return statusOfInode(err)
 	}

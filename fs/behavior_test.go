@@ -107,8 +107,8 @@ func TestCopiedFileCostsTwoRequests(t *testing.T) {
 		delete(calls, background)
 	}
 	if fs.Lacks(s, kernel.KillSuid) { // it precedes chown with a stat, which sends the file
-		for op, most := range map[string]int{"getattr": 1, "setattr": 2, "setxattr": 1} {
-			if calls[op] <= most {
+		if calls["getattr"]+calls["setattr"]+calls["setxattr"] <= 4 { // the ACL goes as either of the last two
+			for _, op := range []string{"getattr", "setattr", "setxattr"} {
 				delete(calls, op)
 			}
 		}

@@ -138,3 +138,18 @@ var ExportWarningsOf = Options.exportWarnings
 func LookUpHandle(s *Server, ino object.InodeID) syscall.Errno {
 	return syscall.Errno(s.fs.Lookup(nil, &fuse.InHeader{NodeId: uint64(ino)}, ".", new(fuse.EntryOut)))
 }
+
+// StatRootAs sends the GETATTR of a thread for the root.
+func StatRootAs(s *Server, thread int) syscall.Errno {
+	in := &fuse.GetAttrIn{InHeader: fuse.InHeader{NodeId: fuse.FUSE_ROOT_ID, Caller: fuse.Caller{Pid: uint32(thread)}}}
+	return syscall.Errno(s.fs.GetAttr(nil, in, new(fuse.AttrOut)))
+}
+
+// AwaitLockAs sends the SETLKW of a thread for the file that was opened last.
+func AwaitLockAs(s *Server, thread int, cancel <-chan struct{}) syscall.Errno {
+	s.fs.handles.mu.Lock()
+	in := &fuse.LkIn{Fh: s.fs.handles.next, Owner: 1, Lk: fuse.FileLock{Typ: syscall.F_WRLCK}}
+	s.fs.handles.mu.Unlock()
+	in.Pid = uint32(thread)
+	return syscall.Errno(s.fs.SetLkw(cancel, in))
+}

@@ -27,7 +27,8 @@ func (f *filesystem) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (
 	defer r.end()
 	// Use the request's flags, since fcntl(F_SETFL) can change them after the open.
 	reading := client.Reading{Off: int64(in.Offset), Direct: h.direct, NoAtime: isSynthetic(in.NodeId) || in.Flags&syscall.O_NOATIME != 0}
-	reading.Shared = !h.direct && !f.mapsDirect() // see useDirectIO
+	reading.Cached = in.ReadFlags&fuse.READ_LOCKOWNER == 0 // also for the mapping of a direct handle
+	reading.Provisional = h.Writable && in.Flags&syscall.O_APPEND != 0 && !reading.Cached
 	reply, err := f.kernel.Read(h.cached, in, buf, func(buf []byte, loan *readahead.Loan) (int, error) {
 		reading.Loan = loan
 		return f.client.Read(r, h.Handle, reading, buf)
@@ -45,8 +46,11 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	defer r.end()
 	// A mapped page goes to the kernel's offset whatever the flags.
 	mapped := in.WriteFlags&fuse.WRITE_CACHE != 0
+	if mapped && f.mayGetLatePages(h) {
+		defer f.latePages.begin(len(data))()
+	}
 	w := kernel.Write{File: h.cached, In: in, Data: data, Appended: in.Flags&syscall.O_APPEND != 0 && !mapped}
-	w.Uncache = w.Appended && !h.direct && !f.mapsDirect()
+	w.Uncache = w.Appended && !h.direct
 	change := content.Write{Off: int64(in.Offset), Data: data, Append: w.Appended, Mapped: mapped, Admit: w.Admit}
 	if !mapped { // a page has no caller
 		change.KillSuid = r.killsSuid(in.WriteFlags & fuse.WRITE_KILL_SUIDGID)
@@ -57,6 +61,8 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	}
 	if err == nil {
 		err = f.kernel.AfterWrite(r, f.client.Ops, &w)
+	} else {
+		f.kernel.AfterFailedWrite(&w)
 	}
 	if err != nil {
 		return 0, statusOfInode(err)
@@ -69,7 +75,9 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	case written.AfterClose:
 		err = f.client.Writer.FlushMapped(h.File, f.opts.exitTimeout)
 	case h.commits, h.direct && in.Flags&syscall.O_DSYNC != 0: // O_SYNC includes this bit
-		err = f.client.Writer.Sync(r, r, h.Handle)
+		if err = f.client.Writer.SyncWrite(r, r, h.Handle, written); err != nil {
+			f.kernel.AfterFailedWrite(&w)
+		}
 	}
 	return uint32(len(data)), statusOfInode(err)
 }

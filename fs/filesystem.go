@@ -30,6 +30,7 @@ type filesystem struct {
 	handles       handleTable
 	retries       openRetries
 	exits         exits
+	latePages     latePages
 	grants        grants
 	snapshotNodes *nodeTable[snapshotPath, *history.Node]
 }

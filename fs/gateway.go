@@ -22,6 +22,11 @@ func (f *filesystem) commitsFor(thread uint32) bool {
 	return f.opts.Export && !procfs.IsProgram(thread)
 }
 
+// isServer reports whether a thread is known to be the kernel's, and so on an export its NFS server.
+func (f *filesystem) isServer(thread uint32) bool {
+	return f.commitsFor(thread) && procfs.Visible(thread)
+}
+
 // ExportWarnings returns a sentence for each setting of this machine that harms the NFS clients of a mount
 // with Export, and that the mount cannot change. The mount also logs each when it appears.
 func (o Options) ExportWarnings() []string { return o.exportWarnings(os.DirFS("/proc")) }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -128,5 +129,68 @@ func TestOutageDoesNotMakeAHandleStale(t *testing.T) {
 	defer cluster.SetBefore(nil)
 	if st := fs.LookUpHandle(s, ino); st != syscall.ETIMEDOUT {
 		t.Errorf("in an outage: %v", st)
+	}
+}
+
+// serverThread returns a thread that has no memory of its own, like those of the kernel.
+func serverThread(t *testing.T) int {
+	zombie := exec.Command("true")
+	ok(t, zombie.Start())
+	t.Cleanup(func() { ok(t, zombie.Wait()) })
+	eventually(t, "it exits", func() bool {
+		return unix.Waitid(unix.P_PID, zombie.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil) == nil
+	})
+	return zombie.Process.Pid
+}
+
+func TestNFSServerGetsNoOutdatedRoot(t *testing.T) {
+	need.Root(t)
+	server := serverThread(t)
+	_, cluster, s := mount(t, func(o *fs.Options) { o.Export, o.NoDelegations = true, true })
+	cluster.SetBefore(func(context.Context, string) error { return &object.Error{Kind: object.KindUnavailable} })
+	defer cluster.SetBefore(nil)
+	if program, server := fs.StatRootAs(s, os.Getpid()), fs.StatRootAs(s, server); program != 0 || server != syscall.EIO {
+		t.Errorf("in an outage, a program gets %v and the server %v", program, server)
+	}
+}
+
+func TestNFSServerNeverWaitsForALock(t *testing.T) {
+	need.Root(t)
+	server := serverThread(t)
+	dir, cluster, s := mount(t, export)
+	cluster.PutRaw(root(t, cluster), "f", nil)
+	ok(t, unix.FcntlFlock(uintptr(openBare(t, dir+"/f", unix.O_RDWR)), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if st := fs.AwaitLockAs(s, server, ctx.Done()); st != syscall.EAGAIN {
+		t.Errorf("a lock that is taken: %v", st)
+	}
+}
+
+// The writes of an NFS server take the same way as those with O_SYNC past the page cache.
+func TestRefusedSynchronousWriteLeavesNothing(t *testing.T) {
+	dir, cluster, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.DirectIO = true })
+	buffered, _ := openLog(t, dir, cluster, []byte("stored"), 0)
+	fd := openBare(t, dir+"/log", unix.O_WRONLY|unix.O_SYNC)
+	refused := func() {
+		refuseWrites(cluster)
+		if _, err := unix.Pwrite(fd, []byte("refused"), 6); err != unix.EDQUOT {
+			t.Fatalf("the write: %v", err)
+		}
+	}
+	refused()
+	if got, err := os.ReadFile(dir + "/log"); err != nil || string(got) != "stored" {
+		t.Errorf("the file has %q: %v", got, err)
+	}
+	if err := os.Truncate(dir+"/log", 5); err != nil {
+		t.Errorf("making room: %v", err)
+	}
+
+	line(t, buffered, "STORE")
+	refused()
+	cluster.SetBefore(nil)
+	ok(t, buffered.Sync())
+	if got := content(t, cluster, "log"); !strings.HasPrefix(got, "STORE") {
+		t.Errorf("an accepted write was discarded with the refused one: %q", got)
 	}
 }

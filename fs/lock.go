@@ -43,9 +43,10 @@ func (f *filesystem) SetLk(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
 	return f.setLock(cancel, in, false)
 }
 
-// SetLkw blocks until the lock is granted or a signal arrives.
+// SetLkw blocks until the lock is granted or a signal arrives. The NFS server of some kernels asks for
+// that, and would have no thread left for the unlock. Its clients repeat a refused request.
 func (f *filesystem) SetLkw(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
-	return f.setLock(cancel, in, true)
+	return f.setLock(cancel, in, !f.isServer(in.Pid))
 }
 
 func (f *filesystem) setLock(cancel <-chan struct{}, in *fuse.LkIn, block bool) fuse.Status {

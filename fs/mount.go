@@ -289,7 +289,12 @@ func (s *Server) Wait() error {
 
 // Sync makes everything written so far durable, and reports changes that were lost since the last
 // call.
-func (s *Server) Sync(ctx context.Context) error { return s.fs.client.SyncAll(ctx) }
+func (s *Server) Sync(ctx context.Context) error {
+	if err := s.fs.awaitLatePages(ctx, false); err != nil {
+		return err
+	}
+	return s.fs.client.SyncAll(ctx)
+}
 
 // Unmount flushes everything, unmounts, and reports what could not be flushed. If the mount is in
 // use it fails with KindBusy and stays mounted.
@@ -299,6 +304,7 @@ func (s *Server) Unmount() error {
 		return s.err
 	default:
 	}
+	_ = s.fs.awaitLatePages(s.fs.client.Ops.Context, true) // it fails only if the mount has ended
 	// Losses are reported only once, so they are left for the last flush: this attempt may fail.
 	ferr := s.fs.client.Writer.FlushAll(s.fs.client.Ops.Context)
 	if s.replayer != nil {

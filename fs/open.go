@@ -105,9 +105,8 @@ func (f *filesystem) fillOpen(out *fuse.OpenOut, h *handle) {
 // only Linux 6.6 and later allow that with direct I/O.
 //
 // Readers do while this mount has an appender, because they could otherwise read the zeros past the
-// old end of the last page, or an append that will end up at another offset. On older kernels they
-// keep the page cache, so that they can be mapped, and unsent appends are kept out of it instead: a
-// read sends them first, and a write drops the pages that it has filled.
+// old end of the last page, unless each append waited for them. On older kernels they keep the page
+// cache, so that they can be mapped.
 func (f *filesystem) useDirectIO(h *handle, flags uint32) bool {
 	if f.opts.DirectIO {
 		return true

@@ -34,6 +34,9 @@ func (f *filesystem) FsyncDir(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Sta
 	if in.NodeId != fuse.FUSE_ROOT_ID || in.FsyncFlags&fsyncDataOnly != 0 {
 		return status(f.client.SyncDir(r, d.Dir))
 	}
+	if err := f.awaitLatePages(r, d.unmounting); err != nil {
+		return status(err)
+	}
 	handles := f.handles.files()
 	mappable := slices.DeleteFunc(slices.Clone(handles), func(h *handle) bool { return !h.mappable })
 	if !d.unmounting {

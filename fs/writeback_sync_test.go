@@ -2,7 +2,9 @@ package fs_test
 
 import (
 	"bufio"
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -10,13 +12,16 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -54,12 +59,36 @@ func syncDir(t *testing.T, dir string) error {
 }
 
 func TestMappedWritesAfterTheLastCloseAreDurable(t *testing.T) {
-	dir, cluster, _ := mount(t, slowWriteback)
+	dir, cluster, s := mount(t, slowWriteback)
 	ok(t, os.WriteFile(dir+"/f", []byte("old"), 0o644))
 	// The second mapping holds back the RELEASE, which would flush too.
 	withMappings(t, dir+"/f", `os.close(fd); ctypes.memmove(a, b"new", 3); libc.munmap(a, size)`)
+	if fs.Lacks(s, kernel.MunmapWaits) {
+		eventually(t, "the page is stored", func() bool { return content(t, cluster, "f") == "new" })
+	}
 	if got := content(t, cluster, "f"); got != "new" {
 		t.Errorf("after munmap the cluster has %q", got)
+	}
+}
+
+// Only the kernels of `make test-kernels` let the program exit before its pages are stored.
+func TestUnmountWaitsForThePagesOfAnExitedProgram(t *testing.T) {
+	for name, finish := range map[string]func(t *testing.T, dir string, s *fs.Server) error{
+		"sync":    func(t *testing.T, dir string, _ *fs.Server) error { return syncDir(t, dir) },
+		"unmount": func(_ *testing.T, _ string, s *fs.Server) error { return s.Unmount() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, cluster, s := mount(t, func(o *fs.Options) { fs.Without(kernel.MunmapWaits)(o); o.MemoryBytes = 16 << 20 })
+			const pages, stride = 60, 8192 // each takes a request, and the kernel sends eight at a time
+			cluster.PutRaw(root(t, cluster), "f", make([]byte, pages*stride))
+			cluster.SetBefore(func(ctx context.Context, _ string) error { return wait.Sleep(ctx, 50*time.Millisecond) }) // a distant one
+			withMappings(t, dir+"/f", fmt.Sprintf(`whole = libc.mmap(None, ctypes.c_size_t(%d), 3, 1, fd, ctypes.c_long(0)); os.close(fd)
+for off in range(0, %[1]d, %d): ctypes.memmove(whole + off, b"x", 1)`, pages*stride, stride))()
+			ok(t, finish(t, dir, s))
+			if stored := strings.Count(content(t, cluster, "f"), "x"); stored != pages {
+				t.Errorf("%d of %d pages are stored", stored, pages)
+			}
+		})
 	}
 }
 

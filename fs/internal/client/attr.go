@@ -27,12 +27,26 @@ func (c *Client) show(n *object.Inode) *object.Inode {
 // GetAttr implements stat(2), and says for how long the frontend may cache the result. A directory or
 // FIFO that is gone at the cluster, but still in use here, has its last attributes and no links.
 func (c *Client) GetAttr(caller context.Context, ino object.InodeID) (*object.Inode, time.Duration, error) {
+	return c.stat(caller, ino, func(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
+		return c.rootOr(ctx, ino, c.getattr)
+	})
+}
+
+// GetCurrentAttr is GetAttr without the root's last known attributes in an outage.
+func (c *Client) GetCurrentAttr(caller context.Context, ino object.InodeID) (*object.Inode, time.Duration, error) {
+	return c.stat(caller, ino, c.getattr)
+}
+
+// attrFunc fetches an inode.
+type attrFunc func(context.Context, object.InodeID) (*object.Inode, error)
+
+func (c *Client) stat(caller context.Context, ino object.InodeID, get attrFunc) (*object.Inode, time.Duration, error) {
 	if n, left := c.cachedAttr(ino); n != nil && !c.Pipeline.LacksCtime(ino) {
 		return c.show(c.atimes.overlay(n)), c.coveredTTL(n, left), nil
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	n, err := c.rootOr(ctx, ino, c.getattr)
+	n, err := get(ctx, ino)
 	if err == nil && c.Pipeline.LacksCtime(ino) && c.Pipeline.Drain(ctx) == nil { // in an outage, stat has the provisional one
 		n, err = c.getattr(ctx, ino)
 	}

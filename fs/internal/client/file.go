@@ -19,9 +19,8 @@ type Reading struct {
 	Off int64
 	// Direct says that the frontend has not checked the file's size.
 	Direct, NoAtime bool
-	// Shared says that the frontend caches the bytes for programs that follow appends, so they must be at
-	// their final offsets.
-	Shared bool
+	// Cached and Provisional are as in content.Read.
+	Cached, Provisional bool
 	// Loan, if not nil, may get the bytes in place of buf, which saves a copy. Return it even after an
 	// error.
 	Loan *readahead.Loan
@@ -34,10 +33,7 @@ func (c *Client) Read(caller context.Context, h *Handle, r Reading, buf []byte) 
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
-	if r.Shared {
-		c.reader.SendAppends(ctx, h.File, r.Off+int64(len(buf)))
-	}
-	n, err := c.reader.Read(ctx, h, r.Off, buf, r.Direct, r.Loan)
+	n, err := c.reader.Read(ctx, h, content.Read{Off: r.Off, Direct: r.Direct, Cached: r.Cached, Provisional: r.Provisional, Loan: r.Loan}, buf)
 	if err == nil {
 		err = c.locks.ConfirmRead(ctx, h)
 	}

@@ -29,7 +29,10 @@ func (c *Client) LookupID(caller context.Context, ino object.InodeID, parent boo
 		n, err = c.Pipeline.GetAttr(ctx, n.Parent)
 	}
 	if err == nil {
-		err = c.checkHandle(ctx, n)
+		c.Inodes.Remember(n.ID) // first, so that the table keeps a name that the check finds
+		if err = c.checkHandle(ctx, n); err != nil {
+			c.Inodes.Forget(n.ID, 1)
+		}
 	}
 	switch {
 	case isUnreachable(err), object.IsKind(err, object.KindInvalid):
@@ -37,7 +40,6 @@ func (c *Client) LookupID(caller context.Context, ino object.InodeID, parent boo
 	case err != nil:
 		return Entry{}, err
 	}
-	c.Inodes.Remember(n.ID)
 	c.Events.Cover(n)
 	return Entry{Inode: c.show(c.view(n))}, nil
 }

@@ -31,7 +31,7 @@ func lastKnown[T any](ctx context.Context, last *atomic.Pointer[T], request func
 }
 
 // rootOr gets an inode, and for the root falls back to its last known attributes.
-func (c *Client) rootOr(ctx context.Context, ino object.InodeID, get func(context.Context, object.InodeID) (*object.Inode, error)) (*object.Inode, error) {
+func (c *Client) rootOr(ctx context.Context, ino object.InodeID, get attrFunc) (*object.Inode, error) {
 	if ino != c.Root.ID {
 		return get(ctx, ino)
 	}

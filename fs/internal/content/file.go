@@ -67,6 +67,7 @@ type File struct {
 	reported   reporter // of an error since the last write
 	mapped     bool     // written through a mapping
 	dirty      *dirty.Layer
+	changes    uint64       // counts those made to dirty
 	dirtyAt    time.Time    // when the flush timer started
 	flushing   *dirty.Layer // being sent; not modified meanwhile
 	inFlight   *flushJob    // the job that sends flushing
@@ -271,13 +272,15 @@ type State struct {
 	Draining bool
 	// Mapped says that it was written through a shared mapping.
 	Mapped bool
+	// Closed says that each writer has had a Close, so that only mappings may be left.
+	Closed bool
 }
 
 // State returns the file's state.
 func (fl *File) State() State {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	return State{fl.base, fl.isDirty(), len(fl.handles), fl.writers, fl.draining != nil, fl.mapped}
+	return State{fl.base, fl.isDirty(), len(fl.handles), fl.writers, fl.draining != nil, fl.mapped, fl.unclosed == 0}
 }
 
 // NoteDropped makes the next read fetch the inode first. A frontend that gets no attributes between

@@ -51,33 +51,39 @@ func (r *Reader) Open(n *object.Inode, whole []byte, write bool) *Handle {
 // DropIdle drops the handle's prefetched data if nobody has read it for a while.
 func (h *Handle) DropIdle() { h.prefetch.DropIdle() }
 
+// Read says what Reader.Read reads.
+type Read struct {
+	Off int64
+	// Direct says that the frontend has not checked the file's size.
+	Direct bool
+	// Cached says that the frontend caches the result.
+	Cached bool
+	// Provisional allows unsent appends in the result. Their offset is not final, since another client
+	// may append first, so only their writer should get them.
+	Provisional bool
+	Loan        *readahead.Loan // as for readahead.Reader.Read
+}
+
 // Read serves unflushed changes first, then prefetched data, then the cluster. Beneath the changes,
-// one call sees one version. direct says that the frontend has not checked the file's size.
-// loan is as for readahead.Reader.Read.
-func (r *Reader) Read(ctx context.Context, h *Handle, off int64, buf []byte, direct bool, loan *readahead.Loan) (int, error) {
-	end := off + int64(len(buf))
-	if direct && !h.Writable {
-		r.SendAppends(ctx, h.File, end)
+// one call sees one version. It first sends the appends in its range, and fails if they do.
+func (r *Reader) Read(ctx context.Context, h *Handle, in Read, buf []byte) (int, error) {
+	end := in.Off + int64(len(buf))
+	if !in.Provisional && !in.Cached && h.File.hasAppendsBefore(end) { // unlike readBuffered, this lets appenders go on
+		if err := r.writer.Flush(ctx, h.File); err != nil && h.File.hasAppendsBefore(in.Off+1) {
+			return 0, err
+		}
 	}
 	if err := r.catchUp(ctx, h.File); err != nil {
 		return 0, err
 	}
-	if direct {
+	if in.Direct {
 		if n := h.File.View(); end > n.Size && !r.IsCurrent(ctx, h.File, n) {
 			if err := r.refresh(ctx, h.File, n.Version); err != nil {
 				return 0, err
 			}
 		}
 	}
-	return r.read(ctx, h, off, buf, loan)
-}
-
-// SendAppends flushes a file that has unsent appends before an offset, as a stat would. Until then
-// their offset is not final, since another client may append first. Errors belong to the writer.
-func (r *Reader) SendAppends(ctx context.Context, fl *File, before int64) {
-	if fl.hasAppendsBefore(before) {
-		_ = r.writer.Flush(ctx, fl)
-	}
+	return r.read(ctx, h, in, buf)
 }
 
 // readDraft fills spans of buf, which starts at file offset off, from a draft. over reports that
@@ -135,10 +141,8 @@ func (fl *File) hasAppendsBefore(to int64) bool {
 }
 
 // appendsOverlap reports whether a read up to the offset reaches unsent appends that would hide
-// part of another client's appends.
+// part of another client's appends. The caller holds fl.mu.
 func (fl *File) appendsOverlap(to int64) bool {
-	fl.mu.Lock()
-	defer fl.mu.Unlock()
 	size := fl.base.Size
 	if fl.draft != nil {
 		size = fl.draft.Shape.Size(size)
@@ -147,7 +151,7 @@ func (fl *File) appendsOverlap(to int64) bool {
 		if l == nil {
 			continue
 		}
-		if l.AppendOffset() < to && l.End < min(size, l.CutAt()) {
+		if l.AppendOffset() < min(to, size, l.CutAt()) {
 			return true
 		}
 		size = l.Size(size)
@@ -155,14 +159,31 @@ func (fl *File) appendsOverlap(to int64) bool {
 	return false
 }
 
-func (r *Reader) read(ctx context.Context, h *Handle, off int64, buf []byte, loan *readahead.Loan) (int, error) {
-	for try := 1; ; try++ {
-		if h.File.appendsOverlap(off + int64(len(buf))) {
-			if err := r.writer.Flush(ctx, h.File); err != nil {
-				return 0, err
-			}
+// readBuffered is File.fill without unsent appends, unless the read allows them. It ends before them, or
+// sends them if that would hide stored bytes or show a cache a false end of the file.
+func (r *Reader) readBuffered(ctx context.Context, fl *File, in Read, buf []byte) (int, remoteRead, error) {
+	end := in.Off + int64(len(buf))
+	if fl.mu.Lock(); fl.appendsOverlap(end) || in.Cached && !fl.mayChange(end, false) {
+		fl.mu.Unlock()
+		if err := r.writer.admit(ctx, fl, end, false); err != nil {
+			return 0, remoteRead{}, err
 		}
-		got, rest := h.File.fill(off, buf)
+	}
+	defer fl.mu.Unlock()
+	if !in.Provisional {
+		buf = buf[:max(0, min(end, fl.appendOffset())-in.Off)]
+	}
+	n, rest := fl.fill(in.Off, buf)
+	return n, rest, nil
+}
+
+func (r *Reader) read(ctx context.Context, h *Handle, in Read, buf []byte) (int, error) {
+	off, loan := in.Off, in.Loan
+	for try := 1; ; try++ {
+		got, rest, err := r.readBuffered(ctx, h.File, in, buf)
+		if err != nil {
+			return 0, err
+		}
 		if len(rest.drafted) > 0 {
 			if over, err := r.readDraft(ctx, h.File, rest.draft, off, buf, rest.drafted); over {
 				continue
@@ -177,7 +198,6 @@ func (r *Reader) read(ctx context.Context, h *Handle, off int64, buf []byte, loa
 		if try > readTries || base.Version == 0 {
 			return r.readAnyVersion(ctx, h.File, off, buf[:got], missing)
 		}
-		var err error
 		if missing[0] != (dirty.Span{From: off, To: off + int64(got)}) {
 			loan = nil // buf has some of the bytes
 		}
@@ -233,10 +253,8 @@ type remoteRead struct {
 }
 
 // fill copies the buffered bytes of [off, off+len(buf)) into buf. It returns how many bytes lie
-// within the file, and which of them must be fetched.
+// within the file, and which of them must be fetched. The caller holds fl.mu.
 func (fl *File) fill(off int64, buf []byte) (n int, rest remoteRead) {
-	fl.mu.Lock()
-	defer fl.mu.Unlock()
 	n = int(min(int64(len(buf)), max(0, fl.view().Size-off)))
 	if n == 0 {
 		return 0, rest

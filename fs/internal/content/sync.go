@@ -177,7 +177,7 @@ func (fl *File) needsReleaseFlush() bool {
 }
 
 // FlushMapped stores pages of a mapping that has outlived its descriptors. The kernel waits for
-// this reply in munmap, exit and umount, but never for the RELEASE that follows.
+// this reply in munmap, exit and umount, from Linux 6.16, but never for the RELEASE that follows.
 //
 // No signal ends that wait. So once the cluster has accepted no data for limit, this stops
 // waiting, for the file's later pages too, and leaves them to the flush at RELEASE.

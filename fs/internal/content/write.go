@@ -36,6 +36,8 @@ type Written struct {
 	ModeChanged bool
 	// AfterClose says that a mapping has outlived its descriptors, so that no Close will follow.
 	AfterClose bool
+
+	sole uint64 // File.changes after it, if the file had nothing else to send; otherwise 0
 }
 
 // Write buffers data in the dirty layer. It waits for memory, for space at the cluster, and for
@@ -53,6 +55,7 @@ func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written
 	defer func() { // once the file's lock and the reservation are released
 		if err == nil && (cover == space.Crowded || cover == space.Gone || unbuffered) && !in.Mapped {
 			err = w.writeThrough(caller, fl)
+			w.withdraw(fl, out, err)
 		}
 	}()
 	fl.mu.Lock()
@@ -89,6 +92,7 @@ func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written
 	case out.Off > object.MaxFileSize-length:
 		return out, syscall.EFBIG
 	}
+	clean := !fl.isDirty()
 	out.ModeChanged = in.KillSuid != nil && w.killSuid(fl, in.KillSuid)
 	fl.mapped, fl.reported = fl.mapped || in.Mapped, byNoCall
 	out.AfterClose = in.Mapped && fl.unclosed == 0
@@ -103,7 +107,33 @@ func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written
 			held -= w.put(fl, s.From, in.Data[s.From-out.Off:s.To-out.Off], in.Append)
 		}
 	}
+	if clean && !in.Mapped {
+		out.sole = fl.changes
+	}
 	return out, nil
+}
+
+// SyncWrite is Sync for a write that returns its result.
+func (w *Writer) SyncWrite(caller context.Context, who op.Caller, h *Handle, write Written) error {
+	err := w.Sync(caller, who, h)
+	w.withdraw(h.File, write, err)
+	return err
+}
+
+// withdraw discards a write that is about to return the cluster's refusal, if it is the file's only
+// unsent change. It would otherwise show in reads, fail every flush, and be stored much later.
+func (w *Writer) withdraw(fl *File, write Written, err error) {
+	if err == nil || lacksVerdict(err) || write.sole == 0 {
+		return
+	}
+	fl.mu.Lock()
+	if fl.changes != write.sole || fl.flushing != nil || fl.draft != nil {
+		fl.mu.Unlock()
+		return
+	}
+	w.Files.memory.Release(fl.takeDirty().Memory)
+	fl.mu.Unlock()
+	w.Events.DistrustPages(fl.ID)
 }
 
 // changeLocked applies a change that allocates no memory to the dirty layer. It returns the
@@ -124,6 +154,7 @@ func (fl *File) change(do func(l *dirty.Layer, now int64)) (grown int64) {
 	if l.Empty() {
 		fl.dirtyAt = now
 	}
+	fl.changes++
 	memory, ctime := l.Memory, fl.ctime()
 	if do(l, now.UnixNano()); l.Ctime == now.UnixNano() {
 		l.Ctime = max(l.Ctime, ctime+1)
@@ -138,7 +169,15 @@ func (fl *File) mayChange(to int64, appended bool) bool {
 	if appended {
 		return fl.draining == nil
 	}
-	return to <= fl.dirty.AppendOffset() && (fl.flushing == nil || to <= fl.flushing.AppendOffset())
+	return to <= fl.appendOffset()
+}
+
+// appendOffset is dirty.Layer.AppendOffset for all unsent appends. The caller holds fl.mu.
+func (fl *File) appendOffset() int64 {
+	if fl.flushing != nil {
+		return min(fl.flushing.AppendOffset(), fl.dirty.AppendOffset())
+	}
+	return fl.dirty.AppendOffset()
 }
 
 // admit waits until mayChange holds, and returns with fl.mu held. It flushes the appends in the

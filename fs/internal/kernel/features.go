@@ -26,6 +26,8 @@ const (
 	MapDirect
 	// IDMap: the mount can be bound with an ID map (6.12).
 	IDMap
+	// MunmapWaits: munmap and exit wait for the replies to a mapping's last pages (6.16).
+	MunmapWaits
 	// Prune: the kernel evicts unused inodes when it is asked to (6.18).
 	Prune
 )
@@ -51,6 +53,7 @@ var features = []feature{
 	{is: MapDirect, name: "DIRECT_IO_ALLOW_MMAP", flag: fuse.CAP_DIRECT_IO_ALLOW_MMAP,
 		loss: "an append through O_RDWR may be split, and shared mappings fail with --direct-io"},
 	{is: IDMap, name: "ALLOW_IDMAP", flag: fuse.CAP_ALLOW_IDMAP, loss: "ID-mapped binds fail"},
+	{is: MunmapWaits, name: "MUNMAP_WAITS", minor: 44, loss: "the mapping of a closed file is durable only after msync or a sync of the mount"},
 	{is: Prune, name: "NOTIFY_PRUNE", minor: 45},
 }
 

@@ -151,6 +151,16 @@ func (k *Kernel) AfterWrite(caller context.Context, ops *op.Runner, w *Write) er
 	return nil
 }
 
+// AfterFailedWrite precedes the reply to a write that has failed, perhaps after Admit and AfterWrite. The
+// kernel keeps its size.
+func (k *Kernel) AfterFailedWrite(w *Write) {
+	k.table.noteShortRead(w.File.ID, w.File.State().Stored.Size) // undoes NoteGrown
+	if w.late != nil {
+		w.File.pages.endWrite()
+		k.dropPages(w.File.ID)
+	}
+}
+
 // CollectMappedPages has the kernel send the dirty pages of a file's shared mappings. Its only
 // message for that is an invalidation, which writes dirty pages back before it drops them.
 func (k *Kernel) CollectMappedPages(ctx context.Context, fl *File) error {
