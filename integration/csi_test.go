@@ -214,6 +214,8 @@ func TestCSIStaticVolume(t *testing.T) {
 	if err := os.WriteFile(m.path("a/dog"), nil, 0o644); !errors.Is(err, syscall.EROFS) {
 		t.Errorf("a write to a read-only volume: %v", err)
 	}
+	r.VolumeCapability = m.request("photos/2020", "a", "noatime").VolumeCapability // as after kubectl patch pv
+	check(t, m.publish(r))
 	r.Readonly = false
 	wantStatus(t, m.publish(r), codes.AlreadyExists, "other options")
 	wantStatus(t, m.publish(m.request("photos", "a")), codes.AlreadyExists, "something else")

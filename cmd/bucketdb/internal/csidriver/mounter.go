@@ -106,8 +106,11 @@ func (m *Mounter) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolum
 		if err := m.mount(ctx, want, r.Secrets); err != nil {
 			return nil, stillMounted(err)
 		}
-	case running.publication != want:
+	case running.volume != want.volume || running.readOnly != want.readOnly:
 		return nil, status.Errorf(codes.AlreadyExists, "the volume is mounted on %s with other options", want.dir)
+	case running.options != want.options:
+		// After an error, the kubelet would delay all pods of the volume by minutes, new ones too.
+		m.Logger.Warn("the volume's options have changed; replace the pod to apply them", "dir", want.dir)
 	}
 	if err := rebindSubPaths(want); err != nil { // the volume itself works
 		m.Logger.Warn("cannot replace a dead subPath; delete the pod", "dir", want.dir, "error", err)

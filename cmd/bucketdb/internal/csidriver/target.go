@@ -71,14 +71,15 @@ func removeDeadMounts(dir, volumeID string) error {
 
 // publication is a valid NodePublishVolumeRequest.
 type publication struct {
-	volume  volume
-	dir     string
-	options string // for "bucketdb mount -o"
+	volume   volume
+	dir      string
+	options  string // for "bucketdb mount -o"
+	readOnly bool
 }
 
 func parsePublication(r *csi.NodePublishVolumeRequest) (publication, error) {
 	dir, badPath := targetPath(r.TargetPath)
 	options, badCapability := mountOptions(r.VolumeCapability, r.Readonly)
 	v, badID := parseVolume(r.VolumeId)
-	return publication{v, dir, strings.Join(options, ",")}, cmp.Or(badPath, badCapability, badID)
+	return publication{v, dir, strings.Join(options, ","), r.Readonly}, cmp.Or(badPath, badCapability, badID)
 }
