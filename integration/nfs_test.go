@@ -72,9 +72,13 @@ func (c nfsClients) closeToOpen(t *testing.T) {
 		}
 		check(t, errors.Join(os.WriteFile(writer+"/new", []byte("other"), 0o644), os.Rename(writer+"/new", writer+name)))
 		expectContent(t, c.a+name, "other")
-		check(t, os.Remove(writer+name))
+		admin := client(t, c.node, api.ClientOptions{})
+		file, err := admin.Resolve(t.Context(), c.bucket, c.key+name)
+		check(t, errors.Join(err, os.Remove(writer+name)))
 		if _, err := os.ReadFile(c.a + name); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("after the file was removed: %v", err)
+			// An NFS client that still refers to a file renames it to .nfs…, and removes that later.
+			names, _ := admin.LatestNames(t.Context(), file.ID)
+			t.Errorf("after %s was removed: %v; its latest names are %v", writer+name, err, names)
 		}
 	}
 }
