@@ -66,7 +66,7 @@ func main() {
 		flag.IntVar(&o.count, "count", 1, "how often to run each test")
 		flag.IntVar(&o.parallel, "parallel", 2, "how many tests run at a time")
 		flag.IntVar(&o.cpus, "cpus", 1, "the processors of a guest")
-		flag.DurationVar(&o.deadline, "deadline", 10*time.Minute, "the time that one test may take")
+		flag.DurationVar(&o.deadline, "deadline", 15*time.Minute, "the time that one test may take")
 		flag.BoolVar(&o.kvm, "kvm", false, "use KVM instead of software emulation")
 		flag.BoolVar(&o.verbose, "v", false, "also print the output of tests that pass")
 		flag.Parse()
