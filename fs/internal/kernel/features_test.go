@@ -19,8 +19,9 @@ func TestMissingFollowsFlagsAndProtocol(t *testing.T) {
 		want Features
 	}{
 		"5.10":       {offer(32, 0), all},
-		"6.1":        {offer(37, KillSuid|KillSetgidForACL), ExpireNames | MapDirect | IDMap | Prune},
-		"a backport": {offer(37, all&^IDMap), IDMap | Prune},
+		"6.1":        {offer(37, KillSuid|KillSetgidForACL), ExpireNames | MapDirect | IDMap | MunmapWaits | Prune},
+		"a backport": {offer(37, all&^IDMap), IDMap | MunmapWaits | Prune},
+		"6.16":       {offer(44, all), Prune},
 		"6.18":       {offer(45, all), 0},
 	} {
 		if got := Missing(c.init); got != c.want {
