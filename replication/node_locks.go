@@ -43,6 +43,12 @@ func (n *Node) RenewLease(ctx context.Context, s object.ClientID) (time.Duration
 	return n.locks.RenewLease(ctx, s)
 }
 
+// FenceSession returns once every partition refuses a session's tokens up to an unused sequence number.
+// It may use the next 2^20 numbers itself.
+func (n *Node) FenceSession(ctx context.Context, s object.ClientID, through uint64) error {
+	return n.locks.FenceSession(ctx, s, through)
+}
+
 // CloseLease ends a session, and so its locks.
 func (n *Node) CloseLease(ctx context.Context, s object.ClientID) error {
 	return n.locks.CloseLease(ctx, s)

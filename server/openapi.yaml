@@ -1086,6 +1086,18 @@ paths:
       description: >-
         Every partition first refuses the session's further changes, so that none lands after a lock has passed to another client.
       responses: {"204": {description: Ended}, default: {$ref: "#/components/responses/Problem"}}
+  /fs/sessions/{session}/fence:
+    parameters: [{name: session, in: path, required: true, schema: {type: string}}]
+    post:
+      tags: [files]
+      operationId: fenceSession
+      x-mount-only: true
+      summary: Refuse a session's earlier tokens
+      description: >-
+        A process that continues the session of one that has crashed calls this before its first change. Afterwards no request with a
+        sequence number up to `through` takes effect. The session keeps its locks. The client must not use that number, or the next 2^20.
+      parameters: [{name: through, in: query, required: true, schema: {type: integer, format: int64, minimum: 1}}]
+      responses: {"204": {description: Fenced}, default: {$ref: "#/components/responses/Problem"}}
   /fs/sessions/{session}/recalls:
     parameters: [{name: session, in: path, required: true, schema: {type: string}}]
     get:

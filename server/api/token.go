@@ -1,7 +1,9 @@
 package api
 
 import (
+	"context"
 	"net/http"
+	"net/url"
 	"strconv"
 	"sync"
 
@@ -22,6 +24,26 @@ type session struct {
 
 func newSession(id object.ClientID) *session {
 	return &session{uid: id, id: id.String(), done: map[uint64]struct{}{}}
+}
+
+// fenceTokens is how many sequence numbers a node may use for FenceSession.
+const fenceTokens = 1 << 20
+
+// ResumeSession continues the session of a client that has ended, with its locks and its open-file
+// references. above must exceed every sequence number of that client, which is one for each mutation,
+// and 2^20 more than its own above if it was resumed itself. If a request of that client may still be
+// on its way, call FenceSession before the first mutation.
+func (c *Client) ResumeSession(id object.ClientID, above uint64) {
+	s := newSession(id)
+	s.next, s.ack = above+fenceTokens, above+fenceTokens
+	c.session.Store(s)
+}
+
+// FenceSession returns once no request of a session's earlier clients can take effect. It takes the
+// arguments of ResumeSession. A node of an earlier release responds with KindNotFound.
+func (c *Client) FenceSession(ctx context.Context, id object.ClientID, above uint64) error {
+	return c.doJSON(ctx, &call{op: "fence session", method: http.MethodPost, path: "/fs/sessions/" + id.String() + "/fence",
+		query: url.Values{"through": {strconv.FormatUint(above, 10)}}}, nil)
 }
 
 // begin takes the next number.

@@ -2,6 +2,7 @@ package locks
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -57,6 +58,39 @@ func (mgr *Manager) CloseLease(ctx context.Context, s object.ClientID) error {
 		return err
 	}
 	return r.Err()
+}
+
+// fenceTokens is how many sequence numbers FenceSession may use, after those that it fences.
+const fenceTokens = 1 << 20
+
+// FenceSession returns once every partition refuses a session's tokens up to a sequence number, which
+// must itself be unused. The session keeps its locks. FenceSession is idempotent.
+func (mgr *Manager) FenceSession(ctx context.Context, s object.ClientID, through uint64) error {
+	if s.IsZero() || through == 0 || through > math.MaxInt64 {
+		return object.Errorf(object.KindInvalid, "a fence needs a session, and a sequence number from 1 to %d", int64(math.MaxInt64))
+	}
+	return mgr.Coord.InEvery(ctx, fenceConcurrency, func(ctx context.Context, id object.PartitionID) error {
+		// An acknowledged token is refused. One entry acknowledges a limited number of results.
+		for seq := through + 1; seq <= through+fenceTokens; seq++ {
+			r, err := mgr.Coord.Propose(ctx, id, &namespace.Command{Token: &namespace.Token{Session: s, Seq: seq, Ack: through},
+				CancelLock: &namespace.CancelLock{Kind: object.KindCanceled}})
+			if err != nil || object.IsKind(r.Err(), object.KindSessionEnded) {
+				return err
+			}
+			var refusal *namespace.Result
+			err = mgr.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
+				refusal, err = v.Refusal(namespace.Token{Session: s, Seq: through})
+				return err
+			})
+			if err != nil || refusal != nil {
+				return err
+			}
+			if !object.IsKind(r.Err(), object.KindCanceled) {
+				break
+			}
+		}
+		return object.Errorf(object.KindUnavailable, "partition %d has not taken the fence of session %s", id, s)
+	})
 }
 
 // leaseRequest registers or renews a session.

@@ -3,6 +3,7 @@ package locks
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"strconv"
 	"time"
@@ -20,6 +21,7 @@ import (
 type Node interface {
 	CancelLock(ctx context.Context, ino object.InodeID) (granted bool, err error)
 	CloseLease(ctx context.Context, s object.ClientID) error
+	FenceSession(ctx context.Context, s object.ClientID, through uint64) error
 	Lock(ctx context.Context, ino object.InodeID, l object.Lock, wait time.Duration) (replication.LockAnswer, error)
 	LockRecalls(ctx context.Context, s object.ClientID, wait time.Duration) ([]uint32, error)
 	OpenLease(ctx context.Context, s object.ClientID) (time.Duration, error)
@@ -45,6 +47,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", "/fs/sessions/:session", rest.Urgent, rest.Member, rest.With(rest.Session, s.lease))
 	handle("PUT", "/fs/sessions/:session", rest.Urgent, rest.Member, rest.With(rest.Session, s.lease))
 	handle("DELETE", "/fs/sessions/:session", rest.Urgent, rest.Member, rest.With(rest.Session, s.closeLease))
+	handle("POST", "/fs/sessions/:session/fence", rest.Counted, rest.Member, rest.With(rest.Session, s.fence))
 	handle("GET", "/fs/sessions/:session/recalls", rest.Streaming, rest.Read|rest.Scoped, s.recalls)
 }
 
@@ -65,6 +68,15 @@ func (s *Service) lease(c *gin.Context, session object.ClientID) error {
 func (s *Service) closeLease(c *gin.Context, session object.ClientID) error {
 	err := s.Node.CloseLease(c.Request.Context(), session)
 	return s.IO.NoContent(c, object.WithOp(err, "close session", "", ""))
+}
+
+// fence is POST /fs/sessions/:session/fence?through=.
+func (s *Service) fence(c *gin.Context, session object.ClientID) error {
+	through, err := httpx.IntParam(rest.Query(c), "through", 0, 1, math.MaxInt64)
+	if err == nil {
+		err = s.Node.FenceSession(c.Request.Context(), session, uint64(through))
+	}
+	return s.IO.NoContent(c, object.WithOp(err, "fence session", "", ""))
 }
 
 // recalls is GET /fs/sessions/:session/recalls?wait_ms=.
