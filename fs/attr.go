@@ -94,7 +94,10 @@ func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 	defer r.end()
 	ino := f.inodeID(in.NodeId)
 	if h := f.handles.file(in.Fh()); h != nil && !h.direct && in.Flags()&fuse.FUSE_GETATTR_FH != 0 {
-		h.cached.AddReader(in.Pid) // read(2) passes a handle; stat does not
+		h.cached.AddReader(in.Pid)                              // read(2) passes a handle; stat does not
+		if err := f.client.Writer.Check(h.Handle); err != nil { // a read would end at a size that lacks its writes
+			return status(err)
+		}
 	}
 	f.kernel.BeginGetAttr(ino, f.opts.OpTimeout)
 	defer f.kernel.EndGetAttr(ino)

@@ -17,7 +17,7 @@ func (f *filesystem) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.
 	defer done()
 	err := f.kernel.Paths.Verify(ctx, in.Pid, f.inodeID(in.NodeId))
 	if err == nil {
-		out.Fh = f.handles.add(dirHandle{f.client.OpenDir(f.inodeID(in.NodeId)), in.Flags&OpenToUnmount == OpenToUnmount})
+		out.Fh = f.handles.addDir(in, f.client.OpenDir(f.inodeID(in.NodeId)))
 	}
 	return status(err)
 }

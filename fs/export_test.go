@@ -2,6 +2,8 @@ package fs
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"syscall"
 	"time"
 
@@ -56,7 +58,7 @@ func Without(masked kernel.Features) func(*Options) { return func(o *Options) { 
 // KernelExpires reports whether the kernel can expire names, and CanExpire whether the mount uses
 // that.
 func KernelExpires(s *Server) bool {
-	return kernel.Missing(s.fuse.KernelSettings())&kernel.ExpireNames == 0
+	return kernel.Missing(s.fs.conn.Kernel())&kernel.ExpireNames == 0
 }
 
 func CanExpire(s *Server) bool { return s.fs.kernel.CanExpire() }
@@ -96,11 +98,7 @@ func Draining(s *Server) (n int) {
 }
 
 // Handles counts the open files and directories.
-func Handles(s *Server) int {
-	s.fs.handles.mu.Lock()
-	defer s.fs.handles.mu.Unlock()
-	return len(s.fs.handles.m)
-}
+func Handles(s *Server) int { return s.fs.handles.len() }
 
 // InvalidateAttrs queues an invalidation of an inode's attributes.
 func InvalidateAttrs(s *Server, ino object.InodeID) {
@@ -120,7 +118,7 @@ func Spill(s *Server) { s.fs.client.Writer.Spill() }
 func AwaitResponsesForever(o *Options) { o.responseWait = time.Hour }
 
 // EvictAll asks the kernel to forget every inode that is not in use.
-func EvictAll(s *Server) { s.fuse.PruneNotify(s.fs.client.Inodes.Excess(0, pruneBatch)) }
+func EvictAll(s *Server) { _ = s.fs.conn.Prune(s.fs.client.Inodes.Excess(0, pruneBatch)) }
 
 // PauseReplay keeps the changes of other clients queued.
 func PauseReplay(s *Server) (resume func()) { return s.replayer.Pause() }
@@ -148,7 +146,7 @@ func StatRootAs(s *Server, thread int) syscall.Errno {
 // AwaitLockAs sends the SETLKW of a thread for the file that was opened last.
 func AwaitLockAs(s *Server, thread int, cancel <-chan struct{}) syscall.Errno {
 	s.fs.handles.mu.Lock()
-	in := &fuse.LkIn{Fh: s.fs.handles.next, Owner: 1, Lk: fuse.FileLock{Typ: syscall.F_WRLCK}}
+	in := &fuse.LkIn{Fh: slices.Max(slices.Collect(maps.Keys(s.fs.handles.m))), Owner: 1, Lk: fuse.FileLock{Typ: syscall.F_WRLCK}}
 	s.fs.handles.mu.Unlock()
 	in.Pid = uint32(thread)
 	return syscall.Errno(s.fs.SetLkw(cancel, in))

@@ -1,16 +1,15 @@
 package fs
 
 import (
-	"time"
-
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/skshohagmiah/bucketdb/fs/diskcache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/device"
 	"github.com/skshohagmiah/bucketdb/fs/internal/history"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
-	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -22,33 +21,40 @@ import (
 type filesystem struct {
 	fuse.RawFileSystem // returns ENOSYS for unimplemented operations
 
-	opts   Options
-	client *client.Client
-	kernel *kernel.Kernel
-	disk   *diskcache.Cache // nil if there is none
+	opts    Options
+	client  *client.Client
+	kernel  *kernel.Kernel
+	conn    *device.Conn
+	journal *journal.Journal // nil without a keeper
+	disk    *diskcache.Cache // nil if there is none
 
-	handles       handleTable
-	retries       openRetries
-	exits         exits
-	latePages     latePages
-	grants        grants
-	snapshotNodes *nodeTable[snapshotPath, *history.Node]
+	handles         handleTable
+	retries         openRetries
+	exits           exits
+	latePages       latePages
+	grants          grants
+	snapshotNodes   *nodeTable[snapshotPath, *history.Node]
+	versionNodes    *nodeTable[history.VersionPath, versionNode]
+	formerReplayers formerReplayers
 }
 
-func newFilesystem(o Options, t client.Target, disk *diskcache.Cache) *filesystem {
+func newFilesystem(o Options, t client.Target, disk *diskcache.Cache, origin *journal.Origin, j *journal.Journal) *filesystem {
 	k := kernel.New()
 	c := client.New(t, client.Options{Frontend: k, DropPages: k.DropPagesNow, Log: o.Logger.With("component", "fs"), Dir: o.Dir,
 		ReadOnly: o.ReadOnly, NoAtime: o.NoAtime, NoDirAtime: o.NoDirAtime, StrictAtime: o.StrictAtime,
 		NoDelegations: o.NoDelegations, Writeback: o.Writeback, ByHandle: o.Export, MemoryBytes: o.MemoryBytes, Disk: disk,
 		CacheTTL: o.CacheTTL, OpTimeout: o.OpTimeout, WritebackDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
-		HoldRenew: o.HoldRenew, ResponseWait: o.responseWait, TokenLife: o.tokenLife})
+		HoldRenew: o.HoldRenew, ResponseWait: o.responseWait, TokenLife: o.tokenLife, Journal: j})
 	k.Core = kernel.Core{Root: t.Root.ID, Credit: c.Ops.Credit, Inodes: c.Inodes, Cache: c.Cache, Events: c.Events,
 		Overlay: c.Files.Overlay, Resolve: c.Resolve, Poll: c.Poll}
-	k.Log, k.Debug = o.Logger.With("component", "fs"), o.Debug
-	k.TracksPages = (o.CacheTTL >= metacache.ShortTTL || o.Export) && !o.DirectIO && !c.Cache.NamesOnly
-	k.BeforeEntry(t.Root.ID, object.Spot{}, time.Time{}, 0) // the kernel never forgets its root
-	return &filesystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), opts: o, client: c, kernel: k, disk: disk,
-		snapshotNodes: newNodeTable[snapshotPath, *history.Node](firstSnapshotNode, firstPlaceholder)}
+	k.Log, k.TracksPages = o.Logger.With("component", "fs"), origin.TracksPages
+	k.Inherit(j)
+	f := &filesystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), opts: o, client: c, kernel: k, disk: disk, journal: j,
+		handles:       handleTable{journal: j, m: map[uint64]tableHandle{}},
+		snapshotNodes: newNodeTable(firstSnapshotNode, firstPlaceholder, origin.Generation, j, savedSnapshotNode),
+		versionNodes:  newNodeTable(firstVersionNode, firstSnapshotNode, origin.Generation, j, savedVersionNode)}
+	f.inheritSynthetic()
+	return f
 }
 
 func (f *filesystem) String() string { return "bucketdb" }

@@ -10,6 +10,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -39,14 +40,15 @@ func opened(t *testing.T, size int64) (*filesystem, *handle, uint64) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := newFilesystem(o, client.Target{Backend: o.Backend, Root: &object.Inode{ID: object.RootInode}}, nil)
+	target := client.Target{Backend: o.Backend, Root: &object.Inode{ID: object.RootInode}}
+	f := newFilesystem(o, target, nil, newOrigin(o, target), nil)
 	t.Cleanup(f.client.Stop)
 	file, err := f.client.Open(t.Context(), client.Opening{Inode: &object.Inode{ID: 42, Version: 1, Change: 1, Size: size}, Flags: syscall.O_RDWR}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	h := f.newHandle(file, 0, syscall.O_RDWR|syscall.O_APPEND)
-	return f, h, f.handles.add(h)
+	return f, h, f.handles.add(&fuse.InHeader{Unique: 2}, h, journal.Opened{})
 }
 
 // If an append lands at another offset than the kernel assumes, the next open drops the pages, even

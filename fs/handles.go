@@ -3,7 +3,10 @@ package fs
 import (
 	"sync"
 
+	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 )
 
@@ -11,6 +14,7 @@ import (
 type handle struct {
 	*client.Handle
 	cached *kernel.File
+	flags  uint32 // of its open
 	// bypasses the page cache, and with it the kernel's handling of O_SYNC and the size
 	direct   bool
 	mappable bool   // allows a shared writable mapping
@@ -25,21 +29,45 @@ type dirHandle struct {
 	unmounting bool // opened with OpenToUnmount
 }
 
-// handleTable assigns numbers to open files and directories.
-type handleTable struct {
-	mu   sync.Mutex // guards the fields below
-	next uint64
-	m    map[uint64]any
+func newDirHandle(d *client.Dir, flags uint32) dirHandle {
+	return dirHandle{d, flags&OpenToUnmount == OpenToUnmount}
 }
 
-func (t *handleTable) add(h any) uint64 {
+// handleTable has the open files and directories. Each has the number of the request that opened it,
+// which the kernel never uses again.
+type handleTable struct {
+	journal *journal.Journal
+
+	mu    sync.Mutex // guards the fields below
+	m     map[uint64]tableHandle
+	saved journal.Opened // reused by add
+}
+
+type tableHandle struct {
+	open   any
+	record journal.Record
+}
+
+// add returns the number of a new handle. v has what a successor needs beyond the request's header.
+func (t *handleTable) add(in *fuse.InHeader, open any, v journal.Opened) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.next++; t.m == nil {
-		t.m = map[uint64]any{}
-	}
-	t.m[t.next] = h
-	return t.next
+	h := tableHandle{open: open}
+	t.saved = v
+	t.saved.Fh, t.saved.Node, t.saved.Opener = in.Unique, in.NodeId, in.Pid
+	t.journal.Put(&h.record, &t.saved)
+	t.m[in.Unique] = h
+	return in.Unique
+}
+
+func (t *handleTable) addDir(in *fuse.OpenIn, d *client.Dir) uint64 {
+	return t.add(&in.InHeader, newDirHandle(d, in.Flags), journal.Opened{Dir: true, ID: d.ID, Flags: in.Flags})
+}
+
+func (t *handleTable) restore(fh uint64, h tableHandle) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.m[fh] = h
 }
 
 func (t *handleTable) remove(fh uint64) any {
@@ -47,13 +75,20 @@ func (t *handleTable) remove(fh uint64) any {
 	defer t.mu.Unlock()
 	h := t.m[fh]
 	delete(t.m, fh)
-	return h
+	t.journal.Remove(&h.record)
+	return h.open
 }
 
 func (t *handleTable) get(fh uint64) any {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.m[fh]
+	return t.m[fh].open
+}
+
+func (t *handleTable) len() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.m)
 }
 
 // file returns the handle of an open file, or nil.
@@ -70,7 +105,7 @@ func handlesOf[H any](t *handleTable) (all []H) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, h := range t.m {
-		if h, ok := h.(H); ok {
+		if h, ok := h.open.(H); ok {
 			all = append(all, h)
 		}
 	}

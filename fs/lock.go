@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/device"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -67,5 +68,9 @@ func (f *filesystem) setLock(cancel <-chan struct{}, in *fuse.LkIn, block bool) 
 	}
 	f.retries.end(in.Pid)
 	f.kernel.Paths.NoteLocked(in.Pid)
-	return statusOfInode(f.client.Lock(r, h.Handle, lockOf(in), waiting))
+	st := statusOfInode(f.client.Lock(r, h.Handle, lockOf(in), waiting))
+	if st == fuse.EINTR && block && context.Cause(waiting) == errPausing {
+		return device.Again
+	}
+	return st
 }

@@ -5,7 +5,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/history"
@@ -27,21 +26,25 @@ const (
 // MemoryNeed returns the Go memory that the mount currently needs, for debug.SetMemoryLimit. That
 // is twice MemoryBytes: beyond the buffers, a quarter for inodes, three eighths for metadata, an
 // eighth for listings, and the rest for requests in flight and garbage. Before Linux 6.18 the
-// kernel cannot be asked to evict inodes, so the result grows with their number.
+// kernel cannot be asked to evict inodes, so the result grows with their number. It shrinks by up to a
+// quarter for what the mount keeps outside the Go heap.
 func (s *Server) MemoryNeed() int64 {
 	memory := s.fs.opts.MemoryBytes
+	heap := 2*memory - min(s.fs.conn.Bytes()+s.fs.journal.Bytes(), memory/2)>>20<<20
 	if !s.fs.kernel.Lacks(kernel.Prune) {
-		return 2 * memory
+		return heap
 	}
-	return 2*memory + max(0, int64(s.fs.client.Inodes.Len())*nodeBytes-memory/4) +
+	return heap + max(0, int64(s.fs.client.Inodes.Len())*nodeBytes-memory/4) +
 		max(0, int64(s.fs.snapshotNodes.len())*snapshotNodeBytes-memory/8)
 }
 
 // trim drops idle prefetched data and asks the kernel to evict excess inodes, until the mount ends.
 // Older kernels evict only under memory pressure.
-func (f *filesystem) trim(server *fuse.Server) {
+func (f *filesystem) trim() {
 	prunes := !f.kernel.Lacks(kernel.Prune)
 	for wait.Sleep(f.client.Ops.Context, trimEvery) == nil {
+		f.conn.Trim()
+		f.formerReplayers.dropEnded()
 		if f.client.Prefetched() > 0 {
 			for _, h := range f.handles.files() {
 				h.DropIdle()
@@ -52,8 +55,8 @@ func (f *filesystem) trim(server *fuse.Server) {
 		}
 		if prunes {
 			// Inodes that stay are retried in the next round.
-			server.PruneNotify(f.client.Inodes.Excess(int(f.opts.MemoryBytes/4/nodeBytes), pruneBatch))
-			server.PruneNotify(f.snapshotNodes.excess(int(f.opts.MemoryBytes/8/snapshotNodeBytes), pruneBatch))
+			_ = f.conn.Prune(f.client.Inodes.Excess(int(f.opts.MemoryBytes/4/nodeBytes), pruneBatch))
+			_ = f.conn.Prune(f.snapshotNodes.excess(int(f.opts.MemoryBytes/8/snapshotNodeBytes), pruneBatch))
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -15,270 +16,171 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/skshohagmiah/bucketdb/fs/diskcache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
-	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
+	"github.com/skshohagmiah/bucketdb/fs/internal/device"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/notify"
+	"github.com/skshohagmiah/bucketdb/fs/internal/procfs"
+	"github.com/skshohagmiah/bucketdb/internal/keeper"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Defaults of Options.
-const (
-	DefaultCacheTTL       = time.Second
-	DefaultOpTimeout      = 30 * time.Second
-	DefaultMemoryBytes    = 256 << 20
-	DefaultWritebackDelay = 5 * time.Second
-	DefaultOverwriteDelay = 30 * time.Second
-	DefaultHoldRenew      = 10 * time.Second
-	DefaultCacheBytes     = 10 << 30
-
-	// Forever, as Options.OpTimeout, waits for the cluster until a signal arrives.
-	Forever = 100 * 365 * 24 * time.Hour
-
-	fuseName          = "bucketdb"       // the subtype in mount tables
-	maxOverwriteDelay = 30 * time.Minute // half of the time that the cluster keeps an idle draft
-	minMemoryBytes    = 16 << 20
-	maxRequest        = 1 << 20 // bytes of one FUSE read or write
-)
-
-// Options configure a mount. Backend and Dir are required.
-type Options struct {
-	// Backend is the cluster. See NewBackend.
-	Backend Backend
-	// Bucket is the bucket to mount; "" mounts all of them as directories.
-	Bucket string
-	// Prefix is the directory of Bucket to mount; "" is the bucket itself. One below
-	// .snapshots/NAME is read-only.
-	Prefix string
-	// Dir is the mount point: an existing directory.
-	Dir string
-
-	ReadOnly   bool
-	NoExec     bool  // forbid executing files
-	AllowOther bool  // admit users other than the one who mounts
-	UIDs, GIDs IDMap // map local to stored IDs; empty is the identity
-	// AllowSuid honors setuid and setgid bits, and AllowDev device nodes. Both need root, and both
-	// let anyone who can write to the bucket become root on this machine.
-	AllowSuid, AllowDev bool
-	// NoAtime disables access time updates, and NoDirAtime those of directories. The default is
-	// relatime.
-	NoAtime, NoDirAtime bool
-	// StrictAtime updates the access time on every read that reaches the mount, and overrides
-	// NoAtime. To that end the kernel keeps no pages from one open to the next.
-	StrictAtime bool
-	// Sync makes every write durable before it returns. NoSymfollow keeps the kernel from following
-	// symbolic links on the mount (Linux 5.10).
-	Sync, NoSymfollow bool
-	// Owner and Group, if not nil, are shown for every file in place of the stored ids, and the
-	// kernel checks permissions against them. New files are still stored with their creator's ids.
-	Owner, Group *uint32
-	// Dedicated promises that this process never accesses the mount. Otherwise Mount sends it a
-	// request that keeps Go's poller from blocking on it, and a process killed during that request
-	// hangs until umount -f.
-	Dedicated bool
-	// Guarded keeps a dead mount beneath this one. Once this one has died or was unmounted, and
-	// while the next replaces it, Dir fails with ENOTCONN instead of showing the local directory.
-	// The guard stays until it is unmounted too, even if Mount fails. It needs root and Dedicated.
-	Guarded bool
-	// LocalLocks leaves flock and fcntl locks to the kernel. They then apply to this machine only,
-	// and cost no requests.
-	LocalLocks bool
-	// DirectIO makes read(2) and write(2) bypass the page cache, as O_DIRECT does. Repeated reads
-	// are fetched again unless CacheDir has them. Before Linux 6.6, shared mappings then fail with
-	// ENODEV.
-	DirectIO bool
-
-	// NoDelegations makes the mount ask the cluster about everything that CacheTTL does not cover.
-	// SyncCreate asks for the default: that each create is committed before it returns.
-	NoDelegations, SyncCreate bool
-	// Writeback lets calls in exclusively delegated directories, close among them, return before
-	// their commit. They are sent in order within a second, a crash loses a suffix of them, and the
-	// unmount and an fsync of the file or its directory report a failure. It excludes Sync and the
-	// two options above.
-	Writeback bool
-
-	// Export prepares the mount for the kernel's NFS server and for Samba. It implies AllowOther,
-	// caches names and attributes only under delegations, and commits each change of the NFS server
-	// before it returns. It excludes Writeback and a positive CacheTTL. See also ExportWarnings.
-	Export bool
-
-	// Versions adds an unlisted, read-only .versions to every directory, with the noncurrent
-	// versions of its files.
-	Versions bool
-	// Notify makes inotify report the changes of other clients. A thread of this process replays them
-	// as system calls on Dir that change nothing. It needs Linux 5.6, and excludes ReadOnly.
-	Notify bool
-
-	// CacheTTL is how long names and attributes are cached; a negative value disables caching. File
-	// content is revalidated at each open, and so is its path unless this is above one second.
-	CacheTTL time.Duration
-	// MemoryBytes bounds unflushed writes and prefetched reads together; see also
-	// Server.MemoryNeed.
-	MemoryBytes int64
-	// CacheDir is a local directory that caches file content, readable only by this user. It
-	// outlives the mount, and mounts can share it. "" disables it. CacheBytes bounds its size.
-	CacheDir   string
-	CacheBytes int64
-	// OpTimeout bounds each request to the cluster. A timeout is EIO.
-	OpTimeout time.Duration
-	// WritebackDelay is how long data added to an open file may stay unflushed. OverwriteDelay is
-	// the same for overwrites and truncations; until then a crash leaves the previous version. Both
-	// restart while megabytes are being written.
-	WritebackDelay, OverwriteDelay time.Duration
-	// HoldRenew is how often the references that keep open, unlinked files alive are renewed. It
-	// must be well below the cluster's lease period.
-	HoldRenew time.Duration
-
-	Logger *slog.Logger
-	// Debug logs every FUSE message. It is for development only, because sendfile and the like may
-	// then miss remote appends.
-	Debug bool
-
-	// exitTimeout is how long an exiting process waits for a cluster that accepts no data.
-	exitTimeout time.Duration
-	// masked has the features that the mount does without, as if the kernel lacked them.
-	masked kernel.Features
-	// responseWait and tokenLife are those of client.Options.
-	responseWait, tokenLife time.Duration
-}
-
-// complete fills in defaults and validates the options.
-func (o Options) complete() (Options, error) {
-	orElse := func(d *time.Duration, v time.Duration) {
-		if *d == 0 {
-			*d = v
-		}
-	}
-	if o.Export {
-		o.AllowOther = true
-	} else {
-		orElse(&o.CacheTTL, DefaultCacheTTL)
-	}
-	orElse(&o.OpTimeout, DefaultOpTimeout)
-	orElse(&o.WritebackDelay, DefaultWritebackDelay)
-	orElse(&o.OverwriteDelay, DefaultOverwriteDelay)
-	orElse(&o.exitTimeout, DefaultOpTimeout)
-	orElse(&o.HoldRenew, DefaultHoldRenew)
-	o.CacheTTL = max(o.CacheTTL, 0)
-	o.NoAtime = o.NoAtime && !o.StrictAtime
-	if o.MemoryBytes == 0 {
-		o.MemoryBytes = DefaultMemoryBytes
-	}
-	if o.CacheBytes == 0 {
-		o.CacheBytes = DefaultCacheBytes
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	switch {
-	case o.Backend == nil:
-		return o, object.Errorf(object.KindInvalid, "no cluster to mount; give its endpoint")
-	case o.Dir == "":
-		return o, object.Errorf(object.KindInvalid, "no mount point given; name an existing, empty directory")
-	case o.Prefix != "" && o.Bucket == "":
-		return o, object.Errorf(object.KindInvalid, "prefix %q needs a bucket; use BUCKET/%s", o.Prefix, o.Prefix)
-	case (o.AllowSuid || o.AllowDev) && os.Geteuid() != 0:
-		return o, object.Errorf(object.KindPermission, "only root can allow setuid programs and devices; mount as root or omit the option")
-	case o.Guarded && (os.Geteuid() != 0 || !o.Dedicated):
-		return o, object.Errorf(object.KindInvalid, "a guarded mount needs root, and a process of its own")
-	case o.Writeback && (o.Sync || o.SyncCreate || o.NoDelegations):
-		return o, object.Errorf(object.KindInvalid, "writeback cannot be combined with sync, sync-create or no-delegations; omit one of them")
-	case o.Export && o.Writeback:
-		return o, object.Errorf(object.KindInvalid, "export cannot be combined with writeback, which could lose what an NFS server has acknowledged; omit writeback")
-	case o.Export && o.CacheTTL > 0:
-		return o, object.Errorf(object.KindInvalid, "export cannot be combined with a cache-ttl, which could hide another gateway's changes; omit cache-ttl")
-	case o.MemoryBytes < minMemoryBytes:
-		return o, object.Errorf(object.KindInvalid, "a memory limit of %d bytes is too small; the minimum is %d", o.MemoryBytes, minMemoryBytes)
-	case o.OverwriteDelay > maxOverwriteDelay:
-		return o, object.Errorf(object.KindInvalid, "an overwrite delay of %v is too long; the maximum is %v", o.OverwriteDelay, maxOverwriteDelay)
-	case o.OpTimeout < 0 || o.OverwriteDelay < 0 || o.WritebackDelay < 0 || o.HoldRenew < 0:
-		return o, object.Errorf(object.KindInvalid, "a timeout is negative; omit it to use the default")
-	}
-	return o, errors.Join(o.UIDs.validate("uid"), o.GIDs.validate("gid"))
-}
-
 // Server is one mount. It is safe for concurrent use.
 type Server struct {
-	fs   *filesystem
-	fuse *fuse.Server
-	dir  string
-	done chan struct{} // closed when the mount is gone and everything is flushed
-	err  error         // of the last flush; valid after done
+	fs         *filesystem
+	dir        string
+	connection uint32
+	mark       *os.File         // of procfs.MarkServing; may be nil
+	replayer   *notify.Replayer // nil without Options.Notify
 
-	mounted  unmounter
-	replayer *notify.Replayer // nil without Options.Notify
+	ending sync.Mutex    // held during an attempt to unmount or retire, and during the last flush
+	done   chan struct{} // closed when the mount is gone and everything is flushed
+	err    error         // of the last flush; valid after done
 }
 
 // Mount mounts the filesystem and returns once it is usable. ctx bounds only this call; Unmount or
 // umount(8) ends the mount.
-func Mount(ctx context.Context, o Options) (*Server, error) {
-	o, err := o.complete()
-	if err != nil {
-		return nil, object.WithOp(err, "mount", o.Bucket, o.Prefix)
+func Mount(ctx context.Context, o Options) (s *Server, err error) {
+	if o, err = o.complete(); err == nil && o.Keeper.IsSuccessor() {
+		s, err = takeOver(ctx, o)
+	} else if err == nil {
+		s, err = mountAnew(ctx, o)
 	}
+	return s, object.WithOp(err, "mount", o.Bucket, o.Prefix)
+}
+
+func mountAnew(ctx context.Context, o Options) (*Server, error) {
 	target, err := client.Find(ctx, o.Backend, o.Bucket, o.Prefix, o.OpTimeout)
 	if err != nil {
-		return nil, object.WithOp(err, "mount", o.Bucket, o.Prefix)
+		return nil, err
 	}
-	o.ReadOnly = o.ReadOnly || target.Snapshot != nil
-	if o.Notify && o.ReadOnly {
-		return nil, object.WithOp(object.Errorf(object.KindInvalid, "notify needs a writable mount, because the kernel refuses its calls on any other; omit it, or use 'bucketdb watch'"), "mount", o.Bucket, o.Prefix)
+	if err := o.adjustTo(target); err != nil {
+		return nil, err
 	}
 	if err := checkMountPoint(ctx, o); err != nil {
-		return nil, object.WithOp(err, "mount", o.Bucket, o.Prefix)
+		return nil, err
 	}
 	disk, err := o.openDisk()
 	if err != nil {
-		return nil, object.WithOp(err, "mount", o.Bucket, o.Prefix)
+		return nil, err
 	}
-	raw := newFilesystem(o, target, disk)
-	options := mountOptions(o)
-	options.EnableSymlinkCaching = raw.kernel.CachesLinks()
-	if raw.kernel.TracksPages && !o.Export { // an export's reads must not wait for an event
-		options.DisabledCapabilities |= fuse.CAP_AUTO_INVAL_DATA
-	}
-	handler, replayer := withNotify(raw, readOnlyGuard{withSnapshots(raw, withVersions(raw)), target.Snapshot != nil})
-	srv, mounted, err := newFUSEServer(handler, o, options)
+	s, err := connect(o, target, disk)
 	if err != nil {
-		raw.client.Stop()
-		return nil, &object.Error{Op: "mount", Bucket: o.Bucket, Key: o.Prefix, Err: fmt.Errorf("cannot mount on %s: %s (%s)", o.Dir, mountAdvice(o), strings.TrimSpace(err.Error()))}
+		return nil, err
 	}
-	raw.kernel.Attach(srv, o.masked)
-	s := &Server{fs: raw, fuse: srv, mounted: mounted, dir: o.Dir, replayer: replayer, done: make(chan struct{})}
-	raw.kernel.Start()
-	raw.client.Start()
-	connected, disconnected := context.WithCancel(context.Background())
-	go s.serve(disconnected)
-	markServing(connected, o)
-	if !o.Dedicated { // on Linux the mount exists once NewServer returns
-		if err := srv.WaitMount(); err != nil {
-			return nil, errors.Join(object.WithOp(err, "mount", o.Bucket, o.Prefix), s.Unmount())
-		}
+	if s.start(); !o.Dedicated {
+		err = device.DisablePolling(s.dir)
 	}
-	if replayer != nil {
-		if err := startNotify(ctx, replayer, raw.client.Events); err != nil {
-			return nil, errors.Join(object.WithOp(err, "mount", o.Bucket, o.Prefix), s.Unmount())
-		}
+	if err == nil && s.replayer != nil {
+		err = startNotify(ctx, s.replayer, s.fs.client.Events)
 	}
-	raw.raiseReadAhead(o.Dir)
-	raw.kernel.LogMissing()
+	if err != nil {
+		return nil, errors.Join(err, s.Unmount())
+	}
+	s.fs.raiseReadAhead(s.dir)
+	s.fs.kernel.LogMissing()
 	o.Logger.Info("mounted", "dir", o.Dir, "bucket", o.Bucket, "prefix", o.Prefix)
 	return s, nil
 }
 
-func (s *Server) serve(disconnected func()) {
+// connect mounts a new connection, and gives it to the keeper if there is one. It closes disk if it fails.
+func connect(o Options, t client.Target, disk *diskcache.Cache) (s *Server, err error) {
+	var files keeper.Files
+	if o.Dir, err = filepath.Abs(o.Dir); err == nil {
+		files, err = newFiles(o)
+	}
+	if err == nil {
+		files[keeper.DeviceFile], err = device.Mount(o.Dir, mountOptions(o))
+	}
+	if err != nil {
+		if disk != nil {
+			_ = disk.Close() // nothing was written
+		}
+		return nil, &object.Error{Err: fmt.Errorf("cannot mount on %s: %s (%v)", o.Dir, mountAdvice(o), err)}
+	}
+	origin := newOrigin(o, t)
+	var unknown error
+	origin.Connection, unknown = connectionOf(o.Dir)
+	if s, err = newServer(o, t, disk, origin, files); err != nil {
+		return nil, errors.Join(err, device.Unmount(o.Dir))
+	}
+	if s.mark, err = procfs.MarkServing(origin.Connection); err != nil || unknown != nil {
+		o.Logger.Warn("if this mount is killed, the next one may need 'umount -f' first", "dir", o.Dir, "error", errors.Join(err, unknown))
+	} else {
+		files[markFile] = int(s.mark.Fd())
+	}
+	if o.Keeper == nil {
+		return s, nil
+	}
+	origin.Init, origin.Capabilities = string(s.fs.conn.Init), s.fs.conn.Capabilities
+	return s, o.Keeper.Mounted(origin.Connection, journal.Encode(origin), files)
+}
+
+// newServer returns the server of a connection, which may be new. Call start.
+func newServer(o Options, t client.Target, disk *diskcache.Cache, origin *journal.Origin, files keeper.Files) (_ *Server, err error) {
+	var j *journal.Journal
+	if o.Keeper != nil {
+		if j, err = journal.Open(files[journalFile], o.Logger); err != nil {
+			return nil, err
+		}
+	}
+	f := newFilesystem(o, t, disk, origin, j)
+	s := &Server{fs: f, dir: o.Dir, connection: origin.Connection, done: make(chan struct{})}
+	d := device.Options{Device: files[keeper.DeviceFile], Slots: files[slotsFile], Mount: mountOptions(o), Refuse: f.formerReplayers.inherit(j), Log: o.Logger}
+	d.Handler, s.replayer = withNotify(f, readOnlyGuard{withSnapshots(f, withVersions(f)), t.Snapshot != nil})
+	if d.Mount.EnableSymlinkCaching = origin.CachesLinks; origin.Init != "" {
+		d.Init, d.Mount.DisabledCapabilities = []byte(origin.Init), ^origin.Capabilities
+	} else if origin.TracksPages && !o.Export { // an export's reads must not wait for an event
+		d.Mount.DisabledCapabilities |= fuse.CAP_AUTO_INVAL_DATA
+	}
+	if f.conn, err = device.Open(d); err != nil {
+		f.client.Stop()
+		return nil, err
+	}
+	if f.kernel.Attach(f.conn, o.masked); o.Keeper != nil {
+		f.inherit()
+		f.client.Metrics.Crashes.Add(float64(o.Keeper.Crashes))
+		o.Keeper.OnRetire(s.retire)
+	}
+	return s, nil
+}
+
+func (s *Server) start() {
+	s.fs.kernel.Start()
+	s.fs.client.Start()
+	s.fs.conn.Start()
+	go s.serve()
+}
+
+func (s *Server) serve() {
 	var background sync.WaitGroup
-	background.Go(func() { s.fs.trim(s.fuse) })
+	background.Go(s.fs.trim)
 	background.Go(s.fs.watchExport)
-	s.fuse.Serve()
-	disconnected()
+	s.fs.conn.Wait()
+	s.mark.Close()
 	if s.replayer != nil {
 		s.replayer.Stop()
+	}
+	s.ending.Lock()
+	defer s.ending.Unlock()
+	if s.isDone() { // it has retired
+		return
 	}
 	s.err = s.fs.client.SyncAll(context.Background())
 	s.fs.client.Stop()
 	s.fs.kernel.Stop()
 	background.Wait()
 	close(s.done)
+}
+
+func (s *Server) isDone() bool {
+	select {
+	case <-s.done:
+		return true
+	default:
+		return false
+	}
 }
 
 // Wait blocks until the mount is gone, and returns the error of the final flush.
@@ -299,10 +201,17 @@ func (s *Server) Sync(ctx context.Context) error {
 // Unmount flushes everything, unmounts, and reports what could not be flushed. If the mount is in
 // use it fails with KindBusy and stays mounted.
 func (s *Server) Unmount() error {
-	select {
-	case <-s.done:
-		return s.err
-	default:
+	if err := s.flushAndUnmount(); err != nil {
+		return err
+	}
+	return s.Wait()
+}
+
+func (s *Server) flushAndUnmount() error {
+	s.ending.Lock()
+	defer s.ending.Unlock()
+	if s.isDone() {
+		return nil
 	}
 	_ = s.fs.awaitLatePages(s.fs.client.Ops.Context, true) // it fails only if the mount has ended
 	// Losses are reported only once, so they are left for the last flush: this attempt may fail.
@@ -310,11 +219,28 @@ func (s *Server) Unmount() error {
 	if s.replayer != nil {
 		defer s.replayer.Pause()()
 	}
-	if err := s.mounted.Unmount(); err != nil {
+	if err := s.unmount(); err != nil {
 		busy := object.Errorf(object.KindBusy, "%s is in use; close the programs that use it (fuser -vm %s lists them) and try again: %w", s.dir, s.dir, err)
 		return errors.Join(object.WithOp(busy, "unmount", "", ""), ferr)
 	}
-	return s.Wait()
+	return nil
+}
+
+// unmount unmounts this mount, and never a guard beneath it or a later one. It tries for a moment, since
+// a file may still count as open after its close.
+func (s *Server) unmount() (err error) {
+	for pause := 5 * time.Millisecond; pause < 100*time.Millisecond; pause *= 2 {
+		if top, _ := connectionOf(s.dir); top == s.connection {
+			err = device.Unmount(s.dir)
+		} else if err = nil; !s.fs.opts.Guarded && !s.fs.conn.HasEnded() {
+			err = errors.New("it is detached, or covered by another mount")
+		}
+		if err == nil {
+			break
+		}
+		time.Sleep(pause)
+	}
+	return err
 }
 
 // Remount sets ReadOnly, Sync, NoExec, NoSymfollow, AllowSuid and AllowDev on the mount at o.Dir,
@@ -355,14 +281,13 @@ func mountOptions(o Options) *fuse.MountOptions {
 		MaxWrite:     maxRequest,
 		MaxReadAhead: maxRequest,
 		// Each may hold maxRequest bytes.
-		MaxBackground: int(min(max(o.MemoryBytes/4/maxRequest, 8), 64)),
-		DirectMount:   os.Geteuid() == 0,
-		EnableAcl:     true,
+		MaxBackground:     int(min(max(o.MemoryBytes/4/maxRequest, 8), 64)),
+		DirectMount:       os.Geteuid() == 0,
+		DirectMountStrict: o.Guarded,
+		EnableAcl:         true,
 		// It takes the caller's IDs out of most requests, and only other users need it.
 		IDMappedMount: o.AllowOther && !o.Export,
 		EnableLocks:   !o.LocalLocks,
-		// For data in memory, splice costs three system calls and saves nothing.
-		DisableSplice: true,
 		Debug:         o.Debug,
 		Logger:        slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
 		ExtraCapabilities: fuse.CAP_ATOMIC_O_TRUNC | fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_DIRECT_IO_ALLOW_MMAP |

@@ -1,14 +1,13 @@
 package fs
 
 import (
-	"cmp"
 	"fmt"
 	"os"
-	"strings"
+	"slices"
 
-	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/device"
 	"github.com/skshohagmiah/bucketdb/fs/internal/procfs"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -25,11 +24,11 @@ func placeGuard(o Options) error {
 			return err
 		}
 		if len(stack) == 0 {
-			device, err := mountOnTop(o.Dir, mountOptions(o))
+			fd, err := device.Mount(o.Dir, mountOptions(o))
 			if err != nil {
 				return err
 			}
-			return unix.Close(device)
+			return unix.Close(fd)
 		}
 		if top := stack[len(stack)-1]; top.kind != "fuse."+fuseName || !hasDied(o.Dir, top) {
 			return object.Errorf(object.KindExists, "something is mounted on %s already; unmount it first", o.Dir)
@@ -46,15 +45,15 @@ func placeGuard(o Options) error {
 // hasDied reports whether the topmost mount on dir has lost its process.
 func hasDied(dir string, top mountEntry) bool {
 	abortInPlace(dir, top)
-	return unix.Statfs(dir, new(unix.Statfs_t)) == unix.ENOTCONN
+	return isDisconnected(unix.Statfs(dir, new(unix.Statfs_t)))
 }
 
 // AbortWedged fails all calls on the BucketDB mounts whose process was killed but cannot exit, which
-// would otherwise hang. They stay mounted. It needs root.
-func AbortWedged() error {
+// would otherwise hang. They stay mounted. If dirs are given, it looks only at those.
+func AbortWedged(dirs ...string) error {
 	table, err := mountTable()
 	for _, m := range table {
-		if m.kind == "fuse."+fuseName {
+		if m.kind == "fuse."+fuseName && (len(dirs) == 0 || slices.Contains(dirs, m.dir)) {
 			abortInPlace(m.dir, m)
 		}
 	}
@@ -70,71 +69,8 @@ func abortInPlace(dir string, top mountEntry) {
 	defer unix.Close(root)
 	if connection, err := connectionOf(dir); err == nil && procfs.ServedByKilled(connection, top.owner()) {
 		// This aborts, and then fails, because the descriptor keeps the mount busy.
-		_ = unix.Unmount(fmt.Sprint("/proc/self/fd/", root), unix.MNT_FORCE)
-	}
-}
-
-// mountOnTop mounts on dir, and returns the connection's descriptor. go-fuse cannot do that on a dead
-// mount, because it calls stat first.
-func mountOnTop(dir string, m *fuse.MountOptions) (device int, err error) {
-	if device, err = unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0); err != nil {
-		return 0, &os.PathError{Op: "open", Path: "/dev/fuse", Err: err}
-	}
-	flags := cmp.Or(m.DirectMountFlags, unix.MS_NOSUID|unix.MS_NODEV)
-	data := []string{fmt.Sprintf("fd=%d,rootmode=%o,user_id=%d,group_id=%d,max_read=%d", device, unix.S_IFDIR, os.Geteuid(), os.Getegid(), m.MaxWrite)}
-	if m.AllowOther {
-		data = append(data, "allow_other")
-	}
-	for _, option := range m.Options {
-		switch option {
-		case "suid":
-			flags &^= unix.MS_NOSUID
-		case "dev":
-			flags &^= unix.MS_NODEV
-		default:
-			data = append(data, option)
+		if unix.Unmount(fmt.Sprint("/proc/self/fd/", root), unix.MNT_FORCE) == unix.EPERM {
+			_ = abortAsOwner(connection) // the next mount says what is left to do
 		}
 	}
-	if err := unix.Mount(m.FsName, dir, "fuse."+m.Name, flags, strings.Join(data, ",")); err != nil {
-		unix.Close(device)
-		return 0, &os.PathError{Op: "mount", Path: dir, Err: err}
-	}
-	return device, nil
-}
-
-// unmounter is a fuse.Server or a guardedMount.
-type unmounter interface{ Unmount() error }
-
-// guardedMount is a mount on top of a guard.
-type guardedMount struct {
-	dir        string
-	connection uint32
-}
-
-// Unmount unmounts it, and never its guard or a successor.
-func (g guardedMount) Unmount() error {
-	if top, err := connectionOf(g.dir); err != nil || top != g.connection {
-		return nil // it is unmounted already
-	}
-	return os.NewSyscallError("umount", unix.Unmount(g.dir, unix.UMOUNT_NOFOLLOW))
-}
-
-// newFUSEServer mounts handler on o.Dir, and returns its server and what unmounts it.
-func newFUSEServer(handler fuse.RawFileSystem, o Options, m *fuse.MountOptions) (*fuse.Server, unmounter, error) {
-	if !o.Guarded {
-		srv, err := fuse.NewServer(handler, o.Dir, m)
-		return srv, srv, err
-	}
-	device, err := mountOnTop(o.Dir, m)
-	if err != nil {
-		return nil, nil, err
-	}
-	own, err := connectionOf(o.Dir)
-	if err != nil {
-		unix.Close(device)
-		return nil, nil, err
-	}
-	m.DirectMount, m.DirectMountStrict = false, false
-	srv, err := fuse.NewServer(handler, fmt.Sprint("/dev/fd/", device), m) // go-fuse's name for a descriptor
-	return srv, guardedMount{o.Dir, own}, err
 }

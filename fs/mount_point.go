@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -34,12 +33,16 @@ func abortWedged(dir string) error {
 	if os.Geteuid() == 0 { // containers have no /sys/fs/fuse
 		err = unix.Unmount(dir, unix.MNT_FORCE|unix.MNT_DETACH)
 	} else {
-		err = os.WriteFile(fmt.Sprintf("/sys/fs/fuse/connections/%d/abort", connection), []byte("1"), 0)
+		err = abortAsOwner(connection)
 	}
 	if err != nil {
 		return object.Errorf(object.KindBusy, "%s holds a mount whose process was killed but has not exited; as root, run: umount -f -l %s: %w", dir, dir, err)
 	}
 	return nil
+}
+
+func abortAsOwner(connection uint32) error {
+	return os.WriteFile(fmt.Sprintf("/sys/fs/fuse/connections/%d/abort", connection), []byte("1"), 0)
 }
 
 // connectionOf returns the number of the FUSE connection that is mounted on dir, without a request.
@@ -53,18 +56,9 @@ func connectionOf(dir string) (uint32, error) {
 	return st.Dev_minor, os.NewSyscallError("statx", err)
 }
 
-// markServing lets a later abortWedged find this process, until ctx ends.
-func markServing(ctx context.Context, o Options) {
-	var mark io.Closer
-	connection, err := connectionOf(o.Dir)
-	if err == nil {
-		mark, err = procfs.MarkServing(connection)
-	}
-	if err != nil {
-		o.Logger.Warn("if this mount is killed, the next one may need 'umount -f' first", "dir", o.Dir, "error", err)
-		return
-	}
-	context.AfterFunc(ctx, func() { mark.Close() })
+// isDisconnected reports whether a call has failed because its mount had died, or died meanwhile.
+func isDisconnected(err error) bool {
+	return errors.Is(err, unix.ENOTCONN) || errors.Is(err, unix.ECONNABORTED)
 }
 
 // mountAdvice suggests a remedy for a mount that the system refused.
@@ -99,7 +93,7 @@ func checkMountPoint(ctx context.Context, o Options) error {
 	}
 	info, err := os.Stat(o.Dir)
 	// stat may be served from the kernel's cache, so try statfs too.
-	if errors.Is(err, syscall.ENOTCONN) || errors.Is(syscall.Statfs(o.Dir, &syscall.Statfs_t{}), syscall.ENOTCONN) {
+	if isDisconnected(err) || isDisconnected(syscall.Statfs(o.Dir, &syscall.Statfs_t{})) {
 		if err := unmountDead(ctx, o.Dir); err != nil {
 			return object.Errorf(object.KindBusy, "%s holds a mount whose process died; remove it with: umount -l %s: %w", o.Dir, o.Dir, err)
 		}

@@ -2,6 +2,8 @@ package fs
 
 import (
 	"context"
+	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -9,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/events"
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/fs/internal/notify"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -27,9 +30,14 @@ func withNotify(f *filesystem, inner fuse.RawFileSystem) (fuse.RawFileSystem, *n
 	f.kernel.Gate = &kernel.Gate{}
 	mount := &notifyMount{inodes: f.client.Inodes, events: f.client.Events, kernel: f.kernel}
 	r := notify.New(notify.Options{Dir: dir, Root: f.client.Root.ID, Cluster: f.client.Reader(), Mount: mount, Begin: f.client.Ops.Begin,
-		MaxNames: int(f.opts.MemoryBytes / 16 / indexedNameBytes), Log: f.kernel.Log, Metrics: f.client.Metrics.Registry})
+		MaxNames: int(f.opts.MemoryBytes / 16 / indexedNameBytes), Log: f.kernel.Log, Metrics: f.client.Metrics.Registry,
+		OnThread: func(id uint32) {
+			f.journal.Put(new(journal.Record), &journal.Replayer{Process: os.Getpid(), Thread: int(id)})
+		}})
 	f.client.Events.Observe = r.Observe
-	return &replayGuard{RawFileSystem: inner, f: f, replayer: r}, r
+	guard := &replayGuard{RawFileSystem: inner, f: f, replayer: r}
+	guard.issued.Store(rand.Uint64()) // the kernel may still have a predecessor's
+	return guard, r
 }
 
 // startNotify returns once every later change is reported, or else its loss.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -28,7 +29,7 @@ func (f *filesystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 	try := openAttempt{ino: ino, flags: in.Flags, killSuid: r.killsSuid(in.Mode & fuse.OPEN_KILL_SUIDGID),
 		linked: f.retries.found(in.Pid, ino), canRetry: !f.opts.Export && f.retries.canRetry(in.Pid), path: f.kernel.Paths.Begin(ctx, ino)}
 	f.retries.end(in.Pid)
-	return f.open(ctx, in.Pid, try, out)
+	return f.open(ctx, &in.InHeader, try, out)
 }
 
 // openAttempt describes the open(2) call behind a request.
@@ -41,7 +42,8 @@ type openAttempt struct {
 	path     *kernel.Check // nil if the name was just looked up
 }
 
-func (f *filesystem) open(ctx context.Context, thread uint32, try openAttempt, out *fuse.OpenOut) fuse.Status {
+func (f *filesystem) open(ctx context.Context, in *fuse.InHeader, try openAttempt, out *fuse.OpenOut) fuse.Status {
+	thread := in.Pid
 	o, err := f.client.BeginOpen(ctx, try.ino, try.flags)
 	var outdated error
 	if try.path != nil {
@@ -73,7 +75,7 @@ func (f *filesystem) open(ctx context.Context, thread uint32, try openAttempt, o
 	if try.flags&syscall.O_TRUNC != 0 && try.killSuid != nil {
 		f.showClearedBits(h, n.Mode)
 	}
-	if f.fillOpen(out, h); f.client.KeepPages(o) {
+	if f.fillOpen(in, out, h); f.client.KeepPages(o) {
 		h.cached.NoteKept()
 		out.OpenFlags |= fuse.FOPEN_KEEP_CACHE
 	}
@@ -84,16 +86,20 @@ func (f *filesystem) open(ctx context.Context, thread uint32, try openAttempt, o
 }
 
 func (f *filesystem) newHandle(opened *client.Handle, thread, flags uint32) *handle {
-	h := &handle{Handle: opened, cached: f.kernel.Open(opened.File), opener: thread,
-		mappable: flags&syscall.O_ACCMODE == syscall.O_RDWR, noAtime: flags&syscall.O_NOATIME != 0,
-		commits: opened.Writable && f.commitsFor(thread)}
-	h.direct = f.useDirectIO(h, flags)
+	h := f.wrap(opened, thread, flags)
+	h.direct, h.commits = f.useDirectIO(h, flags), opened.Writable && f.commitsFor(thread)
 	h.countAppender(1)
 	return h
 }
 
-func (f *filesystem) fillOpen(out *fuse.OpenOut, h *handle) {
-	if out.Fh = f.handles.add(h); h.direct {
+// wrap returns a handle with what follows from the flags alone.
+func (f *filesystem) wrap(opened *client.Handle, thread, flags uint32) *handle {
+	return &handle{Handle: opened, cached: f.kernel.Open(opened.File), opener: thread, flags: flags,
+		mappable: flags&syscall.O_ACCMODE == syscall.O_RDWR, noAtime: flags&syscall.O_NOATIME != 0}
+}
+
+func (f *filesystem) fillOpen(in *fuse.InHeader, out *fuse.OpenOut, h *handle) {
+	if out.Fh = f.handles.add(in, h, journal.Opened{ID: h.ID, Flags: h.flags, Direct: h.direct, Commits: h.commits}); h.direct {
 		out.OpenFlags |= fuse.FOPEN_DIRECT_IO
 	}
 }
@@ -189,6 +195,6 @@ func (f *filesystem) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fus
 }
 
 func (f *filesystem) fillCreated(in *fuse.CreateIn, out *fuse.CreateOut, h *client.Handle, e client.Entry) {
-	f.fillOpen(&out.OpenOut, f.newHandle(h, in.Pid, in.Flags))
+	f.fillOpen(&in.InHeader, &out.OpenOut, f.newHandle(h, in.Pid, in.Flags))
 	f.fillEntry(&out.EntryOut, e)
 }

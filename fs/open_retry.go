@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/procfs"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -136,6 +137,23 @@ func (r *openRetries) end(thread uint32) (second bool) {
 	return second || thread == 0
 }
 
+// walks returns the retries, for a successor's inherit.
+func (r *openRetries) walks() (all []journal.Walk) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for thread, again := range r.m {
+		all = append(all, journal.Walk{Thread: thread, Left: time.Until(again.until), Found: again.found, Ended: again.missed})
+	}
+	return all
+}
+
+func (r *openRetries) inherit(all []journal.Walk) {
+	r.m = map[uint32]openRetry{}
+	for _, v := range all {
+		r.m[v.Thread] = openRetry{until: time.Now().Add(v.Left), found: v.Found, missed: v.Ended}
+	}
+}
+
 // retryWindow is how long after ESTALE an open may use what its second walk has found.
 func (f *filesystem) retryWindow() time.Duration { return max(f.opts.CacheTTL, metacache.ShortTTL) }
 
@@ -181,7 +199,7 @@ func (f *filesystem) openExisting(ctx context.Context, r *request, in *fuse.Crea
 	if !r.IsRoot() {
 		try.killSuid = r
 	}
-	if st = f.open(ctx, in.Pid, try, &out.OpenOut); st != fuse.OK {
+	if st = f.open(ctx, &in.InHeader, try, &out.OpenOut); st != fuse.OK {
 		f.client.Forget(n.ID, 1)
 		if st == statusStale { // it is gone again
 			return fuse.ENOENT

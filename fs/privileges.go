@@ -6,6 +6,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -43,6 +44,16 @@ func (g *grants) take(ino object.InodeID, thread uint32) bool {
 	by, ok := g.by[ino]
 	delete(g.by, ino)
 	return ok && by == thread
+}
+
+// walks returns the grants, for a successor.
+func (g *grants) walks() (all []journal.Walk) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for ino, thread := range g.by {
+		all = append(all, journal.Walk{Thread: thread, Found: ino})
+	}
+	return all
 }
 
 // noteSetAttr records a change, and reports whether it must keep the file's privileges.

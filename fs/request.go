@@ -138,14 +138,19 @@ func (r *request) awaitSignal(ctx context.Context, stop context.CancelCauseFunc)
 	}
 }
 
+var errPausing = object.Errorf(object.KindCanceled, "the mount is being upgraded")
+
 // untilSignal returns the context of a wait that the program requested, which any signal ends at
-// once.
+// once. So does a pause of the mount, with errPausing.
 func (r *request) untilSignal() (context.Context, func()) {
 	ctx, stop := context.WithCancelCause(context.Background())
+	pausing := r.f.conn.Pausing()
 	go func() {
 		select {
 		case <-r.interrupted:
 			stop(op.ErrInterrupted)
+		case <-pausing:
+			stop(errPausing)
 		case <-ctx.Done():
 		}
 	}()

@@ -6,6 +6,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/history"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -23,6 +24,10 @@ type snapshotPath struct {
 	dir      uint64 // a node ID
 	name     string
 	snapshot uint64
+}
+
+func savedSnapshotNode(p snapshotPath, n *history.Node) journal.Synthetic {
+	return journal.Synthetic{Dir: p.dir, Name: p.name, SnapshotID: p.snapshot, Snapshot: n.Saved()}
 }
 
 // withSnapshots adds .snapshots, if the backend has snapshots and the mount has a bucket's root. If

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/history"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -20,11 +21,15 @@ func (s *snapshotsFS) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse
 	case n == nil:
 		return statusStale
 	}
-	fetch := func(ctx context.Context, cursor string, limit int) ([]object.DirEntry, string, error) {
-		return s.source.ReadDir(ctx, n, cursor, limit)
-	}
-	out.Fh = s.live.handles.add(dirHandle{Dir: s.live.client.OpenSyntheticDir(object.InodeID(n.Ino()), object.InodeID(n.Parent), fetch)})
+	out.Fh = s.live.handles.addDir(in, s.live.openSnapshotDir(n))
 	return fuse.OK
+}
+
+func (f *filesystem) openSnapshotDir(n *history.Node) *client.Dir {
+	fetch := func(ctx context.Context, cursor string, limit int) ([]object.DirEntry, string, error) {
+		return f.client.Snapshots.ReadDir(ctx, n, cursor, limit)
+	}
+	return f.client.OpenSyntheticDir(object.InodeID(n.Ino()), object.InodeID(n.Parent), fetch)
 }
 
 // ReadDirPlus lists names with attributes. Entries with extended attributes are left to a lookup.
@@ -71,7 +76,7 @@ func (s *snapshotsFS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Op
 	if err != nil {
 		return statusOfInode(err)
 	}
-	out.Fh, out.OpenFlags = s.live.handles.add(h), fuse.FOPEN_KEEP_CACHE|fuse.FOPEN_NOFLUSH
+	out.Fh, out.OpenFlags = s.live.handles.add(&in.InHeader, h, journal.Opened{}), fuse.FOPEN_KEEP_CACHE|fuse.FOPEN_NOFLUSH
 	if s.live.opts.DirectIO {
 		out.OpenFlags |= fuse.FOPEN_DIRECT_IO
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/expfmt"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 )
 
 // statsName is an unlisted file in the mount's root that holds its metrics. A real file of that
@@ -69,7 +71,7 @@ func (f *filesystem) openStats(in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 		f.kernel.Log.Warn("cannot collect the mount's metrics", "error", err)
 		return fuse.EIO
 	}
-	out.Fh, out.OpenFlags = f.handles.add(statsFile(text)), fuse.FOPEN_DIRECT_IO|fuse.FOPEN_NOFLUSH
+	out.Fh, out.OpenFlags = f.handles.add(&in.InHeader, statsFile(text), journal.Opened{}), fuse.FOPEN_DIRECT_IO|fuse.FOPEN_NOFLUSH
 	return fuse.OK
 }
 

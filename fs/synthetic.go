@@ -1,10 +1,11 @@
 package fs
 
 import (
-	"math/rand/v2"
 	"sync"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 )
 
 // Synthetic nodes are those inside .versions and .snapshots. Each kind has a range of node IDs
@@ -23,7 +24,9 @@ type nodeTable[P comparable, N any] struct {
 	// generation is random, so that a file handle from an earlier mount matches no node.
 	generation uint64
 	// root, if set before the mount starts, is the node of the mount's root.
-	root *N
+	root    *N
+	journal *journal.Journal
+	saved   func(P, N) journal.Synthetic
 
 	mu   sync.Mutex // guards the fields below
 	last uint64
@@ -35,11 +38,28 @@ type tableEntry[P comparable, N any] struct {
 	path    P
 	node    N
 	lookups uint64 // the kernel's reference count
+	record  journal.Record
 }
 
-func newNodeTable[P comparable, N any](first, end uint64) *nodeTable[P, N] {
-	return &nodeTable[P, N]{first: first, end: end, generation: uint64(rand.Int32()) + 1, last: first,
+func newNodeTable[P comparable, N any](first, end, generation uint64, j *journal.Journal, saved func(P, N) journal.Synthetic) *nodeTable[P, N] {
+	return &nodeTable[P, N]{first: first, end: end, generation: generation, last: first + j.Base(), journal: j, saved: saved,
 		byID: map[uint64]*tableEntry[P, N]{}, ids: map[P]uint64{}}
+}
+
+// save records a node for a successor. The caller holds the lock.
+func (t *nodeTable[P, N]) save(id uint64) {
+	if e := t.byID[id]; t.journal != nil {
+		v := t.saved(e.path, e.node)
+		v.ID, v.Lookups, v.Detached = id, e.lookups, t.ids[e.path] != id
+		t.journal.Put(&e.record, &v)
+	}
+}
+
+// restore is the inverse of save, before the first request.
+func (t *nodeTable[P, N]) restore(record journal.Record, v journal.Synthetic, p P, n N) {
+	if t.byID[v.ID] = (&tableEntry[P, N]{p, n, v.Lookups, record}); !v.Detached {
+		t.ids[p] = v.ID
+	}
 }
 
 func (t *nodeTable[P, N]) covers(id uint64) bool {
@@ -80,6 +100,7 @@ func (t *nodeTable[P, N]) remember(p P, n N) uint64 {
 	}
 	t.byID[id].node = n
 	t.byID[id].lookups++
+	t.save(id)
 	return id
 }
 
@@ -87,7 +108,10 @@ func (t *nodeTable[P, N]) remember(p P, n N) uint64 {
 func (t *nodeTable[P, N]) detach(p P) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.ids, p)
+	if id := t.ids[p]; id != 0 {
+		delete(t.ids, p)
+		t.save(id)
+	}
 }
 
 // forget drops kernel references, and reports whether the ID lies in the table's range.
@@ -98,7 +122,10 @@ func (t *nodeTable[P, N]) forget(id, nlookup uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.byID[id]; e != nil {
-		if e.lookups -= min(nlookup, e.lookups); e.lookups == 0 {
+		if e.lookups -= min(nlookup, e.lookups); e.lookups > 0 {
+			t.save(id)
+		} else {
+			t.journal.Remove(&e.record)
 			delete(t.byID, id)
 			if t.ids[e.path] == id {
 				delete(t.ids, e.path)

@@ -6,7 +6,9 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/history"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -23,12 +25,20 @@ type versionNode struct {
 	ino object.InodeID // of the version, or else dir
 }
 
-// withVersions adds .versions, if the options ask for it.
+func savedVersionNode(p history.VersionPath, n versionNode) journal.Synthetic {
+	return journal.Synthetic{Dir: uint64(p.Dir), Name: p.Name, Version: p.Version, Inode: n.ino}
+}
+
+func versionNodeOf(v journal.Synthetic) versionNode {
+	return versionNode{history.VersionPath{Dir: object.InodeID(v.Dir), Name: v.Name, Version: v.Version}, v.Inode}
+}
+
+// withVersions adds .versions if the options ask for it, and serves the nodes of a predecessor that had it.
 func withVersions(f *filesystem) fuse.RawFileSystem {
-	if !f.opts.Versions {
+	if !f.opts.Versions && f.versionNodes.len() == 0 {
 		return f
 	}
-	return &versionsFS{f, newNodeTable[history.VersionPath, versionNode](firstVersionNode, firstSnapshotNode)}
+	return &versionsFS{f, f.versionNodes}
 }
 
 // Forget drops kernel references.
@@ -44,7 +54,7 @@ func (v *versionsFS) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 	p := history.VersionPath{Dir: n.Dir, Name: n.Name, Version: name}
 	switch {
 	case !ok:
-		if st := v.filesystem.Lookup(cancel, in, name, out); st != fuse.ENOENT || name != history.VersionsDir {
+		if st := v.filesystem.Lookup(cancel, in, name, out); st != fuse.ENOENT || name != history.VersionsDir || !v.opts.Versions {
 			return st
 		}
 		*out, p = fuse.EntryOut{}, history.VersionPath{Dir: v.inodeID(in.NodeId)}
@@ -100,15 +110,19 @@ func (v *versionsFS) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.
 	if !ok {
 		return v.filesystem.OpenDir(cancel, in, out)
 	}
+	out.Fh = v.handles.addDir(in, v.openVersionDir(in.NodeId, n))
+	return fuse.OK
+}
+
+func (f *filesystem) openVersionDir(id uint64, n versionNode) *client.Dir {
 	parent := n.Dir
 	if n.Name != "" {
-		parent = object.InodeID(v.known.idOf(history.VersionPath{Dir: n.Dir}))
+		parent = object.InodeID(f.versionNodes.idOf(history.VersionPath{Dir: n.Dir}))
 	}
 	fetch := func(ctx context.Context, cursor string, limit int) ([]object.DirEntry, string, error) {
-		return v.client.Versions.ReadDir(ctx, n.VersionPath, cursor, limit)
+		return f.client.Versions.ReadDir(ctx, n.VersionPath, cursor, limit)
 	}
-	out.Fh = v.handles.add(dirHandle{Dir: v.client.OpenSyntheticDir(object.InodeID(in.NodeId), parent, fetch)})
-	return fuse.OK
+	return f.client.OpenSyntheticDir(object.InodeID(id), parent, fetch)
 }
 
 // Open opens a version for reading. The kernel drops its pages each time, because page versions are
@@ -124,7 +138,7 @@ func (v *versionsFS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Ope
 	if err != nil {
 		return statusOfInode(err)
 	}
-	v.fillOpen(out, v.newHandle(opened, in.Pid, in.Flags|syscall.O_NOATIME))
+	v.fillOpen(&in.InHeader, out, v.newHandle(opened, in.Pid, in.Flags|syscall.O_NOATIME))
 	return fuse.OK
 }
 

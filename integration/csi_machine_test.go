@@ -79,7 +79,7 @@ type csiContainer struct {
 func (m *csiMachine) container(name string, args ...string) *csiContainer {
 	c := &csiContainer{t: m.t, root: filepath.Join(m.dir, name), socket: filepath.Join(m.dir, "sockets", name+".sock"), args: args}
 	sh(m.t, m.dir, `mkdir -p "$1"/{proc,dev,csi} "$1$PWD"/pods; touch "$1"/bucketdb
-mount --bind "$2" "$1"/bucketdb; mount --bind sockets "$1"/csi; mount --bind pods "$1$PWD"/pods
+mount --bind "$2" "$1"/bucketdb; mount --bind sockets "$1"/csi; mount --rbind pods "$1$PWD"/pods
 mount -t proc proc "$1"/proc; cp -a /dev/{fuse,null} "$1"/dev
 for library in $(ldd "$2" 2>/dev/null | grep -o '/[^ ]*'); do cp -L --parents "$library" "$1"; done # with -race`, c.root, m.binary)
 	m.t.Cleanup(func() {

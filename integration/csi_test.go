@@ -94,8 +94,12 @@ func (m *csiMachine) wantFile(name string, want []byte) {
 	}
 }
 
-// mountProcess finds the process in the mounter's group that serves a pod.
+// mountProcess finds the keeper of a pod's mount, in the mounter's group.
 func (m *csiMachine) mountProcess(pod string) (pid int, commandLine string) {
+	return m.processOf(pod, false)
+}
+
+func (m *csiMachine) processOf(pod string, worker bool) (pid int, commandLine string) {
 	m.t.Helper()
 	entries, err := os.ReadDir("/proc")
 	check(m.t, err)
@@ -104,7 +108,7 @@ func (m *csiMachine) mountProcess(pod string) (pid int, commandLine string) {
 		if group, _ := syscall.Getpgid(pid); group != m.mounter.cmd.Process.Pid {
 			continue
 		}
-		if line, _ := os.ReadFile("/proc/" + e.Name() + "/cmdline"); bytes.HasSuffix(line, []byte(m.path(pod)+"\x00")) {
+		if line, _ := os.ReadFile("/proc/" + e.Name() + "/cmdline"); bytes.HasSuffix(line, []byte(m.path(pod)+"\x00")) && bytes.Contains(line, []byte("--worker=")) == worker {
 			return pid, string(line)
 		}
 	}
@@ -294,7 +298,7 @@ func TestCSIReplacesDeadMounts(t *testing.T) {
 	check(t, m.publish(a))
 	check(t, os.WriteFile(m.path("a/f"), []byte("old"), 0o644))
 
-	// One mount is killed, as by the kernel for want of memory.
+	// The keeper of one mount is killed.
 	pid, _ := m.mountProcess("a")
 	check(t, syscall.Kill(pid, syscall.SIGKILL))
 	m.awaitDead("a")

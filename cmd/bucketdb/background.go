@@ -102,6 +102,27 @@ func (a *app) detach(dir string) error {
 	if err != nil || fd < 3 {
 		return fmt.Errorf("%s is %q; it is set by bucketdb itself", readyEnv, number)
 	}
+	if err := a.redirect(dir); err != nil {
+		return err
+	}
+	ready := os.NewFile(uintptr(fd), "ready")
+	if _, err := io.WriteString(ready, readyWord); err != nil {
+		ready.Close()
+		return err
+	}
+	return ready.Close()
+}
+
+// hideReadyPipe keeps this process's children from holding the pipe of detach open.
+func (a *app) hideReadyPipe() {
+	number, _ := a.env(readyEnv)
+	if fd, err := strconv.Atoi(number); err == nil {
+		unix.CloseOnExec(fd)
+	}
+}
+
+// redirect sends this process's output to the log of a background mount.
+func (a *app) redirect(dir string) error {
 	path, _ := a.env(readyLog)
 	log, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -118,13 +139,5 @@ func (a *app) detach(dir string) error {
 			return os.NewSyscallError("dup3", err)
 		}
 	}
-	if err := os.Chdir("/"); err != nil { // keep no other filesystem busy
-		return err
-	}
-	ready := os.NewFile(uintptr(fd), "ready")
-	if _, err := io.WriteString(ready, readyWord); err != nil {
-		ready.Close()
-		return err
-	}
-	return ready.Close()
+	return os.Chdir("/") // keep no other filesystem busy
 }

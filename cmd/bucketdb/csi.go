@@ -57,11 +57,13 @@ func (a *app) csiMounterCommand() *cobra.Command {
 		Use:   "mounter --socket FILE",
 		Short: "Run the mounts of the CSI driver",
 		Long: `Run the mounts of 'bucketdb csi' on this machine, as root. They last as long as this process,
-whatever happens to the driver. On SIGTERM it stores their data and ends them; the next mounter
-replaces each when Kubernetes publishes it again.`,
+whatever happens to the driver. Another mounter that is started on the same socket takes them over
+while pods use them. Without one, SIGTERM stores their data and ends them; the next mounter replaces
+each when Kubernetes publishes it again.`,
 		Args: asUsage(cobra.NoArgs),
 	}
 	socket := a.csiFlags(c)
+	ready := c.Flags().String("ready-address", "", "accept TCP connections on `ADDR` once no other mounter has mounts here, for a readiness probe")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		logger, err := a.prepareCSI(c, *socket)
 		if err != nil {
@@ -71,7 +73,7 @@ replaces each when Kubernetes publishes it again.`,
 		if err != nil {
 			return err
 		}
-		m := csidriver.Mounter{Dial: a.dialAs, Logger: logger,
+		m := csidriver.Mounter{Dial: a.dialAs, Logger: logger, ReadyAddress: *ready,
 			Command: []string{self, "mount", "--endpoint=" + strings.Join(a.endpoints, ",")}}
 		if a.caFile != "" {
 			m.Command = append(m.Command, "--ca-file="+a.caFile)

@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/internal/keeper"
 )
 
 // Exit codes.
@@ -42,6 +43,9 @@ func run(ctx context.Context, args []string, io streams, env lookupEnv) int {
 	c, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return exitOK
+	}
+	if status, ok := errors.AsType[keeper.ExitError](err); ok {
+		return int(status)
 	}
 	code := exitFailure
 	if usage, ok := errors.AsType[*cli.UsageError](err); ok {

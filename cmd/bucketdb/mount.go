@@ -4,28 +4,21 @@ package main
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"math"
-	"net"
-	"net/http"
 	"os"
 	"os/user"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/internal/keeper"
 )
 
 // Of --memory, programMemory is for what Go's collector does not count: above all the program's
@@ -47,10 +40,12 @@ type mountFlags struct {
 	background, readOnly, noExec, noAtime, noDirAtime, hard, localLocks, directIO, versions bool
 	remount, guarded, allowOther, allowSuid, allowDev, noSuid, noDev                        bool
 	sync, strictAtime, noSymfollow, noDelegations, syncCreate, writeback, notify, export    bool
+	upgrade, noKeeper, takeOver                                                             bool
+	worker, maxRestarts                                                                     int
 	owner, group                                                                            string
 	cacheTTL, opTimeout, overwriteDelay                                                     time.Duration
 	memory, cacheSize                                                                       size
-	logFile, metrics, cacheDir                                                              string
+	logFile, metrics, cacheDir, keeperDir                                                   string
 	uids, gids                                                                              []string
 }
 
@@ -71,49 +66,15 @@ Use the generic options of mount(8) and the flags below, repeating endpoint for 
 
   bucketdb:assets  /srv/assets  fuse.bucketdb  endpoint=http://n1:9080,endpoint=http://n2:9080,allow_other,_netdev,nofail  0 0
 
+A mount outlives its process. After a crash, its keeper starts another. --upgrade hands a running
+mount to this program, with any flags that are to change, while programs go on using it:
+
+  bucketdb mount --upgrade /mnt/store --cache-dir /var/cache/bucketdb
+
 The unlisted file .stats in the mounted directory holds the mount's metrics.`,
-		Args: cobra.RangeArgs(1, 2),
-		RunE: func(c *cobra.Command, args []string) error {
-			if m.hard && c.Flags().Changed("op-timeout") {
-				return cli.Usagef("--hard and --op-timeout cannot be used together")
-			}
-			if m.export && !c.Flags().Changed("cache-ttl") {
-				m.cacheTTL = 0
-			}
-			if m.memory < leastMountMemory {
-				return cli.Usagef("--memory limits the whole process and must be at least %dMiB", leastMountMemory>>20)
-			}
-			if m.cacheDir == "" && c.Flags().Changed("cache-size") {
-				return cli.Usagef("--cache-size needs --cache-dir DIR")
-			}
-			o, err := m.options(args)
-			if err != nil {
-				return err
-			}
-			if m.remount {
-				return fs.Remount(o)
-			}
-			mounted := func() bool { return false }
-			if !isBackground(a.env) { // the other process tells who asked
-				if top, err := fs.MountedAt(o.Dir); err == nil && top == "" {
-					a.warnOfFiles(o.Dir)
-				}
-				if o.Writeback {
-					a.warnWithoutHelper()
-				}
-				if m.background { // otherwise the log has them
-					for _, warning := range o.ExportWarnings() {
-						fmt.Fprintln(a.io.err, "bucketdb: warning:", warning)
-					}
-				}
-				mounted = a.whileWaiting(o.OpTimeout)
-				defer mounted()
-				if m.background {
-					return a.startBackground(c.Context(), o.Dir, m.logFile)
-				}
-			}
-			return a.mount(c.Context(), o, m.metrics, mounted)
-		},
+		Args:              cobra.RangeArgs(1, 2),
+		PersistentPreRunE: func(c *cobra.Command, _ []string) error { return a.settleMount(c, &m) },
+		RunE:              func(c *cobra.Command, args []string) error { return a.runMount(c, &m, args) },
 	}
 	a.endpointFlag(c)
 	f := c.Flags()
@@ -134,7 +95,14 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 	f.BoolVar(&m.allowDev, "allow-dev", false, "allow device nodes (root only); anyone with write access can become root on this machine")
 	f.BoolVar(&m.noSuid, "no-suid", false, "override --allow-suid, as nosuid in fstab does")
 	f.BoolVar(&m.noDev, "no-dev", false, "override --allow-dev, as nodev in fstab does")
-	f.BoolVar(&m.remount, "remount", false, "set --read-only, --sync, --no-exec, --no-symfollow, --allow-suid and --allow-dev on the existing mount at DIR (root only)")
+	f.BoolVar(&m.remount, "remount", false, "set --read-only, --sync, --no-exec, --no-symfollow, --allow-suid and --allow-dev on the existing mount at DIR, and upgrade it if this program or another flag differs (root only)")
+	f.BoolVar(&m.upgrade, "upgrade", false, "hand the running mount at DIR to this program; flags that are not given keep their values")
+	f.BoolVar(&m.noKeeper, "no-keeper", false, "run as one process, which can be neither upgraded nor restarted after a crash")
+	f.IntVar(&m.maxRestarts, "max-restarts", defaultMaxRestarts, "give the mount up if its process crashes more than `N` times in ten minutes")
+	f.StringVar(&m.keeperDir, "keeper-dir", "", "`DIR` for the socket by which --upgrade reaches the mount (default: /run/bucketdb-keepers for root, else /tmp/bucketdb-keepers-UID)")
+	f.BoolVar(&m.takeOver, "take-over", false, "replace the keeper of the running mount at DIR, for the CSI driver")
+	f.IntVar(&m.worker, keeper.WorkerFlag, 0, "serve for the keeper at this descriptor")
+	f.Lookup("take-over").Hidden, f.Lookup(keeper.WorkerFlag).Hidden = true, true
 	f.BoolVar(&a.loadBalancer, "load-balancer", false, "the one endpoint leads to several nodes, so connect again when one of them fails")
 	f.BoolVar(&m.guarded, "guarded", false, "keep a dead mount beneath this one, for the CSI driver")
 	f.Lookup("guarded").Hidden = true
@@ -157,6 +125,83 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 	f.Var(&m.cacheSize, "cache-size", "size limit of --cache-dir")
 	f.StringVar(&m.metrics, "metrics", "", "serve the mount's metrics at http://`ADDR`/metrics, for Prometheus")
 	return c
+}
+
+func (a *app) runMount(c *cobra.Command, m *mountFlags, args []string) error {
+	switch {
+	case m.worker != 0:
+		return a.work(c, m, args)
+	case m.upgrade && (m.remount || m.noKeeper || m.logFile != ""):
+		return cli.Usagef("--upgrade cannot be used with --remount, --no-keeper or --log-file")
+	case m.upgrade: // the worker validates the flags, together with those that stay
+		return a.upgradeMount(c, m, args)
+	}
+	o, err := m.validOptions(c.Flags(), args)
+	if err != nil {
+		return err
+	}
+	if m.remount {
+		if err := fs.Remount(o); err != nil {
+			return err
+		}
+		return a.upgradeMount(c, m, args)
+	}
+	mounted := func() bool { return false }
+	if !isBackground(a.env) && !m.takeOver { // otherwise another process has the user's terminal
+		a.warnBeforeMount(o, m.background)
+		mounted = a.whileWaiting(o.OpTimeout)
+		defer mounted()
+		if m.background {
+			return a.startBackground(c.Context(), o.Dir, m.logFile)
+		}
+	}
+	if !m.noKeeper {
+		return a.keep(c, m, args, o.Dir, mounted)
+	}
+	target, _ := filepath.EvalSymlinks(o.Dir) // now, because this process must not enter its mount
+	withdraw := func() {}
+	defer func() { withdraw() }()
+	return a.mount(c.Context(), o, m.metrics, func(log *slog.Logger) error {
+		withdraw = announceHelper(cmp.Or(target, o.Dir), log)
+		if mounted(); isBackground(a.env) {
+			return a.detach(o.Dir)
+		}
+		return nil
+	})
+}
+
+func (a *app) warnBeforeMount(o fs.Options, background bool) {
+	if top, err := fs.MountedAt(o.Dir); err == nil && top == "" {
+		a.warnOfFiles(o.Dir)
+	}
+	if o.Writeback {
+		a.warnWithoutHelper()
+	}
+	if background { // otherwise the log has them
+		for _, warning := range o.ExportWarnings() {
+			fmt.Fprintln(a.io.err, "bucketdb: warning:", warning)
+		}
+	}
+}
+
+// validOptions is options, once the flags are known to fit together.
+func (m *mountFlags) validOptions(flags *pflag.FlagSet, args []string) (o fs.Options, err error) {
+	switch {
+	case m.hard && flags.Changed("op-timeout"):
+		return o, cli.Usagef("--hard and --op-timeout cannot be used together")
+	case m.memory < leastMountMemory:
+		return o, cli.Usagef("--memory limits the whole process and must be at least %dMiB", leastMountMemory>>20)
+	case m.cacheDir == "" && flags.Changed("cache-size"):
+		return o, cli.Usagef("--cache-size needs --cache-dir DIR")
+	case m.maxRestarts < 0:
+		return o, cli.Usagef("--max-restarts must not be negative")
+	case m.metrics != "" && !isLoopbackAddress(m.metrics): // nobody is asked for credentials there
+		return o, cli.Usagef("--metrics is %q; it must be a loopback address, such as 127.0.0.1:9567", m.metrics)
+	}
+	if m.export && !flags.Changed("cache-ttl") {
+		m.cacheTTL = 0
+	}
+	return m.options(args)
 }
 
 // options are those of package fs, without the backend.
@@ -200,116 +245,6 @@ func (m *mountFlags) options(args []string) (fs.Options, error) {
 	dir, err := filepath.Abs(args[len(args)-1])
 	o.Dir = dir
 	return o, err
-}
-
-// mount serves a mount until it is unmounted or ctx ends, and calls mounted once programs can use it.
-func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted func() bool) error {
-	a.renewal.patient = true
-	client, err := a.client(api.ClientOptions{RetryFor: o.OpTimeout, Retries: math.MaxInt, LoadBalancer: a.loadBalancer})
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	if o.Logger, err = a.logger(a.io.err); err != nil {
-		return err
-	}
-	defer startTraces(a.env, o.Logger, "bucketdb-mount", o.Dir)()
-	o.Backend = fs.NewBackend(client)
-	keepsUser := o.Writeback && a.keyFile != nil
-	if keepsUser {
-		a.keyFile.keepUser(client)
-	}
-	var l net.Listener
-	if metrics != "" {
-		if l, err = listenHere(metrics); err != nil {
-			return err
-		}
-		defer l.Close()
-	}
-	target, _ := filepath.EvalSymlinks(o.Dir) // now, because this process must not enter its mount
-	server, err := fs.Mount(ctx, o)
-	if err != nil && ctx.Err() != nil {
-		return errInterrupted
-	}
-	if err != nil {
-		return err
-	}
-	if keepsUser { // only now, because Mount explains a cluster that does not respond
-		if err := a.keyFile.learnUser(ctx, client); err != nil {
-			o.Logger.Warn("cannot learn the mount's user yet; it keeps its key until that is known, or the key is refused", "error", err)
-		}
-	}
-	defer announceHelper(cmp.Or(target, o.Dir), o.Logger)()
-	addReaderProcs(a.env, server.MemoryNeed())
-	mounted()
-	if l != nil {
-		pages := http.NewServeMux()
-		pages.Handle("GET /metrics", promhttp.HandlerFor(server.Metrics(), promhttp.HandlerOpts{}))
-		srv := http.Server{Handler: pages, ReadHeaderTimeout: 10 * time.Second}
-		go func() { _ = srv.Serve(l) }() // until l is closed
-		defer srv.Close()
-	}
-	if isBackground(a.env) {
-		if err := a.detach(o.Dir); err != nil {
-			return errors.Join(err, server.Unmount())
-		}
-	}
-	ended := make(chan error, 1)
-	go func() { ended <- server.Wait() }()
-	ballast := newBallast(a.env, server.MemoryNeed())
-	defer runtime.KeepAlive(ballast)
-	for {
-		limitHeap(a.env, server.MemoryNeed()+int64(len(ballast)))
-		select {
-		case err := <-ended:
-			return err
-		case <-ctx.Done():
-			return unmountWhenFree(server, ended, o.Logger)
-		case <-time.After(time.Second):
-		}
-	}
-}
-
-// newBallast returns memory that the collector counts as live, though it is never touched and so
-// never resident. The collector runs whenever the heap has doubled, which for a small heap takes a
-// tenth of the CPU time. A user who sets a limit gets no ballast, since it would count against that.
-func newBallast(env lookupEnv, heap int64) []byte {
-	if _, set := env("GOMEMLIMIT"); set {
-		return nil
-	}
-	return make([]byte, min(heap/16, 32<<20))
-}
-
-// addReaderProcs raises GOMAXPROCS by the number of threads that may wait for FUSE requests. Each
-// keeps its P while it is blocked in read(2). With no P idle, the runtime's monitor takes them back
-// every 20 µs, which is a fifth of the CPU time of an operation served from memory. Call it after
-// mounting, because go-fuse derives its number of readers from GOMAXPROCS.
-//
-// More Ps let handlers allocate further ahead of the collector, so a small heap does without.
-func addReaderProcs(env lookupEnv, heap int64) {
-	if _, set := env("GOMAXPROCS"); !set && heap >= defaultMountMemory/2 {
-		procs := runtime.GOMAXPROCS(0)
-		runtime.GOMAXPROCS(procs + min(max(procs, 2), 16) + 1)
-	}
-}
-
-// unmountWhenFree flushes and unmounts; while a program still uses the mount it
-// waits for it, since cutting it off would lose what that one has in hand.
-func unmountWhenFree(mounted *fs.Server, ended <-chan error, logger *slog.Logger) error {
-	for first := true; ; first = false {
-		err := mounted.Unmount()
-		if !object.IsKind(err, object.KindBusy) {
-			return err
-		}
-		if first {
-			logger.Warn("waiting for the programs that use the mount; send a second signal to stop waiting", "error", err)
-		}
-		select {
-		case err := <-ended:
-			return err
-		case <-time.After(200 * time.Millisecond):
-		}
-	}
 }
 
 // warnOfFiles tells that a mount will hide what is in its directory.

@@ -145,12 +145,7 @@ func ownerID(flag, value string) (*uint32, error) {
 	return new(uint32(id)), nil
 }
 
-// listenHere opens the address of the mount's metrics, which nobody is asked for credentials at.
-func listenHere(addr string) (net.Listener, error) {
-	host, _, err := net.SplitHostPort(addr)
-	if ip := net.ParseIP(host); err != nil || host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return nil, cli.Usagef("--metrics is %q; it must be a loopback address, such as 127.0.0.1:9567", addr)
-	}
-	l, err := net.Listen("tcp", addr)
-	return l, cli.Advise(err, "Name another port with --metrics.")
+func isLoopbackAddress(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	return err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
 }

@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,10 +10,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 // Mount is a mount process and its directory.
@@ -109,29 +109,79 @@ func Detach(dir string) error {
 	return nil
 }
 
-// Kill ends the mount process at once (SIGKILL) and leaves what is then on Dir.
+// Pid returns the process that was started, which is the keeper if the mount has one.
+func (m *Mount) Pid() int { return m.proc.cmd.Process.Pid }
+
+// Worker returns the process that serves the mount: the keeper's latest child, or else Pid.
+func (m *Mount) Worker() int {
+	worker, latest := m.Pid(), int64(-1)
+	processes, _ := filepath.Glob("/proc/[0-9]*")
+	for _, dir := range processes {
+		const parentAt, startAt = 1, 19
+		if fields := procStat(dir); len(fields) > startAt && fields[0] != "Z" && fields[parentAt] == strconv.Itoa(m.Pid()) {
+			if start, _ := strconv.ParseInt(fields[startAt], 10, 64); start >= latest {
+				worker, _ = strconv.Atoi(filepath.Base(dir))
+				latest = start
+			}
+		}
+	}
+	return worker
+}
+
+// procStat returns the fields of a process or thread in /proc, from its state on.
+func procStat(dir string) []string {
+	text, _ := os.ReadFile(dir + "/stat") // there is none once it has ended
+	return strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
+}
+
+// awaitState waits until each thread of a process has one of some states, or has ended.
+func awaitState(pid int, states string) error {
+	return Poll(context.Background(), startTime, func() error {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid))
+		for _, thread := range threads {
+			if fields := procStat(thread); len(fields) > 0 && !strings.Contains(states, fields[0]) {
+				return fmt.Errorf("%s has the state %s", thread, fields[0])
+			}
+		}
+		return nil
+	})
+}
+
+// Kill ends the mount's processes at once (SIGKILL) and leaves what is then on Dir.
 func (m *Mount) Kill() error {
+	worker := m.Worker()
 	if err := m.proc.cmd.Process.Kill(); err != nil {
 		return err
 	}
 	<-m.proc.done
-	return nil
+	return awaitState(worker, "ZX")
 }
 
-// Pause stops the mount process in its tracks (SIGSTOP); Resume lets it go on.
+// Wait returns once the mount has ended by itself, with its error.
+func (m *Mount) Wait() error { return m.proc.end(0, stopTime) }
+
+// Pause stops the process that serves the mount in its tracks (SIGSTOP); Resume lets it go on.
 func (m *Mount) Pause() error {
-	if err := m.proc.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+	worker := m.Worker()
+	if err := syscall.Kill(worker, syscall.SIGSTOP); err != nil {
 		return err
 	}
-	// Its threads go on answering until the last one has stopped.
-	return unix.Waitid(unix.P_PID, m.proc.cmd.Process.Pid, new(unix.Siginfo), unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
+	return awaitState(worker, "TZX") // its threads go on answering until the last one has stopped
 }
 
 // Resume undoes Pause.
-func (m *Mount) Resume() error { return m.proc.cmd.Process.Signal(syscall.SIGCONT) }
+func (m *Mount) Resume() error {
+	if gone, _ := m.proc.ended(); gone {
+		return os.ErrProcessDone
+	}
+	return syscall.Kill(m.Worker(), syscall.SIGCONT)
+}
 
-// PeakMemory is the most memory that the mount process ever had resident, in bytes.
-func (m *Mount) PeakMemory() (int64, error) { return procStatus(m.proc.cmd.Process.Pid, "VmHWM:") }
+// PeakMemory is the most memory that the process that serves the mount ever had resident, in bytes.
+func (m *Mount) PeakMemory() (int64, error) { return procStatus(m.Worker(), "VmHWM:") }
+
+// KeeperMemory is the private memory of the keeper, in bytes.
+func (m *Mount) KeeperMemory() (int64, error) { return procStatus(m.Pid(), "RssAnon:") }
 
 // Log is the end of what the mount logged.
 func (m *Mount) Log(last int) string {

@@ -177,7 +177,7 @@ func (n *Node) Metrics(ctx context.Context) (*http.Response, error) {
 	return http.DefaultClient.Do(request)
 }
 
-// Counter returns one of the node's counters, or a summary's sum, added up over its labels.
+// Counter returns one of the node's counters or gauges, or a summary's sum, added up over its labels.
 func (n *Node) Counter(ctx context.Context, name string) (sum float64, err error) {
 	response, err := n.Metrics(ctx)
 	if err != nil {
@@ -193,7 +193,7 @@ func (n *Node) Counter(ctx context.Context, name string) (sum float64, err error
 		return 0, fmt.Errorf("harness: node %s has no metric %s", n.ID, name)
 	}
 	for _, m := range families[name].GetMetric() {
-		sum += m.GetCounter().GetValue() + m.GetSummary().GetSampleSum()
+		sum += m.GetCounter().GetValue() + m.GetGauge().GetValue() + m.GetSummary().GetSampleSum()
 	}
 	return sum, nil
 }

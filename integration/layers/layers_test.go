@@ -31,6 +31,7 @@ var floors = map[string]int{
 	"internal/sim/simcluster": 110,
 	"internal/iobuf":          0,
 	"internal/isolate":        0,
+	"internal/keeper":         0,
 	"internal/pace":           0,
 	"internal/socket":         0,
 	"internal/strictjson":     0,
@@ -121,6 +122,9 @@ var floors = map[string]int{
 
 	"fs/diskcache":          30,
 	"fs/internal/membuf":    0,
+	"fs/internal/shm":       0,
+	"fs/internal/journal":   19,
+	"fs/internal/device":    21,
 	"fs/internal/procfs":    20,
 	"fs/internal/inodes":    20,
 	"fs/internal/op":        30,

@@ -87,7 +87,7 @@ func (c *Client) cachedAttr(ino object.InodeID) (*object.Inode, time.Duration) {
 	if n == nil || n.IsDir() {
 		return n, left
 	}
-	if fl := c.Files.Get(ino); fl != nil && !fl.State().Dirty {
+	if fl := c.Files.Get(ino); fl != nil && !fl.IsInherited() && !fl.State().Dirty {
 		return fl.View(), left
 	}
 	return nil, 0
@@ -123,6 +123,9 @@ type AttrChange struct {
 // SetAttr changes attributes. An ftruncate, and any change to a file with unflushed writes, is sent
 // with the next flush.
 func (c *Client) SetAttr(caller context.Context, who op.Caller, ino object.InodeID, change AttrChange) (*object.Inode, error) {
+	if err := c.Writer.Complete(caller, c.Files.Get(ino)); err != nil {
+		return nil, err
+	}
 	if change.KeepPrivileges {
 		return c.changeKeepingPrivileges(caller, who, ino, change)
 	}

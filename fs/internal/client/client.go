@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/events"
 	"github.com/skshohagmiah/bucketdb/fs/internal/history"
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/locks"
 	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
@@ -67,6 +68,8 @@ type Options struct {
 
 	MemoryBytes int64
 	Disk        *diskcache.Cache // nil if there is none; the Client closes it
+	// Journal, if not nil, gets what a successor needs. The Backend must then be a session.Resumer.
+	Journal *journal.Journal
 
 	CacheTTL, OpTimeout, WritebackDelay, OverwriteDelay, HoldRenew time.Duration
 
@@ -110,6 +113,8 @@ type Client struct {
 	silly      *sillyNames   // nil unless the user lacksLabels
 	searching  chan struct{} // semaphore: held during each request of a search for a file's name
 
+	inheritance *Inheritance // until Start
+
 	lastRoot  atomic.Pointer[object.Inode] // the fallbacks of lastKnown
 	lastUsage atomic.Pointer[api.Usage]
 
@@ -124,6 +129,7 @@ func New(t Target, o Options) *Client {
 	if clock == nil {
 		clock = session.SinceBoot
 	}
+	c.Inodes.Journal = o.Journal
 	c.lastRoot.Store(t.Root)
 	c.lastUsage.Store(t.Usage)
 	c.Inodes.Remember(t.Root.ID) // frontends reference it without a lookup, and never forget it
@@ -134,7 +140,7 @@ func New(t Target, o Options) *Client {
 		ctx = api.WithTickets(api.WithWays(ctx, c.Inodes.Hints), c.ticketOf)
 	}
 	c.quit, c.Metrics = quit, newMetrics()
-	c.session = session.New(session.Options{Backend: b, Log: o.Log, Now: clock,
+	c.session = session.New(session.Options{Backend: b, Log: o.Log, Now: clock, Journal: o.Journal,
 		Locked: func() []object.InodeID { return c.locks.Locked() }, Unsure: c.hideLocked, Revoke: c.revoke})
 	// A lease that is too old is noticed first, for example after the machine was suspended.
 	c.Ops = &op.Runner{Context: ctx, Timeout: o.OpTimeout, Credit: debt, Before: func() { c.session.Current() }, After: c.Metrics.observe}
@@ -153,6 +159,7 @@ func New(t Target, o Options) *Client {
 			return ctx, token.Done
 		},
 	})
+	c.Pipeline.Losses.Journal = o.Journal
 	c.Events = events.New(events.Options{Context: ctx, Backend: b, Bucket: t.BucketRoot, Root: t.Root.ID,
 		GetAttr: c.Pipeline.GetAttr, Cache: c.Cache, Inodes: c.Inodes,
 		Frontend: o.Frontend, Log: o.Log, ResponseWait: cmp.Or(o.ResponseWait, responseWait)})
@@ -164,14 +171,14 @@ func New(t Target, o Options) *Client {
 	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.Pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
 		Cache: c.Cache, Budget: readahead.NewBudget(o.MemoryBytes / 2), Disk: o.Disk})
 	c.locks = locks.New(locks.Options{Pipeline: c.Pipeline, Backend: b, Ops: c.Ops, Session: c.session, Writer: c.Writer, Log: o.Log,
-		Cover: c.Cache.Cover, Revalidate: c.revalidate})
+		Cover: c.Cache.Cover, Revalidate: c.revalidate, Journal: o.Journal})
 	if b, ok := b.(session.RecallBackend); ok && c.Cache.Client != nil {
 		c.locks.Recalls = session.NewRecalls(b)
 	}
 	c.atimes = &atimeBatcher{off: o.ReadOnly || o.NoAtime, strict: o.StrictAtime, ops: c.Ops, send: c.sendAtimes, log: o.Log,
 		sending: make(chan struct{}, 1), pending: map[object.InodeID]api.Access{}}
 	c.dirs = &dirLister{source: c.Pipeline, additions: newAdditions(), cache: c.Cache, memory: membuf.NewLimiter(o.MemoryBytes / 16),
-		positions: newPositions(o.MemoryBytes / 16)}
+		positions: newPositions(o.MemoryBytes / 16), journal: o.Journal}
 	c.Versions = &history.Versions{Backend: b, Drain: c.Pipeline.Drain}
 	if source, ok := b.(history.Source); ok {
 		c.Snapshots = &history.Snapshots{Source: source, Live: c.Pipeline, Ops: c.Ops, Inodes: c.Inodes, Budget: c.reader.Budget,
@@ -209,6 +216,10 @@ func (c *Client) Start() {
 	if recalls := c.locks.Recalls; recalls != nil {
 		c.wg.Go(func() { recalls.Run(ctx) })
 	}
+	if c.inheritance != nil {
+		c.inheritance.finish()
+		c.inheritance = nil
+	}
 }
 
 // Stop returns what the cluster has lent the client, and ends it. Call SyncAll first: unflushed
@@ -221,6 +232,11 @@ func (c *Client) Stop() {
 	c.Pipeline.Close()
 	c.space.ReturnGrants()
 	c.session.Close(c.Ops.Shutdown)
+	c.halt()
+}
+
+// halt ends the background work.
+func (c *Client) halt() {
 	c.quit()
 	c.wg.Wait()
 	if c.opts.Disk == nil {

@@ -12,8 +12,9 @@ func (c *Client) OpenDir(ino object.InodeID) *Dir { return c.OpenSyntheticDir(in
 
 // OpenSyntheticDir opens a listing of package history. ino and parent are what "." and ".." show.
 func (c *Client) OpenSyntheticDir(ino, parent object.InodeID, fetch PageFunc) *Dir {
-	d := &Dir{ino: ino, parent: parent, fetch: fetch}
+	d := &Dir{ID: c.opts.Journal.NewID(), ino: ino, parent: parent, fetch: fetch}
 	d.callsSeen.Store(c.Pipeline.Losses.Count())
+	c.dirs.saveCallsSeen(d)
 	c.dirs.rewind(d)
 	return d
 }
@@ -23,6 +24,7 @@ func (c *Client) ReleaseDir(d *Dir) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	c.dirs.rewind(d)
+	c.opts.Journal.Remove(&d.record)
 }
 
 // Listed is an entry of a listing.

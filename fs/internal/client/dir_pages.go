@@ -2,10 +2,12 @@ package client
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
@@ -20,6 +22,7 @@ type dirLister struct {
 	memory    *membuf.Limiter // for the pages of open directories
 	positions *positions
 	additions *additions
+	journal   *journal.Journal
 	hidden    atomic.Int64 // entries dropped by filterVisible
 
 	lookups [64]atomic.Uint32 // see lookupsIn
@@ -50,6 +53,7 @@ type PageFunc func(ctx context.Context, cursor string, limit int) ([]object.DirE
 
 // Dir is an open directory, listed page by page in bounded memory. See "Listings" in fs/DESIGN.md.
 type Dir struct {
+	ID        uint64        // in the journal
 	callsSeen atomic.Uint64 // for queue.Losses.Report
 
 	ino object.InodeID
@@ -65,13 +69,26 @@ type Dir struct {
 	from    uint64     // the position at which the listing entered page
 	rest    []dirEntry // the entries of page from there on, without those that it omits
 	lookups uint32     // lookupsIn at the last rewind
+	record  journal.Record
+	saved   journal.Listing // of page, or of a predecessor's
+}
+
+// placeOf returns the place of a position that d has saved, or zero. The caller holds d.mu.
+func (d *Dir) placeOf(pos uint64) journal.Place {
+	if i := slices.IndexFunc(d.saved.Places, func(p journal.Place) bool { return standsFor(pos, p.Pos) }); i >= 0 {
+		return d.saved.Places[i]
+	} else if standsFor(pos, d.saved.From.Pos) {
+		return d.saved.From
+	}
+	return journal.Place{}
 }
 
 // dirPage is one page of a listing, without the entries that no path can name. Opens share it, and
 // do not modify it.
 type dirPage struct {
 	entries []dirEntry
-	next    string // the cursor of the next page; "" at the end
+	places  []journal.Place // of those
+	next    string          // the cursor of the next page; "" at the end
 	stamp   metacache.Stamp
 	memory  int64  // its approximate size
 	probe   string // the name, if any, that is left to a lookup; see ReadDir
@@ -90,6 +107,16 @@ func indexAfter(entries []dirEntry, pos uint64) int {
 		}
 	}
 	return 0
+}
+
+// saveCallsSeen records a change of that field.
+func (dl *dirLister) saveCallsSeen(d *Dir) {
+	if d.callsSeen.Load() > 0 {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.saved.ID, d.saved.CallsSeen = d.ID, d.callsSeen.Load()
+		dl.journal.Put(&d.record, &d.saved)
+	}
 }
 
 // rewind ends a listing. The caller holds d.mu or is the only user of d.
@@ -111,6 +138,8 @@ func (dl *dirLister) enter(d *Dir, from uint64, p *dirPage, index int) {
 	dl.leave(d)
 	dl.memory.Release(-p.memory)
 	d.page, d.from, d.rest = p, from, dl.additions.omit(d, p.entries[index:])
+	d.saved = journal.Listing{ID: d.ID, CallsSeen: d.callsSeen.Load(), From: d.placeOf(from), Places: p.places[index:]}
+	dl.journal.Put(&d.record, &d.saved)
 	if p.next == "" {
 		dl.additions.end(d, false)
 	} else if d.fetch == nil {
@@ -142,14 +171,17 @@ func (dl *dirLister) seek(ctx context.Context, d *Dir, pos uint64, attrs bool) e
 		return dl.enterAt(ctx, d, pos, "", attrs)
 	}
 	at, recent := dl.positions.find(d.ino, pos)
+	if at.Pos == 0 {
+		at = d.placeOf(pos)
+	}
 	switch {
 	case recent != nil:
 		dl.enter(d, pos, recent, indexAfter(recent.entries, pos))
 		return nil
-	case at.exact:
-		return dl.enterAt(ctx, d, pos, at.cursor, attrs)
+	case at.Exact:
+		return dl.enterAt(ctx, d, pos, at.Cursor, attrs)
 	}
-	for cursor := at.cursor; ; {
+	for cursor := at.Cursor; ; {
 		p, err := dl.fetch(ctx, d, cursor, false)
 		if err != nil {
 			return err
@@ -160,7 +192,7 @@ func (dl *dirLister) seek(ctx context.Context, d *Dir, pos uint64, attrs bool) e
 			return nil
 		}
 		if cursor = p.next; cursor == "" { // the name is gone, and only a repetition skips nothing
-			return dl.enterAt(ctx, d, pos, at.cursor, attrs)
+			return dl.enterAt(ctx, d, pos, at.Cursor, attrs)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -53,18 +54,11 @@ func withPositions(page []object.DirEntry) []dirEntry {
 	return entries
 }
 
-// place says where a listing continues after a position.
-type place struct {
-	pos    uint64
-	cursor string
-	exact  bool // otherwise cursor lies somewhere before the position
-}
-
 // listedPage is what remains of a page that was listed.
 type listedPage struct {
 	dir    object.InodeID
 	sent   time.Time
-	places []place
+	places []journal.Place
 	memory int64
 	whole  *dirPage // nil once it is evicted
 }
@@ -90,16 +84,17 @@ func (t *positions) add(d *Dir, cursor string, p *dirPage) {
 	if len(p.entries) == 0 {
 		return
 	}
-	l := &listedPage{dir: d.ino, sent: p.stamp.Sent, places: make([]place, len(p.entries)), memory: listedPageBytes, whole: p}
+	l := &listedPage{dir: d.ino, sent: p.stamp.Sent, places: make([]journal.Place, len(p.entries)), memory: listedPageBytes, whole: p}
 	for i := range p.entries {
 		e := &p.entries[i]
 		exact := d.fetch == nil && !metacache.IsAlias(e.Name)
 		if exact {
 			cursor = cursorAfter(&e.DirEntry)
 		}
-		l.places[i] = place{e.pos, cursor, exact}
+		l.places[i] = journal.Place{Pos: e.pos, Cursor: cursor, Exact: exact}
 		l.memory += placeBytes + int64(len(cursor))
 	}
+	p.places = l.places
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.all, t.whole, t.byDir[l.dir] = append(t.all, l), append(t.whole, l), append(t.byDir[l.dir], l)
@@ -131,7 +126,7 @@ func shift(list *[]*listedPage) *listedPage {
 
 // find returns the place of a position, and its page if that is recent. The place of an unknown
 // position is the start of the directory, and not exact.
-func (t *positions) find(dir object.InodeID, pos uint64) (at place, recent *dirPage) {
+func (t *positions) find(dir object.InodeID, pos uint64) (at journal.Place, recent *dirPage) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var newest *listedPage
@@ -140,7 +135,7 @@ func (t *positions) find(dir object.InodeID, pos uint64) (at place, recent *dirP
 			continue
 		}
 		for _, p := range pages[i].places {
-			if standsFor(pos, p.pos) {
+			if standsFor(pos, p.Pos) {
 				at, newest = p, pages[i]
 				break
 			}

@@ -33,6 +33,9 @@ func (c *Client) Read(caller context.Context, h *Handle, r Reading, buf []byte) 
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
+	if err := c.Writer.Complete(ctx, h.File); err != nil {
+		return 0, err
+	}
 	n, err := c.reader.Read(ctx, h, content.Read{Off: r.Off, Direct: r.Direct, Cached: r.Cached, Provisional: r.Provisional, Loan: r.Loan}, buf)
 	if err == nil {
 		err = c.locks.ConfirmRead(ctx, h)
@@ -53,10 +56,15 @@ func (c *Client) Write(caller context.Context, h *Handle, w content.Write) (cont
 			return content.Written{}, err
 		}
 		c.locks.BeforeWrite(caller, h)
+		if err := c.Writer.Complete(caller, h.File); err != nil {
+			return content.Written{}, err
+		}
 	}
 	out, err := c.Writer.Write(caller, h, w)
 	if err == nil {
 		c.Metrics.written.Add(float64(len(w.Data)))
+	} else if !w.Mapped {
+		c.noteTold(h)
 	}
 	return out, err
 }
@@ -68,6 +76,9 @@ func (c *Client) Close(caller context.Context, who op.Caller, h *Handle, owner u
 		defer c.Ops.Credit.Urge()()
 	}
 	err := c.Writer.Close(caller, who, h)
+	if err != nil && who.SeesErrors() {
+		c.noteTold(h)
+	}
 	return cmp.Or(err, c.locks.Close(caller, h, owner))
 }
 
@@ -76,11 +87,17 @@ func (c *Client) Release(h *Handle) { c.locks.Release(h) }
 
 // Allocate implements fallocate(2).
 func (c *Client) Allocate(caller context.Context, who op.Caller, h *Handle, a content.Allocation) error {
+	if err := c.Writer.Complete(caller, h.File); err != nil {
+		return err
+	}
 	return c.Writer.Allocate(caller, who, h, a, c.reader.IsCurrent)
 }
 
 // Copy implements copy_file_range(2), from src at from.Off.
 func (c *Client) Copy(caller context.Context, who op.Caller, src *Handle, from Reading, dst *Handle, off, length int64) (int64, error) {
+	if err := cmp.Or(c.Writer.Complete(caller, src.File), c.Writer.Complete(caller, dst.File)); err != nil {
+		return 0, err
+	}
 	copied, err := c.Writer.Copy(caller, who, src, from.Off, dst, off, length)
 	if copied > 0 && !from.NoAtime {
 		c.atimes.noteRead(src.File.View())
@@ -109,6 +126,9 @@ func (c *Client) Warm(caller context.Context, h *Handle, off, length int64) (int
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
+	if err := c.Writer.Complete(ctx, h.File); err != nil {
+		return 0, err
+	}
 	return c.reader.Warm(ctx, h, off, length)
 }
 

@@ -18,6 +18,7 @@ type Metrics struct {
 	took          prometheus.Histogram
 	failed        *prometheus.CounterVec
 	Read, written prometheus.Counter
+	Crashes       prometheus.Counter
 }
 
 func newMetrics() *Metrics {
@@ -30,10 +31,11 @@ func newMetrics() *Metrics {
 		Read: prometheus.NewCounter(prometheus.CounterOpts{Name: "bucketdb_mount_read_bytes_total",
 			Help: "Bytes that programs read, excluding page cache hits."}),
 		written: prometheus.NewCounter(prometheus.CounterOpts{Name: "bucketdb_mount_written_bytes_total", Help: "Bytes that programs wrote."}),
+		Crashes: prometheus.NewCounter(prometheus.CounterOpts{Name: "bucketdb_mount_crashes_total", Help: "Times that the mount's keeper has restarted its process."}),
 	}
 	m.failed.WithLabelValues("interrupted") // start at 0, so that the first failure is an increase
 	m.failed.WithLabelValues("timeout")
-	m.Registry.MustRegister(m.took, m.failed, m.Read, m.written, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m.Registry.MustRegister(m.took, m.failed, m.Read, m.written, m.Crashes, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 

@@ -55,7 +55,7 @@ func (c *Client) Link(caller context.Context, ino object.InodeID, at object.Spot
 	if len(at.Name) > object.MaxName {
 		return Entry{}, syscall.ENAMETOOLONG
 	}
-	if err := c.flush(caller, ino); err != nil {
+	if err := c.flushToPublish(caller, ino); err != nil {
 		return Entry{}, err
 	}
 	ctx, done := c.Ops.Begin(caller)
@@ -175,7 +175,7 @@ func (c *Client) flushVersion(caller context.Context, at object.Spot) error {
 // flushRenamed flushes the files that a rename will move, which costs a lookup while any file is
 // dirty. Lack of space does not block a rename to an unused name, so that logs can still be rotated.
 func (c *Client) flushRenamed(caller context.Context, from, to object.Spot, exchange bool) error {
-	if !slices.ContainsFunc(c.Files.All(), func(fl *content.File) bool { return fl.State().Dirty }) {
+	if !slices.ContainsFunc(c.Files.All(), func(fl *content.File) bool { return fl.State().Dirty || fl.UnreportedLoss() != nil }) {
 		return nil
 	}
 	find := func(at object.Spot) (*object.Inode, error) {
@@ -185,7 +185,7 @@ func (c *Client) flushRenamed(caller context.Context, from, to object.Spot, exch
 	}
 	n, err := find(from)
 	if err == nil {
-		err = c.flush(caller, n.ID)
+		err = c.flushToPublish(caller, n.ID)
 	}
 	switch {
 	case err == nil && exchange:

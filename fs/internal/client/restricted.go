@@ -45,7 +45,7 @@ func (b referenceBackend) Hold(ctx context.Context, inos []object.InodeID) error
 	for _, ino := range inos {
 		if fl := b.file(ino); fl != nil && fl.Ticket.Load() == 0 {
 			if n, err := b.pipeline.GetAttr(ctx, ino); err == nil {
-				fl.Ticket.Store(n.Ticket)
+				fl.SetTicket(n.Ticket)
 			}
 		}
 	}

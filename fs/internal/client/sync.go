@@ -26,8 +26,19 @@ func (c *Client) flush(caller context.Context, ino object.InodeID) error {
 	return c.Writer.Await(caller, c.Files.Get(ino))
 }
 
+// flushToPublish is flush before a file gets a name. It also fails if the file has lost changes of which
+// no program knows.
+func (c *Client) flushToPublish(caller context.Context, ino object.InodeID) error {
+	fl := c.Files.Get(ino)
+	if err := c.Writer.Await(caller, fl); err != nil || fl == nil {
+		return err
+	}
+	return fl.UnreportedLoss()
+}
+
 // Sync makes a file's content and attributes durable, and reports the lost calls that concern it.
 func (c *Client) Sync(caller context.Context, who op.Caller, h *Handle) error {
+	defer h.Save()
 	err := c.Writer.Sync(caller, who, h)
 	if object.IsKind(err, object.KindCanceled) {
 		return err
@@ -43,6 +54,7 @@ func (c *Client) SyncDir(caller context.Context, d *Dir) error {
 	if err := c.Pipeline.Drain(ctx); err != nil {
 		return err
 	}
+	defer c.dirs.saveCallsSeen(d)
 	return c.reportLostCalls(d.ino, 0, &d.callsSeen)
 }
 
@@ -55,6 +67,7 @@ func (c *Client) SyncRoot(caller context.Context, d *Dir, own map[*content.File]
 	if ctx.Err() != nil {
 		return err
 	}
+	defer c.dirs.saveCallsSeen(d)
 	return errors.Join(err, c.reportLostCalls(d.ino, 0, &d.callsSeen))
 }
 
@@ -95,7 +108,9 @@ func (c *Client) callsApplied(results []pipeline.Applied) {
 func (c *Client) callFailed(f queue.Failed) {
 	dir, ino := object.InodeID(f.Dir), object.InodeID(f.Inode)
 	where := path.Join(f.DirPath, string(f.Name))
-	if f.Withheld {
+	if f.Cause == content.ErrCrashed {
+		c.opts.Log.Error("a call that had returned may be lost in a crash; removals and truncations may fail until an fsync reports it", "call", f.Op, "path", where)
+	} else if f.Withheld {
 		c.opts.Log.Error("a removal that had returned is undone, because an earlier call was lost", "path", where)
 	} else {
 		c.opts.Log.Error("a call that had returned could not be committed and is lost; nothing can be removed or truncated until an fsync reports it",

@@ -74,6 +74,23 @@ func (t *Target) findRoot(ctx context.Context, prefix string) (dir *object.Inode
 	return dir, nil, nil
 }
 
+// Verify checks that the Backend leads to the Root that an earlier client has found, wherever that has
+// moved, and sets User.
+func (t *Target) Verify(ctx context.Context) error {
+	root, err := t.Backend.GetAttr(ctx, t.Root.ID)
+	if cluster.IsGone(err) || object.IsKind(err, object.KindInvalid) || err == nil && root.Btime != t.Root.Btime {
+		return object.Errorf(object.KindNotFound, "the cluster does not have the mounted directory; check that the endpoints are of the same cluster")
+	} else if err != nil {
+		return err
+	}
+	t.Root = root
+	t.User, err = whoAmI(ctx, t.Backend)
+	return err
+}
+
+// GetsOnlyNames reports whether the user's events omit all other changes.
+func (t *Target) GetsOnlyNames() bool { return getsOnlyNames(t.User) }
+
 // SplitPath returns the names of a path.
 func SplitPath(p string) []string {
 	return strings.FieldsFunc(p, func(r rune) bool { return r == '/' })

@@ -54,7 +54,8 @@ func (c *Client) Xattrs(caller context.Context, ino object.InodeID) (map[string]
 // value is harmless, because the cluster drops it on every content change.
 func (c *Client) XattrsFor(caller context.Context, ino object.InodeID, name string) (map[string][]byte, error) {
 	if fl := c.Files.Get(ino); fl != nil && name == object.XattrCapability {
-		return fl.State().Stored.Xattrs, nil
+		err := c.Writer.Complete(caller, fl)
+		return fl.State().Stored.Xattrs, err
 	}
 	all, err := c.Xattrs(caller, ino)
 	if cluster.IsGone(err) && c.Inodes.LastAttr(ino) != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
@@ -25,15 +26,16 @@ type Table struct {
 	references *session.References
 	memory     *membuf.Limiter // for dirty and flushing layers
 	dropped    droppedFiles
+	journal    *journal.Journal
 
 	mu      sync.Mutex // guards the maps; taken before File.mu
 	byID    map[object.InodeID]*File
 	overdue map[*File]uint64 // counts the closes that have left a file overdue
 }
 
-// NewTable returns an empty table, whose files buffer up to a number of bytes.
+// NewTable returns an empty table, whose files buffer up to a number of bytes. It shares t's journal.
 func NewTable(t *inodes.Table, refs *session.References, memory int64) *Table {
-	return &Table{inodes: t, references: refs, memory: membuf.NewLimiter(memory),
+	return &Table{inodes: t, references: refs, memory: membuf.NewLimiter(memory), journal: t.Journal, dropped: droppedFiles{journal: t.Journal},
 		byID: map[object.InodeID]*File{}, overdue: map[*File]uint64{}}
 }
 
@@ -53,8 +55,10 @@ type File struct {
 	// that.
 	drops, checked atomic.Uint64
 	waitingSince   atomic.Pointer[time.Time] // since when FlushMapped has had no success
+	inherited      atomic.Bool               // see Writer.Complete
+	journal        *journal.Journal
 
-	mu   sync.Mutex // guards the fields below; never held during a request
+	mu   fileMutex // guards the fields below; never held during a request
 	base *object.Inode
 	// the directory at which to reserve space; 0 until a response reports a quota or low space
 	reserveIn  object.InodeID
@@ -84,10 +88,15 @@ type File struct {
 	staleMappings int
 
 	suidKiller suidKiller
+
+	record    journal.Record
+	saved     journal.File
+	savedBase *object.Inode
 }
 
 // Handle is one open of a file.
 type Handle struct {
+	ID       uint64 // in the journal
 	File     *File
 	Writable bool
 	// CallsSeen is for queue.Losses.Report.
@@ -98,20 +107,25 @@ type Handle struct {
 	unclosed   bool        // counted in File.unclosed; guarded by File.mu
 	lossesSeen uint64      // losses that fsync has reported on this handle; guarded by File.mu
 	prefetch   *readahead.Reader
+
+	// These are guarded by File.mu too.
+	record   journal.Record
+	saved    journal.Handle
+	released bool
 }
 
 // MarkLost fails all further use of the handle.
-func (h *Handle) MarkLost() { h.lost.Store(true) }
+func (h *Handle) MarkLost() {
+	h.lost.Store(true)
+	h.Save()
+}
 
 // open adds a handle to n, whose reads prefetch through the result of a function.
 func (t *Table) open(n *object.Inode, write bool, prefetch func(*File) *readahead.Reader) *Handle {
 	t.mu.Lock()
 	fl := t.byID[n.ID]
 	if fl == nil {
-		fl = &File{ID: n.ID, dirty: dirty.NewLayer()}
-		t.byID[n.ID] = fl
-		t.inodes.Open(n.ID)
-		t.references.Add(n.ID)
+		fl = t.newFile(n.ID)
 	}
 	fl.mu.Lock()
 	t.mu.Unlock()
@@ -119,12 +133,20 @@ func (t *Table) open(n *object.Inode, write bool, prefetch func(*File) *readahea
 	fl.update(n)
 	fl.noteSpaceLocked(n)
 	// As with errseq_t, a new handle reports a loss that nobody has seen.
-	h := &Handle{File: fl, Writable: write, unclosed: write, lossesSeen: fl.lossesAtOpen, prefetch: prefetch(fl)}
-	if fl.handles = append(fl.handles, h); write {
+	h := &Handle{ID: t.journal.NewID(), File: fl, Writable: write, unclosed: write, lossesSeen: fl.lossesAtOpen, prefetch: prefetch(fl)}
+	fl.add(h)
+	return h
+}
+
+// add adds a handle. The caller holds fl.mu.
+func (fl *File) add(h *Handle) {
+	if fl.handles = append(fl.handles, h); h.Writable {
 		fl.writers++
+	}
+	if h.unclosed {
 		fl.unclosed++
 	}
-	return h
+	h.save()
 }
 
 // close removes a handle; the last drops the file. It refuses the last (closed is false) while there
@@ -142,6 +164,8 @@ func (t *Table) close(h *Handle, flushErr error) (lost *dirty.Layer, closed bool
 	if h.Writable {
 		fl.writers--
 	}
+	h.released = true
+	t.journal.Remove(&h.record)
 	i := slices.Index(fl.handles, h)
 	if fl.handles = slices.Delete(fl.handles, i, i+1); len(fl.handles) > 0 {
 		return nil, true

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -43,6 +44,7 @@ func (fl *File) recordLoss(why error) {
 func (fl *File) stopWriters() {
 	for _, h := range fl.handles {
 		h.lostData.Store(true)
+		h.save()
 	}
 }
 
@@ -51,6 +53,16 @@ func (fl *File) lastLoss() (uint64, error) {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	return fl.losses, fl.lost
+}
+
+// UnreportedLoss returns the cause of a loss that no call has returned, or nil.
+func (fl *File) UnreportedLoss() error {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	if fl.losses > max(fl.lossesAtOpen, fl.lossesSeen) && fl.reported == byNoCall {
+		return fl.lost
+	}
+	return nil
 }
 
 func isWritable(h *Handle) bool { return h.Writable }
@@ -62,7 +74,8 @@ func (w *Writer) DropChanges(fl *File, why error, counted func(*Handle) bool) {
 	fl.mu.Lock()
 	for _, h := range fl.handles {
 		if counted(h) {
-			h.MarkLost()
+			h.lost.Store(true)
+			h.save()
 		}
 	}
 	w.Files.memory.Release(fl.discard(why))
@@ -129,7 +142,10 @@ func (t *Table) NoteLoss(cause error) { t.dropped.add(cause, byNoCall) }
 // droppedFiles counts files whose changes were dropped although no fsync had reported an error for
 // them. It is safe for concurrent use; its lock is taken last.
 type droppedFiles struct {
-	mu sync.Mutex
+	journal *journal.Journal
+
+	mu     sync.Mutex
+	record journal.Record
 	// by has the files that no call has reported, and those whose close has.
 	by [byFsync]struct {
 		count int
@@ -143,6 +159,7 @@ func (d *droppedFiles) add(cause error, call reporter) {
 	if d.by[call].count++; d.by[call].count == 1 {
 		d.by[call].cause = cause
 	}
+	d.save()
 }
 
 // report returns an error for the dropped files, or nil. It forgets those whose close has failed, or one
@@ -157,6 +174,7 @@ func (d *droppedFiles) report(reset bool) error {
 	if unreported.count+closed.count == 0 {
 		return nil
 	}
+	d.save()
 	return fmt.Errorf("changes to %d closed file(s) could not be stored and are lost; the mount's log lists them: %w",
 		unreported.count+closed.count, cmp.Or(unreported.cause, closed.cause))
 }

@@ -43,7 +43,10 @@ func NewReader(w *Writer, o ReaderOptions) *Reader { return &Reader{o, w} }
 // Open returns a new handle of a file, whose whole content may have arrived with n.
 func (r *Reader) Open(n *object.Inode, whole []byte, write bool) *Handle {
 	h := r.writer.Files.open(n, write, func(fl *File) *readahead.Reader { return readahead.NewReader(r.Budget, fileSource{r, fl}) })
-	h.CallsSeen.Store(r.Pipeline.Losses.Count())
+	if lost := r.Pipeline.Losses.Count(); lost > 0 {
+		h.CallsSeen.Store(lost)
+		h.Save()
+	}
 	h.prefetch.Seed(whole, n.Version, r.Cache.TTL())
 	return h
 }

@@ -56,6 +56,7 @@ func (h *Handle) noteClose() (lossesSeen uint64) {
 	if h.unclosed {
 		h.unclosed = false
 		h.File.unclosed--
+		h.save()
 	}
 	return h.lossesSeen
 }

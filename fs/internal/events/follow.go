@@ -112,6 +112,12 @@ func (f *Follower) Run() {
 	}
 }
 
+// Inherit says that the frontend has what an earlier client has given it, and that events were missed.
+func (f *Follower) Inherit() {
+	f.begun.Store(true)
+	f.Frontend.InvalidateAll()
+}
+
 // Attempted is closed once the stream is open, or the first attempt to open it has failed.
 func (f *Follower) Attempted() <-chan struct{} { return f.attempted }
 

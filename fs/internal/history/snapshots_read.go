@@ -92,10 +92,16 @@ func (s *Snapshots) Open(caller context.Context, n *Node, cached bool) (*File, e
 	if err != nil {
 		return nil, err
 	}
-	h := &File{node: n, ops: s.Ops}
-	h.Reader = readahead.NewReader(s.Budget, h)
+	h := s.Reopen(n)
 	h.Seed(whole, n.Inode.Version, metacache.ShortTTL)
 	return h, nil
+}
+
+// Reopen is Open without a request.
+func (s *Snapshots) Reopen(n *Node) *File {
+	h := &File{node: n, ops: s.Ops}
+	h.Reader = readahead.NewReader(s.Budget, h)
+	return h
 }
 
 // Read serves prefetched data, or else the cluster's.

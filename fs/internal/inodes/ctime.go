@@ -32,8 +32,10 @@ func (t *Table) Show(n *object.Inode, stat bool) *object.Inode {
 		n = new(*n)
 		n.Ctime = ctime
 	}
-	if saves {
-		nd.last = n
+	if last := nd.last; saves {
+		if nd.last = n; last == nil || last.Mode != n.Mode || last.UID != n.UID || last.GID != n.GID {
+			t.save(n.ID)
+		}
 	}
 	return n
 }

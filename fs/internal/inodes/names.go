@@ -12,6 +12,9 @@ func (t *Table) SetName(ino object.InodeID, at object.Spot, versioned bool) (bef
 	if n == nil {
 		return nil
 	}
+	if n.versioned == versioned && n.name != nil && *n.name == at && t.names[at] == ino {
+		return nil
+	}
 	n.versioned = versioned
 	if n.name == nil || *n.name != at {
 		t.unname(ino, n.altName)
@@ -24,8 +27,17 @@ func (t *Table) SetName(ino object.InodeID, at object.Spot, versioned bool) (bef
 			n.altName = nil
 		}
 	}
-	t.names[at] = ino
+	t.index(ino, at)
 	return before
+}
+
+// index makes a name lead to an inode. The caller holds the lock.
+func (t *Table) index(ino object.InodeID, at object.Spot) {
+	displaced := t.names[at]
+	if t.names[at] = ino; displaced != ino {
+		t.save(displaced)
+	}
+	t.save(ino)
 }
 
 // NameOf returns the inode's recorded name, unless another inode has taken it.
@@ -77,7 +89,8 @@ func (t *Table) move(ino object.InodeID, from, to object.Spot) {
 	if n.altName != nil && (*n.altName == from || *n.altName == to) {
 		n.altName = nil
 	}
-	n.name, t.names[to] = &to, ino
+	n.name = &to
+	t.index(ino, to)
 }
 
 // Hints returns the names by which a node can find the file.
@@ -129,6 +142,7 @@ func (t *Table) beginMove(ino object.InodeID, from, to object.Spot) {
 	}
 	t.unname(ino, n.altName)
 	n.altName = &to
+	t.save(ino)
 }
 
 // SetDentry records where the frontend found a directory.

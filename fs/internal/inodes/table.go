@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -15,6 +16,7 @@ import (
 type node struct {
 	lookups uint64 // the frontend's reference count
 	open    bool   // or has unflushed changes
+	record  journal.Record
 
 	pageVersion uint64 // the version in the page cache; 0 if unknown
 	sizeVersion uint64 // the oldest version whose size the frontend may have; 0 if unknown
@@ -41,11 +43,13 @@ type Table struct {
 	// PathHints says that requests by inode ID must carry the file's names. Set it before the first
 	// request.
 	PathHints bool
+	Journal   *journal.Journal // likewise; it may be nil
 
 	mu      sync.Mutex // guards the fields below
 	m       map[object.InodeID]*node
 	names   map[object.Spot]object.InodeID // indexes the nodes that have a name
 	renames uint64                         // local renames; the frontend does not say which inode each one moves
+	saved   journal.Inode                  // reused by save
 }
 
 // New returns an empty table.
@@ -67,6 +71,7 @@ func (t *Table) ensure(ino object.InodeID) *node {
 func (t *Table) dropIfUnused(ino object.InodeID, n *node) {
 	if n.lookups == 0 && !n.open {
 		delete(t.m, ino)
+		t.Journal.Remove(&n.record)
 		t.unname(ino, n.name)
 		t.unname(ino, n.altName)
 	}

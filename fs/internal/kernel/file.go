@@ -34,7 +34,7 @@ func (k *Kernel) Open(of *content.File) *File {
 	defer k.table.mu.Unlock()
 	if k.table.open[of.ID] == nil {
 		k.table.open[of.ID] = &File{File: of}
-		k.table.ensure(of.ID).lookups++
+		k.table.ensure(of.ID)
 	}
 	k.table.open[of.ID].handles++
 	return k.table.open[of.ID]
@@ -46,7 +46,7 @@ func (k *Kernel) Release(fl *File) {
 	defer k.table.mu.Unlock()
 	if fl.handles--; fl.handles == 0 {
 		delete(k.table.open, fl.ID)
-		k.table.forget(fl.ID, 1)
+		k.table.forget(fl.ID, 0)
 	}
 }
 
@@ -89,13 +89,11 @@ func (k *Kernel) Read(fl *File, in *fuse.ReadIn, buf []byte, read func([]byte, *
 	if r.tracker != nil && n < int(in.Size) {
 		r.tracker.noteTail()
 	}
-	if n > 0 {
-		return r, nil
-	}
-	if r.Done(); err != nil { // go-fuse would not call Done for an empty reply
+	if err != nil {
+		r.Done()
 		return nil, err
 	}
-	return fuse.ReadResultData(nil), nil
+	return r, nil
 }
 
 // Write is one WRITE, from the kernel's side.

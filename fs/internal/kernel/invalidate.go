@@ -3,9 +3,8 @@ package kernel
 import (
 	"cmp"
 	"context"
+	"syscall"
 	"time"
-
-	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/events"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -171,7 +170,7 @@ func (k *Kernel) send(n invalidation) {
 	switch {
 	case n.removed != 0: // wakes inotify watchers of the file
 		end := k.Gate.pass(n.ino, n.removed)
-		k.server.DeleteNotify(k.NodeID(n.ino), k.NodeID(n.removed), n.name)
+		k.conn.Delete(k.NodeID(n.ino), k.NodeID(n.removed), n.name)
 		end()
 		// In case the kernel has another inode under the name.
 		k.ExpireName(object.Spot{Dir: n.ino, Name: n.name})
@@ -182,7 +181,7 @@ func (k *Kernel) send(n invalidation) {
 		if n.pages {
 			from = 0
 		}
-		if k.server.InodeNotify(k.NodeID(n.ino), from, 0) == fuse.ENOENT && k.Cache.LongTTL() && !n.again && k.Inodes.Has(n.ino) {
+		if k.conn.InvalidateInode(k.NodeID(n.ino), from, 0) == syscall.ENOENT && k.Cache.LongTTL() && !n.again && k.Inodes.Has(n.ino) {
 			// The inode's first reply is still in flight, and carries a long TTL.
 			time.AfterFunc(SizeWait, func() { k.enqueue(invalidation{ino: n.ino, again: true}, events.Always) })
 		}

@@ -2,10 +2,6 @@ package kernel
 
 import (
 	"context"
-	"encoding/binary"
-	"os"
-	"reflect"
-	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
@@ -19,42 +15,18 @@ import (
 // anyInode, in a link, stands for every inode.
 const anyInode = ^object.InodeID(0)
 
-// expiryDevice returns the server's /dev/fuse, or nil. go-fuse has no method for expiring a name and
-// does not export the device. TestInvalidationKeepsMountsBelow detects a release that
-// keeps it elsewhere.
-func expiryDevice(s *fuse.Server) syscall.RawConn {
-	holder := reflect.ValueOf(s).Elem().FieldByName("fuseFD")
-	if holder.Kind() != reflect.Pointer {
-		return nil
-	}
-	file := holder.Elem().FieldByName("file")
-	if !file.IsValid() || file.Type() != reflect.TypeFor[*os.File]() {
-		return nil
-	}
-	conn, _ := (*os.File)(file.UnsafePointer()).SyscallConn() // nil after an error
-	return conn
-}
-
 // CanExpire reports whether names are expired, and not dropped.
-func (k *Kernel) CanExpire() bool { return k.device != nil }
+func (k *Kernel) CanExpire() bool { return !k.Lacks(ExpireNames) }
 
 // ExpireName makes the kernel look a name up again. It takes the lock of the directory. On older
 // kernels it drops the name, so the caller must know that the name has changed.
 func (k *Kernel) ExpireName(at object.Spot) {
 	defer k.Gate.pass(at.Dir)()
-	if !k.CanExpire() {
-		k.server.EntryNotify(k.NodeID(at.Dir), at.Name)
-		return
+	var flags uint32
+	if k.CanExpire() {
+		flags = fuse.EXPIRE_ONLY
 	}
-	body := fuse.NotifyInvalEntryOut{Parent: k.NodeID(at.Dir), NameLen: uint32(len(at.Name)), Flags: fuse.EXPIRE_ONLY}
-	// go-fuse negates the codes of notifications, as it does an errno.
-	header := fuse.OutHeader{Status: -int32(fuse.NOTIFY_INVAL_ENTRY)}
-	header.Length = uint32(binary.Size(header) + binary.Size(body) + len(at.Name) + 1)
-	message, _ := binary.Append(nil, binary.NativeEndian, header) // both have a fixed size
-	message, _ = binary.Append(message, binary.NativeEndian, body)
-	message = append(append(message, at.Name...), 0)
-	// It fails only if the name is not cached, or the mount has ended.
-	_ = k.device.Control(func(fd uintptr) { _, _ = syscall.Write(int(fd), message) })
+	k.conn.InvalidateName(k.NodeID(at.Dir), at.Name, flags)
 }
 
 // ExpireMissing returns once the kernel would look up a name again, unless that name exists.
@@ -65,7 +37,7 @@ func (k *Kernel) ExpireMissing(ctx context.Context, at object.Spot) error {
 // Evict asks the kernel to drop an inode and its names unless they are in use, and reports whether
 // it can do that.
 func (k *Kernel) Evict(ino object.InodeID) bool {
-	return !k.Lacks(Prune) && k.server.PruneNotify([]uint64{k.NodeID(ino)}) == fuse.OK
+	return !k.Lacks(Prune) && k.conn.Prune([]uint64{k.NodeID(ino)}) == nil
 }
 
 // expireNow returns once the kernel uses none of these links, unless it is valid.

@@ -76,11 +76,11 @@ func (t *table) now() moment {
 
 // checksNames reports whether opens and locks check the kernel's names. Without a TTL there are none,
 // and a longer one trades that check for speed.
-func (c *Core) checksNames() bool { return 0 < c.Cache.MaxTTL && c.Cache.MaxTTL <= metacache.ShortTTL }
+func (c *Core) checksNames() bool { return !CachesLinks(c.Cache.MaxTTL) }
 
-// CachesLinks reports whether the kernel may cache link targets. Only READLINK shows that a walk
-// follows a link.
-func (c *Core) CachesLinks() bool { return !c.checksNames() }
+// CachesLinks reports whether the kernel may cache link targets under a TTL. Only READLINK shows that a
+// walk follows a link.
+func CachesLinks(ttl time.Duration) bool { return ttl <= 0 || ttl > metacache.ShortTTL }
 
 // BeforeEntry counts a reference that the kernel is about to be given, and records its name. It
 // returns the name's TTL, which is at most ttl. sent is from before the name was resolved.
@@ -89,6 +89,7 @@ func (k *Kernel) BeforeEntry(ino object.InodeID, at object.Spot, sent time.Time,
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ensure(ino).lookups++; at.Name == "" {
+		t.save(ino, t.m[ino])
 		return ttl
 	}
 	until := t.now()
@@ -158,6 +159,7 @@ func (t *table) record(ino object.InodeID, name issuedName) {
 	} else {
 		n.issued = append(n.issued, name)
 	}
+	t.save(ino, n)
 }
 
 func (t *table) unissue(at object.Spot) (e issuedInode) {
@@ -172,6 +174,7 @@ func (t *table) unissue(at object.Spot) (e issuedInode) {
 func (t *table) unrecord(ino object.InodeID, at object.Spot) {
 	if n := t.m[ino]; n != nil {
 		n.issued = slices.DeleteFunc(n.issued, func(name issuedName) bool { return name.Spot == at })
+		t.save(ino, n)
 	}
 }
 

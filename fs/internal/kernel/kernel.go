@@ -7,11 +7,11 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
-	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/device"
 	"github.com/skshohagmiah/bucketdb/fs/internal/events"
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
@@ -42,8 +42,7 @@ type Core struct {
 type Kernel struct {
 	// Set these before the first request.
 	Core
-	Log   *slog.Logger
-	Debug bool
+	Log *slog.Logger
 	// TracksPages says that the mount, and not the kernel, decides when cached pages are stale. That
 	// needs events, and a TTL that allows for the time it takes to notice their absence.
 	TracksPages bool
@@ -55,9 +54,8 @@ type Kernel struct {
 	Paths *Paths
 	table *table
 
-	server  notifier
+	conn    notifier
 	missing Features
-	device  syscall.RawConn // for expiring names; nil if the kernel cannot
 	ctx     context.Context // ends with Stop
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
@@ -79,13 +77,10 @@ func New() *Kernel {
 	return k
 }
 
-// Attach names the server that gets the notifications, before it serves a request. The kernel is
+// Attach names the connection that gets the notifications, before it serves a request. The kernel is
 // treated as if it lacked the masked features too.
-func (k *Kernel) Attach(s *fuse.Server, masked Features) {
-	k.server, k.missing = notifier{s, k.Credit}, Missing(s.KernelSettings())|masked
-	if !k.Lacks(ExpireNames) {
-		k.device = expiryDevice(s)
-	}
+func (k *Kernel) Attach(c *device.Conn, masked Features) {
+	k.conn, k.missing = notifier{c, k.Credit}, Missing(c.Kernel())|masked
 }
 
 // Start launches the background work.

@@ -1,34 +1,34 @@
 package kernel
 
 import (
-	"github.com/hanwen/go-fuse/v2/fuse"
-
+	"github.com/skshohagmiah/bucketdb/fs/internal/device"
 	"github.com/skshohagmiah/bucketdb/internal/credit"
 )
 
 // notifier sends the notifications that take kernel locks. A call that pauses for the user's rate limit
-// can hold such a lock, so a notification that blocks ends the pauses.
+// can hold such a lock, so a notification that blocks ends the pauses. Callers may ignore the errors,
+// which say that nothing was cached, or that the mount has ended.
 type notifier struct {
-	*fuse.Server
+	*device.Conn
 	credit *credit.Account
 }
 
-func (n notifier) InodeNotify(node uint64, off, length int64) fuse.Status {
+func (n notifier) InvalidateInode(node uint64, off, length int64) error {
 	defer n.credit.Hurry()()
-	return n.Server.InodeNotify(node, off, length)
+	return n.Conn.InvalidateInode(node, off, length)
 }
 
-func (n notifier) InodeNotifyStoreCache(node uint64, off int64, data []byte) fuse.Status {
+func (n notifier) Store(node uint64, off int64, data []byte) error {
 	defer n.credit.Hurry()()
-	return n.Server.InodeNotifyStoreCache(node, off, data)
+	return n.Conn.Store(node, off, data)
 }
 
-func (n notifier) EntryNotify(parent uint64, name string) fuse.Status {
+func (n notifier) InvalidateName(dir uint64, name string, flags uint32) error {
 	defer n.credit.Hurry()()
-	return n.Server.EntryNotify(parent, name)
+	return n.Conn.InvalidateName(dir, name, flags)
 }
 
-func (n notifier) DeleteNotify(parent, child uint64, name string) fuse.Status {
+func (n notifier) Delete(dir, node uint64, name string) error {
 	defer n.credit.Hurry()()
-	return n.Server.DeleteNotify(parent, child, name)
+	return n.Conn.Delete(dir, node, name)
 }

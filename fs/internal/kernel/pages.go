@@ -80,13 +80,11 @@ type pageRead struct {
 	ended   chan struct{}
 }
 
-// Size, Bytes and Done implement fuse.ReadResult. Because of Slices, go-fuse calls Done only after
-// the kernel has the bytes.
+// Size, Bytes and Done implement fuse.ReadResult. Package device calls Done only after the kernel has
+// the bytes.
 func (r *pageRead) Size() int { return len(r.data) }
 
 func (r *pageRead) Bytes([]byte) ([]byte, fuse.Status) { return r.data, fuse.OK }
-
-func (r *pageRead) Slices() ([][]byte, fuse.Status) { return [][]byte{r.data}, fuse.OK }
 
 func (r *pageRead) Done() {
 	if r.loan.Return(); r.tracker == nil {
@@ -267,12 +265,12 @@ func (k *Kernel) repairPages(ctx context.Context, fl *File, a *racingWrite, data
 		procfs.AwaitRun(a.singles)
 		node := k.NodeID(fl.ID)
 		if direct {
-			k.server.InodeNotify(node, from, int64(len(data)))
+			k.conn.InvalidateInode(node, from, int64(len(data)))
 		} else if last := k.dropStalePages(node, from, data).Hull(a.pastEOF); !last.Empty() {
 			// The writer's own page is up to date and stays locked until the reply. It is the last
 			// page of the write, and is not written back.
 			isWriters := func() bool { return a.span.To <= dirty.RoundUp(last.To, memoryPage()) && !fl.pages.wroteBack() }
-			procfs.RunUnlessBlocked(func() { k.server.InodeNotify(node, last.From, last.To-last.From) }, isWriters)
+			procfs.RunUnlessBlocked(func() { k.conn.InvalidateInode(node, last.From, last.To-last.From) }, isWriters)
 		}
 		if !a.pastEOF.Empty() {
 			fl.pages.awaitReaders(a.mark, k.Cache.MaxTTL)
@@ -291,12 +289,12 @@ func (k *Kernel) dropStalePages(node uint64, off int64, data []byte) (pastEOF di
 	for at, retrieved := first, first; at < end; at += page {
 		if at >= retrieved {
 			// Stops at the first uncached page.
-			n, _ := k.server.InodeRetrieveCache(node, at, buf[at-first:])
+			n := k.conn.Retrieve(node, at, buf[at-first:])
 			retrieved = at + int64(n)
 		}
 		from, to := max(at, off), min(at+page, end, retrieved)
 		if from < to && !bytes.Equal(buf[from-first:to-first], data[from-off:to-off]) {
-			k.server.InodeNotify(node, at, page)
+			k.conn.InvalidateInode(node, at, page)
 		} else if at < retrieved && retrieved < min(at+page, end) {
 			pastEOF = dirty.Span{From: retrieved, To: min(at+page, end)}
 		}

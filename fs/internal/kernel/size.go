@@ -42,7 +42,7 @@ func (k *Kernel) beforeSize(n *object.Inode) {
 // beforeSet is beforeSize for a SETATTR reply, which the kernel never discards.
 func (k *Kernel) beforeSet(n *object.Inode) {
 	fl := k.table.file(n.ID)
-	if fl == nil || k.Debug || fl.stuck.Load() || k.table.raiseSize(n.ID, 0) >= min(n.Size, fl.GrownSize.Load()) {
+	if fl == nil || fl.stuck.Load() || k.table.raiseSize(n.ID, 0) >= min(n.Size, fl.GrownSize.Load()) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(k.ctx, dropTimeout)
@@ -73,7 +73,7 @@ func (k *Kernel) refresh(ctx context.Context, fl *File, n *object.Inode, pages b
 // dropTail drops the pages from offset size on, and waits until no reader holds the last one.
 func (k *Kernel) dropTail(fl *File, size int64) {
 	if mark, held := fl.pages.tail(); held {
-		k.server.InodeNotify(k.NodeID(fl.ID), size, 0)
+		k.conn.InvalidateInode(k.NodeID(fl.ID), size, 0)
 		fl.pages.awaitReaders(mark, k.Cache.MaxTTL)
 	}
 }
@@ -140,12 +140,12 @@ func awaitKernel(ctx context.Context, fl *File, notify func()) error {
 // that cannot be copied. TestSendfileAndCopySeeRemoteAppends detects a kernel that behaves
 // differently.
 func (k *Kernel) growSize(ino object.InodeID, size int64) {
-	if size == 0 || k.Debug { // go-fuse would read the byte to log it
+	if size == 0 {
 		return
 	}
 	last, err := unreadable()
 	if err == nil {
-		err = syscall.Errno(k.server.InodeNotifyStoreCache(k.NodeID(ino), size-1, last))
+		err = k.conn.Store(k.NodeID(ino), size-1, last)
 	}
 	if err != syscall.EFAULT && err != syscall.ENOENT {
 		k.Log.Warn("cannot update a file's size in the kernel; stat it before copying or mapping it", "inode", ino, "error", err)

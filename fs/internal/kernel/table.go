@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -20,10 +21,11 @@ const (
 
 // node is what the kernel has of an inode that it references or has open.
 type node struct {
-	lookups uint64    // the kernel's reference count, and one while it is open
+	lookups uint64    // the kernel's reference count
 	minSize int64     // the smallest size that the kernel may have
 	maxSize int64     // the largest
 	perms   [3]uint32 // the mode, owner and group last sent to the kernel
+	record  journal.Record
 
 	quietUntil  time.Time // until when a GETATTR is expected, or its reply is in flight
 	sizeAwaited bool      // that GETATTR has not been answered
@@ -38,6 +40,8 @@ type table struct {
 	m    map[object.InodeID]*node
 	open map[object.InodeID]*File
 	issuance
+	journal *journal.Journal
+	saved   journal.Node // reused by save
 }
 
 func newTable() *table {
@@ -55,10 +59,13 @@ func (t *table) ensure(ino object.InodeID) *node {
 	return n
 }
 
-// forget drops references. The caller holds the lock.
+// forget drops references, and then the node if it is unused. The caller holds the lock.
 func (t *table) forget(ino object.InodeID, count uint64) {
 	if n := t.m[ino]; n != nil {
-		if n.lookups -= min(count, n.lookups); n.lookups == 0 {
+		if n.lookups -= min(count, n.lookups); count > 0 {
+			t.save(ino, n)
+		}
+		if n.lookups == 0 && t.open[ino] == nil {
 			delete(t.m, ino)
 		}
 	}
@@ -116,7 +123,10 @@ func (k *Kernel) noteReply(i *object.Inode) {
 	if fl := k.table.open[i.ID]; fl != nil && n.perms != perms && n.perms != [3]uint32{} {
 		fl.permsChangedAt.Store(new(time.Now()))
 	}
-	n.minSize, n.maxSize, n.perms = min(n.minSize, i.Size), max(n.maxSize, i.Size), perms
+	if n.perms != perms || i.Size < n.minSize || i.Size > n.maxSize {
+		n.minSize, n.maxSize, n.perms = min(n.minSize, i.Size), max(n.maxSize, i.Size), perms
+		k.table.save(i.ID, n)
+	}
 }
 
 // mayShrink reports whether the kernel may have a larger size than i's.
@@ -131,7 +141,7 @@ func (t *table) raiseSize(ino object.InodeID, size int64) int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if n := t.m[ino]; n != nil {
-		n.minSize, n.maxSize = max(n.minSize, size), max(n.maxSize, size)
+		t.setSizes(ino, n, max(n.minSize, size), max(n.maxSize, size))
 		return n.minSize
 	}
 	return size
@@ -144,7 +154,7 @@ func (t *table) lowerSize(ino object.InodeID, size int64) (longer bool) {
 	defer t.mu.Unlock()
 	if n := t.m[ino]; n != nil {
 		longer = n.maxSize > size
-		n.minSize, n.maxSize = min(n.minSize, size), min(n.maxSize, size)
+		t.setSizes(ino, n, min(n.minSize, size), min(n.maxSize, size))
 	}
 	return longer
 }
@@ -154,7 +164,7 @@ func (t *table) noteShortRead(ino object.InodeID, size int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if n := t.m[ino]; n != nil {
-		n.minSize = min(n.minSize, size)
+		t.setSizes(ino, n, min(n.minSize, size), n.maxSize)
 	}
 }
 

@@ -41,7 +41,7 @@ func (k *Kernel) awaitProof(ctx context.Context, n *object.Inode) {
 // pages. A program that sees another client's mtime must then read its data, even if the event is
 // late. If the file may have shrunk, the kernel drops the pages itself.
 func (k *Kernel) beforeVersion(fl *File, n *object.Inode) bool {
-	if !k.TracksPages || k.Debug || fl.stuck.Load() || k.Events.IsOwnVersion(n) || k.table.mayShrink(n) || !k.Inodes.IsNewVersion(n) {
+	if !k.TracksPages || fl.stuck.Load() || k.Events.IsOwnVersion(n) || k.table.mayShrink(n) || !k.Inodes.IsNewVersion(n) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(k.ctx, dropTimeout)

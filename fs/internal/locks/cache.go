@@ -107,6 +107,7 @@ func (m *Manager) runCache(fl *file, c *lockCache) {
 		return
 	}
 	defer m.Recalls.Remove(number)
+	defer fl.doubt(c.scope)()
 	marker := wholeFile(object.LockMarker, c.scope.Owner)
 	marker.PID = number
 	if taken, _ := m.sendOnce(c.lease, m.Backend, fl.ino, marker, tryLock); !taken {

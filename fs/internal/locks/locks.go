@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
@@ -44,6 +45,7 @@ type Options struct {
 	Session  *session.Session
 	Writer   *content.Writer
 	Log      *slog.Logger
+	Journal  *journal.Journal // may be nil
 	// Recalls is nil if no locks are cached. Cover then goes unused; it makes the attributes of a
 	// file cheap to read.
 	Recalls *session.Recalls
@@ -57,6 +59,8 @@ type Manager struct {
 	Options
 	mu    sync.Mutex // guards files; taken before file.mu
 	files map[*content.File]*file
+	// inDoubt has the files as they were inherited, if they need a repair. That may outlast their close.
+	inDoubt map[object.InodeID][]*file
 }
 
 // New returns a Manager without locks.
@@ -166,6 +170,11 @@ func (m *Manager) isUnsureOf(cf *content.File) bool {
 
 // lock takes a lock. granted is false if the request does not block and another lock conflicts.
 func (m *Manager) lock(ctx context.Context, h *handle, l object.Lock, block bool) (granted bool, err error) {
+	for _, inherited := range m.inDoubt[h.file.ino] {
+		if err := inherited.awaitLockOps(ctx, l.Owner); err != nil {
+			return false, err
+		}
+	}
 	defer m.beginLockCall(h.file, l)()
 	for range lockTries {
 		if err := h.file.awaitLockOps(ctx, l.Owner); err != nil {
@@ -232,6 +241,7 @@ func (m *Manager) requestLock(ctx context.Context, h *handle, l object.Lock, blo
 		return false, nil, err
 	}
 	ctx = sendgate.With(ctx, m.Session.Gate()) // the call may have begun under an earlier session
+	defer h.file.doubt(l)()
 	request := m.beginLocking(ls, m.Pipeline, h.file.ino, l)
 	if request == nil {
 		return false, nil, session.ErrLocksLost
@@ -289,8 +299,10 @@ func isRefusal(err error) bool {
 // granted after all, it is released.
 func (m *Manager) abandon(h *handle, ls *session.Lease, request cluster.Locking, l object.Lock) {
 	wait, done := h.file.enqueueLockOp(l.Owner)
+	resolved := h.file.note(&h.file.abandoned, l)
 	go func() {
 		defer done()
+		defer resolved()
 		defer request.Done()
 		wait()
 		stays := true

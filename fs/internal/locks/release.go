@@ -17,6 +17,9 @@ import (
 func (m *Manager) Unlock(by context.Context, h *content.Handle, l object.Lock) error {
 	fl := m.fileOf(h.File, false)
 	if err := m.Writer.Check(h); err != nil || fl == nil {
+		if fl != nil && fl.holdsLock(l) { // it has lost only data, which the next owner has to repair
+			releaseAsync(fl, l, m.releaseDelivered)
+		}
 		return err
 	}
 	ctx, done := m.Ops.BeginNow(by)
@@ -200,6 +203,7 @@ func (m *Manager) Close(by context.Context, ch *content.Handle, owner uint64) er
 	none, h := len(fl.held) == 0 && len(fl.pending) == 0, fl.handles[ch]
 	if h != nil && h.owners != nil {
 		delete(h.owners, owner) // its later locks belong to another descriptor
+		fl.save()
 		defer func() { h.flushed.Store(time.Now().UnixNano()) }()
 	}
 	if fl.mu.Unlock(); none {

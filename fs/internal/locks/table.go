@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -17,6 +18,7 @@ import (
 type file struct {
 	ino     object.InodeID
 	content *content.File
+	journal *journal.Journal
 
 	mu      sync.Mutex                  // guards the fields below
 	handles map[*content.Handle]*handle // those that have asked for a lock
@@ -26,9 +28,13 @@ type file struct {
 	unlocking []object.Lock
 	// pending has, per owner, a channel that is closed when the owner's last background lock
 	// operation ends.
-	pending map[uint64]chan struct{}
-	cache   *lockCache // nil if there is none
-	use     lockUse
+	pending   map[uint64]chan struct{}
+	cache     *lockCache // nil if there is none
+	use       lockUse
+	doubts    []object.Lock // see doubt
+	abandoned []object.Lock // requests that are being resolved in the background
+	record    journal.Record
+	saved     journal.Locks // reused by save
 }
 
 // handle tracks the locks taken through one handle.
@@ -45,7 +51,7 @@ func (m *Manager) fileOf(cf *content.File, create bool) *file {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.files[cf] == nil && create {
-		m.files[cf] = &file{ino: cf.ID, content: cf, handles: map[*content.Handle]*handle{}}
+		m.files[cf] = &file{ino: cf.ID, content: cf, journal: m.Journal, handles: map[*content.Handle]*handle{}}
 	}
 	return m.files[cf]
 }
@@ -87,6 +93,7 @@ func (h *handle) addLock(l object.Lock) {
 		h.owners = map[uint64]struct{}{}
 	}
 	h.owners[l.Owner] = struct{}{}
+	h.file.save()
 }
 
 // addLateLock records a lock that was granted after its program got an error. The lock stays if it
@@ -104,6 +111,7 @@ func (h *handle) addLateLock(l object.Lock) (stays bool) {
 		}
 	}
 	h.file.held = object.WithLock(h.file.held, &l)
+	h.file.save()
 	return stays
 }
 
@@ -130,6 +138,7 @@ func (fl *file) forgetLock(l object.Lock) (had bool) {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	fl.held, had = object.WithoutLock(fl.held, &l)
+	fl.save()
 	return had
 }
 
@@ -143,11 +152,13 @@ func (fl *file) beginUnlock(l object.Lock) (done func()) {
 		return nil
 	}
 	fl.unlocking = append(fl.unlocking, l)
+	fl.save()
 	return func() {
 		fl.mu.Lock()
 		defer fl.mu.Unlock()
 		if i := slices.Index(fl.unlocking, l); i >= 0 {
 			fl.unlocking = slices.Delete(fl.unlocking, i, i+1)
+			fl.save()
 		}
 	}
 }
@@ -164,6 +175,7 @@ func (fl *file) restoreLock(l object.Lock) {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	fl.held = object.WithLock(fl.held, &l)
+	fl.save()
 }
 
 // isUnlocking reports whether a conflicting lock is one that a local program has already released.
@@ -261,6 +273,7 @@ func (m *Manager) RevokeAll() (files []object.InodeID) {
 			}
 		}
 		fl.held, fl.unlocking = nil, nil
+		fl.save()
 		fl.mu.Unlock()
 	}
 	return files

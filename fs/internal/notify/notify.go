@@ -65,7 +65,9 @@ type Options struct {
 	Cluster Cluster
 	Mount   Mount
 	// Begin returns the context of requests to the cluster, which ends with the caller's.
-	Begin    func(caller context.Context) (context.Context, func())
+	Begin func(caller context.Context) (context.Context, func())
+	// OnThread, if not nil, gets the ID of the replaying thread before that makes a change.
+	OnThread func(id uint32)
 	MaxNames int // of the index
 	Log      *slog.Logger
 	Metrics  prometheus.Registerer
@@ -120,6 +122,9 @@ func (r *Replayer) Start() error {
 	if err := r.thread.do(r.probe); err != nil {
 		r.thread.stop()
 		return fmt.Errorf("cannot replay changes for inotify: %w", err)
+	}
+	if r.OnThread != nil {
+		r.OnThread(r.thread.id.Load())
 	}
 	go func() {
 		defer r.thread.stop()

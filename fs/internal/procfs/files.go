@@ -2,7 +2,6 @@ package procfs
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -50,7 +49,7 @@ func markName(connection uint32) string { return fmt.Sprint("bucketdb-fuse-conne
 // MarkServing shows ServedByKilled that this process serves a FUSE connection, until the result is
 // closed. The kernel itself shows that only from Linux 6.16. The mark is an open file, so it lasts
 // exactly as long as the device does in a process that cannot exit.
-func MarkServing(connection uint32) (io.Closer, error) {
+func MarkServing(connection uint32) (*os.File, error) {
 	fd, err := unix.MemfdCreate(markName(connection), unix.MFD_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("memfd_create", err)
@@ -59,16 +58,17 @@ func MarkServing(connection uint32) (io.Closer, error) {
 }
 
 // ServedByKilled reports whether a killed thread still has the device of a FUSE connection open,
-// which the user owner has mounted.
+// which the user owner has mounted, and no living process has, such as a keeper.
 func ServedByKilled(connection, owner uint32) bool {
-	threads, _ := filepath.Glob("/proc/[0-9]*/task/*")
-	for _, thread := range threads {
-		id, _ := strconv.ParseUint(filepath.Base(thread), 10, 32)
-		if _, killed := PendingSignals(uint32(id)); killed && serves(uint32(id), connection, owner) {
-			return true
-		}
+	servedBy := func(pattern string, killed bool) bool {
+		threads, _ := filepath.Glob(pattern)
+		return slices.ContainsFunc(threads, func(thread string) bool {
+			id, _ := strconv.ParseUint(filepath.Base(thread), 10, 32)
+			_, is := PendingSignals(uint32(id))
+			return is == killed && serves(uint32(id), connection, owner)
+		})
 	}
-	return false
+	return servedBy("/proc/[0-9]*/task/*", true) && !servedBy("/proc/[0-9]*", false)
 }
 
 // serves reports whether a thread has a connection's device or its mark open. Anyone can make a mark,

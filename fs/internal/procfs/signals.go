@@ -90,3 +90,16 @@ func status(thread uint32) map[string]string {
 	}
 	return fields
 }
+
+// SignalOwnThreads sends a signal to each thread of this process.
+func SignalOwnThreads(signal syscall.Signal) error {
+	threads, err := os.ReadDir("/proc/self/task")
+	for _, thread := range threads {
+		id, _ := strconv.Atoi(thread.Name())
+		if ids := strings.Fields(status(uint32(id))["NSpid"]); len(ids) > 0 { // /proc may be that of an outer namespace
+			id, _ = strconv.Atoi(ids[len(ids)-1])
+		}
+		_ = syscall.Tgkill(os.Getpid(), id, signal) // it may have ended
+	}
+	return err
+}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -15,47 +16,58 @@ const maxLostCalls = 4096
 
 // lostCall is a queued call that has failed.
 type lostCall struct {
-	ino   object.InodeID
-	at    object.Spot // the name that it made or removed; only Dir for a directory's attributes
-	made  bool        // it was to create ino
-	cause bool        // it was refused for a reason of its own, not because of an earlier loss
-
-	number            uint64
-	time              int64 // when it failed
-	fileSeen, dirSeen bool  // an fsync of its file, and of its directory, has reported it
-	reported          bool  // some fsync has
+	journal.LostCall
+	record journal.Record
 }
 
 // Losses decides which fsync reports a lost call: that of its file, or of whatever has the name
 // now, and that of its directory. As with the kernel's errseq_t, each descriptor that was open at
 // the time reports it once, and a later one only if none has. It is safe for concurrent use.
 type Losses struct {
+	Journal *journal.Journal // may be nil
+
 	count atomic.Uint64 // of all calls that were lost
 
 	mu    sync.Mutex // guards the fields below; taken last
 	calls []lostCall
 	// overflow says that an unreported call was forgotten, so that every fsync has to fail.
 	overflow bool
+	record   journal.Record // of that
 }
+
+// setOverflow and save change and record the state. The caller holds l.mu.
+func (l *Losses) setOverflow(to bool) {
+	if l.overflow != to {
+		l.overflow = to
+		l.Journal.Put(&l.record, &journal.Losses{Overflow: to})
+	}
+}
+
+func (l *Losses) save(i int) { l.Journal.Put(&l.calls[i].record, &l.calls[i].LostCall) }
 
 // Count returns how many calls were lost so far.
 func (l *Losses) Count() uint64 { return l.count.Load() }
 
 // Add records a lost call.
 func (l *Losses) Add(f Failed) {
-	call := lostCall{ino: object.InodeID(f.Inode), at: object.Spot{Dir: object.InodeID(f.Dir), Name: string(cmp.Or(f.NewName, f.Name))},
-		made: f.Node != nil, cause: !f.Withheld}
+	l.add(journal.LostCall{Inode: object.InodeID(f.Inode), At: object.Spot{Dir: object.InodeID(f.Dir), Name: string(cmp.Or(f.NewName, f.Name))},
+		Made: f.Node != nil, Cause: !f.Withheld})
+}
+
+func (l *Losses) add(call journal.LostCall) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if slices.ContainsFunc(l.calls, func(earlier lostCall) bool { return earlier.made && earlier.ino == call.at.Dir }) {
-		call.cause = false // its directory is lost, which nobody can fsync
+	if slices.ContainsFunc(l.calls, func(earlier lostCall) bool { return earlier.Made && earlier.Inode == call.At.Dir }) {
+		call.Cause = false // its directory is lost, which nobody can fsync
 	}
 	if len(l.calls) == maxLostCalls {
-		l.overflow = l.overflow || !l.calls[0].reported
+		l.setOverflow(l.overflow || !l.calls[0].Reported)
+		l.Journal.Remove(&l.calls[0].record)
 		l.calls = slices.Delete(l.calls, 0, 1)
 	}
-	call.number, call.time = l.count.Add(1), time.Now().UnixNano()
-	l.calls = append(l.calls, call)
+	call.Number, call.Time = l.count.Add(1), time.Now().UnixNano()
+	l.calls = append(l.calls, lostCall{LostCall: call})
+	l.save(len(l.calls) - 1)
 }
 
 // Report returns whether the fsync of an inode with some names and a ctime has to fail. seen is the
@@ -67,16 +79,17 @@ func (l *Losses) Report(ino object.InodeID, names []object.Spot, ctime int64, se
 	for i := range l.calls {
 		var flag *bool
 		switch call := &l.calls[i]; {
-		case call.at.Dir == ino:
-			flag = &call.dirSeen
+		case call.At.Dir == ino:
+			flag = &call.DirSeen
 		// Once the loss is known, a file that was written again since is another matter.
-		case (call.ino == ino || slices.Contains(names, call.at)) && (!call.reported || ctime <= call.time):
-			flag = &call.fileSeen
+		case (call.Inode == ino || slices.Contains(names, call.At)) && (!call.Reported || ctime <= call.Time):
+			flag = &call.FileSeen
 		default:
 			continue
 		}
-		if !*flag || l.calls[i].number > before {
-			lost, *flag, l.calls[i].reported = true, true, true
+		if !*flag || l.calls[i].Number > before {
+			lost, *flag, l.calls[i].Reported = true, true, true
+			l.save(i)
 		}
 	}
 	return lost
@@ -86,9 +99,12 @@ func (l *Losses) Report(ino object.InodeID, names []object.Spot, ctime int64, se
 func (l *Losses) ReportAll(count uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.overflow = l.overflow && count < l.count.Load()
+	l.setOverflow(l.overflow && count < l.count.Load())
 	for i := range l.calls {
-		l.calls[i].reported = l.calls[i].reported || l.calls[i].number <= count
+		if !l.calls[i].Reported && l.calls[i].Number <= count {
+			l.calls[i].Reported = true
+			l.save(i)
+		}
 	}
 }
 
@@ -97,7 +113,7 @@ func (l *Losses) Concerns(at object.Spot) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.overflow || slices.ContainsFunc(l.calls, func(call lostCall) bool {
-		return !call.reported && call.at == at
+		return !call.Reported && call.At == at
 	})
 }
 
@@ -105,5 +121,5 @@ func (l *Losses) Concerns(at object.Spot) bool {
 func (l *Losses) unreported() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.overflow || slices.ContainsFunc(l.calls, func(call lostCall) bool { return call.cause && !call.reported })
+	return l.overflow || slices.ContainsFunc(l.calls, func(call lostCall) bool { return call.Cause && !call.Reported })
 }

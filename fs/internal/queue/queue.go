@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -83,6 +84,7 @@ type Queue struct {
 	failure  error         // of the last attempt, if that will be repeated
 	failing  bool          // a refusal is being reported
 	refusals uint64
+	saved    journal.Call // reused by save
 }
 
 // New returns an empty queue.
@@ -138,6 +140,7 @@ type Call struct {
 	number   uint64
 	amended  uint64 // the calls up to this number must not be in a later batch
 	queuedAt time.Time
+	record   journal.Record
 	// mark is the name that the call makes, if a later call of its batch removes it. The entry that
 	// makes it marks it, so that its readers wait for the rest of a batch that was split.
 	mark api.Name
@@ -261,6 +264,7 @@ func (q *Queue) Push(holder string, k *Call) (switched bool) {
 	q.calls++
 	k.number, k.queuedAt = q.calls, time.Now()
 	b.calls = append(b.calls, k)
+	q.save(k)
 	q.grow(b, k.bytes())
 	for _, id := range k.changes() {
 		q.pending[id]++
@@ -273,8 +277,10 @@ func (q *Queue) Push(holder string, k *Call) (switched bool) {
 
 // Amend merges a later call into one of the open batch. That call follows all queued ones.
 func (q *Queue) Amend(k *Call, merge func()) {
-	before := k.bytes()
-	merge()
+	before, name := k.bytes(), k.Name
+	if merge(); k.Name != name {
+		q.save(k)
+	}
 	q.grow(q.openBatch(), k.bytes()-before)
 	k.amended = max(k.amended, q.calls)
 }
@@ -325,6 +331,7 @@ func (q *Queue) grow(b *batch, bytes int) {
 
 // forgetCall undoes the accounting of Push.
 func (q *Queue) forgetCall(b *batch, k *Call) {
+	q.Losses.Journal.Remove(&k.record)
 	q.grow(b, -k.bytes())
 	for _, id := range k.changes() {
 		if q.pending[id]--; q.pending[id] == 0 {

@@ -37,6 +37,7 @@ var jobs = []action[func(*job) bool]{
 	{"delete-version", (*job).deleteVersion},
 	{"restore-version", (*job).restoreVersion},
 	{movesBetweenBuckets, (*job).visitOtherBucket},
+	{"handover", (*job).handOver},
 	{purges, nil}, // see runJob
 }
 

@@ -18,8 +18,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/diskcache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
+	"github.com/skshohagmiah/bucketdb/fs/internal/shm"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -38,6 +40,9 @@ type mount struct {
 	os               *sim.Process
 	api              *api.Client
 	core             *client.Client
+	// These are for a mount that has successors.
+	journal *journal.Journal
+	succeed func(handle uint64) *client.Handle
 
 	arena   atomic.Pointer[arena]
 	crashed atomic.Bool
@@ -54,7 +59,10 @@ type mount struct {
 }
 
 // mount starts a mount, or returns nil if faults prevent that.
-func (s *site) mount(mode feature, rng *rand.Rand) *mount {
+func (s *site) mount(mode feature, rng *rand.Rand) *mount { return s.mountWith(mode, rng, shm.NoFile) }
+
+// mountWith is mount with the file of a journal.
+func (s *site) mountWith(mode feature, rng *rand.Rand, file int) *mount {
 	name, user := s.retryingUser(rng)
 	m := &mount{Client: &model.Client{Name: fmt.Sprint(s.unique(name), "-", strings.TrimSuffix(string(mode), "-mounts"))}, site: s,
 		writeback: mode == writebackMounts, syncs: mode == syncMounts, host: s.newClientHost(),
@@ -66,10 +74,13 @@ func (s *site) mount(mode feature, rng *rand.Rand) *mount {
 		log.Info(r.Method, "url", r.URL)
 		return sign(r)
 	}
-	var err error
-	if m.api, err = api.NewClient(s.endpoints(rng), api.ClientOptions{Env: m.os.Env(), Authorize: logAndSign, RetryFor: opTimeout, Retries: math.MaxInt}); err != nil {
-		panic(err)
+	connect := func() {
+		var err error
+		if m.api, err = api.NewClient(s.endpoints(rng), api.ClientOptions{Env: m.os.Env(), Authorize: logAndSign, RetryFor: opTimeout, Retries: math.MaxInt}); err != nil {
+			panic(err)
+		}
 	}
+	connect()
 	target, err := client.Find(s.ctx, cluster.REST{Client: m.api}, bucket, "", opTimeout)
 	if !s.vet("mounting", err) {
 		m.api.Close()
@@ -82,6 +93,23 @@ func (s *site) mount(mode feature, rng *rand.Rand) *mount {
 	}
 	if s.has(shortLeases) {
 		o.HoldRenew = 600 * time.Millisecond
+	}
+	if file != shm.NoFile {
+		m.succeed = func(handle uint64) *client.Handle {
+			if m.core != nil {
+				m.os = m.host.NewProcess()
+				connect()
+			}
+			if m.journal, err = journal.Open(file, log); err != nil {
+				panic(err)
+			}
+			target.Backend, o.Journal = cluster.REST{Client: m.api}, m.journal
+			m.core = client.New(target, o)
+			defer m.core.Start()
+			return m.core.Inherit().ClaimHandle(handle)
+		}
+		m.succeed(0)
+		return m
 	}
 	if s.adopts(mode); oneIn(rng, 2) && s.adopts(cacheDirs) {
 		if o.Disk, err = diskcache.Open(s.t.TempDir(), 64<<20, log); err != nil {

@@ -95,14 +95,24 @@ func (r *References) Sync(ctx context.Context) error {
 	if hold, _ := r.diff(); len(hold) == 0 {
 		return nil
 	}
+	return r.sync(ctx, false)
+}
+
+// Renew is Sync, and also renews the other references.
+func (r *References) Renew(ctx context.Context) error { return r.sync(ctx, true) }
+
+func (r *References) sync(ctx context.Context, renew bool) (err error) {
 	select {
 	case r.requesting <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 	defer func() { <-r.requesting }()
+	if renew {
+		err = r.renew(ctx)
+	}
 	hold, _ := r.diff()
-	return r.hold(ctx, hold)
+	return errors.Join(err, r.hold(ctx, hold))
 }
 
 // hold takes references; a failed batch does not stop the others. The caller holds requesting.

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -62,6 +63,7 @@ type Options struct {
 	Backend Backend
 	Log     *slog.Logger
 	Now     func() time.Duration // SinceBoot, or a simulated clock
+	Journal *journal.Journal     // may be nil
 
 	// Locked returns the files with locks that programs rely on. It is called with Fence held.
 	Locked func() []object.InodeID
@@ -81,6 +83,10 @@ type Session struct {
 	losses  atomic.Uint64         // sessions that have ended with locks
 	opening chan struct{}         // semaphore: held during registration
 	opened  wait.Signal           // there is a new lease
+
+	saved    saved
+	unfenced []object.ClientID // as inherited
+	fenced   chan struct{}     // closed once those are fenced; nil if there are none
 
 	// Fence is read-locked while a request binds to the session, and write-locked while the session
 	// changes its state or changes are discarded.
@@ -146,7 +152,7 @@ func (s *Session) Acquire(ctx context.Context) (*Lease, error) {
 			s.lease.Store(l)
 			s.opened.Notify()
 		}
-		if err != nil {
+		if s.save(nil); err != nil {
 			return nil, err
 		}
 	}
@@ -216,6 +222,7 @@ func (s *Session) renew(ctx context.Context, l *Lease) {
 		s.Expire(l)
 	case err == nil:
 		l.renewedAt.Store(sent)
+		s.save(nil)
 		s.confirm(l)
 	default:
 		s.Log.Warn("cannot renew the mount's session", "error", err)
@@ -247,6 +254,7 @@ func (s *Session) replace(l *Lease, lost bool) (then func()) {
 		err = s.Backend.NewSession()
 	}
 	s.lease.Store(nil)
+	s.save(nil)
 	l.wake()
 	return func() {
 		if revoked(); err != nil {

@@ -57,8 +57,12 @@ func (s *Session) Suspect() {
 	}
 }
 
-// await waits while the client is unsure. It returns the lease, or nil if there is none.
+// await waits while the client is unsure, or a crashed worker is not fenced. It returns the lease, or nil
+// if there is none.
 func (s *Session) await(ctx context.Context) (*Lease, error) {
+	if err := s.AwaitFence(ctx); err != nil {
+		return nil, err
+	}
 	for {
 		if l := s.Current(); l != nil {
 			return l, nil

@@ -6,7 +6,8 @@
 //     are entries of the mount table. It can be killed at any time.
 //   - The Mounter runs in a pod of its own, and is the parent of one "bucketdb mount" for each
 //     target path. The Driver forwards NodePublishVolume to it unchanged, so their protocol is that
-//     of the specification and the two can be of different releases.
+//     of the specification and the two can be of different releases. A new Mounter takes the
+//     mounts over from a running one: see succession.go.
 //
 // Invariants:
 //

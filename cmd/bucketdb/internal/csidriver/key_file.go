@@ -76,5 +76,9 @@ func (m *Mounter) renewKey(ctx context.Context, p *mountProcess, secrets map[str
 	}
 	if err != nil {
 		m.Logger.Warn("cannot use the changed Secret; the mount keeps its key", "dir", p.dir, "error", err)
+		return
 	}
+	r := p.offer()
+	r.Secrets = secrets
+	p.request.Store(r)
 }

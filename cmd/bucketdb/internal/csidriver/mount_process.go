@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"maps"
@@ -15,24 +16,41 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
 
+	"github.com/container-storage-interface/spec/lib/go/csi"
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
 	mountedMessage = "mounted" // what a mount logs once it is usable
-	exitUsage      = 2         // its exit status for a bad option
+	// offerKey, in a request's PublishContext, says that it is from a mounter which has the mount.
+	offerKey = "bucketdb.offer"
+	// killWait bounds the wait for a killed mount.
+	killWait  = 10 * time.Second
+	exitUsage = 2 // its exit status for a bad option
 )
 
-// mountProcess is a running "bucketdb mount". It exits when its directory is unmounted.
+// mountProcess is the keeper of a mount. It exits when its directory is unmounted, or another has taken it.
 type mountProcess struct {
 	publication
 	cmd    *exec.Cmd
 	exited chan struct{}
 	key    *keyFile // nil for an anonymous mount
 	device uint64   // of its filesystem
+	// request is the one that has mounted it, with the current Secret.
+	request atomic.Pointer[csi.NodePublishVolumeRequest]
+}
+
+// offer returns the request with which another mounter takes the mount over.
+func (p *mountProcess) offer() *csi.NodePublishVolumeRequest {
+	r := proto.CloneOf(p.request.Load())
+	r.PublishContext = map[string]string{offerKey: "true"}
+	return r
 }
 
 // startMount returns once the mount is usable or has failed. The end of ctx kills it.
@@ -129,10 +147,15 @@ func relayLog(ctx context.Context, output io.Reader, log *slog.Logger, mounted f
 	}
 }
 
-// kill ends the process and its connection, and does not wait.
+// kill ends the process and its connection.
 func (p *mountProcess) kill() error {
 	if err := p.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
-	return p.abortConnection()
+	select {
+	case <-p.exited:
+		return nil
+	case <-time.After(killWait):
+		return fmt.Errorf("the mount on %s was killed, but has not exited", p.dir)
+	}
 }

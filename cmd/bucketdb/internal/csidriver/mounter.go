@@ -6,8 +6,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
 	"os"
+	"slices"
 	"sync"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/internal/keeper"
 )
 
 // Mounter starts the mounts of one node for the Driver, and outlives it.
@@ -26,33 +27,39 @@ type Mounter struct {
 	Command []string
 	Dial    Dial
 	Logger  *slog.Logger
+	// ReadyAddress, unless it is "", accepts connections once the Mounter has all mounts of its machine.
+	ReadyAddress string
 
-	lifetime context.Context // its end kills the mounts
-	targets  inFlight
+	socket    string
+	lifetime  context.Context // its end kills the mounts
+	targets   inFlight
+	takeovers sync.RWMutex // read-locked during each
 
 	mu     sync.Mutex
 	mounts map[string]*mountProcess // the latest on each target path, until it exits
 }
 
-// Serve serves NodePublishVolume on a Unix socket until ctx ends. It then stores the data of all
-// mounts and kills them.
+// Serve serves NodePublishVolume on a Unix socket until ctx ends. It then hands its mounts over, or else
+// stores their data and kills them.
 func (m *Mounter) Serve(ctx context.Context, socket string) error {
 	lifetime, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
-	m.lifetime, m.mounts = lifetime, map[string]*mountProcess{}
+	m.socket, m.lifetime, m.mounts = socket, lifetime, map[string]*mountProcess{}
+	if err := m.checkPredecessor(ctx); err != nil {
+		return err
+	}
 	if err := fs.AbortWedged(); err != nil { // those of a mounter that was killed with them
 		m.Logger.Warn("cannot look for killed mounts that hang", "error", err)
 	}
 	s := newServer(m.Logger)
 	csi.RegisterNodeServer(s, m)
-	err := serve(ctx, s, socket, s.Stop)
-
-	m.mu.Lock()
-	mounts := maps.Clone(m.mounts)
-	m.mu.Unlock()
-	results := make(chan error)
-	for dir, p := range mounts {
-		go func() { results <- errors.Join(syncMount(dir), p.kill()) }()
+	err := m.succeed(ctx, s)
+	m.takeovers.Lock() // one that has been cut short would lose what its worker has accepted
+	defer m.takeovers.Unlock()
+	m.leave()
+	mounts, results := m.running(), make(chan error)
+	for _, p := range mounts {
+		go func() { results <- errors.Join(syncMount(p.dir), p.kill()) }()
 	}
 	for range mounts {
 		err = errors.Join(err, <-results)
@@ -87,7 +94,7 @@ func (m *Mounter) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolum
 	m.mu.Lock()
 	running := m.mounts[want.dir]
 	m.mu.Unlock()
-	if running != nil && running.volume == want.volume { // also if its options were changed since
+	if running != nil && running.volume == want.volume && r.PublishContext[offerKey] == "" { // also if its options were changed since
 		m.renewKey(ctx, running, r.Secrets)
 	}
 	switch found, err := occupantOf(want.dir, r.VolumeId); {
@@ -95,15 +102,19 @@ func (m *Mounter) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolum
 		return nil, err
 	case found == somethingElse:
 		return nil, status.Errorf(codes.AlreadyExists, "something else is mounted on %s", want.dir)
+	case found == thisVolume && running == nil && m.isKept(want.dir):
+		m.takeOver(ctx, want, r)
+	case r.PublishContext[offerKey] != "": // it has died, or was unpublished meanwhile
+		return &csi.NodePublishVolumeResponse{}, nil
 	case found == nothing:
-		if err := m.mount(ctx, want, r.Secrets); err != nil {
+		if err := m.mount(ctx, want, r); err != nil {
 			if left := removeDeadMounts(want.dir, r.VolumeId); left != nil {
 				return nil, stillMounted(errors.Join(err, left))
 			}
 			return nil, err
 		}
 	case running == nil || isDead(want.dir):
-		if err := m.mount(ctx, want, r.Secrets); err != nil {
+		if err := m.mount(ctx, want, r); err != nil {
 			return nil, stillMounted(err)
 		}
 	case running.volume != want.volume || running.readOnly != want.readOnly:
@@ -131,15 +142,33 @@ func isDead(dir string) bool {
 	return err == unix.ENOTCONN || err == unix.ECONNABORTED
 }
 
-func (m *Mounter) mount(ctx context.Context, want publication, secrets map[string]string) error {
+// isKept reports whether the mount on dir has a keeper.
+func (m *Mounter) isKept(dir string) bool {
+	device, err := deviceOf(unix.AT_FDCWD, dir)
+	return err == nil && keeper.Listens(m.keeperDir(), unix.Minor(device))
+}
+
+// takeOver takes the mount of another mounter. A failure leaves the volume working.
+func (m *Mounter) takeOver(ctx context.Context, want publication, r *csi.NodePublishVolumeRequest) {
+	if !m.takeovers.TryRLock() {
+		return
+	}
+	defer m.takeovers.RUnlock()
+	if err := m.mount(ctx, want, r, "--take-over"); err != nil {
+		m.Logger.Warn("cannot take a mount over; the other mounter goes on serving it", "dir", want.dir, "error", err)
+	}
+}
+
+func (m *Mounter) mount(ctx context.Context, want publication, r *csi.NodePublishVolumeRequest, flags ...string) error {
 	// The process would report a missing bucket or a wrong key only as text.
-	if err := m.Dial.find(ctx, want.volume, secrets); err != nil {
+	if err := m.Dial.find(ctx, want.volume, r.Secrets); err != nil {
 		return err
 	}
-	p, err := startMount(m.lifetime, m.Command, want, secrets, m.Logger)
+	p, err := startMount(m.lifetime, slices.Concat(m.Command, flags, []string{"--keeper-dir=" + m.keeperDir()}), want, r.Secrets, m.Logger)
 	if err != nil {
 		return err
 	}
+	p.request.Store(r)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mounts[want.dir] = p

@@ -14,9 +14,7 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"golang.org/x/sync/singleflight"
 	"golang.org/x/sys/unix"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"k8s.io/mount-utils"
 )
@@ -52,13 +50,11 @@ func (n *node) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolumeRe
 	if err := os.Mkdir(p.dir, 0o750); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, status.Error(codes.Internal, err.Error())
 	}
-	// A lasting connection would back off for minutes after the mounter was away.
-	conn, err := grpc.NewClient("unix:"+n.MounterSocket, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	response, err := csi.NewNodeClient(conn).NodePublishVolume(ctx, r)
+	var response *csi.NodePublishVolumeResponse
+	err = callMounter(n.MounterSocket, func(c csi.NodeClient) (err error) {
+		response, err = c.NodePublishVolume(ctx, r)
+		return err
+	})
 	if s := status.Convert(err); err != nil {
 		return nil, status.Errorf(s.Code(), "the mounter: %s", s.Message())
 	}

@@ -47,8 +47,7 @@ func serve(ctx context.Context, s *grpc.Server, socket string, stop func()) erro
 // listen opens a socket for this user alone. It replaces one that a killed process has left.
 func listen(socket string) (net.Listener, error) {
 	if info, err := os.Lstat(socket); err == nil && info.Mode().Type() == fs.ModeSocket {
-		if conn, err := net.Dial("unix", socket); err == nil {
-			conn.Close()
+		if hasListener(socket) {
 			return nil, fmt.Errorf("another process is listening on %s", socket)
 		}
 		if err := os.Remove(socket); err != nil {
@@ -63,6 +62,11 @@ func listen(socket string) (net.Listener, error) {
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
+}
+
+func hasListener(socket string) bool {
+	conn, err := net.Dial("unix", socket)
+	return err == nil && conn.Close() == nil
 }
 
 // inFlight admits one operation at a time on each volume or path. The zero value is ready.

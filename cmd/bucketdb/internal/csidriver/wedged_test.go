@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/keeper"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
@@ -63,8 +64,12 @@ func isBlocked(pid int) bool {
 
 func TestKilledMountFailsInsteadOfHanging(t *testing.T) {
 	if flag.NArg() > 0 { // this is the mount
-		s, err := fuse.NewServer(&wedging{RawFileSystem: fuse.NewDefaultRawFileSystem()}, flag.Arg(flag.NArg()-1), &fuse.MountOptions{DirectMountStrict: true})
+		s, err := fuse.NewServer(&wedging{RawFileSystem: fuse.NewDefaultRawFileSystem()}, flag.Arg(flag.NArg()-1), &fuse.MountOptions{DirectMountStrict: true, Name: "bucketdb"})
 		if err != nil {
+			t.Fatal(err)
+		}
+		device, _ := deviceOf(unix.AT_FDCWD, flag.Arg(flag.NArg()-1))
+		if _, err := unix.MemfdCreate(fmt.Sprint("bucketdb-fuse-connection-", unix.Minor(device)), 0); err != nil { // as every mount has
 			t.Fatal(err)
 		}
 		slog.New(slog.NewJSONHandler(os.Stderr, nil)).Info(mountedMessage)
@@ -96,7 +101,7 @@ func TestKilledMountFailsInsteadOfHanging(t *testing.T) {
 				}
 				return seen > 10
 			})
-			if isDying(p.cmd.Process.Pid) {
+			if keeper.IsDying(fmt.Sprint(p.cmd.Process.Pid)) {
 				t.Error("a mount that lives counts as dying")
 			}
 			if err := kill(p); err != nil {

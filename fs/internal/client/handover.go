@@ -1,0 +1,190 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file passes a client's work to a successor. See internal/keeper/DESIGN.md.
+
+// retireWait bounds each step of a retirement that the successor can do without.
+const retireWait = 2 * time.Second
+
+// Inheritance is what was open in a predecessor. The frontend claims what it knows of, and Start closes
+// the rest.
+type Inheritance struct {
+	// Crashed says that the predecessor has not retired.
+	Crashed bool
+
+	c        *Client
+	handles  map[uint64]*Handle
+	listings map[uint64]*Dir
+	repair   func()
+}
+
+// Inherit restores the state in Options.Journal, which may be empty, without a request. If there is a
+// journal, call it after Inodes.Adopt and before Start.
+func (c *Client) Inherit() *Inheritance {
+	in := &Inheritance{c: c, Crashed: c.session.Inherit(), listings: map[uint64]*Dir{}}
+	c.Pipeline.Losses.Inherit()
+	in.handles = c.reader.Inherit(c.reportCrashLoss)
+	c.Inodes.Inherit()
+	c.Pipeline.Losses.FailQueued(content.ErrCrashed, c.callFailed)
+	in.repair = c.locks.Inherit(in.handles)
+	for record, v := range journal.Inherited[journal.Listing](c.opts.Journal) {
+		in.listings[v.ID] = &Dir{record: record, saved: v}
+	}
+	for _, fl := range c.Files.All() {
+		if at, _ := c.Inodes.LastName(fl.ID); c.silly != nil && at != nil && strings.HasPrefix(at.Name, sillyPrefix) {
+			c.silly.silly[fl.ID] = *at
+		}
+		if !in.Crashed {
+			c.references.MarkRegistered(fl.ID)
+		}
+	}
+	if c.opts.Journal.Base() > 0 {
+		c.references.Resend()
+		c.Events.Inherit()
+	}
+	c.inheritance = in
+	return in
+}
+
+func (c *Client) reportCrashLoss(ino object.InodeID) {
+	c.Pipeline.Losses.AddContent(ino)
+	c.Events.DistrustPages(ino)
+	c.opts.Log.Error("unflushed changes were lost in a crash; nothing can be removed or truncated until the file's program or a sync of the mount has got the error",
+		"inode", ino, "path", c.lastPath(ino))
+}
+
+// noteTold records that a program is about to get the error of a handle that has lost data.
+func (c *Client) noteTold(h *Handle) {
+	if c.Writer.Check(h) != nil {
+		c.Pipeline.Losses.ReportContent(h.File.ID)
+	}
+}
+
+// AwaitFence waits, for an operation's time at most, until no request of a crashed worker can take effect.
+func (c *Client) AwaitFence() {
+	ctx, done := c.Ops.Shutdown()
+	defer done()
+	_ = c.session.AwaitFence(ctx) // the outcome then stays open, as after any timeout
+}
+
+// lastPath returns the path by which programs have last reached an inode, for the log.
+func (c *Client) lastPath(ino object.InodeID) (below string) {
+	for ino != c.Root.ID {
+		names := c.opts.Frontend.NamesOf(ino)
+		if len(names) == 0 || len(below) > object.MaxPath { // outdated names could form a loop
+			return path.Join("inode "+ino.String(), below)
+		}
+		ino, below = names[len(names)-1].Dir, path.Join(names[len(names)-1].Name, below)
+	}
+	return path.Join(c.opts.Dir, below)
+}
+
+// NoteLoss records that the frontend has lost a change of an open file in the crash.
+func (in *Inheritance) NoteLoss(ino object.InodeID) {
+	if fl := in.c.Files.Get(ino); fl != nil {
+		fl.LoseInCrash()
+		in.c.reportCrashLoss(ino)
+	}
+}
+
+// ClaimHandle returns the handle that has an ID, or nil.
+func (in *Inheritance) ClaimHandle(id uint64) *Handle {
+	defer delete(in.handles, id)
+	return in.handles[id]
+}
+
+// ClaimDir makes a directory that was just opened continue the one that had an ID.
+func (in *Inheritance) ClaimDir(id uint64, d *Dir) {
+	in.c.opts.Journal.Remove(&d.record)
+	if d.ID, d.saved = id, (journal.Listing{}); in.listings[id] != nil {
+		d.record, d.saved = in.listings[id].record, in.listings[id].saved
+		delete(in.listings, id)
+	}
+	d.callsSeen.Store(d.saved.CallsSeen)
+}
+
+// finish does in the background what needs the cluster.
+func (in *Inheritance) finish() {
+	c := in.c
+	for _, d := range in.listings {
+		c.opts.Journal.Remove(&d.record)
+	}
+	for _, h := range in.handles {
+		c.wg.Go(func() { c.Release(h) })
+	}
+	c.wg.Go(in.repair)
+	c.wg.Go(func() { c.session.RunFence(c.Ops.Context, c.Writer.FinishPublications) })
+	c.wg.Go(func() {
+		if in.Crashed {
+			_ = c.references.Sync(c.Ops.Context) // its next round tries again
+		}
+		for _, fl := range c.Files.All() { // so that a later outage does not hold up their writes
+			for fl.State().Writers > 0 && cluster.IsOutage(c.Writer.Complete(c.Ops.Context, fl)) && wait.Sleep(c.Ops.Context, retireWait) == nil {
+			}
+			if c.Ops.Context.Err() != nil {
+				return
+			}
+		}
+	})
+}
+
+// PrepareToRetire stores what was written so far, while calls go on, so that Retire has less to do.
+func (c *Client) PrepareToRetire(caller context.Context) error {
+	ctx, stop := c.Ops.Wait(caller)
+	defer stop()
+	short, cancel := context.WithTimeout(ctx, retireWait)
+	defer cancel()
+	_ = c.references.Renew(short) // the successor may be the one that can reach the cluster
+	c.atimes.flush(retireWait)
+	return c.storeAll(ctx)
+}
+
+func (c *Client) storeAll(ctx context.Context) error {
+	err := c.Writer.FlushAll(ctx)
+	if err == nil {
+		err = c.Pipeline.Drain(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot store what programs have written: %w", err)
+	}
+	return c.opts.Journal.Check()
+}
+
+// Retire ends the client, but leaves its session, locks and open files to a successor. No call may be in
+// progress. After an error the client goes on.
+func (c *Client) Retire(caller context.Context) error {
+	ctx, stop := c.Ops.Wait(caller)
+	defer stop()
+	if err := c.storeAll(ctx); err != nil {
+		return err
+	}
+	if err := c.locks.Settle(ctx); err != nil {
+		return fmt.Errorf("cannot finish the requests for locks: %w", err)
+	}
+	short, cancel := context.WithTimeout(ctx, retireWait)
+	defer cancel()
+	_ = c.references.Sync(short) // the successor sends all again, a moment after its start
+	if c.silly != nil {
+		c.silly.dropAll(short, false)
+	}
+	c.atimes.flush(retireWait)
+	c.Pipeline.Close()
+	c.space.ReturnGrants()
+	c.session.Retire()
+	c.opts.Journal.Seal()
+	c.halt()
+	return nil
+}

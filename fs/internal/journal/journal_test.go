@@ -1,0 +1,191 @@
+package journal
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"os/exec"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/shm"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+var quiet = slog.New(slog.DiscardHandler)
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// fileWith returns a file of package shm that begins with some bytes.
+func fileWith(t testing.TB, data []byte) *os.File {
+	fd, err := shm.Create("test")
+	check(t, err)
+	f := os.NewFile(uintptr(fd), "journal")
+	t.Cleanup(func() { f.Close() })
+	_, err = f.Write(data)
+	check(t, err)
+	check(t, f.Truncate(shm.SegmentBytes))
+	return f
+}
+
+func open(t testing.TB, f *os.File) *Journal {
+	j, err := Open(int(f.Fd()), quiet)
+	check(t, err)
+	t.Cleanup(j.memory.Close)
+	return j
+}
+
+// samples has a value of each kind, as testdata/version1 does.
+func samples() []Value {
+	at, lock := object.Spot{Dir: 5, Name: "caf\xe9"}, object.Lock{Class: object.LockPOSIX, Owner: 1 << 63, Exclusive: true, First: 3, Last: object.LastByte, PID: 4}
+	inode := object.Inode{ID: 1, Parent: 2, Bucket: 3, Version: 4, Type: object.TypeSymlink, Mode: 5, UID: 6, GID: 7, Nlink: 8, VersionLinks: 9, Rdev: 10,
+		Size: 11, Blocks: 12, Atime: -13, Mtime: 14, Ctime: 15, Btime: 16, Target: "t", Xattrs: map[string][]byte{"user.a": {0}, "user.b": {1}}}
+	snapshot, failure := SnapshotNode{"box", "s", "a/", 1, 2, 3, inode}, Error{object.KindQuota, "full"}
+	return []Value{
+		&Origin{1, "init", 2, 3, 4, []string{"sync"}, true, false, true, "box", "p", 5, inode, snapshot, "ana", "write", false, true},
+		&Node{1, 2, 3, 4, [3]uint32{5, 6, 7}, []IssuedName{{at, 8}}, 9},
+		&Opened{1, 2, 3, 4, 5, true, false, true},
+		&Synthetic{1, 2, true, 3, 4, "n", "v", 5, snapshot},
+		&Replayer{1, 2},
+		&Walks{[]Walk{{1, "call", -2, 3, 4, true}}, []Walk{{Thread: 5}}, []Walk{{Found: 6}}},
+		&Session{object.ClientID{1, 200}, object.ClientID{2}, 3, 4, []object.ClientID{{5}}, true},
+		&Inode{1, []object.Spot{at}, true, false, object.TypeFIFO, 2, 3, 4},
+		&File{1, 2, 3, 4, 5, 6, 7, true, false, 8, 9, 10, 2, failure},
+		&Handle{1, 2, true, false, true, false, 3, 4},
+		&Listing{1, 2, Place{3, "a", false}, []Place{{4, "b/", true}}},
+		&Locks{1, []object.Lock{lock}, []object.Lock{{Owner: 2}}, []object.Lock{{Owner: 3}}, []LockOwner{{4, 5}}},
+		&Call{1, 2, 3, "rename", "/mnt", "a", "b"},
+		&LostCall{1, at, true, false, true, 2, 3, false, true, false},
+		&Losses{true},
+		&Dropped{{1, failure}, {Count: 2}},
+		&Publication{1, object.ClientID{2}, `{"draft":"3"}`},
+	}
+}
+
+// stored returns the journal's values of the same kind as one.
+func stored(j *Journal, like Value) (values []Value) {
+	for _, r := range j.inherited[like.kind()] {
+		v := reflect.New(reflect.TypeOf(like).Elem()).Interface().(Value)
+		Decode(j.cell(r)[cellHeader:][:j.label(r).Load()%(1<<lengthBits)], v)
+		values = append(values, v)
+	}
+	return values
+}
+
+// The fixture is never written again. A new version gets one of its own.
+func TestJournalOfVersion1Opens(t *testing.T) {
+	file := fileWith(t, nil)
+	written := open(t, file)
+	for _, v := range samples() {
+		written.Put(new(Record), v)
+	}
+	fixture, err := os.ReadFile("testdata/version1")
+	check(t, err)
+	for _, j := range []*Journal{open(t, fileWith(t, fixture)), open(t, file)} {
+		for _, want := range samples() {
+			if got := stored(j, want); !reflect.DeepEqual(got, []Value{want}) {
+				t.Errorf("got %+v, want %+v", got, want)
+			}
+		}
+		if j.NewID() <= written.NewID() {
+			t.Error("a successor repeats an ID")
+		}
+	}
+}
+
+func TestKillLeavesEachRecordOnceAndWhole(t *testing.T) {
+	const records, childEnv = 8, "JOURNAL_TEST_CHILD"
+	textOf := func(number uint64) string { return strings.Repeat(fmt.Sprint(number%10), int(number%5*20)) }
+	if os.Getenv(childEnv) != "" {
+		j := open(t, os.NewFile(3, "journal"))
+		var own [records]Record
+		for record, v := range Inherited[Call](j) {
+			own[v.Dir] = record
+		}
+		for i := uint64(0); ; i++ {
+			if j.Put(&own[i%records], &Call{Number: i, Dir: object.InodeID(i % records), Name: textOf(i)}); i == records {
+				fmt.Print("!")
+			}
+		}
+	}
+	file := fileWith(t, nil)
+	for range 100 {
+		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+		child.Env, child.ExtraFiles = append(os.Environ(), childEnv+"=1"), []*os.File{file}
+		out, err := child.StdoutPipe()
+		check(t, err)
+		check(t, child.Start())
+		_, err = out.Read(make([]byte, 1))
+		check(t, err)
+		check(t, child.Process.Kill())
+		_ = child.Wait()
+		found, dirs := maps.Collect(Inherited[Call](open(t, file))), map[object.InodeID]bool{}
+		for _, v := range found {
+			dirs[v.Dir] = true
+			if v.Name != textOf(v.Number) {
+				t.Fatalf("a record is torn: %+v", v)
+			}
+		}
+		if len(found) != records || len(dirs) != records {
+			t.Fatalf("the records are %+v", found)
+		}
+	}
+}
+
+func TestJournalGrowsAndReusesCells(t *testing.T) {
+	file := fileWith(t, nil)
+	value, size := &Call{Name: strings.Repeat("x", 100_000)}, int64(0)
+	for round := range 3 {
+		j, found := open(t, file), 0
+		for record, v := range Inherited[Call](j) {
+			if j.Remove(&record); v == *value {
+				found++
+			}
+		}
+		for range 30 {
+			j.Put(new(Record), value)
+		}
+		if round > 0 && (found != 30 || j.Bytes() != size) {
+			t.Errorf("%d records were found, and the size went from %d to %d", found, size, j.Bytes())
+		}
+		size = j.Bytes()
+	}
+}
+
+func TestIncompleteJournalIsRefused(t *testing.T) {
+	file := fileWith(t, nil)
+	open(t, file).Put(new(Record), &Call{Name: strings.Repeat("x", shm.SegmentBytes)})
+	if _, err := Open(int(file.Fd()), quiet); err == nil || !strings.Contains(err.Error(), "incomplete") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func FuzzOpen(f *testing.F) {
+	fixture, err := os.ReadFile("testdata/version1")
+	check(f, err)
+	f.Add(fixture)
+	f.Add(bytes.Repeat([]byte{0xff}, 100))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		j, err := Open(int(fileWith(t, data).Fd()), quiet)
+		if err != nil {
+			return
+		}
+		defer j.memory.Close()
+		for _, like := range samples() {
+			for _, v := range stored(j, like) {
+				again := reflect.New(reflect.TypeOf(v).Elem()).Interface().(Value)
+				if Decode(Encode(v), again); !reflect.DeepEqual(again, v) {
+					t.Errorf("%+v becomes %+v", v, again)
+				}
+			}
+		}
+	})
+}

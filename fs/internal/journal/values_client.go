@@ -1,0 +1,242 @@
+package journal
+
+import (
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Session is the client's session. It has no lease if Period is 0.
+type Session struct {
+	ID, Previous      object.ClientID
+	Period, RenewedAt time.Duration
+	// Unfenced has the sessions in which a request of a crashed worker may still take effect.
+	Unfenced []object.ClientID
+	// Retired says that the worker has ended with no request in flight.
+	Retired bool
+}
+
+func (*Session) kind() kind { return kindSession }
+func (v *Session) fields(c *codec) {
+	idFields(&v.ID, c)
+	idFields(&v.Previous, c)
+	number(c, &v.Period, &v.RenewedAt)
+	list(c, &v.Unfenced, idFields)
+	c.flags(&v.Retired)
+}
+
+func idFields(id *object.ClientID, c *codec) {
+	for i := range id {
+		number(c, &id[i])
+	}
+}
+
+// Inode has the names that the client tracks of an inode, and the attributes of a directory or FIFO.
+type Inode struct {
+	ID             object.InodeID
+	Names          []object.Spot // the latest first
+	Versioned      bool
+	Displaced      bool            // another inode has taken the latest name
+	Type           object.FileType // 0 if there are no attributes
+	Mode, UID, GID uint32
+}
+
+func (*Inode) kind() kind { return kindInode }
+func (v *Inode) fields(c *codec) {
+	number(c, &v.ID)
+	list(c, &v.Names, spotFields)
+	c.flags(&v.Versioned, &v.Displaced)
+	number(c, &v.Type)
+	number(c, &v.Mode, &v.UID, &v.GID)
+}
+
+// File is an open file. Its attributes are the last known at the cluster.
+type File struct {
+	ID                               object.InodeID
+	Size                             int64
+	Mode, UID, GID                   uint32
+	Version, Ticket                  uint64
+	Unsent, Mapped                   bool
+	Losses, LossesAtOpen, LossesSeen uint64
+	Reported                         uint8
+	Lost                             Error
+}
+
+func (*File) kind() kind { return kindFile }
+func (v *File) fields(c *codec) {
+	number(c, (*uint64)(&v.ID), &v.Version, &v.Ticket, &v.Losses, &v.LossesAtOpen, &v.LossesSeen)
+	number(c, &v.Size)
+	number(c, &v.Mode, &v.UID, &v.GID)
+	c.flags(&v.Unsent, &v.Mapped)
+	number(c, &v.Reported)
+	v.Lost.fields(c)
+}
+
+// Publication is the publication of a draft that is in flight.
+type Publication struct {
+	File    object.InodeID
+	Session object.ClientID
+	Request string // an api.Publish, as JSON
+}
+
+func (*Publication) kind() kind { return kindPublication }
+func (v *Publication) fields(c *codec) {
+	number(c, &v.File)
+	idFields(&v.Session, c)
+	c.text(&v.Request)
+}
+
+// Handle is one open of a File.
+type Handle struct {
+	ID                                 uint64
+	File                               object.InodeID
+	Writable, Unclosed, Lost, LostData bool
+	LossesSeen, CallsSeen              uint64
+}
+
+func (*Handle) kind() kind { return kindHandle }
+func (v *Handle) fields(c *codec) {
+	number(c, &v.ID, (*uint64)(&v.File), &v.LossesSeen, &v.CallsSeen)
+	c.flags(&v.Writable, &v.Unclosed, &v.Lost, &v.LostData)
+}
+
+// Listing has the positions at which an open directory can be expected to continue.
+type Listing struct {
+	ID, CallsSeen uint64
+	From          Place   // where it entered its page
+	Places        []Place // those of that page
+}
+
+// Place says where a listing continues after a position.
+type Place struct {
+	Pos    uint64
+	Cursor string
+	Exact  bool // otherwise Cursor lies somewhere before the position
+}
+
+func (*Listing) kind() kind { return kindListing }
+func (v *Listing) fields(c *codec) {
+	number(c, &v.ID, &v.CallsSeen)
+	v.From.fields(c)
+	list(c, &v.Places, (*Place).fields)
+}
+
+func (v *Place) fields(c *codec) {
+	number(c, &v.Pos)
+	c.text(&v.Cursor)
+	c.flags(&v.Exact)
+}
+
+// Locks has the locks of a file, without their session.
+type Locks struct {
+	File object.InodeID
+	Held []object.Lock
+	// Doubts has a lock of each owner and class for which the cluster may have more than Held.
+	Doubts []object.Lock
+	// Abandoned has the requests whose programs have got an error, and that may still be granted.
+	Abandoned []object.Lock
+	Owners    []LockOwner
+}
+
+// LockOwner says that an owner has taken locks through a Handle.
+type LockOwner struct{ Handle, Owner uint64 }
+
+func (*Locks) kind() kind { return kindLocks }
+func (v *Locks) fields(c *codec) {
+	lock := func(l *object.Lock, c *codec) {
+		number(c, &l.Class)
+		number(c, &l.Owner)
+		number(c, &l.First, &l.Last)
+		number(c, &l.PID)
+		c.flags(&l.Exclusive)
+	}
+	number(c, &v.File)
+	list(c, &v.Held, lock)
+	list(c, &v.Doubts, lock)
+	list(c, &v.Abandoned, lock)
+	list(c, &v.Owners, func(o *LockOwner, c *codec) { number(c, &o.Handle, &o.Owner) })
+}
+
+// Call is a queued call.
+type Call struct {
+	Number                     uint64
+	Dir, Inode                 object.InodeID
+	Op, DirPath, Name, NewName string
+}
+
+func (*Call) kind() kind { return kindCall }
+func (v *Call) fields(c *codec) {
+	number(c, &v.Number, (*uint64)(&v.Dir), (*uint64)(&v.Inode))
+	c.text(&v.Op, &v.DirPath, &v.Name, &v.NewName)
+}
+
+// LostCall is a queued call that has failed.
+type LostCall struct {
+	Inode object.InodeID
+	At    object.Spot // the name that it made or removed; only Dir for a directory's attributes
+	Made  bool        // it was to create Inode
+	Cause bool        // it was refused for a reason of its own, not because of an earlier loss
+	// Content says that it is no call, but the unflushed data of Inode that a crash has lost.
+	Content bool
+
+	Number            uint64
+	Time              int64 // when it failed
+	FileSeen, DirSeen bool  // an fsync of its file, and of its directory, has reported it
+	Reported          bool  // some fsync has
+}
+
+func (*LostCall) kind() kind { return kindLostCall }
+func (v *LostCall) fields(c *codec) {
+	number(c, (*uint64)(&v.Inode), &v.Number)
+	spotFields(&v.At, c)
+	number(c, &v.Time)
+	c.flags(&v.Made, &v.Cause, &v.FileSeen, &v.DirSeen, &v.Reported, &v.Content)
+}
+
+// Losses says whether an unreported LostCall was forgotten.
+type Losses struct{ Overflow bool }
+
+func (*Losses) kind() kind        { return kindLosses }
+func (v *Losses) fields(c *codec) { c.flags(&v.Overflow) }
+
+// Dropped counts the closed files that have lost changes: those that no call has reported, and those
+// whose close has.
+type Dropped [2]struct {
+	Count int
+	Cause Error
+}
+
+func (*Dropped) kind() kind { return kindDropped }
+func (v *Dropped) fields(c *codec) {
+	for i := range v {
+		number(c, &v[i].Count)
+		v[i].Cause.fields(c)
+	}
+}
+
+// Error is an error, or zero for nil.
+type Error struct {
+	Kind object.Kind
+	Text string
+}
+
+// ErrorOf converts an error, which may be nil.
+func ErrorOf(err error) Error {
+	if err == nil {
+		return Error{}
+	}
+	return Error{object.KindOf(err), err.Error()}
+}
+
+// Err is the inverse of ErrorOf.
+func (v Error) Err() error {
+	if v == (Error{}) {
+		return nil
+	}
+	return object.Errorf(v.Kind, "%s", v.Text)
+}
+
+func (v *Error) fields(c *codec) {
+	number(c, &v.Kind)
+	c.text(&v.Text)
+}

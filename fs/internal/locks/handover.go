@@ -1,0 +1,159 @@
+package locks
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
+	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// maxRepairs bounds the owners whose locks are repaired at a time.
+const maxRepairs = 16
+
+// save records the file's locks. The caller holds fl.mu.
+func (fl *file) save() {
+	if fl.journal == nil {
+		return
+	}
+	v := &fl.saved
+	v.File, v.Held, v.Abandoned, v.Owners = fl.ino, fl.held, fl.abandoned, v.Owners[:0]
+	if v.Doubts = append(append(v.Doubts[:0], fl.doubts...), fl.unlocking...); len(v.Held)+len(v.Doubts)+len(v.Abandoned) == 0 {
+		fl.journal.Remove(&fl.record)
+		return
+	}
+	for ch, h := range fl.handles {
+		for owner := range h.owners {
+			v.Owners = append(v.Owners, journal.LockOwner{Handle: ch.ID, Owner: owner})
+		}
+	}
+	fl.journal.Put(&fl.record, v)
+}
+
+// doubt records, until end, that the cluster may have locks of l's owner that held lacks.
+func (fl *file) doubt(l object.Lock) (end func()) { return fl.note(&fl.doubts, l) }
+
+// note has a lock in one of the file's lists until end is called.
+func (fl *file) note(list *[]object.Lock, l object.Lock) (end func()) {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	*list = append(*list, l)
+	fl.save()
+	return func() { fl.remove(list, l) }
+}
+
+func (fl *file) remove(list *[]object.Lock, l object.Lock) {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	i := slices.Index(*list, l)
+	*list = slices.Delete(*list, i, i+1)
+	fl.save()
+}
+
+// Settle returns once the cluster has exactly the locks that programs hold. No call may be in progress.
+func (m *Manager) Settle(ctx context.Context) error {
+	m.mu.Lock()
+	files := slices.Collect(maps.Values(m.files))
+	m.mu.Unlock()
+	for _, inherited := range m.inDoubt {
+		files = append(files, inherited...)
+	}
+	for {
+		if files = slices.DeleteFunc(files, (*file).settle); len(files) == 0 {
+			return nil
+		}
+		if wait.Sleep(ctx, time.Millisecond) != nil {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// settle stops the file's cache, and reports whether nothing is left to do.
+func (fl *file) settle() bool {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	if fl.cache != nil {
+		fl.cache.stop(errCacheUnused)
+	}
+	return fl.cache == nil && len(fl.pending)+len(fl.doubts) == 0
+}
+
+// Inherit restores the locks in the journal, given the handles. It follows Session.Inherit. The calls of
+// an owner whose locks are in doubt wait for repair, which the caller must run in the background.
+func (m *Manager) Inherit(handles map[uint64]*content.Handle) (repair func()) {
+	var files []*file
+	for record, v := range journal.Inherited[journal.Locks](m.Journal) {
+		fl := &file{ino: v.File, journal: m.Journal}
+		if cf := m.Writer.Files.Get(v.File); cf != nil {
+			fl = m.fileOf(cf, true)
+		}
+		if fl.record == 0 { // a file that was closed and opened again can have two
+			files = append(files, fl)
+		}
+		m.inherit(fl, v, handles)
+		fl.record, record = record, fl.record
+		fl.save()
+		m.Journal.Remove(&record)
+	}
+	ls := m.Session.Peek()
+	if ls == nil {
+		m.RevokeAll()
+	}
+	var repairs []func()
+	m.inDoubt = map[object.InodeID][]*file{}
+	for _, fl := range files {
+		if len(fl.doubts) > 0 {
+			m.inDoubt[fl.ino] = append(m.inDoubt[fl.ino], fl)
+		}
+		for _, scope := range fl.doubts {
+			wait, done := fl.enqueueLockOp(scope.Owner)
+			repairs = append(repairs, func() {
+				defer done()
+				if wait(); ls != nil {
+					all := scope
+					all.Exclusive = true
+					m.trim(fl, &lockCache{scope: scope, lease: ls, granted: []object.Lock{all}})
+					_ = m.send(ls, m.Backend, fl.ino, wholeFile(object.LockMarker, scope.Owner), sendUnlock) // the cluster may have no markers
+				}
+				fl.remove(&fl.doubts, scope)
+			})
+		}
+	}
+	return func() { _ = op.Parallel(maxRepairs, repairs, func(repair func()) error { repair(); return nil }) }
+}
+
+// inherit adds a record to a file that is not yet in use.
+func (m *Manager) inherit(fl *file, v journal.Locks, handles map[uint64]*content.Handle) {
+	open := map[uint64]bool{}
+	for _, o := range v.Owners {
+		if ch := handles[o.Handle]; ch != nil {
+			h := m.handleOf(ch, true)
+			if h.flushed.Store(time.Now().UnixNano()); h.owners == nil { // its RELEASE may be among the first requests
+				h.owners = map[uint64]struct{}{}
+			}
+			h.owners[o.Owner], open[o.Owner] = struct{}{}, true
+			for _, l := range v.Abandoned { // it may have downgraded a lock that the program relies on
+				if l.Owner == o.Owner && !l.Exclusive && slices.ContainsFunc(v.Held, func(held object.Lock) bool { return held.Exclusive && held.Mine(&l) && held.Meets(&l) }) {
+					ch.MarkLost()
+				}
+			}
+		}
+	}
+	for _, l := range v.Held {
+		if open[l.Owner] {
+			fl.held = append(fl.held, l)
+		} else { // it was being released
+			v.Doubts = append(v.Doubts, l)
+		}
+	}
+	for _, l := range slices.Concat(v.Doubts, v.Abandoned) {
+		if scope := wholeFile(l.Class, l.Owner); !slices.Contains(fl.doubts, scope) {
+			fl.doubts = append(fl.doubts, scope)
+		}
+	}
+}

@@ -1,0 +1,121 @@
+package search
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/shm"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// heir is a program that keeps a locked file without a name open while its mount's worker is replaced.
+type heir struct {
+	*job
+	process
+	handle *client.Handle
+	// written has all that it has appended, of which a prefix is synced.
+	written string
+	synced  int
+	ending  sync.WaitGroup // the crashed workers, of which nothing hears
+}
+
+// handOver upgrades and crashes a mount under a program. The arena stays as it is.
+func (j *job) handOver() bool {
+	file, err := shm.Create("journal")
+	if err != nil {
+		panic(err)
+	}
+	defer syscall.Close(file)
+	start, h := time.Now(), &heir{job: j}
+	if h.process.mount = j.site.mountWith(defaultMounts, j.rng, file); h.process.mount == nil {
+		return false
+	}
+	defer func() { h.unmount(); h.ending.Wait() }()
+	h.handle, _, err = h.core.Tmpfile(j.ctx, object.InodeID(j.arena.dirs[0]), api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o600}, syscall.O_RDWR)
+	if err != nil || h.core.Lock(j.ctx, h.handle, lockOfByte(0), nil) != nil {
+		return false
+	}
+	for range 6 {
+		if err = h.round(); err != nil {
+			break
+		}
+	}
+	tl := &j.timeline
+	if err != nil && err != errCrashed && !j.isRefusal(err) && !tl.isUnsettled(start) && !tl.excuse(start).Failure && !j.has(shortLeases) && j.ctx.Err() == nil {
+		j.failf(ruleFailedCall, "after a handover of %s: %v", h.Name, err)
+	}
+	return true
+}
+
+func lockOfByte(at int64) object.Lock {
+	return object.Lock{Class: object.LockPOSIX, Owner: owner, Exclusive: true, First: at, Last: at}
+}
+
+// round replaces the worker once. It returns errCrashed if that has lost data.
+func (h *heir) round() error {
+	ctx, core, handle, rng := h.job.ctx, h.core, h.handle, h.rng
+	dirty := oneIn(rng, 2)
+	if dirty {
+		record := fmt.Sprint(len(h.written), strings.Repeat(" ", pick(rng, 1, 1, 40_000)))
+		if _, err := core.Write(ctx, handle, content.Write{Data: []byte(record), Append: true}); err != nil {
+			return err
+		}
+		h.written += record
+	}
+	crashes := oneIn(rng, 2)
+	if crashes { // during a flush, or a request for another lock
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			_ = errors.Join(core.Writer.Await(ctx, handle.File), core.Lock(ctx, handle, lockOfByte(9), nil))
+		}()
+		h.sleep(upTo(rng, pick(rng, time.Millisecond, 10*time.Millisecond, 200*time.Millisecond)))
+		h.journal.Seal()
+		h.os.Kill()
+		api := h.api
+		h.ending.Go(func() { core.Stop(); api.Close(); <-done })
+	} else if err := core.PrepareToRetire(ctx); err != nil {
+		return err
+	} else if err := core.Retire(ctx); err != nil {
+		return err
+	} else {
+		h.api.Close()
+	}
+	h.handle = h.succeed(handle.ID)
+	return h.check(dirty && crashes)
+}
+
+// check compares the cluster with what the successor tells the program.
+func (h *heir) check(mayLose bool) error {
+	ctx, ino := h.job.ctx, h.handle.File.ID
+	err := h.core.Sync(ctx, h, h.handle)
+	if err == nil {
+		h.synced = len(h.written)
+	}
+	stored := make([]byte, 2*len(h.written)+1)
+	if n, failed := h.admin.ReadRange(ctx, ino, 0, stored, 0); failed == nil && (n < h.synced || !strings.HasPrefix(h.written, string(stored[:n]))) {
+		h.failf("a handover has lost or repeated a write", "%s on %s has %d bytes, of %d written and %d synced", ino, h.Name, n, len(h.written), h.synced)
+	}
+	if err != nil && mayLose {
+		return errCrashed
+	} else if err != nil {
+		return err
+	}
+	if err := h.core.Unlock(ctx, h.handle, lockOfByte(9)); err != nil {
+		return err
+	}
+	held, err1 := h.admin.TestLock(ctx, ino, lockOfByte(0))
+	left, err2 := h.admin.TestLock(ctx, ino, lockOfByte(9))
+	_, err = h.core.Read(ctx, h.handle, client.Reading{}, make([]byte, 1)) // which confirms the lock
+	if errors.Join(err, err1, err2) == nil && (held == nil || left != nil) {
+		h.failf("a handover has changed a file's locks", "%s on %s has %v, and %v that was released", ino, h.Name, held, left)
+	}
+	return err
+}

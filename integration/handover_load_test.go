@@ -1,0 +1,334 @@
+package integration
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/integration/posix"
+	"github.com/skshohagmiah/bucketdb/internal/testrand"
+)
+
+// handoverLoad has programs that use a mount while its worker is replaced again and again.
+type handoverLoad struct {
+	keptMount
+	other   *harness.Mount
+	crashes bool // so programs may get errors
+
+	programs []*loadProgram
+}
+
+// loadProgram repeats a step. Wrong data fails the test, and an error is returned.
+type loadProgram struct {
+	name         string
+	step         func() error
+	verify       func() // at the end; may be nil
+	done, failed atomic.Int64
+}
+
+func (l *handoverLoad) add(name string, step func() error, verify func()) {
+	l.programs = append(l.programs, &loadProgram{name: name, step: step, verify: verify})
+}
+
+func TestProgramsRunThroughUpgrades(t *testing.T) { runThroughHandovers(t, false) }
+func TestProgramsRunThroughCrashes(t *testing.T)  { runThroughHandovers(t, true) }
+
+func runThroughHandovers(t *testing.T, crashes bool) {
+	need.Command(t, "git", "sqlite3")
+	rounds, _ := strconv.Atoi(os.Getenv("BUCKETDB_HANDOVERS"))
+	n := startNode(t)
+	for name, flag := range map[string]string{"default": "--sync-create", "writeback": "--writeback"} {
+		t.Run(name, func(t *testing.T) {
+			bucket := ownBucket(t, n)
+			l := &handoverLoad{keptMount: keep(t, mount(t, n, bucket, flag, "--max-restarts=1000")), other: mount(t, n, bucket), crashes: crashes}
+			for _, add := range []func(){l.addSQLite, l.addGit, l.addBlocks, l.addLog, l.addLocks, l.addMapping, l.addFsx, l.addIdleFiles} {
+				add()
+			}
+			check(t, l.syncAll())
+			l.replaceWorkers(cmp.Or(rounds, need.Size(8, 50)))
+			if err := l.syncAll(); !crashes {
+				check(t, err)
+			}
+			for _, p := range l.programs {
+				if t.Logf("%s: %d steps, %d errors", p.name, p.done.Load(), p.failed.Load()); p.verify != nil {
+					p.verify()
+				}
+			}
+		})
+	}
+}
+
+// syncAll reports and forgets all losses, as an attempt to unmount does.
+func (l *handoverLoad) syncAll() error {
+	root, err := os.OpenFile(l.Dir, fs.OpenToUnmount, 0)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return root.Sync()
+}
+
+func (l *handoverLoad) replaceWorkers(rounds int) {
+	ctx, stop := context.WithCancel(l.t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	for _, p := range l.programs {
+		running.Go(func() {
+			for ctx.Err() == nil && !l.t.Failed() {
+				if err := p.step(); err == nil {
+					p.done.Add(1)
+				} else if p.failed.Add(1); !l.crashes {
+					l.t.Errorf("%s: %v", p.name, err)
+				} else {
+					_ = l.syncAll() // which allows removals again
+				}
+			}
+		})
+	}
+	awaitStep := func(p *loadProgram) {
+		before := p.done.Load()
+		soon(l.t, "a step of "+p.name, func() bool { return p.done.Load() > before || l.t.Failed() })
+	}
+	var slowest time.Duration
+	for round := 0; round < rounds && !l.t.Failed(); round++ {
+		if awaitStep(l.programs[round%len(l.programs)]); !l.crashes { // the others are anywhere
+			l.upgrade()
+			continue
+		}
+		start := time.Now()
+		l.crash()
+		check(l.t, os.Chtimes(l.Dir+"/idle/0", start, start))
+		slowest = max(slowest, time.Since(start))
+	}
+	for _, p := range l.programs {
+		awaitStep(p)
+	}
+	if l.crashes {
+		l.t.Logf("the longest time from a kill to a committed change is %v", slowest)
+	}
+}
+
+// told checks that an error is the one that a crash may cause.
+func (l *handoverLoad) told(err error) error {
+	if err != nil && !errors.Is(err, syscall.EIO) {
+		l.t.Errorf("an error other than EIO: %v", err)
+	}
+	return err
+}
+
+func (l *handoverLoad) addSQLite() {
+	run, row := console(l.t), 0
+	sh(l.t, l.Dir, `mkdir db; sqlite3 db/db 'create table t(id, data)'`)
+	var committed []string
+	l.add("SQLite", func() error {
+		row++
+		_, err := run(`sqlite3 %s/db/db '.timeout 60000' 'pragma synchronous=extra; insert into t values(%d, randomblob(9000))'`, l.Dir, row)
+		if err == nil {
+			committed = append(committed, fmt.Sprint(row))
+		}
+		return err
+	}, func() {
+		got, err := run(`sqlite3 %s/db/db '.timeout 60000' 'pragma integrity_check; select count(*) - count(distinct id) from t; select count(*) from t where id in (%s)'`,
+			l.other.Dir, strings.Join(committed, ","))
+		if want := fmt.Sprintf("ok\n0\n%d\n", len(committed)); got != want {
+			l.t.Errorf("SQLite prints %q, want %q: %v", got, want, err)
+		}
+	})
+}
+
+// addGit commits, and begins another repository after an error. Only a sync acknowledges a queued call.
+func (l *handoverLoad) addGit() {
+	run, repository, heads := console(l.t), 0, map[int]string{}
+	l.add("git", func() error {
+		head, err := run(`r=%s/git%d; { [ -d $r ] || git init -q --template= $r; } && cd $r && echo $RANDOM$RANDOM >f$((RANDOM %% 5)) && git -c core.fsync=all add . &&`+
+			` git -c core.fsync=all -c maintenance.auto=false commit -qm more && sync .git .git/refs .git/refs/heads && git rev-parse HEAD`, l.Dir, repository)
+		if words := strings.Fields(head); err == nil {
+			heads[repository] = words[len(words)-1]
+		} else {
+			repository++
+		}
+		return err
+	}, func() {
+		for repository, head := range heads {
+			_, err := run(`cd %s/git%d && git log -p %s && git merge-base --is-ancestor %[3]s HEAD`, l.other.Dir, repository, head)
+			check(l.t, err)
+		}
+	})
+}
+
+// addBlocks is an fsx that goes on after an error. A block has the number of a write since its last fsync.
+func (l *handoverLoad) addBlocks() {
+	const blocks, size = 32, 5000
+	check(l.t, os.WriteFile(l.Dir+"/blocks", make([]byte, blocks*size), 0o644))
+	rng := rand.New(rand.NewPCG(seed(l.t, 1), 0))
+	var synced, written [blocks]uint64
+	var known [blocks]bool // to have what was last written
+	var f *os.File
+	read := func(f *os.File, i int) error {
+		block := make([]byte, size)
+		_, err := f.ReadAt(block, int64(i*size))
+		for word := range slices.Chunk(block, 8) {
+			if got := binary.BigEndian.Uint64(word); err == nil && (got < synced[i] || got > written[i] || known[i] && got != written[i]) {
+				l.t.Errorf("block %d has write %d, of which %d is synced and %d the last", i, got, synced[i], written[i])
+				break
+			}
+		}
+		return err
+	}
+	l.add("blocks", func() (err error) {
+		if f == nil {
+			f, err = os.OpenFile(l.Dir+"/blocks", os.O_RDWR, 0)
+		}
+		for range 8 {
+			if i := rng.IntN(blocks); err == nil {
+				written[i], known[i] = written[i]+1, true
+				if _, err = f.WriteAt(bytes.Repeat(binary.BigEndian.AppendUint64(nil, written[i]), size/8), int64(i*size)); err == nil {
+					err = read(f, rng.IntN(blocks))
+				}
+			}
+		}
+		if err == nil {
+			err = f.Sync()
+		}
+		if err != nil {
+			f.Close()
+			f, known = nil, [blocks]bool{}
+		}
+		for i := range blocks {
+			if known[i] {
+				synced[i] = written[i]
+			}
+		}
+		return l.told(err)
+	}, func() {
+		f.Close()
+		stored := openUntilEnd(l.t, l.other.Dir+"/blocks", 0)
+		for i := range blocks {
+			check(l.t, read(stored, i))
+		}
+	})
+}
+
+// addLog appends, which would show a call that takes effect twice.
+func (l *handoverLoad) addLog() {
+	check(l.t, os.WriteFile(l.Dir+"/log", []byte("\n"), 0o644))
+	var acknowledged []bool
+	l.add("log", func() error {
+		f, err := os.OpenFile(l.Dir+"/log", os.O_WRONLY|os.O_APPEND, 0)
+		if err == nil {
+			_, err = fmt.Fprintln(f, len(acknowledged))
+			err = errors.Join(err, f.Close())
+		}
+		acknowledged = append(acknowledged, err == nil)
+		return l.told(err)
+	}, func() {
+		text, err := os.ReadFile(l.other.Dir + "/log")
+		check(l.t, err)
+		counts := map[string]int{}
+		for record := range strings.FieldsSeq(string(text)) {
+			counts[record]++
+		}
+		for record, acknowledged := range acknowledged {
+			if count := counts[fmt.Sprint(record)]; count > 1 || count == 0 && acknowledged {
+				l.t.Errorf("the log has record %d %d times", record, count)
+			}
+		}
+	})
+}
+
+// addLocks holds one lock throughout, and has both mounts compete for another. None of that may fail.
+func (l *handoverLoad) addLocks() {
+	check(l.t, lockByte(openUntilEnd(l.t, l.Dir+"/lock", os.O_CREATE|os.O_RDWR), unix.F_OFD_SETLK, unix.F_WRLCK, 0))
+	var inside atomic.Int32
+	for name, dir := range map[string]string{"locks": l.Dir, "the rival's locks": l.other.Dir} {
+		f := openUntilEnd(l.t, dir+"/lock", os.O_RDWR)
+		l.add(name, func() error {
+			locking := lockByte(f, unix.F_OFD_SETLKW, unix.F_WRLCK, 1)
+			owners, held := inside.Add(1), lockByte(f, unix.F_OFD_SETLK, unix.F_RDLCK, 0)
+			inside.Add(-1)
+			if err := errors.Join(locking, lockByte(f, unix.F_OFD_SETLK, unix.F_UNLCK, 1)); err != nil || owners > 1 || held != unix.EAGAIN {
+				l.t.Errorf("%s: a lock has %d owners, and a request for the held one returns %v: %v", name, owners, held, err)
+			}
+			return nil
+		}, nil)
+	}
+}
+
+// addMapping reads a mapping whose pages it keeps dropping. That must never fail.
+func (l *handoverLoad) addMapping() {
+	want := testrand.Bytes(1, 1<<20)
+	check(l.t, os.WriteFile(l.Dir+"/mapped", want, 0o644))
+	fd := int(openUntilEnd(l.t, l.Dir+"/mapped", 0).Fd())
+	mapping, err := unix.Mmap(fd, 0, len(want), unix.PROT_READ, unix.MAP_SHARED)
+	check(l.t, err)
+	l.t.Cleanup(func() { check(l.t, unix.Munmap(mapping)) })
+	l.add("mapping", func() error {
+		if debug.SetPanicOnFault(true); !bytes.Equal(mapping, want) {
+			l.t.Error("the mapping has other bytes")
+		}
+		return errors.Join(unix.Madvise(mapping, unix.MADV_DONTNEED), unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED))
+	}, nil)
+}
+
+// quietTB drops the logs of a test's part.
+type quietTB struct{ testing.TB }
+
+func (quietTB) Logf(string, ...any) {}
+
+func (l *handoverLoad) addFsx() {
+	if l.crashes { // it ends at its first error
+		return
+	}
+	e := posix.Exercise{Seed: seed(l.t, 1), Ops: 40, NoZeroRange: kernelLacks(l.Mount, "ZERO_RANGE")}
+	l.add("fsx", func() error {
+		e.Seed++
+		e.Control, e.Dirs = l.t.TempDir(), []string{fmt.Sprint(l.Dir, "/fsx", e.Seed)}
+		err := os.Mkdir(e.Dirs[0], 0o755)
+		e.File(quietTB{l.t})
+		return err
+	}, nil)
+}
+
+// addIdleFiles keeps many files open, and measures the pause by calls that always reach the mount.
+func (l *handoverLoad) addIdleFiles() {
+	check(l.t, os.Mkdir(l.Dir+"/idle", 0o755))
+	var files []*os.File
+	for i := range need.Size(20, 10_000) {
+		files = append(files, openUntilEnd(l.t, fmt.Sprint(l.Dir, "/idle/", i), os.O_CREATE|os.O_RDWR))
+	}
+	var longest time.Duration
+	l.add("idle files", func() error {
+		start := time.Now()
+		err := unix.Fstatfs(int(files[rand.IntN(len(files))].Fd()), new(unix.Statfs_t))
+		if longest = max(longest, time.Since(start)); err != nil {
+			l.t.Errorf("fstatfs: %v", err)
+		}
+		return nil
+	}, func() {
+		l.t.Logf("with %d open files, the longest fstatfs took %v", len(files), longest)
+		for _, f := range files {
+			wantText(l.t, f, "")
+			check(l.t, f.Close())
+		}
+	})
+}

@@ -1,0 +1,194 @@
+//go:build linux
+
+package keeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// requestWait bounds the wait for a client's request, and stepWait that for one step of a candidate.
+	requestWait = 10 * time.Second
+	stepWait    = time.Minute
+	// exitWait is how long a retired worker may take to exit.
+	exitWait = 10 * time.Second
+)
+
+// serveClient serves one request, and reports whether another keeper has taken the mount.
+func (k *Keeper) serveClient(ctx context.Context, client *peer) (taken bool) {
+	defer client.close()
+	if !k.isConnected() {
+		return false
+	}
+	client.send(message{Kind: kindHello, Command: k.launch.Command, files: Files{programFile: k.launch.program}})
+	m, err := k.await(ctx, client, nil, requestWait)
+	defer m.files.close()
+	switch {
+	case err != nil:
+	case m.Kind == "":
+		return false
+	case m.Kind == kindUpgrade:
+		if err = k.upgrade(ctx, client, m); err == nil {
+			client.send(message{Kind: kindServing})
+		}
+	case m.Kind == kindTake:
+		err = k.giveAway(ctx, client)
+		taken = err == nil
+	default:
+		err = message{Kind: m.Kind, Text: m.Text}.expect(kindUpgrade)
+	}
+	if err != nil {
+		k.Log.Warn("the mount was not upgraded", "error", err)
+		client.send(failure(err))
+	}
+	return taken
+}
+
+// await returns the next message of a peer, unless the worker or the client, which may be nil, end first.
+// Neither has anything else to say.
+func (k *Keeper) await(ctx context.Context, from, client *peer, limit time.Duration) (message, error) {
+	var worker, left chan message
+	if k.worker != nil {
+		worker = k.worker.messages
+	}
+	if client != nil {
+		left = client.messages
+	}
+	select {
+	case m := <-from.messages:
+		return m, nil
+	case <-worker:
+		return message{}, errors.New("the running process has ended meanwhile")
+	case <-left:
+		return message{}, errors.New("the request was withdrawn")
+	case <-ctx.Done():
+		return message{}, errors.New("the mount is being unmounted")
+	case <-time.After(limit):
+		return message{}, fmt.Errorf("there was no response within %v", limit)
+	}
+}
+
+// awaitStep is await for a candidate's message of a kind.
+func (k *Keeper) awaitStep(ctx context.Context, candidate, client *peer, step kind) (m message, err error) {
+	if m, err = k.await(ctx, candidate, client, stepWait); err == nil {
+		err = m.expect(step)
+	}
+	return m, err
+}
+
+// upgrade replaces the worker by one with another program and other settings.
+func (k *Keeper) upgrade(ctx context.Context, client *peer, request message) error {
+	program, ok := request.files[programFile]
+	if !ok {
+		return errors.New("the request has no program")
+	}
+	old := k.launch.program
+	err := k.replaceWorker(ctx, launch{request.Command, program, k.launch.state}, client, func(string) error { return k.retire() })
+	if err == nil {
+		request.files[programFile], k.MaxRestarts, k.restarts = old, request.MaxRestarts, nil
+	}
+	return err
+}
+
+// replaceWorker starts a candidate, calls retire once that is prepared, and has it serve.
+func (k *Keeper) replaceWorker(ctx context.Context, l launch, client *peer, retire func(candidate string) error) error {
+	candidate, err := k.spawn(l, true)
+	if err != nil {
+		return err
+	}
+	failed := func(what string, err error) error {
+		if state := candidate.end(); err == errGone {
+			err = fmt.Errorf("%s; the mount's log may say more", describe(state))
+		}
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	m, err := k.awaitStep(ctx, candidate.peer, client, kindPrepared)
+	if err != nil {
+		return failed("the new process cannot start", err)
+	}
+	candidate.watch(m.Proc)
+	if err := retire(m.Proc); err != nil {
+		candidate.end()
+		return err
+	}
+	candidate.send(message{Kind: kindServe})
+	if _, err := k.awaitStep(context.WithoutCancel(ctx), candidate.peer, nil, kindServing); err != nil {
+		return failed("the new process cannot take over", err)
+	}
+	l.state = m.State
+	k.launch, k.worker = l, candidate
+	return nil
+}
+
+// retire leaves the keeper without a worker, unless it fails. The worker bounds its own waits.
+func (k *Keeper) retire() error {
+	old := k.worker
+	old.send(message{Kind: kindRetire})
+	if err := (<-old.messages).expect(kindRetired); err != nil {
+		return fmt.Errorf("the running process cannot hand over: %w", err)
+	}
+	k.worker = nil
+	go func() {
+		select {
+		case <-old.exited:
+		case <-time.After(exitWait):
+		}
+		old.end()
+	}()
+	return nil
+}
+
+// giveAway is upgrade with another keeper as the candidate.
+func (k *Keeper) giveAway(ctx context.Context, next *peer) error {
+	next.send(message{Kind: kindStart, State: k.launch.state, Connection: k.connection, files: k.files})
+	m, err := k.awaitStep(ctx, next, nil, kindPrepared)
+	if err != nil {
+		return err
+	}
+	if err := k.retire(); err != nil {
+		return err
+	}
+	next.send(message{Kind: kindServe})
+	done := make(chan struct{})
+	defer close(done)
+	go func() {
+		if awaitBlocked(m.Text, done) { // its worker would keep the socket open
+			_ = next.conn.CloseRead() // it may be closed already
+		}
+	}()
+	return (<-next.messages).expect(kindServing) // without a limit, since only it can stop its worker
+}
+
+// takeOver is the other side of giveAway.
+func (k *Keeper) takeOver(ctx context.Context) error {
+	old := k.Predecessor.keeper
+	defer k.Predecessor.Close()
+	old.send(message{Kind: kindTake})
+	m, err := k.awaitStep(ctx, old, nil, kindStart)
+	if err != nil {
+		return err
+	}
+	k.files, k.connection, k.launch.state = m.files, m.Connection, m.State
+	// The worker inherits the socket. If this process is killed, the other then waits for that one's end too.
+	raw, _ := old.conn.SyscallConn() // it is open
+	if failed := raw.Control(func(fd uintptr) { _, err = unix.FcntlInt(fd, unix.F_SETFD, 0) }); failed != nil || err != nil {
+		return errors.Join(failed, err)
+	}
+	err = k.replaceWorker(ctx, k.launch, old, func(candidate string) error {
+		old.send(message{Kind: kindPrepared, Text: candidate})
+		return (<-old.messages).expect(kindServe)
+	})
+	if err != nil {
+		old.send(failure(err))
+		return err
+	}
+	k.adopt()
+	old.send(message{Kind: kindServing})
+	k.handle(message{Kind: kindServing})
+	return nil
+}

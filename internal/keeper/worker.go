@@ -1,0 +1,97 @@
+//go:build linux
+
+package keeper
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+)
+
+// Worker is a worker's link to its keeper.
+type Worker struct {
+	Command
+	// State and Files are what the first worker has passed to Mounted, and empty for that one.
+	State []byte
+	Files Files
+	// Candidate says that another worker is serving, and goes on if this one fails.
+	Candidate bool
+	// Crashes counts the workers of this keeper that have crashed.
+	Crashes int
+
+	keeper   *peer
+	requests chan message
+	retire   atomic.Pointer[func() error]
+}
+
+// Join connects to the keeper by the descriptor that WorkerFlag names. The context ends when the keeper
+// is asked to unmount.
+func Join(ctx context.Context, fd int) (*Worker, context.Context, error) {
+	_ = os.WriteFile("/proc/self/comm", []byte(filepath.Base(os.Args[0])), 0) // ps would show the number of a descriptor
+	keeper, err := peerAt(fd)
+	if err != nil {
+		return nil, nil, err
+	}
+	m := <-keeper.messages
+	if err := m.expect(kindStart); err != nil {
+		keeper.send(failure(err))
+		return nil, nil, err
+	}
+	w := &Worker{Command: m.Command, State: m.State, Files: m.files, Candidate: m.Candidate, Crashes: m.Crashes, keeper: keeper, requests: make(chan message, 1)}
+	ctx, stop := context.WithCancel(ctx)
+	go w.follow(stop)
+	return w, ctx, nil
+}
+
+func (w *Worker) follow(stop func()) {
+	defer close(w.requests)
+	for m := range w.keeper.messages {
+		switch m.Kind {
+		case kindStop:
+			stop()
+		case kindServe:
+			w.requests <- m
+		case kindRetire:
+			if err := (*w.retire.Load())(); err != nil {
+				w.Fail(err)
+			}
+		}
+	}
+}
+
+// IsSuccessor reports whether there is a mount to take over. w may be nil.
+func (w *Worker) IsSuccessor() bool { return w != nil && w.State != nil }
+
+// Mounted gives the keeper what a successor needs.
+func (w *Worker) Mounted(connection uint32, state []byte, files Files) error {
+	return w.awaitTurn(message{Kind: kindMounted, Connection: connection, State: state, files: files})
+}
+
+// Prepared says that a successor is ready, with the state for its own successors. It returns once no
+// other worker uses the files.
+func (w *Worker) Prepared(state []byte) error {
+	return w.awaitTurn(message{Kind: kindPrepared, State: state})
+}
+
+func (w *Worker) awaitTurn(m message) error {
+	w.keeper.send(m)
+	if err := (<-w.requests).expect(kindServe); err != nil {
+		return fmt.Errorf("the mount's keeper: %w", err)
+	}
+	return nil
+}
+
+// OnRetire sets the function that ends the worker's use of the files, and then calls Retired. After an
+// error the worker must go on. OnRetire must precede Serving.
+func (w *Worker) OnRetire(retire func() error) { w.retire.Store(&retire) }
+
+// Serving says that programs can use the mount.
+func (w *Worker) Serving() { w.keeper.send(message{Kind: kindServing}) }
+
+// Retired lets the successor serve.
+func (w *Worker) Retired() { w.keeper.send(message{Kind: kindRetired}) }
+
+// Fail reports why the worker cannot do what was asked.
+func (w *Worker) Fail(err error) { w.keeper.send(failure(err)) }
