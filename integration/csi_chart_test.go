@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -25,8 +26,10 @@ type manifest struct {
 	Provisioner string
 	Parameters  map[string]string
 	Spec        struct {
-		UpdateStrategy struct{ Type string } `yaml:"updateStrategy"`
-		Template       struct {
+		UpdateStrategy struct {
+			RollingUpdate map[string]int `yaml:"rollingUpdate"`
+		} `yaml:"updateStrategy"`
+		Template struct {
 			Metadata struct{ Labels map[string]string }
 			Spec     struct {
 				Containers       []container
@@ -72,8 +75,8 @@ func TestEcosystemCSIChart(t *testing.T) {
 	if _, ok := objects["ResourceQuota/bucketdb-csi-critical-pods"]; !ok {
 		t.Error("GKE would refuse the machines' pods: there is no ResourceQuota")
 	}
-	if got := objects["DaemonSet/bucketdb-csi-mounter"].Spec.UpdateStrategy.Type; got != "OnDelete" {
-		t.Errorf("an upgrade would end all mounts: the mounter's update strategy is %q", got)
+	if got := objects["DaemonSet/bucketdb-csi-mounter"].Spec.UpdateStrategy.RollingUpdate; !maps.Equal(got, map[string]int{"maxSurge": 1, "maxUnavailable": 0}) {
+		t.Errorf("an upgrade would end all mounts: the mounter's update strategy is %v", got)
 	}
 	for _, name := range []string{"Deployment/bucketdb-csi-controller", "DaemonSet/bucketdb-csi-node", "DaemonSet/bucketdb-csi-mounter"} {
 		pod := objects[name].Spec.Template
@@ -106,7 +109,7 @@ func TestEcosystemCSISanity(t *testing.T) {
 	run := func(socket, object string) *csiContainer {
 		args := objects[object].Spec.Template.Spec.Containers[0].Args
 		for i, arg := range args {
-			args[i] = strings.NewReplacer("$(NODE_NAME)", "machine", "/csi.sock", "/"+socket+".sock").Replace(arg)
+			args[i] = strings.NewReplacer("$(NODE_NAME)", "machine", "=:9809", "=127.0.0.1:0", "/csi.sock", "/"+socket+".sock").Replace(arg)
 		}
 		return m.container(socket, args...)
 	}

@@ -156,6 +156,10 @@ func TestRollingUpgradeFromTheLatestRelease(t *testing.T) {
 	r.kubectl(t, "delete", "pods", mounterSelector)
 	eventually(t, func() error { return r.runs(t, map[string]int{"localhost/bucketdb:test": 6}) })
 	a.awaitWrites()
+	check(t, r.upgrade(image))
+	if got := r.kubectl(t, "get", "daemonset", "earlier-csi-mounter", "--output=jsonpath={.spec.updateStrategy.type}"); got != "RollingUpdate" {
+		t.Errorf("later upgrades have the strategy %s", got)
+	}
 	a.stopPods()
 	a.wantAllStored()
 }

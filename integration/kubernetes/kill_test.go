@@ -28,7 +28,7 @@ func processes(pattern string) (pids []int) {
 	return pids
 }
 
-// mounts matches the release's mount processes.
+// mounts matches the keepers of the release's mounts.
 func (r *release) mounts() string { return `^/bucketdb mount --endpoint=\w+://` + r.name }
 
 // kill sends SIGKILL to the processes that match, once there are any, and returns them.
@@ -135,6 +135,42 @@ func TestKillingCachedMountsLosesNoWrite(t *testing.T) {
 		killAndAwait(t, a.mounts()+".*cache-ttl=1h")
 		a.awaitWrites()
 	}
+	a.stopPods()
+	a.wantAllStored()
+}
+
+// A container that was never restarted keeps its working directory and its descriptor.
+func TestMountsOutliveTheirWorkersAndTheirMounter(t *testing.T) {
+	a := newApp(t, commonRelease(t))
+	a.claim("data", "")
+	a.start(pod{name: "holder", claim: "data", command: `[sh, -c, "cd /v; echo kept >kept; exec sleep 3600 <kept"]`})
+	a.startWriters()
+	mounters := func() string { return a.kubectl(t, "get", "pods", mounterSelector, "--output=name") }
+	for _, step := range []func(){
+		func() { check(t, a.upgrade("csi.mounterResources.requests.cpu=101m")) },
+		func() { run(t, "helm", "rollback", a.name, "--namespace="+a.name) },
+	} {
+		before := mounters()
+		step()
+		eventually(t, func() error {
+			if now := mounters(); strings.Contains(now, before) {
+				return fmt.Errorf("the mounters are %q", now)
+			}
+			return nil
+		})
+		a.awaitAll(t)
+		a.awaitWrites()
+	}
+	a.wantNoFailure()
+	for range 3 {
+		killAndAwait(t, `^/bucketdb mount --worker`)
+		a.awaitWrites()
+	}
+	a.in("holder", "cat /proc/1/cwd/kept /proc/1/fd/0", "kept\nkept")
+	if restarts := a.do("get", "pod", "holder", "--output=jsonpath={.status.containerStatuses[0].restartCount}"); restarts != "0" {
+		t.Errorf("the container was restarted %s times", restarts)
+	}
+	a.do("delete", "pod", "holder", "--grace-period=1")
 	a.stopPods()
 	a.wantAllStored()
 }

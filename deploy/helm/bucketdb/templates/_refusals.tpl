@@ -70,7 +70,7 @@ into a new Secret. Then {{ .confirm }}.
 {{- end }}
 
 {{/*
-A mount keeps the address and the authority that it started with, and ends with its mounter. This
+A mount keeps the address and the authority that it started with, until another mounter has it. This
 compares with the mounters' pods, which may be older than their DaemonSet.
 */}}
 {{- define "refuse.mounts" -}}

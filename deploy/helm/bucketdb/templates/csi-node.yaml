@@ -49,14 +49,18 @@ spec:
           volumeMounts: [{name: sockets, mountPath: /csi}, {name: registry, mountPath: /registration}]
 ---
 {{- $labels = include "csi.labels" (list . "mounter") }}
-# The mounter runs the mounts, which end with it. To upgrade: drain the machine, delete the pod.
+# The mounter runs the mounts. A new one starts beside it, and is ready once it has taken them over.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: {{ .Release.Name }}-csi-mounter
   labels: {{ $labels }}
 spec:
+  {{- if include "csi.hasOldMounters" . }}
   updateStrategy: {type: OnDelete}
+  {{- else }}
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 1, maxUnavailable: 0}}
+  {{- end }}
   selector:
     matchLabels: {{ $labels }}
   template:
@@ -72,7 +76,9 @@ spec:
             - csi
             - mounter
             - --socket=/csi/mounter.sock
+            - --ready-address=:9809
             {{- include "csi.cluster" . | nindent 12 }}
+          readinessProbe: {tcpSocket: {port: 9809}, periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 60}
           resources: {{ toJson $csi.mounterResources }}
           {{- include "csi.machineContainer" . | nindent 10 }}
 {{- end }}
