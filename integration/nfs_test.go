@@ -49,6 +49,7 @@ func TestNFS(t *testing.T) {
 			t.Run("quota", c.quota)
 		})
 	}
+	t.Run("handover", func(t *testing.T) { replaceGatewayWorker(t, g, all) })
 	t.Run("restart", func(t *testing.T) { restartGateway(t, g, all) })
 }
 
@@ -189,6 +190,33 @@ func (c nfsClients) quota(t *testing.T) {
 	check(t, os.Remove(c.a+"/large"))
 	_, err = admin.SetQuota(t.Context(), c.bucket, api.Quota{})
 	check(t, err)
+}
+
+// replaceGatewayWorker upgrades a mount and kills its worker, while the server keeps running.
+func replaceGatewayWorker(t *testing.T, g *gateways, all []nfsClients) {
+	m := keep(t, g.mounts["b"])
+	var files []*os.File
+	for _, c := range all {
+		f, lock := locker(t, c.b+"/kept")
+		if files = append(files, f); c.version != "3" {
+			check(t, lock(unix.F_OFD_SETLKW, unix.F_WRLCK))
+		}
+	}
+	for _, step := range []func(){func() {}, m.upgrade, m.crash} {
+		step()
+		for _, f := range files {
+			writeText(t, f, "x")
+			check(t, f.Sync())
+		}
+	}
+	for i, c := range all {
+		other, lock := locker(t, c.direct+"/kept")
+		if c.version != "3" && lock(unix.F_OFD_SETLK, unix.F_WRLCK) != unix.EAGAIN {
+			t.Error("the client's lock is gone")
+		}
+		check(t, errors.Join(files[i].Close(), lock(unix.F_OFD_SETLKW, unix.F_WRLCK)))
+		wantText(t, other, "xxx")
+	}
 }
 
 // restartGateway kills a mount under clients that have a file and a listing open.

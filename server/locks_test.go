@@ -410,3 +410,35 @@ func TestLockRecallsOverREST(t *testing.T) {
 		f.want(403, "GET", session+"/recalls", "", as(eve))
 	})
 }
+
+func TestResumedSessionKeepsItsLocksAndFencesItsPredecessor(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{})
+		first, other, ino := f.lockClient(api.ClientOptions{}), f.lockClient(api.ClientOptions{}), f.file("locked")
+		lock := object.Lock{Class: object.LockFlock, Exclusive: true, Last: object.LastByte}
+		write := func(c *api.Client, text string) error {
+			_, _, err := c.Write(t.Context(), ino, 0, strings.NewReader(text), api.WriteOptions{})
+			return err
+		}
+		tryLock(t, first, ino, lock)
+		second := clientAt(t, f.addr, api.ClientOptions{})
+		second.ResumeSession(first.Session(), 1000)
+		for range 2 {
+			check(t, second.FenceSession(t.Context(), first.Session(), 1000))
+			if write(first, "late") == nil {
+				t.Fatal("the predecessor can still write")
+			}
+			check(t, write(second, "new"))
+		}
+		if granted, _ := tryLock(t, other, ino, lock); granted {
+			t.Fatal("the lock is gone")
+		}
+		check(t, second.Unlock(t.Context(), ino, lock))
+		if granted, _ := tryLock(t, other, ino, lock); !granted {
+			t.Fatal("the successor cannot release the lock")
+		}
+		for _, query := range []string{"", "?through=0", "?through=x"} {
+			f.want(400, "POST", "/fs/sessions/"+first.Session().String()+"/fence"+query, "")
+		}
+	})
+}
