@@ -67,6 +67,7 @@ func samples() []Value {
 		&Losses{true},
 		&Dropped{{1, failure}, {Count: 2}},
 		&Publication{1, object.ClientID{2}, `{"draft":"3"}`},
+		&StaleName{at},
 	}
 }
 

@@ -33,6 +33,7 @@ const (
 	kindLosses
 	kindDropped
 	kindPublication
+	kindStaleName
 )
 
 // This file has the values of the FUSE frontend, and values_client.go those of the client.
@@ -96,6 +97,12 @@ func (v *Node) fields(c *codec) {
 		number(c, &name.Until)
 	})
 }
+
+// StaleName is a name whose invalidation the kernel may not have got yet.
+type StaleName struct{ object.Spot }
+
+func (*StaleName) kind() kind        { return kindStaleName }
+func (v *StaleName) fields(c *codec) { spotFields(&v.Spot, c) }
 
 // Opened is one of the kernel's handles.
 type Opened struct {

@@ -40,6 +40,22 @@ func (t *table) setSizes(ino object.InodeID, n *node, least, most int64) {
 	}
 }
 
+// saveQueued records whether the invalidation of a name is queued. A successor could not derive that for
+// a name which its inode has replaced with another. The caller holds k.mu.
+func (k *Kernel) saveQueued(n invalidation) {
+	if n.name == "" || k.table.journal == nil {
+		return
+	}
+	record := k.saved[n]
+	if _, queued := k.queue[n]; !queued {
+		k.table.journal.Remove(&record)
+		delete(k.saved, n)
+	} else if record == 0 {
+		k.table.journal.Put(&record, &journal.StaleName{Spot: object.Spot{Dir: n.ino, Name: n.name}})
+		k.saved[n] = record
+	}
+}
+
 // Inherit restores the nodes in a journal, which may be nil, and keeps that up to date from then on. It
 // must precede all other calls.
 func (k *Kernel) Inherit(j *journal.Journal) {
@@ -56,6 +72,10 @@ func (k *Kernel) Inherit(j *journal.Journal) {
 	}
 	if latest > 0 {
 		t.reissue(latest)
+	}
+	for record, v := range journal.Inherited[journal.StaleName](j) {
+		k.InvalidateName(v.Spot, 0)
+		j.Remove(&record)
 	}
 	if t.m[k.Root] == nil {
 		k.BeforeEntry(k.Root, object.Spot{}, time.Time{}, 0) // the kernel never forgets its root

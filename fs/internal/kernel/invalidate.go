@@ -90,6 +90,7 @@ func (k *Kernel) enqueue(n invalidation, index uint64) {
 	_, fits := k.queue[n]
 	if fits = fits || needed || len(k.queue) < maxQueued; fits {
 		k.queue[n] = max(k.queue[n], index)
+		k.saveQueued(n)
 	}
 	k.mu.Unlock()
 	if !fits {
@@ -149,6 +150,7 @@ func (k *Kernel) sendNext() bool {
 	k.send(n)
 	k.mu.Lock()
 	k.busy = nil
+	k.saveQueued(n)
 	k.mu.Unlock()
 	close(now.done)
 	return true

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/device"
 	"github.com/skshohagmiah/bucketdb/fs/internal/events"
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -64,14 +65,16 @@ type Kernel struct {
 	recallNeeded wait.Signal // events were lost
 	stalled      wait.Signal // events are late
 
-	mu    sync.Mutex              // guards the fields below
-	queue map[invalidation]uint64 // with the log index of each one's change
-	busy  *delivery               // the queued invalidation being sent
+	mu    sync.Mutex                      // guards the fields below
+	queue map[invalidation]uint64         // with the log index of each one's change
+	saved map[invalidation]journal.Record // those of names, until they have been sent
+	busy  *delivery                       // the queued invalidation being sent
 }
 
 // New returns a Kernel that has nothing cached.
 func New() *Kernel {
-	k := &Kernel{table: newTable(), wake: wait.NewSignal(), recallNeeded: wait.NewSignal(), stalled: wait.NewSignal(), queue: map[invalidation]uint64{}}
+	k := &Kernel{table: newTable(), wake: wait.NewSignal(), recallNeeded: wait.NewSignal(), stalled: wait.NewSignal(),
+		queue: map[invalidation]uint64{}, saved: map[invalidation]journal.Record{}}
 	k.ctx, k.stop = context.WithCancel(context.Background())
 	k.Paths = &Paths{core: &k.Core, table: k.table, names: k, expiring: make(chan struct{}, 1)}
 	return k
