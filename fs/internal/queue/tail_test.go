@@ -30,6 +30,7 @@ func TestReservationFollowsTheCallsThatUseOlderIDs(t *testing.T) {
 
 // unsent returns a queue that sends nothing by itself.
 func unsent(o Options) *Queue {
+	o.Losses = new(Losses)
 	q := New(o)
 	q.Owner, q.sending = noOwner{}, true
 	return q
