@@ -245,8 +245,15 @@ func TestCrashDuringAnOutage(t *testing.T) {
 	n := startNode(t)
 	m := keep(t, mount(t, n, ownBucket(t, n), "--op-timeout=2s"))
 	f := openUntilEnd(t, m.Dir+"/f", os.O_CREATE|os.O_RDWR)
+	const show = "stat --cached=never -c %%a %[1]s && stat -f -c %%b %[1]s"
+	var before string
+	check(t, os.Chmod(m.Dir, 0o710))
+	soon(t, "the new mode", func() bool { before, _ = m.run(show, m.Dir); return strings.HasPrefix(before, "710") })
 	check(t, errors.Join(lockByte(f, unix.F_OFD_SETLK, unix.F_WRLCK, 0), n.Kill()))
 	m.crash()
+	if after, err := m.run(show, m.Dir); after != before {
+		t.Errorf("the last known values were %q, and are %q: %v", before, after, err)
+	}
 	wantFailure(t, "a call in the outage", os.Mkdir(m.Dir+"/d", 0o755), ioError)
 	check(t, n.Start(t.Context()))
 	soon(t, "a change", func() bool { return os.MkdirAll(m.Dir+"/d", 0o755) == nil })

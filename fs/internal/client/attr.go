@@ -20,6 +20,10 @@ func (c *Client) view(n *object.Inode) *object.Inode { return c.atimes.overlay(c
 
 // show returns a view as programs see it through stat(2).
 func (c *Client) show(n *object.Inode) *object.Inode {
+	if n.ID == c.Root.ID {
+		c.lastRoot.Store(new(*n))
+		c.saveLastKnown()
+	}
 	c.reader.NoteSmallFile(n)
 	return c.Inodes.Show(n, true)
 }

@@ -117,6 +117,7 @@ type Client struct {
 
 	lastRoot  atomic.Pointer[object.Inode] // the fallbacks of lastKnown
 	lastUsage atomic.Pointer[api.Usage]
+	lastSaved journal.Record // of both
 
 	quit context.CancelFunc
 	wg   sync.WaitGroup

@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -38,6 +39,7 @@ func (c *Client) Inherit() *Inheritance {
 	c.Pipeline.Losses.Inherit()
 	in.handles = c.reader.Inherit(c.reportCrashLoss)
 	c.Inodes.Inherit()
+	c.inheritLastKnown()
 	c.Pipeline.Losses.FailQueued(content.ErrCrashed, c.callFailed)
 	in.repair = c.locks.Inherit(in.handles)
 	for record, v := range journal.Inherited[journal.Listing](c.opts.Journal) {
@@ -57,6 +59,25 @@ func (c *Client) Inherit() *Inheritance {
 	}
 	c.inheritance = in
 	return in
+}
+
+func (c *Client) inheritLastKnown() {
+	for record, v := range journal.Inherited[journal.LastKnown](c.opts.Journal) {
+		c.lastSaved = record
+		c.lastRoot.Store(&v.Root)
+		if v.TotalBytes > 0 {
+			c.lastUsage.Store(&api.Usage{TotalBytes: v.TotalBytes, FreeBytes: v.FreeBytes, TotalInodes: v.TotalInodes, FreeInodes: v.FreeInodes})
+		}
+	}
+	c.saveLastKnown()
+}
+
+func (c *Client) saveLastKnown() {
+	v := journal.LastKnown{Root: *c.lastRoot.Load()}
+	if u := c.lastUsage.Load(); u != nil {
+		v.TotalBytes, v.FreeBytes, v.TotalInodes, v.FreeInodes = u.TotalBytes, u.FreeBytes, u.TotalInodes, u.FreeInodes
+	}
+	c.opts.Journal.Put(&c.lastSaved, &v)
 }
 
 func (c *Client) reportCrashLoss(ino object.InodeID) {

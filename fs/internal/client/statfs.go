@@ -42,6 +42,7 @@ func (c *Client) rootOr(ctx context.Context, ino object.InodeID, get attrFunc) (
 func (c *Client) StatFS(caller context.Context, ino object.InodeID) (*api.Usage, error) {
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
+	defer c.saveLastKnown()
 	return lastKnown(ctx, &c.lastUsage, func(ctx context.Context) (*api.Usage, error) {
 		u, err := c.Pipeline.StatFS(ctx, ino)
 		return &u, err

@@ -68,6 +68,7 @@ func samples() []Value {
 		&Dropped{{1, failure}, {Count: 2}},
 		&Publication{1, object.ClientID{2}, `{"draft":"3"}`},
 		&StaleName{at},
+		&LastKnown{inode, 1, 2, 3, 4},
 	}
 }
 

@@ -34,6 +34,7 @@ const (
 	kindDropped
 	kindPublication
 	kindStaleName
+	kindLastKnown
 )
 
 // This file has the values of the FUSE frontend, and values_client.go those of the client.

@@ -214,6 +214,18 @@ func (v *Dropped) fields(c *codec) {
 	}
 }
 
+// LastKnown is what df, and stat of the mount point, return while the cluster does not respond.
+type LastKnown struct {
+	Root                                           object.Inode
+	TotalBytes, FreeBytes, TotalInodes, FreeInodes uint64
+}
+
+func (*LastKnown) kind() kind { return kindLastKnown }
+func (v *LastKnown) fields(c *codec) {
+	inodeFields(&v.Root, c)
+	number(c, &v.TotalBytes, &v.FreeBytes, &v.TotalInodes, &v.FreeInodes)
+}
+
 // Error is an error, or zero for nil.
 type Error struct {
 	Kind object.Kind
