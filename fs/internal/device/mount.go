@@ -64,7 +64,7 @@ func mountWithHelper(dir string, options []string) (int, error) {
 	theirs := os.NewFile(uintptr(pair[1]), "socket")
 	defer theirs.Close()
 	cmd := helper("-o", strings.Join(options, ","), "--", dir)
-	cmd.Env, cmd.ExtraFiles = []string{"_FUSE_COMMFD=3"}, []*os.File{theirs}
+	cmd.Env, cmd.Stdin, cmd.ExtraFiles = []string{"_FUSE_COMMFD=3"}, os.Stdin, []*os.File{theirs}
 	if err := run(cmd); err != nil {
 		return 0, err
 	}
