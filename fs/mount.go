@@ -41,6 +41,9 @@ type Server struct {
 
 // Mount mounts the filesystem and returns once it is usable. ctx bounds only this call; Unmount or
 // umount(8) ends the mount.
+//
+// Start no program while this process has files of its own mount open. The child flushes them, and on
+// some kernels a garbage collection at that moment deadlocks the process.
 func Mount(ctx context.Context, o Options) (s *Server, err error) {
 	if o, err = o.complete(); err == nil && o.Keeper.IsSuccessor() {
 		s, err = takeOver(ctx, o)

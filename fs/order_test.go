@@ -128,7 +128,7 @@ func TestDfAndLsSurviveUnresponsiveCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, args := range [][]string{{"df", dir}, {"ls", "-ld", dir}} {
-		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
+		if out, err := childOutput(exec.CommandContext(ctx, args[0], args[1:]...)); err != nil {
 			t.Errorf("%s: %v: %s", args[0], err, out)
 		}
 	}
@@ -165,7 +165,7 @@ func TestInodesAreBounded(t *testing.T) {
 			cluster.PutRaw(n.ID, fmt.Sprint(i), nil)
 		}
 	}
-	ok(t, exec.Command("du", "-s", dir).Run())
+	ok(t, runChild(exec.Command("du", "-s", dir)))
 	eventually(t, "the kernel forgets some", func() bool { return fs.Inodes(s) < 11_000 })
 }
 

@@ -64,7 +64,7 @@ func sharedMount(t *testing.T, also ...func(*fs.Options)) (string, testCluster) 
 func asNobody(name string, args ...string) ([]byte, error) {
 	cmd := exec.Command(name, args...)
 	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
-	return cmd.CombinedOutput()
+	return childOutput(cmd)
 }
 
 func TestOnlyAWriteOfAnotherUserClearsSetuid(t *testing.T) {

@@ -91,7 +91,7 @@ func TestChildExitDoesNotConsumeAppendError(t *testing.T) {
 			cluster.SetBefore(nil)
 			c := exec.Command("true")
 			c.Stdout = f
-			ok(t, c.Run())
+			ok(t, runChild(c))
 			if err := ends(f); err == nil {
 				t.Errorf("%s succeeded, the cluster holds %q", name, content(t, cluster, "log"))
 			}

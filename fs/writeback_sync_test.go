@@ -42,7 +42,7 @@ print(flush=True); sys.stdin.read()`, path)
 	ok(t, err)
 	out, err := cmd.StdoutPipe()
 	ok(t, err)
-	ok(t, cmd.Start())
+	ok(t, startChild(cmd))
 	exit = func() { in.Close(); _ = cmd.Wait() }
 	t.Cleanup(exit)
 	_, err = bufio.NewReader(out).ReadString('\n')
@@ -116,7 +116,7 @@ func TestFsyncOfTheRootFlushesTheMount(t *testing.T) {
 func syncFrom(t *testing.T, args ...string) bool {
 	t.Helper()
 	need.Command(t, "sync")
-	return exec.Command("sync", args...).Run() == nil
+	return runChild(exec.Command("sync", args...)) == nil
 }
 
 func TestFsyncOfTheRootSparesApplications(t *testing.T) {
@@ -214,7 +214,7 @@ func TestLossThatFsyncReportedIsNotReportedAgain(t *testing.T) {
 func TestSyncFailsOnceAfterALostRedirection(t *testing.T) {
 	dir, cluster, s := mount(t, slowWriteback)
 	cluster.SetBefore(failing("write", object.KindPermission))
-	ok(t, exec.Command("sh", "-c", `echo text >"$0"/f; true`, dir).Run())
+	ok(t, runChild(exec.Command("sh", "-c", `echo text >"$0"/f; true`, dir)))
 	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
 	if first, second := syncFrom(t, dir), syncFrom(t, dir); first || !second {
 		t.Errorf("the first sync succeeds: %v; the second: %v", first, second)
