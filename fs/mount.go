@@ -48,12 +48,12 @@ func Mount(ctx context.Context, o Options) (s *Server, err error) {
 	if o, err = o.complete(); err == nil && o.Keeper.IsSuccessor() {
 		s, err = takeOver(ctx, o)
 	} else if err == nil {
-		s, err = mountAnew(ctx, o)
+		s, err = mountFirst(ctx, o)
 	}
 	return s, object.WithOp(err, "mount", o.Bucket, o.Prefix)
 }
 
-func mountAnew(ctx context.Context, o Options) (*Server, error) {
+func mountFirst(ctx context.Context, o Options) (*Server, error) {
 	target, err := client.Find(ctx, o.Backend, o.Bucket, o.Prefix, o.OpTimeout)
 	if err != nil {
 		return nil, err

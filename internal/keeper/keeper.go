@@ -119,7 +119,7 @@ func (k *Keeper) handle(m message) {
 	case kindServing:
 		if k.serving = true; !k.announced {
 			if k.announced = true; k.Predecessor != nil || k.crashes > 0 {
-				k.Log.Info("mounted") // as a first worker does, for whoever waits for that
+				k.Log.Info("mounted") // as a first worker does, since programs wait for that line
 			}
 			k.Serving()
 		}

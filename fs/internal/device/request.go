@@ -43,7 +43,7 @@ const (
 )
 
 const (
-	// Again, from a handler that has changed nothing, has its request served anew after the pause.
+	// Again, from a handler that has changed nothing, has its request served again after the pause.
 	Again fuse.Status = 1 << 16
 	// replied says that the reply has been sent.
 	replied = Again + 1
