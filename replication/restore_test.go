@@ -2,10 +2,12 @@ package replication
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -156,6 +158,63 @@ func TestRestoreKeepsWhatIsWrittenAfterItsUndoSnapshot(t *testing.T) {
 		if wantKeys(t, n, "a b d"); done.Failed != 2 || string(mustGet(t, n, "a")) != "newest" { // it never visits d
 			t.Errorf("the restore counts %+v, and left %q", done, mustGet(t, n, "a"))
 		}
+	})
+}
+
+// A client repeats a restore whose connection has broken, while the first attempt still makes changes.
+func TestRestoreAcceptsTheChangesOfAnotherAttempt(t *testing.T) {
+	for clone, keys := range map[string][]string{"": {"a/", "a/file", "b", "surplus"}, "copy": {"a/", "a/file", "b"}} {
+		for _, overtakenAt := range keys {
+			simulateCase(t, clone+" "+overtakenAt, func(t *testing.T) {
+				n, ctx := newNode(t)
+				mustPut(t, n, "a/file", []byte("old"))
+				file, err := n.Resolve(ctx, "box", "a/file")
+				must(t, err)
+				_, err = n.Link(ctx, file.ID, mkdirs(t, n), "b")
+				must(t, err)
+				snapshotBox(t, n, "s")
+				must(t, errors.Join(n.Delete(ctx, "box", "a/file", Conditions{}), n.Delete(ctx, "box", "b", Conditions{})))
+				mustPut(t, n, "surplus", nil)
+				_, err = n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{As: clone, Allow: func(key string, _ bool) (err error) {
+					if key == overtakenAt {
+						_, err = n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{As: clone})
+					}
+					return err
+				}})
+				must(t, err)
+				if link, err := n.Resolve(ctx, cmp.Or(clone, "box"), "b"); err != nil || link.Names() != 2 {
+					t.Errorf("the link is %+v: %v", link, err)
+				}
+			})
+		}
+	}
+}
+
+func TestRestoreKeepsADirectoryThatAUserHasJustMade(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		mustPut(t, n, "a/file", nil)
+		snapshotBox(t, n, "s")
+		must(t, n.Delete(ctx, "box", "a/file", Conditions{}))
+		_, err := n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{OnUndo: func(Snapshot) { mkdirs(t, n, "a") }})
+		assert.Kind(t, err, object.KindExists)
+	})
+}
+
+func TestCloneContinuesInABucketThatAnotherAttemptHasJustMade(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := newNode(t)
+		mustPut(t, n, "a", nil)
+		snapshotBox(t, n, "s")
+		interrupted := sync.OnceFunc(func() {
+			_, err := n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{As: "copy",
+				Allow: func(string, bool) error { return object.Errorf(object.KindCanceled, "the client has left") }})
+			assert.Kind(t, err, object.KindCanceled)
+		})
+		_, err := n.RestoreSnapshot(ctx, "box", "s", RestoreOptions{As: "copy", Edit: func(*object.Inode) { interrupted() }})
+		must(t, err)
+		_, err = n.Stat(ctx, "copy", "a")
+		must(t, err)
 	})
 }
 

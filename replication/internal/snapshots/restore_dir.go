@@ -2,6 +2,7 @@ package snapshots
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 
@@ -41,7 +42,7 @@ func (r *pass) restoreAttributes(ctx context.Context, key string, src *object.In
 		return changed, err
 	}
 	for _, set := range xattrChanges(dir, now.Xattrs, want.Xattrs) {
-		if err := r.commit(ctx, dir, &namespace.Command{SetXattr: set}); err != nil {
+		if err := r.commit(ctx, dir, &namespace.Command{SetXattr: set}); err != nil && !object.IsKind(err, object.KindNoAttr) {
 			return false, err
 		}
 	}
@@ -112,11 +113,14 @@ func (r *restorer) openClone(ctx context.Context) error {
 		root, err := r.Buckets.CreateRoot(ctx, coord.Mutation{}, r.o.As,
 			types.BucketOptions{Owner: r.o.Owner, Scheme: r.target.Scheme, Compression: r.target.Compression, Allowance: r.o.Allowance},
 			types.NewNode{Mode: want.Mode, UID: want.UID, GID: want.GID, Xattrs: xattrs})
-		if err != nil {
+		if err == nil {
+			r.target = paths.AsBucket(r.o.As, root)
+			r.target.Quota = r.o.Allowance.Quota
+		} else if !object.IsKind(err, object.KindBucketExists) {
 			return err
+		} else if foreign := r.findClone(ctx); foreign != nil || r.target.Root == 0 { // or an earlier attempt came first
+			return cmp.Or(foreign, err)
 		}
-		r.target = paths.AsBucket(r.o.As, root)
-		r.target.Quota = r.o.Allowance.Quota
 	}
 	if r.cipher == nil {
 		return nil

@@ -50,6 +50,28 @@ func kindOf(have *object.DirEntry) types.ChangeKind {
 	return types.ChangeModified
 }
 
+// overtaker returns what is at a key now, if a change has failed with err because another came first, or
+// else nil. The other may be an earlier attempt at this restore, whose last changes were still in flight.
+func (r *pass) overtaker(ctx context.Context, at *paths.Location, err error) (*object.Inode, error) {
+	if !isOvertaken(err) {
+		return nil, nil
+	}
+	stored := at.Name
+	if at.IsDir {
+		stored += "/"
+	}
+	id, err := live{r.Service}.lookup(ctx, at.Parent, stored)
+	if id == 0 {
+		return nil, err
+	}
+	n, err := r.Coord.GetAttr(ctx, id)
+	return n, types.IgnoreStale(err)
+}
+
+func isOvertaken(err error) bool {
+	return object.IsKind(err, object.KindExists) || object.IsKind(err, object.KindPrecondition)
+}
+
 // createDir restores a directory that the target lacks.
 func (r *pass) createDir(ctx context.Context, at *paths.Location, src *object.Inode) error {
 	node, made := newLike(r.edited(src)), object.InodeID(0)
@@ -59,6 +81,11 @@ func (r *pass) createDir(ctx context.Context, at *paths.Location, src *object.In
 		r.plan.add(src, false, false)
 	} else if err == nil { // in the partition of the original, which has its files' chunks
 		made, err = r.Objects.MakeDirAt(ctx, r.mutationFor(src, nil), at, node, src.ID.Partition())
+	}
+	if now, readErr := r.overtaker(ctx, at, err); readErr != nil {
+		return readErr
+	} else if now != nil && (r.o.As != "" || now.Implicit || sameAttributes(&node, now)) { // no user's attributes are lost
+		return r.restoreDir(ctx, at.Key, src, now.ID, false)
 	}
 	if fatal := r.record(at.Key, types.ChangeAdded, err); err != nil {
 		return fatal
@@ -76,7 +103,12 @@ func (r *pass) restoreFile(ctx context.Context, at *paths.Location, p pair) (id 
 		return id, r.record(at.Key, unchanged, nil)
 	}
 	id, err = r.write(ctx, at, src, p.b)
-	if r.o.As != "" && object.IsKind(err, object.KindPrecondition) { // a user of the clone came first
+	switch now, readErr := r.overtaker(ctx, at, err); {
+	case readErr != nil:
+		return 0, readErr
+	case now != nil && sameFile(src, now):
+		return now.ID, r.record(at.Key, unchanged, nil)
+	case r.o.As != "" && object.IsKind(err, object.KindPrecondition): // a user of the clone came first
 		return 0, r.record(at.Key, unchanged, nil)
 	}
 	return id, r.record(at.Key, kindOf(p.b), err)
@@ -177,6 +209,11 @@ func (r *pass) restoreLinked(ctx context.Context, at *paths.Location, p pair) er
 			err = r.Objects.LinkAt(ctx, at, first.id)
 		}
 	}
+	if now, readErr := r.overtaker(ctx, at, err); readErr != nil {
+		return readErr
+	} else if now != nil && (now.ID == first.id || r.o.As != "") {
+		return r.record(at.Key, unchanged, nil)
+	}
 	return r.record(at.Key, kindOf(p.b), err)
 }
 
@@ -191,6 +228,9 @@ func (r *pass) delete(ctx context.Context, at *paths.Location, e *object.DirEntr
 		err = types.IgnoreNotFound(r.Objects.DeleteAt(ctx, at, e.Inode, cond))
 	default:
 		err = types.IgnoreNotFound(r.Objects.DeleteAt(ctx, at, 0, cond))
+	}
+	if now, readErr := r.overtaker(ctx, at, err); isOvertaken(err) && now == nil {
+		err = readErr
 	}
 	return r.record(at.Key, types.ChangeRemoved, err)
 }
