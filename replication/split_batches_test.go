@@ -79,6 +79,25 @@ func useSplitBatches(t *testing.T, n *Node) {
 	must(t, err)
 }
 
+// One transaction cannot free a name and take it again.
+func TestCutOfABatchKeepsTheOrderOfTheProgram(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, _ := newNode(t)
+		dir := splitWithFiles(t, n, "dir", []object.PartitionID{1, 2})
+		q := newSplitQueue(t, n, dir.ID, dir.ID, "after")
+		calls := []DelegatedCall{q.unlink("after"), q.file("done", "written last"), q.file("after", "data")}
+		calls[1].Overtakes = 1
+		for _, want := range []int{1, 2} {
+			applied, err := q.apply(false, calls...)
+			if err != nil || applied.Calls != want {
+				t.Fatalf("%d of %d calls are applied, want %d: %v", applied.Calls, len(calls), want, err)
+			}
+			calls = calls[want:]
+		}
+		wantKeys(t, n, "dir/ dir/after dir/before dir/done")
+	})
+}
+
 func TestBatchInASplitDirectoryKeepsVersionsAndEvents(t *testing.T) {
 	for host := range 2 {
 		simulateCase(t, host, func(t *testing.T) {

@@ -195,3 +195,15 @@ func TestOlderMountGetsNoClaim(t *testing.T) {
 		}
 	})
 }
+
+func TestBatchEndsBeforeACallThatOvertakesTheRest(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		b := newBatcher(newFixture(t, Options{}))
+		_, err := b.client.CreateSnapshot(t.Context(), "assets", "s") // which reserves a name
+		check(t, err)
+		first, done, refused := b.file("first"), b.file("done"), b.file(api.SnapshotsDir)
+		done.Overtakes = 1
+		b.wantApplied(1, first, done, refused)
+		b.wantApplied(1, done, refused) // which is not lost with the other
+	})
+}

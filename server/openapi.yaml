@@ -1223,6 +1223,7 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/holder"}
         - {name: json, in: query, required: true, schema: {type: integer}, description: its length}
+        - {name: Batch-Overtakes, in: header, schema: {type: string}, description: "for each call, how many of the next ones a program made before a part of it; separated by commas"}
       requestBody: {$ref: "#/components/requestBodies/Bytes"}
       responses:
         "200": {description: Applied, content: {application/json: {schema: {$ref: "#/components/schemas/BatchApplied"}}}}

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -29,6 +30,10 @@ const (
 	BatchRmdir   = "rmdir"   // Name, if it leads to the empty directory Inode; needs Delegation.Trees
 	BatchFill    = "fill"    // the empty file Inode, which Name must lead to, with Content and Attr; needs Delegation.Trees
 )
+
+// HeaderOvertakes lists BatchCall.Overtakes for each call, with commas. Older nodes ignore it, and would
+// refuse a field of the body.
+const HeaderOvertakes = "Batch-Overtakes"
 
 // Batch is a sequence of calls that a holder of delegations makes in directories of one partition.
 type Batch struct {
@@ -54,6 +59,9 @@ type BatchCall struct {
 	Content []byte   `json:"-"`
 	// Unfilled marks a new file's name until its BatchFill. It needs Delegation.Trees.
 	Unfilled bool `json:"unfilled,omitempty"`
+	// Overtakes counts the next calls that a program made before it gave this create its content or
+	// attributes. A node that applies a prefix ends that before this call rather than among those.
+	Overtakes int `json:"-"`
 	// Seen, if set, makes an unlink, rename, fill or setattr conditional on that state of its inode. It
 	// needs Delegation.Conditional. A create may set Ctime alone, to propose the new inode's ctime.
 	Seen SeenState `json:"seen,omitzero"`
@@ -96,6 +104,13 @@ func (c *Client) ApplyBatch(ctx context.Context, b Batch) (*BatchApplied, error)
 		return nil, k.fail(&object.Error{Kind: object.KindInvalid, Err: err})
 	}
 	k.query = url.Values{"json": {strconv.Itoa(len(body))}}
+	if slices.ContainsFunc(b.Calls, func(call BatchCall) bool { return call.Overtakes != 0 }) {
+		counts := make([]string, len(b.Calls))
+		for i := range b.Calls {
+			counts[i] = strconv.Itoa(b.Calls[i].Overtakes)
+		}
+		k.set(HeaderOvertakes, strings.Join(counts, ","))
+	}
 	size := 0
 	for _, call := range b.Calls {
 		k.target, size = object.InodeID(cmp.Or(call.Part, call.Dir)), size+len(call.Content)

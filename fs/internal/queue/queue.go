@@ -139,6 +139,7 @@ type Call struct {
 	QuotaIn  object.InodeID // its bucket, if that has a quota
 	number   uint64
 	amended  uint64 // the calls up to this number must not be in a later batch
+	overtook uint64 // and those up to this one precede a call that was merged into it
 	queuedAt time.Time
 	record   journal.Record
 	// mark is the name that the call makes, if a later call of its batch removes it. The entry that
@@ -282,7 +283,7 @@ func (q *Queue) Amend(k *Call, merge func()) {
 		q.save(k)
 	}
 	q.grow(q.openBatch(), k.bytes()-before)
-	k.amended = max(k.amended, q.calls)
+	k.amended, k.overtook = max(k.amended, q.calls), q.calls
 }
 
 // Mark has the name of a file that is born in the open batch marked by the call that makes it. It

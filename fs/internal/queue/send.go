@@ -93,8 +93,8 @@ func (q *Queue) request(b *batch) (*api.BatchApplied, error) {
 	}
 	req := api.Batch{Conditional: true, Reserve: b.reserve != nil && len(b.calls) <= b.limit}
 	var starts []int // of each call in the request
-	for _, k := range b.calls[:min(b.limit, len(b.calls))] {
-		starts = append(starts, len(req.Calls))
+	for i, k := range b.calls[:min(b.limit, len(b.calls))] {
+		starts, k.Overtakes = append(starts, len(req.Calls)), overtaken(b.calls[i:])
 		if req.Calls = append(req.Calls, k.BatchCall); k.mark != "" {
 			req.Calls = append(req.Calls, api.BatchCall{Op: api.BatchClaim, Dir: k.Dir, Part: k.Part, Names: []api.Name{k.mark}})
 		}
@@ -114,6 +114,19 @@ func (q *Queue) request(b *batch) (*api.BatchApplied, error) {
 		err = object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
 	}
 	return resp, err
+}
+
+// overtaken returns api.BatchCall.Overtakes for the first of some calls. A mark counts, and stays with its call.
+func overtaken(calls []*Call) (count int) {
+	for _, k := range calls {
+		if k.number > max(calls[0].number, calls[0].overtook) {
+			break
+		}
+		if count++; k.mark != "" {
+			count++
+		}
+	}
+	return count - 1
 }
 
 // applied ends the calls that a response confirms.

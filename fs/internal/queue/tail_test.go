@@ -28,6 +28,23 @@ func TestReservationFollowsTheCallsThatUseOlderIDs(t *testing.T) {
 	}
 }
 
+func TestAmendedCallNamesThoseThatItOvertakes(t *testing.T) {
+	q := unsent(Options{Monitor: op.NewMonitor(nil)})
+	q.Monitor.Lock()
+	defer q.Monitor.Unlock()
+	for id := range api.ID(4) {
+		if q.Push("", &Call{BatchCall: api.BatchCall{Op: api.BatchCreate, Inode: id + 1}}); id == 2 {
+			q.Amend(q.Born(1), func() {})
+		}
+	}
+	q.Mark(2, "name")
+	for i, want := range []int{3, 1, 0, 0} {
+		if got := overtaken(q.openBatch().calls[i:]); got != want {
+			t.Errorf("call %d overtakes %d, want %d", i, got, want)
+		}
+	}
+}
+
 // unsent returns a queue that sends nothing by itself.
 func unsent(o Options) *Queue {
 	o.Losses = new(Losses)

@@ -46,6 +46,7 @@ type Call struct {
 	Attr           types.SetAttr // mode, owner, group and times
 	Content        []byte
 	Unfilled       bool // of a new file: its name is marked until an OpFill
+	Overtakes      int  // see pipeline.Step
 	// SeenChange and SeenCtime, unless 0, make the call conditional on that state of the inode that
 	// it unlinks, renames, fills or sets attributes of. In a create, SeenCtime alone is the new inode's
 	// ctime, which programs may have seen.
@@ -285,7 +286,7 @@ func (svc *Service) commitCalls(
 	steps := make([]pipeline.Step, len(calls))
 	for i, c := range calls {
 		steps[i] = svc.step(c)
-		steps[i].Like, steps[i].Host = like[c.Dir], c.Part
+		steps[i].Like, steps[i].Host, steps[i].Overtakes = like[c.Dir], c.Part, c.Overtakes
 	}
 	if c := calls[0]; c.Op == OpClaim && c.Part != 0 { // claimParts has done the rest
 		steps[0].Claim, steps[0].Host = &namespace.ClaimNames{Dir: c.Part, Part: true}, 0

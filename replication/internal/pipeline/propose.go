@@ -104,7 +104,10 @@ func (a *attempt) proposeBatch(ctx context.Context, mut coord.Mutation, pl *requ
 		if err != nil {
 			return nil, err
 		}
-		pl.steps = pl.steps[:len(b.Steps)]
+		if pl.steps = inProgramOrder(pl.steps[:len(b.Steps)]); len(pl.steps) < len(b.Steps) {
+			pl.reserve = false
+			continue
+		}
 		mut := others.enlist(mut)
 		if len(names) == 0 && mut.Participants == nil {
 			return a.Coord.Commit(ctx, mut.Via(via), pl.partition, &namespace.Command{Batch: b})
@@ -124,6 +127,17 @@ func (a *attempt) proposeBatch(ctx context.Context, mut coord.Mutation, pl *requ
 			return r, err
 		}
 	}
+}
+
+// inProgramOrder returns the longest prefix that has every step which it overtakes, or all if there is none.
+func inProgramOrder(steps []stepPlan) []stepPlan {
+	end, owed := len(steps), 0
+	for i := range steps {
+		if owed = max(owed-1, steps[i].Overtakes, 0); owed == 0 {
+			end = i + 1
+		}
+	}
+	return steps[:end]
 }
 
 // logStep returns a step with the effects that its own entry applies.

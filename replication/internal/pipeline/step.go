@@ -31,6 +31,8 @@ type Step struct {
 	Location *paths.Location
 	// Like, of a queued step, is its directory or, if an earlier step creates that, an ancestor that exists.
 	Like object.InodeID
+	// Overtakes, of a queued step, counts the next steps that a program made before a part of this one.
+	Overtakes int
 
 	Body *Body
 	// Marks makes an Unlink store a delete marker as S3 does, also under suspension or for a missing key.

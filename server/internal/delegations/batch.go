@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"strconv"
+	"strings"
 
 	"github.com/gin-gonic/gin"
 
@@ -43,6 +45,9 @@ func (s *Service) batch(c *gin.Context) error {
 		return err
 	}
 	batch, err := parseBatch(body, int(length))
+	if err == nil {
+		err = parseOvertakes(c.GetHeader(api.HeaderOvertakes), batch.Calls)
+	}
 	if err != nil {
 		return err
 	}
@@ -108,6 +113,22 @@ func (s *Service) readBatch(c *gin.Context) ([]byte, error) {
 		err = rest.TooLarge(api.MaxBatchBytes)
 	}
 	return raw, err
+}
+
+// parseOvertakes gives each call its part of api.HeaderOvertakes.
+func parseOvertakes(header string, calls []replication.DelegatedCall) error {
+	if header == "" {
+		return nil
+	}
+	counts := strings.SplitN(header, ",", len(calls)+1)
+	for i, text := range counts {
+		count, err := strconv.ParseUint(strings.TrimSpace(text), 10, 16)
+		if err != nil || len(counts) != len(calls) {
+			return object.Errorf(object.KindInvalid, "%s needs a count for each of the %d calls", api.HeaderOvertakes, len(calls))
+		}
+		calls[i].Overtakes = int(count)
+	}
+	return nil
 }
 
 // parseBatch parses an api.Batch of the given length, followed by the contents of its files.

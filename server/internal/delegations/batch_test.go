@@ -3,8 +3,10 @@ package delegations
 import (
 	"bytes"
 	"encoding/json"
+	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -26,6 +28,18 @@ func FuzzParseBatch(f *testing.F) {
 		}
 		if !bytes.Equal(contents, body[length:]) {
 			t.Errorf("the contents are %q", contents)
+		}
+	})
+}
+
+func FuzzParseOvertakes(f *testing.F) {
+	for _, header := range []string{"", "1, 0", "1", "1,0,0", "-1,0", ","} {
+		f.Add(header)
+	}
+	f.Fuzz(func(t *testing.T, header string) {
+		calls := make([]replication.DelegatedCall, 2)
+		if parseOvertakes(header, calls) == nil && header != "" && (strings.Count(header, ",") != 1 || min(calls[0].Overtakes, calls[1].Overtakes) < 0) {
+			t.Errorf("%q is taken as %d and %d", header, calls[0].Overtakes, calls[1].Overtakes)
 		}
 	})
 }
