@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
@@ -52,7 +53,7 @@ func Dial(ctx context.Context, sockets, path string) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{keeper: newPeer(conn), connection: st.Dev_minor}
-	hello, err := c.receive(ctx, kindHello)
+	hello, err := c.receive(ctx, kindHello, stepWait/2)
 	if err != nil {
 		c.Close()
 		if err == errGone {
@@ -104,10 +105,12 @@ func identify(dir int, path string) (st unix.Statx_t, err error) {
 	return st, err
 }
 
-func (c *Client) receive(ctx context.Context, k kind) (message, error) {
+func (c *Client) receive(ctx context.Context, k kind, limit time.Duration) (message, error) {
 	select {
 	case m := <-c.keeper.messages:
 		return m, m.expect(k)
+	case <-time.After(limit):
+		return message{}, fmt.Errorf("the mount's keeper has not responded within %v: it is stopped, or busy with another upgrade or a restart", limit)
 	case <-ctx.Done():
 		return message{}, errors.New("interrupted; the mount's log says whether it was upgraded")
 	}
@@ -137,7 +140,7 @@ func (c *Client) Upgrade(ctx context.Context, command Command, maxRestarts int) 
 	}
 	defer unix.Close(program)
 	c.keeper.send(message{Kind: kindUpgrade, Command: command, MaxRestarts: maxRestarts, files: Files{programFile: program}})
-	_, err = c.receive(ctx, kindServing)
+	_, err = c.receive(ctx, kindServing, 5*stepWait)
 	return err
 }
 

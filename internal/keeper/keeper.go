@@ -95,7 +95,9 @@ func (k *Keeper) supervise(ctx context.Context) (over bool, err error) {
 			if !ok {
 				return k.afterExit(complaint)
 			}
-			complaint = m.Text
+			if !k.serving {
+				complaint = m.Text
+			}
 			k.handle(m)
 		}
 	}
@@ -105,9 +107,13 @@ func (k *Keeper) supervise(ctx context.Context) (over bool, err error) {
 	return false, err
 }
 
-// handle processes a message of a worker that is starting.
+// handle processes a message of a worker that is starting, or its late response to kindRetire.
 func (k *Keeper) handle(m message) {
 	switch m.Kind {
+	case kindRetired:
+		k.dismiss()
+	case kindFailed:
+		k.worker.retiring = false
 	case kindMounted:
 		k.files, k.connection = m.files, m.Connection
 		k.adopt()
@@ -128,11 +134,19 @@ func (k *Keeper) handle(m message) {
 
 // adopt makes this the keeper that clients find.
 func (k *Keeper) adopt() {
+	k.listen()
+	k.Mounted()
+}
+
+func (k *Keeper) listen() {
+	if k.socket.isInPlace() {
+		return
+	}
+	k.socket.close()
 	var err error
 	if k.socket, err = listen(k.SocketDir, k.connection); err != nil {
 		k.Log.Warn("the mount cannot be upgraded, because its keeper has no socket; choose another --keeper-dir", "error", err)
 	}
-	k.Mounted()
 }
 
 // afterExit restarts a worker that has crashed, or could not start.

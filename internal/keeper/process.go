@@ -43,6 +43,8 @@ type process struct {
 	cmd    *exec.Cmd
 	exited chan struct{}
 	proc   string // as in message, once that is known
+	// retiring says that the keeper has stopped waiting for its response to kindRetire.
+	retiring bool
 }
 
 // spawn starts a worker. Its thread must last, since the kernel kills the worker when that ends.

@@ -51,6 +51,7 @@ func (d socketDir) close() { unix.Close(int(d)) }
 // socket is where a keeper listens.
 type socket struct {
 	clients  chan *net.UnixConn
+	closed   chan struct{}
 	listener *net.UnixListener
 	dir      socketDir
 	path     string
@@ -63,7 +64,7 @@ func listen(path string, connection uint32) (*socket, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &socket{clients: make(chan *net.UnixConn), dir: dir, path: dir.path(connection)}
+	s := &socket{clients: make(chan *net.UnixConn), closed: make(chan struct{}), dir: dir, path: dir.path(connection)}
 	temporary := s.path + ".new"
 	_ = os.Remove(temporary) // only a killed keeper leaves one
 	if s.listener, err = net.ListenUnix(network, &net.UnixAddr{Name: temporary, Net: network}); err != nil {
@@ -91,11 +92,24 @@ func (s *socket) accept() {
 		case err != nil:
 			time.Sleep(restartDelay)
 		case userOf(conn) == 0, userOf(conn) == os.Geteuid():
-			s.clients <- conn
+			select {
+			case s.clients <- conn:
+			case <-s.closed:
+				conn.Close()
+			}
 		default:
 			conn.Close()
 		}
 	}
+}
+
+// isInPlace reports whether clients find this socket, which may be nil.
+func (s *socket) isInPlace() bool {
+	if s == nil {
+		return false
+	}
+	now, err := os.Stat(s.path)
+	return err == nil && os.SameFile(now, s.file)
 }
 
 // close removes the socket, unless another has replaced it. s may be nil.
@@ -103,22 +117,40 @@ func (s *socket) close() {
 	if s == nil {
 		return
 	}
-	if now, err := os.Stat(s.path); err == nil && os.SameFile(now, s.file) {
+	if s.isInPlace() {
 		_ = os.Remove(s.path) // otherwise the next mount replaces it
 	}
+	close(s.closed)
 	s.listener.Close()
 	s.dir.close()
 }
 
 // userOf returns the user at the other end of a socket, or -1.
 func userOf(conn *net.UnixConn) int {
-	user := -1
+	if peer := credentialsOf(conn); peer != nil {
+		return int(peer.Uid)
+	}
+	return -1
+}
+
+// killerOf returns a function that kills the process which is now at the other end of a socket, and never
+// a later one with its ID.
+func killerOf(conn *net.UnixConn) (kill func() error, release func()) {
+	peer := credentialsOf(conn)
+	if peer == nil || peer.Pid <= 0 {
+		return func() error { return errors.New("it is in another PID namespace") }, func() {}
+	}
+	p, _ := os.FindProcess(int(peer.Pid)) // which never fails on Linux
+	return p.Kill, func() { _ = p.Release() }
+}
+
+func credentialsOf(conn *net.UnixConn) (peer *unix.Ucred) {
 	if raw, err := conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
-			if peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-				user = int(peer.Uid)
+			if found, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
+				peer = found
 			}
 		})
 	}
-	return user
+	return peer
 }

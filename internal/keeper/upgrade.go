@@ -3,6 +3,7 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,17 +13,24 @@ import (
 )
 
 const (
-	// requestWait bounds the wait for a client's request, and stepWait that for one step of a candidate.
+	// requestWait bounds the wait for a client's request.
 	requestWait = 10 * time.Second
-	stepWait    = time.Minute
 	// exitWait is how long a retired worker may take to exit.
 	exitWait = 10 * time.Second
 )
+
+// stepWait bounds the wait for one step of a candidate. A wait for a process that is itself waiting takes
+// a multiple. Tests shorten it.
+var stepWait = time.Minute
 
 // serveClient serves one request, and reports whether another keeper has taken the mount.
 func (k *Keeper) serveClient(ctx context.Context, client *peer) (taken bool) {
 	defer client.close()
 	if !k.isConnected() {
+		return false
+	}
+	if k.worker.retiring {
+		client.send(failure(fmt.Errorf("the running process, %s, has not responded to an earlier upgrade; if it is stopped, continue it", k.worker.proc)))
 		return false
 	}
 	client.send(message{Kind: kindHello, Command: k.launch.Command, files: Files{programFile: k.launch.program}})
@@ -53,7 +61,7 @@ func (k *Keeper) serveClient(ctx context.Context, client *peer) (taken bool) {
 // Neither has anything else to say.
 func (k *Keeper) await(ctx context.Context, from, client *peer, limit time.Duration) (message, error) {
 	var worker, left chan message
-	if k.worker != nil {
+	if k.worker != nil && k.worker.peer != from {
 		worker = k.worker.messages
 	}
 	if client != nil {
@@ -88,7 +96,7 @@ func (k *Keeper) upgrade(ctx context.Context, client *peer, request message) err
 		return errors.New("the request has no program")
 	}
 	old := k.launch.program
-	err := k.replaceWorker(ctx, launch{request.Command, program, k.launch.state}, client, func(string) error { return k.retire() })
+	err := k.replaceWorker(ctx, launch{request.Command, program, k.launch.state}, client, func(string) error { return k.retire(ctx) })
 	if err == nil {
 		request.files[programFile], k.MaxRestarts, k.restarts = old, request.MaxRestarts, nil
 	}
@@ -125,13 +133,23 @@ func (k *Keeper) replaceWorker(ctx context.Context, l launch, client *peer, reti
 	return nil
 }
 
-// retire leaves the keeper without a worker, unless it fails. The worker bounds its own waits.
-func (k *Keeper) retire() error {
-	old := k.worker
-	old.send(message{Kind: kindRetire})
-	if err := (<-old.messages).expect(kindRetired); err != nil {
+// retire leaves the keeper without a worker, unless it fails. A late response goes to handle.
+func (k *Keeper) retire(ctx context.Context) error {
+	k.worker.send(message{Kind: kindRetire})
+	m, err := k.await(ctx, k.worker.peer, nil, 2*stepWait)
+	if k.worker.retiring = err != nil; err == nil {
+		err = m.expect(kindRetired)
+	}
+	if err != nil {
 		return fmt.Errorf("the running process cannot hand over: %w", err)
 	}
+	k.dismiss()
+	return nil
+}
+
+// dismiss gives up a worker that has retired.
+func (k *Keeper) dismiss() {
+	old := k.worker
 	k.worker = nil
 	go func() {
 		select {
@@ -140,17 +158,18 @@ func (k *Keeper) retire() error {
 		}
 		old.end()
 	}()
-	return nil
 }
 
 // giveAway is upgrade with another keeper as the candidate.
 func (k *Keeper) giveAway(ctx context.Context, next *peer) error {
+	kill, release := killerOf(next.conn)
+	defer release()
 	next.send(message{Kind: kindStart, State: k.launch.state, Connection: k.connection, files: k.files})
 	m, err := k.awaitStep(ctx, next, nil, kindPrepared)
 	if err != nil {
 		return err
 	}
-	if err := k.retire(); err != nil {
+	if err := k.retire(ctx); err != nil {
 		return err
 	}
 	next.send(message{Kind: kindServe})
@@ -161,7 +180,27 @@ func (k *Keeper) giveAway(ctx context.Context, next *peer) error {
 			_ = next.conn.CloseRead() // it may be closed already
 		}
 	}()
-	return (<-next.messages).expect(kindServing) // without a limit, since only it can stop its worker
+	if err = k.awaitTakeover(next, kill); err != nil {
+		k.listen() // the other may have replaced the socket
+	}
+	return err
+}
+
+// awaitTakeover returns once another keeper serves the mount or, with an error, has no worker left.
+func (k *Keeper) awaitTakeover(next *peer, kill func() error) error {
+	for range 2 { // one wait also runs out if this process was the frozen one
+		if m, err := k.await(context.Background(), next, nil, stepWait); err == nil {
+			return m.expect(kindServing)
+		}
+	}
+	if err := kill(); err != nil {
+		k.Log.Error("programs wait for a keeper that has not finished taking the mount over; kill it", "error", err)
+		return (<-next.messages).expect(kindServing)
+	}
+	for m := range next.messages { // its last words no longer hold
+		m.files.close()
+	}
+	return fmt.Errorf("the new keeper was killed, since it has not responded within %v", 2*stepWait)
 }
 
 // takeOver is the other side of giveAway.
@@ -181,7 +220,8 @@ func (k *Keeper) takeOver(ctx context.Context) error {
 	}
 	err = k.replaceWorker(ctx, k.launch, old, func(candidate string) error {
 		old.send(message{Kind: kindPrepared, Text: candidate})
-		return (<-old.messages).expect(kindServe)
+		m, err := k.await(ctx, old, nil, 3*stepWait)
+		return cmp.Or(err, m.expect(kindServe))
 	})
 	if err != nil {
 		old.send(failure(err))
