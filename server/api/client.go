@@ -296,8 +296,12 @@ type call struct {
 	riskedAt   time.Time   // when its first attempt that may have been applied began
 	unsent     atomic.Bool // its latest attempt has had no connection
 
-	since string // the first release that has its route, if older endpoints are to be passed over
-	older []int  // the endpoints that lack it
+	since   string // the first release that has its route, if older endpoints are to be passed over
+	older   []int  // the endpoints that lack it
+	redials int    // after the load balancer has led to an older node
+	// misses, if not nil, counts the attempts without a response by endpoint. The caller can do without
+	// the route, so an endpoint that stays away counts as older once another has proved to be.
+	misses map[int]int
 
 	// consume reads the answer as a part of the attempt, so that one that breaks
 	// off is asked again; nil: the body is the caller's.

@@ -7,11 +7,27 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+const (
+	// maxRedials is how many new connections look for an upgraded node behind a load balancer.
+	maxRedials = 30
+	// maxMisses is the limit of call.misses.
+	maxMisses = 3
+)
+
 // noteOlder reports whether err means that k's node is too old for k's route. The call then stays
 // away from that node.
-func (k *call) noteOlder(err error) bool {
-	if k.since == "" || !object.IsKind(err, object.KindNotSupported) {
+func (c *Client) noteOlder(k *call, err error) bool {
+	switch {
+	case k.misses != nil && unanswered(err):
+		if k.misses[k.node]++; len(k.older) == 0 || k.misses[k.node] < maxMisses {
+			return false
+		}
+	case k.since == "" || !object.IsKind(err, object.KindNotSupported):
 		return false
+	case c.opts.LoadBalancer && k.redials < maxRedials:
+		k.redials++
+		c.closeIdle()
+		return true
 	}
 	k.older = append(k.older, k.node)
 	return true

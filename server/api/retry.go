@@ -80,7 +80,7 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 			k.node = c.nextNode(k) // the fault may be this node's, such as its clock
 			continue
 		}
-		if k.noteOlder(err) {
+		if c.noteOlder(k, err) {
 			if len(k.older) == len(c.nodes.urls) {
 				return nil, k.fail(errAllOlder(k))
 			}

@@ -106,7 +106,7 @@ func (s *Session) fence(ctx context.Context, id object.ClientID) error {
 	ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
 	defer cancel()
 	err := s.Backend.(Resumer).FenceSession(ctx, id, s.Journal.Base())
-	if !object.IsKind(err, object.KindNotFound) && !object.IsKind(err, object.KindNotSupported) {
+	if !object.IsKind(err, object.KindNotSupported) {
 		return err
 	}
 	if s.Backend.Session() == id {
