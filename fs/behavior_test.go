@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -223,7 +224,7 @@ func TestSignalEndsTheWait(t *testing.T) {
 		return nil
 	})
 	cmd := exec.Command("/bin/ls", filepath.Join(dir, "f"))
-	ok(t, startChild(cmd))
+	ok(t, child.Start(cmd))
 	<-asked
 	ok(t, cmd.Process.Kill())
 	ended := make(chan error, 1)
@@ -310,7 +311,7 @@ func TestLocalDirectoryChangesKeepGetcwd(t *testing.T) {
 	eventually(t, "the stream is open", func() bool { return cluster.Calls()["events"] > 0 })
 	// Not by cmd.Dir, as in TestCreateRaceKeepsPermissions.
 	cmd := exec.Command("/bin/sh", "-ec", `cd "$1"; mkdir d0; cd d0; mv ../d0 ../d1; for i in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16; do /bin/pwd -P; done`, "sh", dir)
-	if out, err := childOutput(cmd); err != nil {
+	if out, err := child.Output(cmd); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -206,7 +207,7 @@ func TestCreateRaceKeepsPermissions(t *testing.T) {
 	// answers.
 	cmd := exec.Command("/bin/sh", "-c", `cd "$1" && echo evil > f`, "sh", dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
-	if out, err := childOutput(cmd); err == nil || !strings.Contains(strings.ToLower(string(out)), "permission denied") {
+	if out, err := child.Output(cmd); err == nil || !strings.Contains(strings.ToLower(string(out)), "permission denied") {
 		t.Errorf("writing root's file as nobody: %v %s", err, out)
 	}
 	if got := content(t, cluster, "f"); got != "root's" {
@@ -235,7 +236,7 @@ func TestLateACLEventDoesNotDenyAccess(t *testing.T) {
 	})
 	cmd := exec.Command("/bin/sh", "-c", `echo hello > "$1/d/f"`, "sh", dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
-	if out, err := childOutput(cmd); err != nil {
+	if out, err := child.Output(cmd); err != nil {
 		t.Errorf("%v %s", err, out)
 	}
 	if !came.Load() {
@@ -255,7 +256,7 @@ func TestLateMkdirEventKeepsGetcwd(t *testing.T) {
 	ok(t, err)
 	out, err := cmd.StdoutPipe()
 	ok(t, err)
-	ok(t, startChild(cmd))
+	ok(t, child.Start(cmd))
 	_, err = io.ReadFull(out, make([]byte, 3))
 	ok(t, err)
 	cluster.HoldEvents(false)

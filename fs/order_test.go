@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -128,7 +129,7 @@ func TestDfAndLsSurviveUnresponsiveCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, args := range [][]string{{"df", dir}, {"ls", "-ld", dir}} {
-		if out, err := childOutput(exec.CommandContext(ctx, args[0], args[1:]...)); err != nil {
+		if out, err := child.Output(exec.CommandContext(ctx, args[0], args[1:]...)); err != nil {
 			t.Errorf("%s: %v: %s", args[0], err, out)
 		}
 	}
@@ -165,7 +166,7 @@ func TestInodesAreBounded(t *testing.T) {
 			cluster.PutRaw(n.ID, fmt.Sprint(i), nil)
 		}
 	}
-	ok(t, runChild(exec.Command("du", "-s", dir)))
+	ok(t, child.Run(exec.Command("du", "-s", dir)))
 	eventually(t, "the kernel forgets some", func() bool { return fs.Inodes(s) < 11_000 })
 }
 

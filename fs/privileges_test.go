@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -64,7 +65,7 @@ func sharedMount(t *testing.T, also ...func(*fs.Options)) (string, testCluster) 
 func asNobody(name string, args ...string) ([]byte, error) {
 	cmd := exec.Command(name, args...)
 	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
-	return childOutput(cmd)
+	return child.Output(cmd)
 }
 
 func TestOnlyAWriteOfAnotherUserClearsSetuid(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -100,7 +101,7 @@ func TestExitDoesNotHangOnUnresponsiveCluster(t *testing.T) {
 			in, err := cmd.StdinPipe()
 			ok(t, err)
 			out, err := cmd.StdoutPipe()
-			ok(t, errors.Join(err, startChild(cmd)))
+			ok(t, errors.Join(err, child.Start(cmd)))
 			_, err = bufio.NewReader(out).ReadByte()
 			ok(t, err)
 			for i := range files {
@@ -136,7 +137,7 @@ func TestExitWaitsForSlowCluster(t *testing.T) {
 	dir, cluster, _ := mount(t, func(o *fs.Options) { slowWriteback(o); o.OpTimeout = 12 * time.Second })
 	cluster.PutRaw(root(t, cluster), "f", []byte("...."))
 	delayOps(cluster, 6500*time.Millisecond, "draft", "write", "publish")
-	ok(t, runChild(exec.Command("perl", "-MPOSIX", "-e", `open F, "+<", $ARGV[0] or die; syswrite F, "a"; sysseek F, 2, 0; syswrite F, "b"; _exit 0`, dir+"/f")))
+	ok(t, child.Run(exec.Command("perl", "-MPOSIX", "-e", `open F, "+<", $ARGV[0] or die; syswrite F, "a"; sysseek F, 2, 0; syswrite F, "b"; _exit 0`, dir+"/f")))
 	if got := content(t, cluster, "f"); got != "a.b." {
 		t.Errorf("%q", got)
 	}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -91,7 +92,7 @@ func TestChildExitDoesNotConsumeAppendError(t *testing.T) {
 			cluster.SetBefore(nil)
 			c := exec.Command("true")
 			c.Stdout = f
-			ok(t, runChild(c))
+			ok(t, child.Run(c))
 			if err := ends(f); err == nil {
 				t.Errorf("%s succeeded, the cluster holds %q", name, content(t, cluster, "log"))
 			}

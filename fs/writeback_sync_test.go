@@ -19,6 +19,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -42,7 +43,7 @@ print(flush=True); sys.stdin.read()`, path)
 	ok(t, err)
 	out, err := cmd.StdoutPipe()
 	ok(t, err)
-	ok(t, startChild(cmd))
+	ok(t, child.Start(cmd))
 	exit = func() { in.Close(); _ = cmd.Wait() }
 	t.Cleanup(exit)
 	_, err = bufio.NewReader(out).ReadString('\n')
@@ -116,7 +117,7 @@ func TestFsyncOfTheRootFlushesTheMount(t *testing.T) {
 func syncFrom(t *testing.T, args ...string) bool {
 	t.Helper()
 	need.Command(t, "sync")
-	return runChild(exec.Command("sync", args...)) == nil
+	return child.Run(exec.Command("sync", args...)) == nil
 }
 
 func TestFsyncOfTheRootSparesApplications(t *testing.T) {
@@ -214,7 +215,7 @@ func TestLossThatFsyncReportedIsNotReportedAgain(t *testing.T) {
 func TestSyncFailsOnceAfterALostRedirection(t *testing.T) {
 	dir, cluster, s := mount(t, slowWriteback)
 	cluster.SetBefore(failing("write", object.KindPermission))
-	ok(t, runChild(exec.Command("sh", "-c", `echo text >"$0"/f; true`, dir)))
+	ok(t, child.Run(exec.Command("sh", "-c", `echo text >"$0"/f; true`, dir)))
 	eventually(t, "the file is released", func() bool { return fs.Writers(s) == 0 })
 	if first, second := syncFrom(t, dir), syncFrom(t, dir); first || !second {
 		t.Errorf("the first sync succeeds: %v; the second: %v", first, second)

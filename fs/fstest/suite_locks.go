@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 )
 
 // lockKind is one of the three ways to lock a file.
@@ -185,21 +187,21 @@ func closedLocks(t *testing.T, k lockKind, a, b string) {
 func inheritedLocks(t *testing.T, k lockKind, a, b string) {
 	fa, fb := lockFile(t, a, b)
 	ok(t, k.set(fa, unix.F_WRLCK, false))
-	child := exec.Command("cat")
-	child.ExtraFiles = []*os.File{fa}
-	in, err := child.StdinPipe()
+	cat := exec.Command("cat")
+	cat.ExtraFiles = []*os.File{fa}
+	in, err := cat.StdinPipe()
 	ok(t, err)
-	ok(t, child.Start())
+	ok(t, child.Start(cat))
 	if k.name == "fcntl" {
 		ok(t, in.Close())
-		ok(t, child.Wait())
+		ok(t, cat.Wait())
 		refusedLock(t, "after the child ended", k.set(fb, unix.F_WRLCK, false))
 		return
 	}
 	ok(t, fa.Close())
 	refusedLock(t, "while a child has the open file", k.set(fb, unix.F_WRLCK, false))
 	ok(t, in.Close())
-	ok(t, child.Wait())
+	ok(t, cat.Wait())
 	ok(t, k.set(fb, unix.F_WRLCK, true))
 }
 
@@ -242,7 +244,7 @@ func lockRanges(t *testing.T, a, b string) {
 func interruptedLock(t *testing.T, a, b string) {
 	fa, fb := lockFile(t, a, b)
 	ok(t, unix.Flock(int(fa.Fd()), unix.LOCK_EX))
-	err := exec.Command("flock", "-w", "0.3", fb.Name(), "true").Run()
+	err := child.Run(exec.Command("flock", "-w", "0.3", fb.Name(), "true"))
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 1 {
 		t.Errorf("flock -w ends with %v, want exit code 1", err)

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/child"
 )
 
 // Child does the work of a child process, when this is one: a mapping of a
@@ -38,7 +40,7 @@ func inChild(t *testing.T, work, path string) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), work+"="+path)
-	if out, err := cmd.CombinedOutput(); err != nil {
+	if out, err := child.Output(cmd); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 }

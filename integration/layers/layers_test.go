@@ -122,6 +122,7 @@ var floors = map[string]int{
 
 	"fs/diskcache":          30,
 	"fs/internal/membuf":    0,
+	"fs/internal/child":     0,
 	"fs/internal/shm":       0,
 	"fs/internal/journal":   19,
 	"fs/internal/device":    21,
