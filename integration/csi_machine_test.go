@@ -72,6 +72,7 @@ type csiContainer struct {
 	t            *testing.T
 	root, socket string
 	args         []string
+	cgroup       int // the descriptor of its cgroup, or 0
 	cmd          *exec.Cmd
 }
 
@@ -98,7 +99,7 @@ func (c *csiContainer) start() {
 	defer log.Close()
 	c.cmd = &exec.Cmd{Path: "/bucketdb", Args: append([]string{"bucketdb"}, c.args...), Dir: "/", Stderr: log,
 		Env:         []string{"GORACE=atexit_sleep_ms=0", "BUCKETDB_READ_ONLY=true"}, // no mount may inherit a setting
-		SysProcAttr: &syscall.SysProcAttr{Chroot: c.root, Setpgid: true, Pdeathsig: syscall.SIGKILL}}
+		SysProcAttr: &syscall.SysProcAttr{Chroot: c.root, Setpgid: true, Pdeathsig: syscall.SIGKILL, UseCgroupFD: c.cgroup != 0, CgroupFD: c.cgroup}}
 	// Pdeathsig follows the starting thread, which another test could otherwise lock and end.
 	started := make(chan error)
 	go func() {

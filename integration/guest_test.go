@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -38,4 +39,32 @@ func TestManualListsWhatTheKernelLacks(t *testing.T) {
 	if len(lines) != 1 || lines[0][1] != strings.Join(want, ",") {
 		t.Errorf("by the manual Linux %s lacks %v, but the mount logs:\n%s", series, want, log)
 	}
+}
+
+// The mounter's cgroup is set up as a kubelet does. Only a guest is sure to have cgroups v2.
+func TestCSIMountSurvivesALackOfMemory(t *testing.T) {
+	m := newCSIMachine(t)
+	m.start(m.node.URL()).mounter.kill()
+	cgroup, err := os.MkdirTemp("/sys/fs/cgroup", "mounter")
+	check(t, err)
+	sh(t, cgroup, `echo +memory >../cgroup.subtree_control; echo 1 >memory.oom.group
+mkdir -p "$1"/sys/fs/cgroup; mount --bind .. "$1"/sys/fs/cgroup`, m.mounter.root)
+	m.mounter.cgroup, m.mounter.args = int(openUntilEnd(t, cgroup, 0).Fd()), append(m.mounter.args, "--single-process-oom-kill")
+	m.mounter.start()
+	check(t, m.create("pvc-1", 1<<30, nil))
+	check(t, m.publish(m.request("pvc-1", "a", "memory=2G")))
+	check(t, os.WriteFile(m.path("a/kept"), []byte("kept"), 0o644))
+	kept := openUntilEnd(t, m.path("a/kept"), 0)
+
+	// The worker buffers what is written, until it reaches the limit.
+	sh(t, cgroup, `echo $(($(cat memory.current) + (24 << 20))) >memory.max`)
+	for i := 0; i < 100 && !strings.Contains(m.mounter.log(), "has crashed"); i++ {
+		if f, err := os.Create(m.path(fmt.Sprint("a/", i))); err == nil {
+			defer f.Close()
+			_, _ = f.Write(make([]byte, 3<<20)) // the last one fails
+		}
+	}
+	sh(t, cgroup, `echo max >memory.max; grep -x 'oom_kill 1' memory.events`)
+	wantText(t, kept, "kept")
+	check(t, os.WriteFile(m.path("a/later"), []byte("later"), 0o644))
 }

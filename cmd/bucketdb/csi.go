@@ -64,6 +64,7 @@ each when Kubernetes publishes it again.`,
 	}
 	socket := a.csiFlags(c)
 	ready := c.Flags().String("ready-address", "", "accept TCP connections on `ADDR` once no other mounter has mounts here, for a readiness probe")
+	single := c.Flags().Bool("single-process-oom-kill", false, "clear memory.oom.group in this process's cgroup, so that mounts survive a lack of memory")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		logger, err := a.prepareCSI(c, *socket)
 		if err != nil {
@@ -73,7 +74,7 @@ each when Kubernetes publishes it again.`,
 		if err != nil {
 			return err
 		}
-		m := csidriver.Mounter{Dial: a.dialAs, Logger: logger, ReadyAddress: *ready,
+		m := csidriver.Mounter{Dial: a.dialAs, Logger: logger, ReadyAddress: *ready, SingleProcessOOMKill: *single,
 			Command: []string{self, "mount", "--endpoint=" + strings.Join(a.endpoints, ",")}}
 		if a.caFile != "" {
 			m.Command = append(m.Command, "--ca-file="+a.caFile)

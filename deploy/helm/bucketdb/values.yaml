@@ -79,8 +79,8 @@ csi:
   # The machines that can mount volumes.
   nodeSelector: {kubernetes.io/os: linux}
   tolerations: [{operator: Exists}]
-  # Set no memory limit: at the limit the kernel kills all mounts of the machine. The mount option
-  # memory bounds each, at 512M by default.
+  # Set no memory limit: at the limit the kernel kills a mount, which loses its unflushed data. The
+  # mount option memory bounds each, at 512M by default.
   mounterResources:
     requests: {cpu: 100m, memory: 512Mi}
   images:

@@ -62,6 +62,7 @@ func setUpGuest(p plan) error {
 	for _, m := range []struct{ source, dir, kind, options string }{
 		{"proc", "/proc", "proc", ""},
 		{"sys", "/sys", "sysfs", ""},
+		{"cgroup", "/sys/fs/cgroup", "cgroup2", ""},
 		{"fusectl", "/sys/fs/fuse/connections", "fusectl", ""},
 		{"dev", "/dev", "devtmpfs", ""},
 		{"devpts", "/dev/pts", "devpts", ""},

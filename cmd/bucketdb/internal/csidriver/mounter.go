@@ -29,6 +29,8 @@ type Mounter struct {
 	Logger  *slog.Logger
 	// ReadyAddress, unless it is "", accepts connections once the Mounter has all mounts of its machine.
 	ReadyAddress string
+	// SingleProcessOOMKill keeps the kernel from killing the whole container for lack of memory.
+	SingleProcessOOMKill bool
 
 	socket    string
 	lifetime  context.Context // its end kills the mounts
@@ -50,6 +52,9 @@ func (m *Mounter) Serve(ctx context.Context, socket string) error {
 	}
 	if err := fs.AbortWedged(); err != nil { // those of a mounter that was killed with them
 		m.Logger.Warn("cannot look for killed mounts that hang", "error", err)
+	}
+	if m.SingleProcessOOMKill {
+		go m.preventGroupKills()
 	}
 	s := newServer(m.Logger)
 	csi.RegisterNodeServer(s, m)

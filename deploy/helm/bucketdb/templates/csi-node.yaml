@@ -77,6 +77,7 @@ spec:
             - mounter
             - --socket=/csi/mounter.sock
             - --ready-address=:9809
+            - --single-process-oom-kill
             {{- include "csi.cluster" . | nindent 12 }}
           readinessProbe: {tcpSocket: {port: 9809}, periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 60}
           resources: {{ toJson $csi.mounterResources }}
