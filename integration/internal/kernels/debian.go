@@ -18,7 +18,7 @@ import (
 
 // guestPackages are unpacked for the guests, with those of their dependencies that the host lacks.
 // Installing them would start their servers on the host.
-const guestPackages = "nfs-common nfs-kernel-server rpcbind netbase"
+const guestPackages = "nfs-common nfs-kernel-server rpcbind netbase systemd procps"
 
 // kernelFiles are what a guest gets of a kernel's package. Most of the rest is drivers.
 const kernelFiles = "./boot/vmlinuz-* */modules.* */kernel/fs/* */kernel/net/* */kernel/crypto/* */kernel/lib/* " +
