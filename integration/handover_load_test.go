@@ -43,6 +43,7 @@ type loadProgram struct {
 	step         func() error
 	verify       func() // at the end; may be nil
 	done, failed atomic.Int64
+	paused       atomic.Pointer[chan struct{}] // it takes no further step until that is closed
 }
 
 func (l *handoverLoad) add(name string, step func() error, verify func()) {
@@ -52,6 +53,9 @@ func (l *handoverLoad) add(name string, step func() error, verify func()) {
 func TestProgramsRunThroughUpgrades(t *testing.T) { runThroughHandovers(t, false) }
 func TestProgramsRunThroughCrashes(t *testing.T)  { runThroughHandovers(t, true) }
 
+// quickPrograms is how many of the first programs have short steps.
+const quickPrograms = 4
+
 func runThroughHandovers(t *testing.T, crashes bool) {
 	need.Command(t, "git", "sqlite3")
 	rounds, _ := strconv.Atoi(os.Getenv("BUCKETDB_HANDOVERS"))
@@ -60,7 +64,7 @@ func runThroughHandovers(t *testing.T, crashes bool) {
 		t.Run(name, func(t *testing.T) {
 			bucket := ownBucket(t, n)
 			l := &handoverLoad{keptMount: keep(t, mount(t, n, bucket, flag, "--max-restarts=1000")), other: mount(t, n, bucket), crashes: crashes}
-			for _, add := range []func(){l.addSQLite, l.addGit, l.addBlocks, l.addLog, l.addLocks, l.addMapping, l.addFsx, l.addIdleFiles} {
+			for _, add := range []func(){l.addLog, l.addLocks, l.addMapping, l.addSQLite, l.addGit, l.addBlocks, l.addFsx, l.addIdleFiles} {
 				add()
 			}
 			check(t, l.syncAll())
@@ -92,9 +96,16 @@ func (l *handoverLoad) replaceWorkers(rounds int) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer stop()
+	emulated := os.Getenv("BUCKETDB_TEST_KERNEL") != ""
+	if emulated {
+		l.favorNewWorkers()
+	}
 	for _, p := range l.programs {
 		running.Go(func() {
 			for ctx.Err() == nil && !l.t.Failed() {
+				if resumed := p.paused.Load(); resumed != nil {
+					<-*resumed
+				}
 				if err := p.step(); err == nil {
 					p.done.Add(1)
 				} else if p.failed.Add(1); !l.crashes {
@@ -106,8 +117,11 @@ func (l *handoverLoad) replaceWorkers(rounds int) {
 		})
 	}
 	awaitStep := func(p *loadProgram) {
-		before := p.done.Load()
-		soon(l.t, "a step of "+p.name, func() bool { return p.done.Load() > before || l.t.Failed() })
+		if emulated {
+			l.awaitStepAlone(p)
+			p = l.programs[rand.IntN(quickPrograms)] // during whose step the others get anywhere
+		}
+		l.awaitStep(p)
 	}
 	var slowest time.Duration
 	for round := 0; round < rounds && !l.t.Failed(); round++ {
@@ -126,6 +140,29 @@ func (l *handoverLoad) replaceWorkers(rounds int) {
 	if l.crashes {
 		l.t.Logf("the longest time from a kill to a committed change is %v", slowest)
 	}
+}
+
+func (l *handoverLoad) awaitStep(p *loadProgram) {
+	before := p.done.Load()
+	soon(l.t, "a step of "+p.name, func() bool { return p.done.Load() > before || l.t.Failed() })
+}
+
+// awaitStepAlone pauses the other programs meanwhile, which would leave p a tenth of an emulated processor.
+func (l *handoverLoad) awaitStepAlone(p *loadProgram) {
+	resumed := make(chan struct{})
+	defer close(resumed)
+	for _, other := range l.programs {
+		if other != p {
+			other.paused.Store(&resumed)
+		}
+	}
+	l.awaitStep(p)
+}
+
+// favorNewWorkers raises the priority of the shell that upgrades, and of the keeper. Their children inherit it.
+func (l *handoverLoad) favorNewWorkers() {
+	_, err := l.run(`renice -n -15 -p $$ $(ls /proc/%d/task)`, l.Pid())
+	check(l.t, err)
 }
 
 // told checks that an error is the one that a crash may cause.
@@ -176,7 +213,7 @@ func (l *handoverLoad) addGit() {
 	})
 }
 
-// addBlocks is an fsx that goes on after an error. A block has the number of a write since its last fsync.
+// addBlocks goes on with one file after errors. A block has the number of a write since its last fsync.
 func (l *handoverLoad) addBlocks() {
 	const blocks, size = 32, 5000
 	check(l.t, os.WriteFile(l.Dir+"/blocks", make([]byte, blocks*size), 0o644))
@@ -296,16 +333,24 @@ type quietTB struct{ testing.TB }
 func (quietTB) Logf(string, ...any) {}
 
 func (l *handoverLoad) addFsx() {
-	if l.crashes { // it ends at its first error
-		return
-	}
+	check(l.t, os.Mkdir(l.Dir+"/fsx", 0o755))
 	e := posix.Exercise{Seed: seed(l.t, 1), Ops: 40, NoZeroRange: kernelLacks(l.Mount, "ZERO_RANGE")}
 	l.add("fsx", func() error {
 		e.Seed++
-		e.Control, e.Dirs = l.t.TempDir(), []string{fmt.Sprint(l.Dir, "/fsx", e.Seed)}
-		err := os.Mkdir(e.Dirs[0], 0o755)
-		e.File(quietTB{l.t})
-		return err
+		e.Control, e.Dirs = l.t.TempDir(), []string{fmt.Sprint(l.Dir, "/fsx/", e.Seed)}
+		parent, err := os.Open(l.Dir + "/fsx")
+		if err != nil {
+			return l.told(err)
+		}
+		defer parent.Close()
+		if err = os.Mkdir(e.Dirs[0], 0o755); !l.crashes {
+			e.File(quietTB{l.t})
+			return err
+		}
+		if err := cmp.Or(err, parent.Sync()); err != nil {
+			return l.told(err)
+		}
+		return e.FileUntilTold(quietTB{l.t})
 	}, nil)
 }
 

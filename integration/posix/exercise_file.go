@@ -2,10 +2,12 @@ package posix
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"hash/fnv"
 	"io"
 	"os"
+	"runtime/debug"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -110,7 +112,7 @@ func readSparse(f *os.File, s span) ([]byte, error) {
 }
 
 // mapped gives do the part of the span that the file has, mapped shared.
-func mapped(f *os.File, s span, prot int, do func([]byte) error) error {
+func mapped(f *os.File, s span, prot int, do func([]byte) error) (err error) {
 	info, err := f.Stat()
 	if err != nil {
 		return err
@@ -124,11 +126,8 @@ func mapped(f *os.File, s span, prot int, do func([]byte) error) error {
 	if err != nil {
 		return err
 	}
-	err = do(b[s.off-start:])
-	if merr := unix.Munmap(b); err == nil {
-		err = merr
-	}
-	return err
+	defer func() { err = cmp.Or(err, unix.Munmap(b)) }() // also after SIGBUS
+	return do(b[s.off-start:])
 }
 
 // copyWithin copies all of the span that is there: one call may copy less.
@@ -167,8 +166,28 @@ const life = 1000
 
 // File exercises the content of one file, and then of the next. It is opened anew now and
 // then, and whenever another mount takes its turn.
-func (e Exercise) File(t testing.TB) {
+func (e Exercise) File(t testing.TB) { e.start(t).exerciseFile() }
+
+// FileUntilTold is File on a mount that crashes. It returns EIO at the first difference, if the call or an
+// fsync of the open file gets that error. Any other difference fails the test.
+func (e Exercise) FileUntilTold(t testing.TB) (err error) {
 	x := e.start(t)
+	x.mayBeTold = true
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		cause := recover()
+		if _, isSIGBUS := cause.(interface{ Addr() uintptr }); isSIGBUS || cause == unix.EIO {
+			err = unix.EIO
+		} else if cause != nil {
+			panic(cause)
+		}
+	}()
+	x.exerciseFile()
+	return nil
+}
+
+func (x *exercise) exerciseFile() {
+	e := x.Exercise
 	ops, noise := fileOps(e.NoZeroRange), testrand.Bytes(e.Seed, 4<<20)
 	name := "/exercised0"
 	want := x.reopen(nil, e.Control+name)
@@ -185,16 +204,17 @@ func (e Exercise) File(t testing.TB) {
 		if got == nil || changed || x.rng.IntN(100) == 0 {
 			x.note("open it anew in %s", dir)
 			got = x.reopen(got, dir+name)
+			x.file = got
 		}
 		op := ops[pick(x.rng, len(ops), func(i int) int { return ops[i].weight })]
 		s := x.span(noise)
 		x.note("%s [%d, %d) %d", op.name, s.off, s.end(), s.to)
 		a, gotErr := op.run(got, s)
 		b, wantErr := op.run(want, s)
+		x.same("", "", gotErr, wantErr)
 		if !bytes.Equal(a, b) {
 			x.differ(firstDifference(a, b), "the same bytes")
 		}
-		x.same("", "", gotErr, wantErr)
 		if x.rng.IntN(10) == 0 { // a stat may send what was written: not after each write
 			x.same(size(got), size(want), nil, nil)
 		}
@@ -224,6 +244,9 @@ func firstDifference(a, b []byte) string {
 // reopen closes a file and opens it, or another one, by its path.
 func (x *exercise) reopen(f *os.File, path string) *os.File {
 	x.t.Helper()
+	if f != nil && x.mayBeTold { // the next descriptor need not hear of a queued call's loss
+		x.same("", "", f.Sync(), nil)
+	}
 	if f != nil {
 		if err := f.Close(); err != nil {
 			x.differ(err, "a close without an error")
