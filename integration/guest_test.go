@@ -64,7 +64,11 @@ mkdir -p "$1"/sys/fs/cgroup; mount --bind .. "$1"/sys/fs/cgroup`, m.mounter.root
 			_, _ = f.Write(make([]byte, 3<<20)) // the last one fails
 		}
 	}
-	sh(t, cgroup, `echo max >memory.max; grep -x 'oom_kill 1' memory.events`)
+	sh(t, cgroup, `echo max >memory.max; grep '^oom_kill [1-9]' memory.events; grep 0 memory.oom.group`)
 	wantText(t, kept, "kept")
 	check(t, os.WriteFile(m.path("a/later"), []byte("later"), 0o644))
+	// Whether the kernel looks for a second victim is a race.
+	if got := sh(t, cgroup, `for pid in $(sort -n cgroup.procs); do cat /proc/$pid/oom_score_adj; done`); got != "-1000\n-1000\n0\n" {
+		t.Errorf("the mounter, the keeper and the worker have the scores %q", got)
+	}
 }

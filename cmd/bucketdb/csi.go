@@ -64,7 +64,7 @@ each when Kubernetes publishes it again.`,
 	}
 	socket := a.csiFlags(c)
 	ready := c.Flags().String("ready-address", "", "accept TCP connections on `ADDR` once no other mounter has mounts here, for a readiness probe")
-	single := c.Flags().Bool("single-process-oom-kill", false, "clear memory.oom.group in this process's cgroup, so that mounts survive a lack of memory")
+	single := c.Flags().Bool("single-process-oom-kill", false, "let a lack of memory kill only the workers of mounts; this clears the cgroup's memory.oom.group")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		logger, err := a.prepareCSI(c, *socket)
 		if err != nil {

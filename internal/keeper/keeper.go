@@ -52,6 +52,7 @@ type Keeper struct {
 func (k *Keeper) Run(ctx context.Context) (err error) {
 	runtime.LockOSThread() // see spawn
 	defer runtime.UnlockOSThread()
+	_ = ExemptFromOOMKills() // only root may
 	if k.launch.program, err = ownProgram(); err != nil {
 		return err
 	}

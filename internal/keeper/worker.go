@@ -30,6 +30,7 @@ type Worker struct {
 // is asked to unmount.
 func Join(ctx context.Context, fd int) (*Worker, context.Context, error) {
 	_ = os.WriteFile("/proc/self/comm", []byte(filepath.Base(os.Args[0])), 0) // ps would show the number of a descriptor
+	endExemption()
 	keeper, err := peerAt(fd)
 	if err != nil {
 		return nil, nil, err

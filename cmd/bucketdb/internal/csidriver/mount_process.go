@@ -24,6 +24,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/skshohagmiah/bucketdb/internal/keeper"
 )
 
 const (
@@ -107,7 +109,7 @@ func startMount(ctx context.Context, command []string, want publication, secrets
 func mountEnvironment() []string {
 	return slices.DeleteFunc(os.Environ(), func(entry string) bool {
 		name, _, _ := strings.Cut(entry, "=")
-		return strings.HasPrefix(name, "BUCKETDB_") || name == "HOME" || name == "XDG_CONFIG_HOME"
+		return strings.HasPrefix(name, "BUCKETDB_") && name != keeper.ScoreEnv || name == "HOME" || name == "XDG_CONFIG_HOME"
 	})
 }
 

@@ -54,6 +54,9 @@ func (m *Mounter) Serve(ctx context.Context, socket string) error {
 		m.Logger.Warn("cannot look for killed mounts that hang", "error", err)
 	}
 	if m.SingleProcessOOMKill {
+		if err := keeper.ExemptFromOOMKills(); err != nil {
+			m.Logger.Warn("the kernel may kill the mounter for lack of memory, and all mounts with it", "error", err)
+		}
 		go m.preventGroupKills()
 	}
 	s := newServer(m.Logger)
