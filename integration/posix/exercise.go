@@ -41,7 +41,7 @@ type exercise struct {
 	// mayBeTold lets EIO end the run. file is the descriptor that must get it after a loss.
 	mayBeTold bool
 	file      *os.File
-	last      []string // the operations that came before, for whoever looks for the reason
+	last      []string // the latest operations, which a failure lists
 }
 
 // kept is how many operations a failure tells.

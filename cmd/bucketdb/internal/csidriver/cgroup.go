@@ -18,7 +18,7 @@ import (
 const groupKillPoll = 10 * time.Second
 
 // preventGroupKills keeps memory.oom.group clear for as long as the Mounter runs. With that setting
-// the kernel would kill every keeper together with one worker.
+// the kernel would kill the workers of all mounts together.
 func (m *Mounter) preventGroupKills() {
 	dir, err := ownCgroup()
 	for err == nil {
