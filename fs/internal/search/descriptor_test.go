@@ -157,7 +157,7 @@ func (d descriptor) sync() error {
 }
 
 func (d descriptor) takeLock(lock object.Lock) error {
-	waiting, stop := context.WithTimeout(d.ctx(), simcluster.Patience)
+	waiting, stop := context.WithTimeout(d.alive, simcluster.Patience)
 	defer stop()
 	return d.core.Lock(d.ctx(), d.handle, lock, waiting)
 }

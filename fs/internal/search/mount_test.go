@@ -46,6 +46,9 @@ type mount struct {
 
 	arena   atomic.Pointer[arena]
 	crashed atomic.Bool
+	// alive ends at a crash. The kernel then aborts the calls that wait without a timeout.
+	alive context.Context
+	abort context.CancelFunc
 
 	// turn is held during each call on a mount with a queue, so that the model knows their order.
 	turn wait.Mutex
@@ -67,6 +70,7 @@ func (s *site) mountWith(mode feature, rng *rand.Rand, file int) *mount {
 	m := &mount{Client: &model.Client{Name: fmt.Sprint(s.unique(name), "-", strings.TrimSuffix(string(mode), "-mounts"))}, site: s,
 		writeback: mode == writebackMounts, syncs: mode == syncMounts, host: s.newClientHost(),
 		locks: map[model.Number]*wait.Mutex{}, names: map[object.InodeID]object.Spot{}}
+	m.alive, m.abort = context.WithCancel(s.ctx)
 	m.os = m.host.NewProcess()
 	m.host.SetClockRate(0.97 + 0.06*rng.Float64())
 	log, sign := slog.New(slog.NewTextHandler(&s.log, nil)).With("at", m.Name), user.Authorize()
@@ -144,6 +148,7 @@ func hasLostLocks(err error) bool {
 func (m *mount) crash() {
 	m.crashed.Store(true)
 	m.os.Kill()
+	m.abort()
 }
 
 func (m *mount) unmount() {

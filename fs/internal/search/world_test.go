@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -81,9 +82,14 @@ func (w *world) noteStacks(op model.Op) {
 		return
 	}
 	w.note("a call hangs", "call", op)
+	w.logStacks("ServeHTTP", "/coord.")
+}
+
+// logStacks logs the goroutines whose stacks have all of some texts.
+func (w *world) logStacks(texts ...string) {
 	dump := make([]byte, 32<<20)
 	for stack := range strings.SplitSeq(string(dump[:runtime.Stack(dump, true)]), "\n\n") {
-		if strings.Contains(stack, "ServeHTTP") && strings.Contains(stack, "/coord.") {
+		if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(stack, text) }) {
 			fmt.Fprintf(&w.log, "%s\n\n", stack)
 		}
 	}
@@ -101,6 +107,7 @@ func (w *world) eventually(rule string, check func() error) bool {
 			return true
 		}
 		if time.Since(start) > simcluster.Patience {
+			w.logStacks("/search.")
 			w.failf(rule, "%v", err)
 		}
 	}
