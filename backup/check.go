@@ -11,13 +11,21 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Check reads and verifies the whole directory. The report lists each damaged or missing piece or
-// snapshot by the path of its file.
+// Check reads and verifies the whole directory. The report lists each damaged or missing piece,
+// snapshot or configuration by the path of its file.
 func (d *Dir) Check(ctx context.Context, o Options) (report Report, err error) {
+	unlock, err := d.lockForReading(ctx)
+	if err != nil {
+		return Report{}, err
+	}
+	defer unlock()
 	found := make(chan Problem)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(max(1, o.Jobs) + 1)
-	g.Go(func() error { return d.checkSnapshots(ctx, found) })
+	g.Go(func() error {
+		d.checkConfigurations(found)
+		return d.checkSnapshots(ctx, found)
+	})
 	all := make(chan error, 1)
 	go func() {
 		// The trailing slash follows a symlink to another disk.

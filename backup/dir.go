@@ -14,6 +14,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/skshohagmiah/bucketdb/internal/filelock"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -29,6 +30,9 @@ const (
 	unfinished   = ".partial"
 	newPiece     = ".new-"
 
+	configurationsDir = "configurations"
+	sealedEnding      = ".age"
+
 	nameFormat = "20060102T150405.000Z" // of a snapshot, by the time of its start
 )
 
@@ -38,8 +42,9 @@ var extractPy []byte
 // Dir is a directory with backups. It is safe for concurrent use.
 type Dir struct {
 	path   string
-	root   *os.File  // the directory itself
-	closer io.Closer // closes root, and unlocks it if this is the writer
+	root   *os.File   // the directory itself
+	closer io.Closer  // closes root, and unlocks it if this is the writer
+	saving sync.Mutex // gives each configuration its own name
 }
 
 // Open opens a backup directory for reading.
@@ -80,7 +85,7 @@ func lockForWriting(path string) (*filelock.File, error) {
 	lock, err := filelock.Take(path, os.O_RDONLY)
 	switch {
 	case errors.Is(err, filelock.ErrLocked):
-		return nil, object.Errorf(object.KindBusy, "another backup is writing to %s: wait for it to finish", path)
+		return nil, object.Errorf(object.KindBusy, "another backup is writing to %s, or expiring its snapshots: wait for it to finish", path)
 	case runtime.GOOS == "windows": // it can neither lock nor sync a directory
 		return nil, errors.New("a backup cannot be written on Windows: use Linux or macOS")
 	}
@@ -111,6 +116,24 @@ func (d *Dir) Close() error { return d.closer.Close() }
 func (d *Dir) piecePath(sum []byte) string {
 	name := hex.EncodeToString(sum)
 	return filepath.Join(d.path, dataDir, name[:2], name)
+}
+
+// isSHA256 reports whether name is a checksum as it is written in the names of files.
+func isSHA256(name string) bool {
+	return len(name) == 2*sha256.Size && strings.Trim(name, "0123456789abcdef") == ""
+}
+
+func syncEach(paths ...string) error {
+	for _, path := range paths {
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(f.Sync(), f.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // has reports whether all pieces are there: one that was damaged may have been moved away.

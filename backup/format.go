@@ -2,8 +2,8 @@
 // node's REST API. Backups are incremental, and equal content is stored once.
 //
 // Use Create and Dir.Backup to write a backup, and Open, Dir.Snapshots and Dir.Restore to restore
-// one. Header, Entry and End are the lines of a snapshot's file, for programs that read a backup
-// themselves.
+// one. Forget expires old ones. Header, Entry and End are the lines of a snapshot's file, for
+// programs that read a backup themselves.
 package backup
 
 import (

@@ -51,6 +51,11 @@ type link struct {
 // its attributes. A bucket into which the snapshot has already been restored is not changed; see
 // Report.AlreadyRestored.
 func (d *Dir) Restore(ctx context.Context, client *api.Client, s Snapshot, bucket string, o Options) (Report, error) {
+	unlock, err := d.lockForReading(ctx)
+	if err != nil {
+		return Report{}, err
+	}
+	defer unlock()
 	in, err := openSnapshot(s.path)
 	if err != nil {
 		return Report{}, err

@@ -22,15 +22,5 @@ func (d *Dir) sync() error {
 	return errors.Join(err, syncEach(paths...))
 }
 
-func syncEach(paths ...string) error {
-	for _, path := range paths {
-		f, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(f.Sync(), f.Close()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// syncData has nothing to do after syncPiece.
+func (d *Dir) syncData() error { return nil }

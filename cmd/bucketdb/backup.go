@@ -19,7 +19,7 @@ func (a *app) backupCommand() *cobra.Command {
 	create, restore := a.backupCreateCommand(), a.backupRestoreCommand()
 	a.endpointFlag(create)
 	a.endpointFlag(restore)
-	c.AddCommand(create, restore, a.backupListCommand(), a.backupCheckCommand())
+	c.AddCommand(create, restore, a.backupListCommand(), a.backupCheckCommand(), a.backupForgetCommand())
 	return c
 }
 
