@@ -26,7 +26,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle/expirer"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -34,7 +34,7 @@ import (
 // BucketDB is an embedded node. It is safe for concurrent use.
 type BucketDB struct {
 	node      *replication.Node
-	expirer   *lifecycle.Expirer
+	expirer   *expirer.Expirer
 	lifecycle *worker
 }
 
@@ -75,7 +75,7 @@ func Open(ctx context.Context, cfg *Config) (*BucketDB, error) {
 // startLifecycle applies lifecycle rules in the background, or warns of those that it finds.
 func (db *BucketDB) startLifecycle(expire bool, logger *slog.Logger) {
 	ctx, cancel := context.WithCancel(context.Background())
-	db.expirer, db.lifecycle = lifecycle.NewExpirer(db.node, logger), &worker{cancel: cancel}
+	db.expirer, db.lifecycle = expirer.New(db.node, logger), &worker{cancel: cancel}
 	db.lifecycle.done.Go(func() {
 		if expire {
 			db.expirer.Run(ctx)

@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	machine "github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle/expirer"
 )
 
 func TestLifecycleExpiryRecallsDelegations(t *testing.T) {
@@ -38,7 +39,7 @@ func TestLifecycleExpiryRecallsDelegations(t *testing.T) {
 		_, err := os.ReadDir(logs)
 		check(t, err)
 		before := f.node.DelegationStats().Recalls
-		check(t, lifecycle.NewExpirer(f.node, slog.New(slog.DiscardHandler)).Round(t.Context()))
+		check(t, expirer.New(f.node, slog.New(slog.DiscardHandler)).Round(t.Context()))
 		if _, err := os.Stat(logs + "/old"); !errors.Is(err, os.ErrNotExist) {
 			t.Fatalf("stat of the expired file: %v, want ENOENT", err)
 		}

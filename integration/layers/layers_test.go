@@ -41,7 +41,13 @@ var floors = map[string]int{
 	"internal/simhook":        1,
 	"internal/wait":           0,
 	"internal/warmup":         0,
-	"internal/lifecycle":      80,
+	"internal/cors":           0,
+	"internal/keep":           0,
+	"internal/lifecycle":      61,
+	"internal/clusterconfig":  62,
+	"internal/sites":          63,
+
+	"internal/lifecycle/expirer": 80,
 
 	"storage/object":  10,
 	"storage/erasure": 20,
@@ -99,6 +105,7 @@ var floors = map[string]int{
 	"replication/internal/encryption":     67,
 	"replication/internal/labels":         67,
 	"replication/internal/quota":          67,
+	"replication/internal/export":         67,
 	"replication/internal/usage":          67,
 	"replication/internal/tree/listing":   67,
 	"replication/internal/vacuum":         67,

@@ -17,16 +17,16 @@ func (c *Criteria) fit(key string, size int64, tags url.Values) bool {
 
 const day = 24 * time.Hour
 
-// midnight is the last one (UTC).
-func midnight(t time.Time) time.Time { return t.UTC().Truncate(day) }
+// Midnight returns the start of a time's day, in UTC.
+func Midnight(t time.Time) time.Time { return t.UTC().Truncate(day) }
 
 // Due is when something ends that has so many days: with the first midnight after them, as Amazon has it.
 func Due(since time.Time, days int32) time.Time {
 	end := since.UTC().AddDate(0, 0, int(days)) // a Duration ends after 292 years
-	if m := midnight(end); m.Equal(end) {
+	if m := Midnight(end); m.Equal(end) {
 		return m
 	}
-	return midnight(end).Add(day)
+	return Midnight(end).Add(day)
 }
 
 // ContentSince is when an object got its content and its name, or later: a file may have a modification time of long ago. That of its last change
@@ -38,8 +38,8 @@ func ContentSince(n *object.Inode) time.Time {
 	return time.Unix(0, max(n.Mtime, n.Btime, n.Ctime))
 }
 
-// expired reports whether an object has come to its end.
-func (l *Configuration) expired(key string, n *object.Inode, now time.Time) bool {
+// IsExpired reports whether an object has come to its end.
+func (l *Configuration) IsExpired(key string, n *object.Inode, now time.Time) bool {
 	end, _ := l.Expiry(key, n)
 	return !end.IsZero() && !now.Before(end)
 }
@@ -62,9 +62,9 @@ func (l *Configuration) Expiry(key string, n *object.Inode) (end time.Time, rule
 	return end, rule
 }
 
-// outdated reports whether a version that was replaced or deleted has come to its end; newer is how many of its key were so after it. That
+// IsOutdated reports whether a version that was replaced or deleted has come to its end; newer is how many of its key were so after it. That
 // it was is the last change of its inode, or there was a later one.
-func (l *Configuration) outdated(key string, n *object.Inode, replaced int64, newer int, now time.Time) bool {
+func (l *Configuration) IsOutdated(key string, n *object.Inode, replaced int64, newer int, now time.Time) bool {
 	since := ContentSince(n)
 	if at := time.Unix(0, replaced); at.After(since) { // when the version after it was made
 		since = at
@@ -75,8 +75,8 @@ func (l *Configuration) outdated(key string, n *object.Inode, replaced int64, ne
 	})
 }
 
-// unmarked reports whether a delete marker goes behind which there is no version any more.
-func (l *Configuration) unmarked(key string, n *object.Inode) bool {
+// DeletesMarker reports whether a delete marker goes behind which there is no version any more.
+func (l *Configuration) DeletesMarker(key string, n *object.Inode) bool {
 	return l.ends(key, n, func(r *Rule) bool {
 		return r.Expiration != nil && r.Expiration.Markers != nil && *r.Expiration.Markers
 	})
@@ -117,8 +117,8 @@ func (l *Configuration) about(key string, n *object.Inode, acts func(*Rule) bool
 	}
 }
 
-// abandoned reports whether an upload has come to its end.
-func (l *Configuration) abandoned(key string, started, now time.Time) bool {
+// IsAbandoned reports whether an upload has come to its end.
+func (l *Configuration) IsAbandoned(key string, started, now time.Time) bool {
 	end, _ := l.AbortDate(key, started)
 	return !end.IsZero() && !now.Before(end)
 }
@@ -138,8 +138,8 @@ func (l *Configuration) AbortDate(key string, started time.Time) (end time.Time,
 	return end, rule
 }
 
-// under is the prefix that all keys have that rules with some action speak of; none: there are no such rules.
-func (l *Configuration) under(acts func(*Rule) bool) (prefix string, some bool) {
+// PrefixOf is the prefix that all keys have that rules with some action speak of; none: there are no such rules.
+func (l *Configuration) PrefixOf(acts func(*Rule) bool) (prefix string, some bool) {
 	for i := range l.Rules {
 		r := &l.Rules[i]
 		if r.Status != Enabled || !acts(r) {
@@ -157,8 +157,8 @@ func (l *Configuration) under(acts func(*Rule) bool) (prefix string, some bool) 
 	return strings.ToValidUTF8(prefix, ""), some
 }
 
-// decidesMarkers reports whether a rule says if a key's lone delete marker is to end. Otherwise the marker
+// DecidesMarkers reports whether a rule says if a key's lone delete marker is to end. Otherwise the marker
 // ends with the last version, or each file that a mount has ever removed would leave one.
-func (l *Configuration) decidesMarkers(key string, n *object.Inode) bool {
+func (l *Configuration) DecidesMarkers(key string, n *object.Inode) bool {
 	return l.ends(key, n, func(r *Rule) bool { return r.Expiration != nil && r.Expiration.Markers != nil })
 }

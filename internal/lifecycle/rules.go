@@ -1,4 +1,4 @@
-// Package lifecycle reads the lifecycle rules of buckets and deletes what they make due. Rules are
+// Package lifecycle reads the lifecycle rules of buckets and says what they make due. Rules are
 // stored as S3's XML document, whichever API set them.
 package lifecycle
 
@@ -228,7 +228,7 @@ func (e *Expiration) check() error {
 		return fail(codeMalformedXML, "an Expiration must have either Days or a Date, or ExpiredObjectDeleteMarker alone")
 	case e.Days != nil && *e.Days < 1:
 		return argument("Days", "", "'Days' for Expiration action must be a positive integer")
-	case e.Date != nil && !e.Date.Equal(midnight(*e.Date)):
+	case e.Date != nil && !e.Date.Equal(Midnight(*e.Date)):
 		return argument("Date", e.Date.Format(time.RFC3339), "'Date' must be at midnight GMT")
 	}
 	return nil

@@ -42,18 +42,18 @@ func TestDue(t *testing.T) {
 			t.Fatal(err)
 		}
 		now := time.Now()
-		if far.expired("new", &object.Inode{Type: object.TypeRegular, Btime: now.UnixNano()}, now) || far.abandoned("new", now, now) {
+		if far.IsExpired("new", &object.Inode{Type: object.TypeRegular, Btime: now.UnixNano()}, now) || far.IsAbandoned("new", now, now) {
 			t.Errorf("%s days are over at once", days)
 		}
 	}
 	// The age of a file is not what it says of itself, neither when it is made nor when it is changed.
 	l := Configuration{Rules: []Rule{{Status: Enabled, Filter: &Filter{}, Expiration: &Expiration{Days: new(int32(1))}}}}
 	old := &object.Inode{Type: object.TypeRegular, Mtime: 1, Btime: time.Now().UnixNano()}
-	if l.expired("restored", old, time.Now()) || !l.expired("restored", old, time.Now().Add(3*day)) {
+	if l.IsExpired("restored", old, time.Now()) || !l.IsExpired("restored", old, time.Now().Add(3*day)) {
 		t.Error("a file that was made now with a modification time of long ago")
 	}
 	changed := &object.Inode{Type: object.TypeRegular, Mtime: 1, Btime: 1, Ctime: time.Now().UnixNano()}
-	if l.expired("overwritten", changed, time.Now()) {
+	if l.IsExpired("overwritten", changed, time.Now()) {
 		t.Error("a file that was overwritten now, and then given a modification time of long ago")
 	}
 }
@@ -75,8 +75,8 @@ func FuzzLifecycle(f *testing.F) {
 			t.Fatal(err)
 		}
 		n := &object.Inode{Type: object.TypeRegular, Xattrs: map[string][]byte{object.XattrTags: []byte(url.Values{"k": {"v"}}.Encode())}}
-		prefix, some := l.under(func(r *Rule) bool { return r.Expiration != nil })
-		if l.expired(key, n, time.Now()) && (!some || !strings.HasPrefix(key, prefix)) {
+		prefix, some := l.PrefixOf(func(r *Rule) bool { return r.Expiration != nil })
+		if l.IsExpired(key, n, time.Now()) && (!some || !strings.HasPrefix(key, prefix)) {
 			t.Fatalf("%q ends, and is not under %q", key, prefix)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"net/http"
 
 	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle/expirer"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
 )
@@ -62,11 +63,11 @@ func lifecycleError(err error) error {
 
 // Expirer deletes objects, versions and uploads when the lifecycle rules of their buckets make them
 // due. A node opened with bucketdb.Config.LifecycleExpiry runs its own and needs no other.
-type Expirer struct{ inner *lifecycle.Expirer }
+type Expirer struct{ inner *expirer.Expirer }
 
 // NewExpirer makes an Expirer for a server's node, and adds its metrics to the server's.
 func NewExpirer(s *server.Server, node *replication.Node, logger *slog.Logger) *Expirer {
-	e := lifecycle.NewExpirer(node, logger)
+	e := expirer.New(node, logger)
 	s.Metrics().MustRegister(e.Metrics()...)
 	return &Expirer{e}
 }

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/inject"
-	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle/expirer"
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server"
@@ -152,7 +152,7 @@ func (n *Node) env(r *run) inject.Env {
 
 // serveS3 starts the gateway and the expirer.
 func (r *run) serveS3(ctx context.Context, l net.Listener, config replication.Config) {
-	gateway, expirer := s3.New(r.server, s3.Options{}), lifecycle.NewExpirer(r.node, config.Logger)
+	gateway, expirer := s3.New(r.server, s3.Options{}), expirer.New(r.node, config.Logger)
 	expirer.Now = config.Env.WallClock
 	r.serving.Go(func() { _ = gateway.Serve(l) }) // fails when the process is killed
 	r.serving.Go(func() { expirer.Run(ctx) })

@@ -1,4 +1,5 @@
-package lifecycle
+// Package expirer deletes what the lifecycle rules of buckets expire.
+package expirer
 
 import (
 	"bytes"
@@ -11,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -49,8 +51,8 @@ type finished struct {
 	rules    string
 }
 
-// NewExpirer makes the expirer of a node.
-func NewExpirer(node *replication.Node, logger *slog.Logger) *Expirer {
+// New makes the expirer of a node.
+func New(node *replication.Node, logger *slog.Logger) *Expirer {
 	e := &Expirer{node: node, log: logger.With("component", "lifecycle"), Now: time.Now, ends: rate.NewLimiter(expireRate, expireRate), pages: rate.NewLimiter(expirePages, 1),
 		done: map[object.InodeID]finished{},
 		ended: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "bucketdb_lifecycle_ended_total",
@@ -111,7 +113,7 @@ func repeat(ctx context.Context, do func()) {
 func (e *Expirer) Round(ctx context.Context) error {
 	done := map[object.InodeID]finished{} // without those that are gone, or led by others now
 	err := e.eachLed(ctx, func(b replication.Bucket, raw []byte) error {
-		now := finished{midnight(e.Now()), string(raw)}
+		now := finished{lifecycle.Midnight(e.Now()), string(raw)}
 		if e.done[b.Root] != now {
 			if err := e.bucket(ctx, b, raw); err != nil {
 				return object.WithOp(err, "lifecycle", b.Name, "")
@@ -140,21 +142,21 @@ func (e *Expirer) eachLed(ctx context.Context, do func(b replication.Bucket, rul
 		case object.IsKind(err, object.KindStale): // deleted meanwhile
 		case err != nil:
 			errs = append(errs, err)
-		case len(root.Xattrs[Attribute]) > 0:
-			errs = append(errs, do(b, root.Xattrs[Attribute]))
+		case len(root.Xattrs[lifecycle.Attribute]) > 0:
+			errs = append(errs, do(b, root.Xattrs[lifecycle.Attribute]))
 		}
 	}
 	return errors.Join(errs...)
 }
 
 func (e *Expirer) bucket(ctx context.Context, b replication.Bucket, raw []byte) error {
-	rules, err := Parse(raw)
+	rules, err := lifecycle.Parse(raw)
 	if err != nil {
 		return err
 	}
 	start := time.Now()
 	t := tally{e: e}
-	b.Xattrs = map[string][]byte{Attribute: raw}
+	b.Xattrs = map[string][]byte{lifecycle.Attribute: raw}
 	err = errors.Join(e.objects(ctx, b, &rules, &t), e.versions(ctx, b, &rules, &t), e.uploads(ctx, b, &rules, &t))
 	if t.objects+t.versions+t.uploads > 0 || t.err != nil {
 		e.log.Info("a bucket's lifecycle", "bucket", b.Name, "objects", t.objects, "versions", t.versions, "uploads", t.uploads, "failures", t.failures, "took", time.Since(start).Round(time.Millisecond))
@@ -189,8 +191,8 @@ func (t *tally) note(what string, count *int, err error) error {
 }
 
 // objects ends those that are due. One that was replaced since it was listed, or is not due any more, stays.
-func (e *Expirer) objects(ctx context.Context, b replication.Bucket, rules *Configuration, t *tally) error {
-	prefix, some := rules.under(func(r *Rule) bool { return r.Expiration != nil })
+func (e *Expirer) objects(ctx context.Context, b replication.Bucket, rules *lifecycle.Configuration, t *tally) error {
+	prefix, some := rules.PrefixOf(func(r *lifecycle.Rule) bool { return r.Expiration != nil })
 	for after := ""; some; {
 		if err := e.pages.Wait(ctx); err != nil {
 			return err
@@ -203,14 +205,14 @@ func (e *Expirer) objects(ctx context.Context, b replication.Bucket, rules *Conf
 			return err
 		}
 		for _, o := range page.Objects {
-			if o.Inode.IsDir() || !rules.expired(o.Key, o.Inode, e.Now()) {
+			if o.Inode.IsDir() || !rules.IsExpired(o.Key, o.Inode, e.Now()) {
 				continue
 			}
 			if err := e.ends.Wait(ctx); err != nil {
 				return err
 			}
 			now, err := e.node.Stat(ctx, b.Name, o.Key)
-			if err == nil && !rules.expired(o.Key, now.Inode, e.Now()) { // its tags were changed since, which the conditions do not tell
+			if err == nil && !rules.IsExpired(o.Key, now.Inode, e.Now()) { // its tags were changed since, which the conditions do not tell
 				continue
 			}
 			if err == nil {
@@ -226,11 +228,11 @@ func (e *Expirer) objects(ctx context.Context, b replication.Bucket, rules *Conf
 }
 
 // versions ends those that were replaced or deleted long enough ago, and delete markers that are left alone.
-func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *Configuration, t *tally) error {
+func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *lifecycle.Configuration, t *tally) error {
 	if _, ever := e.node.VersioningOf(b.Root); !ever {
 		return nil
 	}
-	prefix, some := rules.under(func(r *Rule) bool {
+	prefix, some := rules.PrefixOf(func(r *lifecycle.Rule) bool {
 		return r.Noncurrent != nil || r.Expiration != nil && r.Expiration.Markers != nil
 	})
 	o := replication.VersionOptions{Prefix: prefix, Limit: expirePage}
@@ -256,11 +258,11 @@ func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *Con
 			ends := false
 			switch {
 			case !v.Latest:
-				if ends = rules.outdated(v.Key, v.Inode, replaced, newer, e.Now()); !v.Marker {
+				if ends = rules.IsOutdated(v.Key, v.Inode, replaced, newer, e.Now()); !v.Marker {
 					newer++
 				}
-			case v.Marker && rules.unmarked(v.Key, v.Inode),
-				v.Marker && !rules.decidesMarkers(v.Key, v.Inode) && rules.outdated(v.Key, v.Inode, 0, 0, e.Now()): // a round has left it
+			case v.Marker && rules.DeletesMarker(v.Key, v.Inode),
+				v.Marker && !rules.DecidesMarkers(v.Key, v.Inode) && rules.IsOutdated(v.Key, v.Inode, 0, 0, e.Now()): // a round has left it
 				if err := e.endLoneMarker(ctx, b, v.Key, t); err != nil {
 					return err
 				}
@@ -274,7 +276,7 @@ func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *Con
 			if err := t.note("versions", &t.versions, e.node.EndVersion(ctx, b.Root, v)); err != nil {
 				return err
 			}
-			if oldest := i+1 == len(page.Versions) || page.Versions[i+1].Key != v.Key; oldest && deleted && !rules.decidesMarkers(v.Key, v.Inode) {
+			if oldest := i+1 == len(page.Versions) || page.Versions[i+1].Key != v.Key; oldest && deleted && !rules.DecidesMarkers(v.Key, v.Inode) {
 				if err := e.endLoneMarker(ctx, b, v.Key, t); err != nil {
 					return err
 				}
@@ -305,7 +307,7 @@ func (e *Expirer) same(ctx context.Context, b replication.Bucket) error {
 	switch {
 	case err != nil:
 		return err
-	case now.Root != b.Root, !bytes.Equal(now.Xattrs[Attribute], b.Xattrs[Attribute]):
+	case now.Root != b.Root, !bytes.Equal(now.Xattrs[lifecycle.Attribute], b.Xattrs[lifecycle.Attribute]):
 		return object.Errorf(object.KindStale, "the bucket or its rules were replaced")
 	case !e.node.Leads(b.Root):
 		return object.Errorf(object.KindStale, "another node now leads the bucket")
@@ -314,8 +316,8 @@ func (e *Expirer) same(ctx context.Context, b replication.Bucket) error {
 }
 
 // uploads ends those that nobody completed.
-func (e *Expirer) uploads(ctx context.Context, b replication.Bucket, rules *Configuration, t *tally) error {
-	prefix, some := rules.under(func(r *Rule) bool { return r.Abort != nil })
+func (e *Expirer) uploads(ctx context.Context, b replication.Bucket, rules *lifecycle.Configuration, t *tally) error {
+	prefix, some := rules.PrefixOf(func(r *lifecycle.Rule) bool { return r.Abort != nil })
 	for after := ""; some; {
 		if err := e.pages.Wait(ctx); err != nil {
 			return err
@@ -328,7 +330,7 @@ func (e *Expirer) uploads(ctx context.Context, b replication.Bucket, rules *Conf
 			return err
 		}
 		for _, u := range list {
-			if !rules.abandoned(u.Key, u.Started, e.Now()) {
+			if !rules.IsAbandoned(u.Key, u.Started, e.Now()) {
 				continue
 			}
 			if err := e.ends.Wait(ctx); err != nil {
