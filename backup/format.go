@@ -9,6 +9,7 @@ package backup
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -135,7 +136,7 @@ func (w *writer) write(l line) error {
 
 func (w *writer) sync() error {
 	start := time.Now()
-	if err := w.dir.sync(); err != nil {
+	if err := cmp.Or(w.dir.syncData(), w.dir.sync()); err != nil {
 		return err
 	}
 	if _, err := w.buf.WriteTo(w.file); err != nil {
