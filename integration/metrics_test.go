@@ -26,6 +26,7 @@ func TestMetricsCatalogue(t *testing.T) {
 	m := mount(t, n, "", "--cache-dir", t.TempDir(), "--notify", "--metrics", address)
 	sh(t, m.Dir, `mkdir box && echo hello > box/f`)
 	cli(t, n, "mb", "copy")
+	cli(t, n, "mb", "unmirrored")
 	cli(t, n, "remote", "add", "here", "--endpoint", n.URL())
 	cli(t, n, "mirror", "add", "box", "here/copy")
 	shown := metricLines(t, sh(t, m.Dir, `curl -sS --fail-with-body "$1/metrics"`, n.URL()))

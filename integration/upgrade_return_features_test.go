@@ -66,6 +66,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "encrypted-arrivals", write: writeEncryptedArrivals, verify: verifyEncryptedArrivals},
 		{name: "unfinished-data", write: writeUnfinishedData, verify: verifyUnfinishedData},
 		{name: "user-limits", write: writeUserLimits, verify: verifyUserLimits, tryEarly: setUserLimits},
+		{name: "site", write: writeSite, verify: verifySite, tryEarly: acceptSite},
 	}
 }
 
@@ -193,4 +194,17 @@ func hashObjectStart(t *testing.T, c *api.Client, bucket, key string) string {
 	_, err = io.Copy(sum, io.LimitReader(r, 1<<20))
 	check(t, err)
 	return fmt.Sprintf("SHA-256 %x", sum.Sum(nil))
+}
+
+func acceptSite(t *testing.T, f recordFixture) error {
+	check(t, f.rest.AddUser(t.Context(), f.bucket))
+	return f.rest.ChangeSite(t.Context(), api.SiteChange{Accept: &api.SiteTerms{User: f.bucket, Buckets: 7, Quota: api.Quota{Bytes: 1, Files: 1}}})
+}
+
+func writeSite(t *testing.T, f recordFixture) { check(t, acceptSite(t, f)) }
+
+func verifySite(t *testing.T, f recordFixture) {
+	if site, err := f.rest.Site(t.Context()); err != nil || site.Inbound == nil || site.Inbound.Terms.Buckets != 7 {
+		t.Errorf("the site is %+v: %v", site, err)
+	}
 }

@@ -48,9 +48,7 @@ func (n *Node) onLeader(p *coord.Partition, leads bool, term uint64) {
 	}
 	p.WakeGC()
 	p.NoticeAdded.Notify()
-	if p.ID == object.Control {
-		n.mirrors.Wake()
-	}
+	n.mirrors.Wake()
 	n.locks.OnLeaderChange(p.ID)
 	n.steward.Wake()
 }
@@ -63,6 +61,7 @@ func (n *Node) onRestore(p *coord.Partition, applied uint64) {
 	p.WakeRewriter()
 	if p.ID == object.Control {
 		n.cluster.NotifyChanged()
+		n.mirrors.Wake()
 	}
 }
 

@@ -127,6 +127,7 @@ func usePreviousFeatures(t *testing.T, n *Node) {
 	useGrowth(t, n)
 	useSignIn(t, n, root)
 	useMirrors(t, n)
+	useSites(t, n)
 }
 
 // useUserLimits sets limits, and creates one bucket more than they allow.

@@ -47,3 +47,25 @@ func useMirrors(t *testing.T, n *Node) {
 	_, err = n.CreateSnapshot(ctx, "target", "alias")
 	must(t, err)
 }
+
+// useSites stores a site's record, expires a configuration, and deletes a bucket with its mirror.
+func useSites(t *testing.T, n *Node) {
+	ctx := t.Context()
+	site := namespace.Site{Key: "age1", Tenures: []namespace.Tenure{{From: 1, Until: 2}},
+		Outbound: &namespace.Outbound{Remote: "kept", Every: time.Minute, Exclude: []string{"tmp-*"}, Demoted: true, Refused: map[string]string{"a": "full", "b": "full"}},
+		Inbound:  &namespace.Inbound{User: "site", Buckets: 2, Confirmed: namespace.Confirmations{1: {At: 2}, 3: {Gone: true}}}}
+	for id := range uint64(2) {
+		site.Configurations = []namespace.SiteConfiguration{{ID: id + 1, Size: 6}}
+		r, err := n.coord.Apply(ctx, object.Control, &namespace.Command{Mirror: &namespace.MirrorOp{PutSite: &namespace.PutSite{Site: site, Sealed: []byte("sealed")}}})
+		must(t, err)
+		site.Revision = r.Index
+	}
+	b, err := n.CreateBucket(ctx, "of-site", "me")
+	must(t, err)
+	m := &namespace.Mirror{Bucket: b.Root, Name: b.Name, State: namespace.MirrorPromoted, OfSite: true, Origin: "cluster/2"}
+	base, err := n.snapshots.CreateForMirror(ctx, m, "")
+	must(t, err)
+	m.Base = namespace.MirrorPoint{ID: object.TxID{2}, Snapshot: base.Name, SnapshotID: base.ID, Retained: 1, Counted: true}
+	_, err = n.coord.Apply(ctx, object.Control, &namespace.Command{Mirror: &namespace.MirrorOp{Put: m}})
+	must(t, errors.Join(err, n.DeleteBucket(ctx, b.Name)))
+}

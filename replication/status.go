@@ -40,6 +40,9 @@ type Status struct {
 	FailingSchedules int
 	// Mirrors are as this node's replica of the control group has them.
 	Mirrors []api.Mirror
+	// These are as in api.Cluster.
+	Unmirrored []api.UnmirroredBucket
+	Outbound   *api.SiteOutbound
 
 	// The fields below come from the map that this node has adopted, which may be stale. Every node
 	// that is not marked as gone counts as reachable.
@@ -114,6 +117,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	s.Webhooks = n.outbox.Status()
 	s.FailingSchedules = len(n.snapshots.FailingSchedules())
 	s.Mirrors = n.mirrors.ListLocal(ctx)
+	s.Outbound, s.Unmirrored = n.mirrors.Coverage(ctx)
 	s.Upgrade = n.upgrade.LocalState(ctx)
 	n.clusterStatus(&s)
 	s.Progress.Recount = n.recount.Status()

@@ -305,7 +305,7 @@ func (n *Node) wireTree() {
 	n.mirrors = mirror.New(mirror.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers, Content: n.content, Paths: n.paths,
 		Quota: n.quota, Encryption: n.encryption, Dentries: n.dentries, Rename: n.rename, Buckets: n.buckets, Files: n.files,
-		Versions: n.versions, Snapshots: n.snapshots, Log: n.log,
+		Versions: n.versions, Snapshots: n.snapshots, Users: n.users, Log: n.log,
 	})
 	n.delegations = delegations.New(delegations.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Files: n.files,

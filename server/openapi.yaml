@@ -552,6 +552,70 @@ paths:
       description: >-
         Requires an administrator. Refused (409) while a mirror uses the remote.
       responses: {"204": {description: Removed}, default: {$ref: "#/components/responses/Problem"}}
+  /cluster/configuration:
+    get:
+      tags: [mirrors]
+      operationId: getConfiguration
+      summary: The cluster's configuration, without secrets
+      description: >-
+        Requires an administrator. It has the fields that `bucketdb cluster export` prints.
+      responses:
+        "200": {description: The configuration, content: {application/json: {schema: {type: object, required: [format], properties: {format: {type: integer}}}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/configuration/sealed:
+    post:
+      tags: [mirrors]
+      operationId: sealConfiguration
+      summary: The cluster's configuration, sealed with its secrets
+      description: >-
+        Returns that JSON, compressed with gzip and encrypted with age. Requires the read role on all buckets, and responds with 404 if the
+        cluster has no configuration key. Naming another key requires an administrator with permanent credentials.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/SealRequest"}}}}
+      responses:
+        "200": {description: The sealed configuration, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/site:
+    get:
+      tags: [mirrors]
+      operationId: getSite
+      summary: The cluster's part in mirrors of all buckets
+      description: >-
+        Requires the read role on all buckets.
+      responses:
+        "200": {description: The site, content: {application/json: {schema: {$ref: "#/components/schemas/Site"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    patch:
+      tags: [mirrors]
+      operationId: changeSite
+      summary: Set the configuration key, mirror all buckets, or accept a site
+      description: >-
+        Requires an administrator, and a finished upgrade. A step changes no bucket, so a switch of sites also promotes or demotes each.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/SiteChange"}}}}
+      responses:
+        "204": {description: Stored}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/site/configurations/{configuration}:
+    parameters: [{name: configuration, in: path, required: true, schema: {type: integer}}]
+    get:
+      tags: [mirrors]
+      operationId: getReceivedConfiguration
+      summary: A sealed configuration that another site has sent
+      description: >-
+        Requires an administrator.
+      responses:
+        "200": {description: The sealed configuration, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/site/messages:
+    post:
+      tags: [mirrors]
+      operationId: sendSiteMessage
+      summary: A message from the accepted site
+      description: >-
+        Only another cluster sends these, as the user that this one has accepted.
+      requestBody: {$ref: "#/components/requestBodies/Bytes"}
+      responses:
+        "200": {description: The answer, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /cluster/mirrors:
     get:
       tags: [mirrors]
@@ -643,7 +707,7 @@ paths:
       operationId: sendMirrorMessage
       summary: A message from a mirror's source
       description: >-
-        Only another cluster sends these. Requires the mirror role or the owner role.
+        Only another cluster sends these. Requires the mirror role, the owner role, or the accepted site that the bucket has come from.
       requestBody: {$ref: "#/components/requestBodies/Bytes"}
       responses:
         "200": {description: The answer, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
@@ -2260,6 +2324,97 @@ components:
           properties: {customer_key_objects: {type: integer}, noncurrent_versions: {type: integer}}
         saved: {type: string, description: the snapshot with the changes that a demoted source had not sent}
         customer_key_snapshot: {type: string, description: the latest snapshot with SSE-C objects that a point from the other site has displaced}
+        of_site: {type: boolean, description: it is a part of the mirror of all buckets}
+        origin: {type: string, description: "at such a target, the source's cluster and bucket"}
+        source_gone: {type: boolean, description: that bucket was deleted or excluded}
+        at_source:
+          type: object
+          additionalProperties: false
+          properties: {customer_key_objects: {type: integer}, noncurrent_versions: {type: integer}, retained_objects: {type: integer}}
+    SealRequest:
+      type: object
+      additionalProperties: false
+      properties:
+        key: {type: string, description: "an age recipient; the default is the cluster's configuration key"}
+    Site:
+      type: object
+      additionalProperties: false
+      properties:
+        key: {type: string, description: the public half of the configuration key}
+        outbound: {$ref: "#/components/schemas/SiteOutbound"}
+        inbound: {$ref: "#/components/schemas/SiteInbound"}
+        configurations: {type: array, items: {$ref: "#/components/schemas/SiteConfiguration"}}
+    SiteChange:
+      type: object
+      additionalProperties: false
+      properties:
+        key: {type: string, description: an age recipient}
+        mirror: {$ref: "#/components/schemas/SiteMirror"}
+        accept: {$ref: "#/components/schemas/SiteTerms"}
+        step: {type: string, enum: [promote, demote, remove]}
+        promotion: {$ref: "#/components/schemas/SitePromotion"}
+    SiteMirror:
+      type: object
+      additionalProperties: false
+      properties:
+        remote: {type: string}
+        every_seconds: {type: number}
+        rate: {type: integer, format: int64, description: bytes per second of all buckets together}
+        allow_unencrypted: {type: boolean}
+        exclude: {type: array, items: {type: string}, description: patterns of bucket names}
+    SiteOutbound:
+      type: object
+      additionalProperties: false
+      properties:
+        settings: {$ref: "#/components/schemas/SiteMirror"}
+        demoted: {type: boolean}
+        pending: {type: boolean, description: the cluster has not acted on the latest change yet}
+        error: {type: string, description: why the configuration or a bucket is not being mirrored}
+        target_promoted: {type: boolean}
+    SiteTerms:
+      type: object
+      additionalProperties: false
+      properties:
+        user: {type: string}
+        buckets: {type: integer, description: how many it may create}
+        quota: {$ref: "#/components/schemas/Quota"}
+        schedule: {$ref: "#/components/schemas/SnapshotSchedule"}
+        storage: {$ref: "#/components/schemas/Storage"}
+    SiteInbound:
+      type: object
+      additionalProperties: false
+      properties:
+        terms: {$ref: "#/components/schemas/SiteTerms"}
+        promoted: {type: boolean, description: the cluster takes no further buckets or configurations}
+        promotion: {$ref: "#/components/schemas/SitePromotion"}
+    SitePromotion:
+      type: object
+      additionalProperties: false
+      properties:
+        planned: {type: boolean, description: the other site had been demoted}
+        applied: {type: integer, description: the configuration that was applied}
+        pending: {type: array, items: {type: string}, description: "the users, providers and buckets to which it was not"}
+    SiteConfiguration:
+      type: object
+      additionalProperties: false
+      properties:
+        id: {type: integer}
+        received: {type: string, format: date-time}
+        size: {type: integer}
+    UnmirroredBucket:
+      type: object
+      additionalProperties: false
+      properties:
+        name: {type: string}
+        excluded: {type: boolean}
+        refusal: {type: string, description: the target's}
+    ObjectLock:
+      type: object
+      additionalProperties: false
+      properties:
+        mode: {type: string, enum: [governance, compliance], description: of the default retention}
+        days: {type: integer}
+        years: {type: integer}
     MirrorDemotion:
       type: object
       required: [rolls_back, unsent]
@@ -2336,6 +2491,7 @@ components:
         storage: {$ref: "#/components/schemas/Storage"}
         quota: {$ref: "#/components/schemas/Quota"}
         versioning: {type: boolean, description: whether replaced and deleted objects are kept as versions}
+        object_lock: {$ref: "#/components/schemas/ObjectLock"}
         mount_retention: {type: boolean, description: whether a file without a retention gets the default one when it becomes a noncurrent version}
         compression: {$ref: "#/components/schemas/Compression"}
         encryption: {type: boolean, description: whether new data is encrypted}
@@ -2853,6 +3009,8 @@ components:
         upgrade: {$ref: "#/components/schemas/Upgrade"}
         mirrors: {type: array, items: {$ref: "#/components/schemas/Mirror"}}
         faults: {type: array, items: {$ref: "#/components/schemas/Fault"}}
+        unmirrored: {type: array, items: {$ref: "#/components/schemas/UnmirroredBucket"}}
+        outbound: {$ref: "#/components/schemas/SiteOutbound"}
         quota_evaders: {type: integer, description: "how many users and providers can create buckets without a quota, if some bucket has one"}
         failing_schedules: {type: array, items: {$ref: "#/components/schemas/ScheduleFailure"}}
         version: {type: string}

@@ -85,6 +85,13 @@ groups:
         annotations:
           summary: "{{ $value }} mirrors keep failing"
           description: "'bucketdb mirror status' names the buckets and the errors."
+      - alert: BucketDBSiteMirrorFailing
+        expr: max(bucketdb_site_mirror_failing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A bucket or the configuration does not reach the second site"
+          description: "'bucketdb cluster status' lists the buckets without a mirror, and the error."
       - alert: BucketDBQuotaNearlyFull
         expr: |
           max by (bucket) (

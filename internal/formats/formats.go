@@ -16,7 +16,7 @@ const (
 	Directory = 21
 	// Revision tells apart the builds that lead to Release. Raise it with every change of what
 	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
-	Revision = 11
+	Revision = 12
 
 	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
 	PreviousRelease = "0.3.0"
@@ -62,6 +62,7 @@ const (
 	UserLimits
 	UnfinishedUsage
 	BucketStreams
+	Sites
 
 	featureCount
 )
@@ -113,6 +114,7 @@ var table = [featureCount]row{
 	UserLimits:        {"0.4.0", 23, 21, "limits of users"},
 	UnfinishedUsage:   {"0.4.0", 23, 21, "counting unfinished and nameless data"},
 	BucketStreams:     {"0.4.0", 23, 21, "event streams of one bucket"},
+	Sites:             {"0.4.0", 23, 21, "mirrors of all buckets, and configuration keys"},
 }
 
 // Features returns all features, oldest first.

@@ -83,6 +83,9 @@ func (u *Users) LimitsOf(user *User, conditions []uint64) (e EffectiveLimits) {
 		}
 		e[l] = value
 	}
+	if user != nil && user.Guest {
+		e[LimitBuckets] = 0
+	}
 	return e
 }
 

@@ -38,6 +38,8 @@ type Provider struct {
 	Since uint64 `cbor:"3,keyasint,omitempty"`
 	// Limits are those of its rules, by Rule.Condition. Since formats.UserLimits.
 	Limits map[uint64]Limits `cbor:"4,keyasint,omitempty"`
+	// Guest is User.Guest for its users.
+	Guest bool `cbor:"-"`
 }
 
 // ProviderSettings say where a provider is, and which of its tokens are meant for this cluster.

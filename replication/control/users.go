@@ -58,6 +58,11 @@ type User struct {
 	// a node that is started with old ones does not bring them back.
 	Given bool     `cbor:"3,keyasint,omitempty"`
 	Past  [][]byte `cbor:"4,keyasint,omitempty"`
+	// Since is the generation at which it was added, or 0 if that was before formats.Sites.
+	Since uint64 `cbor:"5,keyasint,omitempty"`
+	// Guest means that the cluster stands by for another site, which has this user's keys too. A guest's
+	// role in all buckets only reads. It creates no bucket, and owns no target of a mirror.
+	Guest bool `cbor:"-"`
 }
 
 // Grant is a role in a bucket, named by its root directory: a bucket that is deleted and made anew
@@ -81,6 +86,9 @@ func (u *User) Role(bucket object.InodeID) Role {
 	i, found := u.grant(bucket)
 	if !found {
 		return RoleNone
+	}
+	if u.Guest && bucket == object.RootInode {
+		return RoleRead
 	}
 	return u.Grants[i].Role
 }
@@ -197,7 +205,7 @@ func decodeUser(name string, b []byte) (*User, error) {
 		}
 	}
 	for i, k := range u.Keys {
-		if checkKey(k.ID, k.Secret) != nil || i > 0 && u.Keys[i-1].ID >= k.ID {
+		if CheckKey(k.ID, k.Secret) != nil || i > 0 && u.Keys[i-1].ID >= k.ID {
 			return nil, damaged("user", "the keys of %q", name)
 		}
 	}
@@ -214,9 +222,9 @@ func fits(s string, least, most int, besides string) bool {
 	return len(s) >= least && len(s) <= most && strings.IndexFunc(s, other) < 0
 }
 
-// checkKey says what is wrong with an access key, as KindInvalid. Its id has nothing in it that
+// CheckKey says what is wrong with an access key, as KindInvalid. Its id has nothing in it that
 // ends it in a signature's scope ('/') or in HTTP Basic (':').
-func checkKey(id, secret string) error {
+func CheckKey(id, secret string) error {
 	switch {
 	case !fits(id, 3, 128, "._-@+="):
 		return object.Errorf(object.KindInvalid, "the access key %q is invalid: use 3 to 128 characters from A-Z a-z 0-9 . _ - @ + =", id)

@@ -2,6 +2,7 @@ package control
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
@@ -18,6 +19,8 @@ type SetRoot struct {
 // AddUser makes a user without keys and grants.
 type AddUser struct {
 	Name string `cbor:"1,keyasint"`
+	// Dated sets User.Since. It needs formats.Sites.
+	Dated bool `cbor:"2,keyasint,omitempty"`
 }
 
 // RemoveUser ends a user with its keys and grants. Buckets stay.
@@ -117,7 +120,7 @@ func (s *change) putUser(name string, u *User, more int) {
 }
 
 func (s *change) setRoot(c *SetRoot) *Result {
-	if err := checkKey(c.Key.ID, c.Key.Secret); err != nil {
+	if err := CheckKey(c.Key.ID, c.Key.Secret); err != nil {
 		return failed(err)
 	}
 	u, more := s.user(RootUser), 0
@@ -177,10 +180,15 @@ func (s *change) addUser(c *AddUser) *Result {
 	if s.user(c.Name) != nil || c.Name == RootUser {
 		return failf(object.KindExists, "user %q already exists", c.Name)
 	}
-	if r := load(s, usersKey(), decodeUsersRecord); r != nil && r.Count >= MaxUsers {
+	r := cmp.Or(load(s, usersKey(), decodeUsersRecord), &usersRecord{})
+	if r.Count >= MaxUsers {
 		return failf(object.KindInvalid, "the cluster has reached its limit of %d users", r.Count)
 	}
-	s.putUser(c.Name, &User{Name: c.Name}, 1)
+	u := &User{Name: c.Name}
+	if c.Dated {
+		u.Since = r.Generation + 1
+	}
+	s.putUser(c.Name, u, 1)
 	return done()
 }
 
@@ -203,7 +211,7 @@ func (s *change) removeUser(c *RemoveUser) *Result {
 }
 
 func (s *change) addKey(c *AddKey) *Result {
-	if err := checkKey(c.Key.ID, c.Key.Secret); err != nil {
+	if err := CheckKey(c.Key.ID, c.Key.Secret); err != nil {
 		return failed(err)
 	}
 	u, bad := s.existing(c.User)

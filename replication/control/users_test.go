@@ -138,16 +138,16 @@ func TestOldNodesAndUsers(t *testing.T) {
 
 func TestKeysThatAreNone(t *testing.T) {
 	for _, id := range []string{"", "ab", "a b c", "a/b", "a:b", "a,b", "äää", strings.Repeat("x", 129)} {
-		if err := checkKey(id, "long-enough"); !object.IsKind(err, object.KindInvalid) {
+		if err := CheckKey(id, "long-enough"); !object.IsKind(err, object.KindInvalid) {
 			t.Errorf("%q: %v", id, err)
 		}
 	}
 	for _, secret := range []string{"", "seven77", "with space", "with\nbreak", strings.Repeat("x", 129)} {
-		if err := checkKey("abc", secret); !object.IsKind(err, object.KindInvalid) || secret != "" && strings.Contains(err.Error(), secret) {
+		if err := CheckKey("abc", secret); !object.IsKind(err, object.KindInvalid) || secret != "" && strings.Contains(err.Error(), secret) {
 			t.Errorf("%q: %v", secret, err)
 		}
 	}
-	if err := checkKey("an.id_of-3@home+=", "pässwörd/:,"); err != nil {
+	if err := CheckKey("an.id_of-3@home+=", "pässwörd/:,"); err != nil {
 		t.Error(err)
 	}
 }

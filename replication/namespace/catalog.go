@@ -210,16 +210,41 @@ func (s *state) updateSnapshot(bucket object.InodeID, c *SnapshotRec, change fun
 // dropCatalog ends the schedule of a bucket that is being deleted, or refuses the deletion.
 func (s *state) dropCatalog(bucket object.InodeID) *Result {
 	var cat Catalog
-	switch {
-	case s.mirror(bucket).State != 0:
+	switch m := s.mirror(bucket); {
+	case m.EndsWithBucket():
+		return s.dropWithMirror(bucket)
+	case m.State != 0:
 		return failf(object.KindNotEmpty, "the bucket has a mirror: end it first, with \"bucketdb mirror rm\"")
 	case !s.load(catalogKey(bucket), &cat):
 	case cat.Count > 0:
-		return failf(object.KindNotEmpty, "the bucket has snapshots: delete them first, with \"bucketdb snapshot rm\"")
+		return hasSnapshots()
 	default:
 		s.drop(catalogKey(bucket))
 		s.catalogs = append(s.catalogs, bucket)
 	}
+	return nil
+}
+
+func hasSnapshots() *Result {
+	return failf(object.KindNotEmpty, "the bucket has snapshots: delete them first, with \"bucketdb snapshot rm\"")
+}
+
+// dropWithMirror is dropCatalog for a bucket whose mirror ends with it, and so do that one's snapshots.
+func (s *state) dropWithMirror(bucket object.InodeID) *Result {
+	var list []SnapshotRec
+	s.fail(eachRecord(s.txn, snapshotKey(bucket, ""), func(_ []byte, rec *SnapshotRec) bool {
+		list = append(list, *rec)
+		return true
+	}))
+	if slices.ContainsFunc(list, func(rec SnapshotRec) bool { return !rec.Mirror }) {
+		return hasSnapshots()
+	}
+	for _, rec := range list {
+		s.drop(snapshotKey(bucket, rec.Name))
+	}
+	s.drop(catalogKey(bucket))
+	s.drop(mirrorKey(mirrorRecords, bucket))
+	s.catalogs, s.mirrored = append(s.catalogs, bucket), true
 	return nil
 }
 

@@ -81,6 +81,28 @@ func (v *View) Changes(bucket object.InodeID, a, b uint64, limit int) (c Changes
 	return c, err
 }
 
+// ChangedSince returns the buckets that may have changed since some tracked cuts, which are sorted by bucket.
+// Its reads grow with the buckets that have preserved records here, and not with the others.
+func (v *View) ChangedSince(cuts []SnapshotRef) (changed []object.InodeID, _ error) {
+	marks, err := v.Marks()
+	next := []byte{} // the first change from the latest cut that was sought on, or nil if there is none
+	for i := 0; i < len(cuts) && err == nil; i++ {
+		if from := cuts[i].key(keyKept); next != nil && bytes.Compare(next, from) < 0 {
+			next = nil
+			err = v.snap.Ascend(from, []byte{keyKept + 1}, func(k, _ []byte) (bool, error) {
+				if kind := k[len(from)]; kind == keyDentry || kind == keyInode || refOfKey(k).Bucket != cuts[i].Bucket {
+					next = bytes.Clone(k)
+				}
+				return next == nil, nil
+			})
+		}
+		if bucket := cuts[i].Bucket; next != nil && refOfKey(next).Bucket == bucket || !marks.Started || marks.Covers(bucket) {
+			changed = append(changed, bucket)
+		}
+	}
+	return changed, err
+}
+
 func (v *View) isTracked(ref SnapshotRef) (tracked, found bool, err error) {
 	if ref.ID == 0 {
 		marks, err := v.Marks()

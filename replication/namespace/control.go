@@ -60,5 +60,9 @@ func (v *View) Users(known uint64) (*control.Users, error) {
 			return nil, err
 		}
 	}
-	return control.LoadUsers(v.snap)
+	users, err := control.LoadUsers(v.snap)
+	if err != nil {
+		return nil, err
+	}
+	return users, v.markGuests(users)
 }

@@ -49,17 +49,27 @@ type MirrorPoint struct {
 	// ID is the same on both sides. It is zero for the empty bucket.
 	ID object.TxID `cbor:"1,keyasint,omitzero"`
 	// Snapshot and SnapshotID have it on this side. A target has them only once the point is complete.
+	// A source's base lacks them if the source replaces all that its target has.
 	Snapshot   string `cbor:"2,keyasint,omitempty"`
 	SnapshotID uint64 `cbor:"3,keyasint,omitempty"`
 	// At is when the source had that state, by this side's clock.
 	At      int64         `cbor:"4,keyasint,omitempty"`
 	LeftOut MirrorLeftOut `cbor:"5,keyasint,omitzero"`
+	// Retained is the number of objects with a retention or a legal hold, if Counted. Since formats.Sites.
+	Retained int64 `cbor:"6,keyasint,omitempty"`
+	Counted  bool  `cbor:"7,keyasint,omitempty"`
 }
 
 // MirrorLeftOut counts what a snapshot has and a mirror does not send.
 type MirrorLeftOut struct {
 	CustomerKeys int64 `cbor:"1,keyasint,omitempty"` // objects with SSE-C
 	Versions     int64 `cbor:"2,keyasint,omitempty"` // noncurrent ones
+}
+
+// MirrorAtSource counts what a point has only at its source.
+type MirrorAtSource struct {
+	LeftOut  MirrorLeftOut `cbor:"1,keyasint,omitzero"`
+	Retained int64         `cbor:"2,keyasint,omitempty"`
 }
 
 // MirrorPosition is a place in a transfer. All before it has been applied.
@@ -101,6 +111,11 @@ type Mirror struct {
 	Source string `cbor:"15,keyasint,omitempty"`
 	// SourceDemoted says that Base has all that the source will ever send.
 	SourceDemoted bool `cbor:"16,keyasint,omitempty"`
+	// OfSite makes it a part of the mirror of all buckets. At a target, Origin then names the source, also
+	// after a promotion, and AtSource counts what stays there. Since formats.Sites.
+	OfSite   bool           `cbor:"17,keyasint,omitempty"`
+	Origin   string         `cbor:"18,keyasint,omitempty"`
+	AtSource MirrorAtSource `cbor:"19,keyasint,omitzero"`
 
 	// Base is the last complete point. Without Next, a target's bucket is as Base has it.
 	Base MirrorPoint     `cbor:"20,keyasint,omitzero"`
@@ -152,13 +167,16 @@ type MirrorOp struct {
 	Fence         *MirrorFence `cbor:"3,keyasint,omitempty"`
 	PutRemote     *Remote      `cbor:"4,keyasint,omitempty"`
 	DropRemote    string       `cbor:"5,keyasint,omitempty"`
+	PutSite       *PutSite     `cbor:"6,keyasint,omitempty"` // since formats.Sites
 }
 
 // The second bytes of the keys under keyMirror.
 const (
-	mirrorFences  = 'f' // bucket(8) → MirrorFence
-	mirrorRecords = 'm' // control group only: bucket(8) → Mirror
-	mirrorRemotes = 'r' // control group only: name → Remote
+	mirrorFences         = 'f' // bucket(8) → MirrorFence
+	mirrorRecords        = 'm' // control group only: bucket(8) → Mirror
+	mirrorRemotes        = 'r' // control group only: name → Remote
+	mirrorSite           = 's' // control group only: Site
+	mirrorConfigurations = 'c' // control group only: ID(8) → a sealed configuration
 )
 
 func mirrorKey(kind byte, bucket object.InodeID) []byte {
@@ -177,6 +195,8 @@ func (s *state) changeMirror(c *MirrorOp) *Result {
 		return s.putMirror(*c.Put, c.NewGeneration)
 	case c.PutRemote != nil:
 		s.store(remoteKey(c.PutRemote.Name), c.PutRemote)
+	case c.PutSite != nil:
+		return s.putSite(c.PutSite)
 	case c.DropRemote != "":
 		return s.dropRemote(c.DropRemote)
 	default:
@@ -247,6 +267,9 @@ func noRemote(name string) *Result {
 func (s *state) dropRemote(name string) *Result {
 	if !s.has(remoteKey(name)) {
 		return noRemote(name)
+	}
+	if out := s.site().Outbound; out != nil && out.Remote == name {
+		return failf(object.KindBusy, "the mirror of all buckets uses remote %s: remove it first, with \"bucketdb mirror rm '*'\"", name)
 	}
 	r := &Result{}
 	s.fail(eachRecord(s.txn, []byte{keyMirror, mirrorRecords}, func(_ []byte, m *Mirror) bool {

@@ -25,6 +25,10 @@ type Cluster struct {
 	FailingSchedules []ScheduleFailure `json:"failing_schedules,omitempty"`
 	// Mirrors are those of all buckets.
 	Mirrors []Mirror `json:"mirrors,omitempty"`
+	// Unmirrored are the buckets whose changes reach no other site, if the cluster has a remote.
+	Unmirrored []UnmirroredBucket `json:"unmirrored,omitempty"`
+	// Outbound is the mirror of all buckets from this cluster, if it has one.
+	Outbound *SiteOutbound `json:"outbound,omitempty"`
 	// Labels is set while the cluster verifies which buckets its files are in.
 	Labels *LabelProgress `json:"labels,omitempty"`
 	// Upgrade is absent from nodes before 0.4.0, and from one that has no map yet.

@@ -80,6 +80,13 @@ type Mirror struct {
 	// CustomerKeySnapshot is the latest snapshot that keeps SSE-C objects of this site, which a point from
 	// the other site has displaced.
 	CustomerKeySnapshot string `json:"customer_key_snapshot,omitempty"`
+	// OfSite says that it is a part of the mirror of all buckets. Its target then has the Origin, which
+	// identifies the source's cluster and bucket, and the counts of what stays at the source.
+	OfSite   bool           `json:"of_site,omitempty"`
+	Origin   string         `json:"origin,omitempty"`
+	AtSource MirrorAtSource `json:"at_source,omitzero"`
+	// SourceGone says that its source was deleted or excluded. Its lag grows until its mirror is removed.
+	SourceGone bool `json:"source_gone,omitempty"`
 }
 
 // MirrorDemotion is the response to GET /buckets/BUCKET/mirror/demotion. It says what a demotion would do.
@@ -97,6 +104,13 @@ type MirrorDemotion struct {
 type MirrorLeftOut struct {
 	CustomerKeyObjects int64 `json:"customer_key_objects"` // SSE-C
 	NoncurrentVersions int64 `json:"noncurrent_versions"`
+}
+
+// MirrorAtSource counts what a target's last complete point has only at its source.
+type MirrorAtSource struct {
+	MirrorLeftOut
+	// RetainedObjects have arrived without their retention or legal hold.
+	RetainedObjects int64 `json:"retained_objects"`
 }
 
 // MirrorList is the response to GET /cluster/mirrors.
@@ -250,8 +264,19 @@ func (c *Client) VerifyMirror(ctx context.Context, bucket string, each func(Mirr
 // repeatable is set, it makes only one attempt.
 func (c *Client) SendMirrorMessage(ctx context.Context, bucket string, message []byte, repeatable bool) (answer []byte, err error) {
 	k := mirrorCall("mirror", "POST", bucket, "/messages")
-	k.body, k.once = newBytes(message), !repeatable
+	k.once = !repeatable
+	return c.exchange(ctx, k, message)
+}
+
+// exchange sends a message of a mirror, and returns the answer.
+func (c *Client) exchange(ctx context.Context, k *call, message []byte) ([]byte, error) {
+	k.body = newBytes(message)
 	k.set("Content-Type", "application/octet-stream")
+	return c.doBytes(ctx, k)
+}
+
+// doBytes makes a call, and returns the body of its response.
+func (c *Client) doBytes(ctx context.Context, k *call) (answer []byte, err error) {
 	k.consume = func(resp *http.Response) (err error) {
 		answer, err = readAnswer(resp)
 		return err

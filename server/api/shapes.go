@@ -91,6 +91,8 @@ type BucketChange struct {
 	Quota   *Quota   `json:"quota,omitempty"` // the zero Quota removes it
 	// Versioning enables or suspends versioning.
 	Versioning *bool `json:"versioning,omitempty"`
+	// ObjectLock is as in Client.SetObjectLock.
+	ObjectLock *ObjectLock `json:"object_lock,omitempty"`
 	// MountRetention is as in Client.SetMountRetention.
 	MountRetention *bool `json:"mount_retention,omitempty"`
 	// Compression applies to new data: "zstd", "snappy", "none", or "default" for each node's own

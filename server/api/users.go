@@ -93,6 +93,11 @@ func (c *Client) AddKey(ctx context.Context, user, instead string) (Credentials,
 	return made, c.change(ctx, &call{op: "add key", method: "POST", path: userPath(user) + "/keys"}, NewKey{made.AccessKey, made.SecretKey, instead})
 }
 
+// ImportKey gives a user an access key whose secret exists already, as in another cluster.
+func (c *Client) ImportKey(ctx context.Context, user string, key Credentials) error {
+	return c.change(ctx, &call{op: "add key", method: "POST", path: userPath(user) + "/keys"}, NewKey{AccessKey: key.AccessKey, SecretKey: key.SecretKey})
+}
+
 // RemoveKey deletes an access key.
 func (c *Client) RemoveKey(ctx context.Context, user, id string) error {
 	return c.change(ctx, &call{op: "remove key", method: "DELETE", path: userPath(user) + "/keys/" + EscapeKey(id)}, nil)

@@ -124,3 +124,15 @@ func (c *Client) EarlierVersion(ctx context.Context, dir object.InodeID, name, i
 	}
 	return list[0].Attr, nil
 }
+
+// ObjectLock is the default retention of a bucket with object lock. It is zero if there is none.
+type ObjectLock struct {
+	Mode  string `json:"mode,omitempty"` // governance or compliance
+	Days  int32  `json:"days,omitempty"` // or Years
+	Years int32  `json:"years,omitempty"`
+}
+
+// SetObjectLock enables object lock in a versioned bucket, for good, and sets its default retention.
+func (c *Client) SetObjectLock(ctx context.Context, bucket string, l ObjectLock) (Bucket, error) {
+	return c.changeBucket(ctx, "set object lock", bucket, BucketChange{ObjectLock: &l})
+}

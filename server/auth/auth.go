@@ -164,15 +164,19 @@ func (a *Authority) AllowIn(ctx context.Context, who Identity, what Action, b re
 		return false, err
 	}
 	u, err := userOf(users, who)
-	return u != nil && roleIn(u, b) >= control.Role(what) && who.limits().Show(who.User, b.Name), err
+	return u != nil && a.roleIn(u, b) >= control.Role(what) && who.limits().Show(who.User, b.Name), err
 }
 
 // roleIn is what a user may do in a bucket: its owner everything, others what was granted.
-func roleIn(u *control.User, b replication.Bucket) control.Role {
-	if b.Owner == u.Name {
-		return control.RoleOwner
+func (a *Authority) roleIn(u *control.User, b replication.Bucket) control.Role {
+	role := control.RoleOwner
+	if b.Owner != u.Name {
+		role = max(u.Role(object.RootInode), u.Role(b.Root))
 	}
-	return max(u.Role(object.RootInode), u.Role(b.Root))
+	if u.Guest && a.node.IsReadOnly(b.Root) { // the bucket itself refuses writes, and says why
+		return min(role, control.RoleWrite)
+	}
+	return role
 }
 
 // allowed decides by the cached role alone.
@@ -188,6 +192,7 @@ type standing struct {
 	bucket *knownBucket // nil: there is none, or Everything was asked for
 	// unconfirmed means that this node may have missed a grant, and cannot find out.
 	unconfirmed bool
+	guest       bool // see control.User
 	users       *control.Users
 }
 
@@ -196,6 +201,9 @@ type standing struct {
 func (s *standing) confirm(result error) error {
 	if s.unconfirmed && object.IsKind(result, object.KindPermission) {
 		return object.Errorf(object.KindUnavailable, "this node knows of no permission for this, and cannot reach the control group: try again")
+	}
+	if s.guest && object.IsKind(result, object.KindPermission) {
+		return object.Errorf(object.KindPermission, "%w; while this site stands by, only root and its own users administer it", result)
 	}
 	return result
 }
@@ -230,14 +238,14 @@ func (a *Authority) standingAt(ctx context.Context, who Identity, bucket string,
 			return s, err
 		}
 	}
-	switch {
+	switch s.guest = u != nil && u.Guest; {
 	case who.Root:
 		s.role = control.RoleOwner
 	case u == nil:
 	case s.bucket == nil:
 		s.role = u.Role(object.RootInode)
 	default:
-		s.role = roleIn(u, s.bucket.Bucket)
+		s.role = a.roleIn(u, s.bucket.Bucket)
 	}
 	return s, nil
 }

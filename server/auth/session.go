@@ -144,7 +144,7 @@ func (s *Session) resolve(users *control.Users) (*control.User, error) {
 		return nil, err
 	}
 	if s.Provider != "" {
-		u := &control.User{Name: s.User, Grants: GrantsOf(users.Providers[s.Provider], s.Conditions)}
+		u := &control.User{Name: s.User, Grants: GrantsOf(users.Providers[s.Provider], s.Conditions), Guest: users.Providers[s.Provider].Guest}
 		if len(u.Grants) == 0 {
 			return nil, object.Errorf(object.KindUnauthenticated, "provider %s no longer has a rule for %s", s.Provider, s.User)
 		}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
+	"github.com/skshohagmiah/bucketdb/internal/cors"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
@@ -93,7 +95,7 @@ func (g *Gateway) regionName() string {
 }
 
 // attrLocation is the region that a bucket was made for, where that is not this store's: whoever asked for one is told so.
-const attrLocation = "trusted.bucketdb.location"
+const attrLocation = clusterconfig.AttrLocation
 
 func (g *Gateway) regionOf(b replication.Bucket) string {
 	if at := b.Xattrs[attrLocation]; len(at) > 0 && g.region == "" {
@@ -224,7 +226,7 @@ func (x bucketCall) constraint() (tags url.Values, location string, err error) {
 	if err := decode(raw, "", &in); err != nil {
 		return nil, "", err
 	}
-	if at := in.LocationConstraint; at != "" && x.g.region != "" && at != x.g.region || len(at) > 64 || at != "" && !isToken(at) {
+	if at := in.LocationConstraint; at != "" && x.g.region != "" && at != x.g.region || len(at) > 64 || at != "" && !cors.IsToken(at) {
 		return nil, "", fail("InvalidLocationConstraint", "The specified location-constraint is not valid")
 	}
 	tags, err = checkTags(in.Tags, object.MaxBucketTags)

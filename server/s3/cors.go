@@ -2,30 +2,25 @@ package s3
 
 import (
 	"encoding/xml"
+	"errors"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/skshohagmiah/bucketdb/internal/cors"
 )
 
 // headerAllow begins the headers by which an answer says which pages of other sites may read it.
 const headerAllow = "Access-Control-"
 
 const (
-	attrCORS     = "trusted.bucketdb.cors"
+	attrCORS     = cors.Attribute
 	maxCORS      = 32 << 10
-	maxCORSRules = 100
+	maxCORSRules = cors.MaxRules
 )
 
-// corsRule lets pages of some origins send some requests, and read the answers.
-type corsRule struct {
-	ID             string   `xml:",omitempty"`
-	AllowedHeaders []string `xml:"AllowedHeader"`
-	AllowedMethods []string `xml:"AllowedMethod"`
-	AllowedOrigins []string `xml:"AllowedOrigin"`
-	ExposeHeaders  []string `xml:"ExposeHeader"`
-	MaxAge         *int32   `xml:"MaxAgeSeconds"`
-}
+type corsRule = cors.Rule
 
 type corsRules struct {
 	XMLName xml.Name
@@ -49,56 +44,12 @@ func parseCORS(raw []byte) (c corsRules, err error) {
 	if err := decodeStored(raw, "CORSConfiguration", &c, &c.XMLName); err != nil {
 		return c, err
 	}
-	if len(c.Rules) == 0 || len(c.Rules) > maxCORSRules {
-		return c, fail(codeMalformedXML, "%d rules; 1 to %d are allowed", len(c.Rules), maxCORSRules)
-	}
-	for _, r := range c.Rules {
-		if err := r.check(); err != nil {
-			return c, err
-		}
+	if err := cors.Check(c.Rules); errors.As(err, new(cors.MalformedError)) {
+		return c, fail(codeMalformedXML, "%v", err)
+	} else if err != nil {
+		return c, fail(codeInvalidRequest, "%v", err)
 	}
 	return c, nil
-}
-
-func (r *corsRule) check() error {
-	if len(r.AllowedMethods) == 0 || len(r.AllowedOrigins) == 0 {
-		return fail(codeMalformedXML, "each CORSRule needs an AllowedOrigin and an AllowedMethod")
-	}
-	for _, m := range r.AllowedMethods {
-		if !corsMethod(m) {
-			return fail(codeInvalidRequest, "Found unsupported HTTP method in CORS config. Unsupported method is %s", m)
-		}
-	}
-	for _, o := range r.AllowedOrigins {
-		if strings.Count(o, "*") > 1 {
-			return fail(codeInvalidRequest, "AllowedOrigin %q can not have more than one wildcard.", o)
-		}
-	}
-	for _, h := range r.AllowedHeaders {
-		if strings.Count(h, "*") > 1 {
-			return fail(codeInvalidRequest, "AllowedHeader %q can not have more than one wildcard.", h)
-		}
-		if !isToken(strings.Replace(h, "*", "x", 1)) {
-			return fail(codeInvalidRequest, "AllowedHeader %q contains invalid character.", h)
-		}
-	}
-	for _, h := range r.ExposeHeaders {
-		if !isToken(h) {
-			return fail(codeInvalidRequest, "ExposeHeader %q contains invalid character.", h)
-		}
-	}
-	return nil
-}
-
-func corsMethod(m string) bool {
-	return slices.Contains([]string{http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete, http.MethodHead}, m)
-}
-
-// isToken reports whether a text can be a header's name (RFC 9110, section 5.6.2).
-func isToken(s string) bool {
-	return s != "" && !strings.ContainsFunc(s, func(r rune) bool {
-		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("!#$%&'+-.^_`|~", r))
-	})
 }
 
 // fitsWildcard reports whether s is what a pattern says, in which one * stands for anything.
@@ -116,14 +67,14 @@ func (c *corsRules) ruleFor(origin, method string, headers []string) (*corsRule,
 	for i := range c.Rules {
 		r := &c.Rules[i]
 		at := slices.IndexFunc(r.AllowedOrigins, func(pattern string) bool { return fitsWildcard(pattern, origin) })
-		if at >= 0 && slices.Contains(r.AllowedMethods, method) && !slices.ContainsFunc(headers, func(h string) bool { return !r.allows(h) }) {
+		if at >= 0 && slices.Contains(r.AllowedMethods, method) && !slices.ContainsFunc(headers, func(h string) bool { return !allowsHeader(r, h) }) {
 			return r, r.AllowedOrigins[at]
 		}
 	}
 	return nil, ""
 }
 
-func (r *corsRule) allows(header string) bool {
+func allowsHeader(r *corsRule, header string) bool {
 	return slices.ContainsFunc(r.AllowedHeaders, func(pattern string) bool { return fitsWildcard(strings.ToLower(pattern), header) })
 }
 
@@ -180,7 +131,7 @@ func (x bucketCall) preflight() error {
 	switch {
 	case origin == "":
 		return fail(codeBadRequest, "Insufficient information. Origin request header needed.")
-	case !corsMethod(method):
+	case !cors.IsMethod(method):
 		return fail(codeBadRequest, "Invalid Access-Control-Request-Method: %s", orNull(method))
 	}
 	var headers []string
@@ -188,7 +139,7 @@ func (x bucketCall) preflight() error {
 		if h = strings.ToLower(strings.TrimSpace(h)); h == "" {
 			continue
 		}
-		if !isToken(h) {
+		if !cors.IsToken(h) {
 			return fail(codeBadRequest, "Access-Control-Request-Headers %q contains invalid character.", h)
 		}
 		headers = append(headers, h)

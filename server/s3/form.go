@@ -18,6 +18,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/skshohagmiah/bucketdb/internal/cors"
 	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/internal/strictjson"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -240,7 +241,7 @@ func (x objectCall) takeHeaders(fields map[string]string) error {
 		}
 	}
 	for name, values := range h { // they will be headers of answers
-		if !isToken(name) || strings.ContainsFunc(values[0], func(r rune) bool { return unicode.IsControl(r) && r != '\t' }) {
+		if !cors.IsToken(name) || strings.ContainsFunc(values[0], func(r rune) bool { return unicode.IsControl(r) && r != '\t' }) {
 			return argument(name, values[0], "this is not a valid header name or value")
 		}
 	}

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -12,7 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// These operations only store a state, whose work the control leader then does. Each may be repeated.
+// These operations only store a state, whose work a leader then does. Each may be repeated.
 
 // The bounds of a mirror's settings.
 const (
@@ -24,7 +25,7 @@ const (
 func (svc *Service) Add(ctx context.Context, bucket string, s api.MirrorSettings) (api.Mirror, error) {
 	m, err := svc.open(ctx, bucket)
 	if err == nil {
-		err = checkSettings(s)
+		err = cmp.Or(checkPace(s.EverySeconds, s.Rate), paths.CheckBucketName(s.RemoteBucket))
 	}
 	if err == nil {
 		err = mayAdd(m, s)
@@ -37,6 +38,7 @@ func (svc *Service) Add(ctx context.Context, bucket string, s api.MirrorSettings
 	}
 	set := func(m *record) {
 		m.Remote, m.RemoteBucket, m.Rate, m.AllowUnencrypted = s.Remote, s.RemoteBucket, s.Rate, s.AllowUnencrypted
+		m.OfSite, m.Origin, m.AtSource = false, "", namespace.MirrorAtSource{}
 		m.Every = time.Duration(s.EverySeconds * float64(time.Second))
 	}
 	planned := *m
@@ -52,27 +54,33 @@ func (svc *Service) Add(ctx context.Context, bucket string, s api.MirrorSettings
 			return err
 		})
 	}
-	return svc.describe(m), err
+	return svc.describe(m, new(namespace.Site)), err
 }
 
-func checkSettings(s api.MirrorSettings) error {
+func checkPace(everySeconds float64, rate int64) error {
 	switch {
-	case !(s.EverySeconds >= minEvery.Seconds() && s.EverySeconds <= maxEvery.Seconds()):
+	case !(everySeconds >= minEvery.Seconds() && everySeconds <= maxEvery.Seconds()):
 		return object.Errorf(object.KindInvalid, "a mirror's interval is from one second to one year")
-	case s.Rate != 0 && s.Rate < minRate:
+	case rate != 0 && rate < minRate:
 		return object.Errorf(object.KindInvalid, "a mirror's rate is at least %d bytes per second, or 0 for no limit", minRate)
 	}
-	return paths.CheckBucketName(s.RemoteBucket)
+	return nil
 }
 
 func mayAdd(m *record, s api.MirrorSettings) error {
 	switch {
+	case m.State == namespace.MirrorSending && m.OfSite:
+		return errOfSite(m)
 	case m.State == namespace.MirrorSending && (m.Remote != s.Remote || m.RemoteBucket != s.RemoteBucket):
 		return object.Errorf(object.KindExists, "bucket %s is mirrored to %s/%s already: \"bucketdb mirror rm\" ends that", m.Name, m.Remote, m.RemoteBucket)
 	case m.State.ReadOnly():
 		return object.Errorf(object.KindReadOnly, "bucket %s is the read-only side of a mirror: promote it first, with \"bucketdb mirror promote\"", m.Name)
 	}
 	return nil
+}
+
+func errOfSite(m *record) error {
+	return object.Errorf(object.KindInvalid, "bucket %s is a part of the mirror of all buckets: an administrator takes it out with \"bucketdb mirror add '*' %s --exclude %[1]s\"", m.Name, m.Remote)
 }
 
 // attachTarget makes the remote bucket the target of m.
@@ -170,7 +178,7 @@ func (svc *Service) Promote(ctx context.Context, bucket string) (api.Mirror, err
 	if err != nil {
 		return api.Mirror{}, err
 	}
-	return svc.describe(m), nil
+	return svc.describeNow(ctx, m)
 }
 
 // Demote begins to make a source, or a promoted bucket, a target.
@@ -190,14 +198,20 @@ func (svc *Service) Demote(ctx context.Context, bucket string) (api.Mirror, erro
 	if err != nil {
 		return api.Mirror{}, err
 	}
-	return svc.describe(m), nil
+	return svc.describeNow(ctx, m)
 }
 
 // Remove ends a bucket's part in a mirror, and deletes the mirror's snapshots. A read-only bucket keeps
 // its record until it is writable. The other side stays as it is.
 func (svc *Service) Remove(ctx context.Context, bucket string) error {
+	site, err := svc.site(ctx)
+	if err != nil {
+		return err
+	}
 	m, err := svc.change(ctx, bucket, func(m *record) error {
 		switch m.Then = 0; {
+		case m.OfSite && m.State == namespace.MirrorSending && site.Outbound != nil && !site.Outbound.Demoted:
+			return errOfSite(m)
 		case !m.State.ReadOnly():
 			m.State = 0
 		case m.State.ShowsBase() && !m.Base.ID.IsZero():

@@ -226,7 +226,10 @@ func (a *applier) unlink(ctx context.Context, dir object.InodeID, name string) e
 	return types.IgnoreNotFound(err)
 }
 
-func (a *applier) purge(ctx context.Context, _ *op) error {
+func (a *applier) purge(ctx context.Context, o *op) error {
+	if o.Everything {
+		return a.empty(ctx, a.m.Bucket, "", time.Now().Add(purgeFor))
+	}
 	stash, err := a.Paths.Subdir(ctx, a.m.Bucket, a.stash)
 	if stash == 0 {
 		return err

@@ -56,7 +56,7 @@ func (svc *Service) describeFiles(ctx context.Context, m *record, req *verifyReq
 		return err
 	}
 	size := 0
-	err = svc.eachEntry(ctx, tree, req.From, func(e listedEntry, _ *object.Inode) error {
+	err = svc.eachEntry(ctx, m, tree, req.From, func(e listedEntry, _ *object.Inode) error {
 		if resp.More = len(resp.Entries) == maxOps || size > maxPartBytes; resp.More {
 			return errEnough
 		}
@@ -70,7 +70,7 @@ func (svc *Service) describeFiles(ctx context.Context, m *record, req *verifyReq
 }
 
 // eachEntry calls fn, in order, for what a mirror sends of a snapshot from a key on. The root's key is "".
-func (svc *Service) eachEntry(ctx context.Context, tree *snapshots.Tree, from string, fn func(listedEntry, *object.Inode) error) error {
+func (svc *Service) eachEntry(ctx context.Context, m *record, tree *snapshots.Tree, from string, fn func(listedEntry, *object.Inode) error) error {
 	visit := func(p snapshots.Pair) error {
 		n := p.New
 		if n == nil {
@@ -79,6 +79,7 @@ func (svc *Service) eachEntry(ctx context.Context, tree *snapshots.Tree, from st
 			return nil
 		}
 		a := attributesOf(n)
+		translateACL(m, a)
 		// Reading changes the first, and a rollback the others.
 		if a.Atime, a.Btime, a.Modified, a.Moved = 0, 0, 0, 0; n.IsDir() {
 			a.ETag = ""

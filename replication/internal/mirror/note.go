@@ -47,8 +47,13 @@ func (svc *Service) updateNote(ctx context.Context, m *record, change func(*note
 	if err != nil {
 		return err
 	}
-	_, err = svc.Coord.Idempotent(ctx, coord.Mutation{}, func(mut coord.Mutation) (*namespace.Result, error) {
-		return svc.Coord.Commit(ctx, mut, m.Bucket.Partition(), &namespace.Command{SetXattr: &namespace.SetXattr{Inode: m.Bucket, Name: attrNote, Value: value}})
+	return svc.setSetting(ctx, m, attrNote, value)
+}
+
+// setSetting sets an attribute of a bucket's root that its fence lets pass.
+func (svc *Service) setSetting(ctx context.Context, m *record, name string, value []byte) error {
+	_, err := svc.Coord.Idempotent(ctx, coord.Mutation{}, func(mut coord.Mutation) (*namespace.Result, error) {
+		return svc.Coord.Commit(ctx, mut, m.Bucket.Partition(), &namespace.Command{SetXattr: &namespace.SetXattr{Inode: m.Bucket, Name: name, Value: value}})
 	})
 	return err
 }

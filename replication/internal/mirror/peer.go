@@ -2,7 +2,8 @@ package mirror
 
 import (
 	"context"
-	"fmt"
+	"hash/crc32"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -25,6 +26,8 @@ type peer struct {
 	client                 *api.Client
 	source, remote, bucket string
 	tls, allowUnencrypted  bool
+	ofSite                 bool
+	rate                   int64          // of the pacer
 	pacer                  *pace.Pacer    // or nil
 	debt                   credit.Account // to the limits of the remote's user
 	sent                   atomic.Int64
@@ -36,17 +39,19 @@ func (svc *Service) dial(ctx context.Context, m *record, retryFor time.Duration)
 		return nil, err
 	}
 	p := &peer{codec: svc.codec, source: svc.identity(m), remote: m.Remote, bucket: m.RemoteBucket, tls: usesTLS(r), allowUnencrypted: m.AllowUnencrypted}
-	if m.Rate > 0 {
+	if p.ofSite, p.rate = m.OfSite, m.Rate; m.Rate > 0 && m.OfSite { // each node has an equal share
+		p.pacer, p.rate = svc.sitePacer, max(1, m.Rate/int64(max(1, len(svc.Cluster.State().Plannable()))))
+		p.pacer.SetRate(p.rate)
+	} else if m.Rate > 0 {
 		p.pacer = pace.New(m.Rate, 0)
 	}
+	first := int(crc32.ChecksumIEEE([]byte(m.Name))>>1) % len(r.Endpoints) // the buckets spread over the target's nodes
+	r.Endpoints = slices.Concat(r.Endpoints[first:], r.Endpoints[:first])
 	p.client, err = svc.connect(r, retryFor)
 	return p, err
 }
 
-// identity names a bucket among those of all clusters.
-func (svc *Service) identity(m *record) string {
-	return fmt.Sprintf("%s/%s", svc.Cluster.State().Header.Cluster, m.Bucket)
-}
+func (svc *Service) identity(m *record) string { return identityOf(svc.clusterID(), m.Bucket) }
 
 func (p *peer) close() { p.client.Close() }
 
@@ -93,6 +98,8 @@ func (p *peer) call(ctx context.Context, req request) (*response, error) {
 		return decode[response](p.codec, answer)
 	case kind == object.KindNotSupported:
 		return nil, object.Errorf(object.KindVersion, "the target runs a version of BucketDB without mirrors: upgrade it: %v", err)
+	case kind == object.KindPermission && p.ofSite:
+		return nil, object.Errorf(kind, "the target no longer takes bucket %s from this site: \"bucketdb mirror status\" there shows what it accepts", p.bucket)
 	case kind == object.KindPermission:
 		return nil, object.Errorf(kind, "bucket %s must exist at the target, and the remote's user needs the mirror role in it: %v", p.bucket, err)
 	}

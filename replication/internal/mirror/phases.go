@@ -61,10 +61,10 @@ func (t *transfer) remove(ctx context.Context, out *transmitter, from position) 
 }
 
 func (t *transfer) purge(ctx context.Context, out *transmitter, _ position) error {
-	if !t.removes {
+	if !t.removes && !t.replaces {
 		return nil
 	}
-	return out.add(ctx, "", item{})
+	return out.add(ctx, "", item{op: op{Everything: t.replaces}})
 }
 
 func (t *transfer) attach(ctx context.Context, out *transmitter, from position) error {

@@ -2,11 +2,12 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -20,6 +21,8 @@ const (
 	// A target keeps a few earlier points for a while, for the reads that are in progress.
 	earlierPoints, earlierPointsFor = 8, 10 * time.Minute
 	maxErrorBytes                   = 1024
+	// pausePerRecord keeps Run from reading all records again after each change of one.
+	pausePerRecord = 50 * time.Microsecond
 )
 
 // task is what a worker was started for. Any difference replaces the worker.
@@ -36,45 +39,69 @@ func taskOf(m *record) task {
 	return task{m.Bucket, m.State, m.Since, m.Every, m.Rate, m.AllowUnencrypted}
 }
 
-// Run does the work of all mirrors, whenever this node leads the control group.
+// Run does this node's share of the work of all mirrors.
 func (svc *Service) Run() {
-	ctx, workers := svc.Background.Context(), map[task]context.CancelFunc{}
-	tick := time.NewTicker(upkeepEvery)
-	defer tick.Stop()
+	type running struct {
+		context.Context
+		cancel context.CancelFunc
+	}
+	ctx, workers := svc.Background.Context(), map[task]running{}
 	for {
-		svc.countFailing(ctx)
-		running := workers
-		workers = map[task]context.CancelFunc{}
-		for _, m := range svc.ledRecords(ctx) {
-			t := taskOf(&m)
-			if workers[t] = running[t]; workers[t] == nil {
+		var site namespace.Site
+		var records []record
+		svc.readLocally(ctx, func(v *namespace.View) (err error) {
+			site, records, err = readAll(v)
+			return err
+		})
+		svc.countFailing(&site, records)
+		former := workers
+		workers = map[task]running{}
+		assign := func(t task, idle bool, work func(context.Context)) {
+			if w, found := former[t]; found && w.Err() == nil { // that of an idle bucket ends by itself
+				workers[t] = w
+				delete(former, t)
+			} else if !idle {
 				own, cancel := context.WithCancel(ctx)
-				workers[t] = cancel
-				svc.Background.Go(func() { svc.work(own, &m) })
+				workers[t] = running{own, cancel}
+				svc.Background.Go(func() {
+					defer svc.Wake()
+					defer cancel()
+					work(own)
+				})
 			}
-			delete(running, t)
 		}
-		for _, cancel := range running {
-			cancel()
+		for _, m := range records {
+			if svc.leads(svc.homeOf(&m)) {
+				assign(taskOf(&m), svc.isIdle(&site, &m), func(ctx context.Context) { svc.work(ctx, &m) })
+			}
 		}
-		select {
-		case <-ctx.Done():
+		if out := site.Outbound; out != nil && !out.Demoted && svc.leads(object.Control) {
+			assign(task{since: int64(out.Requested)}, false, func(ctx context.Context) { svc.runSite(ctx, out.Requested) })
+		}
+		for _, w := range former {
+			w.cancel()
+		}
+		if wait.Sleep(ctx, time.Duration(len(records))*pausePerRecord) != nil || svc.changed.Sleep(ctx, upkeepEvery) != nil {
 			return
-		case <-svc.changed:
-		case <-tick.C:
 		}
 	}
 }
 
-func (svc *Service) ledRecords(ctx context.Context) (list []record) {
-	if r := svc.Coord.Partitions()[object.Control].LeaderReplica(); r != nil {
-		svc.Background.LogFailure("reading the mirrors", coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
-			list, err = v.Mirrors()
-			return err
-		}))
+// homeOf returns the partition whose leader does the work of a record. A control leader of 0.3.0 does all.
+func (svc *Service) homeOf(m *record) object.PartitionID {
+	if (m.State == namespace.MirrorSending || m.State == namespace.MirrorDemoting) && svc.Cluster.Uses(formats.Sites) {
+		return m.Bucket.Partition()
 	}
-	return list
+	return object.Control
 }
+
+func (svc *Service) leads(id object.PartitionID) bool {
+	partitions := svc.Coord.Partitions()
+	return int(id) < len(partitions) && partitions[id].LeaderReplica() != nil
+}
+
+// errIdle ends the worker of an idle bucket.
+var errIdle = errors.New("the bucket is idle")
 
 // worker does the work of one task, on one goroutine. What it remembers only saves work.
 type worker struct {
@@ -93,6 +120,8 @@ func (svc *Service) work(ctx context.Context, m *record) {
 			next, err = w.step(ctx, m)
 		}
 		switch {
+		case err == errIdle:
+			return
 		case err == nil || ctx.Err() != nil:
 			pause = minPause
 		case isFull(err): // each attempt costs a survey
@@ -124,8 +153,7 @@ func (w *worker) step(ctx context.Context, m *record) (time.Duration, error) {
 }
 
 func (svc *Service) recordFailure(ctx context.Context, m *record, own task, failure error) {
-	text := failure.Error()
-	text = text[:min(len(text), maxErrorBytes)]
+	text := errorText(failure)
 	if !m.Failing || m.Error != text {
 		svc.Log.Warn("a mirror has failed, and will try again", "bucket", m.Name, "err", failure)
 	}
@@ -139,4 +167,13 @@ func (svc *Service) recordFailure(ctx context.Context, m *record, own task, fail
 	if ctx.Err() == nil && !object.IsKind(err, object.KindBusy) {
 		svc.Background.LogFailure("recording a mirror's failure", err)
 	}
+}
+
+// errorText returns what a record stores of an error, or "" for nil.
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	text := err.Error()
+	return text[:min(len(text), maxErrorBytes)]
 }

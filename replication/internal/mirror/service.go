@@ -9,6 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
+	"github.com/skshohagmiah/bucketdb/internal/pace"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
@@ -25,6 +28,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/users"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -45,6 +49,7 @@ type Deps struct {
 	Files      *files.Service
 	Versions   *versions.Store
 	Snapshots  *snapshots.Service
+	Users      *users.Service
 	Log        *slog.Logger
 }
 
@@ -54,10 +59,26 @@ type Service struct {
 	codec   *codec
 	changed wait.Signal
 	failing atomic.Int64 // mirrors, when Run last looked
+
+	// The sources in the mirror of all buckets share these. They bound the snapshots that a node takes at
+	// once, its requests and so their memory, and its rate.
+	cutting, sending *semaphore.Weighted
+	sitePacer        *pace.Pacer
 }
 
 // New returns a service. Its owner runs Run.
-func New(d Deps) *Service { return &Service{Deps: d, codec: newCodec(), changed: wait.NewSignal()} }
+func New(d Deps) *Service {
+	return &Service{Deps: d, codec: newCodec(), changed: wait.NewSignal(),
+		cutting: semaphore.NewWeighted(4), sending: semaphore.NewWeighted(2 * inFlight), sitePacer: pace.New(minRate, 0)}
+}
+
+// share takes a turn at a limit, if a record is a part of the mirror of all buckets.
+func share(ctx context.Context, ofSite bool, limit *semaphore.Weighted) (release func(), _ error) {
+	if !ofSite {
+		return func() {}, nil
+	}
+	return func() { limit.Release(1) }, limit.Acquire(ctx, 1)
+}
 
 // Wake makes Run look at the records again. It never blocks.
 func (svc *Service) Wake() { svc.changed.Notify() }
@@ -86,6 +107,29 @@ func (svc *Service) records(ctx context.Context) (list []record, err error) {
 		return err
 	})
 	return list, err
+}
+
+// readAll is records with the site's record.
+func (svc *Service) readAll(ctx context.Context) (site namespace.Site, list []record, err error) {
+	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
+		site, list, err = readAll(v)
+		return err
+	})
+	return site, list, err
+}
+
+func readAll(v *namespace.View) (site namespace.Site, list []record, err error) {
+	if site, err = v.Site(); err == nil {
+		list, err = v.Mirrors()
+	}
+	return site, list, err
+}
+
+// readLocally reads this node's replica of the control group, which may be behind.
+func (svc *Service) readLocally(ctx context.Context, read func(*namespace.View) error) {
+	if r := svc.Coord.Partitions()[object.Control].Local(); r != nil {
+		svc.Background.LogFailure("reading the mirrors", coord.InLocalView(ctx, r, read))
+	}
 }
 
 func (svc *Service) reload(ctx context.Context, m *record) error {

@@ -203,6 +203,7 @@ type link struct {
 	closed   atomic.Bool
 	messages atomic.Int64
 	bytes    atomic.Int64
+	senders  sync.Map // the addresses from which a mirror's messages came
 	trap     atomic.Pointer[trap]
 }
 
@@ -236,6 +237,9 @@ func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
+	if host, _, _ := strings.Cut(r.RemoteAddr, ":"); strings.HasSuffix(r.URL.Path, "/messages") {
+		l.senders.Store(host, true)
+	}
 	l.bytes.Add(int64(len(body)))
 	if n, t := l.messages.Add(1), l.trap.Load(); t != nil && t.at == n {
 		close(t.arrived)

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -16,7 +17,17 @@ func (w *worker) send(ctx context.Context, m *record) (time.Duration, error) {
 	if rest := time.Until(w.restUntil); rest > 0 && m.Next == nil {
 		return rest, nil
 	}
-	age := time.Duration(w.now() - m.Base.At)
+	at := m.Base.At
+	if m.OfSite {
+		site, err := w.site(ctx)
+		if err != nil {
+			return 0, err
+		} else if w.isIdle(&site, m) {
+			return 0, cmp.Or(w.Snapshots.PruneMirrored(ctx, m, 0, 0), errIdle)
+		}
+		at = max(at, confirmedAt(&site, m))
+	}
+	age := time.Duration(w.now() - at)
 	due := m.Next != nil || m.Failing || m.Succeeded <= m.Since || age < 0 || age >= m.Every
 	if !due && time.Since(w.contacted) < upkeepEvery {
 		return min(m.Every-age, upkeepEvery-time.Since(w.contacted)), w.Snapshots.PruneMirrored(ctx, m, 0, 0)
@@ -52,7 +63,13 @@ func (w *worker) checkOnTarget(ctx context.Context, m *record, p *peer) error {
 
 // commitOf returns the request that completes or confirms a point of some age.
 func (svc *Service) commitOf(m *record, point object.TxID, age time.Duration) *commitRequest {
-	return &commitRequest{Point: point, Age: age, Every: m.Every, Encrypted: new(svc.Cluster.Encrypts(m.Bucket) && !m.AllowUnencrypted)}
+	commit := &commitRequest{Point: point, Age: age, Every: m.Every, Encrypted: new(svc.Cluster.Encrypts(m.Bucket) && !m.AllowUnencrypted)}
+	for _, p := range m.Points() {
+		if p.ID == point && m.OfSite {
+			commit.AtSource = namespace.MirrorAtSource{LeftOut: p.LeftOut, Retained: p.Retained}
+		}
+	}
+	return commit
 }
 
 // promotedText begins the text of a promotedError. The rest is advice.
@@ -187,8 +204,13 @@ const (
 
 // takePoint takes the snapshot that is to be sent next.
 func (w *worker) takePoint(ctx context.Context, m *record) error {
+	release, err := share(ctx, m.OfSite, w.cutting)
+	if err != nil {
+		return err
+	}
 	at, began := w.now(), time.Now()
 	rec, err := w.Snapshots.CreateForMirror(ctx, m, "")
+	release()
 	w.restUntil = time.Now().Add(min(restFactor*time.Since(began), maxRest))
 	if err != nil {
 		return err
@@ -213,12 +235,15 @@ func (svc *Service) transfer(ctx context.Context, m *record, p *peer) error {
 		return err
 	}
 	begin := &beginRequest{Base: m.Base.ID, Point: t.point.ID, Growth: t.growth}
+	if t.replaces {
+		begin.Growth = namespace.Usage{} // what the target has is unknown
+	}
 	_, err := p.mustEncrypt(t.hasEncrypted)
 	if err == nil {
 		begin.Encrypted, err = p.mustEncrypt(svc.Cluster.Encrypts(m.Bucket))
 	}
-	if err == nil && t.leftOut != t.point.LeftOut {
-		err = svc.updateNext(ctx, m, t.point.ID, func(m *record) { m.Next.LeftOut = t.leftOut })
+	if err == nil && t.point != m.Next.MirrorPoint {
+		err = svc.updateNext(ctx, m, t.point.ID, func(m *record) { m.Next.MirrorPoint = t.point })
 	}
 	if err != nil {
 		return err

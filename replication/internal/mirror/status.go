@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -30,7 +29,12 @@ var stateNames = map[namespace.MirrorState]api.MirrorState{
 	namespace.MirrorPromoted:  api.MirrorPromoted,
 }
 
-func (svc *Service) describe(m *record) api.Mirror {
+func (svc *Service) describe(stored *record, site *namespace.Site) api.Mirror {
+	m, confirmed := *stored, confirmedAt(site, stored)
+	m.Base.At, m.Succeeded = max(m.Base.At, confirmed), max(m.Succeeded, confirmed)
+	if svc.isIdle(site, stored) && site.Outbound.Unreachable != "" {
+		m.Error, m.Failed, m.Failing = site.Outbound.Unreachable, site.Outbound.Checked, true
+	}
 	at := func(unixNano int64) time.Time {
 		if unixNano == 0 {
 			return time.Time{}
@@ -55,12 +59,19 @@ func (svc *Service) describe(m *record) api.Mirror {
 	if !m.Base.ID.IsZero() {
 		out.Snapshot = m.Base.Snapshot
 	}
-	out.SentBytes, out.LeftOut = m.Sent, api.MirrorLeftOut{CustomerKeyObjects: m.Base.LeftOut.CustomerKeys, NoncurrentVersions: m.Base.LeftOut.Versions}
+	out.SentBytes, out.LeftOut = m.Sent, describeLeftOut(m.Base.LeftOut)
+	out.OfSite, out.Origin = m.OfSite, m.Origin
+	out.SourceGone = isTarget(&m) && m.Origin != "" && site.Inbound != nil && site.Inbound.Confirmed[m.Base.SnapshotID].Gone
+	out.AtSource = api.MirrorAtSource{MirrorLeftOut: describeLeftOut(m.AtSource.LeftOut), RetainedObjects: m.AtSource.Retained}
 	if m.State != namespace.MirrorPromoted { // also after its source's demotion, since the switch may never be completed
 		lag := svc.since(cmp.Or(m.Base.At, m.Since))
 		out.LagSeconds, out.Behind = lag.Round(time.Millisecond).Seconds(), lag > 2*m.Every+lagSlack
 	}
 	return out
+}
+
+func describeLeftOut(l namespace.MirrorLeftOut) api.MirrorLeftOut {
+	return api.MirrorLeftOut{CustomerKeyObjects: l.CustomerKeys, NoncurrentVersions: l.Versions}
 }
 
 // Status describes a bucket's mirror, or fails with KindNotFound.
@@ -72,9 +83,15 @@ func (svc *Service) Status(ctx context.Context, bucket string) (api.Mirror, erro
 	if err != nil {
 		return api.Mirror{}, err
 	}
-	out := svc.describe(m)
-	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
-		out.CustomerKeySnapshot, err = customerKeySnapshot(v, m)
+	return svc.describeNow(ctx, m)
+}
+
+func (svc *Service) describeNow(ctx context.Context, m *record) (out api.Mirror, err error) {
+	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
+		site, err := v.Site()
+		if out = svc.describe(m, &site); err == nil {
+			out.CustomerKeySnapshot, err = customerKeySnapshot(v, m)
+		}
 		return err
 	})
 	return out, err
@@ -106,12 +123,10 @@ func (svc *Service) List(ctx context.Context) (list []api.Mirror, err error) {
 
 // ListLocal is List by this node's replica of the control group. If that is cut off, the lags grow.
 func (svc *Service) ListLocal(ctx context.Context) (list []api.Mirror) {
-	if r := svc.Coord.Partitions()[object.Control].Local(); r != nil {
-		svc.Background.LogFailure("reading the mirrors", coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
-			list, err = svc.describeAll(v)
-			return err
-		}))
-	}
+	svc.readLocally(ctx, func(v *namespace.View) (err error) {
+		list, err = svc.describeAll(v)
+		return err
+	})
 	return list
 }
 
@@ -119,15 +134,24 @@ func (svc *Service) ListLocal(ctx context.Context) (list []api.Mirror) {
 // never waits.
 func (svc *Service) Failing() int { return int(svc.failing.Load()) }
 
-func (svc *Service) countFailing(ctx context.Context) {
-	failing := slices.DeleteFunc(svc.ListLocal(ctx), func(m api.Mirror) bool { return !m.Failing })
-	svc.failing.Store(int64(len(failing)))
+// countFailing counts the mirror of all buckets as one, if only that is failing.
+func (svc *Service) countFailing(site *namespace.Site, records []record) {
+	var failing int64
+	for i := range records {
+		if svc.describe(&records[i], site).Failing {
+			failing++
+		}
+	}
+	if site.Outbound != nil && site.Outbound.Error != "" {
+		failing = max(failing, 1)
+	}
+	svc.failing.Store(failing)
 }
 
 func (svc *Service) describeAll(v *namespace.View) (list []api.Mirror, _ error) {
-	records, err := v.Mirrors()
+	site, records, err := readAll(v)
 	for i := 0; i < len(records) && err == nil; i++ {
-		out := svc.describe(&records[i])
+		out := svc.describe(&records[i], &site)
 		out.CustomerKeySnapshot, err = customerKeySnapshot(v, &records[i])
 		list = append(list, out)
 	}

@@ -27,6 +27,8 @@ type transfer struct {
 	old   *snapshots.Tree // nil for an empty bucket
 	new   *snapshots.Tree
 	diff  *snapshots.Comparison
+	// replaces means that the source has no snapshot of its base, so the target deletes all that it has.
+	replaces bool
 
 	// The survey sets what follows.
 	changes []snapshots.Pair // unless there are too many
@@ -46,6 +48,8 @@ func (t *transfer) survey(ctx context.Context) (err error) {
 	if t.diff, err = t.svc.Snapshots.Compare(ctx, t.old, t.new); err != nil {
 		return err
 	}
+	t.replaces = t.old == nil && !t.m.Base.ID.IsZero()
+	retained := t.m.Base.Retained
 	t.held, t.leftOut = map[object.InodeID]string{}, t.m.Base.LeftOut
 	moved, linked := map[object.InodeID]*namespace.HintedInode{}, map[object.InodeID]bool{}
 	t.crowded = map[object.InodeID]bool{}
@@ -53,6 +57,7 @@ func (t *transfer) survey(ctx context.Context) (err error) {
 	err = t.diff.Walk(ctx, "", func(p snapshots.Pair) error {
 		t.countLeftOut(p.Key, p.Old, -1)
 		t.countLeftOut(p.Key, p.New, 1)
+		retained += countRetained(p)
 		if p.Dangling && !isVersion(p.Key) {
 			return object.Errorf(object.KindCorrupt, "%q refers to a missing inode: run \"bucketdb cluster check\", and remove it", p.Key)
 		}
@@ -82,7 +87,10 @@ func (t *transfer) survey(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	t.leftOut = namespace.MirrorLeftOut{CustomerKeys: max(0, t.leftOut.CustomerKeys), Versions: max(0, t.leftOut.Versions)}
+	t.point.LeftOut = namespace.MirrorLeftOut{CustomerKeys: max(0, t.leftOut.CustomerKeys), Versions: max(0, t.leftOut.Versions)}
+	if err := t.noteRetained(ctx, retained); err != nil {
+		return err
+	}
 	for id, names := range gained {
 		switch old := moved[id].Names(); {
 		case old >= object.MaxNlink && names.count == names.of: // no name would keep it, not even in the stash
@@ -125,6 +133,37 @@ func (t *transfer) countLeftOut(key string, n *object.Inode, sign int64) {
 	case n.SSE.Customer():
 		t.leftOut.CustomerKeys += sign
 	}
+}
+
+// countRetained returns what a change adds to the objects that arrive without their retention or legal hold.
+func countRetained(p snapshots.Pair) (n int64) {
+	for i, file := range []*object.Inode{p.Old, p.New} {
+		if file != nil && !isVersion(p.Key) && file.Retain.Holds(0, false) {
+			n += int64(2*i - 1)
+		}
+	}
+	return n
+}
+
+// noteRetained gives a site's point that count. It counts the whole point if the base had none.
+func (t *transfer) noteRetained(ctx context.Context, count int64) error {
+	if locks, _ := t.svc.Cluster.ObjectLockOf(t.m.Bucket); !locks || !t.m.OfSite || t.point.Counted {
+		return nil
+	}
+	if t.old != nil && !t.m.Base.Counted {
+		all, err := t.svc.Snapshots.Compare(ctx, nil, t.new)
+		if count = 0; err == nil {
+			err = all.Walk(ctx, "", func(p snapshots.Pair) error {
+				count += countRetained(p)
+				return nil
+			})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	t.point.Retained, t.point.Counted = max(0, count), true
+	return nil
 }
 
 // countGrowth adds at most what a change adds to the target. linked has the files with several names that

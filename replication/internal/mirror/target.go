@@ -22,8 +22,8 @@ func (svc *Service) Receive(ctx context.Context, bucket string, message []byte) 
 	if err != nil {
 		return nil, err
 	}
-	if req.Version != wireVersion {
-		return nil, object.Errorf(object.KindVersion, "the source speaks version %d of the mirror protocol, and the target %d: upgrade the older one", req.Version, wireVersion)
+	if err := checkVersion(req.Version); err != nil {
+		return nil, err
 	}
 	if req.Source == "" || len(req.Source) > object.MaxName {
 		return nil, badMessage("it does not name its source")
@@ -44,6 +44,13 @@ func (svc *Service) Receive(ctx context.Context, bucket string, message []byte) 
 		resp.Next, resp.Done = m.Next.ID, m.Next.Done
 	}
 	return encode(svc.codec, resp)
+}
+
+func checkVersion(version int) error {
+	if version != wireVersion {
+		return object.Errorf(object.KindVersion, "the source speaks version %d of the mirror protocol, and the target %d: upgrade the older one", version, wireVersion)
+	}
+	return nil
 }
 
 // noteRefusal shows in a target's status why it refuses a transfer, whose requests fail many at a time.
@@ -194,6 +201,9 @@ func (svc *Service) begin(ctx context.Context, m *record, source string, req *be
 	if accepts(m, source) == nil && m.Base.ID == req.Point {
 		return nil
 	}
+	if err := svc.prepareEncryption(ctx, m, req.Encrypted && m.Origin != "" && check(m) == nil); err != nil {
+		return err
+	}
 	if err := cmp.Or(check(m), svc.checkTargetSettings(ctx, m, req.Encrypted)); err != nil {
 		return err
 	}
@@ -230,6 +240,7 @@ func (svc *Service) apply(ctx context.Context, m *record, req *applyRequest, res
 		if err := req.Ops[i].check(req.Done.Phase); err != nil {
 			return err
 		}
+		translateACL(m, req.Ops[i].Attr)
 	}
 	if err := svc.checkTargetSettings(ctx, m, m.Next.Encrypted); err != nil {
 		return err
@@ -289,7 +300,9 @@ func (svc *Service) complete(ctx context.Context, m *record, source string, req 
 		}
 		if m.Base.ID == req.Point {
 			m.Base.At, m.Succeeded, m.Every, m.Failing = at, svc.now(), req.Every, false
-			m.SourceDemoted = req.Demoted
+			if m.SourceDemoted = req.Demoted; m.OfSite {
+				m.AtSource = req.AtSource
+			}
 			if follow(m, source); req.Encrypted != nil {
 				m.AllowUnencrypted = !*req.Encrypted
 			}

@@ -73,7 +73,7 @@ func newTransmitter(ctx context.Context, t *transfer, generation uint64, from po
 	p := &transmitter{transfer: t, generation: generation, checkpoint: from, advanced: time.Now(), reported: time.Now()}
 	p.partBytes = simhook.Size(simhook.MirrorBytes, int64(maxPartBytes))
 	requests := int64(inFlight)
-	for _, rate := range []int64{t.m.Rate, t.peer.debt.BytesPerSecond()} {
+	for _, rate := range []int64{t.peer.rate, t.peer.debt.BytesPerSecond()} {
 		if rate > 0 { // a request takes about a second, and those that wait carry an old checkpoint
 			p.partBytes = min(p.partBytes, max(rate, minRate))
 			requests = min(requests, 2+2*min(rate/p.partBytes, inFlight))
@@ -157,9 +157,13 @@ func (p *transmitter) run(ctx context.Context, j *job) error {
 		}
 	}
 	simhook.Stall(ctx, simhook.StallMirror, time.Second)
+	release, err := share(ctx, p.peer.ofSite, p.svc.sending)
+	if err != nil {
+		return err
+	}
+	defer release()
 	req := &applyRequest{Generation: p.generation, Ops: make([]op, len(j.items))}
 	for i, it := range j.items {
-		var err error
 		if req.Ops[i], err = p.load(ctx, it); err != nil {
 			return &fileError{it.Key, object.Errorf(object.KindOf(err), "cannot read %q: %w", it.Key, err)}
 		}

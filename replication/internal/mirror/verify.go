@@ -69,7 +69,7 @@ func (v *verifier) run(ctx context.Context) error {
 	if err := v.begin(ctx); err != nil {
 		return err
 	}
-	err := v.eachEntry(ctx, v.tree, "", func(e listedEntry, n *object.Inode) error { return v.compare(ctx, e, n) })
+	err := v.eachEntry(ctx, v.m, v.tree, "", func(e listedEntry, n *object.Inode) error { return v.compare(ctx, e, n) })
 	if err == nil {
 		_, err = v.theirs(ctx, "\xff", true)
 	}

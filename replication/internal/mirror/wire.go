@@ -91,6 +91,8 @@ type commitRequest struct {
 	Every      time.Duration `cbor:"4,keyasint"`
 	Demoted    bool          `cbor:"5,keyasint,omitempty"`
 	Encrypted  *bool         `cbor:"6,keyasint,omitempty"` // the target must be; nil from 0.3.0
+
+	AtSource namespace.MirrorAtSource `cbor:"7,keyasint,omitzero"`
 }
 
 // op is one operation. Its phase says what it does.
@@ -106,6 +108,9 @@ type op struct {
 	Shared string   `cbor:"5,keyasint,omitempty"` // for openCopy: a key in the base
 	Pieces []piece  `cbor:"6,keyasint,omitempty"`
 	Finish bool     `cbor:"7,keyasint,omitempty"`
+
+	// Everything makes a purge empty the whole bucket. Only a target that takes offers knows it.
+	Everything bool `cbor:"8,keyasint,omitempty"`
 }
 
 // openMode says where an operation finds its file. All but openAgain give it the size in Attr.
@@ -256,7 +261,11 @@ func newCodec() *codec {
 	return c
 }
 
-func encode[T request | response](c *codec, message *T) ([]byte, error) {
+type message interface {
+	request | response | siteRequest | siteResponse
+}
+
+func encode[T message](c *codec, message *T) ([]byte, error) {
 	plain, err := c.enc.Marshal(message)
 	if err != nil {
 		return nil, err
@@ -268,7 +277,7 @@ func encode[T request | response](c *codec, message *T) ([]byte, error) {
 	return z.EncodeAll(plain, make([]byte, 0, z.MaxEncodedSize(len(plain)))), nil
 }
 
-func decode[T request | response](c *codec, b []byte) (*T, error) {
+func decode[T message](c *codec, b []byte) (*T, error) {
 	z, err := c.decompress()
 	if err != nil {
 		return nil, err

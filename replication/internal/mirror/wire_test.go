@@ -63,9 +63,13 @@ func TestMessagesOfVersion1AreStillRead(t *testing.T) {
 		Commit: &commitRequest{Point: two, Generation: 3, Age: time.Second, Every: time.Minute, Demoted: true},
 		Verify: &verifyRequest{Point: one, From: "c"}})
 	checkFixture(t, c, "testdata/response-1", &response{Promoted: true, Base: one, Next: two, Done: position{Phase: phaseDirs}, Generation: 3, More: true})
+	checkFixture(t, c, "testdata/site-request-1", &siteRequest{Version: 1, Cluster: [16]byte{5}, Configuration: []byte{1},
+		Confirm: &confirmRequest{Bases: map[object.InodeID]object.TxID{2: one, 3: {}}, Age: time.Second},
+		Offer:   &offer{Bucket: 4, Name: "work", Points: []object.TxID{one, two}, Every: time.Minute, Encrypted: true}})
+	checkFixture(t, c, "testdata/site-response-1", &siteResponse{Promoted: true, Receipt: []byte{1}, Unconfirmed: map[object.InodeID]bool{2: true, 3: false}, Name: "work-2", Base: one, Age: time.Hour})
 }
 
-func checkFixture[T request | response](t *testing.T, c *codec, path string, want *T) {
+func checkFixture[T message](t *testing.T, c *codec, path string, want *T) {
 	t.Helper()
 	message, err := os.ReadFile(path)
 	if err != nil {

@@ -3,6 +3,7 @@ package snapshots
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -99,4 +100,26 @@ func (c *creation) alias(ctx context.Context, mut coord.Mutation) (*namespace.Re
 		err = errLimit()
 	}
 	return r, err
+}
+
+// ChangedSince returns the buckets that may have changed since some snapshots, which are sorted by bucket.
+// Unchanged must have held for each of them, with the partitions that the cluster has after this call.
+func (svc *Service) ChangedSince(ctx context.Context, since []namespace.SnapshotRef) (map[object.InodeID]bool, error) {
+	var mu sync.Mutex // guards changed
+	changed := map[object.InodeID]bool{}
+	err := svc.eachPartition(func(id object.PartitionID) error {
+		v, err := svc.Coord.ScanView(ctx, id)
+		if err != nil {
+			return err
+		}
+		defer v.Close()
+		buckets, err := v.ChangedSince(since)
+		mu.Lock()
+		defer mu.Unlock()
+		for _, bucket := range buckets {
+			changed[bucket] = true
+		}
+		return err
+	})
+	return changed, err
 }

@@ -28,10 +28,18 @@ func (svc *Service) Schedule(ctx context.Context, bucket string) (s types.Snapsh
 	return s, object.WithOp(err, "get snapshot schedule", bucket, "")
 }
 
-// SetSchedule sets a bucket's schedule. The zero schedule ends it, and keeps its snapshots.
-func (svc *Service) SetSchedule(ctx context.Context, mut coord.Mutation, bucket string, s types.SnapshotSchedule) error {
+// CheckSchedule refuses a schedule that no bucket can have.
+func CheckSchedule(s types.SnapshotSchedule) error {
 	if min(s.Hourly, s.Daily, s.Weekly) < 0 || max(s.Hourly, s.Daily, s.Weekly, s.Hourly+s.Daily+s.Weekly) > maxScheduled {
 		return object.Errorf(object.KindInvalid, "a schedule keeps from 0 to %d hourly, daily and weekly snapshots in total", maxScheduled)
+	}
+	return nil
+}
+
+// SetSchedule sets a bucket's schedule. The zero schedule ends it, and keeps its snapshots.
+func (svc *Service) SetSchedule(ctx context.Context, mut coord.Mutation, bucket string, s types.SnapshotSchedule) error {
+	if err := CheckSchedule(s); err != nil {
+		return err
 	}
 	_, root, err := svc.Paths.Root(ctx, bucket)
 	if err == nil {

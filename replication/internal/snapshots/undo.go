@@ -61,7 +61,15 @@ func (svc *Service) ReleaseBucket(ctx context.Context, bucket string) error {
 	if err != nil {
 		return nil // the deletion reports it, or replays its result
 	}
-	list, _, err := svc.records(ctx, root)
+	var list []namespace.SnapshotRec
+	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
+		if list, err = v.Snapshots(root); err != nil {
+			return err
+		}
+		m, err := v.Mirror(root)
+		list = slices.DeleteFunc(list, func(rec namespace.SnapshotRec) bool { return rec.Mirror && m.EndsWithBucket() })
+		return err
+	})
 	if len(list) == 0 || slices.ContainsFunc(list, func(rec namespace.SnapshotRec) bool { return !rec.IsUndo() }) {
 		return err
 	}

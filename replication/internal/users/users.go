@@ -42,7 +42,7 @@ func (svc *Service) newKey(id, secret string) control.AccessKey {
 
 // AddUser creates a user who may only create buckets. KindExists means that the name is taken.
 func (svc *Service) AddUser(ctx context.Context, mut coord.Mutation, name string) error {
-	return svc.change(ctx, mut, "add user", &control.Command{AddUser: &control.AddUser{Name: name}})
+	return svc.change(ctx, mut, "add user", &control.Command{AddUser: &control.AddUser{Name: name, Dated: svc.Cluster.Uses(formats.Sites)}})
 }
 
 // RemoveUser deletes a user with all its keys and grants.

@@ -32,6 +32,7 @@ type Node interface {
 	Rewriting(ctx context.Context, b replication.Bucket) (*replication.Rewriting, error)
 	SetCompression(ctx context.Context, bucket, name string) error
 	SetEncryption(ctx context.Context, bucket string, on bool) error
+	SetLocks(ctx context.Context, bucket string, r replication.Retention) error
 	SetMountRetention(ctx context.Context, bucket string, on bool) error
 	SetQuota(ctx context.Context, bucket string, q replication.Quota) (replication.Bucket, error)
 	SetScheme(ctx context.Context, bucket string, scheme object.Scheme) (replication.Bucket, error)

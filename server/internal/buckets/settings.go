@@ -29,7 +29,7 @@ func (s *Service) patchBucket(c *gin.Context, name string) error {
 		}
 	}
 	for action, requested := range map[string]bool{"s3:PutLifecycleConfiguration": in.Lifecycle != nil, "s3:PutEncryptionConfiguration": in.Encryption != nil,
-		"s3:PutBucketVersioning": in.Versioning != nil, "s3:PutBucketObjectLockConfiguration": in.MountRetention != nil} {
+		"s3:PutBucketVersioning": in.Versioning != nil, "s3:PutBucketObjectLockConfiguration": in.MountRetention != nil || in.ObjectLock != nil} {
 		if err == nil && requested {
 			err = s.Guard.Permit(c, auth.Own, policy.Request{Action: action, Bucket: name})
 		}
@@ -51,14 +51,14 @@ func (s *Service) patchBucket(c *gin.Context, name string) error {
 
 func (s *Service) changeBucket(ctx context.Context, name string, in api.BucketChange) (b replication.Bucket, err error) {
 	changes := 0
-	for _, given := range []bool{in.Storage != nil, in.Compression != nil, in.Quota != nil, in.Versioning != nil, in.MountRetention != nil, in.Encryption != nil, in.Webhook != nil, in.Lifecycle != nil} {
+	for _, given := range []bool{in.Storage != nil, in.Compression != nil, in.Quota != nil, in.Versioning != nil, in.ObjectLock != nil, in.MountRetention != nil, in.Encryption != nil, in.Webhook != nil, in.Lifecycle != nil} {
 		if given {
 			changes++
 		}
 	}
 	switch {
 	case changes != 1: // each is a change of its own, with the client's one token
-		return b, object.Errorf(object.KindInvalid, `a request can change only one setting: give {"storage": …}, {"compression": …}, {"quota": …}, {"versioning": …}, {"mount_retention": …}, {"encryption": …}, {"webhook": …} or {"lifecycle": …}`)
+		return b, object.Errorf(object.KindInvalid, `a request can change only one setting: give {"storage": …}, {"compression": …}, {"quota": …}, {"versioning": …}, {"object_lock": …}, {"mount_retention": …}, {"encryption": …}, {"webhook": …} or {"lifecycle": …}`)
 	case in.Lifecycle != nil:
 		err = s.setLifecycle(ctx, name, *in.Lifecycle)
 	case in.Webhook != nil:
@@ -67,6 +67,8 @@ func (s *Service) changeBucket(ctx context.Context, name string, in api.BucketCh
 		err = s.Node.SetCompression(ctx, name, *in.Compression)
 	case in.Encryption != nil:
 		err = s.Node.SetEncryption(ctx, name, *in.Encryption)
+	case in.ObjectLock != nil:
+		err = s.setObjectLock(ctx, name, *in.ObjectLock)
 	case in.MountRetention != nil:
 		err = s.Node.SetMountRetention(ctx, name, *in.MountRetention)
 	case in.Versioning != nil:
@@ -86,6 +88,15 @@ func (s *Service) changeBucket(ctx context.Context, name string, in api.BucketCh
 		return b, err
 	}
 	return s.Node.Bucket(ctx, name)
+}
+
+func (s *Service) setObjectLock(ctx context.Context, bucket string, in api.ObjectLock) error {
+	const maxYears = 100
+	mode := map[string]object.RetentionMode{"governance": object.Governance, "compliance": object.Compliance}[in.Mode]
+	if in != (api.ObjectLock{}) && (mode == object.NoRetention || min(in.Days, in.Years) != 0 || in.Days == in.Years || in.Days > 365*maxYears || in.Years > maxYears) {
+		return object.Errorf(object.KindInvalid, "a default retention has the mode governance or compliance, and either days or years, up to %d years", maxYears)
+	}
+	return s.Node.SetLocks(ctx, bucket, replication.Retention{Mode: mode, Days: in.Days, Years: in.Years})
 }
 
 // webhookOf returns a bucket's webhook without its secrets, or nil unless the caller may set it:

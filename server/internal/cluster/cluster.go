@@ -92,7 +92,7 @@ func (s *Service) cluster(c *gin.Context) error {
 	for _, f := range st.Faults {
 		out.Faults = append(out.Faults, api.Fault{Node: f.Node, Peer: f.Peer, Message: f.String()})
 	}
-	out.Mirrors = st.Mirrors
+	out.Mirrors, out.Unmirrored, out.Outbound = st.Mirrors, st.Unmirrored, st.Outbound
 	out.QuotaEvaders = len(s.Node.QuotaEvaders())
 	out.Labels = (*api.LabelProgress)(s.Node.LabelProgress(ctx))
 	if v, err := s.Node.View(ctx); err == nil {

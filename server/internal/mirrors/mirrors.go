@@ -2,6 +2,7 @@
 package mirrors
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"log/slog"
@@ -21,6 +22,7 @@ import (
 
 // Node is what these routes use of the node.
 type Node interface {
+	siteNode
 	DemoteMirror(ctx context.Context, bucket string) (api.Mirror, error)
 	Mirror(ctx context.Context, bucket string) (api.Mirror, error)
 	Mirrors(ctx context.Context) ([]api.Mirror, error)
@@ -59,7 +61,8 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", mirrorRoute+"/demote", rest.Counted, rest.Own, rest.With(rest.Bucket, s.demote))
 	handle("GET", mirrorRoute+"/demotion", rest.Counted, rest.Own, rest.With(rest.Bucket, s.previewDemotion))
 	handle("POST", mirrorRoute+"/verify", rest.Counted, rest.Own, rest.With(rest.Bucket, s.verify))
-	handle("POST", mirrorRoute+"/messages", rest.Data, rest.Read, rest.With(rest.Bucket, s.receive))
+	handle("POST", mirrorRoute+"/messages", rest.Data, rest.AnyUser, rest.With(rest.Bucket, s.receive))
+	s.registerSite(handle)
 }
 
 func remoteParam(c *gin.Context) (string, error) {
@@ -156,15 +159,26 @@ func (s *Service) previewDemotion(c *gin.Context, bucket string) error {
 
 // receive is POST /buckets/:bucket/mirror/messages.
 func (s *Service) receive(c *gin.Context, bucket string) error {
-	if err := s.Guard.AllowMirror(c, bucket); err != nil {
+	accepted, err := s.isAccepted(c, bucket)
+	if err == nil && !accepted {
+		err = cmp.Or(s.Guard.PermitRoute(c, c.FullPath(), auth.Read), s.Guard.AllowMirror(c, bucket))
+	}
+	if err != nil {
 		return err
 	}
+	return s.answer(c, func(ctx context.Context, message []byte) ([]byte, error) {
+		return s.Node.ReceiveMirrorMessage(ctx, bucket, message)
+	})
+}
+
+// answer passes the message in a request to the node, and responds with its answer.
+func (s *Service) answer(c *gin.Context, receive func(context.Context, []byte) ([]byte, error)) error {
 	message, err := s.IO.ReadVerified(c, replication.MaxMirrorMessage)
 	if err != nil {
 		return err
 	}
 	s.IO.CountReceived(int64(len(message)))
-	answer, err := s.Node.ReceiveMirrorMessage(c.Request.Context(), bucket, message)
+	answer, err := receive(c.Request.Context(), message)
 	if err != nil {
 		return err
 	}

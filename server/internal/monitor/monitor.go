@@ -135,6 +135,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	} else {
 		emitStatus(collect, st)
 		emitMirrors(collect, st.Mirrors)
+		emitCoverage(collect, st)
 	}
 }
 
@@ -181,6 +182,25 @@ func emitMirrors(e emitter, mirrors []api.Mirror) {
 	e.gauges("mirror_lag_seconds", "bucket", lag, "Seconds since a mirror's source was as its target shows it.")
 	e.gauges("mirror_last_success_timestamp_seconds", "bucket", success, "Unix time of a mirror's last complete round; 0 if never.")
 	e.gauges("mirror_last_error_timestamp_seconds", "bucket", failure, "Unix time of a mirror's last failure; 0 if never.")
+}
+
+func emitCoverage(e emitter, st replication.Status) {
+	const maxSeries = 500
+	names := map[string]uint64{}
+	var count, failing int64
+	for _, b := range st.Unmirrored {
+		if !b.Excluded {
+			if count++; count <= maxSeries {
+				names[b.Name] = 1
+			}
+		}
+	}
+	if st.Outbound != nil && st.Outbound.Error != "" {
+		failing = 1
+	}
+	e.gauge("buckets_unmirrored", count, "Buckets that have no mirror and are not excluded from one, if the cluster has a remote.")
+	e.gauges("bucket_unmirrored", "bucket", names, "1 for each of the first 500 buckets that bucketdb_buckets_unmirrored counts.")
+	e.gauge("site_mirror_failing", failing, "1 if the mirror of all buckets cannot send the configuration, or add a bucket.")
 }
 
 // emitFaults emits a gauge for each member, and for each link that is faulty.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
@@ -32,7 +33,7 @@ func (s *Service) listLimits(c *gin.Context) error {
 	if admin {
 		for _, name := range slices.Sorted(maps.Keys(users.Limits)) {
 			if l := users.Limits[name].Limits; len(l) > 0 {
-				out.Stored = append(out.Stored, api.StoredLimits{User: name, Limits: limitsOf(l)})
+				out.Stored = append(out.Stored, api.StoredLimits{User: name, Limits: clusterconfig.LimitsOf(l)})
 			}
 		}
 		for _, name := range slices.Sorted(maps.Keys(users.Providers)) {
@@ -48,8 +49,8 @@ func (s *Service) setLimits(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	change := control.SetLimits{User: canonicalUser(in.User), Provider: in.Provider, Claims: claimsOf(in.Claims), Set: parseLimits(in.Set)}
-	all := append(slices.Sorted(maps.Keys(numbersOf(&in.Set))), control.LimitPublic)
+	change := control.SetLimits{User: clusterconfig.CanonicalUser(in.User), Provider: in.Provider, Claims: claimsOf(in.Claims), Set: clusterconfig.ParseLimits(in.Set)}
+	all := clusterconfig.AllLimits()
 	for _, name := range in.Inherit {
 		i := slices.IndexFunc(all, func(l control.Limit) bool { return l.String() == name })
 		if i < 0 {
@@ -68,44 +69,6 @@ func (s *Service) setLimits(c *gin.Context) error {
 	return s.IO.NoContent(c, s.Node.SetLimits(ctx, change))
 }
 
-// numbersOf returns the fields of all limits but control.LimitPublic.
-func numbersOf(l *api.Limits) map[control.Limit]**int64 {
-	return map[control.Limit]**int64{control.LimitBuckets: &l.Buckets, control.LimitQuotaBytes: &l.QuotaBytes,
-		control.LimitQuotaFiles: &l.QuotaFiles, control.LimitQuotaSnapshotBytes: &l.QuotaSnapshotBytes,
-		control.LimitRequests: &l.RequestsPerSecond, control.LimitBytes: &l.BytesPerSecond}
-}
-
-func parseLimits(in api.Limits) control.Limits {
-	out := control.Limits{}
-	for l, field := range numbersOf(&in) {
-		if value := *field; value != nil && *value == api.Unlimited {
-			out[l] = control.Unlimited
-		} else if value != nil {
-			out[l] = *value
-		}
-	}
-	if in.Public != nil && *in.Public {
-		out[control.LimitPublic] = control.Unlimited
-	} else if in.Public != nil {
-		out[control.LimitPublic] = 0
-	}
-	return out
-}
-
-func limitsOf(in control.Limits) (out api.Limits) {
-	for l, field := range numbersOf(&out) {
-		if value, set := in[l]; value == control.Unlimited {
-			*field = new(api.Unlimited)
-		} else if set {
-			*field = &value
-		}
-	}
-	if value, set := in[control.LimitPublic]; set {
-		out.Public = new(value != 0)
-	}
-	return out
-}
-
 func effectiveLimits(in control.EffectiveLimits) api.Limits {
 	bounding := control.Limits{}
 	for l, value := range in {
@@ -113,7 +76,7 @@ func effectiveLimits(in control.EffectiveLimits) api.Limits {
 			bounding[control.Limit(l)] = value
 		}
 	}
-	return limitsOf(bounding)
+	return clusterconfig.LimitsOf(bounding)
 }
 
 // limitsOfRules returns the limits of each set of claims, in the order of the rules.
@@ -126,7 +89,7 @@ func limitsOfRules(p *control.Provider) (list []api.StoredLimits) {
 			for _, c := range r.Claims {
 				claims[c.Name] = c.Value
 			}
-			list = append(list, api.StoredLimits{Provider: p.Name, Claims: claims, Limits: limitsOf(l)})
+			list = append(list, api.StoredLimits{Provider: p.Name, Claims: claims, Limits: clusterconfig.LimitsOf(l)})
 		}
 	}
 	return list

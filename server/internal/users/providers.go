@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"maps"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
@@ -118,22 +118,11 @@ func (s *Service) explain(c *gin.Context) error {
 	return s.IO.WriteJSON(c, http.StatusOK, out)
 }
 
-// canonicalUser returns a user's name. A subject may be escaped, as in that name, or written as the
-// provider shows it.
-func canonicalUser(user string) string {
-	if provider, subject, federated := strings.Cut(user, ":"); federated {
-		if plain, err := url.PathUnescape(subject); err != nil || control.FederatedUser(provider, plain) != user {
-			user = control.FederatedUser(provider, subject)
-		}
-	}
-	return user
-}
-
 // revokeSessions is DELETE /users/:user/sessions.
 func (s *Service) revokeSessions(c *gin.Context, user string) error {
 	ctx, err := rest.Unconditional(c)
 	if err == nil {
-		err = s.Node.ChangeSignIn(ctx, control.SignIn{Revoke: canonicalUser(user)})
+		err = s.Node.ChangeSignIn(ctx, control.SignIn{Revoke: clusterconfig.CanonicalUser(user)})
 	}
 	return s.IO.NoContent(c, err)
 }

@@ -40,21 +40,32 @@ func (res *Resolver) Bucket(ctx context.Context, name string) (types.Bucket, err
 // Buckets lists all buckets in name order, without their Xattrs.
 func (res *Resolver) Buckets(ctx context.Context) ([]types.Bucket, error) {
 	var list []types.Bucket
+	err := res.EachBucket(ctx, func(b types.Bucket) {
+		b.Xattrs = nil // too large in total
+		list = append(list, b)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return list, nil
+}
+
+// EachBucket calls visit for all buckets, by name.
+func (res *Resolver) EachBucket(ctx context.Context, visit func(types.Bucket)) error {
 	roots := *res
 	roots.ignoresFragments = true
 	for cursor := ""; ; {
 		entries, next, err := roots.ReadDir(ctx, object.RootInode, cursor, types.MaxListLimit, true)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, e := range entries {
 			b := AsBucket(e.Name, e.Attr)
 			b.Quota = res.Cluster.Quota(b.Root)
-			b.Xattrs = nil // too large in total
-			list = append(list, b)
+			visit(b)
 		}
 		if next == "" {
-			return list, nil
+			return nil
 		}
 		cursor = next
 	}

@@ -1,0 +1,170 @@
+// Package clusterconfig has a cluster's configuration as one document. It reads and writes that as
+// YAML, seals it, and makes a cluster match it through the REST API.
+package clusterconfig
+
+import (
+	"encoding/json"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/internal/cors"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// Format is the version of a Document.
+	Format = 1
+	// Hidden stands in for a secret that a document does not show.
+	Hidden = "(not shown)"
+
+	rootUser = "root"
+)
+
+// Document is a cluster's configuration. It never has root's key.
+type Document struct {
+	Format   int                `json:"format"`
+	Settings api.SettingsChange `json:"settings,omitzero"`
+	Users    map[string]User    `json:"users,omitempty"`
+	// Limits are by user, PROVIDER:SUBJECT or api.AllUsers.
+	Limits    map[string]api.Limits `json:"limits,omitempty"`
+	Providers map[string]Provider   `json:"providers,omitempty"`
+	Buckets   map[string]Bucket     `json:"buckets,omitempty"`
+	// Secrets has the Hidden values, sealed.
+	Secrets string `json:"secrets,omitempty"`
+	// Origin is no configuration, so YAML leaves it out.
+	Origin Origin `json:"origin,omitzero"`
+}
+
+// Origin describes the cluster that has exported a document.
+type Origin struct {
+	Cluster string            `json:"cluster"`
+	Roots   map[string]api.ID `json:"roots,omitempty"` // by bucket
+	// Unsent has the buckets that the mirror which has sent the document leaves out.
+	Unsent map[string]bool `json:"unsent,omitempty"`
+	// OwnUsers and OwnProviders are those that a promotion must not change.
+	OwnUsers     map[string]bool `json:"own_users,omitempty"`
+	OwnProviders map[string]bool `json:"own_providers,omitempty"`
+}
+
+// Identity names one of the document's buckets among those of all clusters, as api.Mirror.Origin does.
+func (d *Document) Identity(bucket string) string {
+	return d.Origin.Cluster + "/" + object.InodeID(d.Origin.Roots[bucket]).String()
+}
+
+// User is a local user.
+type User struct {
+	Keys   map[string]string `json:"keys,omitempty"`   // the secret of each access key
+	Grants map[string]string `json:"grants,omitempty"` // the role in each bucket, or in api.AllBuckets
+}
+
+// Provider is an identity provider.
+type Provider struct {
+	Settings api.ProviderSettings `json:"settings"`
+	Rules    []Rule               `json:"rules,omitempty"`
+}
+
+// Rule says what the identities with some claims get.
+type Rule struct {
+	Claims map[string]string `json:"claims"`
+	Grants map[string]string `json:"grants"`
+	Limits api.Limits        `json:"limits,omitzero"`
+}
+
+func (p Provider) rule(claims map[string]string) Rule {
+	if i := slices.IndexFunc(p.Rules, func(r Rule) bool { return maps.Equal(r.Claims, claims) }); i >= 0 {
+		return p.Rules[i]
+	}
+	return Rule{}
+}
+
+// Bucket is a bucket's settings.
+type Bucket struct {
+	Owner          string               `json:"owner,omitempty"`
+	Scheme         string               `json:"scheme,omitempty"`
+	Compression    string               `json:"compression,omitempty"`
+	Encryption     bool                 `json:"encryption,omitempty"`
+	Quota          api.Quota            `json:"quota,omitzero"`
+	Versioning     string               `json:"versioning,omitempty"` // Enabled or Suspended
+	ObjectLock     *api.ObjectLock      `json:"object_lock,omitempty"`
+	MountRetention bool                 `json:"mount_retention,omitempty"`
+	Snapshots      api.SnapshotSchedule `json:"snapshots,omitzero"`
+	Lifecycle      api.LifecycleRules   `json:"lifecycle,omitempty"`
+	Webhook        api.Webhook          `json:"webhook,omitzero"`
+
+	Policy            string            `json:"policy,omitempty"`
+	PublicAccessBlock *Block            `json:"public_access_block,omitempty"`
+	Ownership         string            `json:"ownership,omitempty"`
+	ACL               []ACLGrant        `json:"acl,omitempty"`
+	CORS              []cors.Rule       `json:"cors,omitempty"`
+	Tags              map[string]string `json:"tags,omitempty"`
+	Location          string            `json:"location,omitempty"`
+}
+
+// The states of versioning.
+const (
+	Enabled   = "enabled"
+	Suspended = "suspended"
+)
+
+// New returns an empty document.
+func New() *Document {
+	return &Document{Format: Format, Users: map[string]User{}, Limits: map[string]api.Limits{}, Providers: map[string]Provider{}, Buckets: map[string]Bucket{}}
+}
+
+// Clone returns a copy that shares nothing.
+func (d *Document) Clone() *Document {
+	clone := New()
+	_ = json.Unmarshal(d.JSON(), clone) // it was just encoded
+	return clone
+}
+
+// JSON returns the document with whatever secrets it has. Equal documents have equal encodings.
+func (d *Document) JSON() []byte {
+	raw, _ := json.Marshal(d) // all its types can be encoded
+	return raw
+}
+
+// decode reads the JSON of a document that a cluster has written.
+func decode(raw []byte) (*Document, error) {
+	d := New()
+	if err := json.Unmarshal(raw, d); err != nil {
+		return nil, invalid("the configuration cannot be read: %v", err)
+	}
+	return d, checkFormat(d.Format)
+}
+
+func checkFormat(format int) error {
+	if format != Format {
+		return object.Errorf(object.KindVersion, "the configuration has format %d, but this bucketdb supports %d: use the release that wrote it", format, Format)
+	}
+	return nil
+}
+
+func invalid(format string, args ...any) error {
+	return object.Errorf(object.KindInvalid, format, args...)
+}
+
+// sorted iterates over a map in the order of its keys.
+func sorted[V any](m map[string]V) iter.Seq2[string, V] {
+	return func(yield func(string, V) bool) {
+		for _, name := range namesIn(m, nil) {
+			if !yield(name, m[name]) {
+				return
+			}
+		}
+	}
+}
+
+// namesIn returns the keys of two maps, in order.
+func namesIn[V any](a, b map[string]V) []string {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b))
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func has[V any](m map[string]V, name string) bool {
+	_, found := m[name]
+	return found
+}

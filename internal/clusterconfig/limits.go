@@ -1,0 +1,77 @@
+package clusterconfig
+
+import (
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/server/api"
+)
+
+// AllLimits lists the limits that a user can have.
+func AllLimits() []control.Limit {
+	return append(slices.Sorted(maps.Keys(numbersOf(new(api.Limits)))), control.LimitPublic)
+}
+
+// numbersOf returns the fields of all limits but control.LimitPublic.
+func numbersOf(l *api.Limits) map[control.Limit]**int64 {
+	return map[control.Limit]**int64{control.LimitBuckets: &l.Buckets, control.LimitQuotaBytes: &l.QuotaBytes,
+		control.LimitQuotaFiles: &l.QuotaFiles, control.LimitQuotaSnapshotBytes: &l.QuotaSnapshotBytes,
+		control.LimitRequests: &l.RequestsPerSecond, control.LimitBytes: &l.BytesPerSecond}
+}
+
+// ParseLimits converts limits to their stored form.
+func ParseLimits(in api.Limits) control.Limits {
+	out := control.Limits{}
+	for l, field := range numbersOf(&in) {
+		if value := *field; value != nil && *value == api.Unlimited {
+			out[l] = control.Unlimited
+		} else if value != nil {
+			out[l] = *value
+		}
+	}
+	if in.Public != nil && *in.Public {
+		out[control.LimitPublic] = control.Unlimited
+	} else if in.Public != nil {
+		out[control.LimitPublic] = 0
+	}
+	return out
+}
+
+// LimitsOf is the inverse of ParseLimits.
+func LimitsOf(in control.Limits) (out api.Limits) {
+	for l, field := range numbersOf(&out) {
+		if value, set := in[l]; value == control.Unlimited {
+			*field = new(api.Unlimited)
+		} else if set {
+			*field = &value
+		}
+	}
+	if value, set := in[control.LimitPublic]; set {
+		out.Public = new(value != 0)
+	}
+	return out
+}
+
+// DropUnusedLimits removes the limits of the users and providers that the document lacks.
+func (d *Document) DropUnusedLimits() {
+	maps.DeleteFunc(d.Limits, func(name string, _ api.Limits) bool {
+		if provider, _, federated := strings.Cut(name, ":"); federated {
+			return !has(d.Providers, provider)
+		}
+		return name != api.AllUsers && name != rootUser && !has(d.Users, name)
+	})
+}
+
+// CanonicalUser returns a user's name. A subject may be escaped, as in that name, or written as the
+// provider shows it.
+func CanonicalUser(user string) string {
+	if provider, subject, federated := strings.Cut(user, ":"); federated {
+		if plain, err := url.PathUnescape(subject); err != nil || control.FederatedUser(provider, plain) != user {
+			user = control.FederatedUser(provider, subject)
+		}
+	}
+	return user
+}

@@ -1,0 +1,170 @@
+package clusterconfig_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
+	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
+	"github.com/skshohagmiah/bucketdb/internal/testissuer"
+	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/sse"
+	"github.com/skshohagmiah/bucketdb/server"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/s3"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// cluster is a node, as one user sees it.
+type cluster struct {
+	*api.Client
+	t     *testing.T
+	nodes *simcluster.Cluster
+}
+
+// withCluster runs a test with an empty cluster, and a file that has every setting.
+func withCluster(t *testing.T, test func(t *testing.T, c cluster, everything string)) {
+	sim.Run(t, func(t *testing.T) {
+		keys := filepath.Join(t.TempDir(), "keys")
+		must(t, os.WriteFile(keys, []byte(sse.NewKey(time.Now())), 0o600))
+		c := cluster{t: t, nodes: simcluster.Start(t, simcluster.Options{Nodes: 1, Server: server.Options{RequireAuth: true, Env: sim.Net(t).Local.Env(), Lifecycle: s3.Lifecycle()},
+			Configure: func(c *replication.Config) { c.EncryptionKeyFile = keys }})}
+		issuer := testissuer.Start(t, sim.Net(t).Local.Env())
+		test(t, c.as(c.nodes.RootCredentials()), strings.ReplaceAll(fixture(t, "everything.yaml"), "http://127.0.0.1:1", issuer.URL))
+	})
+}
+
+func (c cluster) as(key api.Credentials) cluster {
+	c.Client = c.nodes.Client(sim.Net(c.t).Local, api.ClientOptions{Authorize: key.Authorize()})
+	return c
+}
+
+func (c cluster) inspect() clusterconfig.Cluster {
+	c.t.Helper()
+	now, err := clusterconfig.Inspect(c.t.Context(), c.Client)
+	must(c.t, err)
+	return now
+}
+
+func (c cluster) export() string { return yamlOf(c.t, c.inspect().Document) }
+
+func (c cluster) compare(text string, prune bool) *clusterconfig.Plan {
+	c.t.Helper()
+	p, err := c.inspect().Compare(parse(c.t, text), prune)
+	must(c.t, err)
+	return p
+}
+
+var anySecret = regexp.MustCompile(`secret-|-secret|c2VjcmV0`)
+
+func (c cluster) apply(p *clusterconfig.Plan) *clusterconfig.Plan {
+	c.t.Helper()
+	if must(c.t, p.Apply(c.t.Context(), c.Client)); anySecret.MatchString(fmt.Sprint(*p)) {
+		c.t.Errorf("the plan shows a secret: %v", *p)
+	}
+	return p
+}
+
+func wantAll(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if wanted, unwanted := strings.CutPrefix(part, "not "); strings.Contains(text, wanted) == unwanted {
+			t.Errorf("want %q in\n%s", part, text)
+		}
+	}
+}
+
+func TestApplyResumesAfterEveryChangeAndExportsTheSame(t *testing.T) {
+	withCluster(t, func(t *testing.T, c cluster, everything string) {
+		for range c.compare(everything, false).Changes {
+			p := c.compare(everything, false)
+			p.Changes = p.Changes[:min(1, len(p.Changes))]
+			c.apply(p)
+		}
+		if got := c.export(); got != everything {
+			t.Errorf("the cluster has\n%s", got)
+		}
+		hidden, err := clusterconfig.Read(t.Context(), c.Client, false)
+		must(t, err)
+		if p := c.compare(yamlOf(t, hidden), true); fmt.Sprint(*p) != fmt.Sprint(clusterconfig.Plan{}) || anySecret.Match(hidden.JSON()) {
+			t.Errorf("an export without secrets differs by %v, and is\n%s", *p, yamlOf(t, hidden))
+		}
+		ana := c.as(api.Credentials{AccessKey: "ANA1", SecretKey: "secret-of-ana"})
+		if _, err := clusterconfig.Read(t.Context(), ana.Client, true); !object.IsKind(err, object.KindPermission) {
+			t.Errorf("a reader's export of secrets: %v", err)
+		}
+	})
+}
+
+func TestApplyRemovesOnlyWithPruneAndLocksNobodyOut(t *testing.T) {
+	withCluster(t, func(t *testing.T, c cluster, everything string) {
+		const bare = "format: 1\nbuckets: {photos: {}}\nusers: {ana: {}}"
+		c.apply(c.compare(everything, false))
+		if p := c.apply(c.compare(bare, false)); c.export() != everything || len(p.Withheld) == 0 {
+			t.Errorf("without --prune: %v", *p)
+		}
+		if _, err := c.inspect().Compare(parse(t, "format: 1\nusers: {Ana: {}}"), true); err == nil {
+			t.Error("Ana would replace ana")
+		}
+		renamed := strings.NewReplacer("  corp:\n", "  sso:\n", "  ana:\n    keys", "  a/a:\n    keys").Replace(everything)
+		if c.compare(renamed, true).Apply(t.Context(), c.Client) == nil || c.export() != everything {
+			t.Errorf("refused replacements have left\n%s", c.export())
+		}
+		if c.apply(c.compare(strings.Replace(everything, "client_secret:", "#", 1), false)); c.export() != everything {
+			t.Error("a provider has lost its secret without --prune")
+		}
+		ops := c.as(api.Credentials{AccessKey: "OPS1", SecretKey: "secret-of-ops"})
+		wantAll(t, fmt.Sprint(ops.apply(ops.compare(bare, true)).Obstacles), "user ops: it could lock out")
+		wantAll(t, ops.export(), "ana: {}", "not 007", "not corp", "not limits", "mount_retention: true\n  photos:\n    scheme: replicated:1\n", "not webhook", "not policy", "not quota")
+
+		root := c.nodes.RootCredentials().AccessKey
+		if err := c.compare("format: 1\nusers: {ana: {keys: {"+root+": taken-from-root}}}", true).Apply(t.Context(), c.Client); !object.IsKind(err, object.KindExists) {
+			t.Errorf("taking root's key: %v", err)
+		}
+		c.apply(c.compare(bare, true))
+		wantAll(t, c.export(), "ana: {}", "not ops")
+	})
+}
+
+func TestApplyWithoutSecretsDoesTheRestAndSaysSo(t *testing.T) {
+	withCluster(t, func(t *testing.T, c cluster, everything string) {
+		d := parse(t, everything)
+		d.HideSecrets()
+		p := c.apply(c.compare(yamlOf(t, d), false))
+		wantAll(t, fmt.Sprint(p.Obstacles, p.Incomplete()), "key ANA1: the file lacks its secret", "provider corp", "webhook", "all of the configuration")
+		wantAll(t, c.export(), "photos: write", "not "+clusterconfig.Hidden)
+	})
+}
+
+func TestTakeoverLeavesWhatIsTheClustersOwn(t *testing.T) {
+	for name, plan := range map[string]func(clusterconfig.Cluster, clusterconfig.Takeover) *clusterconfig.Plan{
+		"promotion": clusterconfig.Cluster.TakeOver, "backup": clusterconfig.Cluster.Restore,
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, c cluster, everything string) {
+				c.apply(c.compare(`{format: 1, users: {ops: {keys: {OWN1: secret-of-own}}}, buckets: {2030: {owner: left}, photos: {snapshots: {hourly: 3}}}}`, false))
+				from := parse(t, everything)
+				from.Users["root"], from.Limits["root"] = clusterconfig.User{Keys: map[string]string{"ROOT1": "secret-of-root"}}, api.Limits{Public: new(false)}
+				from.Users["left"] = clusterconfig.User{Keys: map[string]string{"LEFT1": "secret-of-left"}}
+				from.Users["thief"] = clusterconfig.User{Keys: map[string]string{"OWN1": "secret-of-thief"}}
+				must(t, c.ChangeSite(t.Context(), api.SiteChange{Step: api.SitePromote}))
+				takeover := clusterconfig.Takeover{From: from, Arrived: map[string]string{"photos": "photos"}}
+				for range plan(c.inspect(), takeover).Changes {
+					p := plan(c.inspect(), takeover)
+					p.Changes = p.Changes[:min(1, len(p.Changes))]
+					c.apply(p)
+				}
+				wantAll(t, fmt.Sprint(*plan(c.inspect(), takeover)), "{[] [] ", "user ops: it is this cluster's own", "user left: it gets no key", "user ops has that access key", "lifecycle rules", "webhooks")
+				wantAll(t, c.export(), "ANA1: secret-of-ana", "groups: editors", "owner: ana", "policy:", "encryption: true", "corp:bo", "public: false",
+					"ops:\n    keys:\n      OWN1: secret-of-own\n  thief: {}", "owner: left\n    scheme: replicated:3\n  photos", "hourly: 3",
+					"not root", `not "2030": read`, "not lifecycle", "not webhook", "not 20m0s", "not replicated:1", "not '*':\n")
+			})
+		})
+	}
+}

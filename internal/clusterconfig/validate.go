@@ -1,0 +1,128 @@
+package clusterconfig
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/cors"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// normalize gives a document that a person has written the spelling of an export, so that equal settings
+// compare equal. It refuses what is wrong whatever the cluster has. The nodes check the rest.
+func (d *Document) normalize() error {
+	var errs []error
+	in := func(place string, err error) {
+		if err != nil {
+			errs = append(errs, invalid("%s: %v", place, err))
+		}
+	}
+	if d.Settings.Hold != nil {
+		in("settings", errors.New("hold belongs to a recovery: change it with 'bucketdb cluster settings'"))
+	}
+	if text := d.Settings.GoneAfter; text != nil {
+		after, err := time.ParseDuration(strings.ToLower(*text))
+		in("settings: gone_after", err)
+		*text = after.String()
+	}
+	holders := map[string]string{}
+	for name, u := range sorted(d.Users) {
+		if name == rootUser {
+			in("users", errors.New("root's credentials are set when the nodes start: remove it from the file"))
+		}
+		in(subject("user", name), normalizeRoles(u.Grants, "read", "write", "owner", "mirror"))
+		for id := range sorted(u.Keys) {
+			if has(holders, id) {
+				in(subject("key", id), fmt.Errorf("both %q and %q have it", holders[id], name))
+			}
+			holders[id] = name
+		}
+	}
+	for name, l := range sorted(d.Limits) {
+		if delete(d.Limits, name); has(d.Limits, CanonicalUser(name)) {
+			in(subject("the limits of", name), errors.New("they are given twice"))
+		}
+		d.Limits[CanonicalUser(name)] = l
+	}
+	for name, p := range sorted(d.Providers) {
+		in(subject("provider", name), p.normalize())
+		d.Providers[name] = p
+	}
+	for name, b := range sorted(d.Buckets) {
+		in(subject("bucket", name), b.normalize(name))
+		d.Buckets[name] = b
+	}
+	return errors.Join(errs...)
+}
+
+// choose replaces a value by the choice that it is in any letter case. "" is a choice only if it is listed.
+func choose(what string, value *string, choices ...string) error {
+	i := slices.IndexFunc(choices, func(choice string) bool { return strings.EqualFold(choice, *value) })
+	if i < 0 {
+		return fmt.Errorf("%s is %q: choose from %s", what, *value, strings.TrimPrefix(strings.Join(choices, ", "), ", "))
+	}
+	*value = choices[i]
+	return nil
+}
+
+func normalizeRoles(grants map[string]string, roles ...string) (err error) {
+	for bucket, role := range sorted(grants) {
+		err = cmp.Or(err, choose(subject("the role in", bucket), &role, roles...))
+		grants[bucket] = role
+	}
+	return err
+}
+
+func (p *Provider) normalize() (err error) {
+	p.Settings.MaxSession = cmp.Or(p.Settings.MaxSession, int64(control.LongestSession/time.Second))
+	for i, r := range p.Rules {
+		if len(r.Claims) == 0 || len(r.Grants) == 0 {
+			return fmt.Errorf("rule %d needs claims and grants", i+1)
+		}
+		if slices.ContainsFunc(p.Rules[:i], func(earlier Rule) bool { return maps.Equal(earlier.Claims, r.Claims) }) {
+			return fmt.Errorf("rule %d has the claims of an earlier one: join them", i+1)
+		}
+		err = cmp.Or(err, normalizeRoles(r.Grants, "read", "write", "owner"))
+	}
+	return err
+}
+
+func (b *Bucket) normalize(name string) error {
+	if name != strings.ToLower(name) {
+		return errors.New("a bucket's name has no capital letters")
+	}
+	if b.Scheme != "" {
+		scheme, err := object.ParseScheme(strings.ToLower(b.Scheme))
+		if b.Scheme = scheme.String(); err != nil {
+			return err
+		}
+	}
+	b.Webhook.Secret = strings.TrimPrefix(b.Webhook.Secret, "whsec_")
+	err := cmp.Or(choose("compression", &b.Compression, "", "zstd", "snappy", "none"), choose("versioning", &b.Versioning, "", Enabled, Suspended),
+		choose("ownership", &b.Ownership, "", policy.OwnerEnforced, "BucketOwnerPreferred", "ObjectWriter"))
+	if b.ObjectLock != nil {
+		err = cmp.Or(err, choose("the mode of object lock", &b.ObjectLock.Mode, "", "governance", "compliance"))
+	}
+	for i := range b.ACL {
+		err = cmp.Or(err, choose("a permission", &b.ACL[i].Permission, policy.Permissions()...))
+	}
+	for _, r := range b.CORS {
+		for i := range r.AllowedMethods {
+			r.AllowedMethods[i] = strings.ToUpper(r.AllowedMethods[i])
+		}
+	}
+	if err == nil && show(b.Webhook) != "" && b.Webhook.URL == "" {
+		return errors.New("a webhook needs a url")
+	}
+	if err == nil && len(b.CORS) > 0 {
+		return cors.Check(b.CORS)
+	}
+	return err
+}
