@@ -228,6 +228,15 @@ type Snapshot struct {
 // buckets.
 func (d *Dir) Snapshots(bucket string) ([]Snapshot, error) { return d.list(bucket, ending) }
 
+// Header returns the first line of a snapshot.
+func (d *Dir) Header(s Snapshot) (Header, error) {
+	r, err := openSnapshot(s.path)
+	if err != nil {
+		return Header{}, err
+	}
+	return r.Header, r.Close()
+}
+
 // Unfinished lists the buckets whose backup was started but has no complete snapshot.
 func (d *Dir) Unfinished() (buckets []string, err error) {
 	started, err := d.list("", ending+unfinished)

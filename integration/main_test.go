@@ -47,7 +47,7 @@ func runTests(m *testing.M) int {
 		}
 	}
 	return isolate.Run(m, isolate.Order{First: []string{
-		"TestReleasedSplitDirectoryOpensWhole", "TestMirrorsWorkWithPreviousRelease", "TestSingleNodeUpgradesAndReturns",
+		"TestSiteIsLostAndRebuilt", "TestReleasedSplitDirectoryOpensWhole", "TestMirrorsWorkWithPreviousRelease", "TestSingleNodeUpgradesAndReturns",
 		"TestFailover", "TestNodesComeAndGo", "TestOpenFileOfAnotherMount", "TestLinearizable", "TestAwayNodeCatchesUp",
 		"TestLinearizableDelegations", "TestLinearizableCompetition", "TestUpgrade", "TestUpgradeFromFirstRelease",
 		"TestUpgradeFromSecondRelease", "TestReleasedDataOpensWhole", "TestDataOfFirstReleaseOpensWhole",

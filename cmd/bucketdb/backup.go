@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,6 +48,7 @@ files without BucketDB.
 
 Each bucket is read from a temporary snapshot, so its backup is one point in time. That needs
 the owner role. If no snapshot can be taken, the bucket is read file by file, with a warning.
+If the cluster has a configuration key, each run also saves the sealed configuration.
 
 The exit code is 1 if anything is missing from the backup; the output says what and why.`,
 		Args: asUsage(cobra.MinimumNArgs(1)),
@@ -64,6 +66,10 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 				if len(names) == 0 {
 					return cli.Advise(errors.New("there are no buckets to back up"), "Check --endpoint, and that these credentials may read the buckets.")
 				}
+			}
+			configuration, unsaved := saveConfiguration(ctx, client, dir)
+			if object.IsKind(unsaved, object.KindUnavailable) || ctx.Err() != nil {
+				return cli.AdviseResume(cmp.Or(unsaved, ctx.Err()))
 			}
 			var missing int64
 			all := cli.NewProgress(a.io.err, "", true) // each bucket has its own bar
@@ -91,7 +97,10 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 				missing += report.Missing
 				a.printReport(report, "%s: %d names, %s read: snapshot %s\n", name, report.Entries, cli.Bytes(uint64(report.Bytes)), s.Name)
 			}
-			return errors.Join(incomplete(missing, "from the backup"), all.SkipError("the other buckets were backed up"))
+			if unsaved == nil && !f.quiet {
+				fmt.Fprintln(a.io.out, configuration)
+			}
+			return errors.Join(unsaved, incomplete(missing, "from the backup"), all.SkipError("the other buckets were backed up"))
 		}),
 	}
 	f.add(c)
@@ -125,6 +134,7 @@ func incomplete(missing int64, where string) error {
 func (a *app) backupRestoreCommand() *cobra.Command {
 	var f transfers
 	var as, at string
+	var with restoreFlags
 	c := &cobra.Command{
 		Use:   "restore DIR [BUCKET...]",
 		Short: "Restore the named buckets, or all buckets",
@@ -134,6 +144,9 @@ case, restore it under another name and copy what you need:
 
   bucketdb backup restore /backup photos --as photos-restored
   bucketdb cp -r bd://photos-restored/2024 bd://photos/      no data moves: the copies share it
+
+With --with-configuration, applications then connect with the keys that they had. The rules are
+those of "bucketdb mirror promote '*'": it only shows the differences until you pass --yes.
 
 Run the same command again to resume an interrupted restore.`,
 		Args: asUsage(cobra.MinimumNArgs(1)),
@@ -147,6 +160,10 @@ Run the same command again to resume an interrupted restore.`,
 			}
 			defer dir.Close()
 			chosen, err := snapshots(dir, args[1:], at)
+			if err != nil {
+				return err
+			}
+			configuration, err := a.previewConfiguration(ctx, client, dir, chosen, remote.BucketName(as), with)
 			if err != nil {
 				return err
 			}
@@ -173,12 +190,14 @@ Run the same command again to resume an interrupted restore.`,
 				} else if err != nil {
 					all.Skip(name, err)
 				}
+				configuration.add(s, name, err)
 				missing += n
 			}
-			return errors.Join(incomplete(missing, "from the restore"), all.SkipError("the other buckets were restored"))
+			return errors.Join(configuration.apply(ctx, a), incomplete(missing, "from the restore"), all.SkipError("the other buckets were restored"))
 		}),
 	}
 	f.add(c)
+	with.add(c)
 	c.Flags().StringVar(&as, "as", "", "restore the bucket under this `NAME`")
 	c.Flags().StringVar(&at, "at", "", "`SNAPSHOT` to restore, as shown by 'bucketdb backup list' (default: the newest of each bucket)")
 	return c
@@ -226,7 +245,8 @@ func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup
 }
 
 func (a *app) backupListCommand() *cobra.Command {
-	return &cobra.Command{
+	var configurations bool
+	c := &cobra.Command{
 		Use:   "list DIR",
 		Short: "List the snapshots in a backup",
 		Args:  asUsage(cobra.ExactArgs(1)),
@@ -236,6 +256,13 @@ func (a *app) backupListCommand() *cobra.Command {
 				return err
 			}
 			defer dir.Close()
+			if configurations {
+				names, err := dir.Configurations()
+				for _, name := range names {
+					fmt.Fprintln(a.io.out, cli.Quote(name))
+				}
+				return err
+			}
 			list, err := dir.Snapshots("")
 			for _, s := range list {
 				fmt.Fprintf(a.io.out, "%s  %s\n", cli.Quote(s.Name), cli.Quote(s.Bucket))
@@ -243,6 +270,8 @@ func (a *app) backupListCommand() *cobra.Command {
 			return err
 		},
 	}
+	c.Flags().BoolVar(&configurations, "configurations", false, "list the sealed configurations instead")
+	return c
 }
 
 func (a *app) backupCheckCommand() *cobra.Command {

@@ -27,7 +27,8 @@ func (a *app) clusterCommand() *cobra.Command {
 These commands exit with 0 on success, 1 on failure, and 2 for a usage error.`,
 	}
 	c.AddCommand(a.statusCommand(), a.nodesCommand(), a.partitionsCommand(), a.clientsCommand(), a.joinCommand(), a.drainCommand(), a.removeCommand(),
-		a.rebalanceCommand(), a.growCommand(), a.transferCommand(), a.weightCommand(), a.zoneCommand(), a.settingsCommand(), a.upgradeCommand(), a.checkCommand(), a.recoverCommand(), a.salvageCommand(), a.detachCommand(), a.secretCommand())
+		a.rebalanceCommand(), a.growCommand(), a.transferCommand(), a.weightCommand(), a.zoneCommand(), a.settingsCommand(), a.exportCommand(), a.applyCommand(), a.configurationKeyCommand(),
+		a.upgradeCommand(), a.checkCommand(), a.recoverCommand(), a.salvageCommand(), a.detachCommand(), a.secretCommand())
 	return c
 }
 
@@ -88,7 +89,7 @@ func (a *app) printStatus(s api.Cluster) error {
 		fmt.Fprintf(w, "member\t%s, %s\n", n.ID, stateText(n))
 	}
 	p := s.Progress
-	fmt.Fprintf(w, "health\t%s\n", healthText(p, s.Nodes, s.Faults...)+mirrorHealthText(s.Mirrors))
+	fmt.Fprintf(w, "health\t%s\n", healthText(p, s.Nodes, s.Faults...)+mirrorHealthText(s))
 	for _, f := range s.Faults {
 		fmt.Fprintf(w, "fault\t%s\n", f.Message)
 	}
@@ -112,8 +113,8 @@ func (a *app) printStatus(s api.Cluster) error {
 	for _, f := range s.FailingSchedules {
 		fmt.Fprintf(w, "snapshots\tthe schedule of %s is %s\n", cli.Quote(f.Bucket), failureText(f))
 	}
-	for _, m := range s.Mirrors {
-		fmt.Fprintf(w, "mirror\t%s\n", mirrorText(m))
+	for _, row := range coverageRows(s) {
+		fmt.Fprintf(w, "%s\t%s\n", row[0], row[1])
 	}
 	if s.Labels != nil {
 		fmt.Fprintf(w, "labels\t%s\n", labelsText(*s.Labels))

@@ -24,7 +24,7 @@ func (a *app) completeArguments(root *cobra.Command) {
 		"versions": places, "restore": places, "rb": buckets, "storage": buckets, "bucket quota": buckets, "bucket versioning": buckets, "bucket encryption": buckets, "bucket webhook": buckets,
 		"bucket lifecycle": buckets, "snapshot create": buckets, "snapshot ls": buckets, "snapshot schedule": buckets,
 		"snapshot rm": buckets, "snapshot diff": buckets, "snapshot restore": buckets,
-		"mirror add": buckets, "mirror status": buckets, "mirror promote": buckets, "mirror demote": buckets, "mirror verify": buckets, "mirror rm": buckets,
+		"mirror add": buckets, "mirror status": buckets, "mirror promote": buckets, "mirror demote": buckets, "mirror verify": buckets, "mirror drill": buckets, "mirror rm": buckets,
 		"cluster drain": nodeNames, "cluster remove": nodeNames, "cluster weight": nodeNames, "cluster zone": nodeNames,
 	} {
 		c, _, err := root.Find(strings.Fields(line))

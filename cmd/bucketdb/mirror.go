@@ -18,30 +18,42 @@ import (
 func (a *app) mirrorCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "mirror",
-		Short: "Keep a consistent copy of a bucket in another cluster",
+		Short: "Keep a consistent copy of a bucket, or of all, in another cluster",
 		Long: `A mirror sends snapshots of a bucket, its source, to a bucket of another cluster, its target. The
-target is read-only, and always shows the source as it was at one instant.`,
+target is read-only, and always shows the source as it was at one instant.
+
+With '*' in place of a bucket, these commands act on all buckets and on the configuration.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(a.mirrorAddCommand(), a.mirrorStatusCommand(), a.mirrorPromoteCommand(), a.mirrorDemoteCommand(),
-		a.mirrorVerifyCommand(), a.mirrorRmCommand())
+		a.mirrorAcceptCommand(), a.mirrorConfigurationsCommand(), a.mirrorDrillCommand(), a.mirrorVerifyCommand(), a.mirrorRmCommand())
 	return c
 }
 
 func (a *app) mirrorAddCommand() *cobra.Command {
 	var s api.MirrorSettings
+	var all siteFlags
 	every := age(time.Minute)
 	c := &cobra.Command{
-		Use:   "add BUCKET REMOTE/BUCKET",
+		Use:   "add BUCKET REMOTE/BUCKET | '*' REMOTE",
 		Short: "Mirror a bucket to a remote, or change its mirror's settings",
 		Long: `Mirror a bucket to a bucket of a remote. That bucket must exist, and be empty or a demoted source
 of this one. The cluster sends in the background. For a bucket that has this mirror already, the
-command changes the settings that it names, and keeps the others. Only an administrator may run it.`,
+command changes the settings that it names, and keeps the others. Only an administrator may run it.
+
+With '*', the cluster mirrors all buckets, present and future, and its sealed configuration. The
+remote creates the targets, after 'bucketdb mirror accept' there. The command waits until each
+bucket has one.`,
 	}
 	a.adminCommand(c, 2, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		s.Remote, s.RemoteBucket, _ = strings.Cut(strings.TrimSuffix(args[1], "/"), "/")
-		if s.EverySeconds = time.Duration(every).Seconds(); s.Remote == "" || s.RemoteBucket == "" {
+		if s.EverySeconds = time.Duration(every).Seconds(); args[0] == api.AllBuckets {
+			if s.Remote == "" || s.RemoteBucket != "" {
+				return "", cli.Usagef("the target is %q; for all buckets, give only the remote's name", args[1])
+			}
+			return a.mirrorAll(ctx, client, s, all, c.Flags().Changed)
+		} else if s.Remote == "" || s.RemoteBucket == "" {
 			return "", cli.Usagef("the target is %q; write it as REMOTE/BUCKET", args[1])
 		}
 		bucket := remote.BucketName(args[0])
@@ -56,6 +68,7 @@ command changes the settings that it names, and keeps the others. Only an admini
 		return fmt.Sprintf("%s is mirrored to %s %s; 'bucketdb mirror status' shows the progress.",
 			cli.Quote(m.Bucket), cli.Quote(targetOf(m)), mirrorSettingsText(m.MirrorSettings)), err
 	})
+	all.add(c)
 	c.Flags().Var(&every, "every", "send the changes at this interval")
 	c.Flags().Var((*size)(&s.Rate), "rate", "send at most this many bytes per second, after compression; 0 is unlimited")
 	c.Flags().BoolVar(&s.AllowUnencrypted, "allow-unencrypted", false, "send encrypted data without TLS, and into a bucket that does not encrypt")
@@ -96,23 +109,37 @@ func (a *app) mirrorStatusCommand() *cobra.Command {
 source was as the target shows it.`,
 		Args: asUsage(cobra.MatchAll(cobra.MaximumNArgs(1), noEmptyArgs)),
 	}
-	return shown(a, c, func(client *api.Client, ctx context.Context) (api.MirrorList, error) {
-		if c.Flags().NArg() == 0 {
+	return shown(a, c, func(client *api.Client, ctx context.Context) (mirrorStatus, error) {
+		if c.Flags().NArg() == 0 || c.Flags().Arg(0) == api.AllBuckets {
+			site, err := client.Site(ctx)
+			if err != nil && !object.IsKind(err, object.KindNotSupported) {
+				return mirrorStatus{}, err
+			}
 			list, err := client.Mirrors(ctx)
-			return api.MirrorList{Mirrors: append([]api.Mirror{}, list...)}, err
+			return mirrorStatus{append([]api.Mirror{}, list...), site}, err
 		}
 		m, err := client.Mirror(ctx, remote.BucketName(c.Flags().Arg(0)))
-		return api.MirrorList{Mirrors: []api.Mirror{m}}, err
+		return mirrorStatus{Mirrors: []api.Mirror{m}}, err
 	}, a.printMirrors)
 }
 
-func (a *app) printMirrors(list api.MirrorList) error {
-	if len(list.Mirrors) == 0 {
+// mirrorStatus is api.MirrorList with the site.
+type mirrorStatus struct {
+	Mirrors []api.Mirror `json:"mirrors"`
+	Site    api.Site     `json:"site,omitzero"`
+}
+
+func (a *app) printMirrors(list mirrorStatus) error {
+	site := siteLines(list.Site)
+	if len(list.Mirrors)+len(site) == 0 {
 		return a.printLine(list, "No bucket has a mirror.")
 	}
 	w := columns(a.io.out)
+	for _, line := range site {
+		fmt.Fprintf(w, "site\t%s\n", line)
+	}
 	for i, m := range list.Mirrors {
-		if i > 0 {
+		if i+len(site) > 0 {
 			fmt.Fprintln(w)
 		}
 		for _, row := range describeMirror(m) {
@@ -154,6 +181,8 @@ func mirrorStateText(m api.Mirror) string {
 		text += ", target " + cli.Quote(targetOf(m))
 	}
 	switch {
+	case m.SourceGone:
+		return text + ", STOPPED: its source was deleted or excluded; 'bucketdb mirror rm' here ends the mirror, and keeps the bucket"
 	case m.SourceDemoted && m.Behind:
 		return text + ", STOPPED: its source was demoted, and the switch is unfinished; promote this bucket, or run 'bucketdb mirror add' at the site that is writable"
 	case m.SourceDemoted:
@@ -206,9 +235,9 @@ func mirrorText(m api.Mirror) string {
 }
 
 // mirrorHealthText returns what follows a cluster's health if any of its mirrors is not well.
-func mirrorHealthText(mirrors []api.Mirror) string {
+func mirrorHealthText(s api.Cluster) string {
 	failing, behind := 0, 0
-	for _, m := range mirrors {
+	for _, m := range s.Mirrors {
 		if m.Failing {
 			failing++
 		} else if m.Behind {
@@ -218,6 +247,8 @@ func mirrorHealthText(mirrors []api.Mirror) string {
 	text := ""
 	if failing > 0 {
 		text += "; " + plural(failing, "mirror") + " FAILING"
+	} else if s.Outbound != nil && s.Outbound.Error != "" {
+		text += "; the mirror of all buckets is FAILING"
 	}
 	if behind > 0 {
 		text += "; " + plural(behind, "mirror") + " BEHIND"

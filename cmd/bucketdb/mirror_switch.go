@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
+	"github.com/skshohagmiah/bucketdb/internal/sites"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -20,11 +21,15 @@ type mirrorSwitch struct {
 	through []api.MirrorState // the states on the way
 	ends    []api.MirrorState // "" stands for no mirror
 	message func(bucket string, m api.Mirror) string
+	all     func(context.Context, sites.Operator) (string, error) // the command for '*'
 }
 
 func (a *app) awaitedCommand(c *cobra.Command, s mirrorSwitch) *cobra.Command {
 	var wait waitFlags
 	a.adminCommand(c, 1, func(ctx context.Context, client *api.Client, args []string) (string, error) {
+		if args[0] == api.AllBuckets {
+			return a.switchAll(ctx, client, wait, s.all)
+		}
 		bucket := remote.BucketName(args[0])
 		m, err := s.begin(client, ctx, bucket)
 		if err != nil || wait.noWait {
@@ -52,8 +57,9 @@ func (a *app) awaitedCommand(c *cobra.Command, s mirrorSwitch) *cobra.Command {
 }
 
 func (a *app) mirrorPromoteCommand() *cobra.Command {
-	return a.awaitedCommand(&cobra.Command{
-		Use:   "promote BUCKET",
+	var all promoteFlags
+	c := a.awaitedCommand(&cobra.Command{
+		Use:   "promote BUCKET|'*'",
 		Short: "Make a target writable, at its last complete point",
 		Long: `Make a mirror's target writable. Run it at the target's site; the source need not be reachable.
 From then on the source can no longer write here. An incomplete transfer is rolled back first.
@@ -61,8 +67,14 @@ From then on the source can no longer write here. An incomplete transfer is roll
 At a source that is being demoted or was demoted, the command calls the switch off, and the mirror
 continues. That holds until the other site has reversed the mirror.
 
+With '*', the command promotes all buckets of the other site, and applies its configuration, so that
+applications connect with the keys that they have. It only shows the differences until you pass
+--yes. It changes neither root, this cluster's own users and buckets, its settings nor any snapshot
+schedule, and turns on no lifecycle rule, webhook or object lock. Run it again to resume it.
+
 The exit code is 0 when the bucket is writable (with --no-wait: when the change is recorded).`,
 	}, mirrorSwitch{
+		all:     func(ctx context.Context, o sites.Operator) (string, error) { return a.promoteAll(ctx, o, all) },
 		begin:   (*api.Client).PromoteMirror,
 		through: []api.MirrorState{api.MirrorPromoting},
 		ends:    []api.MirrorState{api.MirrorPromoted, api.MirrorSending, ""},
@@ -81,12 +93,14 @@ The exit code is 0 when the bucket is writable (with --no-wait: when the change 
 			return text
 		},
 	})
+	all.add(c)
+	return c
 }
 
 func (a *app) mirrorDemoteCommand() *cobra.Command {
 	var yes, expected, wasTarget bool
 	c := a.awaitedCommand(&cobra.Command{
-		Use:   "demote BUCKET",
+		Use:   "demote BUCKET|'*'",
 		Short: "Make a source read-only, and send the rest",
 		Long: `Turn a mirror's source into a target. The mounts commit what they have queued, the bucket becomes
 read-only, and its target gets the rest. Then promote the target, at its site.
@@ -97,8 +111,12 @@ and warns otherwise. In both cases 'bucketdb mirror add' at the other site then 
 
 To end a drill, run the command at the promoted target, not at the source.
 
+With '*', the command sends the configuration, waits for all first copies, and demotes all buckets.
+It needs --yes if changes would leave a bucket. Run it again to resume it.
+
 The exit code is 0 when that is done (with --no-wait: when the change is recorded).`,
 	}, mirrorSwitch{
+		all: func(ctx context.Context, o sites.Operator) (string, error) { return a.demoteAll(ctx, o, yes) },
 		begin: func(client *api.Client, ctx context.Context, bucket string) (_ api.Mirror, err error) {
 			if expected, err = a.confirmDemotion(ctx, client, bucket, yes); err != nil {
 				return api.Mirror{}, err
@@ -176,12 +194,15 @@ func guessDemotion(m api.Mirror) (d api.MirrorDemotion) {
 
 func (a *app) mirrorRmCommand() *cobra.Command {
 	return a.awaitedCommand(&cobra.Command{
-		Use:   "rm BUCKET",
+		Use:   "rm BUCKET|'*'",
 		Short: "End a bucket's part in a mirror, and keep its files",
 		Long: `End a bucket's part in a mirror, and delete the snapshots that the mirror took here. A target is
 promoted first. The other side stays as it is. Without those snapshots, a new mirror has to copy
-everything again, into an empty bucket.`,
+everything again, into an empty bucket.
+
+With '*', the command ends the mirror of all buckets, both from and to this cluster.`,
 	}, mirrorSwitch{
+		all: removeAll,
 		begin: func(client *api.Client, ctx context.Context, bucket string) (api.Mirror, error) {
 			return api.Mirror{}, client.RemoveMirror(ctx, bucket)
 		},

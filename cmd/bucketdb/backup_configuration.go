@@ -1,0 +1,154 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skshohagmiah/bucketdb/backup"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// saveConfiguration adds the sealed configuration to a backup, and returns a line about it. A cluster
+// without a key has none to give.
+func saveConfiguration(ctx context.Context, client *api.Client, dir *backup.Dir) (string, error) {
+	sealed, err := client.SealedConfiguration(ctx, "")
+	var name string
+	switch {
+	case object.IsKind(err, object.KindNotFound):
+		return "users and their keys are not saved until 'bucketdb cluster key FILE' sets a key to seal them with", nil
+	case object.IsKind(err, object.KindNotSupported):
+		return "users and their keys are not saved until the cluster is upgraded", nil
+	case err == nil:
+		name, err = dir.SaveConfiguration(sealed)
+	}
+	if err != nil {
+		return "", fmt.Errorf("the configuration is not in the backup: %w", err)
+	}
+	return "sealed the configuration as " + name, nil
+}
+
+// restoreFlags are those with which a restore also applies the configuration.
+type restoreFlags struct {
+	key       keyFile
+	with, yes bool
+	name      string
+}
+
+func (f *restoreFlags) add(c *cobra.Command) {
+	c.Flags().BoolVar(&f.with, "with-configuration", false, "also restore the users, keys, roles, limits, providers and bucket settings")
+	c.Flags().StringVar(&f.name, "configuration-at", "", "apply the configuration with this `NAME` (default: that of the newest restored snapshot)")
+	f.key.flag(c, "for --with-configuration")
+	c.Flags().BoolVar(&f.yes, "yes", false, "with --with-configuration, restore, and do not only show what would change")
+}
+
+// configurationOf opens the configuration that was saved before the newest of some snapshots.
+func (f *restoreFlags) configurationOf(dir *backup.Dir, chosen []backup.Snapshot, key *clusterconfig.Key) (*clusterconfig.Document, error) {
+	names, err := dir.Configurations()
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return !slices.ContainsFunc(chosen, func(s backup.Snapshot) bool { return name <= s.Name })
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case f.name == "" && len(names) == 0:
+		return nil, cli.Advise(errors.New("the backup has no configuration from the time of these snapshots"), "'bucketdb backup list DIR --configurations' lists those that it has.")
+	case f.name == "":
+		f.name = names[len(names)-1]
+	}
+	sealed, err := dir.Configuration(f.name)
+	if err != nil {
+		return nil, err
+	}
+	return clusterconfig.Open(sealed, key)
+}
+
+// configurationRestore applies a backup's configuration to the buckets that a restore has filled.
+type configurationRestore struct {
+	client *api.Client
+	key    *clusterconfig.Key
+	clusterconfig.Takeover
+	// described has the snapshots whose buckets the configuration describes, and not others of the same name.
+	described map[backup.Snapshot]bool
+}
+
+// previewConfiguration shows what the configuration will change, before any bucket is restored. It returns
+// nil if none is to be applied.
+func (a *app) previewConfiguration(ctx context.Context, client *api.Client, dir *backup.Dir, chosen []backup.Snapshot, as string, f restoreFlags) (*configurationRestore, error) {
+	if !f.with && f.name == "" {
+		if f.key != "" {
+			fmt.Fprintln(a.io.err, "warning: users and their keys are restored only with --with-configuration")
+		}
+		return nil, nil
+	}
+	key, err := f.key.read()
+	if err != nil {
+		return nil, err
+	}
+	from, err := f.configurationOf(dir, chosen, key)
+	if err != nil {
+		return nil, err
+	}
+	cluster, err := clusterconfig.Inspect(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	r := &configurationRestore{client, key, clusterconfig.Takeover{From: from, Arrived: map[string]string{}, Foreign: map[string]bool{}}, map[backup.Snapshot]bool{}}
+	fmt.Fprintf(a.io.out, "Comparing with the configuration of %s.\n", cli.Quote(f.name))
+	for _, s := range chosen {
+		head, err := dir.Header(s) // the restore reports a damaged one
+		if r.described[s] = err == nil && head.Cluster == from.Origin.Cluster && head.Bucket.Root == from.Origin.Roots[s.Bucket]; !r.described[s] {
+			fmt.Fprintf(a.io.out, "note: bucket %s is not in this configuration, so nobody gets a role in it\n", cli.Quote(s.Bucket))
+		}
+		r.add(s, cmp.Or(as, s.Bucket), nil)
+	}
+	if len(r.Arrived) == 0 {
+		return nil, errors.New("the configuration has none of these buckets, so it is another cluster's: choose one with --configuration-at")
+	}
+	if err = a.printPlan(cluster.Restore(r.Takeover)); err == nil && !f.yes {
+		err = errNeedsYes("--yes")
+	}
+	clear(r.Arrived)
+	return r, err
+}
+
+// add notes the outcome of restoring a snapshot under a name. r may be nil, as in apply.
+func (r *configurationRestore) add(s backup.Snapshot, name string, failed error) {
+	if r == nil {
+		return
+	}
+	if r.Foreign[name] = !object.IsKind(failed, object.KindBucketExists); r.described[s] && failed == nil {
+		r.Arrived[s.Bucket] = name
+	}
+}
+
+// keepKey has a new cluster seal its configuration as the old one did, so that its backups have it too.
+func (r *configurationRestore) keepKey(ctx context.Context) error {
+	site, err := r.client.Site(ctx)
+	if err != nil || site.Key != "" {
+		return err
+	}
+	return r.client.ChangeSite(ctx, api.SiteChange{Key: r.key.Public})
+}
+
+func (r *configurationRestore) apply(ctx context.Context, a *app) error {
+	if r == nil {
+		return nil
+	}
+	cluster, err := clusterconfig.Inspect(ctx, r.client)
+	if err != nil {
+		return err
+	}
+	plan := cluster.Restore(r.Takeover)
+	if err = errors.Join(a.printPlan(&clusterconfig.Plan{Obstacles: plan.Obstacles}), applyPlan(ctx, r.client, plan), r.keepKey(ctx)); err == nil {
+		_, err = fmt.Fprintln(a.io.out, "The configuration is applied.")
+	}
+	return err
+}

@@ -1,0 +1,107 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+	"github.com/skshohagmiah/bucketdb/server"
+	"github.com/skshohagmiah/bucketdb/server/api"
+)
+
+// configuredSession returns a node with a user, a new empty node, and the name of a key file.
+func configuredSession(t *testing.T) (old, fresh session, key string) {
+	old = newSession(t)
+	empty, _ := testnode.Start(t, "", server.Options{})
+	old.Put("box", "file")
+	old.ok("user", "add", "ana")
+	old.ok("grant", "ana", "box", "write")
+	return old, session{empty}, filepath.Join(t.TempDir(), "site.key")
+}
+
+func wantOutput(t *testing.T, got string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(got, part) {
+			t.Errorf("want %q in\n%s", part, got)
+		}
+	}
+}
+
+func TestExportAndApplyCommands(t *testing.T) {
+	old, fresh, key := configuredSession(t)
+	wantOutput(t, old.ok("cluster", "key", key), "Keep a copy")
+	old.fails(exitFailure, "--replace", "cluster", "key", key+".mistyped")
+	file, before := key+".yaml", fresh.ok("cluster", "export")
+	old.Check(os.WriteFile(file, []byte(old.ok("cluster", "export", "--key-file", key)), 0o600))
+	fresh.fails(exitFailure, "--key-file", "cluster", "apply", file)
+	if wantOutput(t, fresh.ok("cluster", "apply", file, "--key-file", key, "--dry-run"), "+ bucket box, other\n", "+ user ana: role in box: write"); fresh.ok("cluster", "export") != before {
+		t.Error("a dry run has changed the cluster")
+	}
+	fresh.ok("cluster", "apply", file, "--key-file", key)
+	wantOutput(t, fresh.ok("cluster", "export"), old.ok("cluster", "export"))
+
+	old.Check(os.WriteFile(file, []byte(`{format: 1, buckets: {box: {owner: "a\e[2J\n+ b"}}, users: {bo: {keys: {KEY: (not shown)}}}}`), 0o600))
+	code, out, _ := fresh.run("cluster", "apply", file)
+	if wantOutput(t, out, `"a\x1b[2J\n+ b"`, "only with --prune: - user ana", "cannot: user bo: key KEY"); code != exitFailure {
+		t.Errorf("the exit code is %d without a key's secret", code)
+	}
+}
+
+func TestRestoreAppliesTheConfigurationOfItsTime(t *testing.T) {
+	old, fresh, key := configuredSession(t)
+	dir := t.TempDir()
+	restore := []string{"backup", "restore", dir, "--with-configuration", "--key-file", key}
+	old.ok("mb", "was-deleted", "--owner", "ana")
+	wantOutput(t, old.ok("backup", "create", dir), "cluster key")
+	old.ok("rb", "was-deleted")
+	old.ok("cluster", "key", key)
+	fresh.fails(exitFailure, "no configuration", restore...)
+	wantOutput(t, old.ok("backup", "create", dir), "sealed the configuration")
+
+	if code, out, errs := fresh.run(restore...); code != exitFailure || !strings.Contains(errs, "--yes") || !strings.Contains(out, "+ user ana") || fresh.ok("ls") != "" {
+		t.Errorf("without --yes: %d\n%s%s", code, out, errs)
+	}
+	for range 2 {
+		wantOutput(t, fresh.ok(append(restore, "--yes")...), "The configuration is applied")
+	}
+	wantOutput(t, fresh.ok("cluster", "export"), old.ok("cluster", "export"), "was-deleted:\n    owner: ana")
+	wantOutput(t, fresh.ok("backup", "create", t.TempDir()), "sealed the configuration")
+
+	old.ok("grant", "ana", "box", "none")
+	if _, out, _ := old.run(append(restore, "box", "--as", "copy", "--yes")...); strings.Contains(old.ok("user", "list"), "write") {
+		t.Errorf("a restore has changed a user of the original cluster:\n%s", out)
+	}
+}
+
+func TestCommandsForAllBuckets(t *testing.T) {
+	source, target, key := configuredSession(t)
+	source.Check(source.Client.SetRemote(t.Context(), "dr", api.NewRemote{Endpoints: []string{"http://" + target.Addr}}))
+	wantOutput(t, source.ok("cluster", "status"), "no mirror   box")
+	source.fails(exitFailure, "mirror accept", "mirror", "add", "*", "dr")
+	target.ok("user", "add", "main")
+	target.ok("mb", "box")
+	target.fails(exitUsage, "--quota", "mirror", "accept", "main", "--buckets", "5")
+	target.ok("mirror", "accept", "main", "--buckets", "5", "--quota", "1G")
+	wantOutput(t, target.ok("mirror", "accept", "main", "--daily", "2"), "5 buckets", "1.0 GiB", "24 hourly, 2 daily")
+	source.fails(exitFailure, "--key-file", "mirror", "add", "*", "dr")
+	source.fails(exitFailure, "lower case", "mirror", "add", "*", "dr", "--exclude", "Tmp")
+	source.ok("mirror", "add", "*", "dr", "--key-file", key, "--every", "1h", "--exclude", "a*,b-*")
+	wantOutput(t, source.ok("mirror", "add", "*", "dr", "--exclude", "ccc", "--include", "a*"), "but b-*, ccc are mirrored to dr every 1h")
+	source.fails(exitUsage, "would stay excluded", "mirror", "add", "*", "dr", "--include", "b-1")
+
+	wantOutput(t, source.ok("mirror", "demote", "*"), "Demoted 2 buckets")
+	wantOutput(t, target.ok("mirror", "drill", "*"), "drill-box-2 is a writable clone")
+	wantOutput(t, target.ok("mirror", "configurations", "1", "--key-file", key), "box-2: write", "(not shown)")
+	_, out, errs := target.run("mirror", "promote", "*", "--key-file", key)
+	wantOutput(t, out+errs, "+ user ana: role in box-2: write", "--configuration 1 --yes")
+	target.fails(exitFailure, "read-only", "rm", "box-2/file")
+	wantOutput(t, target.ok("mirror", "promote", "*", "--key-file", key, "--yes"), "This site is writable")
+	target.ok("rm", "box-2/file")
+	target.fails(exitFailure, "--yes", "mirror", "demote", "*")
+	for _, s := range []session{source, target} {
+		wantOutput(t, s.ok("mirror", "rm", "*")+s.ok("mirror", "status"), "2 buckets", "No bucket has a mirror")
+	}
+}
