@@ -27,7 +27,7 @@ var prerequisites = sync.OnceValue(func() map[feature][]feature {
 	add(slices.Concat(featuresOf(mountTasks), featuresOf(mountFaults)), defaultMounts)
 	add(featuresOf(objectTasks), restClients, s3Clients)
 	add(featuresOf(snapshotTasks), snapshots)
-	add(featuresOf(siteChanges), mirrors)
+	add(append(featuresOf(siteChanges), wholeSite), mirrors)
 	for point := range simhook.Points {
 		add([]feature{hookFeature(point)}, faultPoints)
 	}

@@ -48,12 +48,17 @@ func (w *world) startMirror() {
 		must(w.t, errors.Join(s.admin.Grant(w.ctx, "far", api.Grant{Bucket: bucket, Role: "mirror"}),
 			w.sites[1-i].admin.SetRemote(w.ctx, "other", api.NewRemote{Endpoints: endpoints, AccessKey: key.AccessKey, SecretKey: key.SecretKey})))
 	}
-	time.Sleep(2 * time.Second) // each node learns of the user by itself
-	w.sites[0].addMirror()
+	time.Sleep(2 * time.Second)                                                               // each node learns of the user by itself
+	if w.sites[0].addMirror() && !w.has(upgrades) && !w.has(glutton) && w.adopts(wholeSite) { // the glutton would be a guest
+		w.mirrorWholeSites()
+	}
 }
 
 func (s *site) addMirror() bool {
 	every := pick(s.rng("mirror interval"), 1.0, 3, 10)
+	if s.whole != nil {
+		return s.mirrorAll(every)
+	}
 	return s.persist("adding the mirror", func() error {
 		_, err := s.admin.SetMirror(s.ctx, bucket, api.MirrorSettings{Remote: "other", RemoteBucket: bucket, EverySeconds: every, AllowUnencrypted: true})
 		if object.IsKind(err, object.KindInvalid) && s.target().timeline.isUnsettled(time.Now()) { // the kind of any error of a remote
@@ -157,8 +162,14 @@ func (w *world) moveClients(source, target *site, how feature) {
 			s.liftQuota()
 		}
 	}
+	promote, demote := target.promote, source.demote
+	if w.whole != nil {
+		if promote, demote = target.promoteAll, source.demoteAll; !source.addNewcomer(how == failOver) {
+			return
+		}
+	}
 	defer source.timeline.begin(string(how), nil, severe)()
-	if how == switchSites && !source.demote() || !target.promote() || w.turns.Acquire(w.ctx, allTurns) != nil {
+	if how == switchSites && !demote() || !promote() || w.turns.Acquire(w.ctx, allTurns) != nil {
 		return
 	}
 	defer w.turns.Release(allTurns)
@@ -168,7 +179,7 @@ func (w *world) moveClients(source, target *site, how feature) {
 			left[a] = source.audit(a, false)
 		}
 	}
-	if how == failOver && !source.demote() {
+	if how == failOver && !demote() {
 		return
 	}
 	for _, a := range w.arenas.list() {

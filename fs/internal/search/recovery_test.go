@@ -109,7 +109,9 @@ func (w *world) checkLeaks() {
 	}
 	w.note("PHASE leaks")
 	for _, s := range w.sites {
-		if w.has(mirrors) {
+		if w.whole != nil {
+			s.persist("ending all mirrors", s.removeAll)
+		} else if w.has(mirrors) {
 			s.persist("ending the mirror", func() error { return s.admin.RemoveMirror(w.ctx, bucket) })
 		}
 	}
@@ -203,6 +205,12 @@ func (s *site) leftovers() error {
 		return err
 	}
 	counts["control: mirrors"] -= len(remotes) // they belong to no bucket
+	if s.whole != nil {
+		site, err := s.admin.Site(s.ctx)
+		if counts["control: mirrors"] -= 1 + len(site.Configurations); err != nil {
+			return err
+		}
+	}
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {
 		if counts[kind] > s.empty[kind] && !slices.Contains(standingRecords, strings.TrimPrefix(kind, "control: ")) {
 			left = append(left, fmt.Sprintf("%d %s, not %d", counts[kind], kind, s.empty[kind]))

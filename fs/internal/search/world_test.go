@@ -45,6 +45,8 @@ type world struct {
 	targetTurn   *semaphore.Weighted
 	serial, hung atomic.Int64
 
+	whole *wholeSites // nil if only the bucket is mirrored
+
 	arenas   arenaPool
 	findings findings
 }
