@@ -31,9 +31,11 @@ type coverage struct {
 	fences fences
 }
 
-func newCoverage(of map[object.InodeID]coverRec, f fences) *coverage {
+// newCoverage takes some buckets, among which are all that are wide or frozen.
+func newCoverage(of map[object.InodeID]coverRec, candidates []object.InodeID, f fences) *coverage {
 	c := &coverage{of: of, fences: f}
-	for _, bucket := range slices.Sorted(maps.Keys(of)) {
+	slices.Sort(candidates)
+	for _, bucket := range slices.Compact(candidates) {
 		if of[bucket].Wide > 0 {
 			c.wide = append(c.wide, bucket)
 		}
@@ -50,7 +52,7 @@ func (s *state) loadCoverage() *coverage {
 		of[object.InodeID(binary.BigEndian.Uint64(k[1:]))] = *rec
 		return true
 	}))
-	return newCoverage(of, s.loadFences())
+	return newCoverage(of, slices.Collect(maps.Keys(of)), s.loadFences())
 }
 
 func (s *state) setCover(bucket object.InodeID, rec coverRec) {
@@ -62,7 +64,11 @@ func (s *state) setCover(bucket object.InodeID, rec coverRec) {
 		of[bucket] = rec
 		s.store(bucketPrefix(keyCover, bucket), &rec)
 	}
-	s.covers = newCoverage(of, s.covers.fences)
+	candidates := append([]object.InodeID{bucket}, s.covers.wide...)
+	for _, f := range s.covers.frozen {
+		candidates = append(candidates, f.Snapshot.Bucket)
+	}
+	s.covers = newCoverage(of, candidates, s.covers.fences)
 }
 
 func (r *inodeRec) belongsTo(bucket object.InodeID) bool {

@@ -84,6 +84,10 @@ type cutRec struct {
 	Tracked bool `cbor:"4,keyasint,omitempty"`
 }
 
+func (rec *cutRec) info(key []byte) CutInfo {
+	return CutInfo{ID: refOfKey(key).ID, Wide: rec.Wide, Bytes: rec.Bytes}
+}
+
 // cutRef is a cut's snapshot ID and index. It is zero for no cut.
 type cutRef struct {
 	ID    uint64 `cbor:"1,keyasint"`
@@ -305,7 +309,7 @@ type CutInfo struct {
 // Cuts returns a bucket's cuts, oldest first.
 func (v *View) Cuts(bucket object.InodeID) (list []CutInfo, err error) {
 	err = eachRecord(v.snap, bucketPrefix(keyCut, bucket), func(k []byte, rec *cutRec) bool {
-		list = append(list, CutInfo{ID: refOfKey(k).ID, Wide: rec.Wide, Bytes: rec.Bytes})
+		list = append(list, rec.info(k))
 		return true
 	})
 	return list, err
@@ -316,6 +320,27 @@ func (v *View) Frozen(bucket object.InodeID) (Frozen, error) {
 	var cover coverRec
 	_, err := v.load(bucketPrefix(keyCover, bucket), &cover)
 	return cover.Frozen, err
+}
+
+// EachCut calls visit for the cuts of a bucket, or with 0 of all, and then for the cuts that freezes have begun.
+func (v *View) EachCut(bucket object.InodeID, visit func(object.InodeID, CutInfo)) error {
+	cuts, covers := bucketPrefix(keyCut, bucket), bucketPrefix(keyCover, bucket)
+	if bucket == 0 {
+		cuts, covers = cuts[:1], covers[:1]
+	}
+	err := eachRecord(v.snap, cuts, func(k []byte, rec *cutRec) bool {
+		visit(refOfKey(k).Bucket, rec.info(k))
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	return eachRecord(v.snap, covers, func(_ []byte, cover *coverRec) bool {
+		if f := cover.Frozen; f.Index != 0 {
+			visit(f.Snapshot.Bucket, CutInfo{ID: f.Snapshot.ID})
+		}
+		return true
+	})
 }
 
 // CoveredBuckets returns the buckets that have a cut or a freeze in the partition.

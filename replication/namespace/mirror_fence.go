@@ -38,13 +38,17 @@ type fences struct {
 }
 
 func (f fences) with(list ...MirrorFence) fences {
-	next := fences{of: map[object.InodeID]MirrorFence{}}
-	maps.Copy(next.of, f.of)
+	next := fences{of: maps.Clone(f.of)}
+	if next.of == nil {
+		next.of = map[object.InodeID]MirrorFence{}
+	}
 	for _, one := range list {
 		next.of[one.Bucket] = one
 	}
 	for _, one := range next.of {
-		next.anyReadOnly = next.anyReadOnly || one.ReadOnly
+		if next.anyReadOnly = one.ReadOnly; next.anyReadOnly {
+			break
+		}
 	}
 	return next
 }

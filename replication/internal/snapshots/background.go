@@ -15,15 +15,20 @@ import (
 // prunePause is the time between two Prune entries of a node, which bounds the rate of freeing.
 const prunePause = 10 * time.Millisecond
 
-// worklist is the set of buckets that a loop has to look at. Bucket 0 stands for all.
+// bucketSet is some buckets. Bucket 0 stands for all.
+type bucketSet map[object.InodeID]bool
+
+func (s bucketSet) has(bucket object.InodeID) bool { return s[0] || s[bucket] }
+
+// worklist has the buckets that a loop has to look at.
 type worklist struct {
 	mu      sync.Mutex
-	buckets map[object.InodeID]bool
+	buckets bucketSet
 	added   wait.Signal
 }
 
 func newWorklist() *worklist {
-	return &worklist{buckets: map[object.InodeID]bool{}, added: wait.NewSignal()}
+	return &worklist{buckets: bucketSet{}, added: wait.NewSignal()}
 }
 
 func (w *worklist) add(bucket object.InodeID) {
@@ -34,7 +39,7 @@ func (w *worklist) add(bucket object.InodeID) {
 }
 
 // run calls work whenever buckets were added, and for all of them at each interval, until ctx ends.
-func (w *worklist) run(ctx context.Context, interval time.Duration, work func(wanted func(object.InodeID) bool)) {
+func (w *worklist) run(ctx context.Context, interval time.Duration, work func(wanted bucketSet)) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
@@ -46,9 +51,9 @@ func (w *worklist) run(ctx context.Context, interval time.Duration, work func(wa
 		case <-w.added:
 			w.mu.Lock()
 			buckets := w.buckets
-			w.buckets = map[object.InodeID]bool{}
+			w.buckets = bucketSet{}
 			w.mu.Unlock()
-			work(func(bucket object.InodeID) bool { return buckets[0] || buckets[bucket] })
+			work(buckets)
 		}
 	}
 }
@@ -80,7 +85,7 @@ func (svc *Service) ledCatalogs(ctx context.Context) (list []namespace.Catalog) 
 // node leads the control group.
 func (svc *Service) RunSchedules() {
 	ctx, pending := svc.Background.Context(), map[object.InodeID]pendingSnapshot{}
-	svc.toSchedule.run(ctx, svc.Interval, func(wanted func(object.InodeID) bool) {
+	svc.toSchedule.run(ctx, svc.Interval, func(wanted bucketSet) {
 		seen := pending
 		pending = map[object.InodeID]pendingSnapshot{}
 		catalogs := svc.ledCatalogs(ctx)
@@ -93,10 +98,10 @@ func (svc *Service) RunSchedules() {
 					svc.abort(cat.Bucket, cat.Pending)
 				}
 			}
-			if wanted(cat.Bucket) && cat.Count > 0 {
+			if wanted.has(cat.Bucket) && cat.Count > 0 {
 				svc.Background.LogFailure("expiring undo snapshots", svc.expireUndo(ctx, cat.Bucket))
 			}
-			if wanted(cat.Bucket) && cat.Schedule != (namespace.Schedule{}) {
+			if wanted.has(cat.Bucket) && cat.Schedule != (namespace.Schedule{}) {
 				svc.recordSchedule(ctx, cat.Bucket, svc.followSchedule(ctx, cat.Bucket))
 			}
 		}
@@ -106,9 +111,9 @@ func (svc *Service) RunSchedules() {
 // RunSurveys surveys wide snapshots, whenever this node leads the control group.
 func (svc *Service) RunSurveys() {
 	ctx := svc.Background.Context()
-	svc.toSurvey.run(ctx, svc.Interval, func(wanted func(object.InodeID) bool) {
+	svc.toSurvey.run(ctx, svc.Interval, func(wanted bucketSet) {
 		for _, cat := range svc.ledCatalogs(ctx) {
-			if wanted(cat.Bucket) {
+			if wanted.has(cat.Bucket) {
 				svc.Background.LogFailure("surveying a bucket's snapshots", svc.surveyAll(ctx, cat.Bucket))
 			}
 		}
@@ -119,7 +124,7 @@ func (svc *Service) RunSurveys() {
 // what dropped cuts kept.
 func (svc *Service) RunReconciler() {
 	ctx := svc.Background.Context()
-	svc.toReconcile.run(ctx, svc.Interval, func(wanted func(object.InodeID) bool) {
+	svc.toReconcile.run(ctx, svc.Interval, func(wanted bucketSet) {
 		svc.Background.LogFailure("dropping deleted snapshots", svc.reconcile(ctx, wanted))
 		for _, p := range svc.Coord.Partitions()[coord.FirstData:] {
 			svc.Background.LogFailure("freeing the space of deleted snapshots", svc.prune(ctx, p))
@@ -127,22 +132,30 @@ func (svc *Service) RunReconciler() {
 	})
 }
 
-func (svc *Service) reconcile(ctx context.Context, wanted func(object.InodeID) bool) error {
-	var errs []error
-	partitionsOf := map[object.InodeID][]*coord.Partition{}
-	for _, p := range svc.Coord.Partitions()[coord.FirstData:] {
-		errs = append(errs, inLeaderView(ctx, p, func(v *namespace.View) error {
-			buckets, err := v.CoveredBuckets()
-			for _, bucket := range buckets {
-				partitionsOf[bucket] = append(partitionsOf[bucket], p)
-			}
-			return err
-		}))
+// bucketCuts has a bucket's cuts, by partition.
+type bucketCuts map[object.PartitionID][]namespace.CutInfo
+
+// reconcile reads the cuts before the catalog. A cut was begun in the catalog, so if it is neither pending
+// nor listed afterwards, it never will be.
+func (svc *Service) reconcile(ctx context.Context, wanted bucketSet) error {
+	if wanted[0] {
+		wanted = bucketSet{0: true}
 	}
-	for bucket, partitions := range partitionsOf {
-		if wanted(bucket) {
-			errs = append(errs, svc.reconcileBucket(ctx, bucket, partitions))
+	var errs []error
+	cutsOf := map[object.InodeID]bucketCuts{}
+	for _, p := range svc.Coord.Partitions()[coord.FirstData:] {
+		note := func(bucket object.InodeID, cut namespace.CutInfo) {
+			if cutsOf[bucket] == nil {
+				cutsOf[bucket] = bucketCuts{}
+			}
+			cutsOf[bucket][p.ID] = append(cutsOf[bucket][p.ID], cut)
 		}
+		for bucket := range wanted {
+			errs = append(errs, inLeaderView(ctx, p, func(v *namespace.View) error { return v.EachCut(bucket, note) }))
+		}
+	}
+	for bucket, cuts := range cutsOf {
+		errs = append(errs, svc.reconcileBucket(ctx, bucket, cuts))
 	}
 	return errors.Join(errs...)
 }
@@ -155,25 +168,7 @@ func inLeaderView(ctx context.Context, p *coord.Partition, read func(*namespace.
 	return nil
 }
 
-// reconcileBucket reads the cuts before the catalog. A cut was begun in the catalog, so if it is
-// neither pending nor listed afterwards, it never will be.
-func (svc *Service) reconcileBucket(ctx context.Context, bucket object.InodeID, partitions []*coord.Partition) error {
-	cutsIn := map[object.PartitionID][]namespace.CutInfo{}
-	for _, p := range partitions {
-		err := inLeaderView(ctx, p, func(v *namespace.View) (err error) {
-			if cutsIn[p.ID], err = v.Cuts(bucket); err != nil {
-				return err
-			}
-			frozen, err := v.Frozen(bucket)
-			if frozen.Index != 0 {
-				cutsIn[p.ID] = append(cutsIn[p.ID], namespace.CutInfo{ID: frozen.Snapshot.ID})
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
+func (svc *Service) reconcileBucket(ctx context.Context, bucket object.InodeID, cutsIn bucketCuts) error {
 	list, cat, err := svc.records(ctx, bucket)
 	if err != nil {
 		return err
