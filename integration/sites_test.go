@@ -111,13 +111,24 @@ func (c *siteClients) verify(nothingLost bool) {
 	}
 }
 
+// untilSent runs a command that reports a passing failure of a mirror, until it succeeds.
+func untilSent(t *testing.T, site *harness.Cluster, args ...string) {
+	t.Helper()
+	check(t, harness.Poll(t.Context(), 3*time.Minute, func() error {
+		if out, err := tryCLI(t, site.Nodes[0], args...); err != nil {
+			return fmt.Errorf("%q: %w: %s", args, err, out)
+		}
+		return nil
+	}))
+}
+
 // mirrorEverything runs the commands of "Setting it up" in docs/sites.md.
 func mirrorEverything(t *testing.T, from, to *harness.Cluster, key string) {
 	credentials := filepath.Join(t.TempDir(), "dr.credentials")
 	check(t, os.WriteFile(credentials, []byte(cli(t, to.Nodes[0], "user", "add", "other-site")), 0o600))
 	cli(t, to.Nodes[0], "mirror", "accept", "other-site", "--buckets", "100", "--quota", "1G")
 	cli(t, from.Nodes[0], "remote", "add", "other", "--endpoint", strings.Join(to.Endpoints(0), ","), "--credentials-file", credentials)
-	cli(t, from.Nodes[0], "mirror", "add", "*", "other", "--key-file", key, "--every", "5s")
+	untilSent(t, from, "mirror", "add", "*", "other", "--key-file", key, "--every", "5s")
 }
 
 func TestSiteIsLostAndRebuilt(t *testing.T) {
@@ -145,7 +156,7 @@ func TestSiteIsLostAndRebuilt(t *testing.T) {
 	}
 	c.connect(first)
 	check(t, c.work(ctx, 1))
-	cli(t, first.Nodes[0], "mirror", "add", "*", "other") // which waits for the last role to be sent
+	untilSent(t, first, "mirror", "add", "*", "other") // which waits for the last role to be sent
 	awaitTurn := func(turn string, buckets int) {
 		for i := range 2 * buckets {
 			check(t, harness.Poll(ctx, 3*time.Minute, func() error {
@@ -178,7 +189,7 @@ func TestSiteIsLostAndRebuilt(t *testing.T) {
 	rebuilt, _ := newSite()
 	mirrorEverything(t, second, rebuilt, key)
 	check(t, errors.Join(c.work(ctx, 1), c.mount.Unmount()))
-	cli(t, second.Nodes[0], "mirror", "demote", "*")
+	untilSent(t, second, "mirror", "demote", "*")
 	cli(t, rebuilt.Nodes[0], "mirror", "promote", "*", "--key-file", key, "--yes")
 	c.connect(rebuilt)
 	c.verify(true)

@@ -40,7 +40,8 @@ func (n *Node) Configuration(ctx context.Context) ([]byte, error) {
 	return d.JSON(), nil
 }
 
-// SealedConfiguration returns it with its secrets, sealed for a public key, or for "" the cluster's.
-func (n *Node) SealedConfiguration(ctx context.Context, key string) ([]byte, error) {
-	return n.mirrors.SealedConfiguration(ctx, key)
+// SealedConfiguration returns it with the secrets that a user may take away, sealed for a public key, or
+// for "" the cluster's.
+func (n *Node) SealedConfiguration(ctx context.Context, key, user string) ([]byte, error) {
+	return n.mirrors.SealedConfiguration(ctx, key, user)
 }

@@ -2342,6 +2342,7 @@ components:
       properties:
         key: {type: string, description: the public half of the configuration key}
         outbound: {$ref: "#/components/schemas/SiteOutbound"}
+        stands_by: {type: boolean, description: "the site was demoted, and has not been promoted since"}
         inbound: {$ref: "#/components/schemas/SiteInbound"}
         configurations: {type: array, items: {$ref: "#/components/schemas/SiteConfiguration"}}
     SiteChange:
@@ -2371,6 +2372,7 @@ components:
         pending: {type: boolean, description: the cluster has not acted on the latest change yet}
         error: {type: string, description: why the configuration or a bucket is not being mirrored}
         target_promoted: {type: boolean}
+        own: {type: array, items: {type: string}, description: up to 20 users and providers that are not sent}
     SiteTerms:
       type: object
       additionalProperties: false

@@ -73,7 +73,10 @@ func outboundText(out api.SiteOutbound) string {
 	} else if len(s.Exclude) > 0 {
 		text += " but " + strings.Join(s.Exclude, ", ")
 	}
-	if text += " are mirrored to " + cli.Quote(s.Remote) + " " + mirrorSettingsText(settingsOfSite(s)); out.Error != "" {
+	if text += " are mirrored to " + cli.Quote(s.Remote) + " " + mirrorSettingsText(settingsOfSite(s)); len(out.Own) > 0 {
+		text += "; this site's own users and providers stay here: " + strings.Join(out.Own, ", ")
+	}
+	if out.Error != "" {
 		text += "; FAILING: " + out.Error
 	}
 	return cli.OneLine(text)

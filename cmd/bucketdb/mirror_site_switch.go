@@ -86,14 +86,18 @@ func (a *app) promoteAll(ctx context.Context, o sites.Operator, f promoteFlags) 
 			fmt.Fprintf(a.io.out, "%s: the snapshot %s has SSE-C objects that changes from the other site have displaced.\n", cli.Quote(m.Bucket), cli.Quote(m.CustomerKeySnapshot))
 		}
 	}
-	if err != nil {
+	if err != nil && !errors.As(err, new(sites.PartialError)) {
 		return "", err
 	}
-	site, err := o.Site(ctx)
+	text := "This site is writable. Its changes go to no other site until you run \"bucketdb mirror add '*'\" here."
+	site, unknown := o.Site(ctx)
 	if out := site.Outbound; out != nil && !out.Demoted {
-		return "This site is writable, and " + outboundText(*out) + ".", nil
+		text = "This site is writable, and " + outboundText(*out) + "."
 	}
-	return "This site is writable. Its changes go to no other site until you run \"bucketdb mirror add '*'\" here.", err
+	if err != nil && unknown == nil {
+		fmt.Fprintln(a.io.out, text)
+	}
+	return text, cmp.Or(err, unknown)
 }
 
 func (a *app) printPromotion(p *sites.Promotion) error {
@@ -118,7 +122,7 @@ func (a *app) printPromotion(p *sites.Promotion) error {
 	}
 	text += fmt.Sprintf("\nOnly the other site has %s, and the retention of %s.", leftOutText(p.AtSource.MirrorLeftOut), plural(int(p.AtSource.RetainedObjects), "object"))
 	if p.Resumes != nil {
-		text += "\nThe mirror to " + cli.Quote(p.Resumes.Remote) + " resumes."
+		text += "\nThe mirror to " + cli.Quote(p.Resumes.Remote) + " resumes once all of this is done."
 	}
 	_, err := fmt.Fprintln(a.io.out, text)
 	return err

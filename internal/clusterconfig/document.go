@@ -41,6 +41,8 @@ type Document struct {
 type Origin struct {
 	Cluster string            `json:"cluster"`
 	Roots   map[string]api.ID `json:"roots,omitempty"` // by bucket
+	// Generation is that of the users. Only the exporting node has it.
+	Generation uint64 `json:"-"`
 	// Unsent has the buckets that the mirror which has sent the document leaves out.
 	Unsent map[string]bool `json:"unsent,omitempty"`
 	// OwnUsers and OwnProviders are those that a promotion must not change.
@@ -51,6 +53,13 @@ type Origin struct {
 // Identity names one of the document's buckets among those of all clusters, as api.Mirror.Origin does.
 func (d *Document) Identity(bucket string) string {
 	return d.Origin.Cluster + "/" + object.InodeID(d.Origin.Roots[bucket]).String()
+}
+
+// DropOwn removes the cluster's own users and providers.
+func (d *Document) DropOwn() {
+	maps.DeleteFunc(d.Users, func(name string, _ User) bool { return d.Origin.OwnUsers[name] })
+	maps.DeleteFunc(d.Providers, func(name string, _ Provider) bool { return d.Origin.OwnProviders[name] })
+	d.DropUnusedLimits()
 }
 
 // User is a local user.

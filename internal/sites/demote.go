@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -65,12 +66,15 @@ func (o Operator) PlanDemotion(ctx context.Context) (d *Demotion, err error) {
 
 // awaitFirstPoint keeps a site writable for as long as a source has a whole copy to send, or cannot send.
 func (o Operator) awaitFirstPoint(ctx context.Context, bucket string) error {
+	well := time.Now()
 	return poll(ctx, func() (bool, error) {
 		m, err := o.Mirror(ctx, bucket)
-		if m.State == api.MirrorSending && m.Failing {
+		if m.State != api.MirrorSending || !m.Failing {
+			well = time.Now()
+		} else if time.Since(well) > failingFor {
 			err = object.Errorf(object.KindBusy, "the site cannot be demoted while the mirror of bucket %s fails: %s", bucket, m.LastError)
 		}
-		return m.State != api.MirrorSending || m.Snapshot != "", err
+		return m.State != api.MirrorSending || m.Snapshot != "" && !m.Failing, err
 	})
 }
 

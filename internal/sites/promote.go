@@ -64,8 +64,8 @@ func (o Operator) PlanPromotion(ctx context.Context, options PromoteOptions) (*P
 		p.state = site.Inbound.Promotion
 	}
 	p.state.Planned = p.state.Planned || slices.ContainsFunc(all, func(m api.Mirror) bool { return m.SourceDemoted && !m.SourceGone })
-	demoted := site.Outbound != nil && site.Outbound.Demoted
-	if demoted && (len(p.arrived) == 0 || p.state.Planned) {
+	demoted := site.Outbound != nil && (site.Outbound.Demoted || site.StandsBy)
+	if demoted && (len(p.arrived) == 0 || p.state.Planned && !options.NoConfiguration) {
 		p.Resumes = &site.Outbound.Settings
 	}
 	if demoted || site.Outbound == nil || len(p.arrived) > 0 { // otherwise it has not stopped being the active site
@@ -78,17 +78,26 @@ func (o Operator) PlanPromotion(ctx context.Context, options PromoteOptions) (*P
 		if !demoted && len(p.Buckets) == 0 && (site.Inbound == nil || !site.Inbound.Promoted) {
 			return nil, object.Errorf(object.KindInvalid, "this site is the source of its mirror, and is writable: promote the target, at its own site")
 		} else if options.Configuration == 0 {
-			for _, subject := range p.state.Pending {
-				p.Plan.Notes = append(p.Plan.Notes, "the promotion has not configured "+subject+", which now needs 'bucketdb cluster apply'")
-			}
+			p.reportPending()
 			return p, nil
 		}
 		return nil, object.Errorf(object.KindInvalid, "no bucket here follows the other site any more: "+
 			"print the configuration with \"bucketdb mirror configurations\", and use \"bucketdb cluster apply\"")
 	case site.Inbound == nil || options.NoConfiguration:
+		if p.state.Applied == 0 {
+			p.state.Pending = []string{"the configuration"}
+		}
 		return p, nil
 	}
 	return p, p.planConfiguration(ctx, site, options)
+}
+
+// reportPending names what an earlier promotion has left, and can no longer do.
+func (p *Promotion) reportPending() {
+	for _, subject := range p.state.Pending {
+		p.Plan.Obstacles = append(p.Plan.Obstacles, clusterconfig.Obstacle{Subject: subject,
+			Reason: "it was not applied before this site began to send: use 'bucketdb mirror configurations' and 'bucketdb cluster apply'"})
+	}
 }
 
 func (p *Promotion) add(m api.Mirror) {
@@ -131,17 +140,18 @@ func (o Operator) ArrivedBuckets(ctx context.Context, d *clusterconfig.Document)
 }
 
 // planConfiguration does not undo what was changed here after a configuration had been applied, unless
-// one is named.
+// another is named, or the same with Prune.
 func (p *Promotion) planConfiguration(ctx context.Context, site api.Site, o PromoteOptions) error {
 	t := clusterconfig.Takeover{Arrived: map[string]string{}, Foreign: map[string]bool{}, Prune: o.Prune, Ignored: site.Inbound.Terms.User}
+	named := o.Configuration != 0 || p.state.Applied != 0
 	switch n := len(site.Configurations); {
-	case o.Configuration != 0:
+	case o.Configuration != 0 && (o.Configuration != p.state.Applied || o.Prune):
 	case slices.Contains(p.state.Pending, everything):
 		o.Configuration = p.state.Applied
 	case p.state.Applied != 0:
-		applied := fmt.Sprintf("configuration %d has been applied, and --configuration %[1]d applies it again", p.state.Applied)
+		applied := fmt.Sprintf("configuration %d has been applied, and --configuration %[1]d --prune applies it again", p.state.Applied)
 		if o.Configuration, p.Resumed = p.state.Applied, true; o.Prune {
-			return object.Errorf(object.KindInvalid, "%s, which --prune needs", applied)
+			return object.Errorf(object.KindInvalid, "%s", applied)
 		} else if len(p.state.Pending) == 0 {
 			p.Plan.Notes = []string{applied}
 			return nil
@@ -164,10 +174,13 @@ func (p *Promotion) planConfiguration(ctx context.Context, site api.Site, o Prom
 		}
 	}
 	here, err := clusterconfig.Inspect(ctx, p.operator.Client)
-	if err == nil {
-		p.takeOver(here, t)
+	if err != nil {
+		return err
 	}
-	return err
+	if p.takeOver(here, t); !named && len(t.Arrived) == 0 && len(p.arrived) > 0 {
+		return object.Errorf(object.KindConflict, "configuration %d has none of the buckets that have arrived: choose one with --configuration", o.Configuration)
+	}
+	return nil
 }
 
 func (p *Promotion) takeOver(here clusterconfig.Cluster, t clusterconfig.Takeover) {
@@ -187,12 +200,13 @@ func (p *Promotion) takeOver(here clusterconfig.Cluster, t clusterconfig.Takeove
 			missing = append(missing, name)
 		}
 	}
-	if p.Plan = here.TakeOver(t); p.Resumed {
+	p.Plan = here.TakeOver(t)
+	for _, name := range missing {
+		p.Plan.Obstacles = append(p.Plan.Obstacles, clusterconfig.Obstacle{Subject: clusterconfig.BucketSubject(name), Reason: "no complete copy of it has arrived, so it gets no settings and no roles"})
+	}
+	if p.Resumed {
 		p.Plan.Narrow(p.state.Pending)
 		return
-	}
-	for _, name := range missing {
-		p.Plan.Obstacles = append(p.Plan.Obstacles, clusterconfig.Obstacle{Subject: clusterconfig.BucketSubject(name), Reason: "it has not arrived from the other site"})
 	}
 	for _, origin := range slices.Sorted(maps.Keys(unlisted)) {
 		m := unlisted[origin]
@@ -231,7 +245,7 @@ func (p *Promotion) Run(ctx context.Context, progress func(left int)) error {
 			p.state.Pending = append(p.state.Pending, clusterconfig.BucketSubject(m.Bucket))
 		}
 	}
-	if failed != nil { // a bucket that sends no longer knows its origin, which the rest of the plan needs
+	if failed != nil || p.Configuration.ID != 0 && len(p.state.Pending) > 0 { // a bucket that sends no longer knows its origin, which the rest of the plan needs
 		p.Resumes = nil
 	}
 	if err := errors.Join(failed, o.ChangeSite(ctx, api.SiteChange{Promotion: &p.state, Mirror: p.Resumes})); err != nil {

@@ -36,10 +36,10 @@ func (s *Site) Owns(since uint64) bool {
 	return !slices.ContainsFunc(s.Tenures, func(t Tenure) bool { return since >= t.From && (t.Until == 0 || since < t.Until) })
 }
 
-// hasGuests reports whether the site has been the active one, and now stands by for another.
-func (s *Site) hasGuests() bool {
-	return s.Inbound != nil && len(s.Tenures) > 0 && s.Tenures[len(s.Tenures)-1].Until != 0
-}
+// StandsBy reports whether the site has been the active one, and no longer is.
+func (s *Site) StandsBy() bool { return len(s.Tenures) > 0 && s.Tenures[len(s.Tenures)-1].Until != 0 }
+
+func (s *Site) hasGuests() bool { return s.Inbound != nil && s.StandsBy() }
 
 func (v *View) markGuests(users *control.Users) error {
 	site, err := v.Site()
@@ -74,6 +74,8 @@ type Outbound struct {
 	// Digest is the SHA-256 of the last configuration that was sent, and Receipt that of its sealed form.
 	Digest  []byte `cbor:"13,keyasint,omitempty"`
 	Receipt []byte `cbor:"14,keyasint,omitempty"`
+	// Own names the first few users and providers that it leaves out.
+	Own []string `cbor:"15,keyasint,omitempty"`
 
 	// Checked is when the buckets were last compared with their bases. Unreachable is why the target has
 	// not heard of that.
@@ -105,6 +107,10 @@ type Inbound struct {
 	Promoted  bool          `cbor:"6,keyasint,omitempty"`
 	Promotion Promotion     `cbor:"7,keyasint,omitzero"`
 	Confirmed Confirmations `cbor:"8,keyasint,omitempty"`
+	// Cluster, unless zero, is the only one that may send, and Generation that of the users in its latest
+	// configuration. They keep out a source that was replaced, or restored from an old image.
+	Cluster    control.ClusterID `cbor:"9,keyasint,omitzero"`
+	Generation uint64            `cbor:"10,keyasint,omitempty"`
 }
 
 // Promotion is api.SitePromotion.

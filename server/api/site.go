@@ -14,6 +14,8 @@ type Site struct {
 	Key      string        `json:"key,omitempty"`
 	Outbound *SiteOutbound `json:"outbound,omitempty"`
 	Inbound  *SiteInbound  `json:"inbound,omitempty"`
+	// StandsBy says that the site was demoted, and has not been promoted since.
+	StandsBy bool `json:"stands_by,omitempty"`
 	// Configurations are those that another site has sent, oldest first.
 	Configurations []SiteConfiguration `json:"configurations,omitempty"`
 }
@@ -46,6 +48,8 @@ type SiteOutbound struct {
 	// Error is why the configuration or a bucket is not being mirrored.
 	Error          string `json:"error,omitempty"`
 	TargetPromoted bool   `json:"target_promoted,omitempty"`
+	// Own names up to 20 users and providers that were added while the site stood by, and so are not sent.
+	Own []string `json:"own,omitempty"`
 }
 
 // SiteTerms say what another site may store in a cluster.

@@ -403,5 +403,8 @@ func (s *standing) onList(r *policy.Request) bool {
 
 // letIn reports whether what a policy allows counts. Who is not known never changes a bucket itself, whatever its policy says.
 func (s *standing) letIn(what Action, r *policy.Request) bool {
+	if s.guest && what == Own { // an intruder at the other site has its key
+		return false
+	}
 	return !r.DenyOnly && (s.who.User != "" || what < Own && !s.bucket.closed)
 }

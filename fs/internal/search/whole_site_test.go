@@ -90,7 +90,7 @@ func (s *site) promoteAll() bool {
 			return err
 		}
 		s.expect(p.Plan)
-		if err = p.Run(s.ctx, nil); errors.As(err, new(sites.PartialError)) { // each site has its own tenants
+		if err = p.Run(s.ctx, nil); errors.As(err, new(sites.PartialError)) && len(p.Unfinished) == 0 { // each site has its own tenants
 			return nil
 		}
 		return err

@@ -37,7 +37,8 @@ func Configuration(ctx context.Context, co *coord.Coordinator, res *paths.Resolv
 	s := e.state.Settings
 	e.Settings = api.SettingsChange{RF: &s.RF, Voters: &s.Voters, GoneAfter: new(s.GoneAfter.String()), Moves: &s.Moves, MovesPerNode: &s.MovesPerNode,
 		GroupMoves: &s.GroupMoves, GroupsPerNode: &s.GroupsPerNode, RepairRate: &s.RepairRate, RewriteRate: &s.RewriteRate}
-	e.Origin = clusterconfig.Origin{Cluster: fmt.Sprintf("%x", e.state.Cluster[:]), Roots: map[string]api.ID{}, OwnUsers: map[string]bool{}, OwnProviders: map[string]bool{}}
+	e.Origin = clusterconfig.Origin{Cluster: fmt.Sprintf("%x", e.state.Cluster[:]), Generation: e.users.Generation,
+		Roots: map[string]api.ID{}, OwnUsers: map[string]bool{}, OwnProviders: map[string]bool{}}
 	if err := res.EachBucket(ctx, e.addBucket); err != nil {
 		return nil, err
 	}

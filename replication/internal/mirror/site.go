@@ -74,6 +74,9 @@ func (svc *Service) ChangeSite(ctx context.Context, mut coord.Mutation, c api.Si
 		if s.Key, s.Inbound = cmp.Or(c.Key, s.Key), cmp.Or(terms, s.Inbound); s.Inbound != nil && c.Promotion != nil {
 			s.Inbound.Promotion = namespace.Promotion(*c.Promotion)
 		}
+		if c.Mirror != nil && s.Outbound == nil && s.Inbound == nil && s.StandsBy() { // it has left the other site
+			s.Tenures = append(s.Tenures, namespace.Tenure{From: users.Generation + 1})
+		}
 		return cmp.Or(setOutbound(s, c.Mirror), takeStep(s, c.Step, users.Generation+1))
 	})
 	if err == nil { // there may be guests now, or no longer
@@ -195,11 +198,11 @@ func takeStep(s *namespace.Site, step api.SiteStep, next uint64) error {
 		if out := s.Outbound; out != nil {
 			out.Demoted, out.Completed, out.Error, out.Unreachable, out.Refused, out.TargetPromoted = true, out.Requested, "", "", nil, false
 		}
-		if s.Inbound != nil {
-			s.Inbound.Promoted, s.Inbound.Promotion = false, namespace.Promotion{}
+		if in := s.Inbound; in != nil && in.Promoted {
+			in.Promoted, in.Promotion, in.Cluster, in.Generation = false, namespace.Promotion{}, control.ClusterID{}, 0
 		}
 	case api.SiteRemove:
-		s.Outbound, s.Inbound, s.Tenures = nil, nil, nil
+		s.Outbound, s.Inbound = nil, nil
 	default:
 		return object.Errorf(object.KindInvalid, "%.100q is no step: give promote, demote or remove", step)
 	}

@@ -25,8 +25,8 @@ import (
 const (
 	// offerFor is how long a site round adds mirrors, before the next one looks at the others again.
 	offerFor = 10 * time.Second
-	// maxRefusals bounds the refusals that the site's record has.
-	maxRefusals = 20
+	// maxNamed bounds the refused buckets, and the own users, that the site's record names.
+	maxNamed = 20
 )
 
 func siteInterval(o *namespace.Outbound) time.Duration { return min(o.Every, upkeepEvery) }
@@ -152,13 +152,11 @@ func (r *siteRound) restrict(d *clusterconfig.Document) {
 	if len(r.site.Tenures) == 0 {
 		d.Origin.OwnUsers, d.Origin.OwnProviders = nil, nil
 	}
-	maps.DeleteFunc(d.Users, func(name string, _ clusterconfig.User) bool { return d.Origin.OwnUsers[name] })
-	maps.DeleteFunc(d.Providers, func(name string, _ clusterconfig.Provider) bool { return d.Origin.OwnProviders[name] })
 	if in := r.site.Inbound; in != nil { // that user stands for the other site
 		delete(d.Users, in.User)
 		delete(d.Origin.OwnUsers, in.User)
 	}
-	d.DropUnusedLimits()
+	d.DropOwn()
 	d.Origin.Unsent = map[string]bool{}
 	for name := range d.Buckets {
 		if excludes(r.out, name) {
@@ -181,13 +179,16 @@ func (r *siteRound) sendConfiguration(ctx context.Context, d *clusterconfig.Docu
 	}
 	sealed, err := d.Seal(r.site.Key)
 	if err = cmp.Or(err, checkConfiguration(sealed)); err == nil {
-		_, err = r.callSite(ctx, r.peer, siteRequest{Configuration: sealed})
+		_, err = r.callSite(ctx, r.peer, siteRequest{Configuration: sealed, Generation: d.Origin.Generation})
 	}
 	if err != nil {
 		return err
 	}
 	receipt := sha256.Sum256(sealed)
-	return r.updateOutbound(ctx, func(out *namespace.Outbound) { out.Digest, out.Receipt = digest[:], receipt[:] })
+	own := slices.Concat(slices.Sorted(maps.Keys(d.Origin.OwnUsers)), slices.Sorted(maps.Keys(d.Origin.OwnProviders)))
+	return r.updateOutbound(ctx, func(out *namespace.Outbound) {
+		out.Digest, out.Receipt, out.Own = digest[:], receipt[:], own[:min(len(own), maxNamed)]
+	})
 }
 
 // needsOffer reports whether a bucket is to be sent, and has no target in the mirror of all buckets.
@@ -221,7 +222,7 @@ func (r *siteRound) offerAll(ctx context.Context, d *clusterconfig.Document) (fi
 		if deleted, _ := r.Coord.IsGone(ctx, root); deleted {
 			continue
 		}
-		if count++; count <= maxRefusals {
+		if count++; count <= maxNamed {
 			r.refused[name], first = errorText(err), cmp.Or(first, fmt.Errorf("bucket %s is not mirrored: %w", name, err))
 		}
 	}
@@ -235,6 +236,9 @@ func (r *siteRound) offerAll(ctx context.Context, d *clusterconfig.Document) (fi
 func (r *siteRound) offer(ctx context.Context, m *record) error {
 	if err := cmp.Or(r.reload(ctx, m), r.Coord.ConfirmSettings(ctx)); err != nil || !r.needsOffer(m) {
 		return err
+	}
+	if m.State == namespace.MirrorPromoted && !m.OfSite { // it would lose the point that it has in common with its source
+		return object.Errorf(object.KindInvalid, "it was promoted in a mirror of its own: reverse that with \"bucketdb mirror add\", or end it with \"bucketdb mirror rm\"")
 	}
 	encrypted, err := r.peer.mustEncrypt(r.Cluster.Encrypts(m.Bucket))
 	if err != nil {

@@ -3,9 +3,11 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/export"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -15,7 +17,7 @@ import (
 // Site describes the cluster's part in mirrors of all buckets.
 func (svc *Service) Site(ctx context.Context) (api.Site, error) {
 	s, err := svc.site(ctx)
-	out := api.Site{Key: s.Key, Outbound: describeOutbound(s.Outbound)}
+	out := api.Site{Key: s.Key, StandsBy: s.StandsBy(), Outbound: describeOutbound(s.Outbound)}
 	if in := s.Inbound; in != nil {
 		out.Inbound = &api.SiteInbound{Promoted: in.Promoted, Promotion: api.SitePromotion(in.Promotion), Terms: api.SiteTerms{User: in.User, Buckets: in.Buckets,
 			Quota:    api.Quota{Bytes: in.Quota.Bytes, Files: in.Quota.Inodes, SnapshotBytes: in.Quota.SnapshotBytes},
@@ -31,7 +33,7 @@ func describeOutbound(o *namespace.Outbound) *api.SiteOutbound {
 	if o == nil {
 		return nil
 	}
-	return &api.SiteOutbound{Demoted: o.Demoted, Pending: o.Completed != o.Requested, Error: o.Error, TargetPromoted: o.TargetPromoted,
+	return &api.SiteOutbound{Demoted: o.Demoted, Pending: o.Completed != o.Requested, Error: o.Error, TargetPromoted: o.TargetPromoted, Own: o.Own,
 		Settings: api.SiteMirror{Remote: o.Remote, EverySeconds: o.Every.Seconds(), Rate: o.Rate, AllowUnencrypted: o.AllowUnencrypted, Exclude: o.Exclude}}
 }
 
@@ -69,8 +71,9 @@ func (svc *Service) Configuration(ctx context.Context) (*clusterconfig.Document,
 	return export.Configuration(ctx, svc.Coord, svc.Paths)
 }
 
-// SealedConfiguration seals it for a public key, or else for the cluster's.
-func (svc *Service) SealedConfiguration(ctx context.Context, key string) ([]byte, error) {
+// SealedConfiguration seals it for a public key, or else for the cluster's. Both sites may have that
+// key, so a guest gets none of this site's own secrets.
+func (svc *Service) SealedConfiguration(ctx context.Context, key, user string) ([]byte, error) {
 	s, err := svc.site(ctx)
 	if key = cmp.Or(key, s.Key); err == nil && key == "" {
 		err = object.Errorf(object.KindNotFound, "the cluster has no configuration key: \"bucketdb cluster key FILE\" makes one")
@@ -81,6 +84,11 @@ func (svc *Service) SealedConfiguration(ctx context.Context, key string) ([]byte
 	d, err := svc.Configuration(ctx)
 	if err != nil {
 		return nil, err
+	}
+	provider, _, federated := strings.Cut(user, ":")
+	own := user == "" || user == control.RootUser || d.Origin.OwnUsers[user] || federated && d.Origin.OwnProviders[provider]
+	if !own && s.Inbound != nil && s.StandsBy() {
+		d.DropOwn()
 	}
 	return d.Seal(key)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/sites"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -94,8 +95,10 @@ func TestInterruptedSwitchesThereAndBackCarryTheKeys(t *testing.T) {
 		second.interrupted(promote)
 		must(t, errors.Join(checkStored(t, second.clientAs(app), bucket, "one"), checkStored(t, second.admin, "last-minute", "two")))
 
+		site, err := second.admin.Site(ctx)
+		must(t, err)
 		rotated, err := second.admin.AddKey(ctx, "app", app.AccessKey)
-		must(t, cmp.Or(err, second.promoteAll(sites.PromoteOptions{Key: key}))) // which must not bring the old key back
+		must(t, cmp.Or(err, second.promoteAll(sites.PromoteOptions{Key: key, Configuration: site.Inbound.Promotion.Applied}))) // which must not bring the old key back
 		second.store(bucket, "three")
 		must(t, second.sendAll())
 		second.interrupted(demoteAll)
@@ -117,6 +120,10 @@ func TestSwitchOfAllIsCalledOffAtEitherSite(t *testing.T) {
 		must(t, source.sendAll())
 		wantError(t, source.promoteAll(sites.PromoteOptions{}), "is the source")
 		must(t, cmp.Or(source.demoteAll(), source.promoteAll(sites.PromoteOptions{})))
+		must(t, cmp.Or(source.demoteAll(), source.sendAll(), source.promoteAll(sites.PromoteOptions{})))
+		if site, err := source.admin.Site(t.Context()); site.StandsBy {
+			t.Errorf("a site that serves stands by: %v", err)
+		}
 		source.store("after-the-first", "one")
 		target.awaitStored("after-the-first", "one")
 
@@ -208,6 +215,7 @@ func TestUsersOfTheActiveSiteCannotHarmTheOneThatStandsBy(t *testing.T) {
 		main, dr, key := newSitePair(t, simcluster.Options{Nodes: 1})
 		ctx, shared, administer := t.Context(), main.addApplication("shared"), api.Grant{Bucket: api.AllBuckets, Role: "owner"}
 		must(t, errors.Join(main.admin.Grant(ctx, "shared", administer), second(main.admin.CreateBucket(ctx, "owned", "shared")), main.sendAll()))
+		must(t, main.admin.SetPolicy(ctx, "owned", []byte(`{"Statement":[{"Effect":"Allow","Principal":{"AWS":"shared"},"Action":"s3:*","Resource":"arn:aws:s3:::owned"}]}`)))
 		own := dr.addApplication("own")
 		must(t, dr.admin.Grant(ctx, "own", administer))
 		for _, pair := range [][2]*site{{main, dr}, {dr, main}} {
@@ -215,13 +223,18 @@ func TestUsersOfTheActiveSiteCannotHarmTheOneThatStandsBy(t *testing.T) {
 			must(t, errors.Join(from.sendAll(), from.demoteAll(), to.promoteAll(sites.PromoteOptions{Key: key}), second(to.clientAs(shared).Users(ctx))))
 			guest := from.clientAs(shared)
 			for what, err := range map[string]error{"ending a mirror": guest.RemoveMirror(ctx, "owned"), "adding a user": guest.AddUser(ctx, "more"),
+				"what its policy allows in S3": auth.New(from.node()).Permit(ctx, auth.Identity{User: "shared", AccessKey: shared.AccessKey}, auth.Own,
+					policy.Request{Action: "s3:PutLifecycleConfiguration", Bucket: "owned"}),
 				"ending a schedule": guest.SetSnapshotSchedule(ctx, "owned", api.SnapshotSchedule{}), "creating a bucket": second(guest.CreateBucket(ctx, "more", ""))} {
 				if !object.IsKind(err, object.KindPermission) {
 					t.Errorf("%s: %v", what, err)
 				}
 			}
 		}
-		if must(t, second(dr.clientAs(own).Users(ctx))); strings.Contains(string(main.configuration().JSON()), own.SecretKey) {
+		sealed, err := dr.clientAs(shared).SealedConfiguration(ctx, "")
+		must(t, cmp.Or(err, second(dr.clientAs(own).Users(ctx))))
+		saved, err := clusterconfig.Open(sealed, key)
+		if must(t, err); strings.Contains(string(main.configuration().JSON())+string(saved.JSON()), own.SecretKey) {
 			t.Error("the first site knows the key of the second's administrator")
 		}
 	})

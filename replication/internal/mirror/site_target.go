@@ -53,6 +53,7 @@ type intake struct {
 	terms   *namespace.Inbound
 	records []record
 	cluster control.ClusterID // the source's
+	sends   bool              // this site's own mirror of all buckets has not been demoted
 	resp    siteResponse
 }
 
@@ -69,17 +70,20 @@ func (svc *Service) ReceiveSite(ctx context.Context, message []byte) ([]byte, er
 	if err != nil || site.Inbound == nil {
 		return nil, cmp.Or(err, errNotAccepted())
 	}
-	in := &intake{svc, site.Inbound, records, req.Cluster, siteResponse{Promoted: site.Inbound.Promoted}}
+	in := &intake{svc, site.Inbound, records, req.Cluster, site.Outbound != nil && !site.Outbound.Demoted, siteResponse{Promoted: site.Inbound.Promoted}}
 	if n := len(site.Configurations); n > 0 {
 		in.resp.Receipt = site.Configurations[n-1].SHA256
 	}
 	switch {
 	case req.Cluster == svc.clusterID():
 		err = object.Errorf(object.KindInvalid, "a cluster cannot be its own target")
+	case in.terms.Cluster != control.ClusterID{} && in.terms.Cluster != req.Cluster:
+		err = object.Errorf(object.KindExists, "the target stands by for another cluster. If that is lost, promote the target. "+
+			"If this one is to replace it, as after a recovery, run \"bucketdb mirror accept\" there again")
 	case req.Confirm != nil:
 		err = in.confirm(ctx, req.Confirm)
 	case len(req.Configuration) > 0:
-		err = in.keepConfiguration(ctx, req.Configuration)
+		err = in.keepConfiguration(ctx, req.Configuration, req.Generation)
 	case req.Offer != nil:
 		err = in.takeOffer(ctx, req.Offer)
 	}
@@ -115,20 +119,20 @@ func (in *intake) confirm(ctx context.Context, req *confirmRequest) error {
 		}
 		confirmed[m.Base.SnapshotID] = namespace.Confirmation{At: at}
 	}
-	if maps.Equal(confirmed, in.terms.Confirmed) {
+	if maps.Equal(confirmed, in.terms.Confirmed) && in.terms.Cluster == in.cluster {
 		return nil
 	}
 	return in.updateSite(ctx, coord.Mutation{}, func(put *namespace.PutSite) error {
 		if put.Site.Inbound == nil {
 			return errNotAccepted()
 		}
-		put.Site.Inbound.Confirmed = confirmed
+		put.Site.Inbound.Confirmed, put.Site.Inbound.Cluster = confirmed, in.cluster
 		return nil
 	})
 }
 
 // keepConfiguration stores a configuration, which this cluster cannot read, and expires earlier ones.
-func (in *intake) keepConfiguration(ctx context.Context, sealed []byte) error {
+func (in *intake) keepConfiguration(ctx context.Context, sealed []byte, generation uint64) error {
 	sum := sha256.Sum256(sealed)
 	if err := checkConfiguration(sealed); err != nil || bytes.Equal(sum[:], in.resp.Receipt) {
 		return err
@@ -138,6 +142,11 @@ func (in *intake) keepConfiguration(ctx context.Context, sealed []byte) error {
 		if s.Inbound == nil || s.Inbound.Promoted {
 			return errSitePromoted()
 		}
+		if generation < s.Inbound.Generation {
+			return object.Errorf(object.KindExists, "the target has a later one of this cluster, which may have been restored from an old image: "+
+				"promote the target, or run \"bucketdb mirror accept\" there again to take this one")
+		}
+		s.Inbound.Generation = generation
 		latest := namespace.SiteConfiguration{ID: 1, Received: in.now(), Size: len(sealed), SHA256: sum[:]}
 		if n := len(s.Configurations); n > 0 {
 			latest.ID = s.Configurations[n-1].ID + 1
@@ -232,10 +241,30 @@ func (in *intake) findTarget(ctx context.Context, source string, o *offer) (*rec
 		return nil, object.Errorf(object.KindPermission, "its target is not a part of the mirror of all buckets: give user %s the mirror role in it", in.terms.User)
 	case !isTarget(m):
 		return nil, errWritable(m)
+	case m.OfSite && m.Remote != "" && in.sends:
+		return nil, object.Errorf(object.KindBusy, "the target's site has not been demoted as a whole: run \"bucketdb mirror demote '*'\" there")
+	case len(o.Points) == 0 && !m.Base.ID.IsZero():
+		return m, in.keepReplaced(ctx, m)
 	case len(o.Points) > 0 && !m.Base.ID.IsZero() && !isOffered(m.Base):
 		return nil, object.Errorf(object.KindConflict, "its target %s has a state that the source never sent: \"bucketdb mirror rm %[1]s\" there keeps that, and starts a new copy", m.Name)
 	}
 	return m, nil
+}
+
+// keepReplaced gives a user's name to a base that its source is about to replace as a whole. That source
+// may be an old image of the real one.
+func (in *intake) keepReplaced(ctx context.Context, m *record) error {
+	const prefix, most = "replaced-", 3
+	list, err := in.Snapshots.List(ctx, m.Name)
+	list = slices.DeleteFunc(list, func(s types.Snapshot) bool { return !strings.HasPrefix(s.Name, prefix) })
+	switch {
+	case err != nil, slices.ContainsFunc(list, func(s types.Snapshot) bool { return s.ID == m.Base.SnapshotID }):
+	case len(list) >= most:
+		err = object.Errorf(object.KindQuota, "its target %s keeps %d states that a new copy has replaced: delete the snapshot %s there", m.Name, most, list[0].Name)
+	default:
+		_, err = in.Snapshots.CreateForMirror(ctx, m, prefix)
+	}
+	return err
 }
 
 // mayFollow reports whether the accepted user may make a bucket with a mirror one of its targets.

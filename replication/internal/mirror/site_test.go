@@ -3,6 +3,7 @@ package mirror_test
 import (
 	"cmp"
 	"crypto/rand"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -221,12 +222,19 @@ func TestFloodOfConfigurationsLeavesEarlierOnes(t *testing.T) {
 		must(t, source.sendAll())
 		target.awaitStored(bucket, "data")
 		target.link.closed.Store(true)
+		cluster, err := hex.DecodeString(source.status().Cluster)
+		must(t, err)
+		generation := uint64(1)
 		send := func(size int) error {
 			junk := make([]byte, size)
 			rand.Read(junk)
-			message, err := mirror.ConfigurationMessage(junk)
+			message, err := mirror.ConfigurationMessage([16]byte(cluster), generation, junk)
 			return cmp.Or(err, second(far.SendSiteMessage(ctx, message)))
 		}
+		wantError(t, send(100), "restored from an old image")
+		generation, cluster[0] = 1000, ^cluster[0]
+		wantError(t, send(100), "stands by for another cluster")
+		cluster[0] = ^cluster[0]
 		for range 40 {
 			must(t, send(100))
 		}
@@ -355,6 +363,8 @@ func TestExistingMirrorJoinsAndExcludedBucketReturns(t *testing.T) {
 		must(t, source.sendAll())
 		source.awaitSent()
 		source.verify(target)
-		target.wantBuckets(bucket)
+		if target.wantBuckets(bucket); !strings.Contains(fmt.Sprint(target.snapshots()), "replaced-") {
+			t.Errorf("none of %q keeps what the new copy has replaced", target.snapshots())
+		}
 	})
 }

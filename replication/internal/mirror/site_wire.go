@@ -27,6 +27,7 @@ type siteRequest struct {
 	Confirm       *confirmRequest `cbor:"10,keyasint,omitempty"`
 	Configuration []byte          `cbor:"11,keyasint,omitempty"` // sealed
 	Offer         *offer          `cbor:"12,keyasint,omitempty"`
+	Generation    uint64          `cbor:"13,keyasint,omitempty"` // of the users in Configuration
 }
 
 // confirmRequest lists the buckets that are being sent.

@@ -21,7 +21,7 @@ type siteNode interface {
 	IsAcceptedSite(ctx context.Context, user, bucket string) (bool, error)
 	ReceiveSiteMessage(ctx context.Context, message []byte) ([]byte, error)
 	ReceivedConfiguration(ctx context.Context, id uint64) ([]byte, error)
-	SealedConfiguration(ctx context.Context, key string) ([]byte, error)
+	SealedConfiguration(ctx context.Context, key, user string) ([]byte, error)
 	Site(ctx context.Context) (api.Site, error)
 }
 
@@ -106,7 +106,7 @@ func (s *Service) sealedConfiguration(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	sealed, err := s.Node.SealedConfiguration(c.Request.Context(), in.Key)
+	sealed, err := s.Node.SealedConfiguration(c.Request.Context(), in.Key, rest.Caller(c).User)
 	if err != nil {
 		return err
 	}
