@@ -198,8 +198,8 @@ func failureText(f api.ScheduleFailure) string {
 
 // checkNoSnapshots fails if a bucket has snapshots that keep it from being removed.
 func checkNoSnapshots(ctx context.Context, client *api.Client, bucket string) error {
-	list, err := client.Snapshots(ctx, bucket, false)
-	if list = slices.DeleteFunc(list, api.Snapshot.IsUndo); len(list) > 0 {
+	list, err := client.BlockingSnapshots(ctx, bucket)
+	if len(list) > 0 {
 		return cli.Advise(object.Errorf(object.KindNotEmpty, "bucket %s has snapshots (%d); nothing was removed", bucket, len(list)),
 			"List them with 'bucketdb snapshot ls %s', and delete them first with 'bucketdb snapshot rm'.", bucket)
 	}

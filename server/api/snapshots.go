@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -275,4 +276,17 @@ func (c *Client) SetSnapshotSchedule(ctx context.Context, bucket string, s Snaps
 		return err
 	}
 	return c.doJSON(ctx, k, nil)
+}
+
+// BlockingSnapshots lists the snapshots that keep a bucket from being deleted. Undo snapshots go with their
+// bucket, and so do those that the mirror of all buckets has taken of a writable one.
+func (c *Client) BlockingSnapshots(ctx context.Context, bucket string) ([]Snapshot, error) {
+	list, err := c.Snapshots(ctx, bucket, false)
+	isMirrors := func(s Snapshot) bool { return s.Mirror }
+	if list = slices.DeleteFunc(list, Snapshot.IsUndo); slices.ContainsFunc(list, isMirrors) {
+		if m, err := c.Mirror(ctx, bucket); err == nil && m.OfSite && (m.State == MirrorSending || m.State == MirrorPromoted) {
+			list = slices.DeleteFunc(list, isMirrors)
+		}
+	}
+	return list, err
 }

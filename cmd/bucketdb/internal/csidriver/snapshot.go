@@ -205,8 +205,8 @@ func (c *controller) ListSnapshots(ctx context.Context, r *csi.ListSnapshotsRequ
 
 // checkNoSnapshots fails if a bucket has snapshots that would keep it after its files are gone.
 func checkNoSnapshots(ctx context.Context, client *api.Client, bucket string) error {
-	all, err := client.Snapshots(ctx, bucket, false)
-	switch all = slices.DeleteFunc(all, api.Snapshot.IsUndo); {
+	all, err := client.BlockingSnapshots(ctx, bucket)
+	switch {
 	case object.IsKind(err, object.KindNotSupported): // an older cluster
 		return nil
 	case len(all) > 0:
