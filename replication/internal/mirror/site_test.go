@@ -111,11 +111,16 @@ func TestSiteCoversFutureBucketsWithinTheTerms(t *testing.T) {
 			t.Errorf("without a mirror: %s", got)
 		}
 		must(t, errors.Join(target.operator().Accept(ctx, few), source.sendAll("tmp-*")))
-		source.store("later", "one")
+		target.link.whileClosed(func() { source.store("later", "one") })
 		target.awaitStored("later", "one")
 		if schedule, err := target.admin.SnapshotSchedule(ctx, "later"); schedule != few.Schedule {
 			t.Errorf("the schedule is %+v: %v", schedule, err)
 		}
+		time.Sleep(2 * time.Minute)
+		list, err := target.admin.Snapshots(ctx, "later", false)
+		must(t, err)
+		scheduled := list[slices.IndexFunc(list, func(s api.Snapshot) bool { return s.Scheduled })]
+		must(t, second(target.admin.Head(ctx, "later", api.SnapshotsDir+"/"+scheduled.Name+"/file", api.Conditions{})))
 		wantError(t, source.admin.RemoveMirror(ctx, "later"), "--exclude later")
 		wantError(t, source.admin.RemoveRemote(ctx, "other"), "mirror of all buckets")
 
@@ -129,7 +134,7 @@ func TestSiteCoversFutureBucketsWithinTheTerms(t *testing.T) {
 		if u := source.status().Unmirrored; len(u) != 2 || !strings.Contains(u[0].Refusal, "accepts 2") || !u[1].Excluded {
 			t.Errorf("without a mirror: %+v", u)
 		}
-		_, err := source.operator().PlanDemotion(ctx)
+		_, err = source.operator().PlanDemotion(ctx)
 		wantError(t, err, "bucket third is not mirrored")
 
 		few.Buckets, few.Quota.Bytes = 3, 4<<20
@@ -258,7 +263,7 @@ func TestIdleBucketsShareOneMessageAndOneEntry(t *testing.T) {
 			source.store(fmt.Sprint("idle", i), "old")
 		}
 		must(t, source.sendAll())
-		time.Sleep(10 * every)
+		time.Sleep(90 * time.Second) // until each target has its first scheduled snapshot
 		costs := func() (sums [3]uint64) {
 			for i, s := range []*site{source, target} {
 				sums[i] = s.status().Partitions[object.Control].Applied

@@ -67,6 +67,16 @@ func (svc *Service) DeleteMirrored(ctx context.Context, root object.InodeID, p n
 	return err
 }
 
+// awaitsFirstPoint reports whether a bucket is a target that shows nothing yet.
+func (svc *Service) awaitsFirstPoint(ctx context.Context, root object.InodeID) (waits bool, err error) {
+	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
+		m, err := v.Mirror(root)
+		waits = m.State.ShowsBase() && m.Base.ID.IsZero()
+		return err
+	})
+	return waits, err
+}
+
 // mirrorSlots is how many of its snapshots a bucket in a mirror leaves to that.
 const mirrorSlots = 16
 

@@ -119,6 +119,9 @@ func (svc *Service) followSchedule(ctx context.Context, root object.InodeID) err
 	var failed error
 	old := expired(cat.Schedule, list)
 	if now := svc.Cluster.Now(); isDue(cat.Schedule, list, now) {
+		if waits, err := svc.awaitsFirstPoint(ctx, root); waits || err != nil { // it would stand for its hour and its day
+			return err
+		}
 		bucket, err := svc.Paths.BucketAt(ctx, cat.Bucket)
 		if err != nil {
 			return types.IgnoreStale(err)
