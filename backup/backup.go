@@ -20,6 +20,9 @@ type Options struct {
 	Moved func(int64) // if not nil, is called with the number of bytes of each transfer
 	// FromSnapshot names the bucket's snapshot that a backup reads. "" takes a temporary one.
 	FromSnapshot string
+	// Configures says that the caller of a restore applies the cluster's configuration afterwards. The S3 ACLs
+	// of the objects hold again from then on, and that is also what reports the lifecycle rules.
+	Configures bool
 }
 
 // Report is the result of a backup, a restore or a check.

@@ -69,6 +69,9 @@ func (d *Dir) Restore(ctx context.Context, client *api.Client, s Snapshot, bucke
 		err := t.confirm(ctx, in)
 		return t.report, err
 	}
+	if err := t.voidACLs(ctx); err != nil {
+		return Report{}, err
+	}
 	dirs, links, err := t.files(ctx, in)
 	if err == nil {
 		err = t.link(ctx, links)
@@ -169,6 +172,7 @@ func (t *restoring) files(ctx context.Context, in *reader) (dirs []object.InodeI
 			break
 		}
 		t.report.Entries++
+		t.rebindACL(e, in.Header.Bucket)
 		path := string(e.Path)
 		for !strings.HasPrefix(path, above[len(above)-1].path) {
 			above = above[:len(above)-1]
@@ -280,6 +284,7 @@ func (t *restoring) finishDirs(ctx context.Context, s Snapshot, dirs []object.In
 		if e.Missing != "" || e.Link != "" || !e.Node.IsDir() {
 			continue
 		}
+		t.rebindACL(e, in.Header.Bucket)
 		id := dirs[0]
 		dirs = dirs[1:]
 		if id != 0 {
@@ -303,8 +308,9 @@ func (t *restoring) finishDir(ctx context.Context, id object.InodeID, e *Entry) 
 		const lifecycle = "trusted.bucketdb.lifecycle"
 		if n.Xattrs[lifecycle] != nil { // perhaps it is why this is needed
 			n.Xattrs = maps.Clone(n.Xattrs)
-			delete(n.Xattrs, lifecycle)
-			t.note("", "its lifecycle rules, which could delete the restored objects: set them again if you want them")
+			if delete(n.Xattrs, lifecycle); !t.o.Configures {
+				t.note("", "its lifecycle rules, which could delete the restored objects: set them again if you want them")
+			}
 		}
 	}
 	if err := t.dress(ctx, id, &n); err != nil || !n.Implicit {

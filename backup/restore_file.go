@@ -86,7 +86,7 @@ func (t *restoring) find(ctx context.Context, at object.InodeID, name string, e 
 func same(have, want *object.Inode) bool {
 	return have.Size == want.Size && have.Mode == want.Mode && have.UID == want.UID && have.GID == want.GID && have.Mtime == want.Mtime &&
 		have.Rdev == want.Rdev && have.Target == want.Target && have.ContentType == want.ContentType && maps.Equal(have.Meta, want.Meta) &&
-		maps.EqualFunc(have.Xattrs, want.Xattrs, bytes.Equal) &&
+		maps.EqualFunc(withoutRoot(have.Xattrs), withoutRoot(want.Xattrs), bytes.Equal) &&
 		(have.SHA256 == nil || want.SHA256 == nil || bytes.Equal(have.SHA256, want.SHA256))
 }
 

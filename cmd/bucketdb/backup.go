@@ -184,7 +184,7 @@ Run the same command again to resume an interrupted restore.`,
 				if as != "" {
 					name = remote.BucketName(as)
 				}
-				n, err := a.restoreBucket(ctx, client, dir, s, name, f)
+				n, err := a.restoreBucket(ctx, client, dir, s, name, f, configuration != nil && configuration.described[s])
 				if err != nil && (len(chosen) == 1 || endsBuckets(ctx, err)) {
 					return err
 				} else if err != nil {
@@ -226,9 +226,9 @@ func snapshots(dir *backup.Dir, buckets []string, at string) (out []backup.Snaps
 	return out, nil
 }
 
-func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup.Dir, s backup.Snapshot, name string, f transfers) (missing int64, err error) {
+func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup.Dir, s backup.Snapshot, name string, f transfers, configures bool) (missing int64, err error) {
 	p := cli.NewProgress(a.io.err, name, f.quiet)
-	report, err := dir.Restore(ctx, client, s, name, backup.Options{Jobs: f.jobs, Moved: p.AddUnexpected})
+	report, err := dir.Restore(ctx, client, s, name, backup.Options{Jobs: f.jobs, Moved: p.AddUnexpected, Configures: configures})
 	p.Done(err != nil)
 	if object.IsKind(err, object.KindBucketExists) {
 		return 0, cli.Advise(err, "Restore it under another name with --as, then copy what you need: 'bucketdb cp' within the store moves no data.")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,6 +10,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // configuredSession returns a node with a user, a new empty node, and the name of a key file.
@@ -54,6 +57,13 @@ func TestRestoreAppliesTheConfigurationOfItsTime(t *testing.T) {
 	old, fresh, key := configuredSession(t)
 	dir := t.TempDir()
 	restore := []string{"backup", "restore", dir, "--with-configuration", "--key-file", key}
+	inode := func(s session, path string) *object.Inode {
+		n, err := s.Client.Resolve(t.Context(), "box", path)
+		s.Check(err)
+		return n
+	}
+	acl := fmt.Appendf(nil, `{"bucket":"%s","grants":[{"to":"ana","permission":"READ"}]}`, inode(old, "").ID)
+	old.Check(old.Client.SetXattr(t.Context(), inode(old, "file").ID, policy.ListAttribute, acl, false, false))
 	old.ok("mb", "was-deleted", "--owner", "ana")
 	wantOutput(t, old.ok("backup", "create", dir), "cluster key")
 	old.ok("rb", "was-deleted")
@@ -68,6 +78,9 @@ func TestRestoreAppliesTheConfigurationOfItsTime(t *testing.T) {
 		wantOutput(t, fresh.ok(append(restore, "--yes")...), "The configuration is applied")
 	}
 	wantOutput(t, fresh.ok("cluster", "export"), old.ok("cluster", "export"), "was-deleted:\n    owner: ana")
+	if policy.KeptList(inode(fresh, "file").Xattrs[policy.ListAttribute], inode(fresh, "").ID.String()) == nil {
+		t.Error("a restored object's ACL is void")
+	}
 	wantOutput(t, fresh.ok("backup", "create", t.TempDir()), "sealed the configuration")
 
 	old.ok("grant", "ana", "box", "none")
@@ -93,15 +106,18 @@ func TestCommandsForAllBuckets(t *testing.T) {
 	source.fails(exitUsage, "would stay excluded", "mirror", "add", "*", "dr", "--include", "b-1")
 
 	wantOutput(t, source.ok("mirror", "demote", "*"), "Demoted 2 buckets")
+	source.ok("mirror", "promote", "*", "--yes")
+	source.ok("rb", "--force", "other")
+	wantOutput(t, source.ok("mirror", "demote", "*"), "Demoted 1 bucket")
 	wantOutput(t, target.ok("mirror", "drill", "*"), "drill-box-2 is a writable clone")
 	wantOutput(t, target.ok("mirror", "configurations", "1", "--key-file", key), "box-2: write", "(not shown)")
 	_, out, errs := target.run("mirror", "promote", "*", "--key-file", key)
-	wantOutput(t, out+errs, "+ user ana: role in box-2: write", "--configuration 1 --yes")
+	wantOutput(t, out+errs, "+ user ana: role in box-2: write", "--configuration ", " --yes", "has deleted or excluded bucket other")
 	target.fails(exitFailure, "read-only", "rm", "box-2/file")
 	wantOutput(t, target.ok("mirror", "promote", "*", "--key-file", key, "--yes"), "This site is writable")
 	target.ok("rm", "box-2/file")
 	target.fails(exitFailure, "--yes", "mirror", "demote", "*")
 	for _, s := range []session{source, target} {
-		wantOutput(t, s.ok("mirror", "rm", "*")+s.ok("mirror", "status"), "2 buckets", "No bucket has a mirror")
+		wantOutput(t, s.ok("mirror", "rm", "*")+s.ok("mirror", "status"), "Ended the mirrors", "No bucket has a mirror")
 	}
 }

@@ -3,6 +3,7 @@ package policy
 import (
 	"bytes"
 	"encoding/json"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -47,6 +48,18 @@ func KeptList(raw []byte, bucket string) *List {
 		return nil
 	}
 	return l
+}
+
+// SwapRoots returns an object's attributes with its access list moved from either of two buckets to the other.
+func SwapRoots(xattrs map[string][]byte, a, b string) map[string][]byte {
+	for from, to := range map[string]string{a: b, b: a} {
+		if l := KeptList(xattrs[ListAttribute], from); l != nil {
+			l.Bucket, xattrs = to, maps.Clone(xattrs)
+			xattrs[ListAttribute], _ = json.Marshal(l) // it has only strings
+			break
+		}
+	}
+	return xattrs
 }
 
 // HasLists reports whether the access lists of a bucket and its objects count, by its kept OwnershipControls.
