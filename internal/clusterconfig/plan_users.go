@@ -175,6 +175,7 @@ func (p *planner) key(user, holder string, key api.Credentials) {
 	if holder == user && key.SecretKey != "" {
 		change.Old, change.New = old, key.SecretKey
 		hide(&change.Old, &change.New)
+		change.Warning = "its clients need the new secret"
 	}
 	reason := ""
 	switch invalid := control.CheckKey(id, key.SecretKey); {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -60,6 +61,19 @@ func (d *Document) normalize() error {
 		d.Buckets[name] = b
 	}
 	return errors.Join(errs...)
+}
+
+var placeholder = regexp.MustCompile(`(?i)not.?shown|redacted|^(\(.*\)|<.*>|\[.*\]|\$\{.*\}|\*+)$`)
+
+// checkPlaceholders keeps a text that stands for a secret from becoming one.
+func (d *Document) checkPlaceholders() (err error) {
+	d.replaceSecrets(func(place, value string) string {
+		if value != Hidden && placeholder.MatchString(value) {
+			err = invalid("the secret %q looks like a placeholder: write the secret itself, or exactly %s", place, Hidden)
+		}
+		return value
+	})
+	return err
 }
 
 // choose replaces a value by the choice that it is in any letter case. "" is a choice only if it is listed.

@@ -73,7 +73,7 @@ func Parse(raw []byte, k *Key) (*Document, error) {
 	}
 	var head struct{ Format int }
 	if json.Unmarshal(converted, &head) != nil || head.Format == 0 {
-		return nil, invalid("this is not a cluster's configuration, which begins with \"format: %d\"", Format)
+		return nil, invalid("a cluster's configuration begins with \"format: %d\", with no quotes around the number", Format)
 	}
 	if err := checkFormat(head.Format); err != nil {
 		return nil, err
@@ -81,9 +81,13 @@ func Parse(raw []byte, k *Key) (*Document, error) {
 	d := New()
 	err = strictjson.Unmarshal(converted, d)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return nil, invalid("a value in %s is of the type %s, but must be of the type %s", wrong.Field, wrong.Value, wrong.Type.Kind())
+		return nil, invalid("a value in %s is of the type %s, but must be of the type %s: write numbers without a unit or quotes, and quote text that looks like one",
+			wrong.Field, wrong.Value, wrong.Type.Kind())
 	} else if err != nil {
 		return nil, invalid("%s", strings.TrimPrefix(err.Error(), "json: "))
+	}
+	if err := d.checkPlaceholders(); err != nil {
+		return nil, err
 	}
 	if d.Secrets != "" {
 		if err := d.openSecrets(k); err != nil {

@@ -78,6 +78,7 @@ func TestBadFileNamesTheCause(t *testing.T) {
 		{head + "users: {a: {keys: {KEY: 1234-5678}}, b: {keys: {KEY: 1234-5678}}}", "both"},
 		{head + "buckets: {Photos: {}}", "capital"}, {head + "buckets: {abc: {quota: {bytes: 010}}}", "bytes"},
 		{head + "buckets: {abc: {lifecycle: [{prefix: , days: 1}]}}", "null"}, {head + "buckets: {abc: {cors: [{origins: [a]}]}}", "AllowedMethod"},
+		{head + "users: {a: {keys: {KEY: (not\u00a0shown)}}}", "placeholder"}, {head + "users: {a: {keys: {KEY: <redacted>}}}", "placeholder"},
 		{head + "settings: {hold: false}", "recovery"}, {fixture(t, "secrets-sealed.yaml"), "another key"},
 	} {
 		if _, err := clusterconfig.Parse([]byte(c[0]), other); err == nil || !strings.Contains(err.Error(), c[1]) {

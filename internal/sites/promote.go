@@ -86,6 +86,7 @@ func (o Operator) PlanPromotion(ctx context.Context, options PromoteOptions) (*P
 	case site.Inbound == nil || options.NoConfiguration:
 		if p.state.Applied == 0 {
 			p.state.Pending = []string{"the configuration"}
+			p.Plan.Notes = []string{"without the configuration, the buckets keep this site's quotas and roles, and their ACLs admit nobody"}
 		}
 		return p, nil
 	}

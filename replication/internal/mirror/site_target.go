@@ -219,8 +219,12 @@ func (in *intake) takeOffer(ctx context.Context, o *offer) error {
 }
 
 func errWritable(m *record) error {
-	return object.Errorf(object.KindExists, "bucket %s is writable at the target: \"bucketdb mirror demote '*'\" there makes it a target, "+
-		"and moves the changes that it has not sent into a snapshot", m.Name)
+	which := "'*'"
+	if m.State == namespace.MirrorPromoted {
+		which = m.Name
+	}
+	return object.Errorf(object.KindExists, "bucket %s is writable at the target: \"bucketdb mirror demote %s\" there makes it a target, "+
+		"and moves the changes that it has not sent into a snapshot", m.Name, which)
 }
 
 // findTarget returns the bucket that follows a source or has a point in common with it, or nil.
