@@ -127,7 +127,6 @@ func usePreviousFeatures(t *testing.T, n *Node) {
 	useGrowth(t, n)
 	useSignIn(t, n, root)
 	useMirrors(t, n)
-	useSites(t, n)
 }
 
 // useUserLimits sets limits, and creates one bucket more than they allow.
@@ -179,7 +178,7 @@ func recordFixture(t *testing.T) {
 	var partitions []partitionFixture
 	for _, use := range []func(*testing.T, *Node){usePreviousFeatures, useRecount, useBoundHolders, useNamedLinks, useForgottenBuckets,
 		useVersionEdits, useMountRetention, useEncryptedArrivals, useWritesAcrossAnEncryption, useEncryptedTree,
-		useLinkEvents, usePurges, useOvertakenWrite, useOvertakenArrivals, useTemporaryNames, useUnfinishedData, useUserLimits,
+		useLinkEvents, usePurges, useOvertakenWrite, useOvertakenArrivals, useTemporaryNames, useUnfinishedData, useUserLimits, useSites,
 		useUnlabeledFiles, useForest} {
 		use(t, n)
 		later, _ := logsOf(t, n) // entries that were trimmed before they were read fail the replay
