@@ -420,7 +420,7 @@ func TestRootListsOnlyReadableBuckets(t *testing.T) {
 		}
 		f.want(200, "GET", "/fs/inodes/"+root.ID.String(), "", as(ana))
 		there, missing := f.want(404, "GET", in+"entry?name=bbb", "", as(ana)), f.want(404, "GET", in+"entry?name=zzz", "", as(ana))
-		if strings.ReplaceAll(strings.ReplaceAll(there.body, "bbb", "zzz"), there.header.Get(api.HeaderRequestID), missing.header.Get(api.HeaderRequestID)) != missing.body {
+		if strings.NewReplacer(there.header.Get(api.HeaderRequestID), missing.header.Get(api.HeaderRequestID), "bbb", "zzz").Replace(there.body) != missing.body {
 			t.Errorf("a bucket of others can be told from none: %s, %s", there.body, missing.body)
 		}
 		f.want(403, "POST", in+"entry?name=ddd", `{"type":"dir"}`, as(ana))
