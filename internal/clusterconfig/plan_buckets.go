@@ -15,6 +15,19 @@ import (
 // metaOwner is the user metadata of a bucket's root that names its owner.
 const metaOwner = "bucketdb-owner"
 
+const settingLifecycle = "lifecycle"
+
+// ApplyLifecycle makes the change of one bucket's lifecycle rules, if the plan has one. A promotion needs it
+// first, because the rules run as soon as the bucket is writable.
+func (p *Plan) ApplyLifecycle(ctx context.Context, client *api.Client, bucket string) error {
+	for _, c := range p.Changes {
+		if c.Setting == settingLifecycle && c.Subject == BucketSubject(bucket) {
+			return c.run(ctx, client)
+		}
+	}
+	return nil
+}
+
 // bucketPlanner adds the changes of one bucket.
 type bucketPlanner struct {
 	*planner
@@ -82,7 +95,8 @@ func (b *bucketPlanner) automation() {
 	for i := range min(len(rules), len(b.new.Lifecycle)) { // a node names the rules that have no ID
 		rules[i].ID = when(b.new.Lifecycle[i].ID != "", rules[i].ID)
 	}
-	b.add(setting(b, "lifecycle", show(rules), show(b.new.Lifecycle), (*api.Client).SetLifecycle, []api.LifecycleRule(b.new.Lifecycle)).warning(len(b.new.Lifecycle) > 0, "deletes data"))
+	deletes := slices.ContainsFunc(b.new.Lifecycle, func(r api.LifecycleRule) bool { return !r.Off })
+	b.add(setting(b, settingLifecycle, show(rules), show(b.new.Lifecycle), (*api.Client).SetLifecycle, []api.LifecycleRule(b.new.Lifecycle)).warning(deletes, "deletes data"))
 
 	old, shown, hook := b.old.Webhook, b.new.Webhook, b.new.Webhook
 	hide(&old.URL, &shown.URL)

@@ -107,6 +107,12 @@ func (m *merger) mergeBuckets() {
 				leftOff[setting] = append(leftOff[setting], quoted(name))
 			}
 		}
+		if show(b.Lifecycle) != show(own.Lifecycle) { // rules from an earlier time could delete what the other site has kept
+			own.Lifecycle = slices.Clone(own.Lifecycle)
+			for i := range own.Lifecycle {
+				own.Lifecycle[i].Off = true
+			}
+		}
 		b.Scheme, b.Snapshots, b.Lifecycle, b.Webhook = own.Scheme, own.Snapshots, own.Lifecycle, own.Webhook
 		b.ObjectLock, b.MountRetention, b.Encryption = own.ObjectLock, own.MountRetention, own.Encryption || b.Encryption
 		if b.Versioning = cmp.Or(b.Versioning, own.Versioning); m.isNamesake(b.Owner) {
@@ -119,7 +125,7 @@ func (m *merger) mergeBuckets() {
 		m.want.Buckets[name] = b
 	}
 	for setting, buckets := range sorted(leftOff) {
-		m.note("%s are not applied in: %s", setting, strings.Join(buckets, ", "))
+		m.note("%s differ at the other cluster, and are not taken over, in: %s", setting, strings.Join(buckets, ", "))
 	}
 }
 

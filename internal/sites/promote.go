@@ -86,7 +86,7 @@ func (o Operator) PlanPromotion(ctx context.Context, options PromoteOptions) (*P
 	case site.Inbound == nil || options.NoConfiguration:
 		if p.state.Applied == 0 {
 			p.state.Pending = []string{"the configuration"}
-			p.Plan.Notes = []string{"without the configuration, the buckets keep this site's quotas and roles, and their ACLs admit nobody"}
+			p.Plan.Notes = []string{"without the configuration, the buckets keep this site's quotas, roles and lifecycle rules, and their ACLs admit nobody"}
 		}
 		return p, nil
 	}
@@ -226,6 +226,9 @@ func (p *Promotion) Run(ctx context.Context, progress func(left int)) error {
 		return err
 	}
 	promoting := o.each(ctx, p.Buckets, func(m *api.Mirror) error {
+		if err := p.Plan.ApplyLifecycle(ctx, o.Client, m.Bucket); err != nil {
+			return err
+		}
 		_, err := o.PromoteMirror(ctx, m.Bucket)
 		if err == nil || object.IsKind(err, object.KindInvalid) { // a repetition finds a source that sends again
 			err = o.await(ctx, m, api.MirrorPromoting)

@@ -263,3 +263,22 @@ func TestWayBackAfterTheSecondSiteHasDeletedAndExcludedBuckets(t *testing.T) {
 		main.awaitStored("new", "four")
 	})
 }
+
+func TestPromotionTurnsOffLifecycleRulesThatTheSourceLacks(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1, S3: true})
+		source.store(bucket, "kept")
+		must(t, source.sendAll())
+		target.awaitStored(bucket, "kept")
+		must(t, second(target.admin.SetLifecycle(t.Context(), bucket, []api.LifecycleRule{{ID: "outdated", Date: time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)}})))
+		target.interrupted(func(ctx context.Context, o sites.Operator) error {
+			err := promoteAll(ctx, o, sites.PromoteOptions{Key: key})
+			m, _ := target.admin.Mirror(t.Context(), bucket)
+			if rules := target.configuration().Buckets[bucket].Lifecycle; m.State != api.MirrorReceiving && !rules[0].Off {
+				t.Fatalf("the bucket is %s with the rules %+v", m.State, rules)
+			}
+			return err
+		})
+		must(t, checkStored(t, target.admin, bucket, "kept"))
+	})
+}
