@@ -202,8 +202,8 @@ func TestDrillDisturbsNeitherSite(t *testing.T) {
 			t.Errorf("a second drill: %v", err)
 		}
 		source.store(bucket, "two")
-		time.Sleep(2 * every)
-		must(t, errors.Join(checkStored(t, target.admin, bucket, "two"), checkStored(t, target.admin, "clone", "tested")))
+		target.awaitStored(bucket, "two")
+		must(t, checkStored(t, target.admin, "clone", "tested"))
 		if m := source.awaitSent(); m.LastError != "" || strings.Contains(fmt.Sprint(target.snapshots()), "drill") {
 			t.Errorf("the mirror is %+v, and its target has %q", m, target.snapshots())
 		}
@@ -248,7 +248,10 @@ func TestWayBackAfterTheSecondSiteHasDeletedAndExcludedBuckets(t *testing.T) {
 		main.store("stays", "two")
 		main.store(bucket, "three")
 		must(t, main.sendAll())
-		time.Sleep(2 * every)
+		dr.awaitStored("released", "one")
+		dr.awaitStored("stays", "two")
+		dr.awaitStored(bucket, "three")
+		main.awaitSent()
 		must(t, errors.Join(dr.promoteAll(sites.PromoteOptions{Key: key}), dr.admin.RemoveMirror(ctx, "released")))
 		wantError(t, dr.sendAll("released"), "writable at the target")
 		main.store(bucket, "unsent")

@@ -116,10 +116,16 @@ func TestSiteCoversFutureBucketsWithinTheTerms(t *testing.T) {
 		if schedule, err := target.admin.SnapshotSchedule(ctx, "later"); schedule != few.Schedule {
 			t.Errorf("the schedule is %+v: %v", schedule, err)
 		}
-		time.Sleep(2 * time.Minute)
-		list, err := target.admin.Snapshots(ctx, "later", false)
-		must(t, err)
-		scheduled := list[slices.IndexFunc(list, func(s api.Snapshot) bool { return s.Scheduled })]
+		var scheduled api.Snapshot
+		simcluster.Eventually(t, "a scheduled snapshot", func() error {
+			list, err := target.admin.Snapshots(ctx, "later", false)
+			i := slices.IndexFunc(list, func(s api.Snapshot) bool { return s.Scheduled })
+			if i < 0 {
+				return fmt.Errorf("the snapshots are %v: %v", list, err)
+			}
+			scheduled = list[i]
+			return nil
+		})
 		must(t, second(target.admin.Head(ctx, "later", api.SnapshotsDir+"/"+scheduled.Name+"/file", api.Conditions{})))
 		wantError(t, source.admin.RemoveMirror(ctx, "later"), "--exclude later")
 		wantError(t, source.admin.RemoveRemote(ctx, "other"), "mirror of all buckets")
@@ -134,7 +140,7 @@ func TestSiteCoversFutureBucketsWithinTheTerms(t *testing.T) {
 		if u := source.status().Unmirrored; len(u) != 2 || !strings.Contains(u[0].Refusal, "accepts 2") || !u[1].Excluded {
 			t.Errorf("without a mirror: %+v", u)
 		}
-		_, err = source.operator().PlanDemotion(ctx)
+		_, err := source.operator().PlanDemotion(ctx)
 		wantError(t, err, "bucket third is not mirrored")
 
 		few.Buckets, few.Quota.Bytes = 3, 4<<20
