@@ -16,12 +16,13 @@ import (
 
 // Options are the options of a backup, a restore or a check.
 type Options struct {
-	Jobs  int         // the number of files that are processed concurrently
+	Jobs  int         // the number of files that are processed concurrently; 0 means 1
 	Moved func(int64) // if not nil, is called with the number of bytes of each transfer
 	// FromSnapshot names the bucket's snapshot that a backup reads. "" takes a temporary one.
 	FromSnapshot string
-	// Configures says that the caller of a restore applies the cluster's configuration afterwards. The S3 ACLs
-	// of the objects hold again from then on, and that is also what reports the lifecycle rules.
+	// Configures says that the caller of a restore applies the cluster's configuration afterwards.
+	// The objects' S3 ACLs then take effect once it is applied, and the restore does not report the
+	// lifecycle rules that it omits.
 	Configures bool
 }
 

@@ -82,9 +82,9 @@ type Options struct {
 	// SyncCreate asks for the default: that each create is committed before it returns.
 	NoDelegations, SyncCreate bool
 	// Writeback lets calls in exclusively delegated directories, close among them, return before
-	// their commit. They are sent in order within a second, a crash loses a suffix of them, and the
-	// unmount and an fsync of the file or its directory report a failure. It excludes Sync and the
-	// two options above.
+	// their commit. They are sent in order, normally within a second. A crash can lose the last
+	// ones, and the unmount and an fsync of the file or its directory report a failure. It excludes
+	// Sync, SyncCreate and NoDelegations.
 	Writeback bool
 
 	// Export prepares the mount for the kernel's NFS server and for Samba. It implies AllowOther,

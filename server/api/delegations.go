@@ -60,7 +60,7 @@ type DelegatedEntry struct {
 	Plain   bool    `json:"plain,omitempty"`   // it has no extended attributes
 }
 
-// Delegation says who granted a directory.
+// Delegation describes a directory's delegation, and names the node that granted it.
 type Delegation struct {
 	Node  string          `json:"node"`
 	Epoch uint64          `json:"epoch"`
@@ -138,7 +138,7 @@ type DirectoryClaim struct {
 	Index uint64 `json:"index"`
 }
 
-// UnclaimRequest ends claims.
+// UnclaimRequest ends directory claims.
 type UnclaimRequest struct {
 	Claims []DirectoryClaim `json:"claims"`
 }
@@ -245,7 +245,7 @@ func (c *Client) CreateDelegated(ctx context.Context, dir object.InodeID, name s
 	return out, nil
 }
 
-// Unclaim ends claims of the holder of ctx. Repeating it is harmless.
+// Unclaim ends directory claims of the holder in ctx; see WithHolder. It is idempotent.
 func (c *Client) Unclaim(ctx context.Context, claims []DirectoryClaim) error {
 	k, err := (&call{op: "unclaim", method: "POST", path: "/fs/delegations/unclaim"}).withJSON(UnclaimRequest{claims})
 	if err != nil {

@@ -108,8 +108,8 @@ func (c *Client) GetRoom(ctx context.Context, ino object.InodeID) (*object.Inode
 }
 
 // Open is GetAttr that also returns the content of a regular file of 1 to most bytes. The content
-// is nil for other files, if it cannot be read, and if its version is known, which is the version
-// that the caller has cached, or 0.
+// is nil for other files, if it cannot be read, and if its version equals known. Pass the version
+// that the caller has cached as known, or 0 if it has none.
 func (c *Client) Open(ctx context.Context, ino object.InodeID, most int, known uint64) (n *object.Inode, content []byte, err error) {
 	q := url.Values{"content": {strconv.Itoa(most)}}
 	if known != 0 {

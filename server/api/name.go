@@ -64,8 +64,8 @@ func unescapedString(b []byte) (string, bool) {
 }
 
 // EscapeKey percent-encodes a key as the rest of a URL path, so that it arrives
-// byte for byte: '/' stays, except where proxies like to tidy up (at the start
-// and behind another '/'), and the components "." and ".." are encoded too.
+// byte for byte: '/' stays, except where proxies may remove it (at the start and after another
+// '/'), and the components "." and ".." are encoded too.
 func EscapeKey(key string) string {
 	var b strings.Builder
 	b.Grow(len(key) + 8)

@@ -8,7 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// HeaderGrant has the secret of a client's grants of quotas: 32 random hexadecimal digits, or NoGrant
+// HeaderGrant has the secret of a client's quota grants: 32 random hexadecimal digits, or NoGrant
 // in a request that is not to spend them. It has no prefix, so nodes without grants ignore it.
 const HeaderGrant, NoGrant = "Quota-Grant", "none"
 
@@ -27,8 +27,9 @@ func setGrant(ctx context.Context, h http.Header) {
 	}
 }
 
-// Reserve sets how much space in the bucket of a directory is reserved for this client's writes, for
-// 10 s: least bytes or no more than before, and up to most where there is plenty. Writes use it up.
+// Reserve reserves space for this client's writes in the bucket of a directory, for 10 s. It asks
+// for a total of least bytes, and for up to most if space is plentiful. If least is not available,
+// the reservation does not grow. Writes consume it.
 func (c *Client) Reserve(ctx context.Context, dir object.InodeID, least, most int64) (r Reservation, err error) {
 	return c.ReserveFiles(ctx, dir, ReserveRequest{Least: least, Most: most})
 }

@@ -67,7 +67,8 @@ type BucketUsage struct {
 	SnapshotBytes int64 `json:"snapshot_bytes,omitempty"` // that only its snapshots have
 }
 
-// UnfinishedUsage is what a bucket stores besides its BucketUsage. Together that may take the quota once more.
+// UnfinishedUsage is what a bucket stores besides its BucketUsage. It has a separate allowance of
+// the same size as the quota.
 type UnfinishedUsage struct {
 	UploadBytes int64 `json:"upload_bytes"` // in the parts of multipart uploads
 	Uploads     int64 `json:"uploads"`
@@ -403,9 +404,9 @@ type Reservation struct {
 	Contested bool  `json:"contested,omitempty"` // the refusal is due to other reservations
 	Files     int64 `json:"files,omitempty"`     // as Bytes
 	Recalling bool  `json:"recalling,omitempty"` // the refusal ends once other clients return their spare
-	Anywhere  bool  `json:"anywhere,omitempty"`  // it is a grant, which writes through any node spend
+	Anywhere  bool  `json:"anywhere,omitempty"`  // it is a quota grant, which writes through any node spend
 	Versioned bool  `json:"versioned,omitempty"` // overwrites also consume it
-	Granted   bool  `json:"granted,omitempty"`   // it is a grant, even if the disks are low and it is not Anywhere
+	Granted   bool  `json:"granted,omitempty"`   // it is a quota grant, even if the disks are low and it is not Anywhere
 }
 
 // Partition is one Raft group.

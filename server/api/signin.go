@@ -10,7 +10,7 @@ import (
 // SessionTokenPrefix begins the session token of temporary credentials. No access key has a tilde.
 const SessionTokenPrefix = "bds1~"
 
-// IsSessionToken reports whether a text claims to be a session token of BucketDB.
+// IsSessionToken reports whether a string looks like a session token. It does not verify it.
 func IsSessionToken(s string) bool { return strings.HasPrefix(s, SessionTokenPrefix) }
 
 // Session is a set of temporary credentials, and the response to POST /login/session.
@@ -48,7 +48,7 @@ type LoginProviders struct {
 	Providers []LoginProvider `json:"providers"` // by name
 }
 
-// LoginProvider is what anyone may know of a provider.
+// LoginProvider is the public description of a provider.
 type LoginProvider struct {
 	Name      string `json:"name"`
 	Dashboard bool   `json:"dashboard"` // it has a dashboard URL

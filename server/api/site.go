@@ -131,7 +131,8 @@ func (c *Client) Site(ctx context.Context) (s Site, err error) {
 	return s, err
 }
 
-// ChangeSite changes that part. It fails with KindVersion while the cluster's upgrade is not finished.
+// ChangeSite changes the cluster's part in mirrors of all buckets. It fails with KindVersion while
+// the cluster's upgrade is not finished.
 func (c *Client) ChangeSite(ctx context.Context, change SiteChange) error {
 	return c.change(ctx, siteCall("change site", "PATCH", "/site"), change)
 }
@@ -141,8 +142,9 @@ func (c *Client) Configuration(ctx context.Context) ([]byte, error) {
 	return c.doBytes(ctx, siteCall("export configuration", "GET", "/configuration"))
 }
 
-// SealedConfiguration returns that JSON with its secrets, compressed with gzip and encrypted with age. Only
-// an administrator may name a public key. For "" the cluster uses its own, or fails with KindNotFound.
+// SealedConfiguration returns the cluster's configuration as JSON with its secrets, compressed with
+// gzip and encrypted with age. Only an administrator may name a public key. For "" the cluster uses
+// its own, or fails with KindNotFound.
 func (c *Client) SealedConfiguration(ctx context.Context, key string) ([]byte, error) {
 	k, err := siteCall("export configuration", "POST", "/configuration/sealed").withJSON(SealRequest{key})
 	if err != nil {

@@ -30,9 +30,9 @@ func newSession(id object.ClientID) *session {
 const fenceTokens = 1 << 20
 
 // ResumeSession continues the session of a client that has ended, with its locks and its open-file
-// references. above must exceed every sequence number of that client, which is one for each mutation,
-// and 2^20 more than its own above if it was resumed itself. If a request of that client may still be
-// on its way, call FenceSession before the first mutation.
+// references. above must exceed every sequence number that the earlier client used. A client uses
+// one for each mutation, and a resumed one starts 2^20 past the above that it was given. If a
+// request of that client may still be on its way, call FenceSession before the first mutation.
 func (c *Client) ResumeSession(id object.ClientID, above uint64) {
 	s := newSession(id)
 	s.next, s.ack = above+fenceTokens, above+fenceTokens

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// AllBuckets, as the bucket of a grant, stands for every bucket and for the cluster itself.
+// AllBuckets, as the bucket of a role grant, stands for every bucket and for the cluster itself.
 const AllBuckets = "*"
 
 // Users is the response to GET /users.
@@ -31,7 +31,7 @@ type AccessKey struct {
 // Grant is a user's role in a bucket.
 type Grant struct {
 	Bucket Name   `json:"bucket"` // or AllBuckets
-	Role   string `json:"role"`   // read, write or owner; none revokes the grant
+	Role   string `json:"role"`   // read, write, owner or mirror; none revokes the role
 }
 
 // Login is the response to GET and POST /login. It describes the caller.

@@ -1,7 +1,8 @@
 // Package auth authenticates and authorizes the requests of every API, using the users, access keys
 // and grants in the control group. See DESIGN.md.
 //
-// This package is an implementation detail of BucketDB and is not meant to be used as an API.
+// A program that runs package server needs only EnsureRoot, OpenCertificate and NewRates. The rest
+// is an implementation detail of BucketDB.
 package auth
 
 import (
