@@ -65,7 +65,7 @@ func (n *Node) adoptState() {
 	n.content.RewritePacer.SetRate(cmp.Or(s.Settings.RewriteRate, n.cfg.rewriteRate))
 	n.cluster.Adopt(s)
 	if n.looping > 0 {
-		n.startPartitionLoops()
+		n.startPartitionTasks()
 	}
 	if len(s.Webhooks) > 0 { // a webhook may have been set or removed while events wait
 		for _, p := range n.coord.Partitions() {

@@ -104,7 +104,7 @@ func TestAllUploadsOfAGoneBucketEndInOneRound(t *testing.T) {
 		if err := n.DeleteBucket(ctx, "gone"); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.multipart.AbortAbandoned(); err != nil {
+		if err := n.multipart.AbortAbandoned(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		left := map[string]int{}

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
@@ -57,7 +58,7 @@ type Node struct {
 	book        *steward.Book
 	steward     *steward.Steward
 	adopting    wait.Mutex // held while a map is adopted; guards looping
-	looping     int        // the partitions whose loops were started
+	looping     int        // the partitions whose tasks were started
 
 	ready, closing atomic.Bool
 	leaderless     atomic.Int64 // consecutive checks that found no leader of the control group
@@ -73,6 +74,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	}
 	n := &Node{cfg: cfg, log: cfg.Logger, started: time.Now(), dir: cfg.dir()}
 	n.background = background.New(n.log)
+	n.jobs = &jobs.Runner{Log: n.log, Go: n.background.Go, Boost: func() int64 { return n.repair.Boost() }}
 	defer func() {
 		if err != nil {
 			n.shutdown()
@@ -100,7 +102,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n.disks.CheckReserve()
+	_ = n.disks.CheckReserve() // the job disks tries again
 	if cfg.starting != nil {
 		cfg.starting(n)
 	}
@@ -129,7 +131,7 @@ func (n *Node) openStores(ctx context.Context) (quarantined bool, err error) {
 		return false, err
 	}
 	n.secrets = &secrets.Keyring{
-		Background: n.background, Log: n.log, RequiresAuth: n.cfg.Closed, FS: n.cfg.FS,
+		Log: n.log, RequiresAuth: n.cfg.Closed, FS: n.cfg.FS,
 		Join: n.cfg.Join, MetadataPath: n.cfg.MetadataPath, NodeID: n.cfg.NodeID,
 		Peer: n.cfg.Peer, Secret: n.cfg.Secret, SecretFile: n.cfg.SecretFile,
 		Use: n.useSecrets,
@@ -187,6 +189,8 @@ func (n *Node) shutdown() error {
 	n.background.Stop()
 	var errs []error
 	if n.host != nil {
+		n.diskSet.StopEvacuations()
+		n.upgrade.Close()
 		n.outbox.Close()
 		n.events.Close()
 		errs = append(errs, n.leaveCluster())

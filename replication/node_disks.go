@@ -27,11 +27,9 @@ func ChangeDisks(ctx context.Context, cfg Config, change DiskChange) (pending bo
 	return disks.Apply(ctx, cfg.dir(), change)
 }
 
-// watchDisks follows the disks, and has what a change cost or brought back repaired and audited.
-func (n *Node) watchDisks() {
-	n.diskSet.Run(n.background.Context(), func() {
-		n.repair.Moves.Compare.Notify()
-		n.orphans.Wake.Notify()
-		n.disks.Remeasure()
-	})
+// onDisksChanged has what a change cost or brought back repaired and audited.
+func (n *Node) onDisksChanged() {
+	n.repair.Moves.Compare.Notify()
+	n.orphans.Wake.Notify()
+	n.disks.Remeasure.Notify()
 }

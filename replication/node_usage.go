@@ -32,9 +32,7 @@ func (n *Node) VersionCounts(ctx context.Context, roots []object.InodeID) map[ob
 }
 
 // LeadsControlGroup reports whether this node is the leader of the control group.
-func (n *Node) LeadsControlGroup() bool {
-	return n.coord.Partitions()[object.Control].LeaderReplica() != nil
-}
+func (n *Node) LeadsControlGroup() bool { return n.coord.LeadsControl() }
 
 // TrafficTotals returns the requests that this node has recorded for its most busy users and buckets.
 func (n *Node) TrafficTotals(most int) (users, buckets TrafficTotals) { return n.load.Totals(most) }

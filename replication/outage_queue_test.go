@@ -137,10 +137,10 @@ func TestClockStepKeepsReservedIDs(t *testing.T) {
 		time.Sleep(2 * grace)
 
 		host.SetWallClockAhead(48 * time.Hour)
-		n.gc.ExpireSessions(grace)
+		must(t, n.gc.ExpireSessions(t.Context(), grace))
 		active.send(active.file("first", "text"))
 		time.Sleep(grace)
-		n.gc.ExpireSessions(grace)
+		must(t, n.gc.ExpireSessions(t.Context(), grace))
 		active.send(active.file("second", "text"))
 		if _, err := n.ApplyBatch(idle.own(), DelegatedBatch{Calls: []DelegatedCall{idle.file("late", "text")}}); err == nil {
 			t.Error("the IDs of an idle holder are still reserved")

@@ -412,13 +412,13 @@ func TestSessionsStayWhileClocksDisagree(t *testing.T) {
 			return err == nil && slices.Contains(list, s)
 		}
 		hosts[slices.Index(nodes, n)].SetWallClockAhead(48 * time.Hour)
-		if n.gc.ExpireSessions(0); !kept() {
+		if n.gc.ExpireSessions(t.Context(), 0) == nil || !kept() {
 			t.Error("a session ended by a clock that nobody shares")
 		}
 		for _, h := range hosts {
 			h.SetWallClockAhead(48 * time.Hour)
 		}
-		if n.gc.ExpireSessions(0); kept() {
+		if must(t, n.gc.ExpireSessions(t.Context(), 0)); kept() {
 			t.Error("an idle session stays")
 		}
 	})

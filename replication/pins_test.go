@@ -176,7 +176,7 @@ func TestHoldAgainstALateReclaim(t *testing.T) {
 		if err := n.Hold(ctx, mine, []object.InodeID{f.ID}); err != nil {
 			t.Fatal(err)
 		}
-		spared, err := n.gc.ReclaimItems(p, &namespace.Reclaim{Items: list, Seen: seen})
+		spared, err := n.gc.ReclaimItems(t.Context(), p, &namespace.Reclaim{Items: list, Seen: seen})
 		if err != nil || !spared {
 			t.Fatal(spared, err)
 		}

@@ -295,7 +295,7 @@ func TestUploadOfManyPartsEndsWhateverHappens(t *testing.T) {
 		}
 		_, err = n.PutPart(ctx, "box", "m", up.ID, 1, strings.NewReader("late"), 4)
 		assert.Kind(t, err, object.KindNotFound)
-		if err := n.multipart.AbortAbandoned(); err != nil {
+		if err := n.multipart.AbortAbandoned(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if r := checkAtRest(t, n); r.Extents != 0 {

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -404,7 +403,7 @@ func strays(t *testing.T, n *Node) {
 	for id := range n.coord.PartitionIDs(coord.FirstData) {
 		var list []namespace.Stray
 		err := n.coord.InView(t.Context(), id, func(v *namespace.View) (err error) {
-			list, err = v.Strays(0, rewrite.MaxCounted)
+			list, err = v.Strays(0, coord.MaxCounted)
 			return err
 		})
 		for _, s := range list {
@@ -452,8 +451,8 @@ func TestARewriteGoesOnWhereItFailed(t *testing.T) {
 		waitFor(t, "the rewriting", func() bool {
 			for _, p := range n.coord.Partitions() {
 				if r := p.LeaderReplica(); r != nil {
-					_, _ = n.rewriter.WalkAll(p, r)
-					_, _ = n.rewriter.ReencodePartition(p, r, map[object.InodeID]time.Time{})
+					_, _ = n.rewriter.WalkAll(t.Context(), p, r)
+					_, _ = n.rewriter.ReencodePartition(t.Context(), p, r, rewrite.Failures{})
 				}
 			}
 			r, err := n.Rewriting(ctx, b)

@@ -29,6 +29,8 @@ type Status struct {
 	// DeadChunkBytes estimates the bytes of live chunks that no file uses, before replication, in
 	// the partitions that this node leads.
 	DeadChunkBytes int64
+	// Splits counts the directories and fragments that this node has split since it started.
+	Splits int64
 
 	// Faults are the nodes that half work and the links that fail.
 	Faults []Fault
@@ -76,7 +78,7 @@ func (n *Node) describe(ctx context.Context) peers.Info {
 		Incarnation: n.cluster.Incarnation, Version: formats.ReleaseOf(n.cfg.versions[1]), Started: n.started, Ready: n.Ready() == nil,
 		Full: n.disks.AtReserve.Load(), NearFull: n.disks.NearlyFull.Load(), Chunks: n.repair.Status(),
 		Keys: n.keys.Prints(), SettingsDigest: n.cluster.SettingsDigest(), Stored: n.disks.Stored(),
-		Disks: n.diskSet.List(), Upgrade: n.upgrade.Describe(),
+		Disks: n.diskSet.List(), Upgrade: n.upgrade.Describe(), FailingJobs: n.FailingJobs(),
 	}
 	failing := n.snapshots.FailingSchedules()
 	f.FailingSchedules = failing[:min(len(failing), peers.MaxFailingSchedules)]
@@ -85,10 +87,8 @@ func (n *Node) describe(ctx context.Context) peers.Info {
 		n.background.LogFailure("measuring the disks", err)
 		f.Ready = false
 	}
-	for _, p := range n.coord.Partitions() {
-		if r := p.LeaderReplica(); r != nil {
-			f.Leads = append(f.Leads, peers.LedPartition{Partition: p.ID, Term: r.Group.Stats().Term, Applied: r.Machine.Applied()})
-		}
+	for p, r := range n.coord.Led(object.Control) {
+		f.Leads = append(f.Leads, peers.LedPartition{Partition: p.ID, Term: r.Group.Stats().Term, Applied: r.Machine.Applied()})
 	}
 	return f
 }
@@ -111,7 +111,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	}
 	s.Stored, s.Disks = n.disks.Stored(), slices.Clone(n.diskSet.List())
 	s.Chunks = n.repair.Status()
-	s.DeadChunkBytes = n.rewriter.DeadBytes.Load()
+	s.DeadChunkBytes, s.Splits = n.rewriter.DeadBytes.Load(), n.splitter.Begun.Load()
 	s.Faults = n.Faults()
 	s.Locks = n.locks.Status()
 	s.Webhooks = n.outbox.Status()

@@ -373,11 +373,11 @@ func TestWebhookReceiverIsAway(t *testing.T) {
 		if !slices.Equal(order, want) {
 			t.Fatalf("%q, want %q", order, want)
 		}
-		n.buckets.DropEndedWebhooks(time.Now())
+		must(t, n.buckets.DropEndedWebhooks(t.Context(), time.Now()))
 		if n.Webhook(b.Root) == nil {
 			t.Fatal("the webhook went with its bucket")
 		}
-		n.buckets.DropEndedWebhooks(time.Now().Add(8 * 24 * time.Hour))
+		must(t, n.buckets.DropEndedWebhooks(t.Context(), time.Now().Add(8*24*time.Hour)))
 		eventually(t, "the end of the webhook, and its secrets", func() error {
 			if h := n.Webhook(b.Root); h != nil {
 				return fmt.Errorf("%+v", h)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/admin"
 	"github.com/skshohagmiah/bucketdb/replication/internal/admission"
@@ -62,6 +63,7 @@ import (
 // subsystems are the parts of a node. Each uses only parts that are listed before it.
 type subsystems struct {
 	background  *background.Runner
+	jobs        *jobs.Runner
 	cluster     *cluster.Member
 	coord       *coord.Coordinator
 	host        *replicas.Host
@@ -149,7 +151,7 @@ func (n *Node) wireCoordinator() error {
 // wireChunks builds what looks after this node's chunks.
 func (n *Node) wireChunks() (err error) {
 	n.orphans = &orphans.Auditor{
-		Background: n.background, Cluster: n.cluster, Coord: n.coord, Log: n.log,
+		Cluster: n.cluster, Coord: n.coord, Log: n.log,
 		Store: n.chunks,
 		Wake:  wait.NewSignal(),
 		DeleteLocal: func(ctx context.Context, ids []object.ChunkID) error {
@@ -178,9 +180,9 @@ func (n *Node) wireChunks() (err error) {
 // wireServices builds what needs no names.
 func (n *Node) wireServices() {
 	n.disks = &diskspace.Monitor{
-		Background: n.background, Log: n.log, Store: n.chunks, FS: n.cfg.FS,
+		Log: n.log, Store: n.chunks, FS: n.cfg.FS,
 		MetadataPath: n.cfg.MetadataPath, MetadataReserve: n.cfg.MetadataReserve,
-		MetadataSize: n.dir.MetadataSize,
+		MetadataSize: n.dir.MetadataSize, Remeasure: wait.NewSignal(),
 	}
 	n.load = &load.Service{Cluster: n.cluster, Started: n.started}
 	n.events = events.New(events.Deps{
@@ -213,7 +215,7 @@ func (n *Node) wireServices() {
 		Responds: n.peers.Responds, OnEnd: n.resumeReclaiming, Rows: n.cfg.recountRows,
 	}
 	n.admin = &admin.Service{
-		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
+		Background: n.background, Jobs: n.jobs, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
 		Peers: n.peers, Admission: n.admission, Upgrade: n.upgrade, Recount: n.recount, Log: n.log,
 		KeepLead: func(id object.PartitionID, d time.Duration) { n.steward.KeepLead(id, d) },
 	}
@@ -241,7 +243,7 @@ func (n *Node) wireTree() {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord,
 		ResolveRename: func(ctx context.Context, rec *namespace.DirRename) error { return n.rename.Resolve(ctx, rec) },
 	})
-	n.growth = &growth.Service{Background: n.background, Cluster: n.cluster, Coord: n.coord, Labels: n.labels, Orphans: n.orphans}
+	n.growth = &growth.Service{Cluster: n.cluster, Coord: n.coord, Labels: n.labels, Orphans: n.orphans}
 	n.quota = quota.New(quota.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
 		Content: n.content, Paths: n.paths, OpenFiles: n.openFiles,
@@ -254,7 +256,7 @@ func (n *Node) wireTree() {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths,
 	}
 	n.dentries = &dentries.Editor{
-		Background: n.background, Coord: n.coord, Paths: n.paths, Quota: n.quota,
+		Coord: n.coord, Paths: n.paths, Quota: n.quota,
 	}
 	n.versions = &versions.Store{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Content: n.content,
@@ -303,7 +305,7 @@ func (n *Node) wireTree() {
 		Peers: n.peers, Interval: janitorEvery,
 	})
 	n.mirrors = mirror.New(mirror.Deps{
-		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers, Content: n.content, Paths: n.paths,
+		Background: n.background, Jobs: n.jobs, Cluster: n.cluster, Coord: n.coord, Peers: n.peers, Content: n.content, Paths: n.paths,
 		Quota: n.quota, Encryption: n.encryption, Dentries: n.dentries, Rename: n.rename, Buckets: n.buckets, Files: n.files,
 		Versions: n.versions, Snapshots: n.snapshots, Users: n.users, Log: n.log,
 	})
@@ -320,12 +322,12 @@ func (n *Node) wireTree() {
 		Cluster: n.cluster, Coord: n.coord, Delegations: n.delegations, Locks: n.locks,
 	}
 	n.outbox = outbox.New(outbox.Deps{
-		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths,
+		Background: n.background, Jobs: n.jobs, Cluster: n.cluster, Coord: n.coord, Paths: n.paths,
 		Notices: n.notices, Versions: n.versions, Log: n.log,
 	})
-	n.vacuum = &vacuum.Service{Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths}
+	n.vacuum = &vacuum.Service{Cluster: n.cluster, Coord: n.coord, Paths: n.paths}
 	n.rewriter = &rewrite.Rewriter{
-		Background: n.background, Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
+		Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
 		Content: n.content, Listing: n.listing, Log: n.log, ReclaimInterval: n.cfg.reclaimEvery,
 	}
 }

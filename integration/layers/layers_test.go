@@ -43,6 +43,7 @@ var floors = map[string]int{
 	"internal/warmup":         0,
 	"internal/cors":           0,
 	"internal/keep":           0,
+	"internal/jobs":           61,
 	"internal/lifecycle":      61,
 	"internal/clusterconfig":  62,
 	"internal/sites":          63,

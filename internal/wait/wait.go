@@ -24,6 +24,14 @@ func (s Signal) Notify() {
 	}
 }
 
+// Clear drops a pending wake-up.
+func (s Signal) Clear() {
+	select {
+	case <-s:
+	default:
+	}
+}
+
 // Sleep waits for d or for a wake-up. It returns ctx's error if ctx ends first.
 func (s Signal) Sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)

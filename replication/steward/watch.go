@@ -1,9 +1,11 @@
 package steward
 
 import (
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -175,6 +177,7 @@ type complaints struct {
 type complaint struct {
 	at    time.Time
 	error string
+	what  string // "" once the step has succeeded
 }
 
 // complainEvery is how often the same is said.
@@ -193,6 +196,9 @@ func (c *complaints) outcome(subject, what string, err error, args ...any) {
 	since, ok := c.failing[subject]
 	if err == nil {
 		delete(c.failing, subject)
+		if last, ok := c.last[subject]; ok {
+			c.last[subject] = complaint{at: last.at, error: last.error}
+		}
 	} else if !ok {
 		since = c.now()
 		c.failing[subject] = since
@@ -216,10 +222,25 @@ func (c *complaints) warn(subject, what string, err error, args ...any) {
 		if len(c.last) > 10000 { // subjects are partitions and nodes: this is never reached
 			clear(c.last)
 		}
-		c.last[subject] = complaint{now, err.Error()}
+		c.last[subject] = complaint{now, err.Error(), what}
 	}
 	c.mu.Unlock()
 	if !again {
 		c.log.Warn(what, append(args, "error", err)...)
 	}
+}
+
+// Failure returns the latest failure of a step that has not succeeded since, unless the step is no
+// longer tried. A node that does not respond is no failure of the reconciler.
+func (s *Steward) Failure() (err error) {
+	c := s.complain
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	latest := c.now().Add(-3 * complainEvery)
+	for subject, last := range c.last {
+		if last.what != "" && last.at.After(latest) && !strings.HasPrefix(subject, "ask ") {
+			latest, err = last.at, fmt.Errorf("%s (%s): %s", last.what, subject, last.error)
+		}
+	}
+	return err
 }

@@ -23,6 +23,9 @@ type Cluster struct {
 	Faults []Fault `json:"faults,omitempty"`
 	// FailingSchedules are the first 100 snapshot schedules whose latest attempt failed.
 	FailingSchedules []ScheduleFailure `json:"failing_schedules,omitempty"`
+	// FailingJobs names the background jobs that keep failing on some node, and PausedJobs the paused ones.
+	FailingJobs []string `json:"failing_jobs,omitempty"`
+	PausedJobs  []string `json:"paused_jobs,omitempty"`
 	// Mirrors are those of all buckets.
 	Mirrors []Mirror `json:"mirrors,omitempty"`
 	// Unmirrored are the buckets whose changes reach no other site, if the cluster has a remote.

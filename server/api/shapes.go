@@ -427,6 +427,8 @@ type Health struct {
 	Faults string `json:"faults,omitempty"`
 	// FailingMirrors counts the mirrors, from or to the cluster, whose latest attempt has failed.
 	FailingMirrors int `json:"failing_mirrors,omitempty"`
+	// FailingJobs counts the background jobs that keep failing on this node.
+	FailingJobs int `json:"failing_jobs,omitempty"`
 }
 
 // The kinds of events.

@@ -7,13 +7,17 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/time/rate"
+	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -21,7 +25,8 @@ import (
 const (
 	// expireEvery is how often a node looks for buckets whose round is due: after each midnight, and when their rules changed.
 	expireEvery = time.Minute
-	// expireRate is how many objects and uploads a node ends in a second, and expirePages how many pages of a listing it reads.
+	// expireRate is how many deletions a node makes in a second while its clients are busy, and expirePages
+	// how many pages of a listing it reads. jobs.Boost multiplies both.
 	expireRate  = 100
 	expirePages = 5
 	// expirePage bounds a page, and so the memory: an object's record can be large.
@@ -38,7 +43,8 @@ type Expirer struct {
 
 	node        *replication.Node
 	log         *slog.Logger
-	ends, pages *rate.Limiter
+	ends, pages *jobs.Limiter
+	due         atomic.Int64                // the buckets that the current or last round has not finished
 	done        map[object.InodeID]finished // of the buckets that this node leads, by root directory
 
 	ended  *prometheus.CounterVec
@@ -53,7 +59,7 @@ type finished struct {
 
 // New makes the expirer of a node.
 func New(node *replication.Node, logger *slog.Logger) *Expirer {
-	e := &Expirer{node: node, log: logger.With("component", "lifecycle"), Now: time.Now, ends: rate.NewLimiter(expireRate, expireRate), pages: rate.NewLimiter(expirePages, 1),
+	e := &Expirer{node: node, log: logger.With("component", "lifecycle"), Now: time.Now, ends: jobs.NewLimiter(expireRate, expireRate), pages: jobs.NewLimiter(expirePages, 1),
 		done: map[object.InodeID]finished{},
 		ended: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "bucketdb_lifecycle_ended_total",
 			Help: "Items expired by lifecycle rules (objects, versions, uploads) since this node started."}, []string{"what"}),
@@ -69,84 +75,69 @@ func (e *Expirer) Metrics() []prometheus.Collector { return []prometheus.Collect
 
 // Run works until ctx ends.
 func (e *Expirer) Run(ctx context.Context) {
-	repeat(ctx, func() {
-		if err := e.Round(ctx); err != nil && ctx.Err() == nil {
-			e.log.Warn("lifecycle expiry failed; trying again later", "error", err)
-		}
-	})
+	e.node.RunLifecycle(ctx, jobs.Task{Every: simhook.Size(simhook.ExpireEvery, expireEvery), Run: e.Round, Backlog: e.due.Load})
 }
 
 // Watch deletes nothing. Until ctx ends, it calls found once for each bucket whose rules Run would
 // apply.
 func (e *Expirer) Watch(ctx context.Context, found func(bucket string)) {
-	reported := map[object.InodeID]bool{}
-	repeat(ctx, func() {
-		err := e.eachLed(ctx, func(b replication.Bucket, _ []byte) error {
+	for reported := map[object.InodeID]bool{}; ctx.Err() == nil; _ = wait.Sleep(ctx, expireEvery) {
+		buckets, _ := e.ledBuckets(ctx) // the next look finds the others
+		for _, b := range buckets {
 			if !reported[b.Root] {
 				reported[b.Root] = true
 				found(b.Name)
 			}
-			return nil
-		})
-		if err != nil {
-			e.log.Debug("cannot look for lifecycle rules; trying again later", "error", err)
-		}
-	})
-}
-
-// repeat calls do at once, and then every expireEvery until ctx ends.
-func repeat(ctx context.Context, do func()) {
-	tick := time.NewTicker(simhook.Size(simhook.ExpireEvery, expireEvery))
-	defer tick.Stop()
-	for {
-		do()
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
 		}
 	}
 }
 
 // Round applies the rules of the buckets that this node leads, except where the same rules were
-// already applied today.
+// already applied today and no operator has asked.
 func (e *Expirer) Round(ctx context.Context) error {
-	done := map[object.InodeID]finished{} // without those that are gone, or led by others now
-	err := e.eachLed(ctx, func(b replication.Bucket, raw []byte) error {
-		now := finished{lifecycle.Midnight(e.Now()), string(raw)}
-		if e.done[b.Root] != now {
-			if err := e.bucket(ctx, b, raw); err != nil {
-				return object.WithOp(err, "lifecycle", b.Name, "")
-			}
+	earlier := e.done
+	e.done = map[object.InodeID]finished{} // without those that are gone, or led by others now
+	today := func(b replication.Bucket) finished {
+		return finished{lifecycle.Midnight(e.Now()), string(b.Xattrs[lifecycle.Attribute])}
+	}
+	buckets, failed := e.ledBuckets(ctx)
+	buckets = slices.DeleteFunc(buckets, func(b replication.Bucket) bool {
+		done := earlier[b.Root] == today(b) && !jobs.Requested(ctx)
+		if done {
+			e.done[b.Root] = earlier[b.Root]
 		}
-		done[b.Root] = now
-		return nil
+		return done
 	})
-	e.done = done
-	return err
+	e.due.Store(int64(len(buckets)))
+	for _, b := range buckets {
+		began := today(b)
+		if err := e.bucket(ctx, b, b.Xattrs[lifecycle.Attribute]); err != nil {
+			failed = errors.Join(failed, object.WithOp(err, "lifecycle", b.Name, ""))
+			continue
+		}
+		e.done[b.Root] = began
+		e.due.Add(-1)
+	}
+	return failed
 }
 
-// eachLed calls do for each bucket that this node leads and that has rules. It continues after errors.
-func (e *Expirer) eachLed(ctx context.Context, do func(b replication.Bucket, rules []byte) error) error {
-	buckets, err := e.node.Buckets(ctx)
-	if err != nil {
-		return err
-	}
-	var errs []error
+// ledBuckets returns the buckets that this node leads and that have rules. It continues after errors.
+func (e *Expirer) ledBuckets(ctx context.Context) (led []replication.Bucket, failed error) {
+	buckets, failed := e.node.Buckets(ctx)
 	for _, b := range buckets {
 		if !e.node.Leads(b.Root) || e.node.IsReadOnly(b.Root) {
 			continue
 		}
-		root, err := e.node.GetAttr(ctx, b.Root)
-		switch {
+		switch root, err := e.node.GetAttr(ctx, b.Root); {
 		case object.IsKind(err, object.KindStale): // deleted meanwhile
 		case err != nil:
-			errs = append(errs, err)
+			failed = errors.Join(failed, err)
 		case len(root.Xattrs[lifecycle.Attribute]) > 0:
-			errs = append(errs, do(b, root.Xattrs[lifecycle.Attribute]))
+			b.Xattrs = map[string][]byte{lifecycle.Attribute: root.Xattrs[lifecycle.Attribute]}
+			led = append(led, b)
 		}
 	}
-	return errors.Join(errs...)
+	return led, failed
 }
 
 func (e *Expirer) bucket(ctx context.Context, b replication.Bucket, raw []byte) error {
@@ -156,7 +147,6 @@ func (e *Expirer) bucket(ctx context.Context, b replication.Bucket, raw []byte) 
 	}
 	start := time.Now()
 	t := tally{e: e}
-	b.Xattrs = map[string][]byte{lifecycle.Attribute: raw}
 	err = errors.Join(e.objects(ctx, b, &rules, &t), e.versions(ctx, b, &rules, &t), e.uploads(ctx, b, &rules, &t))
 	if t.objects+t.versions+t.uploads > 0 || t.err != nil {
 		e.log.Info("a bucket's lifecycle", "bucket", b.Name, "objects", t.objects, "versions", t.versions, "uploads", t.uploads, "failures", t.failures, "took", time.Since(start).Round(time.Millisecond))
@@ -167,23 +157,28 @@ func (e *Expirer) bucket(ctx context.Context, b replication.Bucket, raw []byte) 
 // tally counts what a round did.
 type tally struct {
 	e                                    *Expirer
+	mu                                   sync.Mutex // guards what follows, while objects are deleted
 	objects, versions, uploads, failures int
 	err                                  error // the first failure
 }
 
 // note takes the outcome of one deletion. What was changed or deleted by somebody else meanwhile is as it should be. An error ends the round.
 func (t *tally) note(what string, count *int, err error) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	switch {
 	case err == nil:
 		*count++
 		t.e.ended.WithLabelValues(what).Inc()
 	case object.IsKind(err, object.KindPrecondition), object.IsKind(err, object.KindNotFound), object.IsKind(err, object.KindBucketNotFound):
+	case errors.Is(err, context.Canceled): // by a pause
+		return err
 	default:
 		if t.err == nil {
 			t.err = err
 		}
 		t.e.failed.Inc()
-		if t.failures++; t.failures == expireFailures {
+		if t.failures++; t.failures >= expireFailures {
 			return object.Errorf(object.KindUnavailable, "%d failures", t.failures)
 		}
 	}
@@ -204,27 +199,33 @@ func (e *Expirer) objects(ctx context.Context, b replication.Bucket, rules *life
 		if err := e.same(ctx, b); err != nil {
 			return err
 		}
+		g, deleting := errgroup.WithContext(ctx)
+		g.SetLimit(int(jobs.Boost(ctx))) // one deletion at a time would not reach the higher rates
 		for _, o := range page.Objects {
-			if o.Inode.IsDir() || !rules.IsExpired(o.Key, o.Inode, e.Now()) {
-				continue
+			if !o.Inode.IsDir() && rules.IsExpired(o.Key, o.Inode, e.Now()) {
+				g.Go(func() error { return e.deleteObject(deleting, b.Name, o, rules, t) })
 			}
-			if err := e.ends.Wait(ctx); err != nil {
-				return err
-			}
-			now, err := e.node.Stat(ctx, b.Name, o.Key)
-			if err == nil && !rules.IsExpired(o.Key, now.Inode, e.Now()) { // its tags were changed since, which the conditions do not tell
-				continue
-			}
-			if err == nil {
-				err = e.node.Delete(ctx, b.Name, o.Key, replication.Conditions{IfMatch: []string{o.Inode.ETag()}, Version: o.Inode.Version})
-			}
-			if err := t.note("objects", &t.objects, err); err != nil {
-				return err
-			}
+		}
+		if err := g.Wait(); err != nil {
+			return err
 		}
 		after, some = page.Next, page.Next != ""
 	}
 	return nil
+}
+
+func (e *Expirer) deleteObject(ctx context.Context, bucket string, o replication.Object, rules *lifecycle.Configuration, t *tally) error {
+	if err := e.ends.Wait(ctx); err != nil {
+		return err
+	}
+	now, err := e.node.Stat(ctx, bucket, o.Key)
+	if err == nil && !rules.IsExpired(o.Key, now.Inode, e.Now()) { // its tags have changed, which the conditions do not cover
+		return nil
+	}
+	if err == nil {
+		err = e.node.Delete(ctx, bucket, o.Key, replication.Conditions{IfMatch: []string{o.Inode.ETag()}, Version: o.Inode.Version})
+	}
+	return t.note("objects", &t.objects, err)
 }
 
 // versions ends those that were replaced or deleted long enough ago, and delete markers that are left alone.

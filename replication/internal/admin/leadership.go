@@ -299,6 +299,7 @@ func (svc *Service) serveKeepLead(_ context.Context, _ transport.Peer, request [
 func (svc *Service) HandleCalls() {
 	svc.Cluster.Net.HandleCall(cluster.MethodTransfer, svc.serveTransfer)
 	svc.Cluster.Net.HandleCall(cluster.MethodKeepLead, svc.serveKeepLead)
+	svc.Cluster.Net.HandleCall(cluster.MethodJobs, svc.serveJobs)
 }
 
 // RunLeadershipShedding transfers this node's leaderships whenever its metadata disk is full, until

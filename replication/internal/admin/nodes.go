@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/admission"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
@@ -24,6 +25,7 @@ import (
 // Service serves administrative requests. It is safe for concurrent use.
 type Service struct {
 	Background *background.Runner
+	Jobs       *jobs.Runner
 	Cluster    *cluster.Member
 	Coord      *coord.Coordinator
 	Disks      *diskspace.Monitor

@@ -59,6 +59,8 @@ type Overview struct {
 	Nodes    []NodeStatus // sorted by ID, including removed nodes
 	// FailingSchedules are the first snapshot schedules whose latest attempt failed.
 	FailingSchedules []types.ScheduleFailure
+	// FailingJobs names the background jobs that keep failing on some node, and PausedJobs the paused ones.
+	FailingJobs, PausedJobs []string
 	// Partitions is indexed by ID. The first is the control group.
 	Partitions []PlacedPartition
 	Groups     []GroupsOfWidth
@@ -157,6 +159,7 @@ func (svc *Service) View(ctx context.Context) (*Overview, error) {
 	o := OverviewOf(s, responds)
 	o.Old, o.Progress.Recount = old, svc.Recount.Status()
 	o.addNodeInfo(all)
+	_, o.PausedJobs = svc.Jobs.Names()
 	o.Upgrade = svc.Upgrade.StatusOf(ctx, s, !old, all)
 	o.Tolerance = toleranceOf(s, responds, func(id control.NodeID) bool {
 		info := all[string(id)].Info
@@ -384,6 +387,7 @@ func (o *Overview) addNodeInfo(all map[string]peers.Response) {
 				"and gives data to nodes that can store it; free some space, or add a node"
 		}
 		o.FailingSchedules = append(o.FailingSchedules, resp.FailingSchedules...)
+		o.FailingJobs = slices.Compact(slices.Sorted(slices.Values(append(o.FailingJobs, resp.FailingJobs...))))
 		o.Progress.BytesToGo += resp.Chunks.BytesToGo
 		if c := resp.Chunks; c.Speed > 0 {
 			o.Progress.Speed += c.Speed

@@ -7,14 +7,15 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// RunDrop runs DropMoved at startup, after a group has moved away, and hourly.
-func (mgr *Manager) RunDrop() { mgr.repeat(mgr.Moves.drop, "deleting moved chunks", mgr.DropMoved) }
+// DropTask runs DropMoved at startup, after a group has moved away, and hourly.
+func (mgr *Manager) DropTask() jobs.Task { return hourly(mgr.Moves.drop, mgr.DropMoved) }
 
 // DropMoved deletes the files of chunks that belong elsewhere, each once a quorum of its replica
 // nodes has verified its own copy. remaining reports that some files had to stay.

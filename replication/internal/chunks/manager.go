@@ -5,6 +5,7 @@ package chunks
 
 import (
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -52,14 +53,17 @@ type Manager struct {
 	Placement *Placement
 	Moves     Moves
 
-	pacing  pacing
-	damaged chan object.ChunkID // quarantined chunks that await repair
-	suspect wait.Signal         // requests a scrub
+	pacing      pacing
+	damaged     chan object.ChunkID // quarantined chunks that await repair
+	suspect     wait.Signal         // requests a scrub
+	quarantined wait.Signal         // damaged has grown
+	scrubAll    atomic.Bool         // the next scrub must not resume an earlier one
+	toScrub     atomic.Int64        // the owners that the current scrub has not finished
 }
 
 // Open returns a manager that locates no chunk until BeginServing.
 func Open(d Deps) (*Manager, error) {
-	mgr := &Manager{Deps: d, damaged: make(chan object.ChunkID, maxDamaged), suspect: wait.NewSignal()}
+	mgr := &Manager{Deps: d, damaged: make(chan object.ChunkID, maxDamaged), suspect: wait.NewSignal(), quarantined: wait.NewSignal()}
 	mgr.Moves.open(d.RepairRate, d.MovePage)
 	return mgr, mgr.openCopies()
 }
@@ -69,7 +73,10 @@ func Open(d Deps) (*Manager, error) {
 func (mgr *Manager) BeginServing() { mgr.Placement.starting.Store(false) }
 
 // ScrubSoon starts a scrub, because a disk has shown damage.
-func (mgr *Manager) ScrubSoon() { mgr.suspect.Notify() }
+func (mgr *Manager) ScrubSoon() {
+	mgr.scrubAll.Store(true)
+	mgr.suspect.Notify()
+}
 
 // Reconsider compares the chunks and drops the moved ones soon, because records have been restored.
 func (mgr *Manager) Reconsider() {

@@ -39,10 +39,20 @@ type pacing struct {
 	working atomic.Int64 // chunks that are being fetched or dropped, or wait for a pacer
 	fetched atomic.Int64 // bytes stored here since the last interval
 	speed   atomic.Int64 // bytes per second; 0 without work
+	wanted  atomic.Int64 // the intervals for which Boost keeps the survey going
 
 	mu    sync.Mutex // guards what follows
 	fixed int64      // the cluster's rate, or 0
 	boost int64      // the factor that the clients' load allows, or 0 without work
+}
+
+// Boost returns the factor on the base rate of other background work (jobs.Runner.Boost). It is 1
+// until the clients' load has been surveyed.
+func (mgr *Manager) Boost() int64 {
+	mgr.pacing.wanted.Store(2)
+	mgr.pacing.mu.Lock()
+	defer mgr.pacing.mu.Unlock()
+	return max(mgr.pacing.boost, 1)
 }
 
 // factor returns the boost that is in force. The caller holds pacing.mu.
@@ -85,7 +95,7 @@ func (mgr *Manager) changePacing(change func(*pacing)) {
 	mgr.Copies.SetRepairRate(rate)
 }
 
-// RunPacing follows the clients' load while this node has something to fetch or drop, until it closes.
+// RunPacing follows the clients' load while this node has work that adapts to it, until it closes.
 func (mgr *Manager) RunPacing() {
 	p := &mgr.pacing
 	var bytes, seconds float64 // of the recent intervals with work, fading
@@ -93,11 +103,13 @@ func (mgr *Manager) RunPacing() {
 	mgr.Background.Every(pacingInterval, func() {
 		fetched, passed, before := p.fetched.Swap(0), time.Since(last), repaired
 		last, repaired = time.Now(), mgr.Copies.Stats().Repaired
-		if fetched == 0 && repaired == before && p.working.Load() == 0 && !mgr.awaitsGroups() {
+		if wanted := p.wanted.Add(-1) >= 0; fetched == 0 && repaired == before && p.working.Load() == 0 && !mgr.awaitsGroups() {
 			bytes, seconds = 0, 0
 			p.speed.Store(0)
-			mgr.changePacing(func(p *pacing) { p.boost = 0 })
-			return
+			if !wanted {
+				mgr.changePacing(func(p *pacing) { p.boost = 0 })
+				return
+			}
 		}
 		if fade := max(1-passed.Seconds()/speedMemory.Seconds(), 0); bytes > 0 || fetched > 0 {
 			bytes, seconds = bytes*fade+float64(fetched), seconds*fade+passed.Seconds()

@@ -9,7 +9,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
@@ -36,47 +38,44 @@ func (mgr *Manager) onMissedChunks(chunks int) {
 	mgr.Moves.Compare.Notify()
 }
 
-// RunCompare runs CompareOnce at startup, after this node was marked gone or another restarted, and
+// CompareTask runs CompareOnce at startup, after this node was marked gone or another restarted, and
 // hourly. A single node has nowhere to fetch from, but learns what it has lost.
-func (mgr *Manager) RunCompare() {
-	mgr.repeat(mgr.Moves.Compare, "comparing chunks", func(ctx context.Context) (remaining bool, err error) {
-		started := time.Now()
-		remaining, err = mgr.CompareOnce(ctx)
-		if mgr.isAloneWithLosses() { // each read of a lost chunk asks again
-			mgr.Background.Sleep(lostIdleFactor * time.Since(started))
-			remaining = true // until the files are back, or the objects deleted
+func (mgr *Manager) CompareTask() jobs.Task {
+	t := hourly(mgr.Moves.Compare, func(ctx context.Context) (bool, error) {
+		remaining, err := mgr.CompareOnce(ctx)
+		if err == nil && (remaining || mgr.isAloneWithLosses()) { // until the files are back, or the objects deleted
+			err = object.Errorf(object.KindUnavailable, "no responding node has a good copy of some chunks: see 'bucketdb cluster check'")
 		}
 		return remaining, err
 	})
+	rest := t.Rest
+	t.Rest = func(took time.Duration) time.Duration {
+		if mgr.isAloneWithLosses() { // each read of a lost chunk asks again
+			return minRetryPause + lostIdleFactor*took
+		}
+		return rest(took)
+	}
+	t.Backlog = func() int64 { s := mgr.Status(); return s.UnderReplicated + int64(s.Waiting) }
+	return t
 }
 
 func (mgr *Manager) isAloneWithLosses() bool {
 	return mgr.Cluster.Alone() && mgr.Moves.counts.backlog.sum().lost > 0
 }
 
-// repeat runs do at once, about hourly, and on each signal. It retries sooner if work remains.
-func (mgr *Manager) repeat(wake <-chan struct{}, activity string, do func(context.Context) (remaining bool, err error)) {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-mgr.Background.Context().Done():
-			return
-		case <-wake:
-		case <-timer.C:
-		}
-		remaining, err := do(mgr.Background.Context())
-		mgr.Background.LogFailure(activity, err)
-		if remaining || err != nil { // a full disk signals for every chunk that it rejects
-			mgr.Background.Sleep(minRetryPause)
-		}
-		every := simhook.Size(simhook.CompareEvery, compareInterval)
-		if next := every/2 + rand.N(every); remaining || err != nil {
-			timer.Reset(retryInterval)
-		} else {
-			timer.Reset(next)
-		}
-	}
+// hourly returns a task that runs at once, about hourly, and on each signal; sooner if work remains.
+func hourly(wake wait.Signal, do func(context.Context) (remaining bool, err error)) jobs.Task {
+	var rest time.Duration
+	return jobs.Task{Every: retryInterval, Wake: wake, Rest: func(time.Duration) time.Duration { return rest },
+		Step: func(ctx context.Context) (time.Duration, error) {
+			if remaining, err := do(ctx); remaining || err != nil {
+				rest = minRetryPause // a full disk signals for every chunk that it rejects
+				return retryInterval, err
+			}
+			rest = 0
+			every := simhook.Size(simhook.CompareEvery, compareInterval)
+			return every/2 + rand.N(every), nil
+		}}
 }
 
 // CompareOnce fetches the live chunks that this node lacks. remaining reports that some could not
@@ -168,34 +167,33 @@ const maxDamaged = 1024
 // OnCorrupt records that a local chunk was quarantined. It does not block.
 func (mgr *Manager) OnCorrupt(id object.ChunkID, _ error) {
 	mgr.Moves.counts.corrupt.Add(1)
-	mgr.suspect.Notify()
+	mgr.ScrubSoon()
 	mgr.repairLater(id)
 }
 
-// repairLater queues a chunk for RunRepair. It does not block.
+// repairLater queues a chunk for DamageTask. It does not block.
 func (mgr *Manager) repairLater(id object.ChunkID) {
 	select {
 	case mgr.damaged <- id:
+		mgr.quarantined.Notify()
 	default:
 	}
 }
 
-// RunRepair requests the repair of quarantined chunks until the node closes. The operation that
-// found the damage, such as a scrub or a read served by another node, may have ended.
-func (mgr *Manager) RunRepair() {
-	for {
-		select {
-		case <-mgr.Background.Context().Done():
-			return
-		case id := <-mgr.damaged:
-			mgr.Background.LogFailure("repairing a damaged chunk",
-				mgr.Coord.InView(mgr.Background.Context(), id.Owner, func(v *namespace.View) error {
-					c, live, err := v.Chunk(id)
-					if live {
-						mgr.Copies.Report(FromRef(c))
-					}
-					return err
-				}))
+// DamageTask requests the repair of quarantined chunks. The operation that found the damage, such as a
+// scrub or a read served by another node, may have ended.
+func (mgr *Manager) DamageTask() jobs.Task {
+	return jobs.Task{First: compareInterval, Every: compareInterval, Wake: mgr.quarantined, Run: func(ctx context.Context) (failed error) {
+		for range len(mgr.damaged) {
+			id := <-mgr.damaged
+			failed = cmp.Or(failed, mgr.Coord.InView(ctx, id.Owner, func(v *namespace.View) error {
+				c, live, err := v.Chunk(id)
+				if live {
+					mgr.Copies.Report(FromRef(c))
+				}
+				return err
+			}))
 		}
-	}
+		return failed
+	}}
 }

@@ -3,11 +3,13 @@ package chunks
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"hash/crc32"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -65,36 +67,30 @@ func (mgr *Manager) writeScrubProgress(m scrubProgress) {
 	mgr.Background.LogFailure("saving the scrub's progress", err)
 }
 
-// RunScrub scrubs on schedule, and at once when a chunk or the log is found damaged, because such a
+// ScrubTask scrubs on schedule, and at once when a chunk or the log is found damaged, because such a
 // disk is likely to have more damage.
-func (mgr *Manager) RunScrub() {
-	progress := mgr.readScrubProgress()
-	mgr.Moves.counts.scrubbed.Store(progress.Ended)
-	timer := time.NewTimer(progress.untilDue(mgr.StoreID))
-	defer timer.Stop()
-	for from := progress.Next; ; from = 0 {
-		select {
-		case <-mgr.Background.Context().Done():
-			return
-		case <-timer.C:
-		case <-mgr.suspect:
-			from = 0
-		}
-		mgr.Background.LogFailure("scrubbing chunks", mgr.ScrubChunks(mgr.Background.Context(), from))
-		if from == 0 {
-			select {
-			case <-mgr.suspect: // raised by this scrub's own findings
-			default:
+func (mgr *Manager) ScrubTask() jobs.Task {
+	progress, counts := mgr.readScrubProgress(), &mgr.Moves.counts
+	counts.scrubbed.Store(progress.Ended)
+	return jobs.Task{First: progress.untilDue(mgr.StoreID), Every: scrubEvery(), Retry: time.Hour, Wake: mgr.suspect, Backlog: mgr.toScrub.Load,
+		Run: func(ctx context.Context) error {
+			from := mgr.readScrubProgress().Next
+			if mgr.scrubAll.Swap(false) {
+				from = 0
 			}
-		}
-		timer.Reset(scrubEvery())
-	}
+			err := mgr.ScrubChunks(ctx, from)
+			if from == 0 { // this scrub's own findings need no other
+				mgr.scrubAll.Store(false)
+				mgr.suspect.Clear()
+			}
+			return err
+		}}
 }
 
 // ScrubChunks verifies this node's chunks, starting with those of the owner from. Damaged
-// chunks are quarantined and fetched again by RunRepair or, if its queue overflows, by the
+// chunks are quarantined and fetched again by DamageTask or, if its queue overflows, by the
 // comparison that follows.
-func (mgr *Manager) ScrubChunks(ctx context.Context, from object.PartitionID) error {
+func (mgr *Manager) ScrubChunks(ctx context.Context, from object.PartitionID) (failed error) {
 	owners, err := mgr.Store.Partitions()
 	if err != nil {
 		return err
@@ -106,6 +102,7 @@ func (mgr *Manager) ScrubChunks(ctx context.Context, from object.PartitionID) er
 		if owner < from {
 			continue
 		}
+		mgr.toScrub.Store(int64(len(owners) - i))
 		counts.scrubbing.Store(int64(max(1, 100*i/len(owners))))
 		mgr.writeScrubProgress(scrubProgress{Ended: counts.scrubbed.Load(), Next: owner})
 		err := mgr.Store.Each(ctx, owner, object.ChunkID{}, func(id object.ChunkID) error {
@@ -127,18 +124,18 @@ func (mgr *Manager) ScrubChunks(ctx context.Context, from object.PartitionID) er
 		}
 		if err != nil {
 			bad++
-			mgr.Log.Error("the scrub cannot list the chunks of a partition: check this node's disks",
-				"partition", owner, "err", err)
+			failed = fmt.Errorf("cannot list the chunks of partition %d: check this node's disks: %w", owner, err)
 		}
 	}
 	if bad > 0 {
 		mgr.Moves.Compare.Notify()
 	}
+	mgr.toScrub.Store(0)
 	ended := time.Now().Unix()
 	mgr.writeScrubProgress(scrubProgress{Ended: ended})
 	counts.scrubbed.Store(ended)
 	mgr.Log.Info("chunk scrub finished", "files", files, "damaged", bad, "took", time.Since(started))
-	return nil
+	return failed
 }
 
 func (mgr *Manager) scrubChunk(ctx context.Context, id object.ChunkID) error {

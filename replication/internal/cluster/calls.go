@@ -50,6 +50,8 @@ const (
 	MethodCapture uint16 = 0xc1 // check: keep a replica's state at a marker that is yet to come
 	MethodDigest  uint16 = 0xc2 // check: hash that state
 
+	MethodJobs uint16 = 0xd0 // admin: describe or run the background jobs
+
 	MethodPauseCrossings uint16 = 0xd8 // recount: delay the entries that decide across partitions
 )
 
@@ -63,7 +65,7 @@ var MethodNames = map[uint16]string{
 	MethodHolders: "Holders", MethodEvict: "Evict", MethodLockRecall: "LockRecall", MethodLoad: "Load", MethodProbe: "Probe",
 	MethodFind: "Find", MethodInodes: "Inodes", MethodBusiest: "Busiest",
 	MethodEndUploads: "EndUploads", MethodSeal: "Seal", MethodCapture: "Capture", MethodDigest: "Digest",
-	MethodPauseCrossings: "PauseCrossings", MethodOpenFiles: "OpenFiles",
+	MethodPauseCrossings: "PauseCrossings", MethodOpenFiles: "OpenFiles", MethodJobs: "Jobs",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	access.MethodLeasedIndexes: "LeasedIndexes",
 	steward.MethodReport:       "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",

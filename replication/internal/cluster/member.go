@@ -81,11 +81,25 @@ func (m *Member) Uptime() time.Duration {
 	return pins.Clock()()
 }
 
-// GCPaused reports whether deleting chunks is forbidden, by the cluster's settings, because there
-// is no state yet, or until Recounted.
-func (m *Member) GCPaused() bool {
-	s := m.State()
-	return s == nil || s.Settings.Hold || !m.Recounted()
+// GCPaused reports whether deleting chunks is forbidden.
+func (m *Member) GCPaused() bool { return m.WhyGCPaused() != "" }
+
+// WhyGCPaused returns what forbids deleting chunks, or "".
+func (m *Member) WhyGCPaused() string {
+	if s := m.State(); s == nil {
+		return "the node has no cluster map yet"
+	} else if s.Settings.Hold {
+		return "the cluster's setting hold is on"
+	}
+	return m.WhyNotRecounted()
+}
+
+// WhyNotRecounted explains to an operator why Recounted is false, or returns "".
+func (m *Member) WhyNotRecounted() string {
+	if m.Recounted() {
+		return ""
+	}
+	return "the job recount has not ended"
 }
 
 // Recounted reports whether this node knows that no recovery has left a count too low. Until then,

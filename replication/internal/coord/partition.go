@@ -63,13 +63,6 @@ func (p *Partition) WakeRewriter() {
 	p.WalksPending.Store(true)
 }
 
-// Leads reports whether this node believes that it leads an inode's partition. Use it only for work
-// that is harmless if two nodes do it.
-func (co *Coordinator) Leads(ino object.InodeID) bool {
-	p, all := int(ino.Partition()), co.Partitions()
-	return p < len(all) && all[p].LeaderReplica() != nil
-}
-
 // ConfirmLeadership returns the term in which this node leads a partition, after confirming that it
 // still does. It implements pins.Options.Leads.
 func (co *Coordinator) ConfirmLeadership(ctx context.Context, id object.PartitionID) (term uint64, err error) {

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -27,18 +28,11 @@ type openTxAges struct {
 func (co *Coordinator) SweepTransactions(minAge time.Duration) error {
 	co.txAges.mu.Lock()
 	defer co.txAges.mu.Unlock()
-	var errs []error
 	stillOpen := map[namespace.TxID]time.Time{}
-	for _, p := range co.Partitions() {
-		if r := p.LeaderReplica(); r != nil {
-			errs = append(errs, co.sweepPartition(p.ID, r, minAge, stillOpen))
-		}
-		if co.Background.Context().Err() != nil {
-			break
-		}
-	}
-	co.txAges.since = stillOpen
-	return errors.Join(errs...)
+	defer func() { co.txAges.since = stillOpen }()
+	return co.EachLed(object.Control, func(_ context.Context, p *Partition, r *Replica) error {
+		return co.sweepPartition(p.ID, r, minAge, stillOpen)
+	})(co.Background.Context())
 }
 
 // sweepPartition sweeps one partition, and adds the open transactions that it finds to stillOpen.

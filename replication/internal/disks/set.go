@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -65,21 +66,24 @@ func Open(ctx context.Context, dir *datadir.Dir, store *chunk.Store) (*Set, erro
 // List returns the disks as they were at most a second ago. Callers must not modify it.
 func (set *Set) List() []types.Disk { return *set.list.Load() }
 
-// Run follows the disks and the inventory until ctx ends. It calls changed when the node may have
-// lost or regained chunks.
-func (set *Set) Run(ctx context.Context, changed func()) {
-	lastError := ""
-	for wait.Sleep(ctx, interval) == nil {
+// Task follows the disks and the inventory. It calls changed when the node may have lost or regained
+// chunks. Evacuations outlast its runs: they continue until ctx ends.
+func (set *Set) Task(ctx context.Context, changed func()) jobs.Task {
+	return jobs.Task{First: interval, Every: interval, Run: func(context.Context) error {
 		before := set.List()
 		err := set.reconcile(ctx, false)
-		if err != nil && ctx.Err() == nil && !errors.Is(err, errCommandRunning) && err.Error() != lastError {
-			lastError = err.Error()
-			set.dir.Log.Error("cannot check this node's disks", "err", err)
-		}
 		if !slices.EqualFunc(before, set.List(), func(a, b types.Disk) bool { return a.State == b.State && a.Problem == b.Problem }) {
 			changed()
 		}
-	}
+		if errors.Is(err, errCommandRunning) {
+			return jobs.ErrSkipped
+		}
+		return err
+	}}
+}
+
+// StopEvacuations waits for the evacuations, once the Task has ended.
+func (set *Set) StopEvacuations() {
 	for _, a := range set.attached {
 		a.evacuation.stop()
 	}

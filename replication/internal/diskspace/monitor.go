@@ -2,13 +2,16 @@
 package diskspace
 
 import (
+	"context"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -24,9 +27,8 @@ const OpRead = vfs.Op("space.read")
 
 // Monitor watches the disks of one node. It is safe for concurrent use.
 type Monitor struct {
-	Background *background.Runner
-	Log        *slog.Logger
-	Store      *chunk.Store
+	Log   *slog.Logger
+	Store *chunk.Store
 
 	FS              vfs.FS
 	MetadataPath    string
@@ -45,19 +47,26 @@ type Monitor struct {
 	freePercent   atomic.Uint32
 	inFlight      singleflight.Group
 	metadataBytes atomic.Int64
-	remeasure     atomic.Bool
+	// Remeasure has the chunks measured again soon, because a disk has come or gone.
+	Remeasure wait.Signal
 }
 
-// WatchReserve calls CheckReserve periodically. Give it its own goroutine, so that nothing slow
-// delays it.
-func (mon *Monitor) WatchReserve() { mon.Background.Every(Interval, mon.CheckReserve) }
+// Tasks measure the disks. They are apart, so that a hung chunk disk cannot delay CheckReserve.
+func (mon *Monitor) Tasks() []jobs.Task {
+	return []jobs.Task{
+		{First: Interval, Every: Interval, Run: func(context.Context) error { return mon.CheckReserve() }},
+		{First: Interval, Every: Interval, Run: func(context.Context) error { mon.CheckNearlyFull(); return nil }},
+		{Every: metadataInterval, Run: mon.measureMetadata},
+		{Every: chunksInterval, Retry: metadataInterval, MaxRetry: time.Hour, Wake: mon.Remeasure, Run: mon.Store.Measure,
+			Rest: func(time.Duration) time.Duration { return metadataInterval }},
+	}
+}
 
 // CheckReserve measures the metadata disk and updates its three flags.
-func (mon *Monitor) CheckReserve() {
+func (mon *Monitor) CheckReserve() error {
 	u, err := mon.FS.Usage(OpRead, mon.MetadataPath)
 	if err != nil {
-		mon.Background.LogFailure("measuring free space", err)
-		return
+		return fmt.Errorf("cannot measure the free space: %w", err)
 	}
 	// The hysteresis keeps leaderships from flapping.
 	below := func(limit uint64, was bool) bool { return u.FreeBytes < limit || was && u.FreeBytes < limit+limit/8 }
@@ -72,14 +81,11 @@ func (mon *Monitor) CheckReserve() {
 	case was && !full:
 		mon.Log.Warn("the metadata disk has free space again", "free", u.FreeBytes, "path", mon.MetadataPath)
 	}
+	return nil
 }
 
 // A disk is nearly full if less than 1/nearlyFullDivisor of it is free.
 const nearlyFullDivisor = 20
-
-// WatchNearlyFull calls CheckNearlyFull periodically. Give it its own goroutine, so that a hung
-// chunk disk cannot delay CheckReserve.
-func (mon *Monitor) WatchNearlyFull() { mon.Background.Every(Interval, mon.CheckNearlyFull) }
 
 // CheckNearlyFull sets NearlyFull when less than 1/20 of the metadata disk, or of the chunk disks
 // together, is free, and clears it at 1/16. It ignores disks that cannot be measured.

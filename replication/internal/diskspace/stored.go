@@ -1,6 +1,7 @@
 package diskspace
 
 import (
+	"context"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -25,24 +26,10 @@ func (mon *Monitor) Stored() types.Stored {
 	return types.Stored{ChunkBytes: chunks, MetadataBytes: metadata}
 }
 
-// Remeasure has the chunks measured again soon, because a disk has come or gone.
-func (mon *Monitor) Remeasure() { mon.remeasure.Store(true) }
-
-// WatchStored keeps Stored current until the node closes. Give it its own goroutine.
-func (mon *Monitor) WatchStored() {
-	var chunksAt time.Time
-	measure := func() {
-		bytes, err := mon.MetadataSize()
-		if mon.Background.LogFailure("measuring the metadata", err); err == nil {
-			mon.metadataBytes.Store(bytes)
-		}
-		if mon.remeasure.Swap(false) || time.Since(chunksAt) >= chunksInterval {
-			err := mon.Store.Measure(mon.Background.Context())
-			if mon.Background.LogFailure("measuring the chunks", err); err == nil {
-				chunksAt = time.Now()
-			}
-		}
+func (mon *Monitor) measureMetadata(context.Context) error {
+	bytes, err := mon.MetadataSize()
+	if err == nil {
+		mon.metadataBytes.Store(bytes)
 	}
-	measure()
-	mon.Background.Every(metadataInterval, measure)
+	return err
 }

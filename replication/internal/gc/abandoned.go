@@ -1,9 +1,11 @@
 package gc
 
 import (
+	"context"
 	"errors"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -11,47 +13,34 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// RunSweeper resolves the transactions and drops the staged contents that crashes leave behind, at
-// startup and then periodically.
-func (gc *Collector) RunSweeper() {
-	gc.Background.LogFailure("resolving transactions", gc.Coord.SweepTransactions(0))
-	gc.Background.LogFailure("dropping abandoned staged contents", gc.DropStaged(gc.Incarnations))
-	gc.Background.Every(sweepInterval, func() {
-		gc.Background.LogFailure("resolving transactions", gc.Coord.SweepTransactions(sweepInterval))
-		gc.Background.LogFailure("dropping abandoned staged contents", gc.DropStaged(gc.Incarnations)) // any node may have crashed
-		gc.Background.LogFailure("dropping staged contents of indeterminate operations",
-			gc.Coord.DropDeferredStaging(time.Now().Add(-sweepInterval)))
-	})
+// SweepTask resolves the transactions and drops the staged contents that crashes leave behind.
+func (gc *Collector) SweepTask() jobs.Task {
+	var minAge time.Duration // none at the start
+	return jobs.Task{Every: sweepInterval,
+		Backlog: coord.Backlog(gc.Coord, func(v *namespace.View) ([]namespace.TxRef, error) { return v.Open(namespace.TxID{}, coord.MaxCounted) }),
+		Run: func(context.Context) error {
+			err := gc.Coord.SweepTransactions(minAge)
+			minAge = sweepInterval
+			return errors.Join(err, gc.DropStaged(gc.Incarnations), gc.Coord.DropDeferredStaging(time.Now().Add(-sweepInterval)))
+		}}
 }
 
 // DropStaged drops the contents staged by incarnations that have ended. An incarnation registers in
 // the control state before it stages anything, so a content is abandoned if alive, called after the
 // content was listed, does not return its owner.
 func (gc *Collector) DropStaged(alive func() (map[object.IncarnationID]bool, error)) error {
-	var errs []error
-	for _, p := range gc.Coord.Partitions()[1:] {
-		r := p.LeaderReplica()
-		for after, more := (object.ContentID{}), r != nil; more; {
-			v, err := r.Machine.Local()
-			if err != nil {
-				errs = append(errs, err)
-				break
-			}
-			list, err := v.Staged(after, coord.ScanBatch)
-			v.Close()
+	return gc.Coord.EachLed(coord.FirstData, func(_ context.Context, p *coord.Partition, r *coord.Replica) error {
+		for after := (object.ContentID{}); ; {
+			list, err := coord.ReadLocal(r, func(v *namespace.View) ([]namespace.Staged, error) { return v.Staged(after, coord.ScanBatch) })
 			if err == nil && len(list) > 0 {
 				err = gc.dropAbandoned(p.ID, list, alive)
 			}
-			if err != nil {
-				errs = append(errs, err)
-				break
+			if err != nil || len(list) < coord.ScanBatch {
+				return err
 			}
-			if more = len(list) == coord.ScanBatch; more {
-				after = list[len(list)-1].Content
-			}
+			after = list[len(list)-1].Content
 		}
-	}
-	return errors.Join(errs...)
+	})(gc.Background.Context())
 }
 
 // dropAbandoned drops the listed contents whose owners have ended.

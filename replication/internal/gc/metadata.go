@@ -1,12 +1,14 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
-	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/internal/diskspace"
 	"github.com/skshohagmiah/bucketdb/replication/wal"
@@ -14,35 +16,31 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// compactEvery is how often the Raft logs are compacted.
-const compactInterval = time.Minute
-
-// CompactLogs drops expired pins and compacts the Raft logs, until the node closes.
-func (gc *Collector) CompactLogs() {
-	gc.Background.Every(compactInterval, func() {
-		for _, p := range gc.Coord.Partitions() {
-			p.Pins.Expire()
-			if r := p.Local(); r != nil {
-				gc.Background.LogFailure("compacting the Raft log", r.Group.Compact())
-			}
+// CompactLogs drops expired pins and compacts the Raft logs.
+func (gc *Collector) CompactLogs(context.Context) (failed error) {
+	for _, p := range gc.Coord.Partitions() {
+		p.Pins.Expire()
+		if r := p.Local(); r != nil {
+			failed = cmp.Or(failed, r.Group.Compact())
 		}
-	})
+	}
+	return failed
 }
 
-// RunMetadataGC frees the disk space of deleted metadata, until the node closes.
-func (gc *Collector) RunMetadataGC() {
+// MetadataTask frees the disk space of deleted metadata.
+func (gc *Collector) MetadataTask() jobs.Task {
 	r := gc.newMetadataReclaimer()
-	gc.Background.Every(gc.ReclaimInterval, func() {
+	return jobs.Task{First: gc.ReclaimInterval, Every: gc.ReclaimInterval, Backlog: r.deadBytes.Load, Run: func(ctx context.Context) error {
 		due, tight := gc.dropsDue.Load(), gc.Disks.AtReserve.Load() || gc.Disks.MetadataNearlyFull.Load()
 		dropped := tight && due != gc.dropsDone.Load()
-		r.upToDate = r.upToDate && !dropped
-		err := r.round(gc.Background.Context(), tight)
-		gc.Background.LogFailure("reclaiming metadata space", err)
-		if dropped && (r.upToDate || err != nil) {
+		r.upToDate = r.upToDate && !dropped && !jobs.Requested(ctx)
+		err := r.round(ctx, tight || jobs.Requested(ctx))
+		if dropped && (r.upToDate || err != nil && err != jobs.ErrSkipped) {
 			gc.reclaimed.Store(int64(gc.Cluster.Uptime()))
 			gc.dropsDone.Store(due)
 		}
-	})
+		return err
+	}}
 }
 
 // NoteDrop notes that a replica's keys have been deleted, which frees no space by itself.
@@ -72,6 +70,8 @@ type metadataReclaimer struct {
 	upToDate   bool          // that measurement left nothing to do
 	tight      bool          // the disk was nearly full then
 	freeNeeded int64         // the free bytes that a refused step needs; 0 if none was refused
+	refusal    error         // why, while upToDate
+	deadBytes  atomic.Int64
 }
 
 func (gc *Collector) newMetadataReclaimer() *metadataReclaimer {
@@ -106,13 +106,16 @@ func (r *metadataReclaimer) round(ctx context.Context, tight bool) error {
 			r.freeNeeded, r.upToDate = 0, false
 		}
 	}
-	if busy && !tight || r.upToDate && tight == r.tight && maybeDead < r.memTable/4 {
-		return nil
+	if busy && !tight {
+		return jobs.ErrSkipped
+	} else if r.upToDate && tight == r.tight && maybeDead < r.memTable/4 {
+		return r.refusal
 	}
 	space, err := r.db.Space()
 	if err != nil {
 		return err
 	}
+	r.deadBytes.Store(space.DeadBytes)
 	compact := space.DeadBytes >= max(r.memTable, space.TableBytes/2)
 	if tight {
 		compact = space.DeadBytes >= max(r.memTable/4, space.TableBytes/16)
@@ -121,7 +124,7 @@ func (r *metadataReclaimer) round(ctx context.Context, tight bool) error {
 		waitCtx, cancel := context.WithTimeout(ctx, viewsTimeout)
 		defer cancel()
 		if r.db.AwaitViews(waitCtx) != nil {
-			return nil // a check or a snapshot transfer still reads the deleted values
+			return jobs.ErrSkipped // a check or a snapshot transfer still reads the deleted values
 		}
 	}
 	if compact || tight && r.wal.Stats().Bytes >= r.memTable/2 {
@@ -132,10 +135,11 @@ func (r *metadataReclaimer) round(ctx context.Context, tight bool) error {
 		err = r.db.Compact(ctx, func(step int64) error { return r.requireFree(min(step, 2*live)) })
 	}
 	r.measured, r.upToDate, r.tight = now, err == nil || object.IsKind(err, object.KindNoSpace) && r.freeNeeded > 0, tight
-	if object.IsKind(err, object.KindBusy) {
-		return nil // the next idle round continues
+	if r.refusal = err; object.IsKind(err, object.KindBusy) {
+		return jobs.ErrSkipped // the next idle round continues
 	}
 	if compact && err == nil {
+		r.deadBytes.Store(0)
 		r.log.Info("reclaimed the space of deleted metadata", "bytes", space.DeadBytes)
 	}
 	return err
@@ -166,32 +170,4 @@ func (r *metadataReclaimer) requireFree(bytes int64) error {
 			"reclaiming the space of deleted metadata needs %d MiB more free space on the metadata disk", missing>>20+1)
 	}
 	return err
-}
-
-// scrubInterval is how often the metadata tables are read in full. Requests verify what they read;
-// the scrub finds damage in the rest.
-const scrubInterval = 24 * time.Hour
-
-// RunMetadataScrub verifies the metadata daily, until the node closes. It starts at a random time,
-// so that nodes that were started together do not scrub together.
-func (gc *Collector) RunMetadataScrub() {
-	timer := time.NewTimer(rand.N(scrubInterval))
-	defer timer.Stop()
-	for {
-		select {
-		case <-gc.Background.Context().Done():
-			return
-		case <-timer.C:
-		}
-		started := time.Now()
-		switch err := gc.Meta.Verify(gc.Background.Context()); {
-		case gc.Background.Context().Err() != nil: // the node is closing
-			return
-		case err != nil:
-			gc.Log.Error("the metadata scrub found damage", "err", err)
-		default:
-			gc.Log.Debug("the metadata scrub found no damage", "took", time.Since(started))
-		}
-		timer.Reset(scrubInterval)
-	}
 }

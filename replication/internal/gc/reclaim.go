@@ -13,7 +13,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -69,72 +71,58 @@ const (
 // progress is the collector's state for one partition.
 type progress struct {
 	*coord.Partition
-	garbage uint64 // no garbage lies below this index
+	garbage atomic.Uint64 // no garbage lies below this index
 	drafts  draftTracker
 }
 
-// Collect reclaims a partition's garbage while this node leads it, until the node closes.
-func (gc *Collector) Collect(part *coord.Partition) {
+// Task reclaims a partition's garbage.
+func (gc *Collector) Task(part *coord.Partition) jobs.Task {
 	p := &progress{Partition: part, drafts: draftTracker{}}
-	p.WakeGC() // garbage may predate the start
-	retry := time.NewTimer(time.Hour)
-	defer retry.Stop()
-	for {
-		select {
-		case <-gc.Background.Context().Done():
-			return
-		case <-p.GarbageAdded:
-		case <-retry.C:
-		}
-		r := p.LeaderReplica()
-		if r == nil {
-			clear(p.drafts)
-			continue // only the leader collects
-		}
-		if !gc.Cluster.Recounted() {
-			continue // the end of the recount wakes the collector
-		}
-		if wait := p.Pins.Wait(); wait > 0 {
-			retry.Reset(wait)
-			continue
-		}
-		upTo := r.Machine.Applied()
-		if !gc.Background.Sleep(min(max(gc.LeasePeriod/15, minGrace), maxGrace)) {
-			return
-		}
-		if p.LeaderReplica() != r || p.Pins.Wait() > 0 {
-			p.WakeGC()
-			continue
-		}
-		remaining, err := gc.reclaim(p, r, upTo)
-		if err == nil {
-			err = gc.releaseChunks(part, r)
-		}
-		gc.Background.LogFailure("reclaiming garbage", err)
-		remaining = remaining || gc.Cluster.GCPaused()
-		if remaining || err != nil {
-			retry.Reset(gc.LeasePeriod) // nothing signals the expiry of a GC pause
-		}
+	return jobs.Task{Every: time.Hour, MaxRetry: gc.LeasePeriod, Wake: p.GarbageAdded, Leads: p.IsLed, Blocked: gc.Cluster.WhyNotRecounted,
+		OnSuspend: func() { clear(p.drafts) }, Backlog: p.backlog,
+		Step: func(ctx context.Context) (time.Duration, error) { return gc.collect(ctx, p) }}
+}
+
+func (p *progress) backlog() int64 {
+	count, _ := coord.ReadLocal(p.Local(), func(v *namespace.View) (int, error) { // collect reports the errors
+		garbage, _ := v.Garbage(p.garbage.Load(), 0, coord.MaxCounted)
+		released, err := v.Released(coord.MaxCounted)
+		return len(garbage) + len(released), err
+	})
+	return int64(count)
+}
+
+func (gc *Collector) collect(ctx context.Context, p *progress) (next time.Duration, _ error) {
+	r := p.LeaderReplica()
+	if pause := p.Pins.Wait(); pause > 0 || r == nil {
+		return max(pause, jobs.Now), jobs.ErrSkipped
 	}
+	upTo := r.Machine.Applied()
+	if wait.Sleep(ctx, min(max(gc.LeasePeriod/15, minGrace), maxGrace)) != nil || p.LeaderReplica() != r || p.Pins.Wait() > 0 {
+		return jobs.Now, jobs.ErrSkipped
+	}
+	remaining, err := gc.reclaim(ctx, p, r, upTo)
+	if err == nil {
+		err = gc.releaseChunks(ctx, p.Partition, r)
+	}
+	if remaining || gc.Cluster.GCPaused() {
+		next = gc.LeasePeriod // nothing signals the end of a pin's lease, or of a GC pause
+	}
+	return next, err
 }
 
 // reclaim reclaims the unpinned garbage up to log index upTo, and reports whether any had to stay.
-func (gc *Collector) reclaim(p *progress, replica *coord.Replica, upTo uint64) (remaining bool, err error) {
-	at, ord, oldest := p.garbage, uint8(0), uint64(0)
+func (gc *Collector) reclaim(ctx context.Context, p *progress, replica *coord.Replica, upTo uint64) (remaining bool, err error) {
+	at, ord, oldest := p.garbage.Load(), uint8(0), uint64(0)
 	for {
 		seen := replica.Machine.Applied() // the view is at least this recent
-		v, err := replica.Machine.Local()
-		if err != nil {
-			return remaining, err
-		}
-		list, err := v.Garbage(at, ord, reclaimBatch)
-		v.Close()
+		list, err := coord.ReadLocal(replica, func(v *namespace.View) ([]namespace.Garbage, error) { return v.Garbage(at, ord, reclaimBatch) })
 		list = slices.DeleteFunc(list, func(g namespace.Garbage) bool { return g.At > upTo })
 		if err == nil && len(list) == 0 {
-			p.garbage = at
 			if remaining {
-				p.garbage = oldest
+				at = oldest
 			}
+			p.garbage.Store(at)
 		}
 		if err != nil || len(list) == 0 {
 			return remaining, err
@@ -144,7 +132,7 @@ func (gc *Collector) reclaim(p *progress, replica *coord.Replica, upTo uint64) (
 		if ord++; ord == 0 {
 			at++
 		}
-		first, skipped, err := gc.reclaimList(p, list, seen)
+		first, skipped, err := gc.reclaimList(ctx, p, list, seen)
 		if skipped && !remaining {
 			remaining, oldest = true, first
 		}
@@ -156,12 +144,12 @@ func (gc *Collector) reclaim(p *progress, replica *coord.Replica, upTo uint64) (
 
 // reclaimList reclaims the unpinned items of a list that was read at index seen. If it skips any,
 // first is a lower bound on their indexes.
-func (gc *Collector) reclaimList(p *progress, list []namespace.Garbage, seen uint64) (first uint64, skipped bool, err error) {
+func (gc *Collector) reclaimList(ctx context.Context, p *progress, list []namespace.Garbage, seen uint64) (first uint64, skipped bool, err error) {
 	items := make([]pins.Item, len(list))
 	for i, g := range list {
 		items[i] = pins.Item{Inode: g.Inode, At: g.At, Whole: g.Whole}
 	}
-	free, err := p.Pins.Free(gc.Background.Context(), items)
+	free, err := p.Pins.Free(ctx, items)
 	if err != nil {
 		return list[0].At, true, err
 	}
@@ -173,8 +161,8 @@ func (gc *Collector) reclaimList(p *progress, list []namespace.Garbage, seen uin
 			first, skipped = g.At, true
 		}
 	}
-	simhook.Stall(gc.Background.Context(), simhook.StallBeforeReclaim, time.Second)
-	partial, err := gc.ReclaimItems(p.Partition, cmd)
+	simhook.Stall(ctx, simhook.StallBeforeReclaim, time.Second)
+	partial, err := gc.ReclaimItems(ctx, p.Partition, cmd)
 	if partial {
 		first, skipped = list[0].At, true
 	}
@@ -183,9 +171,9 @@ func (gc *Collector) reclaimList(p *progress, list []namespace.Garbage, seen uin
 
 // ReclaimItems proposes cmd until all its items are processed. skipped reports that some inodes
 // were referenced again meanwhile and had to stay.
-func (gc *Collector) ReclaimItems(p *coord.Partition, cmd *namespace.Reclaim) (skipped bool, err error) {
+func (gc *Collector) ReclaimItems(ctx context.Context, p *coord.Partition, cmd *namespace.Reclaim) (skipped bool, err error) {
 	for done := len(cmd.Items) == 0; !done; {
-		r, err := gc.Coord.Apply(gc.Background.Context(), p.ID, &namespace.Command{Reclaim: cmd})
+		r, err := gc.Coord.Apply(ctx, p.ID, &namespace.Command{Reclaim: cmd})
 		if err != nil {
 			return skipped, err
 		}
@@ -195,25 +183,20 @@ func (gc *Collector) ReclaimItems(p *coord.Partition, cmd *namespace.Reclaim) (s
 }
 
 // releaseChunks deletes the files of released chunks, and then their records.
-func (gc *Collector) releaseChunks(p *coord.Partition, replica *coord.Replica) error {
+func (gc *Collector) releaseChunks(ctx context.Context, p *coord.Partition, replica *coord.Replica) error {
 	for !gc.Cluster.GCPaused() {
-		v, err := replica.Machine.Local()
-		if err != nil {
-			return err
-		}
-		refs, err := v.Released(reclaimBatch)
-		v.Close()
+		refs, err := coord.ReadLocal(replica, func(v *namespace.View) ([]namespace.ChunkRef, error) { return v.Released(reclaimBatch) })
 		if err != nil || len(refs) == 0 {
 			return err
 		}
-		if err := gc.deleteReleased(gc.Background.Context(), refs); err != nil {
+		if err := gc.deleteReleased(ctx, refs); err != nil {
 			return err
 		}
 		ids := make([]object.ChunkID, len(refs))
 		for i, r := range refs {
 			ids[i] = r.ID
 		}
-		if _, err := gc.Coord.Apply(gc.Background.Context(), p.ID,
+		if _, err := gc.Coord.Apply(ctx, p.ID,
 			&namespace.Command{Released: &namespace.Released{Chunks: ids}}); err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -24,20 +25,24 @@ type idleSession struct {
 	id        object.ClientID
 }
 
+// SessionsTask runs ExpireSessions.
+func (gc *Collector) SessionsTask(every time.Duration) jobs.Task {
+	return jobs.Task{First: every, Every: every, OnSuspend: func() { gc.idleSince = nil },
+		Run: func(ctx context.Context) error { return gc.ExpireSessions(ctx, SessionGrace()) }}
+}
+
 // ExpireSessions ends the sessions that have looked idle in each call for the time grace. A session's last
 // use is stamped by the node that served it, so none is ended while the nodes' clocks are far apart. The
 // time for which this node has stood still is not idleness. Calls must not overlap.
-func (gc *Collector) ExpireSessions(grace time.Duration) {
+func (gc *Collector) ExpireSessions(ctx context.Context, grace time.Duration) error {
 	gc.Peers.Exchange() // a clock may have jumped since the last exchange
 	idle := simhook.Size(simhook.SessionIdle, SessionIdle)
 	if skew := gc.Peers.MaxClockSkew(); skew > idle/4 {
-		gc.Background.LogFailure("expiring sessions", object.Errorf(object.KindPrecondition,
-			"the nodes' clocks are %v apart: no session expires until they agree", skew.Round(time.Second)))
-		return
+		return object.Errorf(object.KindPrecondition, "the nodes' clocks are %v apart: no session expires until they agree", skew.Round(time.Second))
 	}
 	earlier, now := gc.idleSince, gc.Cluster.Awake.Now()
 	gc.idleSince = map[idleSession]time.Duration{}
-	err := gc.endIdleSessions(gc.Cluster.Now().Add(-idle-gc.Cluster.Awake.Asleep()), func(s idleSession) bool {
+	err := gc.endIdleSessions(ctx, gc.Cluster.Now().Add(-idle-gc.Cluster.Awake.Asleep()), func(s idleSession) bool {
 		since, watched := earlier[s]
 		if !watched {
 			since = now
@@ -48,22 +53,19 @@ func (gc *Collector) ExpireSessions(grace time.Duration) {
 		}
 		return due
 	})
-	if gc.Background.LogFailure("expiring sessions", err); err != nil {
+	if err != nil {
 		gc.idleSince = earlier // it has not visited all
 	}
+	return err
 }
 
 // EndIdleSessions ends the sessions that have not been used since the given time.
 func (gc *Collector) EndIdleSessions(since time.Time) error {
-	return gc.endIdleSessions(since, func(idleSession) bool { return true })
+	return gc.endIdleSessions(gc.Background.Context(), since, func(idleSession) bool { return true })
 }
 
-func (gc *Collector) endIdleSessions(since time.Time, isDue func(idleSession) bool) error {
-	for _, p := range gc.Coord.Partitions() {
-		r := p.LeaderReplica()
-		if r == nil {
-			continue
-		}
+func (gc *Collector) endIdleSessions(ctx context.Context, since time.Time, isDue func(idleSession) bool) error {
+	return gc.Coord.EachLed(object.Control, func(ctx context.Context, p *coord.Partition, r *coord.Replica) error {
 		for after, more := (object.ClientID{}), true; more; {
 			v, err := r.Machine.Local()
 			if err != nil {
@@ -78,14 +80,14 @@ func (gc *Collector) endIdleSessions(since time.Time, isDue func(idleSession) bo
 				if !isDue(idleSession{p.ID, r.Group.Tenure().Term, s}) {
 					continue
 				}
-				if err := gc.endSession(gc.Background.Context(), p.ID, s, since); err != nil {
+				if err := gc.endSession(ctx, p.ID, s, since); err != nil {
 					return err
 				}
 			}
 			after, more = last, !last.IsZero()
 		}
-	}
-	return nil
+		return nil
+	})(ctx)
 }
 
 // endSession ends a session in one partition, unless it was used after since.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/labels"
@@ -30,11 +29,10 @@ const (
 
 // Service is safe for concurrent use.
 type Service struct {
-	Background *background.Runner
-	Cluster    *cluster.Member
-	Coord      *coord.Coordinator
-	Labels     *labels.Service
-	Orphans    *orphans.Auditor
+	Cluster *cluster.Member
+	Coord   *coord.Coordinator
+	Labels  *labels.Service
+	Orphans *orphans.Auditor
 }
 
 // Inherit prepares the partitions that are about to enter a stage (steward.Config.Inherit).

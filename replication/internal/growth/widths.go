@@ -1,13 +1,17 @@
 package growth
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -32,29 +36,31 @@ const (
 type use struct {
 	bucket object.InodeID
 	after  object.ChunkID // its owner is the partition; zero: from the start
-
-	pause   time.Duration // after the last failed audit or scan
-	retryAt time.Time
 }
 
-// RunRetirement retires unused widths while this node leads the control group, until the node closes.
-func (svc *Service) RunRetirement() {
-	uses := map[int]*use{}
-	svc.Background.Every(retireInterval, func() {
-		s := svc.Cluster.State()
-		if s == nil || !s.Floor.Has(formats.Growth) || svc.Coord.Partitions()[object.Control].LeaderReplica() == nil {
-			return
-		}
-		for _, l := range s.Layouts {
-			if uses[l.Width] == nil {
-				uses[l.Width] = &use{}
+// RetirementTask retires unused widths.
+func (svc *Service) RetirementTask() jobs.Task {
+	var uses [object.MaxWidth + 1]use
+	return jobs.Task{First: retireInterval, Every: retireInterval, Retry: retireInterval, MaxRetry: maxRetirePause, Leads: svc.Coord.LeadsControl,
+		Step: func(ctx context.Context) (next time.Duration, failed error) {
+			if !svc.Cluster.Uses(formats.Growth) {
+				return 0, nil
 			}
-			if u := uses[l.Width]; l.Width != object.DefaultScheme.Width() && !time.Now().Before(u.retryAt) {
-				svc.Background.LogFailure("retiring an unused storage width", svc.retire(svc.Background.Context(), l, u))
+			next = retireInterval
+			for _, l := range svc.Cluster.State().Layouts {
+				if l.Width == object.DefaultScheme.Width() {
+					continue
+				}
+				err := svc.retire(ctx, l, &uses[l.Width])
+				if failed = cmp.Or(failed, err); err != nil && !errors.Is(err, errWaiting) {
+					next = 0 // the attempt has read much, so back off
+				}
 			}
-		}
-	})
+			return next, failed
+		}}
 }
+
+var errWaiting = errors.New("an unused storage width waits for a node or an upload")
 
 // retire drops a width's layout if nothing uses it. A retirement that waits for a node or an upload
 // reads no records.
@@ -62,10 +68,10 @@ func (svc *Service) retire(ctx context.Context, l *control.Layout, u *use) error
 	width := l.Width
 	if l.Retiring == 0 || u.bucket != 0 || u.after.Owner != 0 {
 		if used, err := svc.isUsed(ctx, width, u); used || err != nil {
-			return u.pace(err)
+			return err
 		}
 		if err := svc.propose(ctx, control.Retire{Width: width}); err != nil {
-			return u.pace(err)
+			return err
 		}
 	}
 	s, err := svc.Coord.Control(ctx)
@@ -74,27 +80,18 @@ func (svc *Service) retire(ctx context.Context, l *control.Layout, u *use) error
 	}
 	since := s.Layout(width).Retiring
 	if err := svc.endUploads(ctx, s, endRequest{width, since, false}); err != nil {
-		return err
+		return fmt.Errorf("%w: %w", errWaiting, err)
 	}
 	if err := svc.endUploads(ctx, s, endRequest{width, since, true}); err != nil {
-		return u.pace(err)
+		return err
 	}
 	if used, err := svc.isUsed(ctx, width, u); used || err != nil { // from the start, and conclusive
-		return u.pace(err)
+		return err
 	}
 	if err = svc.propose(ctx, control.Retire{Width: width, Since: since}); err == nil {
 		simhook.Reach(simhook.WidthRetired)
 		svc.Coord.Log.Info("retired an unused storage width", "width", width)
 	}
-	return u.pace(err)
-}
-
-// pace delays the next attempt if this one, which has read much, ended with an error. It returns err.
-func (u *use) pace(err error) error {
-	if u.pause = min(max(2*u.pause, retireInterval), maxRetirePause); err == nil {
-		u.pause = 0
-	}
-	u.retryAt = time.Now().Add(u.pause)
 	return err
 }
 

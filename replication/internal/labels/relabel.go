@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -34,7 +34,7 @@ func (svc *Service) drain(ctx context.Context, id object.PartitionID, proceed fu
 			return err
 		})
 		if err == nil && round > 0 && len(queue) > 0 {
-			err = wait.Sleep(ctx, pagePause)
+			err = jobs.Yield(ctx, pagePause)
 		}
 		if err != nil || len(queue) == 0 {
 			return err

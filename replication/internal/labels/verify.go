@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -27,22 +28,18 @@ const (
 	secretBytes                  = 32
 )
 
-// Run verifies labels whenever buckets are marked and this node leads the control group, until the
-// node closes.
-func (svc *Service) Run() {
-	leads := func() bool { return svc.Coord.Partitions()[object.Control].LeaderReplica() != nil }
-	svc.Background.Every(pollInterval, func() {
-		if !leads() || !svc.Cluster.Uses(formats.Tenants) {
-			return
+// Task verifies labels whenever buckets are marked.
+func (svc *Service) Task() jobs.Task {
+	return jobs.Task{First: pollInterval, Every: pollInterval, Leads: svc.Coord.LeadsControl, Run: func(ctx context.Context) error {
+		if marks := svc.LocalMarks(); !marks.Any() || !svc.Cluster.Uses(formats.Tenants) {
+			return nil
 		}
-		if marks := svc.LocalMarks(); marks.Any() {
-			svc.Background.LogFailure("verifying the bucket labels of files", svc.Verify(svc.Background.Context(), leads))
-		}
-	})
+		return svc.Verify(ctx, svc.Coord.LeadsControl)
+	}}
 }
 
 // PrepareFirstBucket verifies a cluster without buckets, so that its first one is never marked. It
-// leaves failures to Run.
+// leaves failures to the Task.
 func (svc *Service) PrepareFirstBucket(ctx context.Context) {
 	marks, s := svc.LocalMarks(), svc.Cluster.State()
 	if marks.Started && !marks.All || s == nil || !s.AllSpeak(formats.Tenants.Protocol()) {

@@ -2,12 +2,14 @@ package mirror
 
 import (
 	"context"
-	"errors"
+	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
-	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -21,7 +23,7 @@ const (
 	// A target keeps a few earlier points for a while, for the reads that are in progress.
 	earlierPoints, earlierPointsFor = 8, 10 * time.Minute
 	maxErrorBytes                   = 1024
-	// pausePerRecord keeps Run from reading all records again after each change of one.
+	// pausePerRecord keeps the Task from reading all records again after each change of one.
 	pausePerRecord = 50 * time.Microsecond
 )
 
@@ -39,19 +41,20 @@ func taskOf(m *record) task {
 	return task{m.Bucket, m.State, m.Since, m.Every, m.Rate, m.AllowUnencrypted}
 }
 
-// Run does this node's share of the work of all mirrors.
-func (svc *Service) Run() {
+// Task starts and stops the workers for this node's share of all mirrors.
+func (svc *Service) Task() jobs.Task {
 	type running struct {
 		context.Context
 		cancel context.CancelFunc
 	}
-	ctx, workers := svc.Background.Context(), map[task]running{}
-	for {
+	var workers map[task]running
+	var records []record
+	rest := func(time.Duration) time.Duration { return time.Duration(len(records)) * pausePerRecord }
+	return jobs.Task{Every: upkeepEvery, Wake: svc.changed, Rest: rest, Run: func(context.Context) (err error) {
 		var site namespace.Site
-		var records []record
-		svc.readLocally(ctx, func(v *namespace.View) (err error) {
-			site, records, err = readAll(v)
-			return err
+		records, err = coord.ReadLocal(svc.Coord.Partitions()[object.Control].Local(), func(v *namespace.View) (all []record, err error) {
+			site, all, err = readAll(v)
+			return all, err
 		})
 		svc.countFailing(&site, records)
 		former := workers
@@ -61,7 +64,7 @@ func (svc *Service) Run() {
 				workers[t] = w
 				delete(former, t)
 			} else if !idle {
-				own, cancel := context.WithCancel(ctx)
+				own, cancel := context.WithCancel(svc.Background.Context())
 				workers[t] = running{own, cancel}
 				svc.Background.Go(func() {
 					defer svc.Wake()
@@ -71,37 +74,27 @@ func (svc *Service) Run() {
 			}
 		}
 		for _, m := range records {
-			if svc.leads(svc.homeOf(&m)) {
+			if svc.isAssigned(&m) {
 				assign(taskOf(&m), svc.isIdle(&site, &m), func(ctx context.Context) { svc.work(ctx, &m) })
 			}
 		}
-		if out := site.Outbound; out != nil && !out.Demoted && svc.leads(object.Control) {
+		if out := site.Outbound; out != nil && !out.Demoted && svc.Coord.LeadsControl() {
 			assign(task{since: int64(out.Requested)}, false, func(ctx context.Context) { svc.runSite(ctx, out.Requested) })
 		}
 		for _, w := range former {
 			w.cancel()
 		}
-		if wait.Sleep(ctx, time.Duration(len(records))*pausePerRecord) != nil || svc.changed.Sleep(ctx, upkeepEvery) != nil {
-			return
-		}
-	}
+		return err
+	}}
 }
 
-// homeOf returns the partition whose leader does the work of a record. A control leader of 0.3.0 does all.
-func (svc *Service) homeOf(m *record) object.PartitionID {
+// isAssigned reports whether this node does the work of a record. A control leader of 0.3.0 does all.
+func (svc *Service) isAssigned(m *record) bool {
 	if (m.State == namespace.MirrorSending || m.State == namespace.MirrorDemoting) && svc.Cluster.Uses(formats.Sites) {
-		return m.Bucket.Partition()
+		return svc.Coord.Leads(m.Bucket)
 	}
-	return object.Control
+	return svc.Coord.LeadsControl()
 }
-
-func (svc *Service) leads(id object.PartitionID) bool {
-	partitions := svc.Coord.Partitions()
-	return int(id) < len(partitions) && partitions[id].LeaderReplica() != nil
-}
-
-// errIdle ends the worker of an idle bucket.
-var errIdle = errors.New("the bucket is idle")
 
 // worker does the work of one task, on one goroutine. What it remembers only saves work.
 type worker struct {
@@ -111,28 +104,35 @@ type worker struct {
 	setback   setback
 }
 
-// work repeats the step of a record's state until ctx ends.
+// work repeats the step of a record's state until ctx ends, or the bucket is idle.
 func (svc *Service) work(ctx context.Context, m *record) {
-	own, w := taskOf(m), &worker{Service: svc}
-	for pause := minPause; ctx.Err() == nil; {
-		next, err := minPause, svc.reload(ctx, m)
-		if err == nil && taskOf(m) == own {
-			next, err = w.step(ctx, m)
-		}
-		switch {
-		case err == errIdle:
-			return
-		case err == nil || ctx.Err() != nil:
-			pause = minPause
-		case isFull(err): // each attempt costs a survey
-			next = max(pause, min(own.every, upkeepEvery))
-			svc.recordFailure(ctx, m, own, err)
-		default:
-			next, pause = pause, min(2*pause, maxPause, max(own.every, time.Second))
-			svc.recordFailure(ctx, m, own, err)
-		}
-		_ = wait.Sleep(ctx, next) // the loop ends with ctx
+	own, w, job := taskOf(m), &worker{Service: svc}, jobs.MirrorRoles
+	if m.State == namespace.MirrorSending {
+		job = jobs.Mirrors
 	}
+	var sentUpTo atomic.Int64
+	sentUpTo.Store(m.Base.At)
+	backlog := func() (buckets int64) {
+		if job == jobs.Mirrors && svc.since(sentUpTo.Load()) > own.every {
+			buckets = 1
+		}
+		return buckets
+	}
+	svc.Jobs.Work(ctx, job, jobs.Task{Backlog: backlog, Every: upkeepEvery, Retry: minPause, MaxRetry: min(maxPause, max(own.every, time.Second)),
+		Step: func(ctx context.Context) (time.Duration, error) {
+			next, err := minPause, svc.reload(ctx, m)
+			if sentUpTo.Store(m.Base.At); err == nil && taskOf(m) == own {
+				next, err = w.step(ctx, m)
+			}
+			if err == nil || err == jobs.ErrDone || err == jobs.ErrSkipped || ctx.Err() != nil {
+				return max(next, jobs.Now), err
+			}
+			if next = 0; isFull(err) { // each attempt costs a survey
+				next = max(minPause, min(own.every, upkeepEvery))
+			}
+			svc.recordFailure(ctx, m, own, err)
+			return next, fmt.Errorf("bucket %s: %w", m.Name, err)
+		}})
 }
 
 // step does the work of a state, and returns the time until it is due again.
@@ -154,9 +154,6 @@ func (w *worker) step(ctx context.Context, m *record) (time.Duration, error) {
 
 func (svc *Service) recordFailure(ctx context.Context, m *record, own task, failure error) {
 	text := errorText(failure)
-	if !m.Failing || m.Error != text {
-		svc.Log.Warn("a mirror has failed, and will try again", "bucket", m.Name, "err", failure)
-	}
 	err := svc.update(ctx, m, func(m *record) error {
 		if taskOf(m) != own {
 			return namespace.Superseded().Err()

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/pace"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -36,6 +37,7 @@ import (
 // Deps is everything that a Service uses.
 type Deps struct {
 	Background *background.Runner
+	Jobs       *jobs.Runner
 	Cluster    *cluster.Member
 	Coord      *coord.Coordinator
 	Peers      *peers.Tracker
@@ -80,7 +82,7 @@ func share(ctx context.Context, ofSite bool, limit *semaphore.Weighted) (release
 	return func() { limit.Release(1) }, limit.Acquire(ctx, 1)
 }
 
-// Wake makes Run look at the records again. It never blocks.
+// Wake makes the Task look at the records again. It never blocks.
 func (svc *Service) Wake() { svc.changed.Notify() }
 
 // record is a bucket's state in a mirror. It is zero, but for the bucket, if there is none.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
-	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -45,23 +45,25 @@ type siteRound struct {
 // runSite runs rounds for one request of an administrator, until ctx ends.
 func (svc *Service) runSite(ctx context.Context, requested uint64) {
 	var tracked trackedCuts
-	for ctx.Err() == nil {
-		start, pause := time.Now(), time.Second
+	svc.Jobs.Work(ctx, jobs.Mirrors, jobs.Task{Every: time.Second, Step: func(ctx context.Context) (time.Duration, error) {
+		start := time.Now()
 		site, records, err := svc.readAll(ctx)
-		if out := site.Outbound; err == nil && out != nil && out.Requested == requested && !out.Demoted {
-			r := &siteRound{Service: svc, site: site, out: out, records: records, refused: map[string]string{}}
-			if err = r.run(ctx, &tracked); err == errMore {
-				continue
-			}
-			if err = r.finish(ctx, err); err == nil {
-				pause = max(minPause, siteInterval(out)-time.Since(start))
-			}
+		out := site.Outbound
+		if err != nil || out == nil || out.Requested != requested || out.Demoted {
+			return 0, cmp.Or(err, jobs.ErrSkipped)
 		}
-		if ctx.Err() == nil && !object.IsKind(err, object.KindBusy) {
-			svc.Background.LogFailure("mirroring all buckets", err)
+		r := &siteRound{Service: svc, site: site, out: out, records: records, refused: map[string]string{}}
+		failure := r.run(ctx, &tracked)
+		if failure == errMore {
+			return jobs.Now, jobs.ErrSkipped
 		}
-		_ = wait.Sleep(ctx, pause) // the loop ends with ctx
-	}
+		if err := r.finish(ctx, failure); object.IsKind(err, object.KindBusy) {
+			return 0, jobs.ErrSkipped
+		} else if err != nil {
+			return 0, err
+		}
+		return max(minPause, siteInterval(out)-time.Since(start)), failure
+	}})
 }
 
 func (r *siteRound) run(ctx context.Context, tracked *trackedCuts) (err error) {
@@ -106,9 +108,6 @@ func (r *siteRound) finish(ctx context.Context, failure error) error {
 	text := errorText(failure)
 	if ctx.Err() != nil || r.out.Completed == r.out.Requested && r.out.Error == text && maps.Equal(r.out.Refused, r.refused) {
 		return ctx.Err()
-	}
-	if failure != nil {
-		r.Log.Warn("the mirror of all buckets has failed, and will try again", "remote", r.out.Remote, "err", failure)
 	}
 	return r.updateOutbound(ctx, func(out *namespace.Outbound) {
 		out.Completed, out.Error, out.Refused, out.TargetPromoted = out.Requested, text, r.refused, r.target != nil && r.target.Promoted

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -14,8 +15,8 @@ import (
 
 // send runs a round if one is due, and returns the time until the next step.
 func (w *worker) send(ctx context.Context, m *record) (time.Duration, error) {
-	if rest := time.Until(w.restUntil); rest > 0 && m.Next == nil {
-		return rest, nil
+	if rest := time.Until(w.restUntil); rest > 0 && m.Next == nil && !jobs.Requested(ctx) {
+		return rest, jobs.ErrSkipped
 	}
 	at := m.Base.At
 	if m.OfSite {
@@ -23,12 +24,12 @@ func (w *worker) send(ctx context.Context, m *record) (time.Duration, error) {
 		if err != nil {
 			return 0, err
 		} else if w.isIdle(&site, m) {
-			return 0, cmp.Or(w.Snapshots.PruneMirrored(ctx, m, 0, 0), errIdle)
+			return 0, cmp.Or(w.Snapshots.PruneMirrored(ctx, m, 0, 0), jobs.ErrDone)
 		}
 		at = max(at, confirmedAt(&site, m))
 	}
 	age := time.Duration(w.now() - at)
-	due := m.Next != nil || m.Failing || m.Succeeded <= m.Since || age < 0 || age >= m.Every
+	due := m.Next != nil || m.Failing || m.Succeeded <= m.Since || age < 0 || age >= m.Every || jobs.Requested(ctx)
 	if !due && time.Since(w.contacted) < upkeepEvery {
 		return min(m.Every-age, upkeepEvery-time.Since(w.contacted)), w.Snapshots.PruneMirrored(ctx, m, 0, 0)
 	}

@@ -13,10 +13,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -43,11 +43,10 @@ const (
 
 // Auditor audits this node's chunks and tracks its uploads. It is safe for concurrent use.
 type Auditor struct {
-	Background *background.Runner
-	Cluster    *cluster.Member
-	Coord      *coord.Coordinator
-	Log        *slog.Logger
-	Store      *chunk.Store
+	Cluster *cluster.Member
+	Coord   *coord.Coordinator
+	Log     *slog.Logger
+	Store   *chunk.Store
 
 	// DeleteLocal deletes chunks on this node.
 	DeleteLocal func(context.Context, []object.ChunkID) error
@@ -61,31 +60,11 @@ type Auditor struct {
 // Interval returns the time between two periodic audits.
 func Interval() time.Duration { return simhook.Size(simhook.AuditEvery, auditInterval) }
 
-// Run audits at startup, when another node's process has ended along with its uploads, and hourly,
+// Task audits at startup, when another node's process has ended along with its uploads, and hourly,
 // because an entry with an indeterminate outcome may have left chunks.
-func (au *Auditor) Run() {
-	tick := time.NewTicker(Interval())
-	defer tick.Stop()
-	for {
-		started := time.Now()
-		au.Background.LogFailure("auditing orphan chunks", au.AuditOnce(au.Background.Context()))
-		pause := time.NewTimer(max(auditIdleFactor*time.Since(started), time.Second))
-		select {
-		case <-au.Background.Context().Done():
-			pause.Stop()
-			return
-		case <-tick.C: // the hourly audit skips the pause
-			pause.Stop()
-			continue
-		case <-pause.C:
-		}
-		select {
-		case <-au.Background.Context().Done():
-			return
-		case <-au.Wake:
-		case <-tick.C:
-		}
-	}
+func (au *Auditor) Task() jobs.Task {
+	return jobs.Task{Every: Interval(), Wake: au.Wake, Blocked: au.Cluster.WhyGCPaused, Run: au.AuditOnce,
+		Rest: func(took time.Duration) time.Duration { return min(max(auditIdleFactor*took, time.Second), Interval()) }}
 }
 
 // ProcessEnded reports whether the newer cluster map s shows that another node's process, which may

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -16,43 +17,31 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Debounce creates events for files that were written in place and are now quiet, whenever this
-// node leads p. It runs until the node stops.
-func (dp *Dispatcher) Debounce(p *coord.Partition) {
-	for {
-		interval := dp.Outboxes.DebounceInterval.Load()
-		if !dp.Background.Sleep(time.Duration(interval - time.Now().UnixNano()%interval)) { // all partitions wake together
-			return
-		}
+// DebounceTask creates events for a partition's files that were written in place and are now quiet.
+func (dp *Dispatcher) DebounceTask(p *coord.Partition) jobs.Task {
+	return jobs.Task{Every: debounceInterval, Leads: p.IsLed, Step: func(ctx context.Context) (_ time.Duration, err error) {
 		if dp.Cluster.HasWebhooks() {
-			dp.Background.LogFailure("debouncing webhook events", dp.debouncePartition(p))
+			err = dp.debouncePartition(ctx, p)
 		}
-	}
+		return jobs.Aligned(time.Duration(dp.Outboxes.DebounceInterval.Load())), err
+	}}
 }
 
-func (dp *Dispatcher) debouncePartition(p *coord.Partition) (failed error) {
-	for after := object.InodeID(0); ; {
-		r := p.LeaderReplica()
-		if r == nil {
-			return failed
-		}
-		v, err := r.Machine.Local()
-		if err != nil {
-			return err
-		}
-		files, err := v.Unsettled(after, BatchSize)
-		v.Close()
+func (dp *Dispatcher) debouncePartition(ctx context.Context, p *coord.Partition) (failed error) {
+	for after := object.InodeID(0); ctx.Err() == nil; {
+		files, err := coord.ReadLocal(p.LeaderReplica(), func(v *namespace.View) ([]namespace.Unsettled, error) { return v.Unsettled(after, BatchSize) })
 		if err != nil || len(files) == 0 {
 			return cmp.Or(err, failed)
 		}
-		failed = cmp.Or(dp.debounceBatch(p, files), failed)
+		failed = cmp.Or(dp.debounceBatch(ctx, p, files), failed)
 		after = files[len(files)-1].ID
 	}
+	return ctx.Err()
 }
 
 // debounceBatch commits the events of the files that are due. It skips those that fail, which the
 // next scan retries, and returns one of their errors.
-func (dp *Dispatcher) debounceBatch(p *coord.Partition, files []namespace.Unsettled) error {
+func (dp *Dispatcher) debounceBatch(ctx context.Context, p *coord.Partition, files []namespace.Unsettled) error {
 	now, quiet := dp.Cluster.Now().UnixNano(), dp.Outboxes.QuietPeriod.Load()
 	due := make([]namespace.Notice, len(files))
 	var g errgroup.Group
@@ -62,7 +51,7 @@ func (dp *Dispatcher) debounceBatch(p *coord.Partition, files []namespace.Unsett
 			continue
 		}
 		g.Go(func() (err error) {
-			ctx, cancel := context.WithTimeout(dp.Background.Context(), notices.LocateTimeout)
+			ctx, cancel := context.WithTimeout(ctx, notices.LocateTimeout)
 			defer cancel()
 			if due[i], err = dp.noticeFor(ctx, &f); err == nil && due[i].At != nil {
 				err = dp.addLinks(ctx, &due[i])
@@ -78,7 +67,7 @@ func (dp *Dispatcher) debounceBatch(p *coord.Partition, files []namespace.Unsett
 	if len(due) == 0 {
 		return failed
 	}
-	_, err := dp.Coord.Apply(dp.Background.Context(), p.ID, &namespace.Command{Settle: &namespace.Settle{Files: due}})
+	_, err := dp.Coord.Apply(ctx, p.ID, &namespace.Command{Settle: &namespace.Settle{Files: due}})
 	return cmp.Or(err, failed)
 }
 

@@ -3,6 +3,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
@@ -32,6 +34,7 @@ import (
 // Deps is everything that a Dispatcher uses.
 type Deps struct {
 	Background *background.Runner
+	Jobs       *jobs.Runner
 	Cluster    *cluster.Member
 	Coord      *coord.Coordinator
 	Paths      *paths.Resolver
@@ -142,63 +145,65 @@ func (dp *Dispatcher) Status() Status {
 		return s
 	}
 	for _, p := range dp.Coord.Partitions() {
-		if list, err := dp.OutboxesOf(p); err == nil {
-			for _, o := range list {
-				s.Waiting += o.Count
-			}
-		}
+		s.Waiting += dp.waitingIn(p)
 	}
 	return s
 }
 
-// OutboxesOf lists a partition's outboxes, or nothing if another node leads it.
-func (dp *Dispatcher) OutboxesOf(p *coord.Partition) ([]namespace.Outbox, error) {
-	r := p.LeaderReplica()
-	if r == nil {
-		return nil, nil
+func (dp *Dispatcher) waitingIn(p *coord.Partition) (events int64) {
+	list, _ := dp.OutboxesOf(p) // DeliverTask reports the error
+	for _, o := range list {
+		events += o.Count
 	}
-	v, err := r.Machine.Local()
-	if err != nil {
-		return nil, err
-	}
-	defer v.Close()
-	return v.Outboxes()
+	return events
 }
 
-// Deliver sends a partition's events whenever this node leads it, until the node stops. Each bucket
-// with pending events has its own goroutine, so an unreachable receiver delays no other.
-func (dp *Dispatcher) Deliver(p *coord.Partition) {
-	busy, ended := map[object.InodeID]bool{}, make(chan object.InodeID)
-	for {
-		var next <-chan time.Time
-		if dp.Cluster.HasWebhooks() {
-			list, err := dp.OutboxesOf(p)
-			if err != nil {
-				dp.Background.LogFailure("listing webhook outboxes", err)
-				next = time.After(minBackoff)
+// OutboxesOf lists a partition's outboxes, or nothing if another node leads it.
+func (dp *Dispatcher) OutboxesOf(p *coord.Partition) ([]namespace.Outbox, error) {
+	return coord.ReadLocal(p.LeaderReplica(), (*namespace.View).Outboxes)
+}
+
+// DeliverTask sends a partition's events. Each bucket with pending events gets a task of its own, so an
+// unreachable receiver delays no other.
+func (dp *Dispatcher) DeliverTask(p *coord.Partition) jobs.Task {
+	var busy sync.Map // of buckets
+	return jobs.Task{Every: time.Hour, Retry: minBackoff, MaxRetry: maxBackoff, Wake: p.NoticeAdded, Leads: p.IsLed,
+		Backlog: func() int64 { return dp.waitingIn(p) },
+		Run: func(context.Context) error {
+			if !dp.Cluster.HasWebhooks() {
+				return nil
 			}
+			list, err := dp.OutboxesOf(p)
 			for _, o := range list {
-				if bucket := o.Bucket; !busy[bucket] {
-					busy[bucket] = true
+				if _, running := busy.LoadOrStore(o.Bucket, true); !running {
 					dp.Background.Go(func() {
-						dp.deliverBucket(p, bucket)
-						select {
-						case ended <- bucket:
-						case <-dp.Background.Context().Done():
-						}
+						dp.deliverBucket(p, o.Bucket)
+						busy.Delete(o.Bucket)
+						p.NoticeAdded.Notify() // an event may have been added just before the task ended
 					})
 				}
 			}
-		}
-		select {
-		case <-dp.Background.Context().Done():
-			return
-		case <-next:
-		case <-p.NoticeAdded:
-		case bucket := <-ended: // an event may have been added just before the worker ended
-			delete(busy, bucket)
-		}
-	}
+			return err
+		}}
+}
+
+// deliverBucket delivers a bucket's events until none is pending or leadership is lost.
+func (dp *Dispatcher) deliverBucket(p *coord.Partition, bucket object.InodeID) {
+	r, requested := round{deferred: map[string]time.Time{}}, false
+	dp.Jobs.Work(dp.Background.Context(), jobs.Webhooks, jobs.Task{Every: maxBackoff, Retry: minBackoff,
+		Step: func(ctx context.Context) (time.Duration, error) {
+			if jobs.Requested(ctx) && !requested {
+				r = round{deferred: map[string]time.Time{}}
+			}
+			next, err := dp.deliverBatch(ctx, p, bucket, &r)
+			requested = jobs.Requested(ctx) && err == jobs.ErrSkipped
+			if err == nil {
+				next = max(next, jobs.Now)
+			} else if isEventError(err) {
+				next = cmp.Or(next, minBackoff)
+			}
+			return next, err
+		}})
 }
 
 // round is one pass over an outbox. It ends at the last event or after maxRound.
@@ -216,31 +221,8 @@ func retryTime(e *namespace.Posted, now time.Time) time.Time {
 	return now.Add(min(max(now.Sub(time.Unix(0, e.Time)), minBackoff), maxBackoff))
 }
 
-// deliverBucket delivers a bucket's events until none is pending or leadership is lost.
-func (dp *Dispatcher) deliverBucket(p *coord.Partition, bucket object.InodeID) {
-	r := round{deferred: map[string]time.Time{}}
-	for wait := minBackoff; dp.Background.Context().Err() == nil && p.LeaderReplica() != nil; {
-		left, err := dp.deliverBatch(p, bucket, &r)
-		switch {
-		case err == nil && !left:
-			return
-		case err == nil:
-			wait = minBackoff
-			continue
-		case isEventError(err):
-			wait = minBackoff
-		}
-		dp.Background.LogFailure("delivering a webhook event", err)
-		if !dp.Background.Sleep(wait) {
-			return
-		}
-		wait = min(2*wait, maxBackoff)
-	}
-}
-
-// deliverBatch delivers the next events of a round, and reports whether more may be pending. Send
-// errors are returned only if no event was delivered.
-func (dp *Dispatcher) deliverBatch(p *coord.Partition, bucket object.InodeID, r *round) (left bool, err error) {
+// deliverBatch delivers the next events of a round, and returns the pause that it needs, if any.
+func (dp *Dispatcher) deliverBatch(ctx context.Context, p *coord.Partition, bucket object.InodeID, r *round) (next time.Duration, err error) {
 	if dp.Cluster.Now().Sub(r.began) >= time.Duration(dp.Outboxes.MaxRound.Load()) {
 		dp.beginRound(r)
 	}
@@ -251,10 +233,9 @@ func (dp *Dispatcher) deliverBatch(p *coord.Partition, bucket object.InodeID, r 
 	list, count, err := dp.pending(p, bucket, after)
 	switch {
 	case err != nil || len(list) == 0 && first:
-		return err != nil, err
+		return 0, cmp.Or(err, jobs.ErrDone)
 	case len(list) == 0:
-		dp.nextRound(r)
-		return true, nil
+		return dp.nextRound(r), jobs.ErrSkipped
 	}
 	if first {
 		dp.Outboxes.setCursor(outboxID{p.ID, bucket}, list[0].ID)
@@ -262,37 +243,40 @@ func (dp *Dispatcher) deliverBatch(p *coord.Partition, bucket object.InodeID, r 
 	state := dp.Cluster.State()
 	h := state.Webhook(bucket)
 	if h == nil { // the webhook was removed
-		if err := dp.checkStateCurrent(dp.Background.Context(), state); err != nil {
-			return true, err
+		if err := dp.checkStateCurrent(ctx, state); err != nil {
+			return 0, err
 		}
-		return true, dp.remove(p, bucket, list)
+		return 0, dp.remove(p, bucket, list)
 	}
 	if old := countOverdue(list, count, dp.Outboxes.MaxPending.Load(), dp.Cluster.Now()); first && old > 0 {
 		if err = dp.remove(p, bucket, list[:old]); err == nil {
 			dp.Outboxes.dropped.Add(int64(old))
 			dp.Log.Error("dropped events that the bucket's webhook did not accept", "bucket", h.Name, "events", old,
 				"waiting", count-int64(old))
+			return jobs.Now, jobs.ErrSkipped
 		}
-		return true, err
+		return 0, err
 	}
 	if err := dp.readBacklogs(p, bucket, &r.backlogs); err != nil {
-		return true, err
+		return 0, err
 	}
-	done, err := dp.sendBatch(p, h, list, r)
-	if len(done) > 0 {
-		dp.Background.LogFailure("delivering a webhook event", err)
-		if err = dp.remove(p, bucket, done); err == nil {
-			dp.Outboxes.delivered.Add(int64(len(done)))
-		}
-		if err == nil && len(list) < BatchSize {
-			dp.Background.Sleep(gatherPause)
-		}
+	done, failed := dp.sendBatch(ctx, p, h, list, r)
+	if len(done) == 0 && failed == nil { // all keys are deferred
+		return jobs.Now, jobs.ErrSkipped
+	} else if len(done) == 0 {
+		return 0, failed
+	} else if err := dp.remove(p, bucket, done); err != nil {
+		return 0, err
 	}
-	return true, err
+	dp.Outboxes.delivered.Add(int64(len(done)))
+	if len(list) < BatchSize {
+		return gatherPause, failed
+	}
+	return jobs.Now, failed
 }
 
-// nextRound begins a new round, or pauses if every deferred key is still waiting.
-func (dp *Dispatcher) nextRound(r *round) {
+// nextRound begins a new round, or returns a pause if every deferred key is still waiting.
+func (dp *Dispatcher) nextRound(r *round) time.Duration {
 	now, left := dp.Cluster.Now(), 0 // keys that are still deferred
 	for _, until := range r.deferred {
 		if until.After(now) {
@@ -300,10 +284,10 @@ func (dp *Dispatcher) nextRound(r *round) {
 		}
 	}
 	if left > 0 && left == len(r.deferred) {
-		dp.Background.Sleep(minBackoff)
-		return
+		return minBackoff
 	}
 	dp.beginRound(r)
+	return jobs.Now
 }
 
 func (dp *Dispatcher) beginRound(r *round) {
@@ -358,7 +342,7 @@ func countOverdue(list []namespace.Posted, count, limit int64, now time.Time) (o
 	return old
 }
 
-// remove deletes events from the outbox.
+// remove deletes events from the outbox, even if the job is being paused.
 func (dp *Dispatcher) remove(p *coord.Partition, bucket object.InodeID, list []namespace.Posted) error {
 	ids := make([]namespace.NoticeID, len(list))
 	for i := range list {
@@ -371,7 +355,7 @@ func (dp *Dispatcher) remove(p *coord.Partition, bucket object.InodeID, list []n
 // sendBatch sends events, in order for each key, and returns those delivered. If the receiver seems
 // unreachable, it stops, and the round resumes at the first event not tried.
 func (dp *Dispatcher) sendBatch(
-	p *coord.Partition, h *types.Webhook, list []namespace.Posted, r *round,
+	ctx context.Context, p *coord.Partition, h *types.Webhook, list []namespace.Posted, r *round,
 ) (done []namespace.Posted, failed error) {
 	var keys []string
 	byKey := map[string][]int{}
@@ -404,7 +388,7 @@ func (dp *Dispatcher) sendBatch(
 		}
 		g.Go(func() error {
 			for _, i := range byKey[key] {
-				err := dp.send(p, h, &list[i])
+				err := dp.send(ctx, p, h, &list[i])
 				mu.Lock()
 				if err == nil {
 					done = append(done, list[i])
@@ -435,9 +419,9 @@ func isEventError(err error) bool {
 	return errors.Is(err, webhook.ErrRefused) || errors.Is(err, errNoKey)
 }
 
-func (dp *Dispatcher) send(p *coord.Partition, h *types.Webhook, w *namespace.Posted) error {
+func (dp *Dispatcher) send(ctx context.Context, p *coord.Partition, h *types.Webhook, w *namespace.Posted) error {
 	if w.At != nil { // the coordinator could not resolve the key
-		ctx, cancel := context.WithTimeout(dp.Background.Context(), notices.LocateTimeout)
+		ctx, cancel := context.WithTimeout(ctx, notices.LocateTimeout)
 		defer cancel()
 		at, err := dp.Notices.Locate(ctx, w.At.Dir, w.At.Name)
 		switch {
@@ -450,7 +434,7 @@ func (dp *Dispatcher) send(p *coord.Partition, h *types.Webhook, w *namespace.Po
 		w.Key = at.Key + w.Key
 	}
 	to := webhook.Target{URL: h.URL, Authorization: h.Authorization, Secret: h.Secret, Epoch: dp.Cluster.State().Epoch}
-	return dp.Outboxes.client.Send(dp.Background.Context(), to, dp.EventOf(p, h, w))
+	return dp.Outboxes.client.Send(ctx, to, dp.EventOf(p, h, w))
 }
 
 // EventOf builds the message for a stored event.

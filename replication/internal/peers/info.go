@@ -41,6 +41,7 @@ type Info struct {
 
 	// FailingSchedules has the first MaxFailingSchedules, and only at the control leader.
 	FailingSchedules []types.ScheduleFailure `json:"failing_schedules,omitempty"`
+	FailingJobs      []string                `json:"failing_jobs,omitempty"`
 }
 
 // UpgradeInfo is a node's part in an upgrade.

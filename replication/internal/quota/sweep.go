@@ -1,10 +1,12 @@
 package quota
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -67,17 +69,19 @@ type (
 	}
 )
 
-// RunSweeper lets grants lapse, and removes unused shares and ledgers, until the node closes.
-func (enf *Enforcer) RunSweeper() {
+// Tasks let grants lapse, and remove unused shares and ledgers.
+func (enf *Enforcer) Tasks() []jobs.Task {
 	ledgers, shares := &sweeper{Enforcer: enf, owed: map[debtState]namespace.Usage{}}, &sweeper{Enforcer: enf}
 	sweptAll := time.Now()
-	enf.Background.Every(sweepEvery, func() {
-		s := enf.Cluster.State()
-		if s == nil {
-			return
+	return []jobs.Task{{First: sweepEvery, Every: sweepEvery, Run: func(ctx context.Context) error {
+		if enf.Cluster.State() == nil {
+			return jobs.ErrSkipped
 		}
 		all, homes := time.Since(sweptAll) > sweepAllEvery, map[object.PartitionID]bool{}
-		for _, q := range s.Quotas {
+		if all {
+			sweptAll = time.Now()
+		}
+		for _, q := range enf.Cluster.State().Quotas {
 			homes[q.Bucket.Partition()] = true
 		}
 		for state := range ledgers.seen { // its quota may be gone
@@ -85,26 +89,27 @@ func (enf *Enforcer) RunSweeper() {
 				homes[l.bucket.Partition()] = true
 			}
 		}
-		ledgers.pass(func(id object.PartitionID) bool { return all || homes[id] }, ledgers.sweepLedgers)
-		if all {
-			shares.pass(func(object.PartitionID) bool { return true }, shares.sweepShares)
-			sweptAll = time.Now()
-		}
-	})
+		return ledgers.pass(ctx, func(id object.PartitionID) bool { return all || homes[id] }, ledgers.sweepLedgers)
+	}}, {First: sweepAllEvery, Every: sweepAllEvery, Run: func(ctx context.Context) error {
+		return shares.pass(ctx, func(object.PartitionID) bool { return true }, shares.sweepShares)
+	}}}
 }
 
 // pass sweeps the selected partitions that this node leads.
-func (sw *sweeper) pass(selected func(object.PartitionID) bool, sweep func(context.Context, object.PartitionID, *coord.Replica) error) {
+func (sw *sweeper) pass(
+	ctx context.Context, selected func(object.PartitionID) bool, sweep func(context.Context, object.PartitionID, *coord.Replica) error,
+) (failed error) {
 	sw.meeting = map[any]time.Duration{}
-	for _, p := range sw.Coord.Partitions()[coord.FirstData:] {
-		if r := p.LeaderReplica(); r != nil && selected(p.ID) {
-			if err := sweep(sw.Background.Context(), p.ID, r); !object.IsKind(err, object.KindConflict) {
-				sw.Background.LogFailure("sweeping the grants of quotas", err)
+	for p, r := range sw.Coord.Led(coord.FirstData) {
+		if selected(p.ID) {
+			if err := sweep(ctx, p.ID, r); !object.IsKind(err, object.KindConflict) {
+				failed = cmp.Or(failed, err)
 			}
 		}
 	}
 	sw.seen = sw.meeting
 	sw.forgetDebts()
+	return failed
 }
 
 // age returns how long a state has lasted.

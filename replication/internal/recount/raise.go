@@ -21,7 +21,7 @@ func (svc *Service) raiseCounts(ctx context.Context, p *progress) (done bool, _ 
 	}
 	p.Waiting, done = false, true
 	for _, slice := range suspects.slices(p.Next, svc.rows()) {
-		if !svc.leads() {
+		if !svc.Coord.LeadsControl() {
 			return false, nil
 		}
 		raised, left, err := svc.repair(ctx, slice)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -26,7 +27,7 @@ type Service struct {
 
 	// Responds reports whether another node is running.
 	Responds func(node string) bool
-	// OnEnd is called when reclaiming resumes, unless that is during Start.
+	// OnEnd is called when reclaiming resumes, unless that is during Tasks.
 	OnEnd func()
 	// Rows replaces defaultRows in tests.
 	Rows int
@@ -48,41 +49,32 @@ const (
 	minRetry, maxRetry = 100 * time.Millisecond, 10 * time.Second
 )
 
-// Start lets the node reclaim if no recount is due. Otherwise it follows the recount to its end in the
-// background.
-func (svc *Service) Start() {
+// Tasks lets the node reclaim if no recount is due. Otherwise it returns the task that follows the
+// recount to its end.
+func (svc *Service) Tasks() []jobs.Task {
 	if s, known := svc.localState(); known && !s.due {
 		svc.Cluster.SetRecounted()
-		return
+		return nil
 	}
-	svc.Background.Go(svc.follow)
+	return []jobs.Task{{First: pollInterval, Every: pollInterval, Retry: minRetry, MaxRetry: maxRetry, Run: svc.follow}}
 }
 
-func (svc *Service) follow() {
-	retry := minRetry
-	for svc.Background.Sleep(pollInterval) {
-		s, known := svc.localState()
-		switch {
-		case !known:
-		case !s.due:
-			svc.Cluster.SetRecounted()
-			svc.OnEnd()
-			return
-		case !svc.leads():
-			svc.failingSince = time.Time{}
-		case !svc.waits(s):
-			if err := svc.run(svc.Background.Context(), s.Era); err != nil {
-				svc.Background.LogFailure("recounting references after a recovery", err)
-				svc.admitIfOverdue(svc.Background.Context(), err)
-				svc.Background.Sleep(retry)
-				retry = min(2*retry, maxRetry)
-			}
+func (svc *Service) follow(ctx context.Context) error {
+	switch s, known := svc.localState(); {
+	case !known:
+	case !s.due:
+		svc.Cluster.SetRecounted()
+		svc.OnEnd()
+		return jobs.ErrDone
+	case !svc.Coord.LeadsControl():
+		svc.failingSince = time.Time{}
+	case !svc.waits(s):
+		if err := svc.run(ctx, s.Era); err != nil {
+			svc.admitIfOverdue(ctx, err)
+			return err
 		}
 	}
-}
-
-func (svc *Service) leads() bool {
-	return svc.Coord.Partitions()[object.Control].LeaderReplica() != nil
+	return nil
 }
 
 // waits reports whether the recount can do no more until the upgrade is finished.
@@ -145,7 +137,7 @@ func (svc *Service) run(ctx context.Context, era uint64) error {
 			return err
 		}
 	}
-	if done, err := svc.Labels.Drain(ctx, svc.leads); err != nil || !done {
+	if done, err := svc.Labels.Drain(ctx, svc.Coord.LeadsControl); err != nil || !done {
 		return err
 	}
 	if err := svc.saveEnd(ctx, era); err != nil {

@@ -4,10 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"strconv"
-	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/recovery"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -19,9 +19,6 @@ const (
 	progressAttr = "bucketdb.recount"
 	endedAttr    = "bucketdb.recounted" // the last era whose recount has ended, in decimal
 )
-
-// attrName pads a name beyond the length that any release accepts from clients.
-func attrName(attr string) string { return attr + strings.Repeat(".", object.MaxName+1-len(attr)) }
 
 // stage is the work that the recount is at.
 type stage int
@@ -50,10 +47,10 @@ type state struct {
 
 // stateOf takes an attribute that is missing or unreadable for a recount that has yet to begin.
 func stateOf(root *object.Inode, era uint64) (s state) {
-	if json.Unmarshal(root.Xattrs[attrName(progressAttr)], &s.progress) != nil || s.Era != era {
+	if json.Unmarshal(root.Xattrs[types.ReservedAttr(progressAttr)], &s.progress) != nil || s.Era != era {
 		s.progress = progress{Era: era}
 	}
-	ended, err := strconv.ParseUint(string(root.Xattrs[attrName(endedAttr)]), 10, 64)
+	ended, err := strconv.ParseUint(string(root.Xattrs[types.ReservedAttr(endedAttr)]), 10, 64)
 	s.due = era > 0 && (err != nil || ended < era)
 	return s
 }
@@ -99,6 +96,6 @@ func (svc *Service) saveEnd(ctx context.Context, era uint64) error {
 
 func (svc *Service) setAttr(ctx context.Context, attr string, value []byte) error {
 	_, err := svc.Coord.Apply(ctx, object.Control,
-		&namespace.Command{SetXattr: &namespace.SetXattr{Inode: object.RootInode, Name: attrName(attr), Value: value}})
+		&namespace.Command{SetXattr: &namespace.SetXattr{Inode: object.RootInode, Name: types.ReservedAttr(attr), Value: value}})
 	return err
 }

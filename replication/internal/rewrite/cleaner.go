@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -39,17 +40,17 @@ type usedBytes map[object.ChunkID]int64
 // victims lists, for each content, the chunks to move it out of.
 type victims map[object.ContentID]usedBytes
 
-// RunCleaner rewrites mostly dead chunks until the node closes.
-func (rw *Rewriter) RunCleaner() {
+// CleanerTask rewrites mostly dead chunks.
+func (rw *Rewriter) CleanerTask() jobs.Task {
 	last := time.Now()
-	for pause := rw.ReclaimInterval; rw.Background.Sleep(pause); {
-		began, dead := time.Now(), rw.DeadBytes.Load()
-		scanned, err := rw.CleanOnce(rw.Background.Context())
-		rw.Background.LogFailure("rewriting mostly dead chunks", err)
-		change := rw.DeadBytes.Load() - dead
-		pause = max(rw.ReclaimInterval, cleanerPause(scanned, began.Sub(last), max(change, -change)+rw.vacated.Swap(0)))
-		last = began
-	}
+	return jobs.Task{First: rw.ReclaimInterval, Every: rw.ReclaimInterval, Blocked: rw.Cluster.WhyGCPaused, Backlog: rw.DeadBytes.Load,
+		Step: func(ctx context.Context) (time.Duration, error) {
+			period, dead := time.Since(last), rw.DeadBytes.Load()
+			last = time.Now()
+			scanned, err := rw.CleanOnce(ctx)
+			change := rw.DeadBytes.Load() - dead
+			return max(rw.ReclaimInterval, cleanerPause(scanned, period, max(change, -change)+rw.vacated.Swap(0))), err
+		}}
 }
 
 // cleanerPause is the pause after a round that scanned for so long, and found that change bytes
@@ -62,11 +63,7 @@ func cleanerPause(scanned, period time.Duration, change int64) time.Duration {
 // CleanOnce cleans every partition that has changed, and returns the time that it spent scanning.
 func (rw *Rewriter) CleanOnce(ctx context.Context) (scanned time.Duration, err error) {
 	surveys, dead := map[object.PartitionID]chunkSurvey{}, int64(0)
-	for _, p := range rw.Coord.Partitions() {
-		r := p.LeaderReplica()
-		if r == nil {
-			continue
-		}
+	for p, r := range rw.Coord.Led(object.Control) {
 		s, surveyed := rw.lastSurveys[p.ID]
 		if !surveyed || s.unfinished || s.applied != r.Machine.Applied() {
 			var files map[object.InodeID]usedBytes
@@ -82,8 +79,9 @@ func (rw *Rewriter) CleanOnce(ctx context.Context) (scanned time.Duration, err e
 		surveys[p.ID] = s
 		dead += s.deadBytes
 	}
-	rw.lastSurveys = surveys
-	rw.DeadBytes.Store(dead)
+	if rw.lastSurveys = surveys; ctx.Err() == nil {
+		rw.DeadBytes.Store(dead)
+	}
 	return scanned, err
 }
 

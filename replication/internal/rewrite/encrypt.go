@@ -1,6 +1,8 @@
 package rewrite
 
 import (
+	"context"
+
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -10,8 +12,7 @@ import (
 // This file has what a walk does for a directory that has moved into an encrypted bucket.
 
 // followBucket adopts the settings that the directory's bucket has now, since encrypting may take long.
-func (rw *Rewriter) followBucket(w *namespace.Rewrite) (encrypts bool, _ error) {
-	ctx := rw.Background.Context()
+func (rw *Rewriter) followBucket(ctx context.Context, w *namespace.Rewrite) (encrypts bool, _ error) {
 	root, err := rw.Listing.Paths.BucketRoot(ctx, w.Dir)
 	if err != nil {
 		return false, types.IgnoreStale(err)
@@ -31,9 +32,9 @@ func (rw *Rewriter) followBucket(w *namespace.Rewrite) (encrypts bool, _ error) 
 }
 
 // encrypt encrypts a file. One that is being written, or cannot be read, is left to the next pass.
-func (rw *Rewriter) encrypt(w *namespace.Rewrite, o types.Object) error {
+func (rw *Rewriter) encrypt(ctx context.Context, w *namespace.Rewrite, o types.Object) error {
 	w.Progress.Changed++
-	err := rw.Content.EncryptFile(rw.Background.Context(), coord.Mutation{}, o.Inode.ID)
+	err := rw.Content.EncryptFile(ctx, coord.Mutation{}, o.Inode.ID)
 	if !object.IsKind(err, object.KindConflict) && !object.IsKind(err, object.KindCorrupt) {
 		return types.IgnoreStale(err)
 	}

@@ -5,11 +5,13 @@ package rewrite
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
+	"maps"
 	"sync/atomic"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -21,13 +23,12 @@ import (
 
 // Rewriter re-encodes files and cleans chunks. It is safe for concurrent use.
 type Rewriter struct {
-	Background *background.Runner
-	Cluster    *cluster.Member
-	Coord      *coord.Coordinator
-	Peers      *peers.Tracker
-	Content    *content.Store
-	Listing    *listing.Service
-	Log        *slog.Logger
+	Cluster *cluster.Member
+	Coord   *coord.Coordinator
+	Peers   *peers.Tracker
+	Content *content.Store
+	Listing *listing.Service
+	Log     *slog.Logger
 
 	ReclaimInterval time.Duration
 
@@ -54,8 +55,6 @@ const (
 	maxWalkPasses = 16
 	// queueBatch is how many queued files are listed at a time.
 	queueBatch = 64
-	// MaxCounted bounds the queued files that are counted in one partition.
-	MaxCounted = 1000
 	// More than longQueue queued files are recounted only every recountInterval.
 	longQueue       = 100
 	recountInterval = 10 * time.Second
@@ -67,7 +66,7 @@ const (
 func (rw *Rewriter) CountPending(ctx context.Context) (sum uint64, err error) {
 	for id := range rw.Coord.PartitionIDs(object.Control) {
 		err := rw.Coord.InView(ctx, id, func(v *namespace.View) error {
-			list, err := v.Strays(0, MaxCounted)
+			list, err := v.Strays(0, coord.MaxCounted)
 			sum += uint64(len(list))
 			return err
 		})
@@ -78,57 +77,50 @@ func (rw *Rewriter) CountPending(ctx context.Context) (sum uint64, err error) {
 	return sum, nil
 }
 
-// RunReencoding re-encodes, one at a time, the queued files of the partitions that this node leads.
-func (rw *Rewriter) RunReencoding() {
-	retryAt := map[object.InodeID]time.Time{}
-	rw.Background.Every(pollInterval, func() {
-		for id, until := range retryAt {
-			if time.Now().After(until) {
-				delete(retryAt, id)
-			}
-		}
-		for _, p := range rw.Coord.Partitions() {
-			if r := p.LeaderReplica(); r != nil && p.FilesToReencode.Swap(false) {
-				remaining, err := rw.ReencodePartition(p, r, retryAt)
-				rw.Background.LogFailure("re-encoding files", err)
-				if remaining || err != nil {
-					p.FilesToReencode.Store(true)
-				}
-			}
-		}
-	})
+// ReencodeTask re-encodes, one at a time, the queued files of the partitions that this node leads.
+func (rw *Rewriter) ReencodeTask() jobs.Task {
+	failures := Failures{}
+	t := rw.poll(func(p *coord.Partition) *atomic.Bool { return &p.FilesToReencode },
+		func(ctx context.Context, p *coord.Partition, r *coord.Replica) (bool, error) {
+			maps.DeleteFunc(failures, func(_ object.InodeID, f failure) bool { return time.Since(f.at) > retryDelay || jobs.Requested(ctx) })
+			return rw.ReencodePartition(ctx, p, r, failures)
+		})
+	t.Backlog = coord.Backlog(rw.Coord, func(v *namespace.View) ([]namespace.Stray, error) { return v.Strays(0, coord.MaxCounted) })
+	return t
+}
+
+// Failures has the files that could not be re-encoded lately.
+type Failures map[object.InodeID]failure
+
+type failure struct {
+	at  time.Time
+	err error
 }
 
 // ReencodePartition makes one pass over a partition's queue, and reports whether it had any files.
-// It skips the files in retryAt and adds those that fail.
+// It skips the files in failures, adds those that fail, and returns the error of the first of them.
 func (rw *Rewriter) ReencodePartition(
-	p *coord.Partition, r *coord.Replica, retryAt map[object.InodeID]time.Time,
-) (remaining bool, err error) {
-	for after := object.InodeID(0); p.LeaderReplica() == r && rw.Background.Context().Err() == nil; {
-		v, err := r.Machine.Local()
-		if err != nil {
-			return true, err
-		}
-		list, err := v.Strays(after, queueBatch)
-		v.Close()
+	ctx context.Context, p *coord.Partition, r *coord.Replica, failures Failures,
+) (remaining bool, failed error) {
+	for after := object.InodeID(0); p.LeaderReplica() == r; {
+		list, err := coord.ReadLocal(r, func(v *namespace.View) ([]namespace.Stray, error) { return v.Strays(after, queueBatch) })
 		if err != nil || len(list) == 0 {
-			return remaining, err
+			return remaining, cmp.Or(err, failed)
 		}
 		remaining = true
 		for _, s := range list {
-			if after = s.Inode; !retryAt[s.Inode].IsZero() {
-				continue
+			if after = s.Inode; failures[s.Inode].err == nil {
+				switch err := rw.Reencode(ctx, s); {
+				case ctx.Err() != nil:
+					return true, ctx.Err()
+				case err != nil && !object.IsKind(err, object.KindPrecondition): // the next round retries a file that has changed
+					failures[s.Inode] = failure{time.Now(), fmt.Errorf("cannot re-encode file %s: %w", s.Inode, err)}
+				}
 			}
-			err := rw.Reencode(rw.Background.Context(), s)
-			switch {
-			case object.IsKind(err, object.KindPrecondition): // changed concurrently; retry in the next round
-			case err != nil:
-				retryAt[s.Inode] = time.Now().Add(retryDelay)
-				rw.Background.LogFailure("re-encoding file "+s.Inode.String(), err)
-			}
+			failed = cmp.Or(failed, failures[s.Inode].err)
 		}
 	}
-	return true, nil
+	return true, failed
 }
 
 // Reencode rewrites a file's chunks of other schemes in the file's own scheme. It returns

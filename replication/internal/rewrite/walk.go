@@ -1,41 +1,46 @@
 package rewrite
 
 import (
+	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// RunWalks drives the walks of the partitions that this node leads.
-func (rw *Rewriter) RunWalks() {
-	rw.Background.Every(pollInterval, func() {
-		for _, p := range rw.Coord.Partitions() {
-			if r := p.LeaderReplica(); r != nil && p.WalksPending.Swap(false) {
-				remaining, err := rw.WalkAll(p, r)
-				rw.Background.LogFailure("applying a bucket's scheme", err)
-				if remaining || err != nil {
-					p.WalksPending.Store(true)
-				}
+// WalkTask drives the walks of the partitions that this node leads.
+func (rw *Rewriter) WalkTask() jobs.Task {
+	return rw.poll(func(p *coord.Partition) *atomic.Bool { return &p.WalksPending }, rw.WalkAll)
+}
+
+// poll returns a task that works on the led partitions whose flag is set, until nothing remains.
+func (rw *Rewriter) poll(
+	flag func(*coord.Partition) *atomic.Bool, work func(context.Context, *coord.Partition, *coord.Replica) (remaining bool, _ error),
+) jobs.Task {
+	return jobs.Task{First: pollInterval, Every: pollInterval,
+		Run: rw.Coord.EachLed(object.Control, func(ctx context.Context, p *coord.Partition, r *coord.Replica) error {
+			if !flag(p).Swap(false) {
+				return nil
 			}
-		}
-	})
+			remaining, err := work(ctx, p, r)
+			if remaining || err != nil {
+				flag(p).Store(true)
+			}
+			return err
+		})}
 }
 
 // WalkAll advances a partition's walks, and reports whether there were any.
-func (rw *Rewriter) WalkAll(p *coord.Partition, r *coord.Replica) (remaining bool, err error) {
-	v, err := r.Machine.Local()
-	if err != nil {
-		return true, err
-	}
-	list, err := v.Rewrites()
-	v.Close()
+func (rw *Rewriter) WalkAll(ctx context.Context, p *coord.Partition, r *coord.Replica) (remaining bool, err error) {
+	list, err := coord.ReadLocal(r, (*namespace.View).Rewrites)
 	var errs []error
 	for i := range list {
-		if err := rw.walk(p, &list[i]); !object.IsKind(err, object.KindPrecondition) { // the walk was replaced, or has to wait
+		if err := rw.walk(ctx, p, &list[i]); !object.IsKind(err, object.KindPrecondition) { // the walk was replaced, or has to wait
 			errs = append(errs, err)
 		}
 	}
@@ -43,22 +48,22 @@ func (rw *Rewriter) WalkAll(p *coord.Partition, r *coord.Replica) (remaining boo
 }
 
 // walk advances a walk until it has to wait for re-encoding or this node loses the leadership.
-func (rw *Rewriter) walk(p *coord.Partition, w *namespace.Rewrite) error {
+func (rw *Rewriter) walk(ctx context.Context, p *coord.Partition, w *namespace.Rewrite) error {
 	for !w.Progress.Walked {
-		if err := rw.walkStep(w); err != nil {
+		if err := rw.walkStep(ctx, w); err != nil {
 			return err
 		}
-		if err := rw.saveProgress(w, false); err != nil || p.LeaderReplica() == nil {
+		if err := rw.saveProgress(ctx, w, false); err != nil || p.LeaderReplica() == nil {
 			return err
 		}
-		if !w.Progress.Walked && !rw.Background.Sleep(walkPause) {
+		if !w.Progress.Walked && jobs.Yield(ctx, walkPause) != nil {
 			return nil
 		}
 	}
 	if time.Now().UnixNano() < p.RecountAt.Load() {
 		return nil
 	}
-	remaining, err := rw.CountPending(rw.Background.Context())
+	remaining, err := rw.CountPending(ctx)
 	if remaining > longQueue {
 		p.RecountAt.Store(time.Now().Add(recountInterval).UnixNano())
 	}
@@ -69,11 +74,11 @@ func (rw *Rewriter) walk(p *coord.Partition, w *namespace.Rewrite) error {
 		rw.Log.Info("finished applying a scheme to a directory tree",
 			"dir", w.Dir, "scheme", w.Scheme, "took", time.Since(time.Unix(0, w.Started)))
 	}
-	return rw.saveProgress(w, remaining == 0)
+	return rw.saveProgress(ctx, w, remaining == 0)
 }
 
-func (rw *Rewriter) saveProgress(w *namespace.Rewrite, done bool) error {
-	_, err := rw.Coord.Apply(rw.Background.Context(), w.Dir.Partition(), &namespace.Command{StepRewrite: &namespace.StepRewrite{
+func (rw *Rewriter) saveProgress(ctx context.Context, w *namespace.Rewrite, done bool) error {
+	_, err := rw.Coord.Apply(ctx, w.Dir.Partition(), &namespace.Command{StepRewrite: &namespace.StepRewrite{
 		Dir: w.Dir, Begun: w.Begun, Progress: w.Progress, Done: done,
 	}})
 	return err
@@ -81,23 +86,23 @@ func (rw *Rewriter) saveProgress(w *namespace.Rewrite, done bool) error {
 
 // walkStep corrects the scheme and owning bucket of the next page of names. It updates a directory
 // before listing it, so that entries created later inherit the new values.
-func (rw *Rewriter) walkStep(w *namespace.Rewrite) (err error) {
+func (rw *Rewriter) walkStep(ctx context.Context, w *namespace.Rewrite) (err error) {
 	encrypts := false
 	if w.Encrypt {
-		if encrypts, err = rw.followBucket(w); err != nil {
+		if encrypts, err = rw.followBucket(ctx, w); err != nil {
 			return err
 		}
 	}
 	progress := &w.Progress
 	set := func(id object.PartitionID, batch schemeBatch) error {
 		progress.Changed += uint64(len(batch.list))
-		_, err := rw.Coord.Apply(rw.Background.Context(), id, &namespace.Command{SetScheme: &namespace.SetScheme{
+		_, err := rw.Coord.Apply(ctx, id, &namespace.Command{SetScheme: &namespace.SetScheme{
 			Inodes: batch.list, Were: batch.oldBuckets, Scheme: w.Scheme, Bucket: w.Bucket,
 		}})
 		return err
 	}
 	upToDate := func(i *object.Inode) bool { return i.Scheme == w.Scheme && !rw.Cluster.WalksToBucket(i, w.Bucket) }
-	page, err := rw.Listing.Scan(rw.Background.Context(), w.Dir, progress.After, walkPage, func(d *object.Inode) error {
+	page, err := rw.Listing.Scan(ctx, w.Dir, progress.After, walkPage, func(d *object.Inode) error {
 		if encrypts && d.Home() != w.Bucket { // mounts create unencrypted files in it until then
 			return object.Errorf(object.KindPrecondition, "the directory awaits its new label")
 		}
@@ -115,7 +120,7 @@ func (rw *Rewriter) walkStep(w *namespace.Rewrite) (err error) {
 			continue // updated by the callback above
 		}
 		if encrypts && content.IsUnencrypted(o.Inode) {
-			if err := rw.encrypt(w, o); err != nil {
+			if err := rw.encrypt(ctx, w, o); err != nil {
 				return err
 			}
 		}

@@ -15,7 +15,10 @@
 package secrets
 
 import (
+	"cmp"
+	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"net"
@@ -24,8 +27,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
-	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -45,8 +48,7 @@ const (
 
 // Keyring holds the secrets of one node. The configuration fields are those of replication.Config.
 type Keyring struct {
-	Background *background.Runner
-	Log        *slog.Logger
+	Log *slog.Logger
 
 	RequiresAuth bool
 	FS           vfs.FS
@@ -286,24 +288,21 @@ func (kr *Keyring) forgetGiven() error {
 	return kr.FS.SyncDir(opGiven, kr.MetadataPath) // also covers a removal by an earlier start
 }
 
-// Watch reloads the secrets when their file changes, until the node closes. To rotate without a
-// restart, add the new secret on all nodes, move it first on all, then remove the old one.
-func (kr *Keyring) Watch() {
-	if len(kr.Current) == 0 || kr.Peer == "" {
-		return
-	}
-	path := kr.SecretFile
-	if path == "" {
-		path = filepath.Join(kr.MetadataPath, FileName)
-	}
+// Task reloads the secrets when their file changes. To rotate without a restart, add the new secret
+// on all nodes, move it first on all, then remove the old one.
+func (kr *Keyring) Task() jobs.Task {
+	path := cmp.Or(kr.SecretFile, filepath.Join(kr.MetadataPath, FileName))
 	current, seen := kr.Current, ""
-	kr.Background.Every(pollInterval, func() {
+	return jobs.Task{First: pollInterval, Every: pollInterval, Run: func(context.Context) error {
+		if len(current) == 0 || kr.Peer == "" {
+			return jobs.ErrDone
+		}
 		text, err := datadir.ReadPrefix(kr.FS, opSecretRead, path, MaxFileSize)
 		if err == nil && text == nil {
 			err = fs.ErrNotExist
 		}
 		if err == nil && string(text) == seen {
-			return
+			return nil
 		}
 		var secrets []transport.Secret
 		if err == nil {
@@ -312,11 +311,11 @@ func (kr *Keyring) Watch() {
 			}
 		}
 		if err != nil {
-			kr.Background.LogFailure("reloading the cluster's secrets from "+path+" (the previous ones stay in use)", err)
-			return
+			return fmt.Errorf("cannot reload the cluster's secrets from %s (the previous ones stay in use): %w", path, err)
 		}
 		current, seen = secrets, string(text)
-	})
+		return nil
+	}}
 }
 
 // rotate puts new secrets into service.

@@ -1,18 +1,20 @@
 package snapshots
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// prunePause is the time between two Prune entries of a node, which bounds the rate of freeing.
+// prunePause is the time between two Prune entries of a busy node, which bounds the rate of freeing.
 const prunePause = 10 * time.Millisecond
 
 // bucketSet is some buckets. Bucket 0 stands for all.
@@ -20,7 +22,7 @@ type bucketSet map[object.InodeID]bool
 
 func (s bucketSet) has(bucket object.InodeID) bool { return s[0] || s[bucket] }
 
-// worklist has the buckets that a loop has to look at.
+// worklist has the buckets that a task has to look at.
 type worklist struct {
 	mu      sync.Mutex
 	buckets bucketSet
@@ -38,24 +40,28 @@ func (w *worklist) add(bucket object.InodeID) {
 	w.added.Notify()
 }
 
-// run calls work whenever buckets were added, and for all of them at each interval, until ctx ends.
-func (w *worklist) run(ctx context.Context, interval time.Duration, work func(wanted bucketSet)) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			w.add(0)
-		case <-w.added:
-			w.mu.Lock()
-			buckets := w.buckets
-			w.buckets = bucketSet{}
-			w.mu.Unlock()
-			work(buckets)
-		}
-	}
+// task returns a task that calls work whenever buckets were added, and for all of them at each interval.
+func (w *worklist) task(interval time.Duration, work func(context.Context, bucketSet) error) jobs.Task {
+	allDue, failed := time.Now().Add(interval), false
+	return jobs.Task{First: interval, Every: interval, Wake: w.added, OnSuspend: func() { allDue = time.Time{}; w.take() },
+		Step: func(ctx context.Context) (time.Duration, error) {
+			wanted := w.take()
+			if !time.Now().Before(allDue) || jobs.Requested(ctx) {
+				wanted[0], allDue, failed = true, time.Now().Add(interval), false
+			}
+			err := work(ctx, wanted)
+			if failed = failed || err != nil; failed { // only the work on all buckets tries again
+				err = cmp.Or(err, jobs.ErrSkipped)
+			}
+			return max(time.Until(allDue), jobs.Now), err
+		}}
+}
+
+func (w *worklist) take() (buckets bucketSet) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	buckets, w.buckets = w.buckets, bucketSet{}
+	return buckets
 }
 
 // Wake starts the background work on a bucket, or with 0 on all. It never blocks.
@@ -65,71 +71,73 @@ func (svc *Service) Wake(bucket object.InodeID) {
 	svc.toReconcile.add(bucket)
 }
 
-// pendingSnapshot is a creation that has not finished, and when this node first saw it.
-type pendingSnapshot struct {
-	id    uint64
-	since time.Time
+// catalogs returns the headers of all buckets from the local replica.
+func (svc *Service) catalogs() ([]namespace.Catalog, error) {
+	return coord.ReadLocal(svc.Coord.Partitions()[object.Control].Local(), (*namespace.View).Catalogs)
 }
 
-// ledCatalogs returns the headers of all buckets if this node leads the control group.
-func (svc *Service) ledCatalogs(ctx context.Context) (list []namespace.Catalog) {
-	err := inLeaderView(ctx, svc.Coord.Partitions()[object.Control], func(v *namespace.View) (err error) {
-		list, err = v.Catalogs()
-		return err
-	})
-	svc.Background.LogFailure("reading the catalogs of snapshots", err)
-	return list
-}
-
-// RunSchedules follows the schedules, expires undo snapshots and aborts abandoned ones, whenever this
-// node leads the control group.
-func (svc *Service) RunSchedules() {
-	ctx, pending := svc.Background.Context(), map[object.InodeID]pendingSnapshot{}
-	svc.toSchedule.run(ctx, svc.Interval, func(wanted bucketSet) {
-		seen := pending
-		pending = map[object.InodeID]pendingSnapshot{}
-		catalogs := svc.ledCatalogs(ctx)
-		svc.failures.retain(catalogs)
+// AbortTask aborts the snapshots whose creation has not finished within the interval.
+func (svc *Service) AbortTask() jobs.Task {
+	var seen map[namespace.SnapshotRef]time.Time
+	return jobs.Task{Every: svc.Interval / 4, Leads: svc.Coord.LeadsControl, OnSuspend: func() { seen = nil }, Run: func(context.Context) error {
+		catalogs, err := svc.catalogs()
+		pending := map[namespace.SnapshotRef]time.Time{}
 		for _, cat := range catalogs {
-			if p := seen[cat.Bucket]; cat.Pending != 0 && p.id != cat.Pending {
-				pending[cat.Bucket] = pendingSnapshot{cat.Pending, time.Now()}
-			} else if cat.Pending != 0 {
-				if pending[cat.Bucket] = p; time.Since(p.since) > svc.Interval {
-					svc.abort(cat.Bucket, cat.Pending)
+			if ref := (namespace.SnapshotRef{Bucket: cat.Bucket, ID: cat.Pending}); ref.ID != 0 {
+				if pending[ref] = cmp.Or(seen[ref], time.Now()); time.Since(pending[ref]) > svc.Interval {
+					err = cmp.Or(err, svc.abort(ref.Bucket, ref.ID))
 				}
 			}
-			if wanted.has(cat.Bucket) && cat.Count > 0 {
-				svc.Background.LogFailure("expiring undo snapshots", svc.expireUndo(ctx, cat.Bucket))
-			}
-			if wanted.has(cat.Bucket) && cat.Schedule != (namespace.Schedule{}) {
-				svc.recordSchedule(ctx, cat.Bucket, svc.followSchedule(ctx, cat.Bucket))
-			}
 		}
-	})
+		seen = pending
+		return err
+	}}
 }
 
-// RunSurveys surveys wide snapshots, whenever this node leads the control group.
-func (svc *Service) RunSurveys() {
-	ctx := svc.Background.Context()
-	svc.toSurvey.run(ctx, svc.Interval, func(wanted bucketSet) {
-		for _, cat := range svc.ledCatalogs(ctx) {
-			if wanted.has(cat.Bucket) {
-				svc.Background.LogFailure("surveying a bucket's snapshots", svc.surveyAll(ctx, cat.Bucket))
+// eachCatalog returns a task of the control leader that works on the buckets of a worklist.
+func (svc *Service) eachCatalog(w *worklist, work func(context.Context, namespace.Catalog) error) jobs.Task {
+	t := w.task(svc.Interval, func(ctx context.Context, wanted bucketSet) error {
+		catalogs, err := svc.catalogs()
+		svc.failures.retain(catalogs)
+		for _, cat := range catalogs {
+			if wanted.has(cat.Bucket) && ctx.Err() == nil {
+				err = cmp.Or(err, work(ctx, cat))
 			}
 		}
+		return err
 	})
+	t.Leads = svc.Coord.LeadsControl
+	return t
 }
 
-// RunReconciler makes the cuts in the partitions that this node leads follow the catalog, and frees
-// what dropped cuts kept.
-func (svc *Service) RunReconciler() {
-	ctx := svc.Background.Context()
-	svc.toReconcile.run(ctx, svc.Interval, func(wanted bucketSet) {
-		svc.Background.LogFailure("dropping deleted snapshots", svc.reconcile(ctx, wanted))
-		for _, p := range svc.Coord.Partitions()[coord.FirstData:] {
-			svc.Background.LogFailure("freeing the space of deleted snapshots", svc.prune(ctx, p))
+// ScheduleTask follows the schedules, and expires undo snapshots.
+func (svc *Service) ScheduleTask() jobs.Task {
+	t := svc.eachCatalog(svc.toSchedule, func(ctx context.Context, cat namespace.Catalog) (err error) {
+		if cat.Count > 0 {
+			err = svc.expireUndo(ctx, cat.Bucket)
 		}
+		if cat.Schedule != (namespace.Schedule{}) {
+			failed := svc.followSchedule(ctx, cat.Bucket)
+			svc.recordSchedule(ctx, cat.Bucket, failed)
+			err = cmp.Or(failed, err)
+		}
+		return err
 	})
+	suspend := t.OnSuspend
+	t.OnSuspend = func() { suspend(); svc.failures.retain(nil) }
+	t.Backlog = func() int64 { return int64(len(svc.FailingSchedules())) }
+	return t
+}
+
+// CleanupTasks survey wide snapshots, make the cuts in the partitions that this node leads follow the
+// catalog, and free what dropped cuts kept.
+func (svc *Service) CleanupTasks() []jobs.Task {
+	survey := svc.eachCatalog(svc.toSurvey, func(ctx context.Context, cat namespace.Catalog) error { return svc.surveyAll(ctx, cat.Bucket) })
+	prune := svc.toReconcile.task(svc.Interval, func(ctx context.Context, wanted bucketSet) error {
+		return errors.Join(svc.reconcile(ctx, wanted), svc.Coord.EachLed(coord.FirstData, svc.prune)(ctx))
+	})
+	prune.Backlog = coord.Backlog(svc.Coord, func(v *namespace.View) ([]namespace.SnapshotRef, error) { return v.DroppedCuts(coord.MaxCounted) })
+	return []jobs.Task{survey, prune}
 }
 
 // bucketCuts has a bucket's cuts, by partition.
@@ -143,7 +151,7 @@ func (svc *Service) reconcile(ctx context.Context, wanted bucketSet) error {
 	}
 	var errs []error
 	cutsOf := map[object.InodeID]bucketCuts{}
-	for _, p := range svc.Coord.Partitions()[coord.FirstData:] {
+	for p, r := range svc.Coord.Led(coord.FirstData) {
 		note := func(bucket object.InodeID, cut namespace.CutInfo) {
 			if cutsOf[bucket] == nil {
 				cutsOf[bucket] = bucketCuts{}
@@ -151,21 +159,13 @@ func (svc *Service) reconcile(ctx context.Context, wanted bucketSet) error {
 			cutsOf[bucket][p.ID] = append(cutsOf[bucket][p.ID], cut)
 		}
 		for bucket := range wanted {
-			errs = append(errs, inLeaderView(ctx, p, func(v *namespace.View) error { return v.EachCut(bucket, note) }))
+			errs = append(errs, coord.InLocalView(ctx, r, func(v *namespace.View) error { return v.EachCut(bucket, note) }))
 		}
 	}
 	for bucket, cuts := range cutsOf {
 		errs = append(errs, svc.reconcileBucket(ctx, bucket, cuts))
 	}
 	return errors.Join(errs...)
-}
-
-// inLeaderView calls read with the local replica's state if it leads the partition.
-func inLeaderView(ctx context.Context, p *coord.Partition, read func(*namespace.View) error) error {
-	if r := p.LeaderReplica(); r != nil {
-		return coord.InLocalView(ctx, r, read)
-	}
-	return nil
 }
 
 func (svc *Service) reconcileBucket(ctx context.Context, bucket object.InodeID, cutsIn bucketCuts) error {
@@ -195,21 +195,17 @@ func (svc *Service) reconcileBucket(ctx context.Context, bucket object.InodeID, 
 // pruneTurn is how long one partition is pruned before the node looks for other work.
 const pruneTurn = time.Second
 
-func (svc *Service) prune(ctx context.Context, p *coord.Partition) error {
+func (svc *Service) prune(ctx context.Context, p *coord.Partition, _ *coord.Replica) error {
 	if !svc.Cluster.Recounted() {
 		return nil // the end of the recount calls Wake
 	}
 	for start := time.Now(); time.Since(start) < pruneTurn; {
-		var dropped []namespace.SnapshotRef
-		err := inLeaderView(ctx, p, func(v *namespace.View) (err error) {
-			dropped, err = v.DroppedCuts(1)
-			return err
-		})
+		dropped, err := coord.ReadLocal(p.LeaderReplica(), func(v *namespace.View) ([]namespace.SnapshotRef, error) { return v.DroppedCuts(1) })
 		if err != nil || len(dropped) == 0 {
 			return err
 		}
 		r, err := svc.changeCut(ctx, p.ID, namespace.CutOp{Snapshot: dropped[0], Prune: true})
-		if err != nil || !r.Done && !svc.Background.Sleep(prunePause) {
+		if err != nil || !r.Done && jobs.Yield(ctx, prunePause) != nil {
 			return err
 		}
 	}

@@ -91,7 +91,7 @@ func (c *creation) run(ctx context.Context, mut coord.Mutation) (namespace.Snaps
 		return c.Coord.Commit(ctx, mut, object.Control, &namespace.Command{Catalog: &namespace.CatalogOp{Bucket: c.root, Commit: &rec}})
 	})
 	if c.pending != 0 && (err != nil || r.Snapshot == nil || r.Snapshot.ID != c.pending) {
-		c.abort(c.root, c.pending)
+		c.Background.LogFailure("aborting a snapshot", c.abort(c.root, c.pending))
 	}
 	if err != nil {
 		return namespace.SnapshotRec{}, err
@@ -103,11 +103,11 @@ func (c *creation) run(ctx context.Context, mut coord.Mutation) (namespace.Snaps
 }
 
 // abort gives up a pending snapshot, unless it was committed.
-func (svc *Service) abort(root object.InodeID, id uint64) {
+func (svc *Service) abort(root object.InodeID, id uint64) error {
 	ctx, cancel := svc.Background.Detached()
 	defer cancel()
 	_, err := svc.Coord.Apply(ctx, object.Control, &namespace.Command{Catalog: &namespace.CatalogOp{Bucket: root, Abort: id}})
-	svc.Background.LogFailure("aborting a snapshot", err)
+	return err
 }
 
 func (c *creation) cutWithRetries(ctx context.Context) (rec namespace.SnapshotRec, err error) {

@@ -20,7 +20,6 @@ type scheduleFailures struct {
 
 // recordSchedule notes the outcome of an attempt to follow a bucket's schedule.
 func (svc *Service) recordSchedule(ctx context.Context, root object.InodeID, failed error) {
-	svc.Background.LogFailure("following a bucket's schedule of snapshots", failed)
 	var bucket string
 	if failed != nil {
 		bucket, _ = svc.Paths.BucketAt(ctx, root) // without it, the root's ID has to do
@@ -50,7 +49,7 @@ func (f *scheduleFailures) retain(catalogs []namespace.Catalog) {
 // FailingSchedules returns the schedules that are failing, by bucket name, if this node leads the
 // control group.
 func (svc *Service) FailingSchedules() []types.ScheduleFailure {
-	if svc.Coord.Partitions()[object.Control].LeaderReplica() == nil {
+	if !svc.Coord.LeadsControl() {
 		return nil
 	}
 	svc.failures.mu.Lock()

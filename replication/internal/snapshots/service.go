@@ -54,7 +54,7 @@ type Service struct {
 	failures                          scheduleFailures
 }
 
-// New returns a service. Its owner runs RunSchedules, RunSurveys and RunReconciler.
+// New returns a service. Its owner runs its tasks.
 func New(d Deps) *Service {
 	return &Service{Deps: d, dirs: cache.NewLRU[dirKey, resolvedDir](4096), diffs: cache.NewLRU[diffKey, *sharedComparison](cachedDiffs),
 		toSchedule: newWorklist(), toSurvey: newWorklist(), toReconcile: newWorklist(),

@@ -1,6 +1,8 @@
 package types
 
 import (
+	"strings"
+
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -61,4 +63,10 @@ type RenameFlags struct {
 	// Whiteout leaves a character device 0:0 with mode 0 at the old name. UID and GID own it.
 	Whiteout bool
 	UID, GID uint32
+}
+
+// ReservedAttr pads the name of an attribute of the root directory beyond the length that any release
+// accepts from clients, so that none can set or remove it.
+func ReservedAttr(name string) string {
+	return name + strings.Repeat(".", max(object.MaxName+1-len(name), 0))
 }

@@ -3,10 +3,10 @@ package upgrade
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -21,11 +21,9 @@ const (
 )
 
 // intentName names the root directory's attribute that has the intent. Each protocol has its own,
-// so a hold never outlasts its upgrade. No mount shows a name with this prefix. It is padded beyond
-// the length that any release accepts from clients, so that none can set or remove it.
+// so a hold never outlasts its upgrade. No mount shows a name with this prefix.
 func intentName() string {
-	name := fmt.Sprintf("bucketdb.upgrade-%d", formats.Protocol)
-	return name + strings.Repeat(".", object.MaxName+1-len(name))
+	return types.ReservedAttr(fmt.Sprintf("bucketdb.upgrade-%d", formats.Protocol))
 }
 
 func intentOf(root *object.Inode) intent { return intent(root.Xattrs[intentName()]) }

@@ -49,19 +49,18 @@ func (r *runtime) total() time.Duration {
 func (svc *Service) runtimePath() string { return filepath.Join(svc.Dir.MetadataPath, runtimeFile) }
 
 // countRuntime starts the count if need be, and stores it every saveInterval.
-func (svc *Service) countRuntime() {
-	const activity = "recording how long this build has run"
+func (svc *Service) countRuntime() error {
 	if svc.runtime.zero.Load() == nil {
 		s, err := svc.Coord.Control(svc.Background.Context()) // the adopted state may lack this start
 		if err != nil {
-			svc.Background.LogFailure(activity, err)
-			return
+			return err
 		}
 		svc.runtime.zero.Store(new(time.Now().Add(-svc.earlierRuntime(s.Node(control.NodeID(svc.Cluster.NodeID))))))
 	}
 	if time.Since(svc.runtime.saved) >= saveInterval {
-		svc.Background.LogFailure(activity, svc.saveRuntime())
+		return svc.saveRuntime()
 	}
+	return nil
 }
 
 // earlierRuntime returns the stored count, if the process before this one wrote it with this build.

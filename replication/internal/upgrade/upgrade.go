@@ -5,10 +5,12 @@ package upgrade
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -55,33 +57,33 @@ func (svc *Service) Describe() peers.UpgradeInfo {
 	return info
 }
 
-// Start counts this node's running time, and finishes the upgrade when that is due, until the
-// upgrade is finished or the node closes. It records this start before it returns, so that even a
-// process that ends at once keeps the count.
-func (svc *Service) Start() {
-	if svc.Dir.Protocol < formats.Protocol {
-		return
-	}
-	if !svc.finished() {
+// Task counts this node's running time, and finishes the upgrade when that is due. It records this
+// start before it returns, so that even a process that ends at once keeps the count.
+func (svc *Service) Task() jobs.Task {
+	playsOlder := svc.Dir.Protocol < formats.Protocol
+	if !playsOlder && !svc.finished() {
 		svc.Log.Info("the upgrade is not finished: the cluster keeps the formats of the previous release, and this node "+
 			"can return to it; see 'bucketdb cluster upgrade'", "previous", formats.PreviousRelease)
-		svc.countRuntime()
+		_ = svc.countRuntime() // the first run tries again
 	}
-	svc.Background.Go(svc.run)
+	return jobs.Task{Every: checkInterval, Run: func(context.Context) error {
+		if playsOlder {
+			return jobs.ErrDone
+		} else if svc.finished() {
+			return cmp.Or(svc.removeRuntime(), jobs.ErrDone)
+		}
+		return errors.Join(svc.countRuntime(), svc.finishIfDue())
+	}}
 }
 
-func (svc *Service) run() {
-	for !svc.finished() {
-		svc.Background.LogFailure("finishing the upgrade", svc.finishIfDue())
-		if !svc.Background.Sleep(checkInterval) {
-			if err := svc.saveRuntime(); err != nil {
-				svc.Log.Warn("cannot record how long this build has run", "err", err)
-			}
-			return
-		}
-		svc.countRuntime()
+// Close records the running time. Call it once the Task has ended.
+func (svc *Service) Close() {
+	if svc.finished() {
+		return
 	}
-	svc.Background.LogFailure("removing "+runtimeFile, svc.removeRuntime())
+	if err := svc.saveRuntime(); err != nil {
+		svc.Log.Warn("cannot record how long this build has run", "err", err)
+	}
 }
 
 func (svc *Service) finished() bool { return svc.Cluster.Uses(formats.Revisions) }
@@ -92,7 +94,7 @@ func (svc *Service) period() time.Duration { return cmp.Or(svc.Cluster.Env.Upgra
 func (svc *Service) finishIfDue() error {
 	ctx, cancel := context.WithTimeout(svc.Background.Context(), finishTimeout)
 	defer cancel()
-	leads := svc.Coord.Partitions()[object.Control].LeaderReplica() != nil
+	leads := svc.Coord.LeadsControl()
 	switch state := svc.LocalState(ctx); {
 	case svc.Dir.Sealed(), leads && state == Finishing:
 		return svc.complete(ctx)

@@ -9,8 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/orphans"
@@ -23,8 +22,8 @@ import (
 const (
 	// auditsPerPass is the pause between two passes, in intervals of the orphan audit.
 	auditsPerPass = 3
-	// pageInodes is how many inodes one view reads. After a full page, the pass pauses for idleFactor
-	// times as long as that took.
+	// pageInodes is how many inodes one view reads. After a full page, the pass pauses for up to
+	// idleFactor times as long as that took.
 	pageInodes, idleFactor = 512, 50
 	// maxEmpty bounds the directories of a partition that one pass leaves to the next.
 	maxEmpty = 1 << 14
@@ -32,10 +31,9 @@ const (
 
 // Service vacuums the partitions that its node leads. It runs one pass at a time.
 type Service struct {
-	Background *background.Runner
-	Cluster    *cluster.Member
-	Coord      *coord.Coordinator
-	Paths      *paths.Resolver
+	Cluster *cluster.Member
+	Coord   *coord.Coordinator
+	Paths   *paths.Resolver
 
 	empty [object.MaxPartitions]emptyDirs // by partition, as of the last pass
 }
@@ -43,25 +41,22 @@ type Service struct {
 // emptyDirs has the Inode.Change of empty implicit directories.
 type emptyDirs map[object.InodeID]uint64
 
-// Run makes passes until the node closes.
-func (svc *Service) Run() {
-	for svc.Background.Sleep(auditsPerPass * orphans.Interval()) {
-		svc.Background.LogFailure("vacuuming metadata", svc.Pass(svc.Background.Context()))
-	}
+// Task makes the passes.
+func (svc *Service) Task() jobs.Task {
+	every := auditsPerPass * orphans.Interval()
+	return jobs.Task{First: every, Every: every, Retry: jobs.FailingAfter, Blocked: svc.Cluster.WhyGCPaused, Run: svc.Pass}
 }
 
-// Pass vacuums each partition that this node leads, unless garbage collection is paused. It continues
-// after an error, and returns the first.
-func (svc *Service) Pass(ctx context.Context) (failed error) {
-	for _, p := range svc.Coord.Partitions() {
-		if p.LeaderReplica() != nil && !svc.Cluster.GCPaused() {
-			failed = cmp.Or(failed, svc.vacuum(ctx, p.ID))
-		}
-	}
-	return failed
+// Pass vacuums each partition that this node leads, unless garbage collection is paused.
+func (svc *Service) Pass(ctx context.Context) error {
+	return svc.Coord.EachLed(object.Control, svc.vacuum)(ctx)
 }
 
-func (svc *Service) vacuum(ctx context.Context, id object.PartitionID) error {
+func (svc *Service) vacuum(ctx context.Context, p *coord.Partition, _ *coord.Replica) error {
+	if svc.Cluster.GCPaused() {
+		return nil
+	}
+	id := p.ID
 	deleted, failed := svc.deletedBuckets(ctx, id) // before the scan, so that no inode gets their labels behind it
 	empty := emptyDirs{}
 	err := svc.eachInode(ctx, id, func(n *object.Inode) {
@@ -106,7 +101,7 @@ func (svc *Service) eachInode(ctx context.Context, id object.PartitionID, fn fun
 		if len(page) < pageInodes {
 			return nil
 		}
-		if err := wait.Sleep(ctx, pause); err != nil {
+		if err := jobs.Yield(ctx, pause); err != nil {
 			return err
 		}
 	}

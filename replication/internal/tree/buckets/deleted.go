@@ -66,14 +66,12 @@ func unlisted(quotas []control.Quota, all []types.Bucket) []control.Quota {
 	return slices.DeleteFunc(slices.Clone(quotas), func(q control.Quota) bool { return listed[q.Bucket] })
 }
 
-// ReleaseQuotas removes the unused quotas of deleted buckets, if this node leads the control group.
-func (svc *Service) ReleaseQuotas() error {
+// ReleaseQuotas removes the unused quotas of deleted buckets.
+func (svc *Service) ReleaseQuotas(ctx context.Context) error {
 	s := svc.Cluster.State()
-	if s == nil || len(s.Quotas) == 0 || svc.Coord.Partitions()[object.Control].LeaderReplica() == nil {
+	if s == nil || len(s.Quotas) == 0 {
 		return nil
 	}
-	ctx, cancel := svc.Background.Detached()
-	defer cancel()
 	all, err := svc.Paths.Buckets(ctx)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package buckets
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -193,15 +194,15 @@ func (svc *Service) endWebhook(ctx context.Context, root object.InodeID) {
 	}
 }
 
-// DropEndedWebhooks removes the webhooks of long-deleted buckets, if this node leads the control
-// group.
-func (svc *Service) DropEndedWebhooks(now time.Time) {
-	if s := svc.Cluster.State(); s != nil && svc.Coord.Partitions()[object.Control].LeaderReplica() != nil {
+// DropEndedWebhooks removes the webhooks of long-deleted buckets.
+func (svc *Service) DropEndedWebhooks(ctx context.Context, now time.Time) (failed error) {
+	if s := svc.Cluster.State(); s != nil {
 		for _, h := range s.Webhooks {
 			if h.Over(now) {
-				svc.Background.LogFailure("removing a deleted bucket's webhook", svc.Coord.Administer(svc.Background.Context(),
-					coord.Mutation{}, "drop webhook", &control.Command{SetWebhook: &control.SetWebhook{Bucket: h.Bucket}}))
+				failed = cmp.Or(failed, svc.Coord.Administer(ctx, coord.Mutation{}, "drop webhook",
+					&control.Command{SetWebhook: &control.SetWebhook{Bucket: h.Bucket}}))
 			}
 		}
 	}
+	return failed
 }

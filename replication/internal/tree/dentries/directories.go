@@ -7,7 +7,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -18,10 +17,9 @@ import (
 
 // Editor is safe for concurrent use.
 type Editor struct {
-	Background *background.Runner
-	Coord      *coord.Coordinator
-	Paths      *paths.Resolver
-	Quota      *quota.Enforcer
+	Coord *coord.Coordinator
+	Paths *paths.Resolver
+	Quota *quota.Enforcer
 }
 
 // NewInode returns the record of a new inode, with all times set to now.

@@ -83,10 +83,9 @@ func (svc *Service) uploadsOf(
 
 // AbortAbandoned removes, in the partitions that this node leads, the uploads whose removal was
 // interrupted or whose bucket was deleted.
-func (svc *Service) AbortAbandoned() error {
-	for _, p := range svc.Coord.Partitions()[1:] {
-		r := p.LeaderReplica()
-		for after, more := (object.UploadID{}), r != nil; more; {
+func (svc *Service) AbortAbandoned(ctx context.Context) error {
+	return svc.Coord.EachLed(coord.FirstData, func(ctx context.Context, p *coord.Partition, r *coord.Replica) error {
+		for after, more := (object.UploadID{}), true; more; {
 			var ids []object.UploadID
 			var recs []namespace.UploadRec
 			v, err := r.Machine.Local()
@@ -102,7 +101,7 @@ func (svc *Service) AbortAbandoned() error {
 				return err
 			}
 			for i, id := range ids {
-				if err := svc.abortIfAbandoned(p.ID, id, &recs[i]); err != nil {
+				if err := svc.abortIfAbandoned(ctx, p.ID, id, &recs[i]); err != nil {
 					return err
 				}
 			}
@@ -110,13 +109,13 @@ func (svc *Service) AbortAbandoned() error {
 				after = ids[len(ids)-1]
 			}
 		}
-	}
-	return nil
+		return nil
+	})(ctx)
 }
 
-func (svc *Service) abortIfAbandoned(part object.PartitionID, id object.UploadID, r *namespace.UploadRec) error {
+func (svc *Service) abortIfAbandoned(ctx context.Context, part object.PartitionID, id object.UploadID, r *namespace.UploadRec) error {
 	if !r.Ended {
-		if _, err := svc.Coord.GetAttr(svc.Background.Context(), r.Bucket); !object.IsKind(err, object.KindStale) {
+		if _, err := svc.Coord.GetAttr(ctx, r.Bucket); !object.IsKind(err, object.KindStale) {
 			return err
 		}
 	}

@@ -9,23 +9,24 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 const (
-	// DependentAge is how long a dependent stays at least. It stays for at most twice as long, as long
-	// as both partitions have leaders.
+	// DependentAge is how long a dependent usually stays. It stays for about twice as long at most,
+	// if both partitions have leaders.
 	DependentAge = time.Minute
 	// maxExpiring bounds the dependents that are expired at a time.
 	maxExpiring = 4096
 )
 
-// ExpireDependents drops the old dependents in the partitions that this node leads, until it closes.
-func (res *Resolver) ExpireDependents() {
+// ExpiryTask drops the old dependents in the partitions that this node leads.
+func (res *Resolver) ExpiryTask() jobs.Task {
 	applied := map[object.PartitionID]uint64{} // a round ago
-	res.Coord.Background.Every(DependentAge, func() {
+	return jobs.Task{First: DependentAge, Every: DependentAge, Run: func(ctx context.Context) error {
 		var g errgroup.Group
 		g.SetLimit(8)
 		for _, p := range res.Coord.Partitions() {
@@ -34,12 +35,12 @@ func (res *Resolver) ExpireDependents() {
 				continue
 			}
 			if through := applied[p.ID]; through != 0 && r.Group.IsLeader() {
-				g.Go(func() error { return res.expireIn(res.Coord.Background.Context(), p.ID, r, through) })
+				g.Go(func() error { return res.expireIn(ctx, p.ID, r, through) })
 			}
 			applied[p.ID] = r.Machine.Applied()
 		}
-		res.Coord.Background.LogFailure("expiring the dependents of directories", g.Wait())
-	})
+		return g.Wait()
+	}}
 }
 
 // expireIn drops the dependents that were recorded up to a log index, each once its period has ended.

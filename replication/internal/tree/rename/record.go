@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -318,23 +319,22 @@ func (svc *Service) Prepare(ctx context.Context) {
 	svc.Background.LogFailure("switching to path epochs", svc.switchToPathEpochs(ctx))
 }
 
-// WatchRecord gives an upgraded cluster path epochs, and resolves a rename that its coordinator has
-// abandoned, whenever this node leads the control group. It returns when the node closes.
-func (svc *Service) WatchRecord() {
+// RecordTask gives an upgraded cluster path epochs, and resolves a rename that its coordinator has
+// abandoned.
+func (svc *Service) RecordTask() jobs.Task {
 	var owner object.TxID
 	var since time.Time
-	svc.Background.Every(watchEvery, func() {
-		if svc.Coord.Partitions()[object.Control].LeaderReplica() == nil || !svc.Cluster.Uses(formats.Splits) {
-			return
-		}
-		switch rec, ctx := svc.localRecord(), svc.Background.Context(); {
+	return jobs.Task{First: watchEvery, Every: watchEvery, Leads: svc.Coord.LeadsControl, Run: func(ctx context.Context) error {
+		switch rec := svc.localRecord(); {
+		case !svc.Cluster.Uses(formats.Splits):
 		case rec.Active && rec.Nonce != owner:
 			owner, since = rec.Nonce, time.Now()
 		case rec.Active && time.Since(since) >= abandonedAfter:
 			simhook.Reach(simhook.RenameAbandoned)
-			svc.Background.LogFailure("resolving an abandoned directory rename", svc.Resolve(ctx, &rec))
+			return svc.Resolve(ctx, &rec)
 		case !rec.Active && !rec.Local:
-			svc.Background.LogFailure("switching to path epochs", svc.switchToPathEpochs(ctx))
+			return svc.switchToPathEpochs(ctx)
 		}
-	})
+		return nil
+	}}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -128,43 +129,63 @@ func (a *activity) setLarge(dir object.InodeID, large bool) {
 	a.of(dir).large = large
 }
 
-// Run splits directories until the node closes.
-func (svc *Service) Run() {
-	scans, reviewed := map[object.PartitionID]*scan{}, time.Now()
-	svc.Background.Every(tick, func() {
-		review := time.Since(reviewed) >= reviewEvery
+// Task splits directories.
+func (svc *Service) Task() jobs.Task {
+	scans, reviewed, failed := map[object.PartitionID]*scan{}, time.Now(), false
+	backlog := coord.Backlog(svc.Coord, func(v *namespace.View) ([]*object.Inode, error) {
+		split, err := splitInodes(v)
+		return slices.DeleteFunc(split, func(n *object.Inode) bool { return n.Split.Moved.All }), err
+	})
+	return jobs.Task{First: tick, Every: tick, Backlog: backlog, Run: func(ctx context.Context) (err error) {
+		review := time.Since(reviewed) >= reviewEvery || jobs.Requested(ctx)
 		due := svc.activity.take(review)
 		if svc.Cluster.Alone() || !svc.Cluster.Uses(formats.Splits) {
-			return
+			return nil
 		}
-		ctx := svc.Background.Context()
 		for dir, c := range due {
-			svc.logFailure(svc.consider(ctx, dir, c))
+			err = cmp.Or(err, lasting(svc.consider(ctx, dir, c)))
 		}
 		budget := scanRate
-		for _, p := range svc.Coord.Partitions()[coord.FirstData:] {
-			r := p.LeaderReplica()
-			if r == nil {
-				continue
-			}
+		for p, r := range svc.Coord.Led(coord.FirstData) {
 			if review {
-				svc.logFailure(svc.review(ctx, r))
+				err = cmp.Or(err, lasting(svc.review(ctx, r)))
 			}
 			if scans[p.ID] == nil {
 				scans[p.ID] = &scan{}
 			}
-			svc.logFailure(svc.scan(ctx, r, scans[p.ID], &budget))
+			err = cmp.Or(err, svc.scan(ctx, r, scans[p.ID], &budget))
 		}
 		if review {
-			reviewed = time.Now()
+			reviewed, failed = time.Now(), false
 		}
-	})
+		if failed = failed || err != nil; failed { // only a review tries again
+			return cmp.Or(err, jobs.ErrSkipped)
+		}
+		return nil
+	}, OnSuspend: func() { // the changes are not counted meanwhile
+		svc.activity.take(false)
+		clear(scans)
+	}}
 }
 
-func (svc *Service) logFailure(err error) {
-	if !object.IsKind(err, object.KindBusy) && !object.IsKind(err, object.KindExists) { // a later review does it, or another node has
-		svc.Background.LogFailure("splitting a directory", types.IgnoreStale(err))
+// lasting returns err, unless a later review does the work or another node has done it.
+func lasting(err error) error {
+	if object.IsKind(err, object.KindBusy) || object.IsKind(err, object.KindExists) {
+		return nil
 	}
+	return types.IgnoreStale(err)
+}
+
+// splitInodes returns the directories and fragments of a partition that are split.
+func splitInodes(v *namespace.View) (split []*object.Inode, _ error) {
+	ids, err := v.Splits()
+	for _, id := range ids {
+		n, readErr := v.Inode(id)
+		if err = cmp.Or(err, readErr); readErr == nil {
+			split = append(split, n)
+		}
+	}
+	return split, err
 }
 
 // consider splits a directory if this node leads it, and it is large or busy.
@@ -234,17 +255,7 @@ func (svc *Service) scan(ctx context.Context, r *coord.Replica, s *scan, budget 
 
 // review resumes the splits in a partition, and widens its directories if the cluster has outgrown them.
 func (svc *Service) review(ctx context.Context, r *coord.Replica) error {
-	var split []*object.Inode
-	err := coord.InLocalView(ctx, r, func(v *namespace.View) error {
-		ids, err := v.Splits()
-		for _, id := range ids {
-			n, readErr := v.Inode(id)
-			if err = cmp.Or(err, readErr); readErr == nil {
-				split = append(split, n)
-			}
-		}
-		return err
-	})
+	split, err := coord.ReadLocal(r, splitInodes)
 	for _, n := range split {
 		switch {
 		case !n.Split.Moved.All:

@@ -5,12 +5,13 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
-	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -34,6 +35,9 @@ type Deps struct {
 // Service splits the directories in the partitions that its node leads. It is safe for concurrent use.
 type Service struct {
 	Deps
+	// Begun counts the directories and fragments that this node has split.
+	Begun atomic.Int64
+
 	activity activity
 	// widths has the smallest Fragment.Ways of directories, which saves reading their fragments.
 	widths cache.LRU[object.InodeID, int]
@@ -41,7 +45,7 @@ type Service struct {
 	repaired cache.LRU[object.InodeID, bool]
 }
 
-// New returns a service that splits nothing until Run is called.
+// New returns a service that splits nothing until its Task runs.
 func New(d Deps) *Service {
 	d.Large = cmp.Or(d.Large, DefaultLarge)
 	return &Service{Deps: d, activity: activity{dirs: map[object.InodeID]*changes{}},
@@ -85,7 +89,10 @@ func (svc *Service) Begin(ctx context.Context, id object.InodeID, partitions []o
 			}
 			tx.Operations = append(tx.Operations, coord.Operation{Partition: partitions[i], Do: namespace.Half{Birth: &namespace.Birth{Node: node}}})
 		}
-		_, err = svc.Coord.Transact(ctx, coord.Mutation{}, tx)
+		if _, err = svc.Coord.Transact(ctx, coord.Mutation{}, tx); err == nil {
+			svc.Begun.Add(1)
+			svc.Coord.Log.Info("splitting a large or busy directory", "dir", dir.Directory(), "bucket_root", dir.Home(), "partitions", partitions)
+		}
 		return err
 	})
 }
@@ -93,10 +100,15 @@ func (svc *Service) Begin(ctx context.Context, id object.InodeID, partitions []o
 // Resume moves the names that a split directory or fragment still has.
 func (svc *Service) Resume(ctx context.Context, id object.InodeID) error {
 	for {
-		if done, err := svc.Step(ctx, id); done || err != nil {
+		step, cancel := svc.Background.Detached() // a pause must leave no names locked
+		done, err := svc.Step(step, id)
+		if cancel(); err != nil {
 			return err
+		} else if done {
+			svc.Coord.Log.Info("finished splitting a directory or one of its fragments", "inode", id)
+			return nil
 		}
-		if err := wait.Sleep(ctx, stepPause); err != nil {
+		if err := jobs.Yield(ctx, stepPause); err != nil {
 			return err
 		}
 	}
