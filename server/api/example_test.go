@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net/http"
 	"os"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/examplenode"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -208,4 +211,235 @@ func ExampleClient_AddUser() {
 	}
 	fmt.Println("has a secret:", credentials.SecretKey != "") // store credentials.Text() now
 	// Output: has a secret: true
+}
+
+// Copy an object without downloading it.
+func ExampleClient_Copy() {
+	client, stop := examplenode.Start("notes")
+	defer stop()
+	ctx := context.Background()
+	body := strings.NewReader("the draft")
+	if _, err := client.Put(ctx, "notes", "plan", body, api.PutOptions{}); err != nil {
+		log.Fatal(err)
+	}
+
+	copied, err := client.Copy(ctx, "notes", "plan", api.Target{Key: "old/plan"}, api.Conditions{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(copied.Key, copied.Size)
+	// Output: old/plan 9
+}
+
+// Rename an object, unless the new key is taken.
+func ExampleClient_RenameObject() {
+	client, stop := examplenode.Start("notes")
+	defer stop()
+	ctx := context.Background()
+	body := strings.NewReader("the draft")
+	if _, err := client.Put(ctx, "notes", "plan", body, api.PutOptions{}); err != nil {
+		log.Fatal(err)
+	}
+
+	to := api.Target{Key: "done/plan", NoReplace: true}
+	if err := client.RenameObject(ctx, "notes", "plan", to); err != nil {
+		log.Fatal(err)
+	}
+	renamed, err := client.Head(ctx, "notes", "done/plan", api.Conditions{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(renamed.Size, "bytes")
+	// Output: 9 bytes
+}
+
+// Create a link with which anyone can download an object for an hour.
+func ExampleClient_Share() {
+	client, stop := examplenode.Start("notes")
+	defer stop()
+	ctx := context.Background()
+	body := strings.NewReader("the draft")
+	if _, err := client.Put(ctx, "notes", "plan", body, api.PutOptions{}); err != nil {
+		log.Fatal(err)
+	}
+
+	share, err := client.Share(ctx, "notes", "plan", time.Hour)
+	if err != nil {
+		log.Fatal(err)
+	}
+	resp, err := http.Get(client.Endpoint() + share.Path)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if _, err := io.Copy(os.Stdout, resp.Body); err != nil {
+		log.Fatal(err)
+	}
+	// Output: the draft
+}
+
+// Take a snapshot, list what has changed since, and return the bucket to it.
+func ExampleClient_CreateSnapshot() {
+	client, stop := examplenode.Start("notes")
+	defer stop()
+	ctx := context.Background()
+	body := strings.NewReader("the draft")
+	if _, err := client.Put(ctx, "notes", "plan", body, api.PutOptions{}); err != nil {
+		log.Fatal(err)
+	}
+	if _, err := client.CreateSnapshot(ctx, "notes", "monday"); err != nil {
+		log.Fatal(err)
+	}
+	if err := client.Delete(ctx, "notes", "plan", api.Conditions{}); err != nil {
+		log.Fatal(err)
+	}
+
+	for o := (api.ListOptions{}); ; {
+		page, err := client.DiffSnapshots(ctx, "notes", "monday", "", o)
+		if err != nil {
+			log.Fatal(err)
+		}
+		for _, change := range page.Changes {
+			fmt.Println(change.Kind, change.Key)
+		}
+		if o.Cursor = page.Cursor; o.Cursor == "" {
+			break
+		}
+	}
+
+	_, err := client.RestoreSnapshot(ctx, "notes", "monday", api.RestoreOptions{}, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	plan, err := client.Head(ctx, "notes", "plan", api.Conditions{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("restored", plan.Size, "bytes")
+	// Output:
+	// removed plan
+	// restored 9 bytes
+}
+
+// Read a deleted object from a snapshot, without restoring it.
+func ExampleClient_OpenSnapshot() {
+	client, stop := examplenode.Start("notes")
+	defer stop()
+	ctx := context.Background()
+	body := strings.NewReader("the draft")
+	if _, err := client.Put(ctx, "notes", "plan", body, api.PutOptions{}); err != nil {
+		log.Fatal(err)
+	}
+	if _, err := client.CreateSnapshot(ctx, "notes", "monday"); err != nil {
+		log.Fatal(err)
+	}
+	if err := client.Delete(ctx, "notes", "plan", api.Conditions{}); err != nil {
+		log.Fatal(err)
+	}
+
+	snapshot, err := client.OpenSnapshot(ctx, "notes", "monday")
+	if err != nil {
+		log.Fatal(err)
+	}
+	r, err := snapshot.Open(ctx, "plan", 0, -1) // the whole file
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer r.Close()
+	if _, err := io.Copy(os.Stdout, r); err != nil {
+		log.Fatal(err)
+	}
+	// Output: the draft
+}
+
+// Wait for a change in a bucket's root directory.
+func ExampleClient_Events() {
+	client, stop := examplenode.Start("notes")
+	defer stop()
+	ctx := context.Background()
+	bucket, err := client.Bucket(ctx, "notes")
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	events, err := client.Events(ctx, nil) // from now on
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer events.Close()
+	// Next must be called at least every three seconds, so other work runs concurrently.
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() {
+		body := strings.NewReader("the draft")
+		if _, err := client.Put(ctx, "notes", "plan", body, api.PutOptions{}); err != nil {
+			log.Fatal(err)
+		}
+	})
+	for {
+		event, err := events.Next()
+		if err != nil {
+			log.Fatal(err)
+		}
+		if event.Kind == api.EventEntry && event.Dir == bucket.Root {
+			fmt.Println("changed:", event.Name)
+			break
+		}
+	}
+	// Output: changed: plan
+}
+
+func ExampleClient_SetQuota() {
+	client, stop := examplenode.Start("notes")
+	defer stop()
+	ctx := context.Background()
+
+	if _, err := client.SetQuota(ctx, "notes", api.Quota{Bytes: 1000}); err != nil {
+		log.Fatal(err)
+	}
+	body := strings.NewReader(strings.Repeat("x", 2000))
+	_, err := client.Put(ctx, "notes", "plan", body, api.PutOptions{})
+	fmt.Println("over quota:", object.IsKind(err, object.KindQuota))
+	// Output: over quota: true
+}
+
+// Delete drafts after 30 days, and abort incomplete uploads after a week.
+func ExampleClient_SetLifecycle() {
+	client, stop := examplenode.Start("notes")
+	defer stop()
+	ctx := context.Background()
+
+	bucket, err := client.SetLifecycle(ctx, "notes", []api.LifecycleRule{
+		{ID: "old-drafts", Prefix: "drafts/", Days: 30},
+		{ID: "stale-uploads", UploadDays: 7},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(len(bucket.Lifecycle), "rules")
+}
+
+// Pause a background job, list the paused jobs, and resume it.
+func ExampleClient_PauseJob() {
+	client, stop := examplenode.Start("notes")
+	defer stop()
+	ctx := context.Background()
+
+	// A node that does not confirm the change causes no error, so check Problems too.
+	if result, err := client.PauseJob(ctx, "scrub", true); err != nil || len(result.Problems) > 0 {
+		log.Fatal(err, result.Problems)
+	}
+	list, err := client.Jobs(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	for _, job := range list.Jobs {
+		if !job.PausedSince.IsZero() {
+			fmt.Println("paused:", job.Name)
+		}
+	}
+	if result, err := client.PauseJob(ctx, "scrub", false); err != nil || len(result.Problems) > 0 {
+		log.Fatal(err, result.Problems)
+	}
+	// Output: paused: scrub
 }
