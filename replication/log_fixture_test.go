@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
@@ -179,7 +180,7 @@ func recordFixture(t *testing.T) {
 	for _, use := range []func(*testing.T, *Node){usePreviousFeatures, useRecount, useBoundHolders, useNamedLinks, useForgottenBuckets,
 		useVersionEdits, useMountRetention, useEncryptedArrivals, useWritesAcrossAnEncryption, useEncryptedTree,
 		useLinkEvents, usePurges, useOvertakenWrite, useOvertakenArrivals, useTemporaryNames, useUnfinishedData, useUserLimits, useSites,
-		useUnlabeledFiles, useForest} {
+		useRmdirByName, usePausedJob, useUnlabeledFiles, useForest} {
 		use(t, n)
 		later, _ := logsOf(t, n) // entries that were trimmed before they were read fail the replay
 		for i, earlier := range partitions {
@@ -192,4 +193,19 @@ func recordFixture(t *testing.T) {
 	must(t, err)
 	must(t, os.MkdirAll("testdata", 0o755))
 	must(t, os.WriteFile(fixturePath(transport.MaxVersion), append(text, '\n'), 0o644))
+}
+
+// useRmdirByName removes a directory under the name of another, as after an exchange of the two.
+func useRmdirByName(t *testing.T, n *Node) {
+	mustPut(t, n, "exchanged/", nil)
+	op := namespace.DropDentry{Dir: boxRoot(t, n), Name: "exchanged", Inode: mustPut(t, n, "former/", nil).Inode.ID, ByName: true}
+	mut := coord.Mutation{Token: Token{Session: object.ClientID{13}, Seq: 1}}
+	if _, err := n.dentries.RemoveDir(t.Context(), mut, op, coord.Resolution{}); !errors.Is(err, coord.ErrAgain) {
+		t.Fatalf("the removal returned %v", err)
+	}
+}
+
+func usePausedJob(t *testing.T, n *Node) {
+	_, err := n.PauseJob(t.Context(), "scrub", true)
+	must(t, err)
 }

@@ -16,7 +16,7 @@ const (
 	Directory = 21
 	// Revision tells apart the builds that lead to Release. Raise it with every change of what
 	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
-	Revision = 12
+	Revision = 13
 
 	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
 	PreviousRelease = "0.3.0"
@@ -63,6 +63,7 @@ const (
 	UnfinishedUsage
 	BucketStreams
 	Sites
+	RmdirByName
 
 	featureCount
 )
@@ -115,6 +116,7 @@ var table = [featureCount]row{
 	UnfinishedUsage:   {"0.4.0", 23, 21, "counting unfinished and nameless data"},
 	BucketStreams:     {"0.4.0", 23, 21, "event streams of one bucket"},
 	Sites:             {"0.4.0", 23, 21, "mirrors of all buckets, and configuration keys"},
+	RmdirByName:       {"0.4.0", 23, 21, "removing a directory that has just replaced another"},
 }
 
 // Features returns all features, oldest first.

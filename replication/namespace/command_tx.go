@@ -95,6 +95,9 @@ type DropDentry struct {
 	Inode   object.InodeID `cbor:"3,keyasint"`
 	Mount   bool           `cbor:"4,keyasint,omitempty"`
 	Cascade *Cascade       `cbor:"5,keyasint,omitempty"`
+	// ByName means that the client named no inode, so it must look again if the name has another
+	// (formats.RmdirByName).
+	ByName bool `cbor:"6,keyasint,omitempty"`
 }
 
 // Lower takes a link off an inode; never refused.

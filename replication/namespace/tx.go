@@ -402,6 +402,8 @@ func (s *state) decideDropDentry(c *DropDentry, tx *TxID) *Result {
 	}
 	e := s.dentry(c.Dir, c.Name+"/")
 	switch {
+	case c.ByName && e != nil && e.Inode != c.Inode:
+		return &Result{Failed: true, Kind: object.KindConflict, Message: "the name now refers to another directory", Again: true, replan: true}
 	case dir == nil || e == nil || e.Inode != c.Inode:
 		return failf(object.KindNotFound, "no such directory")
 	case e.Tx != nil && e.Tx.ID != *tx:

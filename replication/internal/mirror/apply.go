@@ -257,7 +257,7 @@ func (a *applier) deleteTree(ctx context.Context, parent object.InodeID, name st
 		return err
 	}
 	return a.once(ctx, func(mut coord.Mutation) (*namespace.Result, error) {
-		return a.Dentries.RemoveDir(ctx, mut, parent, name, dir, coord.Resolution{}, nil, false)
+		return a.Dentries.RemoveDir(ctx, mut, namespace.DropDentry{Dir: parent, Name: name, Inode: dir}, coord.Resolution{})
 	})
 }
 

@@ -97,7 +97,7 @@ func (p *Pipeline) removeDir(ctx context.Context, mut coord.Mutation, s *Step) (
 	switch d, l := s.RemoveDir, s.Location; {
 	case l != nil:
 		p.Paths.Route(l)
-		return p.Dentries.RemoveDir(ctx, p.planDir(ctx, mut, l, nil), l.Dir, l.Name, d.Inode, coord.Resolution{}, nil, false)
+		return p.Dentries.RemoveDir(ctx, p.planDir(ctx, mut, l, nil), namespace.DropDentry{Dir: l.Dir, Name: l.Name, Inode: d.Inode}, coord.Resolution{})
 	case s.Key != nil:
 		return p.Paths.ChangeAt(ctx, s.Key.Bucket, s.Key.Key, func(l *paths.Location) (*namespace.Result, error) {
 			return p.removeDirByKey(ctx, mut, l, d.Cond)
@@ -120,7 +120,7 @@ func (p *Pipeline) removeDirByKey(ctx context.Context, mut coord.Mutation, l *pa
 		return nil, object.Errorf(object.KindNotSupported, "a directory cannot be deleted conditionally")
 	}
 	mut, dir := p.planDir(ctx, mut, l, nil), in.Parent
-	r, err := p.Dentries.RemoveDir(ctx, mut, l.Dir, l.Name, dir, l.Via, l.Ancestors, false)
+	r, err := p.Dentries.RemoveDir(ctx, mut, namespace.DropDentry{Dir: l.Dir, Name: l.Name, Inode: dir, Cascade: l.Ancestors, ByName: true}, l.Via)
 	if !object.IsKind(err, object.KindNotEmpty) {
 		return r, err
 	}
@@ -139,11 +139,13 @@ func (p *Pipeline) removeDirByID(ctx context.Context, mut coord.Mutation, at obj
 	}
 	mut = p.planDir(ctx, mut, p.Notices.LocateChange(ctx, at.Dir, name), nil)
 	dir := p.Coord.FragmentOf(at.Dir, name)
+	// A bucket that has taken the name may be another user's.
+	op := namespace.DropDentry{Dir: dir, Name: name, Inode: sub.Inode, Mount: true, ByName: at.Dir != object.RootInode}
 	if sub.Inode.Partition() == dir.Partition() && p.Coord.KnownSplit(sub.Inode) == nil && p.mayBatchRmdir(ctx, mut) {
-		step := namespace.Step{Rmdir: &namespace.DropDentry{Dir: dir, Name: name, Inode: sub.Inode, Mount: true}}
-		return p.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Batch: &namespace.Batch{Steps: []namespace.Step{step}}})
+		op.ByName = op.ByName && p.Cluster.Uses(formats.RmdirByName)
+		return p.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Batch: &namespace.Batch{Steps: []namespace.Step{{Rmdir: &op}}}})
 	}
-	return p.Dentries.RemoveDir(ctx, mut, dir, name, sub.Inode, coord.Resolution{}, nil, true)
+	return p.Dentries.RemoveDir(ctx, mut, op, coord.Resolution{})
 }
 
 // mayBatchRmdir reports whether mut is a holder's, and every node can apply namespace.Step.Rmdir.

@@ -7,6 +7,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -44,18 +45,17 @@ func (ed *Editor) ReplayedDir(ctx context.Context, r *namespace.Result, requeste
 	return ino, err
 }
 
-// RemoveDir removes the empty directory ino and its name in one transaction.
-func (ed *Editor) RemoveDir(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, ino object.InodeID, via coord.Resolution,
-	up *namespace.Cascade, mount bool,
-) (*namespace.Result, error) {
-	dir = ed.Coord.FragmentOf(dir, name)
+// RemoveDir removes an empty directory and its name in one transaction. With ByName it returns ErrAgain
+// if another directory has taken the name.
+func (ed *Editor) RemoveDir(ctx context.Context, mut coord.Mutation, op namespace.DropDentry, via coord.Resolution) (*namespace.Result, error) {
+	parent, dir, ino, byName := op.Dir, ed.Coord.FragmentOf(op.Dir, op.Name), op.Inode, op.ByName
+	op.Dir, op.ByName = dir, byName && ed.Coord.Cluster.Uses(formats.RmdirByName)
 	drop := coord.Transaction{
 		Operations: []coord.Operation{{Partition: ino.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: ino}}}},
 		Decider:    dir.Partition(),
 		Via:        via,
 		Decide: func([]*namespace.Result) *namespace.Decide {
-			return &namespace.Decide{DropDentry: &namespace.DropDentry{Dir: dir, Name: name, Inode: ino, Mount: mount, Cascade: up}}
+			return &namespace.Decide{DropDentry: new(op)}
 		},
 	}
 	r, err := ed.Coord.Transact(ctx, mut, drop)
@@ -64,6 +64,11 @@ func (ed *Editor) RemoveDir(
 	}
 	if deleted, gerr := ed.Coord.IsGone(ctx, ino); gerr != nil || !deleted {
 		return r, err
+	}
+	if byName && !op.ByName { // the entry would store "no such directory" under the token
+		if e, err := ed.Paths.Entry(ctx, parent, op.Name, true, nil); err != nil || e != nil && e.Inode != ino {
+			return nil, cmp.Or(err, coord.Again(object.Errorf(object.KindConflict, "the directory was replaced concurrently")))
+		}
 	}
 	// Either a concurrent operation removed the name too, or the name is dangling. Then there is no
 	// inode to mark dead, and the name alone is dropped.
