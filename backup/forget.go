@@ -63,7 +63,7 @@ type ForgetReport struct {
 // the remaining snapshots are intact, and the next call finishes the work.
 //
 // It changes nothing if a snapshot of any bucket is unreadable, or if a backup, a restore or a check
-// is running (KindBusy).
+// is running, or a Dir from Create is still open (KindBusy).
 func Forget(ctx context.Context, path string, o ForgetOptions) (report ForgetReport, err error) {
 	if err := o.Keep.Validate(); err != nil {
 		return report, err

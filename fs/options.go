@@ -83,8 +83,8 @@ type Options struct {
 	NoDelegations, SyncCreate bool
 	// Writeback lets calls in exclusively delegated directories, close among them, return before
 	// their commit. They are sent in order, normally within a second. A crash can lose the last
-	// ones, and the unmount and an fsync of the file or its directory report a failure. It excludes
-	// Sync, SyncCreate and NoDelegations.
+	// ones, and the unmount and an fsync of the file or its directory report a failure. Server.Sync
+	// waits for them. Writeback excludes the options Sync, SyncCreate and NoDelegations.
 	Writeback bool
 
 	// Export prepares the mount for the kernel's NFS server and for Samba. It implies AllowOther,

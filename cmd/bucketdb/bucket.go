@@ -71,8 +71,8 @@ func (a *app) quotaCommand() *cobra.Command {
 			"EDQUOT on a mount, 507 through REST and QuotaExceeded through S3. Each file counts once,\n" +
 			"regardless of copies or shards; a file with hard links in several buckets counts in each.\n" +
 			"Data already over the quota is kept. An omitted limit means no limit.\n\n" +
-			"Unfinished multipart uploads and removed files that are still open may together take the quota\n" +
-			"once more. They are shown as unfinished, while the bucket has any.\n\n" +
+			"Unfinished multipart uploads and removed files that are still open share a separate allowance\n" +
+			"of the same size as the quota. They are shown as unfinished, while the bucket has any.\n\n" +
 			"While the bucket's snapshots retain --snapshot-bytes or more of deleted and overwritten data,\n" +
 			"new snapshots are refused. Writes and deletes go on.\n\n" +
 			"Changing a quota requires the owner role on all buckets, as it also limits the bucket's owner.",

@@ -74,7 +74,7 @@ A file is copied if its size or modification time differs, or with --checksum it
 compared as finely as the local filesystem stores them. Modes (with setuid, setgid and sticky bits),
 modification times, holes, symlinks and empty directories are kept; hard links and extended
 attributes are not, and owners only for setuid and setgid files (in a download, only by root). No
-copy is ever more accessible than its source. Between buckets no data moves.
+copy is ever more accessible than its source. Between buckets no data passes through the client.
 
 Each file appears whole. Running an interrupted sync again continues it, also within files above
 256 MiB, whose progress is noted in ~/.cache/bucketdb/sync. Until then, the transferred part takes

@@ -209,7 +209,7 @@ func (a *app) rbCommand() *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use:   "rb BUCKET...",
-		Short: "Remove empty buckets, or any bucket with --force",
+		Short: "Remove empty buckets, or with --force also their objects",
 		Args:  cobra.MinimumNArgs(1),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			for _, arg := range args {

@@ -21,7 +21,7 @@ var floors = map[string]int{
 	"internal/chunktest":      20,
 	"internal/namehash":       0,
 	"internal/escape":         0,
-	"internal/examplenode":    100,
+	"internal/examplenode":    101,
 	"internal/credit":         1,
 	"internal/fair":           0,
 	"internal/filelock":       0,

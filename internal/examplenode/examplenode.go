@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/s3"
 )
 
 // Start serves a new node on loopback, with an empty bucket of the given name, and returns a client
@@ -24,7 +25,7 @@ func Start(bucket string) (client *api.Client, stop func()) {
 	})
 	check(err)
 	check(db.CreateBucket(bucket, "admin"))
-	rest, err := server.New(db.Node(), server.Options{})
+	rest, err := server.New(db.Node(), server.Options{Lifecycle: s3.Lifecycle()})
 	check(err)
 	listener := httptest.NewServer(rest.Handler())
 	client, err = api.NewClient([]string{listener.URL}, api.ClientOptions{})

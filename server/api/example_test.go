@@ -417,6 +417,7 @@ func ExampleClient_SetLifecycle() {
 		log.Fatal(err)
 	}
 	fmt.Println(len(bucket.Lifecycle), "rules")
+	// Output: 2 rules
 }
 
 // Pause a background job, list the paused jobs, and resume it.

@@ -145,7 +145,7 @@ func (s *Service) lifecycleOf(c *gin.Context, b replication.Bucket) []api.Lifecy
 func (s *Service) setLifecycle(ctx context.Context, bucket string, rules []api.LifecycleRule) error {
 	l := s.Lifecycle
 	if l.Write == nil {
-		return object.Errorf(object.KindNotSupported, "this server was built without lifecycle rules")
+		return object.Errorf(object.KindNotSupported, "this server takes no lifecycle rules: the program that embeds it must set server.Options.Lifecycle")
 	}
 	var raw []byte
 	var err error

@@ -64,7 +64,8 @@ If Kubernetes exempts the namespace from that, {{ .confirm }} instead.
 {{- if and $changes (not .confirmed) }}
 
 These changes can stop the cluster, or make its data unreadable:{{ $changes }}
-Run "bucketdb cluster drain" for each node that goes, and copy the secrets and keys that are in use
+Run "bucketdb cluster drain" and then "bucketdb cluster remove" for each node that goes,
+and copy the secrets and keys that are in use
 into a new Secret. Then {{ .confirm }}.
 {{- end -}}
 {{- end }}
