@@ -81,7 +81,7 @@ func TestNodeCompactsPacks(t *testing.T) {
 		_, err = n.Configure(t.Context(), func(s *Settings) { s.Hold = true })
 		must(t, errors.Join(err, n.Close())) // which seals the pack
 		n = openNode(t, cfg)
-		time.Sleep(3 * compactEvery)
+		time.Sleep(3 * packsEvery)
 		if _, err := os.Stat(first); err != nil {
 			t.Fatal("the pack was rewritten on hold:", err)
 		}

@@ -13,6 +13,9 @@ import (
 // janitorEvery is how often the jobs run that remove what no client will come back for.
 const janitorEvery = time.Minute
 
+// packsEvery is how often the packs are checked for dead space, which reads no pack.
+const packsEvery = time.Second
+
 // jobTable returns the background jobs, by name. docs/jobs.md describes them.
 func (n *Node) jobTable() []jobs.Job {
 	type tasks = []jobs.Task
@@ -33,13 +36,13 @@ func (n *Node) jobTable() []jobs.Job {
 			Tasks: tasks{{First: time.Minute, Every: time.Minute, Run: n.gc.CompactLogs}}},
 		{Name: "metadata-compaction", Summary: "Frees the space of deleted metadata", Unit: "bytes", Tasks: tasks{n.gc.MetadataTask()}},
 		{Name: "metadata-scrub", Summary: "Verifies the checksums of all metadata", // nodes that start together do not scrub together
-			Tasks: tasks{{First: rand.N(day), Every: day, Retry: jobs.FailingAfter, Run: n.meta.Verify}}},
+			Tasks: tasks{{First: rand.N(day), Every: day, Retry: jobs.FailingAfter, Run: n.gc.ScrubMetadata}}},
 		{Name: jobs.MirrorRoles, Summary: "Starts, promotes and demotes mirrors", Required: "a failover waits for it"},
 		{Name: jobs.Mirrors, Summary: "Sends changes to the targets of mirrors", Unit: "buckets"},
 		{Name: "moved-chunks", Summary: "Deletes chunks that have moved to other nodes", Tasks: tasks{n.repair.DropTask()}},
 		{Name: "orphans", Summary: "Deletes the chunks of uploads that never finished", Tasks: tasks{n.orphans.Task()}},
-		{Name: "packs", Summary: "Rewrites packs of small chunks that are mostly deleted", Tasks: tasks{{
-			First: time.Second, Every: time.Second, MaxRetry: 10 * time.Second, Blocked: n.cluster.WhyGCPaused, // an operator may be copying them
+		{Name: jobs.Packs, Summary: "Rewrites packs of small chunks that are mostly deleted", Tasks: tasks{{
+			First: packsEvery, Every: packsEvery, MaxRetry: 10 * time.Second, Blocked: n.cluster.WhyGCPaused, // an operator may be copying them
 			Run: func(ctx context.Context) error { return n.chunks.Compact(ctx, n.content.RewritePacer.Wait) }}}},
 		{Name: "path-cache", Summary: "Forgets which partitions have cached a path", Tasks: tasks{n.paths.ExpiryTask()}},
 		// The reconciler changes the members of Raft groups, and so has a loop of its own. This job reports for it.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
@@ -95,7 +96,9 @@ func (n *Node) openSteward() error {
 		Full:     func(id control.NodeID) bool { return n.peers.IsFull(string(id)) },
 		Rank:     func(id control.NodeID) uint8 { return uint8(n.faults.Rank(string(id))) },
 		NearFull: n.disks.NearlyFull.Load, NearlyEmpty: n.nearlyEmpty, Inherit: n.growth.Inherit,
-		Space:   func() (uint8, bool) { return n.disks.FreePercent(), n.repair.Steady() && n.gc.Steady() },
+		Space: func() (uint8, bool) { // deleted chunks may take space until their packs are rewritten
+			return n.disks.FreePercent(), n.repair.Steady() && n.gc.Steady() && n.jobs.CheckResumed(jobs.Packs) == nil
+		},
 		Waiting: n.reportWaiting, Logger: n.log,
 	})
 	return err

@@ -24,7 +24,7 @@ func abandonParents(t *testing.T, n *Node, bucket, key string) {
 
 func wantFilesAfterVacuum(t *testing.T, n *Node, bucket string, want int64) {
 	t.Helper()
-	must(t, n.vacuum.Pass(t.Context()))
+	must(t, n.vacuum.Pass(t.Context(), 0))
 	settleAll(t, n)
 	if got := used(t, n, bucket).Inodes; got != want {
 		t.Fatalf("the bucket counts %d files, want %d", got, want)
@@ -45,6 +45,20 @@ func TestVacuumRemovesImplicitDirectoriesThatStayEmpty(t *testing.T) {
 	})
 }
 
+// A restore may be about to fill the directories.
+func TestRequestedVacuumSparesNewDirectories(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := versionedNode(t)
+		abandonParents(t, n, "box", "slow/file")
+		for range 3 {
+			must(t, n.vacuum.Task().Run(t.Context()))
+		}
+		if settleAll(t, n); used(t, n, "box").Inodes != 1 {
+			t.Error("the directory was removed")
+		}
+	})
+}
+
 func TestRefusedBatchLeavesNoUsageForGood(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := versionedNode(t)
@@ -53,7 +67,7 @@ func TestRefusedBatchLeavesNoUsageForGood(t *testing.T) {
 		if _, err := n.ApplyBatch(q.own(), DelegatedBatch{Calls: []DelegatedCall{q.file("taken", "3"), q.unlink("kept")}}); err == nil {
 			t.Fatal("the batch was applied")
 		}
-		must(t, n.vacuum.Pass(t.Context()))
+		must(t, n.vacuum.Pass(t.Context(), 0))
 		wantFilesAfterVacuum(t, n, "box", 3)
 	})
 }
@@ -111,7 +125,7 @@ func bucketWithRecords(t *testing.T, n *Node) Bucket {
 // rememberAfterVacuum returns how many partitions still have a fence or an outbox of a bucket.
 func rememberAfterVacuum(t *testing.T, n *Node, b Bucket) (count int) {
 	t.Helper()
-	must(t, n.vacuum.Pass(t.Context()))
+	must(t, n.vacuum.Pass(t.Context(), 0))
 	for _, p := range n.coord.Partitions() {
 		must(t, n.coord.InView(t.Context(), p.ID, func(v *namespace.View) error {
 			buckets, err := v.RememberedBuckets()

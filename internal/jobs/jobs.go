@@ -25,12 +25,13 @@ type Job struct {
 	Tasks []Task
 }
 
-// The jobs whose tasks come and go.
+// The jobs that code outside their table refers to.
 const (
 	Garbage     = "garbage"
 	Lifecycle   = "lifecycle"
 	MirrorRoles = "mirror-roles"
 	Mirrors     = "mirrors"
+	Packs       = "packs"
 	Schedules   = "snapshot-schedules"
 	Webhooks    = "webhooks"
 )
@@ -190,9 +191,9 @@ func (r *Runner) Request(name string) error {
 	}
 	j.history.Request, j.history.RequestError = "", ""
 	for t := range j.tasks {
-		if state, reason := t.suspension(); state != "" && state != api.JobStandby {
+		if state, reason := t.suspension(); state == api.JobBlocked {
 			j.history.Request, j.history.RequestError = api.JobRequestFailed, reason
-		} else if state == "" {
+		} else if state != api.JobStandby {
 			j.history.Request = cmp.Or(j.history.Request, api.JobRequestDone) // once no task is pending
 			t.requests++
 			t.due = time.Now()

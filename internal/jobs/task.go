@@ -46,7 +46,9 @@ func (t *task) loop(ctx context.Context) {
 	}
 	t.runner.mu.Lock()
 	defer t.runner.mu.Unlock()
-	t.serve(t.requests, "the work has ended, or moved to another node")
+	if ctx.Err() != nil {
+		t.serve(t.requests, "the work has ended, or moved to another node")
+	}
 	delete(t.job.tasks, t)
 }
 
@@ -77,7 +79,7 @@ func (t *task) await(ctx context.Context) bool {
 func (t *task) suspension() (state, reason string) {
 	switch {
 	case t.Leads != nil && !t.Leads():
-		return api.JobStandby, "the leadership has moved"
+		return api.JobStandby, "the leadership has moved, so run the job again"
 	case t.runner.isPaused(t.job):
 		return api.JobPaused, "the job is paused"
 	case t.Blocked != nil:
@@ -129,7 +131,9 @@ func (t *task) begin(cancel context.CancelFunc) *run {
 	now := time.Now()
 	if t.suspended, reason = t.suspension(); t.suspended != "" {
 		t.due, t.backoff, t.failures = now.Add(Aligned(min(t.Every, time.Minute))), 0, series{}
-		t.serve(t.requests, reason)
+		if t.runner.pauses != nil { // or the node is still starting
+			t.serve(t.requests, reason)
+		}
 		return nil
 	}
 	t.started, t.cancel = now, cancel

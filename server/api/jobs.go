@@ -81,7 +81,7 @@ func (c *Client) PauseJob(ctx context.Context, name string, pause bool) (j Jobs,
 	if pause {
 		op, method = "pause job", "PUT"
 	}
-	return j, c.doJSON(ctx, &call{op: op, method: method, path: jobPath(name) + "/pause", since: upgradeRelease, slow: true}, &j)
+	return j, c.doJSON(ctx, &call{op: op, method: method, path: jobPath(name) + "/pause", mutation: true, since: upgradeRelease, slow: true}, &j)
 }
 
 // RunJob starts a job on a node, or with "" on all, and returns that job. Poll Jobs for the outcome,

@@ -157,6 +157,7 @@ func (mgr *Manager) fetch(ctx context.Context, c namespace.ChunkRef, pace *copie
 	here, err := mgr.Store.Has(c.ID)
 	if err != nil { // may affect just one file or directory, so continue with the others
 		mgr.Background.LogFailure("looking for chunk "+c.ID.String(), err)
+		mgr.fetchError.Store(new(err))
 		return false, false, nil
 	}
 	mgr.pacing.working.Add(1)
@@ -194,6 +195,7 @@ func (mgr *Manager) fetch(ctx context.Context, c namespace.ChunkRef, pace *copie
 	case ctx.Err() != nil:
 		return false, false, err
 	}
+	mgr.fetchError.Store(new(err))
 	mgr.Log.Debug("fetching a chunk failed; will retry", "chunk", c.ID.String(), "err", err)
 	return false, false, nil
 }

@@ -54,11 +54,12 @@ type Manager struct {
 	Moves     Moves
 
 	pacing      pacing
-	damaged     chan object.ChunkID // quarantined chunks that await repair
-	suspect     wait.Signal         // requests a scrub
-	quarantined wait.Signal         // damaged has grown
-	scrubAll    atomic.Bool         // the next scrub must not resume an earlier one
-	toScrub     atomic.Int64        // the owners that the current scrub has not finished
+	damaged     chan object.ChunkID   // quarantined chunks that await repair
+	suspect     wait.Signal           // requests a scrub
+	quarantined wait.Signal           // damaged has grown
+	scrubAll    atomic.Bool           // the next scrub must not resume an earlier one
+	toScrub     atomic.Int64          // the owners that the current scrub has not finished
+	fetchError  atomic.Pointer[error] // the latest
 }
 
 // Open returns a manager that locates no chunk until BeginServing.

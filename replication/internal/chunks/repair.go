@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -43,10 +44,12 @@ func (mgr *Manager) onMissedChunks(chunks int) {
 func (mgr *Manager) CompareTask() jobs.Task {
 	t := hourly(mgr.Moves.Compare, func(ctx context.Context) (bool, error) {
 		remaining, err := mgr.CompareOnce(ctx)
-		if err == nil && (remaining || mgr.isAloneWithLosses()) { // until the files are back, or the objects deleted
-			err = object.Errorf(object.KindUnavailable, "no responding node has a good copy of some chunks: see 'bucketdb cluster check'")
+		if lost := mgr.Moves.counts.backlog.sum().lost; err == nil && lost > 0 {
+			err = object.Errorf(object.KindCorrupt, "no node has a good copy of %d chunks: 'bucketdb cluster check' names their files", lost)
+		} else if cause := mgr.fetchError.Load(); err == nil && remaining && cause != nil {
+			err = fmt.Errorf("cannot fetch all missing chunks: %w", *cause)
 		}
-		return remaining, err
+		return remaining || mgr.isAloneWithLosses(), err // until the files are back, or the objects deleted
 	})
 	rest := t.Rest
 	t.Rest = func(took time.Duration) time.Duration {
@@ -68,13 +71,14 @@ func hourly(wake wait.Signal, do func(context.Context) (remaining bool, err erro
 	var rest time.Duration
 	return jobs.Task{Every: retryInterval, Wake: wake, Rest: func(time.Duration) time.Duration { return rest },
 		Step: func(ctx context.Context) (time.Duration, error) {
-			if remaining, err := do(ctx); remaining || err != nil {
+			remaining, err := do(ctx)
+			if remaining {
 				rest = minRetryPause // a full disk signals for every chunk that it rejects
 				return retryInterval, err
 			}
 			rest = 0
 			every := simhook.Size(simhook.CompareEvery, compareInterval)
-			return every/2 + rand.N(every), nil
+			return every/2 + rand.N(every), err
 		}}
 }
 

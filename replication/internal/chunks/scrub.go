@@ -72,7 +72,7 @@ func (mgr *Manager) writeScrubProgress(m scrubProgress) {
 func (mgr *Manager) ScrubTask() jobs.Task {
 	progress, counts := mgr.readScrubProgress(), &mgr.Moves.counts
 	counts.scrubbed.Store(progress.Ended)
-	return jobs.Task{First: progress.untilDue(mgr.StoreID), Every: scrubEvery(), Retry: time.Hour, Wake: mgr.suspect, Backlog: mgr.toScrub.Load,
+	return jobs.Task{First: progress.untilDue(mgr.StoreID), Every: scrubEvery(), Retry: 24 * time.Hour, Wake: mgr.suspect, Backlog: mgr.toScrub.Load,
 		Run: func(ctx context.Context) error {
 			from := mgr.readScrubProgress().Next
 			if mgr.scrubAll.Swap(false) {
@@ -98,6 +98,11 @@ func (mgr *Manager) ScrubChunks(ctx context.Context, from object.PartitionID) (f
 	slices.Sort(owners)
 	counts, started, files, bad := &mgr.Moves.counts, time.Now(), 0, 0
 	defer counts.scrubbing.Store(0)
+	defer func() {
+		if bad > 0 {
+			mgr.Moves.Compare.Notify()
+		}
+	}()
 	for i, owner := range owners {
 		if owner < from {
 			continue
@@ -126,9 +131,6 @@ func (mgr *Manager) ScrubChunks(ctx context.Context, from object.PartitionID) (f
 			bad++
 			failed = fmt.Errorf("cannot list the chunks of partition %d: check this node's disks: %w", owner, err)
 		}
-	}
-	if bad > 0 {
-		mgr.Moves.Compare.Notify()
 	}
 	mgr.toScrub.Store(0)
 	ended := time.Now().Unix()

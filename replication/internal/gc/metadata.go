@@ -171,3 +171,12 @@ func (r *metadataReclaimer) requireFree(bytes int64) error {
 	}
 	return err
 }
+
+// ScrubMetadata reads the metadata tables in full. Requests verify only what they read.
+func (gc *Collector) ScrubMetadata(ctx context.Context) error {
+	err := gc.Meta.Verify(ctx)
+	if err != nil && ctx.Err() == nil {
+		gc.Log.Error("the metadata scrub found damage", "err", err)
+	}
+	return err
+}

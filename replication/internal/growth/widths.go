@@ -42,7 +42,7 @@ type use struct {
 func (svc *Service) RetirementTask() jobs.Task {
 	var uses [object.MaxWidth + 1]use
 	return jobs.Task{First: retireInterval, Every: retireInterval, Retry: retireInterval, MaxRetry: maxRetirePause, Leads: svc.Coord.LeadsControl,
-		Step: func(ctx context.Context) (next time.Duration, failed error) {
+		Blocked: svc.Cluster.WhyGCPaused, Step: func(ctx context.Context) (next time.Duration, failed error) {
 			if !svc.Cluster.Uses(formats.Growth) {
 				return 0, nil
 			}
@@ -60,7 +60,7 @@ func (svc *Service) RetirementTask() jobs.Task {
 		}}
 }
 
-var errWaiting = errors.New("an unused storage width waits for a node or an upload")
+var errWaiting = errors.New("an unused storage width cannot be retired yet")
 
 // retire drops a width's layout if nothing uses it. A retirement that waits for a node or an upload
 // reads no records.
@@ -79,7 +79,9 @@ func (svc *Service) retire(ctx context.Context, l *control.Layout, u *use) error
 		return err
 	}
 	since := s.Layout(width).Retiring
-	if err := svc.endUploads(ctx, s, endRequest{width, since, false}); err != nil {
+	if err := svc.endUploads(ctx, s, endRequest{width, since, false}); object.IsKind(err, object.KindBusy) {
+		return nil // an upload is in progress
+	} else if err != nil {
 		return fmt.Errorf("%w: %w", errWaiting, err)
 	}
 	if err := svc.endUploads(ctx, s, endRequest{width, since, true}); err != nil {

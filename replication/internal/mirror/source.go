@@ -15,7 +15,7 @@ import (
 
 // send runs a round if one is due, and returns the time until the next step.
 func (w *worker) send(ctx context.Context, m *record) (time.Duration, error) {
-	if rest := time.Until(w.restUntil); rest > 0 && m.Next == nil && !jobs.Requested(ctx) {
+	if rest := time.Until(w.restUntil); rest > 0 && m.Next == nil {
 		return rest, jobs.ErrSkipped
 	}
 	at := m.Base.At

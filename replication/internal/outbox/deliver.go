@@ -269,6 +269,9 @@ func (dp *Dispatcher) deliverBatch(ctx context.Context, p *coord.Partition, buck
 		return 0, err
 	}
 	dp.Outboxes.delivered.Add(int64(len(done)))
+	if len(r.deferred) > 0 { // other keys must not hide one that keeps failing
+		failed = cmp.Or(failed, jobs.ErrSkipped)
+	}
 	if len(list) < BatchSize {
 		return gatherPause, failed
 	}
@@ -395,7 +398,7 @@ func (dp *Dispatcher) sendBatch(
 					mu.Unlock()
 					continue
 				}
-				if !errors.Is(err, webhook.ErrPaused) {
+				if !errors.Is(err, webhook.ErrPaused) && ctx.Err() == nil {
 					dp.Outboxes.failed.Add(1)
 				}
 				failed = fmt.Errorf("the webhook of bucket %s did not receive an event for %q: %w", h.Name, key, err)

@@ -38,35 +38,48 @@ type Service struct {
 	empty [object.MaxPartitions]emptyDirs // by partition, as of the last pass
 }
 
-// emptyDirs has the Inode.Change of empty implicit directories.
-type emptyDirs map[object.InodeID]uint64
+// emptyDirs has the empty implicit directories.
+type emptyDirs map[object.InodeID]emptyDir
+
+type emptyDir struct {
+	change uint64    // Inode.Change
+	since  time.Time // when a pass first saw that
+}
 
 // Task makes the passes.
 func (svc *Service) Task() jobs.Task {
 	every := auditsPerPass * orphans.Interval()
-	return jobs.Task{First: every, Every: every, Retry: jobs.FailingAfter, Blocked: svc.Cluster.WhyGCPaused, Run: svc.Pass}
+	return jobs.Task{First: every, Every: every, Retry: jobs.FailingAfter, Blocked: svc.Cluster.WhyGCPaused,
+		Run: func(ctx context.Context) error { return svc.Pass(ctx, every) }}
 }
 
-// Pass vacuums each partition that this node leads, unless garbage collection is paused.
-func (svc *Service) Pass(ctx context.Context) error {
-	return svc.Coord.EachLed(object.Control, svc.vacuum)(ctx)
+// Pass vacuums each partition that this node leads, unless garbage collection is paused. It removes the
+// directories that earlier passes have seen empty for minAge.
+func (svc *Service) Pass(ctx context.Context, minAge time.Duration) error {
+	return svc.Coord.EachLed(object.Control, func(ctx context.Context, p *coord.Partition, _ *coord.Replica) error {
+		if svc.Cluster.GCPaused() {
+			return nil
+		}
+		return svc.vacuum(ctx, p.ID, minAge)
+	})(ctx)
 }
 
-func (svc *Service) vacuum(ctx context.Context, p *coord.Partition, _ *coord.Replica) error {
-	if svc.Cluster.GCPaused() {
-		return nil
-	}
-	id := p.ID
+func (svc *Service) vacuum(ctx context.Context, id object.PartitionID, minAge time.Duration) error {
 	deleted, failed := svc.deletedBuckets(ctx, id) // before the scan, so that no inode gets their labels behind it
 	empty := emptyDirs{}
 	err := svc.eachInode(ctx, id, func(n *object.Inode) {
 		deleted = slices.DeleteFunc(deleted, n.IsIn)
-		switch change, seen := svc.empty[id][n.ID]; {
+		switch earlier, seen := svc.empty[id][n.ID]; {
 		case !n.Implicit || n.Fragment != nil || !svc.Coord.IsEmpty(ctx, n.ID):
-		case seen && change == n.Change:
-			failed = cmp.Or(failed, types.IgnoreStale(svc.prune(ctx, n.ID)))
+		case seen && earlier.change == n.Change:
+			if empty[n.ID] = earlier; time.Since(earlier.since) >= minAge { // it stays listed, in case that fails
+				err := types.IgnoreStale(svc.prune(ctx, n.ID))
+				if failed = cmp.Or(failed, err); err == nil {
+					delete(empty, n.ID)
+				}
+			}
 		case len(empty) < maxEmpty:
-			empty[n.ID] = n.Change
+			empty[n.ID] = emptyDir{n.Change, time.Now()}
 		}
 	})
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 const releaseWait = 2 * time.Second
 
 // endQuota aborts the uploads of a bucket that has just been deleted, and releases its quota. What it
-// cannot do at once is left to the janitor.
+// cannot do at once is left to the job deleted-buckets.
 func (svc *Service) endQuota(ctx context.Context, root object.InodeID) {
 	q, ok := svc.Cluster.State().Quota(root)
 	if !ok {

@@ -309,7 +309,7 @@ const (
 )
 
 // Prepare gives a cluster path epochs if all its nodes support them, so that not even the first rename in
-// a new cluster involves every partition. It leaves failures to WatchRecord.
+// a new cluster involves every partition. It leaves failures to RecordTask.
 func (svc *Service) Prepare(ctx context.Context) {
 	if s := svc.Cluster.State(); svc.isLocal() || s == nil || !s.AllSpeak(formats.Splits.Protocol()) {
 		return
