@@ -1543,6 +1543,48 @@ paths:
       responses:
         "200": {description: All current settings, content: {application/json: {schema: {$ref: "#/components/schemas/Settings"}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /cluster/jobs:
+    get:
+      tags: [cluster]
+      operationId: jobs
+      summary: The background jobs of all nodes
+      description: >-
+        Queries every node, and needs no quorum. Like every route under /cluster/jobs, it requires the owner role on all buckets, and nodes
+        before 0.4.0 lack it (404, NotSupported).
+      responses:
+        "200": {description: The jobs, content: {application/json: {schema: {$ref: "#/components/schemas/Jobs"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/jobs/{job}/pause:
+    parameters: [{$ref: "#/components/parameters/job"}]
+    put:
+      tags: [cluster]
+      operationId: pauseJob
+      summary: Pause a job on all nodes
+      description: >-
+        The pause is replicated, and outlasts restarts. The job has stopped on all nodes but those in `problems`. Refused (400, Invalid) if
+        the job is `required`. It is safe to repeat.
+      responses:
+        "200": {description: That job, content: {application/json: {schema: {$ref: "#/components/schemas/Jobs"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [cluster]
+      operationId: resumeJob
+      summary: End the pause of a job
+      description: Without a pause, nothing changes.
+      responses:
+        "200": {description: That job, content: {application/json: {schema: {$ref: "#/components/schemas/Jobs"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/jobs/{job}/run:
+    parameters: [{$ref: "#/components/parameters/job"}]
+    post:
+      tags: [cluster]
+      operationId: runJob
+      summary: Run a job now
+      description: Poll GET /cluster/jobs for the outcome, which is in `request`. Refused (409, Conflict) while the job is paused.
+      parameters: [{name: node, in: query, schema: {type: string}, description: only on this node}]
+      responses:
+        "202": {description: That job, content: {application/json: {schema: {$ref: "#/components/schemas/Jobs"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /cluster/upgrade:
     get:
       tags: [cluster]
@@ -1922,6 +1964,7 @@ components:
     snapshotID: {name: id, in: query, schema: {type: string}, description: 410 unless the snapshot has this ID}
     snapshotKey: {name: key, in: query, schema: {type: string}}
     user: {name: user, in: path, required: true, schema: {type: string}, description: a user's name}
+    job: {name: job, in: path, required: true, schema: {type: string}, description: a background job's name}
     node: {name: node, in: path, required: true, schema: {type: string}, description: a node's id}
     inode: {name: inode, in: path, required: true, schema: {$ref: "#/components/schemas/ID"}}
     lockClass: {name: class, in: query, required: true, schema: {type: string, enum: [posix, flock, marker]}}
@@ -2546,7 +2589,7 @@ components:
         snapshot_bytes: {type: integer, format: int64, minimum: 0, description: new snapshots are refused while the others retain this much}
     UnfinishedUsage:
       type: object
-      description: What a bucket stores besides its usage. Together that may take the quota once more.
+      description: What a bucket stores besides its usage. That has a separate allowance of the same size as the quota.
       required: [upload_bytes, uploads, nameless_bytes, nameless_files]
       additionalProperties: false
       properties:
@@ -3014,6 +3057,8 @@ components:
         unmirrored: {type: array, items: {$ref: "#/components/schemas/UnmirroredBucket"}}
         outbound: {$ref: "#/components/schemas/SiteOutbound"}
         quota_evaders: {type: integer, description: "how many users and providers can create buckets without a quota, if some bucket has one"}
+        failing_jobs: {type: array, items: {type: string}, description: background jobs that keep failing on some node}
+        paused_jobs: {type: array, items: {type: string}}
         failing_schedules: {type: array, items: {$ref: "#/components/schemas/ScheduleFailure"}}
         version: {type: string}
         started: {type: string, format: date-time}
@@ -3251,6 +3296,48 @@ components:
       properties:
         partition: {type: integer}
         leader: {type: string, description: the node that leads it}
+    Jobs:
+      type: object
+      required: [jobs]
+      additionalProperties: false
+      properties:
+        jobs: {type: array, items: {$ref: "#/components/schemas/Job"}}
+        problems: {type: array, items: {type: string}, description: "nodes that did not report, or did not confirm a change"}
+    Job:
+      type: object
+      required: [name, summary, status]
+      additionalProperties: false
+      properties:
+        name: {type: string}
+        summary: {type: string}
+        unit: {type: string, description: what the backlog counts; absent if the job has no queue}
+        required: {type: string, description: why the job cannot be paused}
+        paused_since: {type: string, format: date-time}
+        status: {$ref: "#/components/schemas/JobStatus"}
+        nodes: {type: array, items: {$ref: "#/components/schemas/JobStatus"}}
+    JobStatus:
+      type: object
+      description: >-
+        How a job has fared on a node since that started. As a job's `status` it sums up the nodes, with their worst state, the oldest
+        last success of those that are not in standby, and the node of the last error.
+      required: [state, backlog, runs, failures, seconds]
+      additionalProperties: false
+      properties:
+        node: {type: string}
+        state: {type: string, enum: [standby, idle, paused, running, blocked, retrying, failing]}
+        reason: {type: string, description: why it is blocked}
+        backlog: {type: integer, description: a long queue is counted only in part}
+        last_success: {type: string, format: date-time}
+        last_error: {type: string, description: it stays after a success}
+        last_error_at: {type: string, format: date-time}
+        failing_since: {type: string, format: date-time}
+        running_since: {type: string, format: date-time}
+        next_run: {type: string, format: date-time, description: at the latest}
+        runs: {type: integer}
+        failures: {type: integer}
+        seconds: {type: number, description: "that the runs took, with their waits"}
+        request: {type: string, enum: [pending, done, failed], description: the outcome of the latest requested run; absent if that found no work}
+        request_error: {type: string}
     ClusterClients:
       type: object
       required: [clients]
@@ -3316,4 +3403,4 @@ components:
         file are inconsistent. `usage`: a bucket's recorded usage is wrong. `snapshots`: the records kept for snapshots are inconsistent.
         `replicas`: the replicas of a partition differ.
       enum: [missing-data, references, names, stray-data, not-checked, locks, usage, snapshots, replicas]
-    Health: {type: object, required: [status], additionalProperties: false, properties: {status: {type: string}, failed_disks: {type: integer, description: data disks that have failed or are missing}, faults: {type: string, description: faulty nodes and links elsewhere in the cluster}, failing_mirrors: {type: integer, description: mirrors whose latest attempt has failed}}}
+    Health: {type: object, required: [status], additionalProperties: false, properties: {status: {type: string}, failed_disks: {type: integer, description: data disks that have failed or are missing}, faults: {type: string, description: faulty nodes and links elsewhere in the cluster}, failing_jobs: {type: integer, description: background jobs that keep failing on this node}, failing_mirrors: {type: integer, description: mirrors whose latest attempt has failed}}}

@@ -127,7 +127,7 @@ func (s *Server) unsupported(c *gin.Context, status int, message string) error {
 func (s *Server) healthz(c *gin.Context) error {
 	h := api.Health{Status: "ok"}
 	if s.attached.Load() {
-		h.FailedDisks, h.FailingMirrors = s.node.FailedDisks(), s.node.FailingMirrors()
+		h.FailedDisks, h.FailingMirrors, h.FailingJobs = s.node.FailedDisks(), s.node.FailingMirrors(), len(s.node.FailingJobs())
 		var faults []string
 		for _, f := range s.node.Faults() {
 			faults = append(faults, f.String())

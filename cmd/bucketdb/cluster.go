@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -26,7 +27,7 @@ func (a *app) clusterCommand() *cobra.Command {
 
 These commands exit with 0 on success, 1 on failure, and 2 for a usage error.`,
 	}
-	c.AddCommand(a.statusCommand(), a.nodesCommand(), a.partitionsCommand(), a.clientsCommand(), a.joinCommand(), a.drainCommand(), a.removeCommand(),
+	c.AddCommand(a.statusCommand(), a.nodesCommand(), a.partitionsCommand(), a.clientsCommand(), a.jobsCommand(), a.joinCommand(), a.drainCommand(), a.removeCommand(),
 		a.rebalanceCommand(), a.growCommand(), a.transferCommand(), a.weightCommand(), a.zoneCommand(), a.settingsCommand(), a.exportCommand(), a.applyCommand(), a.configurationKeyCommand(),
 		a.upgradeCommand(), a.checkCommand(), a.recoverCommand(), a.salvageCommand(), a.detachCommand(), a.secretCommand())
 	return c
@@ -89,7 +90,14 @@ func (a *app) printStatus(s api.Cluster) error {
 		fmt.Fprintf(w, "member\t%s, %s\n", n.ID, stateText(n))
 	}
 	p := s.Progress
-	fmt.Fprintf(w, "health\t%s\n", healthText(p, s.Nodes, s.Faults...)+mirrorHealthText(s))
+	health := healthText(p, s.Nodes, s.Faults...) + mirrorHealthText(s)
+	if len(s.FailingJobs) > 0 {
+		health += fmt.Sprintf("; %s FAILING (%s): see 'bucketdb cluster jobs'", plural(len(s.FailingJobs), "job"), strings.Join(s.FailingJobs, ", "))
+	}
+	fmt.Fprintf(w, "health\t%s\n", health)
+	if len(s.PausedJobs) > 0 {
+		fmt.Fprintf(w, "paused jobs\t%s\n", strings.Join(s.PausedJobs, ", "))
+	}
 	for _, f := range s.Faults {
 		fmt.Fprintf(w, "fault\t%s\n", f.Message)
 	}
@@ -425,12 +433,7 @@ func (a *app) printClients(list api.ClusterClients) error {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\n", cli.Quote(c.ID), orDash(cli.Quote(c.User)), orDash(cli.Quote(c.Address)),
 			delegations, cli.Quote(c.Lease), c.LockedFiles)
 	}
-	if len(list.Problems) > 0 {
-		fmt.Fprintln(w, "\nThe list is incomplete:")
-	}
-	for _, problem := range list.Problems {
-		fmt.Fprintln(w, " ", cli.OneLine(problem))
-	}
+	printProblems(w, list.Problems)
 	return w.Flush()
 }
 
@@ -473,5 +476,15 @@ func evictionText(id object.ClientID, e api.Eviction) (string, error) {
 		return "", fmt.Errorf("client %s was not found, but some nodes did not respond: %s", id, problems)
 	default:
 		return "", fmt.Errorf("ended the %s of client %s, but some nodes did not respond: %s", what, id, problems)
+	}
+}
+
+// printProblems follows a list with the reasons why it is incomplete.
+func printProblems(w io.Writer, problems []string) {
+	if len(problems) > 0 {
+		fmt.Fprintln(w, "\nThe list is incomplete:")
+	}
+	for _, problem := range problems {
+		fmt.Fprintln(w, " ", cli.OneLine(problem))
 	}
 }

@@ -38,7 +38,7 @@ are, which makes this a health check for scripts and containers.
 
 A new cluster serves before it is fault tolerant. --nodes also requires that many ready nodes and
 good health in 'bucketdb cluster status'; it needs credentials if the nodes require them. A failing
-mirror is mentioned, but does not change the exit code, because the other site may be the cause.
+mirror or background job is mentioned, but does not change the exit code, because the node serves.
 
   bucketdb health --nodes 3 --wait 1m`,
 		Args: cobra.NoArgs,
@@ -102,6 +102,9 @@ func (a *app) health(ctx context.Context, h healthFlags) error {
 		}
 		if report.FailingMirrors > 0 {
 			note += fmt.Sprintf("; %s FAILING: see 'bucketdb mirror status'", plural(report.FailingMirrors, "mirror"))
+		}
+		if report.FailingJobs > 0 {
+			note += fmt.Sprintf("; %s FAILING: see 'bucketdb cluster jobs'", plural(report.FailingJobs, "job"))
 		}
 		if _, err := fmt.Fprintf(a.io.out, "%s is ready%s\n", e, note); err != nil {
 			return err

@@ -64,6 +64,20 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} has {{ $value | humanizePercentage }} of its disks left
           description: Delete data, add a node, or give this node more disks.
+      - alert: BucketDBJobFailing
+        expr: max by (name) (bucketdb_job_failing) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The background job {{ $labels.name }} keeps failing
+          description: "'bucketdb cluster jobs {{ $labels.name }}' names the nodes and the errors."
+      - alert: BucketDBJobPaused
+        expr: max by (name) (bucketdb_job_paused) > 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: The background job {{ $labels.name }} has been paused for a day
+          description: "Its work piles up until 'bucketdb cluster jobs resume {{ $labels.name }}'."
       - alert: BucketDBSnapshotScheduleFailing
         expr: max(bucketdb_snapshot_schedules_failing) > 0
         for: 15m

@@ -38,6 +38,21 @@ tests:
           - {labels: '{alertname="BucketDBMirrorBehind", severity="warning"}', value: 1}
           - {labels: '{alertname="BucketDBMirrorFailing", severity="warning"}', value: 1}
           - {labels: '{alertname="BucketDBErrors", severity="warning"}', value: 1}
+  - name: one job fails, and another stays paused
+    interval: 1m
+    input_series:
+      - {series: 'bucketdb_job_failing{instance="n1", name="garbage"}', values: "1x1500"}
+      - {series: 'bucketdb_job_failing{instance="n1", name="scrub"}', values: "0x1500"}
+      - {series: 'bucketdb_job_paused{instance="n1", name="scrub"}', values: "1x1500"}
+    promql_expr_test:
+      - expr: count by (alertname, name) (ALERTS{alertstate="firing", alertname=~"BucketDBJob.*"})
+        eval_time: 1h
+        exp_samples:
+          - {labels: '{alertname="BucketDBJobFailing", name="garbage"}', value: 1}
+      - expr: count by (alertname, name) (ALERTS{alertstate="firing", alertname="BucketDBJobPaused"})
+        eval_time: 25h
+        exp_samples:
+          - {labels: '{alertname="BucketDBJobPaused", name="scrub"}', value: 1}
   - name: a quota is nearly full
     interval: 1m
     input_series:

@@ -6,6 +6,7 @@ import { bytes, count, duration } from "./format.js";
 import { loadSection } from "./load.js";
 import { mirrorProblem, mirrorsSection } from "./mirrors.js";
 import { upgradeSection } from "./upgrade.js";
+import { upkeepSection } from "./upkeep.js";
 
 const every = 3000; // milliseconds between looks
 const maxCells = 20000; // of the map; with more only the counts are shown
@@ -16,8 +17,8 @@ export function clusterView(_, login) {
   const nodes = h("ul", { class: "nodes" });
   const legend = h("p", { class: "key" }, [["leads", "leads"], ["keeps", "has a replica"], ["moving", "moving"], ["lost", "lost"]].map(([kind, text]) =>
     h("span", {}, h("i", { class: `cell ${kind}` }), text)));
-  const load = loadSection(), mirrors = mirrorsSection(), upgrade = upgradeSection();
-  const element = h("div", { class: "cluster" }, h("h1", {}, "Cluster"), state, facts, upgrade.element, mirrors.element, load.element, h("h2", {}, "Nodes and their partitions"), legend, nodes);
+  const load = loadSection(), mirrors = mirrorsSection(), upgrade = upgradeSection(), upkeep = upkeepSection();
+  const element = h("div", { class: "cluster" }, h("h1", {}, "Cluster"), state, facts, upgrade.element, mirrors.element, load.element, h("h2", {}, "Nodes and their partitions"), legend, nodes, upkeep.element);
 
   const cards = new Map();
   const ending = new AbortController();
@@ -25,7 +26,7 @@ export function clusterView(_, login) {
 
   async function look() {
     if (!document.hidden) {
-      await Promise.all([lookAtCluster(), load.update(ending.signal, () => members)]).catch((error) => {
+      await Promise.all([lookAtCluster(), load.update(ending.signal, () => members), login.role === "owner" && upkeep.update(ending.signal)]).catch((error) => {
         if (error.name === "AbortError") return;
         state.className = "state bad";
         setText(state, `${error.message}. ${error.hint}.`);
@@ -59,7 +60,7 @@ export function clusterView(_, login) {
 }
 
 // judge says in one sentence how the cluster is, the worst first.
-function judge({ old, nodes, progress: p, tolerance, mirrors, outbound, faults = [], failing_schedules: failing = [] }) {
+function judge({ old, nodes, progress: p, tolerance, mirrors, outbound, faults = [], failing_schedules: failing = [], failing_jobs: failingJobs, paused_jobs: pausedJobs }) {
   const silent = nodes.filter((n) => ["up", "draining"].includes(n.state) && !n.reachable).map((n) => n.id);
   const away = silent.length ? ` ${silent.join(", ")} ${silent.length === 1 ? "is" : "are"} not responding.` : "";
   if (p.lost_chunks) return ["bad", `Chunks of data are lost: ${count(p.lost_chunks, "copy", "copies")} cannot be rebuilt. Run “bucketdb cluster check” to see which objects they belong to.${away}`];
@@ -78,6 +79,8 @@ function judge({ old, nodes, progress: p, tolerance, mirrors, outbound, faults =
   if (failing.length) return ["warn", `Scheduled snapshots are failing in ${failing.map((f) => f.bucket).join(", ")}: ${failing[0].error}`];
   if (p.recount?.directories_unchecked) return ["warn", "A directory that was moved shortly before the recovery may have two names for the same files. Remove neither."];
   if (p.recount?.waits_for_upgrade) return ["warn", "The recovery has left counts too low, and no space is freed until “bucketdb cluster upgrade finish” lets them be raised."];
+  if (failingJobs) return ["warn", `Background jobs are failing: ${failingJobs.join(", ")}.`];
+  if (pausedJobs) return ["warn", `Background jobs are paused: ${pausedJobs.join(", ")}.`];
   if (p.recount) return ["busy", "References are being recounted after a recovery, and no space is freed until then."];
   const unchecked = nodes.find((n) => nodes.length > 1 && n.reachable && n.groups && !n.chunks.compared);
   if (unchecked) return ["busy", `${unchecked.id} is checking that it has all of its chunks.`];

@@ -29,10 +29,13 @@ type Node interface {
 	FinishUpgrade(ctx context.Context) error
 	Grow(ctx context.Context, total int) error
 	HoldUpgrade(ctx context.Context, hold bool) error
+	Jobs(ctx context.Context) api.Jobs
 	LabelProgress(ctx context.Context) *replication.LabelProgress
 	LoadHistory(ctx context.Context) replication.LoadHistory
+	PauseJob(ctx context.Context, name string, pause bool) (api.Jobs, error)
 	QuotaEvaders() []string
 	Remove(ctx context.Context, node string) error
+	RunJob(ctx context.Context, name, node string) (api.Jobs, error)
 	SetWeight(ctx context.Context, node string, weight uint32) error
 	SetZone(ctx context.Context, node, zone string) error
 	Settings(ctx context.Context) (replication.Settings, error)
@@ -57,6 +60,10 @@ func (s *Service) Register(handle rest.Router) {
 	handle("GET", "/cluster/check", rest.Counted, rest.Own, s.check)
 	handle("GET", "/cluster/clients", rest.Counted, rest.Own, s.listClients)
 	handle("DELETE", "/cluster/clients/:session", rest.Counted, rest.Own, rest.With(rest.Session, s.evictClient))
+	handle("GET", "/cluster/jobs", rest.Counted, rest.Own, s.jobs)
+	handle("PUT", "/cluster/jobs/:job/pause", rest.Counted, rest.Own, rest.With(jobParam, s.pauseJob))
+	handle("DELETE", "/cluster/jobs/:job/pause", rest.Counted, rest.Own, rest.With(jobParam, s.pauseJob))
+	handle("POST", "/cluster/jobs/:job/run", rest.Counted, rest.Own, rest.With(jobParam, s.runJob))
 	handle("GET", "/cluster/load", rest.Counted, rest.Read, s.load)
 	handle("GET", "/cluster/nodes", rest.Counted, rest.Read, s.clusterNodes)
 	handle("PATCH", "/cluster/nodes/:node", rest.Counted, rest.Own, rest.With(nodeParam, s.changeNode))
@@ -99,6 +106,7 @@ func (s *Service) cluster(c *gin.Context) error {
 		for _, f := range v.FailingSchedules {
 			out.FailingSchedules = append(out.FailingSchedules, api.ScheduleFailure(f))
 		}
+		out.FailingJobs, out.PausedJobs = v.FailingJobs, v.PausedJobs
 		out.Cluster, out.Epoch, out.Old = v.Cluster, v.Epoch, v.Old
 		out.Nodes, out.Progress, out.Settings = nodesOf(v.Nodes), progressOf(v.Progress), settingsOf(v.Settings)
 		tolerance, out.Upgrade = api.Tolerance(v.Tolerance), upgradeOf(&v.Upgrade)

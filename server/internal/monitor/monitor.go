@@ -22,6 +22,7 @@ import (
 // Node is what the package uses of the node.
 type Node interface {
 	DelegationStats() replication.DelegationStats
+	LocalJobs() []api.Job
 	Status(ctx context.Context) (replication.Status, error)
 	Users(ctx context.Context) (*control.Users, error)
 }
@@ -117,6 +118,7 @@ func (collector) Describe(out chan<- *prometheus.Desc) {
 	send := func(m prometheus.Metric) { out <- m.Desc() }
 	emitStatus(send, replication.Status{Stored: replication.Stored{ChunkBytes: 1}}) // so that none is omitted
 	emitDelegations(send, replication.DelegationStats{})
+	emitJobs(send, []api.Job{{}})
 }
 
 // Collect implements prometheus.Collector.
@@ -128,6 +130,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	}
 	collect := func(m prometheus.Metric) { out <- m }
 	emitDelegations(collect, node.DelegationStats())
+	emitJobs(collect, node.LocalJobs())
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	if st, err := node.Status(ctx); err != nil {
@@ -220,10 +223,7 @@ func emitFaults(e emitter, st replication.Status) {
 }
 
 func emitStatus(e emitter, st replication.Status) {
-	ready, applied := 0.0, int64(0)
-	if st.Ready {
-		ready = 1
-	}
+	applied := int64(0)
 	for _, p := range st.Partitions {
 		applied += int64(p.Applied)
 	}
@@ -242,7 +242,7 @@ func emitStatus(e emitter, st replication.Status) {
 	if st.Upgrade != "" {
 		upgrade[string(st.Upgrade)] = 1
 	}
-	e(prometheus.MustNewConstMetric(readyDesc, prometheus.GaugeValue, ready))
+	e(prometheus.MustNewConstMetric(readyDesc, prometheus.GaugeValue, oneIf(st.Ready)))
 	if st.Stored != (replication.Stored{}) {
 		e.gauges("stored_bytes", "kind", map[string]uint64{"chunks": uint64(st.Stored.ChunkBytes), "metadata": uint64(st.Stored.MetadataBytes)},
 			"Bytes of this node's own files, by kind (chunks, metadata).")
@@ -276,6 +276,7 @@ func emitStatus(e emitter, st replication.Status) {
 	e.counter("moved_chunks_total", st.Chunks.Dropped, "Chunks that have moved off this node since it started.")
 	e.gauge("last_scrub_timestamp_seconds", st.Chunks.Scrubbed, "Unix time at which this node last finished verifying all its chunks; 0 if never.")
 	e.gauge("dead_chunk_bytes", st.DeadChunkBytes, "Estimated bytes of stored chunks that no file uses, before replication, in the partitions that this node leads.")
+	e.counter("directory_splits_total", st.Splits, "Directories, and fragments of them, that this node has split since it started.")
 	e.gauge("repair_rate_bytes", st.Chunks.Rate, "Bytes per second that this node may now fetch for repairs, and separately for moves.")
 	e.gauge("chunk_bytes_to_go", st.Chunks.BytesToGo, "Bytes missing from this node, plus an estimate of those yet to move to it.")
 	e.gauge("repairs_waiting", int64(st.Chunks.Waiting), "Copies known to be missing or damaged and not yet repaired.")

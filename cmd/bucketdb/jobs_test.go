@@ -1,0 +1,41 @@
+package main
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+	"github.com/skshohagmiah/bucketdb/server/api"
+)
+
+func TestJobsAreShownPausedAndRun(t *testing.T) {
+	at := testnode.New(t).Addr
+	for range 2 {
+		wantRun(t, at, "cluster jobs pause scrub", exitOK, "scrub is paused on all nodes")
+	}
+	wantRun(t, at, "cluster jobs", exitOK, "scrub +paused +0 partitions +- +- +-", "mirrors +standby .*")
+	wantRun(t, at, "cluster status", exitOK, "paused jobs +scrub")
+	wantRun(t, at, "cluster jobs run scrub", exitFailure, ".*resume scrub.*")
+	wantRun(t, at, "cluster jobs resume scrub", exitOK)
+	wantRun(t, at, "cluster jobs run scrub --on n1", exitOK, "scrub has succeeded on 1 node")
+	wantRun(t, at, "cluster jobs scrub", exitOK, `n1 +idle +0 partitions +\d+s ago +in 6d 23h +1 +0 +-`)
+	wantRun(t, at, "cluster jobs run mirrors", exitOK, ".*nothing to do")
+	wantRun(t, at, "cluster jobs pause repair", exitFailure, ".*cannot be paused.*repair-rate.*")
+	wantRun(t, at, "cluster jobs scrab", exitFailure, `.*no job "scrab".*`)
+	wantRun(t, at, "cluster settings hold=yes", exitOK)
+	wantRun(t, at, "cluster jobs run orphans", exitFailure, ".*node n1: .*hold is on.*")
+	wantRun(t, at, "cluster jobs orphans", exitOK, "orphans is blocked, because .*hold.*")
+	wantRun(t, oldNode(t), "cluster jobs", exitFailure, ".*0.4.0.*")
+}
+
+func TestRunOfAJobFailsOnNodesThatFailRestartOrFallSilent(t *testing.T) {
+	run := jobRun{pending: []string{"done", "failed", "restarted", "silent", "slow"}}
+	for range maxSilentPolls {
+		run.update(api.Jobs{Jobs: []api.Job{{Nodes: []api.JobStatus{{Node: "done", Request: api.JobRequestDone}, {Node: "restarted"},
+			{Node: "failed", Request: api.JobRequestFailed, RequestError: "broken"}, {Node: "slow", Request: api.JobRequestPending}}}}})
+	}
+	want := []string{"node failed: broken", "node restarted: it has restarted, or no longer has this work", "node silent: it no longer responds"}
+	if !slices.Equal(run.failures, want) || !slices.Equal(run.pending, []string{"slow"}) {
+		t.Errorf("%+v", run)
+	}
+}
