@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -67,6 +69,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "unfinished-data", write: writeUnfinishedData, verify: verifyUnfinishedData},
 		{name: "user-limits", write: writeUserLimits, verify: verifyUserLimits, tryEarly: setUserLimits},
 		{name: "site", write: writeSite, verify: verifySite, tryEarly: acceptSite},
+		{name: "paused-job", write: writePausedJob, verify: verifyPausedJob},
 	}
 }
 
@@ -74,6 +77,26 @@ func upgradeFeatures() []upgradeFeature {
 func verifyAndEndMirror(t *testing.T, f recordFixture) {
 	verifyMirror(t, f)
 	check(t, f.rest.RemoveMirror(t.Context(), f.bucket))
+}
+
+// writePausedJob pauses a job if a node of this build serves, and marks the bucket if it has.
+func writePausedJob(t *testing.T, f recordFixture) {
+	_, err := f.rest.PauseJob(t.Context(), "metadata-scrub", true)
+	if !object.IsKind(err, object.KindNotSupported) {
+		check(t, err)
+		_, err = f.rest.Put(t.Context(), f.bucket, "paused", strings.NewReader("x"), api.PutOptions{})
+		check(t, err)
+	}
+}
+
+func verifyPausedJob(t *testing.T, f recordFixture) {
+	if _, err := f.rest.Head(t.Context(), f.bucket, "paused", api.Conditions{}); object.IsKind(err, object.KindNotFound) {
+		return
+	}
+	eventually(t, "the pause to show", func() bool {
+		list, err := f.rest.Jobs(t.Context())
+		return object.IsKind(err, object.KindNotSupported) || slices.ContainsFunc(list.Jobs, func(j api.Job) bool { return !j.PausedSince.IsZero() })
+	})
 }
 
 // featureRuns runs each feature in a subtest of its own, which lasts through all stages: what a write

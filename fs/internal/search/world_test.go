@@ -145,6 +145,7 @@ func (w *world) simulate(t *testing.T) {
 	operator.Go(func() { w.archive(operating) })
 	operator.Go(func() { w.overeat(operating) })
 	operator.Go(func() { w.limitRates(operating) })
+	operator.Go(func() { w.disturbUpkeep(operating) })
 
 	n := &nemesis{world: w, rng: w.rng("nemesis")}
 	n.run(30*time.Second + upTo(n.rng, time.Minute))
@@ -159,7 +160,7 @@ func (w *world) simulate(t *testing.T) {
 	clients.Wait()
 	cure()
 	n.finishChanges()
-	for _, phase := range []func(){w.awaitRecovery, w.auditArenas, w.checkMirror, w.checkEvents, w.checkUsage, w.checkLeaks} {
+	for _, phase := range []func(){w.awaitRecovery, w.auditArenas, w.checkMirror, w.checkEvents, w.checkUsage, w.checkUpkeep, w.checkLeaks} {
 		if w.ctx.Err() == nil {
 			phase()
 		}
