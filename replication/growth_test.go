@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -19,7 +19,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
 // grown raises the number of partitions, and waits until the nodes use them.
@@ -338,37 +341,25 @@ func TestWidthOutlivesItsBucketAndReturns(t *testing.T) {
 	})
 }
 
-// retirementFailures counts the log lines about a failed retirement.
-type retirementFailures struct{ atomic.Int64 }
-
-func (c *retirementFailures) Write(line []byte) (int, error) {
-	if strings.Contains(string(line), "retiring an unused storage width") {
-		c.Add(1)
-	}
-	return len(line), nil
-}
-
 // A retirement whose audit fails pauses ever longer, and spares a bucket that has got the width since.
 func TestBlockedRetirementPausesAndSparesANewBucket(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		var failures retirementFailures
 		cfg, ctx, single := testConfig(t), t.Context(), mustScheme(t, "replicated:1")
-		cfg.Logger = slog.New(slog.NewTextHandler(&failures, nil))
+		disk := vfs.NewFaulty(cfg.FS)
+		cfg.FS = disk
 		n := openNode(t, cfg)
 		mkBox(t, n, "box", object.DefaultScheme)
-		hold := func(on bool) {
-			_, err := n.Configure(ctx, func(s *Settings) { s.Hold = on })
-			must(t, err)
-		}
-		hold(true)
+		disk.Fail(chunk.OpList, syscall.EMFILE)
 		must(t, n.buckets.EnsurePlacement(ctx, single))
-		if time.Sleep(115 * time.Second); failures.Load() < 2 || failures.Load() > 5 {
-			t.Errorf("%d attempts in 115 s", failures.Load())
+		time.Sleep(115 * time.Second)
+		all := n.LocalJobs()
+		if job := all[slices.IndexFunc(all, func(j api.Job) bool { return j.Name == "storage-widths" })]; job.Failures < 2 || job.Failures > 5 {
+			t.Errorf("%d attempts in 115 s", job.Failures)
 		}
 		root := boxRoot(t, n)
 		_, err := n.coord.Apply(ctx, root.Partition(), &namespace.Command{SetScheme: &namespace.SetScheme{Inodes: []object.InodeID{root}, Scheme: single}})
 		must(t, err)
-		hold(false)
+		disk.Clear(chunk.OpList)
 		if time.Sleep(100 * time.Second); controlOf(t, n).Layout(1) == nil {
 			t.Error("the width was retired despite a bucket")
 		}

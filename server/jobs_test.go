@@ -26,12 +26,12 @@ func TestFailingJobShowsInHealthAndMetrics(t *testing.T) {
 				}
 			}
 		}
-		disk.Fail("space.read", syscall.EIO)
+		disk.Fail("datadir.measure", syscall.EIO)
 		time.Sleep(time.Minute)
 		want(false)
 		time.Sleep(jobs.FailingAfter)
 		want(true)
-		disk.Clear("space.read")
+		disk.Clear("datadir.measure")
 		time.Sleep(time.Minute)
 		want(false)
 	})

@@ -1,8 +1,11 @@
 package main
 
 import (
+	"errors"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -23,6 +26,12 @@ func TestJobsAreShownPausedAndRun(t *testing.T) {
 	wantRun(t, at, "cluster jobs pause repair", exitFailure, ".*cannot be paused.*repair-rate.*")
 	wantRun(t, at, "cluster jobs scrab", exitFailure, `.*no job "scrab".*`)
 	wantRun(t, at, "cluster settings hold=yes", exitOK)
+	_ = poll(t.Context(), time.Now().Add(time.Minute), func() error { // the next command reports a failure
+		if _, out := runAt(t, at, "cluster jobs orphans"); !strings.Contains(out, "blocked") {
+			return errors.New("the node has not adopted the setting")
+		}
+		return nil
+	})
 	wantRun(t, at, "cluster jobs run orphans", exitFailure, ".*node n1: .*hold is on.*")
 	wantRun(t, at, "cluster jobs orphans", exitOK, "orphans is blocked, because .*hold.*")
 	wantRun(t, oldNode(t), "cluster jobs", exitFailure, ".*0.4.0.*")

@@ -95,12 +95,10 @@ func (e *Expirer) Watch(ctx context.Context, found func(bucket string)) {
 // Round applies the rules of the buckets that this node leads, except where the same rules were
 // already applied today and no operator has asked.
 func (e *Expirer) Round(ctx context.Context) error {
-	earlier := e.done
-	e.done = map[object.InodeID]finished{} // without those that are gone, or led by others now
-	today := func(b replication.Bucket) finished {
-		return finished{lifecycle.Midnight(e.Now()), string(b.Xattrs[lifecycle.Attribute])}
-	}
 	buckets, failed := e.ledBuckets(ctx)
+	earlier, midnight := e.done, lifecycle.Midnight(e.Now())
+	e.done = map[object.InodeID]finished{} // without those that are gone, or led by others now
+	today := func(b replication.Bucket) finished { return finished{midnight, string(b.Xattrs[lifecycle.Attribute])} }
 	buckets = slices.DeleteFunc(buckets, func(b replication.Bucket) bool {
 		done := earlier[b.Root] == today(b) && !jobs.Requested(ctx)
 		if done {
@@ -110,12 +108,11 @@ func (e *Expirer) Round(ctx context.Context) error {
 	})
 	e.due.Store(int64(len(buckets)))
 	for _, b := range buckets {
-		began := today(b)
 		if err := e.bucket(ctx, b, b.Xattrs[lifecycle.Attribute]); err != nil {
 			failed = errors.Join(failed, object.WithOp(err, "lifecycle", b.Name, ""))
 			continue
 		}
-		e.done[b.Root] = began
+		e.done[b.Root] = today(b)
 		e.due.Add(-1)
 	}
 	return failed
@@ -201,10 +198,9 @@ func (e *Expirer) objects(ctx context.Context, b replication.Bucket, rules *life
 		}
 		g, deleting := errgroup.WithContext(ctx)
 		g.SetLimit(int(jobs.Boost(ctx))) // one deletion at a time would not reach the higher rates
-		for _, o := range page.Objects {
-			if !o.Inode.IsDir() && rules.IsExpired(o.Key, o.Inode, e.Now()) {
-				g.Go(func() error { return e.deleteObject(deleting, b.Name, o, rules, t) })
-			}
+		stays := func(o replication.Object) bool { return o.Inode.IsDir() || !rules.IsExpired(o.Key, o.Inode, e.Now()) }
+		for _, o := range slices.DeleteFunc(page.Objects, stays) {
+			g.Go(func() error { return e.deleteObject(deleting, b.Name, o, rules, t) })
 		}
 		if err := g.Wait(); err != nil {
 			return err
