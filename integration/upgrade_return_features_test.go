@@ -95,7 +95,7 @@ func verifyPausedJob(t *testing.T, f recordFixture) {
 	}
 	eventually(t, "the pause to show", func() bool {
 		list, err := f.rest.Jobs(t.Context())
-		return object.IsKind(err, object.KindNotSupported) || slices.ContainsFunc(list.Jobs, func(j api.Job) bool { return !j.PausedSince.IsZero() })
+		return object.IsKind(err, object.KindNotSupported) || slices.ContainsFunc(list.Jobs, func(j api.Job) bool { return j.Name == "metadata-scrub" && j.State == api.JobPaused })
 	})
 }
 

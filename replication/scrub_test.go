@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -12,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
@@ -126,6 +129,11 @@ func TestBacklog(t *testing.T) {
 		untilChunks(t, n, "all counted", func(st ChunkStatus) bool { return st.UnderReplicated > 3*chunks.Fetchers && st.BytesToGo > 500_000 })
 		rate(DefaultRepairRate)
 		untilChunks(t, n, "all but one fetched", func(st ChunkStatus) bool { return st.UnderReplicated == 0 && st.BytesToGo == 0 && st.Lost == 1 })
+		waitFor(t, "the job to report the loss", func() bool {
+			return slices.ContainsFunc(n.LocalJobs(), func(j api.Job) bool {
+				return j.Name == "repair" && strings.Contains(j.LastError, "no node has a good copy")
+			})
+		})
 		ended, end := context.WithCancel(t.Context())
 		end()
 		if _, err := n.repair.CompareOnce(ended); err == nil || n.ChunkStatus().Lost != 1 {

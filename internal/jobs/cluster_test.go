@@ -228,7 +228,7 @@ func TestSplitsAreLoggedAndCounted(t *testing.T) {
 			s.t.Fatal("a paused job has split a directory")
 		}
 		s.pause("splits", false)
-		s.await("splits", func(j api.Job) bool {
+		s.await("split-completion", func(j api.Job) bool {
 			text, err := os.ReadFile(log.Name())
 			s.must(err)
 			return splits() == 1 && j.Backlog == 0 && strings.Count(string(text), "splitting a") == 2

@@ -61,7 +61,7 @@ func (t *task) await(ctx context.Context) bool {
 		}
 		pause := time.Until(t.due)
 		t.runner.mu.Unlock()
-		if pause <= Now {
+		if pause <= 0 {
 			return true
 		}
 		select {
@@ -141,7 +141,7 @@ func (t *task) begin(cancel context.CancelFunc) *run {
 }
 
 // Aligned returns the time until the next multiple of d, so that many tasks wake the process once.
-func Aligned(d time.Duration) time.Duration { return d - time.Duration(time.Now().UnixNano())%d + Now }
+func Aligned(d time.Duration) time.Duration { return d - time.Duration(time.Now().UnixNano())%d }
 
 // end records a run and schedules the next. It reports whether the result belongs in the log.
 func (t *task) end(info *run, next time.Duration, err error) (report bool) {

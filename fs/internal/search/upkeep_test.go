@@ -2,6 +2,7 @@ package search
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -21,6 +22,7 @@ func (w *world) disturbUpkeep(operating context.Context) {
 	if !w.has(pausedJobs) && !w.has(forcedJobs) {
 		return
 	}
+	paused := map[*site][]string{}
 	for rng := w.rng("upkeep"); wait.Sleep(operating, upTo(rng, 3*time.Second)) == nil; {
 		s := pick(rng, w.sites...)
 		list, err := s.admin.Jobs(operating)
@@ -38,19 +40,16 @@ func (w *world) disturbUpkeep(operating context.Context) {
 		}
 		if w.has(pausedJobs) && job.Required == "" {
 			w.use(pausedJobs)
+			paused[s] = append(paused[s], job.Name)
 			s.pauseJob(job.Name, true)
 			w.sleep(upTo(rng, pick(rng, time.Second, 10*time.Second)))
 			s.pauseJob(job.Name, false)
 		}
 	}
 	for _, s := range w.sites { // a recovery may have lost the end of a pause
-		s.persist("list the paused jobs", func() error {
-			status, err := s.admin.Cluster(s.ctx)
-			for _, name := range status.PausedJobs {
-				s.pauseJob(name, false)
-			}
-			return err
-		})
+		for _, name := range slices.Compact(slices.Sorted(slices.Values(paused[s]))) {
+			s.pauseJob(name, false)
+		}
 	}
 }
 
@@ -66,6 +65,9 @@ func (w *world) checkUpkeep() {
 	for _, s := range w.sites {
 		w.eventually("a background job does not recover", func() error {
 			list, err := s.admin.Jobs(s.ctx)
+			if len(list.Problems) > 0 {
+				return errors.New(list.Problems[0])
+			}
 			for _, job := range list.Jobs {
 				if !job.FailingSince.IsZero() || !job.PausedSince.IsZero() {
 					_, _ = s.admin.RunJob(s.ctx, job.Name, "") // its backoff may take an hour

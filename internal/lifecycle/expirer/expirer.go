@@ -159,8 +159,20 @@ type tally struct {
 	err                                  error // the first failure
 }
 
-// note takes the outcome of one deletion. What was changed or deleted by somebody else meanwhile is as it should be. An error ends the round.
-func (t *tally) note(what string, count *int, err error) error {
+// lastDeletionWait is how long a deletion may continue after its round has been interrupted.
+const lastDeletionWait = 5 * time.Second
+
+// delete makes one deletion in its turn, and counts it. It ignores what a client has changed or deleted
+// meanwhile. An error ends the round.
+func (t *tally) delete(round context.Context, what string, count *int, do func(context.Context) error) error {
+	if err := t.e.ends.Wait(round); err != nil {
+		return err
+	}
+	// An abandoned entry could commit after a pause has been confirmed.
+	ctx, cancel := context.WithCancel(context.WithoutCancel(round))
+	defer cancel()
+	defer context.AfterFunc(round, func() { _ = wait.Sleep(ctx, lastDeletionWait); cancel() })()
+	err := do(ctx)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
@@ -168,7 +180,7 @@ func (t *tally) note(what string, count *int, err error) error {
 		*count++
 		t.e.ended.WithLabelValues(what).Inc()
 	case object.IsKind(err, object.KindPrecondition), object.IsKind(err, object.KindNotFound), object.IsKind(err, object.KindBucketNotFound):
-	case errors.Is(err, context.Canceled): // by a pause
+	case round.Err() != nil:
 		return err
 	default:
 		if t.err == nil {
@@ -211,17 +223,15 @@ func (e *Expirer) objects(ctx context.Context, b replication.Bucket, rules *life
 }
 
 func (e *Expirer) deleteObject(ctx context.Context, bucket string, o replication.Object, rules *lifecycle.Configuration, t *tally) error {
-	if err := e.ends.Wait(ctx); err != nil {
-		return err
-	}
-	now, err := e.node.Stat(ctx, bucket, o.Key)
-	if err == nil && !rules.IsExpired(o.Key, now.Inode, e.Now()) { // its tags have changed, which the conditions do not cover
-		return nil
-	}
-	if err == nil {
-		err = e.node.Delete(ctx, bucket, o.Key, replication.Conditions{IfMatch: []string{o.Inode.ETag()}, Version: o.Inode.Version})
-	}
-	return t.note("objects", &t.objects, err)
+	return t.delete(ctx, "objects", &t.objects, func(ctx context.Context) error {
+		now, err := e.node.Stat(ctx, bucket, o.Key)
+		if err != nil {
+			return err
+		} else if !rules.IsExpired(o.Key, now.Inode, e.Now()) { // the conditions do not cover that
+			return object.Errorf(object.KindPrecondition, "its tags have changed")
+		}
+		return e.node.Delete(ctx, bucket, o.Key, replication.Conditions{IfMatch: []string{o.Inode.ETag()}, Version: o.Inode.Version})
+	})
 }
 
 // versions ends those that were replaced or deleted long enough ago, and delete markers that are left alone.
@@ -267,10 +277,7 @@ func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *lif
 			if !ends || v.Inode.Retain.Holds(e.Now().UnixNano(), false) {
 				continue
 			}
-			if err := e.ends.Wait(ctx); err != nil {
-				return err
-			}
-			if err := t.note("versions", &t.versions, e.node.EndVersion(ctx, b.Root, v)); err != nil {
+			if err := t.delete(ctx, "versions", &t.versions, func(ctx context.Context) error { return e.node.EndVersion(ctx, b.Root, v) }); err != nil {
 				return err
 			}
 			if oldest := i+1 == len(page.Versions) || page.Versions[i+1].Key != v.Key; oldest && deleted && !rules.DecidesMarkers(v.Key, v.Inode) {
@@ -291,10 +298,7 @@ func (e *Expirer) endLoneMarker(ctx context.Context, b replication.Bucket, key s
 	if err != nil || len(own) != 1 || !own[0].Marker {
 		return err
 	}
-	if err := e.ends.Wait(ctx); err != nil {
-		return err
-	}
-	return t.note("versions", &t.versions, e.node.EndVersion(ctx, b.Root, own[0]))
+	return t.delete(ctx, "versions", &t.versions, func(ctx context.Context) error { return e.node.EndVersion(ctx, b.Root, own[0]) })
 }
 
 // same is an error where the name leads to another bucket by now, its rules are others, or another node takes over: who takes a wrong
@@ -330,10 +334,7 @@ func (e *Expirer) uploads(ctx context.Context, b replication.Bucket, rules *life
 			if !rules.IsAbandoned(u.Key, u.Started, e.Now()) {
 				continue
 			}
-			if err := e.ends.Wait(ctx); err != nil {
-				return err
-			}
-			if err := t.note("uploads", &t.uploads, e.node.AbortUpload(ctx, b.Name, u.Key, u.ID)); err != nil {
+			if err := t.delete(ctx, "uploads", &t.uploads, func(ctx context.Context) error { return e.node.AbortUpload(ctx, b.Name, u.Key, u.ID) }); err != nil {
 				return err
 			}
 		}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
@@ -52,9 +51,6 @@ func (svc *Service) ChangeSite(ctx context.Context, mut coord.Mutation, c api.Si
 	err := svc.Coord.Require(ctx, formats.Sites)
 	if err == nil && c.Key != "" {
 		err = clusterconfig.CheckPublicKey(c.Key)
-	}
-	if err == nil && c.Mirror != nil && c.Promotion == nil { // the caller would wait for a round
-		err = svc.Jobs.CheckResumed(jobs.Mirrors)
 	}
 	if err == nil && c.Mirror != nil {
 		err = svc.checkOutbound(ctx, c.Mirror)

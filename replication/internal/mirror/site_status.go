@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/export"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -17,7 +18,7 @@ import (
 // Site describes the cluster's part in mirrors of all buckets.
 func (svc *Service) Site(ctx context.Context) (api.Site, error) {
 	s, err := svc.site(ctx)
-	out := api.Site{Key: s.Key, StandsBy: s.StandsBy(), Outbound: describeOutbound(s.Outbound)}
+	out := api.Site{Key: s.Key, StandsBy: s.StandsBy(), Outbound: svc.describeOutbound(s.Outbound)}
 	if in := s.Inbound; in != nil {
 		out.Inbound = &api.SiteInbound{Promoted: in.Promoted, Promotion: api.SitePromotion(in.Promotion), Terms: api.SiteTerms{User: in.User, Buckets: in.Buckets,
 			Quota:    api.Quota{Bytes: in.Quota.Bytes, Files: in.Quota.Inodes, SnapshotBytes: in.Quota.SnapshotBytes},
@@ -29,9 +30,13 @@ func (svc *Service) Site(ctx context.Context) (api.Site, error) {
 	return out, err
 }
 
-func describeOutbound(o *namespace.Outbound) *api.SiteOutbound {
+func (svc *Service) describeOutbound(o *namespace.Outbound) *api.SiteOutbound {
 	if o == nil {
 		return nil
+	}
+	if err := svc.Jobs.CheckResumed(jobs.Mirrors); err != nil && !o.Demoted { // no command may wait for a round
+		o = new(*o)
+		o.Completed, o.Error, o.TargetPromoted = o.Requested, err.Error(), false
 	}
 	return &api.SiteOutbound{Demoted: o.Demoted, Pending: o.Completed != o.Requested, Error: o.Error, TargetPromoted: o.TargetPromoted, Own: o.Own,
 		Settings: api.SiteMirror{Remote: o.Remote, EverySeconds: o.Every.Seconds(), Rate: o.Rate, AllowUnencrypted: o.AllowUnencrypted, Exclude: o.Exclude}}
@@ -49,7 +54,7 @@ func (svc *Service) Coverage(ctx context.Context) (outbound *api.SiteOutbound, u
 			return err
 		}
 		site, records, err := readAll(v)
-		if outbound = describeOutbound(site.Outbound); err != nil {
+		if outbound = svc.describeOutbound(site.Outbound); err != nil {
 			return err
 		}
 		mirrored, out := map[object.InodeID]bool{}, cmp.Or(site.Outbound, new(namespace.Outbound))

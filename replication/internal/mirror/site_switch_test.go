@@ -285,3 +285,22 @@ func TestPromotionTurnsOffLifecycleRulesThatTheSourceLacks(t *testing.T) {
 		must(t, checkStored(t, target.admin, bucket, "kept"))
 	})
 }
+
+func TestPausedMirrorsSendNothingAndKeepNoCommandWaiting(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		source, target, _ := newSitePair(t, simcluster.Options{Nodes: 1})
+		must(t, source.sendAll())
+		source.store(bucket, "one")
+		target.awaitStored(bucket, "one")
+		must(t, second(source.admin.PauseJob(t.Context(), "mirrors", true)))
+		wantError(t, source.demoteAll(), "jobs resume mirrors")
+		source.store(bucket, "two")
+		time.Sleep(2 * time.Minute)
+		must(t, checkStored(t, target.admin, bucket, "one"))
+		source.awaitFailure("paused")
+
+		must(t, second(source.admin.PauseJob(t.Context(), "mirrors", false)))
+		must(t, source.demoteAll())
+		target.awaitStored(bucket, "two")
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -34,6 +35,11 @@ func (svc *Service) describe(stored *record, site *namespace.Site) api.Mirror {
 	m.Base.At, m.Succeeded = max(m.Base.At, confirmed), max(m.Succeeded, confirmed)
 	if svc.isIdle(site, stored) && site.Outbound.Unreachable != "" {
 		m.Error, m.Failed, m.Failing = site.Outbound.Unreachable, site.Outbound.Checked, true
+	}
+	if m.State == namespace.MirrorSending && !m.Failing {
+		if err := svc.Jobs.CheckResumed(jobs.Mirrors); err != nil {
+			m.Error, m.Failed, m.Failing = err.Error(), svc.now(), true
+		}
 	}
 	at := func(unixNano int64) time.Time {
 		if unixNano == 0 {

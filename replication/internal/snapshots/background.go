@@ -129,15 +129,20 @@ func (svc *Service) ScheduleTask() jobs.Task {
 	return t
 }
 
-// CleanupTasks survey wide snapshots, make the cuts in the partitions that this node leads follow the
-// catalog, and free what dropped cuts kept.
-func (svc *Service) CleanupTasks() []jobs.Task {
-	survey := svc.eachCatalog(svc.toSurvey, func(ctx context.Context, cat namespace.Catalog) error { return svc.surveyAll(ctx, cat.Bucket) })
-	prune := svc.toReconcile.task(svc.Interval, func(ctx context.Context, wanted bucketSet) error {
-		return errors.Join(svc.reconcile(ctx, wanted), svc.Coord.EachLed(coord.FirstData, svc.prune)(ctx))
-	})
-	prune.Backlog = coord.Backlog(svc.Coord, func(v *namespace.View) ([]namespace.SnapshotRef, error) { return v.DroppedCuts(coord.MaxCounted) })
-	return []jobs.Task{survey, prune}
+// CutTasks survey wide snapshots, and make the cuts in the partitions that this node leads follow the
+// catalog.
+func (svc *Service) CutTasks() []jobs.Task {
+	return []jobs.Task{
+		svc.eachCatalog(svc.toSurvey, func(ctx context.Context, cat namespace.Catalog) error { return svc.surveyAll(ctx, cat.Bucket) }),
+		svc.toReconcile.task(svc.Interval, svc.reconcile),
+	}
+}
+
+// PruneTask frees what dropped cuts kept.
+func (svc *Service) PruneTask() jobs.Task {
+	return jobs.Task{First: svc.Interval, Every: svc.Interval, Wake: svc.toPrune, Blocked: svc.Cluster.WhyNotRecounted,
+		Backlog: coord.Backlog(svc.Coord, func(v *namespace.View) ([]namespace.SnapshotRef, error) { return v.DroppedCuts(coord.MaxCounted) }),
+		Run:     svc.Coord.EachLed(coord.FirstData, svc.prune)}
 }
 
 // bucketCuts has a bucket's cuts, by partition.
@@ -146,6 +151,7 @@ type bucketCuts map[object.PartitionID][]namespace.CutInfo
 // reconcile reads the cuts before the catalog. A cut was begun in the catalog, so if it is neither pending
 // nor listed afterwards, it never will be.
 func (svc *Service) reconcile(ctx context.Context, wanted bucketSet) error {
+	defer svc.toPrune.Notify()
 	if wanted[0] {
 		wanted = bucketSet{0: true}
 	}
@@ -192,13 +198,10 @@ func (svc *Service) reconcileBucket(ctx context.Context, bucket object.InodeID, 
 	})
 }
 
-// pruneTurn is how long one partition is pruned before the node looks for other work.
+// pruneTurn is how long one partition is pruned before the others get their turn.
 const pruneTurn = time.Second
 
 func (svc *Service) prune(ctx context.Context, p *coord.Partition, _ *coord.Replica) error {
-	if !svc.Cluster.Recounted() {
-		return nil // the end of the recount calls Wake
-	}
 	for start := time.Now(); time.Since(start) < pruneTurn; {
 		dropped, err := coord.ReadLocal(p.LeaderReplica(), func(v *namespace.View) ([]namespace.SnapshotRef, error) { return v.DroppedCuts(1) })
 		if err != nil || len(dropped) == 0 {
@@ -209,6 +212,6 @@ func (svc *Service) prune(ctx context.Context, p *coord.Partition, _ *coord.Repl
 			return err
 		}
 	}
-	svc.toReconcile.added.Notify()
+	svc.toPrune.Notify()
 	return nil
 }

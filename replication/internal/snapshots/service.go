@@ -12,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
@@ -51,13 +52,14 @@ type Service struct {
 	diffs cache.LRU[diffKey, *sharedComparison]
 
 	toSchedule, toSurvey, toReconcile *worklist
+	toPrune                           wait.Signal
 	failures                          scheduleFailures
 }
 
 // New returns a service. Its owner runs its tasks.
 func New(d Deps) *Service {
 	return &Service{Deps: d, dirs: cache.NewLRU[dirKey, resolvedDir](4096), diffs: cache.NewLRU[diffKey, *sharedComparison](cachedDiffs),
-		toSchedule: newWorklist(), toSurvey: newWorklist(), toReconcile: newWorklist(),
+		toSchedule: newWorklist(), toSurvey: newWorklist(), toReconcile: newWorklist(), toPrune: wait.NewSignal(),
 		failures: scheduleFailures{byBucket: map[object.InodeID]types.ScheduleFailure{}}}
 }
 

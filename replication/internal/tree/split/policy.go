@@ -132,11 +132,7 @@ func (a *activity) setLarge(dir object.InodeID, large bool) {
 // Task splits directories.
 func (svc *Service) Task() jobs.Task {
 	scans, reviewed, failed := map[object.PartitionID]*scan{}, time.Now(), false
-	backlog := coord.Backlog(svc.Coord, func(v *namespace.View) ([]*object.Inode, error) {
-		split, err := splitInodes(v)
-		return slices.DeleteFunc(split, func(n *object.Inode) bool { return n.Split.Moved.All }), err
-	})
-	return jobs.Task{First: tick, Every: tick, Backlog: backlog, Run: func(ctx context.Context) (err error) {
+	return jobs.Task{First: tick, Every: tick, Run: func(ctx context.Context) (err error) {
 		review := time.Since(reviewed) >= reviewEvery || jobs.Requested(ctx)
 		due := svc.activity.take(review)
 		if svc.Cluster.Alone() || !svc.Cluster.Uses(formats.Splits) {
@@ -253,22 +249,39 @@ func (svc *Service) scan(ctx context.Context, r *coord.Replica, s *scan, budget 
 	})
 }
 
-// review resumes the splits in a partition, and widens its directories if the cluster has outgrown them.
+// review widens the split directories of a partition if the cluster has outgrown them.
 func (svc *Service) review(ctx context.Context, r *coord.Replica) error {
 	split, err := coord.ReadLocal(r, splitInodes)
 	for _, n := range split {
-		switch {
-		case !n.Split.Moved.All:
-			err = errors.Join(err, svc.Resume(ctx, n.ID))
-		case n.Fragment == nil:
-			err = errors.Join(err, svc.mendOnce(ctx, n.ID), svc.widen(ctx, n))
+		if n.Split.Moved.All && n.Fragment == nil {
+			err = errors.Join(err, svc.repairOnce(ctx, n.ID), svc.widen(ctx, n))
 		}
 	}
 	return err
 }
 
-// mendOnce repairs a directory that no client may list or stat, unless it has been examined.
-func (svc *Service) mendOnce(ctx context.Context, dir object.InodeID) error {
+// CompletionTask resumes the splits that a failure or a pause has interrupted. Until then, no mount can
+// cache their directories.
+func (svc *Service) CompletionTask() jobs.Task {
+	return jobs.Task{First: reviewEvery, Every: reviewEvery, Backlog: coord.Backlog(svc.Coord, unfinishedSplits),
+		Run: svc.Coord.EachLed(coord.FirstData, func(ctx context.Context, _ *coord.Partition, r *coord.Replica) error {
+			split, err := coord.ReadLocal(r, unfinishedSplits)
+			for _, n := range split {
+				if svc.splitting.Load() != uint64(n.ID) && !svc.Cluster.Alone() {
+					err = cmp.Or(err, lasting(svc.Resume(ctx, n.ID)))
+				}
+			}
+			return err
+		})}
+}
+
+func unfinishedSplits(v *namespace.View) ([]*object.Inode, error) {
+	split, err := splitInodes(v)
+	return slices.DeleteFunc(split, func(n *object.Inode) bool { return n.Split.Moved.All }), err
+}
+
+// repairOnce repairs a directory that no client may list or stat, unless it has been examined.
+func (svc *Service) repairOnce(ctx context.Context, dir object.InodeID) error {
 	if done, _ := svc.repaired.Get(dir); done {
 		return nil
 	}

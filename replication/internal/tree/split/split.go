@@ -38,7 +38,8 @@ type Service struct {
 	// Begun counts the directories and fragments that this node has split.
 	Begun atomic.Int64
 
-	activity activity
+	activity  activity
+	splitting atomic.Uint64 // the inode that Split is working on
 	// widths has the smallest Fragment.Ways of directories, which saves reading their fragments.
 	widths cache.LRU[object.InodeID, int]
 	// repaired has the directories that were examined since the node started, as it does after a recovery.
@@ -60,6 +61,8 @@ const stepsOfLarge = DefaultLarge / namespace.StepNames
 
 // Split splits a directory or fragment into fragments in these partitions, and moves its names.
 func (svc *Service) Split(ctx context.Context, id object.InodeID, partitions []object.PartitionID) error {
+	svc.splitting.Store(uint64(id))
+	defer svc.splitting.Store(0)
 	if err := svc.Begin(ctx, id, partitions); err != nil {
 		return err
 	}
