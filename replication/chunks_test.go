@@ -352,7 +352,7 @@ func TestCheckAtEveryHolder(t *testing.T) {
 			return r
 		}
 		r := check()
-		if len(r.Problems) != 1 || r.Problems[0].Kind != ProblemMissing || !strings.Contains(r.Problems[0].Text, "node b") || !strings.Contains(r.Problems[0].Text, list[1].ID.String()) {
+		if len(r.Problems) != 1 || len(r.Damaged) > 0 || r.Problems[0].Kind != ProblemMissing || !strings.Contains(r.Problems[0].Text, "node b") || !strings.Contains(r.Problems[0].Text, list[1].ID.String()) {
 			t.Errorf("one chunk is gone at b: %v", r.Problems)
 		}
 		tr.c.process.Kill()

@@ -26,7 +26,7 @@ func BenchmarkFootprint(b *testing.B) {
 				for i := from; i < to; i++ {
 					g.Go(func() error {
 						random := randomBytes(int64(i), 10+size)
-						_, err := n.Put(b.Context(), "box", fmt.Sprintf("%d/%x", i/1000, random[:10]), bytes.NewReader(random[10:]), PutOptions{})
+						_, err := n.Put(b.Context(), "box", fmt.Sprintf("%d/%x", i/1000, random[:10]), bytes.NewReader(random[10:]), PutOptions{Size: int64(size)})
 						return err
 					})
 				}

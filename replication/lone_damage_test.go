@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -62,6 +63,9 @@ func TestLoneNodeCountsLostChunks(t *testing.T) {
 				time.Sleep(time.Second)
 				if got := lost(); got != 2 {
 					t.Errorf("%d chunks count as lost, want 2", got)
+				}
+				if r, err := n.Check(ctx); err != nil || !slices.Equal(r.Damaged, []string{"box/lost"}) {
+					t.Errorf("the check reports %+v, %v", r, err)
 				}
 				must(t, n.Delete(ctx, "box", "lost", Conditions{}))
 				waitFor(t, "the deleted chunks not to count", func() bool { return lost() == 0 })

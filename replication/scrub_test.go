@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
@@ -149,5 +150,22 @@ func untilChunks(t *testing.T, n *Node, what string, ok func(ChunkStatus) bool) 
 			return fmt.Errorf("%+v", st)
 		}
 		return nil
+	})
+}
+
+func TestCheckNamesOnlyTheFilesThatHaveLostData(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		tr, ctx := newTrio(t, testConfig(t)), t.Context()
+		tr.box(t)
+		for key, stores := range map[string][]*chunk.Store{"dir/lost": {tr.chunks, tr.b.local, tr.c.local}, "here": {tr.b.local, tr.c.local}, "there": {tr.chunks, tr.b.local}} {
+			list := tr.refs(t, mustPut(t, tr.Node, key, randomBytes(5, 300_000)).Inode.ID)
+			waitFor(t, "three copies", func() bool { return good(t, tr.chunks, list) && good(t, tr.b.local, list) && good(t, tr.c.local, list) })
+			for _, store := range stores {
+				must(t, store.Delete(ctx, list[1].ID))
+			}
+		}
+		if r, err := tr.Check(ctx); err != nil || !slices.Equal(r.Damaged, []string{"box/dir/lost"}) {
+			t.Errorf("the check reports %+v, %v", r, err)
+		}
 	})
 }

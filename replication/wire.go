@@ -237,7 +237,7 @@ func (n *Node) wireServices() {
 func (n *Node) wireTree() {
 	n.paths = paths.New(paths.Deps{Cluster: n.cluster, Coord: n.coord, Content: n.content})
 	n.usage = usage.New(usage.Deps{Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths})
-	n.load.Catalog = n.usage
+	n.load.Catalog, n.checker.DescribeFile = n.usage, n.paths.DescribeFile
 	n.listing = &listing.Service{Coord: n.coord, Paths: n.paths}
 	n.labels = labels.New(labels.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord,

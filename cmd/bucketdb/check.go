@@ -100,6 +100,9 @@ func (a *app) printCheck(r api.CheckResult) error {
 	for _, why := range r.Uncompared {
 		fmt.Fprintf(w, "not compared\t%s\n", cli.OneLine(why))
 	}
+	for _, name := range r.Damaged {
+		fmt.Fprintf(w, "damaged file\t%s\n", cli.OneLine(name))
+	}
 	result := "every invariant holds"
 	if !r.OK {
 		result = problemsText(r)

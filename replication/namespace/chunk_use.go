@@ -126,3 +126,24 @@ func (v *View) EachFileContent(from object.InodeID, limit int, fn func(object.In
 	})
 	return next, err
 }
+
+// EachChunkUse reads up to limit extents from a cursor on (nil: the first), and calls fn for those that
+// are in chunks. next is the cursor to go on from, or nil at the end.
+func (v *View) EachChunkUse(cursor []byte, limit int, fn func(object.ContentID, object.ChunkID)) (next []byte, err error) {
+	if cursor == nil {
+		cursor = []byte{keyExtent}
+	}
+	err = v.snap.Ascend(cursor, []byte{keyExtent + 1}, func(key, value []byte) (bool, error) {
+		if limit--; limit < 0 {
+			next = bytes.Clone(key)
+			return false, nil
+		}
+		var e object.Extent
+		err := codec.dec.Unmarshal(value, &e)
+		if err == nil && e.Data == nil {
+			fn(object.ContentID(key[1:17]), e.Chunk)
+		}
+		return true, err
+	})
+	return next, err
+}

@@ -26,6 +26,10 @@ type CheckResult struct {
 	Replicas   int      `json:"replicas"`
 	Uncompared []string `json:"uncompared,omitempty"`
 
+	// Damaged names up to 1,000 files with data of which too few copies or shards are left, as
+	// BUCKET/KEY if that is known. It omits the files that only snapshots have.
+	Damaged []string `json:"damaged,omitempty"`
+
 	Findings  []Finding `json:"findings"`            // one for each kind, the most severe first
 	Truncated bool      `json:"truncated,omitempty"` // there are more problems than the findings list
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/orphans"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Service runs consistency checks. It is safe for concurrent use.
@@ -28,6 +29,8 @@ type Service struct {
 	Store      *chunk.Store
 
 	Placement *chunks.Placement
+	// DescribeFile names a file for an operator.
+	DescribeFile func(context.Context, object.InodeID) string
 
 	captures captureTable
 }
@@ -54,7 +57,14 @@ func (svc *Service) CheckWithin(ctx context.Context, limits Limits) (*Report, er
 	if err := svc.findLostCuts(ctx, c); err != nil {
 		return nil, err
 	}
-	return c.run(ctx)
+	r, err := c.run(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if r.Damaged, err = svc.findDamaged(ctx, c.lost); err != nil { // the findings still stand
+		r.Damaged = append(r.Damaged, fmt.Sprintf("and perhaps others: %v", err))
+	}
+	return r, nil
 }
 
 // Limits bounds the resources of a check.
@@ -85,6 +95,7 @@ type checker struct {
 	mu          sync.Mutex // guards what follows, and r.Problems
 	counts      [problemKinds]int
 	unreachable map[string]*unreachableNode // by node ID
+	lost        map[object.ChunkID]bool
 }
 
 // unreachableNode is a node that failed to respond and is no longer probed.
@@ -94,7 +105,7 @@ type unreachableNode struct {
 }
 
 func newChecker(store target, limits Limits) *checker {
-	return &checker{store: store, limits: limits, r: &Report{}, hash: newHasher(),
+	return &checker{store: store, limits: limits, r: &Report{}, hash: newHasher(), lost: map[object.ChunkID]bool{},
 		inodes: newSums(limits.Sums), chunks: newSums(limits.Sums)}
 }
 

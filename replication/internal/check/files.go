@@ -2,6 +2,7 @@ package check
 
 import (
 	"context"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -45,17 +46,20 @@ func (j *fileJoin) checkRecorded(ch copies.Chunk) {
 		j.checkOrphan()
 	}
 	here, elsewhere := j.c.store.replicas(ch)
+	intact := here
 	switch {
 	case j.err != nil:
 		return
 	case j.valid && j.file == ch.ID:
 		j.step()
 	case here:
-		j.checkMissing(ch.ID)
+		if intact = !j.checkMissing(ch.ID); !intact && !elsewhere {
+			j.c.addLost(ch.ID)
+		}
 	}
 	if elsewhere && j.ctx.Err() == nil {
 		j.probes.Go(func() error {
-			err := j.c.checkRemote(j.ctx, ch)
+			err := j.c.checkRemote(j.ctx, ch, intact)
 			if err != nil {
 				j.fail(err)
 			}
@@ -69,8 +73,12 @@ const probeConcurrency = 16
 
 // checkRemote reports a chunk that another replica node lacks. A node that does not respond is no
 // longer probed, and its chunks are only counted.
-func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk) error {
-	list, err := c.store.probe(ctx, ch, c.shouldProbe)
+func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere bool) error {
+	var left atomic.Int64 // the copies or shards that are not known to be missing
+	if intactHere {
+		left.Add(1)
+	}
+	list, err := c.store.probe(ctx, ch, func(node string) bool { left.Add(1); return c.shouldProbe(node) })
 	if err != nil {
 		return err
 	}
@@ -86,6 +94,9 @@ func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk) error {
 			}
 			if live { // still recorded after its file was absent
 				c.addProblem(ProblemMissing, "chunk %s is missing at node %s, which should store it (%v)", ch.ID, h.Node, h.Err)
+				if left.Add(-1) < int64(ch.Scheme.Data) {
+					c.addLost(ch.ID)
+				}
 			}
 		default:
 			c.recordUnreachable(h.Node, h.Err)
@@ -120,16 +131,18 @@ func (c *checker) recordUnreachable(node string, cause error) {
 
 // checkMissing reports a chunk that has no file. A file is deleted only after its record, so a
 // chunk that is still recorded after its file was absent is lost.
-func (j *fileJoin) checkMissing(id object.ChunkID) {
+func (j *fileJoin) checkMissing(id object.ChunkID) (missing bool) {
 	found, err := j.c.store.onDisk(id)
 	if err == nil && !found {
 		if found, _, err = j.c.store.chunkState(j.ctx, id); err == nil && found {
 			j.c.addProblem(ProblemMissing, "chunk %s is missing on disk", id)
+			return true
 		}
 	}
 	if err != nil {
 		j.abort(err)
 	}
+	return false
 }
 
 // checkOrphan reports the current file if it is an orphan, and advances.

@@ -75,6 +75,8 @@ type Report struct {
 	Replicas int
 	// Uncompared has a sentence for each node whose release cannot compare replicas.
 	Uncompared []string
+	// Damaged names up to MaxProblems files with data of which too few copies or shards are left.
+	Damaged []string
 	// Problems lists at most MaxProblems of each kind, sorted by kind and text.
 	Problems []Problem
 	// Unlisted counts the omitted problems of each kind that has any. Which problems are listed is

@@ -188,7 +188,7 @@ func (mgr *Manager) fetch(ctx context.Context, c namespace.ChunkRef, pace *copie
 		// Every replica node was tried, so moving on loses nothing more. A single node looks again
 		// every minute, and logs only its first loss.
 		if live && !mgr.isAloneWithLosses() {
-			mgr.Log.Error("a chunk is lost: no replica node has a good copy; restore the object from a backup",
+			mgr.Log.Error("a chunk is lost: no replica node has a good copy; 'bucketdb cluster check' names the files to restore",
 				"chunk", c.ID.String(), "err", err)
 		}
 		return true, live, nil

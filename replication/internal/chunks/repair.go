@@ -58,7 +58,7 @@ func (mgr *Manager) CompareTask() jobs.Task {
 		}
 		return rest(took)
 	}
-	t.Backlog = func() int64 { s := mgr.Status(); return s.UnderReplicated + int64(s.Waiting) }
+	t.Backlog = func() int64 { s := mgr.Status(); return s.UnderReplicated + s.Lost + int64(s.Waiting) }
 	return t
 }
 

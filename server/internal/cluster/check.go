@@ -107,6 +107,9 @@ func resultOf(node string, r *replication.CheckReport) api.CheckResult {
 		for _, p := range ofKind(r, kind) {
 			f.Problems = append(f.Problems, p.Text)
 		}
+		if kind == replication.ProblemMissing && len(f.Problems) > 0 {
+			out.Damaged = r.Damaged
+		}
 		if len(f.Problems) > 0 {
 			out.Findings = append(out.Findings, f)
 		}
@@ -122,8 +125,8 @@ func finding(kind replication.ProblemKind) api.Finding {
 		f.Meaning = "A node lacks this chunk. Reads use the other nodes' copies or shards. Only if too few are left do they fail, with the error Corrupt."
 		f.Advice = "While 'bucketdb cluster status' shows a fault or copies that are being repaired, wait for that to end and check again. " +
 			"Check with 'bucketdb disk list' that no disk is missing. Look in quarantine/ under the storage paths for a " +
-			"damaged copy. Otherwise restore the file from a backup, or upload the objects again: the node's log names " +
-			"each object that failed to read."
+			"damaged copy. Otherwise restore the damaged files from a backup, or upload them again. A lost chunk is reported until " +
+			"the noncurrent versions and the snapshots that have it are deleted too."
 	case replication.ProblemStray:
 		f.Meaning = "An orphan chunk is using space. No data is affected."
 		f.Advice = "Nothing: the node audits its chunks at startup and every hour, and deletes orphans. Report it if it is still there after two hours. Do not delete files by hand."

@@ -2,9 +2,12 @@ package paths
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -94,4 +97,27 @@ func (res *Resolver) scanForName(ctx context.Context, parent, dir object.InodeID
 		}
 		cursor = next
 	}
+}
+
+// DescribeFile returns BUCKET/KEY for one of a file's names, for a message. If the file's path hints do
+// not lead to it, it says what is known.
+func (res *Resolver) DescribeFile(ctx context.Context, file object.InodeID) string {
+	var hints []object.Spot
+	_ = res.Coord.InView(ctx, file.Partition(), func(v *namespace.View) (err error) { // the ID has to do
+		hints, err = v.Hints(file)
+		return err
+	})
+	text := fmt.Sprintf("inode %s, whose name is not known", file)
+	for _, at := range hints {
+		l, _ := res.LocateName(ctx, at.Dir, at.Name, func(object.InodeID) bool { return true })
+		if l == nil || strings.HasPrefix(l.Key, VersionsDir) {
+			continue
+		}
+		name := res.LocalBucketName(l.Bucket) + "/" + l.Key
+		if e, _ := res.Entry(ctx, at.Dir, at.Name, false, nil); e != nil && e.Inode == file {
+			return name
+		}
+		text = fmt.Sprintf("inode %s, which was at %s", file, name)
+	}
+	return text
 }
