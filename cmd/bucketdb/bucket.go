@@ -162,7 +162,8 @@ func (a *app) storageCommand() *cobra.Command {
 		Long: "Show or set a bucket's storage scheme: full copies (replicated:3), or Reed-Solomon data and\n" +
 			"parity shards (rs:4+2), with each copy or shard on a different node. New data uses the new\n" +
 			"scheme immediately. Existing data is rewritten in the background, and this command shows the\n" +
-			"progress. Setting the same scheme again rescans the whole bucket.",
+			"progress. Setting the same scheme again rescans the whole bucket. If the rewriting stands still,\n" +
+			"'bucketdb cluster jobs rewrite' says why.",
 		Args: cobra.RangeArgs(1, 2),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			name := remote.BucketName(args[0])
@@ -189,6 +190,11 @@ func describeStorage(b api.Bucket) [][2]string {
 		text = s.String()
 	}
 	rows := [][2]string{{"storage", text}}
+	if s, err := b.Storage.Scheme(); err == nil {
+		if _, spare := s.Split(); spare == 1 {
+			rows = append(rows, [2]string{"warning", fmt.Sprintf("a write needs all %d nodes of its chunk, so writes can fail while one node is down", s.Width())})
+		}
+	}
 	r := b.Rewriting
 	switch {
 	case r == nil:

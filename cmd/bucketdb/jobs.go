@@ -138,7 +138,7 @@ func (a *app) runJobCommand() *cobra.Command {
 		Short: "Run a job now, and wait for the result",
 		Long: `Run a job now on all nodes that have its work, after any run that is in progress. The exit code is
 0 if the run has succeeded on each. A run keeps the job's rates and grace periods, so some backlog
-may remain.`,
+may remain. After a change of leaders, garbage first waits for about a minute.`,
 		Args: asUsage(cobra.ExactArgs(1)),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 			return a.runJob(ctx, client, args[0], node, w)
@@ -183,7 +183,7 @@ func (a *app) runJob(ctx context.Context, client *api.Client, name, node string,
 		err = errors.Join(err, fmt.Errorf("%s has not succeeded everywhere: %s", name, strings.Join(run.failures, "; ")))
 	}
 	if err != nil {
-		return cli.Advise(err, "The nodes continue by themselves; 'bucketdb cluster jobs %s' shows their state.", name)
+		return cli.Advise(err, "'bucketdb cluster jobs %s' shows its state on each node.", name)
 	}
 	_, err = fmt.Fprintln(a.io.out, name, outcome)
 	return err

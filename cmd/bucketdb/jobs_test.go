@@ -18,7 +18,9 @@ func TestJobsAreShownPausedAndRun(t *testing.T) {
 	}
 	wantRun(t, at, "cluster jobs", exitOK, "scrub +paused +0 partitions +- +- +-", "mirrors +standby .*")
 	wantRun(t, at, "cluster status", exitOK, "paused jobs +scrub")
-	wantRun(t, at, "cluster jobs run scrub", exitFailure, ".*resume scrub.*")
+	if out := wantRun(t, at, "cluster jobs run scrub", exitFailure, ".*resume scrub.*"); strings.Contains(out, "try again") {
+		t.Errorf("misleading advice: %s", out)
+	}
 	wantRun(t, at, "cluster jobs resume scrub", exitOK)
 	wantRun(t, at, "cluster jobs run scrub --on n1", exitOK, "scrub has succeeded on 1 node")
 	wantRun(t, at, "cluster jobs scrub", exitOK, `n1 +idle +0 partitions +\d+s ago +in (6d 23h|7d 0h) +1 +0 +-`)

@@ -82,7 +82,7 @@ func wordIn(path string) (string, error) {
 
 func describeWebhook(h *api.Webhook) [][2]string {
 	if h == nil {
-		return [][2]string{{"webhook", "none visible to you"}}
+		return [][2]string{{"webhook", "none, or you are not allowed to see it"}}
 	}
 	var with []string
 	if h.Authorized {

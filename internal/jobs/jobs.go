@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -158,11 +160,18 @@ func (r *Runner) CheckResumed(name string) error {
 // SetPauses adopts the pauses as of a log index, unless it has later ones. They map the names of jobs
 // to their beginning. It cancels the runs of those jobs.
 func (r *Runner) SetPauses(index uint64, pauses map[string]time.Time) {
+	if r.setPauses(index, pauses) {
+		r.Log.Info("the pauses of background jobs have changed", "paused", slices.Sorted(maps.Keys(pauses)))
+	}
+}
+
+func (r *Runner) setPauses(index uint64, pauses map[string]time.Time) (changed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.pauses != nil && index <= r.index {
-		return
+		return false
 	}
+	changed = !maps.EqualFunc(r.pauses, pauses, time.Time.Equal)
 	r.index, r.pauses = index, pauses
 	for _, j := range r.jobs {
 		for t := range j.tasks {
@@ -174,6 +183,7 @@ func (r *Runner) SetPauses(index uint64, pauses map[string]time.Time) {
 			}
 		}
 	}
+	return changed
 }
 
 func (r *Runner) isPaused(j *job) bool {

@@ -46,7 +46,7 @@ func verdictOf(k object.Kind) verdict {
 	case object.KindQuota:
 		return verdict{507, "remove objects from the bucket, or have its quota raised"}
 	case object.KindPermission:
-		return verdict{403, "ask the owner for access"}
+		return verdict{403, "ask an administrator or the bucket's owner for access"}
 	case object.KindUnauthenticated:
 		return verdict{401, "send valid credentials: --credentials-file FILE with bucketdb, -u ACCESS-KEY:SECRET-KEY with curl; the root credentials are in root.credentials in the node's metadata directory"}
 	case object.KindReadOnly:
@@ -70,7 +70,7 @@ func verdictOf(k object.Kind) verdict {
 func verdictOfFault(k object.Kind) verdict {
 	switch k {
 	case object.KindCorrupt:
-		return verdict{500, "stored data failed its checksum and was not served: check the node's log and restore the object"}
+		return verdict{500, "stored data is missing or failed its checksum, and was not served: check the node's log and restore the object"}
 	case object.KindUnavailable:
 		return verdict{503, "try again in a moment, here or through another node"}
 	case object.KindTimeout:

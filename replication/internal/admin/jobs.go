@@ -83,7 +83,7 @@ func (svc *Service) PauseJob(ctx context.Context, mut coord.Mutation, name strin
 	if err != nil {
 		return api.Jobs{}, err
 	}
-	if pause && job.Required != "" {
+	if job.Required != "" {
 		return api.Jobs{}, object.Errorf(object.KindInvalid, "the job %s cannot be paused: %s", name, job.Required)
 	}
 	op := &namespace.SetXattr{Inode: object.RootInode, Name: types.ReservedAttr(pausePrefix + name), Create: pause, Remove: !pause}
@@ -93,9 +93,7 @@ func (svc *Service) PauseJob(ctx context.Context, mut coord.Mutation, name strin
 	_, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
 		return svc.Coord.Commit(ctx, mut, object.Control, &namespace.Command{SetXattr: op})
 	})
-	if err == nil {
-		svc.Log.Info("an operator has paused or resumed a background job", "job", name, "paused", pause)
-	} else if !object.IsKind(err, object.KindExists) && !object.IsKind(err, object.KindNoAttr) {
+	if err != nil && !object.IsKind(err, object.KindExists) && !object.IsKind(err, object.KindNoAttr) {
 		return api.Jobs{}, err
 	}
 	return svc.queryJobs(ctx, svc.members(), jobsRequest{Name: name}), nil

@@ -179,6 +179,7 @@ func (au *Auditor) auditChunks(ctx context.Context, owner object.PartitionID, id
 	if err != nil {
 		return err
 	}
+	dropped := 0
 	for upload, ids := range orphans {
 		if inProgress[upload] {
 			continue
@@ -190,7 +191,10 @@ func (au *Auditor) auditChunks(ctx context.Context, owner object.PartitionID, id
 			return err
 		}
 		simhook.Reach(simhook.OrphanRemoved)
-		au.Log.Info("dropped chunks of an upload that was never committed", "upload", upload, "chunks", len(ids))
+		dropped += len(ids)
+	}
+	if dropped > 0 {
+		au.Log.Info("dropped chunks that no file uses: their uploads failed, or this node missed their deletion", "partition", owner, "chunks", dropped)
 	}
 	return nil
 }

@@ -147,7 +147,7 @@ func errQuota(q control.Quota) error {
 			"the bucket's quota of %d bytes would be exceeded: delete data, or raise the quota (bucketdb bucket quota)", q.Bytes)
 	}
 	return object.Errorf(object.KindQuota,
-		"the bucket's quota of %d bytes and %d files would be exceeded: delete data, or raise the quota (bucketdb bucket quota)",
+		"the bucket's quota of %d bytes and %d files would be exceeded: delete data, or raise the quota (bucketdb bucket quota, which shows the usage of both)",
 		q.Bytes, q.Inodes)
 }
 

@@ -114,7 +114,7 @@ func (rw *Rewriter) ReencodePartition(
 				case ctx.Err() != nil:
 					return true, ctx.Err()
 				case err != nil && !object.IsKind(err, object.KindPrecondition): // the next round retries a file that has changed
-					failures[s.Inode] = failure{time.Now(), fmt.Errorf("cannot re-encode file %s: %w", s.Inode, err)}
+					failures[s.Inode] = failure{time.Now(), fmt.Errorf("cannot re-encode inode %s, which is tried once a minute: %w", s.Inode, err)}
 				}
 			}
 			failed = cmp.Or(failed, failures[s.Inode].err)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"strings"
 	"syscall"
 
@@ -103,6 +104,8 @@ var commandHints = map[object.Kind]string{
 	object.KindTimeout:      "the outcome is unknown: check the result before you try again",
 }
 
+var namesCommand = regexp.MustCompile(`['"]bucketdb [a-z]`)
+
 // Advice returns what to do about an error, or "".
 func Advice(err error) string {
 	var usage *UsageError
@@ -120,6 +123,9 @@ func Advice(err error) string {
 		advice := problem.Hint
 		if kind := object.KindOf(err); advice == api.Hint(kind) {
 			advice = cmp.Or(commandHints[kind], advice)
+			if (kind == object.KindConflict || kind == object.KindNotFound) && namesCommand.MatchString(problem.Message) {
+				return "" // these kinds have many causes, and the message has the right advice
+			}
 		}
 		if problem.RequestID != "" && object.KindOf(err) == object.KindInternal {
 			advice += " (request " + problem.RequestID + ")"
