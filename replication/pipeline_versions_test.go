@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -279,4 +281,33 @@ func TestVersionDoesNotChangeAfterAFailedRestore(t *testing.T) {
 		writeAt(t, n, p.f, 0, []byte("late"))
 		p.want("f!, " + arranged)
 	})
+}
+
+// A large file is written between the staging of its copy and the commit that takes one of its names.
+func TestStagedVersionHasAWriteThatOvertakesIt(t *testing.T) {
+	for name, writes := range map[string]int64{"once": 1, "all the time": math.MaxInt64} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, ctx := versionedNode(t), t.Context()
+				data := randomBytes(3, (namespace.MaxExtents+1)*int(n.cfg.ChunkSize))
+				file := mustPut(t, n, "k", data).Inode.ID
+				_, err := n.Link(ctx, file, boxRoot(t, n), "other")
+				must(t, err)
+				var stagings atomic.Int64
+				n.coord.Hooks.Watch.Store(new(func(entry []byte) {
+					if cmd, err := namespace.DecodeCommand(entry); err == nil && cmd.ReserveIDs != nil && stagings.Add(1) <= writes {
+						_, _, err := n.Write(ctx, file, 0, strings.NewReader("late"), WriteOptions{Size: 4, Append: true})
+						must(t, err)
+					}
+				}))
+				must(t, n.Unlink(ctx, boxRoot(t, n), "k"))
+				n.coord.Hooks.Watch.Store(nil)
+				_, err = n.DeleteVersion(ctx, "box", "k", n.LatestMarker(ctx, "box", "k"))
+				if must(t, err); !bytes.HasPrefix(mustGet(t, n, "k"), append(data, "late"...)) {
+					t.Error("the version lacks the write")
+				}
+				checkWholeAtRest(t, n)
+			})
+		})
+	}
 }

@@ -43,8 +43,7 @@ type SaveFile struct {
 type StagedCopy struct {
 	Of   object.Inode `cbor:"1,keyasint"`
 	Body Body         `cbor:"2,keyasint"`
-	// Exact refuses it if the file has been written since. That suits only a file which loses its last name:
-	// one that is written all the time could otherwise not be renamed.
+	// Exact refuses it if the file has been written since.
 	Exact bool `cbor:"3,keyasint,omitempty"`
 }
 

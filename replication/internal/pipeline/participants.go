@@ -3,6 +3,7 @@ package pipeline
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
@@ -50,6 +51,10 @@ func (a *attempt) rebirth(s *stepPlan, i int) *namespace.Reborn {
 	return nil
 }
 
+// exactFor is for how long a large file that keeps a name is staged again if it was written meanwhile.
+// After that its version may lack the latest writes, or a busy file could never be renamed.
+const exactFor = time.Second
+
 // operations implements coord.Mutation.Participants. An undone transaction has used up its copies' IDs
 // and staged contents, so each gets its own.
 func (p *participants) operations(ctx context.Context) (ops []coord.Operation, _ error) {
@@ -83,7 +88,8 @@ func (p *participants) operations(ctx context.Context) (ops []coord.Operation, _
 						return nil, err
 					}
 					if label = save.Bucket; n.staged {
-						save.Staged.Exact = n.departure == unlinked && n.file.Nlink == 1
+						save.Staged.Exact = n.departure == unlinked && n.file.Nlink == 1 ||
+							n.departure != rewritten && time.Since(p.began) < exactFor
 					}
 				}
 				add(at.Dir, namespace.Half{NameVersion: &namespace.NameVersion{Dir: at.Dir, Name: at.Name, Inode: save.As, Label: label, Type: n.file.Type}})
