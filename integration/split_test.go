@@ -257,7 +257,7 @@ func (m *measuredBucket) measure(row string, count int, call func()) {
 	}
 }
 
-// BenchmarkFlatBucket logs the figures of real processes in docs/performance.md. Use -benchtime 1x. The
+// BenchmarkFlatBucket logs the CPU time of real processes. Use -benchtime 1x. The
 // clusters take turns, because a machine's speed varies.
 func BenchmarkFlatBucket(b *testing.B) {
 	buckets := []*measuredBucket{startSplitBucket(b, 3), startSplitBucket(b, 9)}
