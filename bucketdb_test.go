@@ -15,7 +15,7 @@ import (
 	"testing/iotest"
 
 	"github.com/skshohagmiah/bucketdb"
-	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

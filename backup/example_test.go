@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/backup"
-	"github.com/skshohagmiah/bucketdb/internal/examplenode"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/examplenode"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/isolate"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/isolate"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

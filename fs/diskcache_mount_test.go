@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 )
 
 // noise is what compresses badly and repeats nowhere.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
-	"github.com/skshohagmiah/bucketdb/internal/isolate"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/isolate"
 )
 
 func TestMain(m *testing.M) {

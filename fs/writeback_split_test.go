@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/fs"
-	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

@@ -12,7 +12,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 )
 
 // TestCacheDirectory: what a killed mount had read is there for the next one, which asks for nothing but what changed.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 )
 
 // samba is a gateway with the mount and the share of docs/export.md.

@@ -25,7 +25,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/integration/posix"
-	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 )
 
 // handoverLoad has programs that use a mount while its worker is replaced again and again.

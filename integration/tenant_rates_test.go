@@ -11,7 +11,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/internal/credit"
-	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 )
 
 // flipLog flips a bit in the middle of what each segment of a stopped node's log holds.

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -271,7 +271,7 @@ func TestQueuedUnlinkKeepsALockedObject(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := versionedNode(t), t.Context()
 		root := boxRoot(t, n)
-		must(t, n.buckets.SetLocks(ctx, coord.Mutation{}, "box", types.Retention{Mode: object.Compliance, Days: 1}))
+		must(t, n.buckets.SetLocks(ctx, txn.Mutation{}, "box", types.Retention{Mode: object.Compliance, Days: 1}))
 		q, locked := newQueue(t, n, root), mustPut(t, n, "locked", []byte("kept")).Inode
 		q.ids["locked"] = locked.ID
 		q.wantCost(1, 1, q.unlink("locked"), q.file("new", "1"))

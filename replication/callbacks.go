@@ -3,14 +3,14 @@ package replication
 import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/access"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // newMachine returns the state machine of a replica that is about to be opened. Its callbacks wake
 // the subsystems that act on applied entries.
-func (n *Node) newMachine(p *coord.Partition) *access.Machine {
+func (n *Node) newMachine(p *txn.Partition) *access.Machine {
 	keys, bytes := n.meta.MaxTxn()
 	store := n.meta.Partition(p.ID)
 	n.events.Start(p.ID, store.Applied())
@@ -41,7 +41,7 @@ func (n *Node) newMachine(p *coord.Partition) *access.Machine {
 
 // onLeader runs when this node gains or loses a partition's leadership. A new leader reclaims
 // nothing for a while, because only its predecessor may know what other nodes have pinned.
-func (n *Node) onLeader(p *coord.Partition, leads bool, term uint64) {
+func (n *Node) onLeader(p *txn.Partition, leads bool, term uint64) {
 	if leads {
 		p.Pins.Lead(term)
 		n.snapshots.Wake(0)
@@ -54,7 +54,7 @@ func (n *Node) onLeader(p *coord.Partition, leads bool, term uint64) {
 }
 
 // onRestore runs when a replica's state was replaced by a snapshot from its leader.
-func (n *Node) onRestore(p *coord.Partition, applied uint64) {
+func (n *Node) onRestore(p *txn.Partition, applied uint64) {
 	n.events.Gap(p.ID, applied)
 	p.WakeGC()
 	p.NoticeAdded.Notify()

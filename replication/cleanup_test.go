@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -142,7 +142,7 @@ func TestFailedCopiesLeaveFewCleanupsBehind(t *testing.T) {
 				}
 			}
 		}
-		left, deferred := int(hanging.Load()), coord.DeferredStaging(n.coord)
+		left, deferred := int(hanging.Load()), txn.DeferredStaging(n.coord)
 		if left > rounds*clients/2 || left+deferred != 1+rounds*clients {
 			t.Errorf("of %d cleanups, %d hang and %d are left to the sweeper", 1+rounds*clients, left, deferred)
 		}

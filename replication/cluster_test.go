@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -136,7 +136,7 @@ func TestRecordsAreGone(t *testing.T) {
 func TestControlGroupFailsWhileOpening(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg := testConfig(t)
-		cfg.opened = func(r *coord.Replica) {
+		cfg.opened = func(r *txn.Replica) {
 			if r.Group.ID() == object.Control {
 				r.Group.Fail(errors.New("its state cannot be stored (test)"))
 			}
@@ -183,7 +183,7 @@ func TestStartBesideAJoiningReplica(t *testing.T) {
 		nodes := members(t, 2, func(_ int, cfg *Config) { cfg.ReplicationFactor = 1 })
 		inForce(t, nodes[0], 2, 1)
 		n := nodes[1]
-		var p *coord.Partition
+		var p *txn.Partition
 		for _, q := range n.coord.Partitions() {
 			if q.Local() == nil {
 				p = q

@@ -7,9 +7,9 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -112,7 +112,7 @@ type Config struct {
 	rewriteRate    int64                    // bytes per second
 	reclaimEvery   time.Duration            // the shortest pause between two searches for dead space
 	starting       func(*Node)              // runs before the background work starts
-	opened         func(*coord.Replica)     // receives each replica that was opened
+	opened         func(*txn.Replica)       // receives each replica that was opened
 	applied        func(object.PartitionID) // runs after each batch of entries
 	net            *chunks.Network          // replaces the cluster's
 	versions       [2]uint64                // the oldest and the newest node protocol

@@ -3,7 +3,7 @@ package replication
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 )
 
 // Callers describe a change through its context. The forwarders read that once, and pass it on as
@@ -11,8 +11,8 @@ import (
 
 type mutationKey struct{}
 
-func mutationOf(ctx context.Context) coord.Mutation {
-	mut, _ := ctx.Value(mutationKey{}).(coord.Mutation)
+func mutationOf(ctx context.Context) txn.Mutation {
+	mut, _ := ctx.Value(mutationKey{}).(txn.Mutation)
 	return mut
 }
 
@@ -43,6 +43,6 @@ func WithBypass(ctx context.Context) context.Context {
 // error is KindNotFound if the key names nothing or KindConflict if it names another file.
 func UnderKey(ctx context.Context, bucket, key string) context.Context {
 	mut := mutationOf(ctx)
-	mut.UnderKey = &coord.ObjectKey{Bucket: bucket, Key: key}
+	mut.UnderKey = &txn.ObjectKey{Bucket: bucket, Key: key}
 	return context.WithValue(ctx, mutationKey{}, mut)
 }

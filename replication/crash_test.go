@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -253,7 +253,7 @@ func vanishing(count *atomic.Int32, crashAt int) func(object.PartitionID) error 
 func undriven(t testing.TB, n *Node) {
 	t.Helper()
 	waitFor(t, "driven transactions", func() bool {
-		return coord.ActiveTransactions(n.coord) == 0
+		return txn.ActiveTransactions(n.coord) == 0
 	})
 }
 

@@ -13,10 +13,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
-	"github.com/skshohagmiah/bucketdb/replication/internal/disks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )

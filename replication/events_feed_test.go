@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/replication/internal/events"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/events"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

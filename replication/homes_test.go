@@ -6,11 +6,11 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -57,7 +57,7 @@ func TestHomesOfAMove(t *testing.T) {
 				}
 				rn := rename.Request{Dir: box, Name: "d", NewDir: other.Root, NewName: "d", Mount: true}
 				put := &namespace.PutDentry{Dir: other.Root, Name: "d", Inode: d, Type: object.TypeDirectory, Mount: true}
-				if _, err := n.coord.Transact(ctx, coord.Mutation{}, coord.Transaction{Operations: []coord.Operation{rn.SourceIntent(sub)}, Decider: other.Root.Partition(), Via: coord.Resolution{Epoch: rec.Epoch}, KeepsRecord: true,
+				if _, err := n.coord.Transact(ctx, txn.Mutation{}, txn.Transaction{Operations: []txn.Operation{rn.SourceIntent(sub)}, Decider: other.Root.Partition(), Via: txn.Resolution{Epoch: rec.Epoch}, KeepsRecord: true,
 					BeforeDecide: func(c context.Context, _ namespace.TxID) error { return n.rename.RaiseEpochs(c, rec.Epoch) },
 					Decide:       func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{PutDentry: put} }}); err != nil {
 					t.Fatal(err)

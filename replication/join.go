@@ -15,9 +15,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
@@ -62,7 +62,7 @@ func (n *Node) openTransport() (err error) {
 	n.cluster.Net, err = transport.Open(transport.Options{
 		Node: n.cfg.NodeID, Advertise: n.peerAddress, Release: formats.ReleaseOf(n.cfg.versions[1]), Versions: n.cfg.versions,
 		Secrets: n.secrets.Current, Resolve: n.book.Resolve, Greeted: n.book.Greeted, Takes: n.admission.AcceptAppend,
-		Methods: cluster.MethodNames, Logger: n.log, Env: n.cfg.Env,
+		Methods: member.MethodNames, Logger: n.log, Env: n.cfg.Env,
 	})
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ const (
 // replica.
 func (n *Node) nearlyEmpty() bool {
 	applied := uint64(0)
-	for _, p := range n.coord.Partitions()[coord.FirstData:] {
+	for _, p := range n.coord.Partitions()[txn.FirstData:] {
 		r := p.Local()
 		if r == nil {
 			return false
@@ -210,7 +210,7 @@ func (n *Node) checkRecords() error {
 // awaitState waits until the node has the cluster map, and until the partitions whose only replica
 // is local are ready.
 func (n *Node) awaitState(ctx context.Context) error {
-	tick := time.NewTicker(cluster.MapPoll)
+	tick := time.NewTicker(member.MapPoll)
 	defer tick.Stop()
 	for n.adoptState(); n.cluster.State() == nil; n.adoptState() {
 		n.reportWaiting("the node has not received the cluster map yet: check that the other nodes are running and can reach it at "+n.peerAddress, nil)

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -24,7 +24,7 @@ func TestAllIdleSessionsEndInOneRound(t *testing.T) {
 		n, ctx := nodeOf(t, 1)
 		d := mkdirs(t, n, "d")
 		long := types.RandomID() // one with more results than one entry drops
-		for i := range 2*coord.ScanBatch + 1100 {
+		for i := range 2*txn.ScanBatch + 1100 {
 			s := long
 			if i >= 1100 {
 				s = types.RandomID()
@@ -94,7 +94,7 @@ func TestAllUploadsOfAGoneBucketEndInOneRound(t *testing.T) {
 		if _, err := n.CreateBucket(ctx, "gone", "me"); err != nil {
 			t.Fatal(err)
 		}
-		for i := range coord.ScanBatch + 50 {
+		for i := range txn.ScanBatch + 50 {
 			for _, bucket := range []string{"box", "gone"} {
 				if _, err := n.CreateUpload(ctx, bucket, fmt.Sprint(i), PutOptions{}); err != nil {
 					t.Fatal(err)
@@ -113,7 +113,7 @@ func TestAllUploadsOfAGoneBucketEndInOneRound(t *testing.T) {
 		if err := v.Uploads(object.UploadID{}, func(_ object.UploadID, r namespace.UploadRec) bool { left[r.Name]++; return true }); err != nil {
 			t.Fatal(err)
 		}
-		if left["gone"] != 0 || left["box"] != coord.ScanBatch+50 {
+		if left["gone"] != 0 || left["box"] != txn.ScanBatch+50 {
 			t.Fatal(left)
 		}
 	})
@@ -195,7 +195,7 @@ func TestStagedContentInDoubtGoes(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if coord.DeferredStaging(n.coord) == 0 {
+		if txn.DeferredStaging(n.coord) == 0 {
 			t.Fatal("no entry was in doubt")
 		}
 		if err := n.coord.DropDeferredStaging(time.Now()); err != nil {

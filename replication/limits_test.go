@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -35,7 +35,7 @@ func TestBucketLimitHoldsUnderConcurrentCreations(t *testing.T) {
 			for i := range 8 {
 				clients.Go(func() {
 					name := fmt.Sprint(user, "-", i)
-					err := resend(t.Context(), coord.NewSessionToken(), func(ctx context.Context) error {
+					err := resend(t.Context(), txn.NewSessionToken(), func(ctx context.Context) error {
 						_, err := others[i%2].MakeBucket(ctx, name, o)
 						return err
 					})
@@ -93,7 +93,7 @@ func TestQuotaEndsWithItsOwnBucket(t *testing.T) {
 			}
 		}
 		create()
-		token := coord.NewSessionToken()
+		token := txn.NewSessionToken()
 		must(t, n.DeleteBucket(WithToken(ctx, token), "again"))
 		create()
 		token.Retry = true

@@ -13,10 +13,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -187,13 +187,13 @@ func locksOfThreeNodes(t *testing.T) {
 		holder, w := newLocker(t, others[0]), newLocker(t, others[1])
 		holder.lock(f, k)
 		var stops atomic.Int32
-		leader.cluster.Net.HandleCall(cluster.MethodLockWait, func(ctx context.Context, p transport.Peer, ask []byte) ([]byte, error) {
+		leader.cluster.Net.HandleCall(member.MethodLockWait, func(ctx context.Context, p transport.Peer, ask []byte) ([]byte, error) {
 			if stops.Add(1) == 1 {
 				return nil, &object.Error{Kind: object.KindCanceled, Err: context.Canceled}
 			}
 			return leader.locks.ServeLockWait(ctx, p, ask)
 		})
-		defer leader.cluster.Net.HandleCall(cluster.MethodLockWait, leader.locks.ServeLockWait)
+		defer leader.cluster.Net.HandleCall(member.MethodLockWait, leader.locks.ServeLockWait)
 		done := w.waits(f, k)
 		queued(t, c.nodes, f, 1)
 		undecided(t, done)

@@ -15,11 +15,11 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
@@ -199,8 +199,8 @@ func recordFixture(t *testing.T) {
 func useRmdirByName(t *testing.T, n *Node) {
 	mustPut(t, n, "exchanged/", nil)
 	op := namespace.DropDentry{Dir: boxRoot(t, n), Name: "exchanged", Inode: mustPut(t, n, "former/", nil).Inode.ID, ByName: true}
-	mut := coord.Mutation{Token: Token{Session: object.ClientID{13}, Seq: 1}}
-	if _, err := n.dentries.RemoveDir(t.Context(), mut, op, coord.Resolution{}); !errors.Is(err, coord.ErrAgain) {
+	mut := txn.Mutation{Token: Token{Session: object.ClientID{13}, Seq: 1}}
+	if _, err := n.dentries.RemoveDir(t.Context(), mut, op, txn.Resolution{}); !errors.Is(err, txn.ErrAgain) {
 		t.Fatalf("the removal returned %v", err)
 	}
 }

@@ -9,10 +9,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/replication/internal/admin"
-	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
-	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/admin"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -33,16 +33,16 @@ func useMirrors(t *testing.T, n *Node) {
 	must(t, err)
 	m.Base = namespace.MirrorPoint{ID: object.TxID{1}, Snapshot: base.Name, SnapshotID: base.ID, At: 1}
 	m.Generation = apply(object.Control, namespace.MirrorOp{Put: m, NewGeneration: true})
-	for id := range n.coord.PartitionIDs(coord.FirstData) {
+	for id := range n.coord.PartitionIDs(txn.FirstData) {
 		apply(id, namespace.MirrorOp{Fence: new(m.Fence())})
 	}
 	if err := n.Delete(ctx, "target", "d/file", Conditions{}); !object.IsKind(err, object.KindReadOnly) {
 		t.Fatalf("a client's change: %v", err)
 	}
-	transfer, like := coord.WithGeneration(ctx, m.Generation), object.Inode{Type: object.TypeRegular, Size: 4, Mode: 0o600, Mtime: 5, ETagValue: "etag"}
+	transfer, like := txn.WithGeneration(ctx, m.Generation), object.Inode{Type: object.TypeRegular, Size: 4, Mode: 0o600, Mtime: 5, ETagValue: "etag"}
 	_, err = n.coord.Apply(transfer, file.Inode.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: file.Inode.ID, Like: &like}})
 	must(t, err)
-	_, err = n.dentries.Link(transfer, coord.Mutation{}, file.Inode.ID, b.Root, "link", coord.Resolution{}, false)
+	_, err = n.dentries.Link(transfer, txn.Mutation{}, file.Inode.ID, b.Root, "link", txn.Resolution{}, false)
 	must(t, err)
 	_, err = n.CreateSnapshot(ctx, "target", "alias")
 	must(t, err)

@@ -14,15 +14,15 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/chunktest"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/chunktest"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
@@ -75,7 +75,7 @@ func count(list []placement.NodeID, id placement.NodeID) (n int) {
 // liveChunks are all that the owners have.
 func liveChunks(t testing.TB, n *Node) (list []namespace.ChunkRef) {
 	t.Helper()
-	for id := range n.coord.PartitionIDs(coord.FirstData) {
+	for id := range n.coord.PartitionIDs(txn.FirstData) {
 		if err := n.coord.InView(t.Context(), id, func(v *namespace.View) error {
 			some, err := v.Chunks(object.ChunkID{}, 1<<20)
 			list = append(list, some...)

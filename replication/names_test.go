@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -555,14 +555,14 @@ func TestRenameIntoWhatVanished(t *testing.T) {
 			t.Fatal(err)
 		}
 		rn := rename.Request{Dir: from.Dir, Name: "a", NewDir: to.Dir, NewName: "b", Via: to.Via}
-		if _, err := n.rename.MoveFile(ctx, coord.Mutation{}, rn, file); !errors.Is(err, coord.ErrAgain) {
+		if _, err := n.rename.MoveFile(ctx, txn.Mutation{}, rn, file); !errors.Is(err, txn.ErrAgain) {
 			t.Errorf("into a directory that vanished: %v", err)
 		}
-		if _, _, err := n.paths.EntriesUnder(ctx, to.Via, to.Dir, "b"); !errors.Is(err, coord.ErrAgain) {
+		if _, _, err := n.paths.EntriesUnder(ctx, to.Via, to.Dir, "b"); !errors.Is(err, txn.ErrAgain) {
 			t.Errorf("out of a directory that vanished: %v", err)
 		}
-		rn.Via = coord.Resolution{} // by number, as a mount names it
-		if _, err := n.rename.MoveFile(ctx, coord.Mutation{}, rn, file); !object.IsKind(err, object.KindStale) {
+		rn.Via = txn.Resolution{} // by number, as a mount names it
+		if _, err := n.rename.MoveFile(ctx, txn.Mutation{}, rn, file); !object.IsKind(err, object.KindStale) {
 			t.Errorf("into a directory by number: %v", err)
 		}
 		if err := n.RenameObject(ctx, "box", "a", "box", key, RenameFlags{}); err != nil {
@@ -590,7 +590,7 @@ func TestRenameOfWhatMovedThere(t *testing.T) {
 		if err := n.Rename(ctx, a, "f", b, "g", RenameFlags{}); err != nil {
 			t.Fatal(err)
 		}
-		_, err = n.rename.MoveFile(ctx, coord.Mutation{}, rename.Request{Dir: a, Name: "f", NewDir: b, NewName: "g"}, seen)
+		_, err = n.rename.MoveFile(ctx, txn.Mutation{}, rename.Request{Dir: a, Name: "f", NewDir: b, NewName: "g"}, seen)
 		assert.Kind(t, err, object.KindNotFound)
 		// Of a file that has both names, it does nothing.
 		g, err := n.Lookup(ctx, b, "g")

@@ -3,7 +3,7 @@ package replication
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/clients"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/clients"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/delegations"
-	"github.com/skshohagmiah/bucketdb/replication/internal/mirror"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/delegations"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/mirror"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -42,12 +42,12 @@ const (
 
 // WithHolder says that the requests made with ctx come from a holder of delegations.
 func WithHolder(ctx context.Context, id object.ClientID) context.Context {
-	return coord.WithHolder(ctx, id)
+	return txn.WithHolder(ctx, id)
 }
 
 // WithHolderOf is WithHolder for an ID that a user has named. The holder is that of Node.HolderOf.
 func WithHolderOf(ctx context.Context, id object.ClientID, user string) context.Context {
-	return coord.WithHolderOf(ctx, id, user)
+	return txn.WithHolderOf(ctx, id, user)
 }
 
 // HolderOf returns the holder that a user means by an ID. No other user can name that holder.

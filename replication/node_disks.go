@@ -3,7 +3,7 @@ package replication
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/disks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 )
 

@@ -1,7 +1,7 @@
 package replication
 
 import (
-	"github.com/skshohagmiah/bucketdb/replication/internal/events"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/events"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

@@ -5,9 +5,9 @@ import (
 	"io"
 	"iter"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/mirror"
-	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/mirror"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

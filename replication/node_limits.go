@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/buckets"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 )
 

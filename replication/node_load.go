@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/internal/fair"
-	"github.com/skshohagmiah/bucketdb/replication/internal/load"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/load"
 )
 
 type (

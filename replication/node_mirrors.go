@@ -3,7 +3,7 @@ package replication
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/mirror"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/mirror"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/mirror"
-	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/mirror"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

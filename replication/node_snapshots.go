@@ -3,7 +3,7 @@ package replication
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 )

@@ -3,8 +3,8 @@ package replication
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/load"
-	"github.com/skshohagmiah/bucketdb/replication/internal/usage"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/usage"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/load"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/diskspace"
-	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -93,7 +93,7 @@ func TestGrowthGoesOnWithoutOneFullDisk(t *testing.T) {
 		})
 		all("one is full")
 		waitFor(t, "the full node to lead nothing", func() bool {
-			return !slices.ContainsFunc(nodes[2].coord.Partitions(), func(p *coord.Partition) bool { return p.LeaderReplica() != nil })
+			return !slices.ContainsFunc(nodes[2].coord.Partitions(), func(p *txn.Partition) bool { return p.LeaderReplica() != nil })
 		})
 		all("it leads nothing")
 		if same(nodes[0], nodes[2]) {
@@ -362,7 +362,7 @@ func TestSweepWithClockAhead(t *testing.T) {
 					return r.Open
 				}
 				waitFor(t, "the sweep at the start, which settles whatever it finds", func() bool {
-					return coord.HasSwept(n.coord)
+					return txn.HasSwept(n.coord)
 				})
 				attempt := 0
 				waitFor(t, "a transaction to be left open", func() bool {

@@ -3,7 +3,7 @@ package replication
 import (
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 )
 
 func TestRestoredDirectoryHasItsEvent(t *testing.T) {

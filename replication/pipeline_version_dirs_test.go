@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
 )
 
 func TestOverwriteDoesNotWalkToACachedVersionDirectory(t *testing.T) {

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -76,7 +76,7 @@ func TestHangingNodeDoesNotPreventReplacingABucket(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		nodes, ctx := twoNodes(t, nil), t.Context()
 		n := nodes[0]
-		nodes[1].cluster.Net.HandleCall(cluster.MethodOpenFiles, func(context.Context, transport.Peer, []byte) ([]byte, error) {
+		nodes[1].cluster.Net.HandleCall(member.MethodOpenFiles, func(context.Context, transport.Peer, []byte) ([]byte, error) {
 			return nil, wait.Sleep(ctx, time.Minute)
 		})
 		must(t, makeOnlyBucket(t, n, "ana"))

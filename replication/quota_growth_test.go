@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -195,7 +195,7 @@ func TestSilentPartitionBlocksNoOthersAllotment(t *testing.T) {
 		var stuck sync.WaitGroup
 		defer stuck.Wait()
 		stuck.Go(func() {
-			_, _, _ = o.n.quota.Spend(t.Context(), coord.Mutation{},
+			_, _, _ = o.n.quota.Spend(t.Context(), txn.Mutation{},
 				quota.Growth{In: o.far.root, Partition: o.far.file.Partition(), Usage: namespace.Usage{Bytes: 100}})
 		})
 		time.Sleep(o.n.coord.Timeout() + time.Second) // it has given up on the partition's leader, and allots

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"

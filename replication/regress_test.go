@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/multipart"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -364,9 +364,9 @@ func TestEpochFencesStalePaths(t *testing.T) {
 			if err := n.Rename(ctx, root, "a", root, to, RenameFlags{}); err != nil {
 				t.Fatal(err)
 			}
-			r, err := n.coord.Commit(ctx, coord.Mutation{}.Via(p.Via), p.Dir.Partition(), &namespace.Command{Put: &namespace.Put{Dir: p.Dir, Name: p.Name,
+			r, err := n.coord.Commit(ctx, txn.Mutation{}.Via(p.Via), p.Dir.Partition(), &namespace.Command{Put: &namespace.Put{Dir: p.Dir, Name: p.Name,
 				Node: dentries.NewInode(object.TypeRegular, NewNode{}), Body: namespace.Body{Size: 1, Inline: []byte("!")}}})
-			if !errors.Is(err, coord.ErrAgain) {
+			if !errors.Is(err, txn.ErrAgain) {
 				t.Fatalf("a stale path was taken: %+v, %v", r, err)
 			}
 		}
@@ -616,7 +616,7 @@ func TestEmptyImplicitDirectoriesDoNotKeepABucket(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := n.dentries.MakeMissing(ctx, coord.Mutation{}, &p, n.coord.RandomPartition()); err != nil {
+		if err := n.dentries.MakeMissing(ctx, txn.Mutation{}, &p, n.coord.RandomPartition()); err != nil {
 			t.Fatal(err)
 		}
 		// A marker that is deleted while its last child goes.

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -34,7 +34,7 @@ func TestRenameAfterAFencedOneRejectsOldPaths(t *testing.T) {
 			if to := mkdirs(t, n, "to"); to != moved {
 				t.Errorf("%+v: the new name leads to %v, want %v", flags, to, moved)
 			}
-			_, err = n.coord.Commit(ctx, coord.Mutation{}.Via(resolved.Via), resolved.Dir.Partition(), &namespace.Command{
+			_, err = n.coord.Commit(ctx, txn.Mutation{}.Via(resolved.Via), resolved.Dir.Partition(), &namespace.Command{
 				Put: &namespace.Put{Dir: resolved.Dir, Name: resolved.Name, Node: object.Inode{Type: object.TypeRegular}}})
 			if !object.IsKind(err, object.KindConflict) {
 				t.Errorf("%+v: a put under the old path: %v", flags, err)

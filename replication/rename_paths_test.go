@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -52,7 +52,7 @@ func dirIn(t *testing.T, n *Node, parent object.InodeID, name string, id object.
 	t.Helper()
 	node := dentries.NewInode(object.TypeDirectory, NewNode{Mode: 0o755})
 	node.Parent = parent
-	made, err := n.dentries.MakeDir(t.Context(), coord.Mutation{}, parent, name, node, id, coord.Resolution{}, true)
+	made, err := n.dentries.MakeDir(t.Context(), txn.Mutation{}, parent, name, node, id, txn.Resolution{}, true)
 	must(t, err)
 	return made.ID
 }
@@ -152,7 +152,7 @@ func TestRenameNeedsOnlyRecentlyUsedPartitions(t *testing.T) {
 		down := func(id object.PartitionID) {
 			n.coord.Partitions()[id].Local().Group.Fail(errors.New("the test has stopped it"))
 		}
-		for id := range n.coord.PartitionIDs(coord.FirstData) {
+		for id := range n.coord.PartitionIDs(txn.FirstData) {
 			if !slices.Contains([]object.PartitionID{1, 2, recent, home}, id) {
 				down(id)
 			}
@@ -426,9 +426,9 @@ func TestUpgradedClusterFencesPathsWithoutGuards(t *testing.T) {
 			t.Errorf("the time of the earlier rename is lost: %+v, %v", after.Inode, err)
 		}
 		must(t, n.Rename(ctx, root, "a", root, "z", RenameFlags{}))
-		_, err = n.coord.Commit(ctx, coord.Mutation{}.Via(old.Via), old.Dir.Partition(),
+		_, err = n.coord.Commit(ctx, txn.Mutation{}.Via(old.Via), old.Dir.Partition(),
 			&namespace.Command{Put: &namespace.Put{Dir: old.Dir, Name: old.Name, Node: object.Inode{Type: object.TypeRegular}}})
-		if !errors.Is(err, coord.ErrAgain) {
+		if !errors.Is(err, txn.ErrAgain) {
 			t.Errorf("a put that was resolved before the upgrade: %v", err)
 		}
 	})

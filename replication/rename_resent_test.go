@@ -4,8 +4,8 @@ import (
 	"context"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -35,7 +35,7 @@ func TestResentMoveBetweenBucketsMovesItsUsage(t *testing.T) {
 			must(t, err)
 			mustPut(t, n, "dir/file", []byte("text"))
 			resendDecides(t, n, silent)
-			must(t, n.rename.Rename(ctx, coord.Mutation{Token: coord.NewSessionToken()}, boxRoot(t, n), "dir", other.Root, "dir", RenameFlags{}))
+			must(t, n.rename.Rename(ctx, txn.Mutation{Token: txn.NewSessionToken()}, boxRoot(t, n), "dir", other.Root, "dir", RenameFlags{}))
 			must(t, n.labels.Verify(ctx, func() bool { return true }))
 			if from, to := used(t, n, "box"), used(t, n, "other"); from != (BucketUsage{}) || to != (BucketUsage{Bytes: 4, Inodes: 2}) {
 				t.Errorf("silent=%t: the old bucket uses %+v, and the new one %+v", silent, from, to)
@@ -57,7 +57,7 @@ func TestResentDirectoryRenameRecordsItsNewName(t *testing.T) {
 			return send(ctx, id, entry)
 		}
 		n.coord.Hooks.Propose.Store(&watch)
-		must(t, n.rename.Rename(ctx, coord.Mutation{Token: coord.NewSessionToken()}, root, "old", root, "new", RenameFlags{}))
+		must(t, n.rename.Rename(ctx, txn.Mutation{Token: txn.NewSessionToken()}, root, "old", root, "new", RenameFlags{}))
 		if !touched {
 			t.Error("the directory has got neither a new ctime nor a path hint")
 		}

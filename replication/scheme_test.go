@@ -12,11 +12,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/rewrite"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/rewrite"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -117,7 +117,7 @@ func writers(t *testing.T, n *Node, bucket string, body []byte) (made map[string
 	o, err := n.CompleteUpload(ctx, bucket, up.Key, up.ID, []Part{part}, Conditions{})
 	check("other/multipart", o.Inode, err)
 
-	dir, err := n.files.Mkdir(ctx, coord.Mutation{}, b.Root, "dir", NewNode{Type: object.TypeDirectory, Mode: 0o755})
+	dir, err := n.files.Mkdir(ctx, txn.Mutation{}, b.Root, "dir", NewNode{Type: object.TypeDirectory, Mode: 0o755})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -331,7 +331,7 @@ func acrossBuckets(t *testing.T, n *Node, body []byte, one, two object.Scheme) {
 // oldChunks counts the chunks on record that are kept otherwise than the buckets' settings.
 func oldChunks(t *testing.T, n *Node, s object.Scheme) (count int) {
 	t.Helper()
-	for id := range n.coord.PartitionIDs(coord.FirstData) {
+	for id := range n.coord.PartitionIDs(txn.FirstData) {
 		err := n.coord.InView(t.Context(), id, func(v *namespace.View) error {
 			return n.chunks.Each(t.Context(), id, object.ChunkID{}, func(c object.ChunkID) error {
 				ref, live, err := v.Chunk(c)
@@ -400,10 +400,10 @@ func TestNoWriteIsLostToARewrite(t *testing.T) {
 
 // strays rewrites all strays that there are now; those that change meanwhile stay.
 func strays(t *testing.T, n *Node) {
-	for id := range n.coord.PartitionIDs(coord.FirstData) {
+	for id := range n.coord.PartitionIDs(txn.FirstData) {
 		var list []namespace.Stray
 		err := n.coord.InView(t.Context(), id, func(v *namespace.View) (err error) {
-			list, err = v.Strays(0, coord.MaxCounted)
+			list, err = v.Strays(0, txn.MaxCounted)
 			return err
 		})
 		for _, s := range list {

@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/chunktest"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/chunktest"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"

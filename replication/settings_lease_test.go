@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -47,7 +47,7 @@ func TestNodeWithStaleSettingsChangesNoObject(t *testing.T) {
 		defer catchUp()
 		enable := &control.SetVersioning{Bucket: root, Enabled: true, Now: time.Now().UnixNano()}
 		eventually(t, "versioning", func() error {
-			return informed.coord.Administer(t.Context(), coord.Mutation{}, "test", &control.Command{SetVersioning: enable})
+			return informed.coord.Administer(t.Context(), txn.Mutation{}, "test", &control.Command{SetVersioning: enable})
 		})
 		eventually(t, "the announcement", func() error { return informed.coord.AnnounceSettings(t.Context()) })
 		waitFor(t, "the lease to end", func() bool {

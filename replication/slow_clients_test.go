@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/fair"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 )
 
 // stalledWriter accepts nothing until its context ends.

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/escape"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -47,7 +47,7 @@ func useRepair(t *testing.T, n *Node) {
 	for _, key := range []string{"source/a", "repaired/b", "repaired/c", "repaired/d"} {
 		mustPut(t, n, key, nil)
 	}
-	mut := coord.Mutation{Notices: []namespace.Notice{{Bucket: root, Key: "source/a", Event: notices.EventDelete},
+	mut := txn.Mutation{Notices: []namespace.Notice{{Bucket: root, Key: "source/a", Event: notices.EventDelete},
 		{Bucket: root, Key: "repaired/a", Event: notices.EventCopy}}}
 	must(t, n.rename.RenameObject(ctx, mut, "box", "source/a", "box", "repaired/a", RenameFlags{}))
 	must(t, n.splitter.Begin(ctx, dir, []object.PartitionID{1, 2}))
@@ -208,8 +208,8 @@ func TestSplitDirectoryOutlivesAFragment(t *testing.T) {
 			must(t, n.splitter.Resume(ctx, root.ID))
 			stop()
 			if fault != "behind" {
-				_, err := n.coord.Transact(ctx, coord.Mutation{}, coord.Transaction{Decider: lost.Partition(),
-					Operations: []coord.Operation{{Partition: lost.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: lost}}}},
+				_, err := n.coord.Transact(ctx, txn.Mutation{}, txn.Transaction{Decider: lost.Partition(),
+					Operations: []txn.Operation{{Partition: lost.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: lost}}}},
 					Decide:     func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{DropRefs: &namespace.DropRefs{}} }})
 				must(t, err)
 			}
@@ -391,8 +391,8 @@ func TestVersionedUnlinkIsRoutedAgainAfterASplit(t *testing.T) {
 		mustPut(t, n, "dir/file", nil)
 		splitApart(t, n, dir)
 		attrOf(t, n, dir) // the node learns of the split
-		_, err := n.pipeline.Attempt(ctx, coord.Mutation{}, pipeline.Step{Step: namespace.Step{Unlink: &namespace.Unlink{Dir: dir, Name: "file", Mount: true}}})
-		if !errors.Is(err, coord.ErrAgain) {
+		_, err := n.pipeline.Attempt(ctx, txn.Mutation{}, pipeline.Step{Step: namespace.Step{Unlink: &namespace.Unlink{Dir: dir, Name: "file", Mount: true}}})
+		if !errors.Is(err, txn.ErrAgain) {
 			t.Errorf("an unlink that was routed before: %v", err)
 		}
 	})
@@ -446,9 +446,9 @@ func TestRefusalByKeyIsCheckedAgainstRenames(t *testing.T) {
 		_, err := n.paths.ChangeAt(ctx, "box", "a/key", func(p *paths.Location) (*namespace.Result, error) {
 			must(t, n.RenameObject(ctx, "box", "a/", "box", "b/", RenameFlags{Exchange: true}))
 			must(t, n.Delete(ctx, "box", "b/key", Conditions{}))
-			return n.pipeline.Attempt(ctx, coord.Mutation{}, pipeline.Step{Step: namespace.Step{Unlink: &namespace.Unlink{Dir: p.Dir, Name: p.Name}}, Location: p})
+			return n.pipeline.Attempt(ctx, txn.Mutation{}, pipeline.Step{Step: namespace.Step{Unlink: &namespace.Unlink{Dir: p.Dir, Name: p.Name}}, Location: p})
 		})
-		if !errors.Is(err, coord.ErrAgain) {
+		if !errors.Is(err, txn.ErrAgain) {
 			t.Errorf("the delete of a key that existed throughout: %v", err)
 		}
 	})
@@ -498,7 +498,7 @@ func TestQueuedUnlinkInASplitDirectoryCanBeRepeated(t *testing.T) {
 		var interrupted atomic.Bool
 		interceptEntries(t, n, func(_ object.PartitionID, cmd *namespace.Command) error {
 			if cmd.Prepare != nil && cmd.Prepare.Halves[len(cmd.Prepare.Halves)-1].Hold != nil && interrupted.CompareAndSwap(false, true) {
-				return coord.Again(errors.New("an older transaction takes precedence"))
+				return txn.Again(errors.New("an older transaction takes precedence"))
 			}
 			return nil
 		})

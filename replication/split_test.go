@@ -19,11 +19,11 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -38,7 +38,7 @@ func attrOf(t *testing.T, n *Node, id object.InodeID) *object.Inode {
 
 // partitionsApart returns so many partitions other than an inode's.
 func partitionsApart(n *Node, id object.InodeID, count int) []object.PartitionID {
-	return slices.DeleteFunc(slices.Collect(n.coord.PartitionIDs(coord.FirstData)), func(p object.PartitionID) bool { return p == id.Partition() })[:count]
+	return slices.DeleteFunc(slices.Collect(n.coord.PartitionIDs(txn.FirstData)), func(p object.PartitionID) bool { return p == id.Partition() })[:count]
 }
 
 func splitApart(t *testing.T, n *Node, dir object.InodeID) {

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/users"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/users"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -19,7 +19,7 @@ func abandonParents(t *testing.T, n *Node, bucket, key string) {
 	t.Helper()
 	p, err := n.paths.WithVersions().Locate(t.Context(), bucket, key)
 	must(t, err)
-	must(t, n.dentries.MakeMissing(t.Context(), coord.Mutation{InVersions: true}, &p, n.coord.RandomPartition()))
+	must(t, n.dentries.MakeMissing(t.Context(), txn.Mutation{InVersions: true}, &p, n.coord.RandomPartition()))
 }
 
 func wantFilesAfterVacuum(t *testing.T, n *Node, bucket string, want int64) {
@@ -84,7 +84,7 @@ func setMirrorState(t *testing.T, n *Node, b Bucket, state namespace.MirrorState
 	r, err := n.coord.Apply(t.Context(), object.Control, &namespace.Command{Mirror: &namespace.MirrorOp{Put: &m, NewGeneration: true}})
 	must(t, err)
 	m.Generation = r.Index
-	for id := range n.coord.PartitionIDs(coord.FirstData) {
+	for id := range n.coord.PartitionIDs(txn.FirstData) {
 		_, err := n.coord.Apply(t.Context(), id, &namespace.Command{Mirror: &namespace.MirrorOp{Fence: new(m.Fence())}})
 		must(t, err)
 	}

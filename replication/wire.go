@@ -7,53 +7,53 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/internal/admin"
-	"github.com/skshohagmiah/bucketdb/replication/internal/admission"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/internal/check"
-	"github.com/skshohagmiah/bucketdb/replication/internal/chunks"
-	"github.com/skshohagmiah/bucketdb/replication/internal/clients"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/delegations"
-	"github.com/skshohagmiah/bucketdb/replication/internal/diskspace"
-	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
-	"github.com/skshohagmiah/bucketdb/replication/internal/events"
-	"github.com/skshohagmiah/bucketdb/replication/internal/faults"
-	"github.com/skshohagmiah/bucketdb/replication/internal/gc"
-	"github.com/skshohagmiah/bucketdb/replication/internal/growth"
-	"github.com/skshohagmiah/bucketdb/replication/internal/labels"
-	"github.com/skshohagmiah/bucketdb/replication/internal/load"
-	"github.com/skshohagmiah/bucketdb/replication/internal/locks"
-	"github.com/skshohagmiah/bucketdb/replication/internal/mirror"
-	"github.com/skshohagmiah/bucketdb/replication/internal/openfiles"
-	"github.com/skshohagmiah/bucketdb/replication/internal/orphans"
-	"github.com/skshohagmiah/bucketdb/replication/internal/outbox"
-	"github.com/skshohagmiah/bucketdb/replication/internal/peers"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
-	"github.com/skshohagmiah/bucketdb/replication/internal/recount"
-	"github.com/skshohagmiah/bucketdb/replication/internal/replicas"
-	"github.com/skshohagmiah/bucketdb/replication/internal/rewrite"
-	"github.com/skshohagmiah/bucketdb/replication/internal/snapshots"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/buckets"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/labels"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/outbox"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/usage"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/admin"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/faults"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/growth"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/load"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/upgrade"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/users"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/gc"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/orphans"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/rewrite"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/vacuum"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/clients"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/delegations"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/events"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/locks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/openfiles"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/admission"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/replicas"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/check"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/mirror"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/recount"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/files"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/history"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/multipart"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/rename"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/split"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
-	"github.com/skshohagmiah/bucketdb/replication/internal/upgrade"
-	"github.com/skshohagmiah/bucketdb/replication/internal/usage"
-	"github.com/skshohagmiah/bucketdb/replication/internal/users"
-	"github.com/skshohagmiah/bucketdb/replication/internal/vacuum"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/pins"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -64,8 +64,8 @@ import (
 type subsystems struct {
 	background  *background.Runner
 	jobs        *jobs.Runner
-	cluster     *cluster.Member
-	coord       *coord.Coordinator
+	cluster     *member.Member
+	coord       *txn.Coordinator
 	host        *replicas.Host
 	disks       *diskspace.Monitor
 	load        *load.Service
@@ -132,15 +132,15 @@ func (n *Node) wire() error {
 }
 
 func (n *Node) wireCoordinator() error {
-	n.cluster = &cluster.Member{
+	n.cluster = &member.Member{
 		NodeID: n.cfg.NodeID, Incarnation: types.RandomID(), Standalone: n.cfg.Peer == "",
 		Env: n.cfg.Env, Changed: wait.NewSignal(),
 	}
-	n.cluster.Awake = cluster.NewAwakeClock(n.cluster.Uptime, n.cfg.LeasePeriod)
+	n.cluster.Awake = member.NewAwakeClock(n.cluster.Uptime, n.cfg.LeasePeriod)
 	if err := n.openPins(); err != nil {
 		return err
 	}
-	n.coord = coord.New(coord.Deps{
+	n.coord = txn.New(txn.Deps{
 		Background: n.background, Cluster: n.cluster, Log: n.log,
 		Pins:          n.pins,
 		ControlFailed: func(err error) error { return n.host.ControlFailed(err) },

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/internal/cborpage"
 	"github.com/skshohagmiah/bucketdb/storage/object"

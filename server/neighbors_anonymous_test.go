@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/credit"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 )
 
 // flood has 20 anonymous requests wait for their bodies.

@@ -3,7 +3,7 @@ package server
 import (
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 )
 
 // A declared digest of an attribute's value is checked, or refused.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
-	"github.com/skshohagmiah/bucketdb/internal/testissuer"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testissuer"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/sse"
 	"github.com/skshohagmiah/bucketdb/server"

@@ -1,6 +1,6 @@
 // Package sites switches all buckets of a mirror between two clusters, through the REST API. Each step
 // may be repeated, so a switch that was interrupted is resumed by starting it again. See "Sites" in
-// replication/internal/mirror/DESIGN.md.
+// replication/internal/protect/mirror/DESIGN.md.
 package sites
 
 import (

@@ -3,7 +3,7 @@ package group_test
 import (
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/internal/simtest"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"

@@ -3,7 +3,7 @@ package steward_test
 import (
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 )
 
 // TestGrow bootstraps one node, joins two, then a fourth: every partition has three

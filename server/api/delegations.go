@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// These calls serve the mount's cache. replication/internal/delegations/DESIGN.md has the protocol,
+// These calls serve the mount's cache. replication/internal/mounts/delegations/DESIGN.md has the protocol,
 // whose rules a caller must keep. A node without it returns KindNotSupported.
 
 // HeaderHolder names the holder of delegations that sends a request: 32 random hexadecimal digits.

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/examplenode"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/examplenode"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

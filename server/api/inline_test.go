@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/inject"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 )
 
 // Whatever came of one call, the next one gets its own answer, at its first attempt, and on the same connection where that can be.

@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/server/internal/cborpage"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/skshohagmiah/bucketdb/internal/testrand"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )

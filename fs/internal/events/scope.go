@@ -15,7 +15,7 @@ import (
 )
 
 // This file chooses between the stream of the mounted bucket and the whole stream. See
-// replication/internal/events/DESIGN.md, "A mount of one bucket".
+// replication/internal/mounts/events/DESIGN.md, "A mount of one bucket".
 
 const (
 	// narrowEvery is how often a client checks whether it still needs the whole stream.

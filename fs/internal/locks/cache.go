@@ -12,7 +12,7 @@ import (
 )
 
 // An owner that locks a file again and again keeps its locks at the cluster after the program has
-// released them. See "Cached locks" in replication/internal/locks/DESIGN.md.
+// released them. See "Cached locks" in replication/internal/mounts/locks/DESIGN.md.
 
 const (
 	// cacheAfter is how many locks an owner takes in a row before they are cached.

@@ -1,6 +1,6 @@
 // Package metacache is the client's one cache of names and attributes. A record is valid under a
 // delegation, and then answers exactly as the cluster would, or until a deadline, which an event may
-// bring forward. replication/internal/delegations/DESIGN.md has the protocol of delegations.
+// bring forward. replication/internal/mounts/delegations/DESIGN.md has the protocol of delegations.
 //
 // It sends no change: its Writer does, and shows them to it through a View. One mutex guards both. It is
 // never held during a request, and nothing here calls the frontend, so a recall waits for no kernel lock.

@@ -9,7 +9,7 @@ import (
 )
 
 // A split directory is one record under several delegations, and is valid while all of them are. See
-// "Split directories" in replication/internal/delegations/DESIGN.md.
+// "Split directories" in replication/internal/mounts/delegations/DESIGN.md.
 
 // part is the delegation of a directory's own inode, or of a fragment.
 type part struct {

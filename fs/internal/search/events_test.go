@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 

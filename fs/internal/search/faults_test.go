@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 )
 
 // The faults that others refer to.

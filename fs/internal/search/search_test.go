@@ -21,8 +21,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 )
 
 var (

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
-	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 )
 
 const (

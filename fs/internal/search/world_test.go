@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
-	"github.com/skshohagmiah/bucketdb/internal/sim"
-	"github.com/skshohagmiah/bucketdb/internal/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
@@ -84,7 +84,7 @@ func (w *world) noteStacks(op model.Op) {
 		return
 	}
 	w.note("a call hangs", "call", op)
-	w.logStacks("ServeHTTP", "/coord.")
+	w.logStacks("ServeHTTP", "/txn.")
 }
 
 // logStacks logs the goroutines whose stacks have all of some texts.

@@ -31,6 +31,7 @@ func TestReleasedExamplesAndExternalTestsCompile(t *testing.T) {
 func consumerBreaks(release, current *module) (dirs names, breaks []string, err error) {
 	dirs = names{}
 	before, after := newImporter(release), newImporter(current)
+	followInternalMoves(release, before, after)
 	for _, p := range release.packages {
 		dir, err := filepath.Rel(release.dir, p.Dir)
 		if err != nil {
@@ -58,6 +59,28 @@ func consumerBreaks(release, current *module) (dirs names, breaks []string, err 
 		}
 	}
 	return dirs, breaks, nil
+}
+
+// followInternalMoves lets the release's tests import internal packages whose paths are gone, since
+// no other module can depend on those. A new package of the same name stands in, if there is exactly
+// one. Otherwise neither side has the package, so its uses are not compared.
+func followInternalMoves(release *module, before, after importer) {
+	added := map[string][]*types.Package{}
+	for path, p := range after {
+		if release.owns(path) && before[path] == nil {
+			added[p.Name()] = append(added[p.Name()], p)
+		}
+	}
+	for _, p := range release.packages {
+		if importable(p) || after[p.PkgPath] != nil {
+			continue
+		}
+		if moved := added[p.Name]; len(moved) == 1 {
+			after[p.PkgPath] = moved[0]
+		} else {
+			delete(before, p.PkgPath)
+		}
+	}
 }
 
 // parseConsumer parses the example program or the external tests in a directory of the module.

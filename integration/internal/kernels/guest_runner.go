@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/skshohagmiah/bucketdb/internal/isolate"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/isolate"
 )
 
 // plan is what the host asks of a guest.

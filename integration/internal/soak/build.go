@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/internal/isolate"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/isolate"
 )
 
 // buildTests compiles, into dir, the packages that have full sizes, and lists their tests.

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/isolate"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/isolate"
 )
 
 const (

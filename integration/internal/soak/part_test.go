@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/isolate"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/isolate"
 )
 
 // script is a test whose binary is a shell script.

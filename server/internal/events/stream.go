@@ -16,7 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// replication/internal/events/DESIGN.md, "Writing a stream", has the reasons for these.
+// replication/internal/mounts/events/DESIGN.md, "Writing a stream", has the reasons for these.
 const (
 	// A stream that has caught up pauses for pausePerStream times the other streams that get its events,
 	// within these bounds. The least lets a change's response arrive before its event.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -18,7 +18,7 @@ import (
 
 // Editor is safe for concurrent use.
 type Editor struct {
-	Coord *coord.Coordinator
+	Coord *txn.Coordinator
 	Paths *paths.Resolver
 	Quota *quota.Enforcer
 }
@@ -47,11 +47,11 @@ func (ed *Editor) ReplayedDir(ctx context.Context, r *namespace.Result, requeste
 
 // RemoveDir removes an empty directory and its name in one transaction. With ByName it returns ErrAgain
 // if another directory has taken the name.
-func (ed *Editor) RemoveDir(ctx context.Context, mut coord.Mutation, op namespace.DropDentry, via coord.Resolution) (*namespace.Result, error) {
+func (ed *Editor) RemoveDir(ctx context.Context, mut txn.Mutation, op namespace.DropDentry, via txn.Resolution) (*namespace.Result, error) {
 	parent, dir, ino, byName := op.Dir, ed.Coord.FragmentOf(op.Dir, op.Name), op.Inode, op.ByName
 	op.Dir, op.ByName = dir, byName && ed.Coord.Cluster.Uses(formats.RmdirByName)
-	drop := coord.Transaction{
-		Operations: []coord.Operation{{Partition: ino.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: ino}}}},
+	drop := txn.Transaction{
+		Operations: []txn.Operation{{Partition: ino.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: ino}}}},
 		Decider:    dir.Partition(),
 		Via:        via,
 		Decide: func([]*namespace.Result) *namespace.Decide {
@@ -67,12 +67,12 @@ func (ed *Editor) RemoveDir(ctx context.Context, mut coord.Mutation, op namespac
 	}
 	if byName && !op.ByName { // the entry would store "no such directory" under the token
 		if e, err := ed.Paths.Entry(ctx, parent, op.Name, true, nil); err != nil || e != nil && e.Inode != ino {
-			return nil, cmp.Or(err, coord.Again(object.Errorf(object.KindConflict, "the directory was replaced concurrently")))
+			return nil, cmp.Or(err, txn.Again(object.Errorf(object.KindConflict, "the directory was replaced concurrently")))
 		}
 	}
 	// Either a concurrent operation removed the name too, or the name is dangling. Then there is no
 	// inode to mark dead, and the name alone is dropped.
-	drop.Operations = []coord.Operation{{Partition: dir.Partition(), Do: namespace.Half{Refs: &namespace.Refs{}}}}
+	drop.Operations = []txn.Operation{{Partition: dir.Partition(), Do: namespace.Half{Refs: &namespace.Refs{}}}}
 	return ed.Coord.Transact(ctx, mut, drop)
 }
 
@@ -90,7 +90,7 @@ func (ed *Editor) inheritOwner(ctx context.Context, dir *object.Inode) error {
 
 // MakeMissing creates the implicit directories in p.Missing and updates p. The deepest goes in
 // partition last, so that it owns the chunks that were uploaded for it.
-func (ed *Editor) MakeMissing(ctx context.Context, mut coord.Mutation, p *paths.Location, last object.PartitionID) error {
+func (ed *Editor) MakeMissing(ctx context.Context, mut txn.Mutation, p *paths.Location, last object.PartitionID) error {
 	for len(p.Missing) > 0 {
 		part := ed.Coord.RandomPartition()
 		if len(p.Missing) == 1 {
@@ -116,7 +116,7 @@ func (ed *Editor) MakeMissing(ctx context.Context, mut coord.Mutation, p *paths.
 			return err
 		}
 		if exists, err := resolver.Enter(ctx, p); !exists {
-			return cmp.Or(err, coord.Again(object.Errorf(object.KindConflict, "a directory was removed concurrently")))
+			return cmp.Or(err, txn.Again(object.Errorf(object.KindConflict, "a directory was removed concurrently")))
 		}
 	}
 	return nil
@@ -124,7 +124,7 @@ func (ed *Editor) MakeMissing(ctx context.Context, mut coord.Mutation, p *paths.
 
 // WithParents calls MakeMissing and then op. If either fails, it prunes the new directories.
 func (ed *Editor) WithParents(
-	ctx context.Context, mut coord.Mutation, p *paths.Location, last object.PartitionID, op func() (*namespace.Result, error),
+	ctx context.Context, mut txn.Mutation, p *paths.Location, last object.PartitionID, op func() (*namespace.Result, error),
 ) (*namespace.Result, error) {
 	found := p.Found()
 	err := ed.MakeMissing(ctx, mut, p, last)
@@ -147,8 +147,8 @@ func (ed *Editor) PruneImplicit(p *paths.Location) { ed.Coord.Prune(p.Parent, p.
 // MakeDir creates a directory in partition part. It prepares the inode, and commits with the
 // dentry.
 func (ed *Editor) MakeDir(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID,
-	via coord.Resolution, mount bool,
+	ctx context.Context, mut txn.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID,
+	via txn.Resolution, mount bool,
 ) (*object.Inode, error) {
 	dir = ed.Coord.FragmentOf(dir, name)
 	if err := ed.Inherit(ctx, &node, dir); err != nil {
@@ -162,8 +162,8 @@ func (ed *Editor) MakeDir(
 	defer done()
 	var created *object.Inode
 	birth := &namespace.Birth{Node: node, ClaimFor: mut.ClaimFor, Hint: ed.Coord.Hint(dir, name), ForRemoval: mut.ForRemoval}
-	r, err := ed.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations:   []coord.Operation{{Partition: part, Do: namespace.Half{Birth: birth}}},
+	r, err := ed.Coord.Transact(ctx, mut, txn.Transaction{
+		Operations:   []txn.Operation{{Partition: part, Do: namespace.Half{Birth: birth}}},
 		Decider:      dir.Partition(),
 		Via:          via,
 		FinishLazily: true,

@@ -6,24 +6,24 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // CountsVersion reports whether the link that mut adds or removes belongs in Inode.VersionLinks.
-func (ed *Editor) CountsVersion(mut coord.Mutation) bool {
+func (ed *Editor) CountsVersion(mut txn.Mutation) bool {
 	return mut.InVersions && ed.Coord.Cluster.Uses(formats.QueuedConditions)
 }
 
 // Link adds a name for an existing inode. For a client, a file that remains only as a version is deleted.
 func (ed *Editor) Link(
-	ctx context.Context, mut coord.Mutation, ino, dir object.InodeID, name string, via coord.Resolution, mount bool,
+	ctx context.Context, mut txn.Mutation, ino, dir object.InodeID, name string, via txn.Resolution, mount bool,
 ) (*namespace.Result, error) {
 	dir = ed.Coord.FragmentOf(dir, name)
-	forClient := mount || !mut.InVersions && !coord.IsMirror(ctx)
+	forClient := mount || !mut.InVersions && !txn.IsMirror(ctx)
 	version, named := ed.CountsVersion(mut), forClient && ed.Coord.Cluster.Uses(formats.NamedLinks)
 	if mount && !named {
 		if err := ed.checkNamed(ctx, ino); err != nil {
@@ -69,18 +69,18 @@ func (ed *Editor) checkNamed(ctx context.Context, ino object.InodeID) error {
 // linkRemote is Link as a transaction, which it needs unless the inode and both names are in one
 // partition. w may be nil.
 func (ed *Editor) linkRemote(
-	ctx context.Context, mut coord.Mutation, raise namespace.Raise, put namespace.PutDentry, w *witness, via coord.Resolution,
+	ctx context.Context, mut txn.Mutation, raise namespace.Raise, put namespace.PutDentry, w *witness, via txn.Resolution,
 ) (*namespace.Result, error) {
-	ops := []coord.Operation{{Partition: put.Inode.Partition(), Do: namespace.Half{Raise: &raise}}}
+	ops := []txn.Operation{{Partition: put.Inode.Partition(), Do: namespace.Half{Raise: &raise}}}
 	if w != nil {
 		// The Raise recalls queued calls that the intent would block. Its result must be its partition's last.
-		ops = append(ops, coord.Operation{Partition: w.Dir.Partition(), Do: namespace.Half{Stay: &w.Named}})
+		ops = append(ops, txn.Operation{Partition: w.Dir.Partition(), Do: namespace.Half{Stay: &w.Named}})
 		if ops[0].Partition == ops[1].Partition {
 			slices.Reverse(ops)
 		}
 	}
 	var rec *object.Inode
-	r, err := ed.Coord.Transact(ctx, mut, coord.Transaction{
+	r, err := ed.Coord.Transact(ctx, mut, txn.Transaction{
 		Operations:   ops,
 		Decider:      put.Dir.Partition(),
 		Via:          via,
@@ -101,7 +101,7 @@ func (ed *Editor) linkRemote(
 }
 
 // Put applies a Put, without regard to quotas, webhooks or versions.
-func (ed *Editor) Put(ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put) (*namespace.Result, error) {
+func (ed *Editor) Put(ctx context.Context, mut txn.Mutation, p *paths.Location, put *namespace.Put) (*namespace.Result, error) {
 	put.Ask = put.Inherit
 	send := func() (*namespace.Result, error) {
 		return ed.Coord.Commit(ctx, mut.Via(p.Via), p.Dir.Partition(), &namespace.Command{Put: put})
@@ -119,14 +119,14 @@ func (ed *Editor) Put(ctx context.Context, mut coord.Mutation, p *paths.Location
 
 // PutLocked applies a Put that replaces inode id, under an intent lock on that inode.
 func (ed *Editor) PutLocked(
-	ctx context.Context, mut coord.Mutation, p *paths.Location, put *namespace.Put, id object.InodeID,
+	ctx context.Context, mut txn.Mutation, p *paths.Location, put *namespace.Put, id object.InodeID,
 ) (*namespace.Result, error) {
 	locked := *put
 	// The intent lock evaluates the conditions.
 	locked.Inode, locked.Inherit, locked.Ask, locked.Cond = id, false, false, namespace.Cond{}
 	intent := &namespace.Hold{Inode: id, Cond: put.Cond, Still: put.Inherit}
-	return ed.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations: []coord.Operation{{Partition: id.Partition(), Do: namespace.Half{Hold: intent}}},
+	return ed.Coord.Transact(ctx, mut, txn.Transaction{
+		Operations: []txn.Operation{{Partition: id.Partition(), Do: namespace.Half{Hold: intent}}},
 		Decider:    p.Dir.Partition(),
 		Via:        p.Via,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
@@ -141,11 +141,11 @@ func (ed *Editor) PutLocked(
 // PutOverDangling applies a Put if its name still refers to the missing inode id. Only a transaction
 // checks that.
 func (ed *Editor) PutOverDangling(
-	ctx context.Context, mut coord.Mutation, p *paths.Location, put namespace.Put, id object.InodeID,
+	ctx context.Context, mut txn.Mutation, p *paths.Location, put namespace.Put, id object.InodeID,
 ) (*namespace.Result, error) {
 	put.Inode = id
-	return ed.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations: []coord.Operation{{Partition: p.Dir.Partition(), Do: namespace.Half{Refs: &namespace.Refs{}}}},
+	return ed.Coord.Transact(ctx, mut, txn.Transaction{
+		Operations: []txn.Operation{{Partition: p.Dir.Partition(), Do: namespace.Half{Refs: &namespace.Refs{}}}},
 		Decider:    p.Dir.Partition(),
 		Via:        p.Via,
 		Decide:     func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Put: &put} },
@@ -163,7 +163,7 @@ func (ed *Editor) commitChecked(
 		return r, err
 	}
 	id := r.Elsewhere
-	if r, err = locked(id); !errors.Is(err, coord.ErrAgain) {
+	if r, err = locked(id); !errors.Is(err, txn.ErrAgain) {
 		return r, err
 	}
 	deleted, gerr := ed.Coord.IsGone(ctx, id)
@@ -176,13 +176,13 @@ func (ed *Editor) commitChecked(
 		return r, err
 	}
 	if r.Elsewhere != id {
-		return r, coord.Again(err) // replaced concurrently
+		return r, txn.Again(err) // replaced concurrently
 	}
 	return dangling(id)
 }
 
 // Unlink removes a file's name on a condition, without regard to webhooks or versions.
-func (ed *Editor) Unlink(ctx context.Context, mut coord.Mutation, p *paths.Location, c namespace.Cond) (*namespace.Result, error) {
+func (ed *Editor) Unlink(ctx context.Context, mut txn.Mutation, p *paths.Location, c namespace.Cond) (*namespace.Result, error) {
 	un := &namespace.Unlink{Dir: p.Dir, Name: p.Name, Cond: c, Cascade: p.Ancestors}
 	return ed.commitChecked(ctx, func() (*namespace.Result, error) {
 		r, err := ed.Coord.Commit(ctx, mut.Via(p.Via), p.Dir.Partition(), &namespace.Command{Unlink: un})
@@ -199,10 +199,10 @@ func (ed *Editor) Unlink(ctx context.Context, mut coord.Mutation, p *paths.Locat
 
 // UnlinkLocked removes a name that refers to un.Inode, under an intent lock on that inode.
 func (ed *Editor) UnlinkLocked(
-	ctx context.Context, mut coord.Mutation, via coord.Resolution, un *namespace.Unlink,
+	ctx context.Context, mut txn.Mutation, via txn.Resolution, un *namespace.Unlink,
 ) (*namespace.Result, error) {
-	return ed.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations: []coord.Operation{{Partition: un.Inode.Partition(),
+	return ed.Coord.Transact(ctx, mut, txn.Transaction{
+		Operations: []txn.Operation{{Partition: un.Inode.Partition(),
 			Do: namespace.Half{Hold: &namespace.Hold{Inode: un.Inode, Cond: un.Cond}}}},
 		Decider: un.Dir.Partition(),
 		Via:     via,
@@ -212,11 +212,11 @@ func (ed *Editor) UnlinkLocked(
 
 // PutReserved applies a Put with an inode ID that was reserved in its directory's partition, although
 // the name belongs to a fragment by now.
-func (ed *Editor) PutReserved(ctx context.Context, mut coord.Mutation, put *namespace.Put) (*namespace.Result, error) {
+func (ed *Editor) PutReserved(ctx context.Context, mut txn.Mutation, put *namespace.Put) (*namespace.Result, error) {
 	name := &namespace.Naming{Dir: ed.Coord.FragmentOf(put.Dir, put.Name), Name: put.Name, Inode: put.Delegated.ID, Type: put.Node.Type,
 		Unused: put.Unused}
-	return ed.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations: []coord.Operation{{Partition: name.Dir.Partition(), Do: namespace.Half{Naming: name}}},
+	return ed.Coord.Transact(ctx, mut, txn.Transaction{
+		Operations: []txn.Operation{{Partition: name.Dir.Partition(), Do: namespace.Half{Naming: name}}},
 		Decider:    put.Dir.Partition(),
 		Decide:     func([]*namespace.Result) *namespace.Decide { return &namespace.Decide{Create: put} },
 	})

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -55,7 +55,7 @@ func (ed *Editor) findWitness(ctx context.Context, id object.InodeID) (*witness,
 }
 
 // completeRemovals lowers a file's link count for the names that it has lost in some partitions. It
-// returns coord.ErrAgain if the file has changed since it was read.
+// returns txn.ErrAgain if the file has changed since it was read.
 func (ed *Editor) completeRemovals(ctx context.Context, file *namespace.HintedInode, partitions []object.PartitionID) error {
 	for _, id := range partitions {
 		var deferred []namespace.TxRef
@@ -95,5 +95,5 @@ func (ed *Editor) hinted(ctx context.Context, id object.InodeID) (file *namespac
 }
 
 func errNamesChanged() error {
-	return coord.Again(object.Errorf(object.KindConflict, "the names of the file changed concurrently"))
+	return txn.Again(object.Errorf(object.KindConflict, "the names of the file changed concurrently"))
 }

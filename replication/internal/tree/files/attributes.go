@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -36,13 +36,13 @@ func (svc *Service) Accessed(ctx context.Context, reads []types.Access) error {
 }
 
 // SetAttr atomically changes attributes and size. It honors mut.UnderKey.
-func (svc *Service) SetAttr(ctx context.Context, mut coord.Mutation, ino object.InodeID, a types.SetAttr) (*object.Inode, error) {
+func (svc *Service) SetAttr(ctx context.Context, mut txn.Mutation, ino object.InodeID, a types.SetAttr) (*object.Inode, error) {
 	if a.Size != nil {
 		if err := svc.Encryption.RefuseCustomerKey(ctx, ino); err != nil {
 			return nil, err
 		}
 	}
-	return coord.InodeOf(svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: ino, SetAttr: setAttr(ino, a)}, Key: mut.UnderKey}))
+	return txn.InodeOf(svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: ino, SetAttr: setAttr(ino, a)}, Key: mut.UnderKey}))
 }
 
 func setAttr(ino object.InodeID, a types.SetAttr) *namespace.SetAttr {
@@ -52,17 +52,17 @@ func setAttr(ino object.InodeID, a types.SetAttr) *namespace.SetAttr {
 
 // SetXattr sets an extended attribute. create and replace mean XATTR_CREATE and XATTR_REPLACE.
 func (svc *Service) SetXattr(
-	ctx context.Context, mut coord.Mutation, ino object.InodeID, name string, value []byte, create, replace bool,
+	ctx context.Context, mut txn.Mutation, ino object.InodeID, name string, value []byte, create, replace bool,
 ) error {
 	return svc.changeXattr(ctx, mut, &namespace.SetXattr{Inode: ino, Name: name, Value: value, Create: create, Replace: replace})
 }
 
 // RemoveXattr removes an extended attribute, or returns KindNoAttr.
-func (svc *Service) RemoveXattr(ctx context.Context, mut coord.Mutation, ino object.InodeID, name string) error {
+func (svc *Service) RemoveXattr(ctx context.Context, mut txn.Mutation, ino object.InodeID, name string) error {
 	return svc.changeXattr(ctx, mut, &namespace.SetXattr{Inode: ino, Name: name, Remove: true})
 }
 
-func (svc *Service) changeXattr(ctx context.Context, mut coord.Mutation, c *namespace.SetXattr) error {
+func (svc *Service) changeXattr(ctx context.Context, mut txn.Mutation, c *namespace.SetXattr) error {
 	if c.Name == "" || len(c.Name) > object.MaxName {
 		return object.Errorf(object.KindInvalid, "an attribute name must have 1 to %d bytes", object.MaxName)
 	}
@@ -74,7 +74,7 @@ func (svc *Service) changeXattr(ctx context.Context, mut coord.Mutation, c *name
 // SetObjectLock changes a file's retention, legal hold, or both. It returns KindPermission if the current
 // object lock forbids the change.
 func (svc *Service) SetObjectLock(
-	ctx context.Context, mut coord.Mutation, ino object.InodeID, retain *object.Retention, hold *bool,
+	ctx context.Context, mut txn.Mutation, ino object.InodeID, retain *object.Retention, hold *bool,
 ) error {
 	lock := &namespace.SetAttr{Inode: ino, Retain: retain, LegalHold: hold, Bypass: mut.BypassGovernance}
 	_, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: ino, SetAttr: lock}})

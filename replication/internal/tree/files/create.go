@@ -7,17 +7,17 @@ import (
 	"io"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
-	"github.com/skshohagmiah/bucketdb/replication/internal/openfiles"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/buckets"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/openfiles"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -26,7 +26,7 @@ import (
 // Service is safe for concurrent use.
 type Service struct {
 	Background *background.Runner
-	Coord      *coord.Coordinator
+	Coord      *txn.Coordinator
 	OpenFiles  *openfiles.Service
 	Content    *content.Store
 	Paths      *paths.Resolver
@@ -45,7 +45,7 @@ type Service struct {
 // did. If the name is taken, it returns KindExists, except that a non-exclusive create of a regular
 // file returns the existing file.
 func (svc *Service) Create(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode, exclusive bool,
+	ctx context.Context, mut txn.Mutation, dir object.InodeID, name string, node types.NewNode, exclusive bool,
 ) (*object.Inode, bool, error) {
 	if err := checkNode(name, node); err != nil {
 		return nil, false, err
@@ -100,7 +100,7 @@ func CreateStep(dir object.InodeID, name string, node types.NewNode) (s pipeline
 
 // Mkdir creates a directory, or a bucket if dir is the root directory.
 func (svc *Service) Mkdir(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode,
+	ctx context.Context, mut txn.Mutation, dir object.InodeID, name string, node types.NewNode,
 ) (*object.Inode, error) {
 	if dir == object.RootInode {
 		ino, err := svc.Buckets.CreateRoot(ctx, mut, name, types.BucketOptions{Allowance: node.Allowance}, node)
@@ -115,13 +115,13 @@ func (svc *Service) Mkdir(
 	if err == nil && r.Recalled {
 		return svc.Dentries.ReplayedDir(ctx, r, rec)
 	}
-	return coord.InodeOf(r, err)
+	return txn.InodeOf(r, err)
 }
 
 // CreateWith atomically and durably creates a regular file with its content and attributes. It
 // returns KindExists if the name is taken.
 func (svc *Service) CreateWith(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode, body io.Reader,
+	ctx context.Context, mut txn.Mutation, dir object.InodeID, name string, node types.NewNode, body io.Reader,
 	o types.WriteOptions,
 ) (*object.Inode, error) {
 	node.Type = object.TypeRegular
@@ -132,7 +132,7 @@ func (svc *Service) CreateWith(
 	overlay(&s.Put.Node, o.Attr)
 	s.Body = &pipeline.Body{Data: body, Size: o.Size, Limit: object.MaxFileSize,
 		Describe: func(rc *content.Received) { s.Put.Node.SHA256 = rc.SHA256 }}
-	return coord.InodeOf(svc.Pipeline.Do(ctx, mut, s))
+	return txn.InodeOf(svc.Pipeline.Do(ctx, mut, s))
 }
 
 // overlay applies the attributes that were sent with a new file.
@@ -160,7 +160,7 @@ func overlay(i *object.Inode, a types.SetAttr) {
 }
 
 // Link creates a hard link.
-func (svc *Service) Link(ctx context.Context, mut coord.Mutation, ino, dir object.InodeID, name string) (*object.Inode, error) {
+func (svc *Service) Link(ctx context.Context, mut txn.Mutation, ino, dir object.InodeID, name string) (*object.Inode, error) {
 	if err := paths.CheckName(name); err != nil {
 		return nil, err
 	}
@@ -179,7 +179,7 @@ func (svc *Service) Link(ctx context.Context, mut coord.Mutation, ino, dir objec
 }
 
 // Unlink removes the name of anything but a directory.
-func (svc *Service) Unlink(ctx context.Context, mut coord.Mutation, dir object.InodeID, name string) error {
+func (svc *Service) Unlink(ctx context.Context, mut txn.Mutation, dir object.InodeID, name string) error {
 	_, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Step: namespace.Step{Unlink: &namespace.Unlink{Dir: dir, Name: name, Mount: true}}})
 	return err
 }
@@ -187,12 +187,12 @@ func (svc *Service) Unlink(ctx context.Context, mut coord.Mutation, dir object.I
 // Tmpfile creates an unnamed regular file in dir's partition, with an open-file reference for the
 // session. The file inherits from dir. If it is linkable, Link can name it.
 func (svc *Service) Tmpfile(
-	ctx context.Context, mut coord.Mutation, session object.ClientID, dir object.InodeID, node types.NewNode, linkable bool,
+	ctx context.Context, mut txn.Mutation, session object.ClientID, dir object.InodeID, node types.NewNode, linkable bool,
 ) (*object.Inode, error) {
 	if dir == object.RootInode {
 		return nil, object.Errorf(object.KindPermission, "only buckets (directories) can be created at the top level")
 	}
-	mut, done, err := svc.Quota.Spend(ctx, coord.Mutation{Within: mut.Within}, quota.Growth{In: dir, Usage: namespace.Usage{Inodes: 1}})
+	mut, done, err := svc.Quota.Spend(ctx, txn.Mutation{Within: mut.Within}, quota.Growth{In: dir, Usage: namespace.Usage{Inodes: 1}})
 	if err != nil {
 		return nil, err
 	}

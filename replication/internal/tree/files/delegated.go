@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -14,7 +14,7 @@ import (
 // the same as after Create and one Write of body with o.Attr. It returns KindExists if the name is
 // taken. It clears d.Claim and d.Reserve if it could not honor them.
 func (svc *Service) CreateDelegated(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, node types.NewNode, body io.Reader,
+	ctx context.Context, mut txn.Mutation, dir object.InodeID, name string, node types.NewNode, body io.Reader,
 	o types.WriteOptions, d *namespace.DelegatedPut,
 ) (*object.Inode, error) {
 	if err := checkNode(name, node); err != nil {
@@ -27,5 +27,5 @@ func (svc *Service) CreateDelegated(
 	d.Attr = &namespace.NewAttr{Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}
 	s := CreateStep(dir, name, node)
 	s.Put.Delegated, s.Body = d, svc.WriteBody(body, o.Size)
-	return coord.InodeOf(svc.Pipeline.Do(ctx, mut, s))
+	return txn.InodeOf(svc.Pipeline.Do(ctx, mut, s))
 }

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -16,7 +16,7 @@ import (
 // ID, and is invisible in the file until Publish. It counts towards the quota, and is deleted with
 // its file or after 120 client lease periods without a write. Draft returns KindVersion if a node's
 // release lacks drafts. See fs/DESIGN.md, "Drafts".
-func (svc *Service) Draft(ctx context.Context, mut coord.Mutation, ino object.InodeID) (*object.Inode, error) {
+func (svc *Service) Draft(ctx context.Context, mut txn.Mutation, ino object.InodeID) (*object.Inode, error) {
 	if err := svc.Coord.Require(ctx, formats.Drafts); err != nil {
 		return nil, err
 	}
@@ -24,7 +24,7 @@ func (svc *Service) Draft(ctx context.Context, mut coord.Mutation, ino object.In
 		return nil, err
 	}
 	charge := &pipeline.Charge{Growth: quota.Growth{In: ino, Usage: namespace.Usage{Inodes: 1}}, Client: mut}
-	return coord.InodeOf(svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: ino, Draft: &namespace.Draft{Inode: ino}, Charge: charge}}))
+	return txn.InodeOf(svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: ino, Draft: &namespace.Draft{Inode: ino}, Charge: charge}}))
 }
 
 // Publish truncates a file to a.Size if that is set, overlays the draft, extends the file to at
@@ -35,20 +35,20 @@ func (svc *Service) Draft(ctx context.Context, mut coord.Mutation, ino object.In
 // It returns KindStale if the file or draft does not exist, and KindConflict if the draft changed
 // between steps.
 func (svc *Service) Publish(
-	ctx context.Context, mut coord.Mutation, ino, draft object.InodeID, size int64, a types.SetAttr,
+	ctx context.Context, mut txn.Mutation, ino, draft object.InodeID, size int64, a types.SetAttr,
 ) (file *object.Inode, steps []uint64, err error) {
 	return svc.endDraft(ctx, mut, &namespace.Publish{Inode: ino, Draft: draft, Cut: a.Size, Size: size,
 		Content: types.NewContentID(), Attr: *setAttr(ino, a)})
 }
 
 // Discard ends a draft and returns its unchanged file. Errors are as for Publish.
-func (svc *Service) Discard(ctx context.Context, mut coord.Mutation, ino, draft object.InodeID) (*object.Inode, error) {
+func (svc *Service) Discard(ctx context.Context, mut txn.Mutation, ino, draft object.InodeID) (*object.Inode, error) {
 	file, _, err := svc.endDraft(ctx, mut, &namespace.Publish{Inode: ino, Draft: draft, Discard: true})
 	return file, err
 }
 
 func (svc *Service) endDraft(
-	ctx context.Context, mut coord.Mutation, c *namespace.Publish,
+	ctx context.Context, mut txn.Mutation, c *namespace.Publish,
 ) (file *object.Inode, steps []uint64, err error) {
 	if err := svc.Coord.Require(ctx, formats.Drafts); err != nil {
 		return nil, nil, err
@@ -60,7 +60,7 @@ func (svc *Service) endDraft(
 		return nil, nil, err
 	}
 	out, err := svc.Pipeline.Run(ctx, mut, pipeline.Request{Steps: []pipeline.Step{{Change: &pipeline.Change{Inode: c.Inode, Publish: c}}}})
-	file, err = coord.InodeOf(out.Result, err)
+	file, err = txn.InodeOf(out.Result, err)
 	svc.Content.MoveSmallWrites(c.Draft, file)
 	return file, out.Partial, err
 }

@@ -6,10 +6,10 @@ import (
 	"io"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -35,7 +35,7 @@ const (
 // changed meanwhile or its gaps cannot be carried over. Concurrent calls on a draft must not have
 // overlapping hulls.
 func (svc *Service) WriteRanges(
-	ctx context.Context, mut coord.Mutation, ino object.InodeID, ranges []types.Range, body io.Reader, a types.SetAttr,
+	ctx context.Context, mut txn.Mutation, ino object.InodeID, ranges []types.Range, body io.Reader, a types.SetAttr,
 ) (n *object.Inode, previous uint64, err error) {
 	return svc.changeRanges(ctx, mut, ino, ranges, a, func(w *rangeWrite, c *content.Cipher) (err error) {
 		for _, p := range w.ranges {
@@ -52,7 +52,7 @@ func (svc *Service) WriteRanges(
 // PunchRanges makes holes of the ranges in one log entry, and keeps the size. Results and errors
 // are as for WriteRanges.
 func (svc *Service) PunchRanges(
-	ctx context.Context, mut coord.Mutation, ino object.InodeID, ranges []types.Range,
+	ctx context.Context, mut txn.Mutation, ino object.InodeID, ranges []types.Range,
 ) (n *object.Inode, previous uint64, err error) {
 	return svc.changeRanges(ctx, mut, ino, ranges, types.SetAttr{}, func(*rangeWrite, *content.Cipher) error { return nil })
 }
@@ -124,7 +124,7 @@ func piecesOf(ranges []types.Range) ([]namespace.Piece, error) {
 
 // changeRanges implements WriteRanges and PunchRanges. receive supplies the data.
 func (svc *Service) changeRanges(
-	ctx context.Context, mut coord.Mutation, ino object.InodeID, ranges []types.Range, a types.SetAttr,
+	ctx context.Context, mut txn.Mutation, ino object.InodeID, ranges []types.Range, a types.SetAttr,
 	receive func(*rangeWrite, *content.Cipher) error,
 ) (n *object.Inode, previous uint64, err error) {
 	w := &rangeWrite{ino: ino, attr: a}
@@ -136,11 +136,11 @@ func (svc *Service) changeRanges(
 		err = receive(w, c)
 	}
 	if err != nil {
-		n, err = coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
+		n, err = txn.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 		return n, 0, err
 	}
 	if n, previous, err = svc.commitRanges(ctx, mut, w, c); err != nil { // an earlier attempt may have succeeded
-		n, err = coord.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
+		n, err = txn.InodeOf(svc.Coord.OrStoredResult(ctx, mut, err))
 		return n, 0, err
 	}
 	if w.bytes <= content.MaxInlineRanges {
@@ -153,7 +153,7 @@ func (svc *Service) changeRanges(
 
 // commitRanges commits w in the cheapest way that the file allows, and ends the upload of its data.
 func (svc *Service) commitRanges(
-	ctx context.Context, mut coord.Mutation, w *rangeWrite, c *content.Cipher,
+	ctx context.Context, mut txn.Mutation, w *rangeWrite, c *content.Cipher,
 ) (n *object.Inode, previous uint64, err error) {
 	file, gaps, err := svc.readGaps(ctx, w, c)
 	mixed := hasChunks(gaps) && hasChunks(w.extents())
@@ -195,7 +195,7 @@ func (svc *Service) commitRanges(
 
 // commitSplice commits sp as mut, and charges w's data to the grant of client.
 func (svc *Service) commitSplice(
-	ctx context.Context, mut, client coord.Mutation, w *rangeWrite, sp *namespace.Splice,
+	ctx context.Context, mut, client txn.Mutation, w *rangeWrite, sp *namespace.Splice,
 ) (*namespace.Result, error) {
 	charge := &pipeline.Charge{Growth: w.growth(), Client: client}
 	charge.Exempt = w.data == nil
@@ -210,7 +210,7 @@ func (svc *Service) finishUpload(w *rangeWrite, r *namespace.Result, err error) 
 
 // commitThroughDraft writes w to a draft of its own and publishes that. Only the publication
 // carries the token: nothing else can refer to the draft, so its late entries do no harm.
-func (svc *Service) commitThroughDraft(ctx context.Context, mut coord.Mutation, w *rangeWrite) (n *object.Inode, err error) {
+func (svc *Service) commitThroughDraft(ctx context.Context, mut txn.Mutation, w *rangeWrite) (n *object.Inode, err error) {
 	draft, err := svc.Draft(ctx, mut.Auxiliary(), w.ino)
 	if err != nil {
 		svc.finishUpload(w, nil, err)

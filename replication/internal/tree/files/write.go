@@ -6,9 +6,9 @@ import (
 	"io"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -18,7 +18,7 @@ import (
 // written. It is one log entry, so it takes at most MaxExtents chunks (1 GiB at the default chunk
 // size). It honors mut.UnderKey.
 func (svc *Service) Write(
-	ctx context.Context, mut coord.Mutation, ino object.InodeID, off int64, body io.Reader, o types.WriteOptions,
+	ctx context.Context, mut txn.Mutation, ino object.InodeID, off int64, body io.Reader, o types.WriteOptions,
 ) (*object.Inode, int64, error) {
 	if off < 0 {
 		return nil, 0, object.Errorf(object.KindInvalid, "the offset is negative")
@@ -43,23 +43,23 @@ func (svc *Service) WriteBody(data io.Reader, size int64) *pipeline.Body {
 // Punch makes a hole of [off, off+length), which may be empty. With grow, it extends the file to at
 // least off+length.
 func (svc *Service) Punch(
-	ctx context.Context, mut coord.Mutation, ino object.InodeID, off, length int64, grow bool,
+	ctx context.Context, mut txn.Mutation, ino object.InodeID, off, length int64, grow bool,
 ) (*object.Inode, error) {
 	if err := svc.Encryption.RefuseCustomerKey(ctx, ino); err != nil {
 		return nil, err
 	}
-	return coord.InodeOf(svc.splice(ctx, mut, &namespace.Splice{Inode: ino, Offset: off, Length: length, Grow: grow, Content: types.NewContentID()}))
+	return txn.InodeOf(svc.splice(ctx, mut, &namespace.Splice{Inode: ino, Offset: off, Length: length, Grow: grow, Content: types.NewContentID()}))
 }
 
 // splice applies a splice that brings no new data.
-func (svc *Service) splice(ctx context.Context, mut coord.Mutation, sp *namespace.Splice) (*namespace.Result, error) {
+func (svc *Service) splice(ctx context.Context, mut txn.Mutation, sp *namespace.Splice) (*namespace.Result, error) {
 	return svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: sp.Inode, Splice: sp}})
 }
 
 // CopyRange copies bytes from the file that open returns to dst in one log entry, sharing chunks where
 // encryption allows. Like copy_file_range, it returns the number of bytes copied, which may be short.
 func (svc *Service) CopyRange(
-	ctx context.Context, mut coord.Mutation, open func() (*content.Reader, error), srcOff int64, dst object.InodeID, dstOff, length int64,
+	ctx context.Context, mut txn.Mutation, open func() (*content.Reader, error), srcOff int64, dst object.InodeID, dstOff, length int64,
 ) (*object.Inode, int64, error) {
 	if srcOff < 0 || dstOff < 0 || length < 0 {
 		return nil, 0, object.Errorf(object.KindInvalid, "an offset or the length is negative")
@@ -107,7 +107,7 @@ func (svc *Service) CopyRange(
 
 // copyBytes performs a step of CopyRange whose data cannot be shared.
 func (svc *Service) copyBytes(
-	ctx context.Context, mut coord.Mutation, r *content.Reader, from int64, dst object.InodeID, to, length int64,
+	ctx context.Context, mut txn.Mutation, r *content.Reader, from int64, dst object.InodeID, to, length int64,
 ) (*object.Inode, int64, error) {
 	var b bytes.Buffer
 	if err := r.WriteRange(ctx, &b, from, length); err != nil {
@@ -149,7 +149,7 @@ func (svc *Service) Snapshot(ctx context.Context, ino, dir object.InodeID, name 
 		if err != nil || p == nil {
 			return err
 		}
-		_, err = svc.Pipeline.Attempt(ctx, coord.Mutation{}, pipeline.Step{Revise: &pipeline.Revise{Inode: ino, UnlessEmpty: true}, Location: p})
+		_, err = svc.Pipeline.Attempt(ctx, txn.Mutation{}, pipeline.Step{Revise: &pipeline.Revise{Inode: ino, UnlessEmpty: true}, Location: p})
 		return err
 	})
 }

@@ -4,30 +4,30 @@ import (
 	"context"
 	"strings"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // ExpireVersion permanently removes a listed version, provided that it is still noncurrent.
-func (svc *Service) ExpireVersion(ctx context.Context, mut coord.Mutation, root object.InodeID, v Version) error {
-	_, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Key: &coord.ObjectKey{Key: v.Key}, Purge: &pipeline.Purge{ID: v.ID, Expired: v.Inode.ID, Root: root}})
+func (svc *Service) ExpireVersion(ctx context.Context, mut txn.Mutation, root object.InodeID, v Version) error {
+	_, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Key: &txn.ObjectKey{Key: v.Key}, Purge: &pipeline.Purge{ID: v.ID, Expired: v.Inode.ID, Root: root}})
 	return err
 }
 
 // DeleteVersion permanently removes a version, and reports whether it was a delete marker. If it
 // was the latest, its predecessor becomes current. A replay does not report a marker whose ID is null.
-func (svc *Service) DeleteVersion(ctx context.Context, mut coord.Mutation, bucket, key, id string) (marker bool, err error) {
+func (svc *Service) DeleteVersion(ctx context.Context, mut txn.Mutation, bucket, key, id string) (marker bool, err error) {
 	var out pipeline.Outcome
 	switch err = paths.CheckPath(key); {
 	case err != nil:
 	case strings.HasSuffix(key, "/") && id == versions.NullVersion:
 		err = svc.Objects.Delete(ctx, mut, bucket, key, types.Conditions{})
 	default:
-		s := pipeline.Step{Key: &coord.ObjectKey{Bucket: bucket, Key: key}, Purge: &pipeline.Purge{ID: id}}
+		s := pipeline.Step{Key: &txn.ObjectKey{Bucket: bucket, Key: key}, Purge: &pipeline.Purge{ID: id}}
 		out, err = svc.Pipeline.Run(ctx, mut, pipeline.Request{Steps: []pipeline.Step{s}})
 	}
 	_, kind, _ := versions.ParseName(id)

@@ -9,21 +9,21 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Service is safe for concurrent use.
 type Service struct {
-	Cluster  *cluster.Member
-	Coord    *coord.Coordinator
+	Cluster  *member.Member
+	Coord    *txn.Coordinator
 	Paths    *paths.Resolver
 	Listing  *listing.Service
 	Versions *versions.Store

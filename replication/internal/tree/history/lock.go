@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -14,9 +14,9 @@ import (
 
 // SetObjectLock changes the retention, the legal hold or both of a version, whichever inode has it when the
 // change commits. It returns KindPermission if the version's lock forbids that. It ignores mut's token.
-func (svc *Service) SetObjectLock(ctx context.Context, mut coord.Mutation, bucket, key, id string, retain *object.Retention, hold *bool) error {
+func (svc *Service) SetObjectLock(ctx context.Context, mut txn.Mutation, bucket, key, id string, retain *object.Retention, hold *bool) error {
 	return svc.Coord.Retry(ctx, func() error {
-		o, err := svc.Versions.StatVersion(ctx, coord.Mutation{}, bucket, key, id)
+		o, err := svc.Versions.StatVersion(ctx, txn.Mutation{}, bucket, key, id)
 		if err != nil {
 			return err
 		}
@@ -28,10 +28,10 @@ func (svc *Service) SetObjectLock(ctx context.Context, mut coord.Mutation, bucke
 		if s.Location, err = svc.locateVersion(ctx, o, id); err != nil {
 			return err
 		}
-		_, err = svc.Pipeline.Attempt(ctx, coord.Mutation{Within: mut.Within}, s)
+		_, err = svc.Pipeline.Attempt(ctx, txn.Mutation{Within: mut.Within}, s)
 		switch object.KindOf(err) {
 		case object.KindNotFound, object.KindConflict, object.KindPrecondition, object.KindStale:
-			return coord.Again(err)
+			return txn.Again(err)
 		}
 		return err
 	})

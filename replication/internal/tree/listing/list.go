@@ -7,15 +7,15 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Service is safe for concurrent use.
 type Service struct {
-	Coord *coord.Coordinator
+	Coord *txn.Coordinator
 	Paths *paths.Resolver
 }
 
@@ -131,7 +131,7 @@ func (l *lister) end() pageEnd {
 }
 
 // validate checks that all keys of the page existed at one instant. If not, it returns
-// coord.ErrAgain on the first attempt, and the page is reread in frozen views. Later attempts cut
+// txn.ErrAgain on the first attempt, and the page is reread in frozen views. Later attempts cut
 // the page before the first directory that does not fit, unless that would leave it empty.
 func (l *lister) validate(firstAttempt bool) error {
 	consistent := l.snap.consistentDirs()
@@ -147,7 +147,7 @@ func (l *lister) validate(firstAttempt bool) error {
 	}
 	at := l.snap.page[consistent].before
 	if firstAttempt || at.objects+at.prefixes == 0 {
-		return coord.Again(object.Errorf(object.KindConflict, "the directories changed too often to be listed consistently"))
+		return txn.Again(object.Errorf(object.KindConflict, "the directories changed too often to be listed consistently"))
 	}
 	l.page = types.ListPage{Objects: l.page.Objects[:at.objects], Prefixes: l.page.Prefixes[:at.prefixes], Next: at.last}
 	return nil
@@ -210,7 +210,7 @@ func (l *lister) read(
 	page, err := l.resolverFor(base).ReadNames(l.ctx, l.snap.views(), dir, names, true, false)
 	if object.IsKind(err, object.KindStale) && l.snap.isFrozen(dir.Partition()) {
 		if _, err = l.svc.Coord.GetAttr(l.ctx, dir); err == nil { // the view predates the directory
-			return nil, coord.Again(object.Errorf(object.KindConflict, "a directory was created concurrently"))
+			return nil, txn.Again(object.Errorf(object.KindConflict, "a directory was created concurrently"))
 		}
 	}
 	if object.IsKind(err, object.KindStale) {

@@ -6,14 +6,14 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // AbortUpload deletes an upload and its parts.
-func (svc *Service) AbortUpload(ctx context.Context, mut coord.Mutation, bucket, key, upload string) error {
-	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+func (svc *Service) AbortUpload(ctx context.Context, mut txn.Mutation, bucket, key, upload string) error {
+	_, err := svc.Coord.Idempotent(ctx, mut, func(mut txn.Mutation) (*namespace.Result, error) {
 		part, id, _, err := svc.Find(ctx, bucket, key, upload)
 		if err != nil {
 			return nil, err
@@ -31,7 +31,7 @@ func (svc *Service) AbortAllOf(bucket object.InodeID) error {
 	defer cancel()
 	var partitions errgroup.Group
 	partitions.SetLimit(parallelPartitions)
-	for part := range svc.Coord.PartitionIDs(coord.FirstData) {
+	for part := range svc.Coord.PartitionIDs(txn.FirstData) {
 		partitions.Go(func() error { return svc.abortAllIn(ctx, part, bucket) })
 	}
 	return partitions.Wait()
@@ -49,11 +49,11 @@ func (svc *Service) abortAllIn(ctx context.Context, part object.PartitionID, buc
 		for _, id := range ids {
 			after = id
 			uploads.Go(func() error {
-				_, err := svc.endUpload(ctx, coord.Mutation{}, part, id)
+				_, err := svc.endUpload(ctx, txn.Mutation{}, part, id)
 				return err
 			})
 		}
-		if err := uploads.Wait(); err != nil || len(ids) < coord.ScanBatch {
+		if err := uploads.Wait(); err != nil || len(ids) < txn.ScanBatch {
 			return err
 		}
 	}
@@ -75,7 +75,7 @@ func (svc *Service) uploadsOf(
 			if r.Bucket == bucket {
 				ids = append(ids, id)
 			}
-			return len(ids) < coord.ScanBatch
+			return len(ids) < txn.ScanBatch
 		})
 	})
 	return ids, err
@@ -84,7 +84,7 @@ func (svc *Service) uploadsOf(
 // AbortAbandoned removes, in the partitions that this node leads, the uploads whose removal was
 // interrupted or whose bucket was deleted.
 func (svc *Service) AbortAbandoned(ctx context.Context) error {
-	return svc.Coord.EachLed(coord.FirstData, func(ctx context.Context, p *coord.Partition, r *coord.Replica) error {
+	return svc.Coord.EachLed(txn.FirstData, func(ctx context.Context, p *txn.Partition, r *txn.Replica) error {
 		for after, more := (object.UploadID{}), true; more; {
 			var ids []object.UploadID
 			var recs []namespace.UploadRec
@@ -94,7 +94,7 @@ func (svc *Service) AbortAbandoned(ctx context.Context) error {
 			}
 			err = v.Uploads(after, func(id object.UploadID, r namespace.UploadRec) bool {
 				ids, recs = append(ids, id), append(recs, r)
-				return len(ids) < coord.ScanBatch
+				return len(ids) < txn.ScanBatch
 			})
 			v.Close()
 			if err != nil {
@@ -105,7 +105,7 @@ func (svc *Service) AbortAbandoned(ctx context.Context) error {
 					return err
 				}
 			}
-			if more = len(ids) == coord.ScanBatch; more {
+			if more = len(ids) == txn.ScanBatch; more {
 				after = ids[len(ids)-1]
 			}
 		}
@@ -125,12 +125,12 @@ func (svc *Service) abortIfAbandoned(ctx context.Context, part object.PartitionI
 func (svc *Service) endUploadDetached(part object.PartitionID, id object.UploadID) error {
 	ctx, cancel := svc.Background.Detached()
 	defer cancel()
-	_, err := svc.endUpload(ctx, coord.Mutation{}, part, id)
+	_, err := svc.endUpload(ctx, txn.Mutation{}, part, id)
 	return err
 }
 
 func (svc *Service) endUpload(
-	ctx context.Context, mut coord.Mutation, part object.PartitionID, id object.UploadID,
+	ctx context.Context, mut txn.Mutation, part object.PartitionID, id object.UploadID,
 ) (*namespace.Result, error) {
 	for {
 		r, err := svc.Coord.Commit(ctx, mut, part, &namespace.Command{EndUpload: &namespace.EndUpload{Upload: id}})

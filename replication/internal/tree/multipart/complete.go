@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -18,7 +18,7 @@ import (
 // CompleteUpload creates the object from parts without moving data. Part numbers must ascend, and
 // any ETags given must match. seal is as in PutOptions.
 func (svc *Service) CompleteUpload(
-	ctx context.Context, mut coord.Mutation, bucket, key, upload string, parts []types.Part, c types.Conditions,
+	ctx context.Context, mut txn.Mutation, bucket, key, upload string, parts []types.Part, c types.Conditions,
 	seal ...func(*object.Inode),
 ) (types.Object, error) {
 	ino, err := svc.completeUpload(ctx, mut, bucket, key, upload, parts, nil, c, seal)
@@ -27,7 +27,7 @@ func (svc *Service) CompleteUpload(
 
 // CompleteSparseUpload is CompleteUpload for a file with holes.
 func (svc *Service) CompleteSparseUpload(
-	ctx context.Context, mut coord.Mutation, bucket, key, upload string, parts []types.Part, l Layout, c types.Conditions,
+	ctx context.Context, mut txn.Mutation, bucket, key, upload string, parts []types.Part, l Layout, c types.Conditions,
 ) (types.Object, error) {
 	ino, err := svc.completeUpload(ctx, mut, bucket, key, upload, parts, &l, c, nil)
 	return completed(bucket, key, ino, err)
@@ -41,22 +41,22 @@ func completed(bucket, key string, ino *object.Inode, err error) (types.Object, 
 }
 
 func (svc *Service) completeUpload(
-	ctx context.Context, mut coord.Mutation, bucket, key, upload string, parts []types.Part, sparse *Layout,
+	ctx context.Context, mut txn.Mutation, bucket, key, upload string, parts []types.Part, sparse *Layout,
 	c types.Conditions, seal []func(*object.Inode),
 ) (*object.Inode, error) {
 	if r, err := svc.Coord.StoredResult(ctx, mut); err != nil || r != nil {
 		if err == nil {
 			err = r.Err()
 		}
-		return coord.InodeOf(r, err)
+		return txn.InodeOf(r, err)
 	}
 	part, id, rec, err := svc.Find(ctx, bucket, key, upload)
 	if err != nil {
-		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
+		return txn.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	sources, err := svc.SelectParts(ctx, part, id, parts)
 	if err != nil {
-		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
+		return txn.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	node, given := objects.UploadInode(rec)
 	now := time.Now().UnixNano()

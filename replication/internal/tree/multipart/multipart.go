@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -27,7 +27,7 @@ import (
 // Service is safe for concurrent use.
 type Service struct {
 	Background *background.Runner
-	Coord      *coord.Coordinator
+	Coord      *txn.Coordinator
 	Content    *content.Store
 	Paths      *paths.Resolver
 	Quota      *quota.Enforcer
@@ -63,14 +63,14 @@ func ParseUploadName(s string) (p object.PartitionID, id object.UploadID, err er
 
 // CreateUpload begins a multipart upload.
 func (svc *Service) CreateUpload(
-	ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions,
+	ctx context.Context, mut txn.Mutation, bucket, key string, o types.PutOptions,
 ) (types.Upload, error) {
 	up, err := svc.createUpload(ctx, mut, bucket, key, o)
 	return up, object.WithOp(err, "create upload", bucket, key)
 }
 
 func (svc *Service) createUpload(
-	ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions,
+	ctx context.Context, mut txn.Mutation, bucket, key string, o types.PutOptions,
 ) (types.Upload, error) {
 	if err := svc.Paths.CheckTarget(ctx, bucket, key, o.RawKey); err != nil {
 		return types.Upload{}, err
@@ -149,21 +149,21 @@ func (svc *Service) Find(
 
 // PutPart stores or replaces one part. size is -1 if unknown.
 func (svc *Service) PutPart(
-	ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, size int64,
+	ctx context.Context, mut txn.Mutation, bucket, key, upload string, number int, body io.Reader, size int64,
 ) (types.Part, error) {
 	return svc.StorePart(ctx, mut, bucket, key, upload, number, body, types.PartOptions{Size: size})
 }
 
 // StorePart is PutPart with options.
 func (svc *Service) StorePart(
-	ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, o types.PartOptions,
+	ctx context.Context, mut txn.Mutation, bucket, key, upload string, number int, body io.Reader, o types.PartOptions,
 ) (types.Part, error) {
 	p, err := svc.putPart(ctx, mut, bucket, key, upload, number, body, o)
 	return p, object.WithOp(err, "put part", bucket, key)
 }
 
 func (svc *Service) putPart(
-	ctx context.Context, mut coord.Mutation, bucket, key, upload string, number int, body io.Reader, o types.PartOptions,
+	ctx context.Context, mut txn.Mutation, bucket, key, upload string, number int, body io.Reader, o types.PartOptions,
 ) (types.Part, error) {
 	if number < 1 || number > namespace.MaxParts {
 		return types.Part{}, object.Errorf(object.KindInvalid, "part numbers range from 1 to %d", namespace.MaxParts)
@@ -258,7 +258,7 @@ func (svc *Service) Uploads(ctx context.Context, bucket, prefix, after string, l
 	}
 	afterKey, afterID, withinKey := strings.Cut(after, "\x00")
 	var list []types.Upload
-	for part := range svc.Coord.PartitionIDs(coord.FirstData) {
+	for part := range svc.Coord.PartitionIDs(txn.FirstData) {
 		err := svc.Coord.InView(ctx, part, func(v *namespace.View) error {
 			return v.Uploads(object.UploadID{}, func(id object.UploadID, r namespace.UploadRec) bool {
 				follows := r.Key > afterKey || withinKey && r.Key == afterKey && uploadName(part, id) > afterID

@@ -3,8 +3,8 @@ package multipart
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -35,7 +35,7 @@ func countedUsage(rec *namespace.UploadRec, parts []namespace.PartRec) (u namesp
 }
 
 // checkPart refuses a part before its body is read, if there is no space for it or for an object of its size.
-func (svc *Service) checkPart(ctx context.Context, mut coord.Mutation, rec *namespace.UploadRec, g quota.Growth) error {
+func (svc *Service) checkPart(ctx context.Context, mut txn.Mutation, rec *namespace.UploadRec, g quota.Growth) error {
 	// An upload outlives its bucket and that bucket's quota, until AbortAbandoned finds it.
 	if gone, err := svc.Coord.IsGone(ctx, rec.Bucket); err != nil {
 		return err
@@ -56,8 +56,8 @@ func (svc *Service) checkPart(ctx context.Context, mut coord.Mutation, rec *name
 }
 
 // commit applies a command once, if its growth fits.
-func (svc *Service) commit(ctx context.Context, mut coord.Mutation, g quota.Growth, cmd namespace.Command) (*namespace.Result, error) {
-	return svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+func (svc *Service) commit(ctx context.Context, mut txn.Mutation, g quota.Growth, cmd namespace.Command) (*namespace.Result, error) {
+	return svc.Coord.Idempotent(ctx, mut, func(mut txn.Mutation) (*namespace.Result, error) {
 		mut, done, err := svc.Quota.Spend(ctx, mut, g)
 		if err != nil {
 			return nil, err

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -21,7 +21,7 @@ import (
 // Copy copies an object to newKey. The copy shares the source's chunks unless it must be
 // re-encrypted.
 func (svc *Service) Copy(
-	ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, o types.CopyOptions,
+	ctx context.Context, mut txn.Mutation, bucket, key, newBucket, newKey string, o types.CopyOptions,
 ) (types.Object, error) {
 	open := func() (*content.Reader, error) { return svc.Versions.OpenVersion(ctx, bucket, key, o.Version) }
 	ino, err := svc.copyObject(ctx, mut, open, key, newBucket, newKey, bucket == newBucket && key == newKey, o)
@@ -33,7 +33,7 @@ func (svc *Service) Copy(
 
 // CopyFrom is Copy for a source outside the live tree, which open returns.
 func (svc *Service) CopyFrom(
-	ctx context.Context, mut coord.Mutation, open func() (*content.Reader, error), key, newBucket, newKey string, o types.CopyOptions,
+	ctx context.Context, mut txn.Mutation, open func() (*content.Reader, error), key, newBucket, newKey string, o types.CopyOptions,
 ) (types.Object, error) {
 	ino, err := svc.copyObject(ctx, mut, open, key, newBucket, newKey, false, o)
 	if err != nil {
@@ -44,7 +44,7 @@ func (svc *Service) CopyFrom(
 
 // copyObject implements Copy. sameKey means that the source is at the destination.
 func (svc *Service) copyObject(
-	ctx context.Context, mut coord.Mutation, open func() (*content.Reader, error), key, newBucket, newKey string, sameKey bool,
+	ctx context.Context, mut txn.Mutation, open func() (*content.Reader, error), key, newBucket, newKey string, sameKey bool,
 	o types.CopyOptions,
 ) (_ *object.Inode, failed error) {
 	mut.Event = notices.EventCopy
@@ -55,16 +55,16 @@ func (svc *Service) copyObject(
 		if err == nil {
 			err = r.Err()
 		}
-		return coord.InodeOf(r, err) // the source may have been deleted since
+		return txn.InodeOf(r, err) // the source may have been deleted since
 	}
 	r, err := open()
 	if err != nil {
-		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
+		return txn.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	defer r.Close()
 	src := r.Inode()
 	if err := checkConditions(o.SourceCond, src); err != nil {
-		return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
+		return txn.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	if sameKey && o.Version == "" && o.Cond.Version == 0 { // do not overwrite a concurrent write
 		o.Cond.Version = src.Version
@@ -162,14 +162,14 @@ func checkConditions(c types.Conditions, i *object.Inode) error {
 }
 
 // LinkObject makes newKey a hard link to the object.
-func (svc *Service) LinkObject(ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string) error {
+func (svc *Service) LinkObject(ctx context.Context, mut txn.Mutation, bucket, key, newBucket, newKey string) error {
 	if err := svc.Paths.CheckDestination(ctx, key, newBucket, newKey, false); err != nil {
 		return object.WithOp(err, "link", newBucket, newKey)
 	}
 	if strings.HasSuffix(newKey, "/") {
 		return object.WithOp(object.Errorf(object.KindInvalid, "a link's key cannot end in \"/\""), "link", bucket, key)
 	}
-	_, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Link: &pipeline.Link{Source: &coord.ObjectKey{Bucket: bucket, Key: key}},
-		Key: &coord.ObjectKey{Bucket: newBucket, Key: newKey}})
+	_, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Link: &pipeline.Link{Source: &txn.ObjectKey{Bucket: bucket, Key: key}},
+		Key: &txn.ObjectKey{Bucket: newBucket, Key: newKey}})
 	return object.WithOp(err, "link", bucket, key)
 }

@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -15,7 +15,7 @@ import (
 
 // Delete removes a key, or returns KindNotFound. For a key that ends in "/", it removes an empty
 // directory and makes any other implicit, as deleting a directory marker does in S3.
-func (svc *Service) Delete(ctx context.Context, mut coord.Mutation, bucket, key string, c types.Conditions) error {
+func (svc *Service) Delete(ctx context.Context, mut txn.Mutation, bucket, key string, c types.Conditions) error {
 	_, err := svc.delete(ctx, mut, bucket, key, c, false)
 	return err
 }
@@ -23,7 +23,7 @@ func (svc *Service) Delete(ctx context.Context, mut coord.Mutation, bucket, key 
 // DeleteWithMarker deletes an object as S3 does. In a versioned bucket it adds a delete marker, even if
 // the key does not exist, and returns the marker's ID.
 func (svc *Service) DeleteWithMarker(
-	ctx context.Context, mut coord.Mutation, bucket, key string, c types.Conditions,
+	ctx context.Context, mut txn.Mutation, bucket, key string, c types.Conditions,
 ) (marker string, err error) {
 	atomic := svc.Cluster.Uses(formats.VersionEdits)
 	switch marker, err = svc.delete(ctx, mut, bucket, key, c, true); {
@@ -47,11 +47,11 @@ func (svc *Service) DeleteWithMarker(
 }
 
 // delete implements Delete. marks and marker are as in package pipeline.
-func (svc *Service) delete(ctx context.Context, mut coord.Mutation, bucket, key string, c types.Conditions, marks bool) (marker string, err error) {
+func (svc *Service) delete(ctx context.Context, mut txn.Mutation, bucket, key string, c types.Conditions, marks bool) (marker string, err error) {
 	if err := paths.CheckPath(key); err != nil {
 		return "", object.WithOp(err, "delete", bucket, key)
 	}
-	s := pipeline.Step{Key: &coord.ObjectKey{Bucket: bucket, Key: key}}
+	s := pipeline.Step{Key: &txn.ObjectKey{Bucket: bucket, Key: key}}
 	if strings.HasSuffix(key, "/") {
 		s.RemoveDir = &pipeline.RemoveDir{Cond: types.LogConditions(c)}
 	} else {

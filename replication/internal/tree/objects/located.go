@@ -3,11 +3,11 @@ package objects
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -18,7 +18,7 @@ import (
 // PutFrom stores a new inode with exactly the attributes of node and the content of r, if cond holds.
 // It shares the content, or stores it again under c if that is not nil.
 func (svc *Service) PutFrom(
-	ctx context.Context, mut coord.Mutation, p *paths.Location, node object.Inode, r *content.Reader, c *content.Cipher, cond namespace.Cond,
+	ctx context.Context, mut txn.Mutation, p *paths.Location, node object.Inode, r *content.Reader, c *content.Cipher, cond namespace.Cond,
 ) (*object.Inode, error) {
 	mut.Event = notices.EventCopy
 	s := pipeline.Step{Step: namespace.Step{Put: &namespace.Put{Node: node, Cond: cond}}, Location: p}
@@ -29,12 +29,12 @@ func (svc *Service) PutFrom(
 	} else if node.Type == object.TypeRegular {
 		s.Body = svc.sharing(r)
 	}
-	return coord.InodeOf(svc.Pipeline.Do(ctx, mut, s))
+	return txn.InodeOf(svc.Pipeline.Do(ctx, mut, s))
 }
 
 // LinkAt gives an inode a free name.
 func (svc *Service) LinkAt(ctx context.Context, p *paths.Location, ino object.InodeID) error {
-	_, err := svc.Pipeline.Do(ctx, coord.Mutation{}, pipeline.Step{Link: &pipeline.Link{Inode: ino}, Location: p})
+	_, err := svc.Pipeline.Do(ctx, txn.Mutation{}, pipeline.Step{Link: &pipeline.Link{Inode: ino}, Location: p})
 	return err
 }
 
@@ -46,13 +46,13 @@ func (svc *Service) DeleteAt(ctx context.Context, p *paths.Location, dir object.
 	} else {
 		s.RemoveDir = &pipeline.RemoveDir{Inode: dir}
 	}
-	_, err := svc.Pipeline.Do(ctx, coord.Mutation{}, s)
+	_, err := svc.Pipeline.Do(ctx, txn.Mutation{}, s)
 	return err
 }
 
 // MakeDirAt creates a directory with exactly the attributes of node, in a partition.
 func (svc *Service) MakeDirAt(
-	ctx context.Context, mut coord.Mutation, p *paths.Location, node object.Inode, in object.PartitionID,
+	ctx context.Context, mut txn.Mutation, p *paths.Location, node object.Inode, in object.PartitionID,
 ) (object.InodeID, error) {
 	r, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{MakeDir: &pipeline.MakeDir{Node: node, Partition: in}, Location: p})
 	if err != nil {

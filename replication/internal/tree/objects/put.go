@@ -8,14 +8,14 @@ import (
 	"io"
 	"strings"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/encryption"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -23,8 +23,8 @@ import (
 
 // Service is safe for concurrent use.
 type Service struct {
-	Cluster    *cluster.Member
-	Coord      *coord.Coordinator
+	Cluster    *member.Member
+	Coord      *txn.Coordinator
 	Content    *content.Store
 	Paths      *paths.Resolver
 	Encryption *encryption.Policy
@@ -38,7 +38,7 @@ type Service struct {
 // stores nothing and returns that error. A key that ends in "/" creates an explicit directory and
 // takes no body.
 func (svc *Service) Put(
-	ctx context.Context, mut coord.Mutation, bucket, key string, body io.Reader, o types.PutOptions,
+	ctx context.Context, mut txn.Mutation, bucket, key string, body io.Reader, o types.PutOptions,
 ) (types.Object, error) {
 	ino, err := svc.putObject(ctx, mut, bucket, key, body, o)
 	if err != nil {
@@ -48,7 +48,7 @@ func (svc *Service) Put(
 }
 
 func (svc *Service) putObject(
-	ctx context.Context, mut coord.Mutation, bucket, key string, body io.Reader, o types.PutOptions,
+	ctx context.Context, mut txn.Mutation, bucket, key string, body io.Reader, o types.PutOptions,
 ) (*object.Inode, error) {
 	if err := svc.Paths.CheckTarget(ctx, bucket, key, o.RawKey); err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func (svc *Service) putObject(
 	}
 	if strings.HasSuffix(key, "/") {
 		if err := checkEmpty(body, o.Size); err != nil {
-			return coord.InodeOf(svc.Coord.Refuse(ctx, mut, err))
+			return txn.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 		}
 		return svc.putDirKey(ctx, mut, bucket, key, o)
 	}
@@ -78,13 +78,13 @@ func checkEmpty(body io.Reader, size int64) error {
 
 // Store commits a command from NewPut under a key.
 func (svc *Service) Store(
-	ctx context.Context, mut coord.Mutation, bucket, key string, put *namespace.Put, body *pipeline.Body,
+	ctx context.Context, mut txn.Mutation, bucket, key string, put *namespace.Put, body *pipeline.Body,
 ) (*object.Inode, error) {
-	return coord.InodeOf(svc.Pipeline.Do(ctx, mut, pipeline.Step{Step: namespace.Step{Put: put}, Key: &coord.ObjectKey{Bucket: bucket, Key: key}, Body: body}))
+	return txn.InodeOf(svc.Pipeline.Do(ctx, mut, pipeline.Step{Step: namespace.Step{Put: put}, Key: &txn.ObjectKey{Bucket: bucket, Key: key}, Body: body}))
 }
 
 // putSymlink stores a symbolic link as a copy of one does, with the target as its inline body.
-func (svc *Service) putSymlink(ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions) (*object.Inode, error) {
+func (svc *Service) putSymlink(ctx context.Context, mut txn.Mutation, bucket, key string, o types.PutOptions) (*object.Inode, error) {
 	if strings.HasSuffix(key, "/") || len(o.Symlink) > object.MaxSymlink || strings.Contains(o.Symlink, "\x00") {
 		return nil, object.Errorf(object.KindInvalid, "a symbolic link needs a key that does not end in \"/\", and a target of up to %d bytes without NUL", object.MaxSymlink)
 	}
@@ -118,11 +118,11 @@ func (svc *Service) NewInode(ctx context.Context, o types.PutOptions, rc *conten
 
 // putDirKey makes a directory explicit, creating it if necessary.
 func (svc *Service) putDirKey(
-	ctx context.Context, mut coord.Mutation, bucket, key string, o types.PutOptions,
+	ctx context.Context, mut txn.Mutation, bucket, key string, o types.PutOptions,
 ) (*object.Inode, error) {
 	mark := &pipeline.MarkDir{Cond: types.LogConditions(o.Cond), Describe: func(a *namespace.SetAttr) error {
 		a.Meta, a.SetMeta = o.Meta, o.Meta != nil
 		return svc.applyDirAttributes(ctx, a, o)
 	}}
-	return coord.InodeOf(svc.Pipeline.Do(ctx, mut, pipeline.Step{Key: &coord.ObjectKey{Bucket: bucket, Key: key}, MarkDir: mark}))
+	return txn.InodeOf(svc.Pipeline.Do(ctx, mut, pipeline.Step{Key: &txn.ObjectKey{Bucket: bucket, Key: key}, MarkDir: mark}))
 }

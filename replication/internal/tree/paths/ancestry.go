@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -72,7 +72,7 @@ func (res *Resolver) retryRead(ctx context.Context, op func() error) error {
 }
 
 func errConcurrentRename() error {
-	return coord.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
+	return txn.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
 }
 
 // checkLinked returns nil if the file, or the file whose draft it is, has a name in at.Dir.
@@ -194,7 +194,7 @@ func (res *Resolver) climb(
 // BucketAt returns the name of the bucket with the given root, or KindStale.
 func (res *Resolver) BucketAt(ctx context.Context, root object.InodeID) (string, error) {
 	name, err := res.DirName(ctx, object.RootInode, root)
-	if errors.Is(err, coord.ErrAgain) { // buckets are never renamed
+	if errors.Is(err, txn.ErrAgain) { // buckets are never renamed
 		err = errDeletedOrMoved()
 	}
 	return name, err
@@ -218,7 +218,7 @@ func (res *Resolver) ChargedBuckets(ctx context.Context, id object.InodeID) ([]o
 	// will do for that, and needs no quorum.
 	var epoch uint64
 	var marks namespace.Marks
-	cacheable := control != nil && coord.InLocalView(ctx, control, func(v *namespace.View) (err error) {
+	cacheable := control != nil && txn.InLocalView(ctx, control, func(v *namespace.View) (err error) {
 		if epoch, err = v.Epoch(); err == nil {
 			marks, err = v.Marks()
 		}

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -66,7 +66,7 @@ func (res *Resolver) fillFromLeader(ctx context.Context, id object.PartitionID, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
-	records, err := cluster.Call[[][]byte](ctx, res.Cluster, leader, cluster.MethodInodes, ids)
+	records, err := member.Call[[][]byte](ctx, res.Cluster, leader, member.MethodInodes, ids)
 	if err != nil {
 		res.findLeader(id)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -45,7 +45,7 @@ type chargedBucket struct {
 }
 
 // holdsAt reports whether no directory has moved since, as far as a replica of the control group knows.
-func (c chargedBucket) holdsAt(control *coord.Replica) bool {
+func (c chargedBucket) holdsAt(control *txn.Replica) bool {
 	if c.epoch == 0 || control == nil {
 		return c.epoch == 0
 	}

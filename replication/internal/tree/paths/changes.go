@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -31,7 +31,7 @@ func (res *Resolver) ChangeAt(
 	}
 	if p, ok := res.locateUnconfirmed(at, key, settled); ok {
 		r, err := change(&p)
-		if err == nil || r != nil && !errors.Is(err, coord.ErrAgain) {
+		if err == nil || r != nil && !errors.Is(err, txn.ErrAgain) {
 			return r, err
 		}
 		res.chains.Remove(at)
@@ -66,9 +66,9 @@ func (res *Resolver) Guess(ctx context.Context, bucket, key string) (Location, e
 }
 
 // ConfirmRefusal passes on an error that no log entry has produced. If that refuses a change for what a
-// read has found at p, and the key may have led elsewhere by then, it returns coord.ErrAgain instead.
+// read has found at p, and the key may have led elsewhere by then, it returns txn.ErrAgain instead.
 func (res *Resolver) ConfirmRefusal(ctx context.Context, p *Location, err error) error {
-	if err == nil || errors.Is(err, coord.ErrAgain) || len(p.steps) == 0 || p.Unconfirmed || !p.Via.ByKey() || p.Via.Epoch == AnyEpoch {
+	if err == nil || errors.Is(err, txn.ErrAgain) || len(p.steps) == 0 || p.Unconfirmed || !p.Via.ByKey() || p.Via.Epoch == AnyEpoch {
 		return err
 	}
 	switch object.KindOf(err) {

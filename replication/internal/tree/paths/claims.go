@@ -3,7 +3,7 @@ package paths
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -11,7 +11,7 @@ import (
 // claimCheck keeps one read from missing a call that a mount has queued. One recall is
 // enough: whatever is queued after it is concurrent with the read.
 type claimCheck struct {
-	coord *coord.Coordinator
+	coord *txn.Coordinator
 	dir   object.InodeID
 	// onlyBatched is for the lookup of a directory: other claims defer only files.
 	onlyBatched bool

@@ -1,7 +1,7 @@
 package paths
 
 import (
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -13,14 +13,14 @@ import (
 // danglingDetector remembers the missing inode across the attempts of an operation.
 type danglingDetector struct{ ino object.InodeID }
 
-// again records that ino is missing. It returns coord.ErrAgain the first time, and KindCorrupt if
+// again records that ino is missing. It returns txn.ErrAgain the first time, and KindCorrupt if
 // the same inode was missing before.
 func (g *danglingDetector) again(ino object.InodeID, why error) error {
 	if g.ino == ino {
 		return ErrDangling(ino)
 	}
 	g.ino = ino
-	return coord.Again(why)
+	return txn.Again(why)
 }
 
 // ErrDangling returns the KindCorrupt error for a name that refers to the deleted inode ino.

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -44,10 +44,10 @@ func (res *Resolver) ExpiryTask() jobs.Task {
 }
 
 // expireIn drops the dependents that were recorded up to a log index, each once its period has ended.
-func (res *Resolver) expireIn(ctx context.Context, id object.PartitionID, r *coord.Replica, through uint64) error {
+func (res *Resolver) expireIn(ctx context.Context, id object.PartitionID, r *txn.Replica, through uint64) error {
 	for {
 		var list []namespace.Dependent
-		err := coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
+		err := txn.InLocalView(ctx, r, func(v *namespace.View) (err error) {
 			list, err = v.Dependents(through, maxExpiring)
 			return err
 		})

@@ -4,8 +4,8 @@ import (
 	"context"
 	"math"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -144,7 +144,7 @@ func (res *Resolver) OpenObject(ctx context.Context, bucket, key string) (r *con
 
 // checkStillNamed verifies that rec, read after Find returned s, is a state that the key showed:
 // either rec is unchanged since Find, or the key still names the inode. Otherwise it returns
-// coord.ErrAgain, because the file may have been renamed and then changed under its new name. A
+// txn.ErrAgain, because the file may have been renamed and then changed under its new name. A
 // file that was renamed away and back counts as never renamed.
 func (res *Resolver) checkStillNamed(ctx context.Context, bucket, key string, found *Found, rec *object.Inode) error {
 	if found.file.Inode != nil && found.file.Inode.Change == rec.Change {
@@ -153,11 +153,11 @@ func (res *Resolver) checkStillNamed(ctx context.Context, bucket, key string, fo
 	now, err := res.Find(ctx, bucket, key, WantName)
 	switch {
 	case object.IsKind(err, object.KindNotFound):
-		return coord.Again(err)
+		return txn.Again(err)
 	case err != nil:
 		return err
 	case now.Inode != found.Inode:
-		return coord.Again(object.Errorf(object.KindConflict, "the object was replaced concurrently"))
+		return txn.Again(object.Errorf(object.KindConflict, "the object was replaced concurrently"))
 	}
 	return nil
 }
@@ -180,7 +180,7 @@ func (res *Resolver) openFound(ctx context.Context, ino object.InodeID, dangling
 //
 // A PATCH by path calls Stat with the token of the mutation that follows. If an earlier attempt
 // used that token, Stat returns the object that it changed, whatever the key names now.
-func (res *Resolver) Stat(ctx context.Context, mut coord.Mutation, bucket, key string) (types.Object, error) {
+func (res *Resolver) Stat(ctx context.Context, mut txn.Mutation, bucket, key string) (types.Object, error) {
 	r, err := res.Coord.StoredResult(ctx, mut)
 	if err == nil && (r == nil || r.Inode == nil && !r.Failed) {
 		var rec *object.Inode

@@ -7,7 +7,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -37,8 +37,8 @@ type findResponse struct {
 
 // HandleCalls registers the handlers for calls from other nodes.
 func (res *Resolver) HandleCalls() {
-	res.Cluster.Net.HandleCall(cluster.MethodInodes, res.serveInodes)
-	res.Cluster.Net.HandleCall(cluster.MethodFind, func(ctx context.Context, _ transport.Peer, b []byte) ([]byte, error) {
+	res.Cluster.Net.HandleCall(member.MethodInodes, res.serveInodes)
+	res.Cluster.Net.HandleCall(member.MethodFind, func(ctx context.Context, _ transport.Peer, b []byte) ([]byte, error) {
 		req := new(findRequest)
 		if err := cbor.Unmarshal(b, req); err != nil {
 			return nil, object.Errorf(object.KindInvalid, "cannot decode a request for a file: %w", err)
@@ -68,7 +68,7 @@ func (res *Resolver) findInPartition(ctx context.Context, req *findRequest) find
 	leader, known := res.Coord.Access.Leader(id)
 	if known {
 		var err error
-		if resp, err = cluster.Call[findResponse](ctx, res.Cluster, leader, cluster.MethodFind, req); err != nil {
+		if resp, err = member.Call[findResponse](ctx, res.Cluster, leader, member.MethodFind, req); err != nil {
 			resp = findResponse{Follower: true}
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -70,7 +70,7 @@ func (p path) keepGuard(id object.PartitionID, epoch uint64) {
 	p.res.guards.Add(p.in(id), guard{epoch, cloneSteps(p.steps)})
 }
 
-// Guard implements coord.Path.
+// Guard implements txn.Path.
 func (p path) Guard(ctx context.Context, id object.PartitionID, known uint64) (epoch uint64, err error) {
 	if epoch = p.cachedGuard(id); epoch >= max(known, 1) {
 		return epoch, nil
@@ -96,7 +96,7 @@ func (res *Resolver) peek(ctx context.Context, id object.PartitionID, read func(
 	if err != nil {
 		return err
 	}
-	if r := p.Local(); r != nil && coord.InLocalView(ctx, r, read) == nil {
+	if r := p.Local(); r != nil && txn.InLocalView(ctx, r, read) == nil {
 		return nil
 	}
 	return res.Coord.InView(ctx, id, read)
@@ -174,7 +174,7 @@ func (res *Resolver) recordIn(ctx context.Context, id object.PartitionID, list [
 	return nil
 }
 
-// Check implements coord.Path. It waits for no intent, because its caller may hold others.
+// Check implements txn.Path. It waits for no intent, because its caller may hold others.
 func (p path) Check(ctx context.Context) error {
 	if p.checkSpeculatively(ctx) {
 		return nil

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -69,7 +69,7 @@ func (res *Resolver) keyOfDir(ctx context.Context, dir object.InodeID, wanted fu
 	case err == nil:
 		checked()
 		return key, nil
-	case !errors.Is(err, coord.ErrAgain):
+	case !errors.Is(err, txn.ErrAgain):
 		return nil, err
 	}
 	for _, s := range p.steps {

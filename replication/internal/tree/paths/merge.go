@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -45,13 +45,13 @@ type run struct {
 	entries []StoredEntry
 }
 
-// errFragmentLags is the cause of the coord.ErrAgain for a fragment that was read at an earlier instant
+// errFragmentLags is the cause of the txn.ErrAgain for a fragment that was read at an earlier instant
 // than the inode that it receives its names from.
 var errFragmentLags = object.Errorf(object.KindConflict, "the directory is being split")
 
 // Merge returns the selected entries of a split directory, and the fragments that it has read.
 func Merge(dir *object.Inode, names Names, r FragmentReader) ([]StoredEntry, []*object.Inode, error) {
-	fragments, err := coord.ReadFragments(names.fragmentsOf(dir), func(id object.InodeID) (*object.Inode, error) {
+	fragments, err := txn.ReadFragments(names.fragmentsOf(dir), func(id object.InodeID) (*object.Inode, error) {
 		f, err := r.Inode(id)
 		return names.fragmentsOf(f), err
 	})
@@ -106,7 +106,7 @@ func runsOf(dir *object.Inode, fragments []*object.Inode, from string) (runs []*
 		if source := splits[f.Parent]; f != dir {
 			has[f.ID] = has[f.Parent].Min(source.Moved)
 			if has[f.ID].Min(f.Fragment.Received) != has[f.ID] {
-				return nil, coord.Again(errFragmentLags)
+				return nil, txn.Again(errFragmentLags)
 			}
 		}
 		rn := &run{fragment: f.ID, from: max(from, namespace.FirstMovable), has: has[f.ID]}
@@ -165,7 +165,7 @@ func firstEntries(runs []*run, limit int) []StoredEntry {
 // fragmentViews is a FragmentReader with one view of each partition.
 type fragmentViews struct {
 	ctx    context.Context
-	coord  *coord.Coordinator
+	coord  *txn.Coordinator
 	frozen FrozenViews
 	shadow bool
 
@@ -213,7 +213,7 @@ func (fv *fragmentViews) Inode(id object.InodeID) (n *object.Inode, err error) {
 		return err
 	})
 	if object.IsKind(err, object.KindStale) { // the view predates it, or the directory is being removed
-		return nil, coord.Again(errFragmentLags)
+		return nil, txn.Again(errFragmentLags)
 	}
 	if err == nil {
 		fv.coord.LearnSplit(id, n.Split)

@@ -3,7 +3,7 @@ package paths
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -36,7 +36,7 @@ func (res *Resolver) lastMove(ctx context.Context, p *Location) (last int64, err
 		if !ok {
 			i, err := res.Coord.GetAttr(ctx, s.Inode)
 			if object.IsKind(err, object.KindStale) {
-				return 0, coord.Again(err)
+				return 0, txn.Again(err)
 			} else if err != nil {
 				return 0, err
 			}

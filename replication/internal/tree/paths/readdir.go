@@ -8,7 +8,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -130,7 +130,7 @@ func (res *Resolver) ReadNames(
 			reread++ // an inode was deleted, so its name may refer to another by now
 		}
 		if err == nil && isFrozen {
-			err = coord.Again(object.Errorf(object.KindConflict, "a name was being changed"))
+			err = txn.Again(object.Errorf(object.KindConflict, "a name was being changed"))
 		}
 		if err != nil {
 			return page, err

@@ -13,9 +13,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -23,8 +23,8 @@ import (
 
 // Deps is everything that a Resolver uses.
 type Deps struct {
-	Cluster *cluster.Member
-	Coord   *coord.Coordinator
+	Cluster *member.Member
+	Coord   *txn.Coordinator
 	Content *content.Store
 }
 
@@ -62,7 +62,7 @@ const AnyEpoch = math.MaxUint64
 
 // Location is the (parent, name) of a key, as far as its directories exist.
 type Location struct {
-	Via     coord.Resolution
+	Via     txn.Resolution
 	Bucket  object.InodeID // its root directory
 	Key     string
 	Parent  object.InodeID // the deepest directory that exists
@@ -110,7 +110,7 @@ func (res *Resolver) Walk(ctx context.Context, epoch uint64, root object.InodeID
 type subdirFunc func(dir object.InodeID, name string) (namespace.Subdir, error)
 
 func (res *Resolver) walk(epoch uint64, root object.InodeID, key string, subdir subdirFunc) (p Location, err error) {
-	p = Location{Via: coord.Resolution{Epoch: epoch}, Bucket: root, Parent: root, Key: key}
+	p = Location{Via: txn.Resolution{Epoch: epoch}, Bucket: root, Parent: root, Key: key}
 	rest, isDir := strings.CutSuffix(key, "/")
 	p.IsDir = isDir
 	comps := strings.Split(rest, "/")
@@ -147,7 +147,7 @@ func (res *Resolver) Route(p *Location) {
 	}
 	if p.Dir = res.Coord.FragmentOf(p.Parent, next); needsGuard(p.Via.Epoch, p.steps) {
 		p.steps = slices.Clip(p.steps) // copies of p may each descend
-		p.Via.Paths = []coord.Path{path{res, p.steps}}
+		p.Via.Paths = []txn.Path{path{res, p.steps}}
 	}
 }
 
@@ -199,7 +199,7 @@ func (res *Resolver) Root(ctx context.Context, bucket string) (epoch uint64, roo
 	return epoch, sub.Inode, nil
 }
 
-// Recheck returns coord.ErrAgain if a directory of p may have been renamed since it was resolved.
+// Recheck returns txn.ErrAgain if a directory of p may have been renamed since it was resolved.
 func (res *Resolver) Recheck(ctx context.Context, p *Location) error {
 	if needsGuard(p.Via.Epoch, p.steps) {
 		return path{res, p.steps}.Check(ctx)
@@ -337,14 +337,14 @@ func (res *Resolver) Entries(ctx context.Context, dir object.InodeID, name strin
 }
 
 // EntriesUnder is Entries in a directory that a key has led to. If the directory was deleted, it
-// returns coord.ErrAgain, so that the caller resolves the key again. If the client named the directory
+// returns txn.ErrAgain, so that the caller resolves the key again. If the client named the directory
 // by ID, the error is KindStale.
 func (res *Resolver) EntriesUnder(
-	ctx context.Context, via coord.Resolution, dir object.InodeID, name string,
+	ctx context.Context, via txn.Resolution, dir object.InodeID, name string,
 ) (file, sub *namespace.Entry, err error) {
 	file, sub, err = res.Entries(ctx, dir, name)
 	if via.ByKey() && object.IsKind(err, object.KindStale) {
-		return nil, nil, coord.Again(err)
+		return nil, nil, txn.Again(err)
 	}
 	return file, sub, err
 }

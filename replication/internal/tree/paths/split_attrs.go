@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -57,10 +57,10 @@ func (res *Resolver) sum(ctx context.Context, dir *object.Inode, mayBeOld func(o
 		}
 		return f, err
 	}
-	fragments, err := coord.ReadFragments(dir, read)
+	fragments, err := txn.ReadFragments(dir, read)
 	if object.IsKind(err, object.KindStale) { // the directory is being removed, or has lost a fragment
 		if err = res.Coord.RepairFragments(ctx, dir.ID); err == nil {
-			fragments, err = coord.ReadFragments(dir, read)
+			fragments, err = txn.ReadFragments(dir, read)
 		}
 	}
 	if err != nil {

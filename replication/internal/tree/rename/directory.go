@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -21,7 +21,7 @@ type dirRename struct {
 	Request
 	entry, back *namespace.Entry // back moves the other way in an exchange; else it is nil
 	// plan returns the transaction that changes the names.
-	plan func() (coord.Transaction, error)
+	plan func() (txn.Transaction, error)
 }
 
 // moves returns the directories that move, with their new parents.
@@ -38,13 +38,13 @@ func (rn *dirRename) moves() (list []namespace.Reparent) {
 // againIfStale has a rename by key resolve its keys again if one of its directories was deleted.
 func (rn *Request) againIfStale(err error) error {
 	if rn.Via.ByKey() && object.IsKind(err, object.KindStale) {
-		return coord.Again(err)
+		return txn.Again(err)
 	}
 	return err
 }
 
 // renameDir moves a directory.
-func (svc *Service) renameDir(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (*namespace.Result, error) {
+func (svc *Service) renameDir(ctx context.Context, mut txn.Mutation, rn Request, e *namespace.Entry) (*namespace.Result, error) {
 	svc.route(&rn)
 	if err := svc.checkMovable(ctx, &rn, e); err != nil {
 		return nil, err
@@ -56,8 +56,8 @@ func (svc *Service) renameDir(ctx context.Context, mut coord.Mutation, rn Reques
 		return &namespace.Result{}, nil
 	}
 	var replaced object.InodeID
-	r, err := svc.attempt(ctx, mut, &rn, e, nil, func(ctx context.Context, mut coord.Mutation) (*namespace.Result, error) {
-		return svc.moveDirs(ctx, mut, &dirRename{Request: rn, entry: e, plan: func() (tx coord.Transaction, err error) {
+	r, err := svc.attempt(ctx, mut, &rn, e, nil, func(ctx context.Context, mut txn.Mutation) (*namespace.Result, error) {
+		return svc.moveDirs(ctx, mut, &dirRename{Request: rn, entry: e, plan: func() (tx txn.Transaction, err error) {
 			tx, replaced, err = svc.planMove(ctx, rn, e)
 			return tx, err
 		}})
@@ -73,11 +73,11 @@ func (svc *Service) renameDir(ctx context.Context, mut coord.Mutation, rn Reques
 
 // MoveDir moves the directory e of dir to a free name in the same bucket. It takes names as they are
 // stored, has no webhook events, and removes no implicit directory.
-func (svc *Service) MoveDir(ctx context.Context, mut coord.Mutation, dir object.InodeID, e *namespace.Entry, newDir object.InodeID, newName string) (*namespace.Result, error) {
+func (svc *Service) MoveDir(ctx context.Context, mut txn.Mutation, dir object.InodeID, e *namespace.Entry, newDir object.InodeID, newName string) (*namespace.Result, error) {
 	rn := Request{Dir: dir, Name: e.Name, NewDir: newDir, NewName: newName, flags: types.RenameFlags{NoReplace: true}}
 	svc.route(&rn)
 	return svc.moveDirs(ctx, mut, &dirRename{Request: rn, entry: e,
-		plan: func() (coord.Transaction, error) {
+		plan: func() (txn.Transaction, error) {
 			tx, _, err := svc.planMove(ctx, rn, e)
 			return tx, err
 		}})
@@ -87,7 +87,7 @@ func (svc *Service) MoveDir(ctx context.Context, mut coord.Mutation, dir object.
 func (svc *Service) againIfRemoved(ctx context.Context, rn Request, replaced object.InodeID) error {
 	_, sub, err := svc.Paths.EntriesUnder(ctx, rn.Via, rn.NewDir, rn.NewName)
 	if err == nil && (sub == nil || sub.Inode != replaced) {
-		return coord.Again(object.Errorf(object.KindConflict, "the destination changed concurrently"))
+		return txn.Again(object.Errorf(object.KindConflict, "the destination changed concurrently"))
 	}
 	return err
 }
@@ -104,13 +104,13 @@ func (svc *Service) againIfMoved(ctx context.Context, dir object.InodeID, name s
 		now = sub
 	}
 	if err != nil || now == nil || now.Inode != e.Inode || now.Renamed != e.Renamed {
-		return coord.Again(object.Errorf(object.KindConflict, "the name was changed concurrently"))
+		return txn.Again(object.Errorf(object.KindConflict, "the name was changed concurrently"))
 	}
 	return refusal
 }
 
 // planMove returns the transaction that moves a directory's name, and the directory that it replaces, or 0.
-func (svc *Service) planMove(ctx context.Context, rn Request, e *namespace.Entry) (tx coord.Transaction, replaced object.InodeID, _ error) {
+func (svc *Service) planMove(ctx context.Context, rn Request, e *namespace.Entry) (tx txn.Transaction, replaced object.InodeID, _ error) {
 	old, sub, err := svc.Paths.EntriesUnder(ctx, rn.Via, rn.target, rn.NewName)
 	switch {
 	case err != nil:
@@ -122,8 +122,8 @@ func (svc *Service) planMove(ctx context.Context, rn Request, e *namespace.Entry
 	}
 	put := &namespace.PutDentry{Dir: rn.target, Name: rn.NewName, Inode: e.Inode, Type: object.TypeDirectory, Mount: rn.Mount,
 		Look: !rn.flags.NoReplace, Renamed: svc.Cluster.Uses(formats.Splits)}
-	tx = coord.Transaction{
-		Operations: []coord.Operation{rn.SourceIntent(e)},
+	tx = txn.Transaction{
+		Operations: []txn.Operation{rn.SourceIntent(e)},
 		Decider:    rn.target.Partition(),
 		Via:        rn.Via,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {
@@ -133,14 +133,14 @@ func (svc *Service) planMove(ctx context.Context, rn Request, e *namespace.Entry
 	}
 	if sub != nil {
 		put.Replace = sub.Inode
-		tx.Operations = append(tx.Operations, coord.Operation{Partition: sub.Inode.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: sub.Inode}}})
+		tx.Operations = append(tx.Operations, txn.Operation{Partition: sub.Inode.Partition(), Do: namespace.Half{Dead: &namespace.Dead{Dir: sub.Inode}}})
 	}
 	return tx, put.Replace, nil
 }
 
 // moveDirs commits a rename. It takes the record only if a directory may change its bucket or its
 // scheme, or the cluster has no path epochs yet.
-func (svc *Service) moveDirs(ctx context.Context, mut coord.Mutation, rn *dirRename) (*namespace.Result, error) {
+func (svc *Service) moveDirs(ctx context.Context, mut txn.Mutation, rn *dirRename) (*namespace.Result, error) {
 	if !svc.isLocal() {
 		return svc.moveUnderRecord(ctx, mut, rn)
 	}
@@ -182,10 +182,10 @@ func (svc *Service) keepsSchemes(ctx context.Context, rn *dirRename) (bool, erro
 }
 
 // planFenced completes the rename's plan, so that it excludes loops and fences old paths without a lock.
-func (svc *Service) planFenced(ctx context.Context, rn *dirRename) (coord.Transaction, error) {
+func (svc *Service) planFenced(ctx context.Context, rn *dirRename) (txn.Transaction, error) {
 	// The intents make this check final, but a loop should not cost them, nor hide behind another error.
 	if err := svc.checkLoops(ctx, rn, nil); err != nil {
-		return coord.Transaction{}, err
+		return txn.Transaction{}, err
 	}
 	tx, err := rn.plan()
 	if err != nil {
@@ -193,7 +193,7 @@ func (svc *Service) planFenced(ctx context.Context, rn *dirRename) (coord.Transa
 	}
 	if rn.Dir != rn.NewDir {
 		for _, m := range rn.moves() {
-			tx.Operations = append(tx.Operations, coord.Operation{Partition: m.Dir.Partition(), Do: namespace.Half{Reparent: &m}})
+			tx.Operations = append(tx.Operations, txn.Operation{Partition: m.Dir.Partition(), Do: namespace.Half{Reparent: &m}})
 		}
 	}
 	tx.BeforeDecide = func(ctx context.Context, own namespace.TxID) error {

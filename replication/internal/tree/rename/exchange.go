@@ -4,14 +4,14 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // exchange swaps two names (RENAME_EXCHANGE); e is the first one's entry. Both names get intents,
 // so the deciding log entry changes nothing itself, and a reader sees both changes or neither.
-func (svc *Service) exchange(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (*namespace.Result, error) {
+func (svc *Service) exchange(ctx context.Context, mut txn.Mutation, rn Request, e *namespace.Entry) (*namespace.Result, error) {
 	svc.Coord.BetweenReads()
 	file, sub, err := svc.Paths.EntriesUnder(ctx, rn.Via, rn.target, rn.NewName)
 	if err != nil {
@@ -32,12 +32,12 @@ func (svc *Service) exchange(ctx context.Context, mut coord.Mutation, rn Request
 	if err := svc.checkMovable(ctx, &back, other); err != nil { // the caller checked e
 		return nil, err
 	}
-	r, err := svc.attempt(ctx, mut, &rn, e, other, func(ctx context.Context, mut coord.Mutation) (*namespace.Result, error) {
+	r, err := svc.attempt(ctx, mut, &rn, e, other, func(ctx context.Context, mut txn.Mutation) (*namespace.Result, error) {
 		if e.Type != object.TypeDirectory && other.Type != object.TypeDirectory {
 			return svc.exchangeFiles(ctx, mut, rn, e, other)
 		}
 		r, err := svc.moveDirs(ctx, mut, &dirRename{Request: rn, entry: e, back: other,
-			plan: func() (coord.Transaction, error) { return svc.planSwap(ctx, rn, e, other) }})
+			plan: func() (txn.Transaction, error) { return svc.planSwap(ctx, rn, e, other) }})
 		return r, svc.againIfMoved(ctx, rn.NewDir, rn.NewName, other, svc.againIfMoved(ctx, rn.Dir, rn.Name, e, err))
 	})
 	if err == nil && !r.Recalled {
@@ -55,20 +55,20 @@ func (svc *Service) confirmSame(ctx context.Context, rn Request, e *namespace.En
 	if e.Type != object.TypeDirectory {
 		n, err := svc.Coord.GetAttr(ctx, e.Inode)
 		if err != nil {
-			return coord.Again(err)
+			return txn.Again(err)
 		}
 		file, _, err := svc.Paths.Entries(ctx, rn.Dir, rn.Name)
 		if err == nil && n.Nlink > 1 && file != nil && file.Inode == e.Inode {
 			return nil
 		}
 	}
-	return coord.Again(object.Errorf(object.KindConflict, "the name was changed concurrently"))
+	return txn.Again(object.Errorf(object.KindConflict, "the name was changed concurrently"))
 }
 
 // exchangeFiles swaps two files, in one log entry if both names are in one partition. That entry swaps
 // whatever the names refer to, so versioned buckets need the transaction.
 func (svc *Service) exchangeFiles(
-	ctx context.Context, mut coord.Mutation, rn Request, e, other *namespace.Entry,
+	ctx context.Context, mut txn.Mutation, rn Request, e, other *namespace.Entry,
 ) (*namespace.Result, error) {
 	if rn.source.Partition() == rn.target.Partition() && rn.Replaces == nil {
 		r, err := svc.Coord.Commit(ctx, mut.Via(rn.Via), rn.source.Partition(), &namespace.Command{Move: rn.move()})
@@ -84,27 +84,27 @@ func (svc *Service) exchangeFiles(
 }
 
 // planSwap returns the transaction that swaps two names. Preparing the intents verifies what they refer to.
-func (svc *Service) planSwap(ctx context.Context, rn Request, e, other *namespace.Entry) (coord.Transaction, error) {
+func (svc *Service) planSwap(ctx context.Context, rn Request, e, other *namespace.Entry) (txn.Transaction, error) {
 	sides := [...]*namespace.Swap{
 		{Dir: rn.source, Name: rn.Name, Inode: e.Inode, Type: e.Type, To: other.Inode, ToType: other.Type, Explicit: rn.Mount,
 			Notices: rn.sourceNotices},
 		{Dir: rn.target, Name: rn.NewName, Inode: other.Inode, Type: other.Type, To: e.Inode, ToType: e.Type, Explicit: rn.Mount},
 	}
-	var ops []coord.Operation
+	var ops []txn.Operation
 	for _, side := range sides {
 		side.Renamed = side.ToType == object.TypeDirectory && svc.Cluster.Uses(formats.Splits)
-		ops = append(ops, coord.Operation{Partition: side.Dir.Partition(), Do: namespace.Half{Swap: side}})
+		ops = append(ops, txn.Operation{Partition: side.Dir.Partition(), Do: namespace.Half{Swap: side}})
 	}
 	for i, from := range sides {
 		if to := sides[1-i]; from.Type != object.TypeDirectory && svc.Cluster.Uses(formats.Tenants) {
 			recount, err := svc.recount(ctx, from.Dir, from.Name, from.Inode, to.Dir)
 			if err != nil {
-				return coord.Transaction{}, err
+				return txn.Transaction{}, err
 			}
 			from.In, to.Counted, ops = &recount.From, recount.To, append(ops, recounting(recount))
 		}
 	}
-	return coord.Transaction{
+	return txn.Transaction{
 		Operations: ops,
 		Decider:    rn.target.Partition(),
 		Via:        rn.Via,

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -25,7 +25,7 @@ func (svc *Service) recount(ctx context.Context, dir object.InodeID, name string
 		to, err = svc.Coord.GetAttr(ctx, newDir)
 	}
 	if object.IsKind(err, object.KindStale) || svc.Coord.Redirected(err) || err == nil && (e == nil || e.Inode != ino) {
-		err = coord.Again(object.Errorf(object.KindConflict, "the file or its directory was changed concurrently"))
+		err = txn.Again(object.Errorf(object.KindConflict, "the file or its directory was changed concurrently"))
 	}
 	if err != nil {
 		return nil, err
@@ -33,8 +33,8 @@ func (svc *Service) recount(ctx context.Context, dir object.InodeID, name string
 	return &namespace.Recount{Inode: ino, From: e.In, To: to.Home()}, nil
 }
 
-func recounting(r *namespace.Recount) coord.Operation {
-	return coord.Operation{Partition: r.Inode.Partition(), Do: namespace.Half{Recount: r}}
+func recounting(r *namespace.Recount) txn.Operation {
+	return txn.Operation{Partition: r.Inode.Partition(), Do: namespace.Half{Recount: r}}
 }
 
 // crossedBuckets returns the buckets to mark for a directory rename, or nil if it stays in one. The

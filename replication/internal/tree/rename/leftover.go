@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -86,7 +86,7 @@ func (svc *Service) dropName(ctx context.Context, id object.InodeID, drop, keep 
 	}
 	rn := Request{Dir: drop.Dir, Name: drop.Name, NewDir: keep.Dir, NewName: keep.Name}
 	svc.route(&rn)
-	_, err = svc.moveDirs(ctx, coord.Mutation{}, &dirRename{Request: rn, entry: e, plan: func() (coord.Transaction, error) {
+	_, err = svc.moveDirs(ctx, txn.Mutation{}, &dirRename{Request: rn, entry: e, plan: func() (txn.Transaction, error) {
 		return keeping(rn.target, keep.Name, id, rn.SourceIntent(e)), nil
 	}})
 	return err
@@ -96,17 +96,17 @@ func (svc *Service) dropName(ctx context.Context, id object.InodeID, drop, keep 
 // happening. It fails if the directory has lost that name.
 func (svc *Service) Reparent(ctx context.Context, id object.InodeID, name object.Spot) error {
 	return svc.Coord.Retry(ctx, func() error {
-		point := coord.Operation{Partition: id.Partition(), Do: namespace.Half{Reparent: &namespace.Reparent{Dir: id, Parent: name.Dir}}}
-		_, err := svc.Coord.Transact(ctx, coord.Mutation{}, keeping(svc.Coord.FragmentOf(name.Dir, name.Name), name.Name, id, point))
+		point := txn.Operation{Partition: id.Partition(), Do: namespace.Half{Reparent: &namespace.Reparent{Dir: id, Parent: name.Dir}}}
+		_, err := svc.Coord.Transact(ctx, txn.Mutation{}, keeping(svc.Coord.FragmentOf(name.Dir, name.Name), name.Name, id, point))
 		return err
 	})
 }
 
 // keeping returns a transaction that does op, provided that a directory has a name in a fragment.
-func keeping(fragment object.InodeID, name string, id object.InodeID, op coord.Operation) coord.Transaction {
+func keeping(fragment object.InodeID, name string, id object.InodeID, op txn.Operation) txn.Transaction {
 	stay := namespace.Half{Stay: &namespace.Named{Dir: fragment, Name: name + "/", Inode: id}}
-	return coord.Transaction{
-		Operations: []coord.Operation{op, {Partition: fragment.Partition(), Do: stay}},
+	return txn.Transaction{
+		Operations: []txn.Operation{op, {Partition: fragment.Partition(), Do: stay}},
 		Decider:    fragment.Partition(),
 		Decide: func([]*namespace.Result) *namespace.Decide {
 			return &namespace.Decide{DropRefs: &namespace.DropRefs{}} // a no-op: only the outcome matters

@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -79,7 +79,7 @@ func (svc *Service) checkLoop(ctx context.Context, isMoving func(object.InodeID)
 		}
 		ino, err := svc.Coord.DirAtRest(ctx, at, own)
 		if at != newDir && object.IsKind(err, object.KindStale) {
-			return coord.Again(err) // the directory below it has moved away since
+			return txn.Again(err) // the directory below it has moved away since
 		} else if err != nil {
 			return err
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -22,7 +22,7 @@ import (
 // partition. So does every directory rename until the cluster has path epochs.
 
 // moveUnderRecord is moveDirs under the record.
-func (svc *Service) moveUnderRecord(ctx context.Context, mut coord.Mutation, rn *dirRename) (*namespace.Result, error) {
+func (svc *Service) moveUnderRecord(ctx context.Context, mut txn.Mutation, rn *dirRename) (*namespace.Result, error) {
 	begin := &namespace.BeginRename{Inode: rn.entry.Inode, Dir: rn.Dir, Name: rn.Name, NewDir: rn.NewDir, NewName: rn.NewName}
 	if rn.back != nil {
 		begin.Back = rn.back.Inode
@@ -48,7 +48,7 @@ func (svc *Service) moveUnderRecord(ctx context.Context, mut coord.Mutation, rn 
 	return r, err
 }
 
-func (svc *Service) planUnderRecord(ctx context.Context, rn *dirRename, rec *namespace.DirRename) (tx coord.Transaction, err error) {
+func (svc *Service) planUnderRecord(ctx context.Context, rn *dirRename, rec *namespace.DirRename) (tx txn.Transaction, err error) {
 	if err := svc.revalidate(ctx, rn); err != nil {
 		return tx, err
 	}
@@ -79,14 +79,14 @@ func (svc *Service) planUnderRecord(ctx context.Context, rn *dirRename, rec *nam
 func (svc *Service) revalidate(ctx context.Context, rn *dirRename) error {
 	if rn.back == nil {
 		if _, sub, err := svc.Paths.Entries(ctx, rn.Dir, rn.Name); err != nil || sub == nil || sub.Inode != rn.entry.Inode {
-			return coord.Again(errors.Join(err, object.Errorf(object.KindConflict, "the directory was moved concurrently")))
+			return txn.Again(errors.Join(err, object.Errorf(object.KindConflict, "the directory was moved concurrently")))
 		}
 	}
 	if !rn.Via.ByKey() {
 		return nil
 	}
 	if now, err := svc.Paths.ReadEpoch(ctx); err != nil || now != rn.Via.Epoch {
-		return coord.Again(errors.Join(err, object.Errorf(object.KindConflict, "%w", errOutdatedKeys)))
+		return txn.Again(errors.Join(err, object.Errorf(object.KindConflict, "%w", errOutdatedKeys)))
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func (svc *Service) raiseForMove(ctx context.Context, rn Request, rec *namespace
 		return err
 	}
 	if current >= rec.Epoch {
-		return coord.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
+		return txn.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
 	}
 	crossed, err := svc.crossedBuckets(ctx, rn, rec)
 	if err != nil {
@@ -258,7 +258,7 @@ func (svc *Service) raiseEverywhere(ctx context.Context, raise *namespace.RaiseE
 		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	for id := range svc.Coord.PartitionIDs(coord.FirstData) {
+	for id := range svc.Coord.PartitionIDs(txn.FirstData) {
 		g.Go(func() error {
 			_, err := svc.Coord.Propose(ctx, id, &namespace.Command{RaiseEpoch: raise})
 			return err
@@ -270,7 +270,7 @@ func (svc *Service) raiseEverywhere(ctx context.Context, raise *namespace.RaiseE
 // localRecord returns the rename record in this node's replica of the control group, which may be stale.
 func (svc *Service) localRecord() (rec namespace.DirRename) {
 	if r := svc.Coord.Partitions()[object.Control].Local(); r != nil {
-		_ = coord.InLocalView(svc.Background.Context(), r, func(v *namespace.View) (err error) { // the zero record is safe
+		_ = txn.InLocalView(svc.Background.Context(), r, func(v *namespace.View) (err error) { // the zero record is safe
 			rec, err = v.Rename()
 			return err
 		})

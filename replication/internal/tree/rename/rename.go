@@ -14,11 +14,11 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -27,8 +27,8 @@ import (
 // Deps is everything that a Service uses.
 type Deps struct {
 	Background *background.Runner
-	Cluster    *cluster.Member
-	Coord      *coord.Coordinator
+	Cluster    *member.Member
+	Coord      *txn.Coordinator
 	Paths      *paths.Resolver
 	Dentries   *dentries.Editor
 	Pipeline   *pipeline.Pipeline
@@ -51,7 +51,7 @@ type Request struct {
 	Name, NewName string
 	flags         types.RenameFlags
 	Mount         bool
-	Via           coord.Resolution
+	Via           txn.Resolution
 	Ancestors     *namespace.Cascade // the ancestors of Dir
 	from, to      *paths.Location    // of a rename by key
 	tenure        *tenure            // of a rename by key
@@ -70,7 +70,7 @@ func (svc *Service) route(rn *Request) {
 // Rename moves a name atomically, as renameat2 does. A file may replace a file, and a directory an
 // empty directory.
 func (svc *Service) Rename(
-	ctx context.Context, mut coord.Mutation, dir object.InodeID, name string, newDir object.InodeID, newName string,
+	ctx context.Context, mut txn.Mutation, dir object.InodeID, name string, newDir object.InodeID, newName string,
 	f types.RenameFlags,
 ) error {
 	if err := paths.CheckName(newName); err != nil {
@@ -82,7 +82,7 @@ func (svc *Service) Rename(
 	if f.Whiteout && f.Exchange {
 		return object.Errorf(object.KindInvalid, "an exchange cannot leave a whiteout")
 	}
-	_, err := svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+	_, err := svc.Coord.Idempotent(ctx, mut, func(mut txn.Mutation) (*namespace.Result, error) {
 		return svc.renameAny(ctx, mut, Request{Dir: dir, Name: name, NewDir: newDir, NewName: newName, flags: f, Mount: true})
 	})
 	return err
@@ -91,7 +91,7 @@ func (svc *Service) Rename(
 // RenameObject moves an object or, if the keys end in "/", a directory tree. The cost does not
 // depend on the size of the tree.
 func (svc *Service) RenameObject(
-	ctx context.Context, mut coord.Mutation, bucket, key, newBucket, newKey string, f types.RenameFlags,
+	ctx context.Context, mut txn.Mutation, bucket, key, newBucket, newKey string, f types.RenameFlags,
 ) error {
 	if f.Whiteout {
 		return object.Errorf(object.KindNotSupported, "a rename by key cannot leave a whiteout")
@@ -100,7 +100,7 @@ func (svc *Service) RenameObject(
 	if err == nil {
 		var held tenure
 		defer svc.release(&held, true)
-		_, err = svc.Coord.Idempotent(ctx, mut, func(mut coord.Mutation) (*namespace.Result, error) {
+		_, err = svc.Coord.Idempotent(ctx, mut, func(mut txn.Mutation) (*namespace.Result, error) {
 			return svc.renameKeys(ctx, mut, &held, bucket, key, newBucket, newKey, f)
 		})
 	}
@@ -108,7 +108,7 @@ func (svc *Service) RenameObject(
 }
 
 func (svc *Service) renameKeys(
-	ctx context.Context, mut coord.Mutation, held *tenure, bucket, key, newBucket, newKey string, f types.RenameFlags,
+	ctx context.Context, mut txn.Mutation, held *tenure, bucket, key, newBucket, newKey string, f types.RenameFlags,
 ) (r *namespace.Result, err error) {
 	from, err := svc.Paths.Locate(ctx, bucket, key)
 	if err != nil {
@@ -151,7 +151,7 @@ func (svc *Service) renameKeys(
 	})
 }
 
-func (svc *Service) renameAny(ctx context.Context, mut coord.Mutation, rn Request) (*namespace.Result, error) {
+func (svc *Service) renameAny(ctx context.Context, mut txn.Mutation, rn Request) (*namespace.Result, error) {
 	name, file, sub, err := svc.Paths.MountEntry(ctx, rn.Dir, rn.Name)
 	if err != nil {
 		return nil, err
@@ -185,7 +185,7 @@ func (svc *Service) renameAny(ctx context.Context, mut coord.Mutation, rn Reques
 }
 
 // MoveFile renames anything but a directory; e is the source entry.
-func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry) (*namespace.Result, error) {
+func (svc *Service) MoveFile(ctx context.Context, mut txn.Mutation, rn Request, e *namespace.Entry) (*namespace.Result, error) {
 	svc.route(&rn)
 	if err := svc.checkMovable(ctx, &rn, e); err != nil {
 		return nil, err
@@ -193,7 +193,7 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 	if rn.flags.Exchange {
 		return svc.exchange(ctx, mut, rn, e)
 	}
-	return svc.attempt(ctx, mut, &rn, e, nil, func(ctx context.Context, mut coord.Mutation) (*namespace.Result, error) {
+	return svc.attempt(ctx, mut, &rn, e, nil, func(ctx context.Context, mut txn.Mutation) (*namespace.Result, error) {
 		r, err := svc.moveName(ctx, mut, rn, e, nil)
 		if r == nil || !r.Crosses {
 			return r, err
@@ -209,12 +209,12 @@ func (svc *Service) MoveFile(ctx context.Context, mut coord.Mutation, rn Request
 // attempt passes a rename through the pipeline. Unless that can apply it with its versions in one entry,
 // it completes rn and calls commit. other is the second entry of an exchange.
 func (svc *Service) attempt(
-	ctx context.Context, mut coord.Mutation, rn *Request, e, other *namespace.Entry,
-	commit func(context.Context, coord.Mutation) (*namespace.Result, error),
+	ctx context.Context, mut txn.Mutation, rn *Request, e, other *namespace.Entry,
+	commit func(context.Context, txn.Mutation) (*namespace.Result, error),
 ) (*namespace.Result, error) {
 	s := pipeline.Step{Step: namespace.Step{Move: rn.move()}, Location: rn.to,
 		Rename: &pipeline.Rename{Moving: e, Other: other, Whiteout: rn.whiteout, Source: rn.from, Via: rn.Via}}
-	s.Rename.Commit = func(ctx context.Context, mut coord.Mutation, source []namespace.Notice, replaces *object.InodeID) (*namespace.Result, error) {
+	s.Rename.Commit = func(ctx context.Context, mut txn.Mutation, source []namespace.Notice, replaces *object.InodeID) (*namespace.Result, error) {
 		// The events of a key are in order only if they are in the outbox of its name's partition.
 		if source != nil && other != nil && rn.source.Partition() != rn.target.Partition() && svc.Cluster.Uses(formats.SplitDelegations) {
 			rn.sourceNotices = &source
@@ -235,7 +235,7 @@ func (rn *Request) move() *namespace.Move {
 
 // moveName commits the rename of a file. Without recount, the result may ask for one.
 func (svc *Service) moveName(
-	ctx context.Context, mut coord.Mutation, rn Request, e *namespace.Entry, recount *namespace.Recount,
+	ctx context.Context, mut txn.Mutation, rn Request, e *namespace.Entry, recount *namespace.Recount,
 ) (*namespace.Result, error) {
 	srcPart, dstPart := rn.source.Partition(), rn.target.Partition()
 	// The source must not change if it is a temporary name, or the destination is a link to its file, because
@@ -253,14 +253,14 @@ func (svc *Service) moveName(
 	case old != nil && rn.flags.NoReplace:
 		return nil, object.Errorf(object.KindExists, "the destination already exists")
 	case rn.Replaces != nil && (old == nil && *rn.Replaces != 0 || old != nil && old.Inode != *rn.Replaces):
-		return nil, coord.Again(object.Errorf(object.KindConflict, "the destination changed concurrently"))
+		return nil, txn.Again(object.Errorf(object.KindConflict, "the destination changed concurrently"))
 	}
 	put := &namespace.PutDentry{Dir: rn.target, Name: rn.NewName, Inode: e.Inode, Type: e.Type, Mount: rn.Mount,
 		Look: !rn.flags.NoReplace, Moved: true, Unused: rn.unused}
 	if old != nil {
 		put.Replace = old.Inode
 	}
-	ops := []coord.Operation{rn.SourceIntent(e)}
+	ops := []txn.Operation{rn.SourceIntent(e)}
 	ops[0].Do.Moving.Hint = svc.Coord.Hint(rn.NewDir, rn.NewName)
 	ops[0].Do.Moving.Nearby = srcPart == dstPart && svc.Cluster.Uses(formats.VersionEdits)
 	// The events of a key are in order only if they are in the outbox of its name's partition.
@@ -270,9 +270,9 @@ func (svc *Service) moveName(
 	}
 	if recount != nil {
 		ops[0].Do.Moving.In = &recount.From
-		ops = []coord.Operation{recounting(recount), ops[0]}
+		ops = []txn.Operation{recounting(recount), ops[0]}
 	}
-	r, err := svc.Coord.Transact(ctx, mut, coord.Transaction{
+	r, err := svc.Coord.Transact(ctx, mut, txn.Transaction{
 		Operations: ops,
 		Decider:    dstPart,
 		Via:        rn.Via,
@@ -314,9 +314,9 @@ func (svc *Service) Touch(ctx context.Context, ino, dir object.InodeID, name str
 }
 
 // SourceIntent returns the participant operation that puts an intent on the source name.
-func (rn *Request) SourceIntent(e *namespace.Entry) coord.Operation {
+func (rn *Request) SourceIntent(e *namespace.Entry) txn.Operation {
 	dir := cmp.Or(rn.source, rn.Dir)
-	return coord.Operation{Partition: dir.Partition(),
+	return txn.Operation{Partition: dir.Partition(),
 		Do: namespace.Half{Moving: &namespace.Moving{Dir: dir, Name: rn.Name, Type: e.Type,
 			Inode: e.Inode, Cascade: rn.Ancestors, Explicit: rn.Mount, Whiteout: rn.whiteout}}}
 }

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -45,7 +45,7 @@ func place(s *control.State, open int, own object.PartitionID, others []object.P
 			}
 			best := was
 			for offset := range open {
-				id := coord.FirstData + object.PartitionID((int(own-coord.FirstData)+offset)%open)
+				id := txn.FirstData + object.PartitionID((int(own-txn.FirstData)+offset)%open)
 				if !slices.Contains(chosen, id) && (best == 0 || l.cost(id) < l.cost(best)) {
 					best = id
 				}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -142,7 +142,7 @@ func (svc *Service) Task() jobs.Task {
 			err = cmp.Or(err, lasting(svc.consider(ctx, dir, c)))
 		}
 		budget := scanRate
-		for p, r := range svc.Coord.Led(coord.FirstData) {
+		for p, r := range svc.Coord.Led(txn.FirstData) {
 			if review {
 				err = cmp.Or(err, lasting(svc.review(ctx, r)))
 			}
@@ -197,7 +197,7 @@ func (svc *Service) consider(ctx context.Context, id object.InodeID, c changes) 
 	}
 	var dir *object.Inode
 	names, trusted := 0, false
-	err := coord.InLocalView(ctx, r, func(v *namespace.View) (err error) {
+	err := txn.InLocalView(ctx, r, func(v *namespace.View) (err error) {
 		if dir, err = v.Inode(id); err != nil || dir.IsFragmented() {
 			return err
 		}
@@ -229,12 +229,12 @@ type scan struct {
 }
 
 // scan continues a search until it has used up a budget of names.
-func (svc *Service) scan(ctx context.Context, r *coord.Replica, s *scan, budget *int) error {
+func (svc *Service) scan(ctx context.Context, r *txn.Replica, s *scan, budget *int) error {
 	if *budget <= 0 || time.Now().Before(s.next) {
 		return nil
 	}
 	const seekCost = 16 // in names
-	return coord.InLocalView(ctx, r, func(v *namespace.View) error {
+	return txn.InLocalView(ctx, r, func(v *namespace.View) error {
 		for *budget > 0 {
 			dir, names, err := v.CountNames(s.from, svc.Large)
 			if err != nil || dir == 0 {
@@ -250,8 +250,8 @@ func (svc *Service) scan(ctx context.Context, r *coord.Replica, s *scan, budget 
 }
 
 // review widens the split directories of a partition if the cluster has outgrown them.
-func (svc *Service) review(ctx context.Context, r *coord.Replica) error {
-	split, err := coord.ReadLocal(r, splitInodes)
+func (svc *Service) review(ctx context.Context, r *txn.Replica) error {
+	split, err := txn.ReadLocal(r, splitInodes)
 	for _, n := range split {
 		if n.Split.Moved.All && n.Fragment == nil {
 			err = errors.Join(err, svc.repairOnce(ctx, n.ID), svc.widen(ctx, n))
@@ -263,9 +263,9 @@ func (svc *Service) review(ctx context.Context, r *coord.Replica) error {
 // CompletionTask resumes the splits that a failure or a pause has interrupted. Until then, no mount can
 // cache their directories.
 func (svc *Service) CompletionTask() jobs.Task {
-	return jobs.Task{First: reviewEvery, Every: reviewEvery, Backlog: coord.Backlog(svc.Coord, unfinishedSplits),
-		Run: svc.Coord.EachLed(coord.FirstData, func(ctx context.Context, _ *coord.Partition, r *coord.Replica) error {
-			split, err := coord.ReadLocal(r, unfinishedSplits)
+	return jobs.Task{First: reviewEvery, Every: reviewEvery, Backlog: txn.Backlog(svc.Coord, unfinishedSplits),
+		Run: svc.Coord.EachLed(txn.FirstData, func(ctx context.Context, _ *txn.Partition, r *txn.Replica) error {
+			split, err := txn.ReadLocal(r, unfinishedSplits)
 			for _, n := range split {
 				if svc.splitting.Load() != uint64(n.ID) && !svc.Cluster.Alone() {
 					err = cmp.Or(err, lasting(svc.Resume(ctx, n.ID)))

@@ -13,8 +13,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -22,8 +22,8 @@ import (
 // Deps is everything that a Service uses.
 type Deps struct {
 	Background *background.Runner
-	Cluster    *cluster.Member
-	Coord      *coord.Coordinator
+	Cluster    *member.Member
+	Coord      *txn.Coordinator
 	// IsDelegated reports whether a mount is caching a directory that this node leads.
 	IsDelegated func(dir object.InodeID) bool
 	// AnyNodeFull reports whether a node's metadata disk is at its reserve.
@@ -80,7 +80,7 @@ func (svc *Service) Begin(ctx context.Context, id object.InodeID, partitions []o
 			return err
 		}
 		begin := &namespace.BeginSplit{Dir: id, Shared: namespace.SharedAttrsOf(dir), Bucket: dir.Home()}
-		tx := coord.Transaction{Decider: id.Partition(), Decide: func(prepared []*namespace.Result) *namespace.Decide {
+		tx := txn.Transaction{Decider: id.Partition(), Decide: func(prepared []*namespace.Result) *namespace.Decide {
 			for _, r := range prepared {
 				begin.Fragments = append(begin.Fragments, r.Inode.ID)
 			}
@@ -90,9 +90,9 @@ func (svc *Service) Begin(ctx context.Context, id object.InodeID, partitions []o
 			if slices.Index(partitions, partitions[i]) != i {
 				return object.Errorf(object.KindInvalid, "partition %d is given twice for the fragments of a directory", partitions[i])
 			}
-			tx.Operations = append(tx.Operations, coord.Operation{Partition: partitions[i], Do: namespace.Half{Birth: &namespace.Birth{Node: node}}})
+			tx.Operations = append(tx.Operations, txn.Operation{Partition: partitions[i], Do: namespace.Half{Birth: &namespace.Birth{Node: node}}})
 		}
-		if _, err = svc.Coord.Transact(ctx, coord.Mutation{}, tx); err == nil {
+		if _, err = svc.Coord.Transact(ctx, txn.Mutation{}, tx); err == nil {
 			svc.Begun.Add(1)
 			svc.Coord.Log.Info("splitting a large or busy directory", "dir", dir.Directory(), "bucket_root", dir.Home(), "partitions", partitions)
 		}

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -28,7 +28,7 @@ func (vs *Store) PrepareLink(ctx context.Context, p *paths.Location, ino object.
 		return nil
 	}
 	file, err := vs.Coord.GetAttr(ctx, ino)
-	if err != nil || file.IsDir() || namespace.IsOnlyVersion(file) || !cluster.SavesVersion(v, file) ||
+	if err != nil || file.IsDir() || namespace.IsOnlyVersion(file) || !member.SavesVersion(v, file) ||
 		file.Retain.Holds(time.Now().UnixNano(), false) {
 		return types.IgnoreStale(err)
 	}
@@ -57,5 +57,5 @@ func (vs *Store) PrepareRestore(ctx context.Context, file *object.Inode, name st
 	if kind != KindNumbered || file.Nlink != 1 || file.Btime >= born && !file.Null {
 		return file, nil
 	}
-	return coord.InodeOf(vs.Coord.Apply(ctx, file.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: file.ID, Born: born}}))
+	return txn.InodeOf(vs.Coord.Apply(ctx, file.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: file.ID, Born: born}}))
 }

@@ -3,11 +3,11 @@ package versions
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -75,9 +75,9 @@ func Changed(before, after *object.Inode) bool {
 	return !namespace.RetainedAs(before).Matches(after)
 }
 
-// ErrChanged returns the coord.ErrAgain for a file that changed while it was being saved.
+// ErrChanged returns the txn.ErrAgain for a file that changed while it was being saved.
 func ErrChanged() error {
-	return coord.Again(object.Errorf(object.KindConflict, "the object is changing too often: try again"))
+	return txn.Again(object.Errorf(object.KindConflict, "the object is changing too often: try again"))
 }
 
 // PutCopy stores a provisional copy of a file under a free name in a version directory, as clusters did
@@ -97,7 +97,7 @@ func (vs *Store) PutCopy(ctx context.Context, at *paths.Location, suffix string,
 		return nil, err
 	}
 	part := src.ID.Partition()
-	mut, done, err := vs.Quota.Spend(ctx, coord.Mutation{InVersions: true}, quota.Growth{In: at.Dir, Partition: part, Usage: namespace.Usage{Inodes: 1}})
+	mut, done, err := vs.Quota.Spend(ctx, txn.Mutation{InVersions: true}, quota.Growth{In: at.Dir, Partition: part, Usage: namespace.Usage{Inodes: 1}})
 	if err != nil {
 		return nil, err
 	}
@@ -107,8 +107,8 @@ func (vs *Store) PutCopy(ctx context.Context, at *paths.Location, suffix string,
 		return nil, err
 	}
 	birth := &namespace.Birth{Node: node, Body: &body, Origin: &namespace.Origin{Inode: src.ID, Content: src.Content}}
-	result, err := vs.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations: []coord.Operation{{Partition: part, Do: namespace.Half{Birth: birth}}},
+	result, err := vs.Coord.Transact(ctx, mut, txn.Transaction{
+		Operations: []txn.Operation{{Partition: part, Do: namespace.Half{Birth: birth}}},
 		Decider:    at.Dir.Partition(),
 		Via:        at.Via,
 		Decide: func(prepared []*namespace.Result) *namespace.Decide {

@@ -3,8 +3,8 @@ package versions
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -24,7 +24,7 @@ func PartitionAbove(p *paths.Location, levels int) object.PartitionID {
 // makeDirs creates the missing directories of at, the location of a version of p, except for the
 // last few. It updates at.
 func (vs *Store) makeDirs(ctx context.Context, at, p *paths.Location, except int, forRemoval bool) error {
-	mut := coord.Mutation{InVersions: true, ForRemoval: forRemoval}
+	mut := txn.Mutation{InVersions: true, ForRemoval: forRemoval}
 	for len(at.Missing) > except {
 		rest := at.Missing[1:]
 		at.Missing = at.Missing[:1]

@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -58,7 +58,7 @@ func (vs *Store) putShared(ctx context.Context, at *paths.Location, node object.
 			return nil, err
 		}
 	}
-	result, err := vs.Dentries.Put(ctx, coord.Mutation{InVersions: true}, at,
+	result, err := vs.Dentries.Put(ctx, txn.Mutation{InVersions: true}, at,
 		&namespace.Put{Dir: at.Dir, Name: at.Name, Node: node, Body: body, Exclusive: true})
 	vs.Content.FinishStaged(at.Dir.Partition(), body, result, err)
 	return result, err

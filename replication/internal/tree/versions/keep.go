@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
-	"github.com/skshohagmiah/bucketdb/replication/internal/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -22,8 +22,8 @@ import (
 // Store is safe for concurrent use.
 type Store struct {
 	Background *background.Runner
-	Cluster    *cluster.Member
-	Coord      *coord.Coordinator
+	Cluster    *member.Member
+	Coord      *txn.Coordinator
 	Content    *content.Store
 	Paths      *paths.Resolver
 	Quota      *quota.Enforcer
@@ -31,7 +31,7 @@ type Store struct {
 }
 
 // dropNull removes a superseded null version. If that fails, listings hide it.
-func (vs *Store) dropNull(ctx context.Context, mut coord.Mutation, p *paths.Location) {
+func (vs *Store) dropNull(ctx context.Context, mut txn.Mutation, p *paths.Location) {
 	k, err := vs.FindNull(ctx, p.Bucket, p.Key)
 	if k != nil {
 		err = types.IgnoreNotFound(vs.Drop(ctx, mut, p.Bucket, p.Key, k.Name))
@@ -41,8 +41,8 @@ func (vs *Store) dropNull(ctx context.Context, mut coord.Mutation, p *paths.Loca
 
 // Drop permanently removes a noncurrent version, unless it is locked. It returns KindNotFound if
 // the version does not exist or has just been restored.
-func (vs *Store) Drop(ctx context.Context, mut coord.Mutation, root object.InodeID, key, name string) error {
-	mut = coord.Mutation{BypassGovernance: mut.BypassGovernance, InVersions: true}
+func (vs *Store) Drop(ctx context.Context, mut txn.Mutation, root object.InodeID, key, name string) error {
+	mut = txn.Mutation{BypassGovernance: mut.BypassGovernance, InVersions: true}
 	return vs.Coord.Retry(ctx, func() error {
 		at, err := vs.Locate(ctx, root, key, name)
 		if err == nil && !at.Found() {
@@ -62,9 +62,9 @@ func (vs *Store) Drop(ctx context.Context, mut coord.Mutation, root object.Inode
 }
 
 // dropAt permanently removes the version i at a location, unless it is locked. Other links remain.
-func (vs *Store) dropAt(ctx context.Context, mut coord.Mutation, at *paths.Location, i *object.Inode) error {
-	_, err := vs.Coord.Transact(ctx, mut, coord.Transaction{
-		Operations: []coord.Operation{{Partition: i.ID.Partition(),
+func (vs *Store) dropAt(ctx context.Context, mut txn.Mutation, at *paths.Location, i *object.Inode) error {
+	_, err := vs.Coord.Transact(ctx, mut, txn.Transaction{
+		Operations: []txn.Operation{{Partition: i.ID.Partition(),
 			Do: namespace.Half{Hold: &namespace.Hold{Inode: i.ID, Final: true, Bypass: mut.BypassGovernance,
 				Version: vs.Dentries.CountsVersion(mut)}}}},
 		Decider: at.Dir.Partition(),
@@ -79,7 +79,7 @@ func (vs *Store) dropAt(ctx context.Context, mut coord.Mutation, at *paths.Locat
 // AddDeleteMarker adds a delete marker to a key and returns its ID, or "" in an unversioned bucket.
 // A quota never blocks a deletion, so the marker may exceed it. If nothing was deleted and the
 // quota is full, no marker is added. Since formats.VersionEdits, package pipeline adds all markers.
-func (vs *Store) AddDeleteMarker(ctx context.Context, mut coord.Mutation, bucket, key string, deleted bool) (string, error) {
+func (vs *Store) AddDeleteMarker(ctx context.Context, mut txn.Mutation, bucket, key string, deleted bool) (string, error) {
 	if strings.HasSuffix(key, "/") || !deleted && paths.CheckKey(key, true) != nil {
 		return "", nil
 	}
@@ -107,7 +107,7 @@ func (vs *Store) AddDeleteMarker(ctx context.Context, mut coord.Mutation, bucket
 		return "", err
 	}
 	name := FormatName(max(time.Now().UnixNano(), latest+1), kind)
-	mut = coord.Mutation{InVersions: true}
+	mut = txn.Mutation{InVersions: true}
 	err = vs.Coord.Retry(ctx, func() error {
 		at, err := vs.Locate(ctx, root, key, name)
 		if err != nil {

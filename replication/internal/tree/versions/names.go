@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -83,7 +83,7 @@ func VersionTime(id string) time.Time {
 
 // NameOf returns the name suffix that an object has, or would have, as a noncurrent version.
 func NameOf(v *control.Versioning, i *object.Inode) string {
-	if cluster.IsNullVersion(v, i) {
+	if member.IsNullVersion(v, i) {
 		return FormatName(i.Btime, kindNull)
 	}
 	return FormatName(i.Btime, KindNumbered)

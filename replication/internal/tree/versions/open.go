@@ -3,9 +3,9 @@ package versions
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/coord"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -29,7 +29,7 @@ func (vs *Store) OpenVersion(ctx context.Context, bucket, key, id string) (r *co
 }
 
 // StatVersion describes a version of an object. IDs and errors are as for OpenVersion.
-func (vs *Store) StatVersion(ctx context.Context, mut coord.Mutation, bucket, key, id string) (o types.Object, err error) {
+func (vs *Store) StatVersion(ctx context.Context, mut txn.Mutation, bucket, key, id string) (o types.Object, err error) {
 	if id == "" {
 		return vs.Paths.Stat(ctx, mut, bucket, key)
 	}

@@ -1,0 +1,208 @@
+package buckets
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// SetCompression sets the compression of new writes to a bucket: "zstd", "snappy", "none" or
+// DefaultCompression; anything else is KindInvalid. Other nodes follow within a second.
+func (svc *Service) SetCompression(ctx context.Context, mut txn.Mutation, bucket, name string) error {
+	value, err := content.CompressionAttr(name)
+	var b types.Bucket
+	if err == nil {
+		b, err = svc.Paths.Bucket(ctx, bucket)
+	}
+	if err != nil {
+		return object.WithOp(err, "set compression", bucket, "")
+	}
+	_, err = svc.Coord.Idempotent(ctx, mut, func(mut txn.Mutation) (*namespace.Result, error) {
+		set := &namespace.SetXattr{Inode: b.Root, Name: content.AttrCompression, Value: value, Remove: value == nil}
+		return svc.Coord.Commit(ctx, mut, b.Root.Partition(), &namespace.Command{SetXattr: set})
+	})
+	if value == nil && object.IsKind(err, object.KindNoAttr) {
+		err = nil
+	}
+	if err == nil {
+		svc.Content.CacheCompression(b.Root, string(value))
+	}
+	return object.WithOp(err, "set compression", bucket, "")
+}
+
+// SetEncryption turns encryption of new writes on or off for all APIs. Existing data is unchanged.
+func (svc *Service) SetEncryption(ctx context.Context, mut txn.Mutation, bucket string, on bool) error {
+	b, err := svc.Paths.Bucket(ctx, bucket)
+	if err == nil && on {
+		if _, err = svc.Keys.Current(); err == nil {
+			err = svc.Peers.CheckEncryptionKey(ctx)
+		}
+	}
+	if err == nil {
+		err = svc.Encryption.Set(ctx, mut, b.Root, !on)
+	}
+	return object.WithOp(err, "set encryption", bucket, "")
+}
+
+// dropEncryption removes the encryption setting of a deleted bucket.
+func (svc *Service) dropEncryption(ctx context.Context, root object.InodeID) {
+	if root != 0 && svc.Cluster.Encrypts(root) {
+		err := svc.Coord.Administer(ctx, txn.Mutation{}, "drop encryption",
+			&control.Command{SetEncryption: &control.SetEncryption{Bucket: root, Off: true}})
+		svc.Background.LogFailure("removing a deleted bucket's encryption setting", err)
+	}
+}
+
+// SetQuota sets or removes a bucket's quota. A bucket that already exceeds it rejects growth but
+// loses nothing. Before protocol 14, other nodes follow only shortly after it returns.
+func (svc *Service) SetQuota(ctx context.Context, mut txn.Mutation, bucket string, q types.Quota) (types.Bucket, error) {
+	b, err := svc.Paths.Bucket(ctx, bucket)
+	if err != nil {
+		return types.Bucket{}, err
+	}
+	if q.SnapshotBytes != 0 {
+		if err := svc.Coord.Require(ctx, formats.Tenants); err != nil {
+			return types.Bucket{}, object.WithOp(err, "set quota", bucket, "")
+		}
+	}
+	was, _ := svc.Cluster.State().Quota(b.Root)
+	c := &control.Command{SetQuota: &control.SetQuota{Bucket: b.Root,
+		Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes, SnapshotBytes: q.SnapshotBytes, Creator: was.Creator}}}
+	if err = svc.Coord.Administer(ctx, mut, "set quota", c); err == nil && !svc.Cluster.Uses(formats.Tenants) {
+		// Start a tree walk to count what has not been counted yet.
+		_, err = svc.Coord.Commit(ctx, txn.Mutation{Token: txn.NewSessionToken()}, b.Root.Partition(),
+			&namespace.Command{Rewrite: &namespace.Rewrite{Dir: b.Root, Keep: true, Bucket: b.Root}})
+	}
+	if err == nil {
+		err = svc.Coord.AwaitAdoption(ctx)
+	}
+	if err == nil && svc.Cluster.Uses(formats.Tenants) {
+		err = svc.awaitSettings(ctx)
+	}
+	if err != nil {
+		return types.Bucket{}, object.WithOp(err, "set quota", bucket, "")
+	}
+	b.Quota = q
+	return b, nil
+}
+
+// SetVersioning enables or suspends versioning. Existing versions remain.
+func (svc *Service) SetVersioning(ctx context.Context, mut txn.Mutation, bucket string, enabled bool) error {
+	b, err := svc.Paths.Bucket(ctx, bucket)
+	if err == nil {
+		err = svc.Coord.Administer(ctx, mut, "set versioning",
+			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Enabled: enabled, Now: time.Now().UnixNano()}})
+	}
+	if err == nil {
+		err = svc.Coord.AwaitAdoption(ctx)
+	}
+	if err == nil {
+		err = svc.awaitSettings(ctx)
+	}
+	return object.WithOp(err, "set versioning", bucket, "")
+}
+
+// awaitSettings returns once no node acts on the settings from before a committed change.
+func (svc *Service) awaitSettings(ctx context.Context) error {
+	if err := svc.Coord.AnnounceSettings(ctx); err != nil {
+		return err
+	}
+	return svc.Peers.AwaitSettings(ctx)
+}
+
+// dropVersioning removes the versioning setting of a deleted bucket.
+func (svc *Service) dropVersioning(ctx context.Context, root object.InodeID) {
+	if svc.Cluster.Versioning(root) != nil {
+		err := svc.Coord.Administer(ctx, txn.Mutation{}, "drop versioning",
+			&control.Command{SetVersioning: &control.SetVersioning{Bucket: root, Forget: true}})
+		svc.Background.LogFailure("removing a deleted bucket's versioning setting", err)
+	}
+}
+
+// SetMountRetention sets whether the default retention covers the files of mounts.
+func (svc *Service) SetMountRetention(ctx context.Context, mut txn.Mutation, bucket string, on bool) error {
+	b, err := svc.Paths.Bucket(ctx, bucket)
+	if err == nil {
+		err = svc.Coord.Require(ctx, formats.MountRetention)
+	}
+	if err == nil {
+		err = svc.Coord.Administer(ctx, mut, "set mount retention",
+			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, MountRetention: &on}})
+	}
+	if err == nil {
+		err = svc.Coord.AwaitAdoption(ctx)
+	}
+	if err == nil {
+		err = svc.awaitSettings(ctx)
+	}
+	return object.WithOp(err, "set mount retention", bucket, "")
+}
+
+// SetLocks permanently enables object lock on a versioned bucket, and sets the default retention.
+func (svc *Service) SetLocks(ctx context.Context, mut txn.Mutation, bucket string, r types.Retention) error {
+	b, err := svc.Paths.Bucket(ctx, bucket)
+	if err == nil {
+		err = svc.Coord.Administer(ctx, mut, "set object lock",
+			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Locks: &r}})
+	}
+	if err == nil {
+		err = svc.Coord.AwaitAdoption(ctx)
+	}
+	if err == nil {
+		err = svc.awaitSettings(ctx)
+	}
+	return object.WithOp(err, "set object lock", bucket, "")
+}
+
+// SetWebhook sets the webhook for all changes that begin after it returns. A nil h removes the
+// webhook and drops pending events. It returns KindInvalid for an invalid webhook, and KindVersion
+// if a node's release lacks webhooks.
+func (svc *Service) SetWebhook(ctx context.Context, mut txn.Mutation, bucket string, h *types.Webhook) error {
+	b, err := svc.Paths.Bucket(ctx, bucket)
+	if err == nil && h != nil {
+		named := *h
+		named.Name, h = bucket, &named
+		err = h.Validate()
+	}
+	if err == nil {
+		err = svc.Coord.Administer(ctx, mut, "set webhook",
+			&control.Command{SetWebhook: &control.SetWebhook{Bucket: b.Root, Hook: h}})
+	}
+	if err == nil {
+		err = svc.Coord.AwaitAdoption(ctx)
+	}
+	if err == nil {
+		err = svc.awaitSettings(ctx)
+	}
+	return object.WithOp(err, "set webhook", bucket, "")
+}
+
+// endWebhook marks a deleted bucket's webhook as ended. It remains to deliver pending events.
+func (svc *Service) endWebhook(ctx context.Context, root object.InodeID) {
+	if svc.Cluster.Webhook(root) != nil {
+		err := svc.Coord.Administer(ctx, txn.Mutation{}, "end webhook",
+			&control.Command{SetWebhook: &control.SetWebhook{Bucket: root, Ended: true, Now: svc.Cluster.Now().UnixNano()}})
+		svc.Background.LogFailure("ending a deleted bucket's webhook", err)
+	}
+}
+
+// DropEndedWebhooks removes the webhooks of long-deleted buckets.
+func (svc *Service) DropEndedWebhooks(ctx context.Context, now time.Time) (failed error) {
+	if s := svc.Cluster.State(); s != nil {
+		for _, h := range s.Webhooks {
+			if h.Over(now) {
+				failed = cmp.Or(failed, svc.Coord.Administer(ctx, txn.Mutation{}, "drop webhook",
+					&control.Command{SetWebhook: &control.SetWebhook{Bucket: h.Bucket}}))
+			}
+		}
+	}
+	return failed
+}

@@ -1,0 +1,117 @@
+// Package notices derives the webhook events of a change and adds them to its mutation. The log
+// entry that commits the change stores them in its partition's outbox, and package outbox delivers
+// them.
+package notices
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Notifier is safe for concurrent use.
+type Notifier struct {
+	Background *background.Runner
+	Cluster    *member.Member
+	Coord      *txn.Coordinator
+	Paths      *paths.Resolver
+}
+
+// The S3 names of events.
+const (
+	EventPut      = namespace.Created + "Put"
+	EventCopy     = namespace.Created + "Copy"
+	EventComplete = namespace.Created + "CompleteMultipartUpload"
+	EventDelete   = namespace.Deleted
+	EventMarker   = "s3:ObjectRemoved:DeleteMarkerCreated"
+)
+
+// For returns an event about a file or directory at a location, and whether a webhook wants it. If obj is
+// zero, the commit fills it in from the object that it creates.
+func For(h *types.Webhook, p *paths.Location, isDir bool, event string, obj namespace.Object) (n namespace.Notice, wanted bool) {
+	n = namespace.Notice{Bucket: p.Bucket, Key: p.Key, Event: event, Object: obj}
+	if isDir && !p.IsDir {
+		n.Key += "/"
+	}
+	if p.Key == "" { // see LocateChange
+		n.At = &object.Spot{Dir: p.Dir, Name: p.Name}
+		return n, h != nil
+	}
+	return n, h != nil && !strings.HasPrefix(n.Key, "\x00") && h.Wants(event, n.Key)
+}
+
+// mayHaveWebhook cheaply reports whether dir may be in a bucket with a webhook.
+func (nt *Notifier) mayHaveWebhook(ctx context.Context, dir object.InodeID) (bool, error) {
+	if !nt.Cluster.HasWebhooks() {
+		return false, nil
+	}
+	bucket, err := nt.Paths.ChargedBucket(ctx, dir)
+	return bucket == 0 || bucket == object.RootInode || nt.Cluster.Webhook(bucket) != nil, err
+}
+
+// Locate returns the location of a name in dir, or nil if its bucket has no webhook. It returns
+// KindStale if dir was deleted.
+func (nt *Notifier) Locate(ctx context.Context, dir object.InodeID, name string) (*paths.Location, error) {
+	if may, err := nt.mayHaveWebhook(ctx, dir); err != nil || !may {
+		return nil, err
+	}
+	p, err := nt.Paths.LocateName(ctx, dir, name, func(root object.InodeID) bool { return nt.Cluster.Webhook(root) != nil })
+	if object.IsKind(err, object.KindStale) {
+		if _, dirErr := nt.Coord.GetAttr(ctx, dir); dirErr == nil {
+			return nil, object.Errorf(object.KindConflict,
+				"an ancestor directory is missing: unless it is being renamed, run \"bucketdb cluster check\" (%w)",
+				errors.Unwrap(err))
+		}
+	}
+	return p, err
+}
+
+// LocateChange is Locate for a client's mutation, which must not fail because an ancestor is
+// unreadable. The location then has an empty Key, which is resolved at delivery.
+func (nt *Notifier) LocateChange(ctx context.Context, dir object.InodeID, name string) *paths.Location {
+	if !nt.Cluster.HasWebhooks() {
+		return nil
+	}
+	bounded, cancel := context.WithTimeout(ctx, LocateTimeout)
+	defer cancel()
+	p, err := nt.Locate(bounded, dir, name)
+	if err == nil {
+		return p
+	}
+	bucket, bucketErr := nt.Paths.ChargedBucket(ctx, dir)
+	// If dir is unreadable, the mutation, which is in the same partition, fails too.
+	if bucketErr != nil || nt.Cluster.Webhook(bucket) == nil {
+		return nil
+	}
+	nt.Background.LogFailure("resolving the key of a webhook event", err)
+	return &paths.Location{Dir: dir, Name: name, Bucket: bucket}
+}
+
+// Watch makes in-place writes to a file be reported under a name, if its bucket has a webhook.
+func (nt *Notifier) Watch(ctx context.Context, ino, dir object.InodeID, name string) error {
+	if nt.LocateChange(ctx, dir, name) == nil {
+		return nil
+	}
+	at := object.Spot{Dir: dir, Name: name}
+	i, err := nt.Coord.GetAttr(ctx, ino)
+	if err != nil || i.IsDir() || i.At != nil && *i.At == at {
+		return types.IgnoreStale(err)
+	}
+	if e, err := nt.Paths.Entry(ctx, dir, name, false, nil); err == nil && (e == nil || e.Inode != ino) {
+		return nil // it was renamed since
+	}
+	_, err = nt.Coord.Apply(ctx, ino.Partition(), &namespace.Command{Watch: &namespace.Watch{Inode: ino, At: at}})
+	return types.IgnoreStale(err)
+}
+
+// LocateTimeout bounds the search for the key of a file.
+const LocateTimeout = 2 * time.Second

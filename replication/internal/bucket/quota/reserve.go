@@ -1,0 +1,301 @@
+package quota
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A mount acknowledges write(2) before it sends the bytes, so it first reserves space. A quota is
+// reserved by a grant. Disk space is reserved in the memory of one node, which reports that to the
+// others. See DESIGN.md, "Reservations".
+
+const (
+	// reservationLease is how long a reservation lasts without renewal.
+	reservationLease = 10 * time.Second
+	// maxReservations bounds a node's reservations, and maxBucketReservations those for one bucket.
+	maxReservations, maxBucketReservations = 4096, 256
+	// Beyond its need, a session gets at most 1/spareDivisor of the remaining space.
+	spareDivisor = 4
+)
+
+// ReserveOptions gives the bytes to reserve in total, including those already reserved.
+type ReserveOptions struct {
+	Least, Most int64
+	// LeastFiles and MostFiles are the same for files and directories, which only a quota limits.
+	LeastFiles, MostFiles int64
+	// QuotaOnly neither checks nor reserves disk space. It is for clients that may not learn how
+	// full the disks are.
+	QuotaOnly bool
+}
+
+// Reservation is the result of Reserve.
+type Reservation struct {
+	Bytes int64 // reserved now; less than Least means refused
+	// After a refusal, Quota reports that the bucket's quota is the limit, not the disks. Contested
+	// reports that only other reservations, which may be released, are in the way.
+	Quota, Contested bool
+	Files            int64 // as Bytes
+	// Recalling reports that the refusal ends once other clients have returned their spare, or the
+	// grants of those that have not renewed since the recall have lapsed.
+	Recalling bool
+	// Anywhere reports that writes through any node consume it, not only those through this one.
+	Anywhere bool
+	// Versioned reports that overwrites consume it too.
+	Versioned bool
+	// Granted reports that it is a grant of a quota, even if the disks are low and it is not Anywhere.
+	Granted bool
+}
+
+// Reserve sets how much space in dir's bucket is reserved for the client, for 10 s. Its writes consume
+// it, and no quota refuses them until it is used up. Other reservations cannot take the space, nor
+// can other writes if there is a quota.
+//
+// A refusal keeps the previous reservation, up to Least. Reserve returns KindInvalid for a missing
+// token or invalid sizes, and KindBusy if there are too many reservations.
+func (enf *Enforcer) Reserve(ctx context.Context, mut txn.Mutation, dir object.InodeID, o ReserveOptions) (Reservation, error) {
+	valid := func(least, most int64) bool { return 0 <= least && least <= most && most <= object.MaxFileSize }
+	if mut.Token.Session.IsZero() || !valid(o.Least, o.Most) || !valid(o.LeastFiles, o.MostFiles) {
+		return Reservation{}, object.Errorf(object.KindInvalid,
+			"a reservation needs a session's token, and 0 <= least <= most <= %d for bytes and for files", int64(object.MaxFileSize))
+	}
+	if err := enf.Coord.ConfirmSettingsIn(ctx, dir.Partition()); err != nil {
+		return Reservation{}, err
+	}
+	owner, err := enf.bucketOf(ctx, dir)
+	if err != nil {
+		return Reservation{}, err
+	}
+	key := reservationKey{mut.Token.Session, cmp.Or(owner, object.RootInode)}
+	q, ok, err := enf.QuotaAt(ctx, key.bucket)
+	if err != nil {
+		return Reservation{}, err
+	}
+	if !ok || !enf.UsesGrants(ctx) {
+		r, err := enf.reserveHere(ctx, key, q, o)
+		r.Files = o.MostFiles
+		return r, err
+	}
+	grant, err := enf.reserveGrant(ctx, mut, q, o)
+	if err != nil || o.QuotaOnly || grant.Bytes < o.Least {
+		return grant, err
+	}
+	scheme, err := enf.schemeAt(ctx, key.bucket)
+	if _, low := enf.FreeDisks(ctx, scheme); err != nil || !low {
+		return grant, err
+	}
+	o.Most = grant.Bytes
+	disks, err := enf.reserveHere(ctx, key, control.Quota{}, o)
+	if grant.Bytes, grant.Anywhere = disks.Bytes, false; disks.Bytes < o.Least {
+		grant.Quota, grant.Contested = false, disks.Contested
+	}
+	return grant, err
+}
+
+// reserveHere makes a reservation in this node's memory. q is zero unless the cluster lacks grants.
+func (enf *Enforcer) reserveHere(ctx context.Context, key reservationKey, q control.Quota, o ReserveOptions) (Reservation, error) {
+	want := o.Least
+	if o.Most > o.Least {
+		estimate, err := enf.headroomOf(ctx, key.bucket, q, o.QuotaOnly, time.Time{})
+		if err != nil {
+			return Reservation{}, err
+		}
+		want += min(o.Most-o.Least, max(0, estimate.available+enf.reservations.granted(key)-o.Least)/spareDivisor)
+	}
+	// Record the request before polling the other nodes, so that of two requests for the last space
+	// at least one sees the other.
+	r, more, err := enf.reservations.request(key, want, !o.QuotaOnly)
+	if err != nil || more == 0 {
+		return Reservation{Bytes: want}, err
+	}
+	had := want - more
+	now, err := enf.headroomOf(ctx, key.bucket, q, o.QuotaOnly, time.Now())
+	if got := min(more, now.available+more); err == nil && had+got >= o.Least {
+		enf.reservations.grant(r, more, max(0, got))
+		return Reservation{Bytes: had + max(0, got)}, nil
+	}
+	enf.reservations.grant(r, more, 0)
+	return Reservation{Bytes: had, Quota: now.quota, Contested: now.left >= o.Least}, err
+}
+
+// headroom is the free space of a bucket, in bytes.
+type headroom struct {
+	left      int64 // ignoring reservations
+	available int64 // after all reservations and requests; may be negative
+	quota     bool  // the quota is the limit, not the disks
+}
+
+// headroomOf returns a bucket's free space. since is as for remoteSpace.
+func (enf *Enforcer) headroomOf(ctx context.Context, bucket object.InodeID, q control.Quota, quotaOnly bool, since time.Time) (headroom, error) {
+	v := headroom{left: math.MaxInt64 / 4, available: math.MaxInt64 / 4}
+	if q.Bytes > 0 {
+		reserved := enf.reservedIn(ctx, bucket, since) // before the usage, so concurrent writes count at least once
+		left, err := enf.remaining(ctx, q, cmp.Or(since, recently()))
+		if err != nil {
+			return v, err
+		}
+		v = headroom{left: left.Bytes, available: left.Bytes - reserved, quota: true}
+	}
+	if quotaOnly {
+		return v, nil
+	}
+	scheme, err := enf.schemeAt(ctx, bucket)
+	if err != nil {
+		return v, err
+	}
+	u, reservedBytes, err := enf.capacity(ctx, scheme, since)
+	free := int64(min(u.FreeBytes, math.MaxInt64/4))
+	return headroom{left: min(v.left, free), available: min(v.available, free-reservedBytes),
+		quota: v.quota && v.available <= free-reservedBytes}, err
+}
+
+// reservedIn returns the bytes reserved in a bucket on all nodes. since is as for remoteSpace.
+func (enf *Enforcer) reservedIn(ctx context.Context, bucket object.InodeID, since time.Time) int64 {
+	return sumReserved(enf.reservations.list(), enf.remoteSpace(ctx, since), func(r reservationInfo) bool {
+		return r.Bucket == bucket
+	})
+}
+
+// sumReserved sums the reservations that include selects. A session that switched nodes leaves a
+// reservation behind, so each counts once: with this node's value, or else with the largest.
+func sumReserved(own []reservationInfo, others map[control.NodeID]spaceReport, include func(reservationInfo) bool) (sum int64) {
+	bytes := map[reservationKey]int64{}
+	for _, report := range others {
+		for _, r := range report.Reserved {
+			if key := (reservationKey{r.Session, r.Bucket}); include(r) {
+				bytes[key] = max(bytes[key], r.Bytes)
+			}
+		}
+	}
+	for _, r := range own {
+		if include(r) {
+			bytes[reservationKey{r.Session, r.Bucket}] = r.Bytes
+		}
+	}
+	for _, b := range bytes {
+		sum += b
+	}
+	return sum
+}
+
+// consumeReservation deducts a change that has ended from its session's reservation at this node.
+func (enf *Enforcer) consumeReservation(ctx context.Context, mut txn.Mutation, g Growth) {
+	if g.Accepted && enf.reservations.hasAny() {
+		bucket, _ := enf.Paths.ChargedBucket(ctx, g.In) // otherwise the next renewal lowers it
+		enf.reservations.consume(reservationKey{mut.Token.Session, cmp.Or(bucket, object.RootInode)}, g.Bytes)
+	}
+}
+
+// reservationInfo is a reservation as reported to other nodes.
+type reservationInfo struct {
+	Session object.ClientID `cbor:"1,keyasint"`
+	Bucket  object.InodeID  `cbor:"2,keyasint"`
+	Bytes   int64           `cbor:"3,keyasint"`
+	OnDisks bool            `cbor:"4,keyasint,omitempty"`
+}
+
+type reservationKey struct {
+	session object.ClientID
+	bucket  object.InodeID
+}
+
+// reservation is a session's space in a bucket. Other sessions see bytes+requested as taken.
+type reservation struct {
+	bytes     int64 // available to the session's writes
+	requested int64 // requested in addition, and not yet decided
+	onDisks   bool
+	until     time.Time
+}
+
+// reservations is the table of this node's reservations. It is safe for concurrent use.
+type reservations struct {
+	mu  sync.Mutex // guards the map and its values
+	all map[reservationKey]*reservation
+}
+
+// sweep drops expired and empty reservations. The caller holds rs.mu.
+func (rs *reservations) sweep() {
+	now := time.Now()
+	maps.DeleteFunc(rs.all, func(_ reservationKey, r *reservation) bool {
+		if now.After(r.until) {
+			r.bytes = 0
+		}
+		return r.bytes+r.requested == 0
+	})
+}
+
+func (rs *reservations) hasAny() bool {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	return len(rs.all) > 0
+}
+
+func (rs *reservations) granted(key reservationKey) int64 {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if r := rs.all[key]; r != nil && time.Now().Before(r.until) {
+		return r.bytes
+	}
+	return 0
+}
+
+func (rs *reservations) list() (all []reservationInfo) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.sweep()
+	for key, r := range rs.all {
+		all = append(all, reservationInfo{key.session, key.bucket, r.bytes + r.requested, r.onDisks})
+	}
+	return all
+}
+
+// request renews a reservation and lowers it to want. If want is higher, it returns the difference,
+// and the caller must call grant.
+func (rs *reservations) request(key reservationKey, want int64, onDisks bool) (r *reservation, more int64, err error) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.sweep()
+	if r = rs.all[key]; r == nil {
+		inBucket := 0
+		for k := range rs.all {
+			if k.bucket == key.bucket {
+				inBucket++
+			}
+		}
+		if len(rs.all) >= maxReservations || inBucket >= maxBucketReservations {
+			return nil, 0, object.Errorf(object.KindBusy,
+				"this node already has %d reservations, %d in this bucket: try another node, or write without one", len(rs.all), inBucket)
+		}
+		if rs.all == nil {
+			rs.all = map[reservationKey]*reservation{}
+		}
+		r = &reservation{}
+		rs.all[key] = r
+	}
+	r.bytes, r.onDisks, r.until = min(r.bytes, want), onDisks, time.Now().Add(reservationLease)
+	more = want - r.bytes
+	r.requested += more
+	return r, more, nil
+}
+
+// grant resolves a request by adding got bytes to the reservation.
+func (rs *reservations) grant(r *reservation, requested, got int64) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	r.requested, r.bytes, r.until = r.requested-requested, r.bytes+got, time.Now().Add(reservationLease)
+}
+
+func (rs *reservations) consume(key reservationKey, bytes int64) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if r := rs.all[key]; r != nil {
+		r.bytes -= min(bytes, r.bytes)
+	}
+}

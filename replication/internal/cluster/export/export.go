@@ -1,0 +1,132 @@
+// Package export reads a cluster's configuration as one document.
+package export
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// exporter has the records of the control group, of one instant.
+type exporter struct {
+	*clusterconfig.Document
+	state     *control.State
+	users     *control.Users
+	site      namespace.Site
+	schedules map[object.InodeID]namespace.Schedule
+	names     map[object.InodeID]string
+}
+
+// Configuration returns the configuration, with its secrets.
+func Configuration(ctx context.Context, co *txn.Coordinator, res *paths.Resolver) (*clusterconfig.Document, error) {
+	e := &exporter{Document: clusterconfig.New(), schedules: map[object.InodeID]namespace.Schedule{}, names: map[object.InodeID]string{object.RootInode: api.AllBuckets}}
+	if err := co.InView(ctx, object.Control, e.read); err != nil {
+		return nil, err
+	}
+	s := e.state.Settings
+	e.Settings = api.SettingsChange{RF: &s.RF, Voters: &s.Voters, GoneAfter: new(s.GoneAfter.String()), Moves: &s.Moves, MovesPerNode: &s.MovesPerNode,
+		GroupMoves: &s.GroupMoves, GroupsPerNode: &s.GroupsPerNode, RepairRate: &s.RepairRate, RewriteRate: &s.RewriteRate}
+	e.Origin = clusterconfig.Origin{Cluster: fmt.Sprintf("%x", e.state.Cluster[:]), Generation: e.users.Generation,
+		Roots: map[string]api.ID{}, OwnUsers: map[string]bool{}, OwnProviders: map[string]bool{}}
+	if err := res.EachBucket(ctx, e.addBucket); err != nil {
+		return nil, err
+	}
+	for _, u := range e.users.ByName {
+		e.addUser(u)
+	}
+	for name, l := range e.users.Limits {
+		if len(l.Limits) > 0 {
+			e.Limits[name] = clusterconfig.LimitsOf(l.Limits)
+		}
+	}
+	for _, p := range e.users.Providers {
+		e.addProvider(p)
+	}
+	e.DropUnusedLimits()
+	return e.Document, nil
+}
+
+func (e *exporter) read(v *namespace.View) error {
+	var errs [3]error
+	e.state, errs[0] = v.Control()
+	e.users, errs[1] = v.Users(0)
+	e.site, errs[2] = v.Site()
+	catalogs, err := v.Catalogs()
+	for _, c := range catalogs {
+		e.schedules[c.Bucket] = c.Schedule
+	}
+	return errors.Join(append(errs[:], err)...)
+}
+
+func (e *exporter) addBucket(b types.Bucket) {
+	q, _ := e.state.Quota(b.Root)
+	out := clusterconfig.Bucket{Owner: b.Owner, Scheme: b.Scheme.String(), Compression: b.Compression, Encryption: e.state.Encrypts(b.Root),
+		Quota: api.Quota{Bytes: q.Bytes, Files: q.Inodes, SnapshotBytes: q.SnapshotBytes}, Snapshots: api.SnapshotSchedule(e.schedules[b.Root])}
+	out.ReadAttributes(b.Root, b.Xattrs)
+	if v := e.state.Versioning(b.Root); v != nil {
+		if out.Versioning, out.MountRetention = clusterconfig.Suspended, v.MountRetention; v.Enabled() {
+			out.Versioning = clusterconfig.Enabled
+		}
+		if modes := [...]string{object.Governance: "governance", object.Compliance: "compliance"}; v.Locks {
+			out.ObjectLock = &api.ObjectLock{Mode: modes[v.Retain.Mode], Days: v.Retain.Days, Years: v.Retain.Years}
+		}
+	}
+	if h := e.state.Webhook(b.Root); h != nil {
+		out.Webhook = api.Webhook{URL: h.URL, Events: h.Events, Prefix: h.Prefix, Suffix: h.Suffix, Authorization: h.Authorization,
+			Secret: base64.StdEncoding.EncodeToString(h.Secret)}
+	}
+	e.Buckets[b.Name], e.Origin.Roots[b.Name], e.names[b.Root] = out, api.ID(b.Root), b.Name
+}
+
+func (e *exporter) addUser(u *control.User) {
+	if u.Name == control.RootUser {
+		return
+	}
+	out := clusterconfig.User{Keys: map[string]string{}, Grants: map[string]string{}}
+	for _, k := range u.Keys {
+		out.Keys[k.ID] = k.Secret
+	}
+	for _, g := range u.Grants {
+		if name, exists := e.names[g.Bucket]; exists {
+			out.Grants[name] = g.RoleName()
+		}
+	}
+	if e.Users[u.Name] = out; e.site.Owns(u.Since) || e.site.Inbound != nil && e.site.Inbound.User == u.Name {
+		e.Origin.OwnUsers[u.Name] = true
+	}
+}
+
+func (e *exporter) addProvider(p *control.Provider) {
+	s := p.Settings
+	out := clusterconfig.Provider{Settings: api.ProviderSettings{Issuer: s.Issuer, ClientID: s.ClientID, ClientSecret: s.ClientSecret,
+		Audiences: s.Audiences, Scopes: s.Scopes, DashboardURLs: s.DashboardURLs, CA: s.CA, MaxSession: int64(s.MaxSession / time.Second)}}
+	grants := map[uint64]map[string]string{} // by condition
+	for _, r := range p.Rules {
+		name, exists := e.names[r.Grant.Bucket]
+		if !exists {
+			continue
+		}
+		if grants[r.Condition] == nil {
+			rule := clusterconfig.Rule{Claims: map[string]string{}, Grants: map[string]string{}, Limits: clusterconfig.LimitsOf(p.Limits[r.Condition])}
+			for _, c := range r.Claims {
+				rule.Claims[c.Name] = c.Value
+			}
+			out.Rules, grants[r.Condition] = append(out.Rules, rule), rule.Grants
+		}
+		grants[r.Condition][name] = r.Grant.RoleName()
+	}
+	if e.Providers[p.Name] = out; e.site.Owns(p.Since) {
+		e.Origin.OwnProviders[p.Name] = true
+	}
+}

@@ -1,0 +1,165 @@
+package upgrade
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/transport"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// finishTimeout bounds one attempt to finish.
+	finishTimeout = time.Minute
+	// surveyAttempts is how often a silent member is asked, since a busy one may miss a deadline.
+	surveyAttempts = 3
+	// adoptionPoll is the pause between two questions whether the members have adopted the floor.
+	adoptionPoll = 50 * time.Millisecond
+)
+
+// Finish starts the formats of this release, even under a hold, and returns when every member that
+// responds uses them. It may be repeated. It changes nothing and fails with KindVersion if a member
+// runs another build, and with KindUnavailable if one does not respond.
+func (svc *Service) Finish(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, finishTimeout)
+	defer cancel()
+	return object.WithOp(svc.finish(ctx), "upgrade finish", "", "")
+}
+
+func (svc *Service) finish(ctx context.Context) error {
+	s, _, err := svc.survey(ctx)
+	if err != nil {
+		return err
+	}
+	if !s.Floor.Has(formats.Revisions) {
+		if err := svc.changeIntent(ctx, txn.Mutation{}, namespace.SetXattr{Value: []byte(intentFinishing)}, nil); err != nil {
+			return err
+		}
+		if err := svc.complete(ctx); err != nil {
+			return object.Errorf(object.KindOf(err), "the upgrade has begun to finish, and continues by itself when it can: %w", err)
+		}
+	}
+	return svc.awaitAdoption(ctx, s)
+}
+
+// survey reads the control state. Unless the upgrade is finished, it queries the members, and fails
+// unless all of them run this build.
+func (svc *Service) survey(ctx context.Context) (s *control.State, members map[string]peers.Response, err error) {
+	for range surveyAttempts {
+		if s, err = svc.Coord.Control(ctx); err != nil || s.Floor.Has(formats.Revisions) {
+			return s, nil, err
+		}
+		members = svc.Peers.QueryMembers(ctx, s)
+		if err = checkMembers(s, members); !object.IsKind(err, object.KindUnavailable) {
+			break
+		}
+	}
+	return s, members, err
+}
+
+func checkMembers(s *control.State, members map[string]peers.Response) error {
+	for _, id := range slices.Sorted(maps.Keys(members)) {
+		resp, registered := members[id], s.Node(control.NodeID(id)).Versions.Max
+		switch {
+		case protocolOf(registered, resp) < formats.Protocol:
+			return object.Errorf(object.KindVersion, "node %s runs %s: upgrade it to %s first", id, ReleaseOf(registered, resp), formats.Release)
+		case resp.Err != nil:
+			return object.Errorf(object.KindUnavailable, "node %s does not respond, and may have returned to %s: "+
+				"start it, or remove it from the cluster (%v)", id, formats.PreviousRelease, resp.Err)
+		case registered < formats.Protocol:
+			return object.Errorf(object.KindUnavailable, "node %s is still starting: try again when it is ready", id)
+		case resp.Upgrade.Protocol == formats.Protocol && resp.Upgrade.Revision != formats.Revision:
+			return object.Errorf(object.KindVersion, "node %s has revision %d of the formats, not %d: run the same build on all nodes",
+				id, resp.Upgrade.Revision, formats.Revision)
+		}
+	}
+	return nil
+}
+
+// complete seals every member, and then raises the floor.
+func (svc *Service) complete(ctx context.Context) error {
+	for {
+		s, members, err := svc.survey(ctx)
+		if err != nil {
+			return err
+		}
+		if s.Floor.Has(formats.Revisions) {
+			return svc.Cluster.AwaitEpoch(ctx, s.Epoch)
+		}
+		maps.DeleteFunc(members, func(_ string, resp peers.Response) bool { return resp.Upgrade.Sealed })
+		if len(members) == 0 {
+			break
+		}
+		for _, id := range slices.Sorted(maps.Keys(members)) {
+			if err := svc.seal(ctx, id); err != nil {
+				return object.Errorf(object.KindOf(err), "node %s cannot record the new format: %w", id, err)
+			}
+		}
+	}
+	if err := svc.Coord.RaiseFloor(ctx, formats.Protocol); err != nil {
+		return err
+	}
+	simhook.Reach(simhook.UpgradeFinished)
+	svc.Log.Info("the upgrade is finished: the cluster uses the formats of this release", "release", formats.Release)
+	return nil
+}
+
+// sealRequest is the request of MethodSeal.
+type sealRequest struct {
+	Protocol uint64 `cbor:"1,keyasint"`
+	Revision uint64 `cbor:"2,keyasint"`
+}
+
+func (svc *Service) seal(ctx context.Context, node string) error {
+	if node == svc.Cluster.NodeID {
+		return svc.Dir.Seal()
+	}
+	_, err := member.Call[struct{}](ctx, svc.Cluster, node, member.MethodSeal, sealRequest{formats.Protocol, formats.Revision})
+	return err
+}
+
+// serveSeal serves MethodSeal.
+func (svc *Service) serveSeal(_ context.Context, _ transport.Peer, request []byte) ([]byte, error) {
+	var req sealRequest
+	if err := cbor.Unmarshal(request, &req); err != nil {
+		return nil, object.Errorf(object.KindInvalid, "cannot decode a request to seal: %w", err)
+	}
+	if req.Protocol != formats.Protocol || req.Protocol > svc.Dir.Protocol || req.Revision != formats.Revision {
+		return nil, object.Errorf(object.KindVersion, "it lacks revision %d of protocol version %d: run the same build on all nodes", req.Revision, req.Protocol)
+	}
+	if err := svc.Dir.Seal(); err != nil {
+		return nil, err
+	}
+	return cbor.Marshal(struct{}{})
+}
+
+// awaitAdoption waits until every member of s that responds has adopted the floor. The others do so
+// before they serve again.
+func (svc *Service) awaitAdoption(ctx context.Context, s *control.State) error {
+	for {
+		behind := ""
+		for id, resp := range svc.Peers.QueryMembers(ctx, s) {
+			if resp.Err == nil && resp.Ready && !formats.Revisions.In(resp.Upgrade.Floor) {
+				behind = id
+			}
+		}
+		if behind == "" {
+			return nil
+		}
+		if wait.Sleep(ctx, adoptionPoll) != nil {
+			return object.Errorf(object.KindUnavailable, "the upgrade is finished, but node %s has not learned of that yet", behind)
+		}
+	}
+}

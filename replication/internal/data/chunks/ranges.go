@@ -1,0 +1,218 @@
+package chunks
+
+import (
+	"context"
+	"encoding/binary"
+
+	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/placement"
+	"github.com/skshohagmiah/bucketdb/replication/transport"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A node without a replica of an owner partition does not read the owner's whole chunk list. It
+// requests a hash of each range of the chunks it should store, and reads only the ranges that
+// differ.
+
+const (
+	// Ranges is the number of ranges. The first byte of a chunk's upload ID selects its range, as
+	// it does its directory.
+	Ranges            = 256
+	encodedRangesSize = 8 + 16*Ranges
+	// walkBatch is how many records are read between checks of the context.
+	walkBatch = 4096
+)
+
+// rangeSum is an order-independent digest of a set of chunks. Two different sets collide with
+// probability 2^-64.
+type rangeSum struct{ count, sum uint64 }
+
+// rangeSums digests one owner's chunks for one node, under the placements of an epoch.
+type rangeSums struct {
+	epoch  uint64
+	ranges [Ranges]rangeSum
+}
+
+func (s *rangeSums) add(id object.ChunkID) {
+	r := &s.ranges[id.Upload[0]]
+	r.count++
+	r.sum += placement.Hash(id)
+}
+
+func (s *rangeSums) encode() []byte {
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, encodedRangesSize), s.epoch)
+	for _, r := range s.ranges {
+		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, r.count), r.sum)
+	}
+	return b
+}
+
+// decodeRanges is the inverse of encode. It returns KindInvalid for malformed input.
+func decodeRanges(b []byte) (*rangeSums, error) {
+	if len(b) != encodedRangesSize {
+		return nil, object.Errorf(object.KindInvalid, "chunk range response has %d bytes, want %d", len(b), encodedRangesSize)
+	}
+	s := &rangeSums{epoch: binary.BigEndian.Uint64(b)}
+	for i := range s.ranges {
+		s.ranges[i] = rangeSum{binary.BigEndian.Uint64(b[8+16*i:]), binary.BigEndian.Uint64(b[16+16*i:])}
+	}
+	return s, nil
+}
+
+// serveRanges digests the chunks that the calling node should store. The request is partition(2);
+// the response is epoch(8), then count(8) and sum(8) of each range, all big-endian.
+func (mgr *Manager) serveRanges(ctx context.Context, from transport.Peer, request []byte) ([]byte, error) {
+	if len(request) != 2 {
+		return nil, object.Errorf(object.KindInvalid, "chunk range request has an invalid length of %d bytes", len(request))
+	}
+	p, err := mgr.Coord.Partition(object.PartitionID(binary.BigEndian.Uint16(request)))
+	if err != nil {
+		return nil, err
+	}
+	if p.LeaderReplica() == nil {
+		return nil, object.Errorf(object.KindUnavailable, "node %s does not lead partition %d", mgr.Cluster.NodeID, p.ID)
+	}
+	out := &rangeSums{epoch: mgr.Placement.epoch()}
+	err = mgr.Coord.InView(ctx, p.ID, func(v *namespace.View) error {
+		return eachChunk(ctx, v, func(c namespace.ChunkRef) {
+			if mgr.StoresNow(placement.NodeID(from.Node), c) {
+				out.add(c.ID)
+			}
+		})
+	})
+	if mgr.Placement.epoch() != out.epoch { // the placement changed during the scan: force a mismatch
+		out.epoch = 0
+	}
+	return out.encode(), err
+}
+
+// eachChunk calls fn for each live chunk of an owner, in ID order.
+func eachChunk(ctx context.Context, v *namespace.View, fn func(namespace.ChunkRef)) error {
+	for after := (object.ChunkID{}); ; {
+		page, err := v.Chunks(after, walkBatch)
+		if err == nil {
+			err = ctx.Err()
+		}
+		if err != nil {
+			return err
+		}
+		for _, c := range page {
+			fn(c)
+		}
+		if len(page) < walkBatch {
+			return nil
+		}
+		after = page[len(page)-1].ID
+	}
+}
+
+// StoresNow reports whether a node is a current replica node of a chunk. A future one gets the
+// chunk through the move.
+func (mgr *Manager) StoresNow(id placement.NodeID, c namespace.ChunkRef) bool {
+	site, err := mgr.Placement.Locate(c.ID, copies.SchemeOf(c.Scheme))
+	if err != nil {
+		return false // the map has no placement for the scheme yet
+	}
+	i := site.Shard(id)
+	return i >= 0 && site.Now(i) == id
+}
+
+// DifferingRanges returns the ranges in which this node's files differ from what the owner's leader
+// expects, or all ranges if that cannot be determined.
+func (mgr *Manager) DifferingRanges(ctx context.Context, owner object.PartitionID) (list []int, err error) {
+	local := &rangeSums{epoch: mgr.Placement.epoch()}
+	err = mgr.Store.Each(ctx, owner, object.ChunkID{}, func(id object.ChunkID) error {
+		local.add(id)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	expected, err := mgr.requestRanges(ctx, owner)
+	if err != nil {
+		mgr.Log.Debug("range digests are unavailable; comparing the whole chunk list", "partition", owner, "err", err)
+		expected = &rangeSums{}
+	}
+	for i := range local.ranges {
+		if expected.epoch != local.epoch || expected.epoch != mgr.Placement.epoch() || expected.ranges[i] != local.ranges[i] {
+			list = append(list, i)
+		}
+	}
+	return list, nil
+}
+
+func (mgr *Manager) requestRanges(ctx context.Context, owner object.PartitionID) (*rangeSums, error) {
+	if err := mgr.Coord.Access.FindLeader(ctx, owner); err != nil {
+		return nil, err
+	}
+	node, ok := mgr.Coord.Access.Leader(owner)
+	if !ok || node == mgr.Cluster.NodeID {
+		return nil, object.Errorf(object.KindUnavailable, "the leader of partition %d is not known", owner)
+	}
+	b, err := mgr.Cluster.Net.Call(ctx, node, member.MethodRanges, binary.BigEndian.AppendUint16(nil, uint16(owner)))
+	if err != nil {
+		return nil, err
+	}
+	return decodeRanges(b)
+}
+
+// eachMissing calls report for each live chunk of an owner that this node lacks. With a local
+// replica of the owner it skips the digests, which would cost as much as reading the list.
+func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, report func(namespace.ChunkRef)) error {
+	if mgr.Coord.Partitions()[owner].Local() != nil {
+		return mgr.compareFrom(ctx, owner, object.ChunkID{Owner: owner}, Ranges, report)
+	}
+	list, err := mgr.DifferingRanges(ctx, owner)
+	for k := 0; k < len(list) && err == nil; {
+		end := k + 1
+		for end < len(list) && list[end] == list[end-1]+1 {
+			end++
+		}
+		first := object.ChunkID{Owner: owner}
+		first.Upload[0] = byte(list[k])
+		err = mgr.compareFrom(ctx, owner, first, list[end-1]+1, report)
+		k = end
+	}
+	return err
+}
+
+// compareFrom does the work of eachMissing from the ID after up to, but excluding, range end. No
+// chunk has the ID after itself, because upload IDs are random.
+func (mgr *Manager) compareFrom(
+	ctx context.Context, owner object.PartitionID, after object.ChunkID, end int, report func(namespace.ChunkRef),
+) error {
+	for {
+		var page []namespace.ChunkRef
+		err := mgr.Coord.InView(ctx, owner, func(v *namespace.View) (err error) {
+			page, err = v.Chunks(after, ownerBatch)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		full := len(page) == ownerBatch
+		for len(page) > 0 && int(page[len(page)-1].ID.Upload[0]) >= end {
+			page, full = page[:len(page)-1], false
+		}
+		for _, c := range page {
+			if !mgr.StoresNow(placement.NodeID(mgr.Cluster.NodeID), c) {
+				continue
+			}
+			// An inaccessible file counts as missing and must not end the comparison.
+			if here, err := mgr.Store.Has(c.ID); err != nil || !here {
+				report(c)
+			}
+		}
+		if !full {
+			return nil
+		}
+		after = page[len(page)-1].ID
+	}
+}
+
+// HandleCalls registers the handler for range requests from other nodes.
+func (mgr *Manager) HandleCalls() {
+	mgr.Cluster.Net.HandleCall(member.MethodRanges, mgr.serveRanges)
+}

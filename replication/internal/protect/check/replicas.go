@@ -1,0 +1,226 @@
+package check
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// concurrentComparisons is how many partitions are compared at a time.
+	concurrentComparisons = 4
+	// compareAttempts allows for a replica that moves, restarts or skips the marker by a snapshot.
+	compareAttempts = 2
+	// retryPause precedes the second attempt. In that time a lost connection is dialed again.
+	retryPause = time.Second
+	// captureTimeout bounds the request to capture, which does no I/O.
+	captureTimeout = 10 * time.Second
+	// digestTimeout bounds the hashing of one replica, so that a hung disk is reported.
+	digestTimeout = 5 * time.Minute
+)
+
+// comparison compares the replicas of all partitions. See "Replicas" in DESIGN.md.
+type comparison struct {
+	svc *Service
+	c   *checker
+
+	mu       sync.Mutex // guards what follows
+	compared int
+	skipped  map[string]*skippedNode // by node ID
+}
+
+// skippedNode is a node whose further replicas are not compared, so that it delays a check once.
+type skippedNode struct {
+	replicas int
+	cause    error // KindNotSupported: it runs an earlier release
+}
+
+// compareReplicas adds to c's report which replicas differ, and which were not compared.
+func (svc *Service) compareReplicas(ctx context.Context, c *checker) error {
+	s, err := svc.Coord.Control(ctx)
+	if err == nil {
+		err = svc.Cluster.AwaitEpoch(ctx, s.Epoch)
+	}
+	if err != nil {
+		return err
+	}
+	run := &comparison{svc: svc, c: c, skipped: map[string]*skippedNode{}}
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(concurrentComparisons)
+	for id := range svc.Coord.PartitionIDs(object.Control) {
+		group.Go(func() error { return run.comparePartition(groupCtx, id) })
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	c.r.Replicas = run.compared
+	for _, node := range slices.Sorted(maps.Keys(run.skipped)) {
+		if skip := run.skipped[node]; object.IsKind(skip.cause, object.KindNotSupported) {
+			c.r.Uncompared = append(c.r.Uncompared, fmt.Sprintf("node %s runs a release before %s, so its %d replicas were not compared",
+				node, formats.Revisions.Release(), skip.replicas))
+		} else {
+			c.addProblem(ProblemUnchecked, "%d replicas on node %s were not compared (%v)", skip.replicas, node, skip.cause)
+		}
+	}
+	return nil
+}
+
+func (run *comparison) comparePartition(ctx context.Context, id object.PartitionID) error {
+	for attempt := 1; ; attempt++ {
+		digests, failures, err := run.collect(ctx, id, run.nodesOf(id))
+		if err != nil && (attempt == compareAttempts || !types.IsTransient(err)) {
+			return err
+		}
+		if err != nil || len(failures) > 0 && attempt < compareAttempts {
+			if err := wait.Sleep(ctx, retryPause); err != nil {
+				return err
+			}
+			continue
+		}
+		run.record(id, digests, failures)
+		if text := describeDifference(digests); text != "" {
+			run.c.addProblem(ProblemReplicas, "partition %d %s", id, text)
+		}
+		return nil
+	}
+}
+
+// nodesOf returns the nodes whose replica of a partition follows its log, by the adopted map.
+func (run *comparison) nodesOf(id object.PartitionID) (nodes []string) {
+	for _, r := range run.svc.Cluster.State().Replicas(id) {
+		if !r.Lost && r.State >= control.Learner && r.State <= control.Demoting {
+			nodes = append(nodes, string(r.ID.Node))
+		}
+	}
+	return nodes
+}
+
+// collect returns the digests that the nodes not yet skipped have at one index, and why any has none.
+func (run *comparison) collect(ctx context.Context, id object.PartitionID, nodes []string) (map[string]digest, map[string]error, error) {
+	if len(nodes) < 2 {
+		return nil, nil, nil
+	}
+	run.mu.Lock()
+	nodes = slices.DeleteFunc(nodes, func(node string) bool { return run.skipped[node] != nil })
+	run.mu.Unlock()
+
+	m, failures := marker{id, object.ContentID(types.RandomID())}, map[string]error{}
+	captureCtx, cancel := context.WithTimeout(ctx, captureTimeout)
+	defer cancel()
+	capturing := callEach(captureCtx, run.svc.Cluster, nodes, member.MethodCapture, run.svc.capture, m, failures)
+	if _, err := run.svc.Coord.Propose(ctx, id, &namespace.Command{Unstage: &namespace.Unstage{Content: m.ID}}); err != nil {
+		return nil, nil, err
+	}
+	digestCtx, cancel := context.WithTimeout(ctx, digestTimeout)
+	defer cancel()
+	digests := callEach(digestCtx, run.svc.Cluster, slices.Collect(maps.Keys(capturing)), member.MethodDigest, run.svc.digest, m, failures)
+
+	// The log may have the marker twice, and a replica may have skipped the first.
+	first := ^uint64(0)
+	for _, d := range digests {
+		first = min(first, d.Index)
+	}
+	for node, d := range digests {
+		if d.Index != first {
+			failures[node] = object.Errorf(object.KindBusy, "its replica was catching up")
+			delete(digests, node)
+		}
+	}
+	return digests, failures, ctx.Err()
+}
+
+// callEach calls nodes concurrently, this one through local. It adds their errors to failures.
+func callEach[Resp any](ctx context.Context, self *member.Member, nodes []string, method uint16,
+	local func(context.Context, marker) (Resp, error), m marker, failures map[string]error,
+) map[string]Resp {
+	responses, errs := make([]Resp, len(nodes)), make([]error, len(nodes))
+	var calls sync.WaitGroup
+	for i, node := range nodes {
+		calls.Go(func() {
+			if node == self.NodeID {
+				responses[i], errs[i] = local(ctx, m)
+			} else {
+				responses[i], errs[i] = member.Call[Resp](ctx, self, node, method, m)
+			}
+		})
+	}
+	calls.Wait()
+	byNode := map[string]Resp{}
+	for i, node := range nodes {
+		if errs[i] != nil {
+			failures[node] = errs[i]
+		} else {
+			byNode[node] = responses[i]
+		}
+	}
+	return byNode
+}
+
+// record counts a partition's replicas as compared or skipped. One that has left is neither.
+func (run *comparison) record(id object.PartitionID, digests map[string]digest, failures map[string]error) {
+	run.mu.Lock()
+	defer run.mu.Unlock()
+	if len(digests) > 1 {
+		run.compared += len(digests)
+	}
+	nodes := run.nodesOf(id)
+	for _, node := range nodes {
+		if _, has := digests[node]; has || len(nodes) < 2 {
+			continue
+		}
+		if run.skipped[node] == nil && failures[node] != nil {
+			run.skipped[node] = &skippedNode{cause: failures[node]}
+		}
+		if skip := run.skipped[node]; skip != nil {
+			skip.replicas++
+		}
+	}
+}
+
+// describeDifference names the replicas that differ from the majority, or all if there is none. It
+// returns "" if all are equal.
+func describeDifference(digests map[string]digest) string {
+	var alike [][]string // nodes with equal digests, the largest set first
+	for _, node := range slices.Sorted(maps.Keys(digests)) {
+		i := slices.IndexFunc(alike, func(nodes []string) bool { return maps.Equal(digests[nodes[0]].Sums, digests[node].Sums) })
+		if i < 0 {
+			i, alike = len(alike), append(alike, nil)
+		}
+		alike[i] = append(alike[i], node)
+	}
+	if len(alike) < 2 {
+		return ""
+	}
+	slices.SortStableFunc(alike, func(a, b []string) int { return len(b) - len(a) })
+	base := digests[alike[0][0]]
+	var letters []string
+	for letter := range 256 {
+		if slices.ContainsFunc(alike, func(nodes []string) bool { return digests[nodes[0]].Sums[byte(letter)] != base.Sums[byte(letter)] }) {
+			letters = append(letters, fmt.Sprintf("%q", rune(letter)))
+		}
+	}
+	where := fmt.Sprintf("at index %d, in the records whose keys start with %s", base.Index, strings.Join(letters, ", "))
+	if len(alike[0]) > len(digests)/2 {
+		return fmt.Sprintf("differs on node %s from the majority (%s) %s",
+			strings.Join(slices.Concat(alike[1:]...), " and node "), strings.Join(alike[0], ", "), where)
+	}
+	sets := make([]string, len(alike))
+	for i, nodes := range alike {
+		sets[i] = strings.Join(nodes, ", ")
+	}
+	return fmt.Sprintf("differs between nodes %s %s; no majority agrees", strings.Join(sets, " and "), where)
+}

@@ -1,0 +1,134 @@
+package check
+
+import (
+	"context"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/placement"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// target is the store being checked: a node, or a test's fake. It is used by one goroutine.
+type target interface {
+	partitions() []object.PartitionID
+	// views opens a view of each partition, at nearly the same time.
+	views(ctx context.Context, parts []object.PartitionID) ([]targetView, error)
+	// owners returns, in order, the partitions that may own chunk files.
+	owners() ([]object.PartitionID, error)
+	// files calls fn for each chunk file of an owner, in ID order.
+	files(ctx context.Context, owner object.PartitionID, fn func(object.ChunkID) error) error
+	// chunkState, onDisk and uploading report the current state of one chunk's record, file and
+	// upload.
+	chunkState(ctx context.Context, id object.ChunkID) (live, releasing bool, err error)
+	onDisk(id object.ChunkID) (bool, error)
+	uploading(context.Context, object.UploadID) (bool, error)
+	// replicas reports whether this node, and whether any other, should store a chunk now.
+	replicas(c copies.Chunk) (here, elsewhere bool)
+	// probe looks for a chunk on the other replica nodes that include selects. It is safe for
+	// concurrent use.
+	probe(ctx context.Context, c copies.Chunk, include func(node string) bool) ([]copies.Holding, error)
+}
+
+// targetView is the part of namespace.View that a check uses.
+type targetView interface {
+	Walk(context.Context, namespace.Visitor) error
+	Close()
+}
+
+type nodeTarget struct{ svc *Service }
+
+func (c nodeTarget) partitions() []object.PartitionID {
+	return slices.Collect(c.svc.Coord.PartitionIDs(object.Control))
+}
+
+func (c nodeTarget) views(ctx context.Context, parts []object.PartitionID) ([]targetView, error) {
+	local := make([]bool, len(parts)) // the local replica has every acknowledged entry
+	for i, id := range parts {
+		m, err := c.svc.Coord.CurrentMachine(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		local[i] = m != nil
+	}
+	list := make([]targetView, len(parts))
+	for i, id := range parts { // local views open without waiting
+		list[i] = c.viewOf(id, local[i])
+	}
+	return list, nil
+}
+
+// viewOf returns a view of a partition. It uses the local replica if that was just found current and
+// is not being replaced by a snapshot.
+func (c nodeTarget) viewOf(id object.PartitionID, local bool) targetView {
+	if r := c.svc.Coord.Partitions()[id].Local(); local && r != nil {
+		if v, err := r.Machine.Local(); err == nil {
+			return v
+		}
+	}
+	return laterView{c.svc.Coord, id}
+}
+
+// laterView opens when it is walked, because another node soon ends a view that is not read.
+type laterView struct {
+	coord *txn.Coordinator
+	id    object.PartitionID
+}
+
+func (l laterView) Walk(ctx context.Context, visitor namespace.Visitor) error {
+	v, err := l.coord.ScanView(ctx, l.id)
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return v.Walk(ctx, visitor)
+}
+
+func (laterView) Close() {}
+
+func (c nodeTarget) owners() ([]object.PartitionID, error) { return c.svc.Store.Partitions() }
+
+func (c nodeTarget) files(ctx context.Context, owner object.PartitionID, fn func(object.ChunkID) error) error {
+	return c.svc.Store.Each(ctx, owner, object.ChunkID{}, fn)
+}
+
+func (c nodeTarget) chunkState(ctx context.Context, id object.ChunkID) (live, releasing bool, err error) {
+	if int(id.Owner) >= len(c.svc.Coord.Partitions()) {
+		return false, false, nil
+	}
+	err = c.svc.Coord.InView(ctx, id.Owner, func(v *namespace.View) (err error) {
+		live, releasing, err = v.Knows(id)
+		return err
+	})
+	return live, releasing, err
+}
+
+func (c nodeTarget) onDisk(id object.ChunkID) (bool, error) { return c.svc.Store.Has(id) }
+
+func (c nodeTarget) uploading(ctx context.Context, u object.UploadID) (bool, error) {
+	spared, err := c.svc.Orphans.InProgress(ctx, []object.UploadID{u})
+	return spared[u], err
+}
+
+func (c nodeTarget) replicas(ch copies.Chunk) (here, elsewhere bool) {
+	site, err := c.svc.Placement.Locate(ch.ID, ch.Scheme)
+	if err != nil {
+		return true, false // without a placement, no other node can have it
+	}
+	for i := range site.Width() {
+		switch site.Now(i) {
+		case placement.NodeID(c.svc.Cluster.NodeID):
+			here = true
+		case placement.None:
+		default:
+			elsewhere = true
+		}
+	}
+	return here, elsewhere
+}
+
+func (c nodeTarget) probe(ctx context.Context, ch copies.Chunk, include func(node string) bool) ([]copies.Holding, error) {
+	return c.svc.Copies.Look(ctx, ch, func(node string) bool { return node != c.svc.Cluster.NodeID && include(node) })
+}

@@ -1,0 +1,176 @@
+package mirror
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// create applies an operation of the phase files.
+func (a *applier) create(ctx context.Context, o *op) error {
+	if strings.HasSuffix(o.Key, "/") {
+		_, err := a.dir(ctx, o.Key)
+		return err
+	}
+	for _, p := range o.Pieces {
+		if sum := sha256.Sum256(p.Data); len(p.Data) > 0 && !bytes.Equal(sum[:], p.SHA256) {
+			return object.Errorf(object.KindDigest, "the %d bytes at offset %d do not have their checksum", p.Length, p.Offset)
+		}
+	}
+	dir, name, err := a.parent(ctx, o.Key)
+	if err != nil {
+		return err
+	}
+	if whole, ok := o.wholeContent(); ok {
+		_, err := a.put(ctx, dir, name, o, whole)
+		return err
+	}
+	file, err := a.openFile(ctx, dir, name, o)
+	if err == nil {
+		err = a.write(ctx, file, o.Pieces)
+	}
+	if err == nil && o.Finish {
+		err = a.imprint(ctx, file, o.Attr)
+	}
+	return err
+}
+
+// wholeContent returns the only piece of a new file that one entry can create, or nil if it has no data.
+func (o *op) wholeContent() (_ *piece, ok bool) {
+	if o.Open != openNew || !o.Finish || len(o.Pieces) > 1 {
+		return nil, false
+	}
+	if len(o.Pieces) == 0 {
+		return nil, true
+	}
+	p := &o.Pieces[0]
+	return p, o.Attr.Type == object.TypeRegular && p.Offset == 0 && len(p.Data) > 0 && p.Length == o.Attr.Size
+}
+
+// openFile returns an operation's file, which then has its name and its size.
+func (a *applier) openFile(ctx context.Context, dir object.InodeID, name string, o *op) (file object.InodeID, err error) {
+	switch o.Open {
+	case openAgain:
+		return a.lookup(ctx, dir, name)
+	case openNew:
+		return a.put(ctx, dir, name, o, nil)
+	case openExisting:
+		file, err = a.lookup(ctx, dir, name)
+	case openCopy:
+		file, err = a.put(ctx, dir, name, o, nil)
+	default:
+		file, err = a.linkStashed(ctx, o, dir, name)
+	}
+	if err != nil || o.Attr.Type != object.TypeRegular {
+		return file, err
+	}
+	n, err := a.Coord.GetAttr(ctx, file)
+	if err == nil && n.Size != o.Attr.Size {
+		_, err = a.Files.SetAttr(ctx, txn.Mutation{}, file, types.SetAttr{Size: &o.Attr.Size})
+	}
+	return file, err
+}
+
+func (a *applier) lookup(ctx context.Context, dir object.InodeID, name string) (object.InodeID, error) {
+	e, _, err := a.Paths.Entries(ctx, dir, name)
+	if e == nil && err == nil {
+		err = object.Errorf(object.KindCorrupt, "it lacks the file that the source has changed: compare both with \"bucketdb mirror verify\"")
+	}
+	if err != nil {
+		return 0, err
+	}
+	return e.Inode, nil
+}
+
+// put creates a file with an operation's attributes. Its content is whole, that of o.Shared, or a hole.
+func (a *applier) put(ctx context.Context, dir object.InodeID, name string, o *op, whole *piece) (file object.InodeID, _ error) {
+	put := namespace.Put{Dir: dir, Name: name, Node: o.Attr.inode(), Exclusive: o.Open == openLinked}
+	put.Node.Ctime = time.Now().UnixNano()
+	if _, complete := o.wholeContent(); !complete { // a rollback must not take it for the file that it replaces
+		put.Node.ETagValue, put.Node.SHA256 = "", nil
+	}
+	var cipher *content.Cipher
+	var err error
+	if o.Attr.Type == object.TypeRegular {
+		if cipher, err = a.cipher(ctx, o.Attr); err != nil {
+			return 0, err
+		}
+		put.Node.SSE, put.Body = cipher.SSE(), namespace.Body{Size: o.Attr.Size, Content: types.NewContentID()}
+	}
+	s := pipeline.Step{Step: namespace.Step{Put: &put}, Location: a.locate(dir, name)}
+	switch {
+	case whole != nil:
+		s.Body = &pipeline.Body{Data: content.Verified(bytes.NewReader(whole.Data), [sha256.Size]byte(whole.SHA256)), Size: whole.Length,
+			Limit: object.MaxFileSize, Reencryption: &encryption.Reencryption{Cipher: cipher},
+			Describe: func(*content.Received) {}} // it keeps the source's ETag
+	case o.Open == openCopy:
+		s.Body = &pipeline.Body{Share: func(ctx context.Context, dir object.InodeID) (namespace.Body, error) {
+			return a.share(ctx, o.Shared, dir, cipher)
+		}}
+	}
+	r, err := a.Files.Pipeline.Do(ctx, txn.Mutation{}, s)
+	if err != nil {
+		return 0, err
+	}
+	return r.Inode.ID, nil
+}
+
+// cipher returns the cipher for a new file, or nil.
+func (a *applier) cipher(ctx context.Context, attr *attributes) (*content.Cipher, error) {
+	switch {
+	case a.Cluster.Encrypts(a.m.Bucket): // the request has confirmed the settings
+		return a.Content.ClusterCipher()
+	case attr.Encrypted:
+		return a.Encryption.ForObject(ctx, a.m.Name, &types.Encryption{})
+	}
+	return nil, nil
+}
+
+// share stages the content of a file of the base for a new one in dir.
+func (a *applier) share(ctx context.Context, key string, dir object.InodeID, c *content.Cipher) (body namespace.Body, _ error) {
+	n, _, err := a.base.Find(ctx, key)
+	if err != nil {
+		return body, err
+	}
+	if n.Type != object.TypeRegular || n.SSE.Customer() {
+		return body, badMessage("%q has no content to share", key)
+	}
+	r, err := a.base.OpenInode(ctx, n)
+	if err != nil {
+		return body, err
+	}
+	defer r.Close()
+	if c != nil && n.SSE == nil {
+		return a.Content.Reencrypt(ctx, r, dir, c)
+	}
+	return a.Content.Share(ctx, []*content.Reader{r}, dir.Partition())
+}
+
+// write writes pieces, which do not overlap, in place.
+func (a *applier) write(ctx context.Context, file object.InodeID, pieces []piece) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(applyWorkers)
+	for _, p := range pieces {
+		g.Go(func() (err error) {
+			if len(p.Data) == 0 {
+				_, err = a.Files.Punch(ctx, txn.Mutation{}, file, p.Offset, p.Length, false)
+			} else {
+				_, _, err = a.Files.Write(ctx, txn.Mutation{}, file, p.Offset, bytes.NewReader(p.Data), types.WriteOptions{Size: p.Length})
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}

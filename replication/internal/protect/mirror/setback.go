@@ -1,0 +1,119 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file decides when a source abandons a point. See "Giving way" in DESIGN.md.
+
+// assumedRate is the speed of a link without a rate limit, in bytes per second.
+const assumedRate = 10 << 20
+
+// fileError is the failure of a transfer at one file.
+type fileError struct {
+	key string
+	error
+}
+
+func (e *fileError) Unwrap() error { return e.error }
+
+// isRefusal reports whether repeating a request would fail in the same way.
+func isRefusal(err error) bool {
+	return err != nil && !types.IsTransient(err) && !object.IsKind(err, object.KindBusy) &&
+		!errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
+}
+
+// blame returns a target's refusal as a fileError if it names the key of an operation. Only its text has
+// that key.
+func blame(err error, ops []op) error {
+	if !isRefusal(err) || isFull(err) {
+		return err
+	}
+	text := err.Error()
+	for i := range ops {
+		if key := ops[i].Key; key != "" && strings.Contains(text, strconv.Quote(key)) {
+			return &fileError{key, err}
+		}
+	}
+	return err
+}
+
+// setback is why a point has not arrived.
+type setback struct {
+	point object.TxID
+	key   string // of the file that failed, or ""
+	full  bool
+	// until is the end of the patience with a refusal. It is zero for any other failure.
+	until time.Time
+}
+
+// noteSetback remembers the failure of an attempt at the record's Next, which has sent so many bytes.
+func (w *worker) noteSetback(m *record, sent int64, failure error) {
+	s := setback{point: nextOf(m), full: isFull(failure)}
+	if at := new(*fileError); errors.As(failure, at) {
+		s.key = (*at).key
+	}
+	switch {
+	case !isRefusal(failure):
+	case w.setback.point == s.point && !w.setback.until.IsZero():
+		s.until = w.setback.until
+	default:
+		s.until = time.Now().Add(time.Duration(sent/cmp.Or(m.Rate, assumedRate)) * time.Second)
+	}
+	w.setback = s
+}
+
+// givesWay reports whether a new point is more likely to arrive than the record's Next.
+func (w *worker) givesWay(ctx context.Context, m *record) (bool, error) {
+	s, point := w.setback, w.Snapshots.OpenPoint(m, m.Next.MirrorPoint)
+	switch {
+	case s.point != m.Next.ID:
+		return false, nil
+	case !s.until.IsZero() && !time.Now().Before(s.until):
+		unchanged, err := w.Snapshots.Unchanged(ctx, point)
+		return !unchanged && err == nil, err
+	case s.key == "" && !s.full:
+		return false, nil
+	}
+	c, err := w.Snapshots.CompareLive(ctx, point)
+	if err != nil {
+		return false, err
+	}
+	var growth namespace.Usage
+	err = c.Walk(ctx, s.key, func(p snapshots.Pair) error {
+		switch {
+		case s.key != "" && p.Key > s.key:
+			return errStop
+		case !toSend(&p):
+		case p.Key == s.key:
+			return errDiffers
+		default:
+			growth = growth.Plus(usageOf(p.New)).Minus(usageOf(p.Old))
+		}
+		return nil
+	})
+	if errors.Is(err, errDiffers) || errors.Is(err, errStop) {
+		return errors.Is(err, errDiffers), nil
+	}
+	return err == nil && s.full && min(growth.Bytes, growth.Inodes) < 0, err
+}
+
+var errStop = errors.New("the walk has passed the key")
+
+// usageOf returns what a file, which may be nil, adds to its bucket.
+func usageOf(n *object.Inode) namespace.Usage {
+	if n == nil {
+		return namespace.Usage{}
+	}
+	return namespace.Usage{Bytes: n.Blocks, Inodes: 1}
+}

@@ -1,0 +1,83 @@
+package snapshots
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file creates and ends undo snapshots, which keep what a restore replaces.
+
+const (
+	undoPrefix   = "undo-"
+	undoLifetime = 7 * 24 * time.Hour
+)
+
+// expiryOf returns when an undo snapshot expires, or the zero time for any other.
+func expiryOf(rec namespace.SnapshotRec) time.Time {
+	if !rec.IsUndo() {
+		return time.Time{}
+	}
+	return time.Unix(0, max(rec.Created+int64(undoLifetime), rec.Restored+int64(restoreGrace)))
+}
+
+// createUndo takes the undo snapshot for a restore from another.
+func (svc *Service) createUndo(ctx context.Context, from *Tree) (*Tree, error) {
+	c := &creation{Service: svc, bucket: from.info.Bucket, root: from.info.Root, undoOf: from.info.ID}
+	rec, err := c.run(ctx, txn.Mutation{})
+	if err != nil {
+		return nil, object.Errorf(object.KindOf(err),
+			"nothing was changed, because the undo snapshot failed (--no-undo restores without one): %w", err)
+	}
+	return &Tree{svc, describe(c.bucket, c.root, rec)}, nil
+}
+
+func (svc *Service) expireUndo(ctx context.Context, root object.InodeID) error {
+	list, _, err := svc.records(ctx, root)
+	for _, rec := range list {
+		if err == nil && rec.IsUndo() && svc.Cluster.Now().After(expiryOf(rec)) {
+			err = svc.deleteUnchanged(ctx, root, rec)
+		}
+	}
+	return err
+}
+
+// displaceUndo deletes the oldest undo snapshot of a bucket that is at its limit, and reports
+// whether there was one.
+func (c *creation) displaceUndo(ctx context.Context) bool {
+	list, _, err := c.records(ctx, c.root)
+	i := slices.IndexFunc(list, func(rec namespace.SnapshotRec) bool { return rec.IsUndo() && rec.ID != c.undoOf })
+	return err == nil && i >= 0 && c.deleteUnchanged(ctx, c.root, list[i]) == nil
+}
+
+// ReleaseBucket precedes the deletion of a bucket. It deletes the undo snapshots if nothing else is
+// in the way, so a deletion that is refused keeps them.
+func (svc *Service) ReleaseBucket(ctx context.Context, bucket string) error {
+	_, root, err := svc.Paths.Root(ctx, bucket)
+	if err != nil {
+		return nil // the deletion reports it, or replays its result
+	}
+	var list []namespace.SnapshotRec
+	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
+		if list, err = v.Snapshots(root); err != nil {
+			return err
+		}
+		m, err := v.Mirror(root)
+		list = slices.DeleteFunc(list, func(rec namespace.SnapshotRec) bool { return rec.Mirror && m.EndsWithBucket() })
+		return err
+	})
+	if len(list) == 0 || slices.ContainsFunc(list, func(rec namespace.SnapshotRec) bool { return !rec.IsUndo() }) {
+		return err
+	}
+	empty, err := svc.Buckets.IsEmpty(ctx, bucket, root)
+	for _, rec := range list {
+		if empty && err == nil {
+			err = svc.deleteUnchanged(ctx, root, rec)
+		}
+	}
+	return err
+}

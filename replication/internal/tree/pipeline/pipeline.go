@@ -1,0 +1,144 @@
+// Package pipeline takes a change of a name or of content from a request to its log entry. It applies the
+// settings of the bucket on the way, so that every API gets the same versions, retention, events, quota
+// and encryption. See DESIGN.md.
+package pipeline
+
+import (
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Pipeline is safe for concurrent use.
+type Pipeline struct {
+	Background *background.Runner
+	Cluster    *member.Member
+	Coord      *txn.Coordinator
+	Content    *content.Store
+	Paths      *paths.Resolver
+	Quota      *quota.Enforcer
+	Encryption *encryption.Policy
+	Notices    *notices.Notifier
+	Dentries   *dentries.Editor
+	Versions   *versions.Store
+
+	VersionDirs VersionDirCache
+
+	turns turns
+}
+
+// Request is one step, or the steps that a holder has queued in one partition. Of those, a prefix is applied.
+type Request struct {
+	Steps  []Step
+	Queued bool
+	// Reserve asks for inode IDs, if all queued steps are applied.
+	Reserve bool
+}
+
+// Outcome is the result of the entry that has committed a request.
+type Outcome struct {
+	*namespace.Result
+	// Marker is the version ID of the delete marker that an unlink has stored, or a Purge has deleted.
+	// A replayed result lacks it.
+	Marker string
+	// Partial has the versions that a file went through during a Publish of several entries.
+	Partial []uint64
+}
+
+// Run applies a request at most once for the token of mut. It finishes the uploads of its bodies
+// whatever the outcome.
+func (p *Pipeline) Run(ctx context.Context, mut txn.Mutation, req Request) (out Outcome, err error) {
+	spending, done, err := p.spendQueued(ctx, mut, &req)
+	if err == nil {
+		defer done()
+		err = p.store(ctx, mut, req)
+	}
+	if err != nil {
+		out.Result, err = p.Coord.Refuse(ctx, mut, err)
+		return out, err
+	}
+	turn := turn{turns: &p.turns, key: req.Steps[0].Key}
+	defer turn.end()
+	if p.hasMountRetention() {
+		spending.Writer = mut.Token.Session
+	}
+	last := attempt{began: time.Now()}
+	out.Result, err = p.Coord.Idempotent(ctx, spending, func(mut txn.Mutation) (*namespace.Result, error) {
+		turn.await(ctx, last.versioned)
+		last = attempt{Pipeline: p, Request: req, began: last.began, repeated: last.Pipeline != nil, partial: last.partial}
+		return last.locateAndCommit(ctx, mut)
+	})
+	p.finishUploads(req, out.Result, err)
+	if out.Partial = last.partial; err == nil && !out.Recalled {
+		out.Marker = last.marker
+	}
+	return out, err
+}
+
+// Do is Run for one step.
+func (p *Pipeline) Do(ctx context.Context, mut txn.Mutation, s Step) (*namespace.Result, error) {
+	out, err := p.Run(ctx, mut, Request{Steps: []Step{s}})
+	return out.Result, err
+}
+
+// Attempt is one attempt of Do, for a step that names its fragments and has no body. The caller replays,
+// and repeats it after txn.ErrAgain.
+func (p *Pipeline) Attempt(ctx context.Context, mut txn.Mutation, s Step) (*namespace.Result, error) {
+	a := attempt{Pipeline: p}
+	if s.Change != nil {
+		return a.commitInPlace(ctx, mut, &s)
+	}
+	return a.commit(ctx, mut, []Step{s})
+}
+
+// attempt is one pass through the stages that are repeated after txn.ErrAgain.
+type attempt struct {
+	*Pipeline
+	Request
+	began     time.Time // the first attempt of a Run
+	repeated  bool      // it is not that one
+	versioned bool      // it has read a key's versions
+	// These are for Outcome.
+	marker  string
+	partial []uint64
+}
+
+// commit resolves, plans and proposes steps that have their places and their content.
+func (a *attempt) commit(ctx context.Context, mut txn.Mutation, steps []Step) (*namespace.Result, error) {
+	var unencrypted []object.InodeID
+	if !a.Queued {
+		spending, done, err := a.spend(ctx, mut, &steps[0])
+		if err != nil {
+			return nil, err
+		}
+		defer done()
+		if unencrypted, err = a.unencryptedArrivals(ctx, &steps[0]); err != nil {
+			return nil, err
+		}
+		mut = spending
+	}
+	pl, err := a.resolve(ctx, mut, steps)
+	if err != nil {
+		return nil, err
+	}
+	if unencrypted != nil {
+		return nil, a.encryptArrivals(ctx, mut, &steps[0], unencrypted)
+	}
+	r, err := a.propose(ctx, mut, pl)
+	if err == nil && !r.Recalled {
+		a.complete(ctx, mut, pl, r)
+	}
+	return r, err
+}

@@ -1,0 +1,99 @@
+package txn
+
+import (
+	"context"
+	"crypto/sha256"
+
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// The holder travels in the context, not in Mutation, because reads need it too.
+type holderKey struct{}
+
+// namedHolder is a holder's ID as a client has named it, and that client's user, if any.
+type namedHolder struct {
+	id   namespace.HolderID
+	user string
+}
+
+// WithHolder says that the requests made with ctx come from a holder of delegations. Its changes do
+// not recall its own delegations, and its reads do not end its own claims.
+func WithHolder(ctx context.Context, id namespace.HolderID) context.Context {
+	return WithHolderOf(ctx, id, "")
+}
+
+// WithHolderOf is WithHolder for an ID that a user has named. See BindHolder.
+func WithHolderOf(ctx context.Context, id namespace.HolderID, user string) context.Context {
+	return context.WithValue(ctx, holderKey{}, namedHolder{id, user})
+}
+
+// BindHolder returns the ID by which the cluster knows a user's holder. For another user, the same
+// name is another holder. All nodes must agree on it, so it is id until the upgrade is finished.
+func (co *Coordinator) BindHolder(id namespace.HolderID, user string) namespace.HolderID {
+	if user == "" || id.IsZero() || !co.Cluster.Uses(formats.BoundHolders) {
+		return id
+	}
+	sum := sha256.Sum256(append(id[:], user...))
+	return namespace.HolderID(sum[:len(id)])
+}
+
+// PinHolder returns a context whose holder keeps its ID, and the unbound ID if that is another.
+func (co *Coordinator) PinHolder(ctx context.Context) (_ context.Context, unbound namespace.HolderID) {
+	named, _ := ctx.Value(holderKey{}).(namedHolder)
+	id := co.BindHolder(named.id, named.user)
+	if id != named.id {
+		unbound = named.id
+	}
+	return WithHolder(ctx, id), unbound
+}
+
+type forHolderKey struct{}
+
+// ForHolder makes every entry that is proposed with ctx its holder's own, not only the one that
+// commits a change. Use it for entries that change nothing on which a mount relies.
+func ForHolder(ctx context.Context) context.Context {
+	return context.WithValue(ctx, forHolderKey{}, true)
+}
+
+func notForHolder(ctx context.Context) context.Context {
+	return context.WithValue(ctx, forHolderKey{}, nil)
+}
+
+// likeFor returns ctx with the holder of another context, if that is ForHolder.
+func likeFor(ctx, other context.Context) context.Context {
+	if named, ok := other.Value(holderKey{}).(namedHolder); ok && other.Value(forHolderKey{}) != nil {
+		return ForHolder(WithHolderOf(ctx, named.id, named.user))
+	}
+	return ctx
+}
+
+// InSplit returns the context for a holder's change of a directory, or of a file's names in it. In a
+// split one that may take several entries, which must not recall the holder's delegation any more
+// than the one entry in another directory does.
+func (co *Coordinator) InSplit(ctx context.Context, dir object.InodeID) context.Context {
+	if co.KnownSplit(dir) == nil {
+		return ctx
+	}
+	return ForHolder(ctx)
+}
+
+// Holder returns the holder of ctx. It is zero if there is none, or the cluster has no delegations.
+func (co *Coordinator) Holder(ctx context.Context) namespace.HolderID {
+	named, ok := ctx.Value(holderKey{}).(namedHolder)
+	if !ok || !co.Cluster.Uses(formats.Delegations) {
+		return namespace.HolderID{}
+	}
+	return co.BindHolder(named.id, named.user)
+}
+
+// Unclaim ends the claim on a directory. When it returns, the holder has committed the calls that
+// it had queued there, or its lease has ended.
+func (co *Coordinator) Unclaim(ctx context.Context, dir object.InodeID) error {
+	_, err := co.Apply(ctx, dir.Partition(), &namespace.Command{Unclaim: &namespace.Unclaim{Claims: []namespace.ClaimRef{{Dir: dir}}}})
+	if object.IsKind(err, object.KindTimeout) { // the caller has changed nothing
+		return object.Errorf(object.KindUnavailable, "a mount has claimed the directory, and the claim could not be ended: try again: %w", err)
+	}
+	return err
+}

@@ -1,0 +1,33 @@
+package txn
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// The generation travels in the context, not in Mutation, because every step of a change needs it.
+type generationKey struct{}
+
+// WithGeneration makes the entries that are proposed with ctx a mirror's. They change a read-only
+// bucket, until its fence has a later generation.
+func WithGeneration(ctx context.Context, generation uint64) context.Context {
+	return context.WithValue(ctx, generationKey{}, generation)
+}
+
+func generationOf(ctx context.Context) uint64 {
+	generation, _ := ctx.Value(generationKey{}).(uint64)
+	return generation
+}
+
+// IsMirror reports whether a change is a mirror's.
+func IsMirror(ctx context.Context) bool { return generationOf(ctx) != 0 }
+
+// Hint returns the path hint for a name in a directory, or nil until every node stores hints.
+func (co *Coordinator) Hint(dir object.InodeID, name string) *object.Spot {
+	if !co.Cluster.Uses(formats.Mirrors) {
+		return nil
+	}
+	return &object.Spot{Dir: dir, Name: name}
+}
