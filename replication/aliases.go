@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/outbox"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/admin"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/upgrade"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
@@ -90,7 +90,7 @@ type (
 	VersionOptions = history.VersionOptions
 	VersionPage    = history.VersionPage
 
-	WebhookStatus = outbox.Status
+	WebhookStatus = webhooks.Status
 )
 
 // So are its constants.

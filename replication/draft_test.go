@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
-	"github.com/skshohagmiah/bucketdb/replication/internal/data/gc"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/reclaim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -195,7 +195,7 @@ func TestAbandonedDraftGoes(t *testing.T) {
 		writeAt(t, n, d.ID, 0, randomBytes(1, 100_000))
 		wantUsage(t, n, "box", before.Plus(BucketUsage{Bytes: 100_000, Inodes: 1}))
 		noChunksLeft(t, n)
-		if kept := time.Since(written); kept < gc.DraftLeases*cfg.LeasePeriod {
+		if kept := time.Since(written); kept < reclaim.DraftLeases*cfg.LeasePeriod {
 			t.Errorf("it was kept for %v only", kept)
 		}
 		wantUsage(t, n, "box", before)

@@ -13,7 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/data/gc"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/reclaim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/locks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -493,7 +493,7 @@ func TestKnownSessionsAge(t *testing.T) {
 		if err := n.gc.EndIdleSessions(time.Now().Add(time.Hour)); err != nil { // a day later
 			t.Fatal(err)
 		}
-		host.SetClockRate(float64(gc.SessionIdle / time.Millisecond)) // as if it slept for that day
+		host.SetClockRate(float64(reclaim.SessionIdle / time.Millisecond)) // as if it slept for that day
 		time.Sleep(time.Millisecond)
 		host.SetClockRate(1)
 		a, err := n.Lock(l.next(), f, k, 0)

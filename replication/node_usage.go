@@ -3,14 +3,14 @@ package replication
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/usage"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/load"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 type (
 	// StoredInBucket is what one bucket stores.
-	StoredInBucket = usage.Stored
+	StoredInBucket = quota.Stored
 	// TrafficTotals is the traffic of a node's users, or of its buckets.
 	TrafficTotals = load.Totals
 	// Busiest is the recent traffic of the cluster's busiest users and buckets.

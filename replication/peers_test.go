@@ -15,7 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
-	"github.com/skshohagmiah/bucketdb/replication/internal/node/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
@@ -32,8 +32,8 @@ type smallDisk struct {
 func (d *smallDisk) Usage(op vfs.Op, dir string) (vfs.Usage, error) {
 	u, err := d.FS.Usage(op, dir)
 	if p := d.full.Load(); p != nil && *p == op {
-		if u.FreeBytes = 1; op == diskspace.OpRead {
-			u.FreeBytes = 2 * diskspace.MinFree
+		if u.FreeBytes = 1; op == disks.OpRead {
+			u.FreeBytes = 2 * disks.MinFree
 		}
 	}
 	return u, err
@@ -44,8 +44,8 @@ func (d *smallDisk) Usage(op vfs.Op, dir string) (vfs.Usage, error) {
 // one full nothing grows any more, and deleting goes on. With room again all have everything.
 func TestGrowthGoesOnWithoutOneFullDisk(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		disks := []*smallDisk{{FS: unsyncedOn(t, roomy{vfs.OS()})}, {FS: unsyncedOn(t, roomy{vfs.OS()})}, {FS: unsyncedOn(t, roomy{vfs.OS()})}}
-		nodes := members(t, 3, func(i int, cfg *Config) { cfg.Partitions, cfg.Logger, cfg.FS = 4, nil, disks[i] })
+		drives := []*smallDisk{{FS: unsyncedOn(t, roomy{vfs.OS()})}, {FS: unsyncedOn(t, roomy{vfs.OS()})}, {FS: unsyncedOn(t, roomy{vfs.OS()})}}
+		nodes := members(t, 3, func(i int, cfg *Config) { cfg.Partitions, cfg.Logger, cfg.FS = 4, nil, drives[i] })
 		inForce(t, nodes[0], 3, 3)
 		if _, err := nodes[0].CreateBucket(t.Context(), "box", "me"); err != nil {
 			t.Fatal(err)
@@ -86,8 +86,8 @@ func TestGrowthGoesOnWithoutOneFullDisk(t *testing.T) {
 			return true
 		}
 		all("before")
-		op := diskspace.OpRead
-		disks[2].full.Store(&op)
+		op := disks.OpRead
+		drives[2].full.Store(&op)
 		waitFor(t, "the others to hear of it", func() bool {
 			return nodes[0].peers.IsFull("n3") && nodes[1].peers.IsFull("n3") && nodes[2].disks.AtHalfReserve.Load()
 		})
@@ -99,14 +99,14 @@ func TestGrowthGoesOnWithoutOneFullDisk(t *testing.T) {
 		if same(nodes[0], nodes[2]) {
 			t.Error("the full disk has taken everything")
 		}
-		disks[1].full.Store(&op)
+		drives[1].full.Store(&op)
 		waitFor(t, "growth to end", func() bool { return object.IsKind(put(nodes[0], 0, "more"), object.KindNoSpace) })
 		if err := nodes[1].Delete(t.Context(), "box", "d0/before-n1", Conditions{}); err != nil {
 			t.Error(err)
 		}
 		delete(written, "d0/before-n1")
-		disks[1].full.Store(nil)
-		disks[2].full.Store(nil)
+		drives[1].full.Store(nil)
+		drives[2].full.Store(nil)
 		waitFor(t, "every node to know of the room", func() bool {
 			return !slices.ContainsFunc(nodes, func(n *Node) bool { return n.peers.IsFull("n2") || n.peers.IsFull("n3") })
 		})
@@ -129,7 +129,7 @@ func TestFullNodeIsNeeded(t *testing.T) {
 		if _, err := nodes[0].CreateBucket(t.Context(), "box", "me"); err != nil {
 			t.Fatal(err)
 		}
-		op := diskspace.OpRead
+		op := disks.OpRead
 		disk.full.Store(&op)
 		waitFor(t, "the full node to stand aside", func() bool {
 			return nodes[0].peers.IsFull("n3") && nodes[1].peers.IsFull("n3") && nodes[2].disks.AtHalfReserve.Load() && nodes[2].admission.Dispensable(1)
@@ -174,7 +174,7 @@ func TestFullVoterStopsGrowth(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		op := diskspace.OpRead
+		op := disks.OpRead
 		disk.full.Store(&op)
 		waitFor(t, "the first node to hear of it", func() bool { return nodes[0].peers.IsFull("n2") && nodes[1].disks.AtReserve.Load() })
 		for i := range 8 {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/sse"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -116,7 +116,7 @@ func useLinkEvents(t *testing.T, n *Node) {
 	b, err := n.CreateBucket(ctx, "hooked", "me")
 	must(t, err)
 	here, there := dirIn(t, n, b.Root, "here", 1), dirIn(t, n, b.Root, "there", 2)
-	r.tell(t, n, b.Name, func(h *Webhook) { h.Events = []string{notices.EventPut} })
+	r.tell(t, n, b.Name, func(h *Webhook) { h.Events = []string{webhooks.EventPut} })
 	file := newFile(t, n, here, "f", "1").ID
 	for _, name := range []string{"g", "removed"} {
 		_, err = n.Link(ctx, file, there, name)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
-	"github.com/skshohagmiah/bucketdb/replication/internal/node/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -164,7 +164,7 @@ func TestRepairSeesTheBusiestNode(t *testing.T) {
 type tightMetadata struct{ vfs.FS }
 
 func (d tightMetadata) Usage(op vfs.Op, dir string) (vfs.Usage, error) {
-	if op == diskspace.OpRead {
+	if op == disks.OpRead {
 		return vfs.Usage{TotalBytes: 100 << 40, FreeBytes: 4 << 40}, nil
 	}
 	return d.FS.Usage(op, dir)

@@ -13,7 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -47,8 +47,8 @@ func useRepair(t *testing.T, n *Node) {
 	for _, key := range []string{"source/a", "repaired/b", "repaired/c", "repaired/d"} {
 		mustPut(t, n, key, nil)
 	}
-	mut := txn.Mutation{Notices: []namespace.Notice{{Bucket: root, Key: "source/a", Event: notices.EventDelete},
-		{Bucket: root, Key: "repaired/a", Event: notices.EventCopy}}}
+	mut := txn.Mutation{Notices: []namespace.Notice{{Bucket: root, Key: "source/a", Event: webhooks.EventDelete},
+		{Bucket: root, Key: "repaired/a", Event: webhooks.EventCopy}}}
 	must(t, n.rename.RenameObject(ctx, mut, "box", "source/a", "box", "repaired/a", RenameFlags{}))
 	must(t, n.splitter.Begin(ctx, dir, []object.PartitionID{1, 2}))
 	ahead := namespace.SplitOp{Dir: attrOf(t, n, dir).Split.Fragments[1], Step: 1, Receive: &namespace.MovingNames{Through: object.NameBound{All: true}}}

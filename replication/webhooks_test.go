@@ -21,7 +21,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/outbox"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -395,7 +395,7 @@ func TestWebhookRefusesAKey(t *testing.T) {
 		r.refuse = "hot"
 		r.tell(t, n, "box", nil)
 		var hot, others []string
-		for i := range outbox.BatchSize + 10 {
+		for i := range webhooks.BatchSize + 10 {
 			mustPut(t, n, "hot", make([]byte, i))
 			hot = append(hot, fmt.Sprint("ObjectCreated:Put hot ", i))
 		}

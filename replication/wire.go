@@ -10,10 +10,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/labels"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/outbox"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/usage"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/admin"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/faults"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/growth"
@@ -25,17 +23,16 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
-	"github.com/skshohagmiah/bucketdb/replication/internal/data/gc"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/orphans"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/reclaim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/rewrite"
-	"github.com/skshohagmiah/bucketdb/replication/internal/data/vacuum"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/clients"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/delegations"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/events"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/locks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/openfiles"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/admission"
-	"github.com/skshohagmiah/bucketdb/replication/internal/node/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/replicas"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/check"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/mirror"
@@ -67,9 +64,9 @@ type subsystems struct {
 	cluster     *member.Member
 	coord       *txn.Coordinator
 	host        *replicas.Host
-	disks       *diskspace.Monitor
+	disks       *disks.Monitor
 	load        *load.Service
-	usage       *usage.Service
+	usage       *quota.Reporter
 	events      *events.Service
 	users       *users.Service
 	openFiles   *openfiles.Service
@@ -83,7 +80,7 @@ type subsystems struct {
 	orphans     *orphans.Auditor
 	repair      *chunks.Manager
 	checker     *check.Service
-	gc          *gc.Collector
+	gc          *reclaim.Collector
 	content     *content.Store
 	paths       *paths.Resolver
 	listing     *listing.Service
@@ -91,7 +88,7 @@ type subsystems struct {
 	growth      *growth.Service
 	quota       *quota.Enforcer
 	encryption  *encryption.Policy
-	notices     *notices.Notifier
+	notices     *webhooks.Notifier
 	dentries    *dentries.Editor
 	versions    *versions.Store
 	pipeline    *pipeline.Pipeline
@@ -106,9 +103,9 @@ type subsystems struct {
 	delegations *delegations.Service
 	splitter    *split.Service
 	clients     *clients.Service
-	outbox      *outbox.Dispatcher
+	outbox      *webhooks.Dispatcher
 	rewriter    *rewrite.Rewriter
-	vacuum      *vacuum.Service
+	vacuum      *reclaim.Vacuum
 }
 
 // wire builds the subsystems on the open stores. It starts nothing.
@@ -179,7 +176,7 @@ func (n *Node) wireChunks() (err error) {
 
 // wireServices builds what needs no names.
 func (n *Node) wireServices() {
-	n.disks = &diskspace.Monitor{
+	n.disks = &disks.Monitor{
 		Log: n.log, Store: n.chunks, FS: n.cfg.FS,
 		MetadataPath: n.cfg.MetadataPath, MetadataReserve: n.cfg.MetadataReserve,
 		MetadataSize: n.dir.MetadataSize, Remeasure: wait.NewSignal(),
@@ -219,7 +216,7 @@ func (n *Node) wireServices() {
 		Peers: n.peers, Admission: n.admission, Upgrade: n.upgrade, Recount: n.recount, Log: n.log,
 		KeepLead: func(id object.PartitionID, d time.Duration) { n.steward.KeepLead(id, d) },
 	}
-	n.gc = &gc.Collector{
+	n.gc = &reclaim.Collector{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
 		Peers: n.peers, Copies: n.copies, Log: n.log, Meta: n.meta, WAL: n.wal, FS: n.cfg.FS,
 		LeasePeriod: n.cfg.LeasePeriod, MemTable: n.cfg.Env.MemTable,
@@ -236,7 +233,7 @@ func (n *Node) wireServices() {
 // wireTree builds the operations on the namespace, and the workers that walk it.
 func (n *Node) wireTree() {
 	n.paths = paths.New(paths.Deps{Cluster: n.cluster, Coord: n.coord, Content: n.content})
-	n.usage = usage.New(usage.Deps{Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths})
+	n.usage = quota.NewReporter(quota.ReporterDeps{Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths})
 	n.load.Catalog, n.checker.DescribeFile = n.usage, n.paths.DescribeFile
 	n.listing = &listing.Service{Coord: n.coord, Paths: n.paths}
 	n.labels = labels.New(labels.Deps{
@@ -252,7 +249,7 @@ func (n *Node) wireTree() {
 		Cluster: n.cluster, Coord: n.coord, Peers: n.peers, Content: n.content, Paths: n.paths,
 		Keys: n.keys,
 	}
-	n.notices = &notices.Notifier{
+	n.notices = &webhooks.Notifier{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths,
 	}
 	n.dentries = &dentries.Editor{
@@ -321,11 +318,11 @@ func (n *Node) wireTree() {
 	n.clients = &clients.Service{
 		Cluster: n.cluster, Coord: n.coord, Delegations: n.delegations, Locks: n.locks,
 	}
-	n.outbox = outbox.New(outbox.Deps{
+	n.outbox = webhooks.New(webhooks.Deps{
 		Background: n.background, Jobs: n.jobs, Cluster: n.cluster, Coord: n.coord, Paths: n.paths,
 		Notices: n.notices, Versions: n.versions, Log: n.log,
 	})
-	n.vacuum = &vacuum.Service{Cluster: n.cluster, Coord: n.coord, Paths: n.paths}
+	n.vacuum = &reclaim.Vacuum{Cluster: n.cluster, Coord: n.coord, Paths: n.paths}
 	n.rewriter = &rewrite.Rewriter{
 		Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
 		Content: n.content, Listing: n.listing, Log: n.log, ReclaimInterval: n.cfg.reclaimEvery,

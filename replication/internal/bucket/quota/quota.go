@@ -1,5 +1,5 @@
 // Package quota enforces bucket quotas by grants, reserves disk space for mounts, and reports the
-// capacity of the cluster. See DESIGN.md.
+// usage of buckets and the capacity of the cluster. See DESIGN.md.
 package quota
 
 import (
@@ -16,7 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/openfiles"
-	"github.com/skshohagmiah/bucketdb/replication/internal/node/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -29,7 +29,7 @@ type Deps struct {
 	Background *background.Runner
 	Cluster    *member.Member
 	Coord      *txn.Coordinator
-	Disks      *diskspace.Monitor
+	Disks      *disks.Monitor
 	Content    *content.Store
 	Paths      *paths.Resolver
 	OpenFiles  *openfiles.Service

@@ -13,7 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
-	"github.com/skshohagmiah/bucketdb/replication/internal/node/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -305,7 +305,7 @@ func (svc *Service) HandleCalls() {
 // RunLeadershipShedding transfers this node's leaderships whenever its metadata disk is full, until
 // the node closes.
 func (svc *Service) RunLeadershipShedding() {
-	svc.Background.Every(diskspace.Interval, func() {
+	svc.Background.Every(disks.Interval, func() {
 		if svc.Disks.AtReserve.Load() {
 			svc.shedLeadership()
 		}

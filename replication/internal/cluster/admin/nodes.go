@@ -15,7 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/upgrade"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/admission"
-	"github.com/skshohagmiah/bucketdb/replication/internal/node/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/recount"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
@@ -28,7 +28,7 @@ type Service struct {
 	Jobs       *jobs.Runner
 	Cluster    *member.Member
 	Coord      *txn.Coordinator
-	Disks      *diskspace.Monitor
+	Disks      *disks.Monitor
 	Peers      *peers.Tracker
 	Admission  *admission.Control
 	Upgrade    *upgrade.Service

@@ -15,7 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
-	"github.com/skshohagmiah/bucketdb/replication/internal/node/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/sse"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -23,9 +23,9 @@ import (
 
 const (
 	// exchangeInterval is how often nodes normally exchange status. A full node does so every
-	// diskspace.Interval, and peers trust its report for FullTTL.
+	// disks.Interval, and peers trust its report for FullTTL.
 	exchangeInterval = time.Minute
-	FullTTL          = 5 * diskspace.Interval
+	FullTTL          = 5 * disks.Interval
 	// exchangeTimeout bounds one exchange.
 	exchangeTimeout = 2 * time.Second
 	// MaxSkew is the clock difference above which a warning is logged. No decision between nodes
@@ -37,7 +37,7 @@ const (
 type Tracker struct {
 	Background *background.Runner
 	Cluster    *member.Member
-	Disks      *diskspace.Monitor
+	Disks      *disks.Monitor
 	Keys       *sse.File
 	Log        *slog.Logger
 
@@ -61,7 +61,7 @@ func (tr *Tracker) HandleCalls() {
 // when it recovers, and otherwise every exchangeInterval.
 func (tr *Tracker) Run() {
 	wasFull, at := false, time.Time{}
-	tr.Background.Every(diskspace.Interval, func() {
+	tr.Background.Every(disks.Interval, func() {
 		if full := tr.Disks.AtReserve.Load(); full || full != wasFull || time.Since(at) >= exchangeInterval {
 			wasFull, at = full, time.Now()
 			tr.Exchange()

@@ -24,7 +24,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
-	"github.com/skshohagmiah/bucketdb/replication/internal/node/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -34,7 +34,7 @@ import (
 type Control struct {
 	Cluster *member.Member
 	Coord   *txn.Coordinator
-	Disks   *diskspace.Monitor
+	Disks   *disks.Monitor
 	Peers   *peers.Tracker
 
 	MetadataPath    string

@@ -1,5 +1,5 @@
 // Package disks knows a node's data disks by identity. It gives the chunk store those that are
-// present, and adds, drains and removes them. See DESIGN.md.
+// present, adds, drains and removes them, and measures their space. See DESIGN.md.
 package disks
 
 import (

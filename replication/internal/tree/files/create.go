@@ -8,8 +8,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/openfiles"
@@ -32,7 +32,7 @@ type Service struct {
 	Paths      *paths.Resolver
 	Quota      *quota.Enforcer
 	Encryption *encryption.Policy
-	Notices    *notices.Notifier
+	Notices    *webhooks.Notifier
 	Dentries   *dentries.Editor
 	Versions   *versions.Store
 	Buckets    *buckets.Service

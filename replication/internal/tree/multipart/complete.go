@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -68,7 +68,7 @@ func (svc *Service) completeUpload(
 		f(&node)
 	}
 	put := svc.Objects.NewPut(ctx, node, c, given)
-	mut.Event = notices.EventComplete
+	mut.Event = webhooks.EventComplete
 	ino, err := svc.Objects.Store(ctx, mut, bucket, key, &put, &pipeline.Body{Near: part, Parts: true, Counted: countedUsage(rec, sources),
 		Share: func(ctx context.Context, dir object.InodeID) (namespace.Body, error) {
 			return svc.ShareParts(ctx, part, id, sources, sparse, dir.Partition())

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
@@ -47,7 +47,7 @@ func (svc *Service) copyObject(
 	ctx context.Context, mut txn.Mutation, open func() (*content.Reader, error), key, newBucket, newKey string, sameKey bool,
 	o types.CopyOptions,
 ) (_ *object.Inode, failed error) {
-	mut.Event = notices.EventCopy
+	mut.Event = webhooks.EventCopy
 	if err := svc.Paths.CheckDestination(ctx, key, newBucket, newKey, o.RawKey); err != nil {
 		return nil, err
 	}

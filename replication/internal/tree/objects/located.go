@@ -3,7 +3,7 @@ package objects
 import (
 	"context"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
@@ -20,7 +20,7 @@ import (
 func (svc *Service) PutFrom(
 	ctx context.Context, mut txn.Mutation, p *paths.Location, node object.Inode, r *content.Reader, c *content.Cipher, cond namespace.Cond,
 ) (*object.Inode, error) {
-	mut.Event = notices.EventCopy
+	mut.Event = webhooks.EventCopy
 	s := pipeline.Step{Step: namespace.Step{Put: &namespace.Put{Node: node, Cond: cond}}, Location: p}
 	if c != nil {
 		s.Body = &pipeline.Body{Share: func(ctx context.Context, dir object.InodeID) (namespace.Body, error) {

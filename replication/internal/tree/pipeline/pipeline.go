@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
@@ -30,7 +30,7 @@ type Pipeline struct {
 	Paths      *paths.Resolver
 	Quota      *quota.Enforcer
 	Encryption *encryption.Policy
-	Notices    *notices.Notifier
+	Notices    *webhooks.Notifier
 	Dentries   *dentries.Editor
 	Versions   *versions.Store
 

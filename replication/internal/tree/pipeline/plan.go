@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
@@ -263,14 +263,14 @@ func (e *effects) supersede(k *versions.Noncurrent) {
 // is reported once the file is quiet, under the name that is watched.
 func (r rules) planEvents(t *transition, e *effects) {
 	add := func(event string, isDir bool, obj namespace.Object) {
-		if n, wanted := notices.For(t.webhook, t.location, isDir, event, obj); wanted {
+		if n, wanted := webhooks.For(t.webhook, t.location, isDir, event, obj); wanted {
 			e.events = append(e.events, n)
 		}
 	}
 	if t.arrival == vacated || t.departure == renamed {
-		event := notices.EventDelete
+		event := webhooks.EventDelete
 		if t.versioning != nil && t.versioning.Enabled() && !t.wasDir && !r.isTemporary(t) {
-			event = notices.EventMarker
+			event = webhooks.EventMarker
 		}
 		add(event, t.wasDir, namespace.Object{Tree: t.wasDir && t.departure == renamed})
 	}
@@ -281,20 +281,20 @@ func (r rules) planEvents(t *transition, e *effects) {
 	switch {
 	case t.arrival == created && t.incoming.Implicit: // it is no object
 	case t.arrival == created && isDir:
-		add(cmp.Or(t.event, notices.EventPut), true, namespace.Object{})
+		add(cmp.Or(t.event, webhooks.EventPut), true, namespace.Object{})
 	case t.arrival == created:
 		e.watched = name
 	case t.arrival == stored: // the entry describes the object
-		add(cmp.Or(t.event, notices.EventPut), false, namespace.Object{})
+		add(cmp.Or(t.event, webhooks.EventPut), false, namespace.Object{})
 		e.watched = name
 	case isDir:
-		add(notices.EventCopy, true, namespace.Object{Tree: true})
+		add(webhooks.EventCopy, true, namespace.Object{Tree: true})
 	default:
 		var obj namespace.Object
 		if t.incoming.Change != 0 { // it was read
 			obj = namespace.ObjectOf(e.arrived(t.incoming))
 		}
-		add(notices.EventCopy, false, obj)
+		add(webhooks.EventCopy, false, obj)
 		e.events = append(e.events, namespace.Notice{Inode: t.incoming.ID, At: name})
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -110,7 +110,7 @@ func (pl *purgePlan) events() []namespace.Notice {
 	} else if pl.unlinks && pl.restored == nil {
 		deleted = namespace.ObjectOf(pl.current.file)
 	}
-	if n, wanted := notices.For(pl.webhook, pl.location, false, notices.EventDelete, deleted); wanted && deleted != (namespace.Object{}) {
+	if n, wanted := webhooks.For(pl.webhook, pl.location, false, webhooks.EventDelete, deleted); wanted && deleted != (namespace.Object{}) {
 		e.events = append(e.events, n)
 	}
 	if pl.webhook != nil && pl.restored != nil && pl.restored.file != nil {

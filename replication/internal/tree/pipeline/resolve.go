@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
+	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -208,7 +208,7 @@ func (r *resolver) describeIncoming(ctx context.Context, n *namePlan) {
 	if r.Queued || n.webhook == nil || n.arrival < moved || n.incoming.Change != 0 || n.incoming.IsDir() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, notices.LocateTimeout)
+	ctx, cancel := context.WithTimeout(ctx, webhooks.LocateTimeout)
 	defer cancel()
 	file, err := r.Coord.GetAttr(ctx, n.incoming.ID)
 	if err == nil {

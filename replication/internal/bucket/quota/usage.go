@@ -1,5 +1,4 @@
-// Package usage reports what many buckets store, with one view of each partition.
-package usage
+package quota
 
 import (
 	"context"
@@ -16,29 +15,30 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// maxParallel is how many partitions are read at a time.
-const maxParallel = 16
+// maxUsageViews is how many partitions are read at a time.
+const maxUsageViews = 16
 
-// Deps is everything that a Service uses.
-type Deps struct {
+// ReporterDeps is everything that a Reporter uses.
+type ReporterDeps struct {
 	Background *background.Runner
 	Cluster    *member.Member
 	Coord      *txn.Coordinator
 	Paths      *paths.Resolver
 }
 
-// Service is safe for concurrent use.
-type Service struct {
-	Deps
+// Reporter reports what many buckets store, with one view of each partition.
+// It is safe for concurrent use.
+type Reporter struct {
+	ReporterDeps
 	reading chan struct{} // semaphore, held while a page of versions is read
 
 	mu       sync.Mutex // guards the counts in versions
 	versions cache.LRU[object.InodeID, *versionCount]
 }
 
-// New returns a service that has counted nothing yet.
-func New(d Deps) *Service {
-	return &Service{Deps: d, reading: make(chan struct{}, 1), versions: cache.NewLRU[object.InodeID, *versionCount](maxCounted)}
+// NewReporter returns a reporter that has counted nothing yet.
+func NewReporter(d ReporterDeps) *Reporter {
+	return &Reporter{ReporterDeps: d, reading: make(chan struct{}, 1), versions: cache.NewLRU[object.InodeID, *versionCount](maxCounted)}
 }
 
 // Stored is what one bucket stores.
@@ -48,16 +48,16 @@ type Stored struct {
 }
 
 // All returns what each bucket stores, by root directory. It fails if a partition does not respond.
-func (svc *Service) All(ctx context.Context) (map[object.InodeID]Stored, error) {
+func (rep *Reporter) All(ctx context.Context) (map[object.InodeID]Stored, error) {
 	var mu sync.Mutex
 	sums := map[object.InodeID]Stored{}
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(maxParallel)
-	for id := range svc.Coord.PartitionIDs(txn.FirstData) {
+	g.SetLimit(maxUsageViews)
+	for id := range rep.Coord.PartitionIDs(txn.FirstData) {
 		g.Go(func() error {
 			var holdings map[object.InodeID]namespace.Holdings
 			var retained map[object.InodeID]int64
-			err := svc.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
+			err := rep.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
 				holdings, retained, err = v.AllHoldings()
 				return err
 			})

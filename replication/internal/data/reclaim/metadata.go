@@ -1,4 +1,4 @@
-package gc
+package reclaim
 
 import (
 	"cmp"
@@ -10,7 +10,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/group"
-	"github.com/skshohagmiah/bucketdb/replication/internal/node/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/wal"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -49,7 +49,7 @@ func (gc *Collector) NoteDrop() { gc.dropsDue.Add(1) }
 // Steady reports false while a nearly full metadata disk does not show the dropped replicas yet.
 func (gc *Collector) Steady() bool {
 	return !gc.Disks.MetadataNearlyFull.Load() ||
-		gc.dropsDone.Load() == gc.dropsDue.Load() && gc.Cluster.Uptime()-time.Duration(gc.reclaimed.Load()) >= 2*diskspace.Interval
+		gc.dropsDone.Load() == gc.dropsDue.Load() && gc.Cluster.Uptime()-time.Duration(gc.reclaimed.Load()) >= 2*disks.Interval
 }
 
 // viewsTimeout is how long a round waits for the readers of old metadata.
@@ -88,7 +88,7 @@ func (gc *Collector) newMetadataReclaimer() *metadataReclaimer {
 		return list
 	}
 	r.freeBytes = func() (int64, error) {
-		u, err := gc.FS.Usage(diskspace.OpRead, gc.MetadataPath)
+		u, err := gc.FS.Usage(disks.OpRead, gc.MetadataPath)
 		return int64(u.FreeBytes), err
 	}
 	return r

@@ -1,4 +1,4 @@
-package outbox
+package webhooks
 
 import (
 	"cmp"
@@ -10,7 +10,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -51,7 +50,7 @@ func (dp *Dispatcher) debounceBatch(ctx context.Context, p *txn.Partition, files
 			continue
 		}
 		g.Go(func() (err error) {
-			ctx, cancel := context.WithTimeout(ctx, notices.LocateTimeout)
+			ctx, cancel := context.WithTimeout(ctx, LocateTimeout)
 			defer cancel()
 			if due[i], err = dp.noticeFor(ctx, &f); err == nil && due[i].At != nil {
 				err = dp.addLinks(ctx, &due[i])
@@ -101,8 +100,8 @@ func (dp *Dispatcher) noticeFor(ctx context.Context, f *namespace.Unsettled) (no
 			return err
 		}
 		notice.Bucket, notice.Key = p.Bucket, p.Key
-		if h := dp.Cluster.Webhook(p.Bucket); h != nil && h.Wants(notices.EventPut, p.Key) {
-			notice.Event = notices.EventPut
+		if h := dp.Cluster.Webhook(p.Bucket); h != nil && h.Wants(EventPut, p.Key) {
+			notice.Event = EventPut
 		}
 		if in := dp.Coord.FragmentOf(p.Dir, p.Name); in.Partition() != f.ID.Partition() && dp.Cluster.Uses(formats.SplitDelegations) {
 			notice.In = in
@@ -138,7 +137,7 @@ func (dp *Dispatcher) addLinks(ctx context.Context, notice *namespace.Notice) er
 		if e == nil || e.Inode != notice.Inode {
 			continue
 		}
-		if link, wanted := notices.For(dp.Cluster.Webhook(p.Bucket), p, false, notices.EventPut, namespace.Object{}); wanted {
+		if link, wanted := For(dp.Cluster.Webhook(p.Bucket), p, false, EventPut, namespace.Object{}); wanted {
 			link.Inode, link.At = e.Inode, &object.Spot{Dir: dp.Coord.FragmentOf(p.Dir, p.Name), Name: p.Name}
 			all = append(all, link)
 			notice.Links = new(all[1:])

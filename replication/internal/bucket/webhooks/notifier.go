@@ -1,7 +1,4 @@
-// Package notices derives the webhook events of a change and adds them to its mutation. The log
-// entry that commits the change stores them in its partition's outbox, and package outbox delivers
-// them.
-package notices
+package webhooks
 
 import (
 	"context"

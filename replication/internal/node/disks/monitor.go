@@ -1,5 +1,4 @@
-// Package diskspace measures the free space of a node's disks, and what the node stores on them.
-package diskspace
+package disks
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package usage
+package quota
 
 import (
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -8,8 +8,8 @@ import (
 // These methods implement load.Catalog. They read only this node's replicas, and never wait.
 
 // HasBucket reports whether a bucket exists.
-func (svc *Service) HasBucket(name string) (found bool) {
-	svc.inLocalView(object.Control, func(v *namespace.View) {
+func (rep *Reporter) HasBucket(name string) (found bool) {
+	rep.inLocalView(object.Control, func(v *namespace.View) {
 		e, err := v.LookupOne(object.RootInode, name, true)
 		found = err == nil && e != nil
 	})
@@ -17,11 +17,11 @@ func (svc *Service) HasBucket(name string) (found bool) {
 }
 
 // BucketName returns the name of the bucket with a root directory, or "".
-func (svc *Service) BucketName(root object.InodeID) string { return svc.Paths.LocalBucketName(root) }
+func (rep *Reporter) BucketName(root object.InodeID) string { return rep.Paths.LocalBucketName(root) }
 
 // BucketOf returns the root directory of an inode's bucket, or 0.
-func (svc *Service) BucketOf(ino object.InodeID) (root object.InodeID) {
-	svc.inLocalView(ino.Partition(), func(v *namespace.View) {
+func (rep *Reporter) BucketOf(ino object.InodeID) (root object.InodeID) {
+	rep.inLocalView(ino.Partition(), func(v *namespace.View) {
 		if n, err := v.Inode(ino); err == nil {
 			root = n.Home()
 		}
@@ -30,8 +30,8 @@ func (svc *Service) BucketOf(ino object.InodeID) (root object.InodeID) {
 }
 
 // inLocalView calls read if this node has a usable replica of a partition.
-func (svc *Service) inLocalView(id object.PartitionID, read func(*namespace.View)) {
-	partitions := svc.Coord.Partitions()
+func (rep *Reporter) inLocalView(id object.PartitionID, read func(*namespace.View)) {
+	partitions := rep.Coord.Partitions()
 	if int(id) >= len(partitions) {
 		return
 	}

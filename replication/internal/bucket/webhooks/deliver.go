@@ -1,6 +1,9 @@
-// Package outbox delivers the webhook events stored in the partitions that this node leads: at
-// least once, and in order for each key.
-package outbox
+// Package webhooks turns changes into webhook events, and delivers them.
+//
+// A Notifier adds the events of a change to its mutation, so the entry that commits the change
+// stores them in the outbox of its partition. A Dispatcher delivers those of the partitions that
+// this node leads: at least once, and in order for each key.
+package webhooks
 
 import (
 	"cmp"
@@ -20,7 +23,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
-	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/notices"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
@@ -38,7 +40,7 @@ type Deps struct {
 	Cluster    *member.Member
 	Coord      *txn.Coordinator
 	Paths      *paths.Resolver
-	Notices    *notices.Notifier
+	Notices    *Notifier
 	Versions   *versions.Store
 	Log        *slog.Logger
 }
@@ -424,7 +426,7 @@ func isEventError(err error) bool {
 
 func (dp *Dispatcher) send(ctx context.Context, p *txn.Partition, h *types.Webhook, w *namespace.Posted) error {
 	if w.At != nil { // the coordinator could not resolve the key
-		ctx, cancel := context.WithTimeout(ctx, notices.LocateTimeout)
+		ctx, cancel := context.WithTimeout(ctx, LocateTimeout)
 		defer cancel()
 		at, err := dp.Notices.Locate(ctx, w.At.Dir, w.At.Name)
 		switch {

@@ -1,6 +1,4 @@
-// Package vacuum removes the metadata that no request will come back for: empty implicit directories,
-// and what a partition remembers of deleted buckets. See DESIGN.md.
-package vacuum
+package reclaim
 
 import (
 	"cmp"
@@ -29,8 +27,8 @@ const (
 	maxEmpty = 1 << 14
 )
 
-// Service vacuums the partitions that its node leads. It runs one pass at a time.
-type Service struct {
+// Vacuum vacuums the partitions that its node leads. It runs one pass at a time.
+type Vacuum struct {
 	Cluster *member.Member
 	Coord   *txn.Coordinator
 	Paths   *paths.Resolver
@@ -47,33 +45,33 @@ type emptyDir struct {
 }
 
 // Task makes the passes.
-func (svc *Service) Task() jobs.Task {
+func (vac *Vacuum) Task() jobs.Task {
 	every := auditsPerPass * orphans.Interval()
-	return jobs.Task{First: every, Every: every, Retry: jobs.FailingAfter, Blocked: svc.Cluster.WhyGCPaused,
-		Run: func(ctx context.Context) error { return svc.Pass(ctx, every) }}
+	return jobs.Task{First: every, Every: every, Retry: jobs.FailingAfter, Blocked: vac.Cluster.WhyGCPaused,
+		Run: func(ctx context.Context) error { return vac.Pass(ctx, every) }}
 }
 
 // Pass vacuums each partition that this node leads, unless garbage collection is paused. It removes the
 // directories that earlier passes have seen empty for minAge.
-func (svc *Service) Pass(ctx context.Context, minAge time.Duration) error {
-	return svc.Coord.EachLed(object.Control, func(ctx context.Context, p *txn.Partition, _ *txn.Replica) error {
-		if svc.Cluster.GCPaused() {
+func (vac *Vacuum) Pass(ctx context.Context, minAge time.Duration) error {
+	return vac.Coord.EachLed(object.Control, func(ctx context.Context, p *txn.Partition, _ *txn.Replica) error {
+		if vac.Cluster.GCPaused() {
 			return nil
 		}
-		return svc.vacuum(ctx, p.ID, minAge)
+		return vac.vacuum(ctx, p.ID, minAge)
 	})(ctx)
 }
 
-func (svc *Service) vacuum(ctx context.Context, id object.PartitionID, minAge time.Duration) error {
-	deleted, failed := svc.deletedBuckets(ctx, id) // before the scan, so that no inode gets their labels behind it
+func (vac *Vacuum) vacuum(ctx context.Context, id object.PartitionID, minAge time.Duration) error {
+	deleted, failed := vac.deletedBuckets(ctx, id) // before the scan, so that no inode gets their labels behind it
 	empty := emptyDirs{}
-	err := svc.eachInode(ctx, id, func(n *object.Inode) {
+	err := vac.eachInode(ctx, id, func(n *object.Inode) {
 		deleted = slices.DeleteFunc(deleted, n.IsIn)
-		switch earlier, seen := svc.empty[id][n.ID]; {
-		case !n.Implicit || n.Fragment != nil || !svc.Coord.IsEmpty(ctx, n.ID):
+		switch earlier, seen := vac.empty[id][n.ID]; {
+		case !n.Implicit || n.Fragment != nil || !vac.Coord.IsEmpty(ctx, n.ID):
 		case seen && earlier.change == n.Change:
 			if empty[n.ID] = earlier; time.Since(earlier.since) >= minAge { // it stays listed, in case that fails
-				err := types.IgnoreStale(svc.prune(ctx, n.ID))
+				err := types.IgnoreStale(vac.prune(ctx, n.ID))
 				if failed = cmp.Or(failed, err); err == nil {
 					delete(empty, n.ID)
 				}
@@ -85,9 +83,9 @@ func (svc *Service) vacuum(ctx context.Context, id object.PartitionID, minAge ti
 	if err != nil {
 		return err
 	}
-	svc.empty[id] = empty
+	vac.empty[id] = empty
 	for _, bucket := range deleted {
-		if _, err := svc.Coord.Apply(ctx, id, &namespace.Command{ForgetBucket: &namespace.ForgetBucket{Bucket: bucket}}); err != nil {
+		if _, err := vac.Coord.Apply(ctx, id, &namespace.Command{ForgetBucket: &namespace.ForgetBucket{Bucket: bucket}}); err != nil {
 			return err
 		}
 	}
@@ -95,11 +93,11 @@ func (svc *Service) vacuum(ctx context.Context, id object.PartitionID, minAge ti
 }
 
 // eachInode calls fn, outside any view, for the inodes of a partition in the order of their IDs.
-func (svc *Service) eachInode(ctx context.Context, id object.PartitionID, fn func(*object.Inode)) error {
+func (vac *Vacuum) eachInode(ctx context.Context, id object.PartitionID, fn func(*object.Inode)) error {
 	for after := object.InodeID(0); ; {
 		var page []*object.Inode
 		started := time.Now()
-		err := svc.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
+		err := vac.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
 			page, err = v.InodesAfter(after, pageInodes)
 			return err
 		})
@@ -121,12 +119,12 @@ func (svc *Service) eachInode(ctx context.Context, id object.PartitionID, fn fun
 }
 
 // deletedBuckets returns the deleted buckets that a partition remembers, and whose labels no directory has.
-func (svc *Service) deletedBuckets(ctx context.Context, id object.PartitionID) (deleted []object.InodeID, _ error) {
-	if !svc.Cluster.Uses(formats.ForgottenBuckets) {
+func (vac *Vacuum) deletedBuckets(ctx context.Context, id object.PartitionID) (deleted []object.InodeID, _ error) {
+	if !vac.Cluster.Uses(formats.ForgottenBuckets) {
 		return nil, nil
 	}
 	var remembered []object.InodeID
-	err := svc.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
+	err := vac.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
 		remembered, err = v.RememberedBuckets()
 		return err
 	})
@@ -134,7 +132,7 @@ func (svc *Service) deletedBuckets(ctx context.Context, id object.PartitionID) (
 		return nil, err
 	}
 	for _, bucket := range remembered {
-		if ok, err := svc.isDeleted(ctx, bucket); err != nil {
+		if ok, err := vac.isDeleted(ctx, bucket); err != nil {
 			return deleted, err
 		} else if ok {
 			deleted = append(deleted, bucket)
@@ -143,14 +141,14 @@ func (svc *Service) deletedBuckets(ctx context.Context, id object.PartitionID) (
 	return deleted, nil
 }
 
-func (svc *Service) isDeleted(ctx context.Context, bucket object.InodeID) (deleted bool, err error) {
-	if gone, err := svc.Coord.IsGone(ctx, bucket); !gone {
+func (vac *Vacuum) isDeleted(ctx context.Context, bucket object.InodeID) (deleted bool, err error) {
+	if gone, err := vac.Coord.IsGone(ctx, bucket); !gone {
 		return false, err
 	}
-	if mirrored, err := svc.hasMirror(ctx, bucket); mirrored || err != nil { // a recovery has lost its root
+	if mirrored, err := vac.hasMirror(ctx, bucket); mirrored || err != nil { // a recovery has lost its root
 		return false, err
 	}
-	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
+	err = vac.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
 		marks, err := v.Marks()
 		deleted = !marks.Covers(bucket)
 		return err
@@ -158,8 +156,8 @@ func (svc *Service) isDeleted(ctx context.Context, bucket object.InodeID) (delet
 	return deleted, err
 }
 
-func (svc *Service) hasMirror(ctx context.Context, bucket object.InodeID) (has bool, err error) {
-	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
+func (vac *Vacuum) hasMirror(ctx context.Context, bucket object.InodeID) (has bool, err error) {
+	err = vac.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
 		m, err := v.Mirror(bucket)
 		has = m.State != 0
 		return err
@@ -169,30 +167,30 @@ func (svc *Service) hasMirror(ctx context.Context, bucket object.InodeID) (has b
 
 // prune removes an empty implicit directory and the ancestors that it leaves empty, unless it may stand
 // for SSE-C objects at the other site of a mirror.
-func (svc *Service) prune(ctx context.Context, dir object.InodeID) error {
-	at, top, err := svc.ancestors(ctx, dir)
+func (vac *Vacuum) prune(ctx context.Context, dir object.InodeID) error {
+	at, top, err := vac.ancestors(ctx, dir)
 	if err != nil || at == nil {
 		return err
 	}
 	if top.Name != paths.VersionsDir {
-		if mirrored, err := svc.hasMirror(ctx, top.Parent); mirrored || err != nil {
+		if mirrored, err := vac.hasMirror(ctx, top.Parent); mirrored || err != nil {
 			return err
 		}
 	}
-	svc.Coord.Prune(dir, at)
+	vac.Coord.Prune(dir, at)
 	return nil
 }
 
 // ancestors returns the names that lead to a directory, also to a hidden one, and the one of them that is
 // in the bucket's root.
-func (svc *Service) ancestors(ctx context.Context, dir object.InodeID) (at, top *namespace.Cascade, _ error) {
+func (vac *Vacuum) ancestors(ctx context.Context, dir object.InodeID) (at, top *namespace.Cascade, _ error) {
 	next := &at
 	for range object.MaxPath {
-		n, err := svc.Coord.DirAtRest(ctx, dir, nil)
+		n, err := vac.Coord.DirAtRest(ctx, dir, nil)
 		if err != nil || n.Parent == object.RootInode {
 			return at, top, err
 		}
-		name, err := svc.Paths.WithVersions().DirName(ctx, n.Parent, dir)
+		name, err := vac.Paths.WithVersions().DirName(ctx, n.Parent, dir)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -1,10 +1,11 @@
-// Package gc reclaims garbage in the partitions that this node leads: replaced extents, inodes
-// without names, released chunks, abandoned staging and idle sessions. It also frees the disk
-// space of deleted metadata.
+// Package reclaim frees the garbage in the partitions that this node leads. A Collector takes
+// replaced extents, inodes without names, released chunks, abandoned staging, idle sessions and the
+// disk space of deleted metadata. A Vacuum takes empty implicit directories, and what a partition
+// remembers of deleted buckets; see DESIGN.md.
 //
 // Nothing is reclaimed that a reader or an open file has pinned (package pins), and nothing at all
 // while a recovery may have left counts too low (package recount).
-package gc
+package reclaim
 
 import (
 	"context"
@@ -20,7 +21,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
-	"github.com/skshohagmiah/bucketdb/replication/internal/node/diskspace"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/pins"
@@ -35,7 +36,7 @@ type Collector struct {
 	Background *background.Runner
 	Cluster    *member.Member
 	Coord      *txn.Coordinator
-	Disks      *diskspace.Monitor
+	Disks      *disks.Monitor
 	Peers      *peers.Tracker
 	Copies     *copies.Store
 	Log        *slog.Logger

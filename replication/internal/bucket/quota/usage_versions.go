@@ -1,4 +1,4 @@
-package usage
+package quota
 
 import (
 	"context"
@@ -27,22 +27,22 @@ type versionCount struct {
 
 // Versions returns how many noncurrent versions and delete markers some buckets have. It omits those
 // whose first count takes longer than a second; a later call has them.
-func (svc *Service) Versions(ctx context.Context, roots []object.InodeID) map[object.InodeID]int64 {
+func (rep *Reporter) Versions(ctx context.Context, roots []object.InodeID) map[object.InodeID]int64 {
 	ctx, cancel := context.WithTimeout(ctx, countWait)
 	defer cancel()
-	for _, done := range svc.startCounts(roots) {
+	for _, done := range rep.startCounts(roots) {
 		select {
 		case <-done:
 		case <-ctx.Done():
 		}
 	}
-	svc.mu.Lock()
-	defer svc.mu.Unlock()
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
 	counts := map[object.InodeID]int64{}
 	for _, root := range roots {
-		if c, found := svc.versions.Peek(root); found && c.counted {
+		if c, found := rep.versions.Peek(root); found && c.counted {
 			counts[root] = c.count
-		} else if svc.Cluster.Versioning(root) == nil {
+		} else if rep.Cluster.Versioning(root) == nil {
 			counts[root] = 0
 		}
 	}
@@ -50,21 +50,21 @@ func (svc *Service) Versions(ctx context.Context, roots []object.InodeID) map[ob
 }
 
 // startCounts renews the counts that have expired, and returns the walks that are running.
-func (svc *Service) startCounts(roots []object.InodeID) (running []chan struct{}) {
-	svc.mu.Lock()
-	defer svc.mu.Unlock()
+func (rep *Reporter) startCounts(roots []object.InodeID) (running []chan struct{}) {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
 	for _, root := range roots {
-		if svc.Cluster.Versioning(root) == nil {
+		if rep.Cluster.Versioning(root) == nil {
 			continue
 		}
-		c, found := svc.versions.Get(root)
+		c, found := rep.versions.Get(root)
 		if !found {
 			c = &versionCount{}
-			svc.versions.Add(root, c)
+			rep.versions.Add(root, c)
 		}
 		if c.running == nil && !time.Now().Before(c.expires) {
 			c.running = make(chan struct{})
-			svc.Background.Go(func() { svc.renew(root, c) })
+			rep.Background.Go(func() { rep.renew(root, c) })
 		}
 		if c.running != nil {
 			running = append(running, c.running)
@@ -73,15 +73,15 @@ func (svc *Service) startCounts(roots []object.InodeID) (running []chan struct{}
 	return running
 }
 
-func (svc *Service) renew(root object.InodeID, c *versionCount) {
+func (rep *Reporter) renew(root object.InodeID, c *versionCount) {
 	began, count := time.Now(), int64(0)
-	first, _, err := svc.readPage(root, paths.Names{From: paths.VersionsDir, Limit: 1})
+	first, _, err := rep.readPage(root, paths.Names{From: paths.VersionsDir, Limit: 1})
 	if len(first) == 1 && first[0].Name == paths.VersionsDir {
-		count, err = svc.countFiles(first[0].Inode)
+		count, err = rep.countFiles(first[0].Inode)
 	}
-	svc.Background.LogFailure("counting a bucket's versions", err)
-	svc.mu.Lock()
-	defer svc.mu.Unlock()
+	rep.Background.LogFailure("counting a bucket's versions", err)
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
 	if err == nil {
 		c.count, c.counted, c.expires = count, true, time.Now().Add(restFactor*time.Since(began))
 	}
@@ -89,13 +89,13 @@ func (svc *Service) renew(root object.InodeID, c *versionCount) {
 	c.running = nil
 }
 
-func (svc *Service) countFiles(dir object.InodeID) (count int64, _ error) {
+func (rep *Reporter) countFiles(dir object.InodeID) (count int64, _ error) {
 	for names := (paths.Names{Limit: types.DefaultListLimit}); ; {
-		entries, stored, err := svc.readPage(dir, names)
+		entries, stored, err := rep.readPage(dir, names)
 		for _, e := range entries {
 			files := int64(1)
 			if e.Type == object.TypeDirectory && err == nil {
-				files, err = svc.countFiles(e.Inode)
+				files, err = rep.countFiles(e.Inode)
 			}
 			count += files
 		}
@@ -107,13 +107,13 @@ func (svc *Service) countFiles(dir object.InodeID) (count int64, _ error) {
 }
 
 // readPage takes turns with the other walks. A directory that was deleted is empty.
-func (svc *Service) readPage(dir object.InodeID, names paths.Names) ([]object.DirEntry, []string, error) {
-	svc.reading <- struct{}{}
-	defer func() { <-svc.reading }()
-	ctx := svc.Background.Context()
+func (rep *Reporter) readPage(dir object.InodeID, names paths.Names) ([]object.DirEntry, []string, error) {
+	rep.reading <- struct{}{}
+	defer func() { <-rep.reading }()
+	ctx := rep.Background.Context()
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
 	}
-	_, entries, stored, err := svc.Paths.WithVersions().ReadEntries(ctx, nil, dir, names, false, false)
+	_, entries, stored, err := rep.Paths.WithVersions().ReadEntries(ctx, nil, dir, names, false, false)
 	return entries, stored, types.IgnoreStale(err)
 }
