@@ -20,7 +20,7 @@ import (
 // taken from the previous release, and must not grow with this build.
 
 const (
-	previousDirectoryFormat = 20
+	previousDirectoryFormat = 21
 	// upgradeFile is the only file that this build adds while an upgrade is open.
 	upgradeFile = "UPGRADE.json"
 )
@@ -46,7 +46,7 @@ func previousPaths() *regexp.Regexp {
 // previousFields lists the fields of each JSON file. The release ignores others, and then drops them.
 func previousFields() map[string][]string {
 	return map[string][]string{
-		"STORE.json": {"version", "store", "partitions", "node", "cluster", "disk"},
+		"STORE.json": {"version", "revision", "store", "partitions", "node", "cluster", "disk"},
 		"CLUSTER.json": {"version", "cluster", "node", "store", "secrets", "peers", "former", "founding",
 			"detached", "fenced", "registered", "attempts"},
 		"DISKS.json": {"version", "metadata", "disks"},

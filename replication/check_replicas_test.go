@@ -86,7 +86,7 @@ func TestReplicasCompareEqualUnderLoad(t *testing.T) {
 
 func TestCheckReportsReplicasThatItCannotCompare(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		nodes := previousCluster(t, 3)
+		nodes := releasedCluster(t, formats.AutomaticProtocol, 3)
 		nodes[0], nodes[1] = switchTo(t, nodes[0], formats.Protocol), switchTo(t, nodes[1], formats.Protocol)
 		r, _ := replicaProblems(t, nodes[0], ProblemReplicas)
 		if want := "node n3 runs a release before 0.4.0, so its 2 replicas were not compared"; len(r.Problems) > 0 ||

@@ -16,7 +16,7 @@ import (
 func TestReservedIDsOutlastTheBindingOfTheirHolder(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg := testConfig(t)
-		cfg.Partitions, cfg.Env.Protocol = 2, formats.PreviousProtocol
+		cfg.Partitions, cfg.Env.Protocol = 2, formats.AutomaticProtocol
 		n := switchTo(t, openNode(t, cfg), formats.Protocol)
 		must(t, errors.Join(n.coord.Require(t.Context(), formats.Mirrors), n.HoldUpgrade(t.Context(), true)))
 		b, err := n.CreateBucket(t.Context(), "held", "")

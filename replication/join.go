@@ -83,10 +83,7 @@ func (n *Node) openSteward() error {
 	if err != nil {
 		return err
 	}
-	var floor uint64
-	if n.dir.Sealed() { // a new store; one that only restores its records keeps its floor
-		floor = formats.Protocol
-	}
+	floor := n.dir.SealedFor() // of a new store; one that only restores its records keeps its floor
 	n.steward, err = steward.Open(steward.Config{
 		Self: self, Floor: floor, Secrets: n.secrets.Current, Dir: n.cfg.MetadataPath, FS: n.cfg.FS, Seeds: n.cfg.Join,
 		ReplicaDir: n.dir.ReplicaPath(), Dropped: n.gc.NoteDrop,

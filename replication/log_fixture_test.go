@@ -87,7 +87,7 @@ func recordsOf(t *testing.T, store *meta.Partition) map[string]string {
 	return records
 }
 
-// usePreviousFeatures leaves every operation of the previous release in the logs of a new node.
+// usePreviousFeatures leaves every operation of 0.3.0 in the logs of a new node.
 func usePreviousFeatures(t *testing.T, n *Node) {
 	ctx := t.Context()
 	_, err := n.CreateBucket(ctx, "box", "me")
@@ -171,16 +171,17 @@ func logsOf(t *testing.T, n *Node) (partitions []partitionFixture, trimmed bool)
 	return partitions, trimmed
 }
 
-// recordFixture uses the features of the newest protocol, and saves the logs and their outcome.
-func recordFixture(t *testing.T) {
-	cfg := configWithKey(t)
-	cfg.Partitions = 2
-	n := openNode(t, cfg)
-	var partitions []partitionFixture
-	for _, use := range []func(*testing.T, *Node){usePreviousFeatures, useRecount, useBoundHolders, useNamedLinks, useForgottenBuckets,
+// usesOfProtocol23 leave every operation of 0.4.0 in the logs of a new node.
+func usesOfProtocol23() []func(*testing.T, *Node) {
+	return []func(*testing.T, *Node){usePreviousFeatures, useRecount, useBoundHolders, useNamedLinks, useForgottenBuckets,
 		useVersionEdits, useMountRetention, useEncryptedArrivals, useWritesAcrossAnEncryption, useEncryptedTree,
 		useLinkEvents, usePurges, useOvertakenWrite, useOvertakenArrivals, useTemporaryNames, useUnfinishedData, useUserLimits, useSites,
-		useRmdirByName, usePausedJob, useUnlabeledFiles, useForest} {
+		useRmdirByName, usePausedJob, useUnlabeledFiles, useForest}
+}
+
+// logsOfUses returns the entries that the uses log, and the records that they leave.
+func logsOfUses(t *testing.T, n *Node, uses []func(*testing.T, *Node)) (partitions []partitionFixture) {
+	for _, use := range uses {
 		use(t, n)
 		later, _ := logsOf(t, n) // entries that were trimmed before they were read fail the replay
 		for i, earlier := range partitions {
@@ -189,6 +190,14 @@ func recordFixture(t *testing.T) {
 		}
 		partitions = later
 	}
+	return partitions
+}
+
+// recordFixture uses the features of the newest protocol, and saves the logs and their outcome.
+func recordFixture(t *testing.T) {
+	cfg := configWithKey(t)
+	cfg.Partitions = 2
+	partitions := logsOfUses(t, openNode(t, cfg), usesOfProtocol23())
 	text, err := json.MarshalIndent(partitions, "", " ")
 	must(t, err)
 	must(t, os.MkdirAll("testdata", 0o755))

@@ -57,7 +57,7 @@ func (p arrangement) purge(ctx context.Context, id string) error {
 }
 
 func eachProtocol(t *testing.T, test func(*testing.T, *Node)) {
-	for _, protocol := range []uint64{formats.PreviousProtocol, formats.Protocol} {
+	for _, protocol := range []uint64{formats.AutomaticProtocol, formats.Protocol} {
 		t.Run(fmt.Sprint(protocol), func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				cfg := testConfig(t)

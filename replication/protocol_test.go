@@ -78,7 +78,7 @@ func TestProtocol8StartsWithTheFloor(t *testing.T) {
 		if i := putWith(t, n, "new", "a", PutOptions{Meta: meta}); i.UID != 7 {
 			t.Errorf("protocol 8 stored %+v", i)
 		}
-		if l, err := datadir.ReadIdentity(cfg.FS, cfg.MetadataPath); err != nil || l.Version != formats.DirectoryOf(formats.PreviousProtocol) {
+		if l, err := datadir.ReadIdentity(cfg.FS, cfg.MetadataPath); err != nil || l.Version != formats.DirectoryOf(formats.AutomaticProtocol) {
 			t.Errorf("the directory format is %+v: %v", l, err)
 		}
 	})

@@ -276,7 +276,7 @@ func uploadWhileANodeFails(t *testing.T, failAt int32) {
 func TestDataFromBeforeAnUpgradeLeavesTheCountsExact(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg, ctx := testConfig(t), t.Context()
-		cfg.Env.Protocol = formats.PreviousProtocol
+		cfg.Env.Protocol = formats.AutomaticProtocol
 		n := switchTo(t, openNode(t, cfg), formats.Protocol)
 		must(t, errors.Join(n.coord.Require(ctx, formats.Mirrors), n.HoldUpgrade(ctx, true)))
 		mkBox(t, n, "box", object.DefaultScheme)

@@ -553,7 +553,7 @@ func TestRecountDuringAnOpenUpgrade(t *testing.T) {
 		t.Run(fmt.Sprint("copied=", copied), func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				cfg, ctx, data := testConfig(t), t.Context(), randomBytes(1, 100_000)
-				cfg.Partitions, cfg.Env.Protocol = 2, formats.PreviousProtocol
+				cfg.Partitions, cfg.Env.Protocol = 2, formats.AutomaticProtocol
 				n := switchTo(t, openNode(t, cfg), formats.Protocol)
 				must(t, n.coord.Require(ctx, formats.Mirrors))
 				s := newTornStore(t, n)
@@ -567,11 +567,11 @@ func TestRecountDuringAnOpenUpgrade(t *testing.T) {
 				}
 				s.recover(nil)()
 				n = s.nodes[0]
-				previous := previousSchema(t)
+				previous := schemaOf(t, formats.AutomaticProtocol)
 				watchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
 					entry, err := c.Encode()
-					if unknown := previous.unknownIn(t, entry); err != nil || len(unknown) > 0 && !n.cluster.Uses(formats.Recounts) {
-						t.Errorf("an entry has %q, which release %s lacks: %v", unknown, formats.PreviousRelease, err)
+					if unknown := previous.unknownIn(t, formats.AutomaticProtocol, entry); err != nil || len(unknown) > 0 && !n.cluster.Uses(formats.Recounts) {
+						t.Errorf("an entry has %q, which release 0.3.0 lacks: %v", unknown, err)
 					}
 					return propose()
 				})
@@ -580,7 +580,7 @@ func TestRecountDuringAnOpenUpgrade(t *testing.T) {
 				must(t, errors.Join(n.Delete(ctx, "box", "stale/moved", Conditions{}), n.Delete(ctx, "box", "stale/copied", Conditions{})))
 				time.Sleep(time.Minute)
 				wantContent(t, n, "fresh/moved", data)
-				wantFormat(t, formats.PreviousProtocol, n)
+				wantFormat(t, formats.AutomaticProtocol, n)
 				if n.cluster.Recounted() == copied {
 					t.Fatalf("the recount has ended: %t", copied)
 				}

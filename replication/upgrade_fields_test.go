@@ -77,7 +77,7 @@ func (s schema) unknownFields(name string, value any) (unknown []string) {
 }
 
 // unknownIn is unknownFields for a log entry, and for the control command in it.
-func (s schema) unknownIn(t *testing.T, entry []byte) (unknown []string) {
+func (s schema) unknownIn(t *testing.T, protocol uint64, entry []byte) (unknown []string) {
 	t.Helper()
 	cmd, err := namespace.DecodeCommand(entry)
 	must(t, err)
@@ -90,17 +90,17 @@ func (s schema) unknownIn(t *testing.T, entry []byte) (unknown []string) {
 			unknown = append(unknown, s.unknownFields(name, value)...)
 		}
 	}
-	if cmd.Protocol > formats.PreviousProtocol {
+	if cmd.Protocol > protocol {
 		unknown = append(unknown, fmt.Sprint("protocol ", cmd.Protocol))
 	}
 	return unknown
 }
 
-// previousSchema reads the schema of the previous release. With BUCKETDB_RECORD_FIXTURE=1 it records
+// schemaOf reads the schema of a released protocol. With BUCKETDB_RECORD_FIXTURE=1 it records
 // a missing one, which is right only before the first format change after that release.
-func previousSchema(t *testing.T) schema {
+func schemaOf(t *testing.T, protocol uint64) schema {
 	t.Helper()
-	s, path := schema{}, filepath.Join("testdata", fmt.Sprintf("fields%d.json", formats.PreviousProtocol))
+	s, path := schema{}, filepath.Join("testdata", fmt.Sprintf("fields%d.json", protocol))
 	if _, err := os.Stat(path); err != nil && os.Getenv("BUCKETDB_RECORD_FIXTURE") == "1" {
 		s.add(reflect.TypeFor[namespace.Command]())
 		s.add(reflect.TypeFor[control.Command]())
@@ -115,28 +115,28 @@ func previousSchema(t *testing.T) schema {
 // A replica of the previous release would ignore a new field, and differ from the others silently.
 func TestOpenUpgradeLogsNoNewField(t *testing.T) {
 	need.Long(t)
+	for _, protocol := range []uint64{formats.AutomaticProtocol, formats.PreviousProtocol} {
+		t.Run(formats.ReleaseOf(protocol), func(t *testing.T) { wantNoNewField(t, protocol) })
+	}
+}
+
+func wantNoNewField(t *testing.T, protocol uint64) {
 	sim.Run(t, func(t *testing.T) {
-		previous, cfg := previousSchema(t), configWithKey(t)
-		cfg.Partitions, cfg.Env.Protocol = 2, formats.PreviousProtocol
+		previous, cfg := schemaOf(t, protocol), configWithKey(t)
+		cfg.Partitions, cfg.Env.Protocol = 2, protocol
 		n := switchTo(t, openNode(t, cfg), formats.Protocol)
 		must(t, errors.Join(n.coord.Require(t.Context(), formats.Mirrors), n.HoldUpgrade(t.Context(), true)))
-		usePreviousFeatures(t, n)
-		useNamedLinks(t, n)
-		_, err := n.CreateBucket(t.Context(), "safe", "me")
-		must(t, errors.Join(err, n.SetEncryption(t.Context(), "safe", true), n.LinkObject(t.Context(), "box", "linked", "safe", "linked")))
-		assert.Kind(t, n.SetMountRetention(t.Context(), "box", false), object.KindVersion)
-		early, trimmed := logsOf(t, n)
-		if trimmed {
-			t.Error("entries were trimmed before they were inspected")
+		uses := []func(*testing.T, *Node){usePreviousFeatures, useNamedLinks, useWithoutProtocol23, useForest}
+		if formats.Revisions.In(protocol) {
+			uses = usesOfProtocol23()
 		}
-		useForest(t, n)
-		late, _ := logsOf(t, n)
-		wantFormat(t, formats.PreviousProtocol, n)
+		logs := logsOfUses(t, n, uses)
+		wantFormat(t, protocol, n)
 		var puts [][]byte
-		for _, p := range slices.Concat(early, late) {
+		for _, p := range logs {
 			for _, e := range p.Entries {
-				if unknown := previous.unknownIn(t, e.Data); len(unknown) > 0 {
-					t.Errorf("entry %d of partition %d has %q, which release %s lacks", e.Index, p.Partition, unknown, formats.PreviousRelease)
+				if unknown := previous.unknownIn(t, protocol, e.Data); len(unknown) > 0 {
+					t.Errorf("entry %d of partition %d has %q, which release %s lacks", e.Index, p.Partition, unknown, formats.ReleaseOf(protocol))
 				}
 				if cmd, _ := namespace.DecodeCommand(e.Data); cmd.Put != nil {
 					puts = append(puts, e.Data)
@@ -146,8 +146,17 @@ func TestOpenUpgradeLogsNoNewField(t *testing.T) {
 
 		// The comparison reaches into an operation.
 		delete(previous["namespace.Put"], "1")
-		if len(puts) == 0 || !slices.Contains(previous.unknownIn(t, puts[0]), "namespace.Put.1") {
+		if len(puts) == 0 || !slices.Contains(previous.unknownIn(t, protocol, puts[0]), "namespace.Put.1") {
 			t.Errorf("a field that the schema lacks is not found in the first of %d puts", len(puts))
 		}
 	})
+}
+
+func useWithoutProtocol23(t *testing.T, n *Node) {
+	_, err := n.CreateBucket(t.Context(), "safe", "me")
+	must(t, errors.Join(err, n.SetEncryption(t.Context(), "safe", true), n.LinkObject(t.Context(), "box", "linked", "safe", "linked")))
+	assert.Kind(t, n.SetMountRetention(t.Context(), "box", false), object.KindVersion)
+	if _, trimmed := logsOf(t, n); trimmed {
+		t.Error("entries were trimmed before they were inspected")
+	}
 }

@@ -25,11 +25,11 @@ import (
 // trial replaces the seven days after which an upgrade finishes by itself.
 const trial = time.Minute
 
-// previousCluster is a cluster with the formats of the previous release, and one object.
-func previousCluster(t *testing.T, count int) []*Node {
+// releasedCluster is a cluster of the release with the given protocol, with one object.
+func releasedCluster(t *testing.T, protocol uint64, count int) []*Node {
 	t.Helper()
 	nodes := members(t, count, func(_ int, cfg *Config) {
-		cfg.Env.Protocol, cfg.Env.UpgradeAfter, cfg.Partitions = formats.PreviousProtocol, trial, 1
+		cfg.Env.Protocol, cfg.Env.UpgradeAfter, cfg.Partitions = protocol, trial, 1
 		cfg.FS = vfs.NewFaulty(cfg.FS)
 	})
 	inForce(t, nodes[0], count, count)
@@ -47,10 +47,10 @@ func switchTo(t *testing.T, n *Node, protocol uint64) *Node {
 	return openMember(t, cfg)
 }
 
-// openUpgrade is a previousCluster whose nodes all run this build.
+// openUpgrade is a cluster of the previous release whose nodes all run this build.
 func openUpgrade(t *testing.T, count int) []*Node {
 	t.Helper()
-	nodes := previousCluster(t, count)
+	nodes := releasedCluster(t, formats.PreviousProtocol, count)
 	for i, n := range nodes {
 		nodes[i] = switchTo(t, n, formats.Protocol)
 	}
@@ -169,7 +169,7 @@ func TestBriefRunKeepsTheRunningTime(t *testing.T) {
 func TestFinishNeedsEveryMemberOnThisBuild(t *testing.T) {
 	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
-		nodes, ctx := previousCluster(t, 3), t.Context()
+		nodes, ctx := releasedCluster(t, formats.PreviousProtocol, 3), t.Context()
 		nodes[0], nodes[1] = switchTo(t, nodes[0], formats.Protocol), switchTo(t, nodes[1], formats.Protocol)
 		status := awaitUpgrade(t, nodes[0], UpgradeMixed)
 		if status.ReturnTo != formats.PreviousRelease || status.Nodes[1].Release != formats.Release ||
@@ -183,13 +183,13 @@ func TestFinishNeedsEveryMemberOnThisBuild(t *testing.T) {
 		must(t, putAgain(t, nodes[0], "box", "k", []byte("new")))
 		wantRefusal(t, nodes[0].FinishUpgrade(ctx), object.KindUnavailable, "node n3 does not respond")
 		time.Sleep(2 * trial) // nor does it finish by itself
-		wantRefusal(t, nodes[1].coord.Require(ctx, formats.Revisions), object.KindVersion, "upgrade finish")
+		wantRefusal(t, nodes[1].coord.Require(ctx, formats.Newest), object.KindVersion, "upgrade finish")
 		wantFormat(t, formats.PreviousProtocol, nodes...)
 
 		nodes[2] = switchTo(t, nodes[2], formats.Protocol)
 		mustChange(t, nodes[1], nodes[1].FinishUpgrade)
 		wantFormat(t, formats.Protocol, nodes...)
-		must(t, nodes[0].coord.Require(ctx, formats.Revisions))
+		must(t, nodes[0].coord.Require(ctx, formats.Newest))
 		waitFor(t, "the running time to be removed", func() bool {
 			_, err := os.Stat(filepath.Join(nodes[0].cfg.MetadataPath, "UPGRADE.json"))
 			return errors.Is(err, fs.ErrNotExist)
@@ -337,10 +337,10 @@ func TestHoldCompetesWithTheAutomaticFinish(t *testing.T) {
 }
 
 // Released builds have left any floor up to 22. Each rises to 22 with the first write, and no further.
-func TestEveryReleasedFloorRisesToThePreviousRelease(t *testing.T) {
+func TestEveryReleasedFloorRisesAsFarAsItMayByItself(t *testing.T) {
 	need.Long(t)
 	sim.Run(t, func(t *testing.T) {
-		for floor := formats.Drafts.Protocol(); floor <= formats.PreviousProtocol; floor++ {
+		for floor := formats.Drafts.Protocol(); floor <= formats.AutomaticProtocol; floor++ {
 			cfg, ctx := testConfig(t), t.Context()
 			cfg.Env.Protocol, cfg.Partitions = floor, 1
 			n := openMember(t, cfg)
@@ -355,7 +355,7 @@ func TestEveryReleasedFloorRisesToThePreviousRelease(t *testing.T) {
 				wrote.put(t, n, "dir/new", 100_000)
 				return n.cluster.Uses(formats.Mirrors)
 			})
-			wantFormat(t, formats.PreviousProtocol, n)
+			wantFormat(t, formats.AutomaticProtocol, n)
 			must(t, n.FinishUpgrade(ctx))
 			wantFormat(t, formats.Protocol, n)
 			wrote.check(t, n)
@@ -368,9 +368,9 @@ func TestStoreOfAnotherRevisionIsRefused(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := openNode(t, testConfig(t))
 		must(t, n.Close())
-		for _, revision := range []uint64{formats.Revision - 1, formats.Revision + 1} {
+		for _, format := range [][2]int{{formats.Directory, formats.Revision - 1}, {formats.Directory, formats.Revision + 1}, {21, 12}, {21, 14}} {
 			ident := n.dir.Identity
-			ident.Revision = revision
+			ident.Version, ident.Revision = format[0], uint64(format[1])
 			must(t, datadir.WriteIdentity(vfs.OS(), n.cfg.MetadataPath, &ident))
 			_, err := Open(t.Context(), n.cfg)
 			wantRefusal(t, err, object.KindVersion, "revision")

@@ -161,7 +161,7 @@ func TestVacuumForgetsDeletedBucketAfterItsLastInode(t *testing.T) {
 // nodeInOpenUpgrade returns a single node that writes the formats of the previous release.
 func nodeInOpenUpgrade(t *testing.T) *Node {
 	cfg := testConfig(t)
-	cfg.Env.Protocol = formats.PreviousProtocol
+	cfg.Env.Protocol = formats.AutomaticProtocol
 	n := switchTo(t, openNode(t, cfg), formats.Protocol)
 	must(t, errors.Join(n.coord.Require(t.Context(), formats.Mirrors), n.HoldUpgrade(t.Context(), true)))
 	return n

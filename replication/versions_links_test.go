@@ -15,7 +15,7 @@ func TestLinkCountLeavesOutNoncurrentVersions(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		for _, partitions := range []int{1, 4} { // a link is one entry, or mostly a transaction
 			cfg, ctx := testConfig(t), t.Context()
-			cfg.Partitions, cfg.Env.Protocol = partitions, formats.PreviousProtocol // later ones save copies of such files
+			cfg.Partitions, cfg.Env.Protocol = partitions, formats.AutomaticProtocol // later ones save copies of such files
 			n := openNode(t, cfg)
 			_, err := n.CreateBucket(ctx, "box", "me")
 			must(t, errors.Join(err, n.SetVersioning(ctx, "box", true), n.coord.Require(ctx, formats.QueuedConditions)))

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server"
 )
@@ -31,7 +32,7 @@ func TestUserLimitSetsShowsAndRemovesLimits(t *testing.T) {
 	says("give a whole number", "user", "limit", "ana", "--buckets", "-1")
 	says("give yes, no or inherit", "user", "limit", "ana", "--public", "maybe")
 	says("there is no provider", "provider", "limit", "corp", "groups=staff", "--buckets", "1")
-	if code, _, errs := command(t, testnode.Upgraded(t).Addr, "user", "limit", "*", "--buckets", "1"); code == 0 || !strings.Contains(errs, "upgrade finish") {
+	if code, _, errs := command(t, testnode.UpgradedFrom(t, formats.AutomaticProtocol).Addr, "user", "limit", "*", "--buckets", "1"); code == 0 || !strings.Contains(errs, "upgrade finish") {
 		t.Errorf("during an upgrade it exits with %d: %s", code, errs)
 	}
 }

@@ -6,13 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -33,69 +31,9 @@ release. The upgrade finishes by itself once every node has run the new version 
 
 Only an upgraded node knows of a hold or a finish. If no endpoint is one, the state is shown as
 mixed.`,
-	}, fetchUpgrade, a.printUpgrade)
+	}, a.fetchUpgrade, a.printUpgrade)
 	c.AddCommand(a.holdUpgradeCommand(), a.finishUpgradeCommand())
 	return c
-}
-
-// fetchUpgrade returns the state of the upgrade, also if all endpoints are too old to report it.
-func fetchUpgrade(client *api.Client, ctx context.Context) (api.Upgrade, error) {
-	s, err := client.Cluster(ctx)
-	if err != nil {
-		return api.Upgrade{}, err
-	}
-	// A silent endpoint is waited for only if an upgraded node could be behind it.
-	if !hasOnlyOldNodes(s, isUpgradedAndUp) {
-		if u, err := client.Upgrade(ctx); !object.IsKind(err, object.KindNotSupported) {
-			return u, err
-		}
-	}
-	return inferUpgrade(s), nil
-}
-
-// hasOnlyOldNodes reports whether s comes from an old node, and no member counts as upgraded.
-func hasOnlyOldNodes(s api.Cluster, upgraded func(api.ClusterNode) bool) bool {
-	return s.Upgrade == nil && len(s.Nodes) > 0 && !slices.ContainsFunc(s.Nodes, upgraded)
-}
-
-func isUpgradedMember(n api.ClusterNode) bool {
-	return n.State != "removed" && n.MaxProtocol > formats.PreviousProtocol
-}
-
-func isUpgradedAndUp(n api.ClusterNode) bool { return n.Reachable && isUpgradedMember(n) }
-
-// inferUpgrade derives the upgrade from the status of an old node. The protocol in use, the running
-// times and a hold remain unknown. So does whether upgraded nodes can return: a finish may have
-// begun on them.
-func inferUpgrade(s api.Cluster) api.Upgrade {
-	u := api.Upgrade{State: api.UpgradeMixed, Release: connectedRelease(s), Nodes: []api.UpgradeNode{}}
-	if !slices.ContainsFunc(s.Nodes, isUpgradedMember) {
-		u.ReturnTo = formats.PreviousRelease
-	}
-	for _, n := range s.Nodes {
-		if n.State != "removed" {
-			u.Nodes = append(u.Nodes, api.UpgradeNode{ID: n.ID, Release: releaseOf(n), Protocol: n.MaxProtocol, Reachable: n.Reachable,
-				Error: n.Error, CanReturn: !isUpgradedMember(n)})
-		}
-	}
-	return u
-}
-
-// changeUpgrade calls change, and explains a failure that is due to old nodes.
-func changeUpgrade(ctx context.Context, client *api.Client, change func(api.Cluster) error) error {
-	s, err := client.Cluster(ctx)
-	if err != nil {
-		return err
-	}
-	if hasOnlyOldNodes(s, isUpgradedMember) {
-		return cli.Advise(object.Errorf(object.KindNotSupported, "no node has version %s, and older ones cannot hold or finish an upgrade", formats.Release),
-			"Upgrade a node first. Its upgrade cannot finish while another node runs an older version.")
-	}
-	err = change(s)
-	if i := slices.IndexFunc(s.Nodes, isUpgradedMember); i >= 0 && object.IsKind(err, object.KindNotSupported) {
-		return cli.Advise(err, "Node %s is upgraded: give its address (%s) with --endpoint.", s.Nodes[i].ID, orDash(s.Nodes[i].API))
-	}
-	return err
 }
 
 func (a *app) holdUpgradeCommand() *cobra.Command {
@@ -109,7 +47,7 @@ outlasts restarts and returns, until --undo or 'bucketdb cluster upgrade finish'
 
 Time under a hold counts towards the seven days, so the upgrade may finish right after --undo.`,
 	}, 0, func(ctx context.Context, client *api.Client, _ []string) (string, error) {
-		err := changeUpgrade(ctx, client, func(api.Cluster) error { return client.HoldUpgrade(ctx, !undo) })
+		err := a.changeUpgrade(ctx, client, func(client *api.Client, _ api.Cluster) error { return client.HoldUpgrade(ctx, !undo) })
 		switch {
 		case object.IsKind(err, object.KindConflict):
 			return "", cli.Advise(err, "An upgrade can be held only before it is finished; 'bucketdb cluster upgrade' shows its state.")
@@ -118,7 +56,7 @@ Time under a hold counts towards the seven days, so the upgrade may finish right
 		case !undo:
 			return "The upgrade is held: it stays open until 'bucketdb cluster upgrade finish' or 'hold --undo'.", nil
 		}
-		u, err := client.Upgrade(ctx)
+		u, err := a.fetchUpgrade(client, ctx)
 		if err != nil {
 			return "", fmt.Errorf("the hold is undone, but the state of the upgrade is unknown: %w", err)
 		}
@@ -143,7 +81,7 @@ safe to repeat.
 
 The exit code is 0 when the cluster uses the new formats, and 1 otherwise.`,
 	}, 0, func(ctx context.Context, client *api.Client, _ []string) (string, error) {
-		err := changeUpgrade(ctx, client, func(s api.Cluster) error {
+		err := a.changeUpgrade(ctx, client, func(client *api.Client, s api.Cluster) error {
 			if !yes && (s.Upgrade == nil || s.Upgrade.ReturnTo != "") {
 				if err := a.confirm(ctx, "After this, no node can return to the previous release. Finish the upgrade?"); err != nil {
 					return err

@@ -47,13 +47,13 @@ func (a *app) printUpgrade(u api.Upgrade) error {
 
 // openUpgrade returns the upgrade that a status has a line for, or nil.
 func openUpgrade(s api.Cluster) *api.Upgrade {
-	if s.Upgrade != nil {
+	if knowsUpgrade(s) {
 		if s.Upgrade.State == api.UpgradeFinished {
 			return nil
 		}
 		return s.Upgrade
 	}
-	if u := inferUpgrade(s); len(upgradeNodes(u, isUpgraded)) > 0 && len(upgradeNodes(u, isOld)) > 0 {
+	if u := inferUpgrade(s); len(upgradedMembers(s)) > 0 && len(oldNodes(u)) > 0 {
 		return &u
 	}
 	return nil
@@ -94,7 +94,7 @@ func wayBackText(u api.Upgrade) string {
 		return "unknown: only an upgraded node can tell, so give one with --endpoint"
 	case u.ReturnTo == "":
 		return "closed: an older version refuses this cluster's data"
-	case len(upgradeNodes(u, isUpgraded)) == 0:
+	case len(oldNodes(u)) == len(u.Nodes):
 		return "open: an upgraded node will be able to return to " + cli.Quote(u.ReturnTo)
 	}
 	return "open: every node can return to " + cli.Quote(u.ReturnTo)
@@ -120,7 +120,7 @@ func finishText(u api.Upgrade) string {
 
 // nextStepText says what the operator of an open upgrade does next.
 func nextStepText(u api.Upgrade) string {
-	silent, old := upgradeNodes(u, isSilent), upgradeNodes(u, isOld)
+	silent, old := upgradeNodes(u, isSilent), oldNodes(u)
 	switch {
 	case len(silent) > 0:
 		return "start " + strings.Join(silent, ", ") + "; 'bucketdb cluster remove' removes a node that is lost"
@@ -134,10 +134,17 @@ func nextStepText(u api.Upgrade) string {
 	return "wait, or run 'bucketdb cluster upgrade finish'; 'bucketdb cluster upgrade hold' keeps the way back open"
 }
 
-func isOld(n api.UpgradeNode) bool      { return n.Protocol <= formats.PreviousProtocol }
-func isUpgraded(n api.UpgradeNode) bool { return !isOld(n) }
-func isSilent(n api.UpgradeNode) bool   { return !n.Reachable }
-func isHolding(n api.UpgradeNode) bool  { return n.Held }
+// oldNodes returns the IDs of the members that lack the cluster's newest release, or know no upgrades.
+func oldNodes(u api.Upgrade) []string {
+	newest := formats.Revisions.Protocol()
+	for _, n := range u.Nodes {
+		newest = max(newest, n.Protocol)
+	}
+	return upgradeNodes(u, func(n api.UpgradeNode) bool { return n.Protocol < newest })
+}
+
+func isSilent(n api.UpgradeNode) bool  { return !n.Reachable }
+func isHolding(n api.UpgradeNode) bool { return n.Held }
 
 // upgradeNodes returns the IDs of the members that match, quoted for a terminal.
 func upgradeNodes(u api.Upgrade, match func(api.UpgradeNode) bool) (ids []string) {

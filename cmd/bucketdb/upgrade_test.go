@@ -42,8 +42,7 @@ func oldNode(t *testing.T, peers ...api.ClusterNode) string {
 func TestUpgradeIsShownHeldAndFinished(t *testing.T) {
 	t.Parallel()
 	at := testnode.Upgraded(t).Addr
-	wantRun(t, at, "mb box", exitOK) // the first write records the protocol
-	wantRun(t, at, "cluster upgrade", exitOK, "state +pending: every node runs "+formats.Release, "protocol +22",
+	wantRun(t, at, "cluster upgrade", exitOK, "state +pending: every node runs "+formats.Release, "protocol +23",
 		"way back +open: every node can return to "+formats.PreviousRelease, "finishes +by itself in (7d 0h|6d 23h)", "next .*upgrade hold.*", "n1 +"+formats.Release+" .* yes")
 	wantRun(t, at, "cluster status", exitOK, "health +good", "upgrade +pending: .*; nodes can return to "+formats.PreviousRelease)
 	wantRun(t, at, "cluster upgrade hold", exitOK, "The upgrade is held.*")
@@ -90,6 +89,25 @@ func TestUpgradeCommandsFindTheUpgradedNode(t *testing.T) {
 	wantRun(t, old, "cluster upgrade hold", exitFailure, ".*Node n2 is upgraded: give its address \\("+upgraded+"\\).*")
 	wantRun(t, old+","+upgraded, "cluster upgrade hold", exitOK)
 	wantRun(t, old+","+upgraded, "cluster upgrade", exitOK, "state +held: .*")
+}
+
+// A node of the previous release has finished its own upgrade, and agrees to everything.
+func TestUpgradeCommandsPassOverThePreviousRelease(t *testing.T) {
+	t.Parallel()
+	upgraded := testnode.Upgraded(t).Addr
+	old := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(api.Cluster{Node: "n2", Upgrade: &api.Upgrade{State: api.UpgradeFinished}, Nodes: []api.ClusterNode{
+			{ID: "n1", State: "up", Reachable: true, MaxProtocol: formats.Protocol, Version: formats.Release, API: upgraded},
+			{ID: "n2", State: "up", Reachable: true, MaxProtocol: formats.PreviousProtocol, Version: formats.PreviousRelease}}})
+	}))
+	defer old.Close()
+	wantRun(t, old.URL, "cluster status", exitOK, "upgrade +mixed: .*")
+	wantRun(t, old.URL, "cluster upgrade", exitOK, "state +mixed: .*", "way back +unknown: .*", "next +upgrade one node at a time: n2")
+	for _, command := range []string{"hold", "hold --undo", "finish"} {
+		wantRun(t, old.URL, "cluster upgrade "+command, exitFailure, ".*Node n1 is upgraded: give its address.*")
+	}
+	wantRun(t, old.URL+","+upgraded, "cluster upgrade hold", exitOK)
+	wantRun(t, old.URL+","+upgraded, "cluster upgrade", exitOK, "state +held: .*")
 }
 
 func TestUpgradeTextsNameWhatItWaitsFor(t *testing.T) {

@@ -39,7 +39,7 @@ func (a *app) versionCommand() *cobra.Command {
 // releaseOf returns a node's version number. Nodes up to 0.3.0 report the version of their Go
 // module instead, and none for a node that does not respond.
 func releaseOf(n api.ClusterNode) string {
-	if n.MaxProtocol > 0 && (n.MaxProtocol <= formats.PreviousProtocol || n.Version == "") {
+	if n.MaxProtocol > 0 && (!formats.Revisions.In(n.MaxProtocol) || n.Version == "") {
 		return formats.ReleaseOf(n.MaxProtocol)
 	}
 	return n.Version

@@ -2,26 +2,35 @@
 // and to the stored data. Every gate that depends on a format asks this table.
 //
 // A cluster's protocol floor is the version that all its members speak, now and for good. A node
-// uses a Feature only if the floor includes it. See docs/format.md.
+// uses a Feature only if the floor includes it.
+//
+// New records and rules wait until the upgrade is finished. The previous release ignores unknown
+// fields, so until then access must be closed by means that it enforces. See "Adding a format" in
+// docs/format.md.
 package formats
 
 import "fmt"
 
 const (
 	// Release is the version number of this build.
-	Release = "0.4.0"
+	Release = "0.5.0"
 	// Protocol is the newest node protocol of this build. All changes of one release share it.
-	Protocol = 23
+	Protocol = 24
 	// Directory is the directory format that goes with Protocol.
-	Directory = 21
+	Directory = 22
 	// Revision tells apart the builds that lead to Release. Raise it with every change of what
 	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
-	Revision = 13
+	Revision = 14
 
 	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
-	PreviousRelease = "0.3.0"
-	// PreviousProtocol is its newest protocol. Up to this version the floor rises by itself.
-	PreviousProtocol = 22
+	PreviousRelease = "0.4.0"
+	// PreviousProtocol is its newest protocol.
+	PreviousProtocol = 23
+
+	// AutomaticProtocol is that of 0.3.0. Up to this version the floor rises by itself, and beyond it
+	// only when an upgrade is finished. So during an open upgrade the floor is PreviousProtocol only
+	// if the upgrade to PreviousRelease was finished.
+	AutomaticProtocol = 22
 )
 
 // Feature is something that a build without it would refuse or misread. Its number is not stored.
@@ -64,9 +73,14 @@ const (
 	BucketStreams
 	Sites
 	RmdirByName
+	Rules24
 
 	featureCount
 )
+
+// Newest is a feature of this release: a cluster uses it once its upgrade is finished. It changes
+// with every release, so it must never gate a format.
+const Newest = featureCount - 1
 
 // row describes a feature.
 type row struct {
@@ -117,6 +131,8 @@ var table = [featureCount]row{
 	BucketStreams:     {"0.4.0", 23, 21, "event streams of one bucket"},
 	Sites:             {"0.4.0", 23, 21, "mirrors of all buckets, and configuration keys"},
 	RmdirByName:       {"0.4.0", 23, 21, "removing a directory that has just replaced another"},
+
+	Rules24: {"0.5.0", 24, 22, "entries that are applied by the rules of protocol 24"},
 }
 
 // Features returns all features, oldest first.
@@ -155,10 +171,24 @@ func DirectoryOf(floor uint64) int {
 }
 
 // RevisionOf returns the revision of a protocol that this build reads and writes. Versions up to
-// 22 have none.
+// 22 have none, and a released one keeps that of its release.
 func RevisionOf(protocol uint64) uint64 {
-	if protocol == Protocol {
+	switch protocol {
+	case Protocol:
 		return Revision
+	case 23:
+		return 13
+	}
+	return 0
+}
+
+// SealOf returns the protocol for which a store with a directory format is sealed, or 0 if a store
+// gets that format without finishing an upgrade.
+func SealOf(directory int) uint64 {
+	for _, r := range table {
+		if r.directory == directory && r.protocol > AutomaticProtocol {
+			return r.protocol
+		}
 	}
 	return 0
 }

@@ -164,15 +164,15 @@ func TestPauseOutlastsFailuresAndRestarts(t *testing.T) {
 	})
 }
 
-func TestPauseNamesTheNodesOfThePreviousRelease(t *testing.T) {
-	withSite(t, simcluster.Options{Nodes: 3, Protocol: formats.PreviousProtocol}, func(s *site) {
+func TestPauseNamesTheNodesThatCannotPause(t *testing.T) {
+	withSite(t, simcluster.Options{Nodes: 3, Protocol: formats.AutomaticProtocol}, func(s *site) {
 		n := s.Nodes[0]
 		s.must(n.Stop())
 		n.Protocol = 0
 		n.Start()
 		s.must(n.AwaitStart())
 		s.client = s.Client(sim.Net(s.t).Local, api.ClientOptions{}, n)
-		if problems := s.pause("scrub", true); strings.Count(problems, formats.PreviousRelease) != 2 {
+		if problems := s.pause("scrub", true); strings.Count(problems, "0.3.0") != 2 {
 			s.t.Errorf("the problems are %q", problems)
 		}
 		s.await("scrub", func(j api.Job) bool { return j.State == api.JobPaused })

@@ -1,6 +1,9 @@
 package transport
 
-import "github.com/skshohagmiah/bucketdb/storage/object"
+import (
+	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
 
 // SetFloor ends Raft traffic with peers that do not speak a version of the protocol. A node that was
 // rolled back would otherwise catch up before its registration is refused, and apply newer entries
@@ -27,14 +30,19 @@ func (n *Node) checkFloor(w *wire, r role, peer hello) error {
 }
 
 func (n *Node) fitsFloor(peer *hello) error {
-	switch floor := n.floor.Load(); {
+	floor := n.floor.Load()
+	revision := formats.RevisionOf(floor)
+	if floor == n.opt.Versions[1] {
+		revision = n.opt.revision
+	}
+	switch {
 	case peer.max < floor && peer.role != roleCall:
 		return object.Errorf(object.KindVersion, "node %s supports protocol versions up to %d, but the cluster uses version %d: upgrade it",
 			peer.peer.Node, peer.max, floor)
-	case peer.max == floor && n.opt.Versions[1] == floor && peer.revision != n.opt.revision:
+	case peer.max == floor && n.opt.Versions[1] >= floor && peer.revision != revision:
 		return object.Errorf(object.KindVersion, "node %s has revision %d of protocol version %d, and node %s revision %d: "+
 			"builds between two releases do not mix, so run the same one on all nodes",
-			peer.peer.Node, peer.revision, floor, n.opt.Node, n.opt.revision)
+			peer.peer.Node, peer.revision, floor, n.opt.Node, revision)
 	}
 	return nil
 }

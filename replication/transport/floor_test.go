@@ -56,6 +56,12 @@ func TestPeerOfAnotherRevisionIsRefusedOnceItsProtocolIsUsed(t *testing.T) {
 		a.SetFloor(MaxVersion - 1)
 		must(t, echo(t, other, "a", "the upgrade is open"))
 		must(t, echo(t, a, "other", "the upgrade is open"))
+		previous := [2]uint64{MinVersion, MaxVersion - 1}
+		must(t, echo(t, open(t, bk, Options{Node: "released", Secrets: secrets, Versions: previous}), "a", "the upgrade is open"))
+		unreleased := open(t, bk, Options{Node: "unreleased", Secrets: secrets, Versions: previous, revision: 1})
+		if err := echo(t, unreleased, "a", "the upgrade is open"); !object.IsKind(err, object.KindVersion) {
+			t.Errorf("a build from before the previous release gets %v", err)
+		}
 
 		a.SetFloor(MaxVersion)
 		for from, to := range map[*Node]string{a: "other", other: "a"} {

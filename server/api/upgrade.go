@@ -44,7 +44,8 @@ type UpgradeNode struct {
 // Upgrade returns the state of the upgrade. It needs no quorum.
 //
 // Like HoldUpgrade and FinishUpgrade, it passes over endpoints that run 0.3.0 or older, and fails
-// with KindNotSupported if all do.
+// with KindNotSupported if all do. All three concern the upgrade to the release of the node that
+// responds, so in a cluster of two releases give only endpoints that run the newer one.
 func (c *Client) Upgrade(ctx context.Context) (u Upgrade, err error) {
 	return u, c.doJSON(ctx, &call{op: "upgrade", method: "GET", path: "/cluster/upgrade", since: upgradeRelease}, &u)
 }

@@ -12,13 +12,13 @@ import (
 )
 
 // Require returns once the cluster uses a feature, and otherwise fails with KindVersion. It raises
-// the protocol floor for a feature of an earlier release. One of this release needs a finished
+// the protocol floor for a feature up to formats.AutomaticProtocol. A later one needs a finished
 // upgrade.
 func (co *Coordinator) Require(ctx context.Context, f formats.Feature) error {
 	if co.Cluster.Uses(f) {
 		return nil
 	}
-	if f.In(formats.PreviousProtocol) {
+	if f.In(formats.AutomaticProtocol) {
 		return co.RaiseFloor(ctx, f.Protocol())
 	}
 	s, err := co.Control(ctx) // another node may just have finished the upgrade
@@ -34,7 +34,7 @@ func (co *Coordinator) Require(ctx context.Context, f formats.Feature) error {
 
 // RaiseFloor raises the protocol floor to version, which binds current and future members. It fails
 // with KindVersion if a member does not support that version. Only package upgrade may go beyond
-// formats.PreviousProtocol.
+// formats.AutomaticProtocol.
 func (co *Coordinator) RaiseFloor(ctx context.Context, version uint64) error {
 	switch s := co.Cluster.State(); {
 	case s != nil && s.Floor.Version >= version:
@@ -97,9 +97,9 @@ func (co *Coordinator) raiseFloorAndUnlock(ctx context.Context, floor uint64) {
 }
 
 // nextFloor returns the highest version above the floor that all members support, or 0. It stops at
-// the protocol of the previous release, so that nodes can return to that.
+// formats.AutomaticProtocol, so that nodes can return to the release that they came from.
 func nextFloor(s *control.State) uint64 {
-	for version := uint64(formats.PreviousProtocol); s != nil && version > s.Floor.Version && formats.UnifiedRules.In(version); version-- {
+	for version := uint64(formats.AutomaticProtocol); s != nil && version > s.Floor.Version && formats.UnifiedRules.In(version); version-- {
 		if s.AllSpeak(version) {
 			return version
 		}
@@ -108,7 +108,7 @@ func nextFloor(s *control.State) uint64 {
 }
 
 // ruleChanges are the features that changed how entries are applied, newest first.
-var ruleChanges = [...]formats.Feature{formats.Revisions, formats.Mirrors, formats.Delegations, formats.UnifiedRules}
+var ruleChanges = [...]formats.Feature{formats.Rules24, formats.Revisions, formats.Mirrors, formats.Delegations, formats.UnifiedRules}
 
 // setProtocol chooses the rules by which a command is applied. Only a client's change raises the
 // floor, so a cluster that was not written to can still return to the build that it came from.

@@ -31,10 +31,13 @@ func Start(t *testing.T, peer string, o server.Options) (Node, *replication.Node
 }
 
 // Upgraded runs a node on a store with the formats of the previous release, so its upgrade is open.
-func Upgraded(t *testing.T) Node {
+func Upgraded(t *testing.T) Node { return UpgradedFrom(t, formats.PreviousProtocol) }
+
+// UpgradedFrom is Upgraded for the release with the given protocol.
+func UpgradedFrom(t *testing.T, protocol uint64) Node {
 	n, config := Node{T: t}, newConfig(t, "")
 	previous := config
-	previous.Env.Protocol = formats.PreviousProtocol
+	previous.Env.Protocol = protocol
 	node, err := replication.Open(t.Context(), previous)
 	n.Check(err)
 	n.Check(node.Close())

@@ -55,7 +55,7 @@ var settings = []setting{
 	{name: "mount-retention", before: versioning(true), after: func(m *matrix) error {
 		return errors.Join(m.retainByDefault(), errorOf(m.admin.SetMountRetention(m.ctx, bucket, true)))
 	}},
-	{name: "versioned-during-an-upgrade", before: versioning(true), protocol: formats.PreviousProtocol},
+	{name: "versioned-during-an-upgrade", before: versioning(true), protocol: formats.AutomaticProtocol},
 }
 
 func quota(q api.Quota) func(*matrix) error {

@@ -176,7 +176,7 @@ func (svc *Service) callJobs(ctx context.Context, node string, req jobsRequest) 
 	if node == svc.Cluster.NodeID {
 		return svc.localJobs(ctx, req)
 	}
-	if n := svc.Cluster.State().Node(control.NodeID(node)); n != nil && n.Versions.Max <= formats.PreviousProtocol {
+	if n := svc.Cluster.State().Node(control.NodeID(node)); n != nil && !formats.Revisions.In(n.Versions.Max) {
 		return nil, fmt.Errorf("it runs release %s, which can neither show nor pause its jobs", formats.ReleaseOf(n.Versions.Max))
 	}
 	b, err := json.Marshal(req)

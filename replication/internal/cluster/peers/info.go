@@ -50,8 +50,11 @@ type UpgradeInfo struct {
 	Revision uint64        `json:"revision"` // of that
 	Floor    uint64        `json:"floor"`    // that it has adopted
 	Ran      time.Duration `json:"ran,omitempty"`
-	Held     bool          `json:"held,omitempty"`   // by its configuration
-	Sealed   bool          `json:"sealed,omitempty"` // the previous release refuses its directories
+	Held     bool          `json:"held,omitempty"` // by its configuration
+	// SealedFor is the protocol without which a build refuses its directories. 0.4.0 knows only
+	// Sealed, which means protocol 23 or a later one.
+	SealedFor uint64 `json:"sealed_for,omitempty"`
+	Sealed    bool   `json:"sealed,omitempty"`
 }
 
 // MaxFailingSchedules bounds the size of an Info.

@@ -43,8 +43,8 @@ func (svc *Service) finish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !s.Floor.Has(formats.Revisions) {
-		if err := svc.changeIntent(ctx, txn.Mutation{}, namespace.SetXattr{Value: []byte(intentFinishing)}, nil); err != nil {
+	if !s.Floor.Has(formats.Newest) {
+		if err := svc.changeIntent(ctx, txn.Mutation{}, formats.Protocol, namespace.SetXattr{Value: []byte(intentFinishing)}, nil); err != nil {
 			return err
 		}
 		if err := svc.complete(ctx); err != nil {
@@ -58,7 +58,7 @@ func (svc *Service) finish(ctx context.Context) error {
 // unless all of them run this build.
 func (svc *Service) survey(ctx context.Context) (s *control.State, members map[string]peers.Response, err error) {
 	for range surveyAttempts {
-		if s, err = svc.Coord.Control(ctx); err != nil || s.Floor.Has(formats.Revisions) {
+		if s, err = svc.Coord.Control(ctx); err != nil || s.Floor.Has(formats.Newest) {
 			return s, nil, err
 		}
 		members = svc.Peers.QueryMembers(ctx, s)
@@ -95,10 +95,10 @@ func (svc *Service) complete(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if s.Floor.Has(formats.Revisions) {
+		if s.Floor.Has(formats.Newest) {
 			return svc.Cluster.AwaitEpoch(ctx, s.Epoch)
 		}
-		maps.DeleteFunc(members, func(_ string, resp peers.Response) bool { return resp.Upgrade.Sealed })
+		maps.DeleteFunc(members, func(_ string, resp peers.Response) bool { return isSealed(resp) })
 		if len(members) == 0 {
 			break
 		}
@@ -116,6 +116,9 @@ func (svc *Service) complete(ctx context.Context) error {
 	return nil
 }
 
+// isSealed reports whether the previous release refuses a member's directories.
+func isSealed(resp peers.Response) bool { return resp.Upgrade.SealedFor >= formats.Protocol }
+
 // sealRequest is the request of MethodSeal.
 type sealRequest struct {
 	Protocol uint64 `cbor:"1,keyasint"`
@@ -124,22 +127,22 @@ type sealRequest struct {
 
 func (svc *Service) seal(ctx context.Context, node string) error {
 	if node == svc.Cluster.NodeID {
-		return svc.Dir.Seal()
+		return svc.Dir.Seal(formats.Protocol)
 	}
 	_, err := member.Call[struct{}](ctx, svc.Cluster, node, member.MethodSeal, sealRequest{formats.Protocol, formats.Revision})
 	return err
 }
 
-// serveSeal serves MethodSeal.
+// serveSeal serves MethodSeal, also for a node of an earlier release that finishes its own upgrade.
 func (svc *Service) serveSeal(_ context.Context, _ transport.Peer, request []byte) ([]byte, error) {
 	var req sealRequest
 	if err := cbor.Unmarshal(request, &req); err != nil {
 		return nil, object.Errorf(object.KindInvalid, "cannot decode a request to seal: %w", err)
 	}
-	if req.Protocol != formats.Protocol || req.Protocol > svc.Dir.Protocol || req.Revision != formats.Revision {
+	if req.Protocol <= formats.AutomaticProtocol || req.Protocol > svc.Dir.Protocol || req.Revision != formats.RevisionOf(req.Protocol) {
 		return nil, object.Errorf(object.KindVersion, "it lacks revision %d of protocol version %d: run the same build on all nodes", req.Revision, req.Protocol)
 	}
-	if err := svc.Dir.Seal(); err != nil {
+	if err := svc.Dir.Seal(req.Protocol); err != nil {
 		return nil, err
 	}
 	return cbor.Marshal(struct{}{})
@@ -151,7 +154,7 @@ func (svc *Service) awaitAdoption(ctx context.Context, s *control.State) error {
 	for {
 		behind := ""
 		for id, resp := range svc.Peers.QueryMembers(ctx, s) {
-			if resp.Err == nil && resp.Ready && !formats.Revisions.In(resp.Upgrade.Floor) {
+			if resp.Err == nil && resp.Ready && !formats.Newest.In(resp.Upgrade.Floor) {
 				behind = id
 			}
 		}

@@ -22,11 +22,23 @@ const (
 
 // intentName names the root directory's attribute that has the intent. Each protocol has its own,
 // so a hold never outlasts its upgrade. No mount shows a name with this prefix.
-func intentName() string {
-	return types.ReservedAttr(fmt.Sprintf("bucketdb.upgrade-%d", formats.Protocol))
+func intentName(protocol uint64) string {
+	return types.ReservedAttr(fmt.Sprintf("bucketdb.upgrade-%d", protocol))
 }
 
-func intentOf(root *object.Inode) intent { return intent(root.Xattrs[intentName()]) }
+func intentFor(root *object.Inode, protocol uint64) intent {
+	return intent(root.Xattrs[intentName(protocol)])
+}
+
+// intentOf returns the intent for the upgrade to this release. Finishing that would also finish the
+// upgrade to the previous release, so a hold of that one counts too.
+func intentOf(root *object.Inode) intent {
+	in := intentFor(root, formats.Protocol)
+	if in == intentNone && intentFor(root, formats.PreviousProtocol) == intentHeld {
+		return intentHeld
+	}
+	return in
+}
 
 // localIntent reads this node's replica, which may be stale. Without one, there is no intent.
 func (svc *Service) localIntent(ctx context.Context) (in intent) {
@@ -43,12 +55,12 @@ func (svc *Service) localIntent(ctx context.Context) (in intent) {
 }
 
 // createIntent fails with KindExists if there is an intent already.
-func (svc *Service) createIntent(ctx context.Context, mut txn.Mutation, in intent) error {
-	return svc.changeIntent(ctx, mut, namespace.SetXattr{Value: []byte(in), Create: true}, nil)
+func (svc *Service) createIntent(ctx context.Context, mut txn.Mutation, protocol uint64, in intent) error {
+	return svc.changeIntent(ctx, mut, protocol, namespace.SetXattr{Value: []byte(in), Create: true}, nil)
 }
 
-func (svc *Service) changeIntent(ctx context.Context, mut txn.Mutation, op namespace.SetXattr, seen *namespace.Seen) error {
-	op.Inode, op.Name = object.RootInode, intentName()
+func (svc *Service) changeIntent(ctx context.Context, mut txn.Mutation, protocol uint64, op namespace.SetXattr, seen *namespace.Seen) error {
+	op.Inode, op.Name = object.RootInode, intentName(protocol)
 	_, err := svc.Coord.Idempotent(ctx, mut, func(mut txn.Mutation) (*namespace.Result, error) {
 		return svc.Coord.Commit(ctx, mut, object.Control, &namespace.Command{SetXattr: &op, Seen: seen})
 	})
@@ -60,18 +72,29 @@ const maxHoldAttempts = 16
 
 // SetHold keeps the upgrade from finishing by itself, or allows that again. A hold fails with
 // KindConflict once the upgrade is finishing or finished.
-func (svc *Service) SetHold(ctx context.Context, mut txn.Mutation, hold bool) (err error) {
-	for range maxHoldAttempts {
-		var retry bool
-		if retry, err = svc.trySetHold(ctx, mut, hold); !retry {
-			break
-		}
-		mut = mut.Auxiliary() // the client's token has stored the refusal
+//
+// If the upgrade to the previous release is still open, the same goes for that one: a node that
+// returns would otherwise finish it.
+func (svc *Service) SetHold(ctx context.Context, mut txn.Mutation, hold bool) error {
+	err := svc.setHold(ctx, mut, formats.Protocol, hold)
+	if err == nil && svc.Dir.SealedFor() < formats.PreviousProtocol {
+		err = svc.setHold(ctx, mut.Auxiliary(), formats.PreviousProtocol, hold)
 	}
 	return object.WithOp(err, "upgrade hold", "", "")
 }
 
-func (svc *Service) trySetHold(ctx context.Context, mut txn.Mutation, hold bool) (retry bool, _ error) {
+func (svc *Service) setHold(ctx context.Context, mut txn.Mutation, protocol uint64, hold bool) (err error) {
+	for range maxHoldAttempts {
+		var retry bool
+		if retry, err = svc.trySetHold(ctx, mut, protocol, hold); !retry {
+			break
+		}
+		mut = mut.Auxiliary() // the client's token has stored the refusal
+	}
+	return err
+}
+
+func (svc *Service) trySetHold(ctx context.Context, mut txn.Mutation, protocol uint64, hold bool) (retry bool, _ error) {
 	s, err := svc.Coord.Control(ctx)
 	if err != nil {
 		return false, err
@@ -80,21 +103,23 @@ func (svc *Service) trySetHold(ctx context.Context, mut txn.Mutation, hold bool)
 	if err != nil {
 		return false, err
 	}
-	switch in := intentOf(root); {
-	case hold && s.Floor.Has(formats.Revisions):
+	switch in := intentFor(root, protocol); {
+	case protocol < formats.Protocol && in == intentFinishing: // only the way back to the release before is closing
+		return false, nil
+	case hold && s.Floor.Has(formats.Newest):
 		return false, object.Errorf(object.KindConflict, "there is no upgrade to hold: the cluster uses the formats of %s", formats.Release)
 	case hold && (in == intentFinishing || svc.Dir.Sealed()):
 		return false, object.Errorf(object.KindConflict, "the upgrade is already finishing, and cannot be held")
 	case hold == (in == intentHeld):
 		return false, nil
 	case hold:
-		err = svc.createIntent(ctx, mut, intentHeld)
+		err = svc.createIntent(ctx, mut, protocol, intentHeld)
 		return object.IsKind(err, object.KindExists), err
 	}
 	var seen *namespace.Seen
 	if s.Floor.Has(formats.QueuedConditions) { // an older replica would ignore the condition
 		seen = &namespace.Seen{Inode: root.ID, Change: root.Change, Ctime: -1} // no ctime, so Change must match
 	}
-	err = svc.changeIntent(ctx, mut, namespace.SetXattr{Remove: true}, seen)
+	err = svc.changeIntent(ctx, mut, protocol, namespace.SetXattr{Remove: true}, seen)
 	return object.IsKind(err, object.KindConflict) || object.IsKind(err, object.KindNoAttr), err
 }

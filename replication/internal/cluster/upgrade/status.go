@@ -56,7 +56,7 @@ func protocolOf(registered uint64, resp peers.Response) uint64 {
 	case resp.Err != nil:
 		return registered
 	case resp.Upgrade.Protocol == 0:
-		return min(registered, formats.PreviousProtocol)
+		return min(registered, formats.AutomaticProtocol)
 	}
 	return resp.Upgrade.Protocol
 }
@@ -77,13 +77,13 @@ const intentTimeout = 2 * time.Second
 func (svc *Service) StatusOf(ctx context.Context, s *control.State, current bool, members map[string]peers.Response) Status {
 	status := Status{Release: formats.Release, Protocol: s.Floor.Version}
 	var seen observed
-	if seen.finished = s.Floor.Has(formats.Revisions); !seen.finished {
+	if seen.finished = s.Floor.Has(formats.Newest); !seen.finished {
 		seen.intent = svc.bestIntent(ctx, current)
 	}
 	for _, resp := range members {
-		seen.finished = seen.finished || formats.Revisions.In(resp.Upgrade.Floor) // this node may be cut off
+		seen.finished = seen.finished || formats.Newest.In(resp.Upgrade.Floor) // this node may be cut off
 		status.Protocol = max(status.Protocol, resp.Upgrade.Floor)
-		seen.sealed, seen.held = seen.sealed || resp.Upgrade.Sealed, seen.held || resp.Upgrade.Held
+		seen.sealed, seen.held = seen.sealed || isSealed(resp), seen.held || resp.Upgrade.Held
 	}
 	allRespond, left := true, time.Duration(0)
 	for i := range s.Nodes {

@@ -47,7 +47,7 @@ func (svc *Service) HandleCalls() { svc.Cluster.Net.HandleCall(member.MethodSeal
 // Describe returns this node's part, for its info.
 func (svc *Service) Describe() peers.UpgradeInfo {
 	info := peers.UpgradeInfo{Protocol: svc.Dir.Protocol, Revision: formats.RevisionOf(svc.Dir.Protocol),
-		Held: svc.Hold, Sealed: svc.Dir.Sealed()}
+		Held: svc.Hold, SealedFor: svc.Dir.SealedFor(), Sealed: svc.Dir.SealedFor() != 0}
 	if s := svc.Cluster.State(); s != nil {
 		info.Floor = s.Floor.Version
 	}
@@ -86,7 +86,7 @@ func (svc *Service) Close() {
 	}
 }
 
-func (svc *Service) finished() bool { return svc.Cluster.Uses(formats.Revisions) }
+func (svc *Service) finished() bool { return svc.Cluster.Uses(formats.Newest) }
 
 func (svc *Service) period() time.Duration { return cmp.Or(svc.Cluster.Env.UpgradeAfter, trialPeriod) }
 
@@ -110,7 +110,7 @@ func (svc *Service) finishIfDue() error {
 	if status := svc.StatusOf(ctx, s, true, members); status.State != Pending || status.FinishesIn > 0 {
 		return nil
 	}
-	switch err := svc.createIntent(ctx, txn.Mutation{}, intentFinishing); {
+	switch err := svc.createIntent(ctx, txn.Mutation{}, formats.Protocol, intentFinishing); {
 	case object.IsKind(err, object.KindExists): // a hold came first
 		return nil
 	case err != nil:

@@ -51,7 +51,7 @@ type Dir struct {
 	adopted int // the highest format that AdoptFormat has stored
 	// partitions is Identity.Partitions as it is stored now.
 	partitions atomic.Int64
-	sealed     atomic.Bool
+	sealedFor  atomic.Uint64
 
 	rewriting wait.Mutex // held while the identity is changed; guards unsynced
 	unsynced  bool       // the last change of the format failed
@@ -98,8 +98,9 @@ func (d *Dir) Claim() error {
 		s.store = &Identity{Version: formatFirst, Store: types.RandomID().String(), Partitions: d.Partitions, Node: d.NodeID}
 	}
 	founds := s.identity == nil && len(d.Join) == 0
-	if founds && d.Protocol >= formats.Protocol && s.store.Version < formats.Directory && d.isNew(s) {
-		s.store.setFormat(formats.Directory)
+	newest := formats.DirectoryOf(d.Protocol)
+	if founds && d.Protocol > formats.AutomaticProtocol && s.store.Version < newest && d.isNew(s) {
+		s.store.setFormat(newest)
 		fresh = true
 	}
 	switch {
@@ -118,7 +119,7 @@ func (d *Dir) Claim() error {
 	}
 	d.Identity = *s.store
 	d.partitions.Store(int64(s.store.Partitions))
-	d.sealed.Store(s.store.Version == formats.Directory)
+	d.sealedFor.Store(formats.SealOf(s.store.Version))
 	d.Unused = s.identity == nil && (!s.hasLog || s.store.Cluster == "")
 	return nil
 }

@@ -41,20 +41,17 @@ func ReadIdentity(f vfs.FS, dir string) (*Identity, error) {
 			"%s was written by a newer BucketDB (format %d; this program supports %d): upgrade this program",
 			dir, ident.Version, formats.Directory)
 	}
-	if ident.Version == formats.Directory && ident.Revision != formats.Revision {
+	if protocol := formats.SealOf(ident.Version); protocol != 0 && ident.Revision != formats.RevisionOf(protocol) {
 		return nil, object.Errorf(object.KindVersion, "%s was written by another build of BucketDB %s (revision %d of format %d; "+
 			"this program supports revision %d): builds between two releases do not share data, so move it with a backup",
-			dir, formats.Release, ident.Revision, ident.Version, formats.Revision)
+			dir, formats.ReleaseOf(protocol), ident.Revision, ident.Version, formats.RevisionOf(protocol))
 	}
 	return &ident, nil
 }
 
 // setFormat sets the directory format, and the revision that goes with it.
 func (ident *Identity) setFormat(version int) {
-	ident.Version, ident.Revision = version, 0
-	if version == formats.Directory {
-		ident.Revision = formats.Revision
-	}
+	ident.Version, ident.Revision = version, formats.RevisionOf(formats.SealOf(version))
 }
 
 // WriteIdentity writes the identity in dir, atomically and durably.
@@ -85,11 +82,15 @@ func (d *Dir) AdoptFormat(s *control.State) error {
 	return nil
 }
 
-// Seal stores the newest directory format, so that earlier releases refuse the store from then on.
-func (d *Dir) Seal() error { return d.raiseFormat(formats.Directory) }
+// Seal stores the directory format of a protocol, so that earlier releases refuse the store from
+// then on.
+func (d *Dir) Seal(protocol uint64) error { return d.raiseFormat(formats.DirectoryOf(protocol)) }
+
+// SealedFor returns the newest protocol for which the store is sealed, or 0.
+func (d *Dir) SealedFor() uint64 { return d.sealedFor.Load() }
 
 // Sealed reports whether the store has the newest directory format.
-func (d *Dir) Sealed() bool { return d.sealed.Load() }
+func (d *Dir) Sealed() bool { return d.SealedFor() == formats.Protocol }
 
 // AdoptPartitions stores the number of announced partitions, for the commands that work on a stopped
 // node. Older builds compare it with their flag.
@@ -150,6 +151,6 @@ func (d *Dir) raiseFormat(to int) error {
 			return err
 		}
 	}
-	d.sealed.Store(ident.Version == formats.Directory)
+	d.sealedFor.Store(formats.SealOf(ident.Version))
 	return nil
 }

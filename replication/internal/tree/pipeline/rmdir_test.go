@@ -16,7 +16,7 @@ import (
 func TestRmdirFindsTheDirectoryThatARenamePutsInItsPlace(t *testing.T) {
 	t.Run("rename", func(t *testing.T) { raceRmdir(t, 0, api.RenameFlags{}) })
 	t.Run("exchange", func(t *testing.T) { raceRmdir(t, 0, api.RenameFlags{Exchange: true}) })
-	t.Run("open upgrade", func(t *testing.T) { raceRmdir(t, formats.PreviousProtocol, api.RenameFlags{}) })
+	t.Run("open upgrade", func(t *testing.T) { raceRmdir(t, formats.AutomaticProtocol, api.RenameFlags{}) })
 }
 
 func raceRmdir(t *testing.T, protocol uint64, flags api.RenameFlags) {
