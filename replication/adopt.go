@@ -6,6 +6,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -62,7 +63,7 @@ func (n *Node) adoptState() {
 	n.coord.AdoptPartitions(s.Header.Partitions, s.AnnouncedPartitions(), s.OpenPartitions())
 	n.repair.AdoptPlacement(n.cluster.State(), s) // from here on, the node reports the epoch as adopted
 	n.repair.SetRates(s)
-	n.content.RewritePacer.SetRate(cmp.Or(s.Settings.RewriteRate, n.cfg.rewriteRate))
+	n.content.RewritePacer.SetRate(cmp.Or(s.Settings.RewriteRate, content.DefaultRewriteRate))
 	n.cluster.Adopt(s)
 	if n.looping > 0 {
 		n.startPartitionTasks()

@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"bytes"
@@ -10,6 +10,9 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/replication"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 )
 
 // cpuSeconds is the processor time of this process, which other work on the
@@ -24,9 +27,9 @@ func cpuSeconds() float64 {
 // at a time, and 64 MiB from one, put and read.
 func BenchmarkChunks(b *testing.B) {
 	open := func(b *testing.B) *Node {
-		cfg := testConfig(b)
-		cfg.Partitions, cfg.ChunkSize = 64, DefaultChunkSize
-		n := openNode(b, cfg)
+		cfg := NewConfig(b)
+		cfg.Partitions, cfg.ChunkSize = 64, replication.DefaultChunkSize
+		n := OpenNode(b, cfg)
 		if _, err := n.CreateBucket(context.Background(), "box", "me"); err != nil {
 			b.Fatal(err)
 		}
@@ -53,18 +56,18 @@ func BenchmarkChunks(b *testing.B) {
 	}
 	put := func(n *Node, body []byte) func(int64) error {
 		return func(i int64) error {
-			_, err := n.Put(context.Background(), "box", fmt.Sprintf("k%d", i%512), bytes.NewReader(body), PutOptions{Size: int64(len(body))})
+			_, err := n.Put(context.Background(), "box", fmt.Sprintf("k%d", i%512), bytes.NewReader(body), replication.PutOptions{Size: int64(len(body))})
 			return err
 		}
 	}
 	b.Run("put=64K/clients=64", func(b *testing.B) {
-		run(b, 64, 64<<10, put(open(b), randomBytes(1, 64<<10)))
+		run(b, 64, 64<<10, put(open(b), RandomBytes(1, 64<<10)))
 	})
-	big := randomBytes(2, 64<<20)
+	big := RandomBytes(2, 64<<20)
 	b.Run("put=64M", func(b *testing.B) { run(b, 1, int64(len(big)), put(open(b), big)) })
 	b.Run("get=64M", func(b *testing.B) {
 		n := open(b)
-		mustPut(b, n, "big", big)
+		MustPut(b, n, "big", big)
 		run(b, 1, int64(len(big)), func(int64) error {
 			r, err := n.OpenObject(context.Background(), "box", "big")
 			if err != nil {

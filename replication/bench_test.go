@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"bytes"
@@ -12,6 +12,9 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/replication"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 )
 
 // BenchmarkPut4K is durable 4 KiB PUTs into one flat bucket (one directory, one
@@ -19,13 +22,13 @@ import (
 func BenchmarkPut4K(b *testing.B) {
 	for _, clients := range []int{1, 16, 64, 256} {
 		b.Run(fmt.Sprintf("clients=%d", clients), func(b *testing.B) {
-			cfg := testConfig(b)
+			cfg := NewConfig(b)
 			cfg.Partitions = 64
-			n := openNode(b, cfg)
+			n := OpenNode(b, cfg)
 			if _, err := n.CreateBucket(context.Background(), "box", "me"); err != nil {
 				b.Fatal(err)
 			}
-			body := randomBytes(1, 4096)
+			body := RandomBytes(1, 4096)
 			var next atomic.Int64
 			var wg sync.WaitGroup
 			b.ResetTimer()
@@ -34,7 +37,7 @@ func BenchmarkPut4K(b *testing.B) {
 				go func() {
 					defer wg.Done()
 					for i := next.Add(1); i <= int64(b.N); i = next.Add(1) {
-						if _, err := n.Put(context.Background(), "box", fmt.Sprintf("k%d", i), bytes.NewReader(body), PutOptions{Size: 4096}); err != nil {
+						if _, err := n.Put(context.Background(), "box", fmt.Sprintf("k%d", i), bytes.NewReader(body), replication.PutOptions{Size: 4096}); err != nil {
 							b.Error(err)
 							return
 						}
@@ -54,7 +57,7 @@ func BenchmarkPut4K(b *testing.B) {
 		if err := f.Truncate(64 << 20); err != nil {
 			b.Fatal(err)
 		}
-		body := randomBytes(1, 4096)
+		body := RandomBytes(1, 4096)
 		b.ResetTimer()
 		for i := range b.N {
 			if _, err := f.WriteAt(body, int64(i%16384)*4096); err != nil {
@@ -70,11 +73,11 @@ func BenchmarkPut4K(b *testing.B) {
 
 // BenchmarkGet4K reads one small object.
 func BenchmarkGet4K(b *testing.B) {
-	n := openNode(b, testConfig(b))
+	n := OpenNode(b, NewConfig(b))
 	if _, err := n.CreateBucket(context.Background(), "box", "me"); err != nil {
 		b.Fatal(err)
 	}
-	mustPut(b, n, "d/k", randomBytes(1, 4096))
+	MustPut(b, n, "d/k", RandomBytes(1, 4096))
 	b.ReportAllocs()
 	for b.Loop() {
 		r, err := n.OpenObject(context.Background(), "box", "d/k")

@@ -21,8 +21,8 @@ func (n *Node) newMachine(p *txn.Partition) *access.Machine {
 			if garbage {
 				p.WakeGC()
 			}
-			if n.cfg.applied != nil {
-				n.cfg.applied(p.ID)
+			if n.cfg.hooks.Applied != nil {
+				n.cfg.hooks.Applied(p.ID)
 			}
 		},
 		OnStray: p.WakeRewriter, OnUnlock: n.locks.OnUnlock, OnNotice: p.NoticeAdded.Notify}

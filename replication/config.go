@@ -7,9 +7,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
-	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/internal/testhook"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -38,9 +37,8 @@ const (
 	chunkGroups = 1024
 	// defaultWeight lets other nodes have smaller shares.
 	defaultWeight = 100
-	// These are the defaults of the Config fields with the same names.
+	// reclaimEvery is the default of Config.reclaimEvery.
 	reclaimEvery = 10 * time.Second
-	rewriteRate  = 32 << 20
 )
 
 // Config configures a Node. Zero fields take the defaults.
@@ -102,20 +100,16 @@ type Config struct {
 	FS      vfs.FS // default vfs.OS()
 	Logger  *slog.Logger
 
-	// Only BucketDB's own tests set the fields below.
+	// Only BucketDB's own tests set the next two fields.
 
-	Env inject.Env
+	Env   inject.Env
+	hooks testhook.Options
 
-	adaptiveRepair bool                     // RepairRate was not given
-	movePage       int                      // chunks in one page of a move
-	recountRows    int                      // IDs that one walk of the recount measures
-	rewriteRate    int64                    // bytes per second
-	reclaimEvery   time.Duration            // the shortest pause between two searches for dead space
-	starting       func(*Node)              // runs before the background work starts
-	opened         func(*txn.Replica)       // receives each replica that was opened
-	applied        func(object.PartitionID) // runs after each batch of entries
-	net            *chunks.Network          // replaces the cluster's
-	versions       [2]uint64                // the oldest and the newest node protocol
+	// complete derives the fields below.
+
+	adaptiveRepair bool          // RepairRate was not given
+	reclaimEvery   time.Duration // the shortest pause between two searches for dead space
+	versions       [2]uint64     // the oldest and the newest node protocol
 }
 
 // complete fills in the defaults, and validates the result.
@@ -129,15 +123,12 @@ func (c *Config) complete() error {
 	def(&c.MaxObjectSize, DefaultMaxObjectSize)
 	def(&c.BufferMemory, DefaultBufferMemory)
 	def(&c.MetadataReserve, DefaultMetadataReserve)
-	c.adaptiveRepair = c.adaptiveRepair || c.RepairRate == 0
+	c.adaptiveRepair = c.adaptiveRepair || c.hooks.AdaptiveRepair || c.RepairRate == 0
 	def(&c.RepairRate, DefaultRepairRate)
-	if c.versions == [2]uint64{} {
-		c.versions = [2]uint64{transport.MinVersion, cmp.Or(c.Env.Protocol, transport.MaxVersion)}
-	}
+	c.versions = cmp.Or(c.hooks.Versions, [2]uint64{transport.MinVersion, cmp.Or(c.Env.Protocol, transport.MaxVersion)})
 	if c.Env.ChunkGroups == 0 {
 		c.Env.ChunkGroups = chunkGroups
 	}
-	def(&c.rewriteRate, rewriteRate)
 	if c.Partitions == 0 {
 		c.Partitions = DefaultPartitions
 	}
@@ -147,9 +138,7 @@ func (c *Config) complete() error {
 	if c.LeasePeriod == 0 {
 		c.LeasePeriod = DefaultLeasePeriod
 	}
-	if c.reclaimEvery == 0 {
-		c.reclaimEvery = reclaimEvery
-	}
+	c.reclaimEvery = cmp.Or(c.hooks.ReclaimEvery, reclaimEvery)
 	c.defaultEnvironment()
 	if id, err := control.ParseReplicaID(c.NodeID); err != nil || id.Generation != 0 {
 		return object.Errorf(object.KindInvalid, "NodeID is %q: give 1 to 64 of A-Z a-z 0-9 . _ -", c.NodeID)

@@ -1,4 +1,4 @@
-package replication
+package replication_test
 
 import (
 	"bytes"
@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/replication"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -17,21 +19,21 @@ import (
 func BenchmarkFootprint(b *testing.B) {
 	for _, size := range []int{0, 4 << 10, object.MaxInline + 1} {
 		b.Run(fmt.Sprint(size, "B"), func(b *testing.B) {
-			n := openNode(b, Config{NodeID: "n1", MetadataPath: b.TempDir(), StoragePaths: []string{b.TempDir()}, Logger: slog.New(slog.DiscardHandler)})
+			n := OpenNode(b, Config{Config: replication.Config{NodeID: "n1", MetadataPath: b.TempDir(), StoragePaths: []string{b.TempDir()}, Logger: slog.New(slog.DiscardHandler)}})
 			_, err := n.CreateBucket(b.Context(), "box", "")
-			must(b, err)
+			Must(b, err)
 			fill := func(from, to int) (heapMiB float64) {
 				var g errgroup.Group
 				g.SetLimit(64)
 				for i := from; i < to; i++ {
 					g.Go(func() error {
-						random := randomBytes(int64(i), 10+size)
-						_, err := n.Put(b.Context(), "box", fmt.Sprintf("%d/%x", i/1000, random[:10]), bytes.NewReader(random[10:]), PutOptions{Size: int64(size)})
+						random := RandomBytes(int64(i), 10+size)
+						_, err := n.Put(b.Context(), "box", fmt.Sprintf("%d/%x", i/1000, random[:10]), bytes.NewReader(random[10:]), replication.PutOptions{Size: int64(size)})
 						return err
 					})
 				}
-				must(b, g.Wait())
-				must(b, n.meta.Flush(b.Context()))
+				Must(b, g.Wait())
+				Must(b, n.Parts.Meta.Flush(b.Context()))
 				var stats runtime.MemStats
 				runtime.GC()
 				runtime.ReadMemStats(&stats)
@@ -39,8 +41,8 @@ func BenchmarkFootprint(b *testing.B) {
 			}
 			b.ReportMetric(fill(0, b.N/2), "heap-MiB-at-half")
 			b.ReportMetric(fill(b.N/2, b.N), "heap-MiB")
-			space, err := n.meta.Space()
-			must(b, err)
+			space, err := n.Parts.Meta.Space()
+			Must(b, err)
 			b.ReportMetric(float64(space.TableBytes)/float64(b.N), "metadata-B/file")
 		})
 	}

@@ -7,14 +7,10 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/reclaim"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
-
-// janitorEvery is how often the jobs run that remove what no client will come back for.
-const janitorEvery = time.Minute
-
-// packsEvery is how often the packs are checked for dead space, which reads no pack.
-const packsEvery = time.Second
 
 // jobTable returns the background jobs, by name. docs/jobs.md describes them.
 func (n *Node) jobTable() []jobs.Job {
@@ -23,8 +19,8 @@ func (n *Node) jobTable() []jobs.Job {
 	return []jobs.Job{
 		{Name: "chunk-cleaner", Summary: "Rewrites chunks that are mostly overwritten", Unit: "bytes", Tasks: tasks{n.rewriter.CleanerTask()}},
 		{Name: "deleted-buckets", Summary: "Removes the uploads, quotas and webhooks of deleted buckets", Tasks: tasks{
-			{Every: janitorEvery, Run: n.multipart.AbortAbandoned},
-			{First: janitorEvery, Every: janitorEvery, Leads: n.coord.LeadsControl, Run: func(ctx context.Context) error {
+			{Every: reclaim.JanitorInterval, Run: n.multipart.AbortAbandoned},
+			{First: reclaim.JanitorInterval, Every: reclaim.JanitorInterval, Leads: n.coord.LeadsControl, Run: func(ctx context.Context) error {
 				return errors.Join(n.buckets.DropEndedWebhooks(ctx, n.cluster.Now()), n.buckets.ReleaseQuotas(ctx))
 			}}}},
 		{Name: "disks", Summary: "Checks the disks and measures their space", Required: "a node must notice a full or failed disk",
@@ -42,7 +38,7 @@ func (n *Node) jobTable() []jobs.Job {
 		{Name: "moved-chunks", Summary: "Deletes chunks that have moved to other nodes", Tasks: tasks{n.repair.DropTask()}},
 		{Name: "orphans", Summary: "Deletes the chunks of uploads that never finished", Tasks: tasks{n.orphans.Task()}},
 		{Name: jobs.Packs, Summary: "Rewrites packs of small chunks that are mostly deleted", Tasks: tasks{{
-			First: packsEvery, Every: packsEvery, MaxRetry: 10 * time.Second, Blocked: n.cluster.WhyGCPaused, // an operator may be copying them
+			First: chunks.PackInterval, Every: chunks.PackInterval, MaxRetry: 10 * time.Second, Blocked: n.cluster.WhyGCPaused, // an operator may be copying them
 			Run: func(ctx context.Context) error { return n.chunks.Compact(ctx, n.content.RewritePacer.Wait) }}}},
 		{Name: "path-cache", Summary: "Forgets which partitions have cached a path", Tasks: tasks{n.paths.ExpiryTask()}},
 		// The reconciler changes the members of Raft groups, and so has a loop of its own. This job reports for it.
@@ -57,7 +53,7 @@ func (n *Node) jobTable() []jobs.Job {
 		{Name: "rewrite", Summary: "Applies a bucket's storage scheme and encryption to existing files", Unit: "files",
 			Tasks: tasks{n.rewriter.WalkTask(), n.rewriter.ReencodeTask()}},
 		{Name: "scrub", Summary: "Verifies the checksums of all chunks", Unit: "partitions", Tasks: tasks{n.repair.ScrubTask()}},
-		{Name: "sessions", Summary: "Forgets clients that have been away for a day", Tasks: tasks{n.gc.SessionsTask(janitorEvery)}},
+		{Name: "sessions", Summary: "Forgets clients that have been away for a day", Tasks: tasks{n.gc.SessionsTask(reclaim.JanitorInterval)}},
 		{Name: "settings", Summary: "Reloads the cluster's secrets and the pauses of jobs", Required: "it resumes the other jobs",
 			Tasks: tasks{n.secrets.Task(), n.admin.PausesTask()}},
 		{Name: "snapshot-cleanup", Summary: "Frees the space that snapshots no longer need", Unit: "records", Tasks: tasks{n.snapshots.PruneTask()}},

@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/secrets"
+	"github.com/skshohagmiah/bucketdb/replication/internal/testhook"
 	"github.com/skshohagmiah/bucketdb/replication/pins"
 	"github.com/skshohagmiah/bucketdb/replication/sse"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
@@ -69,6 +70,8 @@ type Node struct {
 // KindVersion if a newer BucketDB wrote them, and with KindInvalid if they belong to another store
 // or node.
 func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
+	hooks := testhook.From[*Node, Config](ctx)
+	cfg.hooks = hooks.Options
 	if err := cfg.complete(); err != nil {
 		return nil, err
 	}
@@ -103,8 +106,8 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	_ = n.disks.CheckReserve() // the job disks tries again
-	if cfg.starting != nil {
-		cfg.starting(n)
+	if hooks.Starting != nil {
+		hooks.Starting(n, cfg, n.parts())
 	}
 	n.startLoops()
 	if err := n.awaitDirectories(ctx, controlIndex); err != nil {

@@ -1,29 +1,30 @@
-package replication
+package replication_test
 
 import (
 	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 )
 
 func TestNodeWithoutMajorityIsNotReady(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		nodes := members(t, 3, func(_ int, cfg *Config) { cfg.Partitions = 1 })
+		nodes := Members(t, 3, func(_ int, cfg *Config) { cfg.Partitions = 1 })
 		n := nodes[0]
-		placed(t, n, 3, nodes...)
-		settled(t, n)
-		eventually(t, "readiness", n.Ready)
-		must(t, nodes[1].Close())
-		must(t, nodes[2].Close())
-		waitFor(t, "the node to notice that it is cut off", func() bool {
+		AwaitPlacement(t, n, 3, nodes...)
+		AwaitThreeReplicas(t, n)
+		Eventually(t, "readiness", n.Ready)
+		Must(t, nodes[1].Close())
+		Must(t, nodes[2].Close())
+		WaitFor(t, "the node to notice that it is cut off", func() bool {
 			err := n.Ready()
 			return err != nil && strings.Contains(err.Error(), "node n1 is cut off from the majority")
 		})
 		if st, err := n.Status(t.Context()); err != nil || st.Ready {
 			t.Errorf("Status reports ready %t, %v", st.Ready, err)
 		}
-		openMember(t, nodes[1].cfg)
-		eventually(t, "readiness with a majority", n.Ready)
+		OpenMember(t, nodes[1].Config)
+		Eventually(t, "readiness with a majority", n.Ready)
 	})
 }

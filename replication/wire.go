@@ -121,7 +121,7 @@ func (n *Node) wire() error {
 	n.host = replicas.New(replicas.Deps{
 		Dir: n.dir, Cluster: n.cluster, Coord: n.coord, Log: n.log, Meta: n.meta, WAL: n.wal,
 		FS:         n.cfg.FS,
-		NewMachine: n.newMachine, OnLeader: n.onLeader, OnRestore: n.onRestore, Opened: n.cfg.opened,
+		NewMachine: n.newMachine, OnLeader: n.onLeader, OnRestore: n.onRestore, Opened: n.cfg.hooks.Opened,
 		OnMembers: func() { n.steward.Wake() },
 		Leases:    n.usesLeases, BeforeTransfer: n.delegations.RecallPartition, Faulty: n.Faulty,
 	})
@@ -159,7 +159,7 @@ func (n *Node) wireChunks() (err error) {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Orphans: n.orphans,
 		Log: n.log, Store: n.chunks, BufferMemory: n.cfg.BufferMemory, FS: n.cfg.FS,
 		Join: n.cfg.Join, MetadataPath: n.cfg.MetadataPath, RepairRate: n.cfg.RepairRate,
-		StoreID: n.dir.Identity.Store, Net: n.cfg.net, MovePage: n.cfg.movePage,
+		StoreID: n.dir.Identity.Store, Net: n.cfg.hooks.Net, MovePage: n.cfg.hooks.MovePage,
 		Adaptive: n.cfg.adaptiveRepair, Survey: func() (float64, int64) { return n.peers.Survey() },
 	})
 	if err != nil {
@@ -209,7 +209,7 @@ func (n *Node) wireServices() {
 	}
 	n.recount = &recount.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Log: n.log,
-		Responds: n.peers.Responds, OnEnd: n.resumeReclaiming, Rows: n.cfg.recountRows,
+		Responds: n.peers.Responds, OnEnd: n.resumeReclaiming, Rows: n.cfg.hooks.RecountRows,
 	}
 	n.admin = &admin.Service{
 		Background: n.background, Jobs: n.jobs, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
@@ -226,7 +226,7 @@ func (n *Node) wireServices() {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Orphans: n.orphans,
 		Copies: n.copies, Keys: n.keys, Log: n.log, ChunkSize: n.cfg.ChunkSize,
 		EnsurePlacement: func(ctx context.Context, s object.Scheme) error { return n.buckets.EnsurePlacement(ctx, s) },
-	}, n.cfg.BufferMemory, n.cfg.rewriteRate)
+	}, n.cfg.BufferMemory)
 	n.coord.Restager, n.coord.CheckRemoval = n.content, n.recount.CheckRemoval
 }
 
@@ -299,7 +299,7 @@ func (n *Node) wireTree() {
 	n.snapshots = snapshots.New(snapshots.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths,
 		Objects: n.objects, Buckets: n.buckets, Quota: n.quota, Encryption: n.encryption,
-		Peers: n.peers, Interval: janitorEvery,
+		Peers: n.peers, Interval: reclaim.JanitorInterval,
 	})
 	n.mirrors = mirror.New(mirror.Deps{
 		Background: n.background, Jobs: n.jobs, Cluster: n.cluster, Coord: n.coord, Peers: n.peers, Content: n.content, Paths: n.paths,

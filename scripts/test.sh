@@ -81,7 +81,7 @@ run() {
 run_all() {
   local first=(./integration ./fs ./fs/diskcache ./integration/posix ./storage/...) # their temporary directory is on the disk
   local in_check=(./integration/layers ./integration/internal/apigate)
-  local longest=(./replication ./server ./cmd/bucketdb) # these start first, or they would end the run by themselves
+  local longest=(./replication/internal/{tree,data,cluster} ./server ./cmd/bucketdb) # these start first, or they would end the run by themselves
   local named others status=0
   named=$("$go" list "${first[@]}" "${in_check[@]}")
   others=$("$go" list ./... | grep -vxF "$named") || return

@@ -79,12 +79,16 @@ var floors = map[string]int{
 	"replication/internal/background": 61,
 	"replication/internal/types":      61,
 	"replication/internal/txn":        63,
+	"replication/internal/testhook":   74,
+	"replication/internal/nodetest":   80,
 
+	"replication/internal/bucket":          0,
 	"replication/internal/bucket/labels":   67,
 	"replication/internal/bucket/quota":    67,
 	"replication/internal/bucket/buckets":  69,
 	"replication/internal/bucket/webhooks": 70,
 
+	"replication/internal/cluster":         0,
 	"replication/internal/cluster/member":  62,
 	"replication/internal/cluster/load":    63,
 	"replication/internal/cluster/faults":  64,
@@ -95,6 +99,7 @@ var floors = map[string]int{
 	"replication/internal/cluster/export":  67,
 	"replication/internal/cluster/growth":  68,
 
+	"replication/internal/data":            0,
 	"replication/internal/data/orphans":    64,
 	"replication/internal/data/chunks":     65,
 	"replication/internal/data/content":    65,
@@ -102,23 +107,27 @@ var floors = map[string]int{
 	"replication/internal/data/reclaim":    67,
 	"replication/internal/data/rewrite":    68,
 
+	"replication/internal/mounts":             0,
 	"replication/internal/mounts/events":      64,
 	"replication/internal/mounts/locks":       64,
 	"replication/internal/mounts/openfiles":   64,
 	"replication/internal/mounts/delegations": 73,
 	"replication/internal/mounts/clients":     75,
 
+	"replication/internal/node":           0,
 	"replication/internal/node/datadir":   62,
 	"replication/internal/node/disks":     63,
 	"replication/internal/node/secrets":   63,
 	"replication/internal/node/replicas":  64,
 	"replication/internal/node/admission": 65,
 
+	"replication/internal/protect":           0,
 	"replication/internal/protect/recount":   64,
 	"replication/internal/protect/check":     66,
 	"replication/internal/protect/snapshots": 73,
 	"replication/internal/protect/mirror":    74,
 
+	"replication/internal/tree":           0,
 	"replication/internal/tree/paths":     66,
 	"replication/internal/tree/split":     66,
 	"replication/internal/tree/listing":   67,

@@ -16,6 +16,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
+// PackInterval is how often the packs are checked for dead space, which reads no pack.
+const PackInterval = time.Second
+
 // Every chunk is read in full once per scrubInterval, at RepairRate/ScrubRateDivisor. At 16 MiB/s
 // that covers 10 TB a week.
 const (

@@ -19,6 +19,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// DefaultRewriteRate is that of Store.RewritePacer, in bytes per second, unless the cluster sets one.
+const DefaultRewriteRate = 32 << 20
+
 // Deps is everything that a Store uses.
 type Deps struct {
 	Background *background.Runner
@@ -49,12 +52,11 @@ type Store struct {
 	warned        atomic.Int64 // the minute of uptime in which UsableScheme last warned
 }
 
-// New returns a store that buffers at most bufferMemory bytes of bodies and rewrites at most
-// rewriteRate bytes per second.
-func New(d Deps, bufferMemory, rewriteRate int64) *Store {
+// New returns a store that buffers at most bufferMemory bytes of bodies.
+func New(d Deps, bufferMemory int64) *Store {
 	return &Store{
 		Deps:          d,
-		RewritePacer:  copies.NewPacer(rewriteRate),
+		RewritePacer:  copies.NewPacer(DefaultRewriteRate),
 		uploads:       newUploadBudget(bufferMemory, d.ChunkSize),
 		downloads:     newReadBudget(),
 		fragmentation: fragmentation{files: cache.NewLRU[object.InodeID, smallWrites](10_000)},

@@ -11,6 +11,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// JanitorInterval is how often the jobs run that remove what no client will come back for.
+const JanitorInterval = time.Minute
+
 // SessionGrace is for how long a leader must itself have seen a session idle. An outage or a wrong clock
 // makes sessions look idle, although their mounts still need the stored results and the reserved inode IDs.
 func SessionGrace() time.Duration { return simhook.Size(simhook.SessionIdle, SessionIdle) / 24 }

@@ -1,0 +1,101 @@
+package data_test
+
+import (
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+)
+
+// abandonParents leaves what a crash does after the directories for a key have been made.
+func abandonParents(t *testing.T, n *Node, bucket, key string) {
+	t.Helper()
+	p, err := n.Parts.Paths.WithVersions().Locate(t.Context(), bucket, key)
+	Must(t, err)
+	Must(t, n.Parts.Dentries.MakeMissing(t.Context(), txn.Mutation{InVersions: true}, &p, n.Parts.Coord.RandomPartition()))
+}
+
+func wantFilesAfterVacuum(t *testing.T, n *Node, bucket string, want int64) {
+	t.Helper()
+	Must(t, n.Parts.Vacuum.Pass(t.Context(), 0))
+	ResolveAll(t, n)
+	if got := UsageOf(t, n, bucket).Inodes; got != want {
+		t.Fatalf("the bucket counts %d files, want %d", got, want)
+	}
+}
+
+func TestVacuumRemovesImplicitDirectoriesThatStayEmpty(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := VersionedNode(t)
+		MustPut(t, n, "explicit/", nil)
+		for _, key := range []string{"explicit/a/b/file", "slow/file", paths.VersionsDir + "/a/b/file"} {
+			abandonParents(t, n, "box", key)
+		}
+		wantFilesAfterVacuum(t, n, "box", 7)
+		MustPut(t, n, "slow/file", nil)
+		wantFilesAfterVacuum(t, n, "box", 3)
+		WantSound(t, n)
+	})
+}
+
+// A restore may be about to fill the directories.
+func TestRequestedVacuumSparesNewDirectories(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := VersionedNode(t)
+		abandonParents(t, n, "box", "slow/file")
+		for range 3 {
+			Must(t, n.Parts.Vacuum.Task().Run(t.Context()))
+		}
+		if ResolveAll(t, n); UsageOf(t, n, "box").Inodes != 1 {
+			t.Error("the directory was removed")
+		}
+	})
+}
+
+func TestRefusedBatchLeavesNoUsageForGood(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := VersionedNode(t)
+		q := NewQueue(t, n, DirApartFrom(t, n, "far", BoxRoot(t, n)))
+		q.Send(q.File("kept", "1"), q.File("taken", "2"))
+		if _, err := n.ApplyBatch(q.Own(), replication.DelegatedBatch{Calls: []replication.DelegatedCall{q.File("taken", "3"), q.Unlink("kept")}}); err == nil {
+			t.Fatal("the batch was applied")
+		}
+		Must(t, n.Parts.Vacuum.Pass(t.Context(), 0))
+		wantFilesAfterVacuum(t, n, "box", 3)
+	})
+}
+
+// At the other site the directory may have SSE-C objects, which a failback would displace without it.
+func TestVacuumKeepsEmptyPrefixUntilMirrorEnds(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := NewNode(t)
+		b, err := n.CreateBucket(ctx, "target", "me")
+		Must(t, err)
+		abandonParents(t, n, "target", "prefix/secret")
+		SetMirrorState(t, n, b, namespace.MirrorPromoted)
+		for range 3 {
+			wantFilesAfterVacuum(t, n, "target", 1)
+		}
+		SetMirrorState(t, n, b, 0)
+		wantFilesAfterVacuum(t, n, "target", 0)
+	})
+}
+
+func TestVacuumForgetsDeletedBucketAfterItsLastInode(t *testing.T) {
+	sim.Run(t, func(t *testing.T) { UseForgottenBuckets(t, OpenNode(t, NewConfig(t))) })
+}
+
+func TestVacuumForgetsNoBucketDuringAnUpgrade(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := NodeInOpenUpgrade(t)
+		b := BucketWithRecords(t, n)
+		Must(t, n.DeleteBucket(t.Context(), b.Name))
+		if got := RememberAfterVacuum(t, n, b); got != len(n.Parts.Coord.Partitions()) {
+			t.Errorf("only %d partitions remember the bucket", got)
+		}
+	})
+}

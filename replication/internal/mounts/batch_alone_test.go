@@ -1,0 +1,264 @@
+package mounts_test
+
+import (
+	"path"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A mount's later calls are conditional on what its earlier ones have committed. It learns that from
+// Entry, also when a quota or a demotion makes the node apply the calls one by one.
+func TestCallAppliedAloneNamesItsEntry(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := OpenMember(t, NewConfig(t))
+		_, err := n.CreateBucket(t.Context(), "box", "me")
+		Must(t, err)
+		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
+		_, err = n.SetQuota(t.Context(), "box", replication.Quota{Bytes: 1 << 30})
+		Must(t, err)
+		mode := uint32(0o700)
+		chmod := replication.DelegatedCall{Op: replication.DelegatedSetAttr, Dir: q.IDs["."], Attr: replication.SetAttr{Mode: &mode}}
+		calls := []replication.DelegatedCall{q.File("f", "text"), q.Rename("f", "g"), q.Mkdir("sub"), chmod, q.Call(replication.DelegatedUnlink, "g")}
+		for i, c := range calls {
+			applied, err := n.ApplyBatch(q.Own(), replication.DelegatedBatch{Calls: calls[i:]})
+			if Must(t, err); applied.Calls != 1 || applied.Index != 0 || len(applied.Inodes) == 0 {
+				t.Fatalf("call %d: %+v", i, applied)
+			}
+			for _, changed := range applied.Inodes {
+				if changed.Change != applied.Entry {
+					t.Errorf("operation %d changed inode %s in entry %d, but reports %d", c.Op, changed.ID, changed.Change, applied.Entry)
+				}
+			}
+		}
+	})
+}
+
+func TestRetriedCallReportsOnlyIDsThatItReserved(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := OpenMember(t, NewConfig(t))
+		_, err := n.CreateBucket(t.Context(), "box", "me")
+		Must(t, err)
+		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
+		retry := func(c replication.DelegatedCall) (reserved bool) {
+			applied := q.SendTwice(replication.DelegatedBatch{Calls: []replication.DelegatedCall{c}, Reserve: true})
+			if applied.Index != 0 {
+				q.Next = object.NewInodeID(c.Dir.Partition(), applied.Index, 1)
+			}
+			q.Send(q.File("after-"+c.Name, "text"))
+			return applied.Index != 0
+		}
+		if !retry(q.Mkdir("batched")) {
+			t.Error("the retry of a batch reports no IDs")
+		}
+		_, err = n.SetQuota(t.Context(), "box", replication.Quota{Bytes: 1 << 30})
+		Must(t, err)
+		link := q.Call(replication.DelegatedCreate, "link")
+		link.Node = replication.NewNode{Type: object.TypeSymlink, Target: "there"}
+		retry(link)
+		retry(q.Mkdir("alone"))
+	})
+}
+
+// The stored result of a write counts bytes where that of a batch counts calls.
+func TestRetriedFillReportsOnlyCallsThatWereApplied(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := OpenMember(t, NewConfig(t))
+		_, err := n.CreateBucket(t.Context(), "box", "me")
+		Must(t, err)
+		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
+		q.Send(q.File("early", ""), q.File("late", ""))
+		retry := func(name string, want int) {
+			fill := q.Call(replication.DelegatedFill, name)
+			fill.Content = []byte("text")
+			applied := q.SendTwice(replication.DelegatedBatch{Calls: []replication.DelegatedCall{fill, q.File("after-"+name, "text")}})
+			if applied.Calls != want {
+				t.Errorf("the retry that fills %s reports %d calls, want %d", name, applied.Calls, want)
+			}
+		}
+		retry("early", 2)
+		SplitApart(t, n, q.IDs["."])
+		retry("late", 1)
+	})
+}
+
+// The holder commits a call a second, so its lease ends long before its queue does.
+func TestRecallOfABucketWaitsForASlowQueue(t *testing.T) {
+	const calls, longest = 25, 5*time.Minute + 10*time.Second
+	for name, c := range map[string]struct {
+		demotes      bool
+		renews       bool
+		sends        int
+		acknowledges bool
+		listed       bool // by another client, which ends the claim
+		least, most  time.Duration
+	}{
+		"snapshot":         {renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
+		"demotion":         {demotes: true, renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
+		"listed, snapshot": {listed: true, renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
+		"listed, demotion": {listed: true, demotes: true, renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
+		"only batches":     {demotes: true, sends: calls, least: calls * time.Second, most: (calls + 20) * time.Second},
+		"dead":             {demotes: true, most: 13 * time.Second},
+		"dead, snapshot":   {most: 3 * time.Second},
+		"never finishes":   {demotes: true, renews: true, least: time.Minute, most: longest},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				n, ctx := NewNode(t)
+				time.Sleep(10 * time.Second) // a new leader's grace period
+				q, root := NewQueue(t, n, DirApartFrom(t, n, "dir")), BoxRoot(t, n)
+				page := q.Acquire(q.IDs["."])
+				if c.demotes {
+					announceReadOnly(t, n, root)
+				}
+				start, took := time.Now(), make(chan time.Duration, 1)
+				go func() {
+					var err error
+					if c.demotes {
+						err = n.Parts.Snapshots.Recall(ctx, root)
+					} else {
+						_, err = n.CreateSnapshot(ctx, "box", "slow")
+					}
+					if took <- time.Since(start); err != nil {
+						t.Error(err)
+					}
+				}()
+				dir := "."
+				for i := 0; len(took) == 0 && time.Since(start) < longest; i++ {
+					if i < c.sends {
+						time.Sleep(100 * time.Millisecond)
+						q.Send(q.File(path.Join(dir, strconv.Itoa(i)), "text"))
+					}
+					if i == 0 && c.sends > 0 { // the rest of the queue is under a claim that is newer than the recall
+						dir = "sub"
+						q.Send(q.Mkdir(dir))
+						Must(t, n.Unclaim(q.Own(), []replication.DelegationClaim{{Dir: q.IDs["."], Index: page.Grant.Claim}}))
+					}
+					if i == 12 && c.listed {
+						_, _, err := n.ReadDir(ctx, q.IDs[dir], "", 100, false)
+						Must(t, err)
+					}
+					if i >= c.sends && c.acknowledges {
+						q.Recalls(page)
+					} else if c.renews {
+						_, err := n.RenewDelegations(ctx, page.Grant.Node, replication.DelegationRenewal{Holder: q.ID, Epoch: page.Grant.Epoch})
+						Must(t, err)
+					}
+					time.Sleep(900 * time.Millisecond)
+				}
+				if got := <-took; got < c.least || got > c.most {
+					t.Errorf("the recall took %v of simulated time, want %v to %v", got, c.least, c.most)
+				}
+			})
+		})
+	}
+}
+
+func TestFailedSnapshotLetsMountsQueueAgain(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := NewNode(t)
+		time.Sleep(10 * time.Second) // a new leader's grace period
+		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
+		WatchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
+			r, err := propose()
+			if c.Cut != nil && c.Cut.Recall {
+				return nil, object.Errorf(object.KindNoSpace, "the disk is full")
+			}
+			return r, err
+		})
+		_, err := n.CreateSnapshot(ctx, "box", "failed")
+		assert.Kind(t, err, object.KindNoSpace)
+		start := time.Now()
+		if g := q.Acquire(q.IDs["."]).Grant; g.Claim == 0 || time.Since(start) > 2*time.Second {
+			t.Errorf("the grant of a claimed directory is %+v, after %v of simulated time", g, time.Since(start))
+		}
+	})
+}
+
+func TestSnapshotsDoNotPauseADelegation(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := NewNode(t)
+		time.Sleep(10 * time.Second) // a new leader's grace period
+		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
+		page := q.Acquire(q.IDs["."])
+		for i := range 3 {
+			created := make(chan error, 1)
+			go func() {
+				_, err := n.CreateSnapshot(ctx, "box", strconv.Itoa(i))
+				created <- err
+			}()
+			WaitFor(t, "the recall", func() bool { return slices.Contains(q.Recalls(page), q.IDs["."]) })
+			Must(t, <-created)
+			start := time.Now()
+			if page = q.Acquire(q.IDs["."]); time.Since(start) > time.Second {
+				t.Errorf("after snapshot %d, the grant took %v of simulated time", i, time.Since(start))
+			}
+		}
+	})
+}
+
+// A queue that goes call by call keeps a demotion waiting.
+func TestQueueIsCommittedInBatchesBeforeADemotion(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := OpenMember(t, NewConfig(t))
+		_, err := n.CreateBucket(t.Context(), "box", "me")
+		Must(t, err)
+		q, root := NewQueue(t, n, DirApartFrom(t, n, "dir")), BoxRoot(t, n)
+		announceReadOnly(t, n, root)
+
+		for _, calls := range [][]replication.DelegatedCall{
+			{q.File("f", "text"), q.Rename("f", "g"), q.Mkdir("sub"), q.File("sub/f", "text")},
+			{{Op: replication.DelegatedClaim, Dir: q.IDs["."]}},
+		} {
+			applied, err := n.ApplyBatch(q.Own(), replication.DelegatedBatch{Calls: calls, Reserve: true})
+			if Must(t, err); applied.Calls != len(calls) || (applied.Index == 0) != (calls[0].Op == replication.DelegatedClaim) {
+				t.Errorf("%d of %d calls were applied, with claims from entry %d", applied.Calls, len(calls), applied.Index)
+			}
+		}
+	})
+}
+
+// The holder could go on queueing calls in that directory, which the fence would refuse.
+func TestRecallBeforeADemotionCoversADirectoryThatIsMadeMeanwhile(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, _ := NewNode(t)
+		q, root := NewQueue(t, n, DirApartFrom(t, n, "dir")), BoxRoot(t, n)
+		page := q.Acquire(q.IDs["."])
+		renewal := replication.DelegationRenewal{Holder: q.ID, Epoch: page.Grant.Epoch}
+		renew := func() []object.InodeID {
+			resp, err := n.RenewDelegations(t.Context(), page.Grant.Node, renewal)
+			Must(t, err)
+			renewal.Acked = resp.Last
+			return resp.Recalls
+		}
+		renew()
+		announceReadOnly(t, n, root)
+
+		ended := make(chan error, 1)
+		go func() { ended <- n.Parts.Snapshots.Recall(t.Context(), root) }()
+		WaitFor(t, "the first recall", func() bool { return slices.Contains(renew(), q.IDs["."]) })
+		q.Send(q.Mkdir("sub"))
+		var recalled []object.InodeID
+		WaitFor(t, "the end of the recall", func() bool { recalled = append(recalled, renew()...); return len(ended) > 0 })
+		if Must(t, <-ended); !slices.Contains(recalled, q.IDs["sub"]) {
+			t.Errorf("%v were recalled, but not %s", recalled, q.IDs["sub"])
+		}
+	})
+}
+
+// announceReadOnly takes the first step of a demotion of "box", which sets no fence yet.
+func announceReadOnly(t *testing.T, n *Node, root object.InodeID) {
+	r, err := n.Parts.Coord.ProposeControl(t.Context(), &control.Command{SetReadOnly: &control.SetReadOnly{Root: root, Name: "box"}})
+	Must(t, err)
+	Must(t, r.Err())
+	WaitFor(t, "the announcement", func() bool { return n.IsReadOnly(root) })
+}
