@@ -1,6 +1,7 @@
 package fs
 
 import (
+	"cmp"
 	"math"
 	"syscall"
 	"time"
@@ -93,11 +94,12 @@ func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 	r := f.request(cancel, &in.InHeader)
 	defer r.end()
 	ino := f.inodeID(in.NodeId)
-	if h := f.handles.file(in.Fh()); h != nil && !h.direct && in.Flags()&fuse.FUSE_GETATTR_FH != 0 {
-		h.cached.AddReader(in.Pid)                              // read(2) passes a handle; stat does not
-		if err := f.client.Writer.Check(h.Handle); err != nil { // a read would end at a size that lacks its writes
-			return status(err)
-		}
+	var h *handle
+	if in.Flags()&fuse.FUSE_GETATTR_FH != 0 { // read(2) and lseek(2) pass a handle; stat does not
+		h = f.handles.file(in.Fh())
+	}
+	if h != nil && !h.direct {
+		h.cached.AddReader(in.Pid)
 	}
 	f.kernel.BeginGetAttr(ino, f.opts.OpTimeout)
 	defer f.kernel.EndGetAttr(ino)
@@ -106,6 +108,9 @@ func (f *filesystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fu
 		get = f.client.GetCurrentAttr
 	}
 	n, ttl, err := get(r, ino)
+	if h != nil { // the caller would find an end of the file that lacks its writes
+		err = cmp.Or(f.client.Writer.CheckRead(h.Handle), err)
+	}
 	if err != nil {
 		return statusOfInode(err)
 	}

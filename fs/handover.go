@@ -157,6 +157,10 @@ func takeOver(ctx context.Context, o Options) (*Server, error) {
 	if fd, ok := w.Files[markFile]; ok {
 		s.mark = os.NewFile(uintptr(fd), markFile)
 	}
+	if s.loss != nil {
+		s.fail()
+		return s, nil
+	}
 	if s.start(); s.replayer != nil {
 		go s.restartNotify()
 	}
@@ -173,6 +177,9 @@ func (s *Server) restartNotify() {
 
 // retire leaves the mount to a successor, and ends the Server. After an error it goes on serving.
 func (s *Server) retire() error {
+	if s.loss != nil {
+		return s.loss
+	}
 	if !s.ending.TryLock() {
 		return errors.New("it is being unmounted")
 	}

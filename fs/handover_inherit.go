@@ -1,6 +1,7 @@
 package fs
 
 import (
+	"fmt"
 	"maps"
 	"sync"
 	"syscall"
@@ -12,18 +13,22 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/device"
 	"github.com/skshohagmiah/bucketdb/fs/internal/history"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
+	"github.com/skshohagmiah/bucketdb/internal/keeper"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // inherit restores the client and the handles from the journal, and finds the unanswered requests. It
-// sends nothing to the cluster.
-func (f *filesystem) inherit() {
+// sends nothing to the cluster. If it returns a loss, the mount must fail.
+func (f *filesystem) inherit() (loss error) {
 	from := f.client.Inherit()
 	unanswered := f.conn.Inherit(device.Successor{
 		LostPage:      func(node uint64) { from.NoteLoss(f.inodeID(node)) },
 		BeforeFailure: f.client.AwaitFence, // so that the program can find out what has happened
 		DoubtName:     func(dir uint64, name string) { go f.kernel.DoubtName(object.Spot{Dir: f.inodeID(dir), Name: name}) },
 	})
+	if loss := from.Loss(); loss != nil {
+		return fmt.Errorf("%w: %w", keeper.ErrMountFailed, loss)
+	}
 	for record, v := range journal.Inherited[journal.Opened](f.journal) {
 		if unanswered[v.Fh] { // the kernel has not got it
 			f.journal.Remove(&record)
@@ -42,6 +47,7 @@ func (f *filesystem) inherit() {
 	if f.latePages.ended = time.Now(); from.Crashed {
 		f.kernel.ExpireRecent()
 	}
+	return nil
 }
 
 // reopen returns what the handle table had for a handle.

@@ -116,7 +116,7 @@ func TestEndedSessionFailsLockHolders(t *testing.T) {
 			t.Errorf("%s: %v, want EIO", what, err)
 		}
 	}
-	ok(t, data.Sync()) // it was told once
+	wantReverted(t, data.Name())
 	if got := cluster.Content(inode(t, data)); len(got) != 0 {
 		t.Errorf("the cluster has %q, which another one's lock guards by now", got)
 	}

@@ -33,6 +33,7 @@ type Server struct {
 	connection uint32
 	mark       *os.File         // of procfs.MarkServing; may be nil
 	replayer   *notify.Replayer // nil without Options.Notify
+	loss       error            // if not nil, why the mount fails every call
 
 	ending sync.Mutex    // held during an attempt to unmount or retire, and during the last flush
 	done   chan struct{} // closed when the mount is gone and everything is flushed
@@ -142,7 +143,7 @@ func newServer(o Options, t client.Target, disk *diskcache.Cache, origin *journa
 		return nil, err
 	}
 	if f.kernel.Attach(f.conn, o.masked); o.Keeper != nil {
-		f.inherit()
+		s.loss = f.inherit()
 		f.client.Metrics.Crashes.Add(float64(o.Keeper.Crashes))
 		o.Keeper.OnRetire(s.retire)
 	}
@@ -195,6 +196,9 @@ func (s *Server) Wait() error {
 // Sync makes everything written so far durable, and reports changes that were lost since the last
 // call.
 func (s *Server) Sync(ctx context.Context) error {
+	if s.loss != nil {
+		return s.loss
+	}
 	if err := s.fs.awaitLatePages(ctx, false); err != nil {
 		return err
 	}
@@ -216,9 +220,12 @@ func (s *Server) flushAndUnmount() error {
 	if s.isDone() {
 		return nil
 	}
-	_ = s.fs.awaitLatePages(s.fs.client.Ops.Context, true) // it fails only if the mount has ended
-	// Losses are reported only once, so they are left for the last flush: this attempt may fail.
-	ferr := s.fs.client.Writer.FlushAll(s.fs.client.Ops.Context)
+	ferr := s.loss
+	if ferr == nil {
+		_ = s.fs.awaitLatePages(s.fs.client.Ops.Context, true) // it fails only if the mount has ended
+		// Losses are reported only once, so they are left for the last flush: this attempt may fail.
+		ferr = s.fs.client.Writer.FlushAll(s.fs.client.Ops.Context)
+	}
 	if s.replayer != nil {
 		defer s.replayer.Pause()()
 	}

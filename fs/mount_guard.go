@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/device"
 	"github.com/skshohagmiah/bucketdb/fs/internal/procfs"
+	"github.com/skshohagmiah/bucketdb/internal/keeper"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -42,10 +43,11 @@ func placeGuard(o Options) error {
 	}
 }
 
-// hasDied reports whether the topmost mount on dir has lost its process.
+// hasDied reports whether the topmost mount on dir has lost its process, or has failed. A container
+// that has such a mount keeps it, and so never sees the next.
 func hasDied(dir string, top mountEntry) bool {
 	abortInPlace(dir, top)
-	return isDisconnected(unix.Statfs(dir, new(unix.Statfs_t)))
+	return isDisconnected(unix.Statfs(dir, new(unix.Statfs_t))) || keeper.HasFailed(dir)
 }
 
 // AbortWedged fails all calls on the BucketDB mounts whose process was killed but cannot exit, which

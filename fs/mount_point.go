@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/procfs"
+	"github.com/skshohagmiah/bucketdb/internal/keeper"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -83,7 +84,7 @@ func mountAdvice(o Options) string {
 }
 
 // checkMountPoint validates the mount point. It removes a BucketDB mount whose process has died,
-// which would return ENOTCONN until unmounted.
+// or that has failed.
 func checkMountPoint(ctx context.Context, o Options) error {
 	if o.Guarded {
 		return placeGuard(o)
@@ -91,9 +92,17 @@ func checkMountPoint(ctx context.Context, o Options) error {
 	if err := abortWedged(o.Dir); err != nil {
 		return err
 	}
+	if top, _ := MountedAt(o.Dir); top == "fuse."+fuseName && keeper.HasFailed(o.Dir) {
+		if err := removeFailed(ctx, o); err != nil {
+			return err
+		}
+	}
 	info, err := os.Stat(o.Dir)
 	// stat may be served from the kernel's cache, so try statfs too.
 	if isDisconnected(err) || isDisconnected(syscall.Statfs(o.Dir, &syscall.Statfs_t{})) {
+		if users := keeper.UsersOf(o.Dir); len(users) > 0 {
+			o.Logger.Warn("restart the processes that use the dead mount; its unflushed changes are lost", "processes", users.String())
+		}
 		if err := unmountDead(ctx, o.Dir); err != nil {
 			return object.Errorf(object.KindBusy, "%s holds a mount whose process died; remove it with: umount -l %s: %w", o.Dir, o.Dir, err)
 		}

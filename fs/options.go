@@ -70,6 +70,9 @@ type Options struct {
 	// while the next replaces it, Dir fails with ENOTCONN instead of showing the local directory.
 	// The guard stays until it is unmounted too, even if Mount fails. It needs root and Dedicated.
 	Guarded bool
+	// Force replaces a failed mount on Dir even if processes still use it. They then find files that lack
+	// their latest changes, which can corrupt a database.
+	Force bool
 	// LocalLocks leaves flock and fcntl locks to the kernel. They then apply to this machine only,
 	// and cost no requests.
 	LocalLocks bool

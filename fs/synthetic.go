@@ -1,6 +1,8 @@
 package fs
 
 import (
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -152,4 +154,11 @@ func (t *nodeTable[P, N]) excess(most, limit int) (some []uint64) {
 		some = append(some, id)
 	}
 	return some
+}
+
+// all returns the IDs of the nodes that the kernel references.
+func (t *nodeTable[P, N]) all() []uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Keys(t.byID))
 }

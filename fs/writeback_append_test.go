@@ -397,8 +397,8 @@ func TestUnreportedLossReachesLaterOpen(t *testing.T) {
 	cluster.SetBefore(failingAmidChanges(t, cluster, object.KindUnavailable))
 	fs.Flush(s, ino) // as a stat does, which tells nobody
 	cluster.SetBefore(nil)
-	// The second open comes after somebody was told.
-	for i, want := range []error{syscall.EIO, nil} {
+	// The file stays reverted after the first report.
+	for i, want := range []error{syscall.EIO, syscall.EIO} {
 		g, err := os.OpenFile(filepath.Join(dir, "log"), os.O_WRONLY, 0)
 		ok(t, err)
 		if err := g.Sync(); !errors.Is(err, want) {

@@ -27,45 +27,6 @@ import (
 
 const ioError = "input/output error"
 
-func TestCrashReportsUnflushedData(t *testing.T) {
-	n := startNode(t)
-	m := keep(t, mount(t, n, ownBucket(t, n), "--overwrite-delay=30m"))
-	sh(t, m.Dir, "mkdir d; cd d; echo -n old | tee lost ignored clean target")
-	lost, ignored, clean := openUntilEnd(t, m.Dir+"/d/lost", os.O_RDWR), openUntilEnd(t, m.Dir+"/d/ignored", os.O_RDWR), openUntilEnd(t, m.Dir+"/d/clean", os.O_RDWR)
-	reader := openUntilEnd(t, lost.Name(), 0)
-	for _, f := range []*os.File{lost, ignored, clean} {
-		writeText(t, f, "newer")
-	}
-	check(t, errors.Join(clean.Sync(), lockByte(lost, unix.F_OFD_SETLK, unix.F_WRLCK, 0)))
-	m.crash()
-	m.upgrade() // the loss outlasts the worker that has found it
-	m.crash()
-
-	wantFailure(t, "a rename of the file", os.Rename(lost.Name(), m.Dir+"/d/target"), ioError)
-	_, err := lost.WriteString("more")
-	wantFailure(t, "write", err, ioError)
-	wantFailure(t, "fsync", lost.Sync(), ioError)
-	soon(t, "a read to fail", func() bool { _, err := lost.ReadAt(make([]byte, 1), 0); return errors.Is(err, syscall.EIO) })
-	wantFailure(t, "unlock", lockByte(lost, unix.F_OFD_SETLK, unix.F_UNLCK, 0), ioError)
-	check(t, lockByte(reader, unix.F_OFD_SETLKW, unix.F_RDLCK, 0))
-	wantText(t, reader, "old")
-	writeText(t, clean, " still")
-	check(t, errors.Join(clean.Close(), reader.Close()))
-	wantFailure(t, "close", lost.Close(), ioError)
-	wantFailure(t, "a removal before the other loss is known", unix.Unlink(m.Dir+"/d/target"), ioError)
-	_, err = m.run("sync %s", m.Dir)
-	wantFailure(t, "a sync of the mount", err, ioError)
-	check(t, unix.Unlink(m.Dir+"/d/target"))
-	wantFailure(t, "the close of the other file", ignored.Close(), ioError)
-	m.crash()
-	_, err = m.run(`"$1" umount %s`, m.Dir)
-	if wantFailure(t, "the unmount", err, "not all of its data is stored"); !strings.Contains(m.Log(math.MaxInt), ignored.Name()) {
-		t.Error("the log does not name the file")
-	}
-	cli(t, n, "umount", m.Dir)
-	check(t, m.Wait())
-}
-
 // interceptor is a proxy that can keep one request, and deliver it later.
 type interceptor struct {
 	node     *harness.Node
@@ -73,6 +34,8 @@ type interceptor struct {
 	selects  atomic.Pointer[func(*http.Request) bool]
 	kept     chan func() (status int)
 	hasFence atomic.Bool
+	// refusesContent has it refuse the writes to files.
+	refusesContent atomic.Bool
 }
 
 // mountIntercepted mounts the bucket "box" of a new node through an interceptor.
@@ -87,6 +50,9 @@ func mountIntercepted(t *testing.T, flags ...string) (keptMount, *interceptor) {
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Del("Upgrade"); strings.HasSuffix(r.URL.Path, "/fence") && !i.hasFence.Load() {
 			r.URL.Path += "-unknown"
+		}
+		if i.refusesContent.Load() && r.Method != "GET" && strings.HasSuffix(r.URL.Path, "/content") {
+			r.URL.Path = "/inodes/0/content" // which the node refuses
 		}
 		selects := i.selects.Load()
 		if selects == nil || !(*selects)(r) || !i.selects.CompareAndSwap(selects, nil) {
@@ -138,59 +104,6 @@ func TestCrashedWorkerIsFenced(t *testing.T) {
 				t.Errorf("a write under the lock: %v", err)
 			}
 		})
-	}
-}
-
-// The close at a program's exit has no result, so the program succeeds.
-func TestNoRenameFollowsAnUnseenLoss(t *testing.T) {
-	_, started := mounted(t)
-	m := keep(t, started)
-	_, err := m.run(`cd %s; echo good >real; dd if=real of=source; sh -c 'echo new; kill -9 %d' >tmp && mv tmp real`, m.Dir, m.Worker())
-	wantFailure(t, "the rename", err, ioError)
-	if got := sh(t, m.Dir, `! sync tmp 2>/dev/null; rm source; cat real`); got != "good\n" {
-		t.Errorf("the file has %q", got)
-	}
-	_, err = m.run(`"$1" umount %s`, m.Dir)
-	wantFailure(t, "the unmount", err, "not all of its data is stored")
-}
-
-// The fence may stop a publication between two of its log entries.
-func TestSuccessorFinishesAPublication(t *testing.T) {
-	m, i := mountIntercepted(t)
-	check(t, os.WriteFile(m.Dir+"/f", []byte("old"), 0o644))
-	f, data, synced := openUntilEnd(t, m.Dir+"/f", os.O_RDWR), strings.Repeat("new!", 5<<20), make(chan error)
-	writeText(t, f, data)
-	i.intercept("POST", "/publish")
-	go func() { synced <- f.Sync() }()
-	<-i.kept
-	m.crash()
-	wantFailure(t, "the fsync in flight", <-synced, ioError)
-	if wantFailure(t, "the next", f.Sync(), ioError); cli(t, i.node, "cat", "box/f") != data {
-		t.Error("the file lacks the change")
-	}
-}
-
-func TestNoRemovalFollowsALossInACrash(t *testing.T) {
-	m, i := mountIntercepted(t, "--writeback")
-	sh(t, m.Dir, "mkdir d; echo only >source; for i in $(seq 20); do echo >d/$i; done; sync .")
-	clean := openUntilEnd(t, m.Dir+"/clean", os.O_CREATE|os.O_RDWR)
-	check(t, errors.Join(os.WriteFile(m.Dir+"/d/first", nil, 0o644), os.WriteFile(m.Dir+"/d/second", nil, 0o644), clean.Sync()))
-	i.selects.Store(new(func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/batch") && r.ContentLength > 10_000 }))
-	for try := 0; len(i.kept) == 0 && i.selects.Load() != nil; try++ { // until a copy is queued
-		check(t, os.WriteFile(fmt.Sprint(m.Dir, "/d/copy", try), make([]byte, 10_000), 0o644))
-		_, _ = m.run("for i in $(seq 20); do grep -q . %s/.stats; done", m.Dir)
-	}
-	m.crash()
-	m.crash()
-	writeText(t, clean, "unharmed")
-	check(t, errors.Join(clean.Sync(), clean.Close()))
-	wantFailure(t, "the removal of the source", unix.Unlink(m.Dir+"/source"), ioError)
-	_, err := m.run("sync %s/d", m.Dir)
-	wantFailure(t, "a sync of the directory", err, ioError)
-	check(t, unix.Unlink(m.Dir+"/source"))
-	_, err = m.run(`"$1" umount %s`, m.Dir)
-	if wantFailure(t, "the unmount", err, "not all of its data is stored"); !strings.Contains(m.Log(math.MaxInt), "/d/copy") {
-		t.Error("the log does not name the call")
 	}
 }
 

@@ -56,13 +56,44 @@ func (m keptMount) upgrade() {
 	}
 }
 
-// crash kills the worker, and waits for its successor.
+// kill kills the worker, waits for its successor, and reports whether that serves.
+func (m keptMount) kill() (serves bool) {
+	m.t.Helper()
+	before := len(m.Log(math.MaxInt))
+	check(m.t, syscall.Kill(m.Worker(), syscall.SIGKILL))
+	soon(m.t, "a successor", func() bool {
+		log := m.Log(math.MaxInt)[before:]
+		serves = strings.Contains(log, "took the mount over")
+		return serves || strings.Contains(log, failureMessage)
+	})
+	return serves
+}
+
+// failureMessage is what a failed mount logs once it has dropped the kernel's caches.
+const failureMessage = "the mount has failed, and returns EIO"
+
+// crash kills a worker that has stored everything.
 func (m keptMount) crash() {
 	m.t.Helper()
-	takeovers := func() int { return strings.Count(m.Log(math.MaxInt), "took the mount over") }
-	before := takeovers()
-	check(m.t, syscall.Kill(m.Worker(), syscall.SIGKILL))
-	soon(m.t, "a successor", func() bool { return takeovers() > before })
+	if !m.kill() {
+		m.t.Fatal("the mount has failed, although nothing was lost")
+	}
+}
+
+// crashWithLoss kills a worker that has not.
+func (m keptMount) crashWithLoss() {
+	m.t.Helper()
+	if m.kill() {
+		m.t.Fatal("the successor serves, although a change was lost")
+	}
+}
+
+// unmountFailed ends a failed mount. Both the command and the mount's process must report the loss.
+func (m keptMount) unmountFailed() {
+	m.t.Helper()
+	_, err := m.run(`"$1" umount %s`, m.Dir)
+	wantFailure(m.t, "the unmount", err, "is unmounted, but not all of its data is stored")
+	wantFailure(m.t, "the mount's process", m.Wait(), "exit status 1")
 }
 
 // soon is eventually with short pauses.

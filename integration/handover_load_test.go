@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,6 +24,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/integration/posix"
+	"github.com/skshohagmiah/bucketdb/internal/keeper"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 )
 
@@ -32,7 +32,10 @@ import (
 type handoverLoad struct {
 	keptMount
 	other   *harness.Mount
-	crashes bool // so programs may get errors
+	crashes bool
+
+	writing sync.RWMutex // read-locked during each step that changes files
+	mayLose atomic.Bool  // crashes meet such steps, so programs may get errors
 
 	programs []*loadProgram
 }
@@ -45,6 +48,18 @@ type loadProgram struct {
 	done, failed atomic.Int64
 	paused       atomic.Pointer[chan struct{}] // it takes no further step until that is closed
 }
+
+// addWriter adds a program that changes files.
+func (l *handoverLoad) addWriter(name string, step func() error, verify func()) {
+	l.add(name, func() error {
+		l.writing.RLock()
+		defer l.writing.RUnlock()
+		return step()
+	}, verify)
+}
+
+// hasFailed reports whether a crash has failed the mount, and was allowed to.
+func (l *handoverLoad) hasFailed() bool { return l.mayLose.Load() && keeper.HasFailed(l.Dir) }
 
 func (l *handoverLoad) add(name string, step func() error, verify func()) {
 	l.programs = append(l.programs, &loadProgram{name: name, step: step, verify: verify})
@@ -64,12 +79,18 @@ func runThroughHandovers(t *testing.T, crashes bool) {
 		t.Run(name, func(t *testing.T) {
 			bucket := ownBucket(t, n)
 			l := &handoverLoad{keptMount: keep(t, mount(t, n, bucket, flag, "--max-restarts=1000")), other: mount(t, n, bucket), crashes: crashes}
+			t.Cleanup(func() { // once the programs' files are closed
+				if l.hasFailed() {
+					check(t, syscall.Kill(l.Pid(), syscall.SIGTERM))
+					wantFailure(t, "the failed mount's process", l.Wait(), "exit status 1")
+				}
+			})
 			for _, add := range []func(){l.addLog, l.addLocks, l.addMapping, l.addSQLite, l.addGit, l.addBlocks, l.addFsx, l.addIdleFiles} {
 				add()
 			}
 			check(t, l.syncAll())
 			l.replaceWorkers(cmp.Or(rounds, need.Size(8, 50)))
-			if err := l.syncAll(); !crashes {
+			if err := l.syncAll(); !l.hasFailed() {
 				check(t, err)
 			}
 			for _, p := range l.programs {
@@ -81,7 +102,7 @@ func runThroughHandovers(t *testing.T, crashes bool) {
 	}
 }
 
-// syncAll reports and forgets all losses, as an attempt to unmount does.
+// syncAll stores everything, as an attempt to unmount does.
 func (l *handoverLoad) syncAll() error {
 	root, err := os.OpenFile(l.Dir, fs.OpenToUnmount, 0)
 	if err != nil {
@@ -108,10 +129,10 @@ func (l *handoverLoad) replaceWorkers(rounds int) {
 				}
 				if err := p.step(); err == nil {
 					p.done.Add(1)
-				} else if p.failed.Add(1); !l.crashes {
+				} else if p.failed.Add(1); !l.mayLose.Load() {
 					l.t.Errorf("%s: %v", p.name, err)
-				} else {
-					_ = l.syncAll() // which allows removals again
+				} else if l.hasFailed() {
+					return
 				}
 			}
 		})
@@ -129,17 +150,30 @@ func (l *handoverLoad) replaceWorkers(rounds int) {
 			l.upgrade()
 			continue
 		}
-		start := time.Now()
-		l.crash()
-		check(l.t, os.Chtimes(l.Dir+"/idle/0", start, start))
-		slowest = max(slowest, time.Since(start))
+		slowest = max(slowest, l.crashBetweenWrites())
 	}
 	for _, p := range l.programs {
 		awaitStep(p)
 	}
-	if l.crashes {
-		l.t.Logf("the longest time from a kill to a committed change is %v", slowest)
+	if !l.crashes {
+		return
 	}
+	l.t.Logf("the longest time from a kill to a committed change is %v", slowest)
+	l.mayLose.Store(true)
+	for round := 0; round < rounds && l.kill(); round++ { // at any moment, which soon fails the mount
+		awaitStep(l.programs[round%len(l.programs)])
+	}
+}
+
+// crashBetweenWrites kills a worker that only reads and locks, and returns how long changes had to wait.
+func (l *handoverLoad) crashBetweenWrites() time.Duration {
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	check(l.t, l.syncAll())
+	start := time.Now()
+	l.crash()
+	check(l.t, os.Chtimes(l.Dir+"/idle/0", start, start))
+	return time.Since(start)
 }
 
 func (l *handoverLoad) awaitStep(p *loadProgram) {
@@ -177,7 +211,7 @@ func (l *handoverLoad) addSQLite() {
 	run, row := console(l.t), 0
 	sh(l.t, l.Dir, `mkdir db; sqlite3 db/db 'create table t(id, data)'`)
 	var committed []string
-	l.add("SQLite", func() error {
+	l.addWriter("SQLite", func() error {
 		row++
 		_, err := run(`sqlite3 %s/db/db '.timeout 60000' 'pragma synchronous=extra; insert into t values(%d, randomblob(9000))'`, l.Dir, row)
 		if err == nil {
@@ -196,7 +230,7 @@ func (l *handoverLoad) addSQLite() {
 // addGit commits, and begins another repository after an error. Only a sync acknowledges a queued call.
 func (l *handoverLoad) addGit() {
 	run, repository, heads := console(l.t), 0, map[int]string{}
-	l.add("git", func() error {
+	l.addWriter("git", func() error {
 		head, err := run(`r=%s/git%d; { [ -d $r ] || git init -q --template= $r; } && cd $r && echo $RANDOM$RANDOM >f$((RANDOM %% 5)) && git -c core.fsync=all add . &&`+
 			` git -c core.fsync=all -c maintenance.auto=false commit -qm more && sync .git .git/refs .git/refs/heads && git rev-parse HEAD`, l.Dir, repository)
 		if words := strings.Fields(head); err == nil {
@@ -232,7 +266,7 @@ func (l *handoverLoad) addBlocks() {
 		}
 		return err
 	}
-	l.add("blocks", func() (err error) {
+	l.addWriter("blocks", func() (err error) {
 		if f == nil {
 			f, err = os.OpenFile(l.Dir+"/blocks", os.O_RDWR, 0)
 		}
@@ -270,7 +304,7 @@ func (l *handoverLoad) addBlocks() {
 func (l *handoverLoad) addLog() {
 	check(l.t, os.WriteFile(l.Dir+"/log", []byte("\n"), 0o644))
 	var acknowledged []bool
-	l.add("log", func() error {
+	l.addWriter("log", func() error {
 		f, err := os.OpenFile(l.Dir+"/log", os.O_WRONLY|os.O_APPEND, 0)
 		if err == nil {
 			_, err = fmt.Fprintln(f, len(acknowledged))
@@ -293,7 +327,8 @@ func (l *handoverLoad) addLog() {
 	})
 }
 
-// addLocks holds one lock throughout, and has both mounts compete for another. None of that may fail.
+// addLocks holds one lock throughout, and has both mounts compete for another. None of that may fail
+// while the mount serves.
 func (l *handoverLoad) addLocks() {
 	check(l.t, lockByte(openUntilEnd(l.t, l.Dir+"/lock", os.O_CREATE|os.O_RDWR), unix.F_OFD_SETLK, unix.F_WRLCK, 0))
 	var inside atomic.Int32
@@ -304,6 +339,9 @@ func (l *handoverLoad) addLocks() {
 			owners, held := inside.Add(1), lockByte(f, unix.F_OFD_SETLK, unix.F_RDLCK, 0)
 			inside.Add(-1)
 			if err := errors.Join(locking, lockByte(f, unix.F_OFD_SETLK, unix.F_UNLCK, 1)); err != nil || owners > 1 || held != unix.EAGAIN {
+				if l.hasFailed() {
+					return unix.EIO
+				}
 				l.t.Errorf("%s: a lock has %d owners, and a request for the held one returns %v: %v", name, owners, held, err)
 			}
 			return nil
@@ -311,7 +349,7 @@ func (l *handoverLoad) addLocks() {
 	}
 }
 
-// addMapping reads a mapping whose pages it keeps dropping. That must never fail.
+// addMapping reads a mapping whose pages it keeps dropping. That fails only with the mount.
 func (l *handoverLoad) addMapping() {
 	want := testrand.Bytes(1, 1<<20)
 	check(l.t, os.WriteFile(l.Dir+"/mapped", want, 0o644))
@@ -320,8 +358,11 @@ func (l *handoverLoad) addMapping() {
 	check(l.t, err)
 	l.t.Cleanup(func() { check(l.t, unix.Munmap(mapping)) })
 	l.add("mapping", func() error {
-		if debug.SetPanicOnFault(true); !bytes.Equal(mapping, want) {
-			l.t.Error("the mapping has other bytes")
+		equal := false
+		if faulted := getsSIGBUS(func() { equal = bytes.Equal(mapping, want) }); faulted && l.hasFailed() {
+			return unix.EIO
+		} else if !equal {
+			l.t.Errorf("the mapping has other bytes, or has faulted (%v)", faulted)
 		}
 		return errors.Join(unix.Madvise(mapping, unix.MADV_DONTNEED), unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED))
 	}, nil)
@@ -335,7 +376,7 @@ func (quietTB) Logf(string, ...any) {}
 func (l *handoverLoad) addFsx() {
 	check(l.t, os.Mkdir(l.Dir+"/fsx", 0o755))
 	e := posix.Exercise{Seed: seed(l.t, 1), Ops: 40, NoZeroRange: kernelLacks(l.Mount, "ZERO_RANGE")}
-	l.add("fsx", func() error {
+	l.addWriter("fsx", func() error {
 		e.Seed++
 		e.Control, e.Dirs = l.t.TempDir(), []string{fmt.Sprint(l.Dir, "/fsx/", e.Seed)}
 		parent, err := os.Open(l.Dir + "/fsx")
@@ -364,14 +405,19 @@ func (l *handoverLoad) addIdleFiles() {
 	var longest time.Duration
 	l.add("idle files", func() error {
 		start := time.Now()
-		err := unix.Fstatfs(int(files[rand.IntN(len(files))].Fd()), new(unix.Statfs_t))
-		if longest = max(longest, time.Since(start)); err != nil {
+		fd := int(files[rand.IntN(len(files))].Fd())
+		err := errors.Join(unix.Fstatfs(fd, new(unix.Statfs_t)), errorOf(unix.Pread(fd, make([]byte, 1), 0)))
+		if longest = max(longest, time.Since(start)); err != nil && !l.hasFailed() {
 			l.t.Errorf("fstatfs: %v", err)
 		}
-		return nil
+		return l.told(err)
 	}, func() {
 		l.t.Logf("with %d open files, the longest fstatfs took %v", len(files), longest)
 		for _, f := range files {
+			if l.hasFailed() {
+				wantErrno(l.t, "close", f.Close(), unix.EIO)
+				continue
+			}
 			wantText(l.t, f, "")
 			check(l.t, f.Close())
 		}

@@ -26,7 +26,7 @@ if ours; then
   ! timeout 3 ls "$mnt" >/dev/null 2>&1 ||
     refuse "BucketDB is mounted on $mnt, by a node that runs. Stop that, or choose another directory: BUCKETDB_RUN_MOUNT=~/bucketdb make run"
   # No node is behind it: it was killed, and could not clean up.
-  "$bin" umount --lazy "$mnt" || refuse "an earlier mount is left on $mnt. End it as the user who made it, or as root: umount -l $mnt"
+  "$bin" umount --lazy "$mnt" || ! ours || refuse "an earlier mount is left on $mnt. End it as the user who made it, or as root: umount -l $mnt"
 fi
 mkdir -p "$data" 2>/dev/null && [ -w "$data" ] ||
   refuse "you may not write to $data, perhaps since root ran this before." \
@@ -41,7 +41,7 @@ server=$! mounted=""
 cleanup() {
   trap - EXIT
   trap '' INT TERM HUP PIPE # it takes a moment, and who reads this may be gone
-  if [ -n "$mounted" ] && ours && ! "$bin" umount "$mnt" 2>/dev/null; then
+  if [ -n "$mounted" ] && ours && ! "$bin" umount "$mnt" 2>/dev/null && ours; then
     echo "A program still uses $mnt, perhaps a shell that is in there: the mount ends with it." 2>/dev/null || true
     "$bin" umount --lazy "$mnt" || true
   fi

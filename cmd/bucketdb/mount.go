@@ -40,7 +40,7 @@ type mountFlags struct {
 	background, readOnly, noExec, noAtime, noDirAtime, hard, localLocks, directIO, versions bool
 	remount, guarded, allowOther, allowSuid, allowDev, noSuid, noDev                        bool
 	sync, strictAtime, noSymfollow, noDelegations, syncCreate, writeback, notify, export    bool
-	upgrade, noKeeper, takeOver                                                             bool
+	upgrade, noKeeper, takeOver, force                                                      bool
 	worker, maxRestarts                                                                     int
 	owner, group                                                                            string
 	cacheTTL, opTimeout, overwriteDelay                                                     time.Duration
@@ -66,8 +66,9 @@ Use the generic options of mount(8) and the flags below, repeating endpoint for 
 
   bucketdb:assets  /srv/assets  fuse.bucketdb  endpoint=http://n1:9080,endpoint=http://n2:9080,allow_other,_netdev,nofail  0 0
 
-A mount outlives its process. After a crash, its keeper starts another. --upgrade hands a running
-mount to this program, with any flags that are to change, while programs go on using it:
+A mount outlives its process. After a crash, its keeper starts another. If the crash has lost
+changes, the mount fails every call until you stop its programs and mount it again. --upgrade hands
+a running mount to this program, with any flags that are to change, while programs go on using it:
 
   bucketdb mount --upgrade /mnt/store --cache-dir /var/cache/bucketdb
 
@@ -97,6 +98,7 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 	f.BoolVar(&m.noDev, "no-dev", false, "override --allow-dev, as nodev in fstab does")
 	f.BoolVar(&m.remount, "remount", false, "set --read-only, --sync, --no-exec, --no-symfollow, --allow-suid and --allow-dev on the existing mount at DIR, and upgrade it if this program or another flag differs (root only)")
 	f.BoolVar(&m.upgrade, "upgrade", false, "hand the running mount at DIR to this program; flags that are not given keep their values")
+	f.BoolVar(&m.force, "force", false, "replace a failed mount at DIR even if processes still use it; they then find outdated files")
 	f.BoolVar(&m.noKeeper, "no-keeper", false, "run as one process, which can be neither upgraded nor restarted after a crash")
 	f.IntVar(&m.maxRestarts, "max-restarts", defaultMaxRestarts, "give the mount up if its process crashes more than `N` times in ten minutes")
 	f.StringVar(&m.keeperDir, "keeper-dir", "", "`DIR` for the socket by which --upgrade reaches the mount (default: /run/bucketdb-keepers for root, else /tmp/bucketdb-keepers-UID)")
@@ -209,7 +211,7 @@ func (m *mountFlags) options(args []string) (fs.Options, error) {
 	o := fs.Options{ReadOnly: m.readOnly, NoExec: m.noExec, AllowOther: m.allowOther, LocalLocks: m.localLocks, Versions: m.versions,
 		NoDelegations: m.noDelegations, SyncCreate: m.syncCreate, Writeback: m.writeback, Notify: m.notify, Export: m.export,
 		Sync: m.sync, StrictAtime: m.strictAtime, NoSymfollow: m.noSymfollow,
-		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, DirectIO: m.directIO, AllowSuid: m.allowSuid && !m.noSuid, AllowDev: m.allowDev && !m.noDev, Dedicated: true, Guarded: m.guarded,
+		NoAtime: m.noAtime, NoDirAtime: m.noDirAtime, DirectIO: m.directIO, AllowSuid: m.allowSuid && !m.noSuid, AllowDev: m.allowDev && !m.noDev, Dedicated: true, Guarded: m.guarded, Force: m.force,
 		CacheTTL: m.cacheTTL, OpTimeout: m.opTimeout, OverwriteDelay: cmp.Or(m.overwriteDelay, time.Nanosecond), MemoryBytes: bufferMemory(int64(m.memory)), CacheBytes: int64(m.cacheSize)}
 	if m.hard {
 		o.OpTimeout = fs.Forever

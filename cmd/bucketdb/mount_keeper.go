@@ -107,7 +107,10 @@ func (a *app) keep(c *cobra.Command, m *mountFlags, args []string, dir string, m
 		target, _ = filepath.EvalSymlinks(dir) // now, because this process must not enter its mount
 	}
 	defer func() { withdraw() }()
-	k.Mounted = func() { withdraw = announceHelper(cmp.Or(target, dir), k.Log) }
+	k.Mounted = func() {
+		delete(k.Command.Settings, "force") // only the first worker needs it, and release 0.4.0 would refuse it
+		withdraw = announceHelper(cmp.Or(target, dir), k.Log)
+	}
 	var detaching error
 	k.Serving = func() {
 		if mounted(); isBackground(a.env) {
@@ -163,6 +166,7 @@ func (a *app) upgradeMount(c *cobra.Command, m *mountFlags, args []string) error
 	if err != nil {
 		return err
 	}
+	delete(changes, "force")
 	client, err := keeper.Dial(c.Context(), m.keeperDir, dir)
 	switch {
 	case errors.Is(err, keeper.ErrNoKeeper) && m.remount:
@@ -180,7 +184,7 @@ func (a *app) upgradeMount(c *cobra.Command, m *mountFlags, args []string) error
 			running, given := command.Settings[name]
 			return slices.Contains(remountFlags, name) || slices.Equal(values, running) || !given && slices.Equal(values, []string{c.Flag(name).DefValue})
 		})
-		if len(changes) == 0 && client.RunsThisProgram() {
+		if len(changes) == 0 && client.RunsThisProgram() && !keeper.HasFailed(dir) {
 			return nil
 		}
 	} else if len(args) == 2 { // the worker refuses another bucket
@@ -201,6 +205,8 @@ func (a *app) upgradeMount(c *cobra.Command, m *mountFlags, args []string) error
 		return nil
 	case c.Context().Err() != nil:
 		return err
+	case strings.Contains(err.Error(), keeper.ErrMountFailed.Error()): // the keeper passes only text on
+		return cli.Advise(fmt.Errorf("upgrade %s: %w", dir, err), "Stop the programs that use it, and mount it again.")
 	case m.remount:
 		return cli.Advise(fmt.Errorf("upgrade %s: %w", dir, err), "The kernel has taken its options, such as ro. The mount keeps its program and its other options.")
 	default:

@@ -53,6 +53,9 @@ func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted f
 	if err != nil {
 		return err
 	}
+	if o.Keeper != nil && o.Keeper.MountFailed {
+		keepsUser, metrics = false, "" // the next mount needs the address
+	}
 	if keepsUser { // only now, because Mount explains a cluster that does not respond
 		limit := cmp.Or(o.OpTimeout, fs.DefaultOpTimeout)
 		if o.Keeper.IsSuccessor() { // its keeper is waiting

@@ -17,6 +17,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/fs"
+	"github.com/skshohagmiah/bucketdb/internal/keeper"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
@@ -28,7 +29,8 @@ func (a *app) umountCommand() *cobra.Command {
 		Aliases: []string{"unmount"},
 		Short:   "Unmount",
 		Long: `Wait until everything that was written through the mount on DIR is stored, then unmount.
-If something cannot be stored, fail and leave it mounted; --lazy unmounts in any case.`,
+If something cannot be stored, fail and leave it mounted; --lazy unmounts in any case.
+A mount that has failed after a crash is unmounted, and the exit code 1 reports its loss.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			switch {
@@ -115,6 +117,11 @@ func (a *app) flushAndUnmount(ctx context.Context, dir string, lazy bool, limit 
 		defer cancel()
 	}
 	err := flushMount(ctx, root)
+	if path := procPath(root); errors.Is(err, unix.EIO) && keeper.HasFailed(path) {
+		users := keeper.UsersOf(path)
+		root.Close() // it would keep the mount busy
+		return unmountFailed(ctx, dir, lazy, users)
+	}
 	died := errors.Is(err, unix.ENOTCONN)
 	if died {
 		err = nil
@@ -138,6 +145,22 @@ func (a *app) flushAndUnmount(ctx context.Context, dir string, lazy bool, limit 
 	return nil
 }
 
+// unmountFailed unmounts a failed mount, unless it is detached already, and reports its loss.
+func unmountFailed(ctx context.Context, dir string, detached bool, users keeper.Users) error {
+	advice := "Its log names the files."
+	if len(users) > 0 {
+		advice += fmt.Sprintf(" Stop these processes, which would find outdated files on a new mount: %s.", users)
+	}
+	if !detached {
+		if err := unmount(ctx, dir, false); err != nil {
+			return cli.Advise(fmt.Errorf("unmount %s: %w after a crash, and stays mounted: %w", dir, keeper.ErrMountFailed, err), "%s", advice)
+		}
+	}
+	return cli.Advise(fmt.Errorf("%s is unmounted, but not all of its data is stored: %w after a crash", dir, keeper.ErrMountFailed), "%s", advice)
+}
+
+func procPath(f *os.File) string { return fmt.Sprint("/proc/self/fd/", f.Fd()) }
+
 // holdRoot opens the root of a mount with O_PATH, which asks the mount nothing and survives a lazy
 // unmount. It returns nil if dir is no mount of ours, or one that is closed to this user.
 func holdRoot(dir string) *os.File {
@@ -159,7 +182,7 @@ var errCannotAsk = errors.New("cannot reach the mount")
 
 // flushMount has a mount store everything, by an fsync of its root.
 func flushMount(ctx context.Context, root *os.File) error {
-	path, done := fmt.Sprintf("/proc/self/fd/%d", root.Fd()), make(chan error, 1)
+	path, done := procPath(root), make(chan error, 1)
 	go func() {
 		d, err := os.OpenFile(path, os.O_RDONLY|fs.OpenToUnmount, 0)
 		if err == nil {

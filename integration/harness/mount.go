@@ -19,8 +19,9 @@ import (
 type Mount struct {
 	Dir string
 
-	log  string
-	proc *process
+	log    string
+	proc   *process
+	waited bool // Wait has returned how the process ended
 }
 
 // StartMount mounts target ("" is all buckets, else BUCKET[/PREFIX]) of the
@@ -35,7 +36,7 @@ func StartMountApart(ctx context.Context, binary, endpoint, target, dir string, 
 }
 
 func startMount(ctx context.Context, clone uintptr, binary, endpoint, target, dir string, args []string) (*Mount, error) {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := os.MkdirAll(dir, 0o755); err != nil && !Mounted(dir) { // a failed mount has no attributes
 		return nil, err
 	}
 	line := []string{"mount"}
@@ -92,6 +93,9 @@ func (m *Mount) Unmount() error { return m.proc.end(syscall.SIGTERM, stopTime) }
 
 // Detach takes the mount away by force: what a test does in the end.
 func (m *Mount) Detach() error {
+	if m.waited {
+		return Detach(m.Dir)
+	}
 	return errors.Join(m.proc.end(syscall.SIGTERM, detachTime), Detach(m.Dir))
 }
 
@@ -158,7 +162,10 @@ func (m *Mount) Kill() error {
 }
 
 // Wait returns once the mount has ended by itself, with its error.
-func (m *Mount) Wait() error { return m.proc.end(0, stopTime) }
+func (m *Mount) Wait() error {
+	m.waited = true
+	return m.proc.end(0, stopTime)
+}
 
 // Pause stops the process that serves the mount in its tracks (SIGSTOP); Resume lets it go on.
 func (m *Mount) Pause() error {

@@ -20,6 +20,8 @@ type Worker struct {
 	Candidate bool
 	// Crashes counts the workers of this keeper that have crashed.
 	Crashes int
+	// MountFailed is set by a successor that has found a loss, and so fails every call.
+	MountFailed bool
 
 	keeper   *peer
 	requests chan message

@@ -70,6 +70,9 @@ func (c *Client) stat(caller context.Context, ino object.InodeID, get attrFunc) 
 func (c *Client) cover(n *object.Inode) bool { return c.Inodes.IsOpen(n.ID) || c.Events.Cover(n) }
 
 func (c *Client) coveredTTL(n *object.Inode, ttl time.Duration) time.Duration {
+	if c.isReverted(n.ID) {
+		return 0
+	}
 	if !c.cover(n) {
 		return min(ttl, metacache.ShortTTL)
 	}
@@ -78,7 +81,7 @@ func (c *Client) coveredTTL(n *object.Inode, ttl time.Duration) time.Duration {
 
 // AttrTTL limits for how long the frontend may cache attributes that do not come from GetAttr.
 func (c *Client) AttrTTL(ino object.InodeID, most time.Duration) time.Duration {
-	if c.Pipeline.LacksCtime(ino) {
+	if c.Pipeline.LacksCtime(ino) || c.isReverted(ino) {
 		return 0
 	}
 	return most
@@ -164,6 +167,8 @@ func (c *Client) changeAttr(caller context.Context, who op.Caller, ino object.In
 	switch {
 	case a.Size != nil && (*a.Size < 0 || *a.Size > object.MaxFileSize):
 		err = syscall.EFBIG
+	case a.Size != nil && *a.Size > 0 && c.isReverted(ino):
+		err = content.ErrReverted
 	case h != nil:
 		err = c.Writer.CheckChange(h)
 	case a.Size != nil: // truncate(2) by name is synchronous
@@ -219,7 +224,7 @@ func (c *Client) setattr(ctx context.Context, ino object.InodeID, a api.SetAttr,
 			return nil, err
 		}
 	}
-	stamp := c.Cache.Stamp()
+	stamp, replaces := c.Cache.Stamp(), a.Size != nil && *a.Size == 0 && c.isReverted(ino)
 	n, err := c.Pipeline.SetAttr(ctx, ino, a)
 	if err != nil {
 		c.invalidateAttrs()
@@ -232,7 +237,10 @@ func (c *Client) setattr(ctx context.Context, ino object.InodeID, a api.SetAttr,
 	if a.Size != nil {
 		c.Inodes.AdvancePages(ino, 0, 0)
 	}
-	return c.view(n), nil
+	if n = c.view(n); replaces {
+		c.Files.Reverted.Remove(ino)
+	}
+	return n, nil
 }
 
 // modeAfter returns a file's mode after a change of owner or size, or nil if it stays. The kernel

@@ -119,8 +119,9 @@ type Client struct {
 	lastUsage atomic.Pointer[api.Usage]
 	lastSaved journal.Record // of both
 
-	quit context.CancelFunc
-	wg   sync.WaitGroup
+	stopping atomic.Bool
+	quit     context.CancelFunc
+	wg       sync.WaitGroup
 }
 
 // New returns a client of a target. Call Start.
@@ -166,6 +167,7 @@ func New(t Target, o Options) *Client {
 		Frontend: o.Frontend, Log: o.Log, ResponseWait: cmp.Or(o.ResponseWait, responseWait)})
 	c.references = session.NewReferences(referenceBackend{b, c.Pipeline, t.User, c.openFile}, o.Log)
 	c.Files = content.NewTable(c.Inodes, c.references, o.MemoryBytes/2)
+	c.Files.Reverted.OnAdd = c.reportReverted
 	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.Pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
 		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
 		TokenLife: cmp.Or(o.TokenLife, simhook.Size(simhook.SessionIdle, 2*api.RetryLimit)/2)})
@@ -226,6 +228,7 @@ func (c *Client) Start() {
 // Stop returns what the cluster has lent the client, and ends it. Call SyncAll first: unflushed
 // changes are lost.
 func (c *Client) Stop() {
+	c.stopping.Store(true)
 	c.Writer.Abandon()
 	c.atimes.flush(atimeShutdownWait)
 	c.references.ReleaseAll(c.Ops.Shutdown)

@@ -63,8 +63,6 @@ func (c *Client) Write(caller context.Context, h *Handle, w content.Write) (cont
 	out, err := c.Writer.Write(caller, h, w)
 	if err == nil {
 		c.Metrics.written.Add(float64(len(w.Data)))
-	} else if !w.Mapped {
-		c.noteTold(h)
 	}
 	return out, err
 }
@@ -76,9 +74,6 @@ func (c *Client) Close(caller context.Context, who op.Caller, h *Handle, owner u
 		defer c.Ops.Credit.Urge()()
 	}
 	err := c.Writer.Close(caller, who, h)
-	if err != nil && who.SeesErrors() {
-		c.noteTold(h)
-	}
 	return cmp.Or(err, c.locks.Close(caller, h, owner))
 }
 
@@ -111,7 +106,7 @@ func (c *Client) Seek(caller context.Context, h *Handle, off int64, hole bool) (
 	if off < 0 || off > object.MaxFileSize {
 		return 0, &object.Error{Kind: object.KindRange}
 	}
-	if err := c.Writer.Await(caller, h.File); err != nil {
+	if err := cmp.Or(c.Writer.Await(caller, h.File), c.Writer.CheckRead(h)); err != nil {
 		return 0, err
 	}
 	ctx, done := c.Ops.Begin(caller)

@@ -2,13 +2,13 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"strings"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
-	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -30,17 +30,18 @@ type Inheritance struct {
 	handles  map[uint64]*Handle
 	listings map[uint64]*Dir
 	repair   func()
+	losses   []journal.CrashLoss
 }
 
 // Inherit restores the state in Options.Journal, which may be empty, without a request. If there is a
-// journal, call it after Inodes.Adopt and before Start.
+// journal, call it after Inodes.Adopt. Then call Start or, if the result has a Loss, WindDown.
 func (c *Client) Inherit() *Inheritance {
 	in := &Inheritance{c: c, Crashed: c.session.Inherit(), listings: map[uint64]*Dir{}}
 	c.Pipeline.Losses.Inherit()
-	in.handles = c.reader.Inherit(c.reportCrashLoss)
+	in.handles = c.reader.Inherit(in.NoteLoss)
 	c.Inodes.Inherit()
 	c.inheritLastKnown()
-	c.Pipeline.Losses.FailQueued(content.ErrCrashed, c.callFailed)
+	in.inheritLosses()
 	in.repair = c.locks.Inherit(in.handles)
 	for record, v := range journal.Inherited[journal.Listing](c.opts.Journal) {
 		in.listings[v.ID] = &Dir{record: record, saved: v}
@@ -80,20 +81,6 @@ func (c *Client) saveLastKnown() {
 	c.opts.Journal.Put(&c.lastSaved, &v)
 }
 
-func (c *Client) reportCrashLoss(ino object.InodeID) {
-	c.Pipeline.Losses.AddContent(ino)
-	c.Events.DistrustPages(ino)
-	c.opts.Log.Error("unflushed changes were lost in a crash; nothing can be removed or truncated until the file's program or a sync of the mount has got the error",
-		"inode", ino, "path", c.lastPath(ino))
-}
-
-// noteTold records that a program is about to get the error of a handle that has lost data.
-func (c *Client) noteTold(h *Handle) {
-	if c.Writer.Check(h) != nil {
-		c.Pipeline.Losses.ReportContent(h.File.ID)
-	}
-}
-
 // AwaitFence waits, for an operation's time at most, until no request of a crashed worker can take effect.
 func (c *Client) AwaitFence() {
 	ctx, done := c.Ops.Shutdown()
@@ -111,14 +98,6 @@ func (c *Client) lastPath(ino object.InodeID) (below string) {
 		ino, below = names[len(names)-1].Dir, path.Join(names[len(names)-1].Name, below)
 	}
 	return path.Join(c.opts.Dir, below)
-}
-
-// NoteLoss records that the frontend has lost a change of an open file in the crash.
-func (in *Inheritance) NoteLoss(ino object.InodeID) {
-	if fl := in.c.Files.Get(ino); fl != nil {
-		fl.LoseInCrash()
-		in.c.reportCrashLoss(ino)
-	}
 }
 
 // ClaimHandle returns the handle that has an ID, or nil.
@@ -169,6 +148,7 @@ func (c *Client) PrepareToRetire(caller context.Context) error {
 	short, cancel := context.WithTimeout(ctx, retireWait)
 	defer cancel()
 	_ = c.references.Renew(short) // the successor may be the one that can reach the cluster
+	c.pruneReverted(short)
 	c.atimes.flush(retireWait)
 	return c.storeAll(ctx)
 }
@@ -194,6 +174,9 @@ func (c *Client) Retire(caller context.Context) error {
 	}
 	if err := c.locks.Settle(ctx); err != nil {
 		return fmt.Errorf("cannot finish the requests for locks: %w", err)
+	}
+	if c.Files.HasUnsent() {
+		return errors.New("it has just lost its locks, and is dropping mapped pages; try again")
 	}
 	short, cancel := context.WithTimeout(ctx, retireWait)
 	defer cancel()

@@ -100,7 +100,7 @@ func (c *Client) revoke(lost bool) (then func()) {
 		for _, fl := range writable {
 			c.dropPages(fl.ID, fl.AcceptMapped)
 		}
-		c.opts.Log.Error("the mount's session expired: its locks are lost and unsent changes were dropped; programs get EIO until they reopen their files",
+		c.opts.Log.Error("the mount's session expired: its locks are lost and unsent changes were dropped; their programs get EIO",
 			"locked", len(locked), "changed", len(changed))
 	}
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"syscall"
 	"time"
@@ -173,9 +174,10 @@ func (c *Client) flushVersion(caller context.Context, at object.Spot) error {
 }
 
 // flushRenamed flushes the files that a rename will move, which costs a lookup while any file is
-// dirty. Lack of space does not block a rename to an unused name, so that logs can still be rotated.
+// dirty or reverted. Neither a reverted file nor lack of space blocks a rename to an unused name, so
+// that logs can still be rotated.
 func (c *Client) flushRenamed(caller context.Context, from, to object.Spot, exchange bool) error {
-	if !slices.ContainsFunc(c.Files.All(), func(fl *content.File) bool { return fl.State().Dirty || fl.UnreportedLoss() != nil }) {
+	if c.Files.Reverted.Empty() && !slices.ContainsFunc(c.Files.All(), func(fl *content.File) bool { return fl.State().Dirty || fl.UnreportedLoss() != nil }) {
 		return nil
 	}
 	find := func(at object.Spot) (*object.Inode, error) {
@@ -190,7 +192,7 @@ func (c *Client) flushRenamed(caller context.Context, from, to object.Spot, exch
 	switch {
 	case err == nil && exchange:
 		return c.flushRenamed(caller, to, from, false)
-	case cluster.IsNoSpace(err):
+	case cluster.IsNoSpace(err), errors.Is(err, content.ErrReverted):
 		if _, there := find(to); cluster.IsGone(there) {
 			return nil
 		}

@@ -88,7 +88,7 @@ func (c *Client) KeepPages(o Opening) bool {
 	if c.Cache.Outdated(o.Inode, o.stamp) { // its event came before the file was open
 		c.Events.DistrustPages(o.Inode.ID)
 	}
-	return same && !c.opts.StrictAtime
+	return same && !c.opts.StrictAtime && !c.isReverted(o.Inode.ID)
 }
 
 // Create creates and opens a regular file, or fails with KindExists.

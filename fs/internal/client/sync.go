@@ -26,14 +26,14 @@ func (c *Client) flush(caller context.Context, ino object.InodeID) error {
 	return c.Writer.Await(caller, c.Files.Get(ino))
 }
 
-// flushToPublish is flush before a file gets a name. It also fails if the file has lost changes of which
-// no program knows.
+// flushToPublish is flush before a file gets a name. It also fails if the file has lost changes.
 func (c *Client) flushToPublish(caller context.Context, ino object.InodeID) error {
 	fl := c.Files.Get(ino)
-	if err := c.Writer.Await(caller, fl); err != nil || fl == nil {
-		return err
+	err := c.Writer.Await(caller, fl)
+	if err == nil && fl != nil {
+		err = fl.UnreportedLoss()
 	}
-	return fl.UnreportedLoss()
+	return cmp.Or(err, c.Files.Reverted.Check(ino))
 }
 
 // Sync makes a file's content and attributes durable, and reports the lost calls that concern it.
@@ -108,9 +108,7 @@ func (c *Client) callsApplied(results []pipeline.Applied) {
 func (c *Client) callFailed(f queue.Failed) {
 	dir, ino := object.InodeID(f.Dir), object.InodeID(f.Inode)
 	where := path.Join(f.DirPath, string(f.Name))
-	if f.Cause == content.ErrCrashed {
-		c.opts.Log.Error("a call that had returned may be lost in a crash; removals and truncations may fail until an fsync reports it", "call", f.Op, "path", where)
-	} else if f.Withheld {
+	if f.Withheld {
 		c.opts.Log.Error("a removal that had returned is undone, because an earlier call was lost", "path", where)
 	} else {
 		c.opts.Log.Error("a call that had returned could not be committed and is lost; nothing can be removed or truncated until an fsync reports it",
@@ -118,6 +116,9 @@ func (c *Client) callFailed(f queue.Failed) {
 	}
 	// The cause's own kind, such as EEXIST, would make no sense from fsync.
 	c.Files.NoteLoss(object.Errorf(object.KindInternal, "%s %s: %v", f.Op, where, f.Cause))
+	if old := c.Pipeline.Losses.Returned(f); old != 0 { // programs would take it for its replacement
+		c.Files.Reverted.Add(old, f.Cause)
+	}
 	c.Pipeline.Losses.Add(f)
 	if fl := c.Files.Get(ino); fl != nil && f.Node != nil {
 		c.Writer.FailCreate(fl, errCallFailed)

@@ -27,7 +27,7 @@ type Allocation struct {
 // are immutable, so every write needs new space anyway. isCurrent is Reader.IsCurrent.
 func (w *Writer) Allocate(caller context.Context, who op.Caller, h *Handle, a Allocation, isCurrent func(context.Context, *File, *object.Inode) bool) error {
 	fl, off, length := h.File, a.Off, a.Length
-	err := w.CheckChange(h)
+	err := w.checkWrite(h)
 	switch {
 	case err != nil:
 	case off+length > object.MaxFileSize || off+length < 0:
@@ -65,7 +65,7 @@ func (w *Writer) Allocate(caller context.Context, who op.Caller, h *Handle, a Al
 
 // Copy shares up to length bytes of chunks between files, without moving data.
 func (w *Writer) Copy(caller context.Context, who op.Caller, src *Handle, srcOff int64, dst *Handle, off, length int64) (copied int64, err error) {
-	if err := cmp.Or(w.Check(src), w.CheckChange(dst)); err != nil {
+	if err := cmp.Or(w.CheckRead(src), w.checkWrite(dst)); err != nil {
 		return 0, err
 	}
 	ctx, stop := w.Ops.Wait(caller)

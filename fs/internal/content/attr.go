@@ -50,7 +50,7 @@ func (w *Writer) SetAttr(ctx context.Context, fl *File, a api.SetAttr, throughHa
 	defer fl.mu.Unlock()
 	return w.changeLocked(fl, func(l *dirty.Layer, now int64) {
 		if a.Size != nil {
-			l.Truncate(*a.Size, now)
+			fl.truncate(l, *a.Size, now)
 		}
 		l.SetAttr(a, now)
 	}), nil

@@ -22,6 +22,8 @@ import (
 
 // Table has the files that are open or have unsent changes. It is safe for concurrent use.
 type Table struct {
+	Reverted RevertedFiles
+
 	inodes     *inodes.Table
 	references *session.References
 	memory     *membuf.Limiter // for dirty and flushing layers
@@ -36,7 +38,8 @@ type Table struct {
 // NewTable returns an empty table, whose files buffer up to a number of bytes. It shares t's journal.
 func NewTable(t *inodes.Table, refs *session.References, memory int64) *Table {
 	return &Table{inodes: t, references: refs, memory: membuf.NewLimiter(memory), journal: t.Journal, dropped: droppedFiles{journal: t.Journal},
-		byID: map[object.InodeID]*File{}, overdue: map[*File]uint64{}}
+		Reverted: RevertedFiles{journal: t.Journal, records: map[object.InodeID]journal.Record{}},
+		byID:     map[object.InodeID]*File{}, overdue: map[*File]uint64{}}
 }
 
 // File is the state of an inode that is open or has unsent changes. It follows the inode through
@@ -57,6 +60,7 @@ type File struct {
 	waitingSince   atomic.Pointer[time.Time] // since when FlushMapped has had no success
 	inherited      atomic.Bool               // see Writer.Complete
 	journal        *journal.Journal
+	reverted       *RevertedFiles
 
 	mu   fileMutex // guards the fields below; never held during a request
 	base *object.Inode
@@ -86,6 +90,8 @@ type File struct {
 	lossesSeen   uint64 // losses that an fsync or SyncAll has reported
 	// staleMappings is nonzero while mapped pages may have been written under locks that are lost.
 	staleMappings int
+	closeRefused  bool // the latest close of a writer has returned the refusal of all that is unsent
+	replacing     bool // it was reverted, and the truncation that has ended that may be unsent
 
 	suidKiller suidKiller
 
@@ -171,6 +177,7 @@ func (t *Table) close(h *Handle, flushErr error) (lost *dirty.Layer, closed bool
 		return nil, true
 	}
 	t.references.Remove(fl.ID)
+	fl.beforeDrop(flushErr)
 	switch {
 	case fl.reported == byFsync:
 	case fl.isDirty():

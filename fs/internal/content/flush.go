@@ -262,8 +262,10 @@ func (w *Writer) finish(fl *File, s *sender, job *flushJob) {
 		}
 	}
 	if s.lost != nil {
+		fl.reverted.Add(fl.ID, s.lost)
 		fl.recordLoss(s.lost)
 	}
+	fl.replacing = fl.replacing && fl.isDirty()
 	fl.mu.Unlock()
 	w.Files.memory.Release(freed)
 	if job.more {

@@ -3,6 +3,7 @@ package content
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
@@ -15,9 +16,6 @@ import (
 )
 
 // This file records open files for a successor, and restores those of a predecessor.
-
-// ErrCrashed is the cause of what a crash of the mount has lost.
-var ErrCrashed = object.Errorf(object.KindIncomplete, "the mount's process crashed before the change was known to be stored")
 
 // fileMutex records its file whenever it is unlocked, so that no call can see a change that the journal
 // lacks.
@@ -34,7 +32,7 @@ func (m *fileMutex) Unlock() {
 }
 
 func (t *Table) newFile(ino object.InodeID) *File {
-	fl := &File{ID: ino, dirty: dirty.NewLayer(), journal: t.journal}
+	fl := &File{ID: ino, dirty: dirty.NewLayer(), journal: t.journal, reverted: &t.Reverted}
 	if t.journal != nil {
 		fl.mu.file = fl
 	}
@@ -44,9 +42,21 @@ func (t *Table) newFile(ino object.InodeID) *File {
 	return fl
 }
 
+// isUnsent reports whether no successor could serve the file. The caller holds fl.mu.
+func (fl *File) isUnsent() bool { return fl.isDirty() || fl.staleMappings > 0 }
+
+// HasUnsent reports whether a successor would find a loss.
+func (t *Table) HasUnsent() bool {
+	return slices.ContainsFunc(t.All(), func(fl *File) bool {
+		fl.mu.Lock()
+		defer fl.mu.Unlock()
+		return fl.isUnsent()
+	})
+}
+
 // save brings the file's record up to date. The caller holds fl.mu.
 func (fl *File) save() {
-	v, n, unsent := &fl.saved, fl.base, fl.isDirty() || fl.staleMappings > 0
+	v, n, unsent := &fl.saved, fl.base, fl.isUnsent()
 	switch {
 	case len(fl.handles) == 0:
 		fl.journal.Remove(&fl.record)
@@ -97,6 +107,7 @@ func (d *droppedFiles) save() {
 // changes have gone with the predecessor. It must precede all other calls.
 func (r *Reader) Inherit(lost func(object.InodeID)) map[uint64]*Handle {
 	t := r.writer.Files
+	t.Reverted.inherit()
 	for record, v := range journal.Inherited[journal.Dropped](t.journal) {
 		t.dropped.record = record
 		for i, by := range v {
@@ -116,8 +127,8 @@ func (r *Reader) Inherit(lost func(object.InodeID)) map[uint64]*Handle {
 			lost(v.ID)
 		}
 		if len(byFile[v.ID]) == 0 { // it was being closed
-			if v.Unsent || v.Losses > v.LossesSeen {
-				t.NoteLoss(ErrCrashed)
+			if v.Losses > v.LossesSeen {
+				t.NoteLoss(v.Lost.Err())
 			}
 			t.journal.Remove(&record)
 			continue
@@ -149,27 +160,7 @@ func (r *Reader) inheritFile(record journal.Record, v journal.File, handles []*H
 		h.File, h.prefetch = fl, readahead.NewReader(r.Budget, fileSource{r, fl})
 		fl.add(h)
 	}
-	if v.Unsent {
-		fl.loseInCrash()
-	}
 	return fl
-}
-
-// LoseInCrash records that a crash has lost a change of the file.
-func (fl *File) LoseInCrash() {
-	fl.mu.Lock()
-	defer fl.mu.Unlock()
-	fl.loseInCrash()
-}
-
-func (fl *File) loseInCrash() {
-	for _, h := range fl.handles {
-		if h.Writable { // it would read other bytes than it has written
-			h.lost.Store(true)
-		}
-	}
-	fl.reported = byNoCall
-	fl.recordLoss(ErrCrashed)
 }
 
 // notePublication records a publication until end is called.

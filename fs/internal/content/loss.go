@@ -11,7 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-var errLostData = object.Errorf(object.KindIncomplete, "earlier writes to the file were lost; reopen it and write them again")
+var errLostData = object.Errorf(object.KindIncomplete, "earlier writes to the file were lost while it was open")
 
 // discard drops all unsent changes, because their locks or their draft are gone, and records the
 // loss. It returns the memory freed. The caller holds Session.Fence and fl.mu.
@@ -19,6 +19,7 @@ func (fl *File) discard(why error) (freed int64) {
 	if !fl.isDirty() {
 		return 0
 	}
+	fl.beforeDrop(why)
 	freed = fl.dirty.Memory
 	fl.dirty, fl.draft = dirty.NewLayer(), nil
 	if fl.inFlight != nil {
@@ -82,7 +83,7 @@ func (w *Writer) DropChanges(fl *File, why error, counted func(*Handle) bool) {
 	fl.mu.Unlock()
 	w.Session.Fence.Unlock()
 	w.Events.DistrustPages(fl.ID)
-	w.Log.Error("changes since the last flush could not be stored and were dropped; reopen the file and write them again", "inode", fl.ID, "error", why)
+	w.Log.Error("changes since the last flush could not be stored and were dropped", "inode", fl.ID, "error", why)
 }
 
 // DiscardAll discards the unsent changes of all files, and returns those that had any. queued are the
@@ -124,6 +125,7 @@ func (w *Writer) FailCreate(fl *File, why error) {
 
 // FailFill empties a file again whose queued first content is lost, and fails it if it is open.
 func (w *Writer) FailFill(ino object.InodeID, why error) {
+	w.Files.Reverted.Add(ino, why)
 	if fl := w.Files.Get(ino); fl != nil {
 		fl.mu.Lock()
 		if fl.base.Version == ino.Born() {

@@ -23,6 +23,16 @@ func (w *Writer) Check(h *Handle) error {
 	return nil
 }
 
+// CheckRead is Check for a use of the file's content or size. It also fails if the file is reverted.
+func (w *Writer) CheckRead(h *Handle) error {
+	return cmp.Or(w.Check(h), w.Files.Reverted.Check(h.File.ID))
+}
+
+// checkWrite is CheckChange for a change that builds on the file's content.
+func (w *Writer) checkWrite(h *Handle) error {
+	return cmp.Or(w.CheckChange(h), w.Files.Reverted.Check(h.File.ID))
+}
+
 // CheckChange is Check for a change of the file. It also fails once the file has lost unsent data
 // while the handle was open.
 func (w *Writer) CheckChange(h *Handle) error {
@@ -35,7 +45,7 @@ func (w *Writer) CheckChange(h *Handle) error {
 // Close flushes a file when a descriptor of the handle is closed. With the pipeline's Writeback its
 // data may only be queued. It need not be the last descriptor, but no further close can be expected.
 func (w *Writer) Close(caller context.Context, who op.Caller, h *Handle) error {
-	seen := h.noteClose()
+	seen, changes := h.noteClose()
 	if err := w.Check(h); err != nil {
 		h.File.noteReported(who, byClose)
 		return err
@@ -46,11 +56,21 @@ func (w *Writer) Close(caller context.Context, who op.Caller, h *Handle) error {
 	// A child that inherited the descriptor also flushes when it exits, and ignores the result. So
 	// this works on a copy of lossesSeen.
 	err := w.commit(caller, who, h.File, &seen, byClose)
-	w.Files.noteOverdue(h.File, err)
+	if err != nil {
+		w.Files.noteOverdue(h.File, err)
+		h.File.noteFailedClose(changes, err)
+	}
 	return err
 }
 
-func (h *Handle) noteClose() (lossesSeen uint64) {
+// noteFailedClose records the error of a close that began after so many changes.
+func (fl *File) noteFailedClose(changes uint64, err error) {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	fl.closeRefused = !lacksVerdict(err) && fl.changes == changes
+}
+
+func (h *Handle) noteClose() (lossesSeen, changes uint64) {
 	h.File.mu.Lock()
 	defer h.File.mu.Unlock()
 	if h.unclosed {
@@ -58,7 +78,7 @@ func (h *Handle) noteClose() (lossesSeen uint64) {
 		h.File.unclosed--
 		h.save()
 	}
-	return h.lossesSeen
+	return h.lossesSeen, h.File.changes
 }
 
 // Sync makes a file's content and attributes durable.
@@ -67,7 +87,8 @@ func (w *Writer) Sync(caller context.Context, who op.Caller, h *Handle) error {
 		h.File.noteReported(who, byFsync)
 		return err
 	}
-	return w.commit(caller, who, h.File, &h.lossesSeen, byFsync)
+	// A database discards its log once the fsync of a table succeeds, on whichever descriptor.
+	return cmp.Or(w.commit(caller, who, h.File, &h.lossesSeen, byFsync), w.Files.Reverted.Check(h.File.ID))
 }
 
 // commit flushes a file, and for an fsync also waits for the queue.

@@ -42,9 +42,20 @@ type Written struct {
 
 // Write buffers data in the dirty layer. It waits for memory, for space at the cluster, and for
 // appends that are in its way.
-func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written, err error) {
-	fl, length := h.File, int64(len(in.Data))
-	if err := w.CheckChange(h); err != nil {
+func (w *Writer) Write(caller context.Context, h *Handle, in Write) (Written, error) {
+	out, err := w.write(caller, h, in)
+	if err != nil && in.Mapped { // programs have seen the page, and the frontend does not send it again
+		w.Files.Reverted.Add(h.File.ID, err)
+	}
+	return out, err
+}
+
+func (w *Writer) write(caller context.Context, h *Handle, in Write) (out Written, err error) {
+	fl, length, check := h.File, int64(len(in.Data)), w.checkWrite
+	if in.Mapped { // one refused page need not cost the others
+		check = w.CheckChange
+	}
+	if err := check(h); err != nil {
 		return out, err
 	}
 	if in.Off < 0 || in.Off > object.MaxFileSize-length {
@@ -81,11 +92,9 @@ func (w *Writer) Write(caller context.Context, h *Handle, in Write) (out Written
 	if out.Off = in.Off; in.Append {
 		out.Off = size
 	}
-	switch {
-	case h.lost.Load(): // lost while waiting: do not add to changes that were discarded
-		return out, session.ErrLocksLost
-	case h.lostData.Load():
-		return out, errLostData
+	switch err := check(h); {
+	case err != nil: // lost while waiting: do not add to changes that were discarded
+		return out, err
 	case in.Mapped && fl.staleMappings > 0:
 		fl.recordLoss(session.ErrLocksLost)
 		return out, errLostData
@@ -155,6 +164,7 @@ func (fl *File) change(do func(l *dirty.Layer, now int64)) (grown int64) {
 		fl.dirtyAt = now
 	}
 	fl.changes++
+	fl.closeRefused = false
 	memory, ctime := l.Memory, fl.ctime()
 	if do(l, now.UnixNano()); l.Ctime == now.UnixNano() {
 		l.Ctime = max(l.Ctime, ctime+1)
@@ -268,7 +278,7 @@ func (w *Writer) waitForMemory(by context.Context, n int64) error {
 func (w *Writer) Empty(fl *File, killSuid op.Caller) {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	w.changeLocked(fl, func(l *dirty.Layer, now int64) { l.Truncate(0, now) })
+	w.changeLocked(fl, func(l *dirty.Layer, now int64) { fl.truncate(l, 0, now) })
 	if killSuid != nil {
 		w.killSuid(fl, killSuid)
 	}

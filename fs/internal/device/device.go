@@ -50,6 +50,7 @@ type Conn struct {
 	buffers    buffers
 	inherited  []*slot
 	successor  Successor
+	failure    *Failure      // nil unless Fail was called
 	ended      chan struct{} // closed when the kernel has ended the connection
 	end        func()
 

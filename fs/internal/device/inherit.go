@@ -54,7 +54,7 @@ func (c *Conn) isAwaited(unique uint64) bool {
 
 func (c *Conn) serveInherited(s *slot) {
 	defer c.slots.put(s)
-	if s.state().Load() != started || s.isRepeatable() {
+	if c.failure != nil || s.state().Load() != started || s.isRepeatable() {
 		c.serve(s)
 		return
 	}

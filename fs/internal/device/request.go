@@ -86,6 +86,10 @@ func (c *Conn) serve(s *slot) {
 // handle calls the handler and sends its reply, unless that is Again.
 func (c *Conn) handle(s *slot) (again bool) {
 	in := s.header()
+	if c.failure != nil {
+		c.refuse(s)
+		return false
+	}
 	if c.Refuse != nil && in.Pid != 0 {
 		if st := c.Refuse(in.Pid); st != fuse.OK {
 			c.fail(in.Unique, st)

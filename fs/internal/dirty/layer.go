@@ -38,8 +38,11 @@ type Layer struct {
 
 func NewLayer() *Layer { return &Layer{Cut: -1} }
 
-func (l *Layer) Empty() bool {
-	return len(l.Extents)+len(l.Holes) == 0 && l.Cut < 0 && l.End == 0 && l.mtime == 0 && l.Attr.IsZero()
+func (l *Layer) Empty() bool { return !l.ChangesContent() && l.mtime == 0 && l.Attr.IsZero() }
+
+// ChangesContent reports whether the layer changes bytes or the size.
+func (l *Layer) ChangesContent() bool {
+	return len(l.Extents)+len(l.Holes) > 0 || l.Cut >= 0 || l.End != 0
 }
 
 // Size returns the file's size, given the size beneath this layer.

@@ -20,7 +20,7 @@ const (
 	wordSize = iota
 	wordLabel
 	wordGeneration // of the header: counts the workers
-	wordIncomplete // a value could not be stored
+	wordConditions // has the flags below
 	wordNew        // a cell that, once it has a label, replaces
 	wordOld        // this one
 
@@ -30,7 +30,14 @@ const (
 	lengthBits  = 24
 )
 
+// A worker refuses a journal with a condition that it does not know. Release 0.4.0 refuses each.
+const (
+	incomplete  = 1 << iota // a value could not be stored
+	hasReverted             // a worker that ignores Reverted would serve outdated files
+)
+
 var (
+	errNewer      = errors.New("the mount's state needs a newer BucketDB; mount again to use this one")
 	errIncomplete = errors.New("the mount's journal is incomplete, because it could not grow")
 	errDamaged    = errors.New("the mount's journal is damaged")
 )
@@ -168,7 +175,7 @@ func (j *Journal) Put(r *Record, v Value) {
 	next, err := j.allocate(cellHeader + len(j.encoder.data))
 	if err != nil {
 		j.sealed = true
-		shm.Word(j.header, wordIncomplete).Store(1)
+		shm.Word(j.header, wordConditions).Or(incomplete)
 		j.log.Error("cannot record the mount's state, so it can be neither upgraded nor restarted; mount it again soon", "error", err)
 		return
 	}
@@ -227,10 +234,29 @@ func Inherited[T any, P interface {
 
 // Check fails if no successor could rely on the journal.
 func (j *Journal) Check() error {
-	if shm.Word(j.header, wordIncomplete).Load() != 0 {
+	switch conditions := shm.Word(j.header, wordConditions).Load(); {
+	case conditions&incomplete != 0:
 		return errIncomplete
+	case conditions&^hasReverted != 0:
+		return errNewer
 	}
 	return nil
+}
+
+// RequireReverted sets whether a successor must understand Reverted.
+func (j *Journal) RequireReverted(required bool) {
+	if j == nil {
+		return
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	switch conditions := shm.Word(j.header, wordConditions); {
+	case j.sealed:
+	case required:
+		conditions.Or(hasReverted)
+	default:
+		conditions.And(^uint32(hasReverted))
+	}
 }
 
 // Seal leaves the journal to a successor. Later changes are ignored.

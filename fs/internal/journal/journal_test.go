@@ -63,7 +63,7 @@ func samples() []Value {
 		&Listing{1, 2, Place{3, "a", false}, []Place{{4, "b/", true}}},
 		&Locks{1, []object.Lock{lock}, []object.Lock{{Owner: 2}}, []object.Lock{{Owner: 3}}, []LockOwner{{4, 5}}},
 		&Call{1, 2, 3, "rename", "/mnt", "a", "b"},
-		&LostCall{1, at, true, false, true, 2, 3, false, true, false},
+		&LostCall{1, at, true, false, 2, 3, false, true, false},
 		&Losses{true},
 		&Dropped{{1, failure}, {Count: 2}},
 		&Publication{1, object.ClientID{2}, `{"draft":"3"}`},
@@ -99,6 +99,15 @@ func TestJournalOfVersion1Opens(t *testing.T) {
 		}
 		if j.NewID() <= written.NewID() {
 			t.Error("a successor repeats an ID")
+		}
+	}
+}
+
+// Release 0.4.0 skips these kinds, so they need no version of their own.
+func TestLaterKindsKeepTheirEncoding(t *testing.T) {
+	for encoded, v := range map[string]Value{"\x14\x05write\x02/f": &CrashLoss{"write", "/f"}, "\x15\xac\x02": &Reverted{300}} {
+		if got := append([]byte{byte(v.kind())}, Encode(v)...); string(got) != encoded {
+			t.Errorf("%+v is %q, want %q", v, got, encoded)
 		}
 	}
 }

@@ -35,6 +35,8 @@ const (
 	kindPublication
 	kindStaleName
 	kindLastKnown
+	kindCrashLoss
+	kindReverted
 )
 
 // This file has the values of the FUSE frontend, and values_client.go those of the client.

@@ -72,6 +72,18 @@ func (v *File) fields(c *codec) {
 	v.Lost.fields(c)
 }
 
+// Reverted is a file whose accepted changes the mount has dropped.
+type Reverted struct{ File object.InodeID }
+
+func (*Reverted) kind() kind        { return kindReverted }
+func (v *Reverted) fields(c *codec) { number(c, &v.File) }
+
+// CrashLoss is an accepted change that a crash may have lost. No worker serves a mount that has one.
+type CrashLoss struct{ Call, Path string }
+
+func (*CrashLoss) kind() kind        { return kindCrashLoss }
+func (v *CrashLoss) fields(c *codec) { c.text(&v.Call, &v.Path) }
+
 // Publication is the publication of a draft that is in flight.
 type Publication struct {
 	File    object.InodeID
@@ -176,8 +188,6 @@ type LostCall struct {
 	At    object.Spot // the name that it made or removed; only Dir for a directory's attributes
 	Made  bool        // it was to create Inode
 	Cause bool        // it was refused for a reason of its own, not because of an earlier loss
-	// Content says that it is no call, but the unflushed data of Inode that a crash has lost.
-	Content bool
 
 	Number            uint64
 	Time              int64 // when it failed
@@ -190,7 +200,7 @@ func (v *LostCall) fields(c *codec) {
 	number(c, (*uint64)(&v.Inode), &v.Number)
 	spotFields(&v.At, c)
 	number(c, &v.Time)
-	c.flags(&v.Made, &v.Cause, &v.FileSeen, &v.DirSeen, &v.Reported, &v.Content)
+	c.flags(&v.Made, &v.Cause, &v.FileSeen, &v.DirSeen, &v.Reported) // release 0.4.0 uses the next flag
 }
 
 // Losses says whether an unreported LostCall was forgotten.

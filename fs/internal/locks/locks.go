@@ -149,7 +149,7 @@ func (m *Manager) ConfirmRead(ctx context.Context, ch *content.Handle) error {
 			return err
 		}
 	}
-	return m.Writer.Check(ch)
+	return m.Writer.CheckRead(ch)
 }
 
 // BeforeWrite gives a write to a locked file the chance to fail, rather than be buffered and dropped.

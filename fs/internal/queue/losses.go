@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -115,6 +116,23 @@ func (l *Losses) Concerns(at object.Spot) bool {
 	return l.overflow || slices.ContainsFunc(l.calls, func(call lostCall) bool {
 		return !call.Reported && call.At == at
 	})
+}
+
+// Returned returns the inode that has the name which a lost call was to give to another, because its own
+// removal is lost too. It returns 0 if there is none.
+func (l *Losses) Returned(f Failed) object.InodeID {
+	if f.NewName == "" && (f.Node == nil || f.Node.Type == api.Type(object.TypeDirectory)) {
+		return 0
+	}
+	at := object.Spot{Dir: object.InodeID(f.Dir), Name: string(cmp.Or(f.NewName, f.Name))}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, call := range l.calls {
+		if call.At == at && !call.Made && !call.Reported && call.Inode != object.InodeID(f.Inode) {
+			return call.Inode
+		}
+	}
+	return 0
 }
 
 // unreported reports whether no program has learned of some refusal.

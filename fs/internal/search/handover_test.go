@@ -88,24 +88,48 @@ func (h *heir) round() error {
 	} else {
 		h.api.Close()
 	}
-	h.handle = h.succeed(handle.ID)
-	return h.check(dirty && crashes)
+	var loss error
+	if h.handle, loss = h.succeed(handle.ID); loss == nil {
+		return h.check()
+	}
+	if !dirty || !crashes {
+		h.failf("a mount has failed although nothing was unsent", "%s: %v", h.Name, loss)
+	}
+	h.checkStored(handle.File.ID)
+	h.windDown(handle.File.ID)
+	return errCrashed
 }
 
-// check compares the cluster with what the successor tells the program.
-func (h *heir) check(mayLose bool) error {
-	ctx, ino := h.job.ctx, h.handle.File.ID
-	err := h.core.Sync(ctx, h, h.handle)
-	if err == nil {
-		h.synced = len(h.written)
+// windDown ends a failed mount, whose lock must then be free well before its lease would end.
+func (h *heir) windDown(ino object.InodeID) {
+	ctx, start, done := h.job.ctx, time.Now(), make(chan struct{})
+	h.ending.Go(func() { h.core.WindDown(); close(done) })
+	select {
+	case <-done:
+	case <-time.After(opTimeout): // the unmount ends it
+		return
 	}
+	h.sleep(10 * time.Second)
+	if held, err := h.admin.TestLock(ctx, ino, lockOfByte(0)); err == nil && held != nil && !h.timeline.isUnsettled(start) && !h.timeline.excuse(start).Failure {
+		h.failf("a failed mount keeps its lock", "%s on %s has %v", ino, h.Name, held)
+	}
+}
+
+func (h *heir) checkStored(ino object.InodeID) {
 	stored := make([]byte, 2*len(h.written)+1)
-	if n, failed := h.admin.ReadRange(ctx, ino, 0, stored, 0); failed == nil && (n < h.synced || !strings.HasPrefix(h.written, string(stored[:n]))) {
+	if n, failed := h.admin.ReadRange(h.job.ctx, ino, 0, stored, 0); failed == nil && (n < h.synced || !strings.HasPrefix(h.written, string(stored[:n]))) {
 		h.failf("a handover has lost or repeated a write", "%s on %s has %d bytes, of %d written and %d synced", ino, h.Name, n, len(h.written), h.synced)
 	}
-	if err != nil && mayLose {
-		return errCrashed
-	} else if err != nil {
+}
+
+// check compares the cluster with what a successor that serves tells the program.
+func (h *heir) check() error {
+	ctx, ino := h.job.ctx, h.handle.File.ID
+	if !h.hasReverted() { // whatever has happened, the file either fails or has every write
+		h.synced = len(h.written)
+	}
+	h.checkStored(ino)
+	if err := h.core.Sync(ctx, h, h.handle); err != nil {
 		return err
 	}
 	if err := h.core.Unlock(ctx, h.handle, lockOfByte(9)); err != nil {
@@ -113,7 +137,7 @@ func (h *heir) check(mayLose bool) error {
 	}
 	held, err1 := h.admin.TestLock(ctx, ino, lockOfByte(0))
 	left, err2 := h.admin.TestLock(ctx, ino, lockOfByte(9))
-	_, err = h.core.Read(ctx, h.handle, client.Reading{}, make([]byte, 1)) // which confirms the lock
+	_, err := h.core.Read(ctx, h.handle, client.Reading{}, make([]byte, 1)) // which confirms the lock
 	if errors.Join(err, err1, err2) == nil && (held == nil || left != nil) {
 		h.failf("a handover has changed a file's locks", "%s on %s has %v, and %v that was released", ino, h.Name, held, left)
 	}

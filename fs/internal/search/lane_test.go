@@ -144,7 +144,8 @@ func (e *episode) excuse(start time.Time, from int64, victim *mount, own model.E
 	}
 }
 
-// castMounts replaces the mounts that have crashed, and some others. The first has a queue if any does.
+// castMounts replaces the mounts that have crashed or lost data, and some others.
+// The first has a queue if any does.
 func (e *episode) castMounts() {
 	var modes []feature
 	for _, mode := range []feature{writebackMounts, defaultMounts, defaultMounts, syncMounts, noDelegations} {
@@ -153,7 +154,7 @@ func (e *episode) castMounts() {
 		}
 	}
 	for i, m := range e.mounts {
-		if m != nil && (m.crashed.Load() || oneIn(e.rng, 8)) {
+		if m != nil && (m.crashed.Load() || oneIn(e.rng, 8) || m.hasReverted()) {
 			e.unmount(i)
 		}
 		if len(modes) == 0 || oneIn(e.rng, 5) {

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/diskcache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
@@ -42,7 +43,7 @@ type mount struct {
 	core             *client.Client
 	// These are for a mount that has successors.
 	journal *journal.Journal
-	succeed func(handle uint64) *client.Handle
+	succeed func(handle uint64) (_ *client.Handle, loss error)
 
 	arena   atomic.Pointer[arena]
 	crashed atomic.Bool
@@ -99,7 +100,7 @@ func (s *site) mountWith(mode feature, rng *rand.Rand, file int) *mount {
 		o.HoldRenew = 600 * time.Millisecond
 	}
 	if file != shm.NoFile {
-		m.succeed = func(handle uint64) *client.Handle {
+		m.succeed = func(handle uint64) (*client.Handle, error) {
 			if m.core != nil {
 				m.os = m.host.NewProcess()
 				connect()
@@ -109,10 +110,14 @@ func (s *site) mountWith(mode feature, rng *rand.Rand, file int) *mount {
 			}
 			target.Backend, o.Journal = cluster.REST{Client: m.api}, m.journal
 			m.core = client.New(target, o)
+			inherited := m.core.Inherit()
+			if loss := inherited.Loss(); loss != nil {
+				return nil, loss
+			}
 			defer m.core.Start()
-			return m.core.Inherit().ClaimHandle(handle)
+			return inherited.ClaimHandle(handle), nil
 		}
-		m.succeed(0)
+		_, _ = m.succeed(0) // the journal is empty
 		return m
 	}
 	if s.adopts(mode); oneIn(rng, 2) && s.adopts(cacheDirs) {
@@ -150,6 +155,9 @@ func (m *mount) crash() {
 	m.os.Kill()
 	m.abort()
 }
+
+// hasReverted reports whether some files fail until the next mount.
+func (m *mount) hasReverted() bool { return !m.core.Files.Reverted.Empty() }
 
 func (m *mount) unmount() {
 	m.core.Stop()
@@ -209,6 +217,8 @@ func (m *mount) resultOf(op model.Op, err error) model.Result {
 		return model.Reported
 	case hasLostLocks(err):
 		return model.LostLocks
+	case errors.Is(err, content.ErrReverted):
+		return model.Reverted
 	case op.IsSync() && !cluster.IsGone(err), errors.As(err, new(flushError)) && !cluster.IsGone(err):
 		return model.Failed
 	}

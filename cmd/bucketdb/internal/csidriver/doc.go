@@ -24,7 +24,9 @@
 //     target fails with ENOTCONN whether the mount dies, is unmounted, or is being replaced. A dead
 //     mount without a guard, as release 0.3.0 leaves it, becomes the guard of the next. Only
 //     unpublishing, or the failure of the call that placed it, removes a guard.
-//   - The same holds for the kubelet's bind mounts of a subPath: see rebindSubPaths.
+//   - A mount that has failed after a crash counts as dead. It is detached, and the next lies on the
+//     guard, so that no mount propagates to a container that still has the failed one.
+//   - Both hold for the kubelet's bind mounts of a subPath: see rebindSubPaths.
 //   - The Mounter aborts the connection of a mount that was killed but cannot exit, so that calls
 //     on it fail instead of hanging.
 //   - Requests choose neither the cluster's address nor any local file but the target path.

@@ -110,7 +110,7 @@ func (m *Mounter) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolum
 		return nil, err
 	case found == somethingElse:
 		return nil, status.Errorf(codes.AlreadyExists, "something else is mounted on %s", want.dir)
-	case found == thisVolume && running == nil && m.isKept(want.dir):
+	case found == thisVolume && running == nil && m.isKept(want.dir) && !keeper.HasFailed(want.dir):
 		m.takeOver(ctx, want, r)
 	case r.PublishContext[offerKey] != "": // it has died, or was unpublished meanwhile
 		return &csi.NodePublishVolumeResponse{}, nil
@@ -143,11 +143,11 @@ func stillMounted(err error) error {
 	return status.Errorf(codes.Unavailable, "cannot replace the dead mount: %s", status.Convert(asStatus(err)).Message())
 }
 
-// isDead reports whether the mount on dir has lost its process. It calls statfs, because the kernel
-// may serve stat from its cache.
+// isDead reports whether the mount on dir has lost its process, or has failed. It calls statfs, because
+// the kernel may serve stat from its cache.
 func isDead(dir string) bool {
 	err := unix.Statfs(dir, new(unix.Statfs_t))
-	return err == unix.ENOTCONN || err == unix.ECONNABORTED
+	return err == unix.ENOTCONN || err == unix.ECONNABORTED || err == unix.EIO && keeper.HasFailed(dir)
 }
 
 // isKept reports whether the mount on dir has a keeper.

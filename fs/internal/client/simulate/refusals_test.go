@@ -57,6 +57,9 @@ func TestWritesBehindARefusedFillAreNotSent(t *testing.T) {
 		if n, err := s.cluster.Nodes[0].Store().GetAttr(t.Context(), h.File.ID); err != nil || n.Size != 0 {
 			t.Errorf("the file is not empty: %+v, %v", n, err)
 		}
+		if got, ok := p.read(object.Spot{Dir: s.root, Name: "3"}); ok {
+			t.Errorf("a new descriptor reads %q", got)
+		}
 	})
 }
 

@@ -103,6 +103,7 @@ const (
 	Reported  // it is the report of a loss
 	Failed    // with an unknown outcome
 	LostLocks // likewise, because the mount's session has ended
+	Reverted  // likewise, because the mount has dropped accepted changes of the file
 	Crashed   // likewise, because the caller has crashed
 	never     // only the model returns this: no outcome would be right
 )

@@ -180,6 +180,8 @@ func checkFailures(steps []*step) *Violation {
 		switch {
 		case s.Result == LostLocks && !s.LostLocks && !s.lost: // a write to a lost file gets the same error
 			return violation("a mount has lost its locks although it was not cut off", s.Call)
+		case s.Result == Reverted && !s.LostLocks && !s.Delay && !s.Failure:
+			return violation("a mount has dropped accepted changes although the faults allow no loss", s.Call)
 		case s.Op == Edit && s.Result == Gone && !s.LostLocks:
 			return violation("an open file without a name is gone although its mount was not cut off", s.Call)
 		case s.Result == Failed && s.Op != SyncAll && !s.Failure && !s.lost:

@@ -1,0 +1,87 @@
+package fs
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/device"
+	"github.com/skshohagmiah/bucketdb/internal/keeper"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A mount fails if its worker has crashed with changes that it had accepted. See "A failed mount" in
+// internal/keeper/DESIGN.md.
+
+// windDownWait bounds how long a probe, and the exit, wait for a failed mount's last requests.
+const windDownWait = 10 * time.Second
+
+// fail replaces start after a loss.
+func (s *Server) fail() {
+	f := s.fs
+	s.replayer, f.opts.Keeper.MountFailed = nil, true
+	nodes, woundDown := f.cachedNodes(), make(chan struct{})
+	awaitWindDown := func() {
+		select {
+		case <-woundDown:
+		case <-time.After(windDownWait):
+		}
+	}
+	f.conn.Fail(&device.Failure{Probe: keeper.FailureProbe, BeforeProbe: awaitWindDown,
+		DroppedPages: func(node uint64) { f.client.LogDroppedPages(f.inodeID(node)) }})
+	f.conn.Start()
+	go func() {
+		defer close(woundDown)
+		// The kernel needs a directory's attributes to walk through it, so that its names are out of
+		// reach too. The pages go before the locks, under which programs could still read them.
+		for _, node := range nodes {
+			_ = f.conn.InvalidateInode(node, 0, 0) // the kernel may have forgotten it
+		}
+		f.opts.Logger.Error("the mount has failed, and returns EIO so that no program sees outdated files; stop its programs, and mount it again", "dir", s.dir)
+		f.client.WindDown()
+	}()
+	go func() {
+		f.conn.Wait()
+		s.mark.Close()
+		awaitWindDown()
+		s.err = s.loss
+		close(s.done)
+	}()
+}
+
+// cachedNodes returns all nodes that the kernel may have, first the root and the open files.
+func (f *filesystem) cachedNodes() []uint64 {
+	nodes := []uint64{fuse.FUSE_ROOT_ID}
+	for _, fl := range f.client.Files.All() {
+		nodes = append(nodes, f.kernel.NodeID(fl.ID))
+	}
+	for _, ino := range f.client.Inodes.All() {
+		nodes = append(nodes, f.kernel.NodeID(ino))
+	}
+	return slices.Concat(nodes, f.snapshotNodes.all(), f.versionNodes.all())
+}
+
+// removeFailed unmounts the failed mount on o.Dir. A program that still uses it would find older files
+// under the same paths on the next mount, so that takes o.Force.
+func removeFailed(ctx context.Context, o Options) (err error) {
+	users := keeper.UsersOf(o.Dir)
+	if o.Force {
+		o.Logger.Warn("replacing a failed mount by force; restart the programs that have used it", "dir", o.Dir, "processes", users.String())
+		return unmountDead(ctx, o.Dir)
+	}
+	if len(users) > 0 {
+		return object.Errorf(object.KindBusy, "the mount on %s has failed, and these processes still use it: %s; stop them, since they would find outdated files on a new mount, or use --force", o.Dir, users)
+	}
+	// A call that is just failing keeps the mount busy for a moment.
+	for pause := 5 * time.Millisecond; pause < time.Second && ctx.Err() == nil; pause *= 2 {
+		if err = device.Unmount(o.Dir); err == nil {
+			o.Logger.Warn("removed a mount that had failed; its log names the changes that may be lost", "dir", o.Dir)
+			return nil
+		}
+		_ = wait.Sleep(ctx, pause) // the loop checks ctx
+	}
+	return object.Errorf(object.KindBusy, "the mount on %s has failed, and is still used by a process that this user cannot see, an export or a mount below it; end that, or use --force: %w", o.Dir, err)
+}

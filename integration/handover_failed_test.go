@@ -1,0 +1,233 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"os"
+	"runtime/debug"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
+)
+
+func errorOf[T any](_ T, err error) error { return err }
+
+// getsSIGBUS reports whether an access to a mapping fails.
+func getsSIGBUS(access func()) (faulted bool) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		cause := recover()
+		if _, faulted = cause.(interface{ Addr() uintptr }); cause != nil && !faulted {
+			panic(cause)
+		}
+	}()
+	access()
+	return false
+}
+
+func TestCrashWithUnflushedDataFailsTheMount(t *testing.T) {
+	n := startNode(t)
+	bucket := ownBucket(t, n)
+	m, other := keep(t, mount(t, n, bucket, "--overwrite-delay=30m", "--cache-ttl=1h")), mount(t, n, bucket)
+	dir := m.Dir + "/d"
+	sh(t, m.Dir, "mkdir d; cd d; echo -n old | tee lost clean mapped closed; ln -s clean link; ls -l; cat *")
+	lost, clean, mapped := openUntilEnd(t, dir+"/lost", os.O_RDWR), openUntilEnd(t, dir+"/clean", os.O_RDWR), openUntilEnd(t, dir+"/mapped", os.O_RDWR)
+	mapping, err := unix.Mmap(int(mapped.Fd()), 0, 3, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	check(t, errors.Join(err, lockByte(lost, unix.F_OFD_SETLK, unix.F_WRLCK, 0)))
+	wantText(t, clean, "old")
+	writeText(t, lost, "new")
+	copy(mapping, "new")
+
+	for range 2 { // the failure outlasts the worker that has found it
+		m.crashWithLoss()
+		for call, err := range map[string]error{
+			"open":              errorOf(os.Open(lost.Name())),
+			"write":             errorOf(clean.WriteString("more")),
+			"a cached read":     errorOf(clean.ReadAt(make([]byte, 1), 0)),
+			"a read at the end": errorOf(clean.ReadAt(make([]byte, 1), 3)),
+			"lseek":             errorOf(lost.Seek(0, io.SeekEnd)),
+			"a cached stat":     errorOf(os.Stat(dir + "/closed")),
+			"a cached readlink": errorOf(os.Readlink(dir + "/link")),
+			"a listing":         errorOf(os.ReadDir(m.Dir)),
+			"statfs":            unix.Statfs(m.Dir, new(unix.Statfs_t)),
+			"fsync":             lost.Sync(),
+			"unlock":            lockByte(lost, unix.F_OFD_SETLK, unix.F_UNLCK, 0),
+			"rename":            unix.Rename(lost.Name(), dir+"/closed"),
+			"unlink":            unix.Unlink(dir + "/closed"),
+		} {
+			wantErrno(t, call, err, unix.EIO)
+		}
+		if !getsSIGBUS(func() { mapping[0]++ }) {
+			t.Error("a mapping still has its page")
+		}
+		wantFailure(t, "an upgrade", m.tryUpgrade(""), "mount it again")
+	}
+	if log := m.Log(math.MaxInt); !strings.Contains(log, lost.Name()) || !strings.Contains(log, mapped.Name()) || strings.Contains(log, clean.Name()) {
+		t.Error("the log does not name exactly the files that have lost data")
+	}
+	_, err = m.run(`"$1" umount %s`, m.Dir)
+	wantFailure(t, "an unmount while it is in use", err, fmt.Sprint(os.Getpid()))
+	check(t, lockByte(openUntilEnd(t, other.Dir+"/d/lost", os.O_RDWR), unix.F_OFD_SETLKW, unix.F_WRLCK, 0))
+
+	check(t, unix.Munmap(mapping))
+	for _, f := range []*os.File{lost, clean, mapped} {
+		wantErrno(t, "close", f.Close(), unix.EIO)
+	}
+	m.unmountFailed()
+	if got := sh(t, other.Dir, "cd d; cat lost clean mapped closed"); got != "oldoldoldold" {
+		t.Errorf("the files have %q", got)
+	}
+}
+
+func TestAccessTimesAreNoLoss(t *testing.T) {
+	n := startNode(t)
+	m := keep(t, mount(t, n, ownBucket(t, n), "--writeback", "--strict-atime"))
+	sh(t, m.Dir, "mkdir d; for i in {1..9}; do echo $i >d/$i; done; sync .; cat d/*")
+	m.crash()
+	sh(t, m.Dir, "cat d/*; sync .")
+}
+
+func TestMountingAgainRefusesWhileProcessesUseAFailedMount(t *testing.T) {
+	n := startNode(t)
+	metrics, err := harness.FreeAddress()
+	check(t, err)
+	bucket, flags := ownBucket(t, n), []string{"--overwrite-delay=30m", "--metrics", metrics}
+	m := keep(t, mount(t, n, bucket, flags...))
+	check(t, os.WriteFile(m.Dir+"/f", []byte("old"), 0o644))
+	for _, force := range []bool{true, false} {
+		f := openUntilEnd(t, m.Dir+"/f", os.O_RDWR)
+		writeText(t, f, "new")
+		m.crashWithLoss()
+		_, err := m.run(`"$1" mount --background --log-file %s/log --endpoint %s %s %s`, t.TempDir(), n.URL(), bucket, m.Dir)
+		wantFailure(t, "another mount", err, fmt.Sprintf("still use it: %d ", os.Getpid()))
+		if wantErrno(t, "a read after that", errorOf(os.ReadFile(f.Name())), unix.EIO); !force {
+			f.Close()
+		}
+		next, err := harness.StartMount(t.Context(), n.Binary, n.URL(), bucket, m.Dir, append(flags, fmt.Sprint("--force=", force))...)
+		check(t, err)
+		t.Cleanup(func() { check(t, next.Detach()) })
+		if got := sh(t, m.Dir, "cat f"); got != "old" {
+			t.Errorf("the next mount has %q", got)
+		}
+		if force {
+			wantErrno(t, "the earlier descriptor", f.Close(), unix.EIO)
+		}
+		wantFailure(t, "the failed mount's process", m.Wait(), "exit status 1")
+		m.Mount = next
+		m.upgrade()
+	}
+}
+
+// Neither the close at a program's exit nor that of a shell has a result, so the program succeeds.
+func TestNoRenameFollowsAnUnseenLoss(t *testing.T) {
+	n := startNode(t)
+	bucket := ownBucket(t, n)
+	m := keep(t, mount(t, n, bucket, "--overwrite-delay=30m"))
+	_, err := m.run(`cd %s; echo good | tee real tmp; sh -c '{ echo new; kill -9 %d; } 1<>tmp && mv tmp real'`, m.Dir, m.Worker())
+	wantFailure(t, "the rename", err, ioError)
+	m.unmountFailed()
+	if got := cli(t, n, "cat", bucket+"/real") + cli(t, n, "cat", bucket+"/tmp"); got != "good\ngood\n" {
+		t.Errorf("the files have %q", got)
+	}
+}
+
+// The fence may stop a publication between two of its log entries.
+func TestFailedMountFinishesAPublication(t *testing.T) {
+	m, i := mountIntercepted(t)
+	check(t, os.WriteFile(m.Dir+"/f", []byte("old"), 0o644))
+	f, data, synced := openUntilEnd(t, m.Dir+"/f", os.O_RDWR), strings.Repeat("new!", 5<<20), make(chan error)
+	writeText(t, f, data)
+	i.intercept("POST", "/publish")
+	go func() { synced <- f.Sync() }()
+	<-i.kept
+	m.crashWithLoss()
+	wantFailure(t, "the fsync in flight", <-synced, ioError)
+	wantFailure(t, "close", f.Close(), ioError)
+	if m.unmountFailed(); cli(t, i.node, "cat", "box/f") != data {
+		t.Error("the file lacks the change")
+	}
+}
+
+func TestCrashWithQueuedCallsFailsTheMount(t *testing.T) {
+	m, i := mountIntercepted(t, "--writeback")
+	sh(t, m.Dir, "mkdir d; echo only >source; for i in $(seq 20); do echo >d/$i; done; sync .")
+	i.selects.Store(new(func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/batch") && r.ContentLength > 10_000 }))
+	for try := 0; i.selects.Load() != nil; try++ { // until a copy is queued
+		check(t, os.WriteFile(fmt.Sprint(m.Dir, "/d/copy", try), make([]byte, 10_000), 0o644))
+		_, _ = m.run("for i in $(seq 20); do grep -q . %s/.stats; done", m.Dir)
+	}
+	deliver := <-i.kept
+	m.crashWithLoss()
+	m.crashWithLoss()
+	_, err := m.run("sync %s", m.Dir)
+	wantFailure(t, "a sync", err, ioError)
+	wantFailure(t, "the removal of the source", unix.Unlink(m.Dir+"/source"), ioError)
+	if !strings.Contains(m.Log(math.MaxInt), m.Dir+"/d/copy") {
+		t.Error("the log does not name the call")
+	}
+	cli(t, i.node, "cp", "bd://box/source", "bd://box/d/other") // its claim holds no other client up
+	if m.unmountFailed(); deliver() < 400 {
+		t.Error("the crashed worker's batch is accepted after the unmount")
+	}
+}
+
+func TestCSIContainerKeepsAFailedMountUntilItRestarts(t *testing.T) {
+	t.Parallel()
+	m := newCSIMachine(t)
+	m.start(m.node.URL())
+	check(t, m.create("pvc-1", 1<<30, nil))
+	a, container := m.request("pvc-1", "a", "overwrite-delay=30m"), t.TempDir()
+	check(t, errors.Join(m.publish(a), os.WriteFile(m.path("a/f"), []byte("old"), 0o644)))
+	fail := func() {
+		f, before := openUntilEnd(t, m.path("a/f"), os.O_RDWR), len(m.mounter.log())
+		defer f.Close()
+		worker, _ := m.processOf("a", true)
+		writeText(t, f, "new")
+		check(t, syscall.Kill(worker, syscall.SIGKILL))
+		soon(t, "the failure", func() bool { return strings.Contains(m.mounter.log()[before:], failureMessage) })
+	}
+	// This is a container's mount with the propagation HostToContainer.
+	check(t, errors.Join(unix.Mount(m.path("a"), container, "", unix.MS_BIND|unix.MS_REC, ""), unix.Mount("", container, "", unix.MS_SLAVE, "")))
+	t.Cleanup(func() { _ = unix.Unmount(container, unix.MNT_DETACH) }) // unless the test has
+	m.neverBare(func() {
+		fail()
+		wantFailure(t, "the volume's statistics", errorOf(m.bytes("pvc-1", "a")), "has failed")
+		check(t, m.publish(a))
+	}, "a")
+	m.wantFile("a/f", []byte("old"))
+	wantErrno(t, "a read in the running container", errorOf(os.ReadFile(container+"/f")), unix.EIO)
+	check(t, unix.Unmount(container, unix.MNT_DETACH))
+	soon(t, "the failed mount's exit", func() bool { return strings.Contains(m.mounter.log(), "the mount has exited") })
+
+	fail()
+	wantFailure(t, "unpublishing", m.unpublishOnce("pvc-1", "a"), "the mount has failed")
+	check(t, m.unpublish("pvc-1", "a"))
+}
+
+func TestRevertedFileOutlastsHandovers(t *testing.T) {
+	old := releasedBinary(t, released.Latest)
+	m, i := mountIntercepted(t, "--overwrite-delay=30m")
+	path := m.Dir + "/f"
+	check(t, os.WriteFile(path, []byte("old"), 0o644))
+	i.refusesContent.Store(true)
+	_, err := m.run(`exec sh -c 'echo new' 1<>%s`, path) // the close at its exit has no result
+	check(t, err)
+	soon(t, "the log to name the file", func() bool { return strings.Contains(m.Log(math.MaxInt), "path="+path) })
+	i.refusesContent.Store(false)
+	goBack := func() error { return errorOf(m.run("%s mount --upgrade %s", old, m.Dir)) }
+	for _, step := range []func(){m.upgrade, m.crash, func() { wantFailure(t, "the way back", goBack(), "cannot take over") }} {
+		step()
+		wantErrno(t, "a read", errorOf(os.ReadFile(path)), unix.EIO)
+	}
+	check(t, errors.Join(os.Remove(path), goBack()))
+	_, err = m.run(`"$1" umount %s`, m.Dir)
+	wantFailure(t, "the unmount", err, "not all of its data is stored")
+}
