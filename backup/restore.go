@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"io"
-	"maps"
 	"strings"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -98,9 +98,9 @@ func (t *restoring) begin(ctx context.Context, s Snapshot, was api.Bucket) error
 	if err != nil {
 		return err
 	}
-	if was.Encryption {
-		if _, err := t.client.SetEncryption(ctx, t.bucket, true); err != nil {
-			err = object.Errorf(object.KindOf(err), "the bucket was encrypted: %w. Or create the bucket yourself, and restore into it without encryption", err)
+	for _, s := range settingsAt(bucketsettings.BeforeData, was) {
+		if _, err := s.Write(ctx, t.client, t.bucket, bucketsettings.Described(was)); err != nil {
+			err = object.Errorf(object.KindOf(err), "the bucket had %s: %w. Or create the bucket yourself, and restore into it without %[1]s", s.About().Title, err)
 			return errors.Join(err, t.client.DeleteBucket(ctx, t.bucket))
 		}
 	}
@@ -305,13 +305,7 @@ func (t *restoring) finishDir(ctx context.Context, id object.InodeID, e *Entry) 
 	n := *e.Node.Inode
 	if e.Path == "" {
 		n.Meta = nil // it says who owns the bucket
-		const lifecycle = "trusted.bucketdb.lifecycle"
-		if n.Xattrs[lifecycle] != nil { // perhaps it is why this is needed
-			n.Xattrs = maps.Clone(n.Xattrs)
-			if delete(n.Xattrs, lifecycle); !t.o.Configures {
-				t.note("", "its lifecycle rules, which could delete the restored objects: set them again if you want them")
-			}
-		}
+		n.Xattrs = t.withoutDeletingSettings(n.Xattrs)
 	}
 	if err := t.dress(ctx, id, &n); err != nil || !n.Implicit {
 		return err
@@ -325,19 +319,13 @@ func (t *restoring) finishDir(ctx context.Context, id object.InodeID, e *Entry) 
 
 // finish gives the bucket the settings that would have been in the way, and takes the mark away.
 func (t *restoring) finish(ctx context.Context, was api.Bucket) error {
-	err := error(nil)
-	if was.Quota != nil {
-		_, err = t.client.SetQuota(ctx, t.bucket, *was.Quota)
-		if object.IsKind(err, object.KindPermission) {
-			t.note("", "its quota: "+err.Error())
-			err = nil
+	for _, s := range settingsAt(bucketsettings.AfterData, was) {
+		_, err := s.Write(ctx, t.client, t.bucket, bucketsettings.Described(was))
+		if about := s.About(); about.AdminOnly != "" && object.IsKind(err, object.KindPermission) {
+			t.note("", "its "+about.Title+": "+err.Error())
+		} else if err != nil {
+			return err
 		}
-	}
-	if err == nil && was.Versioning == "enabled" {
-		_, err = t.client.SetVersioning(ctx, t.bucket, true)
-	}
-	if err != nil {
-		return err
 	}
 	return t.client.RemoveXattr(ctx, t.root, attrRestoring)
 }

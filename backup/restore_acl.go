@@ -4,7 +4,7 @@ import (
 	"context"
 	"encoding/json"
 
-	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -17,7 +17,7 @@ func (t *restoring) voidACLs(ctx context.Context) error {
 	if !t.o.Configures {
 		return nil
 	}
-	return t.client.SetXattr(ctx, t.root, policy.OwnershipAttribute, clusterconfig.OwnershipXML(policy.OwnerEnforced), false, false)
+	return t.client.SetXattr(ctx, t.root, policy.OwnershipAttribute, bucketsettings.OwnershipXML(policy.OwnerEnforced), false, false)
 }
 
 // rebindACL makes an entry's ACL one of the restored bucket.

@@ -13,6 +13,15 @@ func (n *Node) Check(ctx context.Context) (*CheckReport, error) {
 	return n.checker.Check(ctx)
 }
 
+// LocalControl returns the state of the control group that this node has last adopted, which may be
+// stale, or an empty one before the first. Callers must not modify it.
+func (n *Node) LocalControl() *control.State {
+	if state := n.cluster.State(); state != nil {
+		return state
+	}
+	return new(control.State)
+}
+
 // Control returns the control state, linearizably. Callers must not modify it.
 func (n *Node) Control(ctx context.Context) (state *control.State, err error) {
 	return n.coord.Control(ctx)

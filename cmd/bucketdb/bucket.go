@@ -2,16 +2,17 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/replication/sse"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -20,40 +21,39 @@ import (
 
 func (a *app) bucketCommand() *cobra.Command {
 	c := &cobra.Command{Use: "bucket", Short: "Show or change bucket settings"}
-	for _, sub := range []*cobra.Command{a.quotaCommand(), a.versioningCommand(), a.mountRetentionCommand(), a.compressionCommand(), a.encryptionCommand(), a.webhookCommand(), a.lifecycleCommand(), a.policyCommand()} {
+	commands := []*cobra.Command{a.quotaCommand(), a.webhookCommand(), a.lifecycleCommand(), a.policyCommand()}
+	for _, s := range bucketsettings.All() {
+		if s.About().Command != nil {
+			commands = append(commands, a.settingCommand(s))
+		}
+	}
+	for _, sub := range commands {
 		a.endpointFlag(sub)
 		c.AddCommand(sub)
 	}
 	return c
 }
 
-func onOff(on bool) string {
-	if on {
-		return "on"
-	}
-	return "off"
-}
-
-// switchCommand shows or sets something of a bucket that is on or off.
-func (a *app) switchCommand(what string, set func(*api.Client, context.Context, string, bool) (api.Bucket, error), state func(api.Bucket) string) *cobra.Command {
+// settingCommand shows or changes a setting whose value is one word.
+func (a *app) settingCommand(s bucketsettings.Setting) *cobra.Command {
+	name, help := strings.ReplaceAll(s.About().Name, "_", "-"), s.About().Command
 	return &cobra.Command{
-		Use:  what + " BUCKET [on|off]",
-		Args: cobra.RangeArgs(1, 2),
-		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			name := remote.BucketName(args[0])
-			b, err := api.Bucket{}, error(nil)
-			switch {
-			case len(args) == 1:
-				b, err = client.Bucket(ctx, name)
-			case args[1] == "on" || args[1] == "off":
-				b, err = set(client, ctx, name, args[1] == "on")
-			default:
-				return cli.Usagef("%q is neither on nor off", args[1])
+		Use:   name + " BUCKET [" + help.Words + "]",
+		Short: help.Short,
+		Long:  help.Long,
+		Args:  cobra.RangeArgs(1, 2),
+		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) (err error) {
+			var b api.Bucket
+			var wanted bucketsettings.Bucket
+			if bucket := remote.BucketName(args[0]); len(args) == 1 {
+				b, err = client.Bucket(ctx, bucket)
+			} else if err = cli.Usage(s.Parse(&wanted, args[1])); err == nil {
+				b, err = s.Write(ctx, client, bucket, wanted)
 			}
 			if err != nil {
 				return err
 			}
-			return a.table([][2]string{{what, state(b)}})
+			return a.table([][2]string{{name, s.Format(bucketsettings.Described(b))}})
 		}),
 	}
 }
@@ -206,29 +206,6 @@ func describeStorage(b api.Bucket) [][2]string {
 	return rows
 }
 
-func (a *app) compressionCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "compression BUCKET [zstd|snappy|none|default]",
-		Short: "Show or set a bucket's compression",
-		Long: "Show or set how new data in a bucket is compressed on disk: zstd saves the most space, snappy\n" +
-			"uses the least CPU, and default follows each node's --compression. Existing data is not changed.\n" +
-			"Data that does not shrink (video, archives, encrypted data) is stored uncompressed.",
-		Args: cobra.RangeArgs(1, 2),
-		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) (err error) {
-			var b api.Bucket
-			if name := remote.BucketName(args[0]); len(args) == 1 {
-				b, err = client.Bucket(ctx, name)
-			} else {
-				b, err = client.SetCompression(ctx, name, args[1])
-			}
-			if err != nil {
-				return err
-			}
-			return a.table([][2]string{{"compression", cmp.Or(b.Compression, "default")}})
-		}),
-	}
-}
-
 // encryptionKeyCommand makes a master key of server-side encryption.
 func (a *app) encryptionKeyCommand() *cobra.Command {
 	return &cobra.Command{
@@ -246,14 +223,6 @@ older data. Data cannot be recovered without its key, so back up the file.
 			return err
 		},
 	}
-}
-
-func (a *app) encryptionCommand() *cobra.Command {
-	c := a.switchCommand("encryption", (*api.Client).SetEncryption, func(b api.Bucket) string { return onOff(b.Encryption) })
-	c.Short = "Show or set a bucket's default encryption"
-	c.Long = "Show or set whether new data in a bucket is encrypted, whether it is written through S3, REST or\n" +
-		"a mount. Existing data is not changed. The nodes must run with --encryption-key-file."
-	return c
 }
 
 func (a *app) policyCommand() *cobra.Command {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -11,26 +10,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
-
-func (a *app) versioningCommand() *cobra.Command {
-	c := a.switchCommand("versioning", (*api.Client).SetVersioning, func(b api.Bucket) string { return cmp.Or(b.Versioning, "never enabled") })
-	c.Short = "Show or set a bucket's versioning"
-	c.Long = "Show or set whether a bucket keeps versions of its objects. With versioning on, objects that are\n" +
-		"replaced or deleted, including through a mount, can be listed (bucketdb versions) and restored\n" +
-		"(bucketdb restore). A file written in place keeps the content it had when it was opened. Versions\n" +
-		"use space until they are deleted or a lifecycle rule expires them. off keeps existing versions."
-	return c
-}
-
-func (a *app) mountRetentionCommand() *cobra.Command {
-	c := a.switchCommand("mount-retention", (*api.Client).SetMountRetention, func(b api.Bucket) string { return onOff(b.MountRetention) })
-	c.Short = "Show or set whether default retention covers a mount's files"
-	c.Long = "Show or set whether the default retention of object lock covers files that are written on a mount.\n" +
-		"With it on, such a file stays writable while it is current, but cannot be deleted by its version ID.\n" +
-		"Each version is locked from the moment at which it is overwritten, renamed or removed. The bucket\n" +
-		"needs a default retention, which S3 clients set. off leaves existing locks in place."
-	return c
-}
 
 func (a *app) versionsCommand() *cobra.Command {
 	c := &cobra.Command{

@@ -45,8 +45,10 @@ var floors = map[string]int{
 	"internal/keep":                   0,
 	"internal/jobs":                   61,
 	"internal/lifecycle":              61,
-	"internal/clusterconfig":          62,
-	"internal/sites":                  63,
+	"internal/configtext":             0,
+	"internal/bucketsettings":         62,
+	"internal/clusterconfig":          63,
+	"internal/sites":                  64,
 
 	"internal/lifecycle/expirer": 80,
 

@@ -8,7 +8,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/internal/cors"
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/internal/configtext"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -17,7 +18,7 @@ const (
 	// Format is the version of a Document.
 	Format = 1
 	// Hidden stands in for a secret that a document does not show.
-	Hidden = "(not shown)"
+	Hidden = configtext.Hidden
 
 	rootUser = "root"
 )
@@ -89,33 +90,7 @@ func (p Provider) rule(claims map[string]string) Rule {
 }
 
 // Bucket is a bucket's settings.
-type Bucket struct {
-	Owner          string               `json:"owner,omitempty"`
-	Scheme         string               `json:"scheme,omitempty"`
-	Compression    string               `json:"compression,omitempty"`
-	Encryption     bool                 `json:"encryption,omitempty"`
-	Quota          api.Quota            `json:"quota,omitzero"`
-	Versioning     string               `json:"versioning,omitempty"` // Enabled or Suspended
-	ObjectLock     *api.ObjectLock      `json:"object_lock,omitempty"`
-	MountRetention bool                 `json:"mount_retention,omitempty"`
-	Snapshots      api.SnapshotSchedule `json:"snapshots,omitzero"`
-	Lifecycle      api.LifecycleRules   `json:"lifecycle,omitempty"`
-	Webhook        api.Webhook          `json:"webhook,omitzero"`
-
-	Policy            string            `json:"policy,omitempty"`
-	PublicAccessBlock *Block            `json:"public_access_block,omitempty"`
-	Ownership         string            `json:"ownership,omitempty"`
-	ACL               []ACLGrant        `json:"acl,omitempty"`
-	CORS              []cors.Rule       `json:"cors,omitempty"`
-	Tags              map[string]string `json:"tags,omitempty"`
-	Location          string            `json:"location,omitempty"`
-}
-
-// The states of versioning.
-const (
-	Enabled   = "enabled"
-	Suspended = "suspended"
-)
+type Bucket = bucketsettings.Bucket
 
 // New returns an empty document.
 func New() *Document {

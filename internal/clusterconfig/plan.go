@@ -1,17 +1,14 @@
 package clusterconfig
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/configtext"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -38,7 +35,7 @@ type Change struct {
 type request func(context.Context, *api.Client) error
 
 // exists is the value of a change that adds or removes something as a whole.
-const exists = "exists"
+const exists = configtext.Exists
 
 func (c Change) name() string { return strings.TrimSuffix(c.Subject+": "+c.Setting, ": ") }
 
@@ -259,8 +256,6 @@ func when(condition bool, text string) string {
 	return ""
 }
 
-const lacksSecret = "the file lacks its secret: export with --key-file, or write the secret in place of " + Hidden
-
 func (p *planner) settings() {
 	have := fieldsOf(p.have.Settings)
 	for name, value := range sorted(fieldsOf(p.want.Settings)) {
@@ -278,33 +273,7 @@ func fieldsOf[T api.SettingsChange | api.Limits | api.ProviderSettings](value T)
 	return fields
 }
 
-var plainName = regexp.MustCompile(`^[\w.@+=:%*-]+$`)
-
-// quoted returns a name so that it cannot pass for a part of the line around it.
-func quoted(name string) string {
-	if plainName.MatchString(name) && name != exists {
-		return name
-	}
-	return strconv.Quote(name)
-}
-
-func subject(kind, name string) string { return kind + " " + quoted(name) }
-
-// show returns a value for a Change, or "" if it is empty. Different values have different texts.
-func show[T any](value T) string {
-	switch v := reflect.ValueOf(value); {
-	case v.IsZero(), (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0:
-		return ""
-	case v.Kind() == reflect.String:
-		var compact bytes.Buffer
-		if text := strings.TrimSpace(v.String()); strings.HasPrefix(text, "{") && json.Compact(&compact, []byte(text)) == nil {
-			return compact.String()
-		}
-		return quoted(v.String())
-	}
-	raw, _ := json.Marshal(value) // all types of a document can be encoded
-	return string(raw)
-}
+func subject(kind, name string) string { return kind + " " + configtext.Quoted(name) }
 
 // Apply makes the changes. It continues after one has failed, as long as the cluster responds. It
 // returns nil only if all were made. After an error, a new plan has the rest.

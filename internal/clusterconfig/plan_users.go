@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/configtext"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -25,9 +26,9 @@ func (p *planner) addUsersAndProviders() {
 			p.keepOmitted(name, &want.Settings, old)
 		}
 		shown := want.Settings
-		hide(&old.ClientSecret, &shown.ClientSecret)
+		configtext.Hide(&old.ClientSecret, &shown.ClientSecret)
 		lacks := want.Settings.ClientSecret == Hidden
-		p.addUnless(when(lacks, lacksSecret), Change{Subject: subject("provider", name), Old: show(old), New: show(shown), vital: true,
+		p.addUnless(when(lacks, configtext.LacksSecret), Change{Subject: subject("provider", name), Old: configtext.Show(old), New: configtext.Show(shown), vital: true,
 			run: func(ctx context.Context, c *api.Client) error { return c.SetProvider(ctx, name, want.Settings) }})
 		if lacks && !has(p.have.Providers, name) {
 			delete(p.want.Providers, name)
@@ -44,15 +45,6 @@ func (p *planner) keepOmitted(provider string, want *api.ProviderSettings, old a
 			_ = json.Unmarshal(fmt.Appendf(nil, "{%q:%s}", name, value), want) // it was just encoded
 		}
 	}
-}
-
-// hide replaces two secrets by texts that say only whether they are set, and whether they differ.
-func hide(old, wanted *string) {
-	text := Hidden
-	if *old != "" && *old != *wanted {
-		text = "(another secret)"
-	}
-	*old, *wanted = when(*old != "", Hidden), when(*wanted != "", text)
 }
 
 func (p *planner) limits() {
@@ -83,7 +75,7 @@ func (p *planner) grants(whose, prefix string, isCaller bool, have, want map[str
 		all, role := bucket == api.AllBuckets, want[bucket]
 		reason := cmp.Or(when(all && isCaller && have[bucket] == "owner", locksOut),
 			when(!all && !has(p.have.Buckets, bucket) && !has(p.want.Buckets, bucket), "there is no such bucket"))
-		p.addUnless(reason, Change{Subject: whose, Setting: prefix + subject("role in", bucket), Old: show(have[bucket]), New: show(role),
+		p.addUnless(reason, Change{Subject: whose, Setting: prefix + subject("role in", bucket), Old: configtext.Show(have[bucket]), New: configtext.Show(role),
 			Warning: cmp.Or(when(all && role == "owner", "administers this cluster"), when(all && role != "", "reaches every bucket of this cluster")),
 			needs:   when(role != "", subject("bucket", bucket)),
 			run: func(ctx context.Context, c *api.Client) error {
@@ -108,7 +100,7 @@ func (p *planner) rules() {
 
 // rule adds roles before it removes any, because a rule's limits go with its last role.
 func (p *planner) rule(provider string, have, want Rule) {
-	whose, prefix := subject("provider", provider), show(want.Claims)+": "
+	whose, prefix := subject("provider", provider), configtext.Show(want.Claims)+": "
 	staying, leaving := map[string]string{}, map[string]string{}
 	for bucket, role := range have.Grants {
 		if has(want.Grants, bucket) {
@@ -174,13 +166,13 @@ func (p *planner) key(user, holder string, key api.Credentials) {
 	}}
 	if holder == user && key.SecretKey != "" {
 		change.Old, change.New = old, key.SecretKey
-		hide(&change.Old, &change.New)
+		configtext.Hide(&change.Old, &change.New)
 		change.Warning = "its clients need the new secret"
 	}
 	reason := ""
 	switch invalid := control.CheckKey(id, key.SecretKey); {
 	case key.SecretKey == Hidden:
-		reason = lacksSecret
+		reason = configtext.LacksSecret
 	case invalid != nil:
 		reason = invalid.Error()
 	case holder == "":

@@ -12,6 +12,7 @@ import (
 	"filippo.io/age"
 	"filippo.io/age/armor"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
 )
 
@@ -129,9 +130,11 @@ func (d *Document) replaceSecrets(replace func(place, value string) string) {
 		d.Providers[name] = p
 	}
 	for name, b := range d.Buckets {
-		visit("webhook-url/"+name, &b.Webhook.URL)
-		visit("webhook-authorization/"+name, &b.Webhook.Authorization)
-		visit("webhook-secret/"+name, &b.Webhook.Secret)
+		for _, s := range bucketsettings.All() {
+			for part, secret := range sorted(s.Secrets(&b)) {
+				visit(part+"/"+name, secret)
+			}
+		}
 		d.Buckets[name] = b
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/internal/configtext"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 )
@@ -99,27 +101,16 @@ func (m *merger) mergeBuckets() {
 	leftOff := map[string][]string{}
 	for source, name := range sorted(m.Arrived) {
 		b, own := m.From.Buckets[source], m.have.Buckets[name]
-		for setting, differs := range map[string]bool{
-			"lifecycle rules": show(b.Lifecycle) != show(own.Lifecycle), "webhooks": show(b.Webhook) != show(own.Webhook),
-			"object lock and its default retention": show(b.ObjectLock) != show(own.ObjectLock),
-		} {
-			if differs {
-				leftOff[setting] = append(leftOff[setting], quoted(name))
+		for _, s := range bucketsettings.All() {
+			if title := s.About().Title; s.TakeOver(&b, own) {
+				leftOff[title] = append(leftOff[title], configtext.Quoted(name))
 			}
 		}
-		if show(b.Lifecycle) != show(own.Lifecycle) { // rules from an earlier time could delete what the other site has kept
-			own.Lifecycle = slices.Clone(own.Lifecycle)
-			for i := range own.Lifecycle {
-				own.Lifecycle[i].Off = true
-			}
-		}
-		b.Scheme, b.Snapshots, b.Lifecycle, b.Webhook = own.Scheme, own.Snapshots, own.Lifecycle, own.Webhook
-		b.ObjectLock, b.MountRetention, b.Encryption = own.ObjectLock, own.MountRetention, own.Encryption || b.Encryption
-		if b.Versioning = cmp.Or(b.Versioning, own.Versioning); m.isNamesake(b.Owner) {
+		if m.isNamesake(b.Owner) {
 			b.Owner = own.Owner
 		}
 		if name != source {
-			m.note("%s of the other cluster is %s here, so its applications need that name", subject("bucket", source), quoted(name))
+			m.note("%s of the other cluster is %s here, so its applications need that name", subject("bucket", source), configtext.Quoted(name))
 			b.Policy = renameInPolicy(b.Policy, source, name)
 		}
 		m.want.Buckets[name] = b
@@ -218,12 +209,12 @@ func (m *merger) mergeLimits() {
 	delete(own, m.Ignored)
 	defaults, inherited := m.From.Limits[api.AllUsers], api.Limits{}
 	switch {
-	case show(defaults) == "", show(defaults) == show(m.have.Limits[api.AllUsers]):
+	case configtext.Show(defaults) == "", configtext.Show(defaults) == configtext.Show(m.have.Limits[api.AllUsers]):
 	case len(own)+len(m.have.Origin.OwnProviders)+len(m.ownedHere()) == 0 && !has(m.have.Limits, api.AllUsers) && !has(m.From.Limits, rootUser):
 		m.want.Limits[api.AllUsers] = defaults
 	default:
 		inherited = defaults
-		m.note("the default limits stay this cluster's; the other cluster's hold only for its local users: %s", show(defaults))
+		m.note("the default limits stay this cluster's; the other cluster's hold only for its local users: %s", configtext.Show(defaults))
 	}
 	for _, name := range slices.Concat(namesIn(m.From.Users, nil), namesIn(m.From.Limits, m.have.Limits)) {
 		provider, _, federated := strings.Cut(name, ":")
@@ -233,7 +224,7 @@ func (m *merger) mergeLimits() {
 			m.want.Limits[name] = l
 		case has(m.From.Users, name) && has(m.want.Users, name):
 			admin, here := m.From.Users[name].Grants[api.AllBuckets] == "owner", m.want.Limits[api.AllUsers]
-			if l = inherit(l, inherited, admin); !has(m.have.Users, name) || show(inherit(l, here, admin)) != show(inherit(m.have.Limits[name], here, admin)) {
+			if l = inherit(l, inherited, admin); !has(m.have.Users, name) || configtext.Show(inherit(l, here, admin)) != configtext.Show(inherit(m.have.Limits[name], here, admin)) {
 				m.want.Limits[name] = l
 			}
 		}
@@ -268,7 +259,7 @@ func (c Cluster) Restore(t Takeover) *Plan {
 	}
 	for name, p := range c.Providers {
 		from := t.From.Providers[name]
-		if original || show(from.Settings) != show(p.Settings) ||
+		if original || configtext.Show(from.Settings) != configtext.Show(p.Settings) ||
 			slices.ContainsFunc(p.Rules, func(r Rule) bool { return !covers(from.rule(r.Claims).Grants, r.Grants) }) {
 			c.Origin.OwnProviders[name] = true
 		}

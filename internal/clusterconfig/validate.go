@@ -10,10 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/cors"
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/internal/configtext"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // normalize gives a document that a person has written the spelling of an export, so that equal settings
@@ -57,7 +56,7 @@ func (d *Document) normalize() error {
 		d.Providers[name] = p
 	}
 	for name, b := range sorted(d.Buckets) {
-		in(subject("bucket", name), b.normalize(name))
+		in(subject("bucket", name), normalizeBucket(name, &b))
 		d.Buckets[name] = b
 	}
 	return errors.Join(errs...)
@@ -76,19 +75,9 @@ func (d *Document) checkPlaceholders() (err error) {
 	return err
 }
 
-// choose replaces a value by the choice that it is in any letter case. "" is a choice only if it is listed.
-func choose(what string, value *string, choices ...string) error {
-	i := slices.IndexFunc(choices, func(choice string) bool { return strings.EqualFold(choice, *value) })
-	if i < 0 {
-		return fmt.Errorf("%s is %q: choose from %s", what, *value, strings.TrimPrefix(strings.Join(choices, ", "), ", "))
-	}
-	*value = choices[i]
-	return nil
-}
-
 func normalizeRoles(grants map[string]string, roles ...string) (err error) {
 	for bucket, role := range sorted(grants) {
-		err = cmp.Or(err, choose(subject("the role in", bucket), &role, roles...))
+		err = cmp.Or(err, configtext.Choose(subject("the role in", bucket), &role, roles...))
 		grants[bucket] = role
 	}
 	return err
@@ -108,35 +97,12 @@ func (p *Provider) normalize() (err error) {
 	return err
 }
 
-func (b *Bucket) normalize(name string) error {
+func normalizeBucket(name string, b *Bucket) (err error) {
 	if name != strings.ToLower(name) {
 		return errors.New("a bucket's name has no capital letters")
 	}
-	if b.Scheme != "" {
-		scheme, err := object.ParseScheme(strings.ToLower(b.Scheme))
-		if b.Scheme = scheme.String(); err != nil {
-			return err
-		}
-	}
-	b.Webhook.Secret = strings.TrimPrefix(b.Webhook.Secret, "whsec_")
-	err := cmp.Or(choose("compression", &b.Compression, "", "zstd", "snappy", "none"), choose("versioning", &b.Versioning, "", Enabled, Suspended),
-		choose("ownership", &b.Ownership, "", policy.OwnerEnforced, "BucketOwnerPreferred", "ObjectWriter"))
-	if b.ObjectLock != nil {
-		err = cmp.Or(err, choose("the mode of object lock", &b.ObjectLock.Mode, "", "governance", "compliance"))
-	}
-	for i := range b.ACL {
-		err = cmp.Or(err, choose("a permission", &b.ACL[i].Permission, policy.Permissions()...))
-	}
-	for _, r := range b.CORS {
-		for i := range r.AllowedMethods {
-			r.AllowedMethods[i] = strings.ToUpper(r.AllowedMethods[i])
-		}
-	}
-	if err == nil && show(b.Webhook) != "" && b.Webhook.URL == "" {
-		return errors.New("a webhook needs a url")
-	}
-	if err == nil && len(b.CORS) > 0 {
-		return cors.Check(b.CORS)
+	for _, s := range bucketsettings.All() {
+		err = cmp.Or(err, s.Validate(b))
 	}
 	return err
 }

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -164,5 +164,5 @@ func (o Operator) voidACLs(ctx context.Context, bucket string) error {
 	if err != nil {
 		return err
 	}
-	return o.SetXattr(ctx, root.ID, policy.OwnershipAttribute, clusterconfig.OwnershipXML(policy.OwnerEnforced), false, false)
+	return o.SetXattr(ctx, root.ID, policy.OwnershipAttribute, bucketsettings.OwnershipXML(policy.OwnerEnforced), false, false)
 }

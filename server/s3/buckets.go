@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/cors"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth"
@@ -95,7 +95,7 @@ func (g *Gateway) regionName() string {
 }
 
 // attrLocation is the region that a bucket was made for, where that is not this store's: whoever asked for one is told so.
-const attrLocation = clusterconfig.AttrLocation
+const attrLocation = bucketsettings.AttrLocation
 
 func (g *Gateway) regionOf(b replication.Bucket) string {
 	if at := b.Xattrs[attrLocation]; len(at) > 0 && g.region == "" {

@@ -8,7 +8,9 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
@@ -19,28 +21,21 @@ import (
 
 // Node is what these routes use of the node.
 type Node interface {
+	bucketsettings.Setters
 	Bucket(ctx context.Context, name string) (replication.Bucket, error)
 	BucketHoldings(ctx context.Context, b replication.Bucket) (replication.BucketHoldings, error)
 	Buckets(ctx context.Context) ([]replication.Bucket, error)
 	DeleteBucket(ctx context.Context, name string) error
-	Encrypts(root object.InodeID) bool
 	Happened(ctx context.Context) (bool, error)
-	HasMountRetention(root object.InodeID) bool
+	LocalControl() *control.State
 	MakeBucket(ctx context.Context, name string, o replication.BucketOptions) (replication.Bucket, error)
 	RemoveXattr(ctx context.Context, ino object.InodeID, name string) error
 	RetainedBySnapshots(ctx context.Context, bucket string) (int64, error)
 	Rewriting(ctx context.Context, b replication.Bucket) (*replication.Rewriting, error)
-	SetCompression(ctx context.Context, bucket, name string) error
-	SetEncryption(ctx context.Context, bucket string, on bool) error
-	SetLocks(ctx context.Context, bucket string, r replication.Retention) error
-	SetMountRetention(ctx context.Context, bucket string, on bool) error
 	SetQuota(ctx context.Context, bucket string, q replication.Quota) (replication.Bucket, error)
 	SetScheme(ctx context.Context, bucket string, scheme object.Scheme) (replication.Bucket, error)
-	SetVersioning(ctx context.Context, bucket string, enabled bool) error
-	SetWebhook(ctx context.Context, bucket string, h *replication.Webhook) error
 	SetXattr(ctx context.Context, ino object.InodeID, name string, value []byte, create, replace bool) error
 	Upgraded(ctx context.Context) bool
-	VersioningOf(root object.InodeID) (enabled, ever bool)
 	Webhook(root object.InodeID) *replication.Webhook
 }
 
@@ -67,16 +62,9 @@ func (s *Service) Register(handle rest.Router) {
 }
 
 func (s *Service) bucketOf(b replication.Bucket) api.Bucket {
-	out := api.Bucket{Name: api.Name(b.Name), Owner: b.Owner, Root: api.ID(b.Root), Created: b.Created, Storage: api.StorageOf(b.Scheme)}
-	if q := b.Quota; q != (replication.Quota{}) {
-		out.Quota = &api.Quota{Bytes: q.Bytes, Files: q.Inodes, SnapshotBytes: q.SnapshotBytes}
-	}
-	if enabled, ever := s.Node.VersioningOf(b.Root); enabled {
-		out.Versioning = "enabled"
-	} else if ever {
-		out.Versioning = "suspended"
-	}
-	out.Encryption, out.Compression, out.MountRetention = s.Node.Encrypts(b.Root), b.Compression, s.Node.HasMountRetention(b.Root)
+	out := api.Bucket{Name: api.Name(b.Name), Root: api.ID(b.Root), Created: b.Created}
+	bucketsettings.Stored{Root: b.Root, Owner: b.Owner, Scheme: b.Scheme, Compression: b.Compression, Xattrs: b.Xattrs, Control: s.Node.LocalControl(),
+		Quota: api.Quota{Bytes: b.Quota.Bytes, Files: b.Quota.Inodes, SnapshotBytes: b.Quota.SnapshotBytes}}.Describe(&out)
 	return out
 }
 

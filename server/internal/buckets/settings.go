@@ -3,11 +3,13 @@ package buckets
 import (
 	"context"
 	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/replication"
-	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
@@ -18,25 +20,18 @@ import (
 // patchBucket is PATCH /buckets/:bucket, which changes one setting.
 func (s *Service) patchBucket(c *gin.Context, name string) error {
 	ctx, in, err := rest.JSONMutation[api.BucketChange](c, s.IO)
-	if err == nil && in.Quota != nil {
-		if err = s.Guard.Allow(c, auth.Own, auth.Everything); object.IsKind(err, object.KindPermission) {
-			err = object.Errorf(object.KindPermission, "only an administrator can change a quota, because it also limits the bucket's owner: %w", err)
+	settings := slices.DeleteFunc(bucketsettings.All(), func(s bucketsettings.Setting) bool { return !s.InPatch(in) })
+	for _, setting := range settings {
+		if err == nil {
+			err = s.authorize(c, name, setting.About())
 		}
 	}
-	if err == nil && in.Webhook != nil {
-		if err = s.Guard.Allow(c, auth.Own, auth.Everything); object.IsKind(err, object.KindPermission) {
-			err = object.Errorf(object.KindPermission, "only an administrator can set a webhook, because the nodes can reach any address in their network: %w", err)
-		}
-	}
-	for action, requested := range map[string]bool{"s3:PutLifecycleConfiguration": in.Lifecycle != nil, "s3:PutEncryptionConfiguration": in.Encryption != nil,
-		"s3:PutBucketVersioning": in.Versioning != nil, "s3:PutBucketObjectLockConfiguration": in.MountRetention != nil || in.ObjectLock != nil} {
-		if err == nil && requested {
-			err = s.Guard.Permit(c, auth.Own, policy.Request{Action: action, Bucket: name})
-		}
+	if err == nil && len(settings) != 1 { // each is a change of its own, with the client's one token
+		err = errNotOneSetting()
 	}
 	var b replication.Bucket
 	if err == nil {
-		b, err = s.changeBucket(ctx, name, in)
+		b, err = s.changeBucket(ctx, name, settings[0], in)
 	}
 	var out api.Bucket
 	if err == nil {
@@ -49,54 +44,56 @@ func (s *Service) patchBucket(c *gin.Context, name string) error {
 	return s.IO.WriteJSON(c, http.StatusOK, out)
 }
 
-func (s *Service) changeBucket(ctx context.Context, name string, in api.BucketChange) (b replication.Bucket, err error) {
-	changes := 0
-	for _, given := range []bool{in.Storage != nil, in.Compression != nil, in.Quota != nil, in.Versioning != nil, in.ObjectLock != nil, in.MountRetention != nil, in.Encryption != nil, in.Webhook != nil, in.Lifecycle != nil} {
-		if given {
-			changes++
+// authorize checks what a setting needs beyond the owner's role.
+func (s *Service) authorize(c *gin.Context, bucket string, setting bucketsettings.Facts) (err error) {
+	if setting.AdminOnly != "" {
+		if err = s.Guard.Allow(c, auth.Own, auth.Everything); object.IsKind(err, object.KindPermission) {
+			return object.Errorf(object.KindPermission, "%s: %w", setting.AdminOnly, err)
 		}
 	}
-	switch {
-	case changes != 1: // each is a change of its own, with the client's one token
-		return b, object.Errorf(object.KindInvalid, `a request can change only one setting: give {"storage": …}, {"compression": …}, {"quota": …}, {"versioning": …}, {"object_lock": …}, {"mount_retention": …}, {"encryption": …}, {"webhook": …} or {"lifecycle": …}`)
-	case in.Lifecycle != nil:
-		err = s.setLifecycle(ctx, name, *in.Lifecycle)
-	case in.Webhook != nil:
-		err = s.setWebhook(ctx, name, in.Webhook)
-	case in.Compression != nil:
-		err = s.Node.SetCompression(ctx, name, *in.Compression)
-	case in.Encryption != nil:
-		err = s.Node.SetEncryption(ctx, name, *in.Encryption)
-	case in.ObjectLock != nil:
-		err = s.setObjectLock(ctx, name, *in.ObjectLock)
-	case in.MountRetention != nil:
-		err = s.Node.SetMountRetention(ctx, name, *in.MountRetention)
-	case in.Versioning != nil:
-		err = s.Node.SetVersioning(ctx, name, *in.Versioning)
-	case in.Quota != nil && min(in.Quota.Bytes, in.Quota.Files, in.Quota.SnapshotBytes) < 0:
-		return b, object.Errorf(object.KindInvalid, "a quota cannot be negative: omit it, or give 0, for no limit")
-	case in.Quota != nil:
-		return s.Node.SetQuota(ctx, name, replication.Quota{Bytes: in.Quota.Bytes, Inodes: in.Quota.Files, SnapshotBytes: in.Quota.SnapshotBytes})
-	default:
-		scheme, err := in.Storage.Scheme()
-		if err != nil {
-			return b, err
-		}
-		return s.Node.SetScheme(ctx, name, scheme)
+	if err != nil || setting.Action == "" {
+		return err
 	}
-	if err != nil {
-		return b, err
+	return s.Guard.Permit(c, auth.Own, policy.Request{Action: setting.Action, Bucket: bucket})
+}
+
+func errNotOneSetting() error {
+	var choices []string
+	for _, s := range bucketsettings.All() {
+		if field := s.About().PatchField; field != "" {
+			choices = append(choices, `{"`+field+`": …}`)
+		}
+	}
+	return object.Errorf(object.KindInvalid, "a request can change only one setting: give one of %s", strings.Join(choices, ", "))
+}
+
+func (s *Service) changeBucket(ctx context.Context, name string, setting bucketsettings.Setting, in api.BucketChange) (replication.Bucket, error) {
+	p := &patcher{Setters: s.Node, service: s}
+	if err := setting.Patch(ctx, p, name, in); err != nil || p.changed.Root != 0 {
+		return p.changed, err
 	}
 	return s.Node.Bucket(ctx, name)
 }
 
-func (s *Service) setObjectLock(ctx context.Context, bucket string, in api.ObjectLock) error {
-	const maxYears = 100
-	mode := map[string]object.RetentionMode{"governance": object.Governance, "compliance": object.Compliance}[in.Mode]
-	if in != (api.ObjectLock{}) && (mode == object.NoRetention || min(in.Days, in.Years) != 0 || in.Days == in.Years || in.Days > 365*maxYears || in.Years > maxYears) {
-		return object.Errorf(object.KindInvalid, "a default retention has the mode governance or compliance, and either days or years, up to %d years", maxYears)
-	}
-	return s.Node.SetLocks(ctx, bucket, replication.Retention{Mode: mode, Days: in.Days, Years: in.Years})
+// patcher is the bucketsettings.Node of one request.
+type patcher struct {
+	bucketsettings.Setters
+	service *Service
+	changed replication.Bucket // if the change has returned that
+}
+
+func (p *patcher) SetScheme(ctx context.Context, bucket string, scheme object.Scheme) (err error) {
+	p.changed, err = p.service.Node.SetScheme(ctx, bucket, scheme)
+	return err
+}
+
+func (p *patcher) SetQuota(ctx context.Context, bucket string, q api.Quota) (err error) {
+	p.changed, err = p.service.Node.SetQuota(ctx, bucket, replication.Quota{Bytes: q.Bytes, Inodes: q.Files, SnapshotBytes: q.SnapshotBytes})
+	return err
+}
+
+func (p *patcher) SetLifecycle(ctx context.Context, bucket string, rules api.LifecycleRules) error {
+	return p.service.setLifecycle(ctx, bucket, rules)
 }
 
 // webhookOf returns a bucket's webhook without its secrets, or nil unless the caller may set it:
@@ -107,21 +104,6 @@ func (s *Service) webhookOf(c *gin.Context, b replication.Bucket) *api.Webhook {
 		return nil
 	}
 	return &api.Webhook{URL: h.URL, Events: h.Events, Prefix: h.Prefix, Suffix: h.Suffix, Authorized: h.Authorization != "", Signed: len(h.Secret) > 0}
-}
-
-func (s *Service) setWebhook(ctx context.Context, bucket string, in *api.Webhook) error {
-	if in.URL == "" {
-		return s.Node.SetWebhook(ctx, bucket, nil)
-	}
-	if in.Authorized && in.Authorization == "" || in.Signed && in.Secret == "" { // the client sent back a redacted webhook
-		return object.Errorf(object.KindInvalid, "a webhook is replaced as a whole: give its authorization and secret again, or omit \"authorized\" and \"signed\"")
-	}
-	secret, err := control.ParseWebhookSecret(in.Secret)
-	if err != nil {
-		return err
-	}
-	return s.Node.SetWebhook(ctx, bucket, &replication.Webhook{URL: in.URL, Events: in.Events, Prefix: in.Prefix, Suffix: in.Suffix,
-		Authorization: in.Authorization, Secret: secret})
 }
 
 // lifecycleOf returns a bucket's rules, or nil if the caller may not see them. Unreadable rules are

@@ -3,11 +3,11 @@ package export
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -71,21 +71,8 @@ func (e *exporter) read(v *namespace.View) error {
 
 func (e *exporter) addBucket(b types.Bucket) {
 	q, _ := e.state.Quota(b.Root)
-	out := clusterconfig.Bucket{Owner: b.Owner, Scheme: b.Scheme.String(), Compression: b.Compression, Encryption: e.state.Encrypts(b.Root),
-		Quota: api.Quota{Bytes: q.Bytes, Files: q.Inodes, SnapshotBytes: q.SnapshotBytes}, Snapshots: api.SnapshotSchedule(e.schedules[b.Root])}
-	out.ReadAttributes(b.Root, b.Xattrs)
-	if v := e.state.Versioning(b.Root); v != nil {
-		if out.Versioning, out.MountRetention = clusterconfig.Suspended, v.MountRetention; v.Enabled() {
-			out.Versioning = clusterconfig.Enabled
-		}
-		if modes := [...]string{object.Governance: "governance", object.Compliance: "compliance"}; v.Locks {
-			out.ObjectLock = &api.ObjectLock{Mode: modes[v.Retain.Mode], Days: v.Retain.Days, Years: v.Retain.Years}
-		}
-	}
-	if h := e.state.Webhook(b.Root); h != nil {
-		out.Webhook = api.Webhook{URL: h.URL, Events: h.Events, Prefix: h.Prefix, Suffix: h.Suffix, Authorization: h.Authorization,
-			Secret: base64.StdEncoding.EncodeToString(h.Secret)}
-	}
+	out := bucketsettings.Stored{Root: b.Root, Owner: b.Owner, Scheme: b.Scheme, Compression: b.Compression, Xattrs: b.Xattrs, Control: e.state,
+		Quota: api.Quota{Bytes: q.Bytes, Files: q.Inodes, SnapshotBytes: q.SnapshotBytes}, Schedule: api.SnapshotSchedule(e.schedules[b.Root])}.Read()
 	e.Buckets[b.Name], e.Origin.Roots[b.Name], e.names[b.Root] = out, api.ID(b.Root), b.Name
 }
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/keep"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
@@ -348,7 +348,7 @@ func (in *intake) quota() types.Quota {
 // imposeTerms gives a target the quota and the schedule, where it has none. The ACLs of its objects
 // admit nobody until a promotion applies the source's setting.
 func (in *intake) imposeTerms(ctx context.Context, m *record) error {
-	if err := in.setSetting(ctx, m, policy.OwnershipAttribute, clusterconfig.OwnershipXML(policy.OwnerEnforced)); err != nil {
+	if err := in.setSetting(ctx, m, policy.OwnershipAttribute, bucketsettings.OwnershipXML(policy.OwnerEnforced)); err != nil {
 		return err
 	}
 	old := in.Cluster.Quota(m.Bucket)

@@ -1,0 +1,72 @@
+// Package configtext spells the values of a configuration for people, and reads their spellings.
+package configtext
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const (
+	// Hidden stands in for a secret that is not shown.
+	Hidden = "(not shown)"
+	// Exists is the value of something that is added or removed as a whole.
+	Exists = "exists"
+	// LacksSecret says why a value with a Hidden secret cannot be applied.
+	LacksSecret = "the file lacks its secret: export with --key-file, or write the secret in place of " + Hidden
+)
+
+var plainName = regexp.MustCompile(`^[\w.@+=:%*-]+$`)
+
+// Quoted returns a name so that it cannot pass for a part of the line around it.
+func Quoted(name string) string {
+	if plainName.MatchString(name) && name != Exists {
+		return name
+	}
+	return strconv.Quote(name)
+}
+
+// Show returns a value for a list of changes, or "" if it is empty. Different values have different texts.
+func Show[T any](value T) string {
+	switch v := reflect.ValueOf(value); {
+	case v.IsZero(), (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0:
+		return ""
+	case v.Kind() == reflect.String:
+		var compact bytes.Buffer
+		if text := strings.TrimSpace(v.String()); strings.HasPrefix(text, "{") && json.Compact(&compact, []byte(text)) == nil {
+			return compact.String()
+		}
+		return Quoted(v.String())
+	}
+	raw, _ := json.Marshal(value) // all types of a document can be encoded
+	return string(raw)
+}
+
+// Choose replaces a value by the choice that it is in any letter case. "" is a choice only if it is listed.
+func Choose(what string, value *string, choices ...string) error {
+	i := slices.IndexFunc(choices, func(choice string) bool { return strings.EqualFold(choice, *value) })
+	if i < 0 {
+		return fmt.Errorf("%s is %q: choose from %s", what, *value, strings.TrimPrefix(strings.Join(choices, ", "), ", "))
+	}
+	*value = choices[i]
+	return nil
+}
+
+// Hide replaces two secrets by texts that say only whether they are set, and whether they differ.
+func Hide(old, wanted *string) {
+	switch {
+	case *wanted == "":
+	case *old != "" && *old != *wanted:
+		*wanted = "(another secret)"
+	default:
+		*wanted = Hidden
+	}
+	if *old != "" {
+		*old = Hidden
+	}
+}
