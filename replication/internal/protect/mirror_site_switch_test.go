@@ -1,4 +1,4 @@
-package mirror_test
+package protect_test
 
 import (
 	"cmp"
@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/sites"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
@@ -25,7 +26,7 @@ import (
 func (s *site) addApplication(name string) api.Credentials {
 	s.t.Helper()
 	ctx, key := s.t.Context(), api.NewCredentials()
-	must(s.t, errors.Join(s.admin.AddUser(ctx, name), s.admin.ImportKey(ctx, name, key), s.admin.Grant(ctx, name, api.Grant{Bucket: bucket, Role: "write"})))
+	Must(s.t, errors.Join(s.admin.AddUser(ctx, name), s.admin.ImportKey(ctx, name, key), s.admin.Grant(ctx, name, api.Grant{Bucket: bucket, Role: "write"})))
 	return key
 }
 
@@ -53,7 +54,7 @@ func (s *site) demoteAll() error { return demoteAll(s.t.Context(), s.operator())
 func (s *site) configuration() *clusterconfig.Document {
 	s.t.Helper()
 	d, err := clusterconfig.Read(s.t.Context(), s.admin, true)
-	must(s.t, err)
+	Must(s.t, err)
 	return d
 }
 
@@ -71,7 +72,7 @@ func (s *site) interrupted(command func(context.Context, sites.Operator) error) 
 			return cmp.Or(ctx.Err(), sign(r))
 		}})})
 		if cancel(); left.Load() >= 0 {
-			must(s.t, err)
+			Must(s.t, err)
 			return
 		}
 	}
@@ -84,26 +85,26 @@ func TestInterruptedSwitchesThereAndBackCarryTheKeys(t *testing.T) {
 		promote := func(ctx context.Context, o sites.Operator) error {
 			return promoteAll(ctx, o, sites.PromoteOptions{Key: key})
 		}
-		must(t, first.sendAll())
+		Must(t, first.sendAll())
 		first.awaitSent()
 		first.demote() // a demotion of all that is called off halfway
-		must(t, first.promoteAll(sites.PromoteOptions{}))
+		Must(t, first.promoteAll(sites.PromoteOptions{}))
 		first.store(bucket, "one")
 		first.store("last-minute", "two")
 		first.interrupted(demoteAll)
 		wantError(t, checkStored(t, second.clientAs(app), bucket, "one"), "not valid")
 		second.interrupted(promote)
-		must(t, errors.Join(checkStored(t, second.clientAs(app), bucket, "one"), checkStored(t, second.admin, "last-minute", "two")))
+		Must(t, errors.Join(checkStored(t, second.clientAs(app), bucket, "one"), checkStored(t, second.admin, "last-minute", "two")))
 
 		site, err := second.admin.Site(ctx)
-		must(t, err)
+		Must(t, err)
 		rotated, err := second.admin.AddKey(ctx, "app", app.AccessKey)
-		must(t, cmp.Or(err, second.promoteAll(sites.PromoteOptions{Key: key, Configuration: site.Inbound.Promotion.Applied}))) // which must not bring the old key back
+		Must(t, cmp.Or(err, second.promoteAll(sites.PromoteOptions{Key: key, Configuration: site.Inbound.Promotion.Applied}))) // which must not bring the old key back
 		second.store(bucket, "three")
-		must(t, second.sendAll())
+		Must(t, second.sendAll())
 		second.interrupted(demoteAll)
 		first.interrupted(promote)
-		must(t, checkStored(t, first.clientAs(rotated), bucket, "three"))
+		Must(t, checkStored(t, first.clientAs(rotated), bucket, "three"))
 		wantError(t, checkStored(t, first.clientAs(app), bucket, "three"), "not valid")
 
 		first.store(bucket, "four")
@@ -116,26 +117,26 @@ func TestInterruptedSwitchesThereAndBackCarryTheKeys(t *testing.T) {
 func TestSwitchOfAllIsCalledOffAtEitherSite(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1})
-		must(t, second(source.admin.SetQuota(t.Context(), bucket, api.Quota{})))
-		must(t, source.sendAll())
+		Must(t, second(source.admin.SetQuota(t.Context(), bucket, api.Quota{})))
+		Must(t, source.sendAll())
 		wantError(t, source.promoteAll(sites.PromoteOptions{}), "is the source")
-		must(t, cmp.Or(source.demoteAll(), source.promoteAll(sites.PromoteOptions{})))
-		must(t, cmp.Or(source.demoteAll(), source.sendAll(), source.promoteAll(sites.PromoteOptions{})))
+		Must(t, cmp.Or(source.demoteAll(), source.promoteAll(sites.PromoteOptions{})))
+		Must(t, cmp.Or(source.demoteAll(), source.sendAll(), source.promoteAll(sites.PromoteOptions{})))
 		if site, err := source.admin.Site(t.Context()); site.StandsBy {
 			t.Errorf("a site that serves stands by: %v", err)
 		}
 		source.store("after-the-first", "one")
 		target.awaitStored("after-the-first", "one")
 
-		must(t, target.promoteAll(sites.PromoteOptions{Key: key}))
+		Must(t, target.promoteAll(sites.PromoteOptions{Key: key}))
 		target.store(bucket, "rehearsal")
 		source.store("after-the-second", "two")
 		wantError(t, source.sendAll(), "promoted")
 		d, err := target.operator().PlanDemotion(t.Context())
-		if must(t, err); fmt.Sprint(d.Unsent) != "[work]" {
+		if Must(t, err); fmt.Sprint(d.Unsent) != "[work]" {
 			t.Errorf("changes would leave %q", d.Unsent)
 		}
-		must(t, d.Run(t.Context(), nil))
+		Must(t, d.Run(t.Context(), nil))
 		if q := target.configuration().Buckets[bucket].Quota; q != terms().Quota {
 			t.Errorf("the target's quota is %+v", q)
 		}
@@ -150,11 +151,11 @@ func TestFailoverSaysWhatStaysBehind(t *testing.T) {
 		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1})
 		ctx, app := t.Context(), source.addApplication("app")
 		acl := fmt.Appendf(nil, `{"bucket":"%s","grants":[{"to":"%s","permission":"READ"}]}`, source.inode(""), policy.Everybody)
-		must(t, source.admin.SetXattr(ctx, source.put("public", nil).ID, policy.ListAttribute, acl, false, false))
-		must(t, errors.Join(second(source.admin.SetVersioning(ctx, bucket, true)), second(source.admin.SetObjectLock(ctx, bucket, api.ObjectLock{Mode: "compliance", Days: 1}))))
+		Must(t, source.admin.SetXattr(ctx, source.put("public", nil).ID, policy.ListAttribute, acl, false, false))
+		Must(t, errors.Join(second(source.admin.SetVersioning(ctx, bucket, true)), second(source.admin.SetObjectLock(ctx, bucket, api.ObjectLock{Mode: "compliance", Days: 1}))))
 		source.store(bucket, "one")
 		source.store("large", strings.Repeat("x", 2<<20))
-		must(t, cmp.Or(source.admin.Grant(ctx, "app", api.Grant{Bucket: "large", Role: "read"}), source.sendAll()))
+		Must(t, cmp.Or(source.admin.Grant(ctx, "app", api.Grant{Bucket: "large", Role: "read"}), source.sendAll()))
 		source.awaitSent()
 		source.store(bucket, "two")
 		source.store(bucket, "three")
@@ -162,7 +163,7 @@ func TestFailoverSaysWhatStaysBehind(t *testing.T) {
 		source.verify(target)
 		isPublic := func() bool {
 			n, err := target.admin.Resolve(ctx, bucket, "public")
-			must(t, err)
+			Must(t, err)
 			return target.configuration().Buckets[bucket].Ownership == "" && policy.KeptList(n.Xattrs[policy.ListAttribute], target.inode("").String()).Public()
 		}
 		if isPublic() {
@@ -170,11 +171,11 @@ func TestFailoverSaysWhatStaysBehind(t *testing.T) {
 		}
 
 		p, err := target.operator().PlanPromotion(ctx, sites.PromoteOptions{Key: key})
-		if must(t, err); p.AtSource.NoncurrentVersions != 2 || p.AtSource.RetainedObjects != 1 || fmt.Sprint(p.Unfinished) != "[large]" {
+		if Must(t, err); p.AtSource.NoncurrentVersions != 2 || p.AtSource.RetainedObjects != 1 || fmt.Sprint(p.Unfinished) != "[large]" {
 			t.Errorf("%+v stay, and %q are unfinished", p.AtSource, p.Unfinished)
 		}
 		wantError(t, p.Run(ctx, nil), "such as large, had no complete point")
-		if must(t, checkStored(t, target.clientAs(app), bucket, "three")); !isPublic() {
+		if Must(t, checkStored(t, target.clientAs(app), bucket, "three")); !isPublic() {
 			t.Error("the object's ACL is void after the promotion")
 		}
 
@@ -184,7 +185,7 @@ func TestFailoverSaysWhatStaysBehind(t *testing.T) {
 		target.interrupted(func(ctx context.Context, o sites.Operator) error {
 			return promoteAll(ctx, o, sites.PromoteOptions{Key: key})
 		})
-		must(t, cmp.Or(err, checkStored(t, target.clientAs(rotated), "large", "small")))
+		Must(t, cmp.Or(err, checkStored(t, target.clientAs(rotated), "large", "small")))
 	})
 }
 
@@ -192,18 +193,18 @@ func TestDrillDisturbsNeitherSite(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target, _ := newSitePair(t, simcluster.Options{Nodes: 1})
 		source.store(bucket, "one")
-		must(t, source.sendAll())
+		Must(t, source.sendAll())
 		wantError(t, source.operator().Drill(t.Context(), source.awaitSent(), "clone"), "not the target")
 		m := target.awaitState(api.MirrorReceiving)
 		target.interrupted(func(ctx context.Context, o sites.Operator) error { return o.Drill(ctx, m, "clone") })
-		must(t, checkStored(t, target.admin, "clone", "one"))
+		Must(t, checkStored(t, target.admin, "clone", "one"))
 		target.store("clone", "tested")
 		if err := target.operator().Drill(t.Context(), m, "clone"); !object.IsKind(err, object.KindBucketExists) {
 			t.Errorf("a second drill: %v", err)
 		}
 		source.store(bucket, "two")
 		target.awaitStored(bucket, "two")
-		must(t, checkStored(t, target.admin, "clone", "tested"))
+		Must(t, checkStored(t, target.admin, "clone", "tested"))
 		if m := source.awaitSent(); m.LastError != "" || strings.Contains(fmt.Sprint(target.snapshots()), "drill") {
 			t.Errorf("the mirror is %+v, and its target has %q", m, target.snapshots())
 		}
@@ -214,13 +215,13 @@ func TestUsersOfTheActiveSiteCannotHarmTheOneThatStandsBy(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		main, dr, key := newSitePair(t, simcluster.Options{Nodes: 1})
 		ctx, shared, administer := t.Context(), main.addApplication("shared"), api.Grant{Bucket: api.AllBuckets, Role: "owner"}
-		must(t, errors.Join(main.admin.Grant(ctx, "shared", administer), second(main.admin.CreateBucket(ctx, "owned", "shared")), main.sendAll()))
-		must(t, main.admin.SetPolicy(ctx, "owned", []byte(`{"Statement":[{"Effect":"Allow","Principal":{"AWS":"shared"},"Action":"s3:*","Resource":"arn:aws:s3:::owned"}]}`)))
+		Must(t, errors.Join(main.admin.Grant(ctx, "shared", administer), second(main.admin.CreateBucket(ctx, "owned", "shared")), main.sendAll()))
+		Must(t, main.admin.SetPolicy(ctx, "owned", []byte(`{"Statement":[{"Effect":"Allow","Principal":{"AWS":"shared"},"Action":"s3:*","Resource":"arn:aws:s3:::owned"}]}`)))
 		own := dr.addApplication("own")
-		must(t, dr.admin.Grant(ctx, "own", administer))
+		Must(t, dr.admin.Grant(ctx, "own", administer))
 		for _, pair := range [][2]*site{{main, dr}, {dr, main}} {
 			from, to := pair[0], pair[1]
-			must(t, errors.Join(from.sendAll(), from.demoteAll(), to.promoteAll(sites.PromoteOptions{Key: key}), second(to.clientAs(shared).Users(ctx))))
+			Must(t, errors.Join(from.sendAll(), from.demoteAll(), to.promoteAll(sites.PromoteOptions{Key: key}), second(to.clientAs(shared).Users(ctx))))
 			guest := from.clientAs(shared)
 			for what, err := range map[string]error{"ending a mirror": guest.RemoveMirror(ctx, "owned"), "adding a user": guest.AddUser(ctx, "more"),
 				"what its policy allows in S3": auth.New(from.node()).Permit(ctx, auth.Identity{User: "shared", AccessKey: shared.AccessKey}, auth.Own,
@@ -232,9 +233,9 @@ func TestUsersOfTheActiveSiteCannotHarmTheOneThatStandsBy(t *testing.T) {
 			}
 		}
 		sealed, err := dr.clientAs(shared).SealedConfiguration(ctx, "")
-		must(t, cmp.Or(err, second(dr.clientAs(own).Users(ctx))))
+		Must(t, cmp.Or(err, second(dr.clientAs(own).Users(ctx))))
 		saved, err := clusterconfig.Open(sealed, key)
-		if must(t, err); strings.Contains(string(main.configuration().JSON())+string(saved.JSON()), own.SecretKey) {
+		if Must(t, err); strings.Contains(string(main.configuration().JSON())+string(saved.JSON()), own.SecretKey) {
 			t.Error("the first site knows the key of the second's administrator")
 		}
 	})
@@ -247,12 +248,12 @@ func TestWayBackAfterTheSecondSiteHasDeletedAndExcludedBuckets(t *testing.T) {
 		main.store("released", "one")
 		main.store("stays", "two")
 		main.store(bucket, "three")
-		must(t, main.sendAll())
+		Must(t, main.sendAll())
 		dr.awaitStored("released", "one")
 		dr.awaitStored("stays", "two")
 		dr.awaitStored(bucket, "three")
 		main.awaitSent()
-		must(t, errors.Join(dr.promoteAll(sites.PromoteOptions{Key: key}), dr.admin.RemoveMirror(ctx, "released")))
+		Must(t, errors.Join(dr.promoteAll(sites.PromoteOptions{Key: key}), dr.admin.RemoveMirror(ctx, "released")))
 		wantError(t, dr.sendAll("released"), "writable at the target")
 		main.store(bucket, "unsent")
 		wantError(t, main.demoteAll(), "stay writable here: released")
@@ -260,8 +261,8 @@ func TestWayBackAfterTheSecondSiteHasDeletedAndExcludedBuckets(t *testing.T) {
 			t.Errorf("no snapshot has the unsent change: %+v", m)
 		}
 		rotated, err := dr.admin.AddKey(ctx, "app", app.AccessKey)
-		must(t, errors.Join(err, dr.sendAll("released", "stays"), dr.demoteAll(), dr.promoteAll(sites.PromoteOptions{Key: key}))) // called off
-		must(t, checkStored(t, dr.clientAs(rotated), bucket, "three"))
+		Must(t, errors.Join(err, dr.sendAll("released", "stays"), dr.demoteAll(), dr.promoteAll(sites.PromoteOptions{Key: key}))) // called off
+		Must(t, checkStored(t, dr.clientAs(rotated), bucket, "three"))
 		dr.store("new", "four")
 		main.awaitStored("new", "four")
 	})
@@ -271,9 +272,9 @@ func TestPromotionTurnsOffLifecycleRulesThatTheSourceLacks(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1, S3: true})
 		source.store(bucket, "kept")
-		must(t, source.sendAll())
+		Must(t, source.sendAll())
 		target.awaitStored(bucket, "kept")
-		must(t, second(target.admin.SetLifecycle(t.Context(), bucket, []api.LifecycleRule{{ID: "outdated", Date: time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)}})))
+		Must(t, second(target.admin.SetLifecycle(t.Context(), bucket, []api.LifecycleRule{{ID: "outdated", Date: time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)}})))
 		target.interrupted(func(ctx context.Context, o sites.Operator) error {
 			err := promoteAll(ctx, o, sites.PromoteOptions{Key: key})
 			m, _ := target.admin.Mirror(t.Context(), bucket)
@@ -282,25 +283,25 @@ func TestPromotionTurnsOffLifecycleRulesThatTheSourceLacks(t *testing.T) {
 			}
 			return err
 		})
-		must(t, checkStored(t, target.admin, bucket, "kept"))
+		Must(t, checkStored(t, target.admin, bucket, "kept"))
 	})
 }
 
 func TestPausedMirrorsSendNothingAndKeepNoCommandWaiting(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target, _ := newSitePair(t, simcluster.Options{Nodes: 1})
-		must(t, source.sendAll())
+		Must(t, source.sendAll())
 		source.store(bucket, "one")
 		target.awaitStored(bucket, "one")
-		must(t, second(source.admin.PauseJob(t.Context(), "mirrors", true)))
+		Must(t, second(source.admin.PauseJob(t.Context(), "mirrors", true)))
 		wantError(t, source.demoteAll(), "jobs resume mirrors")
 		source.store(bucket, "two")
 		time.Sleep(2 * time.Minute)
-		must(t, checkStored(t, target.admin, bucket, "one"))
+		Must(t, checkStored(t, target.admin, bucket, "one"))
 		source.awaitFailure("paused")
 
-		must(t, second(source.admin.PauseJob(t.Context(), "mirrors", false)))
-		must(t, source.demoteAll())
+		Must(t, second(source.admin.PauseJob(t.Context(), "mirrors", false)))
+		Must(t, source.demoteAll())
 		target.awaitStored(bucket, "two")
 	})
 }

@@ -1,4 +1,4 @@
-package mirror_test
+package protect_test
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/replication"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -91,7 +92,7 @@ func (s *site) tree() (found tree) {
 			return fmt.Errorf("it has moved on from %q", before)
 		}
 		if !object.IsKind(err, object.KindUnavailable) && !object.IsKind(err, object.KindTimeout) {
-			must(s.t, err)
+			Must(s.t, err)
 		}
 		return err
 	})
@@ -135,7 +136,7 @@ func (s *site) changeEveryWay(n int) {
 		s.remove(name("brief%d/sub/file", 1), name("link%d", 1))
 	}
 	s.put(name("brief%d/sub/file", 0), testrand.Bytes(uint64(n), 100))
-	must(s.t, node.LinkObject(ctx, bucket, name("brief%d/sub/file", 0), bucket, name("link%d", 0)))
+	Must(s.t, node.LinkObject(ctx, bucket, name("brief%d/sub/file", 0), bucket, name("link%d", 0)))
 	s.write("large", int64(n)*1000, testrand.Bytes(uint64(n), 5000))
 	s.write(name("moved%d/sub/file", 0), 10, []byte(name("%d", 0)))
 }
@@ -159,7 +160,7 @@ func (c changer) run(s *site, count int) {
 		case object.KindNotFound, object.KindExists, object.KindNotEmpty, object.KindLoop, object.KindIsDirectory, object.KindNotDirectory,
 			object.KindInvalid, object.KindUnavailable, object.KindTimeout:
 		default:
-			must(s.t, err)
+			Must(s.t, err)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package mirror_test
+package protect_test
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/replication"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -22,7 +23,7 @@ import (
 func (s *site) setQuota(q replication.Quota) {
 	s.t.Helper()
 	_, err := s.node().SetQuota(s.t.Context(), bucket, q)
-	must(s.t, err)
+	Must(s.t, err)
 }
 
 // reachReserve leaves a site's disks less free space than their reserve.
@@ -77,14 +78,14 @@ func (s *site) wantPromptly(change func()) {
 func TestPointBeyondTheQuotaIsNotCommittedAndGivesWay(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, single)
-		must(t, source.node().SetVersioning(t.Context(), bucket, true)) // so that its usage never shrinks
+		Must(t, source.node().SetVersioning(t.Context(), bucket, true)) // so that its usage never shrinks
 		target.setQuota(replication.Quota{Bytes: 300_000})
 		slow := settings()
 		slow.Rate = 16 << 10 // which makes the source patient
 		_, err := source.admin.SetMirror(t.Context(), bucket, slow)
-		must(t, err)
+		Must(t, err)
 		source.put("a", testrand.Bytes(1, 200_000))
-		must(t, source.node().LinkObject(t.Context(), bucket, "a", bucket, "link"))
+		Must(t, source.node().LinkObject(t.Context(), bucket, "a", bucket, "link"))
 		source.awaitSent()
 		point := source.tree()
 		source.put("a", testrand.Bytes(2, 200_000)) // the source expects that to free what "link" still has
@@ -103,7 +104,7 @@ func TestPointBeyondTheQuotaIsNotCommittedAndGivesWay(t *testing.T) {
 		target.shows(source.tree())
 		target.await("no failure", func(m api.Mirror) bool { return !m.Failing })
 
-		must(t, source.node().LinkObject(t.Context(), bucket, "a", bucket, "link"))
+		Must(t, source.node().LinkObject(t.Context(), bucket, "a", bucket, "link"))
 		source.awaitSent()
 		source.put("a", testrand.Bytes(3, 250_000))
 		source.awaitFailure("the target is full")
@@ -134,11 +135,11 @@ func TestPointWithARefusedFileGivesWay(t *testing.T) {
 		source, target := newPair(t, single)
 		source.put("large", testrand.Bytes(1, 500_000))
 		_, err := source.node().Put(t.Context(), bucket, "odd", bytes.NewReader(nil), replication.PutOptions{ETag: strings.Repeat("e", 70_000)})
-		must(t, err)
+		Must(t, err)
 		slow := settings()
 		slow.Rate = 16 << 10
 		_, err = source.admin.SetMirror(t.Context(), bucket, slow)
-		must(t, err)
+		Must(t, err)
 		source.awaitFailure(`"odd"`)
 		source.wantPromptly(func() {
 			source.remove("large")
@@ -156,7 +157,7 @@ func TestFullTargetIsPromotedAndAFullSourceIsDemoted(t *testing.T) {
 				source.changeEveryWay(0)
 				source.addMirror()
 				source.awaitSent()
-				must(t, target.node().SetEncryption(t.Context(), bucket, true)) // which a rollback must not apply to old files
+				Must(t, target.node().SetEncryption(t.Context(), bucket, true)) // which a rollback must not apply to old files
 				point := source.tree()
 				var stop *trap
 				target.link.whileClosed(func() { source.changeEveryWay(1); stop = target.link.stopAt(8) })
@@ -215,7 +216,7 @@ func TestTargetRefusesSettingsThatWouldStopIt(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, single)
 		ctx, n := t.Context(), target.node()
-		must(t, errors.Join(source.node().SetEncryption(ctx, bucket, true), n.SetEncryption(ctx, bucket, true), n.SetVersioning(ctx, bucket, true)))
+		Must(t, errors.Join(source.node().SetEncryption(ctx, bucket, true), n.SetEncryption(ctx, bucket, true), n.SetVersioning(ctx, bucket, true)))
 		source.put("a", testrand.Bytes(1, 1000))
 		source.put("b", nil)
 		source.addMirror()
@@ -232,15 +233,15 @@ func TestTargetRefusesSettingsThatWouldStopIt(t *testing.T) {
 		plain := settings()
 		plain.AllowUnencrypted = true
 		_, err = source.admin.SetMirror(ctx, bucket, plain)
-		must(t, err)
+		Must(t, err)
 		source.awaitSent()
-		must(t, n.SetEncryption(ctx, bucket, false))
+		Must(t, n.SetEncryption(ctx, bucket, false))
 		source.put("c", nil)
 		source.awaitSent()
 		target.shows(source.tree())
 
 		target.promote()
-		must(t, n.SetLocks(ctx, bucket, replication.Retention{}))
+		Must(t, n.SetLocks(ctx, bucket, replication.Retention{}))
 		_, err = target.admin.DemoteMirror(ctx, bucket)
 		wantError(t, err, "object lock")
 	})
@@ -260,7 +261,7 @@ func TestFileWithManyLinksArrives(t *testing.T) {
 				return err
 			})
 		}
-		must(t, links.Wait())
+		Must(t, links.Wait())
 		source.addMirror()
 		source.awaitSent()
 		source.rename("1", "renamed")
@@ -275,7 +276,7 @@ func TestFileWithManyLinksArrives(t *testing.T) {
 			for i := range names {
 				all.Go(func() error { return change(i) })
 			}
-			must(t, all.Wait())
+			Must(t, all.Wait())
 		}
 		source.rename("renamed", "1")
 		source.awaitSent()

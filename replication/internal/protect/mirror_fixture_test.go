@@ -1,4 +1,4 @@
-package mirror_test
+package protect_test
 
 import (
 	"bytes"
@@ -23,6 +23,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/replication"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/sse"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -33,13 +34,6 @@ const (
 	bucket = "work"
 	every  = 2 * time.Second
 )
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func wantError(t testing.TB, err error, says string) {
 	t.Helper()
@@ -59,7 +53,7 @@ type site struct {
 
 func newSite(t *testing.T, o simcluster.Options) *site {
 	keys := filepath.Join(t.TempDir(), "keys")
-	must(t, os.WriteFile(keys, []byte(sse.NewKey(time.Now())), 0o600))
+	Must(t, os.WriteFile(keys, []byte(sse.NewKey(time.Now())), 0o600))
 	configure := o.Configure
 	o.Server, o.Configure = server.Options{RequireAuth: true}, func(c *replication.Config) {
 		if c.EncryptionKeyFile = keys; configure != nil {
@@ -70,9 +64,9 @@ func newSite(t *testing.T, o simcluster.Options) *site {
 	s.admin = s.clientAs(s.RootCredentials())
 	ctx, n := t.Context(), s.node()
 	_, err := n.CreateBucket(ctx, bucket, "")
-	must(t, err)
+	Must(t, err)
 	_, err = n.SetQuota(ctx, bucket, replication.Quota{Bytes: 1 << 40})
-	must(t, errors.Join(err, n.AddUser(ctx, "far"), n.AddKey(ctx, "far", s.mirrors.AccessKey, s.mirrors.SecretKey, ""),
+	Must(t, errors.Join(err, n.AddUser(ctx, "far"), n.AddKey(ctx, "far", s.mirrors.AccessKey, s.mirrors.SecretKey, ""),
 		s.admin.Grant(ctx, "far", api.Grant{Bucket: bucket, Role: "mirror"})))
 	s.link = newLink(s)
 	return s
@@ -81,7 +75,7 @@ func newSite(t *testing.T, o simcluster.Options) *site {
 // newPair returns two sites, each of which has the other as its remote "other".
 func newPair(t *testing.T, o simcluster.Options) (source, target *site) {
 	source, target = newSite(t, o), newSite(t, o)
-	must(t, errors.Join(source.admin.SetRemote(t.Context(), "other", target.remote()), target.admin.SetRemote(t.Context(), "other", source.remote())))
+	Must(t, errors.Join(source.admin.SetRemote(t.Context(), "other", target.remote()), target.admin.SetRemote(t.Context(), "other", source.remote())))
 	return source, target
 }
 
@@ -113,7 +107,7 @@ func settings() api.MirrorSettings {
 func (s *site) addMirror() {
 	s.t.Helper()
 	_, err := s.admin.SetMirror(s.t.Context(), bucket, settings())
-	must(s.t, err)
+	Must(s.t, err)
 }
 
 func (s *site) await(what string, reached func(api.Mirror) bool) (m api.Mirror) {
@@ -149,14 +143,14 @@ func (s *site) awaitSent() api.Mirror {
 func (s *site) promote() api.Mirror {
 	s.t.Helper()
 	_, err := s.admin.PromoteMirror(s.t.Context(), bucket)
-	must(s.t, err)
+	Must(s.t, err)
 	return s.awaitState(api.MirrorPromoted)
 }
 
 func (s *site) demote() api.Mirror {
 	s.t.Helper()
 	_, err := s.admin.DemoteMirror(s.t.Context(), bucket)
-	must(s.t, err)
+	Must(s.t, err)
 	return s.awaitState(api.MirrorReceiving)
 }
 
@@ -171,7 +165,7 @@ func (s *site) crash(nodes ...*simcluster.Node) {
 		n.Start()
 	}
 	for _, n := range nodes {
-		must(s.t, n.AwaitStart())
+		Must(s.t, n.AwaitStart())
 	}
 }
 
@@ -184,7 +178,7 @@ func (s *site) verify(target *site) {
 		}
 		return nil
 	})
-	must(s.t, err)
+	Must(s.t, err)
 	for _, side := range []*site{s, target} {
 		simcluster.Eventually(s.t, "a clean check", func() error {
 			r, err := side.node().Check(s.t.Context())
@@ -285,39 +279,39 @@ func (tr *trap) await(t *testing.T, answer time.Duration) {
 func (s *site) put(key string, data []byte) *object.Inode {
 	s.t.Helper()
 	o, err := s.node().Put(s.t.Context(), bucket, key, bytes.NewReader(data), replication.PutOptions{Size: int64(len(data))})
-	must(s.t, err)
+	Must(s.t, err)
 	return o.Inode
 }
 
 func (s *site) inode(key string) object.InodeID {
 	s.t.Helper()
 	n, err := s.node().Resolve(s.t.Context(), bucket, key)
-	must(s.t, err)
+	Must(s.t, err)
 	return n.ID
 }
 
 func (s *site) write(key string, off int64, data []byte) {
 	s.t.Helper()
 	_, _, err := s.node().Write(s.t.Context(), s.inode(key), off, bytes.NewReader(data), replication.WriteOptions{Size: int64(len(data))})
-	must(s.t, err)
+	Must(s.t, err)
 }
 
 func (s *site) rename(key, to string) {
 	s.t.Helper()
-	must(s.t, s.node().RenameObject(s.t.Context(), bucket, key, bucket, to, replication.RenameFlags{}))
+	Must(s.t, s.node().RenameObject(s.t.Context(), bucket, key, bucket, to, replication.RenameFlags{}))
 }
 
 func (s *site) remove(keys ...string) {
 	s.t.Helper()
 	for _, key := range keys {
-		must(s.t, s.node().Delete(s.t.Context(), bucket, key, replication.Conditions{}))
+		Must(s.t, s.node().Delete(s.t.Context(), bucket, key, replication.Conditions{}))
 	}
 }
 
 func (s *site) snapshots() (names []string) {
 	s.t.Helper()
 	list, err := s.node().Snapshots(s.t.Context(), bucket)
-	must(s.t, err)
+	Must(s.t, err)
 	for _, snap := range list {
 		names = append(names, cmp.Or(map[bool]string{true: "mirror"}[snap.Mirror], snap.Name))
 	}

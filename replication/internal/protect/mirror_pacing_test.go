@@ -1,4 +1,4 @@
-package mirror_test
+package protect_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/replication"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -20,7 +21,7 @@ func TestLateRoundsLeaveTimeForRenames(t *testing.T) {
 		often := settings()
 		often.EverySeconds = 1
 		_, err := source.admin.SetMirror(t.Context(), bucket, often)
-		must(t, err)
+		Must(t, err)
 		source.awaitSent()
 		source.Nodes[0].Disk.SetSyncLatency(90 * time.Millisecond)
 		const exchanges = 24
@@ -28,7 +29,7 @@ func TestLateRoundsLeaveTimeForRenames(t *testing.T) {
 		for i := range exchanges {
 			source.put("a/left/f", fmt.Append(nil, i))
 			began := time.Now()
-			must(t, source.node().RenameObject(t.Context(), bucket, "a/left/", bucket, "b/right/", replication.RenameFlags{Exchange: true}))
+			Must(t, source.node().RenameObject(t.Context(), bucket, "a/left/", bucket, "b/right/", replication.RenameFlags{Exchange: true}))
 			total += time.Since(began)
 		}
 		if mean := total / exchanges; mean > 3*time.Second {
@@ -43,7 +44,7 @@ func TestLowRateOfTheRemoteUserOnlySlowsAMirror(t *testing.T) {
 		source, target := newPair(t, single)
 		const size, rate = 3 << 20, 16 << 10
 		limits := api.Limits{RequestsPerSecond: new(int64(2)), BytesPerSecond: new(int64(rate))}
-		must(t, target.admin.SetLimits(t.Context(), api.LimitsChange{User: "far", Set: limits}))
+		Must(t, target.admin.SetLimits(t.Context(), api.LimitsChange{User: "far", Set: limits}))
 		source.put("large", testrand.Bytes(1, size))
 		start := time.Now()
 		source.addMirror()

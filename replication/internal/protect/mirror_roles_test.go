@@ -1,4 +1,4 @@
-package mirror_test
+package protect_test
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/replication"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -28,7 +29,7 @@ func TestTargetIsReadOnlyAndKeepsItsOwnSnapshots(t *testing.T) {
 		source.awaitSent()
 		ctx, n, first := t.Context(), target.node(), source.tree()
 		_, err := n.CreateBucket(ctx, "beside", "")
-		must(t, err)
+		Must(t, err)
 		file, dir := target.inode("large"), target.inode("moved0/")
 		second := func(_ *object.Inode, err error) error { return err }
 		_, put := n.Put(ctx, bucket, "new/key", bytes.NewReader(nil), replication.PutOptions{})
@@ -54,7 +55,7 @@ func TestTargetIsReadOnlyAndKeepsItsOwnSnapshots(t *testing.T) {
 		target.link.whileClosed(func() { source.changeEveryWay(1); stop = target.link.stopAt(7) })
 		stop.await(t, time.Minute)
 		_, err = n.CreateSnapshot(ctx, bucket, "own") // in the middle of a transfer
-		must(t, err)
+		Must(t, err)
 		close(stop.release)
 		source.awaitSent()
 		time.Sleep(12 * time.Minute) // the mirror's own snapshot of that point is deleted
@@ -73,7 +74,7 @@ func TestTargetIsReadOnlyAndKeepsItsOwnSnapshots(t *testing.T) {
 		}
 		target.promote()
 		_, err = n.RestoreSnapshot(ctx, bucket, "own", replication.RestoreOptions{})
-		must(t, err)
+		Must(t, err)
 		wantTree(t, filesOf(target.tree()), filesOf(first))
 	})
 }
@@ -105,7 +106,7 @@ func TestPromotionRollsBackThroughCrashesAndStopsTheSource(t *testing.T) {
 
 		_, err := target.admin.PromoteMirror(t.Context(), bucket)
 		for delay := time.Millisecond; ; delay += delay/2 + time.Millisecond {
-			must(t, err)
+			Must(t, err)
 			time.Sleep(delay)
 			target.crash()
 			target.shows(point)
@@ -122,7 +123,7 @@ func TestPromotionRollsBackThroughCrashesAndStopsTheSource(t *testing.T) {
 		saved := source.demote().Saved
 		source.shows(point)
 		_, err = source.node().RestoreSnapshot(t.Context(), bucket, saved, replication.RestoreOptions{As: "unsent"})
-		must(t, err)
+		Must(t, err)
 		if o, err := source.node().Stat(t.Context(), "unsent", "file1"); err != nil || unsent["file1"] == "" || o.Inode.Size != 100_000 {
 			t.Errorf("the snapshot %q lacks the unsent changes: %v", saved, err)
 		}
@@ -140,10 +141,10 @@ func TestRollbackLeavesNoTraceAndADrillEndsWithADemotion(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, single)
 		ctx, data := t.Context(), testrand.Bytes(1, 3<<20)
-		must(t, target.node().SetVersioning(ctx, bucket, true))
+		Must(t, target.node().SetVersioning(ctx, bucket, true))
 		putAlike := func() {
 			_, err := source.node().Put(ctx, bucket, "large", bytes.NewReader(data), replication.PutOptions{Size: int64(len(data)), ETag: "same", Mtime: time.Unix(1, 0)})
-			must(t, err)
+			Must(t, err)
 		}
 		putAlike()
 		source.addMirror()
@@ -154,7 +155,7 @@ func TestRollbackLeavesNoTraceAndADrillEndsWithADemotion(t *testing.T) {
 			source.remove("large")
 			source.put("new", nil)
 			putAlike()
-			must(t, source.node().LinkObject(ctx, bucket, "large", bucket, "link")) // so that it is sent again
+			Must(t, source.node().LinkObject(ctx, bucket, "large", bucket, "link")) // so that it is sent again
 			stop = target.link.stopAt(3)                                            // the file is opened, and all hole
 		})
 		stop.await(t, time.Minute)
@@ -179,14 +180,14 @@ func TestDemotionWithoutACommonPointIsRefused(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, single)
 		_, err := source.node().CreateBucket(t.Context(), "third", "")
-		must(t, errors.Join(err, source.admin.Grant(t.Context(), "far", api.Grant{Bucket: "third", Role: "mirror"})))
+		Must(t, errors.Join(err, source.admin.Grant(t.Context(), "far", api.Grant{Bucket: "third", Role: "mirror"})))
 		source.put("file", nil)
 		first := target.link.stopAt(2)
 		source.addMirror()
 		first.await(t, time.Minute)
 		target.link.closed.Store(true)
 		close(first.release)
-		must(t, target.admin.RemoveMirror(t.Context(), bucket))
+		Must(t, target.admin.RemoveMirror(t.Context(), bucket))
 		simcluster.Eventually(t, "a mirror of its own", func() error {
 			source.link.stopAt(2)
 			_, err := target.admin.SetMirror(t.Context(), bucket, api.MirrorSettings{Remote: "other", RemoteBucket: "third", EverySeconds: 60})
@@ -195,10 +196,10 @@ func TestDemotionWithoutACommonPointIsRefused(t *testing.T) {
 		source.link.closed.Store(true)
 		target.link.closed.Store(false)
 		_, err = source.admin.DemoteMirror(t.Context(), bucket)
-		must(t, err)
+		Must(t, err)
 		source.awaitFailure("never had a complete point")
 		_, err = source.admin.PromoteMirror(t.Context(), bucket)
-		must(t, err)
+		Must(t, err)
 		source.awaitState(api.MirrorSending)
 		source.remove("file")
 	})
@@ -228,7 +229,7 @@ func TestDemotionLosesNoWriteWhileANodeFails(t *testing.T) {
 		}
 		time.Sleep(3 * time.Second)
 		_, err := source.admin.DemoteMirror(t.Context(), bucket)
-		must(t, err)
+		Must(t, err)
 		source.crash(source.Nodes[testrand.New(t).IntN(3)])
 		source.awaitState(api.MirrorReceiving)
 		writers.Wait()
@@ -263,7 +264,7 @@ func TestMirrorContinuesWithoutEachNode(t *testing.T) {
 			source.awaitSent()
 			target.shows(source.tree())
 			n.Start()
-			must(t, n.AwaitStart())
+			Must(t, n.AwaitStart())
 		}
 	})
 }
@@ -301,11 +302,11 @@ func TestRefusedMirrorsChangeNothing(t *testing.T) {
 		target.put("file", nil)
 		refused("not empty", "other", bucket)
 		target.remove("file")
-		must(t, source.admin.SetRemote(ctx, "self", source.remote()))
+		Must(t, source.admin.SetRemote(ctx, "self", source.remote()))
 		refused("its own target", "self", bucket)
-		must(t, target.admin.Grant(ctx, "far", api.Grant{Bucket: bucket, Role: "write"}))
+		Must(t, target.admin.Grant(ctx, "far", api.Grant{Bucket: bucket, Role: "write"}))
 		refused("mirror role", "other", bucket)
-		must(t, target.admin.Grant(ctx, "far", api.Grant{Bucket: bucket, Role: "mirror"}))
+		Must(t, target.admin.Grant(ctx, "far", api.Grant{Bucket: bucket, Role: "mirror"}))
 
 		older := sim.HTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/buckets" {
@@ -313,13 +314,13 @@ func TestRefusedMirrorsChangeNothing(t *testing.T) {
 			}
 			target.link.ServeHTTP(w, r)
 		}))
-		must(t, remote(func(r *api.NewRemote) { r.Endpoints = []string{older.URL} }))
+		Must(t, remote(func(r *api.NewRemote) { r.Endpoints = []string{older.URL} }))
 		refused("upgrade it", "bad", bucket)
 
-		must(t, source.node().SetEncryption(ctx, bucket, true))
+		Must(t, source.node().SetEncryption(ctx, bucket, true))
 		refused("without TLS", "bad", bucket)
 		refused("its target work is not", "other", bucket)
-		must(t, target.node().SetEncryption(ctx, bucket, true))
+		Must(t, target.node().SetEncryption(ctx, bucket, true))
 		source.put("file", testrand.Bytes(1, 100_000))
 		source.addMirror()
 		source.awaitSent()
@@ -335,7 +336,7 @@ func TestFullOrUnreachableTargetIsReported(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, single)
 		_, err := target.node().SetQuota(t.Context(), bucket, replication.Quota{Bytes: 300_000})
-		must(t, err)
+		Must(t, err)
 		source.put("a", testrand.Bytes(1, 200_000))
 		source.addMirror()
 		source.awaitSent()
@@ -359,7 +360,7 @@ func TestFullOrUnreachableTargetIsReported(t *testing.T) {
 		})
 		target.await("no lag", func(m api.Mirror) bool { return !m.Behind })
 
-		must(t, errors.Join(source.admin.RemoveMirror(t.Context(), bucket), target.admin.RemoveMirror(t.Context(), bucket)))
+		Must(t, errors.Join(source.admin.RemoveMirror(t.Context(), bucket), target.admin.RemoveMirror(t.Context(), bucket)))
 		for _, s := range []*site{source, target} {
 			simcluster.Eventually(t, "the mirror to end", func() error {
 				if list, err := s.admin.Mirrors(t.Context()); len(list)+len(s.snapshots()) > 0 || err != nil {
@@ -368,7 +369,7 @@ func TestFullOrUnreachableTargetIsReported(t *testing.T) {
 				return nil
 			})
 			s.remove("b")
-			must(t, s.node().DeleteBucket(t.Context(), bucket))
+			Must(t, s.node().DeleteBucket(t.Context(), bucket))
 		}
 	})
 }

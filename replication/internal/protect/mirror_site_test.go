@@ -1,4 +1,4 @@
-package mirror_test
+package protect_test
 
 import (
 	"cmp"
@@ -12,12 +12,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fxamacker/cbor/v2"
+	"github.com/klauspost/compress/zstd"
+
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/internal/sites"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
-	"github.com/skshohagmiah/bucketdb/replication/internal/protect/mirror"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -30,15 +33,15 @@ func terms() api.SiteTerms {
 func newSitePair(t *testing.T, o simcluster.Options) (source, target *site, key *clusterconfig.Key) {
 	source, target = newPair(t, o)
 	ctx, none := t.Context(), api.Grant{Bucket: bucket, Role: "none"}
-	must(t, errors.Join(source.admin.Grant(ctx, "far", none), target.admin.Grant(ctx, "far", none), target.admin.DeleteBucket(ctx, bucket)))
+	Must(t, errors.Join(source.admin.Grant(ctx, "far", none), target.admin.Grant(ctx, "far", none), target.admin.DeleteBucket(ctx, bucket)))
 	return source, target, acceptEachOther(source, target)
 }
 
 func acceptEachOther(a, b *site) *clusterconfig.Key {
 	key, _, err := clusterconfig.NewKey()
-	must(a.t, err)
+	Must(a.t, err)
 	for _, s := range []*site{a, b} {
-		must(s.t, s.admin.ChangeSite(s.t.Context(), api.SiteChange{Key: key.Public, Accept: new(terms())}))
+		Must(s.t, s.admin.ChangeSite(s.t.Context(), api.SiteChange{Key: key.Public, Accept: new(terms())}))
 	}
 	return key
 }
@@ -49,7 +52,7 @@ func (s *site) operator() sites.Operator { return sites.Operator{Client: s.admin
 func (s *site) sendAll(exclude ...string) error {
 	s.t.Helper()
 	out, err := s.operator().Send(s.t.Context(), api.SiteMirror{Remote: "other", EverySeconds: every.Seconds(), Exclude: exclude})
-	if must(s.t, err); out.Error != "" {
+	if Must(s.t, err); out.Error != "" {
 		return errors.New(out.Error)
 	}
 	return nil
@@ -59,10 +62,10 @@ func (s *site) sendAll(exclude ...string) error {
 func (s *site) store(bucket, text string) {
 	s.t.Helper()
 	if _, err := s.admin.CreateBucket(s.t.Context(), bucket, ""); !object.IsKind(err, object.KindBucketExists) {
-		must(s.t, err)
+		Must(s.t, err)
 	}
 	_, err := s.admin.Put(s.t.Context(), bucket, "file", strings.NewReader(text), api.PutOptions{})
-	must(s.t, err)
+	Must(s.t, err)
 }
 
 func checkStored(t *testing.T, c *api.Client, bucket, want string) error {
@@ -85,7 +88,7 @@ func (s *site) awaitStored(bucket, want string) {
 func (s *site) status() api.Cluster {
 	s.t.Helper()
 	status, err := s.admin.Cluster(s.t.Context())
-	must(s.t, err)
+	Must(s.t, err)
 	return status
 }
 
@@ -110,7 +113,7 @@ func TestSiteCoversFutureBucketsWithinTheTerms(t *testing.T) {
 		if got := fmt.Sprint(source.status().Unmirrored); got != "[{tmp-1 false } {work false }]" {
 			t.Errorf("without a mirror: %s", got)
 		}
-		must(t, errors.Join(target.operator().Accept(ctx, few), source.sendAll("tmp-*")))
+		Must(t, errors.Join(target.operator().Accept(ctx, few), source.sendAll("tmp-*")))
 		target.link.whileClosed(func() { source.store("later", "one") })
 		target.awaitStored("later", "one")
 		if schedule, err := target.admin.SnapshotSchedule(ctx, "later"); schedule != few.Schedule {
@@ -126,7 +129,7 @@ func TestSiteCoversFutureBucketsWithinTheTerms(t *testing.T) {
 			scheduled = list[i]
 			return nil
 		})
-		must(t, second(target.admin.Head(ctx, "later", api.SnapshotsDir+"/"+scheduled.Name+"/file", api.Conditions{})))
+		Must(t, second(target.admin.Head(ctx, "later", api.SnapshotsDir+"/"+scheduled.Name+"/file", api.Conditions{})))
 		wantError(t, source.admin.RemoveMirror(ctx, "later"), "--exclude later")
 		wantError(t, source.admin.RemoveRemote(ctx, "other"), "mirror of all buckets")
 
@@ -134,7 +137,7 @@ func TestSiteCoversFutureBucketsWithinTheTerms(t *testing.T) {
 		source.store(bucket, large)
 		source.store("third", "three")
 		source.awaitFailure("the target is full")
-		must(t, source.sendAll("t*"))
+		Must(t, source.sendAll("t*"))
 		wantError(t, source.demoteAll(), "the mirror of bucket work fails")
 		wantError(t, source.sendAll("tmp-*"), "accepts 2 buckets")
 		if u := source.status().Unmirrored; len(u) != 2 || !strings.Contains(u[0].Refusal, "accepts 2") || !u[1].Excluded {
@@ -144,11 +147,11 @@ func TestSiteCoversFutureBucketsWithinTheTerms(t *testing.T) {
 		wantError(t, err, "bucket third is not mirrored")
 
 		few.Buckets, few.Quota.Bytes = 3, 4<<20
-		must(t, target.operator().Accept(ctx, few))
+		Must(t, target.operator().Accept(ctx, few))
 		target.awaitStored(bucket, large)
 		target.awaitStored("third", "three")
 		_, err = source.admin.SetEncryption(ctx, "later", true)
-		must(t, err)
+		Must(t, err)
 		source.store("later", "secret")
 		target.awaitStored("later", "secret")
 		if b, err := target.admin.Bucket(ctx, "later"); !b.Encryption {
@@ -165,24 +168,24 @@ func TestDeletedBucketStaysAndIsNeverReplaced(t *testing.T) {
 		target.store("own", "the target's")
 		source.store("own", "the source's")
 		source.store(bucket, "old")
-		must(t, source.sendAll())
+		Must(t, source.sendAll())
 		target.awaitStored(bucket, "old")
 		wantError(t, source.admin.DeleteBucket(ctx, bucket), "not empty")
 		target.link.whileClosed(func() {
 			source.remove("file")
-			must(t, source.admin.DeleteBucket(ctx, bucket))
+			Must(t, source.admin.DeleteBucket(ctx, bucket))
 			source.store(bucket, "new")
 		})
 		app := source.addApplication("app")
-		must(t, source.admin.SetPolicy(ctx, bucket, []byte(`{"Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:DeleteObject","Resource":"arn:aws:s3:::work/*"}]}`)))
-		must(t, source.sendAll())
+		Must(t, source.admin.SetPolicy(ctx, bucket, []byte(`{"Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:DeleteObject","Resource":"arn:aws:s3:::work/*"}]}`)))
+		Must(t, source.sendAll())
 		target.awaitStored("work-2", "new")
 		target.awaitStored("own-2", "the source's")
 		target.await("the loss of its source", func(m api.Mirror) bool { return m.SourceGone })
 
-		must(t, target.promoteAll(sites.PromoteOptions{Key: key}))
+		Must(t, target.promoteAll(sites.PromoteOptions{Key: key}))
 		user := target.clientAs(app)
-		must(t, errors.Join(checkStored(t, target.admin, bucket, "old"), checkStored(t, target.admin, "own", "the target's"), checkStored(t, user, "work-2", "new")))
+		Must(t, errors.Join(checkStored(t, target.admin, bucket, "old"), checkStored(t, target.admin, "own", "the target's"), checkStored(t, user, "work-2", "new")))
 		wantError(t, checkStored(t, user, bucket, "old"), "may not")
 		time.Sleep(6 * time.Second) // until no node has cached the lack of a policy
 		wantError(t, user.Delete(ctx, "work-2", "file", api.Conditions{}), "policy")
@@ -195,10 +198,9 @@ func TestAcceptedUserOnlySendsIntoItsOwnTargets(t *testing.T) {
 		ctx, far := t.Context(), target.clientAs(target.mirrors)
 		_, err := target.admin.CreateBucket(ctx, "own", "")
 		source.store(bucket, "data")
-		must(t, cmp.Or(err, source.sendAll()))
+		Must(t, cmp.Or(err, source.sendAll()))
 		target.awaitStored(bucket, "data")
-		message, err := mirror.StateMessage("another")
-		must(t, err)
+		message := wireMessage(t, map[int]any{2: "another"})                                      // a source's request for the state
 		wantError(t, second(far.SendMirrorMessage(ctx, bucket, message, true)), "another mirror") // so it has been admitted
 		other := target.clientAs(target.addApplication("other"))
 		for what, err := range map[string]error{
@@ -230,34 +232,34 @@ func TestFloodOfConfigurationsLeavesEarlierOnes(t *testing.T) {
 		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1, Env: func(e *inject.Env) { e.MemTable = 0 }}) // as large as in production
 		ctx, far, app := t.Context(), target.clientAs(target.mirrors), source.addApplication("app")
 		source.store(bucket, "data")
-		must(t, source.sendAll())
+		Must(t, source.sendAll())
 		target.awaitStored(bucket, "data")
 		target.link.closed.Store(true)
 		cluster, err := hex.DecodeString(source.status().Cluster)
-		must(t, err)
+		Must(t, err)
 		generation := uint64(1)
 		send := func(size int) error {
 			junk := make([]byte, size)
 			rand.Read(junk)
-			message, err := mirror.ConfigurationMessage([16]byte(cluster), generation, junk)
-			return cmp.Or(err, second(far.SendSiteMessage(ctx, message)))
+			return second(far.SendSiteMessage(ctx, wireMessage(t, map[int]any{2: cluster, 11: junk, 13: generation})))
 		}
 		wantError(t, send(100), "restored from an old image")
 		generation, cluster[0] = 1000, ^cluster[0]
 		wantError(t, send(100), "stands by for another cluster")
 		cluster[0] = ^cluster[0]
 		for range 40 {
-			must(t, send(100))
+			Must(t, send(100))
 		}
-		must(t, send(mirror.MaxConfiguration))
-		wantError(t, send(mirror.MaxConfiguration+1), "carries up to")
+		const maxConfiguration = 1000 << 10
+		Must(t, send(maxConfiguration))
+		wantError(t, send(maxConfiguration+1), "carries up to")
 		target.crash()
 		if site, err := target.admin.Site(ctx); len(site.Configurations) != 9 {
 			t.Errorf("the target keeps %v: %v", site.Configurations, err)
 		}
 		wantError(t, second(target.admin.ReceivedConfiguration(ctx, 2)), "no configuration 2")
 		wantError(t, target.promoteAll(sites.PromoteOptions{Key: key}), "--configuration")
-		must(t, cmp.Or(target.promoteAll(sites.PromoteOptions{Key: key, Configuration: 1}), checkStored(t, target.clientAs(app), bucket, "data")))
+		Must(t, cmp.Or(target.promoteAll(sites.PromoteOptions{Key: key, Configuration: 1}), checkStored(t, target.clientAs(app), bucket, "data")))
 		wantError(t, send(100), "promoted")
 	})
 }
@@ -268,7 +270,7 @@ func TestIdleBucketsShareOneMessageAndOneEntry(t *testing.T) {
 		for i := range 30 {
 			source.store(fmt.Sprint("idle", i), "old")
 		}
-		must(t, source.sendAll())
+		Must(t, source.sendAll())
 		time.Sleep(90 * time.Second) // until each target has its first scheduled snapshot
 		costs := func() (sums [3]uint64) {
 			for i, s := range []*site{source, target} {
@@ -294,7 +296,7 @@ func TestIdleBucketsShareOneMessageAndOneEntry(t *testing.T) {
 			if name := fmt.Sprint("idle", i); i%3 != 0 {
 				source.store(name, "new")
 				time.Sleep(2 * every)
-				must(t, checkStored(t, target.admin, name, "new"))
+				Must(t, checkStored(t, target.admin, name, "new"))
 			}
 		}
 		target.link.whileClosed(func() {
@@ -312,8 +314,8 @@ func TestSeveralNodesSend(t *testing.T) {
 		leader := source.status().Partitions[object.Control].Leader
 		other := source.Nodes[slices.IndexFunc(source.Nodes, func(n *simcluster.Node) bool { return n.Name != leader })]
 		source.store(bucket, "data")
-		must(t, second(source.admin.TransferLeadership(t.Context(), source.inode("").Partition(), api.LeadershipTransfer{Node: other.Name})))
-		must(t, source.sendAll())
+		Must(t, second(source.admin.TransferLeadership(t.Context(), source.inode("").Partition(), api.LeadershipTransfer{Node: other.Name})))
+		Must(t, source.sendAll())
 		target.awaitStored(bucket, "data")
 		senders := 0
 		for range target.link.senders.Range {
@@ -331,7 +333,7 @@ func TestSeveralNodesSend(t *testing.T) {
 func TestBucketGetsOneTargetAfterACrashAtEveryMessage(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target, _ := newSitePair(t, simcluster.Options{Nodes: 1})
-		must(t, source.sendAll())
+		Must(t, source.sendAll())
 		var names []string
 		for step := range 24 {
 			name := fmt.Sprintf("new%02d", step)
@@ -361,21 +363,32 @@ func TestExistingMirrorJoinsAndExcludedBucketReturns(t *testing.T) {
 		source.awaitSent()
 		acceptEachOther(source, target)
 		before := target.link.bytes.Load()
-		must(t, source.sendAll())
+		Must(t, source.sendAll())
 		if m, sent := source.awaitSent(), target.link.bytes.Load()-before; !m.OfSite || sent > 10<<10 {
 			t.Errorf("joining took %d bytes, and the mirror is %+v", sent, m)
 		}
 
-		if must(t, source.sendAll(bucket)); len(source.snapshots()) > 0 {
+		if Must(t, source.sendAll(bucket)); len(source.snapshots()) > 0 {
 			t.Errorf("an excluded bucket has the snapshots %q", source.snapshots())
 		}
 		source.remove("gone/large")
 		source.store(bucket, "new")
-		must(t, source.sendAll())
+		Must(t, source.sendAll())
 		source.awaitSent()
 		source.verify(target)
 		if target.wantBuckets(bucket); !strings.Contains(fmt.Sprint(target.snapshots()), "replaced-") {
 			t.Errorf("none of %q keeps what the new copy has replaced", target.snapshots())
 		}
 	})
+}
+
+// wireMessage encodes a message of the mirror's protocol, version 1, from its fields by CBOR key.
+func wireMessage(t *testing.T, fields map[int]any) []byte {
+	t.Helper()
+	fields[1] = 1
+	plain, err := cbor.Marshal(fields)
+	Must(t, err)
+	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
+	Must(t, err)
+	return z.EncodeAll(plain, nil)
 }

@@ -1,4 +1,4 @@
-package mirror_test
+package protect_test
 
 import (
 	"bytes"
@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/replication"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -37,16 +38,16 @@ func customerKey() *replication.Encryption {
 func (s *site) putSecret(key string) {
 	s.t.Helper()
 	_, err := s.node().Put(s.t.Context(), bucket, key, strings.NewReader(key), replication.PutOptions{Size: int64(len(key)), Encryption: customerKey()})
-	must(s.t, err)
+	Must(s.t, err)
 }
 
 func (s *site) wantSecret(in, key, content string) {
 	s.t.Helper()
 	r, err := s.node().OpenObject(s.t.Context(), in, key)
-	must(s.t, err)
+	Must(s.t, err)
 	defer r.Close()
 	var got bytes.Buffer
-	must(s.t, r.Unlock(customerKey().Key))
+	Must(s.t, r.Unlock(customerKey().Key))
 	if err := r.WriteRange(s.t.Context(), &got, 0, r.Inode().Size); err != nil || got.String() != content {
 		s.t.Errorf("%s/%s has %q, want %q: %v", in, key, &got, content, err)
 	}
@@ -86,9 +87,9 @@ func TestFailbackKeepsCustomerKeyObjects(t *testing.T) {
 		first.wantSecret(bucket, "untouched", "untouched")
 		first.wantSecret(bucket, "moved/secret", "renamed/secret")
 		first.verify(second)
-		must(t, first.admin.RemoveMirror(t.Context(), bucket))
+		Must(t, first.admin.RemoveMirror(t.Context(), bucket))
 		_, err := first.node().RestoreSnapshot(t.Context(), bucket, m.CustomerKeySnapshot, replication.RestoreOptions{As: "kept"})
-		must(t, err)
+		Must(t, err)
 		for _, key := range []string{"removed/secret", "replaced", "later/secret"} {
 			first.wantSecret("kept", key, key)
 		}
@@ -102,21 +103,21 @@ type version struct{ id, content string }
 func (s *site) versions() map[string][]version {
 	s.t.Helper()
 	page, err := s.node().Versions(s.t.Context(), bucket, replication.VersionOptions{})
-	must(s.t, err)
+	Must(s.t, err)
 	all := map[string][]version{}
 	for _, v := range page.Versions {
 		if v.Marker || v.Inode.Type != object.TypeRegular {
 			continue
 		}
 		r, err := s.node().OpenVersion(s.t.Context(), bucket, v.Key, v.ID)
-		must(s.t, err)
+		Must(s.t, err)
 		if v.Inode.SSE.Customer() {
-			must(s.t, r.Unlock(customerKey().Key))
+			Must(s.t, r.Unlock(customerKey().Key))
 		}
 		var content bytes.Buffer
 		err = r.WriteRange(s.t.Context(), &content, 0, v.Inode.Size)
 		r.Close()
-		must(s.t, err)
+		Must(s.t, err)
 		all[v.Key] = append(all[v.Key], version{v.ID, content.String()})
 	}
 	return all
@@ -128,7 +129,7 @@ func TestFailbackKeepsTheVersionsOfTheFirstSite(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				first, second := newPair(t, single)
 				first.put("null", []byte("from before versioning"))
-				must(t, first.node().SetVersioning(t.Context(), bucket, true))
+				Must(t, first.node().SetVersioning(t.Context(), bucket, true))
 				first.put("replaced", []byte("draft"))
 				for _, key := range []string{"replaced", "removed", "patched", "renamed", "tree/sub/file", "dir/file", "untouched"} {
 					first.put(key, []byte(key))
@@ -190,7 +191,7 @@ func TestVersioningThatIsEnabledAfterADemotionKeepsTheSitesFiles(t *testing.T) {
 		first.addMirror()
 		first.awaitSent()
 		first.switchTo(second)
-		must(t, first.node().SetVersioning(t.Context(), bucket, true))
+		Must(t, first.node().SetVersioning(t.Context(), bucket, true))
 		second.remove("key")
 		second.switchTo(first)
 		if got := first.versions()["key"]; len(got) != 1 || got[0].content != "own" {
@@ -204,7 +205,7 @@ func TestSearchForLostVersions(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		c := changer{testrand.New(t)}
 		first, second := newPair(t, simcluster.Options{Nodes: 1, LargeDirectory: 4 * c.IntN(2)})
-		must(t, first.node().SetVersioning(t.Context(), bucket, true))
+		Must(t, first.node().SetVersioning(t.Context(), bucket, true))
 		c.run(first, 80)
 		for range 5 {
 			first.putSecret(c.dir() + c.pick("g", "secret"))
@@ -243,7 +244,7 @@ func TestSearchForLostVersions(t *testing.T) {
 func TestSettlingSurvivesCrashes(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		first, second := newPair(t, single)
-		must(t, first.node().SetVersioning(t.Context(), bucket, true))
+		Must(t, first.node().SetVersioning(t.Context(), bucket, true))
 		const rounds = 8
 		for i := range rounds {
 			first.put(fmt.Sprint(i, "/sub/file"), testrand.Bytes(uint64(i), 20_000))
@@ -277,14 +278,14 @@ func TestSettlingSurvivesCrashes(t *testing.T) {
 func TestSettlingResumesInALargeRemoval(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		first, second := newPair(t, single)
-		must(t, first.node().SetVersioning(t.Context(), bucket, true))
+		Must(t, first.node().SetVersioning(t.Context(), bucket, true))
 		const files = 300
 		each := func(change func(key string) error) {
 			var all errgroup.Group
 			for i := range files {
 				all.Go(func() error { return change(fmt.Sprint("dir/", i)) })
 			}
-			must(t, all.Wait())
+			Must(t, all.Wait())
 		}
 		each(func(key string) error {
 			_, err := first.node().Put(t.Context(), bucket, key, strings.NewReader(key), replication.PutOptions{Size: int64(len(key))})
@@ -312,7 +313,7 @@ func TestCalledOffSwitchResumesAndAnUnfinishedOneIsReported(t *testing.T) {
 		limited := settings()
 		limited.Rate = 1 << 20
 		_, err := first.admin.SetMirror(t.Context(), bucket, limited)
-		must(t, err)
+		Must(t, err)
 		first.awaitSent()
 		if m := first.demote(); m.Remote != "" {
 			t.Errorf("a target shows a target: %+v", m)
@@ -320,7 +321,7 @@ func TestCalledOffSwitchResumesAndAnUnfinishedOneIsReported(t *testing.T) {
 		second.await("a report of the unfinished switch", func(m api.Mirror) bool { return m.SourceDemoted && m.Behind })
 
 		_, err = first.admin.PromoteMirror(t.Context(), bucket)
-		must(t, err)
+		Must(t, err)
 		if m := first.awaitState(api.MirrorSending); m.MirrorSettings != limited {
 			t.Errorf("the settings are %+v", m.MirrorSettings)
 		}
@@ -332,18 +333,18 @@ func TestCalledOffSwitchResumesAndAnUnfinishedOneIsReported(t *testing.T) {
 		first.demote()
 		second.promote()
 		_, err = first.admin.PromoteMirror(t.Context(), bucket) // both sites are writable
-		must(t, err)
+		Must(t, err)
 		first.awaitFailure("has been promoted")
 
 		first.demote() // by mistake: it was a drill
 		_, err = first.admin.PromoteMirror(t.Context(), bucket)
-		must(t, err)
+		Must(t, err)
 		first.awaitFailure("has been promoted")
 		second.demote()
 		first.awaitSent()
 
 		first.demote()
-		must(t, first.admin.RemoveRemote(t.Context(), "other"))
+		Must(t, first.admin.RemoveRemote(t.Context(), "other"))
 		first.promote()
 	})
 }
@@ -356,7 +357,7 @@ func TestDemotionIsPreviewedAndADrillIsReportedBetweenRounds(t *testing.T) {
 		source.addMirror()
 		source.awaitSent()
 		_, err := source.admin.SetMirror(ctx, bucket, daily)
-		must(t, err)
+		Must(t, err)
 		target.await("the new interval", func(m api.Mirror) bool { return m.EverySeconds == daily.EverySeconds })
 		previews := func(s *site, want api.MirrorDemotion) {
 			t.Helper()
@@ -372,7 +373,7 @@ func TestDemotionIsPreviewedAndADrillIsReportedBetweenRounds(t *testing.T) {
 		previews(source, api.MirrorDemotion{RollsBack: true})
 		previews(target, api.MirrorDemotion{RollsBack: true})
 		source.put("work", nil)
-		must(t, target.node().SetXattr(ctx, target.inode(""), "user.drill", []byte("x"), false, false))
+		Must(t, target.node().SetXattr(ctx, target.inode(""), "user.drill", []byte("x"), false, false))
 		previews(source, api.MirrorDemotion{RollsBack: true, Unsent: true})
 		previews(target, api.MirrorDemotion{RollsBack: true, Unsent: true})
 		advice := source.awaitFailure("has been promoted").LastError
@@ -396,7 +397,7 @@ func TestFailbackKeepsVersionsWhateverTheClocks(t *testing.T) {
 		t.Run(fmt.Sprint("rolled back: ", rolledBack), func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				first, second := newPair(t, single)
-				must(t, first.node().SetVersioning(t.Context(), bucket, true))
+				Must(t, first.node().SetVersioning(t.Context(), bucket, true))
 				first.put("file", []byte("first site"))
 				first.Nodes[0].Host.SetWallClockAhead(-5 * time.Minute)
 				first.addMirror()

@@ -1,4 +1,4 @@
-package mirror_test
+package protect_test
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/replication"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -27,23 +28,23 @@ func TestEverythingArrives(t *testing.T) {
 		ctx, n := t.Context(), source.node()
 		_, err := n.Put(ctx, bucket, "d/object\xff\n", bytes.NewReader([]byte("text")), replication.PutOptions{Size: 4, RawKey: true, ContentType: "text/x",
 			ETag: "0123-7", Meta: map[string]string{"colour": "red"}, Mode: 0o4751, UID: 7, GID: 8, Mtime: time.Unix(5, 6)})
-		must(t, err)
+		Must(t, err)
 		source.put("empty", nil)
 		source.put("dir/", nil)
 		source.put("parts", testrand.Bytes(1, 5<<20))
 		sparse := source.put("sparse", []byte("head")).ID
 		source.write("sparse", 3<<20, testrand.Bytes(2, 100_000))
 		_, err = n.SetAttr(ctx, sparse, replication.SetAttr{Size: new(int64(8 << 20))})
-		must(t, err)
+		Must(t, err)
 		acl := []byte("\x02\x00\x00\x00\x01\x00\x07\x00\xff\xff\xff\xff\x02\x00\x04\x00\x09\x00\x00\x00\x04\x00\x05\x00\xff\xff\xff\xff" +
 			"\x10\x00\x05\x00\xff\xff\xff\xff\x20\x00\x00\x00\xff\xff\xff\xff")
-		must(t, errors.Join(n.LinkObject(ctx, bucket, "sparse", bucket, "d/second"), n.SetXattr(ctx, sparse, "user.a", []byte{0, 1}, false, false),
+		Must(t, errors.Join(n.LinkObject(ctx, bucket, "sparse", bucket, "d/second"), n.SetXattr(ctx, sparse, "user.a", []byte{0, 1}, false, false),
 			n.SetXattr(ctx, sparse, "system.posix_acl_access", acl, false, false),
 			n.SetXattr(ctx, source.inode("d/"), "system.posix_acl_default", acl, false, false)))
 		for name, node := range map[string]replication.NewNode{"link": {Type: object.TypeSymlink, Target: "../x"}, "pipe": {Type: object.TypeFIFO},
 			"device": {Type: object.TypeBlockDevice, Rdev: 0x0801}} {
 			_, _, err := n.Create(ctx, source.inode("dir/"), name, node, true)
-			must(t, err)
+			Must(t, err)
 		}
 		source.addMirror()
 		source.awaitSent()
@@ -64,7 +65,7 @@ func TestEverythingArrives(t *testing.T) {
 func TestVersionsAndCustomerKeysAreLeftOutAndCounted(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, single)
-		must(t, source.node().SetVersioning(t.Context(), bucket, true))
+		Must(t, source.node().SetVersioning(t.Context(), bucket, true))
 		source.put("file", []byte("one"))
 		source.put("file", []byte("two"))
 		source.addMirror()
@@ -73,7 +74,7 @@ func TestVersionsAndCustomerKeysAreLeftOutAndCounted(t *testing.T) {
 		want := source.tree()
 		_, err := source.node().Put(t.Context(), bucket, "secret", bytes.NewReader([]byte("s")),
 			replication.PutOptions{Size: 1, Encryption: &replication.Encryption{Key: testrand.Bytes(1, 32)}})
-		must(t, err)
+		Must(t, err)
 		if got := source.awaitSent().LeftOut; got != (api.MirrorLeftOut{CustomerKeyObjects: 1, NoncurrentVersions: 2}) {
 			t.Errorf("left out: %+v", got)
 		}
@@ -93,7 +94,7 @@ func TestRoundsSendOnlyWhatChanged(t *testing.T) {
 				return err
 			})
 		}
-		must(t, puts.Wait())
+		Must(t, puts.Wait())
 		source.addMirror()
 		source.awaitSent()
 		sends := func(what string, limit int64, change func()) {
@@ -109,7 +110,7 @@ func TestRoundsSendOnlyWhatChanged(t *testing.T) {
 		sends("a write of 4 KiB", 8<<10, func() { source.write("large", 5<<20, testrand.Bytes(2, 4096)) })
 		sends("renaming a directory", 3<<10, func() { source.rename("dir/", "elsewhere/dir/") })
 		sends("renaming a file", 3<<10, func() { source.rename("large", "elsewhere/large") })
-		sends("a link", 3<<10, func() { must(t, source.node().LinkObject(t.Context(), bucket, "elsewhere/large", bucket, "link")) })
+		sends("a link", 3<<10, func() { Must(t, source.node().LinkObject(t.Context(), bucket, "elsewhere/large", bucket, "link")) })
 		sends("a megabyte of text", 8<<10, func() { source.put("text", bytes.Repeat([]byte("text"), 1<<18)) })
 		point := source.awaitSent().Snapshot
 		sends("an idle round", 300, func() {})
@@ -127,7 +128,7 @@ func TestRateLimitsATransferThatResumesInAFile(t *testing.T) {
 		limited, start := settings(), time.Now()
 		limited.Rate = rate
 		_, err := source.admin.SetMirror(t.Context(), bucket, limited)
-		must(t, err)
+		Must(t, err)
 		source.await("half of the file", func(m api.Mirror) bool { return target.link.bytes.Load() > size/2 })
 		if took := time.Since(start); took < (size/2/rate-2)*time.Second {
 			t.Errorf("half of the file has taken only %v", took)
@@ -152,7 +153,7 @@ func TestTransferResumesAfterBothSidesHaveGrown(t *testing.T) {
 		target.link.whileClosed(func() { source.changeEveryWay(1); stop = target.link.stopAt(5) })
 		stop.await(t, time.Minute)
 		for _, s := range []*site{source, target} {
-			must(t, s.admin.Grow(t.Context(), 8))
+			Must(t, s.admin.Grow(t.Context(), 8))
 			s.AwaitPlan()
 		}
 		close(stop.release)
