@@ -172,6 +172,7 @@ func logsOfUses(t *testing.T, n *Node, uses []func(*testing.T, *Node)) (partitio
 // recordFixture uses the features of the newest protocol, and saves the logs and their outcome.
 func recordFixture(t *testing.T) {
 	cfg := ConfigWithKey(t)
+	cfg.Env.MemTable = 0
 	cfg.Partitions = 2
 	partitions := logsOfUses(t, OpenNode(t, cfg), usesOfProtocol23())
 	text, err := json.MarshalIndent(partitions, "", " ")

@@ -25,6 +25,7 @@ func TestOpenUpgradeLogsNoNewField(t *testing.T) {
 func wantNoNewField(t *testing.T, protocol uint64) {
 	sim.Run(t, func(t *testing.T) {
 		previous, cfg := SchemaOf(t, protocol), ConfigWithKey(t)
+		cfg.Env.MemTable = 0
 		cfg.Partitions, cfg.Env.Protocol = 2, protocol
 		n := SwitchTo(t, OpenNode(t, cfg), formats.Protocol)
 		Must(t, errors.Join(n.Parts.Coord.Require(t.Context(), formats.Mirrors), n.HoldUpgrade(t.Context(), true)))

@@ -38,7 +38,7 @@ func (c *Trio) excuse(err error) bool {
 	return c.excused <= most
 }
 
-// NewTrio is a crew with the bucket "box" and three replicas of everything.
+// NewTrio is a Trio with the bucket "box" and three replicas of everything.
 func NewTrio(t *testing.T) *Trio {
 	t.Helper()
 	c := &Trio{T: t, Rng: testrand.New(t), Nodes: Members(t, 3, func(_ int, cfg *Config) {

@@ -107,6 +107,7 @@ func PutUnencrypted(t *testing.T, n *Node, key string) object.InodeID {
 }
 
 // UseWritesAcrossAnEncryption moves files into an encrypted bucket while they are being written.
+// It runs after UseEncryptedArrivals, which creates the buckets.
 func UseWritesAcrossAnEncryption(t *testing.T, n *Node) {
 	for _, name := range []string{"write", "ranges", "draft"} {
 		p := Arrangement{T: t, Node: n, F: PutUnencrypted(t, n, name)}
@@ -122,6 +123,7 @@ func UseWritesAcrossAnEncryption(t *testing.T, n *Node) {
 }
 
 // UseEncryptedTree moves a directory into an encrypted bucket, and waits for its encryption.
+// It runs after UseEncryptedArrivals, which creates the buckets.
 func UseEncryptedTree(t *testing.T, n *Node) {
 	PutUnencrypted(t, n, "moved/f")
 	PutUnencrypted(t, n, "moved/sub/f")

@@ -16,6 +16,11 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
+// memTable is a quarter of the default, because clearing that is the largest cost of opening a node.
+// The limit of an entry shrinks with it, and logs are trimmed sooner. A test that depends on either
+// sets Env.MemTable to 0.
+const memTable = 4 << 20
+
 // NewConfig returns the configuration of a single node with new directories and small chunks.
 func NewConfig(t testing.TB) Config {
 	dir := t.TempDir()
@@ -37,7 +42,9 @@ func NewConfig(t testing.TB) Config {
 // NewEnv is a new host of t's simulation. Benchmarks get the real network and clocks.
 func NewEnv(t testing.TB) inject.Env {
 	if sim.Active(t) {
-		return sim.Net(t).NewHost().Env()
+		env := sim.Net(t).NewHost().Env()
+		env.MemTable = memTable
+		return env
 	}
 	return inject.Env{WALSegment: 1 << 20, ChunkGroups: testGroups}
 }
@@ -74,10 +81,11 @@ func NewNode(t testing.TB) (*Node, context.Context) {
 	return n, t.Context()
 }
 
-// NodeOf is a node of few partitions, so that what meets in one partition does.
+// NodeOf is a node of few partitions, so that what meets in one partition does. Its entries
+// can be as large as in production.
 func NodeOf(t *testing.T, parts int) (*Node, context.Context) {
 	cfg := NewConfig(t)
-	cfg.Partitions = parts
+	cfg.Partitions, cfg.Env.MemTable = parts, 0
 	return NodeWith(t, cfg)
 }
 

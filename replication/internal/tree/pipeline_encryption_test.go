@@ -13,8 +13,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// The functions below follow useEncryptedArrivals.
-
 func returnBeforeRelabeling(t *testing.T, n *Node) {
 	ctx, returned := t.Context(), make(chan struct{})
 	_, err := n.Put(ctx, "safe", "out/sub/", strings.NewReader(""), replication.PutOptions{})

@@ -34,7 +34,7 @@ func TestEmptyingAPrefixSkipsEarlierDeletions(t *testing.T) {
 		"versions of one key": {versioned: true, key: func(int) string { return "dir/hot" }, take: takeVersion},
 	} {
 		SimulateCase(t, name, func(t *testing.T) {
-			n, ctx := NewNode(t)
+			n, ctx := NodeOf(t, 8)
 			if tc.versioned {
 				Must(t, n.SetVersioning(ctx, "box", true))
 			}
