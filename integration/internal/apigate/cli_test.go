@@ -18,8 +18,9 @@ import (
 )
 
 func TestCommandLineIsKept(t *testing.T) {
+	var all commandLine // each command costs a process, so the releases are probed together
 	eachRelease(t, func(t *testing.T, release released.Release) {
-		cli := releasedCLI(t, release)
+		cli := describedRelease(t, release).CommandLine
 		if len(cli.Commands) < 40 || len(cli.ConfigKeys) < 40 {
 			t.Fatalf("the reference has only %d commands and %d config keys", len(cli.Commands), len(cli.ConfigKeys))
 		}
@@ -28,15 +29,15 @@ func TestCommandLineIsKept(t *testing.T) {
 				"sync --max-delete", "mount --notify", "mount --token-file")
 		}
 		t.Logf("%d commands, %d config keys", len(cli.Commands), len(cli.ConfigKeys))
-		report(t, newProber(t).breaks(cli))
+		all.add(cli)
 	})
+	report(t, newProber(t).breaks(all))
 }
 
 func TestEnvironmentVariablesAreKept(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release released.Release) {
-		r := must(t, sources)[release]
-		r.variables.require(t, "environment variable BUCKETDB_ROOT_USER")
-		report(t, r.environment)
+		describedRelease(t, release).Source.Variables.require(t, "environment variable BUCKETDB_ROOT_USER")
+		report(t, must(t, sources)[release].environment)
 	})
 }
 
@@ -71,6 +72,24 @@ type command struct {
 }
 
 type flag struct{ Name, Shorthand, Type string }
+
+// add adds what another release has.
+func (cli *commandLine) add(other commandLine) {
+	cli.ConfigKeys, cli.MountOptions = union(cli.ConfigKeys, other.ConfigKeys), union(cli.MountOptions, other.MountOptions)
+	for _, c := range other.Commands {
+		i := slices.IndexFunc(cli.Commands, func(known command) bool { return slices.Equal(known.Path, c.Path) })
+		if i < 0 {
+			cli.Commands = append(cli.Commands, c)
+			continue
+		}
+		known := &cli.Commands[i]
+		known.Aliases, known.Flags = union(known.Aliases, c.Aliases), union(known.Flags, c.Flags)
+	}
+}
+
+func union[T comparable](list, more []T) []T {
+	return append(list, slices.DeleteFunc(slices.Clone(more), func(v T) bool { return slices.Contains(list, v) })...)
+}
 
 // names spells each command, alone and with each of its flags.
 func (cli commandLine) names() names {
@@ -150,9 +169,13 @@ func (p *prober) flagProbes(c command, f flag) []probe {
 		"int": {"-2147483649"}, "int32": {"-2147483648"}, "int64": {"-2147483649"},
 		"duration": {"1m30s"}, "SIZE": {"4096", "4MiB"}, "OPTIONS": {"ro"},
 		"DURATION": {"1m30s", "7d"}, "PATTERN": {"*.tmp"}, "N": {"0", "2147483648"},
+		"LIMIT": {"unlimited", "inherit"}, "LIMITS": {"buckets=5,quota=10G,public=no"},
 	}[f.Type]
 	if !ok {
 		p.t.Fatalf("no sample value for --%s of type %s", f.Name, f.Type)
+	}
+	if f.Name == "keep-within" && f.Type == "DURATION" { // which takes no minutes
+		values = []string{"36h", "7d"}
 	}
 	spellings := []string{"--" + f.Name}
 	if f.Shorthand != "" {

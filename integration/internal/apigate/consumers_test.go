@@ -8,6 +8,7 @@ import (
 	"go/token"
 	"go/types"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -18,69 +19,64 @@ import (
 
 func TestReleasedExamplesAndExternalTestsCompile(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release released.Release) {
-		r := must(t, sources)[release]
-		r.consumerDirs.require(t, ".", "examples/go", "fs", "replication/steward")
-		report(t, r.consumers)
+		dirs := names{}
+		for dir := range describedRelease(t, release).Source.Consumers {
+			dirs[dir] = true
+		}
+		dirs.require(t, ".", "examples/go", "fs", "replication/steward")
+		report(t, must(t, sources)[release].consumers)
 	})
 }
 
-// consumerBreaks type-checks the release's examples and external tests against the current packages.
+// describeConsumers type-checks a module's examples and external tests against its own packages.
 //
-// Some of those tests use helpers from export_test.go, or libraries that only tests import. Neither
-// is loaded, so an error counts only where the release's own packages do not produce one.
-func consumerBreaks(release, current *module) (dirs names, breaks []string, err error) {
-	dirs = names{}
-	before, after := newImporter(release), newImporter(current)
-	followInternalMoves(release, before, after)
-	for _, p := range release.packages {
-		dir, err := filepath.Rel(release.dir, p.Dir)
+// Some of those tests use internal packages, helpers from export_test.go, or libraries that only
+// tests import. None of these is loaded, so it returns the positions of the errors by directory.
+func describeConsumers(m *module) (map[string]names, error) {
+	expected, imports := map[string]names{}, newImporter(m)
+	for _, p := range m.packages {
+		dir, err := filepath.Rel(m.dir, p.Dir)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		fset := token.NewFileSet()
-		files, err := parseConsumer(fset, release.dir, dir)
+		files, err := parseConsumer(fset, m.dir, dir)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		if len(files) == 0 {
 			continue
 		}
-		dirs[dir] = true
-		expected := map[token.Pos]bool{}
-		for _, e := range typeErrors(fset, files, before) {
-			expected[e.Pos] = true
+		expected[dir] = names{}
+		for _, e := range typeErrors(fset, files, imports) {
+			expected[dir][positionOf(e)] = true
 		}
-		for _, e := range typeErrors(fset, files, after) {
+	}
+	return expected, nil
+}
+
+func positionOf(e types.Error) string { return filepath.Base(e.Fset.Position(e.Pos).String()) }
+
+// consumerBreaks type-checks the release's examples and external tests against the current packages.
+// An error counts only where the release's own packages do not produce one.
+func consumerBreaks(release sourceDescription, current *module) (breaks []string, err error) {
+	imports := newImporter(current)
+	for dir, expected := range release.Consumers {
+		fset := token.NewFileSet()
+		files, err := parseConsumer(fset, release.dir, dir)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range typeErrors(fset, files, imports) {
 			// Dropping a third-party dependency is not a break.
-			dropped := strings.HasPrefix(e.Msg, "could not import ") && !release.owns(strings.Fields(e.Msg)[3])
-			if !expected[e.Pos] && !dropped {
+			dropped := strings.HasPrefix(e.Msg, "could not import ") && !current.owns(strings.Fields(e.Msg)[3])
+			if !expected[positionOf(e)] && !dropped {
 				breaks = append(breaks, strings.TrimPrefix(e.Error(), release.dir+"/"))
 			}
 		}
 	}
-	return dirs, breaks, nil
-}
-
-// followInternalMoves lets the release's tests import internal packages whose paths are gone, since
-// no other module can depend on those. A new package of the same name stands in, if there is exactly
-// one. Otherwise neither side has the package, so its uses are not compared.
-func followInternalMoves(release *module, before, after importer) {
-	added := map[string][]*types.Package{}
-	for path, p := range after {
-		if release.owns(path) && before[path] == nil {
-			added[p.Name()] = append(added[p.Name()], p)
-		}
-	}
-	for _, p := range release.packages {
-		if importable(p) || after[p.PkgPath] != nil {
-			continue
-		}
-		if moved := added[p.Name]; len(moved) == 1 {
-			after[p.PkgPath] = moved[0]
-		} else {
-			delete(before, p.PkgPath)
-		}
-	}
+	slices.Sort(breaks)
+	return breaks, nil
 }
 
 // parseConsumer parses the example program or the external tests in a directory of the module.
@@ -109,13 +105,14 @@ func typeErrors(fset *token.FileSet, files []*ast.File, imports types.Importer) 
 	return errs
 }
 
-// importer serves a module's packages and those that they import.
+// importer serves a module's packages and those that they import. It leaves out the internal ones,
+// which may move and change.
 type importer map[string]*types.Package
 
 func newImporter(m *module) importer {
 	loaded := importer{}
 	packages.Visit(m.packages, nil, func(p *packages.Package) {
-		if p.Types != nil && p.Types.Complete() {
+		if p.Types != nil && p.Types.Complete() && !isInternal(p.PkgPath) {
 			loaded[p.PkgPath] = p.Types
 		}
 	})

@@ -1,7 +1,7 @@
 // Package apigate tests that the working tree still offers everything that each release did.
 //
-// Each reference is derived from the release's own source or binary when the tests run, so there is
-// no list to update. Additions, aliases and deprecations pass; removals fail.
+// What a release offers was recorded from its source and its binary, and is in testdata; see
+// description_test.go. Additions, aliases and deprecations pass; removals fail.
 //
 //	goapi_test.go     exported Go names, by apidiff
 //	consumers_test.go the release's examples and external tests compile against the working tree

@@ -66,9 +66,11 @@ func TestSourceGatesReportBreaks(t *testing.T) {
 func compareFixture(t *testing.T, edit func(string) string) sourceReport {
 	source, err := os.ReadFile("testdata/release.txtar")
 	check(t, err)
-	r, err := compareSources(extract(t, source), extract(t, []byte(edit(string(source)))))
+	release, err := describeSource(extract(t, source))
 	check(t, err)
-	return r
+	reports, err := compareSources(extract(t, []byte(edit(string(source)))), release)
+	check(t, err)
+	return reports[0]
 }
 
 func extract(t *testing.T, archive []byte) (dir string) {

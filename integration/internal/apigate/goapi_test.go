@@ -1,6 +1,8 @@
 package apigate
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"go/token"
 	"go/types"
@@ -9,18 +11,19 @@ import (
 	"testing"
 
 	"golang.org/x/exp/apidiff"
+	"golang.org/x/tools/go/gcexportdata"
 
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 )
 
 func TestExportedGoAPIIsCompatible(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release released.Release) {
-		r := must(t, sources)[release]
-		r.exported.require(t, "server/api.Client")
+		exported := describedRelease(t, release).Source.Exported
+		exported.require(t, "server/api.Client")
 		if !release.Before(released.Third) {
-			r.exported.require(t, "server/api.Mirror", "server/api.ProviderSettings", "server/api.WithGrant")
+			exported.require(t, "server/api.Mirror", "server/api.ProviderSettings", "server/api.WithGrant")
 		}
-		report(t, r.api)
+		report(t, must(t, sources)[release].api)
 	})
 }
 
@@ -30,23 +33,40 @@ const (
 	hiddenMark   = "x·"
 )
 
-// apiBreaks returns the incompatible changes to importable packages. Both modules are unusable afterwards.
-func apiBreaks(release, current *module) (breaks []string) {
-	before, after := flatten(release), flatten(current)
+// flatPath is the import path of a flattened module.
+const flatPath = "flat"
+
+// exportAPI encodes the importable declarations, and the types in them. It leaves m's types unusable.
+func exportAPI(m *module) ([]byte, error) {
+	var data bytes.Buffer
+	err := gcexportdata.Write(&data, token.NewFileSet(), flatten(m))
+	return data.Bytes(), err
+}
+
+func importAPI(data []byte) (*types.Package, error) {
+	return gcexportdata.Read(bytes.NewReader(data), token.NewFileSet(), map[string]*types.Package{}, flatPath)
+}
+
+// apiBreaks returns the incompatible changes between two results of exportAPI.
+func apiBreaks(release, current []byte) (breaks []string, err error) {
+	before, errBefore := importAPI(release)
+	after, errAfter := importAPI(current)
+	if err := errors.Join(errBefore, errAfter); err != nil {
+		return nil, err
+	}
 	for _, c := range apidiff.Changes(before, after).Changes {
 		if !c.Compatible {
 			breaks = append(breaks, c.Message)
 		}
 	}
 	breaks = append(breaks, addedInterfaceMethods(before, after)...)
-	breaks = append(breaks, importPaths(release).missingFrom(importPaths(current))...)
 	unmark := strings.NewReplacer(exportedMark, "", hiddenMark, "")
 	for i, b := range breaks {
 		breaks[i] = unmark.Replace(b)
 	}
 	breaks = slices.DeleteFunc(breaks, isNewProtocol)
 	slices.Sort(breaks)
-	return slices.Compact(breaks)
+	return slices.Compact(breaks), nil
 }
 
 // isNewProtocol reports whether a change is a rise of the newest protocol version, which is how a
@@ -86,7 +106,7 @@ func importPaths(m *module) names {
 // changed wherever it is used, and does not compare its members. Within one package the move is a
 // rename, which apidiff accepts while it still compares fields and methods.
 func flatten(m *module) *types.Package {
-	flat := types.NewPackage(m.path, "flat")
+	flat := types.NewPackage(flatPath, flatPath)
 	for _, p := range m.packages {
 		scope := p.Types.Scope()
 		for _, name := range scope.Names() {

@@ -27,16 +27,17 @@ const startTimeout = time.Minute
 func TestRoutesAndMetricsAreKept(t *testing.T) {
 	var current names
 	eachRelease(t, func(t *testing.T, release released.Release) {
-		binary, err := release.Binary(t.Context())
-		check(t, err)
-		before := scrapeNode(t, binary)
+		before := describedRelease(t, release).Served
 		before.require(t, "route PUT /objects/{}/{}", "node metric bucketdb_ready (gauge)",
 			`node metric bucketdb_http_requests_total{route="PutObject"}`, "mount metric bucketdb_mount_cache_bytes (gauge)")
 		if !release.Before(released.Third) {
 			before.require(t, "route POST /buckets/{}/mirror/promote", "route POST /login/session", "route POST /cluster/partitions")
 		}
+		if !release.Before(released.Fourth) {
+			before.require(t, "route POST /cluster/upgrade/finish", "route PATCH /cluster/site", "route GET /cluster/jobs")
+		}
 		if current == nil {
-			current = scrapeNode(t, must(t, currentBinary))
+			current = scrapeNode(t, must(t, currentBinary), describedRelease(t, released.Latest).Served)
 		}
 		report(t, before.missingFrom(current))
 	})
@@ -46,9 +47,7 @@ func TestRoutesAndMetricsAreKept(t *testing.T) {
 // such as --notify. TestMetricsCatalogue uses those, and keeps the catalogue equal to what it sees.
 func TestCataloguedMetricsAreKept(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release released.Release) {
-		source, err := release.Source(t.Context())
-		check(t, err)
-		before := cataloguedMetrics(t, source)
+		before := describedRelease(t, release).Catalogued
 		before.require(t, "metric bucketdb_ready (gauge)", "label route of metric bucketdb_http_requests_total")
 		if !release.Before(released.Third) {
 			before.require(t, "label bucket of metric bucketdb_mirror_lag_seconds", "metric bucketdb_mount_notify_calls_total (counter)")
@@ -99,8 +98,9 @@ func TestHTTPGateReportsBreaks(t *testing.T) {
 		"bucketdb_a (untyped)", "bucketdb_b (gauge)", `bucketdb_c{state="up"}`)
 }
 
-// scrapeNode runs a node and a mount of it, and returns their routes and metrics.
-func scrapeNode(t *testing.T, binary string) names {
+// scrapeNode runs a node and a mount of it, and returns their routes and metrics. It waits for the
+// expected ones, since some series appear only once a background job has started.
+func scrapeNode(t *testing.T, binary string, expected names) names {
 	node, err := harness.NewNode(binary, t.TempDir())
 	check(t, err)
 	s3 := must(t, harness.FreeAddress)
@@ -116,7 +116,13 @@ func scrapeNode(t *testing.T, binary string) names {
 	addMetrics(t, found, "node", node.URL())
 	url, stop := startMount(t, binary, node.URL())
 	defer stop()
-	addMetrics(t, found, "mount", url)
+	_ = harness.Poll(t.Context(), startTimeout, func() error { // the caller reports what is missing
+		if addMetrics(t, found, "mount", url); len(expected.missingFrom(found)) == 0 {
+			return nil
+		}
+		addMetrics(t, found, "node", node.URL())
+		return errors.New("not all have appeared")
+	})
 	return found
 }
 
@@ -173,7 +179,11 @@ func addMetrics(t *testing.T, found names, process, url string) {
 		found[fmt.Sprintf("%s metric %s (%s)", process, name, strings.ToLower(family.GetType().String()))] = true
 		for _, metric := range family.GetMetric() {
 			for _, label := range metric.GetLabel() {
-				found[fmt.Sprintf("%s metric %s{%s=%q}", process, name, label.GetName(), label.GetValue())] = true
+				value := label.GetValue()
+				if name == "bucketdb_build_info" { // each release has its own
+					value = "*"
+				}
+				found[fmt.Sprintf("%s metric %s{%s=%q}", process, name, label.GetName(), value)] = true
 			}
 		}
 	}

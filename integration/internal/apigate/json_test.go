@@ -15,22 +15,27 @@ import (
 
 func TestJSONFieldsAreKept(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release released.Release) {
-		r := must(t, sources)[release]
-		r.jsonFields.require(t, "server/api.Problem kind")
+		fields := names{}
+		for name, shape := range describedRelease(t, release).Source.JSON {
+			for path := range shape {
+				fields[name+" "+path] = true
+			}
+		}
+		fields.require(t, "server/api.Problem kind")
 		if release == released.First { // an unexported type, which has since been renamed
-			r.jsonFields.require(t, "replication.factSheet usage.TotalBytes")
+			fields.require(t, "replication.factSheet usage.TotalBytes")
 		}
 		if !release.Before(released.Third) {
-			r.jsonFields.require(t, "server/api.Mirror lag_seconds", "server/api.Session session_token", "server/api.Growth partitions")
+			fields.require(t, "server/api.Mirror lag_seconds", "server/api.Session session_token", "server/api.Growth partitions")
 		}
-		report(t, r.json)
+		report(t, must(t, sources)[release].json)
 	})
 }
 
 // jsonField is what a reader of JSON relies on.
 type jsonField struct {
-	kind     string // string, integer, number, boolean, array, object or any
-	optional bool   // omitted when empty
+	Kind     string // string, integer, number, boolean, array, object or any
+	Optional bool   `json:",omitempty"` // omitted when empty
 }
 
 // jsonShape holds the fields of a type by path, such as "nodes[].id".
@@ -39,13 +44,8 @@ type jsonShape map[string]jsonField
 // jsonBreaks compares each JSON type of the release with its successor. That is the type of the same
 // name, through aliases. If the name is gone, it is the JSON type that lacks the fewest of its fields,
 // so unexported types may be renamed and moved.
-func jsonBreaks(release, current *module) (fields names, breaks []string) {
-	fields = names{}
-	declared, candidates := declaredTypes(current), jsonShapes(current)
-	for name, want := range jsonShapes(release) {
-		for path := range want {
-			fields[name+" "+path] = true
-		}
+func jsonBreaks(release, candidates map[string]jsonShape, declared map[string]types.Type) (breaks []string) {
+	for name, want := range release {
 		var lost []string
 		if successor, ok := declared[name]; ok {
 			lost = want.lostIn(shapeOf(successor))
@@ -59,7 +59,7 @@ func jsonBreaks(release, current *module) (fields names, breaks []string) {
 		}
 	}
 	slices.Sort(breaks)
-	return fields, breaks
+	return breaks
 }
 
 func (s jsonShape) closest(candidates map[string]jsonShape) (name string, lost []string) {
@@ -77,9 +77,9 @@ func (s jsonShape) lostIn(current jsonShape) (lost []string) {
 		switch got, ok := current[path]; {
 		case !ok:
 			lost = append(lost, fmt.Sprintf("field %q is missing", path))
-		case got.kind != want.kind:
-			lost = append(lost, fmt.Sprintf("field %q changed from %s to %s", path, want.kind, got.kind))
-		case got.optional && !want.optional:
+		case got.Kind != want.Kind:
+			lost = append(lost, fmt.Sprintf("field %q changed from %s to %s", path, want.Kind, got.Kind))
+		case got.Optional && !want.Optional:
 			lost = append(lost, fmt.Sprintf("field %q is now omitted when empty", path))
 		}
 	}

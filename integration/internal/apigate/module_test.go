@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/tools/go/packages"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
@@ -64,35 +63,65 @@ func (m *module) product() []*packages.Package {
 
 // importable reports whether other modules can import p.
 func importable(p *packages.Package) bool {
-	return p.Name != "main" && len(p.Syntax) > 0 && !strings.Contains(p.PkgPath+"/", "/internal/")
+	return p.Name != "main" && len(p.Syntax) > 0 && !isInternal(p.PkgPath)
 }
 
-// sourceReport is the result of the gates that read source code.
-type sourceReport struct {
-	api, consumers, json, environment []string // breaks
+func isInternal(path string) bool { return strings.Contains(path+"/", "/internal/") }
 
-	// The references, for tests to confirm that they are not empty.
-	exported, consumerDirs, jsonFields, variables names
+// sourceDescription is what the gates need to know of a release's source.
+type sourceDescription struct {
+	Packages, Exported, Variables names
+	JSON                          map[string]jsonShape // by type
+	// Consumers has the directories with examples or external tests, and for each the positions of the
+	// errors that those have even with the release's own packages.
+	Consumers map[string]names
+
+	goAPI []byte // the export data of the flattened module
+	dir   string // has the source
 }
 
-// compareSources runs all source gates on one load of each version, since loading is their main cost.
-func compareSources(releaseDir, currentDir string) (r sourceReport, err error) {
-	var release, current *module
-	var g errgroup.Group
-	g.Go(func() (err error) { release, err = loadModule(releaseDir); return err })
-	g.Go(func() (err error) { current, err = loadModule(currentDir); return err })
-	if err := g.Wait(); err != nil {
-		return r, err
+func describeSource(dir string) (d sourceDescription, err error) {
+	m, err := loadModule(dir)
+	if err != nil {
+		return d, err
 	}
-	if r.consumerDirs, r.consumers, err = consumerBreaks(release, current); err != nil {
-		return r, err
+	d = sourceDescription{dir: dir, Packages: importPaths(m), Exported: exportedNames(m), Variables: environmentVariables(m), JSON: jsonShapes(m)}
+	if d.Consumers, err = describeConsumers(m); err != nil {
+		return d, err
 	}
-	r.jsonFields, r.json = jsonBreaks(release, current)
-	r.variables = environmentVariables(release)
-	r.environment = r.variables.missingFrom(environmentVariables(current))
-	r.exported = exportedNames(release)
-	r.api = apiBreaks(release, current) // last: it modifies the types
-	return r, nil
+	d.goAPI, err = exportAPI(m)
+	return d, err
+}
+
+// sourceReport has the breaks that the gates find in the source.
+type sourceReport struct{ api, consumers, json, environment []string }
+
+// compareSources runs all source gates on one load of a module, since loading is their main cost.
+func compareSources(dir string, releases ...sourceDescription) ([]sourceReport, error) {
+	current, err := loadModule(dir)
+	if err != nil {
+		return nil, err
+	}
+	reports := make([]sourceReport, len(releases))
+	variables, declared, shapes := environmentVariables(current), declaredTypes(current), jsonShapes(current)
+	for i, release := range releases {
+		reports[i] = sourceReport{json: jsonBreaks(release.JSON, shapes, declared), environment: release.Variables.missingFrom(variables)}
+		if reports[i].consumers, err = consumerBreaks(release, current); err != nil {
+			return nil, err
+		}
+	}
+	goAPI, err := exportAPI(current) // last: it modifies the types
+	if err != nil {
+		return nil, err
+	}
+	for i, release := range releases {
+		breaks, err := apiBreaks(release.goAPI, goAPI)
+		if err != nil {
+			return nil, err
+		}
+		reports[i].api = append(breaks, release.Packages.missingFrom(importPaths(current))...)
+	}
+	return reports, nil
 }
 
 // sources compares each release with the working tree.
@@ -101,15 +130,21 @@ var sources = sync.OnceValues(func() (map[released.Release]sourceReport, error) 
 	if err != nil {
 		return nil, err
 	}
-	reports := map[released.Release]sourceReport{}
+	var releases []sourceDescription
 	for _, release := range released.All() {
-		dir, err := release.Source(context.Background())
+		d, err := readDescription(release)
 		if err == nil {
-			reports[release], err = compareSources(dir, current)
+			d.Source.dir, err = release.Source(context.Background())
 		}
 		if err != nil {
 			return nil, err
 		}
+		releases = append(releases, d.Source)
 	}
-	return reports, nil
+	list, err := compareSources(current, releases...)
+	reports := map[released.Release]sourceReport{}
+	for i, r := range list {
+		reports[released.All()[i]] = r
+	}
+	return reports, err
 })
