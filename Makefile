@@ -9,7 +9,7 @@ STATIC = CGO_ENABLED=$(if $(findstring -race,$(GOFLAGS)),1,0) GOFLAGS="-trimpath
 SOAK   = AWS_EC2_METADATA_DISABLED=true $(STATIC) run ./integration/internal/soak -budget $(BUDGET) $(if $(SEED),-seed $(SEED))
 KERNELS = CGO_ENABLED=0 $(GO) run -trimpath ./integration/internal/kernels $(if $(filter 1,$(KVM)),-kvm)
 
-.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem test-kernels test-kernels-smoke test-kubernetes slowest failures full full-nemesis full-rest full-exercise search search-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
+.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem test-kernels test-kernels-smoke test-kubernetes slowest failures full full-releases full-nemesis full-rest full-exercise search search-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
 
 ## run: build, start a node on ./data, mount it at ./mnt, until Ctrl-C
 run: build
@@ -89,7 +89,7 @@ failures:
 ## full: tests at their full sizes, for BUDGET; SEED repeats a run. full-PART spends all of BUDGET on one part.
 full: go setup-ecosystem
 	@$(SOAK)
-full-nemesis full-exercise: go setup
+full-releases full-nemesis full-exercise: go setup
 	@$(SOAK) -part $(@:full-%=%)
 full-rest: go setup-ecosystem
 	@$(SOAK) -part rest
@@ -118,12 +118,11 @@ check-format:
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go' 2>/dev/null || find . -name '*.go')); \
 	  if [ -n "$$unformatted" ]; then echo "run gofmt -w on:" $$unformatted; exit 1; fi
 check-vet:
-	@$(STATIC) vet -tags guest,kubernetes ./...
+	@$(STATIC) vet -tags guest,kubernetes,full ./...
 # These two use the packages that vet has compiled.
 check-static: check-vet
-	@$(STATIC) tool staticcheck -tags guest,kubernetes ./...
+	@$(STATIC) tool staticcheck -tags guest,kubernetes,full ./...
 check-gates: check-vet
-	@$(STATIC) run ./integration/internal/prepare
 	@$(STATIC) test -vet=off -count=1 ./integration/layers ./integration/internal/apigate
 
 ## bench: this build beside the latest release, go-fuse's loopback and installed peers, as a tenant, on one node and on three; ARGS are flags

@@ -12,8 +12,6 @@ import (
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
-
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 )
 
 // neverBare runs f, and fails if a container that started meanwhile could have got anything but a
@@ -126,8 +124,7 @@ mount --bind "$1/a b" "$2".spare/0; rmdir "$1"/{gone,link}; ln -s "a b" "$1"/lin
 
 // The driver and the mounter are replaced separately, and a rollback returns only the driver.
 func TestCSIVolumesPassBetweenReleases(t *testing.T) {
-	t.Parallel()
-	earlier := releasedBinary(t, released.Latest)
+	earlier := previousBinary(t)
 	m := newCSIMachine(t)
 	m.binary = earlier
 	m.start(m.node.URL())

@@ -77,12 +77,16 @@ func TestEcosystemChartRefusesWhatWouldBreakVolumes(t *testing.T) {
 	need.Command(t, "helm")
 	root, err := harness.Root()
 	check(t, err)
-	earlier, err := released.Latest.Source(t.Context())
-	if err != nil {
-		need.Skip(t, "the git history lacks the releases: %v", err)
+	sources := []string{root}
+	for _, release := range []released.Release{released.Third, released.Latest} {
+		source, err := release.Source(t.Context())
+		if err != nil {
+			need.Skip(t, "the git history lacks the releases: %v", err)
+		}
+		sources = append(sources, source)
 	}
 	const secure = "tlsSecret=cert,csi.caSecret=ca,encryptionKeySecret=keys"
-	for _, source := range []string{root, earlier} {
+	for _, source := range sources {
 		chart := filepath.Join(source, "deploy/helm/bucketdb")
 		live := map[string]jsonMap{"": installed(t, chart, ""), secure: installed(t, chart, secure)}
 		for _, c := range []struct{ from, change, want string }{

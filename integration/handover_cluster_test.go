@@ -8,14 +8,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
-// Only the last endpoint can fence a crashed worker, and a mount of the release waits for the lock.
+// A mount of the release waits for the lock. Beside 0.3.0, only the last endpoint can fence a worker.
 func TestHandoverKeepsALockInAHalfUpgradedClusterThatLosesANode(t *testing.T) {
 	need.FUSE(t)
-	old := releasedBinary(t, released.Latest)
+	old := previousBinary(t)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Binary: old, Args: []string{"-partitions", "2"}})
 	upgraded := c.Nodes[2]
 	check(t, upgraded.Stop())
@@ -41,7 +40,7 @@ func TestHandoverKeepsALockInAHalfUpgradedClusterThatLosesANode(t *testing.T) {
 // The last endpoint might be able to fence, but is away.
 func TestWritebackMountOfReleasedNodesWorksAfterACrash(t *testing.T) {
 	n := newNode(t)
-	n.Binary = releasedBinary(t, released.Latest)
+	n.Binary = previousBinary(t)
 	check(t, n.Start(t.Context()))
 	cli(t, n, "mb", "box")
 	away, err := harness.FreeAddress()

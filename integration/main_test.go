@@ -39,8 +39,8 @@ func runTests(m *testing.M) int {
 			err = os.Setenv(binaryEnv, path)
 		}
 		// A selection of tests may need no release, so there the first that does builds it.
-		if flag.Parse(); err == nil && flag.Lookup("test.run").Value.String() == "" {
-			err = released.Prepare(context.Background(), os.Stderr, testing.Short())
+		if flag.Parse(); err == nil && !testing.Short() && flag.Lookup("test.run").Value.String() == "" {
+			err = released.Prepare(context.Background(), os.Stderr, released.Latest)
 		}
 		if err != nil {
 			panic(err)
@@ -49,9 +49,9 @@ func runTests(m *testing.M) int {
 	return isolate.Run(m, isolate.Order{First: []string{
 		"TestSiteIsLostAndRebuilt", "TestReleasedSplitDirectoryOpensWhole", "TestMirrorsWorkWithPreviousRelease", "TestSingleNodeUpgradesAndReturns",
 		"TestFailover", "TestNodesComeAndGo", "TestOpenFileOfAnotherMount", "TestLinearizable", "TestAwayNodeCatchesUp",
-		"TestLinearizableDelegations", "TestLinearizableCompetition", "TestUpgrade", "TestUpgradeFromFirstRelease",
-		"TestUpgradeFromSecondRelease", "TestReleasedDataOpensWhole", "TestDataOfFirstReleaseOpensWhole",
-		"TestDataOfSecondReleaseOpensWhole", "TestAnyTwoKilled", "TestShardsOnProcesses",
+		"TestLinearizableDelegations", "TestLinearizableCompetition", "TestUpgrade",
+		"TestReleasedDataOpensWhole", "TestHeldUpgradeOfPreviousReleaseStaysOpen",
+		"TestArchivedStoreOpensWhole", "TestAnyTwoKilled", "TestShardsOnProcesses",
 		"TestWebhookOfEveryDoor", "TestEcosystemRelease", "TestEcosystemVersity", "TestEcosystemS3Clients",
 	}, Alone: []string{"TestUpgradeAndReturn"}})
 }

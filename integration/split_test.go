@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -16,8 +14,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
-	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -102,64 +98,6 @@ func (f *flatBucket) isSplit() bool {
 		partitions[object.InodeID(o.Inode).Partition()] = true
 	}
 	return len(partitions) > 1
-}
-
-// TestReleasedDirectoryIsSplitUnderReleasedMounts upgrades a cluster with a large directory, in which
-// mounts of the release keep creating and renaming files while it is split.
-func TestReleasedDirectoryIsSplitUnderReleasedMounts(t *testing.T) {
-	need.FUSE(t)
-	oldBinary := releasedBinary(t, released.Second)
-	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Binary: oldBinary})
-	f, keys := newFlatBucket(t, c), flatKeys("", splitFrom, false)
-	batched := f.fill(keys[:splitFrom-splitFrom/32], false) // which is much quicker than a PUT for each
-	f.send(keys[len(batched):], f.put)
-	upgrade := func(n *harness.Node) {
-		check(t, n.Stop())
-		n.Binary = bin(t)
-		check(t, n.Start(t.Context()))
-		check(t, c.Settled(t.Context(), n, 3, settleTime))
-	}
-	upgrade(c.Nodes[0])
-	upgrade(c.Nodes[1])
-	// Each load creates its files in the large directory, and renames them out of it.
-	mounts := []*mountLoad{
-		startMountLoad(t, "old", mountWithBinary(t, oldBinary, c.Endpoints(0), mountLoadBucket)),
-		startMountLoad(t, "old-writeback", mountWithBinary(t, oldBinary, c.Endpoints(1), mountLoadBucket, "--writeback")),
-	}
-	awaitProgress(t, mounts)
-	upgrade(c.Nodes[2]) // no split begins before this
-	eventually(t, "the split", f.isSplit)
-	awaitProgress(t, mounts)
-	for i, m := range mounts {
-		m.verifyVisibleTo(t, mounts[i^1])
-	}
-	for _, m := range mounts {
-		m.stop()
-		m.verifyStored(t, c.Nodes[2])
-	}
-
-	keys = slices.Sorted(slices.Values(append(keys, "old", "old-writeback")))
-	for i, m := range mounts {
-		entries, err := os.ReadDir(m.root)
-		check(t, err)
-		if !slices.EqualFunc(entries, keys, func(e os.DirEntry, key string) bool { return e.Name() == key }) {
-			t.Fatalf("the %s mount lists %d names, want %d", m.name, len(entries), len(keys))
-		}
-		sh(t, m.root, `echo new > "$1" && mv "$1" moved && ln moved linked && mkdir made && mv made other && rmdir other && rm moved && mv linked "$1"`, keys[i])
-		wantFileBytes(t, filepath.Join(m.root, keys[i]), []byte("new\n"))
-		eventually(t, "the mount's changes", func() bool {
-			o, err := f.clients[2].Head(t.Context(), mountLoadBucket, keys[i], api.Conditions{})
-			return err == nil && o.Size == 4
-		})
-	}
-	// A mount of this build queues there, and the old ones see that.
-	queueing := mountWithBinary(t, bin(t), c.Endpoints(2), mountLoadBucket, "--writeback").Dir
-	sh(t, queueing, `ls >/dev/null && for i in $(seq 40); do echo $i > t$i && mv t$i queued$i; done && rm queued1? "$1"`, keys[2])
-	for _, m := range mounts {
-		wantFileBytes(t, filepath.Join(m.root, "queued40"), []byte("40\n"))
-		sh(t, m.root, `! test -e queued19`)
-	}
-	verifyInvariants(t, c.Nodes)
 }
 
 // cpu returns the processor time that each node spends during a call, in µs, and the time of the call.

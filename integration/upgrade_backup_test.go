@@ -47,7 +47,7 @@ func (b *releasedBackup) writeFull(t *testing.T, s *gateStore, records []*writte
 	check(t, err)
 	f := bucketFixture(s, historyBucket)
 	for _, key := range []string{"changed", "deleted", "unchanged"} {
-		f.put(t, key, seededBytes(key, 20_000))
+		f.put(t, key, f.seeded(key, 20_000))
 	}
 	b.create(t, s, records)
 
@@ -60,8 +60,8 @@ func (b *releasedBackup) writeFull(t *testing.T, s *gateStore, records []*writte
 
 func (b *releasedBackup) writeIncremental(t *testing.T, s *gateStore, records []*writtenRecord) {
 	f := bucketFixture(s, historyBucket)
-	f.put(t, "added", seededBytes("added", 20_000))
-	f.put(t, "changed", seededBytes("changed again", 20_000))
+	f.put(t, "added", f.seeded("added", 20_000))
+	f.put(t, "changed", f.seeded("changed again", 20_000))
 	check(t, s.rest.Delete(t.Context(), historyBucket, "deleted", api.Conditions{}))
 	b.create(t, s, records)
 }
@@ -71,7 +71,7 @@ func (b *releasedBackup) verify(t *testing.T, cluster *gateStore, records []*wri
 	cluster.run(t, "backup", "check", b.dir)
 
 	// The new node has a master key of its own: a backup must not depend on the cluster's.
-	s := &gateStore{release: cluster.release, restored: true, keyFile: filepath.Join(t.TempDir(), "keys"), s3Address: addresses(t, 1)[0]}
+	s := &gateStore{upgradeBase: cluster.upgradeBase, archived: cluster.archived, restored: true, keyFile: filepath.Join(t.TempDir(), "keys"), s3Address: addresses(t, 1)[0]}
 	writeMasterKey(t, bin(t), s.keyFile)
 	s.connect(t, startNode(t, "-partitions", "2", "-s3", s.s3Address, "--encryption-key-file", s.keyFile))
 	records = restorableRecords(records)
@@ -98,6 +98,6 @@ func wantSeededObjects(t *testing.T, f recordFixture, seeds map[string]string) {
 	t.Helper()
 	f.wantKeys(t, slices.Sorted(maps.Keys(seeds))...)
 	for key, seed := range seeds {
-		f.wantObject(t, key, seededBytes(seed, 20_000))
+		f.wantObject(t, key, f.seeded(seed, 20_000))
 	}
 }

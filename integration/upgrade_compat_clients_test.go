@@ -24,12 +24,6 @@ import (
 // This file shows that this build's clients work with nodes of the previous release, and that the
 // release can use what those clients leave on their machine.
 
-// previousBinary returns the build to which nodes can return.
-func previousBinary(t *testing.T) string {
-	t.Helper()
-	return releasedBinary(t, released.Latest)
-}
-
 // startBuild starts a single node of the given build, which requires credentials.
 func startBuild(t *testing.T, binary string, args ...string) *harness.Node {
 	t.Helper()
@@ -109,7 +103,7 @@ func TestNewCommandsWorkWithPreviousRelease(t *testing.T) {
 		{"cluster clients", ""},
 		{"cluster settings", "gone"},
 		{"cluster check", ""},
-		{"cluster upgrade", released.Latest.Name()},
+		{"cluster upgrade", baseOf(t).release.Name()},
 	} {
 		args := strings.Fields(command.line)
 		for i := range args {
@@ -244,7 +238,7 @@ func TestPreviousReleaseRestoresAndContinuesNewBackup(t *testing.T) {
 
 	source.mountAll(t)
 	var records []*writtenRecord
-	for _, kind := range recordKinds(released.Second) {
+	for _, kind := range recordKinds(baseAt(released.Second)) {
 		if kind.inBackup {
 			records = append(records, &writtenRecord{kind: kind, bucket: kind.name})
 			source.run(t, "mb", kind.name)
@@ -279,7 +273,7 @@ func TestPreviousReleaseRestoresAndContinuesNewBackup(t *testing.T) {
 // startGateNode starts a single node of the given build, with S3 and a master key of its own.
 func startGateNode(t *testing.T, binary string) *gateStore {
 	t.Helper()
-	s := &gateStore{release: released.Latest, keyFile: filepath.Join(t.TempDir(), "keys"), s3Address: addresses(t, 1)[0]}
+	s := &gateStore{upgradeBase: baseOf(t), keyFile: filepath.Join(t.TempDir(), "keys"), s3Address: addresses(t, 1)[0]}
 	writeMasterKey(t, binary, s.keyFile)
 	n := newNode(t, gateChunkFlag, "--encryption-key-file", s.keyFile)
 	n.Binary, n.S3 = binary, s.s3Address

@@ -61,28 +61,6 @@ func TestMirrorsWorkWithPreviousRelease(t *testing.T) {
 	verifyInvariants(t, []*harness.Node{stays.node, upgrades.node})
 }
 
-// The previous release does not keep the versions that a point displaces.
-func TestMirrorIsReversedIntoPreviousReleaseOnlyAfterASnapshot(t *testing.T) {
-	need.Long(t)
-	need.FUSE(t)
-	older, newer := startMirrorSite(t, previousBinary(t)), startMirrorSite(t, bin(t))
-	older.addRemote(t, newer)
-	newer.addRemote(t, older)
-	m := startSiteMirror(t, "work", older, newer)
-	older.run(t, "bucket", "versioning", m.bucket, "on")
-	older.run(t, "mirror", "demote", m.bucket)
-	newer.run(t, "mirror", "promote", m.bucket)
-	m.source, m.target = newer, older
-
-	_, err := client(t, newer.node, api.ClientOptions{}).SetMirror(t.Context(), m.bucket,
-		api.MirrorSettings{Remote: mirrorUser, RemoteBucket: m.bucket, EverySeconds: 1})
-	wantWords(t, fmt.Sprint(err), "bucketdb snapshot create work")
-	older.run(t, "snapshot", "create", m.bucket)
-	m.add(t)
-	m.change(t, "reversed")
-	m.verify(t)
-}
-
 // mirrorSite is a single node with a mount of all its buckets. Commands use the node's build.
 type mirrorSite struct {
 	node  *harness.Node

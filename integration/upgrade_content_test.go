@@ -115,14 +115,14 @@ func writeErasureCoded(t *testing.T, f recordFixture) {
 	_, err := f.rest.SetStorage(t.Context(), f.bucket, twoPlusOne())
 	check(t, err)
 	for i := range erasureObjects {
-		f.put(t, fmt.Sprint(i), seededBytes(fmt.Sprint(i), 200_001)) // odd: the last shard is padded
+		f.put(t, fmt.Sprint(i), f.seeded(fmt.Sprint(i), 200_001)) // odd: the last shard is padded
 	}
 }
 
 func verifyErasureCoded(t *testing.T, f recordFixture) {
 	wantSame(t, "storage", f.bucketInfo(t).Storage, twoPlusOne())
 	for i := range erasureObjects {
-		f.wantObject(t, fmt.Sprint(i), seededBytes(fmt.Sprint(i), 200_001))
+		f.wantObject(t, fmt.Sprint(i), f.seeded(fmt.Sprint(i), 200_001))
 	}
 }
 

@@ -20,8 +20,7 @@ import (
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
-	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -159,9 +158,12 @@ func verifyCORS(t *testing.T, f recordFixture) {
 	wantSame(t, "maximum age", preflight.Header.Get("Access-Control-Max-Age"), "77")
 }
 
+// century is a number of days that no archived store outlives.
+const century = 36500
+
 func lifecycleRules() []api.LifecycleRule {
 	return []api.LifecycleRule{
-		{ID: "logs", Prefix: "logs/", Days: 30, UploadDays: 2},
+		{ID: "logs", Prefix: "logs/", Days: century, UploadDays: 2},
 		{ID: "large", Off: true, Tags: map[string]string{"tier": "cold"}, Above: aws.Int64(1000), VersionDays: 7, KeepVersions: 3},
 	}
 }
@@ -219,11 +221,13 @@ type webhookSink struct {
 	events    []string // "NAME BUCKET/KEY"
 }
 
-func startWebhookSink(t *testing.T) *webhookSink {
+func startWebhookSink(t *testing.T, env inject.Env) *webhookSink {
 	verifier, err := standardwebhooks.NewWebhookRaw([]byte(webhookSecret))
 	check(t, err)
 	sink := &webhookSink{}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	listener, err := env.ListenTCP(t.Context(), "127.0.0.1:0")
+	check(t, err)
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var event struct{ EventName, Key string }
 		payload, err := io.ReadAll(r.Body)
 		sink.mu.Lock()
@@ -238,7 +242,9 @@ func startWebhookSink(t *testing.T) *webhookSink {
 		default:
 			sink.events = append(sink.events, event.EventName+" "+event.Key)
 		}
-	}))
+	})
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: handler}}
+	server.Start()
 	t.Cleanup(server.Close)
 	sink.url = server.URL
 	return sink
@@ -264,7 +270,8 @@ func (s *webhookSink) await(t *testing.T, event string) {
 
 // writeWebhook leaves an event in the outbox, and a file whose event is still being debounced.
 func writeWebhook(t *testing.T, f recordFixture) {
-	_, err := f.rest.SetWebhook(t.Context(), f.bucket, api.Webhook{URL: f.webhooks.url, Suffix: ".txt",
+	f.url = f.webhooks.url
+	_, err := f.rest.SetWebhook(t.Context(), f.bucket, api.Webhook{URL: f.url, Suffix: ".txt",
 		Authorization: webhookAuthorization, Secret: base64.StdEncoding.EncodeToString([]byte(webhookSecret))})
 	check(t, err)
 	f.put(t, "queued.txt", nil)
@@ -273,39 +280,18 @@ func writeWebhook(t *testing.T, f recordFixture) {
 	patchFile(t, f.path("debounced.txt"), content, 0)
 }
 
-func verifyWebhook(t *testing.T, f recordFixture) {
+func verifyWebhookSettings(t *testing.T, f recordFixture) {
 	hook := f.bucketInfo(t).Webhook
 	if hook == nil {
 		t.Fatal("the webhook is gone")
 	}
-	wantSame(t, "webhook", *hook, api.Webhook{URL: f.webhooks.url, Suffix: ".txt", Authorized: true, Signed: true})
+	wantSame(t, "webhook", *hook, api.Webhook{URL: f.url, Suffix: ".txt", Authorized: true, Signed: true})
+}
+
+func verifyWebhook(t *testing.T, f recordFixture) {
+	verifyWebhookSettings(t, f)
 	f.put(t, f.phase()+".txt", nil)
 	for _, key := range []string{"queued.txt", "debounced.txt", f.phase() + ".txt"} {
 		f.webhooks.await(t, "s3:ObjectCreated:Put "+f.bucket+"/"+key)
-	}
-}
-
-// A node of the first release cannot parse such a policy, and would deny everything in the bucket.
-func TestMixedClusterRefusesExtendedPolicies(t *testing.T) {
-	need.Long(t)
-	c, s := startReleasedCluster(t, released.First)
-	gateway, bucket := c.Nodes[0], "box"
-	check(t, gateway.Stop())
-	gateway.Binary = bin(t)
-	check(t, gateway.Start(t.Context()))
-	check(t, c.Settled(t.Context(), gateway, 3, settleTime))
-	_, err := s.s3.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: &bucket})
-	check(t, err)
-	put := func(rest string) error {
-		policy := `{"Version": "2012-10-17", "Statement": {"Effect": "Deny", "Principal": "*",
-			"Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/` + rest + `}}`
-		_, err := s.s3.PutBucketPolicy(t.Context(), &s3.PutBucketPolicyInput{Bucket: &bucket, Policy: &policy})
-		return err
-	}
-	check(t, put(`*"`))
-	for _, rest := range []string{`${aws:username}/*"`, `*", "Condition": {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}}`} {
-		err := put(rest)
-		wantS3ErrorCode(t, rest, err, "MalformedPolicy")
-		wantWords(t, fmt.Sprint(err), "upgrade all nodes first")
 	}
 }

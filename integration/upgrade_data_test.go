@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 // recordKind is one kind of stored state. Each kind gets a bucket of its own.
@@ -22,7 +23,7 @@ type recordKind struct {
 }
 
 // recordKinds lists everything that a release stores. See docs/format.md for adding a row.
-func recordKinds(release released.Release) []recordKind {
+func recordKinds(base upgradeBase) []recordKind {
 	kinds := []recordKind{
 		{"objects", writeObjects, verifyObjects, true},
 		{"compression", writeCompressed, verifyCompressed, true},
@@ -50,14 +51,14 @@ func recordKinds(release released.Release) []recordKind {
 		{"lifecycle", writeLifecycle, verifyLifecycle, false},
 		{"settings", writeSettings, verifySettings, false},
 	}
-	if release != released.First {
+	if base.release != released.First {
 		kinds = append(kinds,
 			recordKind{"snapshots", writeSnapshots, verifySnapshots, false},
 			recordKind{"batches", writeBatches, verifyBatches, true},
 			recordKind{"claim", writeClaim, verifyClaim, false},
 			recordKind{"queued-batch", writeQueuedBatch, verifyQueuedBatch, false})
 	}
-	if !release.Before(released.Third) {
+	if !base.release.Before(released.Third) {
 		kinds = append(kinds,
 			recordKind{"packs", writePacks, verifyPacks, false},
 			recordKind{"whiteout", writeWhiteout, verifyWhiteout, true},
@@ -65,6 +66,18 @@ func recordKinds(release released.Release) []recordKind {
 			recordKind{"mirror", writeMirror, verifyMirror, false},
 			recordKind{"provider", writeProvider, verifyProvider, false},
 			recordKind{"quota-grant", writeQuotaGrant, verifyQuotaGrant, false})
+	}
+	if !base.release.Before(released.Fourth) {
+		kinds = append(kinds,
+			recordKind{"paused-job", writePausedJob, verifyPausedJob, false},
+			recordKind{"version-edits", writeVersionEdits, verifyVersionEdits, false},
+			recordKind{"encrypted-arrivals", writeEncryptedArrivals, verifyEncryptedArrivals, false},
+			recordKind{"unfinished-data", writeUnfinishedData, verifyUnfinishedData, false})
+	}
+	if formats.UserLimits.In(base.floor()) {
+		kinds = append(kinds,
+			recordKind{"user-limits", writeUserLimits, verifyUserLimits, false},
+			recordKind{"mount-retention", writeMountRetention, verifyMountRetention, false})
 	}
 	return append(kinds, recordKind{"webhook", writeWebhook, verifyWebhook, false}) // last: one of its events takes seconds
 }
@@ -75,22 +88,24 @@ const (
 	inWAL    = "wal"    // written afterwards, and only in the write-ahead log at the kill
 )
 
-func TestReleasedDataOpensWhole(t *testing.T) { testDataOpensWhole(t, released.Latest) }
-
-func TestDataOfSecondReleaseOpensWhole(t *testing.T) { testDataOpensWhole(t, released.Second) }
-
-func TestDataOfFirstReleaseOpensWhole(t *testing.T) { testDataOpensWhole(t, released.First) }
-
-// testDataOpensWhole has a released build write every kind of record and two backups, kills it, and
-// verifies the store and the backups with this build. It then finishes the upgrade, and verifies the
-// store again.
-func testDataOpensWhole(t *testing.T, release released.Release) {
+// A released build writes every kind of record and two backups, and this build verifies them.
+func TestReleasedDataOpensWhole(t *testing.T) {
 	need.FUSE(t)
-	newBinary := bin(t)
-	c, s := startReleasedCluster(t, release)
-	saved := &releasedBackup{dir: filepath.Join(t.TempDir(), "backup")}
+	s := &gateStore{upgradeBase: baseOf(t)}
+	c := s.startReleasedCluster(t)
+	records, saved := s.writeAndKill(t, c)
+	s.webhooks.accept()
+	for _, n := range c.Nodes {
+		n.Binary = bin(t)
+	}
+	restartCluster(t, c)
+	s.verifyWhole(t, c, records, saved)
+}
 
-	records := writeEveryKind(t, s, release, inTables)
+// writeAndKill has the release write every kind of record and two backups, and kills its nodes.
+func (s *gateStore) writeAndKill(t *testing.T, c *harness.Cluster) ([]*writtenRecord, *releasedBackup) {
+	saved := &releasedBackup{dir: filepath.Join(s.dir, "backup")}
+	records := writeEveryKind(t, s, inTables)
 	saved.writeFull(t, s, records)
 	for _, n := range c.Nodes {
 		check(t, n.Stop())
@@ -98,22 +113,24 @@ func testDataOpensWhole(t *testing.T, release released.Release) {
 	tables := badgerTables(t, c)
 	restartCluster(t, c)
 
-	records = append(records, writeEveryKind(t, s, release, inWAL)...)
+	records = append(records, writeEveryKind(t, s, inWAL)...)
 	saved.writeIncremental(t, s, records)
-	if release == released.Second { // the only one that writes the chunk journal
+	if s.release == released.Second { // the only one that writes the chunk journal
 		records = append(records, writeJournaled(t, c, s))
 	}
 	for _, n := range c.Nodes {
 		check(t, n.Kill())
 		loseJournaledFiles(t, n)
-		n.Binary = newBinary
 	}
 	if now := badgerTables(t, c); !slices.Equal(now, tables) {
 		t.Fatalf("the second set of records is not only in the log: tables %q became %q", tables, now)
 	}
+	return records, saved
+}
 
-	s.webhooks.accept()
-	restartCluster(t, c)
+// verifyWhole verifies the store and the backups with this build. It then finishes the upgrade, and
+// verifies the store again.
+func (s *gateStore) verifyWhole(t *testing.T, c *harness.Cluster, records []*writtenRecord, saved *releasedBackup) {
 	s.mountAll(t)
 	// Later steps poll, and would only time out on a store that has lost records.
 	if verifyRecords(t, "store", s, records); t.Failed() {
@@ -135,13 +152,16 @@ func testDataOpensWhole(t *testing.T, release released.Release) {
 }
 
 // writeEveryKind writes one record of each kind through the released server and mount.
-func writeEveryKind(t *testing.T, s *gateStore, release released.Release, place string) (records []*writtenRecord) {
+func writeEveryKind(t *testing.T, s *gateStore, place string) (records []*writtenRecord) {
 	t.Helper()
 	s.mountAll(t)
-	for _, kind := range recordKinds(release) {
+	for _, kind := range s.kinds() {
 		r := &writtenRecord{kind: kind, place: place, bucket: kind.name + "-" + place}
 		_, err := s.rest.CreateBucket(t.Context(), r.bucket, "")
 		check(t, err)
+		if s.archived {
+			recordFixture{s, r}.prepareForArchive(t)
+		}
 		kind.write(t, recordFixture{s, r})
 		records = append(records, r)
 	}
@@ -160,14 +180,15 @@ func verifyRecords(t *testing.T, name string, s *gateStore, records []*writtenRe
 // finishUpgrade switches the cluster to the formats of this build, which it must not use yet.
 func (s *gateStore) finishUpgrade(t *testing.T) {
 	t.Helper()
-	protocol := func() uint64 {
+	status := func() api.Upgrade {
 		u, err := s.rest.Upgrade(t.Context())
 		check(t, err)
-		return u.Protocol
+		return u
 	}
-	wantSame(t, "protocol before the upgrade is finished", protocol(), formats.PreviousProtocol)
+	wantSame(t, "protocol before the upgrade is finished", status().Protocol, s.floor())
+	wantSame(t, "the upgrade is held", status().State == api.UpgradeHeld, s.held)
 	check(t, s.rest.FinishUpgrade(t.Context()))
-	eventually(t, "the protocol of this build", func() bool { return protocol() == formats.Protocol })
+	eventually(t, "the protocol of this build", func() bool { return status().Protocol == formats.Protocol })
 	s.finished = true
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -34,10 +34,12 @@ const gatePartitions = 4
 
 // gateStore is a cluster or a single node with a client for each frontend.
 type gateStore struct {
-	release  released.Release // that wrote it
-	finished bool             // the upgrade to this build
-	restored bool             // from a backup
+	upgradeBase      // that wrote it
+	archived    bool // it is written for testdata/stores, or comes from there
+	finished    bool // the upgrade to this build
+	restored    bool // from a backup
 
+	dir       string          // has the nodes, their keys and the backups
 	nodes     []*harness.Node // of the cluster
 	node      *harness.Node   // serves all clients; the mount and the CLI use its binary
 	keyFile   string          // master keys for server-side encryption
@@ -66,6 +68,7 @@ type writtenRecord struct {
 	reserved     api.ID          // the first inode ID that is reserved for a holder
 	keys         []string        // those that the bucket must have, where they depend on the server
 	signIns      signIns
+	url          string // of the webhook or the identity provider
 }
 
 // recordFixture is a record together with the store in which it is written or verified.
@@ -75,13 +78,26 @@ type recordFixture struct {
 }
 
 // startReleasedCluster starts three released nodes, the fewest that Reed-Solomon 2+1 needs.
-func startReleasedCluster(t *testing.T, release released.Release) (*harness.Cluster, *gateStore) {
+func (s *gateStore) startReleasedCluster(t *testing.T) *harness.Cluster {
 	t.Helper()
-	dir, oldBinary := dataDir(t), releasedBinary(t, release)
-	s := &gateStore{release: release, keyFile: filepath.Join(dir, "keys"), s3Address: addresses(t, 1)[0], webhooks: startWebhookSink(t)}
-	writeMasterKey(t, oldBinary, s.keyFile)
+	s.dir, s.webhooks = dataDir(t), startWebhookSink(t, s.env())
+	c := s.newCluster(t, s.founder(t))
+	writeMasterKey(t, s.founder(t), s.keyFile)
+	if s.archived {
+		moveToArchiveHost(c.Nodes...)
+	}
+	check(t, c.Start(t.Context()))
+	check(t, c.Settled(t.Context(), c.Nodes[0], 3, settleTime))
+	s.enter(t, c)
+	s.connect(t, c.Nodes[0])
+	return c
+}
 
-	c, err := harness.NewCluster(t.Context(), harness.ClusterOptions{Nodes: 3, Binary: oldBinary, Dir: dir,
+// newCluster describes the nodes in the store's directory, and does not start them.
+func (s *gateStore) newCluster(t *testing.T, binary string) *harness.Cluster {
+	t.Helper()
+	s.keyFile, s.s3Address = filepath.Join(s.dir, "keys"), addresses(t, 1)[0]
+	c, err := harness.NewCluster(t.Context(), harness.ClusterOptions{Nodes: 3, Binary: binary, Dir: s.dir,
 		Args: []string{"-partitions", fmt.Sprint(gatePartitions), gateChunkFlag, "--encryption-key-file", s.keyFile}})
 	check(t, err)
 	t.Cleanup(func() {
@@ -92,13 +108,13 @@ func startReleasedCluster(t *testing.T, release released.Release) (*harness.Clus
 			t.Logf("the logs, whole in %s:\n%s", keepLogs(t, c), c.Logs(4<<10))
 		}
 	})
-	first := c.Nodes[0]
-	first.Args = append([]string{"-s3", s.s3Address}, first.Args...)
-	check(t, c.Start(t.Context()))
-	check(t, c.Settled(t.Context(), first, 3, settleTime))
-	s.nodes = c.Nodes
-	s.connect(t, first)
-	return c, s
+	s.nodes, c.Nodes[0].S3 = c.Nodes, s.s3Address
+	return c
+}
+
+// uses reports whether the store's node has adopted a feature.
+func (s *gateStore) uses(t *testing.T, f formats.Feature) bool {
+	return directoryFormat(t, s.node) >= f.Directory()
 }
 
 func writeMasterKey(t *testing.T, binary, path string) {
@@ -140,9 +156,9 @@ func (s *gateStore) phase() string {
 // path is the location of a key in the mount.
 func (f recordFixture) path(key string) string { return filepath.Join(f.mount.Dir, f.bucket, key) }
 
-// content is incompressible, and different for each bucket and name.
+// content is different for each bucket and name.
 func (f recordFixture) content(name string, size int) []byte {
-	return seededBytes(f.bucket+"/"+name, size)
+	return f.seeded(f.bucket+"/"+name, size)
 }
 
 func (f recordFixture) put(t *testing.T, key string, content []byte) api.Object {
@@ -181,6 +197,15 @@ func (f recordFixture) bucketInfo(t *testing.T) api.Bucket {
 	b, err := f.rest.Bucket(t.Context(), f.bucket)
 	check(t, err)
 	return b
+}
+
+// seeded is incompressible, unless the store must make a small archive.
+func (s *gateStore) seeded(seed string, size int) []byte {
+	const period = 67 // a prime, so that a misplaced page or shard differs
+	if s.archived {
+		return bytes.Repeat(seededBytes(seed, period), size/period+1)[:size:size]
+	}
+	return seededBytes(seed, size)
 }
 
 func seededBytes(seed string, size int) []byte {

@@ -18,14 +18,18 @@ import (
 // journal of each. A checkpoint may come first, so it may take several objects.
 func writeJournaled(t *testing.T, c *harness.Cluster, s *gateStore) *writtenRecord {
 	t.Helper()
-	r := &writtenRecord{place: inWAL, bucket: "journal"}
+	r := &writtenRecord{kind: journalKind(), place: inWAL, bucket: "journal"}
 	_, err := s.rest.CreateBucket(t.Context(), r.bucket, "")
 	check(t, err)
-	f, objects := recordFixture{s, r}, 0
+	f := recordFixture{s, r}
+	if s.archived {
+		f.prepareForArchive(t)
+	}
 	check(t, harness.Poll(t.Context(), upgradeTimeout, func() error {
-		objects++
-		content := f.content(fmt.Sprint(objects), 20_000)
-		f.put(t, fmt.Sprint(objects), content)
+		key := fmt.Sprint(len(f.keys))
+		f.keys = append(f.keys, key)
+		content := f.content(key, 20_000)
+		f.put(t, key, content)
 		for _, n := range c.Nodes {
 			check(t, n.Pause())
 			check(t, harness.Poll(t.Context(), upgradeTimeout, n.Paused))
@@ -41,12 +45,15 @@ func writeJournaled(t *testing.T, c *harness.Cluster, s *gateStore) *writtenReco
 		}
 		return fmt.Errorf("the journal of %s has no live record of the object", c.Nodes[lacking].ID)
 	}))
-	r.kind.verify = func(t *testing.T, f recordFixture) {
-		for i := 1; i <= objects; i++ {
-			f.wantObject(t, fmt.Sprint(i), f.content(fmt.Sprint(i), 20_000))
-		}
-	}
 	return r
+}
+
+func journalKind() recordKind {
+	return recordKind{name: "journal", verify: func(t *testing.T, f recordFixture) {
+		for _, key := range f.keys {
+			f.wantObject(t, key, f.content(key, 20_000))
+		}
+	}}
 }
 
 // liveJournalRecords reads version 1 of the journal, in which the segment's salt precedes each live

@@ -6,6 +6,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -26,11 +27,15 @@ func (f recordFixture) putSmallPart(t *testing.T, number int) error {
 	return err
 }
 
-// verifyUnfinishedData sends the first part again, because one from before the finish does not count.
+// verifyUnfinishedData sends the first part again, because one from before protocol 23 does not count.
 func verifyUnfinishedData(t *testing.T, f recordFixture) {
+	if f.finished { // the upload is aborted
+		verifyQuota(t, f)
+		return
+	}
 	check(t, f.putSmallPart(t, 1))
 	check(t, f.putSmallPart(t, 2))
-	if err := f.putSmallPart(t, 3); directoryFormat(t, f.node) > previousDirectoryFormat {
+	if err := f.putSmallPart(t, 3); f.uses(t, formats.UnfinishedUsage) {
 		wantErrorKind(t, "a part over the quota", err, object.KindQuota)
 	} else {
 		check(t, err)

@@ -30,9 +30,9 @@ func writeMirror(t *testing.T, f recordFixture) {
 	check(t, err)
 	check(t, f.rest.AddUser(ctx, f.bucket))
 	check(t, f.rest.Grant(ctx, f.bucket, api.Grant{Bucket: api.Name(target.bucket), Role: "mirror"}))
-	key, err := f.rest.AddKey(ctx, f.bucket, "")
+	f.key, err = f.rest.AddKey(ctx, f.bucket, "")
 	check(t, err)
-	check(t, f.rest.SetRemote(ctx, f.bucket, api.NewRemote{Endpoints: []string{f.node.URL()}, AccessKey: key.AccessKey, SecretKey: key.SecretKey}))
+	f.setRemote(t)
 
 	f.keys = []string{"first/file"}
 	f.put(t, f.keys[0], f.content("mirrored", chunkedSize))
@@ -40,6 +40,10 @@ func writeMirror(t *testing.T, f recordFixture) {
 	check(t, err)
 	f.awaitMirrored(t)
 	f.moveMirroredFile(t, "second")
+}
+
+func (f recordFixture) setRemote(t *testing.T) {
+	check(t, f.rest.SetRemote(t.Context(), f.bucket, api.NewRemote{Endpoints: []string{f.node.URL()}, AccessKey: f.key.AccessKey, SecretKey: f.key.SecretKey}))
 }
 
 // moveMirroredFile renames the directory of the source's only file, and waits for the target. That

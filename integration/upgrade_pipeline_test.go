@@ -7,11 +7,12 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// The rows of upgradeFeatures for changes whose entries depend on whether the upgrade is finished.
+// The rows of upgradeFeatures for changes whose entries depend on the protocol.
 
 // writeVersionEdits renames and removes files on a mount, and deletes each kind of version.
 func writeVersionEdits(t *testing.T, f recordFixture) {
@@ -34,6 +35,11 @@ func writeVersionEdits(t *testing.T, f recordFixture) {
 }
 
 func verifyVersionEdits(t *testing.T, f recordFixture) {
+	if f.finished {
+		f.wantObject(t, "key", []byte("0"))
+		f.wantObject(t, "removed", []byte("new"))
+		return
+	}
 	f.wantKeys(t, "key")
 	f.wantObject(t, "key", []byte("2"))
 	check(t, f.rest.DeleteVersion(t.Context(), f.bucket, "key", f.versionIDs[2]))
@@ -76,7 +82,7 @@ func verifyMountRetention(t *testing.T, f recordFixture) {
 	}
 }
 
-// writeEncryptedArrivals moves a file and a directory in. Only a finished upgrade encrypts them.
+// writeEncryptedArrivals moves a file and a directory in. They are encrypted from protocol 23 on.
 func writeEncryptedArrivals(t *testing.T, f recordFixture) {
 	source := bucketFixture(f.gateStore, f.bucket+"-source")
 	_, err := f.rest.CreateBucket(t.Context(), source.bucket, "")
@@ -84,17 +90,17 @@ func writeEncryptedArrivals(t *testing.T, f recordFixture) {
 	_, err = f.rest.SetEncryption(t.Context(), f.bucket, true)
 	check(t, err)
 	for key, moved := range map[string]string{"file": "file", "dir/file": "dir/"} {
-		source.put(t, key, f.content(key, chunkedSize))
+		source.put(t, key, f.content(key, f.encryptedSize()))
 		check(t, f.rest.RenameObject(t.Context(), source.bucket, moved, api.Target{Bucket: api.Name(f.bucket), Key: api.Name(moved)}))
 		eventually(t, "the encryption that the protocol has for "+key, func() bool {
-			encrypted := f.wantS3Object(t, key, f.content(key, chunkedSize), s3.GetObjectInput{}).ServerSideEncryption != ""
-			return encrypted == (directoryFormat(t, f.node) > previousDirectoryFormat)
+			encrypted := f.wantS3Object(t, key, f.content(key, f.encryptedSize()), s3.GetObjectInput{}).ServerSideEncryption != ""
+			return encrypted == f.uses(t, formats.EncryptedArrivals)
 		})
 	}
 }
 
 func verifyEncryptedArrivals(t *testing.T, f recordFixture) {
 	for _, key := range []string{"file", "dir/file"} {
-		f.wantObject(t, key, f.content(key, chunkedSize))
+		f.wantObject(t, key, f.content(key, f.encryptedSize()))
 	}
 }

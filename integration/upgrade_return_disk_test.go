@@ -13,17 +13,20 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
 // This file changes a node's build, and inspects its directories from outside. What it lists was
 // taken from the previous release, and must not grow with this build.
 
-const (
-	previousDirectoryFormat = 21
-	// upgradeFile is the only file that this build adds while an upgrade is open.
-	upgradeFile = "UPGRADE.json"
-)
+// upgradeFile is the only file that a node adds while an upgrade is open.
+const upgradeFile = "UPGRADE.json"
+
+// previousDirectoryFormat is that of the base.
+func previousDirectoryFormat(t *testing.T) int {
+	return map[uint64]int{22: 20, 23: 21}[baseOf(t).floor()]
+}
 
 // previousPaths matches the files and directories that the previous release makes for a healthy
 // node, relative to harness.Node.Dir.
@@ -46,7 +49,7 @@ func previousPaths() *regexp.Regexp {
 // previousFields lists the fields of each JSON file. The release ignores others, and then drops them.
 func previousFields() map[string][]string {
 	return map[string][]string{
-		"STORE.json": {"version", "revision", "store", "partitions", "node", "cluster", "disk"},
+		"STORE.json": {"version", "store", "partitions", "node", "cluster", "disk"},
 		"CLUSTER.json": {"version", "cluster", "node", "store", "secrets", "peers", "former", "founding",
 			"detached", "fenced", "registered", "attempts"},
 		"DISKS.json": {"version", "metadata", "disks"},
@@ -69,6 +72,9 @@ func switchBuild(t *testing.T, n *harness.Node, binary string, end func() error)
 func wantPreviousFormat(t *testing.T, n *harness.Node) {
 	t.Helper()
 	known, fields := previousPaths(), previousFields()
+	if formats.Revisions.In(baseOf(t).floor()) {
+		fields["STORE.json"] = append(fields["STORE.json"], "revision")
+	}
 	check(t, fs.WalkDir(os.DirFS(n.Dir), ".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -87,7 +93,7 @@ func wantPreviousFormat(t *testing.T, n *harness.Node) {
 		return nil
 	}))
 	// A format rises with the first write, so it may still be lower.
-	if format := directoryFormat(t, n); format > previousDirectoryFormat {
+	if format := directoryFormat(t, n); format > previousDirectoryFormat(t) {
 		t.Errorf("node %s has directory format %d before the upgrade is finished", n.ID, format)
 	}
 	if t.Failed() {

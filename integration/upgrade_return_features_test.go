@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -19,9 +21,10 @@ import (
 type upgradeFeature struct {
 	name          string
 	write, verify func(t *testing.T, f recordFixture)
-	// tryEarly is set for a feature that needs the new format. Until the upgrade is finished, it runs
+	// tryEarly is set for a feature that needs a finished upgrade. Until the cluster has that, it runs
 	// instead of write wherever this build serves, and must get an error that names `upgrade finish`.
 	tryEarly func(t *testing.T, f recordFixture) error
+	needs    formats.Feature
 }
 
 // upgradeFeatures has a row for each feature. Rows run concurrently. The functions of a recordKind fit;
@@ -64,11 +67,11 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "settings", write: writeRepairRate, verify: verifyRepairRate},
 		{name: "growth", write: writeGrowth, verify: verifyGrowth},
 		{name: "version-edits", write: writeVersionEdits, verify: verifyVersionEdits},
-		{name: "mount-retention", write: writeMountRetention, verify: verifyMountRetention, tryEarly: setMountRetention},
+		{name: "mount-retention", write: writeMountRetention, verify: verifyMountRetention, tryEarly: setMountRetention, needs: formats.MountRetention},
 		{name: "encrypted-arrivals", write: writeEncryptedArrivals, verify: verifyEncryptedArrivals},
 		{name: "unfinished-data", write: writeUnfinishedData, verify: verifyUnfinishedData},
-		{name: "user-limits", write: writeUserLimits, verify: verifyUserLimits, tryEarly: setUserLimits},
-		{name: "site", write: writeSite, verify: verifySite, tryEarly: acceptSite},
+		{name: "user-limits", write: writeUserLimits, verify: verifyUserLimits, tryEarly: setUserLimits, needs: formats.UserLimits},
+		{name: "site", write: writeSite, verify: verifySite, tryEarly: acceptSite, needs: formats.Sites},
 		{name: "paused-job", write: writePausedJob, verify: verifyPausedJob},
 	}
 }
@@ -79,7 +82,7 @@ func verifyAndEndMirror(t *testing.T, f recordFixture) {
 	check(t, f.rest.RemoveMirror(t.Context(), f.bucket))
 }
 
-// writePausedJob pauses a job if a node of this build serves, and marks the bucket if it has.
+// writePausedJob pauses a job unless a node of 0.3.0 serves, and marks the bucket if it has.
 func writePausedJob(t *testing.T, f recordFixture) {
 	_, err := f.rest.PauseJob(t.Context(), "metadata-scrub", true)
 	if !object.IsKind(err, object.KindNotSupported) {
@@ -90,12 +93,13 @@ func writePausedJob(t *testing.T, f recordFixture) {
 }
 
 func verifyPausedJob(t *testing.T, f recordFixture) {
-	if _, err := f.rest.Head(t.Context(), f.bucket, "paused", api.Conditions{}); object.IsKind(err, object.KindNotFound) {
+	if _, err := f.rest.Head(t.Context(), f.bucket, "paused", api.Conditions{}); object.IsKind(err, object.KindNotFound) && f.release.Before(released.Fourth) {
 		return
 	}
 	eventually(t, "the pause to show", func() bool {
 		list, err := f.rest.Jobs(t.Context())
-		return object.IsKind(err, object.KindNotSupported) || slices.ContainsFunc(list.Jobs, func(j api.Job) bool { return j.Name == "metadata-scrub" && j.State == api.JobPaused })
+		return object.IsKind(err, object.KindNotSupported) && f.release.Before(released.Fourth) ||
+			slices.ContainsFunc(list.Jobs, func(j api.Job) bool { return j.Name == "metadata-scrub" && j.State == api.JobPaused })
 	})
 }
 
@@ -181,7 +185,7 @@ func (run *featureRun) exercise(t *testing.T, s *gateStore, stage string) {
 	_, err := s.rest.CreateBucket(t.Context(), f.bucket, "")
 	check(t, err)
 	switch {
-	case run.tryEarly == nil || directoryFormat(t, s.node) > previousDirectoryFormat:
+	case run.tryEarly == nil || s.uses(t, run.needs):
 		run.write(t, f)
 		run.written = f.writtenRecord
 	case runsThisBuild(t, s.node):

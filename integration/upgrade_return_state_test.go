@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -24,10 +25,10 @@ func awaitUpgradeState(t *testing.T, nodes []*harness.Node, state string) {
 	want := api.Upgrade{State: state, Protocol: formats.Protocol}
 	format := formats.Directory
 	if open {
-		want.Protocol, want.ReturnTo, format = formats.PreviousProtocol, formats.PreviousRelease, previousDirectoryFormat
+		want.Protocol, want.ReturnTo, format = baseOf(t).floor(), formats.PreviousRelease, previousDirectoryFormat(t)
 	}
 	for _, n := range nodes {
-		release := formats.PreviousRelease
+		release := baseOf(t).release.Name()
 		if runsThisBuild(t, n) {
 			release = formats.Release
 		}
@@ -105,14 +106,14 @@ func wantFinishRefused(t *testing.T, at, obstacle *harness.Node) {
 }
 
 // wantReplicasEqual has one node compare the replicas, of which each node has one per partition. All
-// must take part, but for those of the previous release, whose nodes the result must name. It may run
+// must take part, but for those of a release before 0.4.0, whose nodes the result must name. It may run
 // under load, and so ignores the other findings.
 func wantReplicasEqual(t *testing.T, at *harness.Node, nodes []*harness.Node) {
 	t.Helper()
 	c := client(t, at, api.ClientOptions{AnswerTimeout: upgradeTimeout})
 	placement, err := c.ClusterPartitions(t.Context())
 	check(t, err)
-	old := slices.DeleteFunc(slices.Clone(nodes), func(n *harness.Node) bool { return runsThisBuild(t, n) })
+	old := slices.DeleteFunc(slices.Clone(nodes), func(n *harness.Node) bool { return runsThisBuild(t, n) || !baseOf(t).release.Before(released.Fourth) })
 	want := len(placement.Partitions) * (len(nodes) - len(old))
 	var result api.CheckResult
 	check(t, harness.Poll(t.Context(), upgradeTimeout, func() (err error) {

@@ -111,11 +111,11 @@ func verifyVersions(t *testing.T, f recordFixture) {
 	f.wantObject(t, "dir/key", contents[2])
 }
 
-func retainUntil() time.Time { return time.Date(2099, 1, 1, 0, 0, 0, 0, time.UTC) }
+func retainUntil() time.Time { return time.Date(2120, 1, 1, 0, 0, 0, 0, time.UTC) }
 
 func defaultRetention() *types.ObjectLockConfiguration {
 	return &types.ObjectLockConfiguration{ObjectLockEnabled: types.ObjectLockEnabledEnabled, Rule: &types.ObjectLockRule{
-		DefaultRetention: &types.DefaultRetention{Mode: types.ObjectLockRetentionModeGovernance, Days: aws.Int32(3)}}}
+		DefaultRetention: &types.DefaultRetention{Mode: types.ObjectLockRetentionModeGovernance, Days: aws.Int32(century)}}}
 }
 
 func writeObjectLock(t *testing.T, f recordFixture) {
@@ -154,20 +154,28 @@ func verifyObjectLock(t *testing.T, f recordFixture) {
 	wantSame(t, "default retention", f.wantS3Object(t, "new", nil, s3.GetObjectInput{}).ObjectLockMode, types.ObjectLockModeGovernance)
 }
 
+// encryptedSize is just over an inline object's in an archived store, since ciphertext does not compress.
+func (s *gateStore) encryptedSize() int {
+	if s.archived {
+		return 17_000
+	}
+	return chunkedSize
+}
+
 // writeSSES3 encrypts with the cluster's key: by request, and then by the bucket's default.
 func writeSSES3(t *testing.T, f recordFixture) {
 	f.putS3(t, "requested", f.content("requested", inlineSize), s3.PutObjectInput{ServerSideEncryption: types.ServerSideEncryptionAes256})
 	_, err := f.rest.SetEncryption(t.Context(), f.bucket, true)
 	check(t, err)
-	content := f.content("default", chunkedSize)
+	content := f.content("default", f.encryptedSize())
 	check(t, os.WriteFile(f.path("default"), content, 0o644))
-	patchFile(t, f.path("default"), content, 100_003)
+	patchFile(t, f.path("default"), content, f.encryptedSize()/3+3)
 }
 
 func verifySSES3(t *testing.T, f recordFixture) {
 	wantSame(t, "default encryption", f.bucketInfo(t).Encryption, true)
-	patched := f.content("default", chunkedSize)
-	copy(patched[100_003:], patchText)
+	patched := f.content("default", f.encryptedSize())
+	copy(patched[f.encryptedSize()/3+3:], patchText)
 	for key, content := range map[string][]byte{"requested": f.content("requested", inlineSize), "default": patched} {
 		got := f.wantS3Object(t, key, content, s3.GetObjectInput{})
 		wantSame(t, key+": encryption", got.ServerSideEncryption, types.ServerSideEncryptionAes256)
@@ -185,13 +193,13 @@ func (f recordFixture) customerKey(name string) (algorithm, key, keyMD5 *string)
 func writeSSEC(t *testing.T, f recordFixture) {
 	var in s3.PutObjectInput
 	in.SSECustomerAlgorithm, in.SSECustomerKey, in.SSECustomerKeyMD5 = f.customerKey("right")
-	f.putS3(t, "object", f.content("object", chunkedSize), in)
+	f.putS3(t, "object", f.content("object", f.encryptedSize()), in)
 }
 
 func verifySSEC(t *testing.T, f recordFixture) {
 	in := s3.GetObjectInput{Bucket: &f.bucket, Key: aws.String("object")}
 	in.SSECustomerAlgorithm, in.SSECustomerKey, in.SSECustomerKeyMD5 = f.customerKey("right")
-	f.wantS3Object(t, "object", f.content("object", chunkedSize), in)
+	f.wantS3Object(t, "object", f.content("object", f.encryptedSize()), in)
 
 	in.SSECustomerAlgorithm, in.SSECustomerKey, in.SSECustomerKeyMD5 = f.customerKey("wrong")
 	_, err := f.s3.GetObject(t.Context(), &in)

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -113,27 +112,21 @@ func verifyAddedPartition(t *testing.T, f recordFixture) {
 func TestReleasedSplitDirectoryOpensWhole(t *testing.T) {
 	need.Long(t)
 	need.FUSE(t)
-	c, s := startReleasedCluster(t, released.Latest)
+	s := &gateStore{upgradeBase: baseOf(t)}
+	c := s.startReleasedCluster(t)
 	f := recordFixture{s, writeSplitDirectory(t, s)}
-	restartWith := func(binary string, end func(*harness.Node) error) {
-		for _, n := range c.Nodes {
-			check(t, end(n))
-			n.Binary = binary
-		}
-		restartCluster(t, c)
-	}
 	verify := func(suffix string) {
 		s.mountAll(t)
 		verifySplitDirectory(t, f, suffix)
 		check(t, s.mount.Unmount())
 	}
-	restartWith(previousBinary(t), (*harness.Node).Stop) // which flushes the split to Badger's tables
+	restartWithBuild(t, c, previousBinary(t), (*harness.Node).Stop) // which flushes the split to Badger's tables
 	changeSplitDirectory(t, f, inWAL)
-	restartWith(bin(t), (*harness.Node).Kill)
+	restartWithBuild(t, c, bin(t), (*harness.Node).Kill)
 	verify("open")
-	restartWith(previousBinary(t), (*harness.Node).Kill)
+	restartWithBuild(t, c, previousBinary(t), (*harness.Node).Kill)
 	verify("returned")
-	restartWith(bin(t), (*harness.Node).Kill)
+	restartWithBuild(t, c, bin(t), (*harness.Node).Kill)
 	s.finishUpgrade(t)
 	verify("finished")
 	verifyInvariants(t, c.Nodes[:1])

@@ -9,7 +9,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testissuer"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -26,7 +25,7 @@ type signIns struct {
 // provider is named like the bucket, in which its group "staff" may read.
 func (f recordFixture) provider() api.Provider {
 	return api.Provider{Name: f.bucket, HasSecret: true,
-		Settings: api.ProviderSettings{Issuer: f.signIns.issuer.URL, ClientID: testissuer.ClientID,
+		Settings: api.ProviderSettings{Issuer: f.url, ClientID: testissuer.ClientID,
 			Audiences: []string{"pods"}, Scopes: []string{"groups"}, MaxSession: 7200},
 		Rules: []api.Rule{{Claims: map[string]string{"groups": "staff"}, Bucket: api.Name(f.bucket), Role: "read"}}}
 }
@@ -35,7 +34,8 @@ func (f recordFixture) provider() api.Provider {
 func writeProvider(t *testing.T, f recordFixture) {
 	ctx, s := t.Context(), &f.signIns
 	f.put(t, "object", f.content("object", 10))
-	s.issuer = testissuer.Start(t, inject.Env{})
+	s.issuer = testissuer.Start(t, f.env())
+	f.url = s.issuer.URL
 	p := f.provider()
 	p.Settings.ClientSecret = testissuer.ClientSecret
 	check(t, f.rest.SetProvider(ctx, p.Name, p.Settings))
@@ -66,15 +66,18 @@ func (f recordFixture) s3As(s api.Session) *s3.Client {
 	})
 }
 
-func verifyProvider(t *testing.T, f recordFixture) {
-	ctx, s := t.Context(), &f.signIns
-	all, err := f.rest.Providers(ctx)
+func verifyProviderSettings(t *testing.T, f recordFixture) {
+	all, err := f.rest.Providers(t.Context())
 	check(t, err)
 	others := func(p api.Provider) bool { return p.Name != f.bucket }
 	wantSame(t, "provider", slices.DeleteFunc(all.Providers, others), []api.Provider{f.provider()})
+}
 
+func verifyProvider(t *testing.T, f recordFixture) {
+	verifyProviderSettings(t, f)
+	ctx, s := t.Context(), &f.signIns
 	f.wantReadRole(t, f.s3As(s.valid))
-	_, err = f.s3As(s.revoked).GetObject(ctx, &s3.GetObjectInput{Bucket: &f.bucket, Key: aws.String("object")})
+	_, err := f.s3As(s.revoked).GetObject(ctx, &s3.GetObjectInput{Bucket: &f.bucket, Key: aws.String("object")})
 	wantS3ErrorCode(t, "read with the revoked session", err, "AccessDenied")
 	wantWords(t, fmt.Sprint(err), "revoked the sessions of "+s.revoked.User)
 

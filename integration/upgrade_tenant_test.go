@@ -7,22 +7,15 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-func TestUpgradeUnderTenants(t *testing.T) { testUpgradeUnderTenants(t, released.Latest) }
-
-// The second release leaves the labels of moved and linked files wrong. The cluster corrects them.
-func TestUpgradeFromSecondReleaseUnderTenants(t *testing.T) {
-	testUpgradeUnderTenants(t, released.Second)
-}
-
-// testUpgradeUnderTenants upgrades the nodes while the mounts of a user of one bucket, of both
+// TestUpgradeUnderTenants upgrades the nodes while the mounts of a user of one bucket, of both
 // builds, keep working. Afterwards the user reaches by inode ID what is in that bucket, and no more.
-func testUpgradeUnderTenants(t *testing.T, from released.Release) {
+func TestUpgradeUnderTenants(t *testing.T) {
+	from := baseOf(t).release
 	need.FUSE(t)
 	oldBinary, newBinary := releasedBinary(t, from), bin(t)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3, Binary: oldBinary, Auth: true})

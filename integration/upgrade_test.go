@@ -19,16 +19,11 @@ import (
 // upgradeTimeout bounds each wait of the upgrade tests.
 const upgradeTimeout = 2 * time.Minute
 
-func TestUpgrade(t *testing.T) { testUpgrade(t, released.Latest) }
-
-func TestUpgradeFromSecondRelease(t *testing.T) { testUpgrade(t, released.Second) }
-
-func TestUpgradeFromFirstRelease(t *testing.T) { testUpgrade(t, released.First) }
-
-// testUpgrade replaces three released nodes by this build, one at a time, while REST clients and
+// TestUpgrade replaces three released nodes by this build, one at a time, while REST clients and
 // mounts of both builds keep writing. No operation fails, every client makes progress with every
 // mix of builds, and no acknowledged write is lost.
-func testUpgrade(t *testing.T, from released.Release) {
+func TestUpgrade(t *testing.T) {
+	from := baseOf(t).release
 	need.FUSE(t)
 	seed := testrand.Seed(t)
 	oldBinary, newBinary := releasedBinary(t, from), bin(t)
@@ -122,22 +117,6 @@ func verifyInvariants(t *testing.T, nodes []*harness.Node) {
 			return err
 		}))
 	}
-}
-
-// releasedBinary returns the path of a release's bucketdb. Building one takes long, so the quick
-// tier has only the latest, for the data gate: any other caller is a long test.
-func releasedBinary(t *testing.T, release released.Release) string {
-	t.Helper()
-	if release != released.Latest || t.Name() != "TestReleasedDataOpensWhole" {
-		need.Long(t)
-	}
-	need.Command(t, "git", "tar")
-	if _, err := release.Source(t.Context()); err != nil {
-		need.Skip(t, "the git history lacks the releases: %v", err)
-	}
-	path, err := release.Binary(t.Context())
-	check(t, err)
-	return path
 }
 
 // mountWithBinary mounts target ("" is all buckets) with the given build until the test ends.

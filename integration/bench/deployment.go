@@ -52,8 +52,10 @@ func (b *bench) deploy(binary string, buckets harness.Bucket, nodes int) (*deplo
 	if nodes == 1 {
 		c.Nodes[0].Peer, c.Nodes[0].Secret = "", "" // standalone, as "make run" starts it
 	}
-	if b.openUpgrade && binary == b.binary {
-		err = b.foundWithRelease(c.Nodes[0])
+	if b.heldUpgrade {
+		err = b.foundWithRelease(c.Nodes[0], released.Third)
+	} else if b.openUpgrade && binary == b.binary {
+		err = b.foundWithRelease(c.Nodes[0], released.Latest)
 	}
 	if err == nil {
 		err = c.Start(b.ctx)
@@ -67,11 +69,11 @@ func (b *bench) deploy(binary string, buckets harness.Bucket, nodes int) (*deplo
 	return d, nil
 }
 
-// foundWithRelease has the latest release create a node's cluster, so that the node's own build
+// foundWithRelease has a release create a node's cluster, so that the node's own build
 // finds an open upgrade.
-func (b *bench) foundWithRelease(n *harness.Node) (err error) {
+func (b *bench) foundWithRelease(n *harness.Node, r released.Release) (err error) {
 	defer func(own string) { n.Binary = own }(n.Binary)
-	if n.Binary, err = released.Latest.Binary(b.ctx); err != nil {
+	if n.Binary, err = r.Binary(b.ctx); err != nil {
 		return err
 	}
 	if err := n.Start(b.ctx); err != nil {

@@ -33,6 +33,7 @@ func main() {
 	flag.StringVar(&o.beside, "beside", "release,loopback,synced,minio,weed", "the `LIST` of references: release (the latest), first (release, for the GET after a PUT),\nroot (this build, as root), plain (this build, without versioning), loopback,\nsynced (loopback, with an fdatasync for each call that a mount commits), disk, http (servers that store nothing), minio, weed")
 	flag.StringVar(&o.before, "before", "", "measure this `BINARY` in place of the latest release")
 	flag.BoolVar(&o.openUpgrade, "open-upgrade", false, "measure this build in the formats of the latest release, as before an upgrade is finished")
+	flag.BoolVar(&o.heldUpgrade, "held-upgrade", false, "measure this build and the latest release in the formats of 0.3.0, as while the upgrade from that is held")
 	flag.BoolVar(&o.short, "short", false, "tiny sizes, to see that everything works")
 	flag.BoolVar(&o.full, "full", false, "the full sizes: 1 GiB files and the whole Go tree")
 	flag.StringVar(&o.tree, "tree", "", "copy and read this `DIRECTORY` of GOROOT/src")
@@ -55,7 +56,7 @@ func main() {
 type options struct {
 	parent, only, beside, before, tree, mountFlags string
 	all, list, short, full, noDelay                bool
-	root, versioning, openUpgrade                  bool
+	root, versioning, openUpgrade, heldUpgrade     bool
 	nodes, repeat, objectCount, overwrite          int
 }
 

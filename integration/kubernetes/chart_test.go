@@ -121,9 +121,9 @@ func TestTLSIsTurnedOnByTheStepsOfTheRefusal(t *testing.T) {
 	a.wantAllStored()
 }
 
-// The latest release's chart and image are upgraded, rolled back and upgraded again under writers.
-func TestRollingUpgradeFromTheLatestRelease(t *testing.T) {
-	source, err := released.Latest.Source(t.Context())
+// The chart and the image of 0.3.0 are upgraded, rolled back and upgraded again under writers.
+func TestRollingUpgradeFromAReleaseWithoutHandover(t *testing.T) {
+	source, err := released.Third.Source(t.Context())
 	check(t, err)
 	r := installNodes(t, "earlier", filepath.Join(source, chart), "localhost/bucketdb:released")
 	t.Cleanup(func() { run(t, "helm", "uninstall", r.name, "--namespace="+r.name) })

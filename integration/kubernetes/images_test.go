@@ -35,11 +35,11 @@ type imageConfig struct {
 
 // importImages gives containerd every image that the tests use.
 func importImages(ctx context.Context) error {
-	source, err := released.Latest.Source(ctx)
+	source, err := released.Third.Source(ctx)
 	if err != nil {
 		return err
 	}
-	binary, err := released.Latest.Binary(ctx)
+	binary, err := released.Third.Binary(ctx)
 	if err != nil {
 		return err
 	}

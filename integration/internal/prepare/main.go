@@ -1,4 +1,4 @@
-// Command prepare builds the releases that the tests run, so that no test's deadline includes that.
+// Command prepare builds the latest release for the long tests, so that no test's deadline includes that.
 package main
 
 import (
@@ -11,9 +11,11 @@ import (
 )
 
 func main() {
-	short := flag.Bool("short", false, "build only what the tests need with -short")
-	flag.Parse()
-	if err := released.Prepare(context.Background(), os.Stderr, *short); err != nil {
+	short := flag.Bool("short", false, "build nothing, since no test runs a release with -short")
+	if flag.Parse(); *short {
+		return
+	}
+	if err := released.Prepare(context.Background(), os.Stderr, released.Latest); err != nil {
 		fmt.Fprintln(os.Stderr, "prepare:", err)
 		os.Exit(1)
 	}

@@ -1,5 +1,6 @@
 // Package released provides the source and the binary of each released commit, which the
-// compatibility tests and the benchmark compare with the working tree.
+// compatibility tests and the benchmark compare with the working tree. It also archives the stores
+// that releases have written.
 package released
 
 import (
@@ -70,8 +71,9 @@ func (r Release) Binary(ctx context.Context) (string, error) {
 		if err != nil {
 			return err
 		}
-		build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", dir, "./cmd/bucketdb")
-		build.Dir, build.Env = source, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=")
+		// It inherits GOFLAGS, so that it finds the libraries compiled.
+		build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-race=false", "-buildvcs=false", "-ldflags=-s -w", "-o", dir, "./cmd/bucketdb")
+		build.Dir, build.Env = source, append(os.Environ(), "CGO_ENABLED=0")
 		return run(build)
 	})
 	if err != nil {
@@ -80,14 +82,10 @@ func (r Release) Binary(ctx context.Context) (string, error) {
 	return filepath.Join(dir, "bucketdb"), nil
 }
 
-// Prepare builds the binaries that the tests need and the cache lacks, and names each in progress.
-// With short that is only Latest. It passes over a release that the git history lacks, whose tests
-// are skipped.
-func Prepare(ctx context.Context, progress io.Writer, short bool) error {
-	for _, r := range All() {
-		if short && r != Latest {
-			continue
-		}
+// Prepare builds the binaries of those releases that the cache lacks, and names each in progress. It
+// passes over a release that the git history lacks, whose tests are skipped.
+func Prepare(ctx context.Context, progress io.Writer, releases ...Release) error {
+	for _, r := range releases {
 		if _, err := r.Source(ctx); err != nil {
 			continue
 		}

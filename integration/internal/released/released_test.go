@@ -62,7 +62,7 @@ func TestPreparePassesOverAMissingHistory(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	t.Setenv("GIT_DIR", t.TempDir())
 	var progress bytes.Buffer
-	if err := Prepare(t.Context(), &progress, false); err != nil || progress.Len() > 0 {
+	if err := Prepare(t.Context(), &progress, All()...); err != nil || progress.Len() > 0 {
 		t.Errorf("got %v and %q", err, &progress)
 	}
 }

@@ -27,7 +27,7 @@ func buildTests(ctx context.Context, dir string) (tests []isolate.Test, err erro
 	}
 	for i, path := range packages {
 		test := isolate.Test{Binary: filepath.Join(dir, fmt.Sprintf("%d.test", i)), Dir: filepath.Join(root, path)}
-		build := exec.CommandContext(ctx, "go", "test", "-c", "-trimpath", "-vet=off", "-o", test.Binary)
+		build := exec.CommandContext(ctx, "go", "test", "-c", "-tags=full,nomsgpack", "-trimpath", "-vet=off", "-o", test.Binary)
 		build.Dir = test.Dir
 		if out, err := build.CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("build the tests of %s: %w\n%s", path, err, out)

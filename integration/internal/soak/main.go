@@ -26,7 +26,7 @@ import (
 func main() {
 	budget := flag.Duration("budget", 45*time.Minute, "end after this `TIME`, builds included")
 	seed := flag.Uint64("seed", rand.Uint64(), "repeat the run that printed this `SEED`")
-	only := flag.String("part", "", "spend the budget on one `PART`: nemesis, exercise or rest")
+	only := flag.String("part", "", "spend the budget on one `PART`: releases, nemesis, exercise or rest")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, *budget, *seed, *only)
@@ -41,7 +41,7 @@ func run(ctx context.Context, budget time.Duration, seed uint64, only string) er
 	chosen := slices.DeleteFunc(parts(), func(p part) bool { return only != "" && p.name != only })
 	switch {
 	case len(chosen) == 0:
-		return fmt.Errorf("there is no part %q: give nemesis, exercise or rest", only)
+		return fmt.Errorf("there is no part %q: give releases, nemesis, exercise or rest", only)
 	case budget < time.Minute:
 		return fmt.Errorf("a budget of %s is too small: give at least 1m", budget)
 	}
@@ -52,6 +52,11 @@ func run(ctx context.Context, budget time.Duration, seed uint64, only string) er
 	defer cleanUp()
 	if err != nil {
 		return err
+	}
+	for _, p := range chosen {
+		if err := released.Prepare(ctx, os.Stderr, p.releases...); err != nil {
+			return err
+		}
 	}
 	tests, err := buildTests(ctx, os.TempDir())
 	if err != nil {
@@ -93,9 +98,6 @@ func prepare(ctx context.Context, seed uint64) (cleanUp func(), err error) {
 		if err := errors.Join(os.Chmod(dir, os.ModeSticky|0o777), os.Setenv(name, dir)); err != nil { // tests act as other users
 			return cleanUp, err
 		}
-	}
-	if err := released.Prepare(ctx, os.Stderr, false); err != nil {
-		return cleanUp, err
 	}
 	binary, err := harness.Build(ctx, os.TempDir(), os.Getenv("BUCKETDB_RACE_BINARY") == "1")
 	return cleanUp, errors.Join(err, os.Setenv("BUCKETDB_TEST_BINARY", binary), os.Setenv(testrand.Env, fmt.Sprint(seed)),

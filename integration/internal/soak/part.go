@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/isolate"
 )
 
@@ -26,9 +27,10 @@ const (
 
 // part is a group of tests with a share of the budget.
 type part struct {
-	name   string
-	weight time.Duration // of its share, beside those of the other parts
-	has    func(test string) bool
+	name     string
+	weight   time.Duration      // of its share, beside those of the other parts
+	releases []released.Release // that its tests run
+	has      func(test string) bool
 	// env tells the tests how long to run, given the time that each of them can have; a test that
 	// overruns the part then fails. It is nil for tests of fixed sizes.
 	env func(each time.Duration) string
@@ -37,12 +39,14 @@ type part struct {
 func parts() []part {
 	isNemesis := func(test string) bool { return strings.HasPrefix(test, "TestLinearizable") }
 	isExercise := func(test string) bool { return strings.HasPrefix(test, "TestExercise") }
+	isOlder := func(test string) bool { return strings.HasPrefix(test, "TestOlderRelease") }
 	return []part{
-		{"nemesis", 3, isNemesis, func(each time.Duration) string {
+		{"releases", 3, released.All(), isOlder, nil},
+		{"nemesis", 3, nil, isNemesis, func(each time.Duration) string {
 			return fmt.Sprint("BUCKETDB_NEMESIS=", max(each-nemesisOverhead, each/4))
 		}},
-		{"exercise", 2, isExercise, func(each time.Duration) string { return fmt.Sprint("BUCKETDB_EXERCISE=", each*2/3) }},
-		{"rest", 4, func(test string) bool { return !isNemesis(test) && !isExercise(test) }, nil},
+		{"exercise", 2, nil, isExercise, func(each time.Duration) string { return fmt.Sprint("BUCKETDB_EXERCISE=", each*2/3) }},
+		{"rest", 4, []released.Release{released.Latest}, func(test string) bool { return !isOlder(test) && !isNemesis(test) && !isExercise(test) }, nil},
 	}
 }
 
