@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"regexp"
+	"slices"
 	"sort"
 	"strings"
 	"sync"
@@ -62,4 +63,47 @@ func TestEveryRouteIsDocumentedAndTheOtherWayRound(t *testing.T) {
 	if a, b := strings.Join(routes, "\n"), strings.Join(documented, "\n"); a != b {
 		t.Errorf("routes:\n%s\n\ndocumented:\n%s", a, b)
 	}
+}
+
+func TestQueryParametersMatchTheContract(t *testing.T) {
+	t.Parallel()
+	doc := loadContract(t)
+	s, err := New(nil, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows := 0
+	for _, r := range s.engine.Routes() {
+		item := doc.Paths.Value(documentPath(r.Path))
+		if item == nil || item.GetOperation(r.Method) == nil {
+			t.Fatalf("%s %s is not documented", r.Method, r.Path)
+		}
+		key, want := r.Method+" "+r.Path, documentedQuery(slices.Concat(item.Parameters, item.GetOperation(r.Method).Parameters))
+		got, listed := queryParameters[key]
+		if got != want {
+			t.Errorf("queryParameters needs the row %q: {values: %q, flags: %q}", key, want.values, want.flags)
+		}
+		if listed {
+			rows++
+		}
+	}
+	if rows != len(queryParameters) {
+		t.Errorf("%d rows of queryParameters belong to no route", len(queryParameters)-rows)
+	}
+}
+
+func documentedQuery(parameters openapi3.Parameters) queryNames {
+	var values, flags []string
+	for _, p := range parameters {
+		switch {
+		case p.Value.In != openapi3.ParameterInQuery:
+		case p.Value.AllowEmptyValue:
+			flags = append(flags, p.Value.Name)
+		default:
+			values = append(values, p.Value.Name)
+		}
+	}
+	slices.Sort(values)
+	slices.Sort(flags)
+	return queryNames{strings.Join(values, " "), strings.Join(flags, " ")}
 }

@@ -130,9 +130,6 @@ type Server struct {
 	header    []string        // value of the Server header
 	names     map[string]bool // host names that clients may use
 
-	contract   []byte                 // the OpenAPI document
-	parameters map[string][]parameter // of queries, by operation
-
 	attached  atomic.Bool // Attach has set the fields of this group
 	node      *replication.Node
 	authority *auth.Authority
@@ -168,12 +165,6 @@ func New(node *replication.Node, opts Options) (*Server, error) {
 		}
 	}
 	s.ids.prefix = rest.RandomHex(6) + "-"
-	if s.contract, err = openapiJSON(); err != nil {
-		return nil, err
-	}
-	if s.parameters, err = queryParameters(); err != nil {
-		return nil, err
-	}
 	s.closing, s.close = context.WithCancel(context.Background())
 	s.refusalLog.Interval = time.Minute
 	s.monitor = monitor.New(s.monitoredNode, opts.Log, opts.Settings)
