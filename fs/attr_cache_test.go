@@ -18,7 +18,7 @@ import (
 // event stream ends what is known, once.
 func costs(t *testing.T, dir string, cluster testCluster, want string, do func(dir string)) {
 	t.Helper()
-	if onNode() { // a delegation answers the lookups
+	if onNode(t) { // a delegation answers the lookups
 		want = strings.Replace(want, " lookup:7", "", 1)
 	}
 	last := ""
@@ -40,6 +40,10 @@ func costs(t *testing.T, dir string, cluster testCluster, want string, do func(d
 }
 
 func TestTreeOperationsSendNoRedundantRequests(t *testing.T) {
+	onBoth(t, testTreeOperationsSendNoRedundantRequests)
+}
+
+func testTreeOperationsSendNoRedundantRequests(t *testing.T) {
 	// However slow the machine is.
 	dir, cluster, s := mount(t, func(o *fs.Options) { o.CacheTTL = time.Hour })
 	const files = 3 // without a delegation, each missing name costs a lookup, and fill has two for a file
@@ -62,7 +66,7 @@ func TestTreeOperationsSendNoRedundantRequests(t *testing.T) {
 	})
 	// tar looks at each file again when it has read it.
 	want := "map[content:3 create:4 lookup:7 open:3 write:3]"
-	if onNode() { // it also answers the opens
+	if onNode(t) { // it also answers the opens
 		want = "map[create:4 read:3 write:3]"
 	} else if fs.Lacks(s, kernel.KillSuid) { // a kernel that old forgets the mode at a write, and needs it to open
 		want = strings.Replace(want, " lookup", " getattr:3 lookup", 1)

@@ -3,8 +3,7 @@ package fs_test
 import (
 	"context"
 	"os"
-	"regexp"
-	"strings"
+	"path"
 	"sync"
 	"testing"
 	"time"
@@ -12,11 +11,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
 	"github.com/skshohagmiah/bucketdb/integration/need"
-	"github.com/skshohagmiah/bucketdb/internal/testkit/isolate"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// clusterEnv restricts the tests to one kind of cluster, "fake" or "node".
+// clusterEnv gives every test the fake cluster if it is "fake".
 const clusterEnv = "BUCKETDB_TEST_CLUSTER"
 
 // hook runs around an operation of the cluster, and may fail it.
@@ -43,36 +41,37 @@ type testCluster interface {
 	Heard() bool
 }
 
-// ranOnNode has the tests that have run on a real node, and fakeOnly the top-level names that must not.
-var ranOnNode, fakeOnly sync.Map
+// fakeUsers has the names of the tests that use the fake, as their subtests do.
+var fakeUsers sync.Map
 
-// newCluster returns the fake, which grants no delegations. A test's first call runs that whole test
-// beforehand in another process, in which newCluster returns a real node.
+// newCluster returns a real node, unless the test has asked for the fake.
 func newCluster(t *testing.T) testCluster { return newClusterWithLease(t, 30*time.Second) }
 
 // newClusterWithLease also sets how long an open-file reference lasts without a renewal.
 func newClusterWithLease(t *testing.T, lease time.Duration) testCluster {
 	t.Helper()
-	if onNode() {
+	if onNode(t) {
 		return startNode(t, lease)
-	}
-	name, _, _ := strings.Cut(t.Name(), "/")
-	_, excluded := fakeOnly.Load(name)
-	if _, ran := ranOnNode.LoadOrStore(t, true); !ran && !excluded && os.Getenv(clusterEnv) != "fake" {
-		runOnNode(t)
 	}
 	fake := fstest.NewFake("box")
 	fake.SetLease(lease)
 	return fake
 }
 
-func onNode() bool { return os.Getenv(clusterEnv) == "node" }
-
-// onlyOnFake keeps a top-level test off real nodes. It must precede newCluster.
-func onlyOnFake(t *testing.T, why string) {
-	if fakeOnly.Store(t.Name(), true); onNode() {
-		t.Skip(why)
+// onNode reports whether newCluster returns a real node.
+func onNode(t *testing.T) bool {
+	for name := t.Name(); name != "."; name = path.Dir(name) {
+		if _, fake := fakeUsers.Load(name); fake {
+			return false
+		}
 	}
+	return os.Getenv(clusterEnv) != "fake"
+}
+
+// onlyOnFake gives a test the fake, which grants no delegations. It must precede newCluster.
+func onlyOnFake(t *testing.T, why string) {
+	t.Log("on the fake cluster:", why)
+	fakeUsers.Store(t.Name(), true)
 }
 
 // costlyOnNode is onlyOnFake for a test with thousands of commits, unless the tests have their full sizes.
@@ -82,29 +81,13 @@ func costlyOnNode(t *testing.T) {
 	}
 }
 
-func runOnNode(t *testing.T) {
-	t.Helper()
-	binary, err := os.Executable()
-	ok(t, err)
-	name, below, isSubtest := strings.Cut(t.Name(), "/")
-	test := isolate.Test{Binary: binary, Name: name, Env: []string{clusterEnv + "=node"}}
-	if isSubtest {
-		test.Subtests = "^" + strings.ReplaceAll(regexp.QuoteMeta(below), "/", "$/^") + "$"
-	}
-	if name == "TestPOSIX" && !need.Full() { // as costlyOnNode, for subtests of package fstest
-		test.Args = append(test.Args, "-test.skip=TestPOSIX/(large|seek_in)_directory")
-	}
-	if testing.Short() {
-		test.Args = append(test.Args, "-test.short")
-	}
-	ctx := t.Context()
-	if deadline, ok := t.Deadline(); ok { // the child's timeout comes first, because it prints the stacks
-		test.Args = append(test.Args, "-test.timeout="+(time.Until(deadline)*3/4).String())
-		var cancel func()
-		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)*7/8)
-		defer cancel()
-	}
-	if out, err := test.Run(ctx); err != nil || strings.Contains(string(out), "no tests to run") {
-		t.Errorf("with %s=node: %v\n%s", clusterEnv, err, out)
+// onBoth runs a test that expects different things of the fake and of a real node.
+func onBoth(t *testing.T, test func(*testing.T)) {
+	t.Run("fake", func(t *testing.T) {
+		fakeUsers.Store(t.Name(), true)
+		test(t)
+	})
+	if onNode(t) {
+		t.Run("node", test)
 	}
 }

@@ -100,7 +100,7 @@ func TestListingsCarryAttributesWhereTheyAreUsed(t *testing.T) {
 	eventually(t, "listing with stat costs one listing and one lookup for each page", func() bool {
 		cluster, _ := list(2100, func(dir, name string) { ok(t, unix.Stat(dir+"/"+name, new(unix.Stat_t))) })
 		calls := cluster.Calls()
-		if onNode() { // a delegation answers the lookups
+		if onNode(t) { // a delegation answers the lookups
 			return calls["readdir"] == 3 && calls["lookup"] == 0
 		}
 		return calls["readdir"] == 3 && calls["lookup"] == 3 // the probe, and the last name of two pages
@@ -152,8 +152,12 @@ func readAsServer(t *testing.T, dir string, from int64) (names []string, next in
 }
 
 func TestListingWithAnOpenForEachBuffer(t *testing.T) {
+	onBoth(t, testListingWithAnOpenForEachBuffer)
+}
+
+func testListingWithAnOpenForEachBuffer(t *testing.T) {
 	want := make([]string, 100_000)
-	if onNode() {
+	if onNode(t) {
 		want = want[:need.Size(300, len(want))]
 	}
 	dir, cluster, _ := mount(t, func(o *fs.Options) {

@@ -136,9 +136,13 @@ func TestRemoteWriteBeforeLocalFlushDropsPages(t *testing.T) {
 }
 
 func TestRemoteWriteDuringLocalFlushDropsPages(t *testing.T) {
+	onBoth(t, testRemoteWriteDuringLocalFlushDropsPages)
+}
+
+func testRemoteWriteDuringLocalFlushDropsPages(t *testing.T) {
 	c := openCached(t)
 	c.cluster.SetBefore(func(ctx context.Context, op string) error {
-		if op == "publish" || onNode() && op == "write" { // a node takes both ranges without a draft
+		if op == "publish" || onNode(t) && op == "write" { // a node takes both ranges without a draft
 			c.cluster.SetBefore(nil)
 			_, _, err := c.cluster.Write(context.Background(), c.ino, 100_000, strings.NewReader("X"), api.WriteOptions{})
 			within(time.Minute, c.cluster.Heard)

@@ -154,6 +154,10 @@ func TestFlushWaitsForReclaimedSpace(t *testing.T) {
 // With no space the file stays unchanged and no draft remains. A log can be rotated, but cannot
 // replace another file.
 func TestFullQuotaAllowsOnlyRenameToNewName(t *testing.T) {
+	onBoth(t, testFullQuotaAllowsOnlyRenameToNewName)
+}
+
+func testFullQuotaAllowsOnlyRenameToNewName(t *testing.T) {
 	dir, cluster, _ := mount(t, slowWriteback)
 	ok(t, os.WriteFile(dir+"/good", nil, 0o600))
 	f, ino := openLog(t, dir, cluster, []byte("old"), 0)
