@@ -52,6 +52,8 @@ var floors = map[string]int{
 
 	"internal/lifecycle/expirer": 80,
 
+	"internal/testkit/examplenode/serve": 101,
+
 	"storage/object":  10,
 	"storage/erasure": 20,
 	"storage/tracing": 20,
@@ -260,6 +262,7 @@ var floors = map[string]int{
 	"integration/internal/skipped":  0,
 
 	"integration/kubernetes":         110,
+	"integration/browser":            120,
 	"integration/kubernetes/standin": 0,
 	"integration/kubernetes/writer":  0,
 }

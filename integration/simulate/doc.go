@@ -1,3 +1,3 @@
 // Package simulate tests whole simulated clusters: their progress beside a sick node, the isolation of
-// their tenants, and how their work spreads.
+// their tenants, their background jobs, and how their work spreads.
 package simulate
