@@ -55,5 +55,11 @@ func mountOn(t *testing.T, b fs.Backend, set func(*fs.Options)) (string, *fs.Ser
 
 func TestPOSIX(t *testing.T) {
 	dir, _, _ := mount(t, nil)
-	fstest.POSIX(t, dir)
+	fstest.POSIXCalls(t, dir)
+}
+
+func TestPOSIXInLargeDirectories(t *testing.T) {
+	costlyOnNode(t)
+	dir, _, _ := mount(t, nil)
+	fstest.POSIXLargeDirectories(t, dir)
 }

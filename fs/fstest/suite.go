@@ -29,17 +29,34 @@ func RequireFUSE(t testing.TB) {
 // POSIX checks that dir, an empty directory of a mount, behaves as a
 // filesystem's does. The test binary's TestMain must call Child.
 func POSIX(t *testing.T, dir string) {
-	for _, c := range []struct {
-		name string
-		run  func(t *testing.T, dir string)
-	}{
+	POSIXCalls(t, dir)
+	POSIXLargeDirectories(t, dir)
+}
+
+// POSIXLargeDirectories is the part of POSIX that creates thousands of files.
+func POSIXLargeDirectories(t *testing.T, dir string) {
+	runCases(t, dir, []posixCase{{"large directory", largeDir}, {"seek in directory", seekDir}})
+}
+
+// POSIXCalls is the rest of POSIX.
+func POSIXCalls(t *testing.T, dir string) {
+	runCases(t, dir, []posixCase{
 		{"create", create}, {"truncate", truncate}, {"append", appending}, {"holes", holes}, {"rename", rename},
 		{"rename directory", renameDir}, {"rename with whiteout", renameWhiteout},
 		{"open unlinked", openUnlinked}, {"open replaced", openReplaced}, {"hard link", hardLink},
 		{"symlink", symlink}, {"times", times}, {"modes", modes}, {"special files", special}, {"directories", directories},
-		{"large directory", largeDir}, {"seek in directory", seekDir}, {"xattr", xattr}, {"mmap", mapped},
+		{"xattr", xattr}, {"mmap", mapped},
 		{"copy file range", copyRange}, {"concurrent", concurrent}, {"names", names}, {"statfs", statfs}, {"fallocate", fallocate},
-	} {
+	})
+}
+
+type posixCase struct {
+	name string
+	run  func(t *testing.T, dir string)
+}
+
+func runCases(t *testing.T, dir string, cases []posixCase) {
+	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			sub := filepath.Join(dir, filepath.Base(t.Name()))
 			ok(t, os.Mkdir(sub, 0o755))
