@@ -12,7 +12,12 @@ const batch = 256
 
 // groups says what is next for the chunk groups of one width.
 func (v *view) groups(l *Layout) {
-	stray := map[int]bool{}
+	if slices.EqualFunc(l.Groups, l.Target, func(g placement.Group, planned []NodeID) bool {
+		return g.Next == nil && slices.Equal(g.Holders, planned)
+	}) {
+		return // as in nearly every round
+	}
+	stray := make([]bool, len(l.Groups))
 	for i, g := range l.Groups { // a kept holder was lost: it has to be replaced first
 		stray[i] = v.current && g.Next != nil && !l.attainable(g.Next, func(id NodeID) bool { return v.s.Node(id).here() })
 	}

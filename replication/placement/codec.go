@@ -137,14 +137,14 @@ type layoutRecord struct {
 	Epoch   uint64           `cbor:"1,keyasint"`
 	Width   int              `cbor:"2,keyasint"`
 	Nodes   names            `cbor:"3,keyasint"`
-	Holders [][]uint16       `cbor:"4,keyasint"`
+	Holders packedSlots      `cbor:"4,keyasint"`
 	Since   []uint64         `cbor:"5,keyasint"`
 	Next    map[int][]uint16 `cbor:"6,keyasint,omitempty"` // by group, the joint ones
 }
 
 // Encode is the layout as it is stored.
 func (l *Layout) Encode() ([]byte, error) {
-	var holders, next [][]NodeID
+	holders, next := make([][]NodeID, 0, len(l.Groups)), make([][]NodeID, 0, len(l.Groups))
 	for _, g := range l.Groups {
 		holders, next = append(holders, g.Holders), append(next, g.Next)
 	}
