@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"net/http"
 	"path"
+	"sync"
 	"time"
 )
 
@@ -37,7 +38,7 @@ type file struct {
 	etag    string
 }
 
-var files = load(static)
+var files = sync.OnceValue(func() map[string]file { return load(static) })
 
 func load(from fs.FS) map[string]file {
 	found := map[string]file{}
@@ -58,7 +59,7 @@ func load(from fs.FS) map[string]file {
 
 // Serve answers a request with one of the page's files; false, and nothing is written: there is none of that name.
 func Serve(w http.ResponseWriter, r *http.Request, name string) bool {
-	f, found := files[name]
+	f, found := files()[name]
 	if !found {
 		return false
 	}

@@ -12,12 +12,12 @@ import (
 
 // TestFiles: every file is served with its type and the page's policy, and everything that one asks for is there.
 func TestFiles(t *testing.T) {
-	if len(files) < 5 {
-		t.Fatalf("only %d files are in the binary", len(files))
+	if len(files()) < 5 {
+		t.Fatalf("only %d files are in the binary", len(files()))
 	}
 	asked := regexp.MustCompile(`(?:from "\./|(?:src|href)(?:=|: )"dashboard/)([^"]+)"`)
 	found := 0
-	for name, f := range files {
+	for name, f := range files() {
 		w := httptest.NewRecorder()
 		if !Serve(w, httptest.NewRequest("GET", "/", nil), name) || w.Code != 200 || w.Body.String() != string(f.content) {
 			t.Errorf("%s: %d", name, w.Code)
@@ -29,12 +29,12 @@ func TestFiles(t *testing.T) {
 		}
 		for _, m := range asked.FindAllStringSubmatch(string(f.content), -1) {
 			found++
-			if _, there := files[m[1]]; !there {
+			if _, there := files()[m[1]]; !there {
 				t.Errorf("%s asks for %s, which is not there", name, m[1])
 			}
 		}
 	}
-	if found < len(files) {
+	if found < len(files()) {
 		t.Errorf("only %d references were found: the expression is out of date", found)
 	}
 	if Serve(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil), "nothing") {
@@ -51,7 +51,7 @@ func TestVendoredFilesAreUnmodified(t *testing.T) {
 		"uPlot.iife.min.js": "19c8d4c6ad88929a79f4ae49d6f7161566dfd0ba3d15cc495e974f787eb78f1f",
 		"uPlot.min.css":     "df630c6a8d6f8eeaff264b50f73ce5b114f646ffd9a0bb74f049b0a00135fa04",
 	} {
-		if got := fmt.Sprintf("%x", sha256.Sum256(files[name].content)); got != want {
+		if got := fmt.Sprintf("%x", sha256.Sum256(files()[name].content)); got != want {
 			t.Errorf("%s has the SHA-256 %s", name, got)
 		}
 	}
@@ -60,7 +60,7 @@ func TestVendoredFilesAreUnmodified(t *testing.T) {
 // TestWeight: the whole page comes in less than 300 KB, though it is sent as it was written.
 func TestWeight(t *testing.T) {
 	sum := 0
-	for _, f := range files {
+	for _, f := range files() {
 		sum += len(f.content)
 	}
 	if sum == 0 || sum > 300_000 {

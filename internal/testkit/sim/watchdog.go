@@ -105,7 +105,8 @@ func (w *watchdog) goroutines(match func(header, stack string) bool) (stacks []s
 func inTestCode(_, stack string) bool  { return strings.Contains(stack, "_test.go:") }
 func stopsClock(header, _ string) bool { return !strings.Contains(header, "(durable)") }
 
+var waits = regexp.MustCompile(`\[(sync\.|chan |select|IO wait)`)
+
 func isBusy(header, stack string) bool {
-	waits := regexp.MustCompile(`\[(sync\.|chan |select|IO wait)`)
 	return stopsClock(header, stack) && !waits.MatchString(header)
 }
