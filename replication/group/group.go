@@ -188,8 +188,10 @@ type Group struct {
 	vacancy   vacancy
 	shunned   atomic.Pointer[[]string] // replica IDs, or nil
 
-	life    wait.Mutex               // held while raft is stopped, replaced or started
-	current atomic.Pointer[instance] // raft; a stopped one while a state is restored
+	life wait.Mutex // held while raft is stopped, replaced or started
+	// current is raft's *instance; a stopped one while a state is restored. With an atomic.Pointer,
+	// each package that can reach a Group would compile some 240 wrappers of its promoted methods.
+	current atomic.Value
 
 	failure atomic.Pointer[object.Error] // why the group stopped by itself
 	tenure  atomic.Pointer[Tenure]

@@ -34,7 +34,10 @@ type instance struct {
 }
 
 // now is the present instance, which may have stopped.
-func (g *Group) now() *instance { return g.current.Load() }
+func (g *Group) now() *instance {
+	i, _ := g.current.Load().(*instance)
+	return i
+}
 
 // start starts raft from the snapshot record. life is held, or nobody else is there yet.
 func (g *Group) start(snap snapshotRecord) error {
@@ -53,7 +56,7 @@ func (g *Group) start(snap snapshotRecord) error {
 		_, is := o.Data.(raft.LeaderObservation)
 		return is
 	}))
-	before := g.current.Swap(i)
+	before, _ := g.current.Swap(i).(*instance)
 	g.background.Go(func() {
 		defer close(i.told)
 		if before != nil {

@@ -29,9 +29,9 @@ const (
 
 // buckets are those that requests were about.
 type buckets struct {
-	mu    sync.Mutex // guards the rest, and tried of each
-	known *simplelru.LRU[string, *knownBucket]
-	size  int // bytes of policies
+	mu    sync.Mutex                               // guards the rest, and tried of each
+	known simplelru.LRUCache[string, *knownBucket] // an interface: see cache.LRU
+	size  int                                      // bytes of policies
 	// missed is when Exposure last looked for a bucket in vain.
 	missed time.Time
 }

@@ -33,8 +33,8 @@ type chunkFile struct {
 type fileCache struct {
 	limit int
 
-	mu    sync.Mutex // guards what follows
-	files *simplelru.LRU[object.ChunkID, *chunkFile]
+	mu    sync.Mutex                                     // guards what follows
+	files simplelru.LRUCache[object.ChunkID, *chunkFile] // an interface: see cache.LRU
 	// evictions counts calls of evict. A file opened before one may belong to a deleted chunk, so
 	// add does not cache it.
 	evictions uint64

@@ -39,9 +39,9 @@ const (
 
 // recalls is a node's state for recalling cached locks.
 type recalls struct {
-	mu        sync.Mutex // guards the fields below, and every mailbox
-	mailboxes *simplelru.LRU[object.ClientID, *mailbox]
-	started   cache.LRU[recallRequest, chan struct{}] // closed when the recall has ended
+	mu        sync.Mutex                                    // guards the fields below, and every mailbox
+	mailboxes simplelru.LRUCache[object.ClientID, *mailbox] // an interface: see cache.LRU
+	started   cache.LRU[recallRequest, chan struct{}]       // closed when the recall has ended
 }
 
 func newRecalls(log *slog.Logger) *recalls {
