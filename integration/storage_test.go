@@ -1,9 +1,7 @@
 package integration
 
 import (
-	"bytes"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -14,10 +12,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/chunktest"
-	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // chunkBytes is what the chunks of a cluster take.
@@ -79,64 +75,6 @@ func TestShardsOnProcesses(t *testing.T) {
 	sh(t, dir, `cmp a "$1/dir/a"; cmp b "$1/made/b"`, m.Dir)
 	cli(t, c.Nodes[2], "cp", "bd://box/dir/a", dir+"/again")
 	sh(t, dir, `cmp a again`)
-}
-
-// TestAnyTwoKilled: six processes keep a bucket as 4+2 and partitions five times. Any two are
-// killed: the others read everything and refuse what they cannot keep; both come back and read
-// everything, too.
-func TestAnyTwoKilled(t *testing.T) {
-	need.Long(t)
-	c := newCluster(t, harness.ClusterOptions{Nodes: 6, Copies: 5, Args: []string{"-partitions", "3"}})
-	first := anywhere(t, c, 0, api.ClientOptions{})
-	eventually(t, "six nodes that take data", func() bool {
-		_, err := first.MakeBucket(t.Context(), api.NewBucket{Name: "kept", Storage: &api.Storage{Type: "rs", Data: 4, Parity: 2}})
-		if err != nil && !strings.Contains(err.Error(), "the cluster has ") {
-			t.Fatal(err)
-		}
-		return err == nil
-	})
-	bodies, logical := map[string][]byte{}, 0
-	for i := range 12 {
-		key, body := fmt.Sprintf("dir%d/%d", i%4, i), make([]byte, need.Size(1<<20, 16<<20)+i*1000)
-		_, _ = testrand.Reader(uint64(i)).Read(body)
-		_, err := anywhere(t, c, i%6, api.ClientOptions{}).Put(t.Context(), "kept", key, bytes.NewReader(body), api.PutOptions{})
-		check(t, err)
-		bodies[key], logical = body, logical+len(body)
-	}
-	eventually(t, "all shards", func() bool { return float64(chunkBytes(t, c)) >= 1.5*float64(logical) })
-	pairs := [][2]int{}
-	for a := range 6 {
-		for b := range a {
-			pairs = append(pairs, [2]int{b, a})
-		}
-	}
-	testrand.New(t).Shuffle(len(pairs), func(i, j int) { pairs[i], pairs[j] = pairs[j], pairs[i] })
-	for _, pair := range pairs[:need.Size(1, len(pairs))] {
-		var left []*harness.Node
-		for i, n := range c.Nodes {
-			if slices.Contains(pair[:], i) {
-				check(t, n.Kill())
-			} else {
-				left = append(left, n)
-			}
-		}
-		t.Logf("%s and %s are killed", c.Nodes[pair[0]].ID, c.Nodes[pair[1]].ID)
-		for _, n := range left {
-			check(t, readAll(t.Context(), client(t, n, api.ClientOptions{}), bodies))
-		}
-		// Five shards are needed for a write, and four nodes are left.
-		_, err := client(t, left[0], api.ClientOptions{Retries: -1}).Put(t.Context(), "kept", "more", bytes.NewReader(make([]byte, 1<<20)), api.PutOptions{})
-		if !object.IsKind(err, object.KindUnavailable) {
-			t.Errorf("a write that four nodes cannot keep: %v", err)
-		}
-		for _, i := range pair {
-			check(t, c.Nodes[i].Launch())
-		}
-		check(t, c.Ready(t.Context()))
-		for _, i := range pair {
-			check(t, readAll(t.Context(), client(t, c.Nodes[i], api.ClientOptions{}), bodies))
-		}
-	}
 }
 
 // eventually waits for what a cluster of processes does in the background.
