@@ -1,15 +1,14 @@
 # What a person types. Everything sets itself up. docs/testing.md says what CI runs.
 
-GO      ?= go
+export GO ?= go
 BUDGET  ?= 45m
 COVER   ?= ./replication/...,./fs/internal/...
 
-# The settings of `make build`, so that all targets share its compiled packages, in every clone.
-STATIC = CGO_ENABLED=$(if $(findstring -race,$(GOFLAGS)),1,0) GOFLAGS="-trimpath $(GOFLAGS)" $(GO)
-SOAK   = AWS_EC2_METADATA_DISABLED=true $(STATIC) run ./integration/internal/soak -budget $(BUDGET) $(if $(SEED),-seed $(SEED))
-KERNELS = CGO_ENABLED=0 $(GO) run -trimpath ./integration/internal/kernels $(if $(filter 1,$(KVM)),-kvm)
+# scripts/go has the build settings, so that all targets share their compiled packages.
+SOAK   = AWS_EC2_METADATA_DISABLED=true scripts/go run ./integration/internal/soak -budget $(BUDGET) $(if $(SEED),-seed $(SEED))
+KERNELS = scripts/go run ./integration/internal/kernels $(if $(filter 1,$(KVM)),-kvm)
 
-.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem test-kernels test-kernels-smoke test-kubernetes slowest failures full full-releases full-nemesis full-rest full-exercise search search-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
+.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem test-kernels test-kernels-smoke test-kubernetes slowest failures full full-releases full-nemesis full-rest full-exercise search build-search search-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
 
 ## run: build, start a node on ./data, mount it at ./mnt, until Ctrl-C
 run: build
@@ -22,7 +21,7 @@ go:
 ## build: one static binary, bin/bucketdb
 build: go
 	@[ -e bin/bucketdb ] || echo "Building BucketDB. The first time takes a few minutes."
-	@CGO_ENABLED=0 $(GO) build -trimpath -ldflags "-s -w" -o bin/bucketdb ./cmd/bucketdb
+	@scripts/go build -ldflags "-s -w" -o bin/bucketdb ./cmd/bucketdb
 
 ## setup: install the small programs that `make test` drives (fuse3, rsync, git, sqlite3, ...) where they are missing
 setup:
@@ -38,28 +37,28 @@ try-setup:
 
 ## test: the tests that need only Go, FUSE and small programs, without the long ones; TIMEOUT bounds each package
 test: go try-setup
-	@GO=$(GO) scripts/test.sh
+	@scripts/test.sh
 
 ## test-all: those and the long ones
 test-all: go try-setup
-	@GO=$(GO) scripts/test.sh all
+	@scripts/test.sh all
 
 ## test-race: the tests of test-all, and the processes that they start, with the race detector
 test-race: go try-setup
-	@GO=$(GO) scripts/test.sh race
+	@scripts/test.sh race
 
 ## test-race-selection: only the tests of scripts/race.txt, with the race detector
 test-race-selection: go try-setup
-	@GO=$(GO) scripts/test.sh race-selection
+	@scripts/test.sh race-selection
 
 ## test-stressed: `make test` beside four busy loops, and again while it is stopped for 3 s every 30 s
 test-stressed: go try-setup
-	@GO=$(GO) scripts/stress.sh busy scripts/test.sh
-	@GO=$(GO) scripts/stress.sh stop scripts/test.sh
+	@scripts/stress.sh busy scripts/test.sh
+	@scripts/stress.sh stop scripts/test.sh
 
 ## test-ecosystem: the other tests, which are named TestEcosystem...
 test-ecosystem: go setup-ecosystem
-	@GO=$(GO) scripts/test.sh ecosystem
+	@scripts/test.sh ecosystem
 
 ## test-kernels: the mount's tests under Debian's Linux 5.10, 6.1 and 6.12 in qemu; KERNEL and ONLY choose, KVM=1 uses KVM, and ARGS are flags
 test-kernels: go
@@ -73,18 +72,18 @@ test-kernels-smoke: go
 
 ## test-kubernetes: the chart and the CSI driver on a real kubelet, as root; RUN selects tests
 test-kubernetes: go setup
-	@GO=$(GO) integration/kubernetes/run.sh
+	@integration/kubernetes/run.sh
 
 ## slowest: the slowest tests of the last run of each tier, by the clock and by CPU time
 slowest:
 	@echo "The ten slowest tests:"
-	@cat bin/test*.json | grep -v '"Test":"[^"]*/' | $(STATIC) tool -modfile=scripts/tools/go.mod gotestsum tool slowest --num 10
+	@cat bin/test*.json | grep -v '"Test":"[^"]*/' | bin/tools/gotestsum tool slowest --num 10
 	@echo "The ten that take most CPU time, of those with a process of their own:"
 	@cat bin/test*.json | grep -o '[0-9.]* s of CPU time: [A-Za-z0-9_]*' | sort -rn | head -10
 
 ## failures: why tests failed in the last run of each tier, without the nodes' logs
 failures:
-	@cat bin/test*.json | $(STATIC) run ./integration/internal/failures
+	@cat bin/test*.json | scripts/go run ./integration/internal/failures
 
 ## full: tests at their full sizes, for BUDGET; SEED repeats a run. full-PART spends all of BUDGET on one part.
 full: go setup-ecosystem
@@ -95,43 +94,46 @@ full-rest: go setup-ecosystem
 	@$(SOAK) -part rest
 
 ## search: search worlds in which all features meet, for BUDGET; SEED and ONLY repeat one, and ARGS are flags
-search: go
-	@GOGC=300 $(STATIC) test -vet=off -tags search $(if $(COVER),-coverpkg=$(COVER)) -c -o bin/search ./fs/internal/search
+search: build-search
 	@bin/search -test.run='^TestSearch$$' -keep=bin/findings -budget=$(BUDGET) $(if $(SEED),-seed=$(SEED)) $(if $(ONLY),-only=$(ONLY)) $(ARGS)
+build-search: go
+	@GOGC=300 TAGS=search scripts/go test -vet=off -ldflags=-w $(if $(COVER),-coverpkg=$(COVER)) -c -o bin/search ./fs/internal/search
 
 ## search-planted: plant bugs, and fail unless the search finds each within ten minutes
 search-planted: go
-	@$(STATIC) run ./integration/internal/planted
+	@scripts/go run ./integration/internal/planted
 
 ## cross: compile and vet what runs on macOS and Windows, for one architecture each
+# Nothing runs these binaries, so they are not optimized, which halves the time to compile them.
+cross: UNOPTIMIZED = -gcflags='all=-N -l -dwarf=false'
 cross: go
-	@GOOS=darwin GOARCH=arm64 $(STATIC) vet . ./storage/vfs ./backup ./server/api ./cmd/bucketdb/...
-	@GOOS=darwin GOARCH=arm64 $(STATIC) build -ldflags "-s -w" -o /dev/null ./cmd/bucketdb
-	@GOOS=windows GOARCH=amd64 $(STATIC) vet ./server/api ./cmd/bucketdb/...
-	@GOOS=windows GOARCH=amd64 $(STATIC) build -ldflags "-s -w" -o /dev/null ./cmd/bucketdb
+	@GOOS=darwin GOARCH=arm64 scripts/go vet $(UNOPTIMIZED) . ./storage/vfs ./backup ./server/api ./cmd/bucketdb/...
+	@GOOS=darwin GOARCH=arm64 scripts/go build $(UNOPTIMIZED) -ldflags "-s -w" -o bin/cross/ ./cmd/bucketdb
+	@GOOS=windows GOARCH=amd64 scripts/go vet $(UNOPTIMIZED) ./server/api ./cmd/bucketdb/...
+	@GOOS=windows GOARCH=amd64 scripts/go build $(UNOPTIMIZED) -ldflags "-s -w" -o bin/cross/ ./cmd/bucketdb
 
 ## check: cross, formatting, vet, staticcheck, layering, and compatibility with the releases
-check: export GOGC ?= 300
+check check-static: export GOGC ?= 300
 check: go
 	@$(MAKE) --no-print-directory -j2 check-format check-vet cross check-static check-gates
 check-format:
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go' 2>/dev/null || find . -name '*.go')); \
 	  if [ -n "$$unformatted" ]; then echo "run gofmt -w on:" $$unformatted; exit 1; fi
 check-vet:
-	@$(STATIC) vet -tags guest,kubernetes,full ./...
+	@TAGS=guest,kubernetes,full scripts/go vet ./...
 # These two use the packages that vet has compiled.
 check-static: check-vet
-	@$(STATIC) tool staticcheck -tags guest,kubernetes,full ./...
+	@TAGS=guest,kubernetes,full scripts/go run honnef.co/go/tools/cmd/staticcheck ./...
 check-gates: check-vet
-	@$(STATIC) test -vet=off -count=1 ./integration/layers ./integration/internal/apigate
+	@scripts/go test -vet=off -count=1 ./integration/layers ./integration/internal/apigate
 
 ## bench: this build beside the latest release, go-fuse's loopback and installed peers, as a tenant, on one node and on three; ARGS are flags
 bench: go setup
-	@$(STATIC) run ./integration/bench $(ARGS)
+	@scripts/go run ./integration/bench $(ARGS)
 
 ## bench-full: the same with the optional lines, and also beside the bare disk, bare HTTP servers and the first release
 bench-full: go setup
-	@$(STATIC) run ./integration/bench -all -no-delay -beside release,first,loopback,disk,http,minio,weed $(ARGS)
+	@scripts/go run ./integration/bench -all -no-delay -beside release,first,loopback,disk,http,minio,weed $(ARGS)
 
 ## docker: an image FROM scratch around the static binary
 docker: build

@@ -125,7 +125,7 @@ func TestEcosystemCSISanity(t *testing.T) {
 	check(t, os.WriteFile(file, []byte(secrets.String()), 0o600))
 	root, err := harness.Root()
 	check(t, err)
-	out := sh(t, root, `go tool -modfile=scripts/tools/go.mod csi-sanity --ginkgo.no-color \
+	out := sh(t, root, `go run -mod=readonly -modfile=scripts/tools/go.mod github.com/kubernetes-csi/csi-test/v5/cmd/csi-sanity --ginkgo.no-color \
   --csi.endpoint "$1" --csi.controllerendpoint "$2" --csi.secrets "$3" \
   --csi.mountdir "$4"/target --csi.stagingdir "$4"/staging`, driver.socket, controller.socket, file, m.path(""))
 	summary := regexp.MustCompile(`SUCCESS! -- (\d+) Passed.*`).FindStringSubmatch(out)

@@ -48,10 +48,10 @@ func runTests(m *testing.M) int {
 	}
 	return isolate.Run(m, isolate.Order{First: []string{
 		"TestSiteIsLostAndRebuilt", "TestReleasedSplitDirectoryOpensWhole", "TestMirrorsWorkWithPreviousRelease", "TestSingleNodeUpgradesAndReturns",
-		"TestFailover", "TestNodesComeAndGo", "TestOpenFileOfAnotherMount", "TestLinearizable", "TestAwayNodeCatchesUp",
+		"TestFailover", "TestNodesComeAndGo", "TestOpenFileOfAnotherMount", "TestLinearizable",
 		"TestLinearizableDelegations", "TestLinearizableCompetition", "TestUpgrade",
 		"TestReleasedDataOpensWhole", "TestHeldUpgradeOfPreviousReleaseStaysOpen",
-		"TestArchivedStoreOpensWhole", "TestAnyTwoKilled", "TestShardsOnProcesses",
+		"TestArchivedStoreOpensWhole", "TestShardsOnProcesses",
 		"TestWebhookOfEveryDoor", "TestEcosystemRelease", "TestEcosystemVersity", "TestEcosystemS3Clients",
 	}, Alone: []string{"TestUpgradeAndReturn"}})
 }
@@ -212,8 +212,9 @@ func exitCode(t testing.TB, n *harness.Node, args ...string) (int, string) {
 func shell(ctx context.Context, dir, script string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "env", append([]string{"-C", dir, "bash", "-euo", "pipefail", "-c", script, "sh"}, args...)...)
 	cmd.Env = append(os.Environ(), "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_SYSTEM=/dev/null", "LC_ALL=C",
-		"GIT_AUTHOR_NAME=t", "GIT_AUTHOR_EMAIL=t@t", "GIT_COMMITTER_NAME=t", "GIT_COMMITTER_EMAIL=t@t", "GOFLAGS=-mod=mod -trimpath",
-		"CGO_ENABLED=0") // as bucketdb was built, so that Go programs find their packages compiled
+		"GIT_AUTHOR_NAME=t", "GIT_AUTHOR_EMAIL=t@t", "GIT_COMMITTER_NAME=t", "GIT_COMMITTER_EMAIL=t@t",
+		// As bucketdb was built, so that Go programs find their packages compiled.
+		"GOFLAGS="+os.Getenv("GOFLAGS")+" -mod=mod -trimpath -race=false", "CGO_ENABLED=0")
 	return cmd
 }
 

@@ -36,7 +36,7 @@ func knownCases(t *testing.T) (failing map[string]bool, skipped string) {
 func TestEcosystemVersity(t *testing.T) {
 	failing, skipped := knownCases(t)
 	suite := filepath.Join(t.TempDir(), "versity")
-	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-o", suite, ".")
+	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags=-s -w", "-o", suite, ".")
 	build.Dir, build.Env = "versity", append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -17,7 +17,7 @@ import (
 // ZITADEL's provider has the email address only at its UserInfo endpoint, and rotates refresh tokens.
 func TestEcosystemLoginAtZitadel(t *testing.T) {
 	ctx, program := t.Context(), filepath.Join(t.TempDir(), "zitadel")
-	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", program, ".")
+	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags=-s -w", "-o", program, ".")
 	build.Dir, build.Env = "zitadel", append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -7,12 +7,12 @@ out=${1:-dist}
 [ -z "$(git status --porcelain)" ] || { echo "make release: a release is made of a commit: commit or stash what 'git status' shows" >&2; exit 1; }
 [ ! -e "$out" ] || { echo "make release: $out is there already: move it away" >&2; exit 1; }
 
-unset GOFLAGS GOOS GOARCH GOAMD64 GOARM64 GOEXPERIMENT
-export CGO_ENABLED=0 LC_ALL=C
+unset GO TAGS GOFLAGS GOOS GOARCH GOAMD64 GOARM64 GOEXPERIMENT
+export LC_ALL=C
 umask 022
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
-build() { [ -e "$tmp/$1-$2" ] || GOOS=$1 GOARCH=$2 go build -buildvcs=true -trimpath -ldflags "-s -w" -o "$tmp/$1-$2" ./cmd/bucketdb; }
+build() { [ -e "$tmp/$1-$2" ] || GOOS=$1 GOARCH=$2 scripts/go build -buildvcs=true -ldflags "-s -w" -o "$tmp/$1-$2" ./cmd/bucketdb; }
 
 build "$(go env GOHOSTOS)" "$(go env GOHOSTARCH)"
 here=$tmp/$(go env GOHOSTOS)-$(go env GOHOSTARCH)
@@ -42,7 +42,7 @@ for target in $targets; do
   git ls-files -z '*.md' 'docs/*' ':!*.go' | xargs -0 cp --parents -t "$tmp/$name" # the README, and what it links to
   [[ $target != linux-* ]] || cp -r scripts/systemd "$tmp/$name/"
   tar -C "$tmp" --sort=name --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX --mtime="$(git log -1 --format=@%ct)" -c "$name" | gzip -n >"$out/$name.tar.gz"
-  go run -trimpath github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std -noserial -notimestamp -version "v$version" -output "$tmp/sbom" "$binary" 2>"$tmp/log" ||
+  scripts/go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std -noserial -notimestamp -version "v$version" -output "$tmp/sbom" "$binary" 2>"$tmp/log" ||
     { cat "$tmp/log" >&2; exit 1; }
   awk -v more="$uplot" '{ print } /^  "components": \[$/ { print "    " more ","; found = 1 } END { exit !found }' "$tmp/sbom" >"$out/$name.cdx.json"
 done

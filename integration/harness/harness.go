@@ -37,7 +37,7 @@ func Build(ctx context.Context, dir string, race bool) (string, error) {
 		return "", err
 	}
 	path := filepath.Join(dir, "bucketdb")
-	// As "make build" makes it, for which the packages are then compiled, too; the race detector needs cgo.
+	// The other settings of scripts/go are inherited in GOFLAGS. The race detector needs cgo.
 	args, cgo := []string{"build", "-trimpath", "-ldflags=-s -w", "-o", path}, "CGO_ENABLED=0"
 	if race {
 		args, cgo = append(args, "-race"), "CGO_ENABLED=1"

@@ -70,9 +70,9 @@ fetch_sidecars() {
 }
 
 build() {
-  "$go" build -ldflags='-s -w' -o "$STATE/bin/" ./cmd/bucketdb ./integration/kubernetes/{standin,writer}
-  "$go" test -vet=off -tags kubernetes -c -o "$STATE/bin/kubernetes.test" ./integration/kubernetes
-  "$go" run ./integration/internal/prepare -short
+  scripts/go build -ldflags='-s -w' -o "$STATE/bin/" ./cmd/bucketdb ./integration/kubernetes/{standin,writer}
+  TAGS=kubernetes scripts/go test -vet=off -c -o "$STATE/bin/kubernetes.test" ./integration/kubernetes
+  scripts/go run ./integration/internal/prepare
 }
 
 clean_up() {

@@ -155,9 +155,9 @@ func compile(ctx context.Context, tests []test) error {
 			continue
 		}
 		done[t.Package] = true
-		cmd := exec.CommandContext(ctx, "go", "test", "-c", "-trimpath", "-vet=off", "-tags=guest", "-ldflags=-s -w",
+		cmd := exec.CommandContext(ctx, "scripts/go", "test", "-c", "-vet=off", "-ldflags=-s -w",
 			"-o", filepath.Join(programsDir, t.binary()), "./"+t.Package)
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+		cmd.Env = append(os.Environ(), "TAGS=guest")
 		if _, err := output(cmd); err != nil {
 			return err
 		}

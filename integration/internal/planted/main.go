@@ -85,8 +85,8 @@ func build(dir string) (string, error) {
 	if err := errors.Join(err, os.WriteFile(overlay, text, 0o600)); err != nil {
 		return "", err
 	}
-	compile := exec.Command("go", "test", "-vet=off", "-tags", "search", "-overlay", overlay, "-c", "-o", program, "./fs/internal/search")
-	compile.Stderr = os.Stderr
+	compile := exec.Command("scripts/go", "test", "-vet=off", "-overlay", overlay, "-c", "-o", program, "./fs/internal/search")
+	compile.Env, compile.Stderr = append(os.Environ(), "TAGS=search"), os.Stderr
 	return program, compile.Run()
 }
 

@@ -27,8 +27,8 @@ func buildTests(ctx context.Context, dir string) (tests []isolate.Test, err erro
 	}
 	for i, path := range packages {
 		test := isolate.Test{Binary: filepath.Join(dir, fmt.Sprintf("%d.test", i)), Dir: filepath.Join(root, path)}
-		build := exec.CommandContext(ctx, "go", "test", "-c", "-tags=full,nomsgpack", "-trimpath", "-vet=off", "-o", test.Binary)
-		build.Dir = test.Dir
+		build := exec.CommandContext(ctx, filepath.Join(root, "scripts/go"), "test", "-c", "-vet=off", "-o", test.Binary)
+		build.Dir, build.Env = test.Dir, append(os.Environ(), "TAGS=full")
 		if out, err := build.CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("build the tests of %s: %w\n%s", path, err, out)
 		}
