@@ -55,6 +55,9 @@ func (s *gateStore) kinds() (kinds []recordKind) {
 		switch kind.name {
 		case "draft", "file-lock", "idempotency", "claim", "queued-batch", "quota-grant":
 			continue
+		case "files", "links", "xattrs", "batches", "mirror": // these use root's files through the mount
+			verify := kind.verify
+			kind.verify = func(t *testing.T, f recordFixture) { need.Root(t); verify(t, f) }
 		case "provider":
 			kind.verify = verifyProviderSettings
 		case "webhook":
@@ -161,6 +164,9 @@ func openArchivedStore(t *testing.T, base upgradeBase) *archivedStore {
 	a.cluster = a.newCluster(t, bin(t))
 	unpackStore(t, base.String(), a.dir, (&gateStore{upgradeBase: base, archived: true}).writeForArchive)
 	a.readManifest(t)
+	for i, n := range a.nodes { // all have moved, so each needs the others' addresses
+		n.Join = []string{a.nodes[(i+1)%3].Peer, a.nodes[(i+2)%3].Peer}
+	}
 	restartCluster(t, a.cluster)
 	a.connect(t, a.nodes[0])
 	for _, r := range a.records {
