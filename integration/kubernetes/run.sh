@@ -72,7 +72,6 @@ fetch_sidecars() {
 build() {
   scripts/go build -ldflags='-s -w' -o "$STATE/bin/" ./cmd/bucketdb ./integration/kubernetes/{standin,writer}
   TAGS=kubernetes scripts/go test -vet=off -c -o "$STATE/bin/kubernetes.test" ./integration/kubernetes
-  scripts/go run ./integration/internal/prepare
 }
 
 clean_up() {
