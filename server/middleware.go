@@ -30,7 +30,7 @@ func (s *Server) handle(method, path string, t rest.Traffic, n rest.Need, h rest
 		h = s.limitStreams(path, h)
 	}
 	if t != rest.Exempt { // probes and browsers add parameters of their own
-		h = strict(method, path, h)
+		h = s.strict(method, path, h)
 	}
 	parts := func() (records.Builder, *scope.Guard) { return records.Builder{Node: s.node, IO: s.io}, s.scope }
 	h = records.Replaying(method, path, parts, s.guarded(path, t, n, h))

@@ -1,9 +1,11 @@
 package server
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
+	"os"
 	"regexp"
-	"slices"
 	"sort"
 	"strings"
 	"sync"
@@ -65,45 +67,43 @@ func TestEveryRouteIsDocumentedAndTheOtherWayRound(t *testing.T) {
 	}
 }
 
-func TestQueryParametersMatchTheContract(t *testing.T) {
+func TestReferenceOfQueryParameters(t *testing.T) {
 	t.Parallel()
-	doc := loadContract(t)
-	s, err := New(nil, Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	rows := 0
-	for _, r := range s.engine.Routes() {
-		item := doc.Paths.Value(documentPath(r.Path))
-		if item == nil || item.GetOperation(r.Method) == nil {
-			t.Fatalf("%s %s is not documented", r.Method, r.Path)
+	paths, components := map[string]any{}, map[string]parameter{}
+	inQuery := func(all openapi3.Parameters) (list []parameter) {
+		for _, p := range all {
+			if p.Value.In != openapi3.ParameterInQuery {
+				continue
+			}
+			entry := parameter{Name: p.Value.Name, In: p.Value.In, Flag: p.Value.AllowEmptyValue}
+			if p.Ref != "" {
+				components[strings.TrimPrefix(p.Ref, "#/components/parameters/")] = entry
+				entry = parameter{Ref: p.Ref}
+			}
+			list = append(list, entry)
 		}
-		key, want := r.Method+" "+r.Path, documentedQuery(slices.Concat(item.Parameters, item.GetOperation(r.Method).Parameters))
-		got, listed := queryParameters[key]
-		if got != want {
-			t.Errorf("queryParameters needs the row %q: {values: %q, flags: %q}", key, want.values, want.flags)
-		}
-		if listed {
-			rows++
-		}
+		return list
 	}
-	if rows != len(queryParameters) {
-		t.Errorf("%d rows of queryParameters belong to no route", len(queryParameters)-rows)
-	}
-}
-
-func documentedQuery(parameters openapi3.Parameters) queryNames {
-	var values, flags []string
-	for _, p := range parameters {
-		switch {
-		case p.Value.In != openapi3.ParameterInQuery:
-		case p.Value.AllowEmptyValue:
-			flags = append(flags, p.Value.Name)
-		default:
-			values = append(values, p.Value.Name)
+	for path, item := range loadContract(t).Paths.Map() {
+		excerpt, shared := map[string]any{}, inQuery(item.Parameters)
+		if shared != nil {
+			excerpt["parameters"] = shared
+		}
+		for method, op := range item.Operations() {
+			if own := inQuery(op.Parameters); own != nil || shared != nil {
+				excerpt[strings.ToLower(method)] = map[string]any{"parameters": own}
+			}
+		}
+		if len(excerpt) > 0 {
+			paths[path] = excerpt
 		}
 	}
-	slices.Sort(values)
-	slices.Sort(flags)
-	return queryNames{strings.Join(values, " "), strings.Join(flags, " ")}
+	want, err := json.Marshal(map[string]any{"paths": paths, "components": map[string]any{"parameters": components}})
+	check(t, err)
+	want = append(bytes.ReplaceAll(want, []byte(`"/`), []byte("\n\"/")), '\n') // a line for each path
+	if os.Getenv("BUCKETDB_WRITE_DOCS") == "1" {
+		check(t, os.WriteFile("openapi_queries.json", want, 0o644))
+	} else if !bytes.Equal(openapiQueries, want) {
+		t.Error("openapi_queries.json does not match openapi.yaml. Regenerate it: BUCKETDB_WRITE_DOCS=1 scripts/go test -run TestReference ./server")
+	}
 }

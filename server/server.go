@@ -130,6 +130,8 @@ type Server struct {
 	header    []string        // value of the Server header
 	names     map[string]bool // host names that clients may use
 
+	parameters map[string][]parameter // of queries, by operation
+
 	attached  atomic.Bool // Attach has set the fields of this group
 	node      *replication.Node
 	authority *auth.Authority
@@ -165,6 +167,9 @@ func New(node *replication.Node, opts Options) (*Server, error) {
 		}
 	}
 	s.ids.prefix = rest.RandomHex(6) + "-"
+	if s.parameters, err = queryParameters(); err != nil {
+		return nil, err
+	}
 	s.closing, s.close = context.WithCancel(context.Background())
 	s.refusalLog.Interval = time.Minute
 	s.monitor = monitor.New(s.monitoredNode, opts.Log, opts.Settings)

@@ -1,10 +1,14 @@
 package server
 
 import (
+	_ "embed"
+	"encoding/json"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/gin-gonic/gin"
 
@@ -14,70 +18,71 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// queryNames has the query parameters of an operation, sorted and separated by spaces.
-type queryNames struct {
-	values string
-	flags  string // those that may be given without a value
+// openapiQueries is the part of openapi.yaml that declares query parameters, so that a node need not
+// parse the whole to start. TestReferenceOfQueryParameters generates it.
+//
+//go:embed openapi_queries.json
+var openapiQueries []byte
+
+// parameter is an OpenAPI parameter object, or a reference to one.
+type parameter struct {
+	Ref  string `json:"$ref"`
+	Name string `json:"name"`
+	In   string `json:"in"`
+	Flag bool   `json:"allowEmptyValue"`
 }
 
-// queryParameters has the operations that accept a query. It repeats openapi.yaml, so that a node
-// need not parse that to start. TestQueryParametersMatchTheContract compares the two.
-var queryParameters = map[string]queryNames{
-	"GET /objects/:bucket/*key":                        {values: "after limit upload version xattr", flags: "attributes"},
-	"HEAD /objects/:bucket/*key":                       {values: "version"},
-	"PUT /objects/:bucket/*key":                        {values: "part upload xattr", flags: "create replace"},
-	"POST /objects/:bucket/*key":                       {values: "share upload version", flags: "copy link rename uploads"},
-	"PATCH /objects/:bucket/*key":                      {values: "truncate", flags: "append attributes"},
-	"DELETE /objects/:bucket/*key":                     {values: "upload version xattr"},
-	"GET /buckets/:bucket/objects":                     {values: "after cursor delimiter limit prefix"},
-	"GET /buckets/:bucket/uploads":                     {values: "after cursor limit prefix"},
-	"GET /buckets/:bucket/versions":                    {values: "after cursor delimiter limit prefix"},
-	"GET /buckets/:bucket/snapshots":                   {flags: "usage"},
-	"GET /buckets/:bucket/snapshots/:snapshot/diff":    {values: "cursor limit prefix to", flags: "ranges renames"},
-	"GET /buckets/:bucket/snapshots/:snapshot/inode":   {values: "content id key name"},
-	"GET /buckets/:bucket/snapshots/:snapshot/entries": {values: "cursor id key limit"},
-	"GET /buckets/:bucket/snapshots/:snapshot/content": {values: "id key"},
-	"GET /buckets/:bucket/snapshots/:snapshot/seek":    {values: "block id key offset", flags: "hole"},
-	"GET /buckets/:bucket/zip":                         {values: "prefix"},
-	"GET /fs/resolve":                                  {values: "bucket path"},
-	"GET /fs/inodes/:inode":                            {values: "content known", flags: "room"},
-	"GET /fs/inodes/:inode/content":                    {values: "version"},
-	"PUT /fs/inodes/:inode/content":                    {values: "offset", flags: "append truncate"},
-	"PATCH /fs/inodes/:inode/content":                  {values: "ranges", flags: "holes"},
-	"DELETE /fs/inodes/:inode/content":                 {values: "length offset", flags: "grow"},
-	"GET /fs/inodes/:inode/seek":                       {values: "block offset", flags: "hole"},
-	"PUT /fs/inodes/:inode/xattr":                      {values: "name", flags: "create replace"},
-	"DELETE /fs/inodes/:inode/xattr":                   {values: "name"},
-	"GET /fs/dirs/:inode/entries":                      {values: "cursor limit", flags: "all plus"},
-	"GET /fs/dirs/:inode/versions":                     {values: "cursor limit name version"},
-	"GET /fs/dirs/:inode/entry":                        {values: "name"},
-	"POST /fs/dirs/:inode/entry":                       {values: "name", flags: "parent"},
-	"PUT /fs/dirs/:inode/entry":                        {values: "name"},
-	"DELETE /fs/dirs/:inode/entry":                     {values: "name", flags: "dir parent"},
-	"POST /fs/dirs/:inode/link":                        {values: "name"},
-	"GET /fs/inodes/:inode/locks":                      {values: "class first last owner session", flags: "exclusive"},
-	"DELETE /fs/inodes/:inode/locks":                   {values: "class first last owner"},
-	"POST /fs/sessions/:session/fence":                 {values: "through"},
-	"GET /fs/sessions/:session/recalls":                {values: "wait_ms"},
-	"GET /fs/contents":                                 {values: "inodes most"},
-	"GET /fs/dirs/:inode/delegation":                   {values: "cursor limit seq"},
-	"PUT /fs/dirs/:inode/delegation":                   {values: "name"},
-	"POST /fs/delegations/batch":                       {values: "json"},
-	"GET /fs/usage":                                    {values: "inode"},
-	"GET /events":                                      {values: "since"},
-	"GET /cluster/busiest":                             {values: "minutes"},
-	"POST /cluster/jobs/:job/run":                      {values: "node"},
+// queryParameters lists the query parameters of each operation in openapi.yaml, under keys such as
+// "GET /buckets/:bucket". All servers of a process share the result.
+var queryParameters = sync.OnceValues(func() (map[string][]parameter, error) {
+	var doc struct {
+		Paths      map[string]map[string]json.RawMessage
+		Components struct{ Parameters map[string]parameter }
+	}
+	if err := json.Unmarshal(openapiQueries, &doc); err != nil {
+		return nil, object.Errorf(object.KindInternal, "the embedded openapi_queries.json: %w", err)
+	}
+	all := map[string][]parameter{}
+	for route, item := range doc.Paths {
+		var shared []parameter
+		if raw, ok := item["parameters"]; ok {
+			if err := json.Unmarshal(raw, &shared); err != nil {
+				return nil, object.Errorf(object.KindInternal, "the embedded openapi_queries.json, %s: %w", route, err)
+			}
+			delete(item, "parameters")
+		}
+		for method, raw := range item {
+			var op struct{ Parameters []parameter }
+			if err := json.Unmarshal(raw, &op); err != nil {
+				return nil, object.Errorf(object.KindInternal, "the embedded openapi_queries.json, %s %s: %w", method, route, err)
+			}
+			key := operationKey(method, route)
+			for _, p := range append(op.Parameters, shared...) {
+				if p.Ref != "" {
+					p = doc.Components.Parameters[path.Base(p.Ref)]
+				}
+				if p.In == "query" {
+					all[key] = append(all[key], p)
+				}
+			}
+		}
+	}
+	return all, nil
+})
+
+// operationKey is the same for a route in gin's notation and in OpenAPI's.
+func operationKey(method, route string) string {
+	return strings.ToUpper(method) + " " + strings.NewReplacer("{", ":", "}", "", "*", ":").Replace(route)
 }
 
 // strict wraps a handler so that it runs only if it will honor the whole query and every header
 // that changes the request's meaning.
-func strict(method, route string, h rest.Handler) rest.Handler {
-	known := queryParameters[method+" "+route]
-	valued, flags := strings.Fields(known.values), strings.Fields(known.flags)
+func (s *Server) strict(method, route string, h rest.Handler) rest.Handler {
+	known := s.parameters[operationKey(method, route)]
 	return func(c *gin.Context) error {
 		q, err := rest.ParseQuery(c)
 		if err == nil {
-			err = checkQuery(c.Request, q, valued, flags)
+			err = checkQuery(c.Request, q, known)
 		}
 		if err != nil {
 			return err
@@ -96,16 +101,16 @@ func strict(method, route string, h rest.Handler) rest.Handler {
 
 // checkQuery refuses unknown and repeated parameters, and flags with a value that does not mean
 // true: handlers test only whether a flag is present.
-func checkQuery(r *http.Request, q url.Values, valued, flags []string) error {
+func checkQuery(r *http.Request, q url.Values, known []parameter) error {
 	for name, values := range q {
-		isFlag := slices.Contains(flags, name)
+		i := slices.IndexFunc(known, func(p parameter) bool { return p.Name == name })
 		switch {
 		case name == "_" && rest.IsRead(r), strings.HasPrefix(name, "X-Amz-"): // a cache buster, or a signature that this node does not need
-		case !isFlag && !slices.Contains(valued, name):
+		case i < 0:
 			return object.Errorf(object.KindInvalid, "%s %s does not accept the query parameter %q", r.Method, r.URL.EscapedPath(), name)
 		case len(values) > 1:
 			return object.Errorf(object.KindInvalid, "the query names %q %d times; name it once", name, len(values))
-		case isFlag && name != "exclusive": // whose handler reads its value
+		case known[i].Flag && name != "exclusive": // whose handler reads its value
 			if on, _ := httpx.BoolParam(q, name); !on {
 				return object.Errorf(object.KindInvalid, "%s=%q: %s is a flag; give it without a value, or omit it", name, values[0], name)
 			}
