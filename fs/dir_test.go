@@ -152,6 +152,7 @@ func readAsServer(t *testing.T, dir string, from int64) (names []string, next in
 }
 
 func TestListingWithAnOpenForEachBuffer(t *testing.T) {
+	need.Long(t)
 	onBoth(t, testListingWithAnOpenForEachBuffer)
 }
 

@@ -59,6 +59,7 @@ func TestExportRefusesWeakerModes(t *testing.T) {
 }
 
 func TestExportIsPOSIX(t *testing.T) {
+	need.Long(t)
 	need.Root(t)
 	costlyOnNode(t)
 	dir, _, _ := mount(t, export)

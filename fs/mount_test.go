@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs"
 	"github.com/skshohagmiah/bucketdb/fs/fstest"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/isolate"
 )
 
@@ -59,6 +60,7 @@ func TestPOSIX(t *testing.T) {
 }
 
 func TestPOSIXInLargeDirectories(t *testing.T) {
+	need.Long(t)
 	costlyOnNode(t)
 	dir, _, _ := mount(t, nil)
 	fstest.POSIXLargeDirectories(t, dir)

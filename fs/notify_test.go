@@ -405,6 +405,7 @@ func TestNotifyRefusesAReadOnlyMount(t *testing.T) {
 // Local programs and another client change the same names. No program sees a reply that was meant
 // for the replay, and the kernel's caches end up right.
 func TestNotifyUnderConflictingChanges(t *testing.T) {
+	need.Long(t)
 	m := mountNotified(t, nil)
 	w, ctx := inotify.Watch(t, m.dir), t.Context()
 	names := []string{"a", "b", "c", "d"}

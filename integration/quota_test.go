@@ -168,6 +168,7 @@ func TestQuotaOfTwoMounts(t *testing.T) { // not in parallel: each process that 
 
 // The room of unsent bytes is kept from a copy on the same mount, and goes with the mount to another node.
 func TestReservationOutlivesItsNode(t *testing.T) { // not in parallel: each process that another test starts would flush the open files
+	need.Long(t)
 	need.FUSE(t)
 	c := newCluster(t, harness.ClusterOptions{Nodes: 3})
 	cli(t, c.Nodes[2], "mb", "box")
