@@ -24,8 +24,9 @@ func wantReverted(t *testing.T, path string) {
 		_, err := f.Seek(0, io.SeekEnd)
 		return errors.Is(err, syscall.EIO)
 	})
-	_, err := os.Stat(path)
-	ok(t, err)
+	if info, err := os.Stat(path); err != nil || info.Size() == 0 {
+		t.Errorf("stat fails, or shows an empty file, which tar would not read: %v", err)
+	}
 	_, read := f.ReadAt(make([]byte, 1), 0)
 	_, beyond := f.ReadAt(make([]byte, 1), 1<<20)
 	_, write := f.WriteString("x")

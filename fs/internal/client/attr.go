@@ -25,7 +25,11 @@ func (c *Client) show(n *object.Inode) *object.Inode {
 		c.saveLastKnown()
 	}
 	c.reader.NoteSmallFile(n)
-	return c.Inodes.Show(n, true)
+	if n = c.Inodes.Show(n, true); n.Size == 0 && c.isReverted(n.ID) {
+		n = new(*n)
+		n.Size = 1 // tar and rsync copy an empty file without reading it
+	}
+	return n
 }
 
 // GetAttr implements stat(2), and says for how long the frontend may cache the result. A directory or

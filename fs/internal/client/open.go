@@ -93,6 +93,9 @@ func (c *Client) KeepPages(o Opening) bool {
 
 // Create creates and opens a regular file, or fails with KindExists.
 func (c *Client) Create(caller context.Context, at object.Spot, node api.NewNode, flags uint32) (*Handle, Entry, error) {
+	if losses := &c.Pipeline.Losses; flags&(syscall.O_EXCL|syscall.O_TRUNC) == 0 && losses.Count() > 0 && losses.Concerns(at) {
+		return nil, Entry{}, errCallFailed // the program would take an empty file for the one that is lost
+	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	n, stamp, err := c.create(ctx, at, node, flags&syscall.O_ACCMODE != syscall.O_RDONLY)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/internal/sites"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
@@ -105,7 +106,7 @@ func (s *site) promoteAll() bool {
 func (s *site) expect(plan *clusterconfig.Plan) {
 	for _, c := range plan.Changes {
 		if s.note("OPERATOR applies", "site", s.name, "change", c); c.Setting == "versioning" {
-			if s.mayKeep.Store(true); c.New != clusterconfig.Enabled {
+			if s.mayKeep.Store(true); c.New != bucketsettings.Enabled {
 				s.suspended.Store(true)
 				s.versioned.Store(false)
 			}

@@ -129,3 +129,25 @@ func TestFileThatReturnsInPlaceOfItsReplacementIsReverted(t *testing.T) {
 		}
 	})
 }
+
+func TestAppendDoesNotStartALostFileOver(t *testing.T) {
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		var at object.Spot
+		for i := range 5 { // the first creates are sent, and claim the directory
+			at = object.Spot{Dir: s.root, Name: fmt.Sprint(i)}
+			p.syncAll()
+			p.spoiling.Store(i == 4)
+			p.create(at, func(d descriptor) { d.write("one", false) })
+		}
+		must(t, errors.Join(p.failure, p.core.Pipeline.Drain(p.ctx)))
+		p.spoiling.Store(false)
+		open := func() error {
+			_, _, err := p.core.Create(p.ctx, at, api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644}, syscall.O_WRONLY|syscall.O_APPEND)
+			return err
+		}
+		if open() == nil || p.syncAll() {
+			t.Fatal("the open for appending, or the sync, hides the loss")
+		}
+		must(t, open())
+	})
+}
