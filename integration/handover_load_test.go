@@ -72,6 +72,7 @@ func TestProgramsRunThroughCrashes(t *testing.T)  { runThroughHandovers(t, true)
 const quickPrograms = 4
 
 func runThroughHandovers(t *testing.T, crashes bool) {
+	need.Long(t)
 	need.Command(t, "git", "sqlite3")
 	rounds, _ := strconv.Atoi(os.Getenv("BUCKETDB_HANDOVERS"))
 	n := startNode(t)
