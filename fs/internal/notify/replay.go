@@ -244,7 +244,7 @@ func (r *Replayer) edited(ctx context.Context, c *change) error {
 				reported = r.index.get(at).reported
 			}
 		})
-		if content, attrs := c.since(reported); !content && !attrs {
+		if content, attrs := c.since(reported); !content && !attrs || r.isUnlinked(ctx, c.ino) {
 			return nil
 		}
 		return r.touchDir(ctx, c.ino)
@@ -285,7 +285,7 @@ func (r *Replayer) edited(ctx context.Context, c *change) error {
 	return failure
 }
 
-// isUnlinked reports whether a file is known to have lost its last name. That changes its attributes,
+// isUnlinked reports whether an inode is known to have lost its last name. That changes its attributes,
 // but is reported by the name's own event, which may not have reached the kernel's cache yet.
 func (r *Replayer) isUnlinked(ctx context.Context, ino object.InodeID) bool {
 	n, err := r.Cluster.GetAttr(ctx, ino)
