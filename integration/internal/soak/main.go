@@ -2,7 +2,8 @@
 //
 // The nemesis and the exercisers fit their length to their share of the budget. The other tests
 // have fixed sizes and run in an order that the seed decides. The exit code is 1 if a test failed,
-// or if the budget was too small for a part to finish any test.
+// or if the budget was too small for a part to finish any test. The tests of older releases all run,
+// after the budget.
 package main
 
 import (
@@ -72,6 +73,8 @@ func run(ctx context.Context, budget time.Duration, seed uint64, only string) er
 		fmt.Printf("%s: %s\n", p.name, result)
 		if len(result.failed) > 0 {
 			errs = append(errs, fmt.Errorf("failed: %s", strings.Join(result.failed, ", ")))
+		} else if p.weight == 0 && len(result.stopped)+result.notStarted > 0 {
+			errs = append(errs, fmt.Errorf("the part %s did not finish all its tests", p.name))
 		} else if result.passed == 0 && ctx.Err() == nil {
 			errs = append(errs, fmt.Errorf("the part %s finished no test: give a larger BUDGET", p.name))
 		}

@@ -21,6 +21,8 @@ const (
 	// nemesisOverhead is what the nemesis needs besides its faults: to form the cluster, to heal it
 	// and to check the history.
 	nemesisOverhead = 4 * time.Minute
+	// wholeLimit bounds a part that runs whole, outside the budget.
+	wholeLimit = 2 * time.Hour
 	// shownOutput is how much of the end of a failed test's output is printed, in bytes.
 	shownOutput = 64 << 10
 )
@@ -28,7 +30,7 @@ const (
 // part is a group of tests with a share of the budget.
 type part struct {
 	name     string
-	weight   time.Duration      // of its share, beside those of the other parts
+	weight   time.Duration      // of its share, beside those of the other parts; 0 if it runs whole
 	releases []released.Release // that its tests run
 	has      func(test string) bool
 	// env tells the tests how long to run, given the time that each of them can have; a test that
@@ -41,18 +43,21 @@ func parts() []part {
 	isExercise := func(test string) bool { return strings.HasPrefix(test, "TestExercise") }
 	isOlder := func(test string) bool { return strings.HasPrefix(test, "TestOlderRelease") }
 	return []part{
-		{"releases", 3, released.All(), isOlder, nil},
 		{"nemesis", 3, nil, isNemesis, func(each time.Duration) string {
 			return fmt.Sprint("BUCKETDB_NEMESIS=", max(each-nemesisOverhead, each/4))
 		}},
 		{"exercise", 2, nil, isExercise, func(each time.Duration) string { return fmt.Sprint("BUCKETDB_EXERCISE=", each*2/3) }},
 		{"rest", 4, []released.Release{released.Latest}, func(test string) bool { return !isOlder(test) && !isNemesis(test) && !isExercise(test) }, nil},
+		{"releases", 0, released.All(), isOlder, nil}, // no other target runs these
 	}
 }
 
 // share is the part's share of the time that is left for it and the later parts.
 func (p part) share(left time.Duration, later []part) time.Duration {
 	total := p.weight
+	if total == 0 {
+		return wholeLimit
+	}
 	for _, other := range later {
 		total += other.weight
 	}

@@ -22,7 +22,7 @@ func script(t *testing.T, name, body string) isolate.Test {
 }
 
 func TestPartReportsEachOutcome(t *testing.T) {
-	exercise := parts()[2]
+	exercise := parts()[1]
 	tests := []isolate.Test{
 		script(t, "TestExercisePasses", `test -n "$BUCKETDB_EXERCISE"`),
 		script(t, "TestExerciseFails", "echo the reason; exit 1"),
@@ -41,7 +41,7 @@ func TestPartEndsAtItsLimit(t *testing.T) {
 		tests = append(tests, script(t, "TestEndless", "ulimit -c 0; exec tail -f /dev/null"))
 	}
 	var out strings.Builder
-	r := parts()[3].run(t.Context(), &out, tests, time.Second)
+	r := parts()[2].run(t.Context(), &out, tests, time.Second)
 	if r.passed+len(r.failed) > 0 || r.notStarted == 0 || len(r.stopped)+r.notStarted != len(tests) {
 		t.Errorf("%s:\n%s", r, &out)
 	}
@@ -50,14 +50,14 @@ func TestPartEndsAtItsLimit(t *testing.T) {
 func TestOverrunOfASelfSizedTestFails(t *testing.T) {
 	tests := []isolate.Test{script(t, "TestExerciseHangs", "ulimit -c 0; exec tail -f /dev/null")}
 	var out strings.Builder
-	if r := parts()[2].run(t.Context(), &out, tests, 2*time.Second); len(r.failed) != 1 {
+	if r := parts()[1].run(t.Context(), &out, tests, 2*time.Second); len(r.failed) != 1 {
 		t.Errorf("%s:\n%s", r, &out)
 	}
 }
 
 func TestSharesDivideWhatIsLeft(t *testing.T) {
-	all, left := parts(), time.Hour
-	for i, want := range []time.Duration{15 * time.Minute, 15 * time.Minute, 10 * time.Minute, 20 * time.Minute} {
+	all, left := parts(), 45*time.Minute
+	for i, want := range []time.Duration{15 * time.Minute, 10 * time.Minute, 20 * time.Minute} {
 		if got := all[i].share(left, all[i+1:]); got != want {
 			t.Errorf("%s gets %s, want %s", all[i].name, got, want)
 		}
