@@ -589,7 +589,7 @@ paths:
       operationId: changeSite
       summary: Set the configuration key, mirror all buckets, or accept a site
       description: >-
-        Requires an administrator, and a finished upgrade. A step changes no bucket, so a switch of sites also promotes or demotes each.
+        Requires an administrator, and that an upgrade from 0.3.0 is finished. A step changes no bucket, so a switch of sites also promotes or demotes each.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/SiteChange"}}}}
       responses:
         "204": {description: Stored}
@@ -1793,8 +1793,8 @@ paths:
       operationId: setLimits
       summary: Change the limits of a user, of a provider's rules, or the default
       description: >-
-        Name either a user, or a provider and the claims of one of its rules. Limits that the request does not mention stay. It needs a finished
-        upgrade.
+        Name either a user, or a provider and the claims of one of its rules. Limits that the request does not mention stay. An upgrade from
+        0.3.0 must be finished.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/LimitsChange"}}}}
       responses:
         "204": {description: The limits are set}
@@ -3263,7 +3263,7 @@ components:
       additionalProperties: false
       properties:
         raised: {type: integer, description: counts raised so far}
-        waits_for_upgrade: {type: boolean, description: the remaining counts can be raised only once the upgrade is finished}
+        waits_for_upgrade: {type: boolean, description: the remaining counts can be raised only once the upgrade from 0.3.0 is finished}
         directories_unchecked: {type: boolean, description: a directory that was being moved may still have two names for the same files}
     Settings:
       type: object

@@ -8,7 +8,7 @@ import (
 
 // A batch with calls in a split directory is a transaction. The fragments prepare the changes of the
 // names, and the batch decides them, with what happens to the inodes. All of it is since
-// formats.SplitDelegations. See "Split directories" in ../internal/delegations/DESIGN.md.
+// formats.SplitDelegations. See "Split directories" in ../internal/mounts/delegations/DESIGN.md.
 
 // NameChange is what a QueuedName does.
 type NameChange uint8

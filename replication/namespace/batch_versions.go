@@ -9,7 +9,7 @@ import (
 )
 
 // This file has what a step of a batch does in a bucket with versioning or a webhook. All of it is
-// since formats.Tenants. See ../internal/pipeline/DESIGN.md.
+// since formats.Tenants. See ../internal/tree/pipeline/DESIGN.md.
 
 // MaxVersionDirs is how many directories of noncurrent versions one batch may create. They take the
 // inode IDs that its steps leave, so the batch must reserve none.

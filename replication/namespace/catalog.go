@@ -9,7 +9,7 @@ import (
 )
 
 // The catalog, in the control group, says which snapshots exist. Their data is in the cuts of the
-// other partitions. See ../internal/snapshots/DESIGN.md.
+// other partitions. See ../internal/protect/snapshots/DESIGN.md.
 
 // MaxSnapshots is the most snapshots that one bucket can have.
 const MaxSnapshots = 1024

@@ -9,7 +9,7 @@ import (
 )
 
 // What a cut keeps is also the list of what has changed since, but for new names. This file adds
-// those, and reads the list. See "Comparing" in ../internal/snapshots/DESIGN.md. Since
+// those, and reads the list. See "Comparing" in ../internal/protect/snapshots/DESIGN.md. Since
 // formats.Mirrors.
 
 // addedKey returns the key that lists a new name under a cut. No preserved record has version 0.

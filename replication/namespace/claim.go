@@ -7,7 +7,7 @@ import (
 )
 
 // This file has the replicated part of exclusive delegations: claims on directories, and reserved
-// inode IDs. See ../internal/delegations/DESIGN.md.
+// inode IDs. See ../internal/mounts/delegations/DESIGN.md.
 
 // HolderID identifies a mount as the holder of delegations.
 type HolderID = object.ClientID

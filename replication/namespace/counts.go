@@ -8,7 +8,7 @@ import (
 )
 
 // This file raises the counts that a recovery has left too low, and census.go finds them. See
-// ../internal/recount/DESIGN.md.
+// ../internal/protect/recount/DESIGN.md.
 
 // RaiseCounts adds to link counts and to the reference counts of chunks. Since formats.Recounts.
 type RaiseCounts struct {

@@ -9,7 +9,7 @@ import (
 )
 
 // A cut is a partition's share of a snapshot: the state of one bucket at one log index. This file
-// creates and drops cuts. See ../internal/snapshots/DESIGN.md.
+// creates and drops cuts. See ../internal/protect/snapshots/DESIGN.md.
 
 // SnapshotRef identifies a snapshot.
 type SnapshotRef struct {

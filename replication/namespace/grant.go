@@ -8,7 +8,7 @@ import (
 )
 
 // This file has a bucket's ledger: the grants of its quota, kept in the partition of its root
-// directory. grant_share.go has the partitions' side, and ../internal/quota/DESIGN.md the protocol.
+// directory. grant_share.go has the partitions' side, and ../internal/bucket/quota/DESIGN.md the protocol.
 // Since formats.Tenants.
 
 // GrantID identifies a client's grant in a bucket. The zero ID is the grant that all nodes share.

@@ -9,7 +9,7 @@ import (
 
 // An inode's label says which buckets have its names. This file keeps labels right as names change.
 // label_marks.go says when they cannot be trusted, and label_queue.go corrects them. See
-// ../internal/labels/DESIGN.md.
+// ../internal/bucket/labels/DESIGN.md.
 
 // Recount moves a link of a file to another bucket. It adds a link that counts in To. Committed: the
 // link that counted in From goes; undone: the new one does. From is as in Entry.In.

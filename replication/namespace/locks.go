@@ -9,7 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Locks of inodes; ../internal/locks/DESIGN.md has the protocol. Who takes them is a session that
+// Locks of inodes; ../internal/mounts/locks/DESIGN.md has the protocol. Who takes them is a session that
 // the control group has on record (leases.go); the proposer sees to that.
 
 // locksRec are the locks of an inode.

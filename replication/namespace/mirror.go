@@ -10,7 +10,7 @@ import (
 )
 
 // The control group has a record for each remote cluster, and for each bucket that takes part in a
-// mirror. See ../internal/mirror/DESIGN.md. Since formats.Mirrors.
+// mirror. See ../internal/protect/mirror/DESIGN.md. Since formats.Mirrors.
 
 // Remote is another cluster, and the credentials for it.
 type Remote struct {

@@ -3,7 +3,7 @@ package namespace
 import "github.com/skshohagmiah/bucketdb/storage/object"
 
 // This file lists the nameless files that count in a bucket. See "Nameless files" in
-// ../internal/quota/DESIGN.md. Since formats.UnfinishedUsage.
+// ../internal/bucket/quota/DESIGN.md. Since formats.UnfinishedUsage.
 
 // NamelessFile is a file that counts in Holdings.Nameless.
 type NamelessFile struct {

@@ -15,7 +15,7 @@ import (
 // coordinator knows the key, and whether the bucket has a webhook, so entries about all other buckets bring nothing.
 //
 // A file that is written in place is told once it is quiet: it is filed as unsettled, under the name that it was opened by
-// (object.Inode.At), by every entry that changes its content. See ../internal/outbox/DESIGN.md.
+// (object.Inode.At), by every entry that changes its content. See ../internal/bucket/webhooks/DESIGN.md.
 
 // Created begins the names of events of keys that lead to something new.
 const Created = "s3:ObjectCreated:"

@@ -10,7 +10,7 @@ import (
 
 // A free name may have had a file since a plan read its versions, which can be in another partition. So
 // a partition records the last removals of names, in a table of a fixed size. All of it is since
-// formats.VersionEdits. See ../internal/pipeline/DESIGN.md.
+// formats.VersionEdits. See ../internal/tree/pipeline/DESIGN.md.
 
 // removalSlots is the size of that table. A collision can only cause another attempt.
 const removalSlots = 1024

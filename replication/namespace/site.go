@@ -9,7 +9,7 @@ import (
 )
 
 // The control group has one record for what concerns the cluster as a site. See "Sites" in
-// ../internal/mirror/DESIGN.md. Since formats.Sites.
+// ../internal/protect/mirror/DESIGN.md. Since formats.Sites.
 
 // Site is that record.
 type Site struct {

@@ -11,7 +11,7 @@ import (
 )
 
 // This file edits a key's noncurrent versions in the entry that changes its name; version_tx.go does the
-// same across partitions. Both are since formats.VersionEdits. See ../internal/pipeline/DESIGN.md.
+// same across partitions. Both are since formats.VersionEdits. See ../internal/tree/pipeline/DESIGN.md.
 
 // VersionEdit is what a step does to the noncurrent versions of one name. The step is applied with all of
 // its edits, or not at all.

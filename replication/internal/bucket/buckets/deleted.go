@@ -12,7 +12,7 @@ import (
 )
 
 // A bucket's quota outlives the bucket while anything counts in it. See "Deleted buckets" in
-// ../../quota/DESIGN.md.
+// ../quota/DESIGN.md.
 
 // releaseWait bounds how long a deletion tries to release the quota.
 const releaseWait = 2 * time.Second

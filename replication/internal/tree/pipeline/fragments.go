@@ -9,7 +9,7 @@ import (
 )
 
 // changesInFragments takes the changes of names in split directories out of a batch, which then decides
-// them. It may end the batch early. See "Split directories" in ../delegations/DESIGN.md.
+// them. It may end the batch early. See "Split directories" in ../../mounts/delegations/DESIGN.md.
 func (p *Pipeline) changesInFragments(ctx context.Context, b *namespace.Batch) (ops []txn.Operation, _ error) {
 	var last *namespace.QueuedName
 	for i := range b.Steps {

@@ -97,7 +97,7 @@ func (a *attempt) publish(ctx context.Context, mut txn.Mutation, c *namespace.Pu
 
 // commitUnderKey applies a change if a key still names the file, with its version and its event. The same
 // entry checks the name if it can; otherwise the name is under an intent lock during the change. See
-// ../tree/DESIGN.md, "Operations by key".
+// ../DESIGN.md, "Operations by key".
 func (a *attempt) commitUnderKey(
 	ctx context.Context, mut txn.Mutation, l paths.Location, ino object.InodeID, cmd *namespace.Command,
 ) (_ *namespace.Result, err error) {

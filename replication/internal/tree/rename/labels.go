@@ -11,7 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// This file keeps bucket labels right through renames. See ../../labels/DESIGN.md.
+// This file keeps bucket labels right through renames. See ../../bucket/labels/DESIGN.md.
 
 // recount returns the operation that moves the link of a file's name to the bucket of newDir.
 func (svc *Service) recount(ctx context.Context, dir object.InodeID, name string, ino, newDir object.InodeID) (*namespace.Recount, error) {
