@@ -107,6 +107,12 @@ func (n *Node) RelockVersion(ctx context.Context, bucket, key, id string, retain
 	return n.history.SetObjectLock(ctx, mutationOf(ctx), bucket, key, id, retain, hold)
 }
 
+// SetVersionXattr sets the attribute with the tags or the S3 ACL of a version, which may pass from one
+// inode to another. A nil value removes the attribute, if it exists.
+func (n *Node) SetVersionXattr(ctx context.Context, bucket, key, id, name string, value []byte) error {
+	return n.history.SetXattr(ctx, mutationOf(ctx), bucket, key, id, name, value)
+}
+
 // OpenVersion pins a version of an object ("": the current one) for reading.
 func (n *Node) OpenVersion(ctx context.Context, bucket, key, id string) (r *Reader, err error) {
 	return byKey(ctx, n, bucket, func(base *SnapshotTree) (*Reader, error) { return n.openShown(ctx, base, key, id) },

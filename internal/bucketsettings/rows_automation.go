@@ -39,6 +39,9 @@ var Lifecycle Setting = &row[api.LifecycleRules]{
 			if wanted[i].ID == "" { // a node names the rules that have no ID
 				old[i].ID = ""
 			}
+			if w := wanted[i]; w.Markers != nil && !*w.Markers && old[i].Markers == nil && (w.Days != 0 || !w.Date.IsZero()) {
+				old[i].Markers = w.Markers // a node does not store false beside an age
+			}
 		}
 		d.Old = configtext.Show(old)
 		d.warnIf(slices.ContainsFunc(wanted, func(r api.LifecycleRule) bool { return !r.Off }), "deletes data")

@@ -117,7 +117,7 @@ func Parse(raw []byte) (l Configuration, err error) {
 	return l, nil
 }
 
-// Check validates one rule.
+// Check validates one rule, and drops what has no meaning in it.
 func (r *Rule) Check() error {
 	for _, u := range r.Unknown {
 		if name := u.XMLName.Local; strings.Contains(name, "Transition") {
@@ -159,6 +159,10 @@ func (r *Rule) Check() error {
 	}
 	if r.Expiration == nil {
 		return nil
+	}
+	// Clients send false beside an age to mean "not set". It is not stored, since 0.4.0 could not read the rule.
+	if e := r.Expiration; e.Markers != nil && !*e.Markers && (e.Days != nil || e.Date != nil) {
+		e.Markers = nil
 	}
 	if c := r.Selection(); r.Expiration.Markers != nil && (len(c.Tags) > 0 || c.Above != nil || c.Below != nil) {
 		return fail(codeInvalidRequest, "ExpiredObjectDeleteMarker cannot be specified with Tags or sizes: a delete marker has none")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -491,9 +492,9 @@ func (s *state) setXattr(c *SetXattr) *Result {
 	}
 	_, has := r.I.Xattrs[c.Name]
 	switch {
-	case c.Name != object.XattrTags && r.I.Retain.Holds(s.now, false):
+	case !s.isMutableXattr(c.Name) && r.I.Retain.Holds(s.now, false):
 		return locked()
-	case r.Saving != nil, r.SavedAs != nil && c.Name != object.XattrTags:
+	case r.Saving != nil, r.SavedAs != nil && !s.isMutableXattr(c.Name):
 		return r.refuseSaved()
 	case c.Create && has:
 		return failf(object.KindExists, "the attribute %q exists", c.Name)
@@ -533,6 +534,15 @@ func (s *state) setXattr(c *SetXattr) *Result {
 	}
 	s.changed(r)
 	return &Result{Inode: &r.I}
+}
+
+// XattrS3ACL is the attribute in which the S3 gateway keeps an ACL.
+const XattrS3ACL = SettingsXattr + "acl"
+
+// isMutableXattr reports whether an attribute can change even on a version that is saved or locked. If the
+// ACL could not, a public version would stay public until its retention ends.
+func (s *state) isMutableXattr(name string) bool {
+	return name == object.XattrTags || name == XattrS3ACL && formats.Rules24.In(s.protocol)
 }
 
 // checkACL judges an access control list that is to be set on an inode.

@@ -84,13 +84,9 @@ func (x metadataCall) putACL() error {
 	if err != nil {
 		return err
 	}
-	on := b.Root
-	if x.key != "" {
-		n, err := x.look()
-		if err != nil {
-			return err
-		}
-		on = n.ID
+	on, err := x.subject()
+	if err != nil {
+		return err
 	}
 	h := x.Request.Header
 	var grants []policy.Grant
@@ -111,12 +107,7 @@ func (x metadataCall) putACL() error {
 	if err != nil {
 		return err
 	}
-	if kept != nil {
-		err = x.node.SetXattr(x.ctx, on, policy.ListAttribute, kept, false, false)
-	} else if err = x.node.RemoveXattr(x.ctx, on, policy.ListAttribute); object.IsKind(err, object.KindNoAttr) {
-		err = nil
-	}
-	if err != nil {
+	if err := x.setAttribute(on, policy.ListAttribute, kept); err != nil {
 		return err
 	}
 	x.g.authority().Forget(x.bucket)

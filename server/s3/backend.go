@@ -54,6 +54,7 @@ type bucketStore interface {
 type attributeStore interface {
 	GetAttr(ctx context.Context, ino object.InodeID) (i *object.Inode, err error)
 	RemoveXattr(ctx context.Context, ino object.InodeID, name string) error
+	SetVersionXattr(ctx context.Context, bucket, key, id, name string, value []byte) error
 	SetXattr(ctx context.Context, ino object.InodeID, name string, value []byte, create, replace bool) error
 }
 

@@ -166,9 +166,28 @@ type encryptionConfiguration struct {
 	Rules   []struct {
 		Default *struct {
 			Algorithm string `xml:"SSEAlgorithm"`
+			KMSKey    string `xml:"KMSMasterKeyID"`
 		} `xml:"ApplyServerSideEncryptionByDefault"`
-		BucketKey bool `xml:"BucketKeyEnabled"` // of a key management service; without, it means nothing
+		BucketKey bool     `xml:"BucketKeyEnabled"` // of a key management service; without, it means nothing
+		Blocked   []string `xml:"BlockedEncryptionTypes>EncryptionType"`
 	} `xml:"Rule"`
+}
+
+// checkSupported refuses the values that ask for a feature which is not implemented.
+func (c *encryptionConfiguration) checkSupported() error {
+	for _, r := range c.Rules {
+		if r.Default != nil && (strings.HasPrefix(r.Default.Algorithm, "aws:") || r.Default.KMSKey != "") {
+			return fail(codeNotImplemented, "KMS is not supported: use %s without a KMSMasterKeyID", aes256)
+		}
+		for _, blocked := range r.Blocked {
+			if blocked == "SSE-C" {
+				return fail(codeNotImplemented, "blocking SSE-C is not implemented: give NONE")
+			} else if blocked != "NONE" {
+				return fail(codeMalformedXML, "EncryptionType is %q: give NONE", blocked)
+			}
+		}
+	}
+	return nil
 }
 
 func (x metadataCall) getEncryption() error {
@@ -180,7 +199,8 @@ func (x metadataCall) getEncryption() error {
 		return fail(codeNoEncryption, "")
 	}
 	return x.g.send(x.Context, http.StatusOK, typeXML, []byte(xml.Header+`<ServerSideEncryptionConfiguration xmlns="`+spaceS3+`"><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>`+aes256+
-		`</SSEAlgorithm></ApplyServerSideEncryptionByDefault><BucketKeyEnabled>false</BucketKeyEnabled></Rule></ServerSideEncryptionConfiguration>`))
+		`</SSEAlgorithm></ApplyServerSideEncryptionByDefault><BucketKeyEnabled>false</BucketKeyEnabled>`+
+		`<BlockedEncryptionTypes><EncryptionType>NONE</EncryptionType></BlockedEncryptionTypes></Rule></ServerSideEncryptionConfiguration>`))
 }
 
 func (x metadataCall) putEncryption() error {
@@ -192,13 +212,19 @@ func (x metadataCall) putEncryption() error {
 	if err := decode(raw, "ServerSideEncryptionConfiguration", &in); err != nil {
 		return err
 	}
+	if err := in.checkSupported(); err != nil {
+		return err
+	}
+	if len(in.Rules) == 1 && in.Rules[0].Default == nil && len(in.Rules[0].Blocked) > 0 { // it only allows SSE-C, as every bucket does
+		if _, err := x.node.Bucket(x.ctx, x.bucket); err != nil {
+			return err
+		}
+		return x.empty(http.StatusOK)
+	}
 	if len(in.Rules) != 1 || in.Rules[0].Default == nil {
 		return fail(codeMalformedXML, "give one Rule with ApplyServerSideEncryptionByDefault")
 	}
 	r := in.Rules[0]
-	if strings.HasPrefix(r.Default.Algorithm, "aws:") {
-		return fail(codeNotImplemented, "KMS is not supported: use %s", aes256)
-	}
 	if r.Default.Algorithm != aes256 {
 		return fail(codeMalformedXML, "SSEAlgorithm is %q: give %s", r.Default.Algorithm, aes256)
 	}

@@ -424,5 +424,8 @@ func (g *Gateway) refuse(c *gin.Context, err error, requestID string) error {
 		h.Set("Retry-After", "1")
 	}
 	p.Resource, p.RequestID, p.HostID = c.Request.URL.Path, requestID, h.Get("Server")
+	if isControl(c.Request) {
+		return g.write(c, status, controlError{Error: p, RequestID: requestID})
+	}
 	return g.write(c, status, p)
 }

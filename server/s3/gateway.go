@@ -49,7 +49,7 @@ type Gateway struct {
 func New(s *server.Server, o Options) *Gateway {
 	g := &Gateway{domains: append([]string{"localhost"}, o.Domains...), region: o.Region, table: operations()}
 	g.verifier = sigv4.Verifier{Region: o.Region, Path: g.wholePath}
-	names := []string{unknownOperation, stsOperation}
+	names := []string{unknownOperation, stsOperation, controlListTags}
 	for _, op := range g.table {
 		names = append(names, op.name)
 	}
@@ -103,7 +103,10 @@ func (g *Gateway) pick(r *http.Request) (string, func(*gin.Context) error) {
 	rawKey := utf8.ValidString(key)
 	key = escape.OriginalKey(key)
 	var op operation
-	if err == nil {
+	if err == nil && isControl(r) {
+		key = ""
+		op, bucket, err = controlOperation(r)
+	} else if err == nil {
 		op, err = g.operation(r, bucket, key, q)
 	}
 	name := op.name
@@ -277,9 +280,10 @@ func hoisted(q url.Values) http.Header {
 	return h
 }
 
+// expectOwner accepts the name of a bucket's owner, and the account that STS reports, which has all buckets.
 func (x *call) expectOwner(bucket, want string) error {
 	b, err := x.node.Bucket(x.ctx, bucket)
-	if err == nil && ownerID(b) != want {
+	if err == nil && want != ownerID(b) && want != account {
 		err = object.Errorf(object.KindPermission, "the bucket belongs to another user")
 	}
 	return err

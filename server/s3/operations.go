@@ -167,6 +167,8 @@ func actionOf(operation string) string {
 		operation = "ListMultipartUploadParts"
 	case "DeleteBucketOwnershipControls":
 		operation = "PutBucketOwnershipControls"
+	case controlListTags:
+		operation = "GetBucketTagging"
 	case "DeleteBucketTagging":
 		operation = "PutBucketTagging"
 	case "GetBucketCors":

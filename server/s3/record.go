@@ -195,7 +195,7 @@ func withoutChunks(v string) string {
 // checkStorageClass refuses classes whose objects would have to be restored before they are read.
 func checkStorageClass(h http.Header) error {
 	switch h.Get(headerStorageClass) {
-	case "", standard, "REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING":
+	case "", standard, "REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR":
 		return nil
 	}
 	return fail(codeInvalidStorageClass, "")

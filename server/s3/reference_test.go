@@ -31,7 +31,7 @@ func TestReferenceOfOperations(t *testing.T) {
 const referenceIntro = `# S3 operations
 
 Generated from the gateway's table of operations. [S3](s3.md) is the guide, and lists the
-[differences from Amazon](s3.md#differences-from-amazon). An operation that is not on this page
+[differences from Amazon](s3.md#differences-from-amazon). An operation that is on neither page
 returns an error, usually ` + "`NotImplemented`" + `.
 
 A caller needs the [role](security.md#users) in the bucket, or a [policy](s3.md#policies) that

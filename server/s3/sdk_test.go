@@ -33,7 +33,7 @@ const refusedOperations = `CreateBucketMetadataConfiguration CreateBucketMetadat
 // of their path.
 const refusedMembers = `.MFA .WriteOffsetBytes .SSEKMSKeyId .SSEKMSEncryptionContext .BucketNamespace
 	.ObjectLockEventHold .ObjectLockEventHoldDurationDays .ObjectLockEventHoldDurationYears
-	.EventHold .EventHoldDuration .DefaultEventHold .KMSMasterKeyID .BlockedEncryptionTypes
+	.EventHold .EventHoldDuration .DefaultEventHold .KMSMasterKeyID
 	.Transitions .NoncurrentVersionTransitions CreateBucketConfiguration.Bucket CreateBucketConfiguration.Location`
 
 // sdkCall sends one operation to a transport that only records the request.
@@ -149,6 +149,9 @@ func (c *sdkCall) examine(g *Gateway) (operation string, err error) {
 	}
 	if into := bodyOf(op.name); into != nil && len(c.body) > 0 {
 		err = decode(c.body, "", into)
+		if encryption, ok := into.(*encryptionConfiguration); ok && err == nil {
+			err = encryption.checkSupported()
+		}
 	}
 	return op.name, err
 }

@@ -1,7 +1,9 @@
 package s3
 
 import (
+	"cmp"
 	"encoding/xml"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -62,8 +64,8 @@ func checkTags(tags []tag, most int) (url.Values, error) {
 	return nil, fail(codeBadRequest, "Object tags cannot be greater than 10")
 }
 
-// tagged is the inode that carries the tags: the object's, or the bucket's directory.
-func (x metadataCall) tagged() (*object.Inode, error) {
+// subject is the inode that carries the tags and the ACL: the object's, or the bucket's directory.
+func (x metadataCall) subject() (*object.Inode, error) {
 	if x.key == "" {
 		b, err := x.node.Bucket(x.ctx, x.bucket)
 		if err != nil {
@@ -74,24 +76,46 @@ func (x metadataCall) tagged() (*object.Inode, error) {
 	return x.look()
 }
 
-func (x metadataCall) getTags() error {
-	n, err := x.tagged()
-	if err != nil {
+// setAttribute sets an attribute of the request's subject, or removes it if value is nil.
+func (x metadataCall) setAttribute(subject *object.Inode, name string, value []byte) error {
+	if id := x.node.VersionOf(x.ctx, x.bucket, subject); id != "" && !subject.IsDir() {
+		return x.node.SetVersionXattr(x.ctx, x.bucket, x.key, cmp.Or(x.query.Get("versionId"), id), name, value)
+	}
+	if value != nil {
+		return x.node.SetXattr(x.ctx, subject.ID, name, value, false, false)
+	}
+	if err := x.node.RemoveXattr(x.ctx, subject.ID, name); !object.IsKind(err, object.KindNoAttr) {
 		return err
+	}
+	return nil
+}
+
+// readTags returns the tags of the request's subject, by key.
+func (x metadataCall) readTags() ([]tag, error) {
+	n, err := x.subject()
+	if err != nil {
+		return nil, err
 	}
 	q, err := url.ParseQuery(string(n.Xattrs[attrTags]))
 	if err != nil {
-		return object.Errorf(object.KindCorrupt, "the attribute %s was changed outside S3 and is invalid: set the tags again: %w", attrTags, err)
+		return nil, object.Errorf(object.KindCorrupt, "the attribute %s was changed outside S3 and is invalid: set the tags again: %w", attrTags, err)
 	}
-	if len(q) == 0 && x.key == "" {
+	tags := []tag{}
+	for _, key := range slices.Sorted(maps.Keys(q)) {
+		tags = append(tags, tag{key, q.Get(key)})
+	}
+	return tags, nil
+}
+
+func (x metadataCall) getTags() error {
+	tags, err := x.readTags()
+	if err != nil {
+		return err
+	}
+	if len(tags) == 0 && x.key == "" {
 		return fail(codeNoTags, "")
 	}
-	out := tagging{Tags: []tag{}}
-	for key := range q {
-		out.Tags = append(out.Tags, tag{key, q.Get(key)})
-	}
-	slices.SortFunc(out.Tags, func(a, b tag) int { return strings.Compare(a.Key, b.Key) })
-	return x.xml(out)
+	return x.xml(tagging{Tags: tags})
 }
 
 func (x metadataCall) putTags() error {
@@ -107,9 +131,9 @@ func (x metadataCall) putTags() error {
 	if err != nil {
 		return err
 	}
-	n, err := x.tagged()
+	n, err := x.subject()
 	if err == nil {
-		err = x.node.SetXattr(x.ctx, n.ID, attrTags, []byte(q.Encode()), false, false)
+		err = x.setAttribute(n, attrTags, []byte(q.Encode()))
 	}
 	if err != nil {
 		return err
@@ -121,11 +145,11 @@ func (x metadataCall) putTags() error {
 }
 
 func (x metadataCall) deleteTags() error {
-	n, err := x.tagged()
+	n, err := x.subject()
 	if err == nil {
-		err = x.node.RemoveXattr(x.ctx, n.ID, attrTags)
+		err = x.setAttribute(n, attrTags, nil)
 	}
-	if err != nil && !object.IsKind(err, object.KindNoAttr) {
+	if err != nil {
 		return err
 	}
 	return x.empty(http.StatusNoContent)

@@ -109,6 +109,10 @@ func (x *call) checkHeaders() error {
 			supported = x.reads() || slices.Contains(only, x.operation)
 		} else if lower == "x-amz-bucket-namespace" {
 			supported = values[0] == "global"
+		} else if lower == "x-amz-account-id" {
+			supported = x.operation == controlListTags
+		} else if lower == "x-amz-server-side-encryption-aws-kms-key-id" {
+			supported = strings.Join(values, "") == ""
 		} else if strings.HasPrefix(lower, amzPrefix) {
 			supported = implementedHeader(lower)
 		}
