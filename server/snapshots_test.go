@@ -177,7 +177,10 @@ func TestSnapshotRights(t *testing.T) {
 		f.has(f.want(200, "GET", assetSnapshots+"/s/inode?key=plain", "", writer), "meta-plain", "!trusted")
 		f.has(f.want(200, "GET", assetSnapshots+"/s/inode?key=plain", "", root), "trusted")
 
+		named, other := as(f.user("named")), as(f.user("other"))
 		f.rule(`
+		{'Effect':'Allow','Principal':{'AWS':'named'},'Action':'s3:GetObject','Resource':'arn:aws:s3:::assets/pub/*'},
+		{'Effect':'Allow','Principal':{'AWS':'named'},'Action':'s3:ListBucket','Resource':'arn:aws:s3:::assets','Condition':{'StringLike':{'s3:prefix':'pub/*'}}},
 		{'Effect':'Allow','Principal':'*','Action':'s3:GetObject','Resource':'arn:aws:s3:::assets/pub/*'},
 		{'Effect':'Allow','Principal':'*','Action':'s3:ListBucket','Resource':'arn:aws:s3:::assets','Condition':{'StringLike':{'s3:prefix':'pub/*'}}},
 		{'Effect':'Deny','Principal':'*','Action':'s3:GetObject','Resource':['arn:aws:s3:::assets/hidden','arn:aws:s3:::assets/.snapshots/*/leak']},
@@ -185,13 +188,23 @@ func TestSnapshotRights(t *testing.T) {
 		{'Effect':'Deny','Principal':'*','Action':'s3:ListBucket','Resource':'arn:aws:s3:::assets','Condition':{'StringLike':{'s3:prefix':'.snapshots/*/pub/old/*'}}},
 		{'Effect':'Deny','Principal':'*','Action':['s3:PutObject','s3:DeleteObject'],'Resource':'arn:aws:s3:::assets/fixed/*'}`)
 		for _, read := range []string{"/objects/assets/.snapshots/s/", assetSnapshots + "/s/content?key="} {
-			f.want(200, "GET", read+"pub/a", "")
+			f.want(200, "GET", read+"pub/a", "", named)
+			f.want(403, "GET", read+"plain", "", named)
+			f.want(403, "GET", read+"pub/a", "", other)
+			f.want(401, "GET", read+"pub/a", "")
 			f.want(401, "GET", read+"plain", "")
 		}
 		for _, list := range []string{"/buckets/assets/objects?prefix=.snapshots/s/", assetSnapshots + "/s/entries?key="} {
-			f.want(200, "GET", list+"pub/", "")
+			f.want(200, "GET", list+"pub/", "", named)
+			f.want(403, "GET", list, "", named)
+			f.want(401, "GET", list+"pub/", "")
 			f.want(401, "GET", list, "")
 			f.want(403, "GET", list+"pub/old/", "", writer)
+		}
+		f.want(200, "GET", "/buckets/assets/zip?prefix=pub/", "")
+		f.want(401, "GET", "/buckets/assets/zip?prefix=.snapshots/s/pub/", "")
+		for _, read := range []string{"/seek?key=pub/a", "/inode?content=9&key=pub/a", "/diff?prefix=pub/"} {
+			f.want(401, "GET", assetSnapshots+"/s"+read, "")
 		}
 		for key, status := range map[string]int{"plain": 200, "hidden": 403, "leak": 403, "tagged": 403} {
 			for _, read := range []string{"/content?key=", "/seek?key=", "/inode?content=9&key=", "/inode?name="} {

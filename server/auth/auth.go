@@ -397,7 +397,7 @@ func (s *standing) onList(r *policy.Request) bool {
 	if b == nil || !b.listed {
 		return false
 	}
-	single := b.single || !s.users.MayBePublic(b.Owner)
+	single := b.single || r.Alias != "" || !s.users.MayBePublic(b.Owner)
 	return b.list.Allows(r, false, single) ||
 		r.List != nil && policy.OnObjects(r.Action) && policy.KeptList(r.List(), b.Root.String()).Allows(r, true, single)
 }

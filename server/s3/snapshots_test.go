@@ -57,7 +57,7 @@ func TestSnapshotPrefix(t *testing.T) {
 		}
 
 		f.want(204, "PUT", "/box?policy", `{"Statement":[
-		{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::box/pub/*"},
+		{"Effect":"Allow","Principal":{"AWS":"guest"},"Action":"s3:GetObject","Resource":"arn:aws:s3:::box/pub/*"},
 		{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::box/hidden"}]}`)
 		for key, code := range map[string]string{"listed": "", ".snapshots/s/listed": "AccessDenied", ".snapshots/s/pub/b": "", ".snapshots/s/a": "AccessDenied"} {
 			got, err := f.client("guest").GetObject(ctx, &sdk.GetObjectInput{Bucket: box, Key: &key})
@@ -70,6 +70,39 @@ func TestSnapshotPrefix(t *testing.T) {
 			if a := f.ask("PUT", target, "", "X-Amz-Copy-Source: /box/.snapshots/s/hidden"); a.status != 403 {
 				t.Errorf("copying a denied key to %s: %d", target, a.status)
 			}
+		}
+	})
+}
+
+func TestSnapshotsOfAPublicBucketAreNotPublic(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t)
+		for _, key := range []string{"pub/kept", "pub/deleted", "home/guest/a"} {
+			f.put(key, "text")
+		}
+		_, err := f.node.CreateSnapshot(t.Context(), "box", "s")
+		f.noError(err)
+		f.succeed("DELETE", "/box/pub/deleted", "")
+		hidesNames := func() {
+			f.wantAnonymous(200, "/box?prefix=pub/")
+			f.wantAnonymous(403, "/box?prefix=.snapshots/")
+			f.wantAnonymous(403, "/box?list-type=2&prefix=.snapshots/s/pub/")
+		}
+		f.succeed("PUT", "/box?acl", "", "X-Amz-Acl: public-read")
+		hidesNames()
+		f.succeed("PUT", "/box?acl", "", "X-Amz-Acl: private")
+		f.succeed("PUT", "/box?policy", `{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:*",
+			"Resource":["arn:aws:s3:::box", "arn:aws:s3:::box/*pub/*", "arn:aws:s3:::box/home/${aws:username}/*"]}]}`)
+		hidesNames()
+		f.wantAnonymous(200, "/box/pub/kept")
+		for _, query := range []string{"", "?tagging", "?acl", "?attributes", "?retention"} {
+			f.wantAnonymous(403, "/box/.snapshots/s/pub/deleted"+query)
+		}
+		f.want(200, "GET", "/box/.snapshots/s/pub/deleted", "")
+		for key, code := range map[string]string{"pub/deleted": "AccessDenied", "home/guest/a": ""} {
+			_, err := f.client("guest").CopyObject(t.Context(),
+				&sdk.CopyObjectInput{Bucket: box, Key: new("pub/copy"), CopySource: new("box/.snapshots/s/" + key)})
+			wantCode(t, key, err, code)
 		}
 	})
 }

@@ -55,8 +55,8 @@ type Request struct {
 	Bucket string
 	Key    string // "": the bucket itself
 	User   string // "": nobody who is known
-	// Alias is another key under which the request reaches the object, or another prefix for a listing.
-	// Only a Deny applies to it.
+	// Alias is the key, or the prefix of a listing, under which the request reaches a snapshot. Only a Deny
+	// applies to it. A snapshot has what was deleted, so no public grant admits a request with an Alias.
 	Alias string
 	// HTTP and its Query are where the values for conditions come from; there are none without.
 	HTTP  *http.Request
@@ -111,9 +111,17 @@ func (p *Policy) Decide(r *Request) Decision {
 		if !s.allow {
 			return Denied
 		}
-		out = Allowed
+		if r.Alias == "" || !s.fitsAnonymous(*r) {
+			out = Allowed
+		}
 	}
 	return out
+}
+
+// fitsAnonymous reports whether a statement of a bucket's policy would fit a request without its user.
+func (s *statement) fitsAnonymous(r Request) bool {
+	r.User = ""
+	return !s.withBucket && s.fits(&r)
 }
 
 func (s *statement) fits(r *Request) bool {
