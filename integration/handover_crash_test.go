@@ -36,6 +36,8 @@ type interceptor struct {
 	hasFence atomic.Bool
 	// refusesContent has it refuse the writes to files.
 	refusesContent atomic.Bool
+	// isDown has it fail every request.
+	isDown atomic.Bool
 }
 
 // mountIntercepted mounts the bucket "box" of a new node through an interceptor.
@@ -48,6 +50,10 @@ func mountIntercepted(t *testing.T, flags ...string) (keptMount, *interceptor) {
 	pass := &httputil.ReverseProxy{FlushInterval: -1, Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: n.API}) },
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }}
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if i.isDown.Load() {
+			w.WriteHeader(http.StatusBadGateway)
+			return
+		}
 		if r.Header.Del("Upgrade"); strings.HasSuffix(r.URL.Path, "/fence") && !i.hasFence.Load() {
 			r.URL.Path += "-unknown"
 		}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
+	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 func errorOf[T any](_ T, err error) error { return err }
@@ -153,6 +154,33 @@ func TestFailedMountFinishesAPublication(t *testing.T) {
 	wantFailure(t, "close", f.Close(), ioError)
 	if m.unmountFailed(); cli(t, i.node, "cat", "box/f") != data {
 		t.Error("the file lacks the change")
+	}
+}
+
+func TestFailedMountPublishesNothingOverLaterWrites(t *testing.T) {
+	m, i := mountIntercepted(t)
+	check(t, os.WriteFile(m.Dir+"/f", []byte("old"), 0o644))
+	f, synced := openUntilEnd(t, m.Dir+"/f", os.O_RDWR), make(chan error)
+	writeText(t, f, strings.Repeat("new!", 5<<20))
+	i.intercept("POST", "/publish")
+	go func() { synced <- f.Sync() }()
+	<-i.kept
+	i.isDown.Store(true)
+	m.crashWithLoss()
+	wantFailure(t, "the fsync in flight", <-synced, ioError)
+	wantFailure(t, "close", f.Close(), ioError)
+
+	file, err := i.admin.Resolve(t.Context(), "box", "f")
+	check(t, err)
+	_, _, err = i.admin.Write(t.Context(), file.ID, 0, strings.NewReader("recovered"), api.WriteOptions{})
+	check(t, err)
+	i.isDown.Store(false)
+	m.unmountFailed()
+	if got := cli(t, i.node, "cat", "box/f"); got != "recovered" {
+		t.Errorf("the file has %.20q", got)
+	}
+	if !strings.Contains(m.Log(math.MaxInt), "another client has written the file") {
+		t.Error("the log does not say that the publication was given up")
 	}
 }
 

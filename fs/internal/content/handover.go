@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
@@ -180,7 +181,7 @@ func (w *Writer) FinishPublications(ctx context.Context) {
 		err := json.Unmarshal([]byte(v.Request), &p)
 		// In another session, the locks that it relied on may be lost.
 		for again := err == nil; again && v.Session == w.Session.Backend.Session(); again = cluster.IsOutage(err) && wait.Sleep(ctx, deliverRetry) == nil {
-			_, err = w.Pipeline.Backend.Publish(ctx, v.File, p)
+			err = w.republish(ctx, v.File, p)
 		}
 		if ctx.Err() != nil {
 			return
@@ -189,6 +190,29 @@ func (w *Writer) FinishPublications(ctx context.Context) {
 			w.Log.Error("cannot finish a change that the crash has interrupted; the file may have only a part of it", "inode", v.File, "error", err)
 		}
 	}
+}
+
+// republishTimeout bounds the time between looking at a file and publishing over it. A node completes a
+// publication whose client has stopped waiting.
+const republishTimeout = 5 * time.Second
+
+// republish repeats a publication, unless another client has written the file since. After an outage
+// that may be the next mount, with a program that has recovered from the crash. An untouched file has
+// the version that the crashed worker knew, or the mtime that each step of the publication sets.
+func (w *Writer) republish(ctx context.Context, ino object.InodeID, p api.Publish) error {
+	ctx, cancel := context.WithTimeout(ctx, republishTimeout)
+	defer cancel()
+	n, err := w.Pipeline.Backend.GetAttr(ctx, ino)
+	if err != nil {
+		return err
+	}
+	fl := w.Files.Get(ino)
+	untouched := fl != nil && fl.View().Version == n.Version || p.Attr.Mtime != nil && *p.Attr.Mtime == n.Mtime
+	if !untouched && !p.Discard {
+		return object.Errorf(object.KindConflict, "another client has written the file since")
+	}
+	_, err = w.Pipeline.Backend.Publish(ctx, ino, p)
+	return err
 }
 
 // IsInherited reports whether the file's state may be the journal's, which has only a few attributes.

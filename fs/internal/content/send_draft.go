@@ -270,6 +270,9 @@ func (s *sender) publish(a api.SetAttr, done *bool) error {
 	if d.Shape.Cut >= 0 {
 		a.Size = &d.Shape.Cut
 	}
+	if a.Mtime == nil { // a successor recognizes the publication by it
+		a.Mtime = new(time.Now().UnixNano())
+	}
 	p := api.Publish{Draft: api.ID(d.ID), MinSize: d.Shape.End, Attr: a}
 	p.Discard = d.Shape.Empty() && !s.cutDone // it holds only fragments of a layer that failed
 	s.discarding.Store(p.Discard)
