@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -163,6 +164,42 @@ func TestReplayDoesNotFollowAFileIntoAnotherBucket(t *testing.T) {
 		again, _, err := chmod(ctx, h.user, dir, file)
 		if check(t, err); again.Change != first.Change || again.Size != first.Size {
 			t.Errorf("the retry returns %+v, want %+v", again, first)
+		}
+	})
+}
+
+// pausedBody calls before when it is first read, once the node has had time to admit the request.
+type pausedBody struct {
+	io.Reader
+	before func()
+}
+
+func (b *pausedBody) Read(p []byte) (int, error) {
+	if b.before != nil {
+		time.Sleep(time.Second)
+		b.before()
+		b.before = nil
+	}
+	return b.Reader.Read(p)
+}
+
+func TestRestrictedUsersWriteIsReplayedIfItsFileGoesDuringTheRetry(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		h := newRestrictedHolder(t)
+		h.grant("ana", "hers", "write")
+		dir, file := h.withFile("hers")
+		ctx, token := h.user.Keep(t.Context())
+		defer token.Done()
+		half := strings.Repeat("x", 2<<20)
+		size := api.WriteOptions{Size: 2 * int64(len(half))}
+		first, offset, err := h.user.Append(ctx, file, strings.NewReader(half+half), size)
+		check(t, err)
+
+		rest := &pausedBody{strings.NewReader(half), func() { err = h.client.Unlink(t.Context(), dir, "f") }}
+		again, offsetAgain, retryErr := h.user.Append(ctx, file, io.MultiReader(strings.NewReader(half), rest), size)
+		check(t, errors.Join(err, retryErr))
+		if again.Size != first.Size || offsetAgain != offset {
+			t.Errorf("the append returns %+v at %d, and its retry %+v at %d", first, offset, again, offsetAgain)
 		}
 	})
 }

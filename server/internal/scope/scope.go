@@ -183,7 +183,12 @@ func (g *Guard) restrict(c *gin.Context, n rest.Need) (err error) {
 		}
 		return g.Authorize(c, ino, n.Action())
 	}
-	rest.OnBodyEnd(c, authorize)
+	rest.OnBodyEnd(c, func() error {
+		// A refusal now stops this attempt, but the node then replays an earlier one that has succeeded.
+		// Its record is the caller's to see, who was authorized for the inode when the request began.
+		st.found[ino] = true
+		return authorize()
+	})
 	return authorize()
 }
 
