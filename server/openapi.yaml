@@ -173,7 +173,7 @@ paths:
         Exactly one of: the header Content-Range (`bytes FIRST-LAST/*`) writes the body at that range; `?append` writes it at the end;
         `?truncate=SIZE` sets the size; `?attributes` takes a SetAttr. The change applies to the file that the key refers to at that moment.
         A file that was replaced (409), renamed or removed (404) since the request arrived is left unchanged. In a versioned bucket, each
-        change to the content, type or user metadata keeps the previous state as a version (up to 64 GiB); mode, owner, times and extended
+        change to the content, type or user metadata keeps the previous state as a version; mode, owner, times and extended
         attributes change in the current version.
       parameters:
         - {$ref: "#/components/parameters/session"}

@@ -159,14 +159,10 @@ func (r rules) planVersion(t *transition, e *effects) {
 	e.copied = r.atomic && (t.departure != unlinked || file.Nlink > 1 || e.attrs.Retain != nil && !file.Retain.Holds(r.now, false))
 }
 
-// maxRevisedSize bounds the files that are saved before a change in place, since open waits for that.
-const maxRevisedSize = 64 << 30
-
 // planRevision keeps the content of a file that is about to change in place.
 func (r rules) planRevision(t *transition) (e effects) {
 	file, v := t.file, t.versioning
-	if file == nil || !member.SavesVersion(v, file) || file.Type != object.TypeRegular || file.Retain.Holds(r.now, false) ||
-		file.Size > maxRevisedSize && !member.AwaitsRetention(v, file) {
+	if file == nil || !member.SavesVersion(v, file) || file.Type != object.TypeRegular || file.Retain.Holds(r.now, false) {
 		return e
 	}
 	if earlier := t.provisional; earlier == nil {

@@ -155,3 +155,11 @@ func TestPlan(t *testing.T) {
 		}
 	}
 }
+
+func TestFileOfAnySizeIsSavedBeforeAChangeInPlace(t *testing.T) {
+	largest := bornAt(20, func(n *object.Inode) { n.Size = object.MaxFileSize })
+	e := rules{now: now, atomic: true}.plan(&transition{settings: enabled, departure: rewritten, arrival: revised, file: largest})
+	if e.saved == "" || !e.copied {
+		t.Errorf("the plan is %q, want a copy", describe(e))
+	}
+}
