@@ -69,7 +69,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The background job {{ $labels.name }} keeps failing
+          summary: The background job {{ $labels.name }} keeps failing, or hangs
           description: "'bucketdb cluster jobs {{ $labels.name }}' names the nodes and the errors."
       - alert: BucketDBJobPaused
         expr: max by (name) (bucketdb_job_paused) > 0

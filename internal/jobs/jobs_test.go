@@ -13,6 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/pace"
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -214,4 +216,28 @@ func TestSumShowsTheWorstNode(t *testing.T) {
 			t.Errorf("the sum is %+v, want %+v", Sum(nodes), want)
 		}
 	}
+}
+
+func TestRunWithoutProgressFailsItsJob(t *testing.T) {
+	simulate(t, func(f *fixture) {
+		unstuck := make(chan struct{})
+		f.start(Task{Every: time.Hour, Run: func(ctx context.Context) error {
+			for range 24 * 60 {
+				progress.Note(ctx)
+				time.Sleep(time.Minute)
+			}
+			slow := pace.New(1, 0)
+			_ = errors.Join(slow.Wait(ctx, 2*3600), slow.Wait(ctx, 1))
+			<-unstuck
+			return ErrDone
+		}})
+		f.wantAfter(23*time.Hour, api.JobRunning)
+		f.wantAfter(3*time.Hour, api.JobRunning) // at the end of the wait for its rate
+		job := f.wantAfter(HungAfter, api.JobFailing)
+		if failing, _ := f.Names(); len(failing) != 1 || !strings.Contains(job.LastError, "no progress for 30m") {
+			f.t.Errorf("the failing jobs are %q, and the error is %q", failing, job.LastError)
+		}
+		close(unstuck)
+		f.wantAfter(0, api.JobStandby)
+	})
 }

@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
@@ -36,6 +37,7 @@ func Boost(ctx context.Context) int64 {
 // Yield leaves the node to its clients between two steps of a run: for d if they are busy, and
 // otherwise for less. It fails when ctx ends.
 func Yield(ctx context.Context, d time.Duration) error {
+	progress.Note(ctx)
 	return wait.Sleep(ctx, d/time.Duration(Boost(ctx)))
 }
 
@@ -52,6 +54,7 @@ func NewLimiter(base rate.Limit, burst int) *Limiter {
 
 // Wait returns when the next step may begin. It fails when ctx ends.
 func (l *Limiter) Wait(ctx context.Context) error {
+	progress.Note(ctx)
 	l.limiter.SetLimit(l.base * rate.Limit(Boost(ctx)))
 	return l.limiter.Wait(ctx)
 }

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -74,6 +75,11 @@ func (t *task) status() api.JobStatus {
 		if f.last.Sub(f.first) >= FailingAfter {
 			s.State = api.JobFailing
 		}
+	}
+	if t.cancel != nil && time.Since(t.watch.Last()) >= HungAfter {
+		last := t.watch.Last()
+		s.State, s.FailingSince, s.LastErrorAt = api.JobFailing, earliest(s.FailingSince, last), time.Now()
+		s.LastError = fmt.Sprintf("its run has made no progress for %v: check this node's disks, and restart it", time.Since(last).Round(time.Minute))
 	}
 	return s
 }

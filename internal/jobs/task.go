@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -14,6 +15,8 @@ import (
 const (
 	// FailingAfter is for how long the runs of a task must fail before its job counts as failing.
 	FailingAfter = 5 * time.Minute
+	// HungAfter is for how long a run may make no progress before its job counts as failing.
+	HungAfter = 30 * time.Minute
 	// logEvery is the time between two log messages about a series of failures.
 	logEvery      = time.Minute
 	maxErrorBytes = 1024
@@ -30,6 +33,7 @@ type task struct {
 	suspended          string // the state that kept it from its last run
 	started, succeeded time.Time
 	cancel             context.CancelFunc // nil between runs
+	watch              *progress.Watch    // of the current run
 	requests, served   int
 	backoff            time.Duration
 	failures           series
@@ -95,7 +99,8 @@ func (t *task) runOnce(ctx context.Context) bool {
 	t.Wake.Clear() // this run covers it
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	info := t.begin(cancel)
+	ctx, watch := progress.Start(ctx)
+	info := t.begin(cancel, watch)
 	if info == nil {
 		if t.OnSuspend != nil {
 			t.OnSuspend()
@@ -124,7 +129,7 @@ func (t *task) runOnce(ctx context.Context) bool {
 }
 
 // begin marks the task as running, or returns nil if it is suspended.
-func (t *task) begin(cancel context.CancelFunc) *run {
+func (t *task) begin(cancel context.CancelFunc, watch *progress.Watch) *run {
 	t.runner.mu.Lock()
 	defer t.runner.mu.Unlock()
 	var reason string
@@ -136,7 +141,7 @@ func (t *task) begin(cancel context.CancelFunc) *run {
 		}
 		return nil
 	}
-	t.started, t.cancel = now, cancel
+	t.started, t.cancel, t.watch = now, cancel, watch
 	return &run{runner: t.runner, requests: t.requests, requested: t.requests > t.served}
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"golang.org/x/time/rate"
 )
 
@@ -54,6 +55,7 @@ func (p *Pacer) Rate() int64 {
 func (p *Pacer) Wait(ctx context.Context, n int64) error {
 	for {
 		delay, changed := p.reserve(int(n))
+		progress.NoteWait(ctx, delay)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()

@@ -30,6 +30,7 @@ func (s *Steward) loop() {
 	var led bool
 	for {
 		began := s.cfg.now()
+		s.roundBegan.Store(&began)
 		busy, err := s.round(s.ctx, &led)
 		if err != nil && s.ctx.Err() == nil {
 			s.complain.warn("round", "cannot read the cluster's state; replicas are not reconciled until it can be read", err)

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -222,6 +223,8 @@ type Steward struct {
 	damper   damper
 	watch    *watch
 	complain *complaints
+
+	roundBegan atomic.Pointer[time.Time] // nil before the first
 
 	wake   wait.Signal // one token: something has changed
 	ctx    context.Context

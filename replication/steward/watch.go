@@ -231,8 +231,12 @@ func (c *complaints) warn(subject, what string, err error, args ...any) {
 }
 
 // Failure returns the latest failure of a step that has not succeeded since, unless the step is no
-// longer tried. A node that does not respond is no failure of the reconciler.
+// longer tried. A node that does not respond is no failure of the reconciler, but a round that hangs is.
 func (s *Steward) Failure() (err error) {
+	const hungAfter = 25 * time.Minute
+	if began := s.roundBegan.Load(); began != nil && s.cfg.now().Sub(*began) > hungAfter {
+		return fmt.Errorf("the reconciler has made no progress for over %v: check this node's disks, and restart it", hungAfter)
+	}
 	c := s.complain
 	c.mu.Lock()
 	defer c.mu.Unlock()

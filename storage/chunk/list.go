@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -82,6 +83,7 @@ func (s *Store) Each(ctx context.Context, p object.PartitionID, after object.Chu
 		if e.id.Compare(after) <= 0 && after != (object.ChunkID{}) {
 			return nil
 		}
+		progress.Note(ctx)
 		return fn(e.id)
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -49,6 +50,7 @@ func (s *Store) compactDisk(ctx context.Context, d *disk, pace func(context.Cont
 		if !ok {
 			break
 		}
+		progress.Note(ctx)
 		err := s.compactPack(ctx, d, p, pace)
 		// The other packs get their turn, unless they would fail in the same way.
 		if p, stays := ps.index.Load().pack(p.number); stays && (err == nil || IsDiskFault(err) || object.IsKind(err, object.KindVersion)) {

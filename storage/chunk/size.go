@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -61,6 +62,7 @@ func (s *Store) measurePart(ctx context.Context, leaf byte) (bytes int64, err er
 			return 0, err
 		}
 		for _, id := range ids {
+			progress.Note(ctx)
 			if err := ctx.Err(); err != nil {
 				return 0, err
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/y"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -172,6 +173,7 @@ func (db *DB) Compact(ctx context.Context, admit func(stepBytes int64) error) er
 	limit := db.writtenBytes.Load() + compactUnder*db.badger.Opts().MemTableSize
 	var stopped error
 	proceed := func() bool {
+		progress.Note(ctx)
 		if stopped = ctx.Err(); stopped == nil && db.writtenBytes.Load() > limit {
 			stopped = object.Errorf(object.KindBusy, "the metadata compaction yielded to new writes")
 		}

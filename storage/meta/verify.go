@@ -17,6 +17,7 @@ import (
 	"github.com/klauspost/compress/s2"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -35,6 +36,7 @@ func (db *DB) Verify(ctx context.Context) error {
 	for _, t := range db.badger.Tables() {
 		name := table.NewFilename(t.ID, db.dir.data())
 		err := verifyFile(ctx, name)
+		progress.Note(ctx)
 		if ctx.Err() != nil {
 			return &object.Error{Op: "verify", Kind: object.KindOf(ctx.Err()), Err: ctx.Err()}
 		}

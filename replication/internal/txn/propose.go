@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -54,7 +55,9 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 		(*f)(data)
 	}
 	r, err := co.sendThawed(ctx, send, id, data)
-	if err != nil && cmd.Unstage != nil {
+	if err == nil {
+		progress.Note(ctx)
+	} else if cmd.Unstage != nil {
 		co.DeferUnstage(id, cmd.Unstage.Content)
 	}
 	return r, err

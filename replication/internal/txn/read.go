@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -29,6 +30,7 @@ func (co *Coordinator) View(ctx context.Context, id object.PartitionID) (*namesp
 		limit.stop()
 		return nil, err
 	}
+	progress.Note(ctx)
 	v.OnClose(limit.stop) // a remote view uses the context until it is closed
 	return v, nil
 }
@@ -65,6 +67,7 @@ func InLocalView(ctx context.Context, r *Replica, read func(*namespace.View) err
 		return err
 	}
 	defer v.Close()
+	progress.Note(ctx)
 	return read(v)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/pace"
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -95,6 +96,7 @@ func (p *peer) call(ctx context.Context, req request) (*response, error) {
 	answer, err := p.client.SendMirrorMessage(credit.With(ctx, &p.debt), p.bucket, message, req.Apply == nil)
 	switch kind := object.KindOf(err); {
 	case err == nil:
+		progress.Note(ctx)
 		return decode[response](p.codec, answer)
 	case kind == object.KindNotSupported:
 		return nil, object.Errorf(object.KindVersion, "the target runs a version of BucketDB without mirrors: upgrade it: %v", err)
