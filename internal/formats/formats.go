@@ -74,6 +74,7 @@ const (
 	Sites
 	RmdirByName
 	Rules24
+	EncryptionQueue
 
 	featureCount
 )
@@ -132,7 +133,8 @@ var table = [featureCount]row{
 	Sites:             {"0.4.0", 23, 21, "mirrors of all buckets, and configuration keys"},
 	RmdirByName:       {"0.4.0", 23, 21, "removing a directory that has just replaced another"},
 
-	Rules24: {"0.5.0", 24, 22, "entries that are applied by the rules of protocol 24"},
+	Rules24:         {"0.5.0", 24, 22, "entries that are applied by the rules of protocol 24"},
+	EncryptionQueue: {"0.5.0", 24, 22, "encrypting every file that moves into an encrypted bucket"},
 }
 
 // Features returns all features, oldest first.

@@ -42,6 +42,9 @@ type Command struct {
 	Writer object.ClientID `cbor:"220,keyasint,omitzero"`
 	// Retained, if set, is a condition. Since formats.MountRetention.
 	Retained *Retained `cbor:"221,keyasint,omitempty"`
+	// QueuesPlaintext queues the unencrypted files that the entry brings into another bucket. Since
+	// formats.EncryptionQueue.
+	QueuesPlaintext bool `cbor:"249,keyasint,omitempty"`
 
 	Put      *Put      `cbor:"10,keyasint,omitempty"`
 	Unlink   *Unlink   `cbor:"11,keyasint,omitempty"`

@@ -34,6 +34,7 @@ func (s *state) inode(id object.InodeID) *inodeRec {
 
 func (s *state) storeInode(r *inodeRec) {
 	s.preserveInode(r)
+	s.queueIfArrived(r) // before trackBuckets, which forgets the earlier label
 	s.trackBuckets(r)
 	s.counted(r)
 	s.shareChanges(r)

@@ -209,6 +209,8 @@ type state struct {
 	pendingPuts int      // the Puts that its batch has yet to apply, each of which takes an inode ID
 	marker      *Unstage // its operation, if that may be the marker of a Capture
 
+	queuesPlaintext bool // Command.QueuesPlaintext
+
 	// of the whole batch
 	txLow   uint64
 	events  []Event
@@ -239,6 +241,7 @@ func (s *state) apply(e group.Entry) *Result {
 	s.counting, s.unified, s.posts, s.idle = cmd.Counts, formats.UnifiedRules.In(cmd.Protocol), 0, false
 	s.holder, s.within, s.protocol, s.preserved, s.emptied = cmd.Holder, cmd.Within, cmd.Protocol, 0, nil
 	s.generation, s.marker, s.copied, s.writer = cmd.Generation, cmd.Unstage, 0, cmd.Writer
+	s.queuesPlaintext = cmd.QueuesPlaintext
 	if cmd.Token != nil && cmd.has(needsSession) && s.sessionEnded(cmd.Token.Session) {
 		return s.acknowledged(cmd.Token) // though it was granted once: it is lost
 	}

@@ -71,7 +71,8 @@ var commandOps = table[Command]{unknown: unknownCommandOp, rows: []row[Command]{
 
 	// How content is stored
 	op(func(c *Command) *CompactExtents { return c.Compact }, (*state).compact, untouched, ordinary),
-	op(func(c *Command) *Encrypt { return c.Encrypt }, (*state).encrypt, (*Encrypt).footprint, ordinary),
+	op(func(c *Command) *Encrypt { return c.Encrypt }, (*state).encrypt, (*Encrypt).footprint, ordinary).
+		with(func(c *Command) trait { return passesFence.when(c.Encrypt.InPlace) }),
 	op(func(c *Command) *SetScheme { return c.SetScheme }, (*state).setScheme, (*SetScheme).footprint, repeatable|passesFence),
 	op(func(c *Command) *Unstray { return c.Unstray }, (*state).unstray, untouched, repeatable),
 	op(func(c *Command) *Rewrite { return c.Rewrite }, (*state).rewrite, untouched, ordinary).

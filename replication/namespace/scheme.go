@@ -24,6 +24,8 @@ type SetScheme struct {
 	// Were, if given, are the buckets that they counted in when somebody listed them: what has another by now was
 	// moved away, and stays as it is.
 	Were []object.InodeID `cbor:"4,keyasint,omitempty"`
+	// Encrypt also queues the unencrypted files among them. Since formats.EncryptionQueue.
+	Encrypt bool `cbor:"5,keyasint,omitempty"`
 }
 
 // Unstray ends a stray, unless it was filed anew behind Marked.
@@ -72,11 +74,13 @@ type StepRewrite struct {
 
 type strayRec struct {
 	Marked uint64 `cbor:"1,keyasint"` // index of the last entry that filed it
+	// Plaintext says that the file may have entered an encrypted bucket. Since formats.EncryptionQueue.
+	Plaintext bool `cbor:"2,keyasint,omitempty"`
 }
 
 // stray files a file as one with chunks of another scheme than its own.
 func (s *state) stray(id object.InodeID) {
-	s.store(strayKey(id), &strayRec{Marked: s.index})
+	s.store(strayKey(id), &strayRec{Marked: s.index, Plaintext: s.awaitsEncryption(id)})
 	s.strayed = true
 }
 
@@ -161,6 +165,9 @@ func (s *state) setScheme(c *SetScheme) *Result {
 		if r == nil || i < len(c.Were) && r.I.Bucket != c.Were[i] {
 			continue
 		}
+		if c.Encrypt && r.isUnencrypted() {
+			s.queuePlaintext(id)
+		}
 		scheme, bucket := r.I.Scheme != c.Scheme, r.I.CountsElsewhere(c.Bucket) && s.followsWalks(r)
 		if scheme {
 			s.rescheme(r, c.Scheme)
@@ -227,6 +234,8 @@ func (s *state) stepRewrite(c *StepRewrite) *Result {
 type Stray struct {
 	Inode  object.InodeID
 	Marked uint64
+	// Plaintext says that it has to be encrypted too, if one of its buckets encrypts.
+	Plaintext bool
 }
 
 // Strays lists up to limit strays behind one.
@@ -236,7 +245,7 @@ func (v *View) Strays(behind object.InodeID, limit int) (list []Stray, err error
 		if err := codec.dec.Unmarshal(b, &r); err != nil {
 			return false, err
 		}
-		list = append(list, Stray{object.InodeID(binary.BigEndian.Uint64(k[1:])), r.Marked})
+		list = append(list, Stray{object.InodeID(binary.BigEndian.Uint64(k[1:])), r.Marked, r.Plaintext})
 		return len(list) < limit, nil
 	})
 	return list, err

@@ -72,6 +72,7 @@ func (s *state) origin(o *Origin, copied *inodeRec) *inodeRec {
 
 // chainBefore makes a stored copy the version before its origin.
 func (s *state) chainBefore(o *Origin, copied *inodeRec) {
+	s.queueCopy(o, copied)
 	r := s.origin(o, copied)
 	if r == nil {
 		return

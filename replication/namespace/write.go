@@ -214,6 +214,9 @@ func (s *state) exchangeContent(r *inodeRec, o *Restaged) {
 	s.drop(stagedKey(o.Content))
 	s.retire(r, garbageContent)
 	r.I.Content, r.I.Blocks = o.Content, rec.Size
+	if s.queuesPlaintext && (r.Encrypted || s.awaitsEncryption(r.I.ID)) { // it may have been encrypted since it was staged
+		s.queuePlaintext(r.I.ID)
+	}
 }
 
 // outgrow moves inline bytes into an extent of a content of the file's own.

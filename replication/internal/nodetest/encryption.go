@@ -133,6 +133,58 @@ func UseEncryptedTree(t *testing.T, n *Node) {
 	})
 }
 
+// AwaitEncrypted waits until CheckEncrypted succeeds, and the file says that it is encrypted.
+func AwaitEncrypted(t *testing.T, n *Node, key, want string) {
+	Eventually(t, "the encryption of "+key, func() error {
+		if o, err := n.Stat(t.Context(), "safe", key); err != nil || o.Inode.SSE == nil {
+			return cmp.Or(err, errors.New("it is not marked as encrypted"))
+		}
+		return CheckEncrypted(t, n, key, want)
+	})
+}
+
+// WithoutRewrites pauses the job that encrypts files during a function.
+func WithoutRewrites(t *testing.T, n *Node, during func()) {
+	_, err := n.PauseJob(t.Context(), "rewrite", true)
+	Must(t, err)
+	during()
+	_, err = n.PauseJob(t.Context(), "rewrite", false)
+	Must(t, err)
+}
+
+// UseEscapesFromAMovedTree takes files out of a directory that has entered an encrypted bucket, before
+// they are encrypted. It runs after UseEncryptedArrivals, which creates the buckets.
+func UseEscapesFromAMovedTree(t *testing.T, n *Node) {
+	ctx, flags := t.Context(), replication.RenameFlags{}
+	for _, name := range []string{"renamed", "sub/f", "deleted", "saved"} {
+		PutUnencrypted(t, n, "leaky/"+name)
+	}
+	Must(t, n.SetVersioning(ctx, "safe", true))
+	WithoutRewrites(t, n, func() {
+		Must(t, n.RenameObject(ctx, "open", "leaky/", "safe", "leaky/", flags))
+		Must(t, n.RenameObject(ctx, "safe", "leaky/sub/", "safe", "leaky-sub/", flags))
+		Must(t, n.LinkObject(ctx, "safe", "leaky/saved", "safe", "leaky-link")) // so that its version is a copy
+		Must(t, n.RenameObject(ctx, "safe", "leaky/renamed", "safe", "leaky-file", flags))
+		Must(t, errors.Join(n.Delete(ctx, "safe", "leaky/deleted", replication.Conditions{}), n.Delete(ctx, "safe", "leaky/saved", replication.Conditions{})))
+	})
+	for _, key := range []string{"leaky-sub/f", "leaky-file", "leaky-link"} {
+		AwaitEncrypted(t, n, key, "plain")
+	}
+	cipher, err := n.Parts.Content.ClusterCipher()
+	Must(t, err)
+	for _, key := range []string{"leaky/deleted", "leaky/saved"} {
+		Eventually(t, "the encryption of the version of "+key, func() error {
+			r, err := n.OpenVersion(ctx, "safe", key, replication.NullVersion)
+			Must(t, err)
+			defer r.Close()
+			if encrypted, err := content.IsUnder(ctx, r, cipher); !encrypted || string(ReadAll(t, r)) != "plain" {
+				return cmp.Or(err, errors.New("it has plaintext, or other content"))
+			}
+			return nil
+		})
+	}
+}
+
 // ConfigWithKey is NewConfig with a master key.
 func ConfigWithKey(t *testing.T) Config {
 	cfg := NewConfig(t)

@@ -3,7 +3,9 @@ package tree_test
 import (
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -43,9 +45,45 @@ func refuseArrivals(t *testing.T, n *Node) {
 	}
 }
 
+// moveBusyFile has a write come between each read of the file and the entry that relies on it.
+func moveBusyFile(t *testing.T, n *Node) {
+	ctx, data := t.Context(), strings.Repeat("plain", 20_000)
+	o, err := n.Put(ctx, "open", "busy/f", strings.NewReader(data), replication.PutOptions{Size: int64(len(data))})
+	Must(t, err)
+	var writes atomic.Int64
+	WatchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
+		if c.Encrypt != nil || c.Compact != nil && writes.Add(1)%3 != 0 {
+			if _, _, err := n.Write(ctx, o.Inode.ID, 500*writes.Load(), strings.NewReader("plain"), replication.WriteOptions{Size: 5}); err != nil {
+				t.Error("a write during the encryption:", err)
+			}
+		}
+		return propose()
+	})
+	Must(t, n.RenameObject(ctx, "open", "busy/", "safe", "busy/", replication.RenameFlags{}))
+	AwaitEncrypted(t, n, "busy/f", data)
+}
+
+func demoteAfterMove(t *testing.T, n *Node) {
+	before := AttrOf(t, n, PutUnencrypted(t, n, "demoted/f"))
+	WithoutRewrites(t, n, func() {
+		Must(t, n.RenameObject(t.Context(), "open", "demoted/", "safe", "demoted/", replication.RenameFlags{}))
+		time.Sleep(time.Minute) // for the labels
+		fence := &namespace.MirrorFence{Bucket: AttrOf(t, n, before.ID).Bucket, Generation: 1, ReadOnly: true}
+		_, err := n.Parts.Coord.Apply(t.Context(), before.ID.Partition(), &namespace.Command{Mirror: &namespace.MirrorOp{Fence: fence}})
+		Must(t, err)
+		_, _, err = n.Write(t.Context(), before.ID, 0, strings.NewReader("x"), replication.WriteOptions{Size: 1})
+		assert.Kind(t, err, object.KindReadOnly)
+	})
+	AwaitEncrypted(t, n, "demoted/f", "plain")
+	if after := AttrOf(t, n, before.ID); after.Version != before.Version || after.ETag() != before.ETag() || after.Mtime != before.Mtime {
+		t.Errorf("the encryption has changed %+v into %+v, which a mirror takes for a write", before, after)
+	}
+}
+
 func TestEncryptionCoversWhatArrivesAndNothingElse(t *testing.T) {
 	for name, use := range map[string]func(*testing.T, *Node){
 		"writes": UseWritesAcrossAnEncryption, "tree": UseEncryptedTree, "refusals": refuseArrivals, "return": returnBeforeRelabeling,
+		"escapes": UseEscapesFromAMovedTree, "busy": moveBusyFile, "read-only": demoteAfterMove,
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {

@@ -116,6 +116,7 @@ func (co *Coordinator) setProtocol(ctx context.Context, c *namespace.Command) {
 	if c.RaisesFloor() {
 		co.Unified(ctx)
 	}
+	c.QueuesPlaintext = co.Cluster.Uses(formats.EncryptionQueue) && co.Cluster.State().Encrypts(0)
 	for _, f := range ruleChanges {
 		if co.Cluster.Uses(f) {
 			c.Protocol = f.Protocol()

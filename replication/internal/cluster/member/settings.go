@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -134,4 +135,9 @@ func (m *Member) WalksToBucket(i *object.Inode, bucket object.InodeID) bool {
 // version.
 func AwaitsRetention(v *control.Versioning, i *object.Inode) bool {
 	return v.MountRetention && v.Retain.Mode != object.NoRetention && namespace.LacksRetention(i)
+}
+
+// IsInEncryptedBucket reports whether a bucket in an inode's label encrypts.
+func (m *Member) IsInEncryptedBucket(n *object.Inode) bool {
+	return slices.ContainsFunc(n.Labels(), func(bucket object.InodeID) bool { return bucket != 0 && m.Encrypts(bucket) })
 }

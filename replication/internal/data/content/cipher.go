@@ -1,6 +1,8 @@
 package content
 
 import (
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/sse"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -98,4 +100,12 @@ func (r *Reader) decrypt(e *object.Extent, skip int64, b []byte) error {
 		k.Stream(c, e.ChunkOffset+skip).Apply(b)
 	}
 	return err
+}
+
+// encryptSmall encrypts data in place, and returns it as a body with one inline extent. Inline content
+// would be changed in place, which would mix keystreams.
+func (c *Cipher) encryptSmall(data []byte) namespace.Body {
+	e := object.Extent{Length: int64(len(data)), Data: data, Cipher: c.key.New()}
+	c.key.Stream(e.Cipher, 0).Apply(e.Data)
+	return namespace.Body{Size: e.Length, Content: types.NewContentID(), Extents: []object.Extent{e}}
 }

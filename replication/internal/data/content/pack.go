@@ -53,8 +53,20 @@ func runOf(list []object.Extent) (run extentRun) {
 	return run
 }
 
-// pack replaces a run of r's extents with one chunk that stores its pieces back to back.
-func (store *Store) pack(ctx context.Context, r *Reader, run []object.Extent) error {
+// pack replaces a run of r's extents with one chunk that stores its pieces back to back. It is
+// encrypted if any of them is.
+func (store *Store) pack(ctx context.Context, r *Reader, run []object.Extent) (err error) {
+	var c *Cipher
+	if slices.ContainsFunc(run, func(e object.Extent) bool { return e.Cipher != nil }) {
+		if c, err = store.ClusterCipher(); err != nil {
+			return err
+		}
+	}
+	return store.packUnder(ctx, r, run, c)
+}
+
+// packUnder is pack with a given cipher, or nil for none.
+func (store *Store) packUnder(ctx context.Context, r *Reader, run []object.Extent, c *Cipher) error {
 	pieces, size := namespace.Covered(run, 0), runOf(run).bytes
 	var b bytes.Buffer
 	b.Grow(int(size)) // up to a chunk
@@ -65,13 +77,6 @@ func (store *Store) pack(ctx context.Context, r *Reader, run []object.Extent) er
 	}
 	if int64(b.Len()) != size {
 		return object.Errorf(object.KindCorrupt, "compaction expected %d bytes but read %d", size, b.Len())
-	}
-	c := (*Cipher)(nil)
-	if slices.ContainsFunc(run, func(e object.Extent) bool { return e.Cipher != nil }) {
-		var err error
-		if c, err = store.ClusterCipher(); err != nil {
-			return err
-		}
 	}
 	// Pieces of a large file would pile up in the metadata.
 	toChunk := size >= minChunkBytes && r.inode.Size > store.ChunkSize

@@ -99,11 +99,8 @@ func (store *Store) receive(
 		return nil, errIncomplete(int64(got), size)
 	case end && got <= simhook.Size(simhook.InlineBytes, object.MaxInline) && !toChunk:
 		rc.SHA256, rc.Body = inlineSum(r, small[:got]), namespace.Body{Size: int64(got), Inline: small[:got]}
-		// Inline bytes are changed in place, which would mix keystreams, so use an extent.
 		if c != nil && got > 0 {
-			e := object.Extent{Length: int64(got), Data: small[:got], Cipher: c.key.New()}
-			c.key.Stream(e.Cipher, 0).Apply(e.Data)
-			rc.Body = namespace.Body{Size: e.Length, Content: types.NewContentID(), Extents: []object.Extent{e}}
+			rc.Body = c.encryptSmall(small[:got])
 		}
 		return rc, nil
 	}

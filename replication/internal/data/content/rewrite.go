@@ -22,6 +22,16 @@ type Picker func(file *object.Inode, e object.Extent) (allowance int64)
 // RewriteFrom moves the first run of picked extents at or after off into a new chunk. It returns the
 // offset to continue from, also with KindPrecondition, or -1 at the end.
 func (store *Store) RewriteFrom(ctx context.Context, ino object.InodeID, off int64, pick Picker) (next int64, err error) {
+	return store.rewriteFrom(ctx, ino, off, nil, func(file *object.Inode, e object.Extent) int64 {
+		if e.Data != nil {
+			return 0
+		}
+		return pick(file, e)
+	})
+}
+
+// rewriteFrom is RewriteFrom, but also offers the inline extents, and encrypts the run if c is set.
+func (store *Store) rewriteFrom(ctx context.Context, ino object.InodeID, off int64, c *Cipher, pick Picker) (next int64, err error) {
 	r, err := store.OpenInode(ctx, ino)
 	if err != nil {
 		return 0, err
@@ -38,6 +48,9 @@ func (store *Store) RewriteFrom(ctx context.Context, ino object.InodeID, off int
 		return -1, err
 	}
 	next = run[len(run)-1].End()
+	if c != nil {
+		return next, store.packUnder(ctx, r, run, c)
+	}
 	if len(run) == 1 && run[0].Cipher != nil && (run[0].Length > object.MaxInline || !store.canDecrypt(run[0])) {
 		return next, store.moveCiphertext(ctx, r, run[0])
 	}
@@ -55,10 +68,7 @@ func (store *Store) nextRun(ctx context.Context, r *Reader, off int64, pick Pick
 		pickedEnd        int64 // the end of the last picked extent
 	)
 	err := EachExtent(ctx, r, off, r.inode.Size, func(e object.Extent) error {
-		var allowance int64
-		if e.Data == nil {
-			allowance = pick(r.inode, e)
-		}
+		allowance := pick(r.inode, e)
 		switch {
 		case paid == 0 && allowance == 0:
 			if before = append(before[max(0, len(before)-maxFringe+1):], e); !store.canDecrypt(e) {

@@ -59,7 +59,7 @@ func (pol *Policy) cipherOf(i *object.Inode) (*content.Cipher, error) {
 	switch {
 	case i.SSE.Customer():
 		return nil, content.ErrCustomerKeyRequired()
-	case i.SSE != nil, pol.Cluster.State().Encrypts(i.Home()) && i.Home() != 0:
+	case i.SSE != nil, pol.Cluster.IsInEncryptedBucket(i):
 		return pol.Content.ClusterCipher()
 	}
 	return nil, nil

@@ -9,7 +9,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// This file has what a walk does for a directory that has moved into an encrypted bucket.
+// This file encrypts what has moved into an encrypted bucket. See ../content/DESIGN.md, "Files that enter
+// an encrypted bucket".
 
 // followBucket adopts the settings that the directory's bucket has now, since encrypting may take long.
 func (rw *Rewriter) followBucket(ctx context.Context, w *namespace.Rewrite) (encrypts bool, _ error) {
@@ -23,23 +24,32 @@ func (rw *Rewriter) followBucket(ctx context.Context, w *namespace.Rewrite) (enc
 	}
 	w.Scheme, w.Bucket = bucket.Scheme, root
 	err = rw.Coord.ConfirmSettings(ctx)
-	state := rw.Cluster.State()
-	if state.IsReadOnly(root) { // that may last for good, and a walk makes all snapshots wide
-		rw.Log.Warn("a directory that has moved into an encrypted bucket may stay unencrypted, because that was demoted", "dir", w.Dir)
-		w.Encrypt = false
-	}
-	return w.Encrypt && state.Encrypts(root), err
+	return rw.Cluster.Encrypts(root), err
 }
 
-// encrypt encrypts a file. One that is being written, or cannot be read, is left to the next pass.
-func (rw *Rewriter) encrypt(ctx context.Context, w *namespace.Rewrite, o types.Object) error {
+// encryptQueued encrypts a file of the queue, if one of its buckets asks for that.
+func (rw *Rewriter) encryptQueued(ctx context.Context, id object.InodeID) error {
+	if err := rw.Coord.ConfirmSettingsIn(ctx, id.Partition()); err != nil {
+		return err
+	}
+	file, err := rw.Coord.GetAttr(ctx, id)
+	if err == nil && (file.SSE != nil || rw.Cluster.IsInEncryptedBucket(file)) { // once begun, it is completed
+		err = rw.Content.EncryptInPlace(ctx, id)
+	}
+	return types.IgnoreStale(err)
+}
+
+// encryptWhole is what a walk does before formats.EncryptionQueue. It leaves a file that is being written,
+// or cannot be read, to the next pass.
+func (rw *Rewriter) encryptWhole(ctx context.Context, w *namespace.Rewrite, o types.Object) error {
+	if w.Progress.Pass == maxWalkPasses || rw.Cluster.State().IsReadOnly(w.Bucket) {
+		return object.Errorf(object.KindVersion,
+			"%q has moved into an encrypted bucket, and is busy, damaged or read-only: it stays unencrypted until \"bucketdb cluster upgrade finish\"", o.Key)
+	}
 	w.Progress.Changed++
 	err := rw.Content.EncryptFile(ctx, txn.Mutation{}, o.Inode.ID)
-	if !object.IsKind(err, object.KindConflict) && !object.IsKind(err, object.KindCorrupt) {
-		return types.IgnoreStale(err)
+	if object.IsKind(err, object.KindConflict) || object.IsKind(err, object.KindCorrupt) {
+		return nil
 	}
-	if w.Progress.Pass == maxWalkPasses {
-		rw.Log.Warn("a file that has moved into an encrypted bucket stays unencrypted: copy it onto itself", "dir", w.Dir, "path", o.Key, "err", err)
-	}
-	return nil
+	return types.IgnoreStale(err)
 }

@@ -123,13 +123,18 @@ func (rw *Rewriter) ReencodePartition(
 	return true, failed
 }
 
-// Reencode rewrites a file's chunks of other schemes in the file's own scheme. It returns
-// KindPrecondition if the file is being written or compacted.
+// Reencode rewrites a file's chunks of other schemes in the file's own scheme, and encrypts it if it
+// is queued for that. It returns KindPrecondition if the file is being written or compacted.
 func (rw *Rewriter) Reencode(ctx context.Context, s namespace.Stray) error {
 	if !rw.Content.TryLockFile(s.Inode) {
 		return object.Errorf(object.KindPrecondition, "the file is being compacted")
 	}
 	defer rw.Content.UnlockFile(s.Inode)
+	if s.Plaintext {
+		if err := rw.encryptQueued(ctx, s.Inode); err != nil {
+			return err
+		}
+	}
 	usable := map[object.Scheme]object.Scheme{}
 	for off := int64(0); off >= 0; {
 		var err, unplaced error

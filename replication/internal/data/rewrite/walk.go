@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -93,11 +94,10 @@ func (rw *Rewriter) walkStep(ctx context.Context, w *namespace.Rewrite) (err err
 			return err
 		}
 	}
-	progress := &w.Progress
+	progress, queues := &w.Progress, encrypts && rw.Cluster.Uses(formats.EncryptionQueue)
 	set := func(id object.PartitionID, batch schemeBatch) error {
-		progress.Changed += uint64(len(batch.list))
 		_, err := rw.Coord.Apply(ctx, id, &namespace.Command{SetScheme: &namespace.SetScheme{
-			Inodes: batch.list, Were: batch.oldBuckets, Scheme: w.Scheme, Bucket: w.Bucket,
+			Inodes: batch.list, Were: batch.oldBuckets, Scheme: w.Scheme, Bucket: w.Bucket, Encrypt: queues,
 		}})
 		return err
 	}
@@ -109,6 +109,7 @@ func (rw *Rewriter) walkStep(ctx context.Context, w *namespace.Rewrite) (err err
 		if progress.Seen++; upToDate(d) {
 			return nil
 		}
+		progress.Changed++
 		return set(d.ID.Partition(), schemeBatch{list: []object.InodeID{d.ID}, oldBuckets: []object.InodeID{d.Bucket}})
 	})
 	if err != nil {
@@ -119,12 +120,16 @@ func (rw *Rewriter) walkStep(ctx context.Context, w *namespace.Rewrite) (err err
 		if o.Inode.IsDir() {
 			continue // updated by the callback above
 		}
-		if encrypts && content.IsUnencrypted(o.Inode) {
-			if err := rw.encrypt(ctx, w, o); err != nil {
+		plaintext := encrypts && content.IsUnencrypted(o.Inode)
+		if plaintext && !queues {
+			if err := rw.encryptWhole(ctx, w, o); err != nil {
 				return err
 			}
 		}
-		if progress.Seen++; upToDate(o.Inode) {
+		progress.Seen++
+		if !upToDate(o.Inode) {
+			progress.Changed++
+		} else if !plaintext || !queues {
 			continue
 		}
 		id := o.Inode.ID.Partition()
