@@ -153,7 +153,7 @@ func (s *site) newArena() (*arena, error) {
 		slash := strings.LastIndex(path, "/") + 1
 		node := api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644}
 		if path != a.prefix+key {
-			node = api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755}
+			node = anyDirectory(s.rng(path))
 		}
 		parent := cmp.Or(object.InodeID(tree.Files[strings.TrimPrefix(path[:slash], a.prefix)].Number), s.bucketRoot)
 		var made *object.Inode

@@ -17,7 +17,8 @@ import (
 // This file reads whole trees that nobody is changing, through each API.
 
 func fileOf(n *object.Inode, data string) model.File {
-	f := model.File{Data: data, Mode: n.Mode, Xattr: string(n.Xattrs[xattrName]), Number: model.Number(n.ID)}
+	f := model.File{Data: data, Mode: n.Mode, Xattr: string(n.Xattrs[xattrName]), Number: model.Number(n.ID),
+		Attributes: attributesOf(n), Mtime: n.Mtime}
 	switch n.Type {
 	case object.TypeDirectory:
 		f.Type = model.Directory
@@ -214,7 +215,7 @@ func (w *world) auditArenas() {
 func (s *site) compareVersions(p *process, a *arena, name string) error {
 	key := mainDirs[0] + name
 	all := a.final.Versions[key]
-	if all == nil {
+	if all == nil || a.dirs[0] == 0 { // a failover may have taken the directory, and left its versions
 		return nil
 	}
 	noncurrent := all

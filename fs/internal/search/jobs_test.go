@@ -33,6 +33,7 @@ const (
 // jobs report whether they have done anything.
 var jobs = []action[func(*job) bool]{
 	{"restore", (*job).restore},
+	{"change-attributes", (*job).changeAttributes},
 	{"lifecycle", (*job).expire},
 	{"delete-version", (*job).deleteVersion},
 	{"restore-version", (*job).restoreVersion},
@@ -128,6 +129,13 @@ func (j *job) restore() bool {
 	if snap == nil {
 		return false
 	}
+	if oneIn(j.rng, 2) {
+		j.changeAttributes()
+		j.before = j.read()
+	}
+	if j.before == nil || j.doubtful {
+		return true
+	}
 	var undo *api.Snapshot
 	var err error
 	o, keeps := api.RestoreOptions{Path: j.arena.prefix, NoUndo: oneIn(j.rng, 2)}, j.versioned.Load()
@@ -173,6 +181,12 @@ func (j *job) expire() bool {
 	maps.DeleteFunc(want.Files, func(key string, f model.File) bool {
 		return strings.HasPrefix(key, mainDirs[0]) && f.Type != model.Directory
 	})
+	for key, f := range want.Files {
+		if strings.HasPrefix(key, mainDirs[0]) { // a directory, which the deletions touch
+			f.Mtime = 0
+			want.Files[key] = f
+		}
+	}
 	start := time.Now()
 	if !setRules(api.LifecycleRule{ID: j.unique("rule"), Prefix: j.arena.prefix + mainDirs[0], Date: time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)}) {
 		return true

@@ -273,7 +273,11 @@ func (w *world) checkMirror() {
 		return
 	}
 	if snap, ok := target.createSnapshot(); ok {
-		target.auditSnapshot(snap, w.arenas.followed(), start, w.clock.Tick())
+		for a, copied := range target.auditSnapshot(snap, w.arenas.followed(), start, w.clock.Tick()) {
+			if original := source.audit(a, false); original != nil {
+				w.wantSame("a target differs from its source", a.prefix+" at site "+target.name, original, copied)
+			}
+		}
 	}
 	source.persist("verifying the mirror", func() error {
 		_, err := source.admin.VerifyMirror(w.ctx, bucket, func(line api.MirrorCheck) error {

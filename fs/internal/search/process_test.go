@@ -148,7 +148,8 @@ func (p *process) readDir(dir object.InodeID, visit func(client.Listed)) error {
 }
 
 func (p *process) mkdir(at model.Spot) {
-	p.make(&model.Call{Type: model.Directory, Mode: 0o755}, at, api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o755})
+	node := anyDirectory(p.site.rng(p.site.unique("directory")))
+	p.make(&model.Call{Type: model.Directory, Mode: node.Mode}, at, node)
 }
 
 func (p *process) symlink(at model.Spot, target string) {

@@ -2,6 +2,7 @@ package search
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -19,6 +20,8 @@ type editor struct {
 	handle *client.Handle
 	want   model.Scratch
 	steps  []string
+	// appends has the offsets at which it has appended.
+	appends []int64
 }
 
 var edits = []func(e *editor, offset int64) error{
@@ -58,6 +61,7 @@ func (e *editor) expect(holds bool, found string) {
 
 func (e *editor) write(offset int64) error { return e.put("write", content.Write{Off: offset}) }
 func (e *editor) append(int64) error {
+	e.appends = append(e.appends, e.want.Size())
 	return e.put("append", content.Write{Off: e.want.Size(), Append: true})
 }
 
@@ -94,16 +98,23 @@ func (e *editor) copyToEnd(offset int64) error {
 	return err
 }
 
-// readOn reads to the end in small pieces, so that the mount reads ahead.
+// readOn reads to the end in small pieces, so that the mount reads ahead. As on a disk, a read that meets
+// an error returns the bytes before it. So it may end at a refused append, but never show that as the
+// end of the file.
 func (e *editor) readOn(offset int64) error {
 	const piece = 16 << 10
 	e.note("read", offset)
-	for buf, direct := make([]byte, piece), e.oneIn(2); offset <= e.want.Size(); offset += piece {
+	for buf, direct := make([]byte, piece), e.oneIn(2); offset <= e.want.Size(); {
 		n, err := e.core.Read(e.ctx(), e.handle, client.Reading{Off: offset, Direct: direct}, buf)
 		if err != nil {
 			return err
 		}
-		e.expect(string(buf[:n]) == e.want.Read(offset, piece), fmt.Sprintf("%s at %d", model.Describe(string(buf[:n])), offset))
+		length := int64(piece)
+		if n > 0 && slices.Contains(e.appends, offset+int64(n)) {
+			length = int64(n)
+		}
+		e.expect(string(buf[:n]) == e.want.Read(offset, length), fmt.Sprintf("%s at %d", model.Describe(string(buf[:n])), offset))
+		offset += length
 	}
 	return nil
 }

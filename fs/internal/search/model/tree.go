@@ -44,6 +44,11 @@ type File struct {
 	Xattr  string
 	Number Number
 	Links  int // 0 if it was not read
+
+	// Attributes describes all else that a copy must have. The model of calls follows neither that nor
+	// Mtime, so they are compared only between two trees that were read, and are zero otherwise.
+	Attributes string
+	Mtime      int64
 }
 
 // Tree is what a reader has found below a directory.
@@ -91,6 +96,10 @@ func (t *Tree) Differs(found *Tree) string {
 			return fmt.Sprintf("%s has the mode %o, want %o", key, f.Mode, want.Mode)
 		case f.Xattr != want.Xattr && want.Xattr != anyXattr:
 			return fmt.Sprintf("%s has the attribute %q, want %q", key, f.Xattr, want.Xattr)
+		case f.Attributes != want.Attributes && want.Attributes != "":
+			return fmt.Sprintf("%s has %s, want %s", key, f.Attributes, want.Attributes)
+		case f.Mtime != want.Mtime && want.Mtime != 0:
+			return fmt.Sprintf("%s has the mtime %d, want %d", key, f.Mtime, want.Mtime)
 		case f.Links != want.Links && f.Links != 0 && want.Links != 0:
 			return fmt.Sprintf("%s has %d links, want %d", key, f.Links, want.Links)
 		case wantFirst[want.Number] != foundFirst[f.Number]:

@@ -1,0 +1,51 @@
+package search
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A restore, a clone and a mirror must carry every attribute. A comparison notices the loss of one only
+// where it differs from the default, so this file makes them all vary.
+
+// attributesOf returns model.File.Attributes.
+func attributesOf(n *object.Inode) string {
+	all := fmt.Sprintf("the owner %d:%d, the type %q, the metadata %q and the extended attributes %q", n.UID, n.GID, n.ContentType, n.Meta, n.Xattrs)
+	if n.Type == object.TypeRegular {
+		all += fmt.Sprintf(", with the ETag %s and the digest %x", n.ETag(), n.SHA256)
+	}
+	return all
+}
+
+// anyDirectory returns a directory whose permissions and owner seldom repeat.
+func anyDirectory(rng *rand.Rand) api.NewNode {
+	return api.NewNode{Type: api.Type(object.TypeDirectory), Mode: 0o700 | rng.Uint32N(0o100), UID: rng.Uint32N(1000), GID: rng.Uint32N(1000)}
+}
+
+// changeAttributes gives a third of the arena's files and directories other attributes of every kind.
+func (j *job) changeAttributes() bool {
+	for _, key := range j.before.Paths() {
+		f := j.before.Files[key]
+		if model.IsSecret(key) || strings.Contains(key, model.Implicit) || !oneIn(j.rng, 3) {
+			continue
+		}
+		ino, like, text := object.InodeID(f.Number), anyDirectory(j.rng), j.unique("value")
+		change := api.SetAttr{UID: &like.UID, GID: &like.GID, Mtime: new(1 + j.rng.Int64N(1e18))}
+		if f.Type != model.Symlink {
+			change.Mode, change.ContentType, change.Meta = &like.Mode, new("text/"+text), map[string]string{pick(j.rng, "one", "two"): text}
+		}
+		_, err := j.admin.SetAttr(j.ctx, ino, change)
+		if err == nil && f.Type != model.Symlink {
+			err = j.admin.SetXattr(j.ctx, ino, pick(j.rng, "user.one", "user.two"), []byte(text), false, false)
+		}
+		if !j.request("changing the attributes of "+key, err) {
+			break
+		}
+	}
+	return true
+}
