@@ -103,14 +103,10 @@ build-search: go
 search-planted: go
 	@scripts/go run ./integration/internal/planted
 
-## cross: compile and vet what runs on macOS and Windows, for one architecture each
-# Nothing runs these binaries, so they are not optimized, which halves the time to compile them.
-cross: UNOPTIMIZED = -gcflags='all=-N -l -dwarf=false'
+## cross: type-check and vet what runs on macOS and Windows, for one architecture each; `make full` links it
 cross: go
-	@GOOS=darwin GOARCH=arm64 scripts/go vet $(UNOPTIMIZED) . ./storage/vfs ./backup ./server/api ./cmd/bucketdb/...
-	@GOOS=darwin GOARCH=arm64 scripts/go build $(UNOPTIMIZED) -ldflags "-s -w" -o bin/cross/ ./cmd/bucketdb
-	@GOOS=windows GOARCH=amd64 scripts/go vet $(UNOPTIMIZED) ./server/api ./cmd/bucketdb/...
-	@GOOS=windows GOARCH=amd64 scripts/go build $(UNOPTIMIZED) -ldflags "-s -w" -o bin/cross/ ./cmd/bucketdb
+	@scripts/go run -exec 'env GOOS=darwin GOARCH=arm64' ./integration/internal/sourcevet . ./storage/vfs ./backup ./server/api ./cmd/bucketdb/...
+	@scripts/go run -exec 'env GOOS=windows GOARCH=amd64' ./integration/internal/sourcevet ./server/api ./cmd/bucketdb/...
 
 ## check: cross, formatting, vet, staticcheck, layering, and compatibility with the releases
 check check-static: export GOGC ?= 300
