@@ -62,7 +62,7 @@ func (n *Node) openTransport() (err error) {
 	n.cluster.Net, err = transport.Open(transport.Options{
 		Node: n.cfg.NodeID, Advertise: n.peerAddress, Release: formats.ReleaseOf(n.cfg.versions[1]), Versions: n.cfg.versions,
 		Secrets: n.secrets.Current, Resolve: n.book.Resolve, Greeted: n.book.Greeted, Takes: n.admission.AcceptAppend,
-		Methods: member.MethodNames, Logger: n.log, Env: n.cfg.Env,
+		Methods: member.MethodNames, Logger: n.log, Env: n.cfg.Env, Span: n.cluster.Clock.Span,
 	})
 	if err != nil {
 		return err

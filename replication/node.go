@@ -101,6 +101,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if err := n.openCluster(ctx); err != nil {
 		return nil, err
 	}
+	n.startClock()
 	controlIndex, err := n.initControl(ctx)
 	if err != nil {
 		return nil, err
@@ -194,6 +195,7 @@ func (n *Node) shutdown() error {
 	if n.host != nil {
 		n.diskSet.StopEvacuations()
 		n.upgrade.Close()
+		_ = n.cluster.Clock.Save() // an older record only looks like more downtime
 		n.outbox.Close()
 		n.events.Close()
 		errs = append(errs, n.leaveCluster())

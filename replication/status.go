@@ -35,6 +35,10 @@ type Status struct {
 	// Faults are the nodes that half work and the links that fail.
 	Faults []Fault
 
+	// Clock is this node's date. ClockWarnings name its doubt, and the nodes whose clocks are off.
+	Clock         ClockReading
+	ClockWarnings []string
+
 	Locks LockStatus
 	// Webhooks counts the events that this node has delivered, or has yet to.
 	Webhooks WebhookStatus
@@ -113,6 +117,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	s.Chunks = n.repair.Status()
 	s.DeadChunkBytes, s.Splits = n.rewriter.DeadBytes.Load(), n.splitter.Begun.Load()
 	s.Faults = n.Faults()
+	s.Clock, s.ClockWarnings = n.ReadClock(), n.cluster.Clock.Warnings(n.cfg.NodeID)
 	s.Locks = n.locks.Status()
 	s.Webhooks = n.outbox.Status()
 	s.FailingSchedules = len(n.snapshots.FailingSchedules())

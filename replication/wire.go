@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/admin"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/clock"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/faults"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/growth"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/load"
@@ -133,6 +134,8 @@ func (n *Node) wireCoordinator() error {
 		NodeID: n.cfg.NodeID, Incarnation: types.RandomID(), Standalone: n.cfg.Peer == "",
 		Env: n.cfg.Env, Changed: wait.NewSignal(),
 	}
+	n.cluster.Clock = clock.Open(clock.Options{System: n.cfg.Env.WallClock, Uptime: n.cluster.Uptime,
+		FS: n.cfg.FS, Dir: n.cfg.MetadataPath, Log: n.log})
 	n.cluster.Awake = member.NewAwakeClock(n.cluster.Uptime, n.cfg.LeasePeriod)
 	if err := n.openPins(); err != nil {
 		return err

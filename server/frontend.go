@@ -108,6 +108,7 @@ func (d *Door) Enter(c *gin.Context, who auth.Identity) error {
 func (d *Door) serve(c *gin.Context) {
 	start, id := time.Now(), d.s.ids.of(c.Request)
 	c.Writer.Header()["Server"], c.Writer.Header()[d.o.IDHeader] = d.s.header, id
+	d.s.correctDate(c.Writer.Header())
 	operation, h := d.o.Pick(c.Request)
 	var span tracing.Span
 	if tracing.On() {

@@ -37,6 +37,16 @@ func (s *Server) handle(method, path string, t rest.Traffic, n rest.Need, h rest
 	s.engine.Handle(method, path, s.wrap(s.monitor.Route(method, path), t, h))
 }
 
+// correctDate keeps net/http from sending a wrong system clock, by which S3 clients would sign.
+func (s *Server) correctDate(h http.Header) {
+	if !s.attached.Load() {
+		return
+	}
+	if date := s.node.ReadClock(); !date.Best.Equal(date.System) {
+		h.Set("Date", date.Best.UTC().Format(http.TimeFormat))
+	}
+}
+
 // wrap surrounds every handler: request ID, trace, error response, metrics, log and audit.
 func (s *Server) wrap(m *monitor.Route, t rest.Traffic, h rest.Handler) gin.HandlerFunc {
 	return func(c *gin.Context) {
@@ -45,6 +55,7 @@ func (s *Server) wrap(m *monitor.Route, t rest.Traffic, h rest.Handler) gin.Hand
 		header := c.Writer.Header()
 		header[api.HeaderRequestID] = id
 		header["Server"] = s.header
+		s.correctDate(header)
 		if s.attached.Load() {
 			header[api.HeaderCluster] = s.clusterID
 			if s.node.Faulty() {

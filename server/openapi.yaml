@@ -1620,6 +1620,16 @@ paths:
         Overrides a hold, and responds when the cluster uses the new formats. Refused if a node runs an older version (500, Version) or does
         not respond (503, Unavailable). An interrupted finish completes by itself once every node responds. It is safe to repeat.
       responses: {"204": {description: Finished}, default: {$ref: "#/components/responses/Problem"}}
+  /cluster/clock/confirm:
+    post:
+      tags: [cluster]
+      operationId: confirmClock
+      summary: Tell a lone node that its system clock is right, so that it deletes by age again
+      description: >-
+        Refused (409, Conflict) if that clock differs from `now` by more than 10 minutes, or if the node has peers. It is safe to repeat.
+      parameters:
+        - {name: now, in: query, required: true, schema: {type: string, format: date-time}, description: the current time}
+      responses: {"204": {description: Confirmed}, default: {$ref: "#/components/responses/Problem"}}
   /cluster/check:
     get:
       tags: [cluster]
@@ -3057,6 +3067,8 @@ components:
         unmirrored: {type: array, items: {$ref: "#/components/schemas/UnmirroredBucket"}}
         outbound: {$ref: "#/components/schemas/SiteOutbound"}
         quota_evaders: {type: integer, description: "how many users and providers can create buckets without a quota, if some bucket has one"}
+        time: {type: string, format: date-time, description: "the node's trusted time; absent while it doubts the date"}
+        clock_warnings: {type: array, items: {type: string}, description: "why the node doubts the date, and which nodes' clocks are off"}
         failing_jobs: {type: array, items: {type: string}, description: background jobs that keep failing on some node}
         paused_jobs: {type: array, items: {type: string}}
         failing_schedules: {type: array, items: {$ref: "#/components/schemas/ScheduleFailure"}}

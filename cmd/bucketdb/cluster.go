@@ -29,7 +29,7 @@ These commands exit with 0 on success, 1 on failure, and 2 for a usage error.`,
 	}
 	c.AddCommand(a.statusCommand(), a.nodesCommand(), a.partitionsCommand(), a.clientsCommand(), a.jobsCommand(), a.joinCommand(), a.drainCommand(), a.removeCommand(),
 		a.rebalanceCommand(), a.growCommand(), a.transferCommand(), a.weightCommand(), a.zoneCommand(), a.settingsCommand(), a.exportCommand(), a.applyCommand(), a.configurationKeyCommand(),
-		a.upgradeCommand(), a.checkCommand(), a.recoverCommand(), a.salvageCommand(), a.detachCommand(), a.secretCommand())
+		a.upgradeCommand(), a.confirmClockCommand(), a.checkCommand(), a.recoverCommand(), a.salvageCommand(), a.detachCommand(), a.secretCommand())
 	return c
 }
 
@@ -44,6 +44,27 @@ func (a *app) secretCommand() *cobra.Command {
 			return err
 		},
 	}
+}
+
+func (a *app) confirmClockCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "confirm-clock",
+		Short: "Tell a lone node that its clock is right, so that it deletes by age again",
+		Long: `A lone node deletes nothing by age after its clock has jumped, or after a start long after or
+before it last ran. Check the date on its machine, then run this command. Whatever has expired
+by that date is then deleted or unlocked. The node refuses if this machine's clock disagrees.`,
+		Args: asUsage(cobra.NoArgs),
+		RunE: a.withClient(func(ctx context.Context, client *api.Client, _ []string) error {
+			now := time.Now()
+			if err := client.ConfirmClock(ctx, now); err != nil {
+				return err
+			}
+			_, err := fmt.Fprintf(a.io.out, "confirmed that it is %s\n", now.Format(time.DateTime+" MST"))
+			return err
+		}),
+	}
+	a.endpointFlag(c)
+	return c
 }
 
 // shown completes a command that fetches one value and prints it, as JSON with --json. It takes no
@@ -91,6 +112,9 @@ func (a *app) printStatus(s api.Cluster) error {
 	}
 	p := s.Progress
 	health := healthText(p, s.Nodes, s.Faults...) + mirrorHealthText(s)
+	if len(s.ClockWarnings) > 0 {
+		health += "; a CLOCK needs attention"
+	}
 	if len(s.FailingJobs) > 0 {
 		health += fmt.Sprintf("; %s FAILING (%s): see 'bucketdb cluster jobs'", plural(len(s.FailingJobs), "job"), strings.Join(s.FailingJobs, ", "))
 	}
@@ -100,6 +124,9 @@ func (a *app) printStatus(s api.Cluster) error {
 	}
 	for _, f := range s.Faults {
 		fmt.Fprintf(w, "fault\t%s\n", f.Message)
+	}
+	for _, warning := range s.ClockWarnings {
+		fmt.Fprintf(w, "clock\t%s\n", warning)
 	}
 	fmt.Fprintf(w, "to move\t%s\n", leftText(p))
 	if p.Adding > 0 {

@@ -78,6 +78,20 @@ groups:
         annotations:
           summary: The background job {{ $labels.name }} has been paused for a day
           description: "Its work piles up until 'bucketdb cluster jobs resume {{ $labels.name }}'."
+      - alert: BucketDBClockSkew
+        expr: abs(bucketdb_clock_skew_seconds) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}
+          description: Synchronize it with NTP.
+      - alert: BucketDBClockDistrusted
+        expr: bucketdb_clock_distrusted > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} doubts the date, and deletes nothing by age"
+          description: "'bucketdb cluster status' at that node says why, and what to do."
       - alert: BucketDBSnapshotScheduleFailing
         expr: max(bucketdb_snapshot_schedules_failing) > 0
         for: 15m

@@ -38,6 +38,19 @@ tests:
           - {labels: '{alertname="BucketDBMirrorBehind", severity="warning"}', value: 1}
           - {labels: '{alertname="BucketDBMirrorFailing", severity="warning"}', value: 1}
           - {labels: '{alertname="BucketDBErrors", severity="warning"}', value: 1}
+  - name: one clock is behind, and another node doubts the date
+    interval: 1m
+    input_series:
+      - {series: 'bucketdb_clock_skew_seconds{instance="n1"}', values: "-60x20"}
+      - {series: 'bucketdb_clock_skew_seconds{instance="n2"}', values: "2x20"}
+      - {series: 'bucketdb_clock_distrusted{instance="n1"}', values: "0x20"}
+      - {series: 'bucketdb_clock_distrusted{instance="n2"}', values: "1x20"}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing", alertname=~"BucketDBClock.*"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="BucketDBClockSkew", instance="n1"}', value: 1}
+          - {labels: '{alertname="BucketDBClockDistrusted", instance="n2"}', value: 1}
   - name: one job fails, and another stays paused
     interval: 1m
     input_series:

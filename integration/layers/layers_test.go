@@ -94,6 +94,7 @@ var floors = map[string]int{
 	"replication/internal/bucket/webhooks": 70,
 
 	"replication/internal/cluster":         0,
+	"replication/internal/cluster/clock":   61,
 	"replication/internal/cluster/member":  62,
 	"replication/internal/cluster/load":    63,
 	"replication/internal/cluster/faults":  64,

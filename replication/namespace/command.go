@@ -12,6 +12,8 @@ import (
 type Command struct {
 	// Now is the proposer's clock, ns since 1970.
 	Now int64 `cbor:"1,keyasint"`
+	// Doubt is by how many ns Now may be ahead. Object locks last that much longer. Since formats.Rules24.
+	Doubt int64 `cbor:"248,keyasint,omitempty"`
 	// Epoch is the rename epoch that the paths were resolved under; 0: no path was.
 	Epoch uint64 `cbor:"2,keyasint,omitempty"`
 	Token *Token `cbor:"3,keyasint,omitempty"`

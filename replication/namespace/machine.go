@@ -189,6 +189,7 @@ type state struct {
 	index    uint64
 	term     uint64 // raft's
 	now      int64
+	earliest int64  // the time by which object locks end
 	counting bool   // Command.Counts
 	protocol uint64 // of the command
 	unified  bool   // Command.Protocol is at least formats.UnifiedRules
@@ -238,6 +239,7 @@ func (s *state) apply(e group.Entry) *Result {
 		return &Result{Failed: true, Kind: object.KindOf(err), Message: err.Error(), Index: e.Index}
 	}
 	s.index, s.term, s.now, s.births, s.txs, s.trash, s.drive = e.Index, e.Term, cmd.Now, 0, 0, 0, nil
+	s.earliest = cmd.Now - cmd.Doubt
 	s.counting, s.unified, s.posts, s.idle = cmd.Counts, formats.UnifiedRules.In(cmd.Protocol), 0, false
 	s.holder, s.within, s.protocol, s.preserved, s.emptied = cmd.Holder, cmd.Within, cmd.Protocol, 0, nil
 	s.generation, s.marker, s.copied, s.writer = cmd.Generation, cmd.Unstage, 0, cmd.Writer

@@ -77,7 +77,7 @@ func (s *state) completeCopy(id object.InodeID, file *object.Inode) {
 		older.I.CopyOf, older.I.CopyAt = id, copied.I.Version
 		s.storeInode(older)
 	}
-	if r := s.inode(file.ID); r != nil && r.I.Retain.Holds(s.now, false) {
+	if r := s.inode(file.ID); r != nil && r.I.Retain.Holds(s.earliest, false) {
 		r.LockCopied = true
 		s.storeInode(r)
 	}

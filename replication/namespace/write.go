@@ -14,7 +14,7 @@ func (s *state) file(id object.InodeID) (*inodeRec, *Result) {
 	switch {
 	case bad != nil:
 		return nil, bad
-	case r.I.Retain.Holds(s.now, false):
+	case r.I.Retain.Holds(s.earliest, false):
 		return nil, locked()
 	case r.SavedAs != nil || r.Saving != nil:
 		return nil, r.refuseSaved()
@@ -351,7 +351,7 @@ func (s *state) setAttr(c *SetAttr) *Result {
 		return bad
 	}
 	if (r.SavedAs != nil || r.Saving != nil) && c.changesDescription() {
-		if r.SavedAs != nil && r.I.Retain.Holds(s.now, false) {
+		if r.SavedAs != nil && r.I.Retain.Holds(s.earliest, false) {
 			return locked()
 		}
 		return r.refuseSaved()
@@ -391,10 +391,10 @@ func (c *SetAttr) changesDescription() bool {
 
 // relock changes an inode's lock, and refuses what that forbids.
 func (s *state) relock(r *inodeRec, c *SetAttr) *Result {
-	if (c.SetMeta || c.ContentType != nil || c.Mtime != nil) && r.I.Retain.Holds(s.now, false) {
+	if (c.SetMeta || c.ContentType != nil || c.Mtime != nil) && r.I.Retain.Holds(s.earliest, false) {
 		return locked()
 	}
-	if c.Unlocked && r.I.Retain.Holds(s.now, false) {
+	if c.Unlocked && r.I.Retain.Holds(s.earliest, false) {
 		return errReplan()
 	}
 	if c.Retain == nil && c.LegalHold == nil {
@@ -408,7 +408,7 @@ func (s *state) relock(r *inodeRec, c *SetAttr) *Result {
 		l = *r.I.Retain
 	}
 	if c.Retain != nil {
-		if !l.Allows(c.Retain, s.now, c.Bypass) {
+		if !l.Allows(c.Retain, s.earliest, c.Bypass) {
 			return locked()
 		}
 		l.Mode, l.Until = c.Retain.Mode, c.Retain.Until
@@ -424,7 +424,7 @@ func (s *state) relock(r *inodeRec, c *SetAttr) *Result {
 // lastLocked refuses to take the last name from a locked inode. Who keeps versions gives it another one first: this is
 // for a node that has not heard yet that it is to.
 func (s *state) lastLocked(id object.InodeID) *Result {
-	if r := s.inode(id); r != nil && r.I.Nlink <= 1 && !r.LockCopied && r.I.Retain.Holds(s.now, false) {
+	if r := s.inode(id); r != nil && r.I.Nlink <= 1 && !r.LockCopied && r.I.Retain.Holds(s.earliest, false) {
 		return &Result{Failed: true, Kind: object.KindConflict, Message: "the object is locked, so its version must be kept", Again: true}
 	}
 	return nil
@@ -495,7 +495,7 @@ func (s *state) setXattr(c *SetXattr) *Result {
 	}
 	_, has := r.I.Xattrs[c.Name]
 	switch {
-	case !s.isMutableXattr(c.Name) && r.I.Retain.Holds(s.now, false):
+	case !s.isMutableXattr(c.Name) && r.I.Retain.Holds(s.earliest, false):
 		return locked()
 	case r.Saving != nil, r.SavedAs != nil && !s.isMutableXattr(c.Name):
 		return r.refuseSaved()

@@ -35,7 +35,7 @@ const (
 type identity struct {
 	node string
 	key  ed25519.PrivateKey
-	now  func() time.Time
+	span func() (earliest, latest time.Time)
 
 	mu      sync.Mutex // guards what follows
 	cluster string
@@ -46,16 +46,16 @@ type identity struct {
 // credential is an authority with this node's leaf under it.
 type credential struct {
 	*authority
-	leaf   *tls.Certificate
-	issued time.Time
+	leaf             *tls.Certificate
+	earliest, latest time.Time // the date when it was issued
 }
 
-func newIdentity(node, cluster string, now func() time.Time, secrets []Secret) (*identity, error) {
+func newIdentity(node, cluster string, span func() (earliest, latest time.Time), secrets []Secret) (*identity, error) {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
 	}
-	id := &identity{node: node, key: key, now: now, cluster: cluster}
+	id := &identity{node: node, key: key, span: span, cluster: cluster}
 	return id, id.setSecrets(secrets)
 }
 
@@ -123,13 +123,13 @@ func (id *identity) under(serverName string) (*authority, *tls.Certificate, erro
 		if c.serverName != serverName {
 			continue
 		}
-		now := id.now()
-		if age := now.Sub(c.issued); c.leaf == nil || age > leafRenew || age < 0 {
-			leaf, err := id.issue(c.authority, now)
+		earliest, latest := id.span()
+		if c.leaf == nil || latest.Sub(c.latest).Abs() > leafRenew || earliest.Before(c.earliest) {
+			leaf, err := id.issue(c.authority, earliest, latest)
 			if err != nil {
 				return nil, nil, err
 			}
-			c.leaf, c.issued = leaf, now
+			c.leaf, c.earliest, c.latest = leaf, earliest, latest
 		}
 		return c.authority, c.leaf, nil
 	}
@@ -137,7 +137,7 @@ func (id *identity) under(serverName string) (*authority, *tls.Certificate, erro
 }
 
 // issue signs a leaf. The caller holds mu.
-func (id *identity) issue(a *authority, now time.Time) (*tls.Certificate, error) {
+func (id *identity) issue(a *authority, earliest, latest time.Time) (*tls.Certificate, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120))
 	if err != nil {
 		return nil, err
@@ -146,8 +146,8 @@ func (id *identity) issue(a *authority, now time.Time) (*tls.Certificate, error)
 		SerialNumber: serial,
 		Subject:      pkix.Name{CommonName: id.node},
 		URIs:         []*url.URL{{Scheme: "bucketdb", Host: id.cluster, Path: "/" + id.node}},
-		NotBefore:    now.Add(-leafBefore),
-		NotAfter:     now.Add(leafAfter),
+		NotBefore:    earliest.Add(-leafBefore),
+		NotAfter:     latest.Add(leafAfter),
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
@@ -164,7 +164,11 @@ func (id *identity) verify(a *authority, state tls.ConnectionState) (Peer, error
 		return Peer{}, object.Errorf(object.KindUnauthenticated, "the peer presented no certificate")
 	}
 	leaf := state.PeerCertificates[0]
-	_, err := leaf.Verify(x509.VerifyOptions{Roots: a.roots, CurrentTime: id.now(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+	earliest, at := id.span()
+	if leaf.NotAfter.Before(at) && !leaf.NotAfter.Before(earliest) { // it may still be valid
+		at = leaf.NotAfter
+	}
+	_, err := leaf.Verify(x509.VerifyOptions{Roots: a.roots, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 	if err != nil {
 		return Peer{}, object.Errorf(object.KindUnauthenticated,
 			"the peer's certificate is invalid: %w (compare the clocks of the two nodes, and their cluster secrets)", err)

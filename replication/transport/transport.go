@@ -82,6 +82,8 @@ type Options struct {
 	Takes func(group object.PartitionID, command []byte) error
 
 	Logger *slog.Logger
+	// Span, if set, replaces Now for a node that knows the date only within a range.
+	Span func() (earliest, latest time.Time)
 	// Now is the clock for certificates; nil: time.Now.
 	Now func() time.Time
 	// Env replaces the network in tests.
@@ -125,6 +127,10 @@ func (o *Options) complete() error {
 	o.Logger = o.Logger.With("component", "transport")
 	if o.Now == nil {
 		o.Now = time.Now
+	}
+	if o.Span == nil {
+		now := o.Now
+		o.Span = func() (time.Time, time.Time) { return now(), now() }
 	}
 	if o.MaxInflight == 0 {
 		o.MaxInflight = DefaultMaxInflight
@@ -184,7 +190,7 @@ func Open(opt Options) (*Node, error) {
 	if err := opt.complete(); err != nil {
 		return nil, err
 	}
-	id, err := newIdentity(opt.Node, opt.Cluster, opt.Now, opt.Secrets)
+	id, err := newIdentity(opt.Node, opt.Cluster, opt.Span, opt.Secrets)
 	if err != nil {
 		return nil, err
 	}

@@ -121,16 +121,20 @@ const (
 type Client struct {
 	http   http.Client
 	pauses pauses
+	now    func() time.Time // dates the signatures
 }
 
 // New makes a client. It follows no redirect: those who may set a URL said where to send to, and whoever answers there may not.
 func New() *Client { return NewIn(inject.Env{}) }
 
-// NewIn is New on the network of env.
+// NewIn is New on the network and the wall clock of env.
 func NewIn(env inject.Env) *Client {
 	t := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: env.Dialer(&net.Dialer{Timeout: timeout}), ForceAttemptHTTP2: true,
 		TLSHandshakeTimeout: timeout, IdleConnTimeout: 90 * time.Second, MaxConnsPerHost: maxConns, MaxIdleConnsPerHost: maxConns}
-	return &Client{http: http.Client{Transport: t,
+	if env.WallClock == nil {
+		env.WallClock = time.Now
+	}
+	return &Client{now: env.WallClock, http: http.Client{Transport: t,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
 }
 
@@ -168,7 +172,7 @@ func (c *Client) Send(ctx context.Context, t Target, e Event) error {
 		}
 		r.Header.Set("Authorization", t.Authorization)
 	}
-	if err := sign(r.Header, t.Secret, e.ID, body); err != nil {
+	if err := sign(r.Header, t.Secret, e.ID, body, c.now()); err != nil {
 		return err
 	}
 	answer, err := c.http.Do(r)
@@ -198,8 +202,7 @@ func (c *Client) Send(ctx context.Context, t Target, e Event) error {
 }
 
 // sign adds the headers of Standard Webhooks. The id is there without a secret, too: it tells an event that came twice.
-func sign(h http.Header, secret []byte, id string, body []byte) error {
-	now := time.Now()
+func sign(h http.Header, secret []byte, id string, body []byte, now time.Time) error {
 	h.Set(standardwebhooks.HeaderWebhookID, id)
 	h.Set(standardwebhooks.HeaderWebhookTimestamp, strconv.FormatInt(now.Unix(), 10))
 	if len(secret) == 0 {

@@ -19,6 +19,10 @@ type Cluster struct {
 	Usage      Usage       `json:"usage"`
 	Partitions []Partition `json:"partitions"` // those of which this node has a replica
 
+	// Time is the node's trusted time. It is absent while the node doubts the date, and before 0.5.0.
+	Time time.Time `json:"time,omitzero"`
+	// ClockWarnings describe that doubt, and the nodes whose clocks are off.
+	ClockWarnings []string `json:"clock_warnings,omitempty"`
 	// Faults are the degraded nodes and failing links, as this node sees them.
 	Faults []Fault `json:"faults,omitempty"`
 	// FailingSchedules are the first 100 snapshot schedules whose latest attempt failed.

@@ -10,6 +10,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -63,6 +64,7 @@ const Everything = ""
 // Authority knows keys, grants and policies. It is safe for concurrent use.
 type Authority struct {
 	node     *replication.Node
+	now      func() time.Time // the trusted time
 	logins   *logins
 	buckets  *buckets
 	sessions cache.LRU[string, *Session] // by token
@@ -72,7 +74,7 @@ type Authority struct {
 
 // New makes the authority of a node.
 func New(node *replication.Node) *Authority {
-	return &Authority{node: node, logins: newLogins(), buckets: newBuckets(), sessions: cache.NewLRU[string, *Session](maxOpened),
+	return &Authority{node: node, now: node.Now, logins: newLogins(), buckets: newBuckets(), sessions: cache.NewLRU[string, *Session](maxOpened),
 		signingKeys: sigv4.NewKeyCache()}
 }
 
@@ -278,7 +280,7 @@ func (a *Authority) PermitVersions(ctx context.Context, who Identity, what Actio
 
 // PermitAll is Permit for count requests in one bucket, each of which fill makes from a copy of r.
 func (a *Authority) PermitAll(ctx context.Context, who Identity, what Action, r policy.Request, count int, fill func(i int, one *policy.Request)) ([]error, error) {
-	r.User = who.User
+	r.User, r.Now = who.User, a.now
 	if r.REST && r.HTTP != nil && strings.Contains(r.Action, "ObjectVersion") {
 		r.Version = r.HTTP.URL.Query().Get("version")
 	}

@@ -58,7 +58,7 @@ func (a *Authority) mayDeny(rules *policy.Policy, who Identity, r InodeRequest) 
 	if !rules.Denies() || r.HTTP == nil {
 		return rules.Denies()
 	}
-	return rules.MayDeny(&policy.Request{Bucket: r.Bucket, User: who.User, HTTP: r.HTTP, REST: true}, a.actionsOf(r.Action, r.Root))
+	return rules.MayDeny(&policy.Request{Bucket: r.Bucket, User: who.User, HTTP: r.HTTP, REST: true, Now: a.now}, a.actionsOf(r.Action, r.Root))
 }
 
 // actionsOf returns the S3 actions that a request by inode ID could amount to in a bucket.

@@ -12,6 +12,9 @@ import (
 // Permit includes it; call it for what needs no role.
 func (who Identity) CheckLimits(r policy.Request) error {
 	r.User = who.User
+	if who.Session != nil {
+		r.Now = who.Session.now
+	}
 	if l := who.limits(); l == nil || l.Allow(r) {
 		return nil
 	}
@@ -20,7 +23,7 @@ func (who Identity) CheckLimits(r policy.Request) error {
 
 // CheckWholeBucket is CheckLimits for a request that may reach any key of a bucket.
 func (who Identity) CheckWholeBucket(r *http.Request, bucket string, actions ...string) error {
-	if l := who.limits(); l == nil || r != nil && l.Cover(&policy.Request{Bucket: bucket, User: who.User, HTTP: r, REST: true}, actions) {
+	if l := who.limits(); l == nil || r != nil && l.Cover(&policy.Request{Bucket: bucket, User: who.User, HTTP: r, REST: true, Now: who.Session.now}, actions) {
 		return nil
 	}
 	return object.Errorf(object.KindPermission, "this request can reach any key, so the session policy must allow %v in all of bucket %s", actions, bucket)

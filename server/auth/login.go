@@ -69,7 +69,7 @@ func (a *Authority) Login(r *http.Request, c api.Credentials) (Identity, *http.C
 // CookieOf returns the cookie that logs a browser in with a verified key.
 func (a *Authority) CookieOf(r *http.Request, k Key) *http.Cookie {
 	nonce := rand.Text()
-	token := forBrowser(api.Credentials{AccessKey: k.ID, SecretKey: k.Secret}, nonce).Token(time.Now().Add(loginLife))
+	token := forBrowser(api.Credentials{AccessKey: k.ID, SecretKey: k.Secret}, nonce).Token(a.now().Add(loginLife))
 	return a.cookie(r, nonce+"."+token, max(1, int(k.Within(loginLife)/time.Second)))
 }
 
@@ -135,7 +135,7 @@ func (a *Authority) loggedIn(r *http.Request) (who Identity, nonce string, err e
 	if err != nil {
 		return who, "", err
 	}
-	now := time.Now()
+	now := a.now()
 	if ends := time.Unix(0, users.Revoked[k.User].Time).Add(loginLife); k.Session == nil && ends.After(now) {
 		now = ends // by which every cookie from before the revocation has expired
 	}

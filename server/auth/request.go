@@ -90,7 +90,7 @@ func (a *Authority) bearer(ctx context.Context, token string) (Identity, error) 
 	if err != nil {
 		return Identity{}, err
 	}
-	err = api.Credentials{AccessKey: k.ID, SecretKey: k.Secret}.CheckToken(token, time.Now())
+	err = a.checkToken(api.Credentials{AccessKey: k.ID, SecretKey: k.Secret}, token)
 	if k.ID == "" {
 		err = object.Errorf(object.KindUnauthenticated, "the token is not valid")
 	}
@@ -98,6 +98,24 @@ func (a *Authority) bearer(ctx context.Context, token string) (Identity, error) 
 		return Identity{}, err
 	}
 	return k.Identity(), nil
+}
+
+// A token that a client has just made for itself expires within this range, allowing for some skew.
+const minFreshLife, maxFreshLife = 12 * time.Minute, 32 * time.Minute
+
+// checkToken verifies a bearer token by the trusted time. A node that doubts the date must still serve
+// clients whose clocks are at either end of its doubt, or nobody could confirm it. So it also accepts a
+// token that looks freshly made at one of those.
+func (a *Authority) checkToken(c api.Credentials, token string) error {
+	date := a.node.ReadClock()
+	isFresh := func(at time.Time) bool {
+		return c.CheckToken(token, at.Add(minFreshLife)) == nil && c.CheckToken(token, at.Add(maxFreshLife)) != nil
+	}
+	err := c.CheckToken(token, date.Best)
+	if err != nil && date.Doubt != "" && (isFresh(date.Earliest) || isFresh(date.Latest)) {
+		return nil
+	}
+	return err
 }
 
 // signed verifies an AWS signature. What was signed of the query is taken out of it, and the

@@ -61,6 +61,7 @@ type Terms struct {
 type Session struct {
 	Terms
 	token    string
+	clock    func() time.Time // nil: time.Now
 	limits   policy.Limits
 	resolved atomic.Pointer[resolution]
 }
@@ -79,6 +80,16 @@ func (s *Session) Token() string { return s.token }
 // End is when the session expires.
 func (s *Session) End() time.Time { return time.Unix(s.Expires, 0).UTC() }
 
+// Left is the time until the session expires.
+func (s *Session) Left() time.Duration { return s.End().Sub(s.now()) }
+
+func (s *Session) now() time.Time {
+	if s.clock == nil {
+		return time.Now()
+	}
+	return s.clock()
+}
+
 // Role is the name in the role ARN of the identity's sessions.
 func (who Identity) Role() string {
 	name, _, _ := strings.Cut(who.User, ":")
@@ -92,7 +103,7 @@ func (k Key) Within(life time.Duration) time.Duration {
 	if k.Session == nil {
 		return life
 	}
-	return max(0, min(life, time.Until(k.Session.End()).Truncate(time.Second)))
+	return max(0, min(life, k.Session.Left().Truncate(time.Second)))
 }
 
 // limits are the caller's session policies.
@@ -227,9 +238,11 @@ func (a *Authority) open(users *control.Users, token string) (*Session, error) {
 		if err != nil {
 			return nil, object.Errorf(object.KindUnauthenticated, "the session token is not valid: %w", err)
 		}
+		s.clock = a.now
 		a.sessions.Add(s.token, s)
 	}
-	if time.Now().Unix() >= s.Expires {
+	// Only a clock that was ahead can have issued a session with more than the longest life.
+	if left := s.Left(); left <= 0 || left > control.LongestSession+sigv4.MaxSkew {
 		return s, &object.Error{Kind: object.KindUnauthenticated, Err: ErrExpired}
 	}
 	_, err := s.user(users)
@@ -270,6 +283,15 @@ func Issue(users *control.Users, t Terms) (Key, error) {
 	return s.key(), nil
 }
 
+// IssueNarrowed is Narrow and Issue by another clock than the system's.
+func IssueNarrowed(users *control.Users, t Terms, w Wish, clock func() time.Time) (Key, error) {
+	k, err := Issue(users, t.narrowAt(w, clock()))
+	if err == nil {
+		k.Session.clock = clock
+	}
+	return k, err
+}
+
 // Wish is what a client asks of a new session.
 type Wish struct {
 	Name   string
@@ -281,8 +303,10 @@ type Wish struct {
 const DefaultLife = time.Hour
 
 // Narrow applies a wish to terms. It never extends their expiry, nor drops a policy.
-func (t Terms) Narrow(w Wish) Terms {
-	t.Name, t.Expires = w.Name, min(t.Expires, time.Now().Add(cmp.Or(w.Life, DefaultLife)).Unix())
+func (t Terms) Narrow(w Wish) Terms { return t.narrowAt(w, time.Now()) }
+
+func (t Terms) narrowAt(w Wish, now time.Time) Terms {
+	t.Name, t.Expires = w.Name, min(t.Expires, now.Add(cmp.Or(w.Life, DefaultLife)).Unix())
 	if w.Policy != "" {
 		t.Policies = append(slices.Clip(t.Policies), w.Policy)
 	}
@@ -302,17 +326,26 @@ func (a *Authority) AssumeRole(ctx context.Context, from Key, w Wish) (Key, erro
 		return Key{}, err
 	}
 	if from.Session != nil {
-		return Issue(users, from.Session.Narrow(w))
+		return IssueNarrowed(users, from.Session.Terms, w, a.now)
 	}
-	t := Terms{User: from.User, Expires: time.Now().Add(control.LongestSession).Unix(), Generation: users.Generation,
+	t := Terms{User: from.User, Expires: a.now().Add(control.LongestSession).Unix(), Generation: users.Generation,
 		Parent: from.ID, ParentDigest: digestOf(from.Secret)}
-	return Issue(users, t.Narrow(w))
+	return IssueNarrowed(users, t, w, a.now)
+}
+
+// doubt is sigv4.Verifier.Doubt.
+func (a *Authority) doubt() (before, after time.Duration) {
+	date := a.node.ReadClock()
+	return date.Best.Sub(date.Earliest), date.Latest.Sub(date.Best)
 }
 
 // Verifier completes v for one request, which may have a session token. Once v has verified a
 // signature, signer is the key that made it.
 func (a *Authority) Verifier(ctx context.Context, v sigv4.Verifier, token string) (_ *sigv4.Verifier, signer *Key, err error) {
 	signer, v.Keys = &Key{}, a.signingKeys
+	if v.Now == nil {
+		v.Now, v.Doubt = a.now, a.doubt
+	}
 	if !api.IsSessionToken(token) { // clients send other services' tokens along with a permanent key
 		v.Secret = func(ctx context.Context, id string) (_ string, err error) {
 			*signer, err = a.Key(ctx, id)

@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"io"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -16,6 +17,7 @@ type objectStore interface {
 	DeleteVersion(ctx context.Context, bucket, key, id string) (marker bool, err error)
 	LatestMarker(ctx context.Context, bucket, key string) string
 	List(ctx context.Context, bucket string, o replication.ListOptions) (replication.ListPage, error)
+	Now() time.Time
 	OpenVersion(ctx context.Context, bucket, key, id string) (r *replication.Reader, err error)
 	Put(ctx context.Context, bucket, key string, body io.Reader, o replication.PutOptions) (replication.Object, error)
 	RelockVersion(ctx context.Context, bucket, key, id string, retain *object.Retention, hold *bool) error

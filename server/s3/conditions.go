@@ -12,13 +12,13 @@ import (
 
 // conditionsOf reads the conditional headers, whose names may have a prefix (those of a copy's source do). S3's clients
 // write entity tags with and without quotes.
-func conditionsOf(h http.Header, prefix string) (c replication.Conditions) {
+func conditionsOf(h http.Header, prefix string, now time.Time) (c replication.Conditions) {
 	c.IfMatch, c.IfNoneMatch = tagsOf(h.Values(prefix+"If-Match")), tagsOf(h.Values(prefix+"If-None-Match"))
 	if t, err := http.ParseTime(h.Get(prefix + "If-Unmodified-Since")); err == nil && c.IfMatch == nil {
 		c.IfUnmodifiedSince = t
 	}
 	// A date to come is no condition (RFC 9110, section 13.1.3, as S3 reads it).
-	if t, err := http.ParseTime(h.Get(prefix + "If-Modified-Since")); err == nil && c.IfNoneMatch == nil && !t.After(time.Now()) {
+	if t, err := http.ParseTime(h.Get(prefix + "If-Modified-Since")); err == nil && c.IfNoneMatch == nil && !t.After(now) {
 		c.IfModifiedSince = t
 	}
 	return c
@@ -37,7 +37,7 @@ func tagsOf(lists []string) (tags []string) {
 
 // writeConditions are those that S3 knows of a write: a tag that has to be there, or that there is nothing.
 func (x *call) writeConditions() (c replication.Conditions, err error) {
-	c = conditionsOf(x.Request.Header, "")
+	c = conditionsOf(x.Request.Header, "", x.node.Now())
 	if c.IfNoneMatch != nil && (c.IfMatch != nil || len(c.IfNoneMatch) != 1 || c.IfNoneMatch[0] != "*") {
 		return c, tell(fail(codeNotImplemented, "a write accepts only If-Match, or If-None-Match: *"), "Header", "If-None-Match")
 	}

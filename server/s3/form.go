@@ -136,7 +136,7 @@ func (x objectCall) postObject() error {
 		if rules, err = parseFormPolicy(f.fields["policy"]); err != nil {
 			return err
 		}
-		if err := rules.check(f.fields, x.bucket, time.Now()); err != nil {
+		if err := rules.check(f.fields, x.bucket, x.node.Now()); err != nil {
 			return err
 		}
 	}

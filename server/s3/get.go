@@ -80,7 +80,7 @@ func (x objectCall) prepare(n *object.Inode) (span, error) {
 	}
 	h := x.Request.Header
 	r := recordOf(n)
-	if err := httpx.EvaluateRead(conditionsOf(h, ""), n); err != nil {
+	if err := httpx.EvaluateRead(conditionsOf(h, "", x.node.Now()), n); err != nil {
 		if object.IsKind(err, object.KindNotModified) { // what RFC 9110 wants beside a 304
 			x.describeObject(n, r)
 			x.Writer.Header().Del("Content-Type")
@@ -231,5 +231,5 @@ func splitSource(path string) (bucket, key string, err error) {
 // sourceConditions are those that a copy puts on its source. A source that is as the client has it is refused, too: there
 // is nothing like a 304 of a copy.
 func (x *call) sourceConditions() replication.Conditions {
-	return conditionsOf(x.Request.Header, "X-Amz-Copy-Source-")
+	return conditionsOf(x.Request.Header, "X-Amz-Copy-Source-", x.node.Now())
 }

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -264,7 +263,7 @@ func (x uploadCall) abortUpload() error {
 		if err != nil {
 			return err
 		}
-		if up.Started.Unix() != at.Unix() && !at.After(time.Now()) { // a date to come is no condition
+		if up.Started.Unix() != at.Unix() && !at.After(x.node.Now()) { // a date to come is no condition
 			return fail(codePreconditionFailed, "the upload began at %s", up.Started.UTC().Format(http.TimeFormat))
 		}
 	}

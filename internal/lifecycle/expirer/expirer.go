@@ -59,7 +59,8 @@ type finished struct {
 
 // New makes the expirer of a node.
 func New(node *replication.Node, logger *slog.Logger) *Expirer {
-	e := &Expirer{node: node, log: logger.With("component", "lifecycle"), Now: time.Now, ends: jobs.NewLimiter(expireRate, expireRate), pages: jobs.NewLimiter(expirePages, 1),
+	e := &Expirer{node: node, log: logger.With("component", "lifecycle"), Now: func() time.Time { return node.ReadClock().Earliest },
+		ends: jobs.NewLimiter(expireRate, expireRate), pages: jobs.NewLimiter(expirePages, 1),
 		done: map[object.InodeID]finished{},
 		ended: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "bucketdb_lifecycle_ended_total",
 			Help: "Items expired by lifecycle rules (objects, versions, uploads) since this node started."}, []string{"what"}),
@@ -75,7 +76,8 @@ func (e *Expirer) Metrics() []prometheus.Collector { return []prometheus.Collect
 
 // Run works until ctx ends.
 func (e *Expirer) Run(ctx context.Context) {
-	e.node.RunLifecycle(ctx, jobs.Task{Every: simhook.Size(simhook.ExpireEvery, expireEvery), Run: e.Round, Backlog: e.due.Load})
+	e.node.RunLifecycle(ctx, jobs.Task{Every: simhook.Size(simhook.ExpireEvery, expireEvery), Run: e.Round, Backlog: e.due.Load,
+		Blocked: func() string { return e.node.ReadClock().Doubt }})
 }
 
 // Watch deletes nothing. Until ctx ends, it calls found once for each bucket whose rules Run would
@@ -301,13 +303,15 @@ func (e *Expirer) endLoneMarker(ctx context.Context, b replication.Bucket, key s
 	return t.delete(ctx, "versions", &t.versions, func(ctx context.Context) error { return e.node.EndVersion(ctx, b.Root, own[0]) })
 }
 
-// same is an error where the name leads to another bucket by now, its rules are others, or another node takes over: who takes a wrong
-// rule back wants it to end nothing more.
+// same ends a round if the bucket, its rules or its leader have changed, or the date has come into
+// doubt. A rule that its owner has withdrawn must delete nothing more.
 func (e *Expirer) same(ctx context.Context, b replication.Bucket) error {
 	now, err := e.node.Bucket(ctx, b.Name)
-	switch {
+	switch doubt := e.node.ReadClock().Doubt; {
 	case err != nil:
 		return err
+	case doubt != "":
+		return object.Errorf(object.KindUnavailable, "%s", doubt)
 	case now.Root != b.Root, !bytes.Equal(now.Xattrs[lifecycle.Attribute], b.Xattrs[lifecycle.Attribute]):
 		return object.Errorf(object.KindStale, "the bucket or its rules were replaced")
 	case !e.node.Leads(b.Root):

@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/clock"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -174,11 +175,24 @@ func recordFixture(t *testing.T) {
 	cfg := ConfigWithKey(t)
 	cfg.Env.MemTable = 0
 	cfg.Partitions = 2
-	partitions := logsOfUses(t, OpenNode(t, cfg), usesOfProtocol23())
+	partitions := logsOfUses(t, OpenNode(t, cfg), slices.Insert(usesOfProtocol23(), 1, useDoubtedDate))
 	text, err := json.MarshalIndent(partitions, "", " ")
 	Must(t, err)
 	Must(t, os.MkdirAll("testdata", 0o755))
 	Must(t, os.WriteFile(FixturePath(transport.MaxVersion), append(text, '\n'), 0o644))
+}
+
+// useDoubtedDate tries to shorten a lock that has ended only by the later of two disputed dates.
+func useDoubtedDate(t *testing.T, n *Node) {
+	ctx, ahead := t.Context(), time.Now().Add(time.Hour)
+	_, err := n.CreateBucket(ctx, "doubted", "me")
+	Must(t, errors.Join(err, n.SetVersioning(ctx, "doubted", true), n.SetLocks(ctx, "doubted", replication.Retention{})))
+	o, err := n.Put(ctx, "doubted", "key", strings.NewReader("x"), replication.PutOptions{Size: 1})
+	Must(t, err)
+	Must(t, n.Relock(ctx, o.Inode.ID, &object.Retention{Mode: object.Compliance, Until: ahead.Add(-time.Minute).UnixNano()}, nil))
+	n.Parts.Cluster.Clock.Compare([]clock.Sample{{System: ahead, Best: ahead, Uptime: n.Parts.Cluster.Uptime()}}, 1)
+	defer n.Parts.Cluster.Clock.Compare(nil, 0)
+	assert.Kind(t, n.Relock(ctx, o.Inode.ID, &object.Retention{}, nil), object.KindPermission)
 }
 
 // useRmdirByName removes a directory under the name of another, as after an exchange of the two.

@@ -33,7 +33,7 @@ func wantNoNewField(t *testing.T, protocol uint64) {
 		if formats.Revisions.In(protocol) {
 			uses = usesOfProtocol23()
 		}
-		logs := logsOfUses(t, n, uses)
+		logs := logsOfUses(t, n, slices.Insert(uses, 1, useDoubtedDate))
 		WantFormat(t, protocol, n)
 		var puts [][]byte
 		for _, p := range logs {

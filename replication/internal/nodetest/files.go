@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -101,7 +102,7 @@ func ReadInode(t *testing.T, n *Node, ino object.InodeID) []byte {
 // DirIn makes a directory in a given partition.
 func DirIn(t *testing.T, n *Node, parent object.InodeID, name string, id object.PartitionID) object.InodeID {
 	t.Helper()
-	node := dentries.NewInode(object.TypeDirectory, replication.NewNode{Mode: 0o755})
+	node := dentries.NewInode(object.TypeDirectory, replication.NewNode{Mode: 0o755}, time.Now())
 	node.Parent = parent
 	made, err := n.Parts.Dentries.MakeDir(t.Context(), txn.Mutation{}, parent, name, node, id, txn.Resolution{}, true)
 	Must(t, err)

@@ -70,8 +70,8 @@ func TestDryRunListsWhatARestoreThenDoes(t *testing.T) {
 func TestUndoSnapshotRestoresWhatWasReplacedUntilItExpires(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg, ctx := NewConfig(t), t.Context()
-		var hour atomic.Int64
-		cfg.Env.WallClock = func() time.Time { return time.Date(2130, 1, 1, int(hour.Load()), 0, 0, 0, time.UTC) }
+		host := sim.Net(t).NewHost()
+		cfg.Env.WallClock = host.WallClock
 		n := OpenNode(t, cfg)
 		_, err := n.CreateBucket(ctx, "box", "me")
 		Must(t, err)
@@ -91,9 +91,15 @@ func TestUndoSnapshotRestoresWhatWasReplacedUntilItExpires(t *testing.T) {
 		after, _ := liveState(t, n, "box")
 		wantState(t, "after the undo", after, before)
 
-		hour.Store(48)
+		host.SetWallClockAhead(48 * time.Hour)
 		later := RestoreBox(t, n, "s", replication.RestoreOptions{})
-		hour.Store(7*24 + 1)
+		host.SetWallClockAhead((7*24 + 1) * time.Hour)
+		n.Parts.Snapshots.Wake(0)
+		time.Sleep(time.Second)
+		if names := snapshotNames(t, n); len(names) != 3 {
+			t.Errorf("a clock that nobody has confirmed has left the snapshots %q", names)
+		}
+		Must(t, n.ConfirmClock(host.WallClock()))
 		n.Parts.Snapshots.Wake(0)
 		WaitFor(t, "only the first undo snapshot to expire", func() bool { return slices.Equal(snapshotNames(t, n), []string{"s", later.Name}) })
 	})

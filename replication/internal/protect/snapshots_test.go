@@ -266,7 +266,7 @@ func TestScheduleCreatesAndExpiresSnapshots(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg, ctx := NewConfig(t), t.Context()
 		var hour atomic.Int64
-		cfg.Env.WallClock = func() time.Time { return time.Date(2030, 1, 1, int(hour.Load()), 30, 0, 0, time.UTC) }
+		cfg.Env.WallClock = func() time.Time { return time.Now().Add(time.Duration(hour.Load()) * time.Hour) }
 		n := OpenNode(t, cfg)
 		_, err := n.CreateBucket(ctx, "box", "me")
 		Must(t, err)
@@ -292,6 +292,7 @@ func TestScheduleCreatesAndExpiresSnapshots(t *testing.T) {
 				Must(t, err)
 			}
 			hour.Add(1)
+			Must(t, n.ConfirmClock(cfg.Env.WallClock()))
 			n.Parts.Snapshots.Wake(0)
 		}
 	})

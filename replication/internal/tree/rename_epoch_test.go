@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
@@ -111,7 +112,7 @@ func TestEpochFencesStalePaths(t *testing.T) {
 				t.Fatal(err)
 			}
 			r, err := n.Parts.Coord.Commit(ctx, txn.Mutation{}.Via(p.Via), p.Dir.Partition(), &namespace.Command{Put: &namespace.Put{Dir: p.Dir, Name: p.Name,
-				Node: dentries.NewInode(object.TypeRegular, replication.NewNode{}), Body: namespace.Body{Size: 1, Inline: []byte("!")}}})
+				Node: dentries.NewInode(object.TypeRegular, replication.NewNode{}, time.Now()), Body: namespace.Body{Size: 1, Inline: []byte("!")}}})
 			if !errors.Is(err, txn.ErrAgain) {
 				t.Fatalf("a stale path was taken: %+v, %v", r, err)
 			}

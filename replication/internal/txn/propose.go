@@ -34,7 +34,8 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 	if cmd.Token != nil || ctx.Value(forHolderKey{}) != nil {
 		cmd.Holder = co.Holder(ctx)
 	}
-	cmd.Now, cmd.Counts, cmd.Generation = co.Cluster.Now().UnixNano(), true, generationOf(ctx)
+	co.setTime(cmd)
+	cmd.Counts, cmd.Generation = true, generationOf(ctx)
 	if cmd.Generation != 0 { // no reader sees these steps
 		cmd.Notices = nil
 	}

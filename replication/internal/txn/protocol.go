@@ -2,6 +2,7 @@ package txn
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
@@ -122,5 +123,19 @@ func (co *Coordinator) setProtocol(ctx context.Context, c *namespace.Command) {
 			c.Protocol = f.Protocol()
 			return
 		}
+	}
+}
+
+// setTime dates a command. While the date is in doubt, stamps need the latest that it can be, and object
+// locks the earliest. The entries of older protocols have one time for both, and then the locks prevail.
+func (co *Coordinator) setTime(c *namespace.Command) {
+	date, s := co.Cluster.Clock.Read(), co.Cluster.State()
+	c.Now, c.Doubt = date.Latest.UnixNano(), 0
+	switch {
+	case date.Doubt == "":
+	case formats.Rules24.In(c.Protocol):
+		c.Doubt = int64(date.Latest.Sub(date.Earliest))
+	case s != nil && slices.ContainsFunc(s.Versioned, func(v *control.Versioning) bool { return v.Locks }):
+		c.Now = date.Counted.UnixNano()
 	}
 }

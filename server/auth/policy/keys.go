@@ -93,9 +93,9 @@ func (r *Request) values(key string) []string {
 	case "aws:principalisawsservice", "aws:viaawsservice":
 		return present("false")
 	case "aws:currenttime":
-		return present(time.Now().UTC().Format(time.RFC3339Nano))
+		return present(r.now().UTC().Format(time.RFC3339Nano))
 	case "aws:epochtime":
-		return present(strconv.FormatInt(time.Now().Unix(), 10))
+		return present(strconv.FormatInt(r.now().Unix(), 10))
 	case "s3:versionid":
 		return present(r.Version)
 	case "s3:objectcreationoperation":
@@ -168,7 +168,7 @@ func (r *Request) s3Values(key string) []string {
 		if err != nil {
 			return nil
 		}
-		return present(strconv.Itoa(int(math.Ceil(time.Until(until).Hours() / 24))))
+		return present(strconv.Itoa(int(math.Ceil(until.Sub(r.now()).Hours() / 24))))
 	}
 	if tag, ok := strings.CutPrefix(key, requestTag); ok {
 		return parseTags(stated().Get("X-Amz-Tagging"))[tag]
@@ -206,5 +206,12 @@ func (r *Request) signature(key string) string {
 	if err != nil {
 		return ""
 	}
-	return strconv.FormatInt(time.Since(at).Milliseconds(), 10)
+	return strconv.FormatInt(r.now().Sub(at).Milliseconds(), 10)
+}
+
+func (r *Request) now() time.Time {
+	if r.Now == nil {
+		return time.Now()
+	}
+	return r.Now()
 }

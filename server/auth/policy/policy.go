@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Policy is that of one bucket. It does not change, and is safe for concurrent use.
@@ -76,6 +77,8 @@ type Request struct {
 	// Stated returns the headers that conditions test, with what the body says in place of headers;
 	// nil: those of HTTP.
 	Stated func() http.Header
+	// Now is the clock for conditions; nil: time.Now.
+	Now func() time.Time
 }
 
 // aliased returns the request as it would be for its alias.

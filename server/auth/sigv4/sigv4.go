@@ -48,6 +48,9 @@ type Verifier struct {
 	Payload string
 	// Now is the clock; nil: time.Now.
 	Now func() time.Time
+	// Doubt returns how far the date may be before and after Now; nil: not at all. A request that is signed
+	// in its header is also accepted at those two ends.
+	Doubt func() (before, after time.Duration)
 	// Keys saves deriving the signing key for each request; nil: it is derived.
 	Keys *KeyCache
 }
@@ -226,10 +229,18 @@ func (v *Verifier) fromHeader(r *http.Request) (claim, error) {
 	if c.at.Format("20060102") != c.date {
 		return c, refuse(object.KindInvalid, HeaderMalformed, "the credential's date, %s, differs from the request's", c.date)
 	}
-	if off := v.now().Sub(c.at); off > MaxSkew || off < -MaxSkew {
+	if off := v.now().Sub(c.at); !v.isFresh(off) {
 		return c, refuse(object.KindUnauthenticated, Skewed, "the request's time differs from the server's by %v; up to %v is allowed: set the clock", off.Round(time.Second), MaxSkew)
 	}
 	return c, nil
+}
+
+func (v *Verifier) isFresh(age time.Duration) bool {
+	if fresh := age.Abs() <= MaxSkew; fresh || v.Doubt == nil {
+		return fresh
+	}
+	before, after := v.Doubt()
+	return (age-before).Abs() <= MaxSkew || (age+after).Abs() <= MaxSkew
 }
 
 func parseAuthorization(header, service string) (c claim, err error) {

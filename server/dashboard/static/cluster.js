@@ -60,7 +60,7 @@ export function clusterView(_, login) {
 }
 
 // judge says in one sentence how the cluster is, the worst first.
-function judge({ old, nodes, progress: p, tolerance, mirrors, outbound, faults = [], failing_schedules: failing = [], failing_jobs: failingJobs, paused_jobs: pausedJobs }) {
+function judge({ old, nodes, progress: p, tolerance, mirrors, outbound, faults = [], clock_warnings: clocks, failing_schedules: failing = [], failing_jobs: failingJobs, paused_jobs: pausedJobs }) {
   const silent = nodes.filter((n) => ["up", "draining"].includes(n.state) && !n.reachable).map((n) => n.id);
   const away = silent.length ? ` ${silent.join(", ")} ${silent.length === 1 ? "is" : "are"} not responding.` : "";
   if (p.lost_chunks) return ["bad", `Chunks of data are lost: ${count(p.lost_chunks, "copy", "copies")} cannot be rebuilt. Run “bucketdb cluster check” to see which objects they belong to.${away}`];
@@ -76,6 +76,7 @@ function judge({ old, nodes, progress: p, tolerance, mirrors, outbound, faults =
   if (full.length) return ["warn", `The disk of ${full.join(", ")} is full: add storage or remove data.`];
   if (mirrorProblem(mirrors)) return ["warn", mirrorProblem(mirrors)];
   if (outbound?.error) return ["warn", `The mirror of all buckets is failing: ${outbound.error}`];
+  if (clocks) return ["warn", `Everything is available, but ${clocks[0]}.`];
   if (failing.length) return ["warn", `Scheduled snapshots are failing in ${failing.map((f) => f.bucket).join(", ")}: ${failing[0].error}`];
   if (p.recount?.directories_unchecked) return ["warn", "A directory that was moved shortly before the recovery may have two names for the same files. Remove neither."];
   if (p.recount?.waits_for_upgrade) return ["warn", "The recovery has left counts too low, and no space is freed until “bucketdb cluster upgrade finish” lets them be raised."];

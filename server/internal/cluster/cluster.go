@@ -24,6 +24,7 @@ type Node interface {
 	Check(ctx context.Context) (*replication.CheckReport, error)
 	Clients(ctx context.Context) (replication.ClientListing, error)
 	Configure(ctx context.Context, change func(*replication.Settings)) (replication.Settings, error)
+	ConfirmClock(now time.Time) error
 	Drain(ctx context.Context, node string, undo bool) error
 	EvictClient(ctx context.Context, session object.ClientID) (replication.ClientEviction, error)
 	FinishUpgrade(ctx context.Context) error
@@ -60,6 +61,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("GET", "/cluster/check", rest.Counted, rest.Own, s.check)
 	handle("GET", "/cluster/clients", rest.Counted, rest.Own, s.listClients)
 	handle("DELETE", "/cluster/clients/:session", rest.Counted, rest.Own, rest.With(rest.Session, s.evictClient))
+	handle("POST", "/cluster/clock/confirm", rest.Counted, rest.Own, s.confirmClock)
 	handle("GET", "/cluster/jobs", rest.Counted, rest.Own, s.jobs)
 	handle("PUT", "/cluster/jobs/:job/pause", rest.Counted, rest.Own, rest.With(jobParam, s.pauseJob))
 	handle("DELETE", "/cluster/jobs/:job/pause", rest.Counted, rest.Own, rest.With(jobParam, s.pauseJob))
@@ -100,6 +102,10 @@ func (s *Service) cluster(c *gin.Context) error {
 		out.Faults = append(out.Faults, api.Fault{Node: f.Node, Peer: f.Peer, Message: f.String()})
 	}
 	out.Mirrors, out.Unmirrored, out.Outbound = st.Mirrors, st.Unmirrored, st.Outbound
+	out.ClockWarnings = st.ClockWarnings
+	if st.Clock.Doubt == "" {
+		out.Time = st.Clock.Best.UTC()
+	}
 	out.QuotaEvaders = len(s.Node.QuotaEvaders())
 	out.Labels = (*api.LabelProgress)(s.Node.LabelProgress(ctx))
 	if v, err := s.Node.View(ctx); err == nil {
@@ -115,6 +121,18 @@ func (s *Service) cluster(c *gin.Context) error {
 		}
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, out)
+}
+
+// confirmClock is POST /cluster/clock/confirm.
+func (s *Service) confirmClock(c *gin.Context) error {
+	if _, err := rest.Unconditional(c); err != nil {
+		return err
+	}
+	now, err := time.Parse(time.RFC3339, rest.Query(c).Get("now"))
+	if err != nil {
+		return object.Errorf(object.KindInvalid, "the parameter now must be the current time, such as 2030-01-31T12:00:00Z")
+	}
+	return s.IO.NoContent(c, s.Node.ConfirmClock(now))
 }
 
 // clusterNodes is GET /cluster/nodes.

@@ -28,6 +28,7 @@ import (
 
 // Node is what these routes use of the node.
 type Node interface {
+	Now() time.Time
 	AbortUpload(ctx context.Context, bucket, key, upload string) error
 	CompleteSparseUpload(ctx context.Context, bucket, key, upload string, parts []replication.Part, size int64, data []replication.Range, c replication.Conditions) (replication.Object, error)
 	CompleteUpload(ctx context.Context, bucket, key, upload string, parts []replication.Part, c replication.Conditions, seal ...func(*object.Inode)) (replication.Object, error)
@@ -225,7 +226,7 @@ func (s *Service) share(c *gin.Context, bucket, key string, q url.Values) error 
 		if err != nil {
 			return err
 		}
-		now, life := time.Now(), k.Within(time.Duration(seconds)*time.Second)
+		now, life := s.Node.Now(), k.Within(time.Duration(seconds)*time.Second)
 		out.Path += "?" + sigv4.Presign("bucketdb", c.Request.Host, "/objects/"+bucket+"/"+key, k.ID, k.Secret, now, life).Encode()
 		out.Expires, out.Shortened = now.Add(life).UTC().Truncate(time.Second), life < time.Duration(seconds)*time.Second
 	}

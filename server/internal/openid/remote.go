@@ -52,18 +52,20 @@ func unreachable(cause error) error {
 // Clients keeps what a node has fetched from providers. It is safe for concurrent use.
 type Clients struct {
 	env     inject.Env
+	now     func() time.Time
 	remotes cache.LRU[[2]string, *remote] // by issuer and authorities
 }
 
-// NewClients returns clients that connect through env.
-func NewClients(env inject.Env) *Clients {
-	return &Clients{env: env, remotes: cache.NewLRU[[2]string, *remote](control.MaxProviders)}
+// NewClients returns clients that connect through env, and check tokens and certificates by now.
+func NewClients(env inject.Env, now func() time.Time) *Clients {
+	return &Clients{env: env, now: now, remotes: cache.NewLRU[[2]string, *remote](control.MaxProviders)}
 }
 
 // Client speaks to one provider.
 type Client struct {
 	settings *control.ProviderSettings
 	*remote
+	now func() time.Time
 }
 
 // Of returns the client for a provider's settings.
@@ -71,9 +73,9 @@ func (cs *Clients) Of(p *control.ProviderSettings) (Client, error) {
 	key := [2]string{p.Issuer, p.CA}
 	r, known := cs.remotes.Get(key)
 	if known {
-		return Client{p, r}, nil
+		return Client{p, r, cs.now}, nil
 	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	config := &tls.Config{MinVersion: tls.VersionTLS12, Time: cs.now}
 	if p.CA != "" {
 		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM([]byte(p.CA)) {
 			return Client{}, object.Errorf(object.KindInvalid, "the provider's certificate authorities contain no PEM certificate")
@@ -86,7 +88,7 @@ func (cs *Clients) Of(p *control.ProviderSettings) (Client, error) {
 	if other, raced, _ := cs.remotes.PeekOrAdd(key, r); raced {
 		r = other
 	}
-	return Client{p, r}, nil
+	return Client{p, r, cs.now}, nil
 }
 
 // bounded refuses plain HTTP, redirects and long responses.

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testissuer"
@@ -30,7 +31,7 @@ func TestProviderOverTLS(t *testing.T) {
 	for _, c := range []struct{ path, ca, says string }{
 		{"/good", ca, "<nil>"}, {"/good", "", "unknown authority"}, {"/good", "text", "no PEM"}, {"/mixed", ca, "must use https"},
 	} {
-		client, err := NewClients(inject.Env{}).Of(&control.ProviderSettings{Issuer: secure.URL + c.path, ClientID: testissuer.ClientID, CA: c.ca})
+		client, err := NewClients(inject.Env{}, time.Now).Of(&control.ProviderSettings{Issuer: secure.URL + c.path, ClientID: testissuer.ClientID, CA: c.ca})
 		if err == nil {
 			_, err = client.Verify(t.Context(), plain.Token(testissuer.Claims{"iss": secure.URL + c.path}))
 		}

@@ -93,7 +93,7 @@ func (c Client) Verify(ctx context.Context, raw string) (*Token, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, config := &keySet{remote: c.remote, header: unverified.Headers[0]}, &oidc.Config{SkipClientIDCheck: true} // see checkAudience
+	keys, config := &keySet{remote: c.remote, header: unverified.Headers[0]}, &oidc.Config{Now: c.now, SkipClientIDCheck: true} // see checkAudience
 	config.SupportedSigningAlgs = []string{keys.header.Algorithm}
 	id, err := oidc.NewVerifier(c.issuer, keys, config).Verify(ctx, raw)
 	if expired, ok := errors.AsType[*oidc.TokenExpiredError](err); ok {
@@ -108,7 +108,7 @@ func (c Client) Verify(ctx context.Context, raw string) (*Token, error) {
 		return nil, invalidToken("its claims are malformed")
 	case t.Subject == "" || len(t.Subject) > maxSubject:
 		return nil, invalidToken("its subject must have 1 to %d bytes", maxSubject)
-	case t.IssuedAt.IsZero() || time.Until(t.IssuedAt) > clockSkew:
+	case t.IssuedAt.IsZero() || t.IssuedAt.Sub(c.now()) > clockSkew:
 		return nil, invalidToken("its time of issue is missing or in the future")
 	case t.claims["events"] != nil:
 		return nil, invalidToken("it reports an event, such as a logout")

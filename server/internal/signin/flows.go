@@ -85,7 +85,7 @@ func (s *Service) resume(c *gin.Context, purpose seal.Purpose, sealed string) (p
 		err = object.Errorf(object.KindUnavailable, "this node cannot reach the control group: try again")
 	case err != nil:
 		err = object.Errorf(object.KindUnauthenticated, "the %s is not valid: %w", purpose, err)
-	case st.Expires != 0 && time.Now().Unix() >= st.Expires:
+	case st.Expires != 0 && s.node.Now().Unix() >= st.Expires:
 		err = object.Errorf(object.KindUnauthenticated, "the %s has taken too long: begin again", purpose)
 	case purpose != forRenewals:
 		err = s.exchanges.TakeSignIn(c.RemoteIP())
@@ -103,7 +103,7 @@ func (s *Service) BeginBrowser(c *gin.Context, name, page string) (address, seal
 	if err != nil {
 		return "", "", err
 	}
-	st := state{Provider: p.Name, Expires: time.Now().Add(BrowserTime).Unix(), Generation: p.users.Generation}
+	st := state{Provider: p.Name, Expires: s.node.Now().Add(BrowserTime).Unix(), Generation: p.users.Generation}
 	if address, st.Browser, err = p.client.BeginBrowser(c.Request.Context(), page); err != nil {
 		return "", "", err
 	}
@@ -212,5 +212,5 @@ func (s *Service) issueRenewable(c *gin.Context, p provider, g openid.Grant, las
 func SessionOf(k auth.Key) api.Session {
 	s := k.Session
 	return api.Session{User: s.User, Person: s.Person, AccessKey: s.AccessKey, SecretKey: s.Secret, Token: s.Token(),
-		Expires: s.End(), ExpiresIn: time.Until(s.End()).Seconds()}
+		Expires: s.End(), ExpiresIn: s.Left().Seconds()}
 }

@@ -56,12 +56,12 @@ func (p provider) complete(ctx context.Context, g *openid.Grant) {
 // role in any bucket.
 func (s *Service) admit(ctx context.Context, p *control.Provider, g openid.Grant, last admission) (admission, error) {
 	t, lacking, outdated := g.Token, map[string]bool{}, false
-	a := admission{Subject: t.Subject, Person: cmp.Or(t.Person(), last.Person), Confirmed: time.Now().Unix()}
+	a := admission{Subject: t.Subject, Person: cmp.Or(t.Person(), last.Person), Confirmed: s.node.Now().Unix()}
 	contradicts := func(c control.Claim) bool { return t.Has(c.Name) && !matches(c, t) }
 	for _, r := range p.Rules {
 		if c := unmet(r, t); c != nil {
 			remains := g.Partial && slices.Contains(last.Conditions, r.Condition) && !slices.ContainsFunc(r.Claims, contradicts)
-			if !remains || time.Since(time.Unix(last.Confirmed, 0)) >= control.LongestSession {
+			if !remains || s.node.Now().Sub(time.Unix(last.Confirmed, 0)) >= control.LongestSession {
 				lacking[c.Name], outdated = true, outdated || remains
 				continue
 			}

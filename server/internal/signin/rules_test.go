@@ -28,7 +28,7 @@ func TestUnconfirmedClaimsLastForTheLongestSession(t *testing.T) {
 		p.Rules = append(p.Rules, control.Rule{Condition: uint64(i + 1), Claims: []control.Claim{{Name: "groups", Value: group}},
 			Grant: control.Grant{Bucket: object.RootInode, Role: control.RoleRead}})
 	}
-	client, err := openid.NewClients(inject.Env{}).Of(&p.Settings)
+	client, err := openid.NewClients(inject.Env{}, time.Now).Of(&p.Settings)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,3 +55,5 @@ func TestUnconfirmedClaimsLastForTheLongestSession(t *testing.T) {
 		}
 	}
 }
+
+func (allBuckets) Now() time.Time { return time.Now() }

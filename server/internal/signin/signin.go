@@ -28,6 +28,7 @@ const perSecond, burst = 20, 200
 
 // Node is what the package uses of the node.
 type Node interface {
+	Now() time.Time
 	Buckets(ctx context.Context) ([]replication.Bucket, error)
 	GetAttr(ctx context.Context, ino object.InodeID) (*object.Inode, error)
 	UsersNow(ctx context.Context) (*control.Users, error)
@@ -44,7 +45,7 @@ type Service struct {
 
 // New returns a service that reaches providers through env.
 func New(node Node, env inject.Env, log *slog.Logger) *Service {
-	return &Service{node: node, log: log, clients: openid.NewClients(env), exchanges: auth.NewBurstRates(perSecond, burst),
+	return &Service{node: node, log: log, clients: openid.NewClients(env, node.Now), exchanges: auth.NewBurstRates(perSecond, burst),
 		refusals: rate.NewLimiter(perSecond, burst)}
 }
 
@@ -151,8 +152,8 @@ func (s *Service) issue(c *gin.Context, p provider, g openid.Grant, last admissi
 	}
 	terms := auth.Terms{User: user, Expires: time.Unix(a.Confirmed, 0).Add(control.LongestSession).Unix(), Generation: p.users.Generation,
 		Provider: p.Name, Conditions: a.Conditions, Person: a.Person}
-	terms.Expires = min(terms.Expires, time.Now().Add(p.Settings.MaxSession).Unix())
-	k, err := auth.Issue(p.users, terms.Narrow(w))
+	terms.Expires = min(terms.Expires, s.node.Now().Add(p.Settings.MaxSession).Unix())
+	k, err := auth.IssueNarrowed(p.users, terms, w, s.node.Now)
 	if err == nil {
 		rest.SetCaller(c, k.Identity())
 	}

@@ -30,7 +30,7 @@ type Options struct {
 	// Env changes the environment of a node's process, at each start.
 	Env    func(*inject.Env)
 	Server server.Options
-	// S3 makes each node serve the S3 gateway and apply lifecycle rules, by its host's wall clock.
+	// S3 makes each node serve the S3 gateway and apply lifecycle rules.
 	S3 bool
 	// Protocol is the first value of each Node.Protocol.
 	Protocol uint64

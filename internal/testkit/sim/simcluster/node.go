@@ -153,7 +153,6 @@ func (n *Node) env(r *run) inject.Env {
 // serveS3 starts the gateway and the expirer.
 func (r *run) serveS3(ctx context.Context, l net.Listener, config replication.Config) {
 	gateway, expirer := s3.New(r.server, s3.Options{}), expirer.New(r.node, config.Logger)
-	expirer.Now = config.Env.WallClock
 	r.serving.Go(func() { _ = gateway.Serve(l) }) // fails when the process is killed
 	r.serving.Go(func() { expirer.Run(ctx) })
 }

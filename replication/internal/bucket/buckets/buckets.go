@@ -79,7 +79,7 @@ func (svc *Service) CreateRoot(
 	svc.Labels.PrepareFirstBucket(ctx)
 	svc.PrepareRenames(ctx)
 	var ino *object.Inode
-	rec := dentries.NewInode(object.TypeDirectory, node)
+	rec := dentries.NewInode(object.TypeDirectory, node, svc.Cluster.Now())
 	rec.Parent, rec.Scheme = object.RootInode, o.Scheme
 	rec.Meta = map[string]string{paths.MetaOwner: o.Owner}
 	if creator := o.Allowance.Creator; creator != "" && creator != o.Owner {

@@ -99,7 +99,7 @@ func (svc *Service) SetVersioning(ctx context.Context, mut txn.Mutation, bucket 
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil {
 		err = svc.Coord.Administer(ctx, mut, "set versioning",
-			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Enabled: enabled, Now: time.Now().UnixNano()}})
+			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Enabled: enabled, Now: svc.Cluster.Now().UnixNano()}})
 	}
 	if err == nil {
 		err = svc.Coord.AwaitAdoption(ctx)

@@ -54,7 +54,9 @@ type Dispatcher struct {
 // New returns a dispatcher. Close it after its goroutines have ended.
 func New(d Deps) *Dispatcher {
 	dp := &Dispatcher{Deps: d}
-	dp.Outboxes.open(webhook.NewIn(d.Cluster.Env))
+	env := d.Cluster.Env
+	env.WallClock = func() time.Time { return d.Cluster.Clock.Read().Best }
+	dp.Outboxes.open(webhook.NewIn(env))
 	return dp
 }
 
@@ -218,14 +220,14 @@ type round struct {
 	backlogs backlogs
 }
 
-// retryTime backs off by an event's age.
+// retryTime backs off by an event's age at the date now. The result is in running time.
 func retryTime(e *namespace.Posted, now time.Time) time.Time {
-	return now.Add(min(max(now.Sub(time.Unix(0, e.Time)), minBackoff), maxBackoff))
+	return time.Now().Add(min(max(now.Sub(time.Unix(0, e.Time)), minBackoff), maxBackoff))
 }
 
 // deliverBatch delivers the next events of a round, and returns the pause that it needs, if any.
 func (dp *Dispatcher) deliverBatch(ctx context.Context, p *txn.Partition, bucket object.InodeID, r *round) (next time.Duration, err error) {
-	if dp.Cluster.Now().Sub(r.began) >= time.Duration(dp.Outboxes.MaxRound.Load()) {
+	if time.Since(r.began) >= time.Duration(dp.Outboxes.MaxRound.Load()) {
 		dp.beginRound(r)
 	}
 	first, after := r.after == namespace.NoticeID{}, r.after
@@ -250,7 +252,7 @@ func (dp *Dispatcher) deliverBatch(ctx context.Context, p *txn.Partition, bucket
 		}
 		return 0, dp.remove(p, bucket, list)
 	}
-	if old := countOverdue(list, count, dp.Outboxes.MaxPending.Load(), dp.Cluster.Now()); first && old > 0 {
+	if old := countOverdue(list, count, dp.Outboxes.MaxPending.Load(), dp.Cluster.Earliest()); first && old > 0 {
 		if err = dp.remove(p, bucket, list[:old]); err == nil {
 			dp.Outboxes.dropped.Add(int64(old))
 			dp.Log.Error("dropped events that the bucket's webhook did not accept", "bucket", h.Name, "events", old,
@@ -282,7 +284,7 @@ func (dp *Dispatcher) deliverBatch(ctx context.Context, p *txn.Partition, bucket
 
 // nextRound begins a new round, or returns a pause if every deferred key is still waiting.
 func (dp *Dispatcher) nextRound(r *round) time.Duration {
-	now, left := dp.Cluster.Now(), 0 // keys that are still deferred
+	now, left := time.Now(), 0 // keys that are still deferred
 	for _, until := range r.deferred {
 		if until.After(now) {
 			left++
@@ -296,7 +298,7 @@ func (dp *Dispatcher) nextRound(r *round) time.Duration {
 }
 
 func (dp *Dispatcher) beginRound(r *round) {
-	r.began, r.after = dp.Cluster.Now(), namespace.NoticeID{}
+	r.began, r.after = time.Now(), namespace.NoticeID{}
 	maps.DeleteFunc(r.deferred, func(_ string, until time.Time) bool { return !until.After(r.began) })
 	if r.backlogs.held {
 		r.backlogs = backlogs{}

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/clock"
 	"github.com/skshohagmiah/bucketdb/replication/pins"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -29,6 +30,8 @@ type Member struct {
 	Standalone bool
 	// Env replaces the clocks and the network in tests.
 	Env inject.Env
+	// Clock is the source of all dates.
+	Clock *clock.Clock
 	// Awake times what clients have to renew.
 	Awake *AwakeClock
 	// Changed signals that the local replica of the control group may have a newer state.
@@ -65,13 +68,14 @@ func (m *Member) ClusterID() string {
 	return ""
 }
 
-// Now returns the time on this node's clock, which may be wrong.
-func (m *Member) Now() time.Time {
-	if m.Env.WallClock != nil {
-		return m.Env.WallClock()
-	}
-	return time.Now()
-}
+// Now returns the date for stamps, which is never too early. Nothing may end by it: see Earliest.
+func (m *Member) Now() time.Time { return m.Clock.Read().Latest }
+
+// Earliest returns the date that has certainly come.
+func (m *Member) Earliest() time.Time { return m.Clock.Read().Earliest }
+
+// WhyDateDoubted returns what forbids deleting by age, or "".
+func (m *Member) WhyDateDoubted() string { return m.Clock.Read().Doubt }
 
 // Uptime reads the clock that times leases. It never jumps, and goes on while the machine sleeps.
 func (m *Member) Uptime() time.Duration {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/clock"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/sse"
@@ -28,9 +29,8 @@ const (
 	FullTTL          = 5 * disks.Interval
 	// exchangeTimeout bounds one exchange.
 	exchangeTimeout = 2 * time.Second
-	// MaxSkew is the clock difference above which a warning is logged. No decision between nodes
-	// compares clocks, but file times depend on them.
-	MaxSkew = 5 * time.Second
+	// MaxSkew is the clock difference above which a warning is logged.
+	MaxSkew = clock.MaxSkew
 )
 
 // Tracker exchanges status with the other nodes. It is safe for concurrent use.
@@ -58,12 +58,14 @@ func (tr *Tracker) HandleCalls() {
 }
 
 // Run exchanges status until the node closes: continually while the metadata disk is full, once
-// when it recovers, and otherwise every exchangeInterval.
+// when it recovers, the clock steps or the members change, often while the date is in doubt, and
+// otherwise every exchangeInterval.
 func (tr *Tracker) Run() {
-	wasFull, at := false, time.Time{}
+	wasFull, at, others := false, time.Time{}, 0
 	tr.Background.Every(disks.Interval, func() {
-		if full := tr.Disks.AtReserve.Load(); full || full != wasFull || time.Since(at) >= exchangeInterval {
-			wasFull, at = full, time.Now()
+		unsure := tr.Cluster.Clock.Stepped() || tr.Cluster.WhyDateDoubted() != "" && time.Since(at) >= doubtInterval
+		if full := tr.Disks.AtReserve.Load(); full || full != wasFull || unsure || others != len(tr.Cluster.Others()) || time.Since(at) >= exchangeInterval {
+			wasFull, at, others = full, time.Now(), len(tr.Cluster.Others())
 			tr.Exchange()
 		}
 	})
@@ -89,18 +91,24 @@ func (tr *Tracker) MaxClockSkew() time.Duration { return tr.table.maxSkew() }
 // status is the request and the response of MethodStatus.
 type status struct {
 	Full bool  `cbor:"1,keyasint"` // the metadata disk is at its reserve
-	Now  int64 `cbor:"2,keyasint"` // Unix nanoseconds
+	Now  int64 `cbor:"2,keyasint"` // the system clock, in Unix nanoseconds
 	// Keys are the fingerprints of the encryption keys (sse.File.Prints).
 	Keys []string `cbor:"3,keyasint,omitempty"`
 	// Busy is Tracker.Busy, and Chunks the bytes of the node's chunk files. Older releases send neither.
 	Busy   *float64 `cbor:"4,keyasint,omitempty"`
 	Chunks int64    `cbor:"5,keyasint,omitempty"`
+	// Correction is what the node adds to its system clock. 0.4.0 adds nothing.
+	Correction time.Duration `cbor:"6,keyasint,omitempty"`
+
+	sample *clock.Sample // set by the receiver of a response
 }
 
 func (tr *Tracker) ownStatus() status {
 	busy := tr.Busy()
 	chunks, _ := tr.Disks.Store.Size()
-	return status{Full: tr.Disks.AtReserve.Load(), Now: tr.Cluster.Now().UnixNano(), Keys: tr.Keys.Prints(), Busy: &busy, Chunks: chunks}
+	date := tr.Cluster.Clock.Read()
+	return status{Full: tr.Disks.AtReserve.Load(), Now: date.System.UnixNano(), Correction: date.Best.Sub(date.System),
+		Keys: tr.Keys.Prints(), Busy: &busy, Chunks: chunks}
 }
 
 func decodeStatus(b []byte) (p status, err error) {
@@ -125,12 +133,18 @@ func (tr *Tracker) Exchange() { tr.Survey() }
 
 // Survey is Exchange, and returns the clients' load on the busiest node that responds, this one
 // included. perSlot is the mean size of the others' chunk groups in bytes.
-func (tr *Tracker) Survey() (busy float64, perSlot int64) {
+func (tr *Tracker) Survey() (busy float64, perSlot int64) { return tr.survey(func() {}) }
+
+func (tr *Tracker) survey(onTrusted func()) (busy float64, perSlot int64) {
+	if tr.Cluster.Standalone {
+		tr.Cluster.Clock.Compare(nil, 0)
+	}
 	s := tr.Cluster.State()
 	if s == nil || tr.Cluster.Standalone {
 		return tr.Busy(), 0
 	}
 	tr.table.forget(s)
+	clocks := tr.newClockRound(s, onTrusted)
 	var all sync.WaitGroup
 	slots, reports := make(chan struct{}, 32), make([]*status, len(s.Nodes))
 	for i := range s.Nodes {
@@ -139,10 +153,12 @@ func (tr *Tracker) Survey() (busy float64, perSlot int64) {
 			all.Go(func() {
 				defer func() { <-slots }()
 				reports[i] = tr.exchangeWith(id)
+				clocks.add(&s.Nodes[i], reports[i])
 			})
 		}
 	}
 	all.Wait()
+	tr.Cluster.Clock.Compare(clocks.samples, clocks.others)
 	busy, held := tr.Busy(), slotsOf(s)
 	var bytes, groups int64
 	for i, r := range reports {
@@ -178,7 +194,7 @@ func (tr *Tracker) exchangeWith(id string) *status {
 	if err != nil {
 		return nil
 	}
-	began, at := time.Now(), tr.Cluster.Now()
+	began, at := tr.Cluster.Uptime(), tr.Cluster.Clock.Read().System
 	if b, err = tr.Cluster.Net.Call(ctx, id, member.MethodStatus, b); err != nil {
 		return nil // operations that need the node report the failure
 	}
@@ -187,7 +203,8 @@ func (tr *Tracker) exchangeWith(id string) *status {
 		tr.Background.LogFailure("reading the status of node "+id, err)
 		return nil
 	}
-	took := time.Since(began)
+	took := tr.Cluster.Uptime() - began
+	reported.sample = sampleOf(id, reported, began, began+took)
 	tr.table.markSeen(id)
 	tr.table.setFull(id, reported.Full)
 	if mine := tr.Keys.Prints(); len(mine) > 0 && tr.Cluster.Encrypts(0) && !slices.Contains(reported.Keys, mine[0]) {
@@ -197,8 +214,8 @@ func (tr *Tracker) exchangeWith(id string) *status {
 	ahead := time.Unix(0, reported.Now).Sub(at.Add(took / 2))
 	switch skewed, changed := tr.table.recordSkew(id, ahead, took/2); {
 	case skewed && changed:
-		tr.Log.Warn("the clock of another node, or of this one, is wrong, which affects file times and sessions: "+
-			"synchronize them with NTP", "node", id, "ahead", ahead.Round(time.Millisecond))
+		tr.Log.Warn("the clock of another node, or of this one, is wrong: synchronize them with NTP",
+			"node", id, "ahead", ahead.Round(time.Millisecond))
 	case changed:
 		tr.Log.Info("the clock of another node agrees with this one's again", "node", id)
 	}

@@ -22,7 +22,7 @@ func (svc *Service) ChangeSignIn(ctx context.Context, mut txn.Mutation, c contro
 	if err := svc.Coord.Require(ctx, formats.SignIn); err != nil {
 		return object.WithOp(err, op, "", "")
 	}
-	c.Secret, c.Now = make([]byte, control.SessionSecretSize), svc.Cluster.Now().UnixNano()
+	c.Secret, c.Now = make([]byte, control.SessionSecretSize), svc.Cluster.Clock.Read().Best.UnixNano()
 	rand.Read(c.Secret) // never fails
 	return svc.change(ctx, mut, op, &control.Command{SignIn: &c})
 }

@@ -30,13 +30,14 @@ type idleSession struct {
 
 // SessionsTask runs ExpireSessions.
 func (gc *Collector) SessionsTask(every time.Duration) jobs.Task {
-	return jobs.Task{First: every, Every: every, OnSuspend: func() { gc.idleSince = nil },
+	return jobs.Task{First: every, Every: every, Blocked: gc.Cluster.WhyDateDoubted, OnSuspend: func() { gc.idleSince = nil },
 		Run: func(ctx context.Context) error { return gc.ExpireSessions(ctx, SessionGrace()) }}
 }
 
 // ExpireSessions ends the sessions that have looked idle in each call for the time grace. A session's last
-// use is stamped by the node that served it, so none is ended while the nodes' clocks are far apart. The
-// time for which this node has stood still is not idleness. Calls must not overlap.
+// use is stamped by the node that served it, which in 0.4.0 follows no majority, so none is ended while
+// the nodes' clocks are far apart. The time for which this node has stood still is not idleness.
+// Calls must not overlap.
 func (gc *Collector) ExpireSessions(ctx context.Context, grace time.Duration) error {
 	gc.Peers.Exchange() // a clock may have jumped since the last exchange
 	idle := simhook.Size(simhook.SessionIdle, SessionIdle)

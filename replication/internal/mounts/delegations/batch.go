@@ -302,7 +302,7 @@ const maxCtimeSkew = 30 * time.Second
 // step returns a call as a step of the pipeline.
 func (svc *Service) step(c Call) (step pipeline.Step) {
 	if c.Op == OpCreate {
-		step = files.CreateStep(c.Dir, c.Name, c.Node)
+		step = files.CreateStep(c.Dir, c.Name, c.Node, svc.Cluster.Now())
 	}
 	if step.At = c.At; len(c.Content) > 0 {
 		step.Body = svc.Files.WriteBody(bytes.NewReader(c.Content), int64(len(c.Content)))

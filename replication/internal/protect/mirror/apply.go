@@ -126,7 +126,7 @@ func (a *applier) dir(ctx context.Context, key string) (object.InodeID, error) {
 	if err != nil {
 		return 0, err
 	}
-	node := dentries.NewInode(object.TypeDirectory, types.NewNode{Mode: 0o700})
+	node := dentries.NewInode(object.TypeDirectory, types.NewNode{Mode: 0o700}, a.Cluster.Now())
 	node.Parent = parent
 	err = a.once(ctx, func(mut txn.Mutation) (_ *namespace.Result, err error) {
 		if known.id, err = a.Paths.Subdir(ctx, parent, name); known.id != 0 || err != nil {

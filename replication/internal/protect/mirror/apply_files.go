@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"strings"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -97,7 +96,7 @@ func (a *applier) lookup(ctx context.Context, dir object.InodeID, name string) (
 // put creates a file with an operation's attributes. Its content is whole, that of o.Shared, or a hole.
 func (a *applier) put(ctx context.Context, dir object.InodeID, name string, o *op, whole *piece) (file object.InodeID, _ error) {
 	put := namespace.Put{Dir: dir, Name: name, Node: o.Attr.inode(), Exclusive: o.Open == openLinked}
-	put.Node.Ctime = time.Now().UnixNano()
+	put.Node.Ctime = a.Cluster.Now().UnixNano()
 	if _, complete := o.wholeContent(); !complete { // a rollback must not take it for the file that it replaces
 		put.Node.ETagValue, put.Node.SHA256 = "", nil
 	}

@@ -88,7 +88,7 @@ func (svc *Service) Wake() { svc.changed.Notify() }
 // record is a bucket's state in a mirror. It is zero, but for the bucket, if there is none.
 type record = namespace.Mirror
 
-func (svc *Service) now() int64 { return svc.Cluster.Now().UnixNano() }
+func (svc *Service) now() int64 { return svc.Cluster.Clock.Read().Best.UnixNano() }
 
 func (svc *Service) since(at int64) time.Duration { return max(0, time.Duration(svc.now()-at)) }
 

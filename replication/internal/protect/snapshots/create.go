@@ -196,6 +196,9 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 		err = object.Errorf(object.KindConflict, "partitions were added meanwhile")
 	}
 	now := c.Cluster.Now()
+	if c.scheduled { // it stands for a period, and does not expire by its age
+		now = c.Cluster.Clock.Read().Best
+	}
 	walking := slices.ContainsFunc(frozen, func(f namespace.FreezeResult) bool { return f.Walking })
 	crossed := slices.ContainsFunc(frozen, func(f namespace.FreezeResult) bool { return f.Crossed })
 	if err == nil && !wide && (walking || crossed) {

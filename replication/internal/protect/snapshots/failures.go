@@ -66,7 +66,7 @@ func (svc *Service) ScheduleFailure(ctx context.Context, bucket string) (*types.
 	}
 	list, cat, err := svc.records(ctx, root)
 	control := svc.Coord.Partitions()[object.Control].Local()
-	if err != nil || control == nil || !isDue(cat.Schedule, list, svc.Cluster.Now()) {
+	if err != nil || control == nil || !isDue(cat.Schedule, list, svc.Cluster.Clock.Read().Best) {
 		return nil, err
 	}
 	leader, _ := control.Group.Leader()

@@ -39,7 +39,7 @@ func (svc *Service) RollBack(ctx context.Context, to *Tree) error {
 // successor is younger than grace, and for those that it needs. Without a Base it deletes all.
 func (svc *Service) PruneMirrored(ctx context.Context, m *namespace.Mirror, few int, grace time.Duration) error {
 	list, _, err := svc.records(ctx, m.Bucket)
-	now, needed := svc.Cluster.Now(), m.Points()
+	now, needed := svc.Cluster.Earliest(), m.Points()
 	if now.UnixNano() < m.VerifyUntil {
 		needed = append(needed, m.Verifying)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"math"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
@@ -74,7 +75,7 @@ func isOvertaken(err error) bool {
 
 // createDir restores a directory that the target lacks.
 func (r *pass) createDir(ctx context.Context, at *paths.Location, src *object.Inode) error {
-	node, made := newLike(r.edited(src)), object.InodeID(0)
+	node, made := newLike(r.edited(src), r.Cluster.Now()), object.InodeID(0)
 	node.Parent, node.ETagValue = at.Parent, ""
 	_, err := r.admit(ctx, at.Key, nil, false)
 	if err == nil && r.plan != nil {
@@ -141,7 +142,7 @@ func (r *pass) write(ctx context.Context, at *paths.Location, src *object.Inode,
 		}
 		defer data.Close()
 	}
-	node := newLike(src)
+	node := newLike(src, r.Cluster.Now())
 	if r.rollsBack {
 		node.Btime, node.Modified, node.Moved = src.Btime, src.LastModified(), src.Moved
 	}
@@ -246,9 +247,9 @@ func (r *restorer) edited(n *object.Inode) *object.Inode {
 }
 
 // newLike returns the record of a new inode with the attributes of src. An object lock is not copied.
-func newLike(src *object.Inode) object.Inode {
+func newLike(src *object.Inode, now time.Time) object.Inode {
 	n := dentries.NewInode(src.Type, types.NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID, Rdev: src.Rdev,
-		Target: src.Target, Xattrs: src.Xattrs, ETag: src.ETag()})
+		Target: src.Target, Xattrs: src.Xattrs, ETag: src.ETag()}, now)
 	n.Atime, n.Mtime, n.Implicit = src.Atime, src.Mtime, src.Implicit
 	n.ContentType, n.Meta, n.SHA256, n.SSE = src.ContentType, src.Meta, src.SHA256, src.SSE
 	return n

@@ -116,9 +116,12 @@ func (svc *Service) followSchedule(ctx context.Context, root object.InodeID) err
 	if err != nil {
 		return err
 	}
+	// A snapshot that a wrong clock has dated in the future would take the place of a real day and week.
+	date := svc.Cluster.Clock.Read()
+	list = slices.DeleteFunc(list, func(rec namespace.SnapshotRec) bool { return rec.Created > date.Best.Add(time.Hour).UnixNano() })
 	var failed error
 	old := expired(cat.Schedule, list)
-	if now := svc.Cluster.Now(); isDue(cat.Schedule, list, now) {
+	if now := date.Best; isDue(cat.Schedule, list, now) {
 		if waits, err := svc.awaitsFirstPoint(ctx, root); waits || err != nil { // it would stand for its hour and its day
 			return err
 		}
@@ -135,8 +138,11 @@ func (svc *Service) followSchedule(ctx context.Context, root object.InodeID) err
 			old = displacedAt(cat.Schedule, list, now)
 		}
 	}
+	if date.Doubt != "" {
+		return failed
+	}
 	for _, rec := range old {
-		if rec.Restored != 0 && svc.Cluster.Now().Sub(time.Unix(0, rec.Restored)) < restoreGrace {
+		if rec.Restored != 0 && date.Earliest.Sub(time.Unix(0, rec.Restored)) < restoreGrace {
 			continue
 		}
 		if err := svc.deleteUnchanged(ctx, cat.Bucket, rec); err != nil {

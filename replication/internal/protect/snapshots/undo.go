@@ -38,8 +38,9 @@ func (svc *Service) createUndo(ctx context.Context, from *Tree) (*Tree, error) {
 
 func (svc *Service) expireUndo(ctx context.Context, root object.InodeID) error {
 	list, _, err := svc.records(ctx, root)
+	date := svc.Cluster.Clock.Read()
 	for _, rec := range list {
-		if err == nil && rec.IsUndo() && svc.Cluster.Now().After(expiryOf(rec)) {
+		if err == nil && rec.IsUndo() && date.Doubt == "" && date.Earliest.After(expiryOf(rec)) {
 			err = svc.deleteUnchanged(ctx, root, rec)
 		}
 	}

@@ -23,9 +23,9 @@ type Editor struct {
 	Quota *quota.Enforcer
 }
 
-// NewInode returns the record of a new inode, with all times set to now.
-func NewInode(t object.FileType, node types.NewNode) object.Inode {
-	now := time.Now().UnixNano()
+// NewInode returns the record of a new inode, which is created at a time.
+func NewInode(t object.FileType, node types.NewNode, at time.Time) object.Inode {
+	now := at.UnixNano()
 	i := object.Inode{Type: t, Mode: node.Mode & 0o7777, UID: node.UID, GID: node.GID, Rdev: node.Rdev, Target: node.Target,
 		Xattrs: node.Xattrs, ETagValue: node.ETag, Atime: now, Mtime: now, Ctime: now, Btime: now}
 	if t == object.TypeSymlink {
@@ -97,7 +97,7 @@ func (ed *Editor) MakeMissing(ctx context.Context, mut txn.Mutation, p *paths.Lo
 			part = last
 		}
 		name := p.Missing[0]
-		now := time.Now().UnixNano()
+		now := ed.Coord.Cluster.Now().UnixNano()
 		node := object.Inode{Type: object.TypeDirectory, Mode: 0o755, Implicit: true, Parent: p.Parent,
 			Atime: now, Mtime: now, Ctime: now, Btime: now}
 		resolver := ed.Paths

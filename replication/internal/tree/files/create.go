@@ -5,6 +5,7 @@ package files
 import (
 	"context"
 	"io"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
@@ -55,7 +56,7 @@ func (svc *Service) Create(
 		return ino, err == nil, err
 	}
 	for attempt := 0; ; attempt++ {
-		r, err := svc.Pipeline.Do(ctx, mut, CreateStep(dir, name, node))
+		r, err := svc.Pipeline.Do(ctx, mut, CreateStep(dir, name, node, svc.Coord.Cluster.Now()))
 		if err == nil {
 			return r.Inode, true, nil
 		}
@@ -89,8 +90,8 @@ func checkNode(name string, node types.NewNode) error {
 }
 
 // CreateStep returns the step that creates an empty inode under a free name.
-func CreateStep(dir object.InodeID, name string, node types.NewNode) (s pipeline.Step) {
-	s.Put = &namespace.Put{Dir: dir, Name: name, Node: dentries.NewInode(node.Type, node), Umasked: node.Umasked,
+func CreateStep(dir object.InodeID, name string, node types.NewNode, now time.Time) (s pipeline.Step) {
+	s.Put = &namespace.Put{Dir: dir, Name: name, Node: dentries.NewInode(node.Type, node, now), Umasked: node.Umasked,
 		Exclusive: true, Mount: true, Parental: true}
 	if node.Type == object.TypeRegular {
 		s.Body = &pipeline.Body{}
@@ -109,7 +110,7 @@ func (svc *Service) Mkdir(
 		}
 		return ino, err
 	}
-	rec := dentries.NewInode(object.TypeDirectory, node)
+	rec := dentries.NewInode(object.TypeDirectory, node, svc.Coord.Cluster.Now())
 	rec.Parent = dir
 	r, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{MakeDir: &pipeline.MakeDir{At: object.Spot{Dir: dir, Name: name}, Node: rec, Umasked: node.Umasked}})
 	if err == nil && r.Recalled {
@@ -128,7 +129,7 @@ func (svc *Service) CreateWith(
 	if err := checkNode(name, node); err != nil {
 		return nil, err
 	}
-	s := CreateStep(dir, name, node)
+	s := CreateStep(dir, name, node, svc.Coord.Cluster.Now())
 	overlay(&s.Put.Node, o.Attr)
 	s.Body = &pipeline.Body{Data: body, Size: o.Size, Limit: object.MaxFileSize,
 		Describe: func(rc *content.Received) { s.Put.Node.SHA256 = rc.SHA256 }}
@@ -201,7 +202,7 @@ func (svc *Service) Tmpfile(
 	if err != nil {
 		return nil, err
 	}
-	rec := dentries.NewInode(object.TypeRegular, node)
+	rec := dentries.NewInode(object.TypeRegular, node, svc.Coord.Cluster.Now())
 	rec.SSE = c.SSE()
 	cmd := &namespace.Command{Tmpfile: &namespace.Tmpfile{Dir: dir, Node: rec, Umasked: node.Umasked, Linkable: linkable}}
 	for range openfiles.MaxAttempts {

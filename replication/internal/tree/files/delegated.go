@@ -25,7 +25,7 @@ func (svc *Service) CreateDelegated(
 		return nil, object.Errorf(object.KindInvalid, "only the mode, owner, group and times can be set with a delegated create")
 	}
 	d.Attr = &namespace.NewAttr{Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}
-	s := CreateStep(dir, name, node)
+	s := CreateStep(dir, name, node, svc.Coord.Cluster.Now())
 	s.Put.Delegated, s.Body = d, svc.WriteBody(body, o.Size)
 	return txn.InodeOf(svc.Pipeline.Do(ctx, mut, s))
 }

@@ -3,7 +3,6 @@ package multipart
 import (
 	"context"
 	"strings"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
@@ -59,7 +58,7 @@ func (svc *Service) completeUpload(
 		return txn.InodeOf(svc.Coord.Refuse(ctx, mut, err))
 	}
 	node, given := objects.UploadInode(rec)
-	now := time.Now().UnixNano()
+	now := svc.Coord.Cluster.Now().UnixNano()
 	node.Atime, node.Ctime, node.Btime = now, now, now
 	if !given.Mtime {
 		node.Mtime = now

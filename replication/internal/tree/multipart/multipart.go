@@ -96,7 +96,7 @@ func (svc *Service) createUpload(
 	if svc.Coord.Unified(ctx) {
 		given.RecordOwner(&node)
 	}
-	rec := namespace.UploadRec{Bucket: p.Bucket, Name: bucket, Key: key, Started: time.Now().UnixNano(), Node: node,
+	rec := namespace.UploadRec{Bucket: p.Bucket, Name: bucket, Key: key, Started: svc.Coord.Cluster.Now().UnixNano(), Node: node,
 		Inherit: !given.Mode}
 	g := quota.Growth{In: p.Bucket, Partition: part, Usage: namespace.Usage{UnfinishedInodes: 1}}
 	return uploadOf(svc.commit(ctx, mut, g, namespace.Command{NewUpload: &namespace.NewUpload{ID: id, Part: part, Rec: rec}}))
@@ -189,7 +189,7 @@ func (svc *Service) putPart(
 		rc.Body.Extents = []object.Extent{{Length: rc.Body.Size, Data: rc.Body.Inline}}
 		rc.Body.Inline = nil
 	}
-	partRec := namespace.PartRec{Number: number, Size: rc.Body.Size, SHA256: c.Digest(rc.SHA256), Mtime: time.Now().UnixNano()}
+	partRec := namespace.PartRec{Number: number, Size: rc.Body.Size, SHA256: c.Digest(rc.SHA256), Mtime: svc.Coord.Cluster.Now().UnixNano()}
 	if o.Seal != nil {
 		p := asPart(partRec)
 		o.Seal(&p)

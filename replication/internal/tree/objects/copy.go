@@ -74,7 +74,7 @@ func (svc *Service) copyObject(
 			}
 		}()
 	}
-	node, err := copyNode(src, newKey, o)
+	node, err := copyNode(src, newKey, o, svc.Cluster.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +124,7 @@ func (svc *Service) sharing(r *content.Reader) *pipeline.Body {
 
 // copyNode returns the inode record of a copy. A directory's key is an empty object, so it can be
 // copied to and from an empty file.
-func copyNode(src *object.Inode, newKey string, o types.CopyOptions) (node object.Inode, err error) {
+func copyNode(src *object.Inode, newKey string, o types.CopyOptions, now time.Time) (node object.Inode, err error) {
 	switch toDir := strings.HasSuffix(newKey, "/"); {
 	case src.Type != object.TypeRegular && src.Type != object.TypeSymlink && !src.IsDir():
 		return node, object.Errorf(object.KindInvalid, "a device, FIFO or socket cannot be copied")
@@ -132,12 +132,12 @@ func copyNode(src *object.Inode, newKey string, o types.CopyOptions) (node objec
 		return node, object.Errorf(object.KindInvalid,
 			"a key that ends in \"/\" is a directory: only an empty object can be copied to it")
 	case toDir:
-		node = dentries.NewInode(object.TypeDirectory, types.NewNode{Xattrs: maps.Clone(src.Xattrs)})
+		node = dentries.NewInode(object.TypeDirectory, types.NewNode{Xattrs: maps.Clone(src.Xattrs)}, now)
 	case src.IsDir():
-		node = dentries.NewInode(object.TypeRegular, types.NewNode{Mode: 0o644})
+		node = dentries.NewInode(object.TypeRegular, types.NewNode{Mode: 0o644}, now)
 	default: // the content is the same, and so are its ETag and encryption
 		node = dentries.NewInode(src.Type, types.NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID, Target: src.Target,
-			Xattrs: maps.Clone(src.Xattrs), ETag: src.ETagValue})
+			Xattrs: maps.Clone(src.Xattrs), ETag: src.ETagValue}, now)
 		node.SHA256, node.SSE = src.SHA256, src.SSE
 	}
 	if node.ContentType, node.Meta = src.ContentType, src.Meta; o.Replace {

@@ -101,7 +101,7 @@ func (svc *Service) NewInode(ctx context.Context, o types.PutOptions, rc *conten
 	if !ExplicitIn(o).Mode {
 		mode = 0o644
 	}
-	node := dentries.NewInode(object.TypeRegular, types.NewNode{Mode: mode, UID: o.UID, GID: o.GID})
+	node := dentries.NewInode(object.TypeRegular, types.NewNode{Mode: mode, UID: o.UID, GID: o.GID}, svc.Cluster.Now())
 	node.ContentType, node.ETagValue, node.Meta, node.SHA256 = o.ContentType, o.ETag, o.Meta, rc.Cipher.Digest(rc.SHA256)
 	node.SSE = rc.Cipher.SSE()
 	if !o.Mtime.IsZero() {

@@ -95,7 +95,8 @@ type effects struct {
 
 // rules are what plan needs besides a transition.
 type rules struct {
-	now int64
+	now      int64 // for stamps
+	earliest int64 // for the end of object locks
 	// atomic means that versions are committed with their change. Otherwise there are no markers, and only
 	// provisional copies, because a failure would leave them behind.
 	atomic bool
@@ -156,13 +157,13 @@ func (r rules) planVersion(t *transition, e *effects) {
 	}
 	r.save(t, e)
 	// A program that still has the file open must be able to write it, although its version is locked.
-	e.copied = r.atomic && (t.departure != unlinked || file.Nlink > 1 || e.attrs.Retain != nil && !file.Retain.Holds(r.now, false))
+	e.copied = r.atomic && (t.departure != unlinked || file.Nlink > 1 || e.attrs.Retain != nil && !file.Retain.Holds(r.earliest, false))
 }
 
 // planRevision keeps the content of a file that is about to change in place.
 func (r rules) planRevision(t *transition) (e effects) {
 	file, v := t.file, t.versioning
-	if file == nil || !member.SavesVersion(v, file) || file.Type != object.TypeRegular || file.Retain.Holds(r.now, false) {
+	if file == nil || !member.SavesVersion(v, file) || file.Type != object.TypeRegular || file.Retain.Holds(r.earliest, false) {
 		return e
 	}
 	if earlier := t.provisional; earlier == nil {

@@ -149,7 +149,7 @@ func TestPlan(t *testing.T) {
 	} {
 		c.location, c.settings, c.file, c.history, c.incoming = &paths.Location{Key: "k"}, c.in, c.has, c.past, bornAt(60)
 		for atomic, want := range map[bool]string{true: c.want, false: c.upgrading} {
-			if got := describe(rules{now, atomic}.plan(&c.transition)); got != want {
+			if got := describe(rules{now, now, atomic}.plan(&c.transition)); got != want {
 				t.Errorf("%s, atomic %t: got %q, want %q", c.name, atomic, got, want)
 			}
 		}

@@ -3,7 +3,6 @@ package pipeline
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -72,7 +71,8 @@ func (a *attempt) commitPurge(ctx context.Context, mut txn.Mutation, s *Step) (*
 	if err := a.readLineage(ctx, h); err != nil {
 		return nil, a.Paths.ConfirmRefusal(ctx, &l, err)
 	}
-	pl, err := rules{now: time.Now().UnixNano(), atomic: a.Cluster.Uses(formats.VersionEdits)}.planPurge(h)
+	pl, err := rules{now: a.Cluster.Now().UnixNano(), earliest: a.Cluster.Earliest().UnixNano(),
+		atomic: a.Cluster.Uses(formats.VersionEdits)}.planPurge(h)
 	if err != nil {
 		return nil, err
 	}

@@ -58,7 +58,7 @@ func (r rules) planPurge(h *lineage) (*purgePlan, error) {
 	default:
 		pl.uncover(below)
 	}
-	if k := h.superseded; k != nil && !h.current.file.Retain.Holds(r.now, h.bypass) &&
+	if k := h.superseded; k != nil && !h.current.file.Retain.Holds(r.earliest, h.bypass) &&
 		!slices.ContainsFunc(pl.dropped, func(v *storedVersion) bool { return v.Name == k.Name }) {
 		// It would return with the deleted ID.
 		return &purgePlan{rules: r, lineage: h, dropped: []*storedVersion{k}, witness: h.current, preliminary: true}, nil

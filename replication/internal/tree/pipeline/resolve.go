@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
@@ -105,7 +104,8 @@ func (a *attempt) resolve(ctx context.Context, mut txn.Mutation, steps []Step) (
 func (r *resolver) planAll(ctx context.Context, steps []Step) error {
 	first := &steps[0]
 	r.requestPlan = requestPlan{partition: cmp.Or(first.Like, first.spot().Dir).Partition(), reserve: r.Reserve, steps: make([]stepPlan, len(steps)),
-		rules: rules{now: time.Now().UnixNano(), atomic: r.Cluster.Uses(formats.VersionEdits) && !first.movesDirectory()}}
+		rules: rules{now: r.Cluster.Now().UnixNano(), earliest: r.Cluster.Earliest().UnixNano(),
+			atomic: r.Cluster.Uses(formats.VersionEdits) && !first.movesDirectory()}}
 	for i := range steps {
 		r.steps[i].Step = steps[i]
 	}

@@ -127,7 +127,7 @@ func (p *Pipeline) readRetained(ctx context.Context, id object.InodeID) (*retain
 		if file.unsaved == nil {
 			file.unsaved = map[object.InodeID]bool{}
 		}
-		until := v.Retain.Until(time.Now().Add(-revisionGrace).UnixNano())
+		until := v.Retain.Until(p.Cluster.Now().Add(-revisionGrace).UnixNano())
 		copied := before != nil && before.Bucket == bucket && before.Copies(file.Inode) && before.Retain != nil && before.Retain.Until >= until
 		if file.Size > 0 && (!copied || file.Saving) { // an abort would take that copy away
 			file.unsaved[bucket] = true

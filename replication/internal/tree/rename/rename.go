@@ -347,7 +347,7 @@ func (svc *Service) checkMovable(ctx context.Context, rn *Request, e *namespace.
 		return object.Errorf(object.KindCrossDevice, "directories cannot be renamed in a bucket with object lock: copy them")
 	}
 	i, err := svc.Coord.GetAttr(ctx, e.Inode)
-	if err == nil && i.Retain.Holds(time.Now().UnixNano(), false) {
+	if err == nil && i.Retain.Holds(svc.Cluster.Earliest().UnixNano(), false) {
 		err = object.Errorf(object.KindCrossDevice, "the object is locked, and its version stays under this name: copy it")
 	}
 	return types.IgnoreStale(err)

@@ -15,5 +15,5 @@ func (svc *Service) newWhiteout(ctx context.Context, f types.RenameFlags) (*obje
 	if object.IsKind(err, object.KindVersion) {
 		err = object.Errorf(object.KindNotSupported, "a rename with a whiteout is not supported until every node is upgraded")
 	}
-	return new(dentries.NewInode(object.TypeCharDevice, types.NewNode{UID: f.UID, GID: f.GID})), err
+	return new(dentries.NewInode(object.TypeCharDevice, types.NewNode{UID: f.UID, GID: f.GID}, svc.Cluster.Now())), err
 }

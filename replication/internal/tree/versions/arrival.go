@@ -2,7 +2,6 @@ package versions
 
 import (
 	"context"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
@@ -29,7 +28,7 @@ func (vs *Store) PrepareLink(ctx context.Context, p *paths.Location, ino object.
 	}
 	file, err := vs.Coord.GetAttr(ctx, ino)
 	if err != nil || file.IsDir() || namespace.IsOnlyVersion(file) || !member.SavesVersion(v, file) ||
-		file.Retain.Holds(time.Now().UnixNano(), false) {
+		file.Retain.Holds(vs.Cluster.Earliest().UnixNano(), false) {
 		return types.IgnoreStale(err)
 	}
 	hidden, err := vs.Find(ctx, p.Bucket, p.Key, ID(NameOf(v, file)))
@@ -44,7 +43,7 @@ func (vs *Store) PrepareLink(ctx context.Context, p *paths.Location, ino object.
 		return err
 	}
 	checks := vs.Cluster.Uses(formats.VersionEdits)
-	born := &namespace.SetAttr{Inode: ino, Born: max(time.Now().UnixNano(), latest+1), Unlocked: checks, ForLink: checks}
+	born := &namespace.SetAttr{Inode: ino, Born: max(vs.Cluster.Now().UnixNano(), latest+1), Unlocked: checks, ForLink: checks}
 	_, err = vs.Coord.Apply(ctx, ino.Partition(), &namespace.Command{SetAttr: born})
 	return types.IgnoreStale(err)
 }

@@ -86,7 +86,7 @@ func ErrChanged() error {
 func (vs *Store) PutCopy(ctx context.Context, at *paths.Location, suffix string, r *content.Reader) (*namespace.Result, error) {
 	src := r.Inode()
 	born, kind, _ := ParseName(suffix)
-	node := dentries.NewInode(object.TypeRegular, types.NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID, Xattrs: src.Xattrs, ETag: src.ETagValue})
+	node := dentries.NewInode(object.TypeRegular, types.NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID, Xattrs: src.Xattrs, ETag: src.ETagValue}, vs.Cluster.Now())
 	node.ContentType, node.Meta, node.SHA256, node.SSE = src.ContentType, src.Meta, src.SHA256, src.SSE
 	node.Mtime, node.Btime, node.Null, node.CopyOf, node.CopyAt = src.Mtime, born, src.Null && kind == kindNull, src.ID, src.Version
 	if !vs.Coord.Unified(ctx) {

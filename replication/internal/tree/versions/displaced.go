@@ -19,7 +19,7 @@ import (
 func (vs *Store) SaveDisplaced(ctx context.Context, p *paths.Location, v *control.Versioning, r *content.Reader, current *object.Inode) (added bool, _ error) {
 	src := r.Inode()
 	node := dentries.NewInode(src.Type, types.NewNode{Mode: src.Mode, UID: src.UID, GID: src.GID, Rdev: src.Rdev, Target: src.Target,
-		Xattrs: src.Xattrs, ETag: src.ETag()})
+		Xattrs: src.Xattrs, ETag: src.ETag()}, vs.Cluster.Now())
 	node.ContentType, node.Meta, node.SHA256, node.SSE = src.ContentType, src.Meta, src.SHA256, src.SSE
 	node.Atime, node.Mtime, node.Modified, node.Btime, node.Null = src.Atime, src.Mtime, src.LastModified(), src.Btime, src.Null
 	name := NameOf(v, src)

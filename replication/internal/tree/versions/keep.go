@@ -5,7 +5,6 @@ package versions
 import (
 	"context"
 	"strings"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
@@ -106,7 +105,7 @@ func (vs *Store) AddDeleteMarker(ctx context.Context, mut txn.Mutation, bucket, 
 	if err != nil {
 		return "", err
 	}
-	name := FormatName(max(time.Now().UnixNano(), latest+1), kind)
+	name := FormatName(max(vs.Cluster.Now().UnixNano(), latest+1), kind)
 	mut = txn.Mutation{InVersions: true}
 	err = vs.Coord.Retry(ctx, func() error {
 		at, err := vs.Locate(ctx, root, key, name)
@@ -115,7 +114,7 @@ func (vs *Store) AddDeleteMarker(ctx context.Context, mut txn.Mutation, bucket, 
 		}
 		_, err = vs.Dentries.WithParents(ctx, mut, &at, vs.Coord.RandomPartition(), func() (*namespace.Result, error) {
 			return vs.Dentries.Put(ctx, mut, &at,
-				&namespace.Put{Dir: at.Dir, Name: at.Name, Node: dentries.NewInode(object.TypeRegular, types.NewNode{Mode: 0o444})})
+				&namespace.Put{Dir: at.Dir, Name: at.Name, Node: dentries.NewInode(object.TypeRegular, types.NewNode{Mode: 0o444}, vs.Cluster.Now())})
 		})
 		return err
 	})

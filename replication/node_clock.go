@@ -1,0 +1,32 @@
+package replication
+
+import (
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/clock"
+)
+
+// ClockReading is what a node knows about the date.
+type ClockReading = clock.Reading
+
+// ReadClock returns the node's trusted time, or the range in which it is in doubt. It never waits.
+func (n *Node) ReadClock() ClockReading { return n.cluster.Clock.Read() }
+
+// Now returns the date by which credentials are issued and expire.
+func (n *Node) Now() time.Time { return n.ReadClock().Best }
+
+// ConfirmClock makes a lone node trust its system clock, which must be close to now. Deletion by age
+// then resumes. It fails with KindConflict otherwise, and in a cluster.
+func (n *Node) ConfirmClock(now time.Time) error { return n.cluster.Clock.Confirm(now) }
+
+// startClock verifies the date, and keeps watching and recording it. A disk that hangs must not stop
+// the watching.
+func (n *Node) startClock() {
+	c := n.cluster.Clock
+	save := func() { n.background.LogFailure("recording the date", c.SaveIfDue()) }
+	n.peers.CompareClocks()
+	c.Report()
+	save()
+	n.background.Go(func() { n.background.Every(clock.Tick, c.Report) })
+	n.background.Go(func() { n.background.Every(clock.Tick, save) })
+}
