@@ -29,13 +29,14 @@ func Due(since time.Time, days int32) time.Time {
 	return Midnight(end).Add(day)
 }
 
-// ContentSince is when an object got its content and its name, or later: a file may have a modification time of long ago. That of its last change
-// of anything nobody can set, and a move is one.
+// ContentSince is when an object got its content and its key, or later. It goes by the times that no
+// client can set: the object's last change, and the last move of a directory above it, which a read by
+// key reports as Moved.
 func ContentSince(n *object.Inode) time.Time {
 	if n.Modified != 0 { // Ctime covers its changes, and Mtime is whatever a client chose
-		return time.Unix(0, max(n.Btime, n.Ctime))
+		return time.Unix(0, max(n.Btime, n.Ctime, n.Moved))
 	}
-	return time.Unix(0, max(n.Mtime, n.Btime, n.Ctime))
+	return time.Unix(0, max(n.Mtime, n.Btime, n.Ctime, n.Moved))
 }
 
 // IsExpired reports whether an object has come to its end.

@@ -48,9 +48,13 @@ func (res *Resolver) lastMove(ctx context.Context, p *Location) (last int64, err
 	return last, nil
 }
 
-// AdvanceModified raises Last-Modified in the caller's copy of an inode to a rename time.
+// AdvanceModified raises Last-Modified in the caller's copy of an inode to a rename time. A file
+// also gets it as Moved, from which lifecycle rules count, because an import can choose Last-Modified.
 func AdvanceModified(i *object.Inode, at int64) {
 	if at != 0 {
 		i.Modified = max(i.Modified, at)
+	}
+	if !i.IsDir() && at > i.Moved {
+		i.Moved = at
 	}
 }
