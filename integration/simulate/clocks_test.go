@@ -143,6 +143,14 @@ func (s *site) wantClockReport(n *simcluster.Node, ahead time.Duration) {
 	}
 }
 
+func (s *site) signed(root api.Credentials, ahead time.Duration) func(*http.Request) {
+	return func(r *http.Request) {
+		r.Header.Set("X-Amz-Content-Sha256", sigv4.UnsignedPayload)
+		s.must(v4.NewSigner().SignHTTP(s.ctx, aws.Credentials{AccessKeyID: root.AccessKey, SecretAccessKey: root.SecretKey},
+			r, sigv4.UnsignedPayload, "s3", "us-east-1", time.Now().Add(ahead)))
+	}
+}
+
 func TestCredentialsFollowTheTrustedTime(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		s := &site{t: t, ctx: t.Context(), Cluster: simcluster.Start(t, simcluster.Options{Nodes: 1, S3: true, Server: server.Options{RequireAuth: true}})}
@@ -160,13 +168,6 @@ func TestCredentialsFollowTheTrustedTime(t *testing.T) {
 		bearer := func(c api.Credentials, left time.Duration) func(*http.Request) {
 			return func(r *http.Request) { r.Header.Set("Authorization", "Bearer "+c.Token(time.Now().Add(left))) }
 		}
-		signed := func(ahead time.Duration) func(*http.Request) {
-			return func(r *http.Request) {
-				r.Header.Set("X-Amz-Content-Sha256", sigv4.UnsignedPayload)
-				s.must(v4.NewSigner().SignHTTP(s.ctx, aws.Credentials{AccessKeyID: root.AccessKey, SecretAccessKey: root.SecretKey},
-					r, sigv4.UnsignedPayload, "s3", "us-east-1", time.Now().Add(ahead)))
-			}
-		}
 		rest, s3 := n.API+"/objects/box/key", n.S3+"/box/key"
 		link := func(ahead time.Duration) string {
 			return s3 + "?" + sigv4.Presign("s3", n.S3, "/box/key", root.AccessKey, root.SecretKey, time.Now().Add(ahead), time.Hour).Encode()
@@ -175,9 +176,9 @@ func TestCredentialsFollowTheTrustedTime(t *testing.T) {
 			n.Host.SetWallClockAhead(ahead)
 			want("a link", true, link(0), nil)
 			want("a link of another month", false, link(ahead), nil)
-			want("a signature", true, s3, signed(0))
-			want("a signature from the node's machine", true, s3, signed(ahead))
-			want("a signature of another week", false, s3, signed(ahead/2))
+			want("a signature", true, s3, s.signed(root, 0))
+			want("a signature from the node's machine", true, s3, s.signed(root, ahead))
+			want("a signature of another week", false, s3, s.signed(root, ahead/2))
 			want("a token", true, rest, bearer(root, time.Hour))
 			want("a token from the node's machine", true, rest, bearer(root, ahead+17*time.Minute))
 			want("an expired token", false, rest, bearer(root, -time.Hour))
@@ -249,7 +250,7 @@ func TestLifecycleCountsFromTheMoveUnderItsRule(t *testing.T) {
 		s.must(err)
 		s.setDate(129 * day)
 		s.wantAfterLifecycle("29 days after the moves", before-1)
-		resp, _ := s.get(n.S3+"/box/trash/logs/deep/b", nil)
+		resp, _ := s.get(n.S3+"/box/trash/logs/deep/b", s.signed(s.RootCredentials(), 129*day))
 		if got := resp.Header.Get("X-Amz-Expiration"); !strings.Contains(got, time.Now().UTC().Add(131*day).Format("02 Jan 2006")) {
 			s.t.Errorf("S3 announces the expiry %q", got)
 		}
