@@ -76,10 +76,10 @@ func TestUnknownPrepareIsACertainFailure(t *testing.T) {
 			} {
 				var lost atomic.Bool
 				lift := Intercept(t, n, func(cmd *namespace.Command, send func() (*namespace.Result, error)) (*namespace.Result, error) {
-					if cmd.Prepare == nil || lost.Swap(true) {
+					if cmd.Prepare == nil {
 						return send()
 					}
-					if comes {
+					if first := !lost.Swap(true); first && comes { // the coordinator's repetitions are lost too
 						if r, err := send(); err != nil || r.Err() != nil {
 							t.Error(name, r, err)
 						}

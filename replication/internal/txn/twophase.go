@@ -54,12 +54,37 @@ func (co *Coordinator) Transact(ctx context.Context, mut Mutation, tx Transactio
 		return nil, err
 	}
 	tx.Operations = co.withFragments(tx.Operations)
-	r, err := co.transact(ctx, mut, tx)
+	r, err := co.transactWithRetries(ctx, mut, tx)
 	if hold := tx.hold(); hold != nil && r != nil && r.Crosses {
 		hold.In = r.In // only the decider knew in which bucket the link counts
-		return co.transact(ctx, mut, tx)
+		return co.transactWithRetries(ctx, mut, tx)
 	}
 	return r, err
+}
+
+// transactWithRetries begins a transaction again after an indeterminate Prepare, as when a participant's
+// leader dies. That entry cannot simply be sent twice, because the first Prepare gives the transaction its
+// ID. But no Decide follows it, so whatever it leaves is undone, like the intents of a crashed coordinator.
+func (co *Coordinator) transactWithRetries(ctx context.Context, mut Mutation, tx Transaction) (*namespace.Result, error) {
+	for attempt, began := 0, time.Now(); ; attempt++ {
+		r, err := co.transact(ctx, mut, tx)
+		if !errors.Is(err, errLostPrepare) || slices.ContainsFunc(tx.Operations, Operation.isSingleUse) ||
+			attempt == maxLostPrepares || time.Since(began) >= co.Timeout() || background.Backoff(ctx, attempt) != nil {
+			return r, err
+		}
+	}
+}
+
+// maxLostPrepares bounds the repetitions of a transaction, each of which may leave intents to the sweeper.
+const maxLostPrepares = 4
+
+// errLostPrepare is in the chain of the error of a transaction that has failed by an indeterminate Prepare.
+var errLostPrepare = errors.New("a partition did not respond in time")
+
+// isSingleUse reports whether undoing the operation uses up its staged content or its reserved ID.
+func (op Operation) isSingleUse() bool {
+	save := op.Do.SaveFile
+	return op.Do.Birth != nil && op.Do.Birth.Body != nil || save != nil && save.As != 0 && save.As != save.Inode
 }
 
 // hold returns the operation that takes a link from an inode whose name the decider drops, or nil.
@@ -184,8 +209,7 @@ func (tx *Transaction) prepareError(err error) error {
 		slices.ContainsFunc(tx.Operations, func(op Operation) bool { return op.Do.Refs != nil }) {
 		return err
 	}
-	return object.Errorf(object.KindUnavailable,
-		"nothing was changed, because a partition did not respond in time: try again: %w", err)
+	return object.Errorf(object.KindUnavailable, "nothing was changed, because %w: try again: %w", errLostPrepare, err)
 }
 
 // decide commits the deciding entry. steps is for namespace.Finish.
