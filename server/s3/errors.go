@@ -116,7 +116,7 @@ func verdictOf(c code) verdict {
 	case codeInsufficientStorage:
 		return verdict{507, "No space left on device."}
 	case codeQuotaExceeded:
-		return verdict{507, "The bucket's quota does not allow this request. Unfinished uploads and removed files that are still open also take space."}
+		return verdict{507, "The bucket's quota does not allow this request."}
 	case codeInternal:
 		return verdict{500, "We encountered an internal error, please try again."}
 	case codeInvalidBucketName:
@@ -392,6 +392,9 @@ func describe(err error) (p problem, status int) {
 	v := verdictOf(p.Code)
 	if p.Message = v.message; p.Message == "" || p.Code == codeAccessDenied && (own != nil || signature != nil) { // S3 says there what is wrong
 		p.Message, p.Detail = p.Detail, ""
+	}
+	if p.Code == codeQuotaExceeded { // clients show only the message, and the detail names the limit
+		p.Message += " " + p.Detail
 	}
 	return p, v.status
 }

@@ -15,6 +15,7 @@ func TestFullQuotaIsNotAFullDisk(t *testing.T) {
 		if _, err := f.node.SetQuota(t.Context(), "box", replication.Quota{Bytes: 1000}); err != nil {
 			t.Fatal(err)
 		}
-		f.want(http.StatusInsufficientStorage, "PUT", "/box/big", strings.Repeat("x", 2000), "<Code>QuotaExceeded</Code>", "quota does not allow")
+		f.want(http.StatusInsufficientStorage, "PUT", "/box/big", strings.Repeat("x", 2000), "<Code>QuotaExceeded</Code>", "quota does not allow",
+			"--bytes)</Message>")
 	})
 }

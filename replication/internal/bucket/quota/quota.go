@@ -135,19 +135,26 @@ func (enf *Enforcer) Check(ctx context.Context, mut txn.Mutation, g Growth) erro
 	}
 }
 
-func errQuota(q control.Quota) error {
+// errQuota names the limits of which a change needs more than is left. If it fits in left, other writers
+// have reserved the rest of a limit that it needs.
+func errQuota(q control.Quota, need, left namespace.Usage) error {
 	simhook.Reach(simhook.QuotaRefused)
+	short := need.Over(left.Max(namespace.Usage{}))
+	if short == (namespace.Usage{}) {
+		short = need
+	}
+	short = short.Finished().Plus(short.Unfinished())
 	switch {
-	case q.Bytes == 0:
+	case q.Bytes == 0, q.Inodes != 0 && short.Bytes <= 0:
 		return object.Errorf(object.KindQuota,
-			"the bucket's quota of %d files and directories is used up: delete some, or raise the quota (bucketdb bucket quota)",
+			"the bucket's quota of %d files and directories is used up: delete some, or raise the quota (bucketdb bucket quota --files)",
 			q.Inodes)
-	case q.Inodes == 0:
+	case q.Inodes == 0, short.Inodes <= 0:
 		return object.Errorf(object.KindQuota,
-			"the bucket's quota of %d bytes would be exceeded: delete data, or raise the quota (bucketdb bucket quota)", q.Bytes)
+			"the bucket's quota of %d bytes would be exceeded: delete data, or raise the quota (bucketdb bucket quota --bytes)", q.Bytes)
 	}
 	return object.Errorf(object.KindQuota,
-		"the bucket's quota of %d bytes and %d files would be exceeded: delete data, or raise the quota (bucketdb bucket quota, which shows the usage of both)",
+		"the bucket's quotas of %d bytes and of %d files would both be exceeded: delete data, or raise them (bucketdb bucket quota)",
 		q.Bytes, q.Inodes)
 }
 

@@ -38,7 +38,7 @@ func (enf *Enforcer) chargeBySum(ctx context.Context, mut txn.Mutation, q contro
 		case need.Fits(left) && time.Since(d.arrived) < quotaWait:
 			err = background.Backoff(ctx, attempt)
 		default:
-			err = errQuota(q)
+			err = errQuota(q, need, left.Minus(others))
 		}
 		if err != nil {
 			return nil, err

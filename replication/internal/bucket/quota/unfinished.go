@@ -152,8 +152,11 @@ func (enf *Enforcer) dismissAmong(ctx context.Context, id object.PartitionID, fi
 
 // refusal returns the error for a demand that does not fit. free ignores grants.
 func (d *demand) refusal(t *tally, free namespace.Usage) error {
-	if d.need.Fits(free) || !d.need.Finished().Fits(t.left(d.quota)) {
-		return errQuota(d.quota)
+	if left := t.left(d.quota); !d.need.Finished().Fits(left) {
+		return errQuota(d.quota, d.need.Finished(), left)
+	}
+	if d.need.Fits(free) {
+		return errQuota(d.quota, d.need, t.reachable(d.quota))
 	}
 	simhook.Reach(simhook.QuotaRefused)
 	if owed := t.owed.UnfinishedBytes; owed > 0 {

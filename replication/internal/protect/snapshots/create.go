@@ -115,6 +115,9 @@ func (c *creation) cutWithRetries(ctx context.Context) (rec namespace.SnapshotRe
 		if err := c.begin(ctx); err != nil {
 			return rec, notCreated(err)
 		}
+		if err := c.checkQuota(ctx); err != nil { // other creations may have come first
+			return rec, err
+		}
 		if rec, err = c.cut(ctx, freezeTimeout<<attempt); err != nil {
 			c.endRecall(namespace.SnapshotRef{Bucket: c.root, ID: c.pending})
 		}

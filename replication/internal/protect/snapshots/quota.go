@@ -7,12 +7,16 @@ import (
 )
 
 // Retained returns the bytes that only a bucket's snapshots have, as Usage counts them.
-func (svc *Service) Retained(ctx context.Context, bucket string) (sum int64, err error) {
+func (svc *Service) Retained(ctx context.Context, bucket string) (int64, error) {
+	return svc.retained(ctx, bucket, false)
+}
+
+func (svc *Service) retained(ctx context.Context, bucket string, withGarbage bool) (sum int64, err error) {
 	list, err := svc.List(ctx, bucket)
 	if err != nil || len(list) == 0 {
 		return 0, err
 	}
-	bytes, err := svc.Usage(ctx, bucket)
+	bytes, err := svc.usage(ctx, bucket, withGarbage)
 	for _, s := range list {
 		sum += bytes[s.ID]
 		delete(bytes, s.ID) // on a mirror's target, a snapshot can have several names
@@ -27,7 +31,7 @@ func (c *creation) checkQuota(ctx context.Context) error {
 	if limit == 0 || c.forMirror { // a mirror frees what its earlier snapshot retains
 		return nil
 	}
-	retained, err := c.Retained(ctx, c.bucket)
+	retained, err := c.retained(ctx, c.bucket, true)
 	if err != nil || retained < limit {
 		return notCreated(err)
 	}

@@ -123,6 +123,11 @@ func (svc *Service) Any(ctx context.Context, bucket string) (found bool, err err
 // Usage returns, by snapshot ID, the bytes that each snapshot is the latest to have. Data counts once
 // it would otherwise have been reclaimed, a few seconds after it has left the bucket.
 func (svc *Service) Usage(ctx context.Context, bucket string) (map[uint64]int64, error) {
+	return svc.usage(ctx, bucket, false)
+}
+
+// usage is Usage. withGarbage adds the data that has yet to be reclaimed, at the cost of reading its records.
+func (svc *Service) usage(ctx context.Context, bucket string, withGarbage bool) (map[uint64]int64, error) {
 	_, root, err := svc.Paths.Root(ctx, bucket)
 	if err != nil {
 		return nil, err
@@ -132,12 +137,19 @@ func (svc *Service) Usage(ctx context.Context, bucket string) (map[uint64]int64,
 	err = svc.eachPartition(func(id object.PartitionID) error {
 		return svc.Coord.InView(ctx, id, func(v *namespace.View) error {
 			cuts, err := v.Cuts(root)
+			var pending map[uint64]int64
+			if err == nil && withGarbage {
+				pending, err = v.PendingRetention(root)
+			}
+			if err != nil {
+				return err
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			for _, cut := range cuts {
-				bytes[cut.ID] += cut.Bytes
+				bytes[cut.ID] += cut.Bytes + pending[cut.ID]
 			}
-			return err
+			return nil
 		})
 	})
 	return bytes, object.WithOp(err, "list snapshots", bucket, "")
