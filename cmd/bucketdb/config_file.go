@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 // parses them as it would on the command line: "id: 01" is not the number 1.
 type setting struct {
 	name   string
+	line   int
 	values []string // one, unless list is set
 	list   bool
 	null   bool
@@ -60,10 +62,13 @@ func readConfig(path string, known []string) (map[string]setting, error) {
 	for _, s := range list {
 		name := strings.ToLower(s.name)
 		if !slices.Contains(known, name) {
-			return nil, fmt.Errorf("%s: unknown setting %q; the settings are: %s", path, s.name, strings.Join(known, ", "))
+			if err := textfile.CheckYAMLSpaces(text); err != nil {
+				return nil, fmt.Errorf("config file %s: %w", path, err)
+			}
+			return nil, fmt.Errorf("%s: line %d: unknown setting %q; the settings are: %s", path, s.line, s.name, strings.Join(known, ", "))
 		}
 		if _, twice := settings[name]; twice {
-			return nil, fmt.Errorf("%s: %s is set twice", path, name)
+			return nil, fmt.Errorf("%s: line %d: %s is set twice", path, s.line, name)
 		}
 		settings[name] = s
 	}
@@ -92,17 +97,19 @@ func parseYAML(text []byte) (settings []setting, err error) {
 		if err := d.Decode(&doc); errors.Is(err, io.EOF) {
 			return settings, nil
 		} else if err != nil {
-			return nil, err
+			return nil, textfile.ExplainYAML(text, err)
 		}
 		root := doc.Content[0]
 		if root.Kind != yaml.MappingNode && root.ShortTag() != "!!null" {
-			return nil, fmt.Errorf(`line %d: write settings as "name: value", with a space after the colon`, root.Line)
+			return nil, cmp.Or(textfile.CheckYAMLSpaces(text),
+				fmt.Errorf(`line %d: write settings as "name: value", with a space after the colon`, root.Line))
 		}
 		for pair := range slices.Chunk(root.Content, 2) {
 			s, err := yamlSetting(pair[0].Value, pair[len(pair)-1])
 			if err != nil {
-				return nil, err
+				return nil, fmt.Errorf("line %d: %w", pair[0].Line, err)
 			}
+			s.line = pair[0].Line
 			settings = append(settings, s)
 		}
 	}
@@ -147,9 +154,9 @@ func parseTOML(text []byte) (settings []setting, err error) {
 		e := p.Expression()
 		key := e.Key()
 		key.Next()
-		s := setting{name: string(key.Node().Data)}
+		s := setting{name: string(key.Node().Data), line: p.Shape(key.Node().Raw).Start.Line}
 		if e.Kind != unstable.KeyValue || key.Next() {
-			return nil, errNested(s.name)
+			return nil, fmt.Errorf("line %d: %w", s.line, errNested(s.name))
 		}
 		s.number = e.Value().Kind == unstable.Integer || e.Value().Kind == unstable.Float
 		items := []*unstable.Node{e.Value()}
@@ -161,7 +168,7 @@ func parseTOML(text []byte) (settings []setting, err error) {
 		}
 		for _, item := range items {
 			if item.Kind == unstable.Array || item.Kind == unstable.InlineTable {
-				return nil, errNested(s.name)
+				return nil, fmt.Errorf("line %d: %w", s.line, errNested(s.name))
 			}
 			s.values = append(s.values, string(item.Data))
 		}
@@ -186,14 +193,16 @@ func parseJSON(text []byte) (settings []setting, err error) {
 		if err != nil {
 			return nil, err
 		}
+		line := 1 + bytes.Count(text[:d.InputOffset()], []byte("\n"))
 		var value json.RawMessage
 		if err := d.Decode(&value); err != nil {
 			return nil, err
 		}
 		s, err := jsonSetting(fmt.Sprint(name), value)
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("line %d: %w", line, err)
 		}
+		s.line = line
 		settings = append(settings, s)
 	}
 	return settings, nil

@@ -90,6 +90,7 @@ What --exclude matches is neither copied nor removed. A pattern without / matche
 depth ('*.tmp'), one with / a path from the top ('/build', 'docs/**/*.pdf'), and one that ends in /
 only directories. A file of --exclude-from has a pattern on each line, except for empty lines and
 those that begin with # or ;. Spaces at the end of a line are ignored, unless a \ precedes them.
+A negation (!PATTERN) is refused; write \! for a name that begins with !.
 
 Entries that cannot be read or written or that vanish, devices, FIFOs, sockets and names that TARGET
 cannot hold are reported and skipped, and the exit status is then 1.`,

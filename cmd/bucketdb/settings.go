@@ -56,7 +56,7 @@ func settleFlag(f *pflag.Flag, set *pflag.FlagSet, env lookupEnv, file map[strin
 	s, inFile := file[f.Name]
 	if inFile = inFile && !f.Changed; inFile {
 		if err := fromFile(f, set, s); err != nil {
-			return fmt.Errorf("%s: %s: %w", path, f.Name, err)
+			return fmt.Errorf("%s: line %d: %s: %w", path, s.line, f.Name, err)
 		}
 	}
 	defaultName := envName("default-" + f.Name)

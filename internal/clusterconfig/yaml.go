@@ -67,7 +67,11 @@ func Parse(raw []byte, k *Key) (*Document, error) {
 	if bytes.HasPrefix(raw, []byte("age-encryption.org/")) {
 		return Open(raw, k)
 	}
-	converted, err := toJSON(textfile.Decode(raw))
+	root, err := parseYAML(textfile.Decode(raw))
+	var converted []byte
+	if err == nil {
+		converted, err = toJSON(root)
+	}
 	if err != nil {
 		return nil, invalid("%s", strings.TrimPrefix(err.Error(), "yaml: "))
 	}
@@ -78,36 +82,45 @@ func Parse(raw []byte, k *Key) (*Document, error) {
 	if err := checkFormat(head.Format); err != nil {
 		return nil, err
 	}
-	d := New()
-	err = strictjson.Unmarshal(converted, d)
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return nil, invalid("a value in %s is of the type %s, but must be of the type %s: write numbers without a unit or quotes, and quote text that looks like one",
-			wrong.Field, wrong.Value, wrong.Type.Kind())
-	} else if err != nil {
-		return nil, invalid("%s", strings.TrimPrefix(err.Error(), "json: "))
-	}
-	if err := d.checkPlaceholders(); err != nil {
-		return nil, err
+	d, err := decodeFields(converted)
+	if err != nil {
+		return nil, withLines(root, err)
 	}
 	if d.Secrets != "" {
 		if err := d.openSecrets(k); err != nil {
 			return nil, err
 		}
 	}
-	return d, d.normalize()
+	return d, withLines(root, d.normalize())
 }
 
-func toJSON(text []byte) ([]byte, error) {
+func decodeFields(converted []byte) (*Document, error) {
+	d := New()
+	err := strictjson.Unmarshal(converted, d)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return nil, invalid("a value in %s is of the type %s, but must be of the type %s: write numbers without a unit or quotes, and quote text that looks like one",
+			wrong.Field, wrong.Value, wrong.Type.Kind())
+	} else if err != nil {
+		return nil, invalid("%s", strings.TrimPrefix(err.Error(), "json: "))
+	}
+	return d, d.checkPlaceholders()
+}
+
+func parseYAML(text []byte) (*yaml.Node, error) {
 	var root yaml.Node
 	documents := yaml.NewDecoder(bytes.NewReader(text))
 	if err := documents.Decode(&root); err == io.EOF {
 		return nil, errors.New("the file is empty")
 	} else if err != nil {
-		return nil, err
+		return nil, textfile.ExplainYAML(text, err)
 	} else if documents.Decode(new(yaml.Node)) != io.EOF {
 		return nil, errors.New("the file has more than one YAML document")
 	}
 	keepAsWritten(&root, false)
+	return &root, textfile.CheckYAMLSpaces(text)
+}
+
+func toJSON(root *yaml.Node) ([]byte, error) {
 	var tree any
 	if err := root.Decode(&tree); err != nil {
 		return nil, err

@@ -18,6 +18,9 @@ func (x *Exclusions) Set(pattern string) error {
 	if strings.Trim(pattern, "/") == "" || !doublestar.ValidatePattern(pattern) {
 		return fmt.Errorf("%q is not a valid pattern", pattern)
 	}
+	if strings.HasPrefix(strings.TrimSpace(pattern), "!") { // a negation to git, and part of a name to rsync
+		return fmt.Errorf(`%q would include files again, which sync does not support: narrow the other patterns, or write \! for a name that begins with !`, pattern)
+	}
 	if after, ok := strings.CutPrefix(pattern, "./"); ok {
 		pattern = "/" + after
 	}
@@ -54,6 +57,8 @@ func (x *Exclusions) AddFile(name, text string) (err error) {
 		case strings.TrimSpace(line) == "" || line[0] == '#' || line[0] == ';':
 		case strings.HasPrefix(line, "+ ") || strings.TrimSpace(line) == "!":
 			err = fmt.Errorf("%q is a rule of rsync that includes files, which sync does not support", line)
+		case strings.HasPrefix(line, "- !"):
+			err = x.Set(`\` + trimBlanks(line[len("- "):]))
 		default:
 			err = x.Set(trimBlanks(strings.TrimPrefix(line, "- ")))
 		}

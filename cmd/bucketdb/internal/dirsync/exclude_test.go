@@ -2,6 +2,7 @@ package dirsync
 
 import (
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -20,5 +21,21 @@ func TestExcludeFileIgnoresLineEndsAndTrailingBlanks(t *testing.T) {
 	}
 	if !(Exclusions{`a\ `}).match("a ") {
 		t.Error("a quoted space does not match")
+	}
+}
+
+func TestNegatedPatternIsRefused(t *testing.T) {
+	t.Parallel()
+	var x Exclusions
+	for _, line := range []string{"!keep.log", "  !keep.log", "! keep.log"} {
+		if err := x.AddFile("rules", "*.log\n"+line); err == nil || !strings.Contains(err.Error(), "rules, line 2") {
+			t.Errorf("%q: %v", line, err)
+		}
+	}
+	if x.Set("!keep.log") == nil {
+		t.Error("--exclude accepts a negation")
+	}
+	if err := x.AddFile("rules", "\\!a\n- !b"); err != nil || !x.match("!a") || !x.match("!b") {
+		t.Errorf("%q does not match names that begin with !: %v", x, err)
 	}
 }

@@ -1,0 +1,65 @@
+package textfile
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// oddSpace matches the characters that look like a space, or like nothing, and that YAML takes for text.
+const oddSpace = `([\x{a0}\x{2000}-\x{200b}\x{202f}\x{205f}\x{2060}\x{3000}\x{feff}])`
+
+var (
+	// misplacedSpace finds one in the indentation, or next to the colon of a name.
+	misplacedSpace = regexp.MustCompile(`^[ \t-]*` + oddSpace + `|^[^"'#:]*(?:` + oddSpace + ` *:|: *` + oddSpace + `)`)
+	indentingTab   = regexp.MustCompile(`^[ -]*\t`)
+	opensBlock     = regexp.MustCompile(`[:-] +[|>][-+0-9]*\s*(#.*)?$`)
+	lineEnd        = regexp.MustCompile(`\r\n?|\n`)
+)
+
+// CheckYAMLSpaces refuses a no-break space or the like where YAML needs a space. Text that is copied from a
+// web page has those, and often parses all the same, with other names and another structure.
+func CheckYAMLSpaces(text []byte) error {
+	for i, line := range structuralLines(text) {
+		if m := misplacedSpace.FindStringSubmatch(line); m != nil {
+			return fmt.Errorf("line %d has a no-break space or a similar character (%U): replace it with an ordinary space",
+				i+1, []rune(cmp.Or(m[1:]...))[0])
+		}
+	}
+	return nil
+}
+
+// ExplainYAML replaces an error of the YAML parser if its cause is a character that editors do not show,
+// or the fence around text that was pasted.
+func ExplainYAML(text []byte, err error) error {
+	if err := CheckYAMLSpaces(text); err != nil {
+		return err
+	}
+	var first int // the parser names the line of the cause, an earlier one, or none
+	_, _ = fmt.Sscanf(err.Error(), "yaml: line %d", &first)
+	for i, line := range structuralLines(text) {
+		if strings.HasPrefix(line, "```") {
+			return fmt.Errorf("line %d is the fence of a Markdown code block: remove it", i+1)
+		}
+		if i+1 >= first && indentingTab.MatchString(line) {
+			return fmt.Errorf("line %d is indented with a tab, which YAML does not allow: use spaces", i+1)
+		}
+	}
+	return err
+}
+
+// structuralLines splits YAML into lines, and empties those of block scalars, which may hold any text.
+func structuralLines(text []byte) []string {
+	lines := lineEnd.Split(string(text), -1)
+	inBlock, outer := false, 0
+	for i, line := range lines {
+		indent := len(line) - len(strings.TrimLeft(line, " "))
+		if inBlock && (indent > outer || indent == len(line)) {
+			lines[i] = ""
+		} else {
+			inBlock, outer = opensBlock.MatchString(line), indent
+		}
+	}
+	return lines
+}
