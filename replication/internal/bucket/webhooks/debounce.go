@@ -94,7 +94,8 @@ func (dp *Dispatcher) noticeFor(ctx context.Context, f *namespace.Unsettled) (no
 		e, err := dp.Paths.Entry(ctx, p.Dir, p.Name, false, nil)
 		if err != nil || e == nil || e.Inode != f.ID {
 			// A recent rename may not have recorded the new name yet.
-			if isRecent(f.Ctime, dp.Cluster.Now().UnixNano(), 8*dp.Outboxes.QuietPeriod.Load()) {
+			now, grace := dp.Cluster.Now().UnixNano(), 8*dp.Outboxes.QuietPeriod.Load()
+			if isRecent(f.Ctime, now, grace) && isRecent(f.Since, now, grace+int64(maxDebounce)) {
 				notice = namespace.Notice{}
 			}
 			return err
@@ -111,7 +112,8 @@ func (dp *Dispatcher) noticeFor(ctx context.Context, f *namespace.Unsettled) (no
 	return notice, types.IgnoreStale(err)
 }
 
-// addLinks adds the events for the other names that a file remembers. A write changes them all.
+// addLinks adds the events for the other names that a file remembers. A write changes them all. They also
+// stand in for a watched name that the file has lost while its bucket had no webhook.
 func (dp *Dispatcher) addLinks(ctx context.Context, notice *namespace.Notice) error {
 	if !dp.Cluster.Uses(formats.LinkEvents) {
 		return nil
@@ -121,7 +123,7 @@ func (dp *Dispatcher) addLinks(ctx context.Context, notice *namespace.Notice) er
 		names, err = v.Hints(notice.Inode)
 		return err
 	})
-	if err != nil || len(names) < 2 {
+	if err != nil || len(names) < 2 && notice.Key != "" {
 		return err
 	}
 	all := []namespace.Notice{*notice}

@@ -3,6 +3,7 @@ package webhooks
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,12 +48,30 @@ func For(h *types.Webhook, p *paths.Location, isDir bool, event string, obj name
 }
 
 // mayHaveWebhook cheaply reports whether dir may be in a bucket with a webhook.
-func (nt *Notifier) mayHaveWebhook(ctx context.Context, dir object.InodeID) (bool, error) {
+func (nt *Notifier) mayHaveWebhook(ctx context.Context, dir object.InodeID) (may bool, err error) {
 	if !nt.Cluster.HasWebhooks() {
 		return false, nil
 	}
-	bucket, err := nt.Paths.ChargedBucket(ctx, dir)
-	return bucket == 0 || bucket == object.RootInode || nt.Cluster.Webhook(bucket) != nil, err
+	err = nt.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) error {
+		i, err := v.Inode(dir)
+		if err == nil {
+			may, err = nt.mayBeReported(v, i)
+		}
+		return err
+	})
+	return may, err
+}
+
+// mayBeReported reports whether an inode may be in a bucket with a webhook. Its labels lag behind the move
+// of a directory above it. For that time, the partition marks the buckets that the move concerns.
+func (nt *Notifier) mayBeReported(v *namespace.View, i *object.Inode) (bool, error) {
+	hasWebhook := func(bucket object.InodeID) bool { return nt.Cluster.Webhook(bucket) != nil }
+	labels := i.Labels()
+	if i.Home() == 0 || i.Home() == object.RootInode || slices.ContainsFunc(labels, hasWebhook) {
+		return true, nil
+	}
+	marks, err := v.Marks()
+	return slices.ContainsFunc(labels, marks.IsMoving) && slices.ContainsFunc(marks.Buckets, hasWebhook), err
 }
 
 // Locate returns the location of a name in dir, or nil if its bucket has no webhook. It returns
@@ -108,6 +127,49 @@ func (nt *Notifier) Watch(ctx context.Context, ino, dir object.InodeID, name str
 	}
 	_, err = nt.Coord.Apply(ctx, ino.Partition(), &namespace.Command{Watch: &namespace.Watch{Inode: ino, At: at}})
 	return types.IgnoreStale(err)
+}
+
+// WatchByHints precedes a write to files of one partition by their IDs. A mount names a file when it opens
+// it, but only if the bucket has a webhook by then. So a file without such a name gets one of its path hints.
+func (nt *Notifier) WatchByHints(ctx context.Context, files ...object.InodeID) error {
+	if len(files) == 0 || !nt.Cluster.HasWebhooks() || txn.IsMirror(ctx) {
+		return nil
+	}
+	id := files[0].Partition()
+	for hint := 0; ; hint++ { // the entry ignores a name that no longer leads to its file
+		var watches []namespace.Watch
+		err := nt.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
+			watches, err = nt.missingWatches(v, files, hint)
+			return err
+		})
+		if err != nil || len(watches) == 0 {
+			return err
+		}
+		for _, w := range watches {
+			if _, err := nt.Coord.Apply(txn.ForHolder(ctx), id, &namespace.Command{Watch: &w}); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// missingWatches returns a Watch, with the hint at an index, for each file that needs one.
+func (nt *Notifier) missingWatches(v *namespace.View, files []object.InodeID, hint int) (watches []namespace.Watch, _ error) {
+	for _, id := range files {
+		file, err := v.HintedInode(id)
+		if err != nil {
+			return nil, err
+		}
+		if file == nil || file.At != nil || file.Type != object.TypeRegular || file.Names() == 0 || hint >= len(file.Hints) {
+			continue
+		}
+		if may, err := nt.mayBeReported(v, file.Inode); err != nil {
+			return nil, err
+		} else if may {
+			watches = append(watches, namespace.Watch{Inode: id, At: file.Hints[hint]})
+		}
+	}
+	return watches, nil
 }
 
 // LocateTimeout bounds the search for the key of a file.

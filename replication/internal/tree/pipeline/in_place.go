@@ -46,6 +46,9 @@ func (a *attempt) commitInPlace(ctx context.Context, mut txn.Mutation, s *Step) 
 	c, id := s.Change, s.Change.Inode.Partition()
 	cmd := &namespace.Command{Splice: c.Splice, SetAttr: c.SetAttr, SetXattr: c.SetXattr, Draft: c.Draft}
 	if s.Key == nil && (createsVersion(cmd) || c.Publish != nil && !c.Publish.Discard) {
+		if err := a.Notices.WatchByHints(ctx, c.Inode); err != nil {
+			return nil, err
+		}
 		if mut, err = a.retainBefore(ctx, mut, c); err != nil {
 			return nil, err
 		}

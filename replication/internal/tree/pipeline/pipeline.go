@@ -129,6 +129,9 @@ func (a *attempt) commit(ctx context.Context, mut txn.Mutation, steps []Step) (*
 		}
 		mut = spending
 	}
+	if err := a.Notices.WatchByHints(ctx, filledFiles(steps)...); err != nil {
+		return nil, err
+	}
 	pl, err := a.resolve(ctx, mut, steps)
 	if err != nil {
 		return nil, err

@@ -179,3 +179,13 @@ func (s *Step) transitionsOfMove(to transition) []transition {
 	to.wasDir = to.wasDir || from.wasDir && rn.Other == nil
 	return []transition{to, from}
 }
+
+// filledFiles returns the files to which steps of a batch give their content.
+func filledFiles(steps []Step) (files []object.InodeID) {
+	for i := range steps {
+		if fill := steps[i].Fill; fill != nil {
+			files = append(files, fill.Inode)
+		}
+	}
+	return files
+}
