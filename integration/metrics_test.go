@@ -27,6 +27,7 @@ func TestMetricsCatalogue(t *testing.T) {
 	sh(t, m.Dir, `mkdir box && echo hello > box/f`)
 	cli(t, n, "mb", "copy")
 	cli(t, n, "mb", "unmirrored")
+	cli(t, n, "bucket", "webhook", "unmirrored", n.URL())
 	cli(t, n, "remote", "add", "here", "--endpoint", n.URL())
 	cli(t, n, "mirror", "add", "box", "here/copy")
 	shown := metricLines(t, sh(t, m.Dir, `curl -sS --fail-with-body "$1/metrics"`, n.URL()))

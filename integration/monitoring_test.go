@@ -30,6 +30,7 @@ func TestEcosystemMonitoring(t *testing.T) {
 
 	n := startNode(t)
 	cli(t, n, "mb", "box")
+	cli(t, n, "bucket", "webhook", "box", n.URL())
 	listen, err := harness.FreeAddress()
 	check(t, err)
 	sh(t, dir, `cp "$1"/alerts.yaml . && sed "s/127.0.0.1:9080/$2/; s/15s/1s/g" "$1"/prometheus.yaml >prometheus.yaml`, from, n.API)

@@ -67,6 +67,8 @@ func (n *Node) jobTable() []jobs.Job {
 			Tasks: tasks{n.gc.SweepTask(), n.rename.RecordTask(), n.snapshots.AbortTask()}},
 		{Name: "upgrade", Summary: "Finishes an upgrade when that is due", Required: "use 'bucketdb cluster upgrade hold'", Tasks: tasks{n.upgrade.Task()}},
 		{Name: "vacuum", Summary: "Removes empty implicit directories and the last records of deleted buckets", Tasks: tasks{n.vacuum.Task()}},
+		{Name: jobs.WebhookQueues, Summary: "Queues the events of written files, and drops events beyond the limits",
+			Required: "events would fill the metadata disks; pause webhooks to stop their delivery"},
 		{Name: jobs.Webhooks, Summary: "Delivers events to webhooks", Unit: "events"},
 	}
 }
@@ -91,6 +93,9 @@ func (n *Node) FailingJobs() []string {
 	failing, _ := n.jobs.Names()
 	return failing
 }
+
+// FailingWebhooks reports, for each bucket with a webhook, whether it keeps failing to take this node's events.
+func (n *Node) FailingWebhooks() map[string]bool { return n.outbox.Failing() }
 
 // PauseJob is as api.Client.PauseJob.
 func (n *Node) PauseJob(ctx context.Context, name string, pause bool) (api.Jobs, error) {

@@ -40,7 +40,8 @@ func (n *Node) startPartitionTasks() {
 	for _, p := range n.coord.Partitions()[n.looping:] {
 		n.startTask(jobs.Garbage, n.gc.Task(p))
 		n.startTask(jobs.Webhooks, n.outbox.DeliverTask(p))
-		n.startTask(jobs.Webhooks, n.outbox.DebounceTask(p))
+		n.startTask(jobs.WebhookQueues, n.outbox.DebounceTask(p))
+		n.startTask(jobs.WebhookQueues, n.outbox.TrimTask(p))
 		n.looping++
 	}
 }

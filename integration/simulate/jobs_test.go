@@ -236,14 +236,14 @@ func TestSplitsAreLoggedAndCounted(t *testing.T) {
 	})
 }
 
-func TestJobsFailForAsLongAsTheirCauseLasts(t *testing.T) {
+func TestWebhookJobShowsAReceiversErrorWithoutFailing(t *testing.T) {
 	withSite(t, simcluster.Options{Nodes: 1}, func(s *site) {
 		_, err := s.client.SetWebhook(s.ctx, "box", api.Webhook{URL: "http://" + s.Nodes[0].API + "/nowhere?token=hidden"})
 		s.must(err)
 		s.put("file", 3)
 		time.Sleep(jobs.FailingAfter + time.Minute)
 		s.await(jobs.Webhooks, func(j api.Job) bool {
-			return j.State == api.JobFailing && j.Backlog == 3 && strings.Contains(j.LastError, "bucket box") && !strings.Contains(j.LastError, "hidden")
+			return j.State == api.JobIdle && j.Failures == 0 && j.Backlog == 3 && strings.Contains(j.LastError, "bucket box") && !strings.Contains(j.LastError, "hidden")
 		})
 		_, err = s.client.SetWebhook(s.ctx, "box", api.Webhook{})
 		s.must(err)

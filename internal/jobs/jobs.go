@@ -29,13 +29,14 @@ type Job struct {
 
 // The jobs that code outside their table refers to.
 const (
-	Garbage     = "garbage"
-	Lifecycle   = "lifecycle"
-	MirrorRoles = "mirror-roles"
-	Mirrors     = "mirrors"
-	Packs       = "packs"
-	Schedules   = "snapshot-schedules"
-	Webhooks    = "webhooks"
+	Garbage       = "garbage"
+	Lifecycle     = "lifecycle"
+	MirrorRoles   = "mirror-roles"
+	Mirrors       = "mirrors"
+	Packs         = "packs"
+	Schedules     = "snapshot-schedules"
+	WebhookQueues = "webhook-queues"
+	Webhooks      = "webhooks"
 )
 
 // Task is a part of a job. It needs Every, and either Run or Step.
@@ -144,6 +145,15 @@ func (r *Runner) Lookup(name string) (Job, error) {
 		return Job{}, err
 	}
 	return j.Job, nil
+}
+
+// ShowError makes err the last error of a job without failing its run, for a cause outside the cluster.
+func (r *Runner) ShowError(name string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if j, _ := r.find(name); j != nil {
+		j.history.LastError, j.history.LastErrorAt = errorText(err), time.Now()
+	}
 }
 
 // CheckResumed fails with KindConflict if an operator has paused a job, and like Lookup.

@@ -166,8 +166,7 @@ func (t *task) end(info *run, next time.Duration, err error) (report bool) {
 		t.succeeded = now
 		t.serve(info.requests, "")
 	default:
-		text := strings.ReplaceAll(err.Error(), "\n", "; ")
-		f.first, f.last, f.text = cmp.Or(f.first, now), now, strings.ToValidUTF8(text[:min(len(text), maxErrorBytes)], "")
+		f.first, f.last, f.text = cmp.Or(f.first, now), now, errorText(err)
 		if report = now.Sub(f.logged) >= logEvery; report {
 			f.logged = now
 		}
@@ -195,4 +194,10 @@ func (t *task) serve(requests int, failure string) {
 		t.job.history.Request, t.job.history.RequestError = api.JobRequestFailed, failure
 	}
 	t.served = requests
+}
+
+// errorText returns an error as one line of bounded length.
+func errorText(err error) string {
+	text := strings.ReplaceAll(err.Error(), "\n", "; ")
+	return strings.ToValidUTF8(text[:min(len(text), maxErrorBytes)], "")
 }

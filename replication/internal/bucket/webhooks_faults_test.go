@@ -101,7 +101,7 @@ func TestOutboxIsBoundedWhileDeliveryIsPaused(t *testing.T) {
 			MustPut(t, n, fmt.Sprint(i), nil)
 		}
 		NewFile(t, n, BoxRoot(t, n), "mounted", "1")
-		time.Sleep(15 * time.Second)
+		time.Sleep(20 * time.Second)
 		if got := n.Parts.Outbox.Status(); got != (webhooks.Status{Waiting: 2, Dropped: count - 1}) {
 			t.Fatalf("during the pause: %+v", got)
 		}
@@ -122,10 +122,14 @@ func TestDeadReceiverFailsOnlyItsOwnWebhook(t *testing.T) {
 		if failing, attempts := n.FailingJobs(), n.Parts.Outbox.Status().Failed; len(failing) > 0 || attempts > 20 {
 			t.Errorf("after %d attempts, these jobs fail: %q", attempts, failing)
 		}
-		//1
+		if got := n.FailingWebhooks(); len(got) != 1 || !got["box"] {
+			t.Errorf("with a dead receiver: %v", got)
+		}
 		r.Down.Store(false)
 		time.Sleep(2 * time.Minute)
 		r.Wait(t, "ObjectCreated:Put key 0")
-		//2
+		if got := n.FailingWebhooks(); len(got) != 1 || got["box"] {
+			t.Errorf("after its return: %v", got)
+		}
 	})
 }

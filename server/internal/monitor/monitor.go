@@ -22,6 +22,7 @@ import (
 // Node is what the package uses of the node.
 type Node interface {
 	DelegationStats() replication.DelegationStats
+	FailingWebhooks() map[string]bool
 	LocalJobs() []api.Job
 	Status(ctx context.Context) (replication.Status, error)
 	Users(ctx context.Context) (*control.Users, error)
@@ -119,6 +120,7 @@ func (collector) Describe(out chan<- *prometheus.Desc) {
 	emitStatus(send, replication.Status{Stored: replication.Stored{ChunkBytes: 1}}) // so that none is omitted
 	emitDelegations(send, replication.DelegationStats{})
 	emitJobs(send, []api.Job{{}})
+	emitFailingWebhooks(send, map[string]bool{"": false})
 }
 
 // Collect implements prometheus.Collector.
@@ -131,6 +133,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	collect := func(m prometheus.Metric) { out <- m }
 	emitDelegations(collect, node.DelegationStats())
 	emitJobs(collect, node.LocalJobs())
+	emitFailingWebhooks(collect, node.FailingWebhooks())
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	if st, err := node.Status(ctx); err != nil {
@@ -166,6 +169,14 @@ func emitDelegations(e emitter, stats replication.DelegationStats) {
 	e.counter("delegation_grants_total", int64(stats.Grants), "Directories that this node has delegated to mounts.")
 	e.counter("delegation_recalls_total", int64(stats.Recalls), "Delegations that this node has recalled.")
 	e.gauge("delegated_inodes", int64(stats.Inodes), "Directories and files that this node has delegated now.")
+}
+
+func emitFailingWebhooks(e emitter, buckets map[string]bool) {
+	values := map[string]uint64{}
+	for name, failing := range buckets {
+		values[name] = uint64(oneIf(failing))
+	}
+	e.gauges("webhook_failing", "bucket", values, "1 if a bucket's receiver has failed to take an event from this node for five minutes.")
 }
 
 func emitMirrors(e emitter, mirrors []api.Mirror) {

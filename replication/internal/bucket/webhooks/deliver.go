@@ -49,6 +49,8 @@ type Deps struct {
 type Dispatcher struct {
 	Deps
 	Outboxes Outboxes
+	// failing maps the outboxID of each receiver that keeps failing to its bucket's name.
+	failing sync.Map
 }
 
 // New returns a dispatcher. Close it after its goroutines have ended.
@@ -87,7 +89,7 @@ const (
 	maxEventAge = 3 * 24 * time.Hour
 	// maxCursors bounds Outboxes.cursors, which also has entries for deleted buckets.
 	maxCursors = 1 << 14
-	// maxRound bounds a round, because the limits above are enforced only when one begins.
+	// maxRound bounds a round, because deferred keys are tried again only when one begins.
 	maxRound = time.Minute
 )
 
@@ -194,7 +196,9 @@ func (dp *Dispatcher) DeliverTask(p *txn.Partition) jobs.Task {
 // deliverBucket delivers a bucket's events until none is pending or leadership is lost.
 func (dp *Dispatcher) deliverBucket(p *txn.Partition, bucket object.InodeID) {
 	r, requested := round{deferred: map[string]time.Time{}}, false
-	dp.Jobs.Work(dp.Background.Context(), jobs.Webhooks, jobs.Task{Every: maxBackoff, Retry: minBackoff,
+	receiver := receiverHealth{dp: dp, box: outboxID{p.ID, bucket}}
+	defer receiver.reset()
+	dp.Jobs.Work(dp.Background.Context(), jobs.Webhooks, jobs.Task{Every: maxBackoff, Retry: minBackoff, OnSuspend: receiver.reset,
 		Step: func(ctx context.Context) (time.Duration, error) {
 			if jobs.Requested(ctx) && !requested {
 				r = round{deferred: map[string]time.Time{}}
@@ -206,7 +210,7 @@ func (dp *Dispatcher) deliverBucket(p *txn.Partition, bucket object.InodeID) {
 			} else if isEventError(err) {
 				next = cmp.Or(next, minBackoff)
 			}
-			return next, err
+			return receiver.observe(ctx, next, err)
 		}})
 }
 
@@ -234,7 +238,7 @@ func (dp *Dispatcher) deliverBatch(ctx context.Context, p *txn.Partition, bucket
 	if first {
 		after = dp.Outboxes.cursor(outboxID{p.ID, bucket})
 	}
-	list, count, err := dp.pending(p, bucket, after)
+	list, _, err := dp.pending(p, bucket, after)
 	switch {
 	case err != nil || len(list) == 0 && first:
 		return 0, cmp.Or(err, jobs.ErrDone)
@@ -251,15 +255,6 @@ func (dp *Dispatcher) deliverBatch(ctx context.Context, p *txn.Partition, bucket
 			return 0, err
 		}
 		return 0, dp.remove(p, bucket, list)
-	}
-	if old := countOverdue(list, count, dp.Outboxes.MaxPending.Load(), dp.Cluster.Earliest()); first && old > 0 {
-		if err = dp.remove(p, bucket, list[:old]); err == nil {
-			dp.Outboxes.dropped.Add(int64(old))
-			dp.Log.Error("dropped events that the bucket's webhook did not accept", "bucket", h.Name, "events", old,
-				"waiting", count-int64(old))
-			return jobs.Now, jobs.ErrSkipped
-		}
-		return 0, err
 	}
 	if err := dp.readBacklogs(p, bucket, &r.backlogs); err != nil {
 		return 0, err
@@ -340,15 +335,6 @@ func (dp *Dispatcher) pending(
 	return list, count, err
 }
 
-// countOverdue returns how many leading events to drop because they are too old, or because count,
-// the number pending, exceeds limit.
-func countOverdue(list []namespace.Posted, count, limit int64, now time.Time) (old int) {
-	for old < len(list) && (count-int64(old) > limit || now.UnixNano()-list[old].Time > int64(maxEventAge)) {
-		old++
-	}
-	return old
-}
-
 // remove deletes events from the outbox, even if the job is being paused.
 func (dp *Dispatcher) remove(p *txn.Partition, bucket object.InodeID, list []namespace.Posted) error {
 	ids := make([]namespace.NoticeID, len(list))
@@ -406,6 +392,9 @@ func (dp *Dispatcher) sendBatch(
 					dp.Outboxes.failed.Add(1)
 				}
 				failed = fmt.Errorf("the webhook of bucket %s did not receive an event for %q: %w", h.Name, key, err)
+				if !errors.Is(err, errNoKey) {
+					failed = receiverError{failed, h.Name}
+				}
 				unreachable = unreachable || !isEventError(err)
 				r.deferred[key] = retryTime(&list[i], dp.Cluster.Now())
 				mu.Unlock()
