@@ -259,8 +259,8 @@ func (s *site) purge(bucket, prefix string) error {
 		for _, v := range slices.Backward(versions) {
 			if key := string(v.Object.Key); strings.HasSuffix(key, "/") {
 				err = ignoring(s.admin.Delete(s.ctx, bucket, key, api.Conditions{}), object.KindNotEmpty)
-			} else if bucket == vault {
-				err = s.deleteRetained(key, v.ID)
+			} else if bucket == vault || bucket == dated {
+				err = s.deleteRetained(bucket, key, v.ID)
 			} else {
 				err = s.admin.DeleteVersion(s.ctx, bucket, key, v.ID)
 			}

@@ -131,10 +131,13 @@ var nodeFaults = []action[nodeFault]{
 		}
 		return func() {}
 	}}},
-	{"wrong-clocks", nodeFault{impact: harmless, strike: func(n *nemesis, _ *site, node *simcluster.Node) func() {
+	{"wrong-clocks", nodeFault{impact: harmless, strike: func(n *nemesis, s *site, node *simcluster.Node) func() {
 		// Leases tolerate clocks that differ by an eighth. The rate stays for the later faults.
 		node.Host.SetClockRate(0.95 + 0.1*n.rng.Float64())
-		node.Host.SetWallClockAhead(upTo(n.rng, 2*time.Hour) - time.Hour)
+		if n.has(wrongDates) { // the timekeeper sets the dates
+			return func() {}
+		}
+		node.Host.SetWallClockAhead(s.ownSkew(n.rng, node))
 		return func() { node.Host.SetWallClockAhead(0) }
 	}}},
 }

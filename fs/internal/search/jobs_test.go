@@ -197,7 +197,7 @@ func (j *job) expire() bool {
 			break
 		}
 	}
-	if !j.timeline.isUnsettled(start) {
+	if !j.timeline.isUnsettled(start) && !j.timeline.hasHad(start, wrongDates) { // a node in doubt deletes nothing
 		j.want("a lifecycle rule has not deleted exactly its objects", &want, keeps)
 	}
 	return true

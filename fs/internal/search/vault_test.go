@@ -41,19 +41,25 @@ func (s *site) openVault() error {
 	}
 	_, err := s.admin.SetEncryption(s.ctx, vault, true)
 	if err == nil {
-		_, err = s.admin.SetVersioning(s.ctx, vault, true)
+		err = s.lockForADay(vault)
 	}
+	if err == nil {
+		_, err = s.admin.SetMountRetention(s.ctx, vault, true)
+	}
+	return err
+}
+
+// lockForADay gives a bucket object lock, with a default retention that the leak check can bypass.
+func (s *site) lockForADay(name string) error {
+	_, err := s.admin.SetVersioning(s.ctx, name, true)
 	if err != nil {
 		return err
 	}
 	retention := &s3types.DefaultRetention{Mode: s3types.ObjectLockRetentionModeGovernance, Days: new(int32(1))}
-	_, err = s.gateway.sdk.PutObjectLockConfiguration(s.ctx, &s3.PutObjectLockConfigurationInput{Bucket: new(vault),
+	_, err = s.gateway.sdk.PutObjectLockConfiguration(s.ctx, &s3.PutObjectLockConfigurationInput{Bucket: &name,
 		ObjectLockConfiguration: &s3types.ObjectLockConfiguration{ObjectLockEnabled: s3types.ObjectLockEnabledEnabled,
 			Rule: &s3types.ObjectLockRule{DefaultRetention: retention}}}, s.gateway.anyNode)
-	if err = fromS3(err); err == nil {
-		_, err = s.admin.SetMountRetention(s.ctx, vault, true)
-	}
-	return err
+	return fromS3(err)
 }
 
 // deposit moves a new file into the vault, alone or with its directory. Its content must be encrypted there,
@@ -106,9 +112,9 @@ func (s *site) displace(rng *rand.Rand, key string, file object.InodeID) (err er
 	return err
 }
 
-// deleteRetained deletes a version in the vault despite its retention.
-func (s *site) deleteRetained(key, id string) error {
+// deleteRetained deletes a version despite its retention.
+func (s *site) deleteRetained(bucket, key, id string) error {
 	_, err := s.gateway.sdk.DeleteObject(s.ctx,
-		&s3.DeleteObjectInput{Bucket: new(vault), Key: &key, VersionId: &id, BypassGovernanceRetention: new(true)}, s.gateway.anyNode)
+		&s3.DeleteObjectInput{Bucket: &bucket, Key: &key, VersionId: &id, BypassGovernanceRetention: new(true)}, s.gateway.anyNode)
 	return fromS3(err)
 }

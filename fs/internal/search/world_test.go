@@ -143,6 +143,7 @@ func (w *world) simulate(t *testing.T) {
 	operator.Go(func() { w.changeSites(operating) })
 	operator.Go(func() { w.hoard(operating) })
 	operator.Go(func() { w.archive(operating) })
+	operator.Go(func() { w.misdate(operating) })
 	operator.Go(func() { w.overeat(operating) })
 	operator.Go(func() { w.limitRates(operating) })
 	operator.Go(func() { w.disturbUpkeep(operating) })
