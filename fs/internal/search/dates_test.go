@@ -41,6 +41,9 @@ func (w *world) misdate(operating context.Context) {
 	}
 	for work(); operating.Err() == nil; work() {
 		node, ahead := pick(rng, s.nodes()...), pick(rng, -3650*day, -20*day, 20*day, 365*day)
+		if w.has(mirrors) && w.has(loneNode) { // the other site refuses a lone node that has started in the future
+			ahead = -ahead.Abs()
+		}
 		w.note("FAULT begins", "fault", wrongDates, "at", node.Name, "days", int64(ahead/day))
 		end := s.timeline.begin(string(wrongDates), nil, unnoticed)
 		node.Host.SetWallClockAhead(ahead)

@@ -437,3 +437,22 @@ func TestPromotedTargetReportsASourceThatStillSends(t *testing.T) {
 		target.await("the end of the report", func(m api.Mirror) bool { return !m.Failing })
 	})
 }
+
+func TestMirrorSignsByTheTrustedTime(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		source, target := newPair(t, single)
+		source.addMirror()
+		source.awaitSent()
+		for _, n := range slices.Concat(source.Nodes, target.Nodes) {
+			n.Host.SetWallClockAhead(time.Hour)
+			Must(t, n.Store().ConfirmClock(n.Host.WallClock()))
+		}
+		source.Nodes[0].Host.SetWallClockAhead(0) // which is now an hour behind
+		_, err := source.node().Put(t.Context(), bucket, "later", strings.NewReader("x"), replication.PutOptions{Size: 1})
+		Must(t, err)
+		Eventually(t, "the file to arrive", func() error {
+			_, err := target.node().Stat(t.Context(), bucket, "later")
+			return err
+		})
+	})
+}

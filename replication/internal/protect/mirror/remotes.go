@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"crypto/x509"
+	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
@@ -86,7 +87,7 @@ func (svc *Service) connect(r namespace.Remote, retryFor time.Duration) (*api.Cl
 		o.AnswerTimeout = 4 * probeFor
 	}
 	if r.AccessKey != "" {
-		o.Authorize = api.Credentials{AccessKey: r.AccessKey, SecretKey: r.SecretKey}.Authorize()
+		o.Authorize = svc.authorizeAs(api.Credentials{AccessKey: r.AccessKey, SecretKey: r.SecretKey})
 	}
 	if r.CA != "" {
 		if o.RootCAs = x509.NewCertPool(); !o.RootCAs.AppendCertsFromPEM([]byte(r.CA)) {
@@ -152,4 +153,15 @@ func (svc *Service) Remotes(ctx context.Context) (list []api.Remote, err error) 
 		return err
 	})
 	return list, err
+}
+
+// tokenLife is that of a client's own tokens, which a remote that doubts its date still accepts.
+const tokenLife = 17 * time.Minute
+
+// authorizeAs is Credentials.Authorize by the trusted time, so that a wrong clock stops no mirror.
+func (svc *Service) authorizeAs(c api.Credentials) func(*http.Request) error {
+	return func(r *http.Request) error {
+		r.Header.Set("Authorization", "Bearer "+c.Token(time.Unix(0, svc.now()).Add(tokenLife)))
+		return nil
+	}
 }
