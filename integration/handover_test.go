@@ -98,6 +98,38 @@ func TestHandoverContinuesAListing(t *testing.T) {
 	})
 }
 
+func TestListingOmitsItsOwnOutputAcrossHandovers(t *testing.T) {
+	n := startNode(t)
+	eitherWay(t, func(t *testing.T, replace func(keptMount)) {
+		m := keep(t, mount(t, n, ownBucket(t, n)))
+		want := strings.Fields(sh(t, m.Dir, "touch f{10..69}; ls"))
+		dir, buf := openUntilEnd(t, m.Dir, 0), make([]byte, 1000)
+		var got []string
+		for len(got) <= len(want) {
+			size, err := unix.Getdents(int(dir.Fd()), buf)
+			if check(t, err); size == 0 {
+				break
+			}
+			_, _, names := unix.ParseDirent(buf[:size], -1, nil)
+			for i, name := range names {
+				if i == len(names)-1 { // the successor adds a name before it has listed any
+					replace(m)
+				}
+				check(t, os.Rename(m.Dir+"/"+name, m.Dir+"/seen_"+name))
+			}
+			got = append(got, names...)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("the listing has %q", got)
+		}
+		_, err := dir.Seek(0, 0)
+		check(t, err)
+		if names, err := dir.Readdirnames(0); err != nil || len(names) != len(want) {
+			t.Errorf("after a rewind it has %q: %v", names, err)
+		}
+	})
+}
+
 func lockByte(f *os.File, cmd int, kind int16, at int64) error {
 	for {
 		if err := unix.FcntlFlock(f.Fd(), cmd, &unix.Flock_t{Type: kind, Start: at, Len: 1}); err != unix.EINTR {

@@ -180,7 +180,7 @@ func New(t Target, o Options) *Client {
 	}
 	c.atimes = &atimeBatcher{off: o.ReadOnly || o.NoAtime, strict: o.StrictAtime, ops: c.Ops, send: c.sendAtimes, log: o.Log,
 		sending: make(chan struct{}, 1), pending: map[object.InodeID]api.Access{}}
-	c.dirs = &dirLister{source: c.Pipeline, additions: newAdditions(), cache: c.Cache, memory: membuf.NewLimiter(o.MemoryBytes / 16),
+	c.dirs = &dirLister{source: c.Pipeline, additions: newAdditions(o.Journal), cache: c.Cache, memory: membuf.NewLimiter(o.MemoryBytes / 16),
 		positions: newPositions(o.MemoryBytes / 16), journal: o.Journal}
 	c.Versions = &history.Versions{Backend: b, Drain: c.Pipeline.Drain}
 	if source, ok := b.(history.Source); ok {

@@ -2,40 +2,61 @@ package client
 
 import (
 	"context"
-	"hash/maphash"
+	"crypto/sha256"
+	"encoding/binary"
 	"slices"
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // A listing is fetched in the order of its names, so a program that makes a later name for each entry
 // would never reach the end. A listing therefore omits the names that this client adds after its first
 // page. POSIX leaves open whether they appear.
+//
+// The journal has those names too. A successor fetches the current page again, even if that is the last.
+// So with a journal, a listing is unfinished until the program has read its end.
 
-// maxAdditions bounds the names that one listing omits. Each takes about 16 bytes.
+// maxAdditions bounds the names that one listing omits. Each takes about 16 bytes, and 11 in the journal.
 const maxAdditions = 1 << 20
+
+// hashesPerRecord fills a cell of 256 bytes. Each addition rewrites one record.
+const hashesPerRecord = 23
+
+// addedNames are the names that one listing omits.
+type addedNames struct {
+	hashes  map[uint64]struct{} // nil until the listing begins
+	records []journal.Record
+	last    []uint64 // the hashes in the last record, unless that is full or inherited
+}
+
+// hashName is the same in every worker, and no user can find a name that would hide another.
+func hashName(name string) uint64 {
+	sum := sha256.Sum256([]byte(name))
+	return binary.LittleEndian.Uint64(sum[:])
+}
 
 // additions has the names that were added to directories during their listings. It is safe for
 // concurrent use, and its lock is taken last.
 type additions struct {
-	seed maphash.Seed
+	journal *journal.Journal
 
 	mu         sync.Mutex // guards unfinished and Dir.added
 	unfinished map[object.InodeID][]*Dir
 }
 
-func newAdditions() *additions {
-	return &additions{seed: maphash.MakeSeed(), unfinished: map[object.InodeID][]*Dir{}}
+func newAdditions(j *journal.Journal) *additions {
+	return &additions{journal: j, unfinished: map[object.InodeID][]*Dir{}}
 }
 
-// begin starts recording for a listing that has more pages.
+// begin starts recording for a listing.
 func (a *additions) begin(d *Dir) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if d.added == nil {
-		d.added, a.unfinished[d.ino] = map[uint64]struct{}{}, append(a.unfinished[d.ino], d)
+	if d.added.hashes == nil {
+		d.added.hashes, a.unfinished[d.ino] = map[uint64]struct{}{}, append(a.unfinished[d.ino], d)
 	}
 }
 
@@ -49,7 +70,20 @@ func (a *additions) end(d *Dir, rewound bool) {
 		delete(a.unfinished, d.ino)
 	}
 	if rewound {
-		d.added = nil
+		for i := range d.added.records {
+			a.journal.Remove(&d.added.records[i])
+		}
+		d.added = addedNames{}
+	}
+}
+
+// inherit restores a predecessor's record of a listing that has begun.
+func (a *additions) inherit(d *Dir, record journal.Record, hashes []uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	d.added.records = append(d.added.records, record)
+	for _, hash := range hashes {
+		d.added.hashes[hash] = struct{}{}
 	}
 }
 
@@ -65,8 +99,17 @@ func (a *additions) add(at object.Spot) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, d := range a.unfinished[at.Dir] {
-		if len(d.added) < maxAdditions {
-			d.added[maphash.String(a.seed, at.Name)] = struct{}{}
+		added, hash := &d.added, hashName(at.Name)
+		if _, known := added.hashes[hash]; known || len(added.hashes) >= maxAdditions {
+			continue
+		}
+		if len(added.last) == 0 {
+			added.records = append(added.records, 0)
+		}
+		added.hashes[hash], added.last = struct{}{}, append(added.last, hash)
+		a.journal.Put(&added.records[len(added.records)-1], &journal.Omitted{Listing: d.ID, Hashes: added.last})
+		if len(added.last) == hashesPerRecord {
+			added.last = added.last[:0]
 		}
 	}
 }
@@ -75,11 +118,11 @@ func (a *additions) add(at object.Spot) {
 func (a *additions) omit(d *Dir, page []dirEntry) []dirEntry {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if len(d.added) == 0 {
+	if len(d.added.hashes) == 0 {
 		return page
 	}
 	return slices.DeleteFunc(slices.Clone(page), func(e dirEntry) bool {
-		_, added := d.added[maphash.String(a.seed, e.Name)]
+		_, added := d.added.hashes[hashName(e.Name)]
 		return added
 	})
 }

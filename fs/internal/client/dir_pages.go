@@ -62,7 +62,7 @@ type Dir struct {
 	// fetches a page of a synthetic directory; nil for a real one
 	fetch PageFunc
 
-	added map[uint64]struct{} // hashes of the names that it omits; guarded by additions.mu
+	added addedNames // guarded by additions.mu
 
 	mu      wait.Mutex // guards the fields below; held during this handle's requests
 	page    *dirPage   // that of the last reply, or nil
@@ -138,9 +138,9 @@ func (dl *dirLister) enter(d *Dir, from uint64, p *dirPage, index int) {
 	dl.leave(d)
 	dl.memory.Release(-p.memory)
 	d.page, d.from, d.rest = p, from, dl.additions.omit(d, p.entries[index:])
-	d.saved = journal.Listing{ID: d.ID, CallsSeen: d.callsSeen.Load(), From: d.placeOf(from), Places: p.places[index:]}
+	d.saved = journal.Listing{ID: d.ID, CallsSeen: d.callsSeen.Load(), From: d.placeOf(from), Places: p.places[index:], Omits: d.fetch == nil}
 	dl.journal.Put(&d.record, &d.saved)
-	if p.next == "" {
+	if p.next == "" && dl.journal == nil {
 		dl.additions.end(d, false)
 	} else if d.fetch == nil {
 		dl.additions.begin(d)
@@ -161,6 +161,9 @@ func (dl *dirLister) after(ctx context.Context, d *Dir, pos uint64, attrs bool) 
 		if err := dl.enterAt(ctx, d, pos, d.page.next, attrs); err != nil {
 			return nil, err
 		}
+	}
+	if index == len(d.rest) {
+		dl.additions.end(d, false)
 	}
 	return d.rest[index:], nil
 }

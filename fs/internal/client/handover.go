@@ -29,6 +29,7 @@ type Inheritance struct {
 	c        *Client
 	handles  map[uint64]*Handle
 	listings map[uint64]*Dir
+	omitted  map[uint64]map[journal.Record][]uint64 // the hashes of each listing, by record
 	repair   func()
 	losses   []journal.CrashLoss
 }
@@ -46,6 +47,7 @@ func (c *Client) Inherit() *Inheritance {
 	for record, v := range journal.Inherited[journal.Listing](c.opts.Journal) {
 		in.listings[v.ID] = &Dir{record: record, saved: v}
 	}
+	in.inheritOmitted()
 	for _, fl := range c.Files.All() {
 		if at, _ := c.Inodes.LastName(fl.ID); c.silly != nil && at != nil && strings.HasPrefix(at.Name, sillyPrefix) {
 			c.silly.silly[fl.ID] = *at
@@ -60,6 +62,20 @@ func (c *Client) Inherit() *Inheritance {
 	}
 	c.inheritance = in
 	return in
+}
+
+func (in *Inheritance) inheritOmitted() {
+	in.omitted = map[uint64]map[journal.Record][]uint64{}
+	for record, v := range journal.Inherited[journal.Omitted](in.c.opts.Journal) {
+		if d := in.listings[v.Listing]; d == nil || !d.saved.Omits {
+			in.c.opts.Journal.Remove(&record)
+			continue
+		}
+		if in.omitted[v.Listing] == nil {
+			in.omitted[v.Listing] = map[journal.Record][]uint64{}
+		}
+		in.omitted[v.Listing][record] = v.Hashes
+	}
 }
 
 func (c *Client) inheritLastKnown() {
@@ -114,13 +130,23 @@ func (in *Inheritance) ClaimDir(id uint64, d *Dir) {
 		delete(in.listings, id)
 	}
 	d.callsSeen.Store(d.saved.CallsSeen)
+	if d.saved.Omits {
+		in.c.dirs.additions.begin(d)
+	}
+	for record, hashes := range in.omitted[id] {
+		in.c.dirs.additions.inherit(d, record, hashes)
+	}
+	delete(in.omitted, id)
 }
 
 // finish does in the background what needs the cluster.
 func (in *Inheritance) finish() {
 	c := in.c
-	for _, d := range in.listings {
+	for id, d := range in.listings {
 		c.opts.Journal.Remove(&d.record)
+		for record := range in.omitted[id] {
+			c.opts.Journal.Remove(&record)
+		}
 	}
 	for _, h := range in.handles {
 		c.wg.Go(func() { c.Release(h) })

@@ -60,7 +60,7 @@ func samples() []Value {
 		&Inode{1, []object.Spot{at}, true, false, object.TypeFIFO, 2, 3, 4},
 		&File{1, 2, 3, 4, 5, 6, 7, true, false, 8, 9, 10, 2, failure},
 		&Handle{1, 2, true, false, true, false, 3, 4},
-		&Listing{1, 2, Place{3, "a", false}, []Place{{4, "b/", true}}},
+		&Listing{1, 2, Place{3, "a", false}, []Place{{4, "b/", true}}, false},
 		&Locks{1, []object.Lock{lock}, []object.Lock{{Owner: 2}}, []object.Lock{{Owner: 3}}, []LockOwner{{4, 5}}},
 		&Call{1, 2, 3, "rename", "/mnt", "a", "b"},
 		&LostCall{1, at, true, false, 2, 3, false, true, false},
@@ -105,7 +105,8 @@ func TestJournalOfVersion1Opens(t *testing.T) {
 
 // Release 0.4.0 skips these kinds, so they need no version of their own.
 func TestLaterKindsKeepTheirEncoding(t *testing.T) {
-	for encoded, v := range map[string]Value{"\x14\x05write\x02/f": &CrashLoss{"write", "/f"}, "\x15\xac\x02": &Reverted{300}} {
+	for encoded, v := range map[string]Value{"\x14\x05write\x02/f": &CrashLoss{"write", "/f"}, "\x15\xac\x02": &Reverted{300},
+		"\x16\x07\x02\x08\x09": &Omitted{7, []uint64{8, 9}}} {
 		if got := append([]byte{byte(v.kind())}, Encode(v)...); string(got) != encoded {
 			t.Errorf("%+v is %q, want %q", v, got, encoded)
 		}

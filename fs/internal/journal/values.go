@@ -37,6 +37,7 @@ const (
 	kindLastKnown
 	kindCrashLoss
 	kindReverted
+	kindOmitted
 )
 
 // This file has the values of the FUSE frontend, and values_client.go those of the client.

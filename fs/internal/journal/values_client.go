@@ -117,6 +117,9 @@ type Listing struct {
 	ID, CallsSeen uint64
 	From          Place   // where it entered its page
 	Places        []Place // those of that page
+	// Omits says that its Omitted values count. Release 0.4.0 leaves those behind when it rewinds the
+	// listing, and drops this field.
+	Omits bool
 }
 
 // Place says where a listing continues after a position.
@@ -131,12 +134,25 @@ func (v *Listing) fields(c *codec) {
 	number(c, &v.ID, &v.CallsSeen)
 	v.From.fields(c)
 	list(c, &v.Places, (*Place).fields)
+	c.flags(&v.Omits)
 }
 
 func (v *Place) fields(c *codec) {
 	number(c, &v.Pos)
 	c.text(&v.Cursor)
 	c.flags(&v.Exact)
+}
+
+// Omitted has the hashes of some names that a Listing omits.
+type Omitted struct {
+	Listing uint64
+	Hashes  []uint64
+}
+
+func (*Omitted) kind() kind { return kindOmitted }
+func (v *Omitted) fields(c *codec) {
+	number(c, &v.Listing)
+	list(c, &v.Hashes, func(hash *uint64, c *codec) { number(c, hash) })
 }
 
 // Locks has the locks of a file, without their session.
