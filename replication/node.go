@@ -41,6 +41,8 @@ type Node struct {
 	log     *slog.Logger
 	started time.Time
 
+	certificate atomic.Pointer[func() CertificateExpiry] // see ShareCertificateExpiry
+
 	// The stores.
 	dir     *datadir.Dir
 	secrets *secrets.Keyring

@@ -76,6 +76,12 @@ type PartitionStatus struct {
 	Durable uint64
 }
 
+// CertificateExpiry says when the TLS certificate of a node's API and its authority expire.
+type CertificateExpiry = peers.CertificateExpiry
+
+// ShareCertificateExpiry has the cluster's status show what a function returns for this node.
+func (n *Node) ShareCertificateExpiry(expiry func() CertificateExpiry) { n.certificate.Store(&expiry) }
+
 // describe returns the info that other nodes get. A node whose disks do not respond is not ready.
 func (n *Node) describe(ctx context.Context) peers.Info {
 	f := peers.Info{
@@ -83,6 +89,9 @@ func (n *Node) describe(ctx context.Context) peers.Info {
 		Full: n.disks.AtReserve.Load(), NearFull: n.disks.NearlyFull.Load(), Chunks: n.repair.Status(),
 		Keys: n.keys.Prints(), SettingsDigest: n.cluster.SettingsDigest(), Stored: n.disks.Stored(),
 		Disks: n.diskSet.List(), Upgrade: n.upgrade.Describe(), FailingJobs: n.FailingJobs(),
+	}
+	if expiry := n.certificate.Load(); expiry != nil {
+		f.Certificate = (*expiry)()
 	}
 	failing := n.snapshots.FailingSchedules()
 	f.FailingSchedules = failing[:min(len(failing), peers.MaxFailingSchedules)]

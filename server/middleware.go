@@ -99,6 +99,7 @@ func (s *Server) admit(c *gin.Context, t rest.Traffic, h rest.Handler) error {
 		}
 	}
 	if err := cmp.Or(s.checkForwarded(c.Request), s.checkOrigin(c.Request), checkPath(c.Request)); err != nil {
+		c.Header(api.HeaderRejected, "true")
 		return err
 	}
 	if t != rest.Exempt {

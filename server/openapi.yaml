@@ -21,6 +21,7 @@ info:
     Bucketdb-Path to have it refused (400) if a proxy rewrites the path.
 
     A node that half works while most others are well adds the header Bucketdb-Faulty. Send further requests to another node.
+    An error with the header Bucketdb-Rejected is no verdict on the request: the node objects to its host name, its proxy or the time of its credentials.
 
     Any node serves any request, but the leader of its partition is fastest. With `Prefer: bucketdb-leads`, the response has the header
     Bucketdb-Leads: hexadecimal bytes in which bit P%8 of byte P/8 says that this node leads partition P. Bucketdb-Node is its tag.
@@ -3168,6 +3169,7 @@ components:
         error: {type: string, description: why it is not reachable}
         ready: {type: boolean}
         full: {type: boolean, description: "its disk has only the reserve left, so it accepts no new data"}
+        certificate: {$ref: "#/components/schemas/CertificateExpiry"}
         failed_disks: {type: integer, description: data disks that have failed or are missing}
         version: {type: string}
         started: {type: string, format: date-time}
@@ -3416,4 +3418,11 @@ components:
         file are inconsistent. `usage`: a bucket's recorded usage is wrong. `snapshots`: the records kept for snapshots are inconsistent.
         `replicas`: the replicas of a partition differ.
       enum: [missing-data, references, names, stray-data, not-checked, locks, usage, snapshots, replicas]
-    Health: {type: object, required: [status], additionalProperties: false, properties: {status: {type: string}, failed_disks: {type: integer, description: data disks that have failed or are missing}, faults: {type: string, description: faulty nodes and links elsewhere in the cluster}, failing_jobs: {type: integer, description: background jobs that keep failing on this node}, failing_mirrors: {type: integer, description: mirrors whose latest attempt has failed}}}
+    CertificateExpiry:
+      type: object
+      required: [expires]
+      additionalProperties: false
+      properties:
+        expires: {type: string, format: date-time, description: when the node's TLS certificate expires}
+        authority_expires: {type: string, format: date-time, description: the earliest expiry among those of its authorities that the node has}
+    Health: {type: object, required: [status], additionalProperties: false, properties: {status: {type: string}, certificate: {$ref: "#/components/schemas/CertificateExpiry"}, failed_disks: {type: integer, description: data disks that have failed or are missing}, faults: {type: string, description: faulty nodes and links elsewhere in the cluster}, failing_jobs: {type: integer, description: background jobs that keep failing on this node}, failing_mirrors: {type: integer, description: mirrors whose latest attempt has failed}}}

@@ -76,6 +76,7 @@ func (s *Server) Attach(node *replication.Node) {
 	f.login = login.Service{Node: node, IO: s.io, Required: s.opts.RequireAuth, Authority: s.authority, SignIn: s.signIn}
 	f.usage = usage.Service{Node: node, IO: s.io, Guard: s.guard}
 	s.monitor.Registry.MustRegister(&usage.Collector{Node: node})
+	node.ShareCertificateExpiry(func() replication.CertificateExpiry { return replication.CertificateExpiry(s.certificateExpiry()) })
 	node.ShareScheduler(s.admission.Scheduler())
 	s.attached.Store(true)
 }
@@ -125,7 +126,7 @@ func (s *Server) unsupported(c *gin.Context, status int, message string) error {
 
 // healthz is GET /healthz: the process responds.
 func (s *Server) healthz(c *gin.Context) error {
-	h := api.Health{Status: "ok"}
+	h := api.Health{Status: "ok", Certificate: s.certificateExpiry()}
 	if s.attached.Load() {
 		h.FailedDisks, h.FailingMirrors, h.FailingJobs = s.node.FailedDisks(), s.node.FailingMirrors(), len(s.node.FailingJobs())
 		var faults []string

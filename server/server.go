@@ -73,6 +73,9 @@ type Options struct {
 	Rates *auth.Rates
 	// TLS has Serve speak TLS; nil: it does not.
 	TLS *tls.Config
+	// CertificateExpiry, if not nil, is shown in the health, the status and the metrics; see
+	// auth.Certificate.Expiry.
+	CertificateExpiry func() api.CertificateExpiry
 	// AllowAnonymous serves addresses off loopback, and requests that a proxy forwards, without
 	// credentials.
 	AllowAnonymous bool
@@ -180,6 +183,7 @@ func New(node *replication.Node, opts Options) (*Server, error) {
 	s.admission = admit.New(opts.MaxInFlight)
 	s.routes()
 	s.registerAdmission()
+	s.registerCertificateMetrics()
 	if node != nil {
 		s.Attach(node)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/internal/certs"
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
 )
 
@@ -45,6 +46,10 @@ Use it for testing and private networks; for a public name, use a public CA.
 			if err := makeCertificates(dir, append([]string{"localhost", "127.0.0.1", "::1"}, hosts...), time.Now()); err != nil {
 				return err
 			}
+			if ca := certs.InFile(filepath.Join(dir, "ca.crt")); len(ca) > 0 && time.Until(ca[0].NotAfter) < certLife {
+				fmt.Fprintf(a.io.err, "bucketdb: warning: the certificate expires with its CA, on %s; create a new CA in another directory with --dir\n",
+					ca[0].NotAfter.Format(time.DateOnly))
+			}
 			_, err := fmt.Fprintf(a.io.out, "%s and server.key are for --tls-cert and --tls-key, ca.crt is for clients (--ca-file)\n", cli.Quote(filepath.Join(dir, "server.crt")))
 			return err
 		},
@@ -69,8 +74,15 @@ func makeCertificates(dir string, hosts []string, now time.Time) error {
 	if err != nil {
 		return fmt.Errorf("the CA in %s: %w", dir, err)
 	}
+	if now.After(authority.Leaf.NotAfter) {
+		return cli.Advise(fmt.Errorf("the CA in %s expired on %s", dir, authority.Leaf.NotAfter.Format(time.DateOnly)),
+			"Create a new CA in another directory with --dir, and give its ca.crt to the clients.")
+	}
 	server := &x509.Certificate{Subject: pkix.Name{CommonName: hosts[len(hosts)-1]}, NotAfter: now.Add(certLife),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
+	if server.NotAfter.After(authority.Leaf.NotAfter) { // so that a node without ca.crt warns in time
+		server.NotAfter = authority.Leaf.NotAfter
+	}
 	for _, h := range hosts {
 		if ip := net.ParseIP(h); ip != nil {
 			server.IPAddresses = append(server.IPAddresses, ip)

@@ -2,14 +2,11 @@ package main
 
 import (
 	"context"
-	"crypto/x509"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -71,14 +68,11 @@ func (a *app) clientAs(given *api.Credentials, o api.ClientOptions) (*api.Client
 		o.Authorize = given.Authorize()
 	}
 	if a.caFile != "" {
-		text, err := textfile.Read(a.caFile)
+		file, err := followAuthorities(a.caFile)
 		if err != nil {
 			return nil, err
 		}
-		o.RootCAs = x509.NewCertPool()
-		if !o.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("%s contains no PEM certificate", a.caFile)
-		}
+		o.RootCAs, o.CurrentRootCAs = file.current(), file.current
 	}
 	o.Logger, o.NoLeaderHints = logger, a.noLeaderHints
 	o.UserAgent = "bucketdb/" + formats.Release

@@ -141,6 +141,14 @@ func (a *app) printStatus(s api.Cluster) error {
 	if u := openUpgrade(s); u != nil {
 		fmt.Fprintf(w, "upgrade\t%s\n", upgradeSummary(*u))
 	}
+	for _, n := range s.Nodes {
+		if warning := n.Certificate.Warning(time.Now()); warning != "" {
+			fmt.Fprintf(w, "warning\ton node %s, %s\n", n.ID, warning)
+		}
+	}
+	if warning := a.authorityWarning(); warning != "" {
+		fmt.Fprintf(w, "warning\t%s\n", warning)
+	}
 	if s.QuotaEvaders > 0 {
 		fmt.Fprintf(w, "warning\tsome buckets have quotas, but %d of the users and providers can create buckets without one: "+
 			"set --quota or --buckets 0 with 'bucketdb user limit'\n", s.QuotaEvaders)

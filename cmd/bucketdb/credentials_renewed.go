@@ -21,7 +21,7 @@ import (
 
 // renewal is the keeper that all clients of one command share.
 type renewal struct {
-	patient bool // see renew.Options
+	patient, resumed bool // see renew.Options
 
 	once   sync.Once
 	keeper *renew.Keeper // nil: the credentials are not renewed
@@ -61,12 +61,14 @@ func (a *app) startKeeper() (*renew.Keeper, error) {
 		if o.Source, err = a.tokenSource(); err != nil {
 			return nil, err
 		}
+		o.Resumed = a.renewal.resumed
 		return renew.Start(o)
 	}
 	source, meant, err := a.loginSource()
 	if o.Source = source; source == nil {
 		return nil, err
 	}
+	o.Resumed = a.renewal.resumed && meant
 	k, err := renew.Start(o)
 	if err != nil && !meant { // this cluster may need no credentials
 		logger.Warn("not using the stored login, which was made at other endpoints and cannot be renewed", "error", err)

@@ -100,6 +100,7 @@ func (a *app) prepareCSI(c *cobra.Command, socket string) (*slog.Logger, error) 
 		return nil, err
 	}
 	client.Close()
+	outliveTerminal()
 	return a.logger(a.io.err)
 }
 

@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/keeper"
@@ -53,24 +51,4 @@ func run(ctx context.Context, args []string, io streams, env lookupEnv) int {
 	}
 	fmt.Fprint(io.err, cli.Format(err))
 	return code
-}
-
-// untilSignal is a context that ends with the first SIGINT or SIGTERM, so that
-// what is under way can finish. The second one exits at once.
-func untilSignal(parent context.Context) (context.Context, func()) {
-	ctx, cancel := context.WithCancel(parent)
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
-	go func() {
-		select {
-		case <-signals:
-			cancel()
-		case <-ctx.Done():
-			return
-		}
-		<-signals
-		fmt.Fprintln(os.Stderr, "bucketdb: second signal, exiting immediately")
-		os.Exit(exitFailure)
-	}()
-	return ctx, cancel
 }

@@ -130,6 +130,7 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 }
 
 func (a *app) runMount(c *cobra.Command, m *mountFlags, args []string) error {
+	outliveTerminal()
 	switch {
 	case m.worker != 0:
 		return a.work(c, m, args)

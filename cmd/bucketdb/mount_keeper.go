@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -91,6 +92,9 @@ func (a *app) keep(c *cobra.Command, m *mountFlags, args []string, dir string, m
 	if k.Command.Settings, err = settingsOf(c.Flags()); err != nil {
 		return err
 	}
+	if err := retainStreams(ctx, k.Command.Settings); err != nil {
+		return err
+	}
 	if k.Log, err = a.logger(a.io.err); err != nil {
 		return err
 	}
@@ -128,17 +132,19 @@ func (a *app) keep(c *cobra.Command, m *mountFlags, args []string, dir string, m
 
 // work runs a mount's worker.
 func (a *app) work(c *cobra.Command, m *mountFlags, args []string) error {
-	w, ctx, err := keeper.Join(c.Context(), m.worker)
+	signals := divertSignals(syscall.SIGINT, syscall.SIGTERM)
+	w, ctx, err := keeper.Join(context.WithoutCancel(c.Context()), m.worker)
 	if err != nil {
 		return err
 	}
+	a.renewal.resumed = w.IsSuccessor() && !w.Candidate
 	var o fs.Options
 	if err = applySettings(c.Flags(), w.Settings); err == nil {
 		o, err = m.validOptions(c.Flags(), args)
 	}
 	serving := false
 	if o.Keeper = w; err == nil {
-		err = a.mount(ctx, o, m.metrics, func(*slog.Logger) error {
+		err = a.mount(ctx, o, m.metrics, func(log *slog.Logger) error {
 			if isBackground(a.env) && (!w.IsSuccessor() || !a.hasRedirected()) {
 				if err := a.redirect(o.Dir); err != nil {
 					return err
@@ -146,6 +152,7 @@ func (a *app) work(c *cobra.Command, m *mountFlags, args []string) error {
 			}
 			w.Serving()
 			serving = true
+			go w.RetireOn(ctx, signals, log)
 			return nil
 		})
 	}
@@ -193,6 +200,9 @@ func (a *app) upgradeMount(c *cobra.Command, m *mountFlags, args []string) error
 	for name, values := range changes {
 		if isPath(c.Flag(name)) && name != "cache-dir" && values[0] != "" && client.Contains(values[0]) {
 			return cli.Usagef("--%s lies in the mount itself; use a local disk", name)
+		}
+		if slices.Contains(workerFiles, name) && isStream(values[0]) {
+			return cli.Usagef("--%s is a pipe, which a running mount cannot read; use a file", name)
 		}
 	}
 	command.Settings = withChanges(command.Settings, changes)

@@ -42,11 +42,11 @@ func (s *serverFlags) tls(logger *slog.Logger) (scheme string, c *tls.Config, er
 	if s.tlsCert == "" || s.tlsKey == "" {
 		return "", nil, cli.Usagef("--tls-cert and --tls-key must be used together: give both")
 	}
-	pair, err := auth.OpenCertificate(s.tlsCert, s.tlsKey, logger)
+	s.certificate, err = auth.OpenCertificate(s.tlsCert, s.tlsKey, logger)
 	if err != nil {
 		return "", nil, err
 	}
-	return "https", pair.Config(), nil
+	return "https", s.certificate.Config(), nil
 }
 
 // audit opens the audit log, if one is configured.

@@ -61,7 +61,8 @@ type serverFlags struct {
 	encryptionKeys                       string
 	s3                                   string
 	s3Domains                            []string
-	root                                 *api.Credentials // given ones
+	root                                 *api.Credentials  // given ones
+	certificate                          *auth.Certificate // nil without TLS
 	limits                               initialLimits
 	partitions, keyRate                  int
 	chunkSize, maxObject, reserve        size
@@ -81,6 +82,7 @@ func (a *app) serverCommand() *cobra.Command {
 		Short: "Start a node (the default command)",
 		Long: `Start a node and serve its API until SIGTERM or Ctrl-C. Requests in flight then finish;
 a second signal exits immediately. Acknowledged writes are on disk either way.
+SIGHUP reloads the certificate and the root credentials.
 
   bucketdb -bootstrap=true -id n1
   bucketdb -id n2 -api 127.0.0.1:9081 -http 127.0.0.1:8081 -join 127.0.0.1:8080 -metadata ./n2/metadata -storage ./n2/chunks
@@ -88,7 +90,7 @@ a second signal exits immediately. Acknowledged writes are on disk either way.
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			s.log, s.settings = diagnose.NewLog(diagnosedLog), settingsText(c.Flags())
-			logger, err := a.logger(io.MultiWriter(a.io.err, s.log))
+			logger, err := a.logger(io.MultiWriter(s.log, a.io.err)) // the second may be closed
 			if err != nil {
 				return err
 			}
@@ -192,6 +194,8 @@ func (s *serverFlags) config(logger *slog.Logger) (*bucketdb.Config, error) {
 // taken should not cost a start of the store, and who asks a node that waits for
 // others is told what it waits for.
 func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *slog.Logger) error {
+	outliveTerminal()
+	hangups := divertSignals(syscall.SIGHUP)
 	ask, err := s.requiresAuth(logger)
 	if err != nil {
 		return err
@@ -222,8 +226,12 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	cfg.Cluster.APIAddr = ln.Addr().String()
 	var waiting atomic.Pointer[string]
 	cfg.Cluster.Waiting = func(what string) { waiting.Store(&what) }
+	var expiry func() api.CertificateExpiry
+	if s.certificate != nil {
+		expiry = s.certificate.Expiry
+	}
 	srv, err := server.New(nil, server.Options{Logger: logger, RequireAuth: ask, Rates: auth.NewRates(s.keyRate), TLS: secure, Audit: audit, AllowAnonymous: s.allowAnonymous, MaxObjectSize: cfg.MaxObjectSize, AllowHosts: append(s.hosts, s.api, s.advertise),
-		MaxInFlight: s.maxRequests, MaxStreams: cmp.Or(s.maxStreams, s.maxRequests), MaxConnections: s.maxConnections, IdleTimeout: s.idle,
+		MaxInFlight: s.maxRequests, MaxStreams: cmp.Or(s.maxStreams, s.maxRequests), MaxConnections: s.maxConnections, IdleTimeout: s.idle, CertificateExpiry: expiry,
 		Lifecycle: s3.Lifecycle(), Log: s.log, Settings: s.settings, Waiting: func() string { return *cmp.Or(waiting.Load(), new(string)) }})
 	if err != nil {
 		return err
@@ -263,6 +271,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	logger.Info("ready", "api", scheme+"://"+ln.Addr().String(), "node", s.id, "metadata", cfg.MetadataPath, "storage", s.storage,
 		"version", formats.Release, "took", time.Since(start).Round(time.Millisecond))
 	tellSystemd(logger, daemon.SdNotifyReady)
+	endReloads := s.reloadOn(ctx, hangups, db.Node(), logger)
 	select {
 	case err = <-served: // it never ends by itself but by an error
 	case <-ctx.Done():
@@ -270,6 +279,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 		tellSystemd(logger, daemon.SdNotifyStopping)
 		err = s.stop(srv, logger)
 	}
+	endReloads()
 	endRoot()
 	return errors.Join(err, db.Close())
 }

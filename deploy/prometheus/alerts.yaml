@@ -120,6 +120,13 @@ groups:
         annotations:
           summary: "A bucket or the configuration does not reach the second site"
           description: "'bucketdb cluster status' lists the buckets without a mirror, and the error."
+      - alert: BucketDBCertificateExpires
+        expr: (bucketdb_tls_expiry_timestamp_seconds > 0) - time() < 28 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The TLS {{ $labels.of }} of node {{ $labels.instance }} has {{ $value | humanizeDuration }} left
+          description: Clients cannot use the node once that has expired. Renew it; the node needs no restart.
       - alert: BucketDBQuotaNearlyFull
         expr: |
           max by (bucket) (

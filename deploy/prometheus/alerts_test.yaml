@@ -66,6 +66,19 @@ tests:
         eval_time: 25h
         exp_samples:
           - {labels: '{alertname="BucketDBJobPaused", name="scrub"}', value: 1}
+  - name: a certificate or its authority expires soon
+    interval: 1m
+    input_series:
+      - {series: 'bucketdb_tls_expiry_timestamp_seconds{instance="n1", of="certificate"}', values: "2000000x20"}
+      - {series: 'bucketdb_tls_expiry_timestamp_seconds{instance="n1", of="authority"}', values: "0x20"}
+      - {series: 'bucketdb_tls_expiry_timestamp_seconds{instance="n2", of="certificate"}', values: "3000000x20"}
+      - {series: 'bucketdb_tls_expiry_timestamp_seconds{instance="n2", of="authority"}', values: "60x20"}
+    promql_expr_test:
+      - expr: count by (instance, of) (ALERTS{alertname="BucketDBCertificateExpires", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{instance="n1", of="certificate"}', value: 1}
+          - {labels: '{instance="n2", of="authority"}', value: 1}
   - name: a quota is nearly full
     interval: 1m
     input_series:

@@ -198,6 +198,9 @@ func (n *Node) Counter(ctx context.Context, name string) (sum float64, err error
 	return sum, nil
 }
 
+// Signal sends the node a signal.
+func (n *Node) Signal(signal os.Signal) error { return n.proc.cmd.Process.Signal(signal) }
+
 // Stop asks the node to end (SIGTERM) and waits for it; an exit code other than
 // 0 is an error.
 func (n *Node) Stop() error { return n.proc.end(syscall.SIGTERM, stopTime) }

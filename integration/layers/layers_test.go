@@ -23,6 +23,8 @@ var floors = map[string]int{
 	"internal/escape":                 0,
 	"internal/testkit/examplenode":    101,
 	"internal/credit":                 1,
+	"internal/certs":                  1,
+	"internal/dial":                   1,
 	"internal/fair":                   0,
 	"internal/filelock":               0,
 	"internal/formats":                0,

@@ -80,8 +80,12 @@ func (k *Keeper) supervise(ctx context.Context) (over bool, err error) {
 		if k.serving && k.socket != nil {
 			clients = k.socket.clients
 		}
+		stop := stopping
+		if k.announced && !k.serving { // a successor can unmount only once it serves
+			stop = nil
+		}
 		select {
-		case <-stopping:
+		case <-stop:
 			stopping = nil
 			worker.send(message{Kind: kindStop})
 		case <-starting:
@@ -102,13 +106,14 @@ func (k *Keeper) supervise(ctx context.Context) (over bool, err error) {
 			k.handle(m)
 		}
 	}
-	if k.worker == nil { // it has retired for a candidate that has failed
+	if k.worker == nil { // it has retired after a signal, or for a candidate that has failed
 		err = k.restart()
 	}
 	return false, err
 }
 
-// handle processes a message of a worker that is starting, or its late response to kindRetire.
+// handle processes a message of a worker that is starting, has retired by itself, or responds late to
+// kindRetire.
 func (k *Keeper) handle(m message) {
 	switch m.Kind {
 	case kindRetired:

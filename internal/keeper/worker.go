@@ -5,9 +5,12 @@ package keeper
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Worker is a worker's link to its keeper.
@@ -26,6 +29,9 @@ type Worker struct {
 	keeper   *peer
 	requests chan message
 	retire   atomic.Pointer[func() error]
+
+	retiring sync.Mutex // guards retired, and is held while the worker retires
+	retired  bool
 }
 
 // Join connects to the keeper by the descriptor that WorkerFlag names. The context ends when the keeper
@@ -57,9 +63,42 @@ func (w *Worker) follow(stop func()) {
 		case kindServe:
 			w.requests <- m
 		case kindRetire:
-			if err := (*w.retire.Load())(); err != nil {
+			if err := w.retireOnce(); err != nil {
 				w.Fail(err)
 			}
+		}
+	}
+}
+
+// retireOnce retires, unless the worker has done so and told the keeper already.
+func (w *Worker) retireOnce() (err error) {
+	w.retiring.Lock()
+	defer w.retiring.Unlock()
+	if !w.retired {
+		err = (*w.retire.Load())()
+		w.retired = err == nil
+	}
+	return err
+}
+
+// stopWait is how long the keeper has to pass on a signal that both processes have got.
+const stopWait = time.Second
+
+// RetireOn has the worker replaced when it gets a signal, until ctx ends, which is that of Join. Call it
+// after Serving.
+//
+// Only the keeper ends a mount. A watchdog for memory picks the worker, as the larger process, and if
+// that unmounted, programs would go on writing to the directory beneath.
+func (w *Worker) RetireOn(ctx context.Context, signals <-chan os.Signal, log *slog.Logger) {
+	for signal := range signals {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(stopWait):
+		}
+		log.Warn("the mount's worker got a signal, and hands over to another; to unmount, signal its keeper", "signal", signal, "keeper", os.Getppid())
+		if err := w.retireOnce(); err != nil {
+			log.Error("the mount's worker cannot hand over, and goes on", "error", err)
 		}
 	}
 }

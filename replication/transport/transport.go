@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/dial"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -157,6 +158,8 @@ type Node struct {
 	log *slog.Logger
 	id  *identity
 
+	connect inject.DialFunc
+
 	opened time.Time
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -195,7 +198,7 @@ func Open(opt Options) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		opt: opt, log: opt.Logger, id: id, opened: time.Now(),
+		opt: opt, log: opt.Logger, id: id, opened: time.Now(), connect: dial.New(opt.Env, new(net.Dialer)),
 		peers: map[string]*peer{}, groups: map[object.PartitionID]*Group{},
 		calls: map[uint16]method{}, conns: map[*wire]struct{}{}, clients: map[string]*http.Client{},
 	}

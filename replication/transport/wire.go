@@ -135,7 +135,7 @@ func (n *Node) dialWire(ctx context.Context, addr, node, alpn string) (*wire, er
 }
 
 func (n *Node) dialUnder(ctx context.Context, addr, node, alpn, name string) (*wire, error) {
-	raw, err := n.opt.Env.Dialer(new(net.Dialer))(ctx, "tcp", addr)
+	raw, err := n.connect(ctx, "tcp", addr)
 	if err != nil {
 		return nil, unavailable("cannot reach %s: %w", addr, err)
 	}

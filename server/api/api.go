@@ -78,6 +78,9 @@ const (
 	// HeaderFaulty marks the responses of a degraded node while most others are healthy. A client
 	// that knows another node should switch to it.
 	HeaderFaulty = "Bucketdb-Faulty"
+	// HeaderRejected marks an error that is no verdict on the request: the node objects to the way by
+	// which that came, or to the time of its credentials. Another node or a later attempt may serve it.
+	HeaderRejected = "Bucketdb-Rejected"
 )
 
 // PreferLeads is the preference (RFC 7240) that asks for HeaderLeads. Nodes ignore preferences that

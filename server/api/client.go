@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/credit"
+	"github.com/skshohagmiah/bucketdb/internal/dial"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/server/internal/readwire"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -55,6 +56,9 @@ type ClientOptions struct {
 	// RootCAs are the certificate authorities that are trusted for https. The default is the
 	// system's.
 	RootCAs *x509.CertPool
+	// CurrentRootCAs, if not nil, replaces RootCAs for each new connection, so that a client can outlive
+	// an authority. It must not block. A tunnel through HTTPS_PROXY still uses RootCAs.
+	CurrentRootCAs func() *x509.CertPool
 	// Authorize, if not nil, adds credentials to each attempt of each request; see
 	// Credentials.Authorize. An error of KindUnavailable is retried like an outage, and any other
 	// becomes KindUnauthenticated.
@@ -63,7 +67,7 @@ type ClientOptions struct {
 	// after some request of this client has succeeded. If it reports that another attempt may succeed,
 	// the request is sent again, to the next endpoint. It may be nil.
 	Reauthorize func(ctx context.Context, sent time.Time) bool
-	// Logger, if not nil, receives retries at debug level.
+	// Logger, if not nil, receives retries at debug level, and warnings about endpoints.
 	Logger *slog.Logger
 	// UserAgent is sent with each request.
 	UserAgent string
@@ -76,7 +80,7 @@ type ClientOptions struct {
 
 	Retries        int           // attempts after the first; 0 means DefaultRetries for each node, and a negative value none
 	RetryFor       time.Duration // ends retries after so much time in total without progress, which is a response or sent bytes
-	ConnectTimeout time.Duration
+	ConnectTimeout time.Duration // does not include the lookup of a name
 	// AnswerTimeout bounds the time from the end of a request to the first byte of its response.
 	// The default is DefaultAnswerTimeout for one endpoint. For several it is a share of RetryFor
 	// that lets each be tried, and at most 5 s. The default is extended by the time that the
@@ -135,15 +139,16 @@ func (o ClientOptions) complete(nodes int) (ClientOptions, error) {
 		o.UserAgent = "bucketdb"
 	}
 	if o.quick, o.slow = o.HTTPClient, o.HTTPClient; o.HTTPClient == nil {
-		transport := newTransport(o)
+		connect := dial.New(o.Env, &net.Dialer{Timeout: o.ConnectTimeout, KeepAlive: 15 * time.Second})
+		transport := newTransport(o, connect)
 		o.HTTPClient, o.quick = &http.Client{Transport: transport}, &http.Client{Transport: newInline(transport)}
 		if o.slow = o.HTTPClient; !explicit {
 			patient := o
 			patient.AnswerTimeout = slowAnswer
 			o.patient = true
-			o.slow = &http.Client{Transport: newTransport(patient)}
+			o.slow = &http.Client{Transport: newTransport(patient, connect)}
 			patient.AnswerTimeout = 0
-			o.upload = &http.Client{Transport: newTransport(patient)}
+			o.upload = &http.Client{Transport: newTransport(patient, connect)}
 		}
 	}
 	o.HTTPClient, o.quick, o.slow, o.upload = direct(o.HTTPClient), direct(o.quick), direct(o.slow), direct(cmp.Or(o.upload, o.slow))
@@ -158,11 +163,10 @@ func direct(c *http.Client) *http.Client {
 	return &d
 }
 
-func newTransport(o ClientOptions) *http.Transport {
-	dialer := &net.Dialer{Timeout: o.ConnectTimeout, KeepAlive: 15 * time.Second}
-	return &http.Transport{
+func newTransport(o ClientOptions, connect inject.DialFunc) *http.Transport {
+	t := &http.Transport{
 		Proxy:                 http.ProxyFromEnvironment,
-		DialContext:           watchDial(o.Env.Dialer(dialer)),
+		DialContext:           watchDial(connect),
 		TLSHandshakeTimeout:   o.ConnectTimeout,
 		TLSClientConfig:       &tls.Config{RootCAs: o.RootCAs, MinVersion: tls.VersionTLS12},
 		MaxIdleConns:          512,
@@ -174,6 +178,8 @@ func newTransport(o ClientOptions) *http.Transport {
 		WriteBufferSize:       64 << 10,
 		ReadBufferSize:        64 << 10,
 	}
+	t.DialTLSContext = dialTLS(t, o.CurrentRootCAs)
+	return t
 }
 
 // Client talks to a cluster through any of its nodes. It uses one endpoint for as long as that
@@ -192,7 +198,9 @@ func newTransport(o ClientOptions) *http.Transport {
 //
 // Errors are *object.Error, and wrap a *Problem if the node sent one. Only a node's own response
 // counts as a success or says anything about an object. A 200, 404 or redirect from a proxy or
-// another server is KindUnavailable.
+// another server is KindUnavailable. The client also fails over from an endpoint whose certificate it
+// cannot verify, whose proxy refuses the request, or that sets HeaderRejected. If that holds for all
+// endpoints, the call fails at once; see ErrNoVerdict and OutlastRejections.
 //
 // If a call's context has an OpenTelemetry span, the request propagates it in a traceparent header.
 type Client struct {
@@ -205,6 +213,7 @@ type Client struct {
 	session atomic.Pointer[session]
 
 	accepted atomic.Bool // some request has succeeded
+	outlasts atomic.Bool // see OutlastRejections
 }
 
 // NewClient returns a client of the nodes at the given URLs, such as "http://127.0.0.1:9080". An
@@ -275,7 +284,8 @@ func (c *Client) closeIdle() {
 
 // call is one operation, of one or several attempts.
 type call struct {
-	silences int // the attempts that have ended with errSilent
+	silences   int          // the attempts that have ended with errSilent
+	rejectedBy map[int]bool // the endpoints that have rejected it
 
 	op       string
 	bucket   string

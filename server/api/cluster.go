@@ -117,6 +117,8 @@ type ClusterNode struct {
 	Chunks    Chunks    `json:"chunks"`
 
 	FailedDisks int `json:"failed_disks,omitempty"` // data disks that have failed or are missing
+
+	Certificate CertificateExpiry `json:"certificate,omitzero"`
 }
 
 // Stored is the disk space that a node's own files take, whereas Usage describes its whole disks.

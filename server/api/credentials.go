@@ -4,6 +4,7 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"net/http"
 	"strconv"
 	"strings"
@@ -48,6 +49,9 @@ func TokenKey(token string) string {
 	return rest
 }
 
+// ErrTokenTime is in the error of CheckToken for a genuine token that is not valid at this time.
+var ErrTokenTime = errors.New("the token is not valid at this time")
+
 // CheckToken verifies a bearer token against these credentials. It fails with KindUnauthenticated
 // if the token is wrong or has expired.
 func (c Credentials) CheckToken(token string, now time.Time) error {
@@ -59,9 +63,11 @@ func (c Credentials) CheckToken(token string, now time.Time) error {
 	until, err := strconv.ParseInt(claim[strings.LastIndexByte(claim, '.')+1:], 10, 64)
 	switch {
 	case err != nil || until > now.Add(MaxTokenLife).Unix():
-		return object.Errorf(object.KindUnauthenticated, "the token is valid for more than a year: create another with 'bucketdb token'")
+		return mark(object.Errorf(object.KindUnauthenticated,
+			"the token is valid for more than a year, or the clock of client or server is wrong: create another with 'bucketdb token'"), ErrTokenTime)
 	case until <= now.Unix():
-		return object.Errorf(object.KindUnauthenticated, "the token has expired, or the clocks of client and server differ by more than %v: create another with 'bucketdb token'", clientSkew)
+		return mark(object.Errorf(object.KindUnauthenticated,
+			"the token has expired, or the clocks of client and server differ by more than %v: create another with 'bucketdb token'", clientSkew), ErrTokenTime)
 	}
 	return nil
 }

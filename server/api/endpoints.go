@@ -26,6 +26,8 @@ type endpoints struct {
 	state   []rest
 	cluster string // that of the first answer
 	warned  bool   // an answer has come from another cluster
+
+	warnedAt []time.Time // by endpoint; see mayWarn
 }
 
 // rest is how an endpoint is doing.
@@ -35,7 +37,7 @@ type rest struct {
 }
 
 func newEndpoints(urls []*url.URL) *endpoints {
-	return &endpoints{urls: urls, now: time.Now, state: make([]rest, len(urls))}
+	return &endpoints{urls: urls, now: time.Now, state: make([]rest, len(urls)), warnedAt: make([]time.Time, len(urls))}
 }
 
 // of notes the cluster that an answer came from. Of one node alone it is not asked: it may
@@ -129,6 +131,17 @@ func (e *endpoints) failed(at int) {
 	if e.current == at {
 		e.current = e.after(at)
 	}
+}
+
+// mayWarn limits the warnings about an endpoint to one a minute.
+func (e *endpoints) mayWarn(at int) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	due := e.now().Sub(e.warnedAt[at]) >= time.Minute
+	if due {
+		e.warnedAt[at] = e.now()
+	}
+	return due
 }
 
 // pause is the rest after so many failures, with jitter, so that many clients do not

@@ -164,20 +164,19 @@ func (t *inline) dial(ctx context.Context, to *url.URL) (*inlineConn, error) {
 	if port == "" {
 		port = to.Scheme // is the name of its port
 	}
-	conn, err := t.DialContext(ctx, "tcp", net.JoinHostPort(to.Hostname(), port))
+	connect := t.DialContext
+	if to.Scheme == "https" {
+		connect = t.DialTLSContext
+	}
+	conn, err := connect(ctx, "tcp", net.JoinHostPort(to.Hostname(), port))
 	if err != nil {
 		return nil, err
 	}
 	tcp := conn
-	empty, err := peeker(conn.(*watchedConn).Conn)
-	if err == nil && to.Scheme == "https" {
-		config := t.TLSClientConfig.Clone()
-		config.ServerName = to.Hostname()
-		secure := tls.Client(conn, config)
-		ctx, cancel := context.WithTimeout(ctx, t.TLSHandshakeTimeout)
-		defer cancel()
-		conn, err = secure, secure.HandshakeContext(ctx)
+	if secure, ok := conn.(*tls.Conn); ok {
+		tcp = secure.NetConn()
 	}
+	empty, err := peeker(tcp.(*watchedConn).Conn)
 	if err != nil {
 		tcp.Close()
 		return nil, err

@@ -50,7 +50,7 @@ func testInlineConnections(t *testing.T, scheme string) {
 		srv.Start()
 	}
 	defer srv.Close()
-	transport := newInline(newTransport(o))
+	transport := newInline(newTransport(o, o.Env.Dialer(new(net.Dialer))))
 	var gaveUp atomic.Bool
 	dial := transport.DialContext
 	transport.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {

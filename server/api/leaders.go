@@ -314,7 +314,7 @@ func mayBeLocal(err error) bool {
 	case object.KindUnauthenticated, object.KindPermission, object.KindTooLarge:
 		return true
 	}
-	return retryable(err)
+	return retryable(err) || errors.Is(err, errRejected)
 }
 
 // tryHinted makes one attempt at a hinted endpoint, which counts against no limit on retries.

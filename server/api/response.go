@@ -50,7 +50,12 @@ func problemOf(resp *http.Response) error {
 	if resp.StatusCode == http.StatusTooManyRequests {
 		return &object.Error{Kind: kind, Err: throttled{&p}}
 	}
-	return &object.Error{Kind: kind, Err: &p}
+	err := &object.Error{Kind: kind, Err: &p}
+	cutOff := kind == object.KindIncomplete || kind == object.KindCanceled // on its way, since this client still listens
+	if cutOff || resp.Header[HeaderRejected] != nil {
+		return rejection(err)
+	}
+	return err
 }
 
 // foreignError describes a response from a proxy, or from a server that is not a node.
@@ -73,7 +78,11 @@ func foreignError(resp *http.Response) error {
 	if kind == object.KindTooLarge {
 		p.Hint = "raise the proxy's limit on request bodies (client_max_body_size in nginx)"
 	}
-	return &object.Error{Kind: kind, Err: p}
+	err := &object.Error{Kind: kind, Err: p}
+	if retryable(err) {
+		return err
+	}
+	return rejection(err)
 }
 
 // foreignKind maps the status of a foreign response to a kind. A proxy can reject a request, but it

@@ -80,6 +80,11 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 			k.node = c.nextNode(k) // the fault may be this node's, such as its clock
 			continue
 		}
+		if isRejection(err, p) {
+			err = c.noteRejection(k, err)
+		} else if errors.Is(err, errRejected) && c.outlasts.Load() {
+			c.warnOfEndpoint(k.node, err) // a mount cannot split everything
+		}
 		if c.noteOlder(k, err) {
 			if len(k.older) == len(c.nodes.urls) {
 				return nil, k.fail(errAllOlder(k))
@@ -90,6 +95,9 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		}
 		delay := backoff(attempt, len(c.nodes.urls))
 		spent += time.Since(p.gotOn(start)) + delay
+		if spent >= warnAfter && c.outlasts.Load() && object.IsKind(err, object.KindUnavailable) {
+			c.warnOfEndpoint(k.node, err)
+		}
 		left := c.opts.RetryFor - spent
 		if k.slow {
 			left += 2 * slowAnswer // one that hung leaves time to ask another node
@@ -98,8 +106,8 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 			return nil, k.fail(ended(ctx, err))
 		}
 		c.opts.Logger.Debug("trying again", "op", k.op, "endpoint", c.nodes.urls[k.node].Host, "attempt", attempt+1, "delay", delay, "error", err)
-		if err := sleep(ctx, delay); err != nil {
-			return nil, k.fail(err)
+		if end := sleep(ctx, delay); end != nil {
+			return nil, k.fail(object.Errorf(object.KindOf(end), "%w; the last attempt: %v", end, err))
 		}
 		k.node = c.nextNode(k)
 	}
@@ -151,6 +159,9 @@ func (c *Client) attemptWithToken(ctx context.Context, k *call, p *payload, kept
 	defer func() {
 		if err == nil && !c.accepted.Load() {
 			c.accepted.Store(true)
+		}
+		if object.IsKind(err, object.KindInternal) && p.failure() == nil { // a node's fault, or a garbled response
+			err = mark(err, ErrNoVerdict)
 		}
 	}()
 	if kept == nil {
@@ -252,8 +263,8 @@ func unanswered(err error) bool {
 
 // connectionError is the kind of an attempt that got no answer.
 func connectionError(err error, host string) error {
-	if errors.As(err, new(*tls.CertificateVerificationError)) {
-		return object.Errorf(object.KindPermission, "cannot verify the certificate of %s: name the CA that signed it (--ca-file): %w", host, err)
+	if unverified, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return rejection(verificationError(unverified, host))
 	}
 	return &object.Error{Kind: object.KindUnavailable, Err: fmt.Errorf("no response from %s: %w", host, err)}
 }

@@ -429,6 +429,8 @@ type Health struct {
 	FailingMirrors int `json:"failing_mirrors,omitempty"`
 	// FailingJobs counts the background jobs that keep failing on this node.
 	FailingJobs int `json:"failing_jobs,omitempty"`
+	// Certificate is this node's.
+	Certificate CertificateExpiry `json:"certificate,omitzero"`
 }
 
 // The kinds of events.

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"bytes"
 	"crypto/tls"
 	"log/slog"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -23,13 +25,16 @@ type Certificate struct {
 	mu     sync.Mutex // guards the rest
 	pair   *tls.Certificate
 	looked time.Time
-	seen   [2]stamp
+	seen   [3]stamp
+	expiry api.CertificateExpiry // of pair
+	warned time.Time
 }
 
 // stamp tells one content of a file from the next.
 type stamp struct {
 	changed time.Time
 	size    int64
+	stream  bool // it is a pipe or the like, which can be read only once
 }
 
 // OpenCertificate reads the files, in PEM.
@@ -40,7 +45,8 @@ func OpenCertificate(cert, key string, logger *slog.Logger) (*Certificate, error
 	if err != nil {
 		return nil, object.Errorf(object.KindInvalid, "the TLS certificate %s and its key %s cannot be used: %w", cert, key, err)
 	}
-	c.pair = &pair
+	c.pair, c.expiry = &pair, c.expiryOf(&pair)
+	c.warnOfExpiry(c.looked)
 	return c, nil
 }
 
@@ -58,24 +64,40 @@ func (c *Certificate) current(now time.Time) *tls.Certificate {
 		return c.pair
 	}
 	c.looked = now
-	seen := c.stamps()
-	if seen == c.seen {
-		return c.pair
+	if seen := c.stamps(); seen != c.seen {
+		c.read(seen)
+	}
+	c.warnOfExpiry(now)
+	return c.pair
+}
+
+// Reload reads the files now, even if their sizes and times are unchanged. It logs a failure.
+func (c *Certificate) Reload() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.read(c.stamps())
+}
+
+// read takes up the files, which have these stamps. The caller holds mu.
+func (c *Certificate) read(seen [3]stamp) {
+	if seen[0].stream || seen[1].stream {
+		return
 	}
 	pair, err := textfile.KeyPair(c.cert, c.key)
 	if err != nil {
 		c.log.Warn("the changed TLS certificate cannot be used yet; keeping the previous one", "cert", c.cert, "error", err)
-		return c.pair
+		return
 	}
-	c.log.Info("the TLS certificate has changed", "cert", c.cert)
-	c.pair, c.seen = &pair, seen
-	return c.pair
+	if !bytes.Equal(pair.Certificate[0], c.pair.Certificate[0]) {
+		c.log.Info("the TLS certificate has changed", "cert", c.cert)
+	}
+	c.pair, c.seen, c.expiry, c.warned = &pair, seen, c.expiryOf(&pair), time.Time{}
 }
 
-func (c *Certificate) stamps() (s [2]stamp) {
-	for i, name := range []string{c.cert, c.key} {
+func (c *Certificate) stamps() (s [3]stamp) {
+	for i, name := range []string{c.cert, c.key, c.authorityFile()} {
 		if info, err := os.Stat(name); err == nil {
-			s[i] = stamp{info.ModTime(), info.Size()}
+			s[i] = stamp{info.ModTime(), info.Size(), !info.Mode().IsRegular()}
 		}
 	}
 	return s

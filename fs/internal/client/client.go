@@ -131,6 +131,9 @@ func New(t Target, o Options) *Client {
 	if clock == nil {
 		clock = session.SinceBoot
 	}
+	if b, ok := b.(interface{ OutlastRejections() }); ok { // from here on there is data to lose
+		b.OutlastRejections()
+	}
 	c.Inodes.Journal = o.Journal
 	c.lastRoot.Store(t.Root)
 	c.lastUsage.Store(t.Usage)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -43,10 +44,14 @@ func OutcomeUnknown(err error) bool {
 	return true
 }
 
-// IsOutage reports whether a request has failed because the cluster cannot serve it now, so that a
-// repetition will get a verdict once it can.
+// IsOutage reports whether a request has failed without the cluster's verdict, so that its data must be
+// kept for a repetition. Refused credentials are no verdict on a change: the mount may get others.
 func IsOutage(err error) bool {
-	return object.IsKind(err, object.KindUnavailable) || object.IsKind(err, object.KindTimeout) || object.IsKind(err, object.KindOverload)
+	switch object.KindOf(err) {
+	case object.KindUnavailable, object.KindTimeout, object.KindOverload, object.KindUnauthenticated:
+		return true
+	}
+	return errors.Is(err, api.ErrNoVerdict)
 }
 
 // ErrNotSent is in the error of a change that was never sent, because it had to follow a queued call

@@ -15,14 +15,16 @@ import (
 // A file is overdue if a close has returned without its changes, although the cluster has not refused
 // them. See "Closing in an outage" in fs/DESIGN.md.
 
-// deliverRetry is the pause between two attempts to deliver a file.
-const deliverRetry = 250 * time.Millisecond
+// deliverRetry is the first pause between two attempts to deliver a file. Some attempts fail at once, as
+// with a revoked key, so the pause doubles up to maxDeliverRetry.
+const deliverRetry, maxDeliverRetry = 250 * time.Millisecond, 4 * time.Second
 
 // Deliver is Flush, repeated for as long as the cluster is away, or until the client ends.
 func (w *Writer) Deliver(fl *File) error {
-	for {
+	for pause := deliverRetry; ; pause = min(2*pause, maxDeliverRetry) {
+		began := time.Now()
 		err := w.Flush(w.Ops.Context, fl)
-		if !cluster.IsOutage(err) || wait.Sleep(w.Ops.Context, deliverRetry) != nil {
+		if !cluster.IsOutage(err) || wait.Sleep(w.Ops.Context, max(deliverRetry, pause-time.Since(began))) != nil {
 			return err
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 )
 
-// MinRequest is the body size at or below which a 413 is final.
+// MinRequest is the body size at or below which a 413 splits no further.
 const MinRequest = 16 << 10
 
 // PartEnd returns the end of a part of at most limit bytes that starts at index from. Appended data

@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -61,6 +62,8 @@ func (q *Queue) sendBatch(b *batch) error {
 		return err
 	case (kind == object.KindTooLarge || kind == object.KindNoSpace || kind == object.KindQuota) && sent > 1:
 		b.limit = sent / 2 // the first call may not be the cause
+	case errors.Is(err, api.ErrNoVerdict): // a proxy's limit is below the size of one call
+		return object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
 	default:
 		q.fail(b, 1, err)
 	}

@@ -66,10 +66,18 @@ func (c refusingCluster) ApplyBatch(context.Context, api.Batch) (*api.BatchAppli
 }
 
 func TestRefusedCredentialsLoseNoCall(t *testing.T) {
+	wantCallKept(t, object.Errorf(object.KindUnauthenticated, "expired"))
+}
+
+func TestLimitOfAProxyLosesNoCall(t *testing.T) {
+	wantCallKept(t, &object.Error{Kind: object.KindTooLarge, Err: api.ErrNoVerdict})
+}
+
+func wantCallKept(t *testing.T, failure error) {
 	begin := func() (context.Context, func()) { return t.Context(), func() {} }
 	q := unsent(Options{Monitor: op.NewMonitor(begin),
 		Keep:    func(context.Context) (context.Context, func()) { return begin() },
-		Cluster: refusingCluster{object.Errorf(object.KindUnauthenticated, "expired")}})
+		Cluster: refusingCluster{failure}})
 	q.Monitor.Lock()
 	defer q.Monitor.Unlock()
 	q.Push("", &Call{BatchCall: api.BatchCall{Op: api.BatchCreate, Inode: 1}})

@@ -74,6 +74,9 @@ function judge({ old, nodes, progress: p, tolerance, mirrors, outbound, faults =
   if (away) return ["warn", away.trim()];
   const full = nodes.filter((n) => n.full).map((n) => n.id);
   if (full.length) return ["warn", `The disk of ${full.join(", ")} is full: add storage or remove data.`];
+  const expiresSoon = (time) => Date.parse(time) - Date.now() < 28 * 24 * 3600e3;
+  const expiring = nodes.filter((n) => [n.certificate?.expires, n.certificate?.authority_expires].some(expiresSoon)).map((n) => n.id);
+  if (expiring.length) return ["warn", `The TLS certificate of ${expiring.join(", ")}, or its authority, needs renewal. Run “bucketdb cluster status” for the dates.`];
   if (mirrorProblem(mirrors)) return ["warn", mirrorProblem(mirrors)];
   if (outbound?.error) return ["warn", `The mirror of all buckets is failing: ${outbound.error}`];
   if (clocks) return ["warn", `Everything is available, but ${clocks[0]}.`];

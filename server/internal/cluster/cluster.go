@@ -172,7 +172,7 @@ func nodesOf(list []replication.NodeStatus) []api.ClusterNode {
 			MinProtocol: n.MinProtocol, MaxProtocol: n.MaxProtocol, Replicas: n.Replicas, PlannedReplicas: n.PlannedReplicas,
 			Groups: n.Groups, PlannedGroups: n.PlannedGroups, Empty: n.Empty, Note: n.Note, Reachable: n.Reachable, Error: n.Error,
 			Ready: n.Ready, Full: n.Full, Version: n.Version, Started: n.Started, Usage: wire.Usage(n.Usage), Leads: n.Leads,
-			Stored: api.Stored(n.Stored), Chunks: api.Chunks(n.Chunks), FailedDisks: n.FailedDisks}
+			Stored: api.Stored(n.Stored), Chunks: api.Chunks(n.Chunks), FailedDisks: n.FailedDisks, Certificate: api.CertificateExpiry(n.Certificate)}
 	}
 	return out
 }

@@ -22,6 +22,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/dial"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -82,7 +83,7 @@ func (cs *Clients) Of(p *control.ProviderSettings) (Client, error) {
 		}
 	}
 	// Sign-ins are rare, so connections are not kept.
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: cs.env.Dialer(&net.Dialer{Timeout: Timeout}),
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dial.New(cs.env, &net.Dialer{Timeout: Timeout}),
 		TLSClientConfig: config, TLSHandshakeTimeout: Timeout, DisableKeepAlives: true, MaxResponseHeaderBytes: maxResponse}
 	r = &remote{issuer: p.Issuer, transport: bounded{transport, strings.HasPrefix(p.Issuer, "http:")}, fetching: make(chan struct{}, 1)}
 	if other, raced, _ := cs.remotes.PeekOrAdd(key, r); raced {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/cborpage"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -155,6 +156,9 @@ func (x *IO) WriteError(c *gin.Context, err error, id string) bool {
 	header["Cache-Control"] = []string{"no-store"}
 	if kind == object.KindUnauthenticated {
 		header["Www-Authenticate"] = challenges(c.Request)
+	}
+	if errors.Is(err, api.ErrTokenTime) || errors.Is(err, auth.ErrExpired) {
+		header.Set(api.HeaderRejected, "true")
 	}
 	if kind == object.KindUnavailable || kind == object.KindOverload {
 		header["Retry-After"] = []string{"1"}

@@ -3,6 +3,7 @@ package renew
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/http"
 	"os"
@@ -60,6 +61,8 @@ type Options struct {
 	// Patient makes every failure to renew an outage (KindUnavailable) instead of a refusal. A mount
 	// then keeps its unsent data, and continues after a new login.
 	Patient bool
+	// Resumed lets a patient keeper start without a session, whatever the cause: its mount is in use.
+	Resumed bool
 }
 
 // Keeper authorizes requests with a session that it renews in the background. The file's filesystem
@@ -88,7 +91,8 @@ type Keeper struct {
 // Start gets the first session. A patient keeper also starts while no node responds.
 func Start(o Options) (*Keeper, error) {
 	k := &Keeper{Options: o, wake: wait.NewSignal(), stop: make(chan struct{}), done: make(chan struct{}), attempted: make(chan struct{})}
-	if k.attempt(); k.sign == nil && !(k.Patient && isTransient(k.failure)) {
+	k.attempt()
+	if k.sign == nil && !(k.Patient && (k.Resumed || isTransient(k.failure))) {
 		return nil, k.failure
 	}
 	go k.run()
@@ -261,7 +265,7 @@ func (k *Keeper) fail(err error) {
 			"file", k.Source.Path(), "expires", k.term.Expires, "error", err)
 	}
 	most := maxRefusedDelay
-	if isTransient(err) {
+	if isTransient(err) || errors.Is(err, api.ErrNoVerdict) {
 		most = maxDelay
 	}
 	k.failure, k.delay = err, min(max(2*k.delay, tick), most)

@@ -215,3 +215,14 @@ func TestLoginFormat(t *testing.T) {
 		t.Errorf("%+v, %v", l, err)
 	}
 }
+
+func TestResumedMountStartsWithoutASession(t *testing.T) {
+	k, err := Start(Options{Source: TokenFile{File: t.TempDir() + "/missing"}, Log: slog.New(slog.DiscardHandler), Patient: true, Resumed: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer k.Close()
+	if _, err := k.signer(t.Context()); !object.IsKind(err, object.KindUnavailable) {
+		t.Errorf("a request: %v, want an outage", err)
+	}
+}

@@ -48,6 +48,8 @@ type NodeStatus struct {
 	Chunks    types.ChunkStatus
 	// FailedDisks counts its data disks that have failed or are missing.
 	FailedDisks int
+	// Certificate is zero for a node without TLS.
+	Certificate peers.CertificateExpiry
 }
 
 // Overview describes the whole cluster, from the control state and the nodes' own reports.
@@ -377,6 +379,7 @@ func (o *Overview) addNodeInfo(all map[string]peers.Response) {
 		at.Version, at.Started, at.Leads = upgrade.ReleaseOf(at.MaxProtocol, resp), resp.Started, len(resp.Leads)
 		at.Usage, at.Stored, at.Chunks = resp.Usage, resp.Stored, resp.Chunks
 		at.FailedDisks = types.FailedDisks(resp.Disks)
+		at.Certificate = resp.Certificate
 		for _, d := range resp.Disks {
 			d.Node = at.ID
 			o.Disks = append(o.Disks, d)

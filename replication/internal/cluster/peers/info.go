@@ -39,9 +39,18 @@ type Info struct {
 
 	Upgrade UpgradeInfo `json:"upgrade,omitzero"` // zero from releases before 0.4.0
 
+	Certificate CertificateExpiry `json:"certificate,omitzero"`
+
 	// FailingSchedules has the first MaxFailingSchedules, and only at the control leader.
 	FailingSchedules []types.ScheduleFailure `json:"failing_schedules,omitempty"`
 	FailingJobs      []string                `json:"failing_jobs,omitempty"`
+}
+
+// CertificateExpiry says when the TLS certificate of a node's API and its authority expire. A zero time
+// is unknown.
+type CertificateExpiry struct {
+	Expires          time.Time `json:"expires"`
+	AuthorityExpires time.Time `json:"authority_expires,omitzero"`
 }
 
 // UpgradeInfo is a node's part in an upgrade.

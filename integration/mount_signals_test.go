@@ -1,0 +1,69 @@
+package integration
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/need"
+)
+
+func TestMountOutlivesItsTerminalAndItsLog(t *testing.T) {
+	need.FUSE(t)
+	n := startNode(t)
+	for _, flag := range []string{"--no-keeper=false", "--no-keeper"} {
+		bucket, dir := ownBucket(t, n), t.TempDir()
+		cmd := shell(t.Context(), "/", `exec "$@" 2>&1`, bin(t), "mount", bucket, dir, "--endpoint", n.URL(), flag)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+		log, err := cmd.StdoutPipe()
+		check(t, errors.Join(err, cmd.Start()))
+		t.Cleanup(func() { check(t, harness.Detach(dir)) })
+		for lines := bufio.NewScanner(log); !strings.Contains(lines.Text(), "msg=mounted"); {
+			if !lines.Scan() {
+				t.Fatal("the mount has not started")
+			}
+		}
+		f := openUntilEnd(t, dir+"/f", os.O_CREATE|os.O_WRONLY)
+		writeText(t, f, "one ")
+		check(t, errors.Join(log.Close(), syscall.Kill(-cmd.Process.Pid, syscall.SIGHUP), syscall.Kill(-cmd.Process.Pid, syscall.SIGINT)))
+		writeText(t, f, "two")
+		check(t, errors.Join(f.Close(), cmd.Wait()))
+		if got := cli(t, n, "cat", bucket+"/f"); got != "one two" || harness.Mounted(dir) {
+			t.Errorf("%s: the file has %q, and the mount is left: %t", flag, got, harness.Mounted(dir))
+		}
+	}
+}
+
+func TestSignalToTheWorkerAloneReplacesIt(t *testing.T) {
+	n, m := mounted(t)
+	f, worker := openUntilEnd(t, m.Dir+"/f", os.O_CREATE|os.O_WRONLY), m.Worker()
+	writeText(t, f, "before ")
+	check(t, errors.Join(syscall.Kill(worker, syscall.SIGTERM), syscall.Kill(worker, syscall.SIGINT)))
+	soon(t, "the worker's end", func() bool { return syscall.Kill(worker, 0) != nil })
+	writeText(t, f, "after")
+	check(t, f.Close())
+	wantWords(t, m.Log(math.MaxInt), "signal its keeper")
+	if got := cli(t, n, "cat", "box/f"); got != "before after" || !harness.Mounted(m.Dir) {
+		t.Errorf("the file has %q, and the mount is left: %t", got, harness.Mounted(m.Dir))
+	}
+}
+
+func TestPipedCredentialsServeEveryWorker(t *testing.T) {
+	n, pipe := startNode(t, "-partitions", "1", "-require-auth"), t.TempDir()+"/pipe"
+	n.Root = rootOf(t, n)
+	check(t, syscall.Mkfifo(pipe, 0o600))
+	written := make(chan error, 1)
+	go func() { written <- os.WriteFile(pipe, []byte(n.Root.Text()), 0) }()
+	m := keep(t, mount(t, n, ownBucket(t, n), "--credentials-file", pipe))
+	check(t, errors.Join(<-written, os.Rename(pipe, pipe+"2")))
+	m.upgrade()
+	m.crash()
+	check(t, os.WriteFile(m.Dir+"/f", []byte("text"), 0o644))
+	wantFailure(t, "an upgrade with a pipe", m.tryUpgrade(fmt.Sprint("--credentials-file ", pipe, "2")), "is a pipe")
+}
