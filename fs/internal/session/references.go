@@ -166,6 +166,7 @@ func (r *References) Run(ctx context.Context, renewEvery time.Duration, begin Be
 	defer tick.Stop()
 	old, renewed := map[object.InodeID]bool{}, time.Now()
 	endpoint := r.backend.Endpoint() // the node that has the references
+	var warned time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -176,7 +177,10 @@ func (r *References) Run(ctx context.Context, renewEvery time.Duration, begin Be
 			renew := now.Sub(renewed) >= renewEvery || at != endpoint || resend
 			if err := r.step(begin, old, renew); err != nil {
 				r.resend.Store(resend || r.resend.Load())
-				r.log.Warn("cannot register open files; they may be lost if another client unlinks them", "error", err)
+				if now.Sub(warned) >= renewEvery { // with a revoked key, every round fails at once
+					warned = now
+					r.log.Warn("cannot register open files; they may be lost if another client unlinks them", "error", err)
+				}
 			} else if renew {
 				renewed, endpoint = now, at
 			}
