@@ -99,6 +99,13 @@ groups:
         annotations:
           summary: "{{ $value }} buckets are not getting their scheduled snapshots"
           description: "'bucketdb cluster status' names the buckets and the errors."
+      - alert: BucketDBWebhookFailing
+        expr: max by (bucket) (bucketdb_webhook_failing) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The webhook of bucket {{ $labels.bucket }} does not take its events
+          description: Repair the receiver, or remove the webhook. The nodes log the error.
       - alert: BucketDBMirrorBehind
         expr: max(bucketdb_mirrors_behind) > 0
         for: 5m

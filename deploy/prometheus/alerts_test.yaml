@@ -79,6 +79,17 @@ tests:
         exp_samples:
           - {labels: '{instance="n1", of="certificate"}', value: 1}
           - {labels: '{instance="n2", of="authority"}', value: 1}
+  - name: the receiver of one bucket fails
+    interval: 1m
+    input_series:
+      - {series: 'bucketdb_webhook_failing{instance="n1", bucket="dead"}', values: "1x20"}
+      - {series: 'bucketdb_webhook_failing{instance="n2", bucket="dead"}', values: "0x20"}
+      - {series: 'bucketdb_webhook_failing{instance="n1", bucket="well"}', values: "0x20"}
+    promql_expr_test:
+      - expr: count by (bucket) (ALERTS{alertstate="firing", alertname="BucketDBWebhookFailing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{bucket="dead"}', value: 1}
   - name: a quota is nearly full
     interval: 1m
     input_series:
