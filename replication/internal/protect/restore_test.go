@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -341,5 +342,34 @@ func TestRestoreEncryptsWithThePresentKey(t *testing.T) {
 		RestoreBox(t, n, "first-key", replication.RestoreOptions{})
 		check("box", "two")
 		CheckWholeAtRest(t, n)
+	})
+}
+
+func TestUndoSnapshotHasTheEarlierTimeOfADirectory(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		ctx, n := t.Context(), OpenNode(t, NewConfig(t))
+		_, err := n.CreateBucket(ctx, "timed", "me")
+		Must(t, err)
+		dir, err := n.Put(ctx, "timed", "dir/", strings.NewReader(""), replication.PutOptions{})
+		Must(t, err)
+		_, err = n.CreateSnapshot(ctx, "timed", "first")
+		Must(t, err)
+		time.Sleep(time.Minute)
+		for _, key := range []string{"dir/gone", "later"} {
+			_, err = n.Put(ctx, "timed", key, strings.NewReader(""), replication.PutOptions{})
+			Must(t, err)
+		}
+		Must(t, n.Delete(ctx, "timed", "dir/gone", replication.Conditions{}))
+		want := AttrOf(t, n, dir.Inode.ID).Mtime
+
+		_, err = n.RestoreSnapshot(ctx, "timed", "first", replication.RestoreOptions{})
+		Must(t, err)
+		all, err := n.Snapshots(ctx, "timed")
+		Must(t, err)
+		_, err = n.RestoreSnapshot(ctx, "timed", all[len(all)-1].Name, replication.RestoreOptions{})
+		Must(t, err)
+		if got := AttrOf(t, n, dir.Inode.ID).Mtime; got != want {
+			t.Errorf("after a restore and its undoing, the directory has the mtime %d, want %d", got, want)
+		}
 	})
 }

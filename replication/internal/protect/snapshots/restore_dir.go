@@ -33,10 +33,10 @@ func (r *pass) restoreAttributes(ctx context.Context, key string, src *object.In
 	if !changed && want.Mtime == now.Mtime {
 		return false, nil
 	}
-	if changed && key == "" && r.plan == nil {
-		_, err = r.protect(ctx, key, nil)
-	} else if changed && key != "" {
+	if changed && key != "" {
 		_, err = r.admit(ctx, key, nil, false)
+	} else if r.plan == nil { // the undo snapshot must have the earlier mtime too
+		_, err = r.protect(ctx, key, nil)
 	}
 	if err != nil || r.plan != nil {
 		return changed, err
