@@ -172,10 +172,11 @@ func TestRecallTimeMetric(t *testing.T) {
 	// A frozen mount does not respond, so the PUT spends most of its time on the recall. On a stalled
 	// machine the lease may be over before the PUT arrives.
 	check(t, harness.Poll(t.Context(), time.Minute, func() error {
-		sh(t, m.Dir, `ls`)
+		dir := rand.Text() // one that is recalled again and again is no longer delegated
+		sh(t, m.Dir, `mkdir "$1" && ls "$1"`, dir)
 		check(t, m.Pause())
 		before, start := waited(), time.Now()
-		_, err := c.Put(t.Context(), "box", rand.Text(), strings.NewReader("x"), api.PutOptions{Size: 1})
+		_, err := c.Put(t.Context(), "box", dir+"/f", strings.NewReader("x"), api.PutOptions{Size: 1})
 		took, counted := time.Since(start).Seconds(), waited()-before
 		check(t, errors.Join(err, m.Resume()))
 		if counted < took/2 || counted > took {

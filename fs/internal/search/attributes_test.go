@@ -2,6 +2,7 @@ package search
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"strings"
 
@@ -15,11 +16,18 @@ import (
 
 // attributesOf returns model.File.Attributes.
 func attributesOf(n *object.Inode) string {
-	all := fmt.Sprintf("the owner %d:%d, the type %q, the metadata %q and the extended attributes %q", n.UID, n.GID, n.ContentType, n.Meta, n.Xattrs)
+	all := fmt.Sprintf("the owner %d:%d, the type %q, the metadata %q and the extended attributes %s", n.UID, n.GID, n.ContentType, n.Meta, xattrsOf(n, false))
 	if n.Type == object.TypeRegular {
 		all += fmt.Sprintf(", with the ETag %s and the digest %x", n.ETag(), n.SHA256)
 	}
 	return all
+}
+
+// xattrsOf describes either the extended attributes that S3 keeps, or the others.
+func xattrsOf(n *object.Inode, ofS3 bool) string {
+	some := maps.Clone(n.Xattrs)
+	maps.DeleteFunc(some, func(name string, _ []byte) bool { return strings.HasPrefix(name, "trusted.bucketdb.") != ofS3 })
+	return fmt.Sprintf("%q", some)
 }
 
 // anyDirectory returns a directory whose permissions and owner seldom repeat.

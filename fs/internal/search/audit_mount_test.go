@@ -148,5 +148,5 @@ func (m *mount) readSnapshot(name, prefix string) (*model.Tree, error) {
 			defer done()
 			return source.ReadDir(ctx, nodes[key], cursor, 1000)
 		},
-	}.read(&model.Tree{NoSecrets: true, Renumbered: true})
+	}.read(&model.Tree{NoSecrets: true, NoS3: true, Renumbered: true})
 }

@@ -82,7 +82,7 @@ func (t *state) reset(tree *Tree) {
 	files[Implicit+"/"], files[Implicit+"/"+Implicit+"/"] = File{Type: Directory}, File{Type: Directory}
 	for _, key := range slices.Sorted(maps.Keys(files))[1:] {
 		f := files[key]
-		f.Attributes, f.Mtime = "", 0
+		f.Attributes, f.S3, f.Mtime = "", "", 0
 		at, _ := t.resolve(key)
 		made, linked := t.find(f.Number)
 		if f.Links = t.nodes[made].Links + 1; !linked {

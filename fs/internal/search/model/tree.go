@@ -49,6 +49,8 @@ type File struct {
 	// Mtime, so they are compared only between two trees that were read, and are zero otherwise.
 	Attributes string
 	Mtime      int64
+	// S3 has the tags, the ACL and the headers that S3 keeps, and is compared with Attributes.
+	S3 string
 }
 
 // Tree is what a reader has found below a directory.
@@ -64,6 +66,8 @@ type Tree struct {
 	Renumbered bool
 	// NoSecrets says that the objects with a customer's key are left out.
 	NoSecrets bool
+	// NoS3 says that the reader may not see File.S3.
+	NoS3 bool
 }
 
 // Paths returns the paths in order.
@@ -98,6 +102,8 @@ func (t *Tree) Differs(found *Tree) string {
 			return fmt.Sprintf("%s has the attribute %q, want %q", key, f.Xattr, want.Xattr)
 		case f.Attributes != want.Attributes && want.Attributes != "":
 			return fmt.Sprintf("%s has %s, want %s", key, f.Attributes, want.Attributes)
+		case f.S3 != want.S3 && want.Attributes != "" && !found.NoS3:
+			return fmt.Sprintf("%s has %s for S3, want %s", key, f.S3, want.S3)
 		case f.Mtime != want.Mtime && want.Mtime != 0:
 			return fmt.Sprintf("%s has the mtime %d, want %d", key, f.Mtime, want.Mtime)
 		case f.Links != want.Links && f.Links != 0 && want.Links != 0:
