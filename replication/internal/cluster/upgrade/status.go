@@ -76,8 +76,8 @@ const intentTimeout = 2 * time.Second
 // the control group has just responded.
 func (svc *Service) StatusOf(ctx context.Context, s *control.State, current bool, members map[string]peers.Response) Status {
 	status := Status{Release: formats.Release, Protocol: s.Floor.Version}
-	var seen observed
-	if seen.finished = s.Floor.Has(formats.Newest); !seen.finished {
+	seen := observed{finished: s.Floor.Has(formats.Newest)}
+	if !seen.finished {
 		seen.intent = svc.bestIntent(ctx, current)
 	}
 	for _, resp := range members {
