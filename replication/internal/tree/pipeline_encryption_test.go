@@ -80,10 +80,39 @@ func demoteAfterMove(t *testing.T, n *Node) {
 	}
 }
 
+// moveUnderSnapshot has files of each shape encrypted after a snapshot has seen them.
+func moveUnderSnapshot(t *testing.T, n *Node) {
+	ctx, want := t.Context(), map[string]string{}
+	for name, file := range map[string]struct{ words, hole int }{
+		"empty": {}, "hole": {0, 9}, "inline": {1, 0}, "inline-hole": {1, 100_000}, "chunks": {30_000, 9},
+	} {
+		key, data := "shapes/"+name, strings.Repeat("plain", file.words)
+		o, err := n.Put(ctx, "open", key, strings.NewReader(data), replication.PutOptions{Size: int64(len(data))})
+		Must(t, err)
+		want[key] = data + string(make([]byte, file.hole))
+		_, err = n.SetAttr(ctx, o.Inode.ID, replication.SetAttr{Size: new(int64(len(want[key])))})
+		Must(t, err)
+	}
+	_, err := n.CreateSnapshot(ctx, "open", "before")
+	Must(t, err)
+	Must(t, n.RenameObject(ctx, "open", "shapes/", "safe", "shapes/", replication.RenameFlags{}))
+	snapshot, err := n.OpenSnapshot(ctx, "open", "before")
+	Must(t, err)
+	for key, data := range want {
+		AwaitEncrypted(t, n, key, data)
+		r, err := snapshot.Open(ctx, key)
+		Must(t, err)
+		if string(ReadAll(t, r)) != data {
+			t.Errorf("the encryption has changed %s in the snapshot", key)
+		}
+		r.Close()
+	}
+}
+
 func TestEncryptionCoversWhatArrivesAndNothingElse(t *testing.T) {
 	for name, use := range map[string]func(*testing.T, *Node){
 		"writes": UseWritesAcrossAnEncryption, "tree": UseEncryptedTree, "refusals": refuseArrivals, "return": returnBeforeRelabeling,
-		"escapes": UseEscapesFromAMovedTree, "busy": moveBusyFile, "read-only": demoteAfterMove,
+		"escapes": UseEscapesFromAMovedTree, "busy": moveBusyFile, "read-only": demoteAfterMove, "snapshot": moveUnderSnapshot,
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
