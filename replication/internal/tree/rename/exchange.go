@@ -32,6 +32,11 @@ func (svc *Service) exchange(ctx context.Context, mut txn.Mutation, rn Request, 
 	if err := svc.checkMovable(ctx, &back, other); err != nil { // the caller checked e
 		return nil, err
 	}
+	for _, moving := range []*namespace.Entry{e, other} {
+		if err := svc.resetAge(ctx, moving); err != nil {
+			return nil, err
+		}
+	}
 	r, err := svc.attempt(ctx, mut, &rn, e, other, func(ctx context.Context, mut txn.Mutation) (*namespace.Result, error) {
 		if e.Type != object.TypeDirectory && other.Type != object.TypeDirectory {
 			return svc.exchangeFiles(ctx, mut, rn, e, other)

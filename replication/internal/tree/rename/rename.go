@@ -67,6 +67,11 @@ func (svc *Service) route(rn *Request) {
 	rn.source, rn.target = svc.Coord.FragmentOf(rn.Dir, rn.Name), svc.Coord.FragmentOf(rn.NewDir, rn.NewName)
 }
 
+// isApartFrom reports whether the old name is in another partition than its inode.
+func (rn *Request) isApartFrom(e *namespace.Entry) bool {
+	return e.Inode.Partition() != rn.source.Partition()
+}
+
 // Rename moves a name atomically, as renameat2 does. A file may replace a file, and a directory an
 // empty directory.
 func (svc *Service) Rename(
@@ -193,6 +198,11 @@ func (svc *Service) MoveFile(ctx context.Context, mut txn.Mutation, rn Request, 
 	if rn.flags.Exchange {
 		return svc.exchange(ctx, mut, rn, e)
 	}
+	if rn.isApartFrom(e) {
+		if err := svc.resetAge(ctx, e); err != nil {
+			return nil, err
+		}
+	}
 	return svc.attempt(ctx, mut, &rn, e, nil, func(ctx context.Context, mut txn.Mutation) (*namespace.Result, error) {
 		r, err := svc.moveName(ctx, mut, rn, e, nil)
 		if r == nil || !r.Crosses {
@@ -255,6 +265,11 @@ func (svc *Service) moveName(
 	case rn.Replaces != nil && (old == nil && *rn.Replaces != 0 || old != nil && old.Inode != *rn.Replaces):
 		return nil, txn.Again(object.Errorf(object.KindConflict, "the destination changed concurrently"))
 	}
+	if !rn.isApartFrom(e) { // or MoveFile has done it
+		if err := svc.resetAge(ctx, e); err != nil {
+			return nil, err
+		}
+	}
 	put := &namespace.PutDentry{Dir: rn.target, Name: rn.NewName, Inode: e.Inode, Type: e.Type, Mount: rn.Mount,
 		Look: !rn.flags.NoReplace, Moved: true, Unused: rn.unused}
 	if old != nil {
@@ -299,7 +314,7 @@ func isRemoval(n namespace.Notice) bool { return n.Event != "" && !n.Created() }
 const touchTimeout = 2 * time.Second
 
 // Touch advances the ctime and Last-Modified of a renamed inode whose partition took no part in the
-// rename, and records its new name. The rename has committed, and stands if Touch fails.
+// rename, and records its new name. The rename has committed, and stands if Touch fails: see resetAge.
 func (svc *Service) Touch(ctx context.Context, ino, dir object.InodeID, name string) {
 	timeout := touchTimeout
 	if detached := context.WithoutCancel(ctx); svc.Coord.Unified(detached) { // caches rely on Last-Modified
