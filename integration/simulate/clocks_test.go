@@ -175,7 +175,9 @@ func TestCredentialsFollowTheTrustedTime(t *testing.T) {
 		for _, ahead := range []time.Duration{30 * day, -30 * day} {
 			n.Host.SetWallClockAhead(ahead)
 			want("a link", true, link(0), nil)
-			want("a link of another month", false, link(ahead), nil)
+			want("a link from the node's machine, unless it may have expired", ahead > 0, link(ahead), nil)
+			want("a link of another week", false, link(ahead/2), nil)
+			want("a link of another month", false, link(2*ahead), nil)
 			want("a signature", true, s3, s.signed(root, 0))
 			want("a signature from the node's machine", true, s3, s.signed(root, ahead))
 			want("a signature of another week", false, s3, s.signed(root, ahead/2))

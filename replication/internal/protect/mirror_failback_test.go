@@ -456,3 +456,21 @@ func TestMirrorSignsByTheTrustedTime(t *testing.T) {
 		})
 	})
 }
+
+func TestMirrorGoesOnAfterItsSourceWasPaused(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		source, target := newPair(t, single)
+		source.addMirror()
+		source.awaitSent()
+		for _, n := range slices.Concat(source.Nodes, target.Nodes) {
+			n.Host.SetWallClockAhead(8 * time.Hour)
+		}
+		Must(t, target.node().ConfirmClock(target.Nodes[0].Host.WallClock()))
+		_, err := source.node().Put(t.Context(), bucket, "later", strings.NewReader("x"), replication.PutOptions{Size: 1})
+		Must(t, err)
+		Eventually(t, "the file to arrive", func() error {
+			_, err := target.node().Stat(t.Context(), bucket, "later")
+			return err
+		})
+	})
+}

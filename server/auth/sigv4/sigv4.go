@@ -49,7 +49,7 @@ type Verifier struct {
 	// Now is the clock; nil: time.Now.
 	Now func() time.Time
 	// Doubt returns how far the date may be before and after Now; nil: not at all. A request that is signed
-	// in its header is also accepted at those two ends.
+	// in its header is also accepted at those two ends, and a link at the later one.
 	Doubt func() (before, after time.Duration)
 	// Keys saves deriving the signing key for each request; nil: it is derived.
 	Keys *KeyCache
@@ -235,6 +235,17 @@ func (v *Verifier) fromHeader(r *http.Request) (claim, error) {
 	return c, nil
 }
 
+// dateFor returns the date by which to check a link that is valid from start. A node whose machine was
+// paused has counted too little time, and must still serve new links.
+func (v *Verifier) dateFor(start time.Time) time.Time {
+	now := v.now()
+	if v.Doubt == nil || !now.Before(start) {
+		return now
+	}
+	_, after := v.Doubt()
+	return now.Add(after)
+}
+
 func (v *Verifier) isFresh(age time.Duration) bool {
 	if fresh := age.Abs() <= MaxSkew; fresh || v.Doubt == nil {
 		return fresh
@@ -373,7 +384,7 @@ func (v *Verifier) fromQuery(r *http.Request, q url.Values) (c claim, err error)
 	case seconds > int64(MaxExpires/time.Second):
 		return c, refuse(object.KindInvalid, QueryMalformed, "X-Amz-Expires must be less than a week (in seconds); that is, the given X-Amz-Expires must be less than %d seconds", MaxExpires/time.Second)
 	}
-	now := v.now()
+	now := v.dateFor(c.at.Add(-MaxSkew))
 	if now.Before(c.at.Add(-MaxSkew)) {
 		return c, refuse(object.KindUnauthenticated, AccessDenied, "the request is not valid yet")
 	}

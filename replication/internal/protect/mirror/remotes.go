@@ -158,10 +158,13 @@ func (svc *Service) Remotes(ctx context.Context) (list []api.Remote, err error) 
 // tokenLife is that of a client's own tokens, which a remote that doubts its date still accepts.
 const tokenLife = 17 * time.Minute
 
-// authorizeAs is Credentials.Authorize by the trusted time, so that a wrong clock stops no mirror.
+// authorizeAs is Credentials.Authorize by the trusted time, so that a wrong clock stops no mirror. A node in
+// doubt may have been paused, so its token lasts until the latest date, as far as the remote allows.
 func (svc *Service) authorizeAs(c api.Credentials) func(*http.Request) error {
 	return func(r *http.Request) error {
-		r.Header.Set("Authorization", "Bearer "+c.Token(time.Unix(0, svc.now()).Add(tokenLife)))
+		date := svc.Cluster.Clock.Read()
+		life := tokenLife + min(date.Latest.Sub(date.Best), api.MaxTokenLife/2)
+		r.Header.Set("Authorization", "Bearer "+c.Token(date.Best.Add(life)))
 		return nil
 	}
 }
