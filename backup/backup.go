@@ -104,6 +104,15 @@ func (d *Dir) Backup(ctx context.Context, client *api.Client, bucket string, o O
 // maxClockSkew is how far this machine's clock may be from the cluster's, and still date a backup.
 const maxClockSkew = 5 * time.Minute
 
+// dateBy returns this machine's date, unless a cluster's fresh status contradicts it. Retention counts
+// back from the newest backup, so one with a wrong date could expire all the others.
+func dateBy(cluster api.Cluster) time.Time {
+	if cluster.Time.IsZero() || time.Since(cluster.Time).Abs() <= maxClockSkew {
+		return time.Now().UTC()
+	}
+	return cluster.Time.UTC()
+}
+
 // backup makes one run. If noSnapshot gives a reason, it takes no temporary snapshot.
 func (d *Dir) backup(ctx context.Context, client *api.Client, bucket string, o Options, noSnapshot error) (Snapshot, Report, error) {
 	cluster, err := client.Cluster(ctx)
@@ -116,11 +125,8 @@ func (d *Dir) backup(ctx context.Context, client *api.Client, bucket string, o O
 	}
 	b.Usage, b.Rewriting, b.Webhook = nil, nil, nil // a webhook's URL may have a secret in it
 	r := &run{dir: d, client: client, bucket: bucket, o: o, links: map[object.InodeID]api.Name{}, queue: make(chan *job, ahead), work: make(chan *job), root: object.InodeID(b.Root)}
-	head := Header{Format: format, Cluster: cluster.Cluster, Bucket: b, Started: time.Now().UTC()}
-	// Retention counts back from the newest backup, so one with a wrong date could expire all the others.
-	if !cluster.Time.IsZero() && head.Started.Sub(cluster.Time).Abs() > maxClockSkew {
-		head.Started = cluster.Time.UTC()
-	}
+	head := Header{Format: format, Cluster: cluster.Cluster, Bucket: b, Started: dateBy(cluster),
+		DateDoubted: cluster.Time.IsZero() && len(cluster.ClockWarnings) > 0}
 	r.source = liveBucket{client}
 	if o.FromSnapshot != "" {
 		from, err := client.OpenSnapshot(ctx, bucket, o.FromSnapshot)

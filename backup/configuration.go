@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -22,6 +23,13 @@ type configuration struct{ name, sum, path string }
 // Create. Its name is the current time, and compares with Snapshot.Name as a string. Save it before
 // the buckets: a snapshot belongs to the latest configuration that is not later than it.
 func (d *Dir) SaveConfiguration(sealed []byte) (name string, err error) {
+	return d.SaveConfigurationOf(api.Cluster{}, sealed)
+}
+
+// SaveConfigurationOf is SaveConfiguration with the status that the cluster has just reported. If this
+// machine's clock is wrong, the name has the cluster's date, as those of snapshots do.
+func (d *Dir) SaveConfigurationOf(cluster api.Cluster, sealed []byte) (name string, err error) {
+	correction := time.Until(dateBy(cluster)).Truncate(time.Millisecond)
 	d.saving.Lock()
 	defer d.saving.Unlock()
 	taken, err := d.Configurations()
@@ -29,7 +37,7 @@ func (d *Dir) SaveConfiguration(sealed []byte) (name string, err error) {
 		return "", err
 	}
 	for name == "" || slices.Contains(taken, name) { // until the next millisecond
-		name = time.Now().UTC().Format(nameFormat)
+		name = time.Now().Add(correction).UTC().Format(nameFormat)
 	}
 	dir := filepath.Join(d.path, configurationsDir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {

@@ -22,6 +22,7 @@ const (
 type candidate struct {
 	*Decision
 	started time.Time
+	doubted bool // started may be wrong
 	health  health
 }
 
@@ -63,7 +64,7 @@ func (d *Dir) decide(ctx context.Context, bucket string, policy keep.Policy, now
 		}
 		r.Close()
 		decisions[i].Snapshot = s
-		c := &candidate{Decision: &decisions[i], started: r.Header.Started}
+		c := &candidate{Decision: &decisions[i], started: r.Header.Started, doubted: r.Header.DateDoubted}
 		switch {
 		case s.Name != c.started.UTC().Format(nameFormat):
 			c.keepFor("renamed")
@@ -141,21 +142,26 @@ func (s *series) atLeast(h health) []*candidate {
 
 // apply runs the policy once for each level of health. So no snapshot takes the place of a better
 // one, and a bucket that is never saved completely, as with SSE-C objects, still expires.
+// Likewise, a snapshot with a doubted date expires none whose date was trusted.
 func (s *series) apply(policy keep.Policy) {
 	for h := lacksData; h <= complete; h++ {
-		list := s.atLeast(h)
-		times := make([]time.Time, len(list))
-		for i, c := range list {
-			times[i] = c.started
-		}
-		for i, reasons := range policy.Reasons(times) {
-			list[i].keepFor(reasons...)
-		}
+		keepBy(policy, s.atLeast(h))
+		keepBy(policy, slices.DeleteFunc(s.atLeast(h), func(c *candidate) bool { return c.doubted }))
 	}
 	for i := len(s.all) - 1; i >= 0 && s.all[i].health == lacksData; i-- {
 		if c := s.all[i]; len(c.Reasons) == 0 { // the data's disk may only be unmounted
 			c.keepFor("no intact successor")
 		}
+	}
+}
+
+func keepBy(policy keep.Policy, list []*candidate) {
+	times := make([]time.Time, len(list))
+	for i, c := range list {
+		times[i] = c.started
+	}
+	for i, reasons := range policy.Reasons(times) {
+		list[i].keepFor(reasons...)
 	}
 }
 

@@ -32,6 +32,8 @@ type Header struct {
 	Cluster string     `json:"cluster"`
 	Bucket  api.Bucket `json:"bucket"`
 	Started time.Time  `json:"started"`
+	// DateDoubted says that the node doubted the date, so that Started may be wrong.
+	DateDoubted bool `json:"date_doubted,omitempty"`
 }
 
 // Entry is one name in a bucket. Entries are sorted by path, so a directory precedes its contents.

@@ -27,7 +27,10 @@ func saveConfiguration(ctx context.Context, client *api.Client, dir *backup.Dir)
 	case object.IsKind(err, object.KindNotSupported):
 		return "users and their keys are not saved until the cluster is upgraded", nil
 	case err == nil:
-		name, err = dir.SaveConfiguration(sealed)
+		var cluster api.Cluster
+		if cluster, err = client.Cluster(ctx); err == nil {
+			name, err = dir.SaveConfigurationOf(cluster, sealed)
+		}
 	}
 	if err != nil {
 		return "", fmt.Errorf("the configuration is not in the backup: %w", err)

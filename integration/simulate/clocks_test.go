@@ -218,9 +218,35 @@ func TestBackupIsDatedByTheCluster(t *testing.T) {
 		dir, err := backup.Create(s.t.TempDir())
 		s.must(err)
 		defer dir.Close()
+		cluster, err := s.client.Cluster(s.ctx)
+		s.must(err)
+		configuration, err := dir.SaveConfigurationOf(cluster, []byte("sealed"))
+		s.must(err)
 		made, _, err := dir.Backup(s.ctx, s.client, "box", backup.Options{})
 		if err != nil || !strings.HasPrefix(made.Name, s.Nodes[0].Host.WallClock().UTC().Format("2006")) {
 			s.t.Errorf("the backup is %q, %v", made.Name, err)
+		}
+		if configuration > made.Name {
+			s.t.Errorf("the configuration %s does not belong to the backup %s", configuration, made.Name)
+		}
+	})
+}
+
+func TestBackupWithADoubtedDateExpiresNoOther(t *testing.T) {
+	withSite(t, simcluster.Options{Nodes: 1}, func(s *site) {
+		path := s.t.TempDir()
+		dir, err := backup.Create(path)
+		s.must(err)
+		s.setDate(-year)
+		for _, ahead := range []time.Duration{-year, 0} { // the node's clock jumps to that of the client
+			s.Nodes[0].Host.SetWallClockAhead(ahead)
+			_, _, err := dir.Backup(s.ctx, s.client, "box", backup.Options{})
+			s.must(err)
+		}
+		s.must(dir.Close())
+		report, err := backup.Forget(s.ctx, path, backup.ForgetOptions{Keep: backup.Policy{Within: 30 * day}})
+		if err != nil || len(report.Decisions) != 2 || len(report.Decisions[0].Reasons) == 0 {
+			s.t.Errorf("the first backup does not stay: %+v, %v", report.Decisions, err)
 		}
 	})
 }
