@@ -2,6 +2,7 @@ package bucket_test
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -108,6 +109,29 @@ func TestOutboxIsBoundedWhileDeliveryIsPaused(t *testing.T) {
 		_, err = n.PauseJob(ctx, jobs.Webhooks, false)
 		Must(t, err)
 		r.Wait(t, fmt.Sprintf("ObjectCreated:Put %d 0", count-1), "ObjectCreated:Put mounted 1")
+	})
+}
+
+func TestNodeThatDoubtsTheDateDropsNoEventByAge(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		var days atomic.Int64
+		cfg := NewConfig(t)
+		cfg.Env.WallClock = func() time.Time { return time.Now().AddDate(0, 0, int(days.Load())) }
+		n, _ := NodeWith(t, cfg)
+		r := NewReceiver(t)
+		r.Down.Store(true)
+		r.Tell(t, n, "box", nil)
+		MustPut(t, n, "key", nil)
+		days.Store(4)
+		Must(t, n.ConfirmClock(cfg.Env.WallClock()))
+		days.Store(5)
+		for dropped := range int64(2) { // in doubt, and then confirmed
+			time.Sleep(20 * time.Second)
+			if got := n.Parts.Outbox.Status(); got.Dropped != dropped {
+				t.Fatalf("%+v, want %d dropped", got, dropped)
+			}
+			Must(t, n.ConfirmClock(cfg.Env.WallClock()))
+		}
 	})
 }
 

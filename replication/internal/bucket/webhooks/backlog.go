@@ -58,7 +58,7 @@ func (dp *Dispatcher) readBacklogs(p *txn.Partition, bucket object.InodeID, b *b
 
 func (dp *Dispatcher) isDrained(bucket object.InodeID, backlog namespace.Backlog) bool {
 	drained, _ := dp.Outboxes.drained.Get(outboxID{backlog.Partition, bucket})
-	expired := dp.Cluster.Earliest().UnixNano() - int64(maxEventAge) // older events are dropped, not sent
+	expired := dp.dateForExpiry().UnixNano() - int64(maxEventAge) // older events are dropped, not sent
 	return max(drained, expired) >= backlog.Through
 }
 

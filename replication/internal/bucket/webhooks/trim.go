@@ -38,7 +38,7 @@ func (dp *Dispatcher) trim(ctx context.Context, p *txn.Partition, o namespace.Ou
 			return err
 		}
 		dp.Outboxes.setCursor(box, list[0].ID)
-		old := countOverdue(list, count, dp.Outboxes.MaxPending.Load(), dp.Cluster.Earliest())
+		old := countOverdue(list, count, dp.Outboxes.MaxPending.Load(), dp.dateForExpiry())
 		if old == 0 {
 			break
 		}
@@ -51,6 +51,15 @@ func (dp *Dispatcher) trim(ctx context.Context, p *txn.Partition, o namespace.Ou
 		}
 	}
 	return ctx.Err()
+}
+
+// dateForExpiry returns the date by which events are too old. None is while the node doubts the date,
+// since a receiver may be refusing them only for the date of their signatures.
+func (dp *Dispatcher) dateForExpiry() time.Time {
+	if date := dp.Cluster.Clock.Read(); date.Doubt == "" {
+		return date.Earliest
+	}
+	return time.Unix(0, 0)
 }
 
 func (dp *Dispatcher) reportDropped(bucket object.InodeID, events int64) {
