@@ -64,7 +64,6 @@ const Everything = ""
 // Authority knows keys, grants and policies. It is safe for concurrent use.
 type Authority struct {
 	node     *replication.Node
-	now      func() time.Time // the trusted time
 	logins   *logins
 	buckets  *buckets
 	sessions cache.LRU[string, *Session] // by token
@@ -72,9 +71,12 @@ type Authority struct {
 	signingKeys *sigv4.KeyCache
 }
 
+// now returns the trusted time.
+func (a *Authority) now() time.Time { return a.node.Now() }
+
 // New makes the authority of a node.
 func New(node *replication.Node) *Authority {
-	return &Authority{node: node, now: node.Now, logins: newLogins(), buckets: newBuckets(), sessions: cache.NewLRU[string, *Session](maxOpened),
+	return &Authority{node: node, logins: newLogins(), buckets: newBuckets(), sessions: cache.NewLRU[string, *Session](maxOpened),
 		signingKeys: sigv4.NewKeyCache()}
 }
 

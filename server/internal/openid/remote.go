@@ -66,7 +66,6 @@ func NewClients(env inject.Env, now func() time.Time) *Clients {
 type Client struct {
 	settings *control.ProviderSettings
 	*remote
-	now func() time.Time
 }
 
 // Of returns the client for a provider's settings.
@@ -74,7 +73,7 @@ func (cs *Clients) Of(p *control.ProviderSettings) (Client, error) {
 	key := [2]string{p.Issuer, p.CA}
 	r, known := cs.remotes.Get(key)
 	if known {
-		return Client{p, r, cs.now}, nil
+		return Client{p, r}, nil
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12, Time: cs.now}
 	if p.CA != "" {
@@ -85,11 +84,11 @@ func (cs *Clients) Of(p *control.ProviderSettings) (Client, error) {
 	// Sign-ins are rare, so connections are not kept.
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dial.New(cs.env, &net.Dialer{Timeout: Timeout}),
 		TLSClientConfig: config, TLSHandshakeTimeout: Timeout, DisableKeepAlives: true, MaxResponseHeaderBytes: maxResponse}
-	r = &remote{issuer: p.Issuer, transport: bounded{transport, strings.HasPrefix(p.Issuer, "http:")}, fetching: make(chan struct{}, 1)}
+	r = &remote{issuer: p.Issuer, now: cs.now, transport: bounded{transport, strings.HasPrefix(p.Issuer, "http:")}, fetching: make(chan struct{}, 1)}
 	if other, raced, _ := cs.remotes.PeekOrAdd(key, r); raced {
 		r = other
 	}
-	return Client{p, r, cs.now}, nil
+	return Client{p, r}, nil
 }
 
 // bounded refuses plain HTTP, redirects and long responses.
@@ -125,6 +124,7 @@ func (b bounded) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // remote caches the metadata of one issuer.
 type remote struct {
+	now       func() time.Time
 	issuer    string
 	transport http.RoundTripper
 	known     atomic.Pointer[metadata]

@@ -19,7 +19,7 @@ func (x *Exclusions) Set(pattern string) error {
 		return fmt.Errorf("%q is not a valid pattern", pattern)
 	}
 	if strings.HasPrefix(strings.TrimSpace(pattern), "!") { // a negation to git, and part of a name to rsync
-		return fmt.Errorf(`%q would include files again, which sync does not support: narrow the other patterns, or write \! for a name that begins with !`, pattern)
+		return fmt.Errorf(`%q would include files again, which sync does not support: narrow the other patterns, or write \! for a ! that begins a name`, pattern)
 	}
 	if after, ok := strings.CutPrefix(pattern, "./"); ok {
 		pattern = "/" + after
