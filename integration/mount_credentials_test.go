@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -45,12 +46,23 @@ func TestMountTakesUpAChangedCredentialsFile(t *testing.T) {
 	addKey("")
 	logs(key.AccessKey)
 
+	unsent := openUntilEnd(t, m.Dir+"/unsent", os.O_CREATE|os.O_WRONLY)
+	writeText(t, unsent, "one ")
 	check(t, admin.RemoveKey(t.Context(), "app", key.AccessKey))
+	writeText(t, unsent, "two")
 	if err := write(); !errors.Is(err, os.ErrPermission) {
 		t.Errorf("a write with a revoked key: %v", err)
 	}
+
+	t.Log("an unmount leaves the mount and its data for the next key")
+	wantErrno(t, "a close with a revoked key", unsent.Close(), syscall.EACCES)
+	if out, err := tryCLI(t, n, "umount", m.Dir); err == nil || !strings.Contains(out, "still mounted") {
+		t.Fatalf("an unmount with a revoked key: %v: %s", err, out)
+	}
 	addKey("")
 	check(t, write())
+	check(t, syncPath(m.Dir))
+	wantObjectBytes(t, admin, "box", "unsent", []byte("one two"))
 }
 
 // The cluster would refuse the queued creates from another user.

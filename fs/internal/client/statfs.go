@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -30,12 +31,17 @@ func lastKnown[T any](ctx context.Context, last *atomic.Pointer[T], request func
 	return result, nil
 }
 
-// rootOr gets an inode, and for the root falls back to its last known attributes.
+// rootOr gets an inode, and for the root falls back to its last known attributes. It does so in every
+// outage, also with a revoked key, because an unmount opens the root to learn whether data is unsent.
 func (c *Client) rootOr(ctx context.Context, ino object.InodeID, get attrFunc) (*object.Inode, error) {
 	if ino != c.Root.ID {
 		return get(ctx, ino)
 	}
-	return lastKnown(ctx, &c.lastRoot, func(ctx context.Context) (*object.Inode, error) { return get(ctx, ino) })
+	root, err := lastKnown(ctx, &c.lastRoot, func(ctx context.Context) (*object.Inode, error) { return get(ctx, ino) })
+	if cluster.IsOutage(err) {
+		return c.lastRoot.Load(), nil
+	}
+	return root, err
 }
 
 // StatFS reports the cluster's capacity, or the quota of an inode's bucket.
