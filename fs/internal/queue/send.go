@@ -53,8 +53,12 @@ func (q *Queue) sendBatch(b *batch) error {
 	if isTransient(err) {
 		return err
 	}
-	b.endRequest()
 	sent := min(b.limit, len(b.calls))
+	if splits := object.IsKind(err, object.KindTooLarge) && sent > 1; !splits && errors.Is(err, api.ErrNoVerdict) {
+		// A proxy's limit is below the size of one call. Its token stays, since an earlier attempt may have passed.
+		return object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
+	}
+	b.endRequest()
 	switch kind := object.KindOf(err); {
 	case err == nil:
 		q.applied(b, resp)
@@ -62,8 +66,6 @@ func (q *Queue) sendBatch(b *batch) error {
 		return err
 	case (kind == object.KindTooLarge || kind == object.KindNoSpace || kind == object.KindQuota) && sent > 1:
 		b.limit = sent / 2 // the first call may not be the cause
-	case errors.Is(err, api.ErrNoVerdict): // a proxy's limit is below the size of one call
-		return object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
 	default:
 		q.fail(b, 1, err)
 	}

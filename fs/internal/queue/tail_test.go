@@ -75,14 +75,20 @@ func TestLimitOfAProxyLosesNoCall(t *testing.T) {
 
 func wantCallKept(t *testing.T, failure error) {
 	begin := func() (context.Context, func()) { return t.Context(), func() {} }
+	tokens := 0
 	q := unsent(Options{Monitor: op.NewMonitor(begin),
-		Keep:    func(context.Context) (context.Context, func()) { return begin() },
+		Keep:    func(context.Context) (context.Context, func()) { tokens++; return begin() },
 		Cluster: refusingCluster{failure}})
 	q.Monitor.Lock()
 	defer q.Monitor.Unlock()
 	q.Push("", &Call{BatchCall: api.BatchCall{Op: api.BatchCreate, Inode: 1}})
 	q.Seal()
-	if b := q.batches[0]; q.sendBatch(b) == nil || len(b.calls) != 1 {
-		t.Errorf("the batch is not to be repeated, and has %d calls", len(b.calls))
+	for range 2 {
+		if b := q.batches[0]; q.sendBatch(b) == nil || len(b.calls) != 1 {
+			t.Errorf("the batch is not to be repeated, and has %d calls", len(b.calls))
+		}
+	}
+	if tokens != 1 {
+		t.Errorf("the call was sent under %d tokens, and so may be applied as often", tokens)
 	}
 }
