@@ -57,7 +57,7 @@ type ClientOptions struct {
 	// system's.
 	RootCAs *x509.CertPool
 	// CurrentRootCAs, if not nil, replaces RootCAs for each new connection, so that a client can outlive
-	// an authority. It must not block. A tunnel through HTTPS_PROXY still uses RootCAs.
+	// an authority. It must not block. RootCAs still apply if it returns nil, and through HTTPS_PROXY.
 	CurrentRootCAs func() *x509.CertPool
 	// Authorize, if not nil, adds credentials to each attempt of each request; see
 	// Credentials.Authorize. An error of KindUnavailable is retried like an outage, and any other

@@ -93,3 +93,17 @@ func TestOnlyARefusalByANodeIsAVerdict(t *testing.T) {
 		}
 	})
 }
+
+func TestMissingCurrentAuthoritiesLeaveThoseThatWereGiven(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		node := &httptest.Server{Listener: sim.Listen(t), Config: &http.Server{ErrorLog: log.New(io.Discard, "", 0),
+			Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set(HeaderCluster, "c") })}}
+		node.StartTLS()
+		defer node.Close()
+		o := ClientOptions{RootCAs: x509.NewCertPool(), CurrentRootCAs: func() *x509.CertPool { return nil }}
+		o.RootCAs.AddCert(node.Certificate())
+		if err := clientAt(t, []string{node.URL}, o).Delete(t.Context(), "b", "k", Conditions{}); err != nil {
+			t.Error(err)
+		}
+	})
+}

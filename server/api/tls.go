@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -27,7 +28,7 @@ func dialTLS(t *http.Transport, roots func() *x509.CertPool) inject.DialFunc {
 		config := t.TLSClientConfig.Clone()
 		config.ServerName, _, _ = net.SplitHostPort(address) // it was just dialed
 		if roots != nil {
-			config.RootCAs = roots()
+			config.RootCAs = cmp.Or(roots(), config.RootCAs) // nil would trust the system's authorities
 		}
 		ctx, cancel := context.WithTimeout(ctx, t.TLSHandshakeTimeout)
 		defer cancel()
