@@ -265,6 +265,11 @@ func TestBackgroundMount(t *testing.T) {
 	if out, err := tryCLI(t, n, "mount", dir+"/none", "--background", "--log-file", log); err == nil || !strings.Contains(out, "mkdir -p "+dir+"/none") {
 		t.Fatalf("%v: %s", err, out)
 	}
+	for _, flag := range []string{"--credentials-file=/dev/stdin", "--ca-file=/dev/fd/3"} {
+		if out, err := tryCLI(t, n, "mount", dir, "--background", "--log-file", log, flag); err == nil || !strings.Contains(out, "does not inherit") {
+			t.Fatalf("%s: %v: %s", flag, err, out)
+		}
+	}
 }
 
 // TestReadOnlyMount refuses changes and shows a directory of a bucket.

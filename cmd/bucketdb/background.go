@@ -11,10 +11,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
 
+	"github.com/spf13/pflag"
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
@@ -31,6 +33,19 @@ const (
 )
 
 var errInterrupted = errors.New("interrupted before the mount could be used")
+
+// displacedFile matches the names of the descriptors that startBackground replaces.
+var displacedFile = regexp.MustCompile(`^/(dev/stdin|(dev|proc/self)/fd/[03])$`)
+
+// checkInherited refuses a file that a mount in the background would find empty, or would wait for forever.
+func checkInherited(flags *pflag.FlagSet) error {
+	for _, name := range workerFiles {
+		if path := flags.Lookup(name).Value.String(); displacedFile.MatchString(path) {
+			return cli.Usagef("a mount with --background does not inherit %s: give --%s a file, or <(COMMAND)", path, name)
+		}
+	}
+	return nil
+}
 
 // startBackground starts this program again and returns when it has mounted.
 func (a *app) startBackground(ctx context.Context, dir, logFile string) error {

@@ -155,6 +155,9 @@ func (a *app) runMount(c *cobra.Command, m *mountFlags, args []string) error {
 		mounted = a.whileWaiting(o.OpTimeout)
 		defer mounted()
 		if m.background {
+			if err := checkInherited(c.Flags()); err != nil {
+				return err
+			}
 			return a.startBackground(c.Context(), o.Dir, m.logFile)
 		}
 	}
