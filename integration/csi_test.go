@@ -339,7 +339,7 @@ func TestCSIUnpublishReportsLostWrites(t *testing.T) {
 	pass := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: m.node.API}) }}
 	refusing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, "/content") {
-			w.WriteHeader(http.StatusForbidden)
+			refuseAsNode(w)
 			return
 		}
 		pass.ServeHTTP(w, r)

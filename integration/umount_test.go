@@ -17,6 +17,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // writeToClosedMapping changes a file through a mapping after closing it, so that no call can report
@@ -32,6 +34,12 @@ p = libc.mmap(None, ctypes.c_size_t(4096), 3, 1, fd, ctypes.c_long(0))
 os.close(fd); ctypes.memmove(p, b"new", 3)' "$1"`, path)
 }
 
+// refuseAsNode responds with the cluster's verdict. A proxy's own 403 would be an outage.
+func refuseAsNode(w http.ResponseWriter) {
+	w.Header().Set(api.HeaderError, object.KindPermission.String())
+	w.WriteHeader(http.StatusForbidden)
+}
+
 // What a program wrote to a mapping after closing the file cannot be stored. It got no error, so
 // unmounting has to report that.
 func TestUnmountFailsWhenDataIsLost(t *testing.T) {
@@ -43,7 +51,7 @@ func TestUnmountFailsWhenDataIsLost(t *testing.T) {
 	pass := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: n.API}) }}
 	readOnly := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, "/content") {
-			w.WriteHeader(http.StatusForbidden)
+			refuseAsNode(w)
 			return
 		}
 		pass.ServeHTTP(w, r)
