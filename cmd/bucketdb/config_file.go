@@ -55,7 +55,7 @@ func readConfig(path string, known []string) (map[string]setting, error) {
 		return nil, fmt.Errorf("config file: %w", err)
 	}
 	list, err := parse(text)
-	if err != nil {
+	if err := cmp.Or(textfile.CheckUTF8(text), err); err != nil {
 		return nil, fmt.Errorf("config file %s: %w", path, err)
 	}
 	settings := map[string]setting{}

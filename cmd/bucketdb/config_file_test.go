@@ -19,6 +19,8 @@ func TestFileMeansWhatFlagsMean(t *testing.T) {
 		{"c.yaml", `storage: ["a,b", ~/c]`, "storage", []string{"a,b", "/home/ana/c"}},
 		{"c.yaml", "join:\n- a:1,b:2\n- c:3", "join", []string{"a:1", "b:2", "c:3"}},
 		{"c.yaml", "audit-log: ~/log", "audit-log", []string{"/home/ana/log"}},
+		{"c.yaml", "metadata: /a\u00a0b \u00a0", "metadata", []string{"/a\u00a0b"}},
+		{"c.yaml", "storage: \u00a0/a\u200b", "storage", []string{"/a"}},
 		{"c.yaml", "id: 01", "id", []string{"01"}},
 		{"c.yaml", "zone: 2026-01-01", "zone", []string{"2026-01-01"}},
 		{"c.yaml", "partitions: 010", "partitions", []string{"10"}},
@@ -75,7 +77,7 @@ func TestListsInTheEnvironment(t *testing.T) {
 func TestAmbiguousSettingsAreRefused(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	writeTree(t, dir, map[string]string{"d1/quarantine/": "", "unit/STORE.json": "", "spaced /": ""})
+	writeTree(t, dir, map[string]string{"d1/quarantine/": "", "unit/STORE.json": "", "spaced /": "", "pasted\u00a0/": ""})
 	env := envOf(map[string]string{"BUCKETDB_DEFAULT_METADATA": filepath.Join(dir, "unit")})
 	for _, c := range []struct{ file, text, says string }{
 		{"c.yaml", "audit-log: [a, b]", "audit-log: it takes one value"},
@@ -93,6 +95,11 @@ func TestAmbiguousSettingsAreRefused(t *testing.T) {
 		{"c.yaml", "id: a\nwieght: 1", "line 2: unknown setting"},
 		{"c.toml", "id = 'a'\nwieght = 1", "line 2: unknown setting"},
 		{"c.json", "{\n\"wieght\": 1}", "line 2: unknown setting"},
+		{"c.yaml", "id: a\nlog-level: loud", "c.yaml: line 2: log-level"},
+		{"c.yaml", "id: a\nlog-format: xml", "c.yaml: line 2: log-format"},
+		{"c.yaml", "id: a\n# caf\xe9\n", "line 2 has a character in another encoding"},
+		{"c.json", "{\"metadata\": \"caf\xe9\"}", "line 1 has a character in another encoding"},
+		{"c.yaml", "metadata: " + dir + "/pasted\u00a0", "exists too"},
 		{"c.yaml", "id:a", "a space after the colon"},
 		{"c.yaml", "storage: |\n  a\n  b", "several lines"},
 		{"c.yaml", "storage: $HOME/data", "not expanded"},

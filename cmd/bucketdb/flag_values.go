@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/localfs"
+	"github.com/skshohagmiah/bucketdb/internal/textfile"
 )
 
 // decimal is an integer flag for which 030 is thirty; pflag would read it as octal.
@@ -101,8 +102,9 @@ func normaliseValue(f *pflag.Flag, env lookupEnv) (err error) {
 	}
 	values := valuesOf(f)
 	for i, typed := range values {
+		values[i] = textfile.TrimOddSpaces(typed)
 		if isList {
-			values[i] = strings.TrimSpace(typed)
+			values[i] = strings.TrimSpace(values[i])
 		}
 		if values[i], err = expandHome(values[i], env); err != nil {
 			return fmt.Errorf("%s: %w", f.Name, err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"unicode/utf8"
 )
 
 // oddSpace matches the characters that look like a space, or like nothing, and that YAML takes for text.
@@ -13,6 +14,7 @@ const oddSpace = `([\x{a0}\x{2000}-\x{200b}\x{202f}\x{205f}\x{2060}\x{3000}\x{fe
 var (
 	// misplacedSpace finds one in the indentation, or next to the colon of a name.
 	misplacedSpace = regexp.MustCompile(`^[ \t-]*` + oddSpace + `|^[^"'#:]*(?:` + oddSpace + ` *:|: *` + oddSpace + `)`)
+	outerSpace     = regexp.MustCompile(`^(?: *` + oddSpace + ` *)+|(?: *` + oddSpace + ` *)+$`)
 	indentingTab   = regexp.MustCompile(`^[ -]*\t`)
 	opensBlock     = regexp.MustCompile(`[:-] +[|>][-+0-9]*\s*(#.*)?$`)
 	lineEnd        = regexp.MustCompile(`\r\n?|\n`)
@@ -30,10 +32,23 @@ func CheckYAMLSpaces(text []byte) error {
 	return nil
 }
 
+// TrimOddSpaces removes no-break spaces and the like from both ends of a value, with the spaces beside them.
+func TrimOddSpaces(value string) string { return outerSpace.ReplaceAllString(value, "") }
+
+// CheckUTF8 names the first line that is in another encoding.
+func CheckUTF8(text []byte) error {
+	for i, line := range lineEnd.Split(string(text), -1) {
+		if !utf8.ValidString(line) {
+			return fmt.Errorf("line %d has a character in another encoding, such as Latin-1: save the file as UTF-8", i+1)
+		}
+	}
+	return nil
+}
+
 // ExplainYAML replaces an error of the YAML parser if its cause is a character that editors do not show,
 // or the fence around text that was pasted.
 func ExplainYAML(text []byte, err error) error {
-	if err := CheckYAMLSpaces(text); err != nil {
+	if err := cmp.Or(CheckUTF8(text), CheckYAMLSpaces(text)); err != nil {
 		return err
 	}
 	var first int // the parser names the line of the cause, an earlier one, or none
