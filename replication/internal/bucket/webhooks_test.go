@@ -424,7 +424,7 @@ func TestWebhookHearsOfWhatHappened(t *testing.T) {
 				AwaitNoTransactions(t, n)
 				n.Parts.Coord.Hooks.BeforePropose.Store(nil)
 				crashed = count.Load() >= int32(crashAt)
-				Must(t, n.Parts.Coord.SweepTransactions(0))
+				Must(t, n.Parts.Coord.SweepTransactions(t.Context(), 0))
 				happened, err := op.Outcome(ctx, n, tr, answer)
 				Must(t, err)
 				got := strings.Join(told(), " ")

@@ -385,10 +385,12 @@ func TestSweepWithClockAhead(t *testing.T) {
 					return open() > 0
 				})
 				ahead.Store(0)
-				if err := n.Parts.Coord.SweepTransactions(time.Hour); err != nil || open() == 0 {
+				if err := n.Parts.Coord.SweepTransactions(t.Context(), time.Hour); err != nil || open() == 0 {
 					t.Fatalf("settled at first sight (%v)", err)
 				}
-				WaitFor(t, "the transaction to be settled", func() bool { return n.Parts.Coord.SweepTransactions(10*time.Millisecond) == nil && open() == 0 })
+				WaitFor(t, "the transaction to be settled", func() bool {
+					return n.Parts.Coord.SweepTransactions(t.Context(), 10*time.Millisecond) == nil && open() == 0
+				})
 			})
 		})
 	}

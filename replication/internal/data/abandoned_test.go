@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
@@ -148,9 +149,7 @@ func TestStagedContentInDoubtGoes(t *testing.T) {
 		if txn.DeferredStaging(n.Parts.Coord) == 0 {
 			t.Fatal("no entry was in doubt")
 		}
-		if err := n.Parts.Coord.DropDeferredStaging(time.Now()); err != nil {
-			t.Fatal(err)
-		}
+		wantProgress(t, func(ctx context.Context) error { return n.Parts.Coord.DropDeferredStaging(ctx, time.Now()) })
 		for _, p := range n.Parts.Coord.Partitions() {
 			v := p.Local().Machine.View()
 			staged, err := v.Staged(object.ContentID{}, 100)
@@ -187,5 +186,26 @@ func TestStraysGoWhenTheirNodeIsBack(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = again.Close() })
 		WaitFor(t, "the strays to go", func() bool { return len(CountFiles(t, a)) == 0 })
+	})
+}
+
+func wantProgress(t *testing.T, run func(context.Context) error) {
+	t.Helper()
+	ctx, watch := progress.Start(t.Context())
+	start := watch.Last()
+	time.Sleep(time.Millisecond)
+	Must(t, run(ctx))
+	if !watch.Last().After(start) {
+		t.Error("the run has reported no progress")
+	}
+}
+
+func TestSweepReportsProgress(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := NodeWith(t, NewConfig(t))
+		time.Sleep(time.Second) // for the node's own first sweep
+		_, err := n.Parts.Coord.Apply(ctx, 1, &namespace.Command{Stage: &namespace.Stage{Body: namespace.Body{Content: object.ContentID{1}}}})
+		Must(t, err)
+		wantProgress(t, n.Parts.GC.SweepTask().Run)
 	})
 }

@@ -120,7 +120,7 @@ func TestCrashWhileAFileOfManyPiecesIsCut(t *testing.T) {
 			case err == nil && got != string(model[:size]), err != nil && got != string(model):
 				t.Fatalf("crash at %d, %v: the content is neither the old nor the new one", crashAt, err)
 			}
-			if err := n.Parts.GC.DropStaged(Nobody); err != nil { // as the next incarnation does
+			if err := n.Parts.GC.DropStaged(t.Context(), Nobody); err != nil { // as the next incarnation does
 				t.Fatal(err)
 			}
 			if err == nil {

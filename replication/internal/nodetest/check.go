@@ -55,7 +55,7 @@ func CheckAtRest(t testing.TB, n *Node) *replication.CheckReport {
 func ResolveAll(t testing.TB, n *Node) {
 	t.Helper()
 	WaitFor(t, "open transactions to be settled", func() bool {
-		if err := n.Parts.Coord.SweepTransactions(0); err != nil {
+		if err := n.Parts.Coord.SweepTransactions(t.Context(), 0); err != nil {
 			t.Fatal(err)
 		}
 		r, err := n.Parts.Checker.CheckWithin(t.Context(), WholeCheck)
@@ -65,7 +65,7 @@ func ResolveAll(t testing.TB, n *Node) {
 		return r.Open == 0
 	})
 	// What the crashed coordinator staged is nobody's now.
-	if err := n.Parts.GC.DropStaged(Nobody); err != nil {
+	if err := n.Parts.GC.DropStaged(t.Context(), Nobody); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -78,7 +78,7 @@ func (c *Trio) Settle() {
 	c.T.Helper()
 	Eventually(c.T, "open transactions to be settled", func() error {
 		for _, n := range c.Up() {
-			if err := n.Parts.Coord.SweepTransactions(0); err != nil {
+			if err := n.Parts.Coord.SweepTransactions(c.T.Context(), 0); err != nil {
 				return err
 			}
 		}
@@ -94,7 +94,7 @@ func (c *Trio) Settle() {
 func (c *Trio) Check() {
 	c.T.Helper()
 	for _, n := range c.Nodes {
-		Eventually(c.T, "staged content to be dropped", func() error { return n.Parts.GC.DropStaged(n.Parts.GC.Incarnations) })
+		Eventually(c.T, "staged content to be dropped", func() error { return n.Parts.GC.DropStaged(c.T.Context(), n.Parts.GC.Incarnations) })
 	}
 	sliced := c.Rng.IntN(len(c.Nodes)) // the check in slices reads the store many times over
 	for i, n := range c.Nodes {

@@ -91,7 +91,7 @@ func TestUnknownPrepareIsACertainFailure(t *testing.T) {
 				if !lost.Load() || !object.IsKind(err, object.KindUnavailable) {
 					t.Errorf("%s, the entry comes: %v: %v, want a KindUnavailable", name, comes, err)
 				}
-				if err := n.Parts.Coord.SweepTransactions(0); err != nil {
+				if err := n.Parts.Coord.SweepTransactions(t.Context(), 0); err != nil {
 					t.Error(err)
 				}
 				if got := FileContent(t, n, f.ID); got != "text" {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -25,22 +26,22 @@ type openTxAges struct {
 
 // SweepTransactions resolves the transactions in partitions that this node leads, if it has seen
 // them open for minAge and is not running them itself. Calls are serialized.
-func (co *Coordinator) SweepTransactions(minAge time.Duration) error {
+func (co *Coordinator) SweepTransactions(ctx context.Context, minAge time.Duration) error {
 	co.txAges.mu.Lock()
 	defer co.txAges.mu.Unlock()
 	stillOpen := map[namespace.TxID]time.Time{}
 	defer func() { co.txAges.since = stillOpen }()
-	return co.EachLed(object.Control, func(_ context.Context, p *Partition, r *Replica) error {
-		return co.sweepPartition(p.ID, r, minAge, stillOpen)
-	})(co.Background.Context())
+	return co.EachLed(object.Control, func(ctx context.Context, p *Partition, r *Replica) error {
+		return co.sweepPartition(ctx, p.ID, r, minAge, stillOpen)
+	})(ctx)
 }
 
 // sweepPartition sweeps one partition, and adds the open transactions that it finds to stillOpen.
 func (co *Coordinator) sweepPartition(
-	id object.PartitionID, r *Replica, minAge time.Duration, stillOpen map[namespace.TxID]time.Time,
+	ctx context.Context, id object.PartitionID, r *Replica, minAge time.Duration, stillOpen map[namespace.TxID]time.Time,
 ) error {
 	var errs []error
-	for after := (namespace.TxID{}); co.Background.Context().Err() == nil; {
+	for after := (namespace.TxID{}); ctx.Err() == nil; {
 		v, err := r.Machine.Local()
 		if err != nil {
 			return errors.Join(append(errs, err)...)
@@ -62,7 +63,9 @@ func (co *Coordinator) sweepPartition(
 			if time.Since(since) < minAge {
 				continue
 			}
-			if err := co.resolveIfOpen(ref, id); err != nil && len(errs) < 10 { // ten errors are enough
+			if err := co.resolveIfOpen(ref, id); err == nil {
+				progress.Note(ctx)
+			} else if len(errs) < 10 { // ten errors are enough
 				errs = append(errs, err)
 			}
 		}

@@ -1,10 +1,12 @@
 package txn
 
 import (
+	"context"
 	"errors"
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -16,18 +18,21 @@ func (co *Coordinator) DeferUnstage(part object.PartitionID, c object.ContentID)
 
 // DropDeferredStaging unstages the contents that were passed to DeferUnstage no later than before.
 // Those that fail stay on the list.
-func (co *Coordinator) DropDeferredStaging(before time.Time) error {
+func (co *Coordinator) DropDeferredStaging(ctx context.Context, before time.Time) error {
 	var errs []error
 	unresponsive := map[object.PartitionID]bool{} // wait for each partition's timeout only once
 	for c, part := range co.unstages.take(before) {
-		if unresponsive[part] || co.Background.Context().Err() != nil {
+		if unresponsive[part] || ctx.Err() != nil {
 			co.DeferUnstage(part, c)
 			continue
 		}
-		ctx, cancel := co.Background.Detached()
+		step, cancel := co.Background.Detached()
 		// Propose puts the content back on the list if it fails.
-		_, err := co.Propose(ctx, part, &namespace.Command{Unstage: &namespace.Unstage{Content: c}})
+		_, err := co.Propose(step, part, &namespace.Command{Unstage: &namespace.Unstage{Content: c}})
 		cancel()
+		if err == nil {
+			progress.Note(ctx)
+		}
 		unresponsive[part] = object.IsKind(err, object.KindTimeout) || object.IsKind(err, object.KindUnavailable)
 		errs = append(errs, err)
 	}

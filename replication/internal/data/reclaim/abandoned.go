@@ -18,34 +18,34 @@ func (gc *Collector) SweepTask() jobs.Task {
 	var minAge time.Duration // none at the start
 	return jobs.Task{Every: sweepInterval,
 		Backlog: txn.Backlog(gc.Coord, func(v *namespace.View) ([]namespace.TxRef, error) { return v.Open(namespace.TxID{}, txn.MaxCounted) }),
-		Run: func(context.Context) error {
-			err := gc.Coord.SweepTransactions(minAge)
+		Run: func(ctx context.Context) error {
+			err := gc.Coord.SweepTransactions(ctx, minAge)
 			minAge = sweepInterval
-			return errors.Join(err, gc.DropStaged(gc.Incarnations), gc.Coord.DropDeferredStaging(time.Now().Add(-sweepInterval)))
+			return errors.Join(err, gc.DropStaged(ctx, gc.Incarnations), gc.Coord.DropDeferredStaging(ctx, time.Now().Add(-sweepInterval)))
 		}}
 }
 
 // DropStaged drops the contents staged by incarnations that have ended. An incarnation registers in
 // the control state before it stages anything, so a content is abandoned if alive, called after the
 // content was listed, does not return its owner.
-func (gc *Collector) DropStaged(alive func() (map[object.IncarnationID]bool, error)) error {
-	return gc.Coord.EachLed(txn.FirstData, func(_ context.Context, p *txn.Partition, r *txn.Replica) error {
+func (gc *Collector) DropStaged(ctx context.Context, alive func() (map[object.IncarnationID]bool, error)) error {
+	return gc.Coord.EachLed(txn.FirstData, func(ctx context.Context, p *txn.Partition, r *txn.Replica) error {
 		for after := (object.ContentID{}); ; {
 			list, err := txn.ReadLocal(r, func(v *namespace.View) ([]namespace.Staged, error) { return v.Staged(after, txn.ScanBatch) })
 			if err == nil && len(list) > 0 {
-				err = gc.dropAbandoned(p.ID, list, alive)
+				err = gc.dropAbandoned(ctx, p.ID, list, alive)
 			}
 			if err != nil || len(list) < txn.ScanBatch {
 				return err
 			}
 			after = list[len(list)-1].Content
 		}
-	})(gc.Background.Context())
+	})(ctx)
 }
 
 // dropAbandoned drops the listed contents whose owners have ended.
 func (gc *Collector) dropAbandoned(
-	part object.PartitionID, list []namespace.Staged, alive func() (map[object.IncarnationID]bool, error),
+	ctx context.Context, part object.PartitionID, list []namespace.Staged, alive func() (map[object.IncarnationID]bool, error),
 ) error {
 	running, err := alive()
 	if err != nil {
@@ -56,7 +56,7 @@ func (gc *Collector) dropAbandoned(
 			continue
 		}
 		simhook.Reach(simhook.StagedDropped)
-		if _, err := gc.Coord.Propose(gc.Background.Context(), part,
+		if _, err := gc.Coord.Propose(ctx, part,
 			&namespace.Command{Unstage: &namespace.Unstage{Content: s.Content}}); err != nil {
 			return err
 		}

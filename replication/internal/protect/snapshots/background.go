@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -79,13 +80,14 @@ func (svc *Service) catalogs() ([]namespace.Catalog, error) {
 // AbortTask aborts the snapshots whose creation has not finished within the interval.
 func (svc *Service) AbortTask() jobs.Task {
 	var seen map[namespace.SnapshotRef]time.Time
-	return jobs.Task{Every: svc.Interval / 4, Leads: svc.Coord.LeadsControl, OnSuspend: func() { seen = nil }, Run: func(context.Context) error {
+	return jobs.Task{Every: svc.Interval / 4, Leads: svc.Coord.LeadsControl, OnSuspend: func() { seen = nil }, Run: func(ctx context.Context) error {
 		catalogs, err := svc.catalogs()
 		pending := map[namespace.SnapshotRef]time.Time{}
 		for _, cat := range catalogs {
 			if ref := (namespace.SnapshotRef{Bucket: cat.Bucket, ID: cat.Pending}); ref.ID != 0 {
 				if pending[ref] = cmp.Or(seen[ref], time.Now()); time.Since(pending[ref]) > svc.Interval {
 					err = cmp.Or(err, svc.abort(ref.Bucket, ref.ID))
+					progress.Note(ctx)
 				}
 			}
 		}
