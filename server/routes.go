@@ -133,7 +133,7 @@ func (s *Server) healthz(c *gin.Context) error {
 		for _, f := range s.node.Faults() {
 			faults = append(faults, f.String())
 		}
-		h.Faults = strings.Join(faults, "; ")
+		h.Faults, h.ClockDoubt = strings.Join(faults, "; "), s.node.ReadClock().Doubt
 	}
 	return s.io.WriteJSON(c, http.StatusOK, h)
 }

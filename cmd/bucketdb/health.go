@@ -106,6 +106,9 @@ func (a *app) health(ctx context.Context, h healthFlags) error {
 		if report.FailingJobs > 0 {
 			note += fmt.Sprintf("; %s FAILING: see 'bucketdb cluster jobs'", plural(report.FailingJobs, "job"))
 		}
+		if report.ClockDoubt != "" {
+			note += "; it doubts the date, because " + report.ClockDoubt
+		}
 		if warning := cmp.Or(report.Certificate.Warning(time.Now()), a.authorityWarning()); warning != "" {
 			note += "; " + warning
 		}

@@ -65,3 +65,12 @@ func TestHealthWaitsForTheCluster(t *testing.T) {
 	status.Store(&api.Cluster{Nodes: []api.ClusterNode{up, down}})
 	expect(line, 0, "is ready") // the loss of another node does not make this one unhealthy
 }
+
+func TestHealthMentionsADoubtedDate(t *testing.T) {
+	t.Parallel()
+	srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(api.Health{ClockDoubt: "the clock has jumped"})
+	}))
+	defer srv.Close()
+	expecter(t, srv.URL, t.TempDir())("health", 0, "is ready; it doubts the date, because the clock has jumped")
+}

@@ -1,6 +1,7 @@
 package simulate
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"io"
 	"net/http"
@@ -285,4 +286,100 @@ func TestLifecycleCountsFromTheMoveUnderItsRule(t *testing.T) {
 		s.setDate(132 * day)
 		s.wantAfterLifecycle("32 days after the moves", before-8)
 	})
+}
+
+func (s *site) createVault(days int32) {
+	store := s.Nodes[0].Store()
+	_, err := store.CreateBucket(s.ctx, "vault", "root")
+	s.must(err)
+	s.must(store.SetVersioning(s.ctx, "vault", true))
+	s.must(store.SetLocks(s.ctx, "vault", replication.Retention{Mode: object.Compliance, Days: days}))
+}
+
+func TestDoubtBeforeTheFinishDatesNoChangeEarly(t *testing.T) {
+	withSite(t, simcluster.Options{Nodes: 1, Protocol: formats.PreviousProtocol}, func(s *site) {
+		n, store := s.Nodes[0], s.Nodes[0].Store()
+		s.createVault(180)
+		_, err := s.client.SetLifecycle(s.ctx, "box", []api.LifecycleRule{{Days: 30}})
+		s.must(err)
+		s.putThrough(n, "box", "untouched")
+		s.putThrough(n, "box", "old")
+		plain, locked := s.putThrough(n, "box", "written"), s.putThrough(n, "vault", "key")
+		write := func(file *object.Inode) error {
+			_, _, err := store.Write(s.ctx, file.ID, 0, strings.NewReader("y"), replication.WriteOptions{Size: 1})
+			return err
+		}
+		n.Host.SetWallClockAhead(year)
+		s.must(write(plain))
+		s.must(store.RenameObject(s.ctx, "box", "old", "box", "new", replication.RenameFlags{}))
+		_, truncated := store.SetAttr(s.ctx, locked.ID, replication.SetAttr{Size: new(int64)})
+		_, deleted := store.DeleteVersion(s.ctx, "vault", "key", store.VersionOf(s.ctx, "vault", locked))
+		for i, err := range []error{truncated, deleted, write(locked), store.Relock(s.ctx, locked.ID, &object.Retention{}, nil)} {
+			if !strings.Contains(fmt.Sprint(err), "confirm-clock") {
+				s.t.Errorf("change %d of the locked file returned %v", i, err)
+			}
+		}
+		if store.RenameObject(s.ctx, "vault", "key", "vault", "other", replication.RenameFlags{}) == nil {
+			s.t.Error("the locked file was renamed")
+		}
+		s.setDate(year)
+		s.wantAfterLifecycle("once the clock is confirmed", 2)
+	})
+}
+
+func TestNodeWhoseRecordIsAheadServesOrNamesItsDoubt(t *testing.T) {
+	for _, protocol := range []uint64{0, formats.PreviousProtocol} {
+		t.Run(fmt.Sprint("protocol ", protocol), func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				o := simcluster.Options{Nodes: 1, S3: true, Protocol: protocol, Server: server.Options{RequireAuth: true}}
+				serveBehindTheRecord(&site{t: t, ctx: t.Context(), Cluster: simcluster.Start(t, o)})
+			})
+		})
+	}
+}
+
+func serveBehindTheRecord(s *site) {
+	n, root := s.Nodes[0], s.RootCredentials()
+	s.createVault(1)
+	n.Host.SetWallClockAhead(10 * year)
+	s.must(n.Store().ConfirmClock(n.Host.WallClock()))
+	s.must(n.Stop())
+	n.Host.SetWallClockAhead(0)
+	n.Start()
+	s.must(n.AwaitStart())
+	want := func(status int, text, url string, prepare func(*http.Request)) http.Header {
+		s.t.Helper()
+		resp, body := s.get(url, prepare)
+		if resp.StatusCode != status || !strings.Contains(body, text) {
+			s.t.Errorf("%s: %s: %s; want %d with %q", url, resp.Status, body, status, text)
+		}
+		return resp.Header
+	}
+	signed := func(method string, h http.Header) func(*http.Request) {
+		return func(r *http.Request) {
+			r.Method, r.Header = method, h
+			s.signed(root, 0)(r)
+		}
+	}
+	key := n.S3 + "/vault/key"
+	want(200, "confirm-clock", n.API+"/readyz", nil)
+	want(401, "confirm-clock", n.API+"/buckets", func(r *http.Request) {
+		r.Header.Set("Authorization", "Bearer "+root.Token(time.Now().Add(time.Hour)))
+	})
+	want(403, "confirm-clock", key+"?"+sigv4.Presign("s3", n.S3, "/vault/key", root.AccessKey, root.SecretKey, time.Now(), time.Hour).Encode(), nil)
+	want(503, "confirm-clock", key, signed("PUT", http.Header{}))
+	stored := want(200, "", key, signed("PUT", http.Header{"Content-Md5": {"1B2M2Y8AsgTpgAmY7PhCfg=="}, "X-Amz-Object-Lock-Mode": {"COMPLIANCE"},
+		"X-Amz-Object-Lock-Retain-Until-Date": {time.Now().Add(30 * day).Format(time.RFC3339)}}))
+	want(403, "", key+"?versionId="+stored.Get("X-Amz-Version-Id"), signed("DELETE", http.Header{}))
+	want(200, "<Expiration>"+time.Now().UTC().Format("2006-01-02T15"), n.S3+"/", func(r *http.Request) {
+		const form = "Action=AssumeRole&Version=2011-06-15&RoleArn=arn:aws:iam::000000000000:role/root&RoleSessionName=xx&DurationSeconds=900"
+		r.Method, r.Body, r.ContentLength = "POST", io.NopCloser(strings.NewReader(form)), int64(len(form))
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		s.must(v4.NewSigner().SignHTTP(s.ctx, aws.Credentials{AccessKeyID: root.AccessKey, SecretAccessKey: root.SecretKey},
+			r, fmt.Sprintf("%x", sha256.Sum256([]byte(form))), "sts", "us-east-1", time.Now()))
+	})
+	s.must(n.Store().ConfirmClock(time.Now()))
+	if left := time.Until(time.Unix(0, s.putThrough(n, "vault", "key").Retain.Until)); left.Round(time.Hour) != day {
+		s.t.Errorf("the successor of a version from the future is locked for %v", left)
+	}
 }

@@ -189,7 +189,7 @@ type state struct {
 	index    uint64
 	term     uint64 // raft's
 	now      int64
-	earliest int64  // the time by which object locks end
+	earliest int64  // the time by which object locks end; see also lockDoubt
 	counting bool   // Command.Counts
 	protocol uint64 // of the command
 	unified  bool   // Command.Protocol is at least formats.UnifiedRules

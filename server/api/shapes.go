@@ -431,6 +431,8 @@ type Health struct {
 	FailingJobs int `json:"failing_jobs,omitempty"`
 	// Certificate is this node's.
 	Certificate CertificateExpiry `json:"certificate,omitzero"`
+	// ClockDoubt says why this node doubts the date, and what to do about it.
+	ClockDoubt string `json:"clock_doubt,omitempty"`
 }
 
 // The kinds of events.

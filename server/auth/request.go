@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/subtle"
+	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -114,6 +115,9 @@ func (a *Authority) checkToken(c api.Credentials, token string) error {
 	err := c.CheckToken(token, date.Best)
 	if err != nil && date.Doubt != "" && (isFresh(date.Earliest) || isFresh(date.Latest)) {
 		return nil
+	}
+	if errors.Is(err, api.ErrTokenTime) {
+		return date.Explain(err)
 	}
 	return err
 }

@@ -243,7 +243,7 @@ func (a *Authority) open(users *control.Users, token string) (*Session, error) {
 	}
 	// Only a clock that was ahead can have issued a session with more than the longest life.
 	if left := s.Left(); left <= 0 || left > control.LongestSession+sigv4.MaxSkew {
-		return s, &object.Error{Kind: object.KindUnauthenticated, Err: ErrExpired}
+		return s, a.node.ReadClock().Explain(&object.Error{Kind: object.KindUnauthenticated, Err: ErrExpired})
 	}
 	_, err := s.user(users)
 	return s, err
@@ -344,7 +344,7 @@ func (a *Authority) doubt() (before, after time.Duration) {
 func (a *Authority) Verifier(ctx context.Context, v sigv4.Verifier, token string) (_ *sigv4.Verifier, signer *Key, err error) {
 	signer, v.Keys = &Key{}, a.signingKeys
 	if v.Now == nil {
-		v.Now, v.Doubt = a.now, a.doubt
+		v.Now, v.Doubt, v.Caveat = a.now, a.doubt, a.node.ReadClock().Caveat()
 	}
 	if !api.IsSessionToken(token) { // clients send other services' tokens along with a permanent key
 		v.Secret = func(ctx context.Context, id string) (_ string, err error) {

@@ -18,6 +18,7 @@ type objectStore interface {
 	LatestMarker(ctx context.Context, bucket, key string) string
 	List(ctx context.Context, bucket string, o replication.ListOptions) (replication.ListPage, error)
 	Now() time.Time
+	ReadClock() replication.ClockReading
 	OpenVersion(ctx context.Context, bucket, key, id string) (r *replication.Reader, err error)
 	Put(ctx context.Context, bucket, key string, body io.Reader, o replication.PutOptions) (replication.Object, error)
 	RelockVersion(ctx context.Context, bucket, key, id string, retain *object.Retention, hold *bool) error

@@ -136,7 +136,7 @@ func (x objectCall) postObject() error {
 		if rules, err = parseFormPolicy(f.fields["policy"]); err != nil {
 			return err
 		}
-		if err := rules.check(f.fields, x.bucket, x.node.Now()); err != nil {
+		if err := rules.check(f.fields, x.bucket, x.node.ReadClock()); err != nil {
 			return err
 		}
 	}
@@ -442,9 +442,9 @@ func sizeIn(value any) (size float64, ok bool) {
 }
 
 // check refuses a form that says what the policy does not, or anything that the policy does not speak of.
-func (p *formPolicy) check(fields map[string]string, bucket string, now time.Time) error {
-	if !now.Before(p.expires) {
-		return fail(codeAccessDenied, "Invalid according to Policy: Policy expired.")
+func (p *formPolicy) check(fields map[string]string, bucket string, date replication.ClockReading) error {
+	if !date.Best.Before(p.expires) {
+		return fail(codeAccessDenied, "Invalid according to Policy: Policy expired.%s", date.Caveat())
 	}
 	spoken := map[string]bool{"policy": true, "x-amz-signature": true, "awsaccesskeyid": true, "signature": true}
 	for _, c := range p.conditions {

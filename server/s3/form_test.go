@@ -16,6 +16,7 @@ import (
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication"
 )
 
 // submit sends a form as a browser does: the fields, and then the file.
@@ -179,7 +180,7 @@ func FuzzFormPolicy(f *testing.F) {
 			t.Fatalf("%d to %d bytes", p.least, p.most)
 		}
 		name = strings.ToLower(name)
-		if p.check(map[string]string{name: value}, "box", time.Time{}) == nil && !strings.HasPrefix(name, "x-ignore-") && !slices.Contains([]string{"policy", "x-amz-signature", "awsaccesskeyid", "signature"}, name) &&
+		if p.check(map[string]string{name: value}, "box", replication.ClockReading{}) == nil && !strings.HasPrefix(name, "x-ignore-") && !slices.Contains([]string{"policy", "x-amz-signature", "awsaccesskeyid", "signature"}, name) &&
 			!slices.ContainsFunc(p.conditions, func(c formCondition) bool { return c.name == name }) {
 			t.Fatalf("%q was let through", name)
 		}

@@ -69,7 +69,7 @@ func (x *call) lockOf(h http.Header) (*object.Retention, error) {
 		if err != nil {
 			return nil, argument(strings.ToLower(headerLockUntil), until, "The retain until date must be provided in ISO 8601 format")
 		}
-		if l.Until, err = future(at, x.node.Now()); err != nil {
+		if l.Until, err = future(at, x.node.ReadClock().Earliest); err != nil {
 			return nil, err
 		}
 	}
@@ -88,7 +88,7 @@ func (x *call) refuseDirectoryLock(retain *object.Retention, hold *bool) error {
 	return nil
 }
 
-// future refuses a time that is over.
+// future refuses a time that is over by now, the date by which locks end.
 func future(at time.Time, now time.Time) (int64, error) {
 	if !at.After(now) {
 		return 0, argument(strings.ToLower(headerLockUntil), at.Format(time.RFC3339), "The retain until date must be in the future!")
@@ -285,7 +285,7 @@ func (x metadataCall) putRetention() error {
 		if next.Mode, known = lockMode(in.Mode); !known || in.Until == nil {
 			return fail(codeMalformedXML, "a Retention must have a Mode, %s or %s, and a RetainUntilDate", governance, compliance)
 		}
-		if next.Until, err = future(*in.Until, x.node.Now()); err != nil {
+		if next.Until, err = future(*in.Until, x.node.ReadClock().Earliest); err != nil {
 			return err
 		}
 	}

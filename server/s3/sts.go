@@ -172,7 +172,17 @@ func (x *stsCall) assumeRole() (stsResult, error) {
 	}
 	x.g.door.Audit(x.Context, rest.Issued, k.Session.AccessKey)
 	x.auditLabels()
-	return resultOf(k), nil
+	return resultOf(k, x.endForClient(k.Session)), nil
+}
+
+// endForClient returns the end of a session by the clock that signed the request. Only a node that doubts the
+// date admits a client whose clock is far from its own, and that client must still renew in time.
+func (x *stsCall) endForClient(s *auth.Session) time.Time {
+	signed, err := time.Parse("20060102T150405Z", x.Request.Header.Get("X-Amz-Date"))
+	if end := signed.Add(s.Left()); err == nil && end.Sub(s.End()).Abs() > sigv4.MaxSkew {
+		return end
+	}
+	return s.End()
 }
 
 func (x *stsCall) assumeRoleWithWebIdentity() (stsResult, error) {
@@ -194,15 +204,15 @@ func (x *stsCall) assumeRoleWithWebIdentity() (stsResult, error) {
 		return stsResult{}, err
 	}
 	x.g.door.Audit(x.Context, rest.Issued, k.Session.AccessKey)
-	result := resultOf(k)
+	result := resultOf(k, k.Session.End())
 	result.Subject, result.Provider, result.Audience = verified.Subject, issuer, verified.Audience
 	return result, nil
 }
 
-func resultOf(k auth.Key) stsResult {
+func resultOf(k auth.Key, end time.Time) stsResult {
 	s := k.Session
 	size := (100*len(strings.Join(s.Policies, "")) + auth.MaxPolicyBytes - 1) / auth.MaxPolicyBytes
-	return stsResult{Credentials: &stsCredentials{s.AccessKey, s.Secret, s.Token(), s.End().Format(time.RFC3339)},
+	return stsResult{Credentials: &stsCredentials{s.AccessKey, s.Secret, s.Token(), end.Format(time.RFC3339)},
 		AssumedRoleUser: assumedRoleOf(k), PolicySize: size}
 }
 

@@ -34,7 +34,9 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 	if cmd.Token != nil || ctx.Value(forHolderKey{}) != nil {
 		cmd.Holder = co.Holder(ctx)
 	}
-	co.setTime(cmd)
+	if err := co.setTime(ctx, id, cmd); err != nil {
+		return nil, err
+	}
 	cmd.Counts, cmd.Generation = true, generationOf(ctx)
 	if cmd.Generation != 0 { // no reader sees these steps
 		cmd.Notices = nil

@@ -127,8 +127,8 @@ func (co *Coordinator) setProtocol(ctx context.Context, c *namespace.Command) {
 }
 
 // setTime dates a command. While the date is in doubt, stamps need the latest that it can be, and object
-// locks the earliest. The entries of older protocols have one time for both, and then the locks prevail.
-func (co *Coordinator) setTime(c *namespace.Command) {
+// locks the earliest. The entries of older protocols have one time for both, so their locks are checked here.
+func (co *Coordinator) setTime(ctx context.Context, id object.PartitionID, c *namespace.Command) error {
 	date, s := co.Cluster.Clock.Read(), co.Cluster.State()
 	c.Now, c.Doubt = date.Latest.UnixNano(), 0
 	switch {
@@ -136,6 +136,8 @@ func (co *Coordinator) setTime(c *namespace.Command) {
 	case formats.Rules24.In(c.Protocol):
 		c.Doubt = int64(date.Latest.Sub(date.Earliest))
 	case s != nil && slices.ContainsFunc(s.Versioned, func(v *control.Versioning) bool { return v.Locks }):
-		c.Now = date.Counted.UnixNano()
+		open := func() (*namespace.View, error) { return co.View(ctx, id) }
+		return date.Explain(c.CheckDoubtedLocks(date.Earliest.UnixNano(), open))
 	}
+	return nil
 }

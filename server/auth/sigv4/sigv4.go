@@ -51,6 +51,8 @@ type Verifier struct {
 	// Doubt returns how far the date may be before and after Now; nil: not at all. A request that is signed
 	// in its header is also accepted at those two ends, and a link at the later one.
 	Doubt func() (before, after time.Duration)
+	// Caveat is added to the refusals that depend on the date.
+	Caveat string
 	// Keys saves deriving the signing key for each request; nil: it is derived.
 	Keys *KeyCache
 }
@@ -230,7 +232,7 @@ func (v *Verifier) fromHeader(r *http.Request) (claim, error) {
 		return c, refuse(object.KindInvalid, HeaderMalformed, "the credential's date, %s, differs from the request's", c.date)
 	}
 	if off := v.now().Sub(c.at); !v.isFresh(off) {
-		return c, refuse(object.KindUnauthenticated, Skewed, "the request's time differs from the server's by %v; up to %v is allowed: set the clock", off.Round(time.Second), MaxSkew)
+		return c, refuse(object.KindUnauthenticated, Skewed, "the request's time differs from the server's by %v; up to %v is allowed: set the clock%s", off.Round(time.Second), MaxSkew, v.Caveat)
 	}
 	return c, nil
 }
@@ -386,10 +388,10 @@ func (v *Verifier) fromQuery(r *http.Request, q url.Values) (c claim, err error)
 	}
 	now := v.dateFor(c.at.Add(-MaxSkew))
 	if now.Before(c.at.Add(-MaxSkew)) {
-		return c, refuse(object.KindUnauthenticated, AccessDenied, "the request is not valid yet")
+		return c, refuse(object.KindUnauthenticated, AccessDenied, "the request is not valid yet%s", v.Caveat)
 	}
 	if end := c.at.Add(time.Duration(seconds) * time.Second); now.After(end) {
-		return c, tell(refuse(object.KindUnauthenticated, AccessDenied, "Request has expired."),
+		return c, tell(refuse(object.KindUnauthenticated, AccessDenied, "Request has expired.%s", v.Caveat),
 			"X-Amz-Expires", q.Get("X-Amz-Expires"), "Expires", end.UTC().Format(time.RFC3339), "ServerTime", now.UTC().Format(time.RFC3339))
 	}
 	return c, nil

@@ -45,9 +45,9 @@ func (v *Verifier) verifyV2(r *http.Request, q url.Values) (*Signed, error) {
 	now := v.dateFor(time.Unix(expires, 0).Add(-MaxExpires - MaxSkew))
 	switch {
 	case err != nil || expires > now.Add(MaxExpires+MaxSkew).Unix():
-		return nil, refuse(object.KindUnauthenticated, AccessDenied, "Expires must be a Unix time less than a week away")
+		return nil, refuse(object.KindUnauthenticated, AccessDenied, "Expires must be a Unix time less than a week away%s", v.Caveat)
 	case expires <= now.Unix():
-		return nil, refuse(object.KindUnauthenticated, AccessDenied, "Request has expired.")
+		return nil, refuse(object.KindUnauthenticated, AccessDenied, "Request has expired.%s", v.Caveat)
 	}
 	var resource []string
 	for name, values := range q {

@@ -28,6 +28,20 @@ const (
 	maxDowntime = 4 * 24 * time.Hour
 )
 
+// Stamps are nanoseconds since 1970, which end in 2262, and a retention adds up to 100 years to them. A
+// clock outside these dates is known to be wrong.
+var firstDate, lastDate = time.Date(1969, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2160, 1, 1, 0, 0, 0, 0, time.UTC)
+
+func isPossible(t time.Time) bool { return t.After(firstDate) && t.Before(lastDate) }
+
+// Bounded returns a date that fits into a stamp, and that is impossible if t is.
+func Bounded(t time.Time) time.Time {
+	if isPossible(t) {
+		return t
+	}
+	return lastDate
+}
+
 // Reading is what a node knows about the date. Unless it has a doubt, all times but System are equal.
 type Reading struct {
 	// Earliest and Latest bound the date, and Best is the likeliest one.
@@ -40,6 +54,22 @@ type Reading struct {
 	Skew time.Duration
 	// Doubt tells an operator why nothing may be deleted by age, and what to do; "" if the date is trusted.
 	Doubt string
+}
+
+// Caveat returns the doubt as an addition to a refusal that depends on the date, or "".
+func (r Reading) Caveat() string {
+	if r.Doubt == "" {
+		return ""
+	}
+	return " (the node doubts the date, because " + r.Doubt + ")"
+}
+
+// Explain adds the Caveat to an error, which may be nil.
+func (r Reading) Explain(err error) error {
+	if err == nil || r.Doubt == "" {
+		return err
+	}
+	return object.Errorf(object.KindOf(err), "%w%s", err, r.Caveat())
 }
 
 func (r Reading) after(d time.Duration) Reading {
@@ -142,6 +172,9 @@ func (c *Clock) advance() {
 		c.stepped.Store(true)
 	}
 	c.system, c.counted, c.monotonic, c.uptime = system, c.counted.Add(passed), monotonic, uptime
+	if !isPossible(c.counted) && isPossible(system) { // the first date of a node without a record
+		c.counted = system
+	}
 	faded := max(passed, 0) / fading
 	c.steps -= min(max(c.steps, -faded), faded)
 }
@@ -149,7 +182,7 @@ func (c *Clock) advance() {
 // fitsRecord reports whether an unverified node may have been down until a date.
 func (c *Clock) fitsRecord(t time.Time) bool {
 	d := t.Sub(c.counted)
-	return c.downtime >= 0 && -maxStep <= d && d <= c.downtime
+	return isPossible(t) && c.downtime >= 0 && -maxStep <= d && d <= c.downtime
 }
 
 func (c *Clock) trust(t time.Time) { c.counted, c.verified, c.disputed, c.offset = t, true, nil, 0 }
@@ -162,12 +195,16 @@ func (c *Clock) evaluate() Reading {
 	}
 	r := Reading{Earliest: c.counted, Best: c.best(), Latest: c.counted, Counted: c.counted, System: c.system,
 		Skew: c.system.Sub(c.counted.Add(c.offset)), Doubt: doubt}
-	if c.alone || !c.verified {
+	if (c.alone || !c.verified) && isPossible(c.system) {
 		r.cover(c.system)
+	} else if !isPossible(c.counted) { // nothing is known
+		r.cover(time.Unix(0, 0))
 	}
 	r.cover(r.Best)
 	for _, s := range c.disputed {
-		r.cover(s.at(c.uptime).Best)
+		if t := s.at(c.uptime).Best; isPossible(t) {
+			r.cover(t)
+		}
 	}
 	return r
 }
@@ -176,6 +213,8 @@ func (c *Clock) evaluate() Reading {
 func (c *Clock) followAlone() (doubt string) {
 	const advice = ": set the system clock, or if it is right, run 'bucketdb cluster confirm-clock'"
 	switch ahead := c.system.Sub(c.counted); {
+	case !isPossible(c.system):
+		return c.impossible()
 	case c.verified && (c.steps+ahead).Abs() > maxStep:
 		return "the clock has jumped to " + relative(c.steps+ahead) + " the time that the node has counted" + advice
 	case c.verified:
@@ -187,6 +226,10 @@ func (c *Clock) followAlone() (doubt string) {
 	}
 	c.trust(c.system)
 	return ""
+}
+
+func (c *Clock) impossible() string {
+	return fmt.Sprintf("the system clock shows the year %d, which cannot be right: set it", c.system.UTC().Year())
 }
 
 func relative(d time.Duration) string {
@@ -213,7 +256,7 @@ func (c *Clock) best() time.Time {
 			return t
 		}
 	}
-	if c.system.After(c.counted) { // downtime explains that, and nothing explains the opposite
+	if isPossible(c.system) && c.system.After(c.counted) { // downtime explains that, and nothing explains the opposite
 		return c.system
 	}
 	return c.counted
@@ -227,6 +270,8 @@ func (c *Clock) Confirm(now time.Time) (err error) {
 		switch ahead := c.system.Sub(now); {
 		case !c.alone:
 			err = object.Errorf(object.KindConflict, "a cluster goes by the majority of its clocks, which needs no confirmation: synchronize them with NTP")
+		case !isPossible(c.system):
+			err = object.Errorf(object.KindConflict, "%s", c.impossible())
 		case ahead.Abs() > maxStep:
 			err = object.Errorf(object.KindConflict, "the node's clock says %s, which is %s yours: set the one that is wrong",
 				c.system.UTC().Format(time.RFC3339), relative(ahead))

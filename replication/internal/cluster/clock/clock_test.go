@@ -127,6 +127,31 @@ func TestLoneNodeFollowsOnlyPlausibleClocks(t *testing.T) {
 			m.want(true, 0, 0, 0)
 		}
 	})
+	onMachine(t, "a record that no stamp can hold", func(m *machine) {
+		for _, year := range []string{"1500", "2605", "9999"} {
+			m.must(os.WriteFile(m.path(), []byte(`{"counted":"`+year+`-01-01T00:00:00Z"}`), 0o644))
+			m.Clock = Open(m.o)
+			m.compare(0)
+			m.want(true, 0, 0, 0)
+		}
+	})
+	onMachine(t, "a clock that no stamp can hold", func(m *machine) {
+		m.ahead = 280 * year
+		m.want(true, 0, 0, 0)
+		m.restart(0, m.ahead)
+		m.compare(2, m.ahead, m.ahead)
+		m.want(true, 0, 0, 0)
+		m.compare(0)
+		if err := m.Confirm(time.Now().Add(m.ahead)); !object.IsKind(err, object.KindConflict) {
+			m.t.Errorf("confirming it returned %v", err)
+		}
+		m.must(os.Remove(m.path()))
+		m.Clock = Open(m.o)
+		m.compare(0)
+		m.want(true, time.Until(time.Unix(0, 0)), time.Until(lastDate), time.Until(lastDate))
+		m.ahead = 0
+		m.wantTrusted(0)
+	})
 	onMachine(t, "a record of 0.5.0", func(m *machine) {
 		m.must(os.WriteFile(m.path(), []byte(`{"counted":"1999-12-31T00:00:00Z","ahead":86400}`), 0o644))
 		m.Clock = Open(m.o)

@@ -61,7 +61,7 @@ func (c *Clock) followMajority(samples []Sample, others int) bool {
 	}
 	median := clocks[len(clocks)/2]
 	switch {
-	case !agrees:
+	case !agrees || !isPossible(median):
 		return false
 	case c.system.Sub(median).Abs() <= tolerance:
 		c.trust(c.system)

@@ -30,7 +30,7 @@ func (c *Clock) path() string { return filepath.Join(c.o.Dir, recordFile) }
 
 // load sets the counted time, and the downtime that is plausible.
 func (c *Clock) load() {
-	c.counted, c.downtime = c.system, maxDowntime
+	c.counted, c.downtime = Bounded(c.system), maxDowntime
 	switch rec, err := c.readRecord(); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -51,8 +51,8 @@ func (c *Clock) readRecord() (rec record, _ error) {
 	}
 	defer f.Close()
 	err = json.NewDecoder(io.LimitReader(f, maxRecord)).Decode(&rec)
-	if err == nil && rec.Counted.IsZero() {
-		err = errors.New("it has no date")
+	if err == nil && !isPossible(rec.Counted) {
+		err = errors.New("its date is missing or impossible")
 	}
 	return rec, err
 }
@@ -68,7 +68,7 @@ func (c *Clock) save(interval time.Duration) error {
 	defer c.saving.Unlock()
 	var unverified bool
 	r := c.update(func() { unverified = !c.verified })
-	if unverified && (r.Doubt == uncompared || c.downtime < 0) {
+	if unverified && (r.Doubt == uncompared || c.downtime < 0 || !isPossible(r.Counted)) {
 		return nil // nothing is known beyond what the file has
 	}
 	rec := record{Counted: r.Counted.UTC()}

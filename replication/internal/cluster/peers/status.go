@@ -107,7 +107,8 @@ func (tr *Tracker) ownStatus() status {
 	busy := tr.Busy()
 	chunks, _ := tr.Disks.Store.Size()
 	date := tr.Cluster.Clock.Read()
-	return status{Full: tr.Disks.AtReserve.Load(), Now: date.System.UnixNano(), Correction: date.Best.Sub(date.System),
+	system := clock.Bounded(date.System)
+	return status{Full: tr.Disks.AtReserve.Load(), Now: system.UnixNano(), Correction: date.Best.Sub(system),
 		Keys: tr.Keys.Prints(), Busy: &busy, Chunks: chunks}
 }
 

@@ -133,6 +133,19 @@ func (r rules) isRecorded(t *transition) bool {
 	return !t.wasDir && (t.departure == unlinked || t.departure != stays && r.atomic && !r.isTemporary(t))
 }
 
+// maxRetentionDoubt bounds what a doubted date can add to a default retention that nobody can shorten.
+const maxRetentionDoubt = 2 * 365 * 24 * time.Hour
+
+// checkRetention refuses effects that could make a version undeletable for years too long.
+func (r rules) checkRetention(e *effects) error {
+	isFinal := func(l *object.Retention) bool { return l != nil && l.Mode == object.Compliance }
+	if r.now-r.earliest <= int64(maxRetentionDoubt) || !isFinal(e.retain) && !isFinal(e.attrs.Retain) {
+		return nil
+	}
+	return object.Errorf(object.KindUnavailable, "the node doubts the date by years, which the bucket's compliance retention could add for good: "+
+		"set the system clock, or if it is right, run 'bucketdb cluster confirm-clock'")
+}
+
 // check refuses a transition by which a file would escape the retention that it awaits.
 func (r rules) check(t *transition) error {
 	if t.departure == exchanged && t.versioning != nil && t.file != nil && !r.isRecorded(t) && member.AwaitsRetention(t.versioning, t.file) {
@@ -202,6 +215,10 @@ func (r rules) save(t *transition, e *effects) {
 	}
 	if member.AwaitsRetention(v, file) {
 		e.attrs.Retain = &object.Retention{Mode: v.Retain.Mode, Until: v.Retain.Until(r.now)}
+		if own := file.Retain; own != nil && own.Mode == object.Compliance && own.Until > r.earliest {
+			e.attrs.Retain.Mode = object.Compliance // a clock that was ahead has dated the file after the end of its lock
+			e.attrs.Retain.Until = max(e.attrs.Retain.Until, own.Until)
+		}
 	}
 }
 
@@ -233,7 +250,7 @@ func (r rules) planBirth(t *transition, e *effects) {
 		e.supersede(t.null)
 	}
 	if own := t.incoming.Retain; v.Locks && v.Retain.Mode != object.NoRetention && (own == nil || own.Mode == object.NoRetention) {
-		e.retain = &object.Retention{Mode: v.Retain.Mode, Until: v.Retain.Until(e.birth.Btime), Hold: own != nil && own.Hold}
+		e.retain = &object.Retention{Mode: v.Retain.Mode, Until: v.Retain.Until(r.now), Hold: own != nil && own.Hold}
 	}
 }
 

@@ -163,3 +163,13 @@ func TestFileOfAnySizeIsSavedBeforeAChangeInPlace(t *testing.T) {
 		t.Errorf("the plan is %q, want a copy", describe(e))
 	}
 }
+
+func TestVersionFromTheFutureKeepsItsComplianceLock(t *testing.T) {
+	v := &control.Versioning{Since: 1, Locks: true, MountRetention: true, Retain: control.Retention{Mode: object.Governance, Days: 1}}
+	own := object.Retention{Mode: object.Compliance, Until: now + 1e6*second}
+	file := &object.Inode{ID: 7, Type: object.TypeRegular, Nlink: 1, Btime: own.Until + 1, Retain: &own}
+	e := rules{now, now, true}.plan(&transition{settings: settings{versioning: v}, departure: unlinked, arrival: vacated, file: file})
+	if got := e.attrs.Retain; got == nil || *got != own {
+		t.Errorf("its version gets %+v, want %+v", got, own)
+	}
+}

@@ -179,6 +179,9 @@ func (r *resolver) planStep(ctx context.Context, s *stepPlan) (err error) {
 			return err
 		}
 		n.effects = r.plan(&n.transition)
+		if err := r.checkRetention(&n.effects); err != nil {
+			return err
+		}
 		if err := r.placeVersions(ctx, s, n); err != nil {
 			return err
 		}
