@@ -38,6 +38,12 @@ const (
 // handoverTimeout bounds each step of an upgrade, whatever OpTimeout is.
 const handoverTimeout = 30 * time.Second
 
+// pinnedBackend is a Backend that stays with one cluster, as api.Client does.
+type pinnedBackend interface {
+	ClusterID() string
+	ExpectCluster(id string)
+}
+
 // fixed returns the options that the kernel has been given, by their flags.
 func (o Options) fixed() map[string]bool {
 	return map[string]bool{"read-only": o.ReadOnly, "no-exec": o.NoExec, "allow-other": o.AllowOther, "allow-suid": o.AllowSuid,
@@ -58,6 +64,9 @@ func newOrigin(o Options, t client.Target) *journal.Origin {
 	}
 	if t.Snapshot != nil {
 		v.Snapshot = t.Snapshot.Saved()
+	}
+	if b, ok := o.Backend.(pinnedBackend); ok {
+		v.Cluster = b.ClusterID()
 	}
 	return v
 }
@@ -121,6 +130,9 @@ func takeOver(ctx context.Context, o Options) (*Server, error) {
 	w, old := o.Keeper, new(journal.Origin)
 	if journal.Decode(w.State, old); old.Version > journal.Version {
 		return nil, object.Errorf(object.KindVersion, "the mount's state has version %d, but this program supports %d: use a newer BucketDB, or mount again", old.Version, journal.Version)
+	}
+	if b, ok := o.Backend.(pinnedBackend); ok {
+		b.ExpectCluster(old.Cluster)
 	}
 	t := client.Target{Backend: o.Backend, Bucket: old.Bucket, Root: &old.Root, BucketRoot: old.BucketRoot,
 		User: api.Login{User: old.User, Role: old.Role, Required: old.Required, Labels: old.Labels}}

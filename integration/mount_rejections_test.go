@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -89,5 +90,34 @@ func TestMountKeepsClosedFilesUntilAVerdict(t *testing.T) {
 			soon(t, "the end of the outage", func() bool { return syncPath(m.Dir) == nil || strings.Contains(m.Log(math.MaxInt), "were lost") })
 			wantObjectBytes(t, admin, bucket, "f", []byte("first"+text))
 		})
+	}
+}
+
+func TestMountWaitsOutAnotherClusterAtItsEndpoint(t *testing.T) {
+	n, empty := startNode(t, "-partitions", "1"), startNode(t, "-partitions", "1")
+	var behind atomic.Pointer[harness.Node]
+	behind.Store(n)
+	proxy := httptest.NewServer(&httputil.ReverseProxy{FlushInterval: -1, ErrorLog: log.New(io.Discard, "", 0),
+		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: behind.Load().API}) }})
+	t.Cleanup(proxy.Close)
+	start := func(ctx context.Context, binary, _, target, at string, args ...string) (*harness.Mount, error) {
+		return harness.StartMount(ctx, binary, proxy.URL, target, at, args...)
+	}
+	for _, crashes := range []bool{false, true} { // a successor gets its first response from the other cluster
+		bucket := ownBucket(t, n)
+		m := keep(t, mountBy(t, start, n, bucket, "--hard"))
+		f := openUntilEnd(t, m.Dir+"/f", os.O_CREATE|os.O_WRONLY)
+		if behind.Store(empty); crashes {
+			m.crash()
+		}
+		closed := make(chan error, 1)
+		go func() {
+			_, err := f.WriteString("text")
+			closed <- errors.Join(err, f.Close())
+		}()
+		soon(t, "the cause", func() bool { return len(closed) > 0 || strings.Contains(m.Log(math.MaxInt), "another cluster") })
+		behind.Store(n)
+		check(t, <-closed)
+		wantObjectBytes(t, client(t, n, api.ClientOptions{}), bucket, "f", []byte("text"))
 	}
 }

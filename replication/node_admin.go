@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -114,6 +115,16 @@ func (n *Node) Usage(ctx context.Context) (Usage, error) {
 // ClusterID returns the id of this node's cluster.
 func (n *Node) ClusterID() string {
 	return n.cluster.ClusterID()
+}
+
+// FormerClusterIDs returns the IDs that this node's cluster had before its recoveries.
+func (n *Node) FormerClusterIDs() (ids []string) {
+	if s := n.cluster.State(); s != nil {
+		for _, id := range s.Former {
+			ids = append(ids, steward.ClusterName(id))
+		}
+	}
+	return ids
 }
 
 // Users returns the cluster's users from a cache. Callers must not modify them.

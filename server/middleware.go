@@ -58,6 +58,9 @@ func (s *Server) wrap(m *monitor.Route, t rest.Traffic, h rest.Handler) gin.Hand
 		s.correctDate(header)
 		if s.attached.Load() {
 			header[api.HeaderCluster] = s.clusterID
+			if s.namesAnotherCluster(c.Request) {
+				c.Header(api.HeaderFormerClusters, strings.Join(s.node.FormerClusterIDs(), " "))
+			}
 			if s.node.Faulty() {
 				header.Set(api.HeaderFaulty, "true")
 			}
@@ -107,10 +110,15 @@ func (s *Server) admit(c *gin.Context, t rest.Traffic, h rest.Handler) error {
 			return err
 		}
 	}
-	if v := c.Request.Header[api.HeaderCluster]; s.attached.Load() && len(v) > 0 && v[0] != s.clusterID[0] {
-		return object.Errorf(object.KindUnavailable, "this node belongs to cluster %s, but the client's other nodes belong to %s: give it the endpoints of one cluster", s.clusterID[0], v[0])
+	if s.namesAnotherCluster(c.Request) {
+		return object.Errorf(object.KindUnavailable, "this node belongs to cluster %s, but the client expects %s: give it the endpoints of one cluster", s.clusterID[0], c.GetHeader(api.HeaderCluster))
 	}
 	return s.run(c, h)
+}
+
+func (s *Server) namesAnotherCluster(r *http.Request) bool {
+	named := r.Header[api.HeaderCluster]
+	return s.attached.Load() && len(named) > 0 && named[0] != s.clusterID[0]
 }
 
 // run is the end of admit that all frontends share.

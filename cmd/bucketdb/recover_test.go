@@ -3,13 +3,16 @@ package main
 import (
 	"bytes"
 	"context"
+	"net"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/server"
 )
 
 // pair is a cluster of two whose partitions all are on both, and both are stopped.
@@ -81,4 +84,27 @@ func TestRecoverCommand(t *testing.T) {
 	recover(exitOK, "3 of 3 partitions have lost their majority", "--metadata", dirs[0], "--lost", "n2", "--force")
 	recover(exitFailure, "omit it", "--metadata", dirs[0], "--lost", "n2", "--force")
 	recover(exitFailure, "every partition still has a majority", "--metadata", dirs[0], "--force")
+	wantClientToFollowRecovery(t, dirs[0])
+}
+
+// wantClientToFollowRecovery starts a recovered node, for a client that knows its cluster's earlier ID.
+func wantClientToFollowRecovery(t *testing.T, metadata string) {
+	n := testnode.Node{T: t}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	n.Check(err)
+	node, err := replication.Open(t.Context(), replication.Config{NodeID: "n1", API: l.Addr().String(), Peer: freeAddress(t),
+		MetadataPath: metadata, StoragePaths: []string{filepath.Join(metadata, "../data")}})
+	n.Check(err)
+	defer node.Close()
+	s, err := server.New(node, server.Options{})
+	n.Check(err)
+	go func() { _ = s.Serve(l) }()
+	defer func() { _ = s.Shutdown(t.Context()) }()
+	client, former := n.At(l.Addr().String()).Client, node.FormerClusterIDs()
+	if len(former) != 1 || former[0] == node.ClusterID() {
+		t.Fatalf("cluster %s was formerly %q", node.ClusterID(), former)
+	}
+	client.ExpectCluster(former[0])
+	_, err = client.CreateBucket(t.Context(), "box", "")
+	n.Check(err)
 }

@@ -81,6 +81,7 @@ func TestUpgradeCommandsFindTheUpgradedNode(t *testing.T) {
 	t.Parallel()
 	upgraded := testnode.Upgraded(t).Through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
 		r.Header.Del(api.HeaderCluster) // the fake node's cluster has another id
+		w.Header().Set(api.HeaderCluster, "test")
 		node.ServeHTTP(w, r)
 	}).Addr
 	old := oldNode(t, api.ClusterNode{ID: "n2", State: "up", Reachable: true, MaxProtocol: formats.Protocol, Version: formats.Release, API: upgraded})

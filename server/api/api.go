@@ -81,6 +81,9 @@ const (
 	// HeaderRejected marks an error that is no verdict on the request: the node objects to the way by
 	// which that came, or to the time of its credentials. Another node or a later attempt may serve it.
 	HeaderRejected = "Bucketdb-Rejected"
+	// HeaderFormerClusters has the IDs that the cluster had before its recoveries, with spaces between
+	// them. It is in the response to a request that names another cluster in HeaderCluster.
+	HeaderFormerClusters = "Bucketdb-Former-Clusters"
 )
 
 // PreferLeads is the preference (RFC 7240) that asks for HeaderLeads. Nodes ignore preferences that
@@ -90,7 +93,7 @@ const PreferLeads = "bucketdb-leads"
 // Headers of both requests and responses.
 const (
 	// HeaderCluster is the cluster's ID. A node refuses a request that names another cluster
-	// (Unavailable), so that a client with several endpoints cannot mix two.
+	// (Unavailable), so that a client cannot mix two.
 	HeaderCluster = "Bucketdb-Cluster"
 	// HeaderRequestID identifies a request in logs and errors. A client may set it, to at most 128
 	// letters, digits, '-', '_' and '.'.

@@ -3,6 +3,7 @@ package api
 import (
 	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -81,6 +82,42 @@ func TestClientLogsAnotherClusterOnce(t *testing.T) {
 		recovered.Store(true)
 		if _, err := c.Bucket(t.Context(), "b"); err == nil || strings.Count(log.String(), "another cluster") != 1 {
 			t.Errorf("%v, and the log has %q", err, &log)
+		}
+	})
+}
+
+func TestOnlyALoneEndpointIsFollowedAndOnlyThroughARecovery(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		for _, test := range []struct {
+			endpoints int
+			former    string
+			follows   bool
+		}{{1, "", false}, {1, "older", false}, {1, "older old", true}, {2, "old", false}} {
+			var replaced, applied atomic.Bool
+			node := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if w.Header().Set(HeaderCluster, "old"); !replaced.Load() {
+					return
+				}
+				if w.Header().Set(HeaderCluster, "new"); r.Header.Get(HeaderCluster) == "old" {
+					w.Header().Set(HeaderFormerClusters, test.former)
+					refuse(w, object.KindUnavailable)
+					return
+				}
+				applied.Store(true)
+			}))
+			c := clientAt(t, slices.Repeat([]string{node.URL}, test.endpoints), ClientOptions{})
+			if err := c.Delete(t.Context(), "b", "k", Conditions{}); err != nil {
+				t.Fatal(err)
+			}
+			replaced.Store(true)
+			start := time.Now()
+			err := c.Delete(t.Context(), "b", "k", Conditions{})
+			if applied.Load() != test.follows || (err == nil) != test.follows {
+				t.Errorf("%+v: %v; applied: %t", test, err, applied.Load())
+			}
+			if err != nil && (!strings.Contains(err.Error(), "another cluster") || time.Since(start) > 100*sim.Latency) {
+				t.Errorf("%+v: %v after %v", test, err, time.Since(start))
+			}
 		}
 	})
 }

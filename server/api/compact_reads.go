@@ -105,7 +105,8 @@ func (c *Client) attemptCompact(ctx context.Context, k *call, node int, p *paylo
 		}
 		return nil, true, connectionError(err, req.URL.Host)
 	}
-	if resp.StatusCode == http.StatusUnauthorized { // a proxy may be what adds the credentials
+	// A proxy may be what adds the credentials, and only REST tells a recovered cluster from another.
+	if resp.StatusCode == http.StatusUnauthorized || c.checkCluster(node, resp) != nil {
 		c.compact.offers[node].pause()
 		return nil, false, nil
 	}

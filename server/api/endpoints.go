@@ -24,8 +24,7 @@ type endpoints struct {
 	mu      sync.Mutex // guards what follows
 	current int        // the one that calls begin with
 	state   []rest
-	cluster string // that of the first answer
-	warned  bool   // an answer has come from another cluster
+	cluster string // see Client.ClusterID
 
 	warnedAt []time.Time // by endpoint; see mayWarn
 }
@@ -38,26 +37,6 @@ type rest struct {
 
 func newEndpoints(urls []*url.URL) *endpoints {
 	return &endpoints{urls: urls, now: time.Now, state: make([]rest, len(urls)), warnedAt: make([]time.Time, len(urls))}
-}
-
-// of notes the cluster that an answer came from. Of one node alone it is not asked: it may
-// be given another store. It returns true for the first answer of another cluster.
-func (e *endpoints) of(cluster string) (warn bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.cluster == "" && len(e.urls) > 1 {
-		e.cluster = cluster
-	}
-	warn = !e.warned && cluster != "" && e.cluster != "" && cluster != e.cluster
-	e.warned = e.warned || warn
-	return warn
-}
-
-// expected is the cluster that all answers are to come from; "": not known.
-func (e *endpoints) expected() string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.cluster
 }
 
 // first is where a call begins.

@@ -13,7 +13,7 @@ import (
 // to act then. So a call fails at once, with the rejection's own kind, if every endpoint has rejected
 // it. A mount has data to lose, and waits instead; see OutlastRejections.
 
-// ErrNoVerdict is in an error that is not the cluster's verdict on the request, although its kind is
+// ErrNoVerdict is in an error that is not the cluster's verdict on the request, even if its kind is
 // none of Unavailable, Overload and Timeout. The same request may succeed later, so keep its data.
 var ErrNoVerdict = errors.New("the cluster has given no verdict on the request")
 
@@ -61,7 +61,7 @@ func (c *Client) OutlastRejections() {
 
 // noteRejection leaves the endpoint that has rejected a call. It returns the error as an outage, unless
 // the call is to fail with it.
-func (c *Client) noteRejection(k *call, err error) error {
+func (c *Client) noteRejection(k *call, err error) (final bool, _ error) {
 	c.nodes.failed(k.node)
 	c.leaders.failed(k.node)
 	if c.opts.LoadBalancer {
@@ -72,10 +72,10 @@ func (c *Client) noteRejection(k *call, err error) error {
 	}
 	k.rejectedBy[k.node] = true
 	if len(k.rejectedBy) == len(c.nodes.urls) && !c.outlasts.Load() {
-		return err
+		return true, err
 	}
 	c.warnOfEndpoint(k.node, err)
-	return &object.Error{Kind: object.KindUnavailable, Err: err}
+	return false, &object.Error{Kind: object.KindUnavailable, Err: err}
 }
 
 // warnOfEndpoint logs a cause that no caller may get to see, because calls succeed elsewhere or wait.

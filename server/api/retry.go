@@ -81,7 +81,10 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 			continue
 		}
 		if isRejection(err, p) {
-			err = c.noteRejection(k, err)
+			var final bool
+			if final, err = c.noteRejection(k, err); final {
+				return nil, k.fail(err)
+			}
 		} else if errors.Is(err, errRejected) && c.outlasts.Load() {
 			c.warnOfEndpoint(k.node, err) // a mount cannot split everything
 		}
@@ -226,9 +229,10 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 		}
 		return nil, connectionError(err, c.nodes.urls[node].Host)
 	}
-	if cluster := resp.Header.Get(HeaderCluster); c.nodes.of(cluster) {
-		c.opts.Logger.Warn("an endpoint belongs to another cluster, and is not used; after a recovery, restart this client or mount again",
-			"endpoint", c.nodes.urls[node].Host, "cluster", cluster, "expected", c.nodes.expected())
+	if err := c.checkCluster(node, resp); err != nil {
+		cancel()
+		resp.Body.Close()
+		return nil, err
 	}
 	idle := c.opts.IdleTimeout
 	if k.stream {

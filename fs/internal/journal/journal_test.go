@@ -50,7 +50,7 @@ func samples() []Value {
 		Size: 11, Blocks: 12, Atime: -13, Mtime: 14, Ctime: 15, Btime: 16, Target: "t", Xattrs: map[string][]byte{"user.a": {0}, "user.b": {1}}}
 	snapshot, failure := SnapshotNode{"box", "s", "a/", 1, 2, 3, inode}, Error{object.KindQuota, "full"}
 	return []Value{
-		&Origin{1, "init", 2, 3, 4, []string{"sync"}, true, false, true, "box", "p", 5, inode, snapshot, "ana", "write", false, true},
+		&Origin{1, "init", 2, 3, 4, []string{"sync"}, true, false, true, "box", "p", 5, inode, snapshot, "ana", "write", false, true, ""},
 		&Node{1, 2, 3, 4, [3]uint32{5, 6, 7}, []IssuedName{{at, 8}}, 9},
 		&Opened{1, 2, 3, 4, 5, true, false, true},
 		&Synthetic{1, 2, true, 3, 4, "n", "v", 5, snapshot},
@@ -110,6 +110,13 @@ func TestLaterKindsKeepTheirEncoding(t *testing.T) {
 		if got := append([]byte{byte(v.kind())}, Encode(v)...); string(got) != encoded {
 			t.Errorf("%+v is %q, want %q", v, got, encoded)
 		}
+	}
+}
+
+// Release 0.4.0 ignores what follows the fields that it knows.
+func TestOriginEndsWithItsCluster(t *testing.T) {
+	if got := string(Encode(&Origin{Cluster: "id"})); !strings.HasSuffix(got, "\x02id") {
+		t.Errorf("the origin is %q", got)
 	}
 }
 

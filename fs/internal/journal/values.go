@@ -62,6 +62,8 @@ type Origin struct {
 	// These are as in api.Login.
 	User, Role       string
 	Required, Labels bool
+	// Cluster is the ID of the mount's cluster. A worker of release 0.4.0 leaves it out.
+	Cluster string
 }
 
 func (*Origin) kind() kind { return kindOrigin }
@@ -73,6 +75,7 @@ func (v *Origin) fields(c *codec) {
 	list(c, &v.Fixed, textFields)
 	inodeFields(&v.Root, c)
 	v.Snapshot.fields(c)
+	c.text(&v.Cluster)
 }
 
 // Node is an inode that the kernel references. Its times count from the start of the mount.
