@@ -54,6 +54,39 @@ func TestSignalToTheWorkerAloneReplacesIt(t *testing.T) {
 	}
 }
 
+func TestMountOutlastsAMissingCredentialsFile(t *testing.T) {
+	n, file := startNode(t, "-partitions", "1", "-require-auth"), t.TempDir()+"/key"
+	n.Root = rootOf(t, n)
+	check(t, os.WriteFile(file, []byte(n.Root.Text()), 0o600))
+	m := mount(t, n, ownBucket(t, n), "--credentials-file", file, "--max-restarts=1")
+	worker := m.Worker()
+	check(t, errors.Join(os.Rename(file, file+".away"), syscall.Kill(worker, syscall.SIGTERM)))
+	soon(t, "the candidate's failure", func() bool { return strings.Contains(m.Log(math.MaxInt), "was not replaced") })
+	check(t, os.Mkdir(m.Dir+"/after a signal", 0o755))
+
+	check(t, syscall.Kill(worker, syscall.SIGKILL))
+	soon(t, "the successor's failure", func() bool { return strings.Contains(m.Log(math.MaxInt), "programs wait until") })
+	check(t, os.Rename(file+".away", file))
+	check(t, os.Mkdir(m.Dir+"/after a crash", 0o755))
+}
+
+func TestMountPrintsItsGoroutinesAtSIGQUITAndGoesOn(t *testing.T) {
+	n := startNode(t, "-partitions", "1")
+	for _, flag := range []string{"--no-keeper=false", "--no-keeper"} {
+		bucket := ownBucket(t, n)
+		m := mount(t, n, bucket, flag)
+		f := openUntilEnd(t, m.Dir+"/f", os.O_CREATE|os.O_WRONLY)
+		writeText(t, f, "text")
+		for i, pid := range []int{m.Worker(), m.Pid()} {
+			check(t, syscall.Kill(pid, syscall.SIGQUIT))
+			soon(t, "the goroutines", func() bool { return strings.Count(m.Log(math.MaxInt), "main.main()") > i })
+		}
+		if check(t, f.Close()); cli(t, n, "cat", bucket+"/f") != "text" {
+			t.Errorf("%s: the file is not stored", flag)
+		}
+	}
+}
+
 func TestPipedCredentialsServeEveryWorker(t *testing.T) {
 	n, pipe := startNode(t, "-partitions", "1", "-require-auth"), t.TempDir()+"/pipe"
 	n.Root = rootOf(t, n)

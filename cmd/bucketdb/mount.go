@@ -131,6 +131,7 @@ The unlisted file .stats in the mounted directory holds the mount's metrics.`,
 
 func (a *app) runMount(c *cobra.Command, m *mountFlags, args []string) error {
 	outliveTerminal()
+	defer outliveQuit()()
 	switch {
 	case m.worker != 0:
 		return a.work(c, m, args)

@@ -150,9 +150,10 @@ func (a *app) work(c *cobra.Command, m *mountFlags, args []string) error {
 					return err
 				}
 			}
+			w.OutliveOldKeeper(log)
 			w.Serving()
 			serving = true
-			go w.RetireOn(ctx, signals, log)
+			go w.ReplaceOn(ctx, signals, log)
 			return nil
 		})
 	}

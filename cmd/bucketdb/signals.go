@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime/pprof"
 	"syscall"
 )
 
@@ -31,6 +32,22 @@ func untilSignal(parent context.Context) (context.Context, func()) {
 // outliveTerminal keeps a service running when its terminal closes, or the reader of its log ends. Its
 // log lines are lost from then on.
 func outliveTerminal() { signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) }
+
+// outliveQuit has SIGQUIT print the goroutines without ending the process, until stop is called.
+func outliveQuit() (stop func()) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGQUIT)
+	go func() {
+		for range signals {
+			fmt.Fprintf(os.Stderr, "bucketdb: process %d goes on after SIGQUIT; these are its goroutines:\n", os.Getpid())
+			_ = pprof.Lookup("goroutine").WriteTo(os.Stderr, 2) // the log may have no reader
+		}
+	}()
+	return func() {
+		signal.Stop(signals)
+		close(signals)
+	}
+}
 
 // divertSignals delivers some signals to the returned channel, and no longer to untilSignal.
 func divertSignals(which ...os.Signal) <-chan os.Signal {

@@ -20,6 +20,8 @@ const (
 	RestartWindow = 10 * time.Minute
 	// restartDelay is the pause after a successor that could not start.
 	restartDelay = 500 * time.Millisecond
+	// maxExtraDelay bounds how much that pause grows.
+	maxExtraDelay = 5 * time.Second
 )
 
 // DeviceFile is the name of /dev/fuse among Files.
@@ -46,6 +48,9 @@ type Keeper struct {
 	socket     *socket
 	crashes    int
 	restarts   []time.Time
+
+	obstacle   string    // why successors cannot start; "" once one has
+	obstructed time.Time // since when they cannot
 }
 
 // Run returns once the mount has ended, or another keeper has it. The end of ctx unmounts.
@@ -90,7 +95,7 @@ func (k *Keeper) supervise(ctx context.Context) (over bool, err error) {
 			worker.send(message{Kind: kindStop})
 		case <-starting:
 			if k.files != nil && worker.proc == "" { // it may be reading a file of its own mount
-				return k.afterExit(fmt.Sprint("it has not started within ", stepWait))
+				return k.afterExit(ctx, fmt.Sprint("it has not started within ", stepWait))
 			}
 		case conn := <-clients:
 			if k.serveClient(ctx, newPeer(conn)) {
@@ -98,22 +103,25 @@ func (k *Keeper) supervise(ctx context.Context) (over bool, err error) {
 			}
 		case m, ok := <-worker.messages:
 			if !ok {
-				return k.afterExit(complaint)
+				return k.afterExit(ctx, complaint)
 			}
 			if !k.serving {
 				complaint = m.Text
 			}
-			k.handle(m)
+			if m.Kind == kindReplace {
+				k.replaceAtRequest(ctx)
+			} else {
+				k.handle(m)
+			}
 		}
 	}
-	if k.worker == nil { // it has retired after a signal, or for a candidate that has failed
+	if k.worker == nil { // it has retired late, or for a candidate that has failed
 		err = k.restart()
 	}
 	return false, err
 }
 
-// handle processes a message of a worker that is starting, has retired by itself, or responds late to
-// kindRetire.
+// handle processes a message of a worker that is starting, or its late response to kindRetire.
 func (k *Keeper) handle(m message) {
 	switch m.Kind {
 	case kindRetired:
@@ -125,7 +133,7 @@ func (k *Keeper) handle(m message) {
 		k.adopt()
 		fallthrough
 	case kindPrepared:
-		k.launch.state = m.State
+		k.launch.state, k.obstacle = m.State, ""
 		k.worker.watch(m.Proc)
 		k.worker.send(message{Kind: kindServe})
 	case kindServing:
@@ -156,7 +164,7 @@ func (k *Keeper) listen() {
 }
 
 // afterExit restarts a worker that has crashed, or could not start.
-func (k *Keeper) afterExit(complaint string) (over bool, err error) {
+func (k *Keeper) afterExit(ctx context.Context, complaint string) (over bool, err error) {
 	state := k.worker.end()
 	exited, reason := state != nil && state.Exited(), cmp.Or(complaint, describe(state))
 	switch {
@@ -166,6 +174,8 @@ func (k *Keeper) afterExit(complaint string) (over bool, err error) {
 		return true, ExitError(state.ExitCode())
 	case k.files == nil:
 		return true, fmt.Errorf("the mount's process has ended while mounting: %s", reason)
+	case exited && complaint != "" && k.worker.proc == "" && k.waitOut(ctx, complaint):
+		return false, k.restart()
 	}
 	k.crashes++
 	k.restarts = slices.DeleteFunc(k.restarts, func(at time.Time) bool { return time.Since(at) > RestartWindow })
@@ -178,6 +188,29 @@ func (k *Keeper) afterExit(complaint string) (over bool, err error) {
 		time.Sleep(restartDelay)
 	}
 	return false, k.restart()
+}
+
+// waitOut pauses after a successor has said why it cannot start, and reports whether to try another
+// without counting a crash. That successor has not touched the mount, and somebody may be about to put
+// back a file that it needs. Programs wait meanwhile, so this lasts only for RestartWindow.
+func (k *Keeper) waitOut(ctx context.Context, obstacle string) bool {
+	if k.obstacle == "" {
+		k.obstructed = time.Now()
+	}
+	waited := time.Since(k.obstructed)
+	if waited > RestartWindow || !k.isConnected() {
+		return false
+	}
+	if obstacle != k.obstacle {
+		k.obstacle = obstacle
+		k.Log.Error("the mount's next process cannot start; programs wait until that is corrected", "reason", obstacle, "limit", RestartWindow)
+	}
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(restartDelay + min(waited/10, maxExtraDelay)):
+		return true
+	}
 }
 
 // restart starts a successor. It tries several times, since the machine may be short of memory.

@@ -38,7 +38,8 @@ const (
 	kindPrepared kind = "prepared" // a successor, with the State; a keeper has its worker's Proc as the Text
 	kindServing  kind = "serving"
 	kindRetired  kind = "retired"
-	kindFailed   kind = "failed" // with the Text
+	kindFailed   kind = "failed"  // with the Text
+	kindReplace  kind = "replace" // asks for an upgrade to the same program, at any time; it has no answer
 
 	// A keeper greets a client with its Command and program. The client may then make one request.
 	kindHello   kind = "hello"
@@ -78,6 +79,9 @@ type message struct {
 	Crashes    int      `cbor:"10,keyasint,omitempty"`
 	// MaxRestarts is that of the Keeper from this upgrade on.
 	MaxRestarts int `cbor:"11,keyasint,omitempty"`
+	// HandlesSignals says that the keeper outlives SIGHUP and SIGQUIT, and knows kindReplace. One of
+	// release 0.4.0 does neither.
+	HandlesSignals bool `cbor:"12,keyasint,omitempty"`
 
 	files Files
 }

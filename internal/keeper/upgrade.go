@@ -58,7 +58,7 @@ func (k *Keeper) serveClient(ctx context.Context, client *peer) (taken bool) {
 }
 
 // await returns the next message of a peer, unless the worker or the client, which may be nil, end first.
-// Neither has anything else to say.
+// Neither has anything else to say, except for kindReplace, which an upgrade makes needless.
 func (k *Keeper) await(ctx context.Context, from, client *peer, limit time.Duration) (message, error) {
 	var worker, left chan message
 	if k.worker != nil && k.worker.peer != from {
@@ -67,17 +67,23 @@ func (k *Keeper) await(ctx context.Context, from, client *peer, limit time.Durat
 	if client != nil {
 		left = client.messages
 	}
-	select {
-	case m := <-from.messages:
-		return m, nil
-	case <-worker:
-		return message{}, errors.New("the running process has ended meanwhile")
-	case <-left:
-		return message{}, errors.New("the request was withdrawn")
-	case <-ctx.Done():
-		return message{}, errors.New("the mount is being unmounted")
-	case <-time.After(limit):
-		return message{}, fmt.Errorf("there was no response within %v", limit)
+	for timeout := time.After(limit); ; {
+		select {
+		case m := <-from.messages:
+			if m.Kind != kindReplace {
+				return m, nil
+			}
+		case m := <-worker:
+			if m.Kind != kindReplace {
+				return message{}, errors.New("the running process has ended meanwhile")
+			}
+		case <-left:
+			return message{}, errors.New("the request was withdrawn")
+		case <-ctx.Done():
+			return message{}, errors.New("the mount is being unmounted")
+		case <-timeout:
+			return message{}, fmt.Errorf("there was no response within %v", limit)
+		}
 	}
 }
 
@@ -101,6 +107,16 @@ func (k *Keeper) upgrade(ctx context.Context, client *peer, request message) err
 		request.files[programFile], k.MaxRestarts, k.restarts = old, request.MaxRestarts, nil
 	}
 	return err
+}
+
+// replaceAtRequest is upgrade to the same program and settings, for a worker that has got a signal.
+func (k *Keeper) replaceAtRequest(ctx context.Context) {
+	if k.worker.retiring || ctx.Err() != nil || !k.isConnected() {
+		return
+	}
+	if err := k.replaceWorker(ctx, k.launch, nil, func(string) error { return k.retire(ctx) }); err != nil {
+		k.Log.Error("the mount's worker was not replaced, and the mount goes on", "error", err)
+	}
 }
 
 // replaceWorker starts a candidate, calls retire once that is prepared, and has it serve.

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -30,8 +29,8 @@ type Worker struct {
 	requests chan message
 	retire   atomic.Pointer[func() error]
 
-	retiring sync.Mutex // guards retired, and is held while the worker retires
-	retired  bool
+	oldKeeper bool          // see message.HandlesSignals
+	orphaned  chan struct{} // closed if the keeper ends before the worker has retired
 }
 
 // Join connects to the keeper by the descriptor that WorkerFlag names. The context ends when the keeper
@@ -48,7 +47,8 @@ func Join(ctx context.Context, fd int) (*Worker, context.Context, error) {
 		keeper.send(failure(err))
 		return nil, nil, err
 	}
-	w := &Worker{Command: m.Command, State: m.State, Files: m.files, Candidate: m.Candidate, Crashes: m.Crashes, keeper: keeper, requests: make(chan message, 1)}
+	w := &Worker{Command: m.Command, State: m.State, Files: m.files, Candidate: m.Candidate, Crashes: m.Crashes,
+		keeper: keeper, requests: make(chan message, 1), oldKeeper: !m.HandlesSignals, orphaned: make(chan struct{})}
 	ctx, stop := context.WithCancel(ctx)
 	go w.follow(stop)
 	return w, ctx, nil
@@ -56,6 +56,7 @@ func Join(ctx context.Context, fd int) (*Worker, context.Context, error) {
 
 func (w *Worker) follow(stop func()) {
 	defer close(w.requests)
+	retired := false
 	for m := range w.keeper.messages {
 		switch m.Kind {
 		case kindStop:
@@ -63,43 +64,40 @@ func (w *Worker) follow(stop func()) {
 		case kindServe:
 			w.requests <- m
 		case kindRetire:
-			if err := w.retireOnce(); err != nil {
+			if err := (*w.retire.Load())(); err != nil {
 				w.Fail(err)
+			} else {
+				retired = true
 			}
 		}
 	}
-}
-
-// retireOnce retires, unless the worker has done so and told the keeper already.
-func (w *Worker) retireOnce() (err error) {
-	w.retiring.Lock()
-	defer w.retiring.Unlock()
-	if !w.retired {
-		err = (*w.retire.Load())()
-		w.retired = err == nil
+	if !retired {
+		close(w.orphaned)
 	}
-	return err
 }
 
 // stopWait is how long the keeper has to pass on a signal that both processes have got.
 const stopWait = time.Second
 
-// RetireOn has the worker replaced when it gets a signal, until ctx ends, which is that of Join. Call it
+// ReplaceOn has the worker replaced when it gets a signal, until ctx ends, which is that of Join. Call it
 // after Serving.
 //
 // Only the keeper ends a mount. A watchdog for memory picks the worker, as the larger process, and if
 // that unmounted, programs would go on writing to the directory beneath.
-func (w *Worker) RetireOn(ctx context.Context, signals <-chan os.Signal, log *slog.Logger) {
+func (w *Worker) ReplaceOn(ctx context.Context, signals <-chan os.Signal, log *slog.Logger) {
 	for signal := range signals {
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(stopWait):
 		}
-		log.Warn("the mount's worker got a signal, and hands over to another; to unmount, signal its keeper", "signal", signal, "keeper", os.Getppid())
-		if err := w.retireOnce(); err != nil {
-			log.Error("the mount's worker cannot hand over, and goes on", "error", err)
+		log := log.With("signal", signal, "keeper", os.Getppid())
+		if w.oldKeeper {
+			log.Warn("the mount's worker got a signal, and goes on; to unmount, signal its keeper")
+			continue
 		}
+		log.Warn("the mount's worker got a signal, and asks to be replaced; to unmount, signal its keeper")
+		w.keeper.send(message{Kind: kindReplace})
 	}
 }
 
