@@ -41,7 +41,7 @@ func newRelay(n testnode.Node) *relay {
 			node.ServeHTTP(w, req)
 			return
 		}
-		w.Header().Set(api.HeaderCluster, "test")
+		w.Header().Set(api.HeaderCluster, req.Header.Get(api.HeaderCluster))
 		r.setSink(w)
 		defer r.setSink(nil)
 		for ctx := req.Context(); ctx.Err() == nil; _ = wait.Sleep(ctx, api.HeartbeatEvery/5) {
