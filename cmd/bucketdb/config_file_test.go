@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -95,8 +96,6 @@ func TestAmbiguousSettingsAreRefused(t *testing.T) {
 		{"c.yaml", "id: a\nwieght: 1", "line 2: unknown setting"},
 		{"c.toml", "id = 'a'\nwieght = 1", "line 2: unknown setting"},
 		{"c.json", "{\n\"wieght\": 1}", "line 2: unknown setting"},
-		{"c.yaml", "id: a\nlog-level: loud", "c.yaml: line 2: log-level"},
-		{"c.yaml", "id: a\nlog-format: xml", "c.yaml: line 2: log-format"},
 		{"c.yaml", "id: a\n# caf\xe9\n", "line 2 has a character in another encoding"},
 		{"c.json", "{\"metadata\": \"caf\xe9\"}", "line 1 has a character in another encoding"},
 		{"c.yaml", "metadata: " + dir + "/pasted\u00a0", "exists too"},
@@ -117,6 +116,17 @@ func TestAmbiguousSettingsAreRefused(t *testing.T) {
 	} {
 		if _, err := settled(t, env, "--config", write(t, c.file, c.text)); err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s %q: %v; want in it: %s", c.file, c.text, err, c.says)
+		}
+	}
+}
+
+func TestBadLogSettingNamesItsLine(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"log-level", "log-format"} {
+		root := newRoot(streams{out: io.Discard, err: io.Discard}, envOf(nil))
+		root.SetArgs([]string{"ls", "--config", write(t, "c.yaml", "id: a\n"+name+": loud")})
+		if err, want := root.Execute(), "c.yaml: line 2: "+name+` is "loud"`; err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v; want in it: %s", err, want)
 		}
 	}
 }

@@ -1,12 +1,13 @@
 package main
 
 import (
-	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
@@ -28,6 +29,7 @@ type app struct {
 	asJSON          bool // --json
 	logLevel        string
 	logFormat       string
+	flags           *pflag.FlagSet // of all commands
 }
 
 // newRoot is the whole command line.
@@ -69,10 +71,10 @@ BUCKETDB_DEFAULT_LOG_LEVEL) that service units and images set.`,
 	root.SetVersionTemplate("bucketdb {{.Version}}\n")
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return cli.Usage(err) })
 	f := root.PersistentFlags()
+	a.flags = f
 	f.String("config", "", "read settings from this `FILE` (.yaml, .toml, .json)")
-	a.logLevel, a.logFormat = "info", "text"
-	f.Var(logFlag{a, &a.logLevel}, "log-level", "minimum log `LEVEL`: debug, info, warn or error")
-	f.Var(logFlag{a, &a.logFormat}, "log-format", "log format: text or json")
+	f.StringVar(&a.logLevel, "log-level", "info", "minimum log `LEVEL`: debug, info, warn or error")
+	f.StringVar(&a.logFormat, "log-format", "text", "log format: text or json")
 	root.AddCommand(a.serverCommand(), a.mountCommand(), a.umountCommand(), a.csiCommand(), a.healthCommand(), a.clusterCommand(), a.diskCommand(), a.versionCommand(), a.certCommand(), a.encryptionKeyCommand(), a.diagnoseCommand(), manCommand())
 	root.AddCommand(a.objectCommands()...)
 	root.AddCommand(a.userCommands()...)
@@ -93,27 +95,11 @@ func asUsage(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error { return cli.Usage(check(c, args)) }
 }
 
-// logFlag is a setting of the logger. It is checked when it is set, so that the error names the line or
-// the variable that has the wrong value.
-type logFlag struct {
-	app   *app
-	value *string
-}
-
-func (f logFlag) Type() string   { return "string" }
-func (f logFlag) String() string { return *f.value }
-
-func (f logFlag) Set(text string) error {
-	*f.value = text
-	_, err := f.app.logger(io.Discard)
-	return err
-}
-
 // logger writes to stderr as the flags say.
 func (a *app) logger(w io.Writer) (*slog.Logger, error) {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(a.logLevel)); err != nil {
-		return nil, errors.New("the level must be debug, info, warn or error")
+		return nil, a.badValue("log-level", "debug, info, warn or error")
 	}
 	o := &slog.HandlerOptions{Level: level}
 	switch a.logFormat {
@@ -122,5 +108,10 @@ func (a *app) logger(w io.Writer) (*slog.Logger, error) {
 	case "json":
 		return slog.New(slog.NewJSONHandler(w, o)), nil
 	}
-	return nil, errors.New("the format must be text or json")
+	return nil, a.badValue("log-format", "text or json")
+}
+
+func (a *app) badValue(flag, allowed string) error {
+	f := a.flags.Lookup(flag)
+	return &cli.UsageError{Command: "bucketdb", Err: fmt.Errorf("%s is %q; it must be %s", originOf(f), f.Value, allowed)}
 }

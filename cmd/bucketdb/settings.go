@@ -58,6 +58,7 @@ func settleFlag(f *pflag.Flag, set *pflag.FlagSet, env lookupEnv, file map[strin
 		if err := fromFile(f, set, s); err != nil {
 			return fmt.Errorf("%s: line %d: %s: %w", path, s.line, f.Name, err)
 		}
+		_ = set.SetAnnotation(f.Name, originKey, []string{fmt.Sprintf("%s: line %d: %s", path, s.line, f.Name)}) // the flag exists
 	}
 	defaultName := envName("default-" + f.Name)
 	if err := fromEnv(f, set, env, defaultName); err != nil || !f.Changed {
@@ -80,6 +81,17 @@ func settleFlag(f *pflag.Flag, set *pflag.FlagSet, env lookupEnv, file map[strin
 		return fmt.Errorf("%s: %s: the node's data is in %q, not in %q: move it there, or name the directories that contain it", path, f.Name, former[i], valuesOf(f))
 	}
 	return nil
+}
+
+// originKey is the annotation of a flag whose value is from a config file.
+const originKey = "origin"
+
+// originOf names the place where a flag was set, for a value that is checked only when it is used.
+func originOf(f *pflag.Flag) string {
+	if origin := f.Annotations[originKey]; origin != nil {
+		return origin[0]
+	}
+	return "--" + f.Name
 }
 
 // holdsStore reports whether a node has kept its chunks or its metadata in dir.
