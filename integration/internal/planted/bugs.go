@@ -40,7 +40,7 @@ var bugs = []bug{
 		"if q.refusals != before || q.Losses.unreported() {", "if !PLANTED && (q.refusals != before || q.Losses.unreported()) {"}},
 		"has destroyed data after a refusal|(" + misfit + ").*-writeback "},
 	{"a loss reported to the wrong fsync", []edit{{"fs/internal/queue/losses.go",
-		"default:\n\t\t\tcontinue", "case PLANTED:\nflag = &call.fileSeen\ndefault:\ncontinue"}},
+		"default:\n\t\t\tcontinue", "case PLANTED:\nflag = &call.FileSeen\ndefault:\ncontinue"}},
 		"an fsync reports the loss of an unrelated call"},
 
 	{"a leader with a closed peer port stays", []edit{{"replication/internal/cluster/faults/verdict.go",
