@@ -158,7 +158,7 @@ func New(t Target, o Options) *Client {
 	})
 	c.Pipeline = pipeline.New(pipeline.Options{
 		Backend: b, Delegated: changes, Cache: c.Cache, Writeback: o.Writeback && !lacksLabels(t.User), ReserveFile: c.space.ReserveFile,
-		PathOf: c.pathOf, IsOpen: c.Inodes.IsOpen, OnApplied: c.callsApplied, OnFailed: c.callFailed,
+		PathOf: c.lastPath, IsOpen: c.Inodes.IsOpen, OnApplied: c.callsApplied, OnFailed: c.callFailed,
 		BatchToken: func(ctx context.Context) (context.Context, func()) {
 			ctx, token := b.Keep(sendgate.With(api.WithGrant(credit.With(ctx, debt), secret), c.session.Gate()))
 			return ctx, token.Done

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path"
 	"strings"
 	"time"
 
@@ -12,7 +11,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // This file passes a client's work to a successor. See internal/keeper/DESIGN.md.
@@ -102,18 +100,6 @@ func (c *Client) AwaitFence() {
 	ctx, done := c.Ops.Shutdown()
 	defer done()
 	_ = c.session.AwaitFence(ctx) // the outcome then stays open, as after any timeout
-}
-
-// lastPath returns the path by which programs have last reached an inode, for the log.
-func (c *Client) lastPath(ino object.InodeID) (below string) {
-	for ino != c.Root.ID {
-		names := c.opts.Frontend.NamesOf(ino)
-		if len(names) == 0 || len(below) > object.MaxPath { // outdated names could form a loop
-			return path.Join("inode "+ino.String(), below)
-		}
-		ino, below = names[len(names)-1].Dir, path.Join(names[len(names)-1].Name, below)
-	}
-	return path.Join(c.opts.Dir, below)
 }
 
 // ClaimHandle returns the handle that has an ID, or nil.

@@ -28,7 +28,7 @@ func (in *Inheritance) inheritLosses() {
 	}
 	for _, call := range journal.Inherited[journal.Call](j) {
 		dir := call.DirPath
-		if !path.IsAbs(dir) { // its worker had inherited the directory
+		if !path.IsAbs(dir) { // a worker of 0.4.0 had inherited the directory
 			dir = in.c.lastPath(call.Dir)
 		}
 		in.losses = append(in.losses, journal.CrashLoss{Call: call.Op, Path: path.Join(dir, cmp.Or(call.NewName, call.Name))})

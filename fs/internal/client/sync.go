@@ -138,11 +138,14 @@ func (c *Client) callFailed(f queue.Failed) {
 	}
 }
 
-// pathOf returns a directory's path under the mount point, for the log.
-func (c *Client) pathOf(dir object.InodeID) string {
-	from, below := c.Inodes.Path(dir, c.Root.ID)
-	if from != c.Root.ID {
-		return path.Join("inode "+from.String(), below)
+// lastPath returns the path by which programs have last reached an inode, for the log.
+func (c *Client) lastPath(ino object.InodeID) (below string) {
+	for ino != c.Root.ID {
+		names := c.opts.Frontend.NamesOf(ino)
+		if len(names) == 0 || len(below) > object.MaxPath { // outdated names could form a loop
+			return path.Join("inode "+ino.String(), below)
+		}
+		ino, below = names[len(names)-1].Dir, path.Join(names[len(names)-1].Name, below)
 	}
 	return path.Join(c.opts.Dir, below)
 }

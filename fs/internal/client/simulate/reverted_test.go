@@ -1,6 +1,7 @@
 package simulate
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"syscall"
@@ -149,5 +150,26 @@ func TestAppendDoesNotStartALostFileOver(t *testing.T) {
 			t.Fatal("the open for appending, or the sync, hides the loss")
 		}
 		must(t, open())
+	})
+}
+
+func TestLogNamesALostFileAfterAGapInTheEvents(t *testing.T) {
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		at := object.Spot{Dir: s.root, Name: "project"}
+		p.mkdir(at)
+		dir := p.find(at)
+		p.core.Events.Handle(api.Event{Kind: api.EventGap})
+		p.list(dir)
+		for i := range 5 { // the first creates are sent, and claim the directory
+			p.syncAll()
+			p.spoiling.Store(i == 4)
+			p.create(object.Spot{Dir: dir, Name: fmt.Sprint(i)}, func(d descriptor) { d.write("one", false) })
+		}
+		if must(t, p.failure); p.syncAll() {
+			t.Fatal("nothing was refused")
+		}
+		if !bytes.Contains(s.log.Bytes(), []byte("call=create path=project/4")) {
+			t.Error("the log does not name the lost file")
+		}
 	})
 }
