@@ -117,3 +117,38 @@ func (v *View) isTracked(ref SnapshotRef) (tracked, found bool, err error) {
 func unescapeName(key []byte) string {
 	return string(bytes.ReplaceAll(key[dirPrefixSize:len(key)-2-8], []byte{0, 0xff}, []byte{0}))
 }
+
+// OpenIn lists the unfinished transactions that have prepared a change of a bucket in this partition.
+// Changes lacks what their finish will do, even if they have committed.
+func (v *View) OpenIn(bucket object.InodeID) (list []TxRef, _ error) {
+	visit := func(_, b []byte) (bool, error) {
+		var rec txRec
+		if err := codec.dec.Unmarshal(b, &rec); err != nil {
+			return false, err
+		}
+		touches, err := v.touches(rec.Halves, bucket)
+		if touches {
+			list = append(list, rec.Ref)
+		}
+		return true, err
+	}
+	// The gap skips the tombstones of this partition's own transactions.
+	if err := v.snap.Ascend([]byte{keyTx}, txKey(keyTx, TxID{First: v.part}), visit); err != nil {
+		return nil, err
+	}
+	err := v.snap.Ascend(txKey(keyTx, TxID{First: v.part, Seq: v.txLow}), []byte{keyTx + 1}, visit)
+	return list, err
+}
+
+// touches reports whether some prepared operations have an inode of a bucket in their footprint.
+func (v *View) touches(prepared []Half, bucket object.InodeID) (bool, error) {
+	for _, h := range prepared {
+		for _, id := range h.row().footprint(&h) {
+			var r inodeRec
+			if found, err := v.load(inodeKey(id), &r); err != nil || found && r.belongsTo(bucket) {
+				return err == nil, err
+			}
+		}
+	}
+	return false, nil
+}

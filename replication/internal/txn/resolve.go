@@ -51,6 +51,40 @@ func (co *Coordinator) AwaitTx(
 	return co.ResolveTx(ctx, ref, at)
 }
 
+// AwaitOpen returns once the transactions that are changing a bucket in a partition have finished there.
+// It does not wait for those that begin later.
+func (co *Coordinator) AwaitOpen(ctx context.Context, at object.PartitionID, bucket object.InodeID) error {
+	var open []namespace.TxRef
+	err := co.InView(ctx, at, func(v *namespace.View) (err error) {
+		open, err = v.OpenIn(bucket)
+		return err
+	})
+	for i := 0; i < len(open) && err == nil; i++ {
+		err = co.awaitFinish(ctx, open[i], at)
+	}
+	return err
+}
+
+func (co *Coordinator) awaitFinish(ctx context.Context, ref namespace.TxRef, at object.PartitionID) error {
+	for attempt := 0; ; attempt++ {
+		if rec, err := co.txRecord(ctx, ref.ID, at); err != nil || rec == nil {
+			return err
+		}
+		if err := co.AwaitTx(ctx, ref, at, attempt, nil); err != nil {
+			return err
+		}
+	}
+}
+
+// txRecord returns a participant's record of a transaction, or nil if it has finished there.
+func (co *Coordinator) txRecord(ctx context.Context, id namespace.TxID, at object.PartitionID) (rec *namespace.Transaction, err error) {
+	err = co.InView(ctx, at, func(v *namespace.View) (err error) {
+		rec, err = v.Tx(id)
+		return err
+	})
+	return rec, err
+}
+
 // older orders transactions. Any total order works, as long as all nodes agree on it.
 func older(a, b namespace.TxID) bool {
 	if a.Seq != b.Seq {
@@ -68,11 +102,7 @@ func (co *Coordinator) ResolveTx(ctx context.Context, ref namespace.TxRef, at ob
 
 // ResolveFor is ResolveTx for the creator of a snapshot, whose freeze must not hold it up.
 func (co *Coordinator) ResolveFor(ctx context.Context, ref namespace.TxRef, at object.PartitionID, snapshot namespace.SnapshotRef) error {
-	var rec *namespace.Transaction
-	err := co.InView(ctx, ref.ID.First, func(v *namespace.View) (err error) {
-		rec, err = v.Tx(ref.ID)
-		return err
-	})
+	rec, err := co.txRecord(ctx, ref.ID, ref.ID.First)
 	if err != nil {
 		return err
 	}
@@ -128,12 +158,7 @@ func (co *Coordinator) resumeFollowUp(ctx context.Context, r *namespace.Result) 
 		return
 	}
 	for _, ref := range r.Drive {
-		var rec *namespace.Transaction
-		err := co.InView(ctx, ref.ID.First, func(v *namespace.View) (err error) {
-			rec, err = v.Tx(ref.ID)
-			return err
-		})
-		if err == nil && rec != nil {
+		if rec, err := co.txRecord(ctx, ref.ID, ref.ID.First); err == nil && rec != nil {
 			co.resolveStarted(ctx, []namespace.TxRef{ref})
 		}
 	}

@@ -77,12 +77,7 @@ func (co *Coordinator) sweepPartition(
 func (co *Coordinator) resolveIfOpen(ref namespace.TxRef, at object.PartitionID) error {
 	ctx, cancel := co.Background.Detached()
 	defer cancel()
-	var rec *namespace.Transaction
-	err := co.InView(ctx, at, func(v *namespace.View) (err error) {
-		rec, err = v.Tx(ref.ID)
-		return err
-	})
-	if err != nil || rec == nil {
+	if rec, err := co.txRecord(ctx, ref.ID, at); err != nil || rec == nil {
 		return err
 	}
 	simhook.Reach(simhook.TransactionSwept)

@@ -60,7 +60,7 @@ func (svc *Service) compare(ctx context.Context, old *Tree, new state, s scope) 
 		return c, nil
 	}
 	if new.snapshotID() == 0 {
-		if err := svc.Recall(ctx, root); err != nil {
+		if err := svc.awaitAccepted(ctx, root); err != nil {
 			return nil, err
 		}
 	}

@@ -46,6 +46,16 @@ func (svc *Service) changes(ctx context.Context, root object.InodeID, a, b uint6
 	return all, err
 }
 
+// awaitAccepted returns once the partitions list every change of a bucket that was accepted before the call.
+// A mount may still have it in its queue. And a transaction commits in one partition, while the others
+// list their parts only when it finishes: a rename would look like a new name, which a restore deletes.
+func (svc *Service) awaitAccepted(ctx context.Context, root object.InodeID) error {
+	if err := svc.Recall(ctx, root); err != nil {
+		return err
+	}
+	return svc.eachPartition(func(id object.PartitionID) error { return svc.Coord.AwaitOpen(ctx, id, root) })
+}
+
 // Unchanged reports whether a bucket is known to be as a snapshot has it.
 func (svc *Service) Unchanged(ctx context.Context, since *Tree) (bool, error) {
 	c, err := svc.changes(ctx, since.info.Root, since.info.ID, 0, 0)
