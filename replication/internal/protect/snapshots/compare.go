@@ -82,7 +82,7 @@ func (c *Comparison) pairs(ctx context.Context, old, new object.InodeID, from st
 	if !c.whole {
 		from = max(from, firstVisible)
 	}
-	if c.guide == nil || old != new {
+	if c.guide == nil || old != new || c.guide[new][everyName] {
 		a := dirCursor{}
 		if old != 0 {
 			a = dirCursor{read: c.old.state.list, dir: old, from: from}

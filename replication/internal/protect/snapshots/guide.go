@@ -29,6 +29,7 @@ func (svc *Service) changes(ctx context.Context, root object.InodeID, a, b uint6
 	g.SetLimit(16)
 	for id := range svc.Coord.PartitionIDs(txn.FirstData) {
 		g.Go(func() error {
+			svc.Coord.BetweenReads()
 			return svc.Coord.InView(ctx, id, func(v *namespace.View) error {
 				mu.Lock()
 				left := max(0, limit-len(all.Names)-len(all.Inodes))
@@ -65,6 +66,9 @@ func (svc *Service) Unchanged(ctx context.Context, since *Tree) (bool, error) {
 // guide has, by directory, the stored names at or below which two states may differ. It says nothing
 // about a directory that only one of them has.
 type guide map[object.InodeID]map[string]bool
+
+// everyName in a guide stands for all names of its directory.
+const everyName = ""
 
 // add adds a name, and the names above it.
 func (g guide) add(dir *place, stored string) {
@@ -107,10 +111,7 @@ func (c *Comparison) buildGuide(ctx context.Context, changes namespace.Changes) 
 		switch {
 		case now == nil:
 		case now.IsDir():
-			var p *place
-			if p, err = c.new.dir(ctx, id); p != nil {
-				g.add(p.parent, p.stored)
-			}
+			err = c.addDir(ctx, g, now.Inode)
 		default: // a file that the old state lacks has only new names
 			var was *namespace.HintedInode
 			if was, err = c.old.member(ctx, id); was != nil && !Identical(was.Inode, now.Inode) {
@@ -124,6 +125,27 @@ func (c *Comparison) buildGuide(ctx context.Context, changes namespace.Changes) 
 	found, err := c.new.files(ctx, files, false)
 	g.addPlaces(found)
 	return g, err
+}
+
+// addDir adds a changed directory or fragment to a guide.
+//
+// The partitions of a live bucket list their changes at different instants. A split can move a new name
+// from one that has yet to answer to one that has, and then neither lists it. So the guide gets every
+// name of a directory whose split has advanced.
+func (c *Comparison) addDir(ctx context.Context, g guide, now *object.Inode) error {
+	p, err := c.new.dir(ctx, now.ID)
+	if p == nil {
+		return err
+	}
+	g.add(p.parent, p.stored)
+	if now.Split == nil || c.new.state.snapshotID() != 0 {
+		return nil
+	}
+	was, err := c.old.member(ctx, now.ID)
+	if was != nil && (was.Split == nil || was.Split.Steps != now.Split.Steps) {
+		g.add(p, everyName)
+	}
+	return err
 }
 
 // placeOfNames returns where the new state has a directory, or the directory of a fragment. If that state is

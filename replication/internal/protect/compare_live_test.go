@@ -2,14 +2,18 @@ package protect_test
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -85,4 +89,37 @@ func TestRestoreUndoesAnUnfinishedRename(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Every partition has a directory, so one of them loses its new names before it is asked for its changes.
+func TestRestoreFindsNewNamesThatASplitMoves(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := NodeWith(t, NewConfig(t))
+		var dirs []object.InodeID
+		for id := range n.Parts.Coord.PartitionIDs(txn.FirstData) {
+			dirs = append(dirs, DirIn(t, n, BoxRoot(t, n), fmt.Sprint(len(dirs)), id))
+		}
+		_, err := n.CreateSnapshot(ctx, "box", "before")
+		Must(t, err)
+		for _, dir := range dirs {
+			NewFile(t, n, dir, "new", "text")
+		}
+		var reads atomic.Int64
+		n.Parts.Coord.Hooks.BetweenReads.Store(new(func() {
+			if int(reads.Add(1)) == len(dirs) {
+				time.Sleep(100 * time.Millisecond) // for the other partitions to answer
+				for _, dir := range dirs {
+					SplitApart(t, n, dir)
+				}
+			}
+		}))
+		_, err = n.RestoreSnapshot(ctx, "box", "before", replication.RestoreOptions{})
+		if Must(t, err); AttrOf(t, n, dirs[0]).Split == nil {
+			t.Fatal("nothing was split")
+		}
+		for i := range dirs {
+			_, err := n.Stat(ctx, "box", fmt.Sprint(i, "/new"))
+			assert.Kind(t, err, object.KindNotFound)
+		}
+	})
 }
