@@ -180,7 +180,7 @@ func TestBlockedBodyEndsWithTheConnection(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				o.HTTPClient.Transport.(*http.Transport).TLSClientConfig = &tls.Config{InsecureSkipVerify: true}
+				o.HTTPClient.Transport.(*transport).TLSClientConfig = &tls.Config{InsecureSkipVerify: true}
 				c := clientAt(t, []string{scheme + "://" + addr}, o)
 				body := newBlockedReader("some")
 				defer close(body.release)

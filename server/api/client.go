@@ -57,7 +57,7 @@ type ClientOptions struct {
 	// system's.
 	RootCAs *x509.CertPool
 	// CurrentRootCAs, if not nil, replaces RootCAs for each new connection, so that a client can outlive
-	// an authority. It must not block. RootCAs still apply if it returns nil, and through HTTPS_PROXY.
+	// an authority. It must not block. RootCAs still apply if it returns nil.
 	CurrentRootCAs func() *x509.CertPool
 	// Authorize, if not nil, adds credentials to each attempt of each request; see
 	// Credentials.Authorize. An error of KindUnavailable is retried like an outage, and any other
@@ -163,7 +163,7 @@ func direct(c *http.Client) *http.Client {
 	return &d
 }
 
-func newTransport(o ClientOptions, connect inject.DialFunc) *http.Transport {
+func newTransport(o ClientOptions, connect inject.DialFunc) *transport {
 	t := &http.Transport{
 		Proxy:                 http.ProxyFromEnvironment,
 		DialContext:           watchDial(connect),
@@ -179,7 +179,7 @@ func newTransport(o ClientOptions, connect inject.DialFunc) *http.Transport {
 		ReadBufferSize:        64 << 10,
 	}
 	t.DialTLSContext = dialTLS(t, o.CurrentRootCAs)
-	return t
+	return &transport{Transport: t, roots: o.CurrentRootCAs, trusted: o.RootCAs, tunnels: t}
 }
 
 // Client talks to a cluster through any of its nodes. It uses one endpoint for as long as that

@@ -31,7 +31,7 @@ const (
 //
 // It writes the whole request before it reads: so that must not block, and must fit the system's buffers. It is safe for concurrent use.
 type inline struct {
-	*http.Transport // has the settings, and takes what goes by way of a proxy
+	*transport // has the settings, and takes what goes by way of a proxy
 
 	mu    sync.Mutex               // guards what follows
 	idle  map[string][]*inlineConn // by scheme and host; the one used last comes last
@@ -53,14 +53,14 @@ type inlineConn struct {
 // what the other side says to the goodbye would be taken for the answer to a call that was given up.
 func (c *inlineConn) Close() error { return c.tcp.Close() }
 
-func newInline(t *http.Transport) *inline {
-	return &inline{Transport: t, idle: map[string][]*inlineConn{}}
+func newInline(t *transport) *inline {
+	return &inline{transport: t, idle: map[string][]*inlineConn{}}
 }
 
 // RoundTrip is http.RoundTripper's. It repeats nothing.
 func (t *inline) RoundTrip(req *http.Request) (*http.Response, error) {
 	if proxy, err := t.Proxy(req); proxy != nil || err != nil || !canPeek {
-		return t.Transport.RoundTrip(req)
+		return t.transport.RoundTrip(req)
 	}
 	ctx, key := req.Context(), req.URL.Scheme+"://"+req.URL.Host
 	c, err := traceConnection(ctx, req.URL.Host, func() (*inlineConn, error) { return t.take(ctx, key, req.URL) })
@@ -204,7 +204,7 @@ func (t *inline) put(key string, c *inlineConn) {
 // CloseIdleConnections is what http.Client looks for.
 func (t *inline) CloseIdleConnections() {
 	t.closeIdle(0)
-	t.Transport.CloseIdleConnections()
+	t.transport.CloseIdleConnections()
 }
 
 // closeIdle closes the connections that were not used for a time.
