@@ -97,6 +97,9 @@ type BatchApplied struct {
 }
 
 // ApplyBatch applies a prefix of the calls atomically. If the first is refused, that is the error.
+//
+// A batch may be repeated under its Kept token with only its first calls, as after a proxy's 413. That
+// fails with KindUnavailable if an earlier attempt may have applied more: repeat the whole batch then.
 func (c *Client) ApplyBatch(ctx context.Context, b Batch) (*BatchApplied, error) {
 	k := &call{op: "batch", method: "POST", path: "/fs/delegations/batch", mutation: true}
 	body, err := json.Marshal(b)
@@ -120,12 +123,21 @@ func (c *Client) ApplyBatch(ctx context.Context, b Batch) (*BatchApplied, error)
 		body = append(body, call.Content...)
 	}
 	k.body, k.size = bytes.NewReader(body), int64(len(body))
-	out := new(BatchApplied)
+	out, kept, calls := new(BatchApplied), c.kept(ctx), int64(len(b.Calls))
+	shortened := kept != nil && calls < kept.unheardCalls.Load()
 	if err := c.doJSON(ctx, k, out); err != nil {
+		if kept != nil && kept.Unheard() && !shortened {
+			kept.unheardCalls.Store(calls)
+		}
 		return nil, err
 	}
 	if out.Calls < 1 || out.Calls > len(b.Calls) || slices.Contains(out.Attrs, nil) {
 		return nil, k.fail(errNoRecord())
+	}
+	// A node counts only the calls that it is sent, but gives an Index only to an entry with just those.
+	if shortened && out.Calls == len(b.Calls) && out.Entry != 0 && out.Index == 0 {
+		return nil, k.fail(object.Errorf(object.KindUnavailable,
+			"an earlier attempt may have applied more calls, so the whole batch must pass: raise the proxy's limit on request bodies"))
 	}
 	return out, nil
 }

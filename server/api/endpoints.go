@@ -73,6 +73,13 @@ func (e *endpoints) isAlternative(at int) bool {
 	return at != e.current && !e.resting(at)
 }
 
+// isResting is resting for a caller without the lock.
+func (e *endpoints) isResting(at int) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.resting(at)
+}
+
 func (e *endpoints) resting(at int) bool { return e.state[at].until.After(e.now()) }
 
 // taken notes that a call tries an endpoint: of one whose rest is over the others

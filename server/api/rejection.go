@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -45,7 +46,7 @@ func mark(err, sentinel error) error {
 func rejection(err error) error { return mark(mark(err, ErrNoVerdict), errRejected) }
 
 // isRejection reports whether an attempt with a body was rejected. A body that is too large for a proxy
-// goes back to the caller instead, which can split it.
+// is offered to the other endpoints instead, and then goes back to the caller, which can split it.
 func isRejection(err error, p *payload) bool {
 	splittable := object.IsKind(err, object.KindTooLarge) && (p.size < 0 || p.size > smallBody)
 	return errors.Is(err, errRejected) && !splittable
@@ -67,15 +68,39 @@ func (c *Client) noteRejection(k *call, err error) (final bool, _ error) {
 	if c.opts.LoadBalancer {
 		c.closeIdle()
 	}
-	if k.rejectedBy == nil {
-		k.rejectedBy = map[int]bool{}
-	}
-	k.rejectedBy[k.node] = true
+	k.noteRejectedBy(k.node)
 	if len(k.rejectedBy) == len(c.nodes.urls) && !c.outlasts.Load() {
 		return true, err
 	}
 	c.warnOfEndpoint(k.node, err)
 	return false, &object.Error{Kind: object.KindUnavailable, Err: err}
+}
+
+func (k *call) noteRejectedBy(node int) {
+	if k.rejectedBy == nil {
+		k.rejectedBy = map[int]bool{}
+	}
+	k.rejectedBy[node] = true
+}
+
+// offerElsewhere moves a call whose body is too large for a proxy to an endpoint that has not rejected it,
+// and reports whether there is one. That must be ready: an attempt without a response would leave the
+// outcome unknown, and the caller could no longer split the body.
+func (c *Client) offerElsewhere(ctx context.Context, k *call) bool {
+	k.noteRejectedBy(k.node)
+	for node := range c.nodes.urls {
+		if k.rejectedBy[node] || c.nodes.isResting(node) {
+			continue
+		}
+		if c.probe(ctx, node, "/readyz") == nil {
+			k.node = node
+			return true
+		}
+		if ctx.Err() == nil {
+			c.nodes.failed(node)
+		}
+	}
+	return false
 }
 
 // warnOfEndpoint logs a cause that no caller may get to see, because calls succeed elsewhere or wait.

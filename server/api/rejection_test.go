@@ -107,3 +107,28 @@ func TestMissingCurrentAuthoritiesLeaveThoseThatWereGiven(t *testing.T) {
 		}
 	})
 }
+
+func TestBodyThatIsTooLargeForAProxyGoesToAnotherEndpoint(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		limited := func(limit int64) string {
+			return newNode(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if size, _ := io.Copy(io.Discard, r.Body); size > limit {
+					w.WriteHeader(http.StatusRequestEntityTooLarge)
+				} else if size > 0 && size < 2*smallBody {
+					t.Errorf("only %d bytes have arrived", size)
+				}
+				io.WriteString(w, `{"calls":1}`)
+			})).URL
+		}
+		down := sim.HTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) })).URL
+		for limit, passes := range map[int64]bool{smallBody: false, 3 * smallBody: true} {
+			c := clientAt(t, []string{limited(smallBody), down, limited(limit)}, ClientOptions{})
+			c.OutlastRejections()
+			ctx, token := c.Keep(t.Context())
+			_, err := c.ApplyBatch(ctx, Batch{Calls: []BatchCall{{Content: make([]byte, 2*smallBody)}}})
+			if (err == nil) != passes || object.IsKind(err, object.KindTooLarge) == passes || token.Unheard() {
+				t.Errorf("beside a limit of %d: %v; the outcome is unknown: %t", limit, err, token.Unheard())
+			}
+		}
+	})
+}

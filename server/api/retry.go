@@ -85,8 +85,13 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 			if final, err = c.noteRejection(k, err); final {
 				return nil, k.fail(err)
 			}
-		} else if errors.Is(err, errRejected) && c.outlasts.Load() {
-			c.warnOfEndpoint(k.node, err) // a mount cannot split everything
+		} else if errors.Is(err, errRejected) {
+			if c.outlasts.Load() {
+				c.warnOfEndpoint(k.node, err) // a mount cannot split everything
+			}
+			if !k.once && attempt < c.opts.Retries && again(ctx, p, c.opts.RetryFor) && c.offerElsewhere(ctx, k) {
+				continue
+			}
 		}
 		if c.noteOlder(k, err) {
 			if len(k.older) == len(c.nodes.urls) {

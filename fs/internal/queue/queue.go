@@ -127,7 +127,9 @@ type batch struct {
 	discarded  error  // why it must not be sent any more
 
 	// The request has the first limit calls. It keeps its token until its outcome is known.
+	// Meanwhile it may be shortened; whole is the number of calls with which the token was first sent.
 	limit     int
+	whole     int
 	token     context.Context
 	tokenDone func()
 }

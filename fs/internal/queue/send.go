@@ -50,12 +50,17 @@ func (q *Queue) sendBatch(b *batch) error {
 		return nil
 	}
 	resp, err := q.request(b)
-	if isTransient(err) {
-		return err
-	}
 	sent := min(b.limit, len(b.calls))
-	if splits := object.IsKind(err, object.KindTooLarge) && sent > 1; !splits && errors.Is(err, api.ErrNoVerdict) {
-		// A proxy's limit is below the size of one call. Its token stays, since an earlier attempt may have passed.
+	switch { // without a verdict the token stays, since an earlier attempt may have passed
+	case isTransient(err):
+		if sent < b.whole { // see api.Client.ApplyBatch
+			b.limit = b.whole
+		}
+		return err
+	case errors.Is(err, api.ErrNoVerdict) && object.IsKind(err, object.KindTooLarge) && sent > 1:
+		b.limit = sent / 2
+		return nil
+	case errors.Is(err, api.ErrNoVerdict): // a proxy's limit is below the size of one call
 		return object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
 	}
 	b.endRequest()
@@ -64,8 +69,8 @@ func (q *Queue) sendBatch(b *batch) error {
 		q.applied(b, resp)
 	case kind == object.KindSessionEnded: // nothing was applied, and the next session may send it
 		return err
-	case (kind == object.KindTooLarge || kind == object.KindNoSpace || kind == object.KindQuota) && sent > 1:
-		b.limit = sent / 2 // the first call may not be the cause
+	case (kind == object.KindTooLarge || kind == object.KindNoSpace || kind == object.KindQuota) && b.whole > 1:
+		b.limit = max(sent/2, 1) // the first call may not be the cause
 	default:
 		q.fail(b, 1, err)
 	}
@@ -95,6 +100,7 @@ func (b *batch) endRequest() {
 func (q *Queue) request(b *batch) (*api.BatchApplied, error) {
 	if b.token == nil { // under the lock, so that a discarded batch gets none of a later session
 		b.token, b.tokenDone = q.Keep(context.Background())
+		b.whole = min(b.limit, len(b.calls))
 	}
 	req := api.Batch{Conditional: true, Reserve: b.reserve != nil && len(b.calls) <= b.limit}
 	var starts []int // of each call in the request
