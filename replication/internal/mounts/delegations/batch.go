@@ -385,7 +385,7 @@ func (svc *Service) applyAlone(ctx context.Context, mut txn.Mutation, c Call) (e
 	case c.Op == OpFill:
 		err = svc.fillAlone(ctx, mut, c)
 	case c.Op == OpRename:
-		err = svc.Rename.Rename(ctx, mut, c.Dir, c.Name, c.Dir, c.NewName, types.RenameFlags{NoReplace: true})
+		err = svc.Rename.RenameQueued(ctx, mut, c.Dir, c.Name, c.NewName)
 	case c.Op == OpSetAttr:
 		_, err = svc.Files.SetAttr(ctx, mut, c.Dir, c.Attr)
 	}

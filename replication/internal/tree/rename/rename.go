@@ -51,6 +51,7 @@ type Request struct {
 	Name, NewName string
 	flags         types.RenameFlags
 	Mount         bool
+	queued        bool // see resetAge
 	Via           txn.Resolution
 	Ancestors     *namespace.Cascade // the ancestors of Dir
 	from, to      *paths.Location    // of a rename by key
@@ -87,8 +88,18 @@ func (svc *Service) Rename(
 	if f.Whiteout && f.Exchange {
 		return object.Errorf(object.KindInvalid, "an exchange cannot leave a whiteout")
 	}
+	return svc.renameOnce(ctx, mut, Request{Dir: dir, Name: name, NewDir: newDir, NewName: newName, flags: f, Mount: true})
+}
+
+// RenameQueued is Rename for a call of a batch, whose new name is valid and must be unused.
+func (svc *Service) RenameQueued(ctx context.Context, mut txn.Mutation, dir object.InodeID, name, newName string) error {
+	return svc.renameOnce(ctx, mut, Request{Dir: dir, Name: name, NewDir: dir, NewName: newName,
+		flags: types.RenameFlags{NoReplace: true}, Mount: true, queued: true})
+}
+
+func (svc *Service) renameOnce(ctx context.Context, mut txn.Mutation, rn Request) error {
 	_, err := svc.Coord.Idempotent(ctx, mut, func(mut txn.Mutation) (*namespace.Result, error) {
-		return svc.renameAny(ctx, mut, Request{Dir: dir, Name: name, NewDir: newDir, NewName: newName, flags: f, Mount: true})
+		return svc.renameAny(ctx, mut, rn)
 	})
 	return err
 }
@@ -199,7 +210,7 @@ func (svc *Service) MoveFile(ctx context.Context, mut txn.Mutation, rn Request, 
 		return svc.exchange(ctx, mut, rn, e)
 	}
 	if rn.isApartFrom(e) {
-		if err := svc.resetAge(ctx, e); err != nil {
+		if err := svc.resetAge(ctx, &rn, e); err != nil {
 			return nil, err
 		}
 	}
@@ -266,7 +277,7 @@ func (svc *Service) moveName(
 		return nil, txn.Again(object.Errorf(object.KindConflict, "the destination changed concurrently"))
 	}
 	if !rn.isApartFrom(e) { // or MoveFile has done it
-		if err := svc.resetAge(ctx, e); err != nil {
+		if err := svc.resetAge(ctx, &rn, e); err != nil {
 			return nil, err
 		}
 	}
