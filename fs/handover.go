@@ -42,6 +42,7 @@ const handoverTimeout = 30 * time.Second
 type pinnedBackend interface {
 	ClusterID() string
 	ExpectCluster(id string)
+	SetLandmark(dir *object.Inode)
 }
 
 // fixed returns the options that the kernel has been given, by their flags.
@@ -131,7 +132,9 @@ func takeOver(ctx context.Context, o Options) (*Server, error) {
 	if journal.Decode(w.State, old); old.Version > journal.Version {
 		return nil, object.Errorf(object.KindVersion, "the mount's state has version %d, but this program supports %d: use a newer BucketDB, or mount again", old.Version, journal.Version)
 	}
-	if b, ok := o.Backend.(pinnedBackend); ok {
+	// An upgrade may lead to a recovered cluster. Verify refuses an unrelated one, and the predecessor
+	// retires only once its own cluster has all that was written.
+	if b, ok := o.Backend.(pinnedBackend); ok && !w.Candidate {
 		b.ExpectCluster(old.Cluster)
 	}
 	t := client.Target{Backend: o.Backend, Bucket: old.Bucket, Root: &old.Root, BucketRoot: old.BucketRoot,

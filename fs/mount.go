@@ -129,6 +129,9 @@ func newServer(o Options, t client.Target, disk *diskcache.Cache, origin *journa
 			return nil, err
 		}
 	}
+	if b, ok := o.Backend.(pinnedBackend); ok {
+		b.SetLandmark(t.Root)
+	}
 	f := newFilesystem(o, t, disk, origin, j)
 	s := &Server{fs: f, dir: o.Dir, connection: origin.Connection, done: make(chan struct{})}
 	d := device.Options{Device: files[keeper.DeviceFile], Slots: files[slotsFile], Mount: mountOptions(o), Refuse: f.formerReplayers.inherit(j), Log: o.Logger}

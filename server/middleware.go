@@ -59,7 +59,7 @@ func (s *Server) wrap(m *monitor.Route, t rest.Traffic, h rest.Handler) gin.Hand
 		if s.attached.Load() {
 			header[api.HeaderCluster] = s.clusterID
 			if s.namesAnotherCluster(c.Request) {
-				c.Header(api.HeaderFormerClusters, strings.Join(s.node.FormerClusterIDs(), " "))
+				header.Set(api.HeaderFormerClusters, strings.Join(s.node.FormerClusterIDs(), " "))
 			}
 			if s.node.Faulty() {
 				header.Set(api.HeaderFaulty, "true")

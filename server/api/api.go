@@ -82,7 +82,7 @@ const (
 	// which that came, or to the time of its credentials. Another node or a later attempt may serve it.
 	HeaderRejected = "Bucketdb-Rejected"
 	// HeaderFormerClusters has the IDs that the cluster had before its recoveries, with spaces between
-	// them. It is in the response to a request that names another cluster in HeaderCluster.
+	// them. It is in the response to a request that names another cluster in HeaderCluster, even if empty.
 	HeaderFormerClusters = "Bucketdb-Former-Clusters"
 )
 

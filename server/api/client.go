@@ -286,6 +286,7 @@ func (c *Client) closeIdle() {
 type call struct {
 	silences   int          // the attempts that have ended with errSilent
 	rejectedBy map[int]bool // the endpoints that have rejected it
+	cluster    string       // the one to ask, if that is not the client's
 
 	op       string
 	bucket   string
@@ -359,7 +360,7 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 	if !strings.HasPrefix(k.path, "/fs/") { // those paths have only numbers in them
 		req.Header.Set(HeaderPath, k.path)
 	}
-	if id := c.nodes.expected(); id != "" {
+	if id := cmp.Or(k.cluster, c.nodes.expected()); id != "" {
 		req.Header.Set(HeaderCluster, id)
 	}
 	if body := p.open(); body != nil {

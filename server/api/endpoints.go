@@ -24,7 +24,10 @@ type endpoints struct {
 	mu      sync.Mutex // guards what follows
 	current int        // the one that calls begin with
 	state   []rest
-	cluster string // see Client.ClusterID
+
+	cluster  string   // see Client.ClusterID
+	former   []string // its earlier values
+	landmark landmark
 
 	warnedAt []time.Time // by endpoint; see mayWarn
 }

@@ -234,7 +234,7 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 		}
 		return nil, connectionError(err, c.nodes.urls[node].Host)
 	}
-	if err := c.checkCluster(node, resp); err != nil {
+	if err := c.checkCluster(node, resp); err != nil && k.cluster == "" && !c.followLandmark(ctx, node, resp) {
 		cancel()
 		resp.Body.Close()
 		return nil, err
