@@ -40,6 +40,9 @@ func TestSnapshotQuotaCountsDataThatAwaitsReclaiming(t *testing.T) {
 					}
 				}
 				for _, when := range []string{"before", "after"} {
+					if shown, err := n.RetainedBySnapshots(ctx, "box"); err != nil || shown != int64(2*c.changed) {
+						t.Errorf("%s reclaiming, the usage is %d: %v", when, shown, err)
+					}
 					_, err = n.CreateSnapshot(ctx, "box", when)
 					if !object.IsKind(err, object.KindQuota) || !strings.Contains(err.Error(), fmt.Sprintf(" %d bytes", 2*c.changed)) {
 						t.Errorf("%s reclaiming: %v", when, err)

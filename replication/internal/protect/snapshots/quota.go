@@ -6,9 +6,14 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Retained returns the bytes that only a bucket's snapshots have, as Usage counts them.
+// Retained returns the bytes that only a bucket's snapshots have, as their quota counts them. Without a
+// quota it counts as Usage does, which spares it a scan of the garbage.
 func (svc *Service) Retained(ctx context.Context, bucket string) (int64, error) {
-	return svc.retained(ctx, bucket, false)
+	_, root, err := svc.Paths.Root(ctx, bucket)
+	if err != nil {
+		return 0, err
+	}
+	return svc.retained(ctx, bucket, svc.Cluster.Quota(root).SnapshotBytes != 0)
 }
 
 func (svc *Service) retained(ctx context.Context, bucket string, withGarbage bool) (sum int64, err error) {
