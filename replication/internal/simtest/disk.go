@@ -18,8 +18,11 @@ func OS(t testing.TB, syncLatency time.Duration) vfs.FS {
 	if !sim.Active(t) {
 		return vfs.OS()
 	}
-	return unsyncedFS{vfs.OS(), syncLatency}
+	return Unsynced(vfs.OS(), syncLatency)
 }
+
+// Unsynced returns base with syncs that only take time, for a test that does not cut the power.
+func Unsynced(base vfs.FS, syncLatency time.Duration) vfs.FS { return unsyncedFS{base, syncLatency} }
 
 type unsyncedFS struct {
 	vfs.FS

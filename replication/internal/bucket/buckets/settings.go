@@ -134,14 +134,7 @@ func (svc *Service) SetMountRetention(ctx context.Context, mut txn.Mutation, buc
 		err = svc.Coord.Require(ctx, formats.MountRetention)
 	}
 	if err == nil {
-		err = svc.Coord.Administer(ctx, mut, "set mount retention",
-			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, MountRetention: &on}})
-	}
-	if err == nil {
-		err = svc.Coord.AwaitAdoption(ctx)
-	}
-	if err == nil {
-		err = svc.awaitSettings(ctx)
+		err = svc.changeLocking(ctx, mut, "set mount retention", control.SetVersioning{Bucket: b.Root, MountRetention: &on})
 	}
 	return object.WithOp(err, "set mount retention", bucket, "")
 }
@@ -150,16 +143,21 @@ func (svc *Service) SetMountRetention(ctx context.Context, mut txn.Mutation, buc
 func (svc *Service) SetLocks(ctx context.Context, mut txn.Mutation, bucket string, r types.Retention) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil {
-		err = svc.Coord.Administer(ctx, mut, "set object lock",
-			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Locks: &r}})
+		err = svc.changeLocking(ctx, mut, "set object lock", control.SetVersioning{Bucket: b.Root, Locks: &r})
 	}
+	return object.WithOp(err, "set object lock", bucket, "")
+}
+
+// changeLocking commits a setting of object lock, and waits until it is in force.
+func (svc *Service) changeLocking(ctx context.Context, mut txn.Mutation, op string, change control.SetVersioning) error {
+	err := svc.Coord.Administer(ctx, mut, op, &control.Command{SetVersioning: &change})
 	if err == nil {
 		err = svc.Coord.AwaitAdoption(ctx)
 	}
 	if err == nil {
 		err = svc.awaitSettings(ctx)
 	}
-	return object.WithOp(err, "set object lock", bucket, "")
+	return err
 }
 
 // SetWebhook sets the webhook for all changes that begin after it returns. A nil h removes the
