@@ -106,3 +106,14 @@ func (v *View) Marks() (m Marks, err error) {
 	_, err = v.load([]byte{keyMarks}, &m)
 	return m, err
 }
+
+// MayBeIn reports whether an inode may be in a bucket that matches. Its labels lag behind the move of a
+// directory above it. For that time, the partition marks the buckets that the move concerns.
+func (v *View) MayBeIn(i *object.Inode, matches func(bucket object.InodeID) bool) (bool, error) {
+	labels := i.Labels()
+	if i.Home() == 0 || i.Home() == object.RootInode || slices.ContainsFunc(labels, matches) {
+		return true, nil
+	}
+	marks, err := v.Marks()
+	return slices.ContainsFunc(labels, marks.IsMoving) && slices.ContainsFunc(marks.Buckets, matches), err
+}

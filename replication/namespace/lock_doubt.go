@@ -14,11 +14,17 @@ import (
 // CheckDoubtedLocks refuses a command that a lock would stop at the time earliest, but not at c.Now. It also
 // refuses to set such a lock, which a command that has just been checked would miss. It calls open for a view
 // of the command's partition, if it needs one.
-func (c *Command) CheckDoubtedLocks(earliest int64, open func() (*View, error)) error {
-	d := lockDoubt{earliest: earliest, latest: c.Now, open: open}
+//
+// A peer does not share the doubt, and may set such a lock after the check. So in the buckets for which
+// peersMayLock is true, the command is refused if any lock could stop it. peersMayLock is nil on a lone node.
+func (c *Command) CheckDoubtedLocks(earliest int64, peersMayLock func(bucket object.InodeID) bool, open func() (*View, error)) error {
+	d := lockDoubt{earliest: earliest, latest: c.Now, peersMayLock: peersMayLock, open: open}
 	d.command(c)
 	if d.view != nil {
 		d.view.Close()
+	}
+	if d.err == nil && d.exposed && !d.found {
+		return object.Errorf(object.KindUnavailable, "until the upgrade is finished, this node cannot change a version in a bucket with object lock")
 	}
 	if d.err != nil || !d.found {
 		return d.err
@@ -35,7 +41,9 @@ type lockDoubt struct {
 	earliest, latest int64
 	open             func() (*View, error)
 	view             *View
+	peersMayLock     func(bucket object.InodeID) bool
 	found, queued    bool
+	exposed          bool // a peer could give one of the files such a lock
 	err              error
 }
 
@@ -155,7 +163,21 @@ func (d *lockDoubt) inode(id object.InodeID) (r inodeRec) {
 	if id != 0 {
 		d.load(inodeKey(id), &r)
 	}
+	if r.I.ID != 0 && !r.I.IsDir() && d.peersMayLock != nil && d.err == nil {
+		d.expose(&r.I)
+	}
 	return r
+}
+
+// expose considers what a peer can do to the lock of a file. It cannot shorten a compliance retention.
+func (d *lockDoubt) expose(file *object.Inode) {
+	switch l := file.Retain; {
+	case l != nil && l.Mode == object.Compliance && l.Until > d.latest:
+	case l.Holds(d.earliest, false):
+		d.found = true
+	case !d.exposed:
+		d.exposed, d.err = d.view.MayBeIn(file, d.peersMayLock)
+	}
 }
 
 func (d *lockDoubt) named(dir object.InodeID, stored string) object.InodeID {

@@ -137,7 +137,14 @@ func (co *Coordinator) setTime(ctx context.Context, id object.PartitionID, c *na
 		c.Doubt = int64(date.Latest.Sub(date.Earliest))
 	case s != nil && slices.ContainsFunc(s.Versioned, func(v *control.Versioning) bool { return v.Locks }):
 		open := func() (*namespace.View, error) { return co.View(ctx, id) }
-		return date.Explain(c.CheckDoubtedLocks(date.Earliest.UnixNano(), open))
+		var peersMayLock func(object.InodeID) bool
+		if !co.Cluster.Alone() {
+			peersMayLock = func(bucket object.InodeID) bool {
+				locks, _ := co.Cluster.ObjectLockOf(bucket)
+				return locks
+			}
+		}
+		return date.Explain(c.CheckDoubtedLocks(date.Earliest.UnixNano(), peersMayLock, open))
 	}
 	return nil
 }
