@@ -88,6 +88,8 @@ type Hooks struct {
 	Propose atomic.Pointer[func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error)]
 	// Watch sees each entry before it is sent.
 	Watch atomic.Pointer[func(entry []byte)]
+	// BeforeRead runs before each linearizable read of a request.
+	BeforeRead atomic.Pointer[func(context.Context)]
 	// BetweenReads runs between two reads that a concurrent change may separate.
 	BetweenReads atomic.Pointer[func()]
 	// Timeout is the value of Coordinator.Timeout, in nanoseconds.

@@ -44,7 +44,7 @@ func (co *Coordinator) Idempotent(
 		}
 	}
 	retry := mut.isRetry()
-	mut.pending = &pendingEntries{}
+	mut.pending, mut.assumed = &pendingEntries{}, &assumption{}
 	var r *namespace.Result
 	fences := 0
 	err := co.Retry(ctx, func() (err error) {

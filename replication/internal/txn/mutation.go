@@ -50,6 +50,7 @@ type Mutation struct {
 	fence   object.FenceID // of this attempt; set once every partition refuses earlier ones
 	pending *pendingEntries
 	via     Resolution
+	assumed *assumption // see AssumeOutside
 }
 
 // ObjectKey names an object.
@@ -104,6 +105,7 @@ func (m Mutation) isRetry() bool { return m.Token.Retry && !m.Token.Session.IsZe
 // stamp makes cmd the entry that commits m.
 func (m Mutation) stamp(cmd *namespace.Command) *namespace.Command {
 	cmd.Token, cmd.Within, cmd.Epoch = m.LogToken(), m.Authorized(), earliest(cmd.Epoch, m.via.Epoch)
+	cmd.Epoch = earliest(cmd.Epoch, m.assumed.condition())
 	if cmd.Writer, cmd.Retained = m.Writer, m.Retained; m.Notices != nil && cmd.Names() {
 		cmd.Notices = m.Notices
 	}

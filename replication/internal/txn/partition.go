@@ -38,6 +38,8 @@ type Replica struct {
 	ID      control.ReplicaID
 	Group   *group.Group
 	Machine *access.Machine
+
+	currentAt atomic.Uint64 // the epoch of the cluster's state; see replicaSinceSettings
 }
 
 // Local returns this node's replica, or nil if it has none open.

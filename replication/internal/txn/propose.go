@@ -139,6 +139,7 @@ func (co *Coordinator) apply(
 		case r.Again && r.Kind == object.KindStale && cmd.Epoch == 0:
 			return r, r.Err() // the directory was given by ID: there is no path to resolve
 		case r.Again:
+			mut.assumed.refute()
 			return r, Again(r.Err())
 		default:
 			co.followUp(ctx, r)

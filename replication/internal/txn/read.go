@@ -24,6 +24,7 @@ func (co *Coordinator) InView(ctx context.Context, id object.PartitionID, fn fun
 
 // View opens a linearizable view of a partition, local or remote. Close it before ctx ends.
 func (co *Coordinator) View(ctx context.Context, id object.PartitionID) (*namespace.View, error) {
+	co.beforeRead(ctx)
 	limit := &lazyTimeout{Context: ctx, after: co.Timeout()}
 	v, err := co.Access.View(limit, id)
 	if err != nil {
@@ -75,6 +76,7 @@ func InLocalView(ctx context.Context, r *Replica, read func(*namespace.View) err
 // acknowledged before the call. It returns nil and no error if the partition must be read from
 // another node; use View then.
 func (co *Coordinator) CurrentMachine(ctx context.Context, id object.PartitionID) (*namespace.Machine, error) {
+	co.beforeRead(ctx)
 	limit := &lazyTimeout{Context: ctx, after: co.Timeout()}
 	defer limit.stop()
 	return co.Access.Here(limit, id)
@@ -130,5 +132,11 @@ func (d *lazyTimeout) stop() {
 	d.once.Do(func() { d.armed = d.Context })
 	if d.cancel != nil {
 		d.cancel()
+	}
+}
+
+func (co *Coordinator) beforeRead(ctx context.Context) {
+	if f := co.Hooks.BeforeRead.Load(); f != nil {
+		(*f)(ctx)
 	}
 }

@@ -3,7 +3,6 @@ package webhooks
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -47,7 +46,7 @@ func For(h *types.Webhook, p *paths.Location, isDir bool, event string, obj name
 	return n, h != nil && !strings.HasPrefix(n.Key, "\x00") && h.Wants(event, n.Key)
 }
 
-// mayHaveWebhook cheaply reports whether dir may be in a bucket with a webhook.
+// mayHaveWebhook reports whether dir may be in a bucket with a webhook.
 func (nt *Notifier) mayHaveWebhook(ctx context.Context, dir object.InodeID) (may bool, err error) {
 	if !nt.Cluster.HasWebhooks() {
 		return false, nil
@@ -55,23 +54,18 @@ func (nt *Notifier) mayHaveWebhook(ctx context.Context, dir object.InodeID) (may
 	err = nt.Coord.InView(ctx, dir.Partition(), func(v *namespace.View) error {
 		i, err := v.Inode(dir)
 		if err == nil {
-			may, err = nt.mayBeReported(v, i)
+			may, err = v.MayBeIn(i, nt.hasWebhook)
 		}
 		return err
 	})
 	return may, err
 }
 
-// mayBeReported reports whether an inode may be in a bucket with a webhook. Its labels lag behind the move
-// of a directory above it. For that time, the partition marks the buckets that the move concerns.
-func (nt *Notifier) mayBeReported(v *namespace.View, i *object.Inode) (bool, error) {
-	hasWebhook := func(bucket object.InodeID) bool { return nt.Cluster.Webhook(bucket) != nil }
-	labels := i.Labels()
-	if i.Home() == 0 || i.Home() == object.RootInode || slices.ContainsFunc(labels, hasWebhook) {
-		return true, nil
-	}
-	marks, err := v.Marks()
-	return slices.ContainsFunc(labels, marks.IsMoving) && slices.ContainsFunc(marks.Buckets, hasWebhook), err
+func (nt *Notifier) hasWebhook(bucket object.InodeID) bool { return nt.Cluster.Webhook(bucket) != nil }
+
+// isUnreported spares a change in a bucket without a webhook any linearizable read.
+func (nt *Notifier) isUnreported(ctx context.Context, mut txn.Mutation, inodes ...object.InodeID) bool {
+	return !nt.Cluster.HasWebhooks() || nt.Coord.AssumeOutside(ctx, mut, nt.hasWebhook, inodes...)
 }
 
 // Locate returns the location of a name in dir, or nil if its bucket has no webhook. It returns
@@ -93,8 +87,8 @@ func (nt *Notifier) Locate(ctx context.Context, dir object.InodeID, name string)
 
 // LocateChange is Locate for a client's mutation, which must not fail because an ancestor is
 // unreadable. The location then has an empty Key, which is resolved at delivery.
-func (nt *Notifier) LocateChange(ctx context.Context, dir object.InodeID, name string) *paths.Location {
-	if !nt.Cluster.HasWebhooks() {
+func (nt *Notifier) LocateChange(ctx context.Context, mut txn.Mutation, dir object.InodeID, name string) *paths.Location {
+	if nt.isUnreported(ctx, mut, dir) {
 		return nil
 	}
 	bounded, cancel := context.WithTimeout(ctx, LocateTimeout)
@@ -114,7 +108,7 @@ func (nt *Notifier) LocateChange(ctx context.Context, dir object.InodeID, name s
 
 // Watch makes in-place writes to a file be reported under a name, if its bucket has a webhook.
 func (nt *Notifier) Watch(ctx context.Context, ino, dir object.InodeID, name string) error {
-	if nt.LocateChange(ctx, dir, name) == nil {
+	if nt.LocateChange(ctx, txn.Mutation{}, dir, name) == nil {
 		return nil
 	}
 	at := object.Spot{Dir: dir, Name: name}
@@ -131,8 +125,8 @@ func (nt *Notifier) Watch(ctx context.Context, ino, dir object.InodeID, name str
 
 // WatchByHints precedes a write to files of one partition by their IDs. A mount names a file when it opens
 // it, but only if the bucket has a webhook by then. So a file without such a name gets one of its path hints.
-func (nt *Notifier) WatchByHints(ctx context.Context, files ...object.InodeID) error {
-	if len(files) == 0 || !nt.Cluster.HasWebhooks() || txn.IsMirror(ctx) {
+func (nt *Notifier) WatchByHints(ctx context.Context, mut txn.Mutation, files ...object.InodeID) error {
+	if len(files) == 0 || txn.IsMirror(ctx) || nt.isUnreported(ctx, mut, files...) {
 		return nil
 	}
 	id := files[0].Partition()
@@ -163,7 +157,7 @@ func (nt *Notifier) missingWatches(v *namespace.View, files []object.InodeID, hi
 		if file == nil || file.At != nil || file.Type != object.TypeRegular || file.Names() == 0 || hint >= len(file.Hints) {
 			continue
 		}
-		if may, err := nt.mayBeReported(v, file.Inode); err != nil {
+		if may, err := v.MayBeIn(file.Inode, nt.hasWebhook); err != nil {
 			return nil, err
 		} else if may {
 			watches = append(watches, namespace.Watch{Inode: id, At: file.Hints[hint]})

@@ -58,7 +58,7 @@ func (p *Pipeline) makeDir(ctx context.Context, mut txn.Mutation, s *Step) (*nam
 		if err := p.Dentries.InheritMode(ctx, &d.Node, d.At.Dir, d.Umasked); err != nil {
 			return nil, err
 		}
-		l, d.Partition = p.Notices.LocateChange(ctx, d.At.Dir, d.At.Name), p.Versions.PartitionFor(ctx, d.At.Dir, d.At.Name)
+		l, d.Partition = p.Notices.LocateChange(ctx, mut, d.At.Dir, d.At.Name), p.Versions.PartitionFor(ctx, d.At.Dir, d.At.Name)
 	}
 	mut = p.planDir(ctx, mut, l, &d.Node)
 	made, err := p.Dentries.MakeDir(ctx, mut, d.At.Dir, d.At.Name, d.Node, d.Partition, txn.Resolution{}, s.Location == nil)
@@ -137,7 +137,7 @@ func (p *Pipeline) removeDirByID(ctx context.Context, mut txn.Mutation, at objec
 	case sub == nil:
 		return nil, object.Errorf(object.KindNotFound, "no such directory")
 	}
-	mut = p.planDir(ctx, mut, p.Notices.LocateChange(ctx, at.Dir, name), nil)
+	mut = p.planDir(ctx, mut, p.Notices.LocateChange(ctx, mut, at.Dir, name), nil)
 	dir := p.Coord.FragmentOf(at.Dir, name)
 	// A bucket that has taken the name may be another user's.
 	op := namespace.DropDentry{Dir: dir, Name: name, Inode: sub.Inode, Mount: true, ByName: at.Dir != object.RootInode}

@@ -46,7 +46,7 @@ func (a *attempt) commitInPlace(ctx context.Context, mut txn.Mutation, s *Step) 
 	c, id := s.Change, s.Change.Inode.Partition()
 	cmd := &namespace.Command{Splice: c.Splice, SetAttr: c.SetAttr, SetXattr: c.SetXattr, Draft: c.Draft}
 	if s.Key == nil && (createsVersion(cmd) || c.Publish != nil && !c.Publish.Discard) {
-		if err := a.Notices.WatchByHints(ctx, c.Inode); err != nil {
+		if err := a.Notices.WatchByHints(ctx, mut, c.Inode); err != nil {
 			return nil, err
 		}
 		if mut, err = a.retainBefore(ctx, mut, c); err != nil {
@@ -115,7 +115,7 @@ func (a *attempt) commitUnderKey(
 		name.Name += "/"
 	}
 	if createsVersion(cmd) && !l.IsDir {
-		if err := cmp.Or(a.Notices.Watch(ctx, ino, l.Dir, l.Name), a.RetainLinks(ctx, ino, &l)); err != nil {
+		if err := cmp.Or(a.watch(ctx, &l, ino), a.RetainLinks(ctx, ino, &l)); err != nil {
 			return nil, err
 		}
 	}
@@ -139,6 +139,14 @@ func (a *attempt) commitUnderKey(
 			return &namespace.Decide{Splice: cmd.Splice, SetAttr: cmd.SetAttr, SetXattr: cmd.SetXattr}
 		},
 	})
+}
+
+// watch has writes to a file reported under its key, if the key's bucket has a webhook.
+func (a *attempt) watch(ctx context.Context, l *paths.Location, ino object.InodeID) error {
+	if a.Cluster.Webhook(l.Bucket) == nil {
+		return nil
+	}
+	return a.Notices.Watch(ctx, ino, l.Dir, l.Name)
 }
 
 // createsVersion reports whether a command changes content, content type or metadata. Mode, owner,

@@ -129,7 +129,7 @@ func (a *attempt) commit(ctx context.Context, mut txn.Mutation, steps []Step) (*
 		}
 		mut = spending
 	}
-	if err := a.Notices.WatchByHints(ctx, filledFiles(steps)...); err != nil {
+	if err := a.Notices.WatchByHints(ctx, mut, filledFiles(steps)...); err != nil {
 		return nil, err
 	}
 	pl, err := a.resolve(ctx, mut, steps)

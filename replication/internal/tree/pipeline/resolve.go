@@ -86,7 +86,7 @@ func (a *attempt) resolve(ctx context.Context, mut txn.Mutation, steps []Step) (
 	}
 	for made := false; ; made = true {
 		r := &resolver{attempt: a, event: mut.Event}
-		if err := r.planAll(ctx, steps); err != nil || len(r.unmade) == 0 {
+		if err := r.planAll(ctx, mut, steps); err != nil || len(r.unmade) == 0 {
 			return &r.requestPlan, err
 		}
 		if made {
@@ -101,7 +101,7 @@ func (a *attempt) resolve(ctx context.Context, mut txn.Mutation, steps []Step) (
 	}
 }
 
-func (r *resolver) planAll(ctx context.Context, steps []Step) error {
+func (r *resolver) planAll(ctx context.Context, mut txn.Mutation, steps []Step) error {
 	first := &steps[0]
 	r.requestPlan = requestPlan{partition: cmp.Or(first.Like, first.spot().Dir).Partition(), reserve: r.Reserve, steps: make([]stepPlan, len(steps)),
 		rules: rules{now: r.Cluster.Now().UnixNano(), earliest: r.Cluster.Earliest().UnixNano(),
@@ -112,7 +112,7 @@ func (r *resolver) planAll(ctx context.Context, steps []Step) error {
 	if !r.hasSettings() && !r.isSeenElsewhere(first) || r.Queued && !r.Cluster.Uses(formats.Tenants) {
 		return nil // before that protocol, nothing is queued in a bucket with such settings
 	}
-	r.dirs, r.versionDirs = r.locator(ctx, steps), r.newVersionDirs()
+	r.dirs, r.versionDirs = r.locator(ctx, mut, steps), r.newVersionDirs()
 	defer r.closeViews()
 	if r.Queued {
 		r.files, r.histories = map[object.Spot]*object.Inode{}, map[object.Spot]history{}

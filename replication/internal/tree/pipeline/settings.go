@@ -27,7 +27,10 @@ func (p *Pipeline) hasSettings() bool {
 
 // locator finds the keys of names by ID, in buckets with a setting that goes by key. Where no step takes a
 // name from a file, it passes over other buckets without reading their directories.
-func (r *resolver) locator(ctx context.Context, steps []Step) *paths.BatchLocator {
+func (r *resolver) locator(ctx context.Context, mut txn.Mutation, steps []Step) *paths.BatchLocator {
+	if steps[0].movesDirectory() { // it raises the rename epoch itself, so it can assume nothing
+		mut = txn.Mutation{}
+	}
 	destroys := slices.ContainsFunc(steps, Step.takesName)
 	return r.Paths.NewBatchLocator(func(dir object.InodeID, name string) (l *paths.Location, err error) {
 		switch {
@@ -38,7 +41,7 @@ func (r *resolver) locator(ctx context.Context, steps []Step) *paths.BatchLocato
 			l, err = r.Versions.LocateByLabel(ctx, dir, name)
 		}
 		if l == nil && err == nil {
-			l = r.Notices.LocateChange(ctx, dir, name)
+			l = r.Notices.LocateChange(ctx, mut, dir, name)
 		}
 		return l, err
 	})
