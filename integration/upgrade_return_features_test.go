@@ -72,6 +72,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "unfinished-data", write: writeUnfinishedData, verify: verifyUnfinishedData},
 		{name: "user-limits", write: writeUserLimits, verify: verifyUserLimits, tryEarly: setUserLimits, needs: formats.UserLimits},
 		{name: "site", write: writeSite, verify: verifySite, tryEarly: acceptSite, needs: formats.Sites},
+		{name: "version-acls", write: writeVersionACLs, verify: verifyVersionACLs},
 		{name: "paused-job", write: writePausedJob, verify: verifyPausedJob},
 	}
 }

@@ -44,6 +44,9 @@ func (w *world) misdate(operating context.Context) {
 		if w.has(mirrors) && w.has(loneNode) { // the other site refuses a lone node that has started in the future
 			ahead = -ahead.Abs()
 		}
+		if w.hasComplianceLocks() { // a node that doubts by over two years refuses to set them
+			ahead = max(ahead, -700*day)
+		}
 		w.note("FAULT begins", "fault", wrongDates, "at", node.Name, "days", int64(ahead/day))
 		end := s.timeline.begin(string(wrongDates), nil, unnoticed)
 		node.Host.SetWallClockAhead(ahead)
@@ -90,7 +93,7 @@ func (s *site) checkDated(rng *rand.Rand, keys []string) error {
 		}
 	}
 	v := pick(rng, all...)
-	err = s.admin.DeleteVersion(s.ctx, dated, string(v.Object.Key), v.ID)
+	err = s.attemptDeletion(rng, dated, string(v.Object.Key), v.ID)
 	if err == nil {
 		s.failf("a wrong clock has ended an object lock", "%s of %s was deleted", v.ID, v.Object.Key)
 	}

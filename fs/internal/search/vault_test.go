@@ -49,13 +49,43 @@ func (s *site) openVault() error {
 	return err
 }
 
-// lockForADay gives a bucket object lock, with a default retention that the leak check can bypass.
+// hasComplianceLocks reports whether nobody can bypass the locks. The leak check must, to delete everything.
+func (w *world) hasComplianceLocks() bool { return !w.has(leakCheck) }
+
+// attemptDeletion tries to delete a locked version, by a way that its lock must stop.
+func (s *site) attemptDeletion(rng *rand.Rand, bucket, key, id string) error {
+	if !s.hasComplianceLocks() || rng.IntN(3) == 0 {
+		return s.admin.DeleteVersion(s.ctx, bucket, key, id)
+	}
+	if rng.IntN(2) == 0 {
+		weaker := &s3types.ObjectLockRetention{Mode: s3types.ObjectLockRetentionModeGovernance, RetainUntilDate: new(time.Now().Add(1000 * day))}
+		_, err := s.gateway.sdk.PutObjectRetention(s.ctx, &s3.PutObjectRetentionInput{Bucket: &bucket, Key: &key, VersionId: &id,
+			Retention: weaker, BypassGovernanceRetention: new(true)}, s.gateway.anyNode)
+		if err != nil {
+			return asLockRefusal(fromS3(err))
+		}
+	}
+	return asLockRefusal(s.deleteRetained(bucket, key, id))
+}
+
+// asLockRefusal corrects the kind of AccessDenied, which fromS3 attributes to a read-only bucket.
+func asLockRefusal(err error) error {
+	if object.IsKind(err, object.KindReadOnly) {
+		return &object.Error{Kind: object.KindPermission, Err: err}
+	}
+	return err
+}
+
+// lockForADay gives a bucket object lock, with a default retention.
 func (s *site) lockForADay(name string) error {
 	_, err := s.admin.SetVersioning(s.ctx, name, true)
 	if err != nil {
 		return err
 	}
 	retention := &s3types.DefaultRetention{Mode: s3types.ObjectLockRetentionModeGovernance, Days: new(int32(1))}
+	if s.hasComplianceLocks() {
+		retention.Mode = s3types.ObjectLockRetentionModeCompliance
+	}
 	_, err = s.gateway.sdk.PutObjectLockConfiguration(s.ctx, &s3.PutObjectLockConfigurationInput{Bucket: &name,
 		ObjectLockConfiguration: &s3types.ObjectLockConfiguration{ObjectLockEnabled: s3types.ObjectLockEnabledEnabled,
 			Rule: &s3types.ObjectLockRule{DefaultRetention: retention}}}, s.gateway.anyNode)
@@ -87,7 +117,7 @@ func (s *site) deposit(rng *rand.Rand) error {
 	}
 	s.vet("changing "+key, s.displace(rng, key, object.InodeID(o.Inode)))
 	const rule = "mount retention has not kept a version"
-	if err := s.admin.DeleteVersion(s.ctx, vault, key, stored[0].ID); !object.IsKind(err, object.KindPermission) && !s.isTransient(err) {
+	if err := s.attemptDeletion(rng, vault, key, stored[0].ID); !object.IsKind(err, object.KindPermission) && !s.isTransient(err) {
 		s.failf(rule, "deleting %s of %s: %v", stored[0].ID, key, err)
 	}
 	found, err := s.readVersion(vault, key, stored[0].ID)
@@ -112,7 +142,7 @@ func (s *site) displace(rng *rand.Rand, key string, file object.InodeID) (err er
 	return err
 }
 
-// deleteRetained deletes a version despite its retention.
+// deleteRetained deletes a version despite a governance retention.
 func (s *site) deleteRetained(bucket, key, id string) error {
 	_, err := s.gateway.sdk.DeleteObject(s.ctx,
 		&s3.DeleteObjectInput{Bucket: &bucket, Key: &key, VersionId: &id, BypassGovernanceRetention: new(true)}, s.gateway.anyNode)
