@@ -15,6 +15,15 @@ func (n *Node) ReadClock() ClockReading { return n.cluster.Clock.Read() }
 // Now returns the date by which credentials are issued and expire.
 func (n *Node) Now() time.Time { return n.ReadClock().Best }
 
+// DateFor returns the date by which to judge a request or link whose signature has a date. That is Now,
+// unless the node is in doubt.
+func (n *Node) DateFor(signed time.Time, skew time.Duration, isLink bool) time.Time {
+	return n.cluster.Clock.DateFor(signed, skew, isLink)
+}
+
+// NoteSignature tells the node that a genuine signature was admitted by a date from DateFor.
+func (n *Node) NoteSignature(signed, by time.Time) { n.cluster.Clock.NoteSignature(signed, by) }
+
 // ConfirmClock makes a lone node trust its system clock, which must be close to now. Deletion by age
 // then resumes. It fails with KindConflict otherwise, and in a cluster.
 func (n *Node) ConfirmClock(now time.Time) error { return n.cluster.Clock.Confirm(now) }

@@ -22,6 +22,7 @@ info:
 
     A node that half works while most others are well adds the header Bucketdb-Faulty. Send further requests to another node.
     An error with the header Bucketdb-Rejected is no verdict on the request: the node objects to its host name, its proxy or the time of its credentials.
+    A node that doubts the date adds Bucketdb-Token-Date to the refusal of a token: its date in Unix seconds, a space, and the era of its clock.
     Repeat Bucketdb-Cluster in a request to have any other cluster refuse it (503). A recovered cluster then lists its earlier IDs in Bucketdb-Former-Clusters.
 
     Any node serves any request, but the leader of its partition is fastest. With `Prefer: bucketdb-leads`, the response has the header

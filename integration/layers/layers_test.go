@@ -23,6 +23,7 @@ var floors = map[string]int{
 	"internal/escape":                 0,
 	"internal/testkit/examplenode":    101,
 	"internal/credit":                 1,
+	"internal/era":                    0,
 	"internal/certs":                  1,
 	"internal/dial":                   1,
 	"internal/fair":                   0,

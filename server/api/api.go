@@ -81,6 +81,9 @@ const (
 	// HeaderRejected marks an error that is no verdict on the request: the node objects to the way by
 	// which that came, or to the time of its credentials. Another node or a later attempt may serve it.
 	HeaderRejected = "Bucketdb-Rejected"
+	// HeaderTokenDate is in the refusal of a token by a node that doubts the date. It has that date in Unix
+	// seconds, a space, and the era of the node's clock. Credentials.Authorize then signs by those.
+	HeaderTokenDate = "Bucketdb-Token-Date"
 	// HeaderFormerClusters has the IDs that the cluster had before its recoveries, with spaces between
 	// them. It is in the response to a request that names another cluster in HeaderCluster, even if empty.
 	HeaderFormerClusters = "Bucketdb-Former-Clusters"

@@ -208,6 +208,7 @@ type Client struct {
 
 	opts    ClientOptions
 	nodes   *endpoints
+	dates   offeredDates
 	leaders *leaders      // nil if hints are not followed
 	compact *compactReads // nil if reads always use REST
 	session atomic.Pointer[session]
@@ -351,6 +352,7 @@ func (c *Client) request(ctx context.Context, k *call, node *url.URL, p *payload
 	}
 	u.Path, u.RawPath = node.Path+decoded, node.EscapedPath()+k.path
 	u.RawQuery = k.query.Encode()
+	ctx = c.dates.attach(ctx, node)
 	req := (&http.Request{Method: k.method, URL: &u, Host: u.Host, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1}).WithContext(ctx)
 	req.Header = k.header.Clone()
 	if req.Header == nil {

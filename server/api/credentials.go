@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/era"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -76,6 +77,7 @@ func (c Credentials) CheckToken(token string, now time.Time) error {
 const (
 	clientSkew  = 15 * time.Minute
 	clientRenew = time.Minute
+	clientLife  = clientSkew + 2*clientRenew
 )
 
 // Authorize returns a function for ClientOptions.Authorize. It sends short-lived tokens, and never
@@ -85,11 +87,16 @@ func (c Credentials) Authorize() func(*http.Request) error {
 	var value string
 	var made time.Time
 	return func(r *http.Request) error {
+		if o, ok := era.OfferIn(r.Context()); ok {
+			bound := Credentials{c.AccessKey, era.Bind(c.SecretKey, o.Era)}
+			r.Header.Set("Authorization", "Bearer "+era.Bind(bound.Token(o.Date.Add(clientLife)), o.Era))
+			return nil
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		// The monotonic clock stops while a machine sleeps.
 		if now := time.Now().Round(0); value == "" || now.Sub(made) > clientRenew || now.Before(made) {
-			value, made = "Bearer "+c.Token(now.Add(clientSkew+2*clientRenew)), now
+			value, made = "Bearer "+c.Token(now.Add(clientLife)), now
 		}
 		r.Header["Authorization"] = []string{value}
 		return nil

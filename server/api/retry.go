@@ -19,6 +19,7 @@ import (
 const (
 	firstDelay = 25 * time.Millisecond
 	maxDelay   = 2 * time.Second
+	maxRedated = 2        // attempts of a call that follow errRedate at once
 	maxProblem = 64 << 10 // bytes read of an error's body
 	maxJSON    = 64 << 20 // bytes read of any JSON answer
 )
@@ -49,6 +50,7 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		}
 	}
 	var spent time.Duration // in which nothing got on
+	redated := 0
 	k.node = c.nodes.first()
 	for attempt := 0; ; attempt++ {
 		if err := k.passGate(ctx); err != nil {
@@ -75,6 +77,11 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		}
 		if ctx.Err() != nil {
 			return nil, k.fail(ended(ctx, err))
+		}
+		if errors.Is(err, errRedate) && redated < maxRedated && again(ctx, p, c.opts.RetryFor) {
+			redated++
+			attempt-- // nothing has failed
+			continue
 		}
 		if c.mayReauthorize(err) && c.opts.Reauthorize(ctx, start) && again(ctx, p, c.opts.RetryFor) {
 			k.node = c.nextNode(k) // the fault may be this node's, such as its clock
@@ -245,7 +252,7 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 	}
 	resp.Body = newAnswer(resp.Body, idle, cancel)
 	c.notePace(ctx, node, resp)
-	err = checkResponse(k, resp)
+	err = c.dates.note(c.nodes.urls[node], req, resp, checkResponse(k, resp))
 	if c.noteHints(k, node, resp, err); err != nil {
 		resp.Body.Close()
 		c.warnOfStreamLimit(k, node, err)

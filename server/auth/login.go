@@ -11,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/skshohagmiah/bucketdb/internal/cache"
+	"github.com/skshohagmiah/bucketdb/internal/era"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -68,8 +69,9 @@ func (a *Authority) Login(r *http.Request, c api.Credentials) (Identity, *http.C
 
 // CookieOf returns the cookie that logs a browser in with a verified key.
 func (a *Authority) CookieOf(r *http.Request, k Key) *http.Cookie {
-	nonce := rand.Text()
-	token := forBrowser(api.Credentials{AccessKey: k.ID, SecretKey: k.Secret}, nonce).Token(a.now().Add(loginLife))
+	date := a.node.ReadClock()
+	nonce := era.Bind(rand.Text(), date.Binding)
+	token := forBrowser(api.Credentials{AccessKey: k.ID, SecretKey: k.Secret}, nonce).Token(date.Best.Add(loginLife))
 	return a.cookie(r, nonce+"."+token, max(1, int(k.Within(loginLife)/time.Second)))
 }
 
@@ -140,7 +142,8 @@ func (a *Authority) loggedIn(r *http.Request) (who Identity, nonce string, err e
 		now = ends // by which every cookie from before the revocation has expired
 	}
 	bad := forBrowser(api.Credentials{AccessKey: k.ID, SecretKey: k.Secret}, nonce).CheckToken(token, now)
-	if bad != nil || k.ID == "" || a.logins.ended.Contains(nonce) {
+	_, bound := era.Split(nonce)
+	if bad != nil || k.ID == "" || a.logins.ended.Contains(nonce) || a.node.ReadClock().HasEnded(bound) {
 		return who, "", object.Errorf(object.KindUnauthenticated, "the login has expired: log in again")
 	}
 	return k.Identity(), nonce, nil

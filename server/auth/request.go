@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/era"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -101,25 +101,21 @@ func (a *Authority) bearer(ctx context.Context, token string) (Identity, error) 
 	return k.Identity(), nil
 }
 
-// A token that a client has just made for itself expires within this range, allowing for some skew.
-const minFreshLife, maxFreshLife = 12 * time.Minute, 32 * time.Minute
-
-// checkToken verifies a bearer token by the trusted time. A node that doubts the date must still serve
-// clients whose clocks are at either end of its doubt, or nobody could confirm it. So it also accepts a
-// token that looks freshly made at one of those.
+// checkToken verifies a bearer token by the node's one date. A node that doubts this date must still serve
+// clients that have another, or nobody could confirm it. So its refusal offers them the date to sign by,
+// which only the holder of the secret can do.
 func (a *Authority) checkToken(c api.Credentials, token string) error {
 	date := a.node.ReadClock()
-	isFresh := func(at time.Time) bool {
-		return c.CheckToken(token, at.Add(minFreshLife)) == nil && c.CheckToken(token, at.Add(maxFreshLife)) != nil
-	}
+	token, bound := era.Split(token)
+	c.SecretKey = era.Bind(c.SecretKey, bound)
 	err := c.CheckToken(token, date.Best)
-	if err != nil && date.Doubt != "" && (isFresh(date.Earliest) || isFresh(date.Latest)) {
-		return nil
+	if err == nil && date.HasEnded(bound) {
+		err = object.Errorf(object.KindUnauthenticated, "%w: it was made by a date that the node has given up", api.ErrTokenTime)
 	}
-	if errors.Is(err, api.ErrTokenTime) {
-		return date.Explain(err)
+	if date.Doubt == "" || !errors.Is(err, api.ErrTokenTime) {
+		return err
 	}
-	return err
+	return date.Explain(&era.Refusal{Err: err, Offer: era.Offer{Date: date.Best, Era: date.Era}})
 }
 
 // signed verifies an AWS signature. What was signed of the query is taken out of it, and the
@@ -132,6 +128,9 @@ func (a *Authority) signed(r *http.Request) (Identity, error) {
 	s, err := v.Verify(r)
 	if err != nil {
 		return Identity{}, err
+	}
+	if _, bound := era.Split(s.Region); a.node.ReadClock().HasEnded(bound) {
+		return Identity{}, object.Errorf(object.KindUnauthenticated, "the link was made while the node's clock was wrong: create another")
 	}
 	switch s.Payload {
 	case sigv4.UnsignedPayload:

@@ -55,6 +55,9 @@ type Terms struct {
 	Provider   string   `cbor:"10,keyasint,omitempty"`
 	Conditions []uint64 `cbor:"11,keyasint,omitempty"`
 	Person     string   `cbor:"12,keyasint,omitempty"` // for people to read; it decides nothing
+
+	// Era, unless 0, is that of the doubted date by which the session was issued. It ends with that.
+	Era int64 `cbor:"13,keyasint,omitempty"`
 }
 
 // Session is a set of temporary credentials. It does not change, and is safe for concurrent use.
@@ -242,7 +245,7 @@ func (a *Authority) open(users *control.Users, token string) (*Session, error) {
 		a.sessions.Add(s.token, s)
 	}
 	// Only a clock that was ahead can have issued a session with more than the longest life.
-	if left := s.Left(); left <= 0 || left > control.LongestSession+sigv4.MaxSkew {
+	if left := s.Left(); left <= 0 || left > control.LongestSession+sigv4.MaxSkew || a.node.ReadClock().HasEnded(s.Era) {
 		return s, a.node.ReadClock().Explain(&object.Error{Kind: object.KindUnauthenticated, Err: ErrExpired})
 	}
 	_, err := s.user(users)
@@ -325,18 +328,14 @@ func (a *Authority) AssumeRole(ctx context.Context, from Key, w Wish) (Key, erro
 	if err != nil {
 		return Key{}, err
 	}
-	if from.Session != nil {
-		return IssueNarrowed(users, from.Session.Terms, w, a.now)
-	}
-	t := Terms{User: from.User, Expires: a.now().Add(control.LongestSession).Unix(), Generation: users.Generation,
-		Parent: from.ID, ParentDigest: digestOf(from.Secret)}
-	return IssueNarrowed(users, t, w, a.now)
-}
-
-// doubt is sigv4.Verifier.Doubt.
-func (a *Authority) doubt() (before, after time.Duration) {
 	date := a.node.ReadClock()
-	return date.Best.Sub(date.Earliest), date.Latest.Sub(date.Best)
+	t := Terms{User: from.User, Expires: date.Best.Add(control.LongestSession).Unix(), Generation: users.Generation,
+		Parent: from.ID, ParentDigest: digestOf(from.Secret)}
+	if from.Session != nil {
+		t = from.Session.Terms
+	}
+	t.Era = cmp.Or(t.Era, date.Binding)
+	return IssueNarrowed(users, t, w, a.now)
 }
 
 // Verifier completes v for one request, which may have a session token. Once v has verified a
@@ -344,7 +343,7 @@ func (a *Authority) doubt() (before, after time.Duration) {
 func (a *Authority) Verifier(ctx context.Context, v sigv4.Verifier, token string) (_ *sigv4.Verifier, signer *Key, err error) {
 	signer, v.Keys = &Key{}, a.signingKeys
 	if v.Now == nil {
-		v.Now, v.Doubt, v.Caveat = a.now, a.doubt, a.node.ReadClock().Caveat()
+		v.Now, v.Dates, v.Caveat = a.now, a.node, a.node.ReadClock().Caveat()
 	}
 	if !api.IsSessionToken(token) { // clients send other services' tokens along with a permanent key
 		v.Secret = func(ctx context.Context, id string) (_ string, err error) {

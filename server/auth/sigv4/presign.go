@@ -10,7 +10,14 @@ import (
 // Presign makes the query with which anybody may GET a path, before it is escaped, at a host in the name of an access key: for a while
 // from at on, up to MaxExpires, and no longer than the key is there.
 func Presign(service, host, path, accessKey, secret string, at time.Time, life time.Duration) url.Values {
-	const region = "us-east-1" // any will do
+	return PresignIn(AnyRegion, service, host, path, accessKey, secret, at, life)
+}
+
+// AnyRegion is the region of Presign.
+const AnyRegion = "us-east-1"
+
+// PresignIn is Presign for a region.
+func PresignIn(region, service, host, path, accessKey, secret string, at time.Time, life time.Duration) url.Values {
 	at = at.UTC()
 	date := at.Format("20060102")
 	c := claim{date: date, region: region, service: service, scope: date + "/" + region + "/" + service + "/" + terminal, at: at}

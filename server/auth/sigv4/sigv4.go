@@ -48,19 +48,28 @@ type Verifier struct {
 	Payload string
 	// Now is the clock; nil: time.Now.
 	Now func() time.Time
-	// Doubt returns how far the date may be before and after Now; nil: not at all. A request that is signed
-	// in its header is also accepted at those two ends, and a link at the later one.
-	Doubt func() (before, after time.Duration)
+	// Dates, unless nil, replaces Now for signatures that have a date.
+	Dates Dates
 	// Caveat is added to the refusals that depend on the date.
 	Caveat string
 	// Keys saves deriving the signing key for each request; nil: it is derived.
 	Keys *KeyCache
 }
 
+// Dates is a clock that may hold several dates to be possible.
+type Dates interface {
+	// DateFor returns the date by which to judge a signature, whose own date may be off by skew.
+	DateFor(signed time.Time, skew time.Duration, isLink bool) time.Time
+	// NoteSignature follows if the signature is valid by that date, and genuine.
+	NoteSignature(signed, by time.Time)
+}
+
 // Signed is a request whose signature holds.
 type Signed struct {
 	AccessKey string
 	Presigned bool
+	// Region is the one that it was signed for; "" in version 2.
+	Region string
 	// Payload is what the signature says of the body: its SHA-256 in hex, or one of the constants.
 	Payload string
 
@@ -115,6 +124,7 @@ type claim struct {
 	signedHeaders    string
 	signature        string
 	at               time.Time
+	judgedBy         time.Time // the date by which it is valid
 }
 
 // Verify checks the signature of a request. What the signature says of the body is only believed when Body was read to its end.
@@ -154,9 +164,12 @@ func (v *Verifier) Verify(r *http.Request) (*Signed, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Signed{AccessKey: c.accessKey, Presigned: presigned, Payload: payload, signature: c.signature, signer: as}
+	s := &Signed{AccessKey: c.accessKey, Presigned: presigned, Region: c.region, Payload: payload, signature: c.signature, signer: as}
 	for _, path := range canonicalPaths(r.URL) {
 		if s.signer.matches(c.signature, s.signer.request(r, path, query, headers, payload)) {
+			if v.Dates != nil {
+				v.Dates.NoteSignature(c.at, c.judgedBy)
+			}
 			return s, nil
 		}
 	}
@@ -231,29 +244,18 @@ func (v *Verifier) fromHeader(r *http.Request) (claim, error) {
 	if c.at.Format("20060102") != c.date {
 		return c, refuse(object.KindInvalid, HeaderMalformed, "the credential's date, %s, differs from the request's", c.date)
 	}
-	if off := v.now().Sub(c.at); !v.isFresh(off) {
+	c.judgedBy = v.dateFor(c.at, false)
+	if off := c.judgedBy.Sub(c.at); off.Abs() > MaxSkew {
 		return c, refuse(object.KindUnauthenticated, Skewed, "the request's time differs from the server's by %v; up to %v is allowed: set the clock%s", off.Round(time.Second), MaxSkew, v.Caveat)
 	}
 	return c, nil
 }
 
-// dateFor returns the date by which to check a link that is valid from start. A node whose machine was
-// paused has counted too little time, and must still serve new links.
-func (v *Verifier) dateFor(start time.Time) time.Time {
-	now := v.now()
-	if v.Doubt == nil || !now.Before(start) {
-		return now
+func (v *Verifier) dateFor(signed time.Time, isLink bool) time.Time {
+	if v.Dates == nil {
+		return v.now()
 	}
-	_, after := v.Doubt()
-	return now.Add(after)
-}
-
-func (v *Verifier) isFresh(age time.Duration) bool {
-	if fresh := age.Abs() <= MaxSkew; fresh || v.Doubt == nil {
-		return fresh
-	}
-	before, after := v.Doubt()
-	return (age-before).Abs() <= MaxSkew || (age+after).Abs() <= MaxSkew
+	return v.Dates.DateFor(signed, MaxSkew, isLink)
 }
 
 func parseAuthorization(header, service string) (c claim, err error) {
@@ -386,7 +388,8 @@ func (v *Verifier) fromQuery(r *http.Request, q url.Values) (c claim, err error)
 	case seconds > int64(MaxExpires/time.Second):
 		return c, refuse(object.KindInvalid, QueryMalformed, "X-Amz-Expires must be less than a week (in seconds); that is, the given X-Amz-Expires must be less than %d seconds", MaxExpires/time.Second)
 	}
-	now := v.dateFor(c.at.Add(-MaxSkew))
+	now := v.dateFor(c.at, true)
+	c.judgedBy = now
 	if now.Before(c.at.Add(-MaxSkew)) {
 		return c, refuse(object.KindUnauthenticated, AccessDenied, "the request is not valid yet%s", v.Caveat)
 	}

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unicode"
 
 	"golang.org/x/net/http/httpguts"
@@ -42,7 +41,7 @@ func (v *Verifier) verifyV2(r *http.Request, q url.Values) (*Signed, error) {
 		return nil, refuse(object.KindInvalid, InvalidRequest, "Signature Version 2 URLs are not accepted here: use %s", algorithm)
 	}
 	expires, err := strconv.ParseInt(q.Get("Expires"), 10, 64)
-	now := v.dateFor(time.Unix(expires, 0).Add(-MaxExpires - MaxSkew))
+	now := v.now()
 	switch {
 	case err != nil || expires > now.Add(MaxExpires+MaxSkew).Unix():
 		return nil, refuse(object.KindUnauthenticated, AccessDenied, "Expires must be a Unix time less than a week away%s", v.Caveat)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/era"
 	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -28,7 +29,7 @@ import (
 
 // Node is what these routes use of the node.
 type Node interface {
-	Now() time.Time
+	ReadClock() replication.ClockReading
 	AbortUpload(ctx context.Context, bucket, key, upload string) error
 	CompleteSparseUpload(ctx context.Context, bucket, key, upload string, parts []replication.Part, size int64, data []replication.Range, c replication.Conditions) (replication.Object, error)
 	CompleteUpload(ctx context.Context, bucket, key, upload string, parts []replication.Part, c replication.Conditions, seal ...func(*object.Inode)) (replication.Object, error)
@@ -226,8 +227,10 @@ func (s *Service) share(c *gin.Context, bucket, key string, q url.Values) error 
 		if err != nil {
 			return err
 		}
-		now, life := s.Node.Now(), k.Within(time.Duration(seconds)*time.Second)
-		out.Path += "?" + sigv4.Presign("bucketdb", c.Request.Host, "/objects/"+bucket+"/"+key, k.ID, k.Secret, now, life).Encode()
+		date := s.Node.ReadClock()
+		region := era.Bind(sigv4.AnyRegion, date.Binding) // which the signature covers
+		now, life := date.Best, k.Within(time.Duration(seconds)*time.Second)
+		out.Path += "?" + sigv4.PresignIn(region, "bucketdb", c.Request.Host, "/objects/"+bucket+"/"+key, k.ID, k.Secret, now, life).Encode()
 		out.Expires, out.Shortened = now.Add(life).UTC().Truncate(time.Second), life < time.Duration(seconds)*time.Second
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, out)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/era"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
@@ -159,6 +160,9 @@ func (x *IO) WriteError(c *gin.Context, err error, id string) bool {
 	}
 	if errors.Is(err, api.ErrTokenTime) || errors.Is(err, auth.ErrExpired) {
 		header.Set(api.HeaderRejected, "true")
+	}
+	if refusal, ok := errors.AsType[*era.Refusal](err); ok {
+		header.Set(api.HeaderTokenDate, refusal.Offer.String())
 	}
 	if kind == object.KindUnavailable || kind == object.KindOverload {
 		header["Retry-After"] = []string{"1"}

@@ -42,6 +42,8 @@ type state struct {
 
 	// Generation is that of the users when the state was made. A later revocation ends it.
 	Generation uint64 `cbor:"7,keyasint,omitempty"`
+	// Era, unless 0, is that of the doubted date by which the state was made. It ends with that.
+	Era int64 `cbor:"10,keyasint,omitempty"`
 
 	// A renewal has the scope of its grant, and what stands in for claims that a refresh does not bring.
 	Scope string    `cbor:"8,keyasint,omitempty"`
@@ -87,6 +89,8 @@ func (s *Service) resume(c *gin.Context, purpose seal.Purpose, sealed string) (p
 		err = object.Errorf(object.KindUnauthenticated, "the %s is not valid: %w", purpose, err)
 	case st.Expires != 0 && s.node.Now().Unix() >= st.Expires:
 		err = object.Errorf(object.KindUnauthenticated, "the %s has taken too long: begin again", purpose)
+	case s.node.ReadClock().HasEnded(st.Era):
+		err = object.Errorf(object.KindUnauthenticated, "the %s began while the node's clock was wrong: sign in again", purpose)
 	case purpose != forRenewals:
 		err = s.exchanges.TakeSignIn(c.RemoteIP())
 	}
@@ -103,7 +107,7 @@ func (s *Service) BeginBrowser(c *gin.Context, name, page string) (address, seal
 	if err != nil {
 		return "", "", err
 	}
-	st := state{Provider: p.Name, Expires: s.node.Now().Add(BrowserTime).Unix(), Generation: p.users.Generation}
+	st := state{Provider: p.Name, Expires: s.node.Now().Add(BrowserTime).Unix(), Generation: p.users.Generation, Era: s.node.ReadClock().Binding}
 	if address, st.Browser, err = p.client.BeginBrowser(c.Request.Context(), page); err != nil {
 		return "", "", err
 	}
@@ -203,7 +207,7 @@ func (s *Service) issueRenewable(c *gin.Context, p provider, g openid.Grant, las
 	out := SessionOf(k)
 	if g.Refresh != "" {
 		out.Renewal, err = seal.Seal(p.users.SessionSecret, forRenewals,
-			&state{Provider: p.Name, Refresh: g.Refresh, User: k.User, Generation: p.users.Generation, Scope: g.Scope, Last: admitted})
+			&state{Provider: p.Name, Refresh: g.Refresh, User: k.User, Generation: p.users.Generation, Scope: g.Scope, Last: admitted, Era: k.Session.Era})
 	}
 	return out, err
 }

@@ -29,6 +29,7 @@ const perSecond, burst = 20, 200
 // Node is what the package uses of the node.
 type Node interface {
 	Now() time.Time
+	ReadClock() replication.ClockReading
 	Buckets(ctx context.Context) ([]replication.Bucket, error)
 	GetAttr(ctx context.Context, ino object.InodeID) (*object.Inode, error)
 	UsersNow(ctx context.Context) (*control.Users, error)
@@ -151,7 +152,7 @@ func (s *Service) issue(c *gin.Context, p provider, g openid.Grant, last admissi
 		return auth.Key{}, a, err
 	}
 	terms := auth.Terms{User: user, Expires: time.Unix(a.Confirmed, 0).Add(control.LongestSession).Unix(), Generation: p.users.Generation,
-		Provider: p.Name, Conditions: a.Conditions, Person: a.Person}
+		Provider: p.Name, Conditions: a.Conditions, Person: a.Person, Era: s.node.ReadClock().Binding}
 	terms.Expires = min(terms.Expires, s.node.Now().Add(p.Settings.MaxSession).Unix())
 	k, err := auth.IssueNarrowed(p.users, terms, w, s.node.Now)
 	if err == nil {

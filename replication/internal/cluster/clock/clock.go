@@ -54,6 +54,10 @@ type Reading struct {
 	Skew time.Duration
 	// Doubt tells an operator why nothing may be deleted by age, and what to do; "" if the date is trusted.
 	Doubt string
+	// Era changes whenever Best goes back by more than a small step. It is never 0.
+	Era int64
+	// Binding is the era to which new credentials must be bound: Era on a lone node in doubt, and else 0.
+	Binding int64
 }
 
 // Caveat returns the doubt as an addition to a refusal that depends on the date, or "".
@@ -117,6 +121,7 @@ type Clock struct {
 	disputed []Sample                 // the last round, if it had disagreement and no majority
 	skews    map[string]time.Duration // of the other nodes, in the last round
 	warned   bool
+	history  history
 }
 
 // Open returns a clock that is in doubt until Compare or Confirm verifies it.
@@ -185,7 +190,10 @@ func (c *Clock) fitsRecord(t time.Time) bool {
 	return isPossible(t) && c.downtime >= 0 && -maxStep <= d && d <= c.downtime
 }
 
-func (c *Clock) trust(t time.Time) { c.counted, c.verified, c.disputed, c.offset = t, true, nil, 0 }
+func (c *Clock) trust(t time.Time) {
+	c.counted, c.verified, c.disputed, c.offset = t, true, nil, 0
+	c.history.settle(t)
+}
 
 // evaluate lets a lone node follow a plausible system clock, and returns the reading.
 func (c *Clock) evaluate() Reading {
@@ -199,6 +207,11 @@ func (c *Clock) evaluate() Reading {
 		r.cover(c.system)
 	} else if !isPossible(c.counted) { // nothing is known
 		r.cover(time.Unix(0, 0))
+	}
+	c.history.reach(r.Best)
+	r.Era = c.history.Era
+	if c.alone && doubt != "" {
+		r.Binding = r.Era
 	}
 	r.cover(r.Best)
 	for _, s := range c.disputed {

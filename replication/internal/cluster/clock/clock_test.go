@@ -199,3 +199,31 @@ func TestClusterFollowsItsMajority(t *testing.T) {
 		m.wantTrusted(0)
 	})
 }
+
+func TestSignatureFromAfterAPauseNeverBecomesFreshAgain(t *testing.T) {
+	const pause, skew = 8 * time.Hour, 15 * time.Minute
+	for name, event := range map[string]func(*machine){
+		"the counted time reaches it": func(m *machine) { time.Sleep(pause) },
+		"after a crash": func(m *machine) {
+			time.Sleep(pause)
+			m.restart(0, pause)
+			m.compare(0)
+		},
+		"the confirmed clock goes back": func(m *machine) {
+			m.must(m.Confirm(time.Now().Add(pause)))
+			time.Sleep(pause)
+			m.Observe()
+			m.ahead = 0
+		},
+	} {
+		onMachine(t, name, func(m *machine) {
+			m.ahead = pause
+			signed := time.Now().Add(pause)
+			m.NoteSignature(signed, m.DateFor(signed, skew, false))
+			event(m)
+			if age := m.DateFor(signed, skew, false).Sub(signed); age != pause {
+				m.t.Errorf("it counts as %v old", age)
+			}
+		})
+	}
+}

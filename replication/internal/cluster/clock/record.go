@@ -24,6 +24,13 @@ type record struct {
 	Counted time.Time `json:"counted"`
 	// Ahead is by how many seconds a distrusted system clock was ahead of that.
 	Ahead int64 `json:"ahead,omitempty"`
+	history
+}
+
+// isWithin reports whether a record differs from an earlier one only by less than an interval of time.
+func (rec record) isWithin(interval time.Duration, earlier record) bool {
+	return rec.Counted.Sub(earlier.Counted).Abs() < interval && (rec.Ahead > 0) == (earlier.Ahead > 0) &&
+		rec.Era == earlier.Era && rec.Reached-earlier.Reached <= int64(interval/time.Second)
 }
 
 func (c *Clock) path() string { return filepath.Join(c.o.Dir, recordFile) }
@@ -31,6 +38,8 @@ func (c *Clock) path() string { return filepath.Join(c.o.Dir, recordFile) }
 // load sets the counted time, and the downtime that is plausible.
 func (c *Clock) load() {
 	c.counted, c.downtime = Bounded(c.system), maxDowntime
+	// A node that has lost its record must not repeat an era, and nodes must not share one.
+	c.history.Era = max(1, c.counted.UnixMicro())
 	switch rec, err := c.readRecord(); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -38,6 +47,9 @@ func (c *Clock) load() {
 		c.downtime = -1
 	default:
 		c.counted, c.saved = rec.Counted, rec
+		if rec.Era != 0 {
+			c.history = rec.history
+		}
 		if rec.Ahead > 0 { // or a restart would pass the step off as downtime
 			c.downtime = min(maxDowntime, time.Duration(rec.Ahead)*time.Second/2)
 		}
@@ -71,11 +83,13 @@ func (c *Clock) save(interval time.Duration) error {
 	if unverified && (r.Doubt == uncompared || c.downtime < 0 || !isPossible(r.Counted)) {
 		return nil // nothing is known beyond what the file has
 	}
-	rec := record{Counted: r.Counted.UTC()}
+	c.mu.Lock()
+	rec := record{Counted: r.Counted.UTC(), history: c.history}
+	c.mu.Unlock()
 	if r.Doubt != "" {
 		rec.Ahead = max(0, int64(r.System.Sub(r.Counted)/time.Second))
 	}
-	if rec.Counted.Sub(c.saved.Counted).Abs() < interval && (rec.Ahead > 0) == (c.saved.Ahead > 0) {
+	if rec.isWithin(interval, c.saved) {
 		return nil
 	}
 	b, err := json.Marshal(rec)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/era"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -155,13 +156,16 @@ func (svc *Service) Remotes(ctx context.Context) (list []api.Remote, err error) 
 	return list, err
 }
 
-// tokenLife is that of a client's own tokens, which a remote that doubts its date still accepts.
+// tokenLife is that of a client's own tokens.
 const tokenLife = 17 * time.Minute
 
 // authorizeAs is Credentials.Authorize by the trusted time, so that a wrong clock stops no mirror. A node in
 // doubt may have been paused, so its token lasts until the latest date, as far as the remote allows.
 func (svc *Service) authorizeAs(c api.Credentials) func(*http.Request) error {
 	return func(r *http.Request) error {
+		if _, offered := era.OfferIn(r.Context()); offered {
+			return c.Authorize()(r)
+		}
 		date := svc.Cluster.Clock.Read()
 		life := tokenLife + min(date.Latest.Sub(date.Best), api.MaxTokenLife/2)
 		r.Header.Set("Authorization", "Bearer "+c.Token(date.Best.Add(life)))
