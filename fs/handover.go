@@ -41,8 +41,21 @@ const handoverTimeout = 30 * time.Second
 // pinnedBackend is a Backend that stays with one cluster, as api.Client does.
 type pinnedBackend interface {
 	ClusterID() string
-	ExpectCluster(id string)
+	ExpectCluster(id string, former ...string)
+	OnClusterChange(record func(id string, former []string))
 	SetLandmark(dir *object.Inode)
+}
+
+// pinCluster keeps all workers of a mount with one cluster. The origin has only the ID with which a worker
+// began, and nodes that a recovery has given up still respond under that. So the journal has the last word.
+func pinCluster(b pinnedBackend, root *object.Inode, j *journal.Journal) {
+	var record journal.Record
+	for r, v := range journal.Inherited[journal.Cluster](j) {
+		record = r
+		b.ExpectCluster(v.ID, v.Former...)
+	}
+	b.SetLandmark(root)
+	b.OnClusterChange(func(id string, former []string) { j.Put(&record, &journal.Cluster{ID: id, Former: former}) })
 }
 
 // fixed returns the options that the kernel has been given, by their flags.
@@ -132,10 +145,9 @@ func takeOver(ctx context.Context, o Options) (*Server, error) {
 	if journal.Decode(w.State, old); old.Version > journal.Version {
 		return nil, object.Errorf(object.KindVersion, "the mount's state has version %d, but this program supports %d: use a newer BucketDB, or mount again", old.Version, journal.Version)
 	}
-	// An upgrade may lead to a recovered cluster. Verify refuses an unrelated one, and the predecessor
-	// retires only once its own cluster has all that was written.
-	if b, ok := o.Backend.(pinnedBackend); ok && !w.Candidate {
+	if b, ok := o.Backend.(pinnedBackend); ok { // until the journal may be read
 		b.ExpectCluster(old.Cluster)
+		b.SetLandmark(&old.Root)
 	}
 	t := client.Target{Backend: o.Backend, Bucket: old.Bucket, Root: &old.Root, BucketRoot: old.BucketRoot,
 		User: api.Login{User: old.User, Role: old.Role, Required: old.Required, Labels: old.Labels}}

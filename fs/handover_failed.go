@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/device"
 	"github.com/skshohagmiah/bucketdb/internal/keeper"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -17,7 +18,7 @@ import (
 // internal/keeper/DESIGN.md.
 
 // windDownWait bounds how long a probe, and the exit, wait for a failed mount's last requests.
-const windDownWait = 10 * time.Second
+const windDownWait = content.NextMountWait
 
 // fail replaces start after a loss.
 func (s *Server) fail() {

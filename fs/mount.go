@@ -130,7 +130,7 @@ func newServer(o Options, t client.Target, disk *diskcache.Cache, origin *journa
 		}
 	}
 	if b, ok := o.Backend.(pinnedBackend); ok {
-		b.SetLandmark(t.Root)
+		pinCluster(b, t.Root, j)
 	}
 	f := newFilesystem(o, t, disk, origin, j)
 	s := &Server{fs: f, dir: o.Dir, connection: origin.Connection, done: make(chan struct{})}

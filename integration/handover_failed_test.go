@@ -11,11 +11,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
+	"github.com/skshohagmiah/bucketdb/internal/keeper"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -158,12 +160,23 @@ func TestFailedMountFinishesAPublication(t *testing.T) {
 }
 
 func TestFailedMountPublishesNothingOverLaterWrites(t *testing.T) {
+	t.Run("mtime of the write", func(t *testing.T) { testPublicationAfterLaterWrites(t, nil) })
+	t.Run("the same chosen mtime", func(t *testing.T) { testPublicationAfterLaterWrites(t, new(int64(1e18))) })
+}
+
+func testPublicationAfterLaterWrites(t *testing.T, mtime *int64) {
 	m, i := mountIntercepted(t)
 	check(t, os.WriteFile(m.Dir+"/f", []byte("old"), 0o644))
 	f, synced := openUntilEnd(t, m.Dir+"/f", os.O_RDWR), make(chan error)
 	writeText(t, f, strings.Repeat("new!", 5<<20))
 	i.intercept("POST", "/publish")
-	go func() { synced <- f.Sync() }()
+	go func() {
+		var err error
+		if mtime != nil {
+			err = os.Chtimes(f.Name(), time.Time{}, time.Unix(0, *mtime))
+		}
+		synced <- errors.Join(err, f.Sync())
+	}()
 	<-i.kept
 	i.isDown.Store(true)
 	m.crashWithLoss()
@@ -174,6 +187,13 @@ func TestFailedMountPublishesNothingOverLaterWrites(t *testing.T) {
 	check(t, err)
 	_, _, err = i.admin.Write(t.Context(), file.ID, 0, strings.NewReader("recovered"), api.WriteOptions{})
 	check(t, err)
+	if mtime != nil {
+		if !keeper.HasFailed(m.Dir) { // the next mount waits for this
+			t.Fatal("the mount has not failed")
+		}
+		_, err = i.admin.SetAttr(t.Context(), file.ID, api.SetAttr{Mtime: mtime})
+		check(t, err)
+	}
 	i.isDown.Store(false)
 	m.unmountFailed()
 	if got := cli(t, i.node, "cat", "box/f"); got != "recovered" {

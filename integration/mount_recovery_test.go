@@ -17,13 +17,37 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// olderCluster is a node under a chosen cluster ID. As in 0.4.0, it names no former IDs.
-type olderCluster struct {
-	node *harness.Node
-	id   string
+// disguise is a node under a chosen cluster ID, or an outage if it has no node.
+type disguise struct {
+	node   *harness.Node
+	id     string
+	former []string // nil as in 0.4.0, which names no former IDs
+
+	changes atomic.Int64 // that it has passed on to be applied
 }
 
-func (c *olderCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+// endpointOf returns the URL of a server that shows the present disguise.
+func endpointOf(t *testing.T, behind *atomic.Pointer[disguise]) string {
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { behind.Load().ServeHTTP(w, r) }))
+	t.Cleanup(proxy.Close)
+	return proxy.URL
+}
+
+// mountAllThrough mounts the directory of all buckets, which every cluster has under the same number.
+func mountAllThrough(t *testing.T, n *harness.Node, endpoints ...string) keptMount {
+	return keep(t, mountBy(t, func(ctx context.Context, binary, _, _, at string, args ...string) (*harness.Mount, error) {
+		return harness.StartMount(ctx, binary, strings.Join(endpoints, ","), "", at, args...)
+	}, n, ""))
+}
+
+func (c *disguise) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if c.node == nil {
+		w.WriteHeader(http.StatusBadGateway)
+		return
+	}
+	if id := r.Header.Get(api.HeaderCluster); r.Method != http.MethodGet && (id == c.id || id == "") {
+		c.changes.Add(1)
+	}
 	proxy := httputil.ReverseProxy{FlushInterval: -1, ErrorLog: log.New(io.Discard, "", 0),
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(&url.URL{Scheme: "http", Host: c.node.API})
@@ -33,7 +57,7 @@ func (c *olderCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		},
 		ModifyResponse: func(resp *http.Response) error {
 			resp.Header.Set(api.HeaderCluster, c.id)
-			resp.Header.Del(api.HeaderFormerClusters)
+			resp.Header[api.HeaderFormerClusters] = c.former
 			return nil
 		}}
 	proxy.ServeHTTP(w, r)
@@ -41,39 +65,57 @@ func (c *olderCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func TestMountTellsTheRecoveryOfOlderNodesFromAnotherCluster(t *testing.T) {
 	n, unrelated := startNode(t, "-partitions", "1"), startNode(t, "-partitions", "1")
-	var behind atomic.Pointer[olderCluster]
-	var endpoints []string
-	for _, name := range []string{"one", "two"} {
-		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { behind.Load().ServeHTTP(w, r) }))
-		t.Cleanup(proxy.Close)
-		endpoints = append(endpoints, proxy.URL)
+	var behind atomic.Pointer[disguise]
+	endpoints := []string{endpointOf(t, &behind), endpointOf(t, &behind)}
+	for i, name := range []string{"one", "two"} {
 		t.Run(name, func(t *testing.T) {
-			start := func(ctx context.Context, binary, _, _, at string, args ...string) (*harness.Mount, error) {
-				// Every cluster has the directory of all buckets, under the same number.
-				return harness.StartMount(ctx, binary, strings.Join(endpoints, ","), "", at, args...)
-			}
-			behind.Store(&olderCluster{n, "first"})
+			behind.Store(&disguise{node: n, id: "first"})
 			bucket := ownBucket(t, n)
-			m := keep(t, mountBy(t, start, n, bucket))
+			m := mountAllThrough(t, n, endpoints[:i+1]...)
 			f := openUntilEnd(t, m.Dir+"/"+bucket+"/f", os.O_CREATE|os.O_WRONLY)
 			check(t, f.Sync())
-			write := func() {
-				_, err := f.WriteString("text")
-				check(t, err)
-			}
-			write()
-			behind.Store(&olderCluster{unrelated, "unrelated"})
+			writeText(t, f, "text")
+			behind.Store(&disguise{node: unrelated, id: "unrelated"})
 			wantFailure(t, "an upgrade", m.tryUpgrade(""), "same cluster")
-			behind.Store(&olderCluster{n, "first"})
+			behind.Store(&disguise{node: n, id: "first"})
 			check(t, f.Sync())
 
-			behind.Store(&olderCluster{n, "recovered"})
-			if len(endpoints) > 1 {
-				m.upgrade()
+			behind.Store(&disguise{node: n, id: "recovered"})
+			if i > 0 {
+				check(t, m.tryUpgrade("--endpoint "+endpoints[0]))
 			}
-			write()
+			writeText(t, f, "text")
 			check(t, f.Sync())
 			wantObjectBytes(t, client(t, n, api.ClientOptions{}), bucket, "f", []byte("texttext"))
 		})
 	}
+}
+
+func TestSuccessorDoesNotReturnToNodesThatARecoveryHasGivenUp(t *testing.T) {
+	n := startNode(t, "-partitions", "1")
+	eitherWay(t, func(t *testing.T, replace func(keptMount)) {
+		var lost, survivor atomic.Pointer[disguise]
+		first := &disguise{node: n, id: "first", former: []string{""}}
+		lost.Store(first)
+		survivor.Store(first)
+		bucket := ownBucket(t, n)
+		m := mountAllThrough(t, n, endpointOf(t, &lost), endpointOf(t, &survivor))
+		f := openUntilEnd(t, m.Dir+"/"+bucket+"/f", os.O_CREATE|os.O_WRONLY)
+
+		lost.Store(&disguise{})
+		survivor.Store(&disguise{node: n, id: "recovered", former: []string{"first"}})
+		writeText(t, f, "text")
+		check(t, f.Sync())
+
+		returned := &disguise{node: n, id: "first", former: []string{""}}
+		lost.Store(returned)
+		for range 2 {
+			replace(m)
+			writeText(t, f, "text")
+			check(t, f.Sync())
+		}
+		if changes := returned.changes.Load(); changes > 0 {
+			t.Errorf("the old cluster has got %d changes", changes)
+		}
+	})
 }

@@ -26,12 +26,34 @@ import (
 // recovery, which changes the ID; see also SetLandmark.
 func (c *Client) ClusterID() string { return c.nodes.expected() }
 
-// ExpectCluster has the client continue the work of an earlier one, whose ClusterID it takes. An empty
-// ID changes nothing.
-func (c *Client) ExpectCluster(id string) {
+// ExpectCluster has the client continue the work of an earlier one. It takes that one's ClusterID, and
+// never returns to the former IDs that it has had. An empty ID changes nothing.
+func (c *Client) ExpectCluster(id string, former ...string) {
 	c.nodes.mu.Lock()
 	defer c.nodes.mu.Unlock()
-	c.nodes.cluster = cmp.Or(id, c.nodes.cluster)
+	if id != "" {
+		c.nodes.cluster, c.nodes.former = id, slices.Clone(former)
+	}
+}
+
+// OnClusterChange has the client call record with the arguments for a successor's ExpectCluster: at once,
+// and whenever they change, before it uses a response of the new cluster. record must not use the client.
+func (c *Client) OnClusterChange(record func(id string, former []string)) {
+	c.nodes.mu.Lock()
+	defer c.nodes.mu.Unlock()
+	c.nodes.onChange = record
+	record(c.nodes.cluster, slices.Clone(c.nodes.former))
+}
+
+// follow changes the ID of the client's cluster. The caller holds e.mu.
+func (e *endpoints) follow(id string) {
+	if e.cluster != "" {
+		e.former = append(e.former, e.cluster)
+	}
+	e.cluster = id
+	if e.onChange != nil {
+		e.onChange(id, slices.Clone(e.former))
+	}
 }
 
 // SetLandmark names a directory by which a client with one endpoint recognizes its cluster after a
@@ -69,7 +91,7 @@ func (c *Client) followLandmark(ctx context.Context, node int, resp *http.Respon
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if id != e.cluster && !slices.Contains(e.former, id) {
-		e.cluster, e.former = id, append(e.former, e.cluster)
+		e.follow(id)
 	}
 	return id == e.cluster
 }
@@ -90,13 +112,13 @@ func (c *Client) checkCluster(node int, resp *http.Response) error {
 	}
 	recovered := slices.Contains(strings.Fields(resp.Header.Get(HeaderFormerClusters)), e.cluster)
 	if e.cluster == "" || recovered {
-		e.cluster, e.former = id, append(e.former, e.cluster)
+		e.follow(id)
 		return nil
 	}
 	return rejection(&object.Error{Kind: object.KindUnavailable, Err: &Problem{
 		Kind: object.KindUnavailable.String(),
 		Message: fmt.Sprintf("%s belongs to another cluster, %s, but a client must stay with the same cluster, %s",
 			e.urls[node].Host, id, e.cluster),
-		Hint: "check the endpoint, and that its node has started with its own disks; after a recovery of older nodes, restart this client or run 'bucketdb mount --upgrade'",
+		Hint: "check the endpoint, and that its node has started with its own disks; after a recovery of older nodes, restart this client, or mount again",
 	}})
 }

@@ -27,6 +27,7 @@ type endpoints struct {
 
 	cluster  string   // see Client.ClusterID
 	former   []string // its earlier values
+	onChange func(id string, former []string)
 	landmark landmark
 
 	warnedAt []time.Time // by endpoint; see mayWarn

@@ -43,6 +43,7 @@ type WriterOptions struct {
 // Writer buffers changes to files and flushes them. It is safe for concurrent use.
 type Writer struct {
 	WriterOptions
+	began     time.Time
 	pieces    membuf.Pool
 	sending   chan struct{}             // semaphore: write requests in flight
 	turn      chan struct{}             // semaphore: held by the next writer to get memory
@@ -57,7 +58,7 @@ type Writer struct {
 
 // NewWriter returns a Writer. Call Run.
 func NewWriter(o WriterOptions) *Writer {
-	w := &Writer{WriterOptions: o, pieces: membuf.Pool{Size: dirty.PieceSize}, sending: make(chan struct{}, maxSending), turn: make(chan struct{}, 1)}
+	w := &Writer{WriterOptions: o, began: time.Now(), pieces: membuf.Pool{Size: dirty.PieceSize}, sending: make(chan struct{}, maxSending), turn: make(chan struct{}, 1)}
 	w.bodyLimit.Store(simhook.Size(simhook.RequestBytes, int64(dirty.PieceSize)))
 	w.ranges.supported = o.Pipeline.WritesRanges()
 	return w

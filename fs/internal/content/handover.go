@@ -164,11 +164,11 @@ func (r *Reader) inheritFile(record journal.Record, v journal.File, handles []*H
 	return fl
 }
 
-// notePublication records a publication until end is called.
-func (w *Writer) notePublication(fl *File, p api.Publish) (end func()) {
+// notePublication records a publication until end is called. chosen says that a program has set its mtime.
+func (w *Writer) notePublication(fl *File, p api.Publish, chosen bool) (end func()) {
 	var record journal.Record
 	if request, err := json.Marshal(p); err == nil && fl.journal != nil {
-		fl.journal.Put(&record, &journal.Publication{File: fl.ID, Session: w.Session.Backend.Session(), Request: string(request)})
+		fl.journal.Put(&record, &journal.Publication{File: fl.ID, Session: w.Session.Backend.Session(), Request: string(request), ChosenMtime: chosen})
 	}
 	return func() { fl.journal.Remove(&record) }
 }
@@ -181,7 +181,7 @@ func (w *Writer) FinishPublications(ctx context.Context) {
 		err := json.Unmarshal([]byte(v.Request), &p)
 		// In another session, the locks that it relied on may be lost.
 		for again := err == nil; again && v.Session == w.Session.Backend.Session(); again = cluster.IsOutage(err) && wait.Sleep(ctx, deliverRetry) == nil {
-			err = w.republish(ctx, v.File, p)
+			err = w.republish(ctx, v, p)
 		}
 		if ctx.Err() != nil {
 			return
@@ -196,22 +196,27 @@ func (w *Writer) FinishPublications(ctx context.Context) {
 // publication whose client has stopped waiting.
 const republishTimeout = 5 * time.Second
 
+// NextMountWait is how long the next mount waits for a failed one to finish its publications.
+const NextMountWait = 10 * time.Second
+
 // republish repeats a publication, unless another client has written the file since. After an outage
 // that may be the next mount, with a program that has recovered from the crash. An untouched file has
-// the version that the crashed worker knew, or the mtime that each step of the publication sets.
-func (w *Writer) republish(ctx context.Context, ino object.InodeID, p api.Publish) error {
+// the version that the crashed worker knew, or the mtime that each step of the publication sets. A
+// program that has chosen this mtime may choose it again, so that one counts only until the next mount.
+func (w *Writer) republish(ctx context.Context, v journal.Publication, p api.Publish) error {
 	ctx, cancel := context.WithTimeout(ctx, republishTimeout)
 	defer cancel()
-	n, err := w.Pipeline.Backend.GetAttr(ctx, ino)
+	n, err := w.Pipeline.Backend.GetAttr(ctx, v.File)
 	if err != nil {
 		return err
 	}
-	fl := w.Files.Get(ino)
-	untouched := fl != nil && fl.View().Version == n.Version || p.Attr.Mtime != nil && *p.Attr.Mtime == n.Mtime
+	fl := w.Files.Get(v.File)
+	begun := p.Attr.Mtime != nil && *p.Attr.Mtime == n.Mtime && (!v.ChosenMtime || time.Since(w.began) < NextMountWait)
+	untouched := begun || fl != nil && fl.View().Version == n.Version
 	if !untouched && !p.Discard {
 		return object.Errorf(object.KindConflict, "another client has written the file since")
 	}
-	_, err = w.Pipeline.Backend.Publish(ctx, ino, p)
+	_, err = w.Pipeline.Backend.Publish(ctx, v.File, p)
 	return err
 }
 

@@ -270,13 +270,14 @@ func (s *sender) publish(a api.SetAttr, done *bool) error {
 	if d.Shape.Cut >= 0 {
 		a.Size = &d.Shape.Cut
 	}
+	chosen := a.Mtime != nil && s.layer.Attr.Mtime != nil
 	if a.Mtime == nil { // a successor recognizes the publication by it
 		a.Mtime = new(time.Now().UnixNano())
 	}
 	p := api.Publish{Draft: api.ID(d.ID), MinSize: d.Shape.End, Attr: a}
 	p.Discard = d.Shape.Empty() && !s.cutDone // it holds only fragments of a layer that failed
 	s.discarding.Store(p.Discard)
-	defer s.w.notePublication(s.fl, p)()
+	defer s.w.notePublication(s.fl, p, chosen)()
 	return s.sendOnce(done, func(ctx context.Context) error {
 		simhook.Stall(ctx, simhook.StallBeforePublish, time.Second)
 		ctx = api.WithSteps(ctx, func(version uint64) { s.w.Inodes.NoteLocalVersion(s.fl.ID, 0, version) })

@@ -66,7 +66,7 @@ func samples() []Value {
 		&LostCall{1, at, true, false, 2, 3, false, true, false},
 		&Losses{true},
 		&Dropped{{1, failure}, {Count: 2}},
-		&Publication{1, object.ClientID{2}, `{"draft":"3"}`},
+		&Publication{1, object.ClientID{2}, `{"draft":"3"}`, false},
 		&StaleName{at},
 		&LastKnown{inode, 1, 2, 3, 4},
 	}
@@ -106,7 +106,7 @@ func TestJournalOfVersion1Opens(t *testing.T) {
 // Release 0.4.0 skips these kinds, so they need no version of their own.
 func TestLaterKindsKeepTheirEncoding(t *testing.T) {
 	for encoded, v := range map[string]Value{"\x14\x05write\x02/f": &CrashLoss{"write", "/f"}, "\x15\xac\x02": &Reverted{300},
-		"\x16\x07\x02\x08\x09": &Omitted{7, []uint64{8, 9}}} {
+		"\x16\x07\x02\x08\x09": &Omitted{7, []uint64{8, 9}}, "\x17\x01b\x01\x01a": &Cluster{"b", []string{"a"}}} {
 		if got := append([]byte{byte(v.kind())}, Encode(v)...); string(got) != encoded {
 			t.Errorf("%+v is %q, want %q", v, got, encoded)
 		}

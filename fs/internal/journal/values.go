@@ -38,6 +38,7 @@ const (
 	kindCrashLoss
 	kindReverted
 	kindOmitted
+	kindCluster
 )
 
 // This file has the values of the FUSE frontend, and values_client.go those of the client.
@@ -62,7 +63,7 @@ type Origin struct {
 	// These are as in api.Login.
 	User, Role       string
 	Required, Labels bool
-	// Cluster is the ID of the mount's cluster. A worker of release 0.4.0 leaves it out.
+	// Cluster is the ID that the mount's cluster had when the worker began. Release 0.4.0 leaves it out.
 	Cluster string
 }
 

@@ -31,6 +31,19 @@ func idFields(id *object.ClientID, c *codec) {
 	}
 }
 
+// Cluster has the ID of the mount's cluster, and those that it had before the recoveries which the mount
+// has followed.
+type Cluster struct {
+	ID     string
+	Former []string
+}
+
+func (*Cluster) kind() kind { return kindCluster }
+func (v *Cluster) fields(c *codec) {
+	c.text(&v.ID)
+	list(c, &v.Former, textFields)
+}
+
 // Inode has the names that the client tracks of an inode, and the attributes of a directory or FIFO.
 type Inode struct {
 	ID             object.InodeID
@@ -89,6 +102,8 @@ type Publication struct {
 	File    object.InodeID
 	Session object.ClientID
 	Request string // an api.Publish, as JSON
+	// ChosenMtime says that a program has set the request's mtime. Release 0.4.0 leaves it out.
+	ChosenMtime bool
 }
 
 func (*Publication) kind() kind { return kindPublication }
@@ -96,6 +111,7 @@ func (v *Publication) fields(c *codec) {
 	number(c, &v.File)
 	idFields(&v.Session, c)
 	c.text(&v.Request)
+	c.flags(&v.ChosenMtime)
 }
 
 // Handle is one open of a File.
