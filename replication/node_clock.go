@@ -17,12 +17,14 @@ func (n *Node) Now() time.Time { return n.ReadClock().Best }
 
 // DateFor returns the date by which to judge a request or link whose signature has a date. That is Now,
 // unless the node is in doubt.
-func (n *Node) DateFor(signed time.Time, skew time.Duration, isLink bool) time.Time {
-	return n.cluster.Clock.DateFor(signed, skew, isLink)
+func (n *Node) DateFor(signature string, signed time.Time, skew time.Duration, isLink bool) time.Time {
+	return n.cluster.Clock.DateFor(signature, signed, skew, isLink)
 }
 
 // NoteSignature tells the node that a genuine signature was admitted by a date from DateFor.
-func (n *Node) NoteSignature(signed, by time.Time) { n.cluster.Clock.NoteSignature(signed, by) }
+func (n *Node) NoteSignature(signature string, signed, by time.Time) {
+	n.cluster.Clock.NoteSignature(signature, signed, by)
+}
 
 // ConfirmClock makes a lone node trust its system clock, which must be close to now. Deletion by age
 // then resumes. It fails with KindConflict otherwise, and in a cluster.

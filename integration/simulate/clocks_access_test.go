@@ -114,6 +114,21 @@ func TestAccessAfterAPauseDoesNotReturnWithTheCountedTime(t *testing.T) {
 	})
 }
 
+func TestRightClocksAreServedBesideAClientWithTheWrongOne(t *testing.T) {
+	withGuardedNode(t, func(g guardedNode) {
+		const ahead = sigv4.MaxSkew + 5*time.Minute
+		g.node.Host.SetWallClockAhead(ahead)
+		first := g.signature(ahead)
+		g.want("by the node's clock", true, first)
+		time.Sleep(ahead + time.Minute)
+		g.want("by the node's clock", true, g.signature(ahead))
+		link, err := g.client.Share(g.ctx, "box", "key", time.Minute)
+		g.must(err)
+		g.want("by a right clock", true, g.signature(0), g.presigned(0, time.Minute), proof{"a link", g.node.API + link.Path, http.Header{}})
+		g.want("that has expired by the clock that made it", false, first)
+	})
+}
+
 func TestWhatANodeIssuesByAWrongDateEndsWithThatDate(t *testing.T) {
 	withGuardedNode(t, func(g guardedNode) {
 		const ahead = 30 * day

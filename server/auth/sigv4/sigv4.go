@@ -19,6 +19,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/era"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -59,9 +60,9 @@ type Verifier struct {
 // Dates is a clock that may hold several dates to be possible.
 type Dates interface {
 	// DateFor returns the date by which to judge a signature, whose own date may be off by skew.
-	DateFor(signed time.Time, skew time.Duration, isLink bool) time.Time
+	DateFor(signature string, signed time.Time, skew time.Duration, isLink bool) time.Time
 	// NoteSignature follows if the signature is valid by that date, and genuine.
-	NoteSignature(signed, by time.Time)
+	NoteSignature(signature string, signed, by time.Time)
 }
 
 // Signed is a request whose signature holds.
@@ -168,7 +169,7 @@ func (v *Verifier) Verify(r *http.Request) (*Signed, error) {
 	for _, path := range canonicalPaths(r.URL) {
 		if s.signer.matches(c.signature, s.signer.request(r, path, query, headers, payload)) {
 			if v.Dates != nil {
-				v.Dates.NoteSignature(c.at, c.judgedBy)
+				v.Dates.NoteSignature(c.signature, c.at, c.judgedBy)
 			}
 			return s, nil
 		}
@@ -244,18 +245,19 @@ func (v *Verifier) fromHeader(r *http.Request) (claim, error) {
 	if c.at.Format("20060102") != c.date {
 		return c, refuse(object.KindInvalid, HeaderMalformed, "the credential's date, %s, differs from the request's", c.date)
 	}
-	c.judgedBy = v.dateFor(c.at, false)
+	c.judgedBy = v.dateFor(&c, false)
 	if off := c.judgedBy.Sub(c.at); off.Abs() > MaxSkew {
 		return c, refuse(object.KindUnauthenticated, Skewed, "the request's time differs from the server's by %v; up to %v is allowed: set the clock%s", off.Round(time.Second), MaxSkew, v.Caveat)
 	}
 	return c, nil
 }
 
-func (v *Verifier) dateFor(signed time.Time, isLink bool) time.Time {
-	if v.Dates == nil {
+func (v *Verifier) dateFor(c *claim, isLink bool) time.Time {
+	// A node binds a link to an era when it has dated that by Now.
+	if _, bound := era.Split(c.region); v.Dates == nil || bound != 0 {
 		return v.now()
 	}
-	return v.Dates.DateFor(signed, MaxSkew, isLink)
+	return v.Dates.DateFor(c.signature, c.at, MaxSkew, isLink)
 }
 
 func parseAuthorization(header, service string) (c claim, err error) {
@@ -388,7 +390,7 @@ func (v *Verifier) fromQuery(r *http.Request, q url.Values) (c claim, err error)
 	case seconds > int64(MaxExpires/time.Second):
 		return c, refuse(object.KindInvalid, QueryMalformed, "X-Amz-Expires must be less than a week (in seconds); that is, the given X-Amz-Expires must be less than %d seconds", MaxExpires/time.Second)
 	}
-	now := v.dateFor(c.at, true)
+	now := v.dateFor(&c, true)
 	c.judgedBy = now
 	if now.Before(c.at.Add(-MaxSkew)) {
 		return c, refuse(object.KindUnauthenticated, AccessDenied, "the request is not valid yet%s", v.Caveat)

@@ -121,7 +121,9 @@ type Clock struct {
 	disputed []Sample                 // the last round, if it had disagreement and no majority
 	skews    map[string]time.Duration // of the other nodes, in the last round
 	warned   bool
-	history  history
+
+	history     history
+	signedAhead signatureList
 }
 
 // Open returns a clock that is in doubt until Compare or Confirm verifies it.
@@ -193,6 +195,7 @@ func (c *Clock) fitsRecord(t time.Time) bool {
 func (c *Clock) trust(t time.Time) {
 	c.counted, c.verified, c.disputed, c.offset = t, true, nil, 0
 	c.history.settle(t)
+	c.signedAhead = signatureList{}
 }
 
 // evaluate lets a lone node follow a plausible system clock, and returns the reading.

@@ -3,6 +3,7 @@ package clock
 import (
 	"log/slog"
 	"os"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -204,6 +205,13 @@ func TestSignatureFromAfterAPauseNeverBecomesFreshAgain(t *testing.T) {
 	const pause, skew = 8 * time.Hour, 15 * time.Minute
 	for name, event := range map[string]func(*machine){
 		"the counted time reaches it": func(m *machine) { time.Sleep(pause) },
+		"the list of signatures starts over": func(m *machine) {
+			signed := time.Now().Add(pause)
+			for i := range maxListed {
+				m.NoteSignature(strconv.Itoa(i), signed, signed)
+			}
+			time.Sleep(pause)
+		},
 		"after a crash": func(m *machine) {
 			time.Sleep(pause)
 			m.restart(0, pause)
@@ -219,9 +227,9 @@ func TestSignatureFromAfterAPauseNeverBecomesFreshAgain(t *testing.T) {
 		onMachine(t, name, func(m *machine) {
 			m.ahead = pause
 			signed := time.Now().Add(pause)
-			m.NoteSignature(signed, m.DateFor(signed, skew, false))
+			m.NoteSignature("a", signed, m.DateFor("a", signed, skew, false))
 			event(m)
-			if age := m.DateFor(signed, skew, false).Sub(signed); age != pause {
+			if age := m.DateFor("a", signed, skew, false).Sub(signed); age != pause {
 				m.t.Errorf("it counts as %v old", age)
 			}
 		})

@@ -48,7 +48,7 @@ func (c *Clock) load() {
 	default:
 		c.counted, c.saved = rec.Counted, rec
 		if rec.Era != 0 {
-			c.history = rec.history
+			c.history, c.signedAhead.after = rec.history, rec.SignedAhead[1]
 		}
 		if rec.Ahead > 0 { // or a restart would pass the step off as downtime
 			c.downtime = min(maxDowntime, time.Duration(rec.Ahead)*time.Second/2)
