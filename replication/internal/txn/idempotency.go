@@ -48,6 +48,7 @@ func (co *Coordinator) Idempotent(
 	var r *namespace.Result
 	fences := 0
 	err := co.Retry(ctx, func() (err error) {
+		mut.assumed = mut.assumed.next()
 		mut := mut
 		if retry {
 			var stored *namespace.Result

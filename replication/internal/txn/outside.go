@@ -16,9 +16,18 @@ type assumption struct {
 
 func (a *assumption) isUsable() bool { return a != nil && !a.refuted.Load() }
 
-// condition returns the Command.Epoch of the entry that relies on it.
-func (a *assumption) condition() uint64 {
+// next returns the assumption of the next attempt, which is nil after a refutation.
+func (a *assumption) next() *assumption {
 	if !a.isUsable() {
+		return nil
+	}
+	return a
+}
+
+// condition returns the Command.Epoch of the entries that rely on it. That outlasts a refutation, since
+// the attempt may send its plan again.
+func (a *assumption) condition() uint64 {
+	if a == nil {
 		return 0
 	}
 	return a.epoch.Load()
