@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"log"
 	"math"
@@ -74,13 +73,14 @@ func TestMountKeepsClosedFilesUntilAVerdict(t *testing.T) {
 		t.Run(fault.cause, func(t *testing.T) {
 			heal()
 			certify(future)
-			bucket, text, timeout := ownBucket(t, n), strings.Repeat("text", 10_000), 2*time.Second
-			if fault.errno == syscall.EACCES {
-				timeout = time.Minute
-			}
-			m := mountBy(t, start, n, bucket, "--ca-file", dir+"/ca.crt", "--credentials-file", n.Metadata()+"/root.credentials", fmt.Sprint("--op-timeout=", timeout))
+			bucket, text := ownBucket(t, n), strings.Repeat("text", 10_000)
+			m := keep(t, mountBy(t, start, n, bucket, "--ca-file", dir+"/ca.crt", "--credentials-file", n.Metadata()+"/root.credentials"))
 			f := openUntilEnd(t, m.Dir+"/f", os.O_CREATE|os.O_WRONLY)
-			writeText(t, f, "first")
+			// The close waits for the timeout. A busy machine can exceed a short one, so the steps under it are repeated.
+			if fault.errno != syscall.EACCES {
+				soon(t, "a short timeout", func() bool { return m.tryUpgrade("--op-timeout=2s") == nil })
+			}
+			soon(t, "the first write", func() bool { return errorOf(f.WriteString("first")) == nil })
 			fault.begin()
 			writeText(t, f, text)
 			wantErrno(t, "the close", f.Close(), fault.errno)

@@ -62,6 +62,8 @@ var s3Kinds = map[string]object.Kind{
 	"ServiceUnavailable": object.KindUnavailable, "SlowDown": object.KindOverload, "RequestCanceled": object.KindCanceled,
 	"InternalError":  object.KindTimeout, // S3's clients take it for an unknown outcome
 	"IncompleteBody": object.KindTimeout, "RequestTimeout": object.KindTimeout,
+	// A lone node that restarts with a wrong date refuses the signatures of the second in which it stopped.
+	"RequestTimeTooSkewed": object.KindUnavailable,
 }
 
 func fromS3(err error) error {
