@@ -208,6 +208,14 @@ func (s *Server) Sync(ctx context.Context) error {
 	return s.fs.client.SyncAll(ctx)
 }
 
+// AwaitStored returns once the cluster has stored or refused everything written so far, or the mount is
+// gone. Unlike Sync and Unmount it outlasts an outage. It leaves the report of a refusal to those.
+func (s *Server) AwaitStored() {
+	if s.loss == nil {
+		s.fs.client.DeliverAll()
+	}
+}
+
 // Unmount flushes everything, unmounts, and reports what could not be flushed. If the mount is in
 // use it fails with KindBusy and stays mounted.
 func (s *Server) Unmount() error {

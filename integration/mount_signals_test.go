@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
@@ -37,6 +38,38 @@ func TestMountOutlivesItsTerminalAndItsLog(t *testing.T) {
 		if got := cli(t, n, "cat", bucket+"/f"); got != "one two" || harness.Mounted(dir) {
 			t.Errorf("%s: the file has %q, and the mount is left: %t", flag, got, harness.Mounted(dir))
 		}
+	}
+}
+
+func TestTerminatedMountWaitsOutAnOutage(t *testing.T) {
+	for mode, flags := range map[string][]string{"default": nil, "writeback": {"--writeback"}} {
+		t.Run(mode, func(t *testing.T) {
+			m, i := mountIntercepted(t, flags...)
+			soon(t, "a short timeout", func() bool { return m.tryUpgrade("--op-timeout=2s") == nil })
+			var f *os.File
+			soon(t, "the first write", func() bool {
+				_, err := m.run("cd %s; mkdir -p d; for i in $(seq 9); do echo >d/$i; done", m.Dir)
+				if f.Close(); err == nil {
+					f, err = os.Create(m.Dir + "/d/precious")
+				}
+				return err == nil && errorOf(f.WriteString("first ")) == nil
+			})
+			i.isDown.Store(true)
+			writeText(t, f, "second")
+			_ = f.Close() // it succeeds if the content is queued
+
+			worker := m.Worker()
+			check(t, syscall.Kill(m.Pid(), syscall.SIGTERM))
+			soon(t, "the file's name", func() bool {
+				return strings.Contains(m.Log(math.MaxInt), `second signal" component=fs path=`+f.Name())
+			})
+			// An unmount that gives up takes one timeout for each of its two flushes.
+			began := time.Now()
+			soon(t, "those timeouts", func() bool { return syscall.Kill(worker, 0) != nil || time.Since(began) > 5*time.Second })
+			i.isDown.Store(false)
+			check(t, m.Wait())
+			wantObjectBytes(t, i.admin, "box", "d/precious", []byte("first second"))
+		})
 	}
 }
 

@@ -134,10 +134,11 @@ func addReaderProcs(env lookupEnv, heap int64) {
 	}
 }
 
-// unmountWhenFree flushes and unmounts; while a program still uses the mount it
-// waits for it, since cutting it off would lose what that one has in hand.
+// unmountWhenFree flushes and unmounts. It waits out an outage and the programs that still use the
+// mount, since either may have data that the cluster lacks.
 func unmountWhenFree(mounted *fs.Server, ended <-chan error, logger *slog.Logger) error {
 	for first := true; ; first = false {
+		mounted.AwaitStored()
 		err := mounted.Unmount()
 		if !object.IsKind(err, object.KindBusy) {
 			return err

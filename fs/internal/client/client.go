@@ -172,7 +172,7 @@ func New(t Target, o Options) *Client {
 	c.Files = content.NewTable(c.Inodes, c.references, o.MemoryBytes/2)
 	c.Files.Reverted.OnAdd = c.reportReverted
 	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.Pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
-		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
+		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, PathOf: c.lastPath, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
 		TokenLife: cmp.Or(o.TokenLife, simhook.Size(simhook.SessionIdle, 2*api.RetryLimit)/2)})
 	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.Pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
 		Cache: c.Cache, Budget: readahead.NewBudget(o.MemoryBytes / 2), Disk: o.Disk})

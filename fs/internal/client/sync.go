@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"path"
+	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
@@ -77,6 +79,30 @@ func (c *Client) SyncAll(caller context.Context) error {
 	ctx, stop := c.Ops.Wait(caller)
 	defer stop()
 	return c.Writer.SyncAll(ctx)
+}
+
+// quietDelivery is how long DeliverAll waits before it names what it is waiting for.
+const quietDelivery = time.Second
+
+// DeliverAll returns once the cluster has stored or refused everything written so far, or the client has
+// ended. It reports no loss. If that takes long, it logs the files that an end of the process would lose.
+func (c *Client) DeliverAll() {
+	defer time.AfterFunc(quietDelivery, c.logUnsent).Stop()
+	c.Writer.DeliverAll()
+	for c.Pipeline.Drain(c.Ops.Context) != nil && c.Ops.Context.Err() == nil { // the queue pauses between attempts
+	}
+}
+
+func (c *Client) logUnsent() {
+	paths := c.Pipeline.QueuedPaths()
+	for _, ino := range c.Files.Unflushed() {
+		paths = append(paths, c.lastPath(ino))
+	}
+	slices.Sort(paths)
+	for _, where := range slices.Compact(paths) {
+		c.opts.Log.Warn("the mount waits for the cluster to store a change, which is lost if the mount is killed or gets a second signal",
+			"path", where)
+	}
 }
 
 // reportLostCalls returns the error that an fsync of a file or directory owes for queued calls. seen

@@ -34,6 +34,8 @@ type WriterOptions struct {
 	Inodes *inodes.Table
 	Cache  *metacache.Cache
 	Log    *slog.Logger
+	// PathOf names a file in the log.
+	PathOf func(object.InodeID) string
 	// AppendDelay is how long added data may stay unflushed, and OverwriteDelay other changes.
 	AppendDelay, OverwriteDelay time.Duration
 	// TokenLife is how long the cluster is trusted to know an idempotency token.
@@ -276,12 +278,12 @@ func (w *Writer) finish(fl *File, s *sender, job *flushJob) {
 	if s.lost != nil {
 		w.Events.DistrustPages(fl.ID) // the page cache may hold bytes that the file lacks
 		w.Log.Error("an append may not have reached the file and will not be retried; check the end of the file",
-			"inode", fl.ID, "error", s.lost)
+			"inode", fl.ID, "path", w.PathOf(fl.ID), "error", s.lost)
 	}
 	if job.err != nil {
 		w.failures.Add(1)
 		simhook.Reach(simhook.FlushRetried)
-		w.Log.Warn("a flush failed; the mount keeps the changes and retries", "inode", fl.ID, "error", job.err)
+		w.Log.Warn("a flush failed; the mount keeps the changes and retries", "inode", fl.ID, "path", w.PathOf(fl.ID), "error", job.err)
 	}
 	close(job.done)
 }

@@ -187,7 +187,8 @@ func (w *Writer) FinishPublications(ctx context.Context) {
 			return
 		}
 		if w.Files.journal.Remove(&record); err != nil && !cluster.IsGone(err) { // otherwise it had ended
-			w.Log.Error("cannot finish a change that the crash has interrupted; the file may have only a part of it", "inode", v.File, "error", err)
+			w.Log.Error("cannot finish a change that the crash has interrupted; the file may have only a part of it",
+				"inode", v.File, "path", w.PathOf(v.File), "error", err)
 		}
 	}
 }

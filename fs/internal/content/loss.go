@@ -83,7 +83,7 @@ func (w *Writer) DropChanges(fl *File, why error, counted func(*Handle) bool) {
 	fl.mu.Unlock()
 	w.Session.Fence.Unlock()
 	w.Events.DistrustPages(fl.ID)
-	w.Log.Error("changes since the last flush could not be stored and were dropped", "inode", fl.ID, "error", why)
+	w.Log.Error("changes since the last flush could not be stored and were dropped", "inode", fl.ID, "path", w.PathOf(fl.ID), "error", why)
 }
 
 // DiscardAll discards the unsent changes of all files, and returns those that had any. queued are the

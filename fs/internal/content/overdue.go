@@ -30,6 +30,21 @@ func (w *Writer) Deliver(fl *File) error {
 	}
 }
 
+// DeliverAll is Deliver for every file. Refusals are left for the next flush to report.
+func (w *Writer) DeliverAll() { _ = w.eachFile(w.Deliver) }
+
+// Unflushed returns the files with changes that the cluster may lack.
+func (t *Table) Unflushed() (files []object.InodeID) {
+	for _, fl := range t.All() {
+		fl.mu.Lock()
+		if fl.isDirty() {
+			files = append(files, fl.ID)
+		}
+		fl.mu.Unlock()
+	}
+	return files
+}
+
 // lacksVerdict reports whether an outage or a signal has ended the wait for a flush.
 func lacksVerdict(err error) bool {
 	return cluster.IsOutage(err) || object.IsKind(err, object.KindCanceled)
@@ -87,6 +102,6 @@ func (w *Writer) Abandon() {
 	changed, _ := w.Files.DiscardAll(op.ErrStopped, nil)
 	w.Session.Fence.Unlock()
 	for _, ino := range changed {
-		w.Log.Error("unflushed changes were lost, because the mount has ended; write them again", "inode", ino)
+		w.Log.Error("unflushed changes were lost, because the mount has ended; write them again", "inode", ino, "path", w.PathOf(ino))
 	}
 }

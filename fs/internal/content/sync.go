@@ -185,7 +185,7 @@ func (w *Writer) Release(h *Handle, unlock func()) {
 		lost, closed = w.Files.close(h, err)
 	}
 	if lost != nil {
-		w.Log.Error("unflushed changes to a closed file were lost; write them again", "inode", h.File.ID,
+		w.Log.Error("unflushed changes to a closed file were lost; write them again", "inode", h.File.ID, "path", w.PathOf(h.File.ID),
 			"bytes", lost.Bytes, "attributes", !lost.Attr.IsZero(), "error", err)
 	}
 }

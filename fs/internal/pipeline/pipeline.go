@@ -5,6 +5,7 @@ package pipeline
 
 import (
 	"context"
+	"path"
 	"slices"
 	"time"
 
@@ -178,6 +179,18 @@ func pass(ctx context.Context) error {
 // Drain returns once every queued call is durable or lost.
 func (p *Pipeline) Drain(ctx context.Context) error {
 	return p.locked(func() error { return p.queue.Drain(ctx) })
+}
+
+// QueuedPaths returns the path of each queued call, for the log.
+func (p *Pipeline) QueuedPaths() (paths []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for k := range p.queue.All() {
+		if k.Op != api.BatchClaim {
+			paths = append(paths, path.Join(k.DirPath, string(k.Name)))
+		}
+	}
+	return paths
 }
 
 // drainFor is Drain if a queued call changes one of these inodes.
