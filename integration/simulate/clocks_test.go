@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/backup"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -285,6 +286,39 @@ func TestLifecycleCountsFromTheMoveUnderItsRule(t *testing.T) {
 		}
 		s.setDate(132 * day)
 		s.wantAfterLifecycle("32 days after the moves", before-8)
+	})
+}
+
+func TestMoveUnderAWrongDateMisdatesNoLaterFile(t *testing.T) {
+	withSite(t, simcluster.Options{Nodes: 1}, func(s *site) {
+		store := s.Nodes[0].Store()
+		move := func(from, to string) {
+			s.must(store.RenameObject(s.ctx, "box", from, "box", to, replication.RenameFlags{}))
+		}
+		wantToday := func(key string) {
+			o, err := store.Stat(s.ctx, "box", key)
+			s.must(err)
+			page, err := store.List(s.ctx, "box", replication.ListOptions{Prefix: key, Limit: 1})
+			s.must(err)
+			for _, n := range []*object.Inode{o.Inode, page.Objects[0].Inode} {
+				if off := time.Since(time.Unix(0, n.LastModified())); off.Abs() > time.Second {
+					t.Errorf("Last-Modified of %s is %v ago", key, off)
+				}
+				if since := lifecycle.ContentSince(n); time.Until(since) < 29*day {
+					t.Errorf("the age of %s counts from %v, which may be before its move", key, since)
+				}
+			}
+		}
+		s.putThrough(s.Nodes[0], "box", "top/a/old")
+		s.Nodes[0].Host.SetWallClockAhead(30 * day)
+		move("top/a/", "top/b/")
+		s.Nodes[0].Host.SetWallClockAhead(0)
+		time.Sleep(5 * time.Second)
+		s.putThrough(s.Nodes[0], "box", "top/b/new")
+		wantToday("top/b/new")
+		time.Sleep(5 * time.Second)
+		move("top/", "other/")
+		wantToday("other/b/old")
 	})
 }
 

@@ -115,9 +115,9 @@ type lister struct {
 	from   string // keys below it are skipped; it only rises
 	page   types.ListPage
 	last   string
-	full   bool      // the page takes no more keys
-	moved  int64     // the latest rename of a directory above the entries being listed
-	snap   *snapshot // nil if the page need not be consistent
+	full   bool        // the page takes no more keys
+	moves  paths.Moves // of the directories above the entries being listed
+	snap   *snapshot   // nil if the page need not be consistent
 	// enter, if not nil, is called for each directory before its entries are read.
 	enter func(*object.Inode) error
 }
@@ -270,7 +270,11 @@ func (l *lister) entry(key string, e object.DirEntry) (more bool, err error) {
 		l.snap.addDeleted(e.Inode, l.end())
 		return true, nil
 	}
-	paths.AdvanceModified(e.Attr, l.moved)
+	if l.svc != nil {
+		l.svc.Paths.ApplyMoves(e.Attr, l.moves)
+	} else { // a snapshot does not change with the date
+		paths.AdvanceModified(e.Attr, l.moves.Last())
+	}
 	if e.Type != object.TypeDirectory {
 		l.emit(key, e.Attr)
 		return true, nil
@@ -290,8 +294,8 @@ func (l *lister) entry(key string, e object.DirEntry) (more bool, err error) {
 	if l.full {
 		return false, nil
 	}
-	defer func(above int64) { l.moved = above }(l.moved)
-	l.moved = max(l.moved, e.Attr.Moved)
+	defer func(above paths.Moves) { l.moves = above }(l.moves)
+	l.moves = l.moves.With(e.Attr.Moved)
 	return true, l.walk(e.Inode, key, e.Attr, before)
 }
 

@@ -25,7 +25,7 @@ type cachedDir struct {
 	epoch uint64
 	root  object.InodeID
 	steps []step
-	moved int64 // see lastMove; only reads set it
+	moves Moves // only reads set it
 }
 
 func (c cachedDir) dir() object.InodeID {
@@ -92,9 +92,9 @@ func (res *Resolver) settledEpoch() uint64 {
 
 // cacheDir remembers the directory of p, which exists. settled is what settledEpoch returned before
 // p was resolved.
-func (res *Resolver) cacheDir(bucket string, p *Location, moved int64, settled uint64) {
+func (res *Resolver) cacheDir(bucket string, p *Location, moves Moves, settled uint64) {
 	if at, _, ok := res.splitKey(bucket, p.Key); ok && p.Via.Epoch == settled {
-		res.dirs.Add(at.clone(), cachedDir{settled, p.Bucket, cloneSteps(p.steps), moved})
+		res.dirs.Add(at.clone(), cachedDir{settled, p.Bucket, cloneSteps(p.steps), moves})
 	}
 }
 
@@ -115,11 +115,11 @@ func (res *Resolver) findInCachedDir(ctx context.Context, bucket, key string, w 
 	}
 	if w != WantName {
 		if f, ok := res.findInLocalReplica(ctx, req.Dir, name, w, req.Limits); ok {
-			return Found{Inode: f.Inode.ID, file: f, moved: cached.moved}, true
+			return Found{Inode: f.Inode.ID, file: f, moves: cached.moves}, true
 		}
 	}
 	resp := res.findInPartition(ctx, req)
-	return Found{Inode: resp.Inode, file: resp.File, moved: cached.moved}, resp.Certain
+	return Found{Inode: resp.Inode, file: resp.File, moves: cached.moves}, resp.Certain
 }
 
 // findInLocalReplica reads a file that is in the partition of its name, usually from memory.

@@ -25,7 +25,7 @@ const (
 type Found struct {
 	Inode object.InodeID
 	file  namespace.File // file.Inode is nil if it was not read
-	moved int64          // see lastMove
+	moves Moves
 }
 
 // Find resolves a key to a file, or a key that ends in "/" to a directory.
@@ -56,7 +56,7 @@ func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (foun
 			return err // the path has no directory that could have moved
 		}
 		if err == nil && w != WantName {
-			found.moved, err = res.lastMove(ctx, &p)
+			found.moves, err = res.movesAbove(ctx, &p)
 		}
 		if moved := res.recheckAfterRead(ctx, &p, settled); moved != nil {
 			return moved
@@ -64,10 +64,10 @@ func (res *Resolver) Find(ctx context.Context, bucket, key string, w want) (foun
 		return err
 	})
 	if err == nil && w != WantName {
-		res.cacheDir(bucket, &p, found.moved, settled)
+		res.cacheDir(bucket, &p, found.moves, settled)
 	} else if object.IsKind(err, object.KindNotFound) && p.Found() && settled != 0 {
-		if moved, err := res.lastMove(ctx, &p); err == nil {
-			res.cacheDir(bucket, &p, moved, settled)
+		if moves, err := res.movesAbove(ctx, &p); err == nil {
+			res.cacheDir(bucket, &p, moves, settled)
 		}
 	}
 	return found, err
@@ -132,7 +132,7 @@ func (res *Resolver) OpenObject(ctx context.Context, bucket, key string) (r *con
 			return types.ErrNoObject()
 		}
 		if err == nil {
-			AdvanceModified(r.Inode(), found.moved)
+			res.ApplyMoves(r.Inode(), found.moves)
 		}
 		return err
 	})
@@ -218,7 +218,7 @@ func (res *Resolver) StatKey(ctx context.Context, bucket, key string) (rec *obje
 			return types.ErrNoObject()
 		}
 		if err == nil {
-			AdvanceModified(rec, found.moved)
+			res.ApplyMoves(rec, found.moves)
 		}
 		return err
 	})

@@ -2,6 +2,7 @@ package paths
 
 import (
 	"context"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -17,6 +18,23 @@ type moveTime struct {
 	at      int64
 }
 
+// Moves has the two latest times at which directories of a path were renamed; 0 stands for none.
+type Moves struct{ last, previous int64 }
+
+// Last returns the latest.
+func (m Moves) Last() int64 { return m.last }
+
+// With returns the Moves of a path with a further directory, which was last renamed at a time.
+func (m Moves) With(at int64) Moves {
+	if at > m.last {
+		return Moves{at, m.last}
+	}
+	if at < m.last {
+		m.previous = max(m.previous, at)
+	}
+	return m
+}
+
 // firstLocalEpoch is the rename epoch of a cluster that has made no rename under the record.
 const firstLocalEpoch = namespace.LocalEpoch + 2
 
@@ -29,23 +47,43 @@ func (res *Resolver) cachedMoveTime(epoch uint64, s step) (at int64, ok bool) {
 	return t.at, ok && t.renamed == s.Renamed
 }
 
-// lastMove returns when an ancestor of p was last renamed, or 0.
-func (res *Resolver) lastMove(ctx context.Context, p *Location) (last int64, err error) {
+// movesAbove returns when the ancestors of p were last renamed.
+func (res *Resolver) movesAbove(ctx context.Context, p *Location) (moves Moves, err error) {
 	for _, s := range p.steps {
 		at, ok := res.cachedMoveTime(p.Via.Epoch, s)
 		if !ok {
 			i, err := res.Coord.GetAttr(ctx, s.Inode)
 			if object.IsKind(err, object.KindStale) {
-				return 0, txn.Again(err)
+				return Moves{}, txn.Again(err)
 			} else if err != nil {
-				return 0, err
+				return Moves{}, err
 			}
 			at = i.Moved
 			res.moveTimes.set(p.Via.Epoch, s.Inode, moveTime{s.Renamed, at})
 		}
-		last = max(last, at)
+		moves = moves.With(at)
 	}
-	return last, nil
+	return moves, nil
+}
+
+// maxMoveAhead is how far the stamp of a rename may be ahead of a node's date, if both are right.
+const maxMoveAhead = 10 * time.Minute
+
+// ApplyMoves is AdvanceModified for a live bucket. A directory that was renamed under a wrong date has a
+// stamp in the future. Until that date comes, it would misdate even the files that are written later, so
+// that sync tools skip their changes. So only lifecycle rules count from such a stamp.
+func (res *Resolver) ApplyMoves(i *object.Inode, m Moves) {
+	if m.last == 0 {
+		return
+	}
+	horizon, modified := res.Cluster.Now().Add(maxMoveAhead).UnixNano(), i.Modified
+	AdvanceModified(i, m.last)
+	if m.last > horizon {
+		i.Modified = modified
+		if m.previous <= horizon {
+			AdvanceModified(i, m.previous)
+		}
+	}
 }
 
 // AdvanceModified raises Last-Modified in the caller's copy of an inode to a rename time. A file

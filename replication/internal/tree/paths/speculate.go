@@ -44,7 +44,7 @@ func (res *Resolver) findSpeculatively(ctx context.Context, bucket, key string, 
 	if !ok || p.IsDir || w == WantName {
 		return Found{}, false
 	}
-	moved, ok := res.cachedLastMove(&p)
+	moves, ok := res.cachedMovesAbove(&p)
 	local := s.Machine(p.Dir.Partition())
 	if !ok || local == nil {
 		return Found{}, false
@@ -65,8 +65,8 @@ func (res *Resolver) findSpeculatively(ctx context.Context, bucket, key string, 
 		return Found{}, false
 	}
 	guard()
-	res.cacheDir(bucket, &p, moved, settled)
-	return Found{Inode: f.Inode.ID, file: f, moved: moved}, true
+	res.cacheDir(bucket, &p, moves, settled)
+	return Found{Inode: f.Inode.ID, file: f, moves: moves}, true
 }
 
 // fileUnchanged reports whether p has named the same state of a file since it was read. Every change
@@ -115,16 +115,16 @@ func (p *Location) walksThrough(id object.PartitionID) bool {
 	return id == object.Control
 }
 
-// cachedLastMove is lastMove if that needs no read.
-func (res *Resolver) cachedLastMove(p *Location) (last int64, ok bool) {
+// cachedMovesAbove is movesAbove if that needs no read.
+func (res *Resolver) cachedMovesAbove(p *Location) (moves Moves, ok bool) {
 	for _, s := range p.steps {
 		at, ok := res.cachedMoveTime(p.Via.Epoch, s)
 		if !ok {
-			return 0, false
+			return Moves{}, false
 		}
-		last = max(last, at)
+		moves = moves.With(at)
 	}
-	return last, true
+	return moves, true
 }
 
 // localFile reads the file at p from a replica as it is. It reports false if there is none, if the
