@@ -3,6 +3,8 @@ package auth
 import (
 	"bytes"
 	"crypto/tls"
+	"crypto/x509"
+	"fmt"
 	"log/slog"
 	"os"
 	"sync"
@@ -28,6 +30,8 @@ type Certificate struct {
 	seen   [3]stamp
 	expiry api.CertificateExpiry // of pair
 	warned time.Time
+	// refusal says why the files were last refused. They are read again and again, and it is logged once.
+	refusal string
 }
 
 // stamp tells one content of a file from the next.
@@ -56,7 +60,8 @@ func (c *Certificate) Config() *tls.Config {
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.current(time.Now()), nil }}
 }
 
-// current is the newest pair that could be read. While one file is new and the other old, the pair from before stays.
+// current returns the newest pair that could be read. The previous one stays while one file is new and
+// the other old, and while it is valid and the new one is not.
 func (c *Certificate) current(now time.Time) *tls.Certificate {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,7 +70,7 @@ func (c *Certificate) current(now time.Time) *tls.Certificate {
 	}
 	c.looked = now
 	if seen := c.stamps(); seen != c.seen {
-		c.read(seen)
+		c.read(seen, now)
 	}
 	c.warnOfExpiry(now)
 	return c.pair
@@ -75,23 +80,40 @@ func (c *Certificate) current(now time.Time) *tls.Certificate {
 func (c *Certificate) Reload() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.read(c.stamps())
+	c.refusal = ""
+	c.read(c.stamps(), time.Now())
 }
 
 // read takes up the files, which have these stamps. The caller holds mu.
-func (c *Certificate) read(seen [3]stamp) {
+func (c *Certificate) read(seen [3]stamp, now time.Time) {
 	if seen[0].stream || seen[1].stream {
 		return
 	}
 	pair, err := textfile.KeyPair(c.cert, c.key)
+	if err == nil && checkDates(c.pair, now) == nil {
+		err = checkDates(&pair, now)
+	}
 	if err != nil {
-		c.log.Warn("the changed TLS certificate cannot be used yet; keeping the previous one", "cert", c.cert, "error", err)
+		if err.Error() != c.refusal {
+			c.log.Warn("the changed TLS certificate cannot be used yet; keeping the previous one", "cert", c.cert, "error", err)
+		}
+		c.refusal = err.Error()
 		return
 	}
+	c.refusal = ""
 	if !bytes.Equal(pair.Certificate[0], c.pair.Certificate[0]) {
 		c.log.Info("the TLS certificate has changed", "cert", c.cert)
 	}
 	c.pair, c.seen, c.expiry, c.warned = &pair, seen, c.expiryOf(&pair), time.Time{}
+}
+
+// checkDates returns why clients refuse a certificate at a time, if its dates are the reason.
+func checkDates(pair *tls.Certificate, now time.Time) error {
+	leaf, err := x509.ParseCertificate(pair.Certificate[0])
+	if err == nil && (now.Before(leaf.NotBefore) || now.After(leaf.NotAfter)) {
+		return fmt.Errorf("it is valid only from %s to %s", leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
+	}
+	return err
 }
 
 func (c *Certificate) stamps() (s [3]stamp) {

@@ -19,11 +19,16 @@ import (
 // writePair writes a certificate with a serial number and its key.
 func writePair(t *testing.T, cert, key string, serial int64) {
 	t.Helper()
+	writeDatedPair(t, cert, key, serial, time.Time{}, time.Now().Add(time.Hour))
+}
+
+func writeDatedPair(t *testing.T, cert, key string, serial int64, from, to time.Time) {
+	t.Helper()
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &x509.Certificate{SerialNumber: big.NewInt(serial), NotAfter: time.Now().Add(time.Hour)}
+	c := &x509.Certificate{SerialNumber: big.NewInt(serial), NotBefore: from, NotAfter: to}
 	der, err := x509.CreateCertificate(rand.Reader, c, c, k.Public(), k)
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +48,8 @@ func writePair(t *testing.T, cert, key string, serial int64) {
 	}
 }
 
-// TestCertificateIsRenewed: new files are taken into use, half a renewal is not.
+// TestCertificateIsRenewed: new files are taken into use, but neither half a renewal nor a
+// certificate outside its dates.
 func TestCertificateIsRenewed(t *testing.T) {
 	dir := t.TempDir()
 	cert, key := filepath.Join(dir, "crt"), filepath.Join(dir, "key")
@@ -70,4 +76,11 @@ func TestCertificateIsRenewed(t *testing.T) {
 		t.Fatal(err)
 	}
 	serial(2)
+
+	writeDatedPair(t, cert, key, 3, time.Time{}, now.Add(-time.Minute))
+	serial(2)
+	writeDatedPair(t, cert, key, 4, now.Add(time.Minute), now.Add(time.Hour))
+	serial(2)
+	now = now.Add(time.Minute)
+	serial(4)
 }
