@@ -131,6 +131,17 @@ func TestBadLogSettingNamesItsLine(t *testing.T) {
 	}
 }
 
+func TestBadNodeSettingNamesItsLine(t *testing.T) {
+	t.Parallel()
+	for name, value := range map[string]string{"compression": "gzip", "rf": "-1", "weight": "0", "partitions": "0", "chunk-size": "1K", "join": "host"} {
+		root := newRoot(streams{out: io.Discard, err: io.Discard}, envOf(nil))
+		root.SetArgs([]string{"server", "--config", write(t, "c.yaml", "id: a\n"+name+": "+value)})
+		if err, want := root.Execute(), "c.yaml: line 2: "+name; err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v; want in it: %s", err, want)
+		}
+	}
+}
+
 func FuzzConfigFile(f *testing.F) {
 	for _, s := range []string{"", "---", "id: &a [*a]", "a: b\n? [c]\n: d", `id = ["a", 1]`, "a.b = 1", `{"id": [null, 1]}`, "[", "null"} {
 		f.Add([]byte(s))

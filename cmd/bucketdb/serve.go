@@ -18,6 +18,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/skshohagmiah/bucketdb"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
@@ -99,7 +100,7 @@ SIGHUP reloads the certificate and the root credentials.
 			if err := s.readRoot(a.env); err != nil {
 				return err
 			}
-			cfg, err := s.config(logger)
+			cfg, err := s.config(c.Flags(), logger)
 			if err != nil {
 				return err
 			}
@@ -150,21 +151,21 @@ SIGHUP reloads the certificate and the root credentials.
 }
 
 // config is the library's configuration that the flags describe.
-func (s *serverFlags) config(logger *slog.Logger) (*bucketdb.Config, error) {
+func (s *serverFlags) config(flags *pflag.FlagSet, logger *slog.Logger) (*bucketdb.Config, error) {
 	if s.bootstrap && len(s.join) > 0 {
 		return nil, cli.Usagef("-bootstrap starts a new cluster and -join joins one: give one of them")
 	}
 	if s.weight < 1 {
-		return nil, cli.Usagef("-weight is %d; give 1 or more (to empty a node, use 'bucketdb cluster drain')", s.weight)
+		return nil, cli.Usagef("%s is %d; give 1 or more (to empty a node, use 'bucketdb cluster drain')", originOf(flags.Lookup("weight")), s.weight)
 	}
 	if len(s.storage) == 0 {
-		return nil, cli.Usagef("-storage is empty; give at least one directory")
+		return nil, cli.Usagef("%s is empty; give at least one directory", originOf(flags.Lookup("storage")))
 	}
 	// The library takes a zero for its default; a flag that was given one is a mistake.
 	for flag, zero := range map[string]bool{"storage": s.storage[0] == "", "metadata": s.metadata == "", "compression": s.compression == "",
 		"partitions": s.partitions == 0, "chunk-size": s.chunkSize == 0, "max-object-size": s.maxObject == 0} {
 		if zero {
-			return nil, cli.Usagef("--%s is empty or 0; give a value, or omit it for the default", flag)
+			return nil, cli.Usagef("%s is empty or 0; give a value, or omit it for the default", originOf(flags.Lookup(flag)))
 		}
 	}
 	cfg := &bucketdb.Config{
@@ -185,9 +186,25 @@ func (s *serverFlags) config(logger *slog.Logger) (*bucketdb.Config, error) {
 		cfg.MetadataReserve = -1 // none; 0 is the default there
 	}
 	if err := cfg.Validate(); err != nil {
-		return nil, cli.Usage(err)
+		return nil, cli.Usage(withOrigin(err, flags))
 	}
 	return cfg, nil
+}
+
+// configFlags has the flags of the fields with which the errors of bucketdb.Config.Validate begin.
+var configFlags = map[string]string{
+	"ChunkSize": "chunk-size", "MaxObjectSize": "max-object-size", "Partitions": "partitions", "CompressionType": "compression",
+	"Cluster.HTTPAddr": "http", "Cluster.Join": "join", "Cluster.NodeID": "id", "Cluster.Weight": "weight", "Cluster.Zone": "zone",
+	"Cluster.ReplicationFactor": "rf",
+}
+
+// withOrigin adds to such an error where its value was set.
+func withOrigin(err error, flags *pflag.FlagSet) error {
+	field, _, _ := strings.Cut(err.Error(), " is ")
+	if flag, ok := configFlags[field]; ok {
+		return fmt.Errorf("%s: %w", originOf(flags.Lookup(flag)), err)
+	}
+	return err
 }
 
 // serve runs the node until ctx ends. The listener comes first: a port that is

@@ -61,7 +61,7 @@ func TestMetadataReserve(t *testing.T) {
 		if err := s.reserve.Set(c.Flags().Lookup("metadata-reserve").Value.String()); err != nil {
 			t.Fatal(err)
 		}
-		cfg, err := s.config(nil)
+		cfg, err := s.config(c.Flags(), nil)
 		if err != nil || cfg.MetadataReserve != want {
 			t.Errorf("%q is %+v, %v; want %d", text, cfg, err, want)
 		}

@@ -35,6 +35,9 @@ func CheckYAMLSpaces(text []byte) error {
 // TrimOddSpaces removes no-break spaces and the like from both ends of a value, with the spaces beside them.
 func TrimOddSpaces(value string) string { return outerSpace.ReplaceAllString(value, "") }
 
+// IsOddSpace reports whether a character is one that TrimOddSpaces removes, other than a space.
+func IsOddSpace(r rune) bool { return outerSpace.MatchString(string(r)) }
+
 // CheckUTF8 names the first line that is in another encoding.
 func CheckUTF8(text []byte) error {
 	for i, line := range lineEnd.Split(string(text), -1) {

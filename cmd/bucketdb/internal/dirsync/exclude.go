@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"path"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/bmatcuk/doublestar/v4"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/internal/textfile"
 )
 
 // Exclusions is the flag --exclude. It is not a list flag, whose items would be split at spaces.
@@ -69,11 +71,12 @@ func (x *Exclusions) AddFile(name, text string) (err error) {
 	return nil
 }
 
-// trimBlanks removes trailing spaces and tabs, except one that a backslash quotes.
+// trimBlanks removes trailing spaces of any kind and tabs, except one that a backslash quotes.
 func trimBlanks(pattern string) string {
-	trimmed := strings.TrimRight(pattern, " \t")
+	trimmed := strings.TrimRightFunc(pattern, func(r rune) bool { return r == ' ' || r == '\t' || textfile.IsOddSpace(r) })
 	if backslashes := len(trimmed) - len(strings.TrimRight(trimmed, `\`)); backslashes%2 == 1 && trimmed != pattern {
-		return pattern[:len(trimmed)+1]
+		_, size := utf8.DecodeRuneInString(pattern[len(trimmed):])
+		return pattern[:len(trimmed)+size]
 	}
 	return trimmed
 }

@@ -9,10 +9,11 @@ import (
 func TestExcludeFileIgnoresLineEndsAndTrailingBlanks(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string][]string{
-		"*.tmp  \nbuild/\t\n": {"*.tmp", "build/"},
-		"a\r# b\r- c \r":      {"a", "c"},
-		"a \r\nb\r\n":         {"a", "b"},
-		"a\\  \nb\\\\ \n":     {`a\ `, `b\\`},
+		"*.db\u00a0 \na\\\u00a0\u200b\n": {"*.db", "a\\\u00a0"},
+		"*.tmp  \nbuild/\t\n":            {"*.tmp", "build/"},
+		"a\r# b\r- c \r":                 {"a", "c"},
+		"a \r\nb\r\n":                    {"a", "b"},
+		"a\\  \nb\\\\ \n":                {`a\ `, `b\\`},
 	} {
 		var got Exclusions
 		if err := got.AddFile("rules", text); err != nil || !slices.Equal(got, want) {
