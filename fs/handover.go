@@ -47,12 +47,17 @@ type pinnedBackend interface {
 }
 
 // pinCluster keeps all workers of a mount with one cluster. The origin has only the ID with which a worker
-// began, and nodes that a recovery has given up still respond under that. So the journal has the last word.
+// began, and nodes that a recovery has given up still respond under that. So the journal overrides
+// every ID that it knows. Another one is newer than the record, which a worker of 0.4.0 does not update.
 func pinCluster(b pinnedBackend, root *object.Inode, j *journal.Journal) {
 	var record journal.Record
 	for r, v := range journal.Inherited[journal.Cluster](j) {
 		record = r
-		b.ExpectCluster(v.ID, v.Former...)
+		if id := b.ClusterID(); id == "" || id == v.ID || slices.Contains(v.Former, id) {
+			b.ExpectCluster(v.ID, v.Former...)
+		} else {
+			b.ExpectCluster(id, append(v.Former, v.ID)...)
+		}
 	}
 	b.SetLandmark(root)
 	b.OnClusterChange(func(id string, former []string) { j.Put(&record, &journal.Cluster{ID: id, Former: former}) })
