@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -34,6 +35,8 @@ type Server struct {
 	mark       *os.File         // of procfs.MarkServing; may be nil
 	replayer   *notify.Replayer // nil without Options.Notify
 	loss       error            // if not nil, why the mount fails every call
+
+	patient atomic.Bool // the last flush outlasts an outage; see AwaitStored
 
 	ending sync.Mutex    // held during an attempt to unmount or retire, and during the last flush
 	done   chan struct{} // closed when the mount is gone and everything is flushed
@@ -174,6 +177,9 @@ func (s *Server) serve() {
 	if s.isDone() { // it has retired
 		return
 	}
+	if s.patient.Load() {
+		s.fs.client.DeliverAll()
+	}
 	s.err = s.fs.client.SyncAll(context.Background())
 	s.fs.client.Stop()
 	s.fs.kernel.Stop()
@@ -209,9 +215,11 @@ func (s *Server) Sync(ctx context.Context) error {
 }
 
 // AwaitStored returns once the cluster has stored or refused everything written so far, or the mount is
-// gone. Unlike Sync and Unmount it outlasts an outage. It leaves the report of a refusal to those.
+// gone. Unlike Sync and Unmount it outlasts an outage. It leaves the report of a refusal to those. The end
+// of the mount then waits in the same way, for what programs write until the unmount.
 func (s *Server) AwaitStored() {
 	if s.loss == nil {
+		s.patient.Store(true)
 		s.fs.client.DeliverAll()
 	}
 }

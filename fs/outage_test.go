@@ -64,6 +64,32 @@ func TestSubdirectoryStatTimesOut(t *testing.T) {
 	}
 }
 
+// A program can write between AwaitStored and the unmount.
+func TestLastFlushOutlastsAnOutageAfterAwaitStored(t *testing.T) {
+	dir, cluster, s := mount(t, func(o *fs.Options) { o.OpTimeout = 5 * time.Second })
+	s.AwaitStored()
+	var attempts atomic.Int64
+	cluster.SetBefore(func(_ context.Context, op string) error {
+		if op == "write" && attempts.Add(1) <= 10 { // more than fit into that timeout
+			return &object.Error{Kind: object.KindUnavailable}
+		}
+		return nil
+	})
+	if err := os.WriteFile(dir+"/f", []byte("text"), 0o644); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("the close returns %v", err)
+	}
+	var err error
+	eventually(t, "the unmount", func() bool {
+		err = s.Unmount()
+		return !object.IsKind(err, object.KindBusy)
+	})
+	ok(t, err)
+	n, err := cluster.Lookup(t.Context(), root(t, cluster), "f")
+	if ok(t, err); n.Size != 4 {
+		t.Errorf("the file has %d bytes", n.Size)
+	}
+}
+
 // strictStatFS refuses unknown inodes in StatFS, as a cluster does.
 type strictStatFS struct{ testCluster }
 

@@ -215,7 +215,7 @@ func (w *Writer) republish(ctx context.Context, v journal.Publication, p api.Pub
 	begun := p.Attr.Mtime != nil && *p.Attr.Mtime == n.Mtime && (!v.ChosenMtime || time.Since(w.began) < NextMountWait)
 	untouched := begun || fl != nil && fl.View().Version == n.Version
 	if !untouched && !p.Discard {
-		return object.Errorf(object.KindConflict, "another client has written the file since")
+		return object.Errorf(object.KindConflict, "another client has written the file since, or may have")
 	}
 	_, err = w.Pipeline.Backend.Publish(ctx, v.File, p)
 	return err
