@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/http"
 	"os"
+	"regexp"
 	"runtime/debug"
 	"strings"
 	"syscall"
@@ -268,7 +269,8 @@ func TestRevertedFileOutlastsHandovers(t *testing.T) {
 	i.refusesContent.Store(true)
 	_, err := m.run(`exec sh -c 'echo new' 1<>%s`, path) // the close at its exit has no result
 	check(t, err)
-	soon(t, "the log to name the file", func() bool { return strings.Contains(m.Log(math.MaxInt), "path="+path) })
+	loss := regexp.MustCompile(`has lost accepted changes.* path=` + regexp.QuoteMeta(path))
+	soon(t, "the log to name the file", func() bool { return loss.MatchString(m.Log(math.MaxInt)) })
 	i.refusesContent.Store(false)
 	goBack := func() error { return errorOf(m.run("%s mount --upgrade %s", old, m.Dir)) }
 	for _, step := range []func(){m.upgrade, m.crash, func() { wantFailure(t, "the way back", goBack(), "cannot take over") }} {

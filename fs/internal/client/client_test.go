@@ -43,6 +43,7 @@ func (s *stub) GetAttr(_ context.Context, ino object.InodeID) (*object.Inode, er
 type noCache struct{ Frontend }
 
 func (noCache) InvalidateInode(object.InodeID, bool, uint64) {}
+func (noCache) NamesOf(object.InodeID) []object.Spot         { return nil }
 
 // newClient returns a client that runs no background work.
 func newClient(t *testing.T, b cluster.Backend, change ...func(*Options)) *Client {
