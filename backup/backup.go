@@ -24,6 +24,8 @@ type Options struct {
 	// The objects' S3 ACLs then take effect once it is applied, and the restore does not report the
 	// lifecycle rules that it omits.
 	Configures bool
+	// Private has a restore omit what the bucket's policy allows everyone.
+	Private bool
 }
 
 // Report is the result of a backup, a restore or a check.

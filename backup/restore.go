@@ -305,7 +305,7 @@ func (t *restoring) finishDir(ctx context.Context, id object.InodeID, e *Entry) 
 	n := *e.Node.Inode
 	if e.Path == "" {
 		n.Meta = nil // it says who owns the bucket
-		n.Xattrs = t.withoutDeletingSettings(n.Xattrs)
+		n.Xattrs = t.withoutPublicAccess(t.withoutDeletingSettings(n.Xattrs))
 	}
 	if err := t.dress(ctx, id, &n); err != nil || !n.Implicit {
 		return err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 )
 
 // settingsAt returns the settings of a saved bucket that a restore must write at a stage.
@@ -30,6 +31,19 @@ func (t *restoring) withoutDeletingSettings(xattrs map[string][]byte) map[string
 		if !t.o.Configures {
 			t.note("", "its "+about.Title+", which could delete the restored objects: set them again if you want them")
 		}
+	}
+	return xattrs
+}
+
+// withoutPublicAccess changes the attributes of a bucket's root as Options.Private asks.
+func (t *restoring) withoutPublicAccess(xattrs map[string][]byte) map[string][]byte {
+	if !t.o.Private {
+		return xattrs
+	}
+	if rest := bucketsettings.WithoutEveryone(string(xattrs[policy.Attribute])); rest != "" {
+		xattrs[policy.Attribute] = []byte(rest)
+	} else {
+		delete(xattrs, policy.Attribute)
 	}
 	return xattrs
 }

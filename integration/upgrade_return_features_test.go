@@ -72,6 +72,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "unfinished-data", write: writeUnfinishedData, verify: verifyUnfinishedData},
 		{name: "user-limits", write: writeUserLimits, verify: verifyUserLimits, tryEarly: setUserLimits, needs: formats.UserLimits},
 		{name: "site", write: writeSite, verify: verifySite, tryEarly: acceptSite, needs: formats.Sites},
+		{name: "disabled-user", write: writeDisabledUser, verify: verifyDisabledUser, tryEarly: disableUser, needs: formats.Standby},
 		{name: "version-acls", write: writeVersionACLs, verify: verifyVersionACLs},
 		{name: "paused-job", write: writePausedJob, verify: verifyPausedJob},
 	}
@@ -234,5 +235,18 @@ func writeSite(t *testing.T, f recordFixture) { check(t, acceptSite(t, f)) }
 func verifySite(t *testing.T, f recordFixture) {
 	if site, err := f.rest.Site(t.Context()); err != nil || site.Inbound == nil || site.Inbound.Terms.Buckets != 7 {
 		t.Errorf("the site is %+v: %v", site, err)
+	}
+}
+
+func disableUser(t *testing.T, f recordFixture) error {
+	check(t, f.rest.AddUser(t.Context(), f.bucket))
+	return f.rest.ChangeUser(t.Context(), f.bucket, api.UserChange{Disabled: new(true)})
+}
+
+func writeDisabledUser(t *testing.T, f recordFixture) { check(t, disableUser(t, f)) }
+
+func verifyDisabledUser(t *testing.T, f recordFixture) {
+	if list, err := f.rest.Users(t.Context()); !slices.ContainsFunc(list.Users, func(u api.User) bool { return u.Name == f.bucket && u.Disabled }) {
+		t.Errorf("the users are %+v: %v", list, err)
 	}
 }

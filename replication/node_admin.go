@@ -149,13 +149,37 @@ func (n *Node) AddUser(ctx context.Context, name string) error {
 
 // RemoveUser removes a user with all keys and grants.
 func (n *Node) RemoveUser(ctx context.Context, name string) error {
-	return n.users.RemoveUser(ctx, mutationOf(ctx), name)
+	return n.users.RemoveUser(ctx, mutationOf(ctx), name, false)
+}
+
+// DropUser is RemoveUser without remembering the removal, so that the user's keys can be added again.
+func (n *Node) DropUser(ctx context.Context, name string) error {
+	return n.users.RemoveUser(ctx, mutationOf(ctx), name, true)
+}
+
+// ChangeUser renames, disables or enables a user.
+func (n *Node) ChangeUser(ctx context.Context, c control.ChangeUser) error {
+	if err := n.mirrors.FollowRename(ctx, c.Name, c.NewName); err != nil {
+		return err
+	}
+	return n.users.ChangeUser(ctx, mutationOf(ctx), c)
+}
+
+// RememberRemovals adds the access keys that another cluster has removed to those that this one refuses
+// to add.
+func (n *Node) RememberRemovals(ctx context.Context, list []control.Removal) error {
+	return n.users.Remember(ctx, mutationOf(ctx), list)
 }
 
 // AddKey gives a user an access key, and in the same step removes the key instead, unless that is
-// "".
+// "". It refuses a key that was removed, with KindConflict.
 func (n *Node) AddKey(ctx context.Context, user, id, secret, instead string) error {
-	return n.users.AddKey(ctx, mutationOf(ctx), user, id, secret, instead)
+	return n.users.AddKey(ctx, mutationOf(ctx), user, id, secret, instead, false)
+}
+
+// ReviveKey is AddKey for a key that may have been removed.
+func (n *Node) ReviveKey(ctx context.Context, user, id, secret, instead string) error {
+	return n.users.AddKey(ctx, mutationOf(ctx), user, id, secret, instead, true)
 }
 
 // ChangeSignIn changes an identity provider, or revokes a user's sessions. With a zero change it
@@ -166,7 +190,12 @@ func (n *Node) ChangeSignIn(ctx context.Context, c control.SignIn) error {
 
 // RemoveKey removes an access key of a user.
 func (n *Node) RemoveKey(ctx context.Context, user, id string) error {
-	return n.users.RemoveKey(ctx, mutationOf(ctx), user, id)
+	return n.users.RemoveKey(ctx, mutationOf(ctx), user, id, false)
+}
+
+// DropKey is RemoveKey without remembering the removal.
+func (n *Node) DropKey(ctx context.Context, user, id string) error {
+	return n.users.RemoveKey(ctx, mutationOf(ctx), user, id, true)
 }
 
 // Grant gives a user a role in a bucket, or with object.RootInode in all buckets.

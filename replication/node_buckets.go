@@ -1,9 +1,11 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -51,10 +53,47 @@ func (n *Node) SetQuota(ctx context.Context, bucket string, q Quota) (Bucket, er
 		return Bucket{}, object.WithOp(err, "set quota", bucket, "")
 	}
 	b, err := n.buckets.SetQuota(ctx, mutationOf(ctx), bucket, q)
+	if err == nil {
+		err = n.mirrors.AdoptQuota(ctx, b, q)
+	}
 	if err == nil { // otherwise the sweeper does it
 		n.background.LogFailure("recalling the shares of a quota", n.quota.RecallFromNodes(ctx, b.Root))
 	}
 	return b, err
+}
+
+// QuotaInForce returns a bucket's quota or, while its site stands by, the terms that lie over that.
+func (n *Node) QuotaInForce(ctx context.Context, b Bucket) (Quota, error) {
+	return n.snapshots.QuotaInForce(ctx, b.Root)
+}
+
+// CheckSettings returns why a bucket, which need not exist yet, cannot get the settings that are not nil.
+// It changes nothing.
+func (n *Node) CheckSettings(ctx context.Context, bucket string, s PlannedSettings) error {
+	errs := []error{paths.CheckBucketName(bucket)}
+	if s.Scheme != nil {
+		errs = append(errs, n.buckets.CheckScheme(ctx, *s.Scheme))
+	}
+	if s.Encryption != nil && *s.Encryption {
+		errs = append(errs, n.buckets.CheckEncryption(ctx))
+	} else if s.Encryption != nil {
+		errs = append(errs, n.mirrors.CheckEncryptionOff(ctx, bucket))
+	}
+	if s.Quota != nil {
+		errs = append(errs, n.mirrors.CheckQuota(ctx, bucket, *s.Quota))
+	}
+	if s.ObjectLock {
+		errs = append(errs, n.mirrors.CheckObjectLock(ctx, bucket))
+	}
+	return cmp.Or(errs...)
+}
+
+// PlannedSettings are those settings of a bucket whose validity depends on the cluster.
+type PlannedSettings struct {
+	Scheme     *object.Scheme
+	Encryption *bool
+	Quota      *Quota
+	ObjectLock bool
 }
 
 // WithQuotaClient names the grants that the mutations made with ctx spend, and that Reserve sets.

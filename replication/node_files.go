@@ -74,6 +74,11 @@ func (n *Node) ChangedDir(ctx context.Context, dir object.InodeID, names ...stri
 
 // SetAttr changes attributes and the size in one step.
 func (n *Node) SetAttr(ctx context.Context, ino object.InodeID, a SetAttr) (*object.Inode, error) {
+	if n.IsReadOnly(ino) {
+		if i, err := n.mirrors.SetOwner(ctx, mutationOf(ctx).In(ino), ino, a); i != nil || err != nil {
+			return i, err
+		}
+	}
 	i, err := n.files.SetAttr(ctx, mutationOf(ctx).In(ino), ino, a)
 	if whole, readErr := n.paths.WithFragments(ctx, i, err); readErr == nil { // the change stands anyway
 		return whole, nil
@@ -128,11 +133,17 @@ func (n *Node) Rmdir(ctx context.Context, dir object.InodeID, name string) error
 
 // SetXattr sets an extended attribute. create and replace are as in setxattr(2).
 func (n *Node) SetXattr(ctx context.Context, ino object.InodeID, name string, value []byte, create, replace bool) error {
+	if err := n.mirrors.PrepareSetting(ctx, ino, name, value); err != nil {
+		return err
+	}
 	return n.files.SetXattr(ctx, mutationOf(ctx).In(ino), ino, name, value, create, replace)
 }
 
 // RemoveXattr removes an extended attribute.
 func (n *Node) RemoveXattr(ctx context.Context, ino object.InodeID, name string) error {
+	if err := n.mirrors.PrepareSetting(ctx, ino, name, nil); err != nil {
+		return err
+	}
 	return n.files.RemoveXattr(ctx, mutationOf(ctx).In(ino), ino, name)
 }
 

@@ -14,6 +14,9 @@ func (n *Node) ChangeSite(ctx context.Context, change api.SiteChange) error {
 	return n.mirrors.ChangeSite(ctx, mutationOf(ctx), change)
 }
 
+// OtherSite asks the target of the mirror of all buckets for its state.
+func (n *Node) OtherSite(ctx context.Context) (api.OtherSite, error) { return n.mirrors.OtherSite(ctx) }
+
 // IsAcceptedSite reports whether a user is that of the site whose buckets the cluster accepts, and a bucket,
 // unless it is "", has come from there.
 func (n *Node) IsAcceptedSite(ctx context.Context, user, bucket string) (bool, error) {

@@ -105,5 +105,8 @@ func (n *Node) ScheduleFailure(ctx context.Context, bucket string) (*ScheduleFai
 
 // SetSnapshotSchedule sets a bucket's schedule. The zero schedule ends it, and keeps its snapshots.
 func (n *Node) SetSnapshotSchedule(ctx context.Context, bucket string, s SnapshotSchedule) error {
-	return n.snapshots.SetSchedule(ctx, mutationOf(ctx), bucket, s)
+	if err := n.snapshots.SetSchedule(ctx, mutationOf(ctx), bucket, s); err != nil {
+		return err
+	}
+	return n.mirrors.AdoptSchedule(ctx, bucket, s)
 }

@@ -48,7 +48,9 @@ type Status struct {
 	Mirrors []api.Mirror
 	// These are as in api.Cluster.
 	Unmirrored []api.UnmirroredBucket
-	Outbound   *api.SiteOutbound
+	// Budget is that of the accepted site, or nil.
+	Budget   *api.SiteBudget
+	Outbound *api.SiteOutbound
 
 	// The fields below come from the map that this node has adopted, which may be stale. Every node
 	// that is not marked as gone counts as reachable.
@@ -132,6 +134,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	s.FailingSchedules = len(n.snapshots.FailingSchedules())
 	s.Mirrors = n.mirrors.ListLocal(ctx)
 	s.Outbound, s.Unmirrored = n.mirrors.Coverage(ctx)
+	s.Budget = n.mirrors.Budget(ctx)
 	s.Upgrade = n.upgrade.LocalState(ctx)
 	n.clusterStatus(&s)
 	s.Progress.Recount = n.recount.Status()

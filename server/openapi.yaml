@@ -577,6 +577,38 @@ paths:
       responses:
         "200": {description: The sealed configuration, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /cluster/configuration/check:
+    post:
+      tags: [mirrors]
+      operationId: checkConfiguration
+      summary: Validate changes of the configuration, and make none
+      description: >-
+        Requires an administrator. It responds with 400, and a line for each change that the cluster would refuse. It contacts the providers.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ConfigurationCheck"}}}}
+      responses:
+        "204": {description: The cluster would take them}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/configuration/removals:
+    post:
+      tags: [mirrors]
+      operationId: rememberRemovals
+      summary: Remember access keys that another cluster has removed
+      description: >-
+        Requires an administrator, and that an upgrade from 0.4.0 is finished. The cluster then refuses to add these keys. It removes none.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Removals"}}}}
+      responses:
+        "204": {description: Stored}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/site/other:
+    get:
+      tags: [mirrors]
+      operationId: getOtherSite
+      summary: Ask the target of the mirror of all buckets for its state
+      description: >-
+        Requires an administrator.
+      responses:
+        "200": {description: Its state, content: {application/json: {schema: {$ref: "#/components/schemas/OtherSite"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /cluster/site:
     get:
       tags: [mirrors]
@@ -1670,9 +1702,20 @@ paths:
         default: {$ref: "#/components/responses/Problem"}
   /users/{user}:
     parameters: [{$ref: "#/components/parameters/user"}]
+    patch:
+      tags: [users]
+      operationId: changeUser
+      summary: Rename, disable or enable a user
+      description: >-
+        Requires that an upgrade from 0.4.0 is finished. A renamed user keeps its keys, roles and limits, but no bucket and no session.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/UserChange"}}}}
+      responses:
+        "204": {description: Changed}
+        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [users]
       operationId: removeUser
+      parameters: [{name: forget, in: query, allowEmptyValue: true, schema: {type: string}, description: "do not remember the removal, so that the same keys can be added again"}]
       summary: Remove a user with all its keys and grants
       description: The user's buckets are kept, and belong to any later user of that name.
       responses:
@@ -1686,7 +1729,7 @@ paths:
       summary: Add a client-generated access key to a user
       description: >-
         A user has up to 64 keys. With `instead`, the new key replaces an old one atomically. No request returns the secret.
-        Temporary credentials are refused.
+        Temporary credentials are refused, and so is a key that was removed (409), unless `revive` is set.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/NewKey"}}}}
       responses:
         "204": {description: The key works on every node}
@@ -1696,6 +1739,7 @@ paths:
     delete:
       tags: [users]
       operationId: removeKey
+      parameters: [{name: forget, in: query, allowEmptyValue: true, schema: {type: string}, description: "do not remember the removal, so that the same keys can be added again"}]
       summary: Revoke an access key and its tokens
       description: This node refuses it immediately, and all others within a few seconds.
       responses:
@@ -1758,6 +1802,16 @@ paths:
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ProviderSettings"}}}}
       responses:
         "204": {description: The provider is set}
+        default: {$ref: "#/components/responses/Problem"}
+    patch:
+      tags: [users]
+      operationId: renameProvider
+      summary: Rename an identity provider, and so its users
+      description: >-
+        Requires that an upgrade from 0.4.0 is finished. The users keep their limits, but no bucket and no session.
+      requestBody: {required: true, content: {application/json: {schema: {type: object, required: [name], properties: {name: {type: string}}}}}}
+      responses:
+        "204": {description: Renamed}
         default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [users]
@@ -2138,6 +2192,7 @@ components:
         claims: {type: object, additionalProperties: {type: string}, description: a token must have all of them; a value that ends in * is a prefix}
         bucket: {$ref: "#/components/schemas/Name"}
         role: {type: string, enum: [none, read, write, owner]}
+        arrived: {type: boolean, description: "it is the other site's, in a provider that is this site's own"}
     Explanation:
       type: object
       required: [rules, grants]
@@ -2185,6 +2240,7 @@ components:
             properties:
               name: {type: string}
               limits: {$ref: "#/components/schemas/Limits"}
+              disabled: {type: boolean, description: its keys are refused}
               keys:
                 type: array
                 items: {type: object, required: [access_key, created], additionalProperties: false, properties: {access_key: {type: string}, created: {type: string, format: date-time}}}
@@ -2204,6 +2260,50 @@ components:
         access_key: {type: string, description: "3 to 128 of A-Z a-z 0-9 . _ - @ + ="}
         secret_key: {type: string, minLength: 8, maxLength: 128}
         instead: {type: string, description: an access key of the user to revoke in the same step}
+        revive: {type: boolean, description: allow a key that was removed}
+    UserChange:
+      type: object
+      additionalProperties: false
+      properties:
+        name: {type: string}
+        disabled: {type: boolean}
+        travels: {type: boolean, description: "make one of a serving site's own users a user of both sites"}
+    Removals:
+      type: object
+      required: [removals]
+      additionalProperties: false
+      properties:
+        removals:
+          type: array
+          maxItems: 500
+          items:
+            type: object
+            required: [key, user]
+            additionalProperties: false
+            properties:
+              key: {type: string, description: "the first half of the SHA-256 of its ID, a zero byte and its secret, in hexadecimal"}
+              user: {type: string}
+              with_user: {type: boolean, description: the user was removed too}
+    ConfigurationCheck:
+      type: object
+      additionalProperties: false
+      properties:
+        buckets: {type: object, additionalProperties: {type: object}, description: "by name, the fields of a change of a bucket, which need not exist"}
+        providers: {type: object, additionalProperties: {$ref: "#/components/schemas/ProviderSettings"}}
+        access_keys: {type: array, items: {type: string}, description: those that users are to get}
+    OtherSite:
+      type: object
+      additionalProperties: false
+      properties:
+        promoted: {type: boolean}
+        error: {type: string, description: why it could not be asked}
+    SiteBudget:
+      type: object
+      additionalProperties: false
+      properties:
+        bytes: {type: integer, format: int64, description: what the accepted site's live and deleted buckets share}
+        used: {type: integer, format: int64}
+        deleted: {type: integer, format: int64, description: the part that the deleted ones use}
     Problem:
       type: object
       required: [kind, message, hint, request_id]
@@ -2383,6 +2483,8 @@ components:
         of_site: {type: boolean, description: it is a part of the mirror of all buckets}
         origin: {type: string, description: "at such a target, the source's cluster and bucket"}
         source_gone: {type: boolean, description: that bucket was deleted or excluded}
+        source_bucket: {type: string, description: its name at the other site}
+        deleted: {type: boolean, description: "that bucket was deleted, and this one stays until an administrator deletes it"}
         at_source:
           type: object
           additionalProperties: false
@@ -2399,6 +2501,7 @@ components:
         key: {type: string, description: the public half of the configuration key}
         outbound: {$ref: "#/components/schemas/SiteOutbound"}
         stands_by: {type: boolean, description: "the site was demoted, and has not been promoted since"}
+        switched: {type: boolean, description: it has ever been promoted or demoted}
         inbound: {$ref: "#/components/schemas/SiteInbound"}
         configurations: {type: array, items: {$ref: "#/components/schemas/SiteConfiguration"}}
     SiteChange:
@@ -2408,7 +2511,11 @@ components:
         key: {type: string, description: an age recipient}
         mirror: {$ref: "#/components/schemas/SiteMirror"}
         accept: {$ref: "#/components/schemas/SiteTerms"}
-        step: {type: string, enum: [promote, demote, remove]}
+        step: {type: string, enum: [freeze, promote, demote, remove]}
+        names:
+          type: array
+          description: "renames targets in a promotion; one without a name counts as deleted"
+          items: {type: object, required: [root], additionalProperties: false, properties: {root: {type: string}, name: {type: string}}}
         promotion: {$ref: "#/components/schemas/SitePromotion"}
     SiteMirror:
       type: object
@@ -2419,6 +2526,7 @@ components:
         rate: {type: integer, format: int64, description: bytes per second of all buckets together}
         allow_unencrypted: {type: boolean}
         exclude: {type: array, items: {type: string}, description: patterns of bucket names}
+        key: {type: string, description: "an age recipient for which the configuration is sealed, in place of the cluster's key"}
     SiteOutbound:
       type: object
       additionalProperties: false
@@ -2444,6 +2552,7 @@ components:
       properties:
         terms: {$ref: "#/components/schemas/SiteTerms"}
         promoted: {type: boolean, description: the cluster takes no further buckets or configurations}
+        configured: {type: boolean, description: a configuration has arrived since the last acceptance or demotion}
         promotion: {$ref: "#/components/schemas/SitePromotion"}
     SitePromotion:
       type: object
@@ -3067,6 +3176,7 @@ components:
         upgrade: {$ref: "#/components/schemas/Upgrade"}
         mirrors: {type: array, items: {$ref: "#/components/schemas/Mirror"}}
         faults: {type: array, items: {$ref: "#/components/schemas/Fault"}}
+        budget: {$ref: "#/components/schemas/SiteBudget"}
         unmirrored: {type: array, items: {$ref: "#/components/schemas/UnmirroredBucket"}}
         outbound: {$ref: "#/components/schemas/SiteOutbound"}
         quota_evaders: {type: integer, description: "how many users and providers can create buckets without a quota, if some bucket has one"}

@@ -72,7 +72,7 @@ func (s *Server) Attach(node *replication.Node) {
 	f.delegations = delegations.Service{Node: node, IO: s.io, Scope: s.scope, Keys: keys, Records: builder}
 	f.events = events.Service{Node: node, Guard: s.guard, Scope: s.scope, Closing: s.closing}
 	f.cluster = cluster.Service{Node: node, IO: s.io, Closing: s.closing}
-	f.users = users.Service{Node: node, IO: s.io, Guard: s.guard, SignIn: s.signIn}
+	f.users = users.Service{Node: node, IO: s.io, Guard: s.guard, SignIn: s.signIn, CheckBucket: f.buckets.Check}
 	f.login = login.Service{Node: node, IO: s.io, Required: s.opts.RequireAuth, Authority: s.authority, SignIn: s.signIn}
 	f.usage = usage.Service{Node: node, IO: s.io, Guard: s.guard}
 	s.monitor.Registry.MustRegister(&usage.Collector{Node: node})

@@ -71,6 +71,9 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 			if object.IsKind(unsaved, object.KindUnavailable) || ctx.Err() != nil {
 				return cli.AdviseResume(cmp.Or(unsaved, ctx.Err()))
 			}
+			if err := dir.NoteDeletions(ctx, client); err != nil {
+				return cli.AdviseResume(err)
+			}
 			var missing int64
 			all := cli.NewProgress(a.io.err, "", true) // each bucket has its own bar
 			for _, arg := range names {
@@ -146,7 +149,9 @@ case, restore it under another name and copy what you need:
   bucketdb cp -r bd://photos-restored/2024 bd://photos/      no data moves: the copies share it
 
 With --with-configuration, applications then connect with the keys that they had. The rules are
-those of "bucketdb mirror promote '*'": it only shows the differences until you pass --yes.
+those of "bucketdb mirror promote '*'": it only shows the differences until you pass --yes, and
+no user or key that was removed returns without --revive. A bucket that was deleted before the
+last backup is never restored as a public one.
 
 Run the same command again to resume an interrupted restore.`,
 		Args: asUsage(cobra.MinimumNArgs(1)),
@@ -184,7 +189,12 @@ Run the same command again to resume an interrupted restore.`,
 				if as != "" {
 					name = remote.BucketName(as)
 				}
-				n, err := a.restoreBucket(ctx, client, dir, s, name, f, configuration != nil && configuration.described[s])
+				options := backup.Options{Configures: configuration != nil && configuration.described[s], Private: configuration != nil}
+				if deleted, _ := dir.WasDeleted(s); deleted && configuration == nil { // the restore reports a damaged snapshot
+					options.Private = true
+					fmt.Fprintf(a.io.err, deletedNote, cli.Quote(s.Bucket))
+				}
+				n, err := a.restoreBucket(ctx, client, dir, s, name, f, options)
 				if err != nil && (len(chosen) == 1 || endsBuckets(ctx, err)) {
 					return err
 				} else if err != nil {
@@ -226,9 +236,10 @@ func snapshots(dir *backup.Dir, buckets []string, at string) (out []backup.Snaps
 	return out, nil
 }
 
-func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup.Dir, s backup.Snapshot, name string, f transfers, configures bool) (missing int64, err error) {
+func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup.Dir, s backup.Snapshot, name string, f transfers, o backup.Options) (missing int64, err error) {
 	p := cli.NewProgress(a.io.err, name, f.quiet)
-	report, err := dir.Restore(ctx, client, s, name, backup.Options{Jobs: f.jobs, Moved: p.AddUnexpected, Configures: configures})
+	o.Jobs, o.Moved = f.jobs, p.AddUnexpected
+	report, err := dir.Restore(ctx, client, s, name, o)
 	p.Done(err != nil)
 	if object.IsKind(err, object.KindBucketExists) {
 		return 0, cli.Advise(err, "Restore it under another name with --as, then copy what you need: 'bucketdb cp' within the store moves no data.")

@@ -43,12 +43,14 @@ type restoreFlags struct {
 	key       keyFile
 	with, yes bool
 	name      string
+	revive    []string
 }
 
 func (f *restoreFlags) add(c *cobra.Command) {
 	c.Flags().BoolVar(&f.with, "with-configuration", false, "also restore the users, keys, roles, limits, providers and bucket settings")
 	c.Flags().StringVar(&f.name, "configuration-at", "", "apply the configuration with this `NAME` (default: that of the newest restored snapshot)")
 	f.key.flag(c, "for --with-configuration")
+	reviveFlag(c, &f.revive, "with --with-configuration, bring back the removed user or access key")
 	c.Flags().BoolVar(&f.yes, "yes", false, "with --with-configuration, restore, and do not only show what would change")
 }
 
@@ -73,6 +75,30 @@ func (f *restoreFlags) configurationOf(dir *backup.Dir, chosen []backup.Snapshot
 	return clusterconfig.Open(sealed, key)
 }
 
+// deletedNote is about a bucket that a restore keeps from being public.
+const deletedNote = "note: bucket %s was deleted before the last backup, so it is not public again\n"
+
+// laterConfigurations opens those of the same cluster that were saved after the chosen one, oldest first.
+func (a *app) laterConfigurations(dir *backup.Dir, chosen string, from *clusterconfig.Document, key *clusterconfig.Key) (later []*clusterconfig.Document, _ error) {
+	names, err := dir.Configurations()
+	for _, name := range names {
+		if name <= chosen {
+			continue
+		}
+		var d *clusterconfig.Document
+		sealed, err := dir.Configuration(name)
+		if err == nil {
+			d, err = clusterconfig.Open(sealed, key)
+		}
+		if err != nil {
+			fmt.Fprintf(a.io.err, "warning: the removals in the configuration of %s are unknown: %s\n", cli.Quote(name), cli.OneLine(err.Error()))
+		} else if d.Origin.Cluster == from.Origin.Cluster {
+			later = append(later, d)
+		}
+	}
+	return later, err
+}
+
 // configurationRestore applies a backup's configuration to the buckets that a restore has filled.
 type configurationRestore struct {
 	client *api.Client
@@ -86,7 +112,9 @@ type configurationRestore struct {
 // nil if none is to be applied.
 func (a *app) previewConfiguration(ctx context.Context, client *api.Client, dir *backup.Dir, chosen []backup.Snapshot, as string, f restoreFlags) (*configurationRestore, error) {
 	if !f.with && f.name == "" {
-		if f.key != "" {
+		if len(f.revive) > 0 {
+			return nil, cli.Usagef("--revive needs --with-configuration")
+		} else if f.key != "" {
 			fmt.Fprintln(a.io.err, "warning: users and their keys are restored only with --with-configuration")
 		}
 		return nil, nil
@@ -99,16 +127,28 @@ func (a *app) previewConfiguration(ctx context.Context, client *api.Client, dir 
 	if err != nil {
 		return nil, err
 	}
+	later, err := a.laterConfigurations(dir, f.name, from, key)
+	if err = cmp.Or(err, clusterconfig.Revival(f.revive).Check(from, false)); err != nil {
+		return nil, err
+	}
 	cluster, err := clusterconfig.Inspect(ctx, client)
 	if err != nil {
 		return nil, err
 	}
-	r := &configurationRestore{client, key, clusterconfig.Takeover{From: from, Arrived: map[string]string{}, Foreign: map[string]bool{}}, map[backup.Snapshot]bool{}}
-	fmt.Fprintf(a.io.out, "Comparing with the configuration of %s.\n", cli.Quote(f.name))
+	r := &configurationRestore{client: client, key: key, described: map[backup.Snapshot]bool{}, Takeover: clusterconfig.Takeover{From: from,
+		Arrived: map[string]string{}, Foreign: map[string]bool{}, Deleted: map[string]bool{}, Options: clusterconfig.Options{Revive: f.revive}}}
+	newest := from
+	for _, newest = range later {
+		r.Removed = append(r.Removed, newest.Origin.Removed...)
+	}
+	fmt.Fprintf(a.io.out, "Comparing with the configuration of %s. Removals since the last backup are known only to its cluster.\n", cli.Quote(f.name))
 	for _, s := range chosen {
 		head, err := dir.Header(s) // the restore reports a damaged one
 		if r.described[s] = err == nil && head.Cluster == from.Origin.Cluster && head.Bucket.Root == from.Origin.Roots[s.Bucket]; !r.described[s] {
-			fmt.Fprintf(a.io.out, "note: bucket %s is not in this configuration, so nobody gets a role in it\n", cli.Quote(s.Bucket))
+			fmt.Fprintf(a.io.out, "note: bucket %s is not in this configuration, so nobody gets a role in it, and it is not public\n", cli.Quote(s.Bucket))
+		} else if deleted, _ := dir.WasDeleted(s); deleted || newest.Origin.Roots[s.Bucket] != head.Bucket.Root {
+			r.Deleted[cmp.Or(as, s.Bucket)] = true
+			fmt.Fprintf(a.io.out, deletedNote, cli.Quote(s.Bucket))
 		}
 		r.add(s, cmp.Or(as, s.Bucket), nil)
 	}

@@ -136,14 +136,17 @@ func (a *app) printConfiguration(d *clusterconfig.Document, key *clusterconfig.K
 
 func (a *app) applyCommand() *cobra.Command {
 	var file keyFile
-	var dryRun, prune, yes bool
+	var dryRun, yes bool
+	var o clusterconfig.Options
 	c := a.adminCommand(&cobra.Command{
 		Use:   "apply FILE",
 		Short: "Make the cluster's configuration match a file",
 		Long: `Make the cluster match a file that 'bucketdb cluster export' has printed, or - for standard input.
 The command shows the differences first, and asks on a terminal. It removes and turns off nothing
 unless you pass --prune. It never deletes a bucket, and locks out neither root nor the user who
-runs it. Run it again to resume it.
+runs it. It validates the whole file first, takes access away before it gives any, and gives none
+after a change has failed. A user or key that was removed returns only with --revive. Run it again
+to resume it.
 
 The exit code is 1 if a change has failed or cannot be made, and 0 otherwise.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) (string, error) {
@@ -155,7 +158,10 @@ The exit code is 1 if a change has failed or cannot be made, and 0 otherwise.`,
 		if err != nil {
 			return "", err
 		}
-		plan, err := cluster.Compare(want, prune)
+		plan, err := cluster.Compare(want, o)
+		if err == nil {
+			err = plan.Check(ctx, client)
+		}
 		if err == nil {
 			err = a.printPlan(plan)
 		}
@@ -177,9 +183,14 @@ The exit code is 1 if a change has failed or cannot be made, and 0 otherwise.`,
 	})
 	file.flag(c, "if the file has sealed secrets")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "only show the differences")
-	c.Flags().BoolVar(&prune, "prune", false, "remove the users, keys, roles, providers and settings that the file lacks")
+	c.Flags().BoolVar(&o.Prune, "prune", false, "remove the users, keys, roles, providers and settings that the file lacks")
+	reviveFlag(c, (*[]string)(&o.Revive), "bring back the removed or disabled user, or the removed access key")
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation on a terminal")
 	return c
+}
+
+func reviveFlag(c *cobra.Command, names *[]string, usage string) {
+	c.Flags().StringSliceVar(names, "revive", nil, usage+" with this `NAME`, or with '*' all")
 }
 
 func applyPlan(ctx context.Context, client *api.Client, plan *clusterconfig.Plan) error {

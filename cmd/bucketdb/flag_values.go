@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"math/big"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/localfs"
+	"github.com/skshohagmiah/bucketdb/internal/configtext"
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
 )
 
@@ -145,25 +145,13 @@ func expandHome(path string, env lookupEnv) (string, error) {
 // of 1024. A fraction, as in 1.5G, is rounded down to whole bytes.
 type size int64
 
-var sizeSyntax = regexp.MustCompile(`^\+?([0-9]*\.?[0-9]+) *(?:([KMGTP])I?)?B?$`)
-
 // Set reads a size, as pflag.Value.
 func (s *size) Set(text string) error {
-	m := sizeSyntax.FindStringSubmatch(strings.ToUpper(strings.TrimSpace(text)))
-	if m == nil || m[2] == "" && strings.Contains(m[1], ".") {
-		return fmt.Errorf("%q is not a size; write whole bytes, or a number with K, M, G, T or P, such as 1.5G", text)
+	n, err := configtext.ParseSize(text)
+	if err == nil {
+		*s = size(n)
 	}
-	whole, fraction, _ := strings.Cut(m[1], ".")
-	n, _ := new(big.Int).SetString(whole+fraction, 10) // digits only
-	if m[2] != "" {
-		n.Lsh(n, 10*uint(1+strings.Index("KMGTP", m[2])))
-	}
-	n.Quo(n, new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(len(fraction))), nil))
-	if !n.IsInt64() {
-		return fmt.Errorf("the size %q is too large", text)
-	}
-	*s = size(n.Int64())
-	return nil
+	return err
 }
 
 // Type is the word in the help text, as pflag.Value.

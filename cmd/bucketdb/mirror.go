@@ -3,7 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -181,6 +183,8 @@ func mirrorStateText(m api.Mirror) string {
 		text += ", target " + cli.Quote(targetOf(m))
 	}
 	switch {
+	case m.Deleted:
+		return "DELETED at the other site, where it was " + cli.Quote(m.SourceBucket) + "; 'bucketdb rb --force' here deletes it"
 	case m.SourceGone:
 		return text + ", STOPPED: its source was deleted or excluded; 'bucketdb mirror rm' here ends the mirror, and keeps the bucket"
 	case m.SourceDemoted && m.Behind:
@@ -196,7 +200,7 @@ func mirrorStateText(m api.Mirror) string {
 // lagText is "" for a bucket that follows nothing.
 func lagText(m api.Mirror) string {
 	switch lag := seconds(m.LagSeconds).Round(time.Second).String(); {
-	case m.State == api.MirrorPromoted || m.SourceDemoted && !m.Behind:
+	case m.State == api.MirrorPromoted || m.Deleted || m.SourceDemoted && !m.Behind:
 		return ""
 	case m.Behind:
 		return lag + ", BEHIND"
@@ -271,33 +275,78 @@ func (a *app) warnIfStopped(ctx context.Context, client *api.Client, bucket stri
 
 func (a *app) mirrorVerifyCommand() *cobra.Command {
 	c := a.clientCommand(&cobra.Command{
-		Use:   "verify BUCKET",
+		Use:   "verify BUCKET|'*'",
 		Short: "Compare a source with its target by checksum",
 		Long: `Read the last complete point on both sides, and compare names, attributes, links and the SHA-256
 of all content. Run it at the source. Only checksums travel, and the mirror continues meanwhile.
-If the mirror is failing or behind, that point is old, and the command warns.
+If the mirror is failing or behind, that point is old, and the command warns. With '*', it compares
+every bucket that this cluster sends.
 
 The exit code is 0 if both sides are equal, and 1 otherwise.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
-		last, err := client.VerifyMirror(ctx, remote.BucketName(args[0]), func(line api.MirrorCheck) error {
-			if d := line.Difference; d != nil {
-				return a.printLine(line, "%s: %s", cli.Quote(cmp.Or(d.Key, "/")), cli.OneLine(d.Problem))
-			}
-			return nil
-		})
-		if err == nil {
-			err = a.printLine(last, "Compared %d files and directories (%s) of snapshot %s: %s.", last.Files, cli.Bytes(uint64(last.Bytes)),
-				cli.Quote(last.Snapshot), plural(int(last.Differences), "difference"))
+		if args[0] == api.AllBuckets {
+			return a.verifyAll(ctx, client)
 		}
-		if statusErr := a.warnIfStopped(ctx, client, remote.BucketName(args[0])); err == nil {
-			err = statusErr
-		}
-		if err == nil && last.Differences > 0 {
-			return cli.Advise(object.Errorf(object.KindCorrupt, "the target differs from the source"),
-				"Run 'bucketdb cluster check' at both sites. To copy everything again, remove the mirror and add one to an empty bucket.")
-		}
-		return err
+		return a.verifyMirror(ctx, client, remote.BucketName(args[0]), "")
 	})
 	c.Flags().BoolVar(&a.asJSON, "json", false, "print one line of JSON for each difference, and one at the end")
 	return c
+}
+
+// verifyAll also fails if a bucket should have a mirror, and has none to compare with.
+func (a *app) verifyAll(ctx context.Context, client *api.Client) error {
+	status, err := client.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	sources, err := client.Mirrors(ctx)
+	sources = slices.DeleteFunc(sources, func(m api.Mirror) bool { return m.State != api.MirrorSending })
+	if err != nil || len(sources) == 0 {
+		return cmp.Or(err, errors.New("no bucket here is the source of a mirror: run the command at the site that serves"))
+	}
+	all := cli.NewProgress(a.io.err, "", true)
+	for _, m := range sources {
+		if err := a.verifyMirror(ctx, client, m.Bucket, m.Bucket); ctx.Err() != nil {
+			return ctx.Err()
+		} else if err != nil {
+			all.Skip(m.Bucket, err)
+		}
+	}
+	for _, b := range status.Unmirrored {
+		if status.Outbound != nil && !b.Excluded {
+			all.Skip(b.Name, errors.New("it has no mirror"))
+		}
+	}
+	return all.SkipError("the other buckets are equal to their targets")
+}
+
+// verifyMirror begins each line with label, unless that is "".
+func (a *app) verifyMirror(ctx context.Context, client *api.Client, bucket, label string) error {
+	report := func(line api.MirrorCheck, format string, args ...any) error {
+		if label == "" {
+			return a.printLine(line, format, args...)
+		}
+		return a.printLine(struct {
+			Bucket string `json:"bucket"`
+			api.MirrorCheck
+		}{label, line}, "%s: %s", cli.Quote(label), fmt.Sprintf(format, args...))
+	}
+	last, err := client.VerifyMirror(ctx, bucket, func(line api.MirrorCheck) error {
+		if d := line.Difference; d != nil {
+			return report(line, "%s: %s", cli.Quote(cmp.Or(d.Key, "/")), cli.OneLine(d.Problem))
+		}
+		return nil
+	})
+	if err == nil {
+		err = report(last, "Compared %d files and directories (%s) of snapshot %s: %s.", last.Files, cli.Bytes(uint64(last.Bytes)),
+			cli.Quote(last.Snapshot), plural(int(last.Differences), "difference"))
+	}
+	if statusErr := a.warnIfStopped(ctx, client, bucket); err == nil {
+		err = statusErr
+	}
+	if err == nil && last.Differences > 0 {
+		return cli.Advise(object.Errorf(object.KindCorrupt, "the target differs from the source"),
+			"Run 'bucketdb cluster check' at both sites. To copy everything again, remove the mirror and add one to an empty bucket.")
+	}
+	return err
 }

@@ -51,7 +51,7 @@ func (a *app) mirrorAll(ctx context.Context, client *api.Client, s api.MirrorSet
 		return "", cli.Usagef("%q would stay excluded: --include takes back one of %q", f.include[i], f.exclude)
 	}
 	if f.key != "" {
-		if err := a.useKey(ctx, client, f.key, false); err != nil {
+		if settings.Key, err = a.keyOfMirror(ctx, client, site, f.key); err != nil {
 			return "", err
 		}
 	}
@@ -60,6 +60,23 @@ func (a *app) mirrorAll(ctx context.Context, client *api.Client, s api.MirrorSet
 		err = cli.Advise(errors.New(out.Error), "The mirror is recorded, and the cluster keeps trying. 'bucketdb cluster status' lists the buckets that have none.")
 	}
 	return "The configuration and " + outboundText(out) + "; 'bucketdb mirror status' shows the progress.", err
+}
+
+// keyOfMirror returns api.SiteMirror.Key. The key that opens the other site's configuration also seals the
+// way back, and the cluster keeps its own for its backups. Any other key must be the cluster's.
+func (a *app) keyOfMirror(ctx context.Context, client *api.Client, site api.Site, file keyFile) (string, error) {
+	key, err := file.read()
+	switch {
+	case err != nil || site.Key == "":
+		return "", a.useKey(ctx, client, file, false)
+	case site.Outbound != nil && site.Outbound.Settings.Key != "" && (key.Public == site.Outbound.Settings.Key || key.Public == site.Key):
+		return key.Public, nil
+	case key.Public != site.Key && len(site.Configurations) > 0:
+		if _, err := (sites.Operator{Client: client}).OpenConfiguration(ctx, site.Configurations[len(site.Configurations)-1].ID, key); err == nil {
+			return key.Public, nil
+		}
+	}
+	return "", a.useKey(ctx, client, file, false)
 }
 
 func settingsOfSite(s api.SiteMirror) api.MirrorSettings {
@@ -113,8 +130,18 @@ func coverageRows(s api.Cluster) (rows [][2]string) {
 	if s.Outbound != nil {
 		rows = append(rows, [2]string{"mirror", outboundText(*s.Outbound)})
 	}
+	if b := s.Budget; b != nil && b.Deleted > 0 {
+		text := fmt.Sprintf("%s of the budget of %s is used, %s of it by deleted buckets, which 'bucketdb mirror status' lists", cli.Bytes(uint64(b.Used)), cli.Bytes(uint64(b.Bytes)), cli.Bytes(uint64(b.Deleted)))
+		if b.Used >= b.Bytes-b.Bytes/10 {
+			text += "; NEARLY FULL: delete some with 'bucketdb rb --force'"
+		}
+		rows = append(rows, [2]string{"standby", text})
+	}
 	well, lags := map[string]int{}, map[string]float64{}
 	for _, m := range s.Mirrors {
+		if m.Deleted {
+			continue
+		}
 		if m.OfSite && !m.Failing && !m.Behind && !m.SourceGone && (m.Remote == "" || m.RemoteBucket == m.Bucket) {
 			state := mirrorStateText(api.Mirror{State: m.State, Snapshot: m.Snapshot, SourceDemoted: m.SourceDemoted})
 			well[state], lags[state] = well[state]+1, max(lags[state], m.LagSeconds)
@@ -153,7 +180,8 @@ them nor reach any other bucket. USER must have no roles, and may then create no
 bucket in any other way. A cluster accepts one site.
 
 The first run needs --buckets and --quota. A later one changes the terms that it names. The
-buckets that have arrived follow, unless you have given them a quota or a schedule of their own.`,
+buckets that have arrived follow, unless you have given them a quota or a schedule of their own.
+Buckets that the site has deleted stay here, and share --buckets times --quota with the live ones.`,
 	}
 	a.adminCommand(c, 1, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		site, err := client.Site(ctx)
@@ -175,7 +203,7 @@ buckets that have arrived follow, unless you have given them a quota or a schedu
 		return "From now on, " + termsText(t) + ".", sites.Operator{Client: client}.Accept(ctx, t)
 	})
 	f := c.Flags()
-	f.Int64Var(&t.Buckets, "buckets", 0, "how many buckets it may create")
+	f.Int64Var(&t.Buckets, "buckets", 0, "how many live buckets it may have")
 	f.Var((*size)(&t.Quota.Bytes), "quota", "the most bytes in each")
 	f.Int64Var(&t.Quota.Files, "quota-files", 10_000_000, "the most files and directories in each")
 	f.Var((*size)(&t.Quota.SnapshotBytes), "quota-snapshots", "the most bytes that the snapshots of each retain; 0 is unlimited")
@@ -275,7 +303,7 @@ the drill is over. Run the command again to resume it.`,
 			return cli.Usagef("--as needs a single bucket")
 		}
 		list, err := client.Mirrors(ctx)
-		if list = slices.DeleteFunc(list, func(m api.Mirror) bool { return m.Remote != "" || m.State == api.MirrorPromoted }); len(list) == 0 {
+		if list = slices.DeleteFunc(list, func(m api.Mirror) bool { return m.Remote != "" || m.State == api.MirrorPromoted || m.Deleted }); len(list) == 0 {
 			return cmp.Or(err, errors.New("no bucket here is the target of a mirror"))
 		}
 		all := cli.NewProgress(a.io.err, "", true)

@@ -55,13 +55,17 @@ func (f *promoteFlags) add(c *cobra.Command) {
 	f.key.flag(c, "of the other site, for '*'")
 	c.Flags().Int64Var(&f.id, "configuration", 0, "with '*', apply the configuration with this `ID` (default: the latest)")
 	c.Flags().BoolVar(&f.NoConfiguration, "no-configuration", false, "with '*', promote only the buckets")
-	c.Flags().BoolVar(&f.Prune, "prune", false, "with '*', also remove the users and providers that the other site no longer has")
+	c.Flags().BoolVar(&f.Prune, "prune", false, "with '*', remove the users and providers that the other site no longer has, and do not only disable them")
+	reviveFlag(c, (*[]string)(&f.Revive), "with '*', bring back the removed user, access key or bucket")
 	c.Flags().BoolVar(&f.yes, "yes", false, "with '*', promote, and do not only show what would change")
 }
 
 func (a *app) promoteAll(ctx context.Context, o sites.Operator, f promoteFlags) (_ string, err error) {
 	if f.Configuration = uint64(f.id); f.id < 0 || f.id > 0 && f.NoConfiguration {
 		return "", cli.Usagef("give either --no-configuration, or --configuration with an ID that 'bucketdb mirror configurations' lists")
+	}
+	if f.NoConfiguration && len(f.Revive) > 0 {
+		return "", cli.Usagef("--revive needs a configuration")
 	}
 	if !f.NoConfiguration {
 		if f.Key, err = f.key.read(); err != nil {
@@ -91,7 +95,9 @@ func (a *app) promoteAll(ctx context.Context, o sites.Operator, f promoteFlags) 
 	}
 	text := "This site is writable. Its changes go to no other site until you run \"bucketdb mirror add '*'\" here."
 	site, unknown := o.Site(ctx)
-	if out := site.Outbound; out != nil && !out.Demoted {
+	if out := site.Outbound; out != nil && !out.Demoted && p.OtherServes != "" {
+		text = "This site is writable. Its mirror to " + cli.Quote(out.Settings.Remote) + " fails until one of the sites is demoted."
+	} else if out != nil && !out.Demoted {
 		text = "This site is writable, and " + outboundText(*out) + "."
 	}
 	if err != nil && unknown == nil {
@@ -102,13 +108,23 @@ func (a *app) promoteAll(ctx context.Context, o sites.Operator, f promoteFlags) 
 
 func (a *app) printPromotion(p *sites.Promotion) error {
 	if p.Configuration.ID != 0 {
-		fmt.Fprintf(a.io.out, "Comparing with %s.\n", configurationText(p.Configuration))
+		text := fmt.Sprintf("Comparing with %s, %v ago.", configurationText(p.Configuration), max(0, time.Since(p.Configuration.Received)).Round(time.Second))
+		if p.Heard >= 0 {
+			text += fmt.Sprintf(" The other site was last heard from %v ago.", p.Heard.Round(time.Second))
+		}
+		fmt.Fprintln(a.io.out, text, "What it has removed since its last configuration is unknown here.")
+	}
+	if p.OtherServes != "" {
+		fmt.Fprintf(a.io.err, "warning: unless the other site is lost, both sites are writable after this: %s. \"bucketdb mirror demote '*'\" at one of them ends that.\n", p.OtherServes)
 	}
 	if err := a.printPlan(p.Plan); err != nil {
 		return err
 	}
 	for _, bucket := range p.Unfinished {
 		fmt.Fprintf(a.io.out, "cannot: bucket %s has no complete point\n", cli.Quote(bucket))
+	}
+	if len(p.Deleted) > 0 {
+		fmt.Fprintf(a.io.out, "note: %s that the other site has deleted, such as %s, will stay private and read-only\n", plural(len(p.Deleted), "bucket"), cli.Quote(p.Deleted[0].Bucket))
 	}
 	for _, m := range p.Buckets {
 		if m.SourceGone {
@@ -151,8 +167,12 @@ func (a *app) demoteAll(ctx context.Context, o sites.Operator, yes bool) (string
 			fmt.Fprintf(a.io.out, "%s: the snapshot %s has its unsent changes.\n", cli.Quote(m.Bucket), cli.Quote(m.Saved))
 		}
 	}
-	return fmt.Sprintf("Demoted %s, whose %s stay here. While this site stands by, only root and its own users administer it.",
-		plural(len(d.Buckets), "bucket"), leftOutText(left)), err
+	text := fmt.Sprintf("Demoted %s, whose %s stay here.\nWhile this site stands by, only these can administer and promote it: %s.", plural(len(d.Buckets), "bucket"), leftOutText(left),
+		strings.Join(d.Promoters, ", "))
+	if errors.As(err, new(sites.PartialError)) {
+		fmt.Fprintln(a.io.out, text)
+	}
+	return text, err
 }
 
 func removeAll(ctx context.Context, o sites.Operator) (string, error) {

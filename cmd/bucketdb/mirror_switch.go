@@ -69,8 +69,10 @@ continues. That holds until the other site has reversed the mirror.
 
 With '*', the command promotes all buckets of the other site, and applies its configuration, so that
 applications connect with the keys that they have. It only shows the differences until you pass
---yes. It changes neither root, this cluster's own users and buckets, its settings nor any snapshot
-schedule, and turns on no lifecycle rule, webhook or object lock. Run it again to resume it.
+--yes. The other site's users get exactly the access that its configuration gave, except what was
+removed at either site, and those that it lacks are disabled. This site's own users keep theirs.
+The command turns on no lifecycle rule that this site did not have, and no snapshot schedule,
+webhook or object lock. Run it again to resume it.
 
 The exit code is 0 when the bucket is writable (with --no-wait: when the change is recorded).`,
 	}, mirrorSwitch{
@@ -200,7 +202,9 @@ func (a *app) mirrorRmCommand() *cobra.Command {
 promoted first. The other side stays as it is. Without those snapshots, a new mirror has to copy
 everything again, into an empty bucket.
 
-With '*', the command ends the mirror of all buckets, both from and to this cluster.`,
+With '*', the command ends the mirror of all buckets, both from and to this cluster. If the site
+stands by and has followed the other, that disables all users but its own, and makes the targets
+private.`,
 	}, mirrorSwitch{
 		all: removeAll,
 		begin: func(client *api.Client, ctx context.Context, bucket string) (api.Mirror, error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/transfer"
+	"github.com/skshohagmiah/bucketdb/internal/sites"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -215,6 +216,9 @@ func (a *app) rbCommand() *cobra.Command {
 			for _, arg := range args {
 				name, err := remote.BucketName(arg), error(nil)
 				if force {
+					if err := (sites.Operator{Client: client}).Release(ctx, name); err != nil {
+						return cli.AdviseResume(err)
+					}
 					if err := checkNoSnapshots(ctx, client, name); err != nil {
 						return err
 					}
@@ -235,7 +239,7 @@ func (a *app) rbCommand() *cobra.Command {
 			return nil
 		}),
 	}
-	c.Flags().BoolVar(&force, "force", false, "remove all its objects and their versions first, unless it has snapshots")
+	c.Flags().BoolVar(&force, "force", false, "remove all its objects and their versions first, unless it has snapshots; those go too if a mirror's source has deleted the bucket")
 	return c
 }
 

@@ -22,7 +22,7 @@ import (
 // userCommands are the verbs on users, their keys and what they may do.
 func (a *app) userCommands() []*cobra.Command {
 	users := &cobra.Command{Use: "user", Short: "Add, remove, list and limit users"}
-	users.AddCommand(a.userAddCommand(), a.userRmCommand(), a.userListCommand(), a.userRevokeCommand(), a.userLimitCommand(), a.userLimitsCommand())
+	users.AddCommand(a.userAddCommand(), a.userRmCommand(), a.userEnableCommand(), a.userListCommand(), a.userRevokeCommand(), a.userLimitCommand(), a.userLimitsCommand())
 	keys := &cobra.Command{Use: "key", Short: "Add, remove and rotate access keys"}
 	keys.AddCommand(a.keyAddCommand(), a.keyRmCommand(), a.keyRotateCommand())
 	return []*cobra.Command{users, keys, a.grantCommand(), a.tokenCommand(), a.providerCommand(), a.loginCommand(), a.logoutCommand()}
@@ -97,6 +97,17 @@ func (a *app) userRmCommand() *cobra.Command {
 		})
 }
 
+func (a *app) userEnableCommand() *cobra.Command {
+	return a.clientCommand(&cobra.Command{
+		Use:   "enable NAME",
+		Short: "Accept the keys of a user whom a promotion has disabled",
+		Long: `A promotion disables the users that the other site's configuration lacks. This command gives
+one its access back, with the keys and roles that 'bucketdb user list' shows.`,
+	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
+		return client.ChangeUser(ctx, args[0], api.UserChange{Disabled: new(false)})
+	})
+}
+
 func (a *app) userListCommand() *cobra.Command {
 	return shown(a, &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List users, their access keys, grants and limits"},
 		(*api.Client).Users, func(list api.Users) error {
@@ -117,7 +128,11 @@ func (a *app) userListCommand() *cobra.Command {
 				for _, g := range u.Grants {
 					grants = append(grants, cli.Quote(g.Bucket)+":"+g.Role)
 				}
-				row(cli.Quote(u.Name), orDash(strings.Join(keys, " ")), orDash(strings.Join(grants, " ")), limitsText(u.Limits))
+				name := cli.Quote(u.Name)
+				if u.Disabled {
+					name += " (disabled)"
+				}
+				row(name, orDash(strings.Join(keys, " ")), orDash(strings.Join(grants, " ")), limitsText(u.Limits))
 			}
 			return w.Flush()
 		})

@@ -127,6 +127,13 @@ groups:
         annotations:
           summary: "A bucket or the configuration does not reach the second site"
           description: "'bucketdb cluster status' lists the buckets without a mirror, and the error."
+      - alert: BucketDBStandbyFull
+        expr: bucketdb_site_budget_bytes > 0 and bucketdb_site_budget_used_bytes > 0.9 * bucketdb_site_budget_bytes
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The other site's buckets have nearly used up their budget here"
+          description: "Delete those that 'bucketdb mirror status' shows as deleted, or raise the terms."
       - alert: BucketDBCertificateExpires
         expr: (bucketdb_tls_expiry_timestamp_seconds > 0) - time() < 28 * 86400
         for: 5m

@@ -26,6 +26,10 @@ type row[T any] struct {
 	// merge amends the value that Takeover has chosen, given the other one.
 	merge func(chosen, other T) T
 
+	// narrow returns the old value without what the wanted one takes away.
+	narrow func(old, wanted T) T
+	addTo  func(*api.BucketChange, T)
+
 	load func(Stored) T
 	send func(c *api.Client, ctx context.Context, bucket string, value T) (api.Bucket, error)
 	// These convert an Attribute that is set.
@@ -99,6 +103,21 @@ func (r *row[T]) Compare(old, wanted Bucket) (d Difference) {
 	return d
 }
 
+func (r *row[T]) Narrow(wanted *Bucket, old Bucket) (takes bool) {
+	narrowed := *r.field(&old)
+	if r.narrow != nil {
+		narrowed = r.narrow(narrowed, *r.field(wanted))
+	}
+	*r.field(wanted) = narrowed
+	return !equal(narrowed, *r.field(&old))
+}
+
+func (r *row[T]) AddTo(change *api.BucketChange, b Bucket) {
+	if r.addTo != nil {
+		r.addTo(change, *r.field(&b))
+	}
+}
+
 func (r *row[T]) Write(ctx context.Context, c *api.Client, bucket string, b Bucket) (api.Bucket, error) {
 	value := *r.field(&b)
 	if r.send != nil {
@@ -114,7 +133,7 @@ func (r *row[T]) Write(ctx context.Context, c *api.Client, bucket string, b Buck
 
 func (r *row[T]) TakeOver(theirs *Bucket, own Bucket) (report bool) {
 	chosen, other := *r.field(&own), *r.field(theirs)
-	if r.Takeover == TakeTheirs {
+	if r.Takeover == TakeTheirs || r.Takeover == TakeTheirsOff {
 		chosen, other = other, chosen
 	}
 	report = r.Takeover == KeepOwnAndReport && !equal(chosen, other)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/configtext"
@@ -21,7 +22,14 @@ const admitsEveryone = "admits everyone"
 var publicAccessBlock = &row[*Block]{
 	Facts: Facts{Name: "public_access_block", Title: "public access block", Attribute: policy.BlockAttribute, Effects: Restricts,
 		Takeover: TakeTheirs, Restore: WithRoot},
-	field:  func(b *Bucket) **Block { return &b.PublicAccessBlock },
+	field: func(b *Bucket) **Block { return &b.PublicAccessBlock },
+	narrow: func(old, wanted *Block) *Block {
+		if old == nil || wanted == nil {
+			return cmp.Or(wanted, old)
+		}
+		return &Block{old.BlockPublicAcls || wanted.BlockPublicAcls, old.IgnorePublicAcls || wanted.IgnorePublicAcls,
+			old.BlockPublicPolicy || wanted.BlockPublicPolicy, old.RestrictPublicBuckets || wanted.RestrictPublicBuckets}
+	},
 	decode: func(raw []byte, _ object.InodeID) *Block { return new(Block(policy.KeptBlock(raw))) },
 	encode: func(b *Block, _ object.InodeID) []byte {
 		return s3Document{Block: b}.encode("PublicAccessBlockConfiguration")
@@ -34,6 +42,7 @@ var bucketPolicy = &row[string]{
 	review: func(_, wanted string, d *Difference) {
 		d.warnIf(policy.Kept([]byte(wanted)).AllowsEveryone(), admitsEveryone)
 	},
+	narrow: narrowPolicy,
 	decode: decodeText,
 	encode: encodeText,
 }
@@ -44,6 +53,12 @@ var ownership = &row[string]{
 	field: func(b *Bucket) *string { return &b.Ownership },
 	validate: func(name *string) error {
 		return configtext.Choose("ownership", name, policy.OwnerEnforced, "BucketOwnerPreferred", "ObjectWriter")
+	},
+	narrow: func(old, wanted string) string {
+		if wanted == policy.OwnerEnforced {
+			return wanted
+		}
+		return old
 	},
 	decode: func(raw []byte, _ object.InodeID) string {
 		if rules := decodeS3(raw).Rules; len(rules) > 0 {
@@ -67,6 +82,9 @@ var acl = &row[[]ACLGrant]{
 	review: func(_, wanted []ACLGrant, d *Difference) {
 		d.warnIf((&policy.List{Grants: wanted}).Public(), admitsEveryone)
 	},
+	narrow: func(old, wanted []ACLGrant) []ACLGrant {
+		return slices.DeleteFunc(slices.Clone(old), func(g ACLGrant) bool { return !slices.Contains(wanted, g) })
+	},
 	decode: func(raw []byte, root object.InodeID) []ACLGrant {
 		return cmp.Or(policy.KeptList(raw, root.String()), new(policy.List)).Grants
 	},
@@ -80,7 +98,13 @@ var acl = &row[[]ACLGrant]{
 var Owner Setting = &row[string]{
 	Facts: Facts{Name: "owner", Title: "owner", Effects: Admits, Takeover: TakeTheirs, Restore: AtCreation},
 	field: func(b *Bucket) *string { return &b.Owner },
-	load:  func(s Stored) string { return s.Owner },
+	narrow: func(old, wanted string) string {
+		if old != wanted {
+			return ""
+		}
+		return old
+	},
+	load: func(s Stored) string { return s.Owner },
 	send: func(c *api.Client, ctx context.Context, bucket, owner string) (api.Bucket, error) {
 		return api.Bucket{}, setOwner(ctx, c, bucket, owner)
 	},

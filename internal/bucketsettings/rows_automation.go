@@ -16,9 +16,21 @@ import (
 
 // By these settings the cluster acts on its own.
 
+// maxScheduled bounds a snapshot schedule. It leaves some of a bucket's snapshots for other uses.
+const maxScheduled = 1000
+
+// CheckSchedule refuses a schedule that no bucket can have.
+func CheckSchedule(s api.SnapshotSchedule) error {
+	if min(s.Hourly, s.Daily, s.Weekly) < 0 || max(s.Hourly, s.Daily, s.Weekly, s.Hourly+s.Daily+s.Weekly) > maxScheduled {
+		return invalid("a schedule keeps from 0 to %d hourly, daily and weekly snapshots in total", maxScheduled)
+	}
+	return nil
+}
+
 var snapshots = &row[api.SnapshotSchedule]{
-	Facts: Facts{Name: "snapshots", Title: "snapshot schedule", Effects: Deletes, Takeover: KeepOwn, Restore: Never},
-	field: func(b *Bucket) *api.SnapshotSchedule { return &b.Snapshots },
+	Facts:    Facts{Name: "snapshots", Title: "snapshot schedule", Effects: Deletes, Takeover: KeepOwnAndReport, Restore: Never},
+	field:    func(b *Bucket) *api.SnapshotSchedule { return &b.Snapshots },
+	validate: func(s *api.SnapshotSchedule) error { return CheckSchedule(*s) },
 	review: func(old, wanted api.SnapshotSchedule, d *Difference) {
 		d.warnIf(d.New != "" && (wanted.Hourly < old.Hourly || wanted.Daily < old.Daily || wanted.Weekly < old.Weekly), "expires snapshots")
 	},
@@ -31,7 +43,7 @@ var snapshots = &row[api.SnapshotSchedule]{
 // Lifecycle is the row of the lifecycle rules.
 var Lifecycle Setting = &row[api.LifecycleRules]{
 	Facts: Facts{Name: "lifecycle", Title: "lifecycle rules", Attribute: lifecycle.Attribute, Effects: Deletes,
-		PatchField: "lifecycle", Action: "s3:PutLifecycleConfiguration", Takeover: KeepOwnAndReport, Restore: Never},
+		PatchField: "lifecycle", Action: "s3:PutLifecycleConfiguration", Takeover: TakeTheirsOff, Restore: Never},
 	field: func(b *Bucket) *api.LifecycleRules { return &b.Lifecycle },
 	review: func(old, wanted api.LifecycleRules, d *Difference) {
 		old = slices.Clone(old)
@@ -46,14 +58,16 @@ var Lifecycle Setting = &row[api.LifecycleRules]{
 		d.Old = configtext.Show(old)
 		d.warnIf(slices.ContainsFunc(wanted, func(r api.LifecycleRule) bool { return !r.Off }), "deletes data")
 	},
-	merge: func(own, theirs api.LifecycleRules) api.LifecycleRules {
-		if !equal(own, theirs) { // rules from an earlier time could delete what the other site has kept
-			own = slices.Clone(own)
-			for i := range own {
-				own[i].Off = true
-			}
+	// The other site's rules may be an intruder's, and this one's could delete what that site has kept.
+	merge: onlyAmong,
+	narrow: func(old, wanted api.LifecycleRules) api.LifecycleRules {
+		if equal(onlyAmong(wanted, old), wanted) && !equal(onlyAmong(old, wanted), old) {
+			return wanted
 		}
-		return own
+		return onlyAmong(old, wanted)
+	},
+	addTo: func(change *api.BucketChange, rules api.LifecycleRules) {
+		change.Lifecycle = new(append(api.LifecycleRules{}, rules...))
 	},
 	decode: func(raw []byte, _ object.InodeID) api.LifecycleRules {
 		if l, err := lifecycle.Parse(raw); err == nil {
@@ -65,6 +79,18 @@ var Lifecycle Setting = &row[api.LifecycleRules]{
 		return c.SetLifecycle(ctx, bucket, rules)
 	},
 	patch: patchedBy(func(in api.BucketChange) *api.LifecycleRules { return in.Lifecycle }, Node.SetLifecycle),
+}
+
+// onlyAmong returns some rules with those turned off that the others do not have on. IDs do not count.
+func onlyAmong(rules, others api.LifecycleRules) api.LifecycleRules {
+	rules = slices.Clone(rules)
+	for i, r := range rules {
+		rules[i].Off = r.Off || !slices.ContainsFunc(others, func(other api.LifecycleRule) bool {
+			other.ID = r.ID
+			return equal(r, other)
+		})
+	}
+	return rules
 }
 
 var webhook = &row[api.Webhook]{
@@ -81,6 +107,13 @@ var webhook = &row[api.Webhook]{
 	secrets: func(h *api.Webhook) map[string]*string {
 		return map[string]*string{"webhook-url": &h.URL, "webhook-authorization": &h.Authorization, "webhook-secret": &h.Secret}
 	},
+	narrow: func(old, wanted api.Webhook) api.Webhook {
+		if wanted.URL == "" {
+			return wanted
+		}
+		return old // removing it in between would drop its pending events
+	},
+	addTo: func(change *api.BucketChange, h api.Webhook) { change.Webhook = &h },
 	load: func(s Stored) api.Webhook {
 		h := s.Control.Webhook(s.Root)
 		if h == nil {

@@ -46,6 +46,17 @@ var versioning = &row[string]{
 	patch:  patchedBy(func(in api.BucketChange) *bool { return in.Versioning }, Node.SetVersioning),
 }
 
+// CheckRetention refuses settings that lack another one which they need.
+func CheckRetention(b Bucket) error {
+	switch {
+	case b.ObjectLock != nil && b.Versioning != Enabled:
+		return invalid("object lock needs versioning: enabled")
+	case b.MountRetention && (b.ObjectLock == nil || b.ObjectLock.Mode == ""):
+		return invalid("mount retention needs object lock with a default retention")
+	}
+	return nil
+}
+
 func versioningState(enabled bool) string {
 	if enabled {
 		return Enabled
@@ -75,6 +86,7 @@ var objectLock = &row[*api.ObjectLock]{
 			d.Obstacle = "it cannot be turned off"
 		}
 	},
+	addTo: func(change *api.BucketChange, lock *api.ObjectLock) { change.ObjectLock = lock },
 	load: func(s Stored) *api.ObjectLock {
 		v := s.Control.Versioning(s.Root)
 		if v == nil || !v.Locks {

@@ -20,8 +20,16 @@ var scheme = &row[string]{
 		*text = s.String()
 		return err
 	},
-	review: func(old, wanted string, d *Difference) { d.Old, d.New = old, cmp.Or(wanted, old) }, // every bucket has one
-	load:   func(s Stored) string { return s.Scheme.String() },
+	review: func(old, wanted string, d *Difference) {
+		d.Old, d.New = old, cmp.Or(wanted, old) // every bucket has one
+		d.warnIf(toleratedLosses(d.New) < toleratedLosses(d.Old), LowersRedundancy)
+	},
+	addTo: func(change *api.BucketChange, text string) {
+		if s, err := object.ParseScheme(text); err == nil { // Validate refuses the rest
+			change.Storage = new(api.StorageOf(s))
+		}
+	},
+	load: func(s Stored) string { return s.Scheme.String() },
 	send: func(c *api.Client, ctx context.Context, bucket, text string) (api.Bucket, error) {
 		s, err := object.ParseScheme(text)
 		if err != nil {
@@ -48,6 +56,22 @@ var scheme = &row[string]{
 		}
 		return n.SetScheme(ctx, bucket, s)
 	}),
+}
+
+// LowersRedundancy is the warning of a change after which data survives the loss of fewer nodes.
+const LowersRedundancy = "lowers the redundancy: the data survives the loss of fewer nodes"
+
+// toleratedLosses returns how many nodes the data of a scheme can lose.
+func toleratedLosses(text string) int {
+	s, err := object.ParseScheme(text)
+	switch {
+	case err != nil:
+		return 0
+	case s.Copies():
+		return s.Width() - 1
+	}
+	_, parity := s.Split()
+	return parity
 }
 
 var compression = &row[string]{
@@ -79,6 +103,7 @@ var encryption = &row[bool]{
 	parse:  parseSwitch,
 	format: formatSwitch,
 	merge:  func(theirs, own bool) bool { return theirs || own },
+	addTo:  func(change *api.BucketChange, on bool) { change.Encryption = &on },
 	load:   func(s Stored) bool { return s.Control.Encrypts(s.Root) },
 	send:   (*api.Client).SetEncryption,
 	public: describedBy(func(d *api.Bucket) *bool { return &d.Encryption }),
@@ -90,6 +115,7 @@ var quota = &row[api.Quota]{
 		AdminOnly: "only an administrator can change a quota, because it also limits the bucket's owner"},
 	field:    func(b *Bucket) *api.Quota { return &b.Quota },
 	validate: checkQuota,
+	addTo:    func(change *api.BucketChange, q api.Quota) { change.Quota = &q },
 	load:     func(s Stored) api.Quota { return s.Quota },
 	send:     (*api.Client).SetQuota,
 	public: description[api.Quota]{

@@ -70,6 +70,11 @@ type Setting interface {
 	Secrets(b *Bucket) map[string]*string
 	// Compare says what Write would do to a bucket.
 	Compare(old, wanted Bucket) Difference
+	// Narrow replaces a wanted value by one that admits and deletes no more than either that or the old
+	// one, and reports whether the change takes anything away.
+	Narrow(wanted *Bucket, old Bucket) (takes bool)
+	// AddTo puts the value into a change, if its validity depends on the cluster.
+	AddTo(change *api.BucketChange, b Bucket)
 	// Write changes a bucket through the REST API. A setting with a PatchField returns the result.
 	Write(ctx context.Context, c *api.Client, bucket string, b Bucket) (api.Bucket, error)
 	// TakeOver replaces another cluster's value by the one that its copy gets here, and reports whether
@@ -125,6 +130,7 @@ const (
 	TakeTheirs Takeover = iota + 1
 	KeepOwn
 	KeepOwnAndReport // if the two differ
+	TakeTheirsOff    // except for the parts that were on here too
 )
 
 // Stage says when the restore of a backup gives a new bucket the setting.

@@ -49,6 +49,22 @@ type Origin struct {
 	// OwnUsers and OwnProviders are those that a promotion must not change.
 	OwnUsers     map[string]bool `json:"own_users,omitempty"`
 	OwnProviders map[string]bool `json:"own_providers,omitempty"`
+	// Shared are own providers that are sent only for their Provider.Arrived, and without their secrets.
+	Shared map[string]bool `json:"shared,omitempty"`
+
+	// Remembers says that the cluster has formats.Standby. Removed are the keys that it remembers, oldest first.
+	Remembers bool          `json:"remembers,omitempty"`
+	Removed   []api.Removal `json:"removed,omitempty"`
+	// Disabled are not among the Users, so a reader that knows nothing of them gives them no access.
+	Disabled map[string]DisabledUser `json:"disabled,omitempty"`
+	// Held has each bucket's bucketsettings.Held.
+	Held map[string][]string `json:"held,omitempty"`
+}
+
+// DisabledUser is a user whose keys are refused.
+type DisabledUser struct {
+	User
+	Limits api.Limits `json:"limits,omitzero"`
 }
 
 // Identity names one of the document's buckets among those of all clusters, as api.Mirror.Origin does.
@@ -56,11 +72,37 @@ func (d *Document) Identity(bucket string) string {
 	return d.Origin.Cluster + "/" + object.InodeID(d.Origin.Roots[bucket]).String()
 }
 
-// DropOwn removes the cluster's own users and providers.
+// DropOwn removes the cluster's own users and providers. The rules that have arrived in one of those stay.
 func (d *Document) DropOwn() {
 	maps.DeleteFunc(d.Users, func(name string, _ User) bool { return d.Origin.OwnUsers[name] })
-	maps.DeleteFunc(d.Providers, func(name string, _ Provider) bool { return d.Origin.OwnProviders[name] })
+	maps.DeleteFunc(d.Origin.Disabled, func(name string, _ DisabledUser) bool { return d.Origin.OwnUsers[name] })
+	d.Origin.Shared = map[string]bool{}
+	for name, p := range d.Providers {
+		switch {
+		case !d.Origin.OwnProviders[name]:
+		case len(p.Arrived) == 0:
+			delete(d.Providers, name)
+		default:
+			p.Settings.ClientSecret = ""
+			d.Providers[name], d.Origin.Shared[name] = Provider{Settings: p.Settings, Rules: p.Arrived}, true
+		}
+	}
 	d.DropUnusedLimits()
+}
+
+// maxSentRemovals keeps a configuration within the size that a mirror carries.
+const maxSentRemovals = 10_000
+
+// PrepareToSend makes a document what the other site is to apply. The lifecycle rules that this one only
+// holds for it are on again.
+func (d *Document) PrepareToSend() {
+	for name, ids := range d.Origin.Held {
+		for i, r := range d.Buckets[name].Lifecycle {
+			d.Buckets[name].Lifecycle[i].Off = r.Off && !slices.Contains(ids, r.ID)
+		}
+	}
+	d.Origin.Held, d.Origin.Disabled = nil, nil
+	d.Origin.Removed = d.Origin.Removed[max(0, len(d.Origin.Removed)-maxSentRemovals):]
 }
 
 // User is a local user.
@@ -73,6 +115,8 @@ type User struct {
 type Provider struct {
 	Settings api.ProviderSettings `json:"settings"`
 	Rules    []Rule               `json:"rules,omitempty"`
+	// Arrived are the other site's rules in an own provider. They are no configuration of this cluster.
+	Arrived []Rule `json:"arrived,omitempty"`
 }
 
 // Rule says what the identities with some claims get.
@@ -82,9 +126,10 @@ type Rule struct {
 	Limits api.Limits        `json:"limits,omitzero"`
 }
 
-func (p Provider) rule(claims map[string]string) Rule {
-	if i := slices.IndexFunc(p.Rules, func(r Rule) bool { return maps.Equal(r.Claims, claims) }); i >= 0 {
-		return p.Rules[i]
+// ruleWith returns the rule with some claims, or the zero rule.
+func ruleWith(rules []Rule, claims map[string]string) Rule {
+	if i := slices.IndexFunc(rules, func(r Rule) bool { return maps.Equal(r.Claims, claims) }); i >= 0 {
+		return rules[i]
 	}
 	return Rule{}
 }

@@ -1,10 +1,12 @@
 package clusterconfig
 
 import (
+	"cmp"
 	"maps"
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -74,4 +76,20 @@ func CanonicalUser(user string) string {
 		}
 	}
 	return user
+}
+
+// ParseClaims converts the claims of a rule to their stored form.
+func ParseClaims(in map[string]string) (claims []control.Claim) {
+	for name, value := range sorted(in) {
+		claims = append(claims, control.Claim{Name: name, Value: value})
+	}
+	return claims
+}
+
+// ParseProvider converts the settings of a provider to their stored form.
+func ParseProvider(in api.ProviderSettings) *control.ProviderSettings {
+	const tooLong = int64(1000 * time.Hour / time.Second) // and far from an overflow
+	return &control.ProviderSettings{Issuer: in.Issuer, ClientID: in.ClientID, ClientSecret: in.ClientSecret, Audiences: in.Audiences,
+		Scopes: in.Scopes, DashboardURLs: in.DashboardURLs, CA: in.CA,
+		MaxSession: cmp.Or(time.Duration(max(-1, min(in.MaxSession, tooLong)))*time.Second, control.LongestSession)}
 }

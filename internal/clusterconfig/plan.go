@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/configtext"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -23,12 +23,15 @@ type Change struct {
 	// Warning says why it deserves a second look.
 	Warning string
 
-	run request
-	// vital means that if it fails, the later changes of its subject, and those that need that, are not made.
+	// take makes the part that takes access away or stops a deletion, and run the rest. Either may be nil.
+	take, run request
+	// gives means that run gives access. whole means that it would also do what take does.
+	gives, whole bool
+	// prepares means that all other changes rely on take, which precedes them.
+	prepares bool
+	// vital means that if run fails, the later changes of its subject, and those that need that, are not made.
 	vital bool
 	needs string
-	// final means that it is not made after any vital change has failed, which may have been its replacement.
-	final bool
 }
 
 // request makes a change. It may be repeated.
@@ -66,7 +69,10 @@ type Plan struct {
 	Notes     []string
 	Obstacles []Obstacle
 
-	unmade []string // the subjects of the changes that Apply has not made
+	check *api.ConfigurationCheck // has secrets
+	// resilient means that a failed run holds up only what depends on it, as a failover needs.
+	resilient bool
+	unmade    []string // the subjects of the changes that have not been made
 }
 
 // Obstacle says why something in a document cannot be applied.
@@ -96,7 +102,9 @@ func (p *Plan) Narrow(subjects []string) {
 	for _, c := range p.Changes {
 		missing[c.Subject] = missing[c.Subject] || c.Setting == "" && c.Old == ""
 	}
-	p.Changes = slices.DeleteFunc(p.Changes, func(c Change) bool { return !wanted[c.Subject] && (!wanted[c.needs] || missing[c.Subject]) })
+	p.Changes = slices.DeleteFunc(p.Changes, func(c Change) bool {
+		return !c.prepares && !wanted[c.Subject] && (!wanted[c.needs] || missing[c.Subject])
+	})
 	p.Obstacles = slices.DeleteFunc(p.Obstacles, func(o Obstacle) bool { return !wanted[o.Subject] })
 	p.Withheld = nil
 }
@@ -122,7 +130,7 @@ func Lines(changes []Change) (lines []string) {
 	return lines
 }
 
-// Cluster is a cluster's present configuration, as one user has read it.
+// Cluster is a cluster's present configuration, as one user has read it. Its Users include the disabled ones.
 type Cluster struct {
 	*Document
 	Caller string
@@ -155,32 +163,65 @@ func Inspect(ctx context.Context, client *api.Client) (Cluster, error) {
 		return Cluster{}, err
 	}
 	d, err := Read(ctx, client, who.Expires.IsZero())
-	return Cluster{d, who.User}, err
+	if err != nil {
+		return Cluster{}, err
+	}
+	for name, u := range d.Origin.Disabled {
+		d.Users[name] = u.User
+		if u.Limits != (api.Limits{}) {
+			d.Limits[name] = u.Limits
+		}
+	}
+	return Cluster{d, who.User}, nil
 }
 
-// planner collects a plan's changes, in the order in which they are made.
+// planner collects a plan's changes.
 type planner struct {
 	Plan
-	have  Cluster
-	want  *Document
-	prune bool
+	have    Cluster
+	want    *Document
+	prune   bool
+	revive  Revival
+	removed removals // that the cluster knows
+	// exact means that want is another cluster's configuration. What that lacks goes without waiting for
+	// a replacement, and is not remembered, because a later one may have it.
+	exact bool
+	// disabled has the users of want who are to be disabled, or to stay so.
+	disabled map[string]bool
 	// lacksReplacement says that a vital change has become an obstacle.
 	lacksReplacement bool
 }
 
-// Compare returns the plan that makes the cluster match a document. With prune, that removes what the
-// document lacks, but no bucket.
-func (c Cluster) Compare(want *Document, prune bool) (*Plan, error) {
-	if err := errors.Join(checkCase("user", c.Users, want.Users), checkCase("provider", c.Providers, want.Providers)); err != nil {
+// Options say how a cluster is made to match a file.
+type Options struct {
+	// Prune removes what the file lacks, but no bucket.
+	Prune  bool
+	Revive Revival
+}
+
+// Compare returns the plan that makes the cluster match a document, or why that is invalid.
+func (c Cluster) Compare(want *Document, o Options) (*Plan, error) {
+	if err := errors.Join(c.validate(want, o.Prune), o.Revive.Check(want, false)); err != nil {
 		return nil, err
 	}
-	for name, b := range sorted(want.Buckets) {
-		if _, err := policy.Parse([]byte(b.Policy), name); err != nil && b.Policy != "" && b.Policy != c.Buckets[name].Policy {
-			return nil, invalid("%s: policy: %v", subject("bucket", name), err)
+	p := &planner{have: c, want: want.Clone(), prune: o.Prune, revive: o.Revive, removed: removalsOf(c.Origin.Removed), disabled: map[string]bool{}}
+	p.want.revealSecrets(c.Clone().HideSecrets())
+	p.remember(p.learn(want.Origin.Removed, want))
+	for name, u := range sorted(p.want.Users) {
+		switch {
+		case p.revive.includes(name, u):
+		case p.removed.hasUser(name, u):
+			p.obstacle(subject("user", name), "it was removed: "+revivalHint(name))
+			p.leaveUser(name)
+		case has(c.Origin.Disabled, name):
+			p.obstacle(subject("user", name), "a promotion has disabled it: "+revivalHint(name))
+			p.disabled[name] = true
 		}
 	}
-	p := &planner{have: c, want: want.Clone(), prune: prune}
-	p.want.revealSecrets(c.Clone().HideSecrets())
+	for name, provider := range p.want.Providers {
+		provider.Arrived = c.Providers[name].Arrived
+		p.want.Providers[name] = provider
+	}
 	for _, name := range namesIn(c.Buckets, nil) {
 		if !has(want.Buckets, name) {
 			p.note("%s is not in the file, and stays", subject("bucket", name))
@@ -189,24 +230,21 @@ func (c Cluster) Compare(want *Document, prune bool) (*Plan, error) {
 	return p.plan(), nil
 }
 
-// checkCase refuses a name that is probably a misspelling of one that the cluster has.
-func checkCase[V any](kind string, have, want map[string]V) error {
-	missing := map[string]string{}
-	for name := range have {
-		if !has(want, name) {
-			missing[strings.ToLower(name)] = name
-		}
+// leaveUser has a user stay as the cluster has it, or does not have it.
+func (p *planner) leaveUser(name string) {
+	delete(p.want.Users, name)
+	delete(p.want.Limits, name)
+	if has(p.have.Users, name) {
+		p.want.Users[name], p.disabled[name] = p.have.Users[name], has(p.have.Origin.Disabled, name)
 	}
-	for name := range sorted(want) {
-		if other := missing[strings.ToLower(name)]; other != "" && !has(have, name) {
-			return invalid("the file has the %s %q, and the cluster %q: letter case matters, so correct the name, or list both", kind, name, other)
-		}
+	if has(p.have.Limits, name) {
+		p.want.Limits[name] = p.have.Limits[name]
 	}
-	return nil
 }
 
-// plan orders the changes so that limits and policies hold before a key works.
+// plan lists the changes so that limits and policies hold before a key works.
 func (p *planner) plan() *Plan {
+	p.check = new(api.ConfigurationCheck)
 	p.settings()
 	p.addUsersAndProviders()
 	p.limits()
@@ -216,6 +254,9 @@ func (p *planner) plan() *Plan {
 	p.rules()
 	p.access()
 	p.removeUsersAndProviders()
+	if len(p.check.Buckets)+len(p.check.Providers)+len(p.check.AccessKeys) == 0 {
+		p.check = nil
+	}
 	return &p.Plan
 }
 
@@ -257,9 +298,11 @@ func when(condition bool, text string) string {
 }
 
 func (p *planner) settings() {
-	have := fieldsOf(p.have.Settings)
-	for name, value := range sorted(fieldsOf(p.want.Settings)) {
-		p.add(Change{Subject: "cluster", Setting: name, Old: string(have[name]), New: string(value), run: func(ctx context.Context, c *api.Client) error {
+	have, old, wanted := fieldsOf(p.have.Settings), p.have.Settings, p.want.Settings
+	lower := func(old, wanted *int) bool { return old != nil && wanted != nil && *wanted < *old }
+	for name, value := range sorted(fieldsOf(wanted)) {
+		warning := when(name == "rf" && lower(old.RF, wanted.RF) || name == "voters" && lower(old.Voters, wanted.Voters), bucketsettings.LowersRedundancy)
+		p.add(Change{Subject: "cluster", Setting: name, Old: string(have[name]), New: string(value), Warning: warning, run: func(ctx context.Context, c *api.Client) error {
 			_, err := c.Configure(ctx, p.want.Settings) // all of them, because one may be valid only with another
 			return err
 		}})
@@ -274,28 +317,6 @@ func fieldsOf[T api.SettingsChange | api.Limits | api.ProviderSettings](value T)
 }
 
 func subject(kind, name string) string { return kind + " " + configtext.Quoted(name) }
-
-// Apply makes the changes. It continues after one has failed, as long as the cluster responds. It
-// returns nil only if all were made. After an error, a new plan has the rest.
-func (p *Plan) Apply(ctx context.Context, client *api.Client) error {
-	var errs []error
-	failed, away := map[string]bool{}, false
-	for _, c := range p.Changes {
-		if away || failed[c.Subject] || failed[c.needs] || c.final && len(failed) > 0 {
-			p.unmade = append(p.unmade, c.Subject)
-		} else if err := c.run(ctx, client); err != nil {
-			if p.unmade, errs = append(p.unmade, c.Subject), append(errs, fmt.Errorf("%s: %w", c.name(), err)); c.vital {
-				failed[c.Subject] = true
-			}
-			_, err = client.ClusterSettings(ctx)
-			away = err != nil
-		}
-	}
-	if errs != nil {
-		return fmt.Errorf("%d of %d changes were not made: %w", len(p.unmade), len(p.Changes), errors.Join(errs...))
-	}
-	return nil
-}
 
 // Incomplete returns an error if the plan has obstacles.
 func (p *Plan) Incomplete() error {

@@ -2,31 +2,22 @@ package clusterconfig
 
 import (
 	"context"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// ApplyLifecycle makes the change of one bucket's lifecycle rules, if the plan has one. A promotion needs it
-// first, because the rules run as soon as the bucket is writable.
-func (p *Plan) ApplyLifecycle(ctx context.Context, client *api.Client, bucket string) error {
-	for _, c := range p.Changes {
-		if c.Setting == bucketsettings.Lifecycle.About().Name && c.Subject == BucketSubject(bucket) {
-			return c.run(ctx, client)
-		}
+func writing(s bucketsettings.Setting, bucket string, b Bucket) request {
+	return func(ctx context.Context, c *api.Client) error {
+		_, err := s.Write(ctx, c, bucket, b)
+		return err
 	}
-	return nil
 }
 
 // bucket adds the changes of one bucket.
 func (p *planner) bucket(name string, want Bucket) {
-	write := func(s bucketsettings.Setting, b Bucket) request {
-		return func(ctx context.Context, c *api.Client) error {
-			_, err := s.Write(ctx, c, name, b)
-			return err
-		}
-	}
 	old, found := p.have.Buckets[name]
 	if !found {
 		old = Bucket{Scheme: object.DefaultScheme.String()}
@@ -34,12 +25,70 @@ func (p *planner) bucket(name string, want Bucket) {
 			if _, err := c.CreateBucket(ctx, name, ""); err != nil {
 				return err
 			}
-			return write(bucketsettings.Owner, old)(ctx, c) // it was the caller
+			return writing(bucketsettings.Owner, name, old)(ctx, c) // it was the caller
 		}})
 	}
+	var checked api.BucketChange
 	for _, s := range bucketsettings.All() {
-		d := s.Compare(old, want)
-		p.addUnless(d.Obstacle, Change{Subject: BucketSubject(name), Setting: s.About().Name, Old: d.Old, New: d.New, Warning: d.Warning,
-			vital: s.About().Effects&bucketsettings.Restricts != 0, run: write(s, want)})
+		d, before := s.Compare(old, want), len(p.Changes)
+		c := settingChange(s, name, old, want, found)
+		c.Old, c.New, c.Warning = d.Old, d.New, d.Warning
+		p.addUnless(d.Obstacle, c)
+		if len(p.Changes) > before {
+			s.AddTo(&checked, want)
+		}
 	}
+	if !found || checked != (api.BucketChange{}) {
+		p.check.Buckets = with(p.check.Buckets, name, checked)
+	}
+	if held := p.want.Origin.Held[name]; p.exact && len(held) > 0 {
+		p.hold(name, held, bucketsettings.Lifecycle.Compare(old, want))
+	} else if p.exact && len(p.have.Origin.Held[name]) > 0 {
+		p.add(Change{Subject: BucketSubject(name), Setting: heldSetting, Old: exists,
+			take: func(ctx context.Context, c *api.Client) error { return bucketsettings.SetHeld(ctx, c, name, nil) }})
+	}
+}
+
+// settingChange returns the requests that change a setting of a bucket, which may not exist yet.
+func settingChange(s bucketsettings.Setting, bucket string, old, want Bucket, exists bool) Change {
+	effects := s.About().Effects
+	c := Change{Subject: BucketSubject(bucket), Setting: s.About().Name, run: writing(s, bucket, want), whole: true,
+		vital: effects&bucketsettings.Restricts != 0, gives: effects&(bucketsettings.Admits|bucketsettings.Restricts) != 0}
+	narrowed := want
+	if !s.Narrow(&narrowed, old) {
+		return c
+	}
+	rest := s.Compare(narrowed, want)
+	if !exists {
+		c.gives = c.gives && rest.Old != rest.New
+		return c
+	}
+	c.take = writing(s, bucket, narrowed)
+	if s == bucketsettings.Owner { // a target of 0.4.0 takes that only once it is promoted
+		c.take = func(ctx context.Context, c *api.Client) error {
+			return ignoring(object.KindReadOnly, writing(s, bucket, narrowed)(ctx, c))
+		}
+	} else if rest.Old == rest.New {
+		c.run = nil
+	}
+	return c
+}
+
+const heldSetting = "lifecycle rules that stay off here, and travel on"
+
+// hold notes the rules that a takeover leaves off. A change of the rules removes the earlier note.
+func (p *planner) hold(bucket string, ids []string, rules bucketsettings.Difference) {
+	if rules.Old != rules.New || !slices.Equal(ids, p.have.Origin.Held[bucket]) {
+		p.add(Change{Subject: BucketSubject(bucket), Setting: heldSetting, New: exists,
+			run: func(ctx context.Context, c *api.Client) error { return bucketsettings.SetHeld(ctx, c, bucket, ids) }})
+	}
+}
+
+// with returns a map, which may be nil, with one more entry.
+func with[V any](m map[string]V, name string, value V) map[string]V {
+	if m == nil {
+		m = map[string]V{}
+	}
+	m[name] = value
+	return m
 }

@@ -56,9 +56,22 @@ func (c cluster) export() string { return yamlOf(c.t, c.inspect().Document) }
 
 func (c cluster) compare(text string, prune bool) *clusterconfig.Plan {
 	c.t.Helper()
-	p, err := c.inspect().Compare(parse(c.t, text), prune)
+	p, err := c.inspect().Compare(parse(c.t, text), clusterconfig.Options{Prune: prune})
 	must(c.t, err)
 	return p
+}
+
+// validate returns the error of a dry run.
+func (c cluster) validate(text string, o clusterconfig.Options) error {
+	d, err := clusterconfig.Parse([]byte(text), nil)
+	if err != nil {
+		return err
+	}
+	p, err := c.inspect().Compare(d, o)
+	if err != nil {
+		return err
+	}
+	return p.Check(c.t.Context(), c.Client)
 }
 
 var anySecret = regexp.MustCompile(`secret-|-secret|c2VjcmV0`)
@@ -109,12 +122,13 @@ func TestApplyRemovesOnlyWithPruneAndLocksNobodyOut(t *testing.T) {
 		if p := c.apply(c.compare(bare, false)); c.export() != everything || len(p.Withheld) == 0 {
 			t.Errorf("without --prune: %v", *p)
 		}
-		if _, err := c.inspect().Compare(parse(t, "format: 1\nusers: {Ana: {}}"), true); err == nil {
+		if _, err := c.inspect().Compare(parse(t, "format: 1\nusers: {Ana: {}}"), clusterconfig.Options{Prune: true}); err == nil {
 			t.Error("Ana would replace ana")
 		}
-		renamed := strings.NewReplacer("  corp:\n", "  sso:\n", "  ana:\n    keys", "  a/a:\n    keys").Replace(everything)
-		if c.compare(renamed, true).Apply(t.Context(), c.Client) == nil || c.export() != everything {
-			t.Errorf("refused replacements have left\n%s", c.export())
+		for _, replace := range [][]string{{"  corp:\n", "  sso:\n", "corp:bo", "sso:bo"}, {"  ana:\n", "  a/a:\n"}} {
+			if c.validate(strings.NewReplacer(replace...).Replace(everything), clusterconfig.Options{Prune: true}) == nil {
+				t.Errorf("%q would replace %q, and then be refused", replace[1], replace[0])
+			}
 		}
 		if c.apply(c.compare(strings.Replace(everything, "client_secret:", "#", 1), false)); c.export() != everything {
 			t.Error("a provider has lost its secret without --prune")
@@ -124,7 +138,9 @@ func TestApplyRemovesOnlyWithPruneAndLocksNobodyOut(t *testing.T) {
 		wantAll(t, ops.export(), "ana: {}", "not 007", "not corp", "not limits", "mount_retention: true\n  photos:\n    scheme: replicated:1\n", "not webhook", "not policy", "not quota")
 
 		root := c.nodes.RootCredentials().AccessKey
-		if err := c.compare("format: 1\nusers: {ana: {keys: {"+root+": taken-from-root}}}", true).Apply(t.Context(), c.Client); !object.IsKind(err, object.KindExists) {
+		taking := "format: 1\nusers: {ana: {keys: {" + root + ": taken-from-root}}}"
+		wantAll(t, fmt.Sprint(c.validate(taking, clusterconfig.Options{})), "root has that access key")
+		if err := c.compare(taking, false).Apply(t.Context(), c.Client); !object.IsKind(err, object.KindExists) {
 			t.Errorf("taking root's key: %v", err)
 		}
 		c.apply(c.compare(bare, true))
@@ -160,10 +176,15 @@ func TestTakeoverLeavesWhatIsTheClustersOwn(t *testing.T) {
 					p.Changes = p.Changes[:min(1, len(p.Changes))]
 					c.apply(p)
 				}
-				wantAll(t, fmt.Sprint(*plan(c.inspect(), takeover)), "{[] [] ", "user ops: it is this cluster's own", "user left: it gets no key", "user ops has that access key", "lifecycle rules", "webhooks")
+				wantAll(t, fmt.Sprint(*plan(c.inspect(), takeover)), "{[] [] ", "user ops-own has that access key", "webhooks")
 				wantAll(t, c.export(), "ANA1: secret-of-ana", "groups: editors", "owner: ana", "policy:", "encryption: true", "corp:bo", "public: false",
-					"ops:\n    keys:\n      OWN1: secret-of-own\n  thief: {}", "owner: left\n    scheme: replicated:3\n  photos", "hourly: 3",
-					"not root", `not "2030": read`, "not lifecycle", "not webhook", "not 20m0s", "not replicated:1", "not '*':\n")
+					"OPS1: secret-of-ops\n    grants:\n      '*': owner\n  ops-own:\n    keys:\n      OWN1: secret-of-own\n  thief: {}",
+					"owner: left-own\n    scheme: replicated:3\n  photos", "hourly: 3", "off: true",
+					"not ROOT1", `not "2030": read`, "not webhook", "not 20m0s", "not replicated:1")
+				limits, err := c.as(api.Credentials{AccessKey: "OWN1", SecretKey: "secret-of-own"}).Limits(t.Context())
+				if must(t, err); limits.Effective != (api.Limits{}) {
+					t.Errorf("the own user has the other cluster's limits %+v", limits.Effective)
+				}
 			})
 		})
 	}

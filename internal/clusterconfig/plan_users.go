@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/configtext"
@@ -28,8 +29,12 @@ func (p *planner) addUsersAndProviders() {
 		shown := want.Settings
 		configtext.Hide(&old.ClientSecret, &shown.ClientSecret)
 		lacks := want.Settings.ClientSecret == Hidden
+		before := len(p.Changes)
 		p.addUnless(when(lacks, configtext.LacksSecret), Change{Subject: subject("provider", name), Old: configtext.Show(old), New: configtext.Show(shown), vital: true,
-			run: func(ctx context.Context, c *api.Client) error { return c.SetProvider(ctx, name, want.Settings) }})
+			gives: has(p.have.Providers, name), run: func(ctx context.Context, c *api.Client) error { return c.SetProvider(ctx, name, want.Settings) }})
+		if len(p.Changes) > before {
+			p.check.Providers = with(p.check.Providers, name, want.Settings)
+		}
 		if lacks && !has(p.have.Providers, name) {
 			delete(p.want.Providers, name)
 		}
@@ -61,69 +66,106 @@ func (p *planner) limit(subject, prefix string, whose api.LimitsChange, have, wa
 	old, wanted := fieldsOf(have), fieldsOf(want)
 	for _, name := range namesIn(old, wanted) {
 		change := whose
-		if change.Set = want; !has(wanted, name) {
+		if has(wanted, name) {
+			_ = json.Unmarshal(fmt.Appendf(nil, "{%q:%s}", name, wanted[name]), &change.Set) // it was just encoded
+		} else {
 			change.Inherit = []string{name}
 		}
-		p.add(Change{Subject: subject, Setting: prefix + "limit " + name, Old: string(old[name]), New: string(wanted[name]),
-			run: func(ctx context.Context, c *api.Client) error { return c.SetLimits(ctx, change) }})
+		c := Change{Subject: subject, Setting: prefix + "limit " + name, Old: string(old[name]), New: string(wanted[name]),
+			run: func(ctx context.Context, c *api.Client) error { return c.SetLimits(ctx, change) }}
+		closes := c.New == "false" || c.Old == "true" && c.New == ""
+		switch {
+		case whose.Provider != "": // they need their rule
+			c.gives = true
+		case name != control.LimitPublic.String():
+		case !closes:
+			c.gives = true
+		case p.exists(whose.User):
+			c.take, c.run = c.run, nil
+		}
+		p.add(c)
 	}
+}
+
+// exists reports whether the cluster can set a user's limits before any other change.
+func (p *planner) exists(user string) bool {
+	provider, _, federated := strings.Cut(user, ":")
+	return user == api.AllUsers || user == rootUser || has(p.have.Users, user) || federated && has(p.have.Providers, provider)
+}
+
+// includesRole reports whether a role allows all that another does. "" is no role.
+func includesRole(role, other string) bool {
+	return role == other || other == "" || role == "owner" || other == "read" && role != ""
 }
 
 // grants adds the changes of a user's roles, or of a rule's.
 func (p *planner) grants(whose, prefix string, isCaller bool, have, want map[string]string, grant func(context.Context, *api.Client, api.Grant) error) {
 	for _, bucket := range namesIn(have, want) {
-		all, role := bucket == api.AllBuckets, want[bucket]
-		reason := cmp.Or(when(all && isCaller && have[bucket] == "owner", locksOut),
-			when(!all && !has(p.have.Buckets, bucket) && !has(p.want.Buckets, bucket), "there is no such bucket"))
-		p.addUnless(reason, Change{Subject: whose, Setting: prefix + subject("role in", bucket), Old: configtext.Show(have[bucket]), New: configtext.Show(role),
-			Warning: cmp.Or(when(all && role == "owner", "administers this cluster"), when(all && role != "", "reaches every bucket of this cluster")),
-			needs:   when(role != "", subject("bucket", bucket)),
-			run: func(ctx context.Context, c *api.Client) error {
+		all, old, role := bucket == api.AllBuckets, have[bucket], want[bucket]
+		granting := func(role string) request {
+			return func(ctx context.Context, c *api.Client) error {
 				return grant(ctx, c, api.Grant{Bucket: api.Name(bucket), Role: cmp.Or(role, "none")})
-			}})
+			}
+		}
+		c := Change{Subject: whose, Setting: prefix + subject("role in", bucket), Old: configtext.Show(old), New: configtext.Show(role),
+			Warning: cmp.Or(when(all && role == "owner", "administers this cluster"), when(all && role != "", "reaches every bucket of this cluster")),
+			needs:   when(role != "", subject("bucket", bucket)), gives: true}
+		switch {
+		case includesRole(old, role):
+			c.take = granting(role)
+		case includesRole(role, old):
+			c.run = granting(role)
+		default:
+			c.take, c.run = granting("read"), granting(role)
+		}
+		p.addUnless(cmp.Or(when(all && isCaller && old == "owner", locksOut),
+			when(!all && !has(p.have.Buckets, bucket) && !has(p.want.Buckets, bucket), "there is no such bucket")), c)
 	}
 }
 
 func (p *planner) rules() {
 	for name, want := range sorted(p.want.Providers) {
 		have := p.have.Providers[name]
-		for _, r := range want.Rules {
-			p.rule(name, have.rule(r.Claims), r)
+		p.ruleList(name, false, have.Rules, want.Rules, nil)
+		p.ruleList(name, true, have.Arrived, want.Arrived, want.Rules)
+	}
+}
+
+// ruleList adds the changes of a provider's rules, or of those that have arrived in it. Where one of own has
+// the same claims, the limits are that one's.
+func (p *planner) ruleList(provider string, arrived bool, have, want, own []Rule) {
+	for _, r := range want {
+		old := ruleWith(have, r.Claims)
+		if ruleWith(own, r.Claims).Claims != nil {
+			r.Limits, old.Limits = api.Limits{}, api.Limits{}
 		}
-		for _, r := range have.Rules {
-			if want.rule(r.Claims).Claims == nil {
-				p.rule(name, r, Rule{Claims: r.Claims})
-			}
+		p.rule(provider, arrived, old, r)
+	}
+	for _, r := range have {
+		if ruleWith(want, r.Claims).Claims == nil {
+			p.rule(provider, arrived, r, Rule{Claims: r.Claims})
 		}
 	}
 }
 
-// rule adds roles before it removes any, because a rule's limits go with its last role.
-func (p *planner) rule(provider string, have, want Rule) {
+func (p *planner) rule(provider string, arrived bool, have, want Rule) {
 	whose, prefix := subject("provider", provider), configtext.Show(want.Claims)+": "
-	staying, leaving := map[string]string{}, map[string]string{}
-	for bucket, role := range have.Grants {
-		if has(want.Grants, bucket) {
-			staying[bucket] = role
-		} else {
-			leaving[bucket] = role
-		}
+	p.grants(whose, prefix, p.signsCallerIn(provider) && !arrived, have.Grants, want.Grants, func(ctx context.Context, c *api.Client, g api.Grant) error {
+		return c.SetRule(ctx, provider, api.Rule{Claims: want.Claims, Bucket: g.Bucket, Role: g.Role, Arrived: arrived})
+	})
+	if p.prune && !slices.ContainsFunc(namesIn(have.Grants, nil), func(bucket string) bool { return has(want.Grants, bucket) }) {
+		have.Limits = api.Limits{} // they go with the rule's last role
 	}
-	set := func(ctx context.Context, c *api.Client, g api.Grant) error {
-		return c.SetRule(ctx, provider, api.Rule{Claims: want.Claims, Bucket: g.Bucket, Role: g.Role})
-	}
-	p.grants(whose, prefix, p.signsCallerIn(provider), staying, want.Grants, set)
 	if len(want.Grants) > 0 {
 		p.limit(whose, prefix, api.LimitsChange{Provider: provider, Claims: want.Claims}, have.Limits, want.Limits)
 	}
-	p.grants(whose, prefix, p.signsCallerIn(provider), leaving, nil, set)
 }
 
 func (p *planner) signsCallerIn(provider string) bool {
 	return strings.HasPrefix(p.have.Caller, provider+":")
 }
 
-// access adds the changes of the users' roles and keys. A key that replaces another works before that ends.
+// access adds the changes of the users' roles and keys.
 func (p *planner) access() {
 	holders, wanted := p.have.holders(), p.want.holders()
 	for name, want := range sorted(p.want.Users) {
@@ -134,11 +176,37 @@ func (p *planner) access() {
 		for id, secret := range sorted(want.Keys) {
 			p.key(name, holders[id], api.Credentials{AccessKey: id, SecretKey: secret})
 		}
-		reason := cmp.Or(when(name == p.have.Caller, locksOut), when(len(p.Obstacles) > obstacles, "it stays until the user has its other keys"))
+		waits := !p.exact && len(p.Obstacles) > obstacles
+		reason := cmp.Or(when(name == p.have.Caller, locksOut), when(waits, "it stays until the user has its other keys"))
 		for id := range sorted(have.Keys) {
-			p.addUnless(reason, Change{Subject: whose, Setting: subject("key", id), Old: exists, New: when(has(wanted, id), exists),
-				run: func(ctx context.Context, c *api.Client) error { return c.RemoveKey(ctx, name, id) }})
+			stays := has(want.Keys, id) || has(wanted, id) && !p.exact // then key moves it, or says why not
+			p.addUnless(reason, Change{Subject: whose, Setting: subject("key", id), Old: exists, New: when(stays, exists), take: p.removingKey(name, id, p.exact)})
 		}
+		p.enable(name)
+	}
+}
+
+// enable adds the change that disables or enables a user.
+func (p *planner) enable(user string) {
+	states, disabled := map[bool]string{false: "enabled", true: "disabled"}, p.disabled[user]
+	c := Change{Subject: subject("user", user), Old: states[has(p.have.Origin.Disabled, user)], New: states[disabled], gives: true}
+	set := func(ctx context.Context, c *api.Client) error {
+		return c.ChangeUser(ctx, user, api.UserChange{Disabled: &disabled})
+	}
+	if disabled {
+		c.take = set
+	} else {
+		c.run = set
+	}
+	p.addUnless(when(disabled && user == p.have.Caller, locksOut), c)
+}
+
+func (p *planner) removingKey(user, id string, forget bool) request {
+	return func(ctx context.Context, c *api.Client) error {
+		if forget && p.have.Origin.Remembers {
+			return ignoring(object.KindNotFound, c.DropKey(ctx, user, id))
+		}
+		return ignoring(object.KindNotFound, c.RemoveKey(ctx, user, id))
 	}
 }
 
@@ -156,14 +224,17 @@ func (d *Document) holders() map[string]string {
 // key gives a user an access key, which holder has now, if anyone.
 func (p *planner) key(user, holder string, key api.Credentials) {
 	id, old := key.AccessKey, p.have.Users[user].Keys[key.AccessKey]
-	change := Change{Subject: subject("user", user), Setting: subject("key", id), New: exists, vital: true, run: func(ctx context.Context, c *api.Client) error {
-		if holder != "" {
-			if err := ignoring(object.KindNotFound, c.RemoveKey(ctx, holder, id)); err != nil {
-				return err
+	removed := p.removed.hasKey(id, key.SecretKey) && old != key.SecretKey
+	change := Change{Subject: subject("user", user), Setting: subject("key", id), New: exists, Warning: when(removed, "it was removed"), vital: true, gives: true,
+		run: func(ctx context.Context, c *api.Client) error {
+			if removed && p.have.Origin.Remembers {
+				return c.ReviveKey(ctx, user, key)
 			}
-		}
-		return c.ImportKey(ctx, user, key)
-	}}
+			return c.ImportKey(ctx, user, key)
+		}}
+	if holder != "" { // a key that only moves is not removed
+		change.take = p.removingKey(holder, id, p.exact || p.have.Users[holder].Keys[id] == key.SecretKey)
+	}
 	if holder == user && key.SecretKey != "" {
 		change.Old, change.New = old, key.SecretKey
 		configtext.Hide(&change.Old, &change.New)
@@ -175,6 +246,8 @@ func (p *planner) key(user, holder string, key api.Credentials) {
 		reason = configtext.LacksSecret
 	case invalid != nil:
 		reason = invalid.Error()
+	case removed && !p.revive.Has(user) && !p.revive.Has(id):
+		reason = "it was removed: " + revivalHint(id)
 	case holder == "":
 	case p.have.Users[holder].Keys[id] == Hidden:
 		reason = "temporary credentials can neither compare nor replace a secret"
@@ -183,19 +256,27 @@ func (p *planner) key(user, holder string, key api.Credentials) {
 	case holder != user && (!p.prune || has(p.want.Users[holder].Keys, id)):
 		reason = subject("user", holder) + " has that access key"
 	}
+	before := len(p.Changes)
 	p.addUnless(reason, change)
+	if len(p.Changes) > before {
+		p.check.AccessKeys = append(p.check.AccessKeys, id)
+	}
 }
 
 func (p *planner) removeUsersAndProviders() {
-	waits := when(p.lacksReplacement, "it stays until every key and provider can be added, because one may be its replacement")
+	waits := when(p.lacksReplacement && !p.exact, "it stays until every key and provider can be added, because one may be its replacement")
 	for name := range sorted(p.have.Users) {
-		p.addUnless(cmp.Or(when(name == p.have.Caller, locksOut), waits), Change{Subject: subject("user", name), final: true,
-			Old: exists, New: when(has(p.want.Users, name), exists),
-			run: func(ctx context.Context, c *api.Client) error { return c.RemoveUser(ctx, name) }})
+		p.addUnless(cmp.Or(when(name == p.have.Caller, locksOut), waits), Change{Subject: subject("user", name),
+			Old: exists, New: when(has(p.want.Users, name), exists), take: func(ctx context.Context, c *api.Client) error {
+				if p.exact && p.have.Origin.Remembers {
+					return c.DropUser(ctx, name)
+				}
+				return c.RemoveUser(ctx, name)
+			}})
 	}
 	for name := range sorted(p.have.Providers) {
-		p.addUnless(cmp.Or(when(p.signsCallerIn(name), locksOut), waits), Change{Subject: subject("provider", name), final: true,
+		p.addUnless(cmp.Or(when(p.signsCallerIn(name), locksOut), waits), Change{Subject: subject("provider", name),
 			Old: exists, New: when(has(p.want.Providers, name), exists),
-			run: func(ctx context.Context, c *api.Client) error { return c.RemoveProvider(ctx, name) }})
+			take: func(ctx context.Context, c *api.Client) error { return c.RemoveProvider(ctx, name) }})
 	}
 }

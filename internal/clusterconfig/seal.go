@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 
 	"filippo.io/age"
@@ -120,7 +122,11 @@ func (d *Document) replaceSecrets(replace func(place, value string) string) {
 			*value = replace(place, *value)
 		}
 	}
-	for _, u := range d.Users {
+	users := slices.Collect(maps.Values(d.Users))
+	for _, u := range d.Origin.Disabled {
+		users = append(users, u.User)
+	}
+	for _, u := range users {
 		for id, secret := range u.Keys {
 			u.Keys[id] = replace("key/"+id, secret)
 		}
@@ -160,6 +166,7 @@ func (d *Document) revealSecrets(secrets map[string]string) {
 
 // SealSecrets moves the secrets to d.Secrets.
 func (d *Document) SealSecrets(public string) error {
+	d.Origin.Disabled = nil                   // they are no configuration
 	plain, _ := json.Marshal(d.HideSecrets()) // it has only strings
 	sealed, err := seal(plain, public)
 	if err != nil {

@@ -13,10 +13,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/configtext"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 )
 
 // normalize gives a document that a person has written the spelling of an export, so that equal settings
-// compare equal. It refuses what is wrong whatever the cluster has. The nodes check the rest.
+// compare equal. It refuses what is wrong whatever the cluster has.
 func (d *Document) normalize() error {
 	var errs []error
 	in := func(place string, err error) {
@@ -85,6 +87,9 @@ func normalizeRoles(grants map[string]string, roles ...string) (err error) {
 
 func (p *Provider) normalize() (err error) {
 	p.Settings.MaxSession = cmp.Or(p.Settings.MaxSession, int64(control.LongestSession/time.Second))
+	if len(p.Arrived) > 0 {
+		return errors.New("only a promotion brings arrived rules: list them under rules")
+	}
 	for i, r := range p.Rules {
 		if len(r.Claims) == 0 || len(r.Grants) == 0 {
 			return fmt.Errorf("rule %d needs claims and grants", i+1)
@@ -105,4 +110,115 @@ func normalizeBucket(name string, b *Bucket) (err error) {
 		err = cmp.Or(err, s.Validate(b))
 	}
 	return err
+}
+
+// validate refuses a document that the cluster could not be made to match. What only its nodes know is
+// left to Plan.Check.
+func (c Cluster) validate(want *Document, prune bool) error {
+	errs := []error{checkCase("user", c.Users, want.Users), checkCase("provider", c.Providers, want.Providers)}
+	in := func(place string, err error) {
+		if err != nil {
+			errs = append(errs, invalid("%s: %v", place, err))
+		}
+	}
+	checkGrants := func(place string, grants map[string]string) {
+		for bucket := range sorted(grants) {
+			if bucket != api.AllBuckets && !has(c.Buckets, bucket) && !has(want.Buckets, bucket) {
+				in(place+": "+subject("role in", bucket), errors.New("there is no such bucket"))
+			}
+		}
+	}
+	in("settings", validateSettings(c.Settings, want.Settings))
+	for name, u := range sorted(want.Users) {
+		in(subject("user", name), cmp.Or(control.CheckUserName(name), validateKeys(c.Users[name].Keys, u.Keys, prune)))
+		checkGrants(subject("user", name), u.Grants)
+	}
+	for name, l := range sorted(want.Limits) {
+		in(subject("the limits of", name), cmp.Or(c.checkLimited(name, l, want, prune), ParseLimits(l).Validate()))
+	}
+	for name, p := range sorted(want.Providers) {
+		in(subject("provider", name), control.CheckProviderName(name))
+		for _, r := range p.Rules {
+			in(subject("provider", name), cmp.Or(control.CheckClaims(ParseClaims(r.Claims)), ParseLimits(r.Limits).Validate()))
+			checkGrants(subject("provider", name), r.Grants)
+		}
+	}
+	for name, b := range sorted(want.Buckets) {
+		in(subject("bucket", name), validateBucket(name, c.Buckets[name], b, prune))
+	}
+	return errors.Join(errs...)
+}
+
+// checkCase refuses a name that is probably a misspelling of one that the cluster has.
+func checkCase[V any](kind string, have, want map[string]V) error {
+	missing := map[string]string{}
+	for name := range have {
+		if !has(want, name) {
+			missing[strings.ToLower(name)] = name
+		}
+	}
+	for name := range sorted(want) {
+		if other := missing[strings.ToLower(name)]; other != "" && !has(have, name) {
+			return invalid("the file has the %s %q, and the cluster %q: letter case matters, so correct the name, or list both", kind, name, other)
+		}
+	}
+	return nil
+}
+
+func validateSettings(have, want api.SettingsChange) error {
+	if have.RF == nil { // it is no cluster's document
+		return nil
+	}
+	goneAfter, err := time.ParseDuration(*cmp.Or(want.GoneAfter, have.GoneAfter))
+	s := control.Settings{RF: *cmp.Or(want.RF, have.RF), Voters: *cmp.Or(want.Voters, have.Voters), GoneAfter: goneAfter,
+		Moves: *cmp.Or(want.Moves, have.Moves), MovesPerNode: *cmp.Or(want.MovesPerNode, have.MovesPerNode),
+		GroupMoves: *cmp.Or(want.GroupMoves, have.GroupMoves), GroupsPerNode: *cmp.Or(want.GroupsPerNode, have.GroupsPerNode),
+		RepairRate: *cmp.Or(want.RepairRate, new(int64)), RewriteRate: *cmp.Or(want.RewriteRate, new(int64))}
+	return cmp.Or(err, s.Validate())
+}
+
+func validateKeys(have, want map[string]string, prune bool) error {
+	if prune {
+		have = nil
+	}
+	if count := len(namesIn(have, want)); count > control.MaxKeysOfUser {
+		return fmt.Errorf("it would have %d access keys, and up to %d are allowed", count, control.MaxKeysOfUser)
+	}
+	for id, secret := range sorted(want) {
+		if err := control.CheckKey(id, secret); err != nil && secret != Hidden {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkLimited refuses the limits of a user who will not exist.
+func (c Cluster) checkLimited(name string, l api.Limits, want *Document, prune bool) error {
+	provider, _, federated := strings.Cut(name, ":")
+	switch {
+	case name == api.AllUsers:
+	case name == rootUser:
+		if (l != api.Limits{Public: l.Public}) {
+			return errors.New("root has no limits, except whether its buckets may be public")
+		}
+	case federated:
+		if !has(want.Providers, provider) && (prune || !has(c.Providers, provider)) {
+			return errors.New("there is no such provider")
+		}
+	case !has(want.Users, name) && (prune || !has(c.Users, name)):
+		return errors.New("there is no such user")
+	}
+	return nil
+}
+
+func validateBucket(name string, have, want Bucket, prune bool) error {
+	if _, err := policy.Parse([]byte(want.Policy), name); err != nil && want.Policy != "" && want.Policy != have.Policy {
+		return fmt.Errorf("policy: %w", err)
+	}
+	want.ObjectLock = cmp.Or(want.ObjectLock, have.ObjectLock)
+	if !prune {
+		want.Versioning = cmp.Or(want.Versioning, have.Versioning)
+	}
+	want.MountRetention = want.MountRetention && !have.MountRetention // one that is on may have lost its default
+	return bucketsettings.CheckRetention(want)
 }

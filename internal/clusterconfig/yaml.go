@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"regexp"
 	"strings"
 
@@ -20,7 +21,10 @@ import (
 // YAML returns the document for people to read, with whatever secrets it has.
 func (d *Document) YAML() ([]byte, error) {
 	shown := *d
-	shown.Origin = Origin{}
+	shown.Origin, shown.Providers = Origin{}, map[string]Provider{}
+	for name, p := range d.Providers {
+		shown.Providers[name] = Provider{Settings: p.Settings, Rules: p.Rules}
+	}
 	tokens := json.NewDecoder(bytes.NewReader(shown.JSON()))
 	tokens.UseNumber()
 	var text bytes.Buffer
@@ -98,7 +102,7 @@ func decodeFields(converted []byte) (*Document, error) {
 	d := New()
 	err := strictjson.Unmarshal(converted, d)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return nil, invalid("a value in %s is of the type %s, but must be of the type %s: write numbers without a unit or quotes, and quote text that looks like one",
+		return nil, invalid("a value in %s is of the type %s, but must be of the type %s: write numbers without quotes, a unit only for sizes, and quote text that looks like a number",
 			wrong.Field, wrong.Value, wrong.Type.Kind())
 	} else if err != nil {
 		return nil, invalid("%s", strings.TrimPrefix(err.Error(), "json: "))
@@ -117,6 +121,7 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 		return nil, errors.New("the file has more than one YAML document")
 	}
 	keepAsWritten(&root, false)
+	respell(root.Content[0], reflect.TypeFor[Document](), "")
 	return &root, textfile.CheckYAMLSpaces(text)
 }
 

@@ -84,7 +84,7 @@ func TestBadFileNamesTheCause(t *testing.T) {
 		{"format:\u00a01\nusers: {}", "line 1 has a no-break space"},
 		{head + "buckets:\n  abc:\n    policy: |\n      {\n      \t\u00a0}\n\tdef: {}", "line 7 is indented with a tab"},
 		{head + "users:\n  quota: {}\n  ana:\n    grants: {}\n    quota: {}", `line 6: unknown field "quota"`},
-		{head + "buckets:\n  abc:\n    quota:\n      files: 1\n      bytes: 1G", "line 6: a value"},
+		{head + "buckets:\n  abc:\n    quota:\n      files: 1\n      bytes: 1X", "line 6: a value"},
 		{head + "buckets:\n  abc:\n    lifecycle:\n    - days: 1\n    - prefix: a\n      dais: 1", "line 7: "},
 		{head + "users:\n  root: {}\n  ana:\n    grants:\n      a: read\n      b: admin", "line 7: user ana"},
 		{"```yaml\n" + head + "```", "line 1 is the fence"},
@@ -104,7 +104,7 @@ func FuzzYAML(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		if d, err := clusterconfig.Parse([]byte(text), nil); err == nil {
 			empty := clusterconfig.Cluster{Document: clusterconfig.New()}
-			_, _ = empty.Compare(d, true)
+			_, _ = empty.Compare(d, clusterconfig.Options{Prune: true})
 			empty.TakeOver(clusterconfig.Takeover{From: d, Arrived: map[string]string{"photos": "photos-2"}})
 		}
 		d := clusterconfig.New()

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"math/big"
 	"reflect"
 	"regexp"
 	"slices"
@@ -69,4 +70,24 @@ func Hide(old, wanted *string) {
 	if *old != "" {
 		*old = Hidden
 	}
+}
+
+var sizeSyntax = regexp.MustCompile(`^\+?([0-9]*\.?[0-9]+) *(?:([KMGTP])I?)?B?$`)
+
+// ParseSize reads a number of bytes, whose unit is a power of 1024.
+func ParseSize(text string) (int64, error) {
+	m := sizeSyntax.FindStringSubmatch(strings.ToUpper(strings.TrimSpace(text)))
+	if m == nil || m[2] == "" && strings.Contains(m[1], ".") {
+		return 0, fmt.Errorf("%q is not a size; write whole bytes, or a number with K, M, G, T or P, such as 1.5G", text)
+	}
+	whole, fraction, _ := strings.Cut(m[1], ".")
+	n, _ := new(big.Int).SetString(whole+fraction, 10) // digits only
+	if m[2] != "" {
+		n.Lsh(n, 10*uint(1+strings.Index("KMGTP", m[2])))
+	}
+	n.Quo(n, new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(len(fraction))), nil))
+	if !n.IsInt64() {
+		return 0, fmt.Errorf("the size %q is too large", text)
+	}
+	return n.Int64(), nil
 }

@@ -20,7 +20,7 @@ const (
 	Directory = 22
 	// Revision tells apart the builds that lead to Release. Raise it with every change of what
 	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
-	Revision = 15
+	Revision = 16
 
 	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
 	PreviousRelease = "0.4.0"
@@ -75,6 +75,7 @@ const (
 	RmdirByName
 	Rules24
 	EncryptionQueue
+	Standby
 
 	featureCount
 )
@@ -135,6 +136,7 @@ var table = [featureCount]row{
 
 	Rules24:         {"0.5.0", 24, 22, "entries that are applied by the rules of protocol 24"},
 	EncryptionQueue: {"0.5.0", 24, 22, "encrypting every file that moves into an encrypted bucket"},
+	Standby:         {"0.5.0", 24, 22, "remembered removals, disabled users, and the names and terms of a standby"},
 }
 
 // Features returns all features, oldest first.

@@ -3,13 +3,16 @@ package sites
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -23,6 +26,9 @@ type Demotion struct {
 	Buckets []api.Mirror
 	// Unsent are those whose latest changes may move into a snapshot, because both sites were writable.
 	Unsent []string
+
+	// Promoters name who can administer the site while it stands by.
+	Promoters []string
 
 	targetPromoted bool
 	// stranded are the sources whose targets that promoted site no longer has.
@@ -109,10 +115,46 @@ func (d *Demotion) Run(ctx context.Context, progress func(left int)) error {
 			return err
 		}
 	}
+	var uncovered error
+	if d.Sends() || len(d.stranded) > 0 { // first, because the caller may have no access afterwards
+		uncovered = d.checkCoverage(ctx)
+	}
+	if uncovered != nil && !errors.As(uncovered, new(PartialError)) {
+		return uncovered
+	}
+	if err := d.findPromoters(ctx); err != nil {
+		return err
+	}
 	if err := o.ChangeSite(ctx, api.SiteChange{Step: api.SiteDemote}); err != nil || !d.Sends() && len(d.stranded) == 0 {
 		return err
 	}
-	return d.checkCoverage(ctx)
+	if err := d.checkCoverage(ctx); !object.IsKind(err, object.KindPermission) {
+		return err
+	}
+	return uncovered
+}
+
+// findPromoters sets Promoters. All users of a site that has served from its start travel.
+func (d *Demotion) findPromoters(ctx context.Context) error {
+	here, err := clusterconfig.Read(ctx, d.operator.Client, false)
+	if err != nil {
+		return err
+	}
+	d.Promoters = []string{"root"}
+	if d.site.Outbound != nil && !d.site.Switched {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(here.Origin.OwnUsers)) {
+		if here.Users[name].Grants[api.AllBuckets] == "owner" {
+			d.Promoters = append(d.Promoters, "user "+name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(here.Origin.OwnProviders)) {
+		if slices.ContainsFunc(here.Providers[name].Rules, func(r clusterconfig.Rule) bool { return r.Grants[api.AllBuckets] == "owner" }) {
+			d.Promoters = append(d.Promoters, "the administrators of provider "+name)
+		}
+	}
+	return nil
 }
 
 // checkCoverage fails if a bucket is stranded, or was created too late to be demoted.
@@ -141,7 +183,7 @@ func (d *Demotion) checkCoverage(ctx context.Context) error {
 
 func (d *Demotion) demote(ctx context.Context, m *api.Mirror) (err error) {
 	o := d.operator
-	if in := d.site.Inbound; in != nil && m.Origin != "" { // a promotion has given it the source's settings
+	if in := d.site.Inbound; in != nil && hasWrittenTerms(*m) { // a promotion has given it the source's settings
 		err = cmp.Or(o.impose(ctx, m.Bucket, in.Terms, in.Terms), o.voidACLs(ctx, m.Bucket))
 	}
 	if err == nil {

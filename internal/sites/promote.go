@@ -5,8 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -20,17 +20,21 @@ const everything = "*"
 type PromoteOptions struct {
 	Key *clusterconfig.Key
 	// Configuration is its ID, or 0 for the latest.
-	Configuration   uint64
-	NoConfiguration bool
-	Prune           bool // as in clusterconfig.Takeover
+	Configuration         uint64
+	NoConfiguration       bool
+	clusterconfig.Options // as in clusterconfig.Takeover
+
+	named bool // the targets have got their names
 }
 
 // Promotion is what promoting a site will do.
 type Promotion struct {
 	operator Operator
-	// Buckets are to become writable. Unfinished have no complete point, and stay targets.
+	options  PromoteOptions
+	// Buckets are to become writable. Unfinished have no complete point, and stay targets, as the Deleted do.
 	Buckets    []api.Mirror
 	Unfinished []string
+	Deleted    []api.Mirror
 	// AtSource counts what stays at the other site.
 	AtSource api.MirrorAtSource
 	// Configuration is zero if none is applied.
@@ -40,195 +44,190 @@ type Promotion struct {
 	Plan    *clusterconfig.Plan
 	// Resumes is this site's own mirror, if the switch is a planned one, or is being called off.
 	Resumes *api.SiteMirror
+	// Heard is how long ago the other site was last as this one has it, or negative if it never was.
+	Heard time.Duration
+	// OtherServes says why the other site seems to be writable too, if it does.
+	OtherServes string
 
-	arrived map[string]api.Mirror // by origin
+	site    api.Site
+	members []api.Mirror
+	names   []api.TargetName // that are yet to be given
 	state   api.SitePromotion
 	step    api.SiteStep
 }
 
 // PlanPromotion changes nothing.
 func (o Operator) PlanPromotion(ctx context.Context, options PromoteOptions) (*Promotion, error) {
-	site, err := o.Site(ctx)
-	if err != nil {
+	p := &Promotion{operator: o, options: options}
+	if err := p.plan(ctx); err != nil {
 		return nil, err
 	}
-	all, err := o.members(ctx, func(api.Mirror) bool { return true })
-	if err != nil {
-		return nil, err
+	p.findOtherSite(ctx)
+	return p, nil
+}
+
+func (p *Promotion) plan(ctx context.Context) (err error) {
+	*p = Promotion{operator: p.operator, options: p.options, Heard: p.Heard, OtherServes: p.OtherServes, Plan: new(clusterconfig.Plan)}
+	if p.site, err = p.operator.Site(ctx); err != nil {
+		return err
 	}
-	p := &Promotion{operator: o, Plan: new(clusterconfig.Plan), arrived: map[string]api.Mirror{}}
-	for _, m := range all {
-		p.add(m)
+	if p.members, err = p.operator.members(ctx, func(api.Mirror) bool { return true }); err != nil {
+		return err
 	}
-	if site.Inbound != nil {
-		p.state = site.Inbound.Promotion
+	in, out := p.site.Inbound, p.site.Outbound
+	if in == nil && out == nil {
+		return errNoSite()
+	} else if in != nil {
+		p.state = in.Promotion
 	}
-	p.state.Planned = p.state.Planned || slices.ContainsFunc(all, func(m api.Mirror) bool { return m.SourceDemoted && !m.SourceGone })
-	demoted := site.Outbound != nil && (site.Outbound.Demoted || site.StandsBy)
-	if demoted && (len(p.arrived) == 0 || p.state.Planned && !options.NoConfiguration) {
-		p.Resumes = &site.Outbound.Settings
+	// Unless the other site has served since this one did, any configuration is from before that.
+	followed := p.site.StandsBy && in != nil && in.Configured || slices.Contains(p.state.Pending, everything) && (out == nil || out.Demoted) ||
+		slices.ContainsFunc(p.members, func(m api.Mirror) bool { return m.Origin != "" && m.Snapshot != "" && !m.Deleted })
+	p.state.Planned = p.state.Planned || slices.ContainsFunc(p.members, func(m api.Mirror) bool { return m.SourceDemoted && !m.SourceGone })
+	demoted := out != nil && (out.Demoted || p.site.StandsBy)
+	if demoted && (!followed || p.state.Planned && !p.options.NoConfiguration) {
+		p.Resumes = &out.Settings
 	}
-	if demoted || site.Outbound == nil || len(p.arrived) > 0 { // otherwise it has not stopped being the active site
+	if demoted || out == nil || followed { // otherwise it has not stopped being the active site
 		p.step = api.SitePromote
 	}
+	defer p.sortBuckets()
 	switch {
-	case site.Inbound == nil && site.Outbound == nil:
-		return nil, errNoSite()
-	case site.Outbound != nil && len(p.arrived) == 0: // any configuration is from before this site took over
-		if !demoted && len(p.Buckets) == 0 && (site.Inbound == nil || !site.Inbound.Promoted) {
-			return nil, object.Errorf(object.KindInvalid, "this site is the source of its mirror, and is writable: promote the target, at its own site")
-		} else if options.Configuration == 0 {
-			p.reportPending()
-			return p, nil
-		}
-		return nil, object.Errorf(object.KindInvalid, "no bucket here follows the other site any more: "+
-			"print the configuration with \"bucketdb mirror configurations\", and use \"bucketdb cluster apply\"")
-	case site.Inbound == nil || options.NoConfiguration:
-		if p.state.Applied == 0 {
-			p.state.Pending = []string{"the configuration"}
-			p.Plan.Notes = []string{"without the configuration, the buckets keep this site's quotas, roles and lifecycle rules, and their ACLs admit nobody"}
-		}
-		return p, nil
+	case out != nil && !followed:
+		return p.planWithoutSwitch(ctx, demoted)
+	case in == nil || p.options.NoConfiguration:
+		return p.planWithoutConfiguration(ctx)
 	}
-	return p, p.planConfiguration(ctx, site, options)
+	return p.planConfiguration(ctx)
 }
 
-// reportPending names what an earlier promotion has left, and can no longer do.
-func (p *Promotion) reportPending() {
-	for _, subject := range p.state.Pending {
-		p.Plan.Obstacles = append(p.Plan.Obstacles, clusterconfig.Obstacle{Subject: subject,
-			Reason: "it was not applied before this site began to send: use 'bucketdb mirror configurations' and 'bucketdb cluster apply'"})
-	}
-}
-
-func (p *Promotion) add(m api.Mirror) {
-	if m.Origin != "" && m.Snapshot == "" {
-		p.Unfinished = append(p.Unfinished, m.Bucket)
-		return
-	}
-	if !isWritable(m) {
-		p.Buckets = append(p.Buckets, m)
-	}
-	if m.Origin != "" {
-		p.arrived[m.Origin] = m
+// sortBuckets sorts the members by what becomes of them.
+func (p *Promotion) sortBuckets() {
+	for _, m := range p.members {
+		switch {
+		case m.Deleted:
+			p.Deleted = append(p.Deleted, m)
+			continue
+		case m.Origin != "" && m.Snapshot == "":
+			p.Unfinished = append(p.Unfinished, m.Bucket)
+			continue
+		case !isWritable(m):
+			p.Buckets = append(p.Buckets, m)
+		}
 		p.AtSource.NoncurrentVersions += m.AtSource.NoncurrentVersions
 		p.AtSource.CustomerKeyObjects += m.AtSource.CustomerKeyObjects
 		p.AtSource.RetainedObjects += m.AtSource.RetainedObjects
 	}
 }
 
-// OpenConfiguration returns a configuration that the other site has sent.
-func (o Operator) OpenConfiguration(ctx context.Context, id uint64, key *clusterconfig.Key) (*clusterconfig.Document, error) {
-	sealed, err := o.ReceivedConfiguration(ctx, id)
-	if err != nil {
-		return nil, err
+// planWithoutSwitch plans to call a demotion off, or to repeat a promotion after the site has begun to send.
+func (p *Promotion) planWithoutSwitch(ctx context.Context, demoted bool) error {
+	waiting := slices.ContainsFunc(p.members, func(m api.Mirror) bool { return !isWritable(m) && !m.Deleted && (m.Origin == "" || m.Snapshot != "") })
+	switch {
+	case !demoted && !waiting && (p.site.Inbound == nil || !p.site.Inbound.Promoted):
+		return object.Errorf(object.KindInvalid, "this site is the source of its mirror, and is writable: promote the target, at its own site")
+	case p.options.Configuration != 0 && (p.options.Configuration != p.state.Applied || !p.options.Prune), len(p.options.Revive) > 0:
+		return object.Errorf(object.KindInvalid, "no bucket here follows the other site any more: "+
+			"print the configuration with \"bucketdb mirror configurations\", and use \"bucketdb cluster apply\"")
 	}
-	return clusterconfig.Open(sealed, key)
-}
-
-// ArrivedBuckets returns the names here of those of a configuration's buckets that are targets, or were until
-// their promotion.
-func (o Operator) ArrivedBuckets(ctx context.Context, d *clusterconfig.Document) (map[string]string, error) {
-	sources, arrived := map[string]string{}, map[string]string{}
-	for name := range d.Buckets {
-		sources[d.Identity(name)] = name
-	}
-	list, err := o.members(ctx, func(m api.Mirror) bool { return sources[m.Origin] != "" })
-	for _, m := range list {
-		arrived[sources[m.Origin]] = m.Bucket
-	}
-	return arrived, err
-}
-
-// planConfiguration does not undo what was changed here after a configuration had been applied, unless
-// another is named, or the same with Prune.
-func (p *Promotion) planConfiguration(ctx context.Context, site api.Site, o PromoteOptions) error {
-	t := clusterconfig.Takeover{Arrived: map[string]string{}, Foreign: map[string]bool{}, Prune: o.Prune, Ignored: site.Inbound.Terms.User}
-	named := o.Configuration != 0 || p.state.Applied != 0
-	switch n := len(site.Configurations); {
-	case o.Configuration != 0 && (o.Configuration != p.state.Applied || o.Prune):
-	case slices.Contains(p.state.Pending, everything):
-		o.Configuration = p.state.Applied
-	case p.state.Applied != 0:
-		applied := fmt.Sprintf("configuration %d has been applied, and --configuration %[1]d --prune applies it again", p.state.Applied)
-		if o.Configuration, p.Resumed = p.state.Applied, true; o.Prune {
-			return object.Errorf(object.KindInvalid, "%s", applied)
-		} else if len(p.state.Pending) == 0 {
-			p.Plan.Notes = []string{applied}
-			return nil
-		}
-	case n == 0:
-		return object.Errorf(object.KindNotFound, "no configuration has arrived: --no-configuration promotes only the buckets")
-	default:
-		o.Configuration = site.Configurations[n-1].ID
-	}
-	var err error
-	if t.From, err = p.operator.OpenConfiguration(ctx, o.Configuration, o.Key); object.IsKind(err, object.KindInvalid) || object.IsKind(err, object.KindVersion) {
-		return fmt.Errorf("%w; --configuration chooses another than number %d, and --no-configuration promotes only the buckets", err, o.Configuration)
-	} else if err != nil {
+	if err := p.planPruning(ctx); err != nil {
 		return err
 	}
-	p.Configuration.ID = o.Configuration
-	for _, c := range site.Configurations {
-		if c.ID == o.Configuration {
-			p.Configuration = c
-		}
+	for _, subject := range p.state.Pending {
+		p.Plan.Obstacles = append(p.Plan.Obstacles, clusterconfig.Obstacle{Subject: subject,
+			Reason: "it was not applied before this site began to send: use 'bucketdb mirror configurations' and 'bucketdb cluster apply'"})
+	}
+	return nil
+}
+
+// planPruning adds the removal of what an earlier run has disabled, if that is asked for.
+func (p *Promotion) planPruning(ctx context.Context) error {
+	if !p.options.Prune {
+		return nil
 	}
 	here, err := clusterconfig.Inspect(ctx, p.operator.Client)
 	if err != nil {
 		return err
 	}
-	if p.takeOver(here, t); !named && len(t.Arrived) == 0 && len(p.arrived) > 0 {
-		return object.Errorf(object.KindConflict, "configuration %d has none of the buckets that have arrived: choose one with --configuration", o.Configuration)
+	pruning := here.Prune()
+	for _, c := range pruning.Changes {
+		if !slices.Contains(p.state.Pending, c.Subject) {
+			p.Plan.Changes = append(p.Plan.Changes, c)
+		}
 	}
+	p.Plan.Obstacles = append(p.Plan.Obstacles, pruning.Obstacles...)
 	return nil
 }
 
-func (p *Promotion) takeOver(here clusterconfig.Cluster, t clusterconfig.Takeover) {
-	unlisted := maps.Clone(p.arrived)
-	for _, m := range unlisted {
-		t.Foreign[m.Bucket] = true
+// planWithoutConfiguration closes the access that the site has from an earlier time, because the other one
+// may have ended any of it.
+func (p *Promotion) planWithoutConfiguration(ctx context.Context) error {
+	if p.state.Applied != 0 && !p.site.StandsBy {
+		return p.planPruning(ctx)
 	}
-	for _, name := range p.Unfinished {
-		t.Foreign[name] = true
+	p.state.Applied, p.state.Pending = 0, []string{"the configuration"}
+	if p.site.StandsBy {
+		here, err := clusterconfig.Inspect(ctx, p.operator.Client)
+		if err != nil {
+			return err
+		}
+		p.Plan = here.Close(p.foreign(), p.options.Prune)
+	} else if err := p.planPruning(ctx); err != nil {
+		return err
 	}
-	var missing []string
-	for _, name := range slices.Sorted(maps.Keys(t.From.Buckets)) {
-		m, found := unlisted[t.From.Identity(name)]
-		if delete(unlisted, m.Origin); found {
-			t.Arrived[name] = m.Bucket
-		} else if !t.From.Origin.Unsent[name] && !slices.Contains(p.Unfinished, name) {
-			missing = append(missing, name)
+	p.Plan.Notes = append(p.Plan.Notes, "without the configuration, only root and this site's own users have access, and the buckets keep the settings that they have here")
+	return nil
+}
+
+// foreign returns the buckets that the other site has served.
+func (p *Promotion) foreign() map[string]bool {
+	foreign := map[string]bool{}
+	for _, m := range p.members {
+		foreign[m.Bucket] = m.Origin != "" || !isWritable(m)
+	}
+	return foreign
+}
+
+// findOtherSite looks for signs that the other site serves. It may be lost, so nothing here fails.
+func (p *Promotion) findOtherSite(ctx context.Context) {
+	p.Heard = -1
+	for _, m := range p.members {
+		lag := time.Duration(m.LagSeconds * float64(time.Second))
+		if m.Origin == "" || m.SourceGone || isWritable(m) {
+			continue
+		}
+		if p.Heard < 0 || lag < p.Heard {
+			p.Heard = lag
+		}
+		if !m.SourceDemoted && lag < min(time.Minute, time.Duration(m.EverySeconds*float64(time.Second)))+contactSlack && !p.state.Planned {
+			p.OtherServes = fmt.Sprintf("it was serving %v ago, and has not been demoted", p.Heard.Round(time.Second))
 		}
 	}
-	p.Plan = here.TakeOver(t)
-	for _, name := range missing {
-		p.Plan.Obstacles = append(p.Plan.Obstacles, clusterconfig.Obstacle{Subject: clusterconfig.BucketSubject(name), Reason: "no complete copy of it has arrived, so it gets no settings and no roles"})
-	}
-	if p.Resumed {
-		p.Plan.Narrow(p.state.Pending)
-		return
-	}
-	for _, origin := range slices.Sorted(maps.Keys(unlisted)) {
-		m := unlisted[origin]
-		p.Plan.Notes = append(p.Plan.Notes, fmt.Sprintf("bucket %s is not in this configuration, so it keeps its settings and roles", m.Bucket))
+	if p.site.Outbound != nil {
+		if other, err := p.operator.OtherSite(ctx); err == nil && other.Promoted {
+			p.OtherServes = "it has been promoted, and has not been demoted since"
+		}
 	}
 }
 
-// Run promotes the site. No bucket or change that fails holds up the others. It calls progress, if set,
-// with the number of buckets that are left.
+// contactSlack is how much longer than its interval a source that serves may be silent.
+const contactSlack = 5 * time.Second
+
+// Run promotes the site. It takes access away while the site still stands by, and stops if that fails.
+// After that, no bucket or change that fails holds up the others. It calls progress, if set, with the
+// number of buckets that are left.
 func (p *Promotion) Run(ctx context.Context, progress func(left int)) error {
 	o := Operator{p.operator.Client, progress}
-	if p.Configuration.ID != 0 && !p.Resumed { // a run that resumes this one must take the same, and all of it
-		p.state.Applied, p.state.Pending = p.Configuration.ID, []string{everything}
+	if err := p.freeze(ctx); err != nil {
+		return err
+	}
+	if err := p.Plan.TakeAway(ctx, o.Client); err != nil {
+		return err
 	}
 	if err := o.ChangeSite(ctx, api.SiteChange{Step: p.step, Promotion: &p.state}); err != nil {
 		return err
 	}
 	promoting := o.each(ctx, p.Buckets, func(m *api.Mirror) error {
-		if err := p.Plan.ApplyLifecycle(ctx, o.Client, m.Bucket); err != nil {
-			return err
-		}
 		_, err := o.PromoteMirror(ctx, m.Bucket)
 		if err == nil || object.IsKind(err, object.KindInvalid) { // a repetition finds a source that sends again
 			err = o.await(ctx, m, api.MirrorPromoting)
@@ -238,8 +237,39 @@ func (p *Promotion) Run(ctx context.Context, progress func(left int)) error {
 		}
 		return err
 	})
-	failed := errors.Join(promoting, p.Plan.Apply(ctx, o.Client))
-	left, err := o.members(ctx, func(m api.Mirror) bool { return !isWritable(m) })
+	return p.conclude(ctx, errors.Join(promoting, p.Plan.Finish(ctx, o.Client)))
+}
+
+// freeze keeps the other site from adding and renaming buckets, gives them their names, and plans again.
+func (p *Promotion) freeze(ctx context.Context) error {
+	if p.Configuration.ID == 0 && !p.options.NoConfiguration || p.Resumed || p.site.Inbound == nil {
+		return nil
+	}
+	if p.Configuration.ID != 0 { // a run that resumes this one must take the same, and all of it
+		p.options.Configuration, p.state.Applied, p.state.Pending = p.Configuration.ID, p.Configuration.ID, []string{everything}
+	}
+	err := p.operator.ChangeSite(ctx, api.SiteChange{Step: api.SiteFreeze, Promotion: &p.state})
+	if object.IsKind(err, object.KindInvalid) { // a node of 0.4.0 lacks that step
+		err = p.operator.ChangeSite(ctx, api.SiteChange{Promotion: &p.state})
+	}
+	if err == nil {
+		err = p.plan(ctx)
+	}
+	if err != nil || len(p.names) == 0 {
+		return err
+	}
+	for _, name := range p.names { // each may take a while
+		if err := p.operator.ChangeSite(ctx, api.SiteChange{Names: []api.TargetName{name}}); err != nil {
+			return err
+		}
+	}
+	p.options.named = true
+	return p.plan(ctx)
+}
+
+// conclude records what is left after some steps have failed, or none.
+func (p *Promotion) conclude(ctx context.Context, failed error) error {
+	left, err := p.operator.members(ctx, func(m api.Mirror) bool { return !isWritable(m) && !m.Deleted })
 	if err != nil {
 		return cmp.Or(failed, err)
 	}
@@ -252,7 +282,7 @@ func (p *Promotion) Run(ctx context.Context, progress func(left int)) error {
 	if failed != nil || p.Configuration.ID != 0 && len(p.state.Pending) > 0 { // a bucket that sends no longer knows its origin, which the rest of the plan needs
 		p.Resumes = nil
 	}
-	if err := errors.Join(failed, o.ChangeSite(ctx, api.SiteChange{Promotion: &p.state, Mirror: p.Resumes})); err != nil {
+	if err := errors.Join(failed, p.operator.ChangeSite(ctx, api.SiteChange{Promotion: &p.state, Mirror: p.Resumes})); err != nil {
 		return err
 	}
 	if len(left) > 0 {

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -120,7 +121,7 @@ func (o Operator) Send(ctx context.Context, settings api.SiteMirror) (out api.Si
 }
 
 // Accept sets the terms for another site. The buckets that have arrived follow, except where they have
-// settings of their own.
+// terms of their own.
 func (o Operator) Accept(ctx context.Context, terms api.SiteTerms) error {
 	site, err := o.Site(ctx)
 	if err == nil && site.Inbound != nil { // first, because a repetition needs the old terms
@@ -136,8 +137,12 @@ func (o Operator) Accept(ctx context.Context, terms api.SiteTerms) error {
 	return o.ChangeSite(ctx, api.SiteChange{Accept: &terms})
 }
 
+// hasWrittenTerms reports whether a target has the terms in its settings, as it does until the cluster's upgrade
+// from 0.4.0 is finished.
+func hasWrittenTerms(m api.Mirror) bool { return m.Origin != "" && m.SourceBucket == "" }
+
 func (o Operator) updateTargets(ctx context.Context, old, terms api.SiteTerms) error {
-	targets, err := o.members(ctx, func(m api.Mirror) bool { return m.Origin != "" && !isWritable(m) })
+	targets, err := o.members(ctx, func(m api.Mirror) bool { return hasWrittenTerms(m) && !isWritable(m) })
 	if err != nil {
 		return err
 	}
@@ -175,9 +180,72 @@ func errNoSite() error {
 	return object.Errorf(object.KindNotFound, "this cluster has no mirror of all buckets")
 }
 
+// closeOutdated disables the users that travel, if the other site has served since this one did. Without a
+// mirror, the site no longer stands by, and they would have their earlier access again.
+func (o Operator) closeOutdated(ctx context.Context, site api.Site) error {
+	if !site.StandsBy || site.Inbound == nil {
+		return nil
+	}
+	followers, err := o.members(ctx, func(m api.Mirror) bool { return m.Origin != "" })
+	if err != nil || len(followers) == 0 && !site.Inbound.Configured && site.Outbound != nil {
+		return err
+	}
+	here, err := clusterconfig.Inspect(ctx, o.Client)
+	if err != nil {
+		return err
+	}
+	targets, err := o.members(ctx, func(m api.Mirror) bool { return !isWritable(m) })
+	foreign := map[string]bool{}
+	for _, m := range targets {
+		foreign[m.Bucket] = true
+	}
+	plan := here.Close(foreign, false)
+	if err = cmp.Or(err, plan.Incomplete()); err != nil {
+		return fmt.Errorf("ending the mirror disables the users that both sites have, so run it as root: %w", err)
+	}
+	return plan.Apply(ctx, o.Client)
+}
+
+// Release prepares the deletion of a target whose source was deleted: it deletes its snapshots and ends its
+// mirror. It does nothing to any other bucket.
+func (o Operator) Release(ctx context.Context, bucket string) error {
+	m, err := o.Mirror(ctx, bucket)
+	if err != nil || !m.Deleted { // the deletion reports whatever else is wrong
+		return nil
+	}
+	list, err := o.Snapshots(ctx, bucket, false)
+	for _, s := range list {
+		if err == nil && !s.Mirror {
+			err = o.DeleteSnapshot(ctx, bucket, s.Name)
+		}
+	}
+	if err == nil {
+		err = o.RemoveMirror(ctx, bucket)
+	}
+	if err == nil {
+		err = o.await(ctx, &m, api.MirrorPromoting)
+	}
+	if err != nil {
+		return err
+	}
+	return poll(ctx, func() (bool, error) { // the cluster deletes the mirror's snapshots last
+		list, err := o.Snapshots(ctx, bucket, false)
+		if err == nil && len(list) > 0 {
+			err = o.DeleteSnapshot(ctx, bucket, list[0].Name)
+		}
+		if object.IsKind(err, object.KindNotFound) {
+			err = nil
+		}
+		return len(list) == 0, err
+	})
+}
+
 // Remove ends the cluster's part in mirrors of all buckets, and returns how many it has released.
 func (o Operator) Remove(ctx context.Context) (int, error) {
 	site, err := o.Site(ctx)
+	if err == nil {
+		err = o.closeOutdated(ctx, site)
+	}
 	if err == nil {
 		err = o.ChangeSite(ctx, api.SiteChange{Step: api.SiteRemove})
 	}

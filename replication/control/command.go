@@ -45,6 +45,10 @@ type Command struct {
 	SetLimits   *SetLimits   `cbor:"57,keyasint,omitempty"`
 	AdmitBucket *AdmitBucket `cbor:"58,keyasint,omitempty"`
 
+	// These need formats.Standby.
+	ChangeUser *ChangeUser `cbor:"61,keyasint,omitempty"`
+	Remember   []Removal   `cbor:"62,keyasint,omitempty"`
+
 	SetQuota *SetQuota `cbor:"60,keyasint,omitempty"`
 
 	SetVersioning *SetVersioning `cbor:"70,keyasint,omitempty"`

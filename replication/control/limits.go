@@ -83,7 +83,7 @@ func (u *Users) LimitsOf(user *User, conditions []uint64) (e EffectiveLimits) {
 		}
 		e[l] = value
 	}
-	if user != nil && user.Guest {
+	if user != nil && user.Guest && !admin {
 		e[LimitBuckets] = 0
 	}
 	return e

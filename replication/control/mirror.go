@@ -49,8 +49,8 @@ func (s *State) IsReadOnly(root object.InodeID) bool {
 
 // MayMirror reports whether the user has the mirror role in a bucket, or in all.
 func (u *User) MayMirror(bucket object.InodeID) bool {
-	return slices.ContainsFunc(u.Grants, func(g Grant) bool {
-		return g.Mirror && (g.Bucket == bucket || g.Bucket == object.RootInode && !u.Guest)
+	return slices.ContainsFunc(u.inForce(), func(g Grant) bool {
+		return g.Mirror && (g.Bucket == bucket || g.Bucket == object.RootInode)
 	})
 }
 

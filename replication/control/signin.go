@@ -1,6 +1,7 @@
 package control
 
 import (
+	"maps"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -63,6 +64,9 @@ type Rule struct {
 	Grant  Grant   `cbor:"2,keyasint"`
 	// Condition is a digest of Claims, which Apply sets. A session lists the conditions that it met.
 	Condition uint64 `cbor:"3,keyasint,omitempty"`
+	// Arrived marks a rule of the other site in a provider that is this site's own. It stands beside an
+	// own rule with the same claims and bucket. Since formats.Standby.
+	Arrived bool `cbor:"4,keyasint,omitempty"`
 }
 
 // Claim is a value that a token must have. One that ends in "*" is a prefix.
@@ -75,6 +79,45 @@ type Claim struct {
 type Revocation struct {
 	Generation uint64 `cbor:"1,keyasint"`
 	Time       int64  `cbor:"2,keyasint"` // ns since 1970, by the proposer's clock
+}
+
+// CheckProviderName says what is wrong with the name of a provider, as KindInvalid.
+func CheckProviderName(name string) error {
+	if !fits(name, 1, 32, "-_") {
+		return object.Errorf(object.KindInvalid, "the provider's name %q is invalid: use 1 to 32 characters from A-Z a-z 0-9 - _", name)
+	}
+	return nil
+}
+
+// CheckIssuer fails with KindExists if a provider's name or its issuer has ever belonged to another.
+func (u *Users) CheckIssuer(name, issuer string) error {
+	for _, known := range slices.Sorted(maps.Keys(u.issuers)) {
+		if err := checkIssuer(name, issuer, known, u.issuers[known]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func checkIssuer(name, issuer, knownName, knownIssuer string) error {
+	switch {
+	case name == knownName && issuer != knownIssuer:
+		return object.Errorf(object.KindExists, "the name %s belongs to the issuer %s, whose users may own buckets: choose another name", name, knownIssuer)
+	case name != knownName && issuer == knownIssuer:
+		return object.Errorf(object.KindExists, "the users of the issuer %s have names that begin with %s: use that name", issuer, knownName)
+	}
+	return nil
+}
+
+// CheckClaims says what is wrong with the claims of a rule, as KindInvalid.
+func CheckClaims(claims []Claim) error {
+	invalid := func(c Claim) bool {
+		return c.Name == "" || c.Value == "" || max(len(c.Name), len(c.Value)) > maxClaimText || strings.Contains(c.Value[:len(c.Value)-1], "*")
+	}
+	if len(claims) == 0 || len(claims) > maxClaimsOfRule || slices.ContainsFunc(claims, invalid) {
+		return object.Errorf(object.KindInvalid, "a rule needs 1 to %d claims, whose names and values have 1 to %d bytes; only a value's end may be *", maxClaimsOfRule, maxClaimText)
+	}
+	return nil
 }
 
 // FederatedUser returns the user name of a provider's subject. No local user has a colon.
@@ -128,11 +171,12 @@ func CheckProviderURL(what, address string) error {
 
 // loadSignIn adds the providers, the revocations and the secret to the users.
 func (u *Users) loadSignIn(r Reader) error {
-	u.Providers, u.Revoked = map[string]*Provider{}, map[string]Revocation{}
+	u.Providers, u.Revoked, u.issuers = map[string]*Provider{}, map[string]Revocation{}, map[string]string{}
 	return r.Ascend([]byte{keyAccess, accessProvider}, []byte{keyAccess, accessSecret + 1}, func(k, v []byte) (bool, error) {
 		switch name := string(k[2:]); k[1] {
 		case accessProvider:
 			p, err := decodeProvider(name, v)
+			u.issuers[name] = p.Settings.Issuer
 			if err == nil && p.Since != 0 {
 				u.Providers[name] = p
 			}

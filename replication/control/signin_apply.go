@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
@@ -15,11 +16,14 @@ type SignIn struct {
 	// Secret becomes the secret of temporary credentials, unless there is one.
 	Secret []byte `cbor:"1,keyasint,omitempty"`
 
-	// Provider is the name to which one of Settings, Remove and Rule applies.
+	// Provider is the name to which one of Settings, Remove, Rule and NewName applies.
 	Provider string            `cbor:"2,keyasint,omitempty"`
 	Settings *ProviderSettings `cbor:"3,keyasint,omitempty"` // adds it, or replaces all but its rules
 	Remove   bool              `cbor:"4,keyasint,omitempty"`
 	Rule     *Rule             `cbor:"5,keyasint,omitempty"` // replaces the rule with its claims and bucket; RoleNone removes that
+	// NewName takes over its settings, rules and limits, but no bucket and no session. It needs
+	// formats.Standby.
+	NewName string `cbor:"8,keyasint,omitempty"`
 
 	Revoke string `cbor:"6,keyasint,omitempty"` // a user's name
 	Now    int64  `cbor:"7,keyasint,omitempty"` // the proposer's clock, ns, for Revoke
@@ -45,6 +49,8 @@ func (s *change) signIn(c *SignIn) *Result {
 		result = s.setProvider(c.Provider, c.Settings, users.Generation)
 	case c.Remove || c.Rule != nil:
 		result = s.changeProvider(c)
+	case c.NewName != "":
+		result = s.renameProvider(c.Provider, c.NewName)
 	case c.Revoke != "":
 		result = s.revoke(c, users)
 	}
@@ -70,19 +76,17 @@ func (s *change) providers() (list []*Provider) {
 }
 
 func (s *change) setProvider(name string, settings *ProviderSettings, generation uint64) *Result {
-	if !fits(name, 1, 32, "-_") {
-		return failf(object.KindInvalid, "the provider's name %q is invalid: use 1 to 32 characters from A-Z a-z 0-9 - _", name)
+	if err := CheckProviderName(name); err != nil {
+		return failed(err)
 	}
 	p, others := &Provider{}, 0
 	for _, known := range s.providers() {
-		switch sameName, sameIssuer := known.Name == name, known.Settings.Issuer == settings.Issuer; {
-		case sameName && sameIssuer:
+		if err := checkIssuer(name, settings.Issuer, known.Name, known.Settings.Issuer); err != nil {
+			return failed(err)
+		}
+		if known.Name == name {
 			p = known
-		case sameName:
-			return failf(object.KindExists, "the name %s belongs to the issuer %s, whose users may own buckets: choose another name", name, known.Settings.Issuer)
-		case sameIssuer:
-			return failf(object.KindExists, "the users of the issuer %s have names that begin with %s: use that name", settings.Issuer, known.Name)
-		default:
+		} else {
 			others++
 		}
 	}
@@ -118,14 +122,38 @@ func (s *change) changeProvider(c *SignIn) *Result {
 	return done()
 }
 
-func (p *Provider) setRule(r Rule) *Result {
-	invalid := func(c Claim) bool {
-		return c.Name == "" || c.Value == "" || max(len(c.Name), len(c.Value)) > maxClaimText || strings.Contains(c.Value[:len(c.Value)-1], "*")
+func (s *change) renameProvider(name, newName string) *Result {
+	_, bad := s.existingProvider(name)
+	if err := CheckProviderName(newName); bad == nil && err != nil {
+		bad = failed(err)
 	}
-	switch {
-	case len(r.Claims) == 0 || len(r.Claims) > maxClaimsOfRule || slices.ContainsFunc(r.Claims, invalid):
-		return failf(object.KindInvalid, "a rule needs 1 to %d claims, whose names and values have 1 to %d bytes; only a value's end may be *", maxClaimsOfRule, maxClaimText)
-	case r.Grant.Role > RoleOwner || r.Grant.Bucket == 0:
+	if bad == nil && s.provider(newName) != nil {
+		bad = failf(object.KindExists, "the name %s belongs to another provider", newName)
+	}
+	if bad != nil {
+		return bad
+	}
+	s.move(accessKeyOf(accessProvider, name), accessKeyOf(accessProvider, newName))
+	for _, kind := range []byte{accessLimits, accessRevoked} {
+		var subjects []string
+		prefix := accessKeyOf(kind, name+":")
+		err := s.txn.Ascend(prefix, accessKeyOf(kind, name+";"), func(k, _ []byte) (bool, error) { // ';' follows ':'
+			subjects = append(subjects, string(k[len(prefix):]))
+			return true, nil
+		})
+		s.err = cmp.Or(s.err, err)
+		for _, subject := range subjects {
+			s.move(accessKeyOf(kind, name+":"+subject), accessKeyOf(kind, newName+":"+subject))
+		}
+	}
+	return done()
+}
+
+func (p *Provider) setRule(r Rule) *Result {
+	if err := CheckClaims(r.Claims); err != nil {
+		return failed(err)
+	}
+	if r.Grant.Role > RoleOwner || r.Grant.Bucket == 0 {
 		return failf(object.KindInvalid, "a rule needs a bucket and one of the roles none, read, write, owner")
 	}
 	r.Claims = slices.SortedStableFunc(slices.Values(r.Claims), func(a, b Claim) int { return strings.Compare(a.Name, b.Name) })
@@ -135,8 +163,12 @@ func (p *Provider) setRule(r Rule) *Result {
 	}
 	digest := sha256.Sum256(encoded)
 	r.Condition = binary.BigEndian.Uint64(digest[:])
-	i := slices.IndexFunc(p.Rules, func(old Rule) bool { return old.Condition == r.Condition && old.Grant.Bucket == r.Grant.Bucket })
+	matches := func(old Rule) bool { return old.Condition == r.Condition && old.Grant.Bucket == r.Grant.Bucket }
+	i := slices.IndexFunc(p.Rules, func(old Rule) bool { return matches(old) && old.Arrived == r.Arrived })
 	switch {
+	case r.Grant.Role == RoleNone && !r.Arrived && slices.ContainsFunc(p.Rules, matches): // an administrator means both
+		p.Rules = slices.DeleteFunc(p.Rules, matches)
+		p.pruneLimits()
 	case i >= 0 && r.Grant.Role == RoleNone:
 		p.Rules = slices.Delete(p.Rules, i, i+1)
 		p.pruneLimits()

@@ -32,6 +32,8 @@ const (
 
 	accessLimits    = 'l' // user's name, or AllUsers → UserLimits
 	accessCreations = 'c' // hash of a user's name(1) → Creations
+
+	accessRemoved = 'x' // fingerprint of an access key → Removal
 )
 
 func nodeKey(id NodeID) []byte { return append([]byte{keyNode}, id...) }

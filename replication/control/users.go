@@ -60,9 +60,14 @@ type User struct {
 	Past  [][]byte `cbor:"4,keyasint,omitempty"`
 	// Since is the generation at which it was added, or 0 if that was before formats.Sites.
 	Since uint64 `cbor:"5,keyasint,omitempty"`
-	// Guest means that the cluster stands by for another site, which has this user's keys too. A guest's
-	// role in all buckets only reads. It creates no bucket, and owns no target of a mirror.
-	Guest bool `cbor:"-"`
+	// Disabled keeps its keys from being accepted. Since formats.Standby.
+	Disabled bool `cbor:"6,keyasint,omitempty"`
+
+	// Guest means that the cluster stands by, and that this user travels between the sites. Its Grants
+	// then hold only in the buckets that the cluster still serves. In the targets and in the cluster's
+	// administration it has only Granted, which are those that were given during this standby.
+	Guest   bool    `cbor:"-"`
+	Granted []Grant `cbor:"-"`
 }
 
 // Grant is a role in a bucket, named by its root directory: a bucket that is deleted and made anew
@@ -72,6 +77,8 @@ type Grant struct {
 	Role   Role           `cbor:"2,keyasint"`
 	// Mirror, with RoleRead, also lets another cluster mirror into the bucket. Since formats.Mirrors.
 	Mirror bool `cbor:"3,keyasint,omitempty"`
+	// Standby is Users.Standby as of when it was given. Since formats.Standby.
+	Standby uint64 `cbor:"4,keyasint,omitempty"`
 }
 
 // AccessKey is what a user shows. The secret is kept as it is: AWS signatures are verified with it.
@@ -81,20 +88,30 @@ type AccessKey struct {
 	Created int64  `cbor:"3,keyasint"` // ns since 1970, by the proposer's clock
 }
 
-// Role is what the user may do with a bucket by its grants.
-func (u *User) Role(bucket object.InodeID) Role {
-	i, found := u.grant(bucket)
-	if !found {
-		return RoleNone
+// Role is what the user may do with a bucket by its grants. A Guest may have more by StoredRole.
+func (u *User) Role(bucket object.InodeID) Role { return roleAmong(u.inForce(), bucket) }
+
+// StoredRole is Role by all of the user's Grants. That is what a Guest has in the buckets that the cluster
+// still serves.
+func (u *User) StoredRole(bucket object.InodeID) Role { return roleAmong(u.Grants, bucket) }
+
+// inForce returns the grants that hold in every bucket.
+func (u *User) inForce() []Grant {
+	if u.Guest {
+		return u.Granted
 	}
-	if u.Guest && bucket == object.RootInode {
-		return RoleRead
-	}
-	return u.Grants[i].Role
+	return u.Grants
 }
 
-func (u *User) grant(bucket object.InodeID) (int, bool) {
-	return slices.BinarySearchFunc(u.Grants, bucket, func(g Grant, b object.InodeID) int {
+func roleAmong(grants []Grant, bucket object.InodeID) Role {
+	if i, found := findGrant(grants, bucket); found {
+		return grants[i].Role
+	}
+	return RoleNone
+}
+
+func findGrant(grants []Grant, bucket object.InodeID) (int, bool) {
+	return slices.BinarySearchFunc(grants, bucket, func(g Grant, b object.InodeID) int {
 		switch {
 		case g.Bucket < b:
 			return -1
@@ -113,12 +130,19 @@ func (u *User) key(id string) (int, bool) {
 type Users struct {
 	Generation uint64
 	ByName     map[string]*User
-	ByKey      map[string]*User
+	ByKey      map[string]*User // without the keys of disabled users
+	// Standby is 0 unless the cluster has served, and now stands by for another site. Then it is the
+	// generation at which that began.
+	Standby uint64
+	// Released are the buckets that have stopped being targets during it. A guest's role in all buckets
+	// does not reach them.
+	Released []object.InodeID
 	// Unconfirmed says that they are a node's cached users, which it has just failed to read again.
 	Unconfirmed bool
 
 	Providers map[string]*Provider  // by name, without removed ones
 	Revoked   map[string]Revocation // by user
+	issuers   map[string]string     // by provider, with removed ones
 	// SessionSecret seals temporary credentials. It is nil until the first are needed.
 	SessionSecret []byte
 
@@ -179,7 +203,9 @@ func LoadUsers(r Reader) (*Users, error) {
 		}
 		u.ByName[one.Name] = one
 		for _, k := range one.Keys {
-			u.ByKey[k.ID] = one
+			if !one.Disabled {
+				u.ByKey[k.ID] = one
+			}
 		}
 		return true, nil
 	})
@@ -214,6 +240,14 @@ func decodeUser(name string, b []byte) (*User, error) {
 
 // validUser allows what fits a command line, a log and a URL without quotes.
 func validUser(s string) bool { return fits(s, 1, 64, "._-@+") }
+
+// CheckUserName says what is wrong with the name of a local user, as KindInvalid.
+func CheckUserName(name string) error {
+	if !validUser(name) {
+		return object.Errorf(object.KindInvalid, "the user name %q is invalid: use 1 to 64 characters from A-Z a-z 0-9 . _ - @ +", name)
+	}
+	return nil
+}
 
 func fits(s string, least, most int, besides string) bool {
 	other := func(r rune) bool {

@@ -26,6 +26,8 @@ type AddUser struct {
 // RemoveUser ends a user with its keys and grants. Buckets stay.
 type RemoveUser struct {
 	Name string `cbor:"1,keyasint"`
+	// Remember leaves a Removal for each of its keys. It needs formats.Standby.
+	Remember bool `cbor:"2,keyasint,omitempty"`
 }
 
 // AddKey gives a user an access key, in the place of another one if it names one.
@@ -33,20 +35,35 @@ type AddKey struct {
 	User    string    `cbor:"1,keyasint"`
 	Key     AccessKey `cbor:"2,keyasint"`
 	Instead string    `cbor:"3,keyasint,omitempty"`
+	// Remember leaves a Removal for Instead, and Revive drops that of Key. They need formats.Standby.
+	Remember bool `cbor:"4,keyasint,omitempty"`
+	Revive   bool `cbor:"5,keyasint,omitempty"`
 }
 
 // RemoveKey ends an access key of a user.
 type RemoveKey struct {
-	User string `cbor:"1,keyasint"`
-	ID   string `cbor:"2,keyasint"`
+	User     string `cbor:"1,keyasint"`
+	ID       string `cbor:"2,keyasint"`
+	Remember bool   `cbor:"3,keyasint,omitempty"` // as in RemoveUser
 }
 
 // SetGrant gives a user a role in a bucket, or with RoleNone takes it back.
 type SetGrant struct {
-	User   string         `cbor:"1,keyasint"`
-	Bucket object.InodeID `cbor:"2,keyasint"`
-	Role   Role           `cbor:"3,keyasint"`
-	Mirror bool           `cbor:"4,keyasint,omitempty"` // as in Grant
+	User    string         `cbor:"1,keyasint"`
+	Bucket  object.InodeID `cbor:"2,keyasint"`
+	Role    Role           `cbor:"3,keyasint"`
+	Mirror  bool           `cbor:"4,keyasint,omitempty"` // as in Grant
+	Standby uint64         `cbor:"5,keyasint,omitempty"` // likewise
+}
+
+// ChangeUser changes what a promotion has to change of a user. It needs formats.Standby.
+type ChangeUser struct {
+	Name string `cbor:"1,keyasint"`
+	// NewName, if set, takes over its keys, roles and limits, but no bucket and no session.
+	NewName  string `cbor:"2,keyasint,omitempty"`
+	Disabled *bool  `cbor:"3,keyasint,omitempty"`
+	// Renew sets User.Since as if it were added now.
+	Renew bool `cbor:"4,keyasint,omitempty"`
 }
 
 // users applies what changes users; nil: the command is none of those.
@@ -65,6 +82,10 @@ func (s *change) users(c *Command) *Result {
 		do = func() *Result { return s.removeKey(c.RemoveKey) }
 	case c.SetGrant != nil:
 		do = func() *Result { return s.setGrant(c.SetGrant) }
+	case c.ChangeUser != nil:
+		do = func() *Result { return s.changeUser(c.ChangeUser) }
+	case c.Remember != nil:
+		do = func() *Result { return s.remember(c.Remember) }
 	case c.SignIn != nil:
 		do = func() *Result { return s.signIn(c.SignIn) }
 	default:
@@ -173,12 +194,20 @@ func (s *change) free(id, user string) *Result {
 	return nil
 }
 
-func (s *change) addUser(c *AddUser) *Result {
-	if !validUser(c.Name) {
-		return failf(object.KindInvalid, "the user name %q is invalid: use 1 to 64 characters from A-Z a-z 0-9 . _ - @ +", c.Name)
+// freeName refuses a name that a new user cannot have.
+func (s *change) freeName(name string) *Result {
+	if err := CheckUserName(name); err != nil {
+		return failed(err)
 	}
-	if s.user(c.Name) != nil || c.Name == RootUser {
-		return failf(object.KindExists, "user %q already exists", c.Name)
+	if s.user(name) != nil || name == RootUser {
+		return failf(object.KindExists, "user %q already exists", name)
+	}
+	return nil
+}
+
+func (s *change) addUser(c *AddUser) *Result {
+	if bad := s.freeName(c.Name); bad != nil {
+		return bad
 	}
 	r := cmp.Or(load(s, usersKey(), decodeUsersRecord), &usersRecord{})
 	if r.Count >= MaxUsers {
@@ -192,6 +221,43 @@ func (s *change) addUser(c *AddUser) *Result {
 	return done()
 }
 
+func (s *change) changeUser(c *ChangeUser) *Result {
+	if c.Name == RootUser {
+		return failf(object.KindInvalid, "root cannot be renamed or disabled")
+	}
+	u, bad := s.existing(c.Name)
+	if bad == nil && c.NewName != "" {
+		bad = s.freeName(c.NewName)
+	}
+	if bad != nil {
+		return bad
+	}
+	if c.Disabled != nil {
+		u.Disabled = *c.Disabled
+	}
+	if c.Renew {
+		u.Since = cmp.Or(load(s, usersKey(), decodeUsersRecord), &usersRecord{}).Generation + 1
+	}
+	if c.NewName != "" {
+		for _, k := range u.Keys {
+			s.store(accessKeyKey(k.ID), c.NewName)
+		}
+		s.move(accessKeyOf(accessLimits, c.Name), accessKeyOf(accessLimits, c.NewName))
+		s.changeRemovalsOf(c.Name, func(r *Removal) { r.User = c.NewName })
+		s.put(userKey(c.Name), nil, nil)
+	}
+	s.putUser(cmp.Or(c.NewName, c.Name), u, 0)
+	return done()
+}
+
+// move gives a record, if it exists, another key.
+func (s *change) move(from, to []byte) {
+	if value, found := s.get(from); found {
+		s.put(to, bytes.Clone(value), nil)
+		s.put(from, nil, nil)
+	}
+}
+
 func (s *change) removeUser(c *RemoveUser) *Result {
 	if c.Name == RootUser {
 		return failf(object.KindInvalid, "root cannot be removed: change its credentials instead")
@@ -200,8 +266,14 @@ func (s *change) removeUser(c *RemoveUser) *Result {
 	if bad != nil {
 		return bad
 	}
+	if c.Remember {
+		s.changeRemovalsOf(c.Name, func(r *Removal) { r.WithUser = true })
+	}
 	for _, k := range u.Keys {
 		s.put(accessKeyKey(k.ID), nil, nil)
+		if c.Remember {
+			s.storeRemoval(Removal{Key: Fingerprint(k.ID, k.Secret), User: c.Name, WithUser: true})
+		}
 	}
 	if _, found := s.get(accessKeyOf(accessLimits, c.Name)); found {
 		s.put(accessKeyOf(accessLimits, c.Name), nil, nil)
@@ -221,6 +293,9 @@ func (s *change) addKey(c *AddKey) *Result {
 	if bad == nil {
 		bad = s.free(c.Key.ID, "")
 	}
+	if bad == nil {
+		bad = s.admitKey(c.Key, c.Revive)
+	}
 	if bad != nil {
 		return bad
 	}
@@ -228,6 +303,9 @@ func (s *change) addKey(c *AddKey) *Result {
 		i, found := u.key(c.Instead)
 		if !found {
 			return failf(object.KindNotFound, "user %s has no access key %q", c.User, c.Instead)
+		}
+		if c.Remember {
+			s.storeRemoval(Removal{Key: Fingerprint(c.Instead, u.Keys[i].Secret), User: c.User})
 		}
 		u.Keys = slices.Delete(u.Keys, i, i+1)
 		s.put(accessKeyKey(c.Instead), nil, nil)
@@ -254,6 +332,9 @@ func (s *change) removeKey(c *RemoveKey) *Result {
 	if !found {
 		return failf(object.KindNotFound, "user %s has no access key %q", c.User, c.ID)
 	}
+	if c.Remember {
+		s.storeRemoval(Removal{Key: Fingerprint(c.ID, u.Keys[i].Secret), User: c.User})
+	}
 	u.Keys = slices.Delete(u.Keys, i, i+1)
 	s.put(accessKeyKey(c.ID), nil, nil)
 	s.putUser(c.User, u, 0)
@@ -271,18 +352,19 @@ func (s *change) setGrant(c *SetGrant) *Result {
 	if bad != nil {
 		return bad
 	}
-	i, found := u.grant(c.Bucket)
+	granted := Grant{Bucket: c.Bucket, Role: c.Role, Mirror: c.Mirror, Standby: c.Standby}
+	i, found := findGrant(u.Grants, c.Bucket)
 	switch {
 	case found && c.Role == RoleNone:
 		u.Grants = slices.Delete(u.Grants, i, i+1)
 	case found:
-		u.Grants[i].Role, u.Grants[i].Mirror = c.Role, c.Mirror
+		u.Grants[i] = granted
 	case c.Role == RoleNone:
 		return done()
 	case len(u.Grants) >= MaxGrantsOfUser:
 		return failf(object.KindInvalid, "user %s has %d grants: revoke one first, or grant the role on all buckets", c.User, len(u.Grants))
 	default:
-		u.Grants = slices.Insert(u.Grants, i, Grant{Bucket: c.Bucket, Role: c.Role, Mirror: c.Mirror})
+		u.Grants = slices.Insert(u.Grants, i, granted)
 	}
 	s.putUser(c.User, u, 0)
 	return done()

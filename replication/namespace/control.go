@@ -66,3 +66,6 @@ func (v *View) Users(known uint64) (*control.Users, error) {
 	}
 	return users, v.markGuests(users)
 }
+
+// Removals is control.LoadRemovals, of a view of partition 0.
+func (v *View) Removals() ([]control.Removal, error) { return control.LoadRemovals(v.snap) }

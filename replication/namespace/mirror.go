@@ -117,6 +117,9 @@ type Mirror struct {
 	Origin   string         `cbor:"18,keyasint,omitempty"`
 	AtSource MirrorAtSource `cbor:"19,keyasint,omitzero"`
 
+	// Target has what a site's target needs since formats.Standby.
+	Target SiteTarget `cbor:"40,keyasint,omitzero"`
+
 	// Base is the last complete point. Without Next, a target's bucket is as Base has it.
 	Base MirrorPoint     `cbor:"20,keyasint,omitzero"`
 	Next *MirrorTransfer `cbor:"21,keyasint,omitempty"`
@@ -168,6 +171,8 @@ type MirrorOp struct {
 	PutRemote     *Remote      `cbor:"4,keyasint,omitempty"`
 	DropRemote    string       `cbor:"5,keyasint,omitempty"`
 	PutSite       *PutSite     `cbor:"6,keyasint,omitempty"` // since formats.Sites
+	// NewName, with Put, also renames the bucket, which must be read-only. Since formats.Standby.
+	NewName string `cbor:"7,keyasint,omitempty"`
 }
 
 // The second bytes of the keys under keyMirror.
@@ -192,7 +197,7 @@ func (s *state) changeMirror(c *MirrorOp) *Result {
 	case s.part != object.Control:
 		return failf(object.KindInvalid, "partition %d has no records of mirrors", s.part)
 	case c.Put != nil:
-		return s.putMirror(*c.Put, c.NewGeneration)
+		return s.putMirror(*c.Put, c.NewGeneration, c.NewName)
 	case c.PutRemote != nil:
 		s.store(remoteKey(c.PutRemote.Name), c.PutRemote)
 	case c.PutSite != nil:
@@ -211,7 +216,7 @@ func (s *state) mirror(bucket object.InodeID) (m Mirror) {
 	return m
 }
 
-func (s *state) putMirror(m Mirror, newGeneration bool) *Result {
+func (s *state) putMirror(m Mirror, newGeneration bool, newName string) *Result {
 	old := s.mirror(m.Bucket)
 	switch {
 	case old.Revision != m.Revision:
@@ -222,6 +227,11 @@ func (s *state) putMirror(m Mirror, newGeneration bool) *Result {
 	for _, p := range m.Points() {
 		if rec := new(SnapshotRec); !s.load(snapshotKey(m.Bucket, p.Snapshot), rec) || rec.ID != p.SnapshotID {
 			return failf(object.KindConflict, "snapshot %s was deleted: try again", p.Snapshot)
+		}
+	}
+	if newName != "" {
+		if bad := s.renameTarget(&m, newName); bad != nil {
+			return bad
 		}
 	}
 	if bad := s.publishReadOnly(&old, &m); bad != nil {
@@ -245,7 +255,7 @@ func (s *state) putMirror(m Mirror, newGeneration bool) *Result {
 
 // publishReadOnly keeps control.State.ReadOnly in line with a record.
 func (s *state) publishReadOnly(old, m *Mirror) *Result {
-	if m.State.ReadOnly() == old.State.ReadOnly() {
+	if m.State.ReadOnly() == old.State.ReadOnly() && (m.Name == old.Name || !m.State.ReadOnly()) {
 		return nil
 	}
 	set := &control.SetReadOnly{Root: m.Bucket}

@@ -1,9 +1,11 @@
 package namespace
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -23,6 +25,8 @@ type Site struct {
 	// Tenures are the times in which this site was the active one. The users and providers that were
 	// added in none of them are its own.
 	Tenures []Tenure `cbor:"6,keyasint,omitempty"`
+	// Released is control.Users.Released. Since formats.Standby.
+	Released []object.InodeID `cbor:"7,keyasint,omitempty"`
 }
 
 // Tenure is the generations of the users from one on, and before another, which is 0 while it lasts.
@@ -39,17 +43,47 @@ func (s *Site) Owns(since uint64) bool {
 // StandsBy reports whether the site has been the active one, and no longer is.
 func (s *Site) StandsBy() bool { return len(s.Tenures) > 0 && s.Tenures[len(s.Tenures)-1].Until != 0 }
 
-func (s *Site) hasGuests() bool { return s.Inbound != nil && s.StandsBy() }
+// Standby returns control.Users.Standby. A site that has ended its mirrors stands by for nobody.
+func (s *Site) Standby() uint64 {
+	if !s.StandsBy() || s.Inbound == nil && s.Outbound == nil {
+		return 0
+	}
+	return s.Tenures[len(s.Tenures)-1].Until
+}
+
+// Travels reports whether a user belongs to both sites, once this one has switched.
+func (s *Site) Travels(u *control.User) bool {
+	return !s.Owns(u.Since) && u.Name != control.RootUser && (s.Inbound == nil || u.Name != s.Inbound.User)
+}
+
+// IsPromoted reports whether a promotion has begun, and no demotion has followed.
+func (s *Site) IsPromoted() bool { return s.Inbound != nil && s.Inbound.Promoted }
+
+// outdatesUsers reports whether the nodes must read the users again after a change of the record.
+func (s *state) outdatesUsers(old, next *Site) bool {
+	if formats.Standby.In(s.protocol) {
+		return old.Standby() != next.Standby() ||
+			next.Standby() != 0 && (old.acceptedUser() != next.acceptedUser() || !slices.Equal(old.Released, next.Released))
+	}
+	return (old.Inbound != nil && old.StandsBy()) != (next.Inbound != nil && next.StandsBy())
+}
+
+func (s *Site) acceptedUser() string { return cmp.Or(s.Inbound, new(Inbound)).User }
 
 func (v *View) markGuests(users *control.Users) error {
 	site, err := v.Site()
-	if site.hasGuests() {
-		for _, u := range users.ByName {
-			u.Guest = !site.Owns(u.Since) && u.Name != control.RootUser && u.Name != site.Inbound.User
+	users.Standby, users.Released = site.Standby(), site.Released
+	if users.Standby == 0 {
+		return err
+	}
+	for _, u := range users.ByName {
+		if site.Travels(u) {
+			u.Guest = true
+			u.Granted = slices.DeleteFunc(slices.Clone(u.Grants), func(g control.Grant) bool { return g.Standby != users.Standby })
 		}
-		for _, p := range users.Providers {
-			p.Guest = !site.Owns(p.Since)
-		}
+	}
+	for _, p := range users.Providers {
+		p.Guest = !site.Owns(p.Since)
 	}
 	return err
 }
@@ -66,6 +100,8 @@ type Outbound struct {
 	// that has ended.
 	Requested uint64 `cbor:"7,keyasint"`
 	Completed uint64 `cbor:"8,keyasint,omitempty"`
+	// Key, if set, seals the configuration in place of Site.Key. Since formats.Standby.
+	Key string `cbor:"9,keyasint,omitempty"`
 
 	// Error is why that round has failed, and Refused why the target has refused some buckets, by name.
 	Error          string            `cbor:"10,keyasint,omitempty"`
@@ -156,7 +192,7 @@ func (s *state) putSite(c *PutSite) *Result {
 	case next.Outbound != nil && !s.has(remoteKey(next.Outbound.Remote)):
 		return noRemote(next.Outbound.Remote)
 	}
-	if old.hasGuests() != next.hasGuests() { // this changes only the generation, so the nodes read the users again
+	if s.outdatesUsers(&old, &next) { // this changes only the generation
 		data, err := (&control.Command{SetLimits: &control.SetLimits{User: control.AllUsers}}).Encode()
 		s.fail(err)
 		if r := s.control(data); r.Failed {

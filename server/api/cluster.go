@@ -36,6 +36,8 @@ type Cluster struct {
 	Unmirrored []UnmirroredBucket `json:"unmirrored,omitempty"`
 	// Outbound is the mirror of all buckets from this cluster, if it has one.
 	Outbound *SiteOutbound `json:"outbound,omitempty"`
+	// Budget is that of the site which this cluster accepts, if there is one.
+	Budget *SiteBudget `json:"budget,omitempty"`
 	// Labels is set while the cluster verifies which buckets its files are in.
 	Labels *LabelProgress `json:"labels,omitempty"`
 	// Upgrade is absent from nodes before 0.4.0, and from one that has no map yet.

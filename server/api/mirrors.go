@@ -87,6 +87,12 @@ type Mirror struct {
 	AtSource MirrorAtSource `json:"at_source,omitzero"`
 	// SourceGone says that its source was deleted or excluded. Its lag grows until its mirror is removed.
 	SourceGone bool `json:"source_gone,omitempty"`
+	// SourceBucket is the name of a site's target at the other site. It is "" for one that has the
+	// site's terms written into its settings, as before 0.5.0.
+	SourceBucket string `json:"source_bucket,omitempty"`
+	// Deleted says that the other site has deleted that bucket, and that this one stays until an
+	// administrator deletes it too.
+	Deleted bool `json:"deleted,omitempty"`
 }
 
 // MirrorDemotion is the response to GET /buckets/BUCKET/mirror/demotion. It says what a demotion would do.

@@ -118,6 +118,9 @@ type Rule struct {
 	Claims map[string]string `json:"claims"` // a value that ends in * is a prefix
 	Bucket Name              `json:"bucket"` // or AllBuckets
 	Role   string            `json:"role"`   // read, write, owner; none removes the rule
+	// Arrived marks a rule of the other site in a provider that is this site's own. It travels, and
+	// stands beside an own rule. Without it, the role none removes both.
+	Arrived bool `json:"arrived,omitempty"`
 }
 
 // TokenToExplain is the body of POST /providers/explain.

@@ -16,6 +16,8 @@ type Site struct {
 	Inbound  *SiteInbound  `json:"inbound,omitempty"`
 	// StandsBy says that the site was demoted, and has not been promoted since.
 	StandsBy bool `json:"stands_by,omitempty"`
+	// Switched says that it has ever been promoted or demoted. Until then, all users of a source travel.
+	Switched bool `json:"switched,omitempty"`
 	// Configurations are those that another site has sent, oldest first.
 	Configurations []SiteConfiguration `json:"configurations,omitempty"`
 }
@@ -28,6 +30,8 @@ type SiteMirror struct {
 	AllowUnencrypted bool    `json:"allow_unencrypted,omitempty"`
 	// Exclude has patterns of bucket names, as path.Match takes them.
 	Exclude []string `json:"exclude,omitempty"`
+	// Key, if set, is the public key that seals the configuration for that site, in place of Site.Key.
+	Key string `json:"key,omitempty"`
 }
 
 // Excludes reports whether the mirror leaves a bucket out.
@@ -68,6 +72,31 @@ type SiteInbound struct {
 	// Promoted says that the cluster takes no further buckets or configurations.
 	Promoted  bool          `json:"promoted,omitempty"`
 	Promotion SitePromotion `json:"promotion,omitzero"`
+	// Configured says that a configuration has arrived since the cluster accepted that site, or was
+	// last demoted.
+	Configured bool `json:"configured,omitempty"`
+}
+
+// SiteBudget is the space that the live and the deleted buckets of an accepted site share, in bytes.
+type SiteBudget struct {
+	Bytes int64 `json:"bytes"`
+	Used  int64 `json:"used"`
+	// Deleted is the part of Used that the deleted buckets take.
+	Deleted int64 `json:"deleted,omitempty"`
+}
+
+// OtherSite is the response to GET /cluster/site/other. It describes the target of Site.Outbound.
+type OtherSite struct {
+	Promoted bool `json:"promoted,omitempty"`
+	// Error is why it could not be asked.
+	Error string `json:"error,omitempty"`
+}
+
+// TargetName says what a site's target is to be called.
+type TargetName struct {
+	Root ID `json:"root"`
+	// Name is its name at the source, or "" if the source has deleted it.
+	Name string `json:"name,omitempty"`
 }
 
 // SitePromotion is what a cluster remembers for the command that promotes it, so that this can be resumed.
@@ -99,6 +128,8 @@ type SiteStep string
 
 // The steps.
 const (
+	// SiteFreeze begins a promotion. It sets SiteInbound.Promoted, and the site still stands by.
+	SiteFreeze SiteStep = "freeze"
 	// SitePromote precedes the promotion of the buckets, and sets SiteInbound.Promoted.
 	SitePromote SiteStep = "promote"
 	// SiteDemote follows their demotion. It sets SiteOutbound.Demoted, and clears SiteInbound.Promoted.
@@ -114,6 +145,8 @@ type SiteChange struct {
 	Accept    *SiteTerms     `json:"accept,omitempty"` // for the buckets that arrive from now on
 	Step      SiteStep       `json:"step,omitempty"`
 	Promotion *SitePromotion `json:"promotion,omitempty"`
+	// Names renames some targets, in order. It needs a finished upgrade to 0.5.0.
+	Names []TargetName `json:"names,omitempty"`
 }
 
 // SealRequest is the body of POST /cluster/configuration/sealed.
@@ -135,6 +168,14 @@ func (c *Client) Site(ctx context.Context) (s Site, err error) {
 // the cluster's upgrade is not finished.
 func (c *Client) ChangeSite(ctx context.Context, change SiteChange) error {
 	return c.change(ctx, siteCall("change site", "PATCH", "/site"), change)
+}
+
+// OtherSite asks the target of the mirror of all buckets for its state.
+func (c *Client) OtherSite(ctx context.Context) (s OtherSite, err error) {
+	k := siteCall("site status", "GET", "/site/other")
+	k.since = standbyRelease
+	err = c.doJSON(ctx, k, &s)
+	return s, err
 }
 
 // Configuration returns the cluster's configuration as JSON, without its secrets.

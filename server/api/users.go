@@ -20,6 +20,8 @@ type User struct {
 	Keys   []AccessKey `json:"keys"`
 	Grants []Grant     `json:"grants"`
 	Limits Limits      `json:"limits,omitzero"` // the effective ones
+	// Disabled says that its keys are refused, because the configuration of a promotion lacked it.
+	Disabled bool `json:"disabled,omitempty"`
 }
 
 // AccessKey is one access key of a user.
@@ -64,6 +66,8 @@ type NewKey struct {
 	AccessKey string `json:"access_key"`
 	SecretKey string `json:"secret_key"`
 	Instead   string `json:"instead,omitempty"` // an access key of the user to remove atomically
+	// Revive allows a key that the cluster has removed.
+	Revive bool `json:"revive,omitempty"`
 }
 
 // NewCredentials generates an access key and its secret.
@@ -90,10 +94,11 @@ func (c *Client) RemoveUser(ctx context.Context, name string) error {
 // retrieved later. If instead is not "", that access key of the user is removed atomically.
 func (c *Client) AddKey(ctx context.Context, user, instead string) (Credentials, error) {
 	made := NewCredentials()
-	return made, c.change(ctx, &call{op: "add key", method: "POST", path: userPath(user) + "/keys"}, NewKey{made.AccessKey, made.SecretKey, instead})
+	return made, c.change(ctx, &call{op: "add key", method: "POST", path: userPath(user) + "/keys"}, NewKey{AccessKey: made.AccessKey, SecretKey: made.SecretKey, Instead: instead})
 }
 
-// ImportKey gives a user an access key whose secret exists already, as in another cluster.
+// ImportKey gives a user an access key whose secret exists already, as in another cluster. A key that
+// this cluster has removed is KindConflict.
 func (c *Client) ImportKey(ctx context.Context, user string, key Credentials) error {
 	return c.change(ctx, &call{op: "add key", method: "POST", path: userPath(user) + "/keys"}, NewKey{AccessKey: key.AccessKey, SecretKey: key.SecretKey})
 }

@@ -8,6 +8,7 @@ package auth
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -169,19 +170,21 @@ func (a *Authority) AllowIn(ctx context.Context, who Identity, what Action, b re
 		return false, err
 	}
 	u, err := userOf(users, who)
-	return u != nil && a.roleIn(u, b) >= control.Role(what) && who.limits().Show(who.User, b.Name), err
+	return u != nil && a.roleIn(users, u, b) >= control.Role(what) && who.limits().Show(who.User, b.Name), err
 }
 
-// roleIn is what a user may do in a bucket: its owner everything, others what was granted.
-func (a *Authority) roleIn(u *control.User, b replication.Bucket) control.Role {
-	role := control.RoleOwner
-	if b.Owner != u.Name {
-		role = max(u.Role(object.RootInode), u.Role(b.Root))
+// roleIn is what a user may do in a bucket: its owner everything, others what was granted. In the target
+// of a mirror, a guest has only what was granted during this standby.
+func (a *Authority) roleIn(users *control.Users, u *control.User, b replication.Bucket) control.Role {
+	switch {
+	case u.Guest && a.node.IsReadOnly(b.Root):
+		return max(u.Role(object.RootInode), u.Role(b.Root))
+	case b.Owner == u.Name:
+		return control.RoleOwner
+	case u.Guest && slices.Contains(users.Released, b.Root):
+		return max(u.Role(object.RootInode), u.StoredRole(b.Root))
 	}
-	if u.Guest && a.node.IsReadOnly(b.Root) { // the bucket itself refuses writes, and says why
-		return min(role, control.RoleWrite)
-	}
-	return role
+	return max(u.StoredRole(object.RootInode), u.StoredRole(b.Root))
 }
 
 // allowed decides by the cached role alone.
@@ -198,7 +201,10 @@ type standing struct {
 	// unconfirmed means that this node may have missed a grant, and cannot find out.
 	unconfirmed bool
 	guest       bool // see control.User
-	users       *control.Users
+	// standby is not 0 if the bucket is a target at a site that stands by. Its policy and its ACL then
+	// admit only if they were set during that standby, and its objects' ACLs never do.
+	standby uint64
+	users   *control.Users
 }
 
 // confirm returns the result of a decision. A client takes a refusal as final, so one that rests on
@@ -208,7 +214,7 @@ func (s *standing) confirm(result error) error {
 		return object.Errorf(object.KindUnavailable, "this node knows of no permission for this, and cannot reach the control group: try again")
 	}
 	if s.guest && object.IsKind(result, object.KindPermission) {
-		return object.Errorf(object.KindPermission, "%w; while this site stands by, only root and its own users administer it", result)
+		return object.Errorf(object.KindPermission, "%w; while this site stands by, the access that travels between the sites holds only in the buckets that it still serves", result)
 	}
 	return result
 }
@@ -243,6 +249,14 @@ func (a *Authority) standingAt(ctx context.Context, who Identity, bucket string,
 			return s, err
 		}
 	}
+	if s.bucket != nil && s.bucket.part != a.partOf(users, bucket) { // its cached settings may be those that were void
+		if s.bucket, err = a.bucketAt(ctx, bucket, root, true); err != nil {
+			return s, err
+		}
+	}
+	if s.bucket != nil && users.Standby != 0 && a.node.IsReadOnly(s.bucket.Root) {
+		s.standby = users.Standby
+	}
 	switch s.guest = u != nil && u.Guest; {
 	case who.Root:
 		s.role = control.RoleOwner
@@ -250,7 +264,7 @@ func (a *Authority) standingAt(ctx context.Context, who Identity, bucket string,
 	case s.bucket == nil:
 		s.role = u.Role(object.RootInode)
 	default:
-		s.role = a.roleIn(u, s.bucket.Bucket)
+		s.role = a.roleIn(users, u, s.bucket.Bucket)
 	}
 	return s, nil
 }
@@ -381,6 +395,9 @@ func (s *standing) judge(what Action, r *policy.Request) error {
 		if decision == policy.Allowed && !granted && !s.users.MayBePublic(s.bucket.Owner) {
 			decision = s.bucket.named.Decide(r)
 		}
+		if decision == policy.Allowed && !s.holds(s.bucket.policyGranted) {
+			decision = policy.Silent
+		}
 	}
 	switch {
 	case decision == policy.Denied && granted:
@@ -395,6 +412,9 @@ func (s *standing) judge(what Action, r *policy.Request) error {
 	return refused(s.who, what, r.Bucket)
 }
 
+// holds reports whether a setting of the bucket admits anyone, given the standby during which it was set.
+func (s *standing) holds(granted uint64) bool { return s.standby == 0 || s.standby == granted }
+
 // onList reports whether an access list allows it: the bucket's, or the object's.
 func (s *standing) onList(r *policy.Request) bool {
 	b := s.bucket
@@ -402,14 +422,11 @@ func (s *standing) onList(r *policy.Request) bool {
 		return false
 	}
 	single := b.single || r.Alias != "" || !s.users.MayBePublic(b.Owner)
-	return b.list.Allows(r, false, single) ||
-		r.List != nil && policy.OnObjects(r.Action) && policy.KeptList(r.List(), b.Root.String()).Allows(r, true, single)
+	return s.holds(b.listGranted) && b.list.Allows(r, false, single) ||
+		s.standby == 0 && r.List != nil && policy.OnObjects(r.Action) && policy.KeptList(r.List(), b.Root.String()).Allows(r, true, single)
 }
 
 // letIn reports whether what a policy allows counts. Who is not known never changes a bucket itself, whatever its policy says.
 func (s *standing) letIn(what Action, r *policy.Request) bool {
-	if s.guest && what == Own { // an intruder at the other site has its key
-		return false
-	}
 	return !r.DenyOnly && (s.who.User != "" || what < Own && !s.bucket.closed)
 }

@@ -2,13 +2,16 @@ package auth
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -51,9 +54,33 @@ type knownBucket struct {
 	listed bool        // access lists count
 	single bool        // and let in single users alone
 	public atomic.Bool // its policy admits everyone, or an anonymous request was admitted
-	size   int
-	asked  time.Time // it is no older than this
-	tried  time.Time // when somebody last went to ask
+	// policyGranted and listGranted are the standbys during which its policy and its ACL were set.
+	policyGranted, listGranted uint64
+	part                       standbyPart // as of before it was read
+
+	size  int
+	asked time.Time // it is no older than this
+	tried time.Time // when somebody last went to ask
+}
+
+// standbyPart is what a bucket's name stands for at a site that stands by. What was cached under another
+// must not be used.
+type standbyPart struct {
+	standby uint64
+	target  object.InodeID // or 0 if the site serves that name
+}
+
+func (a *Authority) partOf(users *control.Users, name string) (part standbyPart) {
+	if users == nil || users.Standby == 0 {
+		return part
+	}
+	part.standby = users.Standby
+	if state := a.node.LocalControl(); state != nil {
+		if i := slices.IndexFunc(state.ReadOnly, func(b control.ReadOnlyBucket) bool { return b.Name == name }); i >= 0 {
+			part.target = state.ReadOnly[i].Root
+		}
+	}
+	return part
 }
 
 func newKnown(b replication.Bucket, asked time.Time) *knownBucket {
@@ -65,6 +92,8 @@ func newKnown(b replication.Bucket, asked time.Time) *knownBucket {
 	if k.listed = policy.HasLists(b.Xattrs[policy.OwnershipAttribute]); k.listed {
 		k.list = policy.KeptList(b.Xattrs[policy.ListAttribute], b.Root.String())
 	}
+	k.policyGranted = bucketsettings.GrantedDuring(b.Xattrs, policy.Attribute)
+	k.listGranted = bucketsettings.GrantedDuring(b.Xattrs, policy.ListAttribute)
 	k.public.Store(!k.closed && k.rules.AllowsEveryone())
 	b.Xattrs = nil // it may be large
 	k.Bucket = b
@@ -88,7 +117,7 @@ func (a *Authority) bucketAt(ctx context.Context, name string, root object.Inode
 		defer cancel()
 		ctx = short
 	}
-	asked := time.Now()
+	asked, part := time.Now(), a.partOf(a.node.CachedUsers(), name)
 	b, err := a.readBucket(ctx, name, root)
 	switch {
 	case object.IsKind(err, object.KindBucketNotFound), object.IsKind(err, object.KindInvalid):
@@ -100,6 +129,7 @@ func (a *Authority) bucketAt(ctx context.Context, name string, root object.Inode
 		return nil, err
 	}
 	fresh := newKnown(b, asked)
+	fresh.part = part
 	if k != nil && k.Root == b.Root && k.public.Load() {
 		fresh.public.Store(true)
 	}

@@ -158,7 +158,7 @@ func (s *Session) resolve(users *control.Users) (*control.User, error) {
 		return nil, err
 	}
 	if s.Provider != "" {
-		u := &control.User{Name: s.User, Grants: GrantsOf(users.Providers[s.Provider], s.Conditions), Guest: users.Providers[s.Provider].Guest}
+		u := s.federatedUser(users)
 		if len(u.Grants) == 0 {
 			return nil, object.Errorf(object.KindUnauthenticated, "provider %s no longer has a rule for %s", s.Provider, s.User)
 		}
@@ -172,6 +172,26 @@ func (s *Session) resolve(users *control.Users) (*control.User, error) {
 		return &control.User{Name: u.Name, Grants: []control.Grant{{Bucket: object.RootInode, Role: control.RoleOwner}}}, nil
 	}
 	return u, nil
+}
+
+// federatedUser returns the user with the roles of its provider's rules. At a site that stands by, it is
+// a guest if one of those rules travels.
+func (s *Session) federatedUser(users *control.Users) *control.User {
+	p := users.Providers[s.Provider]
+	u := &control.User{Name: s.User, Grants: GrantsOf(p, s.Conditions)}
+	if users.Standby == 0 {
+		return u
+	}
+	var granted control.Provider
+	for _, r := range p.Rules {
+		travels := p.Guest || r.Arrived
+		if !travels || r.Grant.Standby == users.Standby {
+			granted.Rules = append(granted.Rules, r)
+		}
+		u.Guest = u.Guest || travels && slices.Contains(s.Conditions, r.Condition)
+	}
+	u.Granted = GrantsOf(&granted, s.Conditions)
+	return u
 }
 
 func digestOf(secret string) []byte {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -70,4 +71,27 @@ func useSites(t *testing.T, n *Node) {
 	m.Base = namespace.MirrorPoint{ID: object.TxID{2}, Snapshot: base.Name, SnapshotID: base.ID, Retained: 1, Counted: true}
 	_, err = n.Parts.Coord.Apply(ctx, object.Control, &namespace.Command{Mirror: &namespace.MirrorOp{Put: m}})
 	Must(t, errors.Join(err, n.DeleteBucket(ctx, b.Name)))
+}
+
+// useStandby removes, revives, disables and renames what admits a user, and renames a target.
+func useStandby(t *testing.T, n *Node) {
+	ctx, other := t.Context(), control.Removal{Key: control.Fingerprint("OTHER", "a-secret"), User: "other", WithUser: true}
+	Must(t, errors.Join(n.AddUser(ctx, "eve"), n.AddKey(ctx, "eve", "EVE1", "secret-one", ""), n.AddKey(ctx, "eve", "EVE2", "secret-two", "EVE1"),
+		n.ChangeUser(ctx, control.ChangeUser{Name: "eve", NewName: "eve-own", Disabled: new(true), Renew: true}), n.RemoveUser(ctx, "eve-own"),
+		n.AddUser(ctx, "eve"), n.ReviveKey(ctx, "eve", "EVE1", "secret-one", ""), n.RememberRemovals(ctx, []control.Removal{other})))
+	if err := n.AddKey(ctx, "eve", "EVE2", "secret-two", ""); !object.IsKind(err, object.KindConflict) {
+		t.Fatalf("adding a removed key: %v", err)
+	}
+	rule := control.Rule{Claims: []control.Claim{{Name: "groups", Value: "far"}}, Grant: control.Grant{Bucket: object.RootInode, Role: control.RoleRead}, Arrived: true}
+	Must(t, errors.Join(n.ChangeSignIn(ctx, control.SignIn{Provider: "corp", Rule: &rule}), n.ChangeSignIn(ctx, control.SignIn{Provider: "corp", NewName: "corp-own"})))
+
+	b, err := n.CreateBucket(ctx, "renamed", "me")
+	Must(t, err)
+	m := &namespace.Mirror{Bucket: b.Root, Name: b.Name, State: namespace.MirrorReceiving, OfSite: true, Origin: "cluster/3",
+		Target: namespace.SiteTarget{SourceName: b.Name, Renamed: true, Quota: control.Quota{Bytes: 1}, Schedule: &namespace.Schedule{}, Bytes: 2}}
+	for _, name := range []string{"", "renamed-deleted"} {
+		r, err := n.Parts.Coord.Apply(ctx, object.Control, &namespace.Command{Mirror: &namespace.MirrorOp{Put: m, NewName: name}})
+		Must(t, err)
+		m.Revision = r.Index
+	}
 }

@@ -175,7 +175,7 @@ func recordFixture(t *testing.T) {
 	cfg := ConfigWithKey(t)
 	cfg.Env.MemTable = 0
 	cfg.Partitions = 2
-	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate), UseEscapesFromAMovedTree))
+	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate), useStandby, UseEscapesFromAMovedTree))
 	text, err := json.MarshalIndent(partitions, "", " ")
 	Must(t, err)
 	Must(t, os.MkdirAll("testdata", 0o755))

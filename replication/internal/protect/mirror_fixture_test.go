@@ -55,7 +55,7 @@ func newSite(t *testing.T, o simcluster.Options) *site {
 	keys := filepath.Join(t.TempDir(), "keys")
 	Must(t, os.WriteFile(keys, []byte(sse.NewKey(time.Now())), 0o600))
 	configure := o.Configure
-	o.Server, o.Configure = server.Options{RequireAuth: true}, func(c *replication.Config) {
+	o.Server, o.Configure = server.Options{RequireAuth: true, Env: sim.Net(t).Local.Env()}, func(c *replication.Config) {
 		if c.EncryptionKeyFile = keys; configure != nil {
 			configure(c)
 		}

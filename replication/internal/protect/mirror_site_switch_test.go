@@ -137,8 +137,8 @@ func TestSwitchOfAllIsCalledOffAtEitherSite(t *testing.T) {
 			t.Errorf("changes would leave %q", d.Unsent)
 		}
 		Must(t, d.Run(t.Context(), nil))
-		if q := target.configuration().Buckets[bucket].Quota; q != terms().Quota {
-			t.Errorf("the target's quota is %+v", q)
+		if b, err := target.admin.Bucket(t.Context(), bucket); err != nil || *b.Quota != terms().Quota {
+			t.Errorf("the target's quota is %+v: %v", b.Quota, err)
 		}
 		source.store(bucket, "three")
 		target.awaitStored("after-the-second", "two")
@@ -232,6 +232,8 @@ func TestUsersOfTheActiveSiteCannotHarmTheOneThatStandsBy(t *testing.T) {
 				}
 			}
 		}
+		wantError(t, second(dr.clientAs(shared).SealedConfiguration(ctx, "")), "stands by")
+		Must(t, dr.admin.Grant(ctx, "shared", api.Grant{Bucket: api.AllBuckets, Role: "read"}))
 		sealed, err := dr.clientAs(shared).SealedConfiguration(ctx, "")
 		Must(t, cmp.Or(err, second(dr.clientAs(own).Users(ctx))))
 		saved, err := clusterconfig.Open(sealed, key)
@@ -268,7 +270,7 @@ func TestWayBackAfterTheSecondSiteHasDeletedAndExcludedBuckets(t *testing.T) {
 	})
 }
 
-func TestPromotionTurnsOffLifecycleRulesThatTheSourceLacks(t *testing.T) {
+func TestPromotionFirstRemovesLifecycleRulesThatTheSourceLacks(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1, S3: true})
 		source.store(bucket, "kept")
@@ -278,7 +280,7 @@ func TestPromotionTurnsOffLifecycleRulesThatTheSourceLacks(t *testing.T) {
 		target.interrupted(func(ctx context.Context, o sites.Operator) error {
 			err := promoteAll(ctx, o, sites.PromoteOptions{Key: key})
 			m, _ := target.admin.Mirror(t.Context(), bucket)
-			if rules := target.configuration().Buckets[bucket].Lifecycle; m.State != api.MirrorReceiving && !rules[0].Off {
+			if rules := target.configuration().Buckets[bucket].Lifecycle; m.State != api.MirrorReceiving && len(rules) > 0 {
 				t.Fatalf("the bucket is %s with the rules %+v", m.State, rules)
 			}
 			return err

@@ -161,7 +161,7 @@ func TestSiteCoversFutureBucketsWithinTheTerms(t *testing.T) {
 	})
 }
 
-func TestDeletedBucketStaysAndIsNeverReplaced(t *testing.T) {
+func TestDeletedBucketStaysUnderAnotherName(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1})
 		ctx := t.Context()
@@ -179,17 +179,33 @@ func TestDeletedBucketStaysAndIsNeverReplaced(t *testing.T) {
 		app := source.addApplication("app")
 		Must(t, source.admin.SetPolicy(ctx, bucket, []byte(`{"Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:DeleteObject","Resource":"arn:aws:s3:::work/*"}]}`)))
 		Must(t, source.sendAll())
-		target.awaitStored("work-2", "new")
+		target.awaitStored(bucket, "new")
 		target.awaitStored("own-2", "the source's")
-		target.await("the loss of its source", func(m api.Mirror) bool { return m.SourceGone })
+		deleted := target.deletedBuckets()
+		if len(deleted) != 1 || !strings.HasPrefix(deleted[0], "work-deleted-") {
+			t.Fatalf("the deleted buckets are %q", deleted)
+		}
 
 		Must(t, target.promoteAll(sites.PromoteOptions{Key: key}))
 		user := target.clientAs(app)
-		Must(t, errors.Join(checkStored(t, target.admin, bucket, "old"), checkStored(t, target.admin, "own", "the target's"), checkStored(t, user, "work-2", "new")))
-		wantError(t, checkStored(t, user, bucket, "old"), "may not")
-		time.Sleep(6 * time.Second) // until no node has cached the lack of a policy
-		wantError(t, user.Delete(ctx, "work-2", "file", api.Conditions{}), "policy")
+		Must(t, errors.Join(checkStored(t, target.admin, deleted[0], "old"), checkStored(t, target.admin, "own", "the target's"), checkStored(t, user, bucket, "new")))
+		wantError(t, checkStored(t, user, deleted[0], "old"), "may not")
+		time.Sleep(policyCache)
+		wantError(t, user.Delete(ctx, bucket, "file", api.Conditions{}), "policy")
+		wantError(t, target.admin.Delete(ctx, deleted[0], "file", api.Conditions{}), "read-only")
 	})
+}
+
+func (s *site) deletedBuckets() (names []string) {
+	s.t.Helper()
+	list, err := s.admin.Mirrors(s.t.Context())
+	Must(s.t, err)
+	for _, m := range list {
+		if m.Deleted {
+			names = append(names, m.Bucket)
+		}
+	}
+	return names
 }
 
 func TestAcceptedUserOnlySendsIntoItsOwnTargets(t *testing.T) {

@@ -4,7 +4,7 @@ import { duration, when } from "./format.js";
 
 /**
  * @typedef {{bucket: string, state: string, remote?: string, remote_bucket?: string, snapshot?: string, lag_seconds: number, behind?: boolean,
- *   source_demoted?: boolean, source_gone?: boolean, last_success?: string, last_error?: string, last_error_at?: string, failing?: boolean}} Mirror
+ *   source_demoted?: boolean, source_gone?: boolean, deleted?: boolean, last_success?: string, last_error?: string, last_error_at?: string, failing?: boolean}} Mirror
  */
 
 /** @returns {{element: HTMLElement, update: (mirrors?: Mirror[]) => void}} a table that is hidden without mirrors */
@@ -23,7 +23,7 @@ export function mirrorsSection() {
 function rowOf(m) {
   const follows = m.state !== "promoted" && (!m.source_demoted || m.behind);
   const state = [m.state, m.remote && `target ${m.remote}/${m.remote_bucket}`, m.source_demoted && (m.behind ? "stopped by an unfinished switch" : "complete"),
-    m.source_gone && "its source was deleted or excluded", follows && !m.snapshot && "first copy"];
+    m.source_gone && (m.deleted ? "its source was deleted" : "its source was deleted or excluded"), follows && !m.snapshot && "first copy"];
   return [m.bucket, state.filter(Boolean).join(", "), follows ? duration(m.lag_seconds) + (m.behind ? ", behind" : "") : "–",
     m.last_success ? when(m.last_success) : "never", m.last_error ? `${m.failing ? "Failing, " : ""}${when(m.last_error_at)}: ${m.last_error}` : "–"];
 }

@@ -25,10 +25,12 @@ type Node interface {
 	Bucket(ctx context.Context, name string) (replication.Bucket, error)
 	BucketHoldings(ctx context.Context, b replication.Bucket) (replication.BucketHoldings, error)
 	Buckets(ctx context.Context) ([]replication.Bucket, error)
+	CheckSettings(ctx context.Context, bucket string, s replication.PlannedSettings) error
 	DeleteBucket(ctx context.Context, name string) error
 	Happened(ctx context.Context) (bool, error)
 	LocalControl() *control.State
 	MakeBucket(ctx context.Context, name string, o replication.BucketOptions) (replication.Bucket, error)
+	QuotaInForce(ctx context.Context, b replication.Bucket) (replication.Quota, error)
 	RemoveXattr(ctx context.Context, ino object.InodeID, name string) error
 	RetainedBySnapshots(ctx context.Context, bucket string) (int64, error)
 	Rewriting(ctx context.Context, b replication.Bucket) (*replication.Rewriting, error)
@@ -70,6 +72,9 @@ func (s *Service) bucketOf(b replication.Bucket) api.Bucket {
 
 // bucketWithUsage describes a bucket with its usage and the progress of its rewriting.
 func (s *Service) bucketWithUsage(ctx context.Context, b replication.Bucket) (api.Bucket, error) {
+	if q, err := s.Node.QuotaInForce(ctx, b); err == nil {
+		b.Quota = q
+	}
 	out := s.bucketOf(b)
 	if u, err := s.Node.BucketHoldings(ctx, b); err == nil { // omitted while a partition has no leader
 		if retained, err := s.Node.RetainedBySnapshots(ctx, b.Name); err == nil {

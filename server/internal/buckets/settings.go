@@ -124,17 +124,22 @@ func (s *Service) lifecycleOf(c *gin.Context, b replication.Bucket) []api.Lifecy
 	return rules
 }
 
+// encodeLifecycle returns the stored form of some rules, or nil for none.
+func (s *Service) encodeLifecycle(rules []api.LifecycleRule) ([]byte, error) {
+	switch {
+	case s.Lifecycle.Write == nil:
+		return nil, object.Errorf(object.KindNotSupported, "this server takes no lifecycle rules: the program that embeds it must set server.Options.Lifecycle")
+	case len(rules) == 0:
+		return nil, nil
+	}
+	return s.Lifecycle.Write(rules)
+}
+
 func (s *Service) setLifecycle(ctx context.Context, bucket string, rules []api.LifecycleRule) error {
 	l := s.Lifecycle
-	if l.Write == nil {
-		return object.Errorf(object.KindNotSupported, "this server takes no lifecycle rules: the program that embeds it must set server.Options.Lifecycle")
-	}
-	var raw []byte
-	var err error
-	if len(rules) > 0 {
-		if raw, err = l.Write(rules); err != nil {
-			return err
-		}
+	raw, err := s.encodeLifecycle(rules)
+	if err != nil {
+		return err
 	}
 	b, err := s.Node.Bucket(ctx, bucket)
 	if err != nil {

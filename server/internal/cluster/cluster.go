@@ -101,7 +101,7 @@ func (s *Service) cluster(c *gin.Context) error {
 	for _, f := range st.Faults {
 		out.Faults = append(out.Faults, api.Fault{Node: f.Node, Peer: f.Peer, Message: f.String()})
 	}
-	out.Mirrors, out.Unmirrored, out.Outbound = st.Mirrors, st.Unmirrored, st.Outbound
+	out.Mirrors, out.Unmirrored, out.Outbound, out.Budget = st.Mirrors, st.Unmirrored, st.Outbound, st.Budget
 	out.ClockWarnings = st.ClockWarnings
 	if st.Clock.Doubt == "" {
 		out.Time = st.Clock.Best.UTC()

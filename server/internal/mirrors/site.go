@@ -19,6 +19,7 @@ type siteNode interface {
 	ChangeSite(ctx context.Context, change api.SiteChange) error
 	Configuration(ctx context.Context) ([]byte, error)
 	IsAcceptedSite(ctx context.Context, user, bucket string) (bool, error)
+	OtherSite(ctx context.Context) (api.OtherSite, error)
 	ReceiveSiteMessage(ctx context.Context, message []byte) ([]byte, error)
 	ReceivedConfiguration(ctx context.Context, id uint64) ([]byte, error)
 	SealedConfiguration(ctx context.Context, key, user string) ([]byte, error)
@@ -28,6 +29,7 @@ type siteNode interface {
 func (s *Service) registerSite(handle rest.Router) {
 	handle("GET", "/cluster/site", rest.Counted, rest.Read, s.site)
 	handle("PATCH", "/cluster/site", rest.Counted, rest.Own, s.changeSite)
+	handle("GET", "/cluster/site/other", rest.Counted, rest.Own, s.otherSite)
 	handle("POST", "/cluster/site/messages", rest.Counted, rest.AnyUser, s.receiveSite)
 	handle("GET", "/cluster/site/configurations/:configuration", rest.Counted, rest.Own, s.receivedConfiguration)
 	handle("GET", "/cluster/configuration", rest.Counted, rest.Own, s.configuration)
@@ -43,16 +45,31 @@ func (s *Service) site(c *gin.Context) error {
 	return s.IO.WriteJSON(c, http.StatusOK, site)
 }
 
+// otherSite is GET /cluster/site/other.
+func (s *Service) otherSite(c *gin.Context) error {
+	other, err := s.Node.OtherSite(c.Request.Context())
+	if err != nil {
+		return err
+	}
+	return s.IO.WriteJSON(c, http.StatusOK, other)
+}
+
 // changeSite is PATCH /cluster/site. The holder of the configuration key can learn permanent credentials.
 func (s *Service) changeSite(c *gin.Context) error {
 	ctx, in, err := rest.JSONMutation[api.SiteChange](c, s.IO)
-	if err == nil && in.Key != "" {
+	if err == nil && (in.Key != "" || in.Mirror != nil && in.Mirror.Key != "" && !s.sealsWith(ctx, in.Mirror.Key)) {
 		err = rest.Caller(c).CheckPermanent("set the configuration key")
 	}
 	if err == nil {
 		err = s.Node.ChangeSite(ctx, in)
 	}
 	return s.IO.NoContent(c, err)
+}
+
+// sealsWith reports whether the mirror of all buckets has a key already.
+func (s *Service) sealsWith(ctx context.Context, key string) bool {
+	site, err := s.Node.Site(ctx)
+	return err == nil && site.Outbound != nil && site.Outbound.Settings.Key == key
 }
 
 // isAccepted reports whether the caller is the accepted site, and a bucket, unless it is "", one of its targets.

@@ -2,6 +2,7 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"time"
@@ -215,6 +216,9 @@ func emitCoverage(e emitter, st replication.Status) {
 	e.gauge("buckets_unmirrored", count, "Buckets that have no mirror and are not excluded from one, if the cluster has a remote.")
 	e.gauges("bucket_unmirrored", "bucket", names, "1 for each of the first 500 buckets that bucketdb_buckets_unmirrored counts.")
 	e.gauge("site_mirror_failing", failing, "1 if the mirror of all buckets cannot send the configuration, or add a bucket.")
+	budget := cmp.Or(st.Budget, new(api.SiteBudget))
+	e.gauge("site_budget_bytes", budget.Bytes, "Space that the live and deleted buckets of the accepted site share; 0 if there is no such site.")
+	e.gauge("site_budget_used_bytes", budget.Used, "The part of bucketdb_site_budget_bytes that they take.")
 }
 
 // emitFaults emits a gauge for each member, and for each link that is faulty.

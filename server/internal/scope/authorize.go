@@ -1,6 +1,7 @@
 package scope
 
 import (
+	"context"
 	"slices"
 
 	"github.com/gin-gonic/gin"
@@ -107,9 +108,22 @@ func (g *Guard) AllowBucket(c *gin.Context, ino object.InodeID, r auth.InodeRequ
 	r.HTTP = c.Request
 	visible, err := g.Guard.Authority.AllowInode(ctx, rest.Caller(c), r)
 	if object.IsKind(err, object.KindPermission) && !visible {
+		if cached && !r.Cached && g.wasRenamed(ctx, r) {
+			return g.AllowBucket(c, ino, r)
+		}
 		return StaleError(ino)
 	}
 	return err
+}
+
+// wasRenamed reports whether a bucket's cached name is outdated, as that of a mirror's target can be, and
+// then forgets it.
+func (g *Guard) wasRenamed(ctx context.Context, r auth.InodeRequest) bool {
+	if b, err := g.Node.BucketByRoot(ctx, r.Root); err != nil || b.Name == r.Bucket {
+		return false
+	}
+	g.bucketNames.Remove(r.Root)
+	return true
 }
 
 // StaleError returns the error for an inode that is deleted, or hidden from the caller.

@@ -40,7 +40,7 @@ type Guard struct {
 	Node  Node
 	Guard *guard.Guard
 
-	bucketNames cache.LRU[object.InodeID, string] // by root directory; a bucket is never renamed
+	bucketNames cache.LRU[object.InodeID, string] // by root directory
 }
 
 // New returns a Guard that checks roles with buckets.

@@ -117,7 +117,7 @@ func (s *Service) BucketNames(ctx context.Context) (map[object.InodeID]string, e
 // RuleOf describes a rule, unless its bucket was deleted.
 func RuleOf(r control.Rule, buckets map[object.InodeID]string) (_ api.Rule, exists bool) {
 	name, exists := buckets[r.Grant.Bucket]
-	out := api.Rule{Claims: map[string]string{}, Bucket: api.Name(name), Role: r.Grant.Role.String()}
+	out := api.Rule{Claims: map[string]string{}, Bucket: api.Name(name), Role: r.Grant.Role.String(), Arrived: r.Arrived}
 	for _, c := range r.Claims {
 		out.Claims[c.Name] = c.Value
 	}

@@ -49,7 +49,7 @@ func (s *Service) setLimits(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	change := control.SetLimits{User: clusterconfig.CanonicalUser(in.User), Provider: in.Provider, Claims: claimsOf(in.Claims), Set: clusterconfig.ParseLimits(in.Set)}
+	change := control.SetLimits{User: clusterconfig.CanonicalUser(in.User), Provider: in.Provider, Claims: clusterconfig.ParseClaims(in.Claims), Set: clusterconfig.ParseLimits(in.Set)}
 	all := clusterconfig.AllLimits()
 	for _, name := range in.Inherit {
 		i := slices.IndexFunc(all, func(l control.Limit) bool { return l.String() == name })

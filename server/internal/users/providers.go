@@ -22,6 +22,7 @@ func (s *Service) registerProviders(handle rest.Router) {
 	handle("GET", "/providers", rest.Counted, rest.Own, s.listProviders)
 	handle("POST", "/providers/explain", rest.Counted, rest.Own, s.explain)
 	handle("PUT", "/providers/:provider", rest.Counted, rest.Own, rest.With(providerParam, s.setProvider))
+	handle("PATCH", "/providers/:provider", rest.Counted, rest.Own, rest.With(providerParam, s.renameProvider))
 	handle("DELETE", "/providers/:provider", rest.Counted, rest.Own, rest.With(providerParam, s.removeProvider))
 	handle("PUT", "/providers/:provider/rules", rest.Counted, rest.Own, rest.With(providerParam, s.setRule))
 	handle("DELETE", "/users/:user/sessions", rest.Counted, rest.Own, rest.With(userParam, s.revokeSessions))
@@ -60,15 +61,22 @@ func (s *Service) setProvider(c *gin.Context, name string) error {
 	if err = cmp.Or(rest.Caller(c).CheckPermanent("set an identity provider"), err); err != nil {
 		return err
 	}
-	const tooLong = int64(1000 * time.Hour / time.Second) // and far from an overflow
-	settings := &control.ProviderSettings{Issuer: in.Issuer, ClientID: in.ClientID, ClientSecret: in.ClientSecret, Audiences: in.Audiences,
-		Scopes: in.Scopes, DashboardURLs: in.DashboardURLs, CA: in.CA,
-		MaxSession: cmp.Or(time.Duration(max(-1, min(in.MaxSession, tooLong)))*time.Second, control.LongestSession)}
+	settings := clusterconfig.ParseProvider(in)
 	if err := s.SignIn.Check(ctx, settings); err != nil {
 		return err
 	}
 	s.IO.AuditDetail(c, "issuer", settings.Issuer)
 	return s.IO.NoContent(c, s.Node.ChangeSignIn(ctx, control.SignIn{Provider: name, Settings: settings}))
+}
+
+// renameProvider is PATCH /providers/:provider.
+func (s *Service) renameProvider(c *gin.Context, name string) error {
+	ctx, in, err := rest.JSONMutation[api.ProviderChange](c, s.IO)
+	if err = cmp.Or(err, control.CheckProviderName(in.Name)); err != nil {
+		return err
+	}
+	s.IO.AuditDetail(c, "name", in.Name)
+	return s.IO.NoContent(c, s.Node.ChangeSignIn(ctx, control.SignIn{Provider: name, NewName: in.Name}))
 }
 
 // removeProvider is DELETE /providers/:provider.
@@ -86,7 +94,7 @@ func (s *Service) setRule(c *gin.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	rule := &control.Rule{Claims: claimsOf(in.Claims)}
+	rule := &control.Rule{Claims: clusterconfig.ParseClaims(in.Claims), Arrived: in.Arrived}
 	if rule.Grant, err = s.grantOf(ctx, api.Grant{Bucket: in.Bucket, Role: in.Role}); err != nil {
 		return err
 	}
@@ -96,13 +104,6 @@ func (s *Service) setRule(c *gin.Context, name string) error {
 	}
 	s.IO.AuditDetail(c, "claims", strings.Join(claims, " "))
 	return s.IO.NoContent(c, s.Node.ChangeSignIn(ctx, control.SignIn{Provider: name, Rule: rule}))
-}
-
-func claimsOf(in map[string]string) (sorted []control.Claim) {
-	for _, name := range slices.Sorted(maps.Keys(in)) {
-		sorted = append(sorted, control.Claim{Name: name, Value: in[name]})
-	}
-	return sorted
 }
 
 // explain is POST /providers/explain.

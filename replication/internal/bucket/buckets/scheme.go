@@ -1,6 +1,7 @@
 package buckets
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -67,6 +68,18 @@ func (svc *Service) EnsurePlacement(ctx context.Context, scheme object.Scheme) e
 			return err
 		}
 	}
+}
+
+// CheckScheme returns why EnsurePlacement would refuse a scheme.
+func (svc *Service) CheckScheme(ctx context.Context, scheme object.Scheme) error {
+	if err := scheme.Check(); err != nil || scheme == object.DefaultScheme {
+		return err
+	}
+	s, err := svc.Coord.Control(ctx)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(checkNodeCount(s, scheme), CheckPlacementComplete(s, scheme))
 }
 
 // checkNodeCount rejects a scheme that needs more nodes than the cluster has. Up to the default

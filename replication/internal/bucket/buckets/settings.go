@@ -42,14 +42,20 @@ func (svc *Service) SetCompression(ctx context.Context, mut txn.Mutation, bucket
 func (svc *Service) SetEncryption(ctx context.Context, mut txn.Mutation, bucket string, on bool) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil && on {
-		if _, err = svc.Keys.Current(); err == nil {
-			err = svc.Peers.CheckEncryptionKey(ctx)
-		}
+		err = svc.CheckEncryption(ctx)
 	}
 	if err == nil {
 		err = svc.Encryption.Set(ctx, mut, b.Root, !on)
 	}
 	return object.WithOp(err, "set encryption", bucket, "")
+}
+
+// CheckEncryption fails unless the nodes have a key to encrypt with.
+func (svc *Service) CheckEncryption(ctx context.Context) error {
+	if _, err := svc.Keys.Current(); err != nil {
+		return err
+	}
+	return svc.Peers.CheckEncryptionKey(ctx)
 }
 
 // dropEncryption removes the encryption setting of a deleted bucket.

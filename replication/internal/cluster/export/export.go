@@ -2,13 +2,16 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -24,6 +27,7 @@ type exporter struct {
 	state     *control.State
 	users     *control.Users
 	site      namespace.Site
+	removals  []control.Removal
 	schedules map[object.InodeID]namespace.Schedule
 	names     map[object.InodeID]string
 }
@@ -38,7 +42,8 @@ func Configuration(ctx context.Context, co *txn.Coordinator, res *paths.Resolver
 	e.Settings = api.SettingsChange{RF: &s.RF, Voters: &s.Voters, GoneAfter: new(s.GoneAfter.String()), Moves: &s.Moves, MovesPerNode: &s.MovesPerNode,
 		GroupMoves: &s.GroupMoves, GroupsPerNode: &s.GroupsPerNode, RepairRate: &s.RepairRate, RewriteRate: &s.RewriteRate}
 	e.Origin = clusterconfig.Origin{Cluster: fmt.Sprintf("%x", e.state.Cluster[:]), Generation: e.users.Generation,
-		Roots: map[string]api.ID{}, OwnUsers: map[string]bool{}, OwnProviders: map[string]bool{}}
+		Roots: map[string]api.ID{}, OwnUsers: map[string]bool{}, OwnProviders: map[string]bool{},
+		Remembers: e.state.Floor.Has(formats.Standby), Disabled: map[string]clusterconfig.DisabledUser{}, Held: map[string][]string{}}
 	if err := res.EachBucket(ctx, e.addBucket); err != nil {
 		return nil, err
 	}
@@ -53,15 +58,20 @@ func Configuration(ctx context.Context, co *txn.Coordinator, res *paths.Resolver
 	for _, p := range e.users.Providers {
 		e.addProvider(p)
 	}
+	slices.SortStableFunc(e.removals, func(a, b control.Removal) int { return cmp.Compare(a.Generation, b.Generation) })
+	for _, r := range e.removals {
+		e.Origin.Removed = append(e.Origin.Removed, api.Removal{Key: r.Key, User: r.User, WithUser: r.WithUser})
+	}
 	e.DropUnusedLimits()
 	return e.Document, nil
 }
 
 func (e *exporter) read(v *namespace.View) error {
-	var errs [3]error
+	var errs [4]error
 	e.state, errs[0] = v.Control()
 	e.users, errs[1] = v.Users(0)
 	e.site, errs[2] = v.Site()
+	e.removals, errs[3] = v.Removals()
 	catalogs, err := v.Catalogs()
 	for _, c := range catalogs {
 		e.schedules[c.Bucket] = c.Schedule
@@ -74,6 +84,9 @@ func (e *exporter) addBucket(b types.Bucket) {
 	out := bucketsettings.Stored{Root: b.Root, Owner: b.Owner, Scheme: b.Scheme, Compression: b.Compression, Xattrs: b.Xattrs, Control: e.state,
 		Quota: api.Quota{Bytes: q.Bytes, Files: q.Inodes, SnapshotBytes: q.SnapshotBytes}, Schedule: api.SnapshotSchedule(e.schedules[b.Root])}.Read()
 	e.Buckets[b.Name], e.Origin.Roots[b.Name], e.names[b.Root] = out, api.ID(b.Root), b.Name
+	if held := bucketsettings.Held(b.Xattrs); len(held) > 0 {
+		e.Origin.Held[b.Name] = held
+	}
 }
 
 func (e *exporter) addUser(u *control.User) {
@@ -89,7 +102,12 @@ func (e *exporter) addUser(u *control.User) {
 			out.Grants[name] = g.RoleName()
 		}
 	}
-	if e.Users[u.Name] = out; e.site.Owns(u.Since) || e.site.Inbound != nil && e.site.Inbound.User == u.Name {
+	if u.Disabled {
+		e.Origin.Disabled[u.Name] = clusterconfig.DisabledUser{User: out, Limits: clusterconfig.LimitsOf(e.users.Limits[u.Name].Limits)}
+	} else {
+		e.Users[u.Name] = out
+	}
+	if !e.site.Travels(u) {
 		e.Origin.OwnUsers[u.Name] = true
 	}
 }
@@ -98,10 +116,18 @@ func (e *exporter) addProvider(p *control.Provider) {
 	s := p.Settings
 	out := clusterconfig.Provider{Settings: api.ProviderSettings{Issuer: s.Issuer, ClientID: s.ClientID, ClientSecret: s.ClientSecret,
 		Audiences: s.Audiences, Scopes: s.Scopes, DashboardURLs: s.DashboardURLs, CA: s.CA, MaxSession: int64(s.MaxSession / time.Second)}}
+	out.Rules, out.Arrived = e.rulesOf(p, false), e.rulesOf(p, true)
+	e.Providers[p.Name] = out
+	if e.site.Owns(p.Since) {
+		e.Origin.OwnProviders[p.Name] = true
+	}
+}
+
+func (e *exporter) rulesOf(p *control.Provider, arrived bool) (rules []clusterconfig.Rule) {
 	grants := map[uint64]map[string]string{} // by condition
 	for _, r := range p.Rules {
 		name, exists := e.names[r.Grant.Bucket]
-		if !exists {
+		if !exists || r.Arrived != arrived {
 			continue
 		}
 		if grants[r.Condition] == nil {
@@ -109,11 +135,9 @@ func (e *exporter) addProvider(p *control.Provider) {
 			for _, c := range r.Claims {
 				rule.Claims[c.Name] = c.Value
 			}
-			out.Rules, grants[r.Condition] = append(out.Rules, rule), rule.Grants
+			rules, grants[r.Condition] = append(rules, rule), rule.Grants
 		}
 		grants[r.Condition][name] = r.Grant.RoleName()
 	}
-	if e.Providers[p.Name] = out; e.site.Owns(p.Since) {
-		e.Origin.OwnProviders[p.Name] = true
-	}
+	return rules
 }

@@ -22,6 +22,20 @@ func (svc *Service) ChangeSignIn(ctx context.Context, mut txn.Mutation, c contro
 	if err := svc.Coord.Require(ctx, formats.SignIn); err != nil {
 		return object.WithOp(err, op, "", "")
 	}
+	if c.NewName != "" || c.Rule != nil && c.Rule.Arrived {
+		if err := svc.Coord.Require(ctx, formats.Standby); err != nil {
+			return object.WithOp(err, op, "", "")
+		}
+	}
+	if c.Rule != nil {
+		c.Rule = new(*c.Rule)
+		isGuest := func(users *control.Users) bool {
+			return users.Providers[c.Provider] != nil && users.Providers[c.Provider].Guest
+		}
+		if err := svc.markAtStandby(ctx, &c.Rule.Grant, isGuest); err != nil {
+			return object.WithOp(err, op, "", "")
+		}
+	}
 	c.Secret, c.Now = make([]byte, control.SessionSecretSize), svc.Cluster.Clock.Read().Best.UnixNano()
 	rand.Read(c.Secret) // never fails
 	return svc.change(ctx, mut, op, &control.Command{SignIn: &c})

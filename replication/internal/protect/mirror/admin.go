@@ -38,7 +38,7 @@ func (svc *Service) Add(ctx context.Context, bucket string, s api.MirrorSettings
 	}
 	set := func(m *record) {
 		m.Remote, m.RemoteBucket, m.Rate, m.AllowUnencrypted = s.Remote, s.RemoteBucket, s.Rate, s.AllowUnencrypted
-		m.OfSite, m.Origin, m.AtSource = false, "", namespace.MirrorAtSource{}
+		m.OfSite, m.Origin, m.AtSource, m.Target = false, "", namespace.MirrorAtSource{}, namespace.SiteTarget{}
 		m.Every = time.Duration(s.EverySeconds * float64(time.Second))
 	}
 	planned := *m
@@ -156,6 +156,9 @@ func (svc *Service) change(ctx context.Context, bucket string, change func(*reco
 // Promote begins to make a target writable, at its last complete point. It also calls off a demotion, after
 // which the bucket sends again, unless the mirror has been reversed.
 func (svc *Service) Promote(ctx context.Context, bucket string) (api.Mirror, error) {
+	if err := svc.closeIfOutdated(ctx, bucket); err != nil {
+		return api.Mirror{}, err
+	}
 	m, err := svc.change(ctx, bucket, func(m *record) error {
 		switch {
 		case m.State == namespace.MirrorSending:
@@ -205,7 +208,7 @@ func (svc *Service) Demote(ctx context.Context, bucket string) (api.Mirror, erro
 // its record until it is writable. The other side stays as it is.
 func (svc *Service) Remove(ctx context.Context, bucket string) error {
 	site, err := svc.site(ctx)
-	if err != nil {
+	if err = cmp.Or(err, svc.closeIfOutdated(ctx, bucket)); err != nil {
 		return err
 	}
 	m, err := svc.change(ctx, bucket, func(m *record) error {

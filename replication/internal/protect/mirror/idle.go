@@ -69,6 +69,20 @@ func (r *siteRound) findUnchanged(ctx context.Context, tracked *trackedCuts) (ma
 	return bases, err
 }
 
+// findUnsent returns the names of the buckets that are not among the sent ones. The target takes all that
+// are in neither for deleted.
+func (r *siteRound) findUnsent(ctx context.Context, sent map[object.InodeID]object.TxID) (map[object.InodeID]string, error) {
+	unsent := map[object.InodeID]string{}
+	return unsent, r.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
+		return v.ReadDir(object.RootInode, "", false, false, func(_ string, e object.DirEntry, _ *namespace.TxRef) bool {
+			if _, isSent := sent[e.Inode]; !isSent {
+				unsent[e.Inode] = e.Name
+			}
+			return true
+		})
+	})
+}
+
 // confirm tells the target which buckets have not changed. Its entry wakes the workers of the others, also
 // if the target is away.
 func (r *siteRound) confirm(ctx context.Context, tracked *trackedCuts) error {
@@ -77,7 +91,11 @@ func (r *siteRound) confirm(ctx context.Context, tracked *trackedCuts) error {
 	if err != nil {
 		return err
 	}
-	r.target, err = r.callSite(ctx, r.peer, siteRequest{Confirm: &confirmRequest{bases, r.since(at)}})
+	unsent, err := r.findUnsent(ctx, bases)
+	if err != nil {
+		return err
+	}
+	r.target, err = r.callSite(ctx, r.peer, siteRequest{Confirm: &confirmRequest{bases, r.since(at), unsent, true}})
 	confirmed := namespace.Confirmations{}
 	for _, m := range r.records {
 		c := r.out.Confirmed[m.Base.SnapshotID]

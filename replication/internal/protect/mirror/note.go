@@ -50,10 +50,13 @@ func (svc *Service) updateNote(ctx context.Context, m *record, change func(*note
 	return svc.setSetting(ctx, m, attrNote, value)
 }
 
-// setSetting sets an attribute of a bucket's root that its fence lets pass.
+// setSetting sets an attribute of a bucket's root that its fence lets pass, or with an empty value removes it.
 func (svc *Service) setSetting(ctx context.Context, m *record, name string, value []byte) error {
 	_, err := svc.Coord.Idempotent(ctx, txn.Mutation{}, func(mut txn.Mutation) (*namespace.Result, error) {
-		return svc.Coord.Commit(ctx, mut, m.Bucket.Partition(), &namespace.Command{SetXattr: &namespace.SetXattr{Inode: m.Bucket, Name: name, Value: value}})
+		return svc.Coord.Commit(ctx, mut, m.Bucket.Partition(), &namespace.Command{SetXattr: &namespace.SetXattr{Inode: m.Bucket, Name: name, Value: value, Remove: len(value) == 0}})
 	})
+	if object.IsKind(err, object.KindNoAttr) {
+		return nil
+	}
 	return err
 }

@@ -68,6 +68,7 @@ func (svc *Service) ShownInode(ctx context.Context, id object.InodeID) (*Shown, 
 		case found.Attr != nil:
 			if id == b.Root && live != nil { // the settings are not the point's
 				found.Attr.Xattrs = namespace.WithSettingsOf(found.Attr.Xattrs, live.Xattrs)
+				found.Attr.Meta = live.Meta
 			}
 			return found, nil
 		case !found.Gone:

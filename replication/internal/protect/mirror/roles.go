@@ -104,6 +104,7 @@ func (svc *Service) admitClients(ctx context.Context, m *record) error {
 	defer cancel()
 	err := svc.update(ctx, m, whileIn(m, func(m *record) {
 		m.State, m.Then, m.Source, m.SourceDemoted, m.Failing = m.Then, 0, "", false, false
+		m.Target.Deleted = false
 		if m.State == namespace.MirrorSending {
 			m.Since = svc.now() // a round is due, because the target may take its point for the last
 		} else {

@@ -35,10 +35,11 @@ type task struct {
 	every            time.Duration
 	rate             int64
 	allowUnencrypted bool
+	deleted          bool
 }
 
 func taskOf(m *record) task {
-	return task{m.Bucket, m.State, m.Since, m.Every, m.Rate, m.AllowUnencrypted}
+	return task{m.Bucket, m.State, m.Since, m.Every, m.Rate, m.AllowUnencrypted, m.Target.Deleted}
 }
 
 // Task starts and stops the workers for this node's share of all mirrors.
@@ -149,7 +150,11 @@ func (w *worker) step(ctx context.Context, m *record) (time.Duration, error) {
 	case namespace.MirrorOpening:
 		return minPause, w.admitClients(ctx, m)
 	}
-	return upkeepEvery, w.Snapshots.PruneMirrored(ctx, m, earlierPoints, simhook.Size(simhook.EarlierPointLife, earlierPointsFor))
+	err := w.Snapshots.PruneMirrored(ctx, m, earlierPoints, simhook.Size(simhook.EarlierPointLife, earlierPointsFor))
+	if err == nil && m.Target.Deleted {
+		err = w.measureDeleted(ctx, m)
+	}
+	return upkeepEvery, err
 }
 
 func (svc *Service) recordFailure(ctx context.Context, m *record, own task, failure error) {

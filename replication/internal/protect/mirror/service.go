@@ -3,6 +3,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -138,7 +139,7 @@ func (svc *Service) reload(ctx context.Context, m *record) error {
 	return svc.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
 		now, err := v.Mirror(m.Bucket)
 		if err == nil {
-			now.Bucket, now.Name = m.Bucket, m.Name
+			now.Bucket, now.Name = m.Bucket, cmp.Or(now.Name, m.Name) // a target can be renamed
 			*m = now
 		}
 		return err
@@ -148,19 +149,20 @@ func (svc *Service) reload(ctx context.Context, m *record) error {
 // update applies change to the current record, stores the result, and leaves it in m. change must refuse
 // a record that it does not expect.
 func (svc *Service) update(ctx context.Context, m *record, change func(*record) error) error {
-	return svc.store(ctx, m, false, change)
+	return svc.store(ctx, m, namespace.Command{Mirror: &namespace.MirrorOp{}}, change)
 }
 
 // updateFenced is update under a new generation, which it then records in every partition.
 func (svc *Service) updateFenced(ctx context.Context, m *record, change func(*record) error) error {
-	if err := svc.store(ctx, m, true, change); err != nil {
+	if err := svc.store(ctx, m, namespace.Command{Mirror: &namespace.MirrorOp{NewGeneration: true}}, change); err != nil {
 		return err
 	}
 	_, err := svc.fence(ctx, m)
 	return err
 }
 
-func (svc *Service) store(ctx context.Context, m *record, newGeneration bool, change func(*record) error) error {
+// store commits the changed record with what else a command has.
+func (svc *Service) store(ctx context.Context, m *record, with namespace.Command, change func(*record) error) error {
 	return svc.Coord.Retry(ctx, func() error {
 		next := *m
 		if err := svc.reload(ctx, &next); err != nil {
@@ -169,14 +171,17 @@ func (svc *Service) store(ctx context.Context, m *record, newGeneration bool, ch
 		if err := change(&next); err != nil {
 			return err
 		}
-		r, err := svc.commit(ctx, txn.Mutation{}, &namespace.Command{Mirror: &namespace.MirrorOp{Put: &next, NewGeneration: newGeneration},
-			Named: &namespace.Named{Dir: object.RootInode, Name: m.Name + "/", Inode: m.Bucket}})
+		op := *with.Mirror
+		op.Put = &next
+		r, err := svc.commit(ctx, txn.Mutation{}, &namespace.Command{Mirror: &op, Epoch: with.Epoch,
+			Named: &namespace.Named{Dir: object.RootInode, Name: next.Name + "/", Inode: m.Bucket}})
 		if object.IsKind(err, object.KindPrecondition) {
 			return txn.Again(err)
 		} else if err != nil {
 			return err
 		}
-		if next.Revision = r.Index; newGeneration {
+		next.Revision, next.Name = r.Index, cmp.Or(op.NewName, next.Name)
+		if op.NewGeneration {
 			next.Generation = r.Index
 		}
 		*m = next

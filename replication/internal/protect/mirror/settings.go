@@ -69,7 +69,10 @@ func (svc *Service) CheckQuota(ctx context.Context, bucket string, q types.Quota
 	if m == nil {
 		return err
 	}
-	old := svc.Cluster.Quota(m.Bucket)
+	old, err := svc.Snapshots.QuotaInForce(ctx, m.Bucket)
+	if err != nil {
+		return err
+	}
 	if old.Bytes > 0 && q.Bytes >= old.Bytes {
 		q.Bytes = 0
 	}

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -62,12 +62,17 @@ func (svc *Service) ChangeSite(ctx context.Context, mut txn.Mutation, c api.Site
 	if err != nil {
 		return err
 	}
+	if err := svc.nameTargets(ctx, c.Names); err != nil {
+		return err
+	}
 	users, err := svc.users(ctx)
 	if err != nil {
 		return err
 	}
+	var standby uint64
 	err = svc.updateSite(ctx, mut, func(put *namespace.PutSite) error {
 		s := &put.Site
+		defer func() { standby = s.Standby() }()
 		if old := s.Inbound; terms != nil && old != nil {
 			terms.Promoted, terms.Promotion, terms.Confirmed = old.Promoted, old.Promotion, old.Confirmed
 		}
@@ -79,10 +84,37 @@ func (svc *Service) ChangeSite(ctx context.Context, mut txn.Mutation, c api.Site
 		}
 		return cmp.Or(setOutbound(s, c.Mirror), takeStep(s, c.Step, users.Generation+1))
 	})
-	if err == nil { // there may be guests now, or no longer
-		_, err = svc.Users.UsersNow(ctx)
+	if err != nil {
+		return err
 	}
-	return err
+	users, err = svc.Users.UsersNow(ctx) // there may be guests now, or no longer
+	if err != nil || users.Standby == standby {
+		return err
+	}
+	// Before formats.Standby, the entry does not always have the nodes read the users again.
+	return svc.Users.SetLimits(ctx, txn.Mutation{}, control.SetLimits{User: control.AllUsers})
+}
+
+// FollowRename has the terms follow the accepted user, before that gets a new name. Afterwards another
+// user could have taken the old one.
+func (svc *Service) FollowRename(ctx context.Context, user, newName string) error {
+	s, err := svc.site(ctx)
+	if err != nil || newName == "" || s.Inbound == nil || s.Inbound.User != user {
+		return err
+	}
+	users, err := svc.users(ctx)
+	if err = cmp.Or(err, svc.Coord.Require(ctx, formats.Standby), control.CheckUserName(newName)); err != nil {
+		return err
+	}
+	if users.ByName[newName] != nil {
+		return object.Errorf(object.KindExists, "user %q already exists", newName)
+	}
+	return svc.updateSite(ctx, txn.Mutation{}, func(put *namespace.PutSite) error {
+		if in := put.Site.Inbound; in != nil && in.User == user {
+			in.User = newName
+		}
+		return nil
+	})
 }
 
 // users returns the current users, and never cached ones.
@@ -98,6 +130,11 @@ func (svc *Service) users(ctx context.Context) (users *control.Users, err error)
 func (svc *Service) checkOutbound(ctx context.Context, in *api.SiteMirror) error {
 	if err := checkPace(in.EverySeconds, in.Rate); err != nil {
 		return err
+	}
+	if in.Key != "" {
+		if err := cmp.Or(svc.Coord.Require(ctx, formats.Standby), clusterconfig.CheckPublicKey(in.Key)); err != nil {
+			return err
+		}
 	}
 	if len(in.Exclude) > maxExclusions {
 		return object.Errorf(object.KindInvalid, "a mirror excludes up to %d patterns", maxExclusions)
@@ -139,7 +176,7 @@ func setOutbound(s *namespace.Site, in *api.SiteMirror) error {
 	}
 	out := s.Outbound
 	out.Every, out.Rate, out.AllowUnencrypted, out.Exclude = time.Duration(in.EverySeconds*float64(time.Second)), in.Rate, in.AllowUnencrypted, in.Exclude
-	out.Demoted, out.Requested = false, s.Revision+1
+	out.Key, out.Demoted, out.Requested = cmp.Or(in.Key, out.Key), false, s.Revision+1
 	return nil
 }
 
@@ -167,7 +204,7 @@ func (svc *Service) prepareInbound(ctx context.Context, t *api.SiteTerms) (*name
 	case t.Storage != nil:
 		in.Scheme, err = t.Storage.Scheme()
 	}
-	if err = cmp.Or(err, snapshots.CheckSchedule(in.Schedule)); err == nil {
+	if err = cmp.Or(err, bucketsettings.CheckSchedule(t.Schedule)); err == nil {
 		err = svc.Buckets.EnsurePlacement(ctx, in.Scheme)
 	}
 	if err != nil {
@@ -182,9 +219,13 @@ func takeStep(s *namespace.Site, step api.SiteStep, next uint64) error {
 	active := last >= 0 && s.Tenures[last].Until == 0
 	switch step {
 	case "":
+	case api.SiteFreeze:
+		if s.Inbound != nil {
+			s.Inbound.Promoted = true
+		}
 	case api.SitePromote:
 		if !active {
-			s.Tenures = append(s.Tenures, namespace.Tenure{From: next})
+			s.Tenures, s.Released = append(s.Tenures, namespace.Tenure{From: next}), nil
 		}
 		if s.Inbound != nil {
 			s.Inbound.Promoted = true
@@ -204,7 +245,7 @@ func takeStep(s *namespace.Site, step api.SiteStep, next uint64) error {
 	case api.SiteRemove:
 		s.Outbound, s.Inbound = nil, nil
 	default:
-		return object.Errorf(object.KindInvalid, "%.100q is no step: give promote, demote or remove", step)
+		return object.Errorf(object.KindInvalid, "%.100q is no step: give freeze, promote, demote or remove", step)
 	}
 	return nil
 }

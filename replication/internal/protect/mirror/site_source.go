@@ -77,6 +77,9 @@ func (r *siteRound) run(ctx context.Context, tracked *trackedCuts) (err error) {
 	if err := r.confirm(ctx, tracked); err != nil {
 		return err
 	}
+	if err := r.followRenames(ctx); err != nil {
+		return err
+	}
 	if r.target.Promoted {
 		return errSitePromoted()
 	}
@@ -145,6 +148,18 @@ func (r *siteRound) followSettings(ctx context.Context) (err error) {
 	return err
 }
 
+// followRenames adopts the names that a promotion has given some targets. A demotion needs them, and a
+// promoted site takes no offer that could tell them.
+func (r *siteRound) followRenames(ctx context.Context) (err error) {
+	for i := 0; i < len(r.records) && err == nil; i++ {
+		m := &r.records[i]
+		if name := r.target.Renamed[m.Bucket]; name != m.RemoteBucket && paths.CheckBucketName(name) == nil {
+			err = r.update(ctx, m, whileIn(m, func(m *record) { m.RemoteBucket = name }))
+		}
+	}
+	return err
+}
+
 // restrict takes out of a configuration the users that the other site must not know: after a switch, this
 // site's own. It also notes which buckets will not arrive there.
 func (r *siteRound) restrict(d *clusterconfig.Document) {
@@ -156,6 +171,7 @@ func (r *siteRound) restrict(d *clusterconfig.Document) {
 		delete(d.Origin.OwnUsers, in.User)
 	}
 	d.DropOwn()
+	d.PrepareToSend()
 	d.Origin.Unsent = map[string]bool{}
 	for name := range d.Buckets {
 		if excludes(r.out, name) {
@@ -172,11 +188,12 @@ func (r *siteRound) restrict(d *clusterconfig.Document) {
 // sendConfiguration sends the configuration, unless it is the target's latest.
 func (r *siteRound) sendConfiguration(ctx context.Context, d *clusterconfig.Document) error {
 	r.restrict(d)
-	digest := sha256.Sum256(append(d.JSON(), r.site.Key...))
+	key := cmp.Or(r.out.Key, r.site.Key)
+	digest := sha256.Sum256(append(d.JSON(), key...))
 	if bytes.Equal(digest[:], r.out.Digest) && bytes.Equal(r.target.Receipt, r.out.Receipt) {
 		return nil
 	}
-	sealed, err := d.Seal(r.site.Key)
+	sealed, err := d.Seal(key)
 	if err = cmp.Or(err, checkConfiguration(sealed)); err == nil {
 		_, err = r.callSite(ctx, r.peer, siteRequest{Configuration: sealed, Generation: d.Origin.Generation})
 	}

@@ -18,9 +18,9 @@ import (
 // Site describes the cluster's part in mirrors of all buckets.
 func (svc *Service) Site(ctx context.Context) (api.Site, error) {
 	s, err := svc.site(ctx)
-	out := api.Site{Key: s.Key, StandsBy: s.StandsBy(), Outbound: svc.describeOutbound(s.Outbound)}
+	out := api.Site{Key: s.Key, StandsBy: s.StandsBy(), Switched: len(s.Tenures) > 0, Outbound: svc.describeOutbound(s.Outbound)}
 	if in := s.Inbound; in != nil {
-		out.Inbound = &api.SiteInbound{Promoted: in.Promoted, Promotion: api.SitePromotion(in.Promotion), Terms: api.SiteTerms{User: in.User, Buckets: in.Buckets,
+		out.Inbound = &api.SiteInbound{Promoted: in.Promoted, Configured: in.Generation != 0, Promotion: api.SitePromotion(in.Promotion), Terms: api.SiteTerms{User: in.User, Buckets: in.Buckets,
 			Quota:    api.Quota{Bytes: in.Quota.Bytes, Files: in.Quota.Inodes, SnapshotBytes: in.Quota.SnapshotBytes},
 			Schedule: api.SnapshotSchedule(in.Schedule), Storage: new(api.StorageOf(in.Scheme))}}
 	}
@@ -29,6 +29,29 @@ func (svc *Service) Site(ctx context.Context) (api.Site, error) {
 	}
 	return out, err
 }
+
+// OtherSite asks the target of the mirror of all buckets for its state.
+func (svc *Service) OtherSite(ctx context.Context) (api.OtherSite, error) {
+	s, err := svc.site(ctx)
+	if err == nil && s.Outbound == nil {
+		err = object.Errorf(object.KindNotFound, "this cluster sends its buckets to no other site")
+	}
+	if err != nil {
+		return api.OtherSite{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, askOtherFor)
+	defer cancel()
+	p, err := svc.dial(ctx, &record{Remote: s.Outbound.Remote}, askOtherFor)
+	if err != nil {
+		return api.OtherSite{}, err
+	}
+	defer p.close()
+	resp, err := svc.callSite(ctx, p, siteRequest{})
+	return api.OtherSite{Promoted: err == nil && resp.Promoted, Error: errorText(err)}, nil
+}
+
+// askOtherFor is short, because a failover asks a site that may be lost.
+const askOtherFor = 3 * time.Second
 
 func (svc *Service) describeOutbound(o *namespace.Outbound) *api.SiteOutbound {
 	if o == nil {
@@ -39,7 +62,7 @@ func (svc *Service) describeOutbound(o *namespace.Outbound) *api.SiteOutbound {
 		o.Completed, o.Error, o.TargetPromoted = o.Requested, err.Error(), false
 	}
 	return &api.SiteOutbound{Demoted: o.Demoted, Pending: o.Completed != o.Requested, Error: o.Error, TargetPromoted: o.TargetPromoted, Own: o.Own,
-		Settings: api.SiteMirror{Remote: o.Remote, EverySeconds: o.Every.Seconds(), Rate: o.Rate, AllowUnencrypted: o.AllowUnencrypted, Exclude: o.Exclude}}
+		Settings: api.SiteMirror{Remote: o.Remote, EverySeconds: o.Every.Seconds(), Rate: o.Rate, AllowUnencrypted: o.AllowUnencrypted, Exclude: o.Exclude, Key: o.Key}}
 }
 
 func excludes(o *namespace.Outbound, bucket string) bool {
@@ -92,7 +115,7 @@ func (svc *Service) SealedConfiguration(ctx context.Context, key, user string) (
 	}
 	provider, _, federated := strings.Cut(user, ":")
 	own := user == "" || user == control.RootUser || d.Origin.OwnUsers[user] || federated && d.Origin.OwnProviders[provider]
-	if !own && s.Inbound != nil && s.StandsBy() {
+	if !own && s.Standby() != 0 {
 		d.DropOwn()
 	}
 	return d.Seal(key)

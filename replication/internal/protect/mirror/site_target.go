@@ -6,13 +6,12 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/keep"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
@@ -20,7 +19,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -53,6 +51,7 @@ type intake struct {
 	terms   *namespace.Inbound
 	records []record
 	cluster control.ClusterID // the source's
+	served  bool              // this site has been the active one
 	sends   bool              // this site's own mirror of all buckets has not been demoted
 	resp    siteResponse
 }
@@ -70,7 +69,7 @@ func (svc *Service) ReceiveSite(ctx context.Context, message []byte) ([]byte, er
 	if err != nil || site.Inbound == nil {
 		return nil, cmp.Or(err, errNotAccepted())
 	}
-	in := &intake{svc, site.Inbound, records, req.Cluster, site.Outbound != nil && !site.Outbound.Demoted, siteResponse{Promoted: site.Inbound.Promoted}}
+	in := &intake{svc, site.Inbound, records, req.Cluster, len(site.Tenures) > 0, site.Outbound != nil && !site.Outbound.Demoted, siteResponse{Promoted: site.Inbound.Promoted}}
 	if n := len(site.Configurations); n > 0 {
 		in.resp.Receipt = site.Configurations[n-1].SHA256
 	}
@@ -95,6 +94,9 @@ func (svc *Service) ReceiveSite(ctx context.Context, message []byte) ([]byte, er
 
 // confirm records in one entry which targets are as their sources are.
 func (in *intake) confirm(ctx context.Context, req *confirmRequest) error {
+	if err := in.retireDeleted(ctx, req); err != nil {
+		return err
+	}
 	targets, confirmed := map[string]*record{}, namespace.Confirmations{}
 	for i, m := range in.records {
 		if m.Origin != "" {
@@ -102,15 +104,20 @@ func (in *intake) confirm(ctx context.Context, req *confirmRequest) error {
 			confirmed[m.Base.SnapshotID] = namespace.Confirmation{At: in.terms.Confirmed[m.Base.SnapshotID].At, Gone: true}
 		}
 	}
-	in.resp.Unconfirmed = map[object.InodeID]bool{}
+	in.resp.Unconfirmed, in.resp.Renamed = map[object.InodeID]bool{}, map[object.InodeID]string{}
 	for bucket, base := range req.Bases {
 		m := targets[originOf(in.cluster, bucket)]
 		if m == nil {
 			in.resp.Unconfirmed[bucket] = true
 			continue
 		}
+		if m.Target.Renamed && !m.Target.Deleted {
+			in.resp.Renamed[bucket] = m.Name
+		}
 		at := confirmed[m.Base.SnapshotID].At
 		switch {
+		case in.needsOffer(m):
+			in.resp.Unconfirmed[bucket] = true
 		case base.IsZero():
 		case m.State != namespace.MirrorReceiving || m.Base.ID != base || m.Failing || m.SourceDemoted || m.Source == "":
 			in.resp.Unconfirmed[bucket] = false
@@ -129,6 +136,11 @@ func (in *intake) confirm(ctx context.Context, req *confirmRequest) error {
 		put.Site.Inbound.Confirmed, put.Site.Inbound.Cluster = confirmed, in.cluster
 		return nil
 	})
+}
+
+// needsOffer reports whether a target lacks something that only an offer gives it.
+func (in *intake) needsOffer(m *record) bool {
+	return isTarget(m) && !in.terms.Promoted && in.Cluster.Uses(formats.Standby) && (m.Target.Deleted || m.Target.Renamed || m.Target.SourceName == "")
 }
 
 // keepConfiguration stores a configuration, which this cluster cannot read, and expires earlier ones.
@@ -188,10 +200,18 @@ func (in *intake) takeOffer(ctx context.Context, o *offer) error {
 	if in.terms.Promoted {
 		return errSitePromoted()
 	}
+	if err := paths.CheckBucketName(o.Name); err != nil {
+		return err
+	}
 	source := identityOf(in.cluster, o.Bucket)
 	m, err := in.findTarget(ctx, source, o)
+	if err == nil {
+		err = in.makeRoom(ctx, m, o.Name)
+	}
 	if m == nil && err == nil {
 		m, err = in.createTarget(ctx, source, o)
+	} else if err == nil && isTarget(m) && m.OfSite {
+		err = in.giveName(ctx, m, o.Name, in.terms.User)
 	}
 	if err == nil {
 		err = in.prepareEncryption(ctx, m, o.Encrypted)
@@ -201,21 +221,28 @@ func (in *intake) takeOffer(ctx context.Context, o *offer) error {
 	} else if err == nil {
 		err = in.checkTargetSettings(ctx, m, o.Encrypted)
 	}
+	var terms namespace.SiteTarget
+	var written bool
 	if err == nil {
-		err = in.imposeTerms(ctx, m)
+		terms, written, err = in.prepareTerms(ctx, m, o.Name)
 	}
 	if err != nil {
 		return err
 	}
-	return in.update(ctx, m, func(m *record) error {
+	err = in.update(ctx, m, func(m *record) error {
 		if !isTarget(m) {
 			return errWritable(m)
 		}
 		follow(m, source)
+		m.Target = terms
 		m.OfSite, m.Origin, m.Every, m.SourceDemoted, m.AllowUnencrypted = true, originOf(in.cluster, o.Bucket), o.Every, false, !o.Encrypted
 		in.resp.Name, in.resp.Base, in.resp.Age = m.Name, m.Base.ID, in.since(max(cmp.Or(m.Base.At, m.Since), in.terms.Confirmed[m.Base.SnapshotID].At))
 		return nil
 	})
+	if err != nil || !written {
+		return err
+	}
+	return in.eraseTerms(ctx, m)
 }
 
 func errWritable(m *record) error {
@@ -285,22 +312,54 @@ func (in *intake) mayFollow(ctx context.Context, m *record) (bool, error) {
 	return u != nil && u.MayMirror(m.Bucket), nil
 }
 
+// makeRoom takes a name from the target that is in the way, and fails unless the site may have one more
+// live bucket. m is the offered bucket's target, or nil.
+func (in *intake) makeRoom(ctx context.Context, m *record, name string) error {
+	for i := range in.records {
+		if holder := &in.records[i]; holder != m && holder.Name == name {
+			if err := in.displace(ctx, holder, in.terms.User); err != nil {
+				return err
+			}
+		}
+	}
+	switch {
+	case m != nil && !m.Target.Deleted:
+		return nil
+	case count(in.records, func(m *record) bool { return m.Origin != "" && !m.Target.Deleted }) >= in.terms.Buckets:
+		return in.errNoSlot()
+	case m != nil: // it counts in the budget already
+		return nil
+	}
+	b := budgetOf(in.terms, in.records)
+	return b.check(b.minimum)
+}
+
+func (in *intake) errNoSlot() error {
+	return object.Errorf(object.KindQuota, "the target accepts %d buckets: exclude one and delete it there, or raise the number with \"bucketdb mirror accept\"", in.terms.Buckets)
+}
+
+func count(records []record, matches func(*record) bool) (n int64) {
+	for i := range records {
+		if matches(&records[i]) {
+			n++
+		}
+	}
+	return n
+}
+
 // createTarget returns an empty bucket with the source's name or, if that is taken, with a number after it.
 func (in *intake) createTarget(ctx context.Context, source string, o *offer) (*record, error) {
-	if err := paths.CheckBucketName(o.Name); err != nil {
-		return nil, err
+	options := types.BucketOptions{Scheme: in.terms.Scheme, Allowance: types.Allowance{Creator: in.terms.User, Buckets: in.terms.Buckets}}
+	if in.Cluster.Uses(formats.Standby) {
+		options.Allowance.Buckets += count(in.records, func(m *record) bool { return m.Target.Deleted })
+	} else {
+		options.Allowance.Quota = quotaOf(in.terms.Quota)
 	}
-	full := object.Errorf(object.KindQuota, "the target accepts %d buckets, including those that the source has deleted: "+
-		"delete one there, or raise the number with \"bucketdb mirror accept\"", in.terms.Buckets)
-	if count := len(slices.DeleteFunc(slices.Clone(in.records), func(m record) bool { return m.Origin == "" })); int64(count) >= in.terms.Buckets {
-		return nil, full
-	}
-	options := types.BucketOptions{Scheme: in.terms.Scheme, Allowance: types.Allowance{Creator: in.terms.User, Buckets: in.terms.Buckets, Quota: in.quota()}}
 	for n := 1; ; n++ {
 		name := numbered(o.Name, n)
 		switch _, err := in.Buckets.MakeBucket(ctx, txn.Mutation{}, name, options); {
 		case errors.Is(err, buckets.ErrLimit):
-			return nil, full
+			return nil, in.errNoSlot()
 		case err != nil && !object.IsKind(err, object.KindBucketExists):
 			return nil, err
 		}
@@ -308,15 +367,6 @@ func (in *intake) createTarget(ctx context.Context, source string, o *offer) (*r
 			return m, err
 		}
 	}
-}
-
-func numbered(name string, n int) string {
-	if n == 1 {
-		return name
-	}
-	const longest = 63
-	suffix := fmt.Sprint("-", n)
-	return strings.TrimRight(name[:min(len(name), longest-len(suffix))], ".") + suffix
 }
 
 // unusedTarget returns the record of a bucket that an offer has created and nothing has used, or nil.
@@ -338,31 +388,6 @@ func (in *intake) unusedTarget(ctx context.Context, source, name string) (*recor
 		return nil, err
 	}
 	return m, nil
-}
-
-func (in *intake) quota() types.Quota {
-	q := in.terms.Quota
-	return types.Quota{Bytes: q.Bytes, Inodes: q.Inodes, SnapshotBytes: q.SnapshotBytes}
-}
-
-// imposeTerms gives a target the quota and the schedule, where it has none. The ACLs of its objects
-// admit nobody until a promotion applies the source's setting.
-func (in *intake) imposeTerms(ctx context.Context, m *record) error {
-	if err := in.setSetting(ctx, m, policy.OwnershipAttribute, bucketsettings.OwnershipXML(policy.OwnerEnforced)); err != nil {
-		return err
-	}
-	old := in.Cluster.Quota(m.Bucket)
-	if q := (types.Quota{Bytes: cmp.Or(old.Bytes, in.terms.Quota.Bytes), Inodes: cmp.Or(old.Inodes, in.terms.Quota.Inodes),
-		SnapshotBytes: cmp.Or(old.SnapshotBytes, in.terms.Quota.SnapshotBytes)}); q != old {
-		if _, err := in.Buckets.SetQuota(ctx, txn.Mutation{}, m.Name, q); err != nil {
-			return err
-		}
-	}
-	schedule, err := in.Snapshots.Schedule(ctx, m.Name)
-	if err != nil || schedule != (namespace.Schedule{}) {
-		return err
-	}
-	return in.Snapshots.SetSchedule(ctx, txn.Mutation{}, m.Name, in.terms.Schedule)
 }
 
 // prepareEncryption turns the encryption of a site's target on if its source needs that.

@@ -35,6 +35,9 @@ type confirmRequest struct {
 	// Bases has the point that each still was at some time ago, or zero if it has changed.
 	Bases map[object.InodeID]object.TxID `cbor:"1,keyasint"`
 	Age   time.Duration                  `cbor:"2,keyasint,omitempty"`
+	// Unsent has the names of all other buckets of the source, if it is Complete. That of 0.4.0 never is.
+	Unsent   map[object.InodeID]string `cbor:"3,keyasint,omitempty"`
+	Complete bool                      `cbor:"4,keyasint,omitempty"`
 }
 
 // offer asks for a bucket's target, which is created if there is none.
@@ -50,12 +53,14 @@ type siteResponse struct {
 	Promoted bool `cbor:"1,keyasint,omitempty"`
 	// Receipt is the SHA-256 of the latest configuration, before the request.
 	Receipt []byte `cbor:"2,keyasint,omitempty"`
-	// Unconfirmed has the listed buckets that have no target (true), or whose target is not at that point.
+	// Unconfirmed has the listed buckets that are to be offered again (true), or whose target is not at that point.
 	Unconfirmed map[object.InodeID]bool `cbor:"3,keyasint,omitempty"`
 	// Name, Base and its Age are those of an offered bucket's target.
 	Name string        `cbor:"4,keyasint,omitempty"`
 	Base object.TxID   `cbor:"5,keyasint,omitzero"`
 	Age  time.Duration `cbor:"6,keyasint,omitempty"`
+	// Renamed has the new names of some of the listed buckets' targets.
+	Renamed map[object.InodeID]string `cbor:"7,keyasint,omitempty"`
 }
 
 // identityOf names a bucket among those of all clusters, in messages. originOf does so in the REST API.
@@ -81,6 +86,6 @@ func (svc *Service) callSite(ctx context.Context, p *peer, req siteRequest) (*si
 }
 
 func errSitePromoted() error {
-	return object.Errorf(object.KindReadOnly, "the target's site has been promoted, and takes nothing more: "+
+	return object.Errorf(object.KindReadOnly, "the target's site has been promoted, and takes nothing more, so both sites are writable: "+
 		"run \"bucketdb mirror demote '*'\" at the site that is no longer to serve")
 }

@@ -54,19 +54,26 @@ func (svc *Service) admit(ctx context.Context, m *record, growth namespace.Usage
 			return object.Errorf(object.KindOf(err), "the target is full: %w", err)
 		}
 	}
-	if err != nil || !b.Quota.Limits() {
+	if err != nil {
+		return err
+	}
+	q, err := svc.Snapshots.QuotaInForce(ctx, m.Bucket)
+	if err != nil || !q.Limits() {
 		return err
 	}
 	used, err := svc.usage(ctx, m)
 	if err == nil {
-		err = checkUsage(m, b.Quota, used.Plus(growth), used)
+		err = checkUsage(m, q, used.Plus(growth), used)
+	}
+	if err == nil && growth.Bytes > 0 {
+		err = svc.checkBudget(ctx, m, used.Bytes+growth.Bytes)
 	}
 	if err != nil {
 		return err
 	}
 	return svc.updateNote(ctx, m, func(n *note) {
 		n.Bytes, n.Inodes = 0, 0
-		if _, unit, _ := excess(b.Quota, used, namespace.Usage{}); unit != "" {
+		if _, unit, _ := excess(q, used, namespace.Usage{}); unit != "" {
 			n.Bytes, n.Inodes = used.Bytes, used.Inodes
 		}
 	})
@@ -74,9 +81,9 @@ func (svc *Service) admit(ctx context.Context, m *record, growth namespace.Usage
 
 // checkInTransit fails if a bucket has more than the old and the new data of any point that fits.
 func (svc *Service) checkInTransit(ctx context.Context, m *record) error {
-	q := svc.Cluster.Quota(m.Bucket)
-	if !q.Limits() {
-		return nil
+	q, err := svc.Snapshots.QuotaInForce(ctx, m.Bucket)
+	if err != nil || !q.Limits() {
+		return err
 	}
 	used, err := svc.Quota.RecentUsage(ctx, m.Bucket)
 	if _, unit, _ := excess(q, used, namespace.Usage{}); err != nil || unit == "" {
@@ -93,9 +100,9 @@ func (svc *Service) checkInTransit(ctx context.Context, m *record) error {
 
 // checkArrived fails if a bucket with all of a new point is beyond its quota, and larger than its base.
 func (svc *Service) checkArrived(ctx context.Context, m *record) error {
-	q := svc.Cluster.Quota(m.Bucket)
-	if !q.Limits() {
-		return nil
+	q, err := svc.Snapshots.QuotaInForce(ctx, m.Bucket)
+	if err != nil || !q.Limits() {
+		return err
 	}
 	used, err := svc.usage(ctx, m)
 	if err != nil {
@@ -105,7 +112,10 @@ func (svc *Service) checkArrived(ctx context.Context, m *record) error {
 	if err != nil {
 		return err
 	}
-	return checkUsage(m, q, used, namespace.Usage{Bytes: n.Bytes, Inodes: n.Inodes})
+	if err := checkUsage(m, q, used, namespace.Usage{Bytes: n.Bytes, Inodes: n.Inodes}); err != nil {
+		return err
+	}
+	return svc.checkBudget(ctx, m, used.Bytes)
 }
 
 // freeSpace deletes a target's earlier points if they may be the cause of a failure.

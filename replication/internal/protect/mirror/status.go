@@ -68,10 +68,18 @@ func (svc *Service) describe(stored *record, site *namespace.Site) api.Mirror {
 	out.SentBytes, out.LeftOut = m.Sent, describeLeftOut(m.Base.LeftOut)
 	out.OfSite, out.Origin = m.OfSite, m.Origin
 	out.SourceGone = isTarget(&m) && m.Origin != "" && site.Inbound != nil && site.Inbound.Confirmed[m.Base.SnapshotID].Gone
+	if m.OfSite && m.State.ShowsBase() && m.Origin == "" {
+		out.SourceBucket = sourceNameOf(&m)
+	} else if m.Origin != "" {
+		out.SourceBucket = m.Target.SourceName
+	}
 	out.AtSource = api.MirrorAtSource{MirrorLeftOut: describeLeftOut(m.AtSource.LeftOut), RetainedObjects: m.AtSource.Retained}
 	if m.State != namespace.MirrorPromoted { // also after its source's demotion, since the switch may never be completed
 		lag := svc.since(cmp.Or(m.Base.At, m.Since))
 		out.LagSeconds, out.Behind = lag.Round(time.Millisecond).Seconds(), lag > 2*m.Every+lagSlack
+	}
+	if m.Target.Deleted { // nothing is expected of it
+		out.Deleted, out.SourceGone, out.Behind, out.Failing = true, true, false, false
 	}
 	return out
 }

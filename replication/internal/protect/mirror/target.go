@@ -32,6 +32,11 @@ func (svc *Service) Receive(ctx context.Context, bucket string, message []byte) 
 	if err != nil {
 		return nil, err
 	}
+	if m.Target.Renamed && m.Source == req.Source { // the source has learned the name
+		if err := svc.update(ctx, m, whileNamed(m, func(m *record) { m.Target.Renamed = false })); err != nil {
+			return nil, err
+		}
+	}
 	resp := &response{Settles: true}
 	if err := svc.handle(ctx, m, req, resp); err != nil {
 		if req.Attach == nil && req.Verify == nil && isRefusal(err) && ctx.Err() == nil && accepts(m, req.Source) == nil {
@@ -104,6 +109,8 @@ func accepts(m *record, source string) error {
 		return object.Errorf(object.KindNotFound, "bucket %s is no longer the target of a mirror: remove the mirror at the source too", m.Name)
 	case !isTarget(m):
 		return object.Errorf(object.KindReadOnly, "bucket %s has been promoted, and takes nothing more from its source", m.Name)
+	case m.Target.Deleted:
+		return object.Errorf(object.KindExists, "bucket %s keeps a deleted bucket, and takes nothing more", m.Name)
 	case m.Source != "" && m.Source != source:
 		return errOtherSource(m)
 	case m.State != namespace.MirrorReceiving:
@@ -204,7 +211,7 @@ func (svc *Service) begin(ctx context.Context, m *record, source string, req *be
 	if err := svc.prepareEncryption(ctx, m, req.Encrypted && m.Origin != "" && check(m) == nil); err != nil {
 		return err
 	}
-	if err := cmp.Or(check(m), svc.checkTargetSettings(ctx, m, req.Encrypted)); err != nil {
+	if err := cmp.Or(check(m), svc.checkStandsBy(ctx, m), svc.checkTargetSettings(ctx, m, req.Encrypted)); err != nil {
 		return err
 	}
 	if m.Next == nil {
@@ -276,7 +283,7 @@ func (svc *Service) complete(ctx context.Context, m *record, source string, req 
 	if err := accepts(m, source); err != nil {
 		return err
 	}
-	point, at := m.Base, svc.now()-int64(max(0, req.Age))
+	point, bytes, at := m.Base, m.Target.Bytes, svc.now()-int64(max(0, req.Age))
 	if point.ID != req.Point {
 		if m.Next == nil || m.Next.ID != req.Point || m.Generation != req.Generation || m.Next.Done.Phase != phaseFinish {
 			return namespace.Superseded().Err()
@@ -288,6 +295,13 @@ func (svc *Service) complete(ctx context.Context, m *record, source string, req 
 		if m.Next.Done.Offset == settled {
 			point.LeftOut = m.Next.LeftOut
 		}
+		if m.HasTerms() {
+			used, err := svc.usage(ctx, m)
+			if err != nil {
+				return err
+			}
+			bytes = used.Bytes
+		}
 		rec, err := svc.Snapshots.CreateForMirror(ctx, m, "")
 		if err != nil {
 			return err
@@ -296,7 +310,7 @@ func (svc *Service) complete(ctx context.Context, m *record, source string, req 
 	}
 	err := svc.update(ctx, m, whileIn(m, func(m *record) {
 		if m.Next != nil && m.Next.ID == req.Point { // otherwise it is the base, perhaps through a repetition of this request
-			m.Base, m.Next = point, nil
+			m.Base, m.Next, m.Target.Bytes = point, nil, bytes
 		}
 		if m.Base.ID == req.Point {
 			m.Base.At, m.Succeeded, m.Every, m.Failing = at, svc.now(), req.Every, false

@@ -77,6 +77,21 @@ func (svc *Service) catalogs() ([]namespace.Catalog, error) {
 	return txn.ReadLocal(svc.Coord.Partitions()[object.Control].Local(), (*namespace.View).Catalogs)
 }
 
+// catalogsUnderTerms is catalogs with the schedules that are in force.
+func (svc *Service) catalogsUnderTerms() ([]namespace.Catalog, error) {
+	return txn.ReadLocal(svc.Coord.Partitions()[object.Control].Local(), func(v *namespace.View) ([]namespace.Catalog, error) {
+		list, listErr := v.Catalogs()
+		terms, err := v.Terms()
+		for i := 0; i < len(list) && err == nil && terms != (namespace.Terms{}); i++ {
+			var m namespace.Mirror
+			if m, err = v.Mirror(list[i].Bucket); m.HasTerms() {
+				list[i].Schedule = terms.ScheduleOf(&m, list[i].Schedule)
+			}
+		}
+		return list, cmp.Or(listErr, err)
+	})
+}
+
 // AbortTask aborts the snapshots whose creation has not finished within the interval.
 func (svc *Service) AbortTask() jobs.Task {
 	var seen map[namespace.SnapshotRef]time.Time
@@ -99,7 +114,7 @@ func (svc *Service) AbortTask() jobs.Task {
 // eachCatalog returns a task of the control leader that works on the buckets of a worklist.
 func (svc *Service) eachCatalog(w *worklist, work func(context.Context, namespace.Catalog) error) jobs.Task {
 	t := w.task(svc.Interval, func(ctx context.Context, wanted bucketSet) error {
-		catalogs, err := svc.catalogs()
+		catalogs, err := svc.catalogsUnderTerms()
 		svc.failures.retain(catalogs)
 		for _, cat := range catalogs {
 			if wanted.has(cat.Bucket) && ctx.Err() == nil {

@@ -64,7 +64,7 @@ func (svc *Service) ScheduleFailure(ctx context.Context, bucket string) (*types.
 	if err != nil {
 		return nil, err
 	}
-	list, cat, err := svc.records(ctx, root)
+	list, cat, err := svc.scheduled(ctx, root)
 	control := svc.Coord.Partitions()[object.Control].Local()
 	if err != nil || control == nil || !isDue(cat.Schedule, list, svc.Cluster.Clock.Read().Best) {
 		return nil, err

@@ -3,8 +3,28 @@ package snapshots
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+// QuotaInForce returns a bucket's quota or, at a site's target, the terms that lie over it.
+func (svc *Service) QuotaInForce(ctx context.Context, root object.InodeID) (q types.Quota, err error) {
+	if q = svc.Cluster.Quota(root); !svc.Cluster.State().IsReadOnly(root) {
+		return q, nil
+	}
+	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
+		m, err := v.Mirror(root)
+		if err != nil || !m.HasTerms() {
+			return err
+		}
+		terms, err := v.Terms()
+		imposed := terms.QuotaOf(&m)
+		q = types.Quota{Bytes: imposed.Bytes, Inodes: imposed.Inodes, SnapshotBytes: imposed.SnapshotBytes}
+		return err
+	})
+	return q, err
+}
 
 // Retained returns the bytes that only a bucket's snapshots have, as their quota counts them. Without a
 // quota it counts as Usage does, which spares it a scan of the garbage.
@@ -13,7 +33,11 @@ func (svc *Service) Retained(ctx context.Context, bucket string) (int64, error) 
 	if err != nil {
 		return 0, err
 	}
-	return svc.retained(ctx, bucket, svc.Cluster.Quota(root).SnapshotBytes != 0)
+	q, err := svc.QuotaInForce(ctx, root)
+	if err != nil {
+		return 0, err
+	}
+	return svc.retained(ctx, bucket, q.SnapshotBytes != 0)
 }
 
 func (svc *Service) retained(ctx context.Context, bucket string, withGarbage bool) (sum int64, err error) {
@@ -32,9 +56,13 @@ func (svc *Service) retained(ctx context.Context, bucket string, withGarbage boo
 // checkQuota refuses a snapshot while the others retain as much as the bucket's quota allows. Changes
 // to the bucket are never refused for that, because deletes must work.
 func (c *creation) checkQuota(ctx context.Context) error {
-	limit := c.Cluster.Quota(c.root).SnapshotBytes
-	if limit == 0 || c.forMirror { // a mirror frees what its earlier snapshot retains
+	if c.forMirror { // a mirror frees what its earlier snapshot retains
 		return nil
+	}
+	q, err := c.QuotaInForce(ctx, c.root)
+	limit := q.SnapshotBytes
+	if err != nil || limit == 0 {
+		return notCreated(err)
 	}
 	retained, err := c.retained(ctx, c.bucket, true)
 	if err != nil || retained < limit {

@@ -5,40 +5,47 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// maxScheduled bounds a schedule. It leaves some of namespace.MaxSnapshots for other snapshots.
-const maxScheduled = 1000
 
 // restoreGrace is how long a snapshot does not expire after a restore from it has begun.
 const restoreGrace = 24 * time.Hour
 
-// Schedule returns a bucket's schedule.
+// Schedule returns the schedule that is in force in a bucket.
 func (svc *Service) Schedule(ctx context.Context, bucket string) (s types.SnapshotSchedule, err error) {
 	err = svc.inCatalog(ctx, bucket, func(v *namespace.View, root object.InodeID) error {
 		cat, err := v.Catalog(root)
-		s = cat.Schedule
+		if err == nil {
+			s, err = v.ScheduleInForce(cat)
+		}
 		return err
 	})
 	return s, object.WithOp(err, "get snapshot schedule", bucket, "")
 }
 
-// CheckSchedule refuses a schedule that no bucket can have.
-func CheckSchedule(s types.SnapshotSchedule) error {
-	if min(s.Hourly, s.Daily, s.Weekly) < 0 || max(s.Hourly, s.Daily, s.Weekly, s.Hourly+s.Daily+s.Weekly) > maxScheduled {
-		return object.Errorf(object.KindInvalid, "a schedule keeps from 0 to %d hourly, daily and weekly snapshots in total", maxScheduled)
-	}
-	return nil
+// scheduled is records with the schedule that is in force.
+func (svc *Service) scheduled(ctx context.Context, root object.InodeID) (list []namespace.SnapshotRec, cat namespace.Catalog, err error) {
+	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) (err error) {
+		if cat, err = v.Catalog(root); err == nil {
+			cat.Schedule, err = v.ScheduleInForce(cat)
+		}
+		if err == nil {
+			list, err = v.Snapshots(root)
+		}
+		return err
+	})
+	return list, cat, err
 }
 
 // SetSchedule sets a bucket's schedule. The zero schedule ends it, and keeps its snapshots.
 func (svc *Service) SetSchedule(ctx context.Context, mut txn.Mutation, bucket string, s types.SnapshotSchedule) error {
-	if err := CheckSchedule(s); err != nil {
+	if err := bucketsettings.CheckSchedule(api.SnapshotSchedule(s)); err != nil {
 		return err
 	}
 	_, root, err := svc.Paths.Root(ctx, bucket)
@@ -112,7 +119,7 @@ func displacedAt(s namespace.Schedule, list []namespace.SnapshotRec, now time.Ti
 
 // followSchedule creates the snapshot that is due, and deletes those that have expired.
 func (svc *Service) followSchedule(ctx context.Context, root object.InodeID) error {
-	list, cat, err := svc.records(ctx, root)
+	list, cat, err := svc.scheduled(ctx, root)
 	if err != nil {
 		return err
 	}

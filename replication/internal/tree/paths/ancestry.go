@@ -194,7 +194,7 @@ func (res *Resolver) climb(
 // BucketAt returns the name of the bucket with the given root, or KindStale.
 func (res *Resolver) BucketAt(ctx context.Context, root object.InodeID) (string, error) {
 	name, err := res.DirName(ctx, object.RootInode, root)
-	if errors.Is(err, txn.ErrAgain) { // buckets are never renamed
+	if errors.Is(err, txn.ErrAgain) { // no directory is becoming a bucket
 		err = errDeletedOrMoved()
 	}
 	return name, err

@@ -1,6 +1,7 @@
 package paths
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -9,8 +10,9 @@ import (
 )
 
 // BucketByRoot describes the bucket with a root directory, or fails with KindStale. It needs no
-// quorum of the control group: a bucket is never renamed, and keeps its name until its root is
-// being removed, so the local replica may be of any age.
+// quorum of the control group: a bucket keeps its name until its root is being removed, so the local
+// replica may be of any age. Only a mirror's target is ever renamed, and then has its old name here until
+// that replica has caught up.
 func (res *Resolver) BucketByRoot(ctx context.Context, root object.InodeID) (types.Bucket, error) {
 	var ino *object.Inode
 	alive := false
@@ -38,19 +40,30 @@ func (res *Resolver) BucketByRoot(ctx context.Context, root object.InodeID) (typ
 
 // LocalBucketName returns the name that the local control replica has for a bucket, or "".
 func (res *Resolver) LocalBucketName(root object.InodeID) string {
-	if name, ok := res.names.Get(root); ok {
-		return name
-	}
+	name, cached := res.names.Get(root)
 	control := res.Coord.Partitions()[object.Control].Local()
 	if control == nil {
-		return ""
+		return name
+	}
+	if cached {
+		if id, ok := control.Machine.Dir(object.RootInode, name); ok && id == root {
+			return name
+		}
 	}
 	v, err := control.Machine.Local()
 	if err != nil {
-		return ""
+		return name
 	}
 	defer v.Close()
-	name := ""                                                                                                     // it escapes, so a cache hit must not declare it
+	if cached {
+		if e, _ := v.LookupOne(object.RootInode, name, true); e != nil && e.Inode == root {
+			return name
+		}
+	}
+	return cmp.Or(res.scanForBucket(v, root), name) // a deleted bucket keeps its last name
+}
+
+func (res *Resolver) scanForBucket(v *namespace.View, root object.InodeID) (name string) {
 	_ = v.ReadDir(object.RootInode, "", false, false, func(_ string, e object.DirEntry, _ *namespace.TxRef) bool { // BucketAt reports damage
 		if e.Inode == root {
 			name = e.Name

@@ -286,6 +286,25 @@ func (svc *Service) isLocal() bool {
 	return svc.local.Load()
 }
 
+// WithoutCachedPaths calls commit while no node has or caches a path, so that it can rename a bucket. Its
+// entry must carry the epoch, by which the record's next owner fences it.
+func (svc *Service) WithoutCachedPaths(ctx context.Context, commit func(epoch uint64) error) error {
+	return svc.withRecord(ctx, nil, &namespace.BeginRename{}, func(rec *namespace.DirRename) (ended bool, _ error) {
+		current, err := svc.Paths.CurrentEpoch(ctx)
+		if err == nil && current >= rec.Epoch { // as in raiseForMove
+			err = txn.Again(object.Errorf(object.KindConflict, "a directory was renamed concurrently"))
+		}
+		if err == nil {
+			err = svc.RaiseEpochs(ctx, rec.Epoch)
+		}
+		if err != nil {
+			return true, err
+		}
+		err = commit(rec.Epoch)
+		return !types.IsIndeterminate(err), err
+	})
+}
+
 // switchToPathEpochs outdates all paths that were resolved without a guard, as a rename of nothing.
 func (svc *Service) switchToPathEpochs(ctx context.Context) error {
 	if err := svc.Coord.Require(ctx, formats.Splits); err != nil {
