@@ -2512,10 +2512,12 @@ components:
         mirror: {$ref: "#/components/schemas/SiteMirror"}
         accept: {$ref: "#/components/schemas/SiteTerms"}
         step: {type: string, enum: [freeze, promote, demote, remove]}
-        names:
-          type: array
-          description: "renames targets in a promotion; one without a name counts as deleted"
-          items: {type: object, required: [root], additionalProperties: false, properties: {root: {type: string}, name: {type: string}}}
+        rename:
+          type: object
+          description: "renames a target in a promotion; without a name, it counts as deleted"
+          required: [root]
+          additionalProperties: false
+          properties: {root: {type: string}, name: {type: string}}
         promotion: {$ref: "#/components/schemas/SitePromotion"}
     SiteMirror:
       type: object

@@ -172,8 +172,8 @@ func TestExplainSaysWhatATokenGets(t *testing.T) {
 		f.rule("*", "owner", "groups", "admins")
 		e, err := f.client.ExplainToken(t.Context(), f.issuer.Token(nil))
 		check(t, err)
-		if got := fmt.Sprintf("%s %s %v %v %q", e.User, e.Person, e.Rules, e.Grants, e.Refusal); got != `corp:ana Ana [{{map[groups:staff] assets write} true } `+
-			`{{map[groups:admins] * owner} false the token has groups=all,staff}] [{assets write}] ""` {
+		if got := fmt.Sprintf("%s %s %v %v %q", e.User, e.Person, e.Rules, e.Grants, e.Refusal); got != `corp:ana Ana [{{map[groups:staff] assets write false} true } `+
+			`{{map[groups:admins] * owner false} false the token has groups=all,staff}] [{assets write}] ""` {
 			t.Error(got)
 		}
 		for cause, changes := range map[string]claims{"no rule": {"groups": nil}, "audience": {"aud": "other"}} {

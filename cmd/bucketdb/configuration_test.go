@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -89,6 +90,30 @@ func TestRestoreAppliesTheConfigurationOfItsTime(t *testing.T) {
 	}
 }
 
+func TestRestoreBringsBackNothingThatWasRemoved(t *testing.T) {
+	old, fresh, key := configuredSession(t)
+	plain, _ := testnode.Start(t, "", server.Options{})
+	dir, public := t.TempDir(), `{"Statement":{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::box/*"}}`
+	old.Check(old.Client.SetPolicy(t.Context(), "box", []byte(public)))
+	old.ok("cluster", "key", key)
+	old.ok("backup", "create", dir)
+	old.ok("user", "rm", "ana")
+	old.ok("rb", "--force", "box")
+	old.ok("backup", "create", dir)
+
+	configured := []string{"backup", "restore", dir, "box", "--with-configuration", "--key-file", key, "--yes"}
+	for s, command := range map[session][]string{old: configured, fresh: configured, {plain}: configured[:4]} {
+		code, out, errs := s.run(command...)
+		wantOutput(t, out+errs, "not public again")
+		if export := s.ok("cluster", "export"); code != 0 || strings.Contains(export, "Allow") || strings.Contains(export, "ana") {
+			t.Errorf("%q exits with %d, and leaves\n%s", command, code, export)
+		}
+	}
+	fresh.fails(exitFailure, "does not have", append(configured, "--revive", "anna")...)
+	fresh.ok(append(configured, "--revive", "ana")...)
+	wantOutput(t, fresh.ok("user", "list"), "box:write")
+}
+
 func TestCommandsForAllBuckets(t *testing.T) {
 	source, target, key := configuredSession(t)
 	source.Check(source.Client.SetRemote(t.Context(), "dr", api.NewRemote{Endpoints: []string{"http://" + target.Addr}}))
@@ -105,17 +130,20 @@ func TestCommandsForAllBuckets(t *testing.T) {
 	wantOutput(t, source.ok("mirror", "add", "*", "dr", "--exclude", "ccc", "--include", "a*"), "but b-*, ccc are mirrored to dr every 1h")
 	source.fails(exitUsage, "would stay excluded", "mirror", "add", "*", "dr", "--include", "b-1")
 
-	wantOutput(t, source.ok("mirror", "demote", "*"), "Demoted 2 buckets")
+	wantOutput(t, source.ok("mirror", "demote", "*"), "Demoted 2 buckets", "promote it: root.")
+	source.fails(exitFailure, "site that serves", "mirror", "verify", "*")
 	source.ok("mirror", "promote", "*", "--yes")
+	wantOutput(t, source.ok("mirror", "verify", "*"), "box: Compared", "other: Compared")
 	source.ok("rb", "--force", "other")
 	wantOutput(t, source.ok("mirror", "demote", "*"), "Demoted 1 bucket")
 	wantOutput(t, target.ok("mirror", "drill", "*"), "drill-box-2 is a writable clone")
 	wantOutput(t, target.ok("mirror", "configurations", "1", "--key-file", key), "box-2: write", "(not shown)")
 	_, out, errs := target.run("mirror", "promote", "*", "--key-file", key)
-	wantOutput(t, out+errs, "+ user ana: role in box-2: write", "--configuration ", " --yes", "has deleted or excluded bucket other")
+	wantOutput(t, out+errs, "+ user ana: role in box-2: write", "--configuration ", " --yes", "has deleted, such as other-deleted-", "s ago.")
 	target.fails(exitFailure, "read-only", "rm", "box-2/file")
 	wantOutput(t, target.ok("mirror", "promote", "*", "--key-file", key, "--yes"), "This site is writable")
 	target.ok("rm", "box-2/file")
+	target.ok("rb", "--force", regexp.MustCompile(`other-deleted-[-0-9]+`).FindString(target.ok("mirror", "status")))
 	target.fails(exitFailure, "--yes", "mirror", "demote", "*")
 	for _, s := range []session{source, target} {
 		wantOutput(t, s.ok("mirror", "rm", "*")+s.ok("mirror", "status"), "Ended the mirrors", "No bucket has a mirror")

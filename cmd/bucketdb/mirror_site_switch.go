@@ -56,7 +56,7 @@ func (f *promoteFlags) add(c *cobra.Command) {
 	c.Flags().Int64Var(&f.id, "configuration", 0, "with '*', apply the configuration with this `ID` (default: the latest)")
 	c.Flags().BoolVar(&f.NoConfiguration, "no-configuration", false, "with '*', promote only the buckets")
 	c.Flags().BoolVar(&f.Prune, "prune", false, "with '*', remove the users and providers that the other site no longer has, and do not only disable them")
-	reviveFlag(c, (*[]string)(&f.Revive), "with '*', bring back the removed user, access key or bucket")
+	reviveFlag(c, (*[]string)(&f.Revive), "with '*', bring back the removed user, access key, or after 'bucket:' the deleted bucket,")
 	c.Flags().BoolVar(&f.yes, "yes", false, "with '*', promote, and do not only show what would change")
 }
 

@@ -59,9 +59,10 @@ func SetHeld(ctx context.Context, c *api.Client, bucket string, ids []string) er
 	})
 }
 
-// MakePrivate takes from a bucket's settings whatever admits anyone, except its owner.
-func MakePrivate(b *Bucket) {
-	b.Policy, b.ACL, b.Ownership = WithoutAllows(b.Policy), nil, policy.OwnerEnforced
+// Disarm takes from outdated settings whatever admits anyone, except the owner, and turns their lifecycle
+// rules off.
+func Disarm(b *Bucket) {
+	b.Policy, b.ACL, b.Ownership, b.Lifecycle = WithoutAllows(b.Policy), nil, policy.OwnerEnforced, onlyAmong(b.Lifecycle, nil)
 }
 
 // Unpublish takes from them whatever can admit everyone. That includes the ACLs of its objects.

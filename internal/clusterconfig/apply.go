@@ -91,7 +91,10 @@ func (r *application) take(ctx context.Context, mayGive bool) {
 		r.try(ctx, last, r.Changes[last].take)
 	default:
 		r.made = &r.Changes[last]
-		r.closed = !r.try(ctx, last, r.made.run)
+		if !r.try(ctx, last, r.made.run) {
+			r.closed = true
+			r.try(ctx, last, r.made.take)
+		}
 	}
 }
 

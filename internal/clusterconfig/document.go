@@ -57,6 +57,10 @@ type Origin struct {
 	Removed   []api.Removal `json:"removed,omitempty"`
 	// Disabled are not among the Users, so a reader that knows nothing of them gives them no access.
 	Disabled map[string]DisabledUser `json:"disabled,omitempty"`
+	// Closed has the buckets that a local owner's limit keeps from being public, since that user may not be sent.
+	Closed map[string]bool `json:"closed,omitempty"`
+	// FormerProviders has the issuer of each removed provider, which keeps its name.
+	FormerProviders map[string]string `json:"former_providers,omitempty"`
 	// Held has each bucket's bucketsettings.Held.
 	Held map[string][]string `json:"held,omitempty"`
 }
@@ -101,7 +105,7 @@ func (d *Document) PrepareToSend() {
 			d.Buckets[name].Lifecycle[i].Off = r.Off && !slices.Contains(ids, r.ID)
 		}
 	}
-	d.Origin.Held, d.Origin.Disabled = nil, nil
+	d.Origin.Held, d.Origin.Disabled, d.Origin.FormerProviders = nil, nil, nil
 	d.Origin.Removed = d.Origin.Removed[max(0, len(d.Origin.Removed)-maxSentRemovals):]
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -93,6 +94,16 @@ func (p *Plan) Pending() []string {
 	return slices.Compact(subjects)
 }
 
+// Revived returns the users who get a key that was removed.
+func (p *Plan) Revived() (subjects []string) {
+	for _, c := range p.Changes {
+		if c.Warning == wasRemoved {
+			subjects = append(subjects, c.Subject)
+		}
+	}
+	return subjects
+}
+
 // Narrow limits the plan to some subjects, and to the roles of existing users in those that are buckets.
 func (p *Plan) Narrow(subjects []string) {
 	wanted, missing := map[string]bool{}, map[string]bool{}
@@ -103,7 +114,7 @@ func (p *Plan) Narrow(subjects []string) {
 		missing[c.Subject] = missing[c.Subject] || c.Setting == "" && c.Old == ""
 	}
 	p.Changes = slices.DeleteFunc(p.Changes, func(c Change) bool {
-		return !c.prepares && !wanted[c.Subject] && (!wanted[c.needs] || missing[c.Subject])
+		return !wanted[c.Subject] && (!wanted[c.needs] || missing[c.Subject])
 	})
 	p.Obstacles = slices.DeleteFunc(p.Obstacles, func(o Obstacle) bool { return !wanted[o.Subject] })
 	p.Withheld = nil
@@ -219,8 +230,7 @@ func (c Cluster) Compare(want *Document, o Options) (*Plan, error) {
 		}
 	}
 	for name, provider := range p.want.Providers {
-		provider.Arrived = c.Providers[name].Arrived
-		p.want.Providers[name] = provider
+		p.want.Providers[name] = besideArrived(provider, c.Providers[name])
 	}
 	for _, name := range namesIn(c.Buckets, nil) {
 		if !has(want.Buckets, name) {
@@ -228,6 +238,17 @@ func (c Cluster) Compare(want *Document, o Options) (*Plan, error) {
 		}
 	}
 	return p.plan(), nil
+}
+
+// besideArrived keeps a role that has arrived in an own provider from becoming an own one too, which
+// would outlast its end at the other site.
+func besideArrived(want, have Provider) Provider {
+	for _, r := range want.Rules {
+		own, arrived := ruleWith(have.Rules, r.Claims), ruleWith(have.Arrived, r.Claims)
+		maps.DeleteFunc(r.Grants, func(bucket, role string) bool { return arrived.Grants[bucket] == role && own.Grants[bucket] != role })
+	}
+	want.Rules, want.Arrived = slices.DeleteFunc(want.Rules, func(r Rule) bool { return len(r.Grants) == 0 }), have.Arrived
+	return want
 }
 
 // leaveUser has a user stay as the cluster has it, or does not have it.

@@ -29,9 +29,22 @@ func (p *planner) bucket(name string, want Bucket) {
 		}})
 	}
 	var checked api.BucketChange
-	for _, s := range bucketsettings.All() {
+	// The limits of an owner can close a bucket. It then keeps one throughout, and a new one precedes the policy.
+	settings, closes := bucketsettings.All(), !p.want.mayBePublic(want.Owner) || !p.have.mayBePublic(want.Owner)
+	if closes {
+		settings = slices.DeleteFunc(settings, func(s bucketsettings.Setting) bool { return s == bucketsettings.Owner })
+		settings = slices.Insert(settings, 0, bucketsettings.Owner)
+	}
+	for _, s := range settings {
 		d, before := s.Compare(old, want), len(p.Changes)
 		c := settingChange(s, name, old, want, found)
+		c.whole = c.whole && !closes
+		if s == bucketsettings.Owner {
+			c.whole, c.vital = false, closes
+			if !p.have.mayBePublic(old.Owner) && p.have.mayBePublic("") {
+				c.take = nil
+			}
+		}
 		c.Old, c.New, c.Warning = d.Old, d.New, d.Warning
 		p.addUnless(d.Obstacle, c)
 		if len(p.Changes) > before {

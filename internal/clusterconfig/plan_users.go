@@ -23,15 +23,21 @@ func (p *planner) addUsersAndProviders() {
 	}
 	for name, want := range sorted(p.want.Providers) {
 		old := p.have.Providers[name].Settings
+		narrowed := old
 		if !p.prune {
 			p.keepOmitted(name, &want.Settings, old)
+		}
+		narrowed.Audiences = slices.DeleteFunc(slices.Clone(old.Audiences), func(a string) bool { return !slices.Contains(want.Settings.Audiences, a) })
+		var take request
+		if len(narrowed.Audiences) < len(old.Audiences) && old.ClientSecret != Hidden && (old.ClientID != "" || len(narrowed.Audiences) > 0) && !p.exact {
+			take = func(ctx context.Context, c *api.Client) error { return c.SetProvider(ctx, name, narrowed) }
 		}
 		shown := want.Settings
 		configtext.Hide(&old.ClientSecret, &shown.ClientSecret)
 		lacks := want.Settings.ClientSecret == Hidden
 		before := len(p.Changes)
 		p.addUnless(when(lacks, configtext.LacksSecret), Change{Subject: subject("provider", name), Old: configtext.Show(old), New: configtext.Show(shown), vital: true,
-			gives: has(p.have.Providers, name), run: func(ctx context.Context, c *api.Client) error { return c.SetProvider(ctx, name, want.Settings) }})
+			gives: has(p.have.Providers, name), take: take, run: func(ctx context.Context, c *api.Client) error { return c.SetProvider(ctx, name, want.Settings) }})
 		if len(p.Changes) > before {
 			p.check.Providers = with(p.check.Providers, name, want.Settings)
 		}
@@ -75,16 +81,22 @@ func (p *planner) limit(subject, prefix string, whose api.LimitsChange, have, wa
 			run: func(ctx context.Context, c *api.Client) error { return c.SetLimits(ctx, change) }}
 		closes := c.New == "false" || c.Old == "true" && c.New == ""
 		switch {
-		case whose.Provider != "": // they need their rule
+		case whose.Provider != "" && !(closes && p.keepsRule(whose)): // they need their rule
 			c.gives = true
 		case name != control.LimitPublic.String():
 		case !closes:
 			c.gives = true
-		case p.exists(whose.User):
+		case whose.Provider != "" || p.exists(whose.User):
 			c.take, c.run = c.run, nil
 		}
 		p.add(c)
 	}
+}
+
+// keepsRule reports whether a rule has a role throughout the plan, and so keeps its limits.
+func (p *planner) keepsRule(whose api.LimitsChange) bool {
+	have, want := ruleWith(p.have.Providers[whose.Provider].Rules, whose.Claims), ruleWith(p.want.Providers[whose.Provider].Rules, whose.Claims)
+	return slices.ContainsFunc(namesIn(have.Grants, nil), func(bucket string) bool { return has(want.Grants, bucket) })
 }
 
 // exists reports whether the cluster can set a user's limits before any other change.
@@ -225,7 +237,7 @@ func (d *Document) holders() map[string]string {
 func (p *planner) key(user, holder string, key api.Credentials) {
 	id, old := key.AccessKey, p.have.Users[user].Keys[key.AccessKey]
 	removed := p.removed.hasKey(id, key.SecretKey) && old != key.SecretKey
-	change := Change{Subject: subject("user", user), Setting: subject("key", id), New: exists, Warning: when(removed, "it was removed"), vital: true, gives: true,
+	change := Change{Subject: subject("user", user), Setting: subject("key", id), New: exists, Warning: when(removed, wasRemoved), vital: true, gives: true,
 		run: func(ctx context.Context, c *api.Client) error {
 			if removed && p.have.Origin.Remembers {
 				return c.ReviveKey(ctx, user, key)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/configtext"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -25,12 +26,21 @@ func (r Revival) includes(name string, u User) bool {
 // Check refuses a name that stands for nothing in a document.
 func (r Revival) Check(d *Document, buckets bool) (err error) {
 	for _, name := range r {
-		if name != "*" && !has(d.Users, name) && !has(d.holders(), name) && !(buckets && has(d.Buckets, name)) {
+		switch bucket, isBucket := strings.CutPrefix(name, BucketPrefix); {
+		case name == "*", has(d.Users, name), has(d.holders(), name), buckets && isBucket && has(d.Buckets, bucket):
+		case buckets && has(d.Buckets, name):
+			err = errors.Join(err, invalid("--revive names the bucket %q: write %s%s", name, BucketPrefix, name))
+		default:
 			err = errors.Join(err, invalid("--revive names %q, which the configuration does not have", name))
 		}
 	}
 	return err
 }
+
+// BucketPrefix precedes the name of a bucket in a Revival, since a user may have the same.
+const BucketPrefix = "bucket:"
+
+const wasRemoved = "it was removed"
 
 func revivalHint(name string) string {
 	return fmt.Sprintf("--revive %s brings it back", configtext.Quoted(name))

@@ -101,12 +101,16 @@ func (c Cluster) Restore(t Takeover) *Plan {
 	own.OwnUsers, own.OwnProviders = map[string]bool{}, map[string]bool{}
 	for name, u := range c.Users { // in the original cluster, a user who has less has been deprived of it
 		from, found := t.From.Users[name]
-		own.OwnUsers[name] = m.original || !found || m.disabled[name] || !contains(from.Keys, u.Keys) || !covers(from.Grants, u.Grants)
+		own.OwnUsers[name] = m.original || !found || m.disabled[name] || !contains(from.Keys, u.Keys) || !covers(from.Grants, u.Grants) ||
+			len(u.Keys) > 0 && u.Grants[api.AllBuckets] != from.Grants[api.AllBuckets] // a restore gives the roles before the keys
 	}
 	for name, p := range c.Providers {
 		from := t.From.Providers[name]
 		own.OwnProviders[name] = m.original || configtext.Show(from.Settings) != configtext.Show(p.Settings) ||
-			slices.ContainsFunc(p.Rules, func(r Rule) bool { return !covers(ruleWith(from.Rules, r.Claims).Grants, r.Grants) })
+			slices.ContainsFunc(p.Rules, func(r Rule) bool { return !covers(ruleWith(from.Rules, r.Claims).Grants, r.Grants) }) ||
+			len(p.Rules) > 0 && slices.ContainsFunc(from.Rules, func(r Rule) bool {
+				return r.Grants[api.AllBuckets] != ruleWith(p.Rules, r.Claims).Grants[api.AllBuckets]
+			})
 	}
 	maps.DeleteFunc(own.OwnUsers, func(_ string, is bool) bool { return !is })
 	maps.DeleteFunc(own.OwnProviders, func(_ string, is bool) bool { return !is })
@@ -281,6 +285,8 @@ func (m *merger) keepOwnUser(name string, merged User) {
 // disable keeps a user that the configuration lacks from doing anything. Before formats.Standby, only the
 // loss of its keys does that.
 func (m *merger) disable(name string) {
+	moved := m.From.holders()
+	maps.DeleteFunc(m.want.Users[name].Keys, func(id, _ string) bool { return has(moved, id) })
 	if m.have.Origin.Remembers {
 		m.disabled[name] = true
 	} else {
@@ -372,7 +378,7 @@ func (m *merger) mergeBuckets() {
 			m.note("%s of the other cluster is %s here, so its applications need that name", subject("bucket", source), configtext.Quoted(name))
 			b.Policy = renameInPolicy(b.Policy, source, name)
 		}
-		m.keepClosed(name, &b)
+		m.keepClosed(name, &b, m.From.Origin.Closed[source] || !m.From.mayBePublic(m.From.Buckets[source].Owner))
 		m.want.Buckets[name] = b
 	}
 	for setting, buckets := range sorted(leftOff) {
@@ -380,9 +386,10 @@ func (m *merger) mergeBuckets() {
 	}
 	for name, b := range sorted(m.have.Buckets) {
 		if m.Foreign[name] && !m.here[name] && !m.restores {
-			bucketsettings.MakePrivate(&b)
-			b.Owner = when(m.isOwn(b.Owner), b.Owner)
+			bucketsettings.Disarm(&b)
+			b.Owner = when(b.Owner == rootUser || m.have.Origin.OwnUsers[b.Owner], b.Owner)
 			m.want.Buckets[name] = b
+			delete(m.want.Origin.Held, name)
 		}
 	}
 }
@@ -404,15 +411,15 @@ func (m *merger) noteHeld(bucket string, theirs, merged api.LifecycleRules) {
 }
 
 // keepClosed keeps a bucket from becoming public that was not so at the other cluster.
-func (m *merger) keepClosed(name string, b *Bucket) {
+func (m *merger) keepClosed(name string, b *Bucket, wasClosed bool) {
 	switch {
 	case m.Deleted[name]:
 		bucketsettings.Unpublish(b)
 	case m.original:
-	case !m.From.mayBePublic(b.Owner) && m.want.mayBePublic(b.Owner):
+	case wasClosed && m.want.mayBePublic(b.Owner):
 		bucketsettings.Unpublish(b)
 		m.note("%s is not public, because the other cluster's limits did not let it be", subject("bucket", name))
-	case m.From.mayBePublic(b.Owner) && !m.want.mayBePublic(b.Owner) && bucketsettings.IsPublic(*b):
+	case !wasClosed && !m.want.mayBePublic(b.Owner) && bucketsettings.IsPublic(*b):
 		m.obstacle(subject("bucket", name), "this cluster's limits do not let it be public: allow that with 'bucketdb user limit'")
 	}
 }

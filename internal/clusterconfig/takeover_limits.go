@@ -6,9 +6,11 @@ import (
 	"maps"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/configtext"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 )
 
 // The default limits travel, because they bound the other cluster's users, and close the buckets of its
@@ -89,21 +91,45 @@ func (m *merger) mergeLimits(takesDefault bool) {
 			m.want.Limits[name] = inherit(l, inherited, m.From.Users[name].isAdministrator())
 		}
 	}
-	m.keepOwnBucketsClosed()
+	m.keepOwnBuckets()
 }
 
-// keepOwnBucketsClosed does not let the limits of root, or the default, open an own bucket.
-func (m *merger) keepOwnBucketsClosed() {
+// keepOwnBuckets does not let the limits of root, or the default, open or close an own bucket. keepClosed
+// then sees to those that have arrived.
+func (m *merger) keepOwnBuckets() {
 	for name, b := range sorted(m.have.Buckets) {
-		if !m.isOwnBucket(name) || m.have.mayBePublic(b.Owner) || !m.want.mayBePublic(b.Owner) || has(m.From.Users, b.Owner) {
-			continue
+		was := m.have.mayBePublic(b.Owner)
+		switch {
+		case !m.isOwnBucket(name) || was == m.want.mayBePublic(b.Owner) || has(m.From.Users, b.Owner):
+		case bucketsettings.IsPublic(b) && (!was || b.Owner == rootUser):
+			whose := cmp.Or(when(b.Owner == rootUser || has(m.want.Users, b.Owner), b.Owner), api.AllUsers)
+			l := m.want.Limits[whose]
+			l.Public = &was
+			m.want.Limits[whose] = l
+			if was {
+				m.pinRoot()
+			}
+			m.note("the limit public of %s stays %t, for this cluster's %s", configtext.Quoted(whose), was, subject("bucket", name))
+		case !was && b.Ownership != policy.OwnerEnforced: // its objects may have public ACLs
+			block := *cmp.Or(b.PublicAccessBlock, new(bucketsettings.Block))
+			block.IgnorePublicAcls = true
+			b.PublicAccessBlock = &block
+			m.want.Buckets[name] = b
 		}
-		whose := cmp.Or(when(b.Owner == rootUser || has(m.want.Users, b.Owner), b.Owner), api.AllUsers)
-		l := m.want.Limits[whose]
-		l.Public = new(false)
-		m.want.Limits[whose] = l
-		m.note("the limit public of %s stays off, because it closes this cluster's %s", configtext.Quoted(whose), subject("bucket", name))
 	}
+}
+
+// pinRoot lets root's buckets be public by a limit of its own, before the default can close them.
+func (m *merger) pinRoot() {
+	if m.have.Limits[rootUser].Public != nil {
+		return
+	}
+	public := api.Limits{Public: new(true)}
+	m.have.Limits[rootUser] = public
+	m.add(Change{Subject: subject("user", rootUser), Setting: "limits that it has inherited", New: configtext.Show(public), prepares: true,
+		take: func(ctx context.Context, c *api.Client) error {
+			return c.SetLimits(ctx, api.LimitsChange{User: rootUser, Set: public})
+		}})
 }
 
 // mayBePublic reports whether the limits let the buckets of an owner be public, rules of providers apart.

@@ -3,6 +3,7 @@ package clusterconfig
 import (
 	"context"
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
@@ -30,19 +31,31 @@ func (m *merger) separateNames() {
 			m.disown(name, freeName(name, 64, func(n string) bool { return used[n] || has(m.have.Users, n) }))
 		}
 	}
-	if !m.have.Origin.Remembers {
-		return
+	if m.have.Origin.Remembers {
+		m.separateProviders()
 	}
-	taken := func(name string) bool { return has(m.have.Providers, name) || has(m.From.Providers, name) }
+}
+
+// separateProviders has each of the configuration's providers get its name, and its issuer no other.
+func (m *merger) separateProviders() {
+	issuers := map[string]string{}
+	maps.Copy(issuers, m.have.Origin.FormerProviders)
+	for name, p := range m.have.Providers {
+		issuers[name] = p.Settings.Issuer
+	}
+	rename := func(name, newName string) {
+		m.renameProvider(name, newName)
+		issuers = renamed(issuers, map[string]string{name: newName})
+	}
 	for name, from := range sorted(m.From.Providers) {
-		if have, found := m.have.Providers[name]; found && have.Settings.Issuer != from.Settings.Issuer {
-			m.renameProvider(name, freeName(name, 32, taken))
+		if has(issuers, name) && issuers[name] != from.Settings.Issuer {
+			rename(name, freeName(name, 32, func(n string) bool { return has(issuers, n) || has(m.From.Providers, n) }))
 		}
 	}
-	for name, from := range sorted(m.From.Providers) { // an issuer has only one name
-		for other, have := range sorted(m.have.Providers) {
-			if have.Settings.Issuer == from.Settings.Issuer && !has(m.have.Providers, name) {
-				m.renameProvider(other, name)
+	for name, from := range sorted(m.From.Providers) {
+		for other, issuer := range sorted(issuers) {
+			if issuer == from.Settings.Issuer && !has(issuers, name) {
+				rename(other, name)
 			}
 		}
 	}

@@ -130,19 +130,29 @@ func (c Cluster) validate(want *Document, prune bool) error {
 	}
 	in("settings", validateSettings(c.Settings, want.Settings))
 	for name, u := range sorted(want.Users) {
-		in(subject("user", name), cmp.Or(control.CheckUserName(name), validateKeys(c.Users[name].Keys, u.Keys, prune)))
+		in(subject("user", name), cmp.Or(control.CheckUserName(name), validateKeys(c.Users[name].Keys, u.Keys, prune),
+			atMost(len(u.Grants), control.MaxGrantsOfUser, "roles")))
 		checkGrants(subject("user", name), u.Grants)
 	}
 	for name, l := range sorted(want.Limits) {
 		in(subject("the limits of", name), cmp.Or(c.checkLimited(name, l, want, prune), ParseLimits(l).Validate()))
 	}
+	issuers := map[string]string{}
 	for name, p := range sorted(want.Providers) {
 		in(subject("provider", name), control.CheckProviderName(name))
+		if other := issuers[p.Settings.Issuer]; other != "" {
+			in(subject("provider", name), fmt.Errorf("provider %q has the same issuer", other))
+		}
+		issuers[p.Settings.Issuer] = name
+		roles := 0
 		for _, r := range p.Rules {
+			roles += len(r.Grants)
 			in(subject("provider", name), cmp.Or(control.CheckClaims(ParseClaims(r.Claims)), ParseLimits(r.Limits).Validate()))
 			checkGrants(subject("provider", name), r.Grants)
 		}
+		in(subject("provider", name), atMost(roles, control.MaxRulesOfProvider, "roles in its rules"))
 	}
+	in("providers", atMost(len(namesIn(c.Providers, want.Providers)), control.MaxProviders, "providers"))
 	for name, b := range sorted(want.Buckets) {
 		in(subject("bucket", name), validateBucket(name, c.Buckets[name], b, prune))
 	}
@@ -177,12 +187,19 @@ func validateSettings(have, want api.SettingsChange) error {
 	return cmp.Or(err, s.Validate())
 }
 
+func atMost(count, most int, what string) error {
+	if count > most {
+		return fmt.Errorf("there would be %d %s, and up to %d are allowed", count, what, most)
+	}
+	return nil
+}
+
 func validateKeys(have, want map[string]string, prune bool) error {
 	if prune {
 		have = nil
 	}
-	if count := len(namesIn(have, want)); count > control.MaxKeysOfUser {
-		return fmt.Errorf("it would have %d access keys, and up to %d are allowed", count, control.MaxKeysOfUser)
+	if err := atMost(len(namesIn(have, want)), control.MaxKeysOfUser, "access keys"); err != nil {
+		return err
 	}
 	for id, secret := range sorted(want) {
 		if err := control.CheckKey(id, secret); err != nil && secret != Hidden {

@@ -242,10 +242,10 @@ func (p *Promotion) Run(ctx context.Context, progress func(left int)) error {
 
 // freeze keeps the other site from adding and renaming buckets, gives them their names, and plans again.
 func (p *Promotion) freeze(ctx context.Context) error {
-	if p.Configuration.ID == 0 && !p.options.NoConfiguration || p.Resumed || p.site.Inbound == nil {
+	if p.Configuration.ID == 0 && !p.options.NoConfiguration || p.site.Inbound == nil {
 		return nil
 	}
-	if p.Configuration.ID != 0 { // a run that resumes this one must take the same, and all of it
+	if p.Configuration.ID != 0 && !p.Resumed { // a run that resumes this one must take the same, and all of it
 		p.options.Configuration, p.state.Applied, p.state.Pending = p.Configuration.ID, p.Configuration.ID, []string{everything}
 	}
 	err := p.operator.ChangeSite(ctx, api.SiteChange{Step: api.SiteFreeze, Promotion: &p.state})
@@ -259,7 +259,7 @@ func (p *Promotion) freeze(ctx context.Context) error {
 		return err
 	}
 	for _, name := range p.names { // each may take a while
-		if err := p.operator.ChangeSite(ctx, api.SiteChange{Names: []api.TargetName{name}}); err != nil {
+		if err := p.operator.ChangeSite(ctx, api.SiteChange{Rename: &name}); err != nil {
 			return err
 		}
 	}

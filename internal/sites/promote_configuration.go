@@ -39,15 +39,15 @@ func (o Operator) ArrivedBuckets(ctx context.Context, d *clusterconfig.Document)
 
 // chooseConfiguration returns the ID of the configuration to apply, or 0 if nothing is left of the one that
 // was applied. A repeated promotion does not undo what was changed here since, unless it names another
-// configuration, or the same with Prune, or revives something.
+// configuration, or the same with Prune.
 func (p *Promotion) chooseConfiguration() (uint64, error) {
 	o, applied := p.options, p.state.Applied
 	switch n := len(p.site.Configurations); {
 	case o.Configuration != 0 && (o.Configuration != applied || o.Prune):
 		return o.Configuration, nil
-	case slices.Contains(p.state.Pending, everything), applied != 0 && len(o.Revive) > 0:
+	case slices.Contains(p.state.Pending, everything):
 		return applied, nil
-	case applied != 0 && len(p.state.Pending) == 0:
+	case applied != 0 && len(p.state.Pending)+len(o.Revive) == 0:
 		p.Resumed = true
 		p.Plan.Notes = []string{fmt.Sprintf("configuration %d has been applied, and --configuration %[1]d --prune applies it again", applied)}
 		return 0, nil
@@ -87,7 +87,7 @@ func (p *Promotion) planConfiguration(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if here.Origin.Remembers && !p.options.named && !p.Resumed {
+	if here.Origin.Remembers && !p.options.named {
 		p.planNames(here.Document, t.From)
 	}
 	p.takeOver(here, t, notes)
@@ -152,7 +152,7 @@ func (p *Promotion) planNames(here, from *clusterconfig.Document) {
 		switch {
 		case name == "" || m.State != api.MirrorReceiving || name == m.Bucket:
 			continue
-		case m.Deleted && !p.options.Revive.Has(name):
+		case m.Deleted && !p.options.Revive.Has(clusterconfig.BucketPrefix+name):
 			continue
 		case m.Deleted && holder != nil && holder.State == api.MirrorReceiving && sources[holder.Origin] == "":
 			retire(holder)
@@ -188,7 +188,7 @@ func (p *Promotion) takeOver(here clusterconfig.Cluster, t clusterconfig.Takeove
 		}
 		switch {
 		case found && m.Deleted:
-			notes = append(notes, fmt.Sprintf("bucket %s was deleted since this configuration: --revive %[1]s brings it back", name))
+			notes = append(notes, fmt.Sprintf("bucket %[1]s was deleted since this configuration: --revive %[2]s%[1]s brings it back", name, clusterconfig.BucketPrefix))
 		case found && (m.Snapshot != "" || m.Origin == ""):
 			t.Arrived[name] = m.Bucket
 		case !found && !t.From.Origin.Unsent[name]:
@@ -199,7 +199,7 @@ func (p *Promotion) takeOver(here clusterconfig.Cluster, t clusterconfig.Takeove
 	p.Plan = here.TakeOver(t)
 	p.Plan.Obstacles = append(p.Plan.Obstacles, obstacles...)
 	if p.Resumed {
-		p.Plan.Narrow(p.state.Pending)
+		p.Plan.Narrow(slices.Concat(p.state.Pending, p.Plan.Revived(), p.waiting()))
 		return
 	}
 	configured := slices.Collect(maps.Values(t.Arrived))
@@ -210,4 +210,14 @@ func (p *Promotion) takeOver(here clusterconfig.Cluster, t clusterconfig.Takeove
 		}
 	}
 	p.Plan.Notes = append(p.Plan.Notes, notes...)
+}
+
+// waiting returns the subjects of the buckets that are yet to become writable.
+func (p *Promotion) waiting() (subjects []string) {
+	for _, m := range p.members {
+		if !isWritable(m) && !m.Deleted {
+			subjects = append(subjects, clusterconfig.BucketSubject(m.Bucket))
+		}
+	}
+	return subjects
 }

@@ -47,7 +47,7 @@ type Command struct {
 
 	// These need formats.Standby.
 	ChangeUser *ChangeUser `cbor:"61,keyasint,omitempty"`
-	Remember   []Removal   `cbor:"62,keyasint,omitempty"`
+	Remember   *Remember   `cbor:"62,keyasint,omitempty"`
 
 	SetQuota *SetQuota `cbor:"60,keyasint,omitempty"`
 

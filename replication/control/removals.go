@@ -21,6 +21,11 @@ type Removal struct {
 	Generation uint64 `cbor:"4,keyasint,omitempty"`
 }
 
+// Remember adds another cluster's removals. It removes no key.
+type Remember struct {
+	Removals []Removal `cbor:"1,keyasint"`
+}
+
 // fingerprintLength is that of a Fingerprint.
 const fingerprintLength = 32
 
@@ -83,7 +88,6 @@ func (s *change) admitKey(k AccessKey, revive bool) *Result {
 	return nil
 }
 
-// remember adds another cluster's removals. It removes no key.
 func (s *change) remember(list []Removal) *Result {
 	for _, r := range list {
 		if err := r.Validate(); err != nil {

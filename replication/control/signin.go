@@ -99,6 +99,13 @@ func (u *Users) CheckIssuer(name, issuer string) error {
 	return nil
 }
 
+// FormerProviders returns the issuer of each provider that was removed, by name.
+func (u *Users) FormerProviders() map[string]string {
+	former := maps.Clone(u.issuers)
+	maps.DeleteFunc(former, func(name, _ string) bool { return u.Providers[name] != nil })
+	return former
+}
+
 func checkIssuer(name, issuer, knownName, knownIssuer string) error {
 	switch {
 	case name == knownName && issuer != knownIssuer:

@@ -123,15 +123,13 @@ func (s *change) changeProvider(c *SignIn) *Result {
 }
 
 func (s *change) renameProvider(name, newName string) *Result {
-	_, bad := s.existingProvider(name)
-	if err := CheckProviderName(newName); bad == nil && err != nil {
-		bad = failed(err)
-	}
-	if bad == nil && s.provider(newName) != nil {
-		bad = failf(object.KindExists, "the name %s belongs to another provider", newName)
-	}
-	if bad != nil {
-		return bad
+	switch err := CheckProviderName(newName); {
+	case err != nil:
+		return failed(err)
+	case s.provider(name) == nil: // a removed one can be in the way too
+		return failf(object.KindNotFound, "there is no provider %q: 'bucketdb provider list' lists the providers", name)
+	case s.provider(newName) != nil:
+		return failf(object.KindExists, "the name %s belongs to another provider", newName)
 	}
 	s.move(accessKeyOf(accessProvider, name), accessKeyOf(accessProvider, newName))
 	for _, kind := range []byte{accessLimits, accessRevoked} {

@@ -85,7 +85,7 @@ func (s *change) users(c *Command) *Result {
 	case c.ChangeUser != nil:
 		do = func() *Result { return s.changeUser(c.ChangeUser) }
 	case c.Remember != nil:
-		do = func() *Result { return s.remember(c.Remember) }
+		do = func() *Result { return s.remember(c.Remember.Removals) }
 	case c.SignIn != nil:
 		do = func() *Result { return s.signIn(c.SignIn) }
 	default:

@@ -52,13 +52,11 @@ func (t Terms) QuotaOf(m *Mirror) control.Quota {
 // ScheduleOf returns the schedule of a bucket that HasTerms. Those expire no snapshot that its stored
 // schedule keeps.
 func (t Terms) ScheduleOf(m *Mirror, stored Schedule) Schedule {
-	switch {
-	case m.Target.Deleted:
+	if m.Target.Deleted {
 		return Schedule{}
-	case m.Target.Schedule != nil:
-		return *m.Target.Schedule
 	}
-	return Schedule{max(stored.Hourly, t.Schedule.Hourly), max(stored.Daily, t.Schedule.Daily), max(stored.Weekly, t.Schedule.Weekly)}
+	term := *cmp.Or(m.Target.Schedule, &t.Schedule)
+	return Schedule{max(stored.Hourly, term.Hourly), max(stored.Daily, term.Daily), max(stored.Weekly, term.Weekly)}
 }
 
 // Terms returns the site's terms, which are zero if it accepts nothing. It decodes nothing else.

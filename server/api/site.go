@@ -145,8 +145,8 @@ type SiteChange struct {
 	Accept    *SiteTerms     `json:"accept,omitempty"` // for the buckets that arrive from now on
 	Step      SiteStep       `json:"step,omitempty"`
 	Promotion *SitePromotion `json:"promotion,omitempty"`
-	// Names renames some targets, in order. It needs a finished upgrade to 0.5.0.
-	Names []TargetName `json:"names,omitempty"`
+	// Rename renames a target in a promotion. It needs a finished upgrade to 0.5.0.
+	Rename *TargetName `json:"rename,omitempty"`
 }
 
 // SealRequest is the body of POST /cluster/configuration/sealed.

@@ -174,10 +174,11 @@ func (a *Authority) AllowIn(ctx context.Context, who Identity, what Action, b re
 }
 
 // roleIn is what a user may do in a bucket: its owner everything, others what was granted. In the target
-// of a mirror, a guest has only what was granted during this standby.
+// of a mirror, a guest has only what was granted during this standby. Nor does a federated owner count
+// there, since both sites may have its provider.
 func (a *Authority) roleIn(users *control.Users, u *control.User, b replication.Bucket) control.Role {
 	switch {
-	case u.Guest && a.node.IsReadOnly(b.Root):
+	case users.Standby != 0 && (u.Guest || strings.Contains(u.Name, ":")) && a.node.IsReadOnly(b.Root):
 		return max(u.Role(object.RootInode), u.Role(b.Root))
 	case b.Owner == u.Name:
 		return control.RoleOwner

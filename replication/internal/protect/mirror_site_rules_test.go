@@ -1,11 +1,13 @@
 package protect_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/internal/sites"
@@ -48,13 +50,14 @@ func (s *site) switchAllTo(other *site, key *clusterconfig.Key) {
 // outdatedStandby returns a target that has a public policy and a user from a rehearsal, which the source has
 // ended since.
 func outdatedStandby(t *testing.T) (target *site, app api.Credentials) {
-	source, target, key := newSitePair(t, simcluster.Options{Nodes: 1})
+	source, target, key := newSitePair(t, simcluster.Options{Nodes: 1, S3: true})
 	ctx, app := t.Context(), source.addApplication("app")
 	source.store(bucket, "public")
 	Must(t, errors.Join(source.admin.Grant(ctx, "app", api.Grant{Bucket: api.AllBuckets, Role: "owner"}), source.admin.SetPolicy(ctx, bucket, allowing("*", bucket)), source.sendAll()))
 	target.awaitStored(bucket, "public")
 	target.rehearse(key)
 	Must(t, errors.Join(source.admin.DeletePolicy(ctx, bucket), source.admin.RemoveUser(ctx, "app")))
+	Must(t, second(target.admin.SetLifecycle(ctx, bucket, []api.LifecycleRule{{ID: "outdated", Days: 1}})))
 	source.store(bucket, "secret")
 	target.awaitStored(bucket, "secret")
 	wantRefusal(t, "an anonymous read at the standby", checkStored(t, target.anonymous(), bucket, "secret")) // which caches the policy
@@ -78,6 +81,9 @@ func TestNoWayOutOfAStandbyBringsOldAccessBack(t *testing.T) {
 				})
 				wantRefusal(t, "an anonymous read", checkStored(t, target.anonymous(), bucket, "secret"))
 				wantRefusal(t, "the removed user's read", checkStored(t, target.clientAs(app), bucket, "secret"))
+				if rules := target.configuration().Buckets[bucket].Lifecycle; len(rules) != 1 || !rules[0].Off {
+					t.Errorf("the bucket is writable with the rules %+v", rules)
+				}
 				wantRefusal(t, "its administration", second(target.clientAs(app).Users(t.Context())))
 			})
 		})
@@ -118,6 +124,8 @@ func TestSharedProviderKeepsBothSitesRulesApart(t *testing.T) {
 			Must(t, err)
 			return s.clientAs(session.Credentials())
 		}
+		former := api.ProviderSettings{Issuer: testissuer.Start(t, sim.Net(t).Local.Env()).URL, ClientID: testissuer.ClientID}
+		Must(t, errors.Join(dr.admin.SetProvider(ctx, "corp", former), dr.admin.RemoveProvider(ctx, "corp")))
 		for name, s := range map[string]*site{"corp": first, "sso": dr} {
 			Must(t, s.admin.SetProvider(ctx, name, api.ProviderSettings{Issuer: issuer.URL, ClientID: testissuer.ClientID, ClientSecret: "secret-of-" + name}))
 			Must(t, rule(s, name, "admins", api.AllBuckets, "owner"))
@@ -129,6 +137,12 @@ func TestSharedProviderKeepsBothSitesRulesApart(t *testing.T) {
 		first.switchAllTo(dr, key)
 		editor := signIn(dr, "editors")
 		Must(t, checkStored(t, editor, bucket, "one"))
+		here, err := clusterconfig.Inspect(ctx, dr.admin)
+		Must(t, err)
+		file := &clusterconfig.Document{Format: clusterconfig.Format, Providers: map[string]clusterconfig.Provider{"corp": {Settings: here.Providers["corp"].Settings, Rules: before["corp"].Rules}}}
+		if plan, err := here.Compare(file, clusterconfig.Options{}); err != nil || len(plan.Changes) > 0 {
+			t.Errorf("applying the first site's rules would make them the second's own: %v, %v", plan, err)
+		}
 		wantRefusal(t, "a session at the first site", second(signIn(first, "admins").Users(ctx)))
 		dr.switchAllTo(first, key)
 		wantRefusal(t, "a session of the second site's time", checkStored(t, editor, bucket, "one"))
@@ -336,5 +350,56 @@ func TestBothSitesSayThatBothServe(t *testing.T) {
 		Must(t, p.Run(t.Context(), nil))
 		wantError(t, first.sendAll(), "both sites are writable")
 		dr.awaitFailure("both sites are writable")
+	})
+}
+
+func TestRevivalAfterAPromotionChangesNothingElse(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1})
+		ctx, app := t.Context(), source.addApplication("app")
+		source.store(bucket, "data")
+		Must(t, source.sendAll())
+		target.awaitStored(bucket, "data")
+		target.link.whileClosed(func() { source.discard(bucket) })
+		Must(t, errors.Join(source.admin.RemoveUser(ctx, "app"), source.sendAll(), target.promoteAll(sites.PromoteOptions{Key: key, Configuration: 1})))
+		later := target.addOwnUser("later")
+		Must(t, target.promoteAll(sites.PromoteOptions{Key: key, Options: clusterconfig.Options{Revive: clusterconfig.Revival{"app", "bucket:work"}}}))
+		Must(t, errors.Join(checkStored(t, target.clientAs(app), bucket, "data"), second(target.clientAs(later).WhoAmI(ctx))))
+		target.store(bucket, "writable")
+	})
+}
+
+func TestNewBucketTakesTheNameOfALiveTargetWithoutRetiringIt(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		source, target, _ := newSitePair(t, simcluster.Options{Nodes: 1})
+		target.store(bucket, "own")
+		source.store(bucket, "first")
+		Must(t, source.sendAll())
+		target.awaitStored("work-2", "first")
+		source.store("work-2", "second")
+		target.awaitStored("work-2", "second")
+		source.store(bucket, "changed")
+		target.awaitStored("work-3", "changed")
+		target.wantBuckets("work work-2 work-3")
+	})
+}
+
+func TestPromotionNeitherOpensNorClosesABucketByLimits(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1})
+		ctx := t.Context()
+		for s, name := range map[*site]string{source: bucket, target: "own"} {
+			s.store(name, "text")
+			Must(t, s.admin.SetPolicy(ctx, name, allowing("*", name)))
+		}
+		Must(t, errors.Join(source.admin.SetLimits(ctx, api.LimitsChange{User: api.AllUsers, Set: api.Limits{Public: new(false)}}), source.sendAll()))
+		target.awaitStored(bucket, "text")
+		target.interrupted(func(ctx context.Context, o sites.Operator) error {
+			err := promoteAll(ctx, o, sites.PromoteOptions{Key: key})
+			time.Sleep(policyCache)
+			wantRefusal(t, "the bucket that the source's limit has closed", checkStored(t, target.anonymous(), bucket, "text"))
+			return err
+		})
+		Must(t, checkStored(t, target.anonymous(), "own", "text"))
 	})
 }

@@ -43,7 +43,8 @@ func Configuration(ctx context.Context, co *txn.Coordinator, res *paths.Resolver
 		GroupMoves: &s.GroupMoves, GroupsPerNode: &s.GroupsPerNode, RepairRate: &s.RepairRate, RewriteRate: &s.RewriteRate}
 	e.Origin = clusterconfig.Origin{Cluster: fmt.Sprintf("%x", e.state.Cluster[:]), Generation: e.users.Generation,
 		Roots: map[string]api.ID{}, OwnUsers: map[string]bool{}, OwnProviders: map[string]bool{},
-		Remembers: e.state.Floor.Has(formats.Standby), Disabled: map[string]clusterconfig.DisabledUser{}, Held: map[string][]string{}}
+		Remembers: e.state.Floor.Has(formats.Standby), Disabled: map[string]clusterconfig.DisabledUser{}, Held: map[string][]string{},
+		Closed: map[string]bool{}, FormerProviders: e.users.FormerProviders()}
 	if err := res.EachBucket(ctx, e.addBucket); err != nil {
 		return nil, err
 	}
@@ -84,6 +85,9 @@ func (e *exporter) addBucket(b types.Bucket) {
 	out := bucketsettings.Stored{Root: b.Root, Owner: b.Owner, Scheme: b.Scheme, Compression: b.Compression, Xattrs: b.Xattrs, Control: e.state,
 		Quota: api.Quota{Bytes: q.Bytes, Files: q.Inodes, SnapshotBytes: q.SnapshotBytes}, Schedule: api.SnapshotSchedule(e.schedules[b.Root])}.Read()
 	e.Buckets[b.Name], e.Origin.Roots[b.Name], e.names[b.Root] = out, api.ID(b.Root), b.Name
+	if e.users.ByName[b.Owner] != nil && !e.users.MayBePublic(b.Owner) {
+		e.Origin.Closed[b.Name] = true
+	}
 	if held := bucketsettings.Held(b.Xattrs); len(held) > 0 {
 		e.Origin.Held[b.Name] = held
 	}

@@ -78,7 +78,7 @@ func (svc *Service) Remember(ctx context.Context, mut txn.Mutation, list []contr
 	if err := svc.Coord.Require(ctx, formats.Standby); err != nil || len(list) == 0 {
 		return err
 	}
-	return svc.Coord.Administer(ctx, mut, "remember removals", &control.Command{Remember: list})
+	return svc.Coord.Administer(ctx, mut, "remember removals", &control.Command{Remember: &control.Remember{Removals: list}})
 }
 
 // Grant gives a user a role in the bucket with the given root directory. object.RootInode stands

@@ -100,6 +100,11 @@ func (svc *Service) admitClients(ctx context.Context, m *record) error {
 	if err := svc.updateFenced(ctx, m, whileIn(m, func(*record) {})); err != nil {
 		return err
 	}
+	if m.HasTerms() {
+		if err := svc.Snapshots.Reprieve(ctx, m.Bucket); err != nil {
+			return err
+		}
+	}
 	ctx, cancel := svc.Background.Detached() // the next state ends the worker
 	defer cancel()
 	err := svc.update(ctx, m, whileIn(m, func(m *record) {

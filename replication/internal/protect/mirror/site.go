@@ -62,8 +62,10 @@ func (svc *Service) ChangeSite(ctx context.Context, mut txn.Mutation, c api.Site
 	if err != nil {
 		return err
 	}
-	if err := svc.nameTargets(ctx, c.Names); err != nil {
-		return err
+	if c.Rename != nil {
+		if err := svc.nameTarget(ctx, *c.Rename); err != nil {
+			return err
+		}
 	}
 	users, err := svc.users(ctx)
 	if err != nil {

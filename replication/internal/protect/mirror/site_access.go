@@ -1,10 +1,11 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
+	"encoding/xml"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
@@ -66,7 +67,7 @@ func (svc *Service) setOwner(ctx context.Context, mut txn.Mutation, m *record, c
 	}
 	meta := map[string]string{}
 	maps.Copy(meta, n.Meta)
-	if !change(meta) || !m.OfSite || !m.State.ShowsBase() {
+	if !change(meta) || !m.State.ShowsBase() {
 		return nil, nil
 	}
 	ctx = txn.WithGeneration(ctx, m.Generation)
@@ -78,14 +79,15 @@ func (svc *Service) setOwner(ctx context.Context, mut txn.Mutation, m *record, c
 // closeIfOutdated closes a target that is about to become writable by itself, while its site stands by.
 func (svc *Service) closeIfOutdated(ctx context.Context, bucket string) error {
 	m, err := svc.open(ctx, bucket)
-	if err != nil || m.Origin == "" && !m.Target.Deleted || !isTarget(m) {
+	if err != nil || !m.OfSite || !isTarget(m) {
 		return err
 	}
 	site, err := svc.site(ctx)
-	if err != nil || !site.StandsBy() {
+	otherHasServed := m.Origin != "" || m.Target.Deleted || site.Inbound != nil && site.Inbound.Generation != 0
+	if err != nil || !site.StandsBy() || !otherHasServed {
 		return err
 	}
-	if err := svc.closeTarget(ctx, m); err != nil || site.Standby() == 0 || !svc.Cluster.Uses(formats.Standby) {
+	if err := cmp.Or(svc.closeTarget(ctx, m), svc.stopLifecycle(ctx, m)); err != nil || site.Standby() == 0 || !svc.Cluster.Uses(formats.Standby) {
 		return err
 	}
 	return svc.updateSite(ctx, txn.Mutation{}, func(put *namespace.PutSite) error {
@@ -94,6 +96,27 @@ func (svc *Service) closeIfOutdated(ctx context.Context, bucket string) error {
 		}
 		return nil
 	})
+}
+
+// stopLifecycle turns a target's lifecycle rules off, because the other site may have ended them.
+func (svc *Service) stopLifecycle(ctx context.Context, m *record) error {
+	root, err := svc.Coord.GetAttr(ctx, m.Bucket)
+	if err != nil || root.Xattrs[lifecycle.Attribute] == nil {
+		return err
+	}
+	l, err := lifecycle.Parse(root.Xattrs[lifecycle.Attribute])
+	if err != nil { // then they are not in force
+		return nil
+	}
+	for i := range l.Rules {
+		l.Rules[i].Status = lifecycle.Disabled
+	}
+	l.XMLName = lifecycle.Name()
+	raw, err := xml.Marshal(l)
+	if err != nil {
+		return err
+	}
+	return svc.setSetting(ctx, m, lifecycle.Attribute, raw)
 }
 
 // closeTarget takes from a target its policy's permissions, its ACLs, and the ownership and the roles of the
@@ -123,21 +146,13 @@ func (svc *Service) closeTarget(ctx context.Context, m *record) error {
 		return err
 	}
 	if _, err := svc.setOwner(ctx, txn.Mutation{}, m, func(meta map[string]string) bool {
-		owner := meta[paths.MetaOwner]
+		name := meta[paths.MetaOwner]
 		meta[paths.MetaOwner] = ""
-		return owner != "" && !isOwn(&site, users, owner)
+		return name != "" && (users.ByName[name] == nil || site.Travels(users.ByName[name]))
 	}); err != nil {
 		return err
 	}
 	return svc.revokeTravelling(ctx, &site, users, m.Bucket)
-}
-
-// isOwn reports whether a name is that of one of a site's own users.
-func isOwn(site *namespace.Site, users *control.Users, name string) bool {
-	if provider, _, federated := strings.Cut(name, ":"); federated {
-		return users.Providers[provider] != nil && site.Owns(users.Providers[provider].Since)
-	}
-	return users.ByName[name] != nil && !site.Travels(users.ByName[name])
 }
 
 // revokeTravelling revokes the roles in a bucket that travel between the sites.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -50,25 +51,22 @@ func (svc *Service) mayRename(m *record) bool {
 
 // retireDeleted retires the targets whose sources a confirmation does not list.
 func (in *intake) retireDeleted(ctx context.Context, req *confirmRequest) error {
-	if in.terms.Promoted || in.terms.Cluster != in.cluster { // the origins of a recovered source are yet to follow
-		return nil
-	}
 	live, unsent := map[string]bool{}, map[string]bool{}
 	for bucket := range req.Bases {
 		live[originOf(in.cluster, bucket)] = true
 	}
+	// A target that awaits its first offer from this source is known only by its name. The list has that
+	// only for the buckets that are not being sent, so all those must have their targets.
+	complete := req.Complete && !in.sends && count(in.records, func(m *record) bool { return live[m.Origin] }) >= int64(len(req.Bases))
 	for bucket, name := range req.Unsent {
 		live[originOf(in.cluster, bucket)], unsent[name] = true, true
 	}
-	// A demoted source is known only by its name, which the list has only for the buckets that are not sent.
-	complete := req.Complete && !in.sends &&
-		count(in.records, func(m *record) bool { return live[m.Origin] }) >= int64(len(req.Bases))
 	start := time.Now()
-	for i := 0; i < len(in.records) && time.Since(start) < retireFor; i++ {
+	for i := 0; i < len(in.records) && time.Since(start) < retireFor && !in.terms.Promoted; i++ {
 		m := &in.records[i]
 		deleted := !live[m.Origin]
-		if m.Origin == "" { // it was demoted, and awaits its offer
-			deleted = complete && m.Remote != "" && !unsent[sourceNameOf(m)]
+		if path.Dir(m.Origin) != path.Dir(originOf(in.cluster, 0)) { // it was demoted, or its source's cluster was recovered
+			deleted = complete && !unsent[sourceNameOf(m)]
 		}
 		if deleted && in.mayRename(m) && !m.Target.Deleted {
 			if err := in.retire(ctx, m); err != nil {
@@ -79,17 +77,48 @@ func (in *intake) retireDeleted(ctx context.Context, req *confirmRequest) error 
 	return nil
 }
 
-// displace retires a target whose name the source has given to another bucket. If it only has that name in
-// place of its own, its next offer revives it under another.
-func (svc *Service) displace(ctx context.Context, holder *record, creator string) error {
-	if !svc.mayRename(holder) {
+// isCopy reports whether a mirror has created a bucket. Any other was this site's own before it travelled.
+func (svc *Service) isCopy(ctx context.Context, m *record) (bool, error) {
+	b, err := svc.Paths.Bucket(ctx, m.Name)
+	return b.Creator != "", err
+}
+
+// takesName reports whether a target, or for nil a new one, gets its source's name if that is free.
+func (svc *Service) takesName(ctx context.Context, m *record, name string) (bool, error) {
+	switch {
+	case m == nil || m.Target.Deleted:
+		return true, nil
+	case !svc.mayRename(m) || m.Name == name:
+		return false, nil
+	}
+	return svc.isCopy(ctx, m)
+}
+
+// displace takes a name from the target that has it, because the source has given it to another bucket. So
+// the holder's source was deleted, unless the holder has that name only in place of its own.
+func (svc *Service) displace(ctx context.Context, holder *record) error {
+	switch {
+	case !svc.mayRename(holder):
+		return nil
+	case holder.Target.Deleted || sourceNameOf(holder) == holder.Name:
+		return svc.retire(ctx, holder)
+	}
+	if isCopy, err := svc.isCopy(ctx, holder); !isCopy {
+		return err
+	}
+	return svc.renameFree(ctx, holder, sourceNameOf(holder), func(*record) {})
+}
+
+// freeName displaces the holder of a name that a target, or for nil a new one, is to get.
+func (svc *Service) freeName(ctx context.Context, records []record, m *record, name string) error {
+	i := slices.IndexFunc(records, func(holder record) bool { return holder.Name == name })
+	if i < 0 || &records[i] == m {
 		return nil
 	}
-	b, err := svc.Paths.Bucket(ctx, holder.Name)
-	if err != nil || sourceNameOf(holder) != holder.Name && !holder.Target.Deleted && b.Creator != creator {
-		return err // it was this site's own before it travelled, and the other site has it under another name
+	if takes, err := svc.takesName(ctx, m, name); !takes {
+		return err
 	}
-	return svc.retire(ctx, holder)
+	return svc.displace(ctx, &records[i])
 }
 
 func (svc *Service) retire(ctx context.Context, m *record) error {
@@ -110,20 +139,13 @@ func (svc *Service) retire(ctx context.Context, m *record) error {
 	return err
 }
 
-// giveName gives a target its source's name if that is free, and revives it if it was retired. A bucket that
-// this site has created itself otherwise keeps its name.
-func (svc *Service) giveName(ctx context.Context, m *record, name, creator string) error {
-	if !svc.mayRename(m) || m.Name == name && !m.Target.Deleted {
-		return nil
+// giveName gives a target its source's name if that is free, and revives it if it was retired.
+func (svc *Service) giveName(ctx context.Context, m *record, name string) error {
+	if takes, err := svc.takesName(ctx, m, name); !takes || !svc.mayRename(m) {
+		return err
 	}
-	if !m.Target.Deleted {
-		b, err := svc.Paths.Bucket(ctx, m.Name)
-		if err != nil || b.Creator != creator {
-			return err
-		}
-		if _, err := svc.Paths.Bucket(ctx, name); !object.IsKind(err, object.KindBucketNotFound) {
-			return err
-		}
+	if _, err := svc.Paths.Bucket(ctx, name); !m.Target.Deleted && !object.IsKind(err, object.KindBucketNotFound) {
+		return err
 	}
 	return svc.renameFree(ctx, m, name, func(m *record) { m.Target.Deleted, m.Target.Measured = false, 0 })
 }
@@ -165,22 +187,15 @@ func whileNamed(m *record, change func(*record)) func(*record) error {
 	}
 }
 
-// nameTargets gives some targets the names that a promotion has found in its configuration.
-func (svc *Service) nameTargets(ctx context.Context, names []api.TargetName) error {
-	if len(names) == 0 {
-		return nil
-	}
+// nameTarget gives a target the name that a promotion has found in its configuration.
+func (svc *Service) nameTarget(ctx context.Context, n api.TargetName) error {
 	site, records, err := svc.readAll(ctx)
-	if err = cmp.Or(err, svc.Coord.Require(ctx, formats.Standby)); err == nil && !site.IsPromoted() {
-		err = object.Errorf(object.KindInvalid, "targets are renamed only in a promotion")
+	if err = cmp.Or(err, svc.Coord.Require(ctx, formats.Standby)); err != nil {
+		return err
 	}
-	for i := 0; i < len(names) && err == nil; i++ {
-		err = svc.nameTarget(ctx, records, names[i], site.Inbound.User)
+	if !site.IsPromoted() {
+		return object.Errorf(object.KindInvalid, "targets are renamed only in a promotion")
 	}
-	return err
-}
-
-func (svc *Service) nameTarget(ctx context.Context, records []record, n api.TargetName, creator string) error {
 	i := slices.IndexFunc(records, func(m record) bool { return m.Bucket == object.InodeID(n.Root) })
 	if i < 0 || !svc.mayRename(&records[i]) {
 		return nil // it has been promoted, and keeps its name
@@ -195,10 +210,8 @@ func (svc *Service) nameTarget(ctx context.Context, records []record, n api.Targ
 	if err := paths.CheckBucketName(n.Name); err != nil {
 		return err
 	}
-	if holder := slices.IndexFunc(records, func(other record) bool { return other.Name == n.Name }); holder >= 0 && holder != i {
-		if err := svc.displace(ctx, &records[holder], creator); err != nil {
-			return err
-		}
+	if err := svc.freeName(ctx, records, m, n.Name); err != nil {
+		return err
 	}
-	return svc.giveName(ctx, m, n.Name, creator)
+	return svc.giveName(ctx, m, n.Name)
 }

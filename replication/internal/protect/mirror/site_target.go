@@ -94,9 +94,8 @@ func (svc *Service) ReceiveSite(ctx context.Context, message []byte) ([]byte, er
 
 // confirm records in one entry which targets are as their sources are.
 func (in *intake) confirm(ctx context.Context, req *confirmRequest) error {
-	if err := in.retireDeleted(ctx, req); err != nil {
-		return err
-	}
+	// The configuration follows this message, and its removals must not wait. The next one tries again.
+	in.Background.LogFailure("renaming a bucket that the other site has deleted", in.retireDeleted(ctx, req))
 	targets, confirmed := map[string]*record{}, namespace.Confirmations{}
 	for i, m := range in.records {
 		if m.Origin != "" {
@@ -206,12 +205,12 @@ func (in *intake) takeOffer(ctx context.Context, o *offer) error {
 	source := identityOf(in.cluster, o.Bucket)
 	m, err := in.findTarget(ctx, source, o)
 	if err == nil {
-		err = in.makeRoom(ctx, m, o.Name)
+		err = in.admitOffer(ctx, m, o.Name)
 	}
 	if m == nil && err == nil {
 		m, err = in.createTarget(ctx, source, o)
 	} else if err == nil && isTarget(m) && m.OfSite {
-		err = in.giveName(ctx, m, o.Name, in.terms.User)
+		err = in.giveName(ctx, m, o.Name)
 	}
 	if err == nil {
 		err = in.prepareEncryption(ctx, m, o.Encrypted)
@@ -312,15 +311,11 @@ func (in *intake) mayFollow(ctx context.Context, m *record) (bool, error) {
 	return u != nil && u.MayMirror(m.Bucket), nil
 }
 
-// makeRoom takes a name from the target that is in the way, and fails unless the site may have one more
+// admitOffer takes a name from the target that is in the way, and fails unless the site may have one more
 // live bucket. m is the offered bucket's target, or nil.
-func (in *intake) makeRoom(ctx context.Context, m *record, name string) error {
-	for i := range in.records {
-		if holder := &in.records[i]; holder != m && holder.Name == name {
-			if err := in.displace(ctx, holder, in.terms.User); err != nil {
-				return err
-			}
-		}
+func (in *intake) admitOffer(ctx context.Context, m *record, name string) error {
+	if err := in.freeName(ctx, in.records, m, name); err != nil {
+		return err
 	}
 	switch {
 	case m != nil && !m.Target.Deleted:

@@ -104,6 +104,9 @@ func (in *intake) eraseTerms(ctx context.Context, m *record) error {
 	if err != nil || schedule != in.terms.Schedule {
 		return err
 	}
+	if isCopy, err := in.isCopy(ctx, m); !isCopy { // its own schedule may equal the terms
+		return err
+	}
 	return in.Snapshots.SetSchedule(ctx, txn.Mutation{}, m.Name, namespace.Schedule{})
 }
 

@@ -117,6 +117,21 @@ func displacedAt(s namespace.Schedule, list []namespace.SnapshotRec, now time.Ti
 	return slices.DeleteFunc(list, func(rec namespace.SnapshotRec) bool { return rec.ID == 0 || rec.ID == newest })
 }
 
+// Reprieve keeps for restoreGrace the snapshots that a bucket's stored schedule would expire, and its site's
+// terms have kept. After an intrusion the operator promotes the site, and then restores from them.
+func (svc *Service) Reprieve(ctx context.Context, root object.InodeID) error {
+	list, cat, err := svc.records(ctx, root)
+	for _, rec := range expired(cat.Schedule, list) {
+		if err == nil {
+			err = svc.changeCatalog(ctx, txn.Mutation{}, &namespace.CatalogOp{Bucket: root, Restoring: &rec})
+		}
+		if object.IsKind(err, object.KindNotFound) { // the terms have just expired it
+			err = nil
+		}
+	}
+	return err
+}
+
 // followSchedule creates the snapshot that is due, and deletes those that have expired.
 func (svc *Service) followSchedule(ctx context.Context, root object.InodeID) error {
 	list, cat, err := svc.scheduled(ctx, root)
