@@ -105,6 +105,11 @@ func (s archivedSites) verifyStandby(t *testing.T) {
 	if site, err := second.Site(t.Context()); err != nil || site.Inbound == nil || site.Inbound.Terms.Buckets != 7 || site.Inbound.Promoted || len(site.Configurations) == 0 {
 		t.Errorf("the second site is %+v: %v", site, err)
 	}
+	ana, err := api.New([]string{s.first.URL()}, api.ClientOptions{Authorize: s.keyOfAna(t).Authorize()})
+	check(t, err)
+	defer ana.Close()
+	_, err = ana.Head(t.Context(), "work", "object", api.Conditions{})
+	wantErrorKind(t, "a read by a user who travels", err, object.KindPermission)
 	for _, c := range []*api.Client{first, second} {
 		_, err := c.Put(t.Context(), "work", "refused", bytes.NewReader(nil), api.PutOptions{})
 		wantErrorKind(t, "a write to a site that stands by", err, object.KindReadOnly)
@@ -115,11 +120,16 @@ func (s archivedSites) verifyStandby(t *testing.T) {
 func (s archivedSites) wantService(t *testing.T, n *harness.Node) {
 	f := bucketFixture(&gateStore{s3Address: n.S3}, "work")
 	f.connect(t, n)
-	text, err := os.ReadFile(s.path("ana"))
-	check(t, err)
-	f.key, err = api.ParseCredentials(string(text))
-	check(t, err)
+	f.key = s.keyOfAna(t)
 	f.put(t, "accepted", nil)
 	f.wantReadRole(t, s3Client(n.S3, f.key))
 	verifyUserLimits(t, f)
+}
+
+func (s archivedSites) keyOfAna(t *testing.T) api.Credentials {
+	text, err := os.ReadFile(s.path("ana"))
+	check(t, err)
+	key, err := api.ParseCredentials(string(text))
+	check(t, err)
+	return key
 }

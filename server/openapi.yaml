@@ -2282,6 +2282,7 @@ components:
             additionalProperties: false
             properties:
               key: {type: string, description: "the first half of the SHA-256 of its ID, a zero byte and its secret, in hexadecimal"}
+              id: {type: string, description: of the access key}
               user: {type: string}
               with_user: {type: boolean, description: the user was removed too}
     ConfigurationCheck:

@@ -133,6 +133,9 @@ type mirrorStatus struct {
 
 func (a *app) printMirrors(list mirrorStatus) error {
 	site := siteLines(list.Site)
+	if text := bothServeText(list.Mirrors); text != "" {
+		site = append([]string{text}, site...)
+	}
 	if len(list.Mirrors)+len(site) == 0 {
 		return a.printLine(list, "No bucket has a mirror.")
 	}

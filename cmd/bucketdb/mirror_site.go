@@ -121,6 +121,14 @@ func siteLines(s api.Site) (lines []string) {
 	return lines
 }
 
+// bothServeText is "" unless the other site still sends to one that has been promoted.
+func bothServeText(mirrors []api.Mirror) string {
+	if !slices.ContainsFunc(mirrors, func(m api.Mirror) bool { return m.OfSite && m.State == api.MirrorPromoted && m.Failing }) {
+		return ""
+	}
+	return "BOTH SITES ARE WRITABLE: run \"bucketdb mirror demote '*'\" at the one that is no longer to serve"
+}
+
 func configurationText(c api.SiteConfiguration) string {
 	return fmt.Sprintf("configuration %d, which arrived at %s", c.ID, c.Received.Local().Format(time.DateTime))
 }
@@ -129,6 +137,9 @@ func configurationText(c api.SiteConfiguration) string {
 func coverageRows(s api.Cluster) (rows [][2]string) {
 	if s.Outbound != nil {
 		rows = append(rows, [2]string{"mirror", outboundText(*s.Outbound)})
+	}
+	if text := bothServeText(s.Mirrors); text != "" {
+		rows = append(rows, [2]string{"mirror", text})
 	}
 	if b := s.Budget; b != nil && b.Deleted > 0 {
 		text := fmt.Sprintf("%s of the budget of %s is used, %s of it by deleted buckets, which 'bucketdb mirror status' lists", cli.Bytes(uint64(b.Used)), cli.Bytes(uint64(b.Bytes)), cli.Bytes(uint64(b.Deleted)))

@@ -169,6 +169,9 @@ func (a *app) demoteAll(ctx context.Context, o sites.Operator, yes bool) (string
 	}
 	text := fmt.Sprintf("Demoted %s, whose %s stay here.\nWhile this site stands by, only these can administer and promote it: %s.", plural(len(d.Buckets), "bucket"), leftOutText(left),
 		strings.Join(d.Promoters, ", "))
+	if !d.Sends() {
+		text += "\nAny user or key that was removed here since the promotion stays out of the next one, unless that has --revive."
+	}
 	if errors.As(err, new(sites.PartialError)) {
 		fmt.Fprintln(a.io.out, text)
 	}

@@ -227,6 +227,9 @@ func (a *app) rbCommand() *cobra.Command {
 					err = client.DeleteBucket(ctx, name)
 				}
 				if err != nil {
+					if m, _ := client.Mirror(ctx, name); m.Deleted {
+						return cli.Advise(fmt.Errorf("bucket %s keeps one that the other site has deleted", name), "'bucketdb rb --force %s' deletes it with its snapshots.", name)
+					}
 					if object.IsKind(err, object.KindNotEmpty) {
 						if cause := checkNoSnapshots(ctx, client, name); !force && object.IsKind(cause, object.KindNotEmpty) {
 							return cause

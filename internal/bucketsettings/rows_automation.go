@@ -59,7 +59,12 @@ var Lifecycle Setting = &row[api.LifecycleRules]{
 		d.warnIf(slices.ContainsFunc(wanted, func(r api.LifecycleRule) bool { return !r.Off }), "deletes data")
 	},
 	// The other site's rules may be an intruder's, and this one's could delete what that site has kept.
-	merge: onlyAmong,
+	merge: func(theirs, own api.LifecycleRules) api.LifecycleRules {
+		if len(theirs) == 0 { // a promotion of 0.4.0 did not bring them there
+			return onlyAmong(own, nil)
+		}
+		return onlyAmong(theirs, own)
+	},
 	narrow: func(old, wanted api.LifecycleRules) api.LifecycleRules {
 		if equal(onlyAmong(wanted, old), wanted) && !equal(onlyAmong(old, wanted), old) {
 			return wanted

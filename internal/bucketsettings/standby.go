@@ -37,7 +37,7 @@ func GrantedDuring(xattrs map[string][]byte, attribute string) uint64 {
 }
 
 // HeldAttribute has the IDs of the lifecycle rules that are off only because a promotion has brought them.
-// They travel on as they came. Any change of the bucket's rules removes it.
+// They travel on as they came, and the ID "" says that none came. Any change of the bucket's rules removes it.
 const HeldAttribute = lifecycle.Attribute + "-held"
 
 // Held returns the IDs in the HeldAttribute of a bucket's root.

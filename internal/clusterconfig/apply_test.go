@@ -136,11 +136,15 @@ func TestRemovedKeysAndUsersReturnOnlyByName(t *testing.T) {
 		const file = "{format: 1, users: {app: {keys: {APP1: secret-one}}, eve: {keys: {EVE1: secret-two}, grants: {'*': owner}}}}"
 		ctx := t.Context()
 		c.apply(c.compare(file, false))
+		hidden, err := clusterconfig.Read(ctx, c.Client, false)
+		must(t, err)
 		for user, key := range map[string]string{"app": "APP1", "eve": "EVE1"} {
 			_, err := c.AddKey(ctx, user, key)
 			must(t, err)
 		}
 		must(t, c.RemoveUser(ctx, "eve"))
+		must(t, c.AddUser(ctx, "eve"))
+		wantAll(t, fmt.Sprint(*c.apply(c.compare(yamlOf(t, hidden), false))), "--revive eve", "not owner")
 		c.apply(c.compare("{format: 1, users: {eve: {keys: {EVE1: another-secret}}}}", false)) // another user, and another key
 		before := c.export()
 		wantAll(t, fmt.Sprint(c.apply(c.compare(file, true)).Obstacles), "--revive APP1", "--revive eve")

@@ -104,6 +104,10 @@ func (d *Document) PrepareToSend() {
 		for i, r := range d.Buckets[name].Lifecycle {
 			d.Buckets[name].Lifecycle[i].Off = r.Off && !slices.Contains(ids, r.ID)
 		}
+		if b, found := d.Buckets[name]; found && slices.Contains(ids, "") {
+			b.Lifecycle = nil
+			d.Buckets[name] = b
+		}
 	}
 	d.Origin.Held, d.Origin.Disabled, d.Origin.FormerProviders = nil, nil, nil
 	d.Origin.Removed = d.Origin.Removed[max(0, len(d.Origin.Removed)-maxSentRemovals):]

@@ -87,7 +87,7 @@ func settingChange(s bucketsettings.Setting, bucket string, old, want Bucket, ex
 	return c
 }
 
-const heldSetting = "lifecycle rules that stay off here, and travel on"
+const heldSetting = "a note of the other site's lifecycle rules, which are off here"
 
 // hold notes the rules that a takeover leaves off. A change of the rules removes the earlier note.
 func (p *planner) hold(bucket string, ids []string, rules bucketsettings.Difference) {

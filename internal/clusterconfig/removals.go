@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -64,10 +65,19 @@ func (r removals) hasUser(name string, u User) bool {
 	return r.some(u, func(one api.Removal) bool { return one.WithUser && one.User == name })
 }
 
-// some reports whether the removal of one of a user's keys matches.
+// some reports whether the removal of one of a user's keys matches. Without its secret, a key is known by
+// its ID.
 func (r removals) some(u User, matches func(api.Removal) bool) bool {
 	for id, secret := range u.Keys {
 		if one, found := r[control.Fingerprint(id, secret)]; found && matches(one) {
+			return true
+		}
+	}
+	if !slices.Contains(slices.Collect(maps.Values(u.Keys)), Hidden) {
+		return false
+	}
+	for _, one := range r {
+		if u.Keys[one.ID] == Hidden && matches(one) {
 			return true
 		}
 	}
@@ -85,7 +95,7 @@ func (p *planner) learn(list []api.Removal, d *Document) (unknown []api.Removal)
 	}
 	for _, one := range list {
 		known, found := p.removed[one.Key]
-		if (!found || one.WithUser && !known.WithUser) && (control.Removal{Key: one.Key, User: one.User}).Validate() == nil {
+		if (!found || one.WithUser && !known.WithUser) && (control.Removal{Key: one.Key, ID: one.ID, User: one.User}).Validate() == nil {
 			p.removed[one.Key] = one
 			if !revived[one.Key] {
 				unknown = append(unknown, one)

@@ -123,7 +123,7 @@ func (m *merger) merge() *Plan {
 	unknown := m.learn(slices.Concat(m.From.Origin.Removed, m.Removed), m.From)
 	unknown = append(unknown, m.learn(m.successorsOfRemoved(), m.From)...)
 	m.dropRemoved()
-	m.separateNames()
+	m.separateNames(unknown)
 	m.remember(unknown)
 	takesDefault := m.takesDefaultLimits()
 	if takesDefault {
@@ -194,7 +194,7 @@ func (m *merger) successorsOfRemoved() (list []api.Removal) {
 	for name, u := range sorted(m.From.Users) {
 		if (removed[name] || m.removed.hasUser(name, u)) && !m.Revive.includes(name, u) {
 			for id, secret := range sorted(u.Keys) {
-				list = append(list, api.Removal{Key: control.Fingerprint(id, secret), User: name, WithUser: true})
+				list = append(list, api.Removal{Key: control.Fingerprint(id, secret), ID: id, User: name, WithUser: true})
 			}
 		}
 	}
@@ -277,7 +277,11 @@ func (m *merger) keepOwnUser(name string, merged User) {
 		}
 	}
 	m.want.Users[name] = have
-	if !contains(have.Keys, merged.Keys) || !contains(have.Grants, merged.Grants) {
+	switch {
+	case contains(have.Keys, merged.Keys) && contains(have.Grants, merged.Grants):
+	case m.original:
+		m.note("%s keeps the roles that it has now, since it may have lost the backup's on purpose: 'bucketdb grant' gives it others", subject("user", name))
+	default:
 		m.obstacle(subject("user", name), "it is this cluster's own, so it does not get the other cluster's keys and roles: add them with 'bucketdb cluster apply'")
 	}
 }
@@ -406,6 +410,9 @@ func (m *merger) noteHeld(bucket string, theirs, merged api.LifecycleRules) {
 		if merged[i].Off && !r.Off {
 			ids = append(ids, r.ID)
 		}
+	}
+	if len(theirs) == 0 && len(merged) > 0 {
+		ids = []string{""}
 	}
 	m.want.Origin.Held = with(m.want.Origin.Held, bucket, ids)
 }

@@ -16,12 +16,17 @@ import (
 // roles stay, so its programs notice nothing.
 
 // separateNames renames what has a name that the configuration uses for something else. It changes have as
-// if that had been done.
-func (m *merger) separateNames() {
+// if that had been done. The ACLs of objects may still name the users who were removed there.
+func (m *merger) separateNames(removed []api.Removal) {
 	if m.original {
 		return
 	}
 	used := m.namesInUse()
+	for _, r := range removed {
+		if r.WithUser {
+			used[r.User] = true
+		}
+	}
 	for name := range sorted(used) {
 		switch {
 		case name == rootUser || m.fixed[subject("user", name)]:
@@ -143,7 +148,7 @@ func (m *merger) renameUser(name, newName string) {
 		}
 	}
 	m.add(Change{Subject: subject("user", name), Setting: "name of this cluster's own", Old: configtext.Quoted(name), New: configtext.Quoted(newName), prepares: true,
-		Warning: "the other cluster uses that name; its keys and roles stay",
+		Warning: "that name stands for another user at the other cluster; its keys and roles stay",
 		take: inTurn(append(requests, func(ctx context.Context, c *api.Client) error {
 			return c.ChangeUser(ctx, name, api.UserChange{Name: newName})
 		})...)})

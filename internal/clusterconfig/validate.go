@@ -128,11 +128,17 @@ func (c Cluster) validate(want *Document, prune bool) error {
 			}
 		}
 	}
+	holders := c.holders()
 	in("settings", validateSettings(c.Settings, want.Settings))
 	for name, u := range sorted(want.Users) {
 		in(subject("user", name), cmp.Or(control.CheckUserName(name), validateKeys(c.Users[name].Keys, u.Keys, prune),
 			atMost(len(u.Grants), control.MaxGrantsOfUser, "roles")))
 		checkGrants(subject("user", name), u.Grants)
+		for id := range sorted(u.Keys) {
+			if holder := holders[id]; holder != "" && holder != name && !prune {
+				in(subject("key", id), fmt.Errorf("user %q has it: --prune moves it", holder))
+			}
+		}
 	}
 	for name, l := range sorted(want.Limits) {
 		in(subject("the limits of", name), cmp.Or(c.checkLimited(name, l, want, prune), ParseLimits(l).Validate()))

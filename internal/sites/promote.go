@@ -175,7 +175,7 @@ func (p *Promotion) planWithoutConfiguration(ctx context.Context) error {
 	} else if err := p.planPruning(ctx); err != nil {
 		return err
 	}
-	p.Plan.Notes = append(p.Plan.Notes, "without the configuration, only root and this site's own users have access, and the buckets keep the settings that they have here")
+	p.Plan.Notes = append(p.Plan.Notes, "without the configuration, only root and this site's own users have access, and the buckets get none of the other site's settings")
 	return nil
 }
 

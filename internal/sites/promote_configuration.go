@@ -88,7 +88,9 @@ func (p *Promotion) planConfiguration(ctx context.Context) error {
 		return err
 	}
 	if here.Origin.Remembers && !p.options.named {
-		p.planNames(here.Document, t.From)
+		if err := p.planNames(here.Document, t.From); err != nil {
+			return err
+		}
 	}
 	p.takeOver(here, t, notes)
 	chosen := p.options.Configuration != 0 || p.state.Applied != 0
@@ -128,7 +130,7 @@ func (p *Promotion) readLater(ctx context.Context, t *clusterconfig.Takeover) (n
 
 // planNames finds the targets that lack the name which the configuration has for them, or that it shows
 // to be deleted. It changes here and the members as if they had been renamed.
-func (p *Promotion) planNames(here, from *clusterconfig.Document) {
+func (p *Promotion) planNames(here, from *clusterconfig.Document) error {
 	sources, byName, renames := map[string]string{}, map[string]*api.Mirror{}, map[string]string{}
 	for name := range from.Buckets {
 		sources[from.Identity(name)] = name
@@ -156,18 +158,23 @@ func (p *Promotion) planNames(here, from *clusterconfig.Document) {
 			continue
 		case m.Deleted && holder != nil && holder.State == api.MirrorReceiving && sources[holder.Origin] == "":
 			retire(holder)
+		case m.Deleted && holder != nil && isWritable(*holder):
+			return object.Errorf(object.KindBucketExists, "the bucket that has taken the name %s is writable, and so keeps it: delete it, or run \"bucketdb mirror demote '*'\" first", name)
 		case !m.Deleted && taken && renames[name] == "":
 			continue
 		}
 		p.names, m.Deleted = append(p.names, api.TargetName{Root: here.Origin.Roots[m.Bucket], Name: name}), false
 		if !taken || renames[name] != "" {
 			renames[m.Bucket] = name
+		} else {
+			renames[m.Bucket] = name + "-2"
 		}
 	}
 	here.RenameBuckets(renames)
 	for i, m := range p.members {
 		p.members[i].Bucket = cmp.Or(renames[m.Bucket], m.Bucket)
 	}
+	return nil
 }
 
 // takeOver finds each of the configuration's buckets here, and makes the plan.
@@ -206,7 +213,7 @@ func (p *Promotion) takeOver(here clusterconfig.Cluster, t clusterconfig.Takeove
 	slices.Sort(configured)
 	for _, m := range p.members {
 		if _, found := slices.BinarySearch(configured, m.Bucket); !found && t.Foreign[m.Bucket] && !m.Deleted && m.Snapshot != "" {
-			notes = append(notes, fmt.Sprintf("bucket %s is not in this configuration, so it becomes private", m.Bucket))
+			notes = append(notes, fmt.Sprintf("the present bucket %s is not in this configuration, so it becomes private", m.Bucket))
 		}
 	}
 	p.Plan.Notes = append(p.Plan.Notes, notes...)

@@ -19,6 +19,8 @@ type Removal struct {
 	WithUser bool `cbor:"3,keyasint,omitempty"`
 	// Generation is that of the users when this cluster learned of it. Apply sets it.
 	Generation uint64 `cbor:"4,keyasint,omitempty"`
+	// ID is that of the key, by which a file without secrets names it.
+	ID string `cbor:"5,keyasint,omitempty"`
 }
 
 // Remember adds another cluster's removals. It removes no key.
@@ -34,10 +36,17 @@ func Fingerprint(id, secret string) string {
 	return hex.EncodeToString(printOf(AccessKey{ID: id, Secret: secret}))
 }
 
+func removalOf(k AccessKey, user string, withUser bool) Removal {
+	return Removal{Key: Fingerprint(k.ID, k.Secret), ID: k.ID, User: user, WithUser: withUser}
+}
+
 // Validate reports what is wrong with a removal, as KindInvalid.
 func (r Removal) Validate() error {
 	if _, err := hex.DecodeString(r.Key); err != nil || len(r.Key) != fingerprintLength {
 		return object.Errorf(object.KindInvalid, "%.100q is not the fingerprint of an access key", r.Key)
+	}
+	if !fits(r.ID, 0, 128, "._-@+=") {
+		return object.Errorf(object.KindInvalid, "%.200q is not the ID of an access key", r.ID)
 	}
 	return CheckUserName(r.User)
 }

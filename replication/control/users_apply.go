@@ -272,7 +272,7 @@ func (s *change) removeUser(c *RemoveUser) *Result {
 	for _, k := range u.Keys {
 		s.put(accessKeyKey(k.ID), nil, nil)
 		if c.Remember {
-			s.storeRemoval(Removal{Key: Fingerprint(k.ID, k.Secret), User: c.Name, WithUser: true})
+			s.storeRemoval(removalOf(k, c.Name, true))
 		}
 	}
 	if _, found := s.get(accessKeyOf(accessLimits, c.Name)); found {
@@ -305,7 +305,7 @@ func (s *change) addKey(c *AddKey) *Result {
 			return failf(object.KindNotFound, "user %s has no access key %q", c.User, c.Instead)
 		}
 		if c.Remember {
-			s.storeRemoval(Removal{Key: Fingerprint(c.Instead, u.Keys[i].Secret), User: c.User})
+			s.storeRemoval(removalOf(u.Keys[i], c.User, false))
 		}
 		u.Keys = slices.Delete(u.Keys, i, i+1)
 		s.put(accessKeyKey(c.Instead), nil, nil)
@@ -333,7 +333,7 @@ func (s *change) removeKey(c *RemoveKey) *Result {
 		return failf(object.KindNotFound, "user %s has no access key %q", c.User, c.ID)
 	}
 	if c.Remember {
-		s.storeRemoval(Removal{Key: Fingerprint(c.ID, u.Keys[i].Secret), User: c.User})
+		s.storeRemoval(removalOf(u.Keys[i], c.User, false))
 	}
 	u.Keys = slices.Delete(u.Keys, i, i+1)
 	s.put(accessKeyKey(c.ID), nil, nil)

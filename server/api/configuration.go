@@ -24,6 +24,7 @@ type ConfigurationCheck struct {
 type Removal struct {
 	// Key is the first half of the SHA-256 of its ID, a zero byte and its secret, in hexadecimal.
 	Key  string `json:"key"`
+	ID   string `json:"id,omitempty"` // of the access key
 	User string `json:"user"`
 	// WithUser says that its user was removed too.
 	WithUser bool `json:"with_user,omitempty"`

@@ -250,7 +250,7 @@ func (a *Authority) standingAt(ctx context.Context, who Identity, bucket string,
 			return s, err
 		}
 	}
-	if s.bucket != nil && s.bucket.part != a.partOf(users, bucket) { // its cached settings may be those that were void
+	if s.bucket != nil && (s.bucket.part != a.partOf(users, bucket) || s.bucket.generation < addedAt(users, u)) {
 		if s.bucket, err = a.bucketAt(ctx, bucket, root, true); err != nil {
 			return s, err
 		}
@@ -314,9 +314,9 @@ func (a *Authority) PermitAll(ctx context.Context, who Identity, what Action, r 
 			}
 			one := r
 			fill(i, &one)
-			refused[i] = a.judgeObject(ctx, &s, what, &one)
-			if err := s.confirm(refused[i]); s.unconfirmed && err != nil {
-				return nil, err
+			refused[i] = s.confirm(a.judgeObject(ctx, &s, what, &one))
+			if s.unconfirmed && refused[i] != nil {
+				return nil, refused[i]
 			}
 			good = good && refused[i] == nil
 		}

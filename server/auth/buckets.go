@@ -3,6 +3,7 @@ package auth
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -57,6 +58,9 @@ type knownBucket struct {
 	// policyGranted and listGranted are the standbys during which its policy and its ACL were set.
 	policyGranted, listGranted uint64
 	part                       standbyPart // as of before it was read
+	// generation is that of the users before it was read. The names in its settings may have been those
+	// of others than the users who were added later.
+	generation uint64
 
 	size  int
 	asked time.Time // it is no older than this
@@ -81,6 +85,17 @@ func (a *Authority) partOf(users *control.Users, name string) (part standbyPart)
 		}
 	}
 	return part
+}
+
+// addedAt returns the generation at which a user, or its provider, was added. u may be nil.
+func addedAt(users *control.Users, u *control.User) uint64 {
+	if u == nil {
+		return 0
+	}
+	if name, _, federated := strings.Cut(u.Name, ":"); federated && users.Providers[name] != nil {
+		return users.Providers[name].Since
+	}
+	return u.Since
 }
 
 func newKnown(b replication.Bucket, asked time.Time) *knownBucket {
@@ -117,7 +132,8 @@ func (a *Authority) bucketAt(ctx context.Context, name string, root object.Inode
 		defer cancel()
 		ctx = short
 	}
-	asked, part := time.Now(), a.partOf(a.node.CachedUsers(), name)
+	asked, users := time.Now(), a.node.CachedUsers()
+	part := a.partOf(users, name)
 	b, err := a.readBucket(ctx, name, root)
 	switch {
 	case object.IsKind(err, object.KindBucketNotFound), object.IsKind(err, object.KindInvalid):
@@ -130,6 +146,9 @@ func (a *Authority) bucketAt(ctx context.Context, name string, root object.Inode
 	}
 	fresh := newKnown(b, asked)
 	fresh.part = part
+	if users != nil {
+		fresh.generation = users.Generation
+	}
 	if k != nil && k.Root == b.Root && k.public.Load() {
 		fresh.public.Store(true)
 	}

@@ -403,3 +403,22 @@ func TestPromotionNeitherOpensNorClosesABucketByLimits(t *testing.T) {
 		Must(t, checkStored(t, target.anonymous(), "own", "text"))
 	})
 }
+
+func TestEqualNamesNeverMerge(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1})
+		ctx, ana := t.Context(), source.addApplication("ana")
+		source.addApplication("eve") // whom the ACLs of objects may name
+		ownAna, ownEve := target.clientAs(target.addOwnUser("ana")), target.clientAs(target.addOwnUser("eve"))
+		Must(t, errors.Join(second(ownAna.CreateBucket(ctx, "own", "")), source.admin.RemoveUser(ctx, "eve"), source.sendAll()))
+		target.store("own", "private")
+		source.awaitSent()
+		Must(t, checkStored(t, ownAna, "own", "private")) // which caches its owner
+		Must(t, target.promoteAll(sites.PromoteOptions{Key: key}))
+		wantRefusal(t, "the other site's ana", checkStored(t, target.clientAs(ana), "own", "private"))
+		Must(t, checkStored(t, ownAna, "own", "private"))
+		if who, err := ownEve.WhoAmI(ctx); who.User != "eve-own" {
+			t.Errorf("the own eve is %q: %v", who.User, err)
+		}
+	})
+}

@@ -270,7 +270,7 @@ func TestWayBackAfterTheSecondSiteHasDeletedAndExcludedBuckets(t *testing.T) {
 	})
 }
 
-func TestPromotionFirstRemovesLifecycleRulesThatTheSourceLacks(t *testing.T) {
+func TestPromotionTurnsOffLifecycleRulesThatTheSourceLacks(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1, S3: true})
 		source.store(bucket, "kept")
@@ -280,7 +280,7 @@ func TestPromotionFirstRemovesLifecycleRulesThatTheSourceLacks(t *testing.T) {
 		target.interrupted(func(ctx context.Context, o sites.Operator) error {
 			err := promoteAll(ctx, o, sites.PromoteOptions{Key: key})
 			m, _ := target.admin.Mirror(t.Context(), bucket)
-			if rules := target.configuration().Buckets[bucket].Lifecycle; m.State != api.MirrorReceiving && len(rules) > 0 {
+			if rules := target.configuration().Buckets[bucket].Lifecycle; m.State != api.MirrorReceiving && !rules[0].Off {
 				t.Fatalf("the bucket is %s with the rules %+v", m.State, rules)
 			}
 			return err

@@ -152,7 +152,7 @@ func (s *Service) rememberRemovals(c *gin.Context) error {
 	}
 	var list []control.Removal
 	for _, r := range in.Removals {
-		list = append(list, control.Removal{Key: r.Key, User: r.User, WithUser: r.WithUser})
+		list = append(list, control.Removal{Key: r.Key, ID: r.ID, User: r.User, WithUser: r.WithUser})
 	}
 	return s.IO.NoContent(c, s.Node.RememberRemovals(ctx, list))
 }

@@ -61,7 +61,7 @@ func Configuration(ctx context.Context, co *txn.Coordinator, res *paths.Resolver
 	}
 	slices.SortStableFunc(e.removals, func(a, b control.Removal) int { return cmp.Compare(a.Generation, b.Generation) })
 	for _, r := range e.removals {
-		e.Origin.Removed = append(e.Origin.Removed, api.Removal{Key: r.Key, User: r.User, WithUser: r.WithUser})
+		e.Origin.Removed = append(e.Origin.Removed, api.Removal{Key: r.Key, ID: r.ID, User: r.User, WithUser: r.WithUser})
 	}
 	e.DropUnusedLimits()
 	return e.Document, nil
