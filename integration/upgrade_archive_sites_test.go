@@ -105,7 +105,7 @@ func (s archivedSites) verifyStandby(t *testing.T) {
 	if site, err := second.Site(t.Context()); err != nil || site.Inbound == nil || site.Inbound.Terms.Buckets != 7 || site.Inbound.Promoted || len(site.Configurations) == 0 {
 		t.Errorf("the second site is %+v: %v", site, err)
 	}
-	ana, err := api.New([]string{s.first.URL()}, api.ClientOptions{Authorize: s.keyOfAna(t).Authorize()})
+	ana, err := api.NewClient([]string{s.first.URL()}, api.ClientOptions{Authorize: s.keyOfAna(t).Authorize()})
 	check(t, err)
 	defer ana.Close()
 	_, err = ana.Head(t.Context(), "work", "object", api.Conditions{})

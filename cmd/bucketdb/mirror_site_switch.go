@@ -109,8 +109,8 @@ func (a *app) promoteAll(ctx context.Context, o sites.Operator, f promoteFlags) 
 func (a *app) printPromotion(p *sites.Promotion) error {
 	if p.Configuration.ID != 0 {
 		text := fmt.Sprintf("Comparing with %s, %v ago.", configurationText(p.Configuration), max(0, time.Since(p.Configuration.Received)).Round(time.Second))
-		if p.Heard >= 0 {
-			text += fmt.Sprintf(" The other site was last heard from %v ago.", p.Heard.Round(time.Second))
+		if p.LastSeen >= 0 {
+			text += fmt.Sprintf(" The other site was last seen %v ago.", p.LastSeen.Round(time.Second))
 		}
 		fmt.Fprintln(a.io.out, text, "What it has removed since its last configuration is unknown here.")
 	}

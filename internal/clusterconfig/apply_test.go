@@ -111,7 +111,8 @@ func TestApplyTakesAccessAwayFirstAndGivesNoneAfterAFailure(t *testing.T) {
 				if r.Method == http.MethodGet {
 					return sign(r)
 				}
-				if requests++; requests == failing {
+				requests++
+				if requests == failing {
 					atFailure = access(c.inspect().Document)
 					return object.Errorf(object.KindPermission, "this request fails")
 				}

@@ -44,8 +44,8 @@ type Promotion struct {
 	Plan    *clusterconfig.Plan
 	// Resumes is this site's own mirror, if the switch is a planned one, or is being called off.
 	Resumes *api.SiteMirror
-	// Heard is how long ago the other site was last as this one has it, or negative if it never was.
-	Heard time.Duration
+	// LastSeen is how long ago the other site was last as this one has it, or negative if it never was.
+	LastSeen time.Duration
 	// OtherServes says why the other site seems to be writable too, if it does.
 	OtherServes string
 
@@ -67,7 +67,7 @@ func (o Operator) PlanPromotion(ctx context.Context, options PromoteOptions) (*P
 }
 
 func (p *Promotion) plan(ctx context.Context) (err error) {
-	*p = Promotion{operator: p.operator, options: p.options, Heard: p.Heard, OtherServes: p.OtherServes, Plan: new(clusterconfig.Plan)}
+	*p = Promotion{operator: p.operator, options: p.options, LastSeen: p.LastSeen, OtherServes: p.OtherServes, Plan: new(clusterconfig.Plan)}
 	if p.site, err = p.operator.Site(ctx); err != nil {
 		return err
 	}
@@ -190,17 +190,17 @@ func (p *Promotion) foreign() map[string]bool {
 
 // findOtherSite looks for signs that the other site serves. It may be lost, so nothing here fails.
 func (p *Promotion) findOtherSite(ctx context.Context) {
-	p.Heard = -1
+	p.LastSeen = -1
 	for _, m := range p.members {
 		lag := time.Duration(m.LagSeconds * float64(time.Second))
 		if m.Origin == "" || m.SourceGone || isWritable(m) {
 			continue
 		}
-		if p.Heard < 0 || lag < p.Heard {
-			p.Heard = lag
+		if p.LastSeen < 0 || lag < p.LastSeen {
+			p.LastSeen = lag
 		}
 		if !m.SourceDemoted && lag < min(time.Minute, time.Duration(m.EverySeconds*float64(time.Second)))+contactSlack && !p.state.Planned {
-			p.OtherServes = fmt.Sprintf("it was serving %v ago, and has not been demoted", p.Heard.Round(time.Second))
+			p.OtherServes = fmt.Sprintf("it was serving %v ago, and has not been demoted", p.LastSeen.Round(time.Second))
 		}
 	}
 	if p.site.Outbound != nil {

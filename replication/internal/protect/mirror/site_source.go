@@ -149,7 +149,7 @@ func (r *siteRound) followSettings(ctx context.Context) (err error) {
 }
 
 // followRenames adopts the names that a promotion has given some targets. A demotion needs them, and a
-// promoted site takes no offer that could tell them.
+// promoted site takes no offer that could return them.
 func (r *siteRound) followRenames(ctx context.Context) (err error) {
 	for i := 0; i < len(r.records) && err == nil; i++ {
 		m := &r.records[i]

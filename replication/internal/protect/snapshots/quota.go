@@ -10,7 +10,8 @@ import (
 
 // QuotaInForce returns a bucket's quota or, at a site's target, the terms that lie over it.
 func (svc *Service) QuotaInForce(ctx context.Context, root object.InodeID) (q types.Quota, err error) {
-	if q = svc.Cluster.Quota(root); !svc.Cluster.State().IsReadOnly(root) {
+	q = svc.Cluster.Quota(root)
+	if !svc.Cluster.State().IsReadOnly(root) {
 		return q, nil
 	}
 	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
