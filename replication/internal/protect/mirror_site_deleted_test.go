@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -13,8 +14,11 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/sites"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
+	"github.com/skshohagmiah/bucketdb/replication"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // This file is about the targets of buckets that their source has deleted.
@@ -181,6 +185,58 @@ func TestNameMeansTheNewBucketAfterACrashAtAnyPointOfARename(t *testing.T) {
 		}
 		for step, name := range deleted {
 			Must(t, checkStored(t, target.admin, name, fmt.Sprint(step)))
+		}
+	})
+}
+
+// A transfer stores its generation before the partitions learn it, and none follows for a deleted bucket.
+func TestTargetIsRetiredAfterACrashInTheBeginningOfItsLastTransfer(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1, Configure: func(c *replication.Config) { c.Partitions = 4 }})
+		names := []string{bucket, "second", "third"} // so that not all roots are in the control partition
+		Must(t, source.admin.AddUser(t.Context(), "app"))
+		for _, name := range names[1:] {
+			Must(t, second(source.admin.CreateBucket(t.Context(), name, "app")))
+		}
+		for _, name := range names {
+			source.store(name, "sent")
+		}
+		Must(t, source.sendAll())
+		for _, name := range names {
+			target.awaitStored(name, "sent")
+		}
+		target.rehearse(key) // which leaves the buckets an owner who travels
+
+		var mu sync.Mutex
+		fenced := map[object.InodeID]bool{}
+		target.Nodes[0].WatchProposals(func(entry []byte) {
+			if c, err := namespace.DecodeCommand(entry); err == nil && c.Mirror != nil && c.Mirror.Fence != nil {
+				mu.Lock()
+				fenced[c.Mirror.Fence.Bucket] = true
+				mu.Unlock()
+				time.Sleep(time.Minute) // until after the crash
+			}
+		})
+		for _, name := range names {
+			source.store(name, "unsent")
+		}
+		simcluster.Eventually(t, "the fences", func() error {
+			mu.Lock()
+			defer mu.Unlock()
+			if len(fenced) < len(names) {
+				return fmt.Errorf("only %d transfers have begun", len(fenced))
+			}
+			return nil
+		})
+		target.link.whileClosed(func() {
+			target.crash()
+			for _, name := range names {
+				source.discard(name)
+			}
+		})
+		Must(t, source.sendAll())
+		if deleted := target.deletedBuckets(); len(deleted) != len(names) {
+			t.Errorf("the deleted buckets are %q", deleted)
 		}
 	})
 }

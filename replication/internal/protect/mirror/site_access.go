@@ -70,6 +70,9 @@ func (svc *Service) setOwner(ctx context.Context, mut txn.Mutation, m *record, c
 	if !change(meta) || !m.State.ShowsBase() {
 		return nil, nil
 	}
+	if _, err := svc.fence(ctx, m); err != nil { // the transfer that began the generation may have failed before
+		return nil, err
+	}
 	ctx = txn.WithGeneration(ctx, m.Generation)
 	return txn.InodeOf(svc.Coord.Idempotent(ctx, mut, func(mut txn.Mutation) (*namespace.Result, error) {
 		return svc.Coord.Commit(ctx, mut, m.Bucket.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: m.Bucket, Meta: meta, SetMeta: true}})
