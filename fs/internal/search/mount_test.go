@@ -237,6 +237,8 @@ func (s *site) resultOf(err error) model.Result {
 		return model.Succeeded
 	case object.IsKind(err, object.KindExists):
 		return model.Exists
+	case s.isShutOut(err):
+		return model.Failed
 	case cluster.IsGone(err):
 		return model.Gone
 	case object.IsKind(err, object.KindNotEmpty):

@@ -48,6 +48,8 @@ type site struct {
 	// begun to enable it, and to suspend it.
 	versioned, mayKeep, suspended atomic.Bool
 	upgrading, quotaLifted        atomic.Bool
+	// shutsOut is set from the start of a demotion of all buckets until their promotion has ended.
+	shutsOut atomic.Bool
 	// expiring is held by the one job that has a lifecycle rule.
 	expiring atomic.Bool
 
@@ -228,7 +230,7 @@ func (s *site) isTransient(err error) bool {
 
 // isRefusal reports whether an error is one that the bucket's settings call for.
 func (s *site) isRefusal(err error) bool {
-	return object.IsKind(err, object.KindQuota) && s.has(tightQuota) ||
+	return object.IsKind(err, object.KindQuota) && s.has(tightQuota) || s.isShutOut(err) ||
 		object.IsKind(err, object.KindReadOnly) && s.timeline.hasHad(time.Now().Add(-opTimeout), switchSites, failOver)
 }
 

@@ -72,8 +72,14 @@ func (s *site) addNewcomer(awaitSent bool) bool {
 
 const ruleSwitchStuck = "a switch of all buckets does not end"
 
+// isShutOut reports whether an error may be a standby's refusal of a tenant, to whom every inode is stale.
+func (s *site) isShutOut(err error) bool {
+	return s.shutsOut.Load() && s.has(tenants) && (object.IsKind(err, object.KindStale) || object.IsKind(err, object.KindPermission))
+}
+
 func (s *site) demoteAll() bool {
 	s.note("OPERATOR demotes all", "site", s.name)
+	s.shutsOut.Store(true)
 	return s.eventually(ruleSwitchStuck, func() error {
 		d, err := s.operator().PlanDemotion(s.ctx)
 		if err != nil {
@@ -96,6 +102,7 @@ func (s *site) promoteAll() bool {
 		}
 		return err
 	})
+	s.shutsOut.Store(false)
 	if promoted && s.has(tightQuota) { // the configuration may be older than the lifting
 		s.liftQuota()
 	}
