@@ -102,7 +102,7 @@ func TestRestoreBringsBackNothingThatWasRemoved(t *testing.T) {
 	old.ok("backup", "create", dir)
 
 	configured := []string{"backup", "restore", dir, "box", "--with-configuration", "--key-file", key, "--yes"}
-	for s, command := range map[session][]string{old: configured, fresh: configured, {plain}: configured[:4]} {
+	for s, command := range map[session][]string{old: configured, fresh: configured, {plain}: {"backup", "restore", dir, "box"}} {
 		code, out, errs := s.run(command...)
 		wantOutput(t, out+errs, "not public again")
 		if export := s.ok("cluster", "export"); code != 0 || strings.Contains(export, "Allow") || strings.Contains(export, "ana") {
