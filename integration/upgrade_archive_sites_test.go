@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -105,11 +107,8 @@ func (s archivedSites) verifyStandby(t *testing.T) {
 	if site, err := second.Site(t.Context()); err != nil || site.Inbound == nil || site.Inbound.Terms.Buckets != 7 || site.Inbound.Promoted || len(site.Configurations) == 0 {
 		t.Errorf("the second site is %+v: %v", site, err)
 	}
-	ana, err := api.NewClient([]string{s.first.URL()}, api.ClientOptions{Authorize: s.keyOfAna(t).Authorize()})
-	check(t, err)
-	defer ana.Close()
-	_, err = ana.Head(t.Context(), "work", "object", api.Conditions{})
-	wantErrorKind(t, "a read by a user who travels", err, object.KindPermission)
+	_, err := s3Client(s.first.S3, s.keyOfAna(t)).GetObject(t.Context(), &s3.GetObjectInput{Bucket: new("work"), Key: new("object")})
+	wantS3ErrorCode(t, "a read by a user who travels", err, "AccessDenied")
 	for _, c := range []*api.Client{first, second} {
 		_, err := c.Put(t.Context(), "work", "refused", bytes.NewReader(nil), api.PutOptions{})
 		wantErrorKind(t, "a write to a site that stands by", err, object.KindReadOnly)
