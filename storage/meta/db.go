@@ -341,3 +341,6 @@ func storeError(op string, err error) error {
 	}
 	return &object.Error{Op: op, Kind: object.KindOf(err), Err: fmt.Errorf("metadata database: %w", err)}
 }
+
+// Damage returns a KindCorrupt error once the database is known to be damaged, and nil before.
+func (db *DB) Damage() error { return db.lines.damage() }
