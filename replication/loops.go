@@ -11,6 +11,7 @@ func (n *Node) startLoops() {
 	n.background.Go(n.peers.Run)
 	n.background.Go(n.users.KeepFresh)
 	n.background.Go(n.watchControlLeader)
+	n.background.Go(n.watchReplicas)
 	n.background.Go(n.admin.RunLeadershipShedding)
 	n.background.Go(n.repair.RunPacing)
 	n.background.Go(n.events.RunFeeds)

@@ -21,6 +21,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/secrets"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/vitals"
 	"github.com/skshohagmiah/bucketdb/replication/internal/testhook"
 	"github.com/skshohagmiah/bucketdb/replication/pins"
 	"github.com/skshohagmiah/bucketdb/replication/sse"
@@ -64,6 +65,7 @@ type Node struct {
 	looping     int        // the partitions whose tasks were started
 
 	ready, closing atomic.Bool
+	vitals         vitals.Watcher
 	leaderless     atomic.Int64 // consecutive checks that found no leader of the control group
 }
 

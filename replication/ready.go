@@ -1,9 +1,12 @@
 package replication
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/vitals"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -15,9 +18,54 @@ const (
 	cutOffAfter      = 10
 )
 
-// Ready is nil when the node serves requests: it has started, is not stopping, is not faulty, and is
-// in contact with a majority of the control group.
+// Ready is nil when clients should use the node: it is Serving, and its metadata store, its log and
+// its replicas work. It is advice, and no request is refused for it: a node with damaged metadata
+// still serves what it can.
 func (n *Node) Ready() error {
+	if n.ready.Load() && !n.closing.Load() {
+		if err := n.replicaFailure(); err != nil {
+			return object.Errorf(object.KindUnavailable, "node %s: %v", n.cluster.NodeID, err)
+		}
+	}
+	return n.Serving()
+}
+
+// storeFailure returns why none of this node's replicas works, or nil.
+func (n *Node) storeFailure() error {
+	if m := n.metadataStatus(); m.State == types.MetadataDamaged {
+		return fmt.Errorf("the metadata is damaged: %s", m.Problem)
+	}
+	select {
+	case <-n.wal.Failed():
+		return fmt.Errorf("the write-ahead log failed: check the disk, then restart the node: %w", n.wal.Err())
+	default:
+		return nil
+	}
+}
+
+// replicaFailure returns why some replica of this node does not work, or nil.
+func (n *Node) replicaFailure() error {
+	if err := n.storeFailure(); err != nil {
+		return err
+	}
+	return n.vitals.Failure(n.coord.Partitions())
+}
+
+// runningReplicas describes the replicas of this node that work.
+func (n *Node) runningReplicas() *types.ReplicaReport {
+	if n.storeFailure() != nil {
+		return &types.ReplicaReport{}
+	}
+	return n.vitals.Report(n.coord.Partitions())
+}
+
+func (n *Node) watchReplicas() {
+	n.background.Every(vitals.Interval, func() { n.vitals.Sample(n.coord.Partitions()) })
+}
+
+// Serving is nil when the node has started, is not stopping, is not faulty, and is in contact with a
+// majority of the control group.
+func (n *Node) Serving() error {
 	if !n.ready.Load() || n.closing.Load() {
 		return object.Errorf(object.KindUnavailable, "the node is starting or stopping: try again")
 	}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/admin"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -25,7 +24,8 @@ type Status struct {
 	Disks      []Disk // of this node
 	Partitions []PartitionStatus
 
-	Chunks ChunkStatus // of this node
+	Metadata MetadataStatus // of this node
+	Chunks   ChunkStatus    // of this node
 	// DeadChunkBytes estimates the bytes of live chunks that no file uses, before replication, in
 	// the partitions that this node leads.
 	DeadChunkBytes int64
@@ -52,8 +52,8 @@ type Status struct {
 	Budget   *api.SiteBudget
 	Outbound *api.SiteOutbound
 
-	// The fields below come from the map that this node has adopted, which may be stale. Every node
-	// that is not marked as gone counts as reachable.
+	// The fields below come from the map that this node has adopted, which may be stale. Every other
+	// node counts as working unless it is gone or faulty. View asks them, and so knows better.
 	Cluster   string // its id
 	Epoch     uint64 // of the map
 	Nodes     []NodeStatus
@@ -68,6 +68,18 @@ type Stored = types.Stored
 
 // Tolerance says how many more nodes may fail now.
 type Tolerance = admin.Tolerance
+
+// Outage counts what cannot serve now.
+type Outage = admin.Outage
+
+// MetadataStatus describes a node's metadata store.
+type MetadataStatus = types.MetadataStatus
+
+// MetadataState says whether a metadata store is "damaged" or "rebuilding". It is empty for a sound one.
+type MetadataState = types.MetadataState
+
+// MetadataStatus describes this node's metadata store.
+func (n *Node) MetadataStatus() MetadataStatus { return n.metadataStatus() }
 
 // PartitionStatus describes the local replica of one Raft group.
 type PartitionStatus struct {
@@ -91,6 +103,10 @@ func (n *Node) describe(ctx context.Context) peers.Info {
 		Full: n.disks.AtReserve.Load(), NearFull: n.disks.NearlyFull.Load(), Chunks: n.repair.Status(),
 		Keys: n.keys.Prints(), SettingsDigest: n.cluster.SettingsDigest(), Stored: n.disks.Stored(),
 		Disks: n.diskSet.List(), Upgrade: n.upgrade.Describe(), FailingJobs: n.FailingJobs(),
+		Replicas: n.runningReplicas(), Metadata: n.metadataStatus(),
+	}
+	if err := n.replicaFailure(); err != nil {
+		f.Failure = err.Error()
 	}
 	if expiry := n.certificate.Load(); expiry != nil {
 		f.Certificate = (*expiry)()
@@ -101,6 +117,8 @@ func (n *Node) describe(ctx context.Context) peers.Info {
 	if f.Usage, err = n.disks.Usage(ctx); err != nil {
 		n.background.LogFailure("measuring the disks", err)
 		f.Ready = false
+	} else if writable, err := n.disks.Writable(ctx); err == nil {
+		f.DataFull = writable.TotalBytes > 0 && writable.FreeBytes == 0
 	}
 	for p, r := range n.coord.Led(object.Control) {
 		f.Leads = append(f.Leads, peers.LedPartition{Partition: p.ID, Term: r.Group.Stats().Term, Applied: r.Machine.Applied()})
@@ -125,7 +143,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 		s.Partitions = append(s.Partitions, PartitionStatus{ID: p.ID, Leader: leader, Term: st.Term, Applied: r.Machine.Applied(), Durable: r.Machine.Durable()})
 	}
 	s.Stored, s.Disks = n.disks.Stored(), slices.Clone(n.diskSet.List())
-	s.Chunks = n.repair.Status()
+	s.Chunks, s.Metadata = n.repair.Status(), n.metadataStatus()
 	s.DeadChunkBytes, s.Splits = n.rewriter.DeadBytes.Load(), n.splitter.Begun.Load()
 	s.Faults = n.Faults()
 	s.Clock, s.ClockWarnings = n.ReadClock(), n.cluster.Clock.Warnings(n.cfg.NodeID)
@@ -147,10 +165,8 @@ func (n *Node) clusterStatus(s *Status) {
 	if state == nil {
 		return
 	}
-	o := admin.OverviewOf(state, func(id control.NodeID) bool {
-		c := state.Node(id)
-		return c != nil && !c.Gone && c.Life != control.NodeRemoved
-	})
+	own := peers.Info{Ready: s.Ready, Full: n.disks.AtReserve.Load(), Disks: s.Disks, Chunks: s.Chunks, Replicas: n.runningReplicas()}
+	o := admin.LocalOverview(state, n.cfg.NodeID, own, s.Faults)
 	s.Cluster, s.Epoch, s.Nodes, s.Progress, s.Settings = o.Cluster, o.Epoch, o.Nodes, o.Progress, o.Settings
 	s.Tolerance = o.Tolerance
 }

@@ -1993,7 +1993,7 @@ paths:
       operationId: readyz
       summary: "Readiness: 503 with the reason while the node starts or is cut off from the majority"
       description: >-
-        Needs no credentials, and fails also while the node shuts down. Use it to decide whether to send requests to a node.
+        Needs no credentials, and fails also while the node shuts down, is faulty, or has damaged metadata or a stopped replica. Use it to decide whether to send requests to a node.
       responses: {"200": {$ref: "#/components/responses/Health"}, default: {$ref: "#/components/responses/Problem"}}
   /metrics:
     get:
@@ -2001,7 +2001,7 @@ paths:
       operationId: metrics
       summary: Prometheus metrics
       description: >-
-        Returns this node's own metrics in the text format. Requires the read role on all buckets.
+        Returns this node's metrics, and the cluster's health as it sees that, in the text format. Requires the read role on all buckets.
       responses: {"200": {description: The metrics, content: {"*/*": {schema: {type: string}}}}, default: {$ref: "#/components/responses/Problem"}}
   /diagnosis:
     get:
@@ -3199,10 +3199,21 @@ components:
         progress: {$ref: "#/components/schemas/Progress"}
         tolerance:
           type: object
-          description: "how many more nodes may fail now: `failures` while all data stays readable, `losses` while a copy remains for a recovery"
+          description: "how many more nodes may fail now: `failures` while all data stays readable, `write_failures` while all buckets stay writable, `losses` while a copy remains for a recovery; `read_limit` and `write_limit` name the weakest partition or scheme"
           required: [failures, losses]
           additionalProperties: false
-          properties: {failures: {type: integer}, losses: {type: integer}}
+          properties: {failures: {type: integer}, losses: {type: integer}, write_failures: {type: integer}, read_limit: {type: string}, write_limit: {type: string}}
+        health:
+          type: object
+          description: "whether the nodes, the metadata and the chunks work: `state` is good, degraded or unavailable, and `problems` has the worst first"
+          required: [state]
+          additionalProperties: false
+          properties: {state: {type: string}, problems: {type: array, items: {type: string}}}
+        outage:
+          type: object
+          description: counts of the partitions and chunk groups that cannot serve now; absent if all can
+          additionalProperties: false
+          properties: {no_majority: {type: integer}, full_partitions: {type: integer}, unreadable_groups: {type: integer}, unwritable_groups: {type: integer}}
         disks: {type: array, description: the data disks of the nodes that responded, items: {$ref: "#/components/schemas/Disk"}}
         nodes: {type: array, items: {$ref: "#/components/schemas/ClusterNode"}}
         partitions:
@@ -3285,6 +3296,13 @@ components:
         ready: {type: boolean}
         full: {type: boolean, description: "its disk has only the reserve left, so it accepts no new data"}
         certificate: {$ref: "#/components/schemas/CertificateExpiry"}
+        problem: {type: string, description: "what is wrong with its metadata store, its log or a replica, and what to do"}
+        stalled_replicas: {type: integer, description: "its replicas in force that are closed, have stopped or stay behind"}
+        metadata:
+          type: object
+          description: "its metadata store, if there is something to report: `state` is damaged or rebuilding, and `stuck` means that the node cannot heal by itself"
+          additionalProperties: false
+          properties: {state: {type: string}, problem: {type: string}, stuck: {type: boolean}, rebuilds: {type: integer}}
         failed_disks: {type: integer, description: data disks that have failed or are missing}
         version: {type: string}
         started: {type: string, format: date-time}
@@ -3540,4 +3558,4 @@ components:
       properties:
         expires: {type: string, format: date-time, description: when the node's TLS certificate expires}
         authority_expires: {type: string, format: date-time, description: the earliest expiry among those of its authorities that the node has}
-    Health: {type: object, required: [status], additionalProperties: false, properties: {status: {type: string}, certificate: {$ref: "#/components/schemas/CertificateExpiry"}, clock_doubt: {type: string, description: why this node doubts the date}, failed_disks: {type: integer, description: data disks that have failed or are missing}, faults: {type: string, description: faulty nodes and links elsewhere in the cluster}, failing_jobs: {type: integer, description: background jobs that keep failing on this node}, failing_mirrors: {type: integer, description: mirrors whose latest attempt has failed}}}
+    Health: {type: object, required: [status], additionalProperties: false, properties: {status: {type: string}, certificate: {$ref: "#/components/schemas/CertificateExpiry"}, metadata: {type: string, description: "damaged or rebuilding, unless this node's metadata store is sound"}, clock_doubt: {type: string, description: why this node doubts the date}, failed_disks: {type: integer, description: data disks that have failed or are missing}, faults: {type: string, description: faulty nodes and links elsewhere in the cluster}, failing_jobs: {type: integer, description: background jobs that keep failing on this node}, failing_mirrors: {type: integer, description: mirrors whose latest attempt has failed}}}

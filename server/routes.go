@@ -129,6 +129,7 @@ func (s *Server) healthz(c *gin.Context) error {
 	h := api.Health{Status: "ok", Certificate: s.certificateExpiry()}
 	if s.attached.Load() {
 		h.FailedDisks, h.FailingMirrors, h.FailingJobs = s.node.FailedDisks(), s.node.FailingMirrors(), len(s.node.FailingJobs())
+		h.Metadata = string(s.node.MetadataStatus().State)
 		var faults []string
 		for _, f := range s.node.Faults() {
 			faults = append(faults, f.String())
@@ -138,7 +139,7 @@ func (s *Server) healthz(c *gin.Context) error {
 	return s.io.WriteJSON(c, http.StatusOK, h)
 }
 
-// readyz is GET /readyz: the node serves, reaches a majority, and is not about to stop.
+// readyz is GET /readyz: the node serves, reaches a majority, has working replicas, and is not about to stop.
 func (s *Server) readyz(c *gin.Context) error {
 	if s.closing.Err() != nil {
 		return object.Errorf(object.KindUnavailable, "the server is shutting down")

@@ -1,20 +1,19 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
-	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/internal/health"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -111,14 +110,19 @@ func (a *app) printStatus(s api.Cluster) error {
 		fmt.Fprintf(w, "member\t%s, %s\n", n.ID, stateText(n))
 	}
 	p := s.Progress
-	health := healthText(p, s.Nodes, s.Faults...) + mirrorHealthText(s)
+	verdict := healthText(s) + mirrorHealthText(s)
 	if len(s.ClockWarnings) > 0 {
-		health += "; a CLOCK needs attention"
+		verdict += "; a CLOCK needs attention"
 	}
 	if len(s.FailingJobs) > 0 {
-		health += fmt.Sprintf("; %s FAILING (%s): see 'bucketdb cluster jobs'", plural(len(s.FailingJobs), "job"), strings.Join(s.FailingJobs, ", "))
+		verdict += fmt.Sprintf("; %s FAILING (%s): see 'bucketdb cluster jobs'", plural(len(s.FailingJobs), "job"), strings.Join(s.FailingJobs, ", "))
 	}
-	fmt.Fprintf(w, "health\t%s\n", health)
+	fmt.Fprintf(w, "health\t%s\n", verdict)
+	for _, n := range s.Nodes {
+		if n.Problem != "" {
+			fmt.Fprintf(w, "problem\t%s: %s\n", n.ID, cli.OneLine(n.Problem))
+		}
+	}
 	if len(s.PausedJobs) > 0 {
 		fmt.Fprintf(w, "paused jobs\t%s\n", strings.Join(s.PausedJobs, ", "))
 	}
@@ -137,6 +141,9 @@ func (a *app) printStatus(s api.Cluster) error {
 	}
 	if s.Tolerance != nil {
 		fmt.Fprintf(w, "survives\t%s\n", toleranceText(*s.Tolerance))
+		if t := s.Tolerance; t.Losses > t.Failures {
+			fmt.Fprintf(w, "\tafter losing %s for good, a copy of all data is left for a recovery\n", plural(t.Losses, "node"))
+		}
 	}
 	if u := openUpgrade(s); u != nil {
 		fmt.Fprintf(w, "upgrade\t%s\n", upgradeSummary(*u))
@@ -178,15 +185,18 @@ func (a *app) printStatus(s api.Cluster) error {
 	return a.printDiskProblems(s.Disks)
 }
 
-// toleranceText says how many more failures the data survives.
+// toleranceText says how many more failures the cluster survives, the lower number first, and why.
 func toleranceText(t api.Tolerance) string {
+	reads, writes := plural(t.Failures, "node failure")+" for reading", plural(t.WriteFailures, "node failure")+" for writing"
 	switch {
-	case t.Losses == 0:
-		return "0 node failures: some data has no spare copy"
-	case t.Losses > t.Failures:
-		return fmt.Sprintf("%s; after losing %d, a copy is left for 'bucketdb cluster recover'", plural(t.Failures, "node failure"), t.Losses)
+	case t.WriteLimit == "": // an older release
+		return reads
+	case t.WriteFailures < t.Failures:
+		return fmt.Sprintf("%s, %d for reading; writing is limited by %s; reading by %s", writes, t.Failures, t.WriteLimit, t.ReadLimit)
+	case t.WriteLimit != t.ReadLimit:
+		return fmt.Sprintf("%s, %d for writing; reading is limited by %s; writing by %s", reads, t.WriteFailures, t.ReadLimit, t.WriteLimit)
 	}
-	return plural(t.Failures, "node failure")
+	return fmt.Sprintf("%s, %d for writing; limited by %s", reads, t.WriteFailures, t.ReadLimit)
 }
 
 // storedText is the disk space that the nodes' own files take together.
@@ -216,6 +226,8 @@ func stateText(n api.ClusterNode) string {
 		return text
 	case !n.Reachable:
 		return text + ", not reachable"
+	case n.Metadata.State != "":
+		text += ", metadata " + n.Metadata.State
 	case n.Full:
 		text += ", full"
 	case !n.Ready:
@@ -230,63 +242,13 @@ func stateText(n api.ClusterNode) string {
 	return text
 }
 
-// minChunkSpace is the free space that a node needs for one more chunk of the default size.
-const minChunkSpace = chunk.DefaultReserve + replication.DefaultChunkSize
-
-func healthText(p api.Progress, nodes []api.ClusterNode, faults ...api.Fault) string {
-	var bad []string
-	add := func(n int64, what string) {
-		if n > 0 {
-			bad = append(bad, fmt.Sprintf("%d %s", n, what))
-		}
+// healthText is "good", or lists the problems.
+func healthText(s api.Cluster) string {
+	h := s.Health
+	if h.State == "" { // an older release
+		h = health.Of(s)
 	}
-	add(p.LostChunks, "copies of chunks LOST: no node has an intact one")
-	add(int64(p.Leaderless), "partitions without a leader")
-	lack := "partitions lack replicas"
-	if p.Done && len(unreachable(nodes)) == 0 {
-		lack += " (add a node, or lower rf with 'bucketdb cluster settings')"
-	}
-	add(int64(p.UnderReplicated), lack)
-	add(int64(p.ShortGroups), "chunk groups lack replica nodes")
-	add(p.ShortChunks, "chunks lack copies")
-	add(p.ReportsToGo, "copies are being repaired")
-	if p.Recount != nil {
-		bad = append(bad, recountText(*p.Recount))
-	}
-	for _, f := range faults {
-		if f.Peer != "" {
-			bad = append(bad, fmt.Sprintf("the link between %s and %s is faulty", f.Node, f.Peer))
-		} else if !slices.Contains(unreachable(nodes), f.Node) { // that shows as a lack of replicas
-			bad = append(bad, f.Node+" is faulty")
-		}
-	}
-	for _, n := range nodes {
-		if n.FailedDisks > 0 {
-			bad = append(bad, fmt.Sprintf("%s of %s failed or missing", plural(n.FailedDisks, "disk"), n.ID))
-		}
-		if n.Full || n.Usage.TotalBytes > 0 && n.Usage.FreeBytes < minChunkSpace {
-			bad = append(bad, n.ID+" is full and refuses new data")
-		}
-	}
-	for _, n := range nodes {
-		if len(bad) == 0 && len(nodes) > 1 && n.Reachable && n.Groups > 0 && n.Chunks.Compared == 0 {
-			bad = append(bad, "unknown until "+n.ID+" has checked that it has its chunks")
-		}
-	}
-	if len(bad) == 0 {
-		return "good"
-	}
-	return strings.Join(bad, ", ")
-}
-
-func recountText(r api.Recount) string {
-	if r.DirectoriesUnchecked {
-		return "a directory that was moved shortly before the recovery may have two names for the same files (remove neither: the setting hold refuses all removals meanwhile)"
-	}
-	if r.WaitsForUpgrade {
-		return "the recovery has left counts too low and no space is freed until 'bucketdb cluster upgrade finish' lets them be raised"
-	}
-	return fmt.Sprintf("references are being recounted after a recovery (%d raised so far) and no space is freed until then", r.Raised)
+	return cmp.Or(strings.Join(h.Problems, ", "), h.State)
 }
 
 func leftText(p api.Progress) string {

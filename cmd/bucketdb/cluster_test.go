@@ -11,14 +11,14 @@ import (
 func TestHealthIsNotGoodBeforeNodesHaveCheckedTheirChunks(t *testing.T) {
 	t.Parallel()
 	nodes := []api.ClusterNode{
-		{ID: "n1", Reachable: true, Groups: 8, Chunks: api.Chunks{Compared: 1}},
-		{ID: "n2", Reachable: true, Groups: 8},
+		{ID: "n1", Reachable: true, Ready: true, Groups: 8, Chunks: api.Chunks{Compared: 1}},
+		{ID: "n2", Reachable: true, Ready: true, Groups: 8},
 	}
-	if got := healthText(api.Progress{}, nodes); got != "unknown until n2 has checked that it has its chunks" {
+	if got := healthText(api.Cluster{Nodes: nodes}); got != "unknown until n2 has checked that it has its chunks" {
 		t.Errorf("before the check: %s", got)
 	}
 	nodes[1].Chunks.Compared = 1
-	if got := healthText(api.Progress{}, nodes); got != "good" {
+	if got := healthText(api.Cluster{Nodes: nodes}); got != "good" {
 		t.Errorf("after the check: %s", got)
 	}
 }
@@ -32,8 +32,39 @@ func TestHealthNamesARecountAndAFullNode(t *testing.T) {
 		"n1 is full":                        {Nodes: []api.ClusterNode{{ID: "n1", Full: true}}},
 		"n2 is full":                        {Nodes: []api.ClusterNode{{ID: "n2", Usage: api.Usage{TotalBytes: 1 << 30, FreeBytes: 1 << 20}}}},
 	} {
-		if got := healthText(s.Progress, s.Nodes); !strings.Contains(got, want) {
+		if got := healthText(s); !strings.Contains(got, want) {
 			t.Errorf("the health is %q, want %q in it", got, want)
+		}
+	}
+}
+
+func TestHealthNamesWhatDoesNotWorkOnANode(t *testing.T) {
+	t.Parallel()
+	for want, n := range map[string]api.ClusterNode{
+		"the metadata of n1 is damaged":                       {Metadata: api.MetadataStatus{State: api.MetadataDamaged}},
+		"the metadata of n1 is DAMAGED and needs an operator": {Metadata: api.MetadataStatus{State: api.MetadataDamaged, Stuck: true}},
+		"the metadata of n1 is being rebuilt":                 {Ready: true, Metadata: api.MetadataStatus{State: api.MetadataRebuilding}},
+		"n1 is not ready":                                     {Replicas: 2},
+		"2 replicas on n1 are closed or behind":               {Ready: true, StalledReplicas: 2},
+		"good":                                                {Ready: true, Metadata: api.MetadataStatus{Rebuilds: 1}},
+	} {
+		n.ID, n.Reachable = "n1", true
+		if got := healthText(api.Cluster{Nodes: []api.ClusterNode{n}}); got != want {
+			t.Errorf("the health is %q, want %q", got, want)
+		}
+	}
+}
+
+func TestSurvivesBeginsWithTheLowerNumber(t *testing.T) {
+	t.Parallel()
+	for want, tolerance := range map[string]api.Tolerance{
+		"1 node failure for reading":                                                        {Failures: 1},
+		"1 node failure for reading, 1 for writing; limited by a":                           {Failures: 1, WriteFailures: 1, ReadLimit: "a", WriteLimit: "a"},
+		"0 node failures for writing, 1 for reading; writing is limited by b; reading by a": {Failures: 1, ReadLimit: "a", WriteLimit: "b"},
+		"0 node failures for reading, 1 for writing; reading is limited by a; writing by b": {WriteFailures: 1, ReadLimit: "a", WriteLimit: "b"},
+	} {
+		if got := toleranceText(tolerance); got != want {
+			t.Errorf("%q, want %q", got, want)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func TestMissingDiskShowsUntilItIsReplaced(t *testing.T) {
 	expect := expecter(t, l.Addr().String(), dir)
 	expect("health", 0, "with 1 disk failed or missing")
 	expect("cluster status", 0, "1 disk of n1 failed or missing")
-	expect("cluster status", 0, "0 node failures")
+	expect("cluster status", 0, "0 node failures for reading, 0 for writing; limited by a lone node, which keeps one copy of its data, however many disks it has")
 	expect("disk list", 0, "mount it")
 	expect("disk list --metadata @/meta", 0, "missing")
 	expect("disk add @/b --metadata @/meta", exitFailure, "disk replace")

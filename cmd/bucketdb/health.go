@@ -97,6 +97,9 @@ func (a *app) health(ctx context.Context, h healthFlags) error {
 		if report.FailedDisks > 0 {
 			note = fmt.Sprintf(", with %s failed or missing: see 'bucketdb disk list'", plural(report.FailedDisks, "disk"))
 		}
+		if report.Metadata != "" {
+			note += fmt.Sprintf(", with its metadata %s: see 'bucketdb cluster status'", report.Metadata)
+		}
 		if report.Faults != "" {
 			note += ", but " + report.Faults
 		}
@@ -143,12 +146,12 @@ func checkFormed(ctx context.Context, client *api.Client, nodes int) error {
 			ready++
 		}
 	}
-	switch health := healthText(s.Progress, s.Nodes, s.Faults...); {
+	switch health := healthText(s); {
 	case s.Old:
 		return fmt.Errorf("the control group is not responding to node %s", s.Node)
 	case ready < nodes:
 		return fmt.Errorf("%d of %d nodes are ready", ready, nodes)
-	case health != "good":
+	case health != api.HealthGood:
 		return fmt.Errorf("the cluster's health is not good: %s", health)
 	case !s.Progress.Planned:
 		return fmt.Errorf("the placement on %d nodes is still being planned", ready)

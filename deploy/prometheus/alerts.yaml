@@ -8,6 +8,41 @@ groups:
         annotations:
           summary: No node has a good copy of some data
           description: "{{ $value }} chunks. First bring back any missing nodes and disks. 'bucketdb cluster check' lists the chunks."
+      # A node that is cut off sees the others as failed, so these three take the best view that any node has.
+      - alert: BucketDBUnavailable
+        expr: min(bucketdb_health{state="unavailable"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Some data cannot be read, or cannot be written
+          description: "The line 'health' of 'bucketdb cluster status' says what is missing, and what to do."
+      - alert: BucketDBNoFailureToSpare
+        expr: min(max by (access) (bucketdb_survivable_failures)) == 0 and max(bucketdb_health{state="good"}) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster is not healthy, and survives no further failure
+          description: "Stop no node. The line 'survives' of 'bucketdb cluster status' names the limit."
+      - alert: BucketDBDegraded
+        expr: max(bucketdb_health{state="good"}) == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster's health has not been good for an hour
+          description: "The line 'health' of 'bucketdb cluster status' lists the problems."
+      - alert: BucketDBMetadataStuck
+        expr: bucketdb_metadata_stuck > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Node {{ $labels.instance }} cannot heal its damaged metadata by itself
+          description: "The line 'problem' of 'bucketdb cluster status' says what to do. After repeated damage, replace the metadata disk."
+      - alert: BucketDBMetadataDamaged
+        expr: bucketdb_metadata_damaged > 0 or bucketdb_metadata_rebuilds > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} found damage in its metadata store
+          description: Its peers rebuild the store. Check the disk's health (smartctl) and the machine's memory.
       - alert: BucketDBNodeNotReady
         expr: bucketdb_ready == 0 or up{job="bucketdb"} == 0
         for: 5m

@@ -112,3 +112,28 @@ tests:
           - {labels: '{bucket="large"}', value: 1}
           - {labels: '{bucket="many"}', value: 1}
           - {labels: '{bucket="old"}', value: 1}
+  - name: one node's metadata is damaged for good, and later the majority is lost
+    interval: 1m
+    input_series:
+      - {series: 'bucketdb_metadata_damaged{instance="n3"}', values: "0x20 1x80"}
+      - {series: 'bucketdb_metadata_stuck{instance="n3"}', values: "0x20 1x80"}
+      - {series: 'bucketdb_health{instance="n1", state="good"}', values: "1x20 0x80"}
+      - {series: 'bucketdb_health{instance="n1", state="unavailable"}', values: "0x60 1x40"}
+      - {series: 'bucketdb_health{instance="n3", state="unavailable"}', values: "0x20 1x80"}
+      - {series: 'bucketdb_survivable_failures{instance="n1", access="read"}', values: "1x20 0x80"}
+      - {series: 'bucketdb_survivable_failures{instance="n1", access="write"}', values: "0x100"} # by its scheme
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 19m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="BucketDBMetadataDamaged"}', value: 1}
+          - {labels: '{alertname="BucketDBMetadataStuck"}', value: 1}
+          - {labels: '{alertname="BucketDBNoFailureToSpare"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~"BucketDB(Unavailable|Degraded)"})
+        eval_time: 90m
+        exp_samples:
+          - {labels: '{alertname="BucketDBUnavailable"}', value: 1}
+          - {labels: '{alertname="BucketDBDegraded"}', value: 1}

@@ -54,6 +54,7 @@ var floors = map[string]int{
 	"internal/clusterconfig":          63,
 	"internal/sites":                  64,
 
+	"internal/health":            80,
 	"internal/lifecycle/expirer": 80,
 
 	"internal/testkit/examplenode/serve": 101,
@@ -128,6 +129,7 @@ var floors = map[string]int{
 	"replication/internal/node/disks":     63,
 	"replication/internal/node/secrets":   63,
 	"replication/internal/node/replicas":  64,
+	"replication/internal/node/vitals":    64,
 	"replication/internal/node/admission": 65,
 
 	"replication/internal/protect":           0,
@@ -196,7 +198,7 @@ var floors = map[string]int{
 	"server/internal/rest":         81,
 	"server/internal/compact":      82,
 	"server/internal/guard":        82,
-	"server/internal/monitor":      82,
+	"server/internal/monitor":      86,
 	"server/internal/scope":        83,
 	"server/internal/wire":         83,
 	"server/internal/records":      84,

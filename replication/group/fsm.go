@@ -39,7 +39,12 @@ type fsm struct {
 	// through: the machine has the effects of all entries up to it. raft's no-ops and
 	// barriers are counted only as reached says. It is written under mu.
 	through atomic.Uint64
+	// batch is the first index of the entries that the machine is applying, or 0.
+	batch atomic.Uint64
 }
+
+// Applying returns the first index of the entries that the machine is applying now, or 0.
+func (g *Group) Applying() uint64 { return g.now().fsm.batch.Load() }
 
 // inForce is a configuration and the index of its entry.
 type inForce struct {
@@ -106,6 +111,8 @@ func (f *fsm) apply(entries []Entry) ([]any, error) {
 	if f.retired {
 		return nil, raft.ErrRaftShutdown
 	}
+	f.batch.Store(entries[0].Index)
+	defer f.batch.Store(0)
 	given, err := f.g.cfg.Machine.Apply(entries)
 	if err == nil && len(given) != len(entries) {
 		err = fmt.Errorf("the state machine returned %d results for %d entries", len(given), len(entries))

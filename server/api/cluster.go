@@ -50,8 +50,10 @@ type Cluster struct {
 	Nodes    []ClusterNode `json:"nodes"`
 	Progress Progress      `json:"progress"`
 
-	Tolerance *Tolerance `json:"tolerance,omitempty"` // absent from older releases
-	Disks     []Disk     `json:"disks,omitempty"`     // of the nodes that responded
+	Health    ClusterHealth `json:"health,omitzero"` // absent from older releases
+	Outage    Outage        `json:"outage,omitzero"`
+	Tolerance *Tolerance    `json:"tolerance,omitempty"` // absent from older releases
+	Disks     []Disk        `json:"disks,omitempty"`     // of the nodes that responded
 	// QuotaEvaders counts the users and providers that can create buckets without a quota, although
 	// some bucket has one. Administrators do not count.
 	QuotaEvaders int `json:"quota_evaders,omitempty"`
@@ -68,6 +70,12 @@ type Fault struct {
 type Tolerance struct {
 	Failures int `json:"failures"` // while all data stays readable
 	Losses   int `json:"losses"`   // permanently, while a copy of all data remains; more than Failures need a recovery
+
+	WriteFailures int `json:"write_failures"` // while all buckets stay writable
+	// ReadLimit and WriteLimit name the partition or the scheme that limits Failures and WriteFailures.
+	// Older releases send neither of them, nor WriteFailures.
+	ReadLimit  string `json:"read_limit,omitempty"`
+	WriteLimit string `json:"write_limit,omitempty"`
 }
 
 // Disk is one data disk of a node.
@@ -120,6 +128,12 @@ type ClusterNode struct {
 
 	FailedDisks int `json:"failed_disks,omitempty"` // data disks that have failed or are missing
 
+	Metadata MetadataStatus `json:"metadata,omitzero"`
+	// StalledReplicas counts its replicas in force that are closed, have stopped or stay behind.
+	StalledReplicas int `json:"stalled_replicas,omitempty"`
+	// Problem says what is wrong with its metadata store, its log or a replica, and what to do.
+	Problem string `json:"problem,omitempty"`
+
 	Certificate CertificateExpiry `json:"certificate,omitzero"`
 }
 
@@ -168,7 +182,7 @@ type PlacedPartition struct {
 	Since    uint64             `json:"since"`   // epoch at which its replicas last changed
 	Replicas []Replica          `json:"replicas"`
 	Planned  []string           `json:"planned"` // nodes, the preferred leader first
-	Good     int                `json:"good"`    // replicas in force on nodes that respond
+	Good     int                `json:"good"`    // replicas in force that run and keep up
 	Wanted   int                `json:"wanted"`
 	Settled  bool               `json:"settled"` // the replicas match the plan
 }

@@ -421,6 +421,8 @@ type Partition struct {
 // Health is the response to GET /healthz and /readyz.
 type Health struct {
 	Status string `json:"status"` // "ok"
+	// Metadata is the state of this node's metadata store, unless that is sound.
+	Metadata string `json:"metadata,omitempty"`
 	// FailedDisks counts the data disks that have failed or are missing. The node serves without them.
 	FailedDisks int `json:"failed_disks,omitempty"`
 	// Faults describes the faulty nodes and links elsewhere in the cluster. The node serves despite them.

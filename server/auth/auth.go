@@ -240,7 +240,7 @@ func (a *Authority) standingAt(ctx context.Context, who Identity, bucket string,
 		return s, err
 	}
 	s.users = users
-	s.unconfirmed = now && users.Unconfirmed || who.User == "" && a.node.Ready() != nil
+	s.unconfirmed = now && users.Unconfirmed || who.User == "" && a.node.Serving() != nil
 	u, err := userOf(users, who)
 	if err != nil {
 		return s, err

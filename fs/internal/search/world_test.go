@@ -155,13 +155,21 @@ func (w *world) simulate(t *testing.T) {
 	w.disarmHooks()
 	n.finishUpgrades()
 
+	witnesses := n.newWitnesses()
 	cure := n.injectLastingFaults()
 	w.requireProgress()
 	stopClients()
 	clients.Wait()
+	n.checkPromises(witnesses)
 	cure()
 	n.finishChanges()
-	for _, phase := range []func(){w.awaitRecovery, w.auditArenas, w.checkMirror, w.checkEvents, w.checkUsage, w.checkUpkeep, w.checkLeaks} {
+	checkPromisesAgain := func() {
+		if len(witnesses) > 0 {
+			n.checkPromises(witnesses)
+			w.awaitRecovery()
+		}
+	}
+	for _, phase := range []func(){w.awaitRecovery, checkPromisesAgain, w.auditArenas, w.checkMirror, w.checkEvents, w.checkUsage, w.checkUpkeep, w.checkLeaks} {
 		if w.ctx.Err() == nil {
 			phase()
 		}

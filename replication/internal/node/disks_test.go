@@ -228,7 +228,7 @@ func TestClusterRepairsAFailedDisk(t *testing.T) {
 			t.Helper()
 			Eventually(t, fmt.Sprintf("%+v", want), func() error {
 				o, err := nodes[0].View(t.Context())
-				if err == nil && o.Tolerance != want {
+				if err == nil && (o.Tolerance.Failures != want.Failures || o.Tolerance.WriteFailures != want.Failures || o.Tolerance.Losses != want.Losses) {
 					err = fmt.Errorf("%+v", o.Tolerance)
 				}
 				return err
@@ -275,7 +275,7 @@ func TestDisksAreAddedDrainedAndReplaced(t *testing.T) {
 		}
 		assert.Kind(t, change(replication.DiskChange{Drain: first}), object.KindUnavailable)
 		n := OpenNode(t, cfg)
-		if s, err := n.Status(t.Context()); err != nil || s.Tolerance != (replication.Tolerance{}) {
+		if s, err := n.Status(t.Context()); err != nil || s.Tolerance.Failures+s.Tolerance.WriteFailures+s.Tolerance.Losses != 0 {
 			t.Errorf("a single node: %+v, %v", s.Tolerance, err)
 		}
 		for _, bad := range []replication.DiskChange{{Remove: first}, {Replace: first}, {Add: third + "/absent"}, {Add: first + "/tmp"}, {Add: cfg.MetadataPath + "/wal"}} {

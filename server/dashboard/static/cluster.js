@@ -14,11 +14,12 @@ const maxCells = 20000; // of the map; with more only the counts are shown
 export function clusterView(_, login) {
   const state = h("p", { class: "state", role: "status" }, "Loading the cluster…");
   const facts = h("dl", { class: "facts" });
+  const limit = h("p", { class: "note" });
   const nodes = h("ul", { class: "nodes" });
   const legend = h("p", { class: "key" }, [["leads", "leads"], ["keeps", "has a replica"], ["moving", "moving"], ["lost", "lost"]].map(([kind, text]) =>
     h("span", {}, h("i", { class: `cell ${kind}` }), text)));
   const load = loadSection(), mirrors = mirrorsSection(), upgrade = upgradeSection(), upkeep = upkeepSection();
-  const element = h("div", { class: "cluster" }, h("h1", {}, "Cluster"), state, facts, upgrade.element, mirrors.element, load.element, h("h2", {}, "Nodes and their partitions"), legend, nodes, upkeep.element);
+  const element = h("div", { class: "cluster" }, h("h1", {}, "Cluster"), state, facts, limit, upgrade.element, mirrors.element, load.element, h("h2", {}, "Nodes and their partitions"), legend, nodes, upkeep.element);
 
   const cards = new Map();
   const ending = new AbortController();
@@ -41,6 +42,7 @@ export function clusterView(_, login) {
     state.className = `state ${kind}`;
     setText(state, text);
     showFacts(facts, cluster, placement.partitions);
+    setText(limit, limitText(cluster.tolerance));
     upgrade.update(cluster.upgrade);
     mirrors.update(cluster.mirrors);
     const there = cluster.nodes.filter((n) => n.state !== "removed");
@@ -59,21 +61,22 @@ export function clusterView(_, login) {
   return { element, close: () => { ending.abort(); clearTimeout(timer); load.close(); } };
 }
 
+/**
+ * @param {{state: string, problems: string[]}} health the server's verdict, which is not good
+ * @param {{message: string}[]} faults
+ * @returns {[string, string]} a style and a sentence
+ */
+function healthLine({ state, problems }, faults) {
+  const text = [problems.join(", "), ...faults.map((f) => f.message)].join("; ");
+  return state === "degraded" ? ["warn", `Health is degraded: ${text}.`] : ["bad", `Some requests fail: ${text}.`];
+}
+
 // judge says in one sentence how the cluster is, the worst first.
-function judge({ old, nodes, progress: p, tolerance, mirrors, outbound, faults = [], clock_warnings: clocks, failing_schedules: failing = [], failing_jobs: failingJobs, paused_jobs: pausedJobs }) {
+function judge({ health, nodes, progress: p, tolerance, mirrors, outbound, faults = [], clock_warnings: clocks, failing_schedules: failing = [], failing_jobs: failingJobs, paused_jobs: pausedJobs }) {
+  if (!health) return ["busy", "This node runs an older release. Run “bucketdb cluster status” for the cluster's health."];
+  if (health.state !== "good") return healthLine(health, faults.filter((f) => f.peer || nodes.some((n) => n.id === f.node && n.reachable)));
   const silent = nodes.filter((n) => ["up", "draining"].includes(n.state) && !n.reachable).map((n) => n.id);
-  const away = silent.length ? ` ${silent.join(", ")} ${silent.length === 1 ? "is" : "are"} not responding.` : "";
-  if (p.lost_chunks) return ["bad", `Chunks of data are lost: ${count(p.lost_chunks, "copy", "copies")} cannot be rebuilt. Run “bucketdb cluster check” to see which objects they belong to.${away}`];
-  if (p.leaderless) return ["bad", `${count(p.leaderless, "partition")} cannot be used without a leader: others take over within seconds, unless most nodes with a replica are unreachable.${away}`];
-  if (old) return ["bad", `The cluster's control group is not responding; this is the last state that this node saw.${away}`];
-  const failed = nodes.filter((n) => n.failed_disks).map((n) => `${count(n.failed_disks, "disk")} of ${n.id}`);
-  if (failed.length) return [tolerance?.losses ? "warn" : "bad", `Failed or missing: ${failed.join(", ")}. Run “bucketdb disk list” to see why.${away}`];
-  const fault = faults.find((f) => f.peer || !silent.includes(f.node));
-  if (fault) return ["warn", `Everything is available, but ${fault.message}.`];
-  if (p.under_replicated || p.short_groups || p.short_chunks) return ["warn", `Everything is available, but some data has too few copies. ${p.bytes_to_go ? `${bytes(p.bytes_to_go)} are still to be copied.` : ""}${away}`];
-  if (away) return ["warn", away.trim()];
-  const full = nodes.filter((n) => n.full).map((n) => n.id);
-  if (full.length) return ["warn", `The disk of ${full.join(", ")} is full: add storage or remove data.`];
+  if (silent.length) return ["warn", `${silent.join(", ")} ${silent.length === 1 ? "is" : "are"} not responding.`];
   const expiresSoon = (time) => Date.parse(time) - Date.now() < 28 * 24 * 3600e3;
   const expiring = nodes.filter((n) => [n.certificate?.expires, n.certificate?.authority_expires].some(expiresSoon)).map((n) => n.id);
   if (expiring.length) return ["warn", `The TLS certificate of ${expiring.join(", ")}, or its authority, needs renewal. Run “bucketdb cluster status” for the dates.`];
@@ -81,24 +84,26 @@ function judge({ old, nodes, progress: p, tolerance, mirrors, outbound, faults =
   if (outbound?.error) return ["warn", `The mirror of all buckets is failing: ${outbound.error}`];
   if (clocks) return ["warn", `Everything is available, but ${clocks[0]}.`];
   if (failing.length) return ["warn", `Scheduled snapshots are failing in ${failing.map((f) => f.bucket).join(", ")}: ${failing[0].error}`];
-  if (p.recount?.directories_unchecked) return ["warn", "A directory that was moved shortly before the recovery may have two names for the same files. Remove neither."];
-  if (p.recount?.waits_for_upgrade) return ["warn", "The recovery has left counts too low, and no space is freed until “bucketdb cluster upgrade finish” lets them be raised."];
   if (failingJobs) return ["warn", `Background jobs are failing: ${failingJobs.join(", ")}.`];
   if (pausedJobs) return ["warn", `Background jobs are paused: ${pausedJobs.join(", ")}.`];
-  if (p.recount) return ["busy", "References are being recounted after a recovery, and no space is freed until then."];
-  const unchecked = nodes.find((n) => nodes.length > 1 && n.reachable && n.groups && !n.chunks.compared);
-  if (unchecked) return ["busy", `${unchecked.id} is checking that it has all of its chunks.`];
   if (p.adding) return ["busy", `${count(p.adding, "partition")} ${p.adding === 1 ? "is" : "are"} being added.`];
   if (!p.done) return ["busy", `Data is being rebalanced: ${count(p.partitions_left, "partition")} and ${count(p.groups_left, "group")} of chunks are left.`];
   if (p.suggested_partitions) return ["good", `Everything is up. The nodes have outgrown the partitions: run “bucketdb cluster grow ${p.suggested_partitions}”.`];
-  if (!tolerance) return ["good", "Everything is up."];
   if (!tolerance.losses) return ["good", "Everything is up, but some data has only one copy: it survives no failure of a node or disk."];
-  return ["good", `Everything is up, and the data survives ${toleranceText(tolerance)}.`];
+  return ["good", `Everything is up, and the cluster survives ${toleranceText(tolerance)}.`];
 }
 
-/** @param {{failures: number, losses: number}} tolerance @returns {string} how many more nodes may fail */
-function toleranceText({ failures, losses }) {
-  return count(failures, "node failure") + (losses > failures ? ` (${losses} with a recovery)` : "");
+/** @typedef {{failures: number, write_failures?: number, read_limit?: string, write_limit?: string}} Tolerance */
+
+/** @param {Tolerance} tolerance @returns {string} how many more nodes may fail */
+function toleranceText({ failures, write_failures: writes }) {
+  return `${count(failures, "node failure")} for reading${writes === undefined ? "" : `, ${writes} for writing`}`;
+}
+
+/** @param {Tolerance} [tolerance] @returns {string} what limits those numbers */
+function limitText({ read_limit: reads, write_limit: writes } = {}) {
+  if (!reads) return "";
+  return reads === writes ? `Fault tolerance is limited by ${reads}.` : `Reading is limited by ${reads}. Writing is limited by ${writes}.`;
 }
 
 /** @param {{good: number}[]} partitions @returns {string} how many working replicas the data partitions have */
@@ -176,7 +181,7 @@ function nodeCard(id, mayChange) {
     setText(room, n.stored ? `${bytes(storedBy(n))} used, of which ${bytes(n.stored.metadata_bytes)} metadata` : "Use unknown: still measuring, or an older release");
     setText(disk, `Disk: ${bytes(free)} free of ${bytes(total)}${n.stored ? `, ${bytes(rest)} other` : ""}`);
     used.setAttribute("aria-label", disk.textContent);
-    setText(note, [n.note, n.chunks.bytes_to_go > 0 && `${bytes(n.chunks.bytes_to_go)} to be copied here`, n.chunks.corrupt > 0 && `${count(n.chunks.corrupt, "damaged copy", "damaged copies")} quarantined`]
+    setText(note, [n.problem, n.note, n.chunks.bytes_to_go > 0 && `${bytes(n.chunks.bytes_to_go)} to be copied here`, n.chunks.corrupt > 0 && `${count(n.chunks.corrupt, "damaged copy", "damaged copies")} quarantined`]
       .filter(Boolean).join(" · "));
     const label = `leads ${count(n.leads, "partition")} and has replicas of ${n.replicas - n.leads} others`;
     map.setAttribute("aria-label", `${id} ${label}`);
@@ -203,8 +208,11 @@ function actions(n) {
 
 function stateOf(n) {
   if (!n.reachable && n.state !== "gone") return ["bad", "not responding"];
+  if (n.metadata?.state) return [n.metadata.stuck ? "bad" : "warn", `metadata ${n.metadata.state}`];
   if (n.full) return ["warn", "disk full"];
-  if (n.state === "up") return n.ready ? ["good", "up"] : ["busy", "starting"];
+  if (n.problem && !n.ready) return ["bad", "replicas stopped"];
+  if (n.stalled_replicas && n.ready) return ["warn", "replicas behind"];
+  if (n.state === "up") return n.ready ? ["good", "up"] : ["busy", "not ready"];
   if (n.state === "draining") return ["busy", n.empty ? "empty: can be removed" : "draining"];
   return [n.state === "gone" ? "bad" : "busy", n.state];
 }

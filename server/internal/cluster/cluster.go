@@ -10,6 +10,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/skshohagmiah/bucketdb/internal/health"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -90,16 +91,11 @@ func (s *Service) cluster(c *gin.Context) error {
 	if err != nil {
 		return object.WithOp(err, "cluster", "", "")
 	}
-	out := api.Cluster{Node: st.Node, Version: st.Version, Started: st.Started, Ready: st.Ready, Usage: wire.Usage(st.Usage),
-		Partitions: make([]api.Partition, len(st.Partitions)), Cluster: st.Cluster, Epoch: st.Epoch, Old: true,
-		Nodes: nodesOf(st.Nodes), Progress: progressOf(st.Progress), Settings: settingsOf(st.Settings)}
-	tolerance := api.Tolerance(st.Tolerance)
-	out.Tolerance = &tolerance
+	out := Summarize(ctx, st, s.Node.View)
+	out.Version, out.Started, out.Ready, out.Usage = st.Version, st.Started, st.Ready, wire.Usage(st.Usage)
+	out.Partitions = make([]api.Partition, len(st.Partitions))
 	for i, p := range st.Partitions {
 		out.Partitions[i] = api.Partition{ID: p.ID, Leader: p.Leader, Term: p.Term, Applied: p.Applied, Durable: p.Durable}
-	}
-	for _, f := range st.Faults {
-		out.Faults = append(out.Faults, api.Fault{Node: f.Node, Peer: f.Peer, Message: f.String()})
 	}
 	out.Mirrors, out.Unmirrored, out.Outbound, out.Budget = st.Mirrors, st.Unmirrored, st.Outbound, st.Budget
 	out.ClockWarnings = st.ClockWarnings
@@ -108,19 +104,34 @@ func (s *Service) cluster(c *gin.Context) error {
 	}
 	out.QuotaEvaders = len(s.Node.QuotaEvaders())
 	out.Labels = (*api.LabelProgress)(s.Node.LabelProgress(ctx))
-	if v, err := s.Node.View(ctx); err == nil {
-		for _, f := range v.FailingSchedules {
-			out.FailingSchedules = append(out.FailingSchedules, api.ScheduleFailure(f))
-		}
-		out.FailingJobs, out.PausedJobs = v.FailingJobs, v.PausedJobs
-		out.Cluster, out.Epoch, out.Old = v.Cluster, v.Epoch, v.Old
-		out.Nodes, out.Progress, out.Settings = nodesOf(v.Nodes), progressOf(v.Progress), settingsOf(v.Settings)
-		tolerance, out.Upgrade = api.Tolerance(v.Tolerance), upgradeOf(&v.Upgrade)
-		for _, d := range v.Disks {
-			out.Disks = append(out.Disks, api.Disk(d))
-		}
-	}
 	return s.IO.WriteJSON(c, http.StatusOK, out)
+}
+
+// Summarize returns the part of a node's status that describes the whole cluster, with its health.
+// If view fails, the node has no map, and promises nothing.
+func Summarize(ctx context.Context, st replication.Status, view func(context.Context) (*replication.Overview, error)) api.Cluster {
+	out := api.Cluster{Node: st.Node}
+	v, err := view(ctx)
+	if err != nil {
+		v = &replication.Overview{Old: true}
+	} else {
+		out.Upgrade = upgradeOf(&v.Upgrade)
+	}
+	for _, f := range st.Faults {
+		out.Faults = append(out.Faults, api.Fault{Node: f.Node, Peer: f.Peer, Message: f.String()})
+	}
+	for _, f := range v.FailingSchedules {
+		out.FailingSchedules = append(out.FailingSchedules, api.ScheduleFailure(f))
+	}
+	for _, d := range v.Disks {
+		out.Disks = append(out.Disks, api.Disk(d))
+	}
+	out.FailingJobs, out.PausedJobs = v.FailingJobs, v.PausedJobs
+	out.Cluster, out.Epoch, out.Old = v.Cluster, v.Epoch, v.Old
+	out.Nodes, out.Progress, out.Settings = nodesOf(v.Nodes), progressOf(v.Progress), settingsOf(v.Settings)
+	out.Tolerance, out.Outage = (*api.Tolerance)(&v.Tolerance), api.Outage(v.Outage)
+	out.Health = health.Of(out)
+	return out
 }
 
 // confirmClock is POST /cluster/clock/confirm.
@@ -172,7 +183,9 @@ func nodesOf(list []replication.NodeStatus) []api.ClusterNode {
 			MinProtocol: n.MinProtocol, MaxProtocol: n.MaxProtocol, Replicas: n.Replicas, PlannedReplicas: n.PlannedReplicas,
 			Groups: n.Groups, PlannedGroups: n.PlannedGroups, Empty: n.Empty, Note: n.Note, Reachable: n.Reachable, Error: n.Error,
 			Ready: n.Ready, Full: n.Full, Version: n.Version, Started: n.Started, Usage: wire.Usage(n.Usage), Leads: n.Leads,
-			Stored: api.Stored(n.Stored), Chunks: api.Chunks(n.Chunks), FailedDisks: n.FailedDisks, Certificate: api.CertificateExpiry(n.Certificate)}
+			Stored: api.Stored(n.Stored), Chunks: api.Chunks(n.Chunks), FailedDisks: n.FailedDisks, Certificate: api.CertificateExpiry(n.Certificate),
+			StalledReplicas: n.StalledReplicas, Problem: n.Problem,
+			Metadata: api.MetadataStatus{State: string(n.Metadata.State), Problem: n.Metadata.Problem, Stuck: n.Metadata.Stuck, Rebuilds: n.Metadata.Rebuilds}}
 	}
 	return out
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/diagnose"
+	"github.com/skshohagmiah/bucketdb/server/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 )
 
@@ -27,6 +28,7 @@ type Node interface {
 	LocalJobs() []api.Job
 	Status(ctx context.Context) (replication.Status, error)
 	Users(ctx context.Context) (*control.Users, error)
+	View(ctx context.Context) (*replication.Overview, error)
 }
 
 // Monitor holds the server's metrics, and reads the node's when they are requested. It is safe for
@@ -106,7 +108,7 @@ func (m *Monitor) Page() rest.Handler {
 type collector struct{ of *Monitor }
 
 var (
-	readyDesc   = newDesc("ready", "1 when the node is serving; 0 while it starts, is faulty, or has lost contact with the majority.")
+	readyDesc   = newDesc("ready", "1 when the node is serving; 0 while it starts, is faulty, has damaged metadata or a stopped replica, or has lost contact with the majority.")
 	faultDesc   = newDesc("fault", "1 if this node sees that a node half works or is down; with a peer, that the link between the two fails.", "node", "peer")
 	recallsDesc = newDesc("delegation_recall_seconds", "Time for which changes waited for a recall on this node.")
 )
@@ -119,6 +121,7 @@ func newDesc(name, help string, labels ...string) *prometheus.Desc {
 func (collector) Describe(out chan<- *prometheus.Desc) {
 	send := func(m prometheus.Metric) { out <- m.Desc() }
 	emitStatus(send, replication.Status{Stored: replication.Stored{ChunkBytes: 1}}) // so that none is omitted
+	emitHealth(send, api.Cluster{Tolerance: new(api.Tolerance)})
 	emitDelegations(send, replication.DelegationStats{})
 	emitJobs(send, []api.Job{{}})
 	emitFailingWebhooks(send, map[string]bool{"": false})
@@ -141,6 +144,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.NewInvalidMetric(readyDesc, err)
 	} else {
 		emitStatus(collect, st)
+		emitHealth(collect, cluster.Summarize(ctx, st, node.View))
 		emitMirrors(collect, st.Mirrors)
 		emitCoverage(collect, st)
 	}
@@ -272,11 +276,10 @@ func emitStatus(e emitter, st replication.Status) {
 	e.gauges("moves_left", "what", map[string]uint64{"partitions": uint64(st.Progress.PartitionsLeft), "chunk_groups": uint64(st.Progress.GroupsLeft)},
 		"Items not in their planned location (partitions, chunk_groups), according to this node's map.")
 	emitFaults(e, st)
+	emitMetadata(e, st.Metadata)
 	e.gauge("partitions", int64(len(st.Partitions)), "Raft groups on this node.")
 	e.counter("applied_index_sum", applied, "Sum of the applied Raft indexes of all partitions; its rate is the rate of changes.")
 	e.gauge("map_epoch", int64(st.Epoch), "Epoch of this node's cluster map.")
-	e.gauge("under_replicated_partitions", int64(st.Progress.UnderReplicated), "Partitions with too few healthy replicas, according to this node's map.")
-	e.gauge("short_chunk_groups", int64(st.Progress.ShortGroups), "Chunk groups with a missing or gone replica node, according to this node's map.")
 	e.gauge("under_replicated_chunks", st.Chunks.UnderReplicated, "Live chunks missing from this node at its last comparison, minus those fetched since.")
 	e.counter("corrupt_chunks_total", st.Chunks.Corrupt, "Damaged copies and shards found on this node since it started.")
 	e.gauge("lost_chunks", st.Chunks.Lost, "Live chunks for which this node found no intact copy on any node.")

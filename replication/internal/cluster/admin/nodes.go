@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/recount"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -35,6 +36,8 @@ type Service struct {
 	Recount    *recount.Service
 	Log        *slog.Logger
 
+	// Faults returns the faulty nodes and links.
+	Faults func() []types.Fault
 	// KeepLead tells the reconciler to leave a partition's leadership at this node for a time.
 	KeepLead func(object.PartitionID, time.Duration)
 }

@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -40,7 +42,7 @@ type NodeStatus struct {
 	Reachable bool   // it responded, and supplied the fields after Error
 	Error     string // why it did not respond
 	Ready     bool
-	Full      bool // its metadata disk is at the reserve, so it refuses growth
+	Full      bool // its metadata disk or all its data disks are at the reserve, so it refuses growth
 	Started   time.Time
 	Usage     types.Usage
 	Stored    types.Stored
@@ -48,6 +50,11 @@ type NodeStatus struct {
 	Chunks    types.ChunkStatus
 	// FailedDisks counts its data disks that have failed or are missing.
 	FailedDisks int
+	Metadata    types.MetadataStatus
+	// StalledReplicas counts its replicas in force that are closed, have stopped or stay behind.
+	StalledReplicas int
+	// Problem says what is wrong with its metadata store, its log or a replica, and what to do.
+	Problem string
 	// Certificate is zero for a node without TLS.
 	Certificate peers.CertificateExpiry
 }
@@ -68,6 +75,7 @@ type Overview struct {
 	Groups     []GroupsOfWidth
 	Progress   Progress
 	Tolerance  Tolerance
+	Outage     Outage
 	Disks      []types.Disk // of the responding nodes
 	Upgrade    upgrade.Status
 }
@@ -81,7 +89,7 @@ type PlacedPartition struct {
 	Since    uint64 // epoch of the map at which its replicas last changed
 	Replicas []ReplicaStatus
 	Planned  []string // nodes planned as voters, the preferred leader first
-	Good     int      // intact replicas in force on responding nodes
+	Good     int      // replicas in force that run and keep up
 	Wanted   int      // the target number of replicas
 	Settled  bool     // everything is as planned
 }
@@ -157,20 +165,11 @@ func (svc *Service) View(ctx context.Context) (*Overview, error) {
 		}
 	}
 	all := svc.Peers.QueryMembers(ctx, s)
-	responds := func(id control.NodeID) bool { resp, queried := all[string(id)]; return queried && resp.Err == nil }
-	o := OverviewOf(s, responds)
+	o := overviewOf(s, newEvidence(all, svc.Faults()))
 	o.Old, o.Progress.Recount = old, svc.Recount.Status()
 	o.addNodeInfo(all)
 	_, o.PausedJobs = svc.Jobs.Names()
 	o.Upgrade = svc.Upgrade.StatusOf(ctx, s, !old, all)
-	o.Tolerance = toleranceOf(s, responds, func(id control.NodeID) bool {
-		info := all[string(id)].Info
-		uncounted := info.Chunks.Compared == 0 && types.FailedDisks(info.Disks) > 0
-		return responds(id) && info.Chunks.UnderReplicated == 0 && info.Chunks.Lost == 0 && !uncounted
-	})
-	if o.Progress.LostChunks > 0 {
-		o.Tolerance = Tolerance{}
-	}
 	// A transfer between healthy nodes is brief, and should not show as a leaderless partition.
 	for try := 0; o.addLeaders(all, s.AnnouncedPartitions()) > 0 && try < handoverPolls && allResponded(all) && ctx.Err() == nil &&
 		svc.Background.Sleep(handoverPoll); try++ {
@@ -193,17 +192,36 @@ func allResponded(all map[string]peers.Response) bool {
 	return true
 }
 
-// OverviewOf builds an overview from the control state alone. responds reports which nodes are
-// reachable.
-func OverviewOf(s *control.State, responds func(control.NodeID) bool) *Overview {
+// LocalOverview builds an overview without calling other nodes. It assumes that those work unless
+// they are gone or faulty.
+func LocalOverview(s *control.State, self string, own peers.Info, faults []types.Fault) *Overview {
+	assumed := map[string]peers.Response{}
+	for _, n := range s.Nodes {
+		switch {
+		case n.Life == control.NodeRemoved:
+		case string(n.ID) == self:
+			assumed[self] = peers.Response{Info: own}
+		case n.Gone:
+			assumed[string(n.ID)] = peers.Response{Err: errors.New("the node is gone")}
+		default:
+			assumed[string(n.ID)] = peers.Response{Info: peers.Info{Ready: true, Chunks: types.ChunkStatus{Compared: 1}}}
+		}
+	}
+	return overviewOf(s, newEvidence(assumed, faults))
+}
+
+// overviewOf compares the control state with what works.
+func overviewOf(s *control.State, e *evidence) *Overview {
 	o := &Overview{Cluster: object.ClusterID(s.Cluster).String(), Epoch: s.Epoch, Settings: s.Settings}
 	o.Progress.Planned, o.Progress.Adding, o.Progress.Suggested = s.Planned >= s.Inputs, s.Closed, suggestedPartitions(s)
-	o.Tolerance = toleranceOf(s, responds, responds)
+	o.Tolerance, o.Outage = assess(s, e)
+	stalled := stalledReplicas(s, e)
 	for i := range s.Nodes {
 		o.Nodes = append(o.Nodes, nodeStatus(s, &s.Nodes[i]))
+		o.Nodes[i].StalledReplicas = stalled[s.Nodes[i].ID]
 	}
 	for i := range s.Partitions {
-		p := placedPartition(s, object.PartitionID(i), responds)
+		p := placedPartition(s, object.PartitionID(i), e)
 		o.Progress.Partitions++
 		if !p.Settled {
 			o.Progress.PartitionsLeft++
@@ -214,13 +232,26 @@ func OverviewOf(s *control.State, responds func(control.NodeID) bool) *Overview 
 		o.Partitions = append(o.Partitions, p)
 	}
 	for _, l := range s.Layouts {
-		g := groupsOf(l, responds)
+		g := groupsOf(l, e.responds)
 		o.Groups = append(o.Groups, g)
 		o.Progress.Groups += g.Groups
 		o.Progress.GroupsLeft += g.Behind
 		o.Progress.ShortGroups += g.Short
 	}
 	return o
+}
+
+// stalledReplicas counts for each responding node the replicas in force that do not work.
+func stalledReplicas(s *control.State, e *evidence) map[control.NodeID]int {
+	stalled := map[control.NodeID]int{}
+	for _, p := range s.Partitions[:s.AnnouncedPartitions()+1] {
+		for _, r := range p.Replicas {
+			if _, current := e.replica(p.ID, &r); !current && r.State == control.InForce && e.responds(r.ID.Node) {
+				stalled[r.ID.Node]++
+			}
+		}
+	}
+	return stalled
 }
 
 // nodeStatus describes a node from the control state.
@@ -283,8 +314,8 @@ func votes(r *control.Replica) bool {
 	return false
 }
 
-// placedPartition describes a partition from the control state.
-func placedPartition(s *control.State, id object.PartitionID, responds func(control.NodeID) bool) PlacedPartition {
+// placedPartition describes a partition.
+func placedPartition(s *control.State, id object.PartitionID, e *evidence) PlacedPartition {
 	want := s.Target.Of(id)
 	p := PlacedPartition{ID: id, Since: s.Partitions[id].Since, Wanted: len(want), Settled: true}
 	if id != object.Control { // joining and removed nodes are not in the plan
@@ -297,7 +328,7 @@ func placedPartition(s *control.State, id object.PartitionID, responds func(cont
 	for _, r := range s.Replicas(id) {
 		p.Replicas = append(p.Replicas, ReplicaStatus{ID: r.ID.String(), Node: string(r.ID.Node), State: r.State.String(),
 			Lost: r.Lost})
-		if r.State == control.InForce && !r.Lost && responds(r.ID.Node) {
+		if _, current := e.replica(id, &r); current && r.State == control.InForce {
 			p.Good++
 		}
 		switch planned := slices.Contains(want, r.ID.Node); {
@@ -375,7 +406,8 @@ func (o *Overview) addNodeInfo(all map[string]peers.Response) {
 			at.Error = resp.Err.Error()
 			continue
 		}
-		at.Reachable, at.Ready, at.Full = true, resp.Ready, resp.Full
+		at.Reachable, at.Ready, at.Full = true, resp.Ready, resp.Full || resp.DataFull
+		at.Metadata, at.Problem = resp.Metadata, cmp.Or(resp.Metadata.Problem, resp.Failure)
 		at.Version, at.Started, at.Leads = upgrade.ReleaseOf(at.MaxProtocol, resp), resp.Started, len(resp.Leads)
 		at.Usage, at.Stored, at.Chunks = resp.Usage, resp.Stored, resp.Chunks
 		at.FailedDisks = types.FailedDisks(resp.Disks)

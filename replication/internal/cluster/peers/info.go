@@ -37,6 +37,12 @@ type Info struct {
 	Keys           []string             `json:"keys,omitempty"`      // sse.File.Prints
 	SettingsDigest string               `json:"versioned,omitempty"` // member.Member.SettingsDigest
 
+	// Releases before 0.5.0 report none of these.
+	Replicas *types.ReplicaReport `json:"replicas,omitempty"`
+	Metadata types.MetadataStatus `json:"metadata,omitzero"`
+	Failure  string               `json:"failure,omitempty"`   // why some replica does not work
+	DataFull bool                 `json:"data_full,omitempty"` // no data disk has space for a chunk
+
 	Upgrade UpgradeInfo `json:"upgrade,omitzero"` // zero from releases before 0.4.0
 
 	Certificate CertificateExpiry `json:"certificate,omitzero"`
