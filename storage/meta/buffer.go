@@ -182,6 +182,9 @@ func (p *Partition) store(changes *overlay, since, applied uint64, finish func(w
 // commit waits for Badger, which waits for room, which waits for compactions: while
 // one is held without an end, whether w is kept is unknown until the next start.
 func (db *DB) commit(w *badger.Txn) error {
+	if err := db.inodes.admit(); err != nil {
+		return err
+	}
 	done := make(chan error, 1)
 	w.CommitWith(func(err error) { done <- err })
 	select {

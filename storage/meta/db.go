@@ -79,6 +79,7 @@ type DB struct {
 	dir    *directory // nil in memory
 	log    *slog.Logger
 	lines  *badgerLog
+	inodes *inodeGuard // nil in memory
 
 	maxKeys, maxBytes int
 	bufferDelay       time.Duration
@@ -150,6 +151,7 @@ func openBadger(opts Options, dir *directory, log *slog.Logger) (*DB, error) {
 	ledger := &tables{db: b.DB}
 	if dir != nil {
 		ledger.dir = dir.data()
+		db.inodes = newInodeGuard(dir.data(), log)
 	}
 	lines.books.attach(ledger)
 	err = lines.damage()
@@ -294,6 +296,7 @@ func (db *DB) tableBytes() (sum int64) {
 // transactions must have ended. Only the first call does anything.
 func (db *DB) Close() error {
 	db.closing.Do(func() {
+		db.inodes.close() // so that no commit waits
 		if err := db.drainAll(); err != nil {
 			db.log.Warn("buffered metadata was not stored; the next start replays it from the log", "error", err)
 		}
@@ -311,6 +314,7 @@ func (db *DB) Close() error {
 // closeBadger leaves Badger as it is when a compaction has to be held: it would be
 // waited for.
 func (db *DB) closeBadger() error {
+	db.inodes.close()
 	close(db.stopSpares)
 	db.spares.Wait()
 	closed := make(chan error, 1)

@@ -107,6 +107,9 @@ func (d *directory) prepare(room int64, log *slog.Logger) error {
 // Only a write can tell, because root may use blocks that do not count as free. Like Badger's, it
 // bypasses d.fs.
 func (d *directory) checkRoom(room int64) error {
+	if err := checkInodes(d.path); err != nil {
+		return err
+	}
 	if u, err := d.fs.Usage(opRoom, d.path); err != nil || u.FreeBytes >= uint64(room) {
 		return nil
 	}

@@ -36,8 +36,10 @@ func (osFS) Usage(_ Op, dir string) (Usage, error) {
 
 func usageOf(vfs *unix.Statfs_t, device uint64) Usage {
 	block := blockSize(vfs)
+	pool, dataset := poolOf(vfs, device)
 	return Usage{
-		Device:      device,
+		Device:      pool,
+		Dataset:     dataset,
 		TotalBytes:  vfs.Blocks * block,
 		FreeBytes:   vfs.Bavail * block,
 		TotalInodes: vfs.Files,

@@ -66,9 +66,16 @@ type File interface {
 
 // Usage is the capacity of one disk, in bytes and in inodes.
 type Usage struct {
-	// Device tells disks apart: two directories with the same Device share the
-	// numbers below.
+	// Device tells disks apart: two directories with the same Device share their free space. That
+	// includes the subvolumes of one btrfs, and the datasets of one ZFS pool.
 	Device                  uint64
 	TotalBytes, FreeBytes   uint64
 	TotalInodes, FreeInodes uint64
+	// Dataset tells apart the parts of a Device whose totals omit what the other parts use. It is 0
+	// except on ZFS.
+	Dataset uint64
 }
+
+// LacksInodes reports whether fewer than n files can be created. A filesystem without a limit, such
+// as btrfs, reports no inodes at all.
+func (u Usage) LacksInodes(n uint64) bool { return u.TotalInodes > 0 && u.FreeInodes < n }
