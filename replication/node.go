@@ -131,6 +131,7 @@ func (n *Node) openStores(ctx context.Context) (quarantined bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	disks.RepairIdentities(ctx, n.dir)
 	// Refuse directories that must not be written to before Badger touches anything.
 	if _, err := n.dir.Validate(); err != nil {
 		return false, cmp.Or(n.dir.CheckUnused(), err) // a running node is the likelier cause

@@ -69,6 +69,10 @@ const (
 	DefaultOpenFiles = 256
 )
 
+// ReservedInodes is the number of free inodes below which a disk takes no more chunks. The rest are
+// for its index and its quarantine.
+const ReservedInodes = 16
+
 // Options are what a store needs. FS, Dirs and Logger are required.
 type Options struct {
 	FS vfs.FS
@@ -120,7 +124,7 @@ func orDefault(v, def int64) int64 {
 
 // Store is the chunks of one node. It is safe for concurrent use. Contexts are
 // looked at before and between disk operations; one that hangs in the kernel
-// holds its caller until the kernel lets go.
+// holds its caller until the disk is abandoned (see Hang), or else until the kernel lets go.
 type Store struct {
 	opts    Options
 	log     *slog.Logger
@@ -135,6 +139,7 @@ type Store struct {
 
 	attaching sync.Mutex // held while attached is replaced
 	attached  atomic.Pointer[[]*disk]
+	hangs     sync.Map // of directory to *Hang
 
 	limits  packLimits
 	packing atomic.Bool // see EnablePacks

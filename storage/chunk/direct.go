@@ -28,7 +28,7 @@ func (p *encoded) writeDirect(f vfs.File) (written int64, err error) {
 // fails the next sync if a dirty part of its cache overlaps such a write. So pages must be blocks, and
 // nobody may read ahead, which caches several pages as one.
 func (d *disk) openDirect(pack packFile) vfs.File {
-	if _, isOS := pack.File.(syscall.Conn); !isOS || os.Getpagesize() != blockSize {
+	if _, isOS := unwatched(pack.File).(syscall.Conn); !isOS || os.Getpagesize() != blockSize {
 		return nil
 	}
 	f, err := d.fs.OpenFile(OpPack, pack.Name(), os.O_WRONLY, 0)

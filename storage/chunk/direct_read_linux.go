@@ -23,21 +23,45 @@ func (f *chunkFile) readDirect(off int64, dst []byte) (verified bool) {
 		_, start, _ := record.Outer()
 		file, at = record.pack, start+at
 	}
-	_ = control(file, func(fd uintptr) error {
+	_ = control(unwatched(file), func(fd uintptr) error {
 		worth = iobuf.IsWorthReadingDirect(int(fd), dst, at)
 		return nil
 	})
 	if !worth || pageCacheDoor.admits(f.id, off) {
 		return false
 	}
-	fd, err := unix.Open(file.Name(), unix.O_RDONLY|unix.O_CLOEXEC, 0) // f's descriptor is shared
-	if err != nil {
-		return false
-	}
-	defer unix.Close(fd)
-	if !iobuf.ReadDirect(fd, dst, at) {
+	n, err := f.disk.watchdog.read(dst, func(b []byte) (int, error) {
+		fd, err := unix.Open(file.Name(), unix.O_RDONLY|unix.O_CLOEXEC, 0) // f's descriptor is shared
+		if err != nil {
+			return 0, err
+		}
+		defer unix.Close(fd)
+		if !iobuf.ReadDirect(fd, b, at) {
+			return 0, nil
+		}
+		return len(b), nil
+	})
+	if err != nil || n < len(dst) {
 		return false
 	}
 	_, err = f.pages.check(off/pageSize, dst)
 	return err == nil
+}
+
+// readCached fills dst from the page cache, and reports whether it could. It never waits for the
+// disk. RWF_NOWAIT alone would start to read missing pages, which blocks on a full queue.
+func readCached(f vfs.File, dst []byte, off int64) (filled bool) {
+	_ = control(f, func(fd uintptr) error {
+		page := int64(unix.Getpagesize())
+		pages := (off%page + int64(len(dst)) + page - 1) / page
+		var stat unix.Cachestat_t
+		err := unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(off), Len: uint64(len(dst))}, &stat, 0)
+		if err != nil || int64(stat.Cache) < pages {
+			return err
+		}
+		n, err := unix.Preadv2(int(fd), [][]byte{dst}, off, unix.RWF_NOWAIT)
+		filled = n == len(dst)
+		return err
+	})
+	return filled
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,7 +35,9 @@ import (
 // makes directory order chunk id order.
 type disk struct {
 	dir              string
-	fs               vfs.FS
+	fs               vfs.FS // under the watchdog
+	watchdog         *watchdog
+	witnessing       sync.Map // the *watchdog of each other disk for which this one is being tested
 	log              *slog.Logger
 	syncs            *syncGroup // of directories
 	packs            *packSet
@@ -54,9 +57,11 @@ type disk struct {
 	usageAt time.Time
 }
 
-func newDisk(dir string, fsys vfs.FS, log *slog.Logger, limits packLimits) *disk {
-	d := &disk{dir: dir, fs: fsys, log: log, settled: map[string]bool{}}
-	d.syncs, d.packs = newSyncGroup(d), newPackSet(d, limits)
+func (s *Store) newDisk(dir string) *disk {
+	d := &disk{dir: dir, log: s.log, settled: map[string]bool{}, onPackRemoved: s.opts.OnPackRemoved}
+	d.watchdog = newWatchdog(s, d)
+	d.fs = watchedFS{s.opts.FS, d.watchdog}
+	d.syncs, d.packs = newSyncGroup(d), newPackSet(d, s.limits)
 	return d
 }
 
@@ -171,6 +176,9 @@ func (d *disk) writable(n, reserve int64) error {
 	if u.FreeBytes < uint64(n+reserve) {
 		return object.Errorf(object.KindNoSpace,
 			"%s has %d bytes free, and %d are reserved: delete data or add a disk", d.dir, u.FreeBytes, reserve)
+	}
+	if reserve > 0 && u.LacksInodes(ReservedInodes) {
+		return object.Errorf(object.KindNoSpace, "%s is out of inodes: delete files there or add a disk", d.dir)
 	}
 	return nil
 }

@@ -29,8 +29,11 @@ func (s *Store) diskAt(dir string) *disk {
 // Attach adds a disk, and recovers it from a crash. If readOnly is set, or the disk cannot be written,
 // it is attached as failed, provided that it can be read and another disk takes the writes.
 func (s *Store) Attach(dir string, readOnly error) error {
-	d := newDisk(filepath.Clean(dir), s.opts.FS, s.log, s.limits)
-	d.onPackRemoved = s.opts.OnPackRemoved
+	if h := s.Hang(dir); h != nil && !isClosed(h.Ended()) {
+		return object.WithOp(fmt.Errorf("storage path %s: %w", dir, ErrHung), "chunk.open", "", "")
+	}
+	d := s.newDisk(filepath.Clean(dir))
+	s.hangs.Delete(d.dir)
 	err := readOnly
 	if err == nil {
 		err = d.open()

@@ -2,6 +2,7 @@ package chunk
 
 import (
 	"errors"
+	"slices"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -32,13 +33,17 @@ func setDirect(f vfs.File, on bool) error {
 }
 
 // writeParts writes parts with one call, and returns how many bytes it wrote.
-func writeParts(f vfs.File, parts [][]byte, off int64) (written int64) {
-	_ = control(f, func(fd uintptr) error {
-		n, err := unix.Pwritev(int(fd), parts, off)
-		written = int64(max(n, 0))
+func writeParts(f vfs.File, parts [][]byte, off int64) int64 {
+	parts = slices.Clone(parts) // the call may outlast its caller
+	var n int
+	err := control(f, func(fd uintptr) (err error) {
+		n, err = unix.Pwritev(int(fd), parts, off)
 		return err
 	})
-	return written
+	if err != nil {
+		return 0
+	}
+	return int64(n)
 }
 
 // preallocate reserves a file's blocks in one piece. If it fails, the writes allocate them.
@@ -68,11 +73,19 @@ func prefetch(f vfs.File, off, n int64) {
 	_ = control(f, func(fd uintptr) error { return unix.Fadvise(int(fd), off, n, unix.FADV_WILLNEED) })
 }
 
-// control runs fn on the descriptor of a file of the operating system.
+// control runs fn on the descriptor of a file of the operating system. After ErrHung, fn may still
+// be running.
 func control(f vfs.File, fn func(fd uintptr) error) error {
-	c, ok := f.(syscall.Conn)
+	c, ok := unwatched(f).(syscall.Conn)
 	if !ok {
 		return errors.ErrUnsupported
+	}
+	if watched, ok := f.(*watchedFile); ok {
+		var fnErr error // a refused hint is no fault of the disk, so the watchdog does not see it
+		if err := watched.w.run(func() error { fnErr = control(watched.base, fn); return nil }); err != nil {
+			return err
+		}
+		return fnErr
 	}
 	raw, err := c.SyscallConn()
 	if err != nil {

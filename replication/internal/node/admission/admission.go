@@ -151,11 +151,14 @@ func (ctl *Control) Dispensable(id object.PartitionID) bool {
 }
 
 func (ctl *Control) errFull(node string) error {
+	if node == ctl.Cluster.NodeID && ctl.Disks.OutOfInodes.Load() {
+		return object.Errorf(object.KindNoSpace, "the disk of %s is nearly out of inodes: delete other files there", ctl.MetadataPath)
+	}
 	if node == ctl.Cluster.NodeID {
 		return object.Errorf(object.KindNoSpace,
 			"the disk of %s is nearly full (less than %d MiB free): free some space there",
 			ctl.MetadataPath, ctl.MetadataReserve>>20)
 	}
 	return object.Errorf(object.KindNoSpace,
-		"the metadata disk of node %s, which has a replica of this partition, is nearly full: free some space there", node)
+		"the metadata disk of node %s, which has a replica of this partition, is nearly full: free some space or inodes there", node)
 }

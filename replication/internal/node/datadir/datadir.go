@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
@@ -55,6 +56,8 @@ type Dir struct {
 
 	rewriting wait.Mutex // held while the identity is changed; guards unsynced
 	unsynced  bool       // the last change of the format failed
+
+	busy sync.Map // the paths for which a call of Within is in progress
 }
 
 func (d *Dir) metaPath() string { return filepath.Join(d.MetadataPath, "badger") }
@@ -157,7 +160,7 @@ func (d *Dir) ClaimDisk(dir, disk string) (*Identity, error) {
 	if ident, err := ReadIdentity(d.FS, dir); err != nil || ident != nil {
 		return nil, cmp.Or[error](err, object.Errorf(object.KindInvalid, "%s is already in use as a storage path: give each disk once", dir))
 	}
-	ident := &Identity{Version: formatFirst, Store: d.Identity.Store, Disk: disk}
+	ident := DiskIdentity(d.Identity.Store, disk)
 	return ident, WriteIdentity(d.FS, dir, ident)
 }
 

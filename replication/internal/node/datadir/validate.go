@@ -33,7 +33,7 @@ func (d *Dir) Validate() (s survey, err error) {
 	owners := map[string]*Identity{}
 	for _, dir := range d.StoragePaths {
 		// Any other error is a failed disk, which package disks reports.
-		if owners[dir], err = ReadIdentity(d.FS, dir); object.IsKind(err, object.KindVersion) {
+		if owners[dir], err = d.ReadDiskIdentity(dir); object.IsKind(err, object.KindVersion) {
 			return s, err
 		}
 	}

@@ -17,7 +17,7 @@ import (
 const (
 	pollInterval = 100 * time.Millisecond
 	// responseTimeout bounds the wait for the inventory's lock, and for a node to notice a change.
-	responseTimeout = 3 * hungAfter
+	responseTimeout = 3 * datadir.ResponseTimeout
 )
 
 // Change is an operator's request. Disks are named by ID or by path.
@@ -127,8 +127,11 @@ func (e *edit) record(c Change) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if e.inv, err = readInventory(e.dir); err != nil {
+	if e.inv, err = loadInventory(e.dir); err != nil {
 		return err
+	}
+	if e.inv.salvaged && running(e.dir) {
+		return object.Errorf(object.KindBusy, "%s is damaged, and the node has not rebuilt it yet", InventoryName)
 	}
 	var old *record
 	if name := c.Drain + c.Remove + c.Replace; name != "" {
@@ -173,7 +176,7 @@ func (e *edit) lookUp(name string) (*record, error) {
 
 // present reports whether a disk is at its recorded path.
 func (e *edit) present(r *record) bool {
-	ident, _ := datadir.ReadIdentity(e.dir.FS, r.Path)
+	ident, _ := e.dir.ReadDiskIdentity(r.Path)
 	return ident != nil && ident.Store == e.store && (ident.Disk == r.ID || ident.Disk == "")
 }
 
@@ -205,15 +208,19 @@ func (e *edit) add(path string, replaced *record) error {
 	if info, err := e.dir.FS.Stat(opProbe, path); err != nil || !info.IsDir() {
 		return object.Errorf(object.KindInvalid, "%s is not a directory: mount the disk, and create the directory for the node's user", path)
 	}
+	recorded := e.inv.find(func(r *record) bool { return r.Path == path && r.expected() }) // --storage may overlap
+	if recorded == nil && overlaps(path, absolute(e.dir.MetadataPath)) {
+		return object.Errorf(object.KindInvalid, "%s overlaps the metadata path: give the disk its own directory", path)
+	}
+	if err := e.restoreIdentity(path, recorded); err != nil {
+		return err
+	}
 	ident, err := datadir.ReadIdentity(e.dir.FS, path)
 	if err != nil {
 		return err
 	}
 	if ident != nil && ident.Store != e.store {
 		return object.Errorf(object.KindInvalid, "%s belongs to another store (%s): give an empty directory", path, ident.Store)
-	}
-	if overlaps(path, absolute(e.dir.MetadataPath)) {
-		return object.Errorf(object.KindInvalid, "%s overlaps the metadata path: give the disk its own directory", path)
 	}
 	var r *record
 	if ident != nil {

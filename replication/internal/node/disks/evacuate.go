@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -51,7 +52,7 @@ func (e *evacuation) stop() {
 	e.cancel()
 	select {
 	case <-e.done:
-	case <-time.After(hungAfter):
+	case <-time.After(datadir.ResponseTimeout):
 	}
 }
 

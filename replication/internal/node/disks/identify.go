@@ -13,6 +13,14 @@ type sighting struct {
 	identity *datadir.Identity
 	err      error // of reading the identity
 	readOnly error
+	lockErr  error // why the path does not lead to the file that the node has locked
+	// lostIdentity means that the path was a data disk, but does not say which.
+	lostIdentity bool
+}
+
+// damaged reports whether the identity could be read, but not understood.
+func (s *sighting) damaged() bool {
+	return object.IsKind(s.err, object.KindCorrupt) || object.IsKind(s.err, object.KindVersion)
 }
 
 func (s *sighting) blank() bool { return s.identity == nil && s.err == nil }
@@ -73,7 +81,7 @@ func (inv *inventory) identifyAtStart(store string, seen []*sighting, newStore b
 	case newStore:
 		inv.Disks = slices.DeleteFunc(inv.Disks, func(r *record) bool { return at[r] == nil && !r.Added })
 		inv.recordPaths(seen, adding)
-	case len(was) == 0: // an older release wrote the store, perhaps to a disk that is not mounted now
+	case len(was) == 0 || inv.salvaged: // the store may have an unrecorded disk that is not mounted now
 		inv.recordPaths(seen, inUse)
 	case inv.find(func(r *record) bool { return r.expected() && (at[r] == nil || r.Path != was[r]) }) != nil:
 		inv.recordPaths(seen, unused)

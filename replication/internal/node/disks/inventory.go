@@ -3,10 +3,13 @@
 package disks
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"io"
+	"math/bits"
 	"path/filepath"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -59,6 +62,8 @@ type inventory struct {
 	Version  int       `json:"version"`
 	Metadata string    `json:"metadata"` // the absolute path for which Added holds
 	Disks    []*record `json:"disks"`
+
+	salvaged bool // it comes from a damaged file, and may lack records
 }
 
 func (inv *inventory) find(match func(*record) bool) *record {
@@ -86,15 +91,22 @@ func (inv *inventory) add(id, path string, as role) *record {
 
 // readInventory returns the inventory, which is empty if there is no file.
 func readInventory(d *datadir.Dir) (*inventory, error) {
-	path := filepath.Join(d.MetadataPath, InventoryName)
-	b, err := datadir.ReadPrefix(d.FS, opInventory, path, maxInventory)
+	b, err := readInventoryFile(d)
 	if err != nil {
 		return nil, err
 	}
+	return decodeInventory(d, b)
+}
+
+func readInventoryFile(d *datadir.Dir) ([]byte, error) {
+	return datadir.ReadPrefix(d.FS, opInventory, filepath.Join(d.MetadataPath, InventoryName), maxInventory)
+}
+
+func decodeInventory(d *datadir.Dir, b []byte) (*inventory, error) {
+	path := filepath.Join(d.MetadataPath, InventoryName)
 	inv := &inventory{Version: inventoryVersion}
-	if b != nil && (json.Unmarshal(b, inv) != nil || inv.hasBadRecord()) {
-		return nil, object.Errorf(object.KindCorrupt, "%s cannot be read: mount all disks, then delete the file and "+
-			"start the node with all of them in --storage", path)
+	if b != nil && (json.Unmarshal(b, inv) != nil || inv.isDamaged(b)) {
+		return nil, object.Errorf(object.KindCorrupt, "%s is damaged: the node rebuilds it when it runs", path)
 	}
 	if inv.Version > inventoryVersion {
 		return nil, object.Errorf(object.KindVersion, "%s was written by a newer BucketDB (format %d; this program "+
@@ -103,18 +115,18 @@ func readInventory(d *datadir.Dir) (*inventory, error) {
 	return inv, nil
 }
 
-func (inv *inventory) hasBadRecord() bool {
-	for _, r := range inv.Disks {
-		if r == nil || r.ID == "" || r.Path == "" {
-			return true
-		}
+// isDamaged checks an inventory that was decoded from b. A version that is one bit from ours counts
+// as damage, so a release that uses such a number must raise the directory format too.
+func (inv *inventory) isDamaged(b []byte) bool {
+	if inv.Version > inventoryVersion {
+		return bits.OnesCount(uint(inv.Version^inventoryVersion)) == 1
 	}
-	return false
+	return inv.Version < 1 || !bytes.Contains(b, []byte(`"disks"`)) || slices.ContainsFunc(inv.Disks, (*record).isDamaged)
 }
 
-// CheckInventory refuses an inventory that is damaged or too new. It changes nothing.
+// CheckInventory refuses an inventory that is too new. It changes nothing.
 func CheckInventory(d *datadir.Dir) error {
-	_, err := readInventory(d)
+	_, err := loadInventory(d)
 	return err
 }
 

@@ -40,6 +40,8 @@ type Monitor struct {
 	AtHalfReserve atomic.Bool // less than half of it: replicas refuse growth if they can
 	Exhausted     atomic.Bool // less than MinFree: replicas refuse growth in any case
 	NearlyFull    atomic.Bool // some disk is so full that placement avoids the node
+	// OutOfInodes means that a lack of inodes is a cause of AtReserve. Their reserve has the same stages.
+	OutOfInodes atomic.Bool
 	// MetadataNearlyFull means that the metadata disk is a cause of NearlyFull.
 	MetadataNearlyFull atomic.Bool
 
@@ -61,19 +63,30 @@ func (mon *Monitor) Tasks() []jobs.Task {
 	}
 }
 
-// CheckReserve measures the metadata disk and updates its three flags.
+// CheckReserve measures the metadata disk and updates its flags.
 func (mon *Monitor) CheckReserve() error {
 	u, err := mon.FS.Usage(OpRead, mon.MetadataPath)
 	if err != nil {
 		return fmt.Errorf("cannot measure the free space: %w", err)
 	}
 	// The hysteresis keeps leaderships from flapping.
-	below := func(limit uint64, was bool) bool { return u.FreeBytes < limit || was && u.FreeBytes < limit+limit/8 }
-	reserve := uint64(max(mon.MetadataReserve, 0))
-	full := below(reserve, mon.AtReserve.Load())
-	mon.AtHalfReserve.Store(full && below(reserve/2, mon.AtHalfReserve.Load()))
-	mon.Exhausted.Store(full && u.FreeBytes < MinFree)
+	raised := func(limit uint64, was *atomic.Bool) uint64 {
+		if was.Load() {
+			return limit + limit/8
+		}
+		return limit
+	}
+	reserve, inodes := uint64(max(mon.MetadataReserve, 0)), inodeReserve(u)
+	outOfInodes := u.LacksInodes(raised(inodes, &mon.OutOfInodes))
+	outOfBytes := u.FreeBytes < raised(reserve, &mon.AtReserve)
+	full := outOfBytes || outOfInodes
+	mon.OutOfInodes.Store(outOfInodes)
+	mon.AtHalfReserve.Store(u.FreeBytes < raised(reserve/2, &mon.AtHalfReserve) || u.LacksInodes(raised(inodes/2, &mon.AtHalfReserve)))
+	mon.Exhausted.Store(outOfBytes && u.FreeBytes < MinFree || u.LacksInodes(inodes/8))
 	switch was := mon.AtReserve.Swap(full); {
+	case outOfInodes && !was:
+		mon.Log.Warn("the metadata disk is nearly out of inodes; new data is refused: delete other files there",
+			"free", u.FreeInodes, "reserve", inodes, "path", mon.MetadataPath)
 	case full && !was:
 		mon.Log.Warn("the metadata disk is nearly full; new data is refused while less than the reserve is free: "+
 			"free some space there", "free", u.FreeBytes, "reserve", reserve, "path", mon.MetadataPath)
@@ -82,6 +95,10 @@ func (mon *Monitor) CheckReserve() error {
 	}
 	return nil
 }
+
+// inodeReserve is how many inodes the metadata disk keeps free. Its lower bound exceeds what the
+// metadata store releases in an emergency, so that the disk still counts as full then.
+func inodeReserve(u vfs.Usage) uint64 { return min(max(u.TotalInodes/nearlyFullDivisor, 32), 1024) }
 
 // A disk is nearly full if less than 1/nearlyFullDivisor of it is free.
 const nearlyFullDivisor = 20
@@ -97,10 +114,8 @@ func (mon *Monitor) CheckNearlyFull() {
 	meta, _ := mon.FS.Usage(OpRead, mon.MetadataPath)
 	disks, _ := mon.Store.Usage()
 	var chunks vfs.Usage
-	for _, d := range disks {
-		if !d.Bypassed {
-			chunks.FreeBytes, chunks.TotalBytes = chunks.FreeBytes+d.FreeBytes, chunks.TotalBytes+d.TotalBytes
-		}
+	for _, d := range pools(disks) {
+		chunks.FreeBytes, chunks.TotalBytes = chunks.FreeBytes+d.FreeBytes, chunks.TotalBytes+d.TotalBytes
 	}
 	beyondReserve := meta.FreeBytes - min(meta.FreeBytes, uint64(max(mon.MetadataReserve, 0)))
 	mon.freePercent.Store(min(percent(beyondReserve, meta.TotalBytes), percent(chunks.FreeBytes, chunks.TotalBytes)))

@@ -5,12 +5,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -20,17 +16,12 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
-	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-const (
-	// interval is how often a running node looks at its disks and its inventory.
-	interval = time.Second
-	// hungAfter is how long a disk may take to show its identity.
-	hungAfter = 30 * time.Second
-)
+// interval is how often a running node looks at its disks and its inventory.
+const interval = time.Second
 
 // Set is the disks of a running node. Only List is safe for concurrent use.
 type Set struct {
@@ -38,22 +29,29 @@ type Set struct {
 	store *chunk.Store
 
 	attached map[string]*attachment // by disk ID
-	busy     sync.Map               // keys of within with a call in progress that may never return
 	list     atomic.Pointer[[]types.Disk]
+	// lastInventory is the file's content as it was last read or written, or nil.
+	lastInventory []byte
+
+	lastAt     map[string]string     // the ID of the disk that was last given to the chunk store, by directory
+	hangs      map[string][]pastHang // by disk ID
+	distrusted map[string]error      // why a disk that has hung takes no more writes, by its ID
 }
 
 // attachment is a disk that the chunk store has.
 type attachment struct {
-	path       string    // absolute
-	dir        string    // as the chunk store names it
-	lock       io.Closer // nil if the disk is read-only
+	path       string       // absolute
+	dir        string       // as the chunk store names it
+	lock       io.Closer    // nil if the disk is read-only
+	checkLock  func() error // see identifyLock
 	evacuation *evacuation
 }
 
 // Open attaches the disks that are present to store. It fails if none of them takes writes. The
 // caller has claimed dir, and calls Close after the store's.
 func Open(ctx context.Context, dir *datadir.Dir, store *chunk.Store) (*Set, error) {
-	set := &Set{dir: dir, store: store, attached: map[string]*attachment{}}
+	set := &Set{dir: dir, store: store, attached: map[string]*attachment{},
+		lastAt: map[string]string{}, hangs: map[string][]pastHang{}, distrusted: map[string]error{}}
 	set.list.Store(new([]types.Disk))
 	for {
 		err := set.reconcile(ctx, true)
@@ -92,9 +90,7 @@ func (set *Set) StopEvacuations() {
 // Close releases the disks' locks.
 func (set *Set) Close() (err error) {
 	for _, a := range set.attached {
-		if a.lock != nil {
-			err = errors.Join(err, a.lock.Close())
-		}
+		err = errors.Join(err, set.unlock(a))
 	}
 	return err
 }
@@ -109,7 +105,7 @@ func (set *Set) reconcile(ctx context.Context, starting bool) error {
 	} else if errors.Is(err, vfs.ErrLocked) {
 		return errCommandRunning
 	}
-	inv, err := readInventory(set.dir)
+	inv, damaged, err := set.currentInventory()
 	if err != nil {
 		return err
 	}
@@ -118,6 +114,7 @@ func (set *Set) reconcile(ctx context.Context, starting bool) error {
 	if err != nil {
 		return err
 	}
+	set.repairDisks(ctx, seen)
 	var at map[*record]*sighting
 	if !starting {
 		at, _ = inv.identify(set.dir.Identity.Store, seen)
@@ -132,7 +129,7 @@ func (set *Set) reconcile(ctx context.Context, starting bool) error {
 	set.attach(inv, at, problems)
 	for _, r := range inv.Disks {
 		if at[r] == nil && problems[r] == nil && r.Role != removed {
-			problems[r] = whyAbsent(r, seen)
+			problems[r] = set.whyAbsent(r, seen)
 		}
 	}
 	if err := joinProblems(inv, problems); starting && (len(set.attached) == 0 || object.IsKind(err, object.KindBusy) || object.IsKind(err, object.KindVersion)) {
@@ -140,7 +137,8 @@ func (set *Set) reconcile(ctx context.Context, starting bool) error {
 			"add one with 'bucketdb disk add PATH --metadata %s'", set.dir.MetadataPath))
 	}
 	set.report(ctx, inv, at, problems, starting)
-	if !bytes.Equal(stored, inv.encode()) {
+	set.lastInventory = inv.encode()
+	if damaged || !bytes.Equal(stored, set.lastInventory) {
 		if err := inv.save(set.dir); err != nil && (!starting || set.dir.Unused) { // Run tries again
 			return err
 		}
@@ -159,70 +157,6 @@ func joinProblems(inv *inventory, problems map[*record]error) (all error) {
 	return all
 }
 
-// look reads the identities at all paths that the node may use.
-func (set *Set) look(ctx context.Context, inv *inventory) (seen []*sighting, err error) {
-	var paths []string
-	for _, path := range set.dir.StoragePaths {
-		if slices.Contains(paths, absolute(path)) {
-			return nil, object.Errorf(object.KindInvalid, "the storage path %s is given twice", path)
-		}
-		paths = append(paths, absolute(path))
-	}
-	here := absolute(set.dir.MetadataPath)
-	for _, r := range inv.Disks {
-		r.Added = r.Added && inv.Metadata == here
-		if r.Added && r.Role != removed && !slices.Contains(paths, r.Path) {
-			paths = append(paths, r.Path)
-		}
-	}
-	inv.Metadata = here
-	for _, path := range paths {
-		probed := &sighting{path: path} // a probe that hangs keeps it
-		s := probed
-		if !set.within(ctx, path, func() { set.probe(probed) }) {
-			s = &sighting{path: path, err: fmt.Errorf("it does not respond: %w", syscall.ETIMEDOUT)}
-		}
-		if kind := object.KindOf(s.err); s.err != nil && !chunk.IsDiskFault(s.err) && kind != object.KindCorrupt && kind != object.KindVersion {
-			return nil, s.err // it says nothing about the disk
-		}
-		seen = append(seen, s)
-	}
-	return seen, ctx.Err()
-}
-
-func (set *Set) probe(s *sighting) {
-	if s.identity, s.err = datadir.ReadIdentity(set.dir.FS, s.path); s.identity == nil {
-		return
-	}
-	if f, err := set.dir.FS.OpenFile(opProbe, filepath.Join(s.path, meta.LockName), os.O_WRONLY, 0); err == nil {
-		_ = f.Close() // nothing was written
-	} else if errors.Is(err, syscall.EROFS) {
-		s.readOnly = err
-	}
-}
-
-// within runs do, and reports whether it ended within hungAfter. It runs nothing while an earlier
-// call with the same key hangs.
-func (set *Set) within(ctx context.Context, key string, do func()) bool {
-	if _, busy := set.busy.LoadOrStore(key, true); busy {
-		return false
-	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		defer set.busy.Delete(key)
-		do()
-	}()
-	ctx, cancel := context.WithTimeout(ctx, hungAfter)
-	defer cancel()
-	select {
-	case <-done:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // claim writes the identity of each disk that is being added at an empty path.
 func (set *Set) claim(inv *inventory, seen []*sighting, at map[*record]*sighting) map[*record]error {
 	problems := map[*record]error{}
@@ -232,6 +166,9 @@ func (set *Set) claim(inv *inventory, seen []*sighting, at map[*record]*sighting
 			continue
 		}
 		err := s.err
+		if object.IsKind(err, object.KindCorrupt) {
+			err = set.whyUnreadable(r.ID, s)
+		}
 		if s.blank() {
 			s.identity, err = set.dir.ClaimDisk(s.path, r.ID)
 		}
@@ -257,8 +194,16 @@ func (set *Set) detach(ctx context.Context, inv *inventory, seen []*sighting, at
 		var cause error
 		switch s := sightingAt(seen, a.path); {
 		case r != nil && r.Role == removed:
+		case set.store.Hang(a.dir) != nil:
+			cause = chunk.ErrHung
+			if s != nil { // so that this round reports it, even if it has returned already
+				delete(at, r)
+				s.err = cause
+			}
+		case s != nil && s.err == datadir.ErrNoResponse: // no other disk does better, or it would be abandoned
+			continue
 		case s != nil && s.err != nil && !errors.Is(s.err, syscall.ETIMEDOUT):
-			set.store.Fail(a.dir, s.err) // its chunks may still be readable
+			set.store.Fail(a.dir, set.whyUnreadable(id, s)) // its chunks may still be readable
 			continue
 		case s != nil && at[r] == s:
 			if cause := cmp.Or(s.readOnly, set.store.Refusal(a.dir)); cause != nil {
@@ -269,12 +214,10 @@ func (set *Set) detach(ctx context.Context, inv *inventory, seen []*sighting, at
 			cause = errors.New("the disk is no longer there")
 		}
 		delete(set.attached, id)
-		set.within(context.WithoutCancel(ctx), "detach "+id, func() {
+		set.dir.Within(context.WithoutCancel(ctx), "detach "+id, func() {
 			set.store.Detach(a.dir, cause)
 			a.evacuation.stop()
-			if a.lock != nil {
-				_ = a.lock.Close() // nothing was written
-			}
+			_ = set.unlock(a) // nothing was written to the lock
 		})
 		for _, other := range set.attached { // their chunks may have been copied to this disk
 			set.resetEvacuation(other)
@@ -302,25 +245,24 @@ func (set *Set) attach(inv *inventory, at map[*record]*sighting, problems map[*r
 }
 
 func (set *Set) attachOne(r *record, s *sighting) error {
-	a := &attachment{path: s.path, dir: s.path}
-	for _, given := range set.dir.StoragePaths {
-		if absolute(given) == s.path {
-			a.dir = given // its name orders the disks for each chunk
-		}
+	a := &attachment{path: s.path, dir: set.storeDir(s.path)}
+	if set.stillHangs(a.dir) {
+		return chunk.ErrHung
 	}
 	lock, readOnly := set.dir.LockDisk(s.path)
 	if object.IsKind(readOnly, object.KindBusy) {
 		return readOnly
 	}
-	if err := set.store.Attach(a.dir, readOnly); err != nil {
-		if readOnly == nil {
-			_ = lock.Close() // nothing was written
-		}
-		return err
-	}
 	if readOnly == nil {
 		a.lock = lock
 	}
+	readOnly = cmp.Or(readOnly, set.noteReturn(r.ID, a.dir))
+	set.lastAt[a.dir] = r.ID
+	if err := set.store.Attach(a.dir, readOnly); err != nil {
+		_ = set.unlock(a) // nothing was written to the lock
+		return err
+	}
+	a.checkLock = set.identifyLock(a)
 	set.attached[r.ID] = a
 	if s.identity.Disk == "" && readOnly == nil {
 		s.identity.Disk = r.ID
@@ -332,18 +274,34 @@ func (set *Set) attachOne(r *record, s *sighting) error {
 }
 
 // whyAbsent explains a recorded disk that was not seen.
-func whyAbsent(r *record, seen []*sighting) error {
+func (set *Set) whyAbsent(r *record, seen []*sighting) error {
 	switch s := sightingAt(seen, r.Path); {
 	case r.Role == unused:
 		return object.Errorf(object.KindInvalid, "%s is empty, and may be the mount point of a missing or moved disk; "+
 			"if it is a new disk, use 'bucketdb disk add'", r.Path)
 	case s == nil:
 		return object.Errorf(object.KindInvalid, "disk %s was last at %s, which is not in --storage: "+
-			"give its path, or give the disk up with 'bucketdb disk remove'", r.ID, r.Path)
-	case s.err != nil:
-		return object.Errorf(object.KindOf(s.err), "disk %s at %s cannot be read: %w", r.ID, r.Path, s.err)
+			"give its path, as with %s, or give the disk up with 'bucketdb disk remove'", r.ID, r.Path, command(set.dir, "add", r.Path))
+	case s.err != nil || s.lostIdentity:
+		return set.whyUnreadable(r.ID, s)
 	}
 	return object.Errorf(object.KindInvalid, "disk %s is not at %s: mount it, or if it is lost, use 'bucketdb disk replace'", r.ID, r.Path)
+}
+
+// whyUnreadable explains why a disk does not show its identity.
+func (set *Set) whyUnreadable(id string, s *sighting) error {
+	switch {
+	case s.lostIdentity:
+		return object.Errorf(object.KindCorrupt, "STORE.json in %s is damaged or missing: if this is the node's own disk, run %s, "+
+			"which keeps its chunks", s.path, command(set.dir, "add", s.path))
+	case errors.Is(s.err, syscall.ETIMEDOUT):
+		return errNoResponse(id, s.path)
+	}
+	return object.Errorf(object.KindOf(s.err), "disk %s at %s cannot be read: %w", id, s.path, s.err)
+}
+
+func errNoResponse(id, path string) error {
+	return object.Errorf(object.KindTimeout, "disk %s at %s does not respond: check the disk; it is used again once it responds", id, path)
 }
 
 // report sets each disk's state, starts its evacuation if it needs one, and publishes the list.
@@ -356,10 +314,19 @@ func (set *Set) report(ctx context.Context, inv *inventory, at map[*record]*sigh
 				problem = at[r].readOnly
 			}
 		}
+		var space vfs.Usage
+		if a != nil && problem == nil {
+			space = set.space(ctx, a)
+		}
+		if a != nil && (set.store.Hang(a.dir) != nil || problem == nil && set.store.Overdue(a.dir)) {
+			problem = errNoResponse(r.ID, r.Path)
+		}
 		was := r.State
 		r.State, r.Problem = stateOf(r, at[r] != nil || a != nil, problem), ""
 		if problem != nil {
 			r.Problem = problem.Error()
+		} else if space.LacksInodes(chunk.ReservedInodes) {
+			r.Problem = "it is out of inodes, and takes no new data: delete files there, or add a disk"
 		}
 		if a != nil && !starting {
 			if note := set.evacuate(ctx, a, r.Role == draining); note != "" {
@@ -374,9 +341,7 @@ func (set *Set) report(ctx context.Context, inv *inventory, at map[*record]*sigh
 		case !starting:
 			set.dir.Log.Info("a disk changed its state", "disk", r.ID, "path", r.Path, "state", r.State)
 		}
-		if a != nil && problem == nil {
-			d.TotalBytes, d.FreeBytes = set.space(ctx, a)
-		}
+		d.TotalBytes, d.FreeBytes = space.TotalBytes, usableBytes(space)
 		if r.Role != removed {
 			list = append(list, d)
 		}
@@ -385,12 +350,12 @@ func (set *Set) report(ctx context.Context, inv *inventory, at map[*record]*sigh
 }
 
 // space measures a disk, or returns zeros.
-func (set *Set) space(ctx context.Context, a *attachment) (total, free uint64) {
+func (set *Set) space(ctx context.Context, a *attachment) vfs.Usage {
 	var u vfs.Usage
-	if set.within(ctx, a.path, func() { u, _ = set.dir.FS.Usage(opProbe, a.path) }) {
-		return u.TotalBytes, u.FreeBytes
+	if set.dir.Within(ctx, a.path, func() { u, _ = set.store.FS(a.dir).Usage(opProbe, a.path) }) {
+		return u
 	}
-	return 0, 0
+	return vfs.Usage{}
 }
 
 func joinText(a, b string) string {

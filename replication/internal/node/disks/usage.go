@@ -60,12 +60,7 @@ func (mon *Monitor) usage() (measurement, error) {
 		return measurement{}, err
 	}
 	var u measurement
-	seen := map[uint64]bool{}
-	for _, d := range disks {
-		if d.Bypassed || seen[d.Device] {
-			continue // it takes no chunks, or shares a disk with another path
-		}
-		seen[d.Device] = true
+	for _, d := range pools(disks) {
 		u.TotalBytes += d.TotalBytes
 		u.FreeBytes += d.FreeBytes
 		reserved := uint64(chunk.DefaultReserve + chunkOverhead)
