@@ -45,7 +45,7 @@ func (n *nemesis) newWitnesses() (all []*witness) {
 			name := s.unique("witness")
 			w.buckets = append(w.buckets, name)
 			s.persist("making a bucket", func() error {
-				_, err := s.admin.MakeBucket(s.ctx, api.NewBucket{Name: name, Storage: scheme, Compression: "none"})
+				_, err := s.admin.MakeBucket(s.ctx, api.NewBucket{Name: api.Name(name), Storage: scheme, Compression: "none"})
 				return ignoring(err, object.KindExists)
 			})
 		}
