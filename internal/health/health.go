@@ -18,6 +18,9 @@ const minChunkSpace = chunk.DefaultReserve + replication.DefaultChunkSize
 func Of(s api.Cluster) api.ClusterHealth {
 	severe := outages(s)
 	all := slices.Concat(severe, ofNodes(s), shortages(s))
+	if s.Old && len(severe) == 0 {
+		all.add("the control group is not responding to %s", s.Node)
+	}
 	for _, n := range s.Nodes {
 		if len(all) == 0 && len(s.Nodes) > 1 && n.Reachable && n.Groups > 0 && n.Chunks.Compared == 0 {
 			all.add("unknown until %s has checked that it has its chunks", n.ID)
@@ -57,9 +60,6 @@ func outages(s api.Cluster) (list problems) {
 	list.count(int64(s.Outage.FullPartitions), "partitions have too few nodes with free space for writing")
 	list.count(int64(s.Outage.UnreadableGroups), "chunk groups have too few nodes for reading")
 	list.count(int64(s.Outage.UnwritableGroups), "chunk groups have too few nodes for writing")
-	if s.Old && len(list) == 0 {
-		list.add("the control group is not responding to %s", s.Node)
-	}
 	return list
 }
 

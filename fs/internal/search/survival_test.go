@@ -38,7 +38,7 @@ func (n *nemesis) newWitnesses() (all []*witness) {
 			continue
 		}
 		w, schemes := &witness{site: s}, []*api.Storage{nil}
-		if len(s.nodes()) > 3 && n.draining[s] == nil && n.has(erasureCodes) {
+		if s.mayUseShards() {
 			schemes = append(schemes, &shards)
 		}
 		for _, scheme := range schemes {
