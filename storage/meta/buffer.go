@@ -187,11 +187,19 @@ func (db *DB) commit(w *badger.Txn) error {
 	}
 	done := make(chan error, 1)
 	w.CommitWith(func(err error) { done <- err })
+	defer db.latest.forget()
 	select {
 	case err := <-done:
-		db.latest.forget()
 		return err
 	case <-db.lines.stuck:
+	}
+	select { // Badger goes on without compactions until its first level is full
+	case err := <-done:
+		return err
+	case <-time.After(stalledAfter):
 		return db.lines.held()
 	}
 }
+
+// stalledAfter is how long a commit waits while a compaction is held without an end.
+const stalledAfter = 5 * time.Second

@@ -119,8 +119,8 @@ func (c *compactions) line(format string, args []any) {
 }
 
 // hold returns nil when the tables under compaction have been read, and their
-// successors written, in full. Otherwise damaged is told so, and has to make it known
-// for good before it returns. An error: the database was not opened, so that nobody
+// successors written, in full. Otherwise it calls damaged, and lets the compaction be
+// installed when that returns. An error: the database was not opened, so that nobody
 // can check the compaction; it must not be installed. stuck is told, again and again,
 // when it can be neither checked nor found idle for long: whoever waits for it must
 // not wait on. unread is told at once, and once for what is held together, why the

@@ -129,32 +129,69 @@ func write(t *testing.T, db *DB, value func() []byte) error {
 		if err := overwriteBy(db, n, value); err != nil {
 			return err
 		}
+		select {
+		case <-db.lines.stuck:
+			return db.lines.held()
+		default:
+		}
 	}
 }
 
 // TestNoSilenceInCompactions reads while a compaction meets bad blocks: nothing that
-// was committed is ever "not there". The database is refused from then on, at
-// once and whenever it is opened again.
+// was committed is ever "not there". The compaction is not installed, so the other
+// blocks stay readable, also after a restart.
 func TestNoSilenceInCompactions(t *testing.T) {
 	dir := t.TempDir()
 	db := rot(t, dir, vfs.OS())
 	stop, done := make(chan struct{}), make(chan int)
 	go func() { done <- silences(db, stop) }()
-	err := write(t, db, same)
-	if !object.IsKind(err, object.KindCorrupt) || !strings.Contains(err.Error(), "unreadable block") {
-		t.Errorf("a commit after the loss: %v", err)
+	if err := write(t, db, same); !object.IsKind(err, object.KindCorrupt) {
+		t.Errorf("the damage: %v", err)
 	}
 	close(stop)
 	if n := <-done; n > 0 {
 		t.Errorf("%d reads of committed keys said 'not there'", n)
 	}
-	v := db.Partition(1).View()
-	if _, _, err := v.Get([]byte("k0-00000001")); !object.IsKind(err, object.KindCorrupt) {
-		t.Errorf("a read after the loss: %v", err)
+	if good := readable(t, db); good < 8000 {
+		t.Errorf("%d keys of 8192 can be read", good)
 	}
-	must(t, v.Close())
-	must(t, db.Close())
-	refused(t, dir)
+	left := exit(t, db)
+	refused(t, left)
+	s, err := OpenStores(small(left))
+	must(t, err)
+	defer s.Close()
+	if good := readable(t, s.Current()); good < 8000 || s.Damage() == nil {
+		t.Errorf("%d keys of 8192 can be read, and the damage is %v", good, s.Damage())
+	}
+}
+
+// readable counts the keys of the first two sets that can be read. The others must fail.
+func readable(t *testing.T, db *DB) (good int) {
+	t.Helper()
+	v := db.Partition(1).View()
+	defer v.Close()
+	for i := range 2 * 4096 {
+		_, found, err := v.Get(fmt.Appendf(nil, "k%d-%08d", i%2, i/2))
+		if found && err == nil {
+			good++
+		} else if !errors.Is(err, ErrDamaged) {
+			t.Fatalf("key %d: found %v, %v", i, found, err)
+		}
+	}
+	return good
+}
+
+// exit closes a database that holds a compaction, and returns a copy of what its process would leave.
+func exit(t *testing.T, db *DB) (dir string) {
+	t.Helper()
+	if err := db.Close(); !errors.Is(err, ErrDamaged) {
+		t.Errorf("closing it beside a held compaction: %v", err)
+	}
+	dir = t.TempDir()
+	must(t, copyAtOnce(filepath.Join(dir, dataName), db.dir.data()))
+	db.lines.abandon() // Badger ends by itself, for the next test's sake
+	must(t, db.badger.DB.Close())
+	return dir
 }
 
 // silences reads the keys of the first two sets, and counts those that are not
@@ -227,42 +264,28 @@ func TestKillBeforeTheDamageIsNoted(t *testing.T) {
 	if err := write(t, db, same); err == nil {
 		t.Fatal("no damage")
 	}
-	must(t, db.Close()) // returns once it is noted
+	exit(t, db)
 	must(t, os.WriteFile(filepath.Join(copied, FormatName), []byte("1\n"), 0o600))
 	if _, err := os.Stat(filepath.Join(copied, dataName, "MANIFEST")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat(filepath.Join(copied, damageName)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(copied, dataName, suspectName)); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatal(err)
 	}
 	refused(t, copied)
 }
 
-// TestDamageThatCannotBeNoted: the compaction is held as long as the mark cannot be
-// written, and Close does not wait for it.
+// TestDamageThatCannotBeNoted: the compaction is held although the marker cannot be written.
 func TestDamageThatCannotBeNoted(t *testing.T) {
-	var broken atomic.Bool
-	broken.Store(true)
-	dir := t.TempDir()
-	db := rot(t, dir, &marking{FS: vfs.OS(), at: func() error {
-		if broken.Load() {
-			return errors.New("no room")
-		}
-		return nil
-	}})
+	db := rot(t, t.TempDir(), &marking{FS: vfs.OS(), at: func() error { return errors.New("no space") }})
 	err := write(t, db, same)
-	if !object.IsKind(err, object.KindCorrupt) {
-		t.Fatalf("a commit after the loss: %v", err)
-	}
-	<-db.lines.stuck
-	if err := db.Close(); err == nil {
-		t.Error("Close said nothing of the damage that is not noted")
+	if !object.IsKind(err, object.KindCorrupt) || !strings.Contains(err.Error(), "unreadable block") {
+		t.Fatalf("the damage: %v", err)
 	}
 	if err := db.Verify(context.Background()); !object.IsKind(err, object.KindCorrupt) {
 		t.Errorf("the bad blocks are gone: %v", err)
 	}
-	broken.Store(false) // Badger ends by itself, for the next test's sake
-	must(t, db.badger.DB.Close())
+	refused(t, exit(t, db))
 }
 
 // accounts is a ledger for tests.
@@ -462,8 +485,9 @@ func TestTableThatCannotBeMade(t *testing.T) {
 	if n := <-done; n > 0 {
 		t.Errorf("%d reads of committed keys said 'not there'", n)
 	}
-	must(t, db.Close())
-	refused(t, dir)
+	if good := readable(t, open(t, small(exit(t, db)))); good != 8192 {
+		t.Errorf("after a restart, %d keys of 8192 can be read", good)
+	}
 }
 
 // TestBooksOfNewTables: each new table needs a file of its own.

@@ -8,13 +8,13 @@
 package meta
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -42,10 +42,6 @@ const (
 // MaxValue is the longest value, in bytes: longer ones would go to Badger's
 // value log, which recovery does not cover.
 const MaxValue = 1<<20 - 1
-
-// verifyAtOpen bounds the tables, in bytes, whose every block Open checks; in a
-// larger database that is left to whoever calls Verify.
-const verifyAtOpen = 256 << 20
 
 // MaxKey is the longest key, in bytes, without its partition.
 const MaxKey = 32 << 10
@@ -97,6 +93,9 @@ type DB struct {
 	latest                    sharedBase
 	flattening                wait.Mutex // held while Badger's Flatten runs
 
+	lastIndexVerified atomic.Uint64 // a table's ID; see VerifyIndexes
+
+	owner    *Stores // set by Open, whose caller closes only the DB
 	closed   atomic.Bool
 	closing  sync.Once
 	closeErr error
@@ -108,36 +107,26 @@ type DB struct {
 // newer BucketDB wrote it or this program's Badger is unusable, KindCorrupt when a table fails its checksum (every block
 // is checked while the tables are small, else only their indexes: see Verify).
 func Open(opts Options) (*DB, error) {
-	log := opts.Logger
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
-	log = log.With("component", "meta")
-	if err := checkBadger(linkedBadger(), probeLinkedBadger, log); err != nil {
-		return nil, err
-	}
-	if opts.FS == nil {
-		opts.FS = vfs.OS()
-	}
-	var dir *directory
-	if !opts.InMemory {
-		var err error
-		if dir, err = openDirectory(opts.FS, opts.Dir, orDefault(opts.RoomBytes, roomToOpen), log); err != nil {
+	if opts.InMemory {
+		if err := opts.complete(); err != nil {
 			return nil, err
 		}
+		return openBadger(opts, nil, newBadgerLog(opts.Logger))
 	}
-	db, err := openBadger(opts, dir, log)
+	s, err := openStores(opts, false)
 	if err != nil {
-		return nil, errors.Join(err, dir.unlock())
+		return nil, err
 	}
-	return db, nil
+	if err := s.Damage(); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	s.Current().owner = s
+	return s.Current(), nil
 }
 
-func openBadger(opts Options, dir *directory, log *slog.Logger) (*DB, error) {
-	lines := newBadgerLog(log)
-	if dir != nil {
-		lines.mark = func(text string) error { return dir.writeFile(OpDamage, damageName, text) }
-	}
+// openBadger opens a database in dir, or with nil in memory. Damage is recorded in lines.
+func openBadger(opts Options, dir *directory, lines *badgerLog) (*DB, error) {
+	log := opts.Logger
 	b, err := startBadger(badgerOptions(opts, dir, lines), lines)
 	if err != nil {
 		return nil, object.Errorf(object.KindOf(err), "opening the metadata database in %s: %w", opts.Dir, err)
@@ -154,15 +143,8 @@ func openBadger(opts Options, dir *directory, log *slog.Logger) (*DB, error) {
 		db.inodes = newInodeGuard(dir.data(), log)
 	}
 	lines.books.attach(ledger)
-	err = lines.damage()
-	if err == nil && db.tableBytes() <= verifyAtOpen {
-		err = db.Verify(context.Background())
-	}
-	if err == nil {
-		err = db.loadApplied()
-	}
-	if err != nil {
-		return nil, errors.Join(err, db.closeBadger())
+	if err := db.loadApplied(); err != nil {
+		_ = lines.noteFatal(err)
 	}
 	return db, nil
 }
@@ -188,7 +170,7 @@ func startBadger(o badger.Options, lines *badgerLog) (lockedBadger, error) {
 	}
 }
 
-func badgerOptions(opts Options, dir *directory, lines badger.Logger) badger.Options {
+func badgerOptions(opts Options, dir *directory, lines *badgerLog) badger.Options {
 	o := badger.DefaultOptions("").WithInMemory(true)
 	if dir != nil {
 		o = badger.DefaultOptions(dir.data()).WithInMemory(false)
@@ -202,6 +184,9 @@ func badgerOptions(opts Options, dir *directory, lines badger.Logger) badger.Opt
 	// Three tables may wait for their flush; more would only hide a slow disk.
 	o.NumMemtables = 3
 	o.NumCompactors = 2
+	if lines.damage() != nil { // a compaction would drop what follows a bad block
+		o.NumCompactors, o.NumLevelZeroTablesStall = 0, math.MaxInt32
+	}
 	// A compaction has up to 13 tables in memory, each in two to six times its size.
 	o.BaseTableSize = baseTableBytes
 	o.BlockCacheSize = orDefault(opts.BlockCacheBytes, DefaultBlockCacheBytes)
@@ -262,14 +247,6 @@ func (db *DB) MaxTxn() (keys, bytes int) { return db.maxKeys, db.maxBytes }
 // Clean reports whether the database was closed properly before this Open.
 func (db *DB) Clean() bool { return db.dir == nil || db.dir.clean }
 
-func corrupt(cause error) error {
-	if object.IsKind(cause, object.KindCorrupt) {
-		return cause
-	}
-	return object.Errorf(object.KindCorrupt,
-		"metadata database: a table cannot be read (%w); restore this node's metadata from a replica or a backup", cause)
-}
-
 // tableVersion is the highest commit version that survives a power cut. Tables
 // are flushed in commit order, synced, and then named in a synced manifest, so
 // every commit up to it is in the tables too.
@@ -285,16 +262,16 @@ func (db *DB) tableVersion() uint64 {
 	return db.flushed
 }
 
-func (db *DB) tableBytes() (sum int64) {
-	for _, t := range db.badger.Tables() {
-		sum += int64(t.OnDiskSize)
-	}
-	return sum
-}
-
 // Close flushes everything into tables and leaves the clean marker. Readers and
 // transactions must have ended. Only the first call does anything.
 func (db *DB) Close() error {
+	if db.owner != nil {
+		return db.owner.Close()
+	}
+	return db.close()
+}
+
+func (db *DB) close() error {
 	db.closing.Do(func() {
 		db.inodes.close() // so that no commit waits
 		if err := db.drainAll(); err != nil {
@@ -302,11 +279,7 @@ func (db *DB) Close() error {
 		}
 		db.closed.Store(true)
 		db.latest.forget()
-		if db.closeErr = db.closeBadger(); db.closeErr != nil {
-			db.closeErr = errors.Join(db.closeErr, db.dir.unlock())
-			return
-		}
-		db.closeErr = db.dir.leaveClean()
+		db.closeErr = db.closeBadger()
 	})
 	return db.closeErr
 }
@@ -326,7 +299,7 @@ func (db *DB) closeBadger() error {
 	select {
 	case err := <-closed:
 		return err
-	case <-db.lines.stuck:
+	case <-db.lines.blocked():
 		return db.lines.held()
 	}
 }
@@ -345,6 +318,3 @@ func storeError(op string, err error) error {
 	}
 	return &object.Error{Op: op, Kind: object.KindOf(err), Err: fmt.Errorf("metadata database: %w", err)}
 }
-
-// Damage returns a KindCorrupt error once the database is known to be damaged, and nil before.
-func (db *DB) Damage() error { return db.lines.damage() }

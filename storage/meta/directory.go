@@ -30,13 +30,14 @@ const (
 )
 
 const (
-	LockName   = "LOCK"
-	FormatName = "FORMAT"
-	cleanName  = "CLEAN"
-	damageName = "DAMAGED"
-	roomName   = "ROOM"
-	dataName   = "badger"
-	memSuffix  = ".mem"
+	LockName    = "LOCK"
+	FormatName  = "FORMAT"
+	cleanName   = "CLEAN"
+	damageName  = "DAMAGED"
+	suspectName = "SUSPECT"
+	roomName    = "ROOM"
+	dataName    = "badger"
+	memSuffix   = ".mem"
 )
 
 const opRoom vfs.Op = "meta.room"
@@ -44,20 +45,34 @@ const opRoom vfs.Op = "meta.room"
 // roomToOpen is small, because a node on a full disk still serves reads and deletes.
 const roomToOpen = 64 << 10
 
-// directory is the database's directory: LOCK, FORMAT, CLEAN and badger/.
+// directory has LOCK, FORMAT and CLEAN, and a subdirectory for each database. A value stands for one
+// of those.
 type directory struct {
-	fs    vfs.FS
-	path  string
-	lock  io.Closer
-	clean bool // the marker was there when it was opened
+	fs     vfs.FS
+	path   string
+	number int // of the database; 0 for the first
+	lock   io.Closer
+	clean  bool // the marker was there when it was opened
 }
 
-func (d *directory) data() string            { return filepath.Join(d.path, dataName) }
-func (d *directory) name(file string) string { return filepath.Join(d.path, file) }
+// numbered returns the directory of one database, without the lock.
+func (d *directory) numbered(number int) *directory {
+	return &directory{fs: d.fs, path: d.path, number: number, clean: d.clean}
+}
 
-// openDirectory locks and checks the directory and prepares it for Badger: from
-// here on a stop is unclean until leaveClean.
-func openDirectory(fsys vfs.FS, path string, room int64, log *slog.Logger) (*directory, error) {
+func (d *directory) dataName() string {
+	if d.number == 0 {
+		return dataName
+	}
+	return fmt.Sprintf("%s.%d", dataName, d.number)
+}
+
+func (d *directory) data() string              { return d.name(d.dataName()) }
+func (d *directory) inData(file string) string { return filepath.Join(d.data(), file) }
+func (d *directory) name(file string) string   { return filepath.Join(d.path, file) }
+
+// openDirectory locks the directory and checks its format. If tolerant, it repairs a damaged FORMAT.
+func openDirectory(fsys vfs.FS, path string, tolerant bool) (*directory, error) {
 	d := &directory{fs: fsys, path: path}
 	if err := fsys.MkdirAll(OpMkdir, d.data(), 0o700); err != nil {
 		return nil, fmt.Errorf("creating the metadata directory: %w", err)
@@ -71,22 +86,16 @@ func openDirectory(fsys vfs.FS, path string, room int64, log *slog.Logger) (*dir
 		return nil, fmt.Errorf("locking the metadata directory: %w", err)
 	}
 	d.lock = lock
-	if err := d.prepare(room, log); err != nil {
+	if err := d.checkFormat(tolerant); err != nil {
 		return nil, errors.Join(err, d.unlock())
 	}
+	_, err = fsys.Stat(opReplace, d.name(cleanName))
+	d.clean = err == nil
 	return d, nil
 }
 
+// prepare readies a database for Badger. From here on a stop is unclean, until Stores.Close.
 func (d *directory) prepare(room int64, log *slog.Logger) error {
-	if err := d.checkFormat(); err != nil {
-		return err
-	}
-	if err := d.checkDamage(); err != nil {
-		return err
-	}
-	if err := d.refuseUnlistedTables(); err != nil {
-		return err
-	}
 	dropped, err := d.dropMemLogs()
 	if err != nil {
 		return fmt.Errorf("removing memtable logs: %w", err)
@@ -94,13 +103,13 @@ func (d *directory) prepare(room int64, log *slog.Logger) error {
 	if err := d.checkRoom(room); err != nil {
 		return err
 	}
-	if err := d.unsetClean(); err != nil {
+	if err := d.removeFile(OpCleanUnset, cleanName); err != nil {
 		return fmt.Errorf("removing the clean marker: %w", err)
 	}
 	if !d.clean && dropped > 0 {
 		log.Info("unclean stop: memtable logs dropped, the write-ahead log will be replayed", "files", dropped)
 	}
-	return nil
+	return d.dropUnused()
 }
 
 // checkRoom refuses a disk that lacks room bytes, since Badger would end the process with SIGBUS.
@@ -122,35 +131,22 @@ func (d *directory) checkRoom(room int64) error {
 }
 
 // checkFormat reads the FORMAT file, or writes it for a new database.
-func (d *directory) checkFormat() error {
+func (d *directory) checkFormat(repair bool) error {
 	data, err := d.readFile(OpFormat, FormatName)
-	if errors.Is(err, fs.ErrNotExist) {
+	version, malformed := parseFormat(data)
+	switch {
+	case errors.Is(err, fs.ErrNotExist), err == nil && malformed != nil && repair:
 		return d.writeFile(OpFormat, FormatName, fmt.Sprintf("%d\n", FormatVersion))
-	}
-	if err != nil {
+	case err != nil:
 		return fmt.Errorf("reading the format of the metadata directory: %w", err)
-	}
-	version, err := parseFormat(data)
-	if err != nil {
-		return object.Errorf(object.KindCorrupt, "%s: %w", d.name(FormatName), err)
+	case malformed != nil:
+		return object.Errorf(object.KindCorrupt, "%s: %w", d.name(FormatName), malformed)
 	}
 	if version > FormatVersion {
 		return object.Errorf(object.KindVersion,
 			"%s was written by a newer BucketDB (format %d, this one reads up to %d): upgrade", d.path, version, FormatVersion)
 	}
 	return nil
-}
-
-// checkDamage refuses a database that is known to have lost something.
-func (d *directory) checkDamage() error {
-	text, err := d.readFile(OpDamage, damageName)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("reading %s: %w", d.name(damageName), err)
-	}
-	return damaged(strings.TrimSpace(string(text)) + " (noted in " + d.name(damageName) + ")")
 }
 
 // parseFormat reads the text of a FORMAT file: a decimal number and a line feed.
@@ -163,17 +159,16 @@ func parseFormat(data []byte) (int, error) {
 	return int(version), nil
 }
 
-// unsetClean removes the marker durably, before anything can change.
-func (d *directory) unsetClean() error {
-	err := d.fs.Remove(OpCleanUnset, d.name(cleanName))
+// removeFile durably removes a file, if it exists.
+func (d *directory) removeFile(op vfs.Op, name string) error {
+	err := d.fs.Remove(op, d.name(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	d.clean = true
-	return d.fs.SyncDir(OpCleanUnset, d.path)
+	return d.fs.SyncDir(op, filepath.Dir(d.name(name)))
 }
 
 // dropMemLogs removes Badger's memtable logs. A clean close leaves none; after
@@ -198,14 +193,6 @@ func (d *directory) dropMemLogs() (int, error) {
 		return 0, nil
 	}
 	return dropped, d.fs.SyncDir(OpDropLogs, d.data())
-}
-
-// leaveClean writes the marker and lets the directory go. Nil is a no-op.
-func (d *directory) leaveClean() error {
-	if d == nil {
-		return nil
-	}
-	return errors.Join(d.writeFile(OpCleanSet, cleanName, "closed\n"), d.unlock())
 }
 
 // unlock lets the directory go without a marker. Nil is a no-op.

@@ -21,7 +21,7 @@ func (t *tables) compacting() []uint64 { return badgerProbe.compacting(t.db) }
 
 func (t *tables) keyCounts() map[uint64]uint64 {
 	counts := map[uint64]uint64{}
-	for _, info := range t.db.Tables() {
+	for _, info := range badgerProbe.tables(t.db) {
 		counts[info.ID] = uint64(info.KeyCount)
 	}
 	return counts

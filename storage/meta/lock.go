@@ -38,3 +38,6 @@ func (b lockedBadger) unlock() error {
 	}
 	return b.lock.Close()
 }
+
+// Tables replaces Badger's method: see probe.tables.
+func (b lockedBadger) Tables() []badger.TableInfo { return badgerProbe.tables(b.DB) }

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -20,35 +19,39 @@ const (
 	lineFlattenStep = "Attempting to compact with %+v\n"
 )
 
-// markAgain is the time between two attempts to write the damage down.
-const markAgain = time.Second
-
 // badgerLog turns Badger's log lines into slog records, and finds two things in
 // them that Badger takes for success: a table left out when it opened, and a
 // compaction that is about to lose keys. From then on the database is damaged.
 type badgerLog struct {
+	health
 	log   *slog.Logger
 	books compactions
-	lost  atomic.Pointer[string]
-	mark  func(text string) error // leaves word for the next Open; nil: none
 
 	rotations atomic.Int64                // memtables that were handed to the flusher
 	proceed   atomic.Pointer[func() bool] // asked before each step of Flatten; nil: none runs
 
 	once  sync.Once
-	stuck chan struct{} // closed when a compaction is held without an end: mark failed, or it cannot be checked
+	stuck chan struct{} // closed when a compaction is held without an end: it is incomplete, or cannot be checked
+
+	abandoned chan struct{} // closed by abandon, when the database is about to be deleted
+	abandon   func()
 
 	unopened chan error // why Open failed, when a compaction is held for ever for that
 }
 
 func newBadgerLog(log *slog.Logger) *badgerLog {
-	return &badgerLog{log: log, stuck: make(chan struct{}), unopened: make(chan error, 1)}
+	l := &badgerLog{log: log, stuck: make(chan struct{}), abandoned: make(chan struct{}), unopened: make(chan error, 1)}
+	l.abandon = sync.OnceFunc(func() {
+		close(l.abandoned)
+		l.books.release()
+	})
+	return l
 }
 
 func (l *badgerLog) Errorf(format string, args ...any) {
 	line := trimmed(format, args)
 	if strings.Contains(line, "Ignoring table") {
-		l.lost.CompareAndSwap(nil, &line)
+		_ = l.noteFatal(errors.New(line))
 	}
 	l.log.Error("badger: " + line)
 	l.books.line(format, args)
@@ -89,20 +92,21 @@ func (l *badgerLog) debug(format string, args []any) {
 	l.books.line(format, args)
 }
 
-// compactionLost refuses everything from now on, and returns when the next Open
-// will, too: the compaction goes on then, and the tables that show the loss go.
+// compactionLost holds an incomplete compaction for as long as the database matters. Its input
+// tables thus stay, with every block that can still be read.
 func (l *badgerLog) compactionLost(what string) {
-	if !l.lost.CompareAndSwap(nil, &what) {
-		what = *l.lost.Load()
-	}
-	l.log.Error("metadata: " + what)
-	if l.mark == nil {
-		return
-	}
-	for err := l.mark(what + "\n"); err != nil; err = l.mark(what + "\n") {
-		l.log.Error("metadata: cannot record the damage, and a compaction is waiting for that; free some space or repair the disk", "err", err)
-		l.giveUp()
-		time.Sleep(markAgain)
+	_ = l.noteFlaw(errors.New(what))
+	l.giveUp()
+	<-l.abandoned
+}
+
+// blocked is closed once it is futile to wait for the compactors.
+func (l *badgerLog) blocked() <-chan struct{} {
+	select {
+	case <-l.abandoned:
+		return nil
+	default:
+		return l.stuck
 	}
 }
 
@@ -123,19 +127,6 @@ func (l *badgerLog) giveUp() { l.once.Do(func() { close(l.stuck) }) }
 func (l *badgerLog) held() error {
 	return errors.Join(l.damage(), object.Errorf(object.KindUnavailable,
 		"a compaction of the metadata database is blocked: see the log, and restart the process"))
-}
-
-// damage is KindCorrupt once something was lost.
-func (l *badgerLog) damage() error {
-	if line := l.lost.Load(); line != nil {
-		return damaged(*line)
-	}
-	return nil
-}
-
-func damaged(line string) error {
-	return object.Errorf(object.KindCorrupt,
-		"metadata database: %s; restore this node's metadata from a replica or a backup", line)
 }
 
 func trimmed(format string, args []any) string {

@@ -6,10 +6,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
@@ -26,25 +26,42 @@ func (db *DB) CheckManifest() error {
 	}
 	_, err := os.Stat(db.dir.manifest()) // Badger replaces it at times, atomically
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s: %w", db.dir.manifest(), vfs.ErrRemoved)
+		return db.lines.noteFlaw(fmt.Errorf("%s: %w", db.dir.manifest(), vfs.ErrRemoved))
 	}
 	return err
 }
 
-// refuseUnlistedTables keeps Badger from deleting the tables of a database without a manifest.
-func (d *directory) refuseUnlistedTables() error {
-	if _, err := os.Stat(d.manifest()); !errors.Is(err, fs.ErrNotExist) {
-		return err
+// listedTables reads the manifest. Like Badger, it ignores an incomplete last record.
+func (d *directory) listedTables() (map[uint64]badger.TableManifest, error) {
+	f, err := os.Open(d.manifest())
+	if err != nil {
+		return nil, err
 	}
-	entries, err := os.ReadDir(d.data())
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+	defer f.Close()
+	m, _, err := badger.ReplayManifestFile(f, 0, badger.Options{})
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", d.manifest(), err)
 	}
-	for _, e := range entries {
-		if filepath.Ext(e.Name()) == ".sst" {
-			return object.Errorf(object.KindCorrupt,
-				"the metadata database has tables, but %s is missing: put it back, or restore this node's metadata from a replica or a backup", d.manifest())
+	return m.Tables, nil
+}
+
+// verifyManifest checks that the manifest of an open database lists its tables.
+func (db *DB) verifyManifest() error {
+	before, _ := os.Stat(db.dir.manifest())
+	tables := db.badger.Tables()
+	listed, err := db.dir.listedTables()
+	// A compaction takes its tables out of the manifest first, then out of the levels, and then ends.
+	compacting := badgerProbe.compacting(db.badger.DB)
+	for _, t := range tables {
+		if _, ok := listed[t.ID]; err == nil && !ok && !slices.Contains(compacting, t.ID) && db.hasTable(t.ID) {
+			err = fmt.Errorf("%s omits table %d", db.dir.manifest(), t.ID)
 		}
 	}
-	return err
+	if err == nil || isEnvironmental(err) {
+		return err
+	}
+	if after, _ := os.Stat(db.dir.manifest()); before != nil && after != nil && before.Size() != after.Size() {
+		return nil // Badger was writing it; the next call decides
+	}
+	return db.lines.noteFlaw(err)
 }

@@ -31,6 +31,9 @@ type probe struct {
 
 	levels       uintptr // badger.DB.lc: *levelsController
 	status, lock uintptr // levelsController.cstatus.tables: map[uint64]struct{}, and its sync.RWMutex
+
+	handlers               uintptr // levelsController.levels: []*levelHandler
+	levelTables, levelLock uintptr // levelHandler.tables: []*table.Table, and its sync.RWMutex
 }
 
 // errLayout is set if a field is missing. Open then fails, so no offset is ever used.
@@ -50,7 +53,18 @@ func newProbe() (probe, error) {
 	if f.err == nil && (levels.Type.Kind() != reflect.Pointer || status.Type.Kind() != reflect.Struct || node.Kind() != reflect.Struct) {
 		f.err = errors.New("badger.DB.lc, its cstatus or table.MergeIterator.left has an unexpected type")
 	}
+	handlers := f.field(levels.Type, "levels", nil)
+	var handler reflect.Type
+	if f.err == nil && handlers.Type.Kind() == reflect.Slice && handlers.Type.Elem().Kind() == reflect.Pointer {
+		handler = handlers.Type.Elem()
+	} else if f.err == nil {
+		f.err = errors.New("badger.DB.lc.levels has an unexpected type")
+	}
 	p := probe{
+		handlers:    handlers.Offset,
+		levelTables: f.field(handler, "tables", reflect.TypeFor[[]*table.Table]()).Offset,
+		levelLock:   f.field(handler, "RWMutex", reflect.TypeFor[sync.RWMutex]()).Offset,
+
 		allocators: f.field(reflect.TypeFor[badger.DB](), "allocPool", reflect.TypeFor[*z.AllocatorPool]()).Offset,
 
 		levels:   levels.Offset,
@@ -128,4 +142,22 @@ func (p probe) compacting(db *badger.DB) []uint64 {
 	lock.RLock()
 	defer lock.RUnlock()
 	return slices.Collect(maps.Keys(*(*map[uint64]struct{})(unsafe.Add(levels, p.status))))
+}
+
+// tables is db.Tables with the fields that Badger has in memory. Badger's own reads each table's mapped
+// index while it holds a lock, so a damaged file would end the process.
+func (p probe) tables(db *badger.DB) (list []badger.TableInfo) {
+	levels := *(*unsafe.Pointer)(unsafe.Add(unsafe.Pointer(db), p.levels))
+	for level, handler := range *(*[]unsafe.Pointer)(unsafe.Add(levels, p.handlers)) {
+		lock := (*sync.RWMutex)(unsafe.Add(handler, p.levelLock))
+		lock.RLock()
+		for _, t := range *(*[]*table.Table)(unsafe.Add(handler, p.levelTables)) {
+			list = append(list, badger.TableInfo{
+				ID: t.ID(), Level: level, Left: t.Smallest(), Right: t.Biggest(), KeyCount: t.KeyCount(),
+				OnDiskSize: t.OnDiskSize(), IndexSz: t.IndexSize(), MaxVersion: t.MaxVersion(),
+			})
+		}
+		lock.RUnlock()
+	}
+	return list
 }

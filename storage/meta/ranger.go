@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 
 	"github.com/dgraph-io/badger/v4"
@@ -38,14 +39,19 @@ func (r ranger) version() uint64 {
 }
 
 func (r ranger) discard() {
-	if r.txn != nil {
-		r.txn.Discard()
+	if r.txn == nil {
+		return
 	}
+	if r.lines.damage() != nil { // Badger counts an iterator as open if its creation has met the damage
+		defer func() { _ = recover() }()
+	}
+	r.txn.Discard()
 }
 
 // get reads with an iterator: Badger's Get answers with an older version, or that
 // there is none, when it cannot read a block. It also is no faster.
 func (r ranger) get(key []byte) (value []byte, found bool, err error) {
+	defer r.guard(debug.SetPanicOnFault(true), &err)
 	w := walker{it: r.txn.NewKeyIterator(key, badger.IteratorOptions{}), lines: r.lines}
 	defer w.close(&err)
 	func() {
@@ -58,6 +64,15 @@ func (r ranger) get(key []byte) (value []byte, found bool, err error) {
 	// The item's own bytes may vanish with their memtable or table.
 	value, err = w.it.Item().ValueCopy(nil)
 	return value, err == nil, err
+}
+
+// guard ends a read that began with debug.SetPanicOnFault(true), and turns a panic into damage.
+// Badger maps its tables, so a bad sector or a truncated file is a memory fault.
+func (r ranger) guard(panickedOnFault bool, err *error) {
+	debug.SetPanicOnFault(panickedOnFault)
+	if p := recover(); p != nil {
+		*err = r.lines.noteFlaw(fmt.Errorf("reading a table: %v", p))
+	}
 }
 
 // walker stands on one key after the other, each with the newest value that its transaction
@@ -273,11 +288,10 @@ func (w *walker) close(err *error) {
 		w.it.Close()
 	}()
 	if w.broken != nil {
-		*err = corrupt(w.broken)
+		*err = w.lines.noteFlaw(fmt.Errorf("a table cannot be read: %w", w.broken))
 		return
 	}
-	// A compaction that loses keys says so before its outcome can be read.
-	if damage := w.lines.damage(); damage != nil {
+	if damage := w.lines.unreadable(); damage != nil {
 		*err = damage
 	}
 }
@@ -325,6 +339,7 @@ func (w *walker) within(lo, hi []byte, reverse bool) bool {
 
 // ascend calls fn with the full keys of [lo, hi); a nil hi means no end.
 func (r ranger) ascend(lo, hi []byte, fn visit) (err error) {
+	defer r.guard(debug.SetPanicOnFault(true), &err)
 	w := r.open(lo, hi, false, nil)
 	defer w.close(&err)
 	for ; w.within(lo, hi, false); w.next() {
@@ -340,7 +355,7 @@ func (db *DB) usable(op string) error {
 	if db.closed.Load() {
 		return errClosed(op)
 	}
-	return db.lines.damage()
+	return db.lines.unreadable()
 }
 
 func errClosed(op string) error {

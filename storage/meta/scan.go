@@ -1,6 +1,9 @@
 package meta
 
-import "bytes"
+import (
+	"bytes"
+	"runtime/debug"
+)
 
 // scan merges the stored keys of a state with its changes over [start, end) of the partition.
 // fn may change what lies ahead.
@@ -12,6 +15,7 @@ func (p *Partition) scan(s state, start, end []byte, reverse bool, fn visit) (er
 		return nil
 	}
 	lo, hi := p.limits(start, end)
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // see guard; the walker recovers
 	w := s.open(lo, hi, reverse, s.gaps)
 	defer w.close(&err)
 	c, dead := newCursor(s.changes, start, end, reverse), deadRun{stored: w}
@@ -24,6 +28,9 @@ func (p *Partition) scan(s state, start, end []byte, reverse bool, fn visit) (er
 		}
 	}()
 	for {
+		if !w.intact() { // the next key may lie beyond a bad block; close reports it
+			return nil
+		}
 		stored := w.within(lo, hi, reverse)
 		var key []byte
 		if stored {

@@ -2,8 +2,10 @@ package meta
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -78,6 +80,7 @@ func (db *DB) Space() (Space, error) {
 
 // sample adds up the current values and all versions in [start, end), for about limit bytes.
 func (r ranger) sample(start, end []byte, limit int64) (live, all int64, err error) {
+	defer r.guard(debug.SetPanicOnFault(true), &err)
 	w := walker{it: r.txn.NewIterator(badger.IteratorOptions{AllVersions: true}), lines: r.lines}
 	defer w.close(&err)
 	defer w.survive()
@@ -132,7 +135,7 @@ func (db *DB) Flush(ctx context.Context) error {
 	for db.tableVersion() < version {
 		select {
 		case <-poll.C:
-		case <-db.lines.stuck:
+		case <-db.lines.blocked():
 			return db.lines.held()
 		case <-ctx.Done():
 			return ctx.Err()
@@ -157,7 +160,7 @@ func (db *DB) pad(value []byte) error {
 // can need, and stops with admit's error. It stops with KindBusy when many commits arrive: Badger
 // compacts by itself then. The steps that were done stay done.
 func (db *DB) Compact(ctx context.Context, admit func(stepBytes int64) error) error {
-	if err := db.usable("compact"); err != nil {
+	if err := cmp.Or(db.usable("compact"), db.Damage()); err != nil {
 		return err
 	}
 	// Badger merges nothing while all tables are in level 0 and that level has room.
@@ -200,7 +203,7 @@ func (db *DB) Compact(ctx context.Context, admit func(stepBytes int64) error) er
 	select {
 	case err := <-done:
 		return err
-	case <-db.lines.stuck:
+	case <-db.lines.blocked():
 		return db.lines.held()
 	}
 }

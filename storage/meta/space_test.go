@@ -118,3 +118,10 @@ func TestAwaitViewsWaitsForAnOpenSnapshot(t *testing.T) {
 	must(t, v.Close())
 	must(t, db.AwaitViews(canceled))
 }
+
+func (db *DB) tableBytes() (sum int64) {
+	for _, t := range db.badger.Tables() {
+		sum += int64(t.OnDiskSize)
+	}
+	return sum
+}

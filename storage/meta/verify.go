@@ -1,13 +1,17 @@
 package meta
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"math"
 	"os"
 	"slices"
+	"syscall"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/fb"
@@ -33,19 +37,58 @@ func (db *DB) Verify(ctx context.Context) error {
 	if db.dir == nil {
 		return nil
 	}
-	for _, t := range db.badger.Tables() {
+	return db.verify(ctx, db.badger.Tables(), verifyTable)
+}
+
+// indexBytes is about how much one call of VerifyIndexes reads.
+const indexBytes = 8 << 20
+
+// VerifyIndexes is Verify for the manifest and the indexes of some tables, and continues with others
+// at the next call. Reads rely on the indexes without verifying them, so call it often.
+func (db *DB) VerifyIndexes(ctx context.Context) error {
+	if db.dir == nil {
+		return nil
+	}
+	tables := db.badger.Tables()
+	next := db.lastIndexVerified.Load() + 1
+	slices.SortFunc(tables, func(a, b badger.TableInfo) int { return cmp.Compare(a.ID-next, b.ID-next) }) // wraps around
+	count := 0
+	for size := 0; count < len(tables) && size < indexBytes; count++ {
+		size += tables[count].IndexSz
+		db.lastIndexVerified.Store(tables[count].ID)
+	}
+	return db.verify(ctx, tables[:count], verifyEnd)
+}
+
+// verify records all damage that it finds, and returns the first error.
+func (db *DB) verify(ctx context.Context, tables []badger.TableInfo, check tableCheck) (failed error) {
+	for _, t := range tables {
 		name := table.NewFilename(t.ID, db.dir.data())
-		err := verifyFile(ctx, name)
+		err := verifyFile(ctx, name, check)
 		progress.Note(ctx)
-		if ctx.Err() != nil {
+		switch {
+		case ctx.Err() != nil:
 			return &object.Error{Op: "verify", Kind: object.KindOf(ctx.Err()), Err: ctx.Err()}
-		}
-		if err != nil && db.hasTable(t.ID) { // else compacted meanwhile: cut to nothing, then removed
-			return corrupt(fmt.Errorf("%s: %w", name, err))
+		case isEnvironmental(err):
+			return cmp.Or(failed, err)
+		case err != nil && db.hasTable(t.ID): // else compacted meanwhile: cut to nothing, then removed
+			failed = cmp.Or(failed, db.lines.noteTable(name, err))
 		}
 	}
-	return nil
+	return cmp.Or(failed, db.verifyManifest())
 }
+
+// isEnvironmental reports whether an error says nothing about a file's content.
+func isEnvironmental(err error) bool {
+	return slices.ContainsFunc([]error{fs.ErrPermission, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM},
+		func(cause error) bool { return errors.Is(err, cause) })
+}
+
+// tableCheck verifies a table of some size, or a part of it.
+type tableCheck func(ctx context.Context, f io.ReaderAt, size int64) error
+
+// errIndex marks damage to a table's index, which can make a read miss a key.
+var errIndex = errors.New("index")
 
 func (db *DB) hasTable(id uint64) bool {
 	return slices.ContainsFunc(db.badger.Tables(), func(t badger.TableInfo) bool { return t.ID == id })
@@ -53,7 +96,7 @@ func (db *DB) hasTable(id uint64) bool {
 
 // verifyFile reads a table without Badger, which maps it: that cannot be broken
 // off, and a table cut under a mapping of ours would be the end of the process.
-func verifyFile(ctx context.Context, name string) error {
+func verifyFile(ctx context.Context, name string, check tableCheck) error {
 	f, err := os.Open(name)
 	if err != nil {
 		return err
@@ -63,22 +106,32 @@ func verifyFile(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return verifyTable(ctx, f, info.Size())
+	return check(ctx, f, info.Size())
 }
 
-func verifyTable(ctx context.Context, f io.ReaderAt, size int64) (err error) {
+func verifyTable(ctx context.Context, f io.ReaderAt, size int64) error {
+	return verifyLast(ctx, f, size, math.MaxInt)
+}
+
+// verifyEnd verifies what Badger reads to open a table.
+func verifyEnd(ctx context.Context, f io.ReaderAt, size int64) error {
+	return verifyLast(ctx, f, size, 1)
+}
+
+// verifyLast verifies a table's index, and so many of its last blocks.
+func verifyLast(ctx context.Context, f io.ReaderAt, size int64, blocks int) (err error) {
 	data, end, err := readIndex(f, size)
 	if err != nil {
-		return fmt.Errorf("index: %w", err)
+		return fmt.Errorf("%w: %w", errIndex, err)
 	}
 	// An index of nonsense with a good checksum.
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("index: %v", r)
+			err = fmt.Errorf("%w: %v", errIndex, r)
 		}
 	}()
 	index := fb.GetRootAsTableIndex(data, 0)
-	for i := range index.OffsetsLength() {
+	for i := max(0, index.OffsetsLength()-blocks); i < index.OffsetsLength(); i++ {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
