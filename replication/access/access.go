@@ -166,7 +166,10 @@ func (p *Partitions) Attach(id object.PartitionID, r Replica) error {
 	if p.closed {
 		return errClosed()
 	}
-	return p.made(id).attach(p.ctx, r)
+	pt := p.made(id)
+	withFailover := p.failoverOf(pt)
+	r.Machine.withFailover.Store(&withFailover)
+	return pt.attach(p.ctx, r)
 }
 
 // Detach forgets this node's replica of a partition: nobody uses it any more when
@@ -194,11 +197,11 @@ func (p *Partitions) Update(epoch uint64, table map[object.PartitionID][]Place) 
 	p.mapped, p.epoch = epoch > 0, epoch
 	for id, pt := range p.parts {
 		if _, ok := table[id]; !ok {
-			pt.setPlaces(nil, false)
+			pt.setPlaces(p.cfg.Self, nil, false)
 		}
 	}
 	for id, places := range table {
-		p.made(id).setPlaces(places, true)
+		p.made(id).setPlaces(p.cfg.Self, places, true)
 	}
 	return true
 }

@@ -69,6 +69,9 @@ func (a *away) first(ctx context.Context, request []byte) ([]byte, error) {
 			}
 			continue
 		}
+		if node == a.p.cfg.Self && !a.pt.attached() && a.pt.replicated.Load() {
+			continue
+		}
 		b, err := a.ask(ctx, node, t.round, request)
 		if err == nil {
 			a.node = node
@@ -83,7 +86,11 @@ func (a *away) first(ctx context.Context, request []byte) ([]byte, error) {
 func (a *away) ask(ctx context.Context, node string, round int, request []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.p.cfg.ReadWait<<min(round, 4))
 	defer cancel()
-	b, err := a.p.call(ctx, node, MethodView, viewMessage(byte(min(round, 255)), a.of, request))
+	header := byte(min(round, intactFlag-1))
+	if requiresIntact(ctx) {
+		header |= intactFlag
+	}
+	b, err := a.p.call(ctx, node, MethodView, viewMessage(header, a.of, request))
 	if err != nil {
 		return nil, err
 	}

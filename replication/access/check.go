@@ -16,13 +16,14 @@ const (
 )
 
 // CheckReplica returns nil if another node's replica serves a linearizable read. That node then
-// responds, reaches the leader, and has applied all that was committed before the call.
+// responds, reaches the leader, knows of no damage to its store, and has applied all that was committed
+// before the call.
 func (p *Partitions) CheckReplica(ctx context.Context, id object.PartitionID, node string) error {
 	pt, err := p.partition(id)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, checkWait)
+	ctx, cancel := context.WithTimeout(RequireIntact(ctx), checkWait)
 	defer cancel()
 	at := &away{p: p, pt: pt}
 	r := remote.Open(ctx, func(ctx context.Context, request []byte) ([]byte, error) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/group"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/remote"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -21,13 +22,26 @@ type Machine struct {
 	store *meta.Partition
 	// swaps counts beginnings and ends of replacements: it is odd within one.
 	swaps atomic.Uint64
+	// withFailover is set once the replica is attached.
+	withFailover atomic.Pointer[func(*meta.Snapshot) remote.Snapshot]
 }
 
 var _ group.Imager = (*Machine)(nil)
 
 // NewMachine makes the state machine of a partition.
 func NewMachine(o namespace.Options) *Machine {
-	return &Machine{Machine: namespace.New(o), store: o.Store}
+	m := &Machine{store: o.Store}
+	o.Snapshot = func() namespace.Snapshot { return m.snapshot() }
+	m.Machine = namespace.New(o)
+	return m
+}
+
+// snapshot opens the stored records for a view.
+func (m *Machine) snapshot() remote.Snapshot {
+	if wrap := m.withFailover.Load(); wrap != nil {
+		return (*wrap)(m.store.View())
+	}
+	return m.store.View()
 }
 
 // Restore is group.Imager's.
@@ -100,6 +114,8 @@ type partition struct {
 	lagged atomic.Uint64
 	// noLeaseUntil is until when readers assume that the leader has no lease.
 	noLeaseUntil atomic.Pointer[time.Time]
+	// replicated means that the map has a replica on another node.
+	replicated atomic.Bool
 
 	mu     sync.Mutex // guards what follows; a leaf
 	here   *local
@@ -140,6 +156,12 @@ func (pt *partition) use() *local {
 	return pt.here
 }
 
+func (pt *partition) attached() bool {
+	pt.mu.Lock()
+	defer pt.mu.Unlock()
+	return pt.here != nil
+}
+
 func (pt *partition) exists() bool {
 	pt.mu.Lock()
 	defer pt.mu.Unlock()
@@ -153,10 +175,11 @@ func (pt *partition) onMap() bool {
 	return pt.mapped
 }
 
-func (pt *partition) setPlaces(list []Place, mapped bool) {
+func (pt *partition) setPlaces(self string, list []Place, mapped bool) {
 	pt.mu.Lock()
 	defer pt.mu.Unlock()
 	pt.places, pt.mapped = slices.Clone(list), mapped
+	pt.replicated.Store(slices.ContainsFunc(list, func(at Place) bool { return at.Node != self }))
 }
 
 // nodes are those with a replica, in order of preference.

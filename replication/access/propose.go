@@ -148,6 +148,9 @@ func (p *Partitions) proposeHere(ctx context.Context, l *local, data []byte, wai
 	if !l.leads() { // it does not judge what it will not propose
 		return refusedBy(l)
 	}
+	if err := l.Machine.Damage(); err != nil && l.Group.ID() != object.Control {
+		return p.refuseChange(l, err)
+	}
 	if p.cfg.Check != nil {
 		if err := p.cfg.Check(ctx, l.Group.ID(), data); err != nil {
 			if object.IsKind(err, object.KindUnavailable) {

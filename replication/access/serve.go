@@ -124,7 +124,10 @@ func (p *Partitions) serveViews(ctx context.Context, _ transport.Peer, request [
 	if !of.IsZero() && of != p.process {
 		return nil, object.Errorf(object.KindUnavailable, "node %s was restarted, and its views have ended: read again", p.cfg.Self)
 	}
-	b, err := p.views.Handle(context.WithValue(ctx, roundKey{}, int(round)), rest)
+	if round&intactFlag != 0 {
+		ctx = RequireIntact(ctx)
+	}
+	b, err := p.views.Handle(context.WithValue(ctx, roundKey{}, int(round&^intactFlag)), rest)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +148,7 @@ func (p *Partitions) openView(ctx context.Context, id object.PartitionID) (remot
 	var s remote.Snapshot
 	round, _ := ctx.Value(roundKey{}).(int)
 	err := p.openHere(ctx, pt, l, round, func() func() {
-		s = l.Machine.store.View()
+		s = l.Machine.snapshot()
 		return func() { _ = s.Close() }
 	})
 	if err != nil { // s may be a view that was closed again

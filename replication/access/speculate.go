@@ -40,7 +40,7 @@ func (s *Speculation) Machine(id object.PartitionID) *Machine {
 		return nil
 	}
 	swaps, whole := l.Machine.whole()
-	if !whole || pt.lacksLease() && !l.leads() {
+	if !whole || l.Machine.Damage() != nil || pt.lacksLease() && !l.leads() {
 		l.uses.Done()
 		return nil
 	}

@@ -3,11 +3,11 @@ package access
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/remote"
+	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -56,7 +56,7 @@ func (p *Partitions) Snapshot(ctx context.Context, id object.PartitionID) (remot
 	}
 	var here remote.Snapshot
 	s, err := p.open(ctx, pt, func(l *local) func() {
-		here = l.Machine.store.View()
+		here = l.Machine.snapshot()
 		return func() { _ = here.Close() }
 	})
 	if err != nil {
@@ -89,9 +89,11 @@ func (p *Partitions) open(ctx context.Context, pt *partition, view func(l *local
 			return nil, nil
 		case ctx.Err() != nil:
 			return nil, gaveUp(pt, ctx.Err(), err)
-		case errors.Is(err, errLags) && p.elsewhere(pt):
+		case (errors.Is(err, errLags) || errors.Is(err, meta.ErrDamaged) || l.Group.Failure() != nil) && pt.replicated.Load():
 			return p.away(ctx, pt, true), nil
-		case time.Since(began) >= p.cfg.ReadWait && p.elsewhere(pt):
+		case errors.Is(err, meta.ErrDamaged):
+			return nil, err
+		case time.Since(began) >= p.cfg.ReadWait && pt.replicated.Load():
 			// This node may be cut off from who leads: others may not be.
 			return p.away(ctx, pt, false), nil
 		}
@@ -129,26 +131,22 @@ func (p *Partitions) broken(pt *partition) error {
 		return nil
 	}
 	defer l.uses.Done()
-	if p.elsewhere(pt) {
+	if pt.replicated.Load() {
 		return nil
 	}
 	return l.Group.Failure()
 }
 
-// elsewhere reports whether the partition has replicas at other nodes.
-func (p *Partitions) elsewhere(pt *partition) bool {
-	pt.mu.Lock()
-	defer pt.mu.Unlock()
-	return slices.ContainsFunc(pt.places, func(at Place) bool { return at.Node != p.cfg.Self })
-}
-
 // openHere waits until the state here has everything that was acknowledged before
 // the call, and opens a view of it. How long it may take grows with the rounds.
 func (p *Partitions) openHere(ctx context.Context, pt *partition, l *local, round int, view func() (end func())) error {
+	if err := l.refuseView(ctx, pt); err != nil {
+		return err
+	}
 	// In this order: what was whole before and is unchanged after was so between.
 	swaps, ok := l.Machine.whole()
 	current := ok && l.Group.IsCurrent()
-	if !current && (!l.leads() || p.elsewhere(pt)) {
+	if !current && (!l.leads() || pt.replicated.Load()) {
 		var cancel context.CancelFunc
 		ctx, cancel = l.within(ctx, p.cfg.ReadWait<<min(round, 4))
 		defer cancel()

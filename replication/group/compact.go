@@ -147,6 +147,9 @@ func (g *Group) Compact() error { return g.compact(true) }
 func (g *Group) Truncate() error { return g.compact(false) }
 
 func (g *Group) compact(keepTrailing bool) error {
+	if g.cfg.Witness {
+		return nil
+	}
 	g.compactMu.Lock()
 	defer g.compactMu.Unlock()
 	i := g.now()

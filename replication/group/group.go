@@ -110,6 +110,8 @@ type Config struct {
 	// Join opens an empty log of a replica that a leader will add. Bootstrap and
 	// Join mean nothing to a replica that has run before.
 	Join bool
+	// Witness runs the replica without a Machine: it stores entries and votes, but never leads.
+	Witness bool
 
 	Logger *slog.Logger
 	// OnLeader, if set, is called one at a time when this node has become ready
@@ -140,6 +142,9 @@ type Config struct {
 }
 
 func (c *Config) complete() error {
+	if c.Witness {
+		c.Machine = noState{}
+	}
 	_, images := c.Machine.(Imager)
 	switch {
 	case c.Node == "" || c.Log == nil || c.Machine == nil:
@@ -248,6 +253,9 @@ func Open(cfg Config) (*Group, error) {
 func (g *Group) open() error {
 	if err := claim(g.cfg); err != nil {
 		return err
+	}
+	if g.cfg.Witness {
+		return g.openWitness()
 	}
 	if err := g.finishRestore(); err != nil {
 		return err

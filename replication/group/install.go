@@ -90,6 +90,9 @@ func (g *Group) install(req *raft.InstallSnapshotRequest, resp *raft.InstallSnap
 		resp.Success = has
 		return err
 	}
+	if g.cfg.Witness {
+		return errWitness
+	}
 	if err := g.clearImages(); err != nil {
 		return err
 	}

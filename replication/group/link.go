@@ -151,6 +151,9 @@ var errQueued = errors.New("a membership change from an earlier term is not reso
 // change of members in its queue that was decided in an earlier term: another leader
 // may have gone on without it meanwhile. raft refuses it within one turn of its loop.
 func (l *link) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if l.g.cfg.Witness {
+		return errWitness
+	}
 	if l.g.changing.bars(args.Term) {
 		return errQueued
 	}
@@ -169,6 +172,9 @@ func (l *link) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.R
 
 // RequestPreVote is raft.WithPreVote's.
 func (l *link) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if l.g.cfg.Witness {
+		return errWitness
+	}
 	if l.g.changing.bars(args.Term) {
 		return errQueued
 	}

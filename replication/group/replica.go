@@ -56,8 +56,6 @@ func claim(cfg Config) error {
 		return object.Errorf(object.KindInvalid, "the local log belongs to replica %q, not %q; destroy the old replica first", known, cfg.Node)
 	case known == "" && beside != "":
 		return object.Errorf(object.KindCorrupt, "replica %q has lost its log; %s", beside, readd)
-	case beside != "" && beside != cfg.Node:
-		return object.Errorf(object.KindInvalid, "%s names replica %q, not %q; destroy the old replica first", idFile(cfg.Dir, cfg.ID), beside, cfg.Node)
 	case known == "" && fresh && !cfg.Bootstrap && !cfg.Join:
 		return object.Errorf(object.KindCorrupt, "replica %q has no log on this node; %s", cfg.Node, readd)
 	}
@@ -66,7 +64,7 @@ func claim(cfg Config) error {
 			return err
 		}
 	}
-	if beside != "" {
+	if beside == cfg.Node { // else it is missing or damaged; the log has a checksum
 		return nil
 	}
 	if err := makeDir(cfg.FS, cfg.Dir); err != nil {

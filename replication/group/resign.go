@@ -91,7 +91,7 @@ func (g *Group) shuns(replica string) bool {
 // screenFaults refuses the requests that would make or keep a faulty node the leader.
 func (g *Group) screenFaults(command raft.WithRPCHeader) error {
 	if _, transfer := command.(*raft.TimeoutNowRequest); transfer {
-		if g.cfg.Faulty != nil && g.cfg.Faulty() { // its campaign would depose the leader in vain
+		if g.cfg.Witness || g.cfg.Faulty != nil && g.cfg.Faulty() { // its campaign would depose the leader in vain
 			return errUnfit
 		}
 	} else if g.shunned.Load() != nil && g.shuns(string(command.GetRPCHeader().ID)) {

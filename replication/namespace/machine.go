@@ -58,6 +58,8 @@ type Options struct {
 	// OnMirror is called when the record of a mirror has changed. Readers of the replaced buckets get
 	// another state now. Called from Apply; must not block.
 	OnMirror func(replaced []object.InodeID)
+	// Snapshot, if set, replaces Store.View for the views.
+	Snapshot func() Snapshot
 	// MaxKeys and MaxBytes bound one batch of the store.
 	MaxKeys, MaxBytes int
 	Logger            *slog.Logger

@@ -41,7 +41,11 @@ func Over(id object.PartitionID, s Snapshot) *View {
 // View opens a view.
 func (m *Machine) View() *View {
 	v := &View{txLow: m.txLow.Load(), part: m.o.Partition, names: &m.names, round: m.names.now(), layouts: &m.layouts}
-	v.snap = m.o.Store.View()
+	if m.o.Snapshot != nil {
+		v.snap = m.o.Snapshot()
+	} else {
+		v.snap = m.o.Store.View()
+	}
 	return v
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -39,7 +40,7 @@ type Server struct {
 }
 
 type view struct {
-	mu   sync.Mutex // held while it is read
+	mu   wait.Mutex // held while it is read, which may call another node
 	snap Snapshot   // nil once ended
 	used time.Time  // under the server's lock
 	part object.PartitionID
