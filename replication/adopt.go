@@ -35,6 +35,11 @@ func (n *Node) adoptState() {
 		}
 		return
 	}
+	n.adopt(s)
+}
+
+// adopt hands a state to the subsystems, unless they have a newer one. The caller holds n.adopting.
+func (n *Node) adopt(s *control.State) {
 	if old := n.cluster.State(); old != nil && old.Epoch > s.Epoch {
 		return // the local replica is being rebuilt
 	}

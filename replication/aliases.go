@@ -164,6 +164,13 @@ func Recover(ctx context.Context, cfg Config, plan *recovery.Plan) error {
 // That copy and the original refuse each other's connections. It uses cfg as Inspect does.
 func Detach(cfg Config, name string) error { return datadir.Detach(cfg.dir(), name) }
 
+// Rejoin prepares an empty cfg.MetadataPath, so that the stopped node of cfg.StoragePaths returns to its
+// cluster with its chunks. cfg.Join serves a start that has none. With replace, the path may have a store,
+// which is moved into the returned directory.
+func Rejoin(cfg Config, replace bool) (kept string, err error) {
+	return datadir.Rejoin(cfg.dir(), replace)
+}
+
 // LogLoss describes what a damaged log has lost.
 type LogLoss = datadir.Loss
 

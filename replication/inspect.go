@@ -40,7 +40,7 @@ func (s stores) WatchProposals(see func(entry []byte)) { s.node.coord.Hooks.Watc
 
 func (n *Node) parts() testhook.Parts {
 	return testhook.Parts{
-		Dir: n.dir, Secrets: n.secrets, Meta: n.meta, WAL: n.wal,
+		Dir: n.dir, Secrets: n.secrets, Meta: n.meta.Current(), Stores: n.meta, WAL: n.wal,
 		DiskSet: n.diskSet, DiskMonitor: n.disks, Host: n.host, Admission: n.admission,
 		Cluster: n.cluster, Book: n.book, Steward: n.steward, Peers: n.peers,
 		Admin: n.admin, Upgrade: n.upgrade, PeerAddress: n.peerAddress,

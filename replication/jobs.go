@@ -3,19 +3,19 @@ package replication
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/reclaim"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/heal"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 // jobTable returns the background jobs, by name. docs/jobs.md describes them.
 func (n *Node) jobTable() []jobs.Job {
 	type tasks = []jobs.Task
-	const day, awaited = 24 * time.Hour, "requests wait for it"
+	const awaited = "requests wait for it"
 	return []jobs.Job{
 		{Name: "chunk-cleaner", Summary: "Rewrites chunks that are mostly overwritten", Unit: "bytes", Tasks: tasks{n.rewriter.CleanerTask()}},
 		{Name: "deleted-buckets", Summary: "Removes the uploads, quotas and webhooks of deleted buckets", Tasks: tasks{
@@ -31,8 +31,9 @@ func (n *Node) jobTable() []jobs.Job {
 		{Name: "log-compaction", Summary: "Shortens the Raft logs", Required: "the logs would fill the metadata disks",
 			Tasks: tasks{{First: time.Minute, Every: time.Minute, Run: n.gc.CompactLogs}}},
 		{Name: "metadata-compaction", Summary: "Frees the space of deleted metadata", Unit: "bytes", Tasks: tasks{n.gc.MetadataTask()}},
-		{Name: "metadata-scrub", Summary: "Verifies the checksums of all metadata", // nodes that start together do not scrub together
-			Tasks: tasks{{First: rand.N(day), Every: day, Retry: jobs.FailingAfter, Run: n.gc.ScrubMetadata}}},
+		{Name: heal.JobName, Summary: "Replaces the replicas in a damaged metadata store", Unit: "replicas",
+			Required: "the metadata would stay short of copies", Tasks: tasks{n.healer.Task()}},
+		{Name: "metadata-scrub", Summary: "Verifies the checksums of all metadata", Tasks: n.healer.ScrubTasks()},
 		{Name: jobs.MirrorRoles, Summary: "Starts, promotes and demotes mirrors", Required: "a failover waits for it"},
 		{Name: jobs.Mirrors, Summary: "Sends changes to the targets of mirrors", Unit: "buckets"},
 		{Name: "moved-chunks", Summary: "Deletes chunks that have moved to other nodes", Tasks: tasks{n.repair.DropTask()}},

@@ -52,6 +52,10 @@ func (n *Node) openCluster(ctx context.Context) (err error) {
 	return n.host.Start(ctx, func(ctx context.Context) error {
 		n.background.Go(n.followState)
 		n.background.Go(n.watchLog)
+		n.background.Go(n.healer.Run)
+		if !n.cluster.Standalone {
+			n.background.Go(n.followPeersState)
+		}
 		return n.foundOrJoin(ctx, listener)
 	})
 }
@@ -86,7 +90,7 @@ func (n *Node) openSteward() error {
 	floor := n.dir.SealedFor() // of a new store; one that only restores its records keeps its floor
 	n.steward, err = steward.Open(steward.Config{
 		Self: self, Floor: floor, Secrets: n.secrets.Current, Dir: n.cfg.MetadataPath, FS: n.cfg.FS, Seeds: n.cfg.Join,
-		ReplicaDir: n.dir.ReplicaPath(), Dropped: n.gc.NoteDrop,
+		ReplicaDir: n.dir.ReplicaPath(), Dropped: n.gc.NoteDrop, Rejoining: n.dir.Rejoining,
 		Host: n.host, Transport: n.cluster.Net, Book: n.book,
 		Propose: n.coord.ProposeControl, State: n.coord.ControlState,
 		Adopted: n.repair.AdoptedEpoch, Copy: n.repair.CopyGroups, Verified: n.repair.VerifiedGroups,
@@ -96,8 +100,11 @@ func (n *Node) openSteward() error {
 		Space: func() (uint8, bool) { // deleted chunks may take space until their packs are rewritten
 			return n.disks.FreePercent(), n.repair.Steady() && n.gc.Steady() && n.jobs.CheckResumed(jobs.Packs) == nil
 		},
-		Waiting: n.reportWaiting, Logger: n.log,
+		Waiting: n.reportWaiting, Disowned: n.dir.AdviseReplace, Logger: n.log,
 	})
+	if object.IsKind(err, object.KindInvalid) {
+		return n.dir.AdviseReplace(err)
+	}
 	return err
 }
 

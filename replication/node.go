@@ -48,7 +48,7 @@ type Node struct {
 	dir     *datadir.Dir
 	secrets *secrets.Keyring
 	keys    *sse.File
-	meta    *meta.DB
+	meta    *meta.Stores
 	wal     *wal.Log
 	chunks  *chunk.Store  // the chunks of this node
 	diskSet *disks.Set    // the disks that they are on
@@ -66,6 +66,7 @@ type Node struct {
 
 	ready, closing atomic.Bool
 	vitals         vitals.Watcher
+	followsPeers   atomic.Bool  // see followPeersState
 	leaderless     atomic.Int64 // consecutive checks that found no leader of the control group
 }
 
@@ -98,6 +99,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if err := n.wire(); err != nil {
 		return nil, err
 	}
+	n.wal.SetGuard(n.guardLog)
 	if quarantined {
 		n.repair.ScrubSoon()
 	}
@@ -132,6 +134,10 @@ func (n *Node) openStores(ctx context.Context) (quarantined bool, err error) {
 		return false, err
 	}
 	disks.RepairIdentities(ctx, n.dir)
+	if err := n.dir.LoadRejoin(); err != nil {
+		return false, err
+	}
+	n.cfg.Join = n.dir.Join
 	// Refuse directories that must not be written to before Badger touches anything.
 	if _, err := n.dir.Validate(); err != nil {
 		return false, cmp.Or(n.dir.CheckUnused(), err) // a running node is the likelier cause
@@ -168,11 +174,8 @@ func (n *Node) openStores(ctx context.Context) (quarantined bool, err error) {
 	if n.diskSet, err = disks.Open(ctx, n.dir, n.chunks); err != nil {
 		return false, err
 	}
-	if n.wal, quarantined, err = n.dir.OpenWAL(ctx, &n.meta); err != nil {
-		return quarantined, err
-	}
-	n.wal.SetGuard(n.meta.CheckManifest)
-	return quarantined, nil
+	n.wal, quarantined, err = n.dir.OpenWAL(ctx, &n.meta)
+	return quarantined, err
 }
 
 func (n *Node) useSecrets(list []transport.Secret) error {

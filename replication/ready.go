@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -33,7 +34,7 @@ func (n *Node) Ready() error {
 // storeFailure returns why none of this node's replicas works, or nil.
 func (n *Node) storeFailure() error {
 	if m := n.metadataStatus(); m.State == types.MetadataDamaged {
-		return fmt.Errorf("the metadata is damaged: %s", m.Problem)
+		return errors.New(m.Problem)
 	}
 	select {
 	case <-n.wal.Failed():
@@ -88,6 +89,9 @@ func (n *Node) Faults() []Fault { return slices.Clone(n.faults.Faults()) }
 // knowsControlLeader reports whether the control group has a leader that this node hears from. A
 // leader that loses its majority steps down, and a follower forgets a silent leader.
 func (n *Node) knowsControlLeader() bool {
+	if n.followsPeers.Load() {
+		return true
+	}
 	r := n.coord.Partitions()[object.Control].Local()
 	if r == nil {
 		return false

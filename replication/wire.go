@@ -34,6 +34,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/openfiles"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/admission"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
+	"github.com/skshohagmiah/bucketdb/replication/internal/node/heal"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/replicas"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/check"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/mirror"
@@ -65,6 +66,7 @@ type subsystems struct {
 	cluster     *member.Member
 	coord       *txn.Coordinator
 	host        *replicas.Host
+	healer      *heal.Healer
 	disks       *disks.Monitor
 	load        *load.Service
 	usage       *quota.Reporter
@@ -125,7 +127,9 @@ func (n *Node) wire() error {
 		NewMachine: n.newMachine, OnLeader: n.onLeader, OnRestore: n.onRestore, Opened: n.cfg.hooks.Opened,
 		OnMembers: func() { n.steward.Wake() },
 		Leases:    n.usesLeases, BeforeTransfer: n.delegations.RecallPartition, Faulty: n.Faulty,
+		ReplaceStore: func() error { return n.healer.ReplaceStore() },
 	})
+	n.wireHealer()
 	return nil
 }
 

@@ -28,7 +28,7 @@ These commands exit with 0 on success, 1 on failure, and 2 for a usage error.`,
 	}
 	c.AddCommand(a.statusCommand(), a.nodesCommand(), a.partitionsCommand(), a.clientsCommand(), a.jobsCommand(), a.joinCommand(), a.drainCommand(), a.removeCommand(),
 		a.rebalanceCommand(), a.growCommand(), a.transferCommand(), a.weightCommand(), a.zoneCommand(), a.settingsCommand(), a.exportCommand(), a.applyCommand(), a.configurationKeyCommand(),
-		a.upgradeCommand(), a.confirmClockCommand(), a.checkCommand(), a.recoverCommand(), a.salvageCommand(), a.detachCommand(), a.secretCommand())
+		a.upgradeCommand(), a.confirmClockCommand(), a.checkCommand(), a.recoverCommand(), a.rejoinCommand(), a.salvageCommand(), a.detachCommand(), a.secretCommand())
 	return c
 }
 

@@ -130,6 +130,7 @@ var floors = map[string]int{
 	"replication/internal/node/secrets":   63,
 	"replication/internal/node/replicas":  64,
 	"replication/internal/node/vitals":    64,
+	"replication/internal/node/heal":      65,
 	"replication/internal/node/admission": 65,
 
 	"replication/internal/protect":           0,

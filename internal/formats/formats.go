@@ -74,6 +74,7 @@ const (
 	Sites
 	RmdirByName
 	Rules24
+	Readmission
 	EncryptionQueue
 	Standby
 
@@ -135,6 +136,7 @@ var table = [featureCount]row{
 	RmdirByName:       {"0.4.0", 23, 21, "removing a directory that has just replaced another"},
 
 	Rules24:         {"0.5.0", 24, 22, "entries that are applied by the rules of protocol 24"},
+	Readmission:     {"0.5.0", 24, 22, "the return of a removed node with its chunks"},
 	EncryptionQueue: {"0.5.0", 24, 22, "encrypting every file that moves into an encrypted bucket"},
 	Standby:         {"0.5.0", 24, 22, "remembered removals, disabled users, and the names and terms of a standby"},
 }

@@ -99,6 +99,9 @@ type Join struct {
 	Versions    Versions    `cbor:"8,keyasint"`
 	// Partitions is set by builds before formats.Growth, whose stores work with no other number.
 	Partitions int `cbor:"9,keyasint,omitempty"`
+	// Readmit lets a removed node return with its store, of which it has only the chunks. It needs
+	// formats.Readmission.
+	Readmit bool `cbor:"10,keyasint,omitempty"`
 }
 
 // UpdateNode tells a known node's incarnation, addresses and versions.

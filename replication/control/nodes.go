@@ -75,8 +75,8 @@ func (s *change) join(c *Join) *Result {
 		return s.renew(old, &UpdateNode{c.Node, c.Store, c.Incarnation, c.API, c.Peer, c.Versions})
 	case old != nil && old.Life != NodeRemoved:
 		return otherStore(old)
-	case old != nil && old.Store == c.Store:
-		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it with empty directories", c.Node)
+	case old != nil && old.Store == c.Store && !c.Readmit:
+		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it with empty directories, or keep its chunks with 'bucketdb cluster rejoin --replace'", c.Node)
 	case old != nil && s.named(c.Node) != "":
 		return failf(object.KindBusy, "%s is still on the removed node %s: wait until the others have taken over, or start with another -id", s.named(c.Node), c.Node)
 	case old == nil && len(all) >= placement.MaxNodes:
@@ -168,7 +168,7 @@ func (s *change) update(c *UpdateNode) *Result {
 	case n.Store != c.Store:
 		return otherStore(n)
 	case n.Life == NodeRemoved:
-		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it with empty directories", c.Node)
+		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it with empty directories, or keep its chunks with 'bucketdb cluster rejoin --replace'", c.Node)
 	}
 	if bad := speaks(s.nodes(), c.Node, c.Versions); bad != nil {
 		return bad

@@ -118,6 +118,9 @@ func (s *Steward) persist(ctx context.Context, try func() (*joinAnswer, error)) 
 		if why == nil || ctx.Err() == nil {
 			why = err
 		}
+		if s.Joined() && s.cfg.Disowned != nil && within(err, object.KindUnauthenticated) {
+			err = s.cfg.Disowned(err)
+		}
 		if ctx.Err() == nil {
 			s.complain.outcome("join", "this node has not registered with its cluster yet; retrying. "+advice(err), err)
 			s.cfg.Waiting("it has not registered with its cluster yet, and is retrying. "+advice(err), err)
@@ -152,7 +155,7 @@ func verdict(a *joinAnswer) error {
 // advice is what to do about an error of joining. Several addresses were asked, and what
 // one said of versions explains the silence of the others.
 func advice(err error) string {
-	if within(err, object.KindVersion) {
+	if within(err, object.KindVersion) || within(err, object.KindNotSupported) {
 		return "Upgrade the older of the two nodes"
 	}
 	switch object.KindOf(err) {
@@ -205,7 +208,7 @@ func (s *Steward) askToJoin(ctx context.Context, addresses []string) (*joinAnswe
 func (s *Steward) askAddress(ctx context.Context, addr string, request []byte) (*joinAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTry)
 	defer cancel()
-	who, b, err := s.cfg.Transport.CallAddress(ctx, addr, MethodJoin, request)
+	who, b, err := s.cfg.Transport.CallAddress(ctx, addr, s.joinMethod(), request)
 	if errors.Is(err, transport.ErrLeftOut) {
 		return nil, &object.Error{Kind: object.KindPermission, Err: &finalError{err}}
 	}

@@ -64,10 +64,14 @@ type records struct {
 	m  map[object.PartitionID]record
 }
 
+func noRecords(fsys vfs.FS, dir string) *records {
+	return &records{fs: fsys, name: filepath.Join(dir, RecordsName), m: map[object.PartitionID]record{}}
+}
+
 // openRecords reads the file; none is no records. KindCorrupt when it is damaged,
 // KindVersion when a later program wrote it.
 func openRecords(fsys vfs.FS, dir string) (*records, error) {
-	r := &records{fs: fsys, name: filepath.Join(dir, RecordsName), m: map[object.PartitionID]record{}}
+	r := noRecords(fsys, dir)
 	b, err := readFile(fsys, opRecords, r.name, maxRecordsFile)
 	if err != nil || b == nil {
 		return r, err

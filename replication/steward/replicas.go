@@ -167,6 +167,20 @@ func (r *replicas) resumeOne(ctx context.Context, p object.PartitionID) error {
 	return nil
 }
 
+// Reopen has the host close a live replica and open it again. After an error the rounds keep trying.
+func (s *Steward) Reopen(ctx context.Context, p object.PartitionID, id control.ReplicaID) error {
+	r := s.replicas
+	end, err := r.take(ctx, p)
+	if err != nil {
+		return err
+	}
+	defer end()
+	if r.rec.get(p) != (record{id.Generation, lifeLive}) {
+		return nil
+	}
+	return errors.Join(r.stop(p, id.Generation), r.start(ctx, p, id.Generation, Resume))
+}
+
 // begin opens a replica whose record says joining, and makes it live. The turn is held.
 func (r *replicas) begin(ctx context.Context, p object.PartitionID, generation uint64, how Start) error {
 	err := r.start(ctx, p, generation, how)

@@ -93,6 +93,9 @@ type Config struct {
 	// Secrets are those the transport was opened with; they are kept with what is joined (SetSecrets).
 	Secrets []transport.Secret
 
+	// Rejoining means that the store has chunks of a cluster, so that Join accepts no other.
+	Rejoining bool
+
 	// Floor, unless 0, is the protocol floor with which Bootstrap starts a cluster.
 	Floor uint64
 
@@ -140,6 +143,8 @@ type Config struct {
 	// Verified are the moves whose lists are complete and verified here (control.Observed says
 	// what that means). Required with Copy.
 	Verified func() []control.GroupKey
+	// Disowned, if set, adds advice to the error of a member that its peers take for a node of another cluster.
+	Disowned func(error) error
 	// Waiting is told what Join and Start wait for, and why; nil: nobody asks.
 	Waiting func(what string, why error)
 
@@ -260,6 +265,10 @@ func Open(cfg Config) (*Steward, error) {
 		return nil, object.Errorf(object.KindInvalid, "%s belongs to node %s and another store: start it with -id %s and its own directories, or start this node with empty ones", cfg.Dir, id.Node, id.Node)
 	}
 	rec, err := openRecords(cfg.FS, cfg.Dir)
+	if object.IsKind(err, object.KindCorrupt) && id != nil && len(id.Peers) > 1 {
+		cfg.Logger.Error("the replica records are damaged, so all replicas here count as lost; the cluster will create new ones")
+		rec, err = noRecords(cfg.FS, cfg.Dir), nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -290,6 +299,7 @@ func Open(cfg Config) (*Steward, error) {
 	cfg.Transport.HandleCall(MethodCreate, s.serveCreate)
 	cfg.Transport.HandleCall(MethodLocate, s.serveLocate)
 	cfg.Transport.HandleGuestCall(MethodJoin, s.serveJoin)
+	cfg.Transport.HandleGuestCall(MethodRejoin, s.serveRejoin)
 	return s, nil
 }
 

@@ -39,7 +39,7 @@ var prerequisites = sync.OnceValue(func() map[feature][]feature {
 
 // exclusions has the features that a world with another one does not use.
 var exclusions = map[feature][]feature{
-	loneNode:   {spareNodes, erasureCodes, pinnedClients, doubleFaults, replacements, failingDisk, damagedFiles},
+	loneNode:   {spareNodes, erasureCodes, pinnedClients, doubleFaults, replacements, failingDisk, damagedFiles, damagedMetadata},
 	tightQuota: {wideQuota},
 	hoarder:    {wideQuota},
 	tenants:    {movesBetweenBuckets},

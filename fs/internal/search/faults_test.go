@@ -131,6 +131,7 @@ var nodeFaults = []action[nodeFault]{
 		}
 		return func() {}
 	}}},
+	{damagedMetadata, nodeFault{impact: absent, losesData: true, strike: damageMetadata}},
 	{"wrong-clocks", nodeFault{impact: harmless, strike: func(n *nemesis, s *site, node *simcluster.Node) func() {
 		// Leases tolerate clocks that differ by an eighth. The rate stays for the later faults.
 		node.Host.SetClockRate(0.95 + 0.1*n.rng.Float64())

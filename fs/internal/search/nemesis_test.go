@@ -19,6 +19,8 @@ type nemesis struct {
 	// atTheEnd undoes what outlasts its round.
 	atTheEnd []func()
 	draining map[*site]*simcluster.Node
+
+	metadataDamages int
 }
 
 // run has rounds of faults for a time. The next round may begin before the nodes have recovered.

@@ -87,7 +87,8 @@ func From[Node, Config any](ctx context.Context) Hooks[Node, Config] {
 type Parts struct {
 	Dir         *datadir.Dir
 	Secrets     *secrets.Keyring
-	Meta        *meta.DB
+	Meta        *meta.DB // the current one of Stores, at the start
+	Stores      *meta.Stores
 	WAL         *wal.Log
 	DiskSet     *disks.Set
 	DiskMonitor *disks.Monitor

@@ -41,8 +41,17 @@ func (co *Coordinator) ControlState(ctx context.Context, linearizable bool) (*co
 	if linearizable {
 		return co.Control(ctx)
 	}
+	adopted := co.Cluster.State()
+	state, err := co.localControl()
+	if err == nil && adopted != nil && state.Epoch < adopted.Epoch {
+		return nil, object.Errorf(object.KindNotFound, "this node's replica of the control group is catching up")
+	}
+	return state, err
+}
+
+func (co *Coordinator) localControl() (*control.State, error) {
 	r := co.Partitions()[object.Control].Local()
-	if r == nil {
+	if r == nil || r.Machine.Damage() != nil && !r.Group.IsLeader() {
 		return nil, object.Errorf(object.KindNotFound, "this node has no replica of the control group yet")
 	}
 	applied := r.Machine.Applied() // before the view, which has at least that

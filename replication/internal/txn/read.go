@@ -1,12 +1,14 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -37,9 +39,10 @@ func (co *Coordinator) View(ctx context.Context, id object.PartitionID) (*namesp
 }
 
 // ScanView is View for a reader that may take any time. Opening has a deadline and so has each
-// remote read, but not their sum.
+// remote read, but not their sum. Such readers act on what they do not find, so the view is never
+// one of a damaged store.
 func (co *Coordinator) ScanView(ctx context.Context, id object.PartitionID) (*namespace.View, error) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(access.RequireIntact(ctx))
 	opening := time.AfterFunc(co.Timeout(), cancel)
 	v, err := co.Access.View(ctx, id)
 	if err == nil {
@@ -60,7 +63,7 @@ func (co *Coordinator) ScanView(ctx context.Context, id object.PartitionID) (*na
 
 // InLocalView calls read with the replica's own state, which may be stale.
 func InLocalView(ctx context.Context, r *Replica, read func(*namespace.View) error) error {
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(ctx.Err(), r.Machine.CheckIntact(ctx)); err != nil {
 		return err
 	}
 	v, err := r.Machine.Local()

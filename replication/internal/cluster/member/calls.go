@@ -69,8 +69,8 @@ var MethodNames = map[uint16]string{
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	access.MethodLeasedIndexes: "LeasedIndexes",
 	steward.MethodReport:       "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",
-	steward.MethodLocate: "Locate",
-	pins.MethodLease:     "PinLease", pins.MethodPins: "Pins",
+	steward.MethodLocate: "Locate", steward.MethodRejoin: "Rejoin",
+	pins.MethodLease: "PinLease", pins.MethodPins: "Pins",
 }
 
 // Call sends a CBOR request to another node and decodes the response.

@@ -38,6 +38,8 @@ type Member struct {
 	Changed wait.Signal
 	// Net is the transport. The node sets it before it runs or serves anything.
 	Net *transport.Node
+	// Rejoining is set while a node that has lost its metadata has not caught up.
+	Rejoining atomic.Bool
 
 	state     atomic.Pointer[control.State]
 	hasOthers atomic.Bool
@@ -94,6 +96,8 @@ func (m *Member) WhyGCPaused() string {
 		return "the node has no cluster map yet"
 	} else if s.Settings.Hold {
 		return "the cluster's setting hold is on"
+	} else if m.Rejoining.Load() {
+		return "the node has rejoined its cluster, and has not caught up yet"
 	}
 	return m.WhyNotRecounted()
 }

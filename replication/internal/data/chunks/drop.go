@@ -20,6 +20,9 @@ func (mgr *Manager) DropTask() jobs.Task { return hourly(mgr.Moves.drop, mgr.Dro
 // DropMoved deletes the files of chunks that belong elsewhere, each once a quorum of its replica
 // nodes has verified its own copy. remaining reports that some files had to stay.
 func (mgr *Manager) DropMoved(ctx context.Context) (remaining bool, err error) {
+	if mgr.Cluster.Rejoining.Load() { // the plan may bring their groups back
+		return true, nil
+	}
 	due := mgr.Moves.dropsDue.Load()
 	defer func() {
 		if err == nil {

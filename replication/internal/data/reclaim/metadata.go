@@ -31,6 +31,12 @@ func (gc *Collector) CompactLogs(context.Context) (failed error) {
 func (gc *Collector) MetadataTask() jobs.Task {
 	r := gc.newMetadataReclaimer()
 	return jobs.Task{First: gc.ReclaimInterval, Every: gc.ReclaimInterval, Backlog: r.deadBytes.Load, Run: func(ctx context.Context) error {
+		if gc.Meta.Current().Damage() != nil {
+			return jobs.ErrSkipped
+		}
+		if db := gc.Meta.Current(); db != r.db { // the store was rebuilt
+			r.db, r.polled, r.measured, r.upToDate = db, meta.Activity{}, meta.Activity{}, false
+		}
 		due, tight := gc.dropsDue.Load(), gc.Disks.AtReserve.Load() || gc.Disks.MetadataNearlyFull.Load()
 		dropped := tight && due != gc.dropsDone.Load()
 		r.upToDate = r.upToDate && !dropped && !jobs.Requested(ctx)
@@ -75,7 +81,7 @@ type metadataReclaimer struct {
 }
 
 func (gc *Collector) newMetadataReclaimer() *metadataReclaimer {
-	r := &metadataReclaimer{db: gc.Meta, wal: gc.WAL, memTable: gc.MemTable, log: gc.Log}
+	r := &metadataReclaimer{db: gc.Meta.Current(), wal: gc.WAL, memTable: gc.MemTable, log: gc.Log}
 	if r.memTable == 0 {
 		r.memTable = meta.DefaultMemTableBytes
 	}
@@ -168,15 +174,6 @@ func (r *metadataReclaimer) requireFree(bytes int64) error {
 		r.freeNeeded = free + missing
 		return object.Errorf(object.KindNoSpace,
 			"reclaiming the space of deleted metadata needs %d MiB more free space on the metadata disk", missing>>20+1)
-	}
-	return err
-}
-
-// ScrubMetadata reads the metadata tables in full. Requests verify only what they read.
-func (gc *Collector) ScrubMetadata(ctx context.Context) error {
-	err := gc.Meta.Verify(ctx)
-	if err != nil && ctx.Err() == nil {
-		gc.Log.Error("the metadata scrub found damage", "err", err)
 	}
 	return err
 }

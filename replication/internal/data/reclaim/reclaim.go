@@ -40,7 +40,7 @@ type Collector struct {
 	Peers      *peers.Tracker
 	Copies     *copies.Store
 	Log        *slog.Logger
-	Meta       *meta.DB
+	Meta       *meta.Stores
 	WAL        *wal.Log
 
 	FS              vfs.FS

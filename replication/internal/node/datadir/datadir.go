@@ -45,6 +45,9 @@ type Dir struct {
 	// MemTable and WALSegment are sizes in bytes; 0 is the default.
 	MemTable, WALSegment int64
 
+	// Rejoining means that Rejoin has made the metadata path, and that the node had not caught up by
+	// its start. LoadRejoin sets it.
+	Rejoining bool
 	// Identity is the identity stored in the metadata path. Claim sets it.
 	Identity Identity
 	// Unused means that the store has never been in a cluster, and so has no chunks. Claim sets it.
@@ -71,12 +74,12 @@ const replicasName = "replicas"
 // ReplicaPath returns the path of the replicas' directory.
 func (d *Dir) ReplicaPath() string { return filepath.Join(d.MetadataPath, replicasName) }
 
-// OpenMetadata opens the metadata store, and takes its lock.
-func (d *Dir) OpenMetadata() (*meta.DB, error) { return d.openMetadata(0) }
+// OpenMetadata opens the metadata store, which may be damaged, and takes its lock.
+func (d *Dir) OpenMetadata() (*meta.Stores, error) { return d.openMetadata(0) }
 
 // openMetadata is OpenMetadata with meta.Options.RoomBytes.
-func (d *Dir) openMetadata(room int64) (*meta.DB, error) {
-	db, err := meta.Open(meta.Options{FS: d.FS, Dir: d.metaPath(), MemTableBytes: d.MemTable, RoomBytes: room, Logger: d.Log})
+func (d *Dir) openMetadata(room int64) (*meta.Stores, error) {
+	db, err := meta.OpenStores(meta.Options{FS: d.FS, Dir: d.metaPath(), MemTableBytes: d.MemTable, RoomBytes: room, Logger: d.Log})
 	if err == nil && !db.Clean() { // an older build may have run since the mark was made
 		if err := d.removeMark(stoppedName); err != nil {
 			return nil, errors.Join(err, db.Close())
@@ -123,7 +126,7 @@ func (d *Dir) Claim() error {
 	d.Identity = *s.store
 	d.partitions.Store(int64(s.store.Partitions))
 	d.sealedFor.Store(formats.SealOf(s.store.Version))
-	d.Unused = s.identity == nil && (!s.hasLog || s.store.Cluster == "")
+	d.Unused = !d.Rejoining && s.identity == nil && (!s.hasLog || s.store.Cluster == "")
 	return nil
 }
 

@@ -38,7 +38,7 @@ type stoppedNode struct {
 	store   *Identity
 	id      *steward.Identity
 	records map[object.PartitionID]steward.Kept
-	meta    *meta.DB
+	meta    *meta.Stores
 	wal     *wal.Log
 }
 
@@ -81,6 +81,9 @@ func openMember(d *Dir) (_ *stoppedNode, err error) {
 	}()
 	// No reserve protects a stopped node, so it needs the space of a flush.
 	if s.meta, err = d.openMetadata(2 * cmp.Or(d.MemTable, meta.DefaultMemTableBytes)); err != nil {
+		return nil, err
+	}
+	if err := s.meta.Damage(); err != nil { // a replay could fail half way
 		return nil, err
 	}
 	s.records, err = steward.ReadRecords(d.FS, d.MetadataPath)

@@ -60,7 +60,7 @@ type LostPeriod struct {
 func (l *Loss) Any() bool { return len(l.Entries) > 0 || len(l.Uncertain) > 0 }
 
 // appliedIndexes encodes how far each partition's stored state has got.
-func appliedIndexes(db *meta.DB, partitions int) []byte {
+func appliedIndexes(db *meta.Stores, partitions int) []byte {
 	list := make([]uint64, partitions+1)
 	for p := range list {
 		list[p] = db.Partition(object.PartitionID(p)).Applied()
@@ -72,7 +72,7 @@ func appliedIndexes(db *meta.DB, partitions int) []byte {
 // MarkStopped records that db has every acknowledged change, so that the log can be lost without
 // harm. Call it just before closing db, in a node that had started and has closed its replicas. The
 // mark counts only if db then closes cleanly.
-func (d *Dir) MarkStopped(db *meta.DB) {
+func (d *Dir) MarkStopped(db *meta.Stores) {
 	err := vfs.WriteBytes(d.FS, opSalvage, filepath.Join(d.MetadataPath, stoppedName), 0o644, appliedIndexes(db, int(d.partitions.Load())))
 	if err != nil {
 		d.Log.Warn("cannot record the clean stop", "err", err)
@@ -116,7 +116,7 @@ func Salvage(ctx context.Context, d *Dir, force bool) (loss *Loss, err error) {
 }
 
 // openLoneWAL is openWAL for a member without peers, whose log must reach as far as db.
-func (d *Dir) openLoneWAL(db *meta.DB, partitions int) (*wal.Log, error) {
+func (d *Dir) openLoneWAL(db *meta.Stores, partitions int) (*wal.Log, error) {
 	if _, err := d.FS.Stat(OpRead, filepath.Join(d.MetadataPath, salvagingName)); err == nil {
 		return nil, object.Errorf(object.KindCorrupt, "the salvage of the log in %s was interrupted", d.MetadataPath)
 	}

@@ -23,7 +23,15 @@ type survey struct {
 
 // Validate refuses directories that belong to a newer release, another store or another node. It
 // changes nothing, and needs no lock because it reads files in the reverse order of their creation.
-func (d *Dir) Validate() (s survey, err error) {
+func (d *Dir) Validate() (survey, error) {
+	s, err := d.validate()
+	if object.IsKind(err, object.KindCorrupt) || s.store != nil && !d.Rejoining && object.IsKind(err, object.KindInvalid) {
+		err = d.AdviseReplace(err)
+	}
+	return s, err
+}
+
+func (d *Dir) validate() (s survey, err error) {
 	if err := d.CheckFormats(); err != nil {
 		return s, err
 	}
@@ -59,6 +67,11 @@ func (d *Dir) Validate() (s survey, err error) {
 		return s, object.Errorf(object.KindExists,
 			"the store in %s was created for its own cluster: start it without --join, or join with empty directories",
 			d.MetadataPath)
+	}
+	if s.identity == nil && len(d.Join) == 0 {
+		if err := d.checkFounding(); err != nil {
+			return s, err
+		}
 	}
 	return s, d.checkOwners(s.store, owners)
 }
@@ -96,8 +109,9 @@ func (d *Dir) checkOwners(store *Identity, owners map[string]*Identity) error {
 		case ident == nil:
 		case store == nil:
 			return object.Errorf(object.KindInvalid, "the storage path %s belongs to store %s, "+
-				"whose metadata is elsewhere: mount the disk of %s, or give that store's metadata path, or an empty storage path",
-				dir, ident.Store, d.MetadataPath)
+				"whose metadata is elsewhere: mount the disk of %s, or give that store's metadata path, or an empty storage path. "+
+				"If that disk is lost and the cluster has other nodes, run %s",
+				dir, ident.Store, d.MetadataPath, d.rejoinCommand(""))
 		case ident.Store != store.Store:
 			return object.Errorf(object.KindInvalid,
 				"the storage path %s belongs to another store (%s, not %s): give the paths that belong together",

@@ -30,12 +30,16 @@ const QuarantinePrefix = "wal.damaged-"
 //
 // A single node salvages the WAL if that loses nothing, which replaces *db. Otherwise it fails with
 // KindCorrupt, and nothing is changed.
-func (d *Dir) OpenWAL(ctx context.Context, db **meta.DB) (log *wal.Log, quarantined bool, err error) {
+func (d *Dir) OpenWAL(ctx context.Context, db **meta.Stores) (log *wal.Log, quarantined bool, err error) {
 	id, err := steward.LoadIdentity(d.FS, d.MetadataPath)
 	if err != nil {
 		return nil, false, err
 	}
 	lone := id != nil && !id.Founding && !hasOthers(id)
+	if err := (*db).Partition(object.Control).Unreadable(); err != nil && !hasOthers(id) {
+		return nil, false, object.Errorf(object.KindCorrupt, "%w. No other node has its data, and nothing was changed: "+
+			"put an intact copy of the file back, or restore a backup into a new node with `bucketdb backup restore`", err)
+	}
 	if lone {
 		log, err = d.openLoneWAL(*db, d.Identity.Partitions)
 	} else {
@@ -64,7 +68,10 @@ func (d *Dir) OpenWAL(ctx context.Context, db **meta.DB) (log *wal.Log, quaranti
 }
 
 // salvageIfWhole salvages a single node's log, which has the given damage, if nothing is lost.
-func (d *Dir) salvageIfWhole(ctx context.Context, db **meta.DB, id *steward.Identity, damage error) (err error) {
+func (d *Dir) salvageIfWhole(ctx context.Context, db **meta.Stores, id *steward.Identity, damage error) (err error) {
+	if err := (*db).Damage(); err != nil {
+		return errors.Join(damage, err)
+	}
 	s := &stoppedNode{dir: d, log: d.Log, store: &d.Identity, id: id, meta: *db}
 	defer func() { *db = s.meta }()
 	if s.records, err = steward.ReadRecords(d.FS, d.MetadataPath); err != nil {
@@ -100,7 +107,7 @@ func (d *Dir) abandonWAL(damage error) error {
 }
 
 func (d *Dir) quarantineWAL() (to string, err error) {
-	if to, err = d.nextQuarantinePath(); err == nil {
+	if to, err = d.unusedPath(QuarantinePrefix); err == nil {
 		err = d.FS.Rename(opQuarantine, d.WALPath(), to)
 	}
 	if err == nil {
@@ -126,10 +133,10 @@ func hasOthers(id *steward.Identity) bool {
 	return false
 }
 
-// nextQuarantinePath returns an unused path for a damaged WAL.
-func (d *Dir) nextQuarantinePath() (string, error) {
+// unusedPath returns a path in the metadata path that is named by a prefix and a new number.
+func (d *Dir) unusedPath(prefix string) (string, error) {
 	for i := 1; ; i++ {
-		name := filepath.Join(d.MetadataPath, fmt.Sprintf("%s%d", QuarantinePrefix, i))
+		name := filepath.Join(d.MetadataPath, fmt.Sprintf("%s%d", prefix, i))
 		if _, err := d.FS.Stat(opQuarantine, name); errors.Is(err, fs.ErrNotExist) {
 			return name, nil
 		} else if err != nil {

@@ -3,9 +3,11 @@ package replicas
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -52,6 +54,9 @@ const lastReplicaTimeout = 5 * time.Second
 func (h *Host) classifyOpenError(ctx context.Context, p object.PartitionID, id control.ReplicaID, err error) error {
 	if h.Cluster.Alone() {
 		return h.AbortStart(err)
+	}
+	if errors.Is(err, meta.ErrDamaged) { // the log is intact, so the next attempt opens a witness
+		return object.Errorf(object.KindUnavailable, "%w", err)
 	}
 	if !object.IsKind(err, object.KindCorrupt) {
 		return err

@@ -28,7 +28,7 @@ type Deps struct {
 	Cluster *member.Member
 	Coord   *txn.Coordinator
 	Log     *slog.Logger
-	Meta    *meta.DB
+	Meta    *meta.Stores
 	WAL     *wal.Log
 
 	FS vfs.FS
@@ -42,6 +42,8 @@ type Deps struct {
 	Leases         func() bool
 	BeforeTransfer func(ctx context.Context, id object.PartitionID) error
 	Faulty         func() bool
+	// ReplaceStore makes sure that the current store is intact, or returns why it cannot.
+	ReplaceStore func() error
 	// Opened, if set, is called with each replica that was opened.
 	Opened func(*txn.Replica)
 }
@@ -54,6 +56,10 @@ type Host struct {
 	semaphoresMu sync.Mutex // guards semaphores
 	semaphores   map[object.PartitionID]chan struct{}
 
+	damagedMu  sync.Mutex // guards the next two
+	witnesses  map[object.PartitionID]Damaged
+	lastResort map[object.PartitionID]bool
+
 	startErrMu  sync.Mutex // guards startErr
 	startErr    error      // the first reason why the node cannot start
 	cancelStart context.CancelFunc
@@ -61,7 +67,8 @@ type Host struct {
 
 // New returns a host with no open replica.
 func New(d Deps) *Host {
-	return &Host{Deps: d, semaphores: map[object.PartitionID]chan struct{}{}}
+	return &Host{Deps: d, semaphores: map[object.PartitionID]chan struct{}{},
+		witnesses: map[object.PartitionID]Damaged{}, lastResort: map[object.PartitionID]bool{}}
 }
 
 // semaphore returns the semaphore that is held while a partition's stores are opened or dropped. An
@@ -93,30 +100,22 @@ func (h *Host) TryOpen(
 		return nil, object.Errorf(object.KindUnavailable,
 			"the write-ahead log failed: check the disk, then restart this node: %w", h.WAL.Err())
 	}
+	if h.Meta.Partition(id).Damage() != nil {
+		return h.openDamaged(ctx, p, name, how)
+	}
+	return h.openWithState(ctx, p, name, how)
+}
+
+// openWithState opens a replica on its store, and makes it known to the rest of the node.
+func (h *Host) openWithState(
+	ctx context.Context, p *txn.Partition, name control.ReplicaID, how steward.Start,
+) (_ steward.Group, err error) {
+	id := p.ID
 	if err := h.beginOpening(ctx, p); err != nil {
 		return nil, err
 	}
 	r := &txn.Replica{ID: name, Machine: h.NewMachine(p)}
-	link, err := h.Cluster.Net.Group(id)
-	if err != nil {
-		<-h.semaphore(p.ID)
-		return nil, err
-	}
-	r.Group, err = h.openGroup(ctx, group.Config{
-		ID: id, Node: name.String(), Address: h.Cluster.NodeID, Log: h.WAL.Group(id), Machine: r.Machine,
-		Transport: link, Dir: h.Dir.ReplicaPath(), FS: h.FS,
-		Bootstrap: how == steward.Bootstrap, Join: how == steward.Join, Logger: h.Log,
-		OnLeader:       func(leads bool, term uint64) { h.OnLeader(p, leads, term) },
-		Leases:         h.Leases,
-		Clock:          h.Cluster.Env.BootClock,
-		BeforeTransfer: func(ctx context.Context) error { return h.BeforeTransfer(ctx, id) },
-		CanLead: func(ctx context.Context, m group.Member) error {
-			return h.Coord.Access.CheckReplica(ctx, id, m.Address)
-		},
-		Faulty:    h.Faulty,
-		OnMembers: func(uint64, []group.Member) { h.OnMembers() },
-		OnRestore: func(applied uint64) { h.OnRestore(p, applied) },
-	}, func() error { defer func() { <-h.semaphore(p.ID) }(); return link.Close() })
+	r.Group, err = h.startGroup(ctx, p, name, how, r.Machine)
 	if err != nil {
 		return nil, err
 	}
@@ -134,12 +133,40 @@ func (h *Host) TryOpen(
 	return r.Group, nil
 }
 
+// startGroup opens a replica's Raft group, as a witness if it has no machine. The caller holds the
+// partition's semaphore, which a failure releases.
+func (h *Host) startGroup(
+	ctx context.Context, p *txn.Partition, name control.ReplicaID, how steward.Start, machine group.StateMachine,
+) (*group.Group, error) {
+	id := p.ID
+	link, err := h.Cluster.Net.Group(id)
+	if err != nil {
+		<-h.semaphore(p.ID)
+		return nil, err
+	}
+	return h.openGroup(ctx, group.Config{
+		ID: id, Node: name.String(), Address: h.Cluster.NodeID, Log: h.WAL.Group(id), Machine: machine, Witness: machine == nil,
+		Transport: link, Dir: h.Dir.ReplicaPath(), FS: h.FS,
+		Bootstrap: how == steward.Bootstrap, Join: how == steward.Join, Logger: h.Log,
+		OnLeader:       func(leads bool, term uint64) { h.OnLeader(p, leads, term) },
+		Leases:         h.Leases,
+		Clock:          h.Cluster.Env.BootClock,
+		BeforeTransfer: func(ctx context.Context) error { return h.BeforeTransfer(ctx, id) },
+		CanLead: func(ctx context.Context, m group.Member) error {
+			return h.Coord.Access.CheckReplica(ctx, id, m.Address)
+		},
+		Faulty:    h.Faulty,
+		OnMembers: func(uint64, []group.Member) { h.OnMembers() },
+		OnRestore: func(applied uint64) { h.OnRestore(p, applied) },
+	}, func() error { defer func() { <-h.semaphore(p.ID) }(); return link.Close() })
+}
+
 // Close implements steward.Host.
 func (h *Host) Close(id object.PartitionID, name control.ReplicaID) error {
 	p := h.Coord.Include(id)
 	r := p.Local()
 	if r == nil || r.ID != name {
-		return nil
+		return h.closeWitness(id, name)
 	}
 	h.Coord.Access.Detach(id)
 	p.SetLocal(nil)
@@ -153,6 +180,9 @@ func (h *Host) Drop(ctx context.Context, id object.PartitionID, _ control.Replic
 		return err
 	}
 	defer func() { <-h.semaphore(p.ID) }()
+	if err := h.leaveDamagedStore(id); err != nil {
+		return err
+	}
 	return group.Destroy(ctx, h.FS, h.Dir.ReplicaPath(), h.WAL.Group(id), id, h.Meta.Partition(id).DropAll)
 }
 

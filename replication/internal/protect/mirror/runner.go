@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -65,7 +66,7 @@ func (svc *Service) Task() jobs.Task {
 				workers[t] = w
 				delete(former, t)
 			} else if !idle {
-				own, cancel := context.WithCancel(svc.Background.Context())
+				own, cancel := context.WithCancel(access.RequireIntact(svc.Background.Context()))
 				workers[t] = running{own, cancel}
 				svc.Background.Go(func() {
 					defer svc.Wake()

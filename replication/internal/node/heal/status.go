@@ -1,0 +1,92 @@
+package heal
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	forceCommand = "'bucketdb cluster jobs run " + JobName + "'"
+	// stuckAfter is how long an obstacle must last to be reported, if an election could explain it.
+	stuckAfter = 15 * time.Second
+)
+
+// obstacleKind is ordered by severity. The zero value means that healing proceeds.
+type obstacleKind uint8
+
+const (
+	noCleanup obstacleKind = iota + 1
+	noNewStore
+	noHealthyMajority
+	noHealthyReplica
+)
+
+// obstacle is what keeps the node from healing.
+type obstacle struct {
+	kind      obstacleKind
+	partition object.PartitionID
+	err       error
+	certain   bool      // it will not pass by itself
+	since     time.Time // of the uninterrupted series of obstacles
+}
+
+// advice says what an operator must do.
+func (o obstacle) advice(alone bool) string {
+	const rescue = "copy the data out with 'bucketdb sync', and restore what cannot be read from a backup"
+	switch {
+	case o.kind == noHealthyReplica && alone:
+		return "no other node has a copy, so the node discards nothing, refuses changes and serves what it can verify: " + rescue
+	case o.kind == noHealthyReplica:
+		return fmt.Sprintf("no healthy replica of partition %d responds, so the node discards nothing: "+
+			"start the nodes that are down; if there are none, %s", o.partition, rescue)
+	case o.kind == noHealthyMajority:
+		return fmt.Sprintf("partition %d has no healthy majority, so the node discards nothing: "+
+			"start the nodes that are down; if there are none, rebuild from the healthy replicas with %s", o.partition, forceCommand)
+	}
+	return o.err.Error()
+}
+
+// noteObstacles keeps the worst obstacle of a round, and logs it when it becomes certain.
+func (h *Healer) noteObstacles(found []obstacle) {
+	worst := slices.MaxFunc(append(found, obstacle{}), func(a, b obstacle) int {
+		return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(b.partition, a.partition))
+	})
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	last := h.obstacle
+	if worst.kind != 0 {
+		worst.since = cmp.Or(last.since, time.Now())
+		worst.certain = worst.certain || time.Since(worst.since) >= stuckAfter
+	}
+	if worst.certain && (!last.certain || last.kind != worst.kind) {
+		h.Log.Error("this node's metadata cannot heal by itself: " + worst.advice(h.Cluster.Alone()))
+	}
+	h.obstacle = worst
+}
+
+// Status describes the node's metadata store. It calls no other node.
+func (h *Healer) Status() types.MetadataStatus {
+	s := types.MetadataStatus{Rebuilds: len(h.recentRebuilds())}
+	if !h.Active() {
+		return s
+	}
+	h.mu.Lock()
+	o := h.obstacle
+	h.mu.Unlock()
+	s.State, s.Stuck, s.Problem = types.MetadataRebuilding, o.certain, "the other nodes are rebuilding its replicas"
+	if s.Stuck {
+		s.Problem = o.advice(h.Cluster.Alone())
+	}
+	if h.Stores.Current().Damage() != nil || len(h.Host.Damaged()) > 0 || o.kind == noHealthyReplica {
+		s.State = types.MetadataDamaged
+	}
+	if damage := h.Stores.Damage(); damage != nil {
+		s.Problem += fmt.Sprintf(" (%v)", damage)
+	}
+	return s
+}

@@ -1,0 +1,101 @@
+package node_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
+)
+
+// wantRefusal checks that a node does not start, for a reason.
+func wantRefusal(t *testing.T, cfg Config, reason string) {
+	t.Helper()
+	n, err := Open(t.Context(), cfg)
+	if err == nil {
+		_ = n.Close()
+	}
+	if err == nil || !strings.Contains(err.Error(), reason) {
+		t.Fatalf("the start returns %v, want %q", err, reason)
+	}
+}
+
+func rejoin(t *testing.T, cfg Config, through ...string) {
+	t.Helper()
+	cfg.Join = through
+	_, err := replication.Rejoin(cfg.Config, false)
+	Must(t, err)
+}
+
+func TestRejoinedNodeFetchesOnlyWhatItMissed(t *testing.T) {
+	for name, removed := range map[string]bool{"a member": false, "a removed node": true} {
+		SimulateCase(t, name, func(t *testing.T) {
+			objects := ObjectSet{}
+			nodes := ThreeNodesWith(t, objects, 20)
+			cfg := nodes[0].Config // of the founder, which has no address to join
+			Must(t, nodes[0].Close())
+			Must(t, os.RemoveAll(cfg.MetadataPath))
+			if removed {
+				Eventually(t, "the removal", func() error { return nodes[1].Remove(t.Context(), "n1") })
+			}
+			objects.Put(t, nodes[1], "missed", 50_000)
+			Must(t, nodes[1].Delete(t.Context(), "box", "first/0", replication.Conditions{}))
+			delete(objects, "first/0")
+
+			wantRefusal(t, cfg, "bucketdb cluster rejoin")
+			rejoin(t, cfg)
+			wantRefusal(t, cfg, "--join")
+			rejoin(t, cfg, nodes[1].Config.Peer)
+			nodes[0] = OpenMember(t, cfg)
+			if !nodes[0].Parts.Cluster.Rejoining.Load() || !nodes[0].Parts.Cluster.GCPaused() {
+				t.Error("the node may delete chunks before it has caught up")
+			}
+			awaitHealed(t, nodes[0], 0)
+			AwaitPlacement(t, nodes[0], 3, nodes...)
+			live := AwaitCopies(t, nodes)
+			WaitFor(t, "the orphans to go", func() bool { return CountChunks(t, nodes[0]) == 19*3+1 })
+			if got := nodes[0].ChunkStatus(); got.Repaired > 1 || got.Dropped > 0 {
+				t.Errorf("of %d chunks, the node has fetched %d and dropped %d", len(live), got.Repaired, got.Dropped)
+			}
+			Must(t, nodes[1].Close())
+			objects.Check(t, nodes[0])
+		})
+	}
+}
+
+func TestRejoinRefusesTheDisksOfOthers(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes, other := ThreeNodesWith(t, ObjectSet{}, 2), JoinNode(t, nil, "other")
+		cfg := nodes[2].Config
+		refused := func(cfg Config, replace bool, reason string) {
+			t.Helper()
+			if _, err := replication.Rejoin(cfg.Config, replace); err == nil || !strings.Contains(err.Error(), reason) {
+				t.Errorf("rejoining returns %v, want %q", err, reason)
+			}
+		}
+		refused(cfg, true, "another bucketdb process")
+		Must(t, nodes[2].Close())
+		refused(cfg, false, "already has")
+		unmounted := cfg
+		unmounted.StoragePaths = []string{cfg.StoragePaths[0], t.TempDir()}
+		refused(unmounted, true, "mount the disk")
+		_, err := replication.Rejoin(cfg.Config, true)
+		Must(t, err)
+
+		elsewhere, renamed := cfg, cfg
+		elsewhere.Join, renamed.NodeID = []string{other.Config.Peer}, "n4"
+		wantRefusal(t, elsewhere, "another cluster")
+		wantRefusal(t, renamed, "--id n3")
+		if got := len(StoredChunks(t, cfg.StoragePaths[0])); got != 6 || len(ControlOf(t, other).Nodes) != 1 {
+			t.Errorf("the disk has %d chunks of 6, and the other cluster %d nodes", got, len(ControlOf(t, other).Nodes))
+		}
+		Must(t, other.Close())
+		refused(other.Config, true, "the only metadata")
+		mixed := cfg
+		mixed.StoragePaths = []string{cfg.StoragePaths[0], other.Config.StoragePaths[0]}
+		refused(mixed, false, "different nodes")
+		awaitHealed(t, OpenMember(t, cfg), 0)
+	})
+}
