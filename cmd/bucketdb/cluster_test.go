@@ -29,6 +29,7 @@ func TestHealthNamesARecountAndAFullNode(t *testing.T) {
 		"being recounted after a recovery (3 raised": {Progress: api.Progress{Recount: &api.Recount{Raised: 3}}},
 		"remove neither":                    {Progress: api.Progress{Recount: &api.Recount{DirectoriesUnchecked: true}}},
 		"'bucketdb cluster upgrade finish'": {Progress: api.Progress{Recount: &api.Recount{WaitsForUpgrade: true}}},
+		"disk d of n1 needs attention":      {Disks: []api.Disk{{ID: "d", Node: "n1", State: "ok", Problem: "it is out of inodes"}}},
 		"n1 is full":                        {Nodes: []api.ClusterNode{{ID: "n1", Full: true}}},
 		"n2 is full":                        {Nodes: []api.ClusterNode{{ID: "n2", Usage: api.Usage{TotalBytes: 1 << 30, FreeBytes: 1 << 20}}}},
 	} {

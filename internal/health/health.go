@@ -94,6 +94,11 @@ func ofNodes(s api.Cluster) (list problems) {
 			list.add("%s is full and refuses new data", n.ID)
 		}
 	}
+	for _, d := range s.Disks {
+		if d.State == "ok" && d.Problem != "" { // such as a lack of inodes
+			list.add("disk %s of %s needs attention (%s)", d.ID, d.Node, d.Problem)
+		}
+	}
 	for _, f := range s.Faults {
 		if f.Peer != "" {
 			list.add("the link between %s and %s is faulty", f.Node, f.Peer)
