@@ -20,7 +20,7 @@ const (
 	Directory = 22
 	// Revision tells apart the builds that lead to Release. Raise it with every change of what
 	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
-	Revision = 16
+	Revision = 17
 
 	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
 	PreviousRelease = "0.4.0"
@@ -77,6 +77,7 @@ const (
 	Readmission
 	EncryptionQueue
 	Standby
+	Failover
 
 	featureCount
 )
@@ -139,6 +140,7 @@ var table = [featureCount]row{
 	Readmission:     {"0.5.0", 24, 22, "the return of a removed node with its chunks"},
 	EncryptionQueue: {"0.5.0", 24, 22, "encrypting every file that moves into an encrypted bucket"},
 	Standby:         {"0.5.0", 24, 22, "remembered removals, disabled users, and the names and terms of a standby"},
+	Failover:        {"0.5.0", 24, 22, "chunk groups that fail over before they are rebuilt"},
 }
 
 // Features returns all features, oldest first.

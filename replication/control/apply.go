@@ -98,6 +98,12 @@ func (s *change) apply(c *Command) *Result {
 		return s.begin(c.Begin)
 	case c.Advance != nil:
 		return s.advance(c.Advance)
+	case (c.Failover != nil || c.Rebuilt != nil) && !s.floor().Has(formats.Failover):
+		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: finish its upgrade first", formats.Failover.Protocol())
+	case c.Failover != nil:
+		return s.failover(c.Failover)
+	case c.Rebuilt != nil:
+		return s.rebuilt(c.Rebuilt)
 	case c.Recover != nil:
 		return s.recover(c.Recover)
 	case c.SetQuota != nil:

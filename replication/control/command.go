@@ -31,6 +31,10 @@ type Command struct {
 	Begin    *Begin    `cbor:"31,keyasint,omitempty"`
 	Advance  *Advance  `cbor:"32,keyasint,omitempty"`
 
+	// These need formats.Failover.
+	Failover *Failover `cbor:"33,keyasint,omitempty"`
+	Rebuilt  *Rebuilt  `cbor:"34,keyasint,omitempty"`
+
 	Recover *Recover `cbor:"40,keyasint,omitempty"`
 
 	SetRoot    *SetRoot    `cbor:"50,keyasint,omitempty"`

@@ -15,6 +15,9 @@ func TestConverges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t, rapid.Uint64().Draw(t, "seed"), rapid.IntRange(1, 4).Draw(t, "partitions"), rapid.IntRange(1, 5).Draw(t, "groups"))
 		w.nearlyEmpty = rapid.Bool().Draw(t, "nearly empty")
+		if rapid.Bool().Draw(t, "failover") {
+			w.finishUpgrade()
+		}
 		for range rapid.SampledFrom([]int{0, 40, 80, 150, 300}).Draw(t, "steps") {
 			w.event()
 		}
@@ -23,9 +26,14 @@ func TestConverges(t *testing.T) {
 }
 
 // event is one thing that happens.
-func (w *world) event() {
+func (w *world) event() { w.eventOf(w.rnd.IntN(20)) }
+
+// firstFault is the first kind of event that is a fault, or an operator's change.
+const firstFault = 15
+
+func (w *world) eventOf(k int) {
 	old := w.history[max(0, len(w.history)-1-w.rnd.IntN(6))]
-	switch k := w.rnd.IntN(20); {
+	switch {
 	case k < 8:
 		s, o := w.now(), w.observe()
 		w.seen = append(w.seen, o)
@@ -44,7 +52,7 @@ func (w *world) event() {
 		for range 4 {
 			w.write()
 		}
-	case k < 15:
+	case k < firstFault:
 		for p := range w.groups {
 			w.catchUp(p, false)
 		}
@@ -53,6 +61,9 @@ func (w *world) event() {
 				n.epoch = max(n.epoch, w.history[max(0, len(w.history)-1-w.rnd.IntN(3))].Epoch)
 			}
 			w.audit(n)
+			if w.protocol != 0 && w.rnd.IntN(3) == 0 {
+				w.rebuild(n)
+			}
 		}
 	case k < 18:
 		w.fault()
@@ -159,6 +170,7 @@ func (w *world) start(n *simNode) {
 	n.up, n.starts = true, n.starts+1
 	w.log("start %s", n.id)
 	j := joinOf(n.id, n.store)
+	j.Versions.Max = max(j.Versions.Max, w.protocol)
 	j.Incarnation = Incarnation{n.store, n.starts}
 	w.propose(&Command{Update: &UpdateNode{j.Node, j.Store, j.Incarnation, j.API, j.Peer, j.Versions}})
 }
@@ -175,7 +187,7 @@ func (w *world) bears(n *simNode) bool {
 	for _, l := range w.now().Layouts {
 		for _, g := range l.Groups {
 			all, _, _ := holders(g.Holders, nil)
-			if w.deadIn(g.Holders) > l.spare(all) {
+			if w.weakSlots(g) > l.spare(all) {
 				return false
 			}
 			if all, _, _ := holders(g.Next, nil); g.Next != nil && w.deadIn(g.Next) > l.spare(all) {
@@ -243,6 +255,7 @@ func (w *world) operate() {
 func (w *world) join(id NodeID) {
 	w.stores++
 	j := joinOf(id, w.stores)
+	j.Versions.Max = max(j.Versions.Max, w.protocol)
 	j.Zone = []string{"a", "b", "z"}[w.rnd.IntN(3)]
 	w.log("join %s", id)
 	if r := w.propose(&Command{Join: j}); !r.Failed {
@@ -344,6 +357,7 @@ func (w *world) heal() {
 		if n.up {
 			n.epoch = w.now().Epoch
 			w.audit(n)
+			w.rebuild(n)
 		}
 	}
 	w.repair()
@@ -427,6 +441,11 @@ func (w *world) checkConverged() {
 	for _, l := range s.Layouts {
 		if !slices.EqualFunc(targets(l.Layout), l.Target, slices.Equal[[]NodeID]) {
 			w.fatalf("width %d is not as planned", l.Width)
+		}
+		for i, g := range l.Groups {
+			if g.Former != nil {
+				w.fatalf("group %d of width %d is never rebuilt", i, l.Width)
+			}
 		}
 	}
 	plan, err := NewPlan(s, nil)

@@ -12,6 +12,10 @@ const batch = 256
 
 // groups says what is next for the chunk groups of one width.
 func (v *view) groups(l *Layout) {
+	if v.failOver(l) {
+		return // all other steps would be based on the old slots
+	}
+	v.endRebuilds(l)
 	if slices.EqualFunc(l.Groups, l.Target, func(g placement.Group, planned []NodeID) bool {
 		return g.Next == nil && slices.Equal(g.Holders, planned)
 	}) {

@@ -140,7 +140,8 @@ func (s *change) named(id NodeID) (where string) {
 		return where == ""
 	})
 	for _, l := range s.layouts() {
-		if l.names(id) > 0 {
+		// Nothing relies on a former holder's chunks, so another store may take its ID.
+		if slices.ContainsFunc(l.Groups, func(g placement.Group) bool { return g.Includes(id) && g.FormerSlot(id) < 0 }) {
 			where = "a chunk group"
 		}
 	}
@@ -150,7 +151,7 @@ func (s *change) named(id NodeID) (where string) {
 // names counts the groups that name a node.
 func (l *Layout) names(id NodeID) (count int) {
 	for _, g := range l.Groups {
-		if slices.Contains(g.Holders, id) || slices.Contains(g.Next, id) {
+		if g.Includes(id) {
 			count++
 		}
 	}
@@ -389,17 +390,21 @@ func (l *Layout) stillNeeded(n *Node, nodes map[NodeID]*Node) *Result {
 		return failf(object.KindBusy, "node %s still holds %d of the chunk groups of width %d: drain it and wait until it is empty, or stop it first", n.ID, count, l.Width)
 	}
 	for i, g := range l.Groups {
-		if !slices.Contains(g.Holders, n.ID) {
+		if !slices.Contains(g.Holders, n.ID) && g.FormerSlot(n.ID) < 0 {
 			continue
 		}
 		all, bad := 0, 0
-		for _, id := range g.Holders {
+		for k, id := range g.Holders {
 			if id != placement.None {
 				all++
-				if id == n.ID || !nodes[id].here() {
+				if id == n.ID || !nodes[id].here() || g.Rebuilds(k) {
 					bad++
 				}
 			}
+		}
+		if bad > l.spare(all) && g.Former != nil {
+			return failf(object.KindBusy, "node %s may have chunks of group %d (width %d) that are not rebuilt yet: wait for the rebuild; "+
+				"if 'bucketdb cluster check' names damaged files, bring the node back, or replace or delete them", n.ID, i, l.Width)
 		}
 		if bad > l.spare(all) {
 			return failf(object.KindBusy, "node %s may have the only copy of chunks in group %d (width %d): bring it back, or wait until the chunks of other lost nodes are repaired", n.ID, i, l.Width)

@@ -15,7 +15,8 @@ type Observed struct {
 	Partitions map[object.PartitionID]GroupSeen
 	// Verified lists the holders on which, for a joint group, every chunk of the list (see
 	// Copy) is complete and verified. The list was taken after the group's Copying entry, and
-	// compared again after the copying; the holder had adopted Since before.
+	// compared again after the copying; the holder had adopted Since before. For a group that is being
+	// rebuilt, it lists the holders that need nothing more from the former ones.
 	Verified map[GroupKey][]NodeID
 	// NearlyEmpty: the cluster holds so little that adding a copy costs almost nothing. Missing copies
 	// are then added all at once, so that a new cluster soon survives the loss of its first node.

@@ -159,7 +159,9 @@ func (l *Layout) recover(lost, left []NodeID, epoch uint64) {
 	next := &placement.Layout{Epoch: epoch, Width: l.Width, Groups: slices.Clone(l.Groups)}
 	for i, g := range l.Groups {
 		if slices.ContainsFunc(g.Holders, gone) || slices.ContainsFunc(g.Next, gone) {
-			next.Groups[i] = placement.Group{Holders: survivors(g, gone), Since: epoch}
+			g = reinstate(g, left)
+			slots := survivors(g, gone)
+			next.Groups[i] = placement.Group{Holders: slots, Since: epoch, Former: formerOf(g, slots)}
 			delete(l.Copying, i)
 		}
 		if all, _, _ := holders(next.Groups[i].Holders, nil); all == 0 {
@@ -189,6 +191,27 @@ func survivors(g placement.Group, gone func(NodeID) bool) []NodeID {
 	return slots
 }
 
+// reinstate exchanges each lost holder of a group for a former holder of its slot that is left.
+func reinstate(g placement.Group, left []NodeID) placement.Group {
+	g.Holders, g.Former = slices.Clone(g.Holders), slices.Clone(g.Former)
+	for i, f := range g.Former {
+		if holder := g.Holders[f.Slot]; !slices.Contains(left, holder) && slices.Contains(left, f.Node) {
+			g.Holders[f.Slot], g.Former[i] = f.Node, placement.Former{Slot: f.Slot, Node: holder, Absent: true}
+		}
+	}
+	return g
+}
+
+// formerOf returns a group's former holders, without those of the slots that a recovery leaves empty.
+func formerOf(g placement.Group, slots []NodeID) (list []placement.Former) {
+	for _, f := range g.Former {
+		if slots[f.Slot] != placement.None {
+			list = append(list, f)
+		}
+	}
+	return list
+}
+
 // LostGroups counts the chunk groups of a layout whose holders are all among lost, and
 // those that have less than some scheme needs to read: data shards, or one copy.
 func (l *Layout) LostGroups(lost []NodeID) (all, some int) {
@@ -198,6 +221,7 @@ func (l *Layout) LostGroups(lost []NodeID) (all, some int) {
 	}
 	gone := func(id NodeID) bool { return slices.Contains(lost, id) }
 	for _, g := range l.Groups {
+		g.Holders = g.Origins()
 		switch n, _, _ := holders(survivors(g, gone), nil); {
 		case n == 0:
 			all++

@@ -18,6 +18,9 @@ func (w *world) write() {
 	g := l.Groups[i]
 	w.chunks++
 	chunk, id := w.chunks, groupID{l.Width, i}
+	if g.Since < w.uploadsFrom[id] {
+		return
+	}
 	scheme := l.Schemes[w.rnd.IntN(len(l.Schemes))]
 	took := func(slots []NodeID) bool {
 		all, have := 0, 0
@@ -98,12 +101,12 @@ func (w *world) audit(n *simNode) {
 		if n.dead || !n.up || l == nil {
 			continue
 		}
-		if g := l.Groups[id.group]; slices.Contains(g.Holders, n.id) || slices.Contains(g.Next, n.id) {
+		if g := l.Groups[id.group]; g.Includes(n.id) {
 			continue
 		}
 		now := w.now().Layout(id.width)
 		g := now.Groups[id.group]
-		if slices.Contains(g.Holders, n.id) || slices.Contains(g.Next, n.id) {
+		if g.Includes(n.id) {
 			continue // the owner knows better
 		}
 		all, _, _ := holders(g.Holders, nil)
@@ -126,8 +129,8 @@ func (w *world) repair() {
 	for _, l := range w.now().Layouts {
 		for i, g := range l.Groups {
 			id := groupID{l.Width, i}
-			for chunk := range w.acked[id] {
-				if !slices.ContainsFunc(g.Holders, func(h NodeID) bool { n := w.nodes[h]; return n != nil && !n.dead && n.up && n.files[id][chunk] }) {
+			for chunk, scheme := range w.acked[id] {
+				if w.slotsWith(g, id, chunk, w.running) < max(scheme, 1) {
 					continue
 				}
 				for _, h := range g.Holders {

@@ -13,12 +13,16 @@ import (
 // world is a model of a cluster: the control state for real, and around it nodes,
 // raft groups and chunks reduced to what the planner could harm.
 type world struct {
-	nearlyEmpty bool // what observe reports
+	nearlyEmpty bool               // what observe reports
+	protocol    uint64             // the newest that the nodes speak, unless 0
+	uploadsFrom map[groupID]uint64 // a rebuild has waited for the uploads under earlier epochs
+	died        map[slotKey]bool   // what dead nodes had
 
 	t       fataler
 	rnd     *rand.Rand
 	state   memory
 	history []*State // after each command, the newest last
+	applied []*Command
 	nodes   map[NodeID]*simNode
 	groups  []*simGroup             // by partition
 	acked   map[groupID]map[int]int // chunk → its scheme
@@ -41,6 +45,7 @@ type simNode struct {
 	store    byte
 	starts   byte
 	up, dead bool // dead: never comes back
+	away     bool // when it is stopped, it stays so until it is gone
 	near     bool // a disk is nearly full
 	epoch    uint64
 	held     map[ReplicaKey]Held
@@ -60,12 +65,14 @@ func newWorld(t fataler, seed uint64, partitions, groups int) *world {
 	w := &world{
 		t: t, rnd: rand.New(rand.NewPCG(seed, 1)), state: memory{}, nodes: map[NodeID]*simNode{}, acked: map[groupID]map[int]int{},
 		done: map[GroupKey][]NodeID{}, given: map[string]bool{}, took: map[string]int{},
+		uploadsFrom: map[groupID]uint64{}, died: map[slotKey]bool{},
 	}
 	w.stores = 1
 	first := w.addNode("n0", 1)
 	c := bootstrapOf("n0", partitions, groups)
 	c.Bootstrap.Settings.Moves, c.Bootstrap.Settings.GroupMoves = 2, 3
 	must(t, w.state, c)
+	w.applied = append(w.applied, c)
 	id := ReplicaID{Node: "n0"}
 	for p := range partitions + 1 {
 		w.groups = append(w.groups, &simGroup{members: map[ReplicaID]bool{id: true}, config: 1, has: map[ReplicaID]int{}})
@@ -206,6 +213,7 @@ func (w *world) propose(c *Command) *Result {
 		return r
 	}
 	w.took[kind(c)]++
+	w.applied = append(w.applied, c)
 	s := loaded(w.t, w.state)
 	w.history = append(w.history, s)
 	if c.Place != nil || c.Join != nil {
@@ -258,14 +266,8 @@ func (w *world) checkState(s *State) {
 		for i, g := range l.Groups {
 			all, _, _ := holders(g.Holders, nil)
 			for chunk, scheme := range w.acked[groupID{l.Width, i}] {
-				have, live := 0, 0
-				for _, id := range g.Holders {
-					if n := w.nodes[id]; n != nil && n.files[groupID{l.Width, i}][chunk] {
-						if have++; !n.dead {
-							live++
-						}
-					}
-				}
+				id := groupID{l.Width, i}
+				have, live := w.accounted(s, g, id, chunk), w.slotsWith(g, id, chunk, w.exists)
 				if have < quorum(scheme, all) || live < max(1, min(scheme, all)) {
 					w.fatalf("chunk %d (scheme %d) of group %d is on %d of %v, %d alive", chunk, scheme, i, have, g.Holders, live)
 				}
@@ -310,7 +312,7 @@ func (w *world) observe() *Observed {
 			for k, h := range n.held {
 				seen.Replicas[k] = h
 			}
-		} else if n.dead {
+		} else if n.dead || n.away {
 			seen.Silent = time.Hour
 		}
 		o.Nodes[id] = seen

@@ -21,12 +21,12 @@ func (s *Store) DeleteAll(ctx context.Context, scheme Scheme, ids []object.Chunk
 	defer s.tasks.Done()
 	byNode := map[string][]object.ChunkID{}
 	for _, id := range ids {
-		p, err := s.locate(id, scheme)
+		p, err := s.locateAll(id, scheme)
 		if err != nil {
 			return err
 		}
 		for _, sp := range p.spots {
-			if sp.node != s.o.Self {
+			if sp.node != s.o.Self && !s.skips(sp) {
 				byNode[sp.node] = append(byNode[sp.node], id)
 			}
 		}

@@ -26,7 +26,7 @@ func (s *Store) ReadAt(ctx context.Context, c Chunk, off int64, dst []byte) (n i
 	defer s.tasks.Done()
 	s.speed.begun()
 	for range maxMaps {
-		place, err := s.locate(c.ID, c.Scheme)
+		place, err := s.locateAll(c.ID, c.Scheme)
 		if err != nil {
 			return n, err
 		}
@@ -115,7 +115,7 @@ func (s *Store) sources(spots []spot, c Chunk, off, n int64) []source {
 	for _, sp := range s.order(spots) {
 		list = append(list, source{sp.node, func(ctx context.Context, from int, k *sink) error {
 			err := s.readSpot(ctx, sp, want{c, sp.shard, off + int64(from), n - int64(from)}, int64(from), k)
-			if gone(err) && ctx.Err() == nil {
+			if gone(err) && ctx.Err() == nil && !sp.rebuilding {
 				s.missed(c, sp.node, err)
 			}
 			return err
@@ -129,6 +129,9 @@ var errEnough = errors.New("enough")
 
 // readSpot delivers a range from one holder; from is where it begins in the sink.
 func (s *Store) readSpot(ctx context.Context, sp spot, w want, from int64, k *sink) error {
+	if s.skips(sp) {
+		return object.Errorf(object.KindUnavailable, "the node is gone, and its chunks are not all rebuilt")
+	}
 	began, at := time.Now(), int(from)
 	take := func(b []byte) error {
 		if at == int(from) {

@@ -28,13 +28,13 @@ func (s *Store) Repair(ctx context.Context, c Chunk) error {
 		return err
 	}
 	defer s.tasks.Done()
-	p, err := s.locate(c.ID, c.Scheme)
+	p, err := s.locateAll(c.ID, c.Scheme)
 	if err != nil {
 		return err
 	}
 	shard := -1
 	for _, sp := range p.spots {
-		if sp.node == s.o.Self {
+		if sp.node == s.o.Self && !sp.isFormer() {
 			shard = sp.shard
 		}
 	}
@@ -271,7 +271,8 @@ func (s *Store) pushShard(ctx context.Context, p place, c Chunk) error {
 type Holding struct {
 	Node  string
 	Shard int
-	// Now and Next say whether it counts for today's quorum and for that of a move.
+	// Now and Next say whether it counts for today's quorum and for that of a move. A former
+	// holder counts for neither.
 	Now, Next bool
 	Err       error // nil: it is there, read from first byte to last, and right
 	kept      kept
@@ -297,13 +298,11 @@ func (s *Store) look(ctx context.Context, c Chunk, ask func(node string) bool, v
 		return nil, false, err
 	}
 	defer s.tasks.Done()
-	p, err := s.locate(c.ID, c.Scheme)
+	p, err := s.locateAll(c.ID, c.Scheme)
 	if err != nil {
 		return nil, false, err
 	}
-	if ask != nil {
-		p.spots = slices.DeleteFunc(slices.Clone(p.spots), func(sp spot) bool { return !ask(sp.node) })
-	}
+	p.spots = slices.DeleteFunc(p.spots, func(sp spot) bool { return s.skips(sp) || ask != nil && !ask(sp.node) })
 	t := newTally(p)
 	list = s.survey(ctx, p, c, verify)
 	for i, h := range list {

@@ -52,15 +52,17 @@ func (s Scheme) check() error {
 
 // spot is one copy or shard at one node.
 type spot struct {
-	node      string
-	shard     int
-	now, next bool // it counts for the quorum of the holders; of those that are to come
+	node       string
+	shard      int
+	now, next  bool // it counts for the quorum of the holders; of those that are to come
+	rebuilding bool // its slot is being rebuilt, so it is expected to lack chunks
 }
 
 // place is where a chunk is, and how many spots a put needs.
 type place struct {
 	since             uint64 // the group's epoch
 	spots             []spot // those that are to come first, then the others
+	former            []spot // the former holders, which only locateAll adds to spots
 	needNow, needNext int
 }
 
@@ -86,12 +88,16 @@ func placed(site placement.Site, scheme Scheme) place {
 	var old []spot
 	for i := range site.Width() {
 		a, b := site.Now(i), site.Next(i)
+		former := site.Former(i)
+		for _, id := range former {
+			p.former = append(p.former, spot{node: string(id), shard: i, rebuilding: true})
+		}
 		if a != placement.None {
 			now++
 		}
 		if b != placement.None {
 			next++
-			p.spots = append(p.spots, spot{node: string(b), shard: i, now: a == b, next: site.Joint})
+			p.spots = append(p.spots, spot{node: string(b), shard: i, now: a == b, next: site.Joint, rebuilding: former != nil})
 		}
 		if a != placement.None && a != b {
 			old = append(old, spot{node: string(a), shard: i, now: true})

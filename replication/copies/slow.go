@@ -127,10 +127,12 @@ func (s *Store) order(spots []spot) []spot {
 		s.speed.mu.Lock()
 		defer s.speed.mu.Unlock()
 		switch avoided := s.speed.at(sp.node).avoided.After(now); {
-		case avoided:
-			return 3
+		case avoided || s.skips(sp):
+			return 4
 		case sp.node == s.o.Self:
 			return 0
+		case sp.rebuilding:
+			return 3
 		case s.o.Near != nil && s.o.Near(sp.node):
 			return 1
 		}

@@ -140,6 +140,7 @@ type layoutRecord struct {
 	Holders packedSlots      `cbor:"4,keyasint"`
 	Since   []uint64         `cbor:"5,keyasint"`
 	Next    map[int][]uint16 `cbor:"6,keyasint,omitempty"` // by group, the joint ones
+	Former  map[int][]Former `cbor:"7,keyasint,omitempty"` // by group
 }
 
 // Encode is the layout as it is stored.
@@ -148,10 +149,13 @@ func (l *Layout) Encode() ([]byte, error) {
 	for _, g := range l.Groups {
 		holders, next = append(holders, g.Holders), append(next, g.Next)
 	}
-	r := layoutRecord{Epoch: l.Epoch, Width: l.Width, Nodes: namesOf(holders, next), Next: map[int][]uint16{}}
+	r := layoutRecord{Epoch: l.Epoch, Width: l.Width, Nodes: namesOf(holders, next), Next: map[int][]uint16{}, Former: map[int][]Former{}}
 	for i, g := range l.Groups {
 		r.Holders = append(r.Holders, r.Nodes.pack(g.Holders))
 		r.Since = append(r.Since, g.Since)
+		if g.Former != nil {
+			r.Former[i] = g.Former
+		}
 		if g.Next != nil {
 			r.Next[i] = r.Nodes.pack(g.Next)
 		}
@@ -196,6 +200,9 @@ func DecodeLayout(b []byte) (*Layout, error) {
 				return nil, damaged("node %q changes its slot in group %d", id, i)
 			}
 		}
+	}
+	if err := l.setFormer(r.Former); err != nil {
+		return nil, err
 	}
 	return l, nil
 }

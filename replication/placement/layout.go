@@ -31,6 +31,9 @@ type Group struct {
 	// Since is the epoch from which Holders and Next are as they are. Holders
 	// refuse puts for the group that were placed under an older one.
 	Since uint64
+	// Former has the earlier holders of the slots that are being rebuilt, the oldest first. It is nil
+	// in a joint group.
+	Former []Former
 }
 
 // target is where the group is, or is going.
@@ -121,7 +124,7 @@ func fillSlots(known map[NodeID]string, width int, old []NodeID, c choice) []Nod
 
 // Moves lists what leads to the planned slots, each move filling or emptying
 // one slot; they are ordered as those of a Map, and groups that lost most
-// holders come first. Groups that are joint are left out: theirs come when they are not.
+// holders come first. Groups that are joint or being rebuilt are left out until that has ended.
 func (l *Layout) Moves(nodes []Node, plan [][]NodeID) ([]Move, error) {
 	if len(plan) != len(l.Groups) {
 		return nil, object.Errorf(object.KindInvalid, "a plan of %d groups does not fit a layout of %d", len(plan), len(l.Groups))
@@ -132,7 +135,7 @@ func (l *Layout) Moves(nodes []Node, plan [][]NodeID) ([]Move, error) {
 		if err := allKnown(known, i, plan[i]); err != nil {
 			return nil, err
 		}
-		if margin[i] = good(known, g.Holders); g.Next != nil {
+		if margin[i] = good(known, g.Holders); g.Next != nil || g.Former != nil {
 			continue
 		}
 		for k, from := range g.Holders {
@@ -187,6 +190,9 @@ func (l *Layout) Begin(epoch uint64, moves []Move) (*Layout, error) {
 			if !begun[m.Index] {
 				if g.Next != nil {
 					return object.Errorf(object.KindConflict, "group %d is already moving: finish or cancel that move first", m.Index)
+				}
+				if g.Former != nil {
+					return object.Errorf(object.KindConflict, "group %d is being rebuilt: wait for that first", m.Index)
 				}
 				begun[m.Index] = true
 				g.Next, g.Since = slices.Clone(g.Holders), epoch

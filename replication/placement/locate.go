@@ -31,6 +31,7 @@ type Site struct {
 	Joint bool   // the group is moving: Next differs from Now
 
 	now, next []NodeID
+	former    []Former
 	turn      int // slot of shard 0: bits 32 and up of Hash, modulo the width
 }
 
@@ -43,7 +44,7 @@ func (l *Layout) Locate(id object.ChunkID) Site {
 	g := &l.Groups[i]
 	return Site{
 		Group: i, Since: g.Since, Joint: g.Next != nil,
-		now: g.Holders, next: g.target(), turn: int((h >> 32) % uint64(l.Width)),
+		now: g.Holders, next: g.target(), former: g.Former, turn: int((h >> 32) % uint64(l.Width)),
 	}
 }
 

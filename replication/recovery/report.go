@@ -83,7 +83,7 @@ func StateOf(s *control.State) *State {
 	for _, l := range s.Layouts {
 		c := Chunks{Width: l.Width, Schemes: l.Schemes}
 		for _, g := range l.Groups {
-			c.Groups = append(c.Groups, slices.Concat(g.Holders, g.Next))
+			c.Groups = append(c.Groups, slices.Concat(g.Origins(), g.Next))
 		}
 		out.Chunks = append(out.Chunks, c)
 	}

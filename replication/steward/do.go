@@ -32,7 +32,7 @@ const copyJob = "copy chunks"
 func (s *Steward) mine(actions []control.Action, led0 bool, groups map[object.PartitionID]control.GroupSeen) turns {
 	t := turns{of: map[string][]control.Action{}}
 	for _, a := range actions {
-		if s.cfg.Copy == nil && (a.Verb == control.Copy || a.Verb == control.Propose && (a.Command.Begin != nil || a.Command.Advance != nil)) {
+		if s.cfg.Copy == nil && (a.Verb == control.Copy || a.Verb == control.Propose && movesChunks(a.Command)) {
 			continue
 		}
 		_, here := groups[a.Partition]
@@ -59,6 +59,10 @@ func (s *Steward) mine(actions []control.Action, led0 bool, groups map[object.Pa
 		t.of[job] = append(t.of[job], a)
 	}
 	return t
+}
+
+func movesChunks(c *control.Command) bool {
+	return c.Begin != nil || c.Advance != nil || c.Failover != nil || c.Rebuilt != nil
 }
 
 func jobOf(p object.PartitionID) string { return fmt.Sprintf("partition %d", p) }
@@ -259,6 +263,10 @@ func describe(a control.Action) string {
 		return fmt.Sprintf("%d chunk groups of width %d begin to move", len(a.Command.Begin.Moves), a.Command.Begin.Width)
 	case a.Command.Advance != nil:
 		return fmt.Sprintf("%d chunk groups of width %d: %s", len(a.Command.Advance.Groups), a.Command.Advance.Width, a.Command.Advance.To)
+	case a.Command.Failover != nil:
+		return fmt.Sprintf("%d slots of chunk groups of width %d fail over", len(a.Command.Failover.Moves), a.Command.Failover.Width)
+	case a.Command.Rebuilt != nil:
+		return fmt.Sprintf("slots of %d chunk groups of width %d are rebuilt", len(a.Command.Rebuilt.Groups), a.Command.Rebuilt.Width)
 	case a.Command.MarkGone != nil:
 		return fmt.Sprintf("node %s is gone", a.Command.MarkGone.Node)
 	case a.Command.MarkBack != nil:

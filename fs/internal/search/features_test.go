@@ -65,7 +65,7 @@ var chances = map[feature]float64{
 	webhooks: 0.4, mirrors: 0.35, wholeSite: 0.5, snapshots: 0.6,
 	largeFiles: 0.6, implicitDirs: 0.5, doubleFaults: 0.5, busyOperator: 0.25, ambushes: 0.5, faultPoints: 0.5,
 	smallSizes: 0.7, replacements: 0.5, leakCheck: 0.5, hoarder: 0.4, archivist: 0.25, glutton: 0.3, userRates: 0.3,
-	pausedJobs: 0.4, forcedJobs: 0.4, wrongDates: 0.25, promisedFailures: 0.5,
+	pausedJobs: 0.4, forcedJobs: 0.4, wrongDates: 0.25, promisedFailures: 0.5, twoOfFive: 0.1,
 	// These need much else to happen.
 	switchSites: 0.7, customerKeys: 0.7, purges: 0.7, "stalled-leader": 0.8, "long-outage": 0.7, heldLocks: 0.6, "closed-peer-port": 0.8,
 	"mount-stalls": 0.7, "mount-cut-off": 0.7, taskCreate: 0.7, taskRemove: 0.7, taskOverwrite: 0.7, "fsync": 0.7,

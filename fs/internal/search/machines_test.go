@@ -27,6 +27,9 @@ var machineChanges = []action[func(*nemesis, *site)]{
 		if s.mayUseShards() {
 			least = shards.Data + shards.Parity
 		}
+		if n.has(twoOfFive) {
+			least = maxNodes
+		}
 		if node := pick(n.rng, nodes...); len(nodes) > least && n.draining[s] == nil && node != s.weak {
 			n.draining[s] = node
 		}

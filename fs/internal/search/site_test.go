@@ -67,6 +67,8 @@ func (w *world) startSites() {
 	switch {
 	case w.adopts(loneNode):
 		nodes = 1
+	case w.has(twoOfFive):
+		nodes = maxNodes
 	case w.adopts(spareNodes):
 		nodes = pick(w.rng("nodes"), 4, 4, 5)
 	}
@@ -113,6 +115,9 @@ func (s *site) options(nodes int, rng *rand.Rand) simcluster.Options {
 		Configure: func(c *replication.Config) {
 			if c.Partitions, c.ChunkSize, c.EncryptionKeyFile = s.partitions, chunkSize, keys; s.adopts(shortLeases) {
 				c.LeasePeriod = lease
+			}
+			if nodes == maxNodes && s.has(twoOfFive) {
+				c.ReplicationFactor = maxNodes
 			}
 		}}
 	if s.adopts(splits) {

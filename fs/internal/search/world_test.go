@@ -149,6 +149,7 @@ func (w *world) simulate(t *testing.T) {
 	operator.Go(func() { w.disturbUpkeep(operating) })
 
 	n := &nemesis{world: w, rng: w.rng("nemesis")}
+	n.loseTwoForAWhile()
 	n.run(30*time.Second + upTo(n.rng, time.Minute))
 	stopOperator()
 	operator.Wait()
@@ -169,7 +170,8 @@ func (w *world) simulate(t *testing.T) {
 			w.awaitRecovery()
 		}
 	}
-	for _, phase := range []func(){w.awaitRecovery, checkPromisesAgain, w.auditArenas, w.checkMirror, w.checkEvents, w.checkUsage, w.checkUpkeep, w.checkLeaks} {
+	for _, phase := range []func(){w.awaitRecovery, checkPromisesAgain, n.loseTwoForGood, w.auditArenas,
+		w.checkMirror, w.checkEvents, w.checkUsage, w.checkUpkeep, w.checkLeaks} {
 		if w.ctx.Err() == nil {
 			phase()
 		}

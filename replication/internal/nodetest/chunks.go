@@ -34,6 +34,9 @@ func AwaitPlacement(t testing.TB, n *Node, holders int, nodes ...*Node) *control
 				if g.Next != nil || !slices.Equal(g.Holders, l.Target[i]) {
 					return fmt.Errorf("group %d is on %q, going to %q, planned %q", i, g.Holders, g.Next, l.Target[i])
 				}
+				if g.Former != nil {
+					return fmt.Errorf("group %d on %q is being rebuilt from %v", i, g.Holders, g.Former)
+				}
 				if have := len(g.Holders) - count(g.Holders, placement.None); have != holders {
 					return fmt.Errorf("group %d is on %q", i, g.Holders)
 				}

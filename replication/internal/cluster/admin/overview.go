@@ -110,7 +110,7 @@ type GroupsOfWidth struct {
 	Groups  int
 	Stable  int // not moving, though a move may be planned
 	Joint   int // written to both old and new nodes
-	Copying int // joint, and the new nodes are being filled
+	Copying int // joint or failed over, and the new nodes are being filled
 	Behind  int // not as planned, including joint groups
 	Short   int // with an unresponsive node, or missing a planned one
 }
@@ -274,7 +274,7 @@ func nodeStatus(s *control.State, c *control.Node) NodeStatus {
 	shards := 0 // planned groups of widths that only Reed-Solomon schemes use
 	for _, l := range s.Layouts {
 		for i, g := range l.Groups {
-			if slices.Contains(g.Holders, c.ID) || slices.Contains(g.Next, c.ID) {
+			if g.Includes(c.ID) {
 				out.Groups++
 			}
 			if i < len(l.Target) && slices.Contains(l.Target[i], c.ID) {
@@ -350,6 +350,8 @@ func groupsOf(l *control.Layout, responds func(control.NodeID) bool) GroupsOfWid
 	out := GroupsOfWidth{Width: l.Width, Groups: len(l.Groups)}
 	for i, g := range l.Groups {
 		switch {
+		case g.Former != nil:
+			out.Copying++
 		case g.Next == nil:
 			out.Stable++
 		case l.Copying[i]:
@@ -361,10 +363,10 @@ func groupsOf(l *control.Layout, responds func(control.NodeID) bool) GroupsOfWid
 		if i < len(l.Target) {
 			want = l.Target[i]
 		}
-		if g.Next != nil || !slices.Equal(g.Holders, want) {
+		if g.Next != nil || g.Former != nil || !slices.Equal(g.Holders, want) {
 			out.Behind++
 		}
-		if lacksReplicaNode(g.Holders, want, responds) {
+		if g.Former != nil || lacksReplicaNode(g.Holders, want, responds) {
 			out.Short++
 		}
 	}

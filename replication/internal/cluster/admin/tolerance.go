@@ -174,9 +174,10 @@ func (a *assessment) addLayout(l *control.Layout) {
 			scheme, name = copies.Scheme{Data: data, Parity: l.Width - data}, fmt.Sprintf("data stored as rs:%d+%d", data, l.Width-data)
 		}
 		for i, g := range l.Groups {
-			a.reads.add(name, a.readQuorum(scheme, g.Holders, a.hasItsChunks, a.isDependable))
-			a.losses = min(a.losses, a.readQuorum(scheme, g.Holders, a.hasItsChunks).spare())
-			if slotsOf(g.Holders, a.responds).good < scheme.Data {
+			rebuilt := func(id control.NodeID) bool { return !g.Rebuilds(slices.Index(g.Holders, id)) }
+			a.reads.add(name, a.readQuorum(scheme, g.Holders, rebuilt, a.hasItsChunks, a.isDependable))
+			a.losses = min(a.losses, a.readQuorum(scheme, g.Holders, rebuilt, a.hasItsChunks).spare())
+			if slotsOf(g.Origins(), a.responds).good < scheme.Data {
 				unreadable[i] = true
 			}
 			if l.Retiring != 0 {

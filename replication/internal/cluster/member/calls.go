@@ -44,7 +44,8 @@ const (
 	MethodFind   uint16 = 0x98 // paths: read a file by name at its partition's leader
 	MethodInodes uint16 = 0x99 // paths: read the inodes of a page there
 
-	MethodEndUploads uint16 = 0xb0 // growth: settle the uploads of a retiring width
+	MethodEndUploads   uint16 = 0xb0 // growth: settle the uploads of a retiring width
+	MethodAwaitUploads uint16 = 0xb1 // chunks: wait for the uploads from before a failover
 
 	MethodSeal    uint16 = 0xc0 // upgrade: make the previous release refuse the node's directories
 	MethodCapture uint16 = 0xc1 // check: keep a replica's state at a marker that is yet to come

@@ -145,7 +145,7 @@ func (mgr *Manager) Status() types.ChunkStatus {
 	for _, l := range state.Layouts {
 		var incoming []control.GroupKey
 		for i, g := range l.Groups {
-			if g.Next != nil {
+			if g.Next != nil || g.Former != nil {
 				out.MovingGroups++
 			}
 			for k, id := range g.Holders {
@@ -154,6 +154,8 @@ func (mgr *Manager) Status() types.ChunkStatus {
 					if key := (control.GroupKey{Width: l.Width, Group: i, Since: g.Since}); l.Target[i][k] == self && !mgr.Moves.has(key) {
 						incoming = append(incoming, key)
 					}
+				} else if g.Rebuilds(k) {
+					out.MovesLeft++
 				}
 			}
 		}

@@ -32,6 +32,7 @@ func (mgr *Manager) DropMoved(ctx context.Context) (remaining bool, err error) {
 	if mgr.Cluster.Alone() {
 		return false, nil
 	}
+	remaining = mgr.hasOldUploads() // they may yet commit chunks that have to be pushed
 	owners, err := mgr.Store.Partitions()
 	if err != nil {
 		return true, err
@@ -91,7 +92,7 @@ func (mgr *Manager) dropBatch(ctx context.Context, owner object.PartitionID, ids
 // dropIfSafe deletes a chunk that belongs elsewhere. stays reports that it had to be kept.
 func (mgr *Manager) dropIfSafe(ctx context.Context, c namespace.ChunkRef) (stays bool, err error) {
 	site, err := mgr.Placement.Locate(c.ID, copies.SchemeOf(c.Scheme))
-	if err != nil || site.Shard(placement.NodeID(mgr.Cluster.NodeID)) >= 0 {
+	if err != nil || site.Includes(placement.NodeID(mgr.Cluster.NodeID)) {
 		return false, nil
 	}
 	mgr.pacing.working.Add(1)
@@ -139,7 +140,7 @@ func (mgr *Manager) dropOne(ctx context.Context, c namespace.ChunkRef, since uin
 	mgr.Moves.placementMu.Lock()
 	defer mgr.Moves.placementMu.Unlock()
 	site, err := mgr.Placement.Locate(c.ID, copies.SchemeOf(c.Scheme))
-	if err != nil || site.Since != since || site.Shard(placement.NodeID(mgr.Cluster.NodeID)) >= 0 {
+	if err != nil || site.Since != since || site.Includes(placement.NodeID(mgr.Cluster.NodeID)) {
 		return false, err
 	}
 	if err := mgr.Copies.DeleteHere(ctx, []object.ChunkID{c.ID}); err != nil {

@@ -85,5 +85,5 @@ func (mgr *Manager) Reconsider() {
 	mgr.Moves.drop.Notify()
 }
 
-// VerifiedGroups returns the moving chunk groups of which this node has every chunk.
+// VerifiedGroups returns the moving or rebuilding chunk groups of which this node has every chunk.
 func (mgr *Manager) VerifiedGroups() []control.GroupKey { return mgr.Moves.list() }

@@ -49,6 +49,9 @@ type Moves struct {
 
 	epoch atomic.Uint64 // the epoch of the adopted placements
 
+	// oldUploadsEnded reports on the uploads that were in progress when the latest failover was adopted.
+	oldUploadsEnded atomic.Pointer[func() bool]
+
 	// placementMu is held while adopting placements and while deleting files that belong elsewhere.
 	// Otherwise a deletion based on an older map could remove a chunk that was verified after its
 	// group moved here.
@@ -102,13 +105,13 @@ func (m *Moves) markVerified(k control.GroupKey) {
 	m.verified[k] = true
 }
 
-// dropFinished forgets the verified groups whose moves have ended.
+// dropFinished forgets the verified groups whose moves or rebuilds have ended.
 func (m *Moves) dropFinished(s *control.State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for k := range m.verified {
 		l := s.Layout(k.Width)
-		if l == nil || k.Group >= len(l.Groups) || l.Groups[k.Group].Next == nil || l.Groups[k.Group].Since != k.Since {
+		if l == nil || k.Group >= len(l.Groups) || l.Groups[k.Group].Next == nil && l.Groups[k.Group].Former == nil || l.Groups[k.Group].Since != k.Since {
 			delete(m.verified, k)
 		}
 	}
@@ -127,10 +130,11 @@ func (mgr *Manager) AdoptedEpoch() uint64 {
 // AdoptPlacement adopts the chunk placements of a newer cluster map. old may be nil.
 func (mgr *Manager) AdoptPlacement(old, s *control.State) {
 	mgr.Moves.placementMu.Lock()
-	lostGroup := false
+	lostGroup, failedOver := false, false
 	for _, l := range s.Layouts {
 		previous := mgr.Placement.ByWidth[l.Width].Load()
 		mgr.Placement.Adopt(l.Layout)
+		failedOver = failedOver || hasFailover(previous, l.Layout)
 		lostGroup = lostGroup || losesGroup(placement.NodeID(mgr.Cluster.NodeID), previous, l.Layout)
 	}
 	for width := 1; old != nil && width <= object.MaxWidth; width++ {
@@ -143,6 +147,9 @@ func (mgr *Manager) AdoptPlacement(old, s *control.State) {
 		mgr.Moves.dropsDue.Add(1)
 		mgr.Moves.changed.Store(int64(mgr.Cluster.Uptime()))
 	}
+	if failedOver || hasReturn(old, s) { // a node that was gone may have missed a whole failover
+		mgr.Moves.oldUploadsEnded.Store(new(mgr.Orphans.WatchUploads()))
+	}
 	mgr.Moves.epoch.Store(s.Epoch) // only after the placements; maps arrive in order
 	mgr.Moves.dropFinished(s)
 	if lostGroup {
@@ -153,9 +160,17 @@ func (mgr *Manager) AdoptPlacement(old, s *control.State) {
 		mgr.Orphans.Wake.Notify()
 		mgr.Moves.Compare.Notify() // that process can no longer report what this node lacks
 	}
-	if old != nil && old.Node(self) != nil && s.Node(self) != nil && old.Node(self).Gone && !s.Node(self).Gone {
+	if failedOver || hasReturn(old, s) {
 		mgr.Moves.Compare.Notify()
 	}
+}
+
+// hasReturn reports whether a node that was gone is back. It has missed writes, and may have chunks that
+// the others count as lost.
+func hasReturn(old, s *control.State) bool {
+	return old != nil && slices.ContainsFunc(old.Nodes, func(n control.Node) bool {
+		return n.Gone && s.Node(n.ID) != nil && !s.Node(n.ID).Gone
+	})
 }
 
 // losesGroup reports whether a node stores fewer groups under l than under old.
@@ -164,7 +179,7 @@ func losesGroup(id placement.NodeID, old, l *placement.Layout) bool {
 		return old != nil && old != l
 	}
 	for i, g := range l.Groups {
-		if old.Groups[i].Since != g.Since && HasSlot(old.Groups[i], id) && !HasSlot(g, id) {
+		if old.Groups[i].Includes(id) && !g.Includes(id) {
 			return true
 		}
 	}

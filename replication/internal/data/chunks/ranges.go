@@ -159,9 +159,10 @@ func (mgr *Manager) requestRanges(ctx context.Context, owner object.PartitionID)
 }
 
 // eachMissing calls report for each live chunk of an owner that this node lacks. With a local
-// replica of the owner it skips the digests, which would cost as much as reading the list.
-func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, report func(namespace.ChunkRef)) error {
-	if mgr.Coord.Partitions()[owner].Local() != nil {
+// replica of the owner it skips the digests, which would cost as much as reading the list. So does a
+// rebuild, for which the names of the files are not enough.
+func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, r *rebuild, report func(namespace.ChunkRef)) error {
+	if mgr.Coord.Partitions()[owner].Local() != nil || r.groups > 0 {
 		return mgr.compareFrom(ctx, owner, object.ChunkID{Owner: owner}, Ranges, report)
 	}
 	list, err := mgr.DifferingRanges(ctx, owner)
@@ -200,8 +201,7 @@ func (mgr *Manager) compareFrom(
 			if !mgr.StoresNow(placement.NodeID(mgr.Cluster.NodeID), c) {
 				continue
 			}
-			// An inaccessible file counts as missing and must not end the comparison.
-			if here, err := mgr.Store.Has(c.ID); err != nil || !here {
+			if mgr.lacks(ctx, c) {
 				report(c)
 			}
 		}
@@ -212,7 +212,8 @@ func (mgr *Manager) compareFrom(
 	}
 }
 
-// HandleCalls registers the handler for range requests from other nodes.
+// HandleCalls registers the handlers for requests from other nodes.
 func (mgr *Manager) HandleCalls() {
 	mgr.Cluster.Net.HandleCall(member.MethodRanges, mgr.serveRanges)
+	mgr.Cluster.Net.HandleCall(member.MethodAwaitUploads, mgr.serveAwaitUploads)
 }

@@ -39,7 +39,7 @@ func (mgr *Manager) onMissedChunks(chunks int) {
 	mgr.Moves.Compare.Notify()
 }
 
-// CompareTask runs CompareOnce at startup, after this node was marked gone or another restarted, and
+// CompareTask runs CompareOnce at startup, after a failover, when a node returns or restarts, and
 // hourly. A single node has nowhere to fetch from, but learns what it has lost.
 func (mgr *Manager) CompareTask() jobs.Task {
 	t := hourly(mgr.Moves.Compare, func(ctx context.Context) (bool, error) {
@@ -92,6 +92,7 @@ func (mgr *Manager) CompareOnce(ctx context.Context) (remaining bool, err error)
 		mgr.Moves.counts.compared.Store(time.Now().Unix())
 		return false, nil
 	}
+	r := mgr.beginRebuild(ctx)
 	var errs []error
 	var incomplete []object.PartitionID
 	for id := range mgr.Coord.PartitionIDs(txn.FirstData) { // count everything first: fetching may take days
@@ -99,7 +100,7 @@ func (mgr *Manager) CompareOnce(ctx context.Context) (remaining bool, err error)
 			return true, ctx.Err()
 		}
 		var found deficit
-		if err := mgr.eachMissing(ctx, id, func(c namespace.ChunkRef) { found.add(c, 1) }); err != nil {
+		if err := mgr.eachMissing(ctx, id, r, func(c namespace.ChunkRef) { found.add(c, 1) }); err != nil {
 			errs = append(errs, err) // a partition without a leader must not delay the others
 			continue
 		}
@@ -109,24 +110,24 @@ func (mgr *Manager) CompareOnce(ctx context.Context) (remaining bool, err error)
 		}
 	}
 	for _, id := range incomplete {
-		errs = append(errs, mgr.fetchMissing(ctx, id))
+		errs = append(errs, mgr.fetchMissing(ctx, id, r))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return true, err
 	}
 	mgr.Moves.counts.reportedMissing.Add(-reported)
 	mgr.Moves.counts.compared.Store(time.Now().Unix())
-	return backlog.sum().chunks > 0, nil
+	return mgr.endRebuild(r) || backlog.sum().chunks > 0, nil
 }
 
 // fetchMissing fetches the live chunks of an owner that this node lacks.
-func (mgr *Manager) fetchMissing(ctx context.Context, owner object.PartitionID) error {
+func (mgr *Manager) fetchMissing(ctx context.Context, owner object.PartitionID, r *rebuild) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(mgr.fetchers())
 	backlog, remaining := &mgr.Moves.counts.backlog, deficit{} // the backlog's lock guards remaining
-	err := mgr.eachMissing(gctx, owner, func(c namespace.ChunkRef) {
+	err := mgr.eachMissing(gctx, owner, r, func(c namespace.ChunkRef) {
 		g.Go(func() error {
-			ok, lost, err := mgr.fetch(gctx, c, mgr.Moves.Repair)
+			ok, lost, err := mgr.restore(gctx, c, r)
 			backlog.change(owner, func(l *deficit) {
 				if lost {
 					remaining.lost++

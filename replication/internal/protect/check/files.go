@@ -72,35 +72,44 @@ func (j *fileJoin) checkRecorded(ch copies.Chunk) {
 const probeConcurrency = 16
 
 // checkRemote reports a chunk that another replica node lacks. A node that does not respond is no
-// longer probed, and its chunks are only counted.
+// longer probed, and its chunks are only counted. Unless it is gone, it is presumed to have them.
 func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere bool) error {
-	var left atomic.Int64 // the copies or shards that are not known to be missing
+	var presumed atomic.Int64 // copies or shards on nodes that are not probed
 	if intactHere {
-		left.Add(1)
+		presumed.Add(1)
 	}
-	list, err := c.store.probe(ctx, ch, func(node string) bool { left.Add(1); return c.shouldProbe(node) })
+	list, err := c.store.probe(ctx, ch, func(node string) bool {
+		probe := c.shouldProbe(node)
+		if !probe && !c.store.isGone(node) {
+			presumed.Add(1)
+		}
+		return probe
+	})
 	if err != nil {
 		return err
 	}
+	shards := map[int]bool{} // the other ones that are not known to be missing
 	for _, h := range list {
-		switch kind := object.KindOf(h.Err); {
+		missing := object.IsKind(h.Err, object.KindNotFound) || object.IsKind(h.Err, object.KindCorrupt)
+		if h.Err == nil || !missing && !c.store.isGone(h.Node) {
+			shards[h.Shard] = true
+		}
+		switch {
 		case h.Err == nil || !h.Now:
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case kind == object.KindNotFound || kind == object.KindCorrupt:
+		case missing:
 			live, _, err := c.store.chunkState(ctx, ch.ID)
-			if err != nil {
+			if err != nil || !live { // only a chunk that is still recorded after its file was absent is missing
 				return err
 			}
-			if live { // still recorded after its file was absent
-				c.addProblem(ProblemMissing, "chunk %s is missing at node %s, which should store it (%v)", ch.ID, h.Node, h.Err)
-				if left.Add(-1) < int64(ch.Scheme.Data) {
-					c.addLost(ch.ID)
-				}
-			}
+			c.addProblem(ProblemMissing, "chunk %s is missing at node %s, which should store it (%v)", ch.ID, h.Node, h.Err)
 		default:
 			c.recordUnreachable(h.Node, h.Err)
 		}
+	}
+	if int(presumed.Load())+len(shards) < ch.Scheme.Data {
+		c.addLost(ch.ID)
 	}
 	return nil
 }

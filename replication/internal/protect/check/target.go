@@ -30,6 +30,8 @@ type target interface {
 	// probe looks for a chunk on the other replica nodes that include selects. It is safe for
 	// concurrent use.
 	probe(ctx context.Context, c copies.Chunk, include func(node string) bool) ([]copies.Holding, error)
+	// isGone reports whether the cluster has given a node up. It is safe for concurrent use.
+	isGone(node string) bool
 }
 
 // targetView is the part of namespace.View that a check uses.
@@ -118,6 +120,7 @@ func (c nodeTarget) replicas(ch copies.Chunk) (here, elsewhere bool) {
 		return true, false // without a placement, no other node can have it
 	}
 	for i := range site.Width() {
+		elsewhere = elsewhere || site.Former(i) != nil
 		switch site.Now(i) {
 		case placement.NodeID(c.svc.Cluster.NodeID):
 			here = true
@@ -130,5 +133,8 @@ func (c nodeTarget) replicas(ch copies.Chunk) (here, elsewhere bool) {
 }
 
 func (c nodeTarget) probe(ctx context.Context, ch copies.Chunk, include func(node string) bool) ([]copies.Holding, error) {
-	return c.svc.Copies.Look(ctx, ch, func(node string) bool { return node != c.svc.Cluster.NodeID && include(node) })
+	here, _ := c.replicas(ch) // as a former or future holder, this node is probed like the others
+	return c.svc.Copies.Look(ctx, ch, func(node string) bool { return (!here || node != c.svc.Cluster.NodeID) && include(node) })
 }
+
+func (c nodeTarget) isGone(node string) bool { return !c.svc.Cluster.IsReplicaNode(node) }
