@@ -7,6 +7,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 )
 
+// failoverBatch is how many groups fail over in one command: usually all, so that one comparison
+// rebuilds them.
+const failoverBatch = 1024
+
 // failOver proposes the failovers that are due in a layout, and reports whether there are any. They
 // copy nothing, so the limits of moves do not apply.
 func (v *view) failOver(l *Layout) bool {
@@ -35,7 +39,7 @@ func (v *view) failOver(l *Layout) bool {
 			byGroup = append(byGroup, moves)
 		}
 	}
-	for some := range slices.Chunk(byGroup, batch) {
+	for some := range slices.Chunk(byGroup, failoverBatch) {
 		v.propose(&Command{Failover: &Failover{Epoch: v.s.Epoch, Width: l.Width, Moves: slices.Concat(some...)}})
 	}
 	return byGroup != nil

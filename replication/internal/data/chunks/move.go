@@ -49,6 +49,7 @@ type Moves struct {
 
 	epoch atomic.Uint64 // the epoch of the adopted placements
 
+	failovers atomic.Int64 // how many adopted maps had a failover
 	// oldUploadsEnded reports on the uploads that were in progress when the latest failover was adopted.
 	oldUploadsEnded atomic.Pointer[func() bool]
 
@@ -146,6 +147,9 @@ func (mgr *Manager) AdoptPlacement(old, s *control.State) {
 	if lostGroup {
 		mgr.Moves.dropsDue.Add(1)
 		mgr.Moves.changed.Store(int64(mgr.Cluster.Uptime()))
+	}
+	if failedOver {
+		mgr.Moves.failovers.Add(1)
 	}
 	if failedOver || hasReturn(old, s) { // a node that was gone may have missed a whole failover
 		mgr.Moves.oldUploadsEnded.Store(new(mgr.Orphans.WatchUploads()))

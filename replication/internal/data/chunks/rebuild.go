@@ -30,8 +30,9 @@ const (
 
 // rebuild has the groups that one comparison can prove complete. It is safe for concurrent use.
 type rebuild struct {
-	layouts map[int]*placement.Layout // by width, as they were when the comparison began
-	groups  int                       // how many this node has to rebuild
+	layouts   map[int]*placement.Layout // by width, as they were when the comparison began
+	groups    int                       // how many this node has to rebuild
+	failovers int64                     // Moves.failovers at the beginning
 
 	mu       sync.Mutex // guards complete
 	complete map[control.GroupKey]bool
@@ -50,7 +51,7 @@ func (mgr *Manager) rebuilding(l *placement.Layout) (keys []control.GroupKey) {
 
 // beginRebuild must precede a comparison's first read of an owner.
 func (mgr *Manager) beginRebuild(ctx context.Context) *rebuild {
-	r := &rebuild{layouts: map[int]*placement.Layout{}, complete: map[control.GroupKey]bool{}}
+	r := &rebuild{layouts: map[int]*placement.Layout{}, complete: map[control.GroupKey]bool{}, failovers: mgr.Moves.failovers.Load()}
 	var epoch uint64
 	for width := range mgr.Placement.ByWidth {
 		l := mgr.Placement.ByWidth[width].Load()
@@ -172,6 +173,10 @@ func (mgr *Manager) lacks(ctx context.Context, c namespace.ChunkRef) bool {
 // restore is fetch for a comparison. It also counts a chunk as lost if only gone nodes could complete
 // it, and then keeps its group from being complete for as long as one of them may return.
 func (mgr *Manager) restore(ctx context.Context, c namespace.ChunkRef, r *rebuild) (ok, lost bool, err error) {
+	if mgr.Moves.failovers.Load() != r.failovers { // end this pass, so that the next one counts what is missing now
+		r.needs(c)
+		return false, false, nil
+	}
 	awaited, err := mgr.Copies.Awaited(FromRef(c))
 	if err != nil {
 		return false, false, err
