@@ -70,7 +70,7 @@ func (d fileDamage) apply(path string, rng *rand.Rand) error {
 }
 
 // namedCommand matches the commands that a message may name for damage to one node.
-var namedCommand = regexp.MustCompile("['`]bucketdb ((?:cluster rejoin|disk add|cluster jobs run metadata-rebuild)[^'`]*)['`]")
+var namedCommand = regexp.MustCompile("['`]bucketdb ((?:cluster rejoin --|disk add|cluster jobs run metadata-rebuild)[^'`]*)['`]")
 
 // attend waits for good health. It restarts the victim if that exits or asks for it, as a service manager
 // would, and returns the command that it had to run: at most one, which the victim or the status names.
@@ -91,8 +91,9 @@ func attend(t *testing.T, victim, peer *harness.Node) (command string) {
 			if starts++; starts > 3 {
 				t.Fatalf("the node does not start: %s", victim.Log(2<<10))
 			}
-			_, last, _ := strings.Cut(victim.Log(2<<10), "bucketdb: ")
-			obey(last)
+			if log := victim.Log(2 << 10); starts > 1 {
+				obey(log[strings.LastIndex(log, "bucketdb: ")+1:])
+			}
 			check(t, victim.Launch())
 		}
 		s, err := admin.Cluster(t.Context())

@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -38,8 +39,7 @@ func (n *Node) metadataStatus() types.MetadataStatus { return n.healer.Status() 
 // is damaged, stopped or being rebuilt, until the node closes.
 func (n *Node) followPeersState() {
 	n.background.Every(peerStateInterval, func() {
-		local := n.coord.Partitions()[object.Control].Local()
-		if n.cluster.Alone() || !n.healer.Active() && (local == nil || local.Group.Failure() == nil) {
+		if n.cluster.Alone() || !n.healer.Active() && !n.hasLostControlReplica() {
 			n.followsPeers.Store(false)
 			return
 		}
@@ -59,6 +59,31 @@ func (n *Node) followPeersState() {
 		}
 		_, _ = n.users.UsersNow(ctx) // so that a removed key ends as soon as elsewhere
 	})
+}
+
+// hasLostControlReplica reports whether the local control replica no longer brings newer states than
+// the adopted one.
+func (n *Node) hasLostControlReplica() bool {
+	s, local := n.cluster.State(), n.coord.Partitions()[object.Control].Local()
+	return s != nil && (local == nil || local.Group.Failure() != nil || isSuperseded(s, local.ID))
+}
+
+// isSuperseded reports whether the map has a later control replica on the same node.
+func isSuperseded(s *control.State, id control.ReplicaID) bool {
+	return slices.ContainsFunc(s.Partitions[object.Control].Replicas, func(r control.Replica) bool {
+		return r.ID.Node == id.Node && r.ID.Generation > id.Generation
+	})
+}
+
+// adoptIfSuperseded adopts a current state if the local control replica will never have it, as when a
+// metadata disk comes back after its node has rejoined without it. The reconciler then replaces the
+// replicas.
+func (n *Node) adoptIfSuperseded(s *control.State) {
+	if local := n.coord.Partitions()[object.Control].Local(); local != nil && isSuperseded(s, local.ID) {
+		n.adopting.Lock()
+		defer n.adopting.Unlock()
+		n.adopt(s)
+	}
 }
 
 // guardLog stops the log of a lone node whose metadata can no longer become durable. With peers the

@@ -180,6 +180,7 @@ func (n *Node) awaitNewestState(ctx context.Context) error {
 	for round := 0; ; round++ {
 		s, err := n.coord.Control(ctx)
 		if err == nil {
+			n.adoptIfSuperseded(s)
 			err = n.cluster.AwaitEpoch(ctx, s.Epoch)
 		}
 		if err == nil {

@@ -94,7 +94,7 @@ func check(cfg Config) (snapshotRecord, error) {
 	switch {
 	case applied < snap.state:
 		return snap, object.Errorf(object.KindCorrupt,
-			"the metadata ends at entry %d, but its log starts after entry %d: the metadata was lost or replaced; "+readd, applied, snap.state)
+			"the metadata ends at entry %d, but its log starts after entry %d: %w; "+readd, applied, snap.state, ErrStateLost)
 	case applied > max(last, snap.index):
 		return snap, object.Errorf(object.KindCorrupt,
 			"the metadata has entry %d, but the log ends at %d: the log was lost or replaced; "+readd, applied, max(last, snap.index))

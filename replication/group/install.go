@@ -91,7 +91,9 @@ func (g *Group) install(req *raft.InstallSnapshotRequest, resp *raft.InstallSnap
 		return err
 	}
 	if g.cfg.Witness {
-		return errWitness
+		err := g.skipTo(snap)
+		resp.Success, resp.Term = err == nil, g.now().CurrentTerm()
+		return err
 	}
 	if err := g.clearImages(); err != nil {
 		return err

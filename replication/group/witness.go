@@ -11,6 +11,9 @@ import (
 // ErrSoleVoter is why a replica cannot be opened as a witness: no other could lead its group.
 var ErrSoleVoter = errors.New("the replica is the only voter of its group")
 
+// ErrStateLost is why a replica with an intact log cannot be opened with its machine.
+var ErrStateLost = errors.New("the metadata was lost or replaced")
+
 var errWitness = errors.New("the replica is a witness, which has a log but no state")
 
 // noState is the machine of a witness.
@@ -38,4 +41,11 @@ func (g *Group) openWitness() error {
 		g.background.Go(g.pump)
 	}
 	return nil
+}
+
+// skipTo is a witness's way to install a snapshot: its log continues after the snapshot's index. All
+// entries up to there are committed. The record keeps the replica from being opened on its old state.
+func (g *Group) skipTo(snap snapshotRecord) error {
+	snap.state = snap.index
+	return g.replace(snap, restoring{file: imageFile(g.cfg.ID, snap.index)})
 }

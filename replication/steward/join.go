@@ -118,9 +118,7 @@ func (s *Steward) persist(ctx context.Context, try func() (*joinAnswer, error)) 
 		if why == nil || ctx.Err() == nil {
 			why = err
 		}
-		if s.Joined() && s.cfg.Disowned != nil && within(err, object.KindUnauthenticated) {
-			err = s.cfg.Disowned(err)
-		}
+		err = s.adviseRejoin(err)
 		if ctx.Err() == nil {
 			s.complain.outcome("join", "this node has not registered with its cluster yet; retrying. "+advice(err), err)
 			s.cfg.Waiting("it has not registered with its cluster yet, and is retrying. "+advice(err), err)

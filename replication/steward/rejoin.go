@@ -3,6 +3,7 @@ package steward
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -63,4 +64,16 @@ func (s *Steward) runsElsewhere(ctx context.Context, n *control.Node, j *control
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	return n.Peer != j.Peer && s.probe(ctx, n.Peer, locateRequest{}).isRival(n.ID, j.Incarnation)
+}
+
+// adviseRejoin adds to an error of joining or registering what damaged or lost metadata calls for.
+func (s *Steward) adviseRejoin(err error) error {
+	switch {
+	case s.joinMethod() == MethodRejoin && !within(err, object.KindBusy):
+		return fmt.Errorf("%w. If the other nodes are no majority without this one, run 'bucketdb cluster recover' on them first", err)
+	// A peer's refusal arrives as text, and a wrong secret has the same kind.
+	case s.Joined() && s.cfg.Disowned != nil && within(err, object.KindUnauthenticated) && strings.Contains(err.Error(), "belongs to cluster"):
+		return s.cfg.Disowned(err)
+	}
+	return err
 }

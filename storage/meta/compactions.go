@@ -263,7 +263,7 @@ func (b balance) String() string {
 	if b.held != b.read {
 		return fmt.Sprintf("a compaction hit an unreadable block: it read %d of %d keys", b.read, b.held)
 	}
-	return fmt.Sprintf("a compaction could not create %d of its tables (too many open files or mappings?)", b.missing)
+	return fmt.Sprintf("a compaction could not create %d of its tables (too many open files or mappings?); nothing is lost, and a restart tries again", b.missing)
 }
 
 func (c *compactions) balance() balance {

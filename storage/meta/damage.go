@@ -45,12 +45,13 @@ func (h *health) noteFatal(cause error) error {
 }
 
 // noteTable records why a table has failed its verification.
-func (h *health) noteTable(name string, cause error) error {
+func (db *DB) noteTable(name string, cause error) error {
 	err := fmt.Errorf("%s: %w", name, cause)
 	if errors.Is(cause, errIndex) {
-		return h.noteFatal(err)
+		defer db.dir.mark(misreadName, "a table's index was damaged while in use, so later changes may be wrong\n")
+		return db.lines.noteFatal(err)
 	}
-	return h.noteFlaw(err)
+	return db.lines.noteFlaw(err)
 }
 
 func (h *health) damage() error     { return stored(&h.flaw) }
@@ -71,3 +72,6 @@ func (p *Partition) Damage() error { return p.db.Damage() }
 
 // Unreadable returns the damage for which the partition's database refuses all calls, or nil.
 func (p *Partition) Unreadable() error { return p.db.lines.unreadable() }
+
+// ReportDamage records that the partition's database lacks commits that were durable.
+func (p *Partition) ReportDamage(cause error) { _ = p.db.lines.noteFlaw(cause) }

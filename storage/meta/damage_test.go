@@ -93,7 +93,7 @@ func countKeys(p *Partition, reverse bool) (n int, err error) {
 	return n, err
 }
 
-// TestBadIndexIsFound: the index of an open table is read again by Verify only.
+// TestBadIndexIsFound: the index of an open table is verified by the scrub only.
 func TestBadIndexIsFound(t *testing.T) {
 	dir := t.TempDir()
 	db := open(t, small(dir))
@@ -108,12 +108,18 @@ func TestBadIndexIsFound(t *testing.T) {
 	defer f.Close()
 	info, err := f.Stat()
 	must(t, err)
+	intact, err := os.ReadFile(tables[0])
+	must(t, err)
 	// Within the bloom filter: nothing else looks at these bytes.
 	_, err = f.WriteAt([]byte{0x5a, 0xa5}, info.Size()-200)
 	must(t, err)
-	if err := db.Verify(t.Context()); !object.IsKind(err, object.KindCorrupt) {
-		t.Fatalf("Verify: %v", err)
+	for _, err := range []error{db.VerifyIndexes(t.Context()), db.Verify(t.Context()), db.Partition(1).Unreadable()} {
+		if !object.IsKind(err, object.KindCorrupt) {
+			t.Fatalf("after the damage: %v", err)
+		}
 	}
+	must(t, errors.Join(db.Close(), os.WriteFile(tables[0], intact, 0o600)))
+	refused(t, dir) // it may have missed keys meanwhile
 }
 
 // TestDescendOverBadBlocks: a step back over a bad block is an error, too; Badger

@@ -35,6 +35,7 @@ const (
 	cleanName   = "CLEAN"
 	damageName  = "DAMAGED"
 	suspectName = "SUSPECT"
+	misreadName = "MISREAD"
 	roomName    = "ROOM"
 	dataName    = "badger"
 	memSuffix   = ".mem"

@@ -55,6 +55,9 @@ func (d *directory) inspect(h *health) error {
 			return err
 		}
 	}
+	if text, err := os.ReadFile(d.inData(misreadName)); err == nil {
+		_ = h.noteFlaw(fmt.Errorf("%s (noted in %s)", strings.TrimSpace(string(text)), d.inData(misreadName)))
+	}
 	switch {
 	case h.damage() != nil:
 	case whole:
@@ -107,10 +110,13 @@ func (d *directory) tableSizes() (map[uint64]int64, error) {
 	return sizes, err
 }
 
-// suspect makes the next start verify every block. If that cannot be stored, a read or the scrub
-// finds the damage again.
-func (d *directory) suspect() {
-	_ = d.writeFile(OpDamage, filepath.Join(d.dataName(), suspectName), "the next start verifies all tables\n")
+// suspect makes the next start verify every block.
+func (d *directory) suspect() { d.mark(suspectName, "the next start verifies all tables\n") }
+
+// mark leaves a marker for the next start. If the disk takes none, a read or the scrub must find the
+// damage again.
+func (d *directory) mark(name, text string) {
+	_ = d.writeFile(OpDamage, filepath.Join(d.dataName(), name), text)
 }
 
 // clearSuspicion undoes suspect. A marker that stays costs the next start some time.

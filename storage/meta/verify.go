@@ -72,7 +72,7 @@ func (db *DB) verify(ctx context.Context, tables []badger.TableInfo, check table
 		case isEnvironmental(err):
 			return cmp.Or(failed, err)
 		case err != nil && db.hasTable(t.ID): // else compacted meanwhile: cut to nothing, then removed
-			failed = cmp.Or(failed, db.lines.noteTable(name, err))
+			failed = cmp.Or(failed, db.noteTable(name, err))
 		}
 	}
 	return cmp.Or(failed, db.verifyManifest())

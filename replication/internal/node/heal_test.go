@@ -262,6 +262,36 @@ func TestDamagedReplicaVotesUntilAMajorityIsHealthy(t *testing.T) {
 	})
 }
 
+// The store is gone without a trace, and the leaders no longer have the entries that the node has missed.
+func TestLaggingReplicaOfAnEmptiedStoreStillVotes(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := ThreeNodes(t)
+		files := putInline(t, nodes...)
+		trimLogs := func(nodes ...*Node) {
+			for _, n := range nodes {
+				Must(t, n.Parts.Meta.Flush(t.Context()))
+				for _, p := range n.Parts.Coord.Partitions() {
+					Must(t, p.Local().Group.Truncate())
+				}
+			}
+		}
+		trimLogs(nodes[2])
+		Must(t, errors.Join(nodes[2].Close(), os.RemoveAll(inStores(t, nodes[2], "")[0])))
+		for key, body := range files {
+			MustPut(t, nodes[0], key, body)
+		}
+		AwaitApplied(t, nodes[:2]...)
+		Must(t, nodes[1].Close())
+		WaitFor(t, "the last node to step down", func() bool { return len(nodes[0].LedPartitions()) == 0 })
+		trimLogs(nodes[0])
+		nodes[2] = OpenMember(t, nodes[2].Config)
+		awaitStuck(t, nodes[2], "no healthy majority")
+		files.check(t, nodes[2])
+		OpenMember(t, nodes[1].Config)
+		awaitHealed(t, nodes[2], 1)
+	})
+}
+
 // Only the damaged replica has the last acknowledged entries, so it must lead once to pass them on.
 func TestDamagedReplicaPassesOnItsLongerLog(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
@@ -293,6 +323,13 @@ func TestTwoDamagedNodesOfThreeWaitForTheOperator(t *testing.T) {
 		}
 		files.check(t, nodes...)
 		forceRebuild(t, nodes[0])
+		for start := time.Now(); metadataOf(t, nodes[1]).State != "" && time.Since(start) < time.Minute; time.Sleep(20 * time.Millisecond) {
+			for _, p := range nodes[2].LocalControl().Partitions {
+				if len(slices.DeleteFunc(slices.Clone(p.Replicas), func(r control.Replica) bool { return r.Lost || r.State != control.InForce })) < 2 {
+					t.Fatalf("partition %d relies on one log: %+v", p.ID, p.Replicas)
+				}
+			}
+		}
 		for _, n := range nodes[:2] {
 			awaitHealed(t, n, 1)
 		}

@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -97,5 +98,29 @@ func TestRejoinRefusesTheDisksOfOthers(t *testing.T) {
 		mixed.StoragePaths = []string{cfg.StoragePaths[0], other.Config.StoragePaths[0]}
 		refused(mixed, false, "different nodes")
 		awaitHealed(t, OpenMember(t, cfg), 0)
+	})
+}
+
+func TestMetadataDiskThatReturnsAfterARejoinIsRebuilt(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		objects := ObjectSet{}
+		nodes := ThreeNodesWith(t, objects, 2)
+		old, spare := nodes[2].Config, nodes[2].Config
+		spare.MetadataPath = t.TempDir()
+		Must(t, nodes[2].Close())
+		rejoin(t, spare)
+		n := OpenMember(t, spare)
+		awaitHealed(t, n, 0)
+		objects.Put(t, n, "meanwhile", 100_000)
+		abandoned := replicasOf(t, n, "n3")
+		Must(t, n.Close())
+		n = OpenMember(t, old)
+		objects.Check(t, n)
+		WaitFor(t, "new replicas", func() bool {
+			now := replicasOf(t, n, "n3")
+			return len(now) == len(abandoned) && !slices.ContainsFunc(now, func(id string) bool { return slices.Contains(abandoned, id) })
+		})
+		Must(t, nodes[0].Close())
+		objects.Check(t, n)
 	})
 }

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -59,7 +60,7 @@ func Rejoin(d *Dir, replace bool) (kept string, err error) {
 		present = nil // an earlier call has prepared it, and no replica has used it since
 	}
 	if len(present) > 0 {
-		if kept, err = d.setAside(present, replace); err != nil {
+		if kept, err = d.setAside(present, store, replace); err != nil {
 			return "", err
 		}
 	}
@@ -94,11 +95,17 @@ func (d *Dir) storeOfDisks() (store string, _ error) {
 }
 
 // setAside moves the named files of a store into a new directory, and adds its peers to d.Join.
-func (d *Dir) setAside(names []string, replace bool) (string, error) {
+func (d *Dir) setAside(names []string, store string, replace bool) (string, error) {
 	id, _ := steward.LoadIdentity(d.FS, d.MetadataPath) // it may be what is damaged
 	switch {
 	case id != nil && !hasOthers(id):
 		return "", object.Errorf(object.KindInvalid, "%s has the only metadata of its cluster, so no other node could rebuild it", d.MetadataPath)
+	case id != nil && len(id.Peers) == 2:
+		return "", object.Errorf(object.KindInvalid, "%s", oneOfTwo)
+	case !slices.Contains([]string{"", store}, d.confirmedStore()):
+		return "", object.Errorf(object.KindInvalid, "%s has the metadata of another node than the data disks: check both paths", d.MetadataPath)
+	case id == nil && replace && len(d.Join) == 0:
+		return "", object.Errorf(object.KindInvalid, "%s does not show that its cluster has other nodes: name one with --join", d.MetadataPath)
 	case !replace:
 		return "", object.Errorf(object.KindExists, "%s already has a node's metadata: start the node, "+
 			"or add --replace if it does not start", d.MetadataPath)
@@ -146,13 +153,32 @@ func (d *Dir) rejoinCommand(flags string) string {
 		escape.Shell(d.MetadataPath), escape.Shell(strings.Join(d.StoragePaths, ",")), flags)
 }
 
-// AdviseReplace adds the way out to an error that a damaged identity file may have caused.
-func (d *Dir) AdviseReplace(err error) error {
-	if id, _ := steward.LoadIdentity(d.FS, d.MetadataPath); id != nil && !hasOthers(id) {
-		return err
+const oneOfTwo = "the cluster has no majority without this node: if its metadata is lost, " +
+	"run `bucketdb cluster recover` on the other node, and then rejoin this one with an empty metadata path"
+
+// confirmedStore returns the store's ID if both identity files can be read and agree, or else "".
+func (d *Dir) confirmedStore() string {
+	store, _ := ReadIdentity(d.FS, d.MetadataPath)
+	id, _ := steward.LoadIdentity(d.FS, d.MetadataPath)
+	if store == nil || id == nil || store.Store != hex.EncodeToString(id.Store[:]) || store.Node != "" && store.Node != string(id.Node) {
+		return ""
 	}
-	return object.Errorf(object.KindOf(err), "%w. If a file of the metadata is damaged, other nodes can rebuild it: run %s",
-		err, d.rejoinCommand(" --replace"))
+	return store.Store
+}
+
+// AdviseReplace adds the way out to an error that a damaged identity file may have caused. A mismatch
+// between intact files and the configuration gets none.
+func (d *Dir) AdviseReplace(err error) error {
+	advice := "If a file of the metadata is damaged and the other nodes are a majority, run " + d.rejoinCommand(" --replace")
+	switch id, unreadable := steward.LoadIdentity(d.FS, d.MetadataPath); {
+	case object.IsKind(err, object.KindInvalid) && (id == nil || d.confirmedStore() != ""), id != nil && !hasOthers(id):
+		return err
+	case id != nil && len(id.Peers) == 2:
+		advice = "Note that " + oneOfTwo
+	case unreadable != nil && len(d.Join) == 0:
+		advice += ". On a node without peers, remove " + steward.IdentityName + " instead, which loses nothing"
+	}
+	return object.Errorf(object.KindOf(err), "%w. %s", err, advice)
 }
 
 // checkFounding refuses to found a cluster on a store that has been in another.

@@ -116,8 +116,12 @@ func (h *Healer) readState(ctx context.Context) *control.State {
 // finish deletes the damaged stores, and ends a rejoin, once the node has caught up.
 func (h *Healer) finish(ctx context.Context, s *control.State, openDamaged int) obstacle {
 	for p := range object.PartitionID(len(s.Partitions)) {
-		if r := h.ownReplica(s, p); r != nil && h.Stores.Partition(p).Damage() != nil && isOnlyVoter(s, p, r.ID) {
-			return obstacle{kind: noHealthyReplica, partition: p, certain: true} // it may not even open
+		switch r := h.ownReplica(s, p); {
+		case r == nil:
+		case isOnlyVoter(s, p, r.ID) && h.Stores.Partition(p).Damage() != nil: // it may not even open
+			return obstacle{kind: noHealthyReplica, partition: p, certain: true}
+		case r.Lost && r.State != control.Removed, isOnlyVoter(s, p, r.ID) && h.Coord.Include(p).Local() == nil:
+			return obstacle{kind: noRemoval, partition: p}
 		}
 	}
 	if openDamaged > 0 {

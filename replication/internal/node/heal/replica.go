@@ -109,15 +109,19 @@ func (h *Healer) giveUp(ctx context.Context, r replicas.Damaged) obstacle {
 type census struct {
 	voters  int
 	healthy []control.ReplicaID
-	// first means that no voter is lost, and that those before this node's by name are healthy.
+	// first means that no other replica is being replaced, and that the voters before this node's by
+	// name are healthy.
 	first bool
 }
 
 // census probes the voters on the other nodes.
 func (h *Healer) census(ctx context.Context, s *control.State, p object.PartitionID) census {
-	c := census{first: true}
-	for _, r := range votersOf(s, p) {
-		c.voters++
+	voters := votersOf(s, p)
+	isMissing := func(node control.NodeID) bool {
+		return node != h.self() && !slices.ContainsFunc(voters, func(r control.Replica) bool { return r.ID.Node == node && r.State == control.InForce })
+	}
+	c := census{voters: len(voters), first: len(voters) > 0 && !slices.ContainsFunc(s.Target.Of(p), isMissing)}
+	for _, r := range voters {
 		switch {
 		case r.ID.Node == h.self():
 		case r.Lost:

@@ -13,7 +13,7 @@ import (
 const (
 	forceCommand = "'bucketdb cluster jobs run " + JobName + "'"
 	// stuckAfter is how long an obstacle must last to be reported, if an election could explain it.
-	stuckAfter = 15 * time.Second
+	stuckAfter = 30 * time.Second
 )
 
 // obstacleKind is ordered by severity. The zero value means that healing proceeds.
@@ -21,6 +21,7 @@ type obstacleKind uint8
 
 const (
 	noCleanup obstacleKind = iota + 1
+	noRemoval
 	noNewStore
 	noHealthyMajority
 	noHealthyReplica
@@ -43,7 +44,11 @@ func (o obstacle) advice(alone bool) string {
 		return "no other node has a copy, so the node discards nothing, refuses changes and serves what it can verify: " + rescue
 	case o.kind == noHealthyReplica:
 		return fmt.Sprintf("no healthy replica of partition %d responds, so the node discards nothing: "+
-			"start the nodes that are down; if there are none, %s", o.partition, rescue)
+			"start the nodes that are down; if there are none, %s; if the partition has no leader either, "+
+			"run 'bucketdb cluster recover' on the undamaged nodes", o.partition, rescue)
+	case o.kind == noRemoval:
+		return fmt.Sprintf("partition %d has no majority that could replace this node's replica: "+
+			"start the nodes that are down; if there are none, run 'bucketdb cluster recover' on the undamaged nodes", o.partition)
 	case o.kind == noHealthyMajority:
 		return fmt.Sprintf("partition %d has no healthy majority, so the node discards nothing: "+
 			"start the nodes that are down; if there are none, rebuild from the healthy replicas with %s", o.partition, forceCommand)
@@ -61,6 +66,9 @@ func (h *Healer) noteObstacles(found []obstacle) {
 	last := h.obstacle
 	if worst.kind != 0 {
 		worst.since = cmp.Or(last.since, time.Now())
+		if worst.kind != last.kind && worst.kind == noRemoval { // which usually follows the end of another
+			worst.since = time.Now()
+		}
 		worst.certain = worst.certain || time.Since(worst.since) >= stuckAfter
 	}
 	if worst.certain && (!last.certain || last.kind != worst.kind) {
@@ -82,7 +90,7 @@ func (h *Healer) Status() types.MetadataStatus {
 	if s.Stuck {
 		s.Problem = o.advice(h.Cluster.Alone())
 	}
-	if h.Stores.Current().Damage() != nil || len(h.Host.Damaged()) > 0 || o.kind == noHealthyReplica {
+	if h.Stores.Current().Damage() != nil || len(h.Host.Damaged()) > 0 || o.certain && o.kind == noHealthyReplica {
 		s.State = types.MetadataDamaged
 	}
 	if damage := h.Stores.Damage(); damage != nil {

@@ -5,6 +5,7 @@ package replicas
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -100,10 +101,16 @@ func (h *Host) TryOpen(
 		return nil, object.Errorf(object.KindUnavailable,
 			"the write-ahead log failed: check the disk, then restart this node: %w", h.WAL.Err())
 	}
-	if h.Meta.Partition(id).Damage() != nil {
-		return h.openDamaged(ctx, p, name, how)
+	if store := h.Meta.Partition(id); store.Damage() == nil {
+		g, err := h.openWithState(ctx, p, name, how)
+		if errors.Is(err, group.ErrStateLost) && how == steward.Resume && !h.Cluster.Alone() {
+			store.ReportDamage(fmt.Errorf("partition %d has gone back to entry %d", id, store.Applied()))
+		}
+		if err == nil || store.Damage() == nil {
+			return g, err
+		}
 	}
-	return h.openWithState(ctx, p, name, how)
+	return h.openDamaged(ctx, p, name, how)
 }
 
 // openWithState opens a replica on its store, and makes it known to the rest of the node.

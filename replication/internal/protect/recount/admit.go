@@ -19,7 +19,8 @@ const maxFailing = time.Minute
 // could empty both by removing one. index is one that the control group has reached since this
 // process started. It calls waiting before each pause, with the error of its last look, if any.
 func (svc *Service) AwaitDirectories(ctx context.Context, index uint64, waiting func(error)) error {
-	for era := index / recovery.Jump; era > 0 && svc.allRecount(); {
+	svc.startEra.Store(index / recovery.Jump)
+	for era := svc.startEra.Load(); era > 0 && svc.allRecount(); {
 		root, err := svc.Coord.GetAttr(ctx, object.RootInode)
 		if err == nil && stateOf(root, era).admitsClients() {
 			break
@@ -39,7 +40,10 @@ func (svc *Service) CheckRemoval(ctx context.Context) error {
 		return nil
 	}
 	s, known := svc.localState()
-	if !known || !s.hasUnplaced() {
+	if !known { // as while the local replica is damaged
+		s.Era = svc.startEra.Load()
+	}
+	if s.Era == 0 || known && !s.hasUnplaced() {
 		return nil
 	}
 	root, err := svc.Coord.GetAttr(ctx, object.RootInode) // the local replica may lag

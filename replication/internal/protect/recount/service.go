@@ -5,6 +5,7 @@ package recount
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
@@ -32,7 +33,8 @@ type Service struct {
 	// Rows replaces defaultRows in tests.
 	Rows int
 
-	failingSince time.Time // see admitIfOverdue; only follow uses it
+	startEra     atomic.Uint64 // of the entry with which this process started
+	failingSince time.Time     // see admitIfOverdue; only follow uses it
 }
 
 // Labels corrects the bucket labels of inodes.

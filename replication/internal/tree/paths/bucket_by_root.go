@@ -25,7 +25,8 @@ func (res *Resolver) BucketByRoot(ctx context.Context, root object.InodeID) (typ
 		return types.Bucket{}, err
 	}
 	name := ""
-	if alive && ino.Parent == object.RootInode {
+	// Without an intact replica, LocalBucketName may return a name that the bucket has lost.
+	if control := res.Coord.Partitions()[object.Control].Local(); alive && ino.Parent == object.RootInode && control != nil && control.Machine.Damage() == nil {
 		name = res.LocalBucketName(root)
 	}
 	if name == "" {
