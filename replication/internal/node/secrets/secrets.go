@@ -10,8 +10,8 @@
 //  4. CLUSTER.json.
 //
 // The result is written to cluster.secret, then the fingerprints, and the reconciler copies it to
-// CLUSTER.json; the next start repairs a crash in between. An unreadable secret is an error and is
-// never replaced, because other nodes may hold it.
+// CLUSTER.json; the next start repairs a crash in between. An unreadable secret is an error, because
+// other nodes may hold it. Only a configured file replaces it.
 package secrets
 
 import (
@@ -27,6 +27,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
@@ -92,7 +93,9 @@ func (kr *Keyring) find() (fresh bool, err error) {
 			"this store belongs to a cluster of several nodes: give the address at which they reach this one (--http)")
 	}
 	stored, err := kr.Stored(id)
-	if err != nil {
+	if object.IsKind(err, object.KindCorrupt) && id != nil && kr.SecretFile != "" {
+		kr.Log.Warn("replacing the damaged " + FileName + " with the configured secrets")
+	} else if err != nil {
 		return false, err
 	}
 	given, err := kr.givenSecrets()
@@ -181,6 +184,10 @@ func (kr *Keyring) Stored(id *steward.Identity) ([]transport.Secret, error) {
 		return nil, err
 	}
 	secrets, err := parse(string(text))
+	if err != nil && id != nil && len(id.Secrets) > 0 {
+		return nil, object.Errorf(object.KindCorrupt, "%s: %w: restore the file from another node, "+
+			"or return to the secrets of the last run with `rm %s`", path, err, escape.Shell(path))
+	}
 	if err != nil {
 		return nil, object.Errorf(object.KindCorrupt,
 			"%s: %w: restore the file from a backup or from another node; on a single node you may remove it", path, err)
