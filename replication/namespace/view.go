@@ -468,7 +468,13 @@ func (v *View) Chunks(behind object.ChunkID, limit int) (list []ChunkRef, err er
 // Knows reports whether the partition has a chunk on record: as live, or as
 // one whose files are being dropped.
 func (v *View) Knows(id object.ChunkID) (live, releasing bool, err error) {
-	if live, err = v.has(chunkTail(keyChunk, id)); err != nil {
+	// A scan does not consult the tables' Bloom filters, in which one bad bit would make an orphan.
+	key := chunkTail(keyChunk, id)
+	err = v.snap.Ascend(key, append(key[:len(key):len(key)], 0), func(_, _ []byte) (bool, error) {
+		live = true
+		return false, nil
+	})
+	if err != nil {
 		return false, false, err
 	}
 	releasing, err = v.has(chunkTail(keyRelease, id))
