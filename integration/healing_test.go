@@ -185,5 +185,8 @@ func TestEveryKindOfFileHeals(t *testing.T) {
 	}
 	l.end()
 	verifyAll(t, victim, l.writers)
-	wantWords(t, cli(t, victim, "cluster", "check"), "every invariant holds")
+	check(t, harness.Poll(t.Context(), settleTime, func() error { // the load's last changes may be in progress
+		_, err := tryCLI(t, victim, "cluster", "check")
+		return err
+	}))
 }

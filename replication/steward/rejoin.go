@@ -56,7 +56,7 @@ func (s *Steward) serveRejoin(ctx context.Context, from transport.Peer, request 
 		return s.serveJoin(ctx, from, request)
 	}
 	return refuse(object.KindInvalid, "no node of this cluster has these data disks (store %x): they belong to another cluster, "+
-		"or their node was replaced; check --join and --storage", c.Join.Store)
+		"or their node was replaced; check --join, or run 'bucketdb cluster rejoin' again with the right disks", c.Join.Store)
 }
 
 // runsElsewhere reports whether a process other than the joining one responds at a node's address.

@@ -97,7 +97,16 @@ func TestRejoinRefusesTheDisksOfOthers(t *testing.T) {
 		mixed := cfg
 		mixed.StoragePaths = []string{cfg.StoragePaths[0], other.Config.StoragePaths[0]}
 		refused(mixed, false, "different nodes")
-		awaitHealed(t, OpenMember(t, cfg), 0)
+
+		mixed.StoragePaths = other.Config.StoragePaths
+		rejoin(t, mixed)
+		wantRefusal(t, mixed, "another cluster")
+		rejoin(t, cfg)
+		n := OpenMember(t, cfg)
+		awaitHealed(t, n, 0)
+		if n.FailedDisks() > 0 {
+			t.Error("the node misses the disks of the refused attempt")
+		}
 	})
 }
 

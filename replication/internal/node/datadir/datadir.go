@@ -68,6 +68,9 @@ func (d *Dir) metaPath() string { return filepath.Join(d.MetadataPath, "badger")
 // WALPath returns the directory of the write-ahead log.
 func (d *Dir) WALPath() string { return filepath.Join(d.MetadataPath, "wal") }
 
+// InventoryName is the file in which package disks lists the node's data disks.
+const InventoryName = "DISKS.json"
+
 // replicasName is the directory of the files that replicas keep besides their logs.
 const replicasName = "replicas"
 

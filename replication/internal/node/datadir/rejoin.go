@@ -58,6 +58,11 @@ func Rejoin(d *Dir, replace bool) (kept string, err error) {
 	})
 	if d.Rejoining && !slices.Contains(present, steward.IdentityName) && !slices.Contains(present, steward.RecordsName) {
 		present = nil // an earlier call has prepared it, and no replica has used it since
+		if earlier, _ := ReadIdentity(d.FS, d.MetadataPath); earlier != nil && earlier.Store != store {
+			if err := d.removeMark(InventoryName); err != nil { // a refused start has recorded the wrong disks
+				return "", err
+			}
+		}
 	}
 	if len(present) > 0 {
 		if kept, err = d.setAside(present, store, replace); err != nil {

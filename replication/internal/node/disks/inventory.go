@@ -19,7 +19,7 @@ import (
 
 const (
 	// InventoryName is the file in the metadata path that lists the disks.
-	InventoryName    = "DISKS.json"
+	InventoryName    = datadir.InventoryName
 	inventoryLock    = "DISKS.lock"
 	inventoryVersion = 1
 	maxInventory     = 1 << 20
