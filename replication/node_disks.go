@@ -27,9 +27,9 @@ func ChangeDisks(ctx context.Context, cfg Config, change DiskChange) (pending bo
 	return disks.Apply(ctx, cfg.dir(), change)
 }
 
-// onDisksChanged has what a change cost or brought back repaired and audited.
+// onDisksChanged has what a change cost or brought back repaired, dropped and audited.
 func (n *Node) onDisksChanged() {
-	n.repair.Moves.Compare.Notify()
+	n.repair.Reconsider()
 	n.orphans.Wake.Notify()
 	n.disks.Remeasure.Notify()
 }

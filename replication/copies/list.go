@@ -181,6 +181,7 @@ func (s *Store) List(ctx context.Context, node string, sel Selection, fn func(ob
 
 // listHere is List of this node; beat, where set, is called now and then.
 func (s *Store) listHere(ctx context.Context, sel Selection, beat func() error, fn func(object.ChunkID) error) error {
+	search := s.o.Local.BeginSearch()
 	owners, err := s.o.Local.Partitions()
 	if err != nil {
 		return err
@@ -209,13 +210,13 @@ func (s *Store) listHere(ctx context.Context, sel Selection, beat func() error, 
 			return nil
 		})
 		if errors.Is(err, errPage) {
-			return nil
+			break
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return nil
+	return search.Incomplete()
 }
 
 // serveList answers POST /chunks/list?of=N&since=EPOCH&after=ID&end=ID&max=N, body: the groups.

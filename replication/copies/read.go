@@ -32,7 +32,7 @@ func (s *Store) ReadAt(ctx context.Context, c Chunk, off int64, dst []byte) (n i
 		}
 		if !c.Scheme.Coded() && place.alone(s.o.Self) {
 			n, err = s.readAlone(ctx, c, off, dst)
-			if gone(err) && s.moved(c, place.since) {
+			if notFoundHere(err) && s.moved(c, place.since) {
 				continue
 			}
 			if gone(err) {

@@ -41,7 +41,12 @@ func (s *Store) Repair(ctx context.Context, c Chunk) error {
 	if shard < 0 {
 		return nil
 	}
-	return object.WithOp(s.repair(ctx, p, c, shard), "chunk.repair", "", c.ID.String())
+	search := s.o.Local.BeginSearch()
+	err = s.repair(ctx, p, c, shard)
+	if away := search.Incomplete(); away != nil && gone(err) && !errors.Is(err, errUnwanted) {
+		err = away // the others lack it, but this node may have it
+	}
+	return object.WithOp(err, "chunk.repair", "", c.ID.String())
 }
 
 func (s *Store) repair(ctx context.Context, p place, c Chunk, shard int) error {
@@ -52,7 +57,7 @@ func (s *Store) repair(ctx context.Context, p place, c Chunk, shard int) error {
 		}
 	}
 	unreadable := errors.Is(err, syscall.EIO) // that may pass, so the file stays until there is another
-	if err != nil && !gone(err) && !unreadable {
+	if err != nil && !notFoundHere(err) && !unreadable {
 		return err
 	}
 	if c, err = s.describe(ctx, p, c); err != nil {
@@ -82,6 +87,9 @@ func (s *Store) repair(ctx context.Context, p place, c Chunk, shard int) error {
 	}
 	return s.restore(ctx, p, c, data, mend)
 }
+
+// notFoundHere reports whether the local disks that can be searched have no good copy.
+func notFoundHere(err error) bool { return gone(err) || errors.Is(err, chunk.ErrDiskAway) }
 
 // reserveForRepair takes bytes of Store.code, within the repairs' part. A repair that needs more than
 // that part runs alone.

@@ -139,7 +139,9 @@ type Store struct {
 
 	attaching sync.Mutex // held while attached is replaced
 	attached  atomic.Pointer[[]*disk]
-	hangs     sync.Map // of directory to *Hang
+	hangs     sync.Map      // of directory to *Hang
+	away      atomic.Bool   // see SetAway
+	gaps      atomic.Uint64 // counts the changes of away, and the disks that listings have left out
 
 	limits  packLimits
 	packing atomic.Bool // see EnablePacks

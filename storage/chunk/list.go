@@ -21,7 +21,7 @@ func (s *Store) Partitions() ([]object.PartitionID, error) {
 	}
 	for _, d := range s.disks() {
 		owners, err := d.packs.partitions()
-		if err != nil && !s.absorb(d, err) {
+		if err != nil && !s.omit(d, err) {
 			return nil, object.WithOp(err, "chunk.partitions", "", "")
 		}
 		list = append(list, owners...)
@@ -35,7 +35,7 @@ func (s *Store) filePartitions() ([]object.PartitionID, error) {
 	var list []object.PartitionID
 	for _, d := range s.disks() {
 		entries, err := d.fs.ReadDir(OpList, d.chunks())
-		if err != nil && !s.absorb(d, err) {
+		if err != nil && !s.omit(d, err) {
 			return nil, object.WithOp(err, "chunk.partitions", "", "")
 		}
 		for _, e := range entries {
@@ -73,7 +73,7 @@ func (s *Store) Each(ctx context.Context, p object.PartitionID, after object.Chu
 				return nil, err
 			}
 			list, err := next()
-			if err != nil && !s.absorb(d, err) {
+			if err != nil && !s.omit(d, err) {
 				return nil, object.WithOp(err, "chunk.list", "", "")
 			}
 			return list, nil
@@ -137,7 +137,7 @@ func (s *Store) Has(id object.ChunkID) (bool, error) {
 func (s *Store) leaves(p object.PartitionID) (exists [256]bool, err error) {
 	for _, d := range s.disks() {
 		entries, err := d.fs.ReadDir(OpList, d.partition(p))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) && !s.absorb(d, err) {
+		if err != nil && !errors.Is(err, fs.ErrNotExist) && !s.omit(d, err) {
 			return exists, err
 		}
 		for _, e := range entries {
@@ -154,7 +154,7 @@ func (s *Store) leafIDs(p object.PartitionID, leaf byte) ([]object.ChunkID, erro
 	var ids []object.ChunkID
 	for _, d := range s.disks() {
 		entries, err := d.fs.ReadDir(OpList, filepath.Join(d.partition(p), fmt.Sprintf("%02x", leaf)))
-		if errors.Is(err, fs.ErrNotExist) || s.absorb(d, err) {
+		if errors.Is(err, fs.ErrNotExist) || s.omit(d, err) {
 			continue
 		}
 		if err != nil {

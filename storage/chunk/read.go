@@ -25,7 +25,7 @@ type Info struct {
 }
 
 // Stat describes a chunk from its header; its frames are not read. A chunk that
-// is not here is KindNotFound.
+// is not here is KindNotFound, or ErrDiskAway.
 func (s *Store) Stat(ctx context.Context, id object.ChunkID) (info Info, err error) {
 	err = s.reading(ctx, "chunk.stat", id, func(f *chunkFile) error {
 		info = f.info()
@@ -100,7 +100,7 @@ func (s *Store) readWhole(f *chunkFile) ([]byte, error) {
 
 // Verify reads and checks the whole chunk, past the cache of open files, as a scrubber does.
 func (s *Store) Verify(ctx context.Context, id object.ChunkID) error {
-	found := false
+	found, search := false, s.BeginSearch()
 	var unreadable error
 	for _, d := range s.rank(id) {
 		if found && s.bypassed(d) {
@@ -130,7 +130,7 @@ func (s *Store) Verify(ctx context.Context, id object.ChunkID) error {
 		}
 	}
 	if !found {
-		return failed("chunk.verify", id, cmp.Or(unreadable, notHere()))
+		return failed("chunk.verify", id, cmp.Or(unreadable, search.Incomplete(), notHere()))
 	}
 	return nil
 }
@@ -188,7 +188,8 @@ func (s *Store) readOnce(ctx context.Context, id object.ChunkID, use func(*chunk
 // find opens the chunk on whichever disk has it. A damaged or unreadable copy
 // is reported only when no disk has a better one.
 func (s *Store) find(id object.ChunkID) (*chunkFile, error) {
-	worst := notHere()
+	var worst error
+	search := s.BeginSearch()
 	for _, d := range s.rank(id) {
 		f, err := s.openOn(d, id)
 		if err == nil {
@@ -199,7 +200,7 @@ func (s *Store) find(id object.ChunkID) (*chunkFile, error) {
 			worst = err
 		}
 	}
-	return nil, worst
+	return nil, cmp.Or(worst, search.Incomplete(), notHere())
 }
 
 // openOn opens a chunk and parses its header.

@@ -79,7 +79,7 @@ func (mgr *Manager) ScrubSoon() {
 	mgr.suspect.Notify()
 }
 
-// Reconsider compares the chunks and drops the moved ones soon, because records have been restored.
+// Reconsider compares the chunks and drops the moved ones soon, because records or disks have changed.
 func (mgr *Manager) Reconsider() {
 	mgr.Moves.Compare.Notify()
 	mgr.Moves.drop.Notify()

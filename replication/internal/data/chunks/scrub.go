@@ -3,6 +3,7 @@ package chunks
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
+	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -117,7 +119,7 @@ func (mgr *Manager) ScrubChunks(ctx context.Context, from object.PartitionID) (f
 			switch err := mgr.scrubChunk(ctx, id); {
 			case err == nil:
 				files++
-			case ctx.Err() != nil, object.IsKind(err, object.KindNotFound): // deleted meanwhile
+			case ctx.Err() != nil, object.IsKind(err, object.KindNotFound), errors.Is(err, chunk.ErrDiskAway): // deleted meanwhile
 			case object.IsKind(err, object.KindCorrupt):
 				bad++
 			default: // continue with the remaining chunks

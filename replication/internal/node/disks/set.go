@@ -127,6 +127,7 @@ func (set *Set) reconcile(ctx context.Context, starting bool) error {
 	}
 	set.detach(ctx, inv, seen, at)
 	set.attach(inv, at, problems)
+	set.store.SetAway(inv.find(func(r *record) bool { return r.expected() && set.attached[r.ID] == nil }) != nil)
 	for _, r := range inv.Disks {
 		if at[r] == nil && problems[r] == nil && r.Role != removed {
 			problems[r] = set.whyAbsent(r, seen)
@@ -212,6 +213,9 @@ func (set *Set) detach(ctx context.Context, inv *inventory, seen []*sighting, at
 			continue
 		default:
 			cause = errors.New("the disk is no longer there")
+		}
+		if cause != nil {
+			set.store.SetAway(true)
 		}
 		delete(set.attached, id)
 		set.dir.Within(context.WithoutCancel(ctx), "detach "+id, func() {

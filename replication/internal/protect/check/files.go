@@ -53,7 +53,9 @@ func (j *fileJoin) checkRecorded(ch copies.Chunk) {
 	case j.valid && j.file == ch.ID:
 		j.step()
 	case here:
-		if intact = !j.checkMissing(ch.ID); !intact && !elsewhere {
+		incomplete := j.c.store.beginSearch()
+		intact = !j.checkMissing(ch.ID) || incomplete() != nil // a disk that is away is presumed to have it
+		if !intact && !elsewhere {
 			j.c.addLost(ch.ID)
 		}
 	}

@@ -96,6 +96,8 @@ func (f *fakeStore) chunkState(_ context.Context, id object.ChunkID) (live, rele
 
 func (f *fakeStore) onDisk(id object.ChunkID) (bool, error) { return f.files[id], nil }
 
+func (*fakeStore) beginSearch() func() error { return func() error { return nil } }
+
 func (f *fakeStore) uploading(_ context.Context, u object.UploadID) (bool, error) {
 	return f.busy[u], nil
 }

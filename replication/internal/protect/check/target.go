@@ -24,6 +24,8 @@ type target interface {
 	// upload.
 	chunkState(ctx context.Context, id object.ChunkID) (live, releasing bool, err error)
 	onDisk(id object.ChunkID) (bool, error)
+	// beginSearch returns a function that fails if onDisk may have left out a disk since.
+	beginSearch() (incomplete func() error)
 	uploading(context.Context, object.UploadID) (bool, error)
 	// replicas reports whether this node, and whether any other, should store a chunk now.
 	replicas(c copies.Chunk) (here, elsewhere bool)
@@ -108,6 +110,8 @@ func (c nodeTarget) chunkState(ctx context.Context, id object.ChunkID) (live, re
 }
 
 func (c nodeTarget) onDisk(id object.ChunkID) (bool, error) { return c.svc.Store.Has(id) }
+
+func (c nodeTarget) beginSearch() func() error { return c.svc.Store.BeginSearch().Incomplete }
 
 func (c nodeTarget) uploading(ctx context.Context, u object.UploadID) (bool, error) {
 	spared, err := c.svc.Orphans.InProgress(ctx, []object.UploadID{u})
