@@ -52,6 +52,9 @@ func TestHangingDiskHoldsNobody(t *testing.T) {
 		}
 		root := Mkdirs(t, n)
 		f := NewFile(t, n, root, "f", "x")
+		// The bucket's transaction finishes in the background. If that entry met the hang first, the put
+		// would wait behind it and be withdrawn.
+		AwaitNoTransactions(t, n)
 		n.Parts.Coord.Hooks.Timeout.Store(int64(100 * time.Millisecond))
 		back := make(chan struct{})
 		faulty.Set("wal.append.sync", vfs.Rule{Block: back})
