@@ -48,7 +48,8 @@ func (p *problems) count(n int64, what string) {
 // outages lists what makes requests fail.
 func outages(s api.Cluster) (list problems) {
 	list.count(s.Progress.LostChunks, "copies of chunks LOST: no node has an intact one "+
-		"(bring back a gone node, or restore or delete the files that 'bucketdb cluster check' names)")
+		"(bring back a gone node, use 'bucketdb disk add' for a disk that 'bucketdb disk list' lacks, "+
+		"or restore or delete the files that 'bucketdb cluster check' names)")
 	noMajority := "partitions have no working replica"
 	if slices.ContainsFunc(s.Nodes, func(n api.ClusterNode) bool { return n.ID != s.Node && n.State != "removed" }) {
 		noMajority = "partitions have NO MAJORITY (bring their nodes back; if those are lost for good, the last resort is 'bucketdb cluster recover')"

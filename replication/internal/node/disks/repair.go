@@ -121,10 +121,6 @@ func (e *edit) restoreIdentity(path string, r *record) error {
 func (set *Set) currentInventory() (inv *inventory, damaged bool, err error) {
 	if set.lastInventory == nil {
 		inv, err = loadInventory(set.dir)
-		if err == nil && inv.salvaged {
-			set.dir.Log.Warn(InventoryName + " is damaged, and is rebuilt; if 'bucketdb disk list' lacks a disk that is not in --storage, " +
-				"run " + command(set.dir, "add", "PATH"))
-		}
 		return inv, err == nil && inv.salvaged, err
 	}
 	b, err := readInventoryFile(set.dir)
@@ -137,6 +133,16 @@ func (set *Set) currentInventory() (inv *inventory, damaged bool, err error) {
 	}
 	inv, err = decodeInventory(set.dir, set.lastInventory)
 	return inv, true, err
+}
+
+// warnOfLostRecords tells the operator if a start may have forgotten disks. A disk with an ID proves
+// that there was an inventory.
+func (set *Set) warnOfLostRecords(inv *inventory, seen []*sighting) {
+	hasID := func(s *sighting) bool { return s.identity != nil && s.identity.Disk != "" }
+	if inv.salvaged || len(inv.Disks) == 0 && !set.dir.Unused && slices.ContainsFunc(seen, hasID) {
+		set.dir.Log.Warn(InventoryName + " is damaged or missing, and is rebuilt; if 'bucketdb disk list' lacks a disk that is not in --storage, " +
+			"run " + command(set.dir, "add", "PATH"))
+	}
 }
 
 // loadInventory is readInventory, but returns the intact records of a damaged file. The disks'

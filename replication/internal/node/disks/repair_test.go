@@ -152,3 +152,25 @@ func TestDatasetsOfOnePoolCountOnce(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestLostInventoryNamesTheCommandForForgottenDisks(t *testing.T) {
+	paths := []string{"/a"}
+	fsys := stoppedNode(t, paths, object.ChunkID{Owner: 1, Upload: object.UploadID{1}})
+	for _, damage := range []string{"removed", "truncated", "none"} {
+		switch damage {
+		case "removed":
+			must(t, fsys.Remove("test", "/m/"+InventoryName))
+		case "truncated":
+			must(t, vfs.WriteBytes(fsys, "test", "/m/"+InventoryName, 0o644, []byte("{")))
+		}
+		var log strings.Builder
+		d := dirOn(fsys, paths)
+		d.Log = slog.New(slog.NewTextHandler(&log, nil))
+		set, err := start(t, d)
+		must(t, err)
+		stop(t, set)
+		if strings.Contains(log.String(), "bucketdb disk add") != (damage != "none") {
+			t.Errorf("with damage %q, the log is %q", damage, log.String())
+		}
+	}
+}

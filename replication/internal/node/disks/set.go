@@ -114,6 +114,9 @@ func (set *Set) reconcile(ctx context.Context, starting bool) error {
 	if err != nil {
 		return err
 	}
+	if starting {
+		set.warnOfLostRecords(inv, seen)
+	}
 	set.repairDisks(ctx, seen)
 	var at map[*record]*sighting
 	if !starting {
