@@ -100,3 +100,19 @@ func (s *change) rebuilt(c *Rebuilt) *Result {
 	s.putLayout(l)
 	return done()
 }
+
+// replaceStore records in all layouts that a removed former holder's chunks will not return.
+func (s *change) replaceStore(id NodeID) {
+	for _, l := range s.layouts() {
+		if l.names(id) == 0 {
+			continue
+		}
+		next, err := l.ReplaceStore(s.bump(), id)
+		if err != nil {
+			s.err = err
+			return
+		}
+		l.Layout = next
+		s.putLayout(l)
+	}
+}

@@ -7,19 +7,34 @@ import (
 	"testing"
 )
 
-// failoverFixture has commands of protocol 24, each with the record of width 3 that it leaves.
-const failoverFixture = "testdata/failover24.json"
-
-type recordedStep struct{ Command, Layout []byte }
+// recordedStep is a command of protocol 24, with the record of width 3 that it leaves. A join may also
+// have its node's record.
+type recordedStep struct {
+	Command, Layout []byte
+	Node            []byte `json:",omitempty"`
+}
 
 // The log fixtures come from a lone node, which never fails over. With BUCKETDB_RECORD_FIXTURE=1 the test
 // records a missing fixture first.
 func TestRecordedFailoversReplayToTheSameRecords(t *testing.T) {
-	if _, err := os.Stat(failoverFixture); err != nil && os.Getenv("BUCKETDB_RECORD_FIXTURE") == "1" {
-		recordFailovers(t)
+	for name, history := range map[string]func(*testing.T) *world{
+		"failover24":    loseTwoNodes,
+		"readmission24": func(t *testing.T) *world { w, _ := rejoinDuringRebuild(t, true); return w },
+		"replacement24": func(t *testing.T) *world { w, _ := rejoinDuringRebuild(t, false); return w },
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := "testdata/" + name + ".json"
+			if _, err := os.Stat(path); err != nil && os.Getenv("BUCKETDB_RECORD_FIXTURE") == "1" {
+				recordSteps(t, history(t), path)
+			}
+			replaySteps(t, path)
+		})
 	}
+}
+
+func replaySteps(t *testing.T, path string) {
 	var steps []recordedStep
-	text, err := os.ReadFile(failoverFixture)
+	text, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(text, &steps)
 	}
@@ -36,10 +51,13 @@ func TestRecordedFailoversReplayToTheSameRecords(t *testing.T) {
 		if got := state[string(layoutKey(3))]; !bytes.Equal(got, step.Layout) {
 			t.Fatalf("command %d (%s) leaves %x, want %x", i, kind(c), got, step.Layout)
 		}
+		if step.Node != nil && !bytes.Equal(state[string(nodeKey(c.Join.Node))], step.Node) {
+			t.Fatalf("command %d leaves another record of node %s", i, c.Join.Node)
+		}
 	}
 }
 
-func recordFailovers(t *testing.T) {
+func loseTwoNodes(t *testing.T) *world {
 	w := fiveNodes(t, 1, true)
 	for range 40 {
 		w.write()
@@ -49,6 +67,10 @@ func recordFailovers(t *testing.T) {
 	w.finish()
 	w.nodes["n2"].dead = true
 	w.settle()
+	return w
+}
+
+func recordSteps(t *testing.T, w *world, path string) {
 	var steps []recordedStep
 	state := memory{}
 	for _, c := range w.applied {
@@ -57,11 +79,15 @@ func recordFailovers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		steps = append(steps, recordedStep{b, state[string(layoutKey(3))]})
+		step := recordedStep{Command: b, Layout: state[string(layoutKey(3))]}
+		if c.Join != nil {
+			step.Node = state[string(nodeKey(c.Join.Node))]
+		}
+		steps = append(steps, step)
 	}
 	text, err := json.MarshalIndent(steps, "", " ")
 	if err == nil {
-		err = os.WriteFile(failoverFixture, append(text, '\n'), 0o644)
+		err = os.WriteFile(path, append(text, '\n'), 0o644)
 	}
 	if err != nil {
 		t.Fatal(err)

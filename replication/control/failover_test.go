@@ -47,3 +47,66 @@ func TestFailoverKeepsItsInvariants(t *testing.T) {
 		t.Errorf("a recovery leaves %+v", g)
 	}
 }
+
+func TestFailoverPrefersTheNodeThatASlotWasMovingTo(t *testing.T) {
+	w := fiveNodes(t, 1, true)
+	old := w.now().Layout(3).Groups[0].Holders
+	w.giveUp(w.nodes[old[0]])
+	w.giveUp(w.nodes[old[2]])
+	for _, next := range only([]NodeID{"n0", "n1", "n2", "n3", "n4"}, func(id NodeID) bool { return !slices.Contains(old, id) }) {
+		for _, planned := range [][]NodeID{{old[0], old[1], next}, {next, old[1], old[2]}} {
+			v := &view{s: loaded(t, w.state), o: w.observe(), current: true}
+			g := placement.Group{Holders: old, Next: []NodeID{old[0], old[1], next}}
+			v.failOver(&Layout{Layout: &placement.Layout{Width: 3, Groups: []placement.Group{g}}, Target: [][]NodeID{planned}})
+			if moves := v.actions[0].Command.Failover.Moves; len(moves) != 2 || !slices.Contains(moves, SlotMove{0, 2, old[2], next}) {
+				t.Errorf("%+v with the plan %v fails over by %v", g, planned, moves)
+			}
+		}
+	}
+}
+
+// rejoinDuringRebuild removes the holder of slot 0 in group 0, and lets a node join under its ID
+// before the slot is rebuilt.
+func rejoinDuringRebuild(t *testing.T, readmit bool) (*world, NodeID) {
+	w := fiveNodes(t, 1, true)
+	id := w.now().Layout(3).Groups[0].Holders[0]
+	w.giveUp(w.nodes[id])
+	w.removeNode(w.nodes[id])
+	for range 30 {
+		w.heal()
+		o := w.observe()
+		o.Verified = nil
+		actions, err := Next(w.now(), o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, a := range actions {
+			w.run(a)
+		}
+	}
+	j := joinOf(id, 99)
+	j.Versions.Max = w.protocol
+	if readmit {
+		j.Store, j.Readmit = w.now().Node(id).Store, true
+	}
+	if err := w.propose(&Command{Join: j}).Err(); err != nil {
+		t.Fatal(err)
+	}
+	return w, id
+}
+
+func TestOnlyAReadmittedStoreTakesItsSlotsBack(t *testing.T) {
+	for _, readmit := range []bool{true, false} {
+		w, id := rejoinDuringRebuild(t, readmit)
+		v := &view{s: loaded(t, w.state), o: w.observe(), current: true}
+		l := v.s.Layout(3)
+		g := l.Groups[0]
+		v.s.Node(id).Life, v.o.Nodes[id], l.Target[0][0] = NodeUp, v.o.Nodes[g.Holders[0]], id
+		if got := v.failOver(l); got != readmit {
+			t.Errorf("readmitted: %t, takes slots over: %t", readmit, got)
+		}
+		if got := g.Origins()[0]; (got == id) != readmit || got == g.Holders[0] {
+			t.Errorf("readmitted: %t, and %q counts as having the data of %+v", readmit, got, g)
+		}
+	}
+}

@@ -25,17 +25,13 @@ func (v *view) failOver(l *Layout) bool {
 	}
 	var byGroup [][]SlotMove // a group changes in one command, since that outdates all others for it
 	for i, g := range l.Groups {
-		var moves []SlotMove
-		for k, from := range g.Holders {
-			if !absent[from] && !g.Rebuilds(k) {
-				continue
-			}
-			if to := v.successor(g, i, k, l.Target[i]); to != placement.None {
-				moves = append(moves, SlotMove{i, k, from, to})
-				g.Holders = append(slices.Clip(g.Holders), to) // no other slot admits it now
+		var open []int
+		for k, id := range g.Holders {
+			if absent[id] || g.Rebuilds(k) {
+				open = append(open, k)
 			}
 		}
-		if moves != nil {
+		if moves := v.successors(g, i, open, l.Target[i]); moves != nil {
 			byGroup = append(byGroup, moves)
 		}
 	}
@@ -45,29 +41,68 @@ func (v *view) failOver(l *Layout) bool {
 	return byGroup != nil
 }
 
-// successor returns the node that should take over a slot whose holder is absent or still
-// rebuilding it, or None.
-func (v *view) successor(g placement.Group, group, slot int, planned []NodeID) NodeID {
-	able := func(id NodeID) bool { return g.Admits(slot, id) && v.ready(id) && v.s.Node(id).Life == NodeUp }
-	willing := func(id NodeID) bool { return able(id) && !v.s.Node(id).Draining && v.s.Node(id).Weight > 0 }
-	holder := g.Holders[slot]
-	vacant := !v.s.Node(holder).here()
+// successors chooses nodes for a group's open slots, whose holders are absent or still rebuilding.
+// Each rule is applied to all slots before the next, so that no slot takes a node which has the
+// shards of another.
+func (v *view) successors(g placement.Group, group int, open []int, planned []NodeID) (moves []SlotMove) {
+	for _, rule := range []func(slot int) NodeID{
+		func(slot int) NodeID { return v.successorWithChunks(g, slot) },
+		func(slot int) NodeID { return v.plannedSuccessor(g, slot, planned[slot]) },
+		func(slot int) NodeID { return v.spareSuccessor(g, slot, group) },
+	} {
+		var left []int
+		for _, slot := range open {
+			if to := rule(slot); to != placement.None {
+				moves = append(moves, SlotMove{group, slot, g.Holders[slot], to})
+				g.Holders = append(slices.Clip(g.Holders), to) // no other slot admits it now
+			} else {
+				left = append(left, slot)
+			}
+		}
+		open = left
+	}
+	return moves
+}
+
+func (v *view) canSucceed(g placement.Group, slot int, id NodeID) bool {
+	return g.Admits(slot, id) && v.ready(id) && v.s.Node(id).Life == NodeUp
+}
+
+func (v *view) wantsChunks(id NodeID) bool { return !v.s.Node(id).Draining && v.s.Node(id).Weight > 0 }
+
+func (v *view) isVacant(g placement.Group, slot int) bool { return !v.s.Node(g.Holders[slot]).here() }
+
+// successorWithChunks returns a former holder of a slot, the node that it was moving to, or None.
+func (v *view) successorWithChunks(g placement.Group, slot int) NodeID {
 	for _, f := range g.Former {
-		if f.Absent && willing(f.Node) || vacant && able(f.Node) {
+		if !f.Replaced && v.canSucceed(g, slot, f.Node) && (f.Absent && v.wantsChunks(f.Node) || v.isVacant(g, slot)) {
 			return f.Node
 		}
 	}
-	switch {
-	case !v.current:
+	if g.Next != nil && v.canSucceed(g, slot, g.Next[slot]) {
+		return g.Next[slot]
+	}
+	return placement.None
+}
+
+// plannedSuccessor returns id if it should take a slot now, or None. An empty store under a former
+// holder's ID interrupts no rebuild.
+func (v *view) plannedSuccessor(g placement.Group, slot int, id NodeID) NodeID {
+	isEmpty := slices.ContainsFunc(g.Former, func(f placement.Former) bool { return f.Node == id && f.Replaced })
+	if !v.current || !v.canSucceed(g, slot, id) || v.waits(g.Holders[slot], id) || isEmpty && !v.isVacant(g, slot) {
 		return placement.None
-	case able(planned[slot]) && !v.waits(holder, planned[slot]):
-		return planned[slot]
-	case !vacant:
+	}
+	return id
+}
+
+// spareSuccessor returns any node that can take a slot from an absent holder, or None.
+func (v *view) spareSuccessor(g placement.Group, slot, group int) NodeID {
+	if !v.current || !v.isVacant(g, slot) {
 		return placement.None
 	}
 	var spares []NodeID
 	for i := range v.s.Nodes {
-		if id := v.s.Nodes[i].ID; willing(id) {
+		if id := v.s.Nodes[i].ID; v.canSucceed(g, slot, id) && v.wantsChunks(id) {
 			spares = append(spares, id)
 		}
 	}
@@ -103,5 +138,5 @@ func (v *view) endRebuilds(l *Layout) {
 func (v *view) allRemoved(g placement.Group, slot int) bool {
 	member := func(id NodeID) bool { return v.s.Node(id).Life != NodeRemoved }
 	return !member(g.Holders[slot]) &&
-		!slices.ContainsFunc(g.Former, func(f placement.Former) bool { return f.Slot == slot && member(f.Node) })
+		!slices.ContainsFunc(g.Former, func(f placement.Former) bool { return f.Slot == slot && !f.Replaced && member(f.Node) })
 }

@@ -86,6 +86,9 @@ func (s *change) join(c *Join) *Result {
 	if old != nil {
 		n.Next = old.Next // ids of replicas are never used again
 	}
+	if old != nil && old.Store != c.Store {
+		s.replaceStore(c.Node)
+	}
 	p := s.partition(object.Control)
 	if s.err != nil {
 		return nil
@@ -140,7 +143,7 @@ func (s *change) named(id NodeID) (where string) {
 		return where == ""
 	})
 	for _, l := range s.layouts() {
-		// Nothing relies on a former holder's chunks, so another store may take its ID.
+		// Another store may take the ID of a former holder: see replaceStore.
 		if slices.ContainsFunc(l.Groups, func(g placement.Group) bool { return g.Includes(id) && g.FormerSlot(id) < 0 }) {
 			where = "a chunk group"
 		}

@@ -195,7 +195,7 @@ func survivors(g placement.Group, gone func(NodeID) bool) []NodeID {
 func reinstate(g placement.Group, left []NodeID) placement.Group {
 	g.Holders, g.Former = slices.Clone(g.Holders), slices.Clone(g.Former)
 	for i, f := range g.Former {
-		if holder := g.Holders[f.Slot]; !slices.Contains(left, holder) && slices.Contains(left, f.Node) {
+		if holder := g.Holders[f.Slot]; !slices.Contains(left, holder) && slices.Contains(left, f.Node) && !f.Replaced {
 			g.Holders[f.Slot], g.Former[i] = f.Node, placement.Former{Slot: f.Slot, Node: holder, Absent: true}
 		}
 	}

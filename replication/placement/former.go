@@ -13,6 +13,8 @@ type Former struct {
 	Node NodeID `cbor:"2,keyasint"`
 	// Absent means that the node lost the slot by being gone or removed. It gets it back if it returns.
 	Absent bool `cbor:"3,keyasint,omitempty"`
+	// Replaced means that the node's ID has passed to another store, which has none of the chunks.
+	Replaced bool `cbor:"4,keyasint,omitempty"`
 }
 
 // Rebuilds reports whether a slot's node may still lack chunks from before it got the slot.
@@ -36,11 +38,13 @@ func (g Group) Includes(id NodeID) bool {
 }
 
 // Origins returns the holders as if no rebuild had made progress: a slot that absent nodes have lost
-// has the first of them.
+// has the first of them, or None if its store was replaced.
 func (g Group) Origins() []NodeID {
 	slots := slices.Clone(g.Holders)
 	for _, f := range slices.Backward(g.Former) {
-		if f.Absent {
+		if f.Absent && f.Replaced {
+			slots[f.Slot] = None
+		} else if f.Absent {
 			slots[f.Slot] = f.Node
 		}
 	}
@@ -69,7 +73,7 @@ func (l *Layout) Failover(epoch uint64, moves []Move, absent func(NodeID) bool) 
 			holders := slices.Clone(g.Holders)
 			holders[m.Slot] = m.To
 			former := slices.DeleteFunc(slices.Clone(g.Former), func(f Former) bool { return f.Node == m.To })
-			next[m.Index] = Group{Holders: holders, Since: epoch, Former: append(former, Former{m.Slot, m.From, absent(m.From)})}
+			next[m.Index] = Group{Holders: holders, Since: epoch, Former: append(former, Former{Slot: m.Slot, Node: m.From, Absent: absent(m.From)})}
 		}
 		return nil
 	})
@@ -85,6 +89,19 @@ func (l *Layout) Release(epoch uint64, slots map[int][]int) (*Layout, error) {
 				if !slices.Contains(slots[i], f.Slot) {
 					next[i].Former = append(next[i].Former, f)
 				}
+			}
+		}
+		return nil
+	})
+}
+
+// ReplaceStore records that a former holder's ID has passed to another store.
+func (l *Layout) ReplaceStore(epoch uint64, id NodeID) (*Layout, error) {
+	return l.step(epoch, func(next []Group) error {
+		for i, g := range next {
+			if k := slices.IndexFunc(g.Former, func(f Former) bool { return f.Node == id }); k >= 0 {
+				next[i].Former = slices.Clone(g.Former)
+				next[i].Former[k].Replaced = true
 			}
 		}
 		return nil
