@@ -66,10 +66,11 @@ func (n *Node) adopt(s *control.State) {
 	n.cluster.SetAlone(len(s.Nodes) == 1)
 	n.coord.Access.Update(s.Epoch, table)
 	n.coord.AdoptPartitions(s.Header.Partitions, s.AnnouncedPartitions(), s.OpenPartitions())
-	n.repair.AdoptPlacement(n.cluster.State(), s) // from here on, the node reports the epoch as adopted
+	wakeRepairs := n.repair.AdoptPlacement(n.cluster.State(), s) // from here on, the node reports the epoch as adopted
 	n.repair.SetRates(s)
 	n.content.RewritePacer.SetRate(cmp.Or(s.Settings.RewriteRate, content.DefaultRewriteRate))
 	n.cluster.Adopt(s)
+	wakeRepairs()
 	if n.looping > 0 {
 		n.startPartitionTasks()
 	}

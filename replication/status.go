@@ -103,7 +103,7 @@ func (n *Node) describe(ctx context.Context) peers.Info {
 		Full: n.disks.AtReserve.Load(), NearFull: n.disks.NearlyFull.Load(), Chunks: n.repair.Status(),
 		Keys: n.keys.Prints(), SettingsDigest: n.cluster.SettingsDigest(), Stored: n.disks.Stored(),
 		Disks: n.diskSet.List(), Upgrade: n.upgrade.Describe(), FailingJobs: n.FailingJobs(),
-		Replicas: n.runningReplicas(), Metadata: n.metadataStatus(),
+		Replicas: n.runningReplicas(), Metadata: n.metadataStatus(), Lacking: n.repair.Lacking(),
 	}
 	if err := n.replicaFailure(); err != nil {
 		f.Failure = err.Error()
@@ -165,7 +165,8 @@ func (n *Node) clusterStatus(s *Status) {
 	if state == nil {
 		return
 	}
-	own := peers.Info{Ready: s.Ready, Full: n.disks.AtReserve.Load(), Disks: s.Disks, Chunks: s.Chunks, Replicas: n.runningReplicas()}
+	own := peers.Info{Ready: s.Ready, Full: n.disks.AtReserve.Load(), Disks: s.Disks, Chunks: s.Chunks, Lacking: n.repair.Lacking(),
+		Replicas: n.runningReplicas()}
 	o := admin.LocalOverview(state, n.cfg.NodeID, own, s.Faults)
 	s.Cluster, s.Epoch, s.Nodes, s.Progress, s.Settings = o.Cluster, o.Epoch, o.Nodes, o.Progress, o.Settings
 	s.Tolerance = o.Tolerance

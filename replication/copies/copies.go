@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -33,7 +34,7 @@ func (c Chunk) keptLength() int64 {
 	return (c.Length + int64(c.Scheme.Data) - 1) / int64(c.Scheme.Data)
 }
 
-// Options of a Store. All but Newer, Live, Missed, Compare, Known, Counts, Near, Logger, Stall, RepairRate and Late are required.
+// Options of a Store. All but Newer, Live, Missed, Compare, Members, Known, Counts, Near, Logger, Stall, RepairRate and Late are required.
 type Options struct {
 	Self  string
 	Local *chunk.Store
@@ -55,6 +56,8 @@ type Options struct {
 	// Compare, where set, has this node compare what it has with the owners' lists soon: it
 	// lacks so many chunks, of which nobody can tell it one by one. It must not block.
 	Compare func(chunks int)
+	// Members lists the cluster's nodes, which are searched for a chunk that its holders lack; nil: none.
+	Members func() []string
 	// Known tells whether a node is still one of the cluster; nil: all are.
 	Known func(node string) bool
 	// Counts tells whether what a node lacks is missing: not, once others have taken its place; nil: always.
@@ -110,6 +113,8 @@ type Store struct {
 
 	code    *semaphore.Weighted // bytes
 	repairs *semaphore.Weighted // bytes; taken before code
+
+	exchanging wait.Mutex // held while a shard of another slot is replaced
 
 	lastPut atomic.Int64 // when our disks finished one, in ms since 1970
 

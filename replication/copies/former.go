@@ -52,5 +52,5 @@ func (s *Store) Unrecoverable(ctx context.Context, c Chunk) bool {
 			shards = append(shards, h.Shard)
 		}
 	}
-	return err == nil && len(shards) < c.Scheme.Data
+	return err == nil && len(shards) < c.Scheme.Data && !s.Obtainable(ctx, c)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -89,6 +90,19 @@ func (h *hints) waiting(counts func(node string) bool) int {
 		}
 	}
 	return n
+}
+
+// Lacking returns the nodes whose copies Stats.Waiting may count.
+func (s *Store) Lacking() []string {
+	s.hints.mu.Lock()
+	defer s.hints.mu.Unlock()
+	nodes := maps.Clone(s.hints.owed)
+	for key, t := range s.hints.open {
+		if !t.unwanted {
+			nodes[key.node]++
+		}
+	}
+	return slices.Sorted(maps.Keys(nodes))
 }
 
 // owes reports whether a holder is to be told of chunks that it lacks: it did not answer of late.

@@ -42,10 +42,11 @@ func (s *Store) ReadAt(ctx context.Context, c Chunk, off int64, dst []byte) (n i
 		}
 		var failures []failure
 		var end int
-		if c.Scheme.Coded() {
-			n, end, failures, err = s.readShards(ctx, place, c, off, dst)
-		} else {
-			n, end, failures = s.readCopy(ctx, place, c, off, dst)
+		n, end, failures, err = s.readPlace(ctx, place, c, off, dst)
+		if failures != nil && ctx.Err() == nil && epochIn(failures) <= place.since {
+			if actual, differs := s.withStrays(ctx, place, c); differs {
+				n, end, failures, err = s.readPlace(ctx, actual, c, off, dst)
+			}
 		}
 		switch {
 		case err != nil:
@@ -63,6 +64,15 @@ func (s *Store) ReadAt(ctx context.Context, c Chunk, off int64, dst []byte) (n i
 		}
 	}
 	return n, object.Errorf(object.KindUnavailable, "the chunk's placement changed %d times during the read: try again", maxMaps)
+}
+
+// readPlace is readShards or readCopy, as the chunk's scheme requires.
+func (s *Store) readPlace(ctx context.Context, p place, c Chunk, off int64, dst []byte) (n, end int, failures []failure, err error) {
+	if c.Scheme.Coded() {
+		return s.readShards(ctx, p, c, off, dst)
+	}
+	n, end, failures = s.readCopy(ctx, p, c, off, dst)
+	return n, end, failures, nil
 }
 
 // Elsewhere returns the nodes that should have a whole copy of a chunk, in the order in which they
@@ -194,6 +204,9 @@ func (s *Store) failed(c Chunk, failures []failure) error {
 		case k != object.KindCorrupt:
 			kind = object.KindUnavailable
 		}
+	}
+	if len(errs) == 0 {
+		errs = append(errs, errors.New("there is no other node to ask"))
 	}
 	return object.Errorf(kind, "no replica node can read the chunk (stored as %v): %w", c.Scheme, errors.Join(errs...))
 }

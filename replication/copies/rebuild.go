@@ -142,7 +142,7 @@ func (g *gathering) run(ctx context.Context) ([][]byte, error) {
 			g.ask(ctx)
 		}
 		if g.under == 0 {
-			return nil, g.tooFew(have, failures)
+			return nil, g.s.tooFew(g.c, have, failures)
 		}
 		select {
 		case <-ctx.Done():
@@ -181,18 +181,28 @@ func (g *gathering) ask(ctx context.Context) {
 
 // tooFew is why a shard cannot be computed: when some are left but not enough,
 // and nobody else can be asked, the chunk is lost.
-func (g *gathering) tooFew(have int, failures []failure) error {
-	err := g.s.failed(g.c, failures)
+func (s *Store) tooFew(c Chunk, have int, failures []failure) error {
+	err := s.failed(c, failures)
 	kind := object.KindOf(err)
 	if kind == object.KindNotFound && have > 0 {
 		kind = object.KindCorrupt
 	}
-	return object.Errorf(kind, "%d shards can be read, %d are needed: %w", have, g.c.Scheme.Data, err)
+	return object.Errorf(kind, "%d shards can be read, %d are needed: %w", have, c.Scheme.Data, err)
 }
 
-// whole reads a whole chunk from holders other than this node and checks its SHA-256.
+// wholeFromOthers is whole from the other holders, or else from wherever the chunk is.
+func (s *Store) wholeFromOthers(ctx context.Context, p place, c Chunk) (data []byte, shards [][]byte, err error) {
+	data, shards, err = s.whole(ctx, p.without(s.o.Self), c)
+	if err != nil && ctx.Err() == nil {
+		if actual, differs := s.withStrays(ctx, p, c); differs {
+			return s.whole(ctx, actual.without(s.o.Self), c)
+		}
+	}
+	return data, shards, err
+}
+
+// whole reads a whole chunk from the spots of p and checks its SHA-256.
 func (s *Store) whole(ctx context.Context, p place, c Chunk) (data []byte, shards [][]byte, err error) {
-	p.spots = slices.DeleteFunc(slices.Clone(p.spots), func(sp spot) bool { return sp.node == s.o.Self })
 	if len(p.spots) == 0 {
 		return nil, nil, object.Errorf(object.KindCorrupt, "this node had the chunk's only copy")
 	}

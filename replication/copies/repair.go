@@ -20,7 +20,8 @@ import (
 // at any time, again, and by several; a crash leaves what was there, or a whole copy.
 // SHA256 and Length may be zero: then the other holders are asked, and must agree.
 //
-// nil: the copy is good, or not this node's to have. KindNotFound: the owner does
+// nil: the copy is good, or not this node's to have, or a shard of another slot that a group
+// with too few holders cannot spare. KindNotFound: the owner does
 // not want the chunk (yet); KindUnavailable: too few holders could be asked;
 // KindCorrupt: there are not enough good copies or shards.
 func (s *Store) Repair(ctx context.Context, c Chunk) error {
@@ -63,8 +64,19 @@ func (s *Store) repair(ctx context.Context, p place, c Chunk, shard int) error {
 	if c, err = s.describe(ctx, p, c); err != nil {
 		return err
 	}
-	if _, err := s.open(ctx, c, shard); err == nil && !unreadable {
+	fetch, store := s.wholeFromOthers, func(data []byte) error { return s.overwrite(ctx, p, c, data) }
+	switch own, err := s.shardAt(ctx, spot{node: s.o.Self, shard: shard}, c); {
+	case unreadable || gone(err):
+	case err != nil:
+		return err
+	case own == shard:
 		return nil // it was only unknown what it has to be
+	default:
+		p.spots, err = s.planExchange(ctx, p, c, own)
+		if p.spots == nil {
+			return err
+		}
+		fetch, store = s.whole, func(data []byte) error { return s.exchangeShard(ctx, p, c, own, data) }
 	}
 	room := c.Length
 	if c.Scheme.Coded() { // the shards, the chunk, and what is stored
@@ -77,7 +89,7 @@ func (s *Store) repair(ctx context.Context, p place, c Chunk, shard int) error {
 	defer release()
 	mend := s.mends.begin(c.ID)
 	defer mend.end()
-	data, shards, err := s.whole(ctx, p, c)
+	data, shards, err := fetch(ctx, p, c)
 	if err != nil {
 		return err
 	}
@@ -85,7 +97,7 @@ func (s *Store) repair(ctx context.Context, p place, c Chunk, shard int) error {
 	if c.Scheme.Coded() {
 		data = trailer{scheme: c.Scheme, shard: shard, length: c.Length, whole: c.SHA256}.append(shards[shard])
 	}
-	return s.restore(ctx, p, c, data, mend)
+	return s.restore(ctx, c, mend, func() error { return store(data) })
 }
 
 // notFoundHere reports whether the local disks that can be searched have no good copy.
@@ -122,23 +134,11 @@ func (s *Store) wanted(ctx context.Context, id object.ChunkID) error {
 // restore puts what was fetched in its place, unless the owner does not want it.
 // A release that is logged before the owner is asked is in its answer; one that is
 // logged later is sent to us after that, and marks the mend.
-func (s *Store) restore(ctx context.Context, p place, c Chunk, data []byte, mend *mend) error {
+func (s *Store) restore(ctx context.Context, c Chunk, mend *mend, store func() error) error {
 	if err := s.wanted(ctx, c.ID); err != nil {
 		return err
 	}
-	pieces := [][]byte{data}
-	err := s.take(ctx, c.ID, c.Scheme, p.since, pieces, nil).err
-	if object.IsKind(err, object.KindConflict) || errors.Is(err, syscall.EIO) {
-		reason := object.Errorf(object.KindCorrupt, "it does not match the owner's reference, which has SHA-256 %x: %w", c.SHA256, err)
-		if object.IsKind(err, object.KindConflict) && s.hasOtherShard(ctx, c, data) {
-			err = s.o.Local.Delete(ctx, c.ID)
-		} else {
-			err = s.o.Local.Quarantine(ctx, c.ID, reason)
-		}
-		if err == nil {
-			err = s.take(ctx, c.ID, c.Scheme, p.since, pieces, nil).err
-		}
-	}
+	err := store()
 	if s.mends.deleted(mend) {
 		return errors.Join(err, s.o.Local.Delete(ctx, c.ID))
 	}
@@ -149,19 +149,18 @@ func (s *Store) restore(ctx context.Context, p place, c Chunk, data []byte, mend
 	return err
 }
 
-// hasOtherShard reports whether what is here is a shard of the chunk, and not the one
-// in hand: the node has left its group and come back in another slot. That is no damage.
-func (s *Store) hasOtherShard(ctx context.Context, c Chunk, shard []byte) bool {
-	if !c.Scheme.Coded() {
-		return false
+// overwrite stores a copy or shard, and quarantines a wrong or unreadable one that is in its way.
+func (s *Store) overwrite(ctx context.Context, p place, c Chunk, data []byte) error {
+	pieces := [][]byte{data}
+	err := s.take(ctx, c.ID, c.Scheme, p.since, pieces, nil).err
+	if !object.IsKind(err, object.KindConflict) && !errors.Is(err, syscall.EIO) {
+		return err
 	}
-	own, err := parseTrailer(shard[len(shard)-trailerSize:])
-	for i := 0; err == nil && i < c.Scheme.Width(); i++ {
-		if _, err := s.open(ctx, c, i); err == nil {
-			return i != own.shard
-		}
+	reason := object.Errorf(object.KindCorrupt, "it does not match the owner's reference, which has SHA-256 %x: %w", c.SHA256, err)
+	if err := s.o.Local.Quarantine(ctx, c.ID, reason); err != nil {
+		return err
 	}
-	return false
+	return s.take(ctx, c.ID, c.Scheme, p.since, pieces, nil).err
 }
 
 // describe fills in what is not known of a chunk. The holders that answer must agree.

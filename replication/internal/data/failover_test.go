@@ -12,6 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -233,5 +234,26 @@ func TestRebuildWaitsForEarlierUploads(t *testing.T) {
 		Must(t, <-result)
 		AwaitPlacement(t, nodes[0], 3, nodes[:3]...)
 		Must(t, MissingAt(LiveChunks(t, nodes[0]), nodes[0].Parts.Repair.Placement, nodes[:3]))
+	})
+}
+
+// A gone node's late upload leaves its chunks where an earlier map had them.
+func TestChunkOutsideItsGroupIsReadAndRepaired(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes, wrote := failoverCluster(t, 4, 3, object.DefaultScheme.String())
+		c := LiveChunks(t, nodes[0])[0]
+		data := make([]byte, c.Length)
+		_, err := nodes[0].Parts.Repair.Copies.ReadAt(t.Context(), chunks.FromRef(c), 0, data)
+		Must(t, err)
+		for _, n := range nodes {
+			if mgr := n.Parts.Repair; mgr.StoresNow(control.NodeID(n.NodeID()), c) {
+				err = mgr.Store.Delete(t.Context(), c.ID)
+			} else {
+				_, err = mgr.Store.PutPiecesHash(t.Context(), c.ID, [][]byte{data}, nil)
+			}
+			Must(t, err)
+		}
+		wrote.Check(t, nodes[0])
+		Eventually(t, "the repair", func() error { return MissingAt(LiveChunks(t, nodes[0]), nodes[0].Parts.Repair.Placement, nodes) })
 	})
 }

@@ -21,7 +21,7 @@ type evidence struct {
 	due map[object.PartitionID]uint64
 	// led has the partitions that a running replica leads.
 	led map[object.PartitionID]bool
-	// repairing means that some copy is known to be missing or bad, but not at which node.
+	// repairing means that some copy is known to be missing or bad, perhaps at a node that responds.
 	repairing bool
 	// lostChunks means that some chunk has no good copy.
 	lostChunks bool
@@ -34,8 +34,11 @@ func newEvidence(reports map[string]peers.Response, faults []types.Fault) *evide
 			e.faulty[f.Node] = true
 		}
 	}
+	responds := func(node string) bool { return e.responds(control.NodeID(node)) }
 	for _, resp := range reports {
-		e.repairing = e.repairing || resp.Chunks.Waiting > 0
+		if resp.Chunks.Waiting > 0 && (resp.Lacking == nil || slices.ContainsFunc(resp.Lacking, responds)) {
+			e.repairing = true
+		}
 		e.lostChunks = e.lostChunks || resp.Chunks.Lost > 0
 		if resp.Replicas != nil {
 			for p, r := range resp.Replicas.Running {

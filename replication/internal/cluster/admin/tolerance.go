@@ -197,11 +197,12 @@ func (a *assessment) addLayout(l *control.Layout) {
 
 // readQuorum returns the quorum that a read needs among some slots: one copy, or the data shards.
 // While repairs wait, a chunk lacks a copy, and may have no more than the quorum that stored it.
+// The nodes that have failed may all belong to that quorum.
 func (a *assessment) readQuorum(scheme copies.Scheme, slots []placement.NodeID, tests ...func(control.NodeID) bool) quorum {
 	q := slotsOf(slots, tests...)
 	q.needed = scheme.Data
 	if nodes := q.good + len(q.bad); a.repairing {
-		q.unconfirmed = max(0, q.good-min(nodes-1, scheme.Quorum(nodes)))
+		q.unconfirmed = min(q.good, max(1, nodes-scheme.Quorum(nodes)))
 	}
 	return q
 }

@@ -37,6 +37,9 @@ func TestToleranceCountsOnlyWhatWorks(t *testing.T) {
 	down := func(r *peers.Response) { *r = peers.Response{Err: errors.New("down")} }
 	stopped := func(r *peers.Response) { clear(r.Replicas.Running) }
 	full := func(r *peers.Response) { r.Full = true }
+	lacking := func(nodes ...string) func(*peers.Response) {
+		return func(r *peers.Response) { r.Chunks.Waiting, r.Lacking = 1, nodes }
+	}
 	const withoutN1 = "control group, which needs 2 of 3 nodes and cannot count on n1"
 	for name, c := range map[string]struct {
 		nodes         int
@@ -69,6 +72,9 @@ func TestToleranceCountsOnlyWhatWorks(t *testing.T) {
 		"missing shards":      {nodes: 5, shards: []int{3}, harms: harms{func(r *peers.Response) { r.Chunks.UnderReplicated = 1 }}, reads: 1, writes: 1},
 		"shards not compared": {nodes: 5, shards: []int{3}, harms: harms{func(r *peers.Response) { r.Chunks.Compared = 0 }}, reads: 1, writes: 1},
 		"repairs wait":        {nodes: 5, shards: []int{3}, harms: harms{func(r *peers.Response) { r.Chunks.Waiting = 1 }}, reads: 1, writes: 1},
+		"a live node lacks":   {nodes: 5, shards: []int{3}, harms: harms{down, lacking("n1", "n3")}},
+		"a dead node lacks":   {nodes: 5, shards: []int{3}, harms: harms{down, lacking("n1")}, reads: 1},
+		"any node may lack":   {nodes: 5, shards: []int{3}, harms: harms{down, lacking()}},
 		"lost chunks":         {nodes: 3, harms: harms{func(r *peers.Response) { r.Chunks.Lost = 1 }}, writes: 1, limit: "already lost"},
 		"no majority":         {nodes: 3, harms: harms{down, stopped}, outage: Outage{NoMajority: 1}},
 		"too few shards":      {nodes: 5, shards: []int{4}, harms: harms{down, down}, outage: Outage{UnreadableGroups: 1, UnwritableGroups: 1}},

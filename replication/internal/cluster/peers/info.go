@@ -42,6 +42,7 @@ type Info struct {
 	Metadata types.MetadataStatus `json:"metadata,omitzero"`
 	Failure  string               `json:"failure,omitempty"`   // why some replica does not work
 	DataFull bool                 `json:"data_full,omitempty"` // no data disk has space for a chunk
+	Lacking  []string             `json:"lacking,omitempty"`   // the nodes whose copies Chunks.Waiting counts
 
 	Upgrade UpgradeInfo `json:"upgrade,omitzero"` // zero from releases before 0.4.0
 

@@ -163,3 +163,12 @@ func (mgr *Manager) Status() types.ChunkStatus {
 	}
 	return out
 }
+
+// Lacking returns the nodes whose copies the status counts as waiting for a repair.
+func (mgr *Manager) Lacking() []string {
+	nodes := mgr.Copies.Lacking()
+	if mgr.Moves.counts.reportedMissing.Load() > 0 {
+		nodes = append(nodes, mgr.Cluster.NodeID)
+	}
+	return nodes
+}

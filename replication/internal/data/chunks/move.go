@@ -50,7 +50,8 @@ type Moves struct {
 	epoch atomic.Uint64 // the epoch of the adopted placements
 
 	failovers atomic.Int64 // how many adopted maps had a failover
-	// oldUploadsEnded reports on the uploads that were in progress when the latest failover was adopted.
+	// oldUploadsEnded reports on the uploads that were in progress when this node last adopted a map
+	// that had a failover, or may have followed one.
 	oldUploadsEnded atomic.Pointer[func() bool]
 
 	// placementMu is held while adopting placements and while deleting files that belong elsewhere.
@@ -128,8 +129,9 @@ func (mgr *Manager) AdoptedEpoch() uint64 {
 	return mgr.Moves.epoch.Load()
 }
 
-// AdoptPlacement adopts the chunk placements of a newer cluster map. old may be nil.
-func (mgr *Manager) AdoptPlacement(old, s *control.State) {
+// AdoptPlacement adopts the chunk placements of a newer cluster map. old may be nil. Call wake once
+// s is the state of Cluster too: the tasks that it wakes look there for the nodes that are gone.
+func (mgr *Manager) AdoptPlacement(old, s *control.State) (wake func()) {
 	mgr.Moves.placementMu.Lock()
 	lostGroup, failedOver := false, false
 	for _, l := range s.Layouts {
@@ -151,21 +153,23 @@ func (mgr *Manager) AdoptPlacement(old, s *control.State) {
 	if failedOver {
 		mgr.Moves.failovers.Add(1)
 	}
-	if failedOver || hasReturn(old, s) { // a node that was gone may have missed a whole failover
+	returned := hasReturn(old, s)
+	if failedOver || lostGroup || returned { // a node that was gone may have missed a whole failover
 		mgr.Moves.oldUploadsEnded.Store(new(mgr.Orphans.WatchUploads()))
 	}
 	mgr.Moves.epoch.Store(s.Epoch) // only after the placements; maps arrive in order
 	mgr.Moves.dropFinished(s)
-	if lostGroup {
-		mgr.Moves.drop.Notify()
-	}
-	self := control.NodeID(mgr.Cluster.NodeID)
-	if orphans.ProcessEnded(self, old, s) {
-		mgr.Orphans.Wake.Notify()
-		mgr.Moves.Compare.Notify() // that process can no longer report what this node lacks
-	}
-	if failedOver || hasReturn(old, s) {
-		mgr.Moves.Compare.Notify()
+	return func() {
+		if lostGroup || returned {
+			mgr.Moves.drop.Notify()
+		}
+		if orphans.ProcessEnded(control.NodeID(mgr.Cluster.NodeID), old, s) {
+			mgr.Orphans.Wake.Notify()
+			mgr.Moves.Compare.Notify() // that process can no longer report what this node lacks
+		}
+		if failedOver || returned {
+			mgr.Moves.Compare.Notify()
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
@@ -50,13 +51,25 @@ func (mgr *Manager) openCopies() (err error) {
 	mgr.Copies, err = copies.New(copies.Options{
 		Self: mgr.Cluster.NodeID, Local: mgr.Store, Locate: net.Placement.Locate, Client: net.Client, Newer: net.newer, Live: mgr.IsReferenced,
 		Late: min(copies.DefaultLate, mgr.BufferMemory/2), RepairRate: mgr.RepairRate, Logger: mgr.Log,
-		Compare: mgr.onMissedChunks, Known: mgr.Cluster.IsMember, Counts: mgr.Cluster.IsReplicaNode,
+		Compare: mgr.onMissedChunks, Members: mgr.members, Known: mgr.Cluster.IsMember, Counts: mgr.Cluster.IsReplicaNode,
 		Near: func(node string) bool {
 			s := mgr.Cluster.State()
 			return s != nil && mgr.Cluster.Distance(s, node) == 0
 		},
 	})
 	return err
+}
+
+// members lists the nodes that are not removed.
+func (mgr *Manager) members() (nodes []string) {
+	if s := mgr.Cluster.State(); s != nil {
+		for i := range s.Nodes {
+			if n := &s.Nodes[i]; n.Life != control.NodeRemoved {
+				nodes = append(nodes, string(n.ID))
+			}
+		}
+	}
+	return nodes
 }
 
 // clusterNetwork returns the network of this node's cluster. Until the control state supplies

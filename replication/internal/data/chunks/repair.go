@@ -28,7 +28,7 @@ const (
 	retryInterval = time.Minute
 	// minRetryPause is the shortest pause after unfinished work, even if a run is requested.
 	minRetryPause = 5 * time.Second
-	// lostIdleFactor is the pause of a single node that has lost chunks, as a multiple of the duration
+	// lostIdleFactor is the pause of a node that lacks only lost chunks, as a multiple of the duration
 	// of its last comparison.
 	lostIdleFactor = 20
 )
@@ -41,9 +41,11 @@ func (mgr *Manager) onMissedChunks(chunks int) {
 
 // CompareTask runs CompareOnce at startup, after a failover, when a node returns or restarts, and
 // hourly. A single node has nowhere to fetch from, but learns what it has lost.
-func (mgr *Manager) CompareTask() jobs.Task {
+func (mgr *Manager) CompareTask() jobs.Task { return mgr.compareTask(mgr.CompareOnce) }
+
+func (mgr *Manager) compareTask(compare func(context.Context) (remaining bool, err error)) jobs.Task {
 	t := hourly(mgr.Moves.Compare, func(ctx context.Context) (bool, error) {
-		remaining, err := mgr.CompareOnce(ctx)
+		remaining, err := compare(ctx)
 		if lost := mgr.Moves.counts.backlog.sum().lost; err == nil && lost > 0 {
 			err = object.Errorf(object.KindCorrupt, "no node has a good copy of %d chunks: 'bucketdb cluster check' names their files", lost)
 		} else if cause := mgr.fetchError.Load(); err == nil && remaining && cause != nil {
@@ -51,7 +53,16 @@ func (mgr *Manager) CompareTask() jobs.Task {
 		}
 		return remaining || mgr.isAloneWithLosses(), err // until the files are back, or the objects deleted
 	})
-	rest := t.Rest
+	step, rest := t.Step, t.Rest
+	t.Step = func(ctx context.Context) (time.Duration, error) {
+		began, changed := time.Now(), mgr.Moves.changed.Load()
+		next, err := step(ctx)
+		// Lost chunks may wait for a gone node for ever, and its return wakes the task.
+		if left := mgr.Moves.counts.backlog.sum(); left.lost > 0 && left.chunks == 0 && mgr.Moves.changed.Load() == changed {
+			next = max(next, min(lostIdleFactor*time.Since(began), compareInterval))
+		}
+		return next, err
+	}
 	t.Rest = func(took time.Duration) time.Duration {
 		if mgr.isAloneWithLosses() { // each read of a lost chunk asks again
 			return minRetryPause + lostIdleFactor*took
@@ -151,11 +162,12 @@ func (mgr *Manager) fetchMissing(ctx context.Context, owner object.PartitionID, 
 
 // hasAnySlot reports whether this node stores a chunk group, now or after a move.
 func (mgr *Manager) hasAnySlot() bool {
-	state, self := mgr.Cluster.State(), placement.NodeID(mgr.Cluster.NodeID)
-	if state == nil {
-		return false
-	}
-	for _, l := range state.Layouts {
+	self := placement.NodeID(mgr.Cluster.NodeID)
+	for width := range mgr.Placement.ByWidth {
+		l := mgr.Placement.ByWidth[width].Load()
+		if l == nil || l.Epoch == 0 { // a founder's initial placement is no part of the map
+			continue
+		}
 		for _, g := range l.Groups {
 			if HasSlot(g, self) {
 				return true

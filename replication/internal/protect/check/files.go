@@ -110,7 +110,7 @@ func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere b
 			c.recordUnreachable(h.Node, h.Err)
 		}
 	}
-	if int(presumed.Load())+len(shards) < ch.Scheme.Data {
+	if int(presumed.Load())+len(shards) < ch.Scheme.Data && !c.store.isObtainable(ctx, ch) {
 		c.addLost(ch.ID)
 	}
 	return nil

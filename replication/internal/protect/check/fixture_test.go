@@ -104,6 +104,8 @@ func (f *fakeStore) uploading(_ context.Context, u object.UploadID) (bool, error
 
 func (f *fakeStore) replicas(copies.Chunk) (here, elsewhere bool) { return true, f.remote != nil }
 
+func (*fakeStore) isObtainable(context.Context, copies.Chunk) bool { return false }
+
 func (*fakeStore) isGone(string) bool { return false }
 
 func (f *fakeStore) probe(_ context.Context, c copies.Chunk, include func(string) bool) (list []copies.Holding, err error) {

@@ -34,6 +34,8 @@ type target interface {
 	probe(ctx context.Context, c copies.Chunk, include func(node string) bool) ([]copies.Holding, error)
 	// isGone reports whether the cluster has given a node up. It is safe for concurrent use.
 	isGone(node string) bool
+	// isObtainable searches all nodes for enough of a chunk to read it. It is safe for concurrent use.
+	isObtainable(ctx context.Context, c copies.Chunk) bool
 }
 
 // targetView is the part of namespace.View that a check uses.
@@ -139,6 +141,10 @@ func (c nodeTarget) replicas(ch copies.Chunk) (here, elsewhere bool) {
 func (c nodeTarget) probe(ctx context.Context, ch copies.Chunk, include func(node string) bool) ([]copies.Holding, error) {
 	here, _ := c.replicas(ch) // as a former or future holder, this node is probed like the others
 	return c.svc.Copies.Look(ctx, ch, func(node string) bool { return (!here || node != c.svc.Cluster.NodeID) && include(node) })
+}
+
+func (c nodeTarget) isObtainable(ctx context.Context, ch copies.Chunk) bool {
+	return c.svc.Copies.Obtainable(ctx, ch)
 }
 
 func (c nodeTarget) isGone(node string) bool { return !c.svc.Cluster.IsReplicaNode(node) }
