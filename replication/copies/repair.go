@@ -66,9 +66,7 @@ func (s *Store) repair(ctx context.Context, p place, c Chunk, shard int) error {
 	}
 	fetch, store := s.wholeFromOthers, func(data []byte) error { return s.overwrite(ctx, p, c, data) }
 	switch own, err := s.shardAt(ctx, spot{node: s.o.Self, shard: shard}, c); {
-	case unreadable || gone(err):
-	case err != nil:
-		return err
+	case unreadable || err != nil: // nothing usable is here, or it is on a missing disk
 	case own == shard:
 		return nil // it was only unknown what it has to be
 	default:
@@ -155,6 +153,11 @@ func (s *Store) overwrite(ctx context.Context, p place, c Chunk, data []byte) er
 	err := s.take(ctx, c.ID, c.Scheme, p.since, pieces, nil).err
 	if !object.IsKind(err, object.KindConflict) && !errors.Is(err, syscall.EIO) {
 		return err
+	}
+	if c.Scheme.Coded() && object.IsKind(err, object.KindConflict) {
+		if shard, err := s.shardAt(ctx, spot{node: s.o.Self}, c); err == nil { // its disk has just returned
+			return object.Errorf(object.KindUnavailable, "shard %d appeared here during the repair: try again", shard)
+		}
 	}
 	reason := object.Errorf(object.KindCorrupt, "it does not match the owner's reference, which has SHA-256 %x: %w", c.SHA256, err)
 	if err := s.o.Local.Quarantine(ctx, c.ID, reason); err != nil {
