@@ -114,7 +114,8 @@ type Store struct {
 	code    *semaphore.Weighted // bytes
 	repairs *semaphore.Weighted // bytes; taken before code
 
-	exchanging wait.Mutex // held while a shard of another slot is replaced
+	exchanging wait.Mutex                     // held while a shard of another slot is replaced
+	exchanged  atomic.Pointer[object.ChunkID] // the chunk of that shard, or nil
 
 	lastPut atomic.Int64 // when our disks finished one, in ms since 1970
 

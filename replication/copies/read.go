@@ -44,7 +44,7 @@ func (s *Store) ReadAt(ctx context.Context, c Chunk, off int64, dst []byte) (n i
 		var end int
 		n, end, failures, err = s.readPlace(ctx, place, c, off, dst)
 		if failures != nil && ctx.Err() == nil && epochIn(failures) <= place.since {
-			if actual, differs := s.withStrays(ctx, place, c); differs {
+			if actual, differs := s.withMisplaced(ctx, place, c); differs {
 				n, end, failures, err = s.readPlace(ctx, actual, c, off, dst)
 			}
 		}

@@ -194,7 +194,7 @@ func (s *Store) tooFew(c Chunk, have int, failures []failure) error {
 func (s *Store) wholeFromOthers(ctx context.Context, p place, c Chunk) (data []byte, shards [][]byte, err error) {
 	data, shards, err = s.whole(ctx, p.without(s.o.Self), c)
 	if err != nil && ctx.Err() == nil {
-		if actual, differs := s.withStrays(ctx, p, c); differs {
+		if actual, differs := s.withMisplaced(ctx, p, c); differs {
 			return s.whole(ctx, actual.without(s.o.Self), c)
 		}
 	}

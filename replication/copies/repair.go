@@ -70,11 +70,12 @@ func (s *Store) repair(ctx context.Context, p place, c Chunk, shard int) error {
 	case own == shard:
 		return nil // it was only unknown what it has to be
 	default:
+		holders := p
 		p.spots, err = s.planExchange(ctx, p, c, own)
 		if p.spots == nil {
 			return err
 		}
-		fetch, store = s.whole, func(data []byte) error { return s.exchangeShard(ctx, p, c, own, data) }
+		fetch, store = s.whole, func(data []byte) error { return s.exchangeShard(ctx, holders, c, own, data) }
 	}
 	room := c.Length
 	if c.Scheme.Coded() { // the shards, the chunk, and what is stored

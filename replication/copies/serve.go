@@ -232,7 +232,7 @@ func (s *Store) serveRead(w http.ResponseWriter, r *http.Request, ask want) erro
 	}
 	defer s.gets.release(peer, 1)
 	if r.URL.Query().Get("verify") != "" {
-		if err := s.o.Local.Verify(r.Context(), ask.chunk.ID); err != nil {
+		if err := s.vouch(r.Context(), ask.chunk.ID); err != nil {
 			return err
 		}
 	}

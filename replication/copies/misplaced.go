@@ -1,14 +1,15 @@
 package copies
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A stray is an intact copy or shard that is not where the map expects it: its node has another
-// slot, or none. See "Strays" in DESIGN.md.
+// An intact copy or shard is misplaced if it is not where the map expects it: its node has another
+// slot, or none. See "Misplaced shards" in DESIGN.md.
 
 // searchStallDivisor shortens Options.Stall for a search, which reads only headers.
 const searchStallDivisor = 5
@@ -75,8 +76,8 @@ func (s *Store) shardAt(ctx context.Context, sp spot, c Chunk) (shard int, err e
 	return shard, err
 }
 
-// withStrays returns p corrected by what the nodes really have, and whether that differs.
-func (s *Store) withStrays(ctx context.Context, p place, c Chunk) (_ place, differs bool) {
+// withMisplaced returns p corrected by what the nodes really have, and whether that differs.
+func (s *Store) withMisplaced(ctx context.Context, p place, c Chunk) (_ place, differs bool) {
 	found, _ := s.search(ctx, p, c)
 	for _, f := range found {
 		if i := slices.IndexFunc(p.spots, isAt(f.node)); i < 0 || p.spots[i].shard != f.shard {
@@ -173,10 +174,24 @@ func (s *Store) planExchange(ctx context.Context, p place, c Chunk, own int) (so
 	return nil, object.Errorf(object.KindUnavailable, "this node has shard %d instead of %d, and keeps it until other nodes are repaired", own, slot)
 }
 
-// exchangeShard replaces this node's shard of another slot, as planExchange has allowed under p.
+// vouch verifies the local copy or shard for a node that may then delete its own.
+func (s *Store) vouch(ctx context.Context, id object.ChunkID) error {
+	if exchanged := s.exchanged.Load(); exchanged != nil && *exchanged == id {
+		return object.Errorf(object.KindUnavailable, "this node is replacing its shard: try again")
+	}
+	return s.o.Local.Verify(ctx, id)
+}
+
+// exchangeShard replaces this node's shard of another slot. It stops vouching for that shard before it
+// asks the others once more, so two nodes never count on each other, even under different maps.
 func (s *Store) exchangeShard(ctx context.Context, p place, c Chunk, own int, data []byte) error {
 	s.exchanging.Lock()
 	defer s.exchanging.Unlock()
+	s.exchanged.Store(&c.ID)
+	defer s.exchanged.Store(nil)
+	if sources, err := s.planExchange(ctx, p, c, own); sources == nil {
+		return cmp.Or[error](err, object.Errorf(object.KindUnavailable, "the other nodes can no longer spare shard %d", own))
+	}
 	if err := s.current(c.ID, c.Scheme, p.since); err != nil {
 		return err
 	}

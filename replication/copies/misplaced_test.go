@@ -72,3 +72,15 @@ func TestOnlyOneOfTwoHoldersBeginsAnExchange(t *testing.T) {
 		must(t, holders[1].store.Repair(t.Context(), ch))
 	})
 }
+
+// Under another map, the later holder may have found that it is its turn.
+func TestHolderDoesNotCountOnAShardThatIsBeingExchanged(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		ch, holders := start(t, 3, 3).misplace(Scheme{2, 1}, someData(3000), []int{1, 0, 2})
+		holders[1].store.exchanged.Store(&ch.ID)
+		wantKind(t, holders[0].store.Repair(t.Context(), ch), object.KindUnavailable)
+		if !holders[0].has(ch, 1) {
+			t.Error("the holder has deleted its shard")
+		}
+	})
+}
