@@ -221,8 +221,9 @@ func (n *Node) wireServices() {
 	n.admin = &admin.Service{
 		Background: n.background, Jobs: n.jobs, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
 		Peers: n.peers, Admission: n.admission, Upgrade: n.upgrade, Recount: n.recount, Log: n.log,
-		Faults:   n.Faults,
-		KeepLead: func(id object.PartitionID, d time.Duration) { n.steward.KeepLead(id, d) },
+		Faults:       n.Faults,
+		UnusedWidths: func(ctx context.Context) ([]int, error) { return n.growth.UnusedWidths(ctx) },
+		KeepLead:     func(id object.PartitionID, d time.Duration) { n.steward.KeepLead(id, d) },
 	}
 	n.gc = &reclaim.Collector{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,

@@ -73,7 +73,7 @@ func (s *change) apply(c *Command) *Result {
 	case c.Drain != nil:
 		return s.drain(c.Drain)
 	case c.Remove != nil:
-		return s.remove(c.Remove)
+		return s.remove(c.Remove, nil)
 	case c.SetWeight != nil:
 		return s.setWeight(c.SetWeight)
 	case c.SetZone != nil:
@@ -98,12 +98,14 @@ func (s *change) apply(c *Command) *Result {
 		return s.begin(c.Begin)
 	case c.Advance != nil:
 		return s.advance(c.Advance)
-	case (c.Failover != nil || c.Rebuilt != nil) && !s.floor().Has(formats.Failover):
+	case (c.Failover != nil || c.Rebuilt != nil || c.RemoveGone != nil) && !s.floor().Has(formats.Failover):
 		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: finish its upgrade first", formats.Failover.Protocol())
 	case c.Failover != nil:
 		return s.failover(c.Failover)
 	case c.Rebuilt != nil:
 		return s.rebuilt(c.Rebuilt)
+	case c.RemoveGone != nil:
+		return s.remove(&Remove{c.RemoveGone.Node}, c.RemoveGone.Unused)
 	case c.Recover != nil:
 		return s.recover(c.Recover)
 	case c.SetQuota != nil:

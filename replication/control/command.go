@@ -32,8 +32,9 @@ type Command struct {
 	Advance  *Advance  `cbor:"32,keyasint,omitempty"`
 
 	// These need formats.Failover.
-	Failover *Failover `cbor:"33,keyasint,omitempty"`
-	Rebuilt  *Rebuilt  `cbor:"34,keyasint,omitempty"`
+	Failover   *Failover   `cbor:"33,keyasint,omitempty"`
+	Rebuilt    *Rebuilt    `cbor:"34,keyasint,omitempty"`
+	RemoveGone *RemoveGone `cbor:"35,keyasint,omitempty"`
 
 	Recover *Recover `cbor:"40,keyasint,omitempty"`
 
@@ -133,6 +134,14 @@ type Drain struct {
 // Remove ends a node for ever: KindBusy while it holds what nobody else has.
 type Remove struct {
 	Node NodeID `cbor:"1,keyasint"`
+}
+
+// RemoveGone is Remove for a gone node that still has slots of retiring widths. The retirement waits for
+// that node, so the removal must not wait for the retirement.
+type RemoveGone struct {
+	Node NodeID `cbor:"1,keyasint"`
+	// Unused are the widths of which the proposer has just found no bucket and no chunk.
+	Unused []int `cbor:"2,keyasint"`
 }
 
 // SetWeight changes a node's share; 0 gives everything away.

@@ -18,6 +18,7 @@ type recordedStep struct {
 // records a missing fixture first.
 func TestRecordedFailoversReplayToTheSameRecords(t *testing.T) {
 	for name, history := range map[string]func(*testing.T) *world{
+		"removal24":     removeFromUnusedWidth,
 		"failover24":    loseTwoNodes,
 		"readmission24": func(t *testing.T) *world { w, _ := rejoinDuringRebuild(t, true); return w },
 		"replacement24": func(t *testing.T) *world { w, _ := rejoinDuringRebuild(t, false); return w },
@@ -67,6 +68,27 @@ func loseTwoNodes(t *testing.T) *world {
 	w.finish()
 	w.nodes["n2"].dead = true
 	w.settle()
+	return w
+}
+
+func removeFromUnusedWidth(t *testing.T) *world {
+	w := fiveNodes(t, 1, true)
+	s, err := Load(w.state, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	add, err := NewWidth(s, 5, 3, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.propose(add)
+	w.giveUp(w.nodes["n1"])
+	w.giveUp(w.nodes["n2"])
+	w.finish()
+	remove := &Command{RemoveGone: &RemoveGone{"n1", []int{5}}}
+	if !w.propose(remove).Failed || w.propose(&Command{Retire: &Retire{Width: 5}}).Failed || w.propose(remove).Failed {
+		t.Fatal("the node must be removable once the width is retiring, and only then")
+	}
 	return w
 }
 

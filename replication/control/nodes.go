@@ -76,7 +76,7 @@ func (s *change) join(c *Join) *Result {
 	case old != nil && old.Life != NodeRemoved:
 		return otherStore(old)
 	case old != nil && old.Store == c.Store && !c.Readmit:
-		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it with empty directories, or keep its chunks with 'bucketdb cluster rejoin --replace'", c.Node)
+		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it with empty directories", c.Node)
 	case old != nil && s.named(c.Node) != "":
 		return failf(object.KindBusy, "%s is still on the removed node %s: wait until the others have taken over, or start with another -id", s.named(c.Node), c.Node)
 	case old == nil && len(all) >= placement.MaxNodes:
@@ -172,7 +172,7 @@ func (s *change) update(c *UpdateNode) *Result {
 	case n.Store != c.Store:
 		return otherStore(n)
 	case n.Life == NodeRemoved:
-		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it with empty directories, or keep its chunks with 'bucketdb cluster rejoin --replace'", c.Node)
+		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it with empty directories", c.Node)
 	}
 	if bad := speaks(s.nodes(), c.Node, c.Versions); bad != nil {
 		return bad
@@ -311,8 +311,8 @@ func (s *change) configure(c, was *Settings) *Result {
 	return done()
 }
 
-// remove ends a node for ever.
-func (s *change) remove(c *Remove) *Result {
+// remove ends a node for ever. unused is RemoveGone.Unused.
+func (s *change) remove(c *Remove, unused []int) *Result {
 	n := s.node(c.Node)
 	if n != nil && n.Life == NodeRemoved {
 		return done()
@@ -321,7 +321,7 @@ func (s *change) remove(c *Remove) *Result {
 		return bad
 	}
 	nodes := byID(s.nodes())
-	if bad := s.stillNeeded(n, nodes); bad != nil {
+	if bad := s.stillNeeded(n, nodes, unused); bad != nil {
 		return bad
 	}
 	n.Life, n.Draining, n.Gone = NodeRemoved, false, false
@@ -350,7 +350,7 @@ func (s *change) disown(p *Partition, id NodeID) {
 
 // stillNeeded refuses to remove a node that others depend on: one that is alive
 // must be empty, of one that is gone everything must be elsewhere.
-func (s *change) stillNeeded(n *Node, nodes map[NodeID]*Node) (bad *Result) {
+func (s *change) stillNeeded(n *Node, nodes map[NodeID]*Node, unused []int) (bad *Result) {
 	s.partitions(func(p *Partition) bool {
 		r := p.on(n.ID)
 		switch {
@@ -366,7 +366,9 @@ func (s *change) stillNeeded(n *Node, nodes map[NodeID]*Node) (bad *Result) {
 		if bad != nil || s.err != nil {
 			return bad
 		}
-		bad = l.stillNeeded(n, nodes)
+		if !n.Gone || l.Retiring == 0 || !slices.Contains(unused, l.Width) {
+			bad = l.stillNeeded(n, nodes)
+		}
 	}
 	return bad
 }

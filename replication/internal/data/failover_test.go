@@ -104,6 +104,28 @@ func TestThreeOfFiveNodesRebuildAllCopies(t *testing.T) {
 	})
 }
 
+// No node is left for the slots of width 5, whose retirement waits for the lost nodes.
+func TestLostNodesAreRemovedOnceTheirWidthIsUnused(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes, wrote := failoverCluster(t, 5, 5, "rs:3+2")
+		n := nodes[0]
+		giveUp(t, n, nodes[3:]...)
+		if err := n.Remove(t.Context(), "n4"); !object.IsKind(err, object.KindBusy) || !strings.Contains(err.Error(), "new names") {
+			t.Fatalf("removing a node whose shards may be needed: %v", err)
+		}
+		_, err := n.SetScheme(t.Context(), "box", object.DefaultScheme)
+		Must(t, err)
+		for key, body := range wrote {
+			wrote.Put(t, n, key, len(body))
+		}
+		for _, lost := range nodes[3:] {
+			Eventually(t, "the removal", func() error { return n.Remove(t.Context(), lost.NodeID()) })
+		}
+		WaitFor(t, "the width to be retired", func() bool { return n.LocalControl().Layout(5) == nil })
+		wrote.Check(t, nodes[1])
+	})
+}
+
 // The node that returns takes its slots back, and fetches only what it has missed.
 func TestShardsGoToSpareNodesBeforeTheRebuild(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {

@@ -5,9 +5,12 @@ package admin
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
@@ -19,6 +22,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/recount"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -40,6 +44,8 @@ type Service struct {
 	Faults func() []types.Fault
 	// KeepLead tells the reconciler to leave a partition's leadership at this node for a time.
 	KeepLead func(object.PartitionID, time.Duration)
+	// UnusedWidths returns the retiring widths that no bucket and no chunk has.
+	UnusedWidths func(context.Context) ([]int, error)
 }
 
 // MaxWeight is the largest weight of a node. It keeps sums of weights far from overflow.
@@ -84,7 +90,26 @@ func hasOtherDataNode(s *control.State, without control.NodeID) bool {
 // the others have all its data. KindBusy means that the cluster still needs it; the message says
 // why.
 func (svc *Service) Remove(ctx context.Context, mut txn.Mutation, node string) error {
+	err := svc.remove(ctx, mut, node)
+	if !object.IsKind(err, object.KindBusy) {
+		return err
+	}
+	s := svc.Cluster.State()
+	present := len(slices.DeleteFunc(s.Plannable(), func(n placement.Node) bool { return n.Weight == 0 }))
+	if n := s.Node(control.NodeID(node)); n != nil && n.Gone && slices.ContainsFunc(s.Layouts, func(l *control.Layout) bool { return l.Width > present }) {
+		return fmt.Errorf("%w. Only %d nodes are left, which are too few to rebuild all data: "+
+			"add nodes under new names, or give the buckets a narrower scheme", err, present)
+	}
+	return err
+}
+
+func (svc *Service) remove(ctx context.Context, mut txn.Mutation, node string) error {
 	remove := &control.Command{Remove: &control.Remove{Node: control.NodeID(node)}}
+	if svc.Cluster.Uses(formats.Failover) {
+		if unused, err := svc.UnusedWidths(ctx); err == nil && len(unused) > 0 { // else all widths count
+			remove = &control.Command{RemoveGone: &control.RemoveGone{Node: control.NodeID(node), Unused: unused}}
+		}
+	}
 	err := svc.Coord.Administer(ctx, mut, "remove", remove)
 	if !object.IsKind(err, object.KindBusy) {
 		return err

@@ -97,6 +97,21 @@ func (svc *Service) retire(ctx context.Context, l *control.Layout, u *use) error
 	return err
 }
 
+// UnusedWidths returns the retiring widths that no bucket and no chunk has now.
+func (svc *Service) UnusedWidths(ctx context.Context) (widths []int, _ error) {
+	for _, l := range svc.Cluster.State().Layouts {
+		if l.Retiring == 0 {
+			continue
+		}
+		if used, err := svc.isUsed(ctx, l.Width, &use{}); err != nil {
+			return nil, err
+		} else if !used {
+			widths = append(widths, l.Width)
+		}
+	}
+	return widths, nil
+}
+
 // isUsed reports whether a bucket or a chunk has the width. It looks at the buckets again at the end,
 // because one may have got the width during the long scan of the chunks.
 func (svc *Service) isUsed(ctx context.Context, width int, u *use) (bool, error) {
