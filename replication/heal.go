@@ -68,11 +68,12 @@ func (n *Node) hasLostControlReplica() bool {
 	return s != nil && (local == nil || local.Group.Failure() != nil || isSuperseded(s, local.ID))
 }
 
-// isSuperseded reports whether the map has a later control replica on the same node.
+// isSuperseded reports whether a map has given a control replica up, and not just never heard of it.
 func isSuperseded(s *control.State, id control.ReplicaID) bool {
-	return slices.ContainsFunc(s.Partitions[object.Control].Replicas, func(r control.Replica) bool {
-		return r.ID.Node == id.Node && r.ID.Generation > id.Generation
-	})
+	isMember := func(r control.Replica) bool { return r.ID == id && !r.Lost && r.State != control.Removed }
+	node := s.Node(id.Node)
+	return node != nil && node.Life != control.NodeRemoved && id.Generation < node.Next &&
+		!slices.ContainsFunc(s.Partitions[object.Control].Replicas, isMember)
 }
 
 // adoptIfSuperseded adopts a current state if the local control replica will never have it, as when a

@@ -84,6 +84,9 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.background = background.New(n.log)
 	n.jobs = &jobs.Runner{Log: n.log, Go: n.background.Go, Boost: func() int64 { return n.repair.Boost() }}
 	defer func() {
+		if errors.Is(err, meta.ErrDamaged) && n.host != nil && n.cluster.Alone() { // a restart would not help
+			err = datadir.LoneDamage(n.meta.Damage())
+		}
 		if err != nil {
 			n.shutdown()
 		}

@@ -77,7 +77,8 @@ can never rejoin, but its name can be reused with empty directories and -join.`,
 			}
 			return "", err
 		}
-		return fmt.Sprintf("%s is removed: its old directories can be deleted. It can join again with empty ones.", args[0]), nil
+		return fmt.Sprintf("%s is removed: its old directories can be deleted. It can join again with empty ones, "+
+			"or with its data disks after 'bucketdb cluster rejoin'.", args[0]), nil
 	})
 }
 

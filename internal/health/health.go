@@ -52,7 +52,7 @@ func outages(s api.Cluster) (list problems) {
 		"or restore or delete the files that 'bucketdb cluster check' names)")
 	noMajority := "partitions have no working replica"
 	if slices.ContainsFunc(s.Nodes, func(n api.ClusterNode) bool { return n.ID != s.Node && n.State != "removed" }) {
-		noMajority = "partitions have NO MAJORITY (bring their nodes back; if those are lost for good, the last resort is 'bucketdb cluster recover')"
+		noMajority = "partitions have NO MAJORITY (bring their nodes back, or solve their problems; if those are lost for good, the last resort is 'bucketdb cluster recover')"
 	}
 	list.count(int64(s.Outage.NoMajority), noMajority)
 	if s.Progress.Leaderless > s.Outage.NoMajority {

@@ -50,7 +50,7 @@ func verdictOf(k object.Kind) verdict {
 	case object.KindUnauthenticated:
 		return verdict{401, "send valid credentials: --credentials-file FILE with bucketdb, -u ACCESS-KEY:SECRET-KEY with curl; the root credentials are in root.credentials in the node's metadata directory"}
 	case object.KindReadOnly:
-		return verdict{403, "this cannot be changed; write to another name"}
+		return verdict{403, "this cannot be changed now; write elsewhere"}
 	case object.KindPrecondition:
 		return verdict{412, "the object does not meet the request's condition: read it again before retrying"}
 	case object.KindNotModified:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 )
 
@@ -124,6 +125,13 @@ func TestMetadataDiskThatReturnsAfterARejoinIsRebuilt(t *testing.T) {
 		abandoned := replicasOf(t, n, "n3")
 		Must(t, n.Close())
 		n = OpenMember(t, old)
+		ownControl := func(is func(control.Replica) bool) func() bool {
+			return func() bool { return slices.ContainsFunc(ControlOf(t, nodes[0]).Partitions[0].Replicas, is) }
+		}
+		WaitFor(t, "the newer replica to be lost", ownControl(func(r control.Replica) bool { return r.Lost }))
+		Must(t, n.Close())
+		WaitFor(t, "its removal", ownControl(func(r control.Replica) bool { return r.State == control.Removed }))
+		n = OpenMember(t, spare) // and back again
 		objects.Check(t, n)
 		WaitFor(t, "new replicas", func() bool {
 			now := replicasOf(t, n, "n3")

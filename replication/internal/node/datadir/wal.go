@@ -37,8 +37,7 @@ func (d *Dir) OpenWAL(ctx context.Context, db **meta.Stores) (log *wal.Log, quar
 	}
 	lone := id != nil && !id.Founding && !hasOthers(id)
 	if err := (*db).Partition(object.Control).Unreadable(); err != nil && !hasOthers(id) {
-		return nil, false, object.Errorf(object.KindCorrupt, "%w. No other node has its data, and nothing was changed: "+
-			"put an intact copy of the file back, or restore a backup into a new node with `bucketdb backup restore`", err)
+		return nil, false, LoneDamage(err)
 	}
 	if lone {
 		log, err = d.openLoneWAL(*db, d.Identity.Partitions)
@@ -65,6 +64,12 @@ func (d *Dir) OpenWAL(ctx context.Context, db **meta.Stores) (log *wal.Log, quar
 		err = d.removeMark(stoppedName)
 	}
 	return log, quarantined, err
+}
+
+// LoneDamage is the error of a node without peers that cannot start on its damaged metadata store.
+func LoneDamage(damage error) error {
+	return object.Errorf(object.KindCorrupt, "%w. No other node has its data, and nothing was discarded: "+
+		"put an intact copy of the file back, or restore a backup into a new node with `bucketdb backup restore`", damage)
 }
 
 // salvageIfWhole salvages a single node's log, which has the given damage, if nothing is lost.

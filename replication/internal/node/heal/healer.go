@@ -200,13 +200,21 @@ func (h *Healer) hasChunkGroups(s *control.State) bool {
 	return adopted != nil && adopted.Epoch >= s.Epoch
 }
 
-// Task is that of the job JobName. Run does the work, so the task only takes an operator's request.
+// Task is that of the job JobName. Run does the work, so the task only takes an operator's request,
+// and fails if that cannot be met.
 func (h *Healer) Task() jobs.Task {
-	return jobs.Task{Every: time.Hour, Backlog: func() int64 { return int64(len(h.Host.Damaged())) },
+	return jobs.Task{Every: time.Hour, Retry: indexInterval, MaxRetry: indexInterval,
+		Backlog: func() int64 { return int64(len(h.Host.Damaged())) },
 		Run: func(ctx context.Context) error {
 			if jobs.Requested(ctx) && h.Stores.Damage() != nil {
 				h.forced.Store(true)
 				h.mayExceedLimit.Store(h.Stores.Current().Damage() != nil)
+			}
+			if o := h.lastObstacle(); h.forced.Load() && o.certain && (o.kind == noHealthyReplica || o.kind == noRemoval) {
+				return errors.New(o.advice(h.Cluster.Alone())) // forcing does not help
+			}
+			if h.forced.Load() {
+				return h.checkReplace()
 			}
 			return nil
 		}}

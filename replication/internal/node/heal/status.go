@@ -38,7 +38,7 @@ type obstacle struct {
 
 // advice says what an operator must do.
 func (o obstacle) advice(alone bool) string {
-	const rescue = "copy the data out with 'bucketdb sync', and restore what cannot be read from a backup"
+	const rescue = "copy the data out of a mount with rsync, and restore what that cannot read from a backup"
 	switch {
 	case o.kind == noHealthyReplica && alone:
 		return "no other node has a copy, so the node discards nothing, refuses changes and serves what it can verify: " + rescue
@@ -77,18 +77,24 @@ func (h *Healer) noteObstacles(found []obstacle) {
 	h.obstacle = worst
 }
 
+func (h *Healer) lastObstacle() obstacle {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.obstacle
+}
+
 // Status describes the node's metadata store. It calls no other node.
 func (h *Healer) Status() types.MetadataStatus {
 	s := types.MetadataStatus{Rebuilds: len(h.recentRebuilds())}
 	if !h.Active() {
 		return s
 	}
-	h.mu.Lock()
-	o := h.obstacle
-	h.mu.Unlock()
+	o := h.lastObstacle()
 	s.State, s.Stuck, s.Problem = types.MetadataRebuilding, o.certain, "the other nodes are rebuilding its replicas"
 	if s.Stuck {
 		s.Problem = o.advice(h.Cluster.Alone())
+	} else if o.kind >= noHealthyMajority {
+		s.Problem = fmt.Sprintf("its rebuild waits for a healthy majority of partition %d", o.partition)
 	}
 	if h.Stores.Current().Damage() != nil || len(h.Host.Damaged()) > 0 || o.certain && o.kind == noHealthyReplica {
 		s.State = types.MetadataDamaged
