@@ -163,6 +163,9 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 	if end != "" {
 		all = slices.DeleteFunc(all, func(e versionEntry) bool { return e.key > end })
 	}
+	if all, err = svc.withoutConcurrentMarkers(ctx, bucket, all, o.After, atCursor); err != nil {
+		return false, err
+	}
 	previous, err := svc.versionAtCursor(ctx, root, v, o, atCursor)
 	if err != nil {
 		return false, err
@@ -278,8 +281,7 @@ func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *Version
 			}
 			before = e.attr
 			continue
-		case live != nil && (versions.ID(versions.NameOf(v, live)) == versions.ID(e.noncurrent.Name) ||
-			e.noncurrent.IsMarker() && e.noncurrent.Btime > live.Btime):
+		case live != nil && versions.ID(versions.NameOf(v, live)) == versions.ID(e.noncurrent.Name):
 			continue // left by an unfinished replacement or deletion
 		}
 		if first && !e.noncurrent.IsMarker() {
@@ -289,7 +291,9 @@ func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *Version
 			}
 			first = false
 		}
-		before = e.attr
+		if !e.isMarkerAfter(live) { // the current file's copies sort below such a marker
+			before = e.attr
+		}
 		id := versions.ID(e.noncurrent.Name)
 		if !add(e.key, e.noncurrent.Name,
 			&Version{Key: e.key, ID: id, Latest: first, Marker: e.noncurrent.IsMarker(), Inode: e.attr}) {
