@@ -123,6 +123,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if err := n.awaitDirectories(ctx, controlIndex); err != nil {
 		return nil, err
 	}
+	n.background.LogFailure("deleting the unfinished tables of a crash", n.meta.DropUnlisted())
 	n.startServing()
 	if cfg.Env.Inspect != nil {
 		cfg.Env.Inspect(stores{n})

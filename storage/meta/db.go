@@ -290,6 +290,9 @@ func (db *DB) closeBadger() error {
 	db.inodes.close()
 	close(db.stopSpares)
 	db.spares.Wait()
+	if db.dir != nil {
+		defer db.dir.standIn()()
+	}
 	closed := make(chan error, 1)
 	go func() {
 		db.flattening.Lock()

@@ -196,6 +196,27 @@ func (d *directory) dropMemLogs() (int, error) {
 	return dropped, d.fs.SyncDir(OpDropLogs, d.data())
 }
 
+// standIn creates the database's directory until undo, if it was removed. Badger's Close would retry its
+// last flush for ever.
+func (d *directory) standIn() (undo func()) {
+	var topmost string
+	for path := d.data(); path != filepath.Dir(path); path = filepath.Dir(path) {
+		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+		topmost = path
+	}
+	if topmost == "" || os.MkdirAll(d.data(), 0o700) != nil {
+		return func() {}
+	}
+	return func() {
+		_ = os.RemoveAll(d.data()) // what stays counts as damaged
+		for path := d.data(); path != topmost; path = filepath.Dir(path) {
+			_ = os.Remove(filepath.Dir(path)) // unless something else has come into it
+		}
+	}
+}
+
 // unlock lets the directory go without a marker. Nil is a no-op.
 func (d *directory) unlock() error {
 	if d == nil || d.lock == nil {

@@ -39,14 +39,11 @@ func (d *directory) inspect(h *health) error {
 		return nil
 	}
 	var total int64
-	var newest uint64
 	for id := range listed {
-		total, newest = total+sizes[id], max(newest, id)
+		total += sizes[id]
 	}
-	for id, size := range sizes {
-		if d.clean && id > newest && size > 0 { // only a crash leaves such a table
-			_ = h.noteFatal(fmt.Errorf("%s has lost its end: it omits table %d", d.manifest(), id))
-		}
+	if omitted := newerThanListed(sizes, listed); d.clean && omitted != nil { // only a crash leaves such a table
+		_ = h.noteFatal(fmt.Errorf("%s has lost its end: it omits table %d", d.manifest(), omitted[0]))
 	}
 	_, err = os.Stat(d.inData(suspectName))
 	whole := total <= verifyAtOpen || err == nil

@@ -31,8 +31,11 @@ func (db *DB) CheckManifest() error {
 	return err
 }
 
+// tableList is the content of a manifest, by the tables' IDs.
+type tableList = map[uint64]badger.TableManifest
+
 // listedTables reads the manifest. Like Badger, it ignores an incomplete last record.
-func (d *directory) listedTables() (map[uint64]badger.TableManifest, error) {
+func (d *directory) listedTables() (tableList, error) {
 	f, err := os.Open(d.manifest())
 	if err != nil {
 		return nil, err

@@ -135,11 +135,6 @@ func (db *DB) abandon(ctx context.Context) error {
 	if err := db.AwaitViews(ctx); err != nil {
 		return err
 	}
-	if db.dir != nil { // Badger's Close retries for ever if it cannot flush into a removed directory
-		if err := os.MkdirAll(db.dir.data(), 0o700); err != nil {
-			return err
-		}
-	}
 	_ = db.close() // it fails over removed files
 	return nil
 }

@@ -90,6 +90,11 @@ func (s *Stores) add(number int, replaced, tolerant bool) error {
 	} else if err := dir.prepare(orDefault(s.opts.RoomBytes, roomToOpen), s.opts.Logger); err != nil {
 		return err
 	}
+	if files != nil && tolerant {
+		if err := dir.keepUnlisted(); err != nil {
+			return fmt.Errorf("keeping the tables that the manifest omits: %w", err)
+		}
+	}
 	db, err := openBadger(s.opts, files, lines)
 	if err != nil {
 		return err
