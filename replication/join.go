@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
+	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -102,7 +103,7 @@ func (n *Node) openSteward() error {
 		},
 		Waiting: n.reportWaiting, Disowned: n.dir.AdviseReplace, Logger: n.log,
 	})
-	if object.IsKind(err, object.KindInvalid) {
+	if object.IsKind(err, object.KindInvalid) || object.IsKind(err, object.KindCorrupt) {
 		return n.dir.AdviseReplace(err)
 	}
 	return err
@@ -232,7 +233,11 @@ func (n *Node) awaitState(ctx context.Context) error {
 			continue
 		}
 		n.reportWaiting(fmt.Sprintf("partition %d is replaying its log", p.ID), nil)
-		if err := r.Group.WaitReady(ctx); err != nil && p.Local() == r { // unless it was dropped meanwhile
+		err := r.Group.WaitReady(ctx)
+		if errors.Is(err, meta.ErrDamaged) && p.ID != object.Control {
+			continue // the others can still be copied out
+		}
+		if err != nil && p.Local() == r { // unless it was dropped meanwhile
 			return object.Errorf(object.KindUnavailable, "partition %d did not become ready: %w", p.ID, err)
 		}
 	}

@@ -120,7 +120,11 @@ func (n *Node) describe(ctx context.Context) peers.Info {
 	} else if writable, err := n.disks.Writable(ctx); err == nil {
 		f.DataFull = writable.TotalBytes > 0 && writable.FreeBytes == 0
 	}
-	for p, r := range n.coord.Led(object.Control) {
+	for _, p := range n.coord.Partitions() {
+		r := p.LeaderReplica()
+		if r == nil {
+			continue
+		}
 		f.Leads = append(f.Leads, peers.LedPartition{Partition: p.ID, Term: r.Group.Stats().Term, Applied: r.Machine.Applied()})
 	}
 	return f

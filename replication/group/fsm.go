@@ -118,6 +118,7 @@ func (f *fsm) apply(entries []Entry) ([]any, error) {
 		err = fmt.Errorf("the state machine returned %d results for %d entries", len(given), len(entries))
 	}
 	if err != nil {
+		f.g.noteUnapplied(entries, err)
 		f.g.Fail(err)
 	}
 	return given, err

@@ -202,6 +202,9 @@ type Group struct {
 	tenure  atomic.Pointer[Tenure]
 	ready   atomic.Uint64 // the term in which this node leads and has applied all before
 
+	unapplied atomic.Uint64 // an index, or 0: see noteUnapplied
+	withdrawn atomic.Bool
+
 	mu      sync.Mutex    // guards changed
 	changed chan struct{} // closed and replaced whenever leadership may have changed
 
@@ -395,7 +398,7 @@ func (g *Group) stop() error {
 		}
 		g.life.Lock()
 		defer g.life.Unlock()
-		err = errors.Join(err, g.halt(g.now()))
+		err = errors.Join(err, g.halt(g.now()), g.withdraw())
 		close(g.stopped)
 		g.notify()
 	})

@@ -140,8 +140,7 @@ func encodeRecords(m map[object.PartitionID]record) []byte {
 func decodeRecords(b []byte) (map[object.PartitionID]record, error) {
 	damaged := func(what string) error {
 		return object.Errorf(object.KindCorrupt, "the replica records are damaged (%s): restore the file from a backup of "+
-			"this same store, or remove it, in which case all replicas on this node count as lost and the other nodes "+
-			"create new ones; on a standalone node, remove "+IdentityName+" as well, which loses nothing", what)
+			"this same store; on a standalone node, remove it and "+IdentityName+" instead, which loses nothing", what)
 	}
 	const magic = len(recordsMagic) - 1
 	if len(b) < len(recordsMagic)+4 || string(b[:magic]) != recordsMagic[:magic] {

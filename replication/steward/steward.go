@@ -265,7 +265,7 @@ func Open(cfg Config) (*Steward, error) {
 		return nil, object.Errorf(object.KindInvalid, "%s belongs to node %s and another store: start it with -id %s and its own directories, or start this node with empty ones", cfg.Dir, id.Node, id.Node)
 	}
 	rec, err := openRecords(cfg.FS, cfg.Dir)
-	if object.IsKind(err, object.KindCorrupt) && id != nil && len(id.Peers) > 1 {
+	if object.IsKind(err, object.KindCorrupt) && id != nil && len(id.Peers) > 2 { // one other node is no majority
 		cfg.Logger.Error("the replica records are damaged, so all replicas here count as lost; the cluster will create new ones")
 		rec, err = noRecords(cfg.FS, cfg.Dir), nil
 	}

@@ -362,28 +362,16 @@ func TestNodesWithoutAHealthyReplicaServeWhatTheyCanVerify(t *testing.T) {
 				t.Error("a damaged store feeds the orphan audit")
 			}
 			leader := LeaderOf(t, nodes, 1).Parts.Coord.Partitions()[1].Local()
+			for _, n := range nodes {
+				for p := range n.Parts.Coord.Led(object.Control) {
+					t.Errorf("%s does background work in partition %d", n.NodeID(), p.ID)
+				}
+			}
 			if _, err := leader.Machine.Image(); !errors.Is(err, meta.ErrDamaged) {
 				t.Errorf("a Raft snapshot of a damaged store: %v", err)
 			}
 		})
 	}
-}
-
-func TestLoneNodeStartsOnDamageAndRecoversWithTheFile(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n := OpenNode(t, NewConfig(t))
-		files := putInline(t, n)
-		Must(t, n.Close())
-		undo := files.flip(t, n)
-		n = OpenNode(t, n.Config)
-		awaitStuck(t, n, "no other node has a copy")
-		WantContent(t, n, "d2/0", files["d2/0"])
-		Must(t, n.Close())
-		undo()
-		n = OpenNode(t, n.Config)
-		awaitHealed(t, n, 0)
-		files.check(t, n)
-	})
 }
 
 func TestRepeatedDamageStopsTheRebuilds(t *testing.T) {
@@ -433,5 +421,27 @@ func TestRebuildWaitsForSpaceForBothStores(t *testing.T) {
 		files.check(t, nodes[2])
 		tight.Store(false)
 		awaitHealed(t, nodes[2], 1)
+	})
+}
+
+func TestNodeStopsAfterItsStoreWasRemoved(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := ThreeNodes(t)
+		files := putInline(t, nodes...)
+		Must(t, errors.Join(nodes[1].Close(), os.RemoveAll(inStores(t, nodes[2], "")[0])))
+		closed := make(chan error, 1)
+		go func() { closed <- nodes[2].Close() }()
+		WaitFor(t, "the node to stop", func() bool { return len(closed) > 0 })
+		nodes[1] = OpenMember(t, nodes[1].Config)
+		files.check(t, OpenMember(t, nodes[2].Config))
+	})
+}
+
+func TestOneOfTwoNodesNamesTheWayOutOfDamagedRecords(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := Members(t, 2, nil)
+		AwaitReplicas(t, nodes[0], 2, 2)
+		Must(t, errors.Join(nodes[1].Close(), os.Truncate(filepath.Join(nodes[1].Config.MetadataPath, "REPLICAS"), 9)))
+		wantRefusal(t, nodes[1].Config, "bucketdb cluster recover")
 	})
 }

@@ -13,23 +13,33 @@ import (
 // This file finds the partitions that this node believes that it leads. Use it only for work that is
 // harmless if two nodes do it.
 
-// IsLed reports whether this node leads the partition.
-func (p *Partition) IsLed() bool { return p.LeaderReplica() != nil }
+// IntactLeader is LeaderReplica for work that acts on the replica's own state. It is nil on a damaged store.
+func (p *Partition) IntactLeader() *Replica {
+	if r := p.LeaderReplica(); r != nil && r.Machine.Damage() == nil {
+		return r
+	}
+	return nil
+}
+
+// IsLed reports whether this node leads the partition on an intact store.
+func (p *Partition) IsLed() bool { return p.IntactLeader() != nil }
 
 // Leads reports whether this node leads an inode's partition.
 func (co *Coordinator) Leads(ino object.InodeID) bool {
 	p, all := int(ino.Partition()), co.Partitions()
-	return p < len(all) && all[p].IsLed()
+	return p < len(all) && all[p].LeaderReplica() != nil
 }
 
 // LeadsControl reports whether this node leads the control group.
-func (co *Coordinator) LeadsControl() bool { return co.Partitions()[object.Control].IsLed() }
+func (co *Coordinator) LeadsControl() bool {
+	return co.Partitions()[object.Control].LeaderReplica() != nil
+}
 
-// Led yields the partitions from first on that this node leads, with their replicas.
+// Led yields the partitions from first on for which IsLed holds, with their replicas.
 func (co *Coordinator) Led(first object.PartitionID) iter.Seq2[*Partition, *Replica] {
 	return func(yield func(*Partition, *Replica) bool) {
 		for _, p := range co.Partitions()[first:] {
-			if r := p.LeaderReplica(); r != nil && !yield(p, r) {
+			if r := p.IntactLeader(); r != nil && !yield(p, r) {
 				return
 			}
 		}

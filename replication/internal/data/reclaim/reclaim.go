@@ -94,12 +94,12 @@ func (p *progress) backlog() int64 {
 }
 
 func (gc *Collector) collect(ctx context.Context, p *progress) (next time.Duration, _ error) {
-	r := p.LeaderReplica()
+	r := p.IntactLeader()
 	if pause := p.Pins.Wait(); pause > 0 || r == nil {
 		return max(pause, jobs.Now), jobs.ErrSkipped
 	}
 	upTo := r.Machine.Applied()
-	if wait.Sleep(ctx, min(max(gc.LeasePeriod/15, minGrace), maxGrace)) != nil || p.LeaderReplica() != r || p.Pins.Wait() > 0 {
+	if wait.Sleep(ctx, min(max(gc.LeasePeriod/15, minGrace), maxGrace)) != nil || p.IntactLeader() != r || p.Pins.Wait() > 0 {
 		return jobs.Now, jobs.ErrSkipped
 	}
 	remaining, err := gc.reclaim(ctx, p, r, upTo)
@@ -185,7 +185,7 @@ func (gc *Collector) ReclaimItems(ctx context.Context, p *txn.Partition, cmd *na
 
 // releaseChunks deletes the files of released chunks, and then their records.
 func (gc *Collector) releaseChunks(ctx context.Context, p *txn.Partition, replica *txn.Replica) error {
-	for !gc.Cluster.GCPaused() {
+	for !gc.Cluster.GCPaused() && replica.Machine.Damage() == nil {
 		refs, err := txn.ReadLocal(replica, func(v *namespace.View) ([]namespace.ChunkRef, error) { return v.Released(reclaimBatch) })
 		if err != nil || len(refs) == 0 {
 			return err

@@ -43,6 +43,9 @@ func (h *Healer) step(ctx context.Context, r replicas.Damaged, past *history, st
 		past.lastLed = time.Now()
 	}
 	switch {
+	case r.Group.Withdrawn():
+		h.reopen(ctx, r)
+		return obstacle{kind: noHealthyReplica, partition: p, certain: h.Cluster.Alone()}
 	case sole && h.Cluster.Alone():
 		return obstacle{kind: noHealthyReplica, partition: p, certain: true}
 	case !r.Witness && !sole && (past.failed || !h.Host.IsLastResort(p)):
