@@ -1,7 +1,9 @@
 package node_test
 
 import (
+	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
+	"github.com/skshohagmiah/bucketdb/replication/placement"
 )
 
 // wantRefusal checks that a node does not start, for a reason.
@@ -49,6 +52,9 @@ func TestRejoinedNodeFetchesOnlyWhatItMissed(t *testing.T) {
 			wantRefusal(t, cfg, "bucketdb cluster rejoin")
 			rejoin(t, cfg)
 			wantRefusal(t, cfg, "--join")
+			Must(t, os.Remove(filepath.Join(cfg.MetadataPath, "REJOINING")))
+			wantRefusal(t, cfg, "--join")
+			Must(t, os.RemoveAll(cfg.MetadataPath))
 			rejoin(t, cfg, nodes[1].Config.Peer)
 			nodes[0] = OpenMember(t, cfg)
 			if !nodes[0].Parts.Cluster.Rejoining.Load() || !nodes[0].Parts.Cluster.GCPaused() {
@@ -65,6 +71,37 @@ func TestRejoinedNodeFetchesOnlyWhatItMissed(t *testing.T) {
 			objects.Check(t, nodes[0])
 		})
 	}
+}
+
+// The moves back to the node may take any time. It must collect garbage meanwhile, and keep their chunks.
+func TestRejoinEndsBeforeTheChunkGroupsHaveReturned(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := ThreeNodesWith(t, ObjectSet{}, 20)
+		cfg := nodes[2].Config
+		Must(t, errors.Join(nodes[2].Close(), os.RemoveAll(cfg.MetadataPath)))
+		Eventually(t, "the removal", func() error { return nodes[0].Remove(t.Context(), "n3") })
+		isAway := func(g placement.Group) bool { return !g.Includes("n3") }
+		WaitFor(t, "its slots to go", func() bool {
+			return !slices.ContainsFunc(ControlOf(t, nodes[0]).Layout(3).Groups, func(g placement.Group) bool { return !isAway(g) })
+		})
+		_, err := nodes[0].Configure(t.Context(), func(s *replication.Settings) { s.GroupMoves, s.RepairRate = 1, control.LeastRate })
+		Must(t, err)
+		for i := range 1200 { // a nearly empty cluster would move all groups at once
+			MustPut(t, nodes[0], "small", []byte{byte(i)})
+		}
+		MustPut(t, nodes[0], "missed", RandomBytes(1, 8<<20))
+		rejoin(t, cfg)
+		n := OpenMember(t, cfg)
+		awaitHealed(t, n, 0)
+		_, err = n.Parts.Repair.DropMoved(t.Context())
+		Must(t, err)
+		if !slices.ContainsFunc(ControlOf(t, n).Layout(3).Groups, isAway) || n.Parts.Cluster.GCPaused() {
+			t.Error("the node has waited for all chunk groups")
+		}
+		if dropped := n.ChunkStatus().Dropped; dropped > 0 {
+			t.Errorf("the node has dropped %d chunks that it will need", dropped)
+		}
+	})
 }
 
 func TestRejoinRefusesTheDisksOfOthers(t *testing.T) {

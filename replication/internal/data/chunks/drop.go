@@ -2,6 +2,7 @@ package chunks
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -95,6 +96,9 @@ func (mgr *Manager) dropIfSafe(ctx context.Context, c namespace.ChunkRef) (stays
 	if err != nil || site.Includes(placement.NodeID(mgr.Cluster.NodeID)) {
 		return false, nil
 	}
+	if mgr.isPlannedHere(c.Scheme.Width(), site.Group) && !mgr.NearlyFull() { // else the move waits for space
+		return true, nil
+	}
 	mgr.pacing.working.Add(1)
 	defer mgr.pacing.working.Add(-1)
 	if err := mgr.Moves.Read.Wait(ctx, max(c.Length, 1)); err != nil {
@@ -110,6 +114,12 @@ func (mgr *Manager) dropIfSafe(ctx context.Context, c namespace.ChunkRef) (stays
 	}
 	dropped, err := mgr.dropOne(ctx, c, site.Since)
 	return !dropped, err
+}
+
+// isPlannedHere reports whether the plan has a chunk group on this node, as after its return.
+func (mgr *Manager) isPlannedHere(width, group int) bool {
+	l := mgr.Cluster.State().Layout(width)
+	return l != nil && group < len(l.Target) && slices.Contains(l.Target[group], placement.NodeID(mgr.Cluster.NodeID))
 }
 
 // steadyAfter is how long free space takes to show a move: packs are compacted, and disks measured.

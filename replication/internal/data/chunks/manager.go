@@ -37,6 +37,8 @@ type Deps struct {
 	Adaptive bool
 	// Survey returns the clients' load and the mean size of a chunk group (peers.Tracker.Survey).
 	Survey func() (busy float64, groupBytes int64)
+	// NearlyFull reports whether placement avoids this node for lack of space.
+	NearlyFull func() bool
 
 	StoreID string // sets the time of the first scrub
 	// Net and MovePage replace the cluster's network and pageChunks in tests.

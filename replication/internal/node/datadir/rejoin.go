@@ -187,8 +187,8 @@ func (d *Dir) AdviseReplace(err error) error {
 }
 
 // checkFounding refuses to found a cluster on a store that has been in another.
-func (d *Dir) checkFounding() error {
-	if d.Rejoining {
+func (d *Dir) checkFounding(store *Identity) error {
+	if d.Rejoining || store != nil && store.Partitions == 0 { // only Rejoin writes such an identity here
 		return object.Errorf(object.KindInvalid, "this node returns to its cluster, but has the address of no other node: "+
 			"start it with --join, or run %s", d.rejoinCommand(""))
 	}

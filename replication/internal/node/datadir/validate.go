@@ -69,7 +69,7 @@ func (d *Dir) validate() (s survey, err error) {
 			d.MetadataPath)
 	}
 	if s.identity == nil && len(d.Join) == 0 {
-		if err := d.checkFounding(); err != nil {
+		if err := d.checkFounding(s.store); err != nil {
 			return s, err
 		}
 	}

@@ -142,7 +142,7 @@ func (h *Healer) finish(ctx context.Context, s *control.State, openDamaged int) 
 		h.forced.Store(false)
 		h.Log.Warn("the other nodes have rebuilt this node's damaged metadata; check its disk", "path", h.Dir.MetadataPath)
 	}
-	if h.Cluster.Rejoining.Load() && h.hasChunkGroups(s) {
+	if h.Cluster.Rejoining.Load() && h.hasAdopted(s) {
 		if err := h.Dir.EndRejoin(); err != nil {
 			return obstacle{kind: noCleanup, err: err}
 		}
@@ -187,16 +187,9 @@ func (h *Healer) hasReplicas(s *control.State) bool {
 	return true
 }
 
-// hasChunkGroups reports whether no chunk group has yet to move to this node.
-func (h *Healer) hasChunkGroups(s *control.State) bool {
-	for _, l := range s.Layouts {
-		for i, g := range l.Groups {
-			if slices.Contains(l.Target[i], h.self()) && !slices.Contains(g.Holders, h.self()) {
-				return false
-			}
-		}
-	}
-	adopted := h.Cluster.State() // by which the node decides what has moved away
+// hasAdopted reports whether the node knows the plan of s, which decides the chunks that it keeps.
+func (h *Healer) hasAdopted(s *control.State) bool {
+	adopted := h.Cluster.State()
 	return adopted != nil && adopted.Epoch >= s.Epoch
 }
 
