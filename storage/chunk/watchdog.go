@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 // tick however long it lasts. storage/DESIGN.md has the states and invariants.
 const (
 	watchTick = 500 * time.Millisecond
-	// After suspectTicks without progress, the other disks are tested.
+	// After suspectTicks without progress, the disks are tested.
 	suspectTicks = 6
 	// graceTicks is how much longer a disk may take once another has passed the test.
 	graceTicks = 6
@@ -32,6 +33,8 @@ type watchdog struct {
 	store *Store
 	disk  *disk
 	hung  chan struct{} // closed when the disk is abandoned
+	// writes counts the writes and syncs in progress. Other writes may be queued behind them.
+	writes atomic.Int32
 
 	mu       sync.Mutex  // guards what follows
 	now      int         // in ticks, which pass only while calls are in progress
@@ -127,7 +130,7 @@ func (w *watchdog) tick() {
 		w.stall = &stall{}
 		fallthrough
 	case !w.stall.witnessed:
-		w.testOthers(w.stall)
+		w.testDisks(w.stall)
 	case w.stall.ticks+1 < graceTicks:
 		w.stall.ticks++
 	case w.mayAbandon():
@@ -140,24 +143,28 @@ func (w *watchdog) tick() {
 	}
 }
 
-// testOthers has every other disk write and sync a small file. If none completes that, the whole
-// machine is slow, and this disk is not to blame. The caller holds w.mu.
-func (w *watchdog) testOthers(current *stall) {
-	for _, other := range w.store.disks() {
-		if other == w.disk || !other.takesWrites() {
+// testDisks has every disk write and sync a small file. If no other disk completes that, the whole
+// machine is slow, and this one is not to blame. If this one does, that is progress: a slow read holds
+// up only its own caller. A slow write gets no such excuse. The caller holds w.mu.
+func (w *watchdog) testDisks(current *stall) {
+	if !w.mayAbandon() {
+		return
+	}
+	for _, d := range w.store.disks() {
+		if !d.takesWrites() || d == w.disk && w.writes.Load() > 0 {
 			continue
 		}
-		if _, busy := other.witnessing.LoadOrStore(w, true); busy {
+		if _, busy := d.witnessing.LoadOrStore(w, true); busy {
 			continue
 		}
 		go func() {
-			defer other.witnessing.Delete(w)
-			path := filepath.Join(other.tmp(), fmt.Sprint("witness.", w.store.temps.Add(1)))
-			err := other.writeSynced(opWitness, opWitness, path, []byte{0})
-			_ = other.fs.Remove(opWitness, path) // or else Open does
+			defer d.witnessing.Delete(w)
+			path := filepath.Join(d.tmp(), fmt.Sprint("witness.", w.store.temps.Add(1)))
+			err := d.writeSynced(opWitness, opWitness, path, []byte{0})
+			_ = d.fs.Remove(opWitness, path) // or else Open does
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			current.witnessed = current.witnessed || !IsDiskFault(err) // a full disk has responded too
+			current.witnessed = current.witnessed || d != w.disk && !IsDiskFault(err) // a full disk has responded too
 		}()
 	}
 }
@@ -220,6 +227,13 @@ func watchInPlace[T any](w *watchdog, call func() (T, error)) (value T, err erro
 func (w *watchdog) run(call func() error) error {
 	_, err := watch(w, func() (struct{}, error) { return struct{}{}, call() }, nil)
 	return err
+}
+
+// write is watch for a call that writes or syncs a file.
+func (w *watchdog) write(call func() (int, error)) (int, error) {
+	w.writes.Add(1)
+	defer w.writes.Add(-1)
+	return watch(w, call, nil)
 }
 
 // Hang is the calls that were in progress when a disk was abandoned.

@@ -108,11 +108,11 @@ func (w *watchdog) read(dst []byte, call func([]byte) (int, error)) (int, error)
 }
 
 func (f *watchedFile) Write(b []byte) (int, error) {
-	return watch(f.w, func() (int, error) { return f.base.Write(b) }, nil)
+	return f.w.write(func() (int, error) { return f.base.Write(b) })
 }
 
 func (f *watchedFile) WriteAt(b []byte, off int64) (int, error) {
-	return watch(f.w, func() (int, error) { return f.base.WriteAt(b, off) }, nil)
+	return f.w.write(func() (int, error) { return f.base.WriteAt(b, off) })
 }
 
 func (f *watchedFile) Truncate(op vfs.Op, size int64) error {
@@ -120,7 +120,7 @@ func (f *watchedFile) Truncate(op vfs.Op, size int64) error {
 }
 
 func (f *watchedFile) Sync(op vfs.Op) error {
-	err := f.w.run(func() error { return f.base.Sync(op) })
+	_, err := f.w.write(func() (int, error) { return 0, f.base.Sync(op) })
 	if err == nil {
 		f.w.noteSync()
 	}

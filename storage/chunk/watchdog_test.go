@@ -107,6 +107,19 @@ func TestBusyDiskIsNotAbandoned(t *testing.T) {
 	})
 }
 
+// The disk retries a bad sector, and serves other calls meanwhile.
+func TestOneSlowReadAbandonsNoDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := withFaultyDisk(t)
+		must(t, s.diskAt("/bad").watchdog.run(func() error {
+			time.Sleep(20 * time.Second)
+			return nil
+		}))
+		time.Sleep(time.Second)
+		must(t, s.Failure("/bad"))
+	})
+}
+
 func BenchmarkSeveralDisks(b *testing.B) {
 	for _, disks := range []int{1, 12} {
 		o := Options{FS: vfs.OS()}

@@ -308,7 +308,8 @@ func (set *Set) whyUnreadable(id string, s *sighting) error {
 }
 
 func errNoResponse(id, path string) error {
-	return object.Errorf(object.KindTimeout, "disk %s at %s does not respond: check the disk; it is used again once it responds", id, path)
+	return object.Errorf(object.KindTimeout, "disk %s at %s does not respond: check the disk; it is used again once it responds; "+
+		"until then, a new disk needs another path, or a restart of the node", id, path)
 }
 
 // report sets each disk's state, starts its evacuation if it needs one, and publishes the list.
