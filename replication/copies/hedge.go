@@ -132,7 +132,7 @@ func (r *race) run(ctx context.Context) (failures []failure) {
 			if failures = append(failures, a); len(failures) == len(r.sources) {
 				return failures
 			}
-			if a.node != "" && !gone(a.err) {
+			if a.node != "" && !notFoundHere(a.err) {
 				r.s.speed.avoid(a.node)
 			}
 			if len(r.asked) < len(r.sources) {

@@ -35,10 +35,15 @@ func (s *Store) ReadAt(ctx context.Context, c Chunk, off int64, dst []byte) (n i
 			if notFoundHere(err) && s.moved(c, place.since) {
 				continue
 			}
-			if gone(err) {
-				s.missed(c, s.o.Self, err)
+			if !notFoundHere(err) {
+				return n, err
 			}
-			return n, err
+			s.missed(c, s.o.Self, err)
+			actual, differs := s.withMisplaced(ctx, place, c)
+			if !differs {
+				return n, err
+			}
+			place = actual
 		}
 		var failures []failure
 		var end int
@@ -125,7 +130,7 @@ func (s *Store) sources(spots []spot, c Chunk, off, n int64) []source {
 	for _, sp := range s.order(spots) {
 		list = append(list, source{sp.node, func(ctx context.Context, from int, k *sink) error {
 			err := s.readSpot(ctx, sp, want{c, sp.shard, off + int64(from), n - int64(from)}, int64(from), k)
-			if gone(err) && ctx.Err() == nil && !sp.rebuilding {
+			if notFoundHere(err) && ctx.Err() == nil && !sp.rebuilding {
 				s.missed(c, sp.node, err)
 			}
 			return err

@@ -261,21 +261,24 @@ func TestRebuildWaitsForEarlierUploads(t *testing.T) {
 
 // A gone node's late upload leaves its chunks where an earlier map had them.
 func TestChunkOutsideItsGroupIsReadAndRepaired(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		nodes, wrote := failoverCluster(t, 4, 3, object.DefaultScheme.String())
-		c := LiveChunks(t, nodes[0])[0]
-		data := make([]byte, c.Length)
-		_, err := nodes[0].Parts.Repair.Copies.ReadAt(t.Context(), chunks.FromRef(c), 0, data)
-		Must(t, err)
-		for _, n := range nodes {
-			if mgr := n.Parts.Repair; mgr.StoresNow(control.NodeID(n.NodeID()), c) {
-				err = mgr.Store.Delete(t.Context(), c.ID)
-			} else {
-				_, err = mgr.Store.PutPiecesHash(t.Context(), c.ID, [][]byte{data}, nil)
-			}
+	for _, copies := range []int{1, 3} {
+		SimulateCase(t, copies, func(t *testing.T) {
+			nodes, wrote := failoverCluster(t, 4, 3, fmt.Sprint("replicated:", copies))
+			c := LiveChunks(t, nodes[0])[0]
+			var holder *Node
+			data := make([]byte, c.Length)
+			_, err := nodes[0].Parts.Repair.Copies.ReadAt(t.Context(), chunks.FromRef(c), 0, data)
 			Must(t, err)
-		}
-		wrote.Check(t, nodes[0])
-		Eventually(t, "the repair", func() error { return MissingAt(LiveChunks(t, nodes[0]), nodes[0].Parts.Repair.Placement, nodes) })
-	})
+			for _, n := range nodes {
+				if mgr := n.Parts.Repair; mgr.StoresNow(control.NodeID(n.NodeID()), c) {
+					holder, err = n, mgr.Store.Delete(t.Context(), c.ID)
+				} else {
+					_, err = mgr.Store.PutPiecesHash(t.Context(), c.ID, [][]byte{data}, nil)
+				}
+				Must(t, err)
+			}
+			wrote.Check(t, holder)
+			Eventually(t, "the repair", func() error { return MissingAt(LiveChunks(t, nodes[0]), nodes[0].Parts.Repair.Placement, nodes) })
+		})
+	}
 }
