@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -97,10 +98,13 @@ func (svc *Service) retire(ctx context.Context, l *control.Layout, u *use) error
 	return err
 }
 
-// UnusedWidths returns the retiring widths that no bucket and no chunk has now.
+// UnusedWidths returns the retiring widths that no bucket and no chunk has now, and no upload of a node
+// that is not gone. While garbage collection is paused, the records prove nothing.
 func (svc *Service) UnusedWidths(ctx context.Context) (widths []int, _ error) {
-	for _, l := range svc.Cluster.State().Layouts {
-		if l.Retiring == 0 {
+	present := *svc.Cluster.State()
+	present.Nodes = slices.DeleteFunc(slices.Clone(present.Nodes), func(n control.Node) bool { return n.Gone })
+	for _, l := range present.Layouts {
+		if l.Retiring == 0 || svc.Cluster.GCPaused() || svc.endUploads(ctx, &present, endRequest{l.Width, l.Retiring, false}) != nil {
 			continue
 		}
 		if used, err := svc.isUsed(ctx, l.Width, &use{}); err != nil {
