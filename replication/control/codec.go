@@ -139,11 +139,12 @@ type layoutRecord struct {
 	Copying []int  `cbor:"3,keyasint,omitempty"` // ascending
 	Target  []byte `cbor:"4,keyasint"`           // slots, see encodeSlots
 
-	Retiring uint64 `cbor:"5,keyasint,omitempty"`
+	Retiring uint64    `cbor:"5,keyasint,omitempty"`
+	Vacated  []Vacated `cbor:"6,keyasint,omitempty"`
 }
 
 func (l *Layout) encode() (b []byte, err error) {
-	r := layoutRecord{Schemes: l.Schemes, Retiring: l.Retiring}
+	r := layoutRecord{Schemes: l.Schemes, Retiring: l.Retiring, Vacated: l.allVacated()}
 	if r.Layout, err = l.Layout.Encode(); err != nil {
 		return nil, err
 	}
@@ -180,6 +181,12 @@ func decodeLayout(b []byte) (*Layout, error) {
 			return nil, damaged("layout", "the copying of group %d", group)
 		}
 		l.Copying[group] = true
+	}
+	for _, v := range r.Vacated {
+		if v.Group < 0 || v.Group >= len(l.Groups) || v.Slot < 0 || v.Slot >= l.Width || !validID(v.Node) {
+			return nil, damaged("layout", "slot %d of group %d, which node %q has vacated", v.Slot, v.Group, v.Node)
+		}
+		l.vacate(v)
 	}
 	return l, nil
 }

@@ -55,13 +55,16 @@ func (s *change) failover(c *Failover) *Result {
 	if err != nil {
 		return failed(err)
 	}
-	l.Layout = next
 	for _, m := range moves {
+		if absent(m.From) && !l.Groups[m.Index].Rebuilds(m.Slot) {
+			l.vacate(Vacated{Group: m.Index, Slot: m.Slot, Node: m.From})
+		}
 		delete(l.Copying, m.Index)
 		if l.Target[m.Index][m.Slot] != m.To {
 			s.replan()
 		}
 	}
+	l.Layout = next
 	s.putLayout(l)
 	return done()
 }
@@ -104,7 +107,7 @@ func (s *change) rebuilt(c *Rebuilt) *Result {
 // replaceStore records in all layouts that a removed former holder's chunks will not return.
 func (s *change) replaceStore(id NodeID) {
 	for _, l := range s.layouts() {
-		if l.names(id) == 0 {
+		if vacated := l.forgetVacated(func(v Vacated) bool { return v.Node == id }); !vacated && l.names(id) == 0 {
 			continue
 		}
 		next, err := l.ReplaceStore(s.bump(), id)

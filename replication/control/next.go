@@ -176,7 +176,7 @@ func NewPlan(s *State, full func(NodeID) bool) (*Plan, error) {
 		return nil, err
 	}
 	for _, l := range s.Layouts {
-		slots, err := l.Plan(nodes)
+		slots, err := l.withReturned(nodes).Plan(nodes)
 		if err != nil {
 			return nil, err
 		}

@@ -76,7 +76,7 @@ func (s *change) join(c *Join) *Result {
 	case old != nil && old.Life != NodeRemoved:
 		return otherStore(old)
 	case old != nil && old.Store == c.Store && !c.Readmit:
-		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it with empty directories", c.Node)
+		return wasRemoved(c.Node)
 	case old != nil && s.named(c.Node) != "":
 		return failf(object.KindBusy, "%s is still on the removed node %s: wait until the others have taken over, or start with another -id", s.named(c.Node), c.Node)
 	case old == nil && len(all) >= placement.MaxNodes:
@@ -151,6 +151,11 @@ func (s *change) named(id NodeID) (where string) {
 	return where
 }
 
+func wasRemoved(id NodeID) *Result {
+	return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it with empty directories, "+
+		"or keep its chunks with 'bucketdb cluster rejoin --replace'", id)
+}
+
 // names counts the groups that name a node.
 func (l *Layout) names(id NodeID) (count int) {
 	for _, g := range l.Groups {
@@ -172,7 +177,7 @@ func (s *change) update(c *UpdateNode) *Result {
 	case n.Store != c.Store:
 		return otherStore(n)
 	case n.Life == NodeRemoved:
-		return failf(object.KindPermission, "node %s was removed from the cluster: to join again, start it with empty directories", c.Node)
+		return wasRemoved(c.Node)
 	}
 	if bad := speaks(s.nodes(), c.Node, c.Versions); bad != nil {
 		return bad
@@ -222,7 +227,7 @@ func (s *change) member(id NodeID) (*Node, *Result) {
 	case n == nil:
 		return nil, unknownNode(id)
 	case n.Life == NodeRemoved:
-		return nil, failf(object.KindPermission, "node %s was removed from the cluster: to add it again, start it with empty directories", id)
+		return nil, wasRemoved(id)
 	}
 	return n, nil
 }

@@ -269,6 +269,8 @@ type Layout struct {
 	Target [][]NodeID
 	// Retiring is the epoch from which no upload of this width begins, or 0.
 	Retiring uint64
+	// Vacated has, by group, the slots to which absent nodes should return.
+	Vacated map[int][]Vacated
 }
 
 // quorum is how many of n holders acknowledge a write of a scheme: a majority of

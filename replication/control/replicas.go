@@ -43,6 +43,7 @@ func (s *change) plan(c *Plan) *Result {
 		if bad := replanLayout(l, c.Layouts[i], nodes); bad != nil {
 			return bad
 		}
+		l.forgetReturned(nodes)
 		s.putLayout(l)
 	}
 	s.header.Planned = s.bump()

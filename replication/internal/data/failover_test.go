@@ -154,6 +154,23 @@ func TestShardsGoToSpareNodesBeforeTheRebuild(t *testing.T) {
 	})
 }
 
+func TestNodeThatReturnsAfterTheRebuildFetchesNothing(t *testing.T) {
+	for _, scheme := range []string{"replicated:3", "rs:2+1"} {
+		SimulateCase(t, scheme, func(t *testing.T) {
+			nodes, wrote := failoverCluster(t, 5, 3, scheme)
+			giveUp(t, nodes[0], nodes[4])
+			AwaitPlacement(t, nodes[0], 3, nodes[:4]...)
+			nodes[4] = OpenMember(t, nodes[4].Config)
+			AwaitPlacement(t, nodes[0], 3, nodes...)
+			if got := nodes[4].ChunkStatus(); got.Repaired+got.Dropped > 0 {
+				t.Errorf("the node has missed nothing, but reports %+v", got)
+			}
+			Must(t, nodes[0].Close())
+			wrote.Check(t, nodes[4])
+		})
+	}
+}
+
 // strand loses two nodes under rs:2+1, and returns the keys that only they can complete.
 func strand(t *testing.T) (nodes, lost []*Node, wrote ObjectSet, stranded []string) {
 	nodes, wrote = failoverCluster(t, 5, 5, "rs:2+1")

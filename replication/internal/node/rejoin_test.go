@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -78,8 +77,10 @@ func TestRejoinEndsBeforeTheChunkGroupsHaveReturned(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		nodes := ThreeNodesWith(t, ObjectSet{}, 20)
 		cfg := nodes[2].Config
-		Must(t, errors.Join(nodes[2].Close(), os.RemoveAll(cfg.MetadataPath)))
+		Must(t, nodes[2].Close())
 		Eventually(t, "the removal", func() error { return nodes[0].Remove(t.Context(), "n3") })
+		wantRefusal(t, cfg, "bucketdb cluster rejoin --replace")
+		Must(t, os.RemoveAll(cfg.MetadataPath))
 		isAway := func(g placement.Group) bool { return !g.Includes("n3") }
 		WaitFor(t, "its slots to go", func() bool {
 			return !slices.ContainsFunc(ControlOf(t, nodes[0]).Layout(3).Groups, func(g placement.Group) bool { return !isAway(g) })

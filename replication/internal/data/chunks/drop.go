@@ -2,7 +2,6 @@ package chunks
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -96,7 +95,7 @@ func (mgr *Manager) dropIfSafe(ctx context.Context, c namespace.ChunkRef) (stays
 	if err != nil || site.Includes(placement.NodeID(mgr.Cluster.NodeID)) {
 		return false, nil
 	}
-	if mgr.isPlannedHere(c.Scheme.Width(), site.Group) && !mgr.NearlyFull() { // else the move waits for space
+	if mgr.isExpectedHere(c.Scheme.Width(), site.Group) && !mgr.NearlyFull() { // else the move waits for space
 		return true, nil
 	}
 	mgr.pacing.working.Add(1)
@@ -116,10 +115,10 @@ func (mgr *Manager) dropIfSafe(ctx context.Context, c namespace.ChunkRef) (stays
 	return !dropped, err
 }
 
-// isPlannedHere reports whether the plan has a chunk group on this node, as after its return.
-func (mgr *Manager) isPlannedHere(width, group int) bool {
+// isExpectedHere reports whether a chunk group is on its way back to this node.
+func (mgr *Manager) isExpectedHere(width, group int) bool {
 	l := mgr.Cluster.State().Layout(width)
-	return l != nil && group < len(l.Target) && slices.Contains(l.Target[group], placement.NodeID(mgr.Cluster.NodeID))
+	return l != nil && l.Expects(group, placement.NodeID(mgr.Cluster.NodeID))
 }
 
 // steadyAfter is how long free space takes to show a move: packs are compacted, and disks measured.
