@@ -7,6 +7,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/labels"
@@ -224,6 +225,7 @@ func (n *Node) wireServices() {
 		Peers: n.peers, Admission: n.admission, Upgrade: n.upgrade, Recount: n.recount, Log: n.log,
 		Faults:       n.Faults,
 		UnusedWidths: func(ctx context.Context) ([]int, error) { return n.growth.UnusedWidths(ctx) },
+		IdleSchemes:  func(ctx context.Context, s *control.State) []object.Scheme { return n.growth.IdleSchemes(ctx, s) },
 		KeepLead:     func(id object.PartitionID, d time.Duration) { n.steward.KeepLead(id, d) },
 	}
 	n.gc = &reclaim.Collector{

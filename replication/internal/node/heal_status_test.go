@@ -7,6 +7,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Two damaged nodes of three stay damaged. They still vote and forward requests, so there is no outage.
@@ -33,5 +34,25 @@ func TestStatusDoesNotCountDamagedNodes(t *testing.T) {
 				t.Errorf("%s reports %+v, %+v", n.NodeID(), first, o.Outage)
 			}
 		}
+	})
+}
+
+func TestSchemeLimitsWritingOnlyWhileABucketHasIt(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := ThreeNodes(t)
+		AwaitPlacement(t, nodes[0], 3, nodes...)
+		shards, err := object.ParseScheme("rs:2+1")
+		Must(t, err)
+		BucketWithScheme(t, nodes[0], "box", shards)
+		for _, step := range []struct {
+			scheme   object.Scheme
+			failures int
+		}{{object.DefaultScheme, 1}, {shards, 0}, {object.DefaultScheme, 1}} {
+			_, err := nodes[0].SetScheme(t.Context(), "box", step.scheme)
+			Must(t, err)
+			AwaitOverview(t, nodes[1], "the promise for writing", func(o *replication.Overview) bool { return o.Tolerance.WriteFailures == step.failures })
+		}
+		Must(t, nodes[2].Close())
+		AwaitOverview(t, nodes[1], "no outage", func(o *replication.Overview) bool { return o.Outage == replication.Outage{} })
 	})
 }

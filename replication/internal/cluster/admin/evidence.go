@@ -25,6 +25,8 @@ type evidence struct {
 	repairing bool
 	// lostChunks means that some chunk has no good copy.
 	lostChunks bool
+	// idleSchemes are those in which no bucket stores new data.
+	idleSchemes []object.Scheme
 }
 
 func newEvidence(reports map[string]peers.Response, faults []types.Fault) *evidence {

@@ -46,6 +46,8 @@ type Service struct {
 	KeepLead func(object.PartitionID, time.Duration)
 	// UnusedWidths returns the retiring widths that no bucket and no chunk has.
 	UnusedWidths func(context.Context) ([]int, error)
+	// IdleSchemes returns schemes of the map that no bucket has.
+	IdleSchemes func(context.Context, *control.State) []object.Scheme
 }
 
 // MaxWeight is the largest weight of a node. It keeps sums of weights far from overflow.

@@ -165,7 +165,11 @@ func (svc *Service) View(ctx context.Context) (*Overview, error) {
 		}
 	}
 	all := svc.Peers.QueryMembers(ctx, s)
-	o := overviewOf(s, newEvidence(all, svc.Faults()))
+	e := newEvidence(all, svc.Faults())
+	if !old {
+		e.idleSchemes = svc.IdleSchemes(ctx, s)
+	}
+	o := overviewOf(s, e)
 	o.Old, o.Progress.Recount = old, svc.Recount.Status()
 	o.addNodeInfo(all)
 	_, o.PausedJobs = svc.Jobs.Names()

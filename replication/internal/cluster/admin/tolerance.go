@@ -173,6 +173,7 @@ func (a *assessment) addLayout(l *control.Layout) {
 		if data > 0 {
 			scheme, name = copies.Scheme{Data: data, Parity: l.Width - data}, fmt.Sprintf("data stored as rs:%d+%d", data, l.Width-data)
 		}
+		idle := slices.ContainsFunc(a.idleSchemes, func(s object.Scheme) bool { return copies.SchemeOf(s) == scheme })
 		for i, g := range l.Groups {
 			rebuilt := func(id control.NodeID) bool { return !g.Rebuilds(slices.Index(g.Holders, id)) }
 			a.reads.add(name, a.readQuorum(scheme, g.Holders, rebuilt, a.hasItsChunks, a.isDependable))
@@ -180,8 +181,8 @@ func (a *assessment) addLayout(l *control.Layout) {
 			if slotsOf(g.Origins(), a.responds).good < scheme.Data {
 				unreadable[i] = true
 			}
-			if l.Retiring != 0 {
-				continue // nothing is written in this width any more
+			if l.Retiring != 0 || idle {
+				continue // nothing is written in this scheme any more
 			}
 			for _, slots := range writtenSlots(g) {
 				a.writes.add(name, writeQuorum(scheme, slots, a.takesChunks, a.isDependable))

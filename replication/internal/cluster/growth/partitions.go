@@ -33,6 +33,8 @@ type Service struct {
 	Coord   *txn.Coordinator
 	Labels  *labels.Service
 	Orphans *orphans.Auditor
+
+	idle idleSchemes
 }
 
 // Inherit prepares the partitions that are about to enter a stage (steward.Config.Inherit).

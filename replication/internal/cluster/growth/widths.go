@@ -119,13 +119,14 @@ func (svc *Service) UnusedWidths(ctx context.Context) (widths []int, _ error) {
 // isUsed reports whether a bucket or a chunk has the width. It looks at the buckets again at the end,
 // because one may have got the width during the long scan of the chunks.
 func (svc *Service) isUsed(ctx context.Context, width int, u *use) (bool, error) {
-	if used, err := svc.hasBucket(ctx, width, u); used || err != nil {
+	hasWidth := func(s object.Scheme) bool { return s.Width() == width }
+	if used, err := svc.hasBucket(ctx, hasWidth, u); used || err != nil {
 		return used, err
 	}
 	if used, err := svc.hasChunk(ctx, width, u); used || err != nil {
 		return used, err
 	}
-	return svc.hasBucket(ctx, width, u)
+	return svc.hasBucket(ctx, hasWidth, u)
 }
 
 func (svc *Service) propose(ctx context.Context, c control.Retire) error {
@@ -136,14 +137,14 @@ func (svc *Service) propose(ctx context.Context, c control.Retire) error {
 	return r.Err()
 }
 
-// hasBucket reports whether a bucket's scheme has the width.
-func (svc *Service) hasBucket(ctx context.Context, width int, u *use) (bool, error) {
+// hasBucket reports whether a bucket's scheme matches.
+func (svc *Service) hasBucket(ctx context.Context, matches func(object.Scheme) bool, u *use) (bool, error) {
 	uses := func(root object.InodeID) (bool, error) {
 		ino, err := svc.Coord.GetAttr(ctx, root)
 		if object.IsKind(err, object.KindStale) {
 			return false, nil
 		}
-		return err == nil && ino.Scheme.Width() == width, err
+		return err == nil && matches(ino.Scheme), err
 	}
 	if u.bucket != 0 {
 		if used, err := uses(u.bucket); used || err != nil {
