@@ -51,7 +51,10 @@ func (s *Stores) Replace() error {
 		return nil
 	}
 	root, next := s.root, s.root.numbered(s.newest().at.number+1)
-	_, err := root.readFile(OpDamage, damageName)
+	err := root.recreate()
+	if err == nil {
+		_, err = root.readFile(OpDamage, damageName)
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		err = root.writeFile(OpDamage, damageName, rebuildNotice)
 	}
@@ -65,6 +68,20 @@ func (s *Stores) Replace() error {
 		return fmt.Errorf("creating a new metadata database: %w", err)
 	}
 	return s.add(next.number, false, false)
+}
+
+// recreate makes the directory again if it was removed while it was open.
+func (d *directory) recreate() error {
+	if _, err := d.fs.Stat(opReplace, d.path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	again, err := openDirectory(d.fs, d.path, true)
+	if err != nil {
+		return err
+	}
+	_ = d.unlock() // that of a removed file
+	d.lock = again.lock
+	return d.fs.SyncDir(opReplace, filepath.Dir(d.path))
 }
 
 // Assign durably makes the current database the one that has a partition. It copies nothing.

@@ -195,6 +195,9 @@ func TestDamagedMetadataHealsWithoutAnError(t *testing.T) {
 			Must(t, n.Parts.Meta.Flush(t.Context()))
 			Must(t, os.Remove(tablesOf(t, n)[0]))
 		},
+		"the store's parent is removed": func(t *testing.T, _ inlineFiles, n *Node) {
+			Must(t, os.RemoveAll(filepath.Dir(inStores(t, n, "")[0])))
+		},
 		"the store is removed": func(t *testing.T, _ inlineFiles, n *Node) { Must(t, os.RemoveAll(inStores(t, n, "")[0])) },
 	} {
 		SimulateCase(t, name, func(t *testing.T) {

@@ -51,6 +51,9 @@ func (h *Healer) checkReplace() error {
 		return fmt.Errorf("it was rebuilt %d times within a week, so replace the disk and run 'bucketdb cluster rejoin', "+
 			"or rebuild it once more with %s", n, forceCommand)
 	}
+	if _, err := h.Dir.FS.Stat(opRebuilds, h.Dir.WALPath()); err != nil { // no new store in an empty mount point
+		return fmt.Errorf("its log is gone too, so mount the disk again, or replace it and run 'bucketdb cluster rejoin': %w", err)
+	}
 	usage, err := h.Dir.FS.Usage(opRebuilds, h.Dir.MetadataPath)
 	if err != nil {
 		return err
