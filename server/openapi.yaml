@@ -1406,8 +1406,8 @@ paths:
       summary: Permanently remove a node from the cluster
       description: |
         Refused (409, Busy) while the cluster needs the node's data. A running node must be drained first. A node that does not respond for
-        five seconds is marked as gone, and all its data must exist elsewhere. Its store can never rejoin, but its id can be reused with
-        empty directories.
+        five seconds is marked as gone, and all its data must exist elsewhere. The node can return with its data disks by
+        `bucketdb cluster rejoin --replace`, or with empty directories.
       responses: {"204": {description: Removed}, default: {$ref: "#/components/responses/Problem"}}
   /cluster/nodes/{node}/drain:
     parameters: [{$ref: "#/components/parameters/node"}]

@@ -68,8 +68,8 @@ func (a *app) removeCommand() *cobra.Command {
 		Short: "Permanently remove a node from the cluster",
 		Long: `Permanently remove a node from the cluster. A running node must be empty ('bucketdb cluster
 drain'). A node that does not respond for five seconds is marked as gone, and is removed if the
-other nodes have all of its data. Otherwise the command says what to wait for. The node's store
-can never rejoin, but its name can be reused with empty directories and -join.`,
+other nodes have all of its data. Otherwise the command says what to wait for. A removed node
+can return with its data disks by 'bucketdb cluster rejoin --replace', or with empty directories.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		if err := client.RemoveNode(ctx, args[0]); err != nil {
 			if object.IsKind(err, object.KindBusy) {

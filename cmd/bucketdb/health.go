@@ -88,6 +88,10 @@ func (a *app) health(ctx context.Context, h healthFlags) error {
 		return err
 	}
 	defer client.Close()
+	var unformed error
+	if h.nodes > 0 { // first, so that the nodes' lines do not show what has passed meanwhile
+		unformed = poll(ctx, deadline, func() error { return checkFormed(ctx, client, h.nodes) })
+	}
 	for i, e := range a.endpoints {
 		var report api.Health
 		if err := poll(ctx, deadline, func() (err error) { report, err = client.HealthReport(ctx, i); return err }); err != nil {
@@ -119,11 +123,8 @@ func (a *app) health(ctx context.Context, h healthFlags) error {
 			return err
 		}
 	}
-	if h.nodes == 0 {
-		return nil
-	}
-	if err := poll(ctx, deadline, func() error { return checkFormed(ctx, client, h.nodes) }); err != nil {
-		return err
+	if h.nodes == 0 || unformed != nil {
+		return unformed
 	}
 	if h.marker != "" {
 		if err := os.WriteFile(h.marker, nil, 0o644); err != nil {

@@ -50,7 +50,7 @@ Each partition continues from its longest surviving log. Changes acknowledged af
 that log are lost. If --force is interrupted, run it again; the node will not start until then.
 
 The recovered cluster has a new id and the same secret. A lost node that returns is refused, and
-logs the reason; it can join again with empty directories.
+logs the reason; it can return with its data disks by 'bucketdb cluster rejoin --replace'.
 
 The exit code is 0 on success, 1 on failure, and 2 for a usage error.`
 

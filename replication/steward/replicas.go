@@ -3,6 +3,7 @@ package steward
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"sync"
 
@@ -395,7 +396,11 @@ func (r *replicas) lose(ctx context.Context, p object.PartitionID, generation ui
 	if r.has(p, generation) {
 		return nil
 	}
-	r.cfg.Logger.Error("the map lists a replica that this node has no record of; the cluster will create a new one",
+	level := slog.LevelError
+	if r.cfg.Rejoining {
+		level = slog.LevelInfo
+	}
+	r.cfg.Logger.Log(ctx, level, "the map lists a replica that this node has no record of; the cluster will create a new one",
 		"partition", uint16(p), "replica", r.self(generation).String())
 	if rec.Life != 0 && rec.Life != lifeDestroyed {
 		if err := r.drop(ctx, p, rec.Generation); err != nil {

@@ -202,7 +202,7 @@ function actions(n) {
     n.state === "draining"
       ? ["Stop draining", () => send("DELETE", `${path}/drain`).catch(complain)]
       : ["Drain…", () => sure(`Drain ${n.id}?`, "Its data moves to the other nodes, which takes a while. It keeps serving, and can be removed when it is empty.", "Drain", () => send("POST", `${path}/drain`), soon)],
-    ["Remove…", () => sure(`Remove ${n.id} from the cluster?`, "It can never rejoin with its old data. Drain it first, unless it is permanently lost.", "Remove", () => send("DELETE", path), soon), true],
+    ["Remove…", () => sure(`Remove ${n.id} from the cluster?`, "Its replicas are given up for good. Drain it first, unless it is permanently lost.", "Remove", () => send("DELETE", path), soon), true],
   ];
 }
 

@@ -139,7 +139,7 @@ func (set *Set) currentInventory() (inv *inventory, damaged bool, err error) {
 // that there was an inventory.
 func (set *Set) warnOfLostRecords(inv *inventory, seen []*sighting) {
 	hasID := func(s *sighting) bool { return s.identity != nil && s.identity.Disk != "" }
-	if inv.salvaged || len(inv.Disks) == 0 && !set.dir.Unused && slices.ContainsFunc(seen, hasID) {
+	if inv.salvaged || len(inv.Disks) == 0 && !set.dir.Unused && !set.dir.Rejoining && slices.ContainsFunc(seen, hasID) {
 		set.dir.Log.Warn(InventoryName + " is damaged or missing, and is rebuilt; if 'bucketdb disk list' lacks a disk that is not in --storage, " +
 			"run " + command(set.dir, "add", "PATH"))
 	}
