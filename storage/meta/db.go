@@ -291,7 +291,11 @@ func (db *DB) closeBadger() error {
 	close(db.stopSpares)
 	db.spares.Wait()
 	if db.dir != nil {
-		defer db.dir.standIn()()
+		undo, err := db.dir.standIn(db.badger.lock.File)
+		if err != nil {
+			return err
+		}
+		defer undo()
 	}
 	closed := make(chan error, 1)
 	go func() {

@@ -196,9 +196,10 @@ func (d *directory) dropMemLogs() (int, error) {
 	return dropped, d.fs.SyncDir(OpDropLogs, d.data())
 }
 
-// standIn creates the database's directory until undo, if it was removed. Badger's Close would retry its
-// last flush for ever.
-func (d *directory) standIn() (undo func()) {
+// standIn prepares Badger's Close, which retries its last flush for ever if the directory's path is gone.
+// held is the directory as it was opened. If that was deleted, an empty one stands in until undo. If it
+// was only moved, Badger must stay open: it would list a table there that it has written elsewhere.
+func (d *directory) standIn(held *os.File) (undo func(), _ error) {
 	var topmost string
 	for path := d.data(); path != filepath.Dir(path); path = filepath.Dir(path) {
 		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
@@ -206,15 +207,24 @@ func (d *directory) standIn() (undo func()) {
 		}
 		topmost = path
 	}
-	if topmost == "" || os.MkdirAll(d.data(), 0o700) != nil {
-		return func() {}
+	if topmost == "" {
+		return func() {}, nil
 	}
+	if names, _ := held.Readdirnames(1); len(names) > 0 {
+		return nil, fmt.Errorf("%s was moved or unmounted, and stays as after a crash: %w", d.data(), vfs.ErrRemoved)
+	}
+	if err := os.MkdirAll(d.data(), 0o700); err != nil {
+		return nil, err
+	}
+	made, err := os.Stat(d.data())
 	return func() {
-		_ = os.RemoveAll(d.data()) // what stays counts as damaged
-		for path := d.data(); path != topmost; path = filepath.Dir(path) {
-			_ = os.Remove(filepath.Dir(path)) // unless something else has come into it
+		if now, err := os.Stat(d.data()); err == nil && os.SameFile(made, now) {
+			_ = os.RemoveAll(d.data()) // what stays counts as damaged
+			for path := d.data(); path != topmost; path = filepath.Dir(path) {
+				_ = os.Remove(filepath.Dir(path)) // unless something else has come into it
+			}
 		}
-	}
+	}, err
 }
 
 // unlock lets the directory go without a marker. Nil is a no-op.

@@ -151,3 +151,20 @@ func TestScanDeliversNoKeyBeyondABadBlock(t *testing.T) {
 		t.Errorf("the scan returns %v", err)
 	}
 }
+
+func TestCloseLeavesAMovedDatabaseIntact(t *testing.T) {
+	dir := closedStore(t, 7)
+	db := open(t, small(dir))
+	put(t, db.Partition(1), 8, "key", "in the memtable")
+	must(t, os.Rename(dir+"/badger", dir+"/moved"))
+	if err := db.Close(); !errors.Is(err, vfs.ErrRemoved) {
+		t.Errorf("the close returns %v", err)
+	}
+	must(t, os.Rename(dir+"/moved", dir+"/badger"))
+	next := t.TempDir() // the first Badger keeps its lock until the process ends
+	must(t, os.CopyFS(next, os.DirFS(dir)))
+	if got := open(t, small(next)).Partition(1).Applied(); got != 7 {
+		t.Errorf("the applied index is %d", got)
+	}
+	must(t, db.badger.Close())
+}
