@@ -33,8 +33,8 @@ type watchdog struct {
 	store *Store
 	disk  *disk
 	hung  chan struct{} // closed when the disk is abandoned
-	// writes counts the writes and syncs in progress. Other writes may be queued behind them.
-	writes atomic.Int32
+	// changes counts the calls in progress that change the disk. Other writes may be queued behind them.
+	changes atomic.Int32
 
 	mu       sync.Mutex  // guards what follows
 	now      int         // in ticks, which pass only while calls are in progress
@@ -145,13 +145,13 @@ func (w *watchdog) tick() {
 
 // testDisks has every disk write and sync a small file. If no other disk completes that, the whole
 // machine is slow, and this one is not to blame. If this one does, that is progress: a slow read holds
-// up only its own caller. A slow write gets no such excuse. The caller holds w.mu.
+// up only its own caller. A slow change gets no such excuse. The caller holds w.mu.
 func (w *watchdog) testDisks(current *stall) {
 	if !w.mayAbandon() {
 		return
 	}
 	for _, d := range w.store.disks() {
-		if !d.takesWrites() || d == w.disk && w.writes.Load() > 0 {
+		if !d.takesWrites() || d == w.disk && w.changes.Load() > 0 {
 			continue
 		}
 		if _, busy := d.witnessing.LoadOrStore(w, true); busy {
@@ -223,17 +223,17 @@ func watchInPlace[T any](w *watchdog, call func() (T, error)) (value T, err erro
 	return call()
 }
 
-// run is watch for a call without a result.
-func (w *watchdog) run(call func() error) error {
-	_, err := watch(w, func() (struct{}, error) { return struct{}{}, call() }, nil)
-	return err
+// change is watch for a call that changes the disk.
+func change[T any](w *watchdog, call func() (T, error), discard func(T)) (T, error) {
+	w.changes.Add(1)
+	defer w.changes.Add(-1)
+	return watch(w, call, discard)
 }
 
-// write is watch for a call that writes or syncs a file.
-func (w *watchdog) write(call func() (int, error)) (int, error) {
-	w.writes.Add(1)
-	defer w.writes.Add(-1)
-	return watch(w, call, nil)
+// run is change for a call without a result.
+func (w *watchdog) run(call func() error) error {
+	_, err := change(w, func() (struct{}, error) { return struct{}{}, call() }, nil)
+	return err
 }
 
 // Hang is the calls that were in progress when a disk was abandoned.

@@ -3,6 +3,7 @@ package chunk
 import (
 	"io"
 	"io/fs"
+	"os"
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/internal/iobuf"
@@ -16,7 +17,11 @@ type watchedFS struct {
 }
 
 func (f watchedFS) OpenFile(op vfs.Op, name string, flag int, perm fs.FileMode) (vfs.File, error) {
-	file, err := watch(f.w, func() (vfs.File, error) { return f.base.OpenFile(op, name, flag, perm) }, closeUnused)
+	under := watch[vfs.File]
+	if flag&os.O_CREATE != 0 {
+		under = change
+	}
+	file, err := under(f.w, func() (vfs.File, error) { return f.base.OpenFile(op, name, flag, perm) }, closeUnused)
 	if err != nil {
 		return nil, err
 	}
@@ -108,11 +113,11 @@ func (w *watchdog) read(dst []byte, call func([]byte) (int, error)) (int, error)
 }
 
 func (f *watchedFile) Write(b []byte) (int, error) {
-	return f.w.write(func() (int, error) { return f.base.Write(b) })
+	return change(f.w, func() (int, error) { return f.base.Write(b) }, nil)
 }
 
 func (f *watchedFile) WriteAt(b []byte, off int64) (int, error) {
-	return f.w.write(func() (int, error) { return f.base.WriteAt(b, off) })
+	return change(f.w, func() (int, error) { return f.base.WriteAt(b, off) }, nil)
 }
 
 func (f *watchedFile) Truncate(op vfs.Op, size int64) error {
@@ -120,7 +125,7 @@ func (f *watchedFile) Truncate(op vfs.Op, size int64) error {
 }
 
 func (f *watchedFile) Sync(op vfs.Op) error {
-	_, err := f.w.write(func() (int, error) { return 0, f.base.Sync(op) })
+	err := f.w.run(func() error { return f.base.Sync(op) })
 	if err == nil {
 		f.w.noteSync()
 	}

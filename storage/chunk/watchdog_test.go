@@ -111,10 +111,11 @@ func TestBusyDiskIsNotAbandoned(t *testing.T) {
 func TestOneSlowReadAbandonsNoDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := withFaultyDisk(t)
-		must(t, s.diskAt("/bad").watchdog.run(func() error {
+		_, err := s.diskAt("/bad").watchdog.read(nil, func([]byte) (int, error) {
 			time.Sleep(20 * time.Second)
-			return nil
-		}))
+			return 0, nil
+		})
+		must(t, err)
 		time.Sleep(time.Second)
 		must(t, s.Failure("/bad"))
 	})
