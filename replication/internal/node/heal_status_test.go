@@ -3,6 +3,7 @@ package node_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -52,6 +53,22 @@ func TestSchemeLimitsWritingOnlyWhileABucketHasIt(t *testing.T) {
 			Must(t, err)
 			AwaitOverview(t, nodes[1], "the promise for writing", func(o *replication.Overview) bool { return o.Tolerance.WriteFailures == step.failures })
 		}
+		_, err = nodes[0].SetScheme(t.Context(), "box", shards)
+		Must(t, err)
+		Mkdirs(t, nodes[0], "dir")
+		pause := func(on bool) {
+			_, err := nodes[0].PauseJob(t.Context(), "rewrite", on)
+			Must(t, err)
+		}
+		pause(true)
+		_, err = nodes[0].SetScheme(t.Context(), "box", object.DefaultScheme)
+		Must(t, err)
+		time.Sleep(10 * time.Second) // the status forgets what it has found
+		if o, err := nodes[1].View(t.Context()); err != nil || o.Tolerance.WriteFailures != 0 {
+			t.Errorf("while a directory still has the scheme: %+v, %v", o, err)
+		}
+		pause(false)
+		AwaitOverview(t, nodes[1], "the re-encoding", func(o *replication.Overview) bool { return o.Tolerance.WriteFailures == 1 })
 		Must(t, nodes[2].Close())
 		AwaitOverview(t, nodes[1], "no outage", func(o *replication.Overview) bool { return o.Outage == replication.Outage{} })
 	})

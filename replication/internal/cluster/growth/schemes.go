@@ -2,10 +2,12 @@ package growth
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -35,7 +37,13 @@ func (svc *Service) IdleSchemes(ctx context.Context, s *control.State) []object.
 	last.mu.Lock()
 	list, began := last.list, last.began
 	last.mu.Unlock()
-	if time.Since(began) < idleSchemesAge || !last.searching.TryLock() {
+	if time.Since(began) < idleSchemesAge {
+		return list
+	}
+	if !last.searching.TryLock() {
+		if time.Since(began) > 2*idleSchemesAge {
+			return nil
+		}
 		return list
 	}
 	defer last.searching.Unlock()
@@ -68,5 +76,24 @@ func (svc *Service) findIdleSchemes(ctx context.Context, s *control.State) (list
 			}
 		}
 	}
+	if list != nil && svc.mayBeReencoding(ctx) {
+		return nil
+	}
 	return list
+}
+
+// mayBeReencoding reports whether some directory or file may still have another scheme than its bucket.
+func (svc *Service) mayBeReencoding(ctx context.Context) (pending bool) {
+	for id := range svc.Coord.PartitionIDs(object.Control) {
+		err := svc.Coord.InView(ctx, id, func(v *namespace.View) error {
+			walks, err1 := v.Rewrites()
+			files, err2 := v.Strays(0, 1)
+			pending = len(walks)+len(files) > 0
+			return errors.Join(err1, err2)
+		})
+		if pending || err != nil {
+			return true
+		}
+	}
+	return false
 }
