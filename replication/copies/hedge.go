@@ -142,7 +142,7 @@ func (r *race) run(ctx context.Context) (failures []failure) {
 	}
 }
 
-// gone are failures that say nothing about how fast a holder is.
+// gone reports whether a holder has said that it has no good copy or shard.
 func gone(err error) bool {
 	return object.IsKind(err, object.KindNotFound) || object.IsKind(err, object.KindCorrupt)
 }
