@@ -145,7 +145,7 @@ func TestEveryKindOfFileHeals(t *testing.T) {
 	}
 	for _, d := range need.Size([]fileDamage{
 		{"metadata.badger.badger.N.sst", "truncated", "running"},
-		{"metadata.STORE.json", "removed", "stopped"},
+		{"metadata.CLUSTER.json", "truncated", "stopped"},
 	}, all) {
 		healed := t.Run(d.kind+","+d.how+","+d.when, func(t *testing.T) {
 			began := time.Now()

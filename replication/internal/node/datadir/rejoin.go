@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -151,11 +152,8 @@ func (d *Dir) EndRejoin() error { return d.removeMark(rejoiningName) }
 
 // rejoinCommand returns the command that brings this node back without its metadata.
 func (d *Dir) rejoinCommand(flags string) string {
-	if len(d.Join) == 0 {
-		flags += " --join ADDRESS"
-	}
-	return fmt.Sprintf("`bucketdb cluster rejoin --metadata %s --storage %s%s`",
-		escape.Shell(d.MetadataPath), escape.Shell(strings.Join(d.StoragePaths, ",")), flags)
+	return fmt.Sprintf("`bucketdb cluster rejoin --metadata %s --storage %s%s --join %s`", escape.Shell(d.MetadataPath),
+		escape.Shell(strings.Join(d.StoragePaths, ",")), flags, escape.Shell(cmp.Or(strings.Join(d.Join, ","), "ADDRESS")))
 }
 
 const oneOfTwo = "the cluster has no majority without this node: if its metadata is lost, " +
