@@ -154,7 +154,7 @@ func TestMemberOfANewerFormat(t *testing.T) {
 		if code != 1 {
 			t.Errorf("%s: exit code %d", place.name, code)
 		}
-		wantWords(t, out, "this program supports", "2", "Run the version of bucketdb that wrote it, or a newer one")
+		wantWords(t, out, "this program supports", "2", "Run the version of bucketdb that wrote it, or a newer one", "cluster rejoin")
 		if after := contents(t, old.Dir); !maps.Equal(before, after) {
 			t.Errorf("%s: the refused start has changed files", place.name)
 		}

@@ -345,6 +345,8 @@ func openAdvice(err error) error {
 		return cli.Advise(err, "Run the version of bucketdb that wrote it, or a newer one. No data was changed.")
 	case object.IsKind(err, object.KindPermission) && errors.As(err, new(syscall.Errno)): // and not a refusal by other nodes
 		return cli.Advise(err, "This user cannot write there. Choose other directories with -metadata and -storage, or run as their owner.")
+	case object.IsKind(err, object.KindCorrupt): // whose usual advice is about objects
+		return cli.Advise(fmt.Errorf("cannot open the store: %w", err), "Check the disk before you use it again.")
 	case errors.Is(err, syscall.ENOTDIR):
 		return cli.Advise(err, "A file exists where a directory is needed: choose other directories with -metadata and -storage.")
 	case object.IsKind(err, object.KindNoSpace) || strings.Contains(err.Error(), syscall.ENOSPC.Error()): // of some, Badger keeps only the text

@@ -173,7 +173,13 @@ func (d *Dir) confirmedStore() string {
 // between intact files and the configuration gets none.
 func (d *Dir) AdviseReplace(err error) error {
 	advice := "If a file of the metadata is damaged and the other nodes are a majority, run " + d.rejoinCommand(" --replace")
+	isVersion := object.IsKind(err, object.KindVersion) // a flipped bit can raise a version
+	if isVersion {
+		advice = "If no such release has run here, the file is damaged: if the other nodes are a majority, run " + d.rejoinCommand(" --replace")
+	}
 	switch id, unreadable := steward.LoadIdentity(d.FS, d.MetadataPath); {
+	case isVersion && id == nil && len(d.Join) == 0:
+		return err
 	case object.IsKind(err, object.KindInvalid) && (id == nil || d.confirmedStore() != ""), id != nil && !hasOthers(id):
 		return err
 	case id != nil && len(id.Peers) == 2:

@@ -25,7 +25,7 @@ type survey struct {
 // changes nothing, and needs no lock because it reads files in the reverse order of their creation.
 func (d *Dir) Validate() (survey, error) {
 	s, err := d.validate()
-	if object.IsKind(err, object.KindCorrupt) || object.IsKind(err, object.KindInvalid) {
+	if object.IsKind(err, object.KindCorrupt) || object.IsKind(err, object.KindInvalid) || object.IsKind(err, object.KindVersion) {
 		err = d.AdviseReplace(err)
 	}
 	return s, err
