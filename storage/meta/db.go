@@ -94,6 +94,7 @@ type DB struct {
 	flattening                wait.Mutex // held while Badger's Flatten runs
 
 	lastIndexVerified atomic.Uint64 // a table's ID; see VerifyIndexes
+	confirmations     confirmations
 
 	owner    *Stores // set by Open, whose caller closes only the DB
 	closed   atomic.Bool
@@ -141,6 +142,7 @@ func openBadger(opts Options, dir *directory, lines *badgerLog) (*DB, error) {
 	if dir != nil {
 		ledger.dir = dir.data()
 		db.inodes = newInodeGuard(dir.data(), log)
+		lines.beforeInstall.Store(new(db.verifyCompacted))
 	}
 	lines.books.attach(ledger)
 	if err := db.loadApplied(); err != nil {

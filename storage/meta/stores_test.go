@@ -168,3 +168,30 @@ func TestCloseLeavesAMovedDatabaseIntact(t *testing.T) {
 	}
 	must(t, db.badger.Close())
 }
+
+func TestBadIndexIsFoundBeforeItsReadsCount(t *testing.T) {
+	for _, compacted := range []bool{false, true} {
+		dir := closedStore(t, 7)
+		db := open(t, small(dir))
+		p := db.Partition(1)
+		must(t, p.ConfirmReads(t.Context()))
+		names, _ := filepath.Glob(dir + "/badger/*.sst")
+		data, err := os.ReadFile(names[0])
+		must(t, err)
+		f, err := os.OpenFile(names[0], os.O_WRONLY, 0)
+		must(t, err)
+		at := len(data) - 5 // the index's checksum, which no read looks at
+		_, err = f.WriteAt([]byte{data[at] ^ 1}, int64(at))
+		must(t, errors.Join(err, f.Close()))
+		if compacted {
+			_ = db.Compact(t.Context(), func(int64) error { return nil }) // it may report the damage
+			if _, err := os.Stat(names[0]); err == nil {
+				t.Error("the table is not compacted")
+			}
+		}
+		if err := p.ConfirmReads(t.Context()); !errors.Is(err, ErrDamaged) {
+			t.Errorf("compacted: %t; the confirmation returns %v", compacted, err)
+		}
+		must(t, db.Close())
+	}
+}

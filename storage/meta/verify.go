@@ -60,8 +60,17 @@ func (db *DB) VerifyIndexes(ctx context.Context) error {
 	return db.verify(ctx, tables[:count], verifyEnd)
 }
 
-// verify records all damage that it finds, and returns the first error.
-func (db *DB) verify(ctx context.Context, tables []badger.TableInfo, check tableCheck) (failed error) {
+// verify is verifyTables, and then verifies the manifest.
+func (db *DB) verify(ctx context.Context, tables []badger.TableInfo, check tableCheck) error {
+	err := db.verifyTables(ctx, tables, check)
+	if err != nil && !errors.Is(err, ErrDamaged) {
+		return err
+	}
+	return cmp.Or(err, db.verifyManifest())
+}
+
+// verifyTables records all damage that it finds, and returns the first error.
+func (db *DB) verifyTables(ctx context.Context, tables []badger.TableInfo, check tableCheck) (failed error) {
 	for _, t := range tables {
 		name := table.NewFilename(t.ID, db.dir.data())
 		err := verifyFile(ctx, name, check)
@@ -75,7 +84,7 @@ func (db *DB) verify(ctx context.Context, tables []badger.TableInfo, check table
 			failed = cmp.Or(failed, db.noteTable(name, err))
 		}
 	}
-	return cmp.Or(failed, db.verifyManifest())
+	return failed
 }
 
 // isEnvironmental reports whether an error says nothing about a file's content.

@@ -185,9 +185,12 @@ func (gc *Collector) ReclaimItems(ctx context.Context, p *txn.Partition, cmd *na
 
 // releaseChunks deletes the files of released chunks, and then their records.
 func (gc *Collector) releaseChunks(ctx context.Context, p *txn.Partition, replica *txn.Replica) error {
-	for !gc.Cluster.GCPaused() && replica.Machine.Damage() == nil {
+	for !gc.Cluster.GCPaused() {
 		refs, err := txn.ReadLocal(replica, func(v *namespace.View) ([]namespace.ChunkRef, error) { return v.Released(reclaimBatch) })
 		if err != nil || len(refs) == 0 {
+			return err
+		}
+		if err := replica.Machine.ConfirmReads(ctx); err != nil { // this replica alone may have released them
 			return err
 		}
 		if err := gc.deleteReleased(ctx, refs); err != nil {
