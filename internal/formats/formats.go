@@ -78,6 +78,7 @@ const (
 	EncryptionQueue
 	Standby
 	Failover
+	QueuedLog
 
 	featureCount
 )
@@ -141,6 +142,7 @@ var table = [featureCount]row{
 	EncryptionQueue: {"0.5.0", 24, 22, "encrypting every file that moves into an encrypted bucket"},
 	Standby:         {"0.5.0", 24, 22, "remembered removals, disabled users, and the names and terms of a standby"},
 	Failover:        {"0.5.0", 24, 22, "chunk groups that fail over before they are rebuilt"},
+	QueuedLog:       {"0.5.0", 24, 22, "queueing every change with --writeback, and caching linked files"},
 }
 
 // Features returns all features, oldest first.

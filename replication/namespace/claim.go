@@ -18,6 +18,9 @@ type Claim struct {
 	Index  uint64   `cbor:"2,keyasint"`
 	// Batched means that it may queue mkdirs too.
 	Batched bool `cbor:"3,keyasint,omitempty"`
+	// Whole means that it may queue any change: of the inode, of its names, and of the files that are
+	// MarkedIn it. Batched is set too. Since formats.QueuedLog.
+	Whole bool `cbor:"4,keyasint,omitempty"`
 }
 
 // DelegatedPut extends a Put whose command names a holder.

@@ -69,7 +69,7 @@ func commonInode(b []byte) (n *object.Inode, ok bool) {
 func decodeInodeRec(b []byte) (*inodeRec, error) {
 	r := new(inodeRec)
 	if commonRecordInto(b, &r.I, r) {
-		r.Hints, r.SavedAs = slices.Clone(r.Hints), slices.Clone(r.SavedAs)
+		r.Hints, r.SavedAs, r.Trail = slices.Clone(r.Hints), slices.Clone(r.SavedAs), slices.Clone(r.Trail)
 		return r, nil
 	}
 	*r = inodeRec{}
@@ -103,6 +103,8 @@ func commonRecordInto(b []byte, n *object.Inode, r *inodeRec) (ok bool) {
 			r.MarkedIn = object.InodeID(d.uint64())
 		case 17:
 			r.Hints = d.span(cborBytes)
+		case 18:
+			r.Trail = d.span(cborBytes)
 		case 130:
 			r.Unlinked = d.bool()
 		case 131:

@@ -69,6 +69,8 @@ type inodeRec struct {
 	MarkedIn object.InodeID `cbor:"16,keyasint,omitempty"`
 	// Hints are its latest names. Since formats.Mirrors.
 	Hints hints `cbor:"17,keyasint,omitempty"`
+	// Trail has its latest changes, if it was ever claimed. Since formats.QueuedLog.
+	Trail trail `cbor:"18,keyasint,omitempty"`
 	// Unlinked means that it has no name for good, and is charged for its blocks beyond Uncharged.
 	// Since formats.Tenants.
 	Unlinked  bool  `cbor:"130,keyasint,omitempty"`

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"slices"
 	"bytes"
 	"cmp"
 	"context"
@@ -26,6 +27,10 @@ const HeaderSavesVersions = "Saves-Versions"
 // HeaderTakesParts says that a holder can use DelegatedPage.Parts. It has no prefix either.
 const HeaderTakesParts = "Takes-Parts"
 
+// HeaderTakesLinks says that a holder can use DelegatedPage.Branches, and covered files with several links.
+// It has no prefix either.
+const HeaderTakesLinks = "Takes-Links"
+
 // Limits of one request.
 const (
 	MaxDelegationList = 4096 // directories returned or unclaimed
@@ -40,6 +45,9 @@ type DelegatedPage struct {
 	Grant   *Delegation      `json:"grant,omitempty"`
 	// Parts take the place of Grant if the directory is split. It is delegated while all of them are.
 	Parts []DelegatedPart `json:"parts,omitempty"`
+	// Branches cover the page's files in partitions that have no part of the directory, one for each. A
+	// branch is recalled and returned by the directory's ID.
+	Branches []*Delegation `json:"branches,omitempty"`
 }
 
 // DelegatedPart is a split directory itself, which comes first, or one of its fragments. A fragment has
@@ -70,6 +78,8 @@ type Delegation struct {
 	Conditional bool `json:"conditional,omitempty"`
 	// Trees says that a batch may remove directories, create symbolic links and fill files.
 	Trees bool `json:"trees,omitempty"`
+	// Log says that the cluster takes Claim and ApplyLog.
+	Log bool `json:"log,omitempty"`
 }
 
 // DelegationLease allows the use of the delegations granted in one term of a partition.
@@ -132,7 +142,7 @@ type DelegatedCreated struct {
 	Page    *DelegatedPage `json:"page,omitempty"` // of a new directory
 }
 
-// DirectoryClaim is the claim that the entry at Index made on a directory.
+// DirectoryClaim is the claim that the entry at Index made on a directory, or on a file by itself.
 type DirectoryClaim struct {
 	Dir   ID     `json:"dir"`
 	Index uint64 `json:"index"`
@@ -177,6 +187,13 @@ func WithHolder(ctx context.Context, holder *Holder) context.Context {
 	return context.WithValue(ctx, holderKey{}, holder)
 }
 
+type takesLinksKey struct{}
+
+// WithLinks makes Delegate with ctx send HeaderTakesLinks.
+func WithLinks(ctx context.Context) context.Context {
+	return context.WithValue(ctx, takesLinksKey{}, true)
+}
+
 // Delegate lists a page of a directory as ReadDir does, and asks for its delegation. seq numbers
 // the holder's requests and renewals.
 func (c *Client) Delegate(ctx context.Context, dir object.InodeID, seq uint64, cursor string, limit int) (*DelegatedPage, error) {
@@ -186,7 +203,9 @@ func (c *Client) Delegate(ctx context.Context, dir object.InodeID, seq uint64, c
 	}
 	k := &call{op: "readdir", method: "GET", path: "/fs/dirs/" + dir.String() + "/delegation", query: q, target: dir}
 	k.set(HeaderSession, c.session.Load().id)
-	k.set(HeaderTakesParts, "true")
+	if k.set(HeaderTakesParts, "true"); ctx.Value(takesLinksKey{}) != nil {
+		k.set(HeaderTakesLinks, "true")
+	}
 	page := new(DelegatedPage)
 	if err := c.doPage(ctx, k, page); err != nil {
 		return nil, err
@@ -195,7 +214,7 @@ func (c *Client) Delegate(ctx context.Context, dir object.InodeID, seq uint64, c
 }
 
 func (p *DelegatedPage) check() error {
-	whole := p.Dir != nil
+	whole := p.Dir != nil && !slices.Contains(p.Branches, nil)
 	for _, e := range p.Entries {
 		whole = whole && e.Attr != nil
 	}
