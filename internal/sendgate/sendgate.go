@@ -20,3 +20,16 @@ func Pass(ctx context.Context) error {
 	}
 	return nil
 }
+
+// ended is a context at which no gate waits.
+var ended = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
+
+// IsOpen reports whether the context's gate would let a mutation pass at once.
+func IsOpen(ctx context.Context) bool {
+	g, _ := ctx.Value(key{}).(Gate)
+	return g == nil || g(ended) == nil
+}

@@ -62,6 +62,8 @@ type Step struct {
 	// At is when the call was made. It becomes the ctime of what the step changes, unless it is far from the
 	// node's clock, and the mtime of a directory whose names change.
 	At int64 `json:"at,string,omitempty"`
+	// Ctime, if set in a create, takes the place of At for the new inode: later calls were merged into it.
+	Ctime int64 `json:"ctime,string,omitempty"`
 
 	// Dir is set in every step. If that changes no name, Dir is Inode itself or a directory that has it.
 	Dir     ID   `json:"dir"`

@@ -142,6 +142,8 @@ type Inode struct {
 	WriteThrough bool `cbor:"-"`
 	// BucketHidden keeps Bucket out of the record for a user who may not read that bucket. It is never stored.
 	BucketHidden bool `cbor:"-"`
+	// Queued means that it shows changes which a mount has queued. It is never stored.
+	Queued bool `cbor:"-"`
 	// Room is how many bytes more its bucket can take, where that is bounded and was asked for. It is never stored.
 	Room *int64 `cbor:"-"`
 	// RoomIn goes with Room: the directory at which some of it is reserved, as a rule the bucket's root.

@@ -49,15 +49,12 @@ func (c *Client) GetCurrentAttr(caller context.Context, ino object.InodeID) (*ob
 type attrFunc func(context.Context, object.InodeID) (*object.Inode, error)
 
 func (c *Client) stat(caller context.Context, ino object.InodeID, get attrFunc) (*object.Inode, time.Duration, error) {
-	if n, left := c.cachedAttr(ino); n != nil && !c.Pipeline.LacksCtime(ino) {
+	if n, left := c.cachedAttr(ino); n != nil {
 		return c.show(c.atimes.overlay(n)), c.coveredTTL(n, left), nil
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	n, err := get(ctx, ino)
-	if err == nil && c.Pipeline.LacksCtime(ino) && c.Pipeline.Drain(ctx) == nil { // in an outage, stat has the provisional one
-		n, err = c.getattr(ctx, ino)
-	}
 	if err == nil {
 		return c.show(n), c.coveredTTL(n, c.Cache.TTL()), nil
 	}
@@ -85,7 +82,7 @@ func (c *Client) coveredTTL(n *object.Inode, ttl time.Duration) time.Duration {
 
 // AttrTTL limits for how long the frontend may cache attributes that do not come from GetAttr.
 func (c *Client) AttrTTL(ino object.InodeID, most time.Duration) time.Duration {
-	if c.Pipeline.LacksCtime(ino) || c.isReverted(ino) {
+	if c.isReverted(ino) {
 		return 0
 	}
 	return most
@@ -184,7 +181,7 @@ func (c *Client) changeAttr(caller context.Context, who op.Caller, ino object.In
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	if a.Size != nil && (h == nil || h.File.State().Stored.Size > *a.Size) {
-		if err := c.Pipeline.AwaitSuccess(ctx); err != nil {
+		if err := c.Pipeline.CheckSuccess(); err != nil {
 			return nil, err
 		}
 	}

@@ -152,16 +152,18 @@ func New(t Target, o Options) *Client {
 	c.Ops.SetGate(c.session.Gate())
 	c.space = space.New(space.Options{Ops: c.Ops, Backend: b, Unsent: c.unsent})
 	reads, changes := c.delegator()
+	tokenLife := cmp.Or(o.TokenLife, simhook.Size(simhook.SessionIdle, 2*api.RetryLimit)/2)
 	c.Cache = metacache.New(metacache.Options{
 		Client: reads, Log: o.Log, MemoryBytes: o.MemoryBytes / 8 * 3, MaxTTL: o.CacheTTL, NamesOnly: getsOnlyNames(t.User), LacksLabels: lacksLabels(t.User),
 		Now: clock, Begin: c.Ops.Background, CachedVersion: c.Inodes.FullyCachedVersion,
 	})
 	c.Pipeline = pipeline.New(pipeline.Options{
 		Backend: b, Delegated: changes, Cache: c.Cache, Writeback: o.Writeback && !lacksLabels(t.User), ReserveFile: c.space.ReserveFile,
-		PathOf: c.lastPath, IsOpen: c.Inodes.IsOpen, OnApplied: c.callsApplied, OnFailed: c.callFailed,
-		BatchToken: func(ctx context.Context) (context.Context, func()) {
+		PathOf: c.lastPath, NamesOf: o.Frontend.NamesOf,
+		OnCommit: c.stepsCommitted, OnFailed: c.stepFailed, TokenLife: tokenLife,
+		StepToken: func(ctx context.Context) (context.Context, *api.Kept) {
 			ctx, token := b.Keep(sendgate.With(api.WithGrant(credit.With(ctx, debt), secret), c.session.Gate()))
-			return ctx, token.Done
+			return ctx, token.(*api.Kept) // only the REST client has delegations
 		},
 	})
 	c.Pipeline.Losses.Journal = o.Journal
@@ -173,7 +175,7 @@ func New(t Target, o Options) *Client {
 	c.Files.Reverted.OnAdd = c.reportReverted
 	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.Pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
 		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, PathOf: c.lastPath, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
-		TokenLife: cmp.Or(o.TokenLife, simhook.Size(simhook.SessionIdle, 2*api.RetryLimit)/2)})
+		TokenLife: tokenLife})
 	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.Pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
 		Cache: c.Cache, Budget: readahead.NewBudget(o.MemoryBytes / 2), Disk: o.Disk})
 	c.locks = locks.New(locks.Options{Pipeline: c.Pipeline, Backend: b, Ops: c.Ops, Session: c.session, Writer: c.Writer, Log: o.Log,

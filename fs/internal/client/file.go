@@ -93,11 +93,38 @@ func (c *Client) Copy(caller context.Context, who op.Caller, src *Handle, from R
 	if err := cmp.Or(c.Writer.Complete(caller, src.File), c.Writer.Complete(caller, dst.File)); err != nil {
 		return 0, err
 	}
+	if c.Pipeline.Writeback && src.File.View().Size <= object.MaxInline {
+		return c.copyBytes(caller, who, src, from, dst, off, length)
+	}
 	copied, err := c.Writer.Copy(caller, who, src, from.Off, dst, off, length)
 	if copied > 0 && !from.NoAtime {
 		c.atimes.noteRead(src.File.View())
 	}
 	return copied, err
+}
+
+// copyBytes is Copy from a file that has no chunks to share. Its bytes have probably come with its open,
+// and are flushed with the other changes of dst.
+func (c *Client) copyBytes(caller context.Context, who op.Caller, src *Handle, from Reading, dst *Handle, off, length int64) (int64, error) {
+	if err := c.Writer.CheckRead(src); err != nil {
+		return 0, err
+	}
+	buf := make([]byte, max(0, min(length, src.File.View().Size-from.Off)))
+	if len(buf) == 0 {
+		return 0, nil
+	}
+	n, err := c.Read(caller, src, Reading{Off: from.Off, NoAtime: from.NoAtime}, buf)
+	if n == 0 || err != nil {
+		return 0, err
+	}
+	w := content.Write{Off: off, Data: buf[:n]}
+	if !who.IsRoot() {
+		w.KillSuid = who
+	}
+	if _, err := c.Write(caller, dst, w); err != nil {
+		return 0, err
+	}
+	return int64(n), nil
 }
 
 // Seek finds the next hole or data, or fails with KindRange. Only the cluster knows the holes, so it

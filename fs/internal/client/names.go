@@ -32,14 +32,14 @@ func (c *Client) Make(caller context.Context, at object.Spot, node api.NewNode) 
 	return c.reference(at, n, stamp, false), nil
 }
 
-// create creates an inode under a new name. With mayQueue, Options.Writeback may put its commit off.
-func (c *Client) create(ctx context.Context, at object.Spot, node api.NewNode, mayQueue bool) (*object.Inode, metacache.Stamp, error) {
+// create creates an inode under a new name. forWriting is as in pipeline.Pipeline.Create.
+func (c *Client) create(ctx context.Context, at object.Spot, node api.NewNode, forWriting bool) (*object.Inode, metacache.Stamp, error) {
 	stamp := c.Cache.Stamp()
 	if len(at.Name) > object.MaxName {
 		return nil, stamp, syscall.ENAMETOOLONG
 	}
 	undo := c.Events.Announce(at, false)
-	made, err := c.Pipeline.Create(ctx, at, node, mayQueue)
+	made, err := c.Pipeline.Create(ctx, at, node, forWriting)
 	if err != nil {
 		c.invalidateAttrs()
 		undo()
@@ -203,7 +203,7 @@ func (c *Client) flushRenamed(caller context.Context, from, to object.Spot, exch
 // protectOpenFile lets an open file survive a change to its name. It registers the open files with
 // the cluster, unless a delegation shows that the name leads to none of them.
 func (c *Client) protectOpenFile(ctx context.Context, at object.Spot, removes bool) error {
-	if ino, ok := c.Cache.Resolve(ctx, at); !ok || c.Inodes.IsOpen(ino) {
+	if ino, ok := c.Cache.Resolve(ctx, at); !ok || c.staysOpen(ino) {
 		if err := c.references.Sync(ctx); err != nil {
 			return err
 		}
@@ -212,6 +212,15 @@ func (c *Client) protectOpenFile(ctx context.Context, at object.Spot, removes bo
 		return nil
 	}
 	return c.silly.protect(ctx, at)
+}
+
+// releaseWait is how long a removal that could be queued waits for the release of its file. The kernel
+// sends that after close has returned, so a program that closes a file and then replaces it overtakes it.
+const releaseWait = 2 * time.Millisecond
+
+// staysOpen reports whether a file is open, and is not just being released.
+func (c *Client) staysOpen(ino object.InodeID) bool {
+	return c.Inodes.IsOpen(ino) && (!c.Pipeline.Writeback || !c.references.AwaitClosed(ino, releaseWait))
 }
 
 // invalidateAttrs follows a change whose response does not name every inode that it affects.

@@ -61,7 +61,7 @@ func (c *Client) Open(caller context.Context, o Opening, killSuid op.Caller) (*H
 	defer done()
 	n, truncates := o.Inode, o.Flags&syscall.O_TRUNC != 0
 	if truncates && n.Size > 0 {
-		if err := c.Pipeline.AwaitSuccess(ctx); err != nil {
+		if err := c.Pipeline.CheckSuccess(); err != nil {
 			return nil, err
 		}
 	}
@@ -191,9 +191,7 @@ func (c *Client) saveVersion(ctx context.Context, n *object.Inode, byHandle bool
 
 // snap saves a file's content as a version of a name.
 func (c *Client) snap(ctx context.Context, ino object.InodeID, at object.Spot) error {
-	_, err := c.Pipeline.Do(ctx, pipeline.Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
-		return nil, b.Snap(ctx, ino, at.Dir, at.Name)
-	})
+	err := c.Pipeline.Revise(ctx, ino, at)
 	if cluster.IsGone(err) {
 		return nil // its directory was removed or moved; the new name starts a new history
 	}

@@ -10,16 +10,11 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
-	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
-	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
-	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
-	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// This file makes changes durable, and handles the outcomes of queued calls, which arrive after the
-// calls have returned.
+// This file makes changes durable.
 
 var errCallFailed = object.Errorf(object.KindInternal, "an earlier call could not be committed; the mount's log has its path")
 
@@ -112,56 +107,6 @@ func (c *Client) reportLostCalls(ino object.InodeID, ctime int64, seen *atomic.U
 		return errCallFailed
 	}
 	return nil
-}
-
-// callsApplied replaces provisional inodes.
-func (c *Client) callsApplied(results []pipeline.Applied) {
-	for _, r := range results {
-		if r.Own {
-			c.Events.NoteOwn(r.Inode)
-			c.Inodes.KeepCtime(r.Inode, r.ShownCtime)
-		}
-		if r.Filled {
-			c.Inodes.NoteLocalVersion(r.Inode.ID, r.Inode.ID.Born(), r.Inode.Version)
-		}
-		if fl := c.Files.Get(r.Inode.ID); fl != nil {
-			fl.Update(r.Inode)
-		}
-	}
-}
-
-// callFailed records a queued call that the cluster has refused, and makes the frontend forget it.
-func (c *Client) callFailed(f queue.Failed) {
-	dir, ino := object.InodeID(f.Dir), object.InodeID(f.Inode)
-	where := path.Join(f.DirPath, string(f.Name))
-	if f.Withheld {
-		c.opts.Log.Error("a removal that had returned is undone, because an earlier call was lost", "path", where)
-	} else {
-		c.opts.Log.Error("a call that had returned could not be committed and is lost; nothing can be removed or truncated until an fsync reports it",
-			"call", f.Op, "path", where, "error", f.Cause)
-	}
-	// The cause's own kind, such as EEXIST, would make no sense from fsync.
-	c.Files.NoteLoss(object.Errorf(object.KindInternal, "%s %s: %v", f.Op, where, f.Cause))
-	if old := c.Pipeline.Losses.Returned(f); old != 0 { // programs would take it for its replacement
-		c.Files.Reverted.Add(old, f.Cause)
-	}
-	c.Pipeline.Losses.Add(f)
-	if fl := c.Files.Get(ino); fl != nil && f.Node != nil {
-		c.Writer.FailCreate(fl, errCallFailed)
-	}
-	if f.Op == api.BatchFill { // the name stays
-		c.Writer.FailFill(ino, errCallFailed)
-		c.Cache.Drop(ino, metacache.Listings)
-		return
-	}
-	c.Cache.Drop(dir, metacache.Listings)
-	c.Events.DropAttrs(dir)
-	for _, name := range []string{string(f.Name), string(f.NewName)} {
-		if at := (object.Spot{Dir: dir, Name: name}); name != "" {
-			c.Events.Withdraw(at, name == string(f.Name) && f.Node == nil)
-			c.opts.Frontend.InvalidateName(at, 0)
-		}
-	}
 }
 
 // lastPath returns the path by which programs have last reached an inode, for the log.

@@ -97,9 +97,7 @@ func (c *Client) SetXattr(caller context.Context, ino object.InodeID, x Xattr) (
 			return nil, err
 		}
 	}
-	n, err := c.changeXattr(ctx, ino, x.Name, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
-		return nil, b.SetXattr(ctx, ino, x.Name, x.Value, x.Create, x.Replace)
-	})
+	n, err := c.changeXattr(ctx, ino, pipeline.Xattr{Name: x.Name, Value: x.Value, Create: x.Create, Replace: x.Replace})
 	if object.IsKind(err, object.KindTooLarge) {
 		return nil, syscall.ENOSPC // as xattr(7) specifies
 	}
@@ -145,9 +143,7 @@ func (c *Client) RemoveXattr(caller context.Context, ino object.InodeID, name st
 	}
 	// Checking first saves a commit, for every directory that cp -a copies.
 	if _, ok := n.Xattrs[name]; ok {
-		n, err = c.changeXattr(ctx, ino, name, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
-			return nil, b.RemoveXattr(ctx, ino, name)
-		})
+		n, err = c.changeXattr(ctx, ino, pipeline.Xattr{Name: name, Remove: true})
 	} else {
 		n, err = nil, &object.Error{Kind: object.KindNoAttr}
 	}
@@ -157,12 +153,12 @@ func (c *Client) RemoveXattr(caller context.Context, ino object.InodeID, name st
 	return n, err
 }
 
-// changeXattr sends a change, invalidates the inode whatever the outcome, and fetches it again if
+// changeXattr makes a change, invalidates the inode whatever the outcome, and fetches it again if
 // it is open or the change is to an ACL.
-func (c *Client) changeXattr(ctx context.Context, ino object.InodeID, name string, send pipeline.Send) (*object.Inode, error) {
-	_, err := c.Pipeline.Do(ctx, pipeline.Op{Inode: ino}, send)
+func (c *Client) changeXattr(ctx context.Context, ino object.InodeID, x pipeline.Xattr) (*object.Inode, error) {
+	err := c.Pipeline.ChangeXattr(ctx, ino, x)
 	c.Cache.NoteChange(ino, 0, metacache.Listings)
-	if err != nil || !c.Inodes.IsOpen(ino) && !IsACL(name) {
+	if err != nil || !c.Inodes.IsOpen(ino) && !IsACL(x.Name) {
 		return nil, err
 	}
 	n, err := c.Pipeline.GetAttr(ctx, ino)

@@ -80,11 +80,17 @@ func (w *Writer) Copy(caller context.Context, who op.Caller, src *Handle, srcOff
 	if length = min(length, object.MaxFileSize-off); length <= 0 {
 		return 0, syscall.EFBIG
 	}
-	if copied, err := w.copyIntoDraft(ctx, dst.File, &draftCopy{src: src.File.ID, srcOff: srcOff, off: off, length: length}); copied > 0 || err != nil {
+	c := draftCopy{src: src.File.ID, srcOff: srcOff, off: off, length: length}
+	if copied, err := w.copyIntoDraft(ctx, dst.File, &c); copied > 0 || err != nil {
 		return copied, err
 	}
 	if err := w.Flush(ctx, dst.File); err != nil {
 		return 0, err
+	}
+	if queued, err := w.queueCopy(caller, dst.File, c); err != nil {
+		return 0, err
+	} else if queued {
+		return length, nil
 	}
 	err = w.changeFlushed(caller, who, dst.File, func(ctx context.Context) (n *object.Inode, err error) {
 		if n, copied, err = w.copyRange(ctx, src.File.ID, srcOff, dst.File.ID, off, length); copied == 0 {

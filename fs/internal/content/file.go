@@ -54,6 +54,7 @@ type File struct {
 	Polled atomic.Uint64
 
 	flushWaiters atomic.Int32 // while nonzero, writes start no spill
+	syncs        atomic.Int32 // the fsyncs among those
 	// drops counts the calls of NoteDropped. checked is its value when base was last fetched for
 	// that.
 	drops, checked atomic.Uint64
@@ -243,7 +244,7 @@ func (fl *File) update(n *object.Inode) {
 	if n.Ticket != 0 {
 		fl.Ticket.Store(n.Ticket)
 	}
-	// The provisional states of a queued file share a Change.
+	// Provisional states have the Change of the last committed one.
 	if fl.base != nil && cmp.Or(cmp.Compare(n.Change, fl.base.Change), cmp.Compare(n.Ctime, fl.base.Ctime)) <= 0 {
 		return // an equal one may come from a listing, without extended attributes
 	}

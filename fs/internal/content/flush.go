@@ -82,8 +82,8 @@ type flushJob struct {
 	canceled bool
 }
 
-// Flush sends everything that is dirty at the call, and returns once it is durable. The caller must
-// hold no lock. If ctx ends, the wait ends but the flush continues.
+// Flush sends everything that is dirty at the call, and returns once it is durable or queued. The caller
+// must hold no lock. If ctx ends, the wait ends but the flush continues.
 func (w *Writer) Flush(ctx context.Context, fl *File) error {
 	fl.flushWaiters.Add(1)
 	defer fl.flushWaiters.Add(-1)
@@ -142,7 +142,7 @@ func (w *Writer) begin(fl *File) (job *flushJob, ours bool) {
 	}
 	s := w.newSender(fl, fl.takeDirty(), &flushJob{})
 	fl.mu.Unlock()
-	if s.joinCreate() { // handing that to another goroutine would cost more than doing it
+	if queued, _ := s.queue(true); queued { // handing that to another goroutine would cost more than doing it
 		w.finish(fl, s, s.job)
 	} else {
 		go s.flush()
@@ -216,12 +216,15 @@ func (w *Writer) newSender(fl *File, l *dirty.Layer, job *flushJob) *sender {
 	return &sender{w: w, fl: fl, layer: l, job: job, base: fl.base, sent: make([]bool, len(l.Extents))}
 }
 
-// flush sends the layer, and finishes the job.
+// flush queues or sends the layer, and finishes the job.
 func (s *sender) flush() {
 	w, fl, job := s.w, s.fl, s.job
-	end := w.Events.BeginWrite(fl.ID)
-	job.err = s.run()
-	end()
+	queued, err := s.queue(false)
+	if job.err = err; !queued && err == nil {
+		end := w.Events.BeginWrite(fl.ID)
+		job.err = s.run()
+		end()
+	}
 	if object.IsKind(job.err, object.KindSessionEnded) && !errors.Is(job.err, session.ErrLocksLost) {
 		w.Session.Suspect()
 	}

@@ -123,19 +123,23 @@ func (w *Writer) FailCreate(fl *File, why error) {
 	fl.lost, fl.losses = why, fl.losses+1 // also if it had no content
 }
 
-// FailFill empties a file again whose queued first content is lost, and fails it if it is open.
-func (w *Writer) FailFill(ino object.InodeID, why error) {
+// FailContent reverts a file whose queued change of its content is lost, and fails it if it is open.
+func (w *Writer) FailContent(ino object.InodeID, why error) {
 	w.Files.Reverted.Add(ino, why)
 	if fl := w.Files.Get(ino); fl != nil {
-		fl.mu.Lock()
-		if fl.base.Version == ino.Born() {
-			fl.base = new(*fl.base)
-			fl.base.Size, fl.base.Blocks, fl.base.Ctime = 0, 0, 0 // any state from the cluster replaces it
-		}
-		fl.mu.Unlock()
 		w.FailCreate(fl, why)
 	}
 	w.Events.DistrustPages(ino)
+}
+
+// DistrustProvisional lets any state from the cluster replace one that shows a lost step.
+func (fl *File) DistrustProvisional() {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	if fl.base.Queued {
+		fl.base = new(*fl.base)
+		fl.base.Change, fl.base.Ctime = 0, 0
+	}
 }
 
 // NoteLoss records a lost change for the next SyncAll.

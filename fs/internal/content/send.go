@@ -123,7 +123,7 @@ func (s *sender) request(send func(ctx context.Context) error) error {
 // newToken returns an idempotency token, unless the job was canceled. The check and the token are
 // one step under the fence, so discarded changes are never sent under a new session.
 func (s *sender) newToken(ctx context.Context) (context.Context, cluster.Kept, error) {
-	if err := s.w.Pipeline.AwaitFill(ctx, s.fl.ID); err != nil { // its loss cancels the job
+	if err := s.w.Pipeline.AwaitFile(ctx, s.fl.ID); err != nil { // its loss cancels the job
 		return nil, nil, err
 	}
 	s.w.Session.Fence.RLock()
@@ -149,7 +149,7 @@ func (s *sender) cut() (whole bool, err error) {
 }
 
 func (s *sender) setAttr(ctx context.Context, a api.SetAttr) error {
-	n, err := s.w.Pipeline.SetAttr(ctx, s.fl.ID, a)
+	n, err := s.w.Pipeline.SendAttr(ctx, pipeline.Op{Inode: s.fl.ID}, a)
 	if err != nil {
 		return err
 	}
@@ -313,28 +313,6 @@ func (s *sender) expectPages(cond *api.Conditions) uint64 {
 	}
 	cond.IfMatch = []string{s.base.ETag()}
 	return s.base.Version
-}
-
-// joinCreate flushes a layer that is the whole content of a new file, by merging it into the file's
-// queued create. It never waits, and reports false if the layer must be sent instead.
-func (s *sender) joinCreate() bool {
-	l := s.layer
-	if !s.w.Pipeline.Writeback || len(l.Extents) != 1 || l.Extents[0].Off != 0 || l.End != l.Bytes || len(l.Holes) > 0 || l.Cut >= 0 ||
-		l.Bytes > s.w.bodyLimit.Load() || s.fl.currentDraft() != nil || !s.w.Session.Fence.TryRLock() {
-		return false
-	}
-	defer s.w.Events.BeginWrite(s.fl.ID)()
-	o := api.WriteOptions{Attr: l.PendingAttr()}
-	from := s.expectPages(&o.Cond)
-	var n *object.Inode
-	if !s.job.canceled {
-		n = s.w.Pipeline.JoinCreate(s.fl.ID, l.Extents[0].Data, o)
-	}
-	if s.w.Session.Fence.RUnlock(); n != nil {
-		s.w.sentAt.Store(new(time.Now()))
-		s.applyResult(n, from)
-	}
-	return n != nil
 }
 
 // put sends an extent, in parts if it is too large; the last part carries the options. n is the

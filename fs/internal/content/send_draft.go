@@ -134,6 +134,9 @@ func (w *Writer) copyIntoDraft(ctx context.Context, fl *File, c *draftCopy) (int
 // run sends the layer's holes, and then the rest: through the draft, or directly if a draft is
 // unnecessary or unavailable.
 func (s *sender) run() error {
+	if err := s.awaitSteps(); err != nil {
+		return err
+	}
 	if err := s.punchHoles(); err != nil {
 		return err
 	}

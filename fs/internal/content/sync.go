@@ -95,10 +95,14 @@ func (w *Writer) Sync(caller context.Context, who op.Caller, h *Handle) error {
 func (w *Writer) commit(caller context.Context, who op.Caller, fl *File, seen *uint64, call reporter) error {
 	ctx, stop := w.Ops.Wait(caller)
 	defer stop()
+	if call == byFsync {
+		fl.syncs.Add(1)
+		defer fl.syncs.Add(-1)
+	}
 	err := w.flushAndReport(ctx, fl, seen)
 	if err == nil && call == byFsync {
 		err = w.Pipeline.Drain(ctx)
-		err = cmp.Or(fl.takeLoss(seen), err) // its queued create may have failed meanwhile
+		err = cmp.Or(fl.takeLoss(seen), err) // one of its steps may have failed meanwhile
 	}
 	if err != nil && ctx.Err() == nil {
 		fl.noteReported(who, call)

@@ -21,13 +21,18 @@ type nameChange struct {
 	removed bool
 }
 
-// NoteOwn records a local change by the inode that it returned.
+// NoteOwn records a local change by the inode that it returned. A queued one has no entry yet.
 func (f *Follower) NoteOwn(n *object.Inode) {
-	f.Cache.Invalidate(metacache.Listings)
-	c := logEntry{n.ID.Partition(), n.Change}
+	if f.Cache.Invalidate(metacache.Listings); !n.Queued {
+		f.NoteOwnEntry(n.ID.Partition(), n.Change)
+	}
+}
+
+// NoteOwnEntry records that an entry of a partition's log has only local changes.
+func (f *Follower) NoteOwnEntry(p object.PartitionID, index uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.ownChanges.Contains(c) {
+	if c := (logEntry{p, index}); !f.ownChanges.Contains(c) {
 		f.ownChanges.Add(c, struct{}{})
 	}
 }

@@ -1,13 +1,18 @@
 package inodes
 
-import "github.com/skshohagmiah/bucketdb/storage/object"
+import (
+	"math"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
 
 // NoteEOF records that a version was read to its end.
 func (t *Table) NoteEOF(ino object.InodeID, version uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if nd := t.m[ino]; nd != nil {
-		nd.eofVersion = version
+		nd.eofVersion = nd.resolved.real(version)
 	}
 }
 
@@ -28,6 +33,7 @@ func (t *Table) KeepPages(ino object.InodeID, version uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n := t.ensure(ino)
+	version = n.resolved.real(version)
 	same := n.pageVersion == version && version != 0
 	n.pageVersion, n.sizeVersion = version, version
 	if !same {
@@ -43,7 +49,7 @@ func (t *Table) AdvancePages(ino object.InodeID, from, to uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if n := t.m[ino]; n != nil {
-		n.advancePages(from, to)
+		n.advancePages(n.resolved.real(from), n.resolved.real(to))
 	}
 }
 
@@ -101,4 +107,34 @@ func (t *Table) Refreshed(ino object.InodeID) uint64 {
 		return n.refreshed
 	}
 	return 0
+}
+
+// resolution says what has become of a file's provisional versions. A call may still be carrying one.
+type resolution struct{ provisional, version uint64 }
+
+// real returns the real version for one that has been resolved, or 0 if it has none, and any other as it is.
+func (r resolution) real(version uint64) uint64 {
+	switch {
+	case version < cluster.Provisional || version > r.provisional:
+		return version
+	case version == r.provisional:
+		return r.version
+	}
+	return 0
+}
+
+// Resolve records that a provisional version has become a real one, or with 0 that it has not. It reports
+// whether the frontend may have pages of the file.
+func (t *Table) Resolve(ino object.InodeID, provisional, version uint64) (known bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.m[ino]
+	if n != nil && provisional > n.resolved.provisional {
+		r := resolution{provisional, version}
+		n.resolved, n.pageVersion, n.eofVersion = r, r.real(n.pageVersion), r.real(n.eofVersion)
+		if n.sizeVersion != math.MaxUint64 {
+			n.sizeVersion = r.real(n.sizeVersion)
+		}
+	}
+	return n != nil
 }

@@ -22,6 +22,7 @@ type node struct {
 	sizeVersion uint64 // the oldest version whose size the frontend may have; 0 if unknown
 	eofVersion  uint64 // the version read to its end; a write leaves the last page incomplete
 	versions    versionLog
+	resolved    resolution
 	lastEvent   uint64 // log index of the last change seen in an event
 	refreshed   uint64 // log index up to which the frontend has brought itself up to date
 

@@ -37,7 +37,8 @@ type acquisitions struct {
 type Support struct {
 	Granted     bool // it has granted the last one
 	Conditional bool // it evaluates the conditions of queued calls
-	Trees       bool // it takes an rmdir or a symbolic link as a queued call
+	Trees       bool // it takes a symbolic link in a batch
+	Log         bool // it takes any step, and covers linked files
 }
 
 // demand describes the use of an undelegated directory.
@@ -138,7 +139,7 @@ func (c *Cache) acquire(ctx context.Context, id object.InodeID, cursor string, l
 		maps.DeleteFunc(ch.returned, func(_, dir object.InodeID) bool { return dir == id })
 	}
 	w := c.beginWatch()
-	ctx = api.WithHolder(ctx, &api.Holder{ID: c.holder})
+	ctx = api.WithLinks(api.WithHolder(ctx, &api.Holder{ID: c.holder}))
 	c.mu.Unlock()
 	page, err := c.Client.Delegate(ctx, id, w.seq, cursor, limit)
 	c.mu.Lock()
@@ -174,21 +175,24 @@ func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *recor
 		}
 		// The node has begun a lease, so its recalls need an answer even if the page is of no use.
 		ch := c.channelOf(g, at)
-		c.supported, c.support.Conditional, c.support.Trees = true, c.support.Conditional || g.Conditional, c.support.Trees || g.Trees
+		c.noteGrant(g)
 		c.activate(ch, c.Now())
-		parts = append(parts, part{at, p.Ways, p.Index, ch, g.Lease.Term})
+		parts = append(parts, part{at, at.Partition(), p.Ways, p.Index, ch, g.Lease.Term})
 	}
-	d := c.dirs[id]
+	d, branches := c.dirs[id], c.branchesOf(page)
 	if !usable {
-		if d == nil && len(grants) > 1 {
-			c.returnParts(id, parts)
+		if d == nil && len(grants)+len(branches) > 1 {
+			c.returnParts(id, append(parts, branches...))
 		}
 		return nil
 	}
 	for i, p := range parts {
 		c.adopt(p.channel, grants[i].Grant.Lease, w.seq, w.sent)
 	}
-	if d != nil && !slices.Equal(d.parts, parts) {
+	for i, p := range branches {
+		c.adopt(p.channel, page.Branches[i].Lease, w.seq, w.sent)
+	}
+	if d != nil && (!slices.Equal(d.parts, parts) || slices.ContainsFunc(branches, d.contradicts)) {
 		c.drop(d)
 		d = nil
 	}
@@ -196,11 +200,19 @@ func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *recor
 		d = c.addDir(id, parts)
 		d.entries = make(map[string]*Entry, len(page.Entries))
 	}
+	for _, p := range branches {
+		c.addBranch(d, p)
+	}
 	d.attr, d.misses, d.quotaIn = cacheable(page.Dir.Inode(), nil), 0, object.InodeID(page.Dir.RoomIn)
 	c.chargeAttr(d, &d.attrBytes, d.attr)
 	c.merge(d, page, cursor, w)
 	c.trim()
 	return c.dirs[id]
+}
+
+func (c *Cache) noteGrant(g *api.Delegation) {
+	s := &c.support
+	c.supported, s.Conditional, s.Trees, s.Log = true, s.Conditional || g.Conditional, s.Trees || g.Trees, s.Log || g.Log
 }
 
 // merge takes a page's entries, which are all that follow cursor up to the page's own.

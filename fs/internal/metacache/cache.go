@@ -12,6 +12,7 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -34,7 +35,7 @@ type Options struct {
 	// Client is nil if the cache must not ask for delegations.
 	Client Client
 	Log    *slog.Logger
-	// MemoryBytes bounds the records, the prefetched files and the queued calls together.
+	// MemoryBytes bounds the records, the prefetched files and the queued steps together.
 	MemoryBytes int64
 	// MaxTTL is how long a record without a delegation is valid. NamesOnly says that events report
 	// only changes to names. LacksLabels says that the user relies on no events, as it may get none.
@@ -64,7 +65,7 @@ type Cache struct {
 
 	dirs, timed      map[object.InodeID]*record // under a delegation, and with a deadline
 	recent, expiring list.List                  // of those, the last used first
-	files            map[object.InodeID]*Entry  // those that a delegation covers
+	files            map[object.InodeID]*File   // those that a delegation covers
 	bytes            int64                      // of all records
 	timedBytes       int64                      // of those with a deadline
 	grants           uint64
@@ -96,7 +97,10 @@ type record struct {
 
 // delegation makes a directory's record exact, for as long as each of its parts has a lease.
 type delegation struct {
-	parts   []part         // the directory itself, and its fragments if it is split
+	parts    []part // the directory itself, and its fragments if it is split
+	branches []part // for its files in other partitions
+	// shared has the files that it covers and that entries of other directories may have.
+	shared  map[*File]struct{}
 	grant   uint64         // numbers the delegations of the client
 	quotaIn object.InodeID // its bucket, if that has a quota
 
@@ -124,15 +128,10 @@ type Entry struct {
 	Name string
 	ID   object.InodeID
 	Type object.FileType
-	// The Writer keeps these here, so that they end with the entry. Only Marked survives packing.
-	Marked   bool          // its removal may be queued under a claim
-	FillsIn  uint32        // the round of the claim in which its first content may be queued, or 0
-	QueuedAt time.Duration // when its create was queued, or 0
 
 	parent    *record
-	attr      *object.Inode // if known; under a delegation, only of a covered file
-	attrBytes int64
-	coverable bool // unless the leader has declined to cover the file
+	file      *File // nil unless its attributes have come; under a delegation, only a covered file has one
+	coverable bool  // unless the leader has declined to cover the file
 }
 
 // The approximate sizes of a loose entry without its name, of attributes without their texts, of both
@@ -146,7 +145,7 @@ const (
 // New returns an empty cache. Call Attach before any other method.
 func New(o Options) *Cache {
 	c := &Cache{Options: o, holder: newHolder(), channels: map[channelID]*channel{}, idleSeq: map[string]uint64{},
-		dirs: map[object.InodeID]*record{}, timed: map[object.InodeID]*record{}, files: map[object.InodeID]*Entry{}, changing: map[object.InodeID]*flux{}}
+		dirs: map[object.InodeID]*record{}, timed: map[object.InodeID]*record{}, files: map[object.InodeID]*File{}, changing: map[object.InodeID]*flux{}}
 	c.mu = op.NewMonitor(o.Begin)
 	c.acquiring = map[object.InodeID]chan struct{}{}
 	c.demand, _ = simplelru.NewLRU[object.InodeID, *demand](maxDemands, nil) // the size is valid
@@ -180,7 +179,7 @@ func (c *Cache) reset() {
 
 // asHolder returns the context of a request that must not end this holder's claims.
 func (c *Cache) asHolder(ctx context.Context) context.Context {
-	if c.Client == nil {
+	if !c.supported {
 		return ctx
 	}
 	return api.WithHolder(ctx, &api.Holder{ID: c.holder})
@@ -199,19 +198,18 @@ func (c *Cache) drop(d *record) {
 	if !c.holds(d) {
 		return
 	}
-	for _, e := range d.entries {
-		c.uncover(e)
-	}
+	pending := c.uncoverAll(d)
 	delete(c.dirs, d.id)
-	for _, p := range d.parts {
+	all := slices.Concat(d.parts, d.branches)
+	for _, p := range all {
 		delete(p.channel.dirs, p.id)
 	}
-	if d.isSplit() { // a recall takes only one of them
-		c.returnParts(d.id, d.parts)
+	if len(all) > 1 { // a recall takes only one of them
+		c.returnParts(d.id, all)
 	}
 	c.recent.Remove(d.recent)
 	c.bytes, c.looseFiles, c.packedFiles = c.bytes-d.bytes, c.looseFiles-d.loose, c.packedFiles-d.files
-	c.writer.Dropped(d.id)
+	c.writer.Dropped(d.id, pending)
 }
 
 // addDir records the delegation of a directory, of which nothing is known yet.
@@ -268,38 +266,30 @@ func (c *Cache) charge(d *record, bytes int64) {
 	}
 }
 
-// put sets a name. attr is its inode's, or nil. Under a delegation it must be a covered file's.
+// put sets a name. attr is as for cover.
 func (c *Cache) put(d *record, name string, id object.InodeID, typ object.FileType, attr *object.Inode) *Entry {
-	c.forget(d, name)
-	e := &Entry{Name: name, ID: id, Type: typ}
-	if attr != nil {
-		e.attr = cacheable(attr, nil)
+	e := c.entry(d, name)
+	if e == nil || e.ID != id {
+		c.forget(d, name)
+		e = &Entry{Name: name, ID: id, Type: typ}
+		c.insert(d, e)
 	}
-	c.insert(d, e)
+	c.cover(e, attr)
 	return e
 }
 
-// insert adds a loose entry under a name that d does not have.
+// insert adds a loose entry without a file, under a name that d does not have.
 func (c *Cache) insert(d *record, e *Entry) {
 	e.parent, d.entries[e.Name] = d, e
 	c.charge(d, entryBytes+int64(len(e.Name)))
 	c.countLoose(d, e, +1)
-	if e.attr == nil {
-		return
-	}
-	if c.chargeAttr(d, &e.attrBytes, e.attr); d.delegation != nil {
-		if other := c.files[e.ID]; other != nil {
-			c.uncover(other)
-		}
-		c.files[e.ID] = e
-	}
 }
 
 // remove undoes insert.
 func (c *Cache) remove(d *record, e *Entry) {
-	c.uncover(e)
+	c.leave(e)
 	delete(d.entries, e.Name)
-	c.charge(d, -entryBytes-int64(len(e.Name))-e.attrBytes)
+	c.charge(d, -entryBytes-int64(len(e.Name)))
 	c.countLoose(d, e, -1)
 }
 
@@ -316,19 +306,12 @@ func (c *Cache) chargeAttr(d *record, charged *int64, n *object.Inode) {
 	*charged = bytes
 }
 
-// forget removes a name, and what is known of its file.
+// forget removes a name.
 func (c *Cache) forget(d *record, name string) {
 	if e := c.entry(d, name); e != nil {
 		c.remove(d, e)
 	}
 	d.listing = nil
-}
-
-func (c *Cache) uncover(e *Entry) {
-	if c.files[e.ID] == e {
-		delete(c.files, e.ID)
-	}
-	e.attr = nil
 }
 
 // cacheable copies an inode without what is true only at the time of its response. old is the

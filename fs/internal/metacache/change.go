@@ -14,6 +14,7 @@ type flux struct {
 	changes int
 	unknown bool          // one has ended without returning the inode, so the others' results may be old
 	latest  *object.Inode // of their results
+	ended   chan struct{} // closed with the last
 }
 
 // Change is one of this client's own changes, from Begin until End. It recalls no delegation of
@@ -23,6 +24,7 @@ type Change struct {
 	cache  *Cache
 	inodes []object.InodeID
 	names  []changedName
+	files  []*File // of those inodes; they last until End, although their entries do not
 	// Set these from the response, before End.
 	results []*object.Inode
 	parent  *object.Inode
@@ -39,30 +41,29 @@ type changedName struct {
 	covered  bool
 }
 
-// Context names the holder, unless the change goes through an alias. It then changes another
-// name, so it must recall the directory.
-func (ch *Change) Context(ctx context.Context) context.Context {
-	if !ch.cache.supported || len(ch.inodes) == 0 || slices.ContainsFunc(ch.names, func(n changedName) bool { return IsAlias(n.name) }) {
+// Context names the holder, unless the change may reach what it cannot name, and so must recall like
+// anybody's: another name through an alias, or a linked file through a name that is not cached.
+func (ch *Change) Context(ctx context.Context, removesFiles bool) context.Context {
+	isBlind := func(n changedName) bool { return IsAlias(n.name) || removesFiles && ch.cache.support.Log && !n.known }
+	if !ch.cache.supported || slices.ContainsFunc(ch.names, isBlind) {
 		return ctx
 	}
 	return api.WithHolder(ctx, ch.Holder)
 }
 
-// Begin begins a change that is sent by itself, to an inode, or 0, and to names.
+// Begin begins a change that is sent by itself, to an inode, or 0, and to names and their files.
 func (v View) Begin(ino object.InodeID, names ...object.Spot) *Change {
 	c := v.cache
 	ch := &Change{cache: c, Holder: &api.Holder{ID: c.holder}}
-	if ino != 0 {
-		ch.inodes = append(ch.inodes, ino)
-	}
+	ch.add(ino)
 	for _, at := range names {
-		if !slices.Contains(ch.inodes, at.Dir) {
-			ch.inodes = append(ch.inodes, at.Dir)
-		}
+		ch.add(at.Dir)
 		n := changedName{dir: c.dirs[at.Dir], name: at.Name}
 		if d := n.dir; d != nil {
 			changes, unknown := d.unknown[at.Name]
-			n.before = c.entry(d, at.Name)
+			if n.before = c.entry(d, at.Name); n.before != nil && n.before.Type != object.TypeDirectory {
+				ch.add(n.before.ID)
+			}
 			n.known = !unknown && n.before != nil || d.complete && c.isUnlisted(d, at.Name)
 			c.forget(d, at.Name)
 			if d.unknown[at.Name] = changes + 1; !unknown {
@@ -71,15 +72,24 @@ func (v View) Begin(ino object.InodeID, names ...object.Spot) *Change {
 		}
 		ch.names = append(ch.names, n)
 	}
-	for _, id := range ch.inodes {
-		if c.changing[id] == nil {
-			c.changing[id] = &flux{}
-		}
-		c.changing[id].changes++
-		c.touch(id)
-		c.amend(id, amendment{})
-	}
 	return ch
+}
+
+// add hides an inode, which may be 0, until End.
+func (ch *Change) add(id object.InodeID) {
+	c := ch.cache
+	if id == 0 || slices.Contains(ch.inodes, id) {
+		return
+	}
+	if ch.inodes = append(ch.inodes, id); c.changing[id] == nil {
+		c.changing[id] = &flux{ended: make(chan struct{})}
+	}
+	c.changing[id].changes++
+	c.touch(id)
+	c.amend(id, amendment{})
+	if f := c.files[id]; f != nil {
+		ch.files, f.users = append(ch.files, f), f.users+1
+	}
 }
 
 func (c *Cache) markKnown(d *record, name string) {
@@ -115,6 +125,12 @@ func (ch *Change) End(err error) {
 		if n.dir != nil && c.holds(n.dir) {
 			c.endName(n, err == nil)
 		}
+	}
+	for _, f := range ch.files {
+		if len(ch.names) > 0 { // it may have a name in another bucket now
+			f.Claim = FileClaim{}
+		}
+		c.release(f)
 	}
 	for _, id := range ch.inodes {
 		c.endFlux(id, ch.withLinks(ch.Result(id)))
@@ -201,12 +217,13 @@ func (c *Cache) endFlux(id object.InodeID, result *object.Inode) {
 		if f.latest == nil || f.latest.Change <= result.Change {
 			f.latest = result
 		}
-		c.setAttr(f.latest) // a rename uncovers its file until it ends
+		c.setAttr(f.latest)
 		c.changed.add(result)
 	} else {
 		c.forgetAttr(id)
 	}
 	if f.changes--; f.changes == 0 {
 		delete(c.changing, id)
+		close(f.ended)
 	}
 }

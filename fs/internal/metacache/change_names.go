@@ -21,21 +21,19 @@ func (v View) BeginMkdir(at object.Spot) (_ *Change, seq uint64, install func(*a
 // BeginRename is Begin for a rename. renamed records its response, so that the calls that follow need no
 // request to read the inodes in it.
 func (v View) BeginRename(from, to object.Spot, f api.RenameFlags) (ch *Change, renamed func(*api.Renamed)) {
-	// The leader covers a file for the directory in which it has found it.
-	var covered *object.Inode
-	var ino object.InodeID
-	if d := v.cache.dirs[from.Dir]; d != nil && from.Dir == to.Dir {
-		if e := v.cache.entry(d, from.Name); e != nil && e.attr != nil {
-			covered, ino = e.attr, e.ID
+	ch = v.Begin(0, from, to)
+	// Before it covered linked files, the leader did not notice a change of a file in another directory.
+	if moving := ch.names[0].before; moving != nil && from.Dir != to.Dir && !v.cache.support.Log {
+		if file := v.cache.files[moving.ID]; file != nil {
+			v.cache.uncover(file)
 		}
 	}
-	ch = v.Begin(ino, from, to)
 	return ch, func(resp *api.Renamed) {
 		for _, dir := range resp.Dirs {
 			ch.Returned(dir.Inode())
 		}
 		if !f.Exchange && from != to {
-			ch.moved(resp.Attr.Inode(), covered)
+			ch.moved(resp.Attr.Inode())
 		}
 		if f.Whiteout { // the old name is not free, and the response lacks its inode
 			ch.names[0].resolved = false
@@ -43,16 +41,13 @@ func (v View) BeginRename(from, to object.Spot, f api.RenameFlags) (ch *Change, 
 	}
 }
 
-// moved records that the change has renamed its first name to its second, which now leads to n.
-// covered is the file's earlier state, if the delegation still covers it. Either may be nil.
-func (ch *Change) moved(n, covered *object.Inode) {
+// moved records that the change has renamed its first name to its second, which now leads to n. That may be nil.
+func (ch *Change) moved(n *object.Inode) {
 	// A rename between two links of a file does nothing.
 	from, to := &ch.names[0], &ch.names[1]
 	from.resolved = from.before != nil && to.known && (to.before == nil || to.before.ID != from.before.ID)
 	to.resolved, to.after = n != nil, n
-	// In a versioned bucket the target may be a copy.
-	if to.covered = n != nil && covered != nil && n.ID == covered.ID; to.covered {
-		to.after = cacheable(n, covered)
-		ch.Returned(to.after)
+	if n != nil && !n.IsDir() {
+		ch.Returned(n)
 	}
 }

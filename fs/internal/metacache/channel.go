@@ -78,11 +78,13 @@ func (c *Cache) leased(d *record, at time.Duration) bool { return c.unleased(d, 
 
 // unleased is leased, but returns the first part without a lease, or nil.
 func (c *Cache) unleased(d *record, at time.Duration) (first *part) {
-	for i := range d.parts {
-		p := &d.parts[i]
-		c.activate(p.channel, at)
-		if l := p.channel.leases[p.id.Partition()]; first == nil && (l.term != p.term || at >= l.until) {
-			first = p
+	for _, parts := range [...][]part{d.parts, d.branches} {
+		for i := range parts {
+			p := &parts[i]
+			c.activate(p.channel, at)
+			if l := p.channel.leases[p.partition]; first == nil && (l.term != p.term || at >= l.until) {
+				first = p
+			}
 		}
 	}
 	return first
@@ -120,8 +122,8 @@ func (c *Cache) use(ctx context.Context, id object.InodeID) *record {
 		case ch.stalled:
 			return nil
 		// The first renewal may be an old one, and the second may only acknowledge recalls.
-		case renewals == 3 || ch.leases[p.id.Partition()].term > p.term:
-			c.giveUpTerm(ch, p.id.Partition(), p.term)
+		case renewals == 3 || ch.leases[p.partition].term > p.term:
+			c.giveUpTerm(ch, p.partition, p.term)
 			return nil
 		}
 		ch.urgent, waited = true, append(waited, ch)
@@ -136,8 +138,9 @@ func (c *Cache) use(ctx context.Context, id object.InodeID) *record {
 
 // giveUpTerm gives up the directories of a partition that the node no longer leads in that term.
 func (c *Cache) giveUpTerm(ch *channel, id object.PartitionID, term uint64) {
+	ended := func(p part) bool { return p.channel == ch && p.partition == id && p.term == term }
 	for _, d := range ch.dirs {
-		if slices.ContainsFunc(d.parts, func(p part) bool { return p.channel == ch && p.id.Partition() == id && p.term == term }) {
+		if slices.ContainsFunc(d.parts, ended) || slices.ContainsFunc(d.branches, ended) {
 			c.giveUp(d)
 		}
 	}
@@ -149,13 +152,14 @@ func (c *Cache) poll(ch *channel) {
 	defer c.mu.Unlock()
 	defer func() { ch.polling = false }()
 	for acked := uint64(0); c.channels[ch.channelID] == ch; {
-		if c.writer.AwaitDropped(pollWait) {
+		drained := c.writer.AwaitDropped(pollWait)
+		if drained {
 			acked = ch.recalled
 		}
 		if c.channels[ch.channelID] != ch {
 			return
 		}
-		req, sent := c.nextRenewal(ch, acked), c.Now()
+		req, sent := c.nextRenewal(ch, acked, drained), c.Now()
 		resp, err := c.renew(ch, req)
 		close(ch.renewed)
 		ch.renewed, ch.stalled = make(chan struct{}), false
@@ -173,16 +177,15 @@ func (c *Cache) poll(ch *channel) {
 	}
 }
 
-func (c *Cache) nextRenewal(ch *channel, acked uint64) api.DelegationRenewal {
+// nextRenewal returns directories only if drained says that no queued step relies on them.
+func (c *Cache) nextRenewal(ch *channel, acked uint64, drained bool) api.DelegationRenewal {
 	c.seq++
 	req := api.DelegationRenewal{Node: ch.node, Epoch: ch.epoch, Seq: c.seq, Acked: acked}
-	for id, dir := range ch.returned {
-		if len(req.Returned) == api.MaxDelegationList {
+	for id := range ch.returned {
+		if len(req.Returned) == api.MaxDelegationList || !drained {
 			break
 		}
-		if c.writer.Pending()[dir] == 0 {
-			req.Returned = append(req.Returned, api.ID(id))
-		}
+		req.Returned = append(req.Returned, api.ID(id))
 	}
 	switch {
 	case c.Now()-ch.usedAt > idleAfter && len(c.writer.Pending()) == 0:

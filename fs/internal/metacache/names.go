@@ -34,8 +34,8 @@ func (c *Cache) Resolve(ctx context.Context, at object.Spot) (ino object.InodeID
 	return 0, d.complete && c.isUnlisted(d, at.Name)
 }
 
-// Resolving is Reading for a lookup that Resolve could not answer. It commits the queued calls only
-// if they change the directory, and asks for the delegation once that would pay.
+// Resolving is AsHolder for a lookup that Resolve could not answer. It commits the queued steps if they
+// change the directory, and asks for the delegation once that would pay.
 func (c *Cache) Resolving(ctx context.Context, dir object.InodeID) (context.Context, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

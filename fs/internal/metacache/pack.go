@@ -62,16 +62,22 @@ func (c *Cache) unpack(d *record, i int) []*Entry {
 	files := c.decode(d.blocks[i])
 	c.countBlock(d, d.blocks[i], -1)
 	d.blocks[i].files, d.blocks[i].data, d.listing = 0, nil, nil
-	for _, e := range files {
-		c.insert(d, e)
+	entries := make([]*Entry, len(files))
+	for j, f := range files {
+		if entries[j] = f.Entry; c.files[f.ID] != nil { // it has got another name, and that one is newer
+			f.attr = nil
+		}
+		c.insert(d, f.Entry)
+		c.cover(f.Entry, f.attr)
 	}
-	return files
+	return entries
 }
 
 // decode returns the files of a block, as amended.
-func (c *Cache) decode(b block) []*Entry {
+func (c *Cache) decode(b block) []packedFile {
 	files := b.decode()
-	for _, e := range files {
+	for i := range files {
+		e := &files[i]
 		switch a, ok := c.amendments[e.ID]; {
 		case !ok || e.attr == nil:
 		case a == amendment{}:
@@ -125,7 +131,7 @@ func (c *Cache) packOldest(target int64) bool {
 // pack moves a directory's loose files into blocks, but for those that this client is changing.
 func (c *Cache) pack(d *record) {
 	blocks := make([]block, 0, len(d.blocks)+d.loose/blockFiles)
-	var run []*Entry
+	var run []packedFile
 	endRun := func() {
 		for parts := (len(run) + blockFiles - 1) / blockFiles; parts > 0; parts-- {
 			part := run[:len(run)/parts]
@@ -134,7 +140,7 @@ func (c *Cache) pack(d *record) {
 				if e.attr != nil { // otherwise another of its names may be packed, and need the amendment
 					delete(c.amendments, e.ID)
 				}
-				c.remove(d, e)
+				c.remove(d, e.Entry)
 			}
 			c.countBlock(d, b, +1)
 			blocks, run = append(blocks, b), run[len(part):]
@@ -151,7 +157,7 @@ func (c *Cache) pack(d *record) {
 		case c.changing[l.ID] != nil || c.writer.Pending()[l.ID] > 0:
 			endRun()
 		default:
-			run = append(run, l.Entry)
+			run = append(run, packedFile{l.Entry, l.packableAttr()})
 		}
 	}
 	endRun()

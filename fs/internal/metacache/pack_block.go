@@ -17,10 +17,15 @@ type block struct {
 	data            []byte
 }
 
+// packedFile is an entry without a File, and its attributes or nil.
+type packedFile struct {
+	*Entry
+	attr *object.Inode
+}
+
 // The flags of an encoded file.
 const (
 	isCoverable = 1 << iota
-	isMarked
 	hasAttr
 	hasKind   // its mode or owner differs from the previous file's
 	hasRare   // a target, device or extended attributes
@@ -34,7 +39,7 @@ func (b block) isEmpty() bool { return b.files == 0 }
 func (b block) bytes() int64 { return int64(96 + len(b.first) + len(b.last) + cap(b.data)) }
 
 // encode returns the block of some sorted files.
-func encode(files []*Entry, withAttrs bool) block {
+func encode(files []packedFile, withAttrs bool) block {
 	b := block{first: files[0].Name, last: files[len(files)-1].Name, leastID: math.MaxUint64, files: len(files)}
 	w, name, before := make([]byte, 0, 96*len(files)), "", &object.Inode{}
 	put := func(values ...int64) {
@@ -45,7 +50,7 @@ func encode(files []*Entry, withAttrs bool) block {
 	putText := func(s string) { w = append(binary.AppendVarint(w, int64(len(s))), s...) }
 	var id object.InodeID
 	for _, e := range files {
-		n, flags := e.attr, flagIf(e.coverable && withAttrs, isCoverable)|flagIf(e.Marked, isMarked)
+		n, flags := e.attr, flagIf(e.coverable && withAttrs, isCoverable)
 		if n != nil && withAttrs {
 			flags |= hasAttr | flagIf(n.Mode != before.Mode || n.UID != before.UID || n.GID != before.GID || n.VersionLinks != before.VersionLinks, hasKind) |
 				flagIf(n.Target != "" || n.Rdev != 0 || len(n.Xattrs) > 0, hasRare) | flagIf(n.Ticket != 0, hasTicket) | flagIf(n.Keeps, isKept) |
@@ -96,7 +101,7 @@ func flagIf(set bool, flag byte) byte {
 }
 
 // decode is the inverse of encode.
-func (b block) decode() []*Entry {
+func (b block) decode() []packedFile {
 	r, name, before := b.data, "", &object.Inode{}
 	get := func() int64 {
 		v, size := binary.Varint(r)
@@ -108,14 +113,14 @@ func (b block) decode() []*Entry {
 		return s
 	}
 	var id object.InodeID
-	files := make([]*Entry, b.files)
+	files := make([]packedFile, b.files)
 	for i := range files {
 		head := getBytes(2)
 		id += object.InodeID(get())
 		name = name[:get()]
 		name += string(getBytes(get()))
 		flags, e := head[0], &Entry{Name: name, ID: id, Type: object.FileType(head[1])}
-		if e.coverable, e.Marked, files[i] = flags&isCoverable != 0, flags&isMarked != 0, e; flags&hasAttr == 0 {
+		if e.coverable, files[i].Entry = flags&isCoverable != 0, e; flags&hasAttr == 0 {
 			continue
 		}
 		n := &object.Inode{ID: id, Type: e.Type, Nlink: 1, Keeps: flags&isKept != 0, Size: get(),
@@ -146,7 +151,7 @@ func (b block) decode() []*Entry {
 				n.Xattrs[key] = bytes.Clone(getBytes(get()))
 			}
 		}
-		e.attr, before = n, n
+		files[i].attr, before = n, n
 	}
 	return files
 }

@@ -11,9 +11,11 @@ import (
 // A split directory is one record under several delegations, and is valid while all of them are. See
 // "Split directories" in replication/internal/mounts/delegations/DESIGN.md.
 
-// part is the delegation of a directory's own inode, or of a fragment.
+// part is the delegation of a directory's own inode, or of a fragment. A branch is one too: it has the
+// directory's ID, and covers its files in another partition.
 type part struct {
 	id          object.InodeID
+	partition   object.PartitionID
 	ways, index uint64 // as in api.DelegatedPart
 	channel     *channel
 	term        uint64
@@ -44,7 +46,7 @@ func (d *Dir) PartFor(name string) object.InodeID {
 
 // partIn returns a part in the partition of a covered file, or else the directory's own.
 func (d *record) partIn(id object.PartitionID) part {
-	return d.parts[max(0, slices.IndexFunc(d.parts, func(p part) bool { return p.id.Partition() == id }))]
+	return d.parts[max(0, slices.IndexFunc(d.parts, func(p part) bool { return p.partition == id }))]
 }
 
 // PartIn returns the ID of that part.
@@ -57,5 +59,30 @@ func (c *Cache) returnParts(dir object.InodeID, parts []part) {
 	}
 	for _, p := range parts {
 		p.channel.returned[p.id] = dir
+	}
+}
+
+// branchesOf returns the branches that a page brings. Their nodes have begun a lease, so their recalls need
+// an answer even if the page is of no use.
+func (c *Cache) branchesOf(page *api.DelegatedPage) (branches []part) {
+	for _, g := range page.Branches {
+		ch := c.channelOf(g, object.NewInodeID(g.Lease.Partition, 1, 0))
+		c.activate(ch, c.Now())
+		branches = append(branches, part{id: object.InodeID(page.Dir.ID), partition: g.Lease.Partition, channel: ch, term: g.Lease.Term})
+	}
+	return branches
+}
+
+// contradicts reports whether d has another branch in the partition of one.
+func (d *record) contradicts(branch part) bool {
+	return slices.ContainsFunc(d.branches, func(p part) bool { return p.partition == branch.partition && p != branch })
+}
+
+// addBranch makes a directory depend on a branch, if it does not yet.
+func (c *Cache) addBranch(d *record, branch part) {
+	if !slices.Contains(d.branches, branch) {
+		d.branches, branch.channel.dirs[d.id] = append(d.branches, branch), d
+		delete(branch.channel.returned, d.id)
+		c.charge(d, partBytes)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -113,12 +114,13 @@ func (c *Cache) Open(ctx context.Context, ino object.InodeID, most int, known ui
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n = c.attr(ctx, ino)
-	if n == nil || !isSmall(n, most) || n.Version == known || c.changed.has(ino) {
+	if n == nil || !isSmall(n, most) || n.Version == known || n.Version > cluster.Provisional || c.changed.has(ino) {
 		return n, nil
 	}
-	inOrder := c.noteOpen(c.files[ino], most)
+	e := c.files[ino].entry
+	inOrder := e != nil && c.noteOpen(e, most)
 	if content = c.takeContent(n); content == nil && inOrder {
-		c.readBatch(ctx, c.files[ino], most)
+		c.readBatch(ctx, e, n.Size, most)
 		content = c.takeContent(n)
 	}
 	if content == nil {
@@ -176,7 +178,7 @@ func (c *Cache) noteOpen(e *Entry, most int) (inOrder bool) {
 func (c *Cache) smallAfter(d *record, name string, most, limit int) (files []object.Inode) {
 	rest := d.sorted().after(name)
 	for _, e := range rest[:min(len(rest), 4*api.MaxSmallFiles)] {
-		if n := c.fileAttr(e.Entry); n != nil && isSmall(n, most) {
+		if n := c.fileAttr(e.Entry); n != nil && isSmall(n, most) && c.writer.Pending()[n.ID] == 0 {
 			if files = append(files, *n); len(files) == limit {
 				break
 			}
@@ -187,11 +189,12 @@ func (c *Cache) smallAfter(d *record, name string, most, limit int) (files []obj
 
 // readBatch reads a small file and those that follow it in one request, releasing mu meanwhile.
 // Each batch in a directory is twice the last.
-func (c *Cache) readBatch(ctx context.Context, first *Entry, most int) {
+func (c *Cache) readBatch(ctx context.Context, first *Entry, size int64, most int) {
 	d := first.parent
 	d.walk.batch = min(max(2*d.walk.batch, firstBatch), api.MaxSmallFiles)
 	following := c.smallAfter(d, first.Name, most, d.walk.batch-1)
-	room := min(batchBytes, c.contentLimit()/2) - first.attr.Size
+	room := min(batchBytes, c.contentLimit()/2) - size
+	ctx = c.asHolder(ctx)
 	c.mu.Unlock()
 	ids := []object.InodeID{first.ID}
 	for _, f := range following {

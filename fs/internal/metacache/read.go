@@ -21,14 +21,11 @@ func IsAlias(name string) bool {
 	return ok
 }
 
-// Reading returns the context for a read that the cache could not answer, which must not end this
-// holder's claims. It first commits all queued calls: the response may show the inodes in a
-// directory too.
-func (c *Cache) Reading(ctx context.Context) (context.Context, error) {
+// AsHolder returns the context for a read, which must not end this holder's claims.
+func (c *Cache) AsHolder(ctx context.Context) context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	err := c.writer.Drain(ctx)
-	return c.asHolder(ctx), err
+	return c.asHolder(ctx)
 }
 
 // open returns a delegated directory with a lease, or nil. It waits for an acquisition in flight.
@@ -61,6 +58,9 @@ func (c *Cache) Lookup(ctx context.Context, id object.InodeID, name string) (n *
 			return nil, false
 		}
 		e := c.entry(d, name)
+		if e != nil {
+			n = c.fileAttr(e)
+		}
 		switch {
 		case e == nil && c.isUnlisted(d, name):
 			return nil, d.complete
@@ -68,20 +68,15 @@ func (c *Cache) Lookup(ctx context.Context, id object.InodeID, name string) (n *
 			// As at a node, the attributes are read after the name.
 			n = c.subdirAttr(ctx, d, e.ID)
 			return n, n != nil
-		case e != nil && c.fileAttr(e) != nil:
-			return new(*e.attr), true
+		case n != nil:
+			if e.file != nil {
+				e.file.entry = e
+			}
+			return new(*n), true
 		case refreshed || e != nil && !e.coverable || !c.noteMiss(ctx, id):
 			return nil, false
 		}
 	}
-}
-
-// fileAttr returns an entry's cached attributes, or nil.
-func (c *Cache) fileAttr(e *Entry) *object.Inode {
-	if c.changing[e.ID] != nil {
-		return nil
-	}
-	return e.attr
 }
 
 // dirAttr is fileAttr for a directory, which may be nil.
@@ -108,9 +103,10 @@ func (c *Cache) subdirAttr(ctx context.Context, parent *record, id object.InodeI
 	switch {
 	case d != nil:
 	case parent.walk.isWalking(c.Now()) && c.mayAcquire(id):
-		if page, err := c.acquire(ctx, id, "", pageSize); err == nil {
+		if page, err := c.acquire(ctx, id, "", pageSize); err == nil && c.writer.Pending()[id] == 0 {
 			return page.Dir.Inode()
 		}
+		d = c.use(ctx, id)
 	case c.noteMiss(ctx, id):
 		d = c.use(ctx, id)
 	}
@@ -130,16 +126,16 @@ func (c *Cache) GetAttr(ctx context.Context, ino object.InodeID, fetch func() (*
 	if err := c.writer.DrainFor(ctx, ino); err != nil {
 		return nil, err
 	}
-	d, e := c.dirs[ino], c.files[ino]
+	d, f := c.dirs[ino], c.files[ino]
 	var w *watch
-	if d != nil || e != nil {
+	if d != nil || f != nil {
 		w = c.beginWatch()
 		defer c.endWatch(w)
 	}
 	c.mu.Unlock()
 	n, err := fetch()
 	c.mu.Lock()
-	if err == nil && w != nil && !w.outdated(ino) && d == c.dirs[ino] && e == c.files[ino] {
+	if err == nil && w != nil && !w.outdated(ino) && d == c.dirs[ino] && f == c.files[ino] {
 		c.setAttr(n)
 		c.trim()
 	}
@@ -149,10 +145,10 @@ func (c *Cache) GetAttr(ctx context.Context, ino object.InodeID, fetch func() (*
 // attr returns a copy of an inode's cached attributes, or nil. It may release mu.
 func (c *Cache) attr(ctx context.Context, ino object.InodeID) *object.Inode {
 	var n *object.Inode
-	if e := c.files[ino]; e == nil {
+	if f := c.files[ino]; f == nil {
 		n = c.dirAttr(c.use(ctx, ino))
-	} else if c.use(ctx, e.parent.id) == e.parent {
-		n = c.fileAttr(e)
+	} else if c.use(ctx, f.cover.id) != nil && c.changing[ino] == nil {
+		n = f.attr // nil if the file has ended meanwhile
 	}
 	if n == nil {
 		return nil
@@ -165,8 +161,8 @@ func (c *Cache) cachedAttr(ino object.InodeID) *object.Inode {
 	if d := c.dirs[ino]; d != nil {
 		return d.attr
 	}
-	if e := c.files[ino]; e != nil {
-		return e.attr
+	if f := c.files[ino]; f != nil {
+		return f.attr
 	}
 	return nil
 }
@@ -174,8 +170,8 @@ func (c *Cache) cachedAttr(ino object.InodeID) *object.Inode {
 func (c *Cache) forgetAttr(ino object.InodeID) {
 	if d := c.dirs[ino]; d != nil {
 		d.attr = nil
-	} else if e := c.files[ino]; e != nil {
-		e.attr = nil
+	} else if f := c.files[ino]; f != nil {
+		f.attr = nil
 	}
 }
 
@@ -185,13 +181,12 @@ func (c *Cache) setAttr(n *object.Inode) {
 		d.attr, d.quotaIn = cacheable(n, d.attr), cmp.Or(n.RoomIn, d.quotaIn) // the page's node may not have known the quota
 		c.chargeAttr(d, &d.attrBytes, n)
 	}
-	switch e := c.files[n.ID]; {
-	case e == nil:
-	case n.Nlink != 1:
-		c.uncover(e)
-	case e.attr == nil || e.attr.Change <= n.Change:
-		e.attr = cacheable(n, e.attr)
-		c.chargeAttr(e.parent, &e.attrBytes, n)
+	switch f := c.files[n.ID]; {
+	case f == nil:
+	case n.Nlink != 1 && !c.support.Log || n.Names() == 0:
+		c.uncover(f)
+	case f.attr == nil || f.attr.Change <= n.Change:
+		c.setFileAttr(f, n)
 	}
 }
 
@@ -253,10 +248,11 @@ func (l *listing) index(cursor string) int {
 type Page struct {
 	Entries []object.DirEntry
 	Next    string
+	Cached  bool // it is not from the cluster
 }
 
 // ReadDir returns a page of a directory, from the cache or with a request for its delegation. It
-// returns nil if the caller must read the page itself.
+// returns nil if the caller must read the page itself. A page from the cluster shows no queued steps.
 func (c *Cache) ReadDir(ctx context.Context, id object.InodeID, cursor string, limit int, plus bool) (*Page, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -271,12 +267,10 @@ func (c *Cache) ReadDir(ctx context.Context, id object.InodeID, cursor string, l
 	if page := c.cachedPage(d, cursor, limit, plus); page != nil {
 		return page, nil
 	}
-	if len(c.writer.Pending()) > 0 { // the page may show directories that they change
-		if err := c.writer.Drain(ctx); err != nil {
-			return nil, err
-		}
-		d = c.dirs[id]
+	if err := c.writer.DrainFor(ctx, id); err != nil {
+		return nil, err
 	}
+	d = c.dirs[id]
 	adds := d != nil && !d.namesOnly && (d.complete || cursor <= d.filled && !c.isFull(d))
 	if cursor != "" && !adds || !c.mayAcquire(id) {
 		return nil, nil
@@ -305,7 +299,7 @@ func (c *Cache) cachedPage(d *record, cursor string, limit int, plus bool) *Page
 		return nil
 	}
 	c.unpackPage(d, cursor, limit)
-	entries, page := d.sorted().after(cursor), &Page{}
+	entries, page := d.sorted().after(cursor), &Page{Cached: true}
 	if len(entries) > limit {
 		entries, page.Next = entries[:limit], entries[limit-1].key
 	}

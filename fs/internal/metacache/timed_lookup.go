@@ -80,7 +80,7 @@ func (c *Cache) find(at object.Spot) (n *object.Inode, s Stamp, ok bool) {
 	if d == nil || d.entries[at.Name] == nil || !c.StreamOpen.Load() {
 		return nil, s, false
 	}
-	n, p := d.entries[at.Name].attr, d.scan.page
+	n, p := d.entries[at.Name].file.attr, d.scan.page
 	if !c.fresh(at, n, p.Stamp) {
 		return nil, s, false
 	}

@@ -9,20 +9,20 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Writer makes this client's changes, and may have queued calls that the cache shows already. The
+// Writer makes this client's changes, and may have queued steps that the cache shows already. The
 // cache calls it under the lock, which the methods that wait release meanwhile.
 type Writer interface {
-	// Pending returns how many queued calls change each inode, and Bytes the memory that they take.
+	// Pending returns how many queued steps change each inode, and Bytes the memory that they take.
 	Pending() map[object.InodeID]int
 	Bytes() int64
-	// Drain waits for all queued calls. DrainFor does so if one changes any of the inodes.
-	Drain(ctx context.Context) error
+	// DrainFor waits for all queued steps, if one changes any of the inodes.
 	DrainFor(ctx context.Context, inos ...object.InodeID) error
-	// IsClaimed reports whether calls may be queued in a directory.
+	// IsClaimed reports whether steps may be queued in a directory.
 	IsClaimed(dir object.InodeID) bool
-	// Dropped says that a directory's delegation, and so its Dir, has ended. No recall is acknowledged
-	// until AwaitDropped reports that the calls in such directories have ended too.
-	Dropped(dir object.InodeID)
+	// Dropped says that a directory's delegation, and so its Dir, has ended. pending says that queued steps
+	// change files in it. No delegation is returned until AwaitDropped reports that the steps which rely on
+	// such directories have ended too.
+	Dropped(dir object.InodeID, pending bool)
 	AwaitDropped(limit time.Duration) bool
 	// HolderEnding precedes the end of all delegations, after which the client is another holder.
 	HolderEnding()
@@ -48,17 +48,39 @@ func (v View) Support() Support               { return v.cache.support }
 func (v View) IsEnabled() bool                { return v.cache.enabled() }
 func (v View) NoteUnsupported(err error) bool { return v.cache.noteUnsupported(err) }
 
-// Attr returns an inode's attributes, and File a covered file's entry, with or without a lease, or nil.
+// Attr returns an inode's attributes, and File a covered file, with or without a lease, or nil.
 func (v View) Attr(ino object.InodeID) *object.Inode { return v.cache.cachedAttr(ino) }
-func (v View) File(ino object.InodeID) *Entry        { return v.cache.files[ino] }
+func (v View) File(ino object.InodeID) *File         { return v.cache.files[ino] }
 
-// Dir returns the directory that has the entry.
-func (e *Entry) Dir() object.InodeID { return e.parent.id }
+// AsHolder is that of the Cache.
+func (v View) AsHolder(ctx context.Context) context.Context { return v.cache.asHolder(ctx) }
 
-// Use reports whether all names of a directory are cached under a lease. It may wait for a renewal.
-func (v View) Use(ctx context.Context, id object.InodeID) bool {
-	d := v.cache.use(ctx, id)
-	return d != nil && d.complete
+// Use reports whether a directory is delegated under a lease. It may wait for a renewal.
+func (v View) Use(ctx context.Context, id object.InodeID) bool { return v.cache.open(ctx, id) != nil }
+
+// Fetch asks for a directory's delegation, with a page that has a name, which may be "". It releases the
+// lock meanwhile, and reports whether the directory is delegated afterwards. No step may be pending in it.
+func (v View) Fetch(ctx context.Context, at object.Spot) bool {
+	c, cursor := v.cache, ""
+	if _, busy := c.acquiring[at.Dir]; busy {
+		return c.open(ctx, at.Dir) != nil
+	}
+	if d := c.dirs[at.Dir]; d != nil && at.Name != "" && (!d.complete || d.count() > pageSize) {
+		cursor = cursorBefore(at.Name)
+	}
+	if !c.mayAcquire(at.Dir) {
+		return false
+	}
+	_, err := c.acquire(ctx, at.Dir, cursor, pageSize)
+	return err == nil && c.dirs[at.Dir] != nil
+}
+
+// Changing returns a channel that is closed once no Change of an inode is in flight, or nil if none is.
+func (v View) Changing(ino object.InodeID) <-chan struct{} {
+	if f := v.cache.changing[ino]; f != nil {
+		return f.ended
+	}
+	return nil
 }
 
 // Dir is a directory for as long as one delegation lasts.
@@ -85,23 +107,25 @@ func (v View) Dir(id object.InodeID) *Dir {
 func (d *Dir) Attr() *object.Inode     { return d.attr }
 func (d *Dir) QuotaIn() object.InodeID { return d.quotaIn }
 
-// Entry returns the entry of a name, and FileAttr the attributes of a covered file, or nil.
-func (d *Dir) Entry(name string) *Entry        { return d.cache.entry(d.record, name) }
-func (d *Dir) FileAttr(e *Entry) *object.Inode { return d.cache.fileAttr(e) }
+// Entry returns the entry of a name, or nil.
+func (d *Dir) Entry(name string) *Entry { return d.cache.entry(d.record, name) }
 
-// Lacks reports whether a name is certainly unused, in a directory that Use has accepted.
-func (d *Dir) Lacks(name string) bool { return d.cache.isUnlisted(d.record, name) && !IsAlias(name) }
+// IsCoverable reports whether the next page with an entry is likely to cover its file.
+func (e *Entry) IsCoverable() bool { return e.coverable }
 
-// IsChanging reports whether a Change of it is in flight, and IsCurrent whether none is and it has a lease.
-func (d *Dir) IsChanging() bool { return d.cache.changing[d.id] != nil }
-func (d *Dir) IsCurrent() bool  { return !d.IsChanging() && d.cache.leased(d.record, d.cache.Now()) }
+// IsComplete reports whether all its names are cached, and Lacks whether one is certainly unused.
+func (d *Dir) IsComplete() bool       { return d.complete }
+func (d *Dir) Lacks(name string) bool { return d.complete && d.cache.isUnlisted(d.record, name) }
 
-// IsEmpty reports whether it certainly has no entry, and IsSmall whether one cached page has them all.
-func (d *Dir) IsEmpty() bool { return d.complete && d.count()+len(d.unknown) == 0 && d.IsCurrent() }
-func (d *Dir) IsSmall() bool { return d.complete && d.count() <= pageSize }
+// IsUnknown reports whether a change has left it open what a name leads to.
+func (d *Dir) IsUnknown(name string) bool {
+	_, unknown := d.unknown[name]
+	return unknown
+}
 
-// WasListed reports whether a program has listed it since shortly before a time.
-func (d *Dir) WasListed(since time.Duration) bool { return d.walk.isWalking(since) }
+// IsLeased reports whether it may be used now, and IsEmpty whether it certainly has no entry.
+func (d *Dir) IsLeased() bool { return d.cache.leased(d.record, d.cache.Now()) }
+func (d *Dir) IsEmpty() bool  { return d.complete && d.count()+len(d.unknown) == 0 }
 
 // GiveUp returns the delegation.
 func (d *Dir) GiveUp() { d.cache.giveUp(d.record) }

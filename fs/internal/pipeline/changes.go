@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
@@ -15,20 +16,21 @@ import (
 
 // The changes in this file may be queued, or change names.
 
-// Write stores data at an offset, and returns where it has landed.
+// Write stores data at an offset, and returns where it has landed. See also QueueFlush.
 func (p *Pipeline) Write(ctx context.Context, ino object.InodeID, off int64, data []byte, o api.WriteOptions) (n *object.Inode, at int64, err error) {
-	if o.Size = int64(len(data)); off == 0 {
-		if n, err = p.queueWrite(ctx, ino, data, o); n != nil || err != nil {
-			return n, 0, err
-		}
-		if o.Size <= api.MaxBatchBytes {
-			defer p.beginUnqueued(ino)()
-		}
-	}
+	o.Size = int64(len(data))
+	var took time.Duration
 	n, err = p.Do(ctx, Op{Inode: ino}, func(ctx context.Context, b cluster.Backend) (n *object.Inode, err error) {
+		began := time.Now()
 		n, at, err = b.Write(ctx, ino, off, bytes.NewReader(data), o)
+		took = time.Since(began)
 		return n, err
 	})
+	if err == nil && p.Writeback {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.queue.NoteWrite(len(data), took)
+	}
 	return n, at, err
 }
 
@@ -37,12 +39,51 @@ func (p *Pipeline) SetAttr(ctx context.Context, ino object.InodeID, a api.SetAtt
 	if n, err := p.queueSetAttr(ctx, ino, a); n != nil || err != nil {
 		return n, err
 	}
-	defer p.beginUnqueued(ino)()
-	return p.Do(ctx, Op{Inode: ino}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) { return b.SetAttr(ctx, ino, a) })
+	return p.SendAttr(ctx, Op{Inode: ino, Destroys: a.Size != nil}, a)
+}
+
+// SendAttr is SetAttr for a change that must not be queued.
+func (p *Pipeline) SendAttr(ctx context.Context, o Op, a api.SetAttr) (*object.Inode, error) {
+	return p.Do(ctx, o, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) { return b.SetAttr(ctx, o.Inode, a) })
+}
+
+// Xattr sets or removes an extended attribute.
+type Xattr struct {
+	Name                    string
+	Value                   []byte
+	Create, Replace, Remove bool
+}
+
+// ChangeXattr changes an extended attribute.
+func (p *Pipeline) ChangeXattr(ctx context.Context, ino object.InodeID, x Xattr) error {
+	if n, err := p.queueXattr(ctx, ino, x); n != nil || err != nil {
+		return err
+	}
+	_, err := p.Do(ctx, Op{Inode: ino}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
+		if x.Remove {
+			return nil, b.RemoveXattr(ctx, ino, x.Name)
+		}
+		return nil, b.SetXattr(ctx, ino, x.Name, x.Value, x.Create, x.Replace)
+	})
+	return err
+}
+
+// Revise saves a file's content as a version of a name, before a change in place.
+func (p *Pipeline) Revise(ctx context.Context, ino object.InodeID, at object.Spot) error {
+	if n, err := p.queueRevise(ctx, ino, at); n != nil || err != nil {
+		return err
+	}
+	_, err := p.Do(ctx, Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
+		return nil, b.Snap(ctx, ino, at.Dir, at.Name)
+	})
+	return err
 }
 
 // Link adds a name to a file.
 func (p *Pipeline) Link(ctx context.Context, ino object.InodeID, at object.Spot) (n *object.Inode, err error) {
+	if n, err = p.queueLink(ctx, ino, at); n != nil || err != nil {
+		return n, err
+	}
 	err = p.do(ctx, Op{Inode: ino, Names: []object.Spot{at}}, func(ctx context.Context, change *metacache.Change) error {
 		n, err = p.Backend.Link(ctx, ino, at.Dir, at.Name)
 		change.Returned(n)
@@ -54,7 +95,7 @@ func (p *Pipeline) Link(ctx context.Context, ino object.InodeID, at object.Spot)
 
 // Unlink removes a file's name. parent is the directory afterwards, or nil.
 func (p *Pipeline) Unlink(ctx context.Context, at object.Spot) (parent *object.Inode, err error) {
-	if parent, queued, err := p.queueUnlink(ctx, at); queued || err != nil {
+	if parent, err = p.queueUnlink(ctx, at); parent != nil || err != nil {
 		return parent, err
 	}
 	err = p.do(ctx, Op{Names: []object.Spot{at}, Destroys: true}, func(ctx context.Context, change *metacache.Change) error {
@@ -118,14 +159,11 @@ func (p *Pipeline) Rename(ctx context.Context, from, to object.Spot, f api.Renam
 func (p *Pipeline) sendRename(ctx context.Context, from, to object.Spot, f api.RenameFlags) (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if d := p.dir(from.Dir); d != nil && p.beginLate(d.Entry(from.Name)) {
-		defer p.endLate()
-	}
 	if err := p.awaitCommitted(ctx, Op{Names: []object.Spot{from, to}}); err != nil {
 		return err
 	}
 	change, renamed := p.view.BeginRename(from, to, f)
-	ctx, resp := change.Context(ctx), &api.Renamed{}
+	ctx, resp := change.Context(ctx, true), &api.Renamed{}
 	p.unlocked(func() {
 		if p.Delegated != nil {
 			resp, err = p.Delegated.RenameAndStat(ctx, from, to, f)
@@ -140,7 +178,7 @@ func (p *Pipeline) sendRename(ctx context.Context, from, to object.Spot, f api.R
 	return err
 }
 
-// Accessed stores access times. They would change the state that a queued call expects.
+// Accessed stores access times. They apply only to files that have the ones which were shown.
 func (p *Pipeline) Accessed(ctx context.Context, reads []api.Access) error {
 	_, err := p.Do(ctx, Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
 		return nil, b.Accessed(ctx, reads)
@@ -149,9 +187,6 @@ func (p *Pipeline) Accessed(ctx context.Context, reads []api.Access) error {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.view.Accessed(reads)
-		for _, a := range reads {
-			p.neverFill(object.InodeID(a.Inode))
-		}
 	}
 	return err
 }

@@ -1,115 +1,165 @@
 package pipeline
 
 import (
+	"cmp"
+	"context"
 	"slices"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
-	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 const (
-	// A claim is made by a create that follows another within claimIdle, and is returned by the
-	// first sweep after that long without one.
-	claimIdle  = time.Second
-	claimSweep = 2 * time.Second
-	// claimLinger replaces claimIdle for a new directory while the client goes on creating. Programs
-	// such as rsync make directories well ahead of their files.
-	claimLinger = 10 * time.Second
+	// Claims are returned once no step has been queued for claimIdle, or none under them for claimLinger.
+	// Programs such as rsync make directories well ahead of their files.
+	claimIdle, claimLinger = time.Second, 10 * time.Second
+	// claimSweep is how often that is checked.
+	claimSweep = time.Second
 	// claimReturn is how soon a claim is returned once its delegation is gone. A new leader makes
 	// other clients wait for that.
 	claimReturn = 100 * time.Millisecond
-	// rangeLife is how long reserved inode IDs are used. The cluster keeps them for a day, and for an hour
-	// however wrong its clocks are.
-	rangeLife = 30 * time.Minute
+	// claimPause is for how long a claim is not requested again after it was refused.
+	claimPause = 5 * time.Second
 )
 
-// exclusive is the state of exclusive delegations.
-type exclusive struct {
-	claims     map[object.InodeID]claim // to be returned, whether or not they can still be used
-	sweep      *time.Timer              // nil unless a sweep is due, at sweepAt
-	sweepAt    time.Duration
-	ranges     map[object.PartitionID]*queue.IDs
-	lowSpace   bool          // the disks are low, so creates must return the free space
-	spaceKnown bool          // a create has shown whether that is so
-	createdAt  time.Duration // when a program last made a create that might be queued
+// claims is the state of all claims.
+type claims struct {
+	granted  map[object.InodeID]*granted // by directory, whether or not they can still be used
+	claiming chan struct{}               // closed when the request in flight has ended
+	sweep    *time.Timer                 // nil unless a sweep is due, at sweepAt
+	sweepAt  time.Duration
+	usedAt   time.Duration // when any claim was last used
+	reach    int           // how many directories the next request may claim
 }
 
-type claim struct {
-	index  uint64
-	usedAt time.Duration
-	// fragments has the index of the claim on each, if the directory is split.
-	fragments map[object.InodeID]uint64
+// granted has the claims to return with a directory's: those on it, on its parts and on single files.
+type granted struct {
+	indexes map[object.InodeID]uint64
+	usedAt  time.Duration
+	usedBy  uint64 // the number of the last step that may rely on them
 }
 
-// claimState says whether calls in a directory may be queued.
-type claimState struct {
+// dirClaim says whether steps may be queued in a directory.
+type dirClaim struct {
 	held      bool
-	batched   bool // it is held, and allows queued mkdirs
-	made      bool // it has been held since this client made the directory
-	requested bool // by a create in flight
-	refused   bool
-	createdAt time.Duration
-	round     uint32 // counts from 1, and rises when the claim is returned
+	made      bool   // it has been held since this client made the directory
+	keeps     bool   // as object.Inode.Keeps, for its files
+	round     uint32 // counts from 1, and rises when the claim ends, which ends those of its files
+	refusedAt time.Duration
 }
 
-func (p *Pipeline) rangeOf(id object.PartitionID) *queue.IDs {
-	if p.ranges[id] == nil {
-		p.ranges[id] = &queue.IDs{}
-	}
-	return p.ranges[id]
-}
+func (d *dir) endClaim() { d.claim = dirClaim{round: d.claim.round + 1, refusedAt: d.claim.refusedAt} }
 
-// idsLeft returns how many reserved IDs can be used in a partition.
-func (p *Pipeline) idsLeft(id object.PartitionID) int {
-	r := p.ranges[id]
-	if r == nil || p.now()-r.Reserved > simhook.Size(simhook.ReservedIDLife, rangeLife) {
-		return 0
-	}
-	return r.Left
-}
-
-// isCreating reports whether programs are in a series of creates.
-func (p *Pipeline) isCreating() bool { return p.createdAt != 0 && p.now()-p.createdAt < claimIdle }
-
-// mayClaim reports whether claims are of use, and safe.
-func (p *Pipeline) mayClaim() bool { return p.Writeback && p.view.Support().Conditional && !p.lowSpace }
-
-// noteClaim records a claim that must be returned.
-func (p *Pipeline) noteClaim(id object.InodeID, index uint64) { p.noteClaimOn(id, id, index) }
-
-// noteClaimOn is noteClaim for one part of a directory.
-func (p *Pipeline) noteClaimOn(id, part object.InodeID, index uint64) {
-	held := p.claims[id]
-	switch held.usedAt = p.now(); {
-	case part == id:
-		held.index = max(index, held.index)
-	case held.fragments == nil:
-		held.fragments = map[object.InodeID]uint64{part: index}
-	default:
-		held.fragments[part] = max(index, held.fragments[part])
-	}
-	p.claims[id] = held
-	if p.isClaimed(id) {
-		p.sweepWithin(claimSweep)
-	} else {
-		p.sweepWithin(claimReturn)
-	}
-}
-
-// useClaim puts the return of a directory's claim off.
-func (p *Pipeline) useClaim(id object.InodeID) {
-	if claim, ok := p.claims[id]; ok {
-		claim.usedAt = p.now()
-		p.claims[id] = claim
-	}
-}
-
-// isClaimed reports whether calls may be queued under the claim on a directory.
+// isClaimed reports whether steps may be queued under the claim on a directory.
 func (p *Pipeline) isClaimed(id object.InodeID) bool {
 	return p.dirs[id] != nil && p.dirs[id].claim.held
+}
+
+// use records that the steps so far rely on a directory, and puts the return of its claims off.
+func (p *Pipeline) use(d *dir) *granted {
+	g := p.granted[d.ID]
+	if g == nil {
+		g = &granted{indexes: map[object.InodeID]uint64{}}
+		p.granted[d.ID] = g
+		p.sweepWithin(claimSweep)
+	}
+	p.usedAt, g.usedAt, g.usedBy, d.usedBy = p.now(), p.now(), p.queue.Newest(), p.queue.Newest()
+	return g
+}
+
+// claim requests the claims that a step lacks, and those that later steps are likely to. It releases mu
+// meanwhile. That changes nothing that programs see, so it may overtake steps on other inodes.
+func (p *Pipeline) claim(ctx context.Context, needed []wanted) (bool, error) {
+	if p.claiming != nil {
+		return p.mu.Await(ctx, p.claiming), nil
+	}
+	for _, w := range needed {
+		// The cluster must know the inodes.
+		if slices.ContainsFunc(w.files, p.isPending) || p.isPending(w.dir.ID) && (!w.dir.claim.held || w.dir.claim.made) {
+			return true, p.queue.AwaitTurn(ctx)
+		}
+	}
+	if p.queue.UsesBatches {
+		return p.claimForBatches(ctx, needed[0].dir), nil
+	}
+	all := p.planClaims(needed)
+	req, rounds := api.ClaimRequest{Dirs: make([]api.WantedClaim, len(all))}, make([]uint32, len(all))
+	files := make([][]*metacache.File, len(all))
+	for i, w := range all {
+		req.Dirs[i], rounds[i] = w.request(), w.dir.claim.round
+		for _, id := range w.files {
+			files[i] = append(files[i], p.view.File(id))
+		}
+	}
+	var resp *api.Claimed
+	var err error
+	if p.requestClaims(ctx, func(ctx context.Context) { resp, err = p.Delegated.Claim(ctx, req) }); err != nil {
+		needed[0].dir.claim.refusedAt = p.now()
+		return false, nil // the change reports an error
+	}
+	p.lowSpace, p.spaceKnown = resp.LowSpace, true
+	for i, w := range all {
+		if !p.noteGranted(w.dir, rounds[i], resp.Dirs[i]) {
+			continue
+		}
+		for j, f := range files[i] {
+			f.Claim = metacache.FileClaim{Round: rounds[i], Refused: slices.Contains(resp.Dirs[i].Refused, api.ID(w.files[j]))}
+		}
+	}
+	return true, nil
+}
+
+func (p *Pipeline) isPending(id object.InodeID) bool { return p.queue.Pending()[id] > 0 }
+
+// requestClaims sends the one request for claims that may be in flight, releasing mu meanwhile.
+func (p *Pipeline) requestClaims(ctx context.Context, send func(context.Context)) {
+	p.claiming, ctx = make(chan struct{}), p.view.AsHolder(ctx)
+	p.unlocked(func() { send(ctx) })
+	close(p.claiming)
+	p.claiming = nil
+}
+
+// noteGranted takes in the outcome for a directory, and reports whether its claim is held. round is that
+// of the request.
+func (p *Pipeline) noteGranted(d *dir, round uint32, outcome api.GrantedClaim) bool {
+	g := p.use(d)
+	for _, c := range outcome.Claims {
+		g.note(object.InodeID(c.Dir), c.Index)
+	}
+	switch {
+	case p.dirs[d.ID] != d || d.claim.round != round:
+		p.sweepWithin(claimReturn)
+		return false
+	case !outcome.Held:
+		d.endClaim()
+		d.claim.refusedAt = p.now()
+		return false
+	}
+	d.claim.held, d.claim.keeps = true, outcome.Keeps
+	return true
+}
+
+func (g *granted) note(id object.InodeID, index uint64) { g.indexes[id] = max(g.indexes[id], index) }
+
+// claimForBatches claims a directory in the way of release 0.4.0, and reserves inode IDs if none are left.
+func (p *Pipeline) claimForBatches(ctx context.Context, d *dir) bool {
+	host, round := d.host(), d.claim.round
+	ids := p.idsOf(host.Partition())
+	batch := api.Batch{Conditional: true, Reserve: p.idsLeft(host.Partition()) == 0 && !ids.requested,
+		Calls: []api.BatchCall{{Op: api.BatchClaim, Dir: api.ID(d.ID), Part: d.via(host)}}}
+	var resp *api.BatchApplied
+	var err error
+	p.requestClaims(ctx, func(ctx context.Context) { resp, err = p.Delegated.ApplyBatch(ctx, batch) })
+	var outcome api.GrantedClaim
+	if err == nil && cmp.Or(resp.Index, resp.Entry) != 0 {
+		outcome = api.GrantedClaim{Held: true, Claims: append(resp.Claims, api.DirectoryClaim{Dir: api.ID(host), Index: cmp.Or(resp.Index, resp.Entry)})}
+		if batch.Reserve && resp.Index != 0 {
+			ids.reserve(host.Partition(), resp.Index, p.now())
+		}
+	}
+	return p.noteGranted(d, round, outcome)
 }
 
 // sweepWithin has the unused claims returned after a delay, or sooner.
@@ -123,37 +173,28 @@ func (p *Pipeline) sweepClaims() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.sweep = nil
-	p.mu.Go(func() { p.returnClaims(claimIdle) })
+	p.mu.Go(func() { p.returnClaims(false) })
 }
 
-// returnClaims ends the claims that were not used for a while or have lost their delegation, so that
-// other clients need not. One that cannot be returned costs its first reader a commit.
-func (p *Pipeline) returnClaims(idle time.Duration) {
+// returnClaims ends the claims that are idle or have lost their delegation, or all, so that other clients
+// need not. One that cannot be returned costs its first reader a commit.
+func (p *Pipeline) returnClaims(all bool) {
 	p.mu.Lock()
 	var ended []api.DirectoryClaim
-	for id, claim := range p.claims {
-		usable, limit := p.isClaimed(id), idle
-		if usable && idle > 0 && p.dirs[id].claim.made && p.isCreating() {
-			limit = claimLinger
-		}
-		switch {
-		case usable && (p.now()-claim.usedAt < limit || p.queue.Pending()[id] > 0):
+	for id, g := range p.granted {
+		switch held := p.isClaimed(id); {
+		case held && !all && (p.now()-p.usedAt < claimIdle && p.now()-g.usedAt < claimLinger || p.queue.Has(g.usedBy) || p.claiming != nil):
 			p.sweepWithin(claimSweep)
 			continue
-		case p.queue.Pending()[id] > 0:
+		case p.queue.Has(g.usedBy):
 			p.sweepWithin(claimReturn)
 			continue
+		case held:
+			p.dirs[id].endClaim()
 		}
-		if d := p.dirs[id]; d != nil {
-			d.claim.held, d.claim.batched, d.claim.made = false, false, false
-			d.claim.round++
-		}
-		delete(p.claims, id)
-		if claim.index != 0 {
-			ended = append(ended, api.DirectoryClaim{Dir: api.ID(id), Index: claim.index})
-		}
-		for fragment, index := range claim.fragments {
-			ended = append(ended, api.DirectoryClaim{Dir: api.ID(fragment), Index: index})
+		delete(p.granted, id)
+		for claimed, index := range g.indexes {
+			ended = append(ended, api.DirectoryClaim{Dir: api.ID(claimed), Index: index})
 		}
 	}
 	holder := &api.Holder{ID: p.view.Holder()}
@@ -162,7 +203,7 @@ func (p *Pipeline) returnClaims(idle time.Duration) {
 		ctx, done := p.mu.Begin()
 		err := p.Delegated.Unclaim(api.WithHolder(ctx, holder), some)
 		if done(); err != nil {
-			p.Cache.Log.Debug("cannot return the claims on directories", "error", err)
+			p.Cache.Log.Debug("cannot return claims", "error", err)
 			return
 		}
 	}

@@ -13,28 +13,20 @@ import (
 // dir is a delegated directory, with the pipeline's state of it. Both end with the delegation.
 type dir struct {
 	*metacache.Dir
-	claim  claimState
-	births int // counts the queued creates
-	turn   int // the index of the part that hosts them
+	claim  dirClaim
+	usedBy uint64 // the number of the last step that relies on it
+	births int    // counts the queued creates
+	turn   int    // the index of the part that hosts them
 }
 
 // dir returns a delegated directory, with or without a lease, or nil.
 func (p *Pipeline) dir(id object.InodeID) *dir {
 	if p.dirs[id] == nil {
 		if cached := p.view.Dir(id); cached != nil {
-			p.dirs[id] = &dir{Dir: cached, claim: claimState{round: 1}}
+			p.dirs[id] = &dir{Dir: cached, claim: dirClaim{round: 1}}
 		}
 	}
 	return p.dirs[id]
-}
-
-// use returns a directory whose names are all cached under a lease, unless its claim was refused, or
-// nil. It may release mu.
-func (p *Pipeline) use(ctx context.Context, id object.InodeID) *dir {
-	if !p.view.Use(ctx, id) || p.dir(id).claim.refused {
-		return nil
-	}
-	return p.dir(id)
 }
 
 func (d *dir) isSplit() bool { return len(d.Parts) > 1 }
@@ -53,7 +45,7 @@ func (d *dir) noteBirth() {
 	}
 }
 
-// via returns the BatchCall.Part of a call that is decided by a part.
+// via returns the Part of a request that is decided by a part.
 func (d *dir) via(part object.InodeID) api.ID {
 	if !d.isSplit() {
 		return 0
@@ -61,43 +53,36 @@ func (d *dir) via(part object.InodeID) api.ID {
 	return api.ID(part)
 }
 
-// coveredFile returns the entry of a file whose attributes are cached, or nil.
-func (d *dir) coveredFile(name string) *metacache.Entry {
-	if e := d.Entry(name); e != nil && d.FileAttr(e) != nil {
-		return e
-	}
-	return nil
-}
-
 // writer is the pipeline as the cache sees it.
 type writer struct {
 	*queue.Queue
 	pipeline *Pipeline
-	dropped  uint64 // the batches up to this number have calls whose delegation is gone
+	dropped  uint64 // the steps up to this number may rely on a delegation that is gone
 }
 
 func (w *writer) IsClaimed(id object.InodeID) bool { return w.pipeline.isClaimed(id) }
 
 func (w *writer) HolderEnding() {
-	w.Seal()
-	clear(w.pipeline.ranges)
+	w.Barrier()
+	clear(w.pipeline.ids)
 }
 
-// Dropped has a directory's claim returned and its calls sent. The leader learns of a new directory's
+// Dropped has a directory's claims returned and its steps sent. The leader learns of a new directory's
 // delegation only through its parent's, so those are given up too.
-func (w *writer) Dropped(id object.InodeID) {
+func (w *writer) Dropped(id object.InodeID, pending bool) {
 	p := w.pipeline
+	d := p.dirs[id]
 	delete(p.dirs, id)
-	if _, claimed := p.claims[id]; claimed {
+	if p.granted[id] != nil {
 		p.sweepWithin(claimReturn)
 	}
-	if w.Pending()[id] == 0 {
+	if !pending && (d == nil || !w.Has(d.usedBy)) {
 		return
 	}
 	w.dropped = w.Barrier()
-	for k := range w.All() {
-		if d := p.dir(object.InodeID(k.Inode)); d != nil && k.Directory() == id {
-			d.GiveUp()
+	for s := range w.All() {
+		if born := p.dirs[object.InodeID(s.Inode)]; born != nil && s.Op == api.StepCreate && object.InodeID(s.Dir) == id {
+			born.GiveUp()
 		}
 	}
 }

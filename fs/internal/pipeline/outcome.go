@@ -8,97 +8,88 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Applied is an inode after a batch.
-type Applied struct {
-	Inode      *object.Inode
-	Own        bool  // its last change is the batch
-	ShownCtime int64 // of the provisional inode that it replaces, or 0
-	Filled     bool  // the batch has made its version, from the one of its birth
+// Commit is the result of some steps.
+type Commit struct {
+	Entries []api.LogRun
+	Settled []Settled
+}
+
+// Settled is an inode that no step changes any more.
+type Settled struct {
+	ID    object.InodeID
+	Inode *object.Inode // at the cluster; nil if that is unknown, or it is gone
+	// Exact says that no other client has changed it, so that it is what the steps have shown.
+	Exact bool
+	// ShownVersion is its last provisional version, and ShownCtime its last provisional ctime. Either may be 0.
+	ShownVersion uint64
+	ShownCtime   int64
 }
 
 // outcomes is the pipeline as its queue sees it.
 type outcomes struct{ *Pipeline }
 
-// Sealing gives a file the ctime that stat has shown, and has it marked if a program may still write it.
-func (p outcomes) Sealing(k *queue.Call) {
-	ino := object.InodeID(k.Inode)
-	if n := p.view.Attr(ino); n != nil && !n.IsDir() {
-		k.Seen.Ctime = n.Ctime
-	}
-	if k.Unfilled = p.unfilled(ino) != nil && p.IsOpen(ino); !k.Unfilled {
-		p.neverFill(ino)
-	}
-}
-
-// Committing reports the committed inodes, while changes to them still wait for the queue.
-func (p outcomes) Committing(commit queue.Commit) {
-	results := make([]Applied, len(commit.Attrs))
-	for i, n := range commit.Inodes {
-		results[i] = Applied{Inode: n, Own: n.Change == commit.Index}
-		results[i].Filled = n.Version == commit.Entry && slices.ContainsFunc(commit.Done, func(k *queue.Call) bool {
-			return k.Op == api.BatchFill && object.InodeID(k.Inode) == n.ID
-		})
-		if shown := p.view.Attr(n.ID); shown != nil && p.queue.Pending()[n.ID] == commit.Changed[n.ID] && !p.lacksCtime(n.ID) {
-			results[i].ShownCtime = shown.Ctime
-		}
-	}
-	p.mu.Unlock()
-	defer p.mu.Lock()
-	p.OnApplied(results)
-}
-
-// LacksCtime reports whether the cluster has yet to choose a file's ctime, so that no program may see
-// the provisional one. A create carries its ctime; a fill or a rename cannot.
-func (p *Pipeline) LacksCtime(ino object.InodeID) bool {
-	if !p.Writeback {
-		return false
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.lacksCtime(ino)
-}
-
-func (p *Pipeline) lacksCtime(ino object.InodeID) bool {
-	if p.queue.Pending()[ino] == 0 {
-		return false
-	}
-	for k := range p.queue.All() {
-		if object.InodeID(k.Inode) == ino && (k.Op == api.BatchFill || k.Op == api.BatchRename) {
-			return true
-		}
-	}
-	return false
-}
-
 // Committed replaces the provisional inodes.
-func (p outcomes) Committed(commit queue.Commit) map[object.InodeID]api.SeenState {
-	for _, k := range commit.Done {
-		if k.Op == api.BatchCreate && k.Node.Type == api.Type(object.TypeDirectory) && commit.Index != 0 {
-			p.noteClaim(object.InodeID(k.Inode), commit.Index)
+func (p outcomes) Committed(commit queue.Commit) {
+	steps := commit.Steps
+	for _, run := range commit.Runs {
+		for _, s := range steps[:run.Steps] {
+			p.noteCommitted(s, run.Index)
 		}
-		if k.Op == api.BatchRmdir {
-			p.forgetRemoved(object.InodeID(k.Inode))
-		}
-		if k.IsMarked() && k.Part == 0 && commit.Index != 0 { // it has renewed the claim
-			p.noteClaim(k.Directory(), commit.Index)
+		steps = steps[run.Steps:]
+	}
+	for _, n := range commit.Attrs {
+		p.lowSpace = p.lowSpace || showsLowSpace(n)
+		if p.isPending(n.ID) {
+			p.view.Observe(n)
 		}
 	}
-	p.lowSpace = p.lowSpace || slices.ContainsFunc(commit.Inodes, showsLowSpace)
-	exact := map[object.InodeID]api.SeenState{}
-	for _, n := range p.view.Confirm(commit.Entry, commit.Stamped, commit.Inodes) {
-		exact[n.ID] = seen(n)
+	out := Commit{Entries: commit.Runs, Settled: make([]Settled, 0, len(commit.Settled))}
+	for id, version := range commit.Settled {
+		s := Settled{ID: id, Inode: commit.Attrs[id], ShownVersion: version}
+		shown := p.view.Attr(id)
+		if shown != nil && !shown.Queued && s.Inode == nil { // the steps have only read it
+			continue
+		} else if shown != nil {
+			s.ShownCtime = shown.Ctime
+		}
+		s.Exact = p.view.Confirm(id, s.Inode)
+		out.Settled = append(out.Settled, s)
 	}
-	return exact
+	p.unlocked(func() { p.OnCommit(out) })
 }
 
-// Failed drops the cache, which shows the effects of the lost calls, and reports them.
-func (p outcomes) Failed(calls []queue.Failed) {
-	if slices.ContainsFunc(calls, func(f queue.Failed) bool { return f.Holder == p.view.Holder() }) {
+// noteCommitted takes in what the entry at an index has done for a step besides its change.
+func (p outcomes) noteCommitted(s *queue.Step, index uint64) {
+	id := object.InodeID(s.Inode)
+	switch {
+	case s.Op == api.StepReserve:
+		p.noteReserved(s, index)
+	case s.Op == api.StepCreate && s.Node.Type == api.Type(object.TypeDirectory) && p.granted[id] != nil && index != 0:
+		p.granted[id].note(id, index)
+	case s.Op == api.StepRmdir: // its claim has gone with it
+		if g := p.granted[id]; g != nil {
+			delete(g.indexes, id)
+		}
+		if d := p.dir(id); d != nil {
+			d.GiveUp()
+		}
+	}
+}
+
+// Failed drops the cache, which shows the effects of the lost steps, and reports them.
+func (p outcomes) Failed(steps []queue.Failed) {
+	steps = slices.DeleteFunc(steps, func(f queue.Failed) bool {
+		if f.Op == api.StepReserve {
+			p.noteReserved(f.Step, 0)
+		}
+		return f.Op == api.StepReserve
+	})
+	if slices.ContainsFunc(steps, func(f queue.Failed) bool { return f.Holder == p.view.Holder() }) {
 		p.view.Reset()
 	}
-	p.mu.Unlock()
-	defer p.mu.Lock()
-	for _, f := range calls {
-		p.OnFailed(f)
-	}
+	p.unlocked(func() {
+		for _, f := range steps {
+			p.OnFailed(f)
+		}
+	})
 }

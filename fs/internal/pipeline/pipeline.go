@@ -1,11 +1,10 @@
 // Package pipeline is the one way by which the client changes files and names, and reads them back.
-// A change is queued if the cache can answer for it, and otherwise sent after what it depends on. See
-// "The write pipeline" in fs/DESIGN.md.
+// A change is queued if the client holds all that it touches, and otherwise sent after the queue. See
+// "The write pipeline" in fs/DESIGN.md, and ../queue/DESIGN.md.
 package pipeline
 
 import (
 	"context"
-	"path"
 	"slices"
 	"time"
 
@@ -21,7 +20,8 @@ import (
 // Delegated is the part of api.Client that changes directories as the holder of their delegations.
 type Delegated interface {
 	CreateDelegated(ctx context.Context, dir object.InodeID, name string, in api.DelegatedCreate, content []byte) (*api.DelegatedCreated, error)
-	ApplyBatch(ctx context.Context, b api.Batch) (*api.BatchApplied, error)
+	queue.Cluster
+	Claim(ctx context.Context, r api.ClaimRequest) (*api.Claimed, error)
 	RenameAndStat(ctx context.Context, from, to object.Spot, f api.RenameFlags) (*api.Renamed, error)
 	Unclaim(ctx context.Context, claims []api.DirectoryClaim) error
 }
@@ -32,21 +32,21 @@ type Options struct {
 	Delegated Delegated // nil if the cache asks for no delegations
 	Cache     *metacache.Cache
 
-	// Writeback lets calls in claimed directories return before their commit.
+	// Writeback lets changes to what the client holds return before their commit.
 	Writeback bool
-	// BatchToken returns a context with an idempotency token, and the function that ends the token.
-	// PathOf returns a directory's path. Neither may call the Pipeline or the Cache.
-	BatchToken func(context.Context) (context.Context, func())
-	PathOf     func(object.InodeID) string
-	// IsOpen reports whether a program has a file open. It must not call the Pipeline or the Cache.
-	IsOpen func(object.InodeID) bool
+	// StepToken and TokenLife are for queue.Options. PathOf returns an inode's path, and NamesOf the names by
+	// which programs have reached it lately. None may call the Pipeline or the Cache.
+	StepToken func(context.Context) (context.Context, *api.Kept)
+	TokenLife time.Duration
+	PathOf    func(object.InodeID) string
+	NamesOf   func(object.InodeID) []object.Spot
 	// ReserveFile takes one file of the client's grant in a bucket with a quota. done is called,
 	// perhaps under the lock, once Queued counts the file or never will.
 	ReserveFile func(ctx context.Context, bucket object.InodeID) (ok bool, done func())
-	// OnApplied is called when queued calls were committed, and OnFailed when one never will be. No
-	// later change is sent until they return.
-	OnApplied func([]Applied)
-	OnFailed  func(queue.Failed)
+	// OnCommit is called when steps were committed, and OnFailed when one never will be. No later change is
+	// sent until they return.
+	OnCommit func(Commit)
+	OnFailed func(queue.Failed)
 }
 
 // Pipeline is safe for concurrent use. Each of its calls is one linearizable step.
@@ -60,20 +60,24 @@ type Pipeline struct {
 	view  metacache.View
 	queue *queue.Queue
 	dirs  map[object.InodeID]*dir
-	exclusive
-	late     lateCalls
-	creates  int // counts up to spreadAfter
-	removals removals
+	claims
+	ids      map[object.PartitionID]*reservedIDs
+	creates  int    // counts up to spreadAfter
+	versions uint64 // the last provisional one
+	discards int    // counts the calls of Discard
+
+	lowSpace   bool // the disks are low, so that each change must get the cluster's verdict
+	spaceKnown bool // a response has shown whether that is so
 }
 
 // New returns the pipeline to a cluster, as the writer of a new cache.
 func New(o Options) *Pipeline {
-	p := &Pipeline{Options: o, dirs: map[object.InodeID]*dir{}}
-	p.claims, p.ranges = map[object.InodeID]claim{}, map[object.PartitionID]*queue.IDs{}
+	p := &Pipeline{Options: o, dirs: map[object.InodeID]*dir{}, ids: map[object.PartitionID]*reservedIDs{}, versions: cluster.Provisional}
+	p.granted = map[object.InodeID]*granted{}
 	w := &writer{pipeline: p}
 	p.view, p.mu = o.Cache.Attach(w)
 	p.queue = queue.New(queue.Options{Monitor: p.mu, Cluster: o.Delegated, Owner: outcomes{p}, Losses: &p.Losses,
-		MemoryBytes: o.Cache.MemoryBytes, Now: o.Cache.Now, Keep: o.BatchToken})
+		MemoryBytes: o.Cache.MemoryBytes, Keep: o.StepToken, TokenLife: o.TokenLife})
 	w.Queue = p.queue
 	return p
 }
@@ -86,7 +90,7 @@ const closeWait = 2 * time.Second
 // Close returns all claims and delegations, and ends the cache. Call Drain first.
 func (p *Pipeline) Close() {
 	defer time.AfterFunc(closeWait, p.mu.Cancel).Stop()
-	p.returnClaims(0)
+	p.returnClaims(true)
 	p.mu.Close(p.view.Reset)
 }
 
@@ -128,12 +132,11 @@ func (p *Pipeline) do(ctx context.Context, o Op, send func(context.Context, *met
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.neverFill(o.Inode)
 	if err := p.awaitCommitted(ctx, o); err != nil {
 		return err
 	}
 	change := p.view.Begin(o.Inode, o.Names...)
-	ctx = change.Context(ctx)
+	ctx = change.Context(ctx, o.Destroys)
 	var err error
 	p.unlocked(func() { err = send(ctx, change) })
 	change.End(err)
@@ -144,11 +147,18 @@ func (p *Pipeline) do(ctx context.Context, o Op, send func(context.Context, *met
 // showsLowSpace reports whether the inode in a response, or nil, says that the disks are low.
 func showsLowSpace(n *object.Inode) bool { return n != nil && n.Room != nil }
 
-// awaitCommitted is AwaitTurn, after which no queued call changes o's inode or the directory of a name.
+// awaitCommitted is AwaitTurn, after which no step changes o's inode, or the directory or the file of a name.
 func (p *Pipeline) awaitCommitted(ctx context.Context, o Op) error {
-	inDir := func(at object.Spot) bool { return p.queue.Pending()[at.Dir] > 0 }
+	pending := p.queue.Pending()
+	isPending := func(at object.Spot) bool {
+		var e *metacache.Entry
+		if d := p.dir(at.Dir); d != nil {
+			e = d.Entry(at.Name)
+		}
+		return pending[at.Dir] > 0 || e != nil && pending[e.ID] > 0
+	}
 	err := p.queue.AwaitTurn(ctx)
-	for err == nil && (p.queue.Pending()[o.Inode] > 0 || slices.ContainsFunc(o.Names, inDir)) { // other programs have queued more
+	for err == nil && len(pending) > 0 && (pending[o.Inode] > 0 || slices.ContainsFunc(o.Names, isPending)) { // other programs have queued more
 		err = p.queue.AwaitTurn(ctx)
 	}
 	return err
@@ -185,9 +195,9 @@ func (p *Pipeline) Drain(ctx context.Context) error {
 func (p *Pipeline) QueuedPaths() (paths []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for k := range p.queue.All() {
-		if k.Op != api.BatchClaim {
-			paths = append(paths, path.Join(k.DirPath, string(k.Name)))
+	for s := range p.queue.All() {
+		if s.Op != api.StepReserve {
+			paths = append(paths, s.Path)
 		}
 	}
 	return paths
@@ -203,9 +213,45 @@ func (p *Pipeline) AwaitTurn(ctx context.Context) error {
 	return p.locked(func() error { return p.queue.AwaitTurn(ctx) })
 }
 
-// AwaitFill waits until a file's queued first content is durable or reported as lost.
-func (p *Pipeline) AwaitFill(ctx context.Context, ino object.InodeID) error {
-	return p.locked(func() error { return p.queue.AwaitFill(ctx, ino) })
+// AwaitFile is AwaitTurn if a step changes a file.
+func (p *Pipeline) AwaitFile(ctx context.Context, ino object.InodeID) error {
+	if err := p.drainFor(ctx, ino); err != nil {
+		return queue.NotSent(err)
+	}
+	return nil
+}
+
+// IsIdle reports whether no step is queued.
+func (p *Pipeline) IsIdle() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.queue.Has(p.queue.Newest())
+}
+
+// CheckSuccess is AwaitSuccess without the wait. It suits a change that will be checked again when it is
+// queued or sent.
+func (p *Pipeline) CheckSuccess() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.queue.MayDestroy() {
+		return queue.NotSent(queue.ErrAfterRefusal)
+	}
+	return nil
+}
+
+// Queued returns what the steps will add to the usage of a bucket with a quota, at most.
+func (p *Pipeline) Queued(bucket object.InodeID) (bytes, files int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for s := range p.queue.All() {
+		if s.QuotaIn != bucket {
+			continue
+		}
+		if bytes += s.Growth(); s.Op == api.StepCreate || s.Op == api.StepRevise {
+			files++
+		}
+	}
+	return bytes, files
 }
 
 // AwaitSuccess waits as an Op that destroys data does, for such a change that is buffered.
@@ -217,6 +263,7 @@ func (p *Pipeline) AwaitSuccess(ctx context.Context) error {
 func (p *Pipeline) Discard(cause error) (files []object.InodeID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.discards++
 	return p.queue.Discard(cause)
 }
 

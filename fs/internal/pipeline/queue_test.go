@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"hash/maphash"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
@@ -36,7 +38,7 @@ type fakeCluster struct {
 	index    uint64
 	reserved []uint64 // the entries whose inode IDs can be used
 	files    map[object.InodeID]fileState
-	states   []string
+	states   []uint64
 }
 
 func (f *fakeCluster) lease() api.DelegationLease {
@@ -45,7 +47,7 @@ func (f *fakeCluster) lease() api.DelegationLease {
 
 func (f *fakeCluster) Delegate(context.Context, object.InodeID, uint64, string, int) (*api.DelegatedPage, error) {
 	dir := &object.Inode{ID: f.dir, Type: object.TypeDirectory, Change: 1}
-	return &api.DelegatedPage{Dir: api.Inode{Inode: dir}.Record(), Grant: &api.Delegation{Lease: f.lease(), Conditional: true}}, nil
+	return &api.DelegatedPage{Dir: api.Inode{Inode: dir}.Record(), Grant: &api.Delegation{Lease: f.lease(), Conditional: true, Log: true}}, nil
 }
 
 func (f *fakeCluster) RenewDelegations(ctx context.Context, _ object.InodeID, r api.DelegationRenewal) (*api.DelegationsRenewed, error) {
@@ -57,31 +59,50 @@ func (f *fakeCluster) RenewDelegations(ctx context.Context, _ object.InodeID, r 
 
 func (f *fakeCluster) Unclaim(context.Context, []api.DirectoryClaim) error { return nil }
 
-func (f *fakeCluster) ApplyBatch(_ context.Context, b api.Batch) (*api.BatchApplied, error) {
+func (f *fakeCluster) Claim(_ context.Context, r api.ClaimRequest) (*api.Claimed, error) {
+	return &api.Claimed{Dirs: slices.Repeat([]api.GrantedClaim{{Held: true}}, len(r.Dirs))}, nil
+}
+
+// ApplyLog commits each step as a run.
+func (f *fakeCluster) ApplyLog(_ context.Context, l api.Log) (*api.LogApplied, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	size := 0
-	for _, k := range b.Calls {
-		id := object.InodeID(k.Inode)
-		switch size += len(k.Content); k.Op {
-		case api.BatchCreate:
+	out, changed := &api.LogApplied{Steps: len(l.Steps)}, map[object.InodeID]bool{}
+	for _, s := range l.Steps {
+		id := object.InodeID(s.Inode)
+		file := f.files[id]
+		switch f.index++; s.Op {
+		case api.StepReserve:
+			f.reserved = append(f.reserved[max(0, len(f.reserved)-1):], f.index)
+		case api.StepCreate:
 			if !slices.Contains(f.reserved, id.Born()) {
 				f.t.Errorf("inode ID %s is not reserved", id)
 			}
-			f.files[id] = fileState{string(k.Name), k.Size, *cmp.Or(k.Attr.Mode, &k.Node.Mode)}
-		case api.BatchRename:
-			f.files[id] = fileState{string(k.NewName), f.files[id].size, f.files[id].mode}
+			file = fileState{string(s.Name), s.Size, s.Node.Mode}
+		case api.StepWrite:
+			file.size = s.Size
+		case api.StepRename:
+			file.name = string(s.NewName)
 		}
+		if file.mode = *cmp.Or(s.Attr.Mode, &file.mode); id != 0 {
+			f.files[id], changed[id] = file, true
+		}
+		f.states, out.Runs = append(f.states, digest(f.files)), append(out.Runs, api.LogRun{Steps: 1, Partition: f.dir.Partition(), Index: f.index})
 	}
-	if len(b.Calls) > api.MaxBatchCalls || size > api.MaxBatchBytes {
-		f.t.Errorf("a batch has %d calls and %d bytes", len(b.Calls), size)
+	out.Attrs = []*api.Record{{ID: api.ID(f.dir), Type: api.Type(object.TypeDirectory), Change: f.index}}
+	for id := range changed {
+		out.Attrs = append(out.Attrs, &api.Record{ID: api.ID(id), Type: api.Type(object.TypeRegular), Nlink: 1, Size: int64(f.files[id].size), Change: f.index})
 	}
-	if f.index++; b.Reserve {
-		f.reserved = append(f.reserved[max(0, len(f.reserved)-1):], f.index)
+	return out, nil
+}
+
+var digestSeed = maphash.MakeSeed()
+
+func digest(files map[object.InodeID]fileState) (sum uint64) {
+	for id, f := range files {
+		sum += maphash.Comparable(digestSeed, f) * uint64(id|1)
 	}
-	f.states = append(f.states, fmt.Sprint(f.files))
-	dir := &object.Inode{ID: f.dir, Type: object.TypeDirectory, Change: f.index}
-	return &api.BatchApplied{Calls: len(b.Calls), Index: f.index, Entry: f.index, Attrs: []*api.Record{api.Inode{Inode: dir}.Record()}}, nil
+	return sum
 }
 
 func newCache(f *fakeCluster) *metacache.Cache {
@@ -95,90 +116,67 @@ type copier struct {
 	ino  object.InodeID
 }
 
-// copyFiles interleaves the calls of some copiers at random. It checks that the state after each
-// entry is that after some call, and returns how many calls could not be queued.
-func copyFiles(t *testing.T, copiers, calls int) (sent int) {
+// Every call of some interleaved copiers is queued, and the state after each step is that after some call.
+func TestStepsOfSeveralProgramsLeaveAPrefix(t *testing.T) {
+	for copiers := 1; copiers <= 3; copiers++ {
+		t.Run(fmt.Sprint(copiers), func(t *testing.T) { copyFiles(t, copiers, 2400) })
+	}
+}
+
+func copyFiles(t *testing.T, copiers, calls int) {
 	ctx, random := t.Context(), rand.New(rand.NewPCG(uint64(copiers), 0))
 	fake := &fakeCluster{t: t, dir: object.NewInodeID(1, 1, 0), index: 1, files: map[object.InodeID]fileState{}}
-	p := New(Options{Delegated: fake, Cache: newCache(fake), Writeback: true, PathOf: object.InodeID.String, OnApplied: func([]Applied) {},
-		BatchToken: func(ctx context.Context) (context.Context, func()) { return ctx, func() {} },
-		OnFailed:   func(f queue.Failed) { t.Errorf("a call has failed: %v", f.Cause) }})
-	defer p.Close()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+	tokens, err := api.NewClient([]string{"127.0.0.1:1"}, api.ClientOptions{})
+	if err != nil {
+		t.Fatal(err)
 	}
-	_, _, err := p.ReadDir(ctx, fake.dir, "", 1000, true)
-	must(err)
-	p.spaceKnown = true
+	p := New(Options{Delegated: fake, Cache: newCache(fake), Writeback: true, StepToken: tokens.Keep, TokenLife: time.Hour,
+		PathOf: object.InodeID.String, NamesOf: func(object.InodeID) []object.Spot { return nil }, OnCommit: func(Commit) {},
+		OnFailed: func(f queue.Failed) { t.Errorf("a step has failed: %v", f.Cause) }})
+	defer p.Close()
 
 	files, programs := map[object.InodeID]fileState{}, make([]copier, copiers)
-	states := map[string]bool{fmt.Sprint(files): true}
-	for i := range calls {
+	states := map[uint64]bool{digest(files): true}
+	for i := range calls { // a call that is not queued panics, since there is no Backend
 		program := &programs[random.IntN(copiers)]
-		var n *object.Inode
-		file, queued := files[program.ino], false
+		file := files[program.ino]
 		switch program.step {
 		case 0:
 			file = fileState{name: fmt.Sprint(".tmp", i), mode: 0o600}
-			p.mu.Lock()
-			created, err := p.queueCreate(ctx, object.Spot{Dir: fake.dir, Name: file.name}, api.NewNode{Type: api.Type(object.TypeRegular), Mode: file.mode})
-			p.mu.Unlock()
-			if must(err); created == nil { // the first of a series
-				continue
+			var created *Created
+			if created, err = p.Create(ctx, object.Spot{Dir: fake.dir, Name: file.name}, api.NewNode{Type: api.Type(object.TypeRegular), Mode: file.mode}, true); err == nil {
+				program.ino = created.Inode.ID
 			}
-			n, program.ino = created.Inode, created.Inode.ID
 		case 1:
 			if file.size = 10; random.IntN(50) == 0 {
-				file.size = 1 + random.IntN(maxQueuedContent)
+				file.size = 1 + random.IntN(200<<10)
 			}
-			n, err = p.queueWrite(ctx, program.ino, make([]byte, file.size), api.WriteOptions{Size: int64(file.size)})
+			_, err = p.QueueFlush(ctx, program.ino, Flush{Ranges: []api.Range{{Length: int64(file.size)}}, Data: [][]byte{make([]byte, file.size)},
+				IsCanceled: func() bool { return false }})
 		case 2:
 			file.mode = 0o644
-			n, err = p.queueSetAttr(ctx, program.ino, api.SetAttr{Mode: &file.mode})
+			_, err = p.SetAttr(ctx, program.ino, api.SetAttr{Mode: new(file.mode)})
 		case 3:
 			from := object.Spot{Dir: fake.dir, Name: file.name}
 			file.name = fmt.Sprint(i)
-			queued, _, err = p.queueRename(ctx, from, object.Spot{Dir: fake.dir, Name: file.name}, api.RenameFlags{})
+			_, err = p.Rename(ctx, from, object.Spot{Dir: fake.dir, Name: file.name}, api.RenameFlags{})
 		}
-		if must(err); n == nil && !queued {
-			must(p.Drain(ctx))
-			fake.files[program.ino] = file
-			sent++
+		if err != nil {
+			t.Fatal(err)
 		}
 		files[program.ino], program.step = file, (program.step+1)%4
-		states[fmt.Sprint(files)] = true
+		states[digest(files)] = true
 	}
-	must(p.Drain(ctx))
+	if err := p.Drain(ctx); err != nil {
+		t.Fatal(err)
+	}
 	for i, state := range fake.states {
 		if !states[state] {
-			t.Fatalf("no prefix of the calls leads to the state after entry %d", i)
+			t.Fatalf("no prefix of the calls leads to the state after step %d", i)
 		}
 	}
-	if fmt.Sprint(fake.files) != fmt.Sprint(files) {
+	if digest(fake.files) != digest(files) {
 		t.Error("the cluster lacks some calls")
-	}
-	return sent
-}
-
-func TestFullBatchLeavesTheLastFileOpen(t *testing.T) {
-	// On a stalled machine a batch falls due in the middle of a file.
-	for try := 1; ; try++ {
-		sent := copyFiles(t, 1, 1600)
-		if sent == 0 {
-			return
-		}
-		if try == 10 {
-			t.Fatalf("%d calls were not queued", sent)
-		}
-	}
-}
-
-func TestBatchesOfSeveralProgramsEndAtAPrefix(t *testing.T) {
-	for copiers := 2; copiers <= 3; copiers++ {
-		copyFiles(t, copiers, 1600)
 	}
 }
 
@@ -195,11 +193,11 @@ func TestQueueingResumesOnceTheDisksHaveSpace(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range []*object.Inode{nil, file, {Type: object.TypeFIFO}} {
-		if p.noteSpace(n); p.mayClaim() {
+		if p.noteSpace(n); !p.lowSpace {
 			t.Fatalf("calls are queued again after the create of %+v", n)
 		}
 	}
-	if p.noteSpace(&object.Inode{Type: object.TypeRegular}); !p.mayClaim() {
+	if p.noteSpace(&object.Inode{Type: object.TypeRegular}); p.lowSpace {
 		t.Error("no calls are queued although the disks have space again")
 	}
 }

@@ -4,11 +4,56 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// The calls in this file are those of cluster.Backend. They see the queued calls.
+// The calls in this file are those of cluster.Backend. They see the queued steps, and name the holder, so
+// that they end none of its claims.
+
+// reading returns the context of a read, once the cluster has all changes of some inodes.
+func (p *Pipeline) reading(ctx context.Context, inos ...object.InodeID) (context.Context, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	err := p.queue.DrainFor(ctx, inos...)
+	return p.view.AsHolder(ctx), err
+}
+
+// shown returns an inode from the cluster as the queued steps leave it, or nil if that is not cached. The
+// caller holds mu.
+func (p *Pipeline) shown(n *object.Inode) *object.Inode {
+	if p.view.Observe(n); !p.isPending(n.ID) {
+		return n
+	}
+	if cached := p.view.Attr(n.ID); cached != nil {
+		out := *cached
+		out.Room, out.RoomIn, out.Ticket = n.Room, n.RoomIn, n.Ticket
+		return &out
+	}
+	return nil
+}
+
+// read calls fetch once the cluster has all changes of an inode. The result may be another inode, or be
+// overtaken by a step, so it is shown with its own steps, or read again after them.
+func (p *Pipeline) read(ctx context.Context, ino object.InodeID, fetch func(context.Context) (*object.Inode, error)) (*object.Inode, error) {
+	for after := ino; ; {
+		ctx, err := p.reading(ctx, ino, after)
+		if err != nil {
+			return nil, err
+		}
+		n, err := fetch(ctx)
+		if err != nil || !p.Writeback {
+			return n, err
+		}
+		p.mu.Lock()
+		shown := p.shown(n)
+		if p.mu.Unlock(); shown != nil {
+			return shown, nil
+		}
+		after = n.ID
+	}
+}
 
 func (p *Pipeline) Lookup(ctx context.Context, dir object.InodeID, name string) (*object.Inode, error) {
 	if n, ok := p.Cache.Lookup(ctx, dir, name); ok && n == nil {
@@ -16,88 +61,135 @@ func (p *Pipeline) Lookup(ctx context.Context, dir object.InodeID, name string) 
 	} else if ok {
 		return n, nil
 	}
-	ctx, err := p.Cache.Reading(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return p.Backend.Lookup(ctx, dir, name)
+	return p.read(ctx, dir, func(ctx context.Context) (*object.Inode, error) { return p.Backend.Lookup(ctx, dir, name) })
 }
 
 func (p *Pipeline) ReadDir(ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool) ([]object.DirEntry, string, error) {
 	page, err := p.Cache.ReadDir(ctx, dir, cursor, limit, plus)
-	if page != nil {
-		return page.Entries, page.Next, nil
-	}
-	if err == nil {
-		ctx, err = p.Cache.Reading(ctx)
+	if page == nil && err == nil {
+		page = &metacache.Page{}
+		if ctx, err = p.reading(ctx, dir); err == nil {
+			page.Entries, page.Next, err = p.Backend.ReadDir(ctx, dir, cursor, limit, plus)
+		}
 	}
 	if err != nil {
 		return nil, "", err
 	}
-	return p.Backend.ReadDir(ctx, dir, cursor, limit, plus)
+	if p.Writeback && !page.Cached {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		for i := range page.Entries {
+			if e := &page.Entries[i]; e.Attr != nil {
+				if e.Attr = p.shown(e.Attr); e.Attr == nil || e.Attr.Queued {
+					e.Plain = e.Attr != nil && len(e.Attr.Xattrs) == 0
+				}
+			}
+		}
+	}
+	return page.Entries, page.Next, nil
 }
 
 func (p *Pipeline) GetAttr(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
-	return p.Cache.GetAttr(ctx, ino, func() (*object.Inode, error) { return p.Backend.GetAttr(ctx, ino) })
+	return p.Cache.GetAttr(ctx, ino, func() (*object.Inode, error) {
+		return p.read(ctx, ino, func(ctx context.Context) (*object.Inode, error) { return p.Backend.GetAttr(ctx, ino) })
+	})
 }
 
 func (p *Pipeline) Open(ctx context.Context, ino object.InodeID, most int, known uint64) (n *object.Inode, content []byte, err error) {
-	cached := most
-	if p.mu.Lock(); p.queue.Born(ino) != nil { // fetching its content would end the open batch
-		cached = 0
-	}
-	p.mu.Unlock()
-	if n, content = p.Cache.Open(ctx, ino, cached, known); n != nil {
+	if n, content = p.Cache.Open(ctx, ino, most, known); n != nil {
 		return n, content, nil
 	}
-	if err := p.drainFor(ctx, ino); err != nil {
-		return nil, nil, err
+	var version uint64
+	n, err = p.read(ctx, ino, func(ctx context.Context) (n *object.Inode, err error) {
+		if n, content, err = p.Backend.Open(ctx, ino, most, known); err == nil {
+			version = n.Version
+		}
+		return n, err
+	})
+	if err != nil || n.Version != version {
+		content = nil
 	}
-	return p.Backend.Open(ctx, ino, most, known)
+	return n, content, err
 }
 
-// The others need only that the cluster knows the file.
-
+// GetRoom needs no request for a file that is held, since the claims and the steps show the disks.
 func (p *Pipeline) GetRoom(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
-	p.mu.Lock()
-	p.neverFill(ino)
-	p.mu.Unlock()
-	if err := p.drainFor(ctx, ino); err != nil {
-		return nil, err
+	if n := p.heldFile(ino); n != nil {
+		return n, nil
 	}
-	return p.Backend.GetRoom(ctx, ino)
+	n, err := p.read(ctx, ino, func(ctx context.Context) (*object.Inode, error) { return p.Backend.GetRoom(ctx, ino) })
+	if err == nil && p.Writeback {
+		p.noteSpace(n)
+	}
+	return n, err
 }
 
+// heldFile returns a file on which a step could be queued at once, or nil.
+func (p *Pipeline) heldFile(ino object.InodeID) *object.Inode {
+	if !p.Writeback {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	h := &holding{Pipeline: p}
+	if p.lowSpace || p.queue.UsesBatches || p.view.File(ino) == nil || h.file(ino) != nil || len(h.wanted) > 0 {
+		return nil
+	}
+	n, d := *p.view.Attr(ino), h.dirs[0]
+	n.RoomIn, n.Keeps = d.QuotaIn(), n.Keeps || d.claim.keeps
+	return &n
+}
+
+// ReadRange reads a provisional version from the log if a step has it whole. Otherwise that has a real
+// version once it is committed, which the caller must ask for.
 func (p *Pipeline) ReadRange(ctx context.Context, ino object.InodeID, off int64, dst []byte, version uint64) (int, error) {
-	if err := p.drainFor(ctx, ino); err != nil {
+	if version > cluster.Provisional {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if content := p.queue.Content(ino, version); content != nil {
+			return copy(dst, content[min(off, int64(len(content))):]), nil
+		}
+		if err := p.queue.Drain(ctx); err != nil {
+			return 0, err
+		}
+		return 0, object.Errorf(object.KindPrecondition, "the file has another version")
+	}
+	ctx, err := p.reading(ctx, ino)
+	if err != nil {
 		return 0, err
 	}
 	return p.Backend.ReadRange(ctx, ino, off, dst, version)
 }
 
 func (p *Pipeline) Seek(ctx context.Context, ino object.InodeID, off, block int64, hole bool) (int64, error) {
-	if err := p.drainFor(ctx, ino); err != nil {
+	ctx, err := p.reading(ctx, ino)
+	if err != nil {
 		return 0, err
 	}
 	return p.Backend.Seek(ctx, ino, off, block, hole)
 }
 
 func (p *Pipeline) StatFS(ctx context.Context, ino object.InodeID) (api.Usage, error) {
-	if err := p.drainFor(ctx, ino); err != nil {
+	ctx, err := p.reading(ctx, ino)
+	if err != nil {
 		return api.Usage{}, err
 	}
 	return p.Backend.StatFS(ctx, ino)
 }
 
+// Hold and TestLock need only that the cluster knows the files.
+
 func (p *Pipeline) Hold(ctx context.Context, inos []object.InodeID) error {
-	if err := p.drainFor(ctx, inos...); err != nil {
+	ctx, err := p.reading(ctx, inos...)
+	if err != nil {
 		return err
 	}
 	return p.Backend.Hold(ctx, inos)
 }
 
 func (p *Pipeline) TestLock(ctx context.Context, ino object.InodeID, l object.Lock) (*object.Lock, error) {
-	if err := p.drainFor(ctx, ino); err != nil {
+	ctx, err := p.reading(ctx, ino)
+	if err != nil {
 		return nil, err
 	}
 	return p.Backend.TestLock(ctx, ino, l)

@@ -5,15 +5,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// save records a call, so that a successor can report its loss.
-func (q *Queue) save(k *Call) {
-	q.saved = journal.Call{Number: k.number, Dir: k.Directory(), Inode: object.InodeID(k.Inode), Op: k.Op, DirPath: k.DirPath,
-		Name: string(k.Name), NewName: string(k.NewName)}
-	q.Losses.Journal.Put(&k.record, &q.saved)
-}
 
 // Inherit restores the lost calls in the journal. It must precede all other calls.
 func (l *Losses) Inherit() {

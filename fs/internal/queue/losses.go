@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -49,10 +48,23 @@ func (l *Losses) save(i int) { l.Journal.Put(&l.calls[i].record, &l.calls[i].Los
 // Count returns how many calls were lost so far.
 func (l *Losses) Count() uint64 { return l.count.Load() }
 
-// Add records a lost call.
+// Add records a lost step.
 func (l *Losses) Add(f Failed) {
-	l.add(journal.LostCall{Inode: object.InodeID(f.Inode), At: object.Spot{Dir: object.InodeID(f.Dir), Name: string(cmp.Or(f.NewName, f.Name))},
-		Made: f.Node != nil, Cause: !f.Withheld})
+	l.add(journal.LostCall{Inode: object.InodeID(f.Inode), At: f.spot(), Made: f.Node != nil, Cause: !f.Withheld})
+	if f.Op == api.StepRename { // the fsync of either directory reports it
+		l.add(journal.LostCall{Inode: object.InodeID(f.Inode), At: object.Spot{Dir: object.InodeID(f.Dir), Name: string(f.Name)}})
+	}
+}
+
+// spot returns the name that a step makes or removes. For any other it has only a directory.
+func (f Failed) spot() object.Spot {
+	switch {
+	case f.Op == api.StepRename:
+		return object.Spot{Dir: object.InodeID(f.NewDir), Name: string(f.NewName)}
+	case f.ChangesNames():
+		return object.Spot{Dir: object.InodeID(f.Dir), Name: string(f.Name)}
+	}
+	return object.Spot{Dir: object.InodeID(f.Dir)}
 }
 
 func (l *Losses) add(call journal.LostCall) {
@@ -118,13 +130,13 @@ func (l *Losses) Concerns(at object.Spot) bool {
 	})
 }
 
-// Returned returns the inode that has the name which a lost call was to give to another, because its own
-// removal is lost too. It returns 0 if there is none.
+// Returned returns the file that has the name which a lost step was to give to another, because it was to
+// replace that or its own removal is lost too. It returns 0 if there is none.
 func (l *Losses) Returned(f Failed) object.InodeID {
-	if f.NewName == "" && (f.Node == nil || f.Node.Type == api.Type(object.TypeDirectory)) {
-		return 0
+	if f.Over != 0 || f.Op != api.StepRename && f.Op != api.StepLink && (f.Node == nil || f.Node.Type == api.Type(object.TypeDirectory)) {
+		return object.InodeID(f.Over)
 	}
-	at := object.Spot{Dir: object.InodeID(f.Dir), Name: string(cmp.Or(f.NewName, f.Name))}
+	at := f.spot()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, call := range l.calls {

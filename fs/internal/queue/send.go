@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -13,66 +12,73 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// sendBatches sends the sealed batches, one request at a time.
-func (q *Queue) sendBatches() {
+// retryDelay is the delay between attempts to send the log.
+const retryDelay = 500 * time.Millisecond
+
+// sender is the state of sending the log, one request at a time.
+type sender struct {
+	sending bool
+	timer   *time.Timer   // nil unless the first step will be due
+	sent    uint64        // the steps up to this number may have been in a request
+	tried   chan struct{} // closed and replaced after each attempt
+	failure error         // of the last attempt, if that will be repeated
+	rate    rate
+
+	// A request has up to limit steps. whole is how many were first sent under the token of the first.
+	limit, whole int
+	// Bodies of passes bytes are known to reach the node, and those of tooLarge are known not to.
+	passes, tooLarge int
+	probing          chan struct{} // closed when the probe in flight has ended
+}
+
+func (q *Queue) sendAll() {
 	q.Monitor.Lock()
 	defer q.Monitor.Unlock()
-	for len(q.batches) > 0 && q.batches[0].born == nil {
-		b := q.batches[0]
-		if q.failure = q.sendBatch(b); len(b.calls) == 0 {
-			if b.reserve != nil {
-				b.reserve.Requested = false
-			}
-			q.batches = slices.Delete(q.batches, 0, 1)
-		}
+	for q.isDue() {
+		q.failure = q.attempt()
+		q.noteEnded()
 		close(q.tried)
-		q.tried = make(chan struct{})
-		if q.failure != nil {
+		if q.tried = make(chan struct{}); q.failure != nil {
 			q.Monitor.Unlock()
-			_ = wait.Sleep(q.Monitor.Context, retryDelay) // sendBatch checks the context
+			_ = wait.Sleep(q.Monitor.Context, retryDelay) // attempt checks the context
 			q.Monitor.Lock()
 		}
 	}
 	q.sending = false
+	q.schedule()
 }
 
-// sendBatch makes one attempt, releasing the lock meanwhile, and removes the calls that have ended.
-// It returns an error if the attempt must be repeated.
-func (q *Queue) sendBatch(b *batch) error {
-	if q.Monitor.Context.Err() != nil {
-		b.discarded = object.Errorf(object.KindUnavailable, "the mount ended before the cluster responded")
-	}
-	if b.discarded != nil {
-		b.endRequest()
-		q.fail(b, len(b.calls), b.discarded)
-	}
-	if len(b.calls) == 0 {
+// attempt sends one request, releasing the lock meanwhile, and removes the steps that have ended. It
+// returns an error if it must be repeated.
+func (q *Queue) attempt() error {
+	if q.failUnsendable() {
 		return nil
 	}
-	resp, err := q.request(b)
-	sent := min(b.limit, len(b.calls))
-	switch { // without a verdict the token stays, since an earlier attempt may have passed
+	steps, began := q.nextRequest(), time.Now()
+	resp, err := q.request(steps)
+	switch kind := object.KindOf(err); { // without a verdict the tokens stay, since an earlier attempt may have passed
+	case err == nil && resp.Steps > len(q.steps):
+		return object.Errorf(object.KindInternal, "the cluster has confirmed %d steps of %d", resp.Steps, len(q.steps))
+	case err == nil:
+		q.applied(resp, time.Since(began))
 	case isTransient(err):
-		if sent < b.whole { // see api.Client.ApplyBatch
-			b.limit = b.whole
+		q.limit = max(q.limit, q.whole) // see api.Client.ApplyBatch
+		return err
+	case errors.Is(err, api.ErrNoVerdict) && kind == object.KindTooLarge && len(steps) > 1:
+		q.limit, q.tooLarge = len(steps)/2, bytesOf(steps)
+		q.passes = min(q.passes, max(q.tooLarge/2, api.MaxBatchBytes))
+	case errors.Is(err, api.ErrNoVerdict): // a proxy's limit is below the size of one step
+		return object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
+	case kind == object.KindSessionEnded: // nothing was applied, and the next session may send it
+		for _, s := range q.steps {
+			s.endToken()
 		}
 		return err
-	case errors.Is(err, api.ErrNoVerdict) && object.IsKind(err, object.KindTooLarge) && sent > 1:
-		b.limit = sent / 2
-		return nil
-	case errors.Is(err, api.ErrNoVerdict): // a proxy's limit is below the size of one call
-		return object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
-	}
-	b.endRequest()
-	switch kind := object.KindOf(err); {
-	case err == nil:
-		q.applied(b, resp)
-	case kind == object.KindSessionEnded: // nothing was applied, and the next session may send it
-		return err
-	case (kind == object.KindTooLarge || kind == object.KindNoSpace || kind == object.KindQuota) && b.whole > 1:
-		b.limit = max(sent/2, 1) // the first call may not be the cause
+	case q.UsesBatches && q.whole > 1 && (kind == object.KindTooLarge || kind == object.KindNoSpace || kind == object.KindQuota):
+		steps[0].endToken()
+		q.limit = max(len(steps)/2, 1) // the first step may not be the cause
 	default:
-		q.fail(b, 1, err)
+		q.fail(func(s *Step) bool { return s == steps[0] }, err)
 	}
 	return nil
 }
@@ -88,29 +94,63 @@ func isTransient(err error) bool {
 	return false
 }
 
-func (b *batch) endRequest() {
-	if b.token != nil {
-		b.tokenDone()
-		b.token = nil
+func bytesOf(steps []*Step) (bytes int) {
+	for _, s := range steps {
+		bytes += s.bytes()
 	}
+	return bytes
 }
 
-// request sends a batch's request, releasing the lock meanwhile. The response counts no marks as
-// calls.
-func (q *Queue) request(b *batch) (*api.BatchApplied, error) {
-	if b.token == nil { // under the lock, so that a discarded batch gets none of a later session
-		b.token, b.tokenDone = q.Keep(context.Background())
-		b.whole = min(b.limit, len(b.calls))
+// nextRequest returns the first steps, with their tokens. Those are taken under the lock, so that a
+// discarded step gets none of a later session.
+func (q *Queue) nextRequest() []*Step {
+	steps, first := q.steps[:min(len(q.steps), q.limit)], q.steps[0]
+	if last := steps[len(steps)-1]; last != first && last == q.Last() && last.number > q.awaited && last.cost < 2 {
+		simhook.Reach(simhook.BatchTailKept)
+		steps = steps[:len(steps)-1] // the next call may be merged into it
 	}
-	req := api.Batch{Conditional: true, Reserve: b.reserve != nil && len(b.calls) <= b.limit}
-	var starts []int // of each call in the request
-	for i, k := range b.calls[:min(b.limit, len(b.calls))] {
-		starts, k.Overtakes = append(starts, len(req.Calls)), overtaken(b.calls[i:])
-		if req.Calls = append(req.Calls, k.BatchCall); k.mark != "" {
-			req.Calls = append(req.Calls, api.BatchCall{Op: api.BatchClaim, Dir: k.Dir, Part: k.Part, Names: []api.Name{k.mark}})
+	if q.UsesBatches {
+		steps = q.oneBatch(steps)
+	}
+	isNew, bytes := first.token == nil, 0
+	for i, s := range steps {
+		if bytes += s.bytes(); i > 0 && (bytes > q.passes || s.Holder != first.Holder) {
+			steps = steps[:i]
+			break
 		}
+		if s.token == nil && (i == 0 || !q.UsesBatches) {
+			s.tokenCtx, s.token = q.Keep(context.Background())
+			s.sentAt = time.Now().Round(0)
+		}
+		if i == 0 || q.UsesBatches {
+			continue
+		}
+		if !s.token.SameSession(first.token) {
+			steps = steps[:i]
+			break
+		}
+		s.token.MarkSent()
 	}
-	ctx, cancel := context.WithCancel(api.WithHolder(b.token, &api.Holder{ID: b.holder}))
+	if q.sent = max(q.sent, steps[len(steps)-1].number); isNew {
+		q.whole = len(steps)
+	}
+	return slices.Clone(steps)
+}
+
+// request sends some steps, releasing the lock meanwhile.
+func (q *Queue) request(steps []*Step) (resp *api.LogApplied, err error) {
+	send := func(ctx context.Context) (*api.LogApplied, error) {
+		log := api.Log{Steps: make([]api.Step, len(steps))}
+		for i, s := range steps {
+			log.Steps[i] = s.Step
+			log.Steps[i].Seq = s.token.Seq()
+		}
+		return q.Cluster.ApplyLog(ctx, log)
+	}
+	if q.UsesBatches {
+		send = q.batchOf(steps)
+	}
+	ctx, cancel := context.WithCancel(api.WithHolder(steps[0].tokenCtx, &api.Holder{ID: steps[0].Holder}))
 	defer cancel()
 	q.Monitor.Unlock()
 	defer q.Monitor.Lock()
@@ -118,91 +158,58 @@ func (q *Queue) request(b *batch) (*api.BatchApplied, error) {
 	defer done()
 	defer context.AfterFunc(limit, cancel)()
 	simhook.Stall(ctx, simhook.StallBatch, time.Second)
-	resp, err := q.Cluster.ApplyBatch(ctx, req)
-	if err == nil {
-		resp.Calls, _ = slices.BinarySearch(starts, resp.Calls)
-	} else if ctx.Err() != nil {
+	if resp, err = send(ctx); err != nil && ctx.Err() != nil {
 		err = object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
 	}
 	return resp, err
 }
 
-// overtaken returns api.BatchCall.Overtakes for the first of some calls. A mark counts, and stays with its call.
-func overtaken(calls []*Call) (count int) {
-	for _, k := range calls {
-		if k.number > max(calls[0].number, calls[0].overtook) {
-			break
-		}
-		if count++; k.mark != "" {
-			count++
-		}
-	}
-	return count - 1
-}
-
-// applied ends the calls that a response confirms.
-func (q *Queue) applied(b *batch, resp *api.BatchApplied) {
-	commit := Commit{BatchApplied: resp, Done: b.calls[:resp.Calls], Changed: map[object.InodeID]int{}, Stamped: map[object.InodeID]bool{}}
-	for _, k := range commit.Done {
-		for _, id := range k.changes() {
-			commit.Changed[id]++
-			commit.Stamped[id] = commit.Stamped[id] || k.Op != api.BatchFill || id != k.Directory()
-		}
-	}
+// applied ends the steps that a response confirms.
+func (q *Queue) applied(resp *api.LogApplied, took time.Duration) {
+	commit := Commit{Steps: slices.Clone(q.steps[:resp.Steps]), Runs: resp.Runs,
+		Attrs: make(map[object.InodeID]*object.Inode, len(resp.Attrs)), Settled: map[object.InodeID]uint64{}}
 	for _, r := range resp.Attrs {
-		commit.Inodes = append(commit.Inodes, r.Inode())
+		commit.Attrs[object.InodeID(r.ID)] = r.Inode()
 	}
-	q.Owner.Committing(commit)
-	for _, k := range commit.Done {
-		q.forgetCall(b, k)
+	cost := 0.0
+	for _, s := range commit.Steps {
+		q.forget(s, commit.Settled)
+		cost += s.cost
 	}
-	b.calls = b.calls[resp.Calls:]
-	q.advanceConditions(commit, q.Owner.Committed(commit))
-	if b.reserve != nil && len(b.calls) == 0 && resp.Index != 0 {
-		*b.reserve = ReservedBy(b.partition, resp.Index, q.Now())
+	q.steps = slices.Delete(q.steps, 0, resp.Steps)
+	if q.rate.observe(cost, took); q.UsesBatches {
+		q.noteStored(commit)
 	}
+	q.limit, q.whole = min(2*q.limit, api.MaxLogSteps), 0
+	q.Owner.Committed(commit)
 }
 
-// advanceConditions makes the calls that are still queued expect what an entry has committed: they
-// saw it as provisional states.
-func (q *Queue) advanceConditions(commit Commit, exact map[object.InodeID]api.SeenState) {
-	for k := range q.All() {
-		id := cmp.Or(object.InodeID(k.Inode), k.Directory())
-		if !commit.Stamped[id] || k.Seen.Change == 0 {
-			continue
-		}
-		k.Seen.Change = max(k.Seen.Change, commit.Entry)
-		if state, ok := exact[id]; ok {
-			k.Seen = state
-		}
-	}
-}
+// Passes reports whether a request can have a step with so many bytes of data. If not, Probe may help.
+func (q *Queue) Passes(bytes int) bool { return bytes+api.MaxBatchBytes/4 <= q.passes }
 
-// fail reports the first calls of a batch as lost, and with them every queued unlink, which may
-// remove the only other copy of their data, and every rmdir, which depends on those.
-func (q *Queue) fail(first *batch, calls int, cause error) {
-	simhook.Reach(simhook.QueuedCallRefused)
-	q.Seal()
-	lost := map[*Call]bool{}
-	var reports []Failed
-	for _, b := range q.batches {
-		for i, k := range b.calls {
-			if refused := b == first && i < calls; refused || k.IsRemoval() {
-				lost[k] = true
-				reports = append(reports, Failed{BatchCall: k.BatchCall, DirPath: k.DirPath, Holder: b.holder, Cause: cause, Withheld: !refused})
-			}
-		}
+// Probe finds out whether every proxy passes such a step, and a few more like it. It releases the lock
+// meanwhile. A step that a proxy refused would hold up the whole log.
+func (q *Queue) Probe(ctx context.Context, bytes int) bool {
+	if q.probing != nil {
+		return q.Monitor.Await(ctx, q.probing)
 	}
-	q.failing = true
-	q.Owner.Failed(reports)
-	q.failing = false
-	q.refusals++
-	for _, b := range q.batches {
-		b.calls = slices.DeleteFunc(b.calls, func(k *Call) bool {
-			if lost[k] {
-				q.forgetCall(b, k)
-			}
-			return lost[k]
-		})
+	need := bytes + api.MaxBatchBytes/4
+	size := max(need, min(4*need, api.MaxLogBytes-stepBytes, int(q.rate/8)*costBytes))
+	if q.tooLarge != 0 {
+		size = min(size, q.tooLarge*3/4)
 	}
+	if q.UsesBatches || size < need {
+		return false
+	}
+	q.probing = make(chan struct{})
+	q.Monitor.Unlock()
+	_, err := q.Cluster.ApplyLog(ctx, api.Log{Padding: size})
+	q.Monitor.Lock()
+	close(q.probing)
+	if q.probing = nil; err == nil {
+		q.passes = max(q.passes, size)
+	} else if ctx.Err() == nil { // a proxy may also just close the connection
+		q.tooLarge = size
+	}
+	return ctx.Err() == nil
 }

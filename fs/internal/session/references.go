@@ -33,7 +33,8 @@ type References struct {
 	mu   sync.Mutex // guards the fields below
 	open map[object.InodeID]bool
 	// references that were requested; false if the file no longer exists
-	held map[object.InodeID]bool
+	held    map[object.InodeID]bool
+	removed chan struct{} // closed by the next Remove; nil if nobody waits
 }
 
 // ReferenceBackend is the part of the cluster that References uses.
@@ -69,7 +70,32 @@ func (r *References) MarkRegistered(ino object.InodeID) {
 func (r *References) Remove(ino object.InodeID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.open, ino)
+	if delete(r.open, ino); r.removed != nil {
+		close(r.removed)
+		r.removed = nil
+	}
+}
+
+// AwaitClosed waits up to a limit for a file to be closed, unless it is registered. It reports whether it is closed.
+func (r *References) AwaitClosed(ino object.InodeID, limit time.Duration) bool {
+	timeout := time.NewTimer(limit)
+	defer timeout.Stop()
+	for {
+		r.mu.Lock()
+		open, held := r.open[ino], r.held[ino]
+		if r.removed == nil {
+			r.removed = make(chan struct{})
+		}
+		removed := r.removed
+		if r.mu.Unlock(); !open || held {
+			return !open
+		}
+		select {
+		case <-removed:
+		case <-timeout.C:
+			return false
+		}
+	}
 }
 
 // diff returns the references to take and to release.

@@ -39,7 +39,7 @@ type mount struct {
 	requests atomic.Int64 // those, and reads
 	unheard  atomic.Bool  // the renewals of its session fail
 	refusing atomic.Bool  // its requests for a file's content fail
-	spoiling atomic.Bool  // batches are malformed, so that the cluster refuses them
+	spoiling atomic.Bool  // logs are malformed, so that the cluster refuses them
 	// forgotten gives it a session and a holder that the cluster does not know, as after a day without contact.
 	forgotten atomic.Bool
 
@@ -78,7 +78,7 @@ func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mou
 				return object.Errorf(object.KindUnavailable, "the stream is lost")
 			}
 		}
-		if m.spoiling.Load() && path.Base(r.URL.Path) == "batch" {
+		if m.spoiling.Load() && path.Base(r.URL.Path) == "log" {
 			r.URL.RawQuery = "json=spoiled"
 		}
 		if m.refusing.Load() && path.Base(r.URL.Path) == "content" {

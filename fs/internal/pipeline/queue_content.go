@@ -1,0 +1,78 @@
+package pipeline
+
+import (
+	"bytes"
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Flush is a change of a file's content that is applied atomically.
+type Flush struct {
+	// Ranges are sorted and disjoint, and Data has their bytes in any number of pieces. Append and Truncate
+	// are as in api.StepWrite.
+	Ranges           []api.Range
+	Data             [][]byte
+	Append, Truncate bool
+	// Source, if not 0, takes the place of Data.
+	Source       object.InodeID
+	SourceOffset int64
+	// Attr may have a size only if there are no ranges.
+	Attr  api.SetAttr
+	Ctime int64 // that stat may have shown, or 0
+	// ReservedIn is the bucket whose grant covers the bytes, or 0.
+	ReservedIn object.InodeID
+	// AtOnce says to queue it only if that needs no wait.
+	AtOnce bool
+	// IsCanceled is called in one step with the queueing. It must not call the Pipeline or the Cache.
+	IsCanceled func() bool
+}
+
+// Flushed is a file before and after a flush that was queued.
+type Flushed struct {
+	Inode         *object.Inode
+	FormerSize    int64
+	FormerVersion uint64
+}
+
+// QueueFlush queues a flush. It returns nil without an error if the caller must send that. It copies the data.
+func (p *Pipeline) QueueFlush(ctx context.Context, ino object.InodeID, f Flush) (*Flushed, error) {
+	n := need{inodes: []object.InodeID{ino}, inRequest: f.Source == 0, atOnce: f.AtOnce}
+	s := &queue.Step{Step: api.Step{Op: api.StepWrite, Inode: api.ID(ino), At: f.Ctime, Attr: f.Attr,
+		Ranges: f.Ranges, Append: f.Append, Truncate: f.Truncate}}
+	for _, r := range f.Ranges {
+		n.bytes += r.Length
+	}
+	switch {
+	case len(f.Ranges) == 0:
+		s.Op = api.StepSetAttr
+	case f.Source != 0:
+		s.Op, s.Source, s.SourceOffset, n.inodes = api.StepCopy, api.ID(f.Source), f.SourceOffset, append(n.inodes, f.Source)
+	case n.bytes > api.MaxStepBytes:
+		return nil, nil
+	default:
+		s.Content, s.Size = bytes.Join(f.Data, nil), int(n.bytes)
+	}
+	var out Flushed
+	var err error
+	out.Inode, err = p.queueing(ctx, n, func() *queue.Step {
+		file, cover := p.view.Attr(ino), p.dir(p.view.File(ino).Cover())
+		if f.IsCanceled() || n.bytes > 0 && cover.QuotaIn() != f.ReservedIn || f.Source != 0 && !p.mayCopy(f, cover) {
+			return nil
+		}
+		out.FormerSize, out.FormerVersion = file.Size, file.Version
+		s.Destroys = f.Attr.Size != nil && *f.Attr.Size < file.Size || len(f.Ranges) > 0 && !f.Append && f.Ranges[0].Offset < file.Size
+		return s
+	})
+	if out.Inode == nil {
+		return nil, err
+	}
+	return &out, nil
+}
+
+// mayCopy reports whether a held source has all bytes of a copy, and is in the bucket of a directory.
+func (p *Pipeline) mayCopy(f Flush, d *dir) bool {
+	return f.SourceOffset+f.Ranges[0].Length <= p.view.Attr(f.Source).Size && p.isSameBucket(p.view.File(f.Source).Cover(), d.ID)
+}

@@ -1,0 +1,94 @@
+package queue
+
+import (
+	"slices"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Failed describes a step that will never be committed.
+type Failed struct {
+	*Step
+	Cause error
+	// Withheld means that it was not sent, because an earlier step had failed.
+	Withheld bool
+}
+
+// discarded says that the steps up to a number must not be sent any more, and why.
+type discarded struct {
+	upTo  uint64
+	cause error
+}
+
+var errAppendForgotten = object.Errorf(object.KindIncomplete, "the cluster was away for too long to say whether it has stored an append")
+
+// Discard makes the queued steps fail with cause, unless they are committed. It returns the files whose
+// content they change.
+func (q *Queue) Discard(cause error) (files []object.InodeID) {
+	q.discarded = discarded{q.Barrier(), cause}
+	for _, s := range q.steps {
+		if s.Version != 0 || s.Op == api.StepCreate {
+			files = append(files, object.InodeID(s.Inode))
+		}
+	}
+	return files
+}
+
+// failUnsendable fails the steps that must not be sent, and reports whether there were any.
+func (q *Queue) failUnsendable() bool {
+	if q.Monitor.Context.Err() != nil {
+		q.discarded = discarded{q.last, object.Errorf(object.KindUnavailable, "the mount ended before the cluster responded")}
+	}
+	switch first := q.steps[0]; {
+	case first.number <= q.discarded.upTo:
+		q.fail(func(s *Step) bool { return s.number <= q.discarded.upTo }, q.discarded.cause)
+	case first.token != nil && time.Since(first.sentAt) > q.TokenLife && slices.ContainsFunc(q.steps, isSentAppend):
+		// Any other step is refused or changes nothing if it is applied again.
+		q.fail(func(s *Step) bool { return s.token != nil }, errAppendForgotten)
+	default:
+		return false
+	}
+	return true
+}
+
+func isSentAppend(s *Step) bool { return s.Append && s.token != nil }
+
+// fail reports the refused steps as lost. It withholds every later one that destroys data, which may be
+// the only other copy of theirs, or that builds on content which is lost.
+func (q *Queue) fail(refused func(*Step) bool, cause error) {
+	simhook.Reach(simhook.QueuedCallRefused)
+	var reports []Failed
+	lost, incomplete := map[*Step]bool{}, map[api.ID]bool{}
+	for _, s := range q.steps {
+		isRefused := refused(s)
+		if !isRefused && !s.Destroys && !incomplete[s.Inode] && !incomplete[s.Source] {
+			continue
+		}
+		if lost[s] = true; s.Version != 0 || s.Op == api.StepCreate {
+			incomplete[s.Inode] = true
+		}
+		reports = append(reports, Failed{Step: s, Cause: cause, Withheld: !isRefused})
+	}
+	q.sent = q.last // nothing may be merged into a step that is lost
+	q.failing = true
+	q.Owner.Failed(reports)
+	q.failing = false
+	q.refusals++
+	settled := map[object.InodeID]uint64{}
+	q.steps = slices.DeleteFunc(q.steps, func(s *Step) bool {
+		if lost[s] {
+			q.forget(s, settled)
+		}
+		return lost[s]
+	})
+	q.whole = 0
+}
+
+// IsFailing reports whether a refusal is being reported, so that no step may be queued.
+func (q *Queue) IsFailing() bool { return q.failing }
+
+// MayDestroy reports whether a step that destroys data may be queued: no refusal is unreported.
+func (q *Queue) MayDestroy() bool { return !q.failing && !q.Losses.unreported() }
