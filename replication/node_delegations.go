@@ -27,6 +27,8 @@ type (
 	DelegatedCall     = delegations.Call
 	DelegatedOp       = delegations.Op
 	DelegatedApplied  = delegations.Applied
+	WantedClaim       = delegations.WantedClaim
+	GrantedClaim      = delegations.GrantedClaim
 )
 
 // The operations of a DelegatedCall.
@@ -49,6 +51,10 @@ func WithHolder(ctx context.Context, id object.ClientID) context.Context {
 func WithHolderOf(ctx context.Context, id object.ClientID, user string) context.Context {
 	return txn.WithHolderOf(ctx, id, user)
 }
+
+// WithoutRecall marks reads whose results no client gets. They do not wait for a mount with a whole claim,
+// and may lack what it has queued.
+func WithoutRecall(ctx context.Context) context.Context { return txn.PassClaims(ctx) }
 
 // HolderOf returns the holder that a user means by an ID. No other user can name that holder.
 func (n *Node) HolderOf(id object.ClientID, user string) object.ClientID {
@@ -103,7 +109,12 @@ func (n *Node) ReplayBatch(ctx context.Context, b DelegatedBatch) (DelegatedAppl
 	return n.delegations.ReplayBatch(ctx, mutationOf(ctx), b)
 }
 
-// Unclaim ends claims that the holder of ctx has on directories.
+// Claim makes whole claims for the holder of ctx, and returns an item for each wanted one.
+func (n *Node) Claim(ctx context.Context, wanted []WantedClaim) ([]GrantedClaim, error) {
+	return n.delegations.Claim(ctx, mutationOf(ctx), wanted)
+}
+
+// Unclaim ends claims that the holder of ctx has on directories and files.
 func (n *Node) Unclaim(ctx context.Context, claims []DelegationClaim) error {
 	return n.delegations.Unclaim(ctx, claims)
 }

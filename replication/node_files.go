@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"iter"
@@ -8,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/mirror"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -39,7 +41,7 @@ func (n *Node) Resolve(ctx context.Context, bucket, path string) (*object.Inode,
 // GetAttr returns the record of an inode, or KindStale if it was deleted.
 func (n *Node) GetAttr(ctx context.Context, ino object.InodeID) (i *object.Inode, err error) {
 	return byID(ctx, n, ino, func(s *mirror.Shown) (*object.Inode, error) { return s.Attr, nil }, func() (*object.Inode, error) {
-		i, err := n.coord.GetAttr(ctx, ino)
+		i, err := n.coord.GetAttrForClient(ctx, ino)
 		return n.paths.WithFragments(ctx, i, err)
 	})
 }
@@ -48,9 +50,12 @@ func (n *Node) GetAttr(ctx context.Context, ino object.InodeID) (i *object.Inode
 // incomplete, so the caller looks them up.
 func (n *Node) LatestNames(ctx context.Context, ino object.InodeID) (names []object.Spot, err error) {
 	var hints []object.Spot
-	err = n.coord.InView(ctx, ino.Partition(), func(v *namespace.View) (err error) {
-		hints, err = v.Hints(ino)
-		return err
+	err = n.coord.ReadUnclaimed(ctx, func(claims *txn.Claims) error {
+		return n.coord.InView(ctx, ino.Partition(), func(v *namespace.View) (err error) {
+			hints, err = v.Hints(ino)
+			_, _ = v.Inode(ino) // for its claim
+			return cmp.Or(err, n.coord.NoteClaims(ctx, claims, v))
+		})
 	})
 	if err != nil {
 		return nil, err
@@ -214,7 +219,7 @@ func (n *Node) OpenInode(ctx context.Context, ino object.InodeID) (*Reader, erro
 // OpenInodeAt is OpenInode for a caller that will read [from, to) first.
 func (n *Node) OpenInodeAt(ctx context.Context, ino object.InodeID, from, to int64) (*Reader, error) {
 	return byID(ctx, n, ino, func(s *mirror.Shown) (*Reader, error) { return n.mirrors.OpenShown(ctx, s.Tree, s.Attr) },
-		func() (*Reader, error) { return n.content.OpenInodeAt(ctx, ino, from, to) })
+		func() (*Reader, error) { return n.content.OpenForClient(ctx, ino, from, to) })
 }
 
 // Tmpfile creates a regular file without a name, which the session has open.

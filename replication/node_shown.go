@@ -94,7 +94,7 @@ func (n *Node) showLabels(ctx context.Context, inos []object.InodeID, found map[
 // onlyShown reports whether each of these inodes exists, if only in a target's point.
 func (n *Node) onlyShown(ctx context.Context, inos []object.InodeID) bool {
 	return len(n.cluster.State().ReadOnly) > 0 && !slices.ContainsFunc(inos, func(id object.InodeID) bool {
-		_, err := n.GetAttr(ctx, id)
+		_, err := n.GetAttr(WithoutRecall(ctx), id)
 		return err != nil
 	})
 }

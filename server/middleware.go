@@ -32,6 +32,9 @@ func (s *Server) handle(method, path string, t rest.Traffic, n rest.Need, h rest
 	if t != rest.Exempt { // probes and browsers add parameters of their own
 		h = s.strict(method, path, h)
 	}
+	if strings.HasPrefix(path, "/fs/") {
+		h = rest.AsHolder(h)
+	}
 	parts := func() (records.Builder, *scope.Guard) { return records.Builder{Node: s.node, IO: s.io}, s.scope }
 	h = records.Replaying(method, path, parts, s.guarded(path, t, n, h))
 	s.engine.Handle(method, path, s.wrap(s.monitor.Route(method, path), t, h))

@@ -1276,6 +1276,7 @@ paths:
       parameters:
         - {name: seq, in: query, schema: {type: integer}, description: numbers the holder's requests and renewals}
         - {name: Takes-Parts, in: header, schema: {type: boolean}, description: the holder can use the parts of a split directory}
+        - {name: Takes-Links, in: header, schema: {type: boolean}, description: "the holder can use branches, and covered files with several links"}
         - {name: cursor, in: query, schema: {type: string}}
         - {name: limit, in: query, schema: {type: integer, minimum: 1, default: 1000}}
       responses:
@@ -1327,14 +1328,28 @@ paths:
       responses:
         "200": {description: Applied, content: {application/json: {schema: {$ref: "#/components/schemas/BatchApplied"}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /fs/delegations/claim:
+    post:
+      tags: [files]
+      operationId: claim
+      x-mount-only: true
+      summary: Claim delegated directories and their files for a holder
+      description: >-
+        The holder may then queue any change of them, and other clients' reads recall it first. A directory that the user may not
+        change is not held, and such a file is refused. It is safe to repeat.
+      parameters: [{$ref: "#/components/parameters/holder"}]
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ClaimRequest"}}}}
+      responses:
+        "200": {description: "An item for each directory, in order", content: {application/json: {schema: {$ref: "#/components/schemas/Claimed"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /fs/delegations/unclaim:
     post:
       tags: [files]
       operationId: unclaim
       x-mount-only: true
-      summary: End a holder's claims on directories
+      summary: End a holder's claims on directories and files
       description: >-
-        The holder then has no queued calls in these directories, so other clients stop waiting for it. It is safe to repeat.
+        The holder then has no queued calls under these claims, so other clients stop waiting for it. It is safe to repeat.
       parameters: [{$ref: "#/components/parameters/holder"}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/UnclaimRequest"}}}}
       responses: {"204": {description: Ended}, default: {$ref: "#/components/responses/Problem"}}
@@ -3052,6 +3067,7 @@ components:
               plain: {type: boolean, description: it has no extended attributes}
         cursor: {$ref: "#/components/schemas/Name"}
         grant: {$ref: "#/components/schemas/Delegation"}
+        branches: {type: array, items: {$ref: "#/components/schemas/Delegation"}, description: they cover the files in other partitions}
         parts:
           type: array
           description: in place of grant, a split directory itself and its fragments; it is delegated while all of them are
@@ -3063,7 +3079,7 @@ components:
       x-mount-only: true
       type: object
       required: [node, epoch, lease]
-      properties: {node: {type: string}, epoch: {type: integer}, lease: {$ref: "#/components/schemas/DelegationLease"}, claim: {type: integer}, conditional: {type: boolean}, trees: {type: boolean}}
+      properties: {node: {type: string}, epoch: {type: integer}, lease: {$ref: "#/components/schemas/DelegationLease"}, claim: {type: integer}, conditional: {type: boolean}, trees: {type: boolean}, log: {type: boolean}}
     DelegationLease:
       x-mount-only: true
       type: object
@@ -3120,6 +3136,39 @@ components:
         claims:
           type: array
           items: {type: object, required: [dir, index], properties: {dir: {$ref: "#/components/schemas/ID"}, index: {type: integer}}}
+    ClaimRequest:
+      x-mount-only: true
+      type: object
+      required: [dirs]
+      properties:
+        dirs:
+          type: array
+          maxItems: 256
+          items:
+            type: object
+            required: [dir]
+            properties:
+              dir: {$ref: "#/components/schemas/ID"}
+              parts: {type: array, items: {$ref: "#/components/schemas/ID"}, description: all parts of a split directory}
+              files: {type: array, items: {$ref: "#/components/schemas/ID"}, description: up to 4096 in one request}
+    Claimed:
+      x-mount-only: true
+      type: object
+      required: [dirs]
+      properties:
+        dirs:
+          type: array
+          items:
+            type: object
+            properties:
+              held: {type: boolean, description: "it is claimed, with all its parts and all files but the refused ones"}
+              refused: {type: array, items: {$ref: "#/components/schemas/ID"}}
+              keeps: {type: boolean, description: its bucket has versioning or a webhook}
+              claims:
+                type: array
+                description: to be returned, also if it is not held
+                items: {type: object, required: [dir, index], properties: {dir: {$ref: "#/components/schemas/ID"}, index: {type: integer}}}
+        low_space: {type: boolean, description: nothing may be queued}
     UnclaimRequest:
       x-mount-only: true
       type: object

@@ -299,7 +299,7 @@ func (s *state) claimNames(c *ClaimNames) *Result {
 			out.Apart = append(out.Apart, id)
 		}
 	}
-	dir.Claim = Claim{Holder: s.holder, Index: s.index, Batched: true}
+	s.renewClaim(dir, true)
 	s.storeInode(dir)
 	return out
 }
@@ -329,6 +329,7 @@ func (c *Command) Creates() (puts []*Put) {
 
 // ClaimedDirs returns the directories that a command claims other than by creating them, once each.
 func (c *Command) ClaimedDirs() (dirs []object.InodeID) {
+	dirs = c.TakeClaims.anchors()
 	for _, put := range c.Creates() {
 		if put.Delegated.Claim {
 			dirs = append(dirs, put.Dir)

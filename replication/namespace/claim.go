@@ -21,6 +21,8 @@ type Claim struct {
 	// Whole means that it may queue any change: of the inode, of its names, and of the files that are
 	// MarkedIn it. Batched is set too. Since formats.QueuedLog.
 	Whole bool `cbor:"4,keyasint,omitempty"`
+	// For, in a file's own record, is the directory with which it was claimed.
+	For object.InodeID `cbor:"230,keyasint,omitempty"`
 }
 
 // DelegatedPut extends a Put whose command names a holder.
@@ -71,12 +73,12 @@ func setIf[T any](dst, src *T) {
 	}
 }
 
-// Unclaim ends claims on directories of the partition.
+// Unclaim ends the claims in some records of the partition.
 type Unclaim struct {
 	Claims []ClaimRef `cbor:"1,keyasint"`
 }
 
-// ClaimRef names the claim that the entry at Index made on a directory. Index 0 is any claim.
+// ClaimRef names the claim that the entry at Index made on a directory, or on a file by itself. Index 0 is any claim.
 type ClaimRef struct {
 	Dir   object.InodeID `cbor:"1,keyasint"`
 	Index uint64         `cbor:"2,keyasint,omitempty"`
@@ -102,7 +104,7 @@ func (s *state) putDelegated(c *Put, dir *inodeRec, node *object.Inode) *Result 
 		}
 	}
 	if d.Claim && !dir.I.IsFragmented() {
-		dir.Claim = Claim{Holder: s.holder, Index: s.index}
+		s.renewClaim(dir, false)
 	}
 	return nil
 }
@@ -174,13 +176,13 @@ func (v *View) IsReserved(holder HolderID, id object.InodeID) (bool, error) {
 	return session.spend(id), err
 }
 
-// HasReservedUpTo reports whether any holder has inode IDs left that the entries up to an index reserved.
-// It may read all sessions of the partition.
+// HasReservedUpTo reports whether any holder has inode IDs left that the entries up to an index reserved,
+// or has made a whole claim in one of them. It may read all sessions of the partition.
 func (v *View) HasReservedUpTo(index uint64) (found bool, err error) {
 	err = v.snap.Ascend([]byte{keySession}, []byte{keySession + 1}, func(_, b []byte) (bool, error) {
 		var session sessionRec
 		err := codec.dec.Unmarshal(b, &session)
-		found = len(session.Reserved) > 0 && session.Reserved[0].Born() <= index
+		found = len(session.Reserved) > 0 && session.Reserved[0].Born() <= index || session.Claimed != 0 && session.Claimed <= index
 		return !found, err
 	})
 	return found, err
@@ -193,8 +195,12 @@ func sameBirth(a, b object.InodeID) bool {
 func (s *state) unclaim(c *Unclaim) *Result {
 	for _, ref := range c.Claims {
 		if d := s.inode(ref.Dir); d != nil && d.Claim.Index != 0 && (ref.Index == 0 || ref.Index == d.Claim.Index) {
+			store := s.storeInode
+			if d.Claim.Whole {
+				store = s.storeClaim
+			}
 			d.Claim = Claim{}
-			s.storeInode(d)
+			store(d)
 		}
 	}
 	return &Result{}
@@ -214,8 +220,8 @@ func (v *View) Claim(dir object.InodeID) (Claim, error) {
 	return r.Claim, err
 }
 
-// ClaimOver returns the claim under which a holder may have queued calls on an inode: a directory's
-// own, or that on the directory in which the inode is marked.
+// ClaimOver returns the claim under which a holder may have queued calls on an inode: that in its own
+// record, or that on the directory in which the inode is marked.
 func (v *View) ClaimOver(ino object.InodeID) (Claim, error) {
 	var r struct {
 		Claim    Claim          `cbor:"12,keyasint"`

@@ -47,6 +47,13 @@ type Command struct {
 	// QueuesPlaintext queues the unencrypted files that the entry brings into another bucket. Since
 	// formats.EncryptionQueue.
 	QueuesPlaintext bool `cbor:"249,keyasint,omitempty"`
+	// ChecksLinks refuses the entry unless Linked has the files that it reaches by name, and that a mount may
+	// have through another directory. Since formats.QueuedLog, as are Auxiliary and TakeClaims.
+	ChecksLinks bool             `cbor:"230,keyasint,omitempty"`
+	Linked      []object.InodeID `cbor:"231,keyasint,omitempty"`
+	// Auxiliary marks an entry that only prepares or follows its Holder's change of a file's names.
+	Auxiliary  bool        `cbor:"232,keyasint,omitempty"`
+	TakeClaims *TakeClaims `cbor:"233,keyasint,omitempty"`
 
 	Put      *Put      `cbor:"10,keyasint,omitempty"`
 	Unlink   *Unlink   `cbor:"11,keyasint,omitempty"`

@@ -26,14 +26,21 @@ func decodeDentry(b []byte) (dentryRec, error) {
 
 // decodeInode decodes the inode in an inodeRec. The result shares no memory with b.
 func decodeInode(b []byte) (*object.Inode, error) {
-	if n, ok := commonInode(b); ok {
-		return n, nil
+	n, _, _, err := decodeClaimed(b)
+	return n, err
+}
+
+// decodeClaimed is decodeInode with the record's Claim and MarkedIn.
+func decodeClaimed(b []byte) (_ *object.Inode, _ Claim, anchor object.InodeID, _ error) {
+	var rest inodeRec
+	if n := new(object.Inode); commonRecordInto(b, n, &rest) {
+		return n, rest.Claim, rest.MarkedIn, nil
 	}
 	var r inodeRec
 	if err := codec.dec.Unmarshal(b, &r); err != nil {
-		return nil, err
+		return nil, Claim{}, 0, err
 	}
-	return &r.I, nil
+	return &r.I, r.Claim, r.MarkedIn, nil
 }
 
 func commonDentry(b []byte) (r dentryRec, ok bool) {
@@ -57,12 +64,6 @@ func commonDentry(b []byte) (r dentryRec, ok bool) {
 		}
 	}
 	return r, d.done()
-}
-
-func commonInode(b []byte) (n *object.Inode, ok bool) {
-	var rest inodeRec
-	n = new(object.Inode)
-	return n, commonRecordInto(b, n, &rest)
 }
 
 // decodeInodeRec decodes a whole record. The result shares no memory with b.
@@ -95,6 +96,8 @@ func commonRecordInto(b []byte, n *object.Inode, r *inodeRec) (ok bool) {
 			r.Counted = d.bool()
 		case 10:
 			r.Next = object.InodeID(d.uint64())
+		case 12:
+			d.claim(&r.Claim)
 		case 13:
 			r.Since = d.uint64()
 		case 14:
@@ -128,6 +131,27 @@ func commonRecordInto(b []byte, n *object.Inode, r *inodeRec) (ok bool) {
 		}
 	}
 	return d.done()
+}
+
+func (d *decoder) claim(c *Claim) {
+	for left, key := d.length(cborMap), uint64(0); left > 0 && !d.failed; left-- {
+		switch key = d.keyAfter(key); key {
+		case 1:
+			id := d.span(cborBytes)
+			copy(c.Holder[:], id)
+			d.failed = d.failed || len(id) != len(c.Holder)
+		case 2:
+			c.Index = d.uint64()
+		case 3:
+			c.Batched = d.bool()
+		case 4:
+			c.Whole = d.bool()
+		case 230:
+			c.For = object.InodeID(d.uint64())
+		default:
+			d.failed = true
+		}
+	}
 }
 
 func (d *decoder) inode(n *object.Inode) {

@@ -18,7 +18,7 @@ func encoded(t testing.TB, record any) []byte {
 	return b
 }
 
-// commonRecord has a distinct value in every field that commonInode decodes.
+// commonRecord has a distinct value in every field that commonRecordInto decodes.
 func commonRecord() inodeRec {
 	return inodeRec{Still: true, Kept: 1, Gone: 2, Linkable: true, Counted: true, Next: 3, Since: 4, InlineSince: 5, MarkedIn: 6,
 		Hints: hints{7}, Unlinked: true, Uncharged: 8, LastCopy: 9, SavedAs: hints{10}, LockCopied: true, I: object.Inode{
@@ -35,7 +35,8 @@ func TestCommonRecordsSkipTheCodec(t *testing.T) {
 	t.Parallel()
 	rec := commonRecord()
 	b := encoded(t, rec)
-	n, ok := commonInode(b)
+	n := new(object.Inode)
+	ok := commonRecordInto(b, n, new(inodeRec))
 	whole, _ := decodeInodeRec(b)
 	clear(b) // the store reuses it
 	if !ok || !reflect.DeepEqual(*whole, rec) || !reflect.DeepEqual(*n, rec.I) {

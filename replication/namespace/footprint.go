@@ -8,17 +8,28 @@ import (
 
 // Footprint returns the inodes through which a command may change what a mount shows: the
 // directories whose entries or claims it changes, and the inodes that it changes by ID. A file that
-// it reaches by name counts as its directory. Access times and how content is stored do not count.
+// it reaches by name counts as its directory, unless it is in Linked. Access times and how content is
+// stored do not count.
 //
 // What a Finish changes is in its transaction's record: see View.FinishFootprint.
-func (c *Command) Footprint() []object.InodeID { return commandOps.footprint(c) }
+func (c *Command) Footprint() []object.InodeID {
+	return append(commandOps.footprint(c), c.Linked...)
+}
 
 // FinishFootprint is Footprint for the Finish of a transaction. found is false if this partition
 // has no record of it.
 func (v *View) FinishFootprint(id TxID) (_ []object.InodeID, found bool, err error) {
 	var rec txRec
 	found, err = v.load(txKey(keyTx, id), &rec)
-	return halvesFootprint(rec.Halves), found, err
+	var renamed reaches // they may have got further names since the Prepare
+	renamed.addHalves(rec.Halves)
+	f := halvesFootprint(rec.Halves)
+	for _, x := range renamed {
+		if x.inode.Partition() == v.part && !slices.Contains(f, x.inode) {
+			f = append(f, x.inode)
+		}
+	}
+	return f, found, err
 }
 
 // footprint is the result of Command.Footprint. The caller may change it.

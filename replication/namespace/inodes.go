@@ -49,7 +49,7 @@ func (v *View) FillAttrs(entries []object.DirEntry) error {
 	}
 	return v.eachInode(wanted, func(w wantedInode, record []byte) (err error) {
 		// Hard links get a record each, because callers change them.
-		if entries[w.at].Attr, err = decodeInode(record); err != nil {
+		if entries[w.at].Attr, err = v.decodeNoting(record); err != nil {
 			return errUnreadable(inodeKey(w.id), err)
 		}
 		return nil
@@ -57,7 +57,7 @@ func (v *View) FillAttrs(entries []object.DirEntry) error {
 }
 
 // InodeRecords returns the stored records of inodes; that of a deleted one is empty. It returns none
-// if they have more than so many bytes.
+// if they have more than so many bytes, or if one is under a whole claim.
 func (v *View) InodeRecords(ids []object.InodeID, size int) ([][]byte, error) {
 	wanted, records := make([]wantedInode, len(ids)), make([][]byte, len(ids))
 	for i, id := range ids {
@@ -66,10 +66,14 @@ func (v *View) InodeRecords(ids []object.InodeID, size int) ([][]byte, error) {
 	err := v.eachInode(wanted, func(w wantedInode, record []byte) error {
 		if size -= len(record); size >= 0 {
 			records[w.at] = bytes.Clone(record)
+			_, _ = v.decodeNoting(record) // the caller reports damage
 		}
 		return nil
 	})
 	if err != nil || size < 0 {
+		return nil, err
+	}
+	if claims, err := v.TakeClaims(); err != nil || len(claims) > 0 {
 		return nil, err
 	}
 	return records, nil

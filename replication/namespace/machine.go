@@ -261,7 +261,7 @@ func (s *state) apply(e group.Entry) *Result {
 	if r := s.refuseFrozen(cmd); r != nil {
 		return r
 	}
-	r := cmp.Or(s.refuseOutside(cmd), s.refuseFenced(cmd), s.named(cmd.Named), s.unchanged(cmd.Seen), s.retained(cmd.Retained))
+	r := cmp.Or(s.refuseOutside(cmd), s.refuseFenced(cmd), s.named(cmd.Named), s.unchanged(cmd.Seen), s.retained(cmd.Retained), s.refuseUndeclared(cmd))
 	if r == nil {
 		r = s.spending(cmd.Spend, func() *Result { return commandOps.apply(s, cmd) })
 	}

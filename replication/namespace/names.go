@@ -13,6 +13,7 @@ import (
 const (
 	maxNames     = 512
 	maxFileBytes = 256 << 10
+	maxUnclaimed = 4096 // directories
 )
 
 // spot is a name in a directory.
@@ -27,6 +28,8 @@ type File struct {
 	// Whole: Inline is all of its content. (Of what is no regular file that is nothing.)
 	Inline []byte `cbor:"2,keyasint,omitempty"`
 	Whole  bool   `cbor:"3,keyasint,omitempty"`
+	// Claimed means that it is under a whole claim, which the reader has to check.
+	Claimed bool `cbor:"-"`
 }
 
 // fileCost is about what a remembered file takes besides its bytes.
@@ -51,6 +54,9 @@ type names struct {
 	named  map[spot]object.InodeID // of files
 	files  map[object.InodeID]File
 	bytes  int // of files
+	// unclaimed has directories without a whole claim, each with the round since which that is known.
+	// Nothing under such a claim is remembered.
+	unclaimed map[object.InodeID]uint64
 }
 
 // touched is what a batch changes of all that.
@@ -58,6 +64,7 @@ type touched struct {
 	dirs, named []spot
 	files       []object.InodeID
 	epoch       bool
+	claims      bool // it may put a whole claim on an existing inode
 }
 
 // now is the round to give to keep with what is read from now on.
@@ -82,6 +89,27 @@ func (n *names) keepEpochs(round uint64, epochs Epochs) {
 	if round == n.round && round%2 == 0 {
 		n.epochs = epochs
 	}
+}
+
+// keepUnclaimed remembers a directory that had no whole claim in a view opened in a round.
+func (n *names) keepUnclaimed(round uint64, dir object.InodeID) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if round != n.round || round%2 != 0 {
+		return
+	}
+	if n.unclaimed == nil || len(n.unclaimed) >= maxUnclaimed {
+		n.unclaimed = map[object.InodeID]uint64{}
+	}
+	n.unclaimed[dir] = round
+}
+
+// isUnclaimed reports whether a view opened in a round is known to show no whole claim on a directory.
+func (n *names) isUnclaimed(round uint64, dir object.InodeID) bool {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	since, ok := n.unclaimed[dir]
+	return ok && since <= round
 }
 
 // keepFile remembers a file that was read in a view opened in a round. It copies
@@ -154,6 +182,9 @@ func (n *names) begin(c *touched) {
 	for _, id := range c.files {
 		n.drop(id)
 	}
+	if c.claims { // the records of the files that point to a claimed directory need not change
+		n.dropAll()
+	}
 	if c.epoch {
 		n.epochs = Epochs{}
 	}
@@ -166,8 +197,12 @@ func (n *names) forget() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.round += 1 + n.round%2
-	n.epochs, n.bytes = Epochs{}, 0
-	n.dirs, n.named, n.files = nil, nil, nil
+	n.epochs = Epochs{}
+	n.dropAll()
+}
+
+func (n *names) dropAll() {
+	n.dirs, n.named, n.files, n.unclaimed, n.bytes = nil, nil, nil, nil, 0
 }
 
 // end is called when the batch of begin is committed, or has failed.
@@ -243,7 +278,11 @@ func (v *View) File(dir object.InodeID, e *Entry, content bool) (f File, err err
 		}
 		f.Whole = f.Inode.Type != object.TypeRegular || f.Inode.Size == int64(len(f.Inline))
 	}
-	if e.Type != object.TypeDirectory && !e.Marked { // a marked name needs a look at the claim
+	claims, err := v.TakeClaims()
+	if err != nil {
+		return f, err
+	}
+	if f.Claimed = len(claims) > 0; e.Type != object.TypeDirectory && !e.Marked && !f.Claimed { // a marked name needs a look at the claim
 		v.names.keepFile(v.round, spot{dir, e.Name}, f)
 	}
 	return f, nil

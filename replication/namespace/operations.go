@@ -89,6 +89,7 @@ var commandOps = table[Command]{unknown: unknownCommandOp, rows: []row[Command]{
 	op(func(c *Command) *EndSessions { return c.EndSessions }, (*state).endSessions, untouched, repeatable),
 	op(func(c *Command) *Fence { return c.Fence }, (*state).fenceWithoutToken, untouched, ordinary),
 	op(func(c *Command) *Unclaim { return c.Unclaim }, (*state).unclaim, (*Unclaim).footprint, repeatable|passesFreeze|passesFence),
+	op(func(c *Command) *TakeClaims { return c.TakeClaims }, (*state).takeClaims, (*TakeClaims).footprint, repeatable|growing),
 
 	// Directories that move or split
 	op(func(c *Command) *RaiseEpoch { return c.RaiseEpoch }, (*state).raiseEpoch, untouched, repeatable),

@@ -337,6 +337,8 @@ type sessionRec struct {
 	// Bound is the ID for which this holder reserves once it is bound to its user. Since
 	// formats.BoundHolders.
 	Bound HolderID `cbor:"5,keyasint,omitzero"`
+	// Claimed is the holder's first TakeClaims. Since formats.QueuedLog.
+	Claimed uint64 `cbor:"230,keyasint,omitempty"`
 }
 
 // UploadRec is a multipart upload under way.

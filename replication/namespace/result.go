@@ -61,6 +61,9 @@ type Result struct {
 	Apart []object.InodeID `cbor:"170,keyasint,omitempty"`
 	// Saved, with Again, is the noncurrent version that has to become a copy before its file may change.
 	Saved *Named `cbor:"210,keyasint,omitempty"`
+	// Unclaimed is of a TakeClaims. Undeclared is what Command.Linked lacks; that result is never stored.
+	Unclaimed  []Unclaimed      `cbor:"230,keyasint,omitempty"`
+	Undeclared []object.InodeID `cbor:"231,keyasint,omitempty"`
 
 	// Fence: no result, but the only attempt whose entries are taken.
 	Fence []byte `cbor:"17,keyasint,omitempty"`

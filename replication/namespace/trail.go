@@ -52,8 +52,9 @@ func (t trail) with(next trailItem) (out trail) {
 	case n > 0 && items[n-1].author == next.author && (n == maxTrail || items[n-1].written.adjoins(next.written)):
 		items[n-1] = items[n-1].merge(next)
 	case n == maxTrail:
-		items[1] = items[0].merge(items[1])
-		items = append(items[1:], next)
+		i := oldestPair(items)
+		items[i+1] = items[i].merge(items[i+1])
+		items = append(slices.Delete(items, i, i+1), next)
 	default:
 		items = append(items, next)
 	}
@@ -64,8 +65,19 @@ func (t trail) with(next trailItem) (out trail) {
 	return out
 }
 
+// oldestPair returns the first item whose successor has the same author, or else 0. Merging those two turns
+// no holder's change into another's.
+func oldestPair(items []trailItem) int {
+	for i := range items[1:] {
+		if items[i].author == items[i+1].author {
+			return i
+		}
+	}
+	return 0
+}
+
 func (a trailItem) merge(later trailItem) trailItem {
-	if a.author != later.author {
+	if later.last = max(a.last, later.last); a.author != later.author {
 		later.author = 0
 	}
 	switch {
@@ -80,7 +92,9 @@ func (a trailItem) merge(later trailItem) trailItem {
 func (p Piece) isEmpty() bool { return p.From >= p.To }
 
 // adjoins reports whether the hull of two pieces has no byte that neither has.
-func (p Piece) adjoins(q Piece) bool { return p.isEmpty() || q.isEmpty() || p.From <= q.To && q.From <= p.To }
+func (p Piece) adjoins(q Piece) bool {
+	return p.isEmpty() || q.isEmpty() || p.From <= q.To && q.From <= p.To
+}
 
 func (p Piece) overlaps(q Piece) bool { return max(p.From, q.From) < min(p.To, q.To) }
 
@@ -95,9 +109,7 @@ func (s *state) beginTrail(r *inodeRec) bool {
 	if n := len(items); n > 0 && items[n-1].author == authorOf(s.holder) {
 		return false
 	}
-	if len(items) == 0 { // a step that saw an earlier state knows nothing of what has happened since
-		r.Trail = r.Trail.with(trailItem{last: r.I.Change, written: wholeFile})
-	}
+	// What came before the first claim needs no item: the holder's delegation has lasted since it saw the inode.
 	r.Trail = r.Trail.with(trailItem{author: authorOf(s.holder)})
 	return true
 }

@@ -24,6 +24,7 @@ type View struct {
 	// The directory whose record was read last.
 	lastDir    object.InodeID
 	lastRecord []byte
+	notes      claimNotes
 }
 
 // Snapshot is what a view reads: one consistent state of a partition, here or at
@@ -85,7 +86,7 @@ func (v *View) Inode(id object.InodeID) (*object.Inode, error) {
 	if !ok {
 		return nil, object.Errorf(object.KindStale, "inode %s does not exist", id)
 	}
-	n, err := decodeInode(b)
+	n, err := v.decodeNoting(b)
 	if err != nil {
 		return nil, errUnreadable(key, err)
 	}
@@ -115,6 +116,8 @@ type Entry struct {
 	Tx *TxRef // it is being moved away
 	// Marked means that the holder of the directory's claim may have queued its removal.
 	Marked bool
+	// Claimed means that it is Marked because that claim is whole.
+	Claimed bool
 	// In is the bucket in which a file's link counts; 0 stands for the file's own Bucket.
 	In object.InodeID
 	// Renamed identifies the rename that gave a directory this name. It is 0 if none has since formats.Splits.
@@ -200,7 +203,13 @@ func (v *View) entry(dir object.InodeID, name, stored string) (*Entry, error) {
 	if err != nil || !ok {
 		return nil, err
 	}
-	return r.entry(name), nil
+	e := r.entry(name)
+	claim, _, err := v.wholeClaim(dir)
+	if err != nil {
+		return nil, err
+	}
+	e.Claimed, e.Marked = claim.Whole, e.Marked || claim.Whole
+	return e, nil
 }
 
 func (v *View) has(key []byte) (bool, error) {

@@ -153,7 +153,7 @@ func (a *Authority) Somewhere(ctx context.Context, who Identity) (bool, error) {
 		return false, err
 	}
 	for _, g := range u.Grants {
-		if _, err := a.node.GetAttr(ctx, g.Bucket); !object.IsKind(err, object.KindStale) { // else it was deleted: the grant stays
+		if _, err := a.node.GetAttr(replication.WithoutRecall(ctx), g.Bucket); !object.IsKind(err, object.KindStale) { // else it was deleted: the grant stays
 			return err == nil, err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -71,7 +72,7 @@ func (x metadataCall) subject() (*object.Inode, error) {
 		if err != nil {
 			return nil, err
 		}
-		return x.node.GetAttr(x.ctx, b.Root)
+		return x.node.GetAttr(replication.WithoutRecall(x.ctx), b.Root)
 	}
 	return x.look()
 }

@@ -127,7 +127,7 @@ func (e *Expirer) ledBuckets(ctx context.Context) (led []replication.Bucket, fai
 		if !e.node.Leads(b.Root) || e.node.IsReadOnly(b.Root) {
 			continue
 		}
-		switch root, err := e.node.GetAttr(ctx, b.Root); {
+		switch root, err := e.node.GetAttr(replication.WithoutRecall(ctx), b.Root); {
 		case object.IsKind(err, object.KindStale): // deleted meanwhile
 		case err != nil:
 			failed = errors.Join(failed, err)
@@ -203,7 +203,7 @@ func (e *Expirer) objects(ctx context.Context, b replication.Bucket, rules *life
 		if err := e.pages.Wait(ctx); err != nil {
 			return err
 		}
-		page, err := e.node.List(ctx, b.Name, replication.ListOptions{Prefix: prefix, After: after, Limit: expirePage})
+		page, err := e.node.List(replication.WithoutRecall(ctx), b.Name, replication.ListOptions{Prefix: prefix, After: after, Limit: expirePage})
 		if err != nil {
 			return err
 		}
@@ -249,7 +249,7 @@ func (e *Expirer) versions(ctx context.Context, b replication.Bucket, rules *lif
 		if err := e.pages.Wait(ctx); err != nil {
 			return err
 		}
-		page, err := e.node.Versions(ctx, b.Name, o)
+		page, err := e.node.Versions(replication.WithoutRecall(ctx), b.Name, o)
 		if err != nil {
 			return err
 		}

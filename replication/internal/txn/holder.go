@@ -57,6 +57,18 @@ func ForHolder(ctx context.Context) context.Context {
 	return context.WithValue(ctx, forHolderKey{}, true)
 }
 
+// auxiliary is the value of forHolderKey that ForNames sets.
+type auxiliary struct{}
+
+// ForNames returns the context for a holder's link, unlink or rename of a file. It is like ForHolder, but
+// only for a holder that takes links: a released mount learns of the other entries by their recalls.
+func (co *Coordinator) ForNames(ctx context.Context) context.Context {
+	if ctx.Value(forHolderKey{}) != nil || ctx.Value(holderKey{}) == nil || !co.Cluster.Uses(formats.QueuedLog) {
+		return ctx
+	}
+	return context.WithValue(ctx, forHolderKey{}, auxiliary{})
+}
+
 func notForHolder(ctx context.Context) context.Context {
 	return context.WithValue(ctx, forHolderKey{}, nil)
 }
@@ -64,7 +76,7 @@ func notForHolder(ctx context.Context) context.Context {
 // likeFor returns ctx with the holder of another context, if that is ForHolder.
 func likeFor(ctx, other context.Context) context.Context {
 	if named, ok := other.Value(holderKey{}).(namedHolder); ok && other.Value(forHolderKey{}) != nil {
-		return ForHolder(WithHolderOf(ctx, named.id, named.user))
+		return context.WithValue(WithHolderOf(ctx, named.id, named.user), forHolderKey{}, other.Value(forHolderKey{}))
 	}
 	return ctx
 }
@@ -86,14 +98,4 @@ func (co *Coordinator) Holder(ctx context.Context) namespace.HolderID {
 		return namespace.HolderID{}
 	}
 	return co.BindHolder(named.id, named.user)
-}
-
-// Unclaim ends the claim on a directory. When it returns, the holder has committed the calls that
-// it had queued there, or its lease has ended.
-func (co *Coordinator) Unclaim(ctx context.Context, dir object.InodeID) error {
-	_, err := co.Apply(ctx, dir.Partition(), &namespace.Command{Unclaim: &namespace.Unclaim{Claims: []namespace.ClaimRef{{Dir: dir}}}})
-	if object.IsKind(err, object.KindTimeout) { // the caller has changed nothing
-		return object.Errorf(object.KindUnavailable, "a mount has claimed the directory, and the claim could not be ended: try again: %w", err)
-	}
-	return err
 }

@@ -10,12 +10,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Propose appends a command to a partition's log and returns the result of applying it. A refusal
-// is in the result, not in the error. KindTimeout means that the outcome is indeterminate.
-func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *namespace.Command) (*namespace.Result, error) {
-	if _, err := co.Partition(id); err != nil {
-		return nil, err
-	}
+// proposeOnce completes the header of a command, and sends it. See Propose.
+func (co *Coordinator) proposeOnce(ctx context.Context, id object.PartitionID, cmd *namespace.Command) (*namespace.Result, error) {
 	if f := co.Hooks.BeforePropose.Load(); f != nil {
 		if err := (*f)(id); err != nil {
 			return nil, err
@@ -32,7 +28,7 @@ func (co *Coordinator) Propose(ctx context.Context, id object.PartitionID, cmd *
 	co.crossings.await(ctx, cmd)
 	co.setProtocol(ctx, cmd)
 	if cmd.Token != nil || ctx.Value(forHolderKey{}) != nil {
-		cmd.Holder = co.Holder(ctx)
+		cmd.Holder, cmd.Auxiliary = co.Holder(ctx), cmd.Token == nil && ctx.Value(forHolderKey{}) == auxiliary{}
 	}
 	if err := co.setTime(ctx, id, cmd); err != nil {
 		return nil, err

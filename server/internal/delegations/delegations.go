@@ -25,6 +25,7 @@ import (
 type Node interface {
 	ApplyBatch(ctx context.Context, b replication.DelegatedBatch) (replication.DelegatedApplied, error)
 	ReplayBatch(ctx context.Context, b replication.DelegatedBatch) (replication.DelegatedApplied, error)
+	Claim(ctx context.Context, wanted []replication.WantedClaim) ([]replication.GrantedClaim, error)
 	CreateDelegated(ctx context.Context, c replication.DelegatedCreation) (_ *object.Inode, claimed bool, _ error)
 	Delegate(ctx context.Context, req replication.DelegationRequest) (*replication.DelegationPage, error)
 	DelegateWithin(ctx context.Context, req replication.DelegationRequest, authorize func([]object.InodeID) error) (*replication.DelegationPage, error)
@@ -49,6 +50,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("PUT", "/fs/dirs/:inode/delegation", rest.Counted, rest.Write|rest.Scoped, s.create)
 	handle("POST", rest.RenewPath, rest.Streaming, rest.Read|rest.Scoped, s.renew)
 	handle("POST", "/fs/delegations/batch", rest.Flush, rest.Write|rest.Scoped, s.batch)
+	handle("POST", "/fs/delegations/claim", rest.Counted, rest.Write|rest.Scoped, s.claim)
 	handle("POST", "/fs/delegations/unclaim", rest.Urgent, rest.Write|rest.Scoped, s.unclaim)
 }
 
@@ -85,6 +87,7 @@ func (s *Service) page(c *gin.Context, req replication.DelegationRequest) (_ *ap
 	if req.Holder, err = s.requireHolder(c); err != nil {
 		return nil, err
 	}
+	req.TakesLinks = c.GetHeader(api.HeaderTakesLinks) == "true"
 	req.Client = replication.DelegationClient{User: rest.Caller(c).User, Address: c.Request.RemoteAddr}
 	if text := c.GetHeader(api.HeaderSession); text != "" {
 		if req.Client.Session, err = object.ParseClientID(text); err != nil {
@@ -103,6 +106,9 @@ func (s *Service) page(c *gin.Context, req replication.DelegationRequest) (_ *ap
 		out.Entries[i].Attr.Keeps = e.Keeps
 	}
 	out.Grant = grantOf(page.Grant)
+	for _, g := range page.Branches {
+		out.Branches = append(out.Branches, grantOf(g))
+	}
 	for _, p := range page.Parts {
 		part := api.DelegatedPart{ID: api.ID(p.ID), Grant: grantOf(p.Grant)}
 		if f := p.Fragment; f != nil {
@@ -117,7 +123,7 @@ func grantOf(g *replication.DelegationGrant) *api.Delegation {
 	if g == nil {
 		return nil
 	}
-	return &api.Delegation{Node: g.Node, Epoch: g.Epoch, Claim: g.Claim, Lease: leaseOf(g.Lease), Conditional: g.Conditional, Trees: g.Trees}
+	return &api.Delegation{Node: g.Node, Epoch: g.Epoch, Claim: g.Claim, Lease: leaseOf(g.Lease), Conditional: g.Conditional, Trees: g.Trees, Log: g.Log}
 }
 
 func leaseOf(l replication.DelegationLease) api.DelegationLease {
@@ -228,13 +234,18 @@ func (s *Service) unclaim(c *gin.Context) error {
 	if len(in.Claims) > api.MaxDelegationList {
 		return object.Errorf(object.KindInvalid, "the request ends %d claims; up to %d are allowed", len(in.Claims), api.MaxDelegationList)
 	}
+	var inos []object.InodeID
+	for _, claim := range in.Claims {
+		inos = append(inos, object.InodeID(claim.Dir))
+	}
+	writable, err := s.writable(c, inos)
+	if err != nil {
+		return err
+	}
 	var claims []replication.DelegationClaim
 	for _, claim := range in.Claims {
-		switch err := s.Scope.Authorize(c, object.InodeID(claim.Dir), auth.Write); {
-		case err == nil:
+		if writable[object.InodeID(claim.Dir)] {
 			claims = append(claims, replication.DelegationClaim{Dir: object.InodeID(claim.Dir), Index: claim.Index})
-		case !scope.IsForbidden(err): // a forbidden directory looks like a deleted one, which has no claim
-			return err
 		}
 	}
 	err = s.Node.Unclaim(ctx, claims)

@@ -192,6 +192,21 @@ func HolderContext(c *gin.Context) (context.Context, error) {
 	return replication.WithHolderOf(c.Request.Context(), id, Caller(c).User), nil
 }
 
+// AsHolder returns a handler that serves a request as the holder that it names, so that none of its reads
+// recalls that holder's claims.
+func AsHolder(h Handler) Handler {
+	return func(c *gin.Context) error {
+		if c.GetHeader(api.HeaderHolder) != "" {
+			ctx, err := HolderContext(c)
+			if err != nil {
+				return err
+			}
+			c.Request = c.Request.WithContext(ctx)
+		}
+		return h(c)
+	}
+}
+
 // withGrant adds the grant that a request spends to its context. The ID is a hash of the user and
 // of the client's secret, or else its session, so no other user can spend or cancel the grant.
 func withGrant(ctx context.Context, c *gin.Context, session object.ClientID) (context.Context, error) {

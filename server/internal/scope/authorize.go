@@ -161,7 +161,7 @@ func (g *Guard) bucketsOfInode(
 		return roots, err
 	}
 	// A client that has only a file handle knows no name, or an outdated one.
-	stored, err := g.Node.LatestNames(c.Request.Context(), ino)
+	stored, err := g.Node.LatestNames(replication.WithoutRecall(c.Request.Context()), ino)
 	if err != nil && !isMissing(err) {
 		return nil, err
 	}

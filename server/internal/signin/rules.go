@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
@@ -76,7 +77,7 @@ func (s *Service) admit(ctx context.Context, p *control.Provider, g openid.Grant
 		return a, object.Errorf(object.KindPermission, "%s matches %d different sets of claims; up to %d are allowed", user, len(a.Conditions), maxConditions)
 	}
 	for _, grant := range auth.GrantsOf(p, a.Conditions) {
-		if _, err := s.node.GetAttr(ctx, grant.Bucket); !object.IsKind(err, object.KindStale) { // else the bucket was deleted
+		if _, err := s.node.GetAttr(replication.WithoutRecall(ctx), grant.Bucket); !object.IsKind(err, object.KindStale) { // else the bucket was deleted
 			return a, nil // also in an outage: a renewal has spent its refresh token by now
 		}
 	}

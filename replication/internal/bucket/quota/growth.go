@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -40,7 +41,7 @@ func (g Growth) partition() object.PartitionID { return cmp.Or(g.Partition, g.In
 // FreedByReplacing returns a Growth.Freed for a change that replaces the file at dir and name.
 func (enf *Enforcer) FreedByReplacing(dir object.InodeID, name string) func(context.Context) (namespace.Usage, error) {
 	return func(ctx context.Context) (u namespace.Usage, err error) {
-		file, _, err := enf.Paths.Entries(ctx, dir, name)
+		file, _, err := enf.Paths.Entries(txn.PassClaims(ctx), dir, name)
 		if err != nil || file == nil {
 			return u, types.IgnoreStale(err)
 		}

@@ -93,7 +93,7 @@ func (enf *Enforcer) quotaFor(ctx context.Context, g Growth) (q control.Quota, o
 // PreferExists replaces a KindQuota error with KindExists if the name already exists.
 func (enf *Enforcer) PreferExists(ctx context.Context, err error, dir object.InodeID, name string) error {
 	if object.IsKind(err, object.KindQuota) {
-		if file, sub, e := enf.Paths.Entries(ctx, dir, name); e == nil && (file != nil || sub != nil) {
+		if file, sub, e := enf.Paths.Entries(txn.PassClaims(ctx), dir, name); e == nil && (file != nil || sub != nil) {
 			return object.Errorf(object.KindExists, "the name already exists")
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -69,7 +70,7 @@ func (enf *Enforcer) clearUnfinished(ctx context.Context, d *demand, t *tally) (
 }
 
 func (enf *Enforcer) isOpen(ctx context.Context, at object.Spot) (bool, error) {
-	file, _, err := enf.Paths.Entries(ctx, at.Dir, at.Name)
+	file, _, err := enf.Paths.Entries(txn.PassClaims(ctx), at.Dir, at.Name)
 	if err != nil || file == nil {
 		return false, types.IgnoreStale(err)
 	}

@@ -91,7 +91,7 @@ func (dp *Dispatcher) noticeFor(ctx context.Context, f *namespace.Unsettled) (no
 		if p == nil {
 			return dp.checkStateCurrent(ctx, state)
 		}
-		e, err := dp.Paths.Entry(ctx, p.Dir, p.Name, false, nil)
+		e, err := dp.Paths.Entry(txn.PassClaims(ctx), p.Dir, p.Name, false, nil)
 		if err != nil || e == nil || e.Inode != f.ID {
 			// A recent rename may not have recorded the new name yet.
 			now, grace := dp.Cluster.Now().UnixNano(), 8*dp.Outboxes.QuietPeriod.Load()
@@ -131,7 +131,7 @@ func (dp *Dispatcher) addLinks(ctx context.Context, notice *namespace.Notice) er
 		p, err := dp.Notices.Locate(ctx, name.Dir, name.Name)
 		var e *namespace.Entry
 		if p != nil && !slices.ContainsFunc(all, func(n namespace.Notice) bool { return n.Bucket == p.Bucket && n.Key == p.Key }) {
-			e, err = dp.Paths.Entry(ctx, p.Dir, p.Name, false, nil)
+			e, err = dp.Paths.Entry(txn.PassClaims(ctx), p.Dir, p.Name, false, nil)
 		}
 		if types.IgnoreStale(err) != nil {
 			return err

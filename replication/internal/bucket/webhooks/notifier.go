@@ -116,7 +116,7 @@ func (nt *Notifier) Watch(ctx context.Context, ino, dir object.InodeID, name str
 	if err != nil || i.IsDir() || i.At != nil && *i.At == at {
 		return types.IgnoreStale(err)
 	}
-	if e, err := nt.Paths.Entry(ctx, dir, name, false, nil); err == nil && (e == nil || e.Inode != ino) {
+	if e, err := nt.Paths.Entry(txn.PassClaims(ctx), dir, name, false, nil); err == nil && (e == nil || e.Inode != ino) {
 		return nil // it was renamed since
 	}
 	_, err = nt.Coord.Apply(ctx, ino.Partition(), &namespace.Command{Watch: &namespace.Watch{Inode: ino, At: at}})

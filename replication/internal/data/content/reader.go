@@ -60,6 +60,29 @@ func (store *Store) OpenInode(ctx context.Context, ino object.InodeID) (*Reader,
 // OpenInodeAt is like OpenInode, but also fetches the extents of [from, to) from the same view,
 // which saves a round trip if the partition is remote.
 func (store *Store) OpenInodeAt(ctx context.Context, ino object.InodeID, from, to int64) (*Reader, error) {
+	return store.OpenNoting(ctx, nil, ino, from, to)
+}
+
+// OpenForClient is OpenInodeAt after the end of another client's claim over the file.
+func (store *Store) OpenForClient(ctx context.Context, ino object.InodeID, from, to int64) (*Reader, error) {
+	var claims txn.Claims
+	for {
+		r, err := store.OpenNoting(ctx, &claims, ino, from, to)
+		if err != nil {
+			return nil, err
+		}
+		again, err := store.Coord.EndClaims(ctx, &claims)
+		if !again {
+			return r, nil
+		}
+		if r.Close(); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// OpenNoting is OpenInodeAt, and notes the claim over the file.
+func (store *Store) OpenNoting(ctx context.Context, claims *txn.Claims, ino object.InodeID, from, to int64) (*Reader, error) {
 	p, err := store.Coord.Partition(ino.Partition())
 	if err != nil {
 		return nil, err
@@ -75,6 +98,9 @@ func (store *Store) OpenInodeAt(ctx context.Context, ino object.InodeID, from, t
 	}
 	err = store.Coord.InView(ctx, p.ID, func(v *namespace.View) (err error) {
 		if r.inode, err = v.Inode(ino); err != nil {
+			return err
+		}
+		if err := store.Coord.NoteClaims(ctx, claims, v); err != nil {
 			return err
 		}
 		if r.inode.Type == object.TypeSymlink {

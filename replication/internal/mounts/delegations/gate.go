@@ -39,6 +39,7 @@ type change struct {
 	creates   []*namespace.Put // the holder's, which add to its delegations
 	removes   []object.InodeID // directories, which the holder names only by their parent
 	claims    []claimedDir
+	auxiliary bool // see namespace.Command
 	queued    bool // it is a batch of a holder's queue
 	returns   bool // it is a holder's return of claims
 	drains    bool // it recalls all claims in a bucket, and its footprint is sorted
@@ -104,6 +105,7 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 func (svc *Service) describe(r access.Replica, cmd *namespace.Command) change {
 	c := change{footprint: cmd.Footprint(), holder: cmd.Holder, creates: cmd.Creates(), removes: cmd.RemovedDirs()}
 	c.queued, c.claims = isQueued(cmd), claimsOf(r, cmd)
+	c.auxiliary = cmd.Auxiliary
 	c.returns = cmd.Unclaim != nil && !cmd.Holder.IsZero()
 	if cmd.Finish != nil {
 		// Without a record, the Prepare is in flight or not yet applied here, or all is finished.
@@ -111,7 +113,7 @@ func (svc *Service) describe(r access.Replica, cmd *namespace.Command) change {
 		if v, err := r.Machine.Local(); err == nil {
 			c.footprint, found, _ = v.FinishFootprint(cmd.Finish.Tx) // Apply reports a damaged record
 			if holder, _ := v.QueuedBy(cmd.Finish.Tx); !holder.IsZero() {
-				c.holder = holder // whichever node resolves its batch
+				c.holder, c.auxiliary = holder, false // whichever node resolves its batch
 			}
 			v.Close()
 		}
@@ -132,6 +134,7 @@ func (svc *Service) describe(r access.Replica, cmd *namespace.Command) change {
 			n, err := v.Inode(dir)
 			return err == nil && slices.ContainsFunc(cmd.RaiseEpoch.Mark[:], n.IsIn), err
 		})
+		c.footprint = append(c.footprint, svc.table.branchesIn(r.Group.ID(), cmd.RaiseEpoch.Mark[:])...)
 	}
 	return c
 }
@@ -189,7 +192,9 @@ func (t *table) admit(ctx context.Context, id object.PartitionID, describe func(
 	}
 	var own *share
 	if h := t.holders[c.holder]; h != nil {
-		own = h.shares[id]
+		if !c.auxiliary || h.takesLinks {
+			own = h.shares[id]
+		}
 		if h.proposedAt = time.Now(); c.queued {
 			h.queuedAt = h.proposedAt
 		}
@@ -242,9 +247,6 @@ func (t *table) recallConflicts(p *partition, own *share, c *change) (conflicts 
 		}
 		for _, ino := range c.footprint {
 			for _, d := range s.covering(ino) {
-				if d == nil {
-					continue
-				}
 				conflicts = append(conflicts, d)
 				if t.recall(d) && !c.drains && !slices.Contains(contended, d.dir) {
 					contended = append(contended, d.dir)

@@ -1,6 +1,7 @@
 package delegations
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -34,6 +36,10 @@ type Request struct {
 	// request for one. Since formats.SplitDelegations.
 	TakesParts bool         `cbor:"8,keyasint,omitempty"`
 	Part       *PartRequest `cbor:"9,keyasint,omitempty"`
+	// TakesLinks says that the holder can use branches, and covered files with several links. Branch is set
+	// in a node's request for one. Since formats.QueuedLog.
+	TakesLinks bool           `cbor:"230,keyasint,omitempty"`
+	Branch     *BranchRequest `cbor:"231,keyasint,omitempty"`
 }
 
 // Page is a page of a directory as a mount sees it.
@@ -43,6 +49,8 @@ type Page struct {
 	Cursor  []byte        `cbor:"3,keyasint,omitempty"`
 	Grant   *Grant        `cbor:"4,keyasint,omitempty"` // nil if the directory is not delegated
 	Parts   []Part        `cbor:"5,keyasint,omitempty"` // in place of Grant, if it is split
+	// Branches cover the files in other partitions.
+	Branches []*Grant `cbor:"230,keyasint,omitempty"`
 }
 
 // Entry is one name of a Page. Attr lacks user metadata and, unless Covered, extended attributes.
@@ -65,6 +73,8 @@ type Grant struct {
 	Conditional bool `cbor:"5,keyasint,omitempty"`
 	// Trees says that every node speaks formats.QueuedTrees.
 	Trees bool `cbor:"6,keyasint,omitempty"`
+	// Log says that the cluster uses formats.QueuedLog.
+	Log bool `cbor:"230,keyasint,omitempty"`
 }
 
 // window records what may have changed in a partition while a grant reads it.
@@ -83,21 +93,42 @@ func (w *window) note(c *change) {
 }
 
 // grantHere reads a page, and delegates the directory if this node leads it and nothing changed.
-func (svc *Service) grantHere(ctx context.Context, req *Request) (*Page, error) {
+func (svc *Service) grantHere(ctx context.Context, req *Request) (page *Page, err error) {
 	arrived := time.Now()
-	if err := svc.Paths.RecallClaim(ctx, req.Dir); err != nil {
+	if req.Branch == nil {
+		if err := svc.Paths.RecallClaim(ctx, req.Dir); err != nil {
+			return nil, err
+		}
+	}
+	// The end of a claim spoils a window, so each attempt has its own.
+	err = svc.Coord.ReadUnclaimed(ctx, func(claims *txn.Claims) (err error) {
+		page, err = svc.readAndGrant(ctx, req, claims, arrived)
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
-	id, state := req.Dir.Partition(), svc.Cluster.State()
+	if req.Branch == nil && req.Part == nil {
+		svc.addBranches(ctx, req, page)
+	}
+	return page, nil
+}
+
+// readAndGrant is one attempt of grantHere. It grants nothing if it meets another client's whole claim.
+func (svc *Service) readAndGrant(ctx context.Context, req *Request, claims *txn.Claims, arrived time.Time) (*Page, error) {
+	id, state := req.partition(), svc.Cluster.State()
 	var w *window
 	if id != object.Control && svc.Cluster.Uses(formats.Delegations) {
-		w = svc.table.openWindow(ctx, req.Dir)
+		w = svc.table.openWindow(ctx, id, req.Dir)
 	}
 	if w != nil {
 		defer svc.table.closeWindow(id, w)
 	}
+	if req.Branch != nil {
+		return svc.grantBranch(ctx, req, w, claims, arrived)
+	}
 	if req.Part != nil {
-		return svc.grantPart(ctx, req, w, arrived)
+		return svc.grantPart(ctx, req, w, claims, arrived)
 	}
 	page := &Page{}
 	var claim namespace.Claim
@@ -105,19 +136,19 @@ func (svc *Service) grantHere(ctx context.Context, req *Request) (*Page, error) 
 		if page.Dir, err = v.Inode(req.Dir); err == nil {
 			claim, err = v.Claim(req.Dir)
 		}
-		return err
+		return cmp.Or(err, svc.Coord.NoteClaims(ctx, claims, v))
 	})
 	if err != nil {
 		return nil, err
 	}
 	if page.Dir.Split != nil {
-		return svc.grantSplit(ctx, req, page.Dir)
+		return svc.grantSplit(ctx, req, claims, page.Dir)
 	}
-	plain, err := svc.readEntries(ctx, req, page)
+	plain, err := svc.readEntries(ctx, req, claims, page)
 	if err != nil {
 		return nil, err
 	}
-	if w != nil && plain {
+	if w != nil && plain && !claims.Any() {
 		w.claimed = claim.Index != 0
 		page.Grant = svc.grant(req, w, page, state, arrived)
 	}
@@ -141,15 +172,16 @@ func (svc *Service) grant(req *Request, w *window, page *Page, state *control.St
 	g := svc.table.grant(req, w, page, state, arrived)
 	if g != nil {
 		g.Node, g.Conditional, g.Trees = svc.Cluster.NodeID, svc.Cluster.Uses(formats.QueuedConditions), svc.Cluster.Uses(formats.QueuedTrees)
+		g.Log = svc.Cluster.Uses(formats.QueuedLog)
 	}
 	return g
 }
 
 // readEntries reads those of a page, and marks the ones that a delegation could cover. plain is false
 // if the page has a dangling name or an alias, which a holder could not resolve as a node does.
-func (svc *Service) readEntries(ctx context.Context, req *Request, page *Page) (plain bool, _ error) {
+func (svc *Service) readEntries(ctx context.Context, req *Request, claims *txn.Claims, page *Page) (plain bool, _ error) {
 	for limit := req.Limit; ; limit = max(1, len(page.Entries)/4) {
-		entries, next, err := svc.Paths.AliasedEntries(ctx, req.Dir, string(req.Cursor), limit, true)
+		entries, next, err := svc.Paths.NotingClaims(claims).AliasedEntries(ctx, req.Dir, string(req.Cursor), limit, true)
 		if err != nil {
 			return false, err
 		}
@@ -158,7 +190,7 @@ func (svc *Service) readEntries(ctx context.Context, req *Request, page *Page) (
 		for _, e := range entries {
 			_, _, alias := escape.AliasStem(e.Name)
 			if plain = plain && !alias && e.Attr != nil; e.Attr != nil {
-				page.Entries = append(page.Entries, svc.entryOf(req.Dir, e))
+				page.Entries = append(page.Entries, svc.entryOf(req, page.Dir, e))
 				size += 400 + len(e.Name) + len(e.Attr.Target) + len(e.Attr.ContentType) + object.AttributeBytes(e.Attr.Xattrs, nil)
 			}
 		}
@@ -172,27 +204,26 @@ func (svc *Service) readEntries(ctx context.Context, req *Request, page *Page) (
 func (svc *Service) PlainPage(dir *object.Inode, entries []object.DirEntry, next string) *Page {
 	page := &Page{Dir: dir, Cursor: []byte(next)}
 	for _, e := range entries {
-		out := svc.entryOf(dir.ID, e)
+		out := svc.entryOf(&Request{Dir: dir.ID}, dir, e)
 		out.Covered, out.Attr.Xattrs = false, nil
 		page.Entries = append(page.Entries, out)
 	}
 	return page
 }
 
-func (svc *Service) entryOf(dir object.InodeID, e object.DirEntry) Entry {
+func (svc *Service) entryOf(req *Request, dir *object.Inode, e object.DirEntry) Entry {
 	n := e.Attr
 	out := Entry{Name: e.Name, Attr: n, Plain: len(n.Xattrs) == 0, Keeps: svc.Cluster.IsVersioned(n) || svc.Cluster.HasWebhookFor(n)}
-	out.Covered = !n.IsDir() && n.Nlink == 1 && n.ID.Partition() == dir.Partition() &&
-		object.AttributeBytes(n.Xattrs, nil) <= maxXattrBytes
+	coverable := n.Nlink == 1 && req.Branch == nil || req.TakesLinks && isOnlyIn(n, dir.Home())
+	out.Covered = coverable && !n.IsDir() && n.ID.Partition() == req.partition() && object.AttributeBytes(n.Xattrs, nil) <= maxXattrBytes
 	if n.Meta = nil; !out.Covered {
 		n.Xattrs = nil
 	}
 	return out
 }
 
-// openWindow begins a grant of a directory, or returns nil if none is possible now.
-func (t *table) openWindow(ctx context.Context, dir object.InodeID) *window {
-	id := dir.Partition()
+// openWindow begins a grant of a directory or its branch, or returns nil if none is possible now.
+func (t *table) openWindow(ctx context.Context, id object.PartitionID, dir object.InodeID) *window {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.partition(id)
@@ -228,7 +259,7 @@ func (t *table) grant(req *Request, w *window, page *Page, state *control.State,
 	entries := page.Entries
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now, id := time.Now(), req.Dir.Partition()
+	now, id := time.Now(), req.partition()
 	term, left := t.lend(id)
 	if w.spoiled || w.touched[req.Dir] || term != w.term || left <= 0 || w.claimed && t.partition(id).isQuiesced(page.Dir) {
 		return nil
@@ -238,6 +269,7 @@ func (t *table) grant(req *Request, w *window, page *Page, state *control.State,
 		return nil
 	}
 	h.seq, h.lastSeen, h.scope = max(h.seq, req.Seq), now, h.scope.with(req.Scope)
+	h.takesLinks = h.takesLinks || req.TakesLinks
 	h.settings.add(state, page.Dir.Home())
 	s := t.findShare(h, id, term, now)
 	if s == nil {
@@ -248,7 +280,7 @@ func (t *table) grant(req *Request, w *window, page *Page, state *control.State,
 		return nil
 	}
 	if d == nil {
-		d = &delegation{share: s, dir: req.Dir}
+		d = &delegation{share: s, dir: req.Dir, bucket: page.Dir.Home()}
 		t.cover(d, req.Dir)
 		t.stats.Grants++
 	}

@@ -1,6 +1,7 @@
 package delegations
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -51,18 +53,18 @@ func (svc *Service) readParts(ctx context.Context, dir *object.Inode) (parts, em
 }
 
 // grantSplit reads a page of a split directory, and asks the leaders of its parts to delegate them.
-func (svc *Service) grantSplit(ctx context.Context, req *Request, dir *object.Inode) (*Page, error) {
+func (svc *Service) grantSplit(ctx context.Context, req *Request, claims *txn.Claims, dir *object.Inode) (*Page, error) {
 	var parts, emptied []*object.Inode
 	if req.TakesParts && svc.Cluster.Uses(formats.SplitDelegations) {
 		parts, emptied, _ = svc.readParts(ctx, dir) // the page reports a failure, or repairs its cause
 	}
 	page := &Page{Dir: dir}
-	plain, err := svc.readEntries(ctx, req, page)
+	plain, err := svc.readEntries(ctx, req, claims, page)
 	if err != nil {
 		return nil, err
 	}
 	var granted []*Page
-	if plain && len(parts) > 0 {
+	if plain && len(parts) > 0 && !claims.Any() {
 		granted = svc.delegateParts(ctx, req, parts, page)
 	}
 	covered, whole := map[object.InodeID]Entry{}, len(granted) > 0
@@ -102,7 +104,7 @@ func (svc *Service) delegateParts(ctx context.Context, req *Request, parts []*ob
 	var g errgroup.Group
 	g.SetLimit(namespace.MaxFragments)
 	for i, n := range parts {
-		one := Request{Holder: req.Holder, Client: req.Client, Seq: req.Seq, Scope: req.Scope, Dir: n.ID,
+		one := Request{Holder: req.Holder, Client: req.Client, Seq: req.Seq, Scope: req.Scope, Dir: n.ID, TakesLinks: req.TakesLinks,
 			Part: &PartRequest{Change: n.Change, NameChanges: n.NameChanges, Files: files[n.ID.Partition()]}}
 		delete(files, n.ID.Partition())
 		g.Go(func() (err error) {
@@ -117,12 +119,9 @@ func (svc *Service) delegateParts(ctx context.Context, req *Request, parts []*ob
 }
 
 // grantPart serves a PartRequest, in the window w if that is not nil. The entries have no names.
-func (svc *Service) grantPart(ctx context.Context, req *Request, w *window, arrived time.Time) (*Page, error) {
+func (svc *Service) grantPart(ctx context.Context, req *Request, w *window, claims *txn.Claims, arrived time.Time) (*Page, error) {
 	page, state, grantable := &Page{}, svc.Cluster.State(), false
-	files := make([]object.DirEntry, len(req.Part.Files))
-	for i, id := range req.Part.Files {
-		files[i].Inode = id
-	}
+	files := entriesOf(req.Part.Files)
 	err := svc.Coord.InView(ctx, req.Dir.Partition(), func(v *namespace.View) (err error) {
 		if page.Dir, err = v.Inode(req.Dir); err != nil || w == nil {
 			return err
@@ -138,14 +137,14 @@ func (svc *Service) grantPart(ctx context.Context, req *Request, w *window, arri
 		}
 		// While its bucket is marked, the parts may have different labels, and take no queued create.
 		grantable = page.Dir.Change == req.Part.Change && page.Dir.NameChanges == req.Part.NameChanges && marks.Trusts(page.Dir)
-		return v.FillAttrs(files)
+		return cmp.Or(v.FillAttrs(files), svc.Coord.NoteClaims(ctx, claims, v))
 	})
-	if err != nil || !grantable {
+	if err != nil || !grantable || claims.Any() {
 		return page, err
 	}
 	for _, e := range files {
 		if e.Attr != nil {
-			page.Entries = append(page.Entries, svc.entryOf(req.Dir, e))
+			page.Entries = append(page.Entries, svc.entryOf(req, page.Dir, e))
 		}
 	}
 	page.Grant = svc.grant(req, w, page, state, arrived)

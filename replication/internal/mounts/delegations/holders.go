@@ -55,7 +55,7 @@ func (svc *Service) Holders() []HolderInfo {
 		info := HolderInfo{ID: h.id, Client: h.client, HasLease: h.hasLease(time.Now())}
 		for _, s := range h.shares {
 			for ino, d := range s.byInode {
-				if ino == d.dir && d.recall == 0 {
+				if ino == d.dir && d.recall == 0 && !d.isBranch() {
 					info.Directories++
 				}
 			}

@@ -61,7 +61,7 @@ func claimsOf(r access.Replica, cmd *namespace.Command) (dirs []claimedDir) {
 	for _, id := range claimed {
 		if claim, err := v.Claim(id); err == nil {
 			if dir, err := v.Inode(id); err == nil {
-				dirs = append(dirs, claimedDir{dir, claim.Holder == cmd.Holder})
+				dirs = append(dirs, claimedDir{dir, claim.Holder == cmd.Holder && cmd.TakeClaims == nil})
 			}
 		}
 	}

@@ -104,7 +104,7 @@ func (t *table) takeReturns(h *holder, req *Renewal, now time.Time) {
 		h.recalls[0], h.recalls = nil, h.recalls[1:]
 	}
 	for _, dir := range req.Returned {
-		if s := h.shares[dir.Partition()]; s != nil {
+		for _, s := range h.shares { // the others may have its branches
 			if d := s.byInode[dir]; d != nil && d.dir == dir && d.seq < req.Seq {
 				t.drop(d)
 			}

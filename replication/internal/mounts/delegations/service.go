@@ -73,7 +73,7 @@ func New(d Deps) *Service {
 // HandleCalls registers the handlers for calls from other nodes.
 func (svc *Service) HandleCalls() {
 	svc.Cluster.Net.HandleCall(member.MethodDelegate, serve(func(ctx context.Context, req *Request) (*Page, error) {
-		if _, err := svc.Coord.Partition(req.Dir.Partition()); err != nil {
+		if _, err := svc.Coord.Partition(req.partition()); err != nil {
 			return nil, err
 		}
 		defer svc.table.noteRelayed(req.Holder)
@@ -87,7 +87,8 @@ func (svc *Service) HandleCalls() {
 
 // Delegate returns a page of a directory, with a grant if its leader delegates it.
 func (svc *Service) Delegate(ctx context.Context, req Request) (*Page, error) {
-	id := req.Dir.Partition()
+	id := req.partition()
+	req.TakesLinks = req.TakesLinks && svc.Cluster.Uses(formats.QueuedLog)
 	if _, err := svc.Coord.Partition(id); err != nil {
 		return nil, err
 	}

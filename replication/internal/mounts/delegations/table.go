@@ -62,6 +62,8 @@ type holder struct {
 	settings grantedSettings
 	scope    *Scope // nil if its user may read all buckets
 	ended    bool   // it gets no more leases, and is dropped when the last has ended
+	// takesLinks says that it accounts for all entries of its own links, unlinks and renames.
+	takesLinks bool
 
 	seq        uint64 // the highest number of its requests
 	idleSeq    uint64 // the number of the request that last gave up its leases
@@ -84,7 +86,9 @@ type share struct {
 	term      uint64
 	until     time.Time                      // the end of its lease
 	byInode   map[object.InodeID]*delegation // directories, and the files that they cover
-	span      span
+	// also has the further delegations that cover a file of byInode.
+	also map[object.InodeID][]*delegation
+	span span
 }
 
 // span covers all inodes from first to last for one very large directory, in constant memory. It
@@ -94,12 +98,15 @@ type span struct {
 	first, last object.InodeID
 }
 
-// covering returns the delegations that a change of ino recalls. Either may be nil.
-func (s *share) covering(ino object.InodeID) [2]*delegation {
-	if s.span.first <= ino && ino <= s.span.last {
-		return [2]*delegation{s.byInode[ino], s.span.owner}
+// covering returns the delegations that a change of ino recalls.
+func (s *share) covering(ino object.InodeID) (all []*delegation) {
+	if d := s.byInode[ino]; d != nil {
+		all = append(append(all, d), s.also[ino]...)
 	}
-	return [2]*delegation{s.byInode[ino]}
+	if s.span.owner != nil && s.span.first <= ino && ino <= s.span.last {
+		all = append(all, s.span.owner)
+	}
+	return all
 }
 
 // extendSpan makes a change of ino recall d, unless another delegation owns the span.
@@ -114,12 +121,13 @@ func (p *partition) extendSpan(d *delegation, ino object.InodeID) bool {
 	return s.span.owner == d
 }
 
-// delegation is one directory of one holder.
+// delegation is one directory of one holder, or its branch in another partition.
 type delegation struct {
-	share *share
-	dir   object.InodeID
-	files []object.InodeID
-	seq   uint64 // of the last request that was granted it
+	share  *share
+	dir    object.InodeID
+	bucket object.InodeID // of a branch
+	files  []object.InodeID
+	seq    uint64 // of the last request that was granted it
 
 	recall      uint64 // its number, once it is recalled
 	recalledAt  time.Time
@@ -268,8 +276,10 @@ func (t *table) findShare(h *holder, id object.PartitionID, term uint64, now tim
 func (t *table) dropShare(s *share) {
 	for ino := range s.byInode {
 		t.count(s, ino, -1)
+		t.countFurther(s, -len(s.also[ino]))
 	}
 	clear(s.byInode)
+	clear(s.also)
 	t.dropSpan(s)
 	delete(s.holder.shares, s.partition)
 	p := t.partition(s.partition)
@@ -288,27 +298,59 @@ func (t *table) count(s *share, ino object.InodeID, inodes int) {
 	t.inodes += inodes
 }
 
-// cover makes a change of ino recall d.
+// countFurther records that a share has gained or lost further covers of its files.
+func (t *table) countFurther(s *share, covers int) {
+	s.holder.inodes += covers
+	t.inodes += covers
+}
+
+// cover makes a change of ino recall d, besides the delegations that it recalls already.
 func (t *table) cover(d *delegation, ino object.InodeID) {
 	s := d.share
-	if s.byInode[ino] == d {
+	switch first := s.byInode[ino]; {
+	case first == d || slices.Contains(s.also[ino], d):
 		return
-	}
-	if s.byInode[ino] == nil {
+	case first == nil:
+		s.byInode[ino] = d
 		t.count(s, ino, 1)
+	default:
+		if s.also == nil {
+			s.also = map[object.InodeID][]*delegation{}
+		}
+		s.also[ino] = append(s.also[ino], d)
+		t.countFurther(s, 1)
 	}
-	if s.byInode[ino] = d; ino != d.dir {
+	if ino != d.dir {
 		d.files = append(d.files, ino)
+	}
+}
+
+// uncover undoes cover, and leaves the other delegations of ino.
+func (t *table) uncover(d *delegation, ino object.InodeID) {
+	s := d.share
+	others := s.also[ino]
+	switch i := slices.Index(others, d); {
+	case i >= 0:
+		others = slices.Delete(others, i, i+1)
+	case s.byInode[ino] != d:
+		return
+	case len(others) == 0:
+		delete(s.byInode, ino)
+		t.count(s, ino, -1)
+		return
+	default:
+		s.byInode[ino], others = others[0], others[1:]
+	}
+	t.countFurther(s, -1)
+	if s.also[ino] = others; len(others) == 0 {
+		delete(s.also, ino)
 	}
 }
 
 // drop forgets a delegation that its holder no longer uses.
 func (t *table) drop(d *delegation) {
 	for _, ino := range append(d.files, d.dir) {
-		if d.share.byInode[ino] == d {
-			delete(d.share.byInode, ino)
-			t.count(d.share, ino, -1)
-		}
+		t.uncover(d, ino)
 	}
 	if d.files = nil; d.share.span.owner == d {
 		t.dropSpan(d.share)

@@ -40,7 +40,7 @@ func onBench(t *testing.T, test func(b *bench)) {
 
 // acquire asks for testDir with testFile, and runs during while the page is read.
 func (b *bench) acquire(during func()) (granted, covered bool) {
-	w := b.openWindow(b.Context(), testDir)
+	w := b.openWindow(b.Context(), testDir.Partition(), testDir)
 	if w == nil {
 		return false, false
 	}

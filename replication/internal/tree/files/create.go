@@ -165,7 +165,7 @@ func (svc *Service) Link(ctx context.Context, mut txn.Mutation, ino, dir object.
 	if err := paths.CheckName(name); err != nil {
 		return nil, err
 	}
-	r, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Link: &pipeline.Link{Inode: ino, At: object.Spot{Dir: dir, Name: name}, Mount: true}})
+	r, err := svc.Pipeline.Do(svc.Coord.ForNames(ctx), mut, pipeline.Step{Link: &pipeline.Link{Inode: ino, At: object.Spot{Dir: dir, Name: name}, Mount: true}})
 	if err != nil {
 		return nil, err
 	}
@@ -181,7 +181,7 @@ func (svc *Service) Link(ctx context.Context, mut txn.Mutation, ino, dir object.
 
 // Unlink removes the name of anything but a directory.
 func (svc *Service) Unlink(ctx context.Context, mut txn.Mutation, dir object.InodeID, name string) error {
-	_, err := svc.Pipeline.Do(ctx, mut, pipeline.Step{Step: namespace.Step{Unlink: &namespace.Unlink{Dir: dir, Name: name, Mount: true}}})
+	_, err := svc.Pipeline.Do(svc.Coord.ForNames(ctx), mut, pipeline.Step{Step: namespace.Step{Unlink: &namespace.Unlink{Dir: dir, Name: name, Mount: true}}})
 	return err
 }
 

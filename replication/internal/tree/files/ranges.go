@@ -230,7 +230,7 @@ func (svc *Service) commitThroughDraft(ctx context.Context, mut txn.Mutation, w 
 // over, it returns the file with an error.
 func (svc *Service) readGaps(ctx context.Context, w *rangeWrite, c *content.Cipher) (*object.Inode, []object.Extent, error) {
 	from, to := w.ranges[0].To, w.ranges[len(w.ranges)-1].From
-	r, err := svc.Content.OpenInodeAt(ctx, w.ino, from, to)
+	r, err := svc.Content.OpenForClient(ctx, w.ino, from, to)
 	if err != nil {
 		return nil, nil, err
 	}

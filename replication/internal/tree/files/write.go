@@ -74,7 +74,7 @@ func (svc *Service) CopyRange(
 	defer r.Close()
 	length = min(length, r.Inode().Size-srcOff)
 	if length <= 0 {
-		ino, err := svc.Coord.GetAttr(ctx, dst)
+		ino, err := svc.Coord.GetAttrForClient(ctx, dst)
 		return ino, 0, err
 	}
 	if r.Inode().ID == dst && srcOff < dstOff+length && dstOff < srcOff+length {

@@ -15,6 +15,9 @@ import (
 // locate returns the bucket and key of a name in dir, or KindNotFound if the bucket was never
 // versioned.
 func (svc *Service) locate(ctx context.Context, dir object.InodeID, name string) (bucket string, p *paths.Location, err error) {
+	if err := svc.Paths.RecallClaim(ctx, dir); err != nil { // queued changes make versions
+		return "", nil, err
+	}
 	err = svc.Coord.Retry(ctx, func() error {
 		if p, err = svc.Paths.LocateVersioned(ctx, dir, name); err != nil {
 			return err
@@ -117,7 +120,7 @@ func (svc *Service) NoncurrentVersion(ctx context.Context, dir object.InodeID, n
 	if err != nil {
 		return nil, err
 	}
-	i, err := svc.Coord.GetAttr(ctx, k.Inode)
+	i, err := svc.Coord.GetAttrForClient(ctx, k.Inode)
 	if object.IsKind(err, object.KindStale) {
 		err = types.ErrNoVersion()
 	}

@@ -342,7 +342,7 @@ func (svc *Service) WithVersions() *Service {
 func (svc *Service) Scan(
 	ctx context.Context, dir object.InodeID, after string, limit int, enter func(*object.Inode) error,
 ) (types.ListPage, error) {
-	l := &lister{svc: svc, ctx: ctx, o: types.ListOptions{Limit: limit}, enter: enter}
+	l := &lister{svc: svc, ctx: txn.PassClaims(ctx), o: types.ListOptions{Limit: limit}, enter: enter}
 	if after != "" {
 		l.from = after + "\x00"
 	}

@@ -77,7 +77,7 @@ func errConcurrentRename() error {
 
 // checkLinked returns nil if the file, or the file whose draft it is, has a name in at.Dir.
 func (res *Resolver) checkLinked(ctx context.Context, ino object.InodeID, at object.Spot) error {
-	file, _, err := res.Entries(ctx, at.Dir, at.Name)
+	file, _, err := res.Entries(txn.PassClaims(ctx), at.Dir, at.Name)
 	if err != nil || file != nil && file.Inode == ino {
 		return err
 	}
@@ -88,7 +88,7 @@ func (res *Resolver) checkLinked(ctx context.Context, ino object.InodeID, at obj
 		return res.checkLinked(ctx, i.DraftOf, at)
 	}
 	for cursor, seen := "", 0; seen < maxScanned; {
-		entries, next, err := res.ReadPage(ctx, at.Dir, cursor, types.DefaultListLimit, false, false)
+		entries, next, err := res.ReadPage(txn.PassClaims(ctx), at.Dir, cursor, types.DefaultListLimit, false, false)
 		if err != nil {
 			return err
 		}
@@ -177,7 +177,7 @@ func (res *Resolver) climb(
 		}
 	}
 	for _, root := range roots {
-		hidden, err := res.WithVersions().Subdir(ctx, root, VersionsDir)
+		hidden, err := res.WithVersions().Subdir(txn.PassClaims(ctx), root, VersionsDir)
 		if err != nil {
 			return nil, false, err
 		}

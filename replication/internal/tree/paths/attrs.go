@@ -9,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -21,7 +22,7 @@ import (
 const maxRecordBytes = 2 << 20
 
 // fillAttrs reads the inodes that live in other partitions, and reports whether all still exist.
-func (res *Resolver) fillAttrs(ctx context.Context, entries []object.DirEntry) (complete bool, _ error) {
+func (res *Resolver) fillAttrs(ctx context.Context, claims *txn.Claims, entries []object.DirEntry) (complete bool, _ error) {
 	missing := map[object.PartitionID][]*object.DirEntry{}
 	for i := range entries {
 		if e := &entries[i]; e.Attr == nil {
@@ -38,7 +39,7 @@ func (res *Resolver) fillAttrs(ctx context.Context, entries []object.DirEntry) (
 			}
 			var err error
 			if !res.fillFromLeader(ctx, id, some) {
-				err = res.Coord.InView(ctx, id, func(v *namespace.View) error { return v.FillAttrs(some) })
+				err = res.Coord.InView(ctx, id, func(v *namespace.View) error { return fillNoting(ctx, res.Coord, claims, v, some) })
 			}
 			for i, e := range wanted {
 				e.Attr = some[i].Attr
@@ -48,6 +49,14 @@ func (res *Resolver) fillAttrs(ctx context.Context, entries []object.DirEntry) (
 	}
 	err := g.Wait()
 	return !slices.ContainsFunc(entries, func(e object.DirEntry) bool { return e.Attr == nil }), err
+}
+
+// fillNoting is View.FillAttrs, and notes the claims over those inodes.
+func fillNoting(ctx context.Context, co *txn.Coordinator, claims *txn.Claims, v *namespace.View, entries []object.DirEntry) error {
+	if err := v.FillAttrs(entries); err != nil {
+		return err
+	}
+	return co.NoteClaims(ctx, claims, v)
 }
 
 // fillFromLeader reads inodes of a partition without a local replica. It reports false if a view has to.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -25,7 +26,7 @@ func AsBucket(name string, ino *object.Inode) types.Bucket {
 
 // Bucket describes one bucket.
 func (res *Resolver) Bucket(ctx context.Context, name string) (types.Bucket, error) {
-	ino, err := RejectDangling(res.Lookup(ctx, object.RootInode, name))
+	ino, err := RejectDangling(res.Lookup(txn.PassClaims(ctx), object.RootInode, name))
 	if object.IsKind(err, object.KindNotFound) {
 		err = object.Errorf(object.KindBucketNotFound, "there is no bucket %s: create it first", name)
 	}
@@ -55,7 +56,7 @@ func (res *Resolver) EachBucket(ctx context.Context, visit func(types.Bucket)) e
 	roots := *res
 	roots.ignoresFragments = true
 	for cursor := ""; ; {
-		entries, next, err := roots.ReadDir(ctx, object.RootInode, cursor, types.MaxListLimit, true)
+		entries, next, err := roots.ReadDir(txn.PassClaims(ctx), object.RootInode, cursor, types.MaxListLimit, true)
 		if err != nil {
 			return err
 		}

@@ -100,7 +100,9 @@ func (res *Resolver) findAt(ctx context.Context, p *Location, w want) (found Fou
 	e, err := res.Entry(ctx, p.Dir, p.Name, p.IsDir, func(v *namespace.View, dir object.InodeID, e *namespace.Entry) (err error) {
 		found = Found{Inode: e.Inode}
 		if w != WantName && e.Inode.Partition() == dir.Partition() {
-			found.file, err = v.File(dir, e, w == wantContent)
+			if found.file, err = v.File(dir, e, w == wantContent); found.file.Claimed {
+				found.file = namespace.File{} // the caller reads it by its ID, which checks the claim
+			}
 		}
 		return err
 	})
@@ -113,6 +115,7 @@ func (res *Resolver) findAt(ctx context.Context, p *Location, w want) (found Fou
 // OpenObject pins the object's current version for reading.
 func (res *Resolver) OpenObject(ctx context.Context, bucket, key string) (r *content.Reader, err error) {
 	var dangling danglingDetector
+	var claims txn.Claims
 	err = res.Coord.Retry(ctx, func() error {
 		found, err := res.Find(ctx, bucket, key, wantContent)
 		switch {
@@ -121,7 +124,7 @@ func (res *Resolver) OpenObject(ctx context.Context, bucket, key string) (r *con
 		case found.file.Whole && found.file.Inode.Type != object.TypeSymlink:
 			r = res.Content.InlineReader(found.file.Inode, found.file.Inline)
 		default:
-			if r, err = res.openFound(ctx, found.Inode, &dangling); err == nil {
+			if r, err = res.openFound(ctx, found.Inode, &dangling, &claims); err == nil {
 				if err = res.checkStillNamed(ctx, bucket, key, &found, r.Inode()); err != nil {
 					r.Close()
 				}
@@ -163,9 +166,15 @@ func (res *Resolver) checkStillNamed(ctx context.Context, bucket, key string, fo
 }
 
 // openFound opens an inode that Find has just returned.
-func (res *Resolver) openFound(ctx context.Context, ino object.InodeID, dangling *danglingDetector) (*content.Reader, error) {
+func (res *Resolver) openFound(ctx context.Context, ino object.InodeID, dangling *danglingDetector, claims *txn.Claims) (*content.Reader, error) {
 	res.Coord.BetweenReads()
-	r, err := res.Content.OpenInodeAt(ctx, ino, 0, math.MaxInt64)
+	r, err := res.Content.OpenNoting(ctx, claims, ino, 0, math.MaxInt64)
+	if err == nil {
+		if err := res.endClaims(ctx, claims); err != nil {
+			r.Close()
+			return nil, err
+		}
+	}
 	switch {
 	case object.IsKind(err, object.KindStale):
 		return nil, dangling.again(ino, err) // replaced between the two reads
@@ -200,6 +209,7 @@ func (res *Resolver) Stat(ctx context.Context, mut txn.Mutation, bucket, key str
 // StatKey returns the inode of the object under a key.
 func (res *Resolver) StatKey(ctx context.Context, bucket, key string) (rec *object.Inode, err error) {
 	var dangling danglingDetector
+	var claims txn.Claims
 	err = res.Coord.Retry(ctx, func() error {
 		found, err := res.Find(ctx, bucket, key, wantRecord)
 		if err != nil {
@@ -207,7 +217,10 @@ func (res *Resolver) StatKey(ctx context.Context, bucket, key string) (rec *obje
 		}
 		if rec = found.file.Inode; rec == nil {
 			res.Coord.BetweenReads()
-			if rec, err = res.Coord.GetAttr(ctx, found.Inode); err == nil {
+			if rec, err = res.Coord.GetAttrNoting(ctx, &claims, found.Inode); err == nil {
+				err = res.endClaims(ctx, &claims)
+			}
+			if err == nil {
 				err = res.checkStillNamed(ctx, bucket, key, &found, rec)
 			}
 		}

@@ -107,6 +107,7 @@ func (res *Resolver) findInView(ctx context.Context, req *findRequest) (resp fin
 			resp.Certain, resp.Inode = true, e.Inode
 			if req.Want != WantName && e.Inode.Partition() == req.Dir.Partition() {
 				resp.File, err = v.File(req.Dir, e, req.Want == wantContent)
+				resp.Certain = !resp.File.Claimed
 			}
 		}
 		return err

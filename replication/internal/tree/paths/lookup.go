@@ -3,6 +3,7 @@ package paths
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -14,6 +15,7 @@ func (res *Resolver) Lookup(ctx context.Context, dir object.InodeID, name string
 	var (
 		ino      *object.Inode
 		dangling danglingDetector
+		claims   txn.Claims
 	)
 	err := res.Coord.Retry(ctx, func() error {
 		_, file, sub, err := res.MountEntry(ctx, dir, name)
@@ -27,7 +29,10 @@ func (res *Resolver) Lookup(ctx context.Context, dir object.InodeID, name string
 		if e == nil {
 			return object.Errorf(object.KindNotFound, "no such file or directory")
 		}
-		ino, err = res.Coord.GetAttr(ctx, e.Inode)
+		ino, err = res.Coord.GetAttrNoting(ctx, &claims, e.Inode)
+		if err := res.endClaims(ctx, &claims); err != nil {
+			return err
+		}
 		if object.IsKind(err, object.KindStale) || err == nil && ino.Nlink == 0 {
 			err = dangling.again(e.Inode, types.ErrNoObject()) // unlinked between the two reads
 		}
@@ -57,7 +62,7 @@ func (res *Resolver) Resolve(ctx context.Context, bucket, path string) (*object.
 		return nil, object.Errorf(object.KindNotFound, "no such file or directory")
 	}
 	if p.Name == "" {
-		return res.Coord.GetAttr(ctx, p.Parent)
+		return res.Coord.GetAttrForClient(ctx, p.Parent)
 	}
 	return RejectDangling(res.Lookup(ctx, p.Parent, p.Name))
 }

@@ -168,6 +168,7 @@ type fragmentViews struct {
 	coord  *txn.Coordinator
 	frozen FrozenViews
 	shadow bool
+	claims *txn.Claims
 
 	mu    sync.Mutex // guards views
 	views map[object.PartitionID]*sharedView
@@ -234,9 +235,11 @@ func (fv *fragmentViews) Entries(fragment object.InodeID, from, to string, limit
 }
 
 // readSplit reads the names of a split directory, whose inode is from the view v.
-func (res *Resolver) readSplit(ctx context.Context, frozen FrozenViews, v *namespace.View, page *DirPage, names Names, plus, shadow bool) error {
+func (res *Resolver) readSplit(
+	ctx context.Context, frozen FrozenViews, claims *txn.Claims, v *namespace.View, page *DirPage, names Names, plus, shadow bool,
+) error {
 	res.Coord.LearnSplit(page.Dir.ID, page.Dir.Split)
-	views := &fragmentViews{ctx: ctx, coord: res.Coord, frozen: frozen, shadow: shadow,
+	views := &fragmentViews{ctx: ctx, coord: res.Coord, frozen: frozen, shadow: shadow, claims: claims,
 		views: map[object.PartitionID]*sharedView{page.Dir.ID.Partition(): {View: v}}}
 	defer views.close()
 	res.Coord.BetweenReads()
@@ -273,7 +276,7 @@ func (fv *fragmentViews) fillAttrs(merged []StoredEntry, entries []object.DirEnt
 			for j, i := range indexes {
 				some[j].Inode = merged[i].Inode
 			}
-			err := fv.with(id, func(v *namespace.View) error { return v.FillAttrs(some) })
+			err := fv.with(id, func(v *namespace.View) error { return fillNoting(fv.ctx, fv.coord, fv.claims, v, some) })
 			for j, i := range indexes {
 				entries[i].Attr = some[j].Attr
 			}

@@ -123,11 +123,17 @@ func (res *Resolver) ReadNames(
 		case !plus:
 			return page, nil
 		default:
-			complete, err := res.fillAttrs(ctx, page.Entries)
-			if err != nil || complete || reread >= maxRereads || isFrozen {
+			complete, err := res.fillAttrs(ctx, res.listed(&claims), page.Entries)
+			if err != nil {
 				return page, err
 			}
-			reread++ // an inode was deleted, so its name may refer to another by now
+			recalled, err := res.Coord.EndClaims(ctx, &claims.inodes)
+			if err != nil || !recalled && (complete || reread >= maxRereads || isFrozen) {
+				return page, err
+			}
+			if !recalled {
+				reread++ // an inode was deleted, so its name may refer to another by now
+			}
 		}
 		if err == nil && isFrozen {
 			err = txn.Again(object.Errorf(object.KindConflict, "a name was being changed"))
@@ -163,7 +169,7 @@ func (res *Resolver) readDirOnce(
 			return err
 		}
 		if page.Dir.Split != nil {
-			return res.readSplit(ctx, frozen, v, &page, names, plus, shadow)
+			return res.readSplit(ctx, frozen, res.listed(claims), v, &page, names, plus, shadow)
 		}
 		err = v.ReadDir(dir, names.From, false, shadow, func(s string, e object.DirEntry, tx *namespace.TxRef) bool {
 			if names.endsBefore(s) {
@@ -177,7 +183,7 @@ func (res *Resolver) readDirOnce(
 		if err != nil || !plus || page.moving != nil {
 			return err
 		}
-		return v.FillAttrs(page.Entries)
+		return fillNoting(ctx, res.Coord, res.listed(claims), v, page.Entries)
 	}
 	if v := frozen[dir.Partition()]; v != nil {
 		err = read(v)

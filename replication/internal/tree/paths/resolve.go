@@ -33,7 +33,8 @@ type Resolver struct {
 	Deps
 	*caches
 	seesVersions  bool
-	ignoresClaims bool // in listings
+	ignoresClaims bool        // in listings
+	noted         *txn.Claims // see NotingClaims
 	// ignoresFragments leaves split directories in a page as they are stored; see WithFragments.
 	ignoresFragments bool
 }
@@ -279,16 +280,17 @@ func (res *Resolver) Entry(
 	for attempt := 0; ; attempt++ {
 		dir, err = res.Coord.InFragment(ctx, dir, name, func(v *namespace.View, dir object.InodeID) (err error) {
 			claims.dir = dir
-			if e, err = v.LookupOne(dir, name, isDir); err == nil && isMissingOrMarked(e) {
-				err = claims.look(ctx, v)
+			if e, err = v.LookupOne(dir, name, isDir); err == nil {
+				err = claims.lookAt(ctx, v, e)
 			}
 			if err != nil || claims.found || e == nil || e.Tx != nil || visit == nil {
 				return err
 			}
 			return visit(v, dir, e)
 		})
-		if err == nil && claims.found {
-			if err = claims.recall(ctx); err == nil {
+		if err == nil {
+			var again bool
+			if again, err = claims.settle(ctx); again && err == nil {
 				continue
 			}
 		}
@@ -310,13 +312,17 @@ func (res *Resolver) Entries(ctx context.Context, dir object.InodeID, name strin
 	for attempt := 0; ; attempt++ {
 		dir, err = res.Coord.InFragment(ctx, dir, name, func(v *namespace.View, dir object.InodeID) (err error) {
 			claims.dir = dir
-			if file, sub, err = v.Lookup(dir, name); err == nil && isMissingOrMarked(cmp.Or(sub, file)) {
-				return claims.look(ctx, v)
+			if file, sub, err = v.Lookup(dir, name); err != nil {
+				return err
 			}
-			return err
+			if file != nil && file.Claimed { // also beside a directory
+				return claims.lookAt(ctx, v, file)
+			}
+			return claims.lookAt(ctx, v, cmp.Or(sub, file))
 		})
-		if err == nil && claims.found {
-			if err = claims.recall(ctx); err == nil {
+		if err == nil {
+			var again bool
+			if again, err = claims.settle(ctx); again && err == nil {
 				continue
 			}
 		}
@@ -358,12 +364,18 @@ func (res *Resolver) InodeAt(ctx context.Context, p *Location) (current *object.
 // FileAt is InodeAt for a change that must replace nothing else. named is the ID that the name has,
 // also if it dangles, or 0 if it is free.
 func (res *Resolver) FileAt(ctx context.Context, p *Location) (current *object.Inode, named object.InodeID, err error) {
+	var claims txn.Claims
 	for previous := object.InodeID(0); ; {
 		file, _, err := res.EntriesUnder(ctx, p.Via, p.Dir, p.Name)
 		if err != nil || file == nil {
 			return nil, 0, err
 		}
-		current, err := res.Coord.GetAttr(ctx, file.Inode)
+		current, err := res.Coord.GetAttrNoting(ctx, &claims, file.Inode)
+		if again, err := res.Coord.EndClaims(ctx, &claims); err != nil {
+			return nil, 0, err
+		} else if again {
+			continue
+		}
 		switch {
 		case err != nil && !object.IsKind(err, object.KindStale):
 			return nil, 0, err

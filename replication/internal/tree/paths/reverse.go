@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -30,7 +31,7 @@ func (res *Resolver) LocateName(
 	if dir == object.RootInode {
 		return nil, nil
 	}
-	in, err := res.keyOfDir(ctx, dir, wanted)
+	in, err := res.keyOfDir(txn.PassClaims(ctx), dir, wanted)
 	if in == nil {
 		return nil, err
 	}
@@ -53,7 +54,7 @@ func (res *Resolver) BucketRoot(ctx context.Context, dir object.InodeID) (object
 
 // DirName returns the name of dir in parent.
 func (res *Resolver) DirName(ctx context.Context, parent, dir object.InodeID) (string, error) {
-	s, err := res.stepTo(ctx, parent, dir)
+	s, err := res.stepTo(txn.PassClaims(ctx), parent, dir)
 	return s.name, err
 }
 
@@ -114,7 +115,7 @@ func (res *Resolver) DescribeFile(ctx context.Context, file object.InodeID) stri
 			continue
 		}
 		name := res.LocalBucketName(l.Bucket) + "/" + l.Key
-		if e, _ := res.Entry(ctx, at.Dir, at.Name, false, nil); e != nil && e.Inode == file {
+		if e, _ := res.Entry(txn.PassClaims(ctx), at.Dir, at.Name, false, nil); e != nil && e.Inode == file {
 			return name
 		}
 		text = fmt.Sprintf("inode %s, which was at %s", file, name)

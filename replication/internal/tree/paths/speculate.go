@@ -128,7 +128,7 @@ func (res *Resolver) cachedMovesAbove(p *Location) (moves Moves, ok bool) {
 }
 
 // localFile reads the file at p from a replica as it is. It reports false if there is none, if the
-// name is marked or part of a transaction, or if the inode is in another partition.
+// name is marked or part of a transaction, or if the inode is claimed or in another partition.
 func localFile(local *access.Machine, p *Location, w want) (namespace.File, bool) {
 	if f, ok := local.File(p.Dir, p.Name); ok && (f.Whole || w == wantRecord) {
 		return f, true
@@ -143,5 +143,5 @@ func localFile(local *access.Machine, p *Location, w want) (namespace.File, bool
 		return namespace.File{}, false
 	}
 	f, err := v.File(p.Dir, e, w == wantContent)
-	return f, err == nil
+	return f, err == nil && !f.Claimed
 }

@@ -192,8 +192,10 @@ func (svc *Service) renameAny(ctx context.Context, mut txn.Mutation, rn Request)
 	if sub != nil {
 		return svc.renameDir(ctx, mut, rn, sub)
 	}
-	if rn.Dir == rn.NewDir && !rn.flags.Exchange && !rn.flags.Whiteout {
-		ctx = svc.Coord.InSplit(ctx, rn.Dir)
+	if !rn.flags.Exchange && !rn.flags.Whiteout {
+		if ctx = svc.Coord.ForNames(ctx); rn.Dir == rn.NewDir {
+			ctx = svc.Coord.InSplit(ctx, rn.Dir)
+		}
 	}
 	r, err := svc.MoveFile(ctx, mut, rn, file)
 	svc.touchIfRemote(ctx, rn, file, r, err)
