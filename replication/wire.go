@@ -33,6 +33,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/events"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/locks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/openfiles"
+	"github.com/skshohagmiah/bucketdb/replication/internal/mounts/queued"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/admission"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/heal"
@@ -105,6 +106,7 @@ type subsystems struct {
 	snapshots   *snapshots.Service
 	mirrors     *mirror.Service
 	delegations *delegations.Service
+	queued      *queued.Service
 	splitter    *split.Service
 	clients     *clients.Service
 	outbox      *webhooks.Dispatcher
@@ -322,6 +324,10 @@ func (n *Node) wireTree() {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Files: n.files,
 		Pipeline: n.pipeline, Labels: n.labels, Rename: n.rename, FS: n.cfg.FS, MetadataPath: n.cfg.MetadataPath,
 	})
+	n.queued = &queued.Service{
+		Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths, Files: n.files, Pipeline: n.pipeline, Rename: n.rename,
+		Announce: n.delegations.AnnounceCall,
+	}
 	n.splitter = split.New(split.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord,
 		IsDelegated: n.delegations.IsDelegated, Large: n.cfg.Env.LargeDirectory,

@@ -78,6 +78,7 @@ func inodeRoutes() map[string]inodeRoute {
 		"PUT /fs/dirs/:inode/delegation":   {query: "?name=new", changes: true},
 		"POST /fs/delegations/renew":       {body: text(`{"node":"n","epoch":1,"seq":1}`), noInode: true},
 		"POST /fs/delegations/batch":       {noInode: true},
+		"POST /fs/delegations/log":         {noInode: true},
 		"POST /fs/delegations/unclaim":     {noInode: true},
 		"PUT /fs/inodes/:inode/content":    {query: "?offset=0", body: text("x"), changes: true},
 		"PATCH /fs/inodes/:inode/content":  {query: "?ranges=0-0,2-2", body: text("xy"), changes: true},

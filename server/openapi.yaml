@@ -1327,6 +1327,22 @@ paths:
       responses:
         "200": {description: Applied, content: {application/json: {schema: {$ref: "#/components/schemas/BatchApplied"}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /fs/delegations/log:
+    post:
+      tags: [files]
+      operationId: applyLog
+      x-mount-only: true
+      summary: Commit an `api.Log`, followed by its steps' contents
+      description: >-
+        Applies a prefix of the steps that a writeback mount has queued, in order; `steps` says how many. Each step has its own idempotency
+        token, and the request has that of the first. An error concerns the first step. Requires the write role on the bucket of every inode.
+      parameters:
+        - {$ref: "#/components/parameters/holder"}
+        - {name: json, in: query, required: true, schema: {type: integer}, description: its length}
+      requestBody: {$ref: "#/components/requestBodies/Bytes"}
+      responses:
+        "200": {description: Applied, content: {application/json: {schema: {$ref: "#/components/schemas/LogApplied"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /fs/delegations/unclaim:
     post:
       tags: [files]

@@ -122,6 +122,7 @@ var floors = map[string]int{
 	"replication/internal/mounts/locks":       64,
 	"replication/internal/mounts/openfiles":   64,
 	"replication/internal/mounts/delegations": 73,
+	"replication/internal/mounts/queued":      73,
 	"replication/internal/mounts/clients":     75,
 
 	"replication/internal/node":           0,

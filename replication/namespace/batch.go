@@ -41,6 +41,8 @@ type Step struct {
 	Host object.InodeID `cbor:"170,keyasint,omitempty"`
 	// Versions takes the place of Displaced since formats.VersionEdits.
 	Versions *[]VersionEdit `cbor:"210,keyasint,omitempty"`
+	// Call makes it a step of a run. Since formats.QueuedLog.
+	Call *Call `cbor:"220,keyasint,omitempty"`
 
 	// Put creates a file or a directory, with a reserved ID. A directory is born claimed.
 	Put     *Put        `cbor:"10,keyasint,omitempty"`
@@ -55,6 +57,12 @@ type Step struct {
 	Fill *Splice `cbor:"16,keyasint,omitempty"`
 	// Vacant is for a step that only adds a delete marker. Since formats.VersionEdits.
 	Vacant *Vacant `cbor:"211,keyasint,omitempty"`
+	// Only a run has these. Arrive is the new name of a file whose link count or old name is a participant's.
+	Write    *Splice    `cbor:"221,keyasint,omitempty"`
+	SetXattr *SetXattr  `cbor:"222,keyasint,omitempty"`
+	LinkHere *LinkHere  `cbor:"223,keyasint,omitempty"`
+	Arrive   *PutDentry `cbor:"224,keyasint,omitempty"`
+	Pass     *Pass      `cbor:"225,keyasint,omitempty"`
 }
 
 // ClaimNames claims a directory for batches, and marks the names that the holder may remove. That of
@@ -109,6 +117,9 @@ func (s *state) applyBatch(c *Batch) *Result {
 	s.pendingPuts = 0
 	for i := range c.Steps {
 		s.pendingPuts += valueIf(c.Steps[i].Put != nil, 1)
+	}
+	if c.IsRun() {
+		return s.applyRun(c)
 	}
 	if c.Single && c.isSingleCall() {
 		return s.applySingle(&c.Steps[0])
@@ -198,7 +209,11 @@ func (s *state) reservedDir(c *Put, parent *inodeRec) *inodeRec {
 	n.ID = c.Delegated.ID
 	n.Inherit(&parent.I, c.Umasked)
 	c.Delegated.Attr.setOnNew(&n)
-	return &inodeRec{I: n, Claim: Claim{Holder: s.holder, Index: s.index, Batched: true}}
+	r := &inodeRec{I: n, Claim: Claim{Holder: s.holder, Index: s.index, Batched: true}}
+	if s.inRun {
+		s.bornHeld(r, parent.I.ID)
+	}
+	return r
 }
 
 // addDir stores a new directory, which has its ID and attributes, under a free name.

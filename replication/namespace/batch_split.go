@@ -33,7 +33,13 @@ type QueuedName struct {
 	// Notices are posted with the change, in order with the other notices of its key.
 	Notices []Notice `cbor:"8,keyasint,omitempty"`
 	Unused  Unused   `cbor:"210,keyasint,omitzero"` // as in Put
+	// Over, unless 0, is the file that an added name leads to until then. A Hold takes its link. Since
+	// formats.QueuedLog.
+	Over object.InodeID `cbor:"220,keyasint,omitempty"`
 }
+
+// addsEntry reports whether the intent is on an entry of its own, which an abort drops.
+func (h *QueuedName) addsEntry() bool { return h.Change == NameAdded && h.Over == 0 }
 
 func (s *state) markQueued(h *QueuedName, ref *TxRef) *Result {
 	dir, bad := s.openDirFor(h.Dir, h.Name)
@@ -41,16 +47,16 @@ func (s *state) markQueued(h *QueuedName, ref *TxRef) *Result {
 		return bad
 	}
 	stored := storedName(h.Name, h.Type)
-	if h.Change == NameAdded {
+	if h.addsEntry() {
 		if bad := cmp.Or(s.free(h.Dir, h.Name, true), s.checkUnused(h.Unused, h.Dir, h.Name)); bad != nil {
 			return bad
 		}
 		s.storeNewDentry(dir, stored, dentryRec{Inode: h.Inode, Type: h.Type, Tx: ref})
 	} else {
-		if e := s.dentry(h.Dir, stored); e != nil && e.In != 0 { // its link counts in another bucket than its file
+		if e := s.dentry(h.Dir, stored); e != nil && e.In != 0 && s.call == nil { // its link counts in another bucket than its file
 			return elsewhere(e.Inode)
 		}
-		if r := s.stay(&Named{h.Dir, stored, h.Inode}, ref); r.Failed {
+		if r := s.stay(&Named{h.Dir, stored, cmp.Or(h.Over, h.Inode)}, ref); r.Failed {
 			return r
 		}
 	}
@@ -66,7 +72,7 @@ func (s *state) finishQueued(h *QueuedName, c *Finish) {
 	switch {
 	case e == nil || dir == nil || e.Tx == nil || e.Tx.ID != c.Tx:
 		return
-	case !c.Committed && h.Change == NameAdded:
+	case !c.Committed && h.addsEntry():
 		s.drop(dentryKey(h.Dir, stored))
 		return
 	case !c.Committed || h.Change == NameUnmarked:
@@ -77,7 +83,7 @@ func (s *state) finishQueued(h *QueuedName, c *Finish) {
 	links := -subdirs(h.Type)
 	switch {
 	case h.Change == NameAdded:
-		s.putDentry(dir, h.Name, dentryRec{Inode: h.Inode, Type: h.Type, Marked: h.Marked}, nil)
+		s.putDentry(dir, h.Name, dentryRec{Inode: h.Inode, Type: h.Type, Marked: h.Marked}, valueIf(h.Over != 0, e))
 		links = -links
 	case h.Change == NameRenamed:
 		s.dropDentry(dir, h.Name, e, Event{})
@@ -90,7 +96,7 @@ func (s *state) finishQueued(h *QueuedName, c *Finish) {
 		s.recordRemoval(h.Dir, h.Name)
 	}
 	s.calledAt = h.At
-	s.touchDir(dir, links, false) // the decider has made the directory explicit
+	s.touchDir(dir, links, s.call != nil) // the decider of a batch has made the directory explicit
 	s.calledAt = 0
 	s.noted(h.Notices, &Result{})
 }

@@ -155,6 +155,7 @@ func (s *state) quietly(id object.InodeID, change func()) {
 func (s *state) restoreStamps(before *inodeRec) {
 	if r := s.inode(before.I.ID); r != nil && r.I.Nlink > 0 {
 		r.I.Mtime, r.I.Ctime, r.I.Change = before.I.Mtime, before.I.Ctime, before.I.Change
+		r.Trail = before.Trail
 		s.storeInode(r)
 	}
 }
@@ -187,6 +188,8 @@ func (s *state) completeStep(c *Step, r *Result) {
 	notices, about := c.notices(), &Result{}
 	if c.Move != nil {
 		notices, about.Inode = s.completeMove(c, r.Made)
+	} else if c.LinkHere != nil {
+		about.Inode = r.Inode
 	}
 	if len(notices) > 0 {
 		s.idle = false
@@ -206,7 +209,7 @@ func (s *state) completeMove(c *Step, id object.InodeID) (notices []Notice, file
 			s.storeInode(r)
 		}
 	}
-	// A queued rename is of a new file to an unused name. If the receiver has never heard of the old
+	// A rename of a batch is of a new file to an unused name. If the receiver has never heard of the old
 	// name, it is told of the file only under the new one.
 	var pending unsettledRec
 	s.load(unsettledKey(id), &pending)
@@ -214,7 +217,7 @@ func (s *state) completeMove(c *Step, id object.InodeID) (notices []Notice, file
 		if n.Event == "" { // the name under which later writes are reported
 			n.Inode = id
 		}
-		if !pending.Unreported || c.Named == nil {
+		if !pending.Unreported || c.Named == nil || s.inRun {
 			notices = append(notices, n)
 		} else if n.Event == "" {
 			s.setWatchedName(id, n.At)

@@ -214,7 +214,11 @@ func (c *census) countNaming(h *Naming, committed bool) {
 }
 
 func (c *census) countQueued(h *QueuedName, committed bool) {
-	if h.Change != NameUnmarked && committed != (h.Change == NameAdded) {
+	switch {
+	case h.Over != 0 && committed:
+		c.Link(h.Over, -1, 0)
+		c.Link(h.Inode, 1, 0)
+	case h.Over == 0 && h.Change != NameUnmarked && committed != (h.Change == NameAdded):
 		c.Link(h.Inode, -1, 0)
 	}
 }

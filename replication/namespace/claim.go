@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -118,7 +119,8 @@ func (s *state) useIDs(d *DelegatedPut) *Result {
 		return failf(object.KindInvalid, "inode ID %s is used, or was not reserved for this holder", d.ID)
 	}
 	if d.Reserve {
-		kept := session.Reserved[max(0, len(session.Reserved)+1-maxReserved):]
+		most := cmp.Or(valueIf(s.inRun, maxReservedByLog), maxReserved)
+		kept := session.Reserved[max(0, len(session.Reserved)+1-most):]
 		session.Reserved = append(kept, object.NewInodeID(s.part, s.index, 1))
 		s.recordBound(d.Unbound)
 	}

@@ -2,6 +2,7 @@ package namespace
 
 import (
 	"bytes"
+	"cmp"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -44,6 +45,8 @@ type Command struct {
 	Writer object.ClientID `cbor:"220,keyasint,omitzero"`
 	// Retained, if set, is a condition. Since formats.MountRetention.
 	Retained *Retained `cbor:"221,keyasint,omitempty"`
+	// Call, if set, says that the entry commits one step of a mount's log. Since formats.QueuedLog.
+	Call *Call `cbor:"222,keyasint,omitempty"`
 	// QueuesPlaintext queues the unencrypted files that the entry brings into another bucket. Since
 	// formats.EncryptionQueue.
 	QueuesPlaintext bool `cbor:"249,keyasint,omitempty"`
@@ -197,8 +200,8 @@ func (c *Command) sizeHint() int {
 			if size += each * len(step.edits()); step.Put != nil {
 				size += (&Command{Put: step.Put}).sizeHint() - each
 			}
-			if step.Fill != nil {
-				size += (&Command{Splice: step.Fill}).sizeHint()
+			if splice := cmp.Or(step.Fill, step.Write); splice != nil {
+				size += (&Command{Splice: splice}).sizeHint()
 			}
 		}
 		return size

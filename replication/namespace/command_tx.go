@@ -51,6 +51,9 @@ type Decide struct {
 	// Since formats.SplitDelegations. Batch has steps with a Host. Post is never refused.
 	Batch *Batch `cbor:"170,keyasint,omitempty"`
 	Post  *Post  `cbor:"171,keyasint,omitempty"`
+	// Holder has queued the step that deferred the operation, whichever node proposes that. Since
+	// formats.QueuedLog.
+	Holder HolderID `cbor:"220,keyasint,omitzero"`
 }
 
 // PutDentry gives a name to an inode that lives elsewhere.

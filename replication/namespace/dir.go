@@ -61,7 +61,8 @@ func (s *state) dropDir(d *inodeRec) {
 
 // changed stamps an inode that this entry changes and stores it.
 func (s *state) changed(r *inodeRec) {
-	r.I.Ctime, r.I.Change = s.now, s.index
+	s.extendTrail(r, r.unrecorded)
+	r.I.Ctime, r.I.Change, r.unrecorded = s.ctime(), s.index, Piece{}
 	s.storeInode(r)
 	if r.I.DraftOf == 0 {
 		s.event(Event{Inode: r.I.ID, Version: r.I.Version, Bucket: s.trustedLabel(r)})
@@ -100,7 +101,8 @@ func (s *state) openDir(id object.InodeID) (*inodeRec, *Result) {
 // touchDir stamps a directory whose entries this entry changes. subdirs is the
 // change of its link count. A mount's change makes it explicit.
 func (s *state) touchDir(d *inodeRec, subdirs int, mount bool) {
-	d.I.Mtime, d.I.Ctime, d.I.Change = cmp.Or(s.calledAt, s.now), s.now, s.index
+	s.extendTrail(d, Piece{})
+	d.I.Mtime, d.I.Ctime, d.I.Change = s.namesChangedAt(), s.ctime(), s.index
 	d.I.Nlink = uint32(int64(d.I.Nlink) + int64(subdirs))
 	if f := d.I.Fragment; f != nil && mount && d.I.Implicit {
 		s.owe(f.Of.Partition(), &Decide{Explicit: f.Of})
@@ -230,13 +232,14 @@ func elsewhere(id object.InodeID) *Result {
 }
 
 // unlinked takes a link off what a dentry that is gone named: at once where
-// the inode is local, as a debt to its partition otherwise.
+// the inode is local, as a debt to its partition otherwise. A run has a Hold there instead.
 func (s *state) unlinked(e *dentryRec) {
-	if e.Inode.Partition() != s.part {
+	switch {
+	case e.Inode.Partition() == s.part:
+		s.lower(e.Inode, e.In)
+	case !s.inRun:
 		s.owe(e.Inode.Partition(), &Decide{Lower: &Lower{Inode: e.Inode, In: e.In}})
-		return
 	}
-	s.lower(e.Inode, e.In)
 }
 
 // lower takes a link off a local inode; without links it is garbage. in is as in Entry.

@@ -101,7 +101,7 @@ func (s *state) publish(c *Publish) *Result {
 	if last, ok := s.extentBefore(r.I.Content, object.MaxFileSize); ok {
 		r.I.Size = max(r.I.Size, last.End())
 	}
-	s.written(r)
+	s.written(r, wholeFile)
 	if c.ETag != "" && whole && c.ETagAt == d.I.Version && r.I.Size == d.I.Size {
 		r.I.ETagValue = c.ETag
 	}

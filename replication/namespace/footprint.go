@@ -94,7 +94,7 @@ func (c *Batch) footprint() (f footprint) {
 				f = append(f, e.Dir)
 			}
 		}
-		switch {
+		switch f = append(f, step.Call.inodes()...); {
 		case step.Host == 0:
 			f = append(f, stepOps.footprint(step)...)
 		case step.Named == nil:

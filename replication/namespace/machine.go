@@ -199,6 +199,8 @@ type state struct {
 	writer   object.ClientID
 	within   *Within
 	calledAt int64 // Step.At, during a step
+	call     *Call // during a step of a mount's log
+	inRun    bool
 	births   uint8
 	txs      uint8
 	trash    uint8
@@ -213,6 +215,9 @@ type state struct {
 	marker      *Unstage // its operation, if that may be the marker of a Capture
 
 	queuesPlaintext bool // Command.QueuesPlaintext
+	stored          int  // the bytes that it has written to the store
+	// provisional has the last copy that its run has saved of each file, until that is written.
+	provisional map[object.InodeID]object.InodeID
 
 	// of the whole batch
 	txLow   uint64
@@ -245,7 +250,7 @@ func (s *state) apply(e group.Entry) *Result {
 	s.counting, s.unified, s.posts, s.idle = cmd.Counts, formats.UnifiedRules.In(cmd.Protocol), 0, false
 	s.holder, s.within, s.protocol, s.preserved, s.emptied = cmd.Holder, cmd.Within, cmd.Protocol, 0, nil
 	s.generation, s.marker, s.copied, s.writer = cmd.Generation, cmd.Unstage, 0, cmd.Writer
-	s.queuesPlaintext = cmd.QueuesPlaintext
+	s.queuesPlaintext, s.call, s.stored = cmd.QueuesPlaintext, nil, 0
 	if cmd.Token != nil && cmd.has(needsSession) && s.sessionEnded(cmd.Token.Session) {
 		return s.acknowledged(cmd.Token) // though it was granted once: it is lost
 	}
@@ -261,9 +266,15 @@ func (s *state) apply(e group.Entry) *Result {
 	if r := s.refuseFrozen(cmd); r != nil {
 		return r
 	}
-	r := cmp.Or(s.refuseOutside(cmd), s.refuseFenced(cmd), s.named(cmd.Named), s.unchanged(cmd.Seen), s.retained(cmd.Retained))
+	r := cmp.Or(s.refuseOutside(cmd), s.refuseFenced(cmd), s.named(cmd.Named), s.unchanged(cmd.Seen), s.retained(cmd.Retained),
+		s.beginCall(cmd.Call))
 	if r == nil {
 		r = s.spending(cmd.Spend, func() *Result { return commandOps.apply(s, cmd) })
+	} else if b := cmd.batch(); b.IsRun() && len(b.Steps) > 1 { // it may be about a later step
+		r.Alone = true
+	}
+	if cmd.Call != nil && !r.Failed {
+		r.Run = &AppliedRun{Steps: 1, Partition: s.part}
 	}
 	r.Index = e.Index
 	if cmd.Move != nil && r.Made != 0 {
@@ -328,6 +339,7 @@ func (s *state) store(key []byte, v any) {
 }
 
 func (s *state) storeRaw(key, value []byte) {
+	s.stored += len(key) + len(value)
 	if s.touched.note(key); s.err == nil {
 		s.fail(s.txn.Set(key, value))
 	}

@@ -160,12 +160,19 @@ var stepOps = table[Step]{unknown: unknownStepOp, rows: []row[Step]{
 		bringing(func(c *Step) int { return c.Put.attributes() }),
 	op(func(c *Step) *Unlink { return c.Unlink }, withoutTx((*state).unlink), (*Unlink).footprint, unlinking),
 	op(func(c *Step) *Move { return c.Move }, (*state).move, (*Move).footprint, ordinary),
-	op(func(c *Step) *SetAttr { return c.SetAttr }, (*state).setAttr, (*SetAttr).footprint, ordinary).
+	op(func(c *Step) *SetAttr { return c.SetAttr }, (*state).setAttrInStep, (*SetAttr).footprint, ordinary).
 		with(func(c *Step) trait { return growing.when(c.savesProvisionally()) }),
 	op(func(c *Step) *ClaimNames { return c.Claim }, (*state).claimNames, (*ClaimNames).footprint, ordinary),
 	op(func(c *Step) *DropDentry { return c.Rmdir }, (*state).rmdir, rmdirFootprint, ordinary),
 	op(func(c *Step) *Step { return valueIf(c.Fill != nil, c) }, (*state).fill, fillFootprint, growing),
 	op(func(c *Step) *Vacant { return c.Vacant }, (*state).vacant, (*Vacant).footprint, growing),
+	op(func(c *Step) *Splice { return c.Write }, (*state).writeInRun, (*Splice).footprint, ordinary).
+		with(func(c *Step) trait { return growing.when(!c.Write.isHole()) }),
+	op(func(c *Step) *SetXattr { return c.SetXattr }, (*state).setXattr, (*SetXattr).footprint, ordinary).
+		with(func(c *Step) trait { return growing.when(!c.SetXattr.Remove) }),
+	op(func(c *Step) *LinkHere { return c.LinkHere }, (*state).linkHere, (*LinkHere).footprint, growing),
+	op(func(c *Step) *PutDentry { return c.Arrive }, (*state).arriveInRun, (*PutDentry).footprint, ordinary),
+	op(func(c *Step) *Pass { return c.Pass }, (*state).pass, untouched, ordinary),
 }}
 
 // participantOps are the operations that a transaction prepares. A row has the functions that prepare
@@ -204,4 +211,6 @@ var participantOps = []participantRow{
 	participantOp(func(h *Half) *NameVersion { return h.NameVersion },
 		(*state).nameVersion, (*state).finishNameVersion, (*census).countNameVersion, (*NameVersion).footprint, ordinary).
 		renamingIn(func(h *Half) object.InodeID { return h.NameVersion.Dir }),
+	participantOp(func(h *Half) *Renamed { return h.Renamed },
+		withoutIntent((*state).prepareRenamed), (*state).finishRenamed, uncounted, (*Renamed).footprint, ordinary),
 }

@@ -41,10 +41,10 @@ func hasField[U any](r row[U], u *U) bool { return r.isSet(u) }
 
 func TestEveryOperationHasOneRow(t *testing.T) {
 	expectOneRow(t, commandOps.rows, hasField, "Now", "Epoch", "Token", "Named", "Counts", "Notices", "Protocol", "Holder", "Writer",
-		"Seen", "Within", "PathEpoch", "Generation", "Spend", "Retained", "QueuesPlaintext", "Doubt")
-	expectOneRow(t, decisionOps.rows, hasField, "Tx", "Mark", "In")
-	expectOneRow(t, stepOps.rows, hasField, "Named", "At", "Seen", "Displaced", "Reborn", "Notices", "Host", "Versions")
-	expectOneRow(t, participantOps, func(r participantRow, h *Half) bool { return r.isSet(h) }, "Step")
+		"Seen", "Within", "PathEpoch", "Generation", "Spend", "Retained", "QueuesPlaintext", "Doubt", "Call")
+	expectOneRow(t, decisionOps.rows, hasField, "Tx", "Mark", "In", "Holder")
+	expectOneRow(t, stepOps.rows, hasField, "Named", "At", "Seen", "Displaced", "Reborn", "Notices", "Host", "Versions", "Call")
+	expectOneRow(t, participantOps, func(r participantRow, h *Half) bool { return r.isSet(h) }, "Step", "Call")
 }
 
 // An operation of a later release decodes as none at all.

@@ -67,7 +67,10 @@ func (s *state) createFile(c *Put, dir *inodeRec, old *dentryRec) *Result {
 	}
 	node.Scheme, node.Bucket = dir.I.Scheme, s.home(dir)
 	r := s.storeNew(&node, &c.Body, s.spotIn(dir, c.Name))
-	if c.Mount && !s.writer.IsZero() {
+	if s.inRun {
+		s.bornHeld(r, dir.I.ID)
+	}
+	if c.Mount && (s.inRun || !s.writer.IsZero()) {
 		r.Writer = s.writer
 		s.storeInode(r)
 	}

@@ -71,6 +71,8 @@ type inodeRec struct {
 	Hints hints `cbor:"17,keyasint,omitempty"`
 	// Trail has its latest changes, if it was ever claimed. Since formats.QueuedLog.
 	Trail trail `cbor:"18,keyasint,omitempty"`
+	// unrecorded is the bytes that the entry has changed, until the trail has them.
+	unrecorded Piece
 	// Unlinked means that it has no name for good, and is charged for its blocks beyond Uncharged.
 	// Since formats.Tenants.
 	Unlinked  bool  `cbor:"130,keyasint,omitempty"`
@@ -172,6 +174,8 @@ type txRec struct {
 	Began int64 `cbor:"6,keyasint"`
 	// Holder has queued the batch that decides it. Since formats.SplitDelegations.
 	Holder HolderID `cbor:"7,keyasint,omitzero"`
+	// Author is the holder of the Prepare, to which a trail ascribes the Finish. Since formats.QueuedLog.
+	Author HolderID `cbor:"220,keyasint,omitzero"`
 }
 
 // Half is one thing that a participant prepares. Exactly one field is set.
@@ -196,6 +200,9 @@ type Half struct {
 	// Since formats.VersionEdits:
 	SaveFile    *SaveFile    `cbor:"210,keyasint,omitempty"`
 	NameVersion *NameVersion `cbor:"211,keyasint,omitempty"`
+	// Since formats.QueuedLog. Call is no operation: it is the queued step of which the operation is part.
+	Call    *Call    `cbor:"220,keyasint,omitempty"`
+	Renamed *Renamed `cbor:"221,keyasint,omitempty"`
 }
 
 // Birth makes an inode without a name. Undone: the inode goes.

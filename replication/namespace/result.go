@@ -62,6 +62,11 @@ type Result struct {
 	// Saved, with Again, is the noncurrent version that has to become a copy before its file may change.
 	Saved *Named `cbor:"210,keyasint,omitempty"`
 
+	// Run is set if the entry has committed steps of a mount's log. Alone refuses a run that has to be shorter,
+	// or whose one step has to be applied as its own request would be; that result is never stored.
+	Run   *AppliedRun `cbor:"220,keyasint,omitempty"`
+	Alone bool        `cbor:"221,keyasint,omitempty"`
+
 	// Fence: no result, but the only attempt whose entries are taken.
 	Fence []byte `cbor:"17,keyasint,omitempty"`
 
@@ -107,6 +112,6 @@ func (r *Result) Err() error {
 func (r *Result) Kept() bool { return !r.transient() }
 
 func (r *Result) transient() bool {
-	return r.Meet != nil || r.Again || r.Elsewhere != 0 || r.Scattered || r.Fenced || r.Partial || r.Waits ||
+	return r.Meet != nil || r.Again || r.Elsewhere != 0 || r.Scattered || r.Fenced || r.Partial || r.Waits || r.Alone ||
 		r.Failed && r.Kind == object.KindUnavailable
 }

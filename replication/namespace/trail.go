@@ -80,7 +80,9 @@ func (a trailItem) merge(later trailItem) trailItem {
 func (p Piece) isEmpty() bool { return p.From >= p.To }
 
 // adjoins reports whether the hull of two pieces has no byte that neither has.
-func (p Piece) adjoins(q Piece) bool { return p.isEmpty() || q.isEmpty() || p.From <= q.To && q.From <= p.To }
+func (p Piece) adjoins(q Piece) bool {
+	return p.isEmpty() || q.isEmpty() || p.From <= q.To && q.From <= p.To
+}
 
 func (p Piece) overlaps(q Piece) bool { return max(p.From, q.From) < min(p.To, q.To) }
 
@@ -104,6 +106,9 @@ func (s *state) beginTrail(r *inodeRec) bool {
 
 // extendTrail records this entry's change of an inode. written is empty unless it changes the content.
 func (s *state) extendTrail(r *inodeRec, written Piece) {
+	if len(r.Trail) == 0 && s.call != nil { // or the holder's next step would take this one for another client's
+		s.beginTrail(r)
+	}
 	if len(r.Trail) > 0 {
 		r.Trail = r.Trail.with(trailItem{author: authorOf(s.holder), last: s.index, written: written})
 	}

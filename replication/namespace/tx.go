@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -31,6 +32,7 @@ func (s *state) mark() uint64 {
 // owe records a step that must happen in another partition and cannot be refused there.
 func (s *state) owe(to object.PartitionID, d *Decide) {
 	ref := TxRef{ID: s.newTx(), Decider: to}
+	d.Holder = valueIf(s.call != nil, s.holder)
 	s.store(txKey(keyTx, ref.ID), &txRec{Ref: ref, Debt: true, Owed: d, Began: s.now})
 	s.drive = append(s.drive, ref)
 }
@@ -47,7 +49,7 @@ func (s *state) prepare(c *Prepare) *Result {
 	var r *Result
 	for i := range c.Halves {
 		h := &c.Halves[i]
-		if r = h.row().prepare(s, h, &ref); r.Failed {
+		if r = s.prepareHalf(h, &ref); r.Failed {
 			for j := range i { // all or nothing
 				s.finishHalf(&c.Halves[j], &Finish{Tx: ref.ID})
 			}
@@ -56,8 +58,10 @@ func (s *state) prepare(c *Prepare) *Result {
 		}
 	}
 	rec := &txRec{Ref: ref, Halves: c.Halves, Others: c.Others, Began: s.now}
-	if len(c.Halves) > 0 && c.Halves[0].Step != 0 {
+	if len(c.Halves) > 0 && (c.Halves[0].Step != 0 || c.Halves[0].Call != nil) {
 		rec.Holder = s.holder
+	} else if formats.QueuedLog.In(s.protocol) {
+		rec.Author = s.holder
 	}
 	s.store(txKey(keyTx, ref.ID), rec)
 	r.Tx = ref.ID
@@ -235,6 +239,7 @@ func (s *state) decide(c *Decide) *Result {
 	if bad := s.checkHeld(c); bad != nil {
 		return bad
 	}
+	s.holder = cmp.Or(c.Holder, s.holder)
 	r := decisionOps.apply(s, c)
 	if r.Failed {
 		return r // no outcome: whoever settles it refuses it then
@@ -428,6 +433,7 @@ func (s *state) finish(c *Finish) *Result {
 		return &Result{} // finished before
 	}
 	s.drop(key)
+	s.holder = cmp.Or(rec.Holder, rec.Author) // whichever node resolves it
 	for i := range rec.Halves {
 		h := &rec.Halves[i]
 		s.finishHalf(h, &Finish{Tx: c.Tx, Committed: c.Committed && int64(h.Step) <= c.Steps})
@@ -435,7 +441,11 @@ func (s *state) finish(c *Finish) *Result {
 	return &Result{}
 }
 
-func (s *state) finishHalf(h *Half, c *Finish) { h.row().finish(s, h, c) }
+func (s *state) finishHalf(h *Half, c *Finish) {
+	s.call = h.Call
+	h.row().finish(s, h, c)
+	s.call = nil
+}
 
 func (s *state) finishBirth(h *Birth, c *Finish) {
 	if c.Committed {

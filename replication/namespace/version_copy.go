@@ -48,6 +48,9 @@ func (s *state) storeCopy(n object.Inode, file *object.Inode, extents []object.E
 		n.Content = object.ContentID(sum[:len(n.Content)])
 		s.addExtents(n.Content, extents, 0, false)
 	}
+	if s.inRun && n.CopyOf != 0 {
+		s.provisional[file.ID] = n.ID
+	}
 	r := &inodeRec{I: n}
 	s.storeInode(r)
 	s.strayIfOther(r, extents)

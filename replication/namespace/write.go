@@ -86,7 +86,7 @@ func (s *state) splice(c *Splice) *Result {
 	if c.Truncate || (c.Grow && end > r.I.Size) {
 		r.I.Size = end
 	}
-	s.written(r)
+	s.written(r, c.replaced(off, end))
 	if c.ETag != "" && off == 0 && c.Length == r.I.Size {
 		r.I.ETagValue = c.ETag
 	} else if continues && r.I.Inline && r.I.Blocks == r.I.Size {
@@ -101,9 +101,10 @@ func (s *state) splice(c *Splice) *Result {
 	return &Result{Inode: &r.I, Offset: off, Length: c.Length}
 }
 
-// written stamps a file whose content this entry changes.
-func (s *state) written(r *inodeRec) {
-	r.I.Version, r.I.Mtime = s.index, s.now
+// written stamps a file of which this entry changes some bytes. A call of changed must follow.
+func (s *state) written(r *inodeRec, bytes Piece) {
+	s.outdateCopy(&r.I)
+	r.I.Version, r.I.Mtime, r.unrecorded = s.index, s.ctime(), bytes
 	r.Writer, r.AwaitsChange = s.writer, false
 	r.I.ETagValue, r.I.SHA256 = "", nil
 	delete(r.I.Xattrs, object.XattrCapability)
@@ -246,7 +247,7 @@ func (s *state) resize(r *inodeRec, size int64, over *Restaged) *Result {
 	}
 	etag, same := r.I.ETagValue, size == r.I.Size
 	r.I.Size = size
-	s.written(r)
+	s.written(r, Piece{size, object.MaxFileSize})
 	if s.unified && same && etag != "" {
 		r.I.ETagValue = etag
 	}
@@ -376,9 +377,9 @@ func (s *state) setAttr(c *SetAttr) *Result {
 	}
 	s.applyAttr(r, c)
 	r.hint(c.Hint)
-	ctime := r.I.Ctime
+	ctime, trail := r.I.Ctime, r.Trail
 	if s.changed(r); c.KeepCtime {
-		r.I.Ctime = ctime
+		r.I.Ctime, r.Trail = ctime, trail
 		s.storeInode(r)
 	}
 	return &Result{Inode: &r.I}

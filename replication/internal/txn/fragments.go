@@ -254,7 +254,9 @@ func (co *Coordinator) withFragments(ops []Operation) []Operation {
 		if split := co.KnownSplit(dead.Dir); split != nil {
 			ops[i].Do.Dead = &namespace.Dead{Dir: dead.Dir, Implicit: dead.Implicit, Whole: true}
 			for _, fragment := range split.Fragments {
-				ops = append(ops, Operation{fragment.Partition(), namespace.Half{Dead: &namespace.Dead{Dir: fragment, Implicit: dead.Implicit}}})
+				half := ops[i].Do
+				half.Dead = &namespace.Dead{Dir: fragment, Implicit: dead.Implicit}
+				ops = append(ops, Operation{fragment.Partition(), half})
 			}
 		}
 	}

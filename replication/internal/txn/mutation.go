@@ -17,6 +17,9 @@ type Mutation struct {
 	// Writer and Retained are for namespace.Command.
 	Writer   object.ClientID
 	Retained *namespace.Retained
+	// Call, if set, is the step of a mount's log that the change applies alone. Its deciding entry and its
+	// participants carry it.
+	Call *namespace.Call
 	// SameInodes says that every attempt names the same inodes, rather than resolving a path to them.
 	SameInodes bool
 	// Notices are the webhook events that this entry adds to the outbox.
@@ -105,7 +108,7 @@ func (m Mutation) isRetry() bool { return m.Token.Retry && !m.Token.Session.IsZe
 // stamp makes cmd the entry that commits m.
 func (m Mutation) stamp(cmd *namespace.Command) *namespace.Command {
 	cmd.Token, cmd.Within, cmd.Epoch = m.LogToken(), m.Authorized(), earliest(cmd.Epoch, m.via.Epoch)
-	cmd.Epoch = earliest(cmd.Epoch, m.assumed.condition())
+	cmd.Epoch, cmd.Call = earliest(cmd.Epoch, m.assumed.condition()), m.Call
 	if cmd.Writer, cmd.Retained = m.Writer, m.Retained; m.Notices != nil && cmd.Names() {
 		cmd.Notices = m.Notices
 	}

@@ -105,6 +105,11 @@ func (co *Coordinator) transact(ctx context.Context, mut Mutation, tx Transactio
 	if err != nil {
 		return nil, err
 	}
+	for _, halves := range ops {
+		for i := range halves {
+			halves[i].Call = cmp.Or(halves[i].Call, mut.Call)
+		}
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), background.StepTimeout)
 	others := parts[1:]
 	prepared, errs := make([]*namespace.Result, len(parts)), make([]error, len(parts))

@@ -2,7 +2,6 @@ package delegations
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"strconv"
 	"strings"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/internal/admit"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/wire"
@@ -40,7 +38,7 @@ func (s *Service) batch(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	body, err := s.readBatch(c)
+	body, err := s.readBody(c, api.MaxBatchBytes)
 	if err != nil {
 		return err
 	}
@@ -101,18 +99,6 @@ func (s *Service) applyAllowed(ctx context.Context, c *gin.Context, batch replic
 		break
 	}
 	return s.Node.ApplyBatch(ctx, batch)
-}
-
-func (s *Service) readBatch(c *gin.Context) ([]byte, error) {
-	body, _, err := s.IO.OpenWhole(c)
-	if err != nil {
-		return nil, err
-	}
-	raw, err := admit.Of(c.Request.Context()).ReadDocument(io.LimitReader(body, api.MaxBatchBytes+1), api.MaxBatchBytes)
-	if err == nil && len(raw) > api.MaxBatchBytes {
-		err = rest.TooLarge(api.MaxBatchBytes)
-	}
-	return raw, err
 }
 
 // parseOvertakes gives each call its part of api.HeaderOvertakes.

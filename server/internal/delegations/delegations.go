@@ -24,6 +24,7 @@ import (
 // Node is what these routes use of the node.
 type Node interface {
 	ApplyBatch(ctx context.Context, b replication.DelegatedBatch) (replication.DelegatedApplied, error)
+	ApplyLog(ctx context.Context, l replication.QueuedLog) (replication.QueuedApplied, error)
 	ReplayBatch(ctx context.Context, b replication.DelegatedBatch) (replication.DelegatedApplied, error)
 	CreateDelegated(ctx context.Context, c replication.DelegatedCreation) (_ *object.Inode, claimed bool, _ error)
 	Delegate(ctx context.Context, req replication.DelegationRequest) (*replication.DelegationPage, error)
@@ -49,6 +50,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("PUT", "/fs/dirs/:inode/delegation", rest.Counted, rest.Write|rest.Scoped, s.create)
 	handle("POST", rest.RenewPath, rest.Streaming, rest.Read|rest.Scoped, s.renew)
 	handle("POST", "/fs/delegations/batch", rest.Flush, rest.Write|rest.Scoped, s.batch)
+	handle("POST", "/fs/delegations/log", rest.Flush, rest.Write|rest.Scoped, s.log)
 	handle("POST", "/fs/delegations/unclaim", rest.Urgent, rest.Write|rest.Scoped, s.unclaim)
 }
 

@@ -238,7 +238,7 @@ func (svc *Service) applyCalls(ctx context.Context, mut txn.Mutation, b Batch) (
 		}
 	}
 	if readOnly != 0 && len(calls) <= 1 && b.Calls[0].Op != OpClaim {
-		if err := svc.announceCall(ctx, b.Calls[0].partition()); err != nil {
+		if err := svc.AnnounceCall(ctx, b.Calls[0].partition()); err != nil {
 			r, err := svc.Coord.Refuse(ctx, mut, err)
 			return r, nil, err
 		}

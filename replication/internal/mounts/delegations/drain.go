@@ -134,9 +134,9 @@ func isQueued(cmd *namespace.Command) bool {
 	return b != nil && !b.Single && !cmd.Holder.IsZero() && (len(b.Steps) != 1 || b.Steps[0].Displaced == nil)
 }
 
-// announceCall shows a partition's gate that a queued call is about to be applied by itself, in entries
+// AnnounceCall shows a partition's gate that a queued call is about to be applied by itself, in entries
 // that may look like anybody's. It proposes an empty batch.
-func (svc *Service) announceCall(ctx context.Context, id object.PartitionID) error {
+func (svc *Service) AnnounceCall(ctx context.Context, id object.PartitionID) error {
 	_, err := svc.Coord.Propose(ctx, id, &namespace.Command{Holder: svc.Coord.Holder(ctx), Batch: &namespace.Batch{}})
 	return err
 }

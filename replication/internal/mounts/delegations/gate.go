@@ -104,6 +104,9 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 func (svc *Service) describe(r access.Replica, cmd *namespace.Command) change {
 	c := change{footprint: cmd.Footprint(), holder: cmd.Holder, creates: cmd.Creates(), removes: cmd.RemovedDirs()}
 	c.queued, c.claims = isQueued(cmd), claimsOf(r, cmd)
+	if cmd.Decide != nil && !cmd.Decide.Holder.IsZero() {
+		c.holder = cmd.Decide.Holder
+	}
 	c.returns = cmd.Unclaim != nil && !cmd.Holder.IsZero()
 	if cmd.Finish != nil {
 		// Without a record, the Prepare is in flight or not yet applied here, or all is finished.

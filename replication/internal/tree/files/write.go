@@ -105,6 +105,41 @@ func (svc *Service) CopyRange(
 	return spliceResult(svc.splice(ctx, mut, sp))
 }
 
+// CopyWhole is CopyRange in one atomic step that also sets attributes, and may truncate dst at the range's
+// end. The range must be within the source. Bytes that one entry cannot share are written again.
+func (svc *Service) CopyWhole(
+	ctx context.Context, mut txn.Mutation, r *content.Reader, srcOff int64, dst object.InodeID, dstOff int64, o types.WriteOptions,
+) error {
+	exts, end, err := content.ExtentPage(ctx, r, srcOff, srcOff+o.Size)
+	if err != nil {
+		return err
+	}
+	c, err := svc.Encryption.ForInode(ctx, dst)
+	if err != nil {
+		return err
+	}
+	if plain := func(e object.Extent) bool { return e.Cipher == nil }; end < srcOff+o.Size || o.Size <= object.MaxInline ||
+		r.Inode().SSE.Customer() || c != nil && slices.ContainsFunc(exts, plain) {
+		var b bytes.Buffer
+		if err = r.WriteRange(ctx, &b, srcOff, o.Size); err == nil {
+			_, _, err = svc.Write(ctx, mut, dst, dstOff, &b, o)
+		}
+		return err
+	}
+	for i := range exts {
+		exts[i].Offset -= srcOff
+	}
+	sp := &namespace.Splice{Inode: dst, Offset: dstOff, Length: o.Size, Grow: true, Truncate: o.Truncate, Content: types.NewContentID(),
+		Extents: exts, Existing: true, Attr: setAttr(dst, o.Attr)}
+	if srcOff == 0 && dstOff == 0 && end == r.Inode().Size {
+		if sp.ETag, err = svc.md5Of(ctx, r); err != nil {
+			return err
+		}
+	}
+	_, err = svc.splice(ctx, mut, sp)
+	return err
+}
+
 // copyBytes performs a step of CopyRange whose data cannot be shared.
 func (svc *Service) copyBytes(
 	ctx context.Context, mut txn.Mutation, r *content.Reader, from int64, dst object.InodeID, to, length int64,

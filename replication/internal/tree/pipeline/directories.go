@@ -33,7 +33,7 @@ type MarkDir struct {
 }
 
 // RemoveDir removes an empty directory: Inode at Step.Location, that at Step.Key, or else At, as a mount's
-// rmdir does. By key, one that has entries becomes implicit.
+// rmdir does. At must lead to Inode if that is set. By key, one that has entries becomes implicit.
 type RemoveDir struct {
 	Inode object.InodeID
 	At    object.Spot
@@ -103,7 +103,7 @@ func (p *Pipeline) removeDir(ctx context.Context, mut txn.Mutation, s *Step) (*n
 			return p.removeDirByKey(ctx, mut, l, d.Cond)
 		})
 	default:
-		return p.removeDirByID(ctx, mut, d.At)
+		return p.removeDirByID(ctx, mut, d.At, d.Inode)
 	}
 }
 
@@ -127,7 +127,7 @@ func (p *Pipeline) removeDirByKey(ctx context.Context, mut txn.Mutation, l *path
 	return p.Coord.Commit(ctx, mut.Via(in.Via), dir.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: dir, Unmark: true}})
 }
 
-func (p *Pipeline) removeDirByID(ctx context.Context, mut txn.Mutation, at object.Spot) (*namespace.Result, error) {
+func (p *Pipeline) removeDirByID(ctx context.Context, mut txn.Mutation, at object.Spot, want object.InodeID) (*namespace.Result, error) {
 	name, file, sub, err := p.Paths.MountEntry(ctx, at.Dir, at.Name)
 	switch {
 	case err != nil:
@@ -136,6 +136,8 @@ func (p *Pipeline) removeDirByID(ctx context.Context, mut txn.Mutation, at objec
 		return nil, object.Errorf(object.KindNotDirectory, "it is not a directory")
 	case sub == nil:
 		return nil, object.Errorf(object.KindNotFound, "no such directory")
+	case want != 0 && sub.Inode != want:
+		return nil, object.Errorf(object.KindConflict, "another client has replaced %q", name)
 	}
 	mut = p.planDir(ctx, mut, p.Notices.LocateChange(ctx, mut, at.Dir, name), nil)
 	dir := p.Coord.FragmentOf(at.Dir, name)

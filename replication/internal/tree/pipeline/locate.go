@@ -19,6 +19,8 @@ var ErrSplit = object.Errorf(object.KindUnavailable, "the directory was split: t
 
 func (a *attempt) locateAndCommit(ctx context.Context, mut txn.Mutation) (*namespace.Result, error) {
 	switch s := a.Steps[0]; {
+	case a.Logged:
+		return a.commitRun(ctx, mut)
 	case a.Queued:
 		return a.commitQueued(ctx, mut)
 	case s.Change != nil:

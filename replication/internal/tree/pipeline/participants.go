@@ -42,7 +42,7 @@ func (a *attempt) mustBeUnlocked(s *stepPlan, n *namePlan) bool {
 // that or it keeps its own.
 func (a *attempt) rebirth(s *stepPlan, i int) *namespace.Reborn {
 	file := s.names[i].file
-	if a.Queued || s.local || file == nil || s.Move == nil {
+	if a.Queued && !s.apart.renames() || s.local || file == nil || s.Move == nil {
 		return nil
 	}
 	if to := &s.names[1-i]; to.arrival == moved && to.birth != nil && (file.Btime <= to.birth.After || file.Null != to.birth.Null) {

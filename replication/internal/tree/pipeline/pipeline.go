@@ -43,6 +43,8 @@ type Pipeline struct {
 type Request struct {
 	Steps  []Step
 	Queued bool
+	// Logged says that the queued steps are a run of a mount's log. See RunLogged.
+	Logged bool
 	// Reserve asks for inode IDs, if all queued steps are applied.
 	Reserve bool
 }
@@ -69,18 +71,24 @@ func (p *Pipeline) Run(ctx context.Context, mut txn.Mutation, req Request) (out 
 		out.Result, err = p.Coord.Refuse(ctx, mut, err)
 		return out, err
 	}
+	out, err = p.runStored(ctx, spending, req)
+	p.finishUploads(req, out.Result, err)
+	return out, err
+}
+
+// runStored applies a request whose bodies are durable.
+func (p *Pipeline) runStored(ctx context.Context, mut txn.Mutation, req Request) (out Outcome, err error) {
 	turn := turn{turns: &p.turns, key: req.Steps[0].Key}
 	defer turn.end()
 	if p.hasMountRetention() {
-		spending.Writer = mut.Token.Session
+		mut.Writer = mut.Token.Session
 	}
 	last := attempt{began: time.Now()}
-	out.Result, err = p.Coord.Idempotent(ctx, spending, func(mut txn.Mutation) (*namespace.Result, error) {
+	out.Result, err = p.Coord.Idempotent(ctx, mut, func(mut txn.Mutation) (*namespace.Result, error) {
 		turn.await(ctx, last.versioned)
 		last = attempt{Pipeline: p, Request: req, began: last.began, repeated: last.Pipeline != nil, partial: last.partial}
 		return last.locateAndCommit(ctx, mut)
 	})
-	p.finishUploads(req, out.Result, err)
 	if out.Partial = last.partial; err == nil && !out.Recalled {
 		out.Marker = last.marker
 	}

@@ -176,7 +176,7 @@ func (r rules) planVersion(t *transition, e *effects) {
 // planRevision keeps the content of a file that is about to change in place.
 func (r rules) planRevision(t *transition) (e effects) {
 	file, v := t.file, t.versioning
-	if file == nil || !member.SavesVersion(v, file) || file.Type != object.TypeRegular || file.Retain.Holds(r.earliest, false) {
+	if v == nil || file == nil || !member.SavesVersion(v, file) || file.Type != object.TypeRegular || file.Retain.Holds(r.earliest, false) {
 		return e
 	}
 	if earlier := t.provisional; earlier == nil {

@@ -27,6 +27,7 @@ func (a *attempt) propose(ctx context.Context, mut txn.Mutation, pl *requestPlan
 	others := &participants{attempt: a, plan: pl}
 	defer others.unstage()
 	switch s := &pl.steps[0]; {
+	case a.Logged:
 	case s.Revise != nil:
 		return a.proposeRevision(ctx, mut, pl, others)
 	case s.Vacant != nil && s.names[0].inEntry:
@@ -52,7 +53,7 @@ func (p *Pipeline) proposeOperation(ctx context.Context, mut txn.Mutation, s *st
 		return p.Dentries.Link(ctx, mut, s.Link.Inode, s.Link.At.Dir, s.Link.At.Name, s.via(), s.Link.Mount)
 	}
 	replaces, source := s.Move.Over, []namespace.Notice(nil)
-	if s.conditional {
+	if s.conditional && mut.Call == nil { // a queued rename knows what it replaces
 		replaces = &n.named
 	}
 	if len(s.names) > 1 {
@@ -100,7 +101,7 @@ func (a *attempt) proposeBatch(ctx context.Context, mut txn.Mutation, pl *reques
 		for i := range pl.steps {
 			b.Steps[i] = pl.logStep(&pl.steps[i])
 		}
-		names, err := a.changesInFragments(ctx, b)
+		names, err := a.changesApart(ctx, pl, b)
 		if err != nil {
 			return nil, err
 		}
@@ -127,6 +128,14 @@ func (a *attempt) proposeBatch(ctx context.Context, mut txn.Mutation, pl *reques
 			return r, err
 		}
 	}
+}
+
+// changesApart takes what participants do out of the batch of a plan.
+func (a *attempt) changesApart(ctx context.Context, pl *requestPlan, b *namespace.Batch) ([]txn.Operation, error) {
+	if a.Logged {
+		return pl.participantsOfRun(b), nil
+	}
+	return a.changesInFragments(ctx, b)
 }
 
 // inProgramOrder returns the longest prefix that has every step which it overtakes, or all if there is none.

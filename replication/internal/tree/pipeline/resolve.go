@@ -62,6 +62,7 @@ type resolver struct {
 	born      map[object.InodeID]bool // the directories that they create
 	changed   map[object.InodeID]bool // the files that they create, fill, rename or save
 	unchecked bool                    // one of them has conditions that only the entry evaluates
+	run       runState
 }
 
 // errCut ends a plan before a step that needs the earlier ones committed.
@@ -79,7 +80,7 @@ func (a *attempt) resolve(ctx context.Context, mut txn.Mutation, steps []Step) (
 			return nil, err
 		}
 	}
-	if s := &steps[0]; s.Link != nil {
+	if s := &steps[0]; s.Link != nil && !a.Logged {
 		if err := a.prepareLink(ctx, s); err != nil {
 			return nil, err
 		}
@@ -119,13 +120,17 @@ func (r *resolver) planAll(ctx context.Context, mut txn.Mutation, steps []Step) 
 		r.born, r.changed = map[object.InodeID]bool{}, map[object.InodeID]bool{}
 	}
 	for i := range r.steps {
-		switch err := r.planStep(ctx, &r.steps[i]); {
+		err := r.planStep(ctx, &r.steps[i])
+		if err == nil && r.Logged {
+			err = r.completeRunStep(ctx, &r.steps[i])
+		}
+		switch {
 		case err != nil && i == 0:
 			return err
 		case err != nil: // an error belongs to the first step, so the mount has to send this one again
 			r.steps, r.reserve = r.steps[:i], false
 			return nil
-		case r.Queued:
+		case r.Queued && !r.Logged:
 			r.follow(&r.steps[i])
 		}
 	}
@@ -160,6 +165,7 @@ func (r *resolver) planStep(ctx context.Context, s *stepPlan) (err error) {
 		}
 		t.settings = r.settingsAt(ctx, t.location)
 		s.conditional = s.conditional || t.versioning != nil && (t.losesFile() || t.arrival == moved && !t.incoming.IsDir())
+		s.conditional = s.conditional || r.Logged && s.Revise != nil && t.webhook != nil
 		s.names = append(s.names, namePlan{transition: t})
 	}
 	if s.conditional {
@@ -194,7 +200,7 @@ func (t *transition) losesFile() bool { return t.departure != stays && !t.wasDir
 // isLocal reports whether a conditional step can be a step of a batch.
 func (r *resolver) isLocal(s *stepPlan) bool {
 	if r.Queued {
-		return s.Host == 0
+		return s.Host == 0 && s.apart == apart{}
 	}
 	if rn := s.Rename; rn != nil && (rn.Other != nil || rn.Whiteout != nil) || !r.atomic && !r.mayDisplace(s) {
 		return false
@@ -208,7 +214,13 @@ func (r *resolver) isLocal(s *stepPlan) bool {
 // describeIncoming reads an existing file for its event. The change itself may not need that partition,
 // and does not fail for it.
 func (r *resolver) describeIncoming(ctx context.Context, n *namePlan) {
-	if r.Queued || n.webhook == nil || n.arrival < moved || n.incoming.Change != 0 || n.incoming.IsDir() {
+	if r.Queued && !r.Logged || n.webhook == nil || n.arrival < moved || n.incoming.Change != 0 || n.incoming.IsDir() {
+		return
+	}
+	if r.Logged {
+		if file, _ := r.fileInRun(ctx, n.incoming.ID); file != nil {
+			n.incoming = file
+		}
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, webhooks.LocateTimeout)
@@ -269,6 +281,6 @@ func (h history) after(e *effects) history {
 			}
 		}
 	}
-	h.namesake = 0
+	h.namesake, h.provisional = 0, nil
 	return h
 }

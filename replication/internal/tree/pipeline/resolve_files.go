@@ -19,6 +19,8 @@ func (r *resolver) readFiles(ctx context.Context, s *stepPlan) (err error) {
 	for i := range s.names {
 		switch n := &s.names[i]; {
 		case !n.losesFile():
+		case r.Logged:
+			n.file, n.named, err = r.fileAtInRun(ctx, n.at)
 		case r.Queued:
 			n.file, n.named, err = r.queuedFileAt(ctx, n.at, s.Host != 0)
 		default:
@@ -42,6 +44,8 @@ func (r *resolver) readFiles(ctx context.Context, s *stepPlan) (err error) {
 			n.file = nil
 		}
 		return nil
+	case s.Move != nil && r.Logged && s.names[0].named != s.replaced():
+		return object.Errorf(object.KindConflict, "another client has changed the name %q since the call was queued", s.Move.NewName)
 	case s.Move != nil:
 		return s.pairFiles()
 	case s.Put != nil && dangling && !s.Put.Cond.Empty():

@@ -38,12 +38,16 @@ func (r *resolver) readHistory(ctx context.Context, t *transition) error {
 			return err
 		}
 	}
-	if t.departure == rewritten && t.file != nil {
-		before, err := r.Coord.GetAttr(ctx, t.latest.Inode)
+	if t.departure == rewritten && t.file != nil && t.latest.Inode != 0 {
+		read := r.Coord.GetAttr
+		if r.Logged {
+			read = r.fileInRun
+		}
+		before, err := read(ctx, t.latest.Inode)
 		if types.IgnoreStale(err) != nil {
 			return err
 		}
-		if err == nil && versions.Hides(t.file, before) {
+		if before != nil && versions.Hides(t.file, before) {
 			t.provisional = before
 		}
 	}

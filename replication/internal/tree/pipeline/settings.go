@@ -31,10 +31,10 @@ func (r *resolver) locator(ctx context.Context, mut txn.Mutation, steps []Step) 
 	if steps[0].movesDirectory() { // it raises the rename epoch itself, so it can assume nothing
 		mut = txn.Mutation{}
 	}
-	destroys := slices.ContainsFunc(steps, Step.takesName)
+	destroys := slices.ContainsFunc(steps, func(s Step) bool { return s.takesName() || r.Logged && (s.Revise != nil || s.Link != nil) })
 	return r.Paths.NewBatchLocator(func(dir object.InodeID, name string) (l *paths.Location, err error) {
 		switch {
-		case steps[0].ignoresVersions():
+		case steps[0].ignoresVersions() && !r.Logged:
 		case destroys:
 			l, err = r.Paths.LocateVersioned(ctx, dir, name)
 		default:

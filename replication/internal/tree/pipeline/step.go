@@ -1,7 +1,9 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -29,8 +31,11 @@ type Step struct {
 	Key *txn.ObjectKey
 	// Location is that place if the caller has resolved it. For a Move it is the destination.
 	Location *paths.Location
-	// Like, of a queued step, is its directory or, if an earlier step creates that, an ancestor that exists.
+	// Like, of a queued step, is its directory or, if an earlier step creates that, an ancestor that exists. In a
+	// run it is any inode that exists, and has the partition, the bucket, the scheme and the cipher of the step.
 	Like object.InodeID
+	// Type, in a run, is that of the inode that gets or loses a name.
+	Type object.FileType
 	// Overtakes, of a queued step, counts the next steps that a program made before a part of this one.
 	Overtakes int
 
@@ -40,6 +45,8 @@ type Step struct {
 
 	// reservedApart means that a Put's reserved ID is from its directory, which has been split since.
 	reservedApart bool
+	// apart says what participants do for a step of a run.
+	apart apart
 }
 
 // Link gives a file another name.
@@ -62,6 +69,8 @@ type Revise struct {
 	Required bool
 	// Imminent says that the caller proposes its change next, and that other writers should yield to it.
 	Imminent bool
+	// At takes the place of Location in a run.
+	At object.Spot
 }
 
 // Rename has what a Move needs that one entry may be unable to apply.
@@ -90,6 +99,8 @@ func (s *Step) spot() object.Spot {
 		return object.Spot{Dir: s.Rmdir.Dir, Name: s.Rmdir.Name}
 	case s.Link != nil:
 		return s.Link.At
+	case s.Revise != nil && s.Location == nil:
+		return s.Revise.At
 	case s.Revise != nil, s.Vacant != nil:
 		return object.Spot{Dir: s.Location.Dir, Name: s.Location.Name}
 	}
@@ -114,6 +125,9 @@ func (s Step) at(spot object.Spot) Step {
 	case s.Link != nil:
 		s.Link = new(*s.Link)
 		s.Link.At = spot
+	case s.Revise != nil:
+		s.Revise = new(*s.Revise)
+		s.Revise.At = spot
 	}
 	return s
 }
@@ -123,7 +137,7 @@ func (s *Step) splice() *namespace.Splice {
 	if s.Change != nil {
 		return s.Change.Splice
 	}
-	return s.Fill
+	return cmp.Or(s.Fill, s.Write)
 }
 
 // via returns the resolution of the step's keys. It is zero for a step by ID.
@@ -163,8 +177,11 @@ func (s *Step) transitions(event string) []transition {
 
 func (s *Step) transitionsOfMove(to transition) []transition {
 	from, rn := transition{at: object.Spot{Dir: s.Move.Dir, Name: s.Move.Name}, departure: renamed}, s.Rename
-	if to.arrival = moved; rn == nil { // a queued one replaces nothing
+	if to.arrival = moved; rn == nil { // it is queued
 		to.incoming = &object.Inode{ID: s.Named.Inode, Type: object.TypeRegular}
+		if s.replaced() != 0 {
+			to.departure = unlinked
+		}
 		return []transition{to, from}
 	}
 	to.departure, to.incoming = unlinked, &object.Inode{ID: rn.Moving.Inode, Type: rn.Moving.Type}
@@ -180,11 +197,33 @@ func (s *Step) transitionsOfMove(to transition) []transition {
 	return []transition{to, from}
 }
 
-// filledFiles returns the files to which steps of a batch give their content.
+// replaced returns the file that a queued rename takes a name from, or 0.
+func (s *Step) replaced() object.InodeID {
+	if s.Move == nil || s.Move.Over == nil {
+		return 0
+	}
+	return *s.Move.Over
+}
+
+// written returns the file whose content a queued step changes, or 0.
+func (s *Step) written() object.InodeID {
+	switch {
+	case s.Change == nil && s.splice() != nil:
+		return s.splice().Inode
+	case s.SetAttr != nil && s.SetAttr.Size != nil:
+		return s.SetAttr.Inode
+	}
+	return 0
+}
+
+// filledFiles returns the files whose content queued steps change, unless an earlier one names them.
 func filledFiles(steps []Step) (files []object.InodeID) {
+	var revised []object.InodeID
 	for i := range steps {
-		if fill := steps[i].Fill; fill != nil {
-			files = append(files, fill.Inode)
+		if s := &steps[i]; s.Revise != nil {
+			revised = append(revised, s.Revise.Inode)
+		} else if id := s.written(); id != 0 && !slices.Contains(revised, id) && !slices.Contains(files, id) {
+			files = append(files, id)
 		}
 	}
 	return files

@@ -43,6 +43,9 @@ type Body struct {
 	Counted namespace.Usage
 
 	received *content.Received
+	// stored and failure are the outcome of StoreLogged.
+	stored  bool
+	failure error
 }
 
 // store makes the bodies durable. After an error it has left none behind.
@@ -76,7 +79,7 @@ func (p *Pipeline) cipherFor(ctx context.Context, s *Step, cache map[object.Inod
 	switch {
 	case s.Body.Reencryption != nil:
 		return s.Body.Reencryption.Cipher, nil
-	case s.splice() != nil:
+	case s.splice() != nil && s.Write == nil:
 		like = s.splice().Inode
 	case s.Key != nil:
 		return p.Encryption.ForObject(ctx, s.Key.Bucket, s.Body.Encryption)
@@ -131,7 +134,7 @@ func (p *Pipeline) admit(ctx context.Context, mut txn.Mutation, s *Step) (owner 
 		sp, size := s.Change.Splice, max(0, size)
 		return sp.Inode.Partition(), sp.Inode, p.Quota.Check(ctx, mut, quota.Growth{In: sp.Inode, Usage: namespace.Usage{Bytes: size}, Accepted: true,
 			Freed: p.Quota.FreedByOverwriting(sp.Inode, sp.Offset, size, sp.Append)})
-	case s.Fill != nil || s.Put.Delegated != nil: // the mount has checked the quota
+	case s.splice() != nil || s.Put.Delegated != nil: // the mount has checked the quota
 		like = cmp.Or(s.Like, at.Dir)
 		return like.Partition(), like, nil
 	case s.Key == nil:

@@ -51,7 +51,8 @@ type Request struct {
 	Name, NewName string
 	flags         types.RenameFlags
 	Mount         bool
-	queued        bool // see resetAge
+	queued        bool           // see resetAge
+	logged        object.InodeID // the file that a step of a mount's log renames, or 0
 	Via           txn.Resolution
 	Ancestors     *namespace.Cascade // the ancestors of Dir
 	from, to      *paths.Location    // of a rename by key
@@ -95,6 +96,22 @@ func (svc *Service) Rename(
 func (svc *Service) RenameQueued(ctx context.Context, mut txn.Mutation, dir object.InodeID, name, newName string) error {
 	return svc.renameOnce(ctx, mut, Request{Dir: dir, Name: name, NewDir: dir, NewName: newName,
 		flags: types.RenameFlags{NoReplace: true}, Mount: true, queued: true})
+}
+
+// RenameLogged is Rename for a step of a mount's log, whose names are valid. The old one must lead to its file,
+// and the new one to over, or be unused if that is 0.
+func (svc *Service) RenameLogged(ctx context.Context, mut txn.Mutation, from namespace.Named, to object.Spot, over object.InodeID) error {
+	return svc.renameOnce(ctx, mut, Request{Dir: from.Dir, Name: from.Name, NewDir: to.Dir, NewName: to.Name,
+		flags: types.RenameFlags{NoReplace: over == 0}, Mount: true, logged: from.Inode, Replaces: &over})
+}
+
+// checkLogged refuses the rename of a mount's log if its names no longer lead where they did.
+func (svc *Service) checkLogged(ctx context.Context, rn *Request, file, sub *namespace.Entry) error {
+	old, _, err := svc.Paths.Entries(ctx, rn.NewDir, rn.NewName)
+	if err == nil && (sub != nil || file.Inode != rn.logged || *rn.Replaces != cmp.Or(old, &namespace.Entry{}).Inode) {
+		return object.Errorf(object.KindConflict, "another client has changed the name %q or %q since the call was queued", rn.Name, rn.NewName)
+	}
+	return err
 }
 
 func (svc *Service) renameOnce(ctx context.Context, mut txn.Mutation, rn Request) error {
@@ -183,6 +200,11 @@ func (svc *Service) renameAny(ctx context.Context, mut txn.Mutation, rn Request)
 		return nil, err
 	case sub == nil && file == nil:
 		return nil, object.Errorf(object.KindNotFound, "no such file or directory")
+	}
+	if rn.logged != 0 {
+		if err := svc.checkLogged(ctx, &rn, file, sub); err != nil {
+			return nil, err
+		}
 	}
 	if rn.flags.Whiteout {
 		if rn.whiteout, err = svc.newWhiteout(ctx, rn.flags); err != nil {
