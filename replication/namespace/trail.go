@@ -116,6 +116,9 @@ func (s *state) beginTrail(r *inodeRec) bool {
 
 // extendTrail records this entry's change of an inode. written is empty unless it changes the content.
 func (s *state) extendTrail(r *inodeRec, written Piece) {
+	if len(r.Trail) == 0 && s.call != nil { // or the holder's next step would take this one for another client's
+		s.beginTrail(r)
+	}
 	if len(r.Trail) > 0 {
 		r.Trail = r.Trail.with(trailItem{author: authorOf(s.holder), last: s.index, written: written})
 	}
