@@ -15,8 +15,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/proxy"
 )
 
-// roundTrip is added between mount and nodes in the delayed rows.
-const roundTrip = time.Millisecond
+// delayedPlace names the delayed rows in the table.
+func (o options) delayedPlace() string { return fmt.Sprint("three, +", o.roundTrip) }
 
 // measureDelayedMounts repeats the mount lines with a proxy in front of every node.
 func (b *bench) measureDelayedMounts(lines []line, targets []*target) (err error) {
@@ -28,7 +28,7 @@ func (b *bench) measureDelayedMounts(lines []line, targets []*target) (err error
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + readers))
 
 	// Forwarding takes time of its own, so the configured delay is reduced by that much.
-	probe := builds[0].nodes.Nodes[0]
+	probe, roundTrip := builds[0].nodes.Nodes[0], b.roundTrip
 	uncorrected, err := addedRoundTrip(probe, roundTrip)
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func (b *bench) measureDelayedMounts(lines []line, targets []*target) (err error
 			return value, checkNoBypass(t.nodes.Nodes)
 		}
 	}
-	return b.measureLines(fmt.Sprint("three, +", roundTrip), lines, builds)
+	return b.measureLines(b.delayedPlace(), lines, builds)
 }
 
 // addedRoundTrip is the median time by which a proxy with this delay slows a request to a node.

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"syscall"
@@ -32,6 +33,7 @@ func main() {
 	flag.BoolVar(&o.list, "list", false, "print the selected lines, and measure nothing")
 	flag.StringVar(&o.beside, "beside", "release,loopback,synced,minio,weed", "the `LIST` of references: release (the latest), first (release, for the GET after a PUT),\nroot (this build, as root), plain (this build, without versioning), loopback,\nsynced (loopback, with an fdatasync for each call that a mount commits), disk, http (servers that store nothing), minio, weed")
 	flag.StringVar(&o.before, "before", "", "measure this `BINARY` in place of the latest release")
+	flag.StringVar(&o.built, "binary", "", "measure this `BINARY` as this build, and do not build the working tree")
 	flag.BoolVar(&o.openUpgrade, "open-upgrade", false, "measure this build in the formats of the latest release, as before an upgrade is finished")
 	flag.BoolVar(&o.heldUpgrade, "held-upgrade", false, "measure this build and the latest release in the formats of 0.3.0, as while the upgrade from that is held")
 	flag.BoolVar(&o.short, "short", false, "tiny sizes, to see that everything works")
@@ -41,6 +43,7 @@ func main() {
 	flag.IntVar(&o.overwrite, "overwrite", 0, "the size in `MIB` of the file in the lines on write amplification")
 	flag.IntVar(&o.nodes, "nodes", 0, "measure only this `NUMBER` of nodes, 1 or 3")
 	flag.BoolVar(&o.noDelay, "no-delay", false, "omit the mount's rows with added round-trip time")
+	flag.DurationVar(&o.roundTrip, "round-trip", time.Millisecond, "the `TIME` that those rows add between mount and nodes")
 	flag.IntVar(&o.repeat, "repeat", 1, "take `N` times as many samples of each line")
 	flag.StringVar(&o.mountFlags, "mount-flags", "", "further `FLAGS` for the mounts of this build, separated by spaces")
 	flag.BoolVar(&o.root, "root", false, "work as root in buckets without settings, instead of as the user of one bucket with a quota")
@@ -54,10 +57,11 @@ func main() {
 
 // options are the command line's flags.
 type options struct {
-	parent, only, beside, before, tree, mountFlags string
-	all, list, short, full, noDelay                bool
-	root, versioning, openUpgrade, heldUpgrade     bool
-	nodes, repeat, objectCount, overwrite          int
+	parent, only, beside, before, built, tree, mountFlags string
+	all, list, short, full, noDelay                       bool
+	root, versioning, openUpgrade, heldUpgrade            bool
+	nodes, repeat, objectCount, overwrite                 int
+	roundTrip                                             time.Duration
 }
 
 // sizes determine how long a run takes.
@@ -109,8 +113,8 @@ type bench struct {
 // of the table that it has.
 func run(ctx context.Context, o options) (err error) {
 	b := &bench{options: o, sizes: o.sizes(), ctx: ctx, started: time.Now(), lastPhase: time.Now()}
-	if o.repeat < 1 || min(o.objectCount, o.overwrite) < 0 || !slices.Contains([]int{0, 1, clusterNodes}, o.nodes) {
-		return errors.New("-repeat must be at least 1, sizes positive, and -nodes 1 or 3")
+	if o.repeat < 1 || o.roundTrip <= 0 || min(o.objectCount, o.overwrite) < 0 || !slices.Contains([]int{0, 1, clusterNodes}, o.nodes) {
+		return errors.New("-repeat must be at least 1, sizes and -round-trip positive, and -nodes 1 or 3")
 	}
 	if b.references, err = parseRoles(o.beside); err != nil {
 		return err
@@ -131,7 +135,7 @@ func run(ctx context.Context, o options) (err error) {
 		}
 		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
-	if b.binary, err = harness.Build(ctx, b.dir, false); err != nil {
+	if b.binary, err = b.thisBuild(); err != nil {
 		return err
 	}
 	if b.in, err = b.newInput(b.subtree, b.fileMiB<<20); err != nil {
@@ -147,7 +151,16 @@ func run(ctx context.Context, o options) (err error) {
 	return errors.Join(err, b.report())
 }
 
+// thisBuild returns the binary to measure.
+func (b *bench) thisBuild() (string, error) {
+	if b.built != "" {
+		return filepath.Abs(b.built)
+	}
+	return harness.Build(b.ctx, b.dir, false)
+}
+
 func (b *bench) report() error {
+	b.summarizeJobs()
 	fmt.Printf("BucketDB bench, %s, %s, %d CPUs\n\n", time.Now().Format(time.DateOnly), runtime.Version(), runtime.NumCPU())
 	err := b.table.print(os.Stdout)
 	fmt.Printf("\nA factor above 1 means that this build is better. Tree: GOROOT/src/%s. Large file: %d MiB.\n", b.subtree, b.fileMiB)

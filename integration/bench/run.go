@@ -39,7 +39,7 @@ func (b *bench) selectLines() ([]line, error) {
 	if err != nil {
 		return nil, fmt.Errorf("-only: %w", err)
 	}
-	lines := slices.Concat([]line{b.idleLine()}, b.mountLines(), b.objectLines(), b.neighborLines(), b.manyMountLines(),
+	lines := slices.Concat([]line{b.idleLine()}, b.mountLines(), b.jobLines(), b.objectLines(), b.neighborLines(), b.manyMountLines(),
 		b.nodeLines(), b.snapshotLines(), b.mirrorLines(), b.failureLines())
 	if strings.Contains(strings.ToLower(b.only), "scale") { // a bare "GET" does not ask for these
 		lines = slices.Concat(lines, b.objectScaleLines(), b.snapshotScaleLines(), b.mountScaleLines())
@@ -70,9 +70,12 @@ func (b *bench) phase(name string) {
 	b.lastPhase = time.Now()
 }
 
+// placeOf names a number of nodes in the table.
+var placeOf = map[int]string{1: "one node", clusterNodes: "three nodes"}
+
 // measureNodes runs all stages on this many nodes.
 func (b *bench) measureNodes(nodes int, lines []line) error {
-	where := map[int]string{1: "one node", clusterNodes: "three nodes"}[nodes]
+	where := placeOf[nodes]
 	in := func(s stage) []line {
 		return slices.DeleteFunc(slices.Clone(lines), func(l line) bool { return l.stage != s })
 	}
@@ -130,6 +133,10 @@ func (b *bench) measureLines(where string, lines []line, targets []*target) erro
 					return fmt.Errorf("%s, %s, %s: %w", l.name, where, t.name, err)
 				}
 				b.table.add(l.row, where, t.name, value)
+				for _, f := range t.further {
+					b.table.add(f.row, where, t.name, f.value)
+				}
+				t.further = nil
 			}
 		}
 		b.phase(where + ": " + l.name)

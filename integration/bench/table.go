@@ -25,6 +25,8 @@ var (
 	perSecond     = unit{"/s", false}
 	keysPerSecond = unit{"keys/s", false}
 	mibPerSecond  = unit{"MiB/s", false}
+
+	requestsPerEntry = unit{"requests/entry", true}
 )
 
 // factor is above 1 when current is better than baseline, and NaN when either is missing or zero.
@@ -49,6 +51,12 @@ type table struct {
 type row struct {
 	name string
 	unit unit
+}
+
+// figure is one sample of a row.
+type figure struct {
+	row   row
+	value float64
 }
 
 type cell struct {

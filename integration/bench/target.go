@@ -56,6 +56,8 @@ type target struct {
 	apis map[string]*frontend
 	keys int // counts the samples that write objects, to give each new keys
 
+	further []figure // what the current sample has measured besides its line's value
+
 	// The scale lines use these.
 	scale                 int          // how many times the usual size it is to have
 	objects, files, trees int          // stored so far
