@@ -44,7 +44,7 @@ func (v *View) decodeNoting(b []byte) (*object.Inode, error) {
 // TakeClaims returns the whole claims over the inodes that the view has read since the last call.
 func (v *View) TakeClaims() (claims []HeldClaim, _ error) {
 	notes := v.notes
-	v.notes = claimNotes{}
+	v.ForgetClaims()
 	for id, holder := range notes.own {
 		claims = append(claims, HeldClaim{id, holder})
 	}
@@ -59,6 +59,9 @@ func (v *View) TakeClaims() (claims []HeldClaim, _ error) {
 	}
 	return claims, nil
 }
+
+// ForgetClaims keeps the inodes that the view has read so far out of the next TakeClaims.
+func (v *View) ForgetClaims() { v.notes = claimNotes{} }
 
 // wholeClaim returns a directory's claim and bucket if that claim is whole, and otherwise zeros.
 func (v *View) wholeClaim(dir object.InodeID) (_ Claim, bucket object.InodeID, _ error) {

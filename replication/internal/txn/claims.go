@@ -28,8 +28,8 @@ func PassesClaims(ctx context.Context) bool { return ctx.Value(passesClaimsKey{}
 // the claims that keep appearing afterwards are on what it has done since the read began.
 const maxClaimRounds = 4
 
-// Claims has the whole claims of other clients that one read has met. Its methods do nothing for a nil
-// receiver. Only Note may be called concurrently.
+// Claims has the whole claims of other clients that one read has met. A nil one ignores them. Only
+// NoteClaims may be called concurrently.
 type Claims struct {
 	mu     sync.Mutex
 	met    []object.InodeID // since the last End
@@ -43,6 +43,7 @@ func (c *Claims) Any() bool { return c != nil && len(c.met) > 0 }
 // NoteClaims adds the claims over the inodes that a view has read.
 func (co *Coordinator) NoteClaims(ctx context.Context, c *Claims, v *namespace.View) error {
 	if c == nil {
+		v.ForgetClaims() // a listing goes on to use its views
 		return nil
 	}
 	held, err := v.TakeClaims()

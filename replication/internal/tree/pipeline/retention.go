@@ -54,6 +54,11 @@ func (c *Change) check(file *object.Inode) error {
 // retainBefore precedes a change by inode ID. It returns mut without its Writer if the file goes on to have
 // content of another session that no version has.
 func (a *attempt) retainBefore(ctx context.Context, mut txn.Mutation, c *Change) (txn.Mutation, error) {
+	if a.hasMountRetention() { // the conditions and the saved version must include what a mount has queued
+		if _, err := a.Coord.GetAttrForClient(ctx, c.Inode); err != nil && !object.IsKind(err, object.KindStale) {
+			return mut, err
+		}
+	}
 	file, err := a.readRetained(ctx, c.Inode)
 	if file == nil {
 		return mut, err
