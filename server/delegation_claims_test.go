@@ -74,10 +74,10 @@ func TestReadRoutesRecallAllButTheirOwnHolder(t *testing.T) {
 			grant := h.acquire(dir).Grant
 			_, err := h.user.Claim(h.context(), api.ClaimRequest{Dirs: []api.WantedClaim{{Dir: api.ID(dir), Files: []api.ID{file}}}})
 			check(t, err)
-			if a := h.ask("GET", path, "", api.HeaderHolder+": "+h.holder.ID); a.status != 200 || !h.renews(grant) {
+			if a := h.ask("GET", path, "", as(h.root), api.HeaderHolder+": "+h.holder.ID); a.status != 200 || !h.renews(grant) {
 				t.Errorf("%s by the holder: status %d, or a recall", path, a.status)
 			}
-			if a := h.ask("GET", path, ""); a.status != 200 || h.renews(grant) {
+			if a := h.ask("GET", path, "", as(h.root)); a.status != 200 || h.renews(grant) {
 				t.Errorf("%s by another client: status %d, or no recall", path, a.status)
 			}
 		}
