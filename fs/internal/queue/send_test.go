@@ -130,7 +130,7 @@ func TestRefusalWithholdsWhatDestroysOrBuildsOnIt(t *testing.T) {
 		return &Step{Step: api.Step{Op: op, Dir: 9, Inode: inode}, Version: version, Destroys: destroys}
 	}
 	copyOfLost := step(api.StepCopy, 5, 4, false)
-	copyOfLost.Source = 1
+	copyOfLost.Source, copyOfLost.Ranges = 1, []api.Range{{Length: 1}}
 	lost := []*Step{step(api.StepWrite, 1, 1, false), step(api.StepRename, 1, 0, false), step(api.StepUnlink, 2, 0, true),
 		step(api.StepWrite, 3, 2, true), step(api.StepWrite, 3, 3, false), copyOfLost, step(api.StepLink, 5, 0, false)}
 	var kept []*Step
