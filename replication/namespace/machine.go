@@ -267,7 +267,7 @@ func (s *state) apply(e group.Entry) *Result {
 		return r
 	}
 	r := cmp.Or(s.refuseOutside(cmd), s.refuseFenced(cmd), s.named(cmd.Named), s.unchanged(cmd.Seen), s.retained(cmd.Retained),
-		s.beginCall(cmd.Call))
+		s.refuseUndeclared(cmd), s.beginCall(cmd.Call))
 	if r == nil {
 		r = s.spending(cmd.Spend, func() *Result { return commandOps.apply(s, cmd) })
 	} else if b := cmd.batch(); b.IsRun() && len(b.Steps) > 1 { // it may be about a later step
