@@ -70,6 +70,9 @@ type Result struct {
 	Run   *AppliedRun `cbor:"220,keyasint,omitempty"`
 	Alone bool        `cbor:"221,keyasint,omitempty"`
 
+	// Winner, if a Fence is Fenced, is the fence that stays. Since formats.QueuedLog.
+	Winner []byte `cbor:"222,keyasint,omitempty"`
+
 	// Fence: no result, but the only attempt whose entries are taken.
 	Fence []byte `cbor:"17,keyasint,omitempty"`
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -60,7 +61,9 @@ func (s *state) fence(t *Token) *Result {
 			return &r
 		}
 		if bytes.Compare(r.Fence, t.Fence) > 0 {
-			return fenced(s.index)
+			lost := fenced(s.index)
+			lost.Winner = valueIf(formats.QueuedLog.In(s.protocol), r.Fence)
+			return lost
 		}
 	}
 	if bad := s.acknowledged(t); bad != nil {

@@ -1,11 +1,13 @@
 package txn
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"math"
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -52,7 +54,7 @@ func (co *Coordinator) Idempotent(
 		mut := mut
 		if retry {
 			var stored *namespace.Result
-			mut.fence, fences = newFence(fences), fences+1
+			mut.fence, fences = newFence(fences, mut.pending.highestFence()), fences+1
 			if stored, err = co.fence(ctx, mut); err != nil || stored != nil {
 				r = stored
 				co.resumeFollowUp(ctx, stored)
@@ -176,11 +178,22 @@ func (co *Coordinator) Refuse(ctx context.Context, mut Mutation, err error) (*na
 	return co.Idempotent(ctx, mut, func(Mutation) (*namespace.Result, error) { return nil, err })
 }
 
+const outbidAfter = 8
+
 // newFence returns the number of a retry's fence after it has tried so many. The highest number wins, and
 // that may be one of an attempt that has ended. So every second try sets a further leading bit, which
 // still leaves an attempt that is running the time to finish.
-func newFence(tried int) object.FenceID {
+//
+// A few dozen retries would use those bits up, and a mount's log repeats a token throughout an outage. So from
+// outbidAfter tries on, the number is only slightly above the winner's, if that is known.
+func newFence(tried int, winner []byte) object.FenceID {
 	id := types.RandomID()
+	if tried >= outbidAfter && len(winner) == len(id) {
+		low, carry := bits.Add64(binary.BigEndian.Uint64(winner[8:]), binary.BigEndian.Uint64(id[8:]), 1)
+		binary.BigEndian.PutUint64(id[:], binary.BigEndian.Uint64(winner)+carry)
+		binary.BigEndian.PutUint64(id[8:], low)
+		return id
+	}
 	binary.BigEndian.PutUint64(id[:], binary.BigEndian.Uint64(id[:])|^(uint64(math.MaxUint64)>>(tried/2)))
 	return id
 }
@@ -205,6 +218,7 @@ func (co *Coordinator) fence(ctx context.Context, mut Mutation) (*namespace.Resu
 			stored = r
 			return nil
 		case r.Fenced:
+			mut.pending.noteFence(r.Winner)
 			return Again(r.Err()) // with a new fence ID
 		case r.Failed && r.Kind == object.KindSessionEnded:
 			ended = r.Err() // conclusive only once all partitions have responded
@@ -234,6 +248,7 @@ func (co *Coordinator) fence(ctx context.Context, mut Mutation) (*namespace.Resu
 type pendingEntries struct {
 	mu         sync.Mutex
 	partitions map[object.PartitionID]bool
+	winner     []byte // the highest fence that has beaten one of the mutation's
 	// fenced is set when another retry's fence has refused an entry. Not every operation returns that result.
 	fenced atomic.Bool
 }
@@ -257,6 +272,20 @@ func (pending *pendingEntries) observe(id object.PartitionID, cmd *namespace.Com
 		}
 		pending.partitions[id] = true
 	}
+}
+
+func (pending *pendingEntries) noteFence(winner []byte) {
+	pending.mu.Lock()
+	defer pending.mu.Unlock()
+	if bytes.Compare(winner, pending.winner) > 0 {
+		pending.winner = winner
+	}
+}
+
+func (pending *pendingEntries) highestFence() []byte {
+	pending.mu.Lock()
+	defer pending.mu.Unlock()
+	return pending.winner
 }
 
 // qualify returns err, or KindTimeout if a pending entry could still contradict err.

@@ -151,9 +151,10 @@ func (p *Pipeline) removeDirByID(ctx context.Context, mut txn.Mutation, at objec
 }
 
 // mayBatchRmdir reports whether mut is a holder's, and every node can apply namespace.Step.Rmdir.
-// Holders are the clients that create directories in their parent's partition.
+// Holders are the clients that create directories in their parent's partition. That entry recalls the directory,
+// so it is not for a step of a log.
 func (p *Pipeline) mayBatchRmdir(ctx context.Context, mut txn.Mutation) bool {
-	return !mut.Token.Session.IsZero() && !p.Coord.Holder(ctx).IsZero() && p.Cluster.Uses(formats.PagedChunks)
+	return mut.Call == nil && !mut.Token.Session.IsZero() && !p.Coord.Holder(ctx).IsZero() && p.Cluster.Uses(formats.PagedChunks)
 }
 
 // Rmdir is Do for a mount's rmdir, or for the root of a bucket.
