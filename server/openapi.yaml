@@ -1328,6 +1328,20 @@ paths:
       responses:
         "200": {description: Applied, content: {application/json: {schema: {$ref: "#/components/schemas/BatchApplied"}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /fs/delegations/claim:
+    post:
+      tags: [files]
+      operationId: claim
+      x-mount-only: true
+      summary: Claim delegated directories and their files for a holder
+      description: >-
+        The holder may then queue any change of them, and other clients' reads recall it first. A directory that the user may not
+        change is not held, and such a file is refused. It is safe to repeat.
+      parameters: [{$ref: "#/components/parameters/holder"}]
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ClaimRequest"}}}}
+      responses:
+        "200": {description: "An item for each directory, in order", content: {application/json: {schema: {$ref: "#/components/schemas/Claimed"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /fs/delegations/log:
     post:
       tags: [files]
@@ -1343,20 +1357,6 @@ paths:
       requestBody: {$ref: "#/components/requestBodies/Bytes"}
       responses:
         "200": {description: Applied, content: {application/json: {schema: {$ref: "#/components/schemas/LogApplied"}}}}
-        default: {$ref: "#/components/responses/Problem"}
-  /fs/delegations/claim:
-    post:
-      tags: [files]
-      operationId: claim
-      x-mount-only: true
-      summary: Claim delegated directories and their files for a holder
-      description: >-
-        The holder may then queue any change of them, and other clients' reads recall it first. A directory that the user may not
-        change is not held, and such a file is refused. It is safe to repeat.
-      parameters: [{$ref: "#/components/parameters/holder"}]
-      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ClaimRequest"}}}}
-      responses:
-        "200": {description: "An item for each directory, in order", content: {application/json: {schema: {$ref: "#/components/schemas/Claimed"}}}}
         default: {$ref: "#/components/responses/Problem"}
   /fs/delegations/unclaim:
     post:
@@ -3152,16 +3152,6 @@ components:
         claims:
           type: array
           items: {type: object, required: [dir, index], properties: {dir: {$ref: "#/components/schemas/ID"}, index: {type: integer}}}
-    LogApplied:
-      x-mount-only: true
-      type: object
-      required: [steps]
-      properties:
-        steps: {type: integer}
-        runs:
-          type: array
-          items: {type: object, required: [steps, partition, index], properties: {steps: {type: integer}, partition: {type: integer}, index: {type: integer}}}
-        attrs: {type: array, items: {$ref: "#/components/schemas/Inode"}}
     ClaimRequest:
       x-mount-only: true
       type: object
