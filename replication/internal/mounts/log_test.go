@@ -171,6 +171,11 @@ func TestStepSetsItsOwnTimes(t *testing.T) {
 				t.Errorf("step %d at %d has left %+v", i, s.At, inodes)
 			}
 		}
+		merged := l.File("a/merged", "1")
+		merged.Ctime = merged.At + 7
+		if inodes := l.Send(merged).Inodes; inodes[0].Ctime != merged.At || inodes[1].Ctime != merged.Ctime {
+			t.Errorf("a create has left the ctimes %d and %d", inodes[0].Ctime-merged.At, inodes[1].Ctime-merged.At)
+		}
 		late := l.Unlink("a/f")
 		late.At -= int64(time.Minute)
 		if dir := l.Send(late).Inodes[0]; dir.Mtime != late.At || dir.Ctime == late.At {

@@ -139,7 +139,7 @@ func parseLog(body []byte, length int) ([]replication.QueuedStep, error) {
 }
 
 func stepOf(in *api.Step) (out replication.QueuedStep, err error) {
-	out = replication.QueuedStep{Op: stepOps[in.Op], Seq: in.Seq, At: in.At,
+	out = replication.QueuedStep{Op: stepOps[in.Op], Seq: in.Seq, At: in.At, Ctime: in.Ctime,
 		Dir: object.InodeID(in.Dir), Name: string(in.Name), NewDir: object.InodeID(in.NewDir), NewName: string(in.NewName),
 		Part: object.InodeID(in.Part), Inode: object.InodeID(in.Inode), Seen: in.Seen, Over: object.InodeID(in.Over), OverSeen: in.OverSeen,
 		Source: object.InodeID(in.Source), SourceSeen: in.SourceSeen, SourceOffset: in.SourceOffset,
