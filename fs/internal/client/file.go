@@ -93,8 +93,8 @@ func (c *Client) Copy(caller context.Context, who op.Caller, src *Handle, from R
 	if err := cmp.Or(c.Writer.Complete(caller, src.File), c.Writer.Complete(caller, dst.File)); err != nil {
 		return 0, err
 	}
-	if c.Pipeline.Writeback && src.File.View().Size <= object.MaxInline {
-		return c.copyBytes(caller, who, src, from, dst, off, length)
+	if size := src.File.View().Size; c.Pipeline.Writeback && size <= object.MaxInline && from.Off < size && length > 0 {
+		return c.copyBytes(caller, who, src, from, dst, off, min(length, size-from.Off))
 	}
 	copied, err := c.Writer.Copy(caller, who, src, from.Off, dst, off, length)
 	if copied > 0 && !from.NoAtime {
@@ -106,13 +106,7 @@ func (c *Client) Copy(caller context.Context, who op.Caller, src *Handle, from R
 // copyBytes is Copy from a file that has no chunks to share. Its bytes have probably come with its open,
 // and are flushed with the other changes of dst.
 func (c *Client) copyBytes(caller context.Context, who op.Caller, src *Handle, from Reading, dst *Handle, off, length int64) (int64, error) {
-	if err := c.Writer.CheckRead(src); err != nil {
-		return 0, err
-	}
-	buf := make([]byte, max(0, min(length, src.File.View().Size-from.Off)))
-	if len(buf) == 0 {
-		return 0, nil
-	}
+	buf := make([]byte, length)
 	n, err := c.Read(caller, src, Reading{Off: from.Off, NoAtime: from.NoAtime}, buf)
 	if n == 0 || err != nil {
 		return 0, err

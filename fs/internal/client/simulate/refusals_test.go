@@ -33,13 +33,10 @@ func (p *program) createOpen(t *testing.T, at object.Spot) *content.Handle {
 	return h
 }
 
-func TestWritesBehindARefusedFillAreNotSent(t *testing.T) {
+func TestWritesBehindARefusedWriteAreNotSent(t *testing.T) {
 	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
-		var h *content.Handle
-		for i := range 4 { // the first creates are sent, and claim the directory
-			h = p.createOpen(t, object.Spot{Dir: s.root, Name: fmt.Sprint(i)})
-			defer p.core.Release(h)
-		}
+		h := p.createOpen(t, object.Spot{Dir: s.root, Name: "3"})
+		defer p.core.Release(h)
 		p.syncAll()
 		flush := func(offsets ...int64) error {
 			for _, off := range offsets {
@@ -50,8 +47,13 @@ func TestWritesBehindARefusedFillAreNotSent(t *testing.T) {
 		}
 		p.spoiling.Store(true)
 		must(t, flush(0))
-		if flush(10_000, 20_000) == nil {
-			t.Error("the second flush has succeeded")
+		must(t, flush(10_000, 20_000))
+		var scattered []int64 // more than a step can have
+		for i := range int64(api.MaxRanges + 1) {
+			scattered = append(scattered, 30_000+10_000*i)
+		}
+		if flush(scattered...) == nil {
+			t.Error("the flush that is sent by itself has succeeded")
 		}
 		p.spoiling.Store(false)
 		if n, err := s.cluster.Nodes[0].Store().GetAttr(t.Context(), h.File.ID); err != nil || n.Size != 0 {
@@ -63,8 +65,8 @@ func TestWritesBehindARefusedFillAreNotSent(t *testing.T) {
 	})
 }
 
-// A mark outlasts its claim, and the claim of a create does not cover directories.
-func TestRmdirOfAnEarlierMarkIsSeenAtOnce(t *testing.T) {
+// The directories were claimed before, and those claims have ended.
+func TestQueuedRmdirIsSeenAtOnce(t *testing.T) {
 	need.Long(t)
 	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
 		top := object.Spot{Dir: s.root, Name: subdir}
@@ -84,7 +86,7 @@ func TestRmdirOfAnEarlierMarkIsSeenAtOnce(t *testing.T) {
 		time.Sleep(time.Minute)
 		inner := object.Spot{Dir: p.find(spot(9)), Name: "a"}
 		p.core.Release(p.createOpen(t, object.Spot{Dir: dir, Name: "a"}))
-		must(t, p.core.Rmdir(p.ctx, spot(8))) // without the parent's attributes, the next create is sent
+		must(t, p.core.Rmdir(p.ctx, spot(8)))
 		p.core.Release(p.createOpen(t, object.Spot{Dir: dir, Name: "b"}))
 		p.core.Release(p.createOpen(t, inner))
 		must(t, p.core.Unlink(p.ctx, inner))

@@ -110,7 +110,7 @@ func TestFileThatReturnsInPlaceOfItsReplacementIsReverted(t *testing.T) {
 			p.create(at(i), func(d descriptor) { d.write("old", false) })
 		}
 		p.syncAll()
-		for i := range 6 { // the first removals are sent, and mark the others
+		for i := range 6 {
 			p.unlink(at(i))
 		}
 		p.syncAll()
@@ -134,7 +134,7 @@ func TestFileThatReturnsInPlaceOfItsReplacementIsReverted(t *testing.T) {
 func TestAppendDoesNotStartALostFileOver(t *testing.T) {
 	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
 		var at object.Spot
-		for i := range 5 { // the first creates are sent, and claim the directory
+		for i := range 5 {
 			at = object.Spot{Dir: s.root, Name: fmt.Sprint(i)}
 			p.syncAll()
 			p.spoiling.Store(i == 4)
@@ -160,7 +160,7 @@ func TestLogNamesALostFileAfterAGapInTheEvents(t *testing.T) {
 		dir := p.find(at)
 		p.core.Events.Handle(api.Event{Kind: api.EventGap})
 		p.list(dir)
-		for i := range 5 { // the first creates are sent, and claim the directory
+		for i := range 5 {
 			p.syncAll()
 			p.spoiling.Store(i == 4)
 			p.create(object.Spot{Dir: dir, Name: fmt.Sprint(i)}, func(d descriptor) { d.write("one", false) })

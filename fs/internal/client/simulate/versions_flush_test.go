@@ -48,6 +48,13 @@ func (r *rivals) hasWholeVersion() bool {
 func TestRemovalFailsWhileItsVersionCannotBeFlushed(t *testing.T) {
 	withUnflushedVersion(t, func(t *testing.T, r *rivals, remove func(context.Context) error) {
 		r.holder.refusing.Store(true)
+		if r.holder.writeback { // the flush is a step, and the removal follows it in the log
+			must(t, errors.Join(remove(t.Context()), r.holder.core.SyncAll(t.Context())))
+			if !r.hasWholeVersion() {
+				t.Error("the version lacks the unflushed data")
+			}
+			return
+		}
 		interrupted, stop := context.WithTimeoutCause(t.Context(), time.Second, op.ErrInterrupted)
 		defer stop()
 		start := time.Now()
