@@ -47,6 +47,8 @@ type Options struct {
 	// sent until they return.
 	OnCommit func(Commit)
 	OnFailed func(queue.Failed)
+	// OnQueued, if not nil, learns under the lock which step of the log has taken in a change. It serves tests.
+	OnQueued func(change *queue.Step, number uint64)
 }
 
 // Pipeline is safe for concurrent use. Each of its calls is one linearizable step.

@@ -59,6 +59,9 @@ func (h *holding) push(s *queue.Step) *object.Inode {
 	} else {
 		h.queue.Push(s, stored)
 	}
+	if h.OnQueued != nil {
+		h.OnQueued(s, h.queue.Newest())
+	}
 	for _, d := range h.dirs {
 		h.use(d)
 	}

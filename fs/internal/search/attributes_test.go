@@ -23,6 +23,31 @@ func attributesOf(n *object.Inode) string {
 	return all
 }
 
+func ownerOf(uid, gid uint32) string { return fmt.Sprint(uid, ":", gid) }
+
+// anyAttributes returns an owner, an mtime or both, which seldom repeat.
+func anyAttributes(rng *rand.Rand) (a api.SetAttr) {
+	kind := rng.IntN(3)
+	if kind != 0 {
+		a.UID, a.GID = new(rng.Uint32N(1000)), new(rng.Uint32N(1000))
+	}
+	if kind != 1 {
+		a.Mtime = new(1 + rng.Int64N(1e18))
+	}
+	return a
+}
+
+// setting returns a call that also sets the owner and the mtime of a.
+func setting(c *model.Call, a api.SetAttr) *model.Call {
+	if a.UID != nil {
+		c.Owner = ownerOf(*a.UID, *a.GID)
+	}
+	if a.Mtime != nil {
+		c.Mtime = *a.Mtime
+	}
+	return c
+}
+
 // xattrsOf describes either the extended attributes that S3 keeps, or the others.
 func xattrsOf(n *object.Inode, ofS3 bool) string {
 	some := maps.Clone(n.Xattrs)

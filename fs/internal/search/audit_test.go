@@ -18,7 +18,7 @@ import (
 
 func fileOf(n *object.Inode, data string) model.File {
 	f := model.File{Data: data, Mode: n.Mode, Xattr: string(n.Xattrs[xattrName]), Number: model.Number(n.ID),
-		Attributes: attributesOf(n), S3: xattrsOf(n, true), Mtime: n.Mtime}
+		Owner: ownerOf(n.UID, n.GID), Attributes: attributesOf(n), S3: xattrsOf(n, true), Mtime: n.Mtime}
 	switch n.Type {
 	case object.TypeDirectory:
 		f.Type = model.Directory

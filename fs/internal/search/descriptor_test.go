@@ -21,6 +21,10 @@ type descriptor struct {
 	handle *client.Handle
 	at     model.Spot
 	ino    model.Number
+	// truncated says that its open has cut off data.
+	truncated bool
+	// attr is set after a write, in the same flush.
+	attr api.SetAttr
 }
 
 // owner owns all file locks. A file is open in one process of a mount at a time.
@@ -44,7 +48,7 @@ func (p *process) create(at model.Spot, use func(descriptor)) bool {
 	defer p.lock(c.Inode)() // before another process can find it
 	unlock()
 	defer p.core.Release(h)
-	use(descriptor{p, h, at, c.Inode})
+	use(descriptor{process: p, handle: h, at: at, ino: c.Inode})
 	return true
 }
 
@@ -60,14 +64,15 @@ func (p *process) open(at model.Spot, flags uint32, use func(descriptor)) bool {
 		defer p.moving.Unlock()
 	}
 	var h *client.Handle
+	var truncated bool
 	c := &model.Call{Op: model.Open, At: at, Inode: ino, Writes: flags&syscall.O_ACCMODE != syscall.O_RDONLY}
 	p.do(c, func() error {
 		o, err := p.core.BeginOpen(p.ctx(), object.InodeID(ino), flags)
 		if err != nil {
 			return err
 		}
-		if c.Destroys = flags&syscall.O_TRUNC != 0 && o.Inode.Size > 0; !c.Writes { // saving a version is a later step
-			c.Mode = o.Inode.Mode
+		if truncated = flags&syscall.O_TRUNC != 0 && o.Inode.Size > 0; !c.Writes { // saving a version is a later step
+			c.Mode, c.Owner, c.Mtime = o.Inode.Mode, ownerOf(o.Inode.UID, o.Inode.GID), o.Inode.Mtime
 		}
 		h, err = p.core.Open(p.ctx(), o, nil)
 		return err
@@ -76,7 +81,7 @@ func (p *process) open(at model.Spot, flags uint32, use func(descriptor)) bool {
 		return false
 	}
 	defer p.core.Release(h)
-	use(descriptor{p, h, at, ino})
+	use(descriptor{process: p, handle: h, at: at, ino: ino, truncated: truncated})
 	return true
 }
 
@@ -106,11 +111,14 @@ func (d descriptor) readAll(likelySize int64) (string, error) {
 
 // write makes a Write, Replace or Append and closes the file, after an fsync if that is asked for.
 func (d descriptor) write(op model.Op, offset int64, data string, sync bool) {
-	c := &model.Call{Op: op, Inode: d.ino, Offset: offset, Data: data}
+	c := &model.Call{Op: op, Inode: d.ino, Offset: offset, Data: data, Destroys: d.truncated}
 	d.do(c, func() error {
 		_, err := d.core.Write(d.ctx(), d.handle, content.Write{Off: offset, Data: []byte(data), Append: op == model.Append})
 		if err != nil {
 			c.Data = "" // an O_TRUNC remains
+		} else if !d.attr.IsZero() {
+			setting(c, d.attr)
+			_, err = d.core.SetAttr(d.ctx(), d, object.InodeID(d.ino), client.AttrChange{SetAttr: d.attr, Handle: d.handle})
 		}
 		if object.IsKind(err, object.KindQuota) && d.site.isRefusal(err) {
 			d.refused, err = true, nil
@@ -205,7 +213,7 @@ func (p *process) holdLock(at model.Spot, work func()) bool {
 	}
 	defer p.core.Release(h)
 	lock := object.Lock{Class: object.LockFlock, Owner: uint64(p.site.serial.Add(1)), Last: object.LastByte}
-	if (descriptor{p, h, at, ino}).takeLock(lock) != nil {
+	if (descriptor{process: p, handle: h}).takeLock(lock) != nil {
 		return false
 	}
 	work()

@@ -174,8 +174,10 @@ func (e *episode) castMounts() {
 var duels = [][2][]feature{
 	{{taskRemove, taskCopyAndRemove}, {taskOverwrite, taskAppend, taskRead, taskPut}},
 	{{taskRemove, taskCopyAndRemove, taskSaveByRename, taskCreate}, {taskOverwrite, taskCreate, taskPut}},
-	{{taskRemove, taskCreate, taskOverwrite, "truncate"}, {taskOverwrite, taskCreate, taskPut}},
-	{{taskRemove}, {taskOverwrite, taskAppend, "chmod", taskPut}},
+	{{taskRemove, taskCreate, taskOverwrite, taskTruncate}, {taskOverwrite, taskCreate, taskPut}},
+	{{taskRemove}, {taskOverwrite, taskAppend, taskChmod, taskPut}},
+	{{taskWriteInPlace, taskAppend, taskOverwrite, taskPreserve, taskCopyRange}, {taskWriteInPlace, taskAppend, taskChmod, taskSetAttr, taskRead, taskGet}},
+	{{taskChmod, taskSetAttr, taskSetXattr, taskTruncate, taskHardLink, taskRename}, {taskWriteInPlace, taskChmod, taskStat, taskRename, taskRemove, taskPut}},
 	{{taskRemoveTree, taskMakeTree}, {taskMakeTree, taskReadTree, taskScan}},
 	{{taskCreateTogether, taskRemove}, {taskOverwrite, taskAppend, taskRead, taskGet}},
 }
@@ -215,7 +217,7 @@ func (e *episode) startOthers(victim *mount, tasks []feature, waits bool) {
 	}
 	for _, m := range e.cast {
 		count := 1 + e.rng.IntN(2)
-		if m == victim {
+		if m == victim { // it has one more, which begins alone
 			count--
 		}
 		for range count {
@@ -319,10 +321,19 @@ func (a *actor) unique() string {
 
 // newData returns data that no other write has. Some is too large for an inode, or for a chunk.
 func (a *actor) newData() string {
-	word, size := a.unique()+" ", pick(a.rng, 0, 0, 0, 0, 0, 0, 100, 2000, 20_000)
+	size := pick(a.rng, 0, 0, 0, 0, 0, 0, 100, 2000, 20_000)
 	if a.oneIn(8) && a.lane.adopts(largeFiles) {
 		size = 30_000 + a.rng.IntN(150_000)
 	}
+	return a.dataOf(size)
+}
+
+// severalChunks is more than the largest chunk of any world.
+const severalChunks = 140_000
+
+// dataOf returns unique data of at least some size.
+func (a *actor) dataOf(size int) string {
+	word := a.unique() + " "
 	if size == 0 {
 		return word
 	}

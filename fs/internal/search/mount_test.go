@@ -51,8 +51,6 @@ type mount struct {
 	alive context.Context
 	abort context.CancelFunc
 
-	// turn is held during each call on a mount with a queue, so that the model knows their order.
-	turn wait.Mutex
 	// moving is held by a call that flushes the file at a name, and from an O_TRUNC until the write. The
 	// model takes those two for one change.
 	moving wait.Mutex
@@ -60,6 +58,9 @@ type mount struct {
 	mu    sync.Mutex // guards the maps
 	locks map[model.Number]*wait.Mutex
 	names map[object.InodeID]object.Spot
+	// changes has the call that is changing each name, or each inode as a spot without a name. There is only one,
+	// since it holds the lock. One that has failed stays, because the mount may still deliver its data.
+	changes map[model.Spot]*model.Call
 }
 
 // mount starts a mount, or returns nil if faults prevent that.
@@ -70,7 +71,7 @@ func (s *site) mountWith(mode feature, rng *rand.Rand, file int) *mount {
 	name, user := s.retryingUser(rng)
 	m := &mount{Client: &model.Client{Name: fmt.Sprint(s.unique(name), "-", strings.TrimSuffix(string(mode), "-mounts"))}, site: s,
 		writeback: mode == writebackMounts, syncs: mode == syncMounts, host: s.newClientHost(),
-		locks: map[model.Number]*wait.Mutex{}, names: map[object.InodeID]object.Spot{}}
+		locks: map[model.Number]*wait.Mutex{}, names: map[object.InodeID]object.Spot{}, changes: map[model.Spot]*model.Call{}}
 	m.alive, m.abort = context.WithCancel(s.ctx)
 	m.os = m.host.NewProcess()
 	m.host.SetClockRate(0.97 + 0.06*rng.Float64())
@@ -126,6 +127,7 @@ func (s *site) mountWith(mode feature, rng *rand.Rand, file int) *mount {
 		}
 	}
 	m.core = client.New(target, o)
+	m.core.Pipeline.OnQueued = m.noteQueued
 	logLoss := m.core.Pipeline.OnFailed
 	m.core.Pipeline.OnFailed = func(f queue.Failed) {
 		if !m.crashed.Load() {
@@ -137,12 +139,52 @@ func (s *site) mountWith(mode feature, rng *rand.Rand, file int) *mount {
 	return m
 }
 
-var queuedOps = map[string]model.Op{api.BatchCreate: model.Create, api.BatchFill: model.Write, api.BatchRename: model.Rename,
-	api.BatchRmdir: model.Rmdir, api.BatchUnlink: model.Unlink}
+// beginChange makes a call the cause of the steps for its name or its inode.
+func (m *mount) beginChange(c *model.Call) (end func()) {
+	at := c.At
+	if c.Op == model.Open || at.Name == "" {
+		at = model.Spot{Dir: c.Inode}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.changes[at] = c
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if c.Err == nil || c.Op == model.Open {
+			delete(m.changes, at)
+		}
+	}
+}
+
+// noteQueued tells the model which call a step belongs to.
+func (m *mount) noteQueued(s *queue.Step, number uint64) {
+	at := model.Spot{Dir: model.Number(s.Inode)}
+	if s.ChangesNames() {
+		at = model.Spot{Dir: model.Number(s.Dir), Name: string(s.Name)}
+	}
+	m.mu.Lock()
+	c := m.changes[at]
+	m.mu.Unlock()
+	if c != nil && (s.Op == api.StepRevise) != (c.Op == model.Open) { // the model leaves out the version that a truncate saves
+		c = nil
+	}
+	if !m.crashed.Load() {
+		m.arena.Load().NoteQueued(model.Queued{Client: m.Client, Number: number, Call: c})
+	}
+}
 
 func (m *mount) lossOf(f queue.Failed) model.Loss {
-	return model.Loss{Client: m.Client, Op: queuedOps[f.Op], At: model.Spot{Dir: model.Number(f.Dir), Name: string(f.Name)},
-		NewName: string(f.NewName), Inode: model.Number(f.Inode), Withheld: f.Withheld, Discarded: hasLostLocks(f.Cause), Cause: f.Cause}
+	l := model.Loss{Client: m.Client, Number: f.Number(), At: model.Spot{Dir: model.Number(f.Dir)}, Inode: model.Number(f.Inode),
+		To: model.Spot{Dir: model.Number(f.NewDir), Name: string(f.NewName)}, Creates: f.Op == api.StepCreate, Withheld: f.Withheld, Cause: f.Cause}
+	if l.Content = l.Creates || f.Version != 0; f.ChangesNames() {
+		l.At.Name = string(f.Name)
+	}
+	if !f.Withheld {
+		l.Conflict, l.Discarded = f.Op == api.StepWrite && object.IsKind(f.Cause, object.KindConflict), hasLostLocks(f.Cause)
+		l.Uncertain = l.Discarded || object.IsKind(f.Cause, object.KindIncomplete)
+	}
+	return l
 }
 
 func hasLostLocks(err error) bool {

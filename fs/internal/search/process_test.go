@@ -14,7 +14,6 @@ import (
 type process struct {
 	*mount
 	references []object.InodeID
-	inCall     bool
 	// refused is set once the quota has refused a call.
 	refused bool
 	// changed, if not nil, is called after each change.
@@ -32,17 +31,12 @@ func spot(at model.Spot) object.Spot { return object.Spot{Dir: object.InodeID(at
 
 // do runs and records a call, and reports whether it has succeeded.
 func (p *process) do(c *model.Call, run func() error) bool {
-	if p.writeback && !p.inCall {
-		p.turn.Lock()
-		p.inCall = true
-		defer func() {
-			p.inCall = false
-			p.turn.Unlock()
-		}()
-	}
 	if p.crashed.Load() {
 		c.Err = errCrashed
 		return false
+	}
+	if c.Op.IsChange() || c.Writes {
+		defer p.beginChange(c)()
 	}
 	p.arena.Load().record(p.site, p.Client, c, func() error {
 		if err := run(); !p.crashed.Load() && p.ctx().Err() == nil {
@@ -232,7 +226,7 @@ func (p *process) setAttr(at model.Spot, c *model.Call, a api.SetAttr) {
 }
 
 func (p *process) truncate(at model.Spot, size int64) {
-	p.setAttr(at, &model.Call{Op: model.Truncate, Offset: size, Destroys: true}, api.SetAttr{Size: &size})
+	p.setAttr(at, &model.Call{Op: model.Truncate, Offset: size}, api.SetAttr{Size: &size})
 }
 
 func (p *process) chmod(at model.Spot, mode uint32) {

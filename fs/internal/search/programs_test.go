@@ -40,10 +40,20 @@ const (
 	taskReadTree       feature = "read-tree"
 	taskRemoveTree     feature = "remove-tree"
 	taskHardLink       feature = "hard-link"
+	taskWriteInPlace   feature = "write-in-place"
+	taskCopyRange      feature = "copy-range"
+	taskTruncate       feature = "truncate"
+	taskChmod          feature = "chmod"
+	taskSetXattr       feature = "set-xattr"
+	taskSetAttr        feature = "set-owner-and-time"
+	taskPreserve       feature = "copy-with-attributes"
+	taskStat           feature = "stat"
+	taskRename         feature = "rename"
 )
 
 // queuedTasks are those whose calls --writeback can queue.
-var queuedTasks = []feature{taskCreate, taskSaveByRename, taskRemove, taskCopyAndRemove, taskSubdir, taskCreateTogether, taskSymlink, taskRemoveTree}
+var queuedTasks = []feature{taskCreate, taskSaveByRename, taskRemove, taskCopyAndRemove, taskSubdir, taskCreateTogether, taskSymlink, taskRemoveTree,
+	taskOverwrite, taskAppend, taskWriteInPlace, taskCopyRange, taskTruncate, taskChmod, taskSetXattr, taskSetAttr, taskPreserve, taskRename, taskHardLink}
 
 var mountTasks = []action[mountTask]{
 	{taskCreate, createFiles},
@@ -56,23 +66,26 @@ var mountTasks = []action[mountTask]{
 	{taskAppend, each(func(p *program, at model.Spot) {
 		p.open(at, syscall.O_WRONLY|syscall.O_APPEND, func(d descriptor) { d.write(model.Append, 0, p.atomicData(), p.oneIn(4)) })
 	})},
-	{"write-in-place", each(func(p *program, at model.Spot) {
+	{taskWriteInPlace, each(func(p *program, at model.Spot) {
 		p.open(at, syscall.O_WRONLY, func(d descriptor) { d.write(model.Write, p.anyOffset(), p.newData(), p.oneIn(4)) })
 	})},
 	{"punch-hole", each(func(p *program, at model.Spot) {
 		p.open(at, syscall.O_WRONLY, func(d descriptor) { d.punch(p.anyOffset(), 1+p.anyOffset()) })
 	})},
-	{"copy-range", copyRange},
-	{"truncate", each(func(p *program, at model.Spot) { p.truncate(at, pick(p.rng, 0, p.anyOffset())) })},
+	{taskCopyRange, copyRange},
+	{taskTruncate, each(func(p *program, at model.Spot) { p.truncate(at, pick(p.rng, 0, p.anyOffset())) })},
 	{taskRead, each(func(p *program, at model.Spot) { p.read(at) })},
-	{"chmod", each(func(p *program, at model.Spot) { p.chmod(at, p.anyMode()) })},
-	{"set-xattr", each(func(p *program, at model.Spot) { p.setXattr(at, p.unique()) })},
+	{taskChmod, each(func(p *program, at model.Spot) { p.chmod(at, p.anyMode()) })},
+	{taskSetXattr, each(func(p *program, at model.Spot) { p.setXattr(at, p.unique()) })},
 	{taskSaveByRename, each(saveByRename)},
-	{"rename", each(func(p *program, at model.Spot) {
-		// A queued rename within a directory could be merged into a create, and so skip a name that is taken.
-		if to := p.anyName(); to.Dir != at.Dir || !p.writeback {
-			p.rename(at, to, pick(p.rng, api.RenameFlags{}, api.RenameFlags{}, api.RenameFlags{NoReplace: true}, api.RenameFlags{Exchange: true}))
-		}
+	{taskSetAttr, each(func(p *program, at model.Spot) {
+		a := anyAttributes(p.rng)
+		p.setAttr(at, setting(&model.Call{Op: model.SetAttr}, a), a)
+	})},
+	{taskPreserve, each(copyWithAttributes)},
+	{taskStat, each(func(p *program, at model.Spot) { p.open(at, syscall.O_RDONLY, func(descriptor) {}) })},
+	{taskRename, each(func(p *program, at model.Spot) {
+		p.rename(at, p.anyName(), pick(p.rng, api.RenameFlags{}, api.RenameFlags{}, api.RenameFlags{NoReplace: true}, api.RenameFlags{Exchange: true}))
 	})},
 	{"rename-directory", renameDirectory},
 	{taskHardLink, each(func(p *program, at model.Spot) { p.link(at, p.anyName()) })},
@@ -113,6 +126,19 @@ var (
 	createFiles = each(func(p *program, at model.Spot) { p.createFile(at, p.newData()) })
 	syncFiles   = each(func(p *program, at model.Spot) { p.open(at, syscall.O_RDONLY, func(d descriptor) { _ = d.sync() }) })
 )
+
+// copyWithAttributes replaces a file's content, its owner and its time in one flush, as cp -p does. It often
+// writes several chunks.
+func copyWithAttributes(p *program, at model.Spot) {
+	data := p.newData()
+	if p.oneIn(3) && !p.lane.has(tightQuota) && p.lane.adopts(largeFiles) {
+		data = p.dataOf(severalChunks + p.rng.IntN(severalChunks))
+	}
+	p.open(at, syscall.O_WRONLY|syscall.O_TRUNC, func(d descriptor) {
+		d.attr = anyAttributes(p.rng)
+		d.write(model.Replace, 0, data, p.oneIn(8))
+	})
+}
 
 func saveByRename(p *program, at model.Spot) {
 	if temporary := (model.Spot{Dir: at.Dir, Name: p.unique()}); p.createFile(temporary, p.newData()) {

@@ -27,7 +27,7 @@ type Op string
 const (
 	Lookup Op = "lookup" // At, to Inode
 	List   Op = "list"   // Inode, to Entries
-	Open   Op = "open"   // Inode, which was found At, to Mode; with Writes
+	Open   Op = "open"   // Inode, which was found At, to Mode, Owner and Mtime; with Writes
 	Read   Op = "read"   // Inode, to Data, from the open on
 
 	Create   Op = "create"   // At, exclusively, with Type, Mode and a link's Data, to Inode
@@ -38,8 +38,9 @@ const (
 	Truncate Op = "truncate" // Inode, to the size Offset
 	Chmod    Op = "chmod"    // Inode or Key, Mode
 	SetXattr Op = "setxattr" // Inode, Data
+	SetAttr  Op = "setattr"  // Inode; Owner, Mtime or both
 
-	// These write Data to Inode, and last until the close, fsync or unlock.
+	// These write Data to Inode, may set Owner and Mtime, and last until the close, fsync or unlock.
 	Write     Op = "write"     // at Offset
 	Punch     Op = "punch"     // zeros in place of Length bytes at Offset
 	Replace   Op = "replace"   // after O_TRUNC
@@ -124,11 +125,13 @@ type Call struct {
 	Inode          Number
 	Type           Type
 	Mode           uint32
+	Owner          string
+	Mtime          int64
 	Offset, Length int64
 	Data, Was      string
 
 	Exclusive, Exchange, Conditional, Writes bool
-	// Destroys says that it is an unlink, or shortens a file that has data.
+	// Destroys says that it is an unlink, or replaces a content that its open has found.
 	Destroys bool
 	// Versioned says that versioning was enabled before the call began.
 	Versioned bool
@@ -174,6 +177,8 @@ func (c *Call) String() string {
 	add(c.Exchange, "exchanging")
 	add(c.Writes, "for writing")
 	add(c.Mode != 0, "mode %o", c.Mode)
+	add(c.Owner != "", "owner %s", c.Owner)
+	add(c.Mtime != 0, "mtime %d", c.Mtime)
 	add(c.Offset != 0 || c.Length != 0, "at %d+%d", c.Offset, c.Length)
 	add(c.Data != "", "%s", Describe(c.Data))
 	add(c.Conditional, "if %s", Describe(c.Was))

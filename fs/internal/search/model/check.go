@@ -41,9 +41,12 @@ type step struct {
 	part      part
 	fate      fate
 	deadline  int64
-	position  int  // among the queued calls of its mount
-	lost      bool // it is lost, or its file is
-	afterLoss bool // it follows a lost call that no fsync has reported
+	entries   []*entry // its own in its mount's log
+	position  int      // how many queued calls of its mount come before it
+	optional  bool     // it may have had no effect
+	lost      bool     // one of its entries is lost
+	spoiled   bool     // it is lost, or content of its file is
+	afterLoss bool     // it follows a lost call that no fsync has reported
 	// stamp is its start if a queued call that had returned by then may still take effect, and otherwise 0.
 	stamp     int64
 	nextAudit *Tree // see noteAudits
@@ -72,16 +75,21 @@ func (h *History) Check(limit time.Duration) error {
 	for _, c := range h.calls {
 		byClient[c.Client] = append(byClient[c.Client], h.stepsOf(c)...)
 	}
-	var all []*step
+	var all, withVoid []*step
 	for client, steps := range byClient {
-		delay(steps)
-		if v := h.checkLosses(client, steps); v != nil {
+		log := slices.DeleteFunc(slices.Clone(h.log), func(e *entry) bool { return e.Client != client })
+		delay(steps, log)
+		if v := h.checkLosses(client, steps, log); v != nil {
 			return v
 		}
 		if v := checkFailures(steps); v != nil {
 			return v
 		}
-		all = append(all, numberQueued(steps)...)
+		mergeRenames(steps)
+		all, withVoid = append(all, numberQueued(steps)...), append(withVoid, steps...)
+	}
+	if v := h.checkConflicts(withVoid); v != nil {
+		return v
 	}
 	slices.SortStableFunc(all, func(a, b *step) int { return cmp.Compare(a.Start, b.Start) })
 	known := h.hints(all)
@@ -178,13 +186,13 @@ func (h *History) overlapsReset(c *Call) bool {
 func checkFailures(steps []*step) *Violation {
 	for _, s := range steps {
 		switch {
-		case s.Result == LostLocks && !s.LostLocks && !s.lost: // a write to a lost file gets the same error
+		case s.Result == LostLocks && !s.LostLocks && !s.spoiled: // a write to a lost file gets the same error
 			return violation("a mount has lost its locks although it was not cut off", s.Call)
 		case s.Result == Reverted && !s.LostLocks && !s.Delay && !s.Failure:
 			return violation("a mount has dropped accepted changes although the faults allow no loss", s.Call)
 		case s.Op == Edit && s.Result == Gone && !s.LostLocks:
 			return violation("an open file without a name is gone although its mount was not cut off", s.Call)
-		case s.Result == Failed && s.Op != SyncAll && !s.Failure && !s.lost:
+		case s.Result == Failed && s.Op != SyncAll && !s.Failure && !s.spoiled:
 			return violation("a call has failed although the faults allow none to", s.Call)
 		}
 	}
@@ -193,10 +201,10 @@ func checkFailures(steps []*step) *Violation {
 
 // numberQueued returns the steps that are not void.
 func numberQueued(steps []*step) (rest []*step) {
+	slices.SortStableFunc(steps, func(a, b *step) int { return cmp.Compare(a.begins(), b.begins()) })
 	position := 0
 	for _, s := range steps {
-		if s.fate == queued {
-			s.position = position
+		if s.position = position; s.fate == queued {
 			position++
 		}
 		if s.fate != void {
@@ -211,10 +219,13 @@ func (t state) next(s *step) (states []any) {
 	if s.Call == nil || t.over {
 		return []any{state{over: true}}
 	}
-	if s.fate == queued && t.applied[s.Client] != s.position {
-		return nil
+	if s.optional {
+		states = append(states, t)
 	}
-	if s.Delay && s.Op.IsRead() && t.unboundNumber(s) != 0 {
+	switch applied := t.applied[s.Client]; {
+	case s.fate == queued && applied != s.position, s.Op.IsChange() && applied < s.position: // no change overtakes the log
+		return states
+	case s.fate != queued && s.Delay && s.Op.IsRead() && t.unboundNumber(s) != 0:
 		return []any{t}
 	}
 	for _, before := range t.guessNumber(s) {

@@ -66,7 +66,11 @@ func TestCheckAcceptsOnlyWhatTheManualAllows(t *testing.T) {
 	} {
 		h := &History{Clock: new(Clock)}
 		for _, call := range append([]*Call{{Client: gateway, Op: Reset, Tree: treeWith("old")}}, c.calls...) {
-			h.Record(call, func() {})
+			h.Record(call, func() {
+				if call.Client == mount && call.Op.IsChange() {
+					h.NoteQueued(Queued{Client: mount, Number: uint64(h.Len()), Call: call})
+				}
+			})
 		}
 		h.Excuse(mount, 0, c.excuse)
 		h.Excuse(gateway, 0, Excuse{Failure: c.excuse.Failure})

@@ -1,6 +1,9 @@
 package model
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 // This file has the calls of a filesystem, as docs/semantics.md describes them. Each method makes a call,
 // and returns the result that it must have. If that is not success, the state is unusable.
@@ -44,11 +47,14 @@ func (t *state) applyToInode(s *step) Result {
 	if !ok || n.Links == 0 && s.Result == Gone { // the cluster may have reclaimed it
 		return Gone
 	}
-	op := s.Op
+	if s.mayNotDestroy(n) {
+		return never
+	}
+	op, before := s.Op, n.Data
 	switch s.part {
 	case firstPart:
 		t.held, n.Data = with(t.held, s.Call, ""), ""
-		return t.change(s, i, n)
+		return t.change(s, i, n.changedFrom(before, s))
 	case secondPart:
 		if _, truncated := t.held[s.Call]; !truncated {
 			return never
@@ -60,7 +66,7 @@ func (t *state) applyToInode(s *step) Result {
 		if at, ok := t.spot(s, s.At); ok && s.Writes && !t.keepContent(s, at, i) {
 			return never
 		}
-		return successIf(s.Mode == n.Mode || s.Mode == 0 || n.Mode == 0)
+		return successIf((s.Mode == n.Mode || s.Mode == 0 || n.Mode == 0) && (s.Writes || n.hasOwner(s.Owner) && n.hasMtime(s.Mtime)))
 	case List:
 		return successIf(t.lists(i, s.Entries))
 	case Read:
@@ -85,7 +91,31 @@ func (t *state) applyToInode(s *step) Result {
 	case SetXattr:
 		n.Xattr = s.Data
 	}
+	n = n.changedFrom(before, s)
+	n.Owner, n.Mtime = cmp.Or(s.Owner, n.Owner), cmp.Or(s.Mtime, n.Mtime)
 	return t.change(s, i, n)
+}
+
+// changedFrom returns a node with what follows from a step's change of its content.
+func (n node) changedFrom(before string, s *step) node {
+	if s.Op == Chmod || s.Op == SetXattr || s.Op == SetAttr {
+		return n
+	}
+	if n.Data == before { // the call may have set the time all the same
+		n.Mtime = min(n.Mtime, 0)
+		return n
+	}
+	bytes, old, size := s.overwrites(), int64(len(before)), int64(len(n.Data))
+	switch s.Op {
+	case Append, Truncate:
+		bytes = span{min(old, size), max(old, size)}
+	case Replace:
+		bytes.to = max(old, size)
+	case Punch:
+		bytes = span{s.Offset, min(s.Offset+s.Length, size)}
+	}
+	n.written, n.Mtime = n.written.with(s.stamp, bytes), min(n.Mtime, -n.Mtime)
+	return n
 }
 
 func zeros(n int64) string { return strings.Repeat("\x00", int(max(n, 0))) }
@@ -225,10 +255,9 @@ func (t *state) rename(s *step, from, to name) Result {
 	return t.change(s, moved, n)
 }
 
-// change replaces a node. A queued call takes effect after it has returned, but never on a change that
-// was begun since.
+// change replaces a node, unless the step is a queued call that has come too late.
 func (t *state) change(s *step, i id, n node) Result {
-	if s.fate != unknown && n.changed > s.End {
+	if s.isOvertaken(n) {
 		return never
 	}
 	n.changed = max(n.changed, s.stamp)

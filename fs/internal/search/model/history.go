@@ -34,23 +34,43 @@ type excused struct {
 	from, to int64
 }
 
-// Loss is a queued call that its mount has logged as lost.
+// Queued is a change that a mount has put into its log.
+type Queued struct {
+	Client *Client
+	// Number is that of its entry in the log. Several changes have one if they were merged.
+	Number uint64
+	// Call is the call of which it is the effect, or nil if the model does not follow that.
+	Call *Call
+}
+
+// entry is a Queued, with when it was queued and by when it has ended.
+type entry struct {
+	Queued
+	time, deadline int64
+}
+
+// Loss is an entry of a mount's log that the mount has given up.
 type Loss struct {
-	Client  *Client
-	Op      Op // Create, Write, Rename, Rmdir or Unlink
-	At      Spot
-	NewName string
-	Inode   Number
-	// Withheld says that it is a removal, which was undone because an earlier call was lost. Discarded says
-	// that the mount has given it up with its locks.
-	Withheld, Discarded bool
-	Cause               error
+	Client *Client
+	Number uint64
+	// At and To are the names that it was to make or remove. Without any, At has a directory of Inode.
+	At, To Spot
+	Inode  Number
+	// Creates says that it was to make Inode, and Content that it was to do that or to change its content.
+	Creates, Content bool
+	// Withheld says that it was undone because an earlier one was lost. Otherwise Conflict says that the cluster
+	// has blamed another client's change of Inode, and Discarded that the mount has given it up with its locks.
+	Withheld, Conflict, Discarded bool
+	// Uncertain says that it may have been stored all the same.
+	Uncertain bool
+	Cause     error
 
 	time int64
 }
 
 func (l Loss) String() string {
-	return fmt.Sprintf("[%d] %s has lost %s %x/%s (withheld: %t): %v", l.time, l.Client.Name, l.Op, l.At.Dir, l.At.Name, l.Withheld, l.Cause)
+	return fmt.Sprintf("[%d] %s has lost entry %d for inode %x at %x/%s (withheld: %t): %v",
+		l.time, l.Client.Name, l.Number, l.Inode, l.At.Dir, l.At.Name, l.Withheld, l.Cause)
 }
 
 // History is what has happened below one directory. Its first call is a Reset. Its methods are safe for
@@ -60,6 +80,7 @@ type History struct {
 
 	mu       sync.Mutex // guards the fields below
 	calls    []*Call
+	log      []*entry
 	losses   []Loss
 	excuses  []excused
 	implicit []Number // since the last Reset, after which numbers may be another cluster's
@@ -100,12 +121,19 @@ func (h *History) Unknown() int {
 	return h.unknown
 }
 
+// NoteQueued records a change as it enters a mount's log.
+func (h *History) NoteQueued(q Queued) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.log = append(h.log, &entry{Queued: q, time: h.Clock.Tick()})
+}
+
 // NoteLoss records a loss.
 func (h *History) NoteLoss(l Loss) {
 	l.time = h.Clock.Tick()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.losses = append(h.losses, l); l.Discarded {
+	if h.losses = append(h.losses, l); l.Uncertain {
 		h.unknown++
 	}
 }
@@ -142,7 +170,13 @@ func (h *History) String() string {
 	var s strings.Builder
 	h.sortCalls()
 	for _, c := range h.calls {
-		if fmt.Fprintln(&s, c); c.Tree != nil {
+		fmt.Fprint(&s, c)
+		for _, e := range h.log {
+			if e.Call == c {
+				fmt.Fprintf(&s, " (entry %d at %d)", e.Number, e.time)
+			}
+		}
+		if fmt.Fprintln(&s); c.Tree != nil {
 			fmt.Fprint(&s, c.Tree)
 		}
 	}

@@ -20,6 +20,7 @@ type name struct {
 type node struct {
 	File
 	changed  int64  // the latest start of a call that has changed it while another was queued
+	written  writes // by such calls
 	unlinked int64  // the end of the call that has removed its last name, for RuleLateLink
 	born     string // its first name
 	keptAs   string // the key of which it is a noncurrent version during an upgrade, when that changes with it

@@ -42,15 +42,25 @@ type File struct {
 	Data   string // the content, or a link's target
 	Mode   uint32
 	Xattr  string
+	Owner  string // empty if it is unknown
 	Number Number
 	Links  int // 0 if it was not read
 
-	// Attributes describes all else that a copy must have. The model of calls follows neither that nor
-	// Mtime, so they are compared only between two trees that were read, and are zero otherwise.
+	// Mtime is 0 if it is unknown. The model of calls knows only one that a call has set, and negates that once
+	// the content has changed.
+	Mtime int64
+
+	// Attributes describes all else that a copy must have. The model of calls does not follow that, so it is
+	// compared only between two trees that were read, and is empty otherwise.
 	Attributes string
-	Mtime      int64
 	// S3 has the tags, the ACL and the headers that S3 keeps, and is compared with Attributes.
 	S3 string
+}
+
+func (f File) hasOwner(found string) bool { return f.Owner == "" || found == "" || found == f.Owner }
+
+func (f File) hasMtime(found int64) bool {
+	return f.Mtime == 0 || found == 0 || found == f.Mtime || f.Mtime < 0 && found != -f.Mtime
 }
 
 // Tree is what a reader has found below a directory.
@@ -104,7 +114,9 @@ func (t *Tree) Differs(found *Tree) string {
 			return fmt.Sprintf("%s has %s, want %s", key, f.Attributes, want.Attributes)
 		case f.S3 != want.S3 && want.Attributes != "" && !found.NoS3:
 			return fmt.Sprintf("%s has %s for S3, want %s", key, f.S3, want.S3)
-		case f.Mtime != want.Mtime && want.Mtime != 0:
+		case !want.hasOwner(f.Owner):
+			return fmt.Sprintf("%s has the owner %s, want %s", key, f.Owner, want.Owner)
+		case !want.hasMtime(f.Mtime), f.Mtime == 0 && want.Mtime > 0:
 			return fmt.Sprintf("%s has the mtime %d, want %d", key, f.Mtime, want.Mtime)
 		case f.Links != want.Links && f.Links != 0 && want.Links != 0:
 			return fmt.Sprintf("%s has %d links, want %d", key, f.Links, want.Links)
@@ -140,7 +152,7 @@ func (t *Tree) String() string {
 	var s strings.Builder
 	for _, key := range t.Paths() {
 		f := t.Files[key]
-		fmt.Fprintf(&s, "\t%s inode %x mode %o links %d %s %s\n", key, f.Number, f.Mode, f.Links, Describe(f.Data), f.Xattr)
+		fmt.Fprintf(&s, "\t%s inode %x mode %o owner %s mtime %d links %d %s %s\n", key, f.Number, f.Mode, f.Owner, f.Mtime, f.Links, Describe(f.Data), f.Xattr)
 	}
 	for _, key := range slices.Sorted(maps.Keys(t.Versions)) {
 		for _, data := range t.Versions[key] {

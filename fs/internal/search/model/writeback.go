@@ -2,113 +2,191 @@ package model
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 )
 
 // This file has the rules of "Writeback" and "When a queued call is refused" in docs/semantics.md.
-// Its functions take the steps of one client. A mount with a queue makes one call at a time.
+// Unless they say otherwise, its functions take the steps of one client.
 
-// delay lets the changes of a mount that a fault has hit take effect until its next fsync succeeds.
-// Meanwhile the mount sees what nobody else does.
-func delay(steps []*step) {
-	var pending []*step
-	for _, s := range steps {
-		switch {
-		case s.Op.IsSync() && s.Result == Succeeded:
-			for _, change := range pending {
-				change.deadline = max(change.End, s.End)
+// delay lets the queued calls of a mount that a fault has hit take effect in the order of its log, until it
+// next waits for that. Meanwhile the mount sees what nobody else does.
+func delay(steps []*step, log []*entry) {
+	for _, e := range log {
+		e.deadline = forever
+		for _, s := range steps {
+			if s.awaits(e) {
+				e.deadline = min(e.deadline, s.End)
 			}
-			pending = nil
-		case s.fate != atOnce, !s.Delay:
-		case s.Op.IsChange() && s.Result == Succeeded:
-			s.fate, s.deadline, pending = queued, forever, append(pending, s)
-		case pending != nil:
+		}
+	}
+	for _, s := range steps {
+		for _, e := range log {
+			if e.Call == s.Call {
+				s.entries = append(s.entries, e)
+			}
+		}
+		ahead := slices.ContainsFunc(log, func(e *entry) bool { return e.time < s.End && s.Start < e.deadline })
+		switch {
+		case s.fate != atOnce, !s.Delay, !ahead:
+		case s.Result != Succeeded, s.entries == nil && !s.Op.IsChange():
 			s.fate = void
+		case s.entries != nil:
+			s.fate, s.deadline = queued, max(s.End, s.entries[len(s.entries)-1].deadline)
+		default: // it was sent by itself, unless the mount saw nothing to do
+			s.optional = s.Op == Punch || (s.Op == Write || s.Op == Append) && s.Data == ""
 		}
 	}
 }
 
-// refusal is a loss, and what the calls after it have reported of it.
+// awaits reports whether a call has returned only after an entry had ended.
+func (s *step) awaits(e *entry) bool {
+	switch {
+	case s.Result != Succeeded:
+		return false
+	case s.Op == Increment: // it unlocks
+		return e.time < s.Start || e.Call == s.Call
+	case s.Op == Sync && e.Call != nil && e.Call.At.Name == "" && e.Call.Inode == s.Inode: // it flushes
+		return e.time < s.End
+	}
+	return (s.Op.IsSync() || s.Op == Unlock && !s.LostLocks) && e.time < s.Start
+}
+
+// begins returns the time from which on a call follows the log: all entries until then come before it.
+func (s *step) begins() int64 {
+	if s.entries != nil {
+		return s.entries[0].time
+	}
+	return s.Start
+}
+
+// mergeRenames lets a queued create have the name that a rename in the same entry has given it. Another client
+// may have taken the first name, which the cluster never learns.
+func mergeRenames(steps []*step) {
+	inOrder := slices.DeleteFunc(slices.Clone(steps), func(s *step) bool { return s.entries == nil || s.fate == atOnce || s.fate == void })
+	slices.SortStableFunc(inOrder, func(a, b *step) int { return cmp.Compare(a.begins(), b.begins()) })
+	creates := map[uint64]*step{}
+	for _, s := range inOrder {
+		switch number := s.entries[0].Number; {
+		case s.Op == Create:
+			creates[number] = s
+		case s.Op == Rename && creates[number] != nil:
+			renamed := *creates[number].Call
+			renamed.At = s.To
+			creates[number].Call, s.fate = &renamed, void
+		}
+	}
+}
+
+// refusal is a loss, and the calls that have reported it.
 type refusal struct {
 	Loss
-	from int64 // the start of its call
+	from int64 // when it was queued
 	// blocks says that nothing may be destroyed until it is reported.
-	blocks                  bool
-	reported, reportedToDir bool
+	blocks  bool
+	reports []*step
 }
 
 // checkLosses takes a client's lost calls out of the model, and checks the calls that follow them.
-func (h *History) checkLosses(client *Client, steps []*step) *Violation {
+func (h *History) checkLosses(client *Client, steps []*step, log []*entry) *Violation {
 	var refusals []*refusal
 	for _, l := range h.losses {
 		if l.Client != client {
 			continue
 		}
-		s := l.find(steps)
-		switch {
-		case s == nil:
-			return violation("a loss matches no call that has succeeded", l)
-		case l.Discarded && !s.LostLocks:
+		first := slices.IndexFunc(log, func(e *entry) bool { return e.Number == l.Number })
+		if first < 0 {
+			return violation("a loss matches nothing that was queued", l)
+		}
+		switch excuse := h.excuseAt(client, log[first].time); {
+		case l.Discarded && !excuse.LostLocks:
 			return violation("a mount has lost its locks although it was not cut off", l)
-		case !s.Delay:
+		case !excuse.Delay:
 			return violation("a queued call is lost although the faults allow none to be", l)
 		}
-		l.takeOut(s, steps)
-		inLostDir := slices.ContainsFunc(refusals, func(r *refusal) bool { return r.Op == Create && r.Inode == l.At.Dir })
-		refusals = append(refusals, &refusal{Loss: l, from: s.Start, blocks: !l.Withheld && !inLostDir})
-	}
-	for _, s := range steps {
-		if s.Op.IsSync() {
-			if v := checkReport(s, refusals); v != nil {
-				return v
+		l.takeOut(steps)
+		r := &refusal{Loss: l, from: log[first].time}
+		r.blocks = !l.Withheld && !slices.ContainsFunc(refusals, func(r *refusal) bool { return r.Creates && r.Inode == cmp.Or(l.To.Dir, l.At.Dir) })
+		for _, s := range steps {
+			if s.Op.IsSync() && l.time < s.End && l.concerns(s) && (s.Result == Reported || s.Op == SyncAll && s.Result != Succeeded) {
+				r.reports = append(r.reports, s)
 			}
-			continue
 		}
-		unreported := slices.DeleteFunc(slices.Clone(refusals), func(r *refusal) bool { return r.reported || r.from >= s.Start })
-		s.afterLoss = slices.ContainsFunc(unreported, func(r *refusal) bool { return r.blocks })
-		switch {
-		case s.Result == Blocked && len(unreported) == 0:
-			return violation("a call is refused although every loss was reported", s.Call)
-		case !s.afterLoss || !s.Destroys || s.Result != Succeeded || s.lost:
-		case s.deadline == forever: // the mount has crashed, perhaps before it could undo the call
-			s.fate = void
-		default:
-			return violation("a call has destroyed data after a refusal", s.Call)
-		}
+		refusals = append(refusals, r)
 	}
-	return nil
-}
-
-// find returns the call that is lost. Queued removals are lost together, and are the latest.
-func (l Loss) find(steps []*step) *step {
-	for _, s := range slices.Backward(steps) {
-		switch {
-		case s.Op != l.Op:
-		case l.Op == Write && s.Inode == l.Inode: // its fsync may have failed
-			return s
-		case s.Start > l.time || s.Result != Succeeded && s.Result != Crashed:
-		case l.Op == Create && s.Inode == l.Inode,
-			l.Op == Rename && s.At == l.At,
-			(l.Op == Rmdir || l.Op == Unlink) && s.At == l.At && !s.lost:
-			return s
-		}
-	}
-	return nil
-}
-
-// takeOut voids a lost call and, if that has made an inode, the calls on the inode. A call that the
-// mount has given up with its locks may have been in flight.
-func (l Loss) takeOut(lost *step, steps []*step) {
 	for _, s := range steps {
-		if s != lost && (l.Op != Create || s.Inode != lost.Inode) {
-			continue
+		check := checkAfterLoss
+		if s.Op.IsSync() {
+			check = checkReport
 		}
-		if s.lost = true; s.Op.IsChange() && s.fate != void && l.Discarded {
-			s.fate, s.deadline = unknown, forever
-		} else {
-			s.fate = void
+		if v := cmp.Or(check(s, refusals), checkLostContent(s, steps, refusals)); v != nil {
+			return v
 		}
 	}
+	return nil
+}
+
+// takeOut voids the calls of a lost entry and, if that was to make an inode, the calls on the inode.
+func (l Loss) takeOut(steps []*step) {
+	isLost := func(e *entry) bool { return e.Number == l.Number }
+	for _, s := range steps {
+		own, onInode := slices.ContainsFunc(s.entries, isLost), s.Inode == l.Inode && s.Op != Rename
+		s.spoiled = s.spoiled || own || onInode && (l.Creates || l.Content && l.time < s.End)
+		switch {
+		case own && !isLost(s.entries[0]) && !s.lost, own && l.Uncertain && s.fate != void: // some of it may be stored
+			s.fate, s.deadline = unknown, forever
+		case own, onInode && l.Creates && !l.Uncertain:
+			s.fate = void
+		}
+		s.lost = s.lost || own
+	}
+}
+
+// isReported reports whether one of the reports fits.
+func (r *refusal) isReported(fits func(report *step) bool) bool {
+	return slices.ContainsFunc(r.reports, fits)
+}
+
+// checkAfterLoss checks that a call destroys nothing while a loss is unreported, and is blocked only then.
+func checkAfterLoss(s *step, refusals []*refusal) *Violation {
+	decided := s.End
+	if s.entries != nil {
+		decided = s.begins()
+	}
+	s.afterLoss = slices.ContainsFunc(refusals, func(r *refusal) bool {
+		return r.blocks && r.from < s.begins() && (decided < r.time || !r.isReported(func(report *step) bool { return report.Start < decided }))
+	})
+	switch {
+	case s.Result == Blocked && !slices.ContainsFunc(refusals, func(r *refusal) bool {
+		return r.from < s.End && !r.isReported(func(report *step) bool { return report.End < s.Start })
+	}):
+		return violation("a call is refused although every loss was reported", s.Call)
+	case !s.afterLoss || !s.Destroys || s.Result != Succeeded || s.lost:
+	case s.deadline == forever: // the mount has crashed, perhaps before it could undo the call
+		s.fate = void
+	default:
+		return violation("a call has destroyed data after a refusal", s.Call)
+	}
+	return nil
+}
+
+// checkLostContent checks that no call extends, publishes or reads a file that has gone back in time.
+func checkLostContent(s *step, steps []*step, refusals []*refusal) *Violation {
+	for _, r := range refusals {
+		if !r.Content || s.Inode != r.Inode || s.Result != Succeeded || s.lost || s.deadline == forever {
+			continue
+		}
+		builds := (s.Op == Write || s.Op == Append) && s.Data != "" || s.Op == Link
+		if !(builds && r.from < s.begins() || s.Op == Read && r.time < s.Start) || r.Creates && r.Uncertain {
+			continue
+		}
+		if !slices.ContainsFunc(steps, func(t *step) bool {
+			return t.Inode == r.Inode && (t.Op == Replace || t.Op == Truncate && t.Offset == 0) && !t.lost && r.from < t.End && t.Start < s.End
+		}) {
+			return violation("a call has used a file that has lost changes", s.Call, r.Loss)
+		}
+	}
+	return nil
 }
 
 // checkReport checks that an fsync reports the losses of its file or directory, and no others.
@@ -118,12 +196,12 @@ func checkReport(s *step, refusals []*refusal) *Violation {
 		if r.time > s.End || !r.concerns(s) {
 			continue
 		}
-		if s.Result == Succeeded && (!r.reported || s.Op == SyncDir && !r.reportedToDir) {
-			return violation("an fsync hides a loss", s.Call, r.Loss)
-		}
 		concerned = true
-		if s.Result == Reported || s.Op == SyncAll {
-			r.reported, r.reportedToDir = true, r.reportedToDir || s.Op == SyncDir
+		if s.Result == Succeeded && (r.from < s.Start || s.Inode == r.Inode) &&
+			!r.isReported(func(report *step) bool {
+				return report.Start < s.End && (s.Op != SyncDir || report.Op == SyncDir && report.Inode == s.Inode)
+			}) {
+			return violation("an fsync hides a loss", s.Call, r.Loss)
 		}
 	}
 	if s.Result == Reported && !concerned {
@@ -135,9 +213,104 @@ func checkReport(s *step, refusals []*refusal) *Violation {
 func (l Loss) concerns(sync *step) bool {
 	switch sync.Op {
 	case Sync:
-		return sync.Inode == l.Inode || sync.At == Spot{l.At.Dir, cmp.Or(l.NewName, l.At.Name)}
+		return sync.Inode == l.Inode || sync.At == l.At || sync.At == l.To
 	case SyncDir:
-		return sync.Inode == l.At.Dir
+		return sync.Inode == l.At.Dir || sync.Inode == l.To.Dir
 	}
 	return true
+}
+
+// checkConflicts checks that no write was refused for a change of attributes or of other bytes. It takes the
+// steps of all clients.
+func (h *History) checkConflicts(steps []*step) *Violation {
+	for _, l := range h.losses {
+		i := slices.IndexFunc(steps, func(s *step) bool { return s.Client == l.Client && s.entries != nil && s.entries[0].Number == l.Number })
+		if !l.Conflict || l.Withheld || l.Creates || i < 0 || steps[i].Op != Write && steps[i].Op != Append && (steps[i].Op != Replace || steps[i].Data == "") {
+			continue
+		}
+		own, hull := steps[i], span{forever, 0}
+		for _, s := range steps {
+			if s.Inode != own.Inode || s.Client == own.Client && !s.Result.IsUnknown() && !s.lost || s == own || l.time < s.Start ||
+				s.deadline < own.Start && !s.Result.IsUnknown() {
+				continue
+			}
+			switch s.Op { // the cluster may remember several writes as one
+			case Write:
+				hull = span{min(hull.from, s.Offset), max(hull.to, s.Offset+int64(len(s.Data)))}
+			case Append, Replace, Truncate, Punch, Increment:
+				hull = span{0, forever}
+			}
+		}
+		if !hull.overlaps(own.overwrites()) {
+			return violation("a write is refused although no other client has changed its bytes", own.Call, l)
+		}
+	}
+	return nil
+}
+
+// span is a range of bytes.
+type span struct{ from, to int64 }
+
+func (a span) overlaps(b span) bool { return max(a.from, b.from) < min(a.to, b.to) }
+
+// overwrites returns the bytes that a write replaces or cuts off, if the file has them.
+func (s *step) overwrites() span {
+	switch s.Op {
+	case Append:
+		return span{}
+	case Write, Increment:
+		return span{s.Offset, s.Offset + int64(len(s.Data))}
+	}
+	return span{0, forever}
+}
+
+// writes has the stamp and the span of some changes of a file's content. It is a string, so that nodes can be
+// compared.
+type writes string
+
+func (w writes) with(stamp int64, bytes span) writes {
+	if stamp == 0 || bytes.from >= bytes.to {
+		return w
+	}
+	return writes(binary.AppendVarint(binary.AppendVarint(binary.AppendVarint([]byte(w), stamp), bytes.from), bytes.to))
+}
+
+// since reports whether a call that was begun after a time has changed any of some bytes.
+func (w writes) since(time int64, bytes span) bool {
+	for rest := []byte(w); len(rest) > 0; {
+		var fields [3]int64
+		for i := range fields {
+			value, size := binary.Varint(rest)
+			fields[i], rest = value, rest[size:]
+		}
+		if fields[0] > time && bytes.overlaps(span{fields[1], fields[2]}) {
+			return true
+		}
+	}
+	return false
+}
+
+// isOvertaken reports whether a queued call must be refused, because of a change of a node that was begun after
+// it had returned. Only that of the content matters to a link, and of its own bytes to a write.
+func (s *step) isOvertaken(n node) bool {
+	switch {
+	case s.fate == unknown:
+		return false
+	case s.Op == Link, s.Op == Write, s.Op == Append, s.Op == Replace, s.Op == Increment:
+		return n.written.since(s.End, s.overwrites())
+	}
+	return n.changed > s.End
+}
+
+// mayNotDestroy reports whether a call would cut off data of a file behind a refusal, or overwrite some from
+// the queue.
+func (s *step) mayNotDestroy(n node) bool {
+	size := int64(len(n.Data))
+	switch {
+	case !s.afterLoss || s.fate == unknown:
+		return false
+	case s.Op == Truncate:
+		return s.Offset < size
+	}
+	return s.fate == queued && s.Op == Write && s.overwrites().overlaps(span{0, size})
 }

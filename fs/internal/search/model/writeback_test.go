@@ -1,0 +1,141 @@
+package model
+
+import (
+	"errors"
+	"testing"
+	"time"
+)
+
+// story is a history in which a fault delays the calls of mount, and the file a/f has "old" at first.
+type story struct {
+	*History
+	last uint64 // the number of the newest entry
+}
+
+var neighbor = &Client{"neighbor"}
+
+// queue makes a call of mount in a new entry of its log, and merge makes one in the last entry.
+func (s *story) queue(c Call) { s.last++; s.merge(c) }
+
+func (s *story) merge(c Call) {
+	c.Client = mount
+	s.Record(&c, func() { s.NoteQueued(Queued{Client: mount, Number: s.last, Call: &c}) })
+}
+
+func (s *story) call(by *Client, c Call) {
+	c.Client = by
+	s.Record(&c, func() {})
+}
+
+// lose has mount report that an entry was refused for a conflict, or withheld.
+func (s *story) lose(number uint64, withheld bool) {
+	s.NoteLoss(Loss{Client: mount, Number: number, At: Spot{Dir: dir}, Inode: file, Content: true, Conflict: !withheld, Withheld: withheld})
+}
+
+// end has mount sync until that succeeds, and then finds a tree.
+func (s *story) end(tree *Tree) {
+	if len(s.losses) > 0 {
+		s.call(mount, Call{Op: SyncAll, Result: Failed})
+	}
+	s.call(mount, Call{Op: SyncAll})
+	s.call(gateway, Call{Op: Audit, Tree: tree})
+}
+
+func TestCheckKeepsThePromisesOfTheQueue(t *testing.T) {
+	write := func(offset int64, data string) Call { return Call{Op: Write, Inode: file, Offset: offset, Data: data} }
+	read := func(data string) Call { return Call{Op: Read, Inode: file, Data: data} }
+	const misfit, wrongTree = "no order of the calls fits the model", "no order of the calls leaves the tree that was found"
+	// overtake has neighbor make a call while one of mount is still queued.
+	overtake := func(s *story, queued, other Call, data string) {
+		s.queue(queued)
+		s.call(neighbor, other)
+		s.call(neighbor, read(data))
+	}
+	for name, c := range map[string]struct {
+		tell func(*story)
+		rule string
+	}{
+		"a write beside other bytes": {tell: func(s *story) {
+			overtake(s, write(0, "A"), write(2, "B"), "olB")
+			s.end(treeWith("AlB"))
+		}},
+		"one over them": {rule: wrongTree, tell: func(s *story) {
+			overtake(s, write(0, "A"), write(0, "B"), "Bld")
+			s.end(treeWith("Ald"))
+		}},
+		"one that is refused for them": {tell: func(s *story) {
+			overtake(s, write(0, "A"), write(0, "B"), "Bld")
+			s.lose(1, false)
+			s.end(treeWith("Bld"))
+		}},
+		"one that is refused for a chmod": {rule: "a write is refused although no other client has changed its bytes", tell: func(s *story) {
+			overtake(s, write(0, "A"), Call{Op: Chmod, Inode: file}, "old")
+			s.lose(1, false)
+			s.end(treeWith("old"))
+		}},
+		"an append after another": {tell: func(s *story) {
+			overtake(s, Call{Op: Append, Inode: file, Data: "A"}, Call{Op: Append, Inode: file, Data: "B"}, "oldB")
+			s.end(treeWith("oldBA"))
+		}},
+		"an append to lost content": {rule: "a call has used a file that has lost changes", tell: func(s *story) {
+			overtake(s, write(0, "A"), write(0, "B"), "Bld")
+			s.queue(Call{Op: Append, Inode: file, Data: "C"})
+			s.lose(1, false)
+			s.end(treeWith("BldC"))
+		}},
+		"an unlink behind a refusal": {rule: "a call has destroyed data after a refusal", tell: func(s *story) {
+			overtake(s, write(0, "A"), write(0, "B"), "Bld")
+			s.queue(Call{Op: Unlink, At: shared, Destroys: true})
+			s.lose(1, false)
+			s.end(treeWith(""))
+		}},
+		"one that is withheld": {tell: func(s *story) {
+			overtake(s, write(0, "A"), write(0, "B"), "Bld")
+			s.queue(Call{Op: Unlink, At: shared, Destroys: true})
+			s.lose(1, false)
+			s.lose(2, true)
+			s.end(treeWith("Bld"))
+		}},
+		"a crash that leaves a prefix": {tell: func(s *story) {
+			s.queue(write(0, "A"))
+			s.queue(write(1, "B"))
+			s.call(neighbor, read("Ald"))
+		}},
+		"one that leaves a gap": {rule: misfit, tell: func(s *story) {
+			s.queue(write(0, "A"))
+			s.queue(write(1, "B"))
+			s.call(neighbor, read("oBd"))
+		}},
+		"a change that overtakes the log": {rule: misfit, tell: func(s *story) {
+			s.queue(write(0, "A"))
+			s.call(mount, write(1, "B"))
+			s.call(neighbor, read("oBd"))
+		}},
+		"a create that has skipped its first name": {tell: func(s *story) {
+			s.queue(Call{Op: Create, At: Spot{dir, "g"}, Inode: file + 1})
+			s.merge(Call{Op: Rename, At: Spot{dir, "g"}, To: Spot{dir, "h"}})
+			s.call(neighbor, Call{Op: Create, At: Spot{dir, "g"}, Inode: file + 2})
+			s.call(neighbor, Call{Op: Lookup, At: Spot{dir, "h"}, Result: Gone})
+			s.call(mount, Call{Op: SyncAll})
+			s.call(neighbor, Call{Op: Lookup, At: Spot{dir, "h"}, Inode: file + 1})
+		}},
+		"an mtime that outlasts a write": {rule: misfit, tell: func(s *story) {
+			s.queue(Call{Op: SetAttr, Inode: file, Mtime: 7})
+			s.queue(write(0, "A"))
+			s.call(mount, Call{Op: SyncAll})
+			s.call(neighbor, Call{Op: Open, Inode: file, At: shared, Mtime: 7})
+		}},
+	} {
+		s := &story{History: &History{Clock: new(Clock)}}
+		s.call(gateway, Call{Op: Reset, Tree: treeWith("old")})
+		c.tell(s)
+		s.Excuse(mount, 0, Excuse{Delay: true})
+		err, rule := s.Check(time.Minute), ""
+		if v, ok := errors.AsType[*Violation](err); ok {
+			rule = v.Rule
+		}
+		if rule != c.rule || err == ErrUndecided {
+			t.Errorf("%s: got %v, want the rule %q", name, err, c.rule)
+		}
+	}
+}
