@@ -3152,6 +3152,16 @@ components:
         claims:
           type: array
           items: {type: object, required: [dir, index], properties: {dir: {$ref: "#/components/schemas/ID"}, index: {type: integer}}}
+    LogApplied:
+      x-mount-only: true
+      type: object
+      required: [steps]
+      properties:
+        steps: {type: integer}
+        runs:
+          type: array
+          items: {type: object, required: [steps, partition, index], properties: {steps: {type: integer}, partition: {type: integer}, index: {type: integer}}}
+        attrs: {type: array, items: {$ref: "#/components/schemas/Inode"}}
     ClaimRequest:
       x-mount-only: true
       type: object

@@ -236,7 +236,7 @@ func TestLogRecallsNothingFromItsHolder(t *testing.T) {
 					for _, dir := range append(w.dirs, ".") {
 						w.log.Seq++
 						_, err := w.log.Node.Delegate(t.Context(),
-							replication.DelegationRequest{Holder: w.log.ID, Seq: w.log.Seq, Dir: w.log.IDs[dir], Limit: 100, TakesParts: true})
+							replication.DelegationRequest{Holder: w.log.ID, Seq: w.log.Seq, Dir: w.log.IDs[dir], Limit: 100, TakesParts: true, TakesLinks: true})
 						Must(t, err)
 					}
 				}

@@ -34,9 +34,9 @@ const (
 
 // Step is one change that a holder has queued. Its fields are those of api.Step.
 type Step struct {
-	Op  Op
-	Seq uint64
-	At  int64
+	Op        Op
+	Seq       uint64
+	At, Ctime int64
 
 	Dir, NewDir, Part object.InodeID
 	Name, NewName     string
@@ -181,12 +181,17 @@ func (s *Step) checkRanges() error {
 	return nil
 }
 
+// ifNear returns a time if it may become a ctime, or else 0.
+func ifNear(at int64, now time.Time) int64 {
+	if at > now.Add(-maxCtimeSkew).UnixNano() && at < now.Add(maxCtimeSkew).UnixNano() {
+		return at
+	}
+	return 0
+}
+
 // call returns the step's times, and its conditions on the inodes that it changes.
 func (s *Step) call(now time.Time) *namespace.Call {
-	c := &namespace.Call{At: s.At}
-	if s.At > now.Add(-maxCtimeSkew).UnixNano() && s.At < now.Add(maxCtimeSkew).UnixNano() {
-		c.Ctime = s.At
-	}
+	c := &namespace.Call{At: s.At, Ctime: ifNear(s.At, now)}
 	untouched := func(bytes *[2]int64) {
 		c.Untouched = append(c.Untouched, namespace.Untouched{Inode: s.Inode, Seen: s.Seen, Bytes: bytes})
 	}
@@ -232,8 +237,8 @@ func (svc *Service) planned(s *Step, unbound namespace.HolderID) (p pipeline.Ste
 		return p
 	case s.Op == OpCreate:
 		p = files.CreateStep(s.Dir, s.Name, s.Node, now)
-		if n := &p.Put.Node; call.Ctime != 0 {
-			n.Atime, n.Mtime, n.Ctime = call.Ctime, call.Ctime, call.Ctime
+		if n, at := &p.Put.Node, ifNear(cmp.Or(s.Ctime, s.At), now); at != 0 {
+			n.Atime, n.Mtime, n.Ctime = at, at, at
 		}
 		p.Host, p.Put.Delegated = s.Part, &namespace.DelegatedPut{ID: s.Inode, Unbound: unbound, Batched: true,
 			Attr: &namespace.NewAttr{Mode: a.Mode, UID: a.UID, GID: a.GID, Atime: a.Atime, Mtime: a.Mtime}}
