@@ -15,7 +15,9 @@ const (
 	MaxCopyCost = 64 << 10
 	// maxEntryCopyCost bounds all copies of an entry. Those of its first step fit, also after some growth.
 	maxEntryCopyCost = 4 * MaxCopyCost
-	extentCopyCost   = 256
+	// maxRunCopyCost takes its place for the steps of a mount's log.
+	maxRunCopyCost = 16 * MaxCopyCost
+	extentCopyCost = 256
 )
 
 // CopyCost is about how many bytes a copy of extents writes to the store.
@@ -28,10 +30,14 @@ func CopyCost(extents []object.Extent) (cost int) {
 
 // extentsToCopy returns all extents of a file, or a refusal if they are too many for this entry.
 func (s *state) extentsToCopy(file *object.Inode) (extents []object.Extent, _ *Result) {
-	if !file.Content.IsZero() {
-		extents = s.overlapping(file.Content, 0, object.MaxFileSize, maxEntryCopyCost/extentCopyCost+1)
+	most := maxEntryCopyCost
+	if s.call != nil {
+		most = maxRunCopyCost
 	}
-	if s.copied += CopyCost(extents) + valueIf(file.Inline, int(file.Blocks)); s.copied > maxEntryCopyCost {
+	if !file.Content.IsZero() {
+		extents = s.overlapping(file.Content, 0, object.MaxFileSize, most/extentCopyCost+1)
+	}
+	if s.copied += CopyCost(extents) + valueIf(file.Inline, int(file.Blocks)); s.copied > most {
 		return nil, errReplan()
 	}
 	return extents, nil

@@ -35,6 +35,15 @@ type VersionEdit struct {
 	Marker  string       `cbor:"9,keyasint,omitempty"`
 	Dropped []string     `cbor:"10,keyasint,omitempty"`
 	Attrs   VersionAttrs `cbor:"11,keyasint,omitzero"`
+	// Apart, if set, is the copy of a file in another partition, which a SaveFile has made. Since
+	// formats.QueuedLog.
+	Apart *CopyApart `cbor:"220,keyasint,omitempty"`
+}
+
+// CopyApart is a noncurrent version that a run names, and that its participant creates.
+type CopyApart struct {
+	Inode object.InodeID  `cbor:"1,keyasint"`
+	Type  object.FileType `cbor:"2,keyasint"`
 }
 
 // Vacant changes no name. The step has to be planned again unless the stored name At is free, and Latest,
@@ -155,7 +164,7 @@ func (s *state) editingVersions(c *Step) *Result {
 		if bad != nil {
 			return bad
 		}
-		if births += missing + valueIf(e.Copy, 1) + valueIf(e.Marker != "", 1); births > math.MaxUint8 {
+		if births += missing + valueIf(e.Copy && e.Apart == nil, 1) + valueIf(e.Marker != "", 1); births > math.MaxUint8 {
 			return errReplan()
 		}
 	}
@@ -229,7 +238,7 @@ func (s *state) checkEdit(e *checkedEdit) (missing int, _ *Result) {
 			return 0, errReplan()
 		}
 	}
-	if e.Saved == "" {
+	if e.Saved == "" || e.Apart != nil {
 		return len(below), nil
 	}
 	if bad := checkSavable(e.file, e.Copy); bad != nil {
@@ -309,7 +318,9 @@ func (s *state) applyEdit(e *checkedEdit) {
 	if bad != nil { // after checkEdit, only if the store has failed
 		return
 	}
-	if e.Saved != "" {
+	if e.Apart != nil {
+		s.putDentry(dir, VersionName(e.At.Name, e.Saved), dentryRec{Inode: e.Apart.Inode, Type: e.Apart.Type}, nil)
+	} else if e.Saved != "" {
 		name, saved := VersionName(e.At.Name, e.Saved), dentryRec{Inode: e.link.Inode, Type: e.file.I.Type}
 		if e.Copy {
 			s.completeCopy(saved.Inode, &e.file.I)

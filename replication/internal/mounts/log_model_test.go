@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -54,6 +55,7 @@ func newTwins(t *testing.T, seed uint64, prepare func(*testing.T, *Node)) *twins
 	open := func() (*Node, map[string]object.InodeID) {
 		n, _, _ := EncryptedNode(t)
 		prepare(t, n)
+		n.Parts.Coord.Hooks.Watch.Store(new(func([]byte) { time.Sleep(time.Millisecond) })) // birth times order the versions
 		root := BoxRoot(t, n)
 		ids := map[string]object.InodeID{"a": DirIn(t, n, root, "a", 1), "b": DirIn(t, n, root, "b", 2), "wide": DirIn(t, n, root, "wide", 1)}
 		ids["a/far"] = DirIn(t, n, ids["a"], "far", 3)

@@ -61,7 +61,7 @@ func TestJobsTakeOneRun(t *testing.T) {
 				job("cp -al", 2, 0, func(f string) steps {
 					return steps{l.Mkdir("b/" + f), l.Link("a/"+f, "b/"+f+"/link"), l.SetAttr("b/"+f, mode)}
 				})
-				job("rm of links", 2, 45, func(f string) steps { return steps{l.Unlink("b/" + f + "/link"), l.Rmdir("b/" + f)} })
+				job("rm of links", 2, 2, func(f string) steps { return steps{l.Unlink("b/" + f + "/link"), l.Rmdir("b/" + f)} })
 				job("mv", 2, 1, func(f string) steps { return steps{l.Rename("a/"+f, "b/"+f)} })
 				job("cp to a split directory", 4, 0, func(f string) steps { return steps{l.File("wide/"+f, "1")} })
 				job("rm in a split directory", 5, 4, func(f string) steps { return steps{l.Unlink("wide/" + f)} })
@@ -239,15 +239,40 @@ func TestQuotaRefusesOnlyTheStepThatExceedsIt(t *testing.T) {
 
 func TestFullLogOfLargeStepsIsApplied(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		l, content := newLogApart(t, "versioned"), strings.Repeat("x", object.MaxInline)
+		n, _ := NodeOf(t, 2)
+		logSettings["versioned"](t, n)
+		l, content := NewLog(t, n, nil), strings.Repeat("x", object.MaxInline)
 		var sent steps
 		for i := range 300 {
-			name := fmt.Sprint("a/", i)
+			name := fmt.Sprint(i)
 			sent = append(sent, l.File(name, content), l.Revise(name), l.Write(name, 1, "y"))
 		}
-		if runs := l.Send(sent...).Runs; len(runs) > 40 {
+		if runs := l.Send(sent...).Runs; len(runs) > 10 {
 			t.Errorf("it took %d runs", len(runs))
 		}
 		WantSound(t, l.Node)
+	})
+}
+
+// The entry of a retry is applied without a response. It has ended before a step whose body it carried.
+func TestLostResponseLeavesNoStepWithoutItsContent(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		l, large := newLogApart(t, "plain"), strings.Repeat("x", 2*object.MaxInline)
+		sent := steps{l.File("a/f", large), l.Write("a/f", 0, "y"), l.File("a/g", large)}
+		lift := Intercept(t, l.Node, func(cmd *namespace.Command, send func() (*namespace.Result, error)) (*namespace.Result, error) {
+			r, err := send()
+			if cmd.Batch.IsRun() && cmd.Token.Seq == sent[0].Seq {
+				return nil, object.Errorf(object.KindTimeout, "the response was lost")
+			}
+			return r, err
+		})
+		applied, err := l.Try(true, sent...)
+		Must(t, err)
+		if lift(); applied.Steps < len(sent) {
+			l.Send(sent[applied.Steps:]...)
+		}
+		if FileContent(t, l.Node, l.IDs["a/f"]) != "y"+large[1:] || FileContent(t, l.Node, l.IDs["a/g"]) != large {
+			t.Error("a file lacks its content")
+		}
 	})
 }

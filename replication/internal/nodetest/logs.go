@@ -53,8 +53,15 @@ func (l *Log) Create(name string, node replication.NewNode) replication.QueuedSt
 		in = part
 	}
 	if len(l.free[in.Partition()]) == 0 {
+		reserve := replication.QueuedStep{Op: replication.QueuedReserve, Dir: dir, Part: l.Parts[dir]}
+		for id := range l.seen { // dir may be queued
+			if id.Partition() == in.Partition() && reserve.Part == 0 {
+				reserve.Dir = id
+			}
+		}
 		l.Seq++
-		run := l.Send(replication.QueuedStep{Op: replication.QueuedReserve, Seq: l.Seq, Dir: dir, Part: l.Parts[dir]}).Runs[0]
+		reserve.Seq = l.Seq
+		run := l.Send(reserve).Runs[0]
 		for ordinal := range uint8(255) {
 			l.free[run.Partition] = append(l.free[run.Partition], object.NewInodeID(run.Partition, run.Index, ordinal+1))
 		}

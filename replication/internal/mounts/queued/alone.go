@@ -30,8 +30,8 @@ func (svc *Service) applyAlone(ctx context.Context, mut txn.Mutation, s *Step) (
 	lookup.Token.Retry = true
 	res, err := svc.Coord.StoredResult(ctx, lookup)
 	if res != nil || err != nil {
-		if res != nil {
-			res.Recalled = mut.Token.Retry // otherwise this attempt has stored it
+		if res != nil && res.Run != nil && res.Run.Steps == 1 {
+			res.Recalled = false // whichever attempt has stored it, no step is skipped
 		}
 		return res, err
 	}

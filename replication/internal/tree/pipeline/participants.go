@@ -24,7 +24,7 @@ func (p *participants) enlist(mut txn.Mutation) txn.Mutation {
 	for i := range p.plan.steps {
 		s := &p.plan.steps[i]
 		for j := range s.names {
-			if n := &s.names[j]; p.plan.atomic && (!n.inEntry && (n.saved != "" || n.marker != "") || p.rebirth(s, j) != nil || p.mustBeUnlocked(s, n)) {
+			if n := &s.names[j]; p.plan.atomic && (n.copyApart != nil || !n.inEntry && (n.saved != "" || n.marker != "") || p.rebirth(s, j) != nil || p.mustBeUnlocked(s, n)) {
 				mut.Participants = p.operations
 			}
 		}
@@ -66,11 +66,13 @@ func (p *participants) operations(ctx context.Context) (ops []txn.Operation, _ e
 		}
 		for j := range s.names {
 			n := &s.names[j]
-			if n.inEntry {
+			if n.inEntry && n.copyApart == nil {
 				continue
 			}
 			add := func(of object.InodeID, h namespace.Half) {
-				h.Step = step
+				if h.Step = step; p.Logged {
+					h.Call = &namespace.Call{}
+				}
 				ops = append(ops, txn.Operation{Partition: of.Partition(), Do: h})
 			}
 			save := &namespace.SaveFile{Inode: n.named, Reborn: p.rebirth(s, j), Unlocked: p.mustBeUnlocked(s, n)}
@@ -91,6 +93,10 @@ func (p *participants) operations(ctx context.Context) (ops []txn.Operation, _ e
 						save.Staged.Exact = n.departure == unlinked && n.file.Nlink == 1 ||
 							n.departure != rewritten && time.Since(p.began) < exactFor
 					}
+				}
+				if n.copyApart != nil { // the entry adds the names
+					n.copyApart.Inode = save.As
+					continue
 				}
 				add(at.Dir, namespace.Half{NameVersion: &namespace.NameVersion{Dir: at.Dir, Name: at.Name, Inode: save.As, Label: label, Type: n.file.Type}})
 			}

@@ -159,7 +159,7 @@ func (pl *requestPlan) logStep(s *stepPlan) namespace.Step {
 		if n.arrival == moved {
 			step.Reborn = n.birth
 		}
-		if s.local && n.losesFile() && (s.Vacant == nil || n.inEntry) {
+		if s.local && n.losesFile() && (s.Vacant == nil || n.inEntry) || n.copyApart != nil {
 			edits = append(edits, pl.edit(n))
 		}
 		for _, event := range n.events {
@@ -180,7 +180,7 @@ func (pl *requestPlan) logStep(s *stepPlan) namespace.Step {
 
 func (pl *requestPlan) edit(n *namePlan) namespace.VersionEdit {
 	e := namespace.VersionEdit{At: n.at, Inode: n.named}
-	if n.file != nil {
+	if e.Apart = n.copyApart; n.file != nil && e.Apart == nil {
 		e.Btime = n.file.Btime
 	}
 	if !n.inEntry {

@@ -46,6 +46,8 @@ type namePlan struct {
 	dir   versionDir
 	// inEntry means that the deciding entry adds the versions. staged marks a copy that is too large for that.
 	inEntry, staged bool
+	// copyApart is set if the entry names a copy that a participant makes. Each transaction gives it its ID.
+	copyApart *namespace.CopyApart
 }
 
 // resolver reads for one plan. It changes nothing.

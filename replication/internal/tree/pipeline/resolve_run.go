@@ -22,6 +22,10 @@ type runState struct {
 	revised map[object.InodeID]bool
 }
 
+// stepInterval, in ns, is how much later than the last one each step is planned. A linked file keeps its birth time,
+// which has to follow those of the versions that earlier steps have given other keys.
+const stepInterval = 200
+
 // unstored is the Version of content that a step of the run will write.
 const unstored = math.MaxUint64
 
@@ -69,6 +73,7 @@ func (r *resolver) completeRunStep(ctx context.Context, s *stepPlan) (err error)
 	if r.run.names == nil {
 		r.run = runState{map[object.Spot]object.InodeID{}, map[object.InodeID]*object.Inode{}, map[object.InodeID]bool{}}
 	}
+	defer func() { r.now += stepInterval }()
 	switch {
 	case s.Revise != nil:
 		err = r.planRevisionInRun(s)

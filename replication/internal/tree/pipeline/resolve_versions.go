@@ -128,7 +128,9 @@ func (r *resolver) placeVersions(ctx context.Context, s *stepPlan, n *namePlan) 
 		}
 	}
 	takesIDs := n.copied || n.marker != ""
-	n.inEntry = s.local && n.location.Found() && !n.staged && !(takesIDs && r.reserve)
+	// Participants would need each missing version directory made first, by a transaction of its own.
+	isCopyApart := s.Unlink != nil && n.copied && s.apart == apart{inode: true}
+	n.inEntry = (s.local || isCopyApart) && n.location.Found() && !n.staged && !(takesIDs && r.reserve)
 	switch {
 	case len(n.dir.missing) == 0:
 		n.inEntry = n.inEntry && n.dir.id.Partition() == r.partition && r.Coord.KnownSplit(n.dir.id) == nil
@@ -137,6 +139,9 @@ func (r *resolver) placeVersions(ctx context.Context, s *stepPlan, n *namePlan) 
 		r.planDirs(n.location, n.dir)
 	case !slices.ContainsFunc(r.unmade, func(u unmadeDirs) bool { return u.of.Parent == n.location.Parent && u.except == 0 }):
 		r.unmade = append(r.unmade, unmadeDirs{n.location, 0})
+	}
+	if n.inEntry && isCopyApart {
+		n.copyApart = &namespace.CopyApart{Type: n.file.Type}
 	}
 	// A participant sees the file as it is before the batch. A link before it would outlast a refusal.
 	if !n.inEntry && n.saved != "" && (r.changed[n.named] || !r.atomic && r.unchecked) {

@@ -50,11 +50,15 @@ func (p *Pipeline) StoreLogged(ctx context.Context, mut txn.Mutation, steps []St
 // DiscardLogged abandons the bodies that no run has committed.
 func (p *Pipeline) DiscardLogged(steps []Step) { p.Content.Discard(takeUploads(steps)...) }
 
+// errBodySpent ends a request at a step whose body went with an entry of unknown outcome.
+var errBodySpent = object.Errorf(object.KindUnavailable, "the content of the step was given up: send it again")
+
+// takeUploads returns the bodies of steps, which no further run can then have.
 func takeUploads(steps []Step) []*content.Received {
 	uploads := uploadsOf(steps)
 	for i := range steps {
 		if b := steps[i].Body; b != nil {
-			b.received = nil
+			b.received, b.failure = nil, errBodySpent
 		}
 	}
 	return uploads

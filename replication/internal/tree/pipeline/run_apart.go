@@ -242,7 +242,7 @@ func (s *stepPlan) divide(step *namespace.Step) (halves []placedHalf) {
 		own.Arrive = &namespace.PutDentry{Dir: at.Dir, Name: at.Name, Inode: id, Type: s.Type, Replace: s.replaced(), Mount: true,
 			From: s.Call.Alike.Bucket, Counted: s.Call.Alike.Bucket, Unused: added.Unused}
 	default: // its names are all the decider's
-		own.Named, own.Unlink, own.Rmdir, own.Move = s.Named, s.Unlink, s.Rmdir, s.Move
+		own.Named, own.Unlink, own.Rmdir, own.Move, own.Versions = s.Named, s.Unlink, s.Rmdir, s.Move, step.Versions
 		if events = append(events, s.eventsAt(1)...); !a.inode {
 			own.Reborn, own.Notices, events = step.Reborn, step.Notices, nil
 		}
