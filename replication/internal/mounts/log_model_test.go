@@ -287,3 +287,33 @@ func TestRepeatedLogAppliesEachStepOnce(t *testing.T) {
 		})
 	}
 }
+
+// One entry may change a file several times, and must preserve only its first state.
+func TestLogLeavesSnapshotsAsTheyWere(t *testing.T) {
+	for i, setting := range []string{"plain", "versioned"} {
+		t.Run(setting, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				w := newTwins(t, uint64(300+i), logSettings[setting])
+				n, contents := w.log.Node, map[[2]string]string{}
+				for round := range 4 {
+					for w.steps = nil; len(w.steps) < 60; {
+						w.step()
+					}
+					w.log.Send(w.steps...)
+					snapshot := SnapshotBox(t, n, fmt.Sprint("s", round)).Name
+					for key, id := range w.log.IDs {
+						if !AttrOf(t, n, id).IsDir() {
+							contents[[2]string{snapshot, key}] = FileContent(t, n, id)
+						}
+					}
+				}
+				CheckAtRest(t, n)
+				for at, want := range contents {
+					if got := ReadSnapshot(t, n, at[0], at[1]); string(got) != want {
+						t.Errorf("%s has %.20q, want %.20q", at, got, want)
+					}
+				}
+			})
+		})
+	}
+}
