@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -54,6 +55,7 @@ func newTwins(t *testing.T, seed uint64, prepare func(*testing.T, *Node)) *twins
 	open := func() (*Node, map[string]object.InodeID) {
 		n, _, _ := EncryptedNode(t)
 		prepare(t, n)
+		n.Parts.Coord.Hooks.Watch.Store(new(func([]byte) { time.Sleep(time.Millisecond) })) // birth times order the versions
 		root := BoxRoot(t, n)
 		ids := map[string]object.InodeID{"a": DirIn(t, n, root, "a", 1), "b": DirIn(t, n, root, "b", 2), "wide": DirIn(t, n, root, "wide", 1)}
 		ids["a/far"] = DirIn(t, n, ids["a"], "far", 3)
@@ -281,6 +283,36 @@ func TestRepeatedLogAppliesEachStepOnce(t *testing.T) {
 					}
 					return err
 				})
+			})
+		})
+	}
+}
+
+// One entry may change a file several times, and must preserve only its first state.
+func TestLogLeavesSnapshotsAsTheyWere(t *testing.T) {
+	for i, setting := range []string{"plain", "versioned"} {
+		t.Run(setting, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				w := newTwins(t, uint64(300+i), logSettings[setting])
+				n, contents := w.log.Node, map[[2]string]string{}
+				for round := range 4 {
+					for w.steps = nil; len(w.steps) < 60; {
+						w.step()
+					}
+					w.log.Send(w.steps...)
+					snapshot := SnapshotBox(t, n, fmt.Sprint("s", round)).Name
+					for key, id := range w.log.IDs {
+						if !AttrOf(t, n, id).IsDir() {
+							contents[[2]string{snapshot, key}] = FileContent(t, n, id)
+						}
+					}
+				}
+				CheckAtRest(t, n)
+				for at, want := range contents {
+					if got := ReadSnapshot(t, n, at[0], at[1]); string(got) != want {
+						t.Errorf("%s has %.20q, want %.20q", at, got, want)
+					}
+				}
 			})
 		})
 	}
