@@ -122,6 +122,13 @@ func (c nodeClient) Delegate(ctx context.Context, dir object.InodeID, seq uint64
 	return page, err
 }
 
+func (c nodeClient) DelegateEach(ctx context.Context, dirs []object.InodeID, seq uint64, limit int) (pages []*api.DelegatedPage, err error) {
+	if err = c.begin(ctx, "readdir"); err == nil {
+		pages, err = c.REST.DelegateEach(ctx, dirs, seq, limit)
+	}
+	return pages, err
+}
+
 func (c nodeClient) ReadRange(ctx context.Context, ino object.InodeID, off int64, dst []byte, version uint64) (n int, err error) {
 	if err = c.begin(ctx, "read"); err == nil {
 		n, err = c.REST.ReadRange(ctx, ino, off, dst, version)

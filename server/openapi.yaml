@@ -1278,6 +1278,7 @@ paths:
         - {name: Takes-Parts, in: header, schema: {type: boolean}, description: the holder can use the parts of a split directory}
         - {name: Takes-Links, in: header, schema: {type: boolean}, description: "the holder can use branches, and covered files with several links"}
         - {name: cursor, in: query, schema: {type: string}}
+        - {name: also, in: query, schema: {type: string}, description: "up to 63 further directories, separated by commas"}
         - {name: limit, in: query, schema: {type: integer, minimum: 1, default: 1000}}
       responses:
         "200": {description: "A page, with a grant or without", content: {application/json: {schema: {$ref: "#/components/schemas/DelegatedPage"}}}}
@@ -3084,6 +3085,7 @@ components:
         cursor: {$ref: "#/components/schemas/Name"}
         grant: {$ref: "#/components/schemas/Delegation"}
         branches: {type: array, items: {$ref: "#/components/schemas/Delegation"}, description: they cover the files in other partitions}
+        also: {type: array, items: {type: object}, description: "the first pages of the further directories, but for those that would make the response slow or large"}
         parts:
           type: array
           description: in place of grant, a split directory itself and its fragments; it is delegated while all of them are

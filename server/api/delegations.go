@@ -1,13 +1,13 @@
 package api
 
 import (
-	"slices"
 	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -35,6 +35,7 @@ const HeaderTakesLinks = "Takes-Links"
 const (
 	MaxDelegationList = 4096 // directories returned or unclaimed
 	MaxSmallFiles     = 64   // files of SmallFiles
+	MaxDelegatedDirs  = 64   // directories of DelegateEach
 )
 
 // DelegatedPage is a page of a directory, and its delegation if one was granted.
@@ -48,6 +49,8 @@ type DelegatedPage struct {
 	// Branches cover the page's files in partitions that have no part of the directory, one for each. A
 	// branch is recalled and returned by the directory's ID.
 	Branches []*Delegation `json:"branches,omitempty"`
+	// Also has the pages of further directories; see DelegateEach.
+	Also []*DelegatedPage `json:"also,omitempty"`
 }
 
 // DelegatedPart is a split directory itself, which comes first, or one of its fragments. A fragment has
@@ -201,6 +204,33 @@ func (c *Client) Delegate(ctx context.Context, dir object.InodeID, seq uint64, c
 	if cursor != "" {
 		q.Set("cursor", cursor)
 	}
+	return c.delegate(ctx, dir, q)
+}
+
+// DelegateEach is Delegate for the first pages of up to MaxDelegatedDirs directories, and needs
+// Delegation.Log. An error concerns the first. The node omits any other that it cannot read, or that would
+// make the response slow or large.
+func (c *Client) DelegateEach(ctx context.Context, dirs []object.InodeID, seq uint64, limit int) ([]*DelegatedPage, error) {
+	if len(dirs) == 0 {
+		return nil, nil
+	}
+	q := url.Values{"seq": {strconv.FormatUint(seq, 10)}, "limit": {strconv.Itoa(limit)}, "also": {joinIDs(dirs[1:])}}
+	first, err := c.delegate(ctx, dirs[0], q)
+	if err != nil {
+		return nil, err
+	}
+	return append([]*DelegatedPage{first}, first.Also...), nil
+}
+
+func joinIDs(inos []object.InodeID) string {
+	ids := make([]string, len(inos))
+	for i, ino := range inos {
+		ids[i] = ino.String()
+	}
+	return strings.Join(ids, ",")
+}
+
+func (c *Client) delegate(ctx context.Context, dir object.InodeID, q url.Values) (*DelegatedPage, error) {
 	k := &call{op: "readdir", method: "GET", path: "/fs/dirs/" + dir.String() + "/delegation", query: q, target: dir}
 	k.set(HeaderSession, c.session.Load().id)
 	if k.set(HeaderTakesParts, "true"); ctx.Value(takesLinksKey{}) != nil {
@@ -217,6 +247,9 @@ func (p *DelegatedPage) check() error {
 	whole := p.Dir != nil && !slices.Contains(p.Branches, nil)
 	for _, e := range p.Entries {
 		whole = whole && e.Attr != nil
+	}
+	for _, other := range p.Also {
+		whole = whole && other != nil && other.check() == nil
 	}
 	if !whole {
 		return errNoRecord()
@@ -279,12 +312,8 @@ func (c *Client) SmallFiles(ctx context.Context, inos []object.InodeID, most int
 	if len(inos) == 0 {
 		return nil, nil
 	}
-	ids := make([]string, len(inos))
-	for i, ino := range inos {
-		ids[i] = ino.String()
-	}
 	k := &call{op: "read", method: "GET", path: "/fs/contents", target: inos[0],
-		query: url.Values{"inodes": {strings.Join(ids, ",")}, "most": {strconv.Itoa(most)}}}
+		query: url.Values{"inodes": {joinIDs(inos)}, "most": {strconv.Itoa(most)}}}
 	k.consume = func(resp *http.Response) error {
 		raw, err := readAnswer(resp)
 		if err == nil {

@@ -133,32 +133,61 @@ func (c *Cache) awaitAcquisition(ctx context.Context, id object.InodeID) {
 // acquire lists a page and asks for the delegation, releasing mu meanwhile. The page is valid
 // whether or not it was granted. The caller has checked mayAcquire.
 func (c *Cache) acquire(ctx context.Context, id object.InodeID, cursor string, limit int) (*api.DelegatedPage, error) {
+	pages, err := c.acquireEach(ctx, []object.InodeID{id}, cursor, limit, missCredit)
+	if err != nil {
+		return nil, err
+	}
+	return pages[0], nil
+}
+
+// acquireEach is acquire for several directories, of which the node may omit all but the first. Only a
+// single one may have a cursor. Those that are new to the cache earn a walk some credit.
+func (c *Cache) acquireEach(ctx context.Context, ids []object.InodeID, cursor string, limit, credit int) (pages []*api.DelegatedPage, err error) {
 	done := make(chan struct{})
-	c.acquiring[id] = done
+	for _, id := range ids {
+		c.acquiring[id] = done
+	}
 	for _, ch := range c.channels {
-		maps.DeleteFunc(ch.returned, func(_, dir object.InodeID) bool { return dir == id })
+		maps.DeleteFunc(ch.returned, func(_, dir object.InodeID) bool { return slices.Contains(ids, dir) })
 	}
 	w := c.beginWatch()
 	ctx = api.WithLinks(api.WithHolder(ctx, &api.Holder{ID: c.holder}))
 	c.mu.Unlock()
-	page, err := c.Client.Delegate(ctx, id, w.seq, cursor, limit)
+	if len(ids) > 1 {
+		pages, err = c.Client.DelegateEach(ctx, ids, w.seq, limit)
+	} else {
+		pages = make([]*api.DelegatedPage, 1)
+		pages[0], err = c.Client.Delegate(ctx, ids[0], w.seq, cursor, limit)
+	}
 	c.mu.Lock()
-	delete(c.acquiring, id)
+	for _, id := range ids {
+		delete(c.acquiring, id)
+	}
 	close(done)
 	c.endWatch(w)
 	if err != nil {
 		c.noteUnsupported(err)
-	} else {
-		c.support.Granted = len(partsOf(page)) > 0
+		c.pause(ids[0])
+		return nil, err
 	}
-	if err == nil && c.install(page, cursor, w) != nil {
-		c.demand.Remove(id)
-		return page, nil
+	c.support.Granted = len(partsOf(pages[0])) > 0
+	for _, page := range pages {
+		id := object.InodeID(page.Dir.ID)
+		isNew := c.dirs[id] == nil
+		if d := c.install(page, cursor, w); d == nil {
+			c.pause(id)
+		} else if c.demand.Remove(id); isNew {
+			d.walk.credit = credit
+		}
 	}
+	return pages, nil
+}
+
+// pause follows a request that has not brought a directory's delegation.
+func (c *Cache) pause(id object.InodeID) {
 	d := c.demandOf(id)
 	d.misses, d.pause = 0, min(max(2*d.pause, minPause), maxPause)
 	d.pauseUntil = c.Now() + d.pause
-	return page, err
 }
 
 // install caches a page that was requested under w, and returns its directory if that is delegated.

@@ -26,6 +26,7 @@ import (
 // Client is the part of api.Client that a Cache uses.
 type Client interface {
 	Delegate(ctx context.Context, dir object.InodeID, seq uint64, cursor string, limit int) (*api.DelegatedPage, error)
+	DelegateEach(ctx context.Context, dirs []object.InodeID, seq uint64, limit int) ([]*api.DelegatedPage, error)
 	RenewDelegations(ctx context.Context, near object.InodeID, r api.DelegationRenewal) (*api.DelegationsRenewed, error)
 	SmallFiles(ctx context.Context, inos []object.InodeID, most int) ([]api.SmallFile, error)
 }
@@ -77,6 +78,7 @@ type Cache struct {
 	changed  recentFiles
 	plain    plainFiles
 	prefetcher
+	walk walk
 }
 
 // record is what is cached of one inode: its attributes and, for a directory, entries.

@@ -3,7 +3,6 @@ package metacache
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
@@ -13,15 +12,7 @@ import (
 )
 
 const (
-	// walkPause is the longest time between two listings of one walk.
-	walkPause = 2 * time.Second
-	// dirsAhead is how many subdirectories, and how many later siblings, a listing prefetches.
-	dirsAhead = 8
-	// maxQueuedDirs bounds the directories that wait to be prefetched, by at most maxPrefetchers.
-	maxQueuedDirs  = 256
-	maxPrefetchers = 4
-
-	// firstBatch is how many small files the first prefetch in a directory reads.
+	// firstBatch is how many small files the first prefetch reads.
 	firstBatch = 16
 	// batchBytes bounds one request for small files, and maxContents the files that wait for their
 	// open.
@@ -29,83 +20,15 @@ const (
 	maxContents = 1024
 )
 
-// prefetcher is the state of reading ahead of a program that walks a tree.
+// prefetcher is the state of reading small files ahead of a program that opens them in order.
 type prefetcher struct {
-	toFetch      []object.InodeID // the next directory last
-	workers      int
 	contents     *simplelru.LRU[object.InodeID, api.SmallFile]
 	contentBytes int64
 	inOrder      bool // the last small file that was opened followed the one before it
-}
-
-// walkState describes how programs have read a directory.
-type walkState struct {
-	listedAt time.Duration // when it, or a directory in it, was last listed
-	position int           // of that one among the subdirectories
-	opened   string        // the small file that was opened last
-	batch    int           // small files in the last request
-}
-
-func (w *walkState) isWalking(now time.Duration) bool {
-	return w.listedAt != 0 && now-w.listedAt < walkPause
+	batch        int  // small files in the last request
 }
 
 func (c *Cache) contentLimit() int64 { return c.MemoryBytes / 12 }
-
-// noteListing prefetches the directories that a depth-first walk lists next, if the directory's
-// parent was listed a moment ago.
-func (c *Cache) noteListing(id object.InodeID) {
-	d := c.dirs[id]
-	if d == nil || d.attr == nil {
-		return
-	}
-	d.walk.listedAt, d.walk.position = c.Now(), 0
-	parent := c.dirs[d.attr.Parent]
-	if parent == nil || !parent.walk.isWalking(c.Now()) {
-		return
-	}
-	parent.walk.listedAt = d.walk.listedAt
-	// Sorting again after each change would cost a program that removes a tree more than it saves.
-	if parent.listing != nil || len(parent.entries) <= pageSize {
-		siblings := parent.sorted().subdirs
-		from := min(parent.walk.position, len(siblings))
-		if i := slices.Index(siblings[from:], id); i >= 0 {
-			parent.walk.position = from + i
-			c.enqueue(siblings[from+i+1:])
-		}
-	}
-	c.enqueue(d.sorted().subdirs)
-}
-
-// enqueue prefetches the first of these directories, before those that wait already.
-func (c *Cache) enqueue(ids []object.InodeID) {
-	for _, id := range slices.Backward(ids[:min(len(ids), dirsAhead)]) {
-		if c.dirs[id] == nil && c.mayAcquire(id) {
-			c.toFetch = append(c.toFetch, id)
-		}
-	}
-	c.toFetch = c.toFetch[max(0, len(c.toFetch)-maxQueuedDirs):]
-	for c.workers < min(maxPrefetchers, len(c.toFetch)) && c.mu.Go(c.prefetchDirs) {
-		c.workers++
-	}
-}
-
-func (c *Cache) prefetchDirs() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for len(c.toFetch) > 0 {
-		id := c.toFetch[len(c.toFetch)-1]
-		c.toFetch = c.toFetch[:len(c.toFetch)-1]
-		c.mu.Unlock()
-		ctx, done := c.mu.Begin()
-		c.mu.Lock()
-		if c.dirs[id] == nil && c.mayAcquire(id) {
-			_, _ = c.acquire(ctx, id, "", pageSize) // the walker's own request reports an error
-		}
-		done()
-	}
-	c.workers--
-}
 
 // Open returns a covered file, with its content if that has 1 to most bytes and is not of the known
 // version. It returns nil if the caller must send a request. A file that this client has just changed
@@ -160,7 +83,7 @@ func (c *Cache) takeContent(n *object.Inode) []byte {
 // file of a program that reads them in order.
 func (c *Cache) noteOpen(e *Entry, most int) (inOrder bool) {
 	d, last := e.parent, e.parent.walk.opened
-	if d.listing == nil && len(d.entries) > pageSize && !d.walk.isWalking(c.Now()) {
+	if d.listing == nil && len(d.entries) > pageSize && !d.walk.isListing(c.Now()) {
 		return false // not worth a sort
 	}
 	d.walk.opened = e.Name
@@ -169,7 +92,7 @@ func (c *Cache) noteOpen(e *Entry, most int) (inOrder bool) {
 	// The first file of a directory counts if the one opened before it was in order too.
 	walking := last != "" || c.inOrder
 	if c.inOrder = inOrder; !inOrder {
-		d.walk.batch = 0
+		c.batch = 0
 	}
 	return inOrder && walking
 }
@@ -187,12 +110,29 @@ func (c *Cache) smallAfter(d *record, name string, most, limit int) (files []obj
 	return files
 }
 
+// smallAhead returns up to limit small files that a walk opens after an entry. Once the program has
+// used one batch, they are also from the directories that follow.
+func (c *Cache) smallAhead(e *Entry, most, limit int) []object.Inode {
+	files, seen := c.smallAfter(e.parent, e.Name, most, limit), 0
+	if c.batch == firstBatch {
+		return files
+	}
+	for id := range c.following(e.parent, func(*record) bool { return true }) {
+		if seen++; len(files) == limit || seen > api.MaxSmallFiles {
+			break
+		}
+		if d := c.dirs[id]; d != nil && d.walk.opened == "" && len(d.entries) <= pageSize {
+			files = append(files, c.smallAfter(d, "", most, limit-len(files))...)
+		}
+	}
+	return slices.DeleteFunc(files, func(n object.Inode) bool { return c.contents.Contains(n.ID) })
+}
+
 // readBatch reads a small file and those that follow it in one request, releasing mu meanwhile.
-// Each batch in a directory is twice the last.
+// Each batch is twice the last.
 func (c *Cache) readBatch(ctx context.Context, first *Entry, size int64, most int) {
-	d := first.parent
-	d.walk.batch = min(max(2*d.walk.batch, firstBatch), api.MaxSmallFiles)
-	following := c.smallAfter(d, first.Name, most, d.walk.batch-1)
+	c.batch = min(max(2*c.batch, firstBatch), api.MaxSmallFiles)
+	following := c.smallAhead(first, most, c.batch-1)
 	room := min(batchBytes, c.contentLimit()/2) - size
 	ctx = c.asHolder(ctx)
 	c.mu.Unlock()

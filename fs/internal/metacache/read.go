@@ -57,6 +57,7 @@ func (c *Cache) Lookup(ctx context.Context, id object.InodeID, name string) (n *
 		if d == nil {
 			return nil, false
 		}
+		c.noteEntered(d)
 		e := c.entry(d, name)
 		if e != nil {
 			n = c.fileAttr(e)
@@ -102,7 +103,7 @@ func (c *Cache) subdirAttr(ctx context.Context, parent *record, id object.InodeI
 	d := c.open(ctx, id)
 	switch {
 	case d != nil:
-	case parent.walk.isWalking(c.Now()) && c.mayAcquire(id):
+	case c.isWalking(parent) && c.mayAcquire(id):
 		if page, err := c.acquire(ctx, id, "", pageSize); err == nil && c.writer.Pending()[id] == 0 {
 			return page.Dir.Inode()
 		}

@@ -65,7 +65,7 @@ func (s *Service) requireHolder(c *gin.Context) (object.ClientID, error) {
 	return s.Node.HolderOf(id, rest.Caller(c).User), err
 }
 
-// delegate is GET /fs/dirs/:inode/delegation?seq=&cursor=&limit=.
+// delegate is GET /fs/dirs/:inode/delegation?seq=&cursor=&limit=&also=.
 func (s *Service) delegate(c *gin.Context, dir object.InodeID) error {
 	q := rest.Query(c)
 	limit, err := wire.DirLimit(c, q)
@@ -76,16 +76,46 @@ func (s *Service) delegate(c *gin.Context, dir object.InodeID) error {
 	if err != nil {
 		return err
 	}
-	page, err := s.page(c, replication.DelegationRequest{Seq: uint64(seq), Dir: dir, Cursor: []byte(q.Get("cursor")),
-		Limit: min(limit, wire.DefaultDirLimit), TakesParts: c.GetHeader(api.HeaderTakesParts) == "true"})
+	also, err := wire.InodeIDs(q.Get("also"), api.MaxDelegatedDirs-1)
+	if err != nil {
+		return err
+	}
+	req := replication.DelegationRequest{Seq: uint64(seq), Dir: dir, Cursor: []byte(q.Get("cursor")),
+		Limit: min(limit, wire.DefaultDirLimit), TakesParts: c.GetHeader(api.HeaderTakesParts) == "true"}
+	page, err := s.page(c.Request.Context(), c, req)
 	if err != nil {
 		return object.WithOp(err, "readdir", "", "")
 	}
+	page.Also = s.furtherPages(c, req, also)
 	return s.IO.WritePage(c, page)
 }
 
+// No further page is begun after furtherEntries, and none is finished after furtherTime. A program may be
+// waiting for the first.
+const furtherEntries, furtherTime = 2048, 100 * time.Millisecond
+
+// furtherPages repeats a request for other directories, and omits those for which it fails.
+func (s *Service) furtherPages(c *gin.Context, req replication.DelegationRequest, dirs []object.InodeID) (pages []*api.DelegatedPage) {
+	if len(dirs) == 0 {
+		return nil
+	}
+	dirs, err := s.Scope.FilterAuthorized(c, dirs, auth.Read)
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(c.Request.Context(), furtherTime)
+	defer cancel()
+	for i, entries := 0, 0; i < len(dirs) && entries < furtherEntries && ctx.Err() == nil; i++ {
+		req.Dir, req.Cursor = dirs[i], nil
+		if page, err := s.page(ctx, c, req); err == nil {
+			pages, entries = append(pages, page), entries+len(page.Entries)
+		}
+	}
+	return pages
+}
+
 // page completes req from the request, and requests the delegation.
-func (s *Service) page(c *gin.Context, req replication.DelegationRequest) (_ *api.DelegatedPage, err error) {
+func (s *Service) page(ctx context.Context, c *gin.Context, req replication.DelegationRequest) (_ *api.DelegatedPage, err error) {
 	if req.Holder, err = s.requireHolder(c); err != nil {
 		return nil, err
 	}
@@ -96,7 +126,7 @@ func (s *Service) page(c *gin.Context, req replication.DelegationRequest) (_ *ap
 			return nil, err
 		}
 	}
-	page, err := s.authorizedPage(c, req)
+	page, err := s.authorizedPage(ctx, c, req)
 	if err != nil {
 		return nil, err
 	}
@@ -184,7 +214,7 @@ func (s *Service) create(c *gin.Context) error {
 	out := api.DelegatedCreated{Attr: s.Records.WithSpace(c, n).Record(), Parent: s.Records.Parent(c, creation.Dir, creation.Name).Record(), Claimed: claimed}
 	if n.IsDir() && in.Seq != 0 {
 		// The directory exists whether or not it can be delegated.
-		out.Page, _ = s.page(c, replication.DelegationRequest{Seq: in.Seq, Dir: n.ID, Limit: wire.DefaultDirLimit})
+		out.Page, _ = s.page(c.Request.Context(), c, replication.DelegationRequest{Seq: in.Seq, Dir: n.ID, Limit: wire.DefaultDirLimit})
 	}
 	return s.IO.WriteJSON(c, http.StatusCreated, out)
 }
@@ -255,11 +285,11 @@ func (s *Service) unclaim(c *gin.Context) error {
 }
 
 // authorizedPage requests a delegation, and removes what the caller may not see.
-func (s *Service) authorizedPage(c *gin.Context, req replication.DelegationRequest) (*replication.DelegationPage, error) {
+func (s *Service) authorizedPage(ctx context.Context, c *gin.Context, req replication.DelegationRequest) (*replication.DelegationPage, error) {
 	if !scope.ReadsSome(c) {
-		return s.Node.Delegate(c.Request.Context(), req)
+		return s.Node.Delegate(ctx, req)
 	}
-	page, err := s.Node.DelegateWithin(c.Request.Context(), req, func(buckets []object.InodeID) error {
+	page, err := s.Node.DelegateWithin(ctx, req, func(buckets []object.InodeID) error {
 		return s.Scope.AllowBuckets(c, req.Dir, auth.Read, buckets)
 	})
 	if err != nil {

@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/gin-gonic/gin"
 
@@ -118,15 +117,12 @@ func (s *Service) smallFiles(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	ids := strings.Split(q.Get("inodes"), ",")
-	if len(ids) > api.MaxSmallFiles {
-		return object.Errorf(object.KindInvalid, "the request names %d files; up to %d are allowed", len(ids), api.MaxSmallFiles)
+	inos, err := wire.InodeIDs(q.Get("inodes"), api.MaxSmallFiles)
+	if err == nil && len(inos) == 0 {
+		err = object.Errorf(object.KindInvalid, "the request names no file")
 	}
-	inos := make([]object.InodeID, len(ids))
-	for i, id := range ids {
-		if inos[i], err = object.ParseInodeID(id); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
 	if inos, err = s.Scope.FilterAuthorized(c, inos, auth.Read); err != nil {
 		return err
