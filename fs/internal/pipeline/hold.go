@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
-	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/internal/sendgate"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -103,7 +103,7 @@ func (h *holding) firstObstacle(n need) obstacle {
 
 // name needs a name's directory, and what the name leads to.
 func (h *holding) name(at object.Spot) obstacle {
-	if metacache.IsAlias(at.Name) {
+	if metacache.IsAlias(at.Name) || at.Name == api.SnapshotsDir { // only the cluster can judge those
 		return impassable
 	}
 	if o := h.directory(at.Dir); o != nil {
@@ -206,8 +206,8 @@ func (h *holding) await(event <-chan struct{}) obstacle {
 // fetch returns the obstacle that a page of a directory removes.
 func (h *holding) fetch(at object.Spot) obstacle {
 	return func(ctx context.Context) (bool, error) {
-		if err := h.queue.DrainFor(ctx, at.Dir); err != nil {
-			return false, queue.NotSent(err)
+		if h.isPending(at.Dir) { // afterwards the page may be needless, or the directory gone
+			return true, h.queue.AwaitTurn(ctx)
 		}
 		return h.view.Fetch(ctx, at), nil
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"path"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
@@ -22,6 +23,8 @@ const (
 	// maxQueuedXattrs is the most that an inode's extended attributes may take after a step. Its metadata,
 	// which is not cached, shares their limit.
 	maxQueuedXattrs = object.MaxXattrTotal / 4
+	// frontendXattrs begins the names of policies, ACLs and tags, whose changes are authorized separately.
+	frontendXattrs = "trusted.bucketdb."
 )
 
 // push queues a step whose inodes are held, and shows it. It fills in what follows from the cache, and
@@ -220,6 +223,8 @@ func (p *Pipeline) queueXattr(ctx context.Context, ino object.InodeID, x Xattr) 
 		_, has := n.Xattrs[x.Name]
 		switch {
 		case p.isSplit(ino), n.Parent == object.RootInode: // a bucket's root has its settings among them
+			return nil
+		case strings.HasPrefix(x.Name, frontendXattrs):
 			return nil
 		case x.Create && has, (x.Replace || x.Remove) && !has, len(x.Name) > object.MaxName:
 			return nil

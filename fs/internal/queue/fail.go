@@ -23,7 +23,7 @@ type discarded struct {
 	cause error
 }
 
-var errAppendForgotten = object.Errorf(object.KindIncomplete, "the cluster was away for too long to say whether it has stored an append")
+var errForgotten = object.Errorf(object.KindIncomplete, "the cluster was away for too long to say whether it has stored an append or a copy")
 
 // Discard makes the queued steps fail with cause, unless they are committed. It returns the files whose
 // content they change.
@@ -45,16 +45,18 @@ func (q *Queue) failUnsendable() bool {
 	switch first := q.steps[0]; {
 	case first.number <= q.discarded.upTo:
 		q.fail(func(s *Step) bool { return s.number <= q.discarded.upTo }, q.discarded.cause)
-	case first.token != nil && time.Since(first.sentAt) > q.TokenLife && slices.ContainsFunc(q.steps, isSentAppend):
+	case first.token != nil && time.Since(first.sentAt) > q.TokenLife && slices.ContainsFunc(q.steps, isUnrepeatable):
 		// Any other step is refused or changes nothing if it is applied again.
-		q.fail(func(s *Step) bool { return s.token != nil }, errAppendForgotten)
+		q.fail(func(s *Step) bool { return s.token != nil }, errForgotten)
 	default:
 		return false
 	}
 	return true
 }
 
-func isSentAppend(s *Step) bool { return s.Append && s.token != nil }
+// isUnrepeatable reports whether a step was sent, and would store other bytes a second time: later steps
+// may have changed the source of a copy.
+func isUnrepeatable(s *Step) bool { return (s.Append || s.Op == api.StepCopy) && s.token != nil }
 
 // fail reports the refused steps as lost. It withholds every later one that destroys data, which may be
 // the only other copy of theirs, or that builds on content which is lost.

@@ -211,7 +211,7 @@ func (q *Queue) isDue() bool {
 	}
 	first := q.steps[0]
 	return first.number <= max(q.awaited, q.sent) || len(q.steps) > simhook.Size(simhook.BatchCalls, dueSteps) ||
-		q.cost >= float64(q.rate)/2 || q.bytes >= min(q.memory()/2, int64(q.passes)) || time.Since(first.queuedAt) >= dueAge
+		q.cost >= float64(q.rate)/2 || q.bytes >= min(q.memory()/2, int64(q.mostBytes())) || time.Since(first.queuedAt) >= dueAge
 }
 
 // schedule has the log sent when that is due.

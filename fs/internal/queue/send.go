@@ -28,7 +28,9 @@ type sender struct {
 	limit, whole int
 	// Bodies of passes bytes are known to reach the node, and those of tooLarge are known not to.
 	passes, tooLarge int
-	probing          chan struct{} // closed when the probe in flight has ended
+	// cautious says that a request has failed which was larger than passes, so that only a probe may be.
+	cautious bool
+	probing  chan struct{} // closed when the probe in flight has ended
 }
 
 func (q *Queue) sendAll() {
@@ -56,6 +58,11 @@ func (q *Queue) attempt() error {
 	}
 	steps, began := q.nextRequest(), time.Now()
 	resp, err := q.request(steps)
+	if bytes := bytesOf(steps); bytes > q.passes && err == nil {
+		q.passes = bytes
+	} else if bytes > q.passes { // a proxy may just close the connection
+		q.cautious = true
+	}
 	switch kind := object.KindOf(err); { // without a verdict the tokens stay, since an earlier attempt may have passed
 	case err == nil && resp.Steps > len(q.steps):
 		return object.Errorf(object.KindInternal, "the cluster has confirmed %d steps of %d", resp.Steps, len(q.steps))
@@ -101,6 +108,15 @@ func bytesOf(steps []*Step) (bytes int) {
 	return bytes
 }
 
+// mostBytes returns the size of a request. It grows while the requests pass, since one with several steps can
+// be divided.
+func (q *Queue) mostBytes() int {
+	if q.cautious || q.UsesBatches || q.tooLarge != 0 {
+		return q.passes
+	}
+	return min(2*q.passes, api.MaxLogBytes-stepBytes)
+}
+
 // nextRequest returns the first steps, with their tokens. Those are taken under the lock, so that a
 // discarded step gets none of a later session.
 func (q *Queue) nextRequest() []*Step {
@@ -114,7 +130,7 @@ func (q *Queue) nextRequest() []*Step {
 	}
 	isNew, bytes := first.token == nil, 0
 	for i, s := range steps {
-		if bytes += s.bytes(); i > 0 && (bytes > q.passes || s.Holder != first.Holder) {
+		if bytes += s.bytes(); i > 0 && (bytes > q.mostBytes() || s.Holder != first.Holder) {
 			steps = steps[:i]
 			break
 		}
