@@ -175,7 +175,7 @@ func recordFixture(t *testing.T) {
 	cfg := ConfigWithKey(t)
 	cfg.Env.MemTable = 0
 	cfg.Partitions = 2
-	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate), useStandby, UseEscapesFromAMovedTree))
+	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate, useQueuedLog), useStandby, UseEscapesFromAMovedTree))
 	text, err := json.MarshalIndent(partitions, "", " ")
 	Must(t, err)
 	Must(t, os.MkdirAll("testdata", 0o755))
@@ -193,6 +193,36 @@ func useDoubtedDate(t *testing.T, n *Node) {
 	n.Parts.Cluster.Clock.Compare([]clock.Sample{{System: ahead, Best: ahead, Uptime: n.Parts.Cluster.Uptime()}}, 1)
 	defer n.Parts.Cluster.Clock.Compare(nil, 0)
 	assert.Kind(t, n.Relock(ctx, o.Inode.ID, &object.Retention{}, nil), object.KindPermission)
+}
+
+// useQueuedLog leaves whole claims, trails, each kind of step, runs across partitions, and a refusal.
+func useQueuedLog(t *testing.T, n *Node) {
+	b, err := n.CreateBucket(t.Context(), "queued", "me")
+	Must(t, errors.Join(err, n.SetVersioning(t.Context(), "queued", true)))
+	near, far := DirIn(t, n, b.Root, "near", 1), DirIn(t, n, b.Root, "far", 2)
+	old := CreateIn(t, n, near, "old", replication.NewNode{Type: object.TypeRegular, Mode: 0o644})
+	_, err = n.Link(t.Context(), old, far, "old")
+	Must(t, err)
+	l := NewLog(t, n, map[string]object.InodeID{"near": near, "far": far, "near/old": old, "far/old": old})
+	granted, err := n.Claim(l.Own(), []replication.WantedClaim{{Dir: far, Files: []object.InodeID{old}}, {Dir: near}})
+	if err != nil || !granted[0].Held || len(granted[0].Refused) > 0 || !granted[1].Held {
+		t.Fatalf("the claims: %+v, %v", granted, err)
+	}
+	mode := replication.SetAttr{Mode: new(uint32(0o600))}
+	xattr := func(op replication.QueuedOp, value []byte) replication.QueuedStep {
+		s := l.Step(op, "near/new")
+		s.Name, s.Value = "user.note", value
+		return s
+	}
+	l.Send(l.File("near/new", "text"), l.SetAttr("near/new", mode), l.Revise("near/new"), l.Append("near/new", " more"),
+		xattr(replication.QueuedSetXattr, []byte("x")), xattr(replication.QueuedRemoveXattr, nil), l.Write("near/old", 0, "old"))
+	l.Send(l.File("near/copy", ""), l.Copy("near/new", "near/copy", 4), l.Mkdir("near/sub"), l.Rmdir("near/sub"),
+		l.Link("near/new", "far/link"), l.Rename("near/copy", "far/link"), l.Unlink("far/old"))
+	Must(t, n.Unclaim(l.Own(), append(granted[0].Claims, granted[1].Claims...)))
+	WriteAt(t, n, old, 0, []byte("another client's"))
+	_, err = l.Try(false, l.Write("near/old", 0, "late"))
+	assert.Kind(t, err, object.KindConflict)
+	Must(t, n.Unlink(t.Context(), near, "old"))
 }
 
 // useRmdirByName removes a directory under the name of another, as after an exchange of the two.
