@@ -133,7 +133,7 @@ func (s *state) claimAnchors(g *ClaimGroup) bool {
 // claimFile reports whether it has claimed a file of a group.
 func (s *state) claimFile(g *ClaimGroup, id object.InodeID) bool {
 	r := s.inode(id)
-	if !s.mayClaim(g, r) || r.I.IsDir() || r.I.Names() == 0 || r.I.Retain.Holds(s.earliest, false) {
+	if !s.mayClaim(g, r) || r.I.IsDir() || r.I.Names() == 0 || r.I.SSE.Customer() || r.I.Retain.Holds(s.earliest, false) {
 		return false
 	}
 	claim, anchor := Claim{}, r.MarkedIn

@@ -85,13 +85,14 @@ func (s *state) publish(c *Publish) *Result {
 	if bad := c.Attr.fits(&r.I); bad != nil {
 		return bad
 	}
-	done, whole := true, min(cut, r.I.Size) == 0
+	done, whole, changed := true, min(cut, r.I.Size) == 0, wholeFile
 	if whole {
 		s.takeOver(r, d)
 	} else {
 		if r.I.Content.IsZero() {
 			s.outgrow(r, c.Content)
 		}
+		changed = s.hullOfDraft(d, c.Cut)
 		done = s.layOver(r, d, cut)
 	}
 	if done {
@@ -101,7 +102,7 @@ func (s *state) publish(c *Publish) *Result {
 	if last, ok := s.extentBefore(r.I.Content, object.MaxFileSize); ok {
 		r.I.Size = max(r.I.Size, last.End())
 	}
-	s.written(r, wholeFile)
+	s.written(r, changed)
 	if c.ETag != "" && whole && c.ETagAt == d.I.Version && r.I.Size == d.I.Size {
 		r.I.ETagValue = c.ETag
 	}
@@ -111,6 +112,19 @@ func (s *state) publish(c *Publish) *Result {
 		return &Result{Inode: &r.I, Partial: true, Offset: d.Published.To}
 	}
 	return &Result{Inode: &r.I}
+}
+
+// hullOfDraft returns a range with all bytes that publishing a draft replaces or cuts off. cut may be nil.
+func (s *state) hullOfDraft(d *inodeRec, cut *int64) Piece {
+	first := s.overlapping(d.I.Content, 0, object.MaxFileSize, 1)
+	last, ok := s.extentBefore(d.I.Content, object.MaxFileSize)
+	switch {
+	case !ok || len(first) == 0:
+		return wholeFile
+	case cut != nil:
+		return Piece{min(first[0].Offset, *cut), wholeFile.To}
+	}
+	return Piece{first[0].Offset, last.End()}
 }
 
 func (s *state) endDraft(d *inodeRec) {

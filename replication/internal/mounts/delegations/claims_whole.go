@@ -134,7 +134,7 @@ func (svc *Service) readWanted(ctx context.Context, wanted []WantedClaim) ([]Gra
 
 // mayClaim reports whether a holder that knows these parts of a directory may queue changes in it.
 func (svc *Service) mayClaim(ctx context.Context, dir *object.Inode, known []object.InodeID) bool {
-	if svc.Cluster.State().IsReadOnly(dir.Home()) || !svc.Files.Quota.AllowsQueue(ctx, dir.Home()) {
+	if svc.Cluster.State().IsReadOnly(dir.Home()) || !svc.Files.Quota.AllowsQueue(ctx, dir.Home()) || svc.Coord.CheckRemoval(ctx) != nil {
 		return false
 	}
 	if dir.Split == nil {

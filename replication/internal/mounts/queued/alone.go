@@ -67,7 +67,7 @@ func (svc *Service) request(ctx context.Context, mut txn.Mutation, s *Step) (err
 	case s.Op == OpRemoveXattr:
 		err = svc.Files.RemoveXattr(ctx, mut, s.Inode, s.Name)
 	case s.Op == OpRevise:
-		err = types.IgnoreStale(svc.Files.Snapshot(ctx, s.Inode, s.Dir, s.Name))
+		err = types.IgnoreStale(svc.Files.SnapshotQueued(ctx, s.Inode, s.Dir, s.Name))
 	case s.Op == OpLink:
 		_, err = svc.Files.Link(ctx, mut, s.Inode, s.Dir, s.Name)
 	case s.Op == OpRename:

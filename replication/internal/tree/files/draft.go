@@ -17,13 +17,18 @@ import (
 // its file or after 120 client lease periods without a write. Draft returns KindVersion if a node's
 // release lacks drafts. See fs/DESIGN.md, "Drafts".
 func (svc *Service) Draft(ctx context.Context, mut txn.Mutation, ino object.InodeID) (*object.Inode, error) {
+	return svc.draft(ctx, mut, ino, false)
+}
+
+// draft is Draft. exempt says that no limit on files refuses it.
+func (svc *Service) draft(ctx context.Context, mut txn.Mutation, ino object.InodeID, exempt bool) (*object.Inode, error) {
 	if err := svc.Coord.Require(ctx, formats.Drafts); err != nil {
 		return nil, err
 	}
 	if err := svc.Encryption.RefuseCustomerKey(ctx, ino); err != nil {
 		return nil, err
 	}
-	charge := &pipeline.Charge{Growth: quota.Growth{In: ino, Usage: namespace.Usage{Inodes: 1}}, Client: mut}
+	charge := &pipeline.Charge{Growth: quota.Growth{In: ino, Usage: namespace.Usage{Inodes: 1}, Exempt: exempt}, Client: mut}
 	return txn.InodeOf(svc.Pipeline.Do(ctx, mut, pipeline.Step{Change: &pipeline.Change{Inode: ino, Draft: &namespace.Draft{Inode: ino}, Charge: charge}}))
 }
 

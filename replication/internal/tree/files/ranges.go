@@ -158,8 +158,8 @@ func (svc *Service) commitRanges(
 	file, gaps, err := svc.readGaps(ctx, w, c)
 	mixed := hasChunks(gaps) && hasChunks(w.extents())
 	if file != nil && file.DraftOf == 0 && w.data != nil && len(w.extents()) <= namespace.MaxExtents {
-		// An empty file gets its MD5 ETag from Publish.
-		if err != nil || mixed || file.Size == 0 || len(gaps) > cheapGapExtents || inlineBytes(gaps) > cheapGapData {
+		// An empty file gets its MD5 ETag from Publish. A queued step gets no second try if the chunks in its gaps move.
+		if err != nil || mixed || mut.Call != nil && hasChunks(gaps) || file.Size == 0 || len(gaps) > cheapGapExtents || inlineBytes(gaps) > cheapGapData {
 			n, err = svc.commitThroughDraft(ctx, mut, w)
 			return n, 0, err
 		}
@@ -211,7 +211,7 @@ func (svc *Service) finishUpload(w *rangeWrite, r *namespace.Result, err error) 
 // commitThroughDraft writes w to a draft of its own and publishes that. Only the publication
 // carries the token: nothing else can refer to the draft, so its late entries do no harm.
 func (svc *Service) commitThroughDraft(ctx context.Context, mut txn.Mutation, w *rangeWrite) (n *object.Inode, err error) {
-	draft, err := svc.Draft(ctx, mut.Auxiliary(), w.ino)
+	draft, err := svc.draft(ctx, mut.Auxiliary(), w.ino, mut.Call != nil) // no grant covers the draft of a step
 	if err != nil {
 		svc.finishUpload(w, nil, err)
 		return nil, err

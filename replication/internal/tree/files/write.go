@@ -166,6 +166,15 @@ func spliceResult(r *namespace.Result, err error) (*object.Inode, int64, error) 
 // Snapshot saves a file as a noncurrent version before a mount changes it in place, if its bucket is
 // versioned. It does nothing if the file is empty, or the name no longer refers to ino.
 func (svc *Service) Snapshot(ctx context.Context, ino, dir object.InodeID, name string) error {
+	return svc.snapshot(ctx, ino, dir, name, false)
+}
+
+// SnapshotQueued is Snapshot for a step, which spends its mount's grant.
+func (svc *Service) SnapshotQueued(ctx context.Context, ino, dir object.InodeID, name string) error {
+	return svc.snapshot(ctx, ino, dir, name, true)
+}
+
+func (svc *Service) snapshot(ctx context.Context, ino, dir object.InodeID, name string, accepted bool) error {
 	if err := svc.Coord.ConfirmSettingsIn(ctx, dir.Partition()); err != nil {
 		return err
 	}
@@ -184,7 +193,7 @@ func (svc *Service) Snapshot(ctx context.Context, ino, dir object.InodeID, name 
 		if err != nil || p == nil {
 			return err
 		}
-		_, err = svc.Pipeline.Attempt(ctx, txn.Mutation{}, pipeline.Step{Revise: &pipeline.Revise{Inode: ino, UnlessEmpty: true}, Location: p})
+		_, err = svc.Pipeline.Attempt(ctx, txn.Mutation{}, pipeline.Step{Revise: &pipeline.Revise{Inode: ino, UnlessEmpty: true, Accepted: accepted}, Location: p})
 		return err
 	})
 }

@@ -215,7 +215,7 @@ func (a *attempt) proposeRevision(ctx context.Context, mut txn.Mutation, pl *req
 		s.SetAttr.Cond.Version = cmp.Or(s.Revise.Version, n.file.Version)
 	} else if pl.atomic {
 		g := a.growth(n.at.Dir, nil, 0)
-		g.Partition = n.named.Partition()
+		g.Partition, g.Accepted = n.named.Partition(), s.Revise.Accepted
 		spending, done, err := a.Quota.Spend(ctx, mut, g)
 		if err != nil {
 			return nil, err

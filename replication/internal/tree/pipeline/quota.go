@@ -44,7 +44,7 @@ func (p *Pipeline) spend(ctx context.Context, mut txn.Mutation, s *Step) (_ txn.
 		mut.Spend, exclusive = client.Spend, false
 	case s.splice() != nil:
 		g := p.Quota.GrowthOfSplice(s.splice())
-		g.Accepted, exclusive = s.Body != nil, false
+		g.Accepted, exclusive = s.Body != nil || mut.Call != nil, false
 		mut, done, err = p.Quota.Spend(ctx, mut, g)
 	case s.Link != nil:
 		done, err = p.Quota.ChargeArrival(ctx, s.Link.Inode, quota.Growth{In: at.Dir})

@@ -71,6 +71,8 @@ type Revise struct {
 	Imminent bool
 	// At takes the place of Location in a run.
 	At object.Spot
+	// Accepted says that a mount has queued it, under its grant.
+	Accepted bool
 }
 
 // Rename has what a Move needs that one entry may be unable to apply.
