@@ -171,10 +171,10 @@ func (t *Table) IsNewVersion(i *object.Inode) bool {
 	if n == nil {
 		return false
 	}
-	log := &n.versions
-	if i.Version <= max(n.pageVersion, log.shown) || log.writing > 0 {
+	log, version := &n.versions, n.resolved.real(i.Version)
+	if version <= max(n.pageVersion, n.resolved.real(log.shown)) || log.writing > 0 {
 		return false
 	}
-	log.shown = i.Version
+	log.shown = version
 	return true
 }

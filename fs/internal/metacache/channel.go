@@ -151,11 +151,15 @@ func (c *Cache) poll(ch *channel) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer func() { ch.polling = false }()
-	for acked := uint64(0); c.channels[ch.channelID] == ch; {
-		drained := c.writer.AwaitDropped(pollWait)
-		if drained {
-			acked = ch.recalled
+	// The recalls up to next wait for the step barrier. Later drops do not put that off.
+	for acked, next, barrier := uint64(0), uint64(0), uint64(0); c.channels[ch.channelID] == ch; {
+		if next == acked {
+			next, barrier = ch.recalled, c.writer.LastRelying()
 		}
+		if c.writer.AwaitStep(barrier, pollWait) {
+			acked = next
+		}
+		drained := c.writer.AwaitStep(c.writer.LastRelying(), 0)
 		if c.channels[ch.channelID] != ch {
 			return
 		}
@@ -253,7 +257,7 @@ func (c *Cache) endChannel(ch *channel) {
 	c.mu.Go(func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.writer.AwaitDropped(pollWait) { // otherwise the lease runs out
+		if c.writer.AwaitStep(c.writer.LastRelying(), pollWait) { // otherwise the lease runs out
 			c.seq++
 			_, _ = c.renew(ch, api.DelegationRenewal{Node: ch.node, Epoch: ch.epoch, Seq: c.seq, End: true})
 		}

@@ -23,7 +23,8 @@ func (w *fakeWriter) Bytes() int64                                      { return
 func (w *fakeWriter) IsClaimed(object.InodeID) bool                     { return false }
 func (w *fakeWriter) DrainFor(context.Context, ...object.InodeID) error { return nil }
 func (w *fakeWriter) Dropped(id object.InodeID, _ bool)                 { w.dropped = append(w.dropped, id) }
-func (w *fakeWriter) AwaitDropped(time.Duration) bool                   { return true }
+func (w *fakeWriter) LastRelying() uint64                               { return 0 }
+func (w *fakeWriter) AwaitStep(uint64, time.Duration) bool              { return true }
 func (w *fakeWriter) HolderEnding()                                     {}
 
 // emptyDir returns a cache that has the delegation of an empty directory.

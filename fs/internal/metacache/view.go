@@ -20,10 +20,11 @@ type Writer interface {
 	// IsClaimed reports whether steps may be queued in a directory.
 	IsClaimed(dir object.InodeID) bool
 	// Dropped says that a directory's delegation, and so its Dir, has ended. pending says that queued steps
-	// change files in it. No delegation is returned until AwaitDropped reports that the steps which rely on
-	// such directories have ended too.
+	// change files in it. LastRelying returns the number of the last step that may rely on such a directory,
+	// which must end before that is returned. AwaitStep reports whether a step has ended within a time.
 	Dropped(dir object.InodeID, pending bool)
-	AwaitDropped(limit time.Duration) bool
+	LastRelying() uint64
+	AwaitStep(number uint64, limit time.Duration) bool
 	// HolderEnding precedes the end of all delegations, after which the client is another holder.
 	HolderEnding()
 }

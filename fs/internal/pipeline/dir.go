@@ -87,14 +87,16 @@ func (w *writer) Dropped(id object.InodeID, pending bool) {
 	}
 }
 
-// AwaitDropped waits only briefly, because the lease needs renewing meanwhile.
-func (w *writer) AwaitDropped(limit time.Duration) bool {
-	if w.Has(w.dropped) {
+func (w *writer) LastRelying() uint64 { return w.dropped }
+
+// AwaitStep waits only briefly, because the lease needs renewing meanwhile.
+func (w *writer) AwaitStep(number uint64, limit time.Duration) bool {
+	if w.Has(number) && limit > 0 {
 		ctx, cancel := context.WithTimeout(w.Monitor.Context, limit)
 		defer cancel()
-		if w.Await(ctx, w.dropped) != nil && w.Has(w.dropped) {
+		if w.Await(ctx, number) != nil && w.Has(number) {
 			w.Monitor.Await(ctx, nil) // a failure must not turn the renewals into a busy loop
 		}
 	}
-	return !w.Has(w.dropped)
+	return !w.Has(number)
 }

@@ -43,11 +43,14 @@ func (p outcomes) Committed(commit queue.Commit) {
 			p.view.Observe(n)
 		}
 	}
+	for f := range p.fetches {
+		f.settled = append(f.settled, commit.Settled)
+	}
 	out := Commit{Entries: commit.Runs, Settled: make([]Settled, 0, len(commit.Settled))}
 	for id, version := range commit.Settled {
 		s := Settled{ID: id, Inode: commit.Attrs[id], ShownVersion: version}
 		shown := p.view.Attr(id)
-		if shown != nil && !shown.Queued && s.Inode == nil { // the steps have only read it
+		if shown != nil && !shown.Queued && s.Inode == nil && version == 0 { // the steps have only read it
 			continue
 		} else if shown != nil {
 			s.ShownCtime = shown.Ctime
@@ -71,6 +74,7 @@ func (p outcomes) noteCommitted(s *queue.Step, index uint64) {
 			delete(g.indexes, id)
 		}
 		if d := p.dir(id); d != nil {
+			d.usedBy = 0 // this was the last step that relied on it
 			d.GiveUp()
 		}
 	}

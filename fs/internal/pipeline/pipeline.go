@@ -63,6 +63,7 @@ type Pipeline struct {
 	queue *queue.Queue
 	dirs  map[object.InodeID]*dir
 	claims
+	fetches  map[*fetching]struct{}
 	ids      map[object.PartitionID]*reservedIDs
 	creates  int    // counts up to spreadAfter
 	versions uint64 // the last provisional one
@@ -75,7 +76,7 @@ type Pipeline struct {
 // New returns the pipeline to a cluster, as the writer of a new cache.
 func New(o Options) *Pipeline {
 	p := &Pipeline{Options: o, dirs: map[object.InodeID]*dir{}, ids: map[object.PartitionID]*reservedIDs{}, versions: cluster.Provisional}
-	p.granted = map[object.InodeID]*granted{}
+	p.granted, p.fetches = map[object.InodeID]*granted{}, map[*fetching]struct{}{}
 	w := &writer{pipeline: p}
 	p.view, p.mu = o.Cache.Attach(w)
 	p.queue = queue.New(queue.Options{Monitor: p.mu, Cluster: o.Delegated, Owner: outcomes{p}, Losses: &p.Losses,

@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"context"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
@@ -20,13 +21,39 @@ func (p *Pipeline) reading(ctx context.Context, inos ...object.InodeID) (context
 	return p.view.AsHolder(ctx), err
 }
 
+// fetching is a read of attributes in flight. It has the inodes whose last step has ended meanwhile, and
+// which the response may show without it.
+type fetching struct{ settled []map[object.InodeID]uint64 }
+
+// beginFetch must precede a read whose result goes to shown, and end must follow that. Both take mu.
+func (p *Pipeline) beginFetch() (f *fetching, end func()) {
+	if !p.Writeback {
+		return nil, func() {}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f = &fetching{}
+	p.fetches[f] = struct{}{}
+	return f, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.fetches, f)
+	}
+}
+
+func (f *fetching) mayLack(id object.InodeID) bool {
+	return slices.ContainsFunc(f.settled, func(settled map[object.InodeID]uint64) bool { _, ok := settled[id]; return ok })
+}
+
 // shown returns an inode from the cluster as the queued steps leave it, or nil if that is not cached. The
 // caller holds mu.
-func (p *Pipeline) shown(n *object.Inode) *object.Inode {
-	if p.view.Observe(n); !p.isPending(n.ID) {
+func (p *Pipeline) shown(n *object.Inode, f *fetching) *object.Inode {
+	if p.view.Observe(n); !p.isPending(n.ID) && !f.mayLack(n.ID) {
 		return n
 	}
-	if cached := p.view.Attr(n.ID); cached != nil {
+	if cached := p.view.Attr(n.ID); cached != nil && cached.Change < n.Change {
+		return n // the read has come after the commit, and after another client's change
+	} else if cached != nil {
 		out := *cached
 		out.Room, out.RoomIn, out.Ticket = n.Room, n.RoomIn, n.Ticket
 		return &out
@@ -42,13 +69,16 @@ func (p *Pipeline) read(ctx context.Context, ino object.InodeID, fetch func(cont
 		if err != nil {
 			return nil, err
 		}
+		f, end := p.beginFetch()
 		n, err := fetch(ctx)
 		if err != nil || !p.Writeback {
+			end()
 			return n, err
 		}
 		p.mu.Lock()
-		shown := p.shown(n)
-		if p.mu.Unlock(); shown != nil {
+		shown := p.shown(n, f)
+		p.mu.Unlock()
+		if end(); shown != nil {
 			return shown, nil
 		}
 		after = n.ID
@@ -65,6 +95,8 @@ func (p *Pipeline) Lookup(ctx context.Context, dir object.InodeID, name string) 
 }
 
 func (p *Pipeline) ReadDir(ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool) ([]object.DirEntry, string, error) {
+	f, end := p.beginFetch()
+	defer end()
 	page, err := p.Cache.ReadDir(ctx, dir, cursor, limit, plus)
 	if page == nil && err == nil {
 		page = &metacache.Page{}
@@ -80,7 +112,7 @@ func (p *Pipeline) ReadDir(ctx context.Context, dir object.InodeID, cursor strin
 		defer p.mu.Unlock()
 		for i := range page.Entries {
 			if e := &page.Entries[i]; e.Attr != nil {
-				if e.Attr = p.shown(e.Attr); e.Attr == nil || e.Attr.Queued {
+				if e.Attr = p.shown(e.Attr, f); e.Attr == nil || e.Attr.Queued {
 					e.Plain = e.Attr != nil && len(e.Attr.Xattrs) == 0
 				}
 			}

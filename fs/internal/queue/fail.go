@@ -64,8 +64,12 @@ func (q *Queue) fail(refused func(*Step) bool, cause error) {
 	simhook.Reach(simhook.QueuedCallRefused)
 	var reports []Failed
 	lost, incomplete := map[*Step]bool{}, map[api.ID]bool{}
+	losesCall := slices.ContainsFunc(q.steps, func(s *Step) bool { return refused(s) && s.Op != api.StepReserve })
 	for _, s := range q.steps {
 		isRefused := refused(s)
+		if !isRefused && !losesCall {
+			continue
+		}
 		if !isRefused && !s.Destroys && !incomplete[s.Inode] && !incomplete[s.Source] {
 			continue
 		}
@@ -77,8 +81,9 @@ func (q *Queue) fail(refused func(*Step) bool, cause error) {
 	q.sent = q.last // nothing may be merged into a step that is lost
 	q.failing = true
 	q.Owner.Failed(reports)
-	q.failing = false
-	q.refusals++
+	if losesCall {
+		q.refusals++
+	}
 	settled := map[object.InodeID]uint64{}
 	q.steps = slices.DeleteFunc(q.steps, func(s *Step) bool {
 		if lost[s] {
@@ -86,7 +91,8 @@ func (q *Queue) fail(refused func(*Step) bool, cause error) {
 		}
 		return lost[s]
 	})
-	q.whole = 0
+	q.Owner.Committed(Commit{Settled: settled}) // earlier steps may have left provisional versions
+	q.whole, q.failing = 0, false
 }
 
 // IsFailing reports whether a refusal is being reported, so that no step may be queued.

@@ -131,6 +131,8 @@ func (q *Queue) Push(s *Step, stored api.SeenState) {
 	s.number, s.queuedAt, s.cost = q.last, time.Now(), costOf(s.Growth())
 	if n := len(q.steps); n > 0 && q.steps[n-1].partition() != s.partition() || s.Op == api.StepCopy {
 		s.cost += runCost
+	} else if s.Op == api.StepRevise || len(s.Ranges) > 1 {
+		s.cost += aloneCost
 	}
 	q.steps, q.bytes, q.cost = append(q.steps, s), q.bytes+int64(s.bytes()), q.cost+s.cost
 	for _, id := range s.Inodes() {
@@ -199,9 +201,10 @@ func (q *Queue) Takes(bytes int64) bool {
 	return bytes <= api.MaxStepBytes && bytes <= q.memory()/2 && costOf(bytes) <= float64(q.rate)
 }
 
-// HasRoom reports whether such a step can be queued now.
+// HasRoom reports whether such a step can be queued now. An old first step shows that the rate is too high.
 func (q *Queue) HasRoom(bytes int64) bool {
-	return len(q.steps) == 0 || q.cost+costOf(bytes) <= float64(q.rate) && q.bytes+bytes <= q.memory()
+	return len(q.steps) == 0 || q.cost+costOf(bytes) <= float64(q.rate) && q.bytes+bytes <= q.memory() &&
+		time.Since(q.steps[0].queuedAt) < dueAge+time.Second
 }
 
 // isDue reports whether the log should be sent now.

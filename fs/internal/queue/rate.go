@@ -6,8 +6,8 @@ import "time"
 
 const (
 	// A step costs 1, and so do costBytes of data. One that begins a run in another partition costs
-	// runCost more.
-	costBytes, runCost = 8 << 10, 16
+	// runCost more, and one that a node may have to apply alone aloneCost.
+	costBytes, runCost, aloneCost = 8 << 10, 16, 3
 	// The rate is firstRate until it is measured, and never below leastRate.
 	firstRate, leastRate = 512, 32
 	// A request that is quicker than this shows only that the rate is at least its own, since much of

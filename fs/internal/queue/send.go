@@ -218,12 +218,15 @@ func (q *Queue) Probe(ctx context.Context, bytes int) bool {
 		return false
 	}
 	q.probing = make(chan struct{})
+	began := time.Now()
 	q.Monitor.Unlock()
 	_, err := q.Cluster.ApplyLog(ctx, api.Log{Padding: size})
 	q.Monitor.Lock()
 	close(q.probing)
 	if q.probing = nil; err == nil {
-		q.passes = max(q.passes, size)
+		if q.passes = max(q.passes, size); time.Since(began) >= quickRequest { // the link is slow
+			q.rate = min(q.rate, max(leastRate, rate(costOf(int64(size))/time.Since(began).Seconds())))
+		}
 	} else if ctx.Err() == nil { // a proxy may also just close the connection
 		q.tooLarge = size
 	}
