@@ -33,7 +33,7 @@ func writeBatches(t *testing.T, f recordFixture) {
 		check(t, os.Chmod(at("dir"), 0o750))
 		check(t, m.Unmount())
 	})
-	if requests["POST /fs/delegations/batch"] == 0 {
+	if requests["POST /fs/delegations/batch"]+requests["POST /fs/delegations/log"] == 0 {
 		t.Fatalf("the mount sent no batch, but %v", requests)
 	}
 }
@@ -127,4 +127,24 @@ func verifyQueuedBatch(t *testing.T, f recordFixture) {
 	}
 	f.wantKeys(t, "queued")
 	f.wantObject(t, "queued", content)
+}
+
+func claimRoot(t *testing.T, f recordFixture) error {
+	ctx, root := f.asHolder(t)
+	_, err := f.rest.Claim(ctx, api.ClaimRequest{Dirs: []api.WantedClaim{{Dir: api.ID(root)}}})
+	return err
+}
+
+// writeQueuedLog changes files in ways that no batch can, and leaves a whole claim.
+func writeQueuedLog(t *testing.T, f recordFixture) {
+	f.put(t, "old", []byte("old"))
+	m := mountWithBinary(t, f.node.Binary, []string{f.node.URL()}, f.bucket, "--writeback")
+	sh(t, m.Dir, `printf ' and new' >>old; mkdir dir; ln old dir/link; mv old moved`)
+	check(t, m.Unmount())
+	check(t, claimRoot(t, f))
+}
+
+func verifyQueuedLog(t *testing.T, f recordFixture) {
+	f.wantObject(t, "moved", []byte("old and new"))
+	f.wantObject(t, "dir/link", []byte("old and new"))
 }

@@ -74,6 +74,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "site", write: writeSite, verify: verifySite, tryEarly: acceptSite, needs: formats.Sites},
 		{name: "disabled-user", write: writeDisabledUser, verify: verifyDisabledUser, tryEarly: disableUser, needs: formats.Standby},
 		{name: "version-acls", write: writeVersionACLs, verify: verifyVersionACLs},
+		{name: "queued-log", write: writeQueuedLog, verify: verifyQueuedLog, tryEarly: claimRoot, needs: formats.QueuedLog},
 		{name: "paused-job", write: writePausedJob, verify: verifyPausedJob},
 	}
 }
