@@ -82,10 +82,13 @@ func (n *proxiedNode) applyLog(l api.Log) (out api.LogApplied) {
 }
 
 // recorder is an Owner that lists what fails.
-type recorder struct{ failed []Failed }
+type recorder struct {
+	failed  []Failed
+	settled map[object.InodeID]uint64
+}
 
-func (*recorder) Committed(Commit)    {}
-func (r *recorder) Failed(f []Failed) { r.failed = append(r.failed, f...) }
+func (r *recorder) Committed(c Commit) { r.settled = c.Settled }
+func (r *recorder) Failed(f []Failed)  { r.failed = append(r.failed, f...) }
 
 // unsent returns a locked queue that sends nothing by itself.
 func unsent(t *testing.T, node http.RoundTripper) (*Queue, *recorder) {
@@ -146,19 +149,37 @@ func TestRefusalWithholdsWhatDestroysOrBuildsOnIt(t *testing.T) {
 	if !slices.Equal(q.steps, kept) || len(q.pending) != len(kept) {
 		t.Errorf("%d steps are left, on %v", len(q.steps), q.pending)
 	}
+	if owner.settled[3] != 3 {
+		t.Errorf("the owner is left with provisional versions; it has learned of %v", owner.settled)
+	}
 }
 
-func TestAppendIsNotRepeatedOnceItsResultMayBeForgotten(t *testing.T) {
-	node := &proxiedNode{appliesFirst: true, results: map[string]int{}}
-	q, owner := unsent(t, node)
-	q.Push(&Step{Step: api.Step{Op: api.StepWrite, Dir: 9, Inode: 1, Append: true}, Version: 1}, api.SeenState{})
-	if q.attempt() == nil {
-		t.Fatal("the first request has passed")
+func TestRefusedReservationWithholdsNothing(t *testing.T) {
+	q, owner := unsent(t, nil)
+	q.Push(&Step{Step: api.Step{Op: api.StepReserve, Dir: 8}}, api.SeenState{})
+	q.Push(&Step{Step: api.Step{Op: api.StepUnlink, Dir: 9, Inode: 1}, Destroys: true}, api.SeenState{})
+	q.fail(func(s *Step) bool { return s.Op == api.StepReserve }, &object.Error{Kind: object.KindStale})
+	if len(owner.failed) != 1 || len(q.steps) != 1 || q.refusals != 0 {
+		t.Errorf("%+v have failed, and %d steps are left", owner.failed, len(q.steps))
 	}
-	clear(node.results)
-	q.steps[0].sentAt = q.steps[0].sentAt.Add(-2 * q.TokenLife)
-	if err := q.attempt(); err != nil || len(node.applied) != 1 || len(owner.failed) != 1 {
-		t.Errorf("the append was applied %d times, and %d steps have failed: %v", len(node.applied), len(owner.failed), err)
+}
+
+func TestAppendOrCopyIsNotRepeatedOnceItsResultMayBeForgotten(t *testing.T) {
+	for _, step := range []api.Step{
+		{Op: api.StepWrite, Dir: 9, Inode: 1, Append: true},
+		{Op: api.StepCopy, Dir: 9, Inode: 1, Source: 2, Ranges: []api.Range{{Length: 1}}},
+	} {
+		node := &proxiedNode{appliesFirst: true, results: map[string]int{}}
+		q, owner := unsent(t, node)
+		q.Push(&Step{Step: step, Version: 1}, api.SeenState{})
+		if q.attempt() == nil {
+			t.Fatal("the first request has passed")
+		}
+		clear(node.results)
+		q.steps[0].sentAt = q.steps[0].sentAt.Add(-2 * q.TokenLife)
+		if err := q.attempt(); err != nil || len(node.applied) != 1 || len(owner.failed) != 1 {
+			t.Errorf("the %s was applied %d times, and %d steps have failed: %v", step.Op, len(node.applied), len(owner.failed), err)
+		}
 	}
 }
 

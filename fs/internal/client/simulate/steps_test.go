@@ -1,0 +1,145 @@
+package simulate
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// A call that has returned must not be refused while the lease lasts. Each of these just fits its quota.
+func TestStepSpendsOnlyWhatItsCallHasReserved(t *testing.T) {
+	need.Long(t)
+	const size = 200_000
+	scatter := func(d descriptor) error {
+		return errors.Join(errorOf(d.core.Write(d.ctx, d.handle, content.Write{Data: make([]byte, 30_000)})),
+			errorOf(d.core.Write(d.ctx, d.handle, content.Write{Off: size / 2, Data: make([]byte, 30_000)})))
+	}
+	for name, c := range map[string]struct {
+		quota api.Quota
+		call  func(d descriptor) error
+	}{
+		"a copy": {api.Quota{Bytes: size * 5 / 2}, func(d descriptor) error {
+			to := d.createOpen(t, object.Spot{Dir: d.core.Root.ID, Name: "copy"})
+			defer d.core.Release(to)
+			return errors.Join(errorOf(d.core.Copy(d.ctx, d, d.handle, client.Reading{}, to, 0, size)), d.core.Close(d.ctx, d, to, owner))
+		}},
+		"a scattered write": {api.Quota{Files: 1}, scatter},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunSerial(t, func(t *testing.T) {
+				s := &scenario{t: t, rng: rand.New(rand.NewPCG(1, 0))}
+				s.startCluster()
+				must(t, errorOf(s.admin.Put(t.Context(), bucket, "file", strings.NewReader(strings.Repeat("x", size)), api.PutOptions{})))
+				must(t, errorOf(s.admin.SetQuota(t.Context(), bucket, c.quota)))
+				time.Sleep(2 * time.Second) // each node learns of it by itself
+				p := s.newProgram(s.mount("tenant", true, s.users[1]))
+				defer p.unmount()
+				p.list(s.root)
+				p.open(object.Spot{Dir: s.root, Name: "file"}, syscall.O_RDWR, func(d descriptor) {
+					must(t, errors.Join(c.call(d), d.core.Close(d.ctx, d, d.handle, owner)))
+				})
+				if p.core.Pipeline.IsIdle() {
+					t.Error("nothing is queued")
+				}
+				p.syncAll()
+				must(t, p.failure)
+			})
+		})
+	}
+}
+
+func TestAttributeOfAFrontendIsRefusedInItsCall(t *testing.T) {
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		at := object.Spot{Dir: s.root, Name: "file"}
+		p.create(at, func(d descriptor) { d.write("text", false) })
+		if _, err := p.core.SetXattr(p.ctx, p.find(at), client.Xattr{Name: object.XattrTags, Value: []byte("x")}); err == nil {
+			t.Error("a user of one bucket has set the tags as an attribute")
+		}
+		p.syncAll()
+		must(t, p.failure)
+	})
+}
+
+func TestRecallIsAcknowledgedWhileDirectoriesAreRemoved(t *testing.T) {
+	need.Long(t)
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		at := func(i int) object.Spot { return object.Spot{Dir: s.root, Name: fmt.Sprint(subdir, i)} }
+		p.mkdir(at(0))
+		p.mkdir(at(1))
+		busy, read := p.find(at(0)), p.find(at(1))
+		p.syncAll()
+		p.list(busy)
+		p.list(read)
+		waited := make(chan time.Duration, 1)
+		for i := 0; len(waited) == 0; i++ {
+			inner := object.Spot{Dir: busy, Name: fmt.Sprint(subdir, i)}
+			p.mkdir(inner)
+			must(t, p.core.Rmdir(p.ctx, inner))
+			if time.Sleep(2 * time.Millisecond); i != 100 {
+				continue
+			}
+			p.create(object.Spot{Dir: read, Name: "file"}, func(d descriptor) { d.write("text", false) })
+			go func() {
+				began := time.Now()
+				if entries, _, err := s.admin.ReadDir(t.Context(), read, "", 10, false); err != nil || len(entries) != 1 {
+					t.Errorf("another client lists %v: %v", entries, err)
+				}
+				waited <- time.Since(began)
+			}()
+		}
+		if took := <-waited; took > time.Second {
+			t.Errorf("the listing has taken %s of simulated time", took)
+		}
+	})
+}
+
+// rsync looks the names of its destination up, and lists none of its directories.
+func TestWalkAcquiresManyDirectoriesAtOnce(t *testing.T) {
+	need.Long(t)
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		const packages = 100
+		top := object.Spot{Dir: s.root, Name: subdir}
+		p.install(t, top, packages)
+		p.syncAll()
+		time.Sleep(time.Minute)
+		for name, visit := range map[string]func(*program, object.InodeID){
+			"listings": func(p *program, dir object.InodeID) { p.list(dir) },
+			"lookups":  func(p *program, dir object.InodeID) { p.find(object.Spot{Dir: dir, Name: "0"}) },
+		} {
+			walker := s.newProgram(s.mount(name, false, s.users[1]))
+			defer walker.unmount()
+			before, root := walker.requests.Load(), walker.find(top)
+			visit(walker, root)
+			for _, name := range sortedNames(subdir, packages) {
+				dir := walker.find(object.Spot{Dir: root, Name: name})
+				visit(walker, dir)
+				visit(walker, walker.find(object.Spot{Dir: dir, Name: subdir}))
+				time.Sleep(time.Millisecond)
+			}
+			requests := walker.requests.Load() - before
+			if t.Logf("%s: %d requests", name, requests); walker.failure != nil || requests > packages/2 {
+				t.Errorf("a walk of %d directories by %s takes %d requests: %v", 2*packages, name, requests, walker.failure)
+			}
+		}
+	})
+}
+
+func sortedNames(prefix string, count int) (names []string) {
+	for i := range count {
+		names = append(names, fmt.Sprint(prefix, i))
+	}
+	slices.Sort(names)
+	return names
+}
