@@ -256,6 +256,19 @@ func TestClaimRefusesWhatTheHolderCannotHold(t *testing.T) {
 	})
 }
 
+// No mount has the key, so each of its steps would be refused.
+func TestClaimRefusesAFileWithACustomerKey(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, _ := NodeOf(t, 2)
+		h, dir := newClaimant(t, n), Mkdirs(t, n, "d")
+		secret := PutWith(t, n, "d/secret", "text", replication.PutOptions{Encryption: &replication.Encryption{Key: RandomBytes(1, 32)}}).ID
+		NewFile(t, n, dir, "plain", "text")
+		if g := h.claim(h.cache(dir)); !g.Held || !slices.Equal(g.Refused, ids{secret}) {
+			t.Errorf("held: %v, without %v; want all but %s", g.Held, g.Refused, secret)
+		}
+	})
+}
+
 func TestLargeClaimTakesSeveralEntries(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, _ := NodeOf(t, 2)

@@ -23,8 +23,8 @@ func TestStepSpendsOnlyWhatItsCallHasReserved(t *testing.T) {
 	need.Long(t)
 	const size = 200_000
 	scatter := func(d descriptor) error {
-		return errors.Join(errorOf(d.core.Write(d.ctx, d.handle, content.Write{Data: make([]byte, 30_000)})),
-			errorOf(d.core.Write(d.ctx, d.handle, content.Write{Off: size / 2, Data: make([]byte, 30_000)})))
+		return errors.Join(errorOf(d.core.Write(d.ctx, d.handle, content.Write{Data: make([]byte, 90_000)})),
+			errorOf(d.core.Write(d.ctx, d.handle, content.Write{Off: size / 2, Data: make([]byte, 90_000)})))
 	}
 	for name, c := range map[string]struct {
 		quota api.Quota
