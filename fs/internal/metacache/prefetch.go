@@ -3,6 +3,7 @@ package metacache
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
@@ -14,6 +15,8 @@ import (
 const (
 	// firstBatch is how many small files the first prefetch reads.
 	firstBatch = 16
+	// leastMisses is how many files a program must have opened out of order before any is prefetched.
+	leastMisses = 8
 	// batchBytes bounds one request for small files, and maxContents the files that wait for their
 	// open.
 	batchBytes  = 1 << 20
@@ -42,8 +45,14 @@ func (c *Cache) Open(ctx context.Context, ino object.InodeID, most int, known ui
 	}
 	e := c.files[ino].entry
 	inOrder := e != nil && c.noteOpen(e, most)
-	if content = c.takeContent(n); content == nil && inOrder {
-		c.readBatch(ctx, e, n.Size, most)
+	if content = c.takeContent(n); content == nil && e != nil {
+		var others []object.Inode
+		if inOrder {
+			others = c.smallAhead(e, most)
+		} else {
+			others = c.smallAround(e, most)
+		}
+		c.readBatch(ctx, n, others, most)
 		content = c.takeContent(n)
 	}
 	if content == nil {
@@ -110,9 +119,11 @@ func (c *Cache) smallAfter(d *record, name string, most, limit int) (files []obj
 	return files
 }
 
-// smallAhead returns up to limit small files that a walk opens after an entry. Once the program has
-// used one batch, they are also from the directories that follow.
-func (c *Cache) smallAhead(e *Entry, most, limit int) []object.Inode {
+// smallAhead returns the small files that a walk opens after an entry, twice as many each time. Once the
+// program has used one batch, they are also from the directories that follow.
+func (c *Cache) smallAhead(e *Entry, most int) []object.Inode {
+	c.batch = min(max(2*c.batch, firstBatch), api.MaxSmallFiles)
+	limit := c.batch - 1
 	files, seen := c.smallAfter(e.parent, e.Name, most, limit), 0
 	if c.batch == firstBatch {
 		return files
@@ -125,19 +136,52 @@ func (c *Cache) smallAhead(e *Entry, most, limit int) []object.Inode {
 			files = append(files, c.smallAfter(d, "", most, limit-len(files))...)
 		}
 	}
-	return slices.DeleteFunc(files, func(n object.Inode) bool { return c.contents.Contains(n.ID) })
+	return files
 }
 
-// readBatch reads a small file and those that follow it in one request, releasing mu meanwhile.
-// Each batch is twice the last.
-func (c *Cache) readBatch(ctx context.Context, first *Entry, size int64, most int) {
-	c.batch = min(max(2*c.batch, firstBatch), api.MaxSmallFiles)
-	following := c.smallAhead(first, most, c.batch-1)
-	room := min(batchBytes, c.contentLimit()/2) - size
+// sweep is the state of a directory whose small files a program opens in an order of its own.
+type sweep struct {
+	misses   int
+	missedAt time.Duration
+	after    string // the files up to this one were read ahead
+}
+
+// smallAround records that a file was opened out of order. Once that has happened to an eighth of its
+// directory without a pause, it returns the others, a batch at a time and each once.
+func (c *Cache) smallAround(e *Entry, most int) (files []object.Inode) {
+	d, s := e.parent, &e.parent.walk.sweep
+	if c.Now()-s.missedAt > walkPause {
+		*s = sweep{}
+	}
+	if s.misses, s.missedAt = s.misses+1, c.Now(); d.count() > maxContents || s.misses < max(leastMisses, d.count()/8) {
+		return nil
+	}
+	room := c.batchRoom()
+	for _, next := range d.sorted().after(s.after) {
+		if n := c.fileAttr(next.Entry); n != nil && isSmall(n, most) && c.writer.Pending()[n.ID] == 0 && n.ID != e.ID {
+			if room -= n.Size; room < int64(most) && len(files) > 0 || len(files) == api.MaxSmallFiles-1 {
+				break
+			}
+			files = append(files, *n)
+		}
+		s.after = next.key
+	}
+	return files
+}
+
+func (c *Cache) batchRoom() int64 { return min(batchBytes, c.contentLimit()/2) }
+
+// readBatch reads a small file and some others in one request, releasing mu meanwhile. It does nothing if
+// all those are cached.
+func (c *Cache) readBatch(ctx context.Context, first *object.Inode, others []object.Inode, most int) {
+	if others = slices.DeleteFunc(others, func(n object.Inode) bool { return c.contents.Contains(n.ID) }); len(others) == 0 {
+		return
+	}
+	room := c.batchRoom() - first.Size
 	ctx = c.asHolder(ctx)
 	c.mu.Unlock()
 	ids := []object.InodeID{first.ID}
-	for _, f := range following {
+	for _, f := range others {
 		if room -= f.Size; room >= 0 && c.CachedVersion(f.ID) != f.Version {
 			ids = append(ids, f.ID)
 		}

@@ -41,6 +41,7 @@ type walkState struct {
 	listedAt time.Duration // when it, or a directory in it, was last listed
 	position int           // among its subdirectories, of the last one that was found there
 	opened   string        // the small file that was opened last
+	sweep    sweep
 }
 
 func (w *walkState) isListing(now time.Duration) bool {

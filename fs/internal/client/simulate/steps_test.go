@@ -136,6 +136,31 @@ func TestWalkAcquiresManyDirectoriesAtOnce(t *testing.T) {
 	})
 }
 
+// cp reads a directory's files in the order of their inode numbers.
+func TestSmallFilesAreReadAheadInAnyOrder(t *testing.T) {
+	need.Long(t)
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		const files = 300
+		at := func(i int) object.Spot { return object.Spot{Dir: s.root, Name: fmt.Sprint(i)} }
+		for i := range files {
+			p.create(at(i), func(d descriptor) { d.write(at(i).Name, false) })
+		}
+		p.syncAll()
+		reader := s.newProgram(s.mount("reader", false, s.users[1]))
+		defer reader.unmount()
+		reader.list(s.root)
+		before := reader.requests.Load()
+		for _, i := range s.rng.Perm(files) {
+			if got, _ := reader.read(at(i)); got != at(i).Name {
+				t.Fatalf("the file %d has %q: %v", i, got, reader.failure)
+			}
+		}
+		if requests := reader.requests.Load() - before; requests > files/5 {
+			t.Errorf("%d files take %d requests", files, requests)
+		}
+	})
+}
+
 func sortedNames(prefix string, count int) (names []string) {
 	for i := range count {
 		names = append(names, fmt.Sprint(prefix, i))
