@@ -106,6 +106,9 @@ func (h *holding) name(at object.Spot) obstacle {
 	if metacache.IsAlias(at.Name) || at.Name == api.SnapshotsDir { // only the cluster can judge those
 		return impassable
 	}
+	if h.Losses.Concerns(at) { // it may lead to another file than the program believes
+		return impassable
+	}
 	if o := h.directory(at.Dir); o != nil {
 		return o
 	}
