@@ -208,7 +208,7 @@ func testPublicationAfterLaterWrites(t *testing.T, mtime *int64) {
 func TestCrashWithQueuedCallsFailsTheMount(t *testing.T) {
 	m, i := mountIntercepted(t, "--writeback")
 	sh(t, m.Dir, "mkdir d; echo only >source; for i in $(seq 20); do echo >d/$i; done; sync .")
-	i.selects.Store(new(func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/batch") && r.ContentLength > 10_000 }))
+	i.selects.Store(new(func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/log") && r.ContentLength > 10_000 }))
 	for try := 0; i.selects.Load() != nil; try++ { // until a copy is queued
 		check(t, os.WriteFile(fmt.Sprint(m.Dir, "/d/copy", try), make([]byte, 10_000), 0o644))
 		_, _ = m.run("for i in $(seq 20); do grep -q . %s/.stats; done", m.Dir)
@@ -224,7 +224,7 @@ func TestCrashWithQueuedCallsFailsTheMount(t *testing.T) {
 	}
 	cli(t, i.node, "cp", "bd://box/source", "bd://box/d/other") // its claim holds no other client up
 	if m.unmountFailed(); deliver() < 400 {
-		t.Error("the crashed worker's batch is accepted after the unmount")
+		t.Error("the crashed worker's log is accepted after the unmount")
 	}
 }
 

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -29,7 +30,6 @@ func TestWritebackJobsCostATenthOfARequestForEachEntry(t *testing.T) {
 	as := deployBucket(t, n, harness.Tenancy(), "box")
 	sh(t, src, `for d in {a..d}/{1..8}; do mkdir -p old/$d new/$d
 		for f in {10..33}; do echo $d $f >old/$d/${d/\//}$f; echo new $d $f >new/$d/${d/\//}$f; done; done`)
-	other := mount(t, n, "box", as)
 	for i, job := range []struct{ prepare, run string }{
 		{"", `cp -a "$1/new" new`},
 		{"", `rsync -a "$1/new/" tree/`},
@@ -46,7 +46,7 @@ func TestWritebackJobsCostATenthOfARequestForEachEntry(t *testing.T) {
 	} {
 		var dir string
 		attempts := 0
-		// On a slow machine the log falls due more often, and leases lapse.
+		// On a slow machine leases lapse.
 		check(t, harness.Poll(t.Context(), 2*time.Minute, func() error {
 			attempts++
 			dir = fmt.Sprint(i, "-", attempts)
@@ -54,7 +54,11 @@ func TestWritebackJobsCostATenthOfARequestForEachEntry(t *testing.T) {
 			sh(t, m.Dir, setup+job.prepare, src, dir)
 			check(t, m.Unmount())
 			m = mount(t, n, "box", as, "--writeback")
+			began := time.Now()
 			counts, sum := requestsOf(t, n, func() { sh(t, m.Dir, `export GIT_CONFIG_GLOBAL=/dev/null; cd "$2"; `+job.run+`; sync .`, src, dir) }), 0
+			// However slow the program is, the log is sent four times a second.
+			due := int(4 * time.Since(began).Seconds())
+			counts["POST /fs/delegations/log"] = max(0, counts["POST /fs/delegations/log"]-due)
 			check(t, m.Unmount())
 			for _, count := range counts {
 				sum += count
@@ -65,10 +69,11 @@ func TestWritebackJobsCostATenthOfARequestForEachEntry(t *testing.T) {
 			return nil
 		}))
 		sh(t, local, setup+strings.TrimPrefix(job.prepare+"; "+job.run, "; "), src, dir)
+		other := mount(t, n, "box", as) // one that stayed would make the root a contended directory
 		if got, want := sh(t, other.Dir, show, dir), sh(t, local, show, dir); got != want {
 			t.Errorf("%s leaves\n%swant\n%s", job.run, got, want)
 		}
-		check(t, os.RemoveAll(filepath.Join(local, dir)))
+		check(t, errors.Join(other.Unmount(), os.RemoveAll(filepath.Join(local, dir))))
 	}
 	cli(t, n, "cluster", "check")
 }

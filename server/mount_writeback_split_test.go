@@ -21,16 +21,16 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// narrowLink is a mount's backend behind a proxy that refuses batches with over narrowBytes of
+// narrowLink is a mount's backend behind a proxy that refuses requests with over narrowBytes of
 // content. It can also hold the request that creates a file "last" until the mount gets a recall.
 type narrowLink struct {
 	fs.Backend
-	batchClient
+	logClient
 	hold atomic.Pointer[heldRequest]
 }
 
-// batchClient nests the client, so that the methods of the Backend take precedence.
-type batchClient struct{ *api.Client }
+// logClient nests the client, so that the methods of the Backend take precedence.
+type logClient struct{ *api.Client }
 
 const narrowBytes = 1000
 
@@ -41,19 +41,19 @@ type heldRequest struct {
 	release  func()
 }
 
-func (l *narrowLink) ApplyBatch(ctx context.Context, b api.Batch) (*api.BatchApplied, error) {
-	size := 0
-	for _, call := range b.Calls {
-		size += call.Size
+func (l *narrowLink) ApplyLog(ctx context.Context, log api.Log) (*api.LogApplied, error) {
+	size := log.Padding
+	for _, step := range log.Steps {
+		size += step.Size
 	}
 	if size > narrowBytes {
-		return nil, rest.TooLarge(narrowBytes)
+		return nil, errors.Join(api.ErrNoVerdict, rest.TooLarge(narrowBytes))
 	}
-	if h := l.hold.Load(); h != nil && slices.ContainsFunc(b.Calls, func(c api.BatchCall) bool { return c.Name == "last" }) {
+	if h := l.hold.Load(); h != nil && slices.ContainsFunc(log.Steps, func(s api.Step) bool { return s.Name == "last" }) {
 		h.arrive()
 		<-h.released.Done()
 	}
-	return l.Client.ApplyBatch(ctx, b)
+	return l.Client.ApplyLog(ctx, log)
 }
 
 func (l *narrowLink) RenewDelegations(ctx context.Context, near object.InodeID, r api.DelegationRenewal) (*api.DelegationsRenewed, error) {
@@ -64,7 +64,7 @@ func (l *narrowLink) RenewDelegations(ctx context.Context, near object.InodeID, 
 	return resp, err
 }
 
-func TestSplitBatchShowsNoRemovedName(t *testing.T) {
+func TestSplitLogShowsNoRemovedName(t *testing.T) {
 	t.Parallel()
 	machine.FUSE(t)
 	f, mountDir := newFixture(t, Options{}), t.TempDir()
@@ -73,7 +73,7 @@ func TestSplitBatchShowsNoRemovedName(t *testing.T) {
 	client, err := api.NewClient([]string{f.addr}, api.ClientOptions{})
 	check(t, err)
 	defer client.Close()
-	link := &narrowLink{Backend: fs.NewBackend(client), batchClient: batchClient{client}}
+	link := &narrowLink{Backend: fs.NewBackend(client), logClient: logClient{client}}
 	m, err := fs.Mount(t.Context(), fs.Options{Backend: link, Bucket: "box", Dir: mountDir, Writeback: true})
 	check(t, err)
 	defer func() { check(t, m.Unmount()) }()
@@ -85,7 +85,7 @@ func TestSplitBatchShowsNoRemovedName(t *testing.T) {
 		check(t, errors.Join(err, os.WriteFile(dir+"/reserves-ids", nil, 0o644), m.Sync(t.Context())))
 		return dir
 	}
-	// attempt splits a batch between the calls that make the name "gone" and the one that removes it.
+	// attempt splits the log between the calls that make the name "gone" and the one that removes it.
 	attempt := func(create, remove func(dir string) error) error {
 		dir := newDir()
 		half := []byte(strings.Repeat("x", narrowBytes*2/3))
@@ -127,10 +127,10 @@ func TestSplitBatchShowsNoRemovedName(t *testing.T) {
 		}
 	}
 
-	t.Log("marks count toward the size of a batch")
+	t.Log("a series of renames that is longer than a request")
 	name := newDir() + "/file"
 	check(t, os.WriteFile(name+"0", nil, 0o644))
-	for i := range api.MaxBatchCalls {
+	for i := range api.MaxLogSteps {
 		check(t, os.Rename(fmt.Sprint(name, i), fmt.Sprint(name, i+1)))
 	}
 	check(t, m.Sync(t.Context()))
