@@ -64,6 +64,3 @@ var ErrNotSent = errors.New("the change was not sent")
 func IsLegalName(name string) bool {
 	return name != "" && name != "." && name != ".." && len(name) <= object.MaxName && !strings.ContainsAny(name, "/\x00")
 }
-
-// Provisional is below the versions that a client gives to content which it has queued, and above all real ones.
-const Provisional = 1 << 62

@@ -317,7 +317,7 @@ type fileSource struct {
 func (s fileSource) BeginPrefetch() (context.Context, func()) { return s.r.Ops.Background() }
 
 func (s fileSource) Store(of *object.Inode, end int64, fresh []byte) {
-	if s.r.Disk != nil && len(fresh) > 0 && of.Version < cluster.Provisional {
+	if s.r.Disk != nil && len(fresh) > 0 && of.Version < inodes.Provisional {
 		s.r.Disk.Write(DiskKey(of), end-int64(len(fresh)), fresh)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/diskcache"
-	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/internal/warmup"
@@ -58,7 +58,7 @@ func (r *Reader) Warm(ctx context.Context, h *Handle, off, length int64) (int64,
 	base := h.File.State().Stored
 	if length = min(length, base.Size-off); length <= 0 || base.Version == 0 {
 		return 0, nil
-	} else if base.Version > cluster.Provisional {
+	} else if base.Version > inodes.Provisional {
 		return 0, warmup.ErrChanged
 	}
 	r.NoteSmallFile(base)

@@ -3,7 +3,6 @@ package inodes
 import (
 	"math"
 
-	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -109,13 +108,16 @@ func (t *Table) Refreshed(ino object.InodeID) uint64 {
 	return 0
 }
 
+// Provisional is below the versions that a client gives to content which it has queued, and above all real ones.
+const Provisional = 1 << 62
+
 // resolution says what has become of a file's provisional versions. A call may still be carrying one.
 type resolution struct{ provisional, version uint64 }
 
 // real returns the real version for one that has been resolved, or 0 if it has none, and any other as it is.
 func (r resolution) real(version uint64) uint64 {
 	switch {
-	case version < cluster.Provisional || version > r.provisional:
+	case version < Provisional || version > r.provisional:
 		return version
 	case version == r.provisional:
 		return r.version

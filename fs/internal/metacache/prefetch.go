@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
-	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -40,7 +40,7 @@ func (c *Cache) Open(ctx context.Context, ino object.InodeID, most int, known ui
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n = c.attr(ctx, ino)
-	if n == nil || !isSmall(n, most) || n.Version == known || n.Version > cluster.Provisional || c.changed.has(ino) {
+	if n == nil || !isSmall(n, most) || n.Version == known || n.Version > inodes.Provisional || c.changed.has(ino) {
 		return n, nil
 	}
 	e := c.files[ino].entry

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
@@ -75,7 +76,7 @@ type Pipeline struct {
 
 // New returns the pipeline to a cluster, as the writer of a new cache.
 func New(o Options) *Pipeline {
-	p := &Pipeline{Options: o, dirs: map[object.InodeID]*dir{}, ids: map[object.PartitionID]*reservedIDs{}, versions: cluster.Provisional}
+	p := &Pipeline{Options: o, dirs: map[object.InodeID]*dir{}, ids: map[object.PartitionID]*reservedIDs{}, versions: inodes.Provisional}
 	p.granted, p.fetches = map[object.InodeID]*granted{}, map[*fetching]struct{}{}
 	w := &writer{pipeline: p}
 	p.view, p.mu = o.Cache.Attach(w)

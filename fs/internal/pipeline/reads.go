@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -175,7 +176,7 @@ func (p *Pipeline) heldFile(ino object.InodeID) *object.Inode {
 // ReadRange reads a provisional version from the log if a step has it whole. Otherwise that has a real
 // version once it is committed, which the caller must ask for.
 func (p *Pipeline) ReadRange(ctx context.Context, ino object.InodeID, off int64, dst []byte, version uint64) (int, error) {
-	if version > cluster.Provisional {
+	if version > inodes.Provisional {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if content := p.queue.Content(ino, version); content != nil {
