@@ -3097,7 +3097,7 @@ components:
       x-mount-only: true
       type: object
       required: [node, epoch, lease]
-      properties: {node: {type: string}, epoch: {type: integer}, lease: {$ref: "#/components/schemas/DelegationLease"}, claim: {type: integer}, conditional: {type: boolean}, trees: {type: boolean}, log: {type: boolean}}
+      properties: {node: {type: string}, epoch: {type: integer}, lease: {$ref: "#/components/schemas/DelegationLease"}, claim: {type: integer}, conditional: {type: boolean}, trees: {type: boolean}, log: {type: boolean}, contended: {type: boolean}}
     DelegationLease:
       x-mount-only: true
       type: object

@@ -83,6 +83,9 @@ type Delegation struct {
 	Trees bool `json:"trees,omitempty"`
 	// Log says that the cluster takes Claim and ApplyLog.
 	Log bool `json:"log,omitempty"`
+	// Contended says that other clients keep reading the directory, so that the holder should not claim it
+	// for some seconds.
+	Contended bool `json:"contended,omitempty"`
 }
 
 // DelegationLease allows the use of the delegations granted in one term of a partition.

@@ -232,11 +232,20 @@ func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *recor
 	for _, p := range branches {
 		c.addBranch(d, p)
 	}
+	if isContended(page) {
+		d.contendedAt = c.Now()
+	}
 	d.attr, d.misses, d.quotaIn = cacheable(page.Dir.Inode(), nil), 0, object.InodeID(page.Dir.RoomIn)
 	c.chargeAttr(d, &d.attrBytes, d.attr)
 	c.merge(d, page, cursor, w)
 	c.trim()
 	return c.dirs[id]
+}
+
+// isContended reports whether any grant of a page that is delegated says so.
+func isContended(page *api.DelegatedPage) bool {
+	return slices.ContainsFunc(partsOf(page), func(p api.DelegatedPart) bool { return p.Grant.Contended }) ||
+		slices.ContainsFunc(page.Branches, func(g *api.Delegation) bool { return g.Contended })
 }
 
 func (c *Cache) noteGrant(g *api.Delegation) {

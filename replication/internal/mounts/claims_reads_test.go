@@ -286,6 +286,20 @@ func TestNodesOwnReadsLeaveAWholeClaim(t *testing.T) {
 	})
 }
 
+// Each request for metrics counts the versions.
+func TestCountOfVersionsLeavesAWholeClaim(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := VersionedNode(t)
+		h, root := newClaimant(t, n), BoxRoot(t, n)
+		h.hold(root)
+		var counts map[object.InodeID]int64
+		recalls := h.during(nil, func() { counts = n.VersionCounts(t.Context(), []object.InodeID{root}) })
+		if len(counts) != 1 || len(recalls) > 0 {
+			t.Errorf("the counts %v recalled %v", counts, recalls)
+		}
+	})
+}
+
 func TestConditionalPutSeesTheQueuedWrite(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := VersionedNode(t)

@@ -155,7 +155,8 @@ func grantOf(g *replication.DelegationGrant) *api.Delegation {
 	if g == nil {
 		return nil
 	}
-	return &api.Delegation{Node: g.Node, Epoch: g.Epoch, Claim: g.Claim, Lease: leaseOf(g.Lease), Conditional: g.Conditional, Trees: g.Trees, Log: g.Log}
+	return &api.Delegation{Node: g.Node, Epoch: g.Epoch, Claim: g.Claim, Lease: leaseOf(g.Lease), Conditional: g.Conditional, Trees: g.Trees,
+		Log: g.Log, Contended: g.Contended}
 }
 
 func leaseOf(l replication.DelegationLease) api.DelegationLease {

@@ -105,6 +105,37 @@ func TestRecallIsAcknowledgedWhileDirectoriesAreRemoved(t *testing.T) {
 	})
 }
 
+// Each open checks its whole path, which needs no request while the directories on it are delegated.
+func TestDirectoryThatOthersKeepReadingIsDelegatedButNotClaimed(t *testing.T) {
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		at := func(i int) object.Spot { return object.Spot{Dir: s.root, Name: fmt.Sprint(subdir, i)} }
+		isQueued := func(i int) bool {
+			p.list(s.root)
+			p.mkdir(at(i))
+			return slices.ContainsFunc(p.core.Pipeline.QueuedPaths(), func(path string) bool { return strings.HasSuffix(path, at(i).Name) })
+		}
+		for i := range 2 {
+			if !isQueued(i) {
+				t.Fatalf("the mkdir after %d recalls is not queued", i)
+			}
+			_, _, err := s.admin.ReadDir(t.Context(), s.root, "", 10, false)
+			must(t, err)
+		}
+		if isQueued(2) {
+			t.Error("the directory is claimed a third time")
+		}
+		if _, ok := p.core.Cache.Resolve(p.ctx, at(0)); !ok {
+			t.Error("the directory is not delegated")
+		}
+		time.Sleep(6 * time.Second)
+		if !isQueued(3) {
+			t.Error("the directory is not claimed after the pause")
+		}
+		p.syncAll()
+		must(t, p.failure)
+	})
+}
+
 // rsync looks the names of its destination up, and lists none of its directories.
 func TestWalkAcquiresManyDirectoriesAtOnce(t *testing.T) {
 	need.Long(t)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -110,7 +111,7 @@ func (rep *Reporter) countFiles(dir object.InodeID) (count int64, _ error) {
 func (rep *Reporter) readPage(dir object.InodeID, names paths.Names) ([]object.DirEntry, []string, error) {
 	rep.reading <- struct{}{}
 	defer func() { <-rep.reading }()
-	ctx := rep.Background.Context()
+	ctx := txn.PassClaims(rep.Background.Context())
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
 	}

@@ -75,6 +75,8 @@ type Grant struct {
 	Trees bool `cbor:"6,keyasint,omitempty"`
 	// Log says that the cluster uses formats.QueuedLog.
 	Log bool `cbor:"230,keyasint,omitempty"`
+	// Contended says that other clients keep reading the directory, so that the holder must not claim it.
+	Contended bool `cbor:"231,keyasint,omitempty"`
 }
 
 // window records what may have changed in a partition while a grant reads it.
@@ -228,7 +230,7 @@ func (t *table) openWindow(ctx context.Context, id object.PartitionID, dir objec
 	defer t.mu.Unlock()
 	p := t.partition(id)
 	term, left := t.lend(id)
-	if left <= 0 || t.isContended(dir, time.Now()) {
+	if left <= 0 || t.forChanges.has(dir, time.Now()) {
 		return nil
 	}
 	w := &window{term: term, touched: map[object.InodeID]bool{}}
@@ -264,6 +266,10 @@ func (t *table) grant(req *Request, w *window, page *Page, state *control.State,
 	if w.spoiled || w.touched[req.Dir] || term != w.term || left <= 0 || w.claimed && t.partition(id).isQuiesced(page.Dir) {
 		return nil
 	}
+	contended := t.forClaims.has(req.Dir, now)
+	if contended && !req.TakesLinks { // such a holder would claim it anyway
+		return nil
+	}
 	h := t.findHolder(req, state, now)
 	if h == nil || !t.hasRoom(h, 1+len(entries), now) {
 		return nil
@@ -292,7 +298,7 @@ func (t *table) grant(req *Request, w *window, page *Page, state *control.State,
 			e.Covered = false
 		}
 	}
-	g := &Grant{Epoch: h.epoch, Lease: Lease{Partition: id, Term: term}}
+	g := &Grant{Epoch: h.epoch, Lease: Lease{Partition: id, Term: term}, Contended: contended}
 	if len(h.recalls) == 0 {
 		g.Lease = s.extend(now, left, arrived)
 	}

@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/skshohagmiah/bucketdb/internal/cache"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -26,12 +25,6 @@ const (
 	spanFiles = 32 << 10
 	// holderIdle is how long a holder keeps its delegations without a request.
 	holderIdle = 10 * time.Minute
-
-	// A directory that is recalled twice within contentionMemory is not delegated for
-	// contentionPause.
-	contentionMemory = time.Minute
-	contentionPause  = 5 * time.Second
-	maxContended     = 1 << 14
 )
 
 // lendFunc returns the term in which this node leads a partition, and for how long no other node
@@ -49,7 +42,8 @@ type table struct {
 	holders    map[namespace.HolderID]*holder
 	partitions map[object.PartitionID]*partition
 	inodes     int
-	recalled   cache.LRU[object.InodeID, recallHistory]
+	forChanges contention    // such a directory is not delegated
+	forClaims  contention    // such a directory is not claimed
 	changed    chan struct{} // closed when a wait at the gate or of a grant may be over; nil without waiters
 	stats      Stats
 }
@@ -134,15 +128,10 @@ type delegation struct {
 	deliveredAt time.Time // when the recall was first sent
 }
 
-type recallHistory struct {
-	last     time.Time
-	repeated bool
-}
-
 func newTable(lend lendFunc, log *slog.Logger) *table {
 	return &table{lend: lend, log: log, fullLog: rate.Sometimes{Interval: time.Minute},
 		holders: map[namespace.HolderID]*holder{}, partitions: map[object.PartitionID]*partition{},
-		recalled: cache.NewLRU[object.InodeID, recallHistory](maxContended)}
+		forChanges: newContention(), forClaims: newContention()}
 }
 
 // partition returns a partition's record, creating it if needed. The caller holds mu.
@@ -370,16 +359,6 @@ func (t *table) recall(d *delegation) bool {
 	h.wakeRenewal()
 	t.stats.Recalls++
 	return true
-}
-
-func (t *table) noteConflict(dir object.InodeID, now time.Time) {
-	before, ok := t.recalled.Peek(dir)
-	t.recalled.Add(dir, recallHistory{last: now, repeated: ok && now.Sub(before.last) < contentionMemory})
-}
-
-func (t *table) isContended(dir object.InodeID, now time.Time) bool {
-	r, _ := t.recalled.Peek(dir)
-	return r.repeated && now.Sub(r.last) < contentionPause
 }
 
 // sweep drops idle and ended holders, and empty shares, whose partitions' entries the gate would
