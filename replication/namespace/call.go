@@ -22,7 +22,8 @@ type Call struct {
 	Alike     *Alike      `cbor:"4,keyasint,omitempty"`
 }
 
-// Untouched is the condition that no other client has changed an inode after the entry Seen.
+// Untouched is the condition that an inode has a name, and that no other client has changed it after the entry
+// Seen.
 type Untouched struct {
 	Inode object.InodeID `cbor:"1,keyasint"`
 	Seen  uint64         `cbor:"2,keyasint,omitempty"`
@@ -45,7 +46,7 @@ func (c *Untouched) check(r *inodeRec, holder HolderID) *Result {
 		within = &Piece{c.Bytes[0], c.Bytes[1]}
 	}
 	switch {
-	case r == nil || r.I.Nlink == 0 && within == nil:
+	case r == nil || r.I.Nlink == 0:
 		return failf(object.KindStale, "another client has removed inode %s since the call was queued", c.Inode)
 	case !r.changedByOthers(holder, c.Seen, within):
 		return nil

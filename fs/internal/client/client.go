@@ -159,7 +159,7 @@ func New(t Target, o Options) *Client {
 	})
 	c.Pipeline = pipeline.New(pipeline.Options{
 		Backend: b, Delegated: changes, Cache: c.Cache, Writeback: o.Writeback && !lacksLabels(t.User), ReserveFile: c.space.ReserveFile,
-		PathOf: c.lastPath, NamesOf: o.Frontend.NamesOf,
+		PathOf: c.lastPath, NamesOf: o.Frontend.NamesOf, CheckContent: func(ino object.InodeID) error { return c.Files.Reverted.Check(ino) },
 		OnCommit: c.stepsCommitted, OnFailed: c.stepFailed, TokenLife: tokenLife,
 		StepToken: func(ctx context.Context) (context.Context, *api.Kept) {
 			ctx, token := b.Keep(sendgate.With(api.WithGrant(credit.With(ctx, debt), secret), c.session.Gate()))

@@ -131,7 +131,12 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 	if c.Inodes.PathHints {
 		c.Inodes.BeginRename(from, to, f.Exchange)
 	}
-	merged, err := c.Pipeline.Rename(ctx, from, to, f)
+	merged, err := c.Pipeline.Rename(ctx, from, to, f, func() error {
+		if c.Files.Reverted.Empty() {
+			return nil
+		}
+		return c.flushRenamed(caller, from, to, f.Exchange)
+	})
 	if merged { // the cluster never has the old name
 		c.Events.Withdraw(from, false)
 		c.Events.Withdraw(from, true)

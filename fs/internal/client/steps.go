@@ -37,7 +37,7 @@ func (c *Client) stepsCommitted(commit pipeline.Commit) {
 func (c *Client) stepFailed(f queue.Failed) {
 	switch {
 	case !f.Withheld:
-		c.opts.Log.Error("a call that had returned could not be committed and is lost; nothing can be removed or truncated until an fsync reports it",
+		c.opts.Log.Error("a call that had returned could not be committed and is lost; nothing can be removed, truncated or overwritten until an fsync reports it",
 			"call", f.Op, "path", f.Path, "error", f.Cause)
 	case f.Op == api.StepUnlink || f.Op == api.StepRmdir:
 		c.opts.Log.Error("a removal that had returned is undone, because an earlier call was lost", "path", f.Path)
@@ -46,7 +46,7 @@ func (c *Client) stepFailed(f queue.Failed) {
 	}
 	// The cause's own kind, such as EEXIST, would make no sense from fsync.
 	c.Files.NoteLoss(object.Errorf(object.KindInternal, "%s %s: %v", f.Op, f.Path, f.Cause))
-	if old := c.Pipeline.Losses.Returned(f); old != 0 { // programs would take it for its replacement
+	if old := f.Returned(); old != 0 { // programs would take it for its replacement
 		c.Files.Reverted.Add(old, f.Cause)
 	}
 	c.Pipeline.Losses.Add(f)

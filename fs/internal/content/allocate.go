@@ -93,7 +93,7 @@ func (w *Writer) Copy(caller context.Context, who op.Caller, src *Handle, srcOff
 		return length, nil
 	}
 	err = w.changeFlushed(caller, who, dst.File, func(ctx context.Context) (n *object.Inode, err error) {
-		if n, copied, err = w.copyRange(ctx, src.File.ID, srcOff, dst.File.ID, off, length); copied == 0 {
+		if n, copied, err = w.copyRange(ctx, pipeline.Op{Inode: dst.File.ID, Destroys: off < dst.File.View().Size}, c); copied == 0 {
 			n = nil
 		}
 		return n, err
@@ -122,9 +122,11 @@ func (w *Writer) punch(ctx context.Context, ino object.InodeID, off, length int6
 	})
 }
 
-func (w *Writer) copyRange(ctx context.Context, src object.InodeID, srcOff int64, dst object.InodeID, off, length int64) (n *object.Inode, copied int64, err error) {
-	n, err = w.Pipeline.Do(ctx, pipeline.Op{Inode: dst}, func(ctx context.Context, b cluster.Backend) (n *object.Inode, err error) {
-		n, copied, err = b.CopyRange(ctx, src, srcOff, dst, off, length)
+// copyRange sends a copy to the inode of o.
+func (w *Writer) copyRange(ctx context.Context, o pipeline.Op, c draftCopy) (n *object.Inode, copied int64, err error) {
+	o.Content = c.src
+	n, err = w.Pipeline.Do(ctx, o, func(ctx context.Context, b cluster.Backend) (n *object.Inode, err error) {
+		n, copied, err = b.CopyRange(ctx, c.src, c.srcOff, o.Inode, c.off, c.length)
 		return n, err
 	})
 	return n, copied, err

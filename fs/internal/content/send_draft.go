@@ -216,7 +216,7 @@ func (s *sender) toDraft() error {
 	var shared dirty.Span
 	if c := s.job.copy; c != nil && err == nil {
 		err = s.changeDraft(func(ctx context.Context) (n *object.Inode, err error) {
-			n, c.copied, err = s.w.copyRange(ctx, c.src, c.srcOff, d.ID, c.off, c.length)
+			n, c.copied, err = s.w.copyRange(ctx, pipeline.Op{Inode: d.ID}, *c)
 			return n, err
 		})
 		shared = dirty.Span{From: c.off, To: c.off + c.copied}

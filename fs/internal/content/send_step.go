@@ -99,15 +99,15 @@ func (w *Writer) noteQueued(fl *File, flushed *pipeline.Flushed) {
 	fl.Update(n)
 }
 
-// awaitSteps must precede the requests of a layer. A truncation needs the earlier steps to have succeeded,
-// and the conditions need the real version.
+// awaitSteps must precede the requests of a layer. One that destroys data needs the earlier steps to have
+// succeeded, and the conditions need the real version.
 func (s *sender) awaitSteps() (err error) {
 	if !s.w.Pipeline.Writeback {
 		return nil
 	}
 	ctx, done := s.w.Ops.Background()
 	defer done()
-	if s.layer.CutAt() < s.base.Size {
+	if s.destroys() {
 		err = s.w.Pipeline.AwaitSuccess(ctx)
 	} else {
 		err = s.w.Pipeline.AwaitFile(ctx, s.fl.ID)
@@ -116,6 +116,20 @@ func (s *sender) awaitSteps() (err error) {
 	defer s.fl.mu.Unlock()
 	s.base = s.fl.base
 	return err
+}
+
+// destroys reports whether the layer, or the draft that it may publish, cuts off or overwrites any bytes.
+func (s *sender) destroys() bool {
+	first := s.layer.CutAt()
+	if l := s.layer; len(l.Extents) > 0 && !l.Extents[0].Appended {
+		first = min(first, l.Extents[0].Off)
+	}
+	if d := s.fl.currentDraft(); d != nil {
+		if first = min(first, d.Shape.CutAt()); len(d.Spans) > 0 {
+			first = min(first, d.Spans[0].From)
+		}
+	}
+	return first < s.base.Size || len(s.layer.Holes) > 0
 }
 
 // queueCopy queues a copy into a file that was just flushed, and reports whether it did.

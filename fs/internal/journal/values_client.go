@@ -219,7 +219,7 @@ type LostCall struct {
 	Inode object.InodeID
 	At    object.Spot // the name that it made or removed; only Dir for a directory's attributes
 	Made  bool        // it was to create Inode
-	Cause bool        // it was refused for a reason of its own, not because of an earlier loss
+	Cause bool        // it has lost content, or was refused for a reason of its own
 
 	Number            uint64
 	Time              int64 // when it failed

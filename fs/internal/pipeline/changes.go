@@ -84,7 +84,7 @@ func (p *Pipeline) Link(ctx context.Context, ino object.InodeID, at object.Spot)
 	if n, err = p.queueLink(ctx, ino, at); n != nil || err != nil {
 		return n, err
 	}
-	err = p.do(ctx, Op{Inode: ino, Names: []object.Spot{at}}, func(ctx context.Context, change *metacache.Change) error {
+	err = p.do(ctx, Op{Inode: ino, Names: []object.Spot{at}, Content: ino}, func(ctx context.Context, change *metacache.Change) error {
 		n, err = p.Backend.Link(ctx, ino, at.Dir, at.Name)
 		change.Returned(n)
 		change.Linked(n, nil)
@@ -130,8 +130,9 @@ func (p *Pipeline) awaitNames(ctx context.Context, names ...object.Spot) (refusa
 }
 
 // Rename moves a name. After a refusal it replaces nothing. merged means that the file's queued
-// create has the new name instead, so that the cluster never has the old one.
-func (p *Pipeline) Rename(ctx context.Context, from, to object.Spot, f api.RenameFlags) (merged bool, _ error) {
+// create has the new name instead, so that the cluster never has the old one. Unless it is queued, it calls
+// check once the earlier steps have ended, since they may have lost a file's content.
+func (p *Pipeline) Rename(ctx context.Context, from, to object.Spot, f api.RenameFlags, check func() error) (merged bool, _ error) {
 	if queued, merged, err := p.queueRename(ctx, from, to, f); queued || err != nil {
 		return merged, err
 	}
@@ -140,6 +141,9 @@ func (p *Pipeline) Rename(ctx context.Context, from, to object.Spot, f api.Renam
 		moved = append(moved, to)
 	}
 	refusal, err := p.awaitNames(ctx, moved...)
+	if err == nil && p.Writeback {
+		err = check()
+	}
 	if err == nil {
 		err = pass(ctx)
 	}

@@ -181,6 +181,9 @@ func (h *holding) directory(id object.InodeID) obstacle {
 // file needs a covered file's attributes and its claim, and with them the directory that covers it.
 func (h *holding) file(id object.InodeID) obstacle {
 	f := h.view.File(id)
+	if h.CheckContent(id) != nil { // the loss may be newer than the caller's check
+		return impassable
+	}
 	if ended := h.view.Changing(id); ended != nil {
 		return h.await(ended)
 	}

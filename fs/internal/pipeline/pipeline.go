@@ -44,6 +44,8 @@ type Options struct {
 	// ReserveFile takes one file of the client's grant in a bucket with a quota. done is called,
 	// perhaps under the lock, once Queued counts the file or never will.
 	ReserveFile func(ctx context.Context, bucket object.InodeID) (ok bool, done func())
+	// CheckContent fails if a file has lost changes. It is called under the lock.
+	CheckContent func(object.InodeID) error
 	// OnCommit is called when steps were committed, and OnFailed when one never will be. No later change is
 	// sent until they return.
 	OnCommit func(Commit)
@@ -108,6 +110,8 @@ type Op struct {
 	// with queue.ErrAfterRefusal unless each earlier call has taken effect, or a program has learned
 	// that it has not.
 	Destroys bool
+	// Content is a file whose content it copies or publishes, or 0. It fails if a step has lost some of that.
+	Content object.InodeID
 }
 
 // Send sends the one request of a change, and returns the inode as that left it, or nil.
@@ -138,6 +142,9 @@ func (p *Pipeline) do(ctx context.Context, o Op, send func(context.Context, *met
 	defer p.mu.Unlock()
 	if err := p.awaitCommitted(ctx, o); err != nil {
 		return err
+	}
+	if err := p.CheckContent(o.Content); err != nil {
+		return queue.NotSent(err)
 	}
 	change := p.view.Begin(o.Inode, o.Names...)
 	ctx = change.Context(ctx, o.Destroys)

@@ -130,7 +130,7 @@ func copyFiles(t *testing.T, copiers, calls int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := New(Options{Delegated: fake, Cache: newCache(fake), Writeback: true, StepToken: tokens.Keep, TokenLife: time.Hour,
+	p := New(Options{Delegated: fake, Cache: newCache(fake), Writeback: true, CheckContent: isIntact, StepToken: tokens.Keep, TokenLife: time.Hour,
 		PathOf: object.InodeID.String, NamesOf: func(object.InodeID) []object.Spot { return nil }, OnCommit: func(Commit) {},
 		OnFailed: func(f queue.Failed) { t.Errorf("a step has failed: %v", f.Cause) }})
 	defer p.Close()
@@ -159,7 +159,7 @@ func copyFiles(t *testing.T, copiers, calls int) {
 		case 3:
 			from := object.Spot{Dir: fake.dir, Name: file.name}
 			file.name = fmt.Sprint(i)
-			_, err = p.Rename(ctx, from, object.Spot{Dir: fake.dir, Name: file.name}, api.RenameFlags{})
+			_, err = p.Rename(ctx, from, object.Spot{Dir: fake.dir, Name: file.name}, api.RenameFlags{}, func() error { return nil })
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -182,7 +182,7 @@ func copyFiles(t *testing.T, copiers, calls int) {
 
 func TestQueueingResumesOnceTheDisksHaveSpace(t *testing.T) {
 	fake := &fakeCluster{t: t, dir: object.NewInodeID(1, 1, 0)}
-	p := New(Options{Delegated: fake, Cache: newCache(fake), Writeback: true})
+	p := New(Options{Delegated: fake, Cache: newCache(fake), Writeback: true, CheckContent: isIntact})
 	defer p.Close()
 	if _, _, err := p.ReadDir(t.Context(), fake.dir, "", 1000, true); err != nil {
 		t.Fatal(err)
@@ -201,3 +201,5 @@ func TestQueueingResumesOnceTheDisksHaveSpace(t *testing.T) {
 		t.Error("no calls are queued although the disks have space again")
 	}
 }
+
+func isIntact(object.InodeID) error { return nil }

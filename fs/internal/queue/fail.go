@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -16,6 +17,10 @@ type Failed struct {
 	// Withheld means that it was not sent, because an earlier step had failed.
 	Withheld bool
 }
+
+// Returned returns the file that has the name which the step was to give to another, because it was to replace
+// that or its own removal is lost too. It returns 0 if there is none.
+func (f Failed) Returned() object.InodeID { return cmp.Or(object.InodeID(f.Over), f.displaces) }
 
 // discarded says that the steps up to a number must not be sent any more, and why.
 type discarded struct {
@@ -78,6 +83,7 @@ func (q *Queue) fail(refused func(*Step) bool, cause error) {
 		}
 		reports = append(reports, Failed{Step: s, Cause: cause, Withheld: !isRefused})
 	}
+	q.noteDisplaced(lost)
 	q.sent = q.last // nothing may be merged into a step that is lost
 	q.failing = true
 	q.Owner.Failed(reports)
@@ -93,6 +99,27 @@ func (q *Queue) fail(refused func(*Step) bool, cause error) {
 	})
 	q.Owner.Committed(Commit{Settled: settled}) // earlier steps may have left provisional versions
 	q.whole, q.failing = 0, false
+}
+
+// noteDisplaced finds the steps that make a name which a lost one was to free. A directory that is made again
+// is another inode, so the names in it stand for those in the old one.
+func (q *Queue) noteDisplaced(lost map[*Step]bool) {
+	kept, oldDirs := map[object.Spot]*Step{}, map[object.InodeID]object.InodeID{}
+	for _, s := range q.steps {
+		at := s.spot()
+		at.Dir = cmp.Or(oldDirs[at.Dir], at.Dir)
+		switch removal := kept[at]; {
+		case removal == nil || s.Op == api.StepUnlink || s.Op == api.StepRmdir || removal.Inode == s.Inode:
+		case removal.Op == api.StepRmdir:
+			oldDirs[object.InodeID(s.Inode)] = object.InodeID(removal.Inode)
+		case s.Node == nil || s.Node.Type != api.Type(object.TypeDirectory):
+			s.displaces = cmp.Or(s.displaces, object.InodeID(removal.Inode))
+		}
+		from := object.Spot{Dir: object.InodeID(s.Dir), Name: string(s.Name)}
+		if lost[s] && kept[from] == nil && (s.Op == api.StepUnlink || s.Op == api.StepRmdir || s.Op == api.StepRename) {
+			kept[from] = s
+		}
+	}
 }
 
 // IsFailing reports whether a refusal is being reported, so that no step may be queued.

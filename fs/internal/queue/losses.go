@@ -50,21 +50,10 @@ func (l *Losses) Count() uint64 { return l.count.Load() }
 
 // Add records a lost step.
 func (l *Losses) Add(f Failed) {
-	l.add(journal.LostCall{Inode: object.InodeID(f.Inode), At: f.spot(), Made: f.Node != nil, Cause: !f.Withheld})
+	l.add(journal.LostCall{Inode: object.InodeID(f.Inode), At: f.spot(), Made: f.Node != nil, Cause: !f.Withheld || f.Version != 0})
 	if f.Op == api.StepRename { // the fsync of either directory reports it
 		l.add(journal.LostCall{Inode: object.InodeID(f.Inode), At: object.Spot{Dir: object.InodeID(f.Dir), Name: string(f.Name)}})
 	}
-}
-
-// spot returns the name that a step makes or removes. For any other it has only a directory.
-func (f Failed) spot() object.Spot {
-	switch {
-	case f.Op == api.StepRename:
-		return object.Spot{Dir: object.InodeID(f.NewDir), Name: string(f.NewName)}
-	case f.ChangesNames():
-		return object.Spot{Dir: object.InodeID(f.Dir), Name: string(f.Name)}
-	}
-	return object.Spot{Dir: object.InodeID(f.Dir)}
 }
 
 func (l *Losses) add(call journal.LostCall) {
@@ -130,24 +119,7 @@ func (l *Losses) Concerns(at object.Spot) bool {
 	})
 }
 
-// Returned returns the file that has the name which a lost step was to give to another, because it was to
-// replace that or its own removal is lost too. It returns 0 if there is none.
-func (l *Losses) Returned(f Failed) object.InodeID {
-	if f.Over != 0 || f.Op != api.StepRename && f.Op != api.StepLink && (f.Node == nil || f.Node.Type == api.Type(object.TypeDirectory)) {
-		return object.InodeID(f.Over)
-	}
-	at := f.spot()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, call := range l.calls {
-		if call.At == at && !call.Made && !call.Reported && call.Inode != object.InodeID(f.Inode) {
-			return call.Inode
-		}
-	}
-	return 0
-}
-
-// unreported reports whether no program has learned of some refusal.
+// unreported reports whether no program has learned of some refusal, or of some lost content.
 func (l *Losses) unreported() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -71,7 +71,7 @@ func (q *Queue) attempt() error {
 	case isTransient(err):
 		q.limit = max(q.limit, q.whole) // see api.Client.ApplyBatch
 		return err
-	case errors.Is(err, api.ErrNoVerdict) && kind == object.KindTooLarge && len(steps) > 1:
+	case kind == object.KindTooLarge && len(steps) > 1 && (errors.Is(err, api.ErrNoVerdict) || !q.UsesBatches): // a node has a limit too
 		q.limit, q.tooLarge = len(steps)/2, bytesOf(steps)
 		q.passes = min(q.passes, max(q.tooLarge/2, api.MaxBatchBytes))
 	case errors.Is(err, api.ErrNoVerdict): // a proxy's limit is below the size of one step

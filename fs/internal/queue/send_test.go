@@ -19,7 +19,8 @@ import (
 // passes only two steps at a time in the next ones.
 type proxiedNode struct {
 	appliesFirst bool
-	limitedFor   int // requests
+	limitedFor   int  // requests
+	ownLimit     bool // it is the node's, and not the proxy's
 	requests     int
 	results      map[string]int
 	applied      []api.ID
@@ -43,6 +44,9 @@ func (n *proxiedNode) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		w.WriteHeader(http.StatusBadGateway)
 	case n.requests <= n.limitedFor && len(body.Calls)+len(body.Steps) > 2:
+		if n.ownLimit {
+			w.Header().Set(api.HeaderError, object.KindTooLarge.String())
+		}
 		w.WriteHeader(http.StatusRequestEntityTooLarge)
 	default:
 		w.Header().Set(api.HeaderCluster, "test")
@@ -108,7 +112,7 @@ func unsent(t *testing.T, node http.RoundTripper) (*Queue, *recorder) {
 func TestHalvedRequestAppliesEachStepOnce(t *testing.T) {
 	const attempts = 30
 	for _, batches := range []bool{false, true} {
-		for _, node := range []*proxiedNode{{limitedFor: attempts}, {appliesFirst: true, limitedFor: attempts / 2}} {
+		for _, node := range []*proxiedNode{{limitedFor: attempts}, {limitedFor: attempts, ownLimit: true}, {appliesFirst: true, limitedFor: attempts / 2}} {
 			node.results = map[string]int{}
 			q, _ := unsent(t, node)
 			q.UsesBatches = batches

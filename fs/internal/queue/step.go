@@ -29,6 +29,8 @@ type Step struct {
 	cost     float64 // see rate
 	queuedAt time.Time
 	record   journal.Record
+	// displaces is the file that still has the name which it makes, because an earlier step is lost, or 0.
+	displaces object.InodeID
 
 	// Once it has a token it never changes. sentAt is by the wall clock, which counts suspension.
 	token    *api.Kept
@@ -46,6 +48,17 @@ func (s *Step) ChangesNames() bool {
 		return true
 	}
 	return false
+}
+
+// spot returns the name that a step makes or removes. For any other it has only a directory.
+func (s *Step) spot() object.Spot {
+	switch {
+	case s.Op == api.StepRename:
+		return object.Spot{Dir: object.InodeID(s.NewDir), Name: string(s.NewName)}
+	case s.ChangesNames():
+		return object.Spot{Dir: object.InodeID(s.Dir), Name: string(s.Name)}
+	}
+	return object.Spot{Dir: object.InodeID(s.Dir)}
 }
 
 // Inodes returns those that the step changes or copies from. One may be listed twice.

@@ -13,7 +13,7 @@ import (
 func NotSent(cause error) error { return fmt.Errorf("%w: %w", cluster.ErrNotSent, cause) }
 
 // ErrAfterRefusal is in the error of a change that would destroy data after a queued call has failed.
-var ErrAfterRefusal = object.Errorf(object.KindInternal, "an earlier call was lost, so nothing is removed until fsync has reported that")
+var ErrAfterRefusal = object.Errorf(object.KindInternal, "an earlier call was lost, so nothing is removed or overwritten until fsync has reported that")
 
 // Await returns once the steps up to a number have ended, or an attempt has failed.
 func (q *Queue) Await(ctx context.Context, number uint64) error {

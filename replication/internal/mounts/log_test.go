@@ -104,6 +104,9 @@ func TestStepIsRefusedOnlyForWhatItWouldOverwrite(t *testing.T) {
 	create := func(ctx context.Context, n *Node, dir, _ object.InodeID) error {
 		return third(n.Create(ctx, dir, "new", replication.NewNode{Type: object.TypeRegular}, true))
 	}
+	truncate := func(l *Log, f string) replication.QueuedStep {
+		return l.SetAttr(f, replication.SetAttr{Size: new(int64(2))})
+	}
 	ranges := func(l *Log, f string) replication.QueuedStep {
 		s := l.Write(f, 0, "ab")
 		s.Ranges = []replication.Range{{Length: 1}, {Offset: 4, Length: 1}}
@@ -125,6 +128,9 @@ func TestStepIsRefusedOnlyForWhatItWouldOverwrite(t *testing.T) {
 				{"ranges over a write", write(4), ranges, true},
 				{"append", write(6), func(l *Log, f string) replication.QueuedStep { return l.Append(f, "ab") }, false},
 				{"copy of a write", write(0), func(l *Log, f string) replication.QueuedStep { return l.Copy(f, f+"2", 3) }, true},
+				{"truncation after chmod", chmod, truncate, false},
+				{"truncation beside a write", write(1), truncate, false},
+				{"truncation of a write", write(2), truncate, true},
 				{"setattr", chmod, func(l *Log, f string) replication.QueuedStep {
 					return l.SetAttr(f, replication.SetAttr{UID: new(uint32(1))})
 				}, true},
@@ -152,6 +158,24 @@ func TestStepIsRefusedOnlyForWhatItWouldOverwrite(t *testing.T) {
 				}
 			}
 			WantSound(t, l.Node)
+		})
+	}
+}
+
+// The inode of a removed file stays until it is reclaimed, and would take the bytes with it.
+func TestWriteToAFileThatAnotherClientHasRemovedIsRefused(t *testing.T) {
+	for _, setting := range []string{"plain", "versioned"} {
+		sim.RunSerial(t, func(t *testing.T) {
+			l := newLogApart(t, setting)
+			l.Send(l.File("a/appended", "1"), l.File("a/written", "1"))
+			for _, name := range []string{"appended", "written"} {
+				Must(t, second(l.Node.Put(t.Context(), "box", "a/"+name, strings.NewReader("put"), replication.PutOptions{Size: 3})))
+			}
+			for _, step := range (steps{l.Append("a/appended", "2"), l.Write("a/written", 1, "2")}) {
+				if _, err := l.Try(false, step); err == nil {
+					t.Errorf("%s: a step with the range %v was applied", setting, step.Ranges)
+				}
+			}
 		})
 	}
 }

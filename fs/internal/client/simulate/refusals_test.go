@@ -1,12 +1,15 @@
 package simulate
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
@@ -62,6 +65,100 @@ func TestWritesBehindARefusedWriteAreNotSent(t *testing.T) {
 		if got, ok := p.read(object.Spot{Dir: s.root, Name: "3"}); ok {
 			t.Errorf("a new descriptor reads %q", got)
 		}
+	})
+}
+
+// oldText is large enough for a copy to share its chunks.
+var oldText = strings.Repeat("old", object.MaxInline)
+
+// withOldFiles stores some files in a directory, and leaves them held.
+func (p *program) withOldFiles(t *testing.T, dir object.InodeID, names ...string) (at func(string) object.Spot) {
+	at = func(name string) object.Spot { return object.Spot{Dir: dir, Name: name} }
+	for _, name := range names {
+		p.create(at(name), func(d descriptor) { d.write(oldText, false) })
+	}
+	p.syncAll()
+	must(t, p.failure)
+	return at
+}
+
+// Each call is sent by itself, since another client keeps reading its directory. So it learns of the loss only
+// while it waits for the log.
+func TestCallThatWaitsForALostWriteDoesNotBuildOnIt(t *testing.T) {
+	type file struct {
+		descriptor
+		at object.Spot
+	}
+	for name, call := range map[string]func(p *program, lost, other file) error{
+		"an overwrite of another file": func(p *program, _, other file) error {
+			other.write("new", false)
+			return p.failure
+		},
+		"a copy over another file": func(p *program, _, other file) error {
+			return errorOf(p.core.Copy(p.ctx, p, other.handle, client.Reading{Off: 1}, other.handle, 0, 1))
+		},
+		"a copy of it": func(p *program, lost, other file) error {
+			return errorOf(p.core.Copy(p.ctx, p, lost.handle, client.Reading{}, other.handle, int64(len(oldText)), 3))
+		},
+		"a link": func(p *program, lost, other file) error {
+			return errorOf(p.core.Link(p.ctx, lost.handle.File.ID, object.Spot{Dir: other.at.Dir, Name: "link"}))
+		},
+		"an exchange": func(p *program, lost, other file) error {
+			return p.core.Rename(p.ctx, lost.at, other.at, api.RenameFlags{Exchange: true})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+				shared := object.Spot{Dir: s.root, Name: subdir}
+				p.mkdir(shared)
+				other := file{at: object.Spot{Dir: p.find(shared), Name: "other"}}
+				for _, name := range []string{"other", "another"} {
+					p.withOldFiles(t, other.at.Dir, name)
+					_, _, err := s.admin.ReadDir(t.Context(), other.at.Dir, "", 10, false)
+					must(t, err)
+				}
+				lost := file{at: p.withOldFiles(t, s.root, "lost")("lost")}
+				p.open(other.at, syscall.O_RDWR, func(d descriptor) {
+					other.descriptor = d
+					p.open(lost.at, syscall.O_RDWR, func(d descriptor) {
+						lost.descriptor = d
+						p.spoiling.Store(true)
+						if lost.write("new", false); p.core.Pipeline.IsIdle() {
+							t.Fatal("the write is not queued")
+						}
+						if must(t, p.failure); call(p, lost, other) == nil {
+							t.Error("the call has succeeded")
+						}
+					})
+				})
+				reader := s.newProgram(s.mount("reader", false, s.users[1]))
+				defer reader.unmount()
+				if got, _ := reader.read(other.at); !strings.HasPrefix(got, "oldold") {
+					t.Errorf("the other file begins with %.6q: %v", got, reader.failure)
+				}
+			})
+		})
+	}
+}
+
+// The refusal is one program's, and the copy that it has cost another's.
+func TestSourceOfAWithheldCopyStaysUntilThatIsReported(t *testing.T) {
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		at := p.withOldFiles(t, s.root, "refused", "source", "copy")
+		p.spoiling.Store(true)
+		must(t, errorOf(p.core.SetAttr(p.ctx, p, p.find(at("refused")), client.AttrChange{SetAttr: api.SetAttr{Mode: new(uint32(0o600))}})))
+		p.open(at("copy"), syscall.O_WRONLY, func(d descriptor) { d.write("new", false) })
+		must(t, errors.Join(p.failure, p.core.Pipeline.Drain(p.ctx)))
+		p.spoiling.Store(false)
+		p.open(at("refused"), syscall.O_RDONLY, func(d descriptor) {
+			if p.core.Sync(p.ctx, p, d.handle) == nil {
+				t.Error("fsync hides the refusal")
+			}
+		})
+		if p.core.Unlink(p.ctx, at("source")) == nil || p.syncAll() {
+			t.Fatal("the source is removed, or the sync hides the loss")
+		}
+		must(t, p.core.Unlink(p.ctx, at("source")))
 	})
 }
 

@@ -131,6 +131,36 @@ func TestFileThatReturnsInPlaceOfItsReplacementIsReverted(t *testing.T) {
 	})
 }
 
+func TestFileThatReturnsWithItsDirectoryIsReverted(t *testing.T) {
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		top := object.Spot{Dir: s.root, Name: subdir}
+		inner := func() object.Spot { return object.Spot{Dir: p.find(top), Name: subdir} }
+		file := func(name string) object.Spot { return object.Spot{Dir: p.find(inner()), Name: name} }
+		install := func(text string, names ...string) {
+			p.mkdir(top)
+			p.mkdir(inner())
+			for _, name := range names {
+				p.create(file(name), func(d descriptor) { d.write(text, false) })
+			}
+		}
+		install("old", "replaced", "removed")
+		p.syncAll()
+		p.spoiling.Store(true)
+		p.removeAll(top)
+		install("new", "replaced")
+		if must(t, p.failure); p.syncAll() {
+			t.Fatal("nothing was refused")
+		}
+		p.spoiling.Store(false)
+		if got, ok := p.read(file("replaced")); ok {
+			t.Errorf("the replaced file has %q", got)
+		}
+		if got, _ := p.read(file("removed")); got != "old" {
+			t.Errorf("a file whose removal is undone has %q", got)
+		}
+	})
+}
+
 func TestAppendDoesNotStartALostFileOver(t *testing.T) {
 	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
 		var at object.Spot

@@ -106,7 +106,7 @@ func (h *History) checkLosses(client *Client, steps []*step, log []*entry) *Viol
 		}
 		l.takeOut(steps)
 		r := &refusal{Loss: l, from: log[first].time}
-		r.blocks = !l.Withheld && !slices.ContainsFunc(refusals, func(r *refusal) bool { return r.Creates && r.Inode == cmp.Or(l.To.Dir, l.At.Dir) })
+		r.blocks = (!l.Withheld || l.Content) && !slices.ContainsFunc(refusals, func(r *refusal) bool { return r.Creates && r.Inode == cmp.Or(l.To.Dir, l.At.Dir) })
 		for _, s := range steps {
 			if s.Op.IsSync() && l.time < s.End && l.concerns(s) && (s.Result == Reported || s.Op == SyncAll && s.Result != Succeeded) {
 				r.reports = append(r.reports, s)
@@ -302,8 +302,7 @@ func (s *step) isOvertaken(n node) bool {
 	return n.changed > s.End
 }
 
-// mayNotDestroy reports whether a call would cut off data of a file behind a refusal, or overwrite some from
-// the queue.
+// mayNotDestroy reports whether a call would cut off or overwrite data of a file behind a refusal.
 func (s *step) mayNotDestroy(n node) bool {
 	size := int64(len(n.Data))
 	switch {
@@ -312,5 +311,5 @@ func (s *step) mayNotDestroy(n node) bool {
 	case s.Op == Truncate:
 		return s.Offset < size
 	}
-	return s.fate == queued && s.Op == Write && s.overwrites().overlaps(span{0, size})
+	return s.Op == Write && s.overwrites().overlaps(span{0, size})
 }

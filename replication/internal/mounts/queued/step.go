@@ -199,13 +199,14 @@ func (s *Step) call(now time.Time) *namespace.Call {
 	case s.Op == OpCreate, s.Op == OpRevise, s.Op == OpReserve:
 	case s.Op == OpLink:
 		untouched(&[2]int64{0, object.MaxFileSize})
+	case s.Attr.Size != nil && (s.Op == OpWrite || s.Attr.Mode == nil && s.Attr.UID == nil && s.Attr.GID == nil):
+		untouched(&[2]int64{*s.Attr.Size, object.MaxFileSize})
 	case s.Op != OpWrite && s.Op != OpCopy:
 		untouched(nil)
 	case s.Append:
+		untouched(&[2]int64{})
 	case s.Truncate:
 		untouched(&[2]int64{s.Ranges[0].Offset, object.MaxFileSize})
-	case s.Attr.Size != nil:
-		untouched(&[2]int64{*s.Attr.Size, object.MaxFileSize})
 	default:
 		for _, r := range s.Ranges {
 			untouched(&[2]int64{r.Offset, r.Offset + r.Length})
