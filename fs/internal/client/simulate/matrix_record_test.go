@@ -144,7 +144,10 @@ func (m *matrix) countEntry(entry []byte) {
 		m.t.Error(err)
 		return
 	}
-	changesFiles := len(c.Footprint()) > 0 && c.TakeClaims == nil && c.Unclaim == nil && c.Labels == nil
+	if c.TakeClaims != nil {
+		return
+	}
+	changesFiles := len(c.Footprint()) > 0 && c.Unclaim == nil && c.Labels == nil
 	if changesFiles || c.Grows() && c.Catalog == nil || c.Prepare != nil || c.Decide != nil || c.Finish != nil || c.EndUpload != nil {
 		m.proposed.Add(1)
 	}
