@@ -1278,6 +1278,7 @@ paths:
         - {name: Takes-Parts, in: header, schema: {type: boolean}, description: the holder can use the parts of a split directory}
         - {name: Takes-Links, in: header, schema: {type: boolean}, description: "the holder can use branches, and covered files with several links"}
         - {name: cursor, in: query, schema: {type: string}}
+        - {name: ahead, in: query, schema: {type: boolean}, description: "end no other client's claim; a page without a grant may then lack its entries"}
         - {name: also, in: query, schema: {type: string}, description: "up to 63 further directories, separated by commas"}
         - {name: limit, in: query, schema: {type: integer, minimum: 1, default: 1000}}
       responses:
@@ -3097,7 +3098,7 @@ components:
       x-mount-only: true
       type: object
       required: [node, epoch, lease]
-      properties: {node: {type: string}, epoch: {type: integer}, lease: {$ref: "#/components/schemas/DelegationLease"}, claim: {type: integer}, conditional: {type: boolean}, trees: {type: boolean}, log: {type: boolean}, contended: {type: boolean}}
+      properties: {node: {type: string}, epoch: {type: integer}, lease: {$ref: "#/components/schemas/DelegationLease"}, claim: {type: integer}, conditional: {type: boolean}, trees: {type: boolean}, log: {type: boolean}, claim_pause_ms: {type: integer}}
     DelegationLease:
       x-mount-only: true
       type: object

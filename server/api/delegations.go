@@ -83,9 +83,8 @@ type Delegation struct {
 	Trees bool `json:"trees,omitempty"`
 	// Log says that the cluster takes Claim and ApplyLog.
 	Log bool `json:"log,omitempty"`
-	// Contended says that other clients keep reading the directory, so that the holder should not claim it
-	// for some seconds.
-	Contended bool `json:"contended,omitempty"`
+	// ClaimPauseMillis is for how long the holder should not claim the directory, which other clients keep reading.
+	ClaimPauseMillis int64 `json:"claim_pause_ms,omitempty"`
 }
 
 // DelegationLease allows the use of the delegations granted in one term of a partition.
@@ -212,12 +211,16 @@ func (c *Client) Delegate(ctx context.Context, dir object.InodeID, seq uint64, c
 
 // DelegateEach is Delegate for the first pages of up to MaxDelegatedDirs directories, and needs
 // Delegation.Log. An error concerns the first. The node omits any other that it cannot read, or that would
-// make the response slow or large.
+// make the response slow or large. It ends no claim of another client, so a page without a grant may lack its
+// entries.
 func (c *Client) DelegateEach(ctx context.Context, dirs []object.InodeID, seq uint64, limit int) ([]*DelegatedPage, error) {
 	if len(dirs) == 0 {
 		return nil, nil
 	}
-	q := url.Values{"seq": {strconv.FormatUint(seq, 10)}, "limit": {strconv.Itoa(limit)}, "also": {joinIDs(dirs[1:])}}
+	q := url.Values{"seq": {strconv.FormatUint(seq, 10)}, "limit": {strconv.Itoa(limit)}, "ahead": {"true"}}
+	if len(dirs) > 1 {
+		q.Set("also", joinIDs(dirs[1:]))
+	}
 	first, err := c.delegate(ctx, dirs[0], q)
 	if err != nil {
 		return nil, err

@@ -141,7 +141,8 @@ func (c *Cache) acquire(ctx context.Context, id object.InodeID, cursor string, l
 }
 
 // acquireEach is acquire for several directories, of which the node may omit all but the first. Only a
-// single one may have a cursor. Those that are new to the cache earn a walk some credit.
+// single one may have a cursor. Those that are new to the cache earn a walk some credit. With hitCredit they
+// are prefetched: the request ends no claims, and its pages serve only the cache.
 func (c *Cache) acquireEach(ctx context.Context, ids []object.InodeID, cursor string, limit, credit int) (pages []*api.DelegatedPage, err error) {
 	done := make(chan struct{})
 	for _, id := range ids {
@@ -152,8 +153,9 @@ func (c *Cache) acquireEach(ctx context.Context, ids []object.InodeID, cursor st
 	}
 	w := c.beginWatch()
 	ctx = api.WithLinks(api.WithHolder(ctx, &api.Holder{ID: c.holder}))
+	ahead := credit == hitCredit && c.support.Log
 	c.mu.Unlock()
-	if len(ids) > 1 {
+	if ahead {
 		pages, err = c.Client.DelegateEach(ctx, ids, w.seq, limit)
 	} else {
 		pages = make([]*api.DelegatedPage, 1)
@@ -170,7 +172,7 @@ func (c *Cache) acquireEach(ctx context.Context, ids []object.InodeID, cursor st
 		c.pause(ids[0])
 		return nil, err
 	}
-	c.support.Granted = len(partsOf(pages[0])) > 0
+	c.support.Granted = len(partsOf(pages[0])) > 0 || ahead && c.support.Granted
 	for _, page := range pages {
 		id := object.InodeID(page.Dir.ID)
 		isNew := c.dirs[id] == nil
@@ -232,8 +234,8 @@ func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *recor
 	for _, p := range branches {
 		c.addBranch(d, p)
 	}
-	if isContended(page) {
-		d.contendedAt = c.Now()
+	if pause := claimPauseOf(page); pause > 0 {
+		d.claimAfter = c.Now() + pause
 	}
 	d.attr, d.misses, d.quotaIn = cacheable(page.Dir.Inode(), nil), 0, object.InodeID(page.Dir.RoomIn)
 	c.chargeAttr(d, &d.attrBytes, d.attr)
@@ -242,10 +244,16 @@ func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *recor
 	return c.dirs[id]
 }
 
-// isContended reports whether any grant of a page that is delegated says so.
-func isContended(page *api.DelegatedPage) bool {
-	return slices.ContainsFunc(partsOf(page), func(p api.DelegatedPart) bool { return p.Grant.Contended }) ||
-		slices.ContainsFunc(page.Branches, func(g *api.Delegation) bool { return g.Contended })
+// claimPauseOf returns the longest that any grant of a delegated page asks for.
+func claimPauseOf(page *api.DelegatedPage) time.Duration {
+	var millis int64
+	for _, p := range partsOf(page) {
+		millis = max(millis, p.Grant.ClaimPauseMillis)
+	}
+	for _, g := range page.Branches {
+		millis = max(millis, g.ClaimPauseMillis)
+	}
+	return time.Duration(millis) * time.Millisecond
 }
 
 func (c *Cache) noteGrant(g *api.Delegation) {

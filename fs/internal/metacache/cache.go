@@ -105,8 +105,8 @@ type delegation struct {
 	shared  map[*File]struct{}
 	grant   uint64         // numbers the delegations of the client
 	quotaIn object.InodeID // its bucket, if that has a quota
-	// contendedAt is when a grant has said that other clients keep reading it, or 0.
-	contendedAt time.Duration
+	// claimAfter is until when a grant has asked the client not to claim it, or 0.
+	claimAfter time.Duration
 
 	packedDir
 	// unknown has the names that this client has changed with an unknown result, and counts the

@@ -108,8 +108,8 @@ func (v View) Dir(id object.InodeID) *Dir {
 func (d *Dir) Attr() *object.Inode     { return d.attr }
 func (d *Dir) QuotaIn() object.InodeID { return d.quotaIn }
 
-// ContendedAt returns when a node has asked the client not to claim the directory, or 0.
-func (d *Dir) ContendedAt() time.Duration { return d.contendedAt }
+// ClaimAfter returns until when a node has asked the client not to claim the directory, or 0.
+func (d *Dir) ClaimAfter() time.Duration { return d.claimAfter }
 
 // Entry returns the entry of a name, or nil.
 func (d *Dir) Entry(name string) *Entry { return d.cache.entry(d.record, name) }

@@ -30,8 +30,9 @@ type claims struct {
 	claiming chan struct{}               // closed when the request in flight has ended
 	sweep    *time.Timer                 // nil unless a sweep is due, at sweepAt
 	sweepAt  time.Duration
-	usedAt   time.Duration // when any claim was last used
-	reach    int           // how many directories the next request may claim
+	usedAt   time.Duration  // when any claim was last used
+	reach    int            // how many directories the next request may claim
+	top      object.InodeID // of the smallest subtree with all that the current series has needed
 }
 
 // granted has the claims to return with a directory's: those on it, on its parts and on single files.
@@ -43,14 +44,16 @@ type granted struct {
 
 // dirClaim says whether steps may be queued in a directory.
 type dirClaim struct {
-	held      bool
-	made      bool   // it has been held since this client made the directory
-	keeps     bool   // as object.Inode.Keeps, for its files
-	round     uint32 // counts from 1, and rises when the claim ends, which ends those of its files
-	refusedAt time.Duration
+	held        bool
+	made        bool          // it has been held since this client made the directory
+	keeps       bool          // as object.Inode.Keeps, for its files
+	round       uint32        // counts from 1, and rises when the claim ends, which ends those of its files
+	pausedUntil time.Duration // 0 unless it was refused, or other clients keep reading it
 }
 
-func (d *dir) endClaim() { d.claim = dirClaim{round: d.claim.round + 1, refusedAt: d.claim.refusedAt} }
+func (d *dir) endClaim() {
+	d.claim = dirClaim{round: d.claim.round + 1, pausedUntil: d.claim.pausedUntil}
+}
 
 // isClaimed reports whether steps may be queued under the claim on a directory.
 func (p *Pipeline) isClaimed(id object.InodeID) bool {
@@ -96,7 +99,7 @@ func (p *Pipeline) claim(ctx context.Context, needed []wanted) (bool, error) {
 	var resp *api.Claimed
 	var err error
 	if p.requestClaims(ctx, func(ctx context.Context) { resp, err = p.Delegated.Claim(ctx, req) }); err != nil {
-		needed[0].dir.claim.refusedAt = p.now()
+		needed[0].dir.claim.pausedUntil = p.now() + claimPause
 		return false, nil // the change reports an error
 	}
 	p.lowSpace, p.spaceKnown = resp.LowSpace, true
@@ -134,7 +137,7 @@ func (p *Pipeline) noteGranted(d *dir, round uint32, outcome api.GrantedClaim) b
 		return false
 	case !outcome.Held:
 		d.endClaim()
-		d.claim.refusedAt = p.now()
+		d.claim.pausedUntil = p.now() + claimPause
 		return false
 	}
 	d.claim.held, d.claim.keeps = true, outcome.Keeps

@@ -8,7 +8,8 @@ import (
 )
 
 // Claims are taken ahead of a walk, as data is read ahead of a reader: each request of a series reaches
-// four times as far as the last.
+// four times as far as the last. It stays below the top of what the program has changed, since other clients
+// may be working beside that.
 
 const (
 	reachGrowth = 4
@@ -59,7 +60,10 @@ type claimPlan struct {
 // planClaims returns the needed claims, and those that a walk from there reaches next.
 func (p *Pipeline) planClaims(needed []wanted) []wanted {
 	if p.reach = min(p.reach*reachGrowth, api.MaxClaimedDirs); p.reach == 0 || p.now()-p.usedAt > claimIdle {
-		p.reach = 1
+		p.reach, p.top = 1, 0
+	}
+	for _, w := range needed {
+		p.top = p.commonAncestor(p.top, w.dir.ID)
 	}
 	plan := &claimPlan{holding: holding{Pipeline: p, wanted: needed}, dirs: p.reach - len(needed),
 		files: min(p.reach*filesPerDir, api.MaxClaimedFiles), visited: map[object.InodeID]bool{}, listed: map[object.InodeID]bool{}}
@@ -75,7 +79,7 @@ func (p *Pipeline) planClaims(needed []wanted) []wanted {
 		}
 		plan.visit(w.dir, after)
 	}
-	for d := needed[len(needed)-1].dir; d != nil && d.Attr() != nil && !plan.isFull(); {
+	for d := needed[len(needed)-1].dir; d.ID != p.top && d.Attr() != nil && !plan.isFull(); {
 		parent := p.dir(d.Attr().Parent)
 		if parent == nil || plan.visited[parent.ID] {
 			break
@@ -84,6 +88,28 @@ func (p *Pipeline) planClaims(needed []wanted) []wanted {
 		d = parent
 	}
 	return plan.wanted
+}
+
+// commonAncestor returns the lowest directory that is or has both, or else the second.
+func (p *Pipeline) commonAncestor(first, second object.InodeID) object.InodeID {
+	above := p.ancestry(first)
+	for _, id := range p.ancestry(second) {
+		if slices.Contains(above, id) {
+			return id
+		}
+	}
+	return second
+}
+
+// ancestry returns a directory and those above it, as far as they are cached.
+func (p *Pipeline) ancestry(id object.InodeID) (ids []object.InodeID) {
+	for id != 0 && !slices.Contains(ids, id) {
+		ids = append(ids, id)
+		if n := p.view.Attr(id); n != nil {
+			id = n.Parent
+		}
+	}
+	return ids
 }
 
 func (plan *claimPlan) isFull() bool {
@@ -132,7 +158,7 @@ func (plan *claimPlan) visit(d *dir, after string) {
 
 // mayClaim reports whether a directory can be claimed without a wait.
 func (plan *claimPlan) mayClaim(d *dir) bool {
-	return d.Attr() != nil && d.claim.refusedAt == 0 && !d.isSplit() && d.IsLeased() && plan.view.Changing(d.ID) == nil &&
+	return d.Attr() != nil && d.claim.pausedUntil == 0 && !d.isSplit() && d.IsLeased() && plan.view.Changing(d.ID) == nil &&
 		(!plan.isPending(d.ID) || d.claim.held && !d.claim.made)
 }
 

@@ -50,7 +50,7 @@ func (p *Pipeline) createDelegated(ctx context.Context, at object.Spot, node api
 		return nil, nil
 	}
 	d := p.dir(at.Dir)
-	if !d.IsComplete() || d.claim.refusedAt != 0 {
+	if !d.IsComplete() || d.claim.pausedUntil != 0 {
 		return nil, nil
 	}
 	out, err := p.createFile(ctx, d, at.Name, node)
@@ -119,7 +119,7 @@ func (p *Pipeline) createFile(ctx context.Context, d *dir, name string, node api
 	if resp.Claimed && in.Reserve {
 		r.reserve(partition, out.Inode.Change, p.now())
 	} else if in.Reserve && !change.Holder.Retried.Load() {
-		d.claim.refusedAt = p.now()
+		d.claim.pausedUntil = p.now() + claimPause
 	}
 	p.lowSpace = out.Inode.Room != nil
 	return out, nil

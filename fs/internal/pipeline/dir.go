@@ -23,7 +23,7 @@ type dir struct {
 func (p *Pipeline) dir(id object.InodeID) *dir {
 	if p.dirs[id] == nil {
 		if cached := p.view.Dir(id); cached != nil {
-			p.dirs[id] = &dir{Dir: cached, claim: dirClaim{round: 1, refusedAt: cached.ContendedAt()}}
+			p.dirs[id] = &dir{Dir: cached, claim: dirClaim{round: 1, pausedUntil: cached.ClaimAfter()}}
 		}
 	}
 	return p.dirs[id]

@@ -167,7 +167,7 @@ func (h *holding) directory(id object.InodeID) obstacle {
 		return func(ctx context.Context) (bool, error) { return h.view.Use(ctx, id) || h.dir(id) == nil, nil }
 	case d == nil || d.Attr() == nil:
 		return h.fetch(object.Spot{Dir: id})
-	case d.claim.refusedAt != 0 && h.now()-d.claim.refusedAt < claimPause:
+	case h.now() < d.claim.pausedUntil:
 		return impassable
 	case !d.claim.held:
 		h.want(d, 0)

@@ -24,6 +24,16 @@ func PassClaims(ctx context.Context) context.Context {
 // PassesClaims reports whether ctx is from PassClaims.
 func PassesClaims(ctx context.Context) bool { return ctx.Value(passesClaimsKey{}) != nil }
 
+type avoidsClaimsKey struct{}
+
+// ErrClaimed ends a read with a context from AvoidClaims.
+var ErrClaimed = object.Errorf(object.KindConflict, "another client has a claim")
+
+// AvoidClaims marks reads that only guess what a client will need. They fail instead of ending a claim.
+func AvoidClaims(ctx context.Context) context.Context {
+	return context.WithValue(ctx, avoidsClaimsKey{}, true)
+}
+
 // maxClaimRounds bounds how often one read ends claims. A recall has the holder's whole log committed, so
 // the claims that keep appearing afterwards are on what it has done since the read began.
 const maxClaimRounds = 4
@@ -120,6 +130,9 @@ func (co *Coordinator) GetAttrForClient(ctx context.Context, ino object.InodeID)
 // Unclaim ends the claims in the records of some inodes. When it returns, their holders have committed the
 // calls that they had queued under them, or their leases have ended.
 func (co *Coordinator) Unclaim(ctx context.Context, inos ...object.InodeID) error {
+	if ctx.Value(avoidsClaimsKey{}) != nil {
+		return ErrClaimed
+	}
 	ctx = notForHolder(ctx) // it is no holder's return of its own claims
 	byPartition := map[object.PartitionID][]namespace.ClaimRef{}
 	for _, ino := range inos {

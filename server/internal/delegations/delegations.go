@@ -65,7 +65,7 @@ func (s *Service) requireHolder(c *gin.Context) (object.ClientID, error) {
 	return s.Node.HolderOf(id, rest.Caller(c).User), err
 }
 
-// delegate is GET /fs/dirs/:inode/delegation?seq=&cursor=&limit=&also=.
+// delegate is GET /fs/dirs/:inode/delegation?seq=&cursor=&limit=&also=&ahead=.
 func (s *Service) delegate(c *gin.Context, dir object.InodeID) error {
 	q := rest.Query(c)
 	limit, err := wire.DirLimit(c, q)
@@ -81,7 +81,7 @@ func (s *Service) delegate(c *gin.Context, dir object.InodeID) error {
 		return err
 	}
 	req := replication.DelegationRequest{Seq: uint64(seq), Dir: dir, Cursor: []byte(q.Get("cursor")),
-		Limit: min(limit, wire.DefaultDirLimit), TakesParts: c.GetHeader(api.HeaderTakesParts) == "true"}
+		Limit: min(limit, wire.DefaultDirLimit), TakesParts: c.GetHeader(api.HeaderTakesParts) == "true", Ahead: q.Get("ahead") == "true"}
 	page, err := s.page(c.Request.Context(), c, req)
 	if err != nil {
 		return object.WithOp(err, "readdir", "", "")
@@ -156,7 +156,7 @@ func grantOf(g *replication.DelegationGrant) *api.Delegation {
 		return nil
 	}
 	return &api.Delegation{Node: g.Node, Epoch: g.Epoch, Claim: g.Claim, Lease: leaseOf(g.Lease), Conditional: g.Conditional, Trees: g.Trees,
-		Log: g.Log, Contended: g.Contended}
+		Log: g.Log, ClaimPauseMillis: g.ClaimPause.Milliseconds()}
 }
 
 func leaseOf(l replication.DelegationLease) api.DelegationLease {

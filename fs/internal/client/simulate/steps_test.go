@@ -3,6 +3,7 @@ package simulate
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -127,12 +128,45 @@ func TestDirectoryThatOthersKeepReadingIsDelegatedButNotClaimed(t *testing.T) {
 		if _, ok := p.core.Cache.Resolve(p.ctx, at(0)); !ok {
 			t.Error("the directory is not delegated")
 		}
-		time.Sleep(6 * time.Second)
+		time.Sleep(time.Second)
 		if !isQueued(3) {
 			t.Error("the directory is not claimed after the pause")
 		}
 		p.syncAll()
 		must(t, p.failure)
+	})
+}
+
+func TestMountsInNeighboringDirectoriesLeaveEachOthersClaims(t *testing.T) {
+	need.Long(t)
+	onWriteback(t, func(t *testing.T, s *scenario, first *program) {
+		const packages, rounds = 6, 8
+		home := func(i int) object.Spot { return object.Spot{Dir: s.root, Name: fmt.Sprint(subdir, i)} }
+		var programs []*program
+		for i := range 2 {
+			first.install(t, home(i), packages)
+			programs = append(programs, s.newProgram(s.mount(home(i).Name, true, s.users[1])))
+			defer programs[i].unmount()
+		}
+		first.syncAll()
+		time.Sleep(time.Minute)
+		for round := range rounds {
+			for i, p := range programs {
+				before := p.changes.Load()
+				p.list(s.root)
+				top := p.find(home(i))
+				for _, name := range slices.Sorted(maps.Keys(p.list(top))) {
+					dir := p.find(object.Spot{Dir: top, Name: name})
+					p.list(dir)
+					for file := range 10 {
+						p.create(object.Spot{Dir: dir, Name: fmt.Sprint(round, "-", file)}, func(d descriptor) { d.write("text", false) })
+					}
+				}
+				if sent := p.changes.Load() - before; p.failure != nil || sent > 3*packages {
+					t.Errorf("in round %d, mount %d has sent %d requests that change: %v", round, i, sent, p.failure)
+				}
+			}
+		}
 	})
 }
 

@@ -45,7 +45,7 @@ type change struct {
 	drains    bool // it recalls all claims in a bucket, and its footprint is sorted
 	closes    bool // that bucket is becoming read-only
 
-	onlyClaims bool // it takes or ends claims, and changes nothing that a client can read
+	takesClaims, endsClaims bool // and changes nothing that a client can read
 }
 
 // Gate holds an entry until no delegation conflicts with it. It implements access.Config.Gate.
@@ -107,7 +107,7 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 func (svc *Service) describe(r access.Replica, cmd *namespace.Command) change {
 	c := change{footprint: cmd.Footprint(), holder: cmd.Holder, creates: cmd.Creates(), removes: cmd.RemovedDirs()}
 	c.queued, c.claims = isQueued(cmd), claimsOf(r, cmd)
-	c.auxiliary, c.onlyClaims = cmd.Auxiliary, cmd.TakeClaims != nil || cmd.Unclaim != nil
+	c.auxiliary, c.takesClaims, c.endsClaims = cmd.Auxiliary, cmd.TakeClaims != nil, cmd.Unclaim != nil
 	if cmd.Decide != nil && !cmd.Decide.Holder.IsZero() {
 		c.holder = cmd.Decide.Holder
 	}
@@ -270,12 +270,12 @@ func (t *table) recallConflicts(p *partition, own *share, c *change) (conflicts 
 			}
 		}
 	}
-	cause := &t.forChanges
-	if c.onlyClaims {
-		cause = &t.forClaims
-	}
 	for _, dir := range contended {
-		cause.note(dir, time.Now())
+		if c.endsClaims {
+			t.contention.noteRead(dir, time.Now())
+		} else if !c.takesClaims {
+			t.contention.noteChange(dir, time.Now())
+		}
 	}
 	return conflicts
 }

@@ -3,6 +3,7 @@ package delegations
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -40,6 +41,9 @@ type Request struct {
 	// in a node's request for one. Since formats.QueuedLog.
 	TakesLinks bool           `cbor:"230,keyasint,omitempty"`
 	Branch     *BranchRequest `cbor:"231,keyasint,omitempty"`
+	// Ahead says that no program has asked for the page, so that it is not worth the end of a claim. Since
+	// formats.QueuedLog.
+	Ahead bool `cbor:"232,keyasint,omitempty"`
 }
 
 // Page is a page of a directory as a mount sees it.
@@ -75,8 +79,8 @@ type Grant struct {
 	Trees bool `cbor:"6,keyasint,omitempty"`
 	// Log says that the cluster uses formats.QueuedLog.
 	Log bool `cbor:"230,keyasint,omitempty"`
-	// Contended says that other clients keep reading the directory, so that the holder must not claim it.
-	Contended bool `cbor:"231,keyasint,omitempty"`
+	// ClaimPause is for how long the holder should not claim the directory, which other clients keep reading.
+	ClaimPause time.Duration `cbor:"231,keyasint,omitempty"`
 }
 
 // window records what may have changed in a partition while a grant reads it.
@@ -94,8 +98,21 @@ func (w *window) note(c *change) {
 	}
 }
 
-// grantHere reads a page, and delegates the directory if this node leads it and nothing changed.
-func (svc *Service) grantHere(ctx context.Context, req *Request) (page *Page, err error) {
+// grantHere reads a page, and delegates the directory if this node leads it and nothing changed. A request
+// that is Ahead gets a page without entries if it meets another client's claim.
+func (svc *Service) grantHere(ctx context.Context, req *Request) (*Page, error) {
+	if !req.Ahead {
+		return svc.recallAndGrant(ctx, req)
+	}
+	page, err := svc.recallAndGrant(txn.AvoidClaims(ctx), req)
+	if errors.Is(err, txn.ErrClaimed) {
+		page = &Page{}
+		page.Dir, err = svc.Coord.GetAttr(ctx, req.Dir)
+	}
+	return page, err
+}
+
+func (svc *Service) recallAndGrant(ctx context.Context, req *Request) (page *Page, err error) {
 	arrived := time.Now()
 	if req.Branch == nil {
 		if err := svc.Paths.RecallClaim(ctx, req.Dir); err != nil {
@@ -230,7 +247,7 @@ func (t *table) openWindow(ctx context.Context, id object.PartitionID, dir objec
 	defer t.mu.Unlock()
 	p := t.partition(id)
 	term, left := t.lend(id)
-	if left <= 0 || t.forChanges.has(dir, time.Now()) {
+	if left <= 0 || !t.contention.mayDelegate(dir, time.Now()) {
 		return nil
 	}
 	w := &window{term: term, touched: map[object.InodeID]bool{}}
@@ -266,8 +283,8 @@ func (t *table) grant(req *Request, w *window, page *Page, state *control.State,
 	if w.spoiled || w.touched[req.Dir] || term != w.term || left <= 0 || w.claimed && t.partition(id).isQuiesced(page.Dir) {
 		return nil
 	}
-	contended := t.forClaims.has(req.Dir, now)
-	if contended && !req.TakesLinks { // such a holder would claim it anyway
+	claimPause := t.contention.claimPause(req.Dir, now)
+	if claimPause > 0 && !req.TakesLinks { // such a holder would claim it anyway
 		return nil
 	}
 	h := t.findHolder(req, state, now)
@@ -298,7 +315,7 @@ func (t *table) grant(req *Request, w *window, page *Page, state *control.State,
 			e.Covered = false
 		}
 	}
-	g := &Grant{Epoch: h.epoch, Lease: Lease{Partition: id, Term: term}, Contended: contended}
+	g := &Grant{Epoch: h.epoch, Lease: Lease{Partition: id, Term: term}, ClaimPause: claimPause}
 	if len(h.recalls) == 0 {
 		g.Lease = s.extend(now, left, arrived)
 	}

@@ -56,7 +56,7 @@ func (svc *Service) addBranches(ctx context.Context, req *Request, page *Page) {
 	branches := make([]*Page, len(partitions))
 	var wg sync.WaitGroup
 	for i, id := range partitions {
-		one := Request{Holder: req.Holder, Client: req.Client, Seq: req.Seq, Scope: req.Scope, Dir: req.Dir, TakesLinks: true,
+		one := Request{Holder: req.Holder, Client: req.Client, Seq: req.Seq, Scope: req.Scope, Dir: req.Dir, TakesLinks: true, Ahead: req.Ahead,
 			Branch: &BranchRequest{Partition: id, Bucket: bucket, Files: files[id]}}
 		wg.Go(func() { branches[i], _ = svc.Delegate(ctx, one) }) // after a failure, its files are not covered
 	}

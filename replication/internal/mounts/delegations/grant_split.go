@@ -104,7 +104,7 @@ func (svc *Service) delegateParts(ctx context.Context, req *Request, parts []*ob
 	var g errgroup.Group
 	g.SetLimit(namespace.MaxFragments)
 	for i, n := range parts {
-		one := Request{Holder: req.Holder, Client: req.Client, Seq: req.Seq, Scope: req.Scope, Dir: n.ID, TakesLinks: req.TakesLinks,
+		one := Request{Holder: req.Holder, Client: req.Client, Seq: req.Seq, Scope: req.Scope, Dir: n.ID, TakesLinks: req.TakesLinks, Ahead: req.Ahead,
 			Part: &PartRequest{Change: n.Change, NameChanges: n.NameChanges, Files: files[n.ID.Partition()]}}
 		delete(files, n.ID.Partition())
 		g.Go(func() (err error) {

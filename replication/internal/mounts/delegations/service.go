@@ -89,6 +89,7 @@ func (svc *Service) HandleCalls() {
 func (svc *Service) Delegate(ctx context.Context, req Request) (*Page, error) {
 	id := req.partition()
 	req.TakesLinks = req.TakesLinks && svc.Cluster.Uses(formats.QueuedLog)
+	req.Ahead = req.Ahead && req.TakesLinks
 	if _, err := svc.Coord.Partition(id); err != nil {
 		return nil, err
 	}

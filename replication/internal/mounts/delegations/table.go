@@ -42,8 +42,7 @@ type table struct {
 	holders    map[namespace.HolderID]*holder
 	partitions map[object.PartitionID]*partition
 	inodes     int
-	forChanges contention    // such a directory is not delegated
-	forClaims  contention    // such a directory is not claimed
+	contention contention
 	changed    chan struct{} // closed when a wait at the gate or of a grant may be over; nil without waiters
 	stats      Stats
 }
@@ -131,7 +130,7 @@ type delegation struct {
 func newTable(lend lendFunc, log *slog.Logger) *table {
 	return &table{lend: lend, log: log, fullLog: rate.Sometimes{Interval: time.Minute},
 		holders: map[namespace.HolderID]*holder{}, partitions: map[object.PartitionID]*partition{},
-		forChanges: newContention(), forClaims: newContention()}
+		contention: newContention()}
 }
 
 // partition returns a partition's record, creating it if needed. The caller holds mu.
