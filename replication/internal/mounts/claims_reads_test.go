@@ -243,8 +243,9 @@ func TestPathRecallsOnlyClaimedSubdirectories(t *testing.T) {
 			t.Errorf("a path through the directory recalled %v: %v", recalls, err)
 		}
 
-		h.during(func() { Must(t, n.Rename(h.Own(), parent, "doomed", BoxRoot(t, n), "gone", replication.RenameFlags{})) },
-			func() { _, err = n.Lookup(ctx, parent, "doomed") })
+		log := NewLog(t, n, map[string]object.InodeID{"p": parent, "p/doomed": doomed})
+		log.ID = h.ID
+		h.during(func() { log.Send(log.Rmdir("p/doomed")) }, func() { _, err = n.Lookup(ctx, parent, "doomed") })
 		assert.Kind(t, err, object.KindNotFound)
 
 		q := Mkdirs(t, n, "q")
