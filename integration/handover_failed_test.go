@@ -257,7 +257,7 @@ func TestCSIContainerKeepsAFailedMountUntilItRestarts(t *testing.T) {
 	soon(t, "the failed mount's exit", func() bool { return strings.Contains(m.mounter.log(), "the mount has exited") })
 
 	fail()
-	wantFailure(t, "unpublishing", m.unpublishOnce("pvc-1", "a"), "the mount has failed")
+	wantFailure(t, "unpublishing", m.unpublish("pvc-1", "a"), "the mount has failed")
 	check(t, m.unpublish("pvc-1", "a"))
 }
 
