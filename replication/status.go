@@ -105,6 +105,7 @@ func (n *Node) describe(ctx context.Context) peers.Info {
 		Disks: n.diskSet.List(), Upgrade: n.upgrade.Describe(), FailingJobs: n.FailingJobs(),
 		Replicas: n.runningReplicas(), Metadata: n.metadataStatus(), Lacking: n.repair.Lacking(),
 	}
+	f.OutdatedMounts = n.delegations.HasOutdatedHolders() // after the digest, so that it is as new
 	if err := n.replicaFailure(); err != nil {
 		f.Failure = err.Error()
 	}

@@ -208,6 +208,7 @@ func (n *Node) wireServices() {
 	n.peers = &peers.Tracker{
 		Background: n.background, Cluster: n.cluster, Disks: n.disks, Keys: n.keys, Log: n.log,
 		Describe: n.describe, Busy: n.load.Busy, Faulty: n.faults.IsFaulty,
+		HasOutdatedMounts: func() bool { return n.delegations.HasOutdatedHolders() },
 	}
 	n.admission = &admission.Control{
 		Cluster: n.cluster, Coord: n.coord, Disks: n.disks, Peers: n.peers,

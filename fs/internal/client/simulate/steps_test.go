@@ -233,3 +233,36 @@ func sortedNames(prefix string, count int) (names []string) {
 	slices.Sort(names)
 	return names
 }
+
+func TestSettingBindsAWritebackMountOnceItIsAcknowledged(t *testing.T) {
+	written := func(s *scenario, p *program) object.Spot {
+		at := object.Spot{Dir: s.root, Name: "file"}
+		p.create(at, func(d descriptor) { d.write("old", false) })
+		p.syncAll()
+		return at
+	}
+	t.Run("versioning", func(t *testing.T) {
+		onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+			at := written(s, p)
+			must(t, errorOf(s.admin.SetVersioning(t.Context(), bucket, true)))
+			p.open(at, syscall.O_WRONLY|syscall.O_TRUNC, func(d descriptor) { d.write("new", false) })
+			p.syncAll()
+			page, err := s.admin.Versions(t.Context(), bucket, api.ListOptions{})
+			if must(t, errors.Join(err, p.failure)); len(page.Versions) != 2 {
+				t.Errorf("the overwrite has left %d versions", len(page.Versions))
+			}
+		})
+	})
+	t.Run("quota", func(t *testing.T) {
+		onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+			must(t, errorOf(s.admin.SetQuota(t.Context(), bucket, api.Quota{}))) // the mount would keep its part of that
+			time.Sleep(2 * time.Second)
+			written(s, p)
+			must(t, errorOf(s.admin.SetQuota(t.Context(), bucket, api.Quota{Files: 1})))
+			_, err := p.core.Make(p.ctx, object.Spot{Dir: s.root, Name: "more"}, api.NewNode{Type: api.Type(object.TypeRegular)})
+			if !object.IsKind(err, object.KindQuota) {
+				t.Errorf("a create beyond the quota returns %v", err)
+			}
+		})
+	})
+}

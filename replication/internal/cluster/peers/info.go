@@ -43,6 +43,8 @@ type Info struct {
 	Failure  string               `json:"failure,omitempty"`   // why some replica does not work
 	DataFull bool                 `json:"data_full,omitempty"` // no data disk has space for a chunk
 	Lacking  []string             `json:"lacking,omitempty"`   // the nodes whose copies Chunks.Waiting counts
+	// OutdatedMounts says that a mount still has a lease under older settings than those of SettingsDigest.
+	OutdatedMounts bool `json:"outdated_mounts,omitempty"`
 
 	Upgrade UpgradeInfo `json:"upgrade,omitzero"` // zero from releases before 0.4.0
 
@@ -173,15 +175,15 @@ const settingsWait = 5 * time.Second
 // AwaitSettings waits until no node acts on older bucket settings than this one (see
 // SettingsDigest). It would overwrite objects without keeping versions, or store them unencrypted.
 // One that is silent, faulty or behind stops when its types.SettingsLease ends; see
-// txn.ConfirmSettings.
+// txn.ConfirmSettings. It also waits for the mounts, which decide on what they queue by themselves.
 func (tr *Tracker) AwaitSettings(ctx context.Context) error {
 	began := time.Now()
 	for attempt := 0; ; attempt++ {
 		others := tr.Cluster.Others()
 		well := slices.DeleteFunc(slices.Clone(others), tr.Faulty)
-		behind, silent := false, len(well) < len(others)
+		behind, silent := tr.HasOutdatedMounts(), len(well) < len(others)
 		for _, resp := range tr.query(ctx, well) {
-			behind = behind || resp.Err == nil && resp.SettingsDigest != tr.Cluster.SettingsDigest()
+			behind = behind || resp.Err == nil && (resp.SettingsDigest != tr.Cluster.SettingsDigest() || resp.OutdatedMounts)
 			silent = silent || resp.Err != nil
 		}
 		switch {

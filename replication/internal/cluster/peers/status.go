@@ -43,6 +43,8 @@ type Tracker struct {
 
 	// Describe returns this node's own info.
 	Describe func(context.Context) Info
+	// HasOutdatedMounts returns this node's Info.OutdatedMounts.
+	HasOutdatedMounts func() bool
 	// Busy returns how many requests of clients this node serves at a time.
 	Busy func() float64
 	// Faulty reports whether a node half works.

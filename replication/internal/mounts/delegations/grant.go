@@ -188,11 +188,12 @@ func (svc *Service) grant(req *Request, w *window, page *Page, state *control.St
 	if state.IsReadOnly(page.Dir.Home()) || !svc.restart.record() {
 		return nil
 	}
-	g := svc.table.grant(req, w, page, state, arrived)
-	if g != nil {
-		g.Node, g.Conditional, g.Trees = svc.Cluster.NodeID, svc.Cluster.Uses(formats.QueuedConditions), svc.Cluster.Uses(formats.QueuedTrees)
-		g.Log = svc.Cluster.Uses(formats.QueuedLog)
+	g, bucket := svc.table.grant(req, w, page, state, arrived), page.Dir.Home()
+	if g == nil || settingsOf(svc.Cluster.State(), bucket) != settingsOf(state, bucket) { // HasOutdatedHolders may have missed it
+		return nil
 	}
+	g.Node, g.Conditional, g.Trees = svc.Cluster.NodeID, svc.Cluster.Uses(formats.QueuedConditions), svc.Cluster.Uses(formats.QueuedTrees)
+	g.Log = svc.Cluster.Uses(formats.QueuedLog)
 	return g
 }
 

@@ -1,6 +1,8 @@
 package delegations
 
 import (
+	"time"
+
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -49,4 +51,19 @@ func (g *grantedSettings) holdIn(s *control.State) bool {
 	}
 	g.heldIn = s
 	return true
+}
+
+// HasOutdatedHolders reports whether a holder has a lease under other settings than this node has adopted. No
+// renewal extends such a lease.
+func (svc *Service) HasOutdatedHolders() bool {
+	t := svc.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	state, now := svc.Cluster.State(), time.Now()
+	for _, h := range t.holders {
+		if h.hasLease(now) && !h.settings.holdIn(state) {
+			return true
+		}
+	}
+	return false
 }
