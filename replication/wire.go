@@ -304,6 +304,7 @@ func (n *Node) wireTree() {
 		Content: n.content, Paths: n.paths, Listing: n.listing, Encryption: n.encryption,
 		Dentries: n.dentries, Labels: n.labels, Keys: n.keys, PrepareRenames: n.rename.Prepare, Rmdir: n.pipeline.Rmdir,
 		Quota: n.quota, AbortUploads: n.multipart.AbortAllOf,
+		RecallBriefly: func(ctx context.Context, root object.InodeID) error { return n.snapshots.RecallBriefly(ctx, root) },
 	}
 	n.files = &files.Service{
 		Background: n.background, Coord: n.coord, OpenFiles: n.openFiles,

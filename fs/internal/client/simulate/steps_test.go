@@ -266,3 +266,35 @@ func TestSettingBindsAWritebackMountOnceItIsAcknowledged(t *testing.T) {
 		})
 	})
 }
+
+func TestSettingFollowsTheCallsThatHaveReturned(t *testing.T) {
+	t.Run("versioning", func(t *testing.T) {
+		onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+			must(t, errorOf(s.admin.SetVersioning(t.Context(), bucket, true)))
+			at := object.Spot{Dir: s.root, Name: "file"}
+			p.create(at, func(d descriptor) { d.write("first", false) })
+			p.syncAll()
+			for _, text := range []string{"second", "third"} {
+				p.open(at, syscall.O_WRONLY|syscall.O_TRUNC, func(d descriptor) { d.write(text, false) })
+			}
+			must(t, errorOf(s.admin.SetVersioning(t.Context(), bucket, false)))
+			p.syncAll()
+			page, err := s.admin.Versions(t.Context(), bucket, api.ListOptions{})
+			if must(t, errors.Join(err, p.failure)); len(page.Versions) != 3 {
+				t.Errorf("three writes have left %d versions", len(page.Versions))
+			}
+		})
+	})
+	t.Run("quota", func(t *testing.T) {
+		onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+			must(t, errorOf(s.admin.SetQuota(t.Context(), bucket, api.Quota{})))
+			time.Sleep(2 * time.Second)
+			for i := range 10 {
+				p.create(object.Spot{Dir: s.root, Name: fmt.Sprint("file", i)}, func(d descriptor) { d.write("text", false) })
+			}
+			must(t, errorOf(s.admin.SetQuota(t.Context(), bucket, api.Quota{Files: 1})))
+			p.syncAll()
+			must(t, p.failure)
+		})
+	})
+}

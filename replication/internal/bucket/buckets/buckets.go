@@ -40,6 +40,8 @@ type Service struct {
 	PrepareRenames func(context.Context)
 	// Rmdir is pipeline.Pipeline.Rmdir.
 	Rmdir func(ctx context.Context, mut txn.Mutation, dir object.InodeID, name string) error
+	// RecallBriefly is snapshots.Service.RecallBriefly.
+	RecallBriefly func(ctx context.Context, root object.InodeID) error
 	// AbortUploads is multipart.Service.AbortAllOf.
 	AbortUploads func(bucket object.InodeID) error
 }

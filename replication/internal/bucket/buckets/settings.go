@@ -45,6 +45,9 @@ func (svc *Service) SetEncryption(ctx context.Context, mut txn.Mutation, bucket 
 		err = svc.CheckEncryption(ctx)
 	}
 	if err == nil {
+		err = svc.RecallBriefly(ctx, b.Root)
+	}
+	if err == nil {
 		err = svc.Encryption.Set(ctx, mut, b.Root, !on)
 	}
 	return object.WithOp(err, "set encryption", bucket, "")
@@ -79,6 +82,9 @@ func (svc *Service) SetQuota(ctx context.Context, mut txn.Mutation, bucket strin
 			return types.Bucket{}, object.WithOp(err, "set quota", bucket, "")
 		}
 	}
+	if err := svc.RecallBriefly(ctx, b.Root); err != nil {
+		return types.Bucket{}, object.WithOp(err, "set quota", bucket, "")
+	}
 	was, _ := svc.Cluster.State().Quota(b.Root)
 	c := &control.Command{SetQuota: &control.SetQuota{Bucket: b.Root,
 		Quota: control.Quota{Bytes: q.Bytes, Inodes: q.Inodes, SnapshotBytes: q.SnapshotBytes, Creator: was.Creator}}}
@@ -104,8 +110,17 @@ func (svc *Service) SetQuota(ctx context.Context, mut txn.Mutation, bucket strin
 func (svc *Service) SetVersioning(ctx context.Context, mut txn.Mutation, bucket string, enabled bool) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil {
-		err = svc.Coord.Administer(ctx, mut, "set versioning",
+		err = svc.change(ctx, mut, "set versioning", b.Root,
 			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Enabled: enabled, Now: svc.Cluster.Now().UnixNano()}})
+	}
+	return object.WithOp(err, "set versioning", bucket, "")
+}
+
+// change commits a setting behind the calls that mounts have queued, and waits until it is in force.
+func (svc *Service) change(ctx context.Context, mut txn.Mutation, op string, root object.InodeID, c *control.Command) error {
+	err := svc.RecallBriefly(ctx, root)
+	if err == nil {
+		err = svc.Coord.Administer(ctx, mut, op, c)
 	}
 	if err == nil {
 		err = svc.Coord.AwaitAdoption(ctx)
@@ -113,7 +128,7 @@ func (svc *Service) SetVersioning(ctx context.Context, mut txn.Mutation, bucket 
 	if err == nil {
 		err = svc.awaitSettings(ctx)
 	}
-	return object.WithOp(err, "set versioning", bucket, "")
+	return err
 }
 
 // awaitSettings returns once no node acts on the settings from before a committed change.
@@ -154,16 +169,9 @@ func (svc *Service) SetLocks(ctx context.Context, mut txn.Mutation, bucket strin
 	return object.WithOp(err, "set object lock", bucket, "")
 }
 
-// changeLocking commits a setting of object lock, and waits until it is in force.
-func (svc *Service) changeLocking(ctx context.Context, mut txn.Mutation, op string, change control.SetVersioning) error {
-	err := svc.Coord.Administer(ctx, mut, op, &control.Command{SetVersioning: &change})
-	if err == nil {
-		err = svc.Coord.AwaitAdoption(ctx)
-	}
-	if err == nil {
-		err = svc.awaitSettings(ctx)
-	}
-	return err
+// changeLocking is change for a setting of object lock.
+func (svc *Service) changeLocking(ctx context.Context, mut txn.Mutation, op string, set control.SetVersioning) error {
+	return svc.change(ctx, mut, op, set.Bucket, &control.Command{SetVersioning: &set})
 }
 
 // SetWebhook sets the webhook for all changes that begin after it returns. A nil h removes the
@@ -177,14 +185,7 @@ func (svc *Service) SetWebhook(ctx context.Context, mut txn.Mutation, bucket str
 		err = h.Validate()
 	}
 	if err == nil {
-		err = svc.Coord.Administer(ctx, mut, "set webhook",
-			&control.Command{SetWebhook: &control.SetWebhook{Bucket: b.Root, Hook: h}})
-	}
-	if err == nil {
-		err = svc.Coord.AwaitAdoption(ctx)
-	}
-	if err == nil {
-		err = svc.awaitSettings(ctx)
+		err = svc.change(ctx, mut, "set webhook", b.Root, &control.Command{SetWebhook: &control.SetWebhook{Bucket: b.Root, Hook: h}})
 	}
 	return object.WithOp(err, "set webhook", bucket, "")
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -14,13 +15,22 @@ import (
 const (
 	// recallPause is the wait between attempts while a mount commits its queue.
 	recallPause = 10 * time.Millisecond
-	// maxDrain bounds the wait for mounts.
-	maxDrain = 5 * time.Minute
+	// maxDrain bounds the wait for mounts, and briefDrain that of a request which must not take long.
+	maxDrain, briefDrain = 5 * time.Minute, 10 * time.Second
 )
 
 // Recall returns once the mounts have committed the calls that they had queued in a bucket.
 func (svc *Service) Recall(ctx context.Context, root object.InodeID) error {
 	return svc.recall(ctx, namespace.SnapshotRef{Bucket: root}, false)
+}
+
+// RecallBriefly is Recall for a change of the bucket's settings, which no mount may hold up for long. It does
+// nothing until mounts can queue any change.
+func (svc *Service) RecallBriefly(ctx context.Context, root object.InodeID) (err error) {
+	if svc.Cluster.Uses(formats.QueuedLog) {
+		_, err = svc.recallUntil(ctx, namespace.CutOp{Snapshot: namespace.SnapshotRef{Bucket: root}}, time.Now().Add(briefDrain))
+	}
+	return err
 }
 
 // Drain is Recall for a bucket that grants no more claims. A queue moves from one partition to the next,
