@@ -41,6 +41,7 @@ func TestWritebackJobsCostATenthOfARequestForEachEntry(t *testing.T) {
 		{"", `rsync -a --link-dest="$PWD/tree" "$1/old/" backup/`},
 		{"", `cp -al tree linked`},
 		{`cp -al tree linked`, `rm -rf linked`},
+		{`cp -al tree linked; cp -al tree more`, `rm -rf linked more`},
 		{`mkdir to`, `find tree -type f -exec mv -t to {} +`},
 		{"", fmt.Sprintf(`for i in {1..%d}; do echo "line $i" >>log; done`, entries)},
 	} {

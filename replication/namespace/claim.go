@@ -22,8 +22,6 @@ type Claim struct {
 	// Whole means that it may queue any change: of the inode, of its names, and of the files that are
 	// MarkedIn it. Batched is set too. Since formats.QueuedLog.
 	Whole bool `cbor:"4,keyasint,omitempty"`
-	// For, in a file's own record, is the directory with which it was claimed.
-	For object.InodeID `cbor:"230,keyasint,omitempty"`
 }
 
 // DelegatedPut extends a Put whose command names a holder.

@@ -33,6 +33,8 @@ type Unclaimed struct {
 	Group int              `cbor:"1,keyasint"`
 	All   bool             `cbor:"2,keyasint,omitempty"`
 	Files []object.InodeID `cbor:"3,keyasint,omitempty"`
+	// Apart are claimed, but in their own records although the group has anchors.
+	Apart []object.InodeID `cbor:"4,keyasint,omitempty"`
 }
 
 func (c *TakeClaims) footprint() (f footprint) {
@@ -61,10 +63,15 @@ func (s *state) takeClaims(c *TakeClaims) *Result {
 	out := &Result{}
 	for i := range c.Groups {
 		g, refused := &c.Groups[i], Unclaimed{Group: i}
-		if refused.All = !s.claimAnchors(g); !refused.All {
-			refused.Files = slices.DeleteFunc(slices.Clone(g.Files), func(id object.InodeID) bool { return s.claimFile(g, id) })
+		refused.All = !s.claimAnchors(g)
+		for j := 0; j < len(g.Files) && !refused.All; j++ {
+			if r := s.inode(g.Files[j]); !s.mayClaimFile(g, r) {
+				refused.Files = append(refused.Files, g.Files[j])
+			} else if s.claimFile(g, r); r.Claim.Whole && len(g.Anchors) > 0 {
+				refused.Apart = append(refused.Apart, g.Files[j])
+			}
 		}
-		if refused.All || len(refused.Files) > 0 {
+		if refused.All || len(refused.Files) > 0 || len(refused.Apart) > 0 {
 			out.Unclaimed = append(out.Unclaimed, refused)
 		}
 	}
@@ -130,30 +137,28 @@ func (s *state) claimAnchors(g *ClaimGroup) bool {
 	return true
 }
 
-// claimFile reports whether it has claimed a file of a group.
-func (s *state) claimFile(g *ClaimGroup, id object.InodeID) bool {
-	r := s.inode(id)
-	if !s.mayClaim(g, r) || r.I.IsDir() || r.I.Names() == 0 || r.I.SSE.Customer() || r.I.Retain.Holds(s.earliest, false) {
-		return false
-	}
-	claim, anchor := Claim{}, r.MarkedIn
+func (s *state) mayClaimFile(g *ClaimGroup, r *inodeRec) bool {
+	return s.mayClaim(g, r) && !r.I.IsDir() && r.I.Names() > 0 && !r.I.SSE.Customer() && !r.I.Retain.Holds(s.earliest, false)
+}
+
+// claimFile claims a file of a group. The entry may be a late duplicate, so it takes away neither the anchor
+// nor the claim by which the holder has the file from another directory.
+func (s *state) claimFile(g *ClaimGroup, r *inodeRec) {
+	claim, anchor := s.wholeClaim(), r.MarkedIn
 	switch {
-	case r.Claim.isWholeOf(s.holder) && (len(g.Anchors) > 0 || r.Claim.For != g.Dir):
-		return false
+	case r.Claim.isWholeOf(s.holder):
 	case slices.Contains(g.Anchors, anchor):
+		claim = Claim{}
 	case s.anchorClaim(r).isWholeOf(s.holder):
-		return false
 	case len(g.Anchors) > 0:
-		anchor = g.Anchors[0]
+		claim, anchor = Claim{}, g.Anchors[0]
 	default:
-		claim, anchor = s.wholeClaim(), 0
-		claim.For = g.Dir
+		anchor = 0
 	}
 	if began := s.beginTrail(r); began || r.Claim != claim || r.MarkedIn != anchor {
 		r.Claim, r.MarkedIn = claim, anchor
 		s.storeClaim(r)
 	}
-	return true
 }
 
 // anchorClaim returns the claim of a file's anchor. A file that has left the anchor's bucket has none.

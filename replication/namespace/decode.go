@@ -146,8 +146,6 @@ func (d *decoder) claim(c *Claim) {
 			c.Batched = d.bool()
 		case 4:
 			c.Whole = d.bool()
-		case 230:
-			c.For = object.InodeID(d.uint64())
 		default:
 			d.failed = true
 		}

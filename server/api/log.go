@@ -150,7 +150,7 @@ type GrantedClaim struct {
 	// Keeps is as in Record, for the directory's files.
 	Keeps bool `json:"keeps,omitempty"`
 	// Claims are for Unclaim, also if it is not Held: those on the directory or its parts, and on each file
-	// in another partition.
+	// that is in another partition, or was claimed with another directory.
 	Claims []DirectoryClaim `json:"claims,omitempty"`
 }
 

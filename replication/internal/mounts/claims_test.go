@@ -214,7 +214,7 @@ func TestClaimRefusesWhatTheHolderCannotHold(t *testing.T) {
 		link(t, n, own, b, "own")
 		Must(t, n.Unlink(ctx, a, "gone"))
 		h.hold(b)
-		refused := ids{gone, shared, foreign, anchored, own, c, object.RootInode, object.NewInodeID(99, 1, 0)}
+		refused := ids{gone, shared, foreign, c, object.RootInode, object.NewInodeID(99, 1, 0)}
 		g := h.claim(replication.WantedClaim{Dir: a, Files: append(ids{free}, refused...)})
 		if slices.Sort(refused); !g.Held || !slices.Equal(slices.Sorted(slices.Values(g.Refused)), refused) || !claimOver(t, n, free).Whole {
 			t.Errorf("got %+v, want the refusal of %v", g, refused)
@@ -254,6 +254,38 @@ func TestClaimRefusesWhatTheHolderCannotHold(t *testing.T) {
 			t.Error("a holder without a grant has a claim under a quota")
 		}
 	})
+}
+
+// A mount that has forgotten a file finds it again by another name. Either request may be the late one.
+func TestFileIsClaimedWithASecondDirectory(t *testing.T) {
+	for _, goesBack := range []bool{false, true} {
+		sim.RunSerial(t, func(t *testing.T) {
+			n, _ := NodeOf(t, 2)
+			h := newClaimant(t, n)
+			a, b, c := threeDirs(t, n)
+			near, far := NewFile(t, n, a, "near", "").ID, NewFile(t, n, c, "far", "").ID
+			link(t, n, far, a, "far")
+			link(t, n, far, b, "far")
+			link(t, n, near, b, "near")
+			first := h.hold(a)
+			second := h.hold(b)
+			if goesBack {
+				first, second = second, h.hold(a)
+			}
+			Must(t, n.Unclaim(h.Own(), first.Claims))
+			for _, id := range (ids{near, far}) {
+				if claim := claimOver(t, n, id); !claim.Whole || claim.Holder != h.ID {
+					t.Errorf("after the return of the earlier claim, that over %s is %+v", id, claim)
+				}
+			}
+			Must(t, n.Unclaim(h.Own(), second.Claims))
+			for _, id := range (ids{near, far}) {
+				if claim := claimOver(t, n, id); claim.Index != 0 {
+					t.Errorf("after both returns, the claim over %s is %+v", id, claim)
+				}
+			}
+		})
+	}
 }
 
 // No mount has the key, so each of its steps would be refused.

@@ -30,7 +30,7 @@ type GrantedClaim struct {
 	// Held says that it is claimed, with all its parts and all files but the Refused ones.
 	Held    bool
 	Refused []object.InodeID
-	// Claims are those that were made, also if it is not Held. A file with an anchor has none.
+	// Claims are those that were made, also if it is not Held. Most files with an anchor have none.
 	Claims []namespace.ClaimRef
 	// NoSpace says that a full disk has refused some of it.
 	NoSpace bool
@@ -199,7 +199,7 @@ func (e *claimEntry) report(granted []GrantedClaim) {
 			continue
 		}
 		out.Refused = append(out.Refused, refused.Files...)
-		claimed := g.Anchors
+		claimed := slices.Concat(g.Anchors, refused.Apart)
 		if len(claimed) == 0 {
 			claimed = slices.DeleteFunc(slices.Clone(g.Files), func(id object.InodeID) bool { return slices.Contains(refused.Files, id) })
 		}
