@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -49,13 +47,6 @@ func (l *Lease) wake() bool {
 		close(*waiters)
 	}
 	return waiters != nil
-}
-
-// SinceBoot reads a clock that counts suspension.
-func SinceBoot() time.Duration {
-	var ts unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts) // cannot fail for a valid clock
-	return time.Duration(ts.Nano())
 }
 
 // Options configure a Session. All are required.
