@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"sort"
 	"strings"
 	"sync"
 	"time"
@@ -52,7 +53,7 @@ func newPayload(r io.Reader, declared int64) (*payload, error) {
 // inMemory tells the readers whose Read never blocks.
 func inMemory(r io.Reader) bool {
 	switch r.(type) {
-	case *bytes.Reader, *strings.Reader, *bytes.Buffer:
+	case *bytes.Reader, *strings.Reader, *bytes.Buffer, joinedBody:
 		return true
 	}
 	return false
@@ -60,6 +61,33 @@ func inMemory(r io.Reader) bool {
 
 // newBytes is a body that can be sent again.
 func newBytes(b []byte) io.Reader { return bytes.NewReader(b) }
+
+// joinedBody is newBytes for several slices, which it does not copy.
+type joinedBody struct{ *io.SectionReader }
+
+func newJoinedBody(slices [][]byte) joinedBody {
+	j, size := joined{slices: slices}, int64(0)
+	for _, b := range slices {
+		size += int64(len(b))
+		j.ends = append(j.ends, size)
+	}
+	return joinedBody{io.NewSectionReader(j, 0, size)}
+}
+
+type joined struct {
+	slices [][]byte
+	ends   []int64 // the offset after each
+}
+
+func (j joined) ReadAt(b []byte, off int64) (n int, _ error) {
+	for i := sort.Search(len(j.ends), func(i int) bool { return j.ends[i] > off }); n < len(b); i++ {
+		if i == len(j.ends) {
+			return n, io.EOF
+		}
+		n += copy(b[n:], j.slices[i][int64(len(j.slices[i]))-(j.ends[i]-off-int64(n)):])
+	}
+	return n, nil
+}
 
 // seekable excludes pipes and terminals, whose Seek may lie.
 func seekable(r io.Reader) bool {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/iotest"
 )
 
 func TestSealedBodyEndsOnlyIfItWasSentWhole(t *testing.T) {
@@ -16,6 +17,18 @@ func TestSealedBodyEndsOnlyIfItWasSentWhole(t *testing.T) {
 		g.seal()
 		if _, err := g.Read(make([]byte, 1)); !errors.Is(err, want) {
 			t.Errorf("after %d bytes: %v, want %v", sent, err, want)
+		}
+	}
+}
+
+func TestJoinedBodyReadsAsItsSlicesDo(t *testing.T) {
+	for _, text := range []string{"one", "|one||two|3|", "a|b|a longer one"} {
+		var slices [][]byte
+		for part := range strings.SplitSeq(text, "|") {
+			slices = append(slices, []byte(part))
+		}
+		if err := iotest.TestReader(newJoinedBody(slices), []byte(strings.ReplaceAll(text, "|", ""))); err != nil {
+			t.Errorf("%q: %v", text, err)
 		}
 	}
 }

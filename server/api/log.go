@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -193,16 +192,12 @@ func (c *Client) ApplyLog(ctx context.Context, l Log) (*LogApplied, error) {
 		return nil, k.fail(&object.Error{Kind: object.KindInvalid, Err: err})
 	}
 	k.query = url.Values{"json": {strconv.Itoa(len(body))}}
-	size := l.Padding
+	parts := [][]byte{body}
 	for i := range l.Steps {
-		k.target, size = object.InodeID(cmp.Or(l.Steps[i].Part, l.Steps[i].Dir)), size+len(l.Steps[i].Content)
+		k.target, parts = object.InodeID(cmp.Or(l.Steps[i].Part, l.Steps[i].Dir)), append(parts, l.Steps[i].Content)
 	}
-	body = slices.Grow(body, size)
-	for i := range l.Steps {
-		body = append(body, l.Steps[i].Content...)
-	}
-	body = append(body, make([]byte, l.Padding)...)
-	k.body, k.size = bytes.NewReader(body), int64(len(body))
+	whole := newJoinedBody(append(parts, make([]byte, l.Padding)))
+	k.body, k.size = whole, whole.Size()
 	out := new(LogApplied)
 	if err := c.doJSON(ctx, k, out); err != nil {
 		return nil, err
