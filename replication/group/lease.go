@@ -20,7 +20,7 @@ const (
 	// a leader's request. It is below heartbeatTimeout, so that it delays no ordinary election.
 	promiseFor = 900 * time.Millisecond
 	// leaseFor is how long a leader relies on those promises, from when it sent the request. The
-	// difference allows a follower's clock to run an eighth faster than the leader's.
+	// difference allows a follower's clock to run an eighth faster than the leader's. See also peers.mountLease.
 	leaseFor = 800 * time.Millisecond
 )
 

@@ -95,5 +95,6 @@ func (c *Client) changeBucket(ctx context.Context, op, bucket string, change Buc
 	if err != nil {
 		return b, err
 	}
+	k.slow = true // mounts send their queues first
 	return b, c.doJSON(ctx, k, &b)
 }

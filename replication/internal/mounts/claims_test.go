@@ -10,8 +10,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -345,5 +347,31 @@ func TestOpenUpgradeHasNoWholeClaimsAndCoversNoLinks(t *testing.T) {
 		}
 		_, err = n.Claim(replication.WithHolder(context.Background(), h.ID), []replication.WantedClaim{{Dir: b.Root}})
 		assert.Kind(t, err, object.KindVersion)
+	})
+}
+
+// A change of settings gives a lagging node up once its leases can have ended.
+func TestLeaderThatLacksAnAnnouncedSettingExtendsNoLease(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := NodeOf(t, 2)
+		h, root := newClaimant(t, n), BoxRoot(t, n)
+		h.hold(root)
+		leases := func() int {
+			h.Seq++
+			resp, err := n.RenewDelegations(ctx, n.Parts.Cluster.NodeID, replication.DelegationRenewal{Holder: h.ID, Epoch: h.epochs[n.Parts.Cluster.NodeID], Seq: h.Seq})
+			Must(t, err)
+			return len(resp.Leases)
+		}
+		if leases() == 0 {
+			t.Fatal("the holder has no lease")
+		}
+		n.Parts.Adopting.Lock()
+		defer n.Parts.Adopting.Unlock()
+		enable := &control.SetVersioning{Bucket: root, Enabled: true, Now: time.Now().UnixNano()}
+		Must(t, n.Parts.Coord.Administer(ctx, txn.Mutation{}, "test", &control.Command{SetVersioning: enable}))
+		Must(t, n.Parts.Coord.AnnounceSettings(ctx))
+		if leases() > 0 {
+			t.Error("a lease was extended under the old setting")
+		}
 	})
 }

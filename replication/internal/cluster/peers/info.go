@@ -172,6 +172,9 @@ func errMissingKey(node, print string) error {
 // settingsWait is how long AwaitSettings waits for a node that responds but lags. It exceeds the lease.
 const settingsWait = 5 * time.Second
 
+// mountLease is the longest lease of a delegation, which is that of its leader.
+const mountLease = 800 * time.Millisecond
+
 // AwaitSettings waits until no node acts on older bucket settings than this one (see
 // SettingsDigest). It would overwrite objects without keeping versions, or store them unencrypted.
 // One that is silent, faulty or behind stops when its types.SettingsLease ends; see
@@ -190,7 +193,7 @@ func (tr *Tracker) AwaitSettings(ctx context.Context) error {
 		case !behind && !silent || time.Since(began) >= settingsWait:
 			return nil
 		case !behind:
-			return wait.Sleep(ctx, types.SettingsLease*5/4-time.Since(began)) // clocks differ in rate
+			return wait.Sleep(ctx, max(types.SettingsLease, mountLease)*5/4-time.Since(began)) // clocks differ in rate
 		}
 		if err := background.Backoff(ctx, attempt); err != nil {
 			return object.Errorf(object.KindUnavailable,

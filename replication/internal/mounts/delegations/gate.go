@@ -64,6 +64,9 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 	if cmd.Cut != nil { // another partition's recall, and then the freeze, may each take a proposal's time
 		svc.table.noteCut(id, cmd.Cut, 2*svc.Coord.Timeout())
 	}
+	if cmd.RaiseSettings != nil {
+		svc.noteAnnounced(cmd.RaiseSettings.Epoch)
+	}
 	describe := sync.OnceValue(func() change { return svc.describe(r, cmd) })
 	for start := time.Now(); ; {
 		if err := awaitClaims(ctx, r); err != nil {

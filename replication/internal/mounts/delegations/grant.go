@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -188,9 +189,9 @@ func (svc *Service) grant(req *Request, w *window, page *Page, state *control.St
 	if state.IsReadOnly(page.Dir.Home()) || !svc.restart.record() {
 		return nil
 	}
-	g, bucket := svc.table.grant(req, w, page, state, arrived), page.Dir.Home()
-	if g == nil || settingsOf(svc.Cluster.State(), bucket) != settingsOf(state, bucket) { // HasOutdatedHolders may have missed it
-		return nil
+	g := svc.table.grant(req, w, page, state, arrived)
+	if now := svc.Cluster.State(); g == nil || now != state && member.SettingsDigest(now) != member.SettingsDigest(state) {
+		return nil // HasOutdatedHolders may have missed the lease
 	}
 	g.Node, g.Conditional, g.Trees = svc.Cluster.NodeID, svc.Cluster.Uses(formats.QueuedConditions), svc.Cluster.Uses(formats.QueuedTrees)
 	g.Log = svc.Cluster.Uses(formats.QueuedLog)

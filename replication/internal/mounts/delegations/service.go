@@ -4,6 +4,7 @@ package delegations
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -56,18 +57,23 @@ type Service struct {
 	table   *table
 	restart *restartGuard
 	relayed *semaphore.Weighted // the renewals that wait at other nodes
+	// announced is the highest epoch of a change of bucket settings that has reached a gate.
+	announced atomic.Uint64
 }
 
 // New returns a service that has granted nothing. The caller must have locked the node's directory.
 func New(d Deps) *Service {
-	lend := func(id object.PartitionID) (uint64, time.Duration) {
-		if r := d.Coord.Partitions()[id].Local(); r != nil {
-			return r.Group.LendLease()
-		}
-		return 0, 0
+	svc := &Service{Deps: d, restart: newRestartGuard(d.FS, d.MetadataPath), relayed: semaphore.NewWeighted(maxRelayedWaits)}
+	svc.table = newTable(svc.lend, d.Coord.Log)
+	return svc
+}
+
+// lend returns a partition's term, and for how long a lease may last, which is 0 if there can be none.
+func (svc *Service) lend(id object.PartitionID) (uint64, time.Duration) {
+	if r := svc.Coord.Partitions()[id].Local(); r != nil && !svc.lacksSettings() {
+		return r.Group.LendLease()
 	}
-	return &Service{Deps: d, table: newTable(lend, d.Coord.Log), restart: newRestartGuard(d.FS, d.MetadataPath),
-		relayed: semaphore.NewWeighted(maxRelayedWaits)}
+	return 0, 0
 }
 
 // HandleCalls registers the handlers for calls from other nodes.

@@ -67,3 +67,16 @@ func (svc *Service) HasOutdatedHolders() bool {
 	}
 	return false
 }
+
+func (svc *Service) noteAnnounced(epoch uint64) {
+	for known := svc.announced.Load(); known < epoch && !svc.announced.CompareAndSwap(known, epoch); {
+		known = svc.announced.Load()
+	}
+}
+
+// lacksSettings reports whether this node has yet to adopt an announced change, and so cannot tell which
+// holders are outdated.
+func (svc *Service) lacksSettings() bool {
+	s := svc.Cluster.State()
+	return s != nil && s.Epoch < svc.announced.Load()
+}
