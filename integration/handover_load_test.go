@@ -31,11 +31,12 @@ import (
 // handoverLoad has programs that use a mount while its worker is replaced again and again.
 type handoverLoad struct {
 	keptMount
-	other   *harness.Mount
-	crashes bool
+	other              *harness.Mount
+	crashes, writeback bool
 
 	writing sync.RWMutex // read-locked during each step that changes files
 	mayLose atomic.Bool  // crashes meet such steps, so programs may get errors
+	synced  atomic.Bool  // all was stored since the log's last step
 
 	programs []*loadProgram
 }
@@ -79,7 +80,8 @@ func runThroughHandovers(t *testing.T, crashes bool) {
 	for name, flag := range map[string]string{"default": "--sync-create", "writeback": "--writeback"} {
 		t.Run(name, func(t *testing.T) {
 			bucket := ownBucket(t, n)
-			l := &handoverLoad{keptMount: keep(t, mount(t, n, bucket, flag, "--max-restarts=1000")), other: mount(t, n, bucket), crashes: crashes}
+			l := &handoverLoad{keptMount: keep(t, mount(t, n, bucket, flag, "--max-restarts=1000")), other: mount(t, n, bucket), crashes: crashes,
+				writeback: flag == "--writeback"}
 			t.Cleanup(func() { // once the programs' files are closed
 				if l.hasFailed() {
 					check(t, syscall.Kill(l.Pid(), syscall.SIGTERM))
@@ -171,6 +173,7 @@ func (l *handoverLoad) crashBetweenWrites() time.Duration {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	check(l.t, l.syncAll())
+	l.synced.Store(true)
 	start := time.Now()
 	l.crash()
 	check(l.t, os.Chtimes(l.Dir+"/idle/0", start, start))
@@ -305,7 +308,11 @@ func (l *handoverLoad) addBlocks() {
 func (l *handoverLoad) addLog() {
 	check(l.t, os.WriteFile(l.Dir+"/log", []byte("\n"), 0o644))
 	var acknowledged []bool
+	stored := 0 // the records that a sync has covered
 	l.addWriter("log", func() error {
+		if l.synced.Swap(false) {
+			stored = len(acknowledged)
+		}
 		f, err := os.OpenFile(l.Dir+"/log", os.O_WRONLY|os.O_APPEND, 0)
 		if err == nil {
 			_, err = fmt.Fprintln(f, len(acknowledged))
@@ -319,6 +326,11 @@ func (l *handoverLoad) addLog() {
 		counts := map[string]int{}
 		for record := range strings.FieldsSeq(string(text)) {
 			counts[record]++
+		}
+		if l.writeback && l.hasFailed() { // the crash has left a prefix of the queued appends
+			for len(acknowledged) > stored && counts[fmt.Sprint(len(acknowledged)-1)] == 0 {
+				acknowledged = acknowledged[:len(acknowledged)-1]
+			}
 		}
 		for record, acknowledged := range acknowledged {
 			if count := counts[fmt.Sprint(record)]; count > 1 || count == 0 && acknowledged {
