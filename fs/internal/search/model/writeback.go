@@ -291,13 +291,16 @@ func (w writes) since(time int64, bytes span) bool {
 }
 
 // isOvertaken reports whether a queued call must be refused, because of a change of a node that was begun after
-// it had returned. Only that of the content matters to a link, and of its own bytes to a write.
+// it had returned. Only that of the content matters to a link, and of its own bytes to a write or a
+// truncation.
 func (s *step) isOvertaken(n node) bool {
 	switch {
 	case s.fate == unknown:
 		return false
 	case s.Op == Link, s.Op == Write, s.Op == Append, s.Op == Replace, s.Op == Increment:
 		return n.written.since(s.End, s.overwrites())
+	case s.Op == Truncate:
+		return n.written.since(s.End, span{s.Offset, forever})
 	}
 	return n.changed > s.End
 }

@@ -73,6 +73,14 @@ func TestCheckKeepsThePromisesOfTheQueue(t *testing.T) {
 			s.lose(1, false)
 			s.end(treeWith("old"))
 		}},
+		"a truncation beside other bytes": {tell: func(s *story) {
+			overtake(s, Call{Op: Truncate, Inode: file, Offset: 2}, write(0, "B"), "Bld")
+			s.end(treeWith("Bl"))
+		}},
+		"one that cuts them off": {rule: wrongTree, tell: func(s *story) {
+			overtake(s, Call{Op: Truncate, Inode: file, Offset: 2}, write(2, "B"), "olB")
+			s.end(treeWith("ol"))
+		}},
 		"an append after another": {tell: func(s *story) {
 			overtake(s, Call{Op: Append, Inode: file, Data: "A"}, Call{Op: Append, Inode: file, Data: "B"}, "oldB")
 			s.end(treeWith("oldBA"))
