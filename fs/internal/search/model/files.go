@@ -260,7 +260,9 @@ func (t *state) change(s *step, i id, n node) Result {
 	if s.isOvertaken(n) {
 		return never
 	}
-	n.changed = max(n.changed, s.stamp)
+	if s.Op != Write && s.Op != Append || s.Data != "" { // a write that a quota has refused has no data
+		n.changed = max(n.changed, s.stamp)
+	}
 	t.nodes = with(t.nodes, i, n)
 	t.noteSize(i)
 	return Succeeded

@@ -81,6 +81,16 @@ func TestCheckKeepsThePromisesOfTheQueue(t *testing.T) {
 			overtake(s, Call{Op: Truncate, Inode: file, Offset: 2}, write(2, "B"), "olB")
 			s.end(treeWith("ol"))
 		}},
+		"an unlink after a write of nothing": {tell: func(s *story) {
+			overtake(s, Call{Op: Unlink, At: shared}, write(0, ""), "old")
+			s.call(neighbor, Call{Op: Lookup, At: shared, Inode: file})
+			s.call(mount, Call{Op: SyncAll})
+		}},
+		"an unlink after a write": {rule: misfit, tell: func(s *story) {
+			overtake(s, Call{Op: Unlink, At: shared}, write(0, "B"), "Bld")
+			s.call(neighbor, Call{Op: Lookup, At: shared, Inode: file})
+			s.call(mount, Call{Op: SyncAll})
+		}},
 		"an append after another": {tell: func(s *story) {
 			overtake(s, Call{Op: Append, Inode: file, Data: "A"}, Call{Op: Append, Inode: file, Data: "B"}, "oldB")
 			s.end(treeWith("oldBA"))
