@@ -32,7 +32,7 @@ var systemClock = func() *bootClock {
 	}
 }()
 
-// bootClock spares most of the system calls, of which one queued call would make a dozen. It extrapolates for
+// bootClock spares most of the system calls, of which one queued call would make several. It extrapolates for
 // as long as the wall clock, which counts suspension too, keeps pace with the monotonic one.
 type bootClock struct {
 	cheap func() instant

@@ -256,7 +256,6 @@ func TestSettingBindsAWritebackMountOnceItIsAcknowledged(t *testing.T) {
 	t.Run("quota", func(t *testing.T) {
 		onWriteback(t, func(t *testing.T, s *scenario, p *program) {
 			must(t, errorOf(s.admin.SetQuota(t.Context(), bucket, api.Quota{}))) // the mount would keep its part of that
-			time.Sleep(2 * time.Second)
 			written(s, p)
 			must(t, errorOf(s.admin.SetQuota(t.Context(), bucket, api.Quota{Files: 1})))
 			_, err := p.core.Make(p.ctx, object.Spot{Dir: s.root, Name: "more"}, api.NewNode{Type: api.Type(object.TypeRegular)})
@@ -288,7 +287,6 @@ func TestSettingFollowsTheCallsThatHaveReturned(t *testing.T) {
 	t.Run("quota", func(t *testing.T) {
 		onWriteback(t, func(t *testing.T, s *scenario, p *program) {
 			must(t, errorOf(s.admin.SetQuota(t.Context(), bucket, api.Quota{})))
-			time.Sleep(2 * time.Second)
 			for i := range 10 {
 				p.create(object.Spot{Dir: s.root, Name: fmt.Sprint("file", i)}, func(d descriptor) { d.write("text", false) })
 			}
