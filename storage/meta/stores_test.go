@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -184,14 +185,29 @@ func TestBadIndexIsFoundBeforeItsReadsCount(t *testing.T) {
 		_, err = f.WriteAt([]byte{data[at] ^ 1}, int64(at))
 		must(t, errors.Join(err, f.Close()))
 		if compacted {
-			_ = db.Compact(t.Context(), func(int64) error { return nil }) // it may report the damage
-			if _, err := os.Stat(names[0]); err == nil {
-				t.Error("the table is not compacted")
+			// If one of Badger's own compactors takes the table first, Compact returns the damage
+			// while that compactor is still at work.
+			if err := db.Compact(t.Context(), func(int64) error { return nil }); !errors.Is(err, ErrDamaged) {
+				must(t, err)
 			}
+			awaitRemoval(t, names[0])
 		}
 		if err := p.ConfirmReads(t.Context()); !errors.Is(err, ErrDamaged) {
 			t.Errorf("compacted: %t; the confirmation returns %v", compacted, err)
 		}
 		must(t, db.Close())
+	}
+}
+
+// awaitRemoval waits until a compaction has deleted a table.
+func awaitRemoval(t *testing.T, table string) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(flushPoll) {
+		if _, err := os.Stat(table); errors.Is(err, os.ErrNotExist) {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatal("the table is not compacted")
+		}
 	}
 }
