@@ -43,6 +43,7 @@ type view struct {
 	s       *State
 	o       *Observed
 	current bool // the plan is for the nodes as they are
+	back    bool // a gone node responds again, so the plan is about to be replaced
 	actions []Action
 }
 
@@ -142,6 +143,7 @@ func (v *view) judgeNodes() {
 		mark := &Mark{n.ID, n.Incarnation}
 		switch x := v.s.Partitions[object.Control].on(n.ID); {
 		case n.Gone && seen.Up:
+			v.back = true
 			v.propose(&Command{MarkBack: mark})
 		case !n.Gone && !seen.Up && seen.Silent >= v.s.Settings.GoneAfter:
 			v.propose(&Command{MarkGone: mark})

@@ -92,7 +92,7 @@ func (v *view) urge(p *Partition, r *Replica) int {
 		return 0
 	case r.Lost: // a group is never worse off without it
 		return 4
-	case !v.current:
+	case !v.current || v.back:
 		return 0
 	case p.ID == object.Control && r.State < Promoting:
 		return 0 // learners stay
