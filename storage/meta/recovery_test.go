@@ -60,6 +60,10 @@ func child(dir string) {
 		fmt.Println(err)
 		os.Exit(1)
 	}
+	// The flusher may lag behind all commits. If it writes no table at all, the parent fails.
+	for deadline := time.Now().Add(time.Minute); db.tableVersion() == 0 && time.Now().Before(deadline); {
+		time.Sleep(flushPoll)
+	}
 	// The tables may grow between the two lines: the second is the later one.
 	fmt.Println(durableSum(db))
 	fmt.Println(db.tableVersion())

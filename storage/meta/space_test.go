@@ -12,13 +12,18 @@ import (
 
 const spaceValue = 16 << 10
 
-// fillAndDelete writes values that do not compress, and deletes all but every eighth.
-func fillAndDelete(t *testing.T, p *Partition, values int) {
+// fillTables writes values that do not compress, and flushes them.
+func fillTables(t *testing.T, p *Partition, values int) {
 	t.Helper()
 	for i := range values {
 		put(t, p, p.Applied()+1, fmt.Sprintf("%05d", i), string(testrand.Bytes(uint64(i), spaceValue)))
 	}
 	must(t, p.db.Flush(t.Context()))
+}
+
+// deleteMost deletes all values but every eighth.
+func deleteMost(t *testing.T, p *Partition, values int) {
+	t.Helper()
 	tx := p.Begin()
 	for i := range values {
 		if i%8 != 0 {
@@ -50,7 +55,11 @@ func TestCompactFreesDeletedValues(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			opts := small(t.TempDir())
 			db := open(t, opts)
-			fillAndDelete(t, db.Partition(3), values)
+			fillTables(t, db.Partition(3), values)
+			if name == "several levels" { // or a compaction could be due when the database reopens
+				must(t, db.Compact(t.Context(), func(int64) error { return nil }))
+			}
+			deleteMost(t, db.Partition(3), values)
 			must(t, db.Close()) // the estimate must not depend on what this process saw
 			db = open(t, opts)
 
@@ -75,7 +84,8 @@ func TestCompactFreesDeletedValues(t *testing.T) {
 func TestCompactStopsWhenAStepIsRefused(t *testing.T) {
 	db := open(t, small(t.TempDir()))
 	p := db.Partition(3)
-	fillAndDelete(t, p, 1024)
+	fillTables(t, p, 1024)
+	deleteMost(t, p, 1024)
 	must(t, db.Compact(t.Context(), func(int64) error { return nil }))
 	put(t, p, p.Applied()+1, "00000", string(testrand.Bytes(0, spaceValue)))
 	must(t, db.Flush(t.Context()))

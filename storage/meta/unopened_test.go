@@ -39,28 +39,33 @@ func (h slowLog) Handle(ctx context.Context, r slog.Record) error {
 func (h slowLog) WithAttrs([]slog.Attr) slog.Handler       { return h }
 func (h slowLog) Enabled(context.Context, slog.Level) bool { return true }
 
-// An Open that fails for a reason that passes leaves a healthy store healthy.
-func TestFailedOpenWhileCompacting(t *testing.T) {
-	dir := t.TempDir()
-	const tables = 5 // as many as make Badger compact: one more Open could do it too early
-	for i := range tables {
-		db, err := Open(Options{Dir: dir})
-		if err != nil {
-			t.Fatal(err)
-		}
-		txn := db.Partition(1).Begin()
-		for k := range 200 {
-			if err := txn.Set(fmt.Appendf(nil, "%d-%d", k, i), make([]byte, 100)); err != nil {
-				t.Fatal(err)
+// uncompactedStore returns the directory of a database with so many tables of 200 keys in level 0.
+func uncompactedStore(t *testing.T, tables int) string {
+	t.Helper()
+	// Badger's compactors outlive the flush in Close by a moment, and sometimes merge the tables.
+	for range 10 {
+		dir := t.TempDir()
+		for i := range tables {
+			db, err := Open(Options{Dir: dir})
+			must(t, err)
+			txn := db.Partition(1).Begin()
+			for k := range 200 {
+				must(t, txn.Set(fmt.Appendf(nil, "%d-%d", k, i), make([]byte, 100)))
 			}
+			must(t, errors.Join(txn.Commit(uint64(i+1)), db.Close()))
 		}
-		if err := txn.Commit(uint64(i + 1)); err != nil {
-			t.Fatal(err)
-		}
-		if err := db.Close(); err != nil {
-			t.Fatal(err)
+		if names, _ := filepath.Glob(dir + "/badger/*.sst"); len(names) == tables {
+			return dir
 		}
 	}
+	t.Fatalf("no store kept its %d tables", tables)
+	return ""
+}
+
+// An Open that fails for a reason that passes leaves a healthy store healthy.
+func TestFailedOpenWhileCompacting(t *testing.T) {
+	const tables = 5 // as many as make Badger compact: one more Open could do it too early
+	dir := uncompactedStore(t, tables)
 	bad := filepath.Join(dir, "badger", "000077.vlog")
 	if err := os.Mkdir(bad, 0o700); err != nil {
 		t.Fatal(err)
