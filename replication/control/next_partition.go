@@ -193,7 +193,11 @@ func (m *members) follow(r *Replica) {
 			m.change(Promote, r.ID)
 		}
 	case Demoting:
-		m.leave(r, voter, voter, Demote, Learner)
+		if voter && m.good(m.p, r) && (m.back || !m.current || m.wanted(r)) { // its plan is outdated
+			m.step(PartitionLeader, m.p, r, InForce)
+		} else {
+			m.leave(r, voter, voter, Demote, Learner)
+		}
 	case Leaving:
 		m.leave(r, member, voter, RemoveMember, Removed)
 	}
