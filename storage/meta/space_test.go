@@ -12,10 +12,10 @@ import (
 
 const spaceValue = 16 << 10
 
-// fillTables writes values that do not compress, and flushes them.
-func fillTables(t *testing.T, p *Partition, values int) {
+// fillTables writes the values in [from, to), which do not compress, and flushes them.
+func fillTables(t *testing.T, p *Partition, from, to int) {
 	t.Helper()
-	for i := range values {
+	for i := from; i < to; i++ {
 		put(t, p, p.Applied()+1, fmt.Sprintf("%05d", i), string(testrand.Bytes(uint64(i), spaceValue)))
 	}
 	must(t, p.db.Flush(t.Context()))
@@ -51,14 +51,17 @@ func wantSurvivors(t *testing.T, p *Partition, values int) {
 }
 
 func TestCompactFreesDeletedValues(t *testing.T) {
-	for name, values := range map[string]int{"only level 0": 128, "several levels": 1024} {
+	// Level 0 stays too small for a compaction to be due when the database reopens.
+	const inLevel0 = 128
+	for name, values := range map[string]int{"only level 0": inLevel0, "several levels": 1024} {
 		t.Run(name, func(t *testing.T) {
 			opts := small(t.TempDir())
 			db := open(t, opts)
-			fillTables(t, db.Partition(3), values)
-			if name == "several levels" { // or a compaction could be due when the database reopens
+			if values > inLevel0 {
+				fillTables(t, db.Partition(3), 0, values-inLevel0)
 				must(t, db.Compact(t.Context(), func(int64) error { return nil }))
 			}
+			fillTables(t, db.Partition(3), values-inLevel0, values)
 			deleteMost(t, db.Partition(3), values)
 			must(t, db.Close()) // the estimate must not depend on what this process saw
 			db = open(t, opts)
@@ -84,7 +87,7 @@ func TestCompactFreesDeletedValues(t *testing.T) {
 func TestCompactStopsWhenAStepIsRefused(t *testing.T) {
 	db := open(t, small(t.TempDir()))
 	p := db.Partition(3)
-	fillTables(t, p, 1024)
+	fillTables(t, p, 0, 1024)
 	deleteMost(t, p, 1024)
 	must(t, db.Compact(t.Context(), func(int64) error { return nil }))
 	put(t, p, p.Applied()+1, "00000", string(testrand.Bytes(0, spaceValue)))
