@@ -48,17 +48,19 @@ func (l *Losses) save(i int) { l.Journal.Put(&l.calls[i].record, &l.calls[i].Los
 // Count returns how many calls were lost so far.
 func (l *Losses) Count() uint64 { return l.count.Load() }
 
-// Add records a lost step.
+// Add records a lost step. A rename has a record for each of its names, under one number.
 func (l *Losses) Add(f Failed) {
-	l.add(journal.LostCall{Inode: object.InodeID(f.Inode), At: f.spot(), Made: f.Node != nil, Cause: !f.Withheld || f.Version != 0})
-	if f.Op == api.StepRename { // the fsync of either directory reports it
-		l.add(journal.LostCall{Inode: object.InodeID(f.Inode), At: object.Spot{Dir: object.InodeID(f.Dir), Name: string(f.Name)}})
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	inode, number := object.InodeID(f.Inode), l.count.Add(1)
+	l.add(journal.LostCall{Number: number, Inode: inode, At: f.spot(), Made: f.Node != nil, Cause: !f.Withheld || f.Version != 0})
+	if f.Op == api.StepRename {
+		l.add(journal.LostCall{Number: number, Inode: inode, At: object.Spot{Dir: object.InodeID(f.Dir), Name: string(f.Name)}})
 	}
 }
 
+// add appends a record. The caller holds l.mu.
 func (l *Losses) add(call journal.LostCall) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	if slices.ContainsFunc(l.calls, func(earlier lostCall) bool { return earlier.Made && earlier.Inode == call.At.Dir }) {
 		call.Cause = false // its directory is lost, which nobody can fsync
 	}
@@ -67,7 +69,7 @@ func (l *Losses) add(call journal.LostCall) {
 		l.Journal.Remove(&l.calls[0].record)
 		l.calls = slices.Delete(l.calls, 0, 1)
 	}
-	call.Number, call.Time = l.count.Add(1), time.Now().UnixNano()
+	call.Time = time.Now().UnixNano()
 	l.calls = append(l.calls, lostCall{LostCall: call})
 	l.save(len(l.calls) - 1)
 }
@@ -77,7 +79,8 @@ func (l *Losses) add(call journal.LostCall) {
 func (l *Losses) Report(ino object.InodeID, names []object.Spot, ctime int64, seen *atomic.Uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	lost, before := l.overflow, seen.Swap(l.count.Load())
+	before := seen.Swap(l.count.Load())
+	reported := map[uint64]bool{} // by number
 	for i := range l.calls {
 		var flag *bool
 		switch call := &l.calls[i]; {
@@ -90,11 +93,16 @@ func (l *Losses) Report(ino object.InodeID, names []object.Spot, ctime int64, se
 			continue
 		}
 		if !*flag || l.calls[i].Number > before {
-			lost, *flag, l.calls[i].Reported = true, true, true
+			*flag, reported[l.calls[i].Number] = true, true
+		}
+	}
+	for i := range l.calls {
+		if reported[l.calls[i].Number] {
+			l.calls[i].Reported = true
 			l.save(i)
 		}
 	}
-	return lost
+	return l.overflow || len(reported) > 0
 }
 
 // ReportAll records that a flush of the whole mount has reported the first calls that were lost.
