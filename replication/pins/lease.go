@@ -26,6 +26,19 @@ func (p *Partition) valid() bool {
 	return p.t.alone() || p.t.o.Clock() < p.lease.until
 }
 
+// admits reports whether a new pin or hold can rely on the lease. Nobody has been renewing that of
+// an idle partition, so it must last until Run does. The caller holds mu.
+func (p *Partition) admits() bool {
+	if p.t.alone() {
+		return true
+	}
+	left := p.lease.until - p.t.o.Clock()
+	return left > 2*p.t.renewalTick() || left > 0 && len(p.pins)+len(p.holds) > 0
+}
+
+// renewalTick is how often Run looks for leases to renew.
+func (t *Table) renewalTick() time.Duration { return t.o.Period / 12 }
+
 // Renewed notes that this partition's leader has answered a message that this
 // node sent when its clock showed sent; the leader called Heard and then confirmed
 // that it leads, before it answered.
@@ -45,7 +58,7 @@ func (p *Partition) Renewed(sent time.Duration) {
 func (p *Partition) leased() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.valid()
+	return p.admits()
 }
 
 // acquire gets a lease. One asks, the others wait for what comes of it.
@@ -129,7 +142,7 @@ func (t *Table) Run(ctx context.Context) {
 	if t.alone() {
 		return
 	}
-	tick := time.NewTicker(max(t.o.Period/12, time.Millisecond))
+	tick := time.NewTicker(max(t.renewalTick(), time.Millisecond))
 	defer tick.Stop()
 	for {
 		select {

@@ -296,6 +296,35 @@ func TestRenew(t *testing.T) {
 	})
 }
 
+// The lease of an idle partition runs out. What is taken in its last moment must last until the next
+// renewal all the same.
+func TestUseJustBeforeAnIdleLeaseEnds(t *testing.T) {
+	almostOver := func(t *testing.T) (*world, *wnode) {
+		w := newWorld(2)
+		first := pinAt(t, w.nodes[1])
+		first.Release()
+		w.tick(period - 1)
+		return w, w.nodes[1]
+	}
+	t.Run("a pin", func(t *testing.T) {
+		sim.Run(t, func(t *testing.T) {
+			w, b := almostOver(t)
+			x := pinAt(t, b)
+			w.tick(period / 12)
+			must(t, x.Err())
+		})
+	})
+	t.Run("a reference", func(t *testing.T) {
+		sim.Run(t, func(t *testing.T) {
+			w, b := almostOver(t)
+			_, err := b.part().Hold(t.Context(), 1, object.ClientID{1})
+			must(t, err)
+			w.tick(period / 12)
+			must(t, b.part().Sure(1, object.ClientID{1}))
+		})
+	})
+}
+
 // TestRestart: a node that restarted keeps every inode until sessions can have renewed.
 func TestRestart(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {

@@ -71,7 +71,7 @@ type Pin struct {
 func (p *Partition) Pin(ctx context.Context, ino object.InodeID) (Pin, error) {
 	for {
 		p.mu.Lock()
-		if p.valid() {
+		if p.admits() {
 			p.used = true
 			pin := Pin{p: p, v: p.versions(ino), ino: ino, gen: p.lease.gen}
 			pin.v.add(0)
@@ -155,7 +155,7 @@ func (p *Partition) lostLease() error {
 func (p *Partition) Hold(ctx context.Context, ino object.InodeID, session object.ClientID) (sure bool, err error) {
 	for {
 		p.mu.Lock()
-		if p.valid() {
+		if p.admits() {
 			sure = p.hold(ino, session)
 			p.mu.Unlock()
 			return sure, nil
