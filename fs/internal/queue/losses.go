@@ -86,6 +86,8 @@ func (l *Losses) Report(ino object.InodeID, names []object.Spot, ctime int64, se
 		switch call := &l.calls[i]; {
 		case call.At.Dir == ino:
 			flag = &call.DirSeen
+		case call.Inode == ino && call.Number > before: // the descriptor was open at the time
+			flag = &call.FileSeen
 		// Once the loss is known, a file that was written again since is another matter.
 		case (call.Inode == ino || slices.Contains(names, call.At)) && (!call.Reported || ctime <= call.Time):
 			flag = &call.FileSeen

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"math"
 	"sync/atomic"
 	"testing"
 
@@ -50,5 +51,21 @@ func TestAnyReportOfALostRenameEndsTheBlock(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestDescriptorThatWasOpenReportsALossThatAnotherHasReported(t *testing.T) {
+	const file, oldDir, newDir = 10, 1, 2
+	var l Losses
+	var fileSeen, dirSeen atomic.Uint64 // both are open before the loss
+	l.Add(Failed{Step: &Step{Step: api.Step{Op: api.StepRename, Inode: file, Dir: oldDir, Name: "old", NewDir: newDir, NewName: "new"}}})
+	if !l.Report(oldDir, nil, 0, &dirSeen) {
+		t.Fatal("the fsync of the directory succeeds")
+	}
+	const writtenSince = math.MaxInt64
+	for _, want := range []bool{true, false} {
+		if got := l.Report(file, nil, writtenSince, &fileSeen); got != want {
+			t.Errorf("the fsync of the file fails: %t, want %t", got, want)
+		}
 	}
 }
