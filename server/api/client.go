@@ -257,6 +257,10 @@ func parseEndpoint(s string) (*url.URL, error) {
 // carry.
 func (c *Client) Session() object.ClientID { return c.session.Load().uid }
 
+// SessionEnded reports whether the cluster has refused a mutation of the current session with
+// KindSessionEnded. All further ones fail too, until NewSession.
+func (c *Client) SessionEnded() bool { return c.session.Load().ended.Load() }
+
 // NewSession starts a new session, after the cluster has ended the old one (KindSessionEnded).
 // Calls that began earlier, and their Kept and Locking values, stay with the old session, which can
 // change nothing. Its locks are lost, and its open-file references expire with their lease, so call

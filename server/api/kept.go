@@ -80,5 +80,7 @@ func (k *Kept) note(err error) {
 		if err != nil {
 			k.unheard.Store(true)
 		}
+	case object.KindSessionEnded:
+		k.s.ended.Store(true)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strconv"
 	"sync"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -13,8 +14,9 @@ import (
 // session numbers a client's mutations and knows which of them nobody will
 // retry any more. It is safe for concurrent use.
 type session struct {
-	uid object.ClientID
-	id  string // as it is on the wire
+	uid   object.ClientID
+	id    string      // as it is on the wire
+	ended atomic.Bool // the cluster has refused one of its mutations for that
 
 	mu   sync.Mutex // guards what follows
 	next uint64

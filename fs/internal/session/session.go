@@ -75,6 +75,9 @@ type Session struct {
 	opening chan struct{}         // semaphore: held during registration
 	opened  wait.Signal           // there is a new lease
 
+	// hasEnded reports whether the cluster has refused a change because the current session has ended.
+	hasEnded func() bool
+
 	saved    saved
 	unfenced []object.ClientID // as inherited
 	fenced   chan struct{}     // closed once those are fenced; nil if there are none
@@ -93,12 +96,20 @@ type Backend interface {
 	CloseLease(ctx context.Context) error
 }
 
+// EndNoticer is the part of api.Client that tells of the end of a session without a lease. A Backend
+// that can lose responses needs it.
+type EndNoticer interface{ SessionEnded() bool }
+
 // BeginFunc returns the context of one request and the function that ends it.
 type BeginFunc func() (context.Context, func())
 
 // New returns an unregistered session.
 func New(o Options) *Session {
-	return &Session{Options: o, opening: make(chan struct{}, 1), opened: wait.NewSignal()}
+	s := &Session{Options: o, opening: make(chan struct{}, 1), opened: wait.NewSignal(), hasEnded: func() bool { return false }}
+	if b, ok := o.Backend.(EndNoticer); ok {
+		s.hasEnded = b.SessionEnded
+	}
+	return s
 }
 
 // Peek returns the latest lease, or nil, without checking its age.
@@ -109,13 +120,37 @@ func (s *Session) Peek() *Lease { return s.lease.Load() }
 func (s *Session) Current() *Lease {
 	l := s.lease.Load()
 	switch {
-	case l == nil || l.unsure.Load() != nil:
+	case l == nil:
+		s.leaveEnded()
+		return nil
+	case l.unsure.Load() != nil:
 		return nil
 	case l.fresh(s.Now()) && !l.Over():
 		return l
 	}
 	s.lapse(l)
 	return nil
+}
+
+// leaveEnded begins a new session if the cluster has ended one that has no lease here. The response to
+// its registration was lost then, so nobody has renewed it.
+func (s *Session) leaveEnded() {
+	if !s.hasEnded() {
+		return
+	}
+	select {
+	case s.opening <- struct{}{}:
+		defer func() { <-s.opening }()
+	default:
+		return // a registration finds that out by itself
+	}
+	s.Fence.Lock()
+	then := func() {}
+	if s.lease.Load() == nil && s.hasEnded() {
+		then = s.replace(&Lease{session: s.Backend.Session()}, false)
+	}
+	s.Fence.Unlock()
+	then()
 }
 
 // Acquire returns a lease that the client is sure of. It waits while the client is unsure, and
