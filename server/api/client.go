@@ -258,7 +258,7 @@ func parseEndpoint(s string) (*url.URL, error) {
 func (c *Client) Session() object.ClientID { return c.session.Load().uid }
 
 // SessionEnded reports whether the cluster has refused a mutation of the current session with
-// KindSessionEnded. All further ones fail too, until NewSession.
+// KindSessionEnded. The caller then needs NewSession.
 func (c *Client) SessionEnded() bool { return c.session.Load().ended.Load() }
 
 // NewSession starts a new session, after the cluster has ended the old one (KindSessionEnded).

@@ -121,7 +121,7 @@ func (s *Session) Current() *Lease {
 	l := s.lease.Load()
 	switch {
 	case l == nil:
-		s.leaveEnded()
+		s.tryLeaveEnded()
 		return nil
 	case l.unsure.Load() != nil:
 		return nil
@@ -130,27 +130,6 @@ func (s *Session) Current() *Lease {
 	}
 	s.lapse(l)
 	return nil
-}
-
-// leaveEnded begins a new session if the cluster has ended one that has no lease here. The response to
-// its registration was lost then, so nobody has renewed it.
-func (s *Session) leaveEnded() {
-	if !s.hasEnded() {
-		return
-	}
-	select {
-	case s.opening <- struct{}{}:
-		defer func() { <-s.opening }()
-	default:
-		return // a registration finds that out by itself
-	}
-	s.Fence.Lock()
-	then := func() {}
-	if s.lease.Load() == nil && s.hasEnded() {
-		then = s.replace(&Lease{session: s.Backend.Session()}, false)
-	}
-	s.Fence.Unlock()
-	then()
 }
 
 // Acquire returns a lease that the client is sure of. It waits while the client is unsure, and

@@ -49,11 +49,13 @@ func (s *Session) confirm(l *Lease) {
 }
 
 // Suspect ages the lease, after the cluster has refused a change because its session has ended. That
-// may have been an earlier session, so a renewal decides.
+// may have been an earlier session, so a renewal decides. Without a lease, the backend knows.
 func (s *Session) Suspect() {
 	if l := s.lease.Load(); l != nil {
 		l.renewedAt.Store(int64(s.Now() - l.period))
 		s.Current()
+	} else {
+		s.leaveEnded()
 	}
 }
 

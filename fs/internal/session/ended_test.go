@@ -1,0 +1,56 @@
+package session
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// endedBackend has a first session that the cluster may end. Its registrations hang, and then fail.
+type endedBackend struct {
+	Backend
+	sessions atomic.Int32 // begun after the first
+	refused  atomic.Bool
+	giveUp   chan struct{}
+}
+
+func (b *endedBackend) Session() object.ClientID { return object.ClientID{1, byte(b.sessions.Load())} }
+func (b *endedBackend) SessionEnded() bool       { return b.refused.Load() && b.sessions.Load() == 0 }
+
+func (b *endedBackend) NewSession() error {
+	b.sessions.Add(1)
+	return nil
+}
+
+func (b *endedBackend) OpenLease(context.Context) (time.Duration, error) {
+	<-b.giveUp
+	return 0, &object.Error{Kind: object.KindUnavailable}
+}
+
+// A refused flush is sent only once more, so it needs the next session by then.
+func TestSuspectLeavesAnEndedSessionDespiteARegistration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &endedBackend{giveUp: make(chan struct{})}
+		s := New(Options{Backend: b, Log: slog.New(slog.DiscardHandler),
+			Now:    func() time.Duration { return time.Hour },
+			Revoke: func(bool) func() { return func() {} }})
+		go func() { _, _ = s.Acquire(t.Context()) }() // it fails with the registration
+		synctest.Wait()
+		b.refused.Store(true)
+		begun := make(chan int32, 1)
+		go func() {
+			s.Suspect()
+			begun <- b.sessions.Load()
+		}()
+		synctest.Wait()
+		close(b.giveUp)
+		if got := <-begun; got != 1 {
+			t.Errorf("%d sessions have begun when Suspect returns, want 1", got)
+		}
+	})
+}
