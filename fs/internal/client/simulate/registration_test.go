@@ -2,19 +2,27 @@ package simulate
 
 import (
 	"errors"
+	"fmt"
 	"testing"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 )
 
 // endUnnoticed has the cluster register a mount's session without the mount's knowledge, as when the
-// response is lost. It returns once the session has ended for want of renewals.
-func endUnnoticed(t *testing.T, p *program) {
-	period, err := p.api.OpenLease(t.Context())
+// response is lost, so that it ends for want of renewals. It repeats a change until the mount has
+// begun another session.
+func endUnnoticed(t *testing.T, p *program, change func()) {
+	session := p.api.Session()
+	_, err := p.api.OpenLease(t.Context())
 	must(t, err)
-	time.Sleep(period + 10*time.Second)
+	simcluster.Eventually(t, "the next session", func() error {
+		if change(); p.api.Session() == session {
+			return errors.New("the mount keeps its session")
+		}
+		return nil
+	})
 }
 
 func TestMountLeavesASessionThatHasEndedUnnoticed(t *testing.T) {
@@ -25,21 +33,19 @@ func TestMountLeavesASessionThatHasEndedUnnoticed(t *testing.T) {
 		defer p.core.Release(h)
 		must(t, p.core.SyncAll(t.Context()))
 
-		for _, data := range []string{"one", "two"} {
-			session := p.api.Session()
-			endUnnoticed(t, p)
+		var appended string
+		endUnnoticed(t, p, func() { // no flush fails, and none is applied twice
+			data := fmt.Sprint(len(appended) % 10)
+			appended += data
 			_, err := p.core.Write(t.Context(), h, content.Write{Append: true, Data: []byte(data)})
-			must(t, errors.Join(err, p.core.Close(t.Context(), p, h, owner), p.core.SyncAll(t.Context())))
-			if p.api.Session() == session {
-				t.Fatal("the session has not ended")
-			}
-		}
-
-		endUnnoticed(t, p)
-		for _, name := range []string{"first", "second"} { // the first may find the session ended
-			p.create(r.at(name), func(d descriptor) { d.write(name, true) })
-		}
+			must(t, errors.Join(err, p.core.Sync(t.Context(), p, h)))
+		})
+		endUnnoticed(t, p, func() { // the call that meets the refusal may fail
+			p.create(r.at("scratch"), func(d descriptor) { d.write("scratch", true) })
+			p.unlink(r.at("scratch"))
+		})
+		p.create(r.at("later"), func(d descriptor) { d.write("later", true) })
 		must(t, p.core.SyncAll(t.Context()))
-		r.expectContent(map[string]string{"written": "onetwo", "second": "second"})
+		r.expectContent(map[string]string{"written": appended, "later": "later"})
 	})
 }
