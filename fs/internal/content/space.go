@@ -63,12 +63,29 @@ type shortOfSpace struct {
 	holes bool // it may overwrite holes
 }
 
+func (s *shortOfSpace) IsDirty() bool {
+	s.fl.mu.Lock()
+	defer s.fl.mu.Unlock()
+	return s.fl.isDirty()
+}
+
+func (s *shortOfSpace) Settle(ctx context.Context) {
+	for _, fl := range s.w.Files.All() {
+		fl.mu.Lock()
+		job, counts := fl.inFlight, fl.reserveIn == s.in
+		if fl.mu.Unlock(); job != nil && counts && job.wait(ctx) != nil {
+			return
+		}
+	}
+	_ = s.w.Pipeline.Drain(ctx) // its unlinks free space; if it fails, its calls still count
+}
+
 func (s *shortOfSpace) Flush(caller context.Context) error { return s.w.Await(caller, s.fl) }
 
 func (s *shortOfSpace) Growth(ctx context.Context, estimate int64, refine bool) int64 {
 	s.w.spillGrowing(ctx, s.in)
-	_ = s.w.Pipeline.Drain(ctx) // its unlinks free space; if it fails, its calls still count
-	if s.holes && refine {      // only the cluster knows where they are
+	s.Settle(ctx)
+	if s.holes && refine { // only the cluster knows where they are
 		if first, err := s.w.Pipeline.Seek(ctx, s.fl.ID, s.at.From, 1, true); err == nil {
 			return s.at.To - first
 		}

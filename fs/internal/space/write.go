@@ -65,6 +65,10 @@ type Write struct {
 
 // File is the file of a Write, for when space is short.
 type File interface {
+	// IsDirty reports whether it has changes that other clients cannot see yet.
+	IsDirty() bool
+	// Settle waits for what the client is sending anyway, which may free space or count twice meanwhile.
+	Settle(ctx context.Context)
 	// Flush sends its changes.
 	Flush(ctx context.Context) error
 	// Growth has the cluster count all unsent data exactly, and returns the write's Growth, which it
@@ -89,8 +93,7 @@ const (
 // ReserveWrite refuses a write that does not fit the cluster. The caller must call taken, even after
 // an error, once the bytes are buffered or never will be.
 //
-// After a refusal, unsent data may need less space than its size, because it overwrites. So one
-// writer at a time sends it, and then reserves only the bytes that it adds.
+// After a refusal, one writer at a time competes for the last space.
 func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, taken func(), err error) {
 	r, took, last := sr.open(w.In, w.Granted), w.Length, false
 	taken = sync.OnceFunc(func() {
@@ -136,9 +139,6 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, take
 	if w.Growth <= 0 {
 		return Partial, taken, nil
 	}
-	if err := w.File.Flush(caller); cluster.IsNoSpace(err) {
-		return Partial, taken, err
-	}
 	ctx, done := sr.Ops.BeginNow(caller)
 	defer done()
 	select {
@@ -147,10 +147,32 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, take
 	case <-ctx.Done():
 		return Partial, taken, context.Cause(ctx)
 	}
-	if need := w.File.Growth(ctx, w.Growth, !st.versioned); need > 0 {
-		took, err = sr.reserveLast(ctx, r, need)
-	}
+	took, err = sr.makeRoom(caller, r, w, st.versioned)
 	return cover(), taken, err
+}
+
+// makeRoom reserves the growth of a write that was refused, and returns the bytes taken.
+//
+// Unsent data may need less space than its size, because it overwrites. Sending it would show a
+// half-written file to other clients and leave that in a crash, so it is the last resort.
+func (sr *Reserver) makeRoom(caller context.Context, r *reservation, w Write, versioned bool) (took int64, err error) {
+	if w.File.IsDirty() {
+		ctx, done := sr.Ops.BeginNow(caller)
+		w.File.Settle(ctx)
+		took, err = sr.reserveLast(ctx, r, spaceRequest{need: Amount{Bytes: w.Growth}})
+		if done(); err != syscall.EDQUOT && err != syscall.ENOSPC {
+			return took, err
+		}
+	}
+	if err := w.File.Flush(caller); cluster.IsNoSpace(err) {
+		return 0, err
+	}
+	ctx, done := sr.Ops.BeginNow(caller)
+	defer done()
+	if need := w.File.Growth(ctx, w.Growth, !versioned); need > 0 {
+		return sr.reserveLast(ctx, r, spaceRequest{need: Amount{Bytes: need}, growth: true})
+	}
+	return 0, nil
 }
 
 // reserveOutcome is how a write's request for a reservation has ended.
@@ -191,13 +213,13 @@ func isPassing(err error) bool {
 
 // reserveLast retries a refused reservation, waiting briefly for space that may be freed. It
 // returns the bytes taken.
-func (sr *Reserver) reserveLast(ctx context.Context, r *reservation, need int64) (took int64, full error) {
+func (sr *Reserver) reserveLast(ctx context.Context, r *reservation, a spaceRequest) (took int64, full error) {
 	for since := time.Now(); ; {
-		got, outcome, err := sr.reserveForWrite(ctx, r, spaceRequest{need: Amount{Bytes: need}, growth: true})
+		got, outcome, err := sr.reserveForWrite(ctx, r, a)
 		waits := got.Contested && time.Since(since) < contentionWait || got.Recalling && time.Since(since) < recallWait
 		switch {
 		case outcome == reserved:
-			return need, nil
+			return a.need.Bytes, nil
 		case outcome == unanswered:
 			return 0, err
 		case waits: // with jitter, to fall out of step with the other client

@@ -157,3 +157,55 @@ func (p *program) openToWrite(t *testing.T, at object.Spot) *content.Handle {
 	must(t, err)
 	return h
 }
+
+// The first request for the write's space is refused in each case.
+func TestWriteThatWaitsForSpacePublishesNothing(t *testing.T) {
+	const quota, oldSize = 10_000, 3000
+	at := func(s *scenario, name string) object.Spot { return object.Spot{Dir: s.root, Name: name} }
+	for name, c := range map[string]struct {
+		size      int
+		publishes bool
+		occupy    func(s *scenario, writer, other *program)
+	}{
+		"another mount has the credit": {size: 6500, occupy: func(s *scenario, _, other *program) {
+			other.create(at(s, "other"), func(d descriptor) { d.write("x", true) })
+		}},
+		"a removal frees it": {size: 6000, occupy: func(s *scenario, writer, _ *program) {
+			writer.create(at(s, "removed"), func(d descriptor) { d.write(strings.Repeat("r", 4000), true) })
+			writer.unlink(at(s, "removed"))
+		}},
+		"both versions do not fit": {size: 9000, publishes: true, occupy: func(*scenario, *program, *program) {}},
+	} {
+		for mode, writeback := range map[string]bool{"default": false, "writeback": true} {
+			t.Run(name+"/"+mode, func(t *testing.T) {
+				sim.RunSerial(t, func(t *testing.T) {
+					s, ctx := &scenario{t: t, rng: rand.New(rand.NewPCG(1, 0))}, t.Context()
+					s.cluster = simcluster.Start(t, simcluster.Options{Nodes: 1, Log: &s.log, Server: server.Options{RequireAuth: true}})
+					s.addBucketAndUser()
+					must(t, errorOf(s.admin.SetQuota(ctx, bucket, api.Quota{Bytes: quota})))
+					must(t, errorOf(s.admin.Put(ctx, bucket, "file", strings.NewReader(strings.Repeat("o", oldSize)), api.PutOptions{})))
+					expectSize := func(when string, want int) {
+						t.Helper()
+						n, err := s.admin.Lookup(ctx, s.root, "file")
+						if must(t, err); n.Size != int64(want) {
+							t.Errorf("%s, other clients see %d bytes, want %d", when, n.Size, want)
+						}
+					}
+					p, other := s.newProgram(s.mount("writer", writeback, s.users[0])), s.newProgram(s.mount("other", false, s.users[0]))
+					defer p.unmount()
+					defer other.unmount()
+					c.occupy(s, p, other)
+					p.open(at(s, "file"), syscall.O_WRONLY|syscall.O_TRUNC, func(d descriptor) {
+						must(t, errorOf(p.core.Write(ctx, d.handle, content.Write{Data: make([]byte, c.size)})))
+						if !c.publishes {
+							expectSize("before the close", oldSize)
+						}
+						must(t, p.core.Close(ctx, p, d.handle, owner))
+					})
+					must(t, errors.Join(p.failure, other.failure))
+					expectSize("after the close", c.size)
+				})
+			})
+		}
+	}
+}
