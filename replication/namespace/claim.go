@@ -179,10 +179,23 @@ func (v *View) IsReserved(holder HolderID, id object.InodeID) (bool, error) {
 // HasReservedUpTo reports whether any holder has inode IDs left that the entries up to an index reserved,
 // or has made a whole claim in one of them. It may read all sessions of the partition.
 func (v *View) HasReservedUpTo(index uint64) (found bool, err error) {
+	return v.hasSession(func(s *sessionRec) bool {
+		return len(s.Reserved) > 0 && s.Reserved[0].Born() <= index || s.hasClaimedUpTo(index)
+	})
+}
+
+// HasClaimedUpTo is HasReservedUpTo for whole claims alone.
+func (v *View) HasClaimedUpTo(index uint64) (found bool, err error) {
+	return v.hasSession(func(s *sessionRec) bool { return s.hasClaimedUpTo(index) })
+}
+
+func (s *sessionRec) hasClaimedUpTo(index uint64) bool { return s.Claimed != 0 && s.Claimed <= index }
+
+func (v *View) hasSession(fits func(*sessionRec) bool) (found bool, err error) {
 	err = v.snap.Ascend([]byte{keySession}, []byte{keySession + 1}, func(_, b []byte) (bool, error) {
 		var session sessionRec
 		err := codec.dec.Unmarshal(b, &session)
-		found = len(session.Reserved) > 0 && session.Reserved[0].Born() <= index || session.Claimed != 0 && session.Claimed <= index
+		found = fits(&session)
 		return !found, err
 	})
 	return found, err

@@ -107,7 +107,10 @@ func (c Claim) isWholeOf(holder HolderID) bool { return c.Whole && c.Holder == h
 
 // storeClaim stores a record of which only the claim, the anchor or the trail has changed. No snapshot
 // shows those.
-func (s *state) storeClaim(r *inodeRec) { s.store(inodeKey(r.I.ID), r) }
+func (s *state) storeClaim(r *inodeRec) {
+	s.noteClaimOver(r)
+	s.store(inodeKey(r.I.ID), r)
+}
 
 // mayClaim reports whether an inode, which may be nil, is surely in the group's bucket alone and has no
 // intent. The end of that transaction would wait for the holder's log, and the log for the intent.

@@ -29,6 +29,7 @@ func (s *state) inode(id object.InodeID) *inodeRec {
 		r.shared = r.sharing()
 	}
 	r.noteLabels()
+	s.noteClaimOver(r)
 	return r
 }
 
@@ -38,6 +39,7 @@ func (s *state) storeInode(r *inodeRec) {
 	s.trackBuckets(r)
 	s.counted(r)
 	s.shareChanges(r)
+	s.noteClaimOver(r)
 	s.store(inodeKey(r.I.ID), r)
 }
 

@@ -37,6 +37,7 @@ func (m *Machine) Restore(ctx context.Context, r io.Reader) error {
 	// Another replica may have on record what was settled here: search from the start.
 	m.txLow.Store(0)
 	m.covers.Store(nil)
+	m.recent.skip()
 	m.ahead = nil
 	if err := ImportPartition(ctx, m.o.Store, r, m.o.MaxKeys/2, m.o.MaxBytes/2); err != nil {
 		return err

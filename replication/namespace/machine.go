@@ -79,11 +79,14 @@ type Machine struct {
 	// covers is nil until a batch has read it from the store.
 	covers   atomic.Pointer[coverage]
 	captures captures
+	recent   recentClaims
 	ahead    *evaluation // by EvaluateAhead, until the next batch
 }
 
 // New makes a machine.
-func New(o Options) *Machine { return &Machine{o: o} }
+func New(o Options) *Machine {
+	return &Machine{o: o, recent: recentClaims{missed: o.Store != nil && o.Store.Applied() > 0}}
+}
 
 // Applied is the index of the last entry whose effects the store has.
 func (m *Machine) Applied() uint64 { return m.o.Store.Applied() }
@@ -134,6 +137,7 @@ func (m *Machine) batch(entries []group.Entry, results []any) (int, error) {
 	}
 	m.txLow.Store(s.txLow)
 	m.covers.Store(s.covers)
+	m.recent.note(s.claims)
 	m.captures.deliver(s.marker, last, m.o.Store)
 	m.notify(s)
 	return n, nil
@@ -230,6 +234,7 @@ type state struct {
 	posted     bool                        // a notice was, or an unsettled file
 	usage      map[object.InodeID]Holdings // by which that of buckets changed
 	unlocks    []object.InodeID
+	claims     []object.InodeID // for recentClaims
 	covers     *coverage
 	marks      *Marks           // nil until labels has read them
 	catalogs   []object.InodeID // for OnCatalog

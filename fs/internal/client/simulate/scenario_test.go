@@ -3,6 +3,7 @@ package simulate
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -80,6 +81,22 @@ func (s *scenario) addBucketAndUser() {
 	must(t, err)
 	s.root, s.users = object.InodeID(b.Root), []api.Credentials{root, tenant}
 	time.Sleep(2 * time.Second) // each node learns of the user by itself
+}
+
+// leaderOf waits for a partition's leader.
+func (s *scenario) leaderOf(id object.PartitionID) *simcluster.Node {
+	leader := -1
+	simcluster.Eventually(s.t, "a leader", func() error {
+		placement, err := s.admin.ClusterPartitions(s.t.Context())
+		if err != nil {
+			return err
+		}
+		if leader = slices.IndexFunc(s.cluster.Nodes, func(n *simcluster.Node) bool { return n.Name == placement.Partitions[id].Leader }); leader < 0 {
+			return fmt.Errorf("partition %d has none", id)
+		}
+		return nil
+	})
+	return s.cluster.Nodes[leader]
 }
 
 func must(t testing.TB, err error) {

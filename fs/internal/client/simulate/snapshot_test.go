@@ -4,11 +4,14 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -116,6 +119,67 @@ func TestSnapshotHasTheFilesThatAreClosedDuringItsRecall(t *testing.T) {
 				}
 				live.syncAll()
 				queue(live, other.makePlace(top, "afterwards"), 0)
+			})
+		})
+	}
+}
+
+// The mount is slower to reach the new leader than the snapshot is.
+func TestSnapshotHasTheFilesThatWereQueuedUnderAnEarlierLeader(t *testing.T) {
+	for name, c := range map[string]struct{ restarts, restarted bool }{
+		"the leader dies":   {},
+		"all nodes restart": {restarts: true},
+		"the claim is older than the next leader's process": {restarted: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.RunSerial(t, func(t *testing.T) {
+				s, ctx := &scenario{t: t, rng: rand.New(rand.NewPCG(1, 0))}, t.Context()
+				s.startCluster()
+				leader := s.leaderOf(s.root.Partition())
+				others := slices.DeleteFunc(slices.Clone(s.cluster.Nodes), func(n *simcluster.Node) bool { return n == leader })
+				p := s.newProgram(s.mount("holder", true, s.users[0]))
+				defer p.unmount()
+				p.list(s.root)
+				h := p.createOpen(t, object.Spot{Dir: s.root, Name: "log"})
+				defer p.core.Release(h)
+				size := int64(0)
+				addLine := func() {
+					must(t, errorOf(p.core.Write(ctx, h, content.Write{Append: true, Data: []byte("line\n")})))
+					must(t, p.core.Close(ctx, p, h, owner))
+					size += int64(len("line\n"))
+				}
+				addLines := func(lasting time.Duration) {
+					for end := time.Now().Add(lasting); time.Now().Before(end); addLine() {
+						must(t, wait.Sleep(ctx, 300*time.Millisecond))
+					}
+				}
+				if addLines(time.Second); c.restarted {
+					for _, n := range others {
+						stopped := background(n.Stop)
+						addLines(2 * time.Second)
+						must(t, <-stopped)
+						n.Start()
+						addLines(20 * time.Second)
+					}
+				}
+				if bytes, _ := p.core.Pipeline.Queued(0); bytes == 0 {
+					t.Fatal("nothing is queued")
+				}
+				p.host.Pause()
+				defer time.AfterFunc(6*time.Second, p.host.Resume).Stop()
+				if leader = s.leaderOf(s.root.Partition()); c.restarts {
+					s.cluster.CutPower(nil, s.cluster.Nodes...)
+					for _, n := range s.cluster.Nodes {
+						n.Start()
+					}
+				} else {
+					leader.Kill()
+				}
+				simcluster.Eventually(t, "the snapshot", func() error { return errorOf(s.admin.CreateSnapshot(ctx, bucket, "cut")) })
+				saved, err := s.admin.Head(ctx, bucket, api.SnapshotsDir+"/cut/log", api.Conditions{})
+				if must(t, err); saved.Size != size {
+					t.Errorf("the snapshot has %d of the %d bytes that were closed before it", saved.Size, size)
+				}
 			})
 		})
 	}

@@ -90,7 +90,7 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 		}
 		switch {
 		case grown:
-		case svc.awaitsLateQueue(r, describe):
+		case svc.awaitsLateQueue(r, describe), svc.bucketInGrace(r, cmd.Cut):
 			c, poll = describe(), drainPoll
 		case c.drains && svc.isDraining(r, cmd, c.closes):
 			poll = drainPoll

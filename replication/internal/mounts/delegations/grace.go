@@ -3,6 +3,7 @@ package delegations
 import (
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
@@ -25,6 +26,8 @@ const (
 	readyWait = time.Second
 	// relayMemory is how long a holder counts as depending on a node that relayed its request.
 	relayMemory = 2 * time.Second
+	// claimSilence exceeds the time for which a holder keeps a claim that no entry uses.
+	claimSilence = 15 * time.Second
 )
 
 // awaitClaims returns once a new leader has applied the claims of earlier terms. It fails if the
@@ -70,6 +73,34 @@ func (svc *Service) inGrace(r access.Replica, describe func() change) bool {
 		}
 	}
 	return false
+}
+
+// bucketInGrace is inGrace for the recall of a bucket, whose footprint lacks the claims that a new leader has
+// inherited: no delegation leads to those.
+func (svc *Service) bucketInGrace(r access.Replica, op *namespace.CutOp) bool {
+	tenure := r.Group.Tenure()
+	if op == nil || !op.Recall || time.Since(tenure.Since) >= claimGrace {
+		return false
+	}
+	v, err := r.Machine.Local()
+	if err != nil {
+		return false // the proposal fails too
+	}
+	defer v.Close()
+	recent, complete := r.Machine.RecentClaims(tenure.Since.Add(-claimSilence))
+	if !complete {
+		if claimed, err := v.HasClaimedUpTo(tenure.Index); claimed || err != nil {
+			return true
+		}
+	}
+	return slices.ContainsFunc(recent, func(ino object.InodeID) bool {
+		claim, err := v.ClaimOver(ino) // Apply reports a damaged record
+		if err != nil || claim.Index == 0 || !svc.table.isInherited(r.Group.ID(), tenure, claim, false) {
+			return false
+		}
+		inBucket, _ := v.ClaimedFor(op, ino)
+		return inBucket
+	})
 }
 
 // isInherited reports whether a claim may cover calls that were queued in an earlier term. Such
