@@ -170,7 +170,7 @@ func (m *mount) noteQueued(s *queue.Step, number uint64) {
 		c = nil
 	}
 	if !m.crashed.Load() {
-		m.arena.Load().NoteQueued(model.Queued{Client: m.Client, Number: number, Call: c})
+		m.arena.Load().NoteQueued(model.Queued{Client: m.Client, Number: number, Call: c, Truncates: s.Op == api.StepSetAttr && s.Attr.Size != nil})
 	}
 }
 

@@ -61,6 +61,12 @@ func (s *site) mayUseShards() bool {
 	return s == s.sites[0] && !s.has(loneNode) && s.has(spareNodes) && s.has(erasureCodes)
 }
 
+// lacksNodesForShards reports whether an error refuses a bucket its erasure code, while two of five nodes are gone.
+func (s *site) lacksNodesForShards(err error) bool {
+	return object.IsKind(err, object.KindInvalid) && strings.Contains(err.Error(), "nodes that take data") &&
+		s.timeline.hasHad(time.Now().Add(-opTimeout), twoOfFive)
+}
+
 func (w *world) changeSettings(operating context.Context) {
 	rng, deck := w.rng("settings"), weighted(w.swarm, settingChanges)
 	for len(deck) > 0 && wait.Sleep(operating, upTo(rng, 15*time.Second)) == nil {

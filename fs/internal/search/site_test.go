@@ -235,7 +235,7 @@ func (s *site) isTransient(err error) bool {
 
 // isRefusal reports whether an error is one that the bucket's settings call for.
 func (s *site) isRefusal(err error) bool {
-	return object.IsKind(err, object.KindQuota) && s.has(tightQuota) || s.isShutOut(err) ||
+	return object.IsKind(err, object.KindQuota) && s.has(tightQuota) || s.isShutOut(err) || s.lacksNodesForShards(err) ||
 		object.IsKind(err, object.KindReadOnly) && s.timeline.hasHad(time.Now().Add(-opTimeout), switchSites, failOver)
 }
 

@@ -116,6 +116,9 @@ func (n *nemesis) checkPromises(witnesses []*witness) {
 
 // checkPromise kills nodes that are well, because their loss harms most.
 func (n *nemesis) checkPromise(w *witness) {
+	if !w.persist("storing files", func() error { return w.write(w.admin) }) { // an idle disk does not show that it fails writes
+		return
+	}
 	n.sleep(recoveryTime)
 	well := slices.DeleteFunc(w.nodes(), func(node *simcluster.Node) bool {
 		return slices.ContainsFunc(w.timeline.since(time.Now()), func(d disturbance) bool { return d.node == node && d.name != lostCopies })

@@ -47,6 +47,7 @@ type step struct {
 	lost      bool     // one of its entries is lost
 	spoiled   bool     // it is lost, or content of its file is
 	afterLoss bool     // it follows a lost call that no fsync has reported
+	unaware   bool     // see noteUnseenChanges
 	// stamp is its start if a queued call that had returned by then may still take effect, and otherwise 0.
 	stamp     int64
 	nextAudit *Tree // see noteAudits
@@ -91,6 +92,7 @@ func (h *History) Check(limit time.Duration) error {
 	if v := h.checkConflicts(withVoid); v != nil {
 		return v
 	}
+	noteUnseenChanges(withVoid)
 	slices.SortStableFunc(all, func(a, b *step) int { return cmp.Compare(a.Start, b.Start) })
 	known := h.hints(all)
 	for _, s := range all {
@@ -152,7 +154,7 @@ func (h *History) stepsOf(c *Call) []*step {
 	case r.IsUnknown():
 		s.fate, s.deadline = unknown, forever
 	}
-	if c.Op == Replace && s.Split || c.Op == Copy && c.Result != Gone {
+	if c.Op == Replace && s.Split && c.Data != "" || c.Op == Copy && c.Result != Gone {
 		first := *s
 		first.part, s.part = firstPart, secondPart
 		return []*step{&first, s}

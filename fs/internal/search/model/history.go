@@ -41,6 +41,8 @@ type Queued struct {
 	Number uint64
 	// Call is the call of which it is the effect, or nil if the model does not follow that.
 	Call *Call
+	// Truncates says that the change sets a file's size, and has no data.
+	Truncates bool
 }
 
 // entry is a Queued, with when it was queued and by when it has ended.

@@ -26,6 +26,9 @@ func delay(steps []*step, log []*entry) {
 				s.entries = append(s.entries, e)
 			}
 		}
+		if s.Op == Replace && s.part != wholeCall {
+			s.entries = entriesOfPart(s.entries, s.part)
+		}
 		ahead := slices.ContainsFunc(log, func(e *entry) bool { return e.time < s.End && s.Start < e.deadline })
 		switch {
 		case s.fate != atOnce, !s.Delay, !ahead:
@@ -37,6 +40,20 @@ func delay(steps []*step, log []*entry) {
 			s.optional = s.Op == Punch || (s.Op == Write || s.Op == Append) && s.Data == ""
 		}
 	}
+}
+
+// entriesOfPart returns those of a split Replace that have one of its parts. The write may have none, although the
+// truncation has.
+func entriesOfPart(all []*entry, p part) (own []*entry) {
+	for _, e := range all {
+		if e.Truncates == (p == firstPart) {
+			own = append(own, e)
+		}
+	}
+	if own == nil && p == firstPart { // it has come with the write
+		return all
+	}
+	return own
 }
 
 // awaits reports whether a call has returned only after an entry had ended.
@@ -248,6 +265,26 @@ func (h *History) checkConflicts(steps []*step) *Violation {
 	return nil
 }
 
+// noteUnseenChanges marks the calls behind a refusal whose file another client has changed since their open. The
+// mount protects only the bytes that it knows of. It takes the steps of all clients.
+func noteUnseenChanges(steps []*step) {
+	for _, s := range steps {
+		if !s.afterLoss || s.Op != Write && s.Op != Truncate {
+			continue
+		}
+		opened := int64(0)
+		for _, o := range steps {
+			if o.Op == Open && o.Client == s.Client && o.Inode == s.Inode && o.Start < s.Start {
+				opened = max(opened, o.Start)
+			}
+		}
+		s.unaware = opened != 0 && slices.ContainsFunc(steps, func(o *step) bool {
+			extends := o.Op == Write || o.Op == Append || o.Op == Replace || o.Op == Truncate || o.Op == Increment
+			return extends && o.Client != s.Client && o.Inode == s.Inode && o.fate != void && o.Start < s.End && opened < o.deadline
+		})
+	}
+}
+
 // span is a range of bytes.
 type span struct{ from, to int64 }
 
@@ -309,7 +346,7 @@ func (s *step) isOvertaken(n node) bool {
 func (s *step) mayNotDestroy(n node) bool {
 	size := int64(len(n.Data))
 	switch {
-	case !s.afterLoss || s.fate == unknown:
+	case !s.afterLoss || s.unaware || s.fate == unknown:
 		return false
 	case s.Op == Truncate:
 		return s.Offset < size

@@ -51,9 +51,26 @@ func TestCheckKeepsThePromisesOfTheQueue(t *testing.T) {
 		s.call(neighbor, other)
 		s.call(neighbor, read(data))
 	}
+	refuseCreate := func(s *story) {
+		at := Spot{dir, "g"}
+		s.queue(Call{Op: Create, At: at, Inode: file + 1})
+		s.NoteLoss(Loss{Client: mount, Number: s.last, At: at, Inode: file + 1, Creates: true, Content: true})
+	}
+	// Another program of mount sends a call between the two parts.
+	replaceInParts := func(s *story) {
+		c := Call{Client: mount, Op: Replace, Inode: file, Data: "A"}
+		s.Record(&c, func() {
+			s.NoteQueued(Queued{Client: mount, Number: 1, Call: &c, Truncates: true})
+			s.call(mount, Call{Op: Chmod, Inode: file})
+			s.call(neighbor, read(""))
+			s.call(neighbor, write(0, "BB"))
+		})
+		s.end(treeWith("AB"))
+	}
 	for name, c := range map[string]struct {
-		tell func(*story)
-		rule string
+		tell  func(*story)
+		split bool
+		rule  string
 	}{
 		"a write beside other bytes": {tell: func(s *story) {
 			overtake(s, write(0, "A"), write(2, "B"), "olB")
@@ -114,6 +131,22 @@ func TestCheckKeepsThePromisesOfTheQueue(t *testing.T) {
 			s.lose(2, true)
 			s.end(treeWith("Bld"))
 		}},
+		"an overwrite behind a refusal": {rule: misfit, tell: func(s *story) {
+			s.call(neighbor, write(3, "B"))
+			refuseCreate(s)
+			s.call(mount, Call{Op: Open, Inode: file, At: shared, Writes: true})
+			s.call(mount, write(3, "A"))
+			s.end(treeWith("oldA"))
+		}},
+		"one of what another client has added since the open": {tell: func(s *story) {
+			refuseCreate(s)
+			s.call(mount, Call{Op: Open, Inode: file, At: shared, Writes: true})
+			s.call(neighbor, write(3, "B"))
+			s.call(mount, write(3, "A"))
+			s.end(treeWith("oldA"))
+		}},
+		"a replacement whose truncation alone is queued": {split: true, tell: replaceInParts},
+		"one that must be atomic":                        {rule: misfit, tell: replaceInParts},
 		"a crash that leaves a prefix": {tell: func(s *story) {
 			s.queue(write(0, "A"))
 			s.queue(write(1, "B"))
@@ -147,7 +180,7 @@ func TestCheckKeepsThePromisesOfTheQueue(t *testing.T) {
 		s := &story{History: &History{Clock: new(Clock)}}
 		s.call(gateway, Call{Op: Reset, Tree: treeWith("old")})
 		c.tell(s)
-		s.Excuse(mount, 0, Excuse{Delay: true})
+		s.Excuse(mount, 0, Excuse{Delay: true, Split: c.split})
 		err, rule := s.Check(time.Minute), ""
 		if v, ok := errors.AsType[*Violation](err); ok {
 			rule = v.Rule
