@@ -20,6 +20,7 @@ const (
 	longSegment = 4 << 20          // the same in a long stream: a node reads a whole chunk more cheaply
 	maxWindow   = 16 << 20         // the furthest a stream reads ahead
 	maxStreams  = 8                // streams tracked per open file
+	shortFile   = 256 << 10        // a file up to this size takes one request, if it is read from its start
 	SmallFile   = 64 << 10         // a file up to this size arrives with its open
 )
 
@@ -215,7 +216,11 @@ func (p *Reader) advance(off, n int64, of *object.Inode) {
 	defer p.mu.Unlock()
 	p.dropLocked(func(s *segment) bool { return s.version != of.Version })
 	p.last = time.Now()
+	first := len(p.streams) == 0
 	st := p.streamFor(off, 2*n) // the kernel's readahead arrives out of order by up to this much
+	if first && off == 0 && n < of.Size && of.Size <= simhook.Size(simhook.ReadAheadBytes, int64(shortFile)) {
+		p.prefetch(st, 0, of.Size, of) // a growing window would cost more in round trips than it saves in bytes
+	}
 	if end := off + n; end > st.next {
 		st.run += end - st.next
 		st.next = end
@@ -267,12 +272,20 @@ func (p *Reader) extend(st *stream, of *object.Inode) {
 		if n < whole && at-st.next >= min(st.run, maxWindow/2) {
 			return // prefer a whole segment later to a small one now
 		}
-		if !p.budget.TryAcquire(int64(iobuf.Capacity(int(n)))) {
+		if !p.prefetch(st, at, n, of) {
 			return
 		}
-		st.segs = append(st.segs, p.fetch(at, n, of))
 		at += n
 	}
+}
+
+// prefetch adds a segment to a stream, and reports whether the budget has allowed that. The caller holds the lock.
+func (p *Reader) prefetch(st *stream, off, n int64, of *object.Inode) bool {
+	if !p.budget.TryAcquire(int64(iobuf.Capacity(int(n)))) {
+		return false
+	}
+	st.segs = append(st.segs, p.fetch(off, n, of))
+	return true
 }
 
 func (p *Reader) fetch(off, n int64, of *object.Inode) *segment {

@@ -66,6 +66,23 @@ func TestSequentialReadsArePrefetched(t *testing.T) {
 	}
 }
 
+func TestShortFileTakesOneRequest(t *testing.T) {
+	const n = 16 << 10
+	for _, size := range []int64{n, SmallFile + 1, shortFile} {
+		requests, bytes, _ := measure(t, size, func(read func(off, n int64)) {
+			for off := int64(0); off < size; off += n {
+				read(off, n)
+			}
+		})
+		if requests != 1 || bytes != size {
+			t.Errorf("%d requests fetched %d bytes of %d", requests, bytes, size)
+		}
+	}
+	if _, bytes, _ := measure(t, shortFile+1, func(read func(off, n int64)) { read(0, n) }); bytes > 3*n {
+		t.Errorf("the head of a longer file has cost %d bytes", bytes)
+	}
+}
+
 // A long stream asks for whole chunks.
 func TestLongStreamsUseLongSegments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
