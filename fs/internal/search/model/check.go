@@ -31,6 +31,7 @@ const (
 	wholeCall part = iota
 	firstPart
 	secondPart
+	sighting // see withOpens
 )
 
 // step is a call as the model takes it.
@@ -47,7 +48,7 @@ type step struct {
 	lost      bool     // one of its entries is lost
 	spoiled   bool     // it is lost, or content of its file is
 	afterLoss bool     // it follows a lost call that no fsync has reported
-	unaware   bool     // see noteUnseenChanges
+	open      *Call    // see withOpens
 	// stamp is its start if a queued call that had returned by then may still take effect, and otherwise 0.
 	stamp     int64
 	nextAudit *Tree // see noteAudits
@@ -87,12 +88,11 @@ func (h *History) Check(limit time.Duration) error {
 			return v
 		}
 		mergeRenames(steps)
-		all, withVoid = append(all, numberQueued(steps)...), append(withVoid, steps...)
+		all, withVoid = append(all, numberQueued(withOpens(steps))...), append(withVoid, steps...)
 	}
 	if v := h.checkConflicts(withVoid); v != nil {
 		return v
 	}
-	noteUnseenChanges(withVoid)
 	slices.SortStableFunc(all, func(a, b *step) int { return cmp.Compare(a.Start, b.Start) })
 	known := h.hints(all)
 	for _, s := range all {
@@ -220,6 +220,12 @@ func numberQueued(steps []*step) (rest []*step) {
 func (t state) next(s *step) (states []any) {
 	if s.Call == nil || t.over {
 		return []any{state{over: true}}
+	}
+	if s.part == sighting {
+		if i, ok := t.find(s.Inode); ok {
+			t.held = with(t.held, s.Call, t.nodes[i].Data)
+		}
+		return []any{t.digested()}
 	}
 	if s.optional {
 		states = append(states, t)

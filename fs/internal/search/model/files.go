@@ -47,7 +47,7 @@ func (t *state) applyToInode(s *step) Result {
 	if !ok || n.Links == 0 && s.Result == Gone { // the cluster may have reclaimed it
 		return Gone
 	}
-	if s.mayNotDestroy(n) {
+	if t.mayNotDestroy(s, n) {
 		return never
 	}
 	op, before := s.Op, n.Data

@@ -31,7 +31,7 @@ type node struct {
 type state struct {
 	names map[name]id
 	nodes map[id]node
-	// held has the calls that are between their two parts, with what the first has read.
+	// held has the calls that are between their two parts, with what the first has read, and the sightings.
 	held map[*Call]string
 	// hadSize says, for the scans in held, whether a file or a key has had a size since their start.
 	hadSize map[listedSize]bool

@@ -198,7 +198,8 @@ func checkLostContent(s *step, steps []*step, refusals []*refusal) *Violation {
 			continue
 		}
 		if !slices.ContainsFunc(steps, func(t *step) bool {
-			return t.Inode == r.Inode && (t.Op == Replace || t.Op == Truncate && t.Offset == 0) && !t.lost && r.from < t.End && t.Start < s.End
+			return t.Inode == r.Inode && (t.Op == Replace || t.Op == Truncate && t.Offset == 0) && r.from < t.End && t.Start < s.End &&
+				!slices.ContainsFunc(steps, func(part *step) bool { return part.Call == t.Call && part.lost })
 		}) {
 			return violation("a call has used a file that has lost changes", s.Call, r.Loss)
 		}
@@ -265,24 +266,23 @@ func (h *History) checkConflicts(steps []*step) *Violation {
 	return nil
 }
 
-// noteUnseenChanges marks the calls behind a refusal whose file another client has changed since their open. The
-// mount protects only the bytes that it knows of. It takes the steps of all clients.
-func noteUnseenChanges(steps []*step) {
+// withOpens adds a step for the open of each write behind a refusal, which only notes the file's content. The
+// mount protects the bytes that it knows of, and another client may add more.
+func withOpens(steps []*step) (all []*step) {
 	for _, s := range steps {
-		if !s.afterLoss || s.Op != Write && s.Op != Truncate {
+		if all = append(all, s); !s.afterLoss || s.fate == void || s.Op != Write && s.Op != Truncate {
 			continue
 		}
-		opened := int64(0)
 		for _, o := range steps {
-			if o.Op == Open && o.Client == s.Client && o.Inode == s.Inode && o.Start < s.Start {
-				opened = max(opened, o.Start)
+			if o.Op == Open && o.Inode == s.Inode && o.Start < s.Start && (s.open == nil || s.open.Start < o.Start) {
+				s.open = o.Call
 			}
 		}
-		s.unaware = opened != 0 && slices.ContainsFunc(steps, func(o *step) bool {
-			extends := o.Op == Write || o.Op == Append || o.Op == Replace || o.Op == Truncate || o.Op == Increment
-			return extends && o.Client != s.Client && o.Inode == s.Inode && o.fate != void && o.Start < s.End && opened < o.deadline
-		})
+		if s.open != nil {
+			all = append(all, &step{Call: s.open, part: sighting, deadline: s.open.End})
+		}
 	}
+	return all
 }
 
 // span is a range of bytes.
@@ -343,10 +343,13 @@ func (s *step) isOvertaken(n node) bool {
 }
 
 // mayNotDestroy reports whether a call would cut off or overwrite data of a file behind a refusal.
-func (s *step) mayNotDestroy(n node) bool {
+func (t *state) mayNotDestroy(s *step, n node) bool {
 	size := int64(len(n.Data))
+	if seen, ok := t.held[s.open]; ok {
+		size = min(size, int64(len(seen)))
+	}
 	switch {
-	case !s.afterLoss || s.unaware || s.fate == unknown:
+	case !s.afterLoss || s.fate == unknown:
 		return false
 	case s.Op == Truncate:
 		return s.Offset < size

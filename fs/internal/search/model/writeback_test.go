@@ -145,6 +145,23 @@ func TestCheckKeepsThePromisesOfTheQueue(t *testing.T) {
 			s.call(mount, write(3, "A"))
 			s.end(treeWith("oldA"))
 		}},
+		"one of older bytes too": {rule: misfit, tell: func(s *story) {
+			refuseCreate(s)
+			s.call(mount, Call{Op: Open, Inode: file, At: shared, Writes: true})
+			s.call(neighbor, write(3, "B"))
+			s.call(mount, write(2, "AA"))
+			s.end(treeWith("olAA"))
+		}},
+		"an append to a replacement whose write is lost": {split: true, rule: "a call has used a file that has lost changes", tell: func(s *story) {
+			c := Call{Client: mount, Op: Replace, Inode: file, Data: "A"}
+			s.Record(&c, func() {
+				s.NoteQueued(Queued{Client: mount, Number: 1, Call: &c, Truncates: true})
+				s.NoteQueued(Queued{Client: mount, Number: 2, Call: &c})
+			})
+			s.lose(2, true)
+			s.call(mount, Call{Op: Append, Inode: file, Data: "C"})
+			s.end(treeWith("C"))
+		}},
 		"a replacement whose truncation alone is queued": {split: true, tell: replaceInParts},
 		"one that must be atomic":                        {rule: misfit, tell: replaceInParts},
 		"a crash that leaves a prefix": {tell: func(s *story) {
