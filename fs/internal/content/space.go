@@ -63,12 +63,6 @@ type shortOfSpace struct {
 	holes bool // it may overwrite holes
 }
 
-func (s *shortOfSpace) IsDirty() bool {
-	s.fl.mu.Lock()
-	defer s.fl.mu.Unlock()
-	return s.fl.isDirty()
-}
-
 func (s *shortOfSpace) Settle(ctx context.Context) {
 	for _, fl := range s.w.Files.All() {
 		fl.mu.Lock()

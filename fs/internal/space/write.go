@@ -65,8 +65,6 @@ type Write struct {
 
 // File is the file of a Write, for when space is short.
 type File interface {
-	// IsDirty reports whether it has changes that other clients cannot see yet.
-	IsDirty() bool
 	// Settle waits for what the client is sending anyway, which may free space or count twice meanwhile.
 	Settle(ctx context.Context)
 	// Flush sends its changes.
@@ -93,7 +91,9 @@ const (
 // ReserveWrite refuses a write that does not fit the cluster. The caller must call taken, even after
 // an error, once the bytes are buffered or never will be.
 //
-// After a refusal, one writer at a time competes for the last space.
+// After a refusal, unsent data may need less space than its size, because it overwrites. So one
+// writer at a time sends it, and then reserves only the bytes that it adds. That is the last resort,
+// since it shows half-written files to other clients, and a crash would leave them.
 func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, taken func(), err error) {
 	r, took, last := sr.open(w.In, w.Granted), w.Length, false
 	taken = sync.OnceFunc(func() {
@@ -139,6 +139,13 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, take
 	if w.Growth <= 0 {
 		return Partial, taken, nil
 	}
+	refusedAt := time.Now()
+	if took, err = sr.awaitSpace(caller, r, w, refusedAt); err != syscall.EDQUOT && err != syscall.ENOSPC {
+		return cover(), taken, err
+	}
+	if err := w.File.Flush(caller); cluster.IsNoSpace(err) {
+		return Partial, taken, err
+	}
 	ctx, done := sr.Ops.BeginNow(caller)
 	defer done()
 	select {
@@ -147,32 +154,19 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, take
 	case <-ctx.Done():
 		return Partial, taken, context.Cause(ctx)
 	}
-	took, err = sr.makeRoom(caller, r, w, st.versioned)
+	err = nil
+	if need := w.File.Growth(ctx, w.Growth, !st.versioned); need > 0 {
+		took, err = sr.reserveLast(ctx, r, spaceRequest{need: Amount{Bytes: need}, growth: true}, refusedAt)
+	}
 	return cover(), taken, err
 }
 
-// makeRoom reserves the growth of a write that was refused, and returns the bytes taken.
-//
-// Unsent data may need less space than its size, because it overwrites. Sending it would show a
-// half-written file to other clients and leave that in a crash, so it is the last resort.
-func (sr *Reserver) makeRoom(caller context.Context, r *reservation, w Write, versioned bool) (took int64, err error) {
-	if w.File.IsDirty() {
-		ctx, done := sr.Ops.BeginNow(caller)
-		w.File.Settle(ctx)
-		took, err = sr.reserveLast(ctx, r, spaceRequest{need: Amount{Bytes: w.Growth}})
-		if done(); err != syscall.EDQUOT && err != syscall.ENOSPC {
-			return took, err
-		}
-	}
-	if err := w.File.Flush(caller); cluster.IsNoSpace(err) {
-		return 0, err
-	}
+// awaitSpace reserves a write's growth beside all unsent data, once space that is about to be freed allows that.
+func (sr *Reserver) awaitSpace(caller context.Context, r *reservation, w Write, refusedAt time.Time) (took int64, err error) {
 	ctx, done := sr.Ops.BeginNow(caller)
 	defer done()
-	if need := w.File.Growth(ctx, w.Growth, !versioned); need > 0 {
-		return sr.reserveLast(ctx, r, spaceRequest{need: Amount{Bytes: need}, growth: true})
-	}
-	return 0, nil
+	w.File.Settle(ctx)
+	return sr.reserveLast(ctx, r, spaceRequest{need: Amount{Bytes: w.Growth}}, refusedAt)
 }
 
 // reserveOutcome is how a write's request for a reservation has ended.
@@ -213,10 +207,10 @@ func isPassing(err error) bool {
 
 // reserveLast retries a refused reservation, waiting briefly for space that may be freed. It
 // returns the bytes taken.
-func (sr *Reserver) reserveLast(ctx context.Context, r *reservation, a spaceRequest) (took int64, full error) {
+func (sr *Reserver) reserveLast(ctx context.Context, r *reservation, a spaceRequest, refusedAt time.Time) (took int64, full error) {
 	for since := time.Now(); ; {
 		got, outcome, err := sr.reserveForWrite(ctx, r, a)
-		waits := got.Contested && time.Since(since) < contentionWait || got.Recalling && time.Since(since) < recallWait
+		waits := got.Contested && time.Since(refusedAt) < contentionWait || got.Recalling && time.Since(refusedAt) < recallWait
 		switch {
 		case outcome == reserved:
 			return a.need.Bytes, nil
