@@ -3,6 +3,8 @@ package admit
 import (
 	"bytes"
 	"io"
+	"math/bits"
+	"sync"
 	"time"
 )
 
@@ -53,6 +55,32 @@ func (c *Controller) waitsForClients() bool { return c.inTransit.Load() > docume
 // ReadDocument reads a body that ends or fails within limit bytes. It waits for memory once the body is
 // known not to be small.
 func (r *Request) ReadDocument(body io.Reader, limit int64) ([]byte, error) {
+	return r.readDocument(body, limit, func(size int) []byte { return make([]byte, 0, size) })
+}
+
+// spareDocuments has buffers by the logarithm of their capacity. A fresh one costs its zeroing and its page faults.
+var spareDocuments [bits.UintSize]sync.Pool
+
+// BorrowDocument is ReadDocument for a large body of which the caller keeps nothing once it has called done.
+func (r *Request) BorrowDocument(body io.Reader, limit int64) (_ []byte, done func(), err error) {
+	done = func() {}
+	raw, err := r.readDocument(body, limit, func(size int) []byte {
+		if size <= smallDocument {
+			return make([]byte, 0, size)
+		}
+		class := bits.Len(uint(size - 1))
+		b, ok := spareDocuments[class].Get().(*[]byte)
+		if !ok {
+			b = new(make([]byte, 0, 1<<class))
+		}
+		done = func() { spareDocuments[class].Put(b) }
+		return *b
+	})
+	return raw, done, err
+}
+
+// readDocument gets the buffer for a body of a declared length from allocate.
+func (r *Request) readDocument(body io.Reader, limit int64, allocate func(size int) []byte) ([]byte, error) {
 	if r == nil {
 		return io.ReadAll(body)
 	}
@@ -68,7 +96,7 @@ func (r *Request) ReadDocument(body io.Reader, limit int64) ([]byte, error) {
 		return nil, r.noMemory()
 	}
 	if declared {
-		b.Grow(int(size) + bytes.MinRead)
+		b = *bytes.NewBuffer(allocate(int(size) + bytes.MinRead))
 	}
 	r.setInTransit(r.document)
 	_, err := b.ReadFrom(body)

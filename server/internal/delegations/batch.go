@@ -38,7 +38,8 @@ func (s *Service) batch(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	body, err := s.readBody(c, api.MaxBatchBytes)
+	body, done, err := s.readBody(c, api.MaxBatchBytes)
+	defer done()
 	if err != nil {
 		return err
 	}

@@ -38,7 +38,8 @@ func (s *Service) log(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	body, err := s.readBody(c, api.MaxLogBytes)
+	body, done, err := s.readBody(c, api.MaxLogBytes)
+	defer done()
 	if err != nil {
 		return err
 	}
@@ -64,17 +65,18 @@ func (s *Service) log(c *gin.Context) error {
 	return s.IO.WriteJSON(c, http.StatusOK, out)
 }
 
-// readBody reads a request's whole body, of at most so many bytes.
-func (s *Service) readBody(c *gin.Context, limit int64) ([]byte, error) {
+// readBody reads a request's whole body, of at most so many bytes. done ends the use of the result,
+// also after an error.
+func (s *Service) readBody(c *gin.Context, limit int64) (_ []byte, done func(), _ error) {
 	body, _, err := s.IO.OpenWhole(c)
 	if err != nil {
-		return nil, err
+		return nil, func() {}, err
 	}
-	raw, err := admit.Of(c.Request.Context()).ReadDocument(io.LimitReader(body, limit+1), limit)
+	raw, done, err := admit.Of(c.Request.Context()).BorrowDocument(io.LimitReader(body, limit+1), limit)
 	if err == nil && int64(len(raw)) > limit {
 		err = rest.TooLarge(limit)
 	}
-	return raw, err
+	return raw, done, err
 }
 
 // authorizeSteps implements replication.QueuedLog.Authorize.

@@ -1,8 +1,11 @@
 package simulate
 
 import (
+	"bytes"
+	"crypto/md5"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -294,5 +297,34 @@ func TestSettingFollowsTheCallsThatHaveReturned(t *testing.T) {
 			p.syncAll()
 			must(t, p.failure)
 		})
+	})
+}
+
+// A node hashes large contents while it stores them, and reads one request after another into the same memory.
+func TestQueuedFilesKeepTheirContentsAndETags(t *testing.T) {
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		contents := map[string][]byte{}
+		for i, size := range []int{600 << 10, 100, 300 << 10, 20 << 10, 500 << 10, 700 << 10, 400 << 10} {
+			name, data := fmt.Sprint(i), make([]byte, size)
+			rand.NewChaCha8([32]byte{byte(i)}).Read(data)
+			contents[name] = data
+			p.create(object.Spot{Dir: s.root, Name: name}, func(d descriptor) { d.write(string(data), false) })
+			if queued, _ := p.core.Pipeline.Queued(s.root); queued == 0 && i > 0 {
+				t.Fatalf("%d bytes were not queued", size)
+			}
+			if i%2 == 0 {
+				p.syncAll()
+			}
+		}
+		must(t, p.failure)
+		for name, want := range contents {
+			r, err := s.admin.Get(t.Context(), bucket, name, api.GetOptions{})
+			must(t, err)
+			got, err := io.ReadAll(r)
+			must(t, errors.Join(err, r.Close()))
+			if etag := fmt.Sprintf("%x", md5.Sum(want)); !bytes.Equal(got, want) || !strings.Contains(r.ETag, etag) {
+				t.Errorf("%s has the ETag %s, want %s; its content is equal: %t", name, r.ETag, etag, bytes.Equal(got, want))
+			}
+		}
 	})
 }

@@ -1,21 +1,37 @@
 package content
 
 import (
+	"bytes"
 	"context"
 	"crypto/md5"
 	"encoding/hex"
 	"io"
+	"sync"
 )
 
 // MaxHashed is the largest write whose MD5 is computed: a mount sends no more in one request.
 const MaxHashed = 4 << 20
 
+// minHashedApart is the size from which a body in memory is hashed while its chunks are written and synced.
+const minHashedApart = 256 << 10
+
 // WithMD5 wraps the body of a write that could be a whole file, and returns a function that yields its
-// MD5 once it has been read. For an empty or large body the function yields "".
+// MD5 once it has been read. For an empty or large body the function yields "". A body in memory is in use
+// until the function has returned.
 func (store *Store) WithMD5(ctx context.Context, body io.Reader, size int64) (io.Reader, func() string) {
 	if size <= 0 || size > MaxHashed || !store.Coord.Unified(ctx) {
 		return body, func() string { return "" }
 	}
 	h := md5.New()
-	return unhashed(io.TeeReader(body, h)), func() string { return hex.EncodeToString(h.Sum(nil)) }
+	var hashing sync.WaitGroup
+	if inMemory, ok := body.(*bytes.Reader); ok && size >= minHashedApart {
+		again := *inMemory
+		hashing.Go(func() { _, _ = again.WriteTo(h) }) // a hash never fails
+	} else {
+		body = io.TeeReader(body, h)
+	}
+	return unhashed(body), func() string {
+		hashing.Wait()
+		return hex.EncodeToString(h.Sum(nil))
+	}
 }

@@ -108,6 +108,7 @@ func (p *Pipeline) receive(ctx context.Context, mut txn.Mutation, s *Step, c *co
 		data, etag = p.Content.WithMD5(ctx, data, b.Size)
 	}
 	rc, err := p.Content.Receive(ctx, owner, like, data, b.Size, b.Limit, c)
+	sum := etag()
 	if err != nil {
 		return err
 	}
@@ -116,11 +117,11 @@ func (p *Pipeline) receive(ctx context.Context, mut txn.Mutation, s *Step, c *co
 	case b.Describe != nil:
 		b.Describe(rc)
 	case s.Put != nil:
-		s.Put.Node.ETagValue = etag()
+		s.Put.Node.ETagValue = sum
 	case rc.Body.Staged:
 		return object.Errorf(object.KindTooLarge, "one write in place takes up to %d bytes: split it", b.Limit)
 	case rc.Body.Size > 0:
-		sp.Length, sp.Grow, sp.Data, sp.Extents, sp.ETag = rc.Body.Size, true, rc.Body.Inline, rc.Body.Extents, etag()
+		sp.Length, sp.Grow, sp.Data, sp.Extents, sp.ETag = rc.Body.Size, true, rc.Body.Inline, rc.Body.Extents, sum
 	}
 	return nil
 }
