@@ -91,9 +91,9 @@ const (
 // ReserveWrite refuses a write that does not fit the cluster. The caller must call taken, even after
 // an error, once the bytes are buffered or never will be.
 //
-// After a refusal, unsent data may need less space than its size, because it overwrites. So one
-// writer at a time sends it, and then reserves only the bytes that it adds. That is the last resort,
-// since it shows half-written files to other clients, and a crash would leave them.
+// After a refusal, unsent data may need less space than its size, because it overwrites. So the
+// writer sends it, and then one at a time reserves only the bytes that it adds. That is the last
+// resort, since it shows half-written files to other clients, and a crash would leave them.
 func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, taken func(), err error) {
 	r, took, last := sr.open(w.In, w.Granted), w.Length, false
 	taken = sync.OnceFunc(func() {
@@ -139,8 +139,7 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, take
 	if w.Growth <= 0 {
 		return Partial, taken, nil
 	}
-	refusedAt := time.Now()
-	if took, err = sr.awaitSpace(caller, r, w, refusedAt); err != syscall.EDQUOT && err != syscall.ENOSPC {
+	if took, err = sr.awaitSpace(caller, r, w); err != syscall.EDQUOT && err != syscall.ENOSPC {
 		return cover(), taken, err
 	}
 	if err := w.File.Flush(caller); cluster.IsNoSpace(err) {
@@ -148,6 +147,7 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, take
 	}
 	ctx, done := sr.Ops.BeginNow(caller)
 	defer done()
+	flushedAt := time.Now()
 	select {
 	case sr.lastSpace <- struct{}{}:
 		last = true
@@ -156,17 +156,17 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, take
 	}
 	err = nil
 	if need := w.File.Growth(ctx, w.Growth, !st.versioned); need > 0 {
-		took, err = sr.reserveLast(ctx, r, spaceRequest{need: Amount{Bytes: need}, growth: true}, refusedAt)
+		took, err = sr.reserveLast(ctx, r, spaceRequest{need: Amount{Bytes: need}, growth: true}, flushedAt)
 	}
 	return cover(), taken, err
 }
 
 // awaitSpace reserves a write's growth beside all unsent data, once space that is about to be freed allows that.
-func (sr *Reserver) awaitSpace(caller context.Context, r *reservation, w Write, refusedAt time.Time) (took int64, err error) {
+func (sr *Reserver) awaitSpace(caller context.Context, r *reservation, w Write) (took int64, err error) {
 	ctx, done := sr.Ops.BeginNow(caller)
 	defer done()
 	w.File.Settle(ctx)
-	return sr.reserveLast(ctx, r, spaceRequest{need: Amount{Bytes: w.Growth}}, refusedAt)
+	return sr.reserveLast(ctx, r, spaceRequest{need: Amount{Bytes: w.Growth}}, time.Now())
 }
 
 // reserveOutcome is how a write's request for a reservation has ended.
@@ -206,11 +206,11 @@ func isPassing(err error) bool {
 }
 
 // reserveLast retries a refused reservation, waiting briefly for space that may be freed. It
-// returns the bytes taken.
-func (sr *Reserver) reserveLast(ctx context.Context, r *reservation, a spaceRequest, refusedAt time.Time) (took int64, full error) {
+// returns the bytes taken. The disks have been reclaiming during all of the caller's wait.
+func (sr *Reserver) reserveLast(ctx context.Context, r *reservation, a spaceRequest, waitingSince time.Time) (took int64, full error) {
 	for since := time.Now(); ; {
 		got, outcome, err := sr.reserveForWrite(ctx, r, a)
-		waits := got.Contested && time.Since(refusedAt) < contentionWait || got.Recalling && time.Since(refusedAt) < recallWait
+		waits := got.Contested && time.Since(since) < contentionWait || got.Recalling && time.Since(since) < recallWait
 		switch {
 		case outcome == reserved:
 			return a.need.Bytes, nil
@@ -222,7 +222,7 @@ func (sr *Reserver) reserveLast(ctx context.Context, r *reservation, a spaceRequ
 			}
 		case got.Quota:
 			return 0, syscall.EDQUOT
-		case !sr.AwaitReclaim(ctx, since):
+		case !sr.AwaitReclaim(ctx, waitingSince):
 			return 0, syscall.ENOSPC
 		}
 	}
