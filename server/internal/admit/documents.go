@@ -58,8 +58,15 @@ func (r *Request) ReadDocument(body io.Reader, limit int64) ([]byte, error) {
 	return r.readDocument(body, limit, func(size int) []byte { return make([]byte, 0, size) })
 }
 
-// spareDocuments has buffers by the logarithm of their capacity. A fresh one costs its zeroing and its page faults.
-var spareDocuments [bits.UintSize]sync.Pool
+// spareDocuments has buffers by their sizeClass. A fresh one costs its zeroing and its page faults.
+var spareDocuments [4 * bits.UintSize]sync.Pool
+
+// sizeClass rounds a size above 8 up by less than a quarter, which the budget does not count.
+func sizeClass(size int) (class, capacity int) {
+	shift := bits.Len(uint(size-1)) - 3
+	units := (size-1)>>shift + 1 // 5 to 8
+	return 4*shift + units - 5, units << shift
+}
 
 // BorrowDocument is ReadDocument for a large body of which the caller keeps nothing once it has called done.
 func (r *Request) BorrowDocument(body io.Reader, limit int64) (_ []byte, done func(), err error) {
@@ -68,10 +75,10 @@ func (r *Request) BorrowDocument(body io.Reader, limit int64) (_ []byte, done fu
 		if size <= smallDocument {
 			return make([]byte, 0, size)
 		}
-		class := bits.Len(uint(size - 1))
+		class, capacity := sizeClass(size)
 		b, ok := spareDocuments[class].Get().(*[]byte)
 		if !ok {
-			b = new(make([]byte, 0, 1<<class))
+			b = new(make([]byte, 0, capacity))
 		}
 		done = func() { spareDocuments[class].Put(b) }
 		return *b
