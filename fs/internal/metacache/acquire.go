@@ -15,6 +15,10 @@ import (
 const (
 	// pageSize is how many entries an acquisition lists, unless the kernel asks for the page.
 	pageSize = 1000
+	// shortPage is how many it lists for the sake of one name.
+	shortPage = 64
+	// changeMisses is how many reads cost as much as a change that waits for its own commit.
+	changeMisses = 16
 	// maxDemands bounds the undelegated directories whose use is tracked.
 	maxDemands = 4096
 	// A directory that was refused is not asked for during a pause that doubles between these.
@@ -237,7 +241,10 @@ func (c *Cache) install(page *api.DelegatedPage, cursor string, w *watch) *recor
 	if pause := claimPauseOf(page); pause > 0 {
 		d.claimAfter = c.Now() + pause
 	}
-	d.attr, d.misses, d.quotaIn = cacheable(page.Dir.Inode(), nil), 0, object.InodeID(page.Dir.RoomIn)
+	if d.complete || cursor == d.filled { // any other page brings it no closer to being complete
+		d.misses = 0
+	}
+	d.attr, d.quotaIn = cacheable(page.Dir.Inode(), nil), object.InodeID(page.Dir.RoomIn)
 	c.chargeAttr(d, &d.attrBytes, d.attr)
 	c.merge(d, page, cursor, w)
 	c.trim()

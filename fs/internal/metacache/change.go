@@ -64,7 +64,7 @@ func (v View) Begin(ino object.InodeID, names ...object.Spot) *Change {
 			if n.before = c.entry(d, at.Name); n.before != nil && n.before.Type != object.TypeDirectory {
 				ch.add(n.before.ID)
 			}
-			n.known = !unknown && n.before != nil || d.complete && c.isUnlisted(d, at.Name)
+			n.known = !unknown && n.before != nil || (d.complete || d.absent == at.Name) && c.isUnlisted(d, at.Name)
 			c.forget(d, at.Name)
 			if d.unknown[at.Name] = changes + 1; !unknown {
 				c.charge(d, entryBytes)

@@ -3,9 +3,11 @@ package metacache
 import (
 	"context"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -62,18 +64,55 @@ func (v View) Use(ctx context.Context, id object.InodeID) bool { return v.cache.
 // Fetch asks for a directory's delegation, with a page that has a name, which may be "". It releases the
 // lock meanwhile, and reports whether the directory is delegated afterwards. No step may be pending in it.
 func (v View) Fetch(ctx context.Context, at object.Spot) bool {
-	c, cursor := v.cache, ""
+	c, cursor, limit := v.cache, "", pageSize
 	if _, busy := c.acquiring[at.Dir]; busy {
 		return c.open(ctx, at.Dir) != nil
 	}
-	if d := c.dirs[at.Dir]; d != nil && at.Name != "" && (!d.complete || d.count() > pageSize) {
+	switch d := c.dirs[at.Dir]; {
+	case d == nil:
+	case at.Name != "" && !d.complete && c.entry(d, at.Name) != nil:
+		cursor, limit = cursorBefore(at.Name), shortPage
+	case at.Name != "" && (!d.complete || d.count() > pageSize):
 		cursor = cursorBefore(at.Name)
+	case !d.complete && !c.isFull(d): // any page has the attributes
+		cursor = d.filled
 	}
 	if !c.mayAcquire(at.Dir) {
 		return false
 	}
-	_, err := c.acquire(ctx, at.Dir, cursor, pageSize)
+	_, err := c.acquire(ctx, at.Dir, cursor, limit)
 	return err == nil && c.dirs[at.Dir] != nil
+}
+
+// NoteUnqueued counts a change that has to be sent by itself, because its name is beyond the cached pages of a
+// directory. Once those have cost about as much as the next page, it acquires that, releasing the lock
+// meanwhile. It reports whether it did.
+func (v View) NoteUnqueued(ctx context.Context, id object.InodeID) bool {
+	if d := v.cache.dirs[id]; d != nil {
+		d.misses += changeMisses
+	}
+	return v.cache.noteMiss(ctx, id)
+}
+
+// Locate tries to learn what a name of a delegated directory leads to, from a short page that begins there. It
+// releases the lock meanwhile. The removal of a name that the cache knows nothing of would end the delegation;
+// see Change.Context.
+func (v View) Locate(ctx context.Context, at object.Spot) {
+	c := v.cache
+	c.awaitAcquisition(ctx, at.Dir)
+	d := c.dirs[at.Dir]
+	if d == nil || d.complete || d.absent == at.Name || IsAlias(at.Name) || c.entry(d, at.Name) != nil || !c.mayAcquire(at.Dir) {
+		return
+	}
+	w := c.beginWatch()
+	page, err := c.acquire(ctx, at.Dir, cursorBefore(at.Name), shortPage)
+	if c.endWatch(w); err != nil || c.dirs[at.Dir] != d || w.outdated(at.Dir) || len(partsOf(page)) == 0 {
+		return
+	}
+	listed := slices.ContainsFunc(page.Entries, func(e api.DelegatedEntry) bool { return string(e.Name) == at.Name })
+	if end := string(page.Cursor); !listed && (end == "" || at.Name+"/" <= end) {
+		d.absent = at.Name
+	}
 }
 
 // Changing returns a channel that is closed once no Change of an inode is in flight, or nil if none is.

@@ -24,6 +24,8 @@ type need struct {
 	// inRequest says that a request has to carry those, and createsIn that it takes an inode ID there.
 	inRequest bool
 	createsIn object.InodeID
+	// removes says that it takes the names away from the files that have them.
+	removes bool
 	// atOnce forbids any wait.
 	atOnce bool
 	// suits reports whether the step can be queued at all. It is called once all is cached, before any claim.
@@ -69,11 +71,15 @@ func (p *Pipeline) hold(ctx context.Context, n need) (*holding, error) {
 // holding is one look at what a step needs.
 type holding struct {
 	*Pipeline
-	dirs   []*dir   // all on which the step relies
-	wanted []wanted // the claims that it lacks
+	dirs    []*dir        // all on which the step relies
+	wanted  []wanted      // the claims that it lacks
+	removed []object.Spot // the names that it takes away from files
 }
 
 func (h *holding) firstObstacle(n need) obstacle {
+	if n.removes {
+		h.removed = n.names
+	}
 	for _, at := range n.names {
 		if o := h.name(at); o != nil {
 			return o
@@ -120,6 +126,8 @@ func (h *holding) name(at object.Spot) obstacle {
 		return h.file(e.ID)
 	case e != nil && e.IsCoverable(), d.IsUnknown(at.Name):
 		return h.fetch(at)
+	case e == nil && !d.IsComplete():
+		return h.fill(at.Dir)
 	case e != nil || !d.Lacks(at.Name):
 		return impassable
 	}
@@ -144,6 +152,8 @@ func (h *holding) inode(id object.InodeID) obstacle {
 		return h.fetch(object.Spot{Dir: at.Dir})
 	}
 	switch e := d.Entry(at.Name); {
+	case e == nil && !d.IsComplete():
+		return h.fill(at.Dir)
 	case e == nil || e.ID != id:
 	case e.Type == object.TypeDirectory:
 		return h.directory(id)
@@ -216,6 +226,20 @@ func (h *holding) fetch(at object.Spot) obstacle {
 			return true, h.queue.AwaitTurn(ctx)
 		}
 		return h.view.Fetch(ctx, at), nil
+	}
+}
+
+// fill returns the obstacle of a name that the cached pages of a large directory lack. Unless it is time for
+// another page, the change is sent by itself.
+func (h *holding) fill(dir object.InodeID) obstacle {
+	return func(ctx context.Context) (bool, error) {
+		if err := h.queue.AwaitTurn(ctx); err != nil || h.view.NoteUnqueued(ctx, dir) { // the change would wait too
+			return true, err
+		}
+		for _, at := range h.removed {
+			h.view.Locate(ctx, at)
+		}
+		return false, nil
 	}
 }
 

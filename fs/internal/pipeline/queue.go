@@ -293,7 +293,7 @@ func (p *Pipeline) queueUnlink(ctx context.Context, at object.Spot) (parent *obj
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n, err := p.queueStep(ctx, need{names: []object.Spot{at}}, func() *queue.Step {
+	n, err := p.queueStep(ctx, need{names: []object.Spot{at}, removes: true}, func() *queue.Step {
 		if p.fileAt(at) == nil {
 			return nil
 		}
@@ -330,7 +330,7 @@ func (p *Pipeline) queueRename(ctx context.Context, from, to object.Spot, f api.
 	if f.Exchange || f.Whiteout {
 		return false, false, nil
 	}
-	n, err := p.queueing(ctx, need{names: []object.Spot{from, to}}, func() *queue.Step {
+	n, err := p.queueing(ctx, need{names: []object.Spot{from, to}, removes: true}, func() *queue.Step {
 		file, over := p.fileAt(from), p.fileAt(to)
 		s := &queue.Step{Step: api.Step{Op: api.StepRename, Dir: api.ID(from.Dir), Name: api.Name(from.Name), NewDir: api.ID(to.Dir), NewName: api.Name(to.Name)}}
 		switch {
