@@ -52,8 +52,8 @@ func WithHolderOf(ctx context.Context, id object.ClientID, user string) context.
 	return txn.WithHolderOf(ctx, id, user)
 }
 
-// WithoutRecall marks reads whose results no client gets. They do not wait for a mount with a whole claim,
-// and may lack what it has queued.
+// WithoutRecall marks reads that can do without what a mount has queued. They do not wait for a mount with a
+// whole claim.
 func WithoutRecall(ctx context.Context) context.Context { return txn.PassClaims(ctx) }
 
 // HolderOf returns the holder that a user means by an ID. No other user can name that holder.

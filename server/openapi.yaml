@@ -771,6 +771,7 @@ paths:
         - {name: room, in: query, allowEmptyValue: true, schema: {type: string}, description: report the remaining space if it is low}
         - {name: content, in: query, schema: {type: integer, minimum: 1}, description: "include the content if it has at most this many bytes (and at most 1 MiB); the header Bucketdb-Record then gives the length of the record, and the rest of the body is the content"}
         - {name: known, in: query, schema: {type: integer}, description: omit the content if it has this version}
+        - {name: Takes-Committed, in: header, schema: {type: boolean}, description: "without `content`: do not wait for the changes that a mount has queued"}
       responses:
         "200":
           description: The record

@@ -76,7 +76,22 @@ func (c *Client) Resolve(ctx context.Context, bucket, path string) (*object.Inod
 
 // GetAttr returns an inode's record, with its extended attributes.
 func (c *Client) GetAttr(ctx context.Context, ino object.InodeID) (*object.Inode, error) {
-	return c.inode(ctx, inodeCall("getattr", "GET", ino, "", nil))
+	k := inodeCall("getattr", "GET", ino, "", nil)
+	if ctx.Value(committedKey{}) != nil {
+		k.set(HeaderTakesCommitted, "true")
+	}
+	return c.inode(ctx, k)
+}
+
+// HeaderTakesCommitted says that a reader can use an inode without the changes that mounts have queued, so that
+// those mounts need not be disturbed.
+const HeaderTakesCommitted = "Takes-Committed"
+
+type committedKey struct{}
+
+// WithCommitted makes GetAttr with ctx send HeaderTakesCommitted.
+func WithCommitted(ctx context.Context) context.Context {
+	return context.WithValue(ctx, committedKey{}, true)
 }
 
 // LatestNames is the response to GET /fs/inodes/INODE/names.

@@ -270,7 +270,8 @@ func (f *Follower) dropEntry(at object.Spot, removed, unlinked object.InodeID) {
 	go func() {
 		defer f.checking.Add(-1)
 		defer f.linkChecks.Release(1)
-		ctx, cancel := context.WithTimeout(f.Context, unlinkWait)
+		// No program is reading, so the remover keeps its claims. What it has queued will raise events too.
+		ctx, cancel := context.WithTimeout(api.WithCommitted(f.Context), unlinkWait)
 		defer cancel()
 		for {
 			i, err := f.GetAttr(ctx, unlinked)

@@ -99,7 +99,11 @@ func (s *Service) getAttr(c *gin.Context, ino object.InodeID) error {
 	if q.Has("content") {
 		return s.getWithContent(c, ino, q)
 	}
-	n, err := s.Node.GetAttr(c.Request.Context(), ino)
+	ctx := c.Request.Context()
+	if c.GetHeader(api.HeaderTakesCommitted) == "true" {
+		ctx = replication.WithoutRecall(ctx)
+	}
+	n, err := s.Node.GetAttr(ctx, ino)
 	if err != nil || !q.Has("room") {
 		return s.Records.Write(c, n, err, "getattr", "")
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -325,6 +326,92 @@ func TestQueuedFilesKeepTheirContentsAndETags(t *testing.T) {
 			if etag := fmt.Sprintf("%x", md5.Sum(want)); !bytes.Equal(got, want) || !strings.Contains(r.ETag, etag) {
 				t.Errorf("%s has the ETag %s, want %s; its content is equal: %t", name, r.ETag, etag, bytes.Equal(got, want))
 			}
+		}
+	})
+}
+
+// The program knows its names, and lists nothing. They lie beyond the pages that its lookups alone would bring.
+func TestChangesInALargeDirectoryComeToBeQueued(t *testing.T) {
+	need.Long(t)
+	const files, changes = 6000, 300
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		names := sortedNames("", files)
+		for _, name := range names {
+			p.create(object.Spot{Dir: s.root, Name: name}, func(d descriptor) { d.write("", false) })
+		}
+		p.syncAll()
+		must(t, p.failure)
+		for i, c := range []struct {
+			name   string
+			change func(p *program, at object.Spot)
+		}{
+			{"unlink", func(p *program, at object.Spot) { p.find(at); p.unlink(at) }},
+			{"overwrite", func(p *program, at object.Spot) {
+				p.open(at, syscall.O_WRONLY|syscall.O_TRUNC, func(d descriptor) { d.write("text", false) })
+			}},
+			{"rename", func(p *program, at object.Spot) {
+				to := object.Spot{Dir: at.Dir, Name: at.Name + "-moved"}
+				p.find(at)
+				p.find(to)
+				p.rename(at, to)
+			}},
+			{"create", func(p *program, at object.Spot) {
+				at.Name += "-new"
+				p.find(at)
+				p.create(at, func(d descriptor) { d.write("text", false) })
+			}},
+		} {
+			must(t, wait.Sleep(t.Context(), 2*time.Minute)) // the last mount's work ends, and the leader forgets its recalls
+			q := s.newProgram(s.mount(c.name, true, s.users[1]))
+			before := q.requests.Load()
+			for _, name := range names[files-(i+1)*changes:][:changes] {
+				c.change(q, object.Spot{Dir: s.root, Name: name})
+			}
+			q.syncAll()
+			requests := q.requests.Load() - before
+			q.unmount()
+			if t.Logf("%s: %d requests", c.name, requests); q.failure != nil || requests > changes/3 {
+				t.Errorf("%s of %d files takes %d requests: %v", c.name, changes, requests, q.failure)
+			}
+		}
+	})
+}
+
+// The files of a split directory live apart from most of their names, so the event of a removal does not say
+// whether it was the last one.
+func TestIdleMountThatKnowsTheFilesLeavesTheirRemovalQueued(t *testing.T) {
+	need.Long(t)
+	sim.RunSerial(t, func(t *testing.T) {
+		s := &scenario{t: t, splits: true, rng: rand.New(rand.NewPCG(1, 0))}
+		s.startCluster()
+		p, idle := s.newProgram(s.mount("writer", true, s.users[1])), s.newProgram(s.mount("idle", false, s.users[1]))
+		defer p.unmount()
+		defer idle.unmount()
+		dir, names := p.makePlace(place{dir: s.root}, "dir").dir, sortedNames("", 500)
+		p.syncAll()
+		s.split(dir)
+		for _, name := range names {
+			p.create(object.Spot{Dir: dir, Name: name}, func(d descriptor) { d.write("text", false) })
+		}
+		p.syncAll()
+		idle.find(object.Spot{Dir: s.root, Name: "dir"})
+		for _, name := range names {
+			idle.find(object.Spot{Dir: dir, Name: name})
+		}
+		must(t, wait.Sleep(t.Context(), 2*time.Minute)) // the leaders forget those recalls
+		before, asked := p.requests.Load(), idle.requests.Load()
+		p.list(dir)
+		for _, name := range names {
+			p.unlink(object.Spot{Dir: dir, Name: name})
+			must(t, wait.Sleep(t.Context(), 4*time.Millisecond))
+		}
+		p.syncAll()
+		must(t, errors.Join(p.failure, idle.failure))
+		if idle.requests.Load() == asked {
+			t.Error("the idle mount has not asked whether the files are gone")
+		}
+		if requests := p.requests.Load() - before; requests > int64(len(names))/10 {
+			t.Errorf("removing %d files takes %d requests", len(names), requests)
 		}
 	})
 }
