@@ -99,6 +99,9 @@ func (v View) NoteUnqueued(ctx context.Context, id object.InodeID) bool {
 // see Change.Context.
 func (v View) Locate(ctx context.Context, at object.Spot) {
 	c := v.cache
+	if !c.support.Log { // no delegation covers linked files then, so no removal is blind
+		return
+	}
 	c.awaitAcquisition(ctx, at.Dir)
 	d := c.dirs[at.Dir]
 	if d == nil || d.complete || d.absent == at.Name || IsAlias(at.Name) || c.entry(d, at.Name) != nil || !c.mayAcquire(at.Dir) {
