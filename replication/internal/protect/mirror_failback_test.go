@@ -474,3 +474,22 @@ func TestMirrorGoesOnAfterItsSourceWasPaused(t *testing.T) {
 		})
 	})
 }
+
+// The target's copy of such a directory is implicit although it is empty, which no client can bring about.
+func TestRollbackRestoresADirectoryOfCustomerKeyObjects(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		source, target := newPair(t, single)
+		source.putSecret("marked/secret")
+		source.putSecret("pruned/secret")
+		source.addMirror()
+		source.awaitSent()
+		target.promote()
+		target.put("marked/", nil)
+		target.put("pruned/drill", nil)
+		target.remove("pruned/drill")
+		target.demote()
+		source.put("later", nil)
+		source.awaitSent()
+		source.verify(target)
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -53,7 +54,11 @@ func (r *pass) restoreAttributes(ctx context.Context, key string, src *object.In
 		if err != nil {
 			return false, err
 		}
-		set.Unmark = len(entries) > 0
+		if set.Unmark = len(entries) > 0; !set.Unmark && r.rollsBack { // or a target's, whose entries the mirror leaves out
+			like := newLike(&want, time.Unix(0, want.Btime))
+			like.ETagValue, like.Modified, like.Moved = want.ETagValue, want.Modified, want.Moved
+			set = &namespace.SetAttr{Inode: dir, Like: &like}
+		}
 	}
 	return changed, r.commit(ctx, dir, &namespace.Command{SetAttr: set})
 }
