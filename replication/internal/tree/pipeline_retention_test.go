@@ -40,6 +40,29 @@ func TestMountRetentionCoversWritesWithoutAnOpen(t *testing.T) {
 	})
 }
 
+// A lock of the file's own takes the place of the default.
+func TestMountRetentionYieldsToNoWeakerLock(t *testing.T) {
+	eachArrangement(t, func(t *testing.T, n *Node, how string) {
+		ctx, bypassing := t.Context(), replication.WithBypass(t.Context())
+		lock := func(mode object.RetentionMode, d time.Duration) *object.Retention {
+			return &object.Retention{Mode: mode, Until: time.Now().Add(d).UnixNano()}
+		}
+		const day = 24 * time.Hour
+		governed, p := Arrange(t, n, how, "governed"), Arrange(t, n, how, "d")
+		retainMounts(t, n)
+		assert.Kind(t, n.Relock(ctx, governed.F, lock(object.Governance, time.Second), nil), object.KindPermission)
+		Must(t, n.Relock(bypassing, governed.F, lock(object.Governance, time.Second), nil))
+
+		Must(t, n.SetLocks(ctx, "box", replication.Retention{Mode: object.Compliance, Days: 1}))
+		id := currentVersion(t, n, "d/f")
+		for _, weaker := range []*object.Retention{lock(object.Governance, 1000*day), lock(object.Compliance, time.Second)} {
+			assert.Kind(t, n.Relock(bypassing, p.F, weaker, nil), object.KindPermission)
+			assert.Kind(t, n.RelockVersion(bypassing, "box", "d/f", id, weaker, nil), object.KindPermission)
+		}
+		Must(t, n.RelockVersion(ctx, "box", "d/f", id, lock(object.Compliance, day), nil))
+	})
+}
+
 func TestMountRetentionCoversEarlierLinks(t *testing.T) {
 	eachArrangement(t, func(t *testing.T, n *Node, how string) {
 		p, ctx, mount := Arrange(t, n, how, "d"), t.Context(), ClientSession(t)

@@ -44,6 +44,9 @@ func (a *attempt) commitInPlace(ctx context.Context, mut txn.Mutation, s *Step) 
 	}
 	defer done()
 	c, id := s.Change, s.Change.Inode.Partition()
+	if err := a.refuseWeakerLock(ctx, c.SetAttr); err != nil {
+		return nil, err
+	}
 	cmd := &namespace.Command{Splice: c.Splice, SetAttr: c.SetAttr, SetXattr: c.SetXattr, Draft: c.Draft}
 	if s.Key == nil && (createsVersion(cmd) || c.Publish != nil && !c.Publish.Discard) {
 		if err := a.Notices.WatchByHints(ctx, mut, c.Inode); err != nil {

@@ -81,6 +81,26 @@ func (a *attempt) retainBefore(ctx context.Context, mut txn.Mutation, c *Change)
 	return mut, nil
 }
 
+// refuseWeakerLock refuses a retention that would take the place of a stricter or longer default, which the file
+// is yet to get. set may be nil.
+func (p *Pipeline) refuseWeakerLock(ctx context.Context, set *namespace.SetAttr) error {
+	if set == nil || set.Retain == nil || set.Retain.Mode == object.NoRetention {
+		return nil
+	}
+	file, err := p.readRetained(ctx, set.Inode)
+	if file == nil {
+		return err
+	}
+	for _, v := range file.awaited {
+		weaker := set.Retain.Mode < v.Retain.Mode || set.Retain.Until < v.Retain.Until(p.Cluster.Now().Add(-revisionGrace).UnixNano())
+		if weaker && !(set.Bypass && v.Retain.Mode == object.Governance) {
+			return object.Errorf(object.KindPermission,
+				"the object is locked: it gets the bucket's default retention when it is replaced or deleted, and its own may not be weaker or shorter")
+		}
+	}
+	return nil
+}
+
 // RetainLinks saves a file in the buckets with mount retention that have links of it, before a Revise at a
 // location. That may be nil.
 func (p *Pipeline) RetainLinks(ctx context.Context, id object.InodeID, revised *paths.Location) error {
@@ -98,6 +118,7 @@ func (p *Pipeline) RetainLinks(ctx context.Context, id object.InodeID, revised *
 type retainedFile struct {
 	*namespace.HintedInode
 	unsaved map[object.InodeID]bool
+	awaited []*control.Versioning // of all buckets whose retention it awaits
 }
 
 // readRetained returns nil if no bucket retains the file.
@@ -129,7 +150,7 @@ func (p *Pipeline) readRetained(ctx context.Context, id object.InodeID) (*retain
 		if v == nil || !member.AwaitsRetention(v, file.Inode) {
 			continue
 		}
-		if file.unsaved == nil {
+		if file.awaited = append(file.awaited, v); file.unsaved == nil {
 			file.unsaved = map[object.InodeID]bool{}
 		}
 		until := v.Retain.Until(p.Cluster.Now().Add(-revisionGrace).UnixNano())
