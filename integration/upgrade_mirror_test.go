@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
@@ -36,7 +37,11 @@ func writeMirror(t *testing.T, f recordFixture) {
 
 	f.keys = []string{"first/file"}
 	f.put(t, f.keys[0], f.content("mirrored", chunkedSize))
-	_, err = f.rest.SetMirror(ctx, f.bucket, f.mirrorSettings())
+	// A target first waits for the queues of mounts in any bucket, which can outlast one request.
+	eventually(t, "the target to become read-only", func() bool {
+		_, err = f.rest.SetMirror(ctx, f.bucket, f.mirrorSettings())
+		return err == nil || !strings.Contains(err.Error(), "has not become read-only yet")
+	})
 	check(t, err)
 	f.awaitMirrored(t)
 	f.moveMirroredFile(t, "second")
