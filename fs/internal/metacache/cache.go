@@ -112,7 +112,7 @@ type delegation struct {
 	// unknown has the names that this client has changed with an unknown result, and counts the
 	// changes in flight.
 	unknown map[string]int
-	// absent is a name that a page has lacked. It is unused unless it is in entries, in a block or in unknown.
+	// absent is a name that a page has lacked. No file has it unless it is in entries, in a block or in unknown.
 	absent string
 	// Every name up to the cursor filled, or every name if complete, is in entries, in a block or
 	// in unknown.

@@ -139,7 +139,8 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, take
 	if w.Growth <= 0 {
 		return Partial, taken, nil
 	}
-	if took, err = sr.awaitSpace(caller, r, w); err != syscall.EDQUOT && err != syscall.ENOSPC {
+	if awaited, err := sr.awaitSpace(caller, r, w); err != syscall.EDQUOT && err != syscall.ENOSPC {
+		took = awaited
 		return cover(), taken, err
 	}
 	if err := w.File.Flush(caller); cluster.IsNoSpace(err) {
@@ -154,7 +155,6 @@ func (sr *Reserver) ReserveWrite(caller context.Context, w Write) (_ Cover, take
 	case <-ctx.Done():
 		return Partial, taken, context.Cause(ctx)
 	}
-	err = nil
 	if need := w.File.Growth(ctx, w.Growth, !st.versioned); need > 0 {
 		took, err = sr.reserveLast(ctx, r, spaceRequest{need: Amount{Bytes: need}, growth: true}, flushedAt)
 	}

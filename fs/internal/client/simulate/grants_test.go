@@ -158,7 +158,7 @@ func (p *program) openToWrite(t *testing.T, at object.Spot) *content.Handle {
 	return h
 }
 
-// The first request for the write's space is refused in each case.
+// The write needs more space than the mount's first request gets, unless a removal is committed at once.
 func TestWriteThatWaitsForSpacePublishesNothing(t *testing.T) {
 	const quota, oldSize = 10_000, 3000
 	at := func(s *scenario, name string) object.Spot { return object.Spot{Dir: s.root, Name: name} }

@@ -270,7 +270,8 @@ func (h *History) checkConflicts(steps []*step) *Violation {
 // mount protects the bytes that it knows of, and another client may add more.
 func withOpens(steps []*step) (all []*step) {
 	for _, s := range steps {
-		if all = append(all, s); !s.afterLoss || s.fate == void || s.Op != Write && s.Op != Truncate {
+		all = append(all, s)
+		if !s.afterLoss || s.fate == void || s.Op != Write && s.Op != Truncate {
 			continue
 		}
 		for _, o := range steps {

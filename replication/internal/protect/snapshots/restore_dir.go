@@ -54,7 +54,9 @@ func (r *pass) restoreAttributes(ctx context.Context, key string, src *object.In
 		if err != nil {
 			return false, err
 		}
-		if set.Unmark = len(entries) > 0; !set.Unmark && r.rollsBack { // or a target's, whose entries the mirror leaves out
+		if len(entries) > 0 {
+			set.Unmark = true
+		} else if r.rollsBack { // or a target's, whose entries the mirror leaves out
 			like := newLike(&want, time.Unix(0, want.Btime))
 			like.ETagValue, like.Modified, like.Moved = want.ETagValue, want.Modified, want.Moved
 			set = &namespace.SetAttr{Inode: dir, Like: &like}

@@ -150,7 +150,8 @@ func (p *Pipeline) readRetained(ctx context.Context, id object.InodeID) (*retain
 		if v == nil || !member.AwaitsRetention(v, file.Inode) {
 			continue
 		}
-		if file.awaited = append(file.awaited, v); file.unsaved == nil {
+		file.awaited = append(file.awaited, v)
+		if file.unsaved == nil {
 			file.unsaved = map[object.InodeID]bool{}
 		}
 		until := v.Retain.Until(p.Cluster.Now().Add(-revisionGrace).UnixNano())
