@@ -13,9 +13,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -110,7 +110,7 @@ func (c *keyCluster) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func TestKeyIsTakenOnlyOnceItsUserIsKnown(t *testing.T) {
 	for _, slowness := range []time.Duration{0, 1500 * time.Millisecond, 5 * time.Second} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			c := newKeyCluster(t)
 			c.slowDown(slowness)
 			c.replaceKey("FOREIGNKEY", "second")
@@ -130,7 +130,7 @@ func TestUserIsLearnedLaterIfNotAtTheStart(t *testing.T) {
 		"no answer":                 func(c *keyCluster) { c.slowDown(time.Hour) },
 		"a node that lacks the key": func(c *keyCluster) { c.accept(nil) },
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			c, file := newUnknownUser(t)
 			obstruct(c)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -152,7 +152,7 @@ func TestUserIsLearnedLaterIfNotAtTheStart(t *testing.T) {
 }
 
 func TestEveryRotationHasItsGrace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newKeyCluster(t)
 		c.accept(nil)
 		if err := c.request(); !object.IsKind(err, object.KindUnauthenticated) {

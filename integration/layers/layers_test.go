@@ -18,6 +18,7 @@ const module = "github.com/skshohagmiah/bucketdb"
 var floors = map[string]int{
 	"internal/ordered":                0,
 	"internal/cache":                  0,
+	"internal/testkit/bubble":         0,
 	"internal/testkit/chunktest":      20,
 	"internal/namehash":               0,
 	"internal/escape":                 0,

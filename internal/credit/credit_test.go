@@ -3,8 +3,9 @@ package credit
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 )
 
 func FuzzParse(f *testing.F) {
@@ -19,7 +20,7 @@ func FuzzParse(f *testing.F) {
 }
 
 func TestWritesKeepToTheRateBeforeANodeSeesThem(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var a Account
 		start := time.Now()
 		for range 20 {
@@ -35,7 +36,7 @@ func TestWritesKeepToTheRateBeforeANodeSeesThem(t *testing.T) {
 }
 
 func TestPauseEndsEarlyForAHurryAndForALiftedLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var a Account
 		start := time.Now()
 		a.Note(Pace{RequestsWait: time.Hour, RequestsPerSecond: 1}, func(context.Context) (Pace, error) { return Pace{}, nil })

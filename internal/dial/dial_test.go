@@ -5,8 +5,9 @@ import (
 	"net"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 )
 
 // connTo is a connection that knows only its address.
@@ -27,7 +28,7 @@ func connect(ctx context.Context, _, address string) (net.Conn, error) {
 }
 
 func TestConnectionsOutlastFaultsOfNameServers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const slow, short, long = 5 * time.Second, time.Second, time.Minute
 		timeout, unknown := &net.DNSError{IsTimeout: true}, &net.DNSError{IsNotFound: true}
 		d := &dialer{connect: connect, hosts: map[string]*lookup{}}

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 )
 
 // takeAll takes single units until the pool refuses one.
@@ -38,7 +40,7 @@ func TestReserveOutlastsSeveralGreedyUsers(t *testing.T) {
 }
 
 func TestPoolServesTheUserWhoHoldsLeast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		p := NewPool(8, 0)
 		takeAll(p, "a")
 		var order []string
@@ -61,7 +63,7 @@ func TestPoolServesTheUserWhoHoldsLeast(t *testing.T) {
 }
 
 func TestLargeWaiterIsNotPassedUntilItLeaves(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		p, start := NewPool(8, 0), time.Now()
 		p.TryAcquire("a", 4)
 		go p.AcquireWithin(t.Context(), "a", 8, time.Second)
@@ -73,7 +75,7 @@ func TestLargeWaiterIsNotPassedUntilItLeaves(t *testing.T) {
 }
 
 func TestPoolLosesNothingToTimeouts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		p := NewPool(16, 4)
 		var all sync.WaitGroup
 		for seed := range uint64(32) {

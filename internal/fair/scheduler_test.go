@@ -5,8 +5,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 )
 
 // machine is a scheduler on two simulated processors, which serve turns in the order of their arrival.
@@ -19,7 +20,7 @@ type machine struct {
 }
 
 func onMachine(t *testing.T, run func(*testing.T, *machine)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		m := &machine{ctx: ctx, processors: make(chan struct{}, 2)}
 		m.Scheduler = newScheduler(cap(m.processors), func() time.Duration {

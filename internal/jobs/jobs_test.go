@@ -15,6 +15,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/pace"
 	"github.com/skshohagmiah/bucketdb/internal/progress"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -34,7 +35,7 @@ type fixture struct {
 }
 
 func simulate(t *testing.T, test func(*fixture)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := &fixture{t: t, began: time.Now()}
 		f.Runner = &Runner{Log: slog.New(slog.NewTextHandler(f, nil)), Go: func(fn func()) { go fn() }}
 		test(f)

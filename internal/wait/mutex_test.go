@@ -6,10 +6,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 )
 
 func TestSimulatedTimePassesWhileAMutexIsAwaited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var m Mutex
 		var holders sync.WaitGroup
 		start := time.Now()
@@ -34,7 +36,7 @@ func TestSimulatedTimePassesWhileAMutexIsAwaited(t *testing.T) {
 }
 
 func TestRWMutexAdmitsInOrderOfArrival(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var m RWMutex
 		var holders sync.WaitGroup
 		start, admitted := time.Now(), make([]time.Duration, 5)

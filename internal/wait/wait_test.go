@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 )
 
 func TestSleepEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		start := time.Now()
@@ -26,7 +27,7 @@ func TestSleepEndsWithItsContext(t *testing.T) {
 
 func TestPendingWakeUpsCollapse(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := NewSignal()
 		s.Notify()
 		s.Notify()

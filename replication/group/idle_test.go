@@ -2,10 +2,11 @@ package group
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 )
 
 // beatsIn counts the heartbeats in ten seconds after ten of warm-up, and returns their longest gap.
@@ -42,7 +43,7 @@ func TestIdleGroupsBeatSlowly(t *testing.T) {
 
 // A pipeline rests only while nothing can be waiting for it.
 func TestRestEndsWithTheNextEntry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var r rhythm
 		rested := func(last, committed uint64) time.Duration {
 			began := time.Now()

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -29,7 +29,7 @@ func withFaultyDisk(t *testing.T) (*Store, *vfs.Faulty) {
 }
 
 func TestHungDiskReleasesEveryCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s, faulty := withFaultyDisk(t)
 		time.Sleep(usageAge)
 		resume, began := block(t, faulty, vfs.AnyOp), time.Now()
@@ -59,7 +59,7 @@ func TestHungDiskReleasesEveryCaller(t *testing.T) {
 }
 
 func TestAbandonedReadLeavesTheCallersBufferAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s, faulty := withFaultyDisk(t)
 		wantChunk(t, s, id(0), small(0))
 		resume, dst := block(t, faulty, vfs.ReadOp(OpRead)), make([]byte, len(small(0)))
@@ -77,7 +77,7 @@ func TestAbandonedReadLeavesTheCallersBufferAlone(t *testing.T) {
 
 func TestStallOfAllDisksFailsNone(t *testing.T) {
 	for _, dirs := range [][]string{{"/a"}, {"/a", "/b", "/c"}} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			faulty := vfs.NewFaulty(vfs.NewPowerCut())
 			s := openPacked(t, Options{FS: faulty, Dirs: dirs})
 			time.AfterFunc(time.Minute, block(t, faulty, vfs.AnyOp))
@@ -92,7 +92,7 @@ func TestStallOfAllDisksFailsNone(t *testing.T) {
 
 // Calls wait for up to 20 seconds in a long queue, but one ends every two seconds.
 func TestBusyDiskIsNotAbandoned(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s, _ := withFaultyDisk(t)
 		var g errgroup.Group
 		for i := range 10 {
@@ -109,7 +109,7 @@ func TestBusyDiskIsNotAbandoned(t *testing.T) {
 
 // The disk retries a bad sector, and serves other calls meanwhile.
 func TestOneSlowReadAbandonsNoDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s, _ := withFaultyDisk(t)
 		_, err := s.diskAt("/bad").watchdog.read(nil, func([]byte) (int, error) {
 			time.Sleep(20 * time.Second)

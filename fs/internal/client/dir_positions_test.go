@@ -7,10 +7,10 @@ import (
 	"sort"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/escape"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -130,7 +130,7 @@ func TestListingContinuesAtAPositionOf32Bits(t *testing.T) {
 }
 
 func TestSeekMayTakeLongerThanTheTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		d := newSortedDir(5000, "f%04d")
 		c := newClient(t, d)
 		d.delay = c.opts.OpTimeout * 2 / 3

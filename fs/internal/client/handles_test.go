@@ -5,13 +5,14 @@ import (
 	"errors"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 )
 
 func TestSearchTimesOutOnlyWithoutProgress(t *testing.T) {
 	for delay, want := range map[time.Duration]error{10 * time.Second: errNoName, time.Hour: context.DeadlineExceeded} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			d := newSortedDir(10*pageSize, "f%05d")
 			c := newClient(t, d)
 			d.delay = delay

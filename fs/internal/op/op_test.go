@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/credit"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 )
 
@@ -77,7 +77,7 @@ func TestOperationEndsWhetherOrNotAnythingWaits(t *testing.T) {
 }
 
 func TestRefusalByARateRestartsTheTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r, start := &Runner{Context: t.Context(), Timeout: time.Minute, Credit: new(credit.Account)}, time.Now()
 		ctx, done := r.Background()
 		defer done()
@@ -95,7 +95,7 @@ func TestRefusalByARateRestartsTheTimeout(t *testing.T) {
 }
 
 func TestRefusalByARateDoesNotProlongAShutdown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r, start := &Runner{Context: t.Context(), Timeout: shutdownTimeout / 2, Credit: new(credit.Account)}, time.Now()
 		ctx, done := r.Shutdown()
 		defer done()

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -85,7 +86,7 @@ func TestShortFileTakesOneRequest(t *testing.T) {
 
 // A long stream asks for whole chunks.
 func TestLongStreamsUseLongSegments(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const size = 256 << 20
 		requests, bytes, _ := measure(t, size, func(read func(off, n int64)) {
 			for off := int64(0); off < size; off += maxRead {

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -34,7 +35,7 @@ func (b *endedBackend) OpenLease(context.Context) (time.Duration, error) {
 
 // A refused flush is sent only once more, so it needs the next session by then.
 func TestSuspectLeavesAnEndedSessionDespiteARegistration(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		b := &endedBackend{giveUp: make(chan struct{})}
 		s := New(Options{Backend: b, Log: slog.New(slog.DiscardHandler),
 			Now:    func() time.Duration { return time.Hour },

@@ -11,8 +11,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 )
 
 // start is the date at which a simulation begins. The certificates of nodes are not valid in 2000,
@@ -38,7 +39,7 @@ func RunSerial(t *testing.T, test func(t *testing.T)) {
 	go func() {
 		defer close(done)
 		defer toleratePendingGoroutines()
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			time.Sleep(time.Until(start))
 			networks.Store(t, newNetwork())
 			t.Cleanup(func() { networks.Delete(t) })

@@ -5,8 +5,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 )
 
 func TestWatchdogNamesTheGoroutineThatStopsTheClock(t *testing.T) {
@@ -16,7 +17,7 @@ func TestWatchdogNamesTheGoroutineThatStopsTheClock(t *testing.T) {
 	mu.Lock()
 	go func() {
 		defer close(done)
-		synctest.Test(t, func(*testing.T) {
+		bubble.Test(t, func(*testing.T) {
 			defer w.start()()
 			mu.Lock()
 			defer mu.Unlock()

@@ -6,10 +6,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/credit"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 )
 
 func TestDebtOfMountsLeavesOthersHalfTheRate(t *testing.T) {
@@ -49,7 +49,7 @@ func TestCreditIsBounded(t *testing.T) {
 }
 
 func TestThousandTransfersKeepToTheRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c, start, caller := New(1), time.Now(), Caller{Rates: func() Rates { return Rates{Bytes: 10 << 20} }}
 		var all sync.WaitGroup
 		var moved atomic.Int64
@@ -71,7 +71,7 @@ func TestThousandTransfersKeepToTheRate(t *testing.T) {
 }
 
 func TestOneTransferCannotOutrunTheOverdraft(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const rate, size = 10 << 20, 2 * overdraft * byteCredit
 		c, start, caller := New(1), time.Now(), Caller{Rates: func() Rates { return Rates{Bytes: rate} }}
 		move := func(size int64) {

@@ -6,8 +6,9 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 )
 
 // peer is a connection from an address, which can only be closed.
@@ -37,7 +38,7 @@ func open(t *testing.T, table *Table, host, user string, a activity) *Conn {
 func isClosed(c *Conn) bool { return c.Context().Err() != nil }
 
 func TestLargestHolderLosesWhatHarmsLeast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		table := NewTable(7)
 		quiet := open(t, table, near, "quiet", idle)
 		var held []*Conn
@@ -60,7 +61,7 @@ func TestLargestHolderLosesWhatHarmsLeast(t *testing.T) {
 }
 
 func TestConnectionsWithoutAUserHaveOneShare(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		table := NewTable(512)
 		safe := []*Conn{open(t, table, far, "", idle)}
 		for range 100 {

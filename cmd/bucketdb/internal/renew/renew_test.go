@@ -11,9 +11,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -73,7 +73,7 @@ func (c *cluster) loginFile(path string) Source {
 func authorize(k *Keeper) error { return k.Authorize(&http.Request{Header: http.Header{}}) }
 
 func TestProcessesShareOneLogin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c, path := &cluster{}, filepath.Join(t.TempDir(), "new", "login")
 		c.login(t, path, "ana")
 		keepers := []*Keeper{c.keep(t, c.loginFile(path), true), c.keep(t, c.loginFile(path), true), c.keep(t, c.loginFile(path), false)}
@@ -97,7 +97,7 @@ func TestProcessesShareOneLogin(t *testing.T) {
 }
 
 func TestFailedRenewalIsAnOutageUntilTheSameUserLogsIn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c, path := &cluster{}, filepath.Join(t.TempDir(), "login")
 		c.login(t, path, "ana")
 		mount, command := c.keep(t, c.loginFile(path), true), c.keep(t, c.loginFile(path), false)
@@ -135,7 +135,7 @@ func TestFailedRenewalIsAnOutageUntilTheSameUserLogsIn(t *testing.T) {
 }
 
 func TestLoginAtAnotherClusterIsNotAdopted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c, path := &cluster{}, filepath.Join(t.TempDir(), "login")
 		c.login(t, path, "ana")
 		source := c.loginFile(path).(LoginFile)
@@ -151,7 +151,7 @@ func TestLoginAtAnotherClusterIsNotAdopted(t *testing.T) {
 }
 
 func TestRefusedSessionIsReplacedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c, path := &cluster{}, filepath.Join(t.TempDir(), "token")
 		if err := os.WriteFile(path, []byte("pod\n"), 0o600); err != nil {
 			t.Fatal(err)
@@ -171,7 +171,7 @@ func TestRefusedSessionIsReplacedOnce(t *testing.T) {
 func TestOneRefusalDoesNotEndASessionThatCannotBeRenewed(t *testing.T) {
 	for _, patient := range []bool{false, true} {
 		for _, kind := range []object.Kind{object.KindUnauthenticated, object.KindUnavailable} {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c, path := &cluster{}, filepath.Join(t.TempDir(), "login")
 				c.login(t, path, "ana")
 				k := c.keep(t, c.loginFile(path), patient)

@@ -5,9 +5,9 @@ import (
 	"os"
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -23,7 +23,7 @@ type machine struct {
 
 func onMachine(t *testing.T, name string, test func(*machine)) {
 	t.Run(name, func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			m, booted := &machine{t: t}, time.Now()
 			m.Clock = Open(Options{FS: vfs.OS(), Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
 				System: func() time.Time { return time.Now().Add(m.ahead) },

@@ -3,9 +3,9 @@ package chunks
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/orphans"
@@ -56,7 +56,7 @@ func TestComparisonFollowsTheAdoptedPlacement(t *testing.T) {
 }
 
 func TestFruitlessComparisonsRestInProportion(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
 			left       deficit
 			fetches    bool
