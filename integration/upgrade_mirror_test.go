@@ -37,7 +37,7 @@ func writeMirror(t *testing.T, f recordFixture) {
 
 	f.keys = []string{"first/file"}
 	f.put(t, f.keys[0], f.content("mirrored", chunkedSize))
-	// A target first waits for the queues of mounts in any bucket, which can outlast one request.
+	// Each restart has made the mounts' queues late. A target waits for those, which can outlast one request.
 	eventually(t, "the target to become read-only", func() bool {
 		_, err = f.rest.SetMirror(ctx, f.bucket, f.mirrorSettings())
 		return err == nil || !strings.Contains(err.Error(), "has not become read-only yet")

@@ -151,11 +151,18 @@ func (t *table) lastLateBatch(id object.PartitionID) time.Time {
 func (t *table) noteBatch(id object.PartitionID, term uint64, c change) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if h := t.holders[c.holder]; h != nil && h.shares[id] != nil && h.shares[id].term == term {
-		covered := slices.ContainsFunc(c.footprint, func(ino object.InodeID) bool { return h.shares[id].byInode[ino] != nil })
-		if covered || len(c.footprint) == 0 && len(h.recalls) > 0 { // isDraining waits for an announced call
-			return
-		}
+	if h := t.holders[c.holder]; h == nil || h.shares[id] == nil || h.shares[id].term != term || !h.shares[id].accountsFor(c) {
+		t.partition(id).lateBatchAt = time.Now()
 	}
-	t.partition(id).lateBatchAt = time.Now()
+}
+
+// accountsFor reports whether a batch of a share's holder is no sign of a late queue.
+func (s *share) accountsFor(c change) bool {
+	switch {
+	case c.announces: // isDraining waits for a holder with a recall
+		return len(s.holder.recalls) > 0
+	case len(c.footprint) == 0: // it only reserves inode IDs, or decides for other partitions
+		return true
+	}
+	return slices.ContainsFunc(c.footprint, func(ino object.InodeID) bool { return s.byInode[ino] != nil })
 }

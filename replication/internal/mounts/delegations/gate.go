@@ -41,6 +41,7 @@ type change struct {
 	claims    []claimedDir
 	auxiliary bool // see namespace.Command
 	queued    bool // it is a batch of a holder's queue
+	announces bool // see AnnounceCall
 	returns   bool // it is a holder's return of claims
 	drains    bool // it recalls all claims in a bucket, and its footprint is sorted
 	closes    bool // that bucket is becoming read-only
@@ -110,6 +111,7 @@ func (svc *Service) Gate(ctx context.Context, r access.Replica, entry []byte) (f
 func (svc *Service) describe(r access.Replica, cmd *namespace.Command) change {
 	c := change{footprint: cmd.Footprint(), holder: cmd.Holder, creates: cmd.Creates(), removes: cmd.RemovedDirs()}
 	c.queued, c.claims = isQueued(cmd), claimsOf(r, cmd)
+	c.announces = cmd.Batch != nil && len(cmd.Batch.Steps) == 0
 	c.auxiliary, c.takesClaims, c.endsClaims = cmd.Auxiliary, cmd.TakeClaims != nil, cmd.Unclaim != nil
 	if cmd.Decide != nil && !cmd.Decide.Holder.IsZero() {
 		c.holder = cmd.Decide.Holder
