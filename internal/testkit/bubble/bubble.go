@@ -13,7 +13,7 @@ import (
 )
 
 // Test is synctest.Test. With the race detector, the process has one processor while any bubble
-// runs. The detector still reports races, since it goes by synchronization and not by timing.
+// runs. The detector still reports unsynchronized accesses, but sees fewer interleavings.
 func Test(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	if detectsRaces {

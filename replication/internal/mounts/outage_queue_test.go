@@ -57,17 +57,20 @@ func TestDemotionWaitsForAQueueOfAnEarlierTerm(t *testing.T) {
 	}
 }
 
-// The holder has no delegation, and reaches leaders that have led for long. Its queue passes through three
+// No delegation covers the holder's queue, which reaches leaders that have led for long. It passes through three
 // partitions, and stays in each for longer than a recall waits for a silent holder.
 func TestDemotionWaitsForALateQueue(t *testing.T) {
 	for name, c := range map[string]struct {
 		quota        replication.Quota // has the node apply the calls one by one, since the holder takes no grants
+		delegated    bool              // it has another directory in each partition, which no recall concerns
 		calls        int
 		every, waits time.Duration
 	}{
 		"batches":      {calls: 45, every: time.Second, waits: 54 * time.Second},
 		"single calls": {quota: replication.Quota{Bytes: 1 << 30}, calls: 45, every: time.Second, waits: 54 * time.Second},
-		"no end":       {calls: 66, every: 5 * time.Second, waits: 5 * time.Minute},
+		"single calls beside a delegation": {quota: replication.Quota{Bytes: 1 << 30}, delegated: true,
+			calls: 45, every: time.Second, waits: 54 * time.Second},
+		"no end": {calls: 66, every: 5 * time.Second, waits: 5 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
@@ -77,6 +80,9 @@ func TestDemotionWaitsForALateQueue(t *testing.T) {
 				for i := range 3 {
 					dirs = append(dirs, DirApartFrom(t, n, strconv.Itoa(i), dirs...))
 					queues = append(queues, NewQueue(t, n, dirs[i]))
+					if c.delegated {
+						queues[i].Acquire(DirIn(t, n, BoxRoot(t, n), "other"+strconv.Itoa(i), dirs[i].Partition()))
+					}
 				}
 				_, err := n.SetQuota(t.Context(), "box", c.quota)
 				Must(t, err)
@@ -105,8 +111,8 @@ func TestDemotionWaitsForALateQueue(t *testing.T) {
 	}
 }
 
-// Such an unlink is a batch of one step, which no delegation covers.
-func TestDemotionDoesNotWaitForUnlinksInAVersionedBucket(t *testing.T) {
+// An unlink in a versioned bucket, and a holder's rmdir, are batches of one step, which no delegation covers.
+func TestDemotionDoesNotWaitForUnqueuedRemovals(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := NewNode(t)
 		demoted, err := n.CreateBucket(ctx, "other", "me")
@@ -114,8 +120,11 @@ func TestDemotionDoesNotWaitForUnlinksInAVersionedBucket(t *testing.T) {
 		Must(t, n.SetVersioning(ctx, "box", true))
 		MustPut(t, n, "plain", []byte("text"))
 		MustPut(t, n, "held", []byte("text"))
+		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
+		q.Send(q.Mkdir("sub"))
 		time.Sleep(15 * time.Second)
 		announceReadOnly(t, n, demoted.Root)
+		Must(t, n.Rmdir(q.Own(), q.IDs["."], "sub"))
 		Must(t, n.Unlink(ctx, BoxRoot(t, n), "plain"))
 		Must(t, n.Unlink(NewHolder(t, n).Own(), BoxRoot(t, n), "held"))
 		start := time.Now()

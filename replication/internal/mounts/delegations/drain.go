@@ -125,13 +125,16 @@ func (svc *Service) isClosing(r access.Replica, bucket object.InodeID) bool {
 }
 
 // isQueued reports whether a command is surely a batch of a queue. An ordinary change in a
-// versioned bucket is a batch of one step too.
+// versioned bucket is a batch of one step too, and so is a holder's rmdir without a condition.
 func isQueued(cmd *namespace.Command) bool {
 	b := cmd.Batch
 	if cmd.Decide != nil {
 		b = cmd.Decide.Batch
 	}
-	return b != nil && !b.Single && !cmd.Holder.IsZero() && (len(b.Steps) != 1 || b.Steps[0].Displaced == nil)
+	if b == nil || b.Single || cmd.Holder.IsZero() {
+		return false
+	}
+	return len(b.Steps) != 1 || b.Steps[0].Displaced == nil && (b.Steps[0].Rmdir == nil || b.Steps[0].Named != nil)
 }
 
 // AnnounceCall shows a partition's gate that a queued call is about to be applied by itself, in entries
@@ -164,5 +167,5 @@ func (s *share) accountsFor(c change) bool {
 	case len(c.footprint) == 0: // it only reserves inode IDs, or decides for other partitions
 		return true
 	}
-	return slices.ContainsFunc(c.footprint, func(ino object.InodeID) bool { return s.byInode[ino] != nil })
+	return slices.ContainsFunc(c.footprint, func(ino object.InodeID) bool { return len(s.covering(ino)) > 0 })
 }

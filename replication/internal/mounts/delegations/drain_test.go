@@ -9,6 +9,7 @@ import (
 
 func TestWhichBatchesAreLate(t *testing.T) {
 	covered, uncovered := []object.InodeID{testFile}, []object.InodeID{testBucket}
+	spanned := object.NewInodeID(1, 9, 0)
 	for name, c := range map[string]struct {
 		change
 		stranger, newTerm, recalled bool
@@ -17,6 +18,7 @@ func TestWhichBatchesAreLate(t *testing.T) {
 		"a covered file":                    {change: change{footprint: covered}},
 		"a covered file of an earlier term": {change: change{footprint: covered}, newTerm: true, late: true},
 		"a file that nothing covers":        {change: change{footprint: uncovered}, late: true},
+		"a file of a span":                  {change: change{footprint: []object.InodeID{spanned}}},
 		"no change here":                    {},
 		"no change here, in a later term":   {newTerm: true, late: true},
 		"no change here, by another holder": {stranger: true, late: true},
@@ -26,6 +28,8 @@ func TestWhichBatchesAreLate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onBench(t, func(b *bench) {
 				b.mustAcquire()
+				dir := b.holders[mount].shares[1].byInode[testDir]
+				b.partition(1).extendSpan(dir, spanned)
 				c.holder = mount
 				if c.stranger {
 					c.holder = namespace.HolderID{2}
@@ -34,7 +38,7 @@ func TestWhichBatchesAreLate(t *testing.T) {
 					b.term++
 				}
 				if c.recalled {
-					b.recall(b.holders[mount].shares[1].byInode[testDir])
+					b.recall(dir)
 				}
 				b.noteBatch(1, b.term, c.change)
 				if late := !b.lastLateBatch(1).IsZero(); late != c.late {
