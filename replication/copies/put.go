@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -163,7 +164,7 @@ func (s *Store) deliver(ctx context.Context, l *load) (Chunk, error) {
 				failures = []failure{{s.o.Self, err}}
 			}
 		} else {
-			p := &put{s: s, l: l, tally: tally, results: make(chan result, len(place.spots))}
+			p := &put{s: s, l: l, tally: tally, withRoom: newTally(place), results: make(chan result, len(place.spots))}
 			if c, err = p.run(ctx); err != nil {
 				failures = p.failures // after a success they are finish's
 			}
@@ -223,6 +224,7 @@ type put struct {
 	attempts map[int]*attempt // those without a result, by spot
 	failures []failure
 	*tally
+	withRoom *tally // counts only a lack of space against a holder
 }
 
 type attempt struct {
@@ -278,7 +280,8 @@ func (p *put) quorum(ctx context.Context) error {
 		case r := <-p.results:
 			p.judge(r)
 		}
-		if p.lost() {
+		// Once one holder is full, the remaining results decide whether a retry can succeed.
+		if p.lost() && (p.withRoom.lost() || len(p.attempts) == 0 || !p.hasFailedWith(object.KindNoSpace)) {
 			return p.tooFew()
 		}
 	}
@@ -301,7 +304,14 @@ func (p *put) judge(r result) {
 		return
 	}
 	p.bad(a.spot)
+	if object.IsKind(r.err, object.KindNoSpace) {
+		p.withRoom.bad(a.spot)
+	}
 	p.failures = append(p.failures, failure{a.node, r.err})
+}
+
+func (p *put) hasFailedWith(kind object.Kind) bool {
+	return slices.ContainsFunc(p.failures, func(f failure) bool { return object.IsKind(f.err, kind) })
 }
 
 // tooFew sums up failures: their common kind where they have one that tells the
@@ -312,12 +322,13 @@ func (p *put) tooFew() error {
 	for i, f := range p.failures {
 		errs[i] = f
 	}
-	for _, k := range []object.Kind{object.KindNoSpace, object.KindConflict, object.KindStale} {
-		for _, err := range errs {
-			if object.IsKind(err, k) {
-				kind = k
-			}
-		}
+	switch {
+	case p.hasFailedWith(object.KindStale):
+		kind = object.KindStale
+	case p.hasFailedWith(object.KindConflict):
+		kind = object.KindConflict
+	case p.withRoom.lost():
+		kind = object.KindNoSpace
 	}
 	return object.Errorf(kind, "%v have the chunk: %w", p.tally, errors.Join(errs...))
 }

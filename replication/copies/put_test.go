@@ -235,6 +235,30 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
+// A lack of space is final for the caller, so a put reports it only if no retry could succeed.
+func TestPutLacksSpaceOnlyIfTooFewNodesHaveRoom(t *testing.T) {
+	for name, want := range map[string]struct {
+		full int
+		kind object.Kind
+	}{
+		"one is full":  {1, object.KindUnavailable},
+		"two are full": {2, object.KindNoSpace},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				c := start(t, 3, 3)
+				for _, n := range c.nodes[:want.full] {
+					n.disk.Fail(vfs.WriteOp(chunk.OpCreate), syscall.ENOSPC)
+				}
+				sim.Net(t).Delay(c.nodes[0].host, c.nodes[1].host, 100*time.Millisecond) // it responds last
+				c.nodes[2].bend.Store(true)
+				_, _, err := putIn(t.Context(), c.nodes[0], someID(), Copies(3), someData(200_000))
+				wantKind(t, err, want.kind)
+			})
+		})
+	}
+}
+
 // TestNewMap: a put under an old map follows the new one.
 func TestNewMap(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
