@@ -64,14 +64,12 @@ func (v View) Use(ctx context.Context, id object.InodeID) bool { return v.cache.
 // Fetch asks for a directory's delegation, with a page that has a name, which may be "". It releases the
 // lock meanwhile, and reports whether the directory is delegated afterwards. No step may be pending in it.
 func (v View) Fetch(ctx context.Context, at object.Spot) bool {
-	c, cursor, limit := v.cache, "", pageSize
+	c, cursor := v.cache, ""
 	if _, busy := c.acquiring[at.Dir]; busy {
 		return c.open(ctx, at.Dir) != nil
 	}
 	switch d := c.dirs[at.Dir]; {
 	case d == nil:
-	case at.Name != "" && !d.complete && c.entry(d, at.Name) != nil:
-		cursor, limit = cursorBefore(at.Name), shortPage
 	case at.Name != "" && (!d.complete || d.count() > pageSize):
 		cursor = cursorBefore(at.Name)
 	case !d.complete && !c.isFull(d): // any page has the attributes
@@ -80,7 +78,7 @@ func (v View) Fetch(ctx context.Context, at object.Spot) bool {
 	if !c.mayAcquire(at.Dir) {
 		return false
 	}
-	_, err := c.acquire(ctx, at.Dir, cursor, limit)
+	_, err := c.acquire(ctx, at.Dir, cursor, pageSize)
 	return err == nil && c.dirs[at.Dir] != nil
 }
 

@@ -124,7 +124,9 @@ func (h *holding) name(at object.Spot) obstacle {
 		return h.directory(e.ID)
 	case e != nil && h.view.File(e.ID) != nil:
 		return h.file(e.ID)
-	case e != nil && e.IsCoverable(), d.IsUnknown(at.Name):
+	case e != nil && e.IsCoverable():
+		return h.cover(at)
+	case d.IsUnknown(at.Name):
 		return h.fetch(at)
 	case e == nil && !d.IsComplete():
 		return h.fill(at.Dir)
@@ -160,7 +162,7 @@ func (h *holding) inode(id object.InodeID) obstacle {
 	case h.view.File(id) != nil: // it was packed
 		return h.file(id)
 	case e.IsCoverable():
-		return h.fetch(at)
+		return h.cover(at)
 	}
 	return impassable
 }
@@ -227,6 +229,15 @@ func (h *holding) fetch(at object.Spot) obstacle {
 		}
 		return h.view.Fetch(ctx, at), nil
 	}
+}
+
+// cover returns the obstacle of a file that the cache knows only by its name. Beyond the cached pages of a
+// large directory, each new file is such. A page and a claim for it alone would cost more than its change.
+func (h *holding) cover(at object.Spot) obstacle {
+	if !h.dir(at.Dir).IsComplete() {
+		return h.fill(at.Dir)
+	}
+	return h.fetch(at)
 }
 
 // fill returns the obstacle of a name that the cached pages of a large directory lack. Unless it is time for

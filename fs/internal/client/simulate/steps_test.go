@@ -377,6 +377,30 @@ func TestChangesInALargeDirectoryComeToBeQueued(t *testing.T) {
 	})
 }
 
+// Each snapshot recalls a claimed directory with all its pages, as each round of a mirror does.
+func TestNewFilesOfALargeDirectoryAreNotClaimedOneByOne(t *testing.T) {
+	need.Long(t)
+	const files, rounds, perRound = 6000, 20, 10
+	onWriteback(t, func(t *testing.T, s *scenario, p *program) {
+		for _, name := range sortedNames("", files) {
+			p.create(object.Spot{Dir: s.root, Name: name}, func(d descriptor) { d.write("", false) })
+		}
+		p.syncAll()
+		before := p.changes.Load()
+		for round := range rounds {
+			must(t, errorOf(s.admin.CreateSnapshot(t.Context(), bucket, fmt.Sprint(round))))
+			for i := range perRound {
+				p.closeFile(place{dir: s.root}, files+round*perRound+i)
+			}
+		}
+		p.syncAll()
+		// A file costs a create and a write, as without --writeback, and a round may make a few claims.
+		if changes := p.changes.Load() - before; p.failure != nil || changes > rounds*(2*perRound+4) {
+			t.Errorf("%d files take %d requests that change: %v", rounds*perRound, changes, p.failure)
+		}
+	})
+}
+
 // The files of a split directory live apart from most of their names, so the event of a removal does not say
 // whether it was the last one.
 func TestIdleMountThatKnowsTheFilesLeavesTheirRemovalQueued(t *testing.T) {
