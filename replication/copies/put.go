@@ -280,8 +280,7 @@ func (p *put) quorum(ctx context.Context) error {
 		case r := <-p.results:
 			p.judge(r)
 		}
-		// Once one holder is full, the remaining results decide whether a retry can succeed.
-		if p.lost() && (p.withRoom.lost() || len(p.attempts) == 0 || !p.hasFailedWith(object.KindNoSpace)) {
+		if p.lost() && !p.mayYetLackSpace() {
 			return p.tooFew()
 		}
 	}
@@ -310,27 +309,42 @@ func (p *put) judge(r result) {
 	p.failures = append(p.failures, failure{a.node, r.err})
 }
 
+// mayYetLackSpace reports whether a holder is full, and the remaining results decide whether too many are.
+func (p *put) mayYetLackSpace() bool {
+	if p.failureKind() != object.KindUnavailable || !p.hasFailedWith(object.KindNoSpace) {
+		return false
+	}
+	worst := *p.withRoom
+	for _, a := range p.attempts {
+		worst.bad(a.spot)
+	}
+	return worst.lost()
+}
+
+// failureKind returns the kind that tells the caller what to do about a lost quorum.
+func (p *put) failureKind() object.Kind {
+	switch {
+	case p.hasFailedWith(object.KindStale):
+		return object.KindStale
+	case p.hasFailedWith(object.KindConflict):
+		return object.KindConflict
+	case p.withRoom.lost():
+		return object.KindNoSpace
+	}
+	return object.KindUnavailable
+}
+
 func (p *put) hasFailedWith(kind object.Kind) bool {
 	return slices.ContainsFunc(p.failures, func(f failure) bool { return object.IsKind(f.err, kind) })
 }
 
-// tooFew sums up failures: their common kind where they have one that tells the
-// caller what to do.
+// tooFew is the error of a lost quorum.
 func (p *put) tooFew() error {
-	kind := object.KindUnavailable
 	errs := make([]error, len(p.failures))
 	for i, f := range p.failures {
 		errs[i] = f
 	}
-	switch {
-	case p.hasFailedWith(object.KindStale):
-		kind = object.KindStale
-	case p.hasFailedWith(object.KindConflict):
-		kind = object.KindConflict
-	case p.withRoom.lost():
-		kind = object.KindNoSpace
-	}
-	return object.Errorf(kind, "%v have the chunk: %w", p.tally, errors.Join(errs...))
+	return object.Errorf(p.failureKind(), "%v have the chunk: %w", p.tally, errors.Join(errs...))
 }
 
 // finish sees to the holders that have not answered: they go on as long as there

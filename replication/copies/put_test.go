@@ -235,25 +235,36 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// A lack of space is final for the caller, so a put reports it only if no retry could succeed.
+// A lack of space is final for the caller, so a put reports it only if no retry could succeed. It waits for
+// a slow node only if that decides the matter.
 func TestPutLacksSpaceOnlyIfTooFewNodesHaveRoom(t *testing.T) {
+	const slowness = time.Second
 	for name, want := range map[string]struct {
-		full int
-		kind object.Kind
+		nodes string // f is full, x fails in another way, and the second one is slow
+		kind  object.Kind
+		waits bool
 	}{
-		"one is full":  {1, object.KindUnavailable},
-		"two are full": {2, object.KindNoSpace},
+		"one of three is full":  {"f-x", object.KindUnavailable, true},
+		"two of three are full": {"ffx", object.KindNoSpace, true},
+		"none is full":          {"--xxx", object.KindUnavailable, false},
+		"one of five is full":   {"f-xx-", object.KindUnavailable, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
-				c := start(t, 3, 3)
-				for _, n := range c.nodes[:want.full] {
-					n.disk.Fail(vfs.WriteOp(chunk.OpCreate), syscall.ENOSPC)
+				c := start(t, len(want.nodes), len(want.nodes))
+				for i, n := range c.nodes {
+					n.bend.Store(want.nodes[i] == 'x')
+					if want.nodes[i] == 'f' {
+						n.disk.Fail(vfs.WriteOp(chunk.OpCreate), syscall.ENOSPC)
+					}
 				}
-				sim.Net(t).Delay(c.nodes[0].host, c.nodes[1].host, 100*time.Millisecond) // it responds last
-				c.nodes[2].bend.Store(true)
-				_, _, err := putIn(t.Context(), c.nodes[0], someID(), Copies(3), someData(200_000))
+				sim.Net(t).Delay(c.nodes[0].host, c.nodes[1].host, slowness)
+				began := time.Now()
+				_, _, err := putIn(t.Context(), c.nodes[0], someID(), Copies(len(c.nodes)), someData(200_000))
 				wantKind(t, err, want.kind)
+				if took := time.Since(began); (took >= slowness) != want.waits {
+					t.Errorf("the put failed after %v of simulated time", took)
+				}
 			})
 		})
 	}
