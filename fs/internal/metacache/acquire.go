@@ -19,6 +19,8 @@ const (
 	shortPage = 64
 	// changeMisses is how many reads cost as much as a change that waits for its own commit.
 	changeMisses = 16
+	// changesPerPage is how many such changes cost as much as a short page and a claim.
+	changesPerPage = 3
 	// maxDemands bounds the undelegated directories whose use is tracked.
 	maxDemands = 4096
 	// A directory that was refused is not asked for during a pause that doubles between these.

@@ -138,6 +138,7 @@ type Entry struct {
 	parent    *record
 	file      *File // nil unless its attributes have come; under a delegation, only a covered file has one
 	coverable bool  // unless the leader has declined to cover the file
+	changes   uint8 // see EarnsPage
 }
 
 // The approximate sizes of a loose entry without its name, of attributes without their texts, of both

@@ -64,12 +64,14 @@ func (v View) Use(ctx context.Context, id object.InodeID) bool { return v.cache.
 // Fetch asks for a directory's delegation, with a page that has a name, which may be "". It releases the
 // lock meanwhile, and reports whether the directory is delegated afterwards. No step may be pending in it.
 func (v View) Fetch(ctx context.Context, at object.Spot) bool {
-	c, cursor := v.cache, ""
+	c, cursor, limit := v.cache, "", pageSize
 	if _, busy := c.acquiring[at.Dir]; busy {
 		return c.open(ctx, at.Dir) != nil
 	}
 	switch d := c.dirs[at.Dir]; {
 	case d == nil:
+	case at.Name != "" && !d.complete && c.entry(d, at.Name) != nil:
+		cursor, limit = cursorBefore(at.Name), shortPage
 	case at.Name != "" && (!d.complete || d.count() > pageSize):
 		cursor = cursorBefore(at.Name)
 	case !d.complete && !c.isFull(d): // any page has the attributes
@@ -78,7 +80,7 @@ func (v View) Fetch(ctx context.Context, at object.Spot) bool {
 	if !c.mayAcquire(at.Dir) {
 		return false
 	}
-	_, err := c.acquire(ctx, at.Dir, cursor, pageSize)
+	_, err := c.acquire(ctx, at.Dir, cursor, limit)
 	return err == nil && c.dirs[at.Dir] != nil
 }
 
@@ -156,6 +158,16 @@ func (d *Dir) Entry(name string) *Entry { return d.cache.entry(d.record, name) }
 
 // IsCoverable reports whether the next page with an entry is likely to cover its file.
 func (e *Entry) IsCoverable() bool { return e.coverable }
+
+// EarnsPage counts a change of a file that is not covered. It reports whether the earlier ones have cost as
+// much as a page and a claim for this file alone.
+func (e *Entry) EarnsPage() bool {
+	if e.changes == changesPerPage {
+		return true
+	}
+	e.changes++
+	return false
+}
 
 // IsComplete reports whether all its names are cached, and Lacks whether one is certainly unused.
 func (d *Dir) IsComplete() bool       { return d.complete }

@@ -125,7 +125,7 @@ func (h *holding) name(at object.Spot) obstacle {
 	case e != nil && h.view.File(e.ID) != nil:
 		return h.file(e.ID)
 	case e != nil && e.IsCoverable():
-		return h.cover(at)
+		return h.cover(at, e)
 	case d.IsUnknown(at.Name):
 		return h.fetch(at)
 	case e == nil && !d.IsComplete():
@@ -162,7 +162,7 @@ func (h *holding) inode(id object.InodeID) obstacle {
 	case h.view.File(id) != nil: // it was packed
 		return h.file(id)
 	case e.IsCoverable():
-		return h.cover(at)
+		return h.cover(at, e)
 	}
 	return impassable
 }
@@ -232,12 +232,15 @@ func (h *holding) fetch(at object.Spot) obstacle {
 }
 
 // cover returns the obstacle of a file that the cache knows only by its name. Beyond the cached pages of a
-// large directory, each new file is such. A page and a claim for it alone would cost more than its change.
-func (h *holding) cover(at object.Spot) obstacle {
-	if !h.dir(at.Dir).IsComplete() {
-		return h.fill(at.Dir)
+// large directory, each new file is such, and most are changed only once.
+func (h *holding) cover(at object.Spot, e *metacache.Entry) obstacle {
+	complete := h.dir(at.Dir).IsComplete()
+	return func(ctx context.Context) (bool, error) {
+		if complete || e.EarnsPage() {
+			return h.fetch(at)(ctx)
+		}
+		return h.fill(at.Dir)(ctx)
 	}
-	return h.fetch(at)
 }
 
 // fill returns the obstacle of a name that the cached pages of a large directory lack. Unless it is time for

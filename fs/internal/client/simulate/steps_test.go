@@ -398,6 +398,19 @@ func TestNewFilesOfALargeDirectoryAreNotClaimedOneByOne(t *testing.T) {
 		if changes := p.changes.Load() - before; p.failure != nil || changes > rounds*(2*perRound+4) {
 			t.Errorf("%d files take %d requests that change: %v", rounds*perRound, changes, p.failure)
 		}
+
+		// A file that keeps being changed is worth its claim, long before all pages are there.
+		must(t, errorOf(s.admin.CreateSnapshot(t.Context(), bucket, "last")))
+		log := object.Spot{Dir: s.root, Name: "log"}
+		p.find(log)
+		p.create(log, func(d descriptor) {
+			for range 5 {
+				d.write("text", false)
+			}
+		})
+		if p.failure != nil || p.core.Pipeline.IsIdle() {
+			t.Errorf("the fifth write of a new file is not queued: %v", p.failure)
+		}
 	})
 }
 
