@@ -113,7 +113,11 @@ func TestCrashedWorkerIsFenced(t *testing.T) {
 	}
 }
 
-// The killed worker cannot exit: it is invalidating a page that a read has locked.
+// blockedMessage is what a keeper logs of a worker that it has replaced before that could exit.
+const blockedMessage = "blocked in the kernel"
+
+// The killed worker is invalidating a page that a read has locked. It cannot exit, unless the kernel is one
+// in which a kill ends that wait.
 func TestCrashOfABlockedWorker(t *testing.T) {
 	m, i := mountIntercepted(t)
 	_, err := i.admin.Put(t.Context(), "box", "f", bytes.NewReader(make([]byte, 2<<20)), api.PutOptions{})
@@ -131,13 +135,17 @@ func TestCrashOfABlockedWorker(t *testing.T) {
 		return err == nil
 	})
 	m.crash()
-	if check(t, <-read); !strings.Contains(m.Log(math.MaxInt), "blocked in the kernel") {
-		t.Error("the worker was not blocked")
+	check(t, <-read)
+	symbols, _ := os.ReadFile("/proc/kallsyms") // without it, the wait counts as one that no kill ends
+	killable := bytes.Contains(symbols, []byte("invalidate_inode_pages2_range_killable"))
+	if blocked := strings.Contains(m.Log(math.MaxInt), blockedMessage); blocked == killable {
+		t.Errorf("the worker has stayed blocked: %t; a kill ends the wait: %t", blocked, killable)
 	}
 	soon(t, "its exit", func() bool { return syscall.Kill(worker, 0) == syscall.ESRCH })
 }
 
-// The crashed worker was replaying a removal, of a name that exists again.
+// The crashed worker was replaying a removal, of a name that exists again. That is a call on its own mount, so
+// in any kernel it cannot exit before its successor has replied.
 func TestCrashDuringAReplayRemovesNothing(t *testing.T) {
 	m, i := mountIntercepted(t, "--notify", "--no-delegations")
 	put := func(name string) {
@@ -149,7 +157,12 @@ func TestCrashDuringAReplayRemovesNothing(t *testing.T) {
 	cli(t, i.node, "rm", "box/victim")
 	<-i.kept
 	put("victim")
+	worker := m.Worker()
 	m.crash()
+	if !strings.Contains(m.Log(math.MaxInt), blockedMessage) {
+		t.Error("the worker was not blocked")
+	}
+	soon(t, "its exit", func() bool { return syscall.Kill(worker, 0) == syscall.ESRCH })
 	m.upgrade()
 	watch, count := inotify.Watch(t, m.Dir), 0
 	soon(t, "a replay of the successor", func() bool {
