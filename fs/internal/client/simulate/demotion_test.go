@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -18,11 +20,18 @@ import (
 
 // A bucket that becomes read-only waits for late queues in all buckets. A mount that has its delegations has none.
 func TestBusyMountDelaysNoMirrorOfAnotherBucket(t *testing.T) {
-	for name, splits := range map[string]bool{"whole directories": false, "split directories": true} {
+	for name, c := range map[string]struct{ splits, versions bool }{
+		"whole directories":    {},
+		"split directories":    {splits: true},
+		"a quota and versions": {versions: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			sim.RunSerial(t, func(t *testing.T) {
-				s, ctx := &scenario{t: t, splits: splits, rng: rand.New(rand.NewPCG(1, 0))}, t.Context()
+				s, ctx := &scenario{t: t, splits: c.splits, quota: c.versions, rng: rand.New(rand.NewPCG(1, 0))}, t.Context()
 				s.startCluster()
+				if c.versions {
+					must(t, errorOf(s.admin.SetVersioning(ctx, bucket, true)))
+				}
 				settings := s.prepareMirror("source")
 				other, top := s.newProgram(s.mount("other", false, s.users[0])), place{dir: s.root}
 				here := other.makePlace(top, "here")
@@ -31,22 +40,22 @@ func TestBusyMountDelaysNoMirrorOfAnotherBucket(t *testing.T) {
 					there = other.makePlace(top, fmt.Sprint("there", i))
 				}
 				other.unmount()
-				if splits {
+				if c.splits {
 					s.split(here.dir)
 					s.split(there.dir)
 				}
-				time.Sleep(time.Minute) // a new cluster balances its leaderships
+				time.Sleep(time.Minute) // a new cluster balances its leaderships, and a demotion outwaits new leaders
 
 				p := s.newProgram(s.mount("busy", true, s.users[1]))
 				defer p.unmount()
 				working, stop := context.WithCancel(ctx)
 				var worker sync.WaitGroup
-				queued := 0
+				var queued atomic.Int64
 				worker.Go(func() {
 					for round := 0; ; round++ {
 						for _, change := range p.everyChange(here.dir, there.dir, fmt.Sprint(round)) {
 							if change(); !p.core.Pipeline.IsIdle() {
-								queued++
+								queued.Add(1)
 							}
 							if wait.Sleep(working, 300*time.Millisecond) != nil { // so that each has a request to itself
 								return
@@ -54,7 +63,12 @@ func TestBusyMountDelaysNoMirrorOfAnotherBucket(t *testing.T) {
 						}
 					}
 				})
-				time.Sleep(10 * time.Second)
+				simcluster.Eventually(t, "the mount's calls", func() error {
+					if n := queued.Load(); n < 24 {
+						return fmt.Errorf("only %d were queued", n)
+					}
+					return nil
+				})
 				start := time.Now()
 				_, err := s.admin.SetMirror(ctx, "source", settings)
 				took := time.Since(start)
@@ -63,9 +77,8 @@ func TestBusyMountDelaysNoMirrorOfAnotherBucket(t *testing.T) {
 				if err != nil || took > time.Second {
 					t.Errorf("adding the mirror took %v of simulated time: %v", took, err)
 				}
-				if p.syncAll(); p.failure != nil || queued < 20 {
-					t.Errorf("the mount has queued %d calls: %v", queued, p.failure)
-				}
+				p.syncAll()
+				must(t, p.failure)
 			})
 		})
 	}

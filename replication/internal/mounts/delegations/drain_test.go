@@ -12,18 +12,18 @@ func TestWhichBatchesAreLate(t *testing.T) {
 	spanned := object.NewInodeID(1, 9, 0)
 	for name, c := range map[string]struct {
 		change
-		stranger, newTerm, recalled bool
-		late                        bool
+		unknown, newTerm, recalled bool
+		late                       bool
 	}{
-		"a covered file":                    {change: change{footprint: covered}},
-		"a covered file of an earlier term": {change: change{footprint: covered}, newTerm: true, late: true},
-		"a file that nothing covers":        {change: change{footprint: uncovered}, late: true},
-		"a file of a span":                  {change: change{footprint: []object.InodeID{spanned}}},
-		"no change here":                    {},
-		"no change here, in a later term":   {newTerm: true, late: true},
-		"no change here, by another holder": {stranger: true, late: true},
-		"an announcement":                   {change: change{announces: true}, late: true},
-		"an announcement during a recall":   {change: change{announces: true}, recalled: true},
+		"a covered file":                       {change: change{footprint: covered}},
+		"a covered file of an earlier term":    {change: change{footprint: covered}, newTerm: true, late: true},
+		"a file that nothing covers":           {change: change{footprint: uncovered}, late: true},
+		"a file of a span":                     {change: change{footprint: []object.InodeID{spanned}}},
+		"no change here":                       {},
+		"no change here, in a later term":      {newTerm: true, late: true},
+		"no change here, by an unknown holder": {unknown: true, late: true},
+		"an announcement":                      {change: change{announces: true}, late: true},
+		"an announcement during a recall":      {change: change{announces: true}, recalled: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onBench(t, func(b *bench) {
@@ -31,7 +31,7 @@ func TestWhichBatchesAreLate(t *testing.T) {
 				dir := b.holders[mount].shares[1].byInode[testDir]
 				b.partition(1).extendSpan(dir, spanned)
 				c.holder = mount
-				if c.stranger {
+				if c.unknown {
 					c.holder = namespace.HolderID{2}
 				}
 				if c.newTerm {
