@@ -21,12 +21,13 @@ import (
 type filesystem struct {
 	fuse.RawFileSystem // returns ENOSYS for unimplemented operations
 
-	opts    Options
-	client  *client.Client
-	kernel  *kernel.Kernel
-	conn    *device.Conn
-	journal *journal.Journal // nil without a keeper
-	disk    *diskcache.Cache // nil if there is none
+	opts        Options
+	client      *client.Client
+	kernel      *kernel.Kernel
+	conn        *device.Conn
+	journal     *journal.Journal // nil without a keeper
+	journalFile int
+	disk        *diskcache.Cache // nil if there is none
 
 	handles         handleTable
 	retries         openRetries
@@ -36,15 +37,17 @@ type filesystem struct {
 	snapshotNodes   *nodeTable[snapshotPath, *history.Node]
 	versionNodes    *nodeTable[history.VersionPath, versionNode]
 	formerReplayers formerReplayers
+	// unanswered has the requests of a crashed worker, and says whether that has begun each.
+	unanswered map[uint64]bool
 }
 
-func newFilesystem(o Options, t client.Target, disk *diskcache.Cache, origin *journal.Origin, j *journal.Journal) *filesystem {
+func newFilesystem(o Options, t client.Target, disk *diskcache.Cache, origin *journal.Origin, j *journal.Journal, onLoss func(error)) *filesystem {
 	k := kernel.New()
 	c := client.New(t, client.Options{Frontend: k, DropPages: k.DropPagesNow, Log: o.Logger.With("component", "fs"), Dir: o.Dir,
 		ReadOnly: o.ReadOnly, NoAtime: o.NoAtime, NoDirAtime: o.NoDirAtime, StrictAtime: o.StrictAtime,
 		NoDelegations: o.NoDelegations, Writeback: o.Writeback, ByHandle: o.Export, MemoryBytes: o.MemoryBytes, Disk: disk,
 		CacheTTL: o.CacheTTL, OpTimeout: o.OpTimeout, WritebackDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
-		HoldRenew: o.HoldRenew, ResponseWait: o.responseWait, TokenLife: o.tokenLife, Journal: j})
+		HoldRenew: o.HoldRenew, ResponseWait: o.responseWait, TokenLife: o.tokenLife, Journal: j, OnLoss: onLoss})
 	k.Core = kernel.Core{Root: t.Root.ID, Credit: c.Ops.Credit, Inodes: c.Inodes, Cache: c.Cache, Events: c.Events,
 		Overlay: c.Files.Overlay, Resolve: c.Resolve, Poll: c.Poll}
 	k.Log, k.TracksPages = o.Logger.With("component", "fs"), origin.TracksPages

@@ -41,7 +41,7 @@ func opened(t *testing.T, size int64) (*filesystem, *handle, uint64) {
 		t.Fatal(err)
 	}
 	target := client.Target{Backend: o.Backend, Root: &object.Inode{ID: object.RootInode}}
-	f := newFilesystem(o, target, nil, newOrigin(o, target), nil)
+	f := newFilesystem(o, target, nil, newOrigin(o, target), nil, nil)
 	t.Cleanup(f.client.Stop)
 	file, err := f.client.Open(t.Context(), client.Opening{Inode: &object.Inode{ID: 42, Version: 1, Change: 1, Size: size}, Flags: syscall.O_RDWR}, nil)
 	if err != nil {

@@ -179,8 +179,15 @@ func takeOver(ctx context.Context, o Options) (*Server, error) {
 	} else if err != nil {
 		o.Logger.Warn("the mount goes on without its cache directory, until it is upgraded", "error", err)
 	}
-	if err := w.Prepared(journal.Encode(origin)); err != nil {
+	withdraw := offerToAdopt(w.Files[journalFile], o, t)
+	err = w.Prepared(journal.Encode(origin))
+	if withdraw(); err != nil {
 		return nil, err
+	}
+	for _, name := range []string{slotsFile, journalFile} {
+		if err := shm.Restrict(w.Files[name]); err != nil {
+			o.Logger.Warn("cannot restrict the access to the mount's shared memory", "error", err)
+		}
 	}
 	s, err := newServer(o, t, disk, origin, w.Files)
 	if err != nil {
@@ -189,8 +196,8 @@ func takeOver(ctx context.Context, o Options) (*Server, error) {
 	if fd, ok := w.Files[markFile]; ok {
 		s.mark = os.NewFile(uintptr(fd), markFile)
 	}
-	if s.loss != nil {
-		s.fail()
+	if loss := s.fs.client.Loss(); loss != nil {
+		s.startFailed(loss)
 		return s, nil
 	}
 	if s.start(); s.replayer != nil {
@@ -209,8 +216,8 @@ func (s *Server) restartNotify() {
 
 // retire leaves the mount to a successor, and ends the Server. After an error it goes on serving.
 func (s *Server) retire() error {
-	if s.loss != nil {
-		return s.loss
+	if loss := s.loss(); loss != nil {
+		return loss
 	}
 	if !s.ending.TryLock() {
 		return errors.New("it is being unmounted")
@@ -222,7 +229,7 @@ func (s *Server) retire() error {
 		defer cancel()
 		return do(ctx)
 	}
-	if err := step(f.client.PrepareToRetire); err != nil {
+	if err := step(func(ctx context.Context) error { return f.client.PrepareToRetire(ctx, f.unsentAtUpgrade()) }); err != nil {
 		return err
 	}
 	resume := func() {}
@@ -248,7 +255,7 @@ func (f *filesystem) retire(ctx context.Context) error {
 	}
 	var walks journal.Record
 	f.journal.Put(&walks, &journal.Walks{Repeats: f.kernel.Paths.Walks(), Retries: f.retries.walks(), Grants: f.grants.walks()})
-	err := f.client.Retire(ctx)
+	err := f.client.Retire(ctx, f.unsentAtUpgrade())
 	if err != nil {
 		f.journal.Remove(&walks)
 	}

@@ -2,6 +2,7 @@ package fs
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -14,43 +15,69 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A mount fails if its worker has crashed with changes that it had accepted. See "A failed mount" in
+// A mount fails if a crash of its worker has lost changes that it had accepted. See "A failed mount" in
 // internal/keeper/DESIGN.md.
 
 // windDownWait bounds how long a probe, and the exit, wait for a failed mount's last requests.
 const windDownWait = content.NextMountWait
 
-// fail replaces start after a loss.
-func (s *Server) fail() {
-	f := s.fs
-	s.replayer, f.opts.Keeper.MountFailed = nil, true
-	nodes, woundDown := f.cachedNodes(), make(chan struct{})
-	awaitWindDown := func() {
-		select {
-		case <-woundDown:
-		case <-time.After(windDownWait):
-		}
+// failure is the state of a failed mount.
+type failure struct {
+	loss      error
+	woundDown chan struct{}
+}
+
+func (f *failure) awaitWindDown() {
+	select {
+	case <-f.woundDown:
+	case <-time.After(windDownWait):
 	}
-	f.conn.Fail(&device.Failure{Probe: keeper.FailureProbe, BeforeProbe: awaitWindDown,
-		DroppedPages: func(node uint64) { f.client.LogDroppedPages(f.inodeID(node)) }})
-	f.conn.Start()
+}
+
+// loss returns why the mount fails every call, or nil.
+func (s *Server) loss() error {
+	if f := s.failure.Load(); f != nil {
+		return f.loss
+	}
+	return nil
+}
+
+// startFailed replaces start after a loss.
+func (s *Server) startFailed(loss error) {
+	s.replayer = nil
+	s.fail(loss)
+	s.fs.conn.Start()
 	go func() {
-		defer close(woundDown)
+		s.fs.conn.Wait()
+		s.mark.Close()
+		s.endFailed()
+	}()
+}
+
+// fail has every call fail, and ends the client.
+func (s *Server) fail(loss error) {
+	f, failed := s.fs, &failure{fmt.Errorf("%w: %w", keeper.ErrMountFailed, loss), make(chan struct{})}
+	s.failure.Store(failed)
+	f.conn.Fail(&device.Failure{Probe: keeper.FailureProbe, BeforeProbe: failed.awaitWindDown,
+		DroppedPages: func(node uint64) { f.client.LogDroppedPages(f.inodeID(node)) }})
+	f.opts.Keeper.NoteFailure()
+	go func() {
+		defer close(failed.woundDown)
 		// The kernel needs a directory's attributes to walk through it, so that its names are out of
 		// reach too. The pages go before the locks, under which programs could still read them.
-		for _, node := range nodes {
+		for _, node := range f.cachedNodes() {
 			_ = f.conn.InvalidateInode(node, 0, 0) // the kernel may have forgotten it
 		}
 		f.opts.Logger.Error("the mount has failed, and returns EIO so that no program sees outdated files; stop its programs, and mount it again", "dir", s.dir)
 		f.client.WindDown()
 	}()
-	go func() {
-		f.conn.Wait()
-		s.mark.Close()
-		awaitWindDown()
-		s.err = s.loss
-		close(s.done)
-	}()
+}
+
+// endFailed follows the end of a failed mount's connection.
+func (s *Server) endFailed() {
+	s.failure.Load().awaitWindDown()
+	s.err = s.loss()
+	close(s.done)
 }
 
 // cachedNodes returns all nodes that the kernel may have, first the root and the open files.

@@ -1,7 +1,7 @@
 package fs
 
 import (
-	"fmt"
+	"errors"
 	"maps"
 	"sync"
 	"syscall"
@@ -9,28 +9,31 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
-	"github.com/skshohagmiah/bucketdb/fs/internal/device"
 	"github.com/skshohagmiah/bucketdb/fs/internal/history"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
-	"github.com/skshohagmiah/bucketdb/internal/keeper"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// errNothingUnsent ends the last successor of many that have crashed, unless that has a loss to report.
+var errNothingUnsent = errors.New("it has crashed too often, and nothing is left to store")
+
 // inherit restores the client and the handles from the journal, and finds the unanswered requests. It
-// sends nothing to the cluster. If it returns a loss, the mount must fail.
-func (f *filesystem) inherit() (loss error) {
-	from := f.client.Inherit()
-	unanswered := f.conn.Inherit(device.Successor{
-		LostPage:      func(node uint64) { from.NoteLoss(f.inodeID(node)) },
-		BeforeFailure: f.client.AwaitFence, // so that the program can find out what has happened
-		DoubtName:     func(dir uint64, name string) { go f.kernel.DoubtName(object.Spot{Dir: f.inodeID(dir), Name: name}) },
-	})
-	if loss := from.Loss(); loss != nil {
-		return fmt.Errorf("%w: %w", keeper.ErrMountFailed, loss)
+// sends nothing to the cluster. If the client then has a loss, the mount must fail.
+func (f *filesystem) inherit() error {
+	unanswered, reopened := f.conn.Inherit(func(node uint64) { f.client.NoteLostPage(f.inodeID(node)) })
+	isUnanswered := func(id calls.ID) bool { _, ok := unanswered[uint64(id)]; return ok }
+	from := f.client.Inherit(isUnanswered)
+	if f.unanswered, from.Reopened = unanswered, reopened; f.opts.Keeper.Last {
+		f.client.GiveUp()
+	}
+	if f.client.Loss() != nil {
+		return nil
+	} else if f.opts.Keeper.Last {
+		return errNothingUnsent
 	}
 	for record, v := range journal.Inherited[journal.Opened](f.journal) {
-		if unanswered[v.Fh] { // the kernel has not got it
+		if isUnanswered(calls.ID(v.Fh)) { // the kernel has not got it
 			f.journal.Remove(&record)
 		} else {
 			f.handles.restore(v.Fh, tableHandle{f.reopen(from, v), record})
@@ -48,6 +51,14 @@ func (f *filesystem) inherit() (loss error) {
 		f.kernel.ExpireRecent()
 	}
 	return nil
+}
+
+// reportAgain returns the result of a request that has asked for durability. h is nil for a directory.
+func (f *filesystem) reportAgain(r *request, h *client.Handle, wholeMount bool, err error) error {
+	if err == nil && f.unanswered[r.unique] {
+		return f.client.MayHaveReportedLoss(h, wholeMount)
+	}
+	return err
 }
 
 // reopen returns what the handle table had for a handle.

@@ -27,10 +27,10 @@ const (
 // is twice MemoryBytes: beyond the buffers, a quarter for inodes, three eighths for metadata, an
 // eighth for listings, and the rest for requests in flight and garbage. Before Linux 6.18 the
 // kernel cannot be asked to evict inodes, so the result grows with their number. It shrinks by up to a
-// quarter for what the mount keeps outside the Go heap.
+// half for what the mount keeps outside the Go heap.
 func (s *Server) MemoryNeed() int64 {
 	memory := s.fs.opts.MemoryBytes
-	heap := 2*memory - min(s.fs.conn.Bytes()+s.fs.journal.Bytes(), memory/2)>>20<<20
+	heap := 2*memory - min(s.fs.conn.Bytes()+s.fs.journal.Bytes()+s.fs.client.Arena.Bytes(), memory)>>20<<20
 	if !s.fs.kernel.Lacks(kernel.Prune) {
 		return heap
 	}
@@ -44,6 +44,7 @@ func (f *filesystem) trim() {
 	prunes := !f.kernel.Lacks(kernel.Prune)
 	for wait.Sleep(f.client.Ops.Context, trimEvery) == nil {
 		f.conn.Trim()
+		f.client.Arena.Trim()
 		f.formerReplayers.dropEnded()
 		if f.client.Prefetched() > 0 {
 			for _, h := range f.handles.files() {

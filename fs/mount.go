@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/fs/diskcache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
 	"github.com/skshohagmiah/bucketdb/fs/internal/device"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
@@ -32,9 +33,9 @@ type Server struct {
 	fs         *filesystem
 	dir        string
 	connection uint32
-	mark       *os.File         // of procfs.MarkServing; may be nil
-	replayer   *notify.Replayer // nil without Options.Notify
-	loss       error            // if not nil, why the mount fails every call
+	mark       *os.File                // of procfs.MarkServing; may be nil
+	replayer   *notify.Replayer        // nil without Options.Notify
+	failure    atomic.Pointer[failure] // not nil once the mount fails every call
 
 	patient atomic.Bool // the last flush outlasts an outage; see AwaitStored
 
@@ -135,8 +136,9 @@ func newServer(o Options, t client.Target, disk *diskcache.Cache, origin *journa
 	if b, ok := o.Backend.(pinnedBackend); ok {
 		pinCluster(b, t.Root, j)
 	}
-	f := newFilesystem(o, t, disk, origin, j)
-	s := &Server{fs: f, dir: o.Dir, connection: origin.Connection, done: make(chan struct{})}
+	s := &Server{dir: o.Dir, connection: origin.Connection, done: make(chan struct{})}
+	f := newFilesystem(o, t, disk, origin, j, s.fail)
+	s.fs, f.journalFile = f, files[journalFile]
 	d := device.Options{Device: files[keeper.DeviceFile], Slots: files[slotsFile], Mount: mountOptions(o), Refuse: f.formerReplayers.inherit(j), Log: o.Logger}
 	d.Handler, s.replayer = withNotify(f, readOnlyGuard{withSnapshots(f, withVersions(f)), t.Snapshot != nil})
 	if d.Mount.EnableSymlinkCaching = origin.CachesLinks; origin.Init != "" {
@@ -144,12 +146,17 @@ func newServer(o Options, t client.Target, disk *diskcache.Cache, origin *journa
 	} else if origin.TracksPages && !o.Export { // an export's reads must not wait for an event
 		d.Mount.DisabledCapabilities |= fuse.CAP_AUTO_INVAL_DATA
 	}
+	if j != nil {
+		d.Replied = func(unique uint64) { f.client.Calls.End(calls.ID(unique)) }
+	}
 	if f.conn, err = device.Open(d); err != nil {
 		f.client.Stop()
 		return nil, err
 	}
 	if f.kernel.Attach(f.conn, o.masked); o.Keeper != nil {
-		s.loss = f.inherit()
+		if err := f.inherit(); err != nil {
+			return nil, err
+		}
 		f.client.Metrics.Crashes.Add(float64(o.Keeper.Crashes))
 		o.Keeper.OnRetire(s.retire)
 	}
@@ -177,10 +184,16 @@ func (s *Server) serve() {
 	if s.isDone() { // it has retired
 		return
 	}
-	if s.patient.Load() {
+	if s.patient.Load() && s.loss() == nil {
 		s.fs.client.DeliverAll()
 	}
-	s.err = s.fs.client.SyncAll(context.Background())
+	if s.loss() == nil {
+		s.err = s.fs.client.SyncAll(context.Background())
+	}
+	if s.loss() != nil { // the last flush may have found that
+		s.endFailed()
+		return
+	}
 	s.fs.client.Stop()
 	s.fs.kernel.Stop()
 	background.Wait()
@@ -205,8 +218,8 @@ func (s *Server) Wait() error {
 // Sync makes everything written so far durable, and reports changes that were lost since the last
 // call.
 func (s *Server) Sync(ctx context.Context) error {
-	if s.loss != nil {
-		return s.loss
+	if loss := s.loss(); loss != nil {
+		return loss
 	}
 	if err := s.fs.awaitLatePages(ctx, false); err != nil {
 		return err
@@ -218,7 +231,7 @@ func (s *Server) Sync(ctx context.Context) error {
 // gone. Unlike Sync and Unmount it outlasts an outage. It leaves the report of a refusal to those. The end
 // of the mount then waits in the same way, for what programs write until the unmount.
 func (s *Server) AwaitStored() {
-	if s.loss == nil {
+	if s.loss() == nil {
 		s.patient.Store(true)
 		s.fs.client.DeliverAll()
 	}
@@ -239,7 +252,7 @@ func (s *Server) flushAndUnmount() error {
 	if s.isDone() {
 		return nil
 	}
-	ferr := s.loss
+	ferr := s.loss()
 	if ferr == nil {
 		_ = s.fs.awaitLatePages(s.fs.client.Ops.Context, true) // it fails only if the mount has ended
 		// Losses are reported only once, so they are left for the last flush: this attempt may fail.

@@ -154,9 +154,11 @@ func (f *filesystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name stri
 	}
 	at := f.dentry(&in.InHeader, name)
 	last := f.retries.end(in.Pid)
-	if err := f.kernel.Paths.VerifyCreate(ctx, in.Pid, at.Dir); err != nil {
-		f.retries.begin(in.Pid, f.retryWindow())
-		return status(err)
+	if !f.client.IsRepeated(ctx) { // a second walk would find the name taken
+		if err := f.kernel.Paths.VerifyCreate(ctx, in.Pid, at.Dir); err != nil {
+			f.retries.begin(in.Pid, f.retryWindow())
+			return status(err)
+		}
 	}
 	for ctx.Err() == nil { // while other clients create the name and remove it again
 		h, e, err := f.client.Create(ctx, at, node, in.Flags)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/procfs"
@@ -36,6 +37,7 @@ const (
 // does.
 type request struct {
 	f           *filesystem
+	unique      uint64
 	caller      fuse.Caller
 	interrupted <-chan struct{} // closed at the thread's first signal
 	// closing says that the thread may be exiting. It then closes its files one by one, and no
@@ -53,7 +55,15 @@ type signalWatch struct {
 
 // request returns the caller of a request. Call end afterwards.
 func (f *filesystem) request(cancel <-chan struct{}, in *fuse.InHeader) *request {
-	return &request{f: f, caller: in.Caller, interrupted: cancel}
+	return &request{f: f, unique: in.Unique, caller: in.Caller, interrupted: cancel}
+}
+
+// CallID is for op.CallOf. Without a keeper no request is served again.
+func (r *request) CallID() calls.ID {
+	if r.f.journal == nil {
+		return 0
+	}
+	return calls.ID(r.unique)
 }
 
 func (r *request) end() {

@@ -53,7 +53,7 @@ func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted f
 	if err != nil {
 		return err
 	}
-	if o.Keeper != nil && o.Keeper.MountFailed {
+	if o.Keeper != nil && o.Keeper.Failed.Err() != nil {
 		keepsUser, metrics = false, "" // the next mount needs the address
 	}
 	if keepsUser { // only now, because Mount explains a cluster that does not respond
@@ -71,6 +71,9 @@ func (a *app) mount(ctx context.Context, o fs.Options, metrics string, mounted f
 	if metrics != "" {
 		ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 		defer stop()
+		if o.Keeper != nil {
+			context.AfterFunc(o.Keeper.Failed, stop)
+		}
 		go serveMountMetrics(ctx, l, metrics, server, o.Logger)
 	}
 	if err := mounted(o.Logger); err != nil {

@@ -159,6 +159,8 @@ var floors = map[string]int{
 	"fs/internal/child":     0,
 	"fs/internal/shm":       0,
 	"fs/internal/journal":   19,
+	"fs/internal/arena":     20,
+	"fs/internal/calls":     20,
 	"fs/internal/device":    21,
 	"fs/internal/procfs":    20,
 	"fs/internal/inodes":    20,
@@ -247,6 +249,7 @@ var floors = map[string]int{
 
 	"fs/internal/search":             120,
 	"fs/internal/search/model":       0,
+	"fs/internal/client/clienttest":  69,
 	"fs/internal/client/simulate":    120,
 	"integration/simulate":           120,
 	"integration/workload":           90,

@@ -48,6 +48,7 @@ type Keeper struct {
 	socket     *socket
 	crashes    int
 	restarts   []time.Time
+	givingUp   error // not nil once the last worker was started
 
 	obstacle   string    // why successors cannot start; "" once one has
 	obstructed time.Time // since when they cannot
@@ -168,6 +169,8 @@ func (k *Keeper) afterExit(ctx context.Context, complaint string) (over bool, er
 	state := k.worker.end()
 	exited, reason := state != nil && state.Exited(), cmp.Or(complaint, describe(state))
 	switch {
+	case k.givingUp != nil && !(exited && k.serving):
+		return true, k.givingUp
 	case exited && state.Success() && !k.isConnected():
 		return true, nil
 	case exited && !state.Success() && (k.files == nil || state.ExitCode() != exitPanic && (k.serving || !k.announced)):
@@ -180,8 +183,16 @@ func (k *Keeper) afterExit(ctx context.Context, complaint string) (over bool, er
 	k.crashes++
 	k.restarts = slices.DeleteFunc(k.restarts, func(at time.Time) bool { return time.Since(at) > RestartWindow })
 	if len(k.restarts) >= k.MaxRestarts {
-		return true, fmt.Errorf("giving the mount up after %d restarts in %.0f minutes (--max-restarts); the last process ended with: %s",
+		if k.givingUp != nil {
+			return true, k.givingUp
+		}
+		k.givingUp = fmt.Errorf("giving the mount up after %d restarts in %.0f minutes (--max-restarts); the last process ended with: %s",
 			len(k.restarts), RestartWindow.Minutes(), reason)
+		k.Log.Error("the mount's process has crashed too often; a last one looks for unsent changes", "reason", reason)
+		if k.restart() != nil {
+			return true, k.givingUp
+		}
+		return false, nil
 	}
 	k.restarts = append(k.restarts, time.Now())
 	if k.Log.Error("the mount's process has crashed; starting another", "reason", reason); exited && !k.serving {

@@ -82,6 +82,7 @@ type message struct {
 	// HandlesSignals says that the keeper outlives SIGHUP and SIGQUIT, and knows kindReplace. One of
 	// release 0.4.0 does neither.
 	HandlesSignals bool `cbor:"12,keyasint,omitempty"`
+	Last           bool `cbor:"13,keyasint,omitempty"` // as in Worker
 
 	files Files
 }

@@ -27,7 +27,7 @@ func init() {
 // must call it, after OnRetire.
 func (w *Worker) OutliveOldKeeper(log *slog.Logger) {
 	defer runtime.UnlockOSThread()
-	if !w.oldKeeper || w.MountFailed {
+	if !w.oldKeeper || w.Failed.Err() != nil {
 		return
 	}
 	_ = unix.Prctl(unix.PR_SET_PDEATHSIG, 0, 0, 0, 0) // it fails only for an invalid signal
@@ -39,6 +39,9 @@ func (w *Worker) OutliveOldKeeper(log *slog.Logger) {
 			os.Exit(1)
 		})
 		for retire := *w.retire.Load(); retire() != nil; {
+			if w.Failed.Err() != nil {
+				os.Exit(1)
+			}
 			time.Sleep(restartDelay)
 		}
 	}()

@@ -70,7 +70,7 @@ func (k *Keeper) spawn(l launch, candidate bool) (*process, error) {
 		defer close(p.exited)
 		_ = p.cmd.Wait() // ProcessState has the result
 	}()
-	p.send(message{Kind: kindStart, Command: l.Command, State: l.state, Candidate: candidate, Crashes: k.crashes, HandlesSignals: true, files: k.files})
+	p.send(message{Kind: kindStart, Command: l.Command, State: l.state, Candidate: candidate, Crashes: k.crashes, Last: k.givingUp != nil && !candidate, HandlesSignals: true, files: k.files})
 	return p, nil
 }
 

@@ -104,7 +104,7 @@ func (k *Keeper) upgrade(ctx context.Context, client *peer, request message) err
 	old := k.launch.program
 	err := k.replaceWorker(ctx, launch{request.Command, program, k.launch.state}, client, func(string) error { return k.retire(ctx) })
 	if err == nil {
-		request.files[programFile], k.MaxRestarts, k.restarts = old, request.MaxRestarts, nil
+		request.files[programFile], k.MaxRestarts, k.restarts, k.givingUp = old, request.MaxRestarts, nil, nil
 	}
 	return err
 }

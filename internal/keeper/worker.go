@@ -22,12 +22,16 @@ type Worker struct {
 	Candidate bool
 	// Crashes counts the workers of this keeper that have crashed.
 	Crashes int
-	// MountFailed is set by a successor that has found a loss, and so fails every call.
-	MountFailed bool
+	// Last says that so many have crashed that the keeper gives the mount up. This one must only fail the mount
+	// if changes are unsent, and otherwise exit.
+	Last bool
+	// Failed ends once the mount fails every call.
+	Failed context.Context
 
 	keeper   *peer
 	requests chan message
 	retire   atomic.Pointer[func() error]
+	fail     context.CancelFunc
 
 	oldKeeper bool          // see message.HandlesSignals
 	orphaned  chan struct{} // closed if the keeper ends before the worker has retired
@@ -47,8 +51,9 @@ func Join(ctx context.Context, fd int) (*Worker, context.Context, error) {
 		keeper.send(failure(err))
 		return nil, nil, err
 	}
-	w := &Worker{Command: m.Command, State: m.State, Files: m.files, Candidate: m.Candidate, Crashes: m.Crashes,
+	w := &Worker{Command: m.Command, State: m.State, Files: m.files, Candidate: m.Candidate, Crashes: m.Crashes, Last: m.Last,
 		keeper: keeper, requests: make(chan message, 1), oldKeeper: !m.HandlesSignals, orphaned: make(chan struct{})}
+	w.Failed, w.fail = context.WithCancel(context.Background())
 	ctx, stop := context.WithCancel(ctx)
 	go w.follow(stop)
 	return w, ctx, nil
@@ -126,6 +131,9 @@ func (w *Worker) awaitTurn(m message) error {
 // OnRetire sets the function that ends the worker's use of the files, and then calls Retired. After an
 // error the worker must go on. OnRetire must precede Serving.
 func (w *Worker) OnRetire(retire func() error) { w.retire.Store(&retire) }
+
+// NoteFailure ends Failed.
+func (w *Worker) NoteFailure() { w.fail() }
 
 // Serving says that programs can use the mount.
 func (w *Worker) Serving() { w.keeper.send(message{Kind: kindServing}) }

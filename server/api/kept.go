@@ -34,6 +34,23 @@ func (c *Client) Keep(ctx context.Context) (context.Context, *Kept) {
 	return context.WithValue(ctx, keptKey{}, k), k
 }
 
+// ResumeToken is Keep for the token of an earlier client, which may have sent its mutation. Repeat that
+// mutation or call Settle, and then Done. Call it after ResumeSession and before any request, since
+// both the first mutation and FenceSession would let the cluster forget the result.
+func (c *Client) ResumeToken(ctx context.Context, id object.ClientID, seq uint64) (context.Context, *Kept) {
+	k := &Kept{c: c, s: c.session.Load(), seq: seq}
+	if k.s.uid != id {
+		k.s = newSession(id)
+	}
+	k.s.hold(seq)
+	k.sent.Store(true)
+	k.unheard.Store(true)
+	return context.WithValue(ctx, keptKey{}, k), k
+}
+
+// Session returns the session that the token is of.
+func (k *Kept) Session() object.ClientID { return k.s.uid }
+
 // kept is the token that a call of this client is to carry, or nil.
 func (c *Client) kept(ctx context.Context) *Kept {
 	if k, _ := ctx.Value(keptKey{}).(*Kept); k != nil && k.c == c {

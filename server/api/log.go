@@ -177,7 +177,7 @@ func (c *Client) Claim(ctx context.Context, r ClaimRequest) (*Claimed, error) {
 func (k *Kept) Seq() uint64 { return k.seq }
 
 // SameSession reports whether two tokens can be in one Log.
-func (k *Kept) SameSession(other *Kept) bool { return k.s == other.s }
+func (k *Kept) SameSession(other *Kept) bool { return k.s.uid == other.s.uid }
 
 // MarkSent makes the next request with the token a retry. Call it for the further steps of a Log.
 func (k *Kept) MarkSent() { k.sent.Store(true) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,7 @@ type session struct {
 	next uint64
 	ack  uint64              // every number up to it is done with
 	done map[uint64]struct{} // those above ack that are done with
+	held []uint64            // of an earlier client, in order; ack counts only up to the first
 }
 
 func newSession(id object.ClientID) *session {
@@ -57,10 +59,22 @@ func (s *session) begin() uint64 {
 	return s.next
 }
 
+// hold keeps an earlier client's number from being acknowledged, until end.
+func (s *session) hold(seq uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i, _ := slices.BinarySearch(s.held, seq)
+	s.held = slices.Insert(s.held, i, seq)
+}
+
 // end says that seq will not be sent again.
 func (s *session) end(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if i, found := slices.BinarySearch(s.held, seq); found {
+		s.held = slices.Delete(s.held, i, i+1)
+		return
+	}
 	s.done[seq] = struct{}{}
 	for {
 		if _, ok := s.done[s.ack+1]; !ok {
@@ -75,6 +89,9 @@ func (s *session) end(seq uint64) {
 func (s *session) stamp(h http.Header, seq uint64, retry bool) {
 	s.mu.Lock()
 	ack := s.ack
+	if len(s.held) > 0 {
+		ack = min(ack, s.held[0]-1)
+	}
 	s.mu.Unlock()
 	h.Set(HeaderSession, s.id)
 	h.Set(HeaderSeq, strconv.FormatUint(seq, 10))

@@ -215,6 +215,11 @@ func (c *Client) changeAttr(caller context.Context, who op.Caller, ino object.In
 
 // setattr buffers a if a flush is due anyway, and otherwise sends it to the cluster.
 func (c *Client) setattr(ctx context.Context, ino object.InodeID, a api.SetAttr, throughHandle bool) (*object.Inode, error) {
+	if _, done, err := c.decided(ctx); err != nil {
+		return nil, err
+	} else if done {
+		return c.afterDecidedAttr(ctx, ino, a)
+	}
 	if fl := c.Files.Get(ino); fl != nil {
 		if n, err := c.Writer.SetAttr(ctx, fl, a, throughHandle); n != nil || err != nil {
 			return n, err
@@ -226,7 +231,7 @@ func (c *Client) setattr(ctx context.Context, ino object.InodeID, a api.SetAttr,
 		}
 	}
 	stamp, replaces := c.Cache.Stamp(), a.Size != nil && *a.Size == 0 && c.isReverted(ino)
-	n, err := c.Pipeline.SetAttr(ctx, ino, a)
+	n, err := c.Pipeline.SetAttr(deciding(ctx), ino, a)
 	if err != nil {
 		c.invalidateAttrs()
 		return nil, err

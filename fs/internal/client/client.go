@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/diskcache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/arena"
+	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/events"
 	"github.com/skshohagmiah/bucketdb/fs/internal/history"
@@ -68,8 +70,11 @@ type Options struct {
 
 	MemoryBytes int64
 	Disk        *diskcache.Cache // nil if there is none; the Client closes it
-	// Journal, if not nil, gets what a successor needs. The Backend must then be a session.Resumer.
+	// Journal, if not nil, gets what a successor needs. The Backend must then be the REST client.
 	Journal *journal.Journal
+	// OnLoss is called once if a successor that has started finds a loss. The frontend must then fail every
+	// call, also those in progress, and call WindDown. It must not block.
+	OnLoss func(error)
 
 	CacheTTL, OpTimeout, WritebackDelay, OverwriteDelay, HoldRenew time.Duration
 
@@ -97,6 +102,10 @@ type Client struct {
 	Files  *content.Table
 	Writer *content.Writer
 
+	// Arena has the bytes of unsent changes. The frontend trims it, and ends each of Calls after its reply.
+	Arena *arena.Arena
+	Calls *calls.Table
+
 	Pipeline  *pipeline.Pipeline
 	Snapshots *history.Snapshots // nil if the cluster has none
 	Versions  *history.Versions
@@ -114,6 +123,10 @@ type Client struct {
 	searching  chan struct{} // semaphore: held during each request of a search for a file's name
 
 	inheritance *Inheritance // until Start
+	recovery    recovery
+	discarding  atomic.Int32 // counts the losses of locks whose changes are still being discarded
+	// beforeFence returns the context of a request that a crashed worker's fence must not overtake.
+	beforeFence func(context.Context) context.Context
 
 	lastRoot  atomic.Pointer[object.Inode] // the fallbacks of lastKnown
 	lastUsage atomic.Pointer[api.Usage]
@@ -126,8 +139,8 @@ type Client struct {
 
 // New returns a client of a target. Call Start.
 func New(t Target, o Options) *Client {
-	c := &Client{Target: t, opts: o, Inodes: inodes.New(), searching: make(chan struct{}, 1)}
-	b, secret, clock := t.Backend, space.NewSecret(), o.Clock
+	c := &Client{Target: t, opts: o, Inodes: inodes.New(), Arena: arena.New(o.Journal), Calls: calls.New(o.Journal), searching: make(chan struct{}, 1)}
+	b, secret, clock := t.Backend, space.Secret(o.Journal), o.Clock
 	if clock == nil {
 		clock = session.SinceBoot
 	}
@@ -152,30 +165,32 @@ func New(t Target, o Options) *Client {
 	c.Ops.SetGate(c.session.Gate())
 	c.space = space.New(space.Options{Ops: c.Ops, Backend: b, Unsent: c.unsent})
 	reads, changes := c.delegator()
-	tokenLife := cmp.Or(o.TokenLife, simhook.Size(simhook.SessionIdle, 2*api.RetryLimit)/2)
+	c.opts.TokenLife = cmp.Or(o.TokenLife, simhook.Size(simhook.SessionIdle, 2*api.RetryLimit)/2)
 	c.Cache = metacache.New(metacache.Options{
-		Client: reads, Log: o.Log, MemoryBytes: o.MemoryBytes / 8 * 3, MaxTTL: o.CacheTTL, NamesOnly: getsOnlyNames(t.User), LacksLabels: lacksLabels(t.User),
+		Client: reads, Log: o.Log, Journal: o.Journal, MemoryBytes: o.MemoryBytes / 8 * 3, MaxTTL: o.CacheTTL, NamesOnly: getsOnlyNames(t.User), LacksLabels: lacksLabels(t.User),
 		Now: clock, Begin: c.Ops.Background, CachedVersion: c.Inodes.FullyCachedVersion,
 	})
+	c.beforeFence = func(ctx context.Context) context.Context {
+		return sendgate.With(api.WithGrant(credit.With(ctx, debt), secret), c.session.GateBeforeFence())
+	}
 	c.Pipeline = pipeline.New(pipeline.Options{
-		Backend: b, Delegated: changes, Cache: c.Cache, Writeback: o.Writeback && !lacksLabels(t.User), ReserveFile: c.space.ReserveFile,
+		Backend: b, Delegated: changes, Cache: c.Cache, Arena: c.Arena, Calls: c.Calls, Writeback: o.Writeback && !lacksLabels(t.User), ReserveFile: c.space.ReserveFile,
 		PathOf: c.lastPath, NamesOf: o.Frontend.NamesOf, CheckContent: func(ino object.InodeID) error { return c.Files.Reverted.Check(ino) },
-		OnCommit: c.stepsCommitted, OnFailed: c.stepFailed, TokenLife: tokenLife,
+		OnCommit: c.stepsCommitted, OnFailed: c.stepFailed, TokenLife: c.opts.TokenLife,
 		StepToken: func(ctx context.Context) (context.Context, *api.Kept) {
-			ctx, token := b.Keep(sendgate.With(api.WithGrant(credit.With(ctx, debt), secret), c.session.Gate()))
-			return ctx, token.(*api.Kept) // only the REST client has delegations
+			ctx, token := b.Keep(c.beforeFence(ctx)) // until the fence, only inherited steps are queued
+			return ctx, token.(*api.Kept)            // only the REST client has delegations
 		},
 	})
-	c.Pipeline.Losses.Journal = o.Journal
 	c.Events = events.New(events.Options{Context: ctx, Backend: b, Bucket: t.BucketRoot, Root: t.Root.ID,
 		GetAttr: c.Pipeline.GetAttr, Cache: c.Cache, Inodes: c.Inodes,
 		Frontend: o.Frontend, Log: o.Log, ResponseWait: cmp.Or(o.ResponseWait, responseWait)})
 	c.references = session.NewReferences(referenceBackend{b, c.Pipeline, t.User, c.openFile}, o.Log)
-	c.Files = content.NewTable(c.Inodes, c.references, o.MemoryBytes/2)
+	c.Files = content.NewTable(c.Inodes, c.references, c.Arena, c.Calls, o.MemoryBytes/2)
 	c.Files.Reverted.OnAdd = c.reportReverted
 	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.Pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
 		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, PathOf: c.lastPath, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
-		TokenLife: tokenLife})
+		TokenLife: c.opts.TokenLife})
 	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.Pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
 		Cache: c.Cache, Budget: readahead.NewBudget(o.MemoryBytes / 2), Disk: o.Disk})
 	c.locks = locks.New(locks.Options{Pipeline: c.Pipeline, Backend: b, Ops: c.Ops, Session: c.session, Writer: c.Writer, Log: o.Log,

@@ -51,6 +51,12 @@ func (c *Client) Read(caller context.Context, h *Handle, r Reading, buf []byte) 
 
 // Write buffers data. Close, Sync or a timer flushes it.
 func (c *Client) Write(caller context.Context, h *Handle, w content.Write) (content.Written, error) {
+	if w.Append { // any other write can be repeated
+		w.Call = op.CallOf(caller)
+		if off, done, _ := c.Calls.Outcome(caller, w.Call); done { // it needs no request, so that is known
+			return c.Writer.Appended(h.File, w, int64(off)), nil
+		}
+	}
 	if !w.Mapped { // those must not hold up the drop of their pages
 		if err := c.Ops.Credit.AwaitData(caller, len(w.Data)); err != nil {
 			return content.Written{}, err

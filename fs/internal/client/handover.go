@@ -1,46 +1,45 @@
 package client
 
 import (
-	"context"
-	"errors"
-	"fmt"
 	"strings"
-	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// This file passes a client's work to a successor. See internal/keeper/DESIGN.md.
-
-// retireWait bounds each step of a retirement that the successor can do without.
-const retireWait = 2 * time.Second
+// This file restores a predecessor's work. See internal/keeper/DESIGN.md.
 
 // Inheritance is what was open in a predecessor. The frontend claims what it knows of, and Start closes
 // the rest.
 type Inheritance struct {
 	// Crashed says that the predecessor has not retired.
 	Crashed bool
+	// Reopened, if not nil, is closed once the frontend has served the opens that were in progress. The handles
+	// of their first attempts stay until then, so that no flush shows a truncation early.
+	Reopened <-chan struct{}
 
 	c        *Client
 	handles  map[uint64]*Handle
 	listings map[uint64]*Dir
 	omitted  map[uint64]map[journal.Record][]uint64 // the hashes of each listing, by record
 	repair   func()
-	losses   []journal.CrashLoss
+	requests []inheritedRequest
 }
 
-// Inherit restores the state in Options.Journal, which may be empty, without a request. If there is a
-// journal, call it after Inodes.Adopt. Then call Start or, if the result has a Loss, WindDown.
-func (c *Client) Inherit() *Inheritance {
+// Inherit restores the state in Options.Journal, which may be empty, without a request. isUnanswered selects the
+// calls that the frontend will serve again. If there is a journal, call it after Inodes.Adopt. Then call Start
+// or, if there is a Loss, WindDown.
+func (c *Client) Inherit(isUnanswered func(calls.ID) bool) *Inheritance {
 	in := &Inheritance{c: c, Crashed: c.session.Inherit(), listings: map[uint64]*Dir{}}
-	c.Pipeline.Losses.Inherit()
-	in.handles = c.reader.Inherit(in.NoteLoss)
+	unsendable := c.Pipeline.Inherit(c.resumeToken)
+	in.handles = c.reader.Inherit(c.resumeToken)
+	in.inheritRequests(isUnanswered)
 	c.Inodes.Inherit()
 	c.inheritLastKnown()
-	in.inheritLosses()
+	c.inheritLosses(unsendable)
 	in.repair = c.locks.Inherit(in.handles)
 	for record, v := range journal.Inherited[journal.Listing](c.opts.Journal) {
 		in.listings[v.ID] = &Dir{record: record, saved: v}
@@ -95,13 +94,6 @@ func (c *Client) saveLastKnown() {
 	c.opts.Journal.Put(&c.lastSaved, &v)
 }
 
-// AwaitFence waits, for an operation's time at most, until no request of a crashed worker can take effect.
-func (c *Client) AwaitFence() {
-	ctx, done := c.Ops.Shutdown()
-	defer done()
-	_ = c.session.AwaitFence(ctx) // the outcome then stays open, as after any timeout
-}
-
 // ClaimHandle returns the handle that has an ID, or nil.
 func (in *Inheritance) ClaimHandle(id uint64) *Handle {
 	defer delete(in.handles, id)
@@ -135,72 +127,24 @@ func (in *Inheritance) finish() {
 		}
 	}
 	for _, h := range in.handles {
-		c.wg.Go(func() { c.Release(h) })
+		c.inBackground(func() {
+			if in.Reopened == nil || await(c.Ops.Context, in.Reopened) == nil {
+				c.Release(h)
+			}
+		})
 	}
 	c.wg.Go(in.repair)
-	c.wg.Go(func() { c.session.RunFence(c.Ops.Context, c.Writer.FinishPublications) })
+	in.recover()
 	c.wg.Go(func() {
 		if in.Crashed {
 			_ = c.references.Sync(c.Ops.Context) // its next round tries again
 		}
 		for _, fl := range c.Files.All() { // so that a later outage does not hold up their writes
-			for fl.State().Writers > 0 && cluster.IsOutage(c.Writer.Complete(c.Ops.Context, fl)) && wait.Sleep(c.Ops.Context, retireWait) == nil {
+			for fl.State().Writers > 0 && cluster.IsOutage(c.Writer.Complete(c.Ops.Context, fl)) && wait.Sleep(c.Ops.Context, recoveryRetry) == nil {
 			}
 			if c.Ops.Context.Err() != nil {
 				return
 			}
 		}
 	})
-}
-
-// PrepareToRetire stores what was written so far, while calls go on, so that Retire has less to do.
-func (c *Client) PrepareToRetire(caller context.Context) error {
-	ctx, stop := c.Ops.Wait(caller)
-	defer stop()
-	short, cancel := context.WithTimeout(ctx, retireWait)
-	defer cancel()
-	_ = c.references.Renew(short) // the successor may be the one that can reach the cluster
-	c.pruneReverted(short)
-	c.atimes.flush(retireWait)
-	return c.storeAll(ctx)
-}
-
-func (c *Client) storeAll(ctx context.Context) error {
-	err := c.Writer.FlushAll(ctx)
-	if err == nil {
-		err = c.Pipeline.Drain(ctx)
-	}
-	if err != nil {
-		return fmt.Errorf("cannot store what programs have written: %w", err)
-	}
-	return c.opts.Journal.Check()
-}
-
-// Retire ends the client, but leaves its session, locks and open files to a successor. No call may be in
-// progress. After an error the client goes on.
-func (c *Client) Retire(caller context.Context) error {
-	ctx, stop := c.Ops.Wait(caller)
-	defer stop()
-	if err := c.storeAll(ctx); err != nil {
-		return err
-	}
-	if err := c.locks.Settle(ctx); err != nil {
-		return fmt.Errorf("cannot finish the requests for locks: %w", err)
-	}
-	if c.Files.HasUnsent() {
-		return errors.New("it has just lost its locks, and is dropping mapped pages; try again")
-	}
-	short, cancel := context.WithTimeout(ctx, retireWait)
-	defer cancel()
-	_ = c.references.Sync(short) // the successor sends all again, a moment after its start
-	if c.silly != nil {
-		c.silly.dropAll(short, false)
-	}
-	c.atimes.flush(retireWait)
-	c.Pipeline.Close()
-	c.space.ReturnGrants()
-	c.session.Retire()
-	c.opts.Journal.Seal()
-	c.halt()
-	return nil
 }

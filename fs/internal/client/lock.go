@@ -3,8 +3,10 @@ package client
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
@@ -81,13 +83,17 @@ func (c *Client) dropPages(ino object.InodeID, done func()) {
 // other files (a .lock file, a journal), and a change sent under the next session could overwrite
 // the next owner's work.
 func (c *Client) revoke(lost bool) (then func()) {
-	locked := c.locks.RevokeAll()
 	if !lost {
+		c.locks.RevokeAll()
 		return func() {
 			c.references.Resend()
 			c.opts.Log.Info("the mount's session expired; it held no locks, so nothing is lost")
 		}
 	}
+	var record journal.Record // a successor would send what is left
+	c.opts.Journal.Put(&record, &journal.Discarding{})
+	c.discarding.Add(1)
+	locked := c.locks.RevokeAll()
 	simhook.Reach(simhook.LocksLost)
 	queued := c.Pipeline.Discard(object.Errorf(object.KindStale, "the mount has lost its locks"))
 	changed, writable := c.Files.DiscardAll(session.ErrLocksLost, queued)
@@ -97,9 +103,18 @@ func (c *Client) revoke(lost bool) (then func()) {
 		for _, ino := range slices.Concat(locked, changed) {
 			c.Events.DistrustPages(ino)
 		}
+		var dropping sync.WaitGroup
 		for _, fl := range writable {
-			c.dropPages(fl.ID, fl.AcceptMapped)
+			dropping.Add(1)
+			c.dropPages(fl.ID, func() { fl.AcceptMapped(); dropping.Done() })
 		}
+		go func() {
+			dropping.Wait()
+			if c.Pipeline.AwaitDiscarded(c.Ops.Context) {
+				c.opts.Journal.Remove(&record)
+				c.discarding.Add(-1)
+			}
+		}()
 		c.opts.Log.Error("the mount's session expired: its locks are lost and unsent changes were dropped; their programs get EIO",
 			"locked", len(locked), "changed", len(changed))
 	}

@@ -38,8 +38,11 @@ func (c *Client) create(ctx context.Context, at object.Spot, node api.NewNode, f
 	if len(at.Name) > object.MaxName {
 		return nil, stamp, syscall.ENAMETOOLONG
 	}
+	if n, err := c.decidedName(ctx, at, forWriting); n != nil || err != nil {
+		return n, stamp, err
+	}
 	undo := c.Events.Announce(at, false)
-	made, err := c.Pipeline.Create(ctx, at, node, forWriting)
+	made, err := c.Pipeline.Create(deciding(ctx), at, node, forWriting)
 	if err != nil {
 		c.invalidateAttrs()
 		undo()
@@ -56,13 +59,19 @@ func (c *Client) Link(caller context.Context, ino object.InodeID, at object.Spot
 	if len(at.Name) > object.MaxName {
 		return Entry{}, syscall.ENAMETOOLONG
 	}
+	stamp := c.Cache.Stamp()
+	if n, err := c.decidedName(caller, at, false); err != nil {
+		return Entry{}, err
+	} else if n != nil {
+		return c.reference(at, n, stamp, false), nil
+	}
 	if err := c.flushToPublish(caller, ino); err != nil {
 		return Entry{}, err
 	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	undo, stamp := c.Events.Announce(at, false), c.Cache.Stamp()
-	n, err := c.Pipeline.Link(ctx, ino, at)
+	n, err := c.Pipeline.Link(deciding(ctx), ino, at)
 	if c.invalidateAttrs(); err != nil {
 		undo()
 		return Entry{}, err
@@ -74,6 +83,9 @@ func (c *Client) Link(caller context.Context, ino object.InodeID, at object.Spot
 
 // Unlink removes a name.
 func (c *Client) Unlink(caller context.Context, at object.Spot) error {
+	if _, done, err := c.decided(caller); done || err != nil {
+		return err
+	}
 	if err := c.flushVersion(caller, at); err != nil {
 		return err
 	}
@@ -83,7 +95,7 @@ func (c *Client) Unlink(caller context.Context, at object.Spot) error {
 		return err
 	}
 	undo, stamp := c.Events.Announce(at, true), c.Cache.Stamp()
-	parent, err := c.Pipeline.Unlink(ctx, at)
+	parent, err := c.Pipeline.Unlink(deciding(ctx), at)
 	c.space.NoteFreed()
 	c.Cache.Invalidate(metacache.Listings, metacache.FileAttrs)
 	if c.cacheParent(parent, stamp); err != nil {
@@ -94,12 +106,15 @@ func (c *Client) Unlink(caller context.Context, at object.Spot) error {
 
 // Rmdir removes an empty directory or, at the root of all buckets, a bucket.
 func (c *Client) Rmdir(caller context.Context, at object.Spot) error {
+	if _, done, err := c.decided(caller); done || err != nil {
+		return err
+	}
 	ctx, done := c.Ops.Begin(caller)
 	defer done()
 	undo, since := c.Events.Announce(at, true), time.Now()
-	err := c.Pipeline.Rmdir(ctx, at)
+	err := c.Pipeline.Rmdir(deciding(ctx), at)
 	for c.silly.retriesRmdir(ctx, err, since) {
-		err = c.Pipeline.Rmdir(ctx, at)
+		err = c.Pipeline.Rmdir(deciding(ctx), at)
 	}
 	if c.invalidateAttrs(); err != nil {
 		undo()
@@ -112,6 +127,9 @@ func (c *Client) Rmdir(caller context.Context, at object.Spot) error {
 func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.RenameFlags) error {
 	if len(to.Name) > object.MaxName {
 		return syscall.ENAMETOOLONG
+	}
+	if done, err := c.decidedRename(caller, from, to, f.Exchange); done || err != nil {
+		return err
 	}
 	if err := c.flushRenamed(caller, from, to, f.Exchange); err != nil {
 		return err
@@ -131,7 +149,7 @@ func (c *Client) Rename(caller context.Context, from, to object.Spot, f api.Rena
 	if c.Inodes.PathHints {
 		c.Inodes.BeginRename(from, to, f.Exchange)
 	}
-	merged, err := c.Pipeline.Rename(ctx, from, to, f, func() error {
+	merged, err := c.Pipeline.Rename(deciding(ctx), from, to, f, func() error {
 		if c.Files.Reverted.Empty() {
 			return nil
 		}

@@ -36,6 +36,8 @@ func (c *Client) stepsCommitted(commit pipeline.Commit) {
 // stepFailed records a step that will never be committed, and makes the frontend forget it.
 func (c *Client) stepFailed(f queue.Failed) {
 	switch {
+	case f.IsInherited() && !c.stopping.Load():
+		c.failAfterCrash(f)
 	case !f.Withheld:
 		c.opts.Log.Error("a call that had returned could not be committed and is lost; nothing can be removed, truncated or overwritten until an fsync reports it",
 			"call", f.Op, "path", f.Path, "error", f.Cause)

@@ -142,7 +142,7 @@ func (c *Client) RemoveXattr(caller context.Context, ino object.InodeID, name st
 		return nil, err
 	}
 	// Checking first saves a commit, for every directory that cp -a copies.
-	if _, ok := n.Xattrs[name]; ok {
+	if _, ok := n.Xattrs[name]; ok || c.IsRepeated(ctx) {
 		n, err = c.changeXattr(ctx, ino, pipeline.Xattr{Name: name, Remove: true})
 	} else {
 		n, err = nil, &object.Error{Kind: object.KindNoAttr}
@@ -156,7 +156,10 @@ func (c *Client) RemoveXattr(caller context.Context, ino object.InodeID, name st
 // changeXattr makes a change, invalidates the inode whatever the outcome, and fetches it again if
 // it is open or the change is to an ACL.
 func (c *Client) changeXattr(ctx context.Context, ino object.InodeID, x pipeline.Xattr) (*object.Inode, error) {
-	err := c.Pipeline.ChangeXattr(ctx, ino, x)
+	_, done, err := c.decided(ctx)
+	if !done && err == nil {
+		err = c.Pipeline.ChangeXattr(deciding(ctx), ino, x)
+	}
 	c.Cache.NoteChange(ino, 0, metacache.Listings)
 	if err != nil || !c.Inodes.IsOpen(ino) && !IsACL(x.Name) {
 		return nil, err

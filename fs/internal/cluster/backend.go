@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -86,6 +87,20 @@ type Kept interface {
 	Unheard() bool
 	Done()
 }
+
+// SavedToken returns a token of the REST client as the journal has it, and otherwise none.
+func SavedToken(k Kept, sentAt time.Time) (v journal.Token) {
+	if rest, ok := k.(*api.Kept); ok {
+		if v.Session, v.Seq = rest.Session(), rest.Seq(); !sentAt.IsZero() {
+			v.SentAt = sentAt.UnixNano()
+		}
+	}
+	return v
+}
+
+// ResumeFunc is the inverse of SavedToken. Its context is for a request that may precede the fence of a
+// crashed worker.
+type ResumeFunc func(journal.Token) (context.Context, *api.Kept)
 
 // EventStream is an open stream of changes. Close may be called while Next blocks.
 type EventStream interface {

@@ -21,7 +21,9 @@ func (w *Writer) Stat(ctx context.Context, fl *File) *object.Inode {
 	if fl.mu.Unlock(); !unflushed {
 		return nil
 	}
-	_ = w.Flush(ctx, fl)
+	if _ = w.Flush(ctx, fl); fl.IsInherited() {
+		return nil
+	}
 	return fl.View() // as fresh as the flush's response
 }
 

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/arena"
+	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
@@ -29,15 +31,17 @@ type Table struct {
 	memory     *membuf.Limiter // for dirty and flushing layers
 	dropped    droppedFiles
 	journal    *journal.Journal
+	arena      *arena.Arena
+	calls      *calls.Table
 
 	mu      sync.Mutex // guards the maps; taken before File.mu
 	byID    map[object.InodeID]*File
 	overdue map[*File]uint64 // counts the closes that have left a file overdue
 }
 
-// NewTable returns an empty table, whose files buffer up to a number of bytes. It shares t's journal.
-func NewTable(t *inodes.Table, refs *session.References, memory int64) *Table {
-	return &Table{inodes: t, references: refs, memory: membuf.NewLimiter(memory), journal: t.Journal, dropped: droppedFiles{journal: t.Journal},
+// NewTable returns an empty table, whose files buffer up to a number of bytes in a. It shares t's journal.
+func NewTable(t *inodes.Table, refs *session.References, a *arena.Arena, c *calls.Table, memory int64) *Table {
+	return &Table{inodes: t, references: refs, memory: membuf.NewLimiter(memory), journal: t.Journal, arena: a, calls: c, dropped: droppedFiles{journal: t.Journal},
 		Reverted: RevertedFiles{journal: t.Journal, records: map[object.InodeID]journal.Record{}},
 		byID:     map[object.InodeID]*File{}, overdue: map[*File]uint64{}}
 }
@@ -75,6 +79,8 @@ type File struct {
 	unclosed   int      // writers with no descriptor closed yet, whose close will flush
 	reported   reporter // of an error since the last write
 	mapped     bool     // written through a mapping
+	overdue    bool     // as in Table.overdue
+	store      *dirty.Store
 	dirty      *dirty.Layer
 	changes    uint64       // counts those made to dirty
 	dirtyAt    time.Time    // when the flush timer started
@@ -89,6 +95,7 @@ type File struct {
 	losses       uint64 // counts such losses; each handle tracks how many it has reported
 	lossesAtOpen uint64 // the initial lossesSeen of a new handle
 	lossesSeen   uint64 // losses that an fsync or SyncAll has reported
+	lossesSynced uint64 // losses that SyncFiles has reported
 	// staleMappings is nonzero while mapped pages may have been written under locks that are lost.
 	staleMappings int
 	closeRefused  bool // the latest close of a writer has returned the refusal of all that is unsent
@@ -96,9 +103,8 @@ type File struct {
 
 	suidKiller suidKiller
 
-	record    journal.Record
-	saved     journal.File
-	savedBase *object.Inode
+	record journal.Record
+	saved  journal.File
 }
 
 // Handle is one open of a file.
@@ -132,7 +138,7 @@ func (t *Table) open(n *object.Inode, write bool, prefetch func(*File) *readahea
 	t.mu.Lock()
 	fl := t.byID[n.ID]
 	if fl == nil {
-		fl = t.newFile(n.ID)
+		fl = t.newFile(n.ID, nil)
 	}
 	fl.mu.Lock()
 	t.mu.Unlock()
@@ -172,7 +178,7 @@ func (t *Table) close(h *Handle, flushErr error) (lost *dirty.Layer, closed bool
 		fl.writers--
 	}
 	h.released = true
-	t.journal.Remove(&h.record)
+	fl.store.Tx.Remove(&h.record)
 	i := slices.Index(fl.handles, h)
 	if fl.handles = slices.Delete(fl.handles, i, i+1); len(fl.handles) > 0 {
 		return nil, true
@@ -183,19 +189,21 @@ func (t *Table) close(h *Handle, flushErr error) (lost *dirty.Layer, closed bool
 	case fl.reported == byFsync:
 	case fl.isDirty():
 		t.dropped.add(flushErr, fl.reported)
-	case fl.losses > fl.lossesSeen:
+	case fl.losses > max(fl.lossesSeen, fl.lossesSynced):
 		t.dropped.add(fl.lost, fl.reported)
+	case fl.losses > fl.lossesSeen:
+		t.dropped.addSynced(fl.lost)
 	}
 	if fl.unresolved != nil && fl.inFlight == nil {
 		t.memory.Release(fl.requeue(fl.unresolved))
 	}
 	if !fl.dirty.Empty() || fl.draft != nil {
-		lost = fl.dirty
-		t.memory.Release(lost.Memory)
-		fl.dirty = dirty.NewLayer()
-		if fl.draft != nil {
+		if lost = fl.dirty; fl.draft != nil {
 			lost.Bytes += fl.draft.Shape.Bytes
 		}
+	}
+	if t.memory.Release(fl.dropDirty()); fl.flushing != nil {
+		fl.flushing.Forget()
 	}
 	delete(t.byID, fl.ID)
 	delete(t.overdue, fl)

@@ -11,7 +11,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/events"
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
-	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
@@ -46,7 +45,7 @@ type WriterOptions struct {
 type Writer struct {
 	WriterOptions
 	began     time.Time
-	pieces    membuf.Pool
+	paused    atomic.Bool               // the timer starts no flush
 	sending   chan struct{}             // semaphore: write requests in flight
 	turn      chan struct{}             // semaphore: held by the next writer to get memory
 	queued    atomic.Int32              // writers waiting for memory
@@ -60,7 +59,7 @@ type Writer struct {
 
 // NewWriter returns a Writer. Call Run.
 func NewWriter(o WriterOptions) *Writer {
-	w := &Writer{WriterOptions: o, began: time.Now(), pieces: membuf.Pool{Size: dirty.PieceSize}, sending: make(chan struct{}, maxSending), turn: make(chan struct{}, 1)}
+	w := &Writer{WriterOptions: o, began: time.Now(), sending: make(chan struct{}, maxSending), turn: make(chan struct{}, 1)}
 	w.bodyLimit.Store(simhook.Size(simhook.RequestBytes, int64(dirty.PieceSize)))
 	w.ranges.supported = o.Pipeline.WritesRanges()
 	return w
@@ -199,8 +198,30 @@ func (w *Writer) launchAll(fl *File) *flushJob {
 
 // takeDirty detaches the whole dirty layer. The caller holds fl.mu.
 func (fl *File) takeDirty() (l *dirty.Layer) {
-	l, fl.dirty = fl.dirty, dirty.NewLayer()
+	l, fl.dirty = fl.dirty, fl.store.NewLayer()
 	return l
+}
+
+// dropDirty ends the dirty layer, and returns its memory. The caller holds fl.mu.
+func (fl *File) dropDirty() (freed int64) {
+	l := fl.takeDirty()
+	l.Drop()
+	return l.Memory
+}
+
+// dropFlushing ends the layer of a sender whose requests have ended, and returns its memory. The caller holds
+// fl.mu, under which readers copy.
+func (fl *File) dropFlushing(s *sender) (freed int64) {
+	fl.flushing.Drop()
+	return fl.endFlushing(s).Memory
+}
+
+// endFlushing detaches a sender's layer, and gives its indeterminate request up. The caller holds fl.mu.
+func (fl *File) endFlushing(s *sender) *dirty.Layer {
+	if fl.flushing, fl.unresolved = nil, nil; s.pending != nil {
+		s.pending.token.Done()
+	}
+	return s.layer
 }
 
 // launch starts a flush of l, which has been detached from the dirty layer.
@@ -248,14 +269,7 @@ func (w *Writer) finish(fl *File, s *sender, job *flushJob) {
 	case (job.err != nil || job.resolve) && again:
 		freed = fl.requeue(s)
 	default:
-		freed, sent = fl.flushing.Memory, fl.flushing.Bytes
-		for _, e := range fl.flushing.Extents {
-			w.pieces.Put(e.Data) // readers copy under fl.mu, and the requests have ended
-		}
-		fl.flushing, fl.unresolved = nil, nil
-		if s.pending != nil {
-			s.pending.token.Done()
-		}
+		sent, freed = s.layer.Bytes, fl.dropFlushing(s)
 	}
 	if job.err == nil {
 		fl.waitingSince.Store(nil)
@@ -294,19 +308,16 @@ func (w *Writer) finish(fl *File, s *sender, job *flushJob) {
 // requeue merges the unsent part of the flushing layer back under the dirty layer, and returns the
 // memory saved. The caller holds fl.mu.
 func (fl *File) requeue(s *sender) (freed int64) {
-	l := fl.flushing
-	fl.flushing, fl.unresolved = nil, nil
-	if s.pending != nil {
-		s.pending.token.Done()
-	}
 	if s.all {
-		return l.Memory
+		return fl.dropFlushing(s)
 	}
+	l := fl.endFlushing(s)
+	before := l.Memory + fl.dirty.Memory
 	for i := range l.Extents {
 		l.Extents[i].Sent = s.sent[i]
 	}
 	if p := s.partial; p.bytes > 0 {
-		l.Extents[p.extent] = l.Extents[p.extent].Rest(p.bytes)
+		l.Skip(p.extent, p.bytes)
 	}
 	if s.cutDone {
 		l.Cut = -1 // repeating the cut would destroy later writes by other clients
@@ -317,9 +328,8 @@ func (fl *File) requeue(s *sender) (freed int64) {
 	if s.grown {
 		l.Grow = 0
 	}
-	before := l.Memory + fl.dirty.Memory
-	fl.dirty = l.Merge(fl.dirty)
-	fl.dirtyAt = time.Now()
+	l.Merge(fl.dirty)
+	fl.dirty, fl.dirtyAt = l, time.Now()
 	return before - fl.dirty.Memory
 }
 
@@ -339,7 +349,7 @@ func (w *Writer) Run() {
 				if fl.overwrites() {
 					delay = w.OverwriteDelay
 				}
-				if fl.inFlight == nil && fl.isDirty() && now.Sub(fl.dirtyAt) >= delay {
+				if fl.inFlight == nil && fl.isDirty() && now.Sub(fl.dirtyAt) >= delay && !w.paused.Load() {
 					w.launchAll(fl)
 				}
 				fl.mu.Unlock()

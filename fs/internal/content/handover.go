@@ -2,17 +2,14 @@ package content
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -22,20 +19,22 @@ import (
 // lacks.
 type fileMutex struct {
 	sync.Mutex
-	file *File // nil if there is no journal
+	file *File
 }
 
 func (m *fileMutex) Unlock() {
-	if m.file != nil {
-		m.file.save()
-	}
+	m.file.save()
 	m.Mutex.Unlock()
 }
 
-func (t *Table) newFile(ino object.InodeID) *File {
-	fl := &File{ID: ino, dirty: dirty.NewLayer(), journal: t.journal, reverted: &t.Reverted}
-	if t.journal != nil {
-		fl.mu.file = fl
+// newFile adds a file with some inherited changes, or nil.
+func (t *Table) newFile(ino object.InodeID, c *dirty.Changes) *File {
+	fl := &File{ID: ino, journal: t.journal, reverted: &t.Reverted}
+	if fl.mu.file = fl; c != nil {
+		fl.store, fl.dirty, fl.flushing, fl.draft, fl.dirtyAt = c.Store, c.Top, c.Flushing, c.Draft, c.Since
+	} else {
+		fl.store = dirty.NewStore(t.arena, ino)
+		fl.dirty = fl.store.NewLayer()
 	}
 	t.byID[ino] = fl
 	t.inodes.Open(ino)
@@ -43,31 +42,28 @@ func (t *Table) newFile(ino object.InodeID) *File {
 	return fl
 }
 
-// isUnsent reports whether no successor could serve the file. The caller holds fl.mu.
-func (fl *File) isUnsent() bool { return fl.isDirty() || fl.staleMappings > 0 }
-
-// HasUnsent reports whether a successor would find a loss.
-func (t *Table) HasUnsent() bool {
-	return slices.ContainsFunc(t.All(), func(fl *File) bool {
-		fl.mu.Lock()
-		defer fl.mu.Unlock()
-		return fl.isUnsent()
-	})
+// save brings the records of the file and its changes up to date, all at once. The caller holds fl.mu.
+func (fl *File) save() {
+	draft := fl.draft
+	if len(fl.handles) == 0 {
+		fl.store.Tx.Remove(&fl.record)
+		draft = nil
+	} else if fl.journal != nil {
+		fl.saveState()
+	}
+	fl.store.Commit(fl.dirty, fl.flushing, draft, fl.dirtyAt)
 }
 
-// save brings the file's record up to date. The caller holds fl.mu.
-func (fl *File) save() {
-	v, n, unsent := &fl.saved, fl.base, fl.isUnsent()
-	switch {
-	case len(fl.handles) == 0:
-		fl.journal.Remove(&fl.record)
-	case n != fl.savedBase, v.Unsent != unsent, v.Mapped != fl.mapped, v.Ticket != fl.Ticket.Load(), v.Reported != uint8(fl.reported),
-		v.Losses != fl.losses, v.LossesAtOpen != fl.lossesAtOpen, v.LossesSeen != fl.lossesSeen:
-		*v = journal.File{ID: fl.ID, Size: n.Size, Mode: n.Mode, UID: n.UID, GID: n.GID, Version: n.Version, Ticket: fl.Ticket.Load(),
-			Unsent: unsent, Mapped: fl.mapped, Reported: uint8(fl.reported),
-			Losses: fl.losses, LossesAtOpen: fl.lossesAtOpen, LossesSeen: fl.lossesSeen, Lost: journal.ErrorOf(fl.lost)}
-		fl.savedBase = n
-		fl.journal.Put(&fl.record, v)
+func (fl *File) saveState() {
+	n := fl.base
+	v := journal.File{ID: fl.ID, Size: n.Size, Mode: n.Mode, UID: n.UID, GID: n.GID, Version: n.Version, Ticket: fl.Ticket.Load(),
+		Mapped: fl.mapped, Reported: uint8(fl.reported), Lost: fl.saved.Lost,
+		Losses: fl.losses, LossesAtOpen: fl.lossesAtOpen, LossesSeen: fl.lossesSeen, LossesSynced: fl.lossesSynced,
+		ReserveIn: fl.reserveIn, Granted: fl.granted, Uncovered: fl.uncovered, Overdue: fl.overdue, Replacing: fl.replacing}
+	if v != fl.saved {
+		v.Lost = journal.ErrorOf(fl.lost)
+		fl.saved = v
+		fl.store.Tx.Put(&fl.record, &fl.saved)
 	}
 }
 
@@ -104,9 +100,9 @@ func (d *droppedFiles) save() {
 	d.journal.Put(&d.record, &v)
 }
 
-// Inherit restores the handles in the journal, by their IDs. It calls lost for each file whose unsent
-// changes have gone with the predecessor. It must precede all other calls.
-func (r *Reader) Inherit(lost func(object.InodeID)) map[uint64]*Handle {
+// Inherit restores the files in the journal with their changes, and returns their handles by ID. It must
+// precede all other calls, and follow every other adoption of buffers.
+func (r *Reader) Inherit(resume cluster.ResumeFunc) map[uint64]*Handle {
 	t := r.writer.Files
 	t.Reverted.inherit()
 	for record, v := range journal.Inherited[journal.Dropped](t.journal) {
@@ -123,21 +119,23 @@ func (r *Reader) Inherit(lost func(object.InodeID)) map[uint64]*Handle {
 		h.lostData.Store(v.LostData)
 		byFile[v.File] = append(byFile[v.File], h)
 	}
+	changes := dirty.Inherit(t.arena)
 	for record, v := range journal.Inherited[journal.File](t.journal) {
-		if v.Unsent {
-			lost(v.ID)
-		}
-		if len(byFile[v.ID]) == 0 { // it was being closed
+		if len(byFile[v.ID]) == 0 { // release 0.4.0 was closing it
 			if v.Losses > v.LossesSeen {
 				t.NoteLoss(v.Lost.Err())
 			}
 			t.journal.Remove(&record)
 			continue
 		}
-		for _, h := range r.inheritFile(record, v, byFile[v.ID]).handles {
+		for _, h := range r.inheritFile(record, v, byFile[v.ID], changes[v.ID], resume).handles {
 			handles[h.ID] = h
 		}
 		delete(byFile, v.ID)
+		delete(changes, v.ID)
+	}
+	for _, c := range changes { // only a damaged journal has any
+		c.Drop()
 	}
 	for _, opening := range byFile {
 		for _, h := range opening {
@@ -147,78 +145,104 @@ func (r *Reader) Inherit(lost func(object.InodeID)) map[uint64]*Handle {
 	return handles
 }
 
-func (r *Reader) inheritFile(record journal.Record, v journal.File, handles []*Handle) *File {
-	fl := r.writer.Files.newFile(v.ID)
+func (r *Reader) inheritFile(record journal.Record, v journal.File, handles []*Handle, c *dirty.Changes, resume cluster.ResumeFunc) *File {
+	t := r.writer.Files
+	fl := t.newFile(v.ID, c)
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	// Its Change is 0, so that any state from the cluster replaces it.
 	fl.base = &object.Inode{ID: v.ID, Type: object.TypeRegular, Nlink: 1, Size: v.Size, Mode: v.Mode, UID: v.UID, GID: v.GID, Version: v.Version}
-	fl.record, fl.saved, fl.savedBase, fl.mapped, fl.reported = record, v, fl.base, v.Mapped, min(reporter(v.Reported), byFsync)
-	fl.losses, fl.lossesAtOpen, fl.lossesSeen, fl.lost = v.Losses, v.LossesAtOpen, v.LossesSeen, v.Lost.Err()
+	fl.record, fl.saved, fl.mapped, fl.reported = record, v, v.Mapped, min(reporter(v.Reported), byFsync)
+	fl.losses, fl.lossesAtOpen, fl.lossesSeen, fl.lossesSynced, fl.lost = v.Losses, v.LossesAtOpen, v.LossesSeen, v.LossesSynced, v.Lost.Err()
+	fl.reserveIn, fl.granted, fl.uncovered, fl.overdue, fl.replacing = v.ReserveIn, v.Granted, v.Uncovered, v.Overdue, v.Replacing
 	fl.Ticket.Store(v.Ticket)
 	fl.inherited.Store(true)
 	for _, h := range handles {
 		h.File, h.prefetch = fl, readahead.NewReader(r.Budget, fileSource{r, fl})
 		fl.add(h)
 	}
+	if fl.overdue {
+		t.overdue[fl]++
+	}
+	if t.memory.Release(-fl.dirty.Memory); fl.flushing == nil {
+		return fl
+	}
+	t.memory.Release(-fl.flushing.Memory)
+	if t.journal.IsDamaged() { // its extents may not be those that its progress counts
+		return fl
+	}
+	if s := r.writer.inheritSender(fl, resume); s.pending != nil {
+		fl.unresolved = s
+	} else {
+		t.memory.Release(fl.requeue(s))
+	}
 	return fl
 }
 
-// notePublication records a publication until end is called. chosen says that a program has set its mtime.
-func (w *Writer) notePublication(fl *File, p api.Publish, chosen bool) (end func()) {
-	var record journal.Record
-	if request, err := json.Marshal(p); err == nil && fl.journal != nil {
-		fl.journal.Put(&record, &journal.Publication{File: fl.ID, Session: w.Session.Backend.Session(), Request: string(request), ChosenMtime: chosen})
+// Reservations returns the directories at which unsent data counts, and whether that is under a quota.
+func (t *Table) Reservations() map[object.InodeID]bool {
+	granted := map[object.InodeID]bool{}
+	for _, fl := range t.All() {
+		fl.mu.Lock()
+		if fl.reserveIn != 0 && fl.isDirty() {
+			granted[fl.reserveIn] = fl.granted
+		}
+		fl.mu.Unlock()
 	}
-	return func() { fl.journal.Remove(&record) }
+	return granted
 }
 
-// FinishPublications repeats those of a crashed worker, before any other change. The fence has stopped
-// them wherever they were, and so a long one may have left a file partly new.
-func (w *Writer) FinishPublications(ctx context.Context) {
-	for record, v := range journal.Inherited[journal.Publication](w.Files.journal) {
-		var p api.Publish
-		err := json.Unmarshal([]byte(v.Request), &p)
-		// In another session, the locks that it relied on may be lost.
-		for again := err == nil; again && v.Session == w.Session.Backend.Session(); again = cluster.IsOutage(err) && wait.Sleep(ctx, deliverRetry) == nil {
-			err = w.republish(ctx, v, p)
+// ResolveInherited learns the outcome of each request that an earlier worker has left indeterminate. It lasts
+// as long as an outage.
+func (w *Writer) ResolveInherited() {
+	_ = w.eachFile(func(fl *File) error {
+		for job := w.beginResolving(fl); job != nil; job = w.beginResolving(fl) {
+			if job.wait(w.Ops.Context) != nil || job.err != nil && wait.Sleep(w.Ops.Context, deliverRetry) != nil {
+				break
+			}
 		}
-		if ctx.Err() != nil {
-			return
-		}
-		if w.Files.journal.Remove(&record); err != nil && !cluster.IsGone(err) { // otherwise it had ended
-			w.Log.Error("cannot finish a change that the crash has interrupted; the file may have only a part of it",
-				"inode", v.File, "path", w.PathOf(v.File), "error", err)
-		}
-	}
+		return nil
+	})
 }
 
-// republishTimeout bounds the time between looking at a file and publishing over it. A node completes a
-// publication whose client has stopped waiting.
-const republishTimeout = 5 * time.Second
-
-// NextMountWait is how long the next mount waits for a failed one to finish its publications.
-const NextMountWait = 10 * time.Second
-
-// republish repeats a publication, unless another client has written the file since. After an outage
-// that may be the next mount, with a program that has recovered from the crash. An untouched file has
-// the version that the crashed worker knew, or the mtime that each step of the publication sets. A
-// program that has chosen this mtime may choose it again, so that one counts only until the next mount.
-func (w *Writer) republish(ctx context.Context, v journal.Publication, p api.Publish) error {
-	ctx, cancel := context.WithTimeout(ctx, republishTimeout)
-	defer cancel()
-	n, err := w.Pipeline.Backend.GetAttr(ctx, v.File)
-	if err != nil {
-		return err
+// beginResolving returns the job that resolves a file's inherited request, or nil if it has none.
+func (w *Writer) beginResolving(fl *File) *flushJob {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	switch {
+	case fl.unresolved == nil || !fl.unresolved.inherited:
+		return nil
+	case fl.inFlight != nil:
+		return fl.inFlight
 	}
-	fl := w.Files.Get(v.File)
-	begun := p.Attr.Mtime != nil && *p.Attr.Mtime == n.Mtime && (!v.ChosenMtime || time.Since(w.began) < NextMountWait)
-	untouched := begun || fl != nil && fl.View().Version == n.Version
-	if !untouched && !p.Discard {
-		return object.Errorf(object.KindConflict, "another client has written the file since, or may have")
-	}
-	_, err = w.Pipeline.Backend.Publish(ctx, v.File, p)
-	return err
+	return w.launchAll(fl)
+}
+
+// Pause returns once no flush is in flight, and keeps the timer from starting any until resume is called.
+func (w *Writer) Pause(ctx context.Context) (resume func(), _ error) {
+	w.paused.Store(true)
+	return func() { w.paused.Store(false) }, w.eachFile(func(fl *File) error {
+		fl.mu.Lock()
+		job := fl.inFlight
+		if fl.mu.Unlock(); job == nil {
+			return nil
+		}
+		return job.wait(ctx)
+	})
+}
+
+// HasHadLoss reports whether a file has lost changes while it was open.
+func (fl *File) HasHadLoss() bool {
+	losses, _ := fl.lastLoss()
+	return losses > 0
+}
+
+// HasHadLoss reports whether any file has lost changes.
+func (t *Table) HasHadLoss() bool {
+	t.dropped.mu.Lock()
+	dropped := t.dropped.record != 0
+	t.dropped.mu.Unlock()
+	return dropped || slices.ContainsFunc(t.All(), (*File).HasHadLoss)
 }
 
 // IsInherited reports whether the file's state may be the journal's, which has only a few attributes.
@@ -246,4 +270,15 @@ func (w *Writer) Complete(caller context.Context, fl *File) error {
 	fl.noteSpaceLocked(n)
 	fl.inherited.Store(false)
 	return nil
+}
+
+// complete is Complete before the requests of a layer, which depend on the file's size.
+func (s *sender) complete() error {
+	err := s.w.Complete(s.w.Ops.Context, s.fl)
+	s.fl.mu.Lock()
+	defer s.fl.mu.Unlock()
+	if s.base.Change == 0 {
+		s.base = s.fl.base
+	}
+	return err
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -20,14 +19,12 @@ func (fl *File) discard(why error) (freed int64) {
 		return 0
 	}
 	fl.beforeDrop(why)
-	freed = fl.dirty.Memory
-	fl.dirty, fl.draft = dirty.NewLayer(), nil
+	freed, fl.draft = fl.dropDirty(), nil
 	if fl.inFlight != nil {
 		fl.inFlight.canceled = true
+		fl.flushing.Forget()
 	} else if fl.unresolved != nil {
-		freed += fl.flushing.Memory
-		fl.unresolved.pending.token.Done()
-		fl.flushing, fl.unresolved = nil, nil
+		freed += fl.dropFlushing(fl.unresolved)
 	}
 	fl.recordLoss(why)
 	return freed
@@ -152,35 +149,47 @@ type droppedFiles struct {
 
 	mu     sync.Mutex
 	record journal.Record
-	// by has the files that no call has reported, and those whose close has.
-	by [byFsync]struct {
-		count int
-		cause error // of the first
-	}
+	by     [reports]droppedCount
 }
 
-func (d *droppedFiles) add(cause error, call reporter) {
+// droppedCount counts the files that one kind of call has reported.
+type droppedCount struct {
+	count int
+	cause error // of the first
+}
+
+// droppedFiles.by has the files that no call has reported, those whose close has, and those that only
+// SyncFiles has.
+const bySyncFiles, reports = 2, 3
+
+func (d *droppedFiles) add(cause error, call reporter) { d.addTo(&d.by[call], cause) }
+func (d *droppedFiles) addSynced(cause error)          { d.addTo(&d.by[bySyncFiles], cause) }
+
+func (d *droppedFiles) addTo(files *droppedCount, cause error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.by[call].count++; d.by[call].count == 1 {
-		d.by[call].cause = cause
+	if files.count++; files.count == 1 {
+		files.cause = cause
 	}
 	d.save()
 }
 
-// report returns an error for the dropped files, or nil. It forgets those whose close has failed, or one
-// refused copy would fail every later sync of the mount. With reset it forgets all.
-func (d *droppedFiles) report(reset bool) error {
+// report returns an error for the dropped files, or nil. It reports each once, so that a later sync can
+// succeed. The caller of a sync may ignore its result, so the last report, for the unmount, also has those
+// that no close has returned.
+func (d *droppedFiles) report(last bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	unreported, closed := d.by[byNoCall], d.by[byClose]
-	if clear(d.by[byClose:]); reset {
-		clear(d.by[:])
+	unreported, closed, synced := d.by[byNoCall], d.by[byClose], d.by[bySyncFiles]
+	all := droppedCount{unreported.count + closed.count, cmp.Or(unreported.cause, closed.cause)}
+	if clear(d.by[:]); last {
+		all = droppedCount{all.count + synced.count, cmp.Or(synced.cause, all.cause)}
+	} else {
+		d.by[bySyncFiles] = droppedCount{synced.count + unreported.count, cmp.Or(synced.cause, unreported.cause)}
 	}
-	if unreported.count+closed.count == 0 {
+	if all.count == 0 {
 		return nil
 	}
 	d.save()
-	return fmt.Errorf("changes to %d closed file(s) could not be stored and are lost; the mount's log lists them: %w",
-		unreported.count+closed.count, cmp.Or(unreported.cause, closed.cause))
+	return fmt.Errorf("changes to %d closed file(s) could not be stored and are lost; the mount's log lists them: %w", all.count, all.cause)
 }

@@ -57,8 +57,15 @@ func (t *Table) noteOverdue(fl *File, err error) {
 		defer t.mu.Unlock()
 		if t.byID[fl.ID] == fl {
 			t.overdue[fl]++
+			fl.setOverdue(true)
 		}
 	}
+}
+
+func (fl *File) setOverdue(overdue bool) {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	fl.overdue = overdue
 }
 
 // DeliverOverdue returns once the cluster has stored or refused the changes of all overdue files.
@@ -90,6 +97,7 @@ func (w *Writer) eachOverdue(flush func(*File) error) error {
 		defer t.mu.Unlock()
 		if t.overdue[fl] == closes[fl] { // otherwise another close has failed since
 			delete(t.overdue, fl)
+			fl.setOverdue(false)
 		}
 		return nil
 	})

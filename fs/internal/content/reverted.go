@@ -112,7 +112,7 @@ func (fl *File) truncate(l *dirty.Layer, size, now int64) {
 	l.Truncate(size, now)
 	if size == 0 && fl.reverted.Check(fl.ID) != nil {
 		fl.replacing = true
-		fl.save() // a successor must find the file either unsent or reverted
+		fl.save() // a successor must find either the truncation or the reverted file
 		fl.reverted.Remove(fl.ID)
 	}
 }

@@ -32,24 +32,11 @@ type sender struct {
 	split   bool  // the layer is one extent, but too large for one request
 	lost    error // why the outcome of an append will never be known
 	pending *indeterminate
+	// inherited says that an earlier worker has sent the layer. The fence of that worker waits for pending.
+	inherited bool
 	// The latest publication only ends the draft. Parallel requests clear this.
 	discarding atomic.Bool
 }
-
-// indeterminate is a request that appends or sets the size, and may or may not have happened.
-// Repeating it could append twice, or truncate what other clients have appended since.
-type indeterminate struct {
-	token cluster.Kept
-	done  *bool // the sender's flag to set if it happened
-	// since is when it was first sent, by the wall clock, which counts suspension. It is zero if no
-	// attempt has reached a node.
-	since time.Time
-	// An append has this part of an extent, in offsets of the layer. Otherwise part is empty.
-	extent int
-	part   dirty.Span
-}
-
-var errAppendForgotten = object.Errorf(object.KindIncomplete, "the cluster was away for too long to say whether it has stored an append")
 
 // sendDirect sends the layer without a draft: the cut, the positional extents in parallel, then the
 // appended extents in order. The last request carries the attributes.
@@ -57,7 +44,7 @@ func (s *sender) sendDirect() error {
 	attr := s.layer.PendingAttr()
 	if cut := s.layer.Cut; cut >= 0 && len(s.layer.Extents) == 0 && s.layer.End == cut {
 		attr.Size = &cut
-		return s.resize(attr, &s.all)
+		return s.resize(attr, effect{completes: true})
 	}
 	whole, err := s.cut()
 	if err != nil {
@@ -101,7 +88,7 @@ func (s *sender) sendDirect() error {
 	}
 	switch {
 	case attr.Size != nil:
-		return s.resize(attr, &s.all)
+		return s.resize(attr, effect{completes: true})
 	case attr.IsZero():
 		return nil
 	}
@@ -145,7 +132,7 @@ func (s *sender) cut() (whole bool, err error) {
 		return true, nil
 	}
 	size := s.layer.Cut
-	return false, s.resize(api.SetAttr{Size: &size}, &s.cutDone)
+	return false, s.resize(api.SetAttr{Size: &size}, effect{cuts: true})
 }
 
 func (s *sender) setAttr(ctx context.Context, a api.SetAttr) error {
@@ -157,9 +144,9 @@ func (s *sender) setAttr(ctx context.Context, a api.SetAttr) error {
 	return nil
 }
 
-// resize is setAttr with a size. done is as for sendOnce.
-func (s *sender) resize(a api.SetAttr, done *bool) error {
-	return s.sendOnce(done, func(ctx context.Context) error { return s.setAttr(ctx, a) })
+// resize is setAttr with a size.
+func (s *sender) resize(a api.SetAttr, does effect) error {
+	return s.sendOnce(does, func(ctx context.Context) error { return s.setAttr(ctx, a) })
 }
 
 // extend makes the file at least size bytes long. Other clients may have made it longer.
@@ -171,80 +158,6 @@ func (s *sender) extend(size int64) error {
 		}
 		return err
 	})
-}
-
-// sendOnce sends a request that must not happen twice. If the outcome is unknown it keeps the token
-// for resolve. It sets done once the request is known to have happened.
-func (s *sender) sendOnce(done *bool, send func(ctx context.Context) error) error {
-	ctx, end := s.w.Ops.Background()
-	defer end()
-	ctx, token, err := s.newToken(ctx)
-	if err != nil {
-		return err
-	}
-	since := time.Now().Round(0)
-	err = send(ctx)
-	if cluster.IsOutage(err) && !token.Unheard() {
-		since = time.Time{}
-	}
-	// Evaluated at apply time, so it covers earlier attempts too.
-	refused := object.IsKind(err, object.KindPrecondition)
-	if err != nil && !refused && (cluster.OutcomeUnknown(err) || token.Unheard()) {
-		s.pending = &indeterminate{token: token, done: done, since: since}
-		return err
-	}
-	token.Done()
-	*done = err == nil
-	return err
-}
-
-// resolve determines the outcome of the indeterminate request. It carries no data, so it works on a
-// full disk.
-func (s *sender) resolve() error {
-	ctx, end := s.w.Ops.Background()
-	defer end()
-	n, _, happened, err := s.pending.token.Settle(ctx, s.fl.ID)
-	if err != nil {
-		return err
-	}
-	p, forgotten := s.pending, false
-	if !happened && !p.part.Empty() && !p.since.IsZero() && time.Since(p.since) > s.w.TokenLife {
-		if forgotten, err = s.hasChanged(ctx); err != nil {
-			return err
-		}
-	}
-	p.token.Done()
-	*p.done, s.pending = happened, nil
-	if happened {
-		s.applyResult(n, 0)
-	}
-	switch {
-	case p.part.Empty():
-	case happened:
-		s.noteAppended(p.extent, int(p.part.To-s.layer.Extents[p.extent].Off))
-		s.w.Events.DistrustPages(s.fl.ID) // another client may have appended first
-	case forgotten:
-		s.sent[p.extent], s.lost = true, errAppendForgotten
-	}
-	return nil
-}
-
-// hasChanged reports whether the file has another version than before the indeterminate request. If not,
-// that has not happened, whatever the cluster remembers.
-func (s *sender) hasChanged(ctx context.Context) (bool, error) {
-	n, err := s.w.Pipeline.Do(ctx, pipeline.Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) { return b.GetAttr(ctx, s.fl.ID) })
-	if cluster.IsOutage(err) {
-		return false, err
-	}
-	return err != nil || n.Version != s.baseVersion(), nil
-}
-
-// noteAppended records that the cluster has the first bytes of an appended extent.
-func (s *sender) noteAppended(extent, bytes int) {
-	if s.sent[extent] = bytes == len(s.layer.Extents[extent].Data); s.sent[extent] {
-		bytes = 0
-	}
-	s.partial.extent, s.partial.bytes = extent, bytes
 }
 
 // withSlot calls send once the client has fewer than maxSending requests in flight.
@@ -286,16 +199,10 @@ func (s *sender) writeNow(i int, o api.WriteOptions, alone bool) error {
 	if alone {
 		from = s.expectPages(&o.Cond)
 	}
-	n, at, sent, err := s.put(e, o, &from)
-	if o.Append && s.pending != nil {
-		s.pending.extent = i
-	}
-	switch {
-	case err == nil:
+	n, at, sent, err := s.put(i, o, &from)
+	if err == nil {
 		s.sent[i] = true
-	case o.Append && sent > 0:
-		s.noteAppended(i, sent)
-	default:
+	} else if !o.Append || sent == 0 {
 		return err
 	}
 	s.applyResult(n, from)
@@ -315,10 +222,11 @@ func (s *sender) expectPages(cond *api.Conditions) uint64 {
 	return s.base.Version
 }
 
-// put sends an extent, in parts if it is too large; the last part carries the options. n is the
+// put sends extent i, in parts if it is too large; the last part carries the options. n is the
 // inode after the last successful part, and sent counts the bytes up to there. at is -1 if appended
 // parts did not land where expected. from is cleared if the condition in o fails.
-func (s *sender) put(e dirty.Extent, o api.WriteOptions, from *uint64) (n *object.Inode, at int64, sent int, err error) {
+func (s *sender) put(i int, o api.WriteOptions, from *uint64) (n *object.Inode, at int64, sent int, err error) {
+	e := s.layer.Extents[i]
 	at = e.Off
 	sent, err = s.w.sendInParts(e, func(part dirty.Extent, last bool) (repeatable bool, err error) {
 		po := o
@@ -326,12 +234,12 @@ func (s *sender) put(e dirty.Extent, o api.WriteOptions, from *uint64) (n *objec
 			// The mode may clear setuid.
 			po = api.WriteOptions{Append: o.Append, Cond: o.Cond, Attr: api.SetAttr{Mode: o.Attr.Mode}}
 		}
-		after, partAt, unanswered, err := s.putPart(part, po)
+		after, partAt, unanswered, err := s.putPart(i, part, po)
 		if *from != 0 && s.pending == nil && object.IsKind(err, object.KindPrecondition) {
 			// Another client wrote too; the last writer wins.
 			*from, o.Cond.IfMatch, po.Cond.IfMatch = 0, nil, nil
 			again := false
-			after, partAt, again, err = s.putPart(part, po)
+			after, partAt, again, err = s.putPart(i, part, po)
 			unanswered = unanswered || again
 		}
 		if err == nil {
@@ -354,21 +262,19 @@ func (s *sender) oneRequest() bool {
 	return !s.split && s.layer.OffsetsKnown() && s.layer.SingleRequest()
 }
 
-// putPart sends one write request. A truncating write is the layer's last request. unanswered means
+// putPart sends a part of extent i. A truncating write is the layer's last request. unanswered means
 // that some attempt got no response, whatever the last one returned.
-func (s *sender) putPart(e dirty.Extent, o api.WriteOptions) (n *object.Inode, at int64, unanswered bool, err error) {
+func (s *sender) putPart(i int, e dirty.Extent, o api.WriteOptions) (n *object.Inode, at int64, unanswered bool, err error) {
 	send := func(ctx context.Context) (err error) {
 		n, at, err = s.w.Pipeline.Write(ctx, s.fl.ID, e.Off, e.Data, o)
 		return err
 	}
 	if o.Truncate {
-		err = s.sendOnce(&s.all, send)
+		err = s.sendOnce(effect{completes: true}, send)
 		return n, at, false, err
 	}
 	if o.Append {
-		if err = s.sendOnce(new(bool), send); s.pending != nil {
-			s.pending.part = dirty.Span{From: e.Off, To: e.End()}
-		}
+		err = s.sendOnce(effect{extent: i, part: dirty.Span{From: e.Off, To: e.End()}}, send)
 		return n, at, false, err
 	}
 	ctx, end := s.w.Ops.Background()

@@ -134,6 +134,9 @@ func (w *Writer) copyIntoDraft(ctx context.Context, fl *File, c *draftCopy) (int
 // run sends the layer's holes, and then the rest: through the draft, or directly if a draft is
 // unnecessary or unavailable.
 func (s *sender) run() error {
+	if err := s.complete(); err != nil {
+		return err
+	}
 	if err := s.awaitSteps(); err != nil {
 		return err
 	}
@@ -164,13 +167,13 @@ func (s *sender) send() error {
 		}
 		switch {
 		case err == nil && !s.job.spill:
-			return s.publish(s.layer.PendingAttr(), &s.all)
+			return s.publish(s.layer.PendingAttr(), true)
 		case !draftUnavailable(err):
 			return err
 		}
 	}
 	if s.fl.currentDraft() != nil {
-		if err := s.publish(api.SetAttr{Mode: s.layer.Attr.Mode}, new(bool)); err != nil {
+		if err := s.publish(api.SetAttr{Mode: s.layer.Attr.Mode}, false); err != nil {
 			return err
 		}
 	}
@@ -193,7 +196,7 @@ func (s *sender) toDraft() error {
 		err = s.request(func(ctx context.Context) error {
 			n, err := s.w.Pipeline.Do(ctx, pipeline.Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) { return b.Draft(ctx, s.fl.ID) })
 			if err == nil {
-				d = &dirty.Draft{ID: n.ID, Shape: *dirty.NewLayer()}
+				d = &dirty.Draft{ID: n.ID, Shape: dirty.Layer{Cut: -1}}
 				s.setDraft(d)
 			}
 			return err
@@ -229,6 +232,7 @@ func (s *sender) toDraft() error {
 		s.sent[i] = true
 	}
 	s.cutDone, s.grown = true, true
+	s.saveProgress()
 	return nil
 }
 
@@ -263,9 +267,8 @@ func (s *sender) setDraft(d *dirty.Draft) {
 	}
 }
 
-// publish applies the draft and attributes to the file. It sets done once that is known to have
-// happened, which may be only after resolve.
-func (s *sender) publish(a api.SetAttr, done *bool) error {
+// publish applies the draft and attributes to the file. completes says that the layer has nothing else.
+func (s *sender) publish(a api.SetAttr, completes bool) error {
 	d := s.fl.currentDraft()
 	if d == nil {
 		return session.ErrLocksLost // nothing else removes a draft during a job
@@ -274,14 +277,14 @@ func (s *sender) publish(a api.SetAttr, done *bool) error {
 		a.Size = &d.Shape.Cut
 	}
 	chosen := a.Mtime != nil && s.layer.Attr.Mtime != nil
-	if a.Mtime == nil { // a successor recognizes the publication by it
+	if a.Mtime == nil { // a failed mount recognizes the publication by it
 		a.Mtime = new(time.Now().UnixNano())
 	}
 	p := api.Publish{Draft: api.ID(d.ID), MinSize: d.Shape.End, Attr: a}
 	p.Discard = d.Shape.Empty() && !s.cutDone // it holds only fragments of a layer that failed
 	s.discarding.Store(p.Discard)
 	defer s.w.notePublication(s.fl, p, chosen)()
-	return s.sendOnce(done, func(ctx context.Context) error {
+	return s.sendOnce(effect{completes: completes}, func(ctx context.Context) error {
 		simhook.Stall(ctx, simhook.StallBeforePublish, time.Second)
 		ctx = api.WithSteps(ctx, func(version uint64) { s.w.Inodes.NoteLocalVersion(s.fl.ID, 0, version) })
 		n, err := s.w.Pipeline.Do(ctx, pipeline.Op{Inode: s.fl.ID}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) { return b.Publish(ctx, s.fl.ID, p) })

@@ -159,6 +159,8 @@ func (s *sender) punchHoles() error {
 			return err
 		}
 	}
-	s.punched = true
+	if s.punched = true; len(s.layer.Holes) > 0 {
+		s.saveProgress()
+	}
 	return nil
 }

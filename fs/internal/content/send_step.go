@@ -13,12 +13,12 @@ import (
 
 // With --writeback, a flush that one step can express is queued. See ../queue/DESIGN.md.
 
-// maxInline is the most that a flush copies on its caller's goroutine, in the hope that it needs no wait.
+// maxInline is the most that a flush may copy on its caller's goroutine, in the hope that it needs no wait.
 const maxInline = 128 << 10
 
 // asStep returns a layer as one step, if that is possible.
 func asStep(l *dirty.Layer) (f pipeline.Flush, ok bool) {
-	f.Attr, f.Ctime = l.PendingAttr(), l.Ctime
+	f.Attr, f.Ctime, f.HandOn = l.PendingAttr(), l.Ctime, l.HandOn
 	appended := 0
 	for _, e := range l.Extents {
 		if n := len(f.Ranges); n > 0 && f.Ranges[n-1].Offset+f.Ranges[n-1].Length == e.Off {
@@ -26,7 +26,7 @@ func asStep(l *dirty.Layer) (f pipeline.Flush, ok bool) {
 		} else {
 			f.Ranges = append(f.Ranges, api.Range{Offset: e.Off, Length: int64(len(e.Data))})
 		}
-		if f.Data = append(f.Data, e.Data); e.Appended {
+		if f.Data = append(f.Data, e.Buffer()); e.Appended {
 			appended++
 		}
 	}
@@ -49,7 +49,7 @@ func asStep(l *dirty.Layer) (f pipeline.Flush, ok bool) {
 // mayQueue reports whether the file's changes may be queued, and under the grant of which bucket. They may
 // not if the cluster's verdict on their space is still needed, or if an fsync waits only for them.
 func (w *Writer) mayQueue(fl *File) (reservedIn object.InodeID, ok bool) {
-	if !w.Pipeline.Writeback || fl.syncs.Load() > 0 && w.Pipeline.IsIdle() {
+	if !w.Pipeline.Writeback || fl.IsInherited() || fl.syncs.Load() > 0 && w.Pipeline.IsIdle() {
 		return 0, false
 	}
 	fl.mu.Lock()

@@ -232,8 +232,8 @@ func (w *Writer) FlushMapped(fl *File, limit time.Duration) error {
 	}
 }
 
-// SyncFiles is SyncAll for a caller that may ignore the result, so it clears the report only of what a
-// close has reported too. If own is not nil, only the errors of those files are returned.
+// SyncFiles is SyncAll for a caller that may ignore the result. It reports a loss once, and SyncAll then
+// does so again unless a close has too. If own is not nil, only the errors of those files are returned.
 func (w *Writer) SyncFiles(ctx context.Context, own map[*File]bool) error {
 	err := w.eachFile(func(fl *File) error {
 		err := w.Flush(ctx, fl)
@@ -242,8 +242,11 @@ func (w *Writer) SyncFiles(ctx context.Context, own map[*File]bool) error {
 		}
 		fl.mu.Lock()
 		defer fl.mu.Unlock()
-		if fl.losses <= fl.lossesSeen {
+		if fl.losses <= max(fl.lossesSeen, fl.lossesSynced) {
 			return err
+		}
+		if ctx.Err() == nil {
+			fl.lossesSynced = fl.losses
 		}
 		if own == nil && fl.reported == byClose && ctx.Err() == nil {
 			fl.lossesSeen = fl.losses
@@ -257,9 +260,9 @@ func (w *Writer) SyncFiles(ctx context.Context, own map[*File]bool) error {
 }
 
 // reportDropped returns an error for all changes that were dropped, queued calls among them.
-func (w *Writer) reportDropped(reset bool) error {
+func (w *Writer) reportDropped(last bool) error {
 	defer w.Pipeline.Losses.ReportAll(w.Pipeline.Losses.Count())
-	return w.Files.dropped.report(reset)
+	return w.Files.dropped.report(last)
 }
 
 // SyncAll sends the changes of all files. It also reports, once, changes that were dropped

@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
@@ -23,6 +24,8 @@ type Write struct {
 	Data []byte
 	// Append puts it at the end of the file. Mapped says that it is a page of a shared mapping.
 	Append, Mapped bool
+	// Call is the call that an append decides, or 0.
+	Call calls.ID
 	// KillSuid is the writer if that may not keep the file's setuid and setgid bits, or nil.
 	KillSuid op.Caller
 	// Admit, if not nil, is called in one step with the write, so that no read or write of the file
@@ -38,6 +41,7 @@ type Written struct {
 	AfterClose bool
 
 	sole uint64 // File.changes after it, if the file had nothing else to send; otherwise 0
+	call calls.ID
 }
 
 // Write buffers data in the dirty layer. It waits for memory, for space at the cluster, and for
@@ -119,7 +123,21 @@ func (w *Writer) write(caller context.Context, h *Handle, in Write) (out Written
 	if clean && !in.Mapped {
 		out.sole = fl.changes
 	}
+	if in.Append {
+		out.call = in.Call
+		w.Files.calls.Done(&fl.store.Tx, in.Call, uint64(out.Off))
+	}
 	return out, nil
+}
+
+// Appended is Write for an append that an earlier worker has buffered at an offset.
+func (w *Writer) Appended(fl *File, in Write, off int64) Written {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	if in.Admit != nil {
+		in.Admit(off)
+	}
+	return Written{Off: off, ModeChanged: in.KillSuid != nil}
 }
 
 // SyncWrite is Sync for a write that returns its result.
@@ -140,7 +158,8 @@ func (w *Writer) withdraw(fl *File, write Written, err error) {
 		fl.mu.Unlock()
 		return
 	}
-	w.Files.memory.Release(fl.takeDirty().Memory)
+	w.Files.memory.Release(fl.dropDirty())
+	w.Files.calls.Undo(&fl.store.Tx, write.call)
 	fl.mu.Unlock()
 	w.Events.DistrustPages(fl.ID)
 }
@@ -231,7 +250,6 @@ func (w *Writer) admit(caller context.Context, fl *File, to int64, appended bool
 // put writes to the dirty layer, spills if enough has accumulated, and returns the memory added.
 // The caller holds fl.mu.
 func (w *Writer) put(fl *File, off int64, data []byte, appended bool) int64 {
-	fl.dirty.Pool = &w.pieces
 	grown := fl.change(func(l *dirty.Layer, now int64) { l.Write(off, data, appended, now) })
 	if (fl.dirty.Bytes >= simhook.Size(simhook.SpillBytes, int64(spillAt)) || len(fl.dirty.Extents) >= maxDraftSpans) && fl.inFlight == nil && fl.flushWaiters.Load() == 0 {
 		w.spill(fl, false)

@@ -11,6 +11,7 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -33,7 +34,9 @@ type Options struct {
 	Init []byte
 	// Refuse, if not nil, returns the reply to a thread that must not reach the handler, or else OK.
 	Refuse func(thread uint32) fuse.Status
-	Log    *slog.Logger
+	// Replied, if not nil, gets the number of each request after its reply.
+	Replied func(unique uint64)
+	Log     *slog.Logger
 }
 
 // Conn is a FUSE connection. It is safe for concurrent use.
@@ -49,9 +52,9 @@ type Conn struct {
 	slots      slots
 	buffers    buffers
 	inherited  []*slot
-	successor  Successor
-	failure    *Failure      // nil unless Fail was called
-	ended      chan struct{} // closed when the kernel has ended the connection
+	reopening  sync.WaitGroup          // the opens among those
+	failure    atomic.Pointer[Failure] // nil unless Fail was called
+	ended      chan struct{}           // closed when the kernel has ended the connection
 	end        func()
 
 	mu      sync.Mutex // guards the fields below
@@ -87,7 +90,7 @@ func Open(o Options) (c *Conn, err error) {
 func (c *Conn) negotiate() error {
 	answered := c.Init != nil
 	if !answered {
-		s, err := c.slots.take()
+		s, err := c.slots.takePinned()
 		if err != nil {
 			return err
 		}
@@ -164,19 +167,21 @@ func (c *Conn) interruptAll() bool {
 
 // loop serves requests on the goroutine that has read them, until there are enough other readers.
 func (c *Conn) loop() {
-	s, err := c.slots.take()
-	if err != nil { // the loop that has started this one reads again after its request
-		c.Log.Error("cannot allocate memory for another request, so calls wait for earlier ones", "error", err)
-		return
-	}
-	defer c.slots.put(s)
-	for s.clear(); c.beginRead(); s.clear() { // which also makes the first page present, as a killed reader cannot
-		err := c.read(s)
+	for c.beginRead() {
+		s, err := c.slots.takePinned()
+		if err != nil { // the loop that has started this one reads again after its request
+			c.endRead(false)
+			c.Log.Error("cannot allocate memory for another request, so calls wait for earlier ones", "error", err)
+			return
+		}
+		err = c.read(s)
 		// Nothing limits the rate of FORGET, so that starts no further reader.
-		switch c.endRead(err == nil && !s.isForget()); err {
-		case nil:
+		if c.endRead(err == nil && !s.isForget()); err == nil {
+			s = c.slots.vacate(s)
 			c.serve(s)
-		case unix.EAGAIN, unix.ENOENT:
+		}
+		switch c.slots.put(s); err {
+		case nil, unix.EAGAIN, unix.ENOENT:
 		case unix.ENODEV, unix.ECONNABORTED:
 			c.end()
 			return
@@ -208,10 +213,9 @@ func (c *Conn) endRead(replace bool) {
 // read waits for the next request. The device stays open until all loops have ended.
 func (c *Conn) read(s *slot) error {
 	for {
-		n, err := unix.Read(c.Device, s.buffer())
+		_, err := unix.Read(c.Device, s.buffer())
 		if err == nil {
 			s.state().Store(received)
-			c.slots.noteUse(s, n)
 		}
 		if err != unix.EINTR {
 			return err

@@ -19,19 +19,19 @@ type Failure struct {
 	dropped sync.Map // has those nodes
 }
 
-// Fail has every request fail with EIO, so that none reaches the handler. It must precede Start.
-func (c *Conn) Fail(f *Failure) { c.failure = f }
+// Fail has every request fail with EIO, also those that are running. No further one reaches the handler.
+func (c *Conn) Fail(f *Failure) { c.failure.Store(f) }
 
 func (c *Conn) refuse(s *slot) {
-	switch in := s.header(); {
+	switch in, failure := s.header(), c.failure.Load(); {
 	case s.isForget(), in.Opcode == opInterrupt: // these need no reply
-	case in.Opcode == opGetXattr && s.payloadBytes() == 0 && string(s.request()[unsafe.Sizeof(fuse.GetXAttrIn{}):]) == c.failure.Probe+"\x00":
-		c.failure.BeforeProbe()
+	case in.Opcode == opGetXattr && s.payloadBytes() == 0 && string(s.request()[unsafe.Sizeof(fuse.GetXAttrIn{}):]) == failure.Probe+"\x00":
+		failure.BeforeProbe()
 		size := bytesOf(&fuse.GetXAttrOut{})
 		c.reply(bytesOf(&fuse.OutHeader{Length: uint32(outHeaderBytes + len(size)), Unique: in.Unique}), size)
 	case s.isPage():
-		if _, again := c.failure.dropped.LoadOrStore(in.NodeId, true); !again {
-			c.failure.DroppedPages(in.NodeId)
+		if _, again := failure.dropped.LoadOrStore(in.NodeId, true); !again {
+			failure.DroppedPages(in.NodeId)
 		}
 		fallthrough
 	default:

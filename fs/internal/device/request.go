@@ -12,34 +12,21 @@ import (
 
 // The opcodes that this package tells apart.
 const (
-	opLookup      = 1
 	opForget      = 2
-	opGetAttr     = 3
-	opReadlink    = 5
-	opRename      = 12
 	opOpen        = 14
 	opRead        = 15
 	opWrite       = 16
-	opStatFS      = 17
 	opRelease     = 18
 	opGetXattr    = 22
 	opListXattr   = 23
-	opFlush       = 25
-	opOpenDir     = 27
 	opReadDir     = 28
-	opReleaseDir  = 29
-	opGetLock     = 31
-	opSetLock     = 32
 	opAwaitLock   = 33
+	opCreate      = 35
 	opInterrupt   = 36
 	opIoctl       = 39
-	opPoll        = 40
 	opNotifyReply = 41
 	opBatchForget = 42
 	opReadDirPlus = 44
-	opRename2     = 45
-	opSeek        = 46
-	opStatx       = 52
 )
 
 const (
@@ -75,6 +62,8 @@ func (c *Conn) serve(s *slot) {
 			again := c.handle(s)
 			if again {
 				s.state().Store(received)
+			} else if c.Replied != nil {
+				c.Replied(unique)
 			}
 			if c.leave(unique); !again {
 				return
@@ -86,7 +75,7 @@ func (c *Conn) serve(s *slot) {
 // handle calls the handler and sends its reply, unless that is Again.
 func (c *Conn) handle(s *slot) (again bool) {
 	in := s.header()
-	if c.failure != nil {
+	if c.failure.Load() != nil {
 		c.refuse(s)
 		return false
 	}
@@ -104,6 +93,8 @@ func (c *Conn) handle(s *slot) (again bool) {
 	case st != fuse.OK:
 		c.fail(in.Unique, st)
 	case n == 0, status == replied:
+	case c.failure.Load() != nil && in.Opcode != opInterrupt: // since the handler began
+		c.refuse(s)
 	case status == Again:
 		return true
 	case in.Opcode == opInterrupt: // its request has not started, and the kernel will repeat it at once
@@ -142,6 +133,8 @@ func (r readReplier) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (
 	defer result.Done()
 	if buf, st = result.Bytes(buf); st != fuse.OK {
 		return nil, st
+	} else if r.conn.failure.Load() != nil {
+		return nil, fuse.EIO
 	}
 	r.conn.reply(bytesOf(&fuse.OutHeader{Length: uint32(outHeaderBytes + len(buf)), Unique: in.Unique}), buf)
 	return nil, replied

@@ -2,6 +2,8 @@ package dirty
 
 import (
 	"slices"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/arena"
 )
 
 // MinRequest is the body size at or below which a 413 splits no further.
@@ -21,27 +23,19 @@ func (e Extent) PartEnd(from, limit int) int {
 	return end
 }
 
-// Rest returns a copy of the extent without its first n bytes.
-func (e Extent) Rest(n int) Extent {
-	rest := e.part(e.Off+int64(n), e.End())
-	for _, at := range e.breaks {
-		if at > n {
-			rest.breaks = append(rest.breaks, at-n)
-		}
-	}
-	return rest
-}
-
 // noteBreak is called before a write of n bytes is appended to e. It keeps just enough boundaries
-// that each run between two of them is a single write or fits into MinRequest.
-func (e *Extent) noteBreak(n int) {
+// that each run between two of them is a single write or fits into MinRequest. It reports whether it
+// has added one.
+func (e *Extent) noteBreak(n int) bool {
 	last := 0
 	if len(e.breaks) > 0 {
 		last = e.breaks[len(e.breaks)-1]
 	}
-	if len(e.Data)+n-last > MinRequest {
-		e.breaks = append(e.breaks, len(e.Data))
+	if len(e.Data)+n-last <= MinRequest {
+		return false
 	}
+	e.breaks = append(e.breaks, len(e.Data))
+	return true
 }
 
 // Extent is a run of written bytes.
@@ -52,20 +46,16 @@ type Extent struct {
 	Sent     bool // the cluster has it
 
 	breaks []int // if Appended: ascending indexes into Data at which a write(2) began
+	*piece       // nil unless it is in a layer
 }
 
-// extentBytes is the approximate overhead of an extent in a slice that grows by doubling.
-const extentBytes = 96
+// Buffer returns the one that has the bytes of an extent in a layer.
+func (e Extent) Buffer() *arena.Buffer { return e.buffer }
+
+// extentBytes is the approximate overhead of an extent, with its record, in a slice that grows by doubling.
+const extentBytes = 256
 
 // memory returns the bytes of memory that the extent uses.
 func (e Extent) memory() int64 { return int64(cap(e.Data)) + extentBytes }
 
 func (e Extent) End() int64 { return e.Off + int64(len(e.Data)) }
-
-// part copies the bytes [from, to). A subslice would keep the whole buffer alive.
-func (e Extent) part(from, to int64) Extent {
-	return Extent{Off: from, Data: cloneExact(e.Data[from-e.Off : to-e.Off]), Appended: e.Appended}
-}
-
-// cloneExact copies p without spare capacity.
-func cloneExact(p []byte) []byte { return slices.Clip(slices.Clone(p)) }

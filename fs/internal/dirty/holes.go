@@ -14,7 +14,7 @@ func (l *Layer) Punch(s Span, now int64) {
 	for ; j < len(l.Holes) && l.Holes[j].From <= s.To; j++ {
 		s = s.Hull(l.Holes[j])
 	}
-	l.Holes = slices.Replace(l.Holes, i, j, s)
+	l.Holes, l.changed, l.holesChanged = slices.Replace(l.Holes, i, j, s), true, true
 	// The cluster sets the mtime when it makes the hole, but an older one would follow it.
 	if l.PendingAttr().Mtime != nil {
 		l.Touch(now)

@@ -6,13 +6,15 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/arena"
 )
 
 func TestHolesAndWritesMatchByteSlice(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		const size = 64
-		under, l := bytes.Repeat([]byte{0xff}, size), NewLayer()
+		under, l := bytes.Repeat([]byte{0xff}, size), NewStore(arena.New(nil), 1).NewLayer()
 		want := slices.Clone(under)
 		span := func() Span {
 			from := rapid.Int64Range(0, size-1).Draw(t, "from")
@@ -30,7 +32,7 @@ func TestHolesAndWritesMatchByteSlice(t *testing.T) {
 		}
 		switch rapid.IntRange(0, 2).Draw(t, "then") {
 		case 1:
-			l = l.Merge(NewLayer())
+			l.Merge(l.store.NewLayer())
 		case 2:
 			l = l.Take(true)
 		}

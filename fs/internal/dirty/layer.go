@@ -1,4 +1,5 @@
-// Package dirty represents the unflushed changes to a file. It does no I/O and no locking.
+// Package dirty represents the unflushed changes to a file. It keeps them in the journal, and does no
+// other I/O and no locking.
 package dirty
 
 import (
@@ -6,7 +7,8 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
+	"github.com/skshohagmiah/bucketdb/fs/internal/arena"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -21,22 +23,20 @@ const PieceSize = 4 << 20
 //
 // Appended extents also come last in the file, and their offsets are unknown until they are sent.
 // The caller must therefore flush them before any positional change at or past AppendOffset. A
-// Layer is not safe for concurrent use. Create one with NewLayer.
+// Layer is not safe for concurrent use. Create one with Store.NewLayer, and end it with Drop.
 type Layer struct {
-	Extents []Extent     // sorted and disjoint
-	Holes   []Span       // sorted, neither overlapping nor adjacent
-	Bytes   int64        // total length of Extents
-	Memory  int64        // memory used by Extents
-	Pool    *membuf.Pool // optional source of whole-piece buffers
-	Cut     int64        // underlying bytes from this offset on are truncated; -1 for none
-	Grow    int64        // size to which the file was extended, after the cut if there is one; 0 for none
-	End     int64        // minimum size of the file
+	Extents []Extent // sorted and disjoint
+	Holes   []Span   // sorted, neither overlapping nor adjacent
+	Bytes   int64    // total length of Extents
+	Memory  int64    // memory used by Extents
+	Cut     int64    // underlying bytes from this offset on are truncated; -1 for none
+	Grow    int64    // size to which the file was extended, after the cut if there is one; 0 for none
+	End     int64    // minimum size of the file
 	Attr    api.SetAttr
 	mtime   int64 // ns; the last write or truncation, or 0
 	Ctime   int64 // ns; the last change of any kind; reported but never sent
+	stored
 }
-
-func NewLayer() *Layer { return &Layer{Cut: -1} }
 
 func (l *Layer) Empty() bool { return !l.ChangesContent() && l.mtime == 0 && l.Attr.IsZero() }
 
@@ -79,26 +79,32 @@ func (l *Layer) isSequential(off int64, n int) bool { return off == l.End && off
 
 // Cost returns an upper bound on the memory added by a write of n <= PieceSize bytes.
 func (l *Layer) Cost(off int64, n int, appended bool) int64 {
-	cost := int64(n) + 3*extentBytes // it may split one extent and straddle two pieces
-	i := len(l.Extents) - 1
 	if appended {
-		off = l.End
-	} else {
-		i = sort.Search(len(l.Extents), func(i int) bool { return l.Extents[i].End() >= off })
-		if l.isSequential(off, n) && RoundUp(off, PieceSize) < off+int64(n) {
-			cost += PieceSize
-		}
+		return l.growthCost(len(l.Extents)-1, l.End, n)
 	}
-	if i >= 0 && i < len(l.Extents) {
-		if e := l.Extents[i]; e.Off <= off && off+int64(n) > e.Off+int64(cap(e.Data)) {
-			cost += int64(min(cap(e.Data), PieceSize-cap(e.Data))) // the buffer doubles
+	var cost int64
+	for streams, end := l.isSequential(off, n), off+int64(n); off < end; off = RoundUp(off+1, PieceSize) {
+		part := int(min(end-off, PieceSize-off%PieceSize))
+		if streams && off%PieceSize == 0 {
+			part = PieceSize
 		}
+		cost += l.growthCost(sort.Search(len(l.Extents), func(i int) bool { return l.Extents[i].End() >= off }), off, part)
 	}
 	return cost
 }
 
+// growthCost is Cost for bytes that either become an extent, or enlarge the one at an index.
+func (l *Layer) growthCost(i int, off int64, n int) int64 {
+	cost := arena.Capacity(n)
+	if i >= 0 && i < len(l.Extents) && l.Extents[i].Off <= off {
+		e := l.Extents[i]
+		cost = max(cost, min(arena.Capacity(int(off-e.Off)+n), PieceSize)-cap(e.Data))
+	}
+	return int64(cost) + extentBytes
+}
+
 func (l *Layer) Touch(now int64) {
-	l.mtime, l.Ctime = now, now
+	l.mtime, l.Ctime, l.changed = now, now, true
 	l.Attr.Mtime = nil // this write supersedes an explicit mtime
 }
 
@@ -118,12 +124,43 @@ func (l *Layer) append(off int64, p []byte) {
 	if n := len(l.Extents); n > 0 {
 		e := &l.Extents[n-1]
 		if e.Appended && e.End() == off && len(e.Data)+len(p) <= PieceSize {
-			e.noteBreak(len(p))
+			if e.noteBreak(len(p)) {
+				l.store.saveBreaks(*e)
+			}
 			l.extend(e, p)
 			return
 		}
 	}
-	l.add(Extent{Off: off, Data: cloneExact(p), Appended: true})
+	l.add(l.newExtent(off, p, len(p), true))
+}
+
+// newExtent copies p into a buffer for so many bytes. The caller must add the result to the layer.
+func (l *Layer) newExtent(off int64, p []byte, capacity int, appended bool) Extent {
+	e := Extent{Off: off, Appended: appended, piece: l.store.newPiece(p, capacity)}
+	e.Data = e.buffer.Bytes()
+	l.save(e)
+	return e
+}
+
+// part copies the bytes [from, to) of an extent, since a buffer is freed only as a whole.
+func (l *Layer) part(e Extent, from, to int64) Extent {
+	return l.newExtent(from, e.Data[from-e.Off:to-e.Off], int(to-from), e.Appended)
+}
+
+// Skip removes the first n bytes of the extent at an index, which has more.
+func (l *Layer) Skip(i, n int) {
+	e := l.Extents[i]
+	rest := l.part(e, e.Off+int64(n), e.End())
+	for _, at := range e.breaks {
+		if at > n {
+			rest.breaks = append(rest.breaks, at-n)
+		}
+	}
+	l.store.saveBreaks(rest)
+	l.store.drop(e)
+	l.count(e, -1)
+	l.count(rest, 1)
+	l.Extents[i] = rest
 }
 
 // add adds an extent after all others.
@@ -138,14 +175,16 @@ func (l *Layer) count(e Extent, sign int64) {
 	l.Memory += sign * e.memory()
 }
 
-// extend is append, except that it doubles large buffers too, so that filling a piece copies it
-// once or twice rather than on every write.
+// extend appends to an extent. Its buffer doubles, so that filling a piece copies it once or twice
+// rather than on every write.
 func (l *Layer) extend(e *Extent, more []byte) {
 	l.count(*e, -1)
 	if need := len(e.Data) + len(more); need > cap(e.Data) {
-		e.Data = append(make([]byte, 0, min(max(need, 2*cap(e.Data)), PieceSize)), e.Data...)
+		l.store.move(*e, need)
 	}
-	e.Data = append(e.Data, more...)
+	e.buffer.Append(more)
+	e.Data = e.buffer.Bytes()
+	l.save(*e)
 	l.count(*e, 1)
 }
 
@@ -158,18 +197,19 @@ func (l *Layer) put(off int64, p []byte, begins bool) {
 		e := &l.Extents[i]
 		free := i+1 == len(l.Extents) || l.Extents[i+1].Off >= to
 		if e.Off <= off && e.Off/PieceSize == off/PieceSize && !e.Appended && free {
-			l.extend(e, p[copy(e.Data[off-e.Off:], p):])
+			over := min(len(p), int(e.End()-off))
+			l.store.overwrite(*e, int(off-e.Off), p[:over])
+			l.extend(e, p[over:])
 			return
 		}
 	}
 	l.remove(off, to)
 	i = sort.Search(len(l.Extents), func(i int) bool { return l.Extents[i].Off >= off })
-	e := Extent{Off: off}
-	if begins && l.Pool != nil {
-		e.Data = append(l.Pool.Get(PieceSize)[:0], p...)
-	} else {
-		e.Data = cloneExact(p)
+	capacity := len(p)
+	if begins {
+		capacity = PieceSize
 	}
+	e := l.newExtent(off, p, capacity, false)
 	l.Extents = slices.Insert(l.Extents, i, e)
 	l.count(e, 1)
 }
@@ -182,11 +222,11 @@ func (l *Layer) remove(from, to int64) {
 	for ; j < len(l.Extents) && l.Extents[j].Off < to; j++ {
 		e := l.Extents[j]
 		l.count(e, -1)
-		if e.Off < from {
-			keep = append(keep, e.part(e.Off, from))
+		if l.store.drop(e); e.Off < from {
+			keep = append(keep, l.part(e, e.Off, from))
 		}
 		if e.End() > to {
-			keep = append(keep, e.part(to, e.End()))
+			keep = append(keep, l.part(e, to, e.End()))
 		}
 	}
 	if i == j {
@@ -216,7 +256,7 @@ func (l *Layer) Truncate(size, now int64) {
 // SetAttr records attributes other than the size.
 func (l *Layer) SetAttr(a api.SetAttr, now int64) {
 	mergeAttr(&l.Attr, a)
-	l.Ctime = now
+	l.Ctime, l.changed = now, true
 }
 
 func mergeAttr(into *api.SetAttr, a api.SetAttr) {
@@ -305,39 +345,40 @@ func (l *Layer) splitAtCut(off int64, buf []byte, s Span, missing []Span) []Span
 	return l.splitAtHoles(off, buf, Span{s.From, to}, missing)
 }
 
-// Merge returns l with the newer layer top applied, omitting extents that were sent. The caller
+// Merge applies the newer layer top to l, and drops that and the extents that were sent. The caller
 // must first clear a cut that the cluster has made: repeating it would destroy what other clients
 // wrote since. top must have no holes.
-func (l *Layer) Merge(top *Layer) *Layer {
-	m := NewLayer()
-	*m = *l
-	m.Extents, m.Bytes, m.Memory, m.Pool, m.End = nil, 0, 0, nil, max(0, l.Cut, l.Grow)
-	for _, e := range l.Extents {
-		if !e.Sent {
-			m.add(e)
-			m.End = max(m.End, e.End())
+func (l *Layer) Merge(top *Layer) {
+	defer top.Drop()
+	l.End, l.progress, l.changed, l.holesChanged = max(0, l.Cut, l.Grow), journal.Progress{}, true, true
+	l.Extents = slices.DeleteFunc(l.Extents, func(e Extent) bool {
+		if e.Sent {
+			l.count(e, -1)
+			l.store.drop(e)
+		} else {
+			l.End = max(l.End, e.End())
 		}
-	}
+		return e.Sent
+	})
 	if top.Cut >= 0 {
-		m.Truncate(top.Cut, top.mtime)
+		l.Truncate(top.Cut, top.mtime)
 	}
 	if top.Grow > 0 {
-		m.Grow = top.Grow
+		l.Grow = top.Grow
 	}
 	for _, e := range top.Extents {
 		from := 0
 		for _, to := range append(slices.Clip(e.breaks), len(e.Data)) {
-			m.Write(e.Off+int64(from), e.Data[from:to], e.Appended, top.mtime)
+			l.Write(e.Off+int64(from), e.Data[from:to], e.Appended, top.mtime)
 			from = to
 		}
 	}
-	m.End = max(m.End, top.End)
+	l.End = max(l.End, top.End)
 	if top.mtime != 0 {
-		m.Touch(top.mtime)
+		l.Touch(top.mtime)
 	}
-	mergeAttr(&m.Attr, top.Attr)
-	m.Ctime = max(m.Ctime, top.Ctime)
-	return m
+	mergeAttr(&l.Attr, top.Attr)
+	l.Ctime = max(l.Ctime, top.Ctime)
 }
 
 // Take moves the holes, cut and extents into a new layer. It takes all extents, or only whole
@@ -348,18 +389,20 @@ func (l *Layer) Take(all bool) *Layer {
 	for _, e := range l.Extents {
 		whole += int64(len(e.Data)) / PieceSize * PieceSize
 	}
-	taken := &Layer{Holes: l.Holes, Cut: l.Cut, Grow: l.Grow, End: max(l.Cut, l.Grow), Attr: api.SetAttr{Mode: l.Attr.Mode}}
+	taken := l.store.NewLayer()
+	taken.Holes, taken.Cut, taken.Grow, taken.End, taken.Attr.Mode = l.Holes, l.Cut, l.Grow, max(l.Cut, l.Grow), l.Attr.Mode
 	var rest []Extent
 	for _, e := range l.Extents {
 		if all || 2*whole < l.Bytes || len(e.Data) == PieceSize {
 			taken.add(e)
+			taken.save(e)
 			taken.End = max(taken.End, e.End())
 		} else {
 			rest = append(rest, e)
 		}
 	}
 	l.Extents, l.Bytes, l.Memory, l.Cut, l.Grow = rest, l.Bytes-taken.Bytes, l.Memory-taken.Memory, -1, 0
-	l.Holes = nil
+	l.Holes, l.changed, l.holesChanged, taken.changed, taken.holesChanged = nil, true, true, true, true
 	return taken
 }
 

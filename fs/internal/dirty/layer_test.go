@@ -4,10 +4,11 @@ import (
 	"bytes"
 	"math"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
-	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
+	"github.com/skshohagmiah/bucketdb/fs/internal/arena"
 )
 
 // model is a file as a byte slice.
@@ -29,18 +30,26 @@ func (m *model) truncate(size int) {
 	*m = append(model(nil), (*m)[:size]...)
 }
 
-// Random changes, partly failed flushes and reads agree with a byte slice.
+// Random changes, partly failed flushes and reads agree with a byte slice, also after a crash.
 func TestLayersMatchByteSlice(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var want, base model
-		l, flying := NewLayer(), (*Layer)(nil)
+		file := newJournalFile(t)
+		store := NewStore(arena.New(openJournal(t, file)), 1)
+		l, flying := store.NewLayer(), (*Layer)(nil)
+		send := func(l *Layer) {
+			base = flush(base, l, nil)
+			l.Drop()
+		}
 		const extentRange = 3 * PieceSize
 		drain := func(to int) { // as admit does
 			if flying != nil && int64(to) > min(flying.AppendOffset(), l.AppendOffset()) {
-				base, flying = flush(base, flying, nil), nil
+				send(flying)
+				flying = nil
 			}
 			if int64(to) > l.AppendOffset() {
-				base, l = flush(base, l, nil), NewLayer()
+				send(l)
+				l = store.NewLayer()
 			}
 		}
 		offset := rapid.OneOf(rapid.IntRange(0, 300), rapid.IntRange(PieceSize-200, PieceSize+200), rapid.IntRange(0, extentRange))
@@ -95,12 +104,12 @@ func TestLayersMatchByteSlice(t *testing.T) {
 			},
 			"launch": func(t *rapid.T) {
 				if flying == nil {
-					flying, l = l, NewLayer()
+					flying, l = l, store.NewLayer()
 				}
 			},
 			"succeed": func(t *rapid.T) {
 				if flying != nil {
-					base = flush(base, flying, nil)
+					send(flying)
 					flying = nil
 				}
 			},
@@ -118,10 +127,18 @@ func TestLayersMatchByteSlice(t *testing.T) {
 					} else if flying.Cut < 0 {
 						base = flush(base, flying, sent)
 					}
-					l, flying = flying.Merge(l), nil
+					flying.Merge(l)
+					l, flying = flying, nil
 				}
 			},
-			"": func(t *rapid.T) { checkLayers(t, want, base, flying, l) },
+			"crash": func(t *rapid.T) {
+				c := inheritWhole(t, file)
+				store, l, flying = c.Store, c.Top, c.Flushing
+			},
+			"": func(t *rapid.T) {
+				store.Commit(l, flying, nil, time.Now())
+				checkLayers(t, want, base, flying, l)
+			},
 		})
 	})
 }
@@ -181,17 +198,17 @@ func checkLayers(t *rapid.T, want, base model, flying, l *Layer) {
 
 // A lost append leaves no hole at the end of the file.
 func TestLostAppendLeavesNoHole(t *testing.T) {
-	l := NewLayer()
+	l := NewStore(arena.New(nil), 1).NewLayer()
 	l.Write(10, []byte("mine\n"), true, 1)
 	l.Extents[0].Sent = true
-	if size := l.Merge(NewLayer()).Size(10); size != 10 {
+	l.Merge(l.store.NewLayer())
+	if size := l.Size(10); size != 10 {
 		t.Fatalf("the file is shown with %d bytes, and has 10", size)
 	}
 }
 
 // writeWithin writes, and checks the layer's memory accounting against its Cost.
 func writeWithin(t *rapid.T, l *Layer, off int64, p []byte, tail bool) {
-	l.Pool = &membuf.Pool{Size: PieceSize}
 	most, sum := l.Memory+l.Cost(off, len(p), tail), int64(0)
 	l.Write(off, p, tail, 1)
 	for _, e := range l.Extents {

@@ -73,6 +73,19 @@ func (c *codec) text(fields ...*string) {
 	}
 }
 
+// optional encodes or decodes fields that may be nil.
+func optional[T ~uint32 | ~int64](c *codec, fields ...**T) {
+	for _, field := range fields {
+		set := *field != nil
+		if c.flags(&set); c.decoding && set {
+			*field = new(T)
+		}
+		if set {
+			number(c, *field)
+		}
+	}
+}
+
 func list[T any](c *codec, field *[]T, each func(*T, *codec)) {
 	if n := c.length(len(*field)); c.decoding && n > 0 {
 		*field = make([]T, n)

@@ -2,12 +2,14 @@ package journal
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
 	"os"
 	"os/exec"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -39,7 +41,6 @@ func fileWith(t testing.TB, data []byte) *os.File {
 func open(t testing.TB, f *os.File) *Journal {
 	j, err := Open(int(f.Fd()), quiet)
 	check(t, err)
-	t.Cleanup(j.memory.Close)
 	return j
 }
 
@@ -58,11 +59,10 @@ func samples() []Value {
 		&Walks{[]Walk{{1, "call", -2, 3, 4, true}}, []Walk{{Thread: 5}}, []Walk{{Found: 6}}},
 		&Session{object.ClientID{1, 200}, object.ClientID{2}, 3, 4, []object.ClientID{{5}}, true},
 		&Inode{1, []object.Spot{at}, true, false, object.TypeFIFO, 2, 3, 4},
-		&File{1, 2, 3, 4, 5, 6, 7, true, false, 8, 9, 10, 2, failure},
+		&File{ID: 1, Size: 2, Mode: 3, UID: 4, GID: 5, Version: 6, Ticket: 7, Losses: 8, LossesAtOpen: 9, LossesSeen: 10, Reported: 2, Lost: failure},
 		&Handle{1, 2, true, false, true, false, 3, 4},
 		&Listing{1, 2, Place{3, "a", false}, []Place{{4, "b/", true}}, false},
 		&Locks{1, []object.Lock{lock}, []object.Lock{{Owner: 2}}, []object.Lock{{Owner: 3}}, []LockOwner{{4, 5}}},
-		&Call{1, 2, 3, "rename", "/mnt", "a", "b"},
 		&LostCall{1, at, true, false, 2, 3, false, true, false},
 		&Losses{true},
 		&Dropped{{1, failure}, {Count: 2}},
@@ -76,7 +76,7 @@ func samples() []Value {
 func stored(j *Journal, like Value) (values []Value) {
 	for _, r := range j.inherited[like.kind()] {
 		v := reflect.New(reflect.TypeOf(like).Elem()).Interface().(Value)
-		Decode(j.cell(r)[cellHeader:][:j.label(r).Load()%(1<<lengthBits)], v)
+		Decode(j.value(r), v)
 		values = append(values, v)
 	}
 	return values
@@ -120,17 +120,115 @@ func TestOriginEndsWithItsCluster(t *testing.T) {
 	}
 }
 
-func TestKillLeavesEachRecordOnceAndWhole(t *testing.T) {
+// unsentSamples has a value of each kind that release 0.4.0 lacks or has fewer fields of, as testdata/version1-unsent does.
+func unsentSamples() []Value {
+	token, data, span := Token{object.ClientID{1, 200}, 2, 3}, Bytes{4, 128, 5, 6}, Span{7, 8}
+	attr := Attr{new(uint32(1)), new(uint32(0)), nil, new(int64(2)), new(int64(-3)), nil}
+	return []Value{
+		&File{1, 2, 3, 4, 5, 6, 7, true, 8, 9, 10, 2, Error{}, 11, 12, true, false, true, false},
+		&Dropped{2: {Count: 3}},
+		&Layer{1, 2, -1, 3, 4, 5, 6, attr, 7, true, Progress{1, 2, true, false, true, false, token, true, false, 3, span, 4}},
+		&Extent{1, 2, true, data}, &Breaks{1, []int{2, 3}}, &Overwrite{1}, &Spans{1, 2, 3, []Span{span}}, &Draft{1, 2, -1, 3},
+		&Step{1, "op", "a", "b", "c", "d", "e", 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, attr, []Span{span}, data, true, false, true, 15,
+			object.TypeSymlink, 16, 17, 18, 19, 20, "f", true, true, StoredDir{21, 22, 23}},
+		&Log{1, []StepToken{{2, token}}, 3, []StoredDir{{4, 5, 6}}},
+		&Call{1, 2, token, "{}"}, &Holder{"a", "b", 1, 2}, &Grant{"a"}, &Discarding{},
+	}
+}
+
+// The fixture is never written again either.
+func TestUnsentChangesOfVersion1Open(t *testing.T) {
+	const path = "testdata/version1-unsent"
+	file := fileWith(t, nil)
+	written := open(t, file)
+	for _, v := range unsentSamples() {
+		written.Put(new(Record), v)
+	}
+	if os.Getenv("BUCKETDB_RECORD_FIXTURE") != "" {
+		check(t, os.WriteFile(path, written.header[:written.end], 0o644))
+	}
+	fixture, err := os.ReadFile(path)
+	check(t, err)
+	for _, j := range []*Journal{open(t, fileWith(t, fixture)), open(t, file)} {
+		for _, want := range unsentSamples() {
+			if got := stored(j, want); !reflect.DeepEqual(got, []Value{want}) || j.IsDamaged() {
+				t.Errorf("got %+v, want %+v", got, want)
+			}
+		}
+	}
+}
+
+func TestEachChangedByteIsDamageOrHarmless(t *testing.T) {
+	fixture, err := os.ReadFile("testdata/version1-unsent")
+	check(t, err)
+	file := fileWith(t, nil)
+	for at := range fixture {
+		changed := slices.Clone(fixture)
+		changed[at] ^= 0x11
+		check(t, errors.Join(file.Truncate(0), file.Truncate(shm.SegmentBytes)))
+		_, err := file.WriteAt(changed, 0)
+		check(t, err)
+		j, err := Open(int(file.Fd()), quiet)
+		if err != nil { // a condition that no worker knows
+			continue
+		}
+		for _, want := range unsentSamples() {
+			if got := stored(j, want); !reflect.DeepEqual(got, []Value{want}) && (len(got) > 0 || !j.IsDamaged()) {
+				t.Errorf("with byte %d changed, it has %+v", at, got)
+			}
+		}
+		if j.IsDamaged() != open(t, file).IsDamaged() {
+			t.Errorf("with byte %d changed, the next successor judges otherwise", at)
+		}
+	}
+}
+
+// A worker of release 0.4.0 counts its generation, and writes cells without a trailer.
+func TestJournalPassesThroughRelease040(t *testing.T) {
+	file := fileWith(t, nil)
+	j := open(t, file)
+	var layer Record
+	j.Put(&layer, &Layer{})
+	block, _ := j.NewBlock()
+	copy(block.Data, bytes.Repeat([]byte{1}, BlockBytes))
+	if j.word(wordConditions).Load() == 0 {
+		t.Error("release 0.4.0 would ignore the changes")
+	}
+	j.Remove(&layer)
+	j.SealEmpty()
+	for _, segment := range j.memory.Segments[1:] {
+		if size := shm.Word(segment, wordSize).Load(); size != 0 || j.word(wordConditions).Load() != 0 {
+			t.Fatalf("release 0.4.0 would find a cell of %d bytes, and the conditions %d", size, j.word(wordConditions).Load())
+		}
+	}
+	j.word(wordGeneration).Add(1)
+	value := Encode(&Grant{"7 bytes"})
+	r, err := j.allocate(cellHeader + len(value))
+	check(t, err)
+	j.label(r).Store(uint32(kindGrant)<<lengthBits | uint32(copy(j.cell(r)[cellHeader:], value)))
+	for range 2 {
+		if next := open(t, file); next.IsDamaged() || !reflect.DeepEqual(stored(next, &Grant{}), []Value{&Grant{"7 bytes"}}) {
+			t.Errorf("it has %+v, and is damaged: %t", stored(next, &Grant{}), next.IsDamaged())
+		}
+	}
+}
+
+// Each Tx gives two records the same number, and replaces one of them twice.
+func TestKillLeavesEachTxWholeOrNotAtAll(t *testing.T) {
 	const records, childEnv = 8, "JOURNAL_TEST_CHILD"
 	textOf := func(number uint64) string { return strings.Repeat(fmt.Sprint(number%10), int(number%5*20)) }
 	if os.Getenv(childEnv) != "" {
-		j := open(t, os.NewFile(3, "journal"))
+		tx := Tx{Journal: open(t, os.NewFile(3, "journal"))}
 		var own [records]Record
-		for record, v := range Inherited[Call](j) {
-			own[v.Dir] = record
+		for record, v := range Inherited[Call](tx.Journal) {
+			own[v.ID] = record
 		}
-		for i := uint64(0); ; i++ {
-			if j.Put(&own[i%records], &Call{Number: i, Dir: object.InodeID(i % records), Name: textOf(i)}); i == records {
+		for i := uint64(0); ; i += 2 {
+			tx.Put(&own[i%records], &Call{})
+			for _, id := range []uint64{i % records, i%records + 1} {
+				tx.Put(&own[id], &Call{ID: id, Result: i, Request: textOf(i)})
+			}
+			if tx.Commit(); i == records {
 				fmt.Print("!")
 			}
 		}
@@ -146,22 +244,25 @@ func TestKillLeavesEachRecordOnceAndWhole(t *testing.T) {
 		check(t, err)
 		check(t, child.Process.Kill())
 		_ = child.Wait()
-		found, dirs := maps.Collect(Inherited[Call](open(t, file))), map[object.InodeID]bool{}
+		j, byID := open(t, file), map[uint64]Call{}
+		found := maps.Collect(Inherited[Call](j))
 		for _, v := range found {
-			dirs[v.Dir] = true
-			if v.Name != textOf(v.Number) {
-				t.Fatalf("a record is torn: %+v", v)
+			byID[v.ID] = v
+		}
+		for id, v := range byID {
+			if v.Request != textOf(v.Result) || v.Result != byID[id^1].Result {
+				t.Fatalf("a change is torn: %+v", byID)
 			}
 		}
-		if len(found) != records || len(dirs) != records {
-			t.Fatalf("the records are %+v", found)
+		if len(found) != records || len(byID) != records || j.IsDamaged() {
+			t.Fatalf("the records are %+v, and damaged: %t", found, j.IsDamaged())
 		}
 	}
 }
 
 func TestJournalGrowsAndReusesCells(t *testing.T) {
 	file := fileWith(t, nil)
-	value, size := &Call{Name: strings.Repeat("x", 100_000)}, int64(0)
+	value, size := &Call{Request: strings.Repeat("x", 100_000)}, int64(0)
 	for round := range 3 {
 		j, found := open(t, file), 0
 		for record, v := range Inherited[Call](j) {
@@ -181,7 +282,7 @@ func TestJournalGrowsAndReusesCells(t *testing.T) {
 
 func TestIncompleteJournalIsRefused(t *testing.T) {
 	file := fileWith(t, nil)
-	open(t, file).Put(new(Record), &Call{Name: strings.Repeat("x", shm.SegmentBytes)})
+	open(t, file).Put(new(Record), &Call{Request: strings.Repeat("x", shm.SegmentBytes)})
 	if _, err := Open(int(file.Fd()), quiet); err == nil || !strings.Contains(err.Error(), "incomplete") {
 		t.Errorf("got %v", err)
 	}
@@ -191,14 +292,16 @@ func FuzzOpen(f *testing.F) {
 	fixture, err := os.ReadFile("testdata/version1")
 	check(f, err)
 	f.Add(fixture)
+	fixture, err = os.ReadFile("testdata/version1-unsent")
+	check(f, err)
+	f.Add(fixture)
 	f.Add(bytes.Repeat([]byte{0xff}, 100))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		j, err := Open(int(fileWith(t, data).Fd()), quiet)
 		if err != nil {
 			return
 		}
-		defer j.memory.Close()
-		for _, like := range samples() {
+		for _, like := range append(samples(), unsentSamples()...) {
 			for _, v := range stored(j, like) {
 				again := reflect.New(reflect.TypeOf(v).Elem()).Interface().(Value)
 				if Decode(Encode(v), again); !reflect.DeepEqual(again, v) {

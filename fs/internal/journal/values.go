@@ -28,7 +28,7 @@ const (
 	kindHandle
 	kindListing
 	kindLocks
-	kindCall
+	_ // a queued call, of which release 0.4.0 keeps only the path
 	kindLostCall
 	kindLosses
 	kindDropped
@@ -39,9 +39,22 @@ const (
 	kindReverted
 	kindOmitted
 	kindCluster
+	kindLayer
+	kindExtent
+	kindBreaks
+	kindOverwrite
+	kindSpans
+	kindDraft
+	kindStep
+	kindLog
+	kindCall
+	kindHolder
+	kindGrant
+	kindDiscarding
 )
 
-// This file has the values of the FUSE frontend, and values_client.go those of the client.
+// This file has the values of the FUSE frontend, values_client.go those of the client, and values_unsent.go
+// those of the changes that the cluster may lack.
 
 // Origin is what a successor must know before it may read the journal, so the keeper holds it.
 type Origin struct {

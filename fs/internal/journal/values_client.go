@@ -31,6 +31,25 @@ func idFields(id *object.ClientID, c *codec) {
 	}
 }
 
+// Holder is what a node keeps of a holder of delegations.
+type Holder struct {
+	ID, Node string
+	Epoch    uint64
+	Near     object.InodeID // in a partition that the node has led
+}
+
+func (*Holder) kind() kind { return kindHolder }
+func (v *Holder) fields(c *codec) {
+	c.text(&v.ID, &v.Node)
+	number(c, &v.Epoch, (*uint64)(&v.Near))
+}
+
+// Grant has the secret of the client's grants of quota.
+type Grant struct{ Secret string }
+
+func (*Grant) kind() kind        { return kindGrant }
+func (v *Grant) fields(c *codec) { c.text(&v.Secret) }
+
 // Cluster has the ID of the mount's cluster, and those that it had before the recoveries which the mount
 // has followed.
 type Cluster struct {
@@ -69,10 +88,15 @@ type File struct {
 	Size                             int64
 	Mode, UID, GID                   uint32
 	Version, Ticket                  uint64
-	Unsent, Mapped                   bool
+	Mapped                           bool
 	Losses, LossesAtOpen, LossesSeen uint64
 	Reported                         uint8
 	Lost                             Error
+
+	// Release 0.4.0 leaves these out.
+	LossesSynced                           uint64
+	ReserveIn                              object.InodeID
+	Granted, Uncovered, Overdue, Replacing bool
 }
 
 func (*File) kind() kind { return kindFile }
@@ -80,9 +104,12 @@ func (v *File) fields(c *codec) {
 	number(c, (*uint64)(&v.ID), &v.Version, &v.Ticket, &v.Losses, &v.LossesAtOpen, &v.LossesSeen)
 	number(c, &v.Size)
 	number(c, &v.Mode, &v.UID, &v.GID)
-	c.flags(&v.Unsent, &v.Mapped)
+	var unsent bool // a worker of release 0.4.0 does not retire with such a file
+	c.flags(&unsent, &v.Mapped)
 	number(c, &v.Reported)
 	v.Lost.fields(c)
+	number(c, &v.LossesSynced, (*uint64)(&v.ReserveIn))
+	c.flags(&v.Granted, &v.Uncovered, &v.Overdue, &v.Replacing)
 }
 
 // Reverted is a file whose accepted changes the mount has dropped.
@@ -91,13 +118,13 @@ type Reverted struct{ File object.InodeID }
 func (*Reverted) kind() kind        { return kindReverted }
 func (v *Reverted) fields(c *codec) { number(c, &v.File) }
 
-// CrashLoss is an accepted change that a crash may have lost. No worker serves a mount that has one.
-type CrashLoss struct{ Call, Path string }
+// CrashLoss is an accepted change that was lost after a crash. No worker serves a mount that has one.
+type CrashLoss struct{ Cause, Path string }
 
 func (*CrashLoss) kind() kind        { return kindCrashLoss }
-func (v *CrashLoss) fields(c *codec) { c.text(&v.Call, &v.Path) }
+func (v *CrashLoss) fields(c *codec) { c.text(&v.Cause, &v.Path) }
 
-// Publication is the publication of a draft that is in flight.
+// Publication is the publication of a draft that is in flight, which a failed mount completes.
 type Publication struct {
 	File    object.InodeID
 	Session object.ClientID
@@ -201,19 +228,6 @@ func (v *Locks) fields(c *codec) {
 	list(c, &v.Owners, func(o *LockOwner, c *codec) { number(c, &o.Handle, &o.Owner) })
 }
 
-// Call is a queued call.
-type Call struct {
-	Number                     uint64
-	Dir, Inode                 object.InodeID
-	Op, DirPath, Name, NewName string
-}
-
-func (*Call) kind() kind { return kindCall }
-func (v *Call) fields(c *codec) {
-	number(c, &v.Number, (*uint64)(&v.Dir), (*uint64)(&v.Inode))
-	c.text(&v.Op, &v.DirPath, &v.Name, &v.NewName)
-}
-
 // LostCall is a queued call that has failed.
 type LostCall struct {
 	Inode object.InodeID
@@ -241,9 +255,9 @@ type Losses struct{ Overflow bool }
 func (*Losses) kind() kind        { return kindLosses }
 func (v *Losses) fields(c *codec) { c.flags(&v.Overflow) }
 
-// Dropped counts the closed files that have lost changes: those that no call has reported, and those
-// whose close has.
-type Dropped [2]struct {
+// Dropped counts the closed files that have lost changes: those that no call has reported, those whose
+// close has, and those that only a sync of the mount has. Release 0.4.0 leaves the last out.
+type Dropped [3]struct {
 	Count int
 	Cause Error
 }

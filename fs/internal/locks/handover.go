@@ -115,6 +115,9 @@ func (m *Manager) Inherit(handles map[uint64]*content.Handle) (repair func()) {
 			repairs = append(repairs, func() {
 				defer done()
 				if wait(); ls != nil {
+					if fl.content != nil { // a refusal is left for the file's close
+						_ = m.deliverGuarded(fl.content)
+					}
 					all := scope
 					all.Exclusive = true
 					m.trim(fl, &lockCache{scope: scope, lease: ls, granted: []object.Lock{all}})

@@ -126,7 +126,7 @@ func (c *Cache) mayAcquire(id object.InodeID) bool {
 	if d := c.dirs[id]; d != nil && slices.ContainsFunc(d.parts, func(p part) bool { return p.channel.stalled }) {
 		return false
 	}
-	return id.Partition() != object.Control && c.changing[id] == nil && c.writer.Pending()[id] == 0 && c.enabled()
+	return id.Partition() != object.Control && c.changing[id] == nil && c.writer.Pending()[id] == 0 && !c.writer.HasInherited() && c.enabled()
 }
 
 // awaitAcquisition waits for a directory's request in flight, releasing mu meanwhile.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -34,8 +35,9 @@ type Client interface {
 // Options configure a Cache.
 type Options struct {
 	// Client is nil if the cache must not ask for delegations.
-	Client Client
-	Log    *slog.Logger
+	Client  Client
+	Log     *slog.Logger
+	Journal *journal.Journal // may be nil
 	// MemoryBytes bounds the records, the prefetched files and the queued steps together.
 	MemoryBytes int64
 	// MaxTTL is how long a record without a delegation is valid. NamesOnly says that events report

@@ -2,9 +2,12 @@ package metacache
 
 import (
 	"context"
+	"math"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -36,6 +39,7 @@ type channel struct {
 	returned map[object.InodeID]object.InodeID // the directory of each part that was given up, until the node knows
 	recalled uint64                            // the last recall that was processed
 
+	record  journal.Record
 	usedAt  time.Duration
 	polling bool
 	cancel  context.CancelFunc // of the renewal in flight
@@ -57,6 +61,7 @@ func (c *Cache) channelOf(g *api.Delegation, near object.InodeID) *channel {
 		ch = &channel{channelID: id, holder: c.holder, dirs: map[object.InodeID]*record{}, renewed: make(chan struct{}),
 			leases: map[object.PartitionID]partitionLease{}, returned: map[object.InodeID]object.InodeID{}}
 		c.channels[id] = ch
+		c.Journal.Put(&ch.record, &journal.Holder{ID: c.holder, Node: g.Node, Epoch: g.Epoch, Near: near})
 	}
 	ch.near = near
 	return ch
@@ -240,6 +245,7 @@ func (c *Cache) applyRenewal(ch *channel, req api.DelegationRenewal, resp *api.D
 // flight.
 func (c *Cache) closeChannel(ch *channel) {
 	delete(c.channels, ch.channelID)
+	c.Journal.Remove(&ch.record)
 	for _, d := range ch.dirs {
 		c.drop(d)
 	}
@@ -262,4 +268,23 @@ func (c *Cache) endChannel(ch *channel) {
 			_, _ = c.renew(ch, api.DelegationRenewal{Node: ch.node, Epoch: ch.epoch, Seq: c.seq, End: true})
 		}
 	})
+}
+
+// EndInherited gives up the delegations of a crashed worker, whose steps must have ended. Otherwise they
+// hold every client up until their lease and the grace period of their claims have passed.
+func (c *Cache) EndInherited(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx) // without a deadline, as in renew
+	defer cancel()
+	defer time.AfterFunc(pollTimeout, cancel).Stop()
+	var ends sync.WaitGroup
+	defer ends.Wait()
+	for record, v := range journal.Inherited[journal.Holder](c.Journal) {
+		ends.Go(func() {
+			if c.Client != nil {
+				end := api.DelegationRenewal{Node: v.Node, Epoch: v.Epoch, Seq: math.MaxInt64, End: true}
+				_, _ = c.Client.RenewDelegations(api.WithHolder(ctx, &api.Holder{ID: v.ID}), v.Near, end)
+			}
+			c.Journal.Remove(&record)
+		})
+	}
 }

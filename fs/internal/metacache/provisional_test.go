@@ -21,6 +21,7 @@ type fakeWriter struct {
 func (w *fakeWriter) Pending() map[object.InodeID]int                   { return w.pending }
 func (w *fakeWriter) Bytes() int64                                      { return 0 }
 func (w *fakeWriter) IsClaimed(object.InodeID) bool                     { return false }
+func (w *fakeWriter) HasInherited() bool                                { return false }
 func (w *fakeWriter) DrainFor(context.Context, ...object.InodeID) error { return nil }
 func (w *fakeWriter) Dropped(id object.InodeID, _ bool)                 { w.dropped = append(w.dropped, id) }
 func (w *fakeWriter) LastRelying() uint64                               { return 0 }

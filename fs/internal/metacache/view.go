@@ -19,6 +19,8 @@ type Writer interface {
 	Bytes() int64
 	// DrainFor waits for all queued steps, if one changes any of the inodes.
 	DrainFor(ctx context.Context, inos ...object.InodeID) error
+	// HasInherited reports whether an earlier worker's steps have yet to end. DrainFor then waits for any inode.
+	HasInherited() bool
 	// IsClaimed reports whether steps may be queued in a directory.
 	IsClaimed(dir object.InodeID) bool
 	// Dropped says that a directory's delegation, and so its Dir, has ended. pending says that queued steps

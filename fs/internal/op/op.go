@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -37,6 +38,18 @@ type Caller interface {
 	InGroupOf(n *object.Inode) bool
 	// SeesErrors reports whether the program is sure to see this call's error.
 	SeesErrors() bool
+}
+
+// CallOf returns the ID of the call that a caller's context, or an operation, belongs to. A frontend that
+// has successors gives its contexts a method CallID.
+func CallOf(ctx context.Context) calls.ID {
+	switch c := ctx.(type) {
+	case *operation:
+		return CallOf(c.caller)
+	case interface{ CallID() calls.ID }:
+		return c.CallID()
+	}
+	return 0
 }
 
 // Runner begins operations. It is safe for concurrent use.

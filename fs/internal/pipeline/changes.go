@@ -44,7 +44,9 @@ func (p *Pipeline) SetAttr(ctx context.Context, ino object.InodeID, a api.SetAtt
 
 // SendAttr is SetAttr for a change that must not be queued.
 func (p *Pipeline) SendAttr(ctx context.Context, o Op, a api.SetAttr) (*object.Inode, error) {
-	return p.Do(ctx, o, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) { return b.SetAttr(ctx, o.Inode, a) })
+	return p.Do(ctx, o, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
+		return p.decide(ctx, request{Attr: &a, Inode: o.Inode}, func(ctx context.Context) (*object.Inode, error) { return b.SetAttr(ctx, o.Inode, a) })
+	})
 }
 
 // Xattr sets or removes an extended attribute.
@@ -54,16 +56,20 @@ type Xattr struct {
 	Create, Replace, Remove bool
 }
 
+func (x Xattr) send(ctx context.Context, b cluster.Backend, ino object.InodeID) error {
+	if x.Remove {
+		return b.RemoveXattr(ctx, ino, x.Name)
+	}
+	return b.SetXattr(ctx, ino, x.Name, x.Value, x.Create, x.Replace)
+}
+
 // ChangeXattr changes an extended attribute.
 func (p *Pipeline) ChangeXattr(ctx context.Context, ino object.InodeID, x Xattr) error {
 	if n, err := p.queueXattr(ctx, ino, x); n != nil || err != nil {
 		return err
 	}
 	_, err := p.Do(ctx, Op{Inode: ino}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
-		if x.Remove {
-			return nil, b.RemoveXattr(ctx, ino, x.Name)
-		}
-		return nil, b.SetXattr(ctx, ino, x.Name, x.Value, x.Create, x.Replace)
+		return nil, p.decideChange(ctx, request{Xattr: &x, Inode: ino, Name: api.Name(x.Name)}, func(ctx context.Context) error { return x.send(ctx, b, ino) })
 	})
 	return err
 }
@@ -85,7 +91,9 @@ func (p *Pipeline) Link(ctx context.Context, ino object.InodeID, at object.Spot)
 		return n, err
 	}
 	err = p.do(ctx, Op{Inode: ino, Names: []object.Spot{at}, Content: ino}, func(ctx context.Context, change *metacache.Change) error {
-		n, err = p.Backend.Link(ctx, ino, at.Dir, at.Name)
+		n, err = p.decide(ctx, request{Link: true, Inode: ino}.at(at), func(ctx context.Context) (*object.Inode, error) {
+			return p.Backend.Link(ctx, ino, at.Dir, at.Name)
+		})
 		change.Returned(n)
 		change.Linked(n, nil)
 		return err
@@ -99,7 +107,10 @@ func (p *Pipeline) Unlink(ctx context.Context, at object.Spot) (parent *object.I
 		return parent, err
 	}
 	err = p.do(ctx, Op{Names: []object.Spot{at}, Destroys: true}, func(ctx context.Context, change *metacache.Change) error {
-		parent, err = p.Backend.Remove(ctx, at.Dir, at.Name)
+		err := p.decideChange(ctx, request{Unlink: true}.at(at), func(ctx context.Context) (err error) {
+			parent, err = p.Backend.Remove(ctx, at.Dir, at.Name)
+			return err
+		})
 		change.Linked(nil, parent)
 		return err
 	})
@@ -116,7 +127,7 @@ func (p *Pipeline) Rmdir(ctx context.Context, at object.Spot) error {
 	}
 	return p.do(ctx, Op{Names: []object.Spot{at}}, func(ctx context.Context, change *metacache.Change) error {
 		change.Linked(nil, nil)
-		return p.Backend.Rmdir(ctx, at.Dir, at.Name)
+		return p.decideChange(ctx, request{Rmdir: true}.at(at), func(ctx context.Context) error { return p.Backend.Rmdir(ctx, at.Dir, at.Name) })
 	})
 }
 
@@ -169,11 +180,13 @@ func (p *Pipeline) sendRename(ctx context.Context, from, to object.Spot, f api.R
 	change, renamed := p.view.BeginRename(from, to, f)
 	ctx, resp := change.Context(ctx, true), &api.Renamed{}
 	p.unlocked(func() {
-		if p.Delegated != nil {
+		err = p.decideChange(ctx, request{Rename: &f, NewDir: to.Dir, NewName: api.Name(to.Name)}.at(from), func(ctx context.Context) (err error) {
+			if p.Delegated == nil {
+				return p.Backend.Rename(ctx, from.Dir, from.Name, to.Dir, to.Name, f)
+			}
 			resp, err = p.Delegated.RenameAndStat(ctx, from, to, f)
-		} else {
-			err = p.Backend.Rename(ctx, from.Dir, from.Name, to.Dir, to.Name, f)
-		}
+			return err
+		})
 	})
 	if err == nil {
 		renamed(resp)

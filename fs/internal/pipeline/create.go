@@ -21,7 +21,10 @@ func (p *Pipeline) Create(ctx context.Context, at object.Spot, node api.NewNode,
 	}
 	made := &Created{}
 	return made, p.do(ctx, Op{Names: []object.Spot{at}}, func(ctx context.Context, change *metacache.Change) (err error) {
-		made.Inode, made.Parent, err = p.Backend.Make(ctx, at.Dir, at.Name, node)
+		made.Inode, err = p.decide(ctx, request{Create: &node}.at(at), func(ctx context.Context) (n *object.Inode, err error) {
+			n, made.Parent, err = p.Backend.Make(ctx, at.Dir, at.Name, node)
+			return n, err
+		})
 		change.Linked(made.Inode, made.Parent)
 		p.noteSpace(made.Inode)
 		return err
@@ -71,14 +74,20 @@ func (p *Pipeline) noteSpace(n *object.Inode) {
 
 // sendCreate sends a create as the holder, and ends its change. It releases mu meanwhile.
 func (p *Pipeline) sendCreate(ctx context.Context, change *metacache.Change, at object.Spot, in api.DelegatedCreate) (out *Created, resp *api.DelegatedCreated, err error) {
+	var n *object.Inode
 	p.unlocked(func() {
-		resp, err = p.Delegated.CreateDelegated(api.WithHolder(ctx, change.Holder), at.Dir, at.Name, in, nil)
+		n, err = p.decide(ctx, request{Delegated: &in, Holder: change.Holder.ID}.at(at), func(ctx context.Context) (_ *object.Inode, err error) {
+			if resp, err = p.Delegated.CreateDelegated(api.WithHolder(ctx, change.Holder), at.Dir, at.Name, in, nil); err != nil {
+				return nil, err
+			}
+			return resp.Attr.Inode(), nil
+		})
 	})
 	defer change.End(err)
 	if err != nil {
 		return nil, nil, err
 	}
-	out = &Created{Inode: resp.Attr.Inode(), Parent: resp.Parent.Inode()}
+	out = &Created{Inode: n, Parent: resp.Parent.Inode()}
 	if change.Linked(out.Inode, out.Parent); in.Inode != 0 {
 		change.Covered()
 	}

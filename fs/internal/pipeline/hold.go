@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -30,6 +32,8 @@ type need struct {
 	atOnce bool
 	// suits reports whether the step can be queued at all. It is called once all is cached, before any claim.
 	suits func() bool
+	// handOn is that of Flush.
+	handOn func(*journal.Tx)
 }
 
 // obstacle removes one reason why a step cannot be queued yet, releasing mu meanwhile. It reports false if
@@ -48,7 +52,7 @@ func (p *Pipeline) hold(ctx context.Context, n need) (*holding, error) {
 		if !isSure || p.discards != discards || p.lowSpace || !p.view.IsEnabled() || p.queue.IsFailing() || !p.queue.Takes(n.bytes) {
 			return nil, nil
 		}
-		h := &holding{Pipeline: p}
+		h := &holding{Pipeline: p, call: calls.DecidedBy(ctx), handOn: n.handOn}
 		next := h.firstObstacle(n)
 		switch {
 		case next != nil:
@@ -74,6 +78,8 @@ type holding struct {
 	dirs    []*dir        // all on which the step relies
 	wanted  []wanted      // the claims that it lacks
 	removed []object.Spot // the names that it takes away from files
+	call    calls.ID      // that the step decides, or 0
+	handOn  func(*journal.Tx)
 }
 
 func (h *holding) firstObstacle(n need) obstacle {

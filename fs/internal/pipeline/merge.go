@@ -22,7 +22,7 @@ func (p *Pipeline) merger(s *queue.Step) func(last *queue.Step) {
 	case s.Op == api.StepSetAttr && s.Attr.Size == nil && (isCreate || last.Op == api.StepSetAttr):
 		merge = func(*queue.Step) {}
 	case s.Op == api.StepWrite && continues(last, s):
-		merge = func(last *queue.Step) { last.AddContent(s) }
+		merge = func(last *queue.Step) { p.queue.AddContent(last, s) }
 	case s.Op == api.StepRename && isCreate && s.Over == 0 && s.NewDir == s.Dir && !p.frees(s.NewDir, s.NewName):
 		merge = func(last *queue.Step) { last.Name, last.At, last.Path = s.NewName, s.At, s.Path }
 	default:

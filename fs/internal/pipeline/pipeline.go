@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/arena"
+	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
@@ -27,11 +29,14 @@ type Delegated interface {
 	Unclaim(ctx context.Context, claims []api.DirectoryClaim) error
 }
 
-// Options configure a Pipeline. It shares the cache's lock, clock, log and memory.
+// Options configure a Pipeline. It shares the cache's lock, clock, log, journal and memory.
 type Options struct {
 	Backend   cluster.Backend
 	Delegated Delegated // nil if the cache asks for no delegations
 	Cache     *metacache.Cache
+	// Arena has the content of the steps. Calls learns of the change that decides a call.
+	Arena *arena.Arena
+	Calls *calls.Table
 
 	// Writeback lets changes to what the client holds return before their commit.
 	Writeback bool
@@ -78,11 +83,12 @@ type Pipeline struct {
 
 // New returns the pipeline to a cluster, as the writer of a new cache.
 func New(o Options) *Pipeline {
-	p := &Pipeline{Options: o, dirs: map[object.InodeID]*dir{}, ids: map[object.PartitionID]*reservedIDs{}, versions: inodes.Provisional}
+	p := &Pipeline{Options: o, dirs: map[object.InodeID]*dir{}, ids: map[object.PartitionID]*reservedIDs{}, versions: inodes.Provisional + o.Cache.Journal.Base()}
+	p.Losses.Journal = o.Cache.Journal
 	p.granted, p.fetches = map[object.InodeID]*granted{}, map[*fetching]struct{}{}
 	w := &writer{pipeline: p}
 	p.view, p.mu = o.Cache.Attach(w)
-	p.queue = queue.New(queue.Options{Monitor: p.mu, Cluster: o.Delegated, Owner: outcomes{p}, Losses: &p.Losses,
+	p.queue = queue.New(queue.Options{Monitor: p.mu, Cluster: o.Delegated, Owner: outcomes{p}, Losses: &p.Losses, Journal: o.Cache.Journal,
 		MemoryBytes: o.Cache.MemoryBytes, Keep: o.StepToken, TokenLife: o.TokenLife})
 	w.Queue = p.queue
 	return p
@@ -276,6 +282,16 @@ func (p *Pipeline) Discard(cause error) (files []object.InodeID) {
 	defer p.mu.Unlock()
 	p.discards++
 	return p.queue.Discard(cause)
+}
+
+// AwaitDiscarded waits until the steps that were discarded have ended, and reports false if ctx ends first.
+func (p *Pipeline) AwaitDiscarded(ctx context.Context) bool {
+	for p.locked(func() error { return p.queue.AwaitDiscarded(ctx) }) != nil {
+		if ctx.Err() != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // Keep is that of cluster.Backend.

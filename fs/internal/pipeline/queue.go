@@ -57,6 +57,9 @@ func (h *holding) push(s *queue.Step) *object.Inode {
 		s.Path = h.pathOf(s)
 	}
 	n := h.view.Apply(&s.Step, s.Version)
+	if h.Calls.Done(&h.queue.Tx, h.call, uint64(id)); h.handOn != nil {
+		h.handOn(&h.queue.Tx)
+	}
 	if merge != nil {
 		h.queue.Merge(merge)
 	} else {

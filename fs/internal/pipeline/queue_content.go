@@ -1,9 +1,10 @@
 package pipeline
 
 import (
-	"bytes"
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/arena"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -14,7 +15,7 @@ type Flush struct {
 	// Ranges are sorted and disjoint, and Data has their bytes in any number of pieces. Append and Truncate
 	// are as in api.StepWrite.
 	Ranges           []api.Range
-	Data             [][]byte
+	Data             []*arena.Buffer
 	Append, Truncate bool
 	// Source, if not 0, takes the place of Data.
 	Source       object.InodeID
@@ -28,6 +29,8 @@ type Flush struct {
 	AtOnce bool
 	// IsCanceled is called in one step with the queueing. It must not call the Pipeline or the Cache.
 	IsCanceled func() bool
+	// HandOn, if not nil, removes the former record of the change, together with the step's being recorded.
+	HandOn func(*journal.Tx)
 }
 
 // Flushed is a file before and after a flush that was queued.
@@ -37,14 +40,16 @@ type Flushed struct {
 	FormerVersion uint64
 }
 
-// QueueFlush queues a flush. It returns nil without an error if the caller must send that. It copies the data.
+// QueueFlush queues a flush. It returns nil without an error if the caller must send that.
+// Otherwise the caller may only read and release its buffers.
 func (p *Pipeline) QueueFlush(ctx context.Context, ino object.InodeID, f Flush) (*Flushed, error) {
-	n := need{inodes: []object.InodeID{ino}, inRequest: f.Source == 0, atOnce: f.AtOnce}
+	n := need{inodes: []object.InodeID{ino}, inRequest: f.Source == 0, atOnce: f.AtOnce, handOn: f.HandOn}
 	s := &queue.Step{Step: api.Step{Op: api.StepWrite, Inode: api.ID(ino), At: f.Ctime, Attr: f.Attr,
 		Ranges: f.Ranges, Append: f.Append, Truncate: f.Truncate}}
 	for _, r := range f.Ranges {
 		n.bytes += r.Length
 	}
+	var content *arena.Buffer
 	switch {
 	case len(f.Ranges) == 0:
 		s.Op = api.StepSetAttr
@@ -53,7 +58,8 @@ func (p *Pipeline) QueueFlush(ctx context.Context, ino object.InodeID, f Flush) 
 	case n.bytes > api.MaxStepBytes:
 		return nil, nil
 	default:
-		s.Content, s.Size = bytes.Join(f.Data, nil), int(n.bytes)
+		content = p.join(f.Data, int(n.bytes))
+		s.SetContent(content)
 	}
 	var out Flushed
 	var err error
@@ -67,9 +73,22 @@ func (p *Pipeline) QueueFlush(ctx context.Context, ino object.InodeID, f Flush) 
 		return s
 	})
 	if out.Inode == nil {
+		content.Release()
 		return nil, err
 	}
 	return &out, nil
+}
+
+// join returns a use of one buffer with the bytes of some.
+func (p *Pipeline) join(pieces []*arena.Buffer, bytes int) *arena.Buffer {
+	if len(pieces) == 1 {
+		return pieces[0].Share()
+	}
+	joined := p.Arena.Get(bytes)
+	for _, b := range pieces {
+		joined.Append(b.Bytes())
+	}
+	return joined
 }
 
 // mayCopy reports whether a held source has all bytes of a copy, and is in the bucket of a directory.

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/arena"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/metacache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
@@ -130,7 +131,7 @@ func copyFiles(t *testing.T, copiers, calls int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := New(Options{Delegated: fake, Cache: newCache(fake), Writeback: true, CheckContent: isIntact, StepToken: tokens.Keep, TokenLife: time.Hour,
+	p := New(Options{Delegated: fake, Cache: newCache(fake), Arena: arena.New(nil), Writeback: true, CheckContent: isIntact, StepToken: tokens.Keep, TokenLife: time.Hour,
 		PathOf: object.InodeID.String, NamesOf: func(object.InodeID) []object.Spot { return nil }, OnCommit: func(Commit) {},
 		OnFailed: func(f queue.Failed) { t.Errorf("a step has failed: %v", f.Cause) }})
 	defer p.Close()
@@ -151,8 +152,11 @@ func copyFiles(t *testing.T, copiers, calls int) {
 			if file.size = 10; random.IntN(50) == 0 {
 				file.size = 1 + random.IntN(200<<10)
 			}
-			_, err = p.QueueFlush(ctx, program.ino, Flush{Ranges: []api.Range{{Length: int64(file.size)}}, Data: [][]byte{make([]byte, file.size)},
+			data := p.Arena.Get(file.size)
+			data.Append(make([]byte, file.size))
+			_, err = p.QueueFlush(ctx, program.ino, Flush{Ranges: []api.Range{{Length: int64(file.size)}}, Data: []*arena.Buffer{data},
 				IsCanceled: func() bool { return false }})
+			data.Release()
 		case 2:
 			file.mode = 0o644
 			_, err = p.SetAttr(ctx, program.ino, api.SetAttr{Mode: new(file.mode)})

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"time"
 
@@ -41,6 +42,9 @@ func (q *Queue) Discard(cause error) (files []object.InodeID) {
 	}
 	return files
 }
+
+// AwaitDiscarded is Await for the steps of the last Discard.
+func (q *Queue) AwaitDiscarded(ctx context.Context) error { return q.Await(ctx, q.discarded.upTo) }
 
 // failUnsendable fails the steps that must not be sent, and reports whether there were any.
 func (q *Queue) failUnsendable() bool {
@@ -97,8 +101,10 @@ func (q *Queue) fail(refused func(*Step) bool, cause error) {
 		}
 		return lost[s]
 	})
+	q.whole = 0
+	q.saveLog()
 	q.Owner.Committed(Commit{Settled: settled}) // earlier steps may have left provisional versions
-	q.whole, q.failing = 0, false
+	q.failing = false
 }
 
 // noteDisplaced finds the steps that make a name which a lost one was to free. A directory that is made again

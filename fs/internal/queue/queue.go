@@ -35,6 +35,7 @@ type Options struct {
 	Cluster Cluster
 	Owner   Owner
 	Losses  *Losses
+	Journal *journal.Journal // may be nil
 	// MemoryBytes is the memory that the queue shares with the cache.
 	MemoryBytes int64
 	// Keep returns a context with an idempotency token, and that token. TokenLife is how long the cluster
@@ -76,23 +77,23 @@ type Queue struct {
 	awaited uint64 // somebody waits for those up to this one
 
 	sender
+	recording
 	discarded discarded
 	failing   bool // a refusal is being reported
 	refusals  uint64
-	saved     journal.Call // reused by save
 }
 
 // shown is what the steps make of an inode.
 type shown struct {
 	version uint64 // the last provisional one, or 0
-	content []byte // of that version, if one step has it all
+	whole   *Step  // has all content of that version; may be nil
 	// stored is its last committed state, for the conditions of batches.
 	stored api.SeenState
 }
 
 // New returns an empty queue.
 func New(o Options) *Queue {
-	return &Queue{Options: o, pending: map[object.InodeID]int{}, shown: map[object.InodeID]*shown{},
+	return &Queue{Options: o, pending: map[object.InodeID]int{}, shown: map[object.InodeID]*shown{}, recording: recording{Tx: journal.Tx{Journal: o.Journal}},
 		sender: sender{tried: make(chan struct{}), rate: firstRate, passes: api.MaxBatchBytes, limit: api.MaxLogSteps}}
 }
 
@@ -117,10 +118,10 @@ func (q *Queue) Last() *Step {
 }
 
 // Content returns the whole content of a file's provisional version if a step has it, or nil. The caller
-// must not modify that.
+// must not modify that, nor use it without the lock.
 func (q *Queue) Content(id object.InodeID, version uint64) []byte {
-	if s := q.shown[id]; s != nil && s.version == version {
-		return s.content
+	if s := q.shown[id]; s != nil && s.version == version && s.whole != nil {
+		return s.whole.Content
 	}
 	return nil
 }
@@ -128,7 +129,15 @@ func (q *Queue) Content(id object.InodeID, version uint64) []byte {
 // Push queues a step. stored is the committed state of its directory, unless an earlier step changes that.
 func (q *Queue) Push(s *Step, stored api.SeenState) {
 	q.last++
-	s.number, s.queuedAt, s.cost = q.last, time.Now(), costOf(s.Growth())
+	s.number, s.stored = q.last, stored
+	q.add(s)
+	q.saveStep(s)
+	q.schedule()
+}
+
+// add appends a step that has its number.
+func (q *Queue) add(s *Step) {
+	s.queuedAt, s.cost = time.Now(), costOf(s.Growth())
 	if n := len(q.steps); n > 0 && q.steps[n-1].partition() != s.partition() || s.Op == api.StepCopy {
 		s.cost += runCost
 	} else if s.Op == api.StepRevise || len(s.Ranges) > 1 {
@@ -139,25 +148,22 @@ func (q *Queue) Push(s *Step, stored api.SeenState) {
 		if q.pending[id]++; q.shown[id] == nil {
 			q.shown[id] = &shown{}
 			if id == object.InodeID(s.Dir) {
-				q.shown[id].stored = stored
+				q.shown[id].stored = s.stored
 			}
 		}
 	}
 	q.noteContent(s)
-	q.save(s)
-	q.schedule()
 }
 
 // Merge lets a function merge a later change of the same inodes into the Last step.
 func (q *Queue) Merge(merge func(*Step)) {
 	s := q.Last()
-	bytes, cost, path := s.bytes(), costOf(s.Growth()), s.Path
+	bytes, cost := s.bytes(), costOf(s.Growth())
 	merge(s)
 	grown := costOf(s.Growth()) - cost
 	q.bytes, q.cost, s.cost = q.bytes+int64(s.bytes()-bytes), q.cost+grown, s.cost+grown
-	if q.noteContent(s); s.Path != path {
-		q.save(s)
-	}
+	q.noteContent(s)
+	q.saveStep(s)
 	q.schedule()
 }
 
@@ -166,17 +172,22 @@ func (q *Queue) noteContent(s *Step) {
 		return
 	}
 	file := q.shown[object.InodeID(s.Inode)]
-	file.version, file.content = s.Version, nil
+	file.version, file.whole = s.Version, nil
 	if s.Op == api.StepCreate || s.Op == api.StepWrite && s.Truncate && s.Ranges[0].Offset == 0 {
-		file.content = s.Content
+		file.whole = s
 	}
 }
 
 // forget undoes the accounting of Push for a step that has ended. It adds the inodes that have no further
-// step to settled.
+// step to settled. Call saveLog afterwards.
 func (q *Queue) forget(s *Step, settled map[object.InodeID]uint64) {
-	s.endToken()
-	q.Losses.Journal.Remove(&s.record)
+	q.endToken(s)
+	if q.Tx.Remove(&s.record); s.buffer != nil {
+		q.unusedBuffers = append(q.unusedBuffers, s.buffer)
+	}
+	if file := q.shown[object.InodeID(s.Inode)]; file != nil && file.whole == s {
+		file.whole = nil
+	}
 	q.bytes, q.cost = q.bytes-int64(s.bytes()), max(0, q.cost-s.cost)
 	for _, id := range s.Inodes() {
 		if q.pending[id]--; q.pending[id] == 0 {

@@ -78,11 +78,13 @@ func (q *Queue) attempt() error {
 		return object.Errorf(object.KindUnavailable, "the cluster has not committed earlier calls: %w", err)
 	case kind == object.KindSessionEnded: // nothing was applied, and the next session may send it
 		for _, s := range q.steps {
-			s.endToken()
+			q.endToken(s)
 		}
+		q.saveLog()
 		return err
 	case q.UsesBatches && q.whole > 1 && (kind == object.KindTooLarge || kind == object.KindNoSpace || kind == object.KindQuota):
-		steps[0].endToken()
+		q.endToken(steps[0])
+		q.saveLog()
 		q.limit = max(len(steps)/2, 1) // the first step may not be the cause
 	default:
 		q.fail(func(s *Step) bool { return s == steps[0] }, err)
@@ -150,6 +152,7 @@ func (q *Queue) nextRequest() []*Step {
 	if q.sent = max(q.sent, steps[len(steps)-1].number); isNew {
 		q.whole = len(steps)
 	}
+	q.saveLog()
 	return slices.Clone(steps)
 }
 
@@ -197,6 +200,7 @@ func (q *Queue) applied(resp *api.LogApplied, took time.Duration) {
 		q.noteStored(commit)
 	}
 	q.limit, q.whole = min(2*q.limit, api.MaxLogSteps), 0
+	q.saveLog()
 	q.Owner.Committed(commit)
 }
 

@@ -2,9 +2,9 @@ package queue
 
 import (
 	"context"
-	"path"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/arena"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -25,10 +25,13 @@ type Step struct {
 	// Version is the provisional version of the content that it leaves, or 0 if it changes none.
 	Version uint64
 
-	number   uint64
-	cost     float64 // see rate
-	queuedAt time.Time
-	record   journal.Record
+	number    uint64
+	cost      float64 // see rate
+	queuedAt  time.Time
+	record    journal.Record
+	buffer    *arena.Buffer // has Content; nil if there is none
+	stored    api.SeenState // as in Push
+	inherited bool
 	// displaces is the file that still has the name which it makes, because an earlier step is lost, or 0.
 	displaces object.InodeID
 
@@ -40,6 +43,9 @@ type Step struct {
 
 // Number returns the step's place in the log, from 1.
 func (s *Step) Number() uint64 { return s.number }
+
+// IsInherited reports whether an earlier worker has queued the step.
+func (s *Step) IsInherited() bool { return s.inherited }
 
 // ChangesNames reports whether the step makes or removes Name in Dir.
 func (s *Step) ChangesNames() bool {
@@ -83,14 +89,26 @@ func (s *Step) Growth() int64 {
 	return int64(len(s.Content))
 }
 
-// AddContent appends the bytes of a later write to those of a create or an append.
-func (s *Step) AddContent(later *Step) {
-	if len(s.Content) == 0 {
-		s.Content = later.Content
-	} else {
-		s.Content = append(s.Content, later.Content...)
+// SetContent gives the step a use of a buffer, which may be nil. That ends with the step, once it is queued.
+func (s *Step) SetContent(b *arena.Buffer) {
+	if s.buffer = b; b != nil {
+		s.Content, s.Size = b.Bytes(), len(b.Bytes())
 	}
-	if s.Size, s.Version = len(s.Content), later.Version; s.Op == api.StepWrite {
+}
+
+// AddContent appends the bytes of a later write to those of a create or an append, within Merge. It ends
+// that write's use of its buffer.
+func (q *Queue) AddContent(s, later *Step) {
+	b := later.buffer
+	if s.buffer != nil {
+		if b = s.buffer; len(s.Content)+len(later.Content) > cap(s.Content) {
+			b, q.unusedBuffers = b.Copy(len(s.Content)+len(later.Content)), append(q.unusedBuffers, b)
+		}
+		b.Append(later.Content)
+		q.unusedBuffers = append(q.unusedBuffers, later.buffer)
+	}
+	s.SetContent(b)
+	if s.Version = later.Version; s.Op == api.StepWrite {
 		s.Ranges = []api.Range{{Offset: s.Ranges[0].Offset, Length: int64(s.Size)}}
 	}
 }
@@ -115,21 +133,4 @@ func (s *Step) partition() object.PartitionID {
 		return object.InodeID(s.Dir).Partition()
 	}
 	return object.InodeID(s.Inode).Partition()
-}
-
-func (s *Step) endToken() {
-	if s.token != nil {
-		s.token.Done()
-		s.token, s.tokenCtx, s.sentAt = nil, nil, time.Time{}
-	}
-}
-
-// save records a step, so that a successor can report its loss.
-func (q *Queue) save(s *Step) {
-	if s.Op == api.StepReserve {
-		return
-	}
-	dir, name := path.Split(s.Path)
-	q.saved = journal.Call{Number: s.number, Dir: object.InodeID(s.Dir), Inode: object.InodeID(s.Inode), Op: s.Op, DirPath: dir, Name: name}
-	q.Losses.Journal.Put(&s.record, &q.saved)
 }

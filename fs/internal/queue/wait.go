@@ -50,9 +50,9 @@ func (q *Queue) Barrier() uint64 {
 // Drain returns once every step so far is durable, or was reported as failed.
 func (q *Queue) Drain(ctx context.Context) error { return q.Await(ctx, q.Barrier()) }
 
-// DrainFor is Drain if a step changes one of these inodes.
+// DrainFor is Drain if a step changes one of these inodes, or is an earlier worker's.
 func (q *Queue) DrainFor(ctx context.Context, inos ...object.InodeID) error {
-	if !slices.ContainsFunc(inos, func(id object.InodeID) bool { return q.pending[id] > 0 }) {
+	if !q.HasInherited() && !slices.ContainsFunc(inos, func(id object.InodeID) bool { return q.pending[id] > 0 }) {
 		return nil
 	}
 	return q.Drain(ctx)

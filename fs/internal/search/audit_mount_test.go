@@ -45,14 +45,14 @@ func parentKey(key string, e object.DirEntry) string {
 }
 
 func (p *process) readInode(ino object.InodeID) (n *object.Inode, data string, err error) {
-	if n, _, err = p.core.GetAttr(p.ctx(), ino); err != nil {
+	if n, err = p.core.Stat(p.ctx(), ino); err != nil {
 		return nil, "", err
 	}
 	n = new(*n)
-	switch n.Xattrs, err = p.core.Xattrs(p.ctx(), ino); {
+	switch n.Xattrs, err = p.core.Worker().Xattrs(p.ctx(), ino); {
 	case err != nil:
 	case n.Type == object.TypeSymlink:
-		n.Target, err = p.core.Readlink(p.ctx(), ino, true)
+		n.Target, err = p.core.Worker().Readlink(p.ctx(), ino, true)
 	case n.Type == object.TypeRegular:
 		data, err = p.readFile(ino)
 	}
@@ -60,23 +60,19 @@ func (p *process) readInode(ino object.InodeID) (n *object.Inode, data string, e
 }
 
 func (p *process) readFile(ino object.InodeID) (string, error) {
-	o, err := p.core.BeginOpen(p.ctx(), ino, syscall.O_RDONLY)
-	if err != nil {
-		return "", err
-	}
-	h, err := p.core.Open(p.ctx(), o, nil)
+	h, n, err := p.core.Open(p.ctx(), ino, syscall.O_RDONLY)
 	if err != nil {
 		return "", err
 	}
 	defer p.core.Release(h)
-	return descriptor{process: p, handle: h}.readAll(o.Inode.Size)
+	return descriptor{process: p, handle: h}.readAll(n.Size)
 }
 
 // readVersions returns the sorted contents of a name's noncurrent versions, from .versions.
 func (p *process) readVersions(at model.Spot) (contents []string, _ error) {
 	path := history.VersionPath{Dir: object.InodeID(at.Dir), Name: at.Name}
 	for cursor, more := "", true; more; more = cursor != "" {
-		page, next, err := p.core.Versions.ReadDir(p.ctx(), path, cursor, 5)
+		page, next, err := p.core.Worker().Versions.ReadDir(p.ctx(), path, cursor, 5)
 		if cursor = next; err != nil {
 			return nil, ignoring(err, object.KindNotFound)
 		}
@@ -92,11 +88,11 @@ func (p *process) readVersions(at model.Spot) (contents []string, _ error) {
 }
 
 func (p *process) readVersion(path history.VersionPath) (string, error) {
-	ino, err := p.core.Versions.Find(p.ctx(), path)
+	ino, err := p.core.Worker().Versions.Find(p.ctx(), path)
 	if err != nil {
 		return "", err
 	}
-	n, err := p.core.VersionAttr(p.ctx(), path, ino)
+	n, err := p.core.Worker().VersionAttr(p.ctx(), path, ino)
 	if err != nil {
 		return "", err
 	}
@@ -110,11 +106,11 @@ func (p *process) readVersion(path history.VersionPath) (string, error) {
 
 // readSnapshot reads a directory of a snapshot through the mount's .snapshots.
 func (m *mount) readSnapshot(name, prefix string) (*model.Tree, error) {
-	ctx, source := m.site.ctx, m.core.Snapshots
+	ctx, source := m.site.ctx, m.core.Worker().Snapshots
 	lookup := func(dir *history.Node, name string) (*history.Node, error) {
 		return source.Lookup(ctx, dir, strings.TrimSuffix(name, "/"), func(uint64) *history.Node { return nil })
 	}
-	top, err := source.FindRoot(ctx, m.core.Root.ID, nil)
+	top, err := source.FindRoot(ctx, m.core.Worker().Root.ID, nil)
 	for _, name := range []string{name, prefix} {
 		if err == nil {
 			top, err = lookup(top, name)
@@ -144,7 +140,7 @@ func (m *mount) readSnapshot(name, prefix string) (*model.Tree, error) {
 			return n.Inode, string(data[:size]), err
 		},
 		list: func(key string, _ *object.Inode, cursor string) ([]object.DirEntry, string, error) {
-			ctx, done := m.core.Ops.Begin(ctx)
+			ctx, done := m.core.Worker().Ops.Begin(ctx)
 			defer done()
 			return source.ReadDir(ctx, nodes[key], cursor, 1000)
 		},

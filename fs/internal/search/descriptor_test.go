@@ -66,15 +66,14 @@ func (p *process) open(at model.Spot, flags uint32, use func(descriptor)) bool {
 	var h *client.Handle
 	var truncated bool
 	c := &model.Call{Op: model.Open, At: at, Inode: ino, Writes: flags&syscall.O_ACCMODE != syscall.O_RDONLY}
-	p.do(c, func() error {
-		o, err := p.core.BeginOpen(p.ctx(), object.InodeID(ino), flags)
-		if err != nil {
+	p.do(c, func() (err error) {
+		var n *object.Inode
+		if h, n, err = p.core.Open(p.ctx(), object.InodeID(ino), flags); n == nil {
 			return err
 		}
-		if truncated = flags&syscall.O_TRUNC != 0 && o.Inode.Size > 0; !c.Writes { // saving a version is a later step
-			c.Mode, c.Owner, c.Mtime = o.Inode.Mode, ownerOf(o.Inode.UID, o.Inode.GID), o.Inode.Mtime
+		if truncated = flags&syscall.O_TRUNC != 0 && n.Size > 0; !c.Writes { // saving a version is a later step
+			c.Mode, c.Owner, c.Mtime = n.Mode, ownerOf(n.UID, n.GID), n.Mtime
 		}
-		h, err = p.core.Open(p.ctx(), o, nil)
 		return err
 	})
 	if h == nil {
@@ -203,11 +202,7 @@ func (p *process) holdLock(at model.Spot, work func()) bool {
 	if ino == 0 {
 		return false
 	}
-	o, err := p.core.BeginOpen(p.ctx(), object.InodeID(ino), syscall.O_RDONLY)
-	if err != nil {
-		return false
-	}
-	h, err := p.core.Open(p.ctx(), o, nil)
+	h, _, err := p.core.Open(p.ctx(), object.InodeID(ino), syscall.O_RDONLY)
 	if err != nil {
 		return false
 	}

@@ -3,6 +3,7 @@ package search
 import (
 	"math/rand"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
@@ -232,6 +233,21 @@ var mountFaults = []action[mountFault]{
 			victim.host.PowerOff()
 		}
 		victim.crash()
+	}}},
+	{workerKills, mountFault{model.Excuse{}, func(e *episode, victim *mount) {
+		for range 1 + e.rng.IntN(12) {
+			e.sleep(time.Microsecond + upTo(e.rng, pick(e.rng, 2*time.Millisecond, 20*time.Millisecond, 400*time.Millisecond)))
+			victim.killWorker()
+		}
+	}}},
+	{workerKillsInAnOutage, mountFault{model.Excuse{Delay: true}, func(e *episode, victim *mount) {
+		var kills sync.WaitGroup
+		defer kills.Wait()
+		for range 1 + e.rng.IntN(3) {
+			after := time.Microsecond + upTo(e.rng, pick(e.rng, 300*time.Millisecond, 3*time.Second))
+			kills.Go(func() { e.sleep(after); victim.killWorker() })
+		}
+		e.cutOff(victim, 2*time.Second+upTo(e.rng, 10*time.Second))
 	}}},
 	{"mount-loses-connections", mountFault{model.Excuse{Delay: true}, func(e *episode, victim *mount) {
 		for range 20 {

@@ -54,6 +54,9 @@ const (
 	smallSizes   feature = "small-sizes"
 	replacements feature = "replace-node"
 	leakCheck    feature = "leak-check"
+
+	workerKills           feature = "worker-is-killed"
+	workerKillsInAnOutage feature = "worker-is-killed-in-an-outage"
 )
 
 // chances has the share of the worlds that have each of those, and some actions.
@@ -68,7 +71,7 @@ var chances = map[feature]float64{
 	pausedJobs: 0.4, forcedJobs: 0.4, wrongDates: 0.25, promisedFailures: 0.5, twoOfFive: 0.1,
 	// These need much else to happen.
 	switchSites: 0.7, customerKeys: 0.7, purges: 0.7, "stalled-leader": 0.8, "long-outage": 0.7, heldLocks: 0.6, "closed-peer-port": 0.8,
-	"mount-stalls": 0.7, "mount-cut-off": 0.7, taskCreate: 0.7, taskRemove: 0.7, taskOverwrite: 0.7, "fsync": 0.7,
+	workerKills: 0.7, "mount-stalls": 0.7, "mount-cut-off": 0.7, taskCreate: 0.7, taskRemove: 0.7, taskOverwrite: 0.7, "fsync": 0.7,
 }
 
 // chancesBesideAMirror takes their place for what a mirror does not carry, or must make room for.

@@ -4,13 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/client/clienttest"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
-	"github.com/skshohagmiah/bucketdb/fs/internal/shm"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -23,21 +22,16 @@ type heir struct {
 	// written has all that it has appended, of which a prefix is synced.
 	written string
 	synced  int
-	ending  sync.WaitGroup // the crashed workers, of which nothing hears
 }
 
 // handOver upgrades and crashes a mount under a program. The arena stays as it is.
 func (j *job) handOver() bool {
-	file, err := shm.Create("journal")
-	if err != nil {
-		panic(err)
-	}
-	defer syscall.Close(file)
 	start, h := time.Now(), &heir{job: j}
-	if h.process.mount = j.site.mountWith(defaultMounts, j.rng, file); h.process.mount == nil {
+	if h.process.mount = j.site.mountWith(defaultMounts, j.rng, true); h.process.mount == nil {
 		return false
 	}
-	defer func() { h.unmount(); h.ending.Wait() }()
+	defer h.unmount()
+	var err error
 	h.handle, _, err = h.core.Tmpfile(j.ctx, object.InodeID(j.arena.dirs[0]), api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o600}, syscall.O_RDWR)
 	if err != nil || h.core.Lock(j.ctx, h.handle, lockOfByte(0), nil) != nil {
 		return false
@@ -58,59 +52,51 @@ func lockOfByte(at int64) object.Lock {
 	return object.Lock{Class: object.LockPOSIX, Owner: owner, Exclusive: true, First: at, Last: at}
 }
 
-// round replaces the worker once. It returns errCrashed if that has lost data.
+// round replaces the worker once. It returns errCrashed if the mount has failed, since its journal was damaged.
 func (h *heir) round() error {
 	ctx, core, handle, rng := h.job.ctx, h.core, h.handle, h.rng
-	dirty := oneIn(rng, 2)
-	if dirty {
+	if !oneIn(rng, 4) {
 		record := fmt.Sprint(len(h.written), strings.Repeat(" ", pick(rng, 1, 1, 40_000)))
 		if _, err := core.Write(ctx, handle, content.Write{Data: []byte(record), Append: true}); err != nil {
 			return err
 		}
 		h.written += record
 	}
-	crashes := oneIn(rng, 2)
-	if crashes { // during a flush, or a request for another lock
-		done := make(chan struct{})
-		go func() {
-			defer close(done)
-			_ = errors.Join(core.Writer.Await(ctx, handle.File), core.Lock(ctx, handle, lockOfByte(9), nil))
-		}()
-		h.sleep(upTo(rng, pick(rng, time.Millisecond, 10*time.Millisecond, 200*time.Millisecond)))
-		h.journal.Seal()
-		h.os.Kill()
-		api := h.api
-		h.ending.Go(func() { core.Stop(); api.Close(); <-done })
-	} else if err := core.PrepareToRetire(ctx); err != nil {
-		return err
-	} else if err := core.Retire(ctx); err != nil {
-		return err
-	} else {
-		h.api.Close()
-	}
-	var loss error
-	if h.handle, loss = h.succeed(handle.ID); loss == nil {
+	if oneIn(rng, 2) {
+		if err := core.Upgrade(ctx, pick(rng, client.HandOver, client.FlushFirst)); err != nil {
+			return err
+		}
 		return h.check()
 	}
-	if !dirty || !crashes {
-		h.failf("a mount has failed although nothing was unsent", "%s: %v", h.Name, loss)
+	damages := oneIn(rng, 6)
+	if damages {
+		core.Tamper = clienttest.Damage
+	}
+	calls := make(chan error) // it is killed during a flush, or a request for another lock
+	go func() { calls <- errors.Join(core.Flush(ctx, handle), core.Lock(ctx, handle, lockOfByte(9), nil)) }()
+	h.sleep(time.Microsecond + upTo(rng, pick(rng, time.Millisecond, 10*time.Millisecond, 200*time.Millisecond)))
+	core.Kill()
+	loss, err := core.Loss(), <-calls
+	switch {
+	case loss == nil && damages:
+		h.failf("a mount serves from a damaged journal", "%s", h.Name)
+	case loss == nil && err != nil:
+		return err
+	case loss == nil:
+		return h.check()
+	case !damages && !strings.Contains(loss.Error(), "lost its locks"):
+		h.failf("a mount has failed although its journal was whole", "%s: %v", h.Name, loss)
 	}
 	h.checkStored(handle.File.ID)
-	h.windDown(handle.File.ID)
+	h.checkFreed(handle.File.ID)
 	return errCrashed
 }
 
-// windDown ends a failed mount, whose lock must then be free well before its lease would end.
-func (h *heir) windDown(ino object.InodeID) {
-	ctx, start, done := h.job.ctx, time.Now(), make(chan struct{})
-	h.ending.Go(func() { h.core.WindDown(); close(done) })
-	select {
-	case <-done:
-	case <-time.After(opTimeout): // the unmount ends it
-		return
-	}
+// checkFreed follows a mount's failure. Its lock must be free well before its lease would end.
+func (h *heir) checkFreed(ino object.InodeID) {
+	start := time.Now()
 	h.sleep(10 * time.Second)
-	if held, err := h.admin.TestLock(ctx, ino, lockOfByte(0)); err == nil && held != nil && !h.timeline.isUnsettled(start) && !h.timeline.excuse(start).Failure {
+	if held, err := h.admin.TestLock(h.job.ctx, ino, lockOfByte(0)); err == nil && held != nil && !h.timeline.isUnsettled(start) && !h.timeline.excuse(start).Failure {
 		h.failf("a failed mount keeps its lock", "%s on %s has %v", ino, h.Name, held)
 	}
 }
@@ -125,13 +111,12 @@ func (h *heir) checkStored(ino object.InodeID) {
 // check compares the cluster with what a successor that serves tells the program.
 func (h *heir) check() error {
 	ctx, ino := h.job.ctx, h.handle.File.ID
-	if !h.hasReverted() { // whatever has happened, the file either fails or has every write
-		h.synced = len(h.written)
-	}
 	h.checkStored(ino)
 	if err := h.core.Sync(ctx, h, h.handle); err != nil {
 		return err
 	}
+	h.synced = len(h.written)
+	h.checkStored(ino)
 	if err := h.core.Unlock(ctx, h.handle, lockOfByte(9)); err != nil {
 		return err
 	}

@@ -17,12 +17,12 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/fs/diskcache"
 	"github.com/skshohagmiah/bucketdb/fs/internal/client"
+	"github.com/skshohagmiah/bucketdb/fs/internal/client/clienttest"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
 	"github.com/skshohagmiah/bucketdb/fs/internal/search/model"
-	"github.com/skshohagmiah/bucketdb/fs/internal/shm"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -38,12 +38,8 @@ type mount struct {
 	site             *site
 	writeback, syncs bool
 	host             *sim.Host
-	os               *sim.Process
-	api              *api.Client
-	core             *client.Client
-	// These are for a mount that has successors.
-	journal *journal.Journal
-	succeed func(handle uint64) (_ *client.Handle, loss error)
+	os               atomic.Pointer[sim.Process] // of its worker
+	core             *clienttest.Kept
 
 	arena   atomic.Pointer[arena]
 	crashed atomic.Bool
@@ -64,32 +60,36 @@ type mount struct {
 }
 
 // mount starts a mount, or returns nil if faults prevent that.
-func (s *site) mount(mode feature, rng *rand.Rand) *mount { return s.mountWith(mode, rng, shm.NoFile) }
+func (s *site) mount(mode feature, rng *rand.Rand) *mount {
+	return s.mountWith(mode, rng, s.has(workerKills) || s.has(workerKillsInAnOutage))
+}
 
-// mountWith is mount with the file of a journal.
-func (s *site) mountWith(mode feature, rng *rand.Rand, file int) *mount {
+// mountWith is mount with or without a keeper.
+func (s *site) mountWith(mode feature, rng *rand.Rand, hasKeeper bool) *mount {
 	name, user := s.retryingUser(rng)
 	m := &mount{Client: &model.Client{Name: fmt.Sprint(s.unique(name), "-", strings.TrimSuffix(string(mode), "-mounts"))}, site: s,
 		writeback: mode == writebackMounts, syncs: mode == syncMounts, host: s.newClientHost(),
 		locks: map[model.Number]*wait.Mutex{}, names: map[object.InodeID]object.Spot{}, changes: map[model.Spot]*model.Call{}}
 	m.alive, m.abort = context.WithCancel(s.ctx)
-	m.os = m.host.NewProcess()
 	m.host.SetClockRate(0.97 + 0.06*rng.Float64())
 	log, sign := slog.New(slog.NewTextHandler(&s.log, nil)).With("at", m.Name), user.Authorize()
 	logAndSign := func(r *http.Request) error {
 		log.Info(r.Method, "url", r.URL)
 		return sign(r)
 	}
-	connect := func() {
-		var err error
-		if m.api, err = api.NewClient(s.endpoints(rng), api.ClientOptions{Env: m.os.Env(), Authorize: logAndSign, RetryFor: opTimeout, Retries: math.MaxInt}); err != nil {
+	endpoints := s.endpoints(rng)
+	connect := func() (*sim.Process, *api.Client) {
+		process := m.host.NewProcess()
+		c, err := api.NewClient(endpoints, api.ClientOptions{Env: process.Env(), Authorize: logAndSign, RetryFor: opTimeout, Retries: math.MaxInt})
+		if err != nil {
 			panic(err)
 		}
+		return process, c
 	}
-	connect()
-	target, err := client.Find(s.ctx, cluster.REST{Client: m.api}, bucket, "", opTimeout)
+	process, rest := connect()
+	target, err := client.Find(s.ctx, cluster.REST{Client: rest}, bucket, "", opTimeout)
 	if !s.vet("mounting", err) {
-		m.api.Close()
+		rest.Close()
 		return nil
 	}
 	o := client.Options{
@@ -100,43 +100,41 @@ func (s *site) mountWith(mode feature, rng *rand.Rand, file int) *mount {
 	if s.has(shortLeases) {
 		o.HoldRenew = 600 * time.Millisecond
 	}
-	if file != shm.NoFile {
-		m.succeed = func(handle uint64) (*client.Handle, error) {
-			if m.core != nil {
-				m.os = m.host.NewProcess()
-				connect()
-			}
-			if m.journal, err = journal.Open(file, log); err != nil {
-				panic(err)
-			}
-			target.Backend, o.Journal = cluster.REST{Client: m.api}, m.journal
-			m.core = client.New(target, o)
-			inherited := m.core.Inherit()
-			if loss := inherited.Loss(); loss != nil {
-				return nil, loss
-			}
-			defer m.core.Start()
-			return inherited.ClaimHandle(handle), nil
-		}
-		_, _ = m.succeed(0) // the journal is empty
-		return m
-	}
-	if s.adopts(mode); oneIn(rng, 2) && s.adopts(cacheDirs) {
+	if s.adopts(mode); !hasKeeper && oneIn(rng, 2) && s.adopts(cacheDirs) { // a killed worker would not release it
 		if o.Disk, err = diskcache.Open(s.t.TempDir(), 64<<20, log); err != nil {
 			panic(err)
 		}
 	}
-	m.core = client.New(target, o)
-	m.core.Pipeline.OnQueued = m.noteQueued
-	logLoss := m.core.Pipeline.OnFailed
-	m.core.Pipeline.OnFailed = func(f queue.Failed) {
-		if !m.crashed.Load() {
+	m.core = clienttest.Start(func(j *journal.Journal, onLoss func(error), isDead func() bool) clienttest.Process {
+		if m.os.Load() != nil {
+			process, rest = connect()
+		}
+		if m.os.Store(process); m.crashed.Load() {
+			process.Kill()
+		}
+		target.Backend, o.Journal, o.OnLoss = cluster.REST{Client: rest}, j, onLoss
+		return clienttest.Process{Client: m.observe(client.New(target, o), isDead), Kill: process.Kill, Close: rest.Close}
+	}, hasKeeper)
+	return m
+}
+
+// observe tells the model of a worker's steps. A mount that fails is one that has crashed, after those losses.
+func (m *mount) observe(c *client.Client, isDead func() bool) *client.Client {
+	c.Pipeline.OnQueued = func(s *queue.Step, number uint64) {
+		if !isDead() {
+			m.noteQueued(s, number)
+		}
+	}
+	logLoss := c.Pipeline.OnFailed
+	c.Pipeline.OnFailed = func(f queue.Failed) {
+		if !m.crashed.Load() && !isDead() {
 			m.arena.Load().NoteLoss(m.lossOf(f))
 		}
-		logLoss(f)
+		if logLoss(f); f.IsInherited() && !isDead() {
+			m.crash()
+		}
 	}
-	m.core.Start()
-	return m
+	return c
 }
 
 // beginChange makes a call the cause of the steps for its name or its inode.
@@ -194,16 +192,20 @@ func hasLostLocks(err error) bool {
 // crash ends the mount's process. Its goroutines run on until unmount, but nothing hears of them.
 func (m *mount) crash() {
 	m.crashed.Store(true)
-	m.os.Kill()
+	m.os.Load().Kill()
 	m.abort()
 }
 
 // hasReverted reports whether some files fail until the next mount.
-func (m *mount) hasReverted() bool { return !m.core.Files.Reverted.Empty() }
+func (m *mount) hasReverted() bool { return !m.core.Worker().Files.Reverted.Empty() }
 
-func (m *mount) unmount() {
-	m.core.Stop()
-	m.api.Close()
+func (m *mount) unmount() { m.core.Stop() }
+
+// killWorker replaces the worker. The mount fails only if that was discarding changes after a loss of its locks.
+func (m *mount) killWorker() {
+	if m.core.Kill(); m.core.Loss() != nil {
+		m.crash()
+	}
 }
 
 func (m *mount) InvalidateName(object.Spot, object.InodeID)      {}

@@ -95,7 +95,7 @@ func (p *process) lookup(at model.Spot) model.Number {
 				return err
 			}
 			p.reference(e)
-			ino, delegated := p.core.Cache.Resolve(p.ctx(), spot(at))
+			ino, delegated := p.core.Worker().Cache.Resolve(p.ctx(), spot(at))
 			if !delegated {
 				if ino, err = p.core.Resolve(p.ctx(), spot(at)); err != nil {
 					return err
@@ -105,7 +105,7 @@ func (p *process) lookup(at model.Spot) model.Number {
 				c.Inode = model.Number(ino)
 				return nil
 			}
-			p.core.Cache.Invalidate(metacache.Listings)
+			p.core.Worker().Cache.Invalidate(metacache.Listings)
 		}
 	})
 	if c.Err != nil {
@@ -125,20 +125,11 @@ func (p *process) list(dir model.Number) map[string]object.FileType {
 }
 
 func (p *process) readDir(dir object.InodeID, visit func(client.Listed)) error {
-	d := p.core.OpenDir(dir)
-	defer p.core.ReleaseDir(d)
-	for next, before := uint64(0), ^uint64(0); next != before; {
-		before = next
-		if err := p.core.ReadDir(p.ctx(), d, client.Listing{From: next, Attrs: true}, func(l client.Listed) bool {
-			if next = l.Next; l.Name != "." && l.Name != ".." {
-				visit(l)
-			}
-			return true
-		}); err != nil {
-			return err
-		}
+	entries, err := p.core.List(p.ctx(), dir)
+	for _, l := range entries {
+		visit(l)
 	}
-	return nil
+	return err
 }
 
 func (p *process) mkdir(at model.Spot) {
@@ -244,11 +235,7 @@ func (p *process) setXattr(at model.Spot, value string) {
 }
 
 func (p *process) syncDir(dir model.Number) {
-	p.do(&model.Call{Op: model.SyncDir, Inode: dir}, func() error {
-		d := p.core.OpenDir(object.InodeID(dir))
-		defer p.core.ReleaseDir(d)
-		return p.core.SyncDir(p.ctx(), d)
-	})
+	p.do(&model.Call{Op: model.SyncDir, Inode: dir}, func() error { return p.core.SyncDir(p.ctx(), object.InodeID(dir)) })
 }
 
 func (p *process) syncAll() bool {

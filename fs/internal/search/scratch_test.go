@@ -121,7 +121,7 @@ func (e *editor) readOn(offset int64) error {
 
 func (e *editor) stat(int64) error {
 	e.note("stat")
-	n, _, err := e.core.GetAttr(e.ctx(), e.handle.File.ID)
+	n, err := e.core.Stat(e.ctx(), e.handle.File.ID)
 	if err != nil || n.Size == e.want.Size() {
 		return err
 	}

@@ -80,12 +80,9 @@ func (s *Session) Inherit() (crashed bool) {
 // Retire leaves the session to a successor. No mutation may be in flight.
 func (s *Session) Retire() { s.save(func(v *journal.Session) { v.Retired = true }) }
 
-// RunFence returns once no request of a crashed worker can take effect, or ctx has ended. It calls first
-// after the fence, before any other change may be sent.
-func (s *Session) RunFence(ctx context.Context, first func(context.Context)) {
-	if s.fenced == nil {
-		return
-	}
+// RunFence returns once no request of a crashed worker can take effect, or ctx has ended. The cluster
+// then forgets the results of those requests. Call EndFence afterwards.
+func (s *Session) RunFence(ctx context.Context) {
 	var warned sync.Once
 	for _, id := range s.unfenced {
 		for err := s.fence(ctx, id); err != nil; err = s.fence(ctx, id) {
@@ -95,11 +92,16 @@ func (s *Session) RunFence(ctx context.Context, first func(context.Context)) {
 			warned.Do(func() { s.Log.Warn("changes wait until the cluster has fenced the crashed process", "error", err) })
 		}
 	}
-	if first(ctx); ctx.Err() != nil {
-		return
+}
+
+// EndFence lets the changes pass that wait for the fence. If refusal is not nil, they fail with that, and so
+// do all later ones.
+func (s *Session) EndFence(refusal error) {
+	if s.fenced != nil {
+		s.refusal = refusal
+		s.save(func(v *journal.Session) { v.Unfenced = nil })
+		close(s.fenced)
 	}
-	s.save(func(v *journal.Session) { v.Unfenced = nil })
-	close(s.fenced)
 }
 
 func (s *Session) fence(ctx context.Context, id object.ClientID) error {
@@ -136,19 +138,19 @@ func (s *Session) end(ctx context.Context) error {
 	return nil
 }
 
-// AwaitFence waits for RunFence.
+// AwaitFence waits for EndFence.
 func (s *Session) AwaitFence(ctx context.Context) error {
 	if s.fenced == nil {
 		return nil
 	}
 	select {
 	case <-s.fenced:
-		return nil
+		return s.refusal
 	default: // waiting for ctx would start its timers
 	}
 	select {
 	case <-s.fenced:
-		return nil
+		return s.refusal
 	case <-ctx.Done():
 		cause := context.Cause(ctx)
 		return object.Errorf(object.KindOf(cause), "the cluster has not fenced the mount's crashed process: %w", cause)

@@ -81,6 +81,7 @@ type Session struct {
 	saved    saved
 	unfenced []object.ClientID // as inherited
 	fenced   chan struct{}     // closed once those are fenced; nil if there are none
+	refusal  error             // of EndFence; valid after fenced
 
 	// Fence is read-locked while a request binds to the session, and write-locked while the session
 	// changes its state or changes are discarded.

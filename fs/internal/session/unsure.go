@@ -65,6 +65,11 @@ func (s *Session) await(ctx context.Context) (*Lease, error) {
 	if err := s.AwaitFence(ctx); err != nil {
 		return nil, err
 	}
+	return s.awaitSure(ctx)
+}
+
+// awaitSure is await without the wait for the fence.
+func (s *Session) awaitSure(ctx context.Context) (*Lease, error) {
 	for {
 		if l := s.Current(); l != nil {
 			return l, nil
@@ -98,10 +103,15 @@ func (s *Session) AwaitBriefly(ctx context.Context) {
 
 // Gate returns the gate for work that begins now. It waits while the client is unsure, and fails with
 // ErrLocksLost once locks have been lost since this call.
-func (s *Session) Gate() sendgate.Gate {
+func (s *Session) Gate() sendgate.Gate { return s.gate(s.await) }
+
+// GateBeforeFence is Gate for the work of a crashed worker that its fence must not overtake.
+func (s *Session) GateBeforeFence() sendgate.Gate { return s.gate(s.awaitSure) }
+
+func (s *Session) gate(await func(context.Context) (*Lease, error)) sendgate.Gate {
 	before := s.losses.Load()
 	return func(ctx context.Context) error {
-		_, err := s.await(ctx)
+		_, err := await(ctx)
 		if s.losses.Load() != before {
 			return ErrLocksLost
 		}

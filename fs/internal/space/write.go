@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
+	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -24,12 +25,19 @@ const (
 	Retry = 500 * time.Millisecond
 )
 
-// NewSecret returns the secret of a client's grants.
-func NewSecret() string {
+// Secret returns the secret of a client's grants, which its successors continue. j may be nil.
+func Secret(j *journal.Journal) string {
+	for _, v := range journal.Inherited[journal.Grant](j) {
+		return v.Secret
+	}
 	var id object.ClientID
 	cryptorand.Read(id[:]) // never fails
+	j.Put(new(journal.Record), &journal.Grant{Secret: id.String()})
 	return id.String()
 }
+
+// Resume renews the reservation at a directory for the data that an earlier worker has left unsent.
+func (sr *Reserver) Resume(in object.InodeID, granted bool) { sr.close(sr.open(in, granted), Amount{}) }
 
 // NoteFreed records that this client deleted or overwrote data.
 func (sr *Reserver) NoteFreed() { sr.freedAt.Store(time.Now().UnixNano()) }

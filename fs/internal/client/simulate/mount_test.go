@@ -53,6 +53,22 @@ type mount struct {
 }
 
 func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mount {
+	m, connect, o := s.prepareMount(name, writeback, user)
+	m.api = connect(m.process)
+	target, err := client.Find(s.t.Context(), cluster.REST{Client: m.api}, bucket, "", opTimeout)
+	must(s.t, err)
+	m.core = client.New(target, o)
+	m.core.Events.Observe = func(e api.Event, _ bool) {
+		if e.Kind != api.EventHeartbeat {
+			m.heard.Add(1)
+		}
+	}
+	m.core.Start()
+	return m
+}
+
+// prepareMount returns a mount without a client, and what one needs.
+func (s *scenario) prepareMount(name string, writeback bool, user api.Credentials) (_ *mount, connect func(*sim.Process) *api.Client, _ client.Options) {
 	m := &mount{name: name, writeback: writeback, host: sim.Net(s.t).NewHost(), names: map[object.InodeID]object.Spot{}}
 	m.process = m.host.NewProcess()
 	m.host.SetClockRate(0.97 + 0.06*s.rng.Float64())
@@ -92,23 +108,16 @@ func (s *scenario) mount(name string, writeback bool, user api.Credentials) *mou
 		}
 		return sign(r)
 	}
-	var err error
-	m.api, err = api.NewClient(endpoints, api.ClientOptions{Env: m.process.Env(), Authorize: logAndSign, RetryFor: opTimeout, Retries: math.MaxInt})
-	must(s.t, err)
-	target, err := client.Find(s.t.Context(), cluster.REST{Client: m.api}, bucket, "", opTimeout)
-	must(s.t, err)
-	m.core = client.New(target, client.Options{
+	connect = func(p *sim.Process) *api.Client {
+		c, err := api.NewClient(endpoints, api.ClientOptions{Env: p.Env(), Authorize: logAndSign, RetryFor: opTimeout, Retries: math.MaxInt})
+		must(s.t, err)
+		return c
+	}
+	return m, connect, client.Options{
 		Frontend: m, Log: log, Clock: m.host.BootClock,
 		Writeback: writeback, MemoryBytes: 64 << 20, CacheTTL: time.Second, OpTimeout: opTimeout, HoldRenew: 10 * time.Second,
 		WritebackDelay: 5 * time.Second, OverwriteDelay: sim.MaxDuration, TokenLife: s.tokenLife,
-	})
-	m.core.Events.Observe = func(e api.Event, _ bool) {
-		if e.Kind != api.EventHeartbeat {
-			m.heard.Add(1)
-		}
 	}
-	m.core.Start()
-	return m
 }
 
 func (m *mount) unmount() {

@@ -13,7 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// When a node fails, a live holder may lose its lease with calls still queued. Its claims then keep
+// When a node fails or a mount's worker restarts, a holder may lose its lease with calls still queued. Its claims then keep
 // other clients out for a grace period. See "Grace period" in DESIGN.md.
 
 const (
@@ -24,8 +24,6 @@ const (
 	gracePoll = 20 * time.Millisecond
 	// readyWait bounds the wait for a new leader at its own gate.
 	readyWait = time.Second
-	// relayMemory is how long a holder counts as depending on a node that relayed its request.
-	relayMemory = 2 * time.Second
 	// claimSilence exceeds the time for which a holder keeps a claim that no entry uses.
 	claimSilence = 15 * time.Second
 )
@@ -116,8 +114,7 @@ func (t *table) isInherited(id object.PartitionID, tenure group.Tenure, claim na
 	return old || p.carried[claim.Holder] == tenure.Term
 }
 
-// lapsedHolders returns the holders whose lease in a partition has just run out, perhaps only because
-// another node has failed.
+// lapsedHolders returns the holders whose lease in a partition has just run out.
 func (t *table) lapsedHolders(id object.PartitionID, now time.Time) (lapsed map[namespace.HolderID]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -134,22 +131,10 @@ func (t *table) lapsedHolders(id object.PartitionID, now time.Time) (lapsed map[
 
 // grace returns for how long after the lease the holder's claims keep other clients out.
 func (s *share) grace() time.Duration {
-	switch h := s.holder; {
-	// Its renewals need another node: one that relays them, or one that authorizing them reads from.
-	case h.scope != nil || s.until.Sub(h.relayedAt) < relayMemory:
-		return claimGrace
-	// It is alive, but its queue is stuck, as it is behind a batch for a partition without a leader.
-	case len(h.recalls) > 0 && !h.recalls[0].deliveredAt.IsZero() && h.lastSeen.Sub(h.recalls[0].deliveredAt) >= recallGrace:
+	// It is alive, but its queue is stuck, as it is behind a batch for a partition without a leader. Its lease
+	// has gone on for recallGrace.
+	if h := s.holder; len(h.recalls) > 0 && !h.recalls[0].deliveredAt.IsZero() && h.lastSeen.Sub(h.recalls[0].deliveredAt) >= recallGrace {
 		return claimGrace - recallGrace
 	}
-	return 0
-}
-
-// noteRelayed records that another node has relayed a holder's request.
-func (t *table) noteRelayed(id namespace.HolderID) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if h := t.holders[id]; h != nil {
-		h.relayedAt = time.Now()
-	}
+	return claimGrace
 }

@@ -82,11 +82,9 @@ func (svc *Service) HandleCalls() {
 		if _, err := svc.Coord.Partition(req.partition()); err != nil {
 			return nil, err
 		}
-		defer svc.table.noteRelayed(req.Holder)
 		return svc.grantHere(txn.WithHolder(ctx, req.Holder), req)
 	}))
 	svc.Cluster.Net.HandleCall(member.MethodDelegations, serve(func(ctx context.Context, req *Renewal) (*Renewed, error) {
-		defer svc.table.noteRelayed(req.Holder)
 		return svc.renewHere(ctx, req)
 	}))
 }

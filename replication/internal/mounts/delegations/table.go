@@ -61,7 +61,6 @@ type holder struct {
 	seq        uint64 // the highest number of its requests
 	idleSeq    uint64 // the number of the request that last gave up its leases
 	lastSeen   time.Time
-	relayedAt  time.Time // when another node last relayed one
 	proposedAt time.Time // when an entry of its own last reached a gate
 	queuedAt   time.Time // the same for a batch of its queue
 	shares     map[object.PartitionID]*share

@@ -145,13 +145,13 @@ func TestHolderThatIgnoresARecallLosesItsLease(t *testing.T) {
 	})
 }
 
-func TestClaimsOutlastALeaseThatAnotherNodeMayHaveCost(t *testing.T) {
+func TestClaimsOutlastTheLease(t *testing.T) {
 	for name, c := range map[string]struct {
 		prepare func(b *bench)
 		want    time.Duration // from another client's change until the claims end
 	}{
-		"silent":     {func(*bench) {}, testLease},
-		"relayed":    {func(b *bench) { b.noteRelayed(mount) }, testLease + claimGrace},
+		"silent":     {func(*bench) {}, testLease + claimGrace},
+		"ended":      {func(b *bench) { b.poll(Renewal{End: true}) }, 0},
 		"restricted": {func(b *bench) { b.holders[mount].scope = &Scope{} }, testLease + claimGrace},
 		"stuck": {func(b *bench) {
 			go func() {

@@ -1,0 +1,107 @@
+package journal
+
+import (
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/fs/internal/shm"
+)
+
+// load finds the records and the blocks that the last worker has left, and ends its last commit.
+func (j *Journal) load() error {
+	records := j.scan()
+	if j.word(wordChecked).Load() == j.word(wordGeneration).Load() || j.word(wordConditions).Load()&hasChanges != 0 {
+		records = j.verify(records)
+	} else if err := j.addTrailers(records); err != nil {
+		return err
+	}
+	var digest uint32
+	for _, r := range records {
+		if label := j.label(r).Load(); label != 0 {
+			digest += j.trailer(r).sum()
+			j.inherited[kind(label>>lengthBits)] = append(j.inherited[kind(label>>lengthBits)], r)
+		}
+	}
+	j.word(wordOld).Store(0)
+	j.word(wordDigest).Store(digest)
+	return nil
+}
+
+// scan lists the blocks and the free cells, and returns the other cells.
+func (j *Journal) scan() (records []Record) {
+	size := len(j.memory.Segments) * shm.SegmentBytes
+	for at := headerBytes; at < size; {
+		r := Record(at / unit)
+		bytes, left := j.size(r), len(j.cell(r))
+		switch class, rounded := classOf(bytes); {
+		case bytes == 0:
+			at += left
+			continue
+		case bytes == blockMark && left == shm.SegmentBytes && at+blockSegments*shm.SegmentBytes <= size:
+			j.addBlock(at / shm.SegmentBytes)
+			at += blockSegments * shm.SegmentBytes
+			continue
+		case bytes != rounded || bytes > left || cellHeader+j.length(r) > bytes:
+			j.NoteDamage()
+			at += left
+			j.end = at
+			continue
+		case j.label(r).Load() == 0:
+			j.free[class] = append(j.free[class], r)
+		default:
+			records = append(records, r)
+		}
+		at += bytes
+		j.end, j.bytes = at, j.bytes+int64(bytes)
+	}
+	return records
+}
+
+// verify drops the damaged records, and those that the last commit has removed or has not come to add.
+func (j *Journal) verify(records []Record) []Record {
+	var sums [removing + 1]uint32
+	records = slices.DeleteFunc(records, func(r Record) bool {
+		if j.hasTrailer(r) {
+			if t := j.trailer(r); *t.state() <= removing && t.sum() == checksum(r, j.label(r).Load(), j.value(r)) {
+				sums[*t.state()] += t.sum()
+				return false
+			}
+		}
+		j.NoteDamage()
+		j.release(r)
+		return true
+	})
+	dropped := byte(adding)
+	switch j.word(wordDigest).Load() {
+	case sums[kept] + sums[removing]:
+	case sums[kept] + sums[adding]:
+		dropped = removing
+	default:
+		j.NoteDamage()
+	}
+	return slices.DeleteFunc(records, func(r Record) bool { return !j.settle(r, dropped) })
+}
+
+// addTrailers gives checksums to the records of a worker that knew none. It moves those that lack the room.
+func (j *Journal) addTrailers(records []Record) error {
+	next, old := Record(j.word(wordNew).Load()), Record(j.word(wordOld).Load())
+	if slices.Contains(records, old) && slices.Contains(records, next) { // a replacement was interrupted
+		j.release(old)
+	}
+	for i, r := range records {
+		j.word(wordOld).Store(0)
+		switch label := j.label(r).Load(); {
+		case label == 0:
+		case j.hasTrailer(r):
+			j.trailer(r).set(checksum(r, label, j.value(r)), kept)
+		default:
+			moved, _, err := j.fill(label, j.value(r), kept)
+			if err != nil {
+				return err
+			}
+			j.publish(moved, label, r)
+			j.release(r)
+			records[i] = moved
+		}
+	}
+	return nil
+}
