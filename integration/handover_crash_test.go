@@ -101,11 +101,13 @@ func TestCrashedWorkerIsFenced(t *testing.T) {
 			go func() { removed <- unix.Unlink(m.Dir + "/f") }()
 			deliver := <-i.kept
 			m.crash()
-			wantFailure(t, "the call in flight", <-removed, ioError)
-			if status := deliver(); status < 400 || cli(t, i.node, "cat", "box/f") != "old" {
-				t.Errorf("the late request has the status %d", status)
+			if check(t, <-removed); !hasFence { // calls that begin before that fail with the lock
+				soon(t, "the session's end", func() bool { return strings.Contains(m.Log(math.MaxInt), "its locks are lost") })
 			}
 			check(t, os.WriteFile(m.Dir+"/f", []byte("new"), 0o644))
+			if status := deliver(); cli(t, i.node, "cat", "box/f") != "new" {
+				t.Errorf("the late request has the status %d", status)
+			}
 			if _, err := locked.WriteString("x"); (err == nil) != hasFence {
 				t.Errorf("a write under the lock: %v", err)
 			}

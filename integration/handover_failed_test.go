@@ -1,12 +1,14 @@
 package integration
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"net/http"
 	"os"
+	"path"
 	"regexp"
 	"runtime/debug"
 	"strings"
@@ -14,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
@@ -37,7 +40,7 @@ func getsSIGBUS(access func()) (faulted bool) {
 	return false
 }
 
-func TestCrashWithUnflushedDataFailsTheMount(t *testing.T) {
+func TestCrashWithDamagedDataFailsTheMount(t *testing.T) {
 	n := startNode(t)
 	bucket := ownBucket(t, n)
 	m, other := keep(t, mount(t, n, bucket, "--overwrite-delay=30m", "--cache-ttl=1h")), mount(t, n, bucket)
@@ -47,11 +50,11 @@ func TestCrashWithUnflushedDataFailsTheMount(t *testing.T) {
 	mapping, err := unix.Mmap(int(mapped.Fd()), 0, 3, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	check(t, errors.Join(err, lockByte(lost, unix.F_OFD_SETLK, unix.F_WRLCK, 0)))
 	wantText(t, clean, "old")
-	writeText(t, lost, "new")
+	writeText(t, lost, "unsent")
 	copy(mapping, "new")
 
-	for range 2 { // the failure outlasts the worker that has found it
-		m.crashWithLoss()
+	for _, crash := range []func(){func() { m.crashWithDamage("unsent") }, m.crashWithLoss} { // the failure outlasts the worker that has found it
+		crash()
 		for call, err := range map[string]error{
 			"open":              errorOf(os.Open(lost.Name())),
 			"write":             errorOf(clean.WriteString("more")),
@@ -108,8 +111,8 @@ func TestMountingAgainRefusesWhileProcessesUseAFailedMount(t *testing.T) {
 	check(t, os.WriteFile(m.Dir+"/f", []byte("old"), 0o644))
 	for _, force := range []bool{true, false} {
 		f := openUntilEnd(t, m.Dir+"/f", os.O_RDWR)
-		writeText(t, f, "new")
-		m.crashWithLoss()
+		writeText(t, f, "unsent")
+		m.crashWithDamage("unsent")
 		_, err := m.run(`"$1" mount --background --log-file %s/log --endpoint %s %s %s`, t.TempDir(), n.URL(), bucket, m.Dir)
 		wantFailure(t, "another mount", err, fmt.Sprintf("still use it: %d ", os.Getpid()))
 		if wantErrno(t, "a read after that", errorOf(os.ReadFile(f.Name())), unix.EIO); !force {
@@ -135,12 +138,33 @@ func TestNoRenameFollowsAnUnseenLoss(t *testing.T) {
 	n := startNode(t)
 	bucket := ownBucket(t, n)
 	m := keep(t, mount(t, n, bucket, "--overwrite-delay=30m"))
-	_, err := m.run(`cd %s; echo good | tee real tmp; sh -c '{ echo new; kill -9 %d; } 1<>tmp && mv tmp real'`, m.Dir, m.Worker())
-	wantFailure(t, "the rename", err, ioError)
+	written, renamed := t.TempDir(), make(chan error)
+	go func() {
+		renamed <- errorOf(m.run(`cd %s; echo good | tee real tmp; sh -c '{ echo unsent; : 3>%[2]s/done; until [ -e %[2]s/go ]; do :; done; } 1<>tmp && mv tmp real'`, m.Dir, written))
+	}()
+	soon(t, "the write", func() bool { return errorOf(os.Stat(written+"/done")) == nil })
+	m.crashWithDamage("unsent")
+	check(t, os.WriteFile(written+"/go", nil, 0o644))
+	wantFailure(t, "the rename", <-renamed, ioError)
 	m.unmountFailed()
 	if got := cli(t, n, "cat", bucket+"/real") + cli(t, n, "cat", bucket+"/tmp"); got != "good\ngood\n" {
 		t.Errorf("the files have %q", got)
 	}
+}
+
+// crashWithLostPage leaves in a new slot what the kernel does if it cannot copy a mapped page: only the head of
+// the request. It names the root.
+func (m keptMount) crashWithLostPage() {
+	m.t.Helper()
+	check(m.t, m.Pause())
+	slots := sharedFile(m.t, m.Worker(), "slots")
+	defer slots.Close()
+	const slotBytes, write = 1<<20 + 64<<10, 16
+	end, err := slots.Seek(0, io.SeekEnd)
+	check(m.t, errors.Join(err, slots.Truncate(end+slotBytes)))
+	head := fuse.WriteIn{InHeader: fuse.InHeader{Opcode: write, Unique: 1 << 62, NodeId: 1}, WriteFlags: fuse.WRITE_CACHE}
+	check(m.t, binary.Write(io.NewOffsetWriter(slots, end+512-int64(binary.Size(head))), binary.NativeEndian, head))
+	m.crashWithLoss()
 }
 
 // The fence may stop a publication between two of its log entries.
@@ -152,7 +176,7 @@ func TestFailedMountFinishesAPublication(t *testing.T) {
 	i.intercept("POST", "/publish")
 	go func() { synced <- f.Sync() }()
 	<-i.kept
-	m.crashWithLoss()
+	m.crashWithLostPage()
 	wantFailure(t, "the fsync in flight", <-synced, ioError)
 	wantFailure(t, "close", f.Close(), ioError)
 	if m.unmountFailed(); cli(t, i.node, "cat", "box/f") != data {
@@ -180,7 +204,7 @@ func testPublicationAfterLaterWrites(t *testing.T, mtime *int64) {
 	}()
 	<-i.kept
 	i.isDown.Store(true)
-	m.crashWithLoss()
+	m.crashWithLostPage()
 	wantFailure(t, "the fsync in flight", <-synced, ioError)
 	wantFailure(t, "close", f.Close(), ioError)
 
@@ -205,26 +229,67 @@ func testPublicationAfterLaterWrites(t *testing.T, mtime *int64) {
 	}
 }
 
-func TestCrashWithQueuedCallsFailsTheMount(t *testing.T) {
-	m, i := mountIntercepted(t, "--writeback")
+// queueCopy has a file's create in a request that is kept back, and returns its name and the function that
+// delivers that request.
+func queueCopy(t *testing.T, m keptMount, i *interceptor) (name string, deliver func() int) {
 	sh(t, m.Dir, "mkdir d; echo only >source; for i in $(seq 20); do echo >d/$i; done; sync .")
 	i.selects.Store(new(func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/log") && r.ContentLength > 10_000 }))
 	for try := 0; i.selects.Load() != nil; try++ { // until a copy is queued
-		check(t, os.WriteFile(fmt.Sprint(m.Dir, "/d/copy", try), make([]byte, 10_000), 0o644))
+		name = fmt.Sprint("d/copy", try)
+		check(t, os.WriteFile(m.Dir+"/"+name, make([]byte, 10_000), 0o644))
 		_, _ = m.run("for i in $(seq 20); do grep -q . %s/.stats; done", m.Dir)
 	}
-	deliver := <-i.kept
+	return name, <-i.kept
+}
+
+func TestFailedMountSendsItsQueue(t *testing.T) {
+	m, i := mountIntercepted(t, "--writeback")
+	name, deliver := queueCopy(t, m, i)
+	i.isDown.Store(true)
+	m.crashWithLostPage()
 	m.crashWithLoss()
-	m.crashWithLoss()
-	_, err := m.run("sync %s", m.Dir)
-	wantFailure(t, "a sync", err, ioError)
-	wantFailure(t, "the removal of the source", unix.Unlink(m.Dir+"/source"), ioError)
-	if !strings.Contains(m.Log(math.MaxInt), m.Dir+"/d/copy") {
-		t.Error("the log does not name the call")
+	i.isDown.Store(false)
+	if m.unmountFailed(); len(cli(t, i.node, "cat", "box/"+name)) != 10_000 {
+		t.Error("the queued file is not stored")
 	}
-	cli(t, i.node, "cp", "bd://box/source", "bd://box/d/other") // its claim holds no other client up
-	if m.unmountFailed(); deliver() < 400 {
-		t.Error("the crashed worker's log is accepted after the unmount")
+	cli(t, i.node, "rm", "box/"+name)
+	if deliver(); strings.Contains(cli(t, i.node, "ls", "box/d/"), path.Base(name)) {
+		t.Error("the crashed worker's log is applied after the unmount")
+	}
+}
+
+func TestNameThatWasTakenInTheGapFailsTheMount(t *testing.T) {
+	m, i := mountIntercepted(t, "--writeback")
+	name, _ := queueCopy(t, m, i)
+	i.isDown.Store(true)
+	m.crash()
+	cli(t, i.node, "cp", "bd://box/source", "bd://box/"+name) // after the grace period
+	listed := make(chan error)
+	go func() { listed <- errorOf(m.run("ls %s/d", m.Dir)) }()
+	i.isDown.Store(false)
+	wantFailure(t, "a call that has waited", <-listed, ioError)
+	soon(t, "the failure", func() bool { return strings.Contains(m.Log(math.MaxInt), failureMessage) })
+	for range 2 { // the failure outlasts the worker that has found it
+		wantFailure(t, "a sync", errorOf(m.run("sync %s", m.Dir)), ioError)
+		wantFailure(t, "the removal of the source", unix.Unlink(m.Dir+"/source"), ioError)
+		wantFailure(t, "an upgrade", m.tryUpgrade(""), "mount it again")
+		m.crashWithLoss()
+	}
+	if m.unmountFailed(); !strings.Contains(m.Log(math.MaxInt), m.Dir+"/"+name) || cli(t, i.node, "cat", "box/"+name) != "only\n" {
+		t.Error("the log does not name the call, or the other client's file is gone")
+	}
+}
+
+func TestLastWorkerFailsTheMountIfDataIsUnsent(t *testing.T) {
+	m, i := mountIntercepted(t, "--writeback", "--max-restarts=1")
+	name, _ := queueCopy(t, m, i)
+	i.isDown.Store(true)
+	m.crash()
+	m.crashWithLoss()
+	i.isDown.Store(false)
+	wantErrno(t, "statfs", unix.Statfs(m.Dir, new(unix.Statfs_t)), unix.EIO)
+	if m.unmountFailed(); len(cli(t, i.node, "cat", "box/"+name)) != 10_000 {
+		t.Error("the queued file is not stored")
 	}
 }
 
@@ -239,7 +304,8 @@ func TestCSIContainerKeepsAFailedMountUntilItRestarts(t *testing.T) {
 		f, before := openUntilEnd(t, m.path("a/f"), os.O_RDWR), len(m.mounter.log())
 		defer f.Close()
 		worker, _ := m.processOf("a", true)
-		writeText(t, f, "new")
+		writeText(t, f, "unsent")
+		damageJournal(t, worker, "unsent")
 		check(t, syscall.Kill(worker, syscall.SIGKILL))
 		soon(t, "the failure", func() bool { return strings.Contains(m.mounter.log()[before:], failureMessage) })
 	}

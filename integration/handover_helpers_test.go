@@ -7,6 +7,8 @@ import (
 	"io"
 	"math"
 	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -72,15 +74,50 @@ func (m keptMount) kill() (serves bool) {
 // failureMessage is what a failed mount logs once it has dropped the kernel's caches.
 const failureMessage = "the mount has failed, and returns EIO"
 
-// crash kills a worker that has stored everything.
+// crash kills the worker, and wants its successor to serve.
 func (m keptMount) crash() {
 	m.t.Helper()
 	if !m.kill() {
-		m.t.Fatal("the mount has failed, although nothing was lost")
+		m.t.Fatal("the mount has failed, although nothing was damaged")
 	}
 }
 
-// crashWithLoss kills a worker that has not.
+// sharedFile opens the file with a worker's slots or journal.
+func sharedFile(t *testing.T, worker int, name string) *os.File {
+	t.Helper()
+	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", worker))
+	for _, link := range links {
+		if target, _ := os.Readlink(link); strings.HasPrefix(target, "/memfd:bucketdb-"+name) {
+			f, err := os.OpenFile(link, os.O_RDWR, 0)
+			check(t, err)
+			return f
+		}
+	}
+	t.Fatalf("process %d has no %s", worker, name)
+	return nil
+}
+
+// damageJournal changes a text that occurs in the journal of a stopped worker, as a bug might.
+func damageJournal(t *testing.T, worker int, text string) {
+	t.Helper()
+	f := sharedFile(t, worker, "journal")
+	defer f.Close()
+	data, err := io.ReadAll(f)
+	check(t, err)
+	for _, at := range regexp.MustCompile(regexp.QuoteMeta(text)).FindAllIndex(data, -1) {
+		check(t, errorOf(f.WriteAt([]byte{'#'}, int64(at[0]))))
+	}
+}
+
+// crashWithDamage kills a worker whose unsent data has a text, after damaging that.
+func (m keptMount) crashWithDamage(text string) {
+	m.t.Helper()
+	check(m.t, m.Pause())
+	damageJournal(m.t, m.Worker(), text)
+	m.crashWithLoss()
+}
+
+// crashWithLoss kills the worker, and wants its successor to fail the mount.
 func (m keptMount) crashWithLoss() {
 	m.t.Helper()
 	if m.kill() {

@@ -272,7 +272,7 @@ func TestUpgradeChangesOptionsOrSaysWhyNot(t *testing.T) {
 	})
 }
 
-func TestUpgradeIsRefusedWhileDataCannotBeStored(t *testing.T) {
+func TestUpgradeThatMustFlushIsRefusedWhileDataCannotBeStored(t *testing.T) {
 	n := startNode(t)
 	bucket := ownBucket(t, n)
 	m := keep(t, mount(t, n, bucket, "--overwrite-delay=30m"))
@@ -281,10 +281,10 @@ func TestUpgradeIsRefusedWhileDataCannotBeStored(t *testing.T) {
 	writeText(t, f, string(data))
 	_, err := c.SetQuota(t.Context(), bucket, api.Quota{Bytes: 1 << 10})
 	check(t, err)
-	wantFailure(t, "the upgrade", m.tryUpgrade(""), "cannot store what programs have written")
-	_, err = c.SetQuota(t.Context(), bucket, api.Quota{})
-	check(t, err)
+	wantFailure(t, "an upgrade to another mode", m.tryUpgrade("--writeback"), "cannot store what programs have written")
 	m.upgrade()
+	_, err = c.SetQuota(t.Context(), bucket, api.Quota{})
+	check(t, errors.Join(err, m.tryUpgrade("--writeback")))
 	wantText(t, f, string(data))
 }
 
