@@ -66,9 +66,10 @@ Use the generic options of mount(8) and the flags below, repeating endpoint for 
 
   bucketdb:assets  /srv/assets  fuse.bucketdb  endpoint=http://n1:9080,endpoint=http://n2:9080,allow_other,_netdev,nofail  0 0
 
-A mount outlives its process. After a crash, its keeper starts another. If the crash has lost
-changes, the mount fails every call until you stop its programs and mount it again. --upgrade hands
-a running mount to this program, with any flags that are to change, while programs go on using it:
+A mount outlives its process. After a crash, its keeper starts another, which has all unsent
+changes. If it cannot recover one, the mount fails every call until you stop its programs and mount
+it again. --upgrade hands a running mount to this program, with any flags that are to change, while
+programs go on using it:
 
   bucketdb mount --upgrade /mnt/store --cache-dir /var/cache/bucketdb
 
