@@ -75,7 +75,7 @@ func (f *filesystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte
 	case written.AfterClose:
 		err = f.client.Writer.FlushMapped(h.File, f.opts.exitTimeout)
 	case h.commits, h.direct && in.Flags&syscall.O_DSYNC != 0: // O_SYNC includes this bit
-		if err = f.reportAgain(r, h.Handle, false, f.client.Writer.SyncWrite(r, r, h.Handle, written)); err != nil {
+		if err = f.client.Writer.SyncWrite(r, r, h.Handle, written); err != nil {
 			f.kernel.AfterFailedWrite(&w)
 		}
 	}
@@ -102,11 +102,7 @@ func (f *filesystem) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status
 	}
 	r := f.request(cancel, &in.InHeader)
 	defer r.end()
-	return statusOfInode(f.sync(r, h))
-}
-
-func (f *filesystem) sync(r *request, h *handle) error {
-	return f.reportAgain(r, h.Handle, false, f.client.Sync(r, r, h.Handle))
+	return statusOfInode(f.client.Sync(r, r, h.Handle))
 }
 
 // Release drops a handle, after its last descriptor and mapping.
@@ -141,7 +137,7 @@ func (f *filesystem) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fus
 		f.kernel.NoteGrown(h.cached, a.Off+a.Length)
 	}
 	if err == nil && h.commits {
-		err = f.sync(r, h)
+		err = f.client.Sync(r, r, h.Handle)
 	}
 	return statusOfInode(err)
 }
@@ -161,7 +157,7 @@ func (f *filesystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRang
 		f.kernel.BeforeCopy(dst.cached, int64(in.OffOut)+copied)
 	}
 	if err == nil && dst.commits {
-		err = f.sync(r, dst)
+		err = f.client.Sync(r, r, dst.Handle)
 	}
 	return uint32(copied), statusOfInode(err)
 }

@@ -37,8 +37,6 @@ type filesystem struct {
 	snapshotNodes   *nodeTable[snapshotPath, *history.Node]
 	versionNodes    *nodeTable[history.VersionPath, versionNode]
 	formerReplayers formerReplayers
-	// unanswered has the requests of a crashed worker, and says whether that has begun each.
-	unanswered map[uint64]bool
 }
 
 func newFilesystem(o Options, t client.Target, disk *diskcache.Cache, origin *journal.Origin, j *journal.Journal, onLoss func(error)) *filesystem {

@@ -200,10 +200,17 @@ func takeOver(ctx context.Context, o Options) (*Server, error) {
 		s.startFailed(loss)
 		return s, nil
 	}
-	if s.start(); s.replayer != nil {
-		go s.restartNotify()
+	start := func() {
+		if s.start(); s.replayer != nil {
+			go s.restartNotify()
+		}
+		o.Logger.Info("took the mount over", "dir", o.Dir, "pid", os.Getpid(), "handles", s.fs.handles.len())
 	}
-	o.Logger.Info("took the mount over", "dir", o.Dir, "pid", os.Getpid(), "handles", s.fs.handles.len())
+	if w.Candidate {
+		w.OnServing(start)
+	} else {
+		start()
+	}
 	return s, nil
 }
 

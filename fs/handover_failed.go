@@ -76,6 +76,7 @@ func (s *Server) fail(loss error) {
 // endFailed follows the end of a failed mount's connection.
 func (s *Server) endFailed() {
 	s.failure.Load().awaitWindDown()
+	s.fs.client.LogUnsentSteps()
 	s.err = s.loss()
 	close(s.done)
 }

@@ -22,9 +22,9 @@ var errNothingUnsent = errors.New("it has crashed too often, and nothing is left
 // sends nothing to the cluster. If the client then has a loss, the mount must fail.
 func (f *filesystem) inherit() error {
 	unanswered, reopened := f.conn.Inherit(func(node uint64) { f.client.NoteLostPage(f.inodeID(node)) })
-	isUnanswered := func(id calls.ID) bool { _, ok := unanswered[uint64(id)]; return ok }
+	isUnanswered := func(id calls.ID) bool { return unanswered[uint64(id)] }
 	from := f.client.Inherit(isUnanswered)
-	if f.unanswered, from.Reopened = unanswered, reopened; f.opts.Keeper.Last {
+	if from.Reopened = reopened; f.opts.Keeper.Last {
 		f.client.GiveUp()
 	}
 	if f.client.Loss() != nil {
@@ -51,14 +51,6 @@ func (f *filesystem) inherit() error {
 		f.kernel.ExpireRecent()
 	}
 	return nil
-}
-
-// reportAgain returns the result of a request that has asked for durability. h is nil for a directory.
-func (f *filesystem) reportAgain(r *request, h *client.Handle, wholeMount bool, err error) error {
-	if err == nil && f.unanswered[r.unique] {
-		return f.client.MayHaveReportedLoss(h, wholeMount)
-	}
-	return err
 }
 
 // reopen returns what the handle table had for a handle.

@@ -32,7 +32,7 @@ func (f *filesystem) FsyncDir(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Sta
 	r := f.request(cancel, &in.InHeader)
 	defer r.end()
 	if in.NodeId != fuse.FUSE_ROOT_ID || in.FsyncFlags&fsyncDataOnly != 0 {
-		return status(f.reportAgain(r, nil, false, f.client.SyncDir(r, d.Dir)))
+		return status(f.client.SyncDir(r, d.Dir))
 	}
 	if err := f.awaitLatePages(r, d.unmounting); err != nil {
 		return status(err)
@@ -52,10 +52,10 @@ func (f *filesystem) FsyncDir(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Sta
 		}
 	}
 	if d.unmounting {
-		return statusOfInode(f.reportAgain(r, nil, true, f.client.SyncAll(r)))
+		return statusOfInode(f.client.SyncAll(r))
 	}
 	own := databaseFiles(in.Pid, handles)
-	return statusOfInode(f.reportAgain(r, nil, own == nil, f.client.SyncRoot(r, d.Dir, own)))
+	return statusOfInode(f.client.SyncRoot(r, d.Dir, own))
 }
 
 // databaseFiles returns the files that a thread's process has opened for writing, or nil unless one

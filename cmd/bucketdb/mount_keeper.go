@@ -146,8 +146,10 @@ func (a *app) work(c *cobra.Command, m *mountFlags, args []string) error {
 	if o.Keeper = w; err == nil {
 		err = a.mount(ctx, o, m.metrics, func(log *slog.Logger) error {
 			if isBackground(a.env) && (!w.IsSuccessor() || !a.hasRedirected()) {
-				if err := a.redirect(o.Dir); err != nil {
+				if err := a.redirect(o.Dir); err != nil && !w.IsSuccessor() {
 					return err
+				} else if err != nil {
+					log.Warn("the mount goes on without its log file", "error", err)
 				}
 			}
 			w.OutliveOldKeeper(log)

@@ -31,6 +31,8 @@ type Worker struct {
 	keeper   *peer
 	requests chan message
 	retire   atomic.Pointer[func() error]
+	start    func()        // see OnServing
+	serving  chan struct{} // closed by Serving
 	fail     context.CancelFunc
 
 	oldKeeper bool          // see message.HandlesSignals
@@ -52,7 +54,8 @@ func Join(ctx context.Context, fd int) (*Worker, context.Context, error) {
 		return nil, nil, err
 	}
 	w := &Worker{Command: m.Command, State: m.State, Files: m.files, Candidate: m.Candidate, Crashes: m.Crashes, Last: m.Last,
-		keeper: keeper, requests: make(chan message, 1), oldKeeper: !m.HandlesSignals, orphaned: make(chan struct{})}
+		keeper: keeper, requests: make(chan message, 1), start: func() {}, serving: make(chan struct{}),
+		oldKeeper: !m.HandlesSignals, orphaned: make(chan struct{})}
 	w.Failed, w.fail = context.WithCancel(context.Background())
 	ctx, stop := context.WithCancel(ctx)
 	go w.follow(stop)
@@ -130,13 +133,26 @@ func (w *Worker) awaitTurn(m message) error {
 
 // OnRetire sets the function that ends the worker's use of the files, and then calls Retired. After an
 // error the worker must go on. OnRetire must precede Serving.
-func (w *Worker) OnRetire(retire func() error) { w.retire.Store(&retire) }
+func (w *Worker) OnRetire(retire func() error) {
+	w.retire.Store(new(func() error {
+		<-w.serving
+		return retire()
+	}))
+}
+
+// OnServing sets the function with which a candidate begins to serve. Until Serving the keeper would restart
+// the old program, which may be unable to adopt this one's changes.
+func (w *Worker) OnServing(start func()) { w.start = start }
 
 // NoteFailure ends Failed.
 func (w *Worker) NoteFailure() { w.fail() }
 
 // Serving says that programs can use the mount.
-func (w *Worker) Serving() { w.keeper.send(message{Kind: kindServing}) }
+func (w *Worker) Serving() {
+	w.keeper.send(message{Kind: kindServing})
+	w.start()
+	close(w.serving)
+}
 
 // Retired lets the successor serve.
 func (w *Worker) Retired() { w.keeper.send(message{Kind: kindRetired}) }

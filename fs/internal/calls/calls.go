@@ -34,22 +34,27 @@ func DecidedBy(ctx context.Context) ID {
 type Table struct {
 	journal   *journal.Journal
 	inherited map[ID]*Inherited // never changes after Inherit
-	count     atomic.Int32      // of records; spares most calls the lock
+	failed    map[ID]error      // likewise
+	count     atomic.Int32      // of records and failures; spares most calls the lock
 
-	mu      sync.Mutex // guards the fields below
-	records map[ID]*journal.Record
-	saved   journal.Call
+	mu       sync.Mutex // guards the fields below
+	records  map[ID]*journal.Record
+	failures map[ID]journal.Record
+	saved    journal.Call
 }
 
 // Inherited is a call for which an earlier worker has made a change, or sent a request.
 type Inherited struct {
 	journal.Call
-	known chan struct{} // closed once done and Result are final
+	known chan struct{} // closed once done, err and Result are final
 	done  bool
+	err   error
 }
 
 // New returns an empty table. The journal may be nil if no call has an ID.
-func New(j *journal.Journal) *Table { return &Table{journal: j, records: map[ID]*journal.Record{}} }
+func New(j *journal.Journal) *Table {
+	return &Table{journal: j, records: map[ID]*journal.Record{}, failures: map[ID]journal.Record{}}
+}
 
 // put adds the record of a call to tx.
 func (t *Table) put(tx *journal.Tx, v journal.Call) {
@@ -104,6 +109,20 @@ func (t *Table) Sent(id ID, result uint64, done bool) {
 	}
 }
 
+// Fail records the error of a call. It must precede the note that the call has reported a loss.
+func (t *Table) Fail(id ID, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if record, ok := t.failures[id]; !ok && id != 0 {
+		t.journal.Put(&record, &journal.Failure{Call: uint64(id), Error: journal.ErrorOf(err)})
+		t.failures[id] = record
+		t.count.Add(1)
+	}
+}
+
+// Failure returns what an earlier worker has given to Fail, or nil.
+func (t *Table) Failure(id ID) error { return t.failed[id] }
+
 // End must follow the reply to each call.
 func (t *Table) End(id ID) {
 	if t.count.Load() == 0 {
@@ -114,6 +133,11 @@ func (t *Table) End(id ID) {
 	if record := t.records[id]; record != nil {
 		t.journal.Remove(record)
 		delete(t.records, id)
+		t.count.Add(-1)
+	}
+	if record, ok := t.failures[id]; ok {
+		t.journal.Remove(&record)
+		delete(t.failures, id)
 		t.count.Add(-1)
 	}
 }
@@ -128,7 +152,15 @@ func (t *Table) HasEnded(id ID) bool {
 // Inherit restores the calls that the frontend will serve again, and returns those whose outcome is
 // unknown. Resolve each. It must precede all other calls.
 func (t *Table) Inherit(isUnanswered func(ID) bool) (unknown []*Inherited) {
-	t.inherited = map[ID]*Inherited{}
+	t.inherited, t.failed = map[ID]*Inherited{}, map[ID]error{}
+	for record, v := range journal.Inherited[journal.Failure](t.journal) {
+		if id := ID(v.Call); isUnanswered(id) {
+			t.failed[id], t.failures[id] = v.Error.Err(), record
+			t.count.Add(1)
+		} else {
+			t.journal.Remove(&record)
+		}
+	}
 	for record, v := range journal.Inherited[journal.Call](t.journal) {
 		if !isUnanswered(ID(v.ID)) {
 			t.journal.Remove(&record)
@@ -136,7 +168,10 @@ func (t *Table) Inherit(isUnanswered func(ID) bool) (unknown []*Inherited) {
 		}
 		c := &Inherited{Call: v, known: make(chan struct{}), done: v.Token.Seq == 0}
 		t.inherited[ID(v.ID)], t.records[ID(v.ID)] = c, &record
-		if t.count.Add(1); c.done {
+		if t.count.Add(1); !c.done {
+			c.err = t.failed[ID(v.ID)]
+		}
+		if c.done || c.err != nil {
 			close(c.known)
 		} else {
 			unknown = append(unknown, c)
@@ -152,6 +187,13 @@ func (t *Table) Resolve(c *Inherited, result uint64, done bool) {
 	close(c.known)
 }
 
+// Abandon is Resolve for a request that must not be repeated. Its call fails.
+func (t *Table) Abandon(c *Inherited, err error) {
+	t.Fail(ID(c.ID), err)
+	c.err = err
+	close(c.known)
+}
+
 // IsInherited reports whether an earlier worker may have made a call's change.
 func (t *Table) IsInherited(id ID) bool { return t.inherited[id] != nil }
 
@@ -164,12 +206,12 @@ func (t *Table) Outcome(ctx context.Context, id ID) (result uint64, done bool, _
 	}
 	select {
 	case <-c.known:
-		return c.Result, c.done, nil
+		return c.Result, c.done, c.err
 	default: // even if ctx has ended
 	}
 	select {
 	case <-c.known:
-		return c.Result, c.done, nil
+		return c.Result, c.done, c.err
 	case <-ctx.Done():
 		return 0, false, context.Cause(ctx)
 	}

@@ -35,7 +35,7 @@ type Inheritance struct {
 func (c *Client) Inherit(isUnanswered func(calls.ID) bool) *Inheritance {
 	in := &Inheritance{c: c, Crashed: c.session.Inherit(), listings: map[uint64]*Dir{}}
 	unsendable := c.Pipeline.Inherit(c.resumeToken)
-	in.handles = c.reader.Inherit(c.resumeToken)
+	in.handles = c.reader.Inherit(c.resumeToken, in.Crashed)
 	in.inheritRequests(isUnanswered)
 	c.Inodes.Inherit()
 	c.inheritLastKnown()

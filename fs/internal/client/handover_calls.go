@@ -75,12 +75,3 @@ func (c *Client) afterDecidedAttr(ctx context.Context, ino object.InodeID, a api
 	}
 	return c.view(n), nil
 }
-
-// MayHaveReportedLoss is for an fsync that an earlier worker has begun. That may have marked a loss as reported,
-// so the call must fail if there has been any that it could concern. h is nil for a directory.
-func (c *Client) MayHaveReportedLoss(h *Handle, wholeMount bool) error {
-	if c.Pipeline.Losses.Count() > 0 || h != nil && h.File.HasHadLoss() || wholeMount && c.Files.HasHadLoss() {
-		return errCallFailed
-	}
-	return nil
-}

@@ -114,6 +114,13 @@ func (c *Client) WindDown() {
 	c.Stop()
 }
 
+// LogUnsentSteps names what is lost if the process ends before WindDown has.
+func (c *Client) LogUnsentSteps() {
+	for _, path := range c.Pipeline.QueuedPaths() {
+		c.opts.Log.Error("a call that had returned may be lost, because the failed mount ends in an outage", "path", path)
+	}
+}
+
 // LogDroppedPages names a file whose mapped pages a failed mount has refused.
 func (c *Client) LogDroppedPages(ino object.InodeID) {
 	c.opts.Log.Error("changes through a mapping are lost, because the mount has failed", "path", c.lastPath(ino))

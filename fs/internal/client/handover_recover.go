@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -115,8 +117,8 @@ func (in *Inheritance) recover() {
 		if ctx.Err() != nil {
 			return
 		}
-		c.Writer.ForgetPublications()
-		if c.session.EndFence(nil); withheld > 0 {
+		c.session.EndFence(nil)
+		if c.Writer.ResumePublications(); withheld > 0 {
 			c.Writer.Spill()
 		}
 	})
@@ -146,6 +148,10 @@ func (c *Client) repeat(r inheritedRequest) {
 		result, err := c.Pipeline.Repeat(ctx, r.call.Call)
 		stop()
 		cancel()
+		if errors.Is(err, session.ErrLocksLost) {
+			c.Calls.Abandon(r.call, err)
+			return
+		}
 		if c.Ops.Context.Err() == nil && !cluster.IsOutage(err) {
 			c.Calls.Resolve(r.call, result, err == nil)
 			return

@@ -40,7 +40,7 @@ func (c *Client) Sync(caller context.Context, who op.Caller, h *Handle) error {
 	if object.IsKind(err, object.KindCanceled) {
 		return err
 	}
-	return cmp.Or(c.reportLostCalls(h.File.ID, h.File.View().Ctime, &h.CallsSeen), err)
+	return cmp.Or(c.reportLostCalls(caller, h.File.ID, h.File.View().Ctime, &h.CallsSeen), err)
 }
 
 // SyncDir makes a directory durable. It needs only the queued calls: all other names are durable when
@@ -52,7 +52,7 @@ func (c *Client) SyncDir(caller context.Context, d *Dir) error {
 		return err
 	}
 	defer c.dirs.saveCallsSeen(d)
-	return c.reportLostCalls(d.ino, 0, &d.callsSeen)
+	return c.reportLostCalls(caller, d.ino, 0, &d.callsSeen)
 }
 
 // SyncRoot is SyncDir, and also flushes every file. Its caller may ignore the result, so SyncAll
@@ -65,7 +65,7 @@ func (c *Client) SyncRoot(caller context.Context, d *Dir, own map[*content.File]
 		return err
 	}
 	defer c.dirs.saveCallsSeen(d)
-	return errors.Join(err, c.reportLostCalls(d.ino, 0, &d.callsSeen))
+	return errors.Join(err, c.reportLostCalls(caller, d.ino, 0, &d.callsSeen))
 }
 
 // SyncAll makes everything written so far durable, and reports changes that were lost since the last
@@ -102,11 +102,12 @@ func (c *Client) logUnsent() {
 
 // reportLostCalls returns the error that an fsync of a file or directory owes for queued calls. seen
 // belongs to its descriptor, and ctime is 0 for a directory.
-func (c *Client) reportLostCalls(ino object.InodeID, ctime int64, seen *atomic.Uint64) error {
-	if c.Pipeline.Losses.Count() > 0 && c.Pipeline.Losses.Report(ino, c.opts.Frontend.NamesOf(ino), ctime, seen) {
+func (c *Client) reportLostCalls(caller context.Context, ino object.InodeID, ctime int64, seen *atomic.Uint64) error {
+	call, losses := op.CallOf(caller), &c.Pipeline.Losses
+	if losses.Count() > 0 && losses.Report(ino, c.opts.Frontend.NamesOf(ino), ctime, seen, func() { c.Calls.Fail(call, errCallFailed) }) {
 		return errCallFailed
 	}
-	return nil
+	return c.Calls.Failure(call)
 }
 
 // lastPath returns the path by which programs have last reached an inode, for the log.

@@ -46,6 +46,7 @@ type Writer struct {
 	WriterOptions
 	began     time.Time
 	paused    atomic.Bool               // the timer starts no flush
+	jobs      atomic.Int32              // in flight
 	sending   chan struct{}             // semaphore: write requests in flight
 	turn      chan struct{}             // semaphore: held by the next writer to get memory
 	queued    atomic.Int32              // writers waiting for memory
@@ -185,6 +186,7 @@ func (w *Writer) launchAll(fl *File) *flushJob {
 	if s := fl.unresolved; s != nil {
 		job := &flushJob{done: make(chan struct{}), resolve: true}
 		fl.inFlight = job
+		w.jobs.Add(1)
 		go func() {
 			end := w.Events.BeginWrite(fl.ID)
 			job.err = s.resolve()
@@ -234,6 +236,7 @@ func (w *Writer) launch(fl *File, l *dirty.Layer, job *flushJob) *flushJob {
 func (w *Writer) newSender(fl *File, l *dirty.Layer, job *flushJob) *sender {
 	job.done = make(chan struct{})
 	fl.flushing, fl.inFlight = l, job
+	w.jobs.Add(1)
 	return &sender{w: w, fl: fl, layer: l, job: job, base: fl.base, sent: make([]bool, len(l.Extents))}
 }
 
@@ -302,6 +305,7 @@ func (w *Writer) finish(fl *File, s *sender, job *flushJob) {
 		simhook.Reach(simhook.FlushRetried)
 		w.Log.Warn("a flush failed; the mount keeps the changes and retries", "inode", fl.ID, "path", w.PathOf(fl.ID), "error", job.err)
 	}
+	w.jobs.Add(-1)
 	close(job.done)
 }
 

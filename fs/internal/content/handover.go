@@ -2,8 +2,8 @@ package content
 
 import (
 	"context"
-	"slices"
 	"sync"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
@@ -101,8 +101,8 @@ func (d *droppedFiles) save() {
 }
 
 // Inherit restores the files in the journal with their changes, and returns their handles by ID. It must
-// precede all other calls, and follow every other adoption of buffers.
-func (r *Reader) Inherit(resume cluster.ResumeFunc) map[uint64]*Handle {
+// precede all other calls, and follow every other adoption of buffers. crashed says that a fence will follow.
+func (r *Reader) Inherit(resume cluster.ResumeFunc, crashed bool) map[uint64]*Handle {
 	t := r.writer.Files
 	t.Reverted.inherit()
 	for record, v := range journal.Inherited[journal.Dropped](t.journal) {
@@ -128,7 +128,11 @@ func (r *Reader) Inherit(resume cluster.ResumeFunc) map[uint64]*Handle {
 			t.journal.Remove(&record)
 			continue
 		}
-		for _, h := range r.inheritFile(record, v, byFile[v.ID], changes[v.ID], resume).handles {
+		fl := r.inheritFile(record, v, byFile[v.ID], changes[v.ID], resume)
+		if fl.unresolved != nil {
+			fl.unresolved.beforeFence = crashed
+		}
+		for _, h := range fl.handles {
 			handles[h.ID] = h
 		}
 		delete(byFile, v.ID)
@@ -192,7 +196,7 @@ func (t *Table) Reservations() map[object.InodeID]bool {
 	return granted
 }
 
-// ResolveInherited learns the outcome of each request that an earlier worker has left indeterminate. It lasts
+// ResolveInherited learns the outcome of each request that a crashed worker has left indeterminate. It lasts
 // as long as an outage.
 func (w *Writer) ResolveInherited() {
 	_ = w.eachFile(func(fl *File) error {
@@ -210,7 +214,7 @@ func (w *Writer) beginResolving(fl *File) *flushJob {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	switch {
-	case fl.unresolved == nil || !fl.unresolved.inherited:
+	case fl.unresolved == nil || !fl.unresolved.beforeFence:
 		return nil
 	case fl.inFlight != nil:
 		return fl.inFlight
@@ -221,28 +225,13 @@ func (w *Writer) beginResolving(fl *File) *flushJob {
 // Pause returns once no flush is in flight, and keeps the timer from starting any until resume is called.
 func (w *Writer) Pause(ctx context.Context) (resume func(), _ error) {
 	w.paused.Store(true)
-	return func() { w.paused.Store(false) }, w.eachFile(func(fl *File) error {
-		fl.mu.Lock()
-		job := fl.inFlight
-		if fl.mu.Unlock(); job == nil {
-			return nil
+	resume = func() { w.paused.Store(false) }
+	for w.jobs.Load() > 0 { // one may outlast its file
+		if wait.Sleep(ctx, time.Millisecond) != nil {
+			return resume, context.Cause(ctx)
 		}
-		return job.wait(ctx)
-	})
-}
-
-// HasHadLoss reports whether a file has lost changes while it was open.
-func (fl *File) HasHadLoss() bool {
-	losses, _ := fl.lastLoss()
-	return losses > 0
-}
-
-// HasHadLoss reports whether any file has lost changes.
-func (t *Table) HasHadLoss() bool {
-	t.dropped.mu.Lock()
-	dropped := t.dropped.record != 0
-	t.dropped.mu.Unlock()
-	return dropped || slices.ContainsFunc(t.All(), (*File).HasHadLoss)
+	}
+	return resume, nil
 }
 
 // IsInherited reports whether the file's state may be the journal's, which has only a few attributes.

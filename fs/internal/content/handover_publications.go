@@ -12,7 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A failed mount drops the changes of its files. This file keeps it from leaving one half published.
+// This file keeps a crash from leaving a file half published, even if the mount then fails and drops its changes.
 
 // notePublication records a publication until end is called. chosen says that a program has set its mtime.
 func (w *Writer) notePublication(fl *File, p api.Publish, chosen bool) (end func()) {
@@ -23,10 +23,16 @@ func (w *Writer) notePublication(fl *File, p api.Publish, chosen bool) (end func
 	return func() { fl.journal.Remove(&record) }
 }
 
-// ForgetPublications is for a successor that serves. Its next flushes repeat those of a crashed worker.
-func (w *Writer) ForgetPublications() {
-	for record := range journal.Inherited[journal.Publication](w.Files.journal) {
-		w.Files.journal.Remove(&record)
+// ResumePublications repeats those that the fence has stopped, for a successor that serves. It lasts as long as
+// an outage.
+func (w *Writer) ResumePublications() {
+	for record, v := range journal.Inherited[journal.Publication](w.Files.journal) {
+		if fl := w.Files.Get(v.File); fl != nil && fl.currentDraft() != nil {
+			_ = w.Deliver(fl) // the file's next flush reports a refusal
+		}
+		if w.Ops.Context.Err() == nil {
+			w.Files.journal.Remove(&record)
+		}
 	}
 }
 

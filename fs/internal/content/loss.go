@@ -176,8 +176,8 @@ func (d *droppedFiles) addTo(files *droppedCount, cause error) {
 
 // report returns an error for the dropped files, or nil. It reports each once, so that a later sync can
 // succeed. The caller of a sync may ignore its result, so the last report, for the unmount, also has those
-// that no close has returned.
-func (d *droppedFiles) report(last bool) error {
+// that no close has returned. failing gets the error before the report is recorded.
+func (d *droppedFiles) report(last bool, failing func(error)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	unreported, closed, synced := d.by[byNoCall], d.by[byClose], d.by[bySyncFiles]
@@ -190,6 +190,8 @@ func (d *droppedFiles) report(last bool) error {
 	if all.count == 0 {
 		return nil
 	}
+	err := fmt.Errorf("changes to %d closed file(s) could not be stored and are lost; the mount's log lists them: %w", all.count, all.cause)
+	failing(err)
 	d.save()
-	return fmt.Errorf("changes to %d closed file(s) could not be stored and are lost; the mount's log lists them: %w", all.count, all.cause)
+	return err
 }

@@ -32,8 +32,8 @@ type sender struct {
 	split   bool  // the layer is one extent, but too large for one request
 	lost    error // why the outcome of an append will never be known
 	pending *indeterminate
-	// inherited says that an earlier worker has sent the layer. The fence of that worker waits for pending.
-	inherited bool
+	// beforeFence says that a crashed worker has sent the layer. The fence of that worker waits for pending.
+	beforeFence bool
 	// The latest publication only ends the draft. Parallel requests clear this.
 	discarding atomic.Bool
 }

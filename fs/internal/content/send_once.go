@@ -35,7 +35,7 @@ type indeterminate struct {
 	version uint64 // of the file before it
 }
 
-var errAppendForgotten = object.Errorf(object.KindIncomplete, "the cluster was away for too long to say whether it has stored an append")
+var errAppendForgotten = object.Errorf(object.KindIncomplete, "the cluster can no longer say whether it has stored an append")
 
 // sendOnce sends such a request. If the outcome is unknown it keeps the token for resolve.
 func (s *sender) sendOnce(does effect, send func(ctx context.Context) error) error {
@@ -77,20 +77,21 @@ func (s *sender) resolve() error {
 	ctx, end := s.w.Ops.Background()
 	defer end()
 	p := s.pending
-	if s.inherited {
+	if s.beforeFence {
 		ctx = sendgate.With(ctx, s.w.Session.GateBeforeFence())
 	}
 	n, _, happened, err := p.token.Settle(ctx, s.fl.ID)
-	// A refusal must not keep the whole mount from its fence, which makes that final.
-	if err != nil && (!s.inherited || lacksVerdict(err) || ctx.Err() != nil) {
+	// A refusal must not keep the whole mount from its fence. The cluster then forgets the outcome.
+	if err != nil && (!s.beforeFence || lacksVerdict(err) || ctx.Err() != nil) {
 		return err
 	}
-	if !happened && !p.part.Empty() && !p.since.IsZero() && time.Since(p.since) > s.w.TokenLife {
+	if !happened && !p.part.Empty() && !p.since.IsZero() && (err != nil || time.Since(p.since) > s.w.TokenLife) {
 		if forgotten, err := s.hasChanged(ctx, p.version); err != nil {
 			return err
 		} else if forgotten {
 			s.w.Files.Reverted.Add(s.fl.ID, errAppendForgotten)
-			s.sent[p.extent], s.lost = true, errAppendForgotten
+			s.noteAppended(p.extent, len(s.layer.Extents[p.extent].Data))
+			s.lost = errAppendForgotten
 		}
 	}
 	if happened {
@@ -143,7 +144,7 @@ func (s *sender) saveProgress() {
 func (w *Writer) inheritSender(fl *File, resume cluster.ResumeFunc) *sender {
 	v := fl.flushing.Progress()
 	s := &sender{w: w, fl: fl, layer: fl.flushing, base: fl.base, sent: make([]bool, len(fl.flushing.Extents)),
-		punched: v.Punched, cutDone: v.Cut, grown: v.Grown, all: v.All, inherited: true}
+		punched: v.Punched, cutDone: v.Cut, grown: v.Grown, all: v.All}
 	for i := range v.Extents {
 		s.sent[i] = true
 	}

@@ -102,7 +102,7 @@ func (w *Writer) commit(caller context.Context, who op.Caller, fl *File, seen *u
 	err := w.flushAndReport(ctx, fl, seen)
 	if err == nil && call == byFsync {
 		err = w.Pipeline.Drain(ctx)
-		err = cmp.Or(fl.takeLoss(seen), err) // one of its steps may have failed meanwhile
+		err = cmp.Or(w.takeLoss(ctx, fl, seen), err) // one of its steps may have failed meanwhile
 	}
 	if err != nil && ctx.Err() == nil {
 		fl.noteReported(who, call)
@@ -115,7 +115,7 @@ func (w *Writer) commit(caller context.Context, who op.Caller, fl *File, seen *u
 // guarded by fl.mu; as with the kernel's errseq_t, every handle sees every loss.
 func (w *Writer) flushAndReport(ctx context.Context, fl *File, seen *uint64) error {
 	err := w.Flush(ctx, fl)
-	if lost := fl.takeLoss(seen); lost != nil {
+	if lost := w.takeLoss(ctx, fl, seen); lost != nil {
 		return lost
 	}
 	return err
@@ -135,15 +135,17 @@ func (w *Writer) FlushVersion(caller context.Context, fl *File) error {
 	return nil
 }
 
-// takeLoss returns a loss that seen does not count yet, and counts it.
-func (fl *File) takeLoss(seen *uint64) error {
+// takeLoss returns a loss that seen does not count yet, and counts it. It also returns one that an earlier
+// worker has taken for the same call.
+func (w *Writer) takeLoss(caller context.Context, fl *File, seen *uint64) error {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
 	if fl.losses > *seen {
+		w.Files.calls.Fail(op.CallOf(caller), fl.lost)
 		*seen, fl.lossesAtOpen = fl.losses, fl.losses
 		return fl.lost
 	}
-	return nil
+	return w.Files.calls.Failure(op.CallOf(caller))
 }
 
 // reporter is the call that has returned a file's error. Many programs ignore the result of close, as
@@ -246,6 +248,7 @@ func (w *Writer) SyncFiles(ctx context.Context, own map[*File]bool) error {
 			return err
 		}
 		if ctx.Err() == nil {
+			w.Files.calls.Fail(op.CallOf(ctx), fl.lost)
 			fl.lossesSynced = fl.losses
 		}
 		if own == nil && fl.reported == byClose && ctx.Err() == nil {
@@ -256,13 +259,14 @@ func (w *Writer) SyncFiles(ctx context.Context, own map[*File]bool) error {
 	if err = errors.Join(err, w.Pipeline.Drain(ctx)); own != nil || ctx.Err() != nil { // a flush may only queue its data
 		return err
 	}
-	return errors.Join(err, w.reportDropped(false))
+	return errors.Join(err, w.reportDropped(ctx, false))
 }
 
 // reportDropped returns an error for all changes that were dropped, queued calls among them.
-func (w *Writer) reportDropped(last bool) error {
+func (w *Writer) reportDropped(caller context.Context, last bool) error {
 	defer w.Pipeline.Losses.ReportAll(w.Pipeline.Losses.Count())
-	return w.Files.dropped.report(last)
+	calls, call := w.Files.calls, op.CallOf(caller)
+	return cmp.Or(w.Files.dropped.report(last, func(err error) { calls.Fail(call, err) }), calls.Failure(call))
 }
 
 // SyncAll sends the changes of all files. It also reports, once, changes that were dropped
@@ -272,7 +276,7 @@ func (w *Writer) SyncAll(ctx context.Context) error {
 	if err = errors.Join(err, w.Pipeline.Drain(ctx)); ctx.Err() != nil {
 		return err // the caller has left, so the next one gets the report
 	}
-	return errors.Join(err, w.reportDropped(true))
+	return errors.Join(err, w.reportDropped(ctx, true))
 }
 
 // FlushAll flushes every file, and reports no earlier loss.

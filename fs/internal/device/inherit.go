@@ -8,20 +8,20 @@ import (
 )
 
 // Inherit finds the requests that an earlier process has left unanswered, which Start serves again. It returns
-// their numbers, and whether a handler has had each. reopened is closed once those that open a file have their
-// replies. lostPage gets the node of each mapped page that the kernel gave up on as the process died.
+// their numbers. reopened is closed once those that open a file have their replies. lostPage gets the node of
+// each mapped page that the kernel gave up on as the process died.
 func (c *Conn) Inherit(lostPage func(node uint64)) (unanswered map[uint64]bool, reopened <-chan struct{}) {
 	unanswered = map[uint64]bool{}
 	c.slots.reset()
 	for _, segment := range c.slots.memory.Segments {
 		s := &slot{segment: segment}
-		_, moved := unanswered[s.header().Unique]
+		moved := unanswered[s.header().Unique]
 		switch in := s.header(); {
 		case in.Opcode == 0, in.Opcode == opInterrupt, in.Opcode == opNotifyReply, moved:
 		case s.isForget() && s.state().Load() == received, !s.isForget() && c.isAwaited(in.Unique):
 			c.slots.noteUse(s, len(segment))
 			s.state().CompareAndSwap(reading, received)
-			c.inherited, unanswered[in.Unique] = append(c.inherited, s), s.state().Load() == started
+			c.inherited, unanswered[in.Unique] = append(c.inherited, s), true
 			if s.isOpen() {
 				c.reopening.Add(1)
 			}

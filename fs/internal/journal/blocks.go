@@ -48,13 +48,14 @@ func (j *Journal) NewBlock() (Block, bool) {
 		return Block{}, false
 	}
 	first := len(j.memory.Segments)
-	run, err := j.memory.Grow(blockSegments)
-	if err != nil {
+	if len(j.unmarked) > 0 {
+		first, j.unmarked = j.unmarked[0], j.unmarked[1:]
+	} else if err := j.grow(blockSegments); err != nil {
 		j.giveUp(err)
 		return Block{}, false
 	}
 	j.noteChanges()
-	shm.Word(run, wordSize).Store(blockMark)
+	shm.Word(j.memory.Segments[first], wordSize).Store(blockMark)
 	return j.addBlock(first), true
 }
 

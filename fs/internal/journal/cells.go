@@ -103,7 +103,7 @@ func (c *cells) allocate(bytes int) (Record, error) {
 	}
 	if used := c.end % shm.SegmentBytes; used == 0 || used+size > shm.SegmentBytes {
 		end := len(c.memory.Segments) * shm.SegmentBytes
-		if _, err := c.memory.Grow(1); err != nil {
+		if err := c.grow(1); err != nil {
 			return 0, err
 		}
 		c.end = end
@@ -113,6 +113,16 @@ func (c *cells) allocate(bytes int) (Record, error) {
 	c.label(r).Store(0) // in case a damaged segment had more
 	c.end, c.bytes = c.end+size, c.bytes+int64(size)
 	return r, nil
+}
+
+// grow adds segments, as far as a Record can address them.
+func (c *cells) grow(segments int) error {
+	const maxSegments = unit << 32 / shm.SegmentBytes
+	if len(c.memory.Segments)+segments > maxSegments {
+		return errors.New("the journal has reached 64 GiB")
+	}
+	_, err := c.memory.Grow(segments)
+	return err
 }
 
 func (c *cells) release(r Record) {

@@ -60,6 +60,7 @@ type Journal struct {
 	inherited map[kind][]Record
 	single    Tx // of Put and Remove
 	staged    []Record
+	unmarked  []int // the first segment of each block that SealEmpty has left
 }
 
 // Open begins the next generation in a file of package shm. No other process may still change it.

@@ -62,7 +62,7 @@ func samples() []Value {
 		&File{ID: 1, Size: 2, Mode: 3, UID: 4, GID: 5, Version: 6, Ticket: 7, Losses: 8, LossesAtOpen: 9, LossesSeen: 10, Reported: 2, Lost: failure},
 		&Handle{1, 2, true, false, true, false, 3, 4},
 		&Listing{1, 2, Place{3, "a", false}, []Place{{4, "b/", true}}, false},
-		&Locks{1, []object.Lock{lock}, []object.Lock{{Owner: 2}}, []object.Lock{{Owner: 3}}, []LockOwner{{4, 5}}},
+		&Locks{1, []object.Lock{lock}, []object.Lock{{Owner: 2}}, []object.Lock{{Owner: 3}}, []LockOwner{{4, 5}}, nil},
 		&LostCall{1, at, true, false, 2, 3, false, true, false},
 		&Losses{true},
 		&Dropped{{1, failure}, {Count: 2}},
@@ -132,7 +132,27 @@ func unsentSamples() []Value {
 		&Step{1, "op", "a", "b", "c", "d", "e", 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, attr, []Span{span}, data, true, false, true, 15,
 			object.TypeSymlink, 16, 17, 18, 19, 20, "f", true, true, StoredDir{21, 22, 23}},
 		&Log{1, []StepToken{{2, token}}, 3, []StoredDir{{4, 5, 6}}},
-		&Call{1, 2, token, "{}"}, &Holder{"a", "b", 1, 2}, &Grant{"a"}, &Discarding{},
+		&Call{1, 2, token, "{}"}, &Holder{"a", "b", 1, 2}, &Grant{"a"}, &Discarding{}, &Failure{1, Error{2, "a"}},
+		&Locks{File: 1, Releasing: []object.Lock{{Owner: 2, Last: 3}}},
+	}
+}
+
+func TestUpgradesWithoutChangesReuseTheBlocks(t *testing.T) {
+	file := fileWith(t, nil)
+	var segments []int
+	for range 3 {
+		j := open(t, file)
+		first, _ := j.NewBlock()
+		second, _ := j.NewBlock()
+		if first.Address == second.Address || j.IsDamaged() {
+			t.Fatal("the blocks are the same, or the journal is damaged")
+		}
+		copy(second.Data[len(second.Data)/2:], bytes.Repeat([]byte{1}, shm.SegmentBytes))
+		j.SealEmpty()
+		segments = append(segments, len(j.memory.Segments))
+	}
+	if segments[2] != segments[0] {
+		t.Errorf("the file has had %v segments", segments)
 	}
 }
 

@@ -29,9 +29,14 @@ func (j *Journal) load() error {
 // scan lists the blocks and the free cells, and returns the other cells.
 func (j *Journal) scan() (records []Record) {
 	size := len(j.memory.Segments) * shm.SegmentBytes
-	for at := headerBytes; at < size; {
+	for at, empty := headerBytes, 0; at < size; {
 		r := Record(at / unit)
 		bytes, left := j.size(r), len(j.cell(r))
+		if empty++; bytes != 0 || left != shm.SegmentBytes {
+			empty = 0
+		} else if empty == blockSegments {
+			j.unmarked, empty = append(j.unmarked, at/shm.SegmentBytes+1-blockSegments), 0
+		}
 		switch class, rounded := classOf(bytes); {
 		case bytes == 0:
 			at += left

@@ -51,6 +51,7 @@ const (
 	kindHolder
 	kindGrant
 	kindDiscarding
+	kindFailure
 )
 
 // This file has the values of the FUSE frontend, values_client.go those of the client, and values_unsent.go

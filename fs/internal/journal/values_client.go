@@ -207,6 +207,8 @@ type Locks struct {
 	// Abandoned has the requests whose programs have got an error, and that may still be granted.
 	Abandoned []object.Lock
 	Owners    []LockOwner
+	// Releasing has what has left Held, and may guard unsent changes. Its owners are among those of Doubts.
+	Releasing []object.Lock
 }
 
 // LockOwner says that an owner has taken locks through a Handle.
@@ -226,6 +228,7 @@ func (v *Locks) fields(c *codec) {
 	list(c, &v.Doubts, lock)
 	list(c, &v.Abandoned, lock)
 	list(c, &v.Owners, func(o *LockOwner, c *codec) { number(c, &o.Handle, &o.Owner) })
+	list(c, &v.Releasing, lock)
 }
 
 // LostCall is a queued call that has failed.

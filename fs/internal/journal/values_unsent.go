@@ -259,6 +259,18 @@ func (v *Call) fields(c *codec) {
 	c.text(&v.Request)
 }
 
+// Failure is the error that a call in progress must return, since a loss counts as reported by it.
+type Failure struct {
+	Call  uint64
+	Error Error
+}
+
+func (*Failure) kind() kind { return kindFailure }
+func (v *Failure) fields(c *codec) {
+	number(c, &v.Call)
+	v.Error.fields(c)
+}
+
 // Discarding says that the client has lost its locks, and is discarding all that is unsent.
 type Discarding struct{}
 

@@ -128,17 +128,6 @@ func (k *Kernel) ExpireRecent() {
 	k.wg.Go(func() { _ = k.expireNow(k.ctx, links) }) // otherwise their TTL ends
 }
 
-// DoubtName has the kernel look a name up again, after a rename whose outcome is unknown. A kernel that
-// cannot expire names would detach the mounts below a directory, so for that one it stays if it exists.
-func (k *Kernel) DoubtName(at object.Spot) {
-	if !k.CanExpire() {
-		if ino, _ := k.Resolve(k.ctx, at); k.Inodes.LastAttr(ino) != nil {
-			return
-		}
-	}
-	k.InvalidateName(at, 0)
-}
-
 // Walks returns the second walks that are expected or in progress.
 func (p *Paths) Walks() (walks []journal.Walk) {
 	w := &p.walks

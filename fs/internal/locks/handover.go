@@ -2,13 +2,13 @@ package locks
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/content"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
+	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -22,7 +22,7 @@ func (fl *file) save() {
 		return
 	}
 	v := &fl.saved
-	v.File, v.Held, v.Abandoned, v.Owners = fl.ino, fl.held, fl.abandoned, v.Owners[:0]
+	v.File, v.Held, v.Abandoned, v.Releasing, v.Owners = fl.ino, fl.held, fl.abandoned, fl.unlocking, v.Owners[:0]
 	if v.Doubts = append(append(v.Doubts[:0], fl.doubts...), fl.unlocking...); len(v.Held)+len(v.Doubts)+len(v.Abandoned) == 0 {
 		fl.journal.Remove(&fl.record)
 		return
@@ -50,19 +50,17 @@ func (fl *file) note(list *[]object.Lock, l object.Lock) (end func()) {
 func (fl *file) remove(list *[]object.Lock, l object.Lock) {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	i := slices.Index(*list, l)
-	*list = slices.Delete(*list, i, i+1)
-	fl.save()
+	if i := slices.Index(*list, l); i >= 0 { // RevokeAll may have removed it
+		*list = slices.Delete(*list, i, i+1)
+		fl.save()
+	}
 }
 
 // Settle returns once the cluster has exactly the locks that programs hold. No call may be in progress.
 func (m *Manager) Settle(ctx context.Context) error {
 	m.mu.Lock()
-	files := slices.Collect(maps.Values(m.files))
+	files := slices.Collect(m.allFiles)
 	m.mu.Unlock()
-	for _, inherited := range m.inDoubt {
-		files = append(files, inherited...)
-	}
 	for {
 		if files = slices.DeleteFunc(files, (*file).settle); len(files) == 0 {
 			return nil
@@ -100,34 +98,43 @@ func (m *Manager) Inherit(handles map[uint64]*content.Handle) (repair func()) {
 		fl.save()
 		m.Journal.Remove(&record)
 	}
-	ls := m.Session.Peek()
-	if ls == nil {
-		m.RevokeAll()
-	}
 	var repairs []func()
+	ls := m.Session.Peek()
 	m.inDoubt = map[object.InodeID][]*file{}
 	for _, fl := range files {
 		if len(fl.doubts) > 0 {
 			m.inDoubt[fl.ino] = append(m.inDoubt[fl.ino], fl)
 		}
 		for _, scope := range fl.doubts {
+			released := slices.DeleteFunc(slices.Clone(fl.unlocking), func(l object.Lock) bool { return !l.Mine(&scope) })
 			wait, done := fl.enqueueLockOp(scope.Owner)
 			repairs = append(repairs, func() {
 				defer done()
 				if wait(); ls != nil {
-					if fl.content != nil { // a refusal is left for the file's close
-						_ = m.deliverGuarded(fl.content)
-					}
-					all := scope
-					all.Exclusive = true
-					m.trim(fl, &lockCache{scope: scope, lease: ls, granted: []object.Lock{all}})
-					_ = m.send(ls, m.Backend, fl.ino, wholeFile(object.LockMarker, scope.Owner), sendUnlock) // the cluster may have no markers
+					m.repair(ls, fl, scope, released)
+				}
+				for _, l := range released {
+					fl.remove(&fl.unlocking, l)
 				}
 				fl.remove(&fl.doubts, scope)
 			})
 		}
 	}
+	if ls == nil {
+		m.RevokeAll()
+	}
 	return func() { _ = op.Parallel(maxRepairs, repairs, func(repair func()) error { repair(); return nil }) }
+}
+
+// repair reduces an owner's locks at the cluster to those that it holds. released are those that it was giving up.
+func (m *Manager) repair(ls *session.Lease, fl *file, scope object.Lock, released []object.Lock) {
+	if fl.content != nil {
+		m.deliverOrDrop(fl, func() bool { return slices.ContainsFunc(released, func(l object.Lock) bool { return l.Exclusive }) })
+	}
+	all := scope
+	all.Exclusive = true
+	m.trim(fl, &lockCache{scope: scope, lease: ls, granted: []object.Lock{all}})
+	_ = m.send(ls, m.Backend, fl.ino, wholeFile(object.LockMarker, scope.Owner), sendUnlock) // the cluster may have no markers
 }
 
 // inherit adds a record to a file that is not yet in use.
@@ -151,10 +158,11 @@ func (m *Manager) inherit(fl *file, v journal.Locks, handles map[uint64]*content
 		if open[l.Owner] {
 			fl.held = append(fl.held, l)
 		} else { // it was being released
-			v.Doubts = append(v.Doubts, l)
+			v.Releasing = append(v.Releasing, l)
 		}
 	}
-	for _, l := range slices.Concat(v.Doubts, v.Abandoned) {
+	fl.unlocking = append(fl.unlocking, v.Releasing...)
+	for _, l := range slices.Concat(v.Doubts, v.Abandoned, v.Releasing) {
 		if scope := wholeFile(l.Class, l.Owner); !slices.Contains(fl.doubts, scope) {
 			fl.doubts = append(fl.doubts, scope)
 		}

@@ -150,18 +150,27 @@ func (m *Manager) releaseAtClose(fl *file, l object.Lock) error {
 	if !fl.holdsLock(l) {
 		return nil
 	}
-	if err := m.deliverGuarded(fl.content); err != nil {
-		fl.mu.Lock()
-		wrote := slices.ContainsFunc(fl.held, func(o object.Lock) bool { return o.Mine(&l) && o.Exclusive })
-		lockers := map[*content.Handle]bool{}
-		for ch, h := range fl.handles {
-			lockers[ch] = ch.Writable && len(h.owners) > 0
-		}
-		if fl.mu.Unlock(); wrote {
-			m.Writer.DropChanges(fl.content, err, func(h *content.Handle) bool { return lockers[h] })
-		}
-	}
+	m.deliverOrDrop(fl, func() bool {
+		return slices.ContainsFunc(fl.held, func(o object.Lock) bool { return o.Mine(&l) && o.Exclusive })
+	})
 	return m.release(fl, l)
+}
+
+// deliverOrDrop is deliverGuarded before a release that cannot fail. After a refusal it drops the file's changes
+// if the lock was exclusive, since they could overwrite the next owner's. It calls wrote under fl.mu.
+func (m *Manager) deliverOrDrop(fl *file, wrote func() bool) {
+	err := m.deliverGuarded(fl.content)
+	if err == nil {
+		return
+	}
+	fl.mu.Lock()
+	drops, lockers := wrote(), map[*content.Handle]bool{}
+	for ch, h := range fl.handles {
+		lockers[ch] = ch.Writable && len(h.owners) > 0
+	}
+	if fl.mu.Unlock(); drops {
+		m.Writer.DropChanges(fl.content, err, func(h *content.Handle) bool { return lockers[h] })
+	}
 }
 
 // IsLocked reports whether a program holds a lock on a file.

@@ -153,14 +153,7 @@ func (fl *file) beginUnlock(l object.Lock) (done func()) {
 	}
 	fl.unlocking = append(fl.unlocking, l)
 	fl.save()
-	return func() {
-		fl.mu.Lock()
-		defer fl.mu.Unlock()
-		if i := slices.Index(fl.unlocking, l); i >= 0 {
-			fl.unlocking = slices.Delete(fl.unlocking, i, i+1)
-			fl.save()
-		}
-	}
+	return func() { fl.remove(&fl.unlocking, l) }
 }
 
 // isLocked reports whether a program relies on a lock of the file.
@@ -240,11 +233,27 @@ func (fl *file) lockedBy(owner uint64) *handle {
 	return nil
 }
 
+// allFiles yields the open files, and the closed ones that were inherited in doubt. The caller holds m.mu.
+func (m *Manager) allFiles(yield func(*file) bool) {
+	for _, fl := range m.files {
+		if !yield(fl) {
+			return
+		}
+	}
+	for _, inherited := range m.inDoubt {
+		for _, fl := range inherited {
+			if m.files[fl.content] != fl && !yield(fl) {
+				return
+			}
+		}
+	}
+}
+
 // Locked returns the files with a lock that a program relies on.
 func (m *Manager) Locked() (files []object.InodeID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, fl := range m.files {
+	for fl := range m.allFiles {
 		if fl.isLocked() {
 			files = append(files, fl.ino)
 		}
@@ -257,7 +266,7 @@ func (m *Manager) Locked() (files []object.InodeID) {
 func (m *Manager) RevokeAll() (files []object.InodeID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, fl := range m.files {
+	for fl := range m.allFiles {
 		fl.mu.Lock()
 		lost := slices.Concat(fl.held, fl.unlocking)
 		if len(lost) > 0 {

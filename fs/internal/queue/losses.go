@@ -75,8 +75,8 @@ func (l *Losses) add(call journal.LostCall) {
 }
 
 // Report returns whether the fsync of an inode with some names and a ctime has to fail. seen is the
-// count at its descriptor's open or last fsync.
-func (l *Losses) Report(ino object.InodeID, names []object.Spot, ctime int64, seen *atomic.Uint64) bool {
+// count at its descriptor's open or last fsync. failing is called before the report is recorded.
+func (l *Losses) Report(ino object.InodeID, names []object.Spot, ctime int64, seen *atomic.Uint64, failing func()) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	before := seen.Swap(l.count.Load())
@@ -97,6 +97,9 @@ func (l *Losses) Report(ino object.InodeID, names []object.Spot, ctime int64, se
 		if !*flag || l.calls[i].Number > before {
 			*flag, reported[l.calls[i].Number] = true, true
 		}
+	}
+	if len(reported) > 0 {
+		failing()
 	}
 	for i := range l.calls {
 		if reported[l.calls[i].Number] {

@@ -248,15 +248,7 @@ func (k *Kept) Close(ctx context.Context, who op.Caller, h *client.Handle, owner
 }
 
 func (k *Kept) Sync(ctx context.Context, who op.Caller, h *client.Handle) error {
-	again := false
-	return k.do(ctx, func(c *call) error {
-		defer func() { again = true }()
-		err := c.Sync(c, who, c.handle(h))
-		if err == nil && again {
-			return c.MayHaveReportedLoss(c.handle(h), false)
-		}
-		return err
-	})
+	return k.do(ctx, func(c *call) error { return c.Sync(c, who, c.handle(h)) })
 }
 
 func (k *Kept) Release(h *client.Handle) {
@@ -312,7 +304,7 @@ func (k *Kept) List(ctx context.Context, dir object.InodeID) ([]client.Listed, e
 
 // SyncDir opens a directory, and syncs it.
 func (k *Kept) SyncDir(ctx context.Context, dir object.InodeID) error {
-	return k.syncDir(ctx, false, func(c *call) error {
+	return k.do(ctx, func(c *call) error {
 		d := c.OpenDir(dir)
 		defer c.ReleaseDir(d)
 		return c.SyncDir(c, d)
@@ -320,17 +312,5 @@ func (k *Kept) SyncDir(ctx context.Context, dir object.InodeID) error {
 }
 
 func (k *Kept) SyncAll(ctx context.Context) error {
-	return k.syncDir(ctx, true, func(c *call) error { return c.SyncAll(c) })
-}
-
-func (k *Kept) syncDir(ctx context.Context, wholeMount bool, sync func(*call) error) error {
-	again := false
-	return k.do(ctx, func(c *call) error {
-		defer func() { again = true }()
-		err := sync(c)
-		if err == nil && again {
-			return c.MayHaveReportedLoss(nil, wholeMount)
-		}
-		return err
-	})
+	return k.do(ctx, func(c *call) error { return c.SyncAll(c) })
 }

@@ -405,3 +405,72 @@ func TestSuccessorSendsNothingUnderLostLocks(t *testing.T) {
 		}
 	})
 }
+
+// The kill meets an unlock that waits for the calls which its lock has guarded, and the session then expires.
+func TestSuccessorSendsNothingUnderALockThatWasBeingReleased(t *testing.T) {
+	t.Parallel()
+	withKeptProgram(t, &scenario{}, true, func(p *keptProgram) {
+		lock := p.newFile(object.Spot{Dir: p.root, Name: "lock"}, "")
+		p.check(p.kept.Lock(p.ctx, lock, wholeLock, p.ctx))
+		dir, heal := p.queueFiles("guarded")
+		released := background(func() error { p.kept.Release(lock); return nil })
+		time.Sleep(time.Second)
+		p.kept.Kill()
+		time.Sleep(45 * time.Second)
+		heal()
+		<-released
+		time.Sleep(15 * time.Second)
+		p.wantNames(dir, "source")
+	})
+}
+
+// A kill must neither swallow the report of a loss, nor bring an old one back.
+func TestFsyncReportsALossOnceThroughKills(t *testing.T) {
+	t.Parallel()
+	withKeptProgram(t, &scenario{}, true, func(p *keptProgram) {
+		for commits := 1; commits <= 4; commits++ {
+			dir := p.newDir(object.Spot{Dir: p.root, Name: fmt.Sprint(commits)})
+			p.closeFile(p.newFile(object.Spot{Dir: dir, Name: "first"}, ""))
+			p.check(p.kept.SyncAll(p.ctx))
+			heal := p.cutOff()
+			p.closeFile(p.newFile(object.Spot{Dir: dir, Name: "taken"}, "text"))
+			_, _, err := p.admin.Make(p.ctx, dir, "taken", api.NewNode{Type: api.Type(object.TypeRegular)})
+			p.check(err)
+			heal()
+			time.Sleep(15 * time.Second)
+
+			before := p.kept.Kills()
+			p.kept.KillAfter(commits)
+			if err := p.kept.SyncAll(p.ctx); err == nil || commits == 1 && p.kept.Kills() == before {
+				t.Fatalf("with a kill after %d changes, the sync returns %v", commits, err)
+			}
+			p.kept.KillAfter(0)
+			h := p.newFile(object.Spot{Dir: dir, Name: "later"}, "text")
+			p.kept.KillAfter(commits)
+			p.check(p.kept.Sync(p.ctx, p, h))
+			p.closeFile(h)
+		}
+	})
+}
+
+// No further call asks for the flush, and the timer would wait for the overwrite delay.
+func TestSuccessorResumesAPublication(t *testing.T) {
+	t.Parallel()
+	withKeptProgram(t, &scenario{}, false, func(p *keptProgram) {
+		h := p.reopen(p.closeFile(p.newFile(object.Spot{Dir: p.root, Name: "f"}, "the old text")), syscall.O_RDWR)
+		p.put(h, 4, "new")
+		p.kept.Spill(p.ctx)
+		heal := p.cutOff()
+		brief, cancel := context.WithTimeout(p.ctx, time.Second)
+		defer cancel()
+		if p.kept.Flush(brief, h) == nil {
+			t.Fatal("the flush succeeds in an outage")
+		}
+		p.kept.Kill()
+		heal()
+		time.Sleep(3 * time.Second)
+		if got := p.stored(p.root)["f"]; !strings.Contains(got, "the new text") {
+			t.Errorf("the cluster has %s", got)
+		}
+	})
+}
