@@ -108,7 +108,7 @@ func TestRecallOfABucketWaitsForASlowQueue(t *testing.T) {
 		"listed, demotion": {listed: true, demotes: true, renews: true, sends: calls, acknowledges: true, least: calls * time.Second, most: (calls + 3) * time.Second},
 		"only batches":     {demotes: true, sends: calls, least: calls * time.Second, most: (calls + 20) * time.Second},
 		"dead":             {demotes: true, most: 13 * time.Second},
-		"dead, snapshot":   {most: 3 * time.Second},
+		"dead, snapshot":   {least: 7 * time.Second, most: 9 * time.Second}, // its worker may be restarting
 		"never finishes":   {demotes: true, renews: true, least: time.Minute, most: longest},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// When a node fails or a mount's worker restarts, a holder may lose its lease with calls still queued. Its claims then keep
-// other clients out for a grace period. See "Grace period" in DESIGN.md.
+// When a node fails or a mount's worker restarts, a holder may lose its lease with calls still queued.
+// Its claims then keep other clients out for a grace period. See "Grace period" in DESIGN.md.
 
 const (
 	// claimGrace exceeds the time in which a client gives a silent node up, and is less than a
