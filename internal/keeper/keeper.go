@@ -214,7 +214,7 @@ func (k *Keeper) waitOut(ctx context.Context, obstacle string) bool {
 	}
 	if obstacle != k.obstacle {
 		k.obstacle = obstacle
-		k.Log.Error("the mount's next process cannot start; programs wait until that is corrected", "reason", obstacle, "limit", RestartWindow)
+		k.Log.Error("the mount's next process cannot start; programs wait until that is corrected, and lose their locks after about 30 s", "reason", obstacle, "limit", RestartWindow)
 	}
 	select {
 	case <-ctx.Done():

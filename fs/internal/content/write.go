@@ -303,10 +303,13 @@ func (w *Writer) Empty(fl *File, killSuid op.Caller) {
 }
 
 // spillAll moves the dirty bytes of all files out of memory, and returns the jobs that are running.
-func (w *Writer) spillAll() (jobs []*flushJob) {
+func (w *Writer) spillAll() []*flushJob { return w.spillEach(func(*File) bool { return true }) }
+
+// spillEach is spillAll for the files that selects, which is called under fl.mu.
+func (w *Writer) spillEach(selects func(*File) bool) (jobs []*flushJob) {
 	for _, fl := range w.Files.All() {
 		fl.mu.Lock()
-		if fl.inFlight == nil && (fl.dirty.Bytes > 0 || fl.unresolved != nil) {
+		if fl.inFlight == nil && (fl.dirty.Bytes > 0 || fl.unresolved != nil) && selects(fl) {
 			w.spill(fl, true)
 		}
 		if fl.inFlight != nil {
@@ -317,9 +320,10 @@ func (w *Writer) spillAll() (jobs []*flushJob) {
 	return jobs
 }
 
-// Spill frees the memory of all files, as a writer that lacks some does, and waits for the attempt.
+// Spill frees the memory of all files that it need not publish for that, and waits for the attempt. Appends stay
+// until their timer.
 func (w *Writer) Spill() {
-	for _, job := range w.spillAll() {
+	for _, job := range w.spillEach((*File).maySpill) {
 		<-job.done
 	}
 }

@@ -195,22 +195,21 @@ func (s *Session) keepAlive(ctx context.Context, l *Lease) {
 	tick := time.NewTicker(max(l.period/30, time.Millisecond))
 	defer tick.Stop()
 	renewing := make(chan struct{}, 1)
-	for !l.Over() {
+	for !l.Over() { // it checks first, since a successor may not live for a tick
+		if s.Current(); !l.Over() && int64(s.Now())-l.renewedAt.Load() >= int64(l.period/6) {
+			select {
+			case renewing <- struct{}{}:
+				go func() {
+					defer func() { <-renewing }()
+					s.renew(ctx, l)
+				}()
+			default: // the previous attempt is still running
+			}
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		}
-		if s.Current(); l.Over() || int64(s.Now())-l.renewedAt.Load() < int64(l.period/6) {
-			continue
-		}
-		select {
-		case renewing <- struct{}{}:
-			go func() {
-				defer func() { <-renewing }()
-				s.renew(ctx, l)
-			}()
-		default: // the previous attempt is still running
 		}
 	}
 }

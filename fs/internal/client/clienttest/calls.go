@@ -238,7 +238,7 @@ func (k *Kept) Flush(ctx context.Context, h *client.Handle) error {
 	return k.do(ctx, func(c *call) error { return c.Writer.Await(c, c.handle(h).File) })
 }
 
-// Spill is that of a writer that lacks memory.
+// Spill is that of a successor.
 func (k *Kept) Spill(ctx context.Context) {
 	_ = k.do(ctx, func(c *call) error { c.Writer.Spill(); return nil })
 }

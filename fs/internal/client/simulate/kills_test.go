@@ -379,6 +379,9 @@ func TestSuccessorPublishesNoHalfWrittenFile(t *testing.T) {
 		p.expect(h, "one two")
 		p.check(p.kept.Upgrade(p.ctx, client.FlushFirst))
 		want("one two", false)
+		p.put(h, -1, " three")
+		p.kept.Kill()
+		want("one two", true)
 	})
 }
 
@@ -472,5 +475,19 @@ func TestSuccessorResumesAPublication(t *testing.T) {
 		if got := p.stored(p.root)["f"]; !strings.Contains(got, "the new text") {
 			t.Errorf("the cluster has %s", got)
 		}
+	})
+}
+
+func TestShortLivedWorkersKeepTheirLocks(t *testing.T) {
+	t.Parallel()
+	withKeptProgram(t, &scenario{}, false, func(p *keptProgram) {
+		h := p.newFile(object.Spot{Dir: p.root, Name: "f"}, "")
+		p.check(p.kept.Lock(p.ctx, h, wholeLock, p.ctx))
+		for range 90 {
+			time.Sleep(500 * time.Millisecond)
+			p.kept.Kill()
+		}
+		p.put(h, 0, "text")
+		p.check(p.kept.Sync(p.ctx, p, h))
 	})
 }
