@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 )
@@ -41,7 +43,9 @@ func TestCSIMountsMoveToTheNextMounter(t *testing.T) {
 	// One that cannot serve them is never ready.
 	broken, isReady := m.nextMounter("broken", startNode(t).URL())
 	soon(t, "its attempt", func() bool { return strings.Contains(broken.log(), "cannot take a mount over") })
-	if check(t, m.publish(a)); isReady() {
+	var err error // the kubelet also repeats a call that meets another operation on its path
+	soon(t, "the end of its attempt", func() bool { err = m.publish(a); return status.Code(err) != codes.Aborted })
+	if check(t, err); isReady() {
 		t.Error("it is ready without the mounts")
 	}
 	writeText(t, f, "one ")

@@ -38,7 +38,10 @@ type exercise struct {
 	t     testing.TB
 	rng   *rand.Rand
 	began time.Time
-	last  []string // the latest operations, which a failure lists
+	// mayBeTold lets EIO end the run. file is the descriptor that must get it after a loss.
+	mayBeTold bool
+	file      *os.File
+	last      []string // the latest operations, which a failure lists
 }
 
 // kept is how many operations a failure tells.
@@ -77,6 +80,9 @@ func (x *exercise) note(format string, args ...any) {
 // differ ends the run.
 func (x *exercise) differ(got, want any) {
 	x.t.Helper()
+	if x.mayBeTold && (strings.Contains(fmt.Sprint(got), unix.EIO.Error()) || errors.Is(x.file.Sync(), unix.EIO)) {
+		panic(unix.EIO) // for FileUntilTold
+	}
 	x.t.Fatalf("seed %d: got %v, want %v, after\n  %s", x.Seed, got, want, strings.Join(x.last, "\n  "))
 }
 

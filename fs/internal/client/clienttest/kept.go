@@ -57,6 +57,7 @@ type worker struct {
 	die      context.CancelFunc
 	replaced chan struct{}
 	handles  map[uint64]*client.Handle
+	ended    sync.Once // the descriptor's number may be another test's afterwards
 }
 
 // Start starts a client. Without hasKeeper it has no journal, and cannot be replaced.
@@ -188,10 +189,12 @@ func (k *Kept) afterCommit(w *worker) {
 }
 
 func (w *worker) end() {
-	if w.Close(); w.file != shm.NoFile {
-		w.journal.Seal()
-		unix.Close(w.file)
-	}
+	w.ended.Do(func() {
+		if w.Close(); w.file != shm.NoFile {
+			w.journal.Seal()
+			unix.Close(w.file)
+		}
+	})
 }
 
 // copyOf copies a file of package shm, without its holes.

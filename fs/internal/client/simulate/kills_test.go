@@ -49,7 +49,7 @@ func withKeptProgram(t *testing.T, s *scenario, writeback bool, run func(p *kept
 		s.t, s.rng = t, rand.New(rand.NewPCG(3, 0))
 		s.startCluster()
 		p := s.keptProgram(writeback)
-		defer p.kept.Stop()
+		defer func() { p.kept.Stop() }() // a test may replace it
 		run(p)
 	})
 }
