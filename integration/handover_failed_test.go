@@ -140,7 +140,7 @@ func TestNoRenameFollowsAnUnseenLoss(t *testing.T) {
 	m := keep(t, mount(t, n, bucket, "--overwrite-delay=30m"))
 	written, renamed := t.TempDir(), make(chan error)
 	go func() {
-		renamed <- errorOf(m.run(`cd %s; echo good | tee real tmp; sh -c '{ echo unsent; : 3>%[2]s/done; until [ -e %[2]s/go ]; do :; done; } 1<>tmp && mv tmp real'`, m.Dir, written))
+		renamed <- errorOf(m.run(`cd %s; echo good | tee real tmp; sh -c '{ echo unsent; : 3>%[2]s/done; until [ -e %[2]s/go -o ! -d %[2]s ]; do :; done; } 1<>tmp && mv tmp real'`, m.Dir, written))
 	}()
 	soon(t, "the write", func() bool { return errorOf(os.Stat(written+"/done")) == nil })
 	m.crashWithDamage("unsent")
