@@ -37,6 +37,7 @@ type filesystem struct {
 	snapshotNodes   *nodeTable[snapshotPath, *history.Node]
 	versionNodes    *nodeTable[history.VersionPath, versionNode]
 	formerReplayers formerReplayers
+	progress        progress
 }
 
 func newFilesystem(o Options, t client.Target, disk *diskcache.Cache, origin *journal.Origin, j *journal.Journal, onLoss func(error)) *filesystem {

@@ -261,7 +261,7 @@ func (f *filesystem) retire(ctx context.Context) error {
 		return fmt.Errorf("the calls in progress have not ended: %w", err)
 	}
 	var walks journal.Record
-	f.journal.Put(&walks, &journal.Walks{Repeats: f.kernel.Paths.Walks(), Retries: f.retries.walks(), Grants: f.grants.walks()})
+	f.journal.Put(&walks, f.progress.all())
 	err := f.client.Retire(ctx, f.unsentAtUpgrade())
 	if err != nil {
 		f.journal.Remove(&walks)

@@ -39,14 +39,7 @@ func (f *filesystem) inherit() error {
 			f.handles.restore(v.Fh, tableHandle{f.reopen(from, v), record})
 		}
 	}
-	for record, v := range journal.Inherited[journal.Walks](f.journal) {
-		f.kernel.Paths.Inherit(v.Repeats)
-		f.retries.inherit(v.Retries)
-		for _, grant := range v.Grants {
-			f.grants.add(grant.Found, grant.Thread)
-		}
-		f.journal.Remove(&record)
-	}
+	f.progress.inherit(unanswered)
 	if f.latePages.ended = time.Now(); from.Crashed {
 		f.kernel.ExpireRecent()
 	}

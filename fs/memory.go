@@ -46,6 +46,7 @@ func (f *filesystem) trim() {
 		f.conn.Trim()
 		f.client.Arena.Trim()
 		f.formerReplayers.dropEnded()
+		f.progress.dropEnded()
 		if f.client.Prefetched() > 0 {
 			for _, h := range f.handles.files() {
 				h.DropIdle()

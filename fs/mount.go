@@ -148,6 +148,8 @@ func newServer(o Options, t client.Target, disk *diskcache.Cache, origin *journa
 	}
 	if j != nil {
 		d.Replied = func(unique uint64) { f.client.Calls.End(calls.ID(unique)) }
+		f.progress.f, f.progress.threads = f, map[uint32]*threadProgress{}
+		d.Observer, f.grants.added = &f.progress, f.progress.noteGrant
 	}
 	if f.conn, err = device.Open(d); err != nil {
 		f.client.Stop()

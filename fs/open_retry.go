@@ -137,14 +137,15 @@ func (r *openRetries) end(thread uint32) (second bool) {
 	return second || thread == 0
 }
 
-// walks returns the retries, for a successor's inherit.
-func (r *openRetries) walks() (all []journal.Walk) {
+// walks returns a thread's retry, if it has one, for a successor's inherit.
+func (r *openRetries) walks(thread uint32) []journal.Walk {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for thread, again := range r.m {
-		all = append(all, journal.Walk{Thread: thread, Left: time.Until(again.until), Found: again.found, Ended: again.missed})
+	again, ok := r.m[thread]
+	if !ok {
+		return nil
 	}
-	return all
+	return []journal.Walk{{Thread: thread, Left: max(0, time.Until(again.until)), Found: again.found, Ended: again.missed}}
 }
 
 func (r *openRetries) inherit(all []journal.Walk) {

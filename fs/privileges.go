@@ -23,12 +23,17 @@ const maxGrants = 1 << 10
 // grants has the files that were just given a privilege, and the thread that gave it. It is safe for
 // concurrent use.
 type grants struct {
+	added func(ino object.InodeID, thread uint32) // may be nil
+
 	mu sync.Mutex
 	by map[object.InodeID]uint32
 }
 
 // add records that a thread has set a file's capabilities, or its setuid or setgid bit.
 func (g *grants) add(ino object.InodeID, thread uint32) {
+	if g.added != nil {
+		g.added(ino, thread)
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.by == nil || len(g.by) >= maxGrants {
@@ -46,14 +51,14 @@ func (g *grants) take(ino object.InodeID, thread uint32) bool {
 	return ok && by == thread
 }
 
-// walks returns the grants, for a successor.
-func (g *grants) walks() (all []journal.Walk) {
+// walks returns a thread's grant to a file, if it has one, for a successor.
+func (g *grants) walks(ino object.InodeID, thread uint32) []journal.Walk {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for ino, thread := range g.by {
-		all = append(all, journal.Walk{Thread: thread, Found: ino})
+	if g.by[ino] != thread {
+		return nil
 	}
-	return all
+	return []journal.Walk{{Thread: thread, Found: ino}}
 }
 
 // noteSetAttr records a change, and reports whether it must keep the file's privileges.

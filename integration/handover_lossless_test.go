@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -146,4 +147,38 @@ func TestManyWaitingCallsOutliveACrash(t *testing.T) {
 	m.crash()
 	check(t, n.Resume())
 	waiting.Wait()
+}
+
+// After ESTALE the kernel walks a path once more, and a second ESTALE would reach the program.
+func TestCrashBetweenTheWalksOfAnOpen(t *testing.T) {
+	need.Root(t)
+	n := startNode(t)
+	m, gate := keep(t, mount(t, n, ownBucket(t, n))), mount(t, n, ownBucket(t, n), "--cache-ttl=1h")
+	// The mount cannot check so many names, and has each open walk again. Only that walk asks the gate.
+	sh(t, m.Dir, `echo text >f; for i in {1..12}; do ln f $i; done; mkdir "$1"/d`, gate.Dir)
+	var st unix.Stat_t
+	check(t, unix.Stat(gate.Dir+"/d/..", &st))
+	path, waiting := gate.Dir+"/d/.."+strings.Repeat("/..", strings.Count(gate.Dir, "/"))+m.Dir+"/f", waitingRequests(t, st.Dev)
+	for _, replace := range []func(){m.crash, func() { m.crash(); m.crash() }, func() { m.crash(); m.upgrade(); m.crash() }} {
+		check(t, errors.Join(unix.Stat(gate.Dir+"/d/..", &st), gate.Pause()))
+		run, stop, opened := console(t), t.TempDir()+"/stop", make(chan error, 1)
+		go func() {
+			opened <- errorOf(run(`until [ -e %s ]; do stat %s/* >/dev/null && cat %s >/dev/null || exit; done`, stop, m.Dir, path))
+		}()
+		soon(t, "the second walk", func() bool { return waiting() > 0 })
+		replace()
+		check(t, errors.Join(os.WriteFile(stop, nil, 0o644), gate.Resume(), <-opened))
+	}
+}
+
+// waitingRequests returns a function that counts the unanswered requests of a FUSE device.
+func waitingRequests(t *testing.T, device uint64) func() int {
+	control := t.TempDir()
+	check(t, unix.Mount("none", control, "fusectl", 0, ""))
+	t.Cleanup(func() { check(t, unix.Unmount(control, unix.MNT_DETACH)) })
+	return func() (count int) {
+		text, err := os.ReadFile(fmt.Sprintf("%s/%d/waiting", control, unix.Minor(device)))
+		check(t, errors.Join(err, errorOf(fmt.Sscan(string(text), &count))))
+		return count
+	}
 }

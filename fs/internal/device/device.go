@@ -36,7 +36,16 @@ type Options struct {
 	Refuse func(thread uint32) fuse.Status
 	// Replied, if not nil, gets the number of each request after its reply.
 	Replied func(unique uint64)
-	Log     *slog.Logger
+	// Observer may be nil.
+	Observer Observer
+	Log      *slog.Logger
+}
+
+// Observer sees the requests of which a thread has one at a time, if that is in the mount's PID namespace.
+type Observer interface {
+	BeginRequest(*fuse.InHeader)
+	// EndRequest precedes the reply.
+	EndRequest(*fuse.InHeader, fuse.Status)
 }
 
 // Conn is a FUSE connection. It is safe for concurrent use.

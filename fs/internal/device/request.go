@@ -20,6 +20,7 @@ const (
 	opGetXattr    = 22
 	opListXattr   = 23
 	opReadDir     = 28
+	opReleaseDir  = 29
 	opAwaitLock   = 33
 	opCreate      = 35
 	opInterrupt   = 36
@@ -88,8 +89,16 @@ func (c *Conn) handle(s *slot) (again bool) {
 	out := c.buffers.take(s.payloadBytes())
 	defer c.buffers.put(out)
 	s.parts[0] = s.request()
+	observed := c.Observer != nil && in.Pid != 0 && !s.mayBeAsync()
+	if observed {
+		c.Observer.BeginRequest(in)
+	}
 	n, st := c.protocol.HandleRequest(s.parts[:], out.parts[:])
-	switch status := fuse.Status(-view[fuse.OutHeader](out.parts[0]).Status); {
+	status := fuse.Status(-view[fuse.OutHeader](out.parts[0]).Status)
+	if observed {
+		c.Observer.EndRequest(in, status)
+	}
+	switch {
 	case st != fuse.OK:
 		c.fail(in.Unique, st)
 	case n == 0, status == replied:

@@ -44,6 +44,12 @@ func (s *slot) isForget() bool {
 
 func (s *slot) isOpen() bool { return s.header().Opcode == opOpen || s.header().Opcode == opCreate }
 
+// mayBeAsync reports whether the request's thread may have gone on without the reply.
+func (s *slot) mayBeAsync() bool {
+	op := s.header().Opcode
+	return op == opRead || op == opWrite || op == opRelease || op == opReleaseDir || op == opInterrupt || s.isForget()
+}
+
 // isPage reports whether the request is the write of a mapped page.
 func (s *slot) isPage() bool {
 	return s.header().Opcode == opWrite && view[fuse.WriteIn](s.buffer()).WriteFlags&fuse.WRITE_CACHE != 0

@@ -133,6 +133,7 @@ func unsentSamples() []Value {
 			object.TypeSymlink, 16, 17, 18, 19, 20, "f", true, true, StoredDir{21, 22, 23}},
 		&Log{1, []StepToken{{2, token}}, 3, []StoredDir{{4, 5, 6}}},
 		&Call{1, 2, token, "{}"}, &Holder{"a", "b", 1, 2}, &Grant{"a"}, &Discarding{}, &Failure{1, Error{2, "a"}},
+		&Thread{1, Walks{Retries: []Walk{{Thread: 2}}}, Walks{Grants: []Walk{{Found: 3}}}},
 		&Locks{File: 1, Releasing: []object.Lock{{Owner: 2, Last: 3}}},
 	}
 }

@@ -52,6 +52,7 @@ const (
 	kindGrant
 	kindDiscarding
 	kindFailure
+	kindThread
 )
 
 // This file has the values of the FUSE frontend, values_client.go those of the client, and values_unsent.go
@@ -180,7 +181,8 @@ type Replayer struct{ Process, Thread int }
 func (*Replayer) kind() kind        { return kindReplayer }
 func (v *Replayer) fields(c *codec) { number(c, &v.Process, &v.Thread) }
 
-// Walks has the system calls that are between two requests when a worker retires.
+// Walks has system calls that are between two requests. As a record it has all of them, and supersedes each
+// Thread, which release 0.4.0 does not know.
 type Walks struct {
 	Repeats, Retries []Walk // second walks after ESTALE, as the check of paths and opens track them
 	Grants           []Walk // threads that have just given a privilege to the file Found
@@ -206,6 +208,24 @@ func (v *Walks) fields(c *codec) {
 			c.flags(&w.Ended)
 		})
 	}
+}
+
+// Add adds the walks of other threads.
+func (v *Walks) Add(more Walks) {
+	v.Repeats, v.Retries, v.Grants = append(v.Repeats, more.Repeats...), append(v.Retries, more.Retries...), append(v.Grants, more.Grants...)
+}
+
+// Thread has the walks of one thread. After counts once the request has its reply.
+type Thread struct {
+	Request       uint64
+	Before, After Walks
+}
+
+func (*Thread) kind() kind { return kindThread }
+func (v *Thread) fields(c *codec) {
+	number(c, &v.Request)
+	v.Before.fields(c)
+	v.After.fields(c)
 }
 
 func textFields(s *string, c *codec) { c.text(s) }

@@ -128,17 +128,16 @@ func (k *Kernel) ExpireRecent() {
 	k.wg.Go(func() { _ = k.expireNow(k.ctx, links) }) // otherwise their TTL ends
 }
 
-// Walks returns the second walks that are expected or in progress.
-func (p *Paths) Walks() (walks []journal.Walk) {
-	w := &p.walks
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for thread, r := range w.repeats {
-		if left := time.Until(r.until); left > -blindWait {
-			walks = append(walks, journal.Walk{Thread: thread, Call: string(r.call), Left: max(left, repeatWait), Refused: r.refused, Found: r.found, Ended: r.ended})
-		}
+// Walks returns the second walk that a thread is expected to make or is making, if it has one.
+func (p *Paths) Walks(thread uint32) []journal.Walk {
+	p.walks.mu.Lock()
+	defer p.walks.mu.Unlock()
+	r, ok := p.walks.repeats[thread]
+	left := time.Until(r.until)
+	if !ok || left <= -blindWait {
+		return nil
 	}
-	return walks
+	return []journal.Walk{{Thread: thread, Call: string(r.call), Left: max(left, repeatWait), Refused: r.refused, Found: r.found, Ended: r.ended}}
 }
 
 // Inherit restores a predecessor's Walks, before the first request.
