@@ -9,7 +9,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
-	"github.com/skshohagmiah/bucketdb/fs/internal/content"
+	"github.com/skshohagmiah/bucketdb/fs/internal/blocks"
 	"github.com/skshohagmiah/bucketdb/fs/internal/events"
 	"github.com/skshohagmiah/bucketdb/fs/internal/kernel"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -20,7 +20,7 @@ func WriteMemory(s *Server) (used, peak int64) { return s.fs.client.Files.Memory
 
 // CacheHas reports whether the disk cache has all of a file's version.
 func CacheHas(s *Server, n *object.Inode) bool {
-	return s.fs.disk.Read(content.DiskKey(n), 0, make([]byte, n.Size)) == int(n.Size)
+	return s.fs.disk.Read(blocks.Key(n), 0, make([]byte, n.Size)) == int(n.Size)
 }
 
 // MapsDirect reports whether the kernel can map direct I/O files.

@@ -107,3 +107,38 @@ func TestWarmupSparesReadsTheirContent(t *testing.T) {
 		t.Error("top shows no memory of the mount")
 	}
 }
+
+func TestCachedBlocksOutliveOtherChanges(t *testing.T) {
+	t.Parallel()
+	const size, block = 70 << 20, 1 << 20 // more than one window of fingerprints
+	n := startNode(t)
+	cli(t, n, "mb", "data")
+	flags := []string{"--cache-dir", t.TempDir(), "--cache-size", "256M"}
+	own, other, local := mount(t, n, "data", flags...), mount(t, n, "data"), t.TempDir()
+	check(t, os.WriteFile(local+"/f", testrand.Bytes(1, size), 0o644))
+	sh(t, local, `cp f "$1"`, other.Dir)
+	cli(t, n, "warmup", own.Dir)
+	eventually(t, "the node has counted the warmup", func() bool { return sentToMounts(t, n) >= size })
+	for i, c := range []struct {
+		change string
+		blocks int
+	}{
+		{"touch f", 0},
+		{"echo more >>f", 1},
+		{"echo new | dd of=f bs=1 seek=$((64 * 1024 * 1024 - 2)) conv=notrunc status=none", 2},
+		{"fallocate -p -o 5000000 -l 10 f", 1},
+		{"truncate -s 66M f && truncate -s 67M f", 1},
+		{"chmod 600 f && touch -d yesterday f", 0},
+	} {
+		sh(t, []string{own.Dir, other.Dir}[i%2], c.change)
+		sh(t, local, c.change)
+		before := sentToMounts(t, n)
+		sh(t, local, `cmp f "$1"/f`, own.Dir)
+		if sent := sentToMounts(t, n) - before; sent > c.blocks*block+block/4 {
+			t.Errorf("after %q, the node has sent %d bytes", c.change, sent)
+		}
+		cli(t, n, "warmup", own.Dir) // so that the last block is stored by now
+		check(t, own.Unmount())
+		own = mount(t, n, "data", flags...)
+	}
+}

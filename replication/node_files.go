@@ -6,6 +6,7 @@ import (
 	"io"
 	"iter"
 
+	"github.com/skshohagmiah/bucketdb/internal/fingerprint"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/mirror"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
@@ -209,6 +210,16 @@ func (n *Node) Seek(ctx context.Context, ino object.InodeID, off, block int64, h
 	}
 	defer r.Close()
 	return content.SeekIn(ctx, r, off, block, hole)
+}
+
+// Fingerprints returns 16 bytes for each 1 MiB block of an open file, in the aligned 64 MiB that have an offset.
+// Blocks with the same fingerprint have the same content. The last ones may be missing.
+func (n *Node) Fingerprints(ctx context.Context, r *Reader, off int64) (joined []byte, _ error) {
+	sums, err := content.Fingerprints(ctx, r, off/fingerprint.WindowBytes())
+	for _, sum := range sums {
+		joined = append(joined, sum[:]...)
+	}
+	return joined, err
 }
 
 // OpenInode pins the current version of a file for reading.

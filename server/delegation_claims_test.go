@@ -67,7 +67,7 @@ func TestReadRoutesRecallAllButTheirOwnHolder(t *testing.T) {
 		dir, file := h.roots["hers"], h.file("hers")
 		inode, entries := "/fs/inodes/"+object.InodeID(file).String(), "/fs/dirs/"+dir.String()
 		for i, path := range []string{
-			inode, inode + "?room", inode + "/content", inode + "/seek?offset=0", inode + "/names", "/fs/contents?inodes=" + object.InodeID(file).String(),
+			inode, inode + "?room", inode + "/content", inode + "/seek?offset=0", inode + "/names", inode + "/fingerprints", "/fs/contents?inodes=" + object.InodeID(file).String(),
 			"/fs/inodes/" + dir.String(), entries + "/entry?name=file", entries + "/entries?plus", "/fs/resolve?bucket=hers&path=file",
 		} {
 			h.holder.ID = strings.Repeat("abcdef1234"[i:i+1], 32)

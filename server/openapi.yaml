@@ -915,6 +915,24 @@ paths:
           description: Found
           content: {application/json: {schema: {type: object, required: [offset], additionalProperties: false, properties: {offset: {type: integer}}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /fs/inodes/{inode}/fingerprints:
+    parameters: [{$ref: "#/components/parameters/inode"}]
+    get:
+      tags: [files]
+      operationId: fingerprints
+      x-mount-only: true
+      summary: The fingerprints of a file's blocks, for a cache
+      description: >-
+        Blocks of 1 MiB that have the same fingerprint have the same content, in any version. The response covers the aligned 64 MiB
+        that have the offset, and may leave out the last blocks.
+      parameters:
+        - {name: offset, in: query, schema: {type: integer, minimum: 0}}
+        - {name: version, in: query, schema: {type: integer}, description: fail with 412 unless the content has this version}
+      responses:
+        "200":
+          description: 16 bytes for each block
+          content: {application/json: {schema: {type: object, additionalProperties: false, properties: {blocks: {type: string, format: byte}}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /fs/inodes/{inode}/names:
     parameters: [{$ref: "#/components/parameters/inode"}]
     get:

@@ -67,6 +67,7 @@ const (
 	RequestBytes     Knob = "size of a mount's write request"
 	SpillBytes       Knob = "dirty bytes at which a mount stages a draft"
 	ReadAheadBytes   Knob = "size of a read-ahead request"
+	FingerprintBytes Knob = "size of a block with a fingerprint"
 	OpenBytes        Knob = "largest file that arrives with its open"
 	MirrorBytes      Knob = "data in a mirror's message"
 	MirrorOperations Knob = "operations in a mirror's message"
@@ -107,6 +108,7 @@ var Knobs = map[Knob][]int64{
 	RequestBytes:      {32 << 10, 64 << 10},
 	SpillBytes:        {48 << 10, 128 << 10},
 	ReadAheadBytes:    {16 << 10, 48 << 10},
+	FingerprintBytes:  {4 << 10, 16 << 10},
 	OpenBytes:         {1 << 10},
 	MirrorBytes:       {16 << 10, 64 << 10},
 	MirrorOperations:  {1, 3},

@@ -355,6 +355,21 @@ func (c *Client) seek(ctx context.Context, k *call, off, block int64, hole bool)
 	return out.Offset, err
 }
 
+// Fingerprints is the response of GET /fs/inodes/{inode}/fingerprints.
+type Fingerprints struct {
+	Blocks []byte `json:"blocks,omitempty"`
+}
+
+// Fingerprints returns 16 bytes for each 1 MiB block of a file, in the aligned 64 MiB that have off.
+// Blocks with the same fingerprint have the same content, in any version. The last ones may be
+// missing. It fails with KindPrecondition unless the content has the given version.
+func (c *Client) Fingerprints(ctx context.Context, ino object.InodeID, version uint64, off int64) ([]byte, error) {
+	var out Fingerprints
+	q := url.Values{"version": {strconv.FormatUint(version, 10)}, "offset": {strconv.FormatInt(off, 10)}}
+	err := c.doJSON(ctx, inodeCall("fingerprints", "GET", ino, "/fingerprints", q), &out)
+	return out.Blocks, err
+}
+
 // OpenRange streams n bytes of a file, starting at off, or the rest of it if n is negative. The
 // caller must close the stream. A truncated response ends in an error.
 func (c *Client) OpenRange(ctx context.Context, ino object.InodeID, off, n int64, version uint64) (io.ReadCloser, error) {

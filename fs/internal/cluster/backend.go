@@ -140,6 +140,11 @@ type NameFinder interface {
 	LatestNames(ctx context.Context, ino object.InodeID) ([]object.Spot, error)
 }
 
+// Fingerprinter is the optional part of a Backend that tells which blocks of a file have changed.
+type Fingerprinter interface {
+	Fingerprints(ctx context.Context, ino object.InodeID, version uint64, off int64) ([]byte, error)
+}
+
 // BucketStreamer is the optional part of a Backend that streams the changes of one bucket. whole says
 // that the cluster sends all changes instead.
 type BucketStreamer interface {
@@ -150,8 +155,9 @@ type BucketStreamer interface {
 type REST struct{ *api.Client }
 
 var (
-	_ RangeWriter = REST{}
-	_ NameFinder  = REST{}
+	_ RangeWriter   = REST{}
+	_ NameFinder    = REST{}
+	_ Fingerprinter = REST{}
 )
 
 func (c REST) Keep(ctx context.Context) (context.Context, Kept)  { return c.Client.Keep(ctx) }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/skshohagmiah/bucketdb/fs/diskcache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/blocks"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/events"
@@ -12,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
+	"github.com/skshohagmiah/bucketdb/internal/fingerprint"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -35,10 +37,13 @@ type ReaderOptions struct {
 type Reader struct {
 	ReaderOptions
 	writer *Writer
+	blocks *blocks.Map
 }
 
 // NewReader returns a Reader of w's files.
-func NewReader(w *Writer, o ReaderOptions) *Reader { return &Reader{o, w} }
+func NewReader(w *Writer, o ReaderOptions) *Reader {
+	return &Reader{o, w, blocks.New(blocks.Options{Fetch: o.Pipeline.Fingerprints, Ops: o.Ops, Disk: o.Disk})}
+}
 
 // Open returns a new handle of a file, whose whole content may have arrived with n.
 func (r *Reader) Open(n *object.Inode, whole []byte, write bool) *Handle {
@@ -295,17 +300,23 @@ func (r *Reader) refresh(ctx context.Context, fl *File, version uint64) error {
 // cluster. fresh is the suffix of dst that came from the cluster. A short response is an error,
 // never padded with zeros.
 func (s fileSource) Fetch(ctx context.Context, off int64, dst []byte, of *object.Inode) (fresh []byte, err error) {
-	cached := s.r.readDisk(ctx, s.fl, of, off, dst)
-	off, fresh = off+int64(cached), dst[cached:]
-	if len(fresh) == 0 {
-		return nil, nil
+	for {
+		cached := s.r.readDisk(ctx, s.fl, of, off, dst)
+		if off, dst = off+int64(cached), dst[cached:]; len(dst) == 0 {
+			return nil, nil
+		}
+		fresh = dst[:s.r.blocks.RunLength(of, off, int64(len(dst)))] // the blocks after a changed one may be cached
+		n, err := s.r.Pipeline.ReadRange(ctx, s.fl.ID, off, fresh, of.Version)
+		if err == nil && n < len(fresh) {
+			err = object.Errorf(object.KindIncomplete, "received %d of %d bytes at offset %d of inode %s, version %d; retry, and check the cluster if this persists",
+				n, len(fresh), off, s.fl.ID, of.Version)
+		}
+		if err != nil || n == len(dst) {
+			return fresh, err
+		}
+		off, dst = off+int64(n), dst[n:]
+		s.Store(of, off, fresh)
 	}
-	n, err := s.r.Pipeline.ReadRange(ctx, s.fl.ID, off, fresh, of.Version)
-	if err == nil && n < len(fresh) {
-		err = object.Errorf(object.KindIncomplete, "received %d of %d bytes at offset %d of inode %s, version %d; retry, and check the cluster if this persists",
-			n, len(fresh), off, s.fl.ID, of.Version)
-	}
-	return fresh, err
 }
 
 // fileSource is the readahead.Source of one open file.
@@ -318,10 +329,14 @@ func (s fileSource) BeginPrefetch() (context.Context, func()) { return s.r.Ops.B
 
 func (s fileSource) Store(of *object.Inode, end int64, fresh []byte) {
 	if s.r.Disk != nil && len(fresh) > 0 && of.Version < inodes.Provisional {
-		s.r.Disk.Write(DiskKey(of), end-int64(len(fresh)), fresh)
+		s.r.blocks.Write(of, end-int64(len(fresh)), fresh)
 	}
 }
 
 func (s fileSource) IsCurrent(ctx context.Context, of *object.Inode) bool {
 	return s.r.IsCurrent(ctx, s.fl, of)
+}
+
+func (s fileSource) Fingerprints(ctx context.Context, of *object.Inode, off, end int64) []fingerprint.Sum {
+	return s.r.blocks.Fingerprints(ctx, of, off, end)
 }

@@ -4,19 +4,13 @@ import (
 	"context"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/fs/diskcache"
+	"github.com/skshohagmiah/bucketdb/fs/internal/blocks"
 	"github.com/skshohagmiah/bucketdb/fs/internal/inodes"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/internal/warmup"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// DiskKey returns the cache key of an inode's current version. The times distinguish clusters,
-// which all count from 1, and a store from an older copy of itself.
-func DiskKey(n *object.Inode) diskcache.Content {
-	return diskcache.Content{Inode: uint64(n.ID), Version: n.Version, Size: n.Size, Born: n.Btime, Mtime: n.Mtime}
-}
 
 // readDisk fills a prefix of dst from the disk cache and returns its length. It returns 0 if the
 // version is no longer current; the cluster then refuses that version and the read restarts.
@@ -26,7 +20,7 @@ func (r *Reader) readDisk(ctx context.Context, fl *File, of *object.Inode, off i
 	if r.Disk == nil {
 		return 0
 	}
-	n := r.Disk.Read(DiskKey(of), off, dst)
+	n := r.blocks.Read(ctx, of, off, dst)
 	if n == 0 || !r.IsCurrent(ctx, fl, of) {
 		return 0
 	}
@@ -62,8 +56,8 @@ func (r *Reader) Warm(ctx context.Context, h *Handle, off, length int64) (int64,
 		return 0, warmup.ErrChanged
 	}
 	r.NoteSmallFile(base)
-	key, data := DiskKey(base), make([]byte, length)
-	if r.Disk.Holds(key, off, data) {
+	data := make([]byte, length)
+	if r.blocks.Holds(ctx, base, off, data) {
 		return 0, nil
 	}
 	var err error
@@ -79,11 +73,11 @@ func (r *Reader) Warm(ctx context.Context, h *Handle, off, length int64) (int64,
 	}
 	// Write drops the data while the cache is full, or while another process updates its usage.
 	scratch, start := make([]byte, length), time.Now()
-	for pause := time.Duration(0); !r.Disk.Holds(key, off, scratch); pause = min(2*pause+time.Millisecond, time.Second) {
+	for pause := time.Duration(0); !r.blocks.Holds(ctx, base, off, scratch); pause = min(2*pause+time.Millisecond, time.Second) {
 		if time.Since(start) > evictionWait || wait.Sleep(ctx, pause) != nil {
 			return 0, warmup.ErrFull
 		}
-		r.Disk.Write(key, off, data)
+		r.blocks.Write(base, off, data)
 	}
 	return length, nil
 }
@@ -102,7 +96,7 @@ func (r *Reader) VersionOnDisk(ino object.InodeID) uint64 {
 		return 0
 	}
 	n := r.Inodes.LastContent(ino)
-	if n == nil || !r.Disk.HasBegun(DiskKey(n)) {
+	if n == nil || !r.Disk.HasBegun(blocks.Key(n)) {
 		return 0
 	}
 	return n.Version

@@ -10,6 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/readahead"
 	"github.com/skshohagmiah/bucketdb/internal/escape"
+	"github.com/skshohagmiah/bucketdb/internal/fingerprint"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -147,4 +148,8 @@ func (s *Snapshots) Seek(caller context.Context, n *Node, off int64, hole bool) 
 	ctx, done := s.Ops.Begin(caller)
 	defer done()
 	return n.tree.Seek(ctx, n.key, off, cluster.DiskBlock, hole)
+}
+
+func (h *File) Fingerprints(context.Context, *object.Inode, int64, int64) []fingerprint.Sum {
+	return nil
 }

@@ -194,6 +194,19 @@ func (p *Pipeline) ReadRange(ctx context.Context, ino object.InodeID, off int64,
 	return p.Backend.ReadRange(ctx, ino, off, dst, version)
 }
 
+// Fingerprints fails with KindNotSupported if the Backend has none.
+func (p *Pipeline) Fingerprints(ctx context.Context, ino object.InodeID, version uint64, off int64) ([]byte, error) {
+	b, ok := p.Backend.(cluster.Fingerprinter)
+	if !ok {
+		return nil, object.Errorf(object.KindNotSupported, "the backend has no fingerprints")
+	}
+	ctx, err := p.reading(ctx, ino)
+	if err != nil {
+		return nil, err
+	}
+	return b.Fingerprints(ctx, ino, version, off)
+}
+
 func (p *Pipeline) Seek(ctx context.Context, ino object.InodeID, off, block int64, hole bool) (int64, error) {
 	ctx, err := p.reading(ctx, ino)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/membuf"
+	"github.com/skshohagmiah/bucketdb/internal/fingerprint"
 	"github.com/skshohagmiah/bucketdb/internal/iobuf"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -31,9 +32,10 @@ type Reader struct {
 	budget *Budget
 	src    Source
 
-	mu      sync.Mutex // guards the fields below
-	streams []*stream  // least recently read first; all segments are of one version
-	last    time.Time  // time of the last read
+	mu       sync.Mutex // guards the fields below
+	streams  []*stream  // least recently read first; all segments are of one version
+	last     time.Time  // time of the last read
+	changing bool       // the file has changed under some segments, so new ones get fingerprints
 }
 
 // stream is one sequential reader. Its window is at most twice what it has read sequentially, which
@@ -48,8 +50,9 @@ type stream struct {
 type segment struct {
 	off     int64
 	version uint64
-	data    []byte        // as long as the range; valid after done
-	done    chan struct{} // closed when data or err is set
+	sums    []fingerprint.Sum // nil if they are unknown
+	data    []byte            // as long as the range; valid after done
+	done    chan struct{}     // closed when data or err is set
 	err     error
 	cancel  context.CancelFunc
 	refs    int // its stream, its request and its readers; the last releases the memory
@@ -69,6 +72,8 @@ type Source interface {
 	Store(of *object.Inode, end int64, fresh []byte)
 	// IsCurrent reports whether the file still has the inode's version.
 	IsCurrent(ctx context.Context, of *object.Inode) bool
+	// Fingerprints returns those of the version's blocks that overlap a range, or nil if they are unknown.
+	Fingerprints(ctx context.Context, of *object.Inode, off, end int64) []fingerprint.Sum
 }
 
 // Budget is the memory that a mount's Readers share. They stop prefetching when it is used up.
@@ -124,6 +129,7 @@ func (l *Loan) Return() {
 // Read fills dst from offset off of the inode's version. dst must not extend past its size. If loan is
 // not nil and one segment has all of those bytes, Read lends them instead.
 func (p *Reader) Read(ctx context.Context, off int64, dst []byte, of *object.Inode, loan *Loan) error {
+	p.carryOver(ctx, of)
 	p.advance(off, int64(len(dst)), of)
 	for len(dst) > 0 {
 		n, err := p.readSome(ctx, off, dst, of, loan)
@@ -210,6 +216,30 @@ func (p *Reader) find(off, to int64, version uint64) (*segment, int64) {
 	return nil, to
 }
 
+// carryOver gives a file's new version the segments whose blocks it has not changed.
+func (p *Reader) carryOver(ctx context.Context, of *object.Inode) {
+	var earlier []*segment
+	p.mu.Lock()
+	for _, st := range p.streams {
+		for _, s := range st.segs {
+			if s.version == of.Version || s.seeded {
+				continue
+			}
+			if p.changing = true; s.sums != nil && s.version < of.Version {
+				earlier = append(earlier, s)
+			}
+		}
+	}
+	p.mu.Unlock()
+	for _, s := range earlier {
+		if s.end() <= of.Size && slices.Equal(s.sums, p.src.Fingerprints(ctx, of, s.off, s.end())) {
+			p.mu.Lock()
+			s.version = max(s.version, of.Version)
+			p.mu.Unlock()
+		}
+	}
+}
+
 // advance records a read and prefetches for the following ones.
 func (p *Reader) advance(off, n int64, of *object.Inode) {
 	p.mu.Lock()
@@ -260,7 +290,7 @@ func (p *Reader) extend(st *stream, of *object.Inode) {
 	}
 	for at := st.next; at < limit; {
 		whole := min(step-at%step, of.Size-at)
-		if at%longSegment == 0 && at+longSegment <= of.Size && st.run >= maxWindow/2 && p.budget.isAmple() {
+		if at%longSegment == 0 && at+longSegment <= of.Size && st.run >= maxWindow/2 && !p.changing && p.budget.isAmple() {
 			whole = longSegment
 		}
 		s, until := p.find(at, at+whole, of.Version) // another stream's segment will do
@@ -291,8 +321,15 @@ func (p *Reader) prefetch(st *stream, off, n int64, of *object.Inode) bool {
 func (p *Reader) fetch(off, n int64, of *object.Inode) *segment {
 	ctx, done := p.src.BeginPrefetch()
 	s := &segment{off: off, version: of.Version, data: iobuf.Get(int(n)), done: make(chan struct{}), cancel: done, refs: 2}
+	changing := p.changing
 	go func() {
 		defer done()
+		if changing {
+			sums := p.src.Fingerprints(ctx, of, off, off+n)
+			p.mu.Lock()
+			s.sums = sums
+			p.mu.Unlock()
+		}
 		fresh, err := p.src.Fetch(ctx, off, s.data, of)
 		s.err = err
 		close(s.done)

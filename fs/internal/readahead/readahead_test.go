@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/fingerprint"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -153,6 +154,9 @@ func (s *countingSource) Fetch(_ context.Context, _ int64, dst []byte, _ *object
 func (*countingSource) BeginPrefetch() (context.Context, func()) {
 	return context.Background(), func() {}
 }
+func (*countingSource) Fingerprints(context.Context, *object.Inode, int64, int64) []fingerprint.Sum {
+	return nil
+}
 func (*countingSource) Store(*object.Inode, int64, []byte)            {}
 func (*countingSource) IsCurrent(context.Context, *object.Inode) bool { return true }
 
@@ -173,5 +177,60 @@ func TestLoanOutlivesItsSegment(t *testing.T) {
 	loan.Return()
 	if used, _ := budget.Stats(); used != 0 {
 		t.Errorf("%d bytes are left", used)
+	}
+}
+
+// changingSource is a file whose every version has rewritten one block. A byte is the version that wrote it.
+type changingSource struct {
+	countingSource
+	changed func(version uint64) (block int64)
+}
+
+func (s *changingSource) writer(block int64, version uint64) byte {
+	for version > 1 && s.changed(version) != block {
+		version--
+	}
+	return byte(version)
+}
+
+func (s *changingSource) Fetch(ctx context.Context, off int64, dst []byte, of *object.Inode) ([]byte, error) {
+	for rest := dst; len(rest) > 0; {
+		n := min(int64(len(rest)), fingerprint.BlockBytes()-off%fingerprint.BlockBytes())
+		rest[0], rest, off = s.writer(off/fingerprint.BlockBytes(), of.Version), rest[n:], off+n
+	}
+	return s.countingSource.Fetch(ctx, off, dst, of)
+}
+
+func (s *changingSource) Fingerprints(_ context.Context, of *object.Inode, off, end int64) (sums []fingerprint.Sum) {
+	for block := off / fingerprint.BlockBytes(); block*fingerprint.BlockBytes() < end; block++ {
+		sums = append(sums, fingerprint.Sum{byte(block), s.writer(block, of.Version)})
+	}
+	return sums
+}
+
+func TestPrefetchOutlivesChangesOfOtherBlocks(t *testing.T) {
+	const blocks = 64
+	for name, c := range map[string]struct {
+		changed func(version uint64) int64
+		most    int64
+	}{
+		"the last block":         {func(uint64) int64 { return blocks - 1 }, blocks + maxWindow>>20 + 8},
+		"the block that is next": {func(version uint64) int64 { return int64(version) - 1 }, 5 * blocks},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			src, buf := &changingSource{changed: c.changed}, make([]byte, fingerprint.BlockBytes())
+			r := NewReader(NewBudget(128<<20), src)
+			defer r.Drop()
+			for block := range int64(blocks) {
+				of := &object.Inode{ID: 42, Version: uint64(block) + 1, Size: blocks * int64(len(buf))}
+				if err := r.Read(t.Context(), block*int64(len(buf)), buf, of, nil); err != nil || buf[0] != src.writer(block, of.Version) {
+					t.Fatalf("%s: block %d is of version %d: %v", name, block, buf[0], err)
+				}
+				synctest.Wait()
+			}
+			if fetched := src.bytes.Load() / int64(len(buf)); fetched > c.most {
+				t.Errorf("%s: %d blocks were fetched", name, fetched)
+			}
+		})
 	}
 }

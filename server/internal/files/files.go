@@ -26,6 +26,7 @@ type Node interface {
 	CopyRange(ctx context.Context, src object.InodeID, srcOff int64, dst object.InodeID, dstOff, length int64) (*object.Inode, int64, error)
 	Discard(ctx context.Context, ino, draft object.InodeID) (*object.Inode, error)
 	Draft(ctx context.Context, ino object.InodeID) (*object.Inode, error)
+	Fingerprints(ctx context.Context, r *replication.Reader, off int64) ([]byte, error)
 	GetAttr(ctx context.Context, ino object.InodeID) (i *object.Inode, err error)
 	Hold(ctx context.Context, session object.ClientID, inos []object.InodeID) error
 	LatestNames(ctx context.Context, ino object.InodeID) ([]object.Spot, error)
@@ -69,6 +70,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", "/fs/inodes/:inode/draft", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.draft))
 	handle("POST", "/fs/inodes/:inode/publish", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.publish))
 	handle("GET", "/fs/inodes/:inode/seek", rest.Counted, rest.Read|rest.Scoped, rest.With(rest.Inode, s.seek))
+	handle("GET", "/fs/inodes/:inode/fingerprints", rest.Counted, rest.Read|rest.Scoped, rest.With(rest.Inode, s.fingerprints))
 	handle("GET", "/fs/inodes/:inode/names", rest.Counted, rest.Read|rest.Scoped, rest.With(rest.Inode, s.latestNames))
 	handle("PUT", "/fs/inodes/:inode/xattr", rest.Counted, rest.Write|rest.Scoped, rest.With(rest.Inode, s.setXattr))
 	handle("DELETE", "/fs/inodes/:inode/xattr", rest.Counted, rest.Write|rest.Scoped, s.removeXattr)

@@ -34,18 +34,52 @@ func (s *Service) readContent(c *gin.Context, ino object.InodeID) error {
 	if err := s.Scope.AuthorizeOpened(c, r.Inode()); err != nil {
 		return err
 	}
-	if q.Has("version") {
-		want, err := strconv.ParseUint(q.Get("version"), 10, 64)
-		if err != nil {
-			return object.Errorf(object.KindInvalid, "version=%q is not a number", q.Get("version"))
-		}
-		if got := r.Inode().Version; got != want {
-			return object.Errorf(object.KindPrecondition, "the content has version %d, not %d", got, want)
-		}
+	if err := checkVersion(q, r.Inode()); err != nil {
+		return err
 	}
 	rest.NoteInode(c, r.Inode())
 	hintChunks(c, r, from)
 	return wire.ServeContent(c, r)
+}
+
+// checkVersion fails if the query names another version than the file's.
+func checkVersion(q url.Values, n *object.Inode) error {
+	if !q.Has("version") {
+		return nil
+	}
+	want, err := strconv.ParseUint(q.Get("version"), 10, 64)
+	if err != nil {
+		return object.Errorf(object.KindInvalid, "version=%q is not a number", q.Get("version"))
+	}
+	if n.Version != want {
+		return object.Errorf(object.KindPrecondition, "the content has version %d, not %d", n.Version, want)
+	}
+	return nil
+}
+
+// fingerprints is GET /fs/inodes/:inode/fingerprints?offset=&version=.
+func (s *Service) fingerprints(c *gin.Context, ino object.InodeID) error {
+	q, ctx := rest.Query(c), c.Request.Context()
+	offset, err := httpx.IntParam(q, "offset", 0, 0, object.MaxFileSize)
+	if err != nil {
+		return err
+	}
+	r, err := s.Node.OpenInode(ctx, ino)
+	if err != nil {
+		return object.WithOp(err, "fingerprints", "", "")
+	}
+	defer r.Close()
+	if err := s.Scope.AuthorizeOpened(c, r.Inode()); err != nil {
+		return err
+	}
+	if err := checkVersion(q, r.Inode()); err != nil {
+		return err
+	}
+	sums, err := s.Node.Fingerprints(ctx, r, offset)
+	if err != nil {
+		return object.WithOp(err, "fingerprints", "", "")
+	}
+	return s.IO.WriteJSON(c, http.StatusOK, api.Fingerprints{Blocks: sums})
 }
 
 // seek is GET /fs/inodes/:inode/seek?offset=[&block=][&hole].
