@@ -141,6 +141,10 @@ func UpgradeStates() []UpgradeState { return upgrade.States() }
 // one that the caller knows by then, or nil. It is not for parts of a multipart upload.
 func Unsummed(r io.Reader, sum func() []byte) io.Reader { return content.Unsummed(r, sum) }
 
+// Copied is Unsummed for a body that has the bytes of an open file from an offset on. StorePart then shares the
+// file's chunks if it can. It needs PartOptions.Seal.
+func Copied(body io.Reader, source *Reader, offset int64) io.Reader { return content.Copied(body, source, offset) }
+
 // Verified wraps a body whose reader itself computes the SHA-256, and fails before its last bytes
 // unless that is sum. The node stores sum unchecked, so with any other reader data is lost.
 func Verified(r io.Reader, sum [32]byte) io.Reader { return content.Verified(r, sum) }

@@ -215,7 +215,7 @@ func (x uploadCall) uploadPartCopy() error {
 		pr.Close() // ends the reading, whatever happens
 		<-read
 	}()
-	p, err := x.storePart(up, n, replication.Unsummed(io.TeeReader(pr, seer(b.see)), func() []byte { return nil }), b, keep, key)
+	p, err := x.storePart(up, n, replication.Copied(io.TeeReader(pr, seer(b.see)), src, offset), b, keep, key)
 	if err != nil {
 		return err
 	}

@@ -148,8 +148,31 @@ func (c *s3Store) upload(ctx context.Context, key, data string) (complete func(c
 }
 
 func (c *s3Store) copy(ctx context.Context, from, to string) error {
+	c.mu.Lock()
+	inParts := c.rng.IntN(2) == 0
+	c.mu.Unlock()
+	if inParts {
+		return fromS3(c.copyInParts(ctx, from, to))
+	}
 	_, err := c.sdk.CopyObject(ctx, &s3.CopyObjectInput{Bucket: new(bucket), Key: &to, CopySource: new(bucket + "/" + from)}, c.anyNode)
 	return fromS3(err)
+}
+
+// copyInParts copies as `aws s3 cp` does with a large object, but in one part.
+func (c *s3Store) copyInParts(ctx context.Context, from, to string) error {
+	u, err := c.sdk.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{Bucket: new(bucket), Key: &to}, c.anyNode)
+	if err != nil {
+		return err
+	}
+	part, err := c.sdk.UploadPartCopy(ctx, &s3.UploadPartCopyInput{Bucket: new(bucket), Key: &to, UploadId: u.UploadId,
+		PartNumber: new(int32(1)), CopySource: new(bucket + "/" + from)}, c.anyNode)
+	if err != nil {
+		_, _ = c.sdk.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: new(bucket), Key: &to, UploadId: u.UploadId}, c.anyNode) // or it is abandoned
+		return err
+	}
+	_, err = c.sdk.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{Bucket: new(bucket), Key: &to, UploadId: u.UploadId,
+		MultipartUpload: &types.CompletedMultipartUpload{Parts: []types.CompletedPart{{PartNumber: new(int32(1)), ETag: part.CopyPartResult.ETag}}}}, c.anyNode)
+	return err
 }
 
 func (c *s3Store) remove(ctx context.Context, key string) error {

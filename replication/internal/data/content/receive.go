@@ -51,6 +51,9 @@ type unsummed struct {
 	sum      func() []byte
 	verified bool
 	unused   bool
+	// If source is not nil, the body has its bytes from offset on.
+	source *Reader
+	offset int64
 }
 
 // inlineSum returns the SHA-256 of data, which is all that r has yielded.

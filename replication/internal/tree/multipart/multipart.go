@@ -180,14 +180,9 @@ func (svc *Service) putPart(
 	if err != nil {
 		return types.Part{}, err
 	}
-	rc, err := svc.Content.Receive(ctx, part, rec.Bucket, body, o.Size, svc.MaxObjectSize, c)
+	rc, finish, err := svc.receivePart(ctx, part, rec.Bucket, body, o.Size, c)
 	if err != nil {
 		return partOf(svc.Coord.Refuse(ctx, mut, err))
-	}
-	if len(rc.Body.Inline) > 0 { // parts are always stored as extents
-		rc.Body.Content = types.NewContentID()
-		rc.Body.Extents = []object.Extent{{Length: rc.Body.Size, Data: rc.Body.Inline}}
-		rc.Body.Inline = nil
 	}
 	partRec := namespace.PartRec{Number: number, Size: rc.Body.Size, SHA256: c.Digest(rc.SHA256), Mtime: svc.Coord.Cluster.Now().UnixNano()}
 	if o.Seal != nil {
@@ -199,8 +194,31 @@ func (svc *Service) putPart(
 	}
 	g.UnfinishedBytes = partRec.Size
 	r, err := svc.commit(ctx, mut, g, namespace.Command{PutPart: &namespace.PutPart{Upload: id, Part: partRec, Body: rc.Body}})
-	svc.Content.FinishUpload(rc, r, err)
+	finish(r, err)
 	return partOf(r, err)
+}
+
+// receivePart stores a part's body as extents, or shares those of its source. finish takes the outcome of its entry.
+func (svc *Service) receivePart(
+	ctx context.Context, part object.PartitionID, bucket object.InodeID, body io.Reader, size int64, c *content.Cipher,
+) (_ *content.Received, finish func(*namespace.Result, error), _ error) {
+	if size <= svc.MaxObjectSize { // otherwise Receive refuses it
+		if shared, err := svc.Content.ShareCopied(ctx, part, bucket, body, size, c); err != nil {
+			return nil, nil, err
+		} else if shared != nil {
+			return &content.Received{Body: *shared}, func(r *namespace.Result, err error) { svc.Content.FinishStaged(part, *shared, r, err) }, nil
+		}
+	}
+	rc, err := svc.Content.Receive(ctx, part, bucket, body, size, svc.MaxObjectSize, c)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(rc.Body.Inline) > 0 {
+		rc.Body.Content = types.NewContentID()
+		rc.Body.Extents = []object.Extent{{Length: rc.Body.Size, Data: rc.Body.Inline}}
+		rc.Body.Inline = nil
+	}
+	return rc, func(r *namespace.Result, err error) { svc.Content.FinishUpload(rc, r, err) }, nil
 }
 
 // partOf unpacks the result of PutPart, which may be replayed.
