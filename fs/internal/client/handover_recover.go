@@ -101,6 +101,7 @@ func (in *Inheritance) recover() {
 	var withheld int64
 	if buffered, _ := c.Files.Memory(); in.Crashed && buffered > 0 {
 		withheld = c.opts.MemoryBytes
+		c.Writer.HoldWrites()
 	}
 	c.reader.Budget.Release(-withheld)
 	c.inBackground(func() {

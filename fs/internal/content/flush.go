@@ -54,6 +54,10 @@ type Writer struct {
 	bodyLimit atomic.Int64              // the most bytes per write request
 	failures  atomic.Uint64             // failed flushes
 
+	// relieved is nil unless HoldWrites was called.
+	relieved context.Context
+	relieve  context.CancelFunc
+
 	warnedOfCrowd sync.Once
 	ranges        rangeRoute
 }

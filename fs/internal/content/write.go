@@ -73,6 +73,7 @@ func (w *Writer) write(caller context.Context, h *Handle, in Write) (out Written
 			w.withdraw(fl, out, err)
 		}
 	}()
+	w.awaitRelief(caller)
 	fl.mu.Lock()
 	held := fl.dirty.Cost(in.Off, len(in.Data), in.Append)
 	fl.mu.Unlock()
@@ -303,27 +304,23 @@ func (w *Writer) Empty(fl *File, killSuid op.Caller) {
 }
 
 // spillAll moves the dirty bytes of all files out of memory, and returns the jobs that are running.
-func (w *Writer) spillAll() []*flushJob { return w.spillEach(func(*File) bool { return true }) }
-
-// spillEach is spillAll for the files that selects, which is called under fl.mu.
-func (w *Writer) spillEach(selects func(*File) bool) (jobs []*flushJob) {
+func (w *Writer) spillAll() (jobs []*flushJob) {
 	for _, fl := range w.Files.All() {
-		fl.mu.Lock()
-		if fl.inFlight == nil && (fl.dirty.Bytes > 0 || fl.unresolved != nil) && selects(fl) {
-			w.spill(fl, true)
+		if job, _ := w.spillIf(fl, func(*File) bool { return true }); job != nil {
+			jobs = append(jobs, job)
 		}
-		if fl.inFlight != nil {
-			jobs = append(jobs, fl.inFlight)
-		}
-		fl.mu.Unlock()
 	}
 	return jobs
 }
 
-// Spill frees the memory of all files that it need not publish for that, and waits for the attempt. Appends stay
-// until their timer.
-func (w *Writer) Spill() {
-	for _, job := range w.spillEach((*File).maySpill) {
-		<-job.done
+// spillIf spills a file if selects, which is called under fl.mu, says so. It returns the file's running job or nil,
+// and the bytes that were dirty.
+func (w *Writer) spillIf(fl *File, selects func(*File) bool) (_ *flushJob, bytes int64) {
+	fl.mu.Lock()
+	defer fl.mu.Unlock()
+	if bytes = fl.dirty.Bytes; fl.inFlight == nil && (bytes > 0 || fl.unresolved != nil) && selects(fl) {
+		w.spill(fl, true)
 	}
+	return fl.inFlight, bytes
 }
+
