@@ -29,6 +29,7 @@ var floors = map[string]int{
 	"internal/dial":                   1,
 	"internal/fair":                   0,
 	"internal/fingerprint":            2,
+	"internal/digest":                 0,
 	"internal/filelock":               0,
 	"internal/formats":                0,
 	"internal/inject":                 0,

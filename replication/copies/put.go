@@ -2,7 +2,6 @@ package copies
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -12,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/digest"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -39,7 +39,7 @@ func newContent(pieces [][]byte) *content {
 		return crc
 	})
 	c.sha = sync.OnceValue(func() [32]byte {
-		h := sha256.New()
+		h := digest.NewSHA256()
 		for _, p := range c.pieces {
 			h.Write(p)
 		}

@@ -2,12 +2,12 @@ package copies
 
 import (
 	"context"
-	"crypto/sha256"
 	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/digest"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -217,7 +217,7 @@ func (s *Store) whole(ctx context.Context, p place, c Chunk) (data []byte, shard
 			err = object.Errorf(object.KindCorrupt, "the other copies have %d bytes, not %d", n, len(data))
 		}
 	}
-	if err == nil && sha256.Sum256(data) != c.SHA256 {
+	if err == nil && digest.SHA256(data) != c.SHA256 {
 		err = object.Errorf(object.KindCorrupt, "the data on the other replica nodes does not match the chunk's SHA-256")
 	}
 	return data, shards, err

@@ -2,12 +2,12 @@ package copies
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"slices"
 	"sync"
 	"syscall"
 
+	"github.com/skshohagmiah/bucketdb/internal/digest"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -226,7 +226,7 @@ func (s *Store) Push(ctx context.Context, c Chunk) error {
 		data = append(data, b...)
 		return nil
 	})
-	if err == nil && sha256.Sum256(data) != c.SHA256 {
+	if err == nil && digest.SHA256(data) != c.SHA256 {
 		err = object.Errorf(object.KindCorrupt, "the local copy does not match the owner's reference")
 	}
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"hash/crc32"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/minio/crc64nvme"
 	"github.com/zeebo/xxh3"
 
+	"github.com/skshohagmiah/bucketdb/internal/digest"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/auth/sigv4"
 )
@@ -47,11 +49,11 @@ func newSum(algorithm string) hash.Hash {
 	case "SHA1":
 		return sha1.New()
 	case "SHA256":
-		return sha256.New()
+		return digest.NewSHA256()
 	case "SHA512":
 		return sha512.New()
 	case "MD5":
-		return md5.New()
+		return digest.NewMD5()
 	case "XXHASH64":
 		return xxhash.New()
 	case "XXHASH3":
@@ -203,7 +205,9 @@ type body struct {
 	io.Reader
 	size      int64
 	md5       hash.Hash
-	sums      map[string]hash.Hash // by algorithm
+	sums      map[string]digest.Summer // by algorithm
+	fed       []digest.Summer          // the hashes that see writes to, each once
+	sha       *digest.Running          // nil unless the signature or a checksum needs it
 	declared  declared
 	signedSum []byte // the SHA-256 that Reader verifies, if any
 }
@@ -240,25 +244,43 @@ func (x *call) body(limit int64, keep []string) (*body, error) {
 		return nil, tell(fail(codeTooLarge, "%d bytes; the limit for one request is %d", b.size, limit),
 			"ProposedSize", strconv.FormatInt(b.size, 10), "MaxSizeAllowed", strconv.FormatInt(limit, 10))
 	}
-	b.signedSum = x.signed.SHA256()
+	if b.signedSum = x.signed.SHA256(); digest.Of(plain.Reader) != nil {
+		b.shareSHA256(digest.Of(plain.Reader))
+	}
 	b.Reader, err = sigv4.Ending(plain, b.size, b.see, func() error { return b.judge(wantMD5, plain) })
 	return b, err
 }
 
 // newBody is one that see shows the bytes of.
 func newBody(size int64, algorithms ...string) *body {
-	b := &body{size: size, md5: md5.New(), sums: map[string]hash.Hash{}}
+	b := &body{size: size, md5: digest.NewMD5(), sums: map[string]digest.Summer{}}
+	b.fed = []digest.Summer{b.md5}
 	for _, a := range algorithms {
-		if a != "" {
+		switch {
+		case a == "" || b.sums[a] != nil:
+		case a == "MD5":
+			b.sums[a] = b.md5
+		case a == "SHA256":
+			b.sha = digest.NewRunning()
+			b.sums[a], b.fed = b.sha, append(b.fed, b.sha)
+		default:
 			b.sums[a] = newSum(a)
+			b.fed = append(b.fed, b.sums[a])
 		}
 	}
 	return b
 }
 
+// shareSHA256 takes the SHA-256 from a hash that gets the body's bytes before see does.
+func (b *body) shareSHA256(sha *digest.Running) {
+	if own := b.sha; own != nil {
+		b.sums["SHA256"], b.fed = sha, slices.DeleteFunc(b.fed, func(s digest.Summer) bool { return s == own })
+	}
+	b.sha = sha
+}
+
 func (b *body) see(p []byte) {
-	b.md5.Write(p)
-	for _, s := range b.sums {
+	for _, s := range b.fed {
 		s.Write(p)
 	}
 }
@@ -294,9 +316,9 @@ func (b *body) etag() string { return hex.EncodeToString(b.md5.Sum(nil)) }
 // unsummed keeps the engine from hashing the whole body once more: it gets the SHA-256 where the signature has it.
 func (b *body) unsummed() io.Reader {
 	if len(b.signedSum) == sha256.Size {
-		return replication.Verified(b, [sha256.Size]byte(b.signedSum))
+		return replication.Verified(digest.Carry(b, b.sha), [sha256.Size]byte(b.signedSum))
 	}
-	return replication.Unsummed(b, func() []byte { return nil })
+	return replication.Unsummed(digest.Carry(b, b.sha), func() []byte { return nil })
 }
 
 // joined is the checksum of an object of parts.

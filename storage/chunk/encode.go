@@ -1,8 +1,7 @@
 package chunk
 
 import (
-	"crypto/sha256"
-
+	"github.com/skshohagmiah/bucketdb/internal/digest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -42,7 +41,7 @@ func (c content) frame(i int) []byte {
 }
 
 func (c content) sha256() (sum [32]byte) {
-	h := sha256.New()
+	h := digest.NewSHA256()
 	for _, p := range c.pieces {
 		h.Write(p)
 	}

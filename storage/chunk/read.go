@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"hash"
@@ -14,6 +13,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/skshohagmiah/bucketdb/internal/digest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -92,7 +92,7 @@ func (s *Store) readWhole(f *chunkFile) ([]byte, error) {
 	if _, err := s.readFrames(f, 0, data); err != nil {
 		return nil, err
 	}
-	if sha256.Sum256(data) != f.sha {
+	if digest.SHA256(data) != f.sha {
 		return nil, damaged("the content fails its SHA-256")
 	}
 	return data, nil
@@ -374,7 +374,7 @@ func (s *Store) check(ctx context.Context, d *disk, id object.ChunkID) (Info, er
 		return Info{}, err
 	}
 	defer f.Close()
-	sum := sha256.New()
+	sum := digest.NewSHA256()
 	if err := s.hashInto(ctx, f, sum); err != nil {
 		return Info{}, err
 	}

@@ -2,13 +2,13 @@ package sigv4
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"encoding/hex"
 	"io"
 	"net/http"
 	"strconv"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/digest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -37,7 +37,7 @@ func (s *Signed) Body(r *http.Request) (*Body, error) {
 	if err != nil {
 		return nil, refuse(object.KindInvalid, InvalidArgument, "x-amz-content-sha256 is not a valid sha256 value")
 	}
-	sum := sha256.New()
+	sum := digest.NewRunning()
 	b.Reader, err = Ending(b.Reader, b.Size, func(p []byte) { sum.Write(p) }, func() error {
 		if got := sum.Sum(nil); !bytes.Equal(got, want) {
 			return tell(refuse(object.KindDigest, DigestMismatch, "x-amz-content-sha256 is %x, but the received body has %x", want, got),
@@ -45,6 +45,7 @@ func (s *Signed) Body(r *http.Request) (*Body, error) {
 		}
 		return nil
 	})
+	b.Reader = digest.Carry(b.Reader, sum)
 	return b, err
 }
 
@@ -66,7 +67,7 @@ func (s *Signed) chunked(b *Body, h http.Header) error {
 	d := newDecoder(b.Reader, size)
 	d.trailer = b.Trailer
 	if s.Payload != StreamingUnsignedTrailer {
-		d.signer, d.previous, d.sum = &s.signer, s.signature, sha256.New()
+		d.signer, d.previous, d.sum = &s.signer, s.signature, digest.NewSHA256()
 	}
 	if s.Payload != StreamingSigned {
 		d.trailers = true

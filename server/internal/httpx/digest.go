@@ -2,6 +2,7 @@ package httpx
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/md5"
 	"crypto/sha1"
 	"crypto/sha256"
@@ -16,6 +17,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/digest"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -28,18 +30,18 @@ const crc64NVME = 0x9a6c9329ac4bc9b5
 type Digest struct {
 	name string // the header, for error messages
 	want []byte
-	sum  hash.Hash
+	sum  digest.Summer // shared by the digests of one algorithm
 }
 
 // NewHash returns the hash for an x-amz-checksum-* or Content-Digest algorithm, or nil.
 func NewHash(name string) hash.Hash {
 	switch name {
 	case "md5":
-		return md5.New()
+		return digest.NewMD5()
 	case "sha1":
 		return sha1.New()
 	case "sha256", "sha-256":
-		return sha256.New()
+		return digest.NewSHA256()
 	case "sha-512":
 		return sha512.New()
 	case "crc32":
@@ -65,13 +67,22 @@ func DeclaredDigests(h http.Header) ([]Digest, error) {
 		return nil, err
 	}
 	var all []Digest
+	sums := map[int]digest.Summer{} // by length, which differs but for the cheap CRCs
 	add := func(header, algorithm, value string, decode func(string) ([]byte, error)) error {
 		sum := NewHash(algorithm)
 		want, err := decode(value)
 		if err != nil || len(want) != sum.Size() {
 			return object.Errorf(object.KindInvalid, "%s is not a valid digest of %d bytes: %q", header, sum.Size(), value)
 		}
-		all = append(all, Digest{header, want, sum})
+		d := Digest{header, want, sum}
+		if len(want) == sha256.Size {
+			d.sum = digest.NewRunning()
+		}
+		if len(want) >= md5.Size {
+			d.sum = cmp.Or(sums[len(want)], d.sum)
+			sums[len(want)] = d.sum
+		}
+		all = append(all, d)
 		return nil
 	}
 	decodeBase64 := base64.StdEncoding.DecodeString
@@ -166,6 +177,11 @@ func Verify(r io.Reader, size int64, digests []Digest) (io.Reader, error) {
 	if size == 0 {
 		return v, v.compare()
 	}
+	for _, d := range digests {
+		if running, ok := d.sum.(*digest.Running); ok {
+			return digest.Carry(v, running), nil
+		}
+	}
 	return v, nil
 }
 
@@ -189,8 +205,10 @@ func (v *verifier) Read(b []byte) (int, error) {
 		return 0, v.err
 	}
 	n, err := v.r.Read(b)
-	for _, d := range v.digests {
-		d.sum.Write(b[:n])
+	for i, d := range v.digests {
+		if !slices.ContainsFunc(v.digests[:i], func(earlier Digest) bool { return earlier.sum == d.sum }) {
+			d.sum.Write(b[:n])
+		}
 	}
 	known := v.left >= 0
 	if known {

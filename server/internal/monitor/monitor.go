@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/skshohagmiah/bucketdb/internal/digest"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -63,6 +64,11 @@ func New(attached func() Node, log *diagnose.Log, settings string) *Monitor {
 	build := prometheus.NewGauge(prometheus.GaugeOpts{Name: "bucketdb_build_info",
 		Help: "Always 1; the label is the version that this node runs.", ConstLabels: prometheus.Labels{"version": formats.Release}})
 	build.Set(1)
+	for algorithm, hashed := range map[string]func() int64{"sha256": digest.SHA256Bytes, "md5": digest.MD5Bytes} {
+		m.Registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "bucketdb_hashed_bytes_total",
+			Help: "Bytes of content that this process has hashed, by algorithm (sha256, md5).", ConstLabels: prometheus.Labels{"algorithm": algorithm}},
+			func() float64 { return float64(hashed()) }))
+	}
 	m.Registry.MustRegister(m.requests, m.seconds, m.sent, m.Received, m.InFlight, build, collector{m},
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m

@@ -13,7 +13,7 @@ import (
 // Copied is Unsummed for a body that has the bytes of an open file from an offset on. A part of a multipart
 // upload then shares the file's chunks if it can.
 func Copied(body io.Reader, source *Reader, offset int64) io.Reader {
-	return &unsummed{Reader: body, sum: func() []byte { return nil }, source: source, offset: offset}
+	return &described{Reader: body, sum: noSum, source: source, offset: offset}
 }
 
 // errUnlike ends the comparison of a source with what a part would get.
@@ -27,7 +27,7 @@ var errUnlike = errors.New("the extents differ from new ones")
 func (store *Store) ShareCopied(
 	ctx context.Context, part object.PartitionID, like object.InodeID, r io.Reader, size int64, c *Cipher,
 ) (*namespace.Body, error) {
-	copied, ok := r.(*unsummed)
+	copied, ok := r.(*described)
 	if !ok || copied.source == nil || copied.source.inode.Content.IsZero() || size <= 0 || c.SSE().Customer() {
 		return nil, nil
 	}

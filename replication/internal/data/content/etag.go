@@ -3,10 +3,11 @@ package content
 import (
 	"bytes"
 	"context"
-	"crypto/md5"
 	"encoding/hex"
 	"io"
 	"sync"
+
+	"github.com/skshohagmiah/bucketdb/internal/digest"
 )
 
 // MaxHashed is the largest write whose MD5 is computed: a mount sends no more in one request.
@@ -22,15 +23,15 @@ func (store *Store) WithMD5(ctx context.Context, body io.Reader, size int64) (io
 	if size <= 0 || size > MaxHashed || !store.Coord.Unified(ctx) {
 		return body, func() string { return "" }
 	}
-	h := md5.New()
+	h, d := digest.NewMD5(), describe(body)
 	var hashing sync.WaitGroup
-	if inMemory, ok := body.(*bytes.Reader); ok && size >= minHashedApart {
+	if inMemory, ok := d.Reader.(*bytes.Reader); ok && size >= minHashedApart {
 		again := *inMemory
 		hashing.Go(func() { _, _ = again.WriteTo(h) }) // a hash never fails
 	} else {
-		body = io.TeeReader(body, h)
+		d.Reader = io.TeeReader(d.Reader, h)
 	}
-	return unhashed(body), func() string {
+	return d, func() string {
 		hashing.Wait()
 		return hex.EncodeToString(h.Sum(nil))
 	}

@@ -3,15 +3,14 @@ package content
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"hash"
 	"io"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/digest"
 	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/internal/iobuf"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
@@ -50,10 +49,8 @@ type intake struct {
 	rc        *Received
 	r         io.Reader
 	size, max int64
-	inMemory  bool // reading the body never blocks
-	sum       func() []byte
-	verified  bool      // sum is certain once the whole body has arrived
-	bodyHash  hash.Hash // nil unless hashPending needs it
+	*described
+	bodyHash hash.Hash // nil unless hashPending needs it
 
 	empty  chan []byte     // empty pieces for the reader
 	filled chan readResult // the results, in order; closed when the reader exits
@@ -85,15 +82,11 @@ type readResult struct {
 }
 
 func newIntake(store *Store, rc *Received, r io.Reader, head []byte, size, max int64) *intake {
-	in := &intake{store: store, rc: rc, size: size, max: max, empty: make(chan []byte, readAhead),
-		filled: make(chan readResult, readAhead)}
-	switch r := r.(type) {
-	case *bytes.Buffer, *bytes.Reader, *strings.Reader:
-		in.inMemory = true
-	case *unsummed:
-		in.sum, in.verified = r.sum, r.verified
+	in := &intake{store: store, rc: rc, r: io.MultiReader(bytes.NewReader(head), r), described: describe(r), size: size, max: max,
+		empty: make(chan []byte, readAhead), filled: make(chan readResult, readAhead)}
+	if in.running != nil {
+		in.running.Mark(piecesFor(store.ChunkSize) * pieceSize)
 	}
-	in.r = io.MultiReader(bytes.NewReader(head), r)
 	return in
 }
 
@@ -332,10 +325,7 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 	e := &object.Extent{Offset: in.total - length, Length: length, ChunkLength: length, Scheme: in.rc.scheme,
 		Chunk: object.ChunkID{Owner: in.rc.Owner, Upload: in.rc.upload, Ordinal: in.rc.first + in.ordinal}}
 	in.hashPending(end)
-	var sha func() [32]byte
-	if in.isOnlyChunk(end) && in.verified && in.rc.Cipher == nil {
-		sha = func() [32]byte { return [32]byte(in.sum()) }
-	}
+	sha := in.knownChunkSum(length, end)
 	if in.rc.Cipher != nil {
 		e.Cipher = in.rc.Cipher.key.New()
 	}
@@ -425,15 +415,33 @@ func (in *intake) awaitWriters(ctx context.Context) ([]object.Extent, error) {
 // after their last bytes, when the chunk is already cut.
 func (in *intake) isOnlyChunk(end bool) bool { return (end || in.total == in.size) && in.ordinal == 0 }
 
-// hashPending adds the pending pieces to the body's hash. It skips an unencrypted body of one
-// chunk, whose chunk hash serves, an Unsummed body of several, and a Verified one.
+// knownChunkSum returns the SHA-256 of the pending pieces if the body's hash has passed that, or else nil.
+func (in *intake) knownChunkSum(length int64, end bool) func() [32]byte {
+	if in.ordinal > 0 || in.rc.Cipher != nil {
+		return nil
+	}
+	sum, ok := in.running.Prefix(length)
+	switch {
+	case ok:
+	case in.bodyHash != nil:
+		sum = [32]byte(in.bodyHash.Sum(nil))
+	case in.verified && in.isOnlyChunk(end):
+		sum = [32]byte(in.sum())
+	default:
+		return nil
+	}
+	return func() [32]byte { return sum }
+}
+
+// hashPending adds the pending pieces to the body's hash, unless that is known or not needed. An
+// unencrypted body of one chunk has the chunk's hash, and an Unsummed body of several needs none.
 func (in *intake) hashPending(end bool) {
 	single := in.isOnlyChunk(end)
-	if single && in.rc.Cipher == nil || !single && in.sum != nil || in.verified {
+	if single && in.rc.Cipher == nil || !single && in.sum != nil || in.verified || in.unused || in.running != nil {
 		return
 	}
 	if in.bodyHash == nil {
-		in.bodyHash = sha256.New()
+		in.bodyHash = digest.NewSHA256()
 	}
 	for _, p := range in.pending {
 		in.bodyHash.Write(p)
@@ -447,6 +455,8 @@ func (in *intake) digest() []byte {
 		return in.bodyHash.Sum(nil)
 	case in.ordinal == 1 && in.rc.Cipher == nil:
 		return append([]byte(nil), in.rc.Body.Extents[0].SHA256[:]...)
+	case in.running != nil:
+		return in.running.Sum(nil)
 	case in.sum != nil:
 		return in.sum()
 	}

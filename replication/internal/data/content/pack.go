@@ -81,7 +81,7 @@ func (store *Store) packUnder(ctx context.Context, r *Reader, run []object.Exten
 	// Pieces of a large file would pile up in the metadata.
 	toChunk := size >= minChunkBytes && r.inode.Size > store.ChunkSize
 	simhook.Reach(simhook.ExtentsConsolidated)
-	rc, err := store.receive(ctx, r.part.ID, r.inode.ID, &b, size, size, c, toChunk)
+	rc, err := store.receive(ctx, r.part.ID, r.inode.ID, Unhashed(&b), size, size, c, toChunk)
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ func (store *Store) ReceiveRanges(
 	if size <= MaxInlineRanges && !store.diverts(ino, size) {
 		return store.receiveInlineRanges(ino, r, ranges, size, c)
 	}
-	rc, err := store.receive(ctx, ino.Partition(), ino, unhashed(r), size, size, c, true)
+	rc, err := store.receive(ctx, ino.Partition(), ino, Unhashed(r), size, size, c, true)
 	if err != nil {
 		return nil, err
 	}

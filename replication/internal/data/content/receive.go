@@ -3,7 +3,6 @@ package content
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"io"
 	"time"
 
@@ -28,41 +27,6 @@ type Received struct {
 	// indeterminate is set if an entry that may refer to the chunks has an unknown outcome. The
 	// orphan audit then decides what happens to them.
 	indeterminate bool
-}
-
-// Unsummed wraps a body so that its SHA-256 is not computed, unless it has only one chunk. sum is
-// called at the end of the body and returns the hash if the caller knows it, or nil. Do not use it
-// for parts of a multipart upload, whose ETag derives from the hash.
-func Unsummed(r io.Reader, sum func() []byte) io.Reader { return &unsummed{Reader: r, sum: sum} }
-
-// unhashed wraps a body whose SHA-256 nothing uses, such as that of a write in place.
-func unhashed(r io.Reader) io.Reader {
-	return &unsummed{Reader: r, sum: func() []byte { return nil }, unused: true}
-}
-
-// Verified wraps a body whose reader fails before its last bytes unless they have the given SHA-256.
-// A body of one chunk then needs no hashing at all. With a wrong hash, its chunk would be corrupt.
-func Verified(r io.Reader, sum [sha256.Size]byte) io.Reader {
-	return &unsummed{Reader: r, sum: func() []byte { return sum[:] }, verified: true}
-}
-
-type unsummed struct {
-	io.Reader
-	sum      func() []byte
-	verified bool
-	unused   bool
-	// If source is not nil, the body has its bytes from offset on.
-	source *Reader
-	offset int64
-}
-
-// inlineSum returns the SHA-256 of data, which is all that r has yielded.
-func inlineSum(r io.Reader, data []byte) []byte {
-	if u, ok := r.(*unsummed); ok && (u.verified || u.unused) {
-		return u.sum()
-	}
-	sum := sha256.Sum256(data)
-	return sum[:]
 }
 
 // Receive reads a body to its end. It keeps a small body in memory for the log entry, and stores a
@@ -101,7 +65,7 @@ func (store *Store) receive(
 	case end && size >= 0 && int64(got) < size:
 		return nil, errIncomplete(int64(got), size)
 	case end && got <= simhook.Size(simhook.InlineBytes, object.MaxInline) && !toChunk:
-		rc.SHA256, rc.Body = inlineSum(r, small[:got]), namespace.Body{Size: int64(got), Inline: small[:got]}
+		rc.SHA256, rc.Body = describe(r).inlineSum(small[:got]), namespace.Body{Size: int64(got), Inline: small[:got]}
 		if c != nil && got > 0 {
 			rc.Body = c.encryptSmall(small[:got])
 		}

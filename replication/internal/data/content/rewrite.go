@@ -140,7 +140,7 @@ func (store *Store) moveCiphertext(ctx context.Context, r *Reader, e object.Exte
 	if err := p.close(p.sendExtent(raw)); err != nil {
 		return err
 	}
-	rc, err := store.Receive(ctx, r.part.ID, r.Inode().ID, &b, e.Length, e.Length, nil)
+	rc, err := store.Receive(ctx, r.part.ID, r.Inode().ID, Unhashed(&b), e.Length, e.Length, nil)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"crypto/md5"
 	"encoding/hex"
 
+	"github.com/skshohagmiah/bucketdb/internal/digest"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -22,7 +23,7 @@ func (svc *Service) md5Of(ctx context.Context, r *content.Reader) (string, error
 	if hasMD5ETag(r.Inode()) {
 		return r.Inode().ETagValue, nil
 	}
-	h := md5.New()
+	h := digest.NewMD5()
 	if err := r.WriteRange(ctx, h, 0, r.Inode().Size); err != nil {
 		return "", err
 	}

@@ -106,7 +106,7 @@ func (svc *Service) copyObject(
 	if reencryption != nil {
 		data, stop := content.Stream(ctx, r)
 		defer stop()
-		return svc.Store(ctx, mut, newBucket, newKey, &put, &pipeline.Body{Data: data, Size: src.Size, Limit: object.MaxFileSize,
+		return svc.Store(ctx, mut, newBucket, newKey, &put, &pipeline.Body{Data: content.Unhashed(data), Size: src.Size, Limit: object.MaxFileSize,
 			Reencryption: reencryption, Describe: func(*content.Received) {}}) // it keeps the ETag of its source
 	}
 	if sameKey && o.Version == "" && svc.Cluster.Uses(formats.UnifiedRules) {

@@ -104,8 +104,10 @@ func (p *Pipeline) receive(ctx context.Context, mut txn.Mutation, s *Step, c *co
 		return err
 	}
 	data, etag := b.Data, func() string { return "" }
-	if b.Describe == nil && (sp == nil || sp.Offset == 0 || sp.Append) {
-		data, etag = p.Content.WithMD5(ctx, data, b.Size)
+	if b.Describe == nil {
+		if data = content.Unhashed(data); p.mayBeWhole(ctx, s) {
+			data, etag = p.Content.WithMD5(ctx, data, b.Size)
+		}
 	}
 	rc, err := p.Content.Receive(ctx, owner, like, data, b.Size, b.Limit, c)
 	sum := etag()
@@ -124,6 +126,21 @@ func (p *Pipeline) receive(ctx context.Context, mut txn.Mutation, s *Step, c *co
 		sp.Length, sp.Grow, sp.Data, sp.Extents, sp.ETag = rc.Body.Size, true, rc.Body.Inline, rc.Body.Extents, sum
 	}
 	return nil
+}
+
+// mayBeWhole reports whether a step's body may turn out to be all of its file. A small one is hashed faster than
+// its file is read.
+func (p *Pipeline) mayBeWhole(ctx context.Context, s *Step) bool {
+	switch sp := s.splice(); {
+	case sp == nil:
+		return true
+	case !sp.Append:
+		return sp.Offset == 0
+	case s.Change != nil && s.Body.Size > object.MaxInline:
+		file, err := p.Coord.GetAttr(ctx, sp.Inode)
+		return err != nil || file.Size == 0
+	}
+	return true
 }
 
 // admit returns the partition that is to own a body's chunks, and the directory whose storage scheme they
