@@ -75,7 +75,7 @@ func TestWritesHashNoByteNeedlessly(t *testing.T) {
 			{"a REST put with a digest", func() error {
 				return errorOf(rest.Put(ctx, "box", "rest", bytes.NewReader(data), api.PutOptions{SHA256: sum[:]}))
 			}, 5 * chunk, 0},
-			{"a REST part", func() error { return part(2*chunk) }, 3 * chunk, 0},
+			{"a REST part", func() error { return part(2 * chunk) }, 3 * chunk, 0},
 			{"a signed S3 put of one chunk", func() error { return s3Put(chunk, types.ChecksumAlgorithmCrc32) }, chunk, chunk},
 			{"a signed S3 put of two chunks", func() error { return s3Put(2*chunk, types.ChecksumAlgorithmCrc32) }, 3 * chunk, 2 * chunk},
 			{"a signed S3 put with a SHA-256 checksum", func() error { return s3Put(chunk, types.ChecksumAlgorithmSha256) }, chunk, chunk},

@@ -143,7 +143,9 @@ func Unsummed(r io.Reader, sum func() []byte) io.Reader { return content.Unsumme
 
 // Copied is Unsummed for a body that has the bytes of an open file from an offset on. StorePart then shares the
 // file's chunks if it can. It needs PartOptions.Seal.
-func Copied(body io.Reader, source *Reader, offset int64) io.Reader { return content.Copied(body, source, offset) }
+func Copied(body io.Reader, source *Reader, offset int64) io.Reader {
+	return content.Copied(body, source, offset)
+}
 
 // Verified wraps a body whose reader itself computes the SHA-256, and fails before its last bytes
 // unless that is sum. The node stores sum unchecked, so with any other reader data is lost.

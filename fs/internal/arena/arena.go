@@ -25,14 +25,16 @@ type Arena struct {
 	journal *journal.Journal
 	heap    [topOrder + 1]sync.Pool // of *Buffer
 
-	mu     sync.Mutex // guards the blocks
-	blocks []*block
+	mu       sync.Mutex // guards the fields below
+	blocks   []*block
+	used     int // by the buffers in blocks
+	headroom *headroom
 }
 
 // New returns the arena of a journal, which may be nil. Adopt all that is needed of an earlier worker's
 // buffers before the first call of Get or Trim.
 func New(j *journal.Journal) *Arena {
-	a := &Arena{journal: j}
+	a := &Arena{journal: j, headroom: new(headroom)}
 	for _, b := range j.Blocks() {
 		a.blocks = append(a.blocks, &block{Block: b, hasFreePages: true})
 	}
@@ -68,6 +70,7 @@ func (a *Arena) getShared(order int) *Buffer {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.headroom.cover(a.used + minBytes<<order)
 	for i := 0; ; i++ {
 		if i == len(a.blocks) {
 			added, ok := a.journal.NewBlock()
@@ -82,7 +85,9 @@ func (a *Arena) getShared(order int) *Buffer {
 	}
 }
 
+// bufferAt returns the buffer that has just been allocated there. The caller holds the lock.
 func (a *Arena) bufferAt(in *block, off, order int) *Buffer {
+	a.used += minBytes << order
 	return &Buffer{arena: a, block: in, off: off, data: in.Data[off : off : off+minBytes<<order]}
 }
 
@@ -96,6 +101,7 @@ func (a *Arena) put(b *Buffer) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	b.block.free(b.off, order)
+	a.used -= minBytes << order
 }
 
 // Adopt returns the buffer that an earlier worker has saved. torn says that it may have been overwritten
@@ -135,17 +141,21 @@ func (a *Arena) take(v journal.Bytes) *Buffer {
 func (a *Arena) Trim() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	idle := true
 	for _, b := range a.blocks {
 		if b.busyFor > 0 {
-			b.busyFor--
+			b.busyFor, idle = b.busyFor-1, false
 		} else if b.hasFreePages && !a.journal.IsSealed() {
 			b.discard(1, topOrder)
 			b.hasFreePages = false
 		}
 	}
+	if idle {
+		a.headroom.shrink(a.used)
+	}
 }
 
-// Bytes returns at least the memory that the buffers take outside the Go heap, but for parts of pages.
+// Bytes returns at least the memory that the buffers and their headroom take outside the Go heap, but for parts of pages.
 func (a *Arena) Bytes() (bytes int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -156,5 +166,5 @@ func (a *Arena) Bytes() (bytes int64) {
 			bytes += int64(b.used)
 		}
 	}
-	return bytes
+	return bytes + int64(a.headroom.occupied)
 }

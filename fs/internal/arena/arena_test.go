@@ -115,10 +115,10 @@ func TestFreeMemoryReturnsToTheSystem(t *testing.T) {
 	for _, b := range buffers[1:] {
 		b.Release()
 	}
-	if a.Trim(); taken() < 20<<20 || a.Bytes() < 20<<20 {
+	if a.Trim(); taken() < 20<<20 || a.Bytes() < 20<<20+maxHeadroom {
 		t.Errorf("a busy arena takes %d bytes, and counts %d", taken(), a.Bytes())
 	}
-	if trimFully(a); taken() > 3<<19 || a.Bytes() != 1<<20 {
+	if trimFully(a); taken() > 3<<19 || a.Bytes() != 1<<20+headroomStep {
 		t.Errorf("an idle arena takes %d bytes, and counts %d", taken(), a.Bytes())
 	}
 	if trimFully(open()); taken() > 1<<19 {

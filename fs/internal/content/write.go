@@ -323,4 +323,3 @@ func (w *Writer) spillIf(fl *File, selects func(*File) bool) (_ *flushJob, bytes
 	}
 	return fl.inFlight, bytes
 }
-
