@@ -21,6 +21,8 @@ const (
 	// trimEvery is how often memory is reclaimed. pruneBatch bounds the inodes per round.
 	trimEvery  = 250 * time.Millisecond
 	pruneBatch = 1 << 15
+	// slotRounds is for how many rounds an idle slot stays. Pinning it again costs hundreds of requests' time.
+	slotRounds = 4
 )
 
 // MemoryNeed returns the Go memory that the mount currently needs, for debug.SetMemoryLimit. That
@@ -42,8 +44,10 @@ func (s *Server) MemoryNeed() int64 {
 // Older kernels evict only under memory pressure.
 func (f *filesystem) trim() {
 	prunes := !f.kernel.Lacks(kernel.Prune)
-	for wait.Sleep(f.client.Ops.Context, trimEvery) == nil {
-		f.conn.Trim()
+	for round := 0; wait.Sleep(f.client.Ops.Context, trimEvery) == nil; round++ {
+		if round%slotRounds == 0 {
+			f.conn.Trim()
+		}
 		f.client.Arena.Trim()
 		f.formerReplayers.dropEnded()
 		f.progress.dropEnded()
@@ -63,15 +67,18 @@ func (f *filesystem) trim() {
 	}
 }
 
-// raiseReadAhead raises the kernel's readahead from 128 KiB to a whole request. That needs root;
-// otherwise sequential reads are smaller requests, served by the mount's own prefetch.
+// kernelReadAhead is also what a page fault at a random place fetches. The mount's own prefetch serves
+// sequential reads, so more would gain those less than a tenth.
+const kernelReadAhead = 256 << 10
+
+// raiseReadAhead raises the kernel's readahead from 128 KiB, which needs root.
 func (f *filesystem) raiseReadAhead(dir string) {
 	var st unix.Statx_t // DONT_SYNC avoids a request to this mount
 	if os.Geteuid() != 0 || unix.Statx(unix.AT_FDCWD, dir, unix.AT_STATX_DONT_SYNC, 0, &st) != nil {
 		return
 	}
 	path := fmt.Sprintf("/sys/class/bdi/%d:%d/read_ahead_kb", st.Dev_major, st.Dev_minor)
-	if err := os.WriteFile(path, []byte(fmt.Sprint(maxRequest>>10)), 0o644); err != nil {
+	if err := os.WriteFile(path, []byte(fmt.Sprint(kernelReadAhead>>10)), 0o644); err != nil {
 		f.kernel.Log.Debug("the kernel's read-ahead stays at its default", "error", err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 	prommodel "github.com/prometheus/common/model"
+	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
@@ -140,5 +141,26 @@ func TestCachedBlocksOutliveOtherChanges(t *testing.T) {
 		cli(t, n, "warmup", own.Dir) // so that the last block is stored by now
 		check(t, own.Unmount())
 		own = mount(t, n, "data", flags...)
+	}
+}
+
+func TestScatteredFaultsFetchLittle(t *testing.T) {
+	t.Parallel()
+	const faults, apart, most = 16, 4 << 20, 256 << 10
+	n := startNode(t)
+	cli(t, n, "mb", "data")
+	data := testrand.Bytes(1, (faults+1)*apart)
+	check(t, errorOf(client(t, n, api.ClientOptions{}).Put(t.Context(), "data", "f", bytes.NewReader(data), api.PutOptions{})))
+	mapping, err := unix.Mmap(int(openUntilEnd(t, mount(t, n, "data").Dir+"/f", 0).Fd()), 0, len(data), unix.PROT_READ, unix.MAP_SHARED)
+	check(t, err)
+	defer func() { check(t, unix.Munmap(mapping)) }()
+	before := sentToMounts(t, n)
+	for at := faults * apart; at > 0; at -= apart {
+		if mapping[at] != data[at] {
+			t.Errorf("byte %d differs", at)
+		}
+	}
+	if sent := sentToMounts(t, n) - before; sent > faults*most+most {
+		t.Errorf("%d page faults have fetched %d bytes", faults, sent)
 	}
 }
