@@ -260,11 +260,10 @@ func (f *filesystem) retire(ctx context.Context) error {
 	if err := f.conn.Pause(ctx); err != nil {
 		return fmt.Errorf("the calls in progress have not ended: %w", err)
 	}
-	var walks journal.Record
-	f.journal.Put(&walks, f.progress.all())
+	undo := f.progress.merge()
 	err := f.client.Retire(ctx, f.unsentAtUpgrade())
 	if err != nil {
-		f.journal.Remove(&walks)
+		undo()
 	}
 	return err
 }

@@ -108,15 +108,27 @@ func (p *progress) dropEnded() {
 	}
 }
 
-// all returns the state of all threads, while no request runs.
-func (p *progress) all() *journal.Walks {
+// merge replaces the records by the one that release 0.4.0 knows too, while no request runs.
+func (p *progress) merge() (undo func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	all := new(journal.Walks)
+	tx, all, whole := journal.Tx{Journal: p.f.journal}, journal.Walks{}, journal.Record(0)
 	for _, t := range p.threads {
 		all.Add(t.walks)
+		tx.Remove(&t.record)
 	}
-	return all
+	all.Grants = p.f.grants.all()
+	tx.Put(&whole, &all)
+	tx.Commit()
+	return func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		for _, t := range p.threads {
+			tx.Put(&t.record, &journal.Thread{After: t.walks})
+		}
+		tx.Remove(&whole)
+		tx.Commit()
+	}
 }
 
 // inherit restores the state that each thread had after its last answered request.
@@ -150,6 +162,8 @@ func (p *progress) inherit(unanswered map[uint64]bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, w := range slices.Concat(all.Repeats, all.Retries, all.Grants) {
-		p.save(w.Thread, 0)
+		if w.Thread != 0 {
+			p.save(w.Thread, 0)
+		}
 	}
 }

@@ -61,6 +61,16 @@ func (g *grants) walks(ino object.InodeID, thread uint32) []journal.Walk {
 	return []journal.Walk{{Thread: thread, Found: ino}}
 }
 
+// all returns the grants of all threads, for a successor.
+func (g *grants) all() (all []journal.Walk) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for ino, thread := range g.by {
+		all = append(all, journal.Walk{Thread: thread, Found: ino})
+	}
+	return all
+}
+
 // noteSetAttr records a change, and reports whether it must keep the file's privileges.
 func (g *grants) noteSetAttr(ino object.InodeID, thread uint32, a api.SetAttr) (keeps bool) {
 	granted, chown := g.take(ino, thread), a.UID != nil || a.GID != nil

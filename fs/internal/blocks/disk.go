@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"iter"
 	"math"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/diskcache"
 	"github.com/skshohagmiah/bucketdb/internal/fingerprint"
@@ -21,6 +22,8 @@ const (
 	// worthRequest is the fraction of a block that must be read of a window before its fingerprints are fetched.
 	// So the small reads of a database, whose version keeps changing, cost no second request.
 	worthRequest = 8
+	// keepEvery is how often a record that is in use is looked for on the disk.
+	keepEvery = time.Minute
 )
 
 // record has the homes of a window's blocks. The disk has the latest one for each window of a file. An entry
@@ -59,8 +62,8 @@ func (m *Map) homes(ctx context.Context, w *window) *record {
 			return earlier, true
 		}
 		sums := m.sums(ctx, w)
-		if len(sums) == 0 || ctx.Err() != nil {
-			return nil, ctx.Err() == nil
+		if _, final := w.sums.peek(); len(sums) == 0 || ctx.Err() != nil {
+			return nil, final && ctx.Err() == nil
 		}
 		r := &record{Of: w.file}
 		for i, sum := range sums {
@@ -68,12 +71,27 @@ func (m *Map) homes(ctx context.Context, w *window) *record {
 				r.Blocks[i] = earlier.Blocks[i]
 			}
 		}
-		page := make([]byte, recordBytes)
-		if _, err := binary.Encode(page, binary.LittleEndian, r); err == nil {
-			m.Disk.Write(w.recordKey(), 0, page)
-		}
+		m.store(w, r)
 		return r, true
 	})
+}
+
+func (m *Map) store(w *window, r *record) {
+	page := make([]byte, recordBytes)
+	if _, err := binary.Encode(page, binary.LittleEndian, r); err == nil {
+		m.Disk.Write(w.recordKey(), 0, page)
+	}
+}
+
+// keep marks a record, or nil, as used on the disk, where it would otherwise be evicted before its blocks. It
+// stores it again if it is gone. It does nothing if it has done that within a time, and returns r.
+func (m *Map) keep(w *window, r *record, within time.Duration) *record {
+	if at := w.keptAt.Load(); r != nil && (at == nil || time.Since(*at) >= within) {
+		if w.keptAt.Store(new(time.Now())); !m.Disk.Holds(w.recordKey(), 0, make([]byte, 1)) {
+			m.store(w, r)
+		}
+	}
+	return r
 }
 
 // knownHomes is homes without a request.
@@ -131,7 +149,7 @@ func (m *Map) Read(ctx context.Context, of *object.Inode, off int64, dst []byte)
 // homesToRead returns the record for a read, or nil if the read does not pay for it.
 func (m *Map) homesToRead(ctx context.Context, w *window, off int64, length int) *record {
 	if r := m.knownHomes(ctx, w); r != nil {
-		return r
+		return m.keep(w, r, keepEvery)
 	}
 	before, enough := w.missed.Add(int64(length))-int64(length), fingerprint.BlockBytes()/worthRequest
 	switch {
@@ -152,7 +170,7 @@ func (m *Map) homesToRead(ctx context.Context, w *window, off int64, length int)
 
 // Holds is diskcache.Cache.Holds for a version. It stores the records, so that later versions find the range.
 func (m *Map) Holds(ctx context.Context, of *object.Inode, off int64, scratch []byte) bool {
-	for r := range m.runs(of, off, off+int64(len(scratch)), func(w *window) *record { return m.homes(ctx, w) }) {
+	for r := range m.runs(of, off, off+int64(len(scratch)), func(w *window) *record { return m.keep(w, m.homes(ctx, w), 0) }) {
 		if !m.Disk.Holds(r.home, r.from, scratch[:r.to-r.from]) {
 			return false
 		}

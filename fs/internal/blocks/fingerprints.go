@@ -58,10 +58,11 @@ type windowID struct {
 // window is one window of one version.
 type window struct {
 	windowID
-	sums    lazy[[]fingerprint.Sum] // may lack the last blocks
-	earlier lazy[*record]           // what the disk had when the window was first used; may be nil
-	current lazy[*record]           // see Map.homes
-	missed  atomic.Int64            // the bytes that were read while current was not set
+	sums    lazy[[]fingerprint.Sum]   // may lack the last blocks
+	earlier lazy[*record]             // what the disk had when the window was first used; may be nil
+	current lazy[*record]             // see Map.homes
+	missed  atomic.Int64              // the bytes that were read while current was not set
+	keptAt  atomic.Pointer[time.Time] // when Map.keep last looked at the disk
 }
 
 func (m *Map) window(of *object.Inode, off int64) *window {
@@ -114,7 +115,7 @@ func (m *Map) sums(ctx context.Context, w *window) []fingerprint.Sum {
 		for ; len(raw) >= fingerprint.Size && len(sums) < fingerprint.WindowBlocks; raw = raw[fingerprint.Size:] {
 			sums = append(sums, fingerprint.Sum(raw))
 		}
-		return sums, err == nil || ctx.Err() == nil
+		return sums, err == nil || ctx.Err() == nil && !cluster.IsOutage(err)
 	})
 }
 

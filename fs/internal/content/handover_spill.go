@@ -29,7 +29,9 @@ func (w *Writer) awaitRelief(caller context.Context) {
 // Spill frees the memory of all files that it need not publish for that, and waits for the attempt. It sends no
 // more at a time than it has freed. Appends stay until their timer.
 func (w *Writer) Spill() {
-	defer w.relieve()
+	if w.relieve != nil {
+		defer w.relieve()
+	}
 	var jobs []*flushJob
 	var freed, sending int64
 	await := func() {
