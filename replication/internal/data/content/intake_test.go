@@ -39,7 +39,7 @@ func TestShortChunksStillFitOneEntry(t *testing.T) {
 func TestBodyOfOneChunkIsHashedOnce(t *testing.T) {
 	t.Parallel()
 	for size, wantSecondHash := range map[int64]bool{pieceSize: false, pieceSize + 1: true, -1: true} {
-		in := &intake{rc: &Received{}, size: size, total: pieceSize, pending: [][]byte{make([]byte, pieceSize)}}
+		in := &intake{rc: &Received{}, described: &described{}, size: size, total: pieceSize, pending: [][]byte{make([]byte, pieceSize)}}
 		in.hashPending(false)
 		if got := in.bodyHash != nil; got != wantSecondHash {
 			t.Errorf("declared size %d: second hash %v, want %v", size, got, wantSecondHash)
@@ -58,9 +58,9 @@ func TestInlineBodyIsHashedOnlyIfNeeded(t *testing.T) {
 		"plain":    {r, computed[:]},
 		"unsummed": {Unsummed(r, func() []byte { return given[:] }), computed[:]},
 		"verified": {Verified(r, given), given[:]},
-		"unhashed": {unhashed(r), nil},
+		"unhashed": {Unhashed(r), nil},
 	} {
-		if got := inlineSum(c.body, data); !bytes.Equal(got, c.want) {
+		if got := describe(c.body).inlineSum(data); !bytes.Equal(got, c.want) {
 			t.Errorf("%s: got %x, want %x", name, got, c.want)
 		}
 	}
