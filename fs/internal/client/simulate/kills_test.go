@@ -219,8 +219,9 @@ func TestKillAtEachChangeOfTheJournalChangesNothing(t *testing.T) {
 					files["versions"] = fmt.Sprint(len(versions))
 					return files, p.kept.Kills() - before
 				}
-				want, kills := run()
-				for p.killAfter, kills = 1, 1; kills > 0; p.killAfter++ {
+				want, _ := run()
+				p.killAfter = 1
+				for kills := 1; kills > 0; p.killAfter++ {
 					var got map[string]string
 					if got, kills = run(); !maps.Equal(got, want) {
 						t.Fatalf("%d kills after %d changes leave\n%q, want\n%q", kills, p.killAfter, got, want)
