@@ -163,7 +163,7 @@ func (b *bench) report() error {
 	b.summarizeJobs()
 	fmt.Printf("BucketDB bench, %s, %s, %d CPUs\n\n", time.Now().Format(time.DateOnly), runtime.Version(), runtime.NumCPU())
 	err := b.table.print(os.Stdout)
-	fmt.Printf("\nA factor above 1 means that this build is better. Tree: GOROOT/src/%s. Large file: %d MiB.\n", b.subtree, b.fileMiB)
+	fmt.Printf("\nA factor above 1 means that this build is better. Half of the samples lie within the ± of their median.\nTree: GOROOT/src/%s. Large file: %d MiB.\n", b.subtree, b.fileMiB)
 	if b.root {
 		fmt.Println("The clients are root, in buckets without settings.")
 	} else {

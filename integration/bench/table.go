@@ -91,10 +91,10 @@ func (t *table) print(out io.Writer) error {
 			if math.IsNaN(ours) {
 				continue
 			}
-			cells := []string{r.name, where, r.unit.name, number(ours)}
+			cells := []string{r.name, where, r.unit.name, withSpread(t.samples[cell{r, where, string(current)}])}
 			for _, target := range t.targets {
 				theirs := median(t.samples[cell{r, where, target}])
-				text := number(theirs)
+				text := withSpread(t.samples[cell{r, where, target}])
 				if factor := r.unit.factor(ours, theirs); !math.IsNaN(factor) {
 					text += " (" + number(factor) + ")"
 				}
@@ -113,6 +113,19 @@ func median(samples []float64) float64 {
 	}
 	s := slices.Sorted(slices.Values(samples))
 	return (s[(len(s)-1)/2] + s[len(s)/2]) / 2
+}
+
+// withSpread returns the median, and how far from it half of the samples lie at most.
+func withSpread(samples []float64) string {
+	middle := median(samples)
+	if len(samples) < 2 || middle == 0 {
+		return number(middle)
+	}
+	var distances []float64
+	for _, s := range samples {
+		distances = append(distances, math.Abs(s-middle))
+	}
+	return fmt.Sprintf("%s ±%.0f%%", number(middle), 100*median(distances)/middle)
 }
 
 func number(v float64) string {

@@ -36,9 +36,9 @@ func TestTableFactorIsAboveOneWhenThisBuildIsBetter(t *testing.T) {
 		got += strings.Join(strings.Fields(line), " ") + "\n"
 	}
 	const want = `this build loopback MinIO old
-cp one ms 100 50.0 (0.50) - 400 (4.00)
+cp one ms 100 ±10% 50.0 (0.50) - 400 (4.00)
 cp three ms 800 - - 400 (0.50)
-PUT one /s 300 - 150 (2.00) 100 (3.00)
+PUT one /s 300 ±33% - 150 (2.00) 100 (3.00)
 PUT three /s 50.0 - - 200 (0.25)
 idle one % of a core 0.00 - - 1.00
 `
