@@ -70,7 +70,7 @@ func TestReadRoutesRecallAllButTheirOwnHolder(t *testing.T) {
 			inode, inode + "?room", inode + "/content", inode + "/seek?offset=0", inode + "/names", inode + "/fingerprints", "/fs/contents?inodes=" + object.InodeID(file).String(),
 			"/fs/inodes/" + dir.String(), entries + "/entry?name=file", entries + "/entries?plus", "/fs/resolve?bucket=hers&path=file",
 		} {
-			h.holder.ID = strings.Repeat("abcdef1234"[i:i+1], 32)
+			h.holder.ID = strings.Repeat("abcdef12345"[i:i+1], 32)
 			grant := h.acquire(dir).Grant
 			_, err := h.user.Claim(h.context(), api.ClaimRequest{Dirs: []api.WantedClaim{{Dir: api.ID(dir), Files: []api.ID{file}}}})
 			check(t, err)

@@ -12,7 +12,7 @@ import (
 // usedNames returns the names of this package that the product's code mentions.
 func usedNames(t *testing.T) map[string]bool {
 	used, mention := map[string]bool{}, regexp.MustCompile(`simhook\.(\w+)`)
-	for _, dir := range []string{"fs", "internal/lifecycle", "replication", "server", "storage"} {
+	for _, dir := range []string{"fs", "internal/fingerprint", "internal/lifecycle", "replication", "server", "storage"} {
 		err := filepath.WalkDir(filepath.Join("../..", dir), func(path string, d fs.DirEntry, err error) error {
 			switch {
 			case err != nil:
