@@ -21,8 +21,6 @@ const (
 	// trimEvery is how often memory is reclaimed. pruneBatch bounds the inodes per round.
 	trimEvery  = 250 * time.Millisecond
 	pruneBatch = 1 << 15
-	// slotRounds is for how many rounds an idle slot stays. Pinning it again costs hundreds of requests' time.
-	slotRounds = 4
 )
 
 // MemoryNeed returns the Go memory that the mount currently needs, for debug.SetMemoryLimit. That
@@ -44,10 +42,8 @@ func (s *Server) MemoryNeed() int64 {
 // Older kernels evict only under memory pressure.
 func (f *filesystem) trim() {
 	prunes := !f.kernel.Lacks(kernel.Prune)
-	for round := 0; wait.Sleep(f.client.Ops.Context, trimEvery) == nil; round++ {
-		if round%slotRounds == 0 {
-			f.conn.Trim()
-		}
+	for wait.Sleep(f.client.Ops.Context, trimEvery) == nil {
+		f.conn.Trim()
 		f.client.Arena.Trim()
 		f.formerReplayers.dropEnded()
 		f.progress.dropEnded()

@@ -34,7 +34,7 @@ type Arena struct {
 // New returns the arena of a journal, which may be nil. Adopt all that is needed of an earlier worker's
 // buffers before the first call of Get or Trim.
 func New(j *journal.Journal) *Arena {
-	a := &Arena{journal: j, headroom: new(headroom)}
+	a := &Arena{journal: j, headroom: &headroom{limit: maxHeadroom}}
 	for _, b := range j.Blocks() {
 		a.blocks = append(a.blocks, &block{Block: b, hasFreePages: true})
 	}

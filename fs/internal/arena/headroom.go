@@ -14,15 +14,15 @@ const maxHeadroom, headroomStep = 8 << 20, 1 << 20
 
 // headroom is memory that is occupied and never used.
 type headroom struct {
-	mapping  []byte
-	occupied int
+	mapping         []byte
+	occupied, limit int
 }
 
-func headroomFor(bytes int) int { return min(bytes, maxHeadroom) / headroomStep * headroomStep }
+func (h *headroom) sizeFor(bytes int) int { return min(bytes, h.limit) / headroomStep * headroomStep }
 
 // cover occupies the headroom for so many bytes of buffers.
 func (h *headroom) cover(bytes int) {
-	want := headroomFor(bytes)
+	want := h.sizeFor(bytes)
 	if want <= h.occupied {
 		return
 	}
@@ -40,7 +40,18 @@ func (h *headroom) cover(bytes int) {
 
 // shrink frees what exceeds the headroom for so many bytes of buffers.
 func (h *headroom) shrink(bytes int) {
-	if want := headroomFor(bytes); want < h.occupied && unix.Madvise(h.mapping[want:], unix.MADV_DONTNEED) == nil {
+	if want := h.sizeFor(bytes); want < h.occupied && unix.Madvise(h.mapping[want:], unix.MADV_DONTNEED) == nil {
 		h.occupied = want
 	}
+}
+
+// LimitHeadroom bounds the memory that the arena occupies for a successor, and returns the most that this takes.
+func (a *Arena) LimitHeadroom(bytes int64) int64 {
+	if a.journal == nil {
+		return 0
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.headroom.limit = int(min(bytes, maxHeadroom))
+	return int64(a.headroom.sizeFor(maxHeadroom))
 }

@@ -186,13 +186,14 @@ func New(t Target, o Options) *Client {
 		GetAttr: c.Pipeline.GetAttr, Cache: c.Cache, Inodes: c.Inodes,
 		Frontend: o.Frontend, Log: o.Log, ResponseWait: cmp.Or(o.ResponseWait, responseWait)})
 	c.references = session.NewReferences(referenceBackend{b, c.Pipeline, t.User, c.openFile}, o.Log)
-	c.Files = content.NewTable(c.Inodes, c.references, c.Arena, c.Calls, o.MemoryBytes/2)
+	buffers := (o.MemoryBytes - c.Arena.LimitHeadroom(o.MemoryBytes/8)) / 2 // for writes, and again for reads
+	c.Files = content.NewTable(c.Inodes, c.references, c.Arena, c.Calls, buffers)
 	c.Files.Reverted.OnAdd = c.reportReverted
 	c.Writer = content.NewWriter(content.WriterOptions{Files: c.Files, Pipeline: c.Pipeline, Ops: c.Ops, Space: c.space, Session: c.session,
 		Events: c.Events, Inodes: c.Inodes, Cache: c.Cache, Log: o.Log, PathOf: c.lastPath, AppendDelay: o.WritebackDelay, OverwriteDelay: o.OverwriteDelay,
 		TokenLife: c.opts.TokenLife})
 	c.reader = content.NewReader(c.Writer, content.ReaderOptions{Pipeline: c.Pipeline, Ops: c.Ops, Events: c.Events, Inodes: c.Inodes,
-		Cache: c.Cache, Budget: readahead.NewBudget(o.MemoryBytes / 2), Disk: o.Disk})
+		Cache: c.Cache, Budget: readahead.NewBudget(buffers), Disk: o.Disk})
 	c.locks = locks.New(locks.Options{Pipeline: c.Pipeline, Backend: b, Ops: c.Ops, Session: c.session, Writer: c.Writer, Log: o.Log,
 		Cover: c.Cache.Cover, Revalidate: c.revalidate, Journal: o.Journal})
 	if b, ok := b.(session.RecallBackend); ok && c.Cache.Client != nil {

@@ -186,7 +186,7 @@ func (c *Conn) loop() {
 		err = c.read(s)
 		// Nothing limits the rate of FORGET, so that starts no further reader.
 		if c.endRead(err == nil && !s.isForget()); err == nil {
-			s = c.slots.vacate(s)
+			s = c.slots.vacate(s, c.maxReaders)
 			c.serve(s)
 		}
 		switch c.slots.put(s); err {

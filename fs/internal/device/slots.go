@@ -69,9 +69,9 @@ func (s *slot) payloadBytes() uint32 {
 }
 
 // A page fault fails in a process that is being killed, and the kernel then fails the request that it was
-// copying. So requests are read only into pinned slots. Once there are maxPinned of those, a request of up
-// to smallRequest bytes moves to another slot, since it may wait for long.
-const maxPinned, smallRequest = 32, 64 << 10
+// copying. So requests are read only into pinned slots. Once sparePinned more are pinned than the readers
+// need, a request of up to smallRequest bytes moves to another slot, since it may wait for long.
+const sparePinned, smallRequest = 5, 64 << 10
 
 // slots is safe for concurrent use.
 type slots struct {
@@ -124,8 +124,8 @@ func (t *slots) takePinned() (*slot, error) {
 }
 
 // vacate returns the slot in which to serve a request that was just read. A crash may leave that in both.
-func (t *slots) vacate(s *slot) *slot {
-	if t.pinned.Load() < maxPinned || len(s.request()) > smallRequest || s.isForget() {
+func (t *slots) vacate(s *slot, readers int) *slot {
+	if int(t.pinned.Load()) < readers+sparePinned || len(s.request()) > smallRequest || s.isForget() {
 		return s
 	}
 	other, err := t.take(&t.vacant)
