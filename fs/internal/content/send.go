@@ -24,14 +24,15 @@ type sender struct {
 	base  *object.Inode
 	sent  []bool
 	// how much of a split append was stored before a part was refused
-	partial struct{ extent, bytes int }
-	punched bool  // the cluster has made the layer's holes
-	cutDone bool  // the cluster has made the layer's cut
-	grown   bool  // the cluster has extended the file to the layer's Grow
-	all     bool  // the cluster has everything
-	split   bool  // the layer is one extent, but too large for one request
-	lost    error // why the outcome of an append will never be known
-	pending *indeterminate
+	partial   struct{ extent, bytes int }
+	punched   bool  // the cluster has made the layer's holes
+	cutDone   bool  // the cluster has made the layer's cut
+	grown     bool  // the cluster has extended the file to the layer's Grow
+	all       bool  // the cluster has everything
+	split     bool  // the layer is one extent, but too large for one request
+	finishing bool  // only the layer's last extent is left to send
+	lost      error // why the outcome of an append will never be known
+	pending   *indeterminate
 	// beforeFence says that a crashed worker has sent the layer. The fence of that worker waits for pending.
 	beforeFence bool
 	// The latest publication only ends the draft. Parallel requests clear this.
@@ -42,6 +43,7 @@ type sender struct {
 // appended extents in order. The last request carries the attributes.
 func (s *sender) sendDirect() error {
 	attr := s.layer.PendingAttr()
+	s.finishing = false
 	if cut := s.layer.Cut; cut >= 0 && len(s.layer.Extents) == 0 && s.layer.End == cut {
 		attr.Size = &cut
 		return s.resize(attr, effect{completes: true})
@@ -84,6 +86,7 @@ func (s *sender) sendDirect() error {
 	}
 	if last >= 0 {
 		alone := len(plain)+len(tails) == 0
+		s.finishing = true
 		return s.write(last, api.WriteOptions{Attr: attr, Truncate: whole}, alone)
 	}
 	switch {
@@ -92,19 +95,14 @@ func (s *sender) sendDirect() error {
 	case attr.IsZero():
 		return nil
 	}
-	return s.request(func(ctx context.Context) error { return s.setAttr(ctx, attr) })
+	_, err = s.sendRecorded(effect{completes: true}, func(ctx context.Context) error { return s.setAttr(ctx, attr) })
+	return err
 }
 
 // request sends a request that is safe to repeat.
 func (s *sender) request(send func(ctx context.Context) error) error {
-	ctx, done := s.w.Ops.Background()
-	defer done()
-	ctx, token, err := s.newToken(ctx)
-	if err != nil {
-		return err
-	}
-	defer token.Done()
-	return send(ctx)
+	_, err := s.sendRecorded(effect{}, send)
+	return err
 }
 
 // newToken returns an idempotency token, unless the job was canceled. The check and the token are
@@ -277,15 +275,8 @@ func (s *sender) putPart(i int, e dirty.Extent, o api.WriteOptions) (n *object.I
 		err = s.sendOnce(effect{extent: i, part: dirty.Span{From: e.Off, To: e.End()}}, send)
 		return n, at, false, err
 	}
-	ctx, end := s.w.Ops.Background()
-	defer end()
-	ctx, token, err := s.newToken(ctx)
-	if err != nil {
-		return nil, 0, false, err
-	}
-	defer token.Done()
-	err = send(ctx)
-	return n, at, token.Unheard(), err
+	unanswered, err = s.sendRecorded(effect{completes: s.finishing && e.End() == s.layer.Extents[i].End()}, send)
+	return n, at, unanswered, err
 }
 
 // applyResult records the inode returned by one of the sender's requests. from is the previous

@@ -19,7 +19,7 @@ import (
 
 // effect is what such a request does for its layer.
 type effect struct {
-	cuts, completes bool
+	cuts, punches, completes bool
 	// An append has this part of an extent, in offsets of the layer. Otherwise part is empty.
 	extent int
 	part   dirty.Span
@@ -58,11 +58,32 @@ func (s *sender) sendOnce(does effect, send func(ctx context.Context) error) err
 	return err
 }
 
+// sendRecorded sends a request that is safe to repeat, but would then undo what other clients have written
+// since. A successor asks for its outcome, unless this worker has given up on that. It reports whether some
+// attempt got no response.
+func (s *sender) sendRecorded(does effect, send func(ctx context.Context) error) (unanswered bool, err error) {
+	ctx, end := s.w.Ops.Background()
+	defer end()
+	ctx, token, err := s.newToken(ctx)
+	if err != nil {
+		return false, err
+	}
+	if does == (effect{}) { // others may be in flight
+		defer token.Done()
+	} else {
+		s.pending = &indeterminate{effect: does, token: token, since: time.Now().Round(0)}
+		s.saveProgress()
+		defer func() { s.conclude(err == nil) }()
+	}
+	err = send(ctx)
+	return token.Unheard(), err
+}
+
 // conclude records the outcome of the indeterminate request, and then lets the cluster forget it.
 func (s *sender) conclude(happened bool) {
 	p := s.pending
 	if s.pending = nil; happened {
-		s.cutDone, s.all = s.cutDone || p.cuts, s.all || p.completes
+		s.cutDone, s.punched, s.all = s.cutDone || p.cuts, s.punched || p.punches, s.all || p.completes
 	}
 	if happened && !p.part.Empty() {
 		s.noteAppended(p.extent, int(p.part.To-s.layer.Extents[p.extent].Off))
@@ -133,7 +154,7 @@ func (s *sender) saveProgress() {
 	}
 	if p := s.pending; p != nil {
 		v.Token, v.Version = cluster.SavedToken(p.token, p.since), p.version
-		v.Cuts, v.Completes, v.Extent, v.Part = p.cuts, p.completes, p.extent, journal.Span(p.part)
+		v.Cuts, v.Punches, v.Completes, v.Extent, v.Part = p.cuts, p.punches, p.completes, p.extent, journal.Span(p.part)
 	}
 	s.fl.mu.Lock()
 	defer s.fl.mu.Unlock()
@@ -150,7 +171,7 @@ func (w *Writer) inheritSender(fl *File, resume cluster.ResumeFunc) *sender {
 	}
 	if s.partial.extent, s.partial.bytes = v.Extents, v.Bytes; v.Token.Seq != 0 {
 		_, token := resume(v.Token)
-		s.pending = &indeterminate{effect: effect{v.Cuts, v.Completes, v.Extent, dirty.Span(v.Part)},
+		s.pending = &indeterminate{effect: effect{v.Cuts, v.Punches, v.Completes, v.Extent, dirty.Span(v.Part)},
 			token: token, since: v.Token.Sent(), version: v.Version}
 	}
 	return s

@@ -76,13 +76,14 @@ func (s *sender) fitsOneBatch() bool {
 // writeBatch sends the whole layer to the file in one request.
 func (s *sender) writeBatch() error {
 	return s.withSlot(func() error {
-		return s.request(func(ctx context.Context) error {
+		_, err := s.sendRecorded(effect{completes: true}, func(ctx context.Context) error {
 			n, previous, err := s.w.writeRanges(s.fl.stagingContext(ctx), s.fl.ID, s.layer.Extents, s.layer.PendingAttr())
 			if err == nil {
 				s.applyResult(n, previous)
 			}
 			return err
 		})
+		return err
 	})
 }
 
@@ -128,12 +129,16 @@ func sendBatch[T any](route *rangeRoute, items []T, together func([]T) error, si
 
 // punchHoles sends the layer's holes to the file. After an error all of them are sent again.
 func (s *sender) punchHoles() error {
+	upTo := func(last dirty.Span, send func(context.Context) error) error {
+		_, err := s.sendRecorded(effect{punches: last == s.layer.Holes[len(s.layer.Holes)-1]}, send)
+		return err
+	}
 	together := func(holes []dirty.Span) error {
 		ranges := make([]api.Range, len(holes))
 		for i, h := range holes {
 			ranges[i] = api.Range{Offset: h.From, Length: h.To - h.From}
 		}
-		return s.request(func(ctx context.Context) error {
+		return upTo(holes[len(holes)-1], func(ctx context.Context) error {
 			var previous uint64
 			n, err := s.w.Pipeline.Do(ctx, pipeline.Op{Inode: s.fl.ID}, func(ctx context.Context, b cluster.Backend) (n *object.Inode, err error) {
 				n, previous, err = b.(cluster.RangeWriter).PunchRanges(ctx, s.fl.ID, ranges)
@@ -146,7 +151,7 @@ func (s *sender) punchHoles() error {
 		})
 	}
 	single := func(h dirty.Span) error {
-		return s.request(func(ctx context.Context) error {
+		return upTo(h, func(ctx context.Context) error {
 			n, err := s.w.punch(ctx, s.fl.ID, h.From, h.To-h.From, false)
 			if err == nil {
 				s.applyResult(n, 0)
@@ -159,8 +164,6 @@ func (s *sender) punchHoles() error {
 			return err
 		}
 	}
-	if s.punched = true; len(s.layer.Holes) > 0 {
-		s.saveProgress()
-	}
+	s.punched = true
 	return nil
 }

@@ -127,7 +127,7 @@ func unsentSamples() []Value {
 	return []Value{
 		&File{1, 2, 3, 4, 5, 6, 7, true, 8, 9, 10, 2, Error{}, 11, 12, true, false, true, false},
 		&Dropped{2: {Count: 3}},
-		&Layer{1, 2, -1, 3, 4, 5, 6, attr, 7, true, Progress{1, 2, true, false, true, false, token, true, false, 3, span, 4}},
+		&Layer{1, 2, -1, 3, 4, 5, 6, attr, 7, true, Progress{1, 2, true, false, true, false, token, true, false, 3, span, 4, false}},
 		&Extent{1, 2, true, data}, &Breaks{1, []int{2, 3}}, &Overwrite{1}, &Spans{1, 2, 3, []Span{span}}, &Draft{1, 2, -1, 3},
 		&Step{1, "op", "a", "b", "c", "d", "e", 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, attr, []Span{span}, data, true, false, true, 15,
 			object.TypeSymlink, 16, 17, 18, 19, 20, "f", true, true, StoredDir{21, 22, 23}},

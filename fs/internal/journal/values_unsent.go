@@ -91,11 +91,12 @@ type Progress struct {
 	Extent          int
 	Part            Span
 	Version         uint64
+	Punches         bool // or it makes the last holes
 }
 
 func (v *Progress) fields(c *codec) {
 	number(c, &v.Extents, &v.Bytes, &v.Extent)
-	c.flags(&v.Punched, &v.Cut, &v.Grown, &v.All, &v.Cuts, &v.Completes)
+	c.flags(&v.Punched, &v.Cut, &v.Grown, &v.All, &v.Cuts, &v.Completes, &v.Punches)
 	v.Token.fields(c)
 	v.Part.fields(c)
 	number(c, &v.Version)

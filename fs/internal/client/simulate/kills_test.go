@@ -492,3 +492,43 @@ func TestShortLivedWorkersKeepTheirLocks(t *testing.T) {
 		p.check(p.kept.Sync(p.ctx, p, h))
 	})
 }
+
+// The cluster has a flush, the worker dies before it learns that, and another client overwrites the same bytes.
+func TestSuccessorRepeatsNoFlushOverALaterWrite(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*keptProgram, *client.Handle){
+		"a write": func(p *keptProgram, h *client.Handle) { p.put(h, 1, "mine") },
+		"ranges":  func(p *keptProgram, h *client.Handle) { p.put(h, 1, "m"); p.put(h, 4, "e") },
+		"a hole": func(p *keptProgram, h *client.Handle) {
+			p.check(p.kept.Allocate(p.ctx, p, h, content.Allocation{Off: 1, Length: 4, Zero: true, KeepSize: true}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withKeptProgram(t, &scenario{}, false, func(p *keptProgram) {
+				h := p.newFile(object.Spot{Dir: p.root, Name: "f"}, "......")
+				p.check(p.kept.Sync(p.ctx, p, h))
+				stored := func() string {
+					n, err := p.admin.GetAttr(p.ctx, h.File.ID)
+					p.check(err)
+					return p.storedText(n)
+				}
+				change(p, h)
+				for _, n := range p.cluster.Nodes {
+					sim.Net(p.t).Delay(n.Host, p.host, 300*time.Millisecond)
+				}
+				flushed := background(func() error { return p.kept.Sync(p.ctx, p, h) })
+				for stored() == "......" {
+					time.Sleep(time.Millisecond)
+				}
+				heal := p.cutOff()
+				p.kept.Kill()
+				_, _, err := p.admin.Write(p.ctx, h.File.ID, 0, strings.NewReader("theirs"), api.WriteOptions{})
+				p.check(err)
+				heal()
+				if p.check(<-flushed); stored() != "theirs" {
+					p.t.Errorf("the file has %q", stored())
+				}
+			})
+		})
+	}
+}
