@@ -1,6 +1,7 @@
 package bucket_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
@@ -204,6 +206,41 @@ func TestSilentPartitionBlocksNoOthersAllotment(t *testing.T) {
 		start := time.Now()
 		if Must(t, o.near.Write(o.n, 100)); time.Since(start) > 8*time.Second {
 			t.Errorf("a write took %v", time.Since(start))
+		}
+	})
+}
+
+func TestRestoreThatEndsDuringARenewalReleasesItsGrant(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := NewNode(t)
+		Must(t, PutSize(n, ctx, "box", "old", 8000))
+		SnapshotBox(t, n, "s")
+		Must(t, n.Delete(ctx, "box", "old", replication.Conditions{}))
+		LimitBox(t, []*Node{n}, replication.Quota{Bytes: 10_000})
+		renewing, inFlight := wait.NewSignal(), make(chan []byte, 1)
+		slowRenewals := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
+			cmd, err := namespace.DecodeCommand(entry)
+			switch {
+			case err != nil || cmd.Ledger == nil || cmd.Ledger.Renew == nil || cmd.Ledger.Renew.Was == 0:
+			case cmd.Ledger.Renew.Brief:
+				renewing.Notify()
+				if err := wait.Sleep(ctx, 100*time.Millisecond); err != nil {
+					inFlight <- entry
+					return nil, err
+				}
+			case len(inFlight) > 0: // an entry commits although its proposer has given up
+				if _, err := n.Parts.Coord.Access.Propose(ctx, id, <-inFlight); err != nil {
+					return nil, err
+				}
+			}
+			return n.Parts.Coord.Access.Propose(ctx, id, entry)
+		}
+		n.Parts.Coord.Hooks.Propose.Store(&slowRenewals)
+		_, err := n.RestoreSnapshot(ctx, "box", "s", replication.RestoreOptions{KeepNew: true, OnUndo: func(replication.Snapshot) { <-renewing }})
+		Must(t, err)
+		start := time.Now()
+		if Must(t, PutSize(n, ctx, "box", "new", 2000)); time.Since(start) > 5*time.Second {
+			t.Error("the restore has left its grant to lapse")
 		}
 	})
 }

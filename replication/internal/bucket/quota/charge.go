@@ -86,13 +86,24 @@ func (enf *Enforcer) ChargePeak(ctx context.Context, g Growth, peak namespace.Us
 // keepRenewed renews a charge's grant until ctx ends. It takes and returns its Grant.Renewed.
 func (enf *Enforcer) keepRenewed(ctx context.Context, bucket object.InodeID, id namespace.GrantID, renewed uint64) uint64 {
 	for wait.Sleep(ctx, chargeRenewal) == nil {
-		r, err := enf.changeLedger(ctx, &namespace.LedgerOp{Bucket: bucket, Grant: id, Renew: &namespace.RenewGrant{Was: renewed, Brief: true}})
-		if err == nil {
-			renewed = r.Index
-		} else if l, err := enf.ledger(ctx, bucket); err == nil { // the renewal may have been applied
-			g, _ := l.Grant(id)
-			renewed = g.Renewed
-		}
+		renewed = enf.renewCharge(bucket, id, renewed)
 	}
 	return renewed
+}
+
+// renewCharge renews a charge's grant once. The end of the change does not cancel it, because only
+// its outcome says how to release the grant.
+func (enf *Enforcer) renewCharge(bucket object.InodeID, id namespace.GrantID, was uint64) (renewed uint64) {
+	ctx, cancel := enf.Background.Detached()
+	defer cancel()
+	r, err := enf.changeLedger(ctx, &namespace.LedgerOp{Bucket: bucket, Grant: id, Renew: &namespace.RenewGrant{Was: was, Brief: true}})
+	if err == nil {
+		return r.Index
+	}
+	l, err := enf.ledger(ctx, bucket) // the renewal may have been applied
+	if err != nil {
+		return was
+	}
+	g, _ := l.Grant(id)
+	return g.Renewed
 }
