@@ -48,8 +48,8 @@ func (n *Node) adopt(s *control.State) {
 		id := object.PartitionID(i)
 		table[id] = nil // the partition exists even if no replica is usable
 		for _, r := range s.Replicas(id) {
-			if !r.Lost && r.State != control.Joining && r.State != control.Removed {
-				table[id] = append(table[id], access.Place{Node: string(r.ID.Node), Replica: r.ID.String()})
+			if r.State != control.Joining && r.State != control.Removed {
+				table[id] = append(table[id], access.Place{Node: string(r.ID.Node), Replica: r.ID.String(), Lost: r.Lost})
 			}
 		}
 		n.cluster.NearFirst(s, table[id])

@@ -43,6 +43,9 @@ const (
 type Place struct {
 	Replica string // its id in the group
 	Node    string // the node that has it
+	// Lost means that the replica is about to be removed from its group. Until then it can still be
+	// elected, so it is asked if another replica names it as the leader, and only then.
+	Lost bool
 }
 
 // Config says what Partitions are made of.

@@ -119,7 +119,8 @@ type partition struct {
 
 	mu     sync.Mutex // guards what follows; a leaf
 	here   *local
-	places []Place
+	places []Place // without the lost ones
+	all    []Place
 	mapped bool   // the map has the partition, though maybe no place
 	leader string // the node that led last; "" unknown
 }
@@ -178,8 +179,9 @@ func (pt *partition) onMap() bool {
 func (pt *partition) setPlaces(self string, list []Place, mapped bool) {
 	pt.mu.Lock()
 	defer pt.mu.Unlock()
-	pt.places, pt.mapped = slices.Clone(list), mapped
-	pt.replicated.Store(slices.ContainsFunc(list, func(at Place) bool { return at.Node != self }))
+	pt.all, pt.mapped = slices.Clone(list), mapped
+	pt.places = slices.DeleteFunc(slices.Clone(list), func(at Place) bool { return at.Lost })
+	pt.replicated.Store(slices.ContainsFunc(pt.places, func(at Place) bool { return at.Node != self }))
 }
 
 // nodes are those with a replica, in order of preference.
@@ -197,11 +199,11 @@ func (pt *partition) nodes() []string {
 func (pt *partition) nodeOf(replica string) string {
 	pt.mu.Lock()
 	defer pt.mu.Unlock()
-	i := slices.IndexFunc(pt.places, func(at Place) bool { return at.Replica == replica })
+	i := slices.IndexFunc(pt.all, func(at Place) bool { return at.Replica == replica })
 	if i < 0 {
 		return ""
 	}
-	return pt.places[i].Node
+	return pt.all[i].Node
 }
 
 // led notes that a node leads.
@@ -227,7 +229,7 @@ func (pt *partition) believed() (list []string) {
 	defer pt.mu.Unlock()
 	if pt.here != nil {
 		if id, ok := pt.here.Group.Leader(); ok {
-			for _, at := range pt.places {
+			for _, at := range pt.all {
 				if at.Replica == id {
 					list = append(list, at.Node)
 				}

@@ -179,3 +179,26 @@ func TestMetadataDiskThatReturnsAfterARejoinIsRebuilt(t *testing.T) {
 		objects.Check(t, n)
 	})
 }
+
+// A replica whose disk returns after it was declared lost still has its vote, and can be elected.
+func TestLostReplicaThatLeadsIsReplaced(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		objects := ObjectSet{}
+		nodes := ThreeNodesWith(t, objects, 2)
+		AwaitPlannedLeaders(t, nodes)
+		leader := LeaderOf(t, nodes, 2)
+		lost := leader.Parts.Coord.Include(2).Local().ID
+		result, err := leader.Parts.Coord.ProposeControl(t.Context(), &control.Command{Lost: &control.Lost{Partition: 2, Replica: lost}})
+		if Must(t, err); result.Failed {
+			t.Fatalf("%+v", result)
+		}
+		WaitFor(t, "a new replica", func() bool {
+			return slices.ContainsFunc(ControlOf(t, nodes[0]).Partitions[2].Replicas, func(r control.Replica) bool {
+				return r.ID.Node == lost.Node && r.ID != lost && r.State == control.InForce
+			})
+		})
+		for _, n := range nodes {
+			objects.Check(t, n)
+		}
+	})
+}
