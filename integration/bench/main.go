@@ -31,7 +31,7 @@ func main() {
 	flag.StringVar(&o.only, "only", "", "run the lines that match this `REGEXP`, optional ones included;\n\"scale\" compares the usual size of a store with ten times that")
 	flag.BoolVar(&o.all, "all", false, "run the optional lines too")
 	flag.BoolVar(&o.list, "list", false, "print the selected lines, and measure nothing")
-	flag.StringVar(&o.beside, "beside", "release,loopback,synced,minio,weed", "the `LIST` of references: release (the latest), first (release, for the GET after a PUT),\nroot (this build, as root), plain (this build, without versioning), loopback,\nsynced (loopback, with an fdatasync for each call that a mount commits), disk, http (servers that store nothing), minio, weed")
+	flag.StringVar(&o.beside, "beside", "release,loopback,synced,minio,weed", "the `LIST` of references: release (the latest), first (release, for the GET after a PUT),\nroot (this build, as root), plain (this build, without versioning), loopback,\nsynced (loopback, where a second process behind TCP syncs each call that a mount commits), disk, http (servers that store nothing), minio, weed")
 	flag.StringVar(&o.before, "before", "", "measure this `BINARY` in place of the latest release")
 	flag.StringVar(&o.built, "binary", "", "measure this `BINARY` as this build, and do not build the working tree")
 	flag.BoolVar(&o.openUpgrade, "open-upgrade", false, "measure this build in the formats of the latest release, as before an upgrade is finished")

@@ -27,7 +27,8 @@ import (
 
 // reference is what this program does when it is started as one of the things that we compare with:
 // "http ADDRESS" answers constant bytes, to REST through gin and to S3 through net/http, and
-// "loopback DIR" is go-fuse's loopback of DIR/data on DIR/mnt. "synced DIR" is that below a syncedFS.
+// "loopback DIR" is go-fuse's loopback of DIR/data on DIR/mnt. "synced DIR" is that below a syncedFS,
+// and "log FILE" commits for it.
 func reference(kind, arg string) error {
 	switch kind {
 	case "http":
@@ -38,6 +39,8 @@ func reference(kind, arg string) error {
 		mux.Handle("/"+s3Bucket, verified(constants))
 		mux.Handle("/"+s3Bucket+"/", verified(constants))
 		return http.ListenAndServe(arg, mux)
+	case logReference:
+		return serveLog(arg)
 	case string(loopback), string(syncedLoopback):
 		root, err := gofs.NewLoopbackRoot(filepath.Join(arg, "data"))
 		if err != nil {

@@ -2,8 +2,12 @@ package main
 
 import (
 	"errors"
+	"io"
+	"net"
 	"os"
+	"os/exec"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -12,41 +16,112 @@ import (
 const (
 	syncedLogSize    = 4 << 20
 	syncedRecordSize = 512
+	// logReference is the process that commits for a syncedFS. It inherits its listener.
+	logReference = "log"
 )
 
-// syncedFS adds one fdatasync of a preallocated log to each call that a default mount commits. On top of
-// the loopback, it is the limit of that mode.
+// syncedFS adds one commit to each call that a default mount commits: it sends a record over TCP to a
+// second process, which writes it to a preallocated log and replies after fdatasync. On top of the
+// loopback, it is the limit of that mode.
 type syncedFS struct {
 	fuse.RawFileSystem
-	log *os.File
+	log  string // the address of that process
+	idle chan net.Conn
 
-	mu     sync.Mutex // guards the fields below
-	offset int64
-	dirty  map[uint64]bool // the files whose close will commit, with their attributes
+	mu    sync.Mutex      // guards dirty
+	dirty map[uint64]bool // the files whose close will commit, with their attributes
 }
 
+// newSyncedFS starts the process of the log, which ends with this one.
 func newSyncedFS(below fuse.RawFileSystem, path string) (*syncedFS, error) {
-	log, err := os.Create(path)
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		return nil, err
 	}
+	defer l.Close()
+	listener, err := l.File()
+	if err != nil {
+		return nil, err
+	}
+	defer listener.Close()
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command(self, "reference", logReference, path)
+	cmd.Stderr, cmd.ExtraFiles = os.Stderr, []*os.File{listener}
+	_, err = startChild(cmd)
+	return &syncedFS{RawFileSystem: below, log: l.Addr().String(), idle: make(chan net.Conn, 64), dirty: map[uint64]bool{}}, err
+}
+
+// serveLog commits the records of a syncedFS.
+func serveLog(path string) error {
+	l, err := net.FileListener(os.NewFile(3, "listener"))
+	if err != nil {
+		return err
+	}
+	log, err := os.Create(path)
+	if err != nil {
+		return err
+	}
 	_, err = log.Write(make([]byte, syncedLogSize))
-	return &syncedFS{RawFileSystem: below, log: log, dirty: map[uint64]bool{}}, errors.Join(err, log.Sync())
+	if err = errors.Join(err, log.Sync()); err != nil {
+		return err
+	}
+	var records atomic.Int64
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			return err
+		}
+		go func() {
+			defer conn.Close() // which fails the call
+			for record, err := make([]byte, syncedRecordSize), error(nil); err == nil; {
+				if _, err = io.ReadFull(conn, record); err == nil {
+					_, err = log.WriteAt(record, records.Add(syncedRecordSize)%syncedLogSize)
+				}
+				if err == nil {
+					err = unix.Fdatasync(int(log.Fd()))
+				}
+				if err == nil {
+					_, err = conn.Write(record[:1])
+				}
+			}
+		}()
+	}
 }
 
 // commit makes a call durable if it has succeeded.
 func (s *syncedFS) commit(status fuse.Status) fuse.Status {
-	if !status.Ok() {
-		return status
+	if status.Ok() && s.exchange() != nil {
+		return fuse.EIO
 	}
-	s.mu.Lock()
-	s.offset = (s.offset + syncedRecordSize) % syncedLogSize
-	_, err := s.log.WriteAt(make([]byte, syncedRecordSize), s.offset)
-	s.mu.Unlock()
-	if err == nil {
-		err = unix.Fdatasync(int(s.log.Fd()))
+	return status
+}
+
+// exchange sends one record, and waits for the reply.
+func (s *syncedFS) exchange() (err error) {
+	var conn net.Conn
+	select {
+	case conn = <-s.idle:
+	default:
+		if conn, err = net.Dial("tcp", s.log); err != nil {
+			return err
+		}
 	}
-	return fuse.ToStatus(err)
+	var record [syncedRecordSize]byte
+	if _, err = conn.Write(record[:]); err == nil {
+		_, err = io.ReadFull(conn, record[:1])
+	}
+	if err != nil {
+		return errors.Join(err, conn.Close())
+	}
+	select {
+	case s.idle <- conn:
+		return nil
+	default:
+		return conn.Close()
+	}
 }
 
 // commitIf commits a call on a file that is dirty, or that is not. After that it is clean.
