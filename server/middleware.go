@@ -33,11 +33,18 @@ func (s *Server) handle(method, path string, t rest.Traffic, n rest.Need, h rest
 		h = s.strict(method, path, h)
 	}
 	if strings.HasPrefix(path, "/fs/") {
-		h = rest.AsHolder(h)
+		h = offeringUpgrade(rest.AsHolder(h))
 	}
 	parts := func() (records.Builder, *scope.Guard) { return records.Builder{Node: s.node, IO: s.io}, s.scope }
 	h = records.Replaying(method, path, parts, s.guarded(path, t, n, h))
 	s.engine.Handle(method, path, s.wrap(s.monitor.Route(method, path), t, h))
+}
+
+func offeringUpgrade(h rest.Handler) rest.Handler {
+	return func(c *gin.Context) error {
+		rest.OfferUpgrade(c)
+		return h(c)
+	}
 }
 
 // correctDate keeps net/http from sending a wrong system clock, by which S3 clients would sign.

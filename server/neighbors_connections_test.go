@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
-	"github.com/skshohagmiah/bucketdb/server/internal/readwire"
+	"github.com/skshohagmiah/bucketdb/server/internal/frames"
 )
 
 // send opens a connection, sends text, and lets the node take it in.
@@ -45,7 +45,7 @@ func TestFloodOfConnectionsLocksNobodyOut(t *testing.T) {
 		"slow":      func(c string) string { return head("PUT /objects/assets/x", c+"\r\nContent-Length: 5") },
 		"streams":   func(c string) string { return head("GET /events", c) },
 		"upgraded": func(c string) string {
-			return head("GET /fs/reads", c+"\r\nConnection: Upgrade\r\nUpgrade: "+readwire.Protocol)
+			return head("GET /fs/reads", c+"\r\nConnection: Upgrade\r\nUpgrade: "+frames.Protocol)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

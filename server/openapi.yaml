@@ -1264,12 +1264,12 @@ paths:
       tags: [files]
       operationId: upgradeReads
       x-mount-only: true
-      summary: Upgrade the connection to compact range reads
-      description: Offered by Bucketdb-Upgrade on a read of content. Each message is then served as such a read, with its own credentials. Refused behind a proxy.
+      summary: Upgrade the connection to compact requests
+      description: Offered by Bucketdb-Upgrade on the responses below /fs/. Each message is then served as the request that it stands for, with its own credentials. Refused behind a proxy.
       parameters:
-        - {name: Upgrade, in: header, required: true, schema: {type: string, enum: [bucketdb-reads/1]}}
+        - {name: Upgrade, in: header, required: true, schema: {type: string, enum: [bucketdb-frames/1, bucketdb-reads/1]}}
       responses:
-        "101": {description: The connection speaks the encoding of server/internal/readwire}
+        "101": {description: The connection speaks the encoding of server/internal/frames}
         default: {$ref: "#/components/responses/Problem"}
   /fs/contents:
     get:

@@ -67,3 +67,9 @@ func (l *leaders) learnChunks(k *call, resp *http.Response) {
 		l.chunks.Add(k.window(), chunkHint{chunkhint.Parse(header[0]), l.now()})
 	}
 }
+
+// fileRange is a range of a file's content.
+type fileRange struct {
+	Inode          object.InodeID
+	Offset, Length int64
+}

@@ -18,7 +18,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/dial"
 	"github.com/skshohagmiah/bucketdb/internal/inject"
-	"github.com/skshohagmiah/bucketdb/server/internal/readwire"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/tracing"
 )
@@ -210,7 +209,7 @@ type Client struct {
 	nodes   *endpoints
 	dates   offeredDates
 	leaders *leaders      // nil if hints are not followed
-	compact *compactReads // nil if reads always use REST
+	compact *compactCalls // nil if all calls use HTTP
 	session atomic.Pointer[session]
 
 	accepted atomic.Bool // some request has succeeded
@@ -233,7 +232,7 @@ func NewClient(endpoints []string, opts ClientOptions) (*Client, error) {
 			return nil, err
 		}
 	}
-	c := &Client{opts: opts, nodes: newEndpoints(urls), compact: newCompactReads(opts.quick, len(urls))}
+	c := &Client{opts: opts, nodes: newEndpoints(urls), compact: newCompactCalls(opts.quick, len(urls))}
 	if len(urls) > 1 && !opts.NoLeaderHints {
 		c.leaders = newLeaders(len(urls))
 	}
@@ -322,8 +321,8 @@ type call struct {
 	// consume reads the answer as a part of the attempt, so that one that breaks
 	// off is asked again; nil: the body is the caller's.
 	consume func(*http.Response) error
-	// read is the call in the compact encoding, without headers; nil: it has none.
-	read *readwire.Request
+	// read is the range that a ReadRange asks for, or nil.
+	read *fileRange
 
 	// A call is best served by the leader of target's partition or, with byKey, of its key's
 	// directory. With neither it goes to the current endpoint.

@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"strconv"
 
-	"github.com/skshohagmiah/bucketdb/server/internal/readwire"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -306,7 +305,7 @@ func (c *Client) Rename(ctx context.Context, dir object.InodeID, name string, ne
 // unless the content has that version.
 func (c *Client) ReadRange(ctx context.Context, ino object.InodeID, off int64, dst []byte, version uint64) (int, error) {
 	k := contentCall(ino, off, int64(len(dst)), version)
-	k.read = &readwire.Request{Inode: ino, Version: version, Offset: off, Length: int64(len(dst))}
+	k.read = &fileRange{Inode: ino, Offset: off, Length: int64(len(dst))}
 	return c.readRange(ctx, k, off, dst)
 }
 
@@ -316,7 +315,6 @@ func (c *Client) readRange(ctx context.Context, k *call, off int64, dst []byte) 
 	}
 	n := 0
 	k.consume = func(resp *http.Response) (err error) {
-		c.compact.noteOffer(k.node, resp)
 		if err := checkRange(resp, contentRange(off, int64(len(dst)))); err != nil {
 			return err
 		}

@@ -47,6 +47,8 @@ type inlineConn struct {
 	r     *bufio.Reader
 	w     *bufio.Writer
 	since time.Time // it is idle
+	// deadline is the last that readUntil has set.
+	deadline time.Time
 }
 
 // Close ends the connection without TLS's goodbye (close_notify). That is a write, which may block, and until it is done reads go on:

@@ -241,18 +241,32 @@ func (c *Client) attempt(ctx context.Context, k *call, node int, p *payload) (*h
 		}
 		return nil, connectionError(err, c.nodes.urls[node].Host)
 	}
-	if err := c.checkCluster(node, resp); err != nil && k.cluster == "" && !c.followLandmark(ctx, node, resp) {
-		cancel()
-		resp.Body.Close()
-		return nil, err
-	}
 	idle := c.opts.IdleTimeout
 	if k.stream {
 		idle = 0
 	}
+	if err := c.requireCluster(ctx, k, node, resp); err != nil {
+		cancel()
+		resp.Body.Close()
+		return nil, err
+	}
 	resp.Body = newAnswer(resp.Body, idle, cancel)
+	c.compact.noteOffer(node, resp)
+	return c.accept(ctx, k, node, req, resp)
+}
+
+// requireCluster returns a rejection if a response is that of a cluster which the client does not follow.
+func (c *Client) requireCluster(ctx context.Context, k *call, node int, resp *http.Response) error {
+	if err := c.checkCluster(node, resp); err != nil && k.cluster == "" && !c.followLandmark(ctx, node, resp) {
+		return err
+	}
+	return nil
+}
+
+// accept ends an attempt that has got a response.
+func (c *Client) accept(ctx context.Context, k *call, node int, req *http.Request, resp *http.Response) (*http.Response, error) {
 	c.notePace(ctx, node, resp)
-	err = c.dates.note(c.nodes.urls[node], req, resp, checkResponse(k, resp))
+	err := c.dates.note(c.nodes.urls[node], req, resp, checkResponse(k, resp))
 	if c.noteHints(k, node, resp, err); err != nil {
 		resp.Body.Close()
 		c.warnOfStreamLimit(k, node, err)

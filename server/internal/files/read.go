@@ -24,7 +24,6 @@ import (
 // readContent is GET /fs/inodes/:inode/content, with Range and ?version=.
 func (s *Service) readContent(c *gin.Context, ino object.InodeID) error {
 	q := rest.Query(c)
-	rest.OfferUpgrade(c)
 	from, to := httpx.FirstRange(c.Request.Header.Get("Range"))
 	r, err := s.Node.OpenInodeAt(c.Request.Context(), ino, from, to)
 	if err != nil {

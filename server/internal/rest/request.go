@@ -14,8 +14,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/internal/conns"
+	"github.com/skshohagmiah/bucketdb/server/internal/frames"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
-	"github.com/skshohagmiah/bucketdb/server/internal/readwire"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -246,15 +246,17 @@ func ForwardedBy(r *http.Request) string {
 	return ""
 }
 
-// MayUpgrade reports whether a request came straight from its client. A proxy, or a program that
-// wraps Handler, expects to see every request.
+// MayUpgrade reports whether a request came over HTTP, straight from its client. A proxy, or a program
+// that wraps Handler, expects to see every request.
 func MayUpgrade(r *http.Request) bool {
-	return conns.Of(r.Context()) != nil && ForwardedBy(r) == ""
+	return strings.HasPrefix(r.Proto, "HTTP/") && conns.Of(r.Context()) != nil && ForwardedBy(r) == ""
 }
 
-// OfferUpgrade offers compact reads to the client of a read.
+var upgrades = []string{frames.ReadsProtocol, frames.Protocol}
+
+// OfferUpgrade offers the compact encodings to the client of a request.
 func OfferUpgrade(c *gin.Context) {
 	if MayUpgrade(c.Request) {
-		c.Writer.Header()[readwire.HeaderOffer] = []string{readwire.Protocol}
+		c.Writer.Header()[frames.HeaderOffer] = upgrades
 	}
 }

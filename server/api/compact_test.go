@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
-	"github.com/skshohagmiah/bucketdb/server/internal/readwire"
+	"github.com/skshohagmiah/bucketdb/server/internal/frames"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // A compact read that gets no whole response ends in an error, or is repeated.
 func TestCompactReadFailures(t *testing.T) {
 	t.Parallel()
-	head, _ := readwire.Response{Status: 206, Length: 4, Header: http.Header{HeaderCluster: {"c"}, "Content-Range": {"bytes 0-3/4"}}}.Append(nil)
+	head, _ := frames.Response{Status: 206, Length: 4, Header: http.Header{HeaderCluster: {"c"}, "Content-Range": {"bytes 0-3/4"}}}.Append(nil)
 	once := ClientOptions{Retries: -1}
 	for name, c := range map[string]struct {
 		response     string
@@ -39,9 +39,9 @@ func TestCompactReadFailures(t *testing.T) {
 				defer cancel()
 				var upgrades atomic.Int64
 				node := sim.HTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					if r.URL.Path != readwire.Path {
+					if r.URL.Path != frames.Path {
 						w.Header().Set(HeaderCluster, "c")
-						w.Header().Set(readwire.HeaderOffer, readwire.Protocol)
+						w.Header().Set(frames.HeaderOffer, frames.Protocol)
 						_, _ = io.WriteString(w, "data")
 						return
 					}
@@ -52,8 +52,8 @@ func TestCompactReadFailures(t *testing.T) {
 						return
 					}
 					defer conn.Close()
-					_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: "+readwire.Protocol+"\r\n\r\n")
-					_, _ = readwire.ReadRequest(in.Reader)
+					_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: "+frames.Protocol+"\r\n\r\n")
+					_, _ = frames.ReadRequest(in.Reader)
 					_, _ = io.WriteString(conn, c.response)
 					if c.cancel {
 						cancel()

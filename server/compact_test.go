@@ -1,28 +1,38 @@
 package server
 
 import (
+	"bufio"
 	"bytes"
 	"context"
+	"encoding/binary"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/gin-gonic/gin"
+
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/internal/readwire"
+	"github.com/skshohagmiah/bucketdb/server/internal/frames"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// tappedListener counts the HTTP requests for content that its connections receive.
+var httpRequestLine = regexp.MustCompile(`^[A-Z]+ /fs/(inodes|dirs)/.* HTTP/1.1$`)
+
+// tappedListener counts the HTTP requests for files and directories that its connections receive.
 type tappedListener struct {
 	net.Listener
 	restReads *atomic.Int64
@@ -40,13 +50,13 @@ func (l tappedListener) Accept() (net.Conn, error) {
 
 func (c tappedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if bytes.HasPrefix(b[:n], []byte("GET /fs/inodes/")) {
+	if line, _, _ := bytes.Cut(b[:n], []byte("\r\n")); httpRequestLine.Match(line) {
 		c.restReads.Add(1)
 	}
 	return n, err
 }
 
-// tapped serves on a further address, and counts the reads that arrive there as HTTP.
+// tapped serves on a further address, and counts the requests for files that arrive there as HTTP.
 func tapped(t *testing.T, s *Server) (addr string, restReads *atomic.Int64) {
 	l := sim.Listen(t)
 	restReads = new(atomic.Int64)
@@ -154,8 +164,8 @@ func TestCompactReads(t *testing.T) {
 					t.Errorf("%s saw %d requests, want %d", name, n, c.requests)
 				}
 			}
-			f.want(400, "GET", readwire.Path, "", as(f.root))
-			f.want(501, "GET", readwire.Path, "", as(f.root), "Upgrade: "+readwire.Protocol, "Via: 1.1 proxy")
+			f.want(400, "GET", frames.Path, "", as(f.root))
+			f.want(501, "GET", frames.Path, "", as(f.root), "Upgrade: "+frames.Protocol, "Via: 1.1 proxy")
 		})
 	})
 
@@ -164,7 +174,7 @@ func TestCompactReads(t *testing.T) {
 			f := newFixture(t, Options{RequireAuth: true})
 			conn := sim.Dial(t, f.addr)
 			check(t, conn.SetDeadline(time.Now().Add(time.Second)))
-			_, err := io.WriteString(conn, "GET /fs/reads HTTP/1.1\r\nHost: localhost\r\nUpgrade: "+readwire.Protocol+"\r\n"+as(f.root)+"\r\n\r\n"+
+			_, err := io.WriteString(conn, "GET /fs/reads HTTP/1.1\r\nHost: localhost\r\nUpgrade: "+frames.Protocol+"\r\n"+as(f.root)+"\r\n\r\n"+
 				strings.Repeat("\xff", 30))
 			check(t, err)
 			if got, err := io.ReadAll(conn); err != nil || !bytes.HasPrefix(got, []byte("HTTP/1.1 101 ")) || !bytes.HasSuffix(got, []byte("\r\n\r\n")) {
@@ -191,6 +201,129 @@ func TestCompactReads(t *testing.T) {
 				t.Errorf("a read after the shutdown: %v", err)
 			}
 		})
+	})
+}
+
+// upgraded returns a connection that speaks a protocol.
+func (f *fixture) upgraded(protocol string) (net.Conn, *bufio.Reader) {
+	conn := sim.Dial(f.t, f.addr)
+	_, err := io.WriteString(conn, "GET /fs/reads HTTP/1.1\r\nHost: localhost\r\nUpgrade: "+protocol+"\r\n"+as(f.root)+"\r\n\r\n")
+	check(f.t, err)
+	in := bufio.NewReader(conn)
+	resp, err := http.ReadResponse(in, nil)
+	if check(f.t, err); resp.StatusCode != http.StatusSwitchingProtocols {
+		f.t.Fatalf("the upgrade gets %s", resp.Status)
+	}
+	return conn, in
+}
+
+// sendFrame sends root's request without a body.
+func (f *fixture) sendFrame(conn net.Conn, method, target string, header http.Header) {
+	name, value, _ := strings.Cut(as(f.root), ": ")
+	header.Set(name, value)
+	message, _ := frames.Request{Method: method, Target: target, Header: header}.Append(nil)
+	_, err := conn.Write(message)
+	check(f.t, err)
+}
+
+func TestCompactChangesAreThoseOfREST(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		var audit logBuffer
+		f := newFixture(t, Options{RequireAuth: true, Audit: slog.NewJSONHandler(&audit, nil)})
+		addr, overHTTP := tapped(t, f.s)
+		ana, hers, ctx := f.user("ana"), f.target("assets"), t.Context()
+		f.grant("ana", "assets", "write")
+		c := clientAt(t, addr, api.ClientOptions{Authorize: ana.Authorize()})
+		_, err := c.GetAttr(ctx, hers.file)
+		check(t, err)
+
+		for _, size := range []int{0, 1, 8 << 10, 32<<10 - 1} {
+			data := testrand.Bytes(uint64(size), size)
+			_, _, err = c.Write(ctx, hers.file, 0, bytes.NewReader(data), api.WriteOptions{})
+			check(t, err)
+			wantRange(ctx, t, c, hers.file, data, 0, size)
+		}
+		check(t, c.Rename(ctx, hers.dir, hers.name, hers.dir, "a name\xff?&", api.RenameFlags{}))
+		if !strings.Contains(audit.String(), "/rename") {
+			t.Errorf("the response has come before the audit record: %s", audit.String())
+		}
+		if err := c.Unlink(ctx, hers.dir, hers.name); !object.IsKind(err, object.KindNotFound) {
+			t.Errorf("removing the old name returns %v", err)
+		}
+		f.grant("ana", "assets", "read")
+		if err := c.Unlink(ctx, hers.dir, "a name\xff?&"); !object.IsKind(err, object.KindPermission) {
+			t.Errorf("a reader's unlink returns %v", err)
+		}
+		if n := overHTTP.Load(); n != 1 {
+			t.Errorf("%d requests used HTTP, want only the first", n)
+		}
+	})
+}
+
+func TestCompactRequestEndsWhenItsClientLeaves(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{RequireAuth: true})
+		begun, ended := make(chan struct{}), make(chan time.Time, 1)
+		f.s.handle("GET", "/fs/slow", rest.Exempt, rest.Member, func(c *gin.Context) error {
+			begun <- struct{}{}
+			err := wait.Sleep(c.Request.Context(), time.Minute)
+			ended <- time.Now()
+			return f.s.io.NoContent(c, err)
+		})
+		conn, in := f.upgraded(frames.Protocol)
+		for range 3 { // longer than the connection may be idle
+			f.sendFrame(conn, "GET", "/fs/slow", http.Header{})
+			<-begun
+			<-ended
+			if r, err := frames.ReadResponse(in); err != nil || r.Status != http.StatusNoContent {
+				t.Fatalf("a client that waits gets %+v, %v", r, err)
+			}
+		}
+		f.sendFrame(conn, "GET", "/fs/slow", http.Header{})
+		<-begun
+		left := time.Now()
+		check(t, conn.Close())
+		if took := (<-ended).Sub(left); took > time.Second {
+			t.Errorf("the request has outlasted its client by %v", took)
+		}
+	})
+}
+
+func TestCompactConnectionIsNotUpgradedAgain(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{RequireAuth: true})
+		conn, in := f.upgraded(frames.Protocol)
+		f.sendFrame(conn, "GET", frames.Path, http.Header{"Upgrade": {frames.Protocol}})
+		if r, err := frames.ReadResponse(in); err != nil || r.Status != http.StatusNotImplemented {
+			t.Errorf("got %+v, %v", r, err)
+		}
+	})
+}
+
+func TestRangeReadsOfOlderClientsAreServed(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f, file, content := fileOnANode(t)
+		resp := f.want(200, "GET", "/fs/inodes/"+file.ID.String()+"/content", "", as(f.root))
+		if got := resp.header.Get(frames.HeaderOffer); got != "bucketdb-reads/1" {
+			t.Errorf("the first offer is %q", got)
+		}
+		conn, in := f.upgraded("bucketdb-reads/1")
+		_, key, _ := strings.Cut(as(f.root), ": ")
+		be := binary.BigEndian
+		request := be.AppendUint32(be.AppendUint64(be.AppendUint64(be.AppendUint64(nil, uint64(file.ID)), file.Version), 5), 9)
+		request = append(be.AppendUint16(append(be.AppendUint16(request, uint16(3+len(key))), 0), uint16(len(key))), key...)
+		for range 2 {
+			_, err := conn.Write(request)
+			check(t, err)
+			head := make([]byte, 8)
+			_, err = io.ReadFull(in, head)
+			check(t, err)
+			rest := make([]byte, int(be.Uint16(head[6:]))+int(be.Uint32(head[2:])))
+			_, err = io.ReadFull(in, rest)
+			if check(t, err); be.Uint16(head) != 206 || !bytes.Equal(rest[be.Uint16(head[6:]):], content[5:14]) {
+				t.Fatalf("the response is %q", append(head, rest...))
+			}
+		}
 	})
 }
 
