@@ -129,6 +129,20 @@ func verifyLinks(t *testing.T, f recordFixture) {
 	wantFileBytes(t, f.path("dir/link"), f.content("file", 20_000))
 }
 
+// writeSubdirectories creates directories that stay in their parent's partition.
+func writeSubdirectories(t *testing.T, f recordFixture) {
+	check(t, os.MkdirAll(f.path("top/kept"), 0o750))
+	check(t, os.Mkdir(f.path("top/empty"), 0o750))
+	check(t, os.WriteFile(f.path("top/kept/file"), f.content("file", 100), 0o644))
+}
+
+func verifySubdirectories(t *testing.T, f recordFixture) {
+	wantSame(t, "link count", f.lstat(t, "top").Nlink, 4)
+	check(t, os.Remove(f.path("top/empty")))
+	wantSame(t, "link count after rmdir", f.lstat(t, "top").Nlink, 3)
+	wantFileBytes(t, f.path("top/kept/file"), f.content("file", 100))
+}
+
 type specialFile struct {
 	mode   uint32
 	device uint64

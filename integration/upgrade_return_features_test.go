@@ -39,6 +39,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "files", write: writeFiles, verify: verifyFiles},
 		{name: "sparse", write: writeSparseFile, verify: verifySparseFile},
 		{name: "links", write: writeLinks, verify: verifyLinks},
+		{name: "subdirectories", write: writeSubdirectories, verify: verifySubdirectories},
 		{name: "special-files", write: writeSpecialFiles, verify: verifySpecialFiles},
 		{name: "xattrs", write: writeXattrsAndACLs, verify: verifyXattrsAndACLs},
 		{name: "s3-attributes", write: writeS3Attributes, verify: verifyS3Attributes},

@@ -20,7 +20,7 @@ const (
 	Directory = 22
 	// Revision tells apart the builds that lead to Release. Raise it with every change of what
 	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
-	Revision = 18
+	Revision = 19
 
 	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
 	PreviousRelease = "0.4.0"
@@ -79,6 +79,7 @@ const (
 	Standby
 	Failover
 	QueuedLog
+	LocalMkdir
 
 	featureCount
 )
@@ -143,6 +144,7 @@ var table = [featureCount]row{
 	Standby:         {"0.5.0", 24, 22, "remembered removals, disabled users, and the names and terms of a standby"},
 	Failover:        {"0.5.0", 24, 22, "chunk groups that fail over before they are rebuilt"},
 	QueuedLog:       {"0.5.0", 24, 22, "queueing every change with --writeback, and caching linked files"},
+	LocalMkdir:      {"0.5.0", 24, 22, "creating a directory in one entry"},
 }
 
 // Features returns all features, oldest first.

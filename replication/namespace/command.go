@@ -67,6 +67,7 @@ type Command struct {
 	LinkHere *LinkHere `cbor:"16,keyasint,omitempty"`
 	Tmpfile  *Tmpfile  `cbor:"17,keyasint,omitempty"`
 	Accessed *Accessed `cbor:"18,keyasint,omitempty"`
+	MakeDir  *MakeDir  `cbor:"234,keyasint,omitempty"`
 
 	Stage     *Stage          `cbor:"20,keyasint,omitempty"`
 	Unstage   *Unstage        `cbor:"21,keyasint,omitempty"`

@@ -36,6 +36,8 @@ var commandOps = table[Command]{unknown: unknownCommandOp, rows: []row[Command]{
 		bringing(func(c *Command) int { return c.Batch.attributes() }),
 	op(func(c *Command) *Move { return c.Move }, (*state).move, (*Move).footprint, notifying|raisesFloor),
 	op(func(c *Command) *LinkHere { return c.LinkHere }, (*state).linkHere, (*LinkHere).footprint, growing|notifying),
+	op(func(c *Command) *MakeDir { return c.MakeDir }, (*state).makeDir, (*MakeDir).footprint, notifying|raisesFloor).
+		with(func(c *Command) trait { return growing.when(!c.MakeDir.Birth.ForRemoval) }),
 	op(func(c *Command) *SetXattr { return c.SetXattr }, (*state).setXattr, (*SetXattr).footprint, ordinary).
 		with(func(c *Command) trait { return growing.when(!c.SetXattr.Remove) }),
 	op(func(c *Command) *Accessed { return c.Accessed }, (*state).accessed, untouched, repeatable),

@@ -175,7 +175,7 @@ func recordFixture(t *testing.T) {
 	cfg := ConfigWithKey(t)
 	cfg.Env.MemTable = 0
 	cfg.Partitions = 2
-	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate, useQueuedLog), useStandby, UseEscapesFromAMovedTree))
+	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate, useQueuedLog, useLocalMkdir), useStandby, UseEscapesFromAMovedTree))
 	text, err := json.MarshalIndent(partitions, "", " ")
 	Must(t, err)
 	Must(t, os.MkdirAll("testdata", 0o755))
@@ -193,6 +193,19 @@ func useDoubtedDate(t *testing.T, n *Node) {
 	n.Parts.Cluster.Clock.Compare([]clock.Sample{{System: ahead, Best: ahead, Uptime: n.Parts.Cluster.Uptime()}}, 1)
 	defer n.Parts.Cluster.Clock.Compare(nil, 0)
 	assert.Kind(t, n.Relock(ctx, o.Inode.ID, &object.Retention{}, nil), object.KindPermission)
+}
+
+// useLocalMkdir creates a directory beside its parent, and fails to create it again.
+func useLocalMkdir(t *testing.T, n *Node) {
+	b, err := n.CreateBucket(t.Context(), "beside", "me")
+	Must(t, err)
+	dir := replication.NewNode{Type: object.TypeDirectory, Mode: 0o755}
+	parent := CreateIn(t, n, b.Root, "parent", dir)
+	if sub := CreateIn(t, n, parent, "sub", dir); sub.Partition() != parent.Partition() {
+		t.Fatalf("directory %s is not beside its parent %s", sub, parent)
+	}
+	_, _, err = n.Create(t.Context(), parent, "sub", dir, true)
+	assert.Kind(t, err, object.KindExists)
 }
 
 // useQueuedLog leaves whole claims, trails, each kind of step, runs across partitions, and a refusal.

@@ -144,8 +144,8 @@ func (ed *Editor) WithParents(
 // PruneImplicit removes the empty implicit directories of p, deepest first.
 func (ed *Editor) PruneImplicit(p *paths.Location) { ed.Coord.Prune(p.Parent, p.Ancestors) }
 
-// MakeDir creates a directory in partition part. It prepares the inode, and commits with the
-// dentry.
+// MakeDir creates a directory in partition part. That is one entry if its name is there too. Otherwise it
+// prepares the inode, and commits with the dentry.
 func (ed *Editor) MakeDir(
 	ctx context.Context, mut txn.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID,
 	via txn.Resolution, mount bool,
@@ -160,22 +160,14 @@ func (ed *Editor) MakeDir(
 		return nil, ed.Quota.PreferExists(ctx, err, dir, name)
 	}
 	defer done()
-	var created *object.Inode
-	birth := &namespace.Birth{Node: node, ClaimFor: mut.ClaimFor, Hint: ed.Coord.Hint(dir, name), ForRemoval: mut.ForRemoval}
-	r, err := ed.Coord.Transact(ctx, mut, txn.Transaction{
-		Operations:   []txn.Operation{{Partition: part, Do: namespace.Half{Birth: birth}}},
-		Decider:      dir.Partition(),
-		Via:          via,
-		FinishLazily: true,
-		Decide: func(prepared []*namespace.Result) *namespace.Decide {
-			created = prepared[0].Inode
-			put := &namespace.PutDentry{Dir: dir, Name: name, Inode: created.ID, Type: object.TypeDirectory, Mount: mount, Admit: mut.Admit}
-			if dir != object.RootInode {
-				put.Inherits, put.Like, put.Home = true, node.Scheme, &node.Bucket
-			}
-			return &namespace.Decide{PutDentry: put}
-		},
-	})
+	op := namespace.MakeDir{
+		Birth: namespace.Birth{Node: node, ClaimFor: mut.ClaimFor, Hint: ed.Coord.Hint(dir, name), ForRemoval: mut.ForRemoval},
+		Name:  namespace.PutDentry{Dir: dir, Name: name, Type: object.TypeDirectory, Mount: mount, Admit: mut.Admit},
+	}
+	if dir != object.RootInode {
+		op.Name.Inherits, op.Name.Like, op.Name.Home = true, node.Scheme, &node.Bucket
+	}
+	r, created, err := ed.commitDir(ctx, mut, op, part, via)
 	switch {
 	case err != nil:
 		return nil, err
@@ -183,6 +175,29 @@ func (ed *Editor) MakeDir(
 		return ed.ReplayedDir(ctx, r, node)
 	}
 	return created, nil
+}
+
+func (ed *Editor) commitDir(
+	ctx context.Context, mut txn.Mutation, op namespace.MakeDir, part object.PartitionID, via txn.Resolution,
+) (r *namespace.Result, created *object.Inode, err error) {
+	if part == op.Name.Dir.Partition() && mut.Participants == nil && ed.Coord.Cluster.Uses(formats.LocalMkdir) {
+		if r, err = ed.Coord.Commit(ctx, mut.Via(via), part, &namespace.Command{MakeDir: &op}); err == nil {
+			created = r.Inode
+		}
+		return r, created, err
+	}
+	r, err = ed.Coord.Transact(ctx, mut, txn.Transaction{
+		Operations:   []txn.Operation{{Partition: part, Do: namespace.Half{Birth: &op.Birth}}},
+		Decider:      op.Name.Dir.Partition(),
+		Via:          via,
+		FinishLazily: true,
+		Decide: func(prepared []*namespace.Result) *namespace.Decide {
+			put := op.Name
+			created, put.Inode = prepared[0].Inode, prepared[0].Inode.ID
+			return &namespace.Decide{PutDentry: &put}
+		},
+	})
+	return r, created, err
 }
 
 // Inherit gives a new inode its parent's scheme and bucket. It ignores a deleted parent, which the

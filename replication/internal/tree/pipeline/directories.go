@@ -13,8 +13,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// This file creates and removes the directories that no mount has queued. Their inodes are usually in
-// other partitions than their names.
+// This file creates and removes the directories that no mount has queued. Their inodes may be in other
+// partitions than their names.
 
 // MakeDir creates the directory Node at Step.Location, in Partition. Without a location it is a mount's
 // mkdir of At, which inherits from its parent. A replayed result has only Made.
@@ -58,7 +58,7 @@ func (p *Pipeline) makeDir(ctx context.Context, mut txn.Mutation, s *Step) (*nam
 		if err := p.Dentries.InheritMode(ctx, &d.Node, d.At.Dir, d.Umasked); err != nil {
 			return nil, err
 		}
-		l, d.Partition = p.Notices.LocateChange(ctx, mut, d.At.Dir, d.At.Name), p.Versions.PartitionFor(ctx, d.At.Dir, d.At.Name)
+		l, d.Partition = p.Notices.LocateChange(ctx, mut, d.At.Dir, d.At.Name), p.placeDir(ctx, mut, d.At)
 	}
 	mut = p.planDir(ctx, mut, l, &d.Node)
 	made, err := p.Dentries.MakeDir(ctx, mut, d.At.Dir, d.At.Name, d.Node, d.Partition, txn.Resolution{}, s.Location == nil)
@@ -143,18 +143,28 @@ func (p *Pipeline) removeDirByID(ctx context.Context, mut txn.Mutation, at objec
 	dir := p.Coord.FragmentOf(at.Dir, name)
 	// A bucket that has taken the name may be another user's.
 	op := namespace.DropDentry{Dir: dir, Name: name, Inode: sub.Inode, Mount: true, ByName: at.Dir != object.RootInode}
-	if sub.Inode.Partition() == dir.Partition() && p.Coord.KnownSplit(sub.Inode) == nil && p.mayBatchRmdir(ctx, mut) {
-		op.ByName = op.ByName && p.Cluster.Uses(formats.RmdirByName)
-		return p.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Batch: &namespace.Batch{Steps: []namespace.Step{{Rmdir: &op}}}})
+	if b := p.rmdirBatch(ctx, mut, op); b != nil {
+		return p.Coord.Commit(ctx, mut, dir.Partition(), &namespace.Command{Batch: b})
 	}
 	return p.Dentries.RemoveDir(ctx, mut, op, txn.Resolution{})
 }
 
-// mayBatchRmdir reports whether mut is a holder's, and every node can apply namespace.Step.Rmdir.
-// Holders are the clients that create directories in their parent's partition. That entry recalls the directory,
-// so it is not for a step of a log.
-func (p *Pipeline) mayBatchRmdir(ctx context.Context, mut txn.Mutation) bool {
-	return mut.Call == nil && !mut.Token.Session.IsZero() && !p.Coord.Holder(ctx).IsZero() && p.Cluster.Uses(formats.PagedChunks)
+// rmdirBatch returns the one entry that removes a directory beside its name, or nil if that takes a
+// transaction. The entry recalls the directory, so it is not for a step of a log.
+func (p *Pipeline) rmdirBatch(ctx context.Context, mut txn.Mutation, op namespace.DropDentry) *namespace.Batch {
+	if op.Inode.Partition() != op.Dir.Partition() || p.Coord.KnownSplit(op.Inode) != nil || mut.Call != nil {
+		return nil
+	}
+	op.ByName = op.ByName && p.Cluster.Uses(formats.RmdirByName)
+	b := &namespace.Batch{Steps: []namespace.Step{{Rmdir: &op}}}
+	switch {
+	case !mut.Token.Session.IsZero() && !p.Coord.Holder(ctx).IsZero() && p.Cluster.Uses(formats.PagedChunks):
+	case op.Dir != object.RootInode && p.Cluster.Uses(formats.LocalMkdir):
+		b.Single = true
+	default:
+		return nil
+	}
+	return b
 }
 
 // Rmdir is Do for a mount's rmdir, or for the root of a bucket.

@@ -36,7 +36,8 @@ type Pipeline struct {
 
 	VersionDirs VersionDirCache
 
-	turns turns
+	turns  turns
+	spread spread
 }
 
 // Request is one step, or the steps that a holder has queued in one partition. Of those, a prefix is applied.

@@ -60,15 +60,15 @@ func (vs *Store) inVersionDir(ctx context.Context, at, p *paths.Location, op fun
 	return err
 }
 
-// PartitionFor returns the partition for a new directory: that of its versions, if an earlier
-// directory of the same key has left any, or else a random one.
-func (vs *Store) PartitionFor(ctx context.Context, parent object.InodeID, name string) object.PartitionID {
+// PartitionOfVersions returns the partition of the versions that an earlier directory of the same key
+// has left, if any.
+func (vs *Store) PartitionOfVersions(ctx context.Context, parent object.InodeID, name string) (_ object.PartitionID, found bool) {
 	if p, _ := vs.LocateByLabel(ctx, parent, name); p != nil { // any partition will do, so errors are left to the mkdir
 		if at, err := vs.Locate(ctx, p.Bucket, p.Key+"/", ""); err == nil && at.Found() {
-			return at.Parent.Partition()
+			return at.Parent.Partition(), true
 		}
 	}
-	return vs.Coord.RandomPartition()
+	return 0, false
 }
 
 // LocateByLabel is paths.Resolver.LocateVersioned for a change that destroys nothing. It passes over other

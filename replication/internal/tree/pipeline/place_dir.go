@@ -1,0 +1,63 @@
+package pipeline
+
+import (
+	"context"
+	"sync"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file chooses the partition of a mount's new directory. See "New directories" in DESIGN.md.
+
+const (
+	// maxBeside is the number of subdirectories from which a directory's further ones are spread.
+	maxBeside = 16
+	// maxSurplus is by how many directories a partition may be ahead of the mean, and still keep a new one.
+	maxSurplus = 64
+)
+
+func (p *Pipeline) placeDir(ctx context.Context, mut txn.Mutation, at object.Spot) object.PartitionID {
+	part, found := p.Versions.PartitionOfVersions(ctx, at.Dir, at.Name)
+	switch {
+	case found:
+	case p.mayStayBeside(ctx, mut, at.Dir):
+		part = at.Dir.Partition()
+	default:
+		part = p.Coord.RandomPartition()
+	}
+	p.spread.add(part)
+	return part
+}
+
+func (p *Pipeline) mayStayBeside(ctx context.Context, mut txn.Mutation, parent object.InodeID) bool {
+	// A mount that queues calls creates directories beside their parents by itself, and asks in order to spread.
+	if !mut.ClaimFor.IsZero() || mut.Call != nil || !p.spread.hasSpace(parent.Partition(), p.Coord.DataPartitions()) {
+		return false
+	}
+	d, err := p.Coord.GetAttr(ctx, parent)
+	return err == nil && d.Parent != object.RootInode && d.Split == nil && d.Nlink < 2+maxBeside
+}
+
+// spread counts the directories that this node has placed. It is safe for concurrent use.
+type spread struct {
+	mu     sync.Mutex // guards the fields below
+	placed map[object.PartitionID]int
+	total  int
+}
+
+func (s *spread) add(part object.PartitionID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.placed == nil {
+		s.placed = map[object.PartitionID]int{}
+	}
+	s.placed[part]++
+	s.total++
+}
+
+func (s *spread) hasSpace(part object.PartitionID, partitions int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.placed[part] < s.total/max(partitions, 1)+maxSurplus
+}
