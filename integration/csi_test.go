@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -336,7 +335,7 @@ func TestCSIReplacesDeadMounts(t *testing.T) {
 func TestCSIUnpublishReportsLostWrites(t *testing.T) {
 	t.Parallel()
 	m := newCSIMachine(t)
-	pass := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: m.node.API}) }}
+	pass := &httputil.ReverseProxy{Rewrite: inspectedTo(m.node.API)}
 	refusing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, "/content") {
 			refuseAsNode(w)

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -47,7 +46,7 @@ func mountIntercepted(t *testing.T, flags ...string) (keptMount, *interceptor) {
 	cli(t, n, "mb", "box")
 	i := &interceptor{node: n, admin: client(t, n, api.ClientOptions{Authorize: n.Root.Authorize()}), kept: make(chan func() int, 1)}
 	i.hasFence.Store(true)
-	pass := &httputil.ReverseProxy{FlushInterval: -1, Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: n.API}) },
+	pass := &httputil.ReverseProxy{FlushInterval: -1, Rewrite: inspectedTo(n.API),
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }}
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if i.isDown.Load() {

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
-	"net/url"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -50,7 +49,7 @@ func (c *disguise) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	proxy := httputil.ReverseProxy{FlushInterval: -1, ErrorLog: log.New(io.Discard, "", 0),
 		Rewrite: func(r *httputil.ProxyRequest) {
-			r.SetURL(&url.URL{Scheme: "http", Host: c.node.API})
+			inspectedTo(c.node.API)(r)
 			if r.In.Header.Get(api.HeaderCluster) == c.id {
 				r.Out.Header.Del(api.HeaderCluster)
 			}

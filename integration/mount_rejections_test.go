@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
-	"net/url"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -30,7 +29,7 @@ func TestMountKeepsClosedFilesUntilAVerdict(t *testing.T) {
 
 	var handler atomic.Value // an http.HandlerFunc
 	var pair atomic.Pointer[tls.Certificate]
-	pass := &httputil.ReverseProxy{FlushInterval: -1, ErrorLog: quiet, Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: n.API}) }}
+	pass := &httputil.ReverseProxy{FlushInterval: -1, ErrorLog: quiet, Rewrite: inspectedTo(n.API)}
 	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handler.Load().(http.HandlerFunc)(w, r) }))
 	proxy.Listener = tls.NewListener(proxy.Listener, &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return pair.Load(), nil }})
 	proxy.Config.ErrorLog = quiet
@@ -98,7 +97,7 @@ func TestMountWaitsOutAnotherClusterAtItsEndpoint(t *testing.T) {
 	var behind atomic.Pointer[harness.Node]
 	behind.Store(n)
 	proxy := httptest.NewServer(&httputil.ReverseProxy{FlushInterval: -1, ErrorLog: log.New(io.Discard, "", 0),
-		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: behind.Load().API}) }})
+		Rewrite: func(r *httputil.ProxyRequest) { inspectedTo(behind.Load().API)(r) }})
 	t.Cleanup(proxy.Close)
 	start := func(ctx context.Context, binary, _, target, at string, args ...string) (*harness.Mount, error) {
 		return harness.StartMount(ctx, binary, proxy.URL, target, at, args...)

@@ -48,7 +48,7 @@ func TestUnmountFailsWhenDataIsLost(t *testing.T) {
 	n := startNode(t)
 	cli(t, n, "mb", "box")
 	sh(t, t.TempDir(), `echo old | "$1" cp - bd://box/f --endpoint "$2"`, bin(t), n.URL())
-	pass := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: n.API}) }}
+	pass := &httputil.ReverseProxy{Rewrite: inspectedTo(n.API)}
 	readOnly := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, "/content") {
 			refuseAsNode(w)
@@ -152,5 +152,13 @@ func TestUnmountTriesABusyMountAgain(t *testing.T) {
 	check(t, err)
 	if attempts := size / (2 * unix.SizeofInotifyEvent); attempts < 2 {
 		t.Errorf("umount gave up after %d attempts", attempts)
+	}
+}
+
+// inspectedTo rewrites the requests of a proxy that must see them all. An upgraded connection would pass it by.
+func inspectedTo(address string) func(*httputil.ProxyRequest) {
+	return func(r *httputil.ProxyRequest) {
+		r.SetURL(&url.URL{Scheme: "http", Host: address})
+		r.Out.Header.Del("Upgrade")
 	}
 }

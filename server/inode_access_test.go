@@ -457,6 +457,7 @@ func TestInodeAccessFollowsMoves(t *testing.T) {
 		f.grant("ana", "hers", "write")
 		at := f.target("hers")
 		file, dir := "/fs/inodes/"+at.file.String(), "/fs/dirs/"+at.dir.String()
+		root := "/fs/dirs/" + roots[0].String()
 		refused := func(what string, a answered) {
 			t.Helper()
 			if !a.refused() {
@@ -464,7 +465,9 @@ func TestInodeAccessFollowsMoves(t *testing.T) {
 			}
 		}
 		token := []string{as(ana), api.HeaderSession + ": " + strings.Repeat("7", 32), api.HeaderSeq + ": 1"}
-		f.want(201, "POST", dir+"/entry?name=made", `{"type":"dir"}`, token...)
+		f.want(201, "POST", root+"/entry?name=made", `{"type":"dir"}`, token...)
+		second := []string{as(ana), token[1], api.HeaderSeq + ": 2"}
+		f.want(201, "POST", dir+"/entry?name=beside", `{"type":"dir"}`, second...)
 		f.want(200, "GET", file, "", as(ana), at.hints[0])
 
 		// A rename within the bucket keeps access.
@@ -486,10 +489,17 @@ func TestInodeAccessFollowsMoves(t *testing.T) {
 		refused("the same by its true way", f.ask("GET", file, "", as(ana), api.HeaderWay+": "+api.FormatWay(at.file, object.Spot{Dir: roots[1], Name: "linked"})))
 
 		// The user's new file moves away, and she replays the request that created it.
-		if err := f.client.Rename(ctx, at.dir, "made", roots[1], "taken", api.RenameFlags{}); err != nil {
+		if err := f.client.Rename(ctx, roots[0], "made", roots[1], "taken", api.RenameFlags{}); err != nil {
 			t.Fatal(err)
 		}
-		refused("a request that is repeated", f.ask("POST", dir+"/entry?name=made", `{"type":"dir"}`, append(token, api.HeaderRetry+": 1")...))
+		refused("a request that is repeated", f.ask("POST", root+"/entry?name=made", `{"type":"dir"}`, append(token, api.HeaderRetry+": 1")...))
+		// A directory beside its parent has a stored result, as a file has. That shows nothing of its later life.
+		if err := f.client.Rename(ctx, at.dir, "beside", roots[1], "beside", api.RenameFlags{}); err != nil {
+			t.Fatal(err)
+		}
+		if a := f.ask("POST", dir+"/entry?name=beside", `{"type":"dir"}`, append(second, api.HeaderRetry+": 1")...); strings.Contains(a.body, roots[1].String()) {
+			t.Errorf("the repeated request shows the directory in its new bucket: %d %s", a.status, a.body)
+		}
 
 		// A directory moves away with its contents, and back.
 		other := f.target("hers")

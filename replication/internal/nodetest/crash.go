@@ -18,6 +18,12 @@ import (
 type CrashTree struct {
 	root string // "" or a path
 	A, B object.InodeID
+	top  object.InodeID // the bucket's root, whose subdirectories are all in other partitions
+}
+
+// inTop returns a name in the bucket's root that no other tree uses.
+func (tr CrashTree) inTop(name string) string {
+	return name + "-" + strings.ReplaceAll(tr.root, "/", "-")
 }
 
 // Key returns the key of a path in the tree.
@@ -26,7 +32,7 @@ func (tr CrashTree) Key(key string) string { return path.Join(tr.root, key) }
 // NewCrashTree makes the tree.
 func NewCrashTree(t testing.TB, n *Node, root string) CrashTree {
 	t.Helper()
-	tr := CrashTree{root: root}
+	tr := CrashTree{root: root, top: Mkdirs(t, n)}
 	top := strings.Split(root, "/")
 	if root == "" {
 		top = nil
@@ -36,17 +42,18 @@ func NewCrashTree(t testing.TB, n *Node, root string) CrashTree {
 	}
 	tr.A = dir("a")
 	for i := 0; tr.B == 0 || tr.B.Partition() == tr.A.Partition(); i++ {
+		tr.dirApart(t, n, dir(), fmt.Sprintf("b%d", i))
 		tr.B = dir(fmt.Sprintf("b%d", i))
 	}
 	NewFile(t, n, tr.A, "f", "f")
 	NewFile(t, n, tr.B, "g", "g")
 	NewFile(t, n, tr.A, "h", "h")
 	NewFile(t, n, tr.B, "moved", "old")
-	dir("a", "sub")
-	dir("a", "full")
+	tr.dirApart(t, n, tr.A, "sub")
+	tr.dirApart(t, n, tr.A, "full")
 	MustPut(t, n, tr.Key("a/full/x"), []byte("x"))
 	MustPut(t, n, tr.Key("i/j/k/l"), []byte("x"))
-	newDir(t, n, tr.B, "empty")
+	tr.dirApart(t, n, tr.B, "empty")
 	for _, mv := range []struct {
 		from object.InodeID
 		name string
@@ -57,6 +64,18 @@ func NewCrashTree(t testing.TB, n *Node, root string) CrashTree {
 		})
 	}
 	return tr
+}
+
+// dirApart makes a directory in another partition than its parent's.
+func (tr CrashTree) dirApart(t testing.TB, n *Node, parent object.InodeID, name string) {
+	t.Helper()
+	candidate := tr.inTop(name)
+	for newDir(t, n, tr.top, candidate).ID.Partition() == parent.Partition() {
+		MustChange(t, n, func(ctx context.Context) error { return n.Rmdir(ctx, tr.top, candidate) })
+	}
+	MustChange(t, n, func(ctx context.Context) error {
+		return n.Rename(ctx, tr.top, candidate, parent, name, replication.RenameFlags{})
+	})
 }
 
 // Names is what a lookup finds: "-" nothing, "d" a directory, "w" a whiteout, else a file's
@@ -116,9 +135,11 @@ func CrashOps() []CrashOp {
 	}
 	return []CrashOp{
 		{"mkdir", func(ctx context.Context, n *Node, tr CrashTree) error {
-			_, _, err := n.Create(ctx, tr.B, "new", replication.NewNode{Type: object.TypeDirectory, Mode: 0o755}, true)
+			_, _, err := n.Create(ctx, tr.top, tr.inTop("new"), replication.NewNode{Type: object.TypeDirectory, Mode: 0o755}, true)
 			return err
-		}, inBoth("sub", "new"), "d -", "d d"},
+		}, func(ctx context.Context, n *Node, tr CrashTree) (string, error) {
+			return tr.Names(ctx, n, tr.top, tr.inTop("new"))
+		}, "-", "d"},
 		{"rmdir", func(ctx context.Context, n *Node, tr CrashTree) error { return n.Rmdir(ctx, tr.A, "sub") },
 			inBoth("sub", "g"), "d g1", "- g1"},
 		{"link", func(ctx context.Context, n *Node, tr CrashTree) error {

@@ -64,11 +64,11 @@ func TestUnknownPrepareIsACertainFailure(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := NewNode(t)
 		a, b := DirsApart(t, n)
-		f := NewFile(t, n, a, "f", "text")
+		root, f := BoxRoot(t, n), NewFile(t, n, a, "f", "text")
 		for _, comes := range []bool{false, true} {
 			for name, change := range map[string]func() error{
 				"mkdir": func() error {
-					_, _, err := n.Create(ctx, a, "sub", replication.NewNode{Type: object.TypeDirectory, Mode: 0o755}, true)
+					_, _, err := n.Create(ctx, root, "sub", replication.NewNode{Type: object.TypeDirectory, Mode: 0o755}, true)
 					return err
 				},
 				"rename": func() error { return n.Rename(ctx, a, "f", b, "g", replication.RenameFlags{}) },
@@ -100,7 +100,7 @@ func TestUnknownPrepareIsACertainFailure(t *testing.T) {
 				for _, gone := range []struct {
 					dir  object.InodeID
 					name string
-				}{{a, "sub"}, {b, "g"}, {b, "h"}} {
+				}{{root, "sub"}, {b, "g"}, {b, "h"}} {
 					if _, err := n.Lookup(ctx, gone.dir, gone.name); !object.IsKind(err, object.KindNotFound) {
 						t.Errorf("%s: %s is there: %v", name, gone.name, err)
 					}

@@ -22,6 +22,7 @@ func TestTransactionIsRepeatedAfterALostPrepare(t *testing.T) {
 				n, ctx := NewNode(t)
 				here, there := DirIn(t, n, BoxRoot(t, n), "here", 1), DirIn(t, n, BoxRoot(t, n), "there", 2)
 				file := NewFile(t, n, here, "f", "text").ID
+				DirIn(t, n, here, "dir", 2)
 				var losses atomic.Int32
 				WatchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
 					if c.Prepare == nil || losses.Add(-1) < 0 {
@@ -39,7 +40,7 @@ func TestTransactionIsRepeatedAfterALostPrepare(t *testing.T) {
 				for i, change := range []func() error{
 					func() error { return put("dir/") },
 					func() error { return put("implicit/file") },
-					func() error { return n.Rmdir(ctx, BoxRoot(t, n), "dir") },
+					func() error { return n.Rmdir(ctx, here, "dir") },
 					func() error { return n.LinkObject(ctx, "box", "here/f", "box", "there/link") },
 					func() error { return n.Rename(ctx, here, "f", there, "f", replication.RenameFlags{}) },
 					func() error { _, err := n.CreateBucket(ctx, "new", "me"); return err },

@@ -86,7 +86,10 @@ func (n Node) At(addr string) Node {
 
 // Through returns the node behind a proxy. handle may pass a request on to the node.
 func (n Node) Through(handle func(w http.ResponseWriter, r *http.Request, node http.Handler)) Node {
-	node := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: n.Addr}) }}
+	node := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(&url.URL{Scheme: "http", Host: n.Addr})
+		r.Out.Header.Del("Upgrade") // the requests on such a connection would pass handle by
+	}}
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handle(w, r, node) }))
 	n.Cleanup(srv.Close)
 	return n.At(srv.Listener.Addr().String())

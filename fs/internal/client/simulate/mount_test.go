@@ -22,8 +22,9 @@ import (
 
 const opTimeout = 30 * time.Second
 
-// periodic has the last segments of the routes that a mount calls on its own schedule.
-var periodic = []string{"renew", "unclaim", "accessed", "room", "hold", "release", "healthz", "events"}
+// periodic has the last segments of the routes that a mount calls on its own schedule, or to upgrade
+// a connection.
+var periodic = []string{"renew", "unclaim", "accessed", "room", "hold", "release", "healthz", "events", "reads"}
 
 // mount is a client on a machine of its own, under a frontend that stands in for the kernel. That
 // caches nothing, but looks names up.

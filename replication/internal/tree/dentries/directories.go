@@ -144,8 +144,8 @@ func (ed *Editor) WithParents(
 // PruneImplicit removes the empty implicit directories of p, deepest first.
 func (ed *Editor) PruneImplicit(p *paths.Location) { ed.Coord.Prune(p.Parent, p.Ancestors) }
 
-// MakeDir creates a directory in partition part. That is one entry if its name is there too. Otherwise it
-// prepares the inode, and commits with the dentry.
+// MakeDir creates a directory in partition part. A mount's directory beside its name takes one entry. For
+// any other it prepares the inode, and commits with the dentry.
 func (ed *Editor) MakeDir(
 	ctx context.Context, mut txn.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID,
 	via txn.Resolution, mount bool,
@@ -180,7 +180,8 @@ func (ed *Editor) MakeDir(
 func (ed *Editor) commitDir(
 	ctx context.Context, mut txn.Mutation, op namespace.MakeDir, part object.PartitionID, via txn.Resolution,
 ) (r *namespace.Result, created *object.Inode, err error) {
-	if part == op.Name.Dir.Partition() && mut.Participants == nil && ed.Coord.Cluster.Uses(formats.LocalMkdir) {
+	beside := op.Name.Mount && op.Name.Dir != object.RootInode && part == op.Name.Dir.Partition()
+	if beside && mut.Participants == nil && ed.Coord.Cluster.Uses(formats.LocalMkdir) {
 		if r, err = ed.Coord.Commit(ctx, mut.Via(via), part, &namespace.Command{MakeDir: &op}); err == nil {
 			created = r.Inode
 		}

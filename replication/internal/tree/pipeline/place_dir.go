@@ -25,6 +25,9 @@ func (p *Pipeline) placeDir(ctx context.Context, mut txn.Mutation, at object.Spo
 		part = at.Dir.Partition()
 	default:
 		part = p.Coord.RandomPartition()
+		for part == at.Dir.Partition() && p.Coord.DataPartitions() > 1 {
+			part = p.Coord.RandomPartition()
+		}
 	}
 	p.spread.add(part)
 	return part
