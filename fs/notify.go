@@ -34,7 +34,7 @@ func withNotify(f *filesystem, inner fuse.RawFileSystem) (fuse.RawFileSystem, *n
 		OnThread: func(id uint32) {
 			f.journal.Put(new(journal.Record), &journal.Replayer{Process: os.Getpid(), Thread: int(id)})
 		}})
-	f.client.Events.Observe = r.Observe
+	f.client.Events.Observe, f.client.Pipeline.BeginRevision = r.Observe, r.BeginRevision
 	guard := &replayGuard{RawFileSystem: inner, f: f, replayer: r}
 	guard.issued.Store(rand.Uint64()) // the kernel may still have a predecessor's
 	return guard, r

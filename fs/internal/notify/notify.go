@@ -177,6 +177,22 @@ func (r *Replayer) NoteOwnAttrs(caller context.Context, ino object.InodeID) {
 	}
 }
 
+// BeginRevision precedes a local request that saves a version of a file. Its response does not identify
+// its log entry, but that is the one which leaves the ctime.
+func (r *Replayer) BeginRevision(ctx context.Context, ino object.InodeID) (end func()) {
+	endChange := r.BeginChange(ino)
+	before, err := r.Cluster.GetAttr(ctx, ino)
+	return func() {
+		defer endChange()
+		if err != nil {
+			return
+		}
+		if n, err := r.Cluster.GetAttr(ctx, ino); err == nil && n.Change != before.Change && n.Ctime == before.Ctime {
+			r.locked(func() { r.ownAttrs.Add(logEntry{ino.Partition(), n.Change}, struct{}{}) })
+		}
+	}
+}
+
 func (r *Replayer) locked(f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

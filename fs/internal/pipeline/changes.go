@@ -79,6 +79,9 @@ func (p *Pipeline) Revise(ctx context.Context, ino object.InodeID, at object.Spo
 	if n, err := p.queueRevise(ctx, ino, at); n != nil || err != nil {
 		return err
 	}
+	if p.BeginRevision != nil {
+		defer p.BeginRevision(ctx, ino)()
+	}
 	_, err := p.Do(ctx, Op{}, func(ctx context.Context, b cluster.Backend) (*object.Inode, error) {
 		return nil, b.Snap(ctx, ino, at.Dir, at.Name)
 	})

@@ -63,6 +63,8 @@ type Options struct {
 type Pipeline struct {
 	Options
 	Losses queue.Losses
+	// BeginRevision, if set before the first call, precedes each request that saves a version of a file.
+	BeginRevision func(ctx context.Context, ino object.InodeID) (end func())
 
 	// mu guards the fields below and the cache, so that a call is checked, queued and shown in one
 	// step, which no recall can divide. It is never held during a request.
