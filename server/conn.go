@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/socket"
@@ -63,16 +64,41 @@ type progressConn struct {
 	net.Conn
 	idle  time.Duration
 	place *conns.Conn
+	held  *[]byte // the start of a response, which is sent with the next write; from joinBuffers
 }
+
+// maxJoined is the longest body, in bytes, for which a copy costs less than a second packet.
+const maxJoined = 32 << 10
+
+var joinBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 func (c *progressConn) Close() error { return c.place.Close() }
 
-// Write fails once the peer has accepted no byte for the idle time, however long all of b takes.
+// Write sends a body of 4 KiB to maxJoined in one packet with its header. net/http splits a response at
+// 4 KiB, and each packet wakes the client.
+func (c *progressConn) Write(b []byte) (int, error) {
+	body := c.place.TakeBody()
+	if c.held == nil && len(b) <= body && body <= maxJoined {
+		c.held = joinBuffers.Get().(*[]byte)
+		*c.held = append((*c.held)[:0], b...)
+		return len(b), nil
+	}
+	if c.held == nil {
+		return c.send(b)
+	}
+	joined, start := c.held, len(*c.held)
+	c.held, *joined = nil, append(*joined, b...)
+	defer joinBuffers.Put(joined)
+	n, err := c.send(*joined)
+	return max(n-start, 0), err
+}
+
+// send fails once the peer has accepted no byte for the idle time, however long all of b takes.
 //
 // It retries several times within that period instead of waiting once: Linux wakes a blocked writer
 // only when a third of the send buffer is free, which takes a slow reader minutes, but a new
 // attempt succeeds as soon as there is any space.
-func (c *progressConn) Write(b []byte) (written int, err error) {
+func (c *progressConn) send(b []byte) (written int, err error) {
 	const attempts = 4
 	for stalled := 0; stalled <= attempts; stalled++ {
 		if err := c.SetWriteDeadline(time.Now().Add(c.idle / attempts)); err != nil {

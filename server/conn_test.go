@@ -7,11 +7,13 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -68,6 +70,53 @@ func TestSlowDownloadIsNotCut(t *testing.T) {
 		defer resp.Body.Close()
 		if n, err := io.Copy(io.Discard, resp.Body); n != size || err != nil {
 			t.Errorf("got %d of %d bytes: %v", n, size, err)
+		}
+	})
+}
+
+// countingLink is a listener that counts the writes to its connections.
+type countingLink struct {
+	net.Listener
+	writes *atomic.Int64
+}
+
+func (l countingLink) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return countingConn{conn, l.writes}, err
+}
+
+type countingConn struct {
+	net.Conn
+	writes *atomic.Int64
+}
+
+func (c countingConn) Write(b []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(b)
+}
+
+func TestShortResponseIsOneWrite(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f, l, writes := newFixture(t, Options{}), sim.Listen(t), new(atomic.Int64)
+		go func() { _ = f.s.Serve(countingLink{l, writes}) }() // the fixture shuts it down
+		url := fmt.Sprintf("http://%s/objects/assets/short", l.Addr())
+		for _, size := range []int{1, 3900, 4095, 4096, 4097, 7900, 8192, 16 << 10, maxJoined, maxJoined + 1} {
+			data := testrand.Bytes(1, size)
+			_, err := f.client.Put(t.Context(), "assets", "short", bytes.NewReader(data), api.PutOptions{})
+			check(t, err)
+			head, err := f.http.Head(url)
+			check(t, err)
+			check(t, head.Body.Close())
+			writes.Store(0)
+			resp, err := f.http.Get(url)
+			check(t, err)
+			got, err := io.ReadAll(resp.Body)
+			if check(t, errors.Join(err, resp.Body.Close())); !bytes.Equal(got, data) {
+				t.Errorf("%d bytes arrived as %d others", size, len(got))
+			}
+			if n := writes.Load(); size >= 4<<10 && size <= maxJoined && n != 1 {
+				t.Errorf("%d bytes took %d writes, want 1", size, n)
+			}
 		}
 	})
 }

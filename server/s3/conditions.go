@@ -14,14 +14,23 @@ import (
 // write entity tags with and without quotes.
 func conditionsOf(h http.Header, prefix string, now time.Time) (c replication.Conditions) {
 	c.IfMatch, c.IfNoneMatch = tagsOf(h.Values(prefix+"If-Match")), tagsOf(h.Values(prefix+"If-None-Match"))
-	if t, err := http.ParseTime(h.Get(prefix + "If-Unmodified-Since")); err == nil && c.IfMatch == nil {
+	if t, ok := dateOf(h.Get(prefix + "If-Unmodified-Since")); ok && c.IfMatch == nil {
 		c.IfUnmodifiedSince = t
 	}
 	// A date to come is no condition (RFC 9110, section 13.1.3, as S3 reads it).
-	if t, err := http.ParseTime(h.Get(prefix + "If-Modified-Since")); err == nil && c.IfNoneMatch == nil && !t.After(now) {
+	if t, ok := dateOf(h.Get(prefix + "If-Modified-Since")); ok && c.IfNoneMatch == nil && !t.After(now) {
 		c.IfModifiedSince = t
 	}
 	return c
+}
+
+// dateOf parses a header's date. It returns early for an absent header, since each failed format costs an error.
+func dateOf(value string) (_ time.Time, ok bool) {
+	if value == "" {
+		return time.Time{}, false
+	}
+	t, err := http.ParseTime(value)
+	return t, err == nil
 }
 
 // tagsOf reads lists of tags; nil: there is none. An empty tag counts, and matches nothing: whoever lost the tag must not

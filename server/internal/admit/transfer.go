@@ -9,6 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/credit"
 	"github.com/skshohagmiah/bucketdb/internal/fair"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/server/internal/conns"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -108,10 +109,20 @@ func (w *writer) Write(b []byte) (written int, err error) {
 			n = w.r.transfer(n)
 		}
 		w.r.Moved(n)
-		w.WriteHeaderNow()
-		n, err = w.ResponseWriter.Write(b[written : written+n])
+		n, err = w.send(b[written : written+n])
 		if written += n; err != nil || written == len(b) {
 			return written, err
 		}
 	}
+}
+
+// send writes a piece of the body, and lets the connection send the first together with the header.
+func (w *writer) send(b []byte) (int, error) {
+	if !w.Written() && w.r.http.Proto == "HTTP/1.1" {
+		conn := conns.Of(w.r.http.Context())
+		conn.BeginBody(len(b))
+		defer conn.BeginBody(0)
+	}
+	w.WriteHeaderNow()
+	return w.ResponseWriter.Write(b)
 }

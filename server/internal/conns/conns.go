@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -75,7 +76,8 @@ type Conn struct {
 	raw         net.Conn
 	host, group string
 	opened      time.Time
-	serial      uint64 // in the order of Admit
+	serial      uint64       // in the order of Admit
+	bodyBytes   atomic.Int64 // see BeginBody
 
 	mu     sync.Mutex // guards the fields below
 	use    use
@@ -155,6 +157,23 @@ func (c *Conn) Claim(user string, changes bool) {
 	if c.use.owner = user; changes {
 		c.use.activity = changing
 	}
+}
+
+// BeginBody announces that a response's header and first n bytes are being written. Call it with 0
+// afterwards. c may be nil.
+func (c *Conn) BeginBody(n int) {
+	if c != nil {
+		c.bodyBytes.Store(int64(n))
+	}
+}
+
+// TakeBody returns what BeginBody has announced, once. A write of up to that many bytes cannot hold both
+// the header and those bytes, so another follows it. c may be nil.
+func (c *Conn) TakeBody() int {
+	if c == nil {
+		return 0
+	}
+	return int(c.bodyBytes.Swap(0))
 }
 
 // Close closes the connection, ends its request, and frees its place. It may be called again.
