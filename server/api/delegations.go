@@ -243,7 +243,7 @@ func (c *Client) delegate(ctx context.Context, dir object.InodeID, q url.Values)
 		k.set(HeaderTakesLinks, "true")
 	}
 	page := new(DelegatedPage)
-	if err := c.doPage(ctx, k, page); err != nil {
+	if err := c.doRecords(ctx, k, page); err != nil {
 		return nil, err
 	}
 	return page, page.check()
@@ -292,7 +292,7 @@ func (c *Client) CreateDelegated(ctx context.Context, dir object.InodeID, name s
 	}
 	k.body, k.size = bytes.NewReader(content), int64(len(content))
 	out := new(DelegatedCreated)
-	switch err := c.doJSON(ctx, k, out); {
+	switch err := c.doRecords(ctx, k, out); {
 	case err != nil:
 		return nil, err
 	case out.Attr == nil:

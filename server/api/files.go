@@ -55,7 +55,7 @@ type changeResponse struct {
 
 func (c *Client) inode(ctx context.Context, k *call) (*object.Inode, error) {
 	var out *Record
-	if err := c.doJSON(ctx, k, &out); err != nil {
+	if err := c.doRecords(ctx, k, &out); err != nil {
 		return nil, err
 	}
 	n := out.Inode()
@@ -203,7 +203,7 @@ func (c *Client) dirPage(ctx context.Context, k *call, cursor string, limit int)
 		k.query.Set("limit", strconv.Itoa(limit))
 	}
 	var page DirPage
-	if err := c.doPage(ctx, k, &page); err != nil {
+	if err := c.doRecords(ctx, k, &page); err != nil {
 		return nil, "", err
 	}
 	out := make([]object.DirEntry, len(page.Entries))
@@ -287,7 +287,7 @@ func (c *Client) Rmdir(ctx context.Context, dir object.InodeID, name string) err
 // Remove is Unlink that also returns the directory's updated record, as Make does.
 func (c *Client) Remove(ctx context.Context, dir object.InodeID, name string) (parent *object.Inode, err error) {
 	var out changeResponse
-	err = c.doJSON(ctx, entryCall("unlink", "DELETE", dir, name, url.Values{"parent": {""}}), &out)
+	err = c.doRecords(ctx, entryCall("unlink", "DELETE", dir, name, url.Values{"parent": {""}}), &out)
 	return out.Parent.Inode(), err
 }
 

@@ -27,7 +27,7 @@ func (c *Client) Write(ctx context.Context, ino object.InodeID, off int64, body 
 		return nil, 0, err
 	}
 	var out changeResponse
-	err := c.doJSON(ctx, k, &out)
+	err := c.doRecords(ctx, k, &out)
 	n := out.Attr.Inode()
 	return n, out.Offset, k.whole(err, n)
 }

@@ -27,12 +27,12 @@ func (c *Client) RenameAndStat(ctx context.Context, from, to object.Spot, f Rena
 	}
 	k.set(HeaderPrefer, PreferRepresentation)
 	out := new(Renamed)
+	k.acceptRecords()
 	k.consume = func(resp *http.Response) error {
-		raw, err := readAnswer(resp)
-		if err != nil || resp.StatusCode == http.StatusNoContent {
-			return err
+		if resp.StatusCode == http.StatusNoContent {
+			return nil
 		}
-		return decodeAnswer(raw, out)
+		return readRecords(resp, out)
 	}
 	if _, err = c.do(ctx, k); err != nil {
 		return nil, err

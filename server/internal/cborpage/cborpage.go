@@ -1,5 +1,5 @@
-// Package cborpage is the CBOR form of directory listings, which a client can request in place of
-// JSON because it decodes several times faster.
+// Package cborpage is the CBOR form of directory listings and of inodes' records, which a client can
+// request in place of JSON because it decodes several times faster.
 //
 // It has the fields of the JSON form. Inode IDs, file types and times are integers, and all other
 // values of JSON's string type are byte strings, since names need not be UTF-8.

@@ -87,7 +87,7 @@ func (s *Service) delegate(c *gin.Context, dir object.InodeID) error {
 		return object.WithOp(err, "readdir", "", "")
 	}
 	page.Also = s.furtherPages(c, req, also)
-	return s.IO.WritePage(c, page)
+	return s.IO.WriteRecords(c, http.StatusOK, page)
 }
 
 // No further page is begun after furtherEntries, and none is finished after furtherTime. A program may be
@@ -217,7 +217,7 @@ func (s *Service) create(c *gin.Context) error {
 		// The directory exists whether or not it can be delegated.
 		out.Page, _ = s.page(c.Request.Context(), c, replication.DelegationRequest{Seq: in.Seq, Dir: n.ID, Limit: wire.DefaultDirLimit})
 	}
-	return s.IO.WriteJSON(c, http.StatusCreated, out)
+	return s.IO.WriteRecords(c, http.StatusCreated, out)
 }
 
 func (s *Service) parseCreation(c *gin.Context) (ctx context.Context, in api.DelegatedCreate, out replication.DelegatedCreation, err error) {

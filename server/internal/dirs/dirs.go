@@ -4,6 +4,7 @@ package dirs
 import (
 	"context"
 	"io"
+	"net/http"
 	"net/url"
 	"strings"
 
@@ -156,7 +157,7 @@ func (s *Service) writeEntries(c *gin.Context, entries []object.DirEntry, next s
 		out.Entries[i] = api.DirEntry{Name: api.Name(e.Name), ID: api.ID(e.Inode), Type: api.Type(e.Type), Attr: s.Records.Of(c, wire.ListedInode(e.Attr)).Record(),
 			Plain: e.Attr != nil && len(e.Attr.Xattrs) == 0}
 	}
-	return s.IO.WritePage(c, out)
+	return s.IO.WriteRecords(c, http.StatusOK, out)
 }
 
 // listNoncurrent is GET /fs/dirs/:inode/versions?cursor=&limit=[&name=[&version=]].

@@ -136,7 +136,7 @@ func (s *Service) unlink(c *gin.Context, e rest.Entry) error {
 		return object.WithOp(err, op, "", e.Name)
 	}
 	if e.Query.Has("parent") {
-		return s.IO.WriteJSON(c, http.StatusOK, records.Removed{Parent: s.Records.Parent(c, e.Dir, e.Name).Record()})
+		return s.IO.WriteRecords(c, http.StatusOK, records.Removed{Parent: s.Records.Parent(c, e.Dir, e.Name).Record()})
 	}
 	return s.IO.NoContent(c, nil)
 }
@@ -202,7 +202,7 @@ func (s *Service) move(ctx context.Context, c *gin.Context, dir object.InodeID, 
 		return object.WithOp(err, "rename", "", string(in.Name))
 	}
 	if c.GetHeader(api.HeaderPrefer) == api.PreferRepresentation {
-		return s.IO.WriteJSON(c, http.StatusOK, s.renamed(ctx, c, dir, object.InodeID(in.NewDir), string(in.Name), string(in.NewName)))
+		return s.IO.WriteRecords(c, http.StatusOK, s.renamed(ctx, c, dir, object.InodeID(in.NewDir), string(in.Name), string(in.NewName)))
 	}
 	return s.IO.NoContent(c, nil)
 }

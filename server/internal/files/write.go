@@ -38,7 +38,7 @@ func (s *Service) writeContent(c *gin.Context, ino object.InodeID) error {
 		return object.WithOp(err, "write", "", "")
 	}
 	s.IO.CountReceived(max(o.Size, 0))
-	return s.IO.WriteJSON(c, http.StatusOK, records.Written{Attr: s.Records.WithSpace(c, n).Record(), Offset: at})
+	return s.IO.WriteRecords(c, http.StatusOK, records.Written{Attr: s.Records.WithSpace(c, n).Record(), Offset: at})
 }
 
 // punch is DELETE /fs/inodes/:inode/content?offset=&length=[&grow].

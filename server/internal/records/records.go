@@ -50,7 +50,7 @@ func (b Builder) Write(c *gin.Context, n *object.Inode, err error, op, name stri
 	if err != nil {
 		return object.WithOp(err, op, "", name)
 	}
-	return b.IO.WriteJSON(c, http.StatusOK, b.Of(c, n).Record())
+	return b.IO.WriteRecords(c, http.StatusOK, b.Of(c, n).Record())
 }
 
 // Parent returns the record of a directory after a change of a name in it, which a kernel needs next. It is

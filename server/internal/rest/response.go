@@ -32,17 +32,18 @@ func (x *IO) WriteJSON(c *gin.Context, status int, v any) error {
 	return x.SendJSON(c, status, raw)
 }
 
-// WritePage is WriteJSON for a directory listing, which is CBOR if that comes first in Accept.
-func (x *IO) WritePage(c *gin.Context, page any) error {
+// WriteRecords is WriteJSON for a listing or another document of api.Record. It sends CBOR if that comes
+// first in Accept.
+func (x *IO) WriteRecords(c *gin.Context, status int, v any) error {
 	c.Writer.Header().Add("Vary", "Accept")
 	if first, _, _ := strings.Cut(c.GetHeader("Accept"), ","); first != cborpage.MediaType {
-		return x.WriteJSON(c, http.StatusOK, page)
+		return x.WriteJSON(c, status, v)
 	}
-	raw, err := cborpage.Marshal(page)
+	raw, err := cborpage.Marshal(v)
 	if err != nil {
-		return &object.Error{Kind: object.KindInternal, Err: fmt.Errorf("cannot encode the listing: %w", err)}
+		return &object.Error{Kind: object.KindInternal, Err: fmt.Errorf("cannot encode the response: %w", err)}
 	}
-	return x.SendDocument(c, http.StatusOK, cborpage.MediaType, raw)
+	return x.SendDocument(c, status, cborpage.MediaType, raw)
 }
 
 // SendJSON responds with an encoded document.

@@ -158,7 +158,7 @@ func (s *Service) readDir(c *gin.Context, t *replication.SnapshotTree) error {
 		out.Entries[i] = api.DirEntry{Name: api.Name(e.Name), ID: api.ID(e.Inode), Type: api.Type(e.Type), Attr: attr,
 			Plain: attr != nil && len(e.Attr.Xattrs) == 0 && refused[i] == nil}
 	}
-	return s.IO.WritePage(c, out)
+	return s.IO.WriteRecords(c, http.StatusOK, out)
 }
 
 // readContent is GET /buckets/:bucket/snapshots/:snapshot/content?key=, with Range.
