@@ -25,6 +25,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/internal/frames"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -354,5 +355,17 @@ func TestRangeReadsFollowChanges(t *testing.T) {
 		check(t, err)
 		clear(content[:3<<20])
 		compare()
+	})
+}
+
+// A renewal may need a new connection, and must not be held back by the rates of other requests.
+func TestKeyRateSparesUpgrades(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{RequireAuth: true, Rates: auth.NewRates(5)})
+		f.root = f.neighbor("ana")
+		for range 20 {
+			conn, _ := f.upgraded(frames.Protocol)
+			check(t, conn.Close())
+		}
 	})
 }

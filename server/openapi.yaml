@@ -11,6 +11,8 @@ info:
     new key is valid UTF-8 of 1 to 1024 bytes without NUL; a file that a mount created is served under its path, whatever its bytes, up to
     32 KiB. A key that ends in `/` is a directory.
 
+    If Accept starts with application/cbor, a response below /fs that has records of inodes may be CBOR, as described for entries.
+
     Every mutation may carry an idempotency token (Bucketdb-Session, Bucketdb-Seq): repeated with the same token, through any node, it is
     applied once. Conditional headers are evaluated atomically with the change. A request is honored in full or refused. An unknown or
     repeated query parameter or JSON field (in any letter case), an invalid combination of them, and a malformed date in a mutation's

@@ -96,7 +96,7 @@ func (s *Server) routes() {
 		f.mirrors.Register, f.locks.Register, f.delegations.Register, f.events.Register, f.cluster.Register, f.users.Register, f.usage.Register, f.login.Register} {
 		register(s.handle)
 	}
-	s.handle("GET", "/fs/reads", rest.Counted, rest.Member, s.compact.Upgrade)
+	s.handle("GET", "/fs/reads", rest.Urgent, rest.Member, s.compact.Upgrade) // a renewal may be waiting for it
 	s.handle("GET", "/healthz", rest.Exempt, rest.Public, s.healthz)
 	s.handle("GET", "/readyz", rest.Exempt, rest.Public, s.readyz)
 	s.handle("GET", "/metrics", rest.Exempt, rest.Read, s.monitor.Page())
