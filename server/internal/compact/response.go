@@ -19,8 +19,11 @@ type responseBuffer [coalesced + 2<<10]byte
 
 var responseBuffers = sync.Pool{New: func() any { return new(responseBuffer) }}
 
+// forBrowsers are the headers that responses omit, since only browsers and caches need them.
+var forBrowsers = []string{"Server", "X-Content-Type-Options", "Content-Security-Policy", "Cache-Control", "Vary", "Accept-Ranges"}
+
 // responseWriter is the http.ResponseWriter of an upgraded connection. A response with a body must declare
-// its length. As in net/http, a short one is sent once the handler has returned, and so after its audit record.
+// its length. But for a range, a short one is sent once the handler has returned, and so after its audit record.
 type responseWriter struct {
 	conn     *conn
 	header   http.Header
@@ -73,6 +76,9 @@ func (w *responseWriter) begin() {
 			delete(w.header, credit.Header)
 		}
 	}
+	for _, name := range forBrowsers {
+		delete(w.header, name)
+	}
 	length, err := strconv.ParseInt(rest.First(w.header["Content-Length"]), 10, 64)
 	w.buffer, w.left = responseBuffers.Get().(*responseBuffer), length
 	var ok bool
@@ -91,6 +97,9 @@ func (w *responseWriter) Write(b []byte) (int, error) {
 		w.unsent = append(w.unsent, b...)
 	} else if w.Flush(); w.err == nil {
 		_, w.err = w.conn.Write(b)
+	}
+	if w.left == 0 && w.status == http.StatusPartialContent {
+		w.Flush() // the client need not wait until the file is closed
 	}
 	if w.err != nil {
 		return 0, w.err

@@ -198,7 +198,7 @@ func (h *head) next() (s string) {
 
 // headers takes the rest.
 func (h *head) headers() (http.Header, error) {
-	const usual = 14 // of a request with a token, and of a response
+	const usual = 8 // a larger map takes several allocations
 	header, values := make(http.Header, usual), make([]string, 0, usual)
 	for h.rest != "" {
 		name, value := h.next(), h.next()

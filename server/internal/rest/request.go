@@ -252,6 +252,9 @@ func MayUpgrade(r *http.Request) bool {
 	return strings.HasPrefix(r.Proto, "HTTP/") && conns.Of(r.Context()) != nil && ForwardedBy(r) == ""
 }
 
+// IsCompact reports whether a request came over an upgraded connection.
+func IsCompact(r *http.Request) bool { return slices.Contains(upgrades, r.Proto) }
+
 var upgrades = []string{frames.ReadsProtocol, frames.Protocol}
 
 // OfferUpgrade offers the compact encodings to the client of a request.

@@ -80,7 +80,10 @@ func Describe(c *gin.Context, n *object.Inode) ([]httpx.Span, error) {
 	if err != nil {
 		return nil, err
 	}
-	setHeaders(out, withContentType(c.Request, n))
+	// A compact read of a range wants only the bytes. The attributes would take a tenth of its time.
+	if in["Range"] == nil || !rest.IsCompact(c.Request) {
+		setHeaders(out, withContentType(c.Request, n))
+	}
 	if err := httpx.EvaluateRead(cond, n); err != nil {
 		return nil, err
 	}
