@@ -15,6 +15,8 @@ const (
 	maxBeside = 16
 	// maxSurplus is by how many directories a partition may be ahead of the mean, and still keep a new one.
 	maxSurplus = 64
+	// maxMean is the mean at which the counts start anew. No partition is further behind it.
+	maxMean = 256
 )
 
 func (p *Pipeline) placeDir(ctx context.Context, mut txn.Mutation, at object.Spot) object.PartitionID {
@@ -29,7 +31,7 @@ func (p *Pipeline) placeDir(ctx context.Context, mut txn.Mutation, at object.Spo
 			part = p.Coord.RandomPartition()
 		}
 	}
-	p.spread.add(part)
+	p.spread.add(part, p.Coord.DataPartitions())
 	return part
 }
 
@@ -42,18 +44,18 @@ func (p *Pipeline) mayStayBeside(ctx context.Context, mut txn.Mutation, parent o
 	return err == nil && d.Parent != object.RootInode && d.Split == nil && d.Nlink < 2+maxBeside
 }
 
-// spread counts the directories that this node has placed. It is safe for concurrent use.
+// spread counts the directories that this node has placed lately. It is safe for concurrent use.
 type spread struct {
 	mu     sync.Mutex // guards the fields below
 	placed map[object.PartitionID]int
 	total  int
 }
 
-func (s *spread) add(part object.PartitionID) {
+func (s *spread) add(part object.PartitionID, partitions int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.placed == nil {
-		s.placed = map[object.PartitionID]int{}
+	if s.placed == nil || s.total >= partitions*maxMean {
+		s.placed, s.total = map[object.PartitionID]int{}, 0
 	}
 	s.placed[part]++
 	s.total++
