@@ -126,7 +126,7 @@ func TestAllUploadsOfAGoneBucketEndInOneRound(t *testing.T) {
 func TestStagedContentInDoubtGoes(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := NodeOf(t, 2)
-		a := Mkdirs(t, n, "a") // in another partition than the bucket's root
+		a, _ := DirsApart(t, n)
 		body := RandomBytes(1, 200000)
 		if _, err := n.CreateWith(ctx, a, "f", replication.NewNode{}, strings.NewReader(string(body)), replication.WriteOptions{Size: int64(len(body))}); err != nil {
 			t.Fatal(err)

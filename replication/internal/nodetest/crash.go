@@ -18,7 +18,7 @@ import (
 type CrashTree struct {
 	root string // "" or a path
 	A, B object.InodeID
-	top  object.InodeID // the bucket's root, whose subdirectories are all in other partitions
+	top  object.InodeID // the bucket's root, whose subdirectories are made by transactions
 }
 
 // inTop returns a name in the bucket's root that no other tree uses.

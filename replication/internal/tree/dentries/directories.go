@@ -144,8 +144,11 @@ func (ed *Editor) WithParents(
 // PruneImplicit removes the empty implicit directories of p, deepest first.
 func (ed *Editor) PruneImplicit(p *paths.Location) { ed.Coord.Prune(p.Parent, p.Ancestors) }
 
-// MakeDir creates a directory in partition part. A mount's directory beside its name takes one entry. For
-// any other it prepares the inode, and commits with the dentry.
+// Beside stands for the partition of a new directory's name. No data partition has this ID.
+const Beside object.PartitionID = 0
+
+// MakeDir creates a directory in partition part: it prepares the inode, and commits with the dentry. If part
+// is Beside, one entry does both.
 func (ed *Editor) MakeDir(
 	ctx context.Context, mut txn.Mutation, dir object.InodeID, name string, node object.Inode, part object.PartitionID,
 	via txn.Resolution, mount bool,
@@ -155,7 +158,7 @@ func (ed *Editor) MakeDir(
 		return nil, err
 	}
 	mut, done, err := ed.Quota.Spend(ctx, mut,
-		quota.Growth{In: dir, Partition: part, Usage: namespace.Usage{Inodes: 1}, Exempt: mut.InVersions || mut.Prepaid})
+		quota.Growth{In: dir, Partition: cmp.Or(part, dir.Partition()), Usage: namespace.Usage{Inodes: 1}, Exempt: mut.InVersions || mut.Prepaid})
 	if err != nil {
 		return nil, ed.Quota.PreferExists(ctx, err, dir, name)
 	}
@@ -180,7 +183,10 @@ func (ed *Editor) MakeDir(
 func (ed *Editor) commitDir(
 	ctx context.Context, mut txn.Mutation, op namespace.MakeDir, part object.PartitionID, via txn.Resolution,
 ) (r *namespace.Result, created *object.Inode, err error) {
-	beside := op.Name.Mount && op.Name.Dir != object.RootInode && part == op.Name.Dir.Partition()
+	beside := part == Beside
+	if beside {
+		part = op.Name.Dir.Partition()
+	}
 	if beside && mut.Participants == nil && ed.Coord.Cluster.Uses(formats.LocalMkdir) {
 		if r, err = ed.Coord.Commit(ctx, mut.Via(via), part, &namespace.Command{MakeDir: &op}); err == nil {
 			created = r.Inode

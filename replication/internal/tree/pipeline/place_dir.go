@@ -1,9 +1,11 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/dentries"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -22,16 +24,13 @@ const (
 func (p *Pipeline) placeDir(ctx context.Context, mut txn.Mutation, at object.Spot) object.PartitionID {
 	part, found := p.Versions.PartitionOfVersions(ctx, at.Dir, at.Name)
 	switch {
-	case found:
-	case p.mayStayBeside(ctx, mut, at.Dir):
-		part = at.Dir.Partition()
+	case found && part != at.Dir.Partition():
+	case found || p.mayStayBeside(ctx, mut, at.Dir):
+		part = dentries.Beside
 	default:
 		part = p.Coord.RandomPartition()
-		for part == at.Dir.Partition() && p.Coord.DataPartitions() > 1 {
-			part = p.Coord.RandomPartition()
-		}
 	}
-	p.spread.add(part, p.Coord.DataPartitions())
+	p.spread.add(cmp.Or(part, at.Dir.Partition()), p.Coord.DataPartitions())
 	return part
 }
 
