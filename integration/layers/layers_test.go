@@ -197,7 +197,7 @@ var floors = map[string]int{
 
 	"server/internal/cborpage":     0,
 	"server/internal/snapview":     80,
-	"server/internal/frames":     20,
+	"server/internal/frames":       20,
 	"server/internal/chunkhint":    0,
 	"server/internal/conns":        0,
 	"server/internal/fragmenthint": 20,
