@@ -277,3 +277,24 @@ func TestVersionsFollowARenamedDirectory(t *testing.T) {
 		WantVersions(t, nodes[0], "a/b/f!", "a/b/f 1", "c/b/g!", "c/b/g 2")
 	})
 }
+
+// Clients that see an object while the setting waits for a silent mount learn that its version is null.
+func TestVersioningBeginsAfterItsRecall(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := NewNode(t)
+		q := NewQueue(t, n, DirApartFrom(t, n, "dir"))
+		q.Acquire(q.IDs["."])
+
+		enabled := make(chan error, 1)
+		go func() { enabled <- n.SetVersioning(ctx, "box", true) }()
+		time.Sleep(time.Second)
+		MustPut(t, n, "meanwhile", []byte("text"))
+		if n.Parts.Cluster.Versioning(BoxRoot(t, n)) != nil {
+			t.Fatal("the setting has not waited for the mount")
+		}
+		Must(t, <-enabled)
+		if _, err := n.StatVersion(ctx, "box", "meanwhile", "null"); err != nil {
+			t.Errorf("the object has lost its version: %v", err)
+		}
+	})
+}

@@ -110,7 +110,10 @@ func (svc *Service) SetQuota(ctx context.Context, mut txn.Mutation, bucket strin
 func (svc *Service) SetVersioning(ctx context.Context, mut txn.Mutation, bucket string, enabled bool) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil {
-		err = svc.change(ctx, mut, "set versioning", b.Root,
+		err = svc.RecallBriefly(ctx, b.Root)
+	}
+	if err == nil { // dated after the wait, since the objects written during it have the null version
+		err = svc.commitSetting(ctx, mut, "set versioning",
 			&control.Command{SetVersioning: &control.SetVersioning{Bucket: b.Root, Enabled: enabled, Now: svc.Cluster.Now().UnixNano()}})
 	}
 	return object.WithOp(err, "set versioning", bucket, "")
@@ -118,10 +121,14 @@ func (svc *Service) SetVersioning(ctx context.Context, mut txn.Mutation, bucket 
 
 // change commits a setting behind the calls that mounts have queued, and waits until it is in force.
 func (svc *Service) change(ctx context.Context, mut txn.Mutation, op string, root object.InodeID, c *control.Command) error {
-	err := svc.RecallBriefly(ctx, root)
-	if err == nil {
-		err = svc.Coord.Administer(ctx, mut, op, c)
+	if err := svc.RecallBriefly(ctx, root); err != nil {
+		return err
 	}
+	return svc.commitSetting(ctx, mut, op, c)
+}
+
+func (svc *Service) commitSetting(ctx context.Context, mut txn.Mutation, op string, c *control.Command) error {
+	err := svc.Coord.Administer(ctx, mut, op, c)
 	if err == nil {
 		err = svc.Coord.AwaitAdoption(ctx)
 	}
