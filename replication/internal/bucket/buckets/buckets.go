@@ -135,9 +135,7 @@ func (svc *Service) RemoveRoot(ctx context.Context, mut txn.Mutation, name strin
 	err := svc.Rmdir(ctx, mut, object.RootInode, name)
 	if err == nil && root != 0 && svc.isDeleted(ctx, name, root) {
 		svc.endQuota(ctx, root)
-		svc.dropVersioning(ctx, root)
-		svc.dropEncryption(ctx, root)
-		svc.endWebhook(ctx, root)
+		svc.Background.LogFailure("removing a deleted bucket's settings", svc.endSettings(ctx, root))
 	}
 	return err
 }

@@ -61,15 +61,6 @@ func (svc *Service) CheckEncryption(ctx context.Context) error {
 	return svc.Peers.CheckEncryptionKey(ctx)
 }
 
-// dropEncryption removes the encryption setting of a deleted bucket.
-func (svc *Service) dropEncryption(ctx context.Context, root object.InodeID) {
-	if root != 0 && svc.Cluster.Encrypts(root) {
-		err := svc.Coord.Administer(ctx, txn.Mutation{}, "drop encryption",
-			&control.Command{SetEncryption: &control.SetEncryption{Bucket: root, Off: true}})
-		svc.Background.LogFailure("removing a deleted bucket's encryption setting", err)
-	}
-}
-
 // SetQuota sets or removes a bucket's quota. A bucket that already exceeds it rejects growth but
 // loses nothing. Before protocol 14, other nodes follow only shortly after it returns.
 func (svc *Service) SetQuota(ctx context.Context, mut txn.Mutation, bucket string, q types.Quota) (types.Bucket, error) {
@@ -146,15 +137,6 @@ func (svc *Service) awaitSettings(ctx context.Context) error {
 	return svc.Peers.AwaitSettings(ctx)
 }
 
-// dropVersioning removes the versioning setting of a deleted bucket.
-func (svc *Service) dropVersioning(ctx context.Context, root object.InodeID) {
-	if svc.Cluster.Versioning(root) != nil {
-		err := svc.Coord.Administer(ctx, txn.Mutation{}, "drop versioning",
-			&control.Command{SetVersioning: &control.SetVersioning{Bucket: root, Forget: true}})
-		svc.Background.LogFailure("removing a deleted bucket's versioning setting", err)
-	}
-}
-
 // SetMountRetention sets whether the default retention covers the files of mounts.
 func (svc *Service) SetMountRetention(ctx context.Context, mut txn.Mutation, bucket string, on bool) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
@@ -195,15 +177,6 @@ func (svc *Service) SetWebhook(ctx context.Context, mut txn.Mutation, bucket str
 		err = svc.change(ctx, mut, "set webhook", b.Root, &control.Command{SetWebhook: &control.SetWebhook{Bucket: b.Root, Hook: h}})
 	}
 	return object.WithOp(err, "set webhook", bucket, "")
-}
-
-// endWebhook marks a deleted bucket's webhook as ended. It remains to deliver pending events.
-func (svc *Service) endWebhook(ctx context.Context, root object.InodeID) {
-	if svc.Cluster.Webhook(root) != nil {
-		err := svc.Coord.Administer(ctx, txn.Mutation{}, "end webhook",
-			&control.Command{SetWebhook: &control.SetWebhook{Bucket: root, Ended: true, Now: svc.Cluster.Now().UnixNano()}})
-		svc.Background.LogFailure("ending a deleted bucket's webhook", err)
-	}
 }
 
 // DropEndedWebhooks removes the webhooks of long-deleted buckets.
