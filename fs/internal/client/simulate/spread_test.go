@@ -11,7 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// A default mount pays for the spreading with a transaction for each directory.
+// A default mount pays for the spreading with a transaction for each directory that leaves its parent.
 func TestCopiedTreeSpreadsOverThePartitions(t *testing.T) {
 	sim.RunSerial(t, func(t *testing.T) {
 		s := &scenario{t: t, quota: true, rng: rand.New(rand.NewPCG(7, 0))}

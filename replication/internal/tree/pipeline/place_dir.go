@@ -15,8 +15,8 @@ import (
 const (
 	// maxBeside is the number of subdirectories from which a directory's further ones are spread.
 	maxBeside = 16
-	// maxSurplus is by how many directories a partition may be ahead of the mean, and still keep a new one.
-	maxSurplus = 64
+	// maxSurplus is by how many directories a partition may be ahead of the mean, and still get a new one.
+	maxSurplus = 24
 	// maxMean is the mean at which the counts start anew. No partition is further behind it.
 	maxMean = 256
 )
@@ -29,6 +29,9 @@ func (p *Pipeline) placeDir(ctx context.Context, mut txn.Mutation, at object.Spo
 		part = dentries.Beside
 	default:
 		part = p.Coord.RandomPartition()
+		for !p.spread.hasSpace(part, p.Coord.DataPartitions()) { // one is always at the mean or below it
+			part = p.Coord.RandomPartition()
+		}
 	}
 	p.spread.add(cmp.Or(part, at.Dir.Partition()), p.Coord.DataPartitions())
 	return part
