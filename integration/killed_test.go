@@ -214,13 +214,20 @@ func keeps(t testing.TB, n *harness.Node, content []byte) bool {
 // repaired waits until every chunk is at three of the nodes, byte for byte: what one
 // missed was repaired, and what was released is gone. The nodes are restarted first:
 // uploads that a crash cut off stay where they came to until a node's next audit for
-// orphans, which is at its start or in an hour.
+// orphans, which is at its start or in an hour. A deletion that meets those restarts
+// leaves its own orphan, for which repaired requests the hourly audit.
 func repaired(t testing.TB, nodes []*harness.Node) {
 	t.Helper()
+	var before map[object.ChunkID][]*harness.Node
+	check(t, harness.Poll(t.Context(), settleTime, func() (err error) {
+		before, err = holders(nodes)
+		return err
+	}))
 	for _, n := range nodes {
 		check(t, n.Stop())
 		check(t, n.Start(t.Context()))
 	}
+	operator := client(t, nodes[0], api.ClientOptions{})
 	check(t, harness.Poll(t.Context(), settleTime, func() error {
 		holders, sums := map[object.ChunkID][]string{}, map[object.ChunkID][32]byte{}
 		for _, n := range nodes {
@@ -236,9 +243,14 @@ func repaired(t testing.TB, nodes []*harness.Node) {
 			}
 		}
 		for name, at := range holders {
-			if len(at) != 3 {
-				return fmt.Errorf("chunk %s, one of %d, is at %v", name, len(sums), at)
+			if len(at) == 3 {
+				continue
 			}
+			var err error
+			if len(at) < min(len(before[name]), 3) { // the audit removes no chunk that is in use
+				_, err = operator.RunJob(t.Context(), "orphans", at[0])
+			}
+			return errors.Join(fmt.Errorf("chunk %s, one of %d, is at %v, and had %d copies", name, len(sums), at, len(before[name])), err)
 		}
 		if len(sums) == 0 {
 			return errors.New("there are no chunks at all")
