@@ -21,8 +21,7 @@ func (n *Node) jobTable() []jobs.Job {
 		{Name: "deleted-buckets", Summary: "Removes the uploads and settings of deleted buckets", Tasks: tasks{
 			{Every: reclaim.JanitorInterval, Run: n.multipart.AbortAbandoned},
 			{First: reclaim.JanitorInterval, Every: reclaim.JanitorInterval, Leads: n.coord.LeadsControl, Run: func(ctx context.Context) error {
-				return errors.Join(n.buckets.EndLeftSettings(ctx), n.buckets.DropEndedWebhooks(ctx, n.cluster.Earliest()),
-					n.buckets.ReleaseQuotas(ctx))
+				return errors.Join(n.buckets.EndLeftSettings(ctx), n.buckets.DropEndedWebhooks(ctx, n.cluster.Earliest()))
 			}}}},
 		{Name: "disks", Summary: "Checks the disks and measures their space", Required: "a node must notice a full or failed disk",
 			Tasks: append(n.disks.Tasks(), n.diskSet.Task(n.background.Context(), n.onDisksChanged))},

@@ -287,7 +287,7 @@ func TestVersioningBeginsAfterItsRecall(t *testing.T) {
 
 		enabled := make(chan error, 1)
 		go func() { enabled <- n.SetVersioning(ctx, "box", true) }()
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // of simulated time, so that the object's date is later than the request's
 		MustPut(t, n, "meanwhile", []byte("text"))
 		if n.Parts.Cluster.Versioning(BoxRoot(t, n)) != nil {
 			t.Fatal("the setting has not waited for the mount")

@@ -65,21 +65,3 @@ func unlisted(quotas []control.Quota, all []types.Bucket) []control.Quota {
 	}
 	return slices.DeleteFunc(slices.Clone(quotas), func(q control.Quota) bool { return listed[q.Bucket] })
 }
-
-// ReleaseQuotas removes the unused quotas of deleted buckets.
-func (svc *Service) ReleaseQuotas(ctx context.Context) error {
-	s := svc.Cluster.State()
-	if s == nil || len(s.Quotas) == 0 {
-		return nil
-	}
-	all, err := svc.Paths.Buckets(ctx)
-	if err != nil {
-		return err
-	}
-	for _, q := range unlisted(s.Quotas, all) {
-		if _, err := svc.releaseIfDeleted(ctx, q); err != nil {
-			return err
-		}
-	}
-	return nil
-}

@@ -23,15 +23,16 @@ func (svc *Service) endSettings(ctx context.Context, root object.InodeID) (faile
 	if svc.Cluster.Encrypts(root) {
 		commit("drop encryption", control.Command{SetEncryption: &control.SetEncryption{Bucket: root, Off: true}})
 	}
-	if svc.Cluster.Webhook(root) != nil {
+	if h := svc.Cluster.Webhook(root); h != nil && h.Ended == 0 {
 		commit("end webhook", control.Command{SetWebhook: &control.SetWebhook{Bucket: root, Ended: true, Now: svc.Cluster.Now().UnixNano()}})
 	}
 	return failed
 }
 
-// EndLeftSettings is endSettings for the buckets whose deletion a failure has interrupted.
-func (svc *Service) EndLeftSettings(ctx context.Context) error {
-	roots := rootsWithSettings(svc.Cluster.State())
+// EndLeftSettings ends the settings that deleted buckets have left, and releases their unused quotas.
+func (svc *Service) EndLeftSettings(ctx context.Context) (failed error) {
+	s := svc.Cluster.State()
+	roots := rootsWithSettings(s)
 	if len(roots) == 0 {
 		return nil
 	}
@@ -45,21 +46,27 @@ func (svc *Service) EndLeftSettings(ctx context.Context) error {
 	for _, root := range slices.Sorted(maps.Keys(roots)) {
 		// A listing may also lack a bucket that was renamed meanwhile.
 		if _, err = svc.Coord.GetAttr(ctx, root); object.IsKind(err, object.KindStale) {
-			err = svc.endSettings(ctx, root)
+			failed, err = errors.Join(failed, svc.endSettings(ctx, root)), nil
+			if q, ok := s.Quota(root); ok {
+				_, err = svc.releaseQuota(ctx, q)
+			}
 		}
 		if err != nil {
-			return err
+			return errors.Join(failed, err)
 		}
 	}
-	return nil
+	return failed
 }
 
-// rootsWithSettings returns the buckets that have something for endSettings to end.
+// rootsWithSettings returns the buckets that have a quota, or something for endSettings to end.
 func rootsWithSettings(s *control.State) map[object.InodeID]bool {
 	if s == nil {
 		return nil
 	}
 	roots := map[object.InodeID]bool{}
+	for _, q := range s.Quotas {
+		roots[q.Bucket] = true
+	}
 	for _, v := range s.Versioned {
 		roots[v.Bucket] = true
 	}

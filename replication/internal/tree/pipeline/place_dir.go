@@ -17,7 +17,7 @@ const (
 	maxBeside = 16
 	// maxSurplus is by how many directories a partition may be ahead of the mean, and still get a new one.
 	maxSurplus = 24
-	// maxMean is the mean at which the counts start anew. No partition is further behind it.
+	// maxMean is the mean at which the counts are reset. No partition is further behind it.
 	maxMean = 256
 )
 
