@@ -54,6 +54,9 @@ const (
 	OpNoteSync    vfs.Op = "chunk.note.sync"    //
 	OpNoteCheck   vfs.Op = "chunk.note.check"   // that the file still exists
 
+	OpCache vfs.Op = "chunk.cache" // every call on a catalog, or on the copy of a run
+	OpScrub vfs.Op = "chunk.scrub" // opening a pack to verify all of it
+
 	OpJournalSync   vfs.Op = "chunk.journal.sync"   // of a segment, before its replay
 	OpJournalRemove vfs.Op = "chunk.journal.remove" // of a replayed segment
 	OpCheckpoint    vfs.Op = "chunk.checkpoint"     // the sync of a replayed chunk's file
@@ -90,7 +93,7 @@ type Options struct {
 	// OnCorrupt, where set, is told of every chunk that fails a check, after it
 	// was quarantined. It must not block for long; no lock is held.
 	OnCorrupt func(id object.ChunkID, err error)
-	// OnPackRemoved, where set, is called when the pack that took appends has vanished with its chunks.
+	// OnPackRemoved, where set, is called when the store finds that a pack or a chunk's file has vanished.
 	// It must not block.
 	OnPackRemoved func()
 	Logger        *slog.Logger
@@ -135,7 +138,6 @@ type Store struct {
 	bodies  sync.Pool // *[]byte of a compressed chunk
 	temps   atomic.Uint64
 	stats   counters
-	sizes   sizes
 
 	attaching sync.Mutex // held while attached is replaced
 	attached  atomic.Pointer[[]*disk]
@@ -146,6 +148,9 @@ type Store struct {
 	limits  packLimits
 	packing atomic.Bool // see EnablePacks
 	paging  atomic.Bool // see EnablePages
+
+	packingShards atomic.Bool              // see EnableShardPacks
+	cache         atomic.Pointer[cacheDir] // see EnableCache
 }
 
 // Open opens or makes the store. It recovers the packs, replays any journal, and drops the temporary
@@ -187,7 +192,7 @@ func New(opts Options) (*Store, error) {
 // Close writes the indexes and closes the cached files. Calls must have ended before.
 func (s *Store) Close() error {
 	for _, d := range s.disks() {
-		d.packs.close()
+		d.close()
 	}
 	return s.files.close()
 }

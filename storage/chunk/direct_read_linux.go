@@ -4,6 +4,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/internal/iobuf"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
@@ -14,24 +15,37 @@ var pageCacheDoor doorkeeper
 // range. Filling and later reclaiming pages would double its cost in CPU time, and a scan would evict
 // what is read often. If readDirect returns false, for whatever reason, the usual read decides.
 func (f *chunkFile) readDirect(off int64, dst []byte) (verified bool) {
-	if !f.paged || len(dst) < minDirectRead {
+	if !f.paged {
 		return false
 	}
-	at, worth := f.dataOffset()+off, false
+	at := f.dataOffset() + off
 	file, _ := f.imageReader.(vfs.File)
 	if record, ok := f.imageReader.(*recordImage); ok {
 		_, start, _ := record.Outer()
 		file, at = record.pack, start+at
 	}
+	if !f.disk.readPastCache(file, f.id, dst, at) {
+		return false
+	}
+	_, err := f.pages.check(off/pageSize, dst)
+	return err == nil
+}
+
+// readPastCache is the reading part of readDirect, for a range of a chunk's file or pack.
+func (d *disk) readPastCache(file vfs.File, id object.ChunkID, dst []byte, at int64) (filled bool) {
+	if len(dst) < minDirectRead {
+		return false
+	}
+	worth := false
 	_ = control(unwatched(file), func(fd uintptr) error {
 		worth = iobuf.IsWorthReadingDirect(int(fd), dst, at)
 		return nil
 	})
-	if !worth || pageCacheDoor.admits(f.id, off) {
+	if !worth || pageCacheDoor.admits(id, at) {
 		return false
 	}
-	n, err := f.disk.watchdog.read(dst, func(b []byte) (int, error) {
-		fd, err := unix.Open(file.Name(), unix.O_RDONLY|unix.O_CLOEXEC, 0) // f's descriptor is shared
+	n, err := d.watchdog.read(dst, func(b []byte) (int, error) {
+		fd, err := unix.Open(file.Name(), unix.O_RDONLY|unix.O_CLOEXEC, 0) // the file's descriptor is shared
 		if err != nil {
 			return 0, err
 		}
@@ -41,11 +55,7 @@ func (f *chunkFile) readDirect(off int64, dst []byte) (verified bool) {
 		}
 		return len(b), nil
 	})
-	if err != nil || n < len(dst) {
-		return false
-	}
-	_, err = f.pages.check(off/pageSize, dst)
-	return err == nil
+	return err == nil && n == len(dst)
 }
 
 // readCached fills dst from the page cache, and reports whether it could. It never waits for the

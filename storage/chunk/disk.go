@@ -4,13 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"io/fs"
 	"log/slog"
-	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,7 +23,7 @@ import (
 //	chunks/<partition, 4 hex>/<first byte of the upload id, 2 hex>/<chunk id>
 //	packs/       small chunks
 //	index/       where they are in the packs
-//	tmp/         files being written; emptied by Open
+//	tmp/         files being written, and a catalog that has no better place; emptied by Open
 //	quarantine/  files that failed a check; kept for a person to look at
 //	journal.<n>  segments of an older build's journal; replayed and removed by Open
 //
@@ -34,22 +31,24 @@ import (
 // upload's chunks together, so that their directory syncs can be shared, and
 // makes directory order chunk id order.
 type disk struct {
-	dir              string
-	fs               vfs.FS // under the watchdog
-	watchdog         *watchdog
-	witnessing       sync.Map // the *watchdog of each other disk for which this one is being tested
-	log              *slog.Logger
-	syncs            *syncGroup // of directories
-	packs            *packSet
-	device, capacity uint64        // as of open
-	weight           atomic.Uint64 // its part of the capacity; at least 1
+	dir        string
+	fs         vfs.FS // under the watchdog
+	watchdog   *watchdog
+	witnessing sync.Map // the *watchdog of each other disk for which this one is being tested
+	log        *slog.Logger
+	syncs      *syncGroup // of directories
+	packs      *packSet
+	files      *fileSet
+	store      *Store
+	device     uint64        // as of open
+	sharers    atomic.Uint64 // the attached disks on that device
+	free       atomic.Uint64 // its free bytes when they were last measured
+	puts       atomic.Int64  // in progress
 
 	writing  wait.RWMutex                 // held shared by each put, so that drain can wait for them
 	draining atomic.Bool                  // it takes no new chunks
 	failed   atomic.Pointer[object.Error] // why it takes no writes at all
 	refusal  atomic.Pointer[object.Error] // see Store.Refusal
-
-	onPackRemoved func() // may be nil
 
 	mu      wait.Mutex      // guards what follows
 	settled map[string]bool // directories below chunks/ whose names are known to be durable
@@ -58,10 +57,10 @@ type disk struct {
 }
 
 func (s *Store) newDisk(dir string) *disk {
-	d := &disk{dir: dir, log: s.log, settled: map[string]bool{}, onPackRemoved: s.opts.OnPackRemoved}
+	d := &disk{dir: dir, store: s, log: s.log, settled: map[string]bool{}}
 	d.watchdog = newWatchdog(s, d)
 	d.fs = watchedFS{s.opts.FS, d.watchdog}
-	d.syncs, d.packs = newSyncGroup(d), newPackSet(d, s.limits)
+	d.syncs, d.packs, d.files = newSyncGroup(d), newPackSet(d, s.limits), newFileSet(d)
 	return d
 }
 
@@ -113,7 +112,7 @@ func (d *disk) open() error {
 		}
 	}
 	u, err := d.space()
-	d.device, d.capacity = u.Device, u.TotalBytes
+	d.device = u.Device
 	if err != nil {
 		return err
 	}
@@ -150,6 +149,7 @@ func (d *disk) space() (vfs.Usage, error) {
 	u, err := d.fs.Usage(OpUsage, d.dir)
 	if err == nil {
 		d.usage, d.usageAt = u, time.Now()
+		d.free.Store(u.FreeBytes)
 	}
 	return u, err
 }
@@ -267,8 +267,8 @@ func (d *disk) unsettle(id object.ChunkID) {
 
 // writeSynced writes a file and makes its content durable, but not its name. After an error it
 // removes the file.
-func (d *disk) writeSynced(create, sync vfs.Op, path string, b []byte) error {
-	f, err := d.fs.OpenFile(create, path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
+func writeSynced(fsys vfs.FS, create, sync vfs.Op, path string, b []byte) error {
+	f, err := fsys.OpenFile(create, path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
 		return err
 	}
@@ -276,13 +276,16 @@ func (d *disk) writeSynced(create, sync vfs.Op, path string, b []byte) error {
 		err = f.Sync(sync)
 	}
 	if closeWith(f, &err); err != nil {
-		_ = d.fs.Remove(OpAbandon, path) // if it stays, nothing reads it
+		_ = fsys.Remove(OpAbandon, path) // if it stays, nothing reads it
 	}
 	return err
 }
 
 // hasFile reports whether the chunk has a file of its own on this disk.
 func (d *disk) hasFile(op vfs.Op, id object.ChunkID) (bool, error) {
+	if !d.files.mayHave(id) {
+		return false, nil
+	}
 	_, err := d.fs.Stat(op, d.path(id))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -290,40 +293,15 @@ func (d *disk) hasFile(op vfs.Op, id object.ChunkID) (bool, error) {
 	return err == nil, err
 }
 
-// score orders the disks for an id: weighted rendezvous hashing (Schindelhauer
-// and Schomaker 2005), lowest first. A disk's part of the chunks follows its
-// weight, and a new disk takes chunks from the others only.
-func (d *disk) score(id object.ChunkID) float64 {
-	h := fnv.New64a()
-	h.Write(id.AppendBinary(nil))
-	h.Write([]byte(d.dir))
-	x := h.Sum64()
-	// FNV's high bits are weak; this is the finalizer of splitmix64.
-	x ^= x >> 30
-	x *= 0xbf58476d1ce4e5b9
-	x ^= x >> 27
-	x *= 0x94d049bb133111eb
-	x ^= x >> 31
-	u := (float64(x>>11) + 0.5) / (1 << 53)
-	return -math.Log(u) / float64(d.weight.Load())
+// reportLoss reports that chunks have vanished from the disk behind the store's back.
+func (d *disk) reportLoss() {
+	if report := d.store.opts.OnPackRemoved; report != nil {
+		report()
+	}
 }
 
-// rank is the disks in the order in which they are asked for id. Failed and draining ones come last.
-func (s *Store) rank(id object.ChunkID) []*disk {
-	list := s.disks()
-	if len(list) == 1 {
-		return list
-	}
-	list = slices.Clone(list)
-	slices.SortFunc(list, func(a, b *disk) int {
-		first := a.takesWrites()
-		if first == b.takesWrites() {
-			first = a.score(id) < b.score(id)
-		}
-		if first {
-			return -1
-		}
-		return 1
-	})
-	return list
+// close waits for the changes in progress, and saves what the store knows of the disk.
+func (d *disk) close() {
+	d.packs.close()
+	d.files.close()
 }

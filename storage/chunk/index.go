@@ -1,33 +1,22 @@
 package chunk
 
 import (
-	"errors"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/skshohagmiah/bucketdb/internal/ordered"
-	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// errIndexClosed means that the index was replaced, or that its disk is no longer used.
-var errIndexClosed = errors.New("the index of the packs is closed")
 
 // index maps the chunks in one disk's packs to their records. storage/DESIGN.md describes it.
 type index struct {
-	disk  *disk
-	pages sync.Pool // *runPage
+	table
+	disk *disk
 
-	files  wait.RWMutex // guards runs and closed; held shared while runs are read; taken before mu
-	runs   []*run       // newest first
-	closed bool
-
-	mu      sync.Mutex         // guards what follows
-	recent  ordered.Set[entry] // what the runs lack; an entry without a location is a deletion
+	// The table's mu guards what follows.
 	packs   map[uint32]packInfo
 	live    int64 // the sum over packs
 	backlog int64 // the work that recovery would have, in changes
+	waste   int64 // counts the changes that can make a pack worth compacting
 }
 
 // packInfo is what the index knows of a pack. Sizes are in bytes of whole blocks.
@@ -35,88 +24,23 @@ type packInfo struct {
 	packName
 	size, live int64
 	suspect    bool // it may have live records that the index lacks
+	missing    bool // its file was not there when the store last looked
 }
 
 func newIndex(d *disk) *index {
-	less := func(a, b entry) bool { return a.id.Compare(b.id) < 0 }
-	x := &index{disk: d, recent: ordered.NewSet(less, 0), packs: map[uint32]packInfo{}}
-	x.pages.New = func() any { return new(runPage) }
+	x := &index{disk: d, packs: map[uint32]packInfo{}}
+	x.init()
 	return x
 }
 
-// lookup returns the location of a chunk, or the zero value.
-func (x *index) lookup(id object.ChunkID) (location, error) {
-	x.files.RLock()
-	defer x.files.RUnlock()
-	if x.closed {
-		return location{}, errIndexClosed
-	}
-	x.mu.Lock()
-	e, ok := x.recent.Get(entry{id: id})
-	x.mu.Unlock()
-	if ok {
-		return e.location, nil
-	}
-	p := x.pages.Get().(*runPage)
-	defer x.pages.Put(p)
-	for _, r := range x.runs {
-		_, i, end, err := r.seek(p, id)
-		if err != nil {
-			return location{}, err
-		}
-		if i < end && p.id(i) == id {
-			return p.entry(i).location, nil
-		}
-	}
-	return location{}, nil
-}
-
-// list returns up to limit chunks from an ID on.
-func (x *index) list(from object.ChunkID, limit int) (list []entry, err error) {
-	x.files.RLock()
-	defer x.files.RUnlock()
-	if x.closed {
-		return nil, errIndexClosed
-	}
-	x.mu.Lock()
-	recent := x.recent.Copy()
-	x.mu.Unlock()
-	err = merge(sourcesFrom(from, recent, x.runs), func(e entry) error {
-		if e.exists() {
-			list = append(list, e)
-		}
-		if len(list) == limit {
-			return errEnough
-		}
-		return nil
-	})
-	return list, err
-}
-
-// sourcesFrom returns the entries from an ID on, newest source first. recent must not change.
-func sourcesFrom(id object.ChunkID, recent ordered.Set[entry], runs []*run) []source {
-	next, more := entry{id: id}, true
-	sources := []source{func() (list []entry, _ error) {
-		if more {
-			more = false
-			recent.Ascend(next, func(e entry) bool {
-				if next, more = e, len(list) == entriesPerPage; !more {
-					list = append(list, e)
-				}
-				return !more
-			})
-		}
-		return list, nil
-	}}
-	for _, r := range runs {
-		sources = append(sources, r.from(id))
-	}
-	return sources
-}
-
-// bytesPerChange is the size of a record that counts as one more change, since recovery reads the
-// whole of a record that was erased.
-const bytesPerChange = 128 << 10
+const (
+	// bytesPerChange is the size of a record that counts as one more change, since recovery reads the
+	// whole of a record that was erased.
+	bytesPerChange = 128 << 10
+	// seeksPerErasure is what an erasure adds. Recovery reads new records in a row, but has to open,
+	// sync and read some pack for each deletion note.
+	seeksPerErasure = 3
+)
 
 // set replaces old, which lookup returned, with e.
 func (x *index) set(e entry, old location) {
@@ -124,6 +48,10 @@ func (x *index) set(e entry, old location) {
 	defer x.mu.Unlock()
 	x.recent.Set(e)
 	x.backlog += 1 + int64(e.size)/bytesPerChange
+	if old.exists() {
+		x.backlog += seeksPerErasure
+		x.waste++
+	}
 	x.account(old, -1)
 	x.account(e.location, 1)
 }
@@ -141,7 +69,19 @@ func (x *index) addPack(name packName, size int64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	p := x.packs[name.number]
-	x.packs[name.number] = packInfo{name, max(p.size, roundToBlock(size)), p.live, p.suspect}
+	p.packName, p.size = name, max(p.size, roundToBlock(size))
+	x.packs[name.number] = p
+	x.waste++
+}
+
+// setMissing records whether a pack's file is missing.
+func (x *index) setMissing(number uint32, missing bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if p, ok := x.packs[number]; ok {
+		p.missing = missing
+		x.packs[number] = p
+	}
 }
 
 // suspect records why a pack may have live records that the index lacks. A nil cause clears that.
@@ -191,11 +131,16 @@ func (x *index) packsWhere(match func(packInfo) bool) (list []packInfo) {
 	return list
 }
 
-// held is the number of entries in memory.
-func (x *index) held() int {
+func (x *index) packCount() int {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.recent.Len()
+	return len(x.packs)
+}
+
+func (x *index) wasteChanges() int64 {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.waste
 }
 
 func (x *index) totals() (live, backlog int64) {
@@ -219,17 +164,4 @@ func (x *index) snapshot(at position) snapshot {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return snapshot{at, x.recent.Copy(), slices.Collect(maps.Values(x.packs)), x.backlog}
-}
-
-func (x *index) close() {
-	x.files.Lock()
-	defer x.files.Unlock()
-	closeRuns(x.runs)
-	x.runs, x.closed = nil, true
-}
-
-func closeRuns(runs []*run) {
-	for _, r := range runs {
-		_ = r.file.Close() // it was synced, or is not used
-	}
 }

@@ -35,11 +35,28 @@ type run struct {
 	file    vfs.File
 	name    uint64
 	entries int64
+	// cached is the run's copy in the cache directory, or nil. Reads prefer it.
+	cached atomic.Pointer[vfs.File]
 	// pivots caches the first IDs of the pages that a binary search visits first, in heap order.
-	pivots [4096]atomic.Pointer[object.ChunkID]
+	pivots []atomic.Pointer[object.ChunkID]
 }
 
-func runFileName(name uint64) string { return fmt.Sprintf("run-%016x", name) }
+// maxPivots takes 2 MiB, and leads a lookup straight to its page in a run of 8 million entries.
+const maxPivots = 1 << 16
+
+func (r *run) makePivots() {
+	r.pivots = make([]atomic.Pointer[object.ChunkID], min(2*max(r.pages(), 0), maxPivots))
+}
+
+func (r *run) dropCopy() {
+	if f := r.cached.Swap(nil); f != nil {
+		_ = (*f).Close() // nothing depends on it
+	}
+}
+
+const runPrefix = "run-"
+
+func runFileName(name uint64) string { return fmt.Sprintf("%s%016x", runPrefix, name) }
 
 func (r *run) pages() int64 { return (r.entries + entriesPerPage - 1) / entriesPerPage }
 
@@ -58,13 +75,23 @@ func (p *runPage) entry(i int) entry {
 
 // read fills p with a page, and returns the number of its entries.
 func (r *run) read(p *runPage, n int64) (entries int, _ error) {
+	if f := r.cached.Load(); f != nil {
+		if entries, err := r.readFrom(*f, p, n); err == nil {
+			return entries, nil
+		}
+		r.dropCopy()
+	}
+	return r.readFrom(r.file, p, n)
+}
+
+func (r *run) readFrom(f vfs.File, p *runPage, n int64) (entries int, _ error) {
 	b := p[:]
-	switch got, err := r.file.ReadAt(b, n*blockSize); {
+	switch got, err := f.ReadAt(b, n*blockSize); {
 	case err != nil && err != io.EOF && !errors.Is(err, syscall.EIO):
 		return 0, err
 	case got < len(b) || binary.BigEndian.Uint32(b) != castagnoli(b[4:]) ||
 		binary.BigEndian.Uint64(b[4:]) != r.name || binary.BigEndian.Uint32(b[12:]) != uint32(n):
-		return 0, fmt.Errorf("%w: page %d of %s", errIndexDamaged, n, r.file.Name())
+		return 0, fmt.Errorf("%w: page %d of %s", errIndexDamaged, n, f.Name())
 	}
 	return int(min(entriesPerPage, r.entries-n*entriesPerPage)), nil
 }
@@ -130,7 +157,7 @@ type runWriter struct {
 }
 
 func newRunWriter(r *run) *runWriter {
-	return &runWriter{run: r, out: bufio.NewWriterSize(r.file, 16*blockSize), buf: make([]byte, runPageHead, blockSize)}
+	return &runWriter{run: r, out: bufio.NewWriterSize(r.file, 256*blockSize), buf: make([]byte, runPageHead, blockSize)}
 }
 
 func (w *runWriter) add(e entry) error {
@@ -156,7 +183,7 @@ func (w *runWriter) endPage() error {
 }
 
 // finish makes the run's content durable.
-func (w *runWriter) finish() error {
+func (w *runWriter) finish(sync vfs.Op) error {
 	if len(w.buf) > runPageHead {
 		if err := w.endPage(); err != nil {
 			return err
@@ -165,5 +192,6 @@ func (w *runWriter) finish() error {
 	if err := w.out.Flush(); err != nil {
 		return err
 	}
-	return w.file.Sync(OpIndexSync)
+	w.makePivots()
+	return w.file.Sync(sync)
 }

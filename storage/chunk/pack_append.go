@@ -113,8 +113,8 @@ func (ps *packSet) write(x *index, records []newRecord) error {
 	if err := a.identity.Check(OpPackCheck); err != nil {
 		x.addPack(a.name, markers[len(markers)-1].end())
 		x.suspect(a.name.number, err) // it has these records, should it come back
-		if !a.lost.Swap(true) && ps.disk.onPackRemoved != nil {
-			ps.disk.onPackRemoved()
+		if x.setMissing(a.name.number, true); !a.lost.Swap(true) {
+			ps.disk.reportLoss()
 		}
 		return err
 	}

@@ -40,6 +40,7 @@ func (s *Store) compactDisk(ctx context.Context, d *disk, pace func(context.Cont
 	if d.takesWrites() && time.Since(ps.retried) >= packRetry {
 		ps.retried = time.Now()
 		clear(ps.stuck)
+		ps.tidyAt = tidyState{}
 		if err := s.rescanSuspects(ctx, d); err != nil {
 			return err
 		}
@@ -75,12 +76,25 @@ func (s *Store) rescanSuspects(ctx context.Context, d *disk) error {
 	return errors.Join(errs...)
 }
 
+// tidyState is all that decides whether a pack is worth rewriting. It spares an idle disk a look at
+// each of its packs every second.
+type tidyState struct {
+	index  *index
+	waste  int64
+	active uint32
+	urgent bool
+}
+
 // mostWasteful returns the pack with the fewest live bytes among those that are worth rewriting.
 func (ps *packSet) mostWasteful(reserve int64) (packInfo, bool) {
 	u, err := ps.disk.space()
 	urgent := err == nil && !ps.punches.Load() && u.FreeBytes < uint64(reserve)+u.TotalBytes/20
-	active := ps.position().pack
-	list := ps.index.Load().packsWhere(func(p packInfo) bool {
+	x, active := ps.index.Load(), ps.position().pack
+	state := tidyState{x, x.wasteChanges(), active, urgent}
+	if state == ps.tidyAt {
+		return packInfo{}, false
+	}
+	list := x.packsWhere(func(p packInfo) bool {
 		dead := p.size - p.live
 		switch live, stuck := ps.stuck[p.number]; {
 		case stuck && live == p.live:
@@ -91,6 +105,7 @@ func (ps *packSet) mostWasteful(reserve int64) (packInfo, bool) {
 		return p.number < active && (p.live == 0 || dead > p.size/2)
 	})
 	if len(list) == 0 {
+		ps.tidyAt = state
 		return packInfo{}, false
 	}
 	return slices.MinFunc(list, func(a, b packInfo) int {

@@ -171,7 +171,7 @@ func TestNewerPackOrIndexIsRefused(t *testing.T) {
 	for path, disk := range map[string]*vfs.PowerCut{pack: withoutIndex(t, sound), "/disk/index/" + manifestName: sound} {
 		editPath(t, disk, path, func(b []byte) []byte {
 			end := map[bool]int{true: markerSize, false: len(b)}[path == pack] - 4
-			b[9]++
+			b[9] = max(packVersion, indexVersion) + 1
 			binary.BigEndian.PutUint32(b[end:], castagnoli(b[:end]))
 			return b
 		})

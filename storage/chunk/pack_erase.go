@@ -140,7 +140,7 @@ func (x *index) copyToQuarantine(e entry) (file string, bytes fate) {
 		_, _ = f.ReadAt(b[at:at+blockSize], e.start()+at)
 	}
 	if file, err = d.quarantineName(e.id.String()); err == nil {
-		err = d.writeSynced(OpQuarantine, OpSync, file, b[int64(e.offset)-e.start():][:e.size])
+		err = writeSynced(d.fs, OpQuarantine, OpSync, file, b[int64(e.offset)-e.start():][:e.size])
 	}
 	if err != nil || d.sync(context.Background(), d.quarantine()) != nil {
 		return f.Name(), keep

@@ -24,14 +24,17 @@ import (
 //
 // The salt is random and never leaves the disk, so the content of a chunk cannot imitate a marker.
 // An erased record has zeros for a marker. One that is kept for inspection has only the salt.
+//
+// The versions differ only in the size of the largest image. A record has the lowest that allows it.
 const (
-	packVersion = 1
+	packVersion = 2
 	markerSize  = 48
 	blockSize   = 4 << 10
 
-	// maxPacked is the largest chunk that goes into a pack, in logical bytes.
-	maxPacked = 1 << 20
-	maxImage  = maxPacked + pageSize
+	// maxPacked and maxPackedShard are the largest chunks of versions 1 and 2, in logical bytes.
+	maxPacked      = 1 << 20
+	maxPackedShard = maxPacked + pageSize
+	maxImage       = maxPackedShard + pageSize
 )
 
 func roundToBlock(n int64) int64 { return (n + blockSize - 1) / blockSize * blockSize }
@@ -73,10 +76,17 @@ type marker struct {
 	settled uint32
 }
 
+func (m marker) version() uint16 {
+	if m.size <= maxPacked+pageSize {
+		return 1
+	}
+	return packVersion
+}
+
 func (m marker) append(b []byte, salt uint64) []byte {
 	start := len(b)
 	b = binary.BigEndian.AppendUint64(b, salt)
-	b = binary.BigEndian.AppendUint16(b, packVersion)
+	b = binary.BigEndian.AppendUint16(b, m.version())
 	b = m.id.AppendBinary(b)
 	for _, n := range []uint32{m.offset, m.size, m.settled} {
 		b = binary.BigEndian.AppendUint32(b, n)
@@ -90,9 +100,9 @@ func parseMarker(b []byte, pack packName, at int64) (m marker, ok bool, err erro
 	if len(b) < markerSize || binary.BigEndian.Uint64(b) != pack.salt || binary.BigEndian.Uint32(b[44:]) != castagnoli(b[:44]) {
 		return m, false, nil
 	}
-	if v := binary.BigEndian.Uint16(b[8:]); v != packVersion {
+	if v := binary.BigEndian.Uint16(b[8:]); v < 1 || v > packVersion {
 		return m, false, object.Errorf(object.KindVersion,
-			"pack %s has format version %d, but this program reads version %d: start a newer bucketdb", pack, v, packVersion)
+			"pack %s has format version %d, but this program reads up to version %d: start a newer bucketdb", pack, v, packVersion)
 	}
 	m.id, _ = object.ChunkIDFromBinary(b[10:32]) // the length is right
 	m.location = location{pack.number, binary.BigEndian.Uint32(b[32:]), binary.BigEndian.Uint32(b[36:])}

@@ -76,7 +76,12 @@ func (ps *packSet) openRecord(e entry) (*recordImage, error) {
 
 // has reports whether the index has the chunk and its pack exists. It reads no pack.
 func (ps *packSet) has(id object.ChunkID) (bool, error) {
-	found, err := ps.withRecord(id, func(e entry) error { return ps.statPack(e.pack) })
+	found, err := ps.withRecord(id, func(e entry) error {
+		if ps.presumedPresent(e.pack) {
+			return nil
+		}
+		return ps.statPack(e.pack)
+	})
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -89,28 +94,58 @@ func (ps *packSet) statPack(number uint32) error {
 		return fs.ErrNotExist
 	}
 	_, err := ps.disk.fs.Stat(OpList, ps.disk.packPath(p.packName))
+	if gone := errors.Is(err, fs.ErrNotExist); gone || p.missing && err == nil {
+		ps.index.Load().setMissing(number, gone)
+	}
 	return err
+}
+
+// presumedPresent reports whether a caller that reads no record can take a pack's file for granted.
+func (ps *packSet) presumedPresent(number uint32) bool {
+	p, ok := ps.index.Load().pack(number)
+	return ok && !p.missing && !ps.disk.hasFewFiles()
+}
+
+// findMissing looks for the packs that have vanished or returned.
+func (ps *packSet) findMissing() error {
+	x := ps.index.Load()
+	if x.packCount() == 0 {
+		return nil
+	}
+	names, err := ps.disk.listPacks()
+	if err != nil {
+		return err
+	}
+	present := make(map[packName]bool, len(names))
+	for _, name := range names {
+		present[name] = true
+	}
+	for _, p := range x.packsWhere(func(p packInfo) bool { return p.live != 0 && (p.missing || !present[p.packName]) }) {
+		if errors.Is(ps.statPack(p.number), fs.ErrNotExist) { // else it has returned, or is newer than the list
+			ps.disk.reportLoss()
+		}
+	}
+	return nil
 }
 
 // chunksFrom returns the chunks from an ID on, up to the end of its partition. It omits those whose
 // pack is missing, so that they are fetched again.
 func (ps *packSet) chunksFrom(from object.ChunkID) source {
-	const page = 512
 	more, present := true, map[uint32]bool{}
 	return func() (found []entry, _ error) {
 		for more && len(found) == 0 {
-			list, err := ps.list(from, page+1)
+			list, err := ps.list(from, listPage+1)
 			if err != nil {
 				return nil, err
 			}
-			if more = len(list) > page && list[page].id.Owner == from.Owner; more {
-				from, list = list[page].id, list[:page]
+			if more = len(list) > listPage && list[listPage].id.Owner == from.Owner; more {
+				from, list = list[listPage].id, list[:listPage]
 			}
 			for _, e := range list {
 				if e.id.Owner != from.Owner {
 					break
 				}
-				has := present[e.pack] || ps.statPack(e.pack) == nil
+				has := present[e.pack] || ps.presumedPresent(e.pack) || ps.statPack(e.pack) == nil
 				if present[e.pack] = has; !has { // compaction may have moved the chunk meanwhile
 					if has, err = ps.has(e.id); err != nil {
 						return nil, err
@@ -126,14 +161,17 @@ func (ps *packSet) chunksFrom(from object.ChunkID) source {
 }
 
 // partitions lists the owners of the chunks, in order.
-func (ps *packSet) partitions() (owners []object.PartitionID, _ error) {
+func (ps *packSet) partitions() ([]object.PartitionID, error) { return ownersIn(ps.list) }
+
+// ownersIn lists the owners of a table's chunks, in order.
+func ownersIn(list func(from object.ChunkID, limit int) ([]entry, error)) (owners []object.PartitionID, _ error) {
 	for from := (object.ChunkID{}); ; {
-		list, err := ps.list(from, 1)
-		if err != nil || len(list) == 0 {
+		first, err := list(from, 1)
+		if err != nil || len(first) == 0 {
 			return owners, err
 		}
-		owners = append(owners, list[0].id.Owner)
-		if from.Owner = list[0].id.Owner + 1; from.Owner == 0 {
+		owners = append(owners, first[0].id.Owner)
+		if from.Owner = first[0].id.Owner + 1; from.Owner == 0 {
 			return owners, nil
 		}
 	}

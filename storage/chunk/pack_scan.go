@@ -26,7 +26,10 @@ func (s scanned) settled() (offset int64) {
 
 // scan looks for markers from an offset on. Where it finds none it tries the next block, so damage
 // hides only the records that it hits. The only error is KindVersion.
-func (f packFile) scan(from int64) (found scanned, _ error) {
+func (f packFile) scan(from int64) (scanned, error) { return f.scanEach(from, func(marker) {}) }
+
+// scanEach is scan that calls visit with each marker before it reads on.
+func (f packFile) scanEach(from int64, visit func(marker)) (found scanned, _ error) {
 	const probe = markerSize + headerSize
 	buf := make([]byte, 16*blockSize)
 	var ahead []byte // what has been read from at on
@@ -56,6 +59,7 @@ func (f packFile) scan(from int64) (found scanned, _ error) {
 		step := int64(blockSize)
 		if want = len(buf); ok { // dead space is read in bulk, live records are skipped
 			found.markers, step, want, dead = append(found.markers, m), m.span(), probe, deadSpace{}
+			visit(m)
 		} else if dead.hasUnmarked(ahead, at, f.name.salt) {
 			found.unmarked++
 		}

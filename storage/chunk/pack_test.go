@@ -37,7 +37,9 @@ func openLimited(fsys vfs.FS, limits packLimits) (*Store, error) {
 }
 
 // tiny makes packs of four chunks from small, and no checkpoints unless the test does.
-func tiny() packLimits { return packLimits{packBytes: 7 * blockSize, backlog: 1 << 30, held: 1 << 30} }
+func tiny() packLimits {
+	return packLimits{packBytes: 7 * blockSize, backlog: 1 << 30, held: 1 << 30, fewFiles: 1 << 30}
+}
 
 // filledPacks returns a store with tiny packs that has the first count chunks.
 func filledPacks(t *testing.T, fsys vfs.FS, count int) *Store {
@@ -537,5 +539,18 @@ func TestPacksVersion1Open(t *testing.T) {
 		if listed := collect(t, s, id(0).Owner, object.ChunkID{}); !slices.Equal(listed, []object.ChunkID{id(0), id(1), id(3)}) {
 			t.Errorf("the chunks are %v", listed)
 		}
+	}
+}
+
+// Never regenerate the fixture. Its pack has a record of each version.
+func TestPacksVersion2Open(t *testing.T) {
+	t.Parallel()
+	for _, remove := range []string{"nothing", "index"} {
+		dir := t.TempDir()
+		must(t, os.CopyFS(dir, os.DirFS("testdata/packs-2")))
+		must(t, os.RemoveAll(filepath.Join(dir, remove)))
+		s := openStore(t, Options{FS: vfs.OS(), Dirs: []string{dir}})
+		wantChunk(t, s, id(0), []byte("plain"))
+		wantChunk(t, s, id(1), bytes.Repeat([]byte("page"), (1<<20+64)/4))
 	}
 }

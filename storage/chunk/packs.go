@@ -19,16 +19,30 @@ import (
 type packLimits struct {
 	packBytes int64 // a pack of this size takes no more appends
 	backlog   int64 // changes that start a checkpoint of the index
-	held      int   // entries in memory at which a failed disk is indexed no further
+	held      int   // entries in memory at which a disk whose tables cannot be written is indexed no further
+	fewFiles  int64 // see disk.hasFewFiles
 }
 
 func defaultPackLimits() packLimits {
-	return packLimits{packBytes: simhook.Size(simhook.PackBytes, int64(64<<20)), backlog: 4096, held: 1 << 20}
+	return packLimits{packBytes: simhook.Size(simhook.PackBytes, int64(64<<20)), backlog: 4096, held: 1 << 20, fewFiles: 1024}
 }
 
 // EnablePacks lets puts of up to 1 MiB go into packs. Call it only once no build that ignores packs
 // can open the directories.
 func (s *Store) EnablePacks() { s.packing.Store(true) }
+
+// EnableShardPacks lets chunks of up to 1 MiB and 4 KiB go into packs, which covers a shard of 1 MiB
+// with its trailer. Call it only once no build that lacks version 2 of packs can open the directories.
+func (s *Store) EnableShardPacks() { s.packingShards.Store(true) }
+
+// fitsPack reports whether a chunk of so many logical bytes goes into a pack.
+func (s *Store) fitsPack(length int64) bool {
+	limit := int64(maxPacked)
+	if s.packingShards.Load() {
+		limit = maxPackedShard
+	}
+	return s.packing.Load() && length <= simhook.Size(simhook.PackedBytes, limit)
+}
 
 // packSet is the packs of one disk. storage/DESIGN.md has its invariants. A change of a chunk
 // holds the lock of its ID. The lock order is IDs, maintaining, changing, appending. A lookup may
@@ -64,6 +78,7 @@ type packSet struct {
 	// Only Compact uses these.
 	stuck   map[uint32]int64 // the live bytes of the packs that it could not remove
 	retried time.Time        // when it last gave those and the suspect ones another try
+	tidyAt  tidyState        // when it last found no pack to rewrite
 }
 
 func newPackSet(d *disk, limits packLimits) *packSet {
@@ -82,6 +97,9 @@ func (x *index) openPack(op vfs.Op, number uint32, flag int) (packFile, error) {
 		return packFile{}, fs.ErrNotExist
 	}
 	f, err := x.disk.fs.OpenFile(op, x.disk.packPath(p.packName), flag, 0)
+	if errors.Is(err, fs.ErrNotExist) || p.missing && err == nil {
+		x.setMissing(number, err != nil)
+	}
 	if err == nil && number == x.disk.packs.direct.Load() {
 		forbidReadAhead(f) // see openDirect
 	}
@@ -158,6 +176,7 @@ func (ps *packSet) endChange() {
 		defer ps.maintaining.Unlock()
 		if ps.closing.Err() == nil {
 			ps.checkpoint(ps.closing, ps.disk.mergeRoom())
+			ps.cacheRuns(ps.closing)
 		}
 	})
 }
@@ -203,9 +222,11 @@ func (ps *packSet) position() position {
 	return position{pack: ps.next}
 }
 
+// quickMerge is how many bytes of runs a table may rewrite when somebody waits for it.
+const quickMerge = 4 << 20
+
 // close waits for the changes in progress, and writes the index unless the disk has failed.
 func (ps *packSet) close() {
-	const quickMerge = 4 << 20
 	ps.beginClosing()
 	defer ps.checkpoints.Wait()
 	ps.maintaining.Lock()

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -108,7 +107,7 @@ func (d *disk) settleCopy(ctx context.Context, id object.ChunkID) error {
 	return d.settleChunk(ctx, id)
 }
 
-// putNew writes the chunk to the first disk, in the order of rank, that takes it.
+// putNew writes the chunk to the first disk that takes it.
 func (s *Store) putNew(ctx context.Context, id object.ChunkID, data content, sum func() [32]byte) (Ref, error) {
 	enc, err := s.encode(data, s.compressionFor(id))
 	if err != nil {
@@ -116,7 +115,7 @@ func (s *Store) putNew(ctx context.Context, id object.ChunkID, data content, sum
 	}
 	defer enc.release()
 	var failures []error
-	for _, d := range s.rank(id) {
+	for _, d := range s.rankForPut(id) {
 		if err := ctx.Err(); err != nil {
 			return Ref{}, err
 		}
@@ -144,6 +143,8 @@ func (s *Store) putNew(ctx context.Context, id object.ChunkID, data content, sum
 // putOn makes a chunk durable on one disk. named reports that its file has its name, or that the
 // index has its record, even after an error.
 func (s *Store) putOn(ctx context.Context, d *disk, id object.ChunkID, p *encoded, sum func() [32]byte) (named bool, err error) {
+	d.puts.Add(1)
+	defer d.puts.Add(-1)
 	d.writing.RLock()
 	defer d.writing.RUnlock()
 	if err := d.writable(p.fileSize(), s.opts.Reserve); err != nil {
@@ -157,7 +158,7 @@ func (s *Store) putOn(ctx context.Context, d *disk, id object.ChunkID, p *encode
 	if old.exists() {
 		defer s.files.evict(id)
 	}
-	if int64(p.length) <= simhook.Size(simhook.PackedBytes, int64(maxPacked)) && s.packing.Load() {
+	if s.fitsPack(p.length) {
 		return d.packs.append(p.record(id, old.location, sum))
 	}
 	f, err := s.createTemp(d, id)
@@ -168,10 +169,14 @@ func (s *Store) putOn(ctx context.Context, d *disk, id object.ChunkID, p *encode
 		err = f.Sync(OpSync)
 	}
 	closeWith(f, &err)
+	written := err == nil
 	if err := d.publish(f.Name(), id, err); err != nil {
+		if written {
+			d.files.recheck(id) // a rename can take effect and still fail
+		}
 		return false, err
 	}
-	s.sizes.add(id, p.fileSize())
+	d.files.set(id, p.fileSize())
 	if err = d.settleChunk(ctx, id); err == nil && old.exists() {
 		_, err = d.packs.remove([]entry{old}, discard)
 	}

@@ -110,10 +110,8 @@ func (g *grip) moveAway(ctx context.Context, d *disk, cause error) error {
 	if e.exists() {
 		to, err = d.packs.quarantine(e)
 	} else if to, err = d.quarantineName(g.id.String()); err == nil {
-		size := d.fileSize(g.id)
-		if err = d.fs.Rename(OpQuarantine, d.path(g.id), to); err == nil {
-			g.sizes.add(g.id, -size)
-		}
+		err = d.fs.Rename(OpQuarantine, d.path(g.id), to)
+		d.files.recheck(g.id)
 	}
 	if err != nil {
 		return err

@@ -228,6 +228,14 @@ func (d *disk) openImage(id object.ChunkID) (_ imageReader, size int64, _ error)
 	} else if record != nil {
 		return record, record.Size(), nil
 	}
+	if !d.files.mayHave(id) {
+		return nil, 0, notHere()
+	}
+	return d.openFile(id)
+}
+
+// openFile opens a chunk's own file.
+func (d *disk) openFile(id object.ChunkID) (_ imageReader, size int64, _ error) {
 	file, err := d.fs.OpenFile(OpRead, d.path(id), os.O_RDONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, 0, notHere()
@@ -374,14 +382,19 @@ func (s *Store) check(ctx context.Context, d *disk, id object.ChunkID) (Info, er
 		return Info{}, err
 	}
 	defer f.Close()
+	return f.info(), s.checkContent(ctx, f)
+}
+
+// checkContent reads all of an open chunk, and compares its SHA-256.
+func (s *Store) checkContent(ctx context.Context, f *chunkFile) error {
 	sum := digest.NewSHA256()
 	if err := s.hashInto(ctx, f, sum); err != nil {
-		return Info{}, err
+		return err
 	}
 	if !bytes.Equal(sum.Sum(nil), f.sha[:]) {
-		return Info{}, damaged("the content fails its SHA-256")
+		return damaged("the content fails its SHA-256")
 	}
-	return f.info(), nil
+	return nil
 }
 
 func (s *Store) hashInto(ctx context.Context, f *chunkFile, sum hash.Hash) error {

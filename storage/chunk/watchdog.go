@@ -34,7 +34,8 @@ type watchdog struct {
 	disk  *disk
 	hung  chan struct{} // closed when the disk is abandoned
 	// changes counts the calls in progress that change the disk. Other writes may be queued behind them.
-	changes atomic.Int32
+	changes   atomic.Int32
+	attaching atomic.Bool
 
 	mu       sync.Mutex  // guards what follows
 	now      int         // in ticks, which pass only while calls are in progress
@@ -67,6 +68,10 @@ func isClosed(c <-chan struct{}) bool {
 
 // mayAbandon reports whether another disk could take over. If none could, waiting is all there is.
 func (w *watchdog) mayAbandon() bool { return w.store.hasWritableBesides(w.disk) }
+
+// mayLeave reports whether a caller must be able to leave a call that begins now. A disk that is being
+// attached may get company during the call.
+func (w *watchdog) mayLeave() bool { return w.attaching.Load() || w.mayAbandon() }
 
 // begin registers a call, unless the disk is abandoned.
 func (w *watchdog) begin() (began int, ok bool) {
@@ -160,7 +165,7 @@ func (w *watchdog) testDisks(current *stall) {
 		go func() {
 			defer d.witnessing.Delete(w)
 			path := filepath.Join(d.tmp(), fmt.Sprint("witness.", w.store.temps.Add(1)))
-			err := d.writeSynced(opWitness, opWitness, path, []byte{0})
+			err := writeSynced(d.fs, opWitness, opWitness, path, []byte{0})
 			_ = d.fs.Remove(opWitness, path) // or else Open does
 			w.mu.Lock()
 			defer w.mu.Unlock()
@@ -182,7 +187,7 @@ func (w *watchdog) abandon() {
 // then continues in the background, so it must not write to its caller's memory. discard, if not nil,
 // releases a successful result that came too late.
 func watch[T any](w *watchdog, call func() (T, error), discard func(T)) (none T, _ error) {
-	if !w.mayAbandon() {
+	if !w.mayLeave() {
 		return watchInPlace(w, call)
 	}
 	began, ok := w.begin()

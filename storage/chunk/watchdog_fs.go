@@ -90,7 +90,7 @@ func (f *watchedFile) ReadAt(b []byte, off int64) (int, error) {
 // read is watch for a call that fills dst. One that may be abandoned gets a buffer of its own, since
 // it could otherwise overwrite whatever the caller has put into dst by the time the disk responds.
 func (w *watchdog) read(dst []byte, call func([]byte) (int, error)) (int, error) {
-	if !w.mayAbandon() {
+	if !w.mayLeave() {
 		return watchInPlace(w, func() (int, error) { return call(dst) })
 	}
 	var mu sync.Mutex // guards wanted, and dst while that is true
