@@ -62,6 +62,10 @@ func (n *Node) adopt(s *control.State) {
 	if n.dir.Allows(formats.PagedChunks) {
 		n.chunks.EnablePages()
 	}
+	if n.dir.Allows(formats.ManyDisks) {
+		n.chunks.EnableShardPacks()
+		n.enableChunkCache()
+	}
 	n.cluster.Net.SetFloor(s.Floor.Version)
 	n.cluster.SetAlone(len(s.Nodes) == 1)
 	n.coord.Access.Update(s.Epoch, table)

@@ -53,7 +53,7 @@ func (n *Node) jobTable() []jobs.Job {
 			Tasks:    tasks{n.repair.CompareTask(), n.repair.DamageTask()}},
 		{Name: "rewrite", Summary: "Applies a bucket's storage scheme and encryption to existing files", Unit: "files",
 			Tasks: tasks{n.rewriter.WalkTask(), n.rewriter.ReencodeTask()}},
-		{Name: "scrub", Summary: "Verifies the checksums of all chunks", Unit: "partitions", Tasks: tasks{n.repair.ScrubTask()}},
+		{Name: "scrub", Summary: "Verifies the checksums of all chunks", Unit: "bytes", Tasks: tasks{n.repair.ScrubTask()}},
 		{Name: "sessions", Summary: "Forgets clients that have been away for a day", Tasks: tasks{n.gc.SessionsTask(reclaim.JanitorInterval)}},
 		{Name: "settings", Summary: "Reloads the cluster's secrets and the pauses of jobs", Required: "it resumes the other jobs",
 			Tasks: tasks{n.secrets.Task(), n.admin.PausesTask()}},

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
@@ -174,6 +175,9 @@ func (n *Node) openStores(ctx context.Context) (quarantined bool, err error) {
 	})
 	if err != nil {
 		return false, err
+	}
+	if n.dir.SealedFor() >= formats.ManyDisks.Protocol() {
+		n.enableChunkCache()
 	}
 	if n.diskSet, err = disks.Open(ctx, n.dir, n.chunks); err != nil {
 		return false, err

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"path/filepath"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -32,4 +33,13 @@ func (n *Node) onDisksChanged() {
 	n.repair.Reconsider()
 	n.orphans.Wake.Notify()
 	n.disks.Remeasure.Notify()
+}
+
+// chunkCacheName is the directory in the metadata path from which the chunk store serves its lookups.
+const chunkCacheName = "chunk-index"
+
+// enableChunkCache leaves twice the reserve to the metadata, so that the cache never makes the node
+// refuse data.
+func (n *Node) enableChunkCache() {
+	n.chunks.EnableCache(filepath.Join(n.cfg.MetadataPath, chunkCacheName), 2*max(n.cfg.MetadataReserve, disks.MinFree))
 }

@@ -169,6 +169,9 @@ func (a *app) printStatus(s api.Cluster) error {
 	if s.Labels != nil {
 		fmt.Fprintf(w, "labels\t%s\n", labelsText(*s.Labels))
 	}
+	if text := scrubText(s.Nodes); text != "" {
+		fmt.Fprintf(w, "scrub\t%s\n", text)
+	}
 	fmt.Fprintf(w, "used\t%s\n", storedText(s.Nodes...))
 	fmt.Fprintf(w, "node\t%s\n", s.Node)
 	fmt.Fprintf(w, "version\t%s\n", connectedRelease(s))
@@ -197,6 +200,34 @@ func toleranceText(t api.Tolerance) string {
 		return fmt.Sprintf("%s, %d for writing; reading is limited by %s; writing by %s", reads, t.WriteFailures, t.ReadLimit, t.WriteLimit)
 	}
 	return fmt.Sprintf("%s, %d for writing; limited by %s", reads, t.WriteFailures, t.ReadLimit)
+}
+
+// scrubText says how old the oldest unverified data is, and how far the running scrubs are.
+func scrubText(nodes []api.ClusterNode) string {
+	var oldest *api.ClusterNode
+	var unknown, running, parts []string
+	for i, n := range nodes {
+		switch since := n.Chunks.VerifiedSince; {
+		case n.State == "removed" || n.Stored.ChunkBytes == 0:
+		case since == 0:
+			unknown = append(unknown, n.ID)
+		case oldest == nil || since < oldest.Chunks.VerifiedSince:
+			oldest = &nodes[i]
+		}
+		if n.Chunks.Scrubbing > 0 {
+			running = append(running, fmt.Sprintf("%s (%d%%)", n.ID, n.Chunks.Scrubbing))
+		}
+	}
+	if unknown != nil {
+		parts = append(parts, "no complete scrub is on record for "+strings.Join(unknown, ", "))
+	} else if oldest != nil {
+		since := time.Unix(oldest.Chunks.VerifiedSince, 0).Local().Format(time.DateTime)
+		parts = append(parts, fmt.Sprintf("the oldest unverified data is from %s, on %s", since, oldest.ID))
+	}
+	if running != nil {
+		parts = append(parts, "running on "+strings.Join(running, ", "))
+	}
+	return strings.Join(parts, "; ")
 }
 
 // storedText is the disk space that the nodes' own files take together.

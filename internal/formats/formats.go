@@ -20,7 +20,7 @@ const (
 	Directory = 22
 	// Revision tells apart the builds that lead to Release. Raise it with every change of what
 	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
-	Revision = 19
+	Revision = 20
 
 	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
 	PreviousRelease = "0.4.0"
@@ -80,6 +80,7 @@ const (
 	Failover
 	QueuedLog
 	LocalMkdir
+	ManyDisks
 
 	featureCount
 )
@@ -145,6 +146,7 @@ var table = [featureCount]row{
 	Failover:        {"0.5.0", 24, 22, "chunk groups that fail over before they are rebuilt"},
 	QueuedLog:       {"0.5.0", 24, 22, "queueing every change with --writeback, and caching linked files"},
 	LocalMkdir:      {"0.5.0", 24, 22, "creating a directory in one entry"},
+	ManyDisks:       {"0.5.0", 24, 22, "shards in packs, the cache of the chunk indexes, and each disk's scrub"},
 }
 
 // Features returns all features, oldest first.

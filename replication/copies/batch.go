@@ -130,18 +130,34 @@ func (s *Store) serveBatch(w http.ResponseWriter, r *http.Request, _ want) error
 }
 
 // writeRanges writes the frames of ranges in this node's store.
-func (s *Store) writeRanges(ctx context.Context, w io.Writer, wants []want) (err error) {
-	var k kept
-	for i, ask := range wants {
-		if i == 0 || ask.chunk != wants[i-1].chunk || ask.shard != wants[i-1].shard {
-			if k, err = s.open(ctx, ask.chunk, ask.shard); err != nil {
-				return err
-			}
+func (s *Store) writeRanges(ctx context.Context, w io.Writer, wants []want) error {
+	for len(wants) > 0 {
+		n := 1
+		for n < len(wants) && wants[n].chunk == wants[0].chunk && wants[n].shard == wants[0].shard {
+			n++
 		}
-		if whole := ask.chunk.keptLength(); k.length != whole {
-			return errLength(k.length, whole)
+		if err := s.writeRangesOfOne(ctx, w, wants[:n]); err != nil {
+			return err
 		}
-		if err := s.eachFrame(ctx, ask.chunk.ID, k.sha, ask.off, ask.len, func(b []byte) error { return writeFrame(w, b) }); err != nil {
+		wants = wants[n:]
+	}
+	return nil
+}
+
+// writeRangesOfOne is writeRanges for ranges of one copy or shard.
+func (s *Store) writeRangesOfOne(ctx context.Context, w io.Writer, wants []want) error {
+	first := wants[0]
+	from, done := s.readerFor(first)
+	defer done()
+	k, err := openIn(ctx, from, first.chunk, first.shard)
+	if err != nil {
+		return err
+	}
+	if whole := first.chunk.keptLength(); k.length != whole {
+		return errLength(k.length, whole)
+	}
+	for _, ask := range wants {
+		if err := s.eachFrame(ctx, from, ask.chunk.ID, k.sha, ask.off, ask.len, func(b []byte) error { return writeFrame(w, b) }); err != nil {
 			return err
 		}
 	}

@@ -116,6 +116,11 @@ func (s *Store) putAt(ctx context.Context, node string, l *load, c *content, epo
 // readAt reads [w.off, w.off+w.len) of another node's copy or shard, as far as it
 // goes: begin hears the length of the whole, fn gets the checked bytes in order.
 func (s *Store) readAt(ctx context.Context, node string, w want, begin func(int64) error, fn func([]byte) error) error {
+	return s.readDescribed(ctx, node, w, func(length int64, _ http.Header) error { return begin(length) }, fn)
+}
+
+// readDescribed is readAt that also gives begin the response's header.
+func (s *Store) readDescribed(ctx context.Context, node string, w want, begin func(int64, http.Header) error, fn func([]byte) error) error {
 	ctx, dog, stop := s.watch(ctx, node)
 	defer stop()
 	s.stats.remoteReads.Add(1)
@@ -128,7 +133,7 @@ func (s *Store) readAt(ctx context.Context, node string, w want, begin func(int6
 	if err != nil || length < 1 || length > chunk.MaxLength {
 		return object.Errorf(object.KindInternal, "%s responded to a read with the length %q", node, resp.Header.Get(headLength))
 	}
-	if err := begin(length); err != nil {
+	if err := begin(length, resp.Header); err != nil {
 		return err
 	}
 	buf := iobuf.Get(chunk.FrameSize)

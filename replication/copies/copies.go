@@ -34,7 +34,7 @@ func (c Chunk) keptLength() int64 {
 	return (c.Length + int64(c.Scheme.Data) - 1) / int64(c.Scheme.Data)
 }
 
-// Options of a Store. All but Newer, Live, Missed, Compare, Members, Known, Counts, Near, Logger, Stall, RepairRate and Late are required.
+// Options of a Store. Self, Local, Locate and Client are required.
 type Options struct {
 	Self  string
 	Local *chunk.Store
@@ -62,6 +62,9 @@ type Options struct {
 	Known func(node string) bool
 	// Counts tells whether what a node lacks is missing: not, once others have taken its place; nil: always.
 	Counts func(node string) bool
+	// Arrived reports whether a move has lately brought a chunk's group here for that shard, and so
+	// has written or read every chunk of it; nil: never.
+	Arrived func(c Chunk, shard int) bool
 	// Near tells which holders are read first after this node itself; nil: none.
 	Near   func(node string) bool
 	Logger *slog.Logger

@@ -176,10 +176,17 @@ func (s *Store) planExchange(ctx context.Context, p place, c Chunk, own int) (so
 
 // vouch verifies the local copy or shard for a node that may then delete its own.
 func (s *Store) vouch(ctx context.Context, id object.ChunkID) error {
+	if err := s.checkNotExchanging(id); err != nil {
+		return err
+	}
+	return s.o.Local.Verify(ctx, id)
+}
+
+func (s *Store) checkNotExchanging(id object.ChunkID) error {
 	if exchanged := s.exchanged.Load(); exchanged != nil && *exchanged == id {
 		return object.Errorf(object.KindUnavailable, "this node is replacing its shard: try again")
 	}
-	return s.o.Local.Verify(ctx, id)
+	return nil
 }
 
 // exchangeShard replaces this node's shard of another slot. It stops vouching for that shard before it

@@ -187,14 +187,16 @@ func (s *Store) readHere(ctx context.Context, w want, begin func(int64) error, f
 		return err // a disk that hangs has them all
 	}
 	defer s.reads.Release(1)
-	k, err := s.open(ctx, w.chunk, w.shard)
+	from, done := s.readerFor(w)
+	defer done()
+	k, err := openIn(ctx, from, w.chunk, w.shard)
 	if err != nil {
 		return err
 	}
 	if err := begin(k.length); err != nil {
 		return err
 	}
-	return s.eachFrame(ctx, w.chunk.ID, k.sha, w.off, min(w.len, k.length-w.off), fn)
+	return s.eachFrame(ctx, from, w.chunk.ID, k.sha, w.off, min(w.len, k.length-w.off), fn)
 }
 
 // failed is the error of a read that no holder could serve.

@@ -201,40 +201,49 @@ func (s *Store) wholeFromOthers(ctx context.Context, p place, c Chunk) (data []b
 	return data, shards, err
 }
 
-// whole reads a whole chunk from the spots of p and checks its SHA-256.
+// whole reads a whole chunk from the spots of p and checks its SHA-256. It returns the data of a
+// replicated chunk, or all shards of a coded one.
 func (s *Store) whole(ctx context.Context, p place, c Chunk) (data []byte, shards [][]byte, err error) {
 	if len(p.spots) == 0 {
 		return nil, nil, object.Errorf(object.KindCorrupt, "this node had the chunk's only copy")
 	}
+	var pieces [][]byte
 	if c.Scheme.Coded() {
-		data, shards, err = s.wholeOfShards(ctx, p, c)
+		if shards, err = s.allShards(ctx, p, c); err != nil {
+			return nil, nil, err
+		}
+		pieces = shards[:c.Scheme.Data]
 	} else {
 		data = make([]byte, c.Length)
 		n, _, failures := s.readCopy(ctx, p, c, 0, data)
 		if failures != nil {
-			err = s.failed(c, failures)
-		} else if n < len(data) {
-			err = object.Errorf(object.KindCorrupt, "the other copies have %d bytes, not %d", n, len(data))
+			return nil, nil, s.failed(c, failures)
 		}
+		if n < len(data) {
+			return nil, nil, object.Errorf(object.KindCorrupt, "the other copies have %d bytes, not %d", n, len(data))
+		}
+		pieces = [][]byte{data}
 	}
-	if err == nil && digest.SHA256(data) != c.SHA256 {
+	sum, left := digest.NewSHA256(), c.Length
+	for _, piece := range pieces {
+		piece = piece[:min(int64(len(piece)), left)] // the padding is no part of the chunk
+		sum.Write(piece)
+		left -= int64(len(piece))
+	}
+	if [32]byte(sum.Sum(nil)) != c.SHA256 {
 		err = object.Errorf(object.KindCorrupt, "the data on the other replica nodes does not match the chunk's SHA-256")
 	}
 	return data, shards, err
 }
 
-func (s *Store) wholeOfShards(ctx context.Context, p place, c Chunk) ([]byte, [][]byte, error) {
+func (s *Store) allShards(ctx context.Context, p place, c Chunk) ([][]byte, error) {
 	codec, err := s.codecs.get(c.Scheme)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	shards, err := s.gather(ctx, p, c, -1, 0, int(c.keptLength()))
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	data, err := codec.Join(shards, int(c.Length))
-	if err == nil {
-		err = codec.Reconstruct(shards, nil)
-	}
-	return data, shards, err
+	return shards, codec.Reconstruct(shards, nil)
 }

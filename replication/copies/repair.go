@@ -78,8 +78,8 @@ func (s *Store) repair(ctx context.Context, p place, c Chunk, shard int) error {
 		fetch, store = s.whole, func(data []byte) error { return s.exchangeShard(ctx, holders, c, own, data) }
 	}
 	room := c.Length
-	if c.Scheme.Coded() { // the shards, the chunk, and what is stored
-		room = min(3*c.keptLength()*int64(c.Scheme.Width()), codeBytes)
+	if c.Scheme.Coded() { // all shards, a hedge, and what is stored
+		room = min(c.keptLength()*int64(c.Scheme.Width()+2), codeBytes)
 	}
 	release, err := s.reserveForRepair(ctx, room)
 	if err != nil {
@@ -88,6 +88,11 @@ func (s *Store) repair(ctx context.Context, p place, c Chunk, shard int) error {
 	defer release()
 	mend := s.mends.begin(c.ID)
 	defer mend.end()
+	if c.Scheme.Coded() {
+		if data := s.copyShard(ctx, p, c, shard); data != nil {
+			return s.restore(ctx, c, mend, func() error { return store(data) })
+		}
+	}
 	data, shards, err := fetch(ctx, p, c)
 	if err != nil {
 		return err
@@ -222,7 +227,7 @@ func (s *Store) Push(ctx context.Context, c Chunk) error {
 		return err
 	}
 	data := make([]byte, 0, c.Length)
-	err = s.eachFrame(ctx, c.ID, c.SHA256, 0, c.Length, func(b []byte) error {
+	err = s.eachFrame(ctx, s.o.Local, c.ID, c.SHA256, 0, c.Length, func(b []byte) error {
 		data = append(data, b...)
 		return nil
 	})
@@ -245,7 +250,7 @@ func (s *Store) pushShard(ctx context.Context, p place, c Chunk) error {
 	if err != nil {
 		return err
 	}
-	t, err := s.trailer(ctx, c.ID, info.Ref)
+	t, err := readTrailer(ctx, s.o.Local, c.ID, info.Ref)
 	switch {
 	case err != nil:
 		return err

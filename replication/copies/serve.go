@@ -226,6 +226,9 @@ func (s *Store) take(ctx context.Context, id object.ChunkID, scheme Scheme, epoc
 }
 
 func (s *Store) serveRead(w http.ResponseWriter, r *http.Request, ask want) error {
+	if r.Method == http.MethodHead && r.URL.Query().Get("index") != "" {
+		return s.servePresence(w, ask)
+	}
 	peer := peerOf(r)
 	if err := s.gets.acquire(r.Context(), peer, 1, s.o.Stall/2); err != nil {
 		return err
@@ -236,7 +239,9 @@ func (s *Store) serveRead(w http.ResponseWriter, r *http.Request, ask want) erro
 			return err
 		}
 	}
-	k, err := s.open(r.Context(), ask.chunk, ask.shard)
+	from, done := s.readerFor(ask)
+	defer done()
+	k, err := openIn(r.Context(), from, ask.chunk, ask.shard)
 	if err != nil {
 		return err
 	}
@@ -246,10 +251,11 @@ func (s *Store) serveRead(w http.ResponseWriter, r *http.Request, ask want) erro
 		w.Header().Set(headSize, strconv.FormatInt(k.size, 10))
 		return nil
 	}
+	w.Header().Set(headStored, hex.EncodeToString(k.sha[:]))
 	n := max(0, min(ask.len, k.length-ask.off))
 	w.Header().Set("Content-Length", strconv.FormatInt(wireLength(ask.off, n), 10))
 	var gone error
-	err = s.eachFrame(r.Context(), ask.chunk.ID, k.sha, ask.off, n, func(b []byte) error {
+	err = s.eachFrame(r.Context(), from, ask.chunk.ID, k.sha, ask.off, n, func(b []byte) error {
 		gone = writeFrame(w, b)
 		return gone
 	})
@@ -273,13 +279,17 @@ type kept struct {
 // open finds this node's copy or shard, and refuses one that is not what is
 // asked for: KindCorrupt. Its frames are not read.
 func (s *Store) open(ctx context.Context, c Chunk, shard int) (kept, error) {
-	info, err := s.o.Local.Stat(ctx, c.ID)
+	return openIn(ctx, s.o.Local, c, shard)
+}
+
+func openIn(ctx context.Context, from chunkReader, c Chunk, shard int) (kept, error) {
+	info, err := from.Stat(ctx, c.ID)
 	if err != nil {
 		return kept{}, err
 	}
 	k := kept{sha: info.SHA256, length: info.Length, whole: info.SHA256, size: info.Length}
 	if c.Scheme.Coded() {
-		t, err := s.trailer(ctx, c.ID, info.Ref)
+		t, err := readTrailer(ctx, from, c.ID, info.Ref)
 		if err == nil {
 			err = t.fits(c.Scheme, shard)
 		}

@@ -76,13 +76,13 @@ func (t trailer) fits(scheme Scheme, shard int) error {
 	return nil
 }
 
-// trailer reads the trailer of the shard that this node keeps.
-func (s *Store) trailer(ctx context.Context, id object.ChunkID, ref chunk.Ref) (t trailer, err error) {
+// readTrailer reads the trailer of the shard that this node stores.
+func readTrailer(ctx context.Context, from chunkReader, id object.ChunkID, ref chunk.Ref) (t trailer, err error) {
 	if ref.Length <= trailerSize {
 		return t, object.Errorf(object.KindCorrupt, "the stored data is too short for a shard")
 	}
 	b := make([]byte, trailerSize)
-	if _, err := s.o.Local.ReadAt(ctx, id, ref.SHA256, ref.Length-trailerSize, b); err != nil {
+	if _, err := from.ReadAt(ctx, id, ref.SHA256, ref.Length-trailerSize, b); err != nil {
 		return t, err
 	}
 	if t, err = parseTrailer(b); err != nil {

@@ -36,6 +36,7 @@ type speed struct {
 	beaten    int                    // times in a row
 	avoided   time.Time
 	noBatches time.Time // until then
+	noShards  time.Time // likewise
 }
 
 func (l *speeds) at(node string) *speed {
@@ -85,6 +86,19 @@ func (l *speeds) takesBatches(node string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return time.Now().After(l.at(node).noBatches)
+}
+
+// pauseShards notes that a node has failed to hand over a shard.
+func (l *speeds) pauseShards(node string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.at(node).noShards = time.Now().Add(copyPause)
+}
+
+func (l *speeds) givesShards(node string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Now().After(l.at(node).noShards)
 }
 
 // patience is how long to wait for a holder before another is asked too.

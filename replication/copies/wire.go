@@ -18,8 +18,9 @@ import (
 // What nodes say to each other, over HTTP/1.1 on the transport's connections.
 //
 //	PUT  /chunks/ID?s=1+2          body: what to keep       X-Epoch, X-Crc32c; X-Sha256 both ways
-//	GET  /chunks/ID?s&i&sha&off&len                         answers X-Length, frames
+//	GET  /chunks/ID?s&i&sha&off&len                         answers X-Length, X-Stored, frames
 //	HEAD /chunks/ID?s&i&sha[&verify=1]                      answers X-Length, X-Sha256, X-Size
+//	HEAD /chunks/ID?s&i&index=1                             answers X-Arrived or not; reads no disk
 //	POST /chunks/read?s            body: ranges (batch.go)  answers frames
 //	POST /chunks/ID/repair?s&sha&len                        "your copy is missing or bad"
 //	POST /chunks/compare?n                                  "you lack n chunks: compare all you have"
@@ -30,16 +31,19 @@ import (
 // bytes (zeros: any), off and len a range of the copy or shard. X-Length is the length of the
 // whole copy or shard, without its trailer. Errors carry X-Kind, X-Epoch (the holder's, of the
 // chunk's group) and what went wrong as text. Older nodes omit X-Sha256 from a PUT; the receiver
-// then computes it.
+// then computes it. X-Stored is the SHA-256 of the copy, or of the shard with its trailer. Older
+// nodes omit it, and take a HEAD with index for a plain one.
 const (
-	headEpoch  = "X-Epoch"
-	headSum    = "X-Crc32c"
-	headSHA    = "X-Sha256"
-	headLength = "X-Length"
-	headSize   = "X-Size" // of the chunk
-	headKind   = "X-Kind"
-	maxDelete  = 4096 // ids in one request
-	maxText    = 4 << 10
+	headEpoch   = "X-Epoch"
+	headSum     = "X-Crc32c"
+	headSHA     = "X-Sha256"
+	headLength  = "X-Length"
+	headSize    = "X-Size" // of the chunk
+	headKind    = "X-Kind"
+	headStored  = "X-Stored"
+	headArrived = "X-Arrived"
+	maxDelete   = 4096 // ids in one request
+	maxText     = 4 << 10
 )
 
 // A read is answered in frames:

@@ -151,18 +151,19 @@ type Chunks struct {
 	Corrupt         int64 `json:"corrupt"`          // copies and shards found damaged
 	Repaired        int64 `json:"repaired"`         // fetched from others, also of groups that moved here
 	RepairedBytes   int64 `json:"repaired_bytes"`
-	Failed          int64 `json:"failed"`        // repairs that failed repeatedly; later comparisons retry them
-	Lost            int64 `json:"lost"`          // live chunks of which no node has a good copy
-	Dropped         int64 `json:"dropped"`       // files of chunks that moved away
-	Waiting         int   `json:"waiting"`       // known missing or bad copies, here or on unreachable nodes, that await repair
-	BytesToGo       int64 `json:"bytes_to_go"`   // that it lacks, and an estimate of those that are to move to it
-	MovingGroups    int   `json:"moving_groups"` // chunk groups of the cluster that are moving
-	MovesLeft       int   `json:"moves_left"`    // slots of groups that are not where they are planned
-	Compared        int64 `json:"compared"`      // when its files were last compared with the metadata, in Unix seconds; 0 if never
-	Scrubbed        int64 `json:"scrubbed"`      // when the last scrub of all its chunks ended, in Unix seconds; 0 if never
-	Scrubbing       int64 `json:"scrubbing"`     // the progress of the running scrub, from 1 to 99 percent; 0 if none runs
-	Rate            int64 `json:"rate"`          // the current limit for repairs, and for moves, in bytes per second
-	Speed           int64 `json:"speed"`         // their recent throughput, in bytes per second
+	Failed          int64 `json:"failed"`         // repairs that failed repeatedly; later comparisons retry them
+	Lost            int64 `json:"lost"`           // live chunks of which no node has a good copy
+	Dropped         int64 `json:"dropped"`        // files of chunks that moved away
+	Waiting         int   `json:"waiting"`        // known missing or bad copies, here or on unreachable nodes, that await repair
+	BytesToGo       int64 `json:"bytes_to_go"`    // that it lacks, and an estimate of those that are to move to it
+	MovingGroups    int   `json:"moving_groups"`  // chunk groups of the cluster that are moving
+	MovesLeft       int   `json:"moves_left"`     // slots of groups that are not where they are planned
+	Compared        int64 `json:"compared"`       // when its files were last compared with the metadata, in Unix seconds; 0 if never
+	Scrubbed        int64 `json:"scrubbed"`       // when the last scrub of all its chunks ended, in Unix seconds; 0 if never
+	Scrubbing       int64 `json:"scrubbing"`      // the progress of the running scrub, from 1 to 99 percent; 0 if none runs
+	Rate            int64 `json:"rate"`           // the current limit for repairs, and for moves, in bytes per second
+	Speed           int64 `json:"speed"`          // their recent throughput, in bytes per second
+	VerifiedSince   int64 `json:"verified_since"` // every chunk was verified or written after this time, in Unix seconds; 0 if unknown
 }
 
 // Placement is the response to GET /cluster/partitions.

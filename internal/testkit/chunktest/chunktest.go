@@ -1,5 +1,5 @@
 // Package chunktest finds and changes the chunks in a storage path behind a node's back, for tests.
-// It reads chunk files and version 1 of packs by itself, without the index.
+// It reads chunk files and packs by itself, without the index.
 package chunktest
 
 import (

@@ -44,6 +44,27 @@ func TestPacksStartWithProtocol17(t *testing.T) {
 	})
 }
 
+// The previous release reads no record of a shard's size, and expects no cache in its metadata path.
+func TestShardPacksAndTheCacheStartWithProtocol24(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		for protocol, want := range map[uint64]bool{23: false, 24: true} {
+			cfg := NewConfig(t)
+			cfg.ChunkSize = 4 << 20
+			n, err := OpenSpeaking(t, cfg, transport.MinVersion, protocol)
+			Must(t, err)
+			_, err = n.CreateBucket(t.Context(), "box", "me")
+			Must(t, errors.Join(err, n.Parts.Coord.RaiseFloor(t.Context(), protocol)))
+			MustPut(t, n, "shard", RandomBytes(1, 1<<20+64))
+			packed := StoredChunks(t, cfg.StoragePaths[0])[0].Packed()
+			MustPut(t, n, "file", RandomBytes(2, 2<<20))
+			Must(t, n.Close())
+			if _, err = os.Stat(filepath.Join(cfg.MetadataPath, "chunk-index")); packed != want || (err == nil) != want {
+				t.Errorf("protocol %d: the shard is packed: %t; the cache: %v", protocol, packed, err)
+			}
+		}
+	})
+}
+
 // Chunks are paged only once older builds refuse the store.
 func TestPagedChunksStartWithProtocol12(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {

@@ -97,7 +97,7 @@ func TestUnreadableChunk(t *testing.T) {
 		}
 		bad.Store(&first)
 		damageChunk(t, n, list[len(list)-1].ID)
-		if err := n.Parts.Repair.ScrubChunks(t.Context(), 0); err != nil {
+		if err := n.Parts.Repair.ScrubChunks(t.Context(), false); err != nil {
 			t.Fatal(err)
 		}
 		Eventually(t, "both replaced", func() error {

@@ -33,4 +33,5 @@ type ChunkStatus struct {
 	Scrubbing       int64 `json:"scrubbing"`        // progress of the running scrub, 1 to 99 percent; 0: none
 	Rate            int64 `json:"rate"`             // bytes per second that repairs, and moves, may take now
 	Speed           int64 `json:"speed"`            // bytes per second that they have lately fetched
+	VerifiedSince   int64 `json:"verified_since"`   // every chunk was verified or written after this, in Unix seconds; 0: unknown
 }

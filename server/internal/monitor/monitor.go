@@ -299,6 +299,7 @@ func emitStatus(e emitter, st replication.Status) {
 	e.counter("repaired_bytes_total", st.Chunks.RepairedBytes, "Bytes received over the network for repairs since this node started.")
 	e.counter("moved_chunks_total", st.Chunks.Dropped, "Chunks that have moved off this node since it started.")
 	e.gauge("last_scrub_timestamp_seconds", st.Chunks.Scrubbed, "Unix time at which this node last finished verifying all its chunks; 0 if never.")
+	e.gauge("verified_since_timestamp_seconds", st.Chunks.VerifiedSince, "Unix time after which every chunk of this node was verified or written; 0 if unknown.")
 	e.gauge("dead_chunk_bytes", st.DeadChunkBytes, "Estimated bytes of stored chunks that no file uses, before replication, in the partitions that this node leads.")
 	e.counter("directory_splits_total", st.Splits, "Directories, and fragments of them, that this node has split since it started.")
 	e.gauge("repair_rate_bytes", st.Chunks.Rate, "Bytes per second that this node may now fetch for repairs, and separately for moves.")

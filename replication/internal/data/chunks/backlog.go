@@ -124,7 +124,7 @@ func (b *backlog) toArrive(width int, groups []control.GroupKey) int64 {
 type chunkCounts struct {
 	backlog backlog
 
-	corrupt, dropped, compared, scrubbed, scrubbing atomic.Int64
+	corrupt, dropped, compared, scrubbed, scrubbing, verifiedSince atomic.Int64
 
 	reportedMissing atomic.Int64 // unidentified chunks reported missing since the last comparison
 }
@@ -136,7 +136,7 @@ func (mgr *Manager) Status() types.ChunkStatus {
 	out := types.ChunkStatus{UnderReplicated: missing.chunks, Corrupt: c.corrupt.Load(), Lost: missing.lost,
 		Dropped: c.dropped.Load(), BytesToGo: missing.bytes, Compared: c.compared.Load(),
 		Repaired: s.Repaired, RepairedBytes: s.Fetched, Failed: s.RepairFailed,
-		Scrubbed: c.scrubbed.Load(), Scrubbing: c.scrubbing.Load(), Waiting: s.Waiting + int(c.reportedMissing.Load()),
+		Scrubbed: c.scrubbed.Load(), VerifiedSince: c.verifiedSince.Load(), Scrubbing: c.scrubbing.Load(), Waiting: s.Waiting + int(c.reportedMissing.Load()),
 		Rate: mgr.Moves.Fetch.Rate(), Speed: mgr.pacing.speed.Load()}
 	state := mgr.Cluster.State()
 	if state == nil {

@@ -1,8 +1,10 @@
 package chunks
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 
@@ -13,12 +15,30 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// copyProgress is what earlier attempts have done for a group that is moving. The old replica nodes
+// had adopted the move when they were listed, so a part that was listed once needs no second listing:
+// any later chunk is written to the new nodes too.
+type copyProgress struct {
+	after   object.ChunkID          // each listed chunk up to this ID is resolved or waiting
+	ended   bool                    // and so is each after it
+	waiting map[object.ChunkID]bool // not committed yet, or could not be fetched
+	bytes   int64                   // the size of the resolved chunks
+}
+
+// covers reports whether an earlier page has dealt with an ID.
+func (p *copyProgress) covers(id object.ChunkID) bool {
+	return p.ended || p.after != (object.ChunkID{}) && id.Compare(p.after) <= 0
+}
+
 // incomingGroup is a chunk group that is being copied to this node.
 type incomingGroup struct {
 	steward.CopyMove
-	from       []control.NodeID // the old replica nodes
-	unresolved int              // chunks of the pages so far that are not resolved
-	bytes      int64            // the size of the resolved chunks
+	*copyProgress
+	from []control.NodeID // the old replica nodes
+	slot int              // this node's, after the move
+	// stays means that this node has that slot already. If the group has no empty slot either, the
+	// move need not read what the node has. Otherwise the node may have kept a misplaced shard.
+	stays, full bool
 
 	// State of the current page.
 	resolved map[object.ChunkID]bool // verified here, or no longer needed or obtainable
@@ -26,10 +46,14 @@ type incomingGroup struct {
 	listed   int                     // old replica nodes that returned a listing in this round
 }
 
-// CopyGroups copies the listed groups to this node (steward.Config.Copy). The next call resumes
-// unfinished work, even after a crash, because intact chunks are not fetched again.
+// CopyGroups copies the listed groups to this node (steward.Config.Copy). The next call goes on where
+// this one has ended. After a crash it starts again, but fetches no intact chunk twice.
 func (mgr *Manager) CopyGroups(ctx context.Context, list []steward.CopyMove) error {
-	byWidth := map[int]map[int]*incomingGroup{}
+	if mgr.Moves.startOver.Swap(false) {
+		mgr.Moves.incoming = nil
+	}
+	self := placement.NodeID(mgr.Cluster.NodeID)
+	byWidth, incoming := map[int]map[int]*incomingGroup{}, map[control.GroupKey]*copyProgress{}
 	for _, m := range list {
 		k := m.Group
 		l := mgr.Placement.ByWidth[k.Width].Load()
@@ -43,8 +67,12 @@ func (mgr *Manager) CopyGroups(ctx context.Context, list []steward.CopyMove) err
 		if byWidth[k.Width] == nil {
 			byWidth[k.Width] = map[int]*incomingGroup{}
 		}
-		byWidth[k.Width][k.Group] = &incomingGroup{CopyMove: m, from: g.Holders}
+		incoming[k] = cmp.Or(mgr.Moves.incoming[k], &copyProgress{waiting: map[object.ChunkID]bool{}})
+		slot := slices.Index(g.Next, self)
+		byWidth[k.Width][k.Group] = &incomingGroup{CopyMove: m, copyProgress: incoming[k], from: g.Holders,
+			slot: slot, stays: slot >= 0 && g.Holders[slot] == self, full: !slices.Contains(g.Holders, placement.None)}
 	}
+	mgr.Moves.incoming = incoming
 	var errs []error
 	for width, todo := range byWidth {
 		if l := mgr.Placement.ByWidth[width].Load(); l != nil { // else it was retired meanwhile
@@ -56,29 +84,54 @@ func (mgr *Manager) CopyGroups(ctx context.Context, list []steward.CopyMove) err
 
 // copyWidth copies groups of one width a page at a time, in order of chunk ID. It returns
 // KindUnavailable if some groups must wait for unreachable nodes or uncommitted chunks.
-func (mgr *Manager) copyWidth(ctx context.Context, l *placement.Layout, todo map[int]*incomingGroup) error {
-	var errs []error
-	for p := (page{ahead: map[control.NodeID]*nodeListing{}}); len(todo) > 0; p = (page{after: p.end, ahead: p.ahead}) {
-		err, fatal := mgr.copyPage(ctx, l, todo, &p)
-		if errs = append(errs, err); fatal {
-			return errors.Join(errs...)
-		}
-		if p.last {
+func (mgr *Manager) copyWidth(ctx context.Context, l *placement.Layout, groups map[int]*incomingGroup) error {
+	unreachable, err := mgr.retryWaiting(ctx, l.Width, groups)
+	errs, fatal := []error{unreachable, err}, err != nil
+	todo := maps.Clone(groups)
+	maps.DeleteFunc(todo, func(_ int, t *incomingGroup) bool { return t.ended || len(t.waiting) > maxWaiting })
+	for p := (page{after: leastProgress(todo), ahead: map[control.NodeID]*nodeListing{}}); len(todo) > 0 && !fatal; p = (page{after: p.end, ahead: p.ahead}) {
+		err, fatal = mgr.copyPage(ctx, l, todo, &p)
+		if errs = append(errs, err); p.last {
 			break
 		}
 	}
-	unresolved := 0
-	for _, t := range todo {
-		if unresolved += t.unresolved; t.unresolved == 0 {
-			mgr.Moves.counts.backlog.recordGroup(l.Width, t.bytes)
+	waiting := 0
+	for _, t := range groups {
+		if waiting += len(t.waiting); t.ended && len(t.waiting) == 0 && !mgr.Moves.startOver.Load() {
+			if !t.stays {
+				mgr.Moves.counts.backlog.recordGroup(l.Width, t.bytes)
+				mgr.Moves.slots.arrive(t.Group, t.slot)
+			}
 			mgr.Moves.markVerified(t.Group)
 		}
 	}
-	if unresolved > 0 {
+	if waiting > 0 {
 		errs = append(errs, object.Errorf(object.KindUnavailable,
-			"%d chunks of incoming groups are not committed yet or could not be fetched", unresolved))
+			"%d chunks of incoming groups are not committed yet or could not be fetched", waiting))
 	}
 	return errors.Join(errs...)
+}
+
+// leastProgress returns the ID up to which all groups are done.
+func leastProgress(groups map[int]*incomingGroup) (after object.ChunkID) {
+	list := slices.Collect(maps.Values(groups))
+	if len(list) == 0 {
+		return after
+	}
+	return slices.MinFunc(list, func(a, b *incomingGroup) int { return a.after.Compare(b.after) }).after
+}
+
+// retryWaiting is fetchPending for the chunks that earlier attempts have left.
+func (mgr *Manager) retryWaiting(ctx context.Context, width int, groups map[int]*incomingGroup) (unreachable, fatal error) {
+	for _, t := range groups {
+		t.pending, t.resolved = t.waiting, map[object.ChunkID]bool{}
+	}
+	unreachable, fatal = mgr.fetchPending(ctx, width, groups)
+	for _, t := range groups {
+		maps.DeleteFunc(t.waiting, func(id object.ChunkID, _ bool) bool { return t.resolved[id] })
+		t.pending, t.resolved = nil, nil
+	}
+	return unreachable, fatal
 }
 
 // page is the range of chunk IDs (after, end].
@@ -137,15 +190,23 @@ func (mgr *Manager) copyPage(
 			break // an immediate retry would fail too
 		}
 	}
-	for _, t := range todo {
+	if ctx.Err() != nil {
+		return errors.Join(append(errs, ctx.Err())...), true
+	}
+	for i, t := range todo {
 		for id := range t.pending {
 			if p.has(id) && !t.resolved[id] {
-				t.unresolved++
+				t.waiting[id] = true
 			}
 		}
-		t.resolved, t.pending = nil, nil
+		if t.ended = p.last; !t.covers(p.end) {
+			t.after = p.end
+		}
+		if t.resolved, t.pending = nil, nil; len(t.waiting) > maxWaiting {
+			delete(todo, i) // it goes on when these are resolved
+		}
 	}
-	return errors.Join(append(errs, ctx.Err())...), ctx.Err() != nil
+	return errors.Join(errs...), false
 }
 
 // listNode returns a node's chunks that match sel.
@@ -229,7 +290,7 @@ func (mgr *Manager) listSources(
 	for _, ids := range lists {
 		total += len(ids)
 		for _, id := range ids {
-			if t := todo[int(placement.Hash(id)%uint64(groupCount))]; t != nil && p.has(id) && !t.resolved[id] {
+			if t := todo[int(placement.Hash(id)%uint64(groupCount))]; t != nil && p.has(id) && !t.covers(id) && !t.resolved[id] {
 				t.pending[id] = true
 			}
 		}

@@ -17,8 +17,8 @@ import (
 // DropTask runs DropMoved at startup, after a group has moved away, and hourly.
 func (mgr *Manager) DropTask() jobs.Task { return hourly(mgr.Moves.drop, mgr.DropMoved) }
 
-// DropMoved deletes the files of chunks that belong elsewhere, each once a quorum of its replica
-// nodes has verified its own copy. remaining reports that some files had to stay.
+// DropMoved deletes the files of chunks that belong elsewhere, each once its successor, or a
+// quorum of its replica nodes, has verified its own. remaining reports that some files had to stay.
 func (mgr *Manager) DropMoved(ctx context.Context) (remaining bool, err error) {
 	if mgr.Cluster.Rejoining.Load() { // the plan may bring their groups back
 		return true, nil
@@ -103,13 +103,15 @@ func (mgr *Manager) dropIfSafe(ctx context.Context, c namespace.ChunkRef) (stays
 	if err := mgr.Moves.Read.Wait(ctx, max(c.Length, 1)); err != nil {
 		return true, err
 	}
-	_, hasQuorum, err := mgr.Copies.Survey(ctx, FromRef(c))
-	if err != nil {
-		return true, err
-	}
-	if !hasQuorum {
-		mgr.push(ctx, c)
-		return true, nil
+	if !mgr.Copies.Superseded(ctx, FromRef(c)) {
+		_, hasQuorum, err := mgr.Copies.Survey(ctx, FromRef(c))
+		if err != nil {
+			return true, err
+		}
+		if !hasQuorum {
+			mgr.push(ctx, c)
+			return true, nil
+		}
 	}
 	dropped, err := mgr.dropOne(ctx, c, site.Since)
 	return !dropped, err
@@ -146,8 +148,8 @@ func (mgr *Manager) push(ctx context.Context, c namespace.ChunkRef) {
 
 // dropOne deletes a chunk's file, unless its placement changed after the quorum was verified.
 func (mgr *Manager) dropOne(ctx context.Context, c namespace.ChunkRef, since uint64) (dropped bool, err error) {
-	mgr.Moves.placementMu.Lock()
-	defer mgr.Moves.placementMu.Unlock()
+	mgr.Moves.placementMu.RLock()
+	defer mgr.Moves.placementMu.RUnlock()
 	site, err := mgr.Placement.Locate(c.ID, copies.SchemeOf(c.Scheme))
 	if err != nil || site.Since != since || site.Includes(placement.NodeID(mgr.Cluster.NodeID)) {
 		return false, err

@@ -22,6 +22,10 @@ func (mgr *Manager) fetchPending(ctx context.Context, width int, todo map[int]*i
 	groupOf := map[object.ChunkID]*incomingGroup{}
 	for _, t := range todo {
 		for id := range t.pending {
+			if t.stays && t.full && mgr.has(id) {
+				t.resolved[id] = true
+				continue
+			}
 			byOwner[id.Owner] = append(byOwner[id.Owner], id)
 			groupOf[id] = t
 		}
@@ -41,7 +45,9 @@ func (mgr *Manager) fetchPending(ctx context.Context, width int, todo map[int]*i
 			g, gctx := errgroup.WithContext(ctx)
 			g.SetLimit(mgr.fetchers())
 			for _, c := range refs {
-				if copies.SchemeOf(c.Scheme).Width() != width { // belongs to another width's placement
+				scheme := copies.SchemeOf(c.Scheme)
+				if scheme.Width() != width || // it belongs to another width's placement
+					groupOf[c.ID].stays && !scheme.Coded() && mgr.has(c.ID) { // a copy cannot be misplaced
 					resolved = append(resolved, c.ID)
 					continue
 				}
@@ -70,6 +76,12 @@ func (mgr *Manager) fetchPending(ctx context.Context, width int, todo map[int]*i
 		}
 	}
 	return errors.Join(errs...), nil
+}
+
+// has reports whether this node has a chunk by its index. An inaccessible one counts as missing.
+func (mgr *Manager) has(id object.ChunkID) bool {
+	here, err := mgr.Store.Has(id)
+	return here && err == nil
 }
 
 // lookUpChunks returns the chunks that their owner records as live (refs) and as being released

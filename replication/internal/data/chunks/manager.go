@@ -56,11 +56,12 @@ type Manager struct {
 	Moves     Moves
 
 	pacing      pacing
-	damaged     chan object.ChunkID   // quarantined chunks that await repair
-	suspect     wait.Signal           // requests a scrub
-	quarantined wait.Signal           // damaged has grown
-	scrubAll    atomic.Bool           // the next scrub must not resume an earlier one
-	toScrub     atomic.Int64          // the owners that the current scrub has not finished
+	damaged     chan object.ChunkID // quarantined chunks that await repair
+	suspect     wait.Signal         // requests a scrub
+	quarantined wait.Signal         // damaged has grown
+	scrubAll    atomic.Bool         // the next scrub must not resume an earlier one
+	toScrub     atomic.Int64        // the bytes that the current scrub has not read
+	scrubState  scrubState
 	fetchError  atomic.Pointer[error] // the latest
 }
 
@@ -83,6 +84,7 @@ func (mgr *Manager) ScrubSoon() {
 
 // Reconsider compares the chunks and drops the moved ones soon, because records or disks have changed.
 func (mgr *Manager) Reconsider() {
+	mgr.Moves.startOver.Store(true)
 	mgr.Moves.Compare.Notify()
 	mgr.Moves.drop.Notify()
 }

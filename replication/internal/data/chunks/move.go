@@ -35,6 +35,8 @@ const (
 	// listing requested from one node.
 	pageChunks     = 1 << 16
 	minPagePerNode = 256
+	// maxWaiting is the number of unresolved chunks beyond which a group is listed no further.
+	maxWaiting = 4096
 	// minSnapshotRate keeps a replica from waiting hours for its snapshot, during which the loss of
 	// another replica would cost the partition its majority.
 	minSnapshotRate = 16 << 20
@@ -54,13 +56,19 @@ type Moves struct {
 	// that had a failover, or may have followed one.
 	oldUploadsEnded atomic.Pointer[func() bool]
 
-	// placementMu is held while adopting placements and while deleting files that belong elsewhere.
+	// placementMu is held while adopting placements, and shared while deleting files that belong elsewhere.
 	// Otherwise a deletion based on an older map could remove a chunk that was verified after its
 	// group moved here.
-	placementMu wait.Mutex
+	placementMu wait.RWMutex
 
 	mu       sync.Mutex // guards verified; a leaf lock
 	verified map[control.GroupKey]bool
+
+	slots slotHistory
+	// incoming is the progress of the groups that are moving here. Only CopyGroups uses it.
+	incoming map[control.GroupKey]*copyProgress
+	// startOver makes CopyGroups forget that progress, because a disk may have taken chunks with it.
+	startOver atomic.Bool
 
 	page       int          // pageChunks, except in tests
 	Pages      atomic.Int64 // page listings so far
@@ -159,6 +167,7 @@ func (mgr *Manager) AdoptPlacement(old, s *control.State) (wake func()) {
 	}
 	mgr.Moves.epoch.Store(s.Epoch) // only after the placements; maps arrive in order
 	mgr.Moves.dropFinished(s)
+	mgr.Moves.slots.adopt(s, placement.NodeID(mgr.Cluster.NodeID))
 	return func() {
 		if lostGroup || returned {
 			mgr.Moves.drop.Notify()

@@ -32,7 +32,7 @@ func TestMoveDoesNotRescanSparseNode(t *testing.T) {
 		}
 		return ids, nil
 	}
-	todo := map[int]*incomingGroup{0: {from: []control.NodeID{"a", "b", "thin"}, CopyMove: steward.CopyMove{Lists: 2}}}
+	todo := map[int]*incomingGroup{0: {copyProgress: &copyProgress{}, from: []control.NodeID{"a", "b", "thin"}, CopyMove: steward.CopyMove{Lists: 2}}}
 	seen, pages := map[object.ChunkID]bool{}, 0
 	for p := (page{last: false, ahead: map[control.NodeID]*nodeListing{}}); !p.last; pages++ {
 		p = page{after: p.end, last: true, ahead: p.ahead}

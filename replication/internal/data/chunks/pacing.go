@@ -16,6 +16,8 @@ const (
 	pacingInterval = time.Second
 	// speedMemory is the time over which the speed is averaged.
 	speedMemory = 20 * time.Second
+	// disksPerShare is the number of disks that one share of fetchers keeps busy.
+	disksPerShare = 4
 )
 
 // boostFor returns the factor on the base rate for a mean number of requests in flight at a node.
@@ -44,6 +46,9 @@ type pacing struct {
 	mu    sync.Mutex // guards what follows
 	fixed int64      // the cluster's rate, or 0
 	boost int64      // the factor that the clients' load allows, or 0 without work
+	// scrubNeeds is the rate at which the running scrub ends within its period, or 0 if none runs.
+	scrubNeeds int64
+	repairing  bool // this node or the cluster has chunks to fetch, which the scrub must not slow down
 }
 
 // Boost returns the factor on the base rate of other background work (jobs.Runner.Boost). It is 1
@@ -65,9 +70,10 @@ func (mgr *Manager) factor() int64 {
 
 // fetchers returns how many chunks to work on at a time. Small chunks are bound by that, not by the rate.
 func (mgr *Manager) fetchers() int {
+	shares := max(len(mgr.Store.DiskSizes())/disksPerShare, 1)
 	mgr.pacing.mu.Lock()
 	defer mgr.pacing.mu.Unlock()
-	return Fetchers * int(min(mgr.factor(), 4))
+	return Fetchers * int(min(mgr.factor(), 4)) * shares
 }
 
 // SetRates applies the cluster's repair rate, or this node's own if none is set. Raft snapshots
@@ -91,7 +97,11 @@ func (mgr *Manager) changePacing(change func(*pacing)) {
 	m.Fetch.SetRate(rate)
 	m.Repair.SetRate(rate)
 	m.Read.SetRate(ReadFactor * rate)
-	m.Scrub.SetRate(base / ScrubRateDivisor)
+	scrub := max(base/ScrubRateDivisor, mgr.pacing.scrubNeeds)
+	if mgr.pacing.scrubNeeds > 0 && !mgr.pacing.repairing {
+		scrub *= mgr.factor()
+	}
+	m.Scrub.SetRate(scrub)
 	mgr.Copies.SetRepairRate(rate)
 }
 
@@ -103,7 +113,9 @@ func (mgr *Manager) RunPacing() {
 	mgr.Background.Every(pacingInterval, func() {
 		fetched, passed, before := p.fetched.Swap(0), time.Since(last), repaired
 		last, repaired = time.Now(), mgr.Copies.Stats().Repaired
-		if wanted := p.wanted.Add(-1) >= 0; fetched == 0 && repaired == before && p.working.Load() == 0 && !mgr.awaitsGroups() {
+		wanted := p.wanted.Add(-1) >= 0 || mgr.Moves.counts.scrubbing.Load() > 0
+		idle := fetched == 0 && repaired == before && p.working.Load() == 0 && !mgr.awaitsGroups()
+		if idle {
 			bytes, seconds = 0, 0
 			p.speed.Store(0)
 			if !wanted {
@@ -117,7 +129,8 @@ func (mgr *Manager) RunPacing() {
 		}
 		busy, groupBytes := mgr.Survey()
 		mgr.Moves.counts.backlog.meanGroup.Store(groupBytes)
-		mgr.changePacing(func(p *pacing) { p.boost = boostFor(busy) })
+		repairing := !idle || mgr.Status().MovingGroups > 0
+		mgr.changePacing(func(p *pacing) { p.boost, p.repairing = boostFor(busy), repairing })
 	})
 }
 

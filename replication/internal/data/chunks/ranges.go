@@ -3,6 +3,8 @@ package chunks
 import (
 	"context"
 	"encoding/binary"
+	"errors"
+	"iter"
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
@@ -123,7 +125,7 @@ func (mgr *Manager) StoresNow(id placement.NodeID, c namespace.ChunkRef) bool {
 // expects, or all ranges if that cannot be determined.
 func (mgr *Manager) DifferingRanges(ctx context.Context, owner object.PartitionID) (list []int, err error) {
 	local := &rangeSums{epoch: mgr.Placement.epoch()}
-	err = mgr.Store.Each(ctx, owner, object.ChunkID{}, func(id object.ChunkID) error {
+	err = mgr.Store.EachStored(ctx, owner, object.ChunkID{}, func(id object.ChunkID) error {
 		local.add(id)
 		return nil
 	})
@@ -184,6 +186,8 @@ func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, r
 func (mgr *Manager) compareFrom(
 	ctx context.Context, owner object.PartitionID, after object.ChunkID, end int, report func(namespace.ChunkRef),
 ) error {
+	local := mgr.joinLocal(ctx, after)
+	defer local.stop()
 	for {
 		var page []namespace.ChunkRef
 		err := mgr.Coord.InView(ctx, owner, func(v *namespace.View) (err error) {
@@ -201,7 +205,7 @@ func (mgr *Manager) compareFrom(
 			if !mgr.StoresNow(placement.NodeID(mgr.Cluster.NodeID), c) {
 				continue
 			}
-			if mgr.lacks(ctx, c) {
+			if !local.has(c.ID) && !mgr.has(c.ID) || mgr.isMisplaced(ctx, c) {
 				report(c)
 			}
 		}
@@ -210,6 +214,37 @@ func (mgr *Manager) compareFrom(
 		}
 		after = page[len(page)-1].ID
 	}
+}
+
+// localJoin tells which of a series of rising IDs this node has, by one pass over its index.
+type localJoin struct {
+	next  func() (object.ChunkID, bool)
+	stop  func()
+	head  object.ChunkID
+	ended bool
+}
+
+// joinLocal starts after an ID. If the listing fails, the rest of the IDs seem to be missing.
+func (mgr *Manager) joinLocal(ctx context.Context, after object.ChunkID) *localJoin {
+	j := &localJoin{head: after}
+	j.next, j.stop = iter.Pull(func(yield func(object.ChunkID) bool) {
+		_ = mgr.Store.EachStored(ctx, after.Owner, after, func(id object.ChunkID) error { // the caller looks for each of those
+			if !yield(id) {
+				return errors.New("the comparison has ended")
+			}
+			return nil
+		})
+	})
+	return j
+}
+
+func (j *localJoin) has(id object.ChunkID) bool {
+	for !j.ended && j.head.Compare(id) < 0 {
+		var more bool
+		j.head, more = j.next()
+		j.ended = !more
+	}
+	return !j.ended && j.head == id
 }
 
 // HandleCalls registers the handlers for requests from other nodes.

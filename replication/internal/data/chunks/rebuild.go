@@ -149,12 +149,9 @@ func hasFailover(old, l *placement.Layout) bool {
 	})
 }
 
-// lacks reports whether this node is without its copy or shard of a chunk. An inaccessible file counts
-// as missing. In a slot that is being rebuilt, a file may be the shard of a slot that the node had earlier.
-func (mgr *Manager) lacks(ctx context.Context, c namespace.ChunkRef) bool {
-	if here, err := mgr.Store.Has(c.ID); err != nil || !here {
-		return true
-	}
+// isMisplaced reports whether a chunk that this node has by its index is not the shard of its slot. Only
+// a slot that is being rebuilt is examined, and not even that if the node has merely returned to it.
+func (mgr *Manager) isMisplaced(ctx context.Context, c namespace.ChunkRef) bool {
 	chunk, self := FromRef(c), mgr.Cluster.NodeID
 	if !chunk.Scheme.Coded() {
 		return false
@@ -163,7 +160,7 @@ func (mgr *Manager) lacks(ctx context.Context, c namespace.ChunkRef) bool {
 	if err != nil {
 		return true
 	}
-	if shard := site.Shard(placement.NodeID(self)); shard < 0 || site.Former(shard) == nil {
+	if shard := site.Shard(placement.NodeID(self)); shard < 0 || site.Former(shard) == nil || mgr.hasReturned(chunk) {
 		return false
 	}
 	own, err := mgr.Copies.Look(ctx, chunk, func(node string) bool { return node == self })

@@ -28,6 +28,10 @@ const (
 	retryInterval = time.Minute
 	// minRetryPause is the shortest pause after unfinished work, even if a run is requested.
 	minRetryPause = 5 * time.Second
+	// A pass that has left nothing to do is repeated after idleFactor times its duration, if that is
+	// longer than compareInterval, and after maxIdle at the latest.
+	idleFactor = 20
+	maxIdle    = 24 * time.Hour
 	// lostIdleFactor is the pause of a node that lacks only lost chunks, as a multiple of the duration
 	// of its last comparison.
 	lostIdleFactor = 20
@@ -82,6 +86,7 @@ func hourly(wake wait.Signal, do func(context.Context) (remaining bool, err erro
 	var rest time.Duration
 	return jobs.Task{Every: retryInterval, Wake: wake, Rest: func(time.Duration) time.Duration { return rest },
 		Step: func(ctx context.Context) (time.Duration, error) {
+			began := time.Now()
 			remaining, err := do(ctx)
 			if remaining {
 				rest = minRetryPause // a full disk signals for every chunk that it rejects
@@ -89,7 +94,7 @@ func hourly(wake wait.Signal, do func(context.Context) (remaining bool, err erro
 			}
 			rest = 0
 			every := simhook.Size(simhook.CompareEvery, compareInterval)
-			return every/2 + rand.N(every), err
+			return max(every/2+rand.N(every), min(idleFactor*time.Since(began), maxIdle)), err
 		}}
 }
 
@@ -104,25 +109,34 @@ func (mgr *Manager) CompareOnce(ctx context.Context) (remaining bool, err error)
 		return false, nil
 	}
 	r := mgr.beginRebuild(ctx)
+	queue := newRepairQueue()
+	var fetching errgroup.Group
+	fetching.Go(func() (errs error) { // at once, but the counting does not wait for it: it may take days
+		for part, ok := queue.take(); ok; part, ok = queue.take() {
+			errs = errors.Join(errs, mgr.fetchMissing(ctx, part, r))
+		}
+		return errs
+	})
 	var errs []error
-	var incomplete []object.PartitionID
-	for id := range mgr.Coord.PartitionIDs(txn.FirstData) { // count everything first: fetching may take days
+	for id := range mgr.Coord.PartitionIDs(txn.FirstData) {
 		if ctx.Err() != nil {
-			return true, ctx.Err()
+			break
 		}
 		var found deficit
-		if err := mgr.eachMissing(ctx, id, r, func(c namespace.ChunkRef) { found.add(c, 1) }); err != nil {
+		margins := map[int]bool{}
+		err := mgr.eachMissing(ctx, id, r, func(c namespace.ChunkRef) {
+			found.add(c, 1)
+			margins[mgr.margin(c)] = true
+		})
+		if err != nil {
 			errs = append(errs, err) // a partition without a leader must not delay the others
 			continue
 		}
 		backlog.change(id, func(l *deficit) { *l = deficit{found.chunks, found.bytes, min(l.lost, found.chunks)} })
-		if found.chunks > 0 {
-			incomplete = append(incomplete, id)
-		}
+		queue.add(id, margins)
 	}
-	for _, id := range incomplete {
-		errs = append(errs, mgr.fetchMissing(ctx, id, r))
-	}
+	queue.close()
+	errs = append(errs, fetching.Wait(), ctx.Err())
 	if err := errors.Join(errs...); err != nil {
 		return true, err
 	}
@@ -131,14 +145,21 @@ func (mgr *Manager) CompareOnce(ctx context.Context) (remaining bool, err error)
 	return mgr.endRebuild(r) || backlog.sum().chunks > 0, nil
 }
 
-// fetchMissing fetches the live chunks of an owner that this node lacks.
-func (mgr *Manager) fetchMissing(ctx context.Context, owner object.PartitionID, r *rebuild) error {
+// fetchMissing fetches the live chunks of a part that this node lacks.
+func (mgr *Manager) fetchMissing(ctx context.Context, part repairPart, r *rebuild) error {
+	owner := part.owner
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(mgr.fetchers())
 	backlog, remaining := &mgr.Moves.counts.backlog, deficit{} // the backlog's lock guards remaining
 	err := mgr.eachMissing(gctx, owner, r, func(c namespace.ChunkRef) {
+		if !part.last && mgr.margin(c) > part.margin {
+			return
+		}
 		g.Go(func() error {
 			ok, lost, err := mgr.restore(gctx, c, r)
+			if !part.last && (lost || !ok) { // the last part meets it again, and counts it
+				return err
+			}
 			backlog.change(owner, func(l *deficit) {
 				if lost {
 					remaining.lost++
@@ -153,7 +174,7 @@ func (mgr *Manager) fetchMissing(ctx context.Context, owner object.PartitionID, 
 			return err
 		})
 	})
-	if err := cmp.Or(g.Wait(), err); err != nil {
+	if err := cmp.Or(g.Wait(), err); err != nil || !part.last {
 		return err
 	}
 	backlog.change(owner, func(l *deficit) { *l = remaining })

@@ -2,156 +2,175 @@ package chunks
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
-	"path/filepath"
-	"slices"
+	"maps"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
-	"github.com/skshohagmiah/bucketdb/internal/simhook"
-	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
 // PackInterval is how often the packs are checked for dead space, which reads no pack.
 const PackInterval = time.Second
 
-// Every chunk is read in full once per scrubInterval, at RepairRate/ScrubRateDivisor. At 16 MiB/s
-// that covers 10 TB a week.
+// Every chunk is read in full once per scrubInterval. A scrub reads at RepairRate/ScrubRateDivisor,
+// or as fast as it must to end after scrubDuration. Without clients it speeds up as repairs do.
 const (
 	scrubInterval    = 7 * 24 * time.Hour
+	scrubDuration    = 6 * 24 * time.Hour
 	ScrubRateDivisor = 4
 )
-
-const (
-	scrubName = "SCRUB.json" // under MetadataPath
-	opScrub   = vfs.Op("scrub.mark")
-)
-
-// scrubProgress is the persistent position of the scrub. A scrub takes days, so without it a node
-// that restarts weekly would never read its last chunks. Losing it costs only time.
-type scrubProgress struct {
-	Ended int64              `json:"ended"` // Unix time of the last complete scrub; 0 if none
-	Next  object.PartitionID `json:"next"`  // the next owner to scrub; 0 if no scrub is running
-}
-
-func scrubEvery() time.Duration { return simhook.Size(simhook.ScrubEvery, scrubInterval) }
-
-// untilDue returns the time until the next scrub. The first starts at a time of the week derived
-// from the store's ID, which differs between nodes and survives restarts.
-func (m scrubProgress) untilDue(store string) time.Duration {
-	switch {
-	case m.Next != 0:
-		return 0
-	case m.Ended == 0:
-		phase := time.Duration(crc32.ChecksumIEEE([]byte(store))) * time.Second
-		return scrubEvery() - (time.Duration(time.Now().UnixNano())+phase)%scrubEvery()
-	}
-	return min(time.Until(time.Unix(m.Ended, 0).Add(scrubEvery())), scrubEvery()) // the clock may have been wrong
-}
-
-func (mgr *Manager) readScrubProgress() (m scrubProgress) {
-	b, err := datadir.ReadPrefix(mgr.FS, opScrub, filepath.Join(mgr.MetadataPath, scrubName), 1<<10)
-	if err == nil && b != nil {
-		err = json.Unmarshal(b, &m)
-	}
-	mgr.Background.LogFailure("reading the scrub's progress", err)
-	return m
-}
-
-func (mgr *Manager) writeScrubProgress(m scrubProgress) {
-	b, err := json.Marshal(m)
-	if err == nil {
-		err = vfs.WriteBytes(mgr.FS, opScrub, filepath.Join(mgr.MetadataPath, scrubName), 0o644, b)
-	}
-	mgr.Background.LogFailure("saving the scrub's progress", err)
-}
 
 // ScrubTask scrubs on schedule, and at once when a chunk or the log is found damaged, because such a
 // disk is likely to have more damage.
 func (mgr *Manager) ScrubTask() jobs.Task {
-	progress, counts := mgr.readScrubProgress(), &mgr.Moves.counts
-	counts.scrubbed.Store(progress.Ended)
-	return jobs.Task{First: progress.untilDue(mgr.StoreID), Every: scrubEvery(), Retry: 24 * time.Hour, Wake: mgr.suspect, Backlog: mgr.toScrub.Load,
-		Run: func(ctx context.Context) error {
-			from := mgr.readScrubProgress().Next
-			if mgr.scrubAll.Swap(false) {
-				from = 0
+	return jobs.Task{First: mgr.loadScrubProgress().untilDue(mgr.StoreID), Every: scrubEvery(), Retry: 24 * time.Hour,
+		Wake: mgr.suspect, Backlog: mgr.toScrub.Load,
+		Step: func(ctx context.Context) (time.Duration, error) {
+			resume := mgr.scrubState.get().Disks != nil
+			if !resume {
+				mgr.scrubAll.Store(false)
 			}
-			err := mgr.ScrubChunks(ctx, from)
-			if from == 0 { // this scrub's own findings need no other
+			err := mgr.ScrubChunks(ctx, resume)
+			if !resume && ctx.Err() == nil { // this scrub's own findings need no other
 				mgr.scrubAll.Store(false)
 				mgr.suspect.Clear()
 			}
-			return err
+			switch {
+			case err != nil:
+				return 0, err
+			case mgr.scrubAll.Load(): // the part before the interruption has to be read again
+				return jobs.Now, nil
+			}
+			return max(mgr.scrubState.get().untilDue(mgr.StoreID), scrubEvery()/7), nil
 		}}
 }
 
-// ScrubChunks verifies this node's chunks, starting with those of the owner from. Damaged
-// chunks are quarantined and fetched again by DamageTask or, if its queue overflows, by the
-// comparison that follows.
-func (mgr *Manager) ScrubChunks(ctx context.Context, from object.PartitionID) (failed error) {
-	owners, err := mgr.Store.Partitions()
-	if err != nil {
-		return err
-	}
-	slices.Sort(owners)
-	counts, started, files, bad := &mgr.Moves.counts, time.Now(), 0, 0
-	defer counts.scrubbing.Store(0)
-	defer func() {
-		if bad > 0 {
-			mgr.Moves.Compare.Notify()
-		}
-	}()
-	for i, owner := range owners {
-		if owner < from {
-			continue
-		}
-		mgr.toScrub.Store(int64(len(owners) - i))
-		counts.scrubbing.Store(int64(max(1, 100*i/len(owners))))
-		mgr.writeScrubProgress(scrubProgress{Ended: counts.scrubbed.Load(), Next: owner})
-		err := mgr.Store.Each(ctx, owner, object.ChunkID{}, func(id object.ChunkID) error {
-			switch err := mgr.scrubChunk(ctx, id); {
-			case err == nil:
-				files++
-			case ctx.Err() != nil, object.IsKind(err, object.KindNotFound), errors.Is(err, chunk.ErrDiskAway): // deleted meanwhile
-			case object.IsKind(err, object.KindCorrupt):
-				bad++
-			default: // continue with the remaining chunks
-				bad++
-				mgr.Log.Error("the scrub cannot read a chunk: check this node's disks", "chunk", id, "err", err)
-				mgr.repairLater(id)
-			}
-			return ctx.Err()
-		})
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if err != nil {
-			bad++
-			failed = fmt.Errorf("cannot list the chunks of partition %d: check this node's disks: %w", owner, err)
-		}
-	}
-	mgr.toScrub.Store(0)
-	ended := time.Now().Unix()
-	mgr.writeScrubProgress(scrubProgress{Ended: ended})
-	counts.scrubbed.Store(ended)
-	mgr.Log.Info("chunk scrub finished", "files", files, "damaged", bad, "took", time.Since(started))
-	return failed
+// scrubRun is the scrub of all disks that this process is running.
+type scrubRun struct {
+	*Manager
+	total          int64 // bytes
+	sound, damaged atomic.Int64
+
+	mu   sync.Mutex       // guards left
+	left map[string]int64 // the sizes of the disks that are not done
 }
 
-func (mgr *Manager) scrubChunk(ctx context.Context, id object.ChunkID) error {
-	info, err := mgr.Store.Stat(ctx, id)
-	if err == nil {
-		err = mgr.Moves.Scrub.Wait(ctx, info.Length)
+// ScrubChunks verifies this node's chunks on all disks at once, from the start or from where an
+// interrupted scrub has ended. Damaged chunks are quarantined and fetched again by DamageTask or, if
+// its queue overflows, by the comparison that follows.
+func (mgr *Manager) ScrubChunks(ctx context.Context, resume bool) error {
+	mgr.scrubState.running.Lock()
+	defer mgr.scrubState.running.Unlock()
+	search, started := mgr.Store.BeginSearch(), time.Now()
+	progress := mgr.scrubState.change(func(m *scrubProgress) {
+		if !resume || m.Disks == nil {
+			m.Next, m.Began, m.Disks = 1, started.Unix(), map[string]diskProgress{}
+		}
+	})
+	mgr.saveScrubProgress()
+	defer mgr.saveScrubProgress()
+	mgr.Moves.counts.scrubbing.Store(1)
+	defer mgr.Moves.counts.scrubbing.Store(0)
+	defer mgr.changePacing(func(p *pacing) { p.scrubNeeds = 0 })
+	if _, known := mgr.Store.Size(); !known {
+		mgr.Background.LogFailure("measuring the disks for the scrub", mgr.Store.Measure(ctx))
 	}
-	if err == nil {
-		err = mgr.Store.Verify(ctx, id)
+	run := &scrubRun{Manager: mgr, left: mgr.Store.DiskSizes()}
+	err := run.allDisks(ctx, progress.Disks)
+	if run.damaged.Load() > 0 || err != nil {
+		mgr.Moves.Compare.Notify()
 	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	complete := err == nil && search.Incomplete() == nil
+	mgr.toScrub.Store(0)
+	mgr.scrubState.change(func(m *scrubProgress) {
+		if m.Ended, m.Next, m.Disks = time.Now().Unix(), 0, nil; complete {
+			m.Verified = m.Began
+		}
+	})
+	mgr.Log.Info("chunk scrub finished", "files", run.sound.Load(), "damaged", run.damaged.Load(), "took", time.Since(started))
 	return err
+}
+
+func (run *scrubRun) allDisks(ctx context.Context, progress map[string]diskProgress) error {
+	var read int64
+	for dir, size := range run.left {
+		run.total, read = run.total+size, read+progress[dir].Bytes
+		if progress[dir].Done {
+			delete(run.left, dir)
+		}
+	}
+	run.toScrub.Store(max(run.total-read, 0))
+	disks := maps.Clone(run.left)
+	run.setPace("")
+	results := make(chan error, len(disks))
+	for dir := range disks {
+		go func() { results <- run.disk(ctx, dir, progress[dir]) }()
+	}
+	var errs error
+	for range disks {
+		errs = errors.Join(errs, <-results)
+	}
+	return errs
+}
+
+// setPace takes a disk that is done out of the rate. The others share it equally, so each gets what
+// the largest needs.
+func (run *scrubRun) setPace(done string) {
+	run.mu.Lock()
+	defer run.mu.Unlock()
+	delete(run.left, done)
+	var largest int64
+	for _, size := range run.left {
+		largest = max(largest, size)
+	}
+	needs := largest / int64(scrubDuration/time.Second) * int64(len(run.left))
+	run.changePacing(func(p *pacing) { p.scrubNeeds = max(needs, 1) })
+}
+
+func (run *scrubRun) disk(ctx context.Context, dir string, at diskProgress) error {
+	defer run.setPace(dir)
+	file, _ := object.ParseChunkID(at.File) // or else it begins with the first
+	err := run.Store.Scrub(ctx, dir, chunk.ScrubCursor{File: file, Pack: at.Pack}, chunk.Scrubber{
+		Pace: func(ctx context.Context, bytes int64) error {
+			at.Bytes += bytes
+			left := run.toScrub.Add(-min(bytes, max(run.toScrub.Load(), 0)))
+			run.Moves.counts.scrubbing.Store(min(max(100-100*left/max(run.total, 1), 1), 99))
+			return run.Moves.Scrub.Wait(ctx, bytes)
+		},
+		Verified: run.record,
+		Reached: func(c chunk.ScrubCursor) {
+			at.File, at.Pack = c.File.String(), c.Pack
+			if run.scrubState.setDisk(dir, at) {
+				run.saveScrubProgress()
+			}
+		},
+	})
+	if err != nil {
+		return fmt.Errorf("cannot read all of %s: check the disk: %w", dir, err)
+	}
+	run.scrubState.setDisk(dir, diskProgress{Bytes: at.Bytes, Done: true})
+	return nil
+}
+
+// record counts a chunk, and has one that cannot be read replaced.
+func (run *scrubRun) record(id object.ChunkID, err error) {
+	switch {
+	case err == nil:
+		run.sound.Add(1)
+	case object.IsKind(err, object.KindNotFound), errors.Is(err, chunk.ErrDiskAway): // deleted meanwhile
+	case object.IsKind(err, object.KindCorrupt):
+		run.damaged.Add(1)
+	default:
+		run.damaged.Add(1)
+		run.Log.Error("the scrub cannot read a chunk: check this node's disks", "chunk", id, "err", err)
+		run.repairLater(id)
+	}
 }

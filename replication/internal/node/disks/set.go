@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -239,35 +240,53 @@ func sightingAt(seen []*sighting, path string) *sighting {
 	return nil
 }
 
-// attach gives the chunk store the disks that are present. It tries twice, because a read-only disk
-// is accepted only after a writable one.
+// attach gives the chunk store the disks that are present, all at once, since each may have to recover.
+// It tries twice, because a read-only disk is accepted only after a writable one.
 func (set *Set) attach(inv *inventory, at map[*record]*sighting, problems map[*record]error) {
 	for round := range 2 {
+		var recovering sync.WaitGroup
+		var conclusions []func()
 		for _, r := range inv.Disks {
-			if s := at[r]; s != nil && r.expected() && set.attached[r.ID] == nil && (round == 0 || len(set.attached) > 0) {
-				problems[r] = set.attachOne(r, s)
+			s := at[r]
+			if s == nil || !r.expected() || set.attached[r.ID] != nil || round > 0 && len(set.attached) == 0 {
+				continue
 			}
+			a, readOnly, err := set.prepare(r, s)
+			if problems[r] = err; err == nil {
+				recovering.Go(func() { err = set.store.Attach(a.dir, readOnly) })
+				conclusions = append(conclusions, func() { problems[r] = set.conclude(r, s, a, readOnly, err) })
+			}
+		}
+		recovering.Wait()
+		for _, conclude := range conclusions {
+			conclude()
 		}
 	}
 }
 
-func (set *Set) attachOne(r *record, s *sighting) error {
-	a := &attachment{path: s.path, dir: set.storeDir(s.path)}
+// prepare locks a disk. readOnly says why it must not be written, if that is so.
+func (set *Set) prepare(r *record, s *sighting) (a *attachment, readOnly, err error) {
+	a = &attachment{path: s.path, dir: set.storeDir(s.path)}
 	if set.stillHangs(a.dir) {
-		return chunk.ErrHung
+		return nil, nil, chunk.ErrHung
 	}
 	lock, readOnly := set.dir.LockDisk(s.path)
 	if object.IsKind(readOnly, object.KindBusy) {
-		return readOnly
+		return nil, nil, readOnly
 	}
 	if readOnly == nil {
 		a.lock = lock
 	}
 	readOnly = cmp.Or(readOnly, set.noteReturn(r.ID, a.dir))
 	set.lastAt[a.dir] = r.ID
-	if err := set.store.Attach(a.dir, readOnly); err != nil {
+	return a, readOnly, nil
+}
+
+// conclude records the outcome of the chunk store's Attach, and returns it.
+func (set *Set) conclude(r *record, s *sighting, a *attachment, readOnly, outcome error) error {
+	if outcome != nil {
 		_ = set.unlock(a) // nothing was written to the lock
-		return err
+		return outcome
 	}
 	a.checkLock = set.identifyLock(a)
 	set.attached[r.ID] = a

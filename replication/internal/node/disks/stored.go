@@ -10,8 +10,8 @@ import (
 const (
 	// metadataInterval is how often the metadata is measured.
 	metadataInterval = 30 * time.Second
-	// chunksInterval is how often the chunk store's running total is corrected, for example for
-	// files that were deleted behind its back. That reads the size of every chunk file.
+	// chunksInterval is how often the chunk store reads its directories, to find files that were
+	// removed or restored behind its back.
 	chunksInterval = 24 * time.Hour
 )
 
@@ -27,6 +27,9 @@ func (mon *Monitor) Stored() types.Stored {
 }
 
 func (mon *Monitor) measureMetadata(context.Context) error {
+	if _, known := mon.Store.Size(); !known && mon.metadataBytes.Load() != 0 { // a catalog was damaged
+		mon.Remeasure.Notify()
+	}
 	bytes, err := mon.MetadataSize()
 	if err == nil {
 		mon.metadataBytes.Store(bytes)
