@@ -84,8 +84,8 @@ func (mgr *Manager) has(id object.ChunkID) bool {
 	return here && err == nil
 }
 
-// lookUpChunks returns the chunks that their owner records as live (refs) and as being released
-// (dead). The rest are uncommitted, already deleted, or orphans.
+// lookUpChunks takes IDs in order. It returns the chunks that their owner records as live (refs) and
+// as being released (dead). The rest are uncommitted, already deleted, or orphans.
 func (mgr *Manager) lookUpChunks(
 	ctx context.Context, owner object.PartitionID, ids []object.ChunkID,
 ) (refs []namespace.ChunkRef, dead []object.ChunkID, err error) {
@@ -93,8 +93,9 @@ func (mgr *Manager) lookUpChunks(
 		return nil, ids, nil // chunks of another store
 	}
 	err = mgr.Coord.InView(ctx, owner, func(v *namespace.View) error {
-		for _, id := range ids {
-			c, live, err := v.Chunk(id)
+		scan := recordScan{view: v}
+		for i, id := range ids {
+			c, live, err := scan.chunk(id, len(ids)-i)
 			if err != nil {
 				return err
 			}
@@ -113,6 +114,35 @@ func (mgr *Manager) lookUpChunks(
 		return nil
 	})
 	return refs, dead, err
+}
+
+// recordsPerLookup is how many records a scan reads in the time of one lookup at a remote owner.
+const recordsPerLookup = 16
+
+// recordScan looks up the records of rising IDs. It reads ahead for as long as that saves lookups.
+type recordScan struct {
+	view   *namespace.View
+	ahead  []namespace.ChunkRef
+	read   int // records that were read ahead
+	served int // IDs that were found among them
+}
+
+// chunk is namespace.View.Chunk for a caller that has so many IDs left, this one included.
+func (s *recordScan) chunk(id object.ChunkID, left int) (c namespace.ChunkRef, live bool, err error) {
+	for len(s.ahead) > 0 && s.ahead[0].ID.Compare(id) < 0 {
+		s.ahead = s.ahead[1:]
+	}
+	if len(s.ahead) > 0 {
+		if s.served++; s.ahead[0].ID == id {
+			return s.ahead[0], true, nil
+		}
+		return c, false, nil
+	}
+	if c, live, err = s.view.Chunk(id); err == nil && left > 1 && s.read <= recordsPerLookup*s.served {
+		s.ahead, err = s.view.Chunks(id, min(recordsPerLookup*left, ownerBatch))
+		s.read += len(s.ahead)
+	}
+	return c, live, err
 }
 
 // refuseOrphans adds to dead the IDs that no entry will ever refer to: those in neither refs nor

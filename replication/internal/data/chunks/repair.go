@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/orphans"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
@@ -28,10 +29,6 @@ const (
 	retryInterval = time.Minute
 	// minRetryPause is the shortest pause after unfinished work, even if a run is requested.
 	minRetryPause = 5 * time.Second
-	// A pass that has left nothing to do is repeated after idleFactor times its duration, if that is
-	// longer than compareInterval, and after maxIdle at the latest.
-	idleFactor = 20
-	maxIdle    = 24 * time.Hour
 	// lostIdleFactor is the pause of a node that lacks only lost chunks, as a multiple of the duration
 	// of its last comparison.
 	lostIdleFactor = 20
@@ -94,7 +91,7 @@ func hourly(wake wait.Signal, do func(context.Context) (remaining bool, err erro
 			}
 			rest = 0
 			every := simhook.Size(simhook.CompareEvery, compareInterval)
-			return max(every/2+rand.N(every), min(idleFactor*time.Since(began), maxIdle)), err
+			return orphans.PassInterval(every/2+rand.N(every), time.Since(began)), err
 		}}
 }
 

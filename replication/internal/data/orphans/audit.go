@@ -60,10 +60,23 @@ type Auditor struct {
 // Interval returns the time between two periodic audits.
 func Interval() time.Duration { return simhook.Size(simhook.AuditEvery, auditInterval) }
 
+// PassInterval stretches the usual time between two passes over all of a node's chunks, up to a day,
+// so that they take at most a twentieth of the time of a large node.
+func PassInterval(usual, took time.Duration) time.Duration {
+	return max(usual, min(auditIdleFactor*took, 24*time.Hour))
+}
+
 // Task audits at startup, when another node's process has ended along with its uploads, and hourly,
 // because an entry with an indeterminate outcome may have left chunks.
 func (au *Auditor) Task() jobs.Task {
-	return jobs.Task{Every: Interval(), Wake: au.Wake, Blocked: au.Cluster.WhyGCPaused, Run: au.AuditOnce,
+	return jobs.Task{Every: Interval(), Wake: au.Wake, Blocked: au.Cluster.WhyGCPaused,
+		Step: func(ctx context.Context) (time.Duration, error) {
+			began := time.Now()
+			if err := au.AuditOnce(ctx); err != nil {
+				return 0, err
+			}
+			return PassInterval(Interval(), time.Since(began)), nil
+		},
 		Rest: func(took time.Duration) time.Duration { return min(max(auditIdleFactor*took, time.Second), Interval()) }}
 }
 
