@@ -21,7 +21,7 @@ import (
 // taken from the previous release, and must not grow with this build.
 
 // These are the only files that a node adds while an upgrade is open. The previous release ignores them.
-const upgradeFile, clockFile = "UPGRADE.json", "CLOCK.json"
+const upgradeFile, clockFile, scrubFile = "UPGRADE.json", "CLOCK.json", "SCRUB-DISKS.json"
 
 // previousDirectoryFormat is that of the base.
 func previousDirectoryFormat(t *testing.T) int {
@@ -80,7 +80,7 @@ func wantPreviousFormat(t *testing.T, n *harness.Node) {
 			return err
 		}
 		switch final := strings.TrimSuffix(path, vfs.TempSuffix); {
-		case final == ".", final == "log", final == "metadata/"+upgradeFile, final == "metadata/"+clockFile: // the log is the harness's
+		case final == ".", final == "log", final == "metadata/"+upgradeFile, final == "metadata/"+clockFile, final == "metadata/"+scrubFile: // the log is the harness's
 		case !known.MatchString(final):
 			t.Errorf("node %s has %s, which the previous release does not write", n.ID, path)
 		case fields[entry.Name()] != nil:

@@ -171,7 +171,7 @@ func (n *Node) openStores(ctx context.Context) (quarantined bool, err error) {
 	n.chunks, err = chunk.New(chunk.Options{
 		FS: n.cfg.FS, Compression: compression, Logger: n.log,
 		OnCorrupt:     func(id object.ChunkID, err error) { n.repair.OnCorrupt(id, err) },
-		OnPackRemoved: func() { n.repair.Moves.Compare.Notify() },
+		OnPackRemoved: func() { n.repair.OnLoss() },
 	})
 	if err != nil {
 		return false, err

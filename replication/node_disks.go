@@ -38,8 +38,19 @@ func (n *Node) onDisksChanged() {
 // chunkCacheName is the directory in the metadata path from which the chunk store serves its lookups.
 const chunkCacheName = "chunk-index"
 
-// enableChunkCache leaves twice the reserve to the metadata, so that the cache never makes the node
-// refuse data.
+// enableChunkCache leaves twice the reserve to the metadata, so that the cache yields before the node
+// refuses data.
 func (n *Node) enableChunkCache() {
 	n.chunks.EnableCache(filepath.Join(n.cfg.MetadataPath, chunkCacheName), 2*max(n.cfg.MetadataReserve, disks.MinFree))
+}
+
+// diskID returns the ID of the disk in one of the chunk store's directories, or "".
+func (n *Node) diskID(dir string) string {
+	path, _ := filepath.Abs(dir) // or else no disk matches
+	for _, d := range n.diskSet.List() {
+		if d.Path == path {
+			return d.ID
+		}
+	}
+	return ""
 }

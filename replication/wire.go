@@ -171,7 +171,7 @@ func (n *Node) wireChunks() (err error) {
 		Join: n.cfg.Join, MetadataPath: n.cfg.MetadataPath, RepairRate: n.cfg.RepairRate,
 		StoreID: n.dir.Identity.Store, Net: n.cfg.hooks.Net, MovePage: n.cfg.hooks.MovePage,
 		Adaptive: n.cfg.adaptiveRepair, Survey: func() (float64, int64) { return n.peers.Survey() },
-		NearlyFull: func() bool { return n.disks.NearlyFull.Load() },
+		NearlyFull: func() bool { return n.disks.NearlyFull.Load() }, DiskID: n.diskID,
 	})
 	if err != nil {
 		return err

@@ -146,7 +146,7 @@ var table = [featureCount]row{
 	Failover:        {"0.5.0", 24, 22, "chunk groups that fail over before they are rebuilt"},
 	QueuedLog:       {"0.5.0", 24, 22, "queueing every change with --writeback, and caching linked files"},
 	LocalMkdir:      {"0.5.0", 24, 22, "creating a directory in one entry"},
-	ManyDisks:       {"0.5.0", 24, 22, "shards in packs, the cache of the chunk indexes, and each disk's scrub"},
+	ManyDisks:       {"0.5.0", 24, 22, "shards of 1 MiB in packs, and the cache of the chunk indexes"},
 }
 
 // Features returns all features, oldest first.

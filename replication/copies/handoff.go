@@ -62,7 +62,7 @@ func (s *Store) copyShardFrom(ctx context.Context, node string, c Chunk, shard i
 
 // Superseded reports whether this node's copy or shard of a chunk that has moved away adds nothing:
 // every holder has the chunk, and the one that has taken this node's part has verified its own.
-// That holder reads its disk only if it has not just done so for a move. False proves nothing; Survey
+// That holder reads all of it only if it has not just done so for a move. False proves nothing; Survey
 // then decides.
 func (s *Store) Superseded(ctx context.Context, c Chunk) bool {
 	if s.enter() != nil {
@@ -127,8 +127,9 @@ func (s *Store) presentAt(ctx context.Context, sp spot, c Chunk) (arrived bool, 
 	return resp.Header.Get(headArrived) != "", resp.Body.Close()
 }
 
-// servePresence responds to presentAt without reading a disk.
-func (s *Store) servePresence(w http.ResponseWriter, ask want) error {
+// servePresence responds to presentAt. It reads a disk only before it vouches for a chunk: the header
+// and the trailer show that it is the right one, and that the disk has not died since the move.
+func (s *Store) servePresence(ctx context.Context, w http.ResponseWriter, ask want) error {
 	if err := s.checkNotExchanging(ask.chunk.ID); err != nil {
 		return err
 	}
@@ -137,7 +138,9 @@ func (s *Store) servePresence(w http.ResponseWriter, ask want) error {
 		err = object.Errorf(object.KindNotFound, "the chunk is not on this node")
 	}
 	if err == nil && s.o.Arrived != nil && s.o.Arrived(ask.chunk, ask.shard) {
-		w.Header().Set(headArrived, "1")
+		if _, err = s.open(ctx, ask.chunk, ask.shard); err == nil {
+			w.Header().Set(headArrived, "1")
+		}
 	}
 	return err
 }

@@ -227,7 +227,7 @@ func (s *Store) take(ctx context.Context, id object.ChunkID, scheme Scheme, epoc
 
 func (s *Store) serveRead(w http.ResponseWriter, r *http.Request, ask want) error {
 	if r.Method == http.MethodHead && r.URL.Query().Get("index") != "" {
-		return s.servePresence(w, ask)
+		return s.servePresence(r.Context(), w, ask)
 	}
 	peer := peerOf(r)
 	if err := s.gets.acquire(r.Context(), peer, 1, s.o.Stall/2); err != nil {

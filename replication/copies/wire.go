@@ -20,7 +20,7 @@ import (
 //	PUT  /chunks/ID?s=1+2          body: what to keep       X-Epoch, X-Crc32c; X-Sha256 both ways
 //	GET  /chunks/ID?s&i&sha&off&len                         answers X-Length, X-Stored, frames
 //	HEAD /chunks/ID?s&i&sha[&verify=1]                      answers X-Length, X-Sha256, X-Size
-//	HEAD /chunks/ID?s&i&index=1                             answers X-Arrived or not; reads no disk
+//	HEAD /chunks/ID?s&i&index=1                             answers X-Arrived or not (handoff.go)
 //	POST /chunks/read?s            body: ranges (batch.go)  answers frames
 //	POST /chunks/ID/repair?s&sha&len                        "your copy is missing or bad"
 //	POST /chunks/compare?n                                  "you lack n chunks: compare all you have"

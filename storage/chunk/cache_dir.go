@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -22,13 +23,15 @@ import (
 type cacheDir struct {
 	path    string
 	reserve uint64
+	writing atomic.Int64 // the bytes that all disks are about to add
 }
 
 // EnableCache lets the store keep what it knows of its disks in a directory on a faster device, so
-// that finding a chunk takes no seek. It writes there only while reserve bytes stay free. Call it
-// before Attach, or else the disks are measured as if the directory were empty.
+// that finding a chunk takes no seek. It writes there only while reserve bytes stay free, and
+// Measure gives space back if fewer are. Call it before Attach, or else the disks are measured as if
+// the directory were empty.
 func (s *Store) EnableCache(dir string, reserve int64) {
-	s.cache.CompareAndSwap(nil, &cacheDir{dir, uint64(max(reserve, 0))})
+	s.cache.CompareAndSwap(nil, &cacheDir{path: dir, reserve: uint64(max(reserve, 0))})
 }
 
 const (
@@ -55,22 +58,30 @@ func expendableDir(fsys vfs.FS, path string) tableDir {
 	return tableDir{fs: fsys, path: path, expendable: true, sync: func() error { return fsys.SyncDir(OpCache, path) }}
 }
 
-// cacheFor is cached for a caller that will write so many bytes there. It makes the directory.
-func (d *disk) cacheFor(kind string, bytes int64) (_ tableDir, ok bool) {
+// cacheFor is cached for a caller that will write so many bytes there. It makes the directory. Unless
+// it fails, the caller must call done when it has written them.
+func (d *disk) cacheFor(kind string, bytes int64) (_ tableDir, done func(), ok bool) {
 	dir, ok := d.cached(kind)
 	if !ok {
-		return dir, false
+		return dir, nil, false
 	}
 	c := d.store.cache.Load()
-	u, err := dir.fs.Usage(OpCache, filepath.Dir(c.path))
-	if err != nil || u.FreeBytes < c.reserve+uint64(bytes) || u.LacksInodes(cacheSpareInodes) {
-		return dir, false
+	done = func() { c.writing.Add(-bytes) }
+	if ok = c.hasRoom(dir.fs, c.writing.Add(bytes)); ok {
+		if _, err := dir.fs.Stat(OpCache, dir.path); err != nil {
+			ok = errors.Join(dir.fs.MkdirAll(OpCache, dir.path, 0o755),
+				dir.fs.SyncDir(OpCache, c.path), dir.fs.SyncDir(OpCache, filepath.Dir(c.path))) == nil
+		}
 	}
-	if _, err := dir.fs.Stat(OpCache, dir.path); err == nil {
-		return dir, true
+	if !ok {
+		done()
 	}
-	err = errors.Join(dir.fs.MkdirAll(OpCache, dir.path, 0o755), dir.fs.SyncDir(OpCache, c.path), dir.fs.SyncDir(OpCache, filepath.Dir(c.path)))
-	return dir, err == nil
+	return dir, done, ok
+}
+
+func (c *cacheDir) hasRoom(fsys vfs.FS, bytes int64) bool {
+	u, err := fsys.Usage(OpCache, filepath.Dir(c.path))
+	return err == nil && u.FreeBytes >= c.reserve+uint64(bytes) && !u.LacksInodes(cacheSpareInodes)
 }
 
 // cacheSpareInodes is the number of inodes that the cache leaves to the other users of its device.
@@ -78,10 +89,17 @@ const cacheSpareInodes = 2048
 
 // openCopy lets a run use the copy that an earlier process made.
 func (d *disk) openCopy(r *run) {
-	if dir, ok := d.cached(cachedRuns); ok {
-		if f, err := dir.fs.OpenFile(OpCache, dir.file(runFileName(r.name)), os.O_RDONLY, 0); err == nil {
-			r.cached.Store(&f)
-		}
+	dir, ok := d.cached(cachedRuns)
+	if !ok {
+		return
+	}
+	f, err := dir.fs.OpenFile(OpCache, dir.file(runFileName(r.name)), os.O_RDONLY, 0)
+	if err != nil {
+		return
+	}
+	r.cached.Store(&f)
+	if _, err := r.readFrom(f, new(runPage), r.pages()-1); err != nil { // a crash has cut it off
+		r.dropCopy()
 	}
 }
 
@@ -93,17 +111,26 @@ func (ps *packSet) cacheRuns(ctx context.Context) {
 		return
 	}
 	x := ps.index.Load()
+	if !ps.disk.store.cache.Load().hasRoom(dir.fs, 0) {
+		for _, r := range x.runs {
+			r.dropCopy()
+		}
+		dir.removeExcept(func(string) bool { return false })
+		return
+	}
 	dir.removeExcept(x.needs)
 	for _, r := range x.runs {
 		if r.cached.Load() != nil {
 			continue
 		}
-		if _, ok := ps.disk.cacheFor(cachedRuns, r.pages()*blockSize); !ok {
+		_, done, ok := ps.disk.cacheFor(cachedRuns, r.pages()*blockSize)
+		if !ok {
 			continue
 		}
 		if err := r.copyTo(ctx, dir); err != nil && ctx.Err() == nil {
 			ps.disk.log.Warn("cannot cache the index of the packs; lookups may be slower", "dir", ps.disk.dir, "err", err)
 		}
+		done()
 	}
 }
 

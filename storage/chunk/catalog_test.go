@@ -192,3 +192,45 @@ func TestCacheLeavesItsReserve(t *testing.T) {
 		t.Errorf("%s was written", path)
 	}
 }
+
+// dwindling has a number of bytes free outside the disks.
+type dwindling struct {
+	vfs.FS
+	free *atomic.Uint64
+}
+
+func (d dwindling) Usage(op vfs.Op, dir string) (vfs.Usage, error) {
+	u, err := d.FS.Usage(op, dir)
+	if dir == "/" {
+		u.FreeBytes = d.free.Load()
+	}
+	return u, err
+}
+
+func TestCacheSharesItsRoomAndGivesItBack(t *testing.T) {
+	t.Parallel()
+	var free atomic.Uint64
+	free.Store(1 << 30)
+	disk, model := vfs.NewPowerCut(), map[int]bool{}
+	s := openCached(t, Options{FS: dwindling{disk, &free}}, false)
+	s.EnableCache("/cache", 1<<20)
+	s.EnablePacks()
+	_, done, ok := s.disks()[0].cacheFor(cachedRuns, 1<<29)
+	if _, _, both := s.disks()[1].cacheFor(cachedRuns, 1<<29); !ok || both {
+		t.Fatalf("of two disks that need half of the space each, the first got it: %t, and the second: %t", ok, both)
+	}
+	done()
+	for n := range 40 {
+		mustPut(t, s, crowded(n), small(n))
+		model[n] = true
+	}
+	for _, want := range []bool{true, false} {
+		shelf{Store: s}.awaitBackground()
+		must(t, s.Measure(ctx))
+		if path := findFile(t, disk, "/", "/cache/*.packs/run-*"); (path != "") != want {
+			t.Errorf("with %d bytes free, the cache has %q", free.Load(), path)
+		}
+		wantModel(t, s, model, 40)
+		free.Store(1 << 19)
+	}
+}

@@ -119,8 +119,10 @@ func (set *fileSet) save(ctx context.Context, maxMerge int64) {
 	c, d := set.catalog.Load(), set.disk
 	count, _ := c.totals()
 	tmp := expendableDir(d.fs, d.tmp())
-	dir, lasting := d.cacheFor(cachedCatalog, count*runEntrySize)
-	if !lasting {
+	dir, done, lasting := d.cacheFor(cachedCatalog, count*runEntrySize)
+	if lasting {
+		defer done()
+	} else {
 		dir = tmp
 	}
 	old := c.home

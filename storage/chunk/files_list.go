@@ -13,9 +13,13 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// hasFewFiles reports whether the kernel is likely to have all of the disk's names in its cache. A
-// listing then looks at the disk itself, so a file that was removed or restored by hand shows at once.
-func (d *disk) hasFewFiles() bool {
+// needsLook reports whether a listing has to look at the disk itself. That is so if the disk has
+// shown a fault, or has so few names that the kernel has cached them: a file that was removed or
+// restored by hand then shows at once.
+func (d *disk) needsLook() bool {
+	if d.failure() != nil || d.refusal.Load() != nil {
+		return true
+	}
 	c := d.files.catalog.Load()
 	files, _ := c.totals()
 	return files+c.directories.Load()+int64(d.packs.index.Load().packCount()) < d.store.limits.fewFiles
@@ -24,7 +28,7 @@ func (d *disk) hasFewFiles() bool {
 // listable returns the catalog if listings should read it instead of the directories.
 func (set *fileSet) listable() *catalog {
 	c := set.catalog.Load()
-	if !c.complete.Load() || set.disk.hasFewFiles() {
+	if !c.complete.Load() || set.disk.needsLook() {
 		return nil
 	}
 	return c

@@ -27,6 +27,8 @@ type packInfo struct {
 	missing    bool // its file was not there when the store last looked
 }
 
+func (p packInfo) isMostlyDead() bool { return p.live == 0 || p.size-p.live > p.size/2 }
+
 func newIndex(d *disk) *index {
 	x := &index{disk: d, packs: map[uint32]packInfo{}}
 	x.init()
@@ -50,7 +52,6 @@ func (x *index) set(e entry, old location) {
 	x.backlog += 1 + int64(e.size)/bytesPerChange
 	if old.exists() {
 		x.backlog += seeksPerErasure
-		x.waste++
 	}
 	x.account(old, -1)
 	x.account(e.location, 1)
@@ -61,6 +62,9 @@ func (x *index) account(l location, sign int64) {
 		p.live, p.size = p.live+sign*l.span(), max(p.size, l.end())
 		x.packs[l.pack] = p
 		x.live += sign * l.span()
+		if p.isMostlyDead() {
+			x.waste++
+		}
 	}
 }
 

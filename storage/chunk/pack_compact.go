@@ -76,13 +76,12 @@ func (s *Store) rescanSuspects(ctx context.Context, d *disk) error {
 	return errors.Join(errs...)
 }
 
-// tidyState is all that decides whether a pack is worth rewriting. It spares an idle disk a look at
-// each of its packs every second.
+// tidyState is all that decides whether a pack is worth rewriting, unless space is short. It spares a
+// disk a look at each of its packs every second.
 type tidyState struct {
 	index  *index
 	waste  int64
 	active uint32
-	urgent bool
 }
 
 // mostWasteful returns the pack with the fewest live bytes among those that are worth rewriting.
@@ -90,8 +89,8 @@ func (ps *packSet) mostWasteful(reserve int64) (packInfo, bool) {
 	u, err := ps.disk.space()
 	urgent := err == nil && !ps.punches.Load() && u.FreeBytes < uint64(reserve)+u.TotalBytes/20
 	x, active := ps.index.Load(), ps.position().pack
-	state := tidyState{x, x.wasteChanges(), active, urgent}
-	if state == ps.tidyAt {
+	state := tidyState{x, x.wasteChanges(), active}
+	if state == ps.tidyAt && !urgent {
 		return packInfo{}, false
 	}
 	list := x.packsWhere(func(p packInfo) bool {
@@ -102,7 +101,7 @@ func (ps *packSet) mostWasteful(reserve int64) (packInfo, bool) {
 		case urgent && dead > 0 && dead >= p.size/8:
 			return true
 		}
-		return p.number < active && (p.live == 0 || dead > p.size/2)
+		return p.number < active && p.isMostlyDead()
 	})
 	if len(list) == 0 {
 		ps.tidyAt = state

@@ -103,7 +103,7 @@ func (ps *packSet) statPack(number uint32) error {
 // presumedPresent reports whether a caller that reads no record can take a pack's file for granted.
 func (ps *packSet) presumedPresent(number uint32) bool {
 	p, ok := ps.index.Load().pack(number)
-	return ok && !p.missing && !ps.disk.hasFewFiles()
+	return ok && !p.missing && !ps.disk.needsLook()
 }
 
 // findMissing looks for the packs that have vanished or returned.

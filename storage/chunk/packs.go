@@ -20,7 +20,7 @@ type packLimits struct {
 	packBytes int64 // a pack of this size takes no more appends
 	backlog   int64 // changes that start a checkpoint of the index
 	held      int   // entries in memory at which a disk whose tables cannot be written is indexed no further
-	fewFiles  int64 // see disk.hasFewFiles
+	fewFiles  int64 // see disk.needsLook
 }
 
 func defaultPackLimits() packLimits {

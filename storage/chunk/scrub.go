@@ -50,6 +50,9 @@ func (s *Store) Scrub(ctx context.Context, dir string, from ScrubCursor, with Sc
 	if from.Pack == 0 {
 		filesErr = sc.files(ctx, from.File)
 	}
+	if filesErr != nil {
+		sc.Reached = func(ScrubCursor) {}
+	}
 	err := cmp.Or(ctx.Err(), errors.Join(filesErr, sc.packs(ctx, max(from.Pack, 1))))
 	if err == nil && d.packs.closed.Load() { // it was detached, and so seemed empty
 		err = d.packs.errClosed()
@@ -81,7 +84,9 @@ func (sc scrub) files(ctx context.Context, after object.ChunkID) (failed error) 
 			if err := sc.file(ctx, e.id); err != nil {
 				return err
 			}
-			sc.Reached(ScrubCursor{File: e.id})
+			if failed == nil {
+				sc.Reached(ScrubCursor{File: e.id})
+			}
 		}
 	}
 	return failed

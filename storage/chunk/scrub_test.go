@@ -3,6 +3,7 @@ package chunk
 import (
 	"context"
 	"errors"
+	"syscall"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -102,5 +103,26 @@ func TestScrubTakesConcurrentDeletionsForNoDamage(t *testing.T) {
 		}}))
 	if corrupt := s.Stats().Corrupt; corrupt > 0 {
 		t.Errorf("%d chunks were quarantined", corrupt)
+	}
+}
+
+func TestScrubKeepsItsCursorBeforeAnUnreadableDirectory(t *testing.T) {
+	t.Parallel()
+	faulty := vfs.NewFaulty(vfs.NewPowerCut())
+	s := openStore(t, Options{FS: faulty})
+	for n := range 40 {
+		if mustPut(t, s, id(n), small(n)); n == 29 {
+			s.EnablePacks()
+		}
+	}
+	var cursor ScrubCursor
+	verified := map[object.ChunkID]bool{}
+	with := Scrubber{Pace: unpaced, Verified: func(id object.ChunkID, _ error) { verified[id] = true }, Reached: func(c ScrubCursor) { cursor = c }}
+	faulty.Set(OpList, vfs.Rule{Skip: 3, Times: 1, Err: syscall.EIO})
+	if err := s.Scrub(ctx, "/disk", cursor, with); !errors.Is(err, syscall.EIO) || len(verified) < 30 {
+		t.Fatalf("%d chunks were verified: %v", len(verified), err)
+	}
+	if must(t, s.Scrub(ctx, "/disk", cursor, with)); len(verified) != 40 {
+		t.Errorf("%d of 40 chunks were verified", len(verified))
 	}
 }

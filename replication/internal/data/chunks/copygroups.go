@@ -23,6 +23,25 @@ type copyProgress struct {
 	ended   bool                    // and so is each after it
 	waiting map[object.ChunkID]bool // not committed yet, or could not be fetched
 	bytes   int64                   // the size of the resolved chunks
+	lost    bool                    // one of those has no good copy anywhere
+	// earlier is the progress before the group was started over, or nil.
+	earlier *copyProgress
+}
+
+// startOver returns the progress with which to look for each chunk again.
+func (p *copyProgress) startOver() *copyProgress {
+	again := &copyProgress{waiting: map[object.ChunkID]bool{}, bytes: p.bytes, lost: p.lost, earlier: p}
+	if e := p.earlier; e != nil && !p.ended && e.covers(p.after) {
+		again.earlier = e
+	}
+	p.earlier = nil
+	return again
+}
+
+// wasResolved reports whether a chunk was resolved before the group was started over. If the node
+// still has it, it need not be read again.
+func (p *copyProgress) wasResolved(id object.ChunkID) bool {
+	return p.earlier != nil && p.earlier.covers(id) && !p.earlier.waiting[id]
 }
 
 // covers reports whether an earlier page has dealt with an ID.
@@ -39,6 +58,7 @@ type incomingGroup struct {
 	// stays means that this node has that slot already. If the group has no empty slot either, the
 	// move need not read what the node has. Otherwise the node may have kept a misplaced shard.
 	stays, full bool
+	fullAfter   bool // the group has no empty slot after the move
 
 	// State of the current page.
 	resolved map[object.ChunkID]bool // verified here, or no longer needed or obtainable
@@ -50,7 +70,9 @@ type incomingGroup struct {
 // this one has ended. After a crash it starts again, but fetches no intact chunk twice.
 func (mgr *Manager) CopyGroups(ctx context.Context, list []steward.CopyMove) error {
 	if mgr.Moves.startOver.Swap(false) {
-		mgr.Moves.incoming = nil
+		for k, p := range mgr.Moves.incoming {
+			mgr.Moves.incoming[k] = p.startOver()
+		}
 	}
 	self := placement.NodeID(mgr.Cluster.NodeID)
 	byWidth, incoming := map[int]map[int]*incomingGroup{}, map[control.GroupKey]*copyProgress{}
@@ -70,7 +92,8 @@ func (mgr *Manager) CopyGroups(ctx context.Context, list []steward.CopyMove) err
 		incoming[k] = cmp.Or(mgr.Moves.incoming[k], &copyProgress{waiting: map[object.ChunkID]bool{}})
 		slot := slices.Index(g.Next, self)
 		byWidth[k.Width][k.Group] = &incomingGroup{CopyMove: m, copyProgress: incoming[k], from: g.Holders,
-			slot: slot, stays: slot >= 0 && g.Holders[slot] == self, full: !slices.Contains(g.Holders, placement.None)}
+			slot: slot, stays: slot >= 0 && g.Holders[slot] == self, full: !slices.Contains(g.Holders, placement.None),
+			fullAfter: !slices.Contains(g.Next, placement.None)}
 	}
 	mgr.Moves.incoming = incoming
 	var errs []error
@@ -100,6 +123,8 @@ func (mgr *Manager) copyWidth(ctx context.Context, l *placement.Layout, groups m
 		if waiting += len(t.waiting); t.ended && len(t.waiting) == 0 && !mgr.Moves.startOver.Load() {
 			if !t.stays {
 				mgr.Moves.counts.backlog.recordGroup(l.Width, t.bytes)
+			}
+			if !t.stays && t.fullAfter && !t.lost { // else it may have kept a misplaced shard
 				mgr.Moves.slots.arrive(t.Group, t.slot)
 			}
 			mgr.Moves.markVerified(t.Group)

@@ -17,12 +17,12 @@ import (
 // fetchPending fetches and verifies the pending chunks. unreachable collects the errors of owners
 // that did not respond; only their chunks are delayed.
 func (mgr *Manager) fetchPending(ctx context.Context, width int, todo map[int]*incomingGroup) (unreachable, fatal error) {
-	var mu sync.Mutex // guards resolved and bytes of the groups
+	var mu sync.Mutex // guards resolved, lost and bytes of the groups
 	byOwner := map[object.PartitionID][]object.ChunkID{}
 	groupOf := map[object.ChunkID]*incomingGroup{}
 	for _, t := range todo {
 		for id := range t.pending {
-			if t.stays && t.full && mgr.has(id) {
+			if (t.stays && t.full || t.wasResolved(id)) && mgr.has(id) {
 				t.resolved[id] = true
 				continue
 			}
@@ -60,6 +60,7 @@ func (mgr *Manager) fetchPending(ctx context.Context, width int, todo map[int]*i
 						mu.Lock()
 						defer mu.Unlock()
 						groupOf[c.ID].resolved[c.ID] = true
+						groupOf[c.ID].lost = groupOf[c.ID].lost || lost
 						groupOf[c.ID].bytes += storedBytes(c)
 						mgr.Moves.counts.backlog.recordArrival(groupOf[c.ID].Group, groupOf[c.ID].bytes)
 					}

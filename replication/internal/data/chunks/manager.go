@@ -40,6 +40,9 @@ type Deps struct {
 	// NearlyFull reports whether placement avoids this node for lack of space.
 	NearlyFull func() bool
 
+	// DiskID returns the ID of the disk in a directory of Store.
+	DiskID func(dir string) string
+
 	StoreID string // sets the time of the first scrub
 	// Net and MovePage replace the cluster's network and pageChunks in tests.
 	Net      *Network
@@ -82,10 +85,21 @@ func (mgr *Manager) ScrubSoon() {
 	mgr.suspect.Notify()
 }
 
+// OnLoss records that chunks may have vanished from this node. It does not block.
+func (mgr *Manager) OnLoss() {
+	mgr.distrustMoves()
+	mgr.Moves.Compare.Notify()
+}
+
+// distrustMoves keeps this node from relying on what its moves have found.
+func (mgr *Manager) distrustMoves() {
+	mgr.Moves.startOver.Store(true)
+	mgr.Moves.slots.forgetArrivals()
+}
+
 // Reconsider compares the chunks and drops the moved ones soon, because records or disks have changed.
 func (mgr *Manager) Reconsider() {
-	mgr.Moves.startOver.Store(true)
-	mgr.Moves.Compare.Notify()
+	mgr.OnLoss()
 	mgr.Moves.drop.Notify()
 }
 

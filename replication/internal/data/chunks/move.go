@@ -67,7 +67,7 @@ type Moves struct {
 	slots slotHistory
 	// incoming is the progress of the groups that are moving here. Only CopyGroups uses it.
 	incoming map[control.GroupKey]*copyProgress
-	// startOver makes CopyGroups forget that progress, because a disk may have taken chunks with it.
+	// startOver makes CopyGroups list those groups again, because chunks may have vanished.
 	startOver atomic.Bool
 
 	page       int          // pageChunks, except in tests

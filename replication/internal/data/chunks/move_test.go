@@ -55,3 +55,15 @@ func TestMoveDoesNotRescanSparseNode(t *testing.T) {
 		}
 	}
 }
+
+func TestGroupThatStartsOverRemembersWhatItHasRead(t *testing.T) {
+	id := func(n uint32) object.ChunkID { return object.ChunkID{Owner: 1, Ordinal: n} }
+	p := (&copyProgress{after: id(5), waiting: map[object.ChunkID]bool{id(2): true}}).startOver()
+	for range 2 { // the second time before it has come as far
+		if p.covers(id(1)) || !p.wasResolved(id(4)) || p.wasResolved(id(2)) || p.wasResolved(id(6)) {
+			t.Fatalf("%+v, after %+v", p, p.earlier)
+		}
+		p.after = id(3)
+		p = p.startOver()
+	}
+}

@@ -202,6 +202,7 @@ const maxDamaged = 1024
 // OnCorrupt records that a local chunk was quarantined. It does not block.
 func (mgr *Manager) OnCorrupt(id object.ChunkID, _ error) {
 	mgr.Moves.counts.corrupt.Add(1)
+	mgr.distrustMoves()
 	mgr.ScrubSoon()
 	mgr.repairLater(id)
 }

@@ -1,6 +1,7 @@
 package chunks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -102,8 +103,8 @@ func (mgr *Manager) ScrubChunks(ctx context.Context, resume bool) error {
 func (run *scrubRun) allDisks(ctx context.Context, progress map[string]diskProgress) error {
 	var read int64
 	for dir, size := range run.left {
-		run.total, read = run.total+size, read+progress[dir].Bytes
-		if progress[dir].Done {
+		at := progress[cmp.Or(run.DiskID(dir), dir)]
+		if run.total, read = run.total+size, read+at.Bytes; at.Done {
 			delete(run.left, dir)
 		}
 	}
@@ -112,7 +113,7 @@ func (run *scrubRun) allDisks(ctx context.Context, progress map[string]diskProgr
 	run.setPace("")
 	results := make(chan error, len(disks))
 	for dir := range disks {
-		go func() { results <- run.disk(ctx, dir, progress[dir]) }()
+		go func() { results <- run.disk(ctx, dir, progress) }()
 	}
 	var errs error
 	for range disks {
@@ -135,8 +136,10 @@ func (run *scrubRun) setPace(done string) {
 	run.changePacing(func(p *pacing) { p.scrubNeeds = max(needs, 1) })
 }
 
-func (run *scrubRun) disk(ctx context.Context, dir string, at diskProgress) error {
+func (run *scrubRun) disk(ctx context.Context, dir string, progress map[string]diskProgress) error {
 	defer run.setPace(dir)
+	id := cmp.Or(run.DiskID(dir), dir)
+	at := progress[id]
 	file, _ := object.ParseChunkID(at.File) // or else it begins with the first
 	err := run.Store.Scrub(ctx, dir, chunk.ScrubCursor{File: file, Pack: at.Pack}, chunk.Scrubber{
 		Pace: func(ctx context.Context, bytes int64) error {
@@ -148,7 +151,7 @@ func (run *scrubRun) disk(ctx context.Context, dir string, at diskProgress) erro
 		Verified: run.record,
 		Reached: func(c chunk.ScrubCursor) {
 			at.File, at.Pack = c.File.String(), c.Pack
-			if run.scrubState.setDisk(dir, at) {
+			if run.scrubState.setDisk(id, at) {
 				run.saveScrubProgress()
 			}
 		},
@@ -156,7 +159,7 @@ func (run *scrubRun) disk(ctx context.Context, dir string, at diskProgress) erro
 	if err != nil {
 		return fmt.Errorf("cannot read all of %s: check the disk: %w", dir, err)
 	}
-	run.scrubState.setDisk(dir, diskProgress{Bytes: at.Bytes, Done: true})
+	run.scrubState.setDisk(id, diskProgress{Bytes: at.Bytes, Done: true})
 	return nil
 }
 

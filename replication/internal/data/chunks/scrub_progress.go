@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
@@ -17,22 +16,28 @@ import (
 )
 
 const (
-	scrubName = "SCRUB.json" // under MetadataPath
-	opScrub   = vfs.Op("scrub.mark")
+	// Both files are under MetadataPath. 0.4.0 reads and writes the first, and ignores the second.
+	scrubName, scrubDetailName = "SCRUB.json", "SCRUB-DISKS.json"
+
+	opScrub = vfs.Op("scrub.mark")
 	// scrubSaveInterval is how much of a scrub a crash can cost.
 	scrubSaveInterval = time.Minute
 )
 
-// scrubProgress is the persistent position of the scrub. A scrub takes days, so without it a node
-// that restarts weekly would never read its last chunks. Losing it costs only time. Times are in Unix
-// seconds. Only Ended and Next are stored before the cluster uses formats.ManyDisks.
-type scrubProgress struct {
+// scrubSummary is the content of scrubName. Times are in Unix seconds.
+type scrubSummary struct {
 	Ended int64 `json:"ended"` // of the last complete scrub; 0 if none
 	// Next is 1 while a scrub is running. 0.4.0 stores the partition at which it goes on.
-	Next     object.PartitionID      `json:"next"`
+	Next object.PartitionID `json:"next"`
+}
+
+// scrubProgress is the persistent position of the scrub, in scrubDetailName. A scrub takes days, so
+// without it a node that restarts weekly would never read its last chunks. Losing it costs only time.
+type scrubProgress struct {
+	scrubSummary
 	Began    int64                   `json:"began,omitempty"`    // of the running scrub, or else the last
 	Verified int64                   `json:"verified,omitempty"` // when the last scrub began that has covered all disks
-	Disks    map[string]diskProgress `json:"disks,omitempty"`    // of the running scrub, by directory
+	Disks    map[string]diskProgress `json:"disks,omitempty"`    // of the running scrub, by the disk's ID
 }
 
 // diskProgress is a chunk.ScrubCursor, and what else a scrub needs to go on.
@@ -84,10 +89,10 @@ func (s *scrubState) change(edit func(*scrubProgress)) scrubProgress {
 func (s *scrubState) get() scrubProgress { return s.change(func(*scrubProgress) {}) }
 
 // setDisk records a disk's progress, and reports whether the caller should save it.
-func (s *scrubState) setDisk(dir string, at diskProgress) (due bool) {
+func (s *scrubState) setDisk(disk string, at diskProgress) (due bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.progress.Disks[dir] = at
+	s.progress.Disks[disk] = at
 	if due = time.Since(s.savedAt) >= scrubSaveInterval; due {
 		s.savedAt = time.Now()
 	}
@@ -95,28 +100,37 @@ func (s *scrubState) setDisk(dir string, at diskProgress) (due bool) {
 }
 
 func (mgr *Manager) loadScrubProgress() scrubProgress {
-	b, err := datadir.ReadPrefix(mgr.FS, opScrub, filepath.Join(mgr.MetadataPath, scrubName), 1<<20)
-	m := mgr.scrubState.change(func(m *scrubProgress) {
-		if err == nil && b != nil {
-			err = json.Unmarshal(b, m)
-		}
-	})
-	mgr.Background.LogFailure("reading the scrub's progress", err)
+	summary, m := readScrubFile[scrubSummary](mgr, scrubName), readScrubFile[scrubProgress](mgr, scrubDetailName)
+	if m.scrubSummary != summary { // 0.4.0 has scrubbed meanwhile
+		m = scrubProgress{scrubSummary: summary, Verified: m.Verified}
+	}
+	mgr.scrubState.change(func(now *scrubProgress) { *now = m })
 	mgr.showScrubProgress(m)
 	return m
+}
+
+func readScrubFile[T scrubSummary | scrubProgress](mgr *Manager, name string) (content T) {
+	b, err := datadir.ReadPrefix(mgr.FS, opScrub, filepath.Join(mgr.MetadataPath, name), 1<<20)
+	if err == nil && b != nil {
+		err = json.Unmarshal(b, &content)
+	}
+	mgr.Background.LogFailure("reading the scrub's progress", err)
+	return content
 }
 
 func (mgr *Manager) saveScrubProgress() {
 	mgr.scrubState.saving.Lock()
 	defer mgr.scrubState.saving.Unlock()
 	m := mgr.scrubState.get()
-	defer mgr.showScrubProgress(m)
-	if !mgr.Cluster.Uses(formats.ManyDisks) {
-		m = scrubProgress{Ended: m.Ended, Next: m.Next}
-	}
-	b, err := json.Marshal(m)
+	writeScrubFile(mgr, scrubDetailName, m)
+	writeScrubFile(mgr, scrubName, m.scrubSummary)
+	mgr.showScrubProgress(m)
+}
+
+func writeScrubFile[T scrubSummary | scrubProgress](mgr *Manager, name string, content T) {
+	b, err := json.Marshal(content)
 	if err == nil {
-		err = vfs.WriteBytes(mgr.FS, opScrub, filepath.Join(mgr.MetadataPath, scrubName), 0o644, b)
+		err = vfs.WriteBytes(mgr.FS, opScrub, filepath.Join(mgr.MetadataPath, name), 0o644, b)
 	}
 	mgr.Background.LogFailure("saving the scrub's progress", err)
 }

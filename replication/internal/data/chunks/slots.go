@@ -41,6 +41,12 @@ func (h *slotHistory) arrive(k control.GroupKey, slot int) {
 	h.arrived[groupID{k.Width, k.Group}] = arrival{slot, time.Now()}
 }
 
+func (h *slotHistory) forgetArrivals() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	clear(h.arrived)
+}
+
 // adopt notes the slots that the node has vacated, and forgets what a newer map has overtaken.
 func (h *slotHistory) adopt(s *control.State, self placement.NodeID) {
 	h.mu.Lock()

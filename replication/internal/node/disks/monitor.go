@@ -48,7 +48,7 @@ type Monitor struct {
 	freePercent   atomic.Uint32
 	inFlight      singleflight.Group
 	metadataBytes atomic.Int64
-	// Remeasure has the chunks measured again soon, because a disk has come or gone.
+	// Remeasure has the chunks measured again soon, because a disk has come, gone or filled up.
 	Remeasure wait.Signal
 }
 
@@ -83,7 +83,11 @@ func (mon *Monitor) CheckReserve() error {
 	mon.OutOfInodes.Store(outOfInodes)
 	mon.AtHalfReserve.Store(u.FreeBytes < raised(reserve/2, &mon.AtHalfReserve) || u.LacksInodes(raised(inodes/2, &mon.AtHalfReserve)))
 	mon.Exhausted.Store(outOfBytes && u.FreeBytes < MinFree || u.LacksInodes(inodes/8))
-	switch was := mon.AtReserve.Swap(full); {
+	was := mon.AtReserve.Swap(full)
+	if was != full {
+		mon.Remeasure.Notify() // the chunk store's cache gives its space back, or takes it again
+	}
+	switch {
 	case outOfInodes && !was:
 		mon.Log.Warn("the metadata disk is nearly out of inodes; new data is refused: delete other files there",
 			"free", u.FreeInodes, "reserve", inodes, "path", mon.MetadataPath)
