@@ -44,7 +44,7 @@ func (n *Node) parts() testhook.Parts {
 		DiskSet: n.diskSet, DiskMonitor: n.disks, Host: n.host, Admission: n.admission,
 		Cluster: n.cluster, Book: n.book, Steward: n.steward, Peers: n.peers,
 		Admin: n.admin, Upgrade: n.upgrade, PeerAddress: n.peerAddress,
-		Coord: n.coord, Paths: n.paths, Dentries: n.dentries, Versions: n.versions,
+		Coord: n.coord, Cursors: n.cursors, Paths: n.paths, Dentries: n.dentries, Versions: n.versions,
 		Pipeline: n.pipeline, Rename: n.rename, Objects: n.objects, Multipart: n.multipart,
 		Files: n.files, Splitter: n.splitter,
 		Chunks: n.chunks, Copies: n.copies, Content: n.content, Repair: n.repair,

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/reclaim"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/heal"
@@ -110,3 +111,8 @@ func (n *Node) RunJob(ctx context.Context, name, node string) (api.Jobs, error) 
 
 // RunLifecycle runs the task of the job lifecycle, which builds on the node, until ctx ends.
 func (n *Node) RunLifecycle(ctx context.Context, t jobs.Task) { n.jobs.Work(ctx, jobs.Lifecycle, t) }
+
+// OpenCursor returns the durable cursor of a walk of the job lifecycle, and decodes its position, if it has one.
+func (n *Node) OpenCursor(ctx context.Context, name string, position any) (*cursors.Cursor, error) {
+	return n.cursors.Open(ctx, name, position)
+}

@@ -22,6 +22,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/upgrade"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/users"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
@@ -112,6 +113,7 @@ type subsystems struct {
 	outbox      *webhooks.Dispatcher
 	rewriter    *rewrite.Rewriter
 	vacuum      *reclaim.Vacuum
+	cursors     *cursors.Store
 }
 
 // wire builds the subsystems on the open stores. It starts nothing.
@@ -152,6 +154,7 @@ func (n *Node) wireCoordinator() error {
 		Pins:          n.pins,
 		ControlFailed: func(err error) error { return n.host.ControlFailed(err) },
 	})
+	n.cursors = &cursors.Store{Background: n.background, Coord: n.coord, Interval: cursors.DefaultInterval}
 	return nil
 }
 

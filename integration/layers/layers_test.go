@@ -92,6 +92,7 @@ var floors = map[string]int{
 	"replication/internal/background": 61,
 	"replication/internal/types":      61,
 	"replication/internal/txn":        63,
+	"replication/internal/cursors":    64,
 	"replication/internal/testhook":   74,
 	"replication/internal/nodetest":   80,
 

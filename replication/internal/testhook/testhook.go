@@ -17,6 +17,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/upgrade"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/orphans"
@@ -104,6 +105,7 @@ type Parts struct {
 	PeerAddress string
 
 	Coord     *txn.Coordinator
+	Cursors   *cursors.Store
 	Paths     *paths.Resolver
 	Dentries  *dentries.Editor
 	Versions  *versions.Store
