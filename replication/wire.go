@@ -345,7 +345,7 @@ func (n *Node) wireTree() {
 		Background: n.background, Jobs: n.jobs, Cluster: n.cluster, Coord: n.coord, Paths: n.paths,
 		Notices: n.notices, Versions: n.versions, Log: n.log,
 	})
-	n.vacuum = &reclaim.Vacuum{Cluster: n.cluster, Coord: n.coord, Paths: n.paths}
+	n.vacuum = &reclaim.Vacuum{Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Cursors: n.cursors}
 	n.rewriter = &rewrite.Rewriter{
 		Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
 		Content: n.content, Listing: n.listing, Log: n.log, ReclaimInterval: n.cfg.reclaimEvery,

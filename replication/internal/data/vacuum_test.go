@@ -1,14 +1,18 @@
 package data_test
 
 import (
+	"context"
+	"fmt"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/reclaim"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // abandonParents leaves what a crash does after the directories for a key have been made.
@@ -97,5 +101,46 @@ func TestVacuumForgetsNoBucketDuringAnUpgrade(t *testing.T) {
 		if got := RememberAfterVacuum(t, n, b); got != len(n.Parts.Coord.Partitions()) {
 			t.Errorf("only %d partitions remember the bucket", got)
 		}
+	})
+}
+
+func TestVacuumResumesAfterARestart(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := NodeOf(t, 1)
+		abandonParents(t, n, "box", "first/file")
+		for i := range 600 { // more than a page
+			MustPut(t, n, fmt.Sprint(i), nil)
+		}
+		abandonParents(t, n, "box", "last/file")
+		restarted := func() *reclaim.Vacuum {
+			store := *n.Parts.Cursors
+			store.Interval = 0
+			return &reclaim.Vacuum{Cluster: n.Parts.Cluster, Coord: n.Parts.Coord, Paths: n.Parts.Paths, Cursors: &store}
+		}
+		wantFiles := func(want int64) {
+			t.Helper()
+			if ResolveAll(t, n); UsageOf(t, n, "box").Inodes != want {
+				t.Fatalf("the bucket counts %d files, want %d", UsageOf(t, n, "box").Inodes, want)
+			}
+		}
+		Must(t, restarted().Pass(ctx, 0))
+		wantFiles(602)
+
+		// The second pass fails to remove the first directory, and is killed behind its first page.
+		killed, kill := context.WithCancel(ctx)
+		lift := Intercept(t, n, func(cmd *namespace.Command, send func() (*namespace.Result, error)) (*namespace.Result, error) {
+			if cmd.SetXattr == nil {
+				return nil, object.Errorf(object.KindNoSpace, "injected")
+			}
+			defer kill()
+			return send()
+		})
+		_ = restarted().Pass(killed, 0)
+		lift()
+		wantFiles(602)
+		Must(t, restarted().Pass(ctx, 0))
+		wantFiles(601)
+		Must(t, restarted().Pass(ctx, 0))
+		wantFiles(600)
 	})
 }

@@ -3,12 +3,14 @@ package reclaim
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/orphans"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -23,8 +25,6 @@ const (
 	// pageInodes is how many inodes one view reads. After a full page, the pass pauses for up to
 	// idleFactor times as long as that took.
 	pageInodes, idleFactor = 512, 50
-	// maxEmpty bounds the directories of a partition that one pass leaves to the next.
-	maxEmpty = 1 << 14
 )
 
 // Vacuum vacuums the partitions that its node leads. It runs one pass at a time.
@@ -32,16 +32,27 @@ type Vacuum struct {
 	Cluster *member.Member
 	Coord   *txn.Coordinator
 	Paths   *paths.Resolver
+	Cursors *cursors.Store
 
-	empty [object.MaxPartitions]emptyDirs // by partition, as of the last pass
+	positions [object.MaxPartitions]position // by partition; those of short passes are only here
 }
 
-// emptyDirs has the empty implicit directories.
-type emptyDirs map[object.InodeID]emptyDir
+// position is how far the vacuum of a partition has come. A directory must stay empty for a while
+// before it goes. So each pass marks the log, and a later one removes what has not changed since.
+type position struct {
+	// After is the last inode that the current pass has seen, or 0 between passes.
+	After object.InodeID `cbor:"1,keyasint"`
+	// Idle is the mark that the current pass goes by, and Mark the next one. Both are log indexes.
+	Idle uint64 `cbor:"2,keyasint"`
+	Mark uint64 `cbor:"3,keyasint"`
+	// Marked is when the log had reached Mark, in Unix nanoseconds.
+	Marked int64 `cbor:"4,keyasint"`
+}
 
-type emptyDir struct {
-	change uint64    // Inode.Change
-	since  time.Time // when a pass first saw that
+// isBehind reports whether another position of the same partition has come further.
+func (p position) isBehind(other position) bool {
+	order := cmp.Or(cmp.Compare(p.Mark, other.Mark), cmp.Compare(p.Marked, other.Marked))
+	return order < 0 || order == 0 && p.After != 0 && p.After < other.After
 }
 
 // Task makes the passes.
@@ -52,38 +63,52 @@ func (vac *Vacuum) Task() jobs.Task {
 }
 
 // Pass vacuums each partition that this node leads, unless garbage collection is paused. It removes the
-// directories that earlier passes have seen empty for minAge.
+// empty directories that have not changed since an earlier pass, at least minAge ago.
 func (vac *Vacuum) Pass(ctx context.Context, minAge time.Duration) error {
-	return vac.Coord.EachLed(object.Control, func(ctx context.Context, p *txn.Partition, _ *txn.Replica) error {
+	return vac.Coord.EachLed(object.Control, func(ctx context.Context, p *txn.Partition, r *txn.Replica) error {
 		if vac.Cluster.GCPaused() {
 			return nil
 		}
-		return vac.vacuum(ctx, p.ID, minAge)
+		return vac.vacuum(ctx, p.ID, r.Machine.Applied(), minAge)
 	})(ctx)
 }
 
-func (vac *Vacuum) vacuum(ctx context.Context, id object.PartitionID, minAge time.Duration) error {
-	deleted, failed := vac.deletedBuckets(ctx, id) // before the scan, so that no inode gets their labels behind it
-	empty := emptyDirs{}
-	err := vac.eachInode(ctx, id, func(n *object.Inode) {
-		deleted = slices.DeleteFunc(deleted, n.IsIn)
-		switch earlier, seen := vac.empty[id][n.ID]; {
-		case !n.Implicit || n.Fragment != nil || !vac.Coord.IsEmpty(ctx, n.ID):
-		case seen && earlier.change == n.Change:
-			if empty[n.ID] = earlier; time.Since(earlier.since) >= minAge { // it stays listed, in case that fails
-				err := types.IgnoreStale(vac.prune(ctx, n.ID))
-				if failed = cmp.Or(failed, err); err == nil {
-					delete(empty, n.ID)
-				}
+// vacuum continues or makes the pass of a partition whose log has reached an index.
+func (vac *Vacuum) vacuum(ctx context.Context, id object.PartitionID, applied uint64, minAge time.Duration) error {
+	var stored position
+	cursor, err := vac.Cursors.Open(ctx, fmt.Sprintf("vacuum/%d", id), &stored)
+	if err != nil {
+		return err
+	}
+	at := &vac.positions[id]
+	if at.isBehind(stored) {
+		*at = stored
+	}
+	var deleted []object.InodeID
+	var failed error
+	if at.After == 0 { // a resumed pass does not see all labels, so it forgets no bucket
+		deleted, failed = vac.deletedBuckets(ctx, id) // before the scan, so that no inode gets their labels behind it
+		if at.Mark == 0 || vac.Cluster.Now().Sub(time.Unix(0, at.Marked)).Abs() >= minAge {
+			*at = position{Idle: at.Mark, Mark: applied, Marked: vac.Cluster.Now().UnixNano()}
+		}
+	}
+	err = vac.eachPage(ctx, id, at.After, func(page []*object.Inode) {
+		for _, n := range page {
+			deleted = slices.DeleteFunc(deleted, n.IsIn)
+			if n.Implicit && n.Fragment == nil && n.Change <= at.Idle && vac.Coord.IsEmpty(ctx, n.ID) {
+				failed = cmp.Or(failed, types.IgnoreStale(vac.prune(ctx, n.ID)))
 			}
-		case len(empty) < maxEmpty:
-			empty[n.ID] = emptyDir{n.Change, time.Now()}
+		}
+		if len(page) == pageInodes && ctx.Err() == nil {
+			at.After = page[len(page)-1].ID
+			cursor.Save(ctx, at)
 		}
 	})
 	if err != nil {
 		return err
 	}
-	vac.empty[id] = empty
+	at.After = 0
+	cursor.Update(ctx, at) // the next leader needs the mark
 	for _, bucket := range deleted {
 		if _, err := vac.Coord.Apply(ctx, id, &namespace.Command{ForgetBucket: &namespace.ForgetBucket{Bucket: bucket}}); err != nil {
 			return err
@@ -92,9 +117,9 @@ func (vac *Vacuum) vacuum(ctx context.Context, id object.PartitionID, minAge tim
 	return failed
 }
 
-// eachInode calls fn, outside any view, for the inodes of a partition in the order of their IDs.
-func (vac *Vacuum) eachInode(ctx context.Context, id object.PartitionID, fn func(*object.Inode)) error {
-	for after := object.InodeID(0); ; {
+// eachPage calls fn, outside any view, with the inodes of a partition that follow an ID, in their order.
+func (vac *Vacuum) eachPage(ctx context.Context, id object.PartitionID, after object.InodeID, fn func([]*object.Inode)) error {
+	for {
 		var page []*object.Inode
 		started := time.Now()
 		err := vac.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
@@ -105,13 +130,10 @@ func (vac *Vacuum) eachInode(ctx context.Context, id object.PartitionID, fn func
 			return err
 		}
 		pause := idleFactor * time.Since(started)
-		for _, n := range page {
-			fn(n)
-			after = n.ID
-		}
-		if len(page) < pageInodes {
+		if fn(page); len(page) < pageInodes {
 			return nil
 		}
+		after = page[len(page)-1].ID
 		if err := jobs.Yield(ctx, pause); err != nil {
 			return err
 		}
