@@ -318,7 +318,7 @@ func (n *Node) wireTree() {
 	n.snapshots = snapshots.New(snapshots.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Content: n.content, Paths: n.paths,
 		Objects: n.objects, Buckets: n.buckets, Quota: n.quota, Encryption: n.encryption,
-		Peers: n.peers, Interval: reclaim.JanitorInterval,
+		Peers: n.peers, Cursors: n.cursors, Interval: reclaim.JanitorInterval,
 	})
 	n.mirrors = mirror.New(mirror.Deps{
 		Background: n.background, Jobs: n.jobs, Cluster: n.cluster, Coord: n.coord, Peers: n.peers, Content: n.content, Paths: n.paths,

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/encryption"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/objects"
@@ -32,6 +33,7 @@ import (
 type Deps struct {
 	Background *background.Runner
 	Cluster    *member.Member
+	Cursors    *cursors.Store
 	Coord      *txn.Coordinator
 	Peers      *peers.Tracker
 	Content    *content.Store
