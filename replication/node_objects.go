@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/multipart"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -26,6 +27,15 @@ func (n *Node) Put(ctx context.Context, bucket, key string, body io.Reader, o Pu
 // Delete removes a key.
 func (n *Node) Delete(ctx context.Context, bucket, key string, c Conditions) error {
 	return n.objects.Delete(ctx, mutationOf(ctx), bucket, key, c)
+}
+
+// Listed is an object or a version for DeleteListed.
+type Listed = types.Listed
+
+// DeleteListed is as api.Client.DeleteListed, but reports for each item whether it was deleted. After an
+// error, others may have been too.
+func (n *Node) DeleteListed(ctx context.Context, bucket string, list []Listed) (deleted []bool, _ error) {
+	return n.pipeline.DeleteListed(ctx, mutationOf(ctx), bucket, list)
 }
 
 // LinkObject makes newKey a hard link to an object.

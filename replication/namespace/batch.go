@@ -17,8 +17,8 @@ type Batch struct {
 	Steps []Step `cbor:"1,keyasint"`
 	// Reserve reserves this entry's inode IDs for the holder, if every step is applied.
 	Reserve bool `cbor:"2,keyasint,omitempty"`
-	// Single marks a batch of one step that no holder has queued. Any client may send it, and gets the
-	// result of its operation. Since formats.VersionEdits.
+	// Single marks a batch that no holder has queued. If it has one step, any client may send it, and gets
+	// the result of its operation. Since formats.VersionEdits.
 	Single bool `cbor:"210,keyasint,omitempty"`
 }
 

@@ -133,3 +133,11 @@ func LogConditions(c Conditions) namespace.Cond {
 	}
 	return out
 }
+
+// Listed is an object or a version, as a listing has shown it.
+type Listed struct {
+	Key   string
+	Inode object.InodeID
+	// Version is the ID of a noncurrent version or a delete marker, or "" for the current object.
+	Version string
+}

@@ -97,7 +97,7 @@ func (p *Pipeline) proposeUnlink(ctx context.Context, mut txn.Mutation, s *stepP
 // proposeBatch commits the first steps of a plan.
 func (a *attempt) proposeBatch(ctx context.Context, mut txn.Mutation, pl *requestPlan, others *participants) (*namespace.Result, error) {
 	for via := pl.steps[0].via(); ; {
-		b := &namespace.Batch{Steps: make([]namespace.Step, len(pl.steps)), Reserve: pl.reserve, Single: !a.Queued && pl.atomic}
+		b := &namespace.Batch{Steps: make([]namespace.Step, len(pl.steps)), Reserve: pl.reserve, Single: (!a.Queued || a.bulk) && pl.atomic}
 		for i := range pl.steps {
 			b.Steps[i] = pl.logStep(&pl.steps[i])
 		}

@@ -18,7 +18,6 @@ type purgeTx struct {
 	*Pipeline
 	*purgePlan
 	ops      []txn.Operation
-	decider  object.PartitionID
 	decision *namespace.Decide
 }
 
@@ -26,18 +25,14 @@ func (p *Pipeline) proposePurge(ctx context.Context, mut txn.Mutation, pl *purge
 	if err := p.Coord.CheckRemoval(ctx); err != nil {
 		return nil, err
 	}
-	// The key's partition decides even if it changes nothing, because its outbox orders the key's events.
-	tx := &purgeTx{Pipeline: p, purgePlan: pl, decider: pl.location.Dir.Partition(), decision: &namespace.Decide{DropRefs: &namespace.DropRefs{}}}
-	if !pl.location.Found() {
-		tx.decider = pl.target.at.Dir.Partition()
-	}
+	tx := &purgeTx{Pipeline: p, purgePlan: pl, decision: &namespace.Decide{DropRefs: &namespace.DropRefs{}}}
 	if err := tx.build(ctx); err != nil {
 		return nil, replanIfOvertaken(err)
 	}
 	mut.Notices = pl.events()
 	decided := false
 	r, err := p.Coord.Transact(ctx, mut, txn.Transaction{
-		Operations: tx.ops, Decider: tx.decider, Via: pl.location.Via, BeforeDecide: tx.verify,
+		Operations: tx.ops, Decider: pl.decider(), Via: pl.location.Via, BeforeDecide: tx.verify,
 		Decide: func([]*namespace.Result) *namespace.Decide {
 			decided = true
 			return tx.decision
@@ -47,6 +42,15 @@ func (p *Pipeline) proposePurge(ctx context.Context, mut txn.Mutation, pl *purge
 		err = replanIfChanged(err)
 	}
 	return r, err
+}
+
+// decider returns the key's partition. It decides even if it changes nothing, because its outbox orders the
+// key's events.
+func (pl *purgePlan) decider() object.PartitionID {
+	if !pl.location.Found() {
+		return pl.target.at.Dir.Partition()
+	}
+	return pl.location.Dir.Partition()
 }
 
 // replanIfChanged asks for another attempt if a participant has not found the name or the file that was read.
