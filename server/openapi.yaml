@@ -355,6 +355,20 @@ paths:
       responses:
         "200": {description: The page, content: {application/json: {schema: {$ref: "#/components/schemas/VersionList"}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/delete:
+    parameters: [{$ref: "#/components/parameters/bucket"}]
+    post:
+      tags: [buckets]
+      operationId: deleteListed
+      summary: Delete up to 1,000 listed objects or noncurrent versions
+      description: >-
+        Deletes the items that can share their commits, each as its own DELETE would, except that no version becomes current. An item is
+        deleted only if it still has its `inode`, so the request can be repeated. Send a DELETE for each item that is left: it may be
+        refused, gone, replaced, or just unable to share a commit. Once an item is left, so are the later ones with its key.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/BulkDeletion"}}}}
+      responses:
+        "200": {description: What is left, content: {application/json: {schema: {$ref: "#/components/schemas/BulkResult"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /buckets/{bucket}/snapshots:
     parameters: [{$ref: "#/components/parameters/bucket"}]
     get:
@@ -2663,6 +2677,27 @@ components:
         owner: {type: string}
         dry_run: {type: boolean, description: "change nothing, but list the changes"}
         no_undo: {type: boolean, description: take no snapshot of what is replaced}
+    BulkDeletion:
+      type: object
+      required: [items]
+      additionalProperties: false
+      properties:
+        items:
+          type: array
+          items:
+            type: object
+            required: [key, inode]
+            additionalProperties: false
+            properties:
+              key: {$ref: "#/components/schemas/Name"}
+              inode: {$ref: "#/components/schemas/ID"}
+              version: {type: string, description: "the ID of a noncurrent version or a delete marker; omit it for the current object"}
+    BulkResult:
+      type: object
+      required: [left]
+      additionalProperties: false
+      properties:
+        left: {type: array, items: {type: integer}, description: "the indexes of the items that were not deleted"}
     VersionList:
       type: object
       required: [versions]

@@ -188,6 +188,19 @@ func (g *Guard) permitGets(c *gin.Context, bucket, prefix string, keys []string)
 	})
 }
 
+// PermitDeletions returns why a DELETE would be refused, or nil, for each of some objects and versions.
+func (g *Guard) PermitDeletions(c *gin.Context, bucket string, items []api.Listed) ([]error, error) {
+	if !g.Required {
+		return make([]error, len(items)), nil
+	}
+	keys, versions := make([]string, len(items)), make([]string, len(items))
+	for i, item := range items {
+		keys[i], versions[i] = string(item.Key), item.Version
+	}
+	r := policy.Request{Action: "s3:DeleteObject", Bucket: bucket, HTTP: c.Request, REST: true, DenyOnly: true}
+	return g.Authority.PermitVersions(c.Request.Context(), rest.Caller(c), auth.Write, r, keys, versions)
+}
+
 // PermitDirRename refuses to rename a directory if a policy denies actions on some keys.
 func (g *Guard) PermitDirRename(c *gin.Context, buckets ...string) error {
 	if !g.Required {

@@ -35,6 +35,7 @@ type Node interface {
 	CompleteUpload(ctx context.Context, bucket, key, upload string, parts []replication.Part, c replication.Conditions, seal ...func(*object.Inode)) (replication.Object, error)
 	CreateUpload(ctx context.Context, bucket, key string, o replication.PutOptions) (replication.Upload, error)
 	Delete(ctx context.Context, bucket, key string, c replication.Conditions) error
+	DeleteListed(ctx context.Context, bucket string, list []replication.Listed) (deleted []bool, err error)
 	DeleteVersion(ctx context.Context, bucket, key, id string) (marker bool, err error)
 	FragmentHint(ctx context.Context, bucket, key string) iter.Seq2[object.InodeID, object.Fragment]
 	LinkObject(ctx context.Context, bucket, key, newBucket, newKey string) error
@@ -71,6 +72,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("PATCH", "/objects/:bucket/*key", rest.Counted, rest.Write, rest.WithPair(s.writeKey, s.patchObject))
 	handle("DELETE", "/objects/:bucket/*key", rest.Counted, rest.Write, s.hinting(rest.WithPair(rest.BucketAndKey, s.deleteObject)))
 	handle("GET", "/buckets/:bucket/objects", rest.Counted, rest.Read, s.listObjects)
+	handle("POST", "/buckets/:bucket/delete", rest.Counted, rest.Write, rest.With(rest.Bucket, s.deleteListed))
 	handle("GET", "/buckets/:bucket/uploads", rest.Counted, rest.Read, s.listUploads)
 	handle("GET", "/buckets/:bucket/versions", rest.Counted, rest.Read, s.listVersions)
 	handle("GET", "/buckets/:bucket/zip", rest.Counted, rest.Read, rest.With(rest.Bucket, s.getZip))
