@@ -11,7 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// removeJobs is how many deletions are in flight.
+// removeJobs is how many deletions of single objects are in flight.
 const removeJobs = 8
 
 // Remove deletes an object or an empty directory. KindNotFound: there is neither.
@@ -31,7 +31,7 @@ func Remove(ctx context.Context, client *api.Client, at Location) error {
 
 // RemoveTree deletes the directory and the object of a name. KindNotFound: there is neither.
 func RemoveTree(ctx context.Context, client *api.Client, at Location) error {
-	found, err := removeBelow(ctx, client, at.Under(""))
+	found, err := (&remover{client: client, bucket: at.Bucket}).removeBelow(ctx, at.Under("").Key)
 	if err == nil && !at.IsDir() {
 		if err = client.Delete(ctx, at.Bucket, at.Key, api.Conditions{}); err == nil {
 			return nil
@@ -45,82 +45,128 @@ func RemoveTree(ctx context.Context, client *api.Client, at Location) error {
 	return err
 }
 
-// removeBelow deletes every key that starts with at.Key. Directories follow when
-// what is in them is gone, the deepest first; one that vanished by itself is fine.
-func removeBelow(ctx context.Context, client *api.Client, at Location) (found bool, err error) {
-	gone := func(ctx context.Context, key string) error {
-		err := client.Delete(ctx, at.Bucket, key, api.Conditions{})
-		if object.IsKind(err, object.KindNotFound) {
-			return nil
-		}
+// RemoveBucket deletes a bucket with its objects and their versions. What it has deleted is in no
+// listing, so after an interruption it only does the rest.
+func RemoveBucket(ctx context.Context, client *api.Client, name string) error {
+	r := &remover{client: client, bucket: name}
+	if _, err := r.removeBelow(ctx, ""); err != nil {
 		return err
 	}
+	for removed := true; ; {
+		err := client.DeleteBucket(ctx, name)
+		if !removed || !object.IsKind(err, object.KindNotEmpty) {
+			return err
+		}
+		if removed, err = r.removeVersions(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// remover deletes the pages of a bucket's listings.
+type remover struct {
+	client *api.Client
+	bucket string
+	// singly means that the cluster is too old to delete in bulk, or that the caller may not.
+	singly bool
+}
+
+// removeInBulk returns the items that need a request of their own.
+func (r *remover) removeInBulk(ctx context.Context, items []api.Listed) (left []api.Listed, _ error) {
+	for some := range slices.Chunk(items, api.MaxListed) {
+		if !r.singly {
+			rest, err := r.client.DeleteListed(ctx, r.bucket, some)
+			if r.singly = object.IsKind(err, object.KindNotSupported) || object.IsKind(err, object.KindPermission); err == nil {
+				some = rest
+			} else if !r.singly {
+				return nil, err
+			}
+		}
+		left = append(left, some...)
+	}
+	return left, nil
+}
+
+// removeKey deletes a key. One that has vanished by itself is fine.
+func (r *remover) removeKey(ctx context.Context, key string) error {
+	if err := r.client.Delete(ctx, r.bucket, key, api.Conditions{}); !object.IsKind(err, object.KindNotFound) {
+		return err
+	}
+	return nil
+}
+
+// removeBelow deletes every key with a prefix. Directories follow when what is in them is gone, the
+// deepest first.
+func (r *remover) removeBelow(ctx context.Context, prefix string) (found bool, _ error) {
 	var dirs []string
-	var listed error
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(removeJobs)
-	for obj, err := range List(gctx, client, at, "") {
+	for o := (api.ListOptions{Prefix: prefix}); ; {
+		page, err := r.client.List(ctx, r.bucket, o)
 		if err != nil {
-			listed = err
+			return found, err
+		}
+		var files []api.Listed
+		for _, obj := range page.Objects {
+			if found = true; strings.HasSuffix(string(obj.Key), "/") {
+				dirs = append(dirs, string(obj.Key))
+			} else {
+				files = append(files, api.Listed{Key: obj.Key, Inode: obj.Inode})
+			}
+		}
+		if err := r.removeFiles(ctx, files); err != nil {
+			return found, err
+		}
+		if o.Cursor = page.Cursor; o.Cursor == "" {
 			break
 		}
-		found = true
-		key := string(obj.Key)
-		if strings.HasSuffix(key, "/") {
-			dirs = append(dirs, key)
-			continue
-		}
-		g.Go(func() error { return gone(gctx, key) })
-	}
-	if err := g.Wait(); err != nil {
-		return found, err
-	}
-	if listed != nil {
-		return found, listed
 	}
 	slices.SortFunc(dirs, func(x, y string) int { return strings.Count(y, "/") - strings.Count(x, "/") })
 	for _, d := range dirs {
-		if err := gone(ctx, d); err != nil {
+		if err := r.removeKey(ctx, d); err != nil {
 			return found, err
 		}
 	}
 	return found, nil
 }
 
-// RemoveBucket deletes a bucket with its objects and their versions.
-func RemoveBucket(ctx context.Context, client *api.Client, name string) error {
-	if _, err := removeBelow(ctx, client, Location{Bucket: name}); err != nil {
+func (r *remover) removeFiles(ctx context.Context, files []api.Listed) error {
+	left, err := r.removeInBulk(ctx, files)
+	if err != nil {
 		return err
 	}
-	if err := client.DeleteBucket(ctx, name); !object.IsKind(err, object.KindNotEmpty) {
-		return err
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(removeJobs)
+	for _, file := range left {
+		g.Go(func() error { return r.removeKey(ctx, string(file.Key)) })
 	}
-	if err := removeVersions(ctx, client, name); err != nil {
-		return err
-	}
-	return client.DeleteBucket(ctx, name)
+	return g.Wait()
 }
 
-// removeVersions deletes all versions and delete markers of a bucket.
-func removeVersions(ctx context.Context, client *api.Client, bucket string) error {
-	for {
-		page, err := client.Versions(ctx, bucket, api.ListOptions{})
-		for err == nil && len(page.Versions) == 0 && page.Cursor != "" {
-			page, err = client.Versions(ctx, bucket, api.ListOptions{Cursor: page.Cursor})
-		}
+// removeVersions makes one pass over the versions and delete markers, and reports whether it has
+// deleted any. One that becomes current meanwhile may be left for the next.
+func (r *remover) removeVersions(ctx context.Context) (removed bool, _ error) {
+	for o := (api.ListOptions{}); ; {
+		page, err := r.client.Versions(ctx, r.bucket, o)
 		if err != nil {
-			return err
+			return removed, err
 		}
-		removed := false
+		var items []api.Listed
 		for _, v := range slices.Backward(page.Versions) { // oldest first, so that none becomes current again
-			err := client.DeleteVersion(ctx, bucket, string(v.Object.Key), v.ID)
+			items = append(items, api.Listed{Key: v.Object.Key, Inode: v.Object.Inode, Version: v.ID})
+		}
+		left, err := r.removeInBulk(ctx, items)
+		if err != nil {
+			return removed, err
+		}
+		removed = removed || len(left) < len(items)
+		for _, v := range left {
+			err := r.client.DeleteVersion(ctx, r.bucket, string(v.Key), v.Version)
 			if err != nil && !object.IsKind(err, object.KindNotFound) {
-				return err
+				return removed, err
 			}
 			removed = removed || err == nil
 		}
-		if !removed {
-			return nil
+		if o.Cursor = page.Cursor; o.Cursor == "" {
+			return removed, nil
 		}
 	}
 }

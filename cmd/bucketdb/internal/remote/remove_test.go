@@ -1,0 +1,127 @@
+package remote
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// filled returns a node whose bucket "box" has a number of objects.
+func filled(t *testing.T, objects int, versioned bool) testnode.Node {
+	n := testnode.New(t)
+	if versioned {
+		_, err := n.Client.SetVersioning(t.Context(), "box", true)
+		n.Check(err)
+	}
+	var g errgroup.Group
+	g.SetLimit(32)
+	for i := range objects {
+		g.Go(func() error {
+			_, err := n.Client.Put(t.Context(), "box", fmt.Sprint(i%3, "/", i), strings.NewReader(""), api.PutOptions{})
+			return err
+		})
+	}
+	n.Check(g.Wait())
+	return n
+}
+
+func wantNoBox(n testnode.Node) {
+	n.Helper()
+	if _, err := n.Client.Bucket(n.Context(), "box"); !object.IsKind(err, object.KindBucketNotFound) {
+		n.Errorf("the bucket is still there: %v", err)
+	}
+}
+
+func refuse(w http.ResponseWriter, status int, kind object.Kind) {
+	w.Header().Set(api.HeaderError, kind.String())
+	w.WriteHeader(status)
+}
+
+func isBulk(r *http.Request) bool { return r.URL.Path == "/buckets/box/delete" }
+
+func TestRemoveBucketSendsTwoRequestsForAPage(t *testing.T) {
+	for _, c := range []struct {
+		objects   int
+		versioned bool
+		requests  int64
+	}{{150, false, 3}, {1500, false, 5}, {150, true, 6}, {1500, true, 12}} {
+		t.Run(fmt.Sprintf("%d objects, versioned %v", c.objects, c.versioned), func(t *testing.T) {
+			n := filled(t, c.objects, c.versioned)
+			var requests atomic.Int64
+			counted := n.Through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+				if strings.Contains(r.URL.Path, "/box") {
+					requests.Add(1)
+				}
+				node.ServeHTTP(w, r)
+			})
+			n.Check(RemoveBucket(t.Context(), counted.Client, "box"))
+			if wantNoBox(n); requests.Load() > c.requests {
+				t.Errorf("it took %d requests, want at most %d", requests.Load(), c.requests)
+			}
+		})
+	}
+}
+
+func TestInterruptedRemoveBucketRepeatsNothing(t *testing.T) {
+	const objects = 25
+	n := filled(t, objects, true)
+	var items, requests atomic.Int64
+	flaky := n.Through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		switch {
+		case r.Method == "GET" && strings.HasPrefix(r.URL.Path, "/buckets/box/"):
+			r.URL.RawQuery += "&limit=10"
+		case isBulk(r) && requests.Add(1)%2 == 0:
+			refuse(w, http.StatusBadRequest, object.KindInvalid)
+			return
+		case isBulk(r):
+			var in api.BulkDeletion
+			body, _ := io.ReadAll(r.Body)
+			_ = json.Unmarshal(body, &in) // the count would be wrong
+			items.Add(int64(len(in.Items)))
+			r.Body = io.NopCloser(bytes.NewReader(body))
+		case strings.HasPrefix(r.URL.Path, "/objects/"):
+			items.Add(1)
+		}
+		node.ServeHTTP(w, r)
+	})
+	runs := 1
+	for ; RemoveBucket(t.Context(), flaky.Client, "box") != nil && runs < 20; runs++ {
+	}
+	if wantNoBox(n); runs < 5 || items.Load() != 3*objects { // the object, its version and its marker
+		t.Errorf("%d runs have sent %d deletions, want %d", runs, items.Load(), 3*objects)
+	}
+}
+
+func TestRemoveBucketWorksWithNodesThatLackBulkDeletion(t *testing.T) {
+	n := filled(t, 5, true)
+	for range 6 { // its versions span pages, so one of them becomes current again
+		n.Put("box", "key")
+	}
+	var asked atomic.Int64
+	older := n.Through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		if isBulk(r) {
+			asked.Add(1)
+			refuse(w, http.StatusNotFound, object.KindNotSupported)
+			return
+		}
+		if strings.HasSuffix(r.URL.Path, "/versions") {
+			r.URL.RawQuery += "&limit=4"
+		}
+		node.ServeHTTP(w, r)
+	})
+	n.Check(RemoveBucket(t.Context(), older.Client, "box"))
+	if wantNoBox(n); asked.Load() != 1 {
+		t.Errorf("it has tried the route %d times", asked.Load())
+	}
+}
