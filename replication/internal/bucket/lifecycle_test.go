@@ -210,8 +210,13 @@ func TestLifecycleGetsPastObjectsThatItCannotDelete(t *testing.T) {
 			return nil
 		})
 		e := newExpirer(n)
-		if e.Round(ctx) == nil || e.Round(ctx) == nil || hasKey(t, n, "box", "last") {
-			t.Error("two rounds must fail, and reach the end")
+		for round := range 2 {
+			if e.Round(ctx) == nil {
+				t.Errorf("round %d reports no failure", round)
+			}
+		}
+		if hasKey(t, n, "box", "last") {
+			t.Error("two rounds have not reached the end")
 		}
 		stop()
 		Must(t, e.Round(ctx))
