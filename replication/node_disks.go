@@ -29,7 +29,10 @@ func ChangeDisks(ctx context.Context, cfg Config, change DiskChange) (pending bo
 }
 
 // onDisksChanged has what a change cost or brought back repaired, dropped and audited.
-func (n *Node) onDisksChanged() {
+func (n *Node) onDisksChanged(lost bool) {
+	if lost {
+		n.repair.OnLoss()
+	}
 	n.repair.Reconsider()
 	n.orphans.Wake.Notify()
 	n.disks.Remeasure.Notify()

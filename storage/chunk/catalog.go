@@ -114,7 +114,7 @@ func readCatalog(dir tableDir) *catalog {
 			c.close()
 			return newCatalog()
 		}
-		c.runs = append(c.runs, r)
+		c.setRuns(append(c.runs, r))
 	}
 	c.count, c.bytes, c.home = int64(be.Uint64(b[8:])), int64(be.Uint64(b[16:])), dir.path
 	return c

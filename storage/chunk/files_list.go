@@ -14,15 +14,15 @@ import (
 )
 
 // needsLook reports whether a listing has to look at the disk itself. That is so if the disk has
-// shown a fault, or has so few names that the kernel has cached them: a file that was removed or
-// restored by hand then shows at once.
+// shown a fault, or has so few chunks that a look costs nothing: a file that was removed or restored
+// by hand then shows at once.
 func (d *disk) needsLook() bool {
 	if d.failure() != nil || d.refusal.Load() != nil {
 		return true
 	}
 	c := d.files.catalog.Load()
 	files, _ := c.totals()
-	return files+c.directories.Load()+int64(d.packs.index.Load().packCount()) < d.store.limits.fewFiles
+	return files+c.directories.Load()+d.packs.index.Load().size.Load() < d.store.limits.fewFiles
 }
 
 // listable returns the catalog if listings should read it instead of the directories.

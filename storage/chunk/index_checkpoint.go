@@ -85,7 +85,8 @@ func (x *index) readCheckpoint() (position, error) {
 			return position{}, err
 		}
 		x.disk.openCopy(r)
-		x.runs, rest = append(x.runs, r), rest[manifestRun:]
+		x.setRuns(append(x.runs, r))
+		rest = rest[manifestRun:]
 	}
 	for ; len(rest) >= manifestPack; rest = rest[manifestPack:] {
 		p := packInfo{packName: packName{be.Uint32(rest), be.Uint64(rest[4:])},

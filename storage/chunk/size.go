@@ -34,6 +34,17 @@ func (d *disk) size() int64 {
 	return files + records
 }
 
+// SeeksToMeasure estimates what Measure costs the disk with the most names.
+func (s *Store) SeeksToMeasure() (most int64) {
+	const namesPerBlock = 100
+	for _, d := range s.disks() {
+		c := d.files.catalog.Load()
+		files, _ := c.totals()
+		most = max(most, c.directories.Load()+(files+int64(d.packs.index.Load().packCount()))/namesPerBlock)
+	}
+	return most
+}
+
 // Measure compares what the store knows with the directories of all its disks at once. From then on,
 // a lookup goes only to the disk that has the chunk. It also finds the files and packs that were
 // removed or restored behind the store's back, and renews the cache. It reads no chunk, measures

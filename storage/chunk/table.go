@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/internal/ordered"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
@@ -22,7 +23,8 @@ var errIndexClosed = errors.New("the index of the chunks is closed")
 // table is a sorted map from chunk IDs to locations, with its recent changes in memory and the rest
 // in runs. The index of a disk's packs is one, and the catalog of its files is another.
 type table struct {
-	pages sync.Pool // *runPage
+	pages sync.Pool    // *runPage
+	size  atomic.Int64 // the entries in its runs, deletions included
 
 	files  wait.RWMutex // guards runs and closed; held shared while runs are read; taken before mu
 	runs   []*run       // newest first
@@ -246,7 +248,7 @@ func (t *table) install(flushed ordered.Set[entry], runs, replaced []*run) {
 	t.files.Lock()
 	defer t.files.Unlock()
 	closeRuns(replaced)
-	t.runs = runs
+	t.setRuns(runs)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	flushed.Scan(func(e entry) bool {
@@ -255,6 +257,15 @@ func (t *table) install(flushed ordered.Set[entry], runs, replaced []*run) {
 		}
 		return true
 	})
+}
+
+func (t *table) setRuns(runs []*run) {
+	var entries int64
+	for _, r := range runs {
+		entries += r.entries
+	}
+	t.runs = runs
+	t.size.Store(entries)
 }
 
 func (t *table) close() {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/testkit/chunktest"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/spindle"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -261,4 +262,23 @@ func (f *farm) stored(t *testing.T) (count int) {
 		count += CountChunks(t, n)
 	}
 	return count
+}
+
+// Listings of a disk with so many chunks no longer look at it.
+func TestScrubAndRequestedRepairFindRemovedFiles(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, _ := NewNode(t)
+		MustPut(t, n, "a", make([]byte, 1100*64<<10))
+		Must(t, n.Close())
+		Must(t, chunktest.Unpack(n.Config.StoragePaths[0]))
+		n = OpenNode(t, n.Config)
+		WaitFor(t, "the catalog", func() bool { _, known := n.Parts.Chunks.Size(); return known })
+		files := StoredChunks(t, n.Config.StoragePaths[0])
+		for i, job := range []string{"scrub", "repair"} {
+			Must(t, files[i].Lose())
+			_, err := n.RunJob(t.Context(), job, "")
+			Must(t, err)
+			untilChunks(t, n, "the loss that "+job+" finds", func(st replication.ChunkStatus) bool { return st.Lost == int64(i+1) })
+		}
+	})
 }

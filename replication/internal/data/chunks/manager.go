@@ -85,10 +85,11 @@ func (mgr *Manager) ScrubSoon() {
 	mgr.suspect.Notify()
 }
 
-// OnLoss records that chunks may have vanished from this node. It does not block.
+// OnLoss records that chunks have vanished from this node. The status shows a waiting repair until a
+// comparison has counted them. It does not block.
 func (mgr *Manager) OnLoss() {
 	mgr.distrustMoves()
-	mgr.Moves.Compare.Notify()
+	mgr.onMissedChunks(1)
 }
 
 // distrustMoves keeps this node from relying on what its moves have found.
@@ -99,7 +100,8 @@ func (mgr *Manager) distrustMoves() {
 
 // Reconsider compares the chunks and drops the moved ones soon, because records or disks have changed.
 func (mgr *Manager) Reconsider() {
-	mgr.OnLoss()
+	mgr.distrustMoves()
+	mgr.Moves.Compare.Notify()
 	mgr.Moves.drop.Notify()
 }
 

@@ -42,7 +42,16 @@ func (mgr *Manager) onMissedChunks(chunks int) {
 
 // CompareTask runs CompareOnce at startup, after a failover, when a node returns or restarts, and
 // hourly. A single node has nowhere to fetch from, but learns what it has lost.
-func (mgr *Manager) CompareTask() jobs.Task { return mgr.compareTask(mgr.CompareOnce) }
+func (mgr *Manager) CompareTask() jobs.Task {
+	return mgr.compareTask(func(ctx context.Context) (remaining bool, _ error) {
+		var measured error
+		if jobs.Requested(ctx) { // the operator may know of files that were removed or restored by hand
+			measured = mgr.Store.Measure(ctx)
+		}
+		remaining, err := mgr.CompareOnce(ctx)
+		return remaining, errors.Join(err, measured)
+	})
+}
 
 func (mgr *Manager) compareTask(compare func(context.Context) (remaining bool, err error)) jobs.Task {
 	t := hourly(mgr.Moves.Compare, func(ctx context.Context) (bool, error) {

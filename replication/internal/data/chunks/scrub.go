@@ -78,9 +78,7 @@ func (mgr *Manager) ScrubChunks(ctx context.Context, resume bool) error {
 	mgr.Moves.counts.scrubbing.Store(1)
 	defer mgr.Moves.counts.scrubbing.Store(0)
 	defer mgr.changePacing(func(p *pacing) { p.scrubNeeds = 0 })
-	if _, known := mgr.Store.Size(); !known {
-		mgr.Background.LogFailure("measuring the disks for the scrub", mgr.Store.Measure(ctx))
-	}
+	mgr.Background.LogFailure("looking for missing files before the scrub", mgr.Store.Measure(ctx))
 	run := &scrubRun{Manager: mgr, left: mgr.Store.DiskSizes()}
 	err := run.allDisks(ctx, progress.Disks)
 	if run.damaged.Load() > 0 || err != nil {

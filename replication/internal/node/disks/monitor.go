@@ -58,7 +58,7 @@ func (mon *Monitor) Tasks() []jobs.Task {
 		{First: Interval, Every: Interval, Run: func(context.Context) error { return mon.CheckReserve() }},
 		{First: Interval, Every: Interval, Run: func(context.Context) error { mon.CheckNearlyFull(); return nil }},
 		{Every: metadataInterval, Run: mon.measureMetadata},
-		{Every: chunksInterval, Retry: metadataInterval, MaxRetry: time.Hour, Wake: mon.Remeasure, Run: mon.Store.Measure,
+		{Every: minChunksInterval, Retry: metadataInterval, MaxRetry: time.Hour, Wake: mon.Remeasure, Step: mon.measureChunks,
 			Rest: func(time.Duration) time.Duration { return metadataInterval }},
 	}
 }

@@ -66,13 +66,17 @@ func Open(ctx context.Context, dir *datadir.Dir, store *chunk.Store) (*Set, erro
 func (set *Set) List() []types.Disk { return *set.list.Load() }
 
 // Task follows the disks and the inventory. It calls changed when the node may have lost or regained
-// chunks. Evacuations outlast its runs: they continue until ctx ends.
-func (set *Set) Task(ctx context.Context, changed func()) jobs.Task {
+// chunks; lost means that a disk in use has left. Evacuations outlast its runs: they continue until
+// ctx ends.
+func (set *Set) Task(ctx context.Context, changed func(lost bool)) jobs.Task {
 	return jobs.Task{First: interval, Every: interval, Run: func(context.Context) error {
 		before := set.List()
 		err := set.reconcile(ctx, false)
-		if !slices.EqualFunc(before, set.List(), func(a, b types.Disk) bool { return a.State == b.State && a.Problem == b.Problem }) {
-			changed()
+		now := set.List()
+		if !slices.EqualFunc(before, now, func(a, b types.Disk) bool { return a.ID == b.ID && a.State == b.State && a.Problem == b.Problem }) {
+			changed(slices.ContainsFunc(before, func(old types.Disk) bool {
+				return old.State != types.DiskDraining && !slices.ContainsFunc(now, func(d types.Disk) bool { return d.ID == old.ID })
+			}))
 		}
 		if errors.Is(err, errCommandRunning) {
 			return jobs.ErrSkipped

@@ -10,9 +10,11 @@ import (
 const (
 	// metadataInterval is how often the metadata is measured.
 	metadataInterval = 30 * time.Second
-	// chunksInterval is how often the chunk store reads its directories, to find files that were
-	// removed or restored behind its back.
-	chunksInterval = 24 * time.Hour
+	// The chunk store reads its directories to find files that were removed or restored behind its
+	// back. It waits for timePerSeek for each seek of that, which is a five-hundredth of what a hard
+	// disk can do, within these bounds.
+	timePerSeek                          = 4 * time.Second
+	minChunksInterval, maxChunksInterval = time.Hour, 24 * time.Hour
 )
 
 // Stored returns the space that this node's own files take, without reading a disk. It is zero
@@ -24,6 +26,13 @@ func (mon *Monitor) Stored() types.Stored {
 		return types.Stored{}
 	}
 	return types.Stored{ChunkBytes: chunks, MetadataBytes: metadata}
+}
+
+func (mon *Monitor) measureChunks(ctx context.Context) (next time.Duration, _ error) {
+	if err := mon.Store.Measure(ctx); err != nil {
+		return 0, err
+	}
+	return min(max(time.Duration(mon.Store.SeeksToMeasure())*timePerSeek, minChunksInterval), maxChunksInterval), nil
 }
 
 func (mon *Monitor) measureMetadata(context.Context) error {
