@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -425,12 +424,7 @@ func TestUnreachableNodeIsReportedOnce(t *testing.T) {
 		f.parts[1].chunks[id(i)], f.files[id(i)] = 1, true
 		f.parts[1].extents = append(f.parts[1].extents, id(i))
 	}
-	var mu sync.Mutex
-	probes := 0
 	f.remote = func(c object.ChunkID) map[string]error {
-		mu.Lock()
-		defer mu.Unlock()
-		probes++
 		responses := map[string]error{"offline": object.Errorf(object.KindUnavailable, "no answer"), "healthy": nil}
 		if c == id(77) {
 			responses["healthy"] = object.Errorf(object.KindNotFound, "it is not there")
@@ -456,8 +450,44 @@ func TestUnreachableNodeIsReportedOnce(t *testing.T) {
 	if len(missing) != 1 || !strings.Contains(missing[0], id(77).String()) || !strings.Contains(missing[0], "healthy") {
 		t.Errorf("%q", missing)
 	}
-	if probes != chunks {
+	if probes := f.probes.Load(); probes > 2*(probeConcurrency+2) { // those that began before the first had failed
 		t.Errorf("%d probes for %d chunks", probes, chunks)
+	}
+}
+
+// A list spares the probes only of the chunks that it has, in groups whose shards are in their slots.
+func TestListsLeaveDoubtsToProbes(t *testing.T) {
+	t.Parallel()
+	const chunks = 100
+	for name, tc := range map[string]struct {
+		prepare func(*fakeStore)
+		probes  int64
+	}{
+		"settled":         {func(*fakeStore) {}, 1},
+		"moving":          {func(f *fakeStore) { f.unsettled = true }, 2 * chunks},
+		"lists that fail": {func(f *fakeStore) { f.failLists = errors.New("a disk is away") }, 2 * chunks},
+	} {
+		for _, page := range []int{1, 7, chunks, 0} {
+			f := newFakeStore(2)
+			id := func(i int) object.ChunkID { return object.ChunkID{Owner: 1, Ordinal: uint32(1 + i)} }
+			for i := range chunks {
+				f.parts[1].chunks[id(i)], f.files[id(i)] = 1, true
+				f.parts[1].extents = append(f.parts[1].extents, id(i))
+			}
+			f.remote = func(c object.ChunkID) map[string]error {
+				if c == id(41) {
+					return map[string]error{"a": nil, "b": object.Errorf(object.KindNotFound, "it is not there")}
+				}
+				return map[string]error{"a": nil, "b": nil}
+			}
+			tc.prepare(f)
+			limits := ampleLimits
+			limits.Page = page
+			r, _ := runCheck(t, f, limits)
+			if len(r.Problems) != 1 || !strings.Contains(r.Problems[0].Text, id(41).String()+" is missing at node b") || f.probes.Load() != tc.probes {
+				t.Errorf("%s, in pages of %d: %d probes found %v", name, page, f.probes.Load(), r.Problems)
+			}
+		}
 	}
 }
 

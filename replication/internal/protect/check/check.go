@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
@@ -31,6 +32,9 @@ type Service struct {
 	Placement *chunks.Placement
 	// DescribeFile names a file for an operator.
 	DescribeFile func(context.Context, object.InodeID) string
+
+	// Lists and Probes count this node's requests for pages of names, and about single copies or shards.
+	Lists, Probes atomic.Int64
 
 	captures captureTable
 }
@@ -72,6 +76,7 @@ type Limits struct {
 	MaxViewIdle time.Duration // how long a view may stay open unread
 	Sums        int           // per array (there are two), 8 bytes each; a power of two, at least 2
 	Rows        int           // per detail walk, about 130 bytes each
+	Page        int           // IDs in one request for a node's list; 0 for the default
 	All         bool          // for tests: treat every ID as suspect
 }
 
@@ -105,6 +110,7 @@ type unreachableNode struct {
 }
 
 func newChecker(store target, limits Limits) *checker {
+	limits.Page = cmp.Or(limits.Page, maxPage)
 	return &checker{store: store, limits: limits, r: &Report{}, hash: newHasher(), lost: map[object.ChunkID]bool{},
 		inodes: newSums(limits.Sums), chunks: newSums(limits.Sums)}
 }

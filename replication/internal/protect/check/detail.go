@@ -242,7 +242,7 @@ func (w *detailWalk) compareChunks() error {
 			continue
 		}
 		probed[at.id] = true
-		if here, _ := w.c.store.replicas(copies.Chunk{ID: at.id, Scheme: copies.SchemeOf(r.scheme)}); !here {
+		if !w.c.store.replicas(copies.Chunk{ID: at.id, Scheme: copies.SchemeOf(r.scheme)}).here {
 			continue // without the owner's record, other nodes cannot be probed
 		}
 		exists, err := w.c.store.onDisk(at.id)

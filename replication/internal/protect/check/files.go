@@ -2,6 +2,7 @@ package check
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -21,7 +22,8 @@ type fileJoin struct {
 	file   object.ChunkID // the next file
 	valid  bool           // false once the files are exhausted
 	err    error
-	probes errgroup.Group // probes of the other replica nodes
+	lists  map[string]*listing // of the other replica nodes
+	probes errgroup.Group      // probes of the chunks for which their lists are not enough
 }
 
 // step advances to the next file.
@@ -45,29 +47,59 @@ func (j *fileJoin) checkRecorded(ch copies.Chunk) {
 	for j.valid && j.file.Compare(ch.ID) < 0 {
 		j.checkOrphan()
 	}
-	here, elsewhere := j.c.store.replicas(ch)
-	intact := here
+	at := j.c.store.replicas(ch)
+	intact := at.here
 	switch {
 	case j.err != nil:
 		return
 	case j.valid && j.file == ch.ID:
 		j.step()
-	case here:
+	case at.here:
 		incomplete := j.c.store.beginSearch()
 		intact = !j.checkMissing(ch.ID) || incomplete() != nil // a disk that is away is presumed to have it
-		if !intact && !elsewhere {
+		if !intact && !at.elsewhere {
 			j.c.addLost(ch.ID)
 		}
 	}
-	if elsewhere && j.ctx.Err() == nil {
-		j.probes.Go(func() error {
-			err := j.c.checkRemote(j.ctx, ch, intact)
-			if err != nil {
-				j.fail(err)
-			}
-			return err
-		})
+	if at.elsewhere && j.ctx.Err() == nil {
+		j.checkElsewhere(ch, at, intact)
 	}
+}
+
+// checkElsewhere looks for a chunk in the other nodes' lists, and probes it if they leave a doubt.
+func (j *fileJoin) checkElsewhere(ch copies.Chunk, at site, intactHere bool) {
+	var listed, skipped []string
+	presumed := 0
+	for _, node := range at.others {
+		if j.c.isUnreachable(node) {
+			skipped = append(skipped, node)
+			if !j.c.store.isGone(node) {
+				presumed++
+			}
+		} else if j.isListed(node, ch.ID) {
+			listed = append(listed, node)
+		}
+	}
+	found := len(listed)
+	if intactHere {
+		found++
+	}
+	if !at.unsettled && len(listed)+len(skipped) == len(at.others) && found+presumed >= ch.Scheme.Data {
+		for _, node := range skipped {
+			j.c.recordUnreachable(node, nil)
+		}
+		return
+	}
+	if at.unsettled || found <= ch.Scheme.Data { // whether it is lost depends on each header
+		listed = nil
+	}
+	j.probes.Go(func() error {
+		err := j.c.checkRemote(j.ctx, ch, intactHere, listed)
+		if err != nil {
+			j.fail(err)
+		}
+		return err
+	})
 }
 
 // probeConcurrency is how many chunks are probed on other nodes at a time.
@@ -75,12 +107,17 @@ const probeConcurrency = 16
 
 // checkRemote reports a chunk that another replica node lacks. A node that does not respond is no
 // longer probed, and its chunks are only counted. Unless it is gone, it is presumed to have them.
-func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere bool) error {
+// So are the nodes in listed.
+func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere bool, listed []string) error {
 	var presumed atomic.Int64 // copies or shards on nodes that are not probed
+	presumed.Add(int64(len(listed)))
 	if intactHere {
 		presumed.Add(1)
 	}
 	list, err := c.store.probe(ctx, ch, func(node string) bool {
+		if slices.Contains(listed, node) {
+			return false
+		}
 		probe := c.shouldProbe(node)
 		if !probe && !c.store.isGone(node) {
 			presumed.Add(1)
@@ -114,6 +151,12 @@ func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere b
 		c.addLost(ch.ID)
 	}
 	return nil
+}
+
+func (c *checker) isUnreachable(node string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.unreachable[node] != nil
 }
 
 // shouldProbe reports whether a node has responded so far. If not, it counts the skipped chunk.

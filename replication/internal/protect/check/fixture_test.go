@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -21,7 +22,10 @@ type fakeStore struct {
 	// remote returns the other replica nodes' responses about a chunk. It is nil if there are none.
 	remote func(object.ChunkID) map[string]error
 	// batches counts the times that views were opened.
-	batches int
+	batches   int
+	probes    atomic.Int64 // counts the requests to other nodes about single chunks
+	failLists error        // ends every list of another node
+	unsettled bool         // of every chunk
 }
 
 type fakePartition struct {
@@ -102,7 +106,30 @@ func (f *fakeStore) uploading(_ context.Context, u object.UploadID) (bool, error
 	return f.busy[u], nil
 }
 
-func (f *fakeStore) replicas(copies.Chunk) (here, elsewhere bool) { return true, f.remote != nil }
+func (f *fakeStore) replicas(c copies.Chunk) site {
+	if f.remote == nil {
+		return site{here: true}
+	}
+	return site{here: true, elsewhere: true, others: slices.Sorted(maps.Keys(f.remote(c.ID))), unsettled: f.unsettled}
+}
+
+func (*fakeStore) nodeCount() int { return 3 }
+
+// list takes a node's files from f.remote. Any response but KindNotFound fails the request.
+func (f *fakeStore) list(_ context.Context, node string, after, end object.ChunkID, limit int, fn func(object.ChunkID)) error {
+	for _, id := range f.filesOf(end.Owner) {
+		if id.Compare(after) <= 0 || id.Compare(end) > 0 || limit == 0 {
+			continue
+		}
+		if err := f.remote(id)[node]; err == nil {
+			fn(id)
+			limit--
+		} else if !object.IsKind(err, object.KindNotFound) {
+			return err
+		}
+	}
+	return f.failLists
+}
 
 func (*fakeStore) isObtainable(context.Context, copies.Chunk) bool { return false }
 
@@ -111,6 +138,7 @@ func (*fakeStore) isGone(string) bool { return false }
 func (f *fakeStore) probe(_ context.Context, c copies.Chunk, include func(string) bool) (list []copies.Holding, err error) {
 	for node, nodeErr := range f.remote(c.ID) {
 		if include(node) {
+			f.probes.Add(1)
 			list = append(list, copies.Holding{Node: node, Now: true, Err: nodeErr})
 		}
 	}

@@ -81,7 +81,7 @@ func (c *checker) survey(ctx context.Context) error {
 func (c *checker) surveyPartition(ctx context.Context, p object.PartitionID, v targetView, files bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	j := &fileJoin{c: c, ctx: ctx, fail: cancel}
+	j := &fileJoin{c: c, ctx: ctx, fail: cancel, lists: map[string]*listing{}}
 	j.probes.SetLimit(probeConcurrency)
 	if files {
 		var stop func()

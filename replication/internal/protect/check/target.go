@@ -27,8 +27,12 @@ type target interface {
 	// beginSearch returns a function that fails if onDisk may have left out a disk since.
 	beginSearch() (incomplete func() error)
 	uploading(context.Context, object.UploadID) (bool, error)
-	// replicas reports whether this node, and whether any other, should store a chunk now.
-	replicas(c copies.Chunk) (here, elsewhere bool)
+	// replicas reports which nodes should store a chunk now.
+	replicas(c copies.Chunk) site
+	nodeCount() int
+	// list calls fn for up to limit chunk files of a node, in ID order, behind after and up to end. It
+	// reads only names.
+	list(ctx context.Context, node string, after, end object.ChunkID, limit int, fn func(object.ChunkID)) error
 	// probe looks for a chunk on the other replica nodes that include selects. It is safe for
 	// concurrent use.
 	probe(ctx context.Context, c copies.Chunk, include func(node string) bool) ([]copies.Holding, error)
@@ -36,6 +40,15 @@ type target interface {
 	isGone(node string) bool
 	// isObtainable searches all nodes for enough of a chunk to read it. It is safe for concurrent use.
 	isObtainable(ctx context.Context, c copies.Chunk) bool
+}
+
+// site is where a chunk belongs.
+type site struct {
+	here      bool     // this node should store it
+	others    []string // so should these
+	elsewhere bool     // there are others, or former replica nodes
+	// unsettled means that a node may have the shard of another slot, which only its header tells.
+	unsettled bool
 }
 
 // targetView is the part of namespace.View that a check uses.
@@ -120,27 +133,51 @@ func (c nodeTarget) uploading(ctx context.Context, u object.UploadID) (bool, err
 	return spared[u], err
 }
 
-func (c nodeTarget) replicas(ch copies.Chunk) (here, elsewhere bool) {
-	site, err := c.svc.Placement.Locate(ch.ID, ch.Scheme)
+func (c nodeTarget) replicas(ch copies.Chunk) (at site) {
+	placed, err := c.svc.Placement.Locate(ch.ID, ch.Scheme)
 	if err != nil {
-		return true, false // without a placement, no other node can have it
+		return site{here: true} // without a placement, no other node can have it
 	}
-	for i := range site.Width() {
-		elsewhere = elsewhere || site.Former(i) != nil
-		switch site.Now(i) {
-		case placement.NodeID(c.svc.Cluster.NodeID):
-			here = true
+	filled, rebuilding := 0, false
+	for i := range placed.Width() {
+		rebuilding = rebuilding || placed.Former(i) != nil
+		switch node := placed.Now(i); node {
 		case placement.None:
+			continue
+		case placement.NodeID(c.svc.Cluster.NodeID):
+			at.here = true
 		default:
-			elsewhere = true
+			at.others = append(at.others, string(node))
 		}
+		filled++
 	}
-	return here, elsewhere
+	at.elsewhere = rebuilding || len(at.others) > 0
+	// A group that has no shard to spare keeps those that are misplaced.
+	at.unsettled = ch.Scheme.Coded() && (placed.Joint || rebuilding || filled <= ch.Scheme.Data)
+	return at
+}
+
+func (c nodeTarget) nodeCount() int {
+	if s := c.svc.Cluster.State(); s != nil {
+		return max(1, len(s.Nodes))
+	}
+	return 1
+}
+
+func (c nodeTarget) list(ctx context.Context, node string, after, end object.ChunkID, limit int, fn func(object.ChunkID)) error {
+	c.svc.Lists.Add(1)
+	all := copies.Selection{Of: 1, Groups: []int{0}, After: after, End: end, Max: limit}
+	return c.svc.Copies.List(ctx, node, all, func(id object.ChunkID) error {
+		fn(id)
+		return nil
+	})
 }
 
 func (c nodeTarget) probe(ctx context.Context, ch copies.Chunk, include func(node string) bool) ([]copies.Holding, error) {
-	here, _ := c.replicas(ch) // as a former or future holder, this node is probed like the others
-	return c.svc.Copies.Look(ctx, ch, func(node string) bool { return (!here || node != c.svc.Cluster.NodeID) && include(node) })
+	here := c.replicas(ch).here // as a former or future holder, this node is probed like the others
+	list, err := c.svc.Copies.Look(ctx, ch, func(node string) bool { return (!here || node != c.svc.Cluster.NodeID) && include(node) })
+	c.svc.Probes.Add(int64(len(list)))
+	return list, err
 }
 
 func (c nodeTarget) isObtainable(ctx context.Context, ch copies.Chunk) bool {

@@ -1,0 +1,75 @@
+package check
+
+import (
+	"context"
+	"math"
+
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file reads the other nodes' lists of chunk files. See "Files" in DESIGN.md.
+
+const (
+	// maxPage is how many IDs one request lists.
+	maxPage = 1 << 14
+	// maxListed bounds the IDs in the pages of all nodes together, at 24 bytes each.
+	maxListed = 1 << 18
+)
+
+// listing is a cursor in one node's sorted list of an owner's chunk files.
+type listing struct {
+	node  string
+	page  []object.ChunkID // the memory of ids
+	ids   []object.ChunkID // fetched, and not yet passed
+	after object.ChunkID   // where the next page begins
+	ended bool             // there is no next page
+	// unlisted counts the chunks to be probed singly after a request has failed, before the next.
+	unlisted int
+}
+
+// lastChunkOf returns the highest ID that an owner's chunk can have.
+func lastChunkOf(owner object.PartitionID) object.ChunkID {
+	id := object.ChunkID{Owner: owner, Ordinal: math.MaxUint32}
+	for i := range id.Upload {
+		id.Upload[i] = math.MaxUint8
+	}
+	return id
+}
+
+// isListed reports whether a node's list has a chunk. False proves nothing, since a request may have
+// failed. The IDs must ascend from call to call.
+func (j *fileJoin) isListed(node string, id object.ChunkID) bool {
+	l := j.lists[node]
+	if l == nil {
+		l = &listing{node: node, after: object.ChunkID{Owner: id.Owner}}
+		j.lists[node] = l
+	}
+	for {
+		for len(l.ids) > 0 && l.ids[0].Compare(id) < 0 {
+			l.ids = l.ids[1:]
+		}
+		switch {
+		case len(l.ids) > 0:
+			return l.ids[0] == id
+		case l.ended:
+			return false
+		case l.unlisted > 0:
+			l.unlisted, l.after = l.unlisted-1, id
+			return false
+		}
+		j.fetchPage(j.ctx, l)
+	}
+}
+
+func (j *fileJoin) fetchPage(ctx context.Context, l *listing) {
+	size := max(1, min(j.c.limits.Page, maxListed/j.c.store.nodeCount()))
+	l.page = l.page[:0]
+	err := j.c.store.list(ctx, l.node, l.after, lastChunkOf(l.after.Owner), size, func(id object.ChunkID) { l.page = append(l.page, id) })
+	if err != nil { // the probes find out whether the node responds at all
+		l.unlisted = size
+		return
+	}
+	if l.ids, l.ended = l.page, len(l.page) < size; !l.ended {
+		l.after = l.page[size-1]
+	}
+}
