@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gin-gonic/gin"
@@ -67,26 +68,35 @@ func persistentProblems(ctx context.Context, check func(context.Context) (*repli
 
 // inBoth returns the problems in both reports, and all current ones of a truncated kind.
 //
-// Two kinds are not matched by their text, which names a log index or a cause. Replicas are compared
-// at one index, so a single pass proves a difference.
+// Replicas are compared at one index, so a single pass proves a difference. A pass that did not reach
+// a node clears none of its chunks: what the other pass says about chunks then stands.
 func inBoth(before, now *replication.CheckReport) []replication.Problem {
 	had := make(map[replication.Problem]bool, len(before.Problems))
 	for _, p := range before.Problems {
-		had[p] = true
+		had[withoutCause(p)] = true
 	}
+	wasIncomplete, wasMissing := len(ofKind(before, replication.ProblemUnchecked)) > 0, len(ofKind(before, replication.ProblemMissing)) > 0
 	problems := slices.DeleteFunc(slices.Clone(now.Problems), func(p replication.Problem) bool {
-		switch p.Kind {
-		case replication.ProblemReplicas:
+		switch {
+		case p.Kind == replication.ProblemReplicas, p.Kind == replication.ProblemMissing && wasIncomplete:
 			return false
-		case replication.ProblemUnchecked:
-			return len(ofKind(before, p.Kind)) == 0
+		case p.Kind == replication.ProblemUnchecked:
+			return !wasIncomplete && !wasMissing
 		}
-		return !had[p] && !before.Truncated(p.Kind) && !now.Truncated(p.Kind)
+		return !had[withoutCause(p)] && !before.Truncated(p.Kind) && !now.Truncated(p.Kind)
 	})
 	if len(ofKind(now, replication.ProblemReplicas)) == 0 {
 		problems = append(problems, ofKind(before, replication.ProblemReplicas)...)
 	}
 	return problems
+}
+
+// withoutCause drops the error from the text of a missing chunk, since it can differ between passes.
+func withoutCause(p replication.Problem) replication.Problem {
+	if p.Kind == replication.ProblemMissing {
+		p.Text, _, _ = strings.Cut(p.Text, " (")
+	}
+	return p
 }
 
 func ofKind(r *replication.CheckReport, kind replication.ProblemKind) []replication.Problem {

@@ -61,6 +61,8 @@ func TestOnlyPersistentProblemsAreReported(t *testing.T) {
 				kind = replication.ProblemReplicas
 			case "silent":
 				kind = replication.ProblemUnchecked
+			case "missing":
+				kind = replication.ProblemMissing
 			}
 			r.Problems = append(r.Problems, replication.Problem{Kind: kind, Text: text})
 		}
@@ -72,19 +74,24 @@ func TestOnlyPersistentProblemsAreReported(t *testing.T) {
 		passes passes
 		want   replication.CheckReport
 	}{
-		"sound":                      {passes{report(nil)}, report(nil)},
-		"one that goes":              {passes{report(nil, "a"), report(nil)}, report(nil)},
-		"a replica at three indexes": {passes{report(nil, "differs at 1"), report(nil, "differs at 2"), report(nil, "differs at 3")}, report(nil, "differs at 3")},
-		"a replica in one pass":      {passes{report(nil, "differs at 1"), report(nil), report(nil)}, report(nil, "differs at 1")},
-		"a node with three causes":   {passes{report(nil, "silent 1"), report(nil, "silent 2"), report(nil, "silent 3")}, report(nil, "silent 3")},
-		"a node that returns":        {passes{report(nil, "silent 1"), report(nil)}, report(nil)},
-		"one goes, one comes":        {passes{report(nil, "a"), report(nil, "b")}, report(nil)},
-		"one stays":                  {passes{report(nil, "a", "b"), report(nil, "b", "c"), report(nil, "c", "b")}, report(nil, "b")},
-		"of another kind":            {passes{report(nil, "a"), {Problems: []replication.Problem{{Kind: replication.ProblemNames, Text: "a"}}}}, report(nil)},
-		"more strays than listed":    {passes{report(stray, "stray 1"), report(stray, "stray 2"), report(nil, "stray 3")}, report(nil, "stray 3")},
-		"which hide nothing":         {passes{report(stray, "stray 1", "a"), report(stray, "stray 2", "a"), report(stray, "stray 3", "a")}, report(stray, "stray 3", "a")},
-		"and make no others stay":    {passes{report(stray, "stray 1", "a"), report(stray, "stray 2", "b"), report(stray, "stray 3", "c")}, report(stray, "stray 3")},
-		"a list that is cut in one":  {passes{report(nil, "stray 1"), report(stray, "stray 2"), report(nil, "stray 3")}, report(nil, "stray 3")},
+		"sound":                             {passes{report(nil)}, report(nil)},
+		"one that goes":                     {passes{report(nil, "a"), report(nil)}, report(nil)},
+		"a replica at three indexes":        {passes{report(nil, "differs at 1"), report(nil, "differs at 2"), report(nil, "differs at 3")}, report(nil, "differs at 3")},
+		"a replica in one pass":             {passes{report(nil, "differs at 1"), report(nil), report(nil)}, report(nil, "differs at 1")},
+		"a node with three causes":          {passes{report(nil, "silent 1"), report(nil, "silent 2"), report(nil, "silent 3")}, report(nil, "silent 3")},
+		"a node that returns":               {passes{report(nil, "silent 1"), report(nil)}, report(nil)},
+		"a node returns and lacks a chunk":  {passes{report(nil, "silent 1"), report(nil, "missing 1"), report(nil, "missing 1")}, report(nil, "missing 1")},
+		"a node lacks a chunk and fails":    {passes{report(nil, "missing 1"), report(nil, "silent 1"), report(nil, "silent 2")}, report(nil, "silent 2")},
+		"a node lacks a chunk and restarts": {passes{report(nil, "missing 1"), report(nil, "silent 1"), report(nil, "missing 1")}, report(nil, "missing 1")},
+		"a node fails after a full pass":    {passes{report(nil, "a"), report(nil, "silent 1")}, report(nil)},
+		"a chunk with two causes":           {passes{report(nil, "missing 1 (a)"), report(nil, "missing 1 (b)"), report(nil, "missing 1")}, report(nil, "missing 1")},
+		"one goes, one comes":               {passes{report(nil, "a"), report(nil, "b")}, report(nil)},
+		"one stays":                         {passes{report(nil, "a", "b"), report(nil, "b", "c"), report(nil, "c", "b")}, report(nil, "b")},
+		"of another kind":                   {passes{report(nil, "a"), {Problems: []replication.Problem{{Kind: replication.ProblemNames, Text: "a"}}}}, report(nil)},
+		"more strays than listed":           {passes{report(stray, "stray 1"), report(stray, "stray 2"), report(nil, "stray 3")}, report(nil, "stray 3")},
+		"which hide nothing":                {passes{report(stray, "stray 1", "a"), report(stray, "stray 2", "a"), report(stray, "stray 3", "a")}, report(stray, "stray 3", "a")},
+		"and make no others stay":           {passes{report(stray, "stray 1", "a"), report(stray, "stray 2", "b"), report(stray, "stray 3", "c")}, report(stray, "stray 3")},
+		"a list that is cut in one":         {passes{report(nil, "stray 1"), report(stray, "stray 2"), report(nil, "stray 3")}, report(nil, "stray 3")},
 	} {
 		n := 0
 		r, err := persistentProblems(t.Context(), func(context.Context) (*replication.CheckReport, error) {
