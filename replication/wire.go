@@ -373,6 +373,9 @@ func (n *Node) handleCalls() {
 		n.recount.HandleCalls()
 		n.faults.HandleCalls()
 	}
+	if formats.Rules24.In(n.cfg.versions[1]) {
+		n.checker.HandleWork()
+	}
 }
 
 // openPins creates the table of what readers and open files need. A standalone node calls no peer.

@@ -2,6 +2,7 @@ package protect_test
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -57,6 +58,24 @@ func TestCheckCostsNoRequestOrReadForEachShard(t *testing.T) {
 		r, cost := measure(16)
 		if len(r.Problems) != 1 || !strings.Contains(r.Problems[0].Text, lost.String()+" is missing at node n3") || cost.probes != 2 {
 			t.Errorf("one lost shard cost %+v: %v", cost, r.Problems)
+		}
+	})
+}
+
+// A list may come from an index, which only a look at the directories corrects.
+func TestCheckHasEveryNodeReadItsDirectories(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := TwoNodes(t, func(_ int, cfg *Config) { cfg.Partitions, cfg.ChunkSize = 1, 2<<20 }) // too large for packs
+		AwaitPlacement(t, nodes[0], 2, nodes...)
+		MustPut(t, nodes[0], "file", RandomBytes(1, 2<<20))
+		AwaitCopies(t, nodes)
+		Must(t, os.Remove(StoredChunks(t, nodes[1].Config.StoragePaths[0])[0].Path))
+		r, err := nodes[0].Check(t.Context())
+		if err != nil || len(r.Problems) != 1 || !strings.Contains(r.Problems[0].Text, "is missing at node n2") {
+			t.Errorf("the check found %+v, %v", r, err)
+		}
+		if size, _ := nodes[1].Parts.Chunks.Size(); size != 0 {
+			t.Errorf("n2 still counts %d bytes", size)
 		}
 	})
 }

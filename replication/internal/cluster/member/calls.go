@@ -51,6 +51,8 @@ const (
 	MethodCapture uint16 = 0xc1 // check: keep a replica's state at a marker that is yet to come
 	MethodDigest  uint16 = 0xc2 // check: hash that state
 
+	MethodCheckWork uint16 = 0xc8 // check: start or poll a part of another node's check
+
 	MethodJobs uint16 = 0xd0 // admin: describe or run the background jobs
 
 	MethodPauseCrossings uint16 = 0xd8 // recount: delay the entries that decide across partitions
@@ -67,6 +69,7 @@ var MethodNames = map[uint16]string{
 	MethodFind: "Find", MethodInodes: "Inodes", MethodBusiest: "Busiest",
 	MethodEndUploads: "EndUploads", MethodSeal: "Seal", MethodCapture: "Capture", MethodDigest: "Digest",
 	MethodPauseCrossings: "PauseCrossings", MethodOpenFiles: "OpenFiles", MethodJobs: "Jobs",
+	MethodCheckWork:      "CheckWork",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	access.MethodLeasedIndexes: "LeasedIndexes",
 	steward.MethodReport:       "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",

@@ -37,6 +37,7 @@ type Service struct {
 	Lists, Probes atomic.Int64
 
 	captures captureTable
+	work     workTable
 }
 
 // Check verifies that every dentry refers to an inode, every inode has a name, link counts are
@@ -59,6 +60,9 @@ func (svc *Service) CheckWithin(ctx context.Context, limits Limits) (*Report, er
 		return nil, err
 	}
 	if err := svc.findLostCuts(ctx, c); err != nil {
+		return nil, err
+	}
+	if err := svc.measureNodes(ctx, c); err != nil {
 		return nil, err
 	}
 	r, err := c.run(ctx)
@@ -134,6 +138,9 @@ func (c *checker) run(ctx context.Context) (*Report, error) {
 		return nil, err
 	}
 	for node, s := range c.unreachable {
+		if s.chunks == 0 {
+			continue
+		}
 		c.addProblem(ProblemUnchecked, "node %s did not answer: %d chunks that it should store were not checked (%v)",
 			node, s.chunks, s.cause)
 	}

@@ -75,17 +75,17 @@ func (t *captureTable) take(m marker) *pendingCapture {
 
 // HandleCalls registers the handlers for calls from other nodes.
 func (svc *Service) HandleCalls() {
-	svc.Cluster.Net.HandleCall(member.MethodCapture, serveMarker(svc.capture))
-	svc.Cluster.Net.HandleCall(member.MethodDigest, serveMarker(svc.digest))
+	svc.Cluster.Net.HandleCall(member.MethodCapture, handler(svc.capture))
+	svc.Cluster.Net.HandleCall(member.MethodDigest, handler(svc.digest))
 }
 
-func serveMarker[Resp any](serve func(context.Context, marker) (Resp, error)) transport.Handler {
+func handler[Req, Resp any](serve func(context.Context, Req) (Resp, error)) transport.Handler {
 	return func(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
-		var m marker
-		if err := cbor.Unmarshal(request, &m); err != nil {
-			return nil, object.Errorf(object.KindInvalid, "cannot decode the marker of a comparison: %w", err)
+		var req Req
+		if err := cbor.Unmarshal(request, &req); err != nil {
+			return nil, object.Errorf(object.KindInvalid, "cannot decode a request of a check: %w", err)
 		}
-		resp, err := serve(ctx, m)
+		resp, err := serve(ctx, req)
 		if err != nil {
 			return nil, err
 		}

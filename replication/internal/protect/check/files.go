@@ -68,7 +68,7 @@ func (j *fileJoin) checkRecorded(ch copies.Chunk) {
 
 // checkElsewhere looks for a chunk in the other nodes' lists, and probes it if they leave a doubt.
 func (j *fileJoin) checkElsewhere(ch copies.Chunk, at site, intactHere bool) {
-	var listed, skipped []string
+	var listed, lacking, skipped []string
 	presumed := 0
 	for _, node := range at.others {
 		if j.c.isUnreachable(node) {
@@ -76,8 +76,10 @@ func (j *fileJoin) checkElsewhere(ch copies.Chunk, at site, intactHere bool) {
 			if !j.c.store.isGone(node) {
 				presumed++
 			}
-		} else if j.isListed(node, ch.ID) {
+		} else if has, known := j.isListed(node, ch.ID); has {
 			listed = append(listed, node)
+		} else if known {
+			lacking = append(lacking, node)
 		}
 	}
 	found := len(listed)
@@ -86,7 +88,7 @@ func (j *fileJoin) checkElsewhere(ch copies.Chunk, at site, intactHere bool) {
 	}
 	if !at.unsettled && len(listed)+len(skipped) == len(at.others) && found+presumed >= ch.Scheme.Data {
 		for _, node := range skipped {
-			j.c.recordUnreachable(node, nil)
+			j.c.recordUnreachable(node, 1, nil)
 		}
 		return
 	}
@@ -94,7 +96,7 @@ func (j *fileJoin) checkElsewhere(ch copies.Chunk, at site, intactHere bool) {
 		listed = nil
 	}
 	j.probes.Go(func() error {
-		err := j.c.checkRemote(j.ctx, ch, intactHere, listed)
+		err := j.c.checkRemote(j.ctx, ch, intactHere, listed, lacking)
 		if err != nil {
 			j.fail(err)
 		}
@@ -107,8 +109,8 @@ const probeConcurrency = 16
 
 // checkRemote reports a chunk that another replica node lacks. A node that does not respond is no
 // longer probed, and its chunks are only counted. Unless it is gone, it is presumed to have them.
-// So are the nodes in listed.
-func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere bool, listed []string) error {
+// So are the nodes in listed. Those in lacking did not list the chunk.
+func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere bool, listed, lacking []string) error {
 	var presumed atomic.Int64 // copies or shards on nodes that are not probed
 	presumed.Add(int64(len(listed)))
 	if intactHere {
@@ -129,6 +131,11 @@ func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere b
 	}
 	shards := map[int]bool{} // the other ones that are not known to be missing
 	for _, h := range list {
+		if h.Err == nil && slices.Contains(lacking, h.Node) { // it has arrived since, or a deleted file is still open
+			if found, err := c.hasFile(ctx, h.Node, ch.ID); err == nil && !found {
+				h.Err = object.Errorf(object.KindNotFound, "its file was deleted")
+			}
+		}
 		missing := object.IsKind(h.Err, object.KindNotFound) || object.IsKind(h.Err, object.KindCorrupt)
 		if h.Err == nil || !missing && !c.store.isGone(h.Node) {
 			shards[h.Shard] = true
@@ -144,7 +151,7 @@ func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere b
 			}
 			c.addProblem(ProblemMissing, "chunk %s is missing at node %s, which should store it (%v)", ch.ID, h.Node, h.Err)
 		default:
-			c.recordUnreachable(h.Node, h.Err)
+			c.recordUnreachable(h.Node, 1, h.Err)
 		}
 	}
 	if int(presumed.Load())+len(shards) < ch.Scheme.Data && !c.store.isObtainable(ctx, ch) {
@@ -170,8 +177,8 @@ func (c *checker) shouldProbe(node string) bool {
 	return s == nil
 }
 
-// recordUnreachable records that a node did not respond about a chunk.
-func (c *checker) recordUnreachable(node string, cause error) {
+// recordUnreachable records that a node did not respond, and counts chunks that it should store.
+func (c *checker) recordUnreachable(node string, chunks int, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.unreachable == nil {
@@ -180,7 +187,7 @@ func (c *checker) recordUnreachable(node string, cause error) {
 	if c.unreachable[node] == nil {
 		c.unreachable[node] = &unreachableNode{cause: cause}
 	}
-	c.unreachable[node].chunks++
+	c.unreachable[node].chunks += chunks
 }
 
 // checkMissing reports a chunk that has no file. A file is deleted only after its record, so a

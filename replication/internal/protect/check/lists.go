@@ -36,9 +36,29 @@ func lastChunkOf(owner object.PartitionID) object.ChunkID {
 	return id
 }
 
-// isListed reports whether a node's list has a chunk. False proves nothing, since a request may have
-// failed. The IDs must ascend from call to call.
-func (j *fileJoin) isListed(node string, id object.ChunkID) bool {
+// chunkBefore returns the ID that precedes id.
+func chunkBefore(id object.ChunkID) object.ChunkID {
+	if id.Ordinal--; id.Ordinal != math.MaxUint32 {
+		return id
+	}
+	for i := len(id.Upload) - 1; i >= 0; i-- {
+		if id.Upload[i]--; id.Upload[i] != math.MaxUint8 {
+			return id
+		}
+	}
+	id.Owner--
+	return id
+}
+
+// hasFile reports whether a node lists a chunk now.
+func (c *checker) hasFile(ctx context.Context, node string, id object.ChunkID) (found bool, _ error) {
+	err := c.store.list(ctx, node, chunkBefore(id), id, 1, func(object.ChunkID) { found = true })
+	return found, err
+}
+
+// isListed reports whether a node's list has a chunk. That is not known if a request has failed. The
+// IDs must ascend from call to call.
+func (j *fileJoin) isListed(node string, id object.ChunkID) (listed, known bool) {
 	l := j.lists[node]
 	if l == nil {
 		l = &listing{node: node, after: object.ChunkID{Owner: id.Owner}}
@@ -50,12 +70,12 @@ func (j *fileJoin) isListed(node string, id object.ChunkID) bool {
 		}
 		switch {
 		case len(l.ids) > 0:
-			return l.ids[0] == id
+			return l.ids[0] == id, true
 		case l.ended:
-			return false
+			return false, true
 		case l.unlisted > 0:
 			l.unlisted, l.after = l.unlisted-1, id
-			return false
+			return false, false
 		}
 		j.fetchPage(j.ctx, l)
 	}

@@ -1,17 +1,23 @@
 package check
 
 import (
-	"hash/maphash"
+	"encoding/binary"
 	"math/bits"
 
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// hasher assigns positions to IDs and weights to counted keys. Each check has new seeds, so IDs
-// cannot be crafted to hide a problem.
-type hasher struct{ positions, weights maphash.Seed }
+// seed is the random name of one pass.
+type seed [16]byte
 
-func newHasher() hasher { return hasher{maphash.MakeSeed(), maphash.MakeSeed()} }
+// hasher assigns positions to IDs and weights to counted keys, alike on every node. Each pass has a
+// new seed, so IDs cannot be crafted to hide a problem.
+type hasher struct{ Seed seed }
+
+func newHasher() hasher { return hasher{seed(types.RandomID())} }
 
 // chunkAt identifies one partition's references to a chunk.
 type chunkAt struct {
@@ -27,13 +33,23 @@ type nameKey struct {
 }
 
 // inode returns an ID's position, which selects its sum and its detail walk.
-func (h hasher) inode(id object.InodeID) uint64 { return maphash.Comparable(h.positions, id) }
+func (h hasher) inode(id object.InodeID) uint64 { return h.sum('i', uint64(id), object.ChunkID{}) }
 
-func (h hasher) chunk(id object.ChunkID) uint64 { return maphash.Comparable(h.positions, id) }
+func (h hasher) chunk(id object.ChunkID) uint64 { return h.sum('c', 0, id) }
 
-func (h hasher) name(f nameKey) uint64 { return maphash.Comparable(h.weights, f) }
+func (h hasher) name(f nameKey) uint64 {
+	if f.subdirs {
+		return h.sum('s', uint64(f.id), object.ChunkID{})
+	}
+	return h.sum('n', uint64(f.id), object.ChunkID{Ordinal: uint32(f.typ)})
+}
 
-func (h hasher) references(f chunkAt) uint64 { return maphash.Comparable(h.weights, f) }
+func (h hasher) references(f chunkAt) uint64 { return h.sum('r', uint64(f.part), f.id) }
+
+func (h hasher) sum(use byte, n uint64, id object.ChunkID) uint64 {
+	b := append(append(make([]byte, 0, 48), h.Seed[:]...), use)
+	return xxhash.Sum64(id.AppendBinary(binary.BigEndian.AppendUint64(b, n)))
+}
 
 // sums balances the counts of many IDs, grouped by position. A recorded count adds its key's weight
 // that many times, and each counted item subtracts it once, modulo 2^64. A sum is zero if all its
