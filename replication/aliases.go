@@ -73,6 +73,7 @@ type (
 	ProblemKind = check.ProblemKind
 	Problem     = check.Problem
 	CheckReport = check.Report
+	CheckStatus = check.Status
 
 	BucketUsage    = quota.BucketUsage
 	BucketHoldings = quota.BucketHoldings

@@ -18,6 +18,7 @@ func (n *Node) jobTable() []jobs.Job {
 	type tasks = []jobs.Task
 	const awaited = "requests wait for it"
 	return []jobs.Job{
+		{Name: jobs.Check, Summary: "Checks the consistency of the store on request", Unit: "partitions"},
 		{Name: "chunk-cleaner", Summary: "Rewrites chunks that are mostly overwritten", Unit: "bytes", Tasks: tasks{n.rewriter.CleanerTask()}},
 		{Name: "deleted-buckets", Summary: "Removes the uploads and settings of deleted buckets", Tasks: tasks{
 			{Every: reclaim.JanitorInterval, Run: n.multipart.AbortAbandoned},

@@ -31,6 +31,7 @@ func (n *Node) startLoops() {
 func (n *Node) startServing() {
 	n.cluster.Awake.Start()
 	n.background.Go(func() { n.background.Every(n.cluster.Awake.Tick, func() { n.cluster.Awake.Now() }) })
+	n.startTask(jobs.Check, n.checker.Task())
 	n.startTask(jobs.Schedules, n.snapshots.ScheduleTask())
 	n.startTask(jobs.MirrorRoles, n.mirrors.Task())
 	n.ready.Store(true)

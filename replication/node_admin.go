@@ -9,10 +9,15 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Check verifies the invariants of the whole store, and reports what is broken.
+// Check verifies the invariants of the whole store, and reports what is broken. It is one pass by this
+// node alone, which stops when ctx ends. On a store in use, a change may appear as a problem.
 func (n *Node) Check(ctx context.Context) (*CheckReport, error) {
 	return n.checker.Check(ctx)
 }
+
+// RunCheck starts the job that checks the store, or joins the check that is running, and returns when
+// that is done. The check goes on if ctx ends.
+func (n *Node) RunCheck(ctx context.Context) (CheckStatus, error) { return n.checker.Run(ctx) }
 
 // LocalControl returns the state of the control group that this node has last adopted, which may be
 // stale, or an empty one before the first. Callers must not modify it.

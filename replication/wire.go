@@ -184,7 +184,9 @@ func (n *Node) wireChunks() (err error) {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Orphans: n.orphans, Copies: n.copies,
 		Store:     n.chunks,
 		Placement: n.repair.Placement,
+		Jobs:      n.jobs, Log: n.log, FS: n.cfg.FS, MetadataPath: n.cfg.MetadataPath, Ready: n.ready.Load,
 	}
+	n.checker.Load()
 	return nil
 }
 

@@ -1737,13 +1737,15 @@ paths:
     get:
       tags: [cluster]
       operationId: check
-      summary: Check the consistency of this node's store
+      summary: Check the consistency of the store, and wait for the result
       description: |
         Checks that every name refers to an inode, every inode has its names, counts are correct, and the recorded chunks match those on
         disk. It also compares the replicas of each partition by hash, for which it appends one empty entry to the partition's log.
         It reads all metadata and no data, which is verified whenever it is read. A problem is reported only if three passes find it,
-        so that a change in progress is not mistaken for one; a difference between replicas needs only one pass. The result is exact if `open` and `garbage` are 0. One check runs at a time
-        (otherwise 409, Busy). It uses at most 64 MiB regardless of the store's size, and responds when it is done, within 30 minutes.
+        so that a change in progress is not mistaken for one; a difference between replicas needs only one pass. The result is exact if
+        `open` and `garbage` are 0. The request starts a check, or joins the one that is running, and responds when that is done. The
+        check goes on if the client leaves. Refused (409, Conflict) while the job `check` is paused. A node of 0.4.0 refuses a second
+        check (409, Busy), and ends one after 30 minutes.
       responses:
         "200": {description: The findings; `ok` is true if there are none but `stray-data`, content: {application/json: {schema: {$ref: "#/components/schemas/CheckResult"}}}}
         default: {$ref: "#/components/responses/Problem"}

@@ -81,7 +81,7 @@ func (a *app) check(ctx context.Context, timeout time.Duration) (api.CheckResult
 	r, err := client.Check(ctx)
 	switch {
 	case object.IsKind(err, object.KindTimeout):
-		err = cli.Advise(err, "The check timed out and the node is cancelling it. Raise --timeout; large stores take minutes.")
+		err = cli.Advise(err, "Run the command again with a longer --timeout. The check goes on meanwhile, unless the node runs 0.4.0.")
 	case object.IsKind(err, object.KindBusy):
 		err = cli.Advise(err, "Wait until the other check is done, then try again.")
 	}

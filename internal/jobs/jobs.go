@@ -29,6 +29,7 @@ type Job struct {
 
 // The jobs that code outside their table refers to.
 const (
+	Check         = "check"
 	Garbage       = "garbage"
 	Lifecycle     = "lifecycle"
 	MirrorRoles   = "mirror-roles"

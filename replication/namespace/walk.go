@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -44,6 +45,7 @@ func (v *View) Walk(ctx context.Context, to Visitor) error {
 	n, cuts := 0, newCutAudit()
 	err := v.snap.Ascend(nil, nil, func(k, b []byte) (bool, error) {
 		if n++; n%walkBreath == 1 {
+			progress.Note(ctx)
 			if err := ctx.Err(); err != nil {
 				return false, err
 			}

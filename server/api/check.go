@@ -71,7 +71,8 @@ func (r *CheckResult) Problems() (n int) {
 
 // Check verifies the invariants of the store. It reads all metadata and lists all chunks, but does
 // not read their content. The node responds only when it is done, so a large store needs a long ctx
-// and ClientOptions.AnswerTimeout. It fails with KindBusy if another check is running.
+// and ClientOptions.AnswerTimeout. It joins a check that is running, and the check goes on if ctx
+// ends. A node of 0.4.0 fails with KindBusy instead, and stops.
 func (c *Client) Check(ctx context.Context) (r CheckResult, err error) {
 	const absent = -1
 	r.Replicas = absent

@@ -4,99 +4,33 @@ import (
 	"context"
 	"net/http"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/gin-gonic/gin"
 
-	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-const (
-	checkPasses = 3                      // a real problem shows in each
-	checkPause  = 300 * time.Millisecond // between two passes
-	checkTime   = 30 * time.Minute       // for all of them
-)
-
-// check is GET /cluster/check. One runs at a time, because it takes 64 MiB and loads the disks.
+// check is GET /cluster/check. The check goes on if the client leaves.
 func (s *Service) check(c *gin.Context) error {
-	if !s.checking.CompareAndSwap(false, true) {
-		return object.Errorf(object.KindBusy, "another check of this node is running")
+	status, err := s.untilClosing(c, s.Node.RunCheck)
+	if err != nil {
+		return err
 	}
-	defer s.checking.Store(false)
-	ctx, cancel := context.WithTimeout(c.Request.Context(), checkTime)
+	return s.IO.WriteJSON(c, http.StatusOK, resultOf(status.Node, status.Report))
+}
+
+// untilClosing makes a call that waits for a check, and ends it when the shutdown begins.
+func (s *Service) untilClosing(c *gin.Context, call func(context.Context) (replication.CheckStatus, error)) (replication.CheckStatus, error) {
+	ctx, cancel := context.WithCancel(c.Request.Context())
 	defer cancel()
 	defer context.AfterFunc(s.Closing, cancel)()
-	r, err := persistentProblems(ctx, s.Node.Check, checkPause)
+	status, err := call(ctx)
 	if s.Closing.Err() != nil {
 		err = object.Errorf(object.KindUnavailable, "the server is shutting down")
 	}
-	if err != nil {
-		return object.WithOp(err, "check", "", "")
-	}
-	st, err := s.Node.Status(ctx)
-	if err != nil {
-		return object.WithOp(err, "check", "", "")
-	}
-	return s.IO.WriteJSON(c, http.StatusOK, resultOf(st.Node, r))
-}
-
-// persistentProblems reports only the problems that every pass finds. A concurrent change can look
-// like a problem once, because partitions are read in turn; damage shows every time.
-func persistentProblems(ctx context.Context, check func(context.Context) (*replication.CheckReport, error), pause time.Duration) (*replication.CheckReport, error) {
-	var last *replication.CheckReport
-	for n := 1; ; n++ {
-		r, err := check(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if n > 1 {
-			r.Problems = inBoth(last, r)
-		}
-		if n == checkPasses || len(r.Problems) == 0 {
-			return r, nil
-		}
-		last = r
-		if err := wait.Sleep(ctx, pause); err != nil {
-			return nil, err
-		}
-	}
-}
-
-// inBoth returns the problems in both reports, and all current ones of a truncated kind.
-//
-// Replicas are compared at one index, so a single pass proves a difference. A pass that did not reach
-// a node clears none of its chunks: what the other pass says about chunks then stands.
-func inBoth(before, now *replication.CheckReport) []replication.Problem {
-	had := make(map[replication.Problem]bool, len(before.Problems))
-	for _, p := range before.Problems {
-		had[withoutCause(p)] = true
-	}
-	wasIncomplete, wasMissing := len(ofKind(before, replication.ProblemUnchecked)) > 0, len(ofKind(before, replication.ProblemMissing)) > 0
-	problems := slices.DeleteFunc(slices.Clone(now.Problems), func(p replication.Problem) bool {
-		switch {
-		case p.Kind == replication.ProblemReplicas, p.Kind == replication.ProblemMissing && wasIncomplete:
-			return false
-		case p.Kind == replication.ProblemUnchecked:
-			return !wasIncomplete && !wasMissing
-		}
-		return !had[withoutCause(p)] && !before.Truncated(p.Kind) && !now.Truncated(p.Kind)
-	})
-	if len(ofKind(now, replication.ProblemReplicas)) == 0 {
-		problems = append(problems, ofKind(before, replication.ProblemReplicas)...)
-	}
-	return problems
-}
-
-// withoutCause drops the error from the text of a missing chunk, since it can differ between passes.
-func withoutCause(p replication.Problem) replication.Problem {
-	if p.Kind == replication.ProblemMissing {
-		p.Text, _, _ = strings.Cut(p.Text, " (")
-	}
-	return p
+	return status, object.WithOp(err, "check", "", "")
 }
 
 func ofKind(r *replication.CheckReport, kind replication.ProblemKind) []replication.Problem {

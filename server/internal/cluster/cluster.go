@@ -5,7 +5,6 @@ import (
 	"context"
 	"net/http"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/gin-gonic/gin"
@@ -22,7 +21,6 @@ import (
 
 // Node is what these routes use of the node.
 type Node interface {
-	Check(ctx context.Context) (*replication.CheckReport, error)
 	Clients(ctx context.Context) (replication.ClientListing, error)
 	Configure(ctx context.Context, change func(*replication.Settings)) (replication.Settings, error)
 	ConfirmClock(now time.Time) error
@@ -37,6 +35,7 @@ type Node interface {
 	PauseJob(ctx context.Context, name string, pause bool) (api.Jobs, error)
 	QuotaEvaders() []string
 	Remove(ctx context.Context, node string) error
+	RunCheck(ctx context.Context) (replication.CheckStatus, error)
 	RunJob(ctx context.Context, name, node string) (api.Jobs, error)
 	SetWeight(ctx context.Context, node string, weight uint32) error
 	SetZone(ctx context.Context, node, zone string) error
@@ -52,8 +51,6 @@ type Service struct {
 	Node    Node
 	IO      *rest.IO
 	Closing context.Context // ends when the shutdown begins
-
-	checking atomic.Bool
 }
 
 // Register declares the routes.

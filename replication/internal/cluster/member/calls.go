@@ -51,7 +51,8 @@ const (
 	MethodCapture uint16 = 0xc1 // check: keep a replica's state at a marker that is yet to come
 	MethodDigest  uint16 = 0xc2 // check: hash that state
 
-	MethodCheckWork uint16 = 0xc8 // check: start or poll a part of another node's check
+	MethodCheckWork   uint16 = 0xc8 // check: start or poll a part of another node's check
+	MethodCheckStatus uint16 = 0xc9 // check: describe or await the checks that a node runs
 
 	MethodJobs uint16 = 0xd0 // admin: describe or run the background jobs
 
@@ -69,7 +70,7 @@ var MethodNames = map[uint16]string{
 	MethodFind: "Find", MethodInodes: "Inodes", MethodBusiest: "Busiest",
 	MethodEndUploads: "EndUploads", MethodSeal: "Seal", MethodCapture: "Capture", MethodDigest: "Digest",
 	MethodPauseCrossings: "PauseCrossings", MethodOpenFiles: "OpenFiles", MethodJobs: "Jobs",
-	MethodCheckWork:      "CheckWork",
+	MethodCheckWork: "CheckWork", MethodCheckStatus: "CheckStatus",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	access.MethodLeasedIndexes: "LeasedIndexes",
 	steward.MethodReport:       "Report", steward.MethodCreate: "Create", steward.MethodJoin: "Join",

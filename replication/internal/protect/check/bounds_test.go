@@ -187,7 +187,7 @@ func runCheck(t interface{ Fatalf(string, ...any) }, f *fakeStore, limits Limits
 		}
 	}
 	// Views are opened together for each walk, or one by one if MaxViewIdle is zero.
-	if walks := 1 + c.detailWalks; limits.MaxViewIdle > 0 && f.batches != walks || limits.MaxViewIdle == 0 && f.batches < walks {
+	if walks := 1 + c.Rechecks + c.detailWalks; limits.MaxViewIdle > 0 && f.batches != walks || limits.MaxViewIdle == 0 && f.batches < walks {
 		t.Fatalf("views were opened %d times for %d walks", f.batches, walks)
 	}
 	// The rows of one chunk are never split between walks.
@@ -233,7 +233,7 @@ func TestConsistentStoreIsWalkedOnce(t *testing.T) {
 	t.Parallel()
 	f := consistentStore(9, 40, 50)
 	r, c := runCheck(t, f, Limits{Sums: 64, Rows: 10})
-	if len(r.Problems) > 0 || c.detailWalks != 0 || c.maxRows != 0 {
+	if len(r.Problems) > 0 || c.Rechecks != 0 || c.detailWalks != 0 || c.maxRows != 0 {
 		t.Errorf("%d detail walks, %d rows: %v", c.detailWalks, c.maxRows, r.Problems)
 	}
 	if r.Inodes != 2041 || r.Chunks != 2000 {
@@ -290,8 +290,8 @@ func TestDefaultLimitsBoundMemory(t *testing.T) {
 	limits := defaultLimits()
 	limits.All = true
 	c := newChecker(fakeTarget{newFakeStore(2)}, limits)
-	c.inodes.markSuspects(true, true)
-	c.chunks.markSuspects(true, true)
+	c.Inodes.markSuspects(true, true)
+	c.Chunks.markSuspects(true, true)
 	l := c.newDetailWalk(0)
 	v := l.visitor(1)
 	for n := range uint64(3 * limits.Rows) {
@@ -465,7 +465,8 @@ func TestListsLeaveDoubtsToProbes(t *testing.T) {
 	}{
 		"settled":         {func(*fakeStore) {}, 1},
 		"moving":          {func(f *fakeStore) { f.unsettled = true }, 2 * chunks},
-		"lists that fail": {func(f *fakeStore) { f.failLists = errors.New("a disk is away") }, 2 * chunks},
+		"lists that fail": {func(f *fakeStore) { f.failLists = errors.New("it is overloaded") }, 2 * chunks},
+		"a disk is away":  {func(f *fakeStore) { f.endLists = errors.New("a disk is away") }, 1},
 	} {
 		for _, page := range []int{1, 7, chunks, 0} {
 			f := newFakeStore(2)

@@ -2,14 +2,12 @@
 package check
 
 import (
-	"cmp"
 	"context"
-	"fmt"
-	"slices"
-	"sync"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
@@ -18,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
 	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
 // Service runs consistency checks. It is safe for concurrent use.
@@ -30,13 +29,24 @@ type Service struct {
 	Store      *chunk.Store
 
 	Placement *chunks.Placement
+	Jobs      *jobs.Runner
+	Log       *slog.Logger
+	FS        vfs.FS
+	// Ready reports whether the node has started. Until then it does not know where chunks belong.
+	Ready func() bool
+	// MetadataPath is the directory of the job's checkpoint.
+	MetadataPath string
 	// DescribeFile names a file for an operator.
 	DescribeFile func(context.Context, object.InodeID) string
 
 	// Lists and Probes count this node's requests for pages of names, and about single copies or shards.
 	Lists, Probes atomic.Int64
 
+	// BeforeSurvey is a hook for tests, called on the node that surveys a partition and its files.
+	BeforeSurvey func(context.Context, object.PartitionID)
+
 	captures captureTable
+	job      job
 	work     workTable
 }
 
@@ -47,32 +57,61 @@ type Service struct {
 // concurrent changes may appear as problems. It also compares each partition's replicas, which is
 // exact under load too.
 //
-// Check uses at most 64 MiB at any store size. It walks all metadata once, and once more for every
-// 256 Ki suspect IDs (see DESIGN.md). It stops when ctx ends.
+// Check is one pass by this node alone, which stops when ctx ends; Start has the cluster make a check.
+// It uses at most 64 MiB at any store size, and walks a consistent, idle store once (see DESIGN.md).
 func (svc *Service) Check(ctx context.Context) (*Report, error) {
 	return svc.CheckWithin(ctx, defaultLimits())
 }
 
 // CheckWithin is like Check, with the given limits.
 func (svc *Service) CheckWithin(ctx context.Context, limits Limits) (*Report, error) {
-	c := newChecker(nodeTarget{svc}, limits)
-	if err := svc.compareReplicas(ctx, c); err != nil {
-		return nil, err
+	c := svc.newChecker(limits)
+	err := svc.awaitMap(ctx)
+	if err == nil {
+		err = svc.runPass(ctx, c)
 	}
-	if err := svc.findLostCuts(ctx, c); err != nil {
-		return nil, err
+	if err == nil {
+		err = svc.findDamaged(ctx, c)
 	}
-	if err := svc.measureNodes(ctx, c); err != nil {
-		return nil, err
-	}
-	r, err := c.run(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if r.Damaged, err = svc.findDamaged(ctx, c.lost); err != nil { // the findings still stand
-		r.Damaged = append(r.Damaged, fmt.Sprintf("and perhaps others: %v", err))
+	return new(c.Report), nil
+}
+
+func (svc *Service) newChecker(limits Limits) *checker {
+	c := newChecker(nodeTarget{svc}, limits)
+	c.self, c.beforeSurvey = svc.Cluster.NodeID, svc.BeforeSurvey
+	return c
+}
+
+// awaitMap returns once this node has adopted the current map.
+func (svc *Service) awaitMap(ctx context.Context) error {
+	s, err := svc.Coord.Control(ctx)
+	if err != nil {
+		return err
 	}
-	return r, nil
+	return svc.Cluster.AwaitEpoch(ctx, s.Epoch)
+}
+
+// runPass continues a pass until its report is complete, but for the damaged files.
+func (svc *Service) runPass(ctx context.Context, c *checker) error {
+	if c.Stage == stageReplicas {
+		if err := svc.compareReplicas(ctx, c); err != nil {
+			return err
+		}
+		if err := svc.findLostCuts(ctx, c); err != nil {
+			return err
+		}
+		c.enter(stageDirectories)
+	}
+	if c.Stage == stageDirectories {
+		if err := svc.measureNodes(ctx, c); err != nil {
+			return err
+		}
+	}
+	_, err := c.run(ctx)
+	return err
 }
 
 // Limits bounds the resources of a check.
@@ -84,76 +123,7 @@ type Limits struct {
 	All         bool          // for tests: treat every ID as suspect
 }
 
+const maxSums = 1 << 19
+
 // defaultLimits allows 8 MiB of sums and under 56 MiB of rows, including the maps' spare capacity.
-func defaultLimits() Limits { return Limits{MaxViewIdle: maxViewIdle, Sums: 1 << 19, Rows: 1 << 18} }
-
-// checker produces one report. Only the methods that lock mu are safe for concurrent use.
-type checker struct {
-	store  target
-	limits Limits
-	r      *Report
-	hash   hasher
-	inodes *sums
-	chunks *sums
-	// releasing counts the chunks whose files are being deleted. They are garbage, but cannot
-	// account for an inode without a name.
-	releasing int
-	// For tests: the number of detail walks, and the most rows in one.
-	detailWalks, maxRows int
-
-	mu          sync.Mutex // guards what follows, and r.Problems
-	counts      [problemKinds]int
-	unreachable map[string]*unreachableNode // by node ID
-	lost        map[object.ChunkID]bool
-}
-
-// unreachableNode is a node that failed to respond and is no longer probed.
-type unreachableNode struct {
-	chunks int // how many of its chunks were not checked
-	cause  error
-}
-
-func newChecker(store target, limits Limits) *checker {
-	limits.Page = cmp.Or(limits.Page, maxPage)
-	return &checker{store: store, limits: limits, r: &Report{}, hash: newHasher(), lost: map[object.ChunkID]bool{},
-		inodes: newSums(limits.Sums), chunks: newSums(limits.Sums)}
-}
-
-// addProblem records a problem. Each kind has its own limit, so that many of one kind do not hide
-// another.
-func (c *checker) addProblem(k ProblemKind, format string, args ...any) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.counts[k]++; c.counts[k] <= MaxProblems {
-		c.r.Problems = append(c.r.Problems, Problem{k, fmt.Sprintf(format, args...)})
-	}
-}
-
-// run surveys the store, inspects the suspect IDs, and completes the report.
-func (c *checker) run(ctx context.Context) (*Report, error) {
-	if err := c.survey(ctx); err != nil {
-		return nil, err
-	}
-	if err := c.inspectSuspects(ctx); err != nil {
-		return nil, err
-	}
-	for node, s := range c.unreachable {
-		if s.chunks == 0 {
-			continue
-		}
-		c.addProblem(ProblemUnchecked, "node %s did not answer: %d chunks that it should store were not checked (%v)",
-			node, s.chunks, s.cause)
-	}
-	for k, n := range c.counts {
-		if n > MaxProblems {
-			if c.r.Unlisted == nil {
-				c.r.Unlisted = map[ProblemKind]int{}
-			}
-			c.r.Unlisted[ProblemKind(k)] = n - MaxProblems
-		}
-	}
-	slices.SortFunc(c.r.Problems, func(a, b Problem) int {
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Text, b.Text))
-	})
-	return c.r, nil
-}
+func defaultLimits() Limits { return Limits{MaxViewIdle: maxViewIdle, Sums: maxSums, Rows: 1 << 18} }

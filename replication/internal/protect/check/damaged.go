@@ -22,27 +22,33 @@ const (
 func (c *checker) addLost(id object.ChunkID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.lost) < maxLost {
-		c.lost[id] = true
+	if len(c.Lost) < maxLost {
+		c.Lost[id] = true
 	}
 }
 
-// findDamaged returns the names of up to MaxProblems files that have data in the lost chunks.
-func (svc *Service) findDamaged(ctx context.Context, lost map[object.ChunkID]bool) (names []string, _ error) {
-	for id := range svc.Coord.PartitionIDs(object.Control) {
-		if len(lost) == 0 || len(names) >= MaxProblems {
+// findDamaged adds to the report the names of up to MaxProblems files that have data in the lost chunks.
+func (svc *Service) findDamaged(ctx context.Context, c *checker) error {
+	r := &c.Report
+	for _, id := range c.remaining() {
+		if len(c.Lost) == 0 || len(r.Damaged) >= MaxProblems {
 			break
 		}
-		files, err := svc.filesUsing(ctx, id, lost)
-		if err != nil {
-			return names, fmt.Errorf("partition %d: %w", id, err)
+		files, err := svc.filesUsing(ctx, id, c.Lost)
+		if err != nil { // the findings still stand
+			r.Damaged = append(r.Damaged, fmt.Sprintf("and perhaps others: partition %d: %v", id, err))
+			return ctx.Err()
 		}
-		for _, file := range files[:min(len(files), MaxProblems-len(names))] {
-			names = append(names, svc.DescribeFile(ctx, file))
+		for _, file := range files[:min(len(files), MaxProblems-len(r.Damaged))] {
+			r.Damaged = append(r.Damaged, svc.DescribeFile(ctx, file))
 		}
+		if err := ctx.Err(); err != nil { // the names may be incomplete
+			return err
+		}
+		c.step(func() { c.Done[id] = true })
 	}
-	slices.Sort(names)
-	return names, nil
+	slices.Sort(r.Damaged)
+	return nil
 }
 
 func (svc *Service) filesUsing(ctx context.Context, id object.PartitionID, chunks map[object.ChunkID]bool) (files []object.InodeID, err error) {

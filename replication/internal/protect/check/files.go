@@ -1,9 +1,10 @@
 package check
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
-	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -42,11 +43,25 @@ func (j *fileJoin) abort(err error) {
 	j.fail(err)
 }
 
+// skipTo passes the files before id, which have no record. It looks for orphans among those of the
+// checking node.
+func (j *fileJoin) skipTo(id object.ChunkID) {
+	for j.valid && j.file.Compare(id) < 0 {
+		if j.c.subject == "" {
+			j.checkOrphan(j.file)
+		}
+		if j.err == nil {
+			j.step()
+		}
+	}
+	if j.c.subject != "" && !j.c.isUnreachable(j.c.subject) {
+		j.isListed(j.c.subject, id)
+	}
+}
+
 // checkRecorded processes the next chunk record.
 func (j *fileJoin) checkRecorded(ch copies.Chunk) {
-	for j.valid && j.file.Compare(ch.ID) < 0 {
-		j.checkOrphan()
-	}
+	j.skipTo(ch.ID)
 	at := j.c.store.replicas(ch)
 	intact := at.here
 	switch {
@@ -111,23 +126,37 @@ const probeConcurrency = 16
 // longer probed, and its chunks are only counted. Unless it is gone, it is presumed to have them.
 // So are the nodes in listed. Those in lacking did not list the chunk.
 func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere bool, listed, lacking []string) error {
-	var presumed atomic.Int64 // copies or shards on nodes that are not probed
-	presumed.Add(int64(len(listed)))
-	if intactHere {
-		presumed.Add(1)
-	}
-	list, err := c.store.probe(ctx, ch, func(node string) bool {
-		if slices.Contains(listed, node) {
-			return false
-		}
-		probe := c.shouldProbe(node)
-		if !probe && !c.store.isGone(node) {
-			presumed.Add(1)
-		}
-		return probe
+	var list []copies.Holding
+	var skipped []string
+	var err error
+	c.persist(ctx, func() bool {
+		skipped = nil
+		list, err = c.store.probe(ctx, ch, func(node string) bool {
+			if slices.Contains(listed, node) {
+				return false
+			}
+			unreachable := c.isUnreachable(node)
+			if unreachable {
+				skipped = append(skipped, node)
+			}
+			return !unreachable
+		})
+		return err != nil || !slices.ContainsFunc(list, func(h copies.Holding) bool {
+			return h.Now && h.Err != nil && !isMissing(h.Err) && !c.store.isGone(h.Node)
+		})
 	})
 	if err != nil {
 		return err
+	}
+	presumed := len(listed) // copies or shards on nodes that were not probed
+	if intactHere {
+		presumed++
+	}
+	for _, node := range skipped {
+		c.recordUnreachable(node, 1, nil)
+		if !c.store.isGone(node) {
+			presumed++
+		}
 	}
 	shards := map[int]bool{} // the other ones that are not known to be missing
 	for _, h := range list {
@@ -136,7 +165,7 @@ func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere b
 				h.Err = object.Errorf(object.KindNotFound, "its file was deleted")
 			}
 		}
-		missing := object.IsKind(h.Err, object.KindNotFound) || object.IsKind(h.Err, object.KindCorrupt)
+		missing := isMissing(h.Err)
 		if h.Err == nil || !missing && !c.store.isGone(h.Node) {
 			shards[h.Shard] = true
 		}
@@ -149,12 +178,12 @@ func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere b
 			if err != nil || !live { // only a chunk that is still recorded after its file was absent is missing
 				return err
 			}
-			c.addProblem(ProblemMissing, "chunk %s is missing at node %s, which should store it (%v)", ch.ID, h.Node, h.Err)
+			c.addMissing(ch.ID, h.Node, h.Err)
 		default:
 			c.recordUnreachable(h.Node, 1, h.Err)
 		}
 	}
-	if int(presumed.Load())+len(shards) < ch.Scheme.Data && !c.store.isObtainable(ctx, ch) {
+	if presumed+len(shards) < ch.Scheme.Data && !c.store.isObtainable(ctx, ch) {
 		c.addLost(ch.ID)
 	}
 	return nil
@@ -163,31 +192,31 @@ func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere b
 func (c *checker) isUnreachable(node string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.unreachable[node] != nil
-}
-
-// shouldProbe reports whether a node has responded so far. If not, it counts the skipped chunk.
-func (c *checker) shouldProbe(node string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	s := c.unreachable[node]
-	if s != nil {
-		s.chunks++
-	}
-	return s == nil
+	_, failed := c.Unreachable[node]
+	return failed
 }
 
 // recordUnreachable records that a node did not respond, and counts chunks that it should store.
 func (c *checker) recordUnreachable(node string, chunks int, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.unreachable == nil {
-		c.unreachable = map[string]*unreachableNode{}
+	c.addUnreachable(node, unreachableNode{chunks, fmt.Sprint(cause)})
+}
+
+func isMissing(err error) bool {
+	return object.IsKind(err, object.KindNotFound) || object.IsKind(err, object.KindCorrupt)
+}
+
+// addMissing reports a chunk that a node lacks, with the same words on whichever node it is called.
+func (c *checker) addMissing(id object.ChunkID, node string, cause error) {
+	text := fmt.Sprintf("chunk %s is missing at node %s, which should store it", id, node)
+	if node == cmp.Or(c.subject, c.self) {
+		text = fmt.Sprintf("chunk %s is missing on disk", id)
 	}
-	if c.unreachable[node] == nil {
-		c.unreachable[node] = &unreachableNode{cause: cause}
+	if cause != nil && cause.Error() != "" {
+		text += fmt.Sprintf(" (%v)", cause)
 	}
-	c.unreachable[node].chunks += chunks
+	c.addProblem(ProblemMissing, "%s", text)
 }
 
 // checkMissing reports a chunk that has no file. A file is deleted only after its record, so a
@@ -196,7 +225,7 @@ func (j *fileJoin) checkMissing(id object.ChunkID) (missing bool) {
 	found, err := j.c.store.onDisk(id)
 	if err == nil && !found {
 		if found, _, err = j.c.store.chunkState(j.ctx, id); err == nil && found {
-			j.c.addProblem(ProblemMissing, "chunk %s is missing on disk", id)
+			j.c.addMissing(id, j.c.self, nil)
 			return true
 		}
 	}
@@ -206,17 +235,14 @@ func (j *fileJoin) checkMissing(id object.ChunkID) (missing bool) {
 	return false
 }
 
-// checkOrphan reports the current file if it is an orphan, and advances.
-func (j *fileJoin) checkOrphan() {
-	orphan, err := j.isOrphan(j.file)
+// checkOrphan reports a file of the checking node if it is an orphan.
+func (j *fileJoin) checkOrphan(id object.ChunkID) {
+	orphan, err := j.isOrphan(id)
 	if err != nil {
 		j.abort(err)
-		return
+	} else if orphan {
+		j.c.addProblem(ProblemStray, "chunk %s is on disk but has no record", id)
 	}
-	if orphan {
-		j.c.addProblem(ProblemStray, "chunk %s is on disk but has no record", j.file)
-	}
-	j.step()
 }
 
 // isOrphan reports whether a file exists that no record refers to. A record is created before its
@@ -234,6 +260,10 @@ func (j *fileJoin) isOrphan(id object.ChunkID) (bool, error) {
 				return false, err
 			}
 		}
+	}
+	if j.c.subject != "" {
+		found, _ := j.c.hasFile(j.ctx, j.c.subject, id) // an orphan is harmless, and not worth failing for
+		return found, nil
 	}
 	return store.onDisk(id)
 }

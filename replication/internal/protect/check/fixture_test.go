@@ -22,10 +22,11 @@ type fakeStore struct {
 	// remote returns the other replica nodes' responses about a chunk. It is nil if there are none.
 	remote func(object.ChunkID) map[string]error
 	// batches counts the times that views were opened.
-	batches   int
-	probes    atomic.Int64 // counts the requests to other nodes about single chunks
-	failLists error        // ends every list of another node
-	unsettled bool         // of every chunk
+	batches int
+	probes  atomic.Int64 // counts the requests to other nodes about single chunks
+	// Another node's list fails with failLists at its start, and with endLists at its end.
+	failLists, endLists error
+	unsettled           bool // of every chunk
 }
 
 type fakePartition struct {
@@ -117,6 +118,9 @@ func (*fakeStore) nodeCount() int { return 3 }
 
 // list takes a node's files from f.remote. Any response but KindNotFound fails the request.
 func (f *fakeStore) list(_ context.Context, node string, after, end object.ChunkID, limit int, fn func(object.ChunkID)) error {
+	if f.failLists != nil {
+		return f.failLists
+	}
 	for _, id := range f.filesOf(end.Owner) {
 		if id.Compare(after) <= 0 || id.Compare(end) > 0 || limit == 0 {
 			continue
@@ -128,7 +132,7 @@ func (f *fakeStore) list(_ context.Context, node string, after, end object.Chunk
 			return err
 		}
 	}
-	return f.failLists
+	return f.endLists
 }
 
 func (*fakeStore) isObtainable(context.Context, copies.Chunk) bool { return false }
@@ -278,12 +282,12 @@ func (f *fakeStore) chunkProblems(add func(k ProblemKind, format string, args ..
 	}
 	for at, n := range recs {
 		if want[at] == 0 && n != 0 {
-			add(ProblemReferences, "chunk %s: partition %d counts %d references, nothing names it", at.id, at.part, n)
+			add(ProblemReferences, "chunk %s: partition %d counts %d references, nothing names it", at.ID, at.Part, n)
 		}
 	}
 	for at, n := range want {
 		if n != 0 && recs[at] != n {
-			add(ProblemReferences, "chunk %s: partition %d counts %d references, there are %d", at.id, at.part, recs[at], n)
+			add(ProblemReferences, "chunk %s: partition %d counts %d references, there are %d", at.ID, at.Part, recs[at], n)
 		}
 	}
 	for id, is := range lost {

@@ -2,6 +2,7 @@ package check
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -11,16 +12,36 @@ import (
 // or went behind its back. Another node that fails to is not checked. A node of 0.4.0 needs no
 // request, since it reads its directories for every list.
 func (svc *Service) measureNodes(ctx context.Context, c *checker) error {
+	nodes := slices.DeleteFunc(append(svc.Cluster.Others(), c.self), func(node string) bool { return c.Measured[node] })
+	errs := make([]error, len(nodes))
 	var calls sync.WaitGroup
-	for _, node := range svc.Cluster.Others() {
+	for i, node := range nodes {
 		calls.Go(func() {
-			err := svc.awaitWork(ctx, node, workRequest{Key: workKey{Pass: c.hash.Seed}})
-			if err != nil && !object.IsKind(err, object.KindNotSupported) {
-				c.recordUnreachable(node, 0, err)
+			if errs[i] = svc.measure(ctx, c, node); errs[i] == nil {
+				c.step(func() { c.Measured[node] = true })
 			}
 		})
 	}
-	err := svc.Store.Measure(ctx)
 	calls.Wait()
+	for i, err := range errs {
+		if err != nil && nodes[i] == c.self {
+			return err
+		} else if err != nil {
+			c.recordUnreachable(nodes[i], 0, err)
+		}
+	}
+	return ctx.Err()
+}
+
+func (svc *Service) measure(ctx context.Context, c *checker, node string) (err error) {
+	if node == c.self {
+		return svc.Store.Measure(ctx)
+	}
+	c.persist(ctx, func() bool {
+		if _, err = svc.awaitWork(ctx, node, workRequest{Key: workKey{Pass: c.Hash.Seed}}); object.IsKind(err, object.KindNotSupported) {
+			err = nil
+		}
+		return err == nil || c.store.isGone(node)
+	})
 	return err
 }

@@ -37,66 +37,74 @@ const (
 type comparison struct {
 	svc *Service
 	c   *checker
-
-	mu       sync.Mutex // guards what follows
-	compared int
-	skipped  map[string]*skippedNode // by node ID
 }
 
 // skippedNode is a node whose further replicas are not compared, so that it delays a check once.
 type skippedNode struct {
-	replicas int
-	cause    error // KindNotSupported: it runs an earlier release
+	Replicas int
+	Cause    string
+	TooOld   bool // it runs an earlier release
 }
 
 // compareReplicas adds to c's report which replicas differ, and which were not compared.
 func (svc *Service) compareReplicas(ctx context.Context, c *checker) error {
-	s, err := svc.Coord.Control(ctx)
-	if err == nil {
-		err = svc.Cluster.AwaitEpoch(ctx, s.Epoch)
+	run := &comparison{svc: svc, c: c}
+	for parts := c.remaining(); len(parts) > 0; parts = c.remaining() {
+		group, groupCtx := errgroup.WithContext(ctx)
+		group.SetLimit(concurrentComparisons)
+		for _, id := range parts {
+			group.Go(func() error { return run.comparePartition(groupCtx, id) })
+		}
+		if err := group.Wait(); err != nil {
+			return err
+		}
 	}
-	if err != nil {
-		return err
-	}
-	run := &comparison{svc: svc, c: c, skipped: map[string]*skippedNode{}}
-	group, groupCtx := errgroup.WithContext(ctx)
-	group.SetLimit(concurrentComparisons)
-	for id := range svc.Coord.PartitionIDs(object.Control) {
-		group.Go(func() error { return run.comparePartition(groupCtx, id) })
-	}
-	if err := group.Wait(); err != nil {
-		return err
-	}
-	c.r.Replicas = run.compared
-	for _, node := range slices.Sorted(maps.Keys(run.skipped)) {
-		if skip := run.skipped[node]; object.IsKind(skip.cause, object.KindNotSupported) {
-			c.r.Uncompared = append(c.r.Uncompared, fmt.Sprintf("node %s runs a release before %s, so its %d replicas were not compared",
-				node, formats.Revisions.Release(), skip.replicas))
+	for _, node := range slices.Sorted(maps.Keys(c.Skipped)) {
+		if skip := c.Skipped[node]; skip.TooOld {
+			c.Report.Uncompared = append(c.Report.Uncompared, fmt.Sprintf("node %s runs a release before %s, so its %d replicas were not compared",
+				node, formats.Revisions.Release(), skip.Replicas))
 		} else {
-			c.addProblem(ProblemUnchecked, "%d replicas on node %s were not compared (%v)", skip.replicas, node, skip.cause)
+			c.addProblem(ProblemUnchecked, "%d replicas on node %s were not compared (%s)", skip.Replicas, node, skip.Cause)
 		}
 	}
 	return nil
 }
 
 func (run *comparison) comparePartition(ctx context.Context, id object.PartitionID) error {
+	var waitUntil time.Time // for a node that restarts
 	for attempt := 1; ; attempt++ {
 		digests, failures, err := run.collect(ctx, id, run.nodesOf(id))
-		if err != nil && (attempt == compareAttempts || !types.IsTransient(err)) {
+		if err != nil && (attempt >= compareAttempts || !types.IsTransient(err)) {
 			return err
 		}
-		if err != nil || len(failures) > 0 && attempt < compareAttempts {
+		if attempt == 1 {
+			waitUntil = time.Now().Add(run.c.patience())
+		}
+		if err != nil || len(failures) > 0 && attempt < compareAttempts || run.mayReturn(failures) && time.Until(waitUntil) >= retryPause {
 			if err := wait.Sleep(ctx, retryPause); err != nil {
 				return err
 			}
 			continue
 		}
-		run.record(id, digests, failures)
-		if text := describeDifference(digests); text != "" {
-			run.c.addProblem(ProblemReplicas, "partition %d %s", id, text)
-		}
+		run.c.step(func() {
+			run.record(id, digests, failures)
+			if text := describeDifference(digests); text != "" {
+				run.c.addProblem(ProblemReplicas, "partition %d %s", id, text)
+			}
+			run.c.Done[id] = true
+		})
 		return nil
 	}
+}
+
+// mayReturn reports whether a node that has failed is worth waiting for.
+func (run *comparison) mayReturn(failures map[string]error) bool {
+	for node, err := range failures {
+		if !object.IsKind(err, object.KindNotSupported) && !run.c.store.isGone(node) {
+			return true
+		}
+	}
+	return false
 }
 
 // nodesOf returns the nodes whose replica of a partition follows its log, by the adopted map.
@@ -114,9 +122,9 @@ func (run *comparison) collect(ctx context.Context, id object.PartitionID, nodes
 	if len(nodes) < 2 {
 		return nil, nil, nil
 	}
-	run.mu.Lock()
-	nodes = slices.DeleteFunc(nodes, func(node string) bool { return run.skipped[node] != nil })
-	run.mu.Unlock()
+	run.c.stepping.Lock()
+	nodes = slices.DeleteFunc(nodes, func(node string) bool { return run.c.Skipped[node] != nil })
+	run.c.stepping.Unlock()
 
 	m, failures := marker{id, object.ContentID(types.RandomID())}, map[string]error{}
 	captureCtx, cancel := context.WithTimeout(ctx, captureTimeout)
@@ -172,21 +180,20 @@ func callEach[Resp any](ctx context.Context, self *member.Member, nodes []string
 
 // record counts a partition's replicas as compared or skipped. One that has left is neither.
 func (run *comparison) record(id object.PartitionID, digests map[string]digest, failures map[string]error) {
-	run.mu.Lock()
-	defer run.mu.Unlock()
+	skipped := run.c.Skipped
 	if len(digests) > 1 {
-		run.compared += len(digests)
+		run.c.Report.Replicas += len(digests)
 	}
 	nodes := run.nodesOf(id)
 	for _, node := range nodes {
 		if _, has := digests[node]; has || len(nodes) < 2 {
 			continue
 		}
-		if run.skipped[node] == nil && failures[node] != nil {
-			run.skipped[node] = &skippedNode{cause: failures[node]}
+		if err := failures[node]; skipped[node] == nil && err != nil {
+			skipped[node] = &skippedNode{Cause: err.Error(), TooOld: object.IsKind(err, object.KindNotSupported)}
 		}
-		if skip := run.skipped[node]; skip != nil {
-			skip.replicas++
+		if skip := skipped[node]; skip != nil {
+			skip.Replicas++
 		}
 	}
 }

@@ -21,8 +21,8 @@ func newHasher() hasher { return hasher{seed(types.RandomID())} }
 
 // chunkAt identifies one partition's references to a chunk.
 type chunkAt struct {
-	part object.PartitionID
-	id   object.ChunkID
+	Part object.PartitionID
+	ID   object.ChunkID
 }
 
 // nameKey identifies a count for an inode: its names of a given type, or its subdirectories.
@@ -44,7 +44,7 @@ func (h hasher) name(f nameKey) uint64 {
 	return h.sum('n', uint64(f.id), object.ChunkID{Ordinal: uint32(f.typ)})
 }
 
-func (h hasher) references(f chunkAt) uint64 { return h.sum('r', uint64(f.part), f.id) }
+func (h hasher) references(f chunkAt) uint64 { return h.sum('r', uint64(f.Part), f.ID) }
 
 func (h hasher) sum(use byte, n uint64, id object.ChunkID) uint64 {
 	b := append(append(make([]byte, 0, 48), h.Seed[:]...), use)
@@ -56,43 +56,65 @@ func (h hasher) sum(use byte, n uint64, id object.ChunkID) uint64 {
 // counts are right. If one is off by n, the sum is zero by chance once in 2^64 / (the largest power
 // of two that divides n), at worst once in 2^33.
 type sums struct {
-	values  []uint64
-	shift   int
-	suspect []uint64 // bitmap: inspect regardless of the sum
-	unnamed []uint64 // bitmap: suspect if the store has no garbage
+	Shift   int
+	Values  words
+	Suspect words // bitmap: inspect regardless of the sum
+	Unnamed words // bitmap: suspect if the store has no garbage
 }
 
-func newSums(n int) *sums {
-	words := (n + 63) / 64
-	return &sums{values: make([]uint64, n), shift: 64 - bits.Len(uint(n-1)), suspect: make([]uint64, words),
-		unnamed: make([]uint64, words)}
+func newSums(n int) *sums { return &sums{Shift: 64 - bits.Len(uint(n-1))} }
+
+func (s *sums) len() uint64 { return 1 << (64 - s.Shift) }
+
+func (s *sums) add(pos, weight uint64, times int) {
+	*s.Values.at(pos >> s.Shift) += weight * uint64(times)
 }
 
-func (s *sums) add(pos, weight uint64, times int) { s.values[pos>>s.shift] += weight * uint64(times) }
-
-func setBit(set []uint64, bucket uint64) { set[bucket/64] |= 1 << (bucket % 64) }
-
-func hasBit(set []uint64, bucket uint64) bool {
-	return set[bucket/64]>>(bucket%64)&1 != 0
+// merge adds the sums of other partitions.
+func (s *sums) merge(other *sums) {
+	for i, value := range other.Values.nonzero() {
+		*s.Values.at(i) += value
+	}
+	s.Suspect.or(&other.Suspect)
+	s.Unnamed.or(&other.Unnamed)
 }
 
-// markSuspects marks the sums that need a detail walk.
+// markSuspects marks the sums that need a closer look, and drops the values.
 func (s *sums) markSuspects(garbage, all bool) {
-	for b := range uint64(len(s.values)) {
-		if all || s.values[b] != 0 || !garbage && hasBit(s.unnamed, b) {
-			setBit(s.suspect, b)
-		}
+	for b := range s.Values.nonzero() {
+		s.Suspect.setBit(b)
+	}
+	if !garbage {
+		s.Suspect.or(&s.Unnamed)
+	}
+	for b := uint64(0); all && b < s.len(); b++ {
+		s.Suspect.setBit(b)
+	}
+	s.Values, s.Unnamed = words{}, words{}
+}
+
+// narrow clears the suspects that another round has cleared.
+func (s *sums) narrow(round *sums) {
+	for i := range s.Suspect.nonzero() {
+		*s.Suspect.at(i) &= round.Suspect.get(i)
 	}
 }
 
+func (s *sums) countSuspects() (n int) {
+	for _, word := range s.Suspect.nonzero() {
+		n += bits.OnesCount64(word)
+	}
+	return n
+}
+
 // isSuspect reports whether the IDs at a position need a detail walk.
-func (s *sums) isSuspect(pos uint64) bool { return hasBit(s.suspect, pos>>s.shift) }
+func (s *sums) isSuspect(pos uint64) bool { return s.Suspect.hasBit(pos >> s.Shift) }
 
 // next returns the first suspect position at or after from.
 func (s *sums) next(from uint64) (pos uint64, found bool) {
-	for b := from >> s.shift; b < uint64(len(s.values)); b++ {
-		if hasBit(s.suspect, b) {
-			return max(from, b<<s.shift), true
+	for b := from >> s.Shift; b < 64*s.Suspect.len(); b++ {
+		if s.Suspect.hasBit(b) {
+			return max(from, b<<s.Shift), true
 		}
 	}
 	return 0, false

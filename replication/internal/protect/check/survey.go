@@ -1,12 +1,13 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
-	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/chunks"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -19,11 +20,10 @@ const maxViewIdle = 2 * time.Minute
 // walk calls fn with each partition's view, in order. As far as limits.MaxViewIdle allows, the views are
 // opened together, so a cross-partition change is seen in both partitions or in neither, unless it
 // is in progress.
-func (c *checker) walk(ctx context.Context, fn func(p object.PartitionID, v targetView) error) error {
+func (c *checker) walk(ctx context.Context, parts []object.PartitionID, fn func(p object.PartitionID, v targetView) error) error {
 	var views []targetView
 	defer func() { closeViews(views) }()
 	var opened time.Time
-	parts := c.store.partitions()
 	for i, p := range parts {
 		if len(views) == 0 || time.Since(opened) > c.limits.MaxViewIdle {
 			closeViews(views)
@@ -54,44 +54,69 @@ func closeViews(views []targetView) {
 // from a chunk and its file, and marks the IDs that do not balance as suspect.
 func (c *checker) survey(ctx context.Context) error {
 	owners, err := c.store.owners()
-	if err != nil {
-		return err
+	if err == nil {
+		err = c.surveyRemaining(ctx, &c.findings)
 	}
-	err = c.walk(ctx, func(p object.PartitionID, v targetView) error {
-		ok := slices.Contains(owners, p)
-		owners = slices.DeleteFunc(owners, func(o object.PartitionID) bool { return o == p })
-		return c.surveyPartition(ctx, p, v, ok)
-	})
-	if err != nil {
-		return err
-	}
-	for _, owner := range owners { // partitions that this store does not have
-		if err := c.surveyPartition(ctx, owner, nil, true); err != nil {
-			return err
+	for _, owner := range owners {
+		if err == nil && !c.Done[owner] { // a partition that this store does not have
+			err = c.surveyPartition(ctx, owner, nil, true)
 		}
 	}
-	c.inodes.markSuspects(c.r.Garbage > 0, c.limits.All)
-	c.chunks.markSuspects(true, c.limits.All)
-	c.r.Garbage += c.releasing
+	if err != nil {
+		return err
+	}
+	c.markSuspects(c.limits.All)
+	c.enter(stageRecheck)
 	return nil
 }
 
-// surveyPartition surveys a partition and its chunk files. v is nil if the partition does not
-// exist.
+// recheck adds up the sums once more, which clears those that were suspect because of a change
+// between two partitions' walks. It ends the stage unless another round is worth its cost.
+func (c *checker) recheck(ctx context.Context) error {
+	before := c.countSuspects()
+	if before == 0 || c.limits.All {
+		c.enter(stageDetail)
+		return nil
+	}
+	if c.Round == nil {
+		c.Round = newFindings(c.limits)
+		c.Rechecks++
+	}
+	round := c.Round
+	if err := c.surveyRemaining(ctx, round); err != nil {
+		return err
+	}
+	round.markSuspects(false)
+	c.Inodes.narrow(round.Inodes)
+	c.Chunks.narrow(round.Chunks)
+	c.Report.Open, c.Report.Garbage = max(c.Report.Open, round.Report.Open), max(c.Report.Garbage, round.Report.Garbage)
+	c.Round = nil
+	cleared, rowsEach := before-c.countSuspects(), max(c.Report.Inodes, c.Report.Chunks)/c.limits.Sums
+	if cleared >= max(1, before/8) || cleared*rowsEach >= c.limits.Rows {
+		c.enter(stageRecheck)
+	} else {
+		c.enter(stageDetail)
+	}
+	return nil
+}
+
+// surveyPartition surveys a partition, and perhaps its chunk files. v is nil if the partition does
+// not exist.
 func (c *checker) surveyPartition(ctx context.Context, p object.PartitionID, v targetView, files bool) error {
+	if !files {
+		return v.Walk(ctx, c.surveyor(p, func(copies.Chunk) {}, usageDiff{}))
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	j := &fileJoin{c: c, ctx: ctx, fail: cancel, lists: map[string]*listing{}}
 	j.probes.SetLimit(probeConcurrency)
-	if files {
-		var stop func()
-		j.pull, stop = iter.Pull2(c.filesOf(ctx, p))
-		defer stop()
-		j.step()
-	}
+	var stop func()
+	j.pull, stop = iter.Pull2(c.filesOf(ctx, p))
+	defer stop()
+	j.step()
 	if v != nil {
 		used := usageDiff{}
-		err := v.Walk(ctx, c.surveyor(p, j, used))
+		err := v.Walk(ctx, c.surveyor(p, j.checkRecorded, used))
 		if probeErr := j.probes.Wait(); j.err == nil {
 			j.err = probeErr
 		}
@@ -103,10 +128,8 @@ func (c *checker) surveyPartition(ctx context.Context, p object.PartitionID, v t
 		}
 		c.reportUsage(p, used)
 	}
-	for j.valid {
-		j.checkOrphan()
-	}
-	return j.err
+	j.skipTo(lastChunkOf(p))
+	return cmp.Or(j.err, ctx.Err()) // a canceled request makes a node look unreachable
 }
 
 func (c *checker) filesOf(ctx context.Context, owner object.PartitionID) iter.Seq2[object.ChunkID, error] {
@@ -149,32 +172,32 @@ func (c *checker) reportUsage(part object.PartitionID, t usageDiff) {
 	}
 }
 
-func (c *checker) surveyor(part object.PartitionID, j *fileJoin, used usageDiff) namespace.Visitor {
+func (c *checker) surveyor(part object.PartitionID, recorded func(copies.Chunk), used usageDiff) namespace.Visitor {
 	return namespace.Visitor{
 		Inode:  func(i object.Inode, hasIntent bool) { c.surveyInode(part, i, hasIntent) },
 		Dentry: func(dir object.InodeID, e object.Dentry, hasIntent bool) { c.surveyDentry(part, dir, e, hasIntent) },
 		Extent: func(e object.Extent) {
-			c.r.Extents++
+			c.Report.Extents++
 			if e.Data == nil {
 				c.count(chunkAt{part, e.Chunk}, -1)
 			}
 		},
 		Chunk: func(ch namespace.ChunkRef, refs int) {
-			c.r.Chunks++
+			c.Report.Chunks++
 			c.count(chunkAt{part, ch.ID}, refs)
-			j.checkRecorded(chunks.FromRef(ch))
+			recorded(chunks.FromRef(ch))
 		},
 		Foreign: func(id object.ChunkID, refs, held int) {
 			c.count(chunkAt{part, id}, refs)
 			c.count(chunkAt{id.Owner, id}, -held)
 			// These cases balance even if the owner has no record or is this partition itself.
 			if held == 0 || id.Owner == part {
-				setBit(c.chunks.suspect, c.hash.chunk(id)>>c.chunks.shift)
+				c.Chunks.Suspect.setBit(c.Hash.chunk(id) >> c.Chunks.Shift)
 			}
 		},
-		Releasing: func(object.ChunkID) { c.releasing++ },
-		Tx:        func(namespace.TxRef) { c.r.Open++ },
-		Garbage:   func() { c.r.Garbage++ },
+		Releasing: func(object.ChunkID) { c.Releasing++ },
+		Tx:        func(namespace.TxRef) { c.Report.Open++ },
+		Garbage:   func() { c.Report.Garbage++ },
 		Locks: func(id object.InodeID, fault string) {
 			if fault != "" {
 				c.addProblem(ProblemLocks, "inode %s: %s", id, fault)
@@ -186,26 +209,26 @@ func (c *checker) surveyor(part object.PartitionID, j *fileJoin, used usageDiff)
 }
 
 func (c *checker) count(at chunkAt, times int) {
-	c.chunks.add(c.hash.chunk(at.id), c.hash.references(at), times)
+	c.Chunks.add(c.Hash.chunk(at.ID), c.Hash.references(at), times)
 }
 
 func (c *checker) surveyInode(part object.PartitionID, i object.Inode, hasIntent bool) {
-	c.r.Inodes++
+	c.Report.Inodes++
 	if i.ID.Partition() != part {
 		c.addProblem(ProblemNames, "inode %s is filed in partition %d", i.ID, part)
 	}
 	if hasIntent {
-		c.r.Open++
+		c.Report.Open++
 	}
-	pos, names := c.hash.inode(i.ID), int(i.Nlink)
+	pos, names := c.Hash.inode(i.ID), int(i.Nlink)
 	switch {
 	case i.Type == object.TypeDirectory:
 		names = namesOfDirectory(i.ID)
-		c.inodes.add(pos, c.hash.name(nameKey{id: i.ID, subdirs: true}), int(i.Nlink)-2)
+		c.Inodes.add(pos, c.Hash.name(nameKey{id: i.ID, subdirs: true}), int(i.Nlink)-2)
 	case names == 0:
-		setBit(c.inodes.unnamed, pos>>c.inodes.shift)
+		c.Inodes.Unnamed.setBit(pos >> c.Inodes.Shift)
 	}
-	c.inodes.add(pos, c.hash.name(nameKey{id: i.ID, typ: i.Type}), names)
+	c.Inodes.add(pos, c.Hash.name(nameKey{id: i.ID, typ: i.Type}), names)
 }
 
 // namesOfDirectory returns how many names a directory must have.
@@ -217,15 +240,15 @@ func namesOfDirectory(id object.InodeID) int {
 }
 
 func (c *checker) surveyDentry(part object.PartitionID, dir object.InodeID, e object.Dentry, hasIntent bool) {
-	c.r.Dentries++
+	c.Report.Dentries++
 	if dir.Partition() != part {
 		c.addProblem(ProblemNames, "entry %q of directory %s is filed in partition %d", e.Name, dir, part)
 	}
 	if hasIntent {
-		c.r.Open++
+		c.Report.Open++
 	}
-	c.inodes.add(c.hash.inode(e.Inode), c.hash.name(nameKey{id: e.Inode, typ: e.Type}), -1)
+	c.Inodes.add(c.Hash.inode(e.Inode), c.Hash.name(nameKey{id: e.Inode, typ: e.Type}), -1)
 	if e.Type == object.TypeDirectory {
-		c.inodes.add(c.hash.inode(dir), c.hash.name(nameKey{id: dir, subdirs: true}), -1)
+		c.Inodes.add(c.Hash.inode(dir), c.Hash.name(nameKey{id: dir, subdirs: true}), -1)
 	}
 }

@@ -2,11 +2,13 @@ package check
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -22,20 +24,65 @@ const (
 	maxStall = 10 * time.Minute
 	// maxWork bounds the work that a node does for others.
 	maxWork = 64
+	// maxSurveys bounds the surveys among it, each of which has sums, lists and a result.
+	maxSurveys = 2
 )
 
 // workKey names a piece of work. A poll starts it, unless the node has it already.
 type workKey struct {
 	Pass seed `cbor:"1,keyasint"`
+	// Survey means a round of a partition's survey. Otherwise the node reads its directories.
+	Survey    bool               `cbor:"2,keyasint,omitempty"`
+	Round     int                `cbor:"3,keyasint,omitempty"` // 0 includes the files; the others are rechecks
+	Partition object.PartitionID `cbor:"4,keyasint,omitempty"`
 }
 
-// workRequest is the request of MethodCheckWork.
+// workRequest is the request of MethodCheckWork. The fields after Offset are those of a survey.
 type workRequest struct {
-	Key workKey `cbor:"1,keyasint"`
+	Key    workKey `cbor:"1,keyasint"`
+	Offset int     `cbor:"2,keyasint,omitempty"` // in the result
+
+	Subject     string        `cbor:"3,keyasint,omitempty"` // the checking node
+	Unreachable []string      `cbor:"4,keyasint,omitempty"`
+	Patience    time.Duration `cbor:"5,keyasint,omitempty"`
+	Sums        int           `cbor:"6,keyasint,omitempty"`
 }
 
 type workResponse struct {
-	Done bool `cbor:"1,keyasint"`
+	Done   bool  `cbor:"1,keyasint"`
+	Result slice `cbor:"2,keyasint"` // the encoded findings of a survey
+}
+
+// slice is a part of a result that may be too large for one call.
+type slice struct {
+	Size int    `cbor:"1,keyasint,omitempty"` // of the whole
+	Data []byte `cbor:"2,keyasint,omitempty"`
+}
+
+// sliceOf returns the part at an offset. The first is small, because many may arrive at once.
+func sliceOf(whole []byte, offset int) slice {
+	size := transport.MaxCall / 2
+	if offset == 0 {
+		size = 64 << 10
+	}
+	rest := whole[max(0, min(offset, len(whole))):]
+	return slice{len(whole), rest[:min(size, len(rest))]}
+}
+
+// whole returns the result that s is the first part of.
+func (s slice) whole(fetch func(offset int) (slice, error)) ([]byte, error) {
+	data := slices.Grow(s.Data, max(0, s.Size-len(s.Data)))
+	for len(data) < s.Size {
+		next, err := fetch(len(data))
+		if err != nil {
+			return nil, err
+		}
+		if next.Size != s.Size || len(next.Data) == 0 {
+			return nil, object.Errorf(object.KindUnavailable, "a result was replaced during its transfer")
+		}
+		data = append(data, next.Data...)
+	}
+	return data, nil
 }
 
 // work runs on this node for another.
@@ -43,7 +90,8 @@ type work struct {
 	watch  *progress.Watch
 	cancel context.CancelFunc
 	expiry *time.Timer
-	done   chan struct{} // closed once err is set
+	done   chan struct{} // closed once the result or err is set
+	result []byte
 	err    error
 }
 
@@ -73,7 +121,16 @@ func (svc *Service) startWork(req workRequest) (*work, error) {
 		w.expiry.Reset(workTTL)
 		return w, nil
 	}
-	if len(t.byKey) >= maxWork {
+	if req.Offset > 0 {
+		return nil, object.Errorf(object.KindUnavailable, "it has restarted, or has dropped its result")
+	}
+	surveys := 0
+	for key := range t.byKey {
+		if key.Survey {
+			surveys++
+		}
+	}
+	if len(t.byKey) >= maxWork || req.Key.Survey && surveys >= maxSurveys {
 		return nil, object.Errorf(object.KindOverload, "too many checks are running")
 	}
 	ctx, cancel := context.WithCancel(svc.Background.Context())
@@ -86,7 +143,12 @@ func (svc *Service) startWork(req workRequest) (*work, error) {
 	t.byKey[req.Key] = w
 	svc.Background.Go(func() {
 		defer close(w.done)
-		if w.err = ctx.Err(); w.err == nil { // or the node may have closed its stores
+		switch {
+		case ctx.Err() != nil: // the node may have closed its stores
+			w.err = ctx.Err()
+		case req.Key.Survey:
+			w.result, w.err = svc.surveyFor(ctx, req)
+		default:
 			w.err = svc.Store.Measure(ctx)
 		}
 	})
@@ -109,18 +171,22 @@ func (svc *Service) serveWork(ctx context.Context, req workRequest) (resp workRe
 		}
 		err = object.Errorf(object.KindUnavailable, "it has made no progress for %s", maxStall)
 	case <-w.done:
-		resp.Done, err = true, w.err
+		resp, err = workResponse{true, sliceOf(w.result, req.Offset)}, w.err
+		if req.Offset+len(resp.Result.Data) < len(w.result) {
+			return resp, err
+		}
 	}
 	svc.work.drop(req.Key, w)
 	return resp, err
 }
 
-// awaitWork has another node do work. A node of 0.4.0 fails with KindNotSupported.
-func (svc *Service) awaitWork(ctx context.Context, node string, req workRequest) error {
+// awaitWork has another node do work, and returns the first part of the result. A node of 0.4.0 fails
+// with KindNotSupported.
+func (svc *Service) awaitWork(ctx context.Context, node string, req workRequest) (slice, error) {
 	for {
 		resp, err := poll[workResponse](ctx, svc.Cluster, node, member.MethodCheckWork, req)
 		if err != nil || resp.Done {
-			return err
+			return resp.Result, err
 		}
 	}
 }
@@ -136,4 +202,5 @@ func poll[Resp any](ctx context.Context, self *member.Member, node string, metho
 // HandleWork registers the handlers for the calls that 0.4.0 lacks.
 func (svc *Service) HandleWork() {
 	svc.Cluster.Net.HandleCall(member.MethodCheckWork, handler(svc.serveWork))
+	svc.Cluster.Net.HandleCall(member.MethodCheckStatus, handler(svc.serveStatus))
 }

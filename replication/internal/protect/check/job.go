@@ -1,0 +1,178 @@
+package check
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
+	"github.com/skshohagmiah/bucketdb/replication/recovery"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file runs a check on the checking node. See "The job" in DESIGN.md.
+
+const (
+	patienceDivisor = 10
+	maxPatience     = 10 * time.Minute
+)
+
+// patienceAt returns how long a check of some age waits for a failure to end.
+func patienceAt(age time.Duration) time.Duration { return min(age/patienceDivisor, maxPatience) }
+
+// job is this node's part as a checking node. The lock order is starting, mu.
+type job struct {
+	starting      wait.Mutex // held while a check is proposed
+	wake, unsaved wait.Signal
+
+	mu           sync.Mutex // guards what follows
+	record       record
+	changed      chan struct{} // closed and replaced when Running ends
+	failingSince time.Time     // zero if the last run has made a step since it failed
+}
+
+func (j *job) current() record {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.record
+}
+
+// replace makes r the record, and wakes those that wait for a check to end.
+func (j *job) replace(r record) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.record, j.failingSince = r, time.Time{}
+	close(j.changed)
+	j.changed = make(chan struct{})
+}
+
+// state is the content of a checkpoint.
+type state struct {
+	Era    uint64 // changes with a recovery
+	Passes passes
+	Pass   *pass
+}
+
+// Task runs the checks that this node is asked for, and continues one after a restart. Start it
+// once the node is ready.
+func (svc *Service) Task() jobs.Task {
+	return jobs.Task{Every: 24 * time.Hour, Wake: svc.job.wake, Retry: retryPause, MaxRetry: 10 * time.Second, Run: svc.runJob,
+		Backlog: func() int64 {
+			if s := svc.job.current().Running; s != nil && s.Stage != stageDirectories.String() {
+				return int64(s.Total - s.Done)
+			}
+			return 0
+		}}
+}
+
+func (svc *Service) runJob(ctx context.Context) error {
+	if jobs.Requested(ctx) {
+		if _, err := svc.Start(ctx); err != nil {
+			return err
+		}
+	}
+	r := svc.job.current()
+	if r.Running == nil || r.Running.isProposed() {
+		return nil
+	}
+	stop := svc.keepSaving(ctx)
+	report, err := svc.continueCheck(ctx, *r.Running, r.Checkpoint)
+	stop()
+	var encoded []byte
+	if err == nil {
+		encoded, err = encode(report)
+	}
+	r = svc.job.current()
+	if err != nil && (ctx.Err() != nil || svc.job.mayRetry()) {
+		svc.save(r)
+		return err
+	}
+	ended := *r.Running
+	ended.Ended = time.Now()
+	if r.Running, r.Checkpoint, r.Failed = nil, nil, nil; err != nil {
+		ended.ErrorKind, ended.Error, r.Failed = object.KindOf(err), err.Error(), &ended
+	} else {
+		r.Last, r.Report = &ended, encoded
+	}
+	svc.save(r)
+	svc.job.replace(r)
+	return err
+}
+
+// mayRetry records a failed run, and reports whether the check still has patience.
+func (j *job) mayRetry() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.failingSince.IsZero() {
+		j.failingSince = time.Now()
+	}
+	return time.Since(j.failingSince)+retryPause < patienceAt(j.failingSince.Sub(j.record.Running.Started))
+}
+
+// continueCheck makes the passes of a check, from a checkpoint on.
+func (svc *Service) continueCheck(ctx context.Context, status Status, checkpoint []byte) (*Report, error) {
+	era, err := svc.currentEra(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c := svc.newChecker(defaultLimits())
+	var s state
+	if decode(checkpoint, &s) != nil || s.Era != era {
+		s = state{Era: era, Pass: c.pass}
+	}
+	c.pass, c.helpers = s.Pass, &leaders{svc: svc}
+	c.patience = func() time.Duration { return max(1, patienceAt(time.Since(status.Started))) } // 0 would never grow
+	c.checkpoint = func() { svc.recordStep(status, &s) }
+	for c.Stage != stageDamage {
+		if err := svc.runPass(ctx, c); err != nil {
+			return nil, err
+		}
+		if s.Passes.add(&c.Report) {
+			c.enter(stageDamage)
+			break
+		}
+		c.step(func() {
+			s.Pass = newPass(c.limits)
+			s.Pass.Measured, c.pass = c.Measured, s.Pass
+		})
+		if err := wait.Sleep(ctx, passPause); err != nil {
+			return nil, err
+		}
+	}
+	return &c.Report, svc.findDamaged(ctx, c)
+}
+
+// currentEra awaits the current map, and returns a number that every recovery raises.
+func (svc *Service) currentEra(ctx context.Context) (uint64, error) {
+	if err := svc.awaitMap(ctx); err != nil {
+		return 0, err
+	}
+	r := svc.Coord.Partitions()[object.Control].Local()
+	if r == nil {
+		return 0, object.Errorf(object.KindUnavailable, "this node's replica of the control group is not open: try again")
+	}
+	return r.Machine.Applied() / recovery.Jump, nil
+}
+
+// recordStep makes a checkpoint, and shows the progress.
+func (svc *Service) recordStep(status Status, s *state) {
+	status.Pass, status.Stage = s.Passes.Count+1, s.Pass.Stage.String()
+	status.Done, status.Total = len(s.Pass.Done), int(svc.Coord.LastAnnounced())+1
+	switch s.Pass.Stage {
+	case stageDirectories:
+		status.Done, status.Total = len(s.Pass.Measured), len(svc.Cluster.Others())+1
+	case stageDamage:
+		status.Pass--
+	}
+	checkpoint, err := encode(s)
+	if err != nil { // the previous one is still valid
+		svc.Background.LogFailure("recording the progress of a check", err)
+		return
+	}
+	j := &svc.job
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.record.Running, j.record.Checkpoint, j.failingSince = &status, checkpoint, time.Time{}
+	j.unsaved.Notify()
+}
