@@ -165,6 +165,10 @@ func TestClusterCheck(t *testing.T) {
 	check(t, n.Stop())
 	check(t, os.Rename(backup, file))
 	check(t, n.Start(t.Context()))
+	if code, out = exitCode(t, n, "cluster", "check", "--last"); code != 1 {
+		t.Errorf("the last report has the exit code %d", code)
+	}
+	wantWords(t, out, "ended", "2 problems", "missing-data (1)")
 	check(t, harness.Poll(t.Context(), time.Minute, func() error {
 		code, out := exitCode(t, n, "cluster", "check")
 		if code != 0 {

@@ -19,6 +19,17 @@ func (n *Node) Check(ctx context.Context) (*CheckReport, error) {
 // that is done. The check goes on if ctx ends.
 func (n *Node) RunCheck(ctx context.Context) (CheckStatus, error) { return n.checker.Run(ctx) }
 
+// StartCheck is as api.Client.StartCheck.
+func (n *Node) StartCheck(ctx context.Context) (CheckStatus, error) { return n.checker.Start(ctx) }
+
+// AwaitCheck is as api.Client.AwaitCheck.
+func (n *Node) AwaitCheck(ctx context.Context, id string) (CheckStatus, error) {
+	return n.checker.Await(ctx, id)
+}
+
+// LastCheck is as api.Client.LastCheck.
+func (n *Node) LastCheck(ctx context.Context) (CheckStatus, error) { return n.checker.Last(ctx) }
+
 // LocalControl returns the state of the control group that this node has last adopted, which may be
 // stale, or an empty one before the first. Callers must not modify it.
 func (n *Node) LocalControl() *control.State {

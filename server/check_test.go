@@ -80,3 +80,24 @@ func TestCheck(t *testing.T) {
 		}
 	})
 }
+
+func TestCheckCanBeFollowedAndReadAgain(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{})
+		f.want(404, "GET", "/cluster/checks/last", "")
+		f.want(404, "GET", "/cluster/checks/0123.stranger", "")
+		var started api.CheckStatus
+		check(t, json.Unmarshal([]byte(f.want(202, "POST", "/cluster/checks", "").body), &started))
+		if started.Result != nil || !started.Ended.IsZero() || started.Total == 0 {
+			t.Errorf("at its start: %+v", started)
+		}
+		f.want(200, "GET", "/cluster/checks/"+started.ID, "")
+		if last, err := f.client.LastCheck(t.Context()); err != nil || last.ID != started.ID || last.Ended.IsZero() || !last.Result.OK {
+			t.Errorf("the last check: %+v, %v", last, err)
+		}
+		f.want(200, "PUT", "/cluster/jobs/check/pause", "")
+		f.want(409, "POST", "/cluster/checks", "")
+		f.want(409, "GET", "/cluster/check", "")
+		f.want(200, "GET", "/cluster/checks/last", "")
+	})
+}

@@ -1749,6 +1749,29 @@ paths:
       responses:
         "200": {description: The findings; `ok` is true if there are none but `stray-data`, content: {application/json: {schema: {$ref: "#/components/schemas/CheckResult"}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /cluster/checks:
+    post:
+      tags: [cluster]
+      operationId: startCheck
+      summary: Start a check, unless one is running
+      description: >-
+        Starts what GET /cluster/check waits for. It is safe to repeat. Refused (409, Conflict) while the job `check` is paused. Nodes before
+        0.5.0 lack the routes under /cluster/checks (404, NotSupported).
+      responses:
+        "202": {description: The check that is running, content: {application/json: {schema: {$ref: "#/components/schemas/CheckStatus"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /cluster/checks/{check}:
+    parameters: [{name: check, in: path, required: true, schema: {type: string}, description: "a check's id, or `last` for the latest that has a result"}]
+    get:
+      tags: [cluster]
+      operationId: awaitCheck
+      summary: The progress or the result of a check
+      description: >-
+        Responds when the check has ended, or after five seconds. Only the node that began a check knows it, and forgets it when it has made
+        another (404, NotFound). Refused (409, Conflict) while the check is paused.
+      responses:
+        "200": {description: That check, content: {application/json: {schema: {$ref: "#/components/schemas/CheckStatus"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /users:
     get:
       tags: [users]
@@ -3649,6 +3672,23 @@ components:
         delegations: {type: boolean}
         lease: {type: boolean}
         problems: {type: array, items: {type: string}, description: nodes that did not respond}
+    CheckStatus:
+      type: object
+      required: [id, node, started, seconds, pass, stage, done, total]
+      additionalProperties: false
+      properties:
+        id: {type: string}
+        node: {type: string, description: the node that began the check}
+        started: {type: string, format: date-time}
+        ended: {type: string, format: date-time, description: "absent while it runs; otherwise it has `result` or `error`"}
+        seconds: {type: number, description: "from its start until now, or until its end"}
+        pass: {type: integer, description: "1 to 3: a pass that finds a problem is repeated"}
+        stage: {type: string, description: "a part of the pass, in wording that may change"}
+        done: {type: integer, description: "partitions of the stage, or nodes if it is `directories`"}
+        total: {type: integer}
+        result: {$ref: "#/components/schemas/CheckResult"}
+        error: {type: string, description: why the check could not be completed}
+        error_kind: {type: string}
     CheckResult:
       type: object
       required: [node, ok, inodes, dentries, extents, chunks, open, garbage, findings]

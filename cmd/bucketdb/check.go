@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,20 +11,25 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// checkCommand has a node compare its store with its invariants.
+// checkCommand has the cluster compare its store with its invariants.
 func (a *app) checkCommand() *cobra.Command {
 	var timeout time.Duration
+	var last bool
 	c := &cobra.Command{
 		Use:   "check",
-		Short: "Check the consistency of the store on the connected node",
-		Long: `Check the consistency of the store on the connected node: every name refers to an inode, every
-inode has its names, counts are correct, and the recorded chunks match those on disk. The check
-reads all metadata and no data, and changes no data. The node keeps serving, and uses up to
-64 MiB of extra memory.
+		Short: "Check the consistency of the store",
+		Long: `Check the consistency of the store: every name refers to an inode, every inode has its names,
+counts are correct, and the recorded chunks match the files on disk. The check reads all metadata
+and no data, and changes no data. The nodes share the work, and keep serving.
+
+The command attaches to a check that is running, or else starts one, and shows its progress. The
+check goes on if the command ends; 'bucketdb cluster jobs pause check' suspends it. A node of 0.4.0
+checks by itself, only while the command waits, and for at most 30 minutes.
 
 The check also compares the replicas of each partition: it appends an empty entry to the
 partition's log, and every replica hashes its metadata as of that entry. Nodes before 0.4.0 cannot
@@ -45,53 +51,133 @@ The exit code is 0 if all invariants hold, which stray-data alone does not chang
 violated or the check could not run; and 2 for a usage error.`,
 		Args: asUsage(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if timeout <= 0 {
-				return cli.Usagef("--timeout is %s; it must be more than 0", timeout)
+			ctx := c.Context()
+			if c.Flags().Changed("timeout") {
+				if timeout <= 0 {
+					return cli.Usagef("--timeout is %s; it must be more than 0", timeout)
+				}
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, timeout)
+				defer cancel()
 			}
-			r, err := a.check(c.Context(), timeout)
+			s, err := a.check(ctx, last)
 			if err != nil {
 				return err
 			}
-			if a.asJSON {
-				err = a.printJSON(r)
-			} else {
-				err = a.printCheck(r)
+			switch {
+			case a.asJSON:
+				err = a.printJSON(s.Result)
+			case last:
+				err = a.printCheck(*s.Result, s.Ended)
+			default:
+				err = a.printCheck(*s.Result, time.Time{})
 			}
 			if err != nil {
 				return err
 			}
-			return verdict(r)
+			return verdict(*s.Result)
 		},
 	}
 	a.endpointFlag(c)
 	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
-	c.Flags().DurationVar(&timeout, "timeout", 10*time.Minute, "give up after this `TIME`")
+	c.Flags().BoolVar(&last, "last", false, "print the report of the last check, and start none")
+	c.Flags().DurationVar(&timeout, "timeout", 0, "stop waiting after this `TIME` (default: no limit)")
 	return c
 }
 
-// check asks each endpoint at most once: a check that takes too long would not be shorter the second time.
-func (a *app) check(ctx context.Context, timeout time.Duration) (api.CheckResult, error) {
-	client, err := a.client(api.ClientOptions{Retries: cmp.Or(len(a.endpoints)-1, -1), AnswerTimeout: timeout + time.Second})
+// check returns a check that has a result.
+func (a *app) check(ctx context.Context, last bool) (s api.CheckStatus, _ error) {
+	client, err := a.client(api.ClientOptions{})
 	if err != nil {
-		return api.CheckResult{}, err
+		return s, err
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	r, err := client.Check(ctx)
+	if last {
+		if s, err = client.LastCheck(ctx); err == nil && s.Result == nil {
+			err = object.Errorf(object.KindInternal, "the last check has no result")
+		} else if object.IsKind(err, object.KindNotFound) {
+			err = cli.Advise(err, "Run the command without --last, or bring back the node that began the last check.")
+		}
+		return s, err
+	}
+	if s, err = a.followCheck(ctx, client); object.IsKind(err, object.KindNotSupported) && s.ID == "" {
+		s.Result, err = a.checkInOneRequest(ctx)
+	}
 	switch {
-	case object.IsKind(err, object.KindTimeout):
-		err = cli.Advise(err, "Run the command again with a longer --timeout. The check goes on meanwhile, unless the node runs 0.4.0.")
+	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
+		err = cli.Advise(object.Errorf(object.KindTimeout, "the check has not ended in time"),
+			"Run the command again with a longer --timeout. The check goes on meanwhile, unless the node runs 0.4.0.")
 	case object.IsKind(err, object.KindBusy):
 		err = cli.Advise(err, "Wait until the other check is done, then try again.")
 	}
-	return r, err
+	return s, err
 }
 
-// printCheck is the report as people read it.
-func (a *app) printCheck(r api.CheckResult) error {
+// maxCheckAbsence bounds the wait for the node that runs a check.
+const maxCheckAbsence = 10 * time.Minute
+
+// followCheck starts or joins a check, and waits for its result. If the check's node fails, it waits for
+// that as long as the check had run, and then starts another.
+func (a *app) followCheck(ctx context.Context, client *api.Client) (api.CheckStatus, error) {
+	show := a.checkProgress()
+	s, err := client.StartCheck(ctx)
+	for seen := time.Now(); err == nil && s.Result == nil; {
+		show(s)
+		var next api.CheckStatus
+		next, err = client.AwaitCheck(ctx, s.ID)
+		away := object.IsKind(err, object.KindUnavailable) || object.IsKind(err, object.KindTimeout) || object.IsKind(err, object.KindOverload)
+		switch {
+		case err == nil && next.Error != "":
+			err = object.Errorf(object.ParseKind(next.ErrorKind), "the check has failed on node %s: %s", next.Node, next.Error)
+		case err == nil:
+			s, seen = next, time.Now()
+		case away && time.Since(seen).Seconds() < min(s.Seconds, maxCheckAbsence.Seconds()):
+			err = wait.Sleep(ctx, time.Second)
+		case away || object.IsKind(err, object.KindNotFound):
+			if err = wait.Sleep(ctx, 100*time.Millisecond); err == nil {
+				s, err = client.StartCheck(ctx)
+				seen = time.Now()
+			}
+		}
+	}
+	return s, err
+}
+
+// checkProgress returns a function that prints a line whenever a check that is not brief has advanced.
+func (a *app) checkProgress() func(api.CheckStatus) {
+	shown := ""
+	return func(s api.CheckStatus) {
+		unit := "partitions"
+		if s.Stage == "directories" {
+			unit = "nodes"
+		}
+		line := fmt.Sprintf("node %s, pass %d, %s: %d of %d %s", s.Node, s.Pass, s.Stage, s.Done, s.Total, unit)
+		if line != shown && s.Seconds >= 1 && (!a.asJSON || cli.Terminal(a.io.err) != nil) {
+			fmt.Fprintf(a.io.err, "checking for %s: %s\n", time.Duration(s.Seconds)*time.Second, cli.OneLine(line))
+			shown = line
+		}
+	}
+}
+
+// checkInOneRequest is the check of a node before 0.5.0, which ends it after 30 minutes. It asks each
+// endpoint at most once: a check that takes too long would not be shorter the second time.
+func (a *app) checkInOneRequest(ctx context.Context) (*api.CheckResult, error) {
+	client, err := a.client(api.ClientOptions{Retries: cmp.Or(len(a.endpoints)-1, -1), AnswerTimeout: 31 * time.Minute})
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	r, err := client.Check(ctx)
+	return &r, err
+}
+
+// printCheck is the report as people read it. It omits a zero time.
+func (a *app) printCheck(r api.CheckResult, ended time.Time) error {
 	w := columns(a.io.out)
 	fmt.Fprintf(w, "node\t%s\n", r.Node)
+	if !ended.IsZero() {
+		fmt.Fprintf(w, "ended\t%s\n", ended.Local().Format(time.DateTime))
+	}
 	fmt.Fprintf(w, "checked\t%d inodes, %d names, %d extents, %d chunks\n", r.Inodes, r.Dentries, r.Extents, r.Chunks)
 	fmt.Fprintf(w, "in progress\t%d changes, %d removals (not errors)\n", r.Open, r.Garbage)
 	if r.Replicas > 0 {

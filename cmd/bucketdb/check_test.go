@@ -4,14 +4,64 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
+	"path"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+// newNodeThatChecksAlone plays 0.4.0, which has only GET /cluster/check.
+func newNodeThatChecksAlone(result *api.CheckResult) *httptest.Server {
+	return newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/cluster/check" {
+			refuse(w, http.StatusNotFound, object.KindNotSupported)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(result)
+	}))
+}
+
+func refuse(w http.ResponseWriter, status int, kind object.Kind) {
+	w.Header().Set(api.HeaderError, kind.String())
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(api.Problem{Kind: kind.String(), Message: "refused"})
+}
+
+// The first check is lost with its node, the second ends, and the third fails.
+func TestCheckFollowsTheJob(t *testing.T) {
+	t.Parallel()
+	var started, polls atomic.Int64
+	srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s := api.CheckStatus{ID: path.Base(r.URL.Path), Node: "n2", Seconds: 90, Pass: 1, Stage: "survey", Done: 3, Total: 65}
+		switch {
+		case r.Method == "POST":
+			s.ID = fmt.Sprint(started.Add(1))
+			w.WriteHeader(http.StatusAccepted)
+		case s.ID == "1":
+			refuse(w, http.StatusNotFound, object.KindNotFound)
+			return
+		case s.ID == "3":
+			s.Error, s.ErrorKind = "partition 2 has no leader", object.KindUnavailable.String()
+		case polls.Add(1) == 1:
+			s.Done = 40
+		default:
+			s.Result = &api.CheckResult{Node: "n2", OK: true}
+		}
+		_ = json.NewEncoder(w).Encode(s)
+	}))
+	defer srv.Close()
+	wantRun(t, srv.URL, "cluster check", exitOK, "checking for 1m30s: node n2, pass 1, survey: 3 of 65 partitions",
+		"checking for .* 40 of 65 partitions", "result +every invariant holds")
+	wantRun(t, srv.URL, "cluster check", exitFailure, "bucketdb: the check has failed on node n2: partition 2 has no leader")
+}
 
 // The report names each kind as programs know it, and says where it was cut off.
 func TestCheckReport(t *testing.T) {
@@ -19,11 +69,7 @@ func TestCheckReport(t *testing.T) {
 		{Kind: api.FindingMissing, Meaning: "gone", Advice: "bring it back", Problems: []string{"chunk 1"}},
 		{Kind: api.FindingStray, Meaning: "too many", Advice: "wait", Problems: []string{"chunk 2", "chunk 3"}, Truncated: true},
 	}}
-	srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := json.NewEncoder(w).Encode(result); err != nil {
-			t.Error(err)
-		}
-	}))
+	srv := newNodeThatChecksAlone(&result)
 	defer srv.Close()
 	check := func(args ...string) (int, string) {
 		var out, errs bytes.Buffer

@@ -137,7 +137,7 @@ func TestUpgradeTextsNameWhatItWaitsFor(t *testing.T) {
 func TestCheckReportsTheReplicas(t *testing.T) {
 	t.Parallel()
 	at := func(r api.CheckResult) string {
-		srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(r) }))
+		srv := newNodeThatChecksAlone(&r)
 		t.Cleanup(srv.Close)
 		return srv.URL
 	}
@@ -152,9 +152,7 @@ func TestCheckPassesOverANodeThatIsDown(t *testing.T) {
 	t.Parallel()
 	down := newFakeNode(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer down.Close()
-	up := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(api.CheckResult{Node: "n2", OK: true})
-	}))
+	up := newNodeThatChecksAlone(&api.CheckResult{Node: "n2", OK: true})
 	defer up.Close()
 	wantRun(t, down.URL+","+up.URL, "cluster check", exitOK, "node +n2")
 }

@@ -3,6 +3,8 @@ package api
 import (
 	"context"
 	"fmt"
+	"net/url"
+	"time"
 )
 
 // CheckResult is the response to GET /cluster/check. It counts what was examined, and lists the
@@ -83,4 +85,49 @@ func (c *Client) Check(ctx context.Context) (r CheckResult, err error) {
 		r.Replicas, r.Uncompared = 0, []string{fmt.Sprintf("node %s ran the check, and its version does not compare replicas", r.Node)}
 	}
 	return r, nil
+}
+
+// checkJobRelease is the first release in which the check is a job.
+const checkJobRelease = "0.5.0"
+
+// CheckStatus describes a check. One that has ended has a Result, or else an Error.
+type CheckStatus struct {
+	ID      string    `json:"id"`
+	Node    string    `json:"node"` // that began it
+	Started time.Time `json:"started"`
+	Ended   time.Time `json:"ended,omitzero"`
+	Seconds float64   `json:"seconds"` // from its start until now, or until its end
+
+	// A pass that finds a problem is repeated, so Pass is 1 to 3. Stage names a part of it for people.
+	// Done and Total count the stage's partitions, or its nodes if it is "directories".
+	Pass  int    `json:"pass"`
+	Stage string `json:"stage"`
+	Done  int    `json:"done"`
+	Total int    `json:"total"`
+
+	Result    *CheckResult `json:"result,omitempty"`
+	Error     string       `json:"error,omitempty"`
+	ErrorKind string       `json:"error_kind,omitempty"` // the name of an object.Kind
+}
+
+// StartCheck starts what Check waits for, unless a check is running, and describes that check. It fails
+// with KindConflict while the job "check" is paused.
+//
+// Like AwaitCheck and LastCheck, it needs the owner role. It passes over endpoints that run 0.4.0 or
+// older, and fails with KindNotSupported if all do.
+func (c *Client) StartCheck(ctx context.Context) (s CheckStatus, err error) {
+	k := &call{op: "check", method: "POST", path: "/cluster/checks", since: checkJobRelease, misses: map[int]int{}, slow: true}
+	return s, c.doJSON(ctx, k, &s)
+}
+
+// AwaitCheck describes a check once it has ended, or after five seconds. It fails with KindNotFound if
+// the node that began the check no longer knows it, and with KindConflict while the check is paused.
+func (c *Client) AwaitCheck(ctx context.Context, id string) (s CheckStatus, err error) {
+	return s, c.doJSON(ctx, &call{op: "check", method: "GET", path: "/cluster/checks/" + url.PathEscape(id), since: checkJobRelease, slow: true}, &s)
+}
+
+// LastCheck returns the latest check that has a result, or fails with KindNotFound. Only the node that
+// began a check has its result.
+func (c *Client) LastCheck(ctx context.Context) (CheckStatus, error) {
+	return c.AwaitCheck(ctx, "last")
 }

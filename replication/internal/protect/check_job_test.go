@@ -195,7 +195,7 @@ func TestCheckOutlastsANodeWhileTwoClientsWait(t *testing.T) {
 			s := surveys{each: each}
 			nodes := clusterToCheck(t, &s)
 			chunks := len(LiveChunks(t, nodes[0]))
-			started, err := nodes[0].Parts.Checker.Start(t.Context())
+			started, err := nodes[0].StartCheck(t.Context())
 			Must(t, err)
 			first, second := runCheckAt(t, nodes[1-tc.victim]), runCheckAt(t, nodes[2])
 			s.await(t, checkedPartitions-2)
@@ -234,7 +234,7 @@ func TestCheckOutlastsItsClientAndAPause(t *testing.T) {
 		s.watch(&cfg)
 		n, ctx := NodeWith(t, cfg)
 		spread(t, n, 2)
-		_, err := n.Parts.Checker.Last(ctx)
+		_, err := n.LastCheck(ctx)
 		assert.Kind(t, err, object.KindNotFound)
 		brief, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
@@ -245,14 +245,14 @@ func TestCheckOutlastsItsClientAndAPause(t *testing.T) {
 		if job := jobOfCheck(n); job.State != api.JobRunning || job.Backlog != checkedPartitions-3 {
 			t.Errorf("the job is %+v", job)
 		}
-		status, err := n.Parts.Checker.Start(ctx)
+		status, err := n.StartCheck(ctx)
 		if err != nil || status.Stage != "survey" || status.Done != 3 || status.Total != checkedPartitions || status.Pass != 1 {
 			t.Errorf("the progress is %+v, %v", status, err)
 		}
 
 		_, err = n.PauseJob(ctx, jobs.Check, true)
 		Must(t, err)
-		_, err = n.Parts.Checker.Await(ctx, status.ID)
+		_, err = n.AwaitCheck(ctx, status.ID)
 		assert.Kind(t, err, object.KindConflict)
 		_, err = n.RunCheck(ctx)
 		assert.Kind(t, err, object.KindConflict)
@@ -265,7 +265,7 @@ func TestCheckOutlastsItsClientAndAPause(t *testing.T) {
 
 		Must(t, n.Close())
 		n = OpenNode(t, cfg)
-		if last, err := n.Parts.Checker.Last(ctx); err != nil || last.ID != done.ID || !reflect.DeepEqual(last.Report, done.Report) {
+		if last, err := n.LastCheck(ctx); err != nil || last.ID != done.ID || !reflect.DeepEqual(last.Report, done.Report) {
 			t.Errorf("after a restart the last check is %+v, %v", last, err)
 		}
 		Must(t, n.Close())
@@ -277,7 +277,7 @@ func TestCheckOutlastsItsClientAndAPause(t *testing.T) {
 		_, err = n.RunJob(ctx, jobs.Check, "")
 		Must(t, err)
 		Eventually(t, "a report of the requested run", func() error {
-			_, err := n.Parts.Checker.Last(ctx)
+			_, err := n.LastCheck(ctx)
 			return err
 		})
 	})
@@ -287,7 +287,7 @@ func TestCheckBeginsAgainAfterARecovery(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		s := surveys{each: 10 * time.Second}
 		nodes := clusterToCheck(t, &s)
-		_, err := nodes[0].Parts.Checker.Start(t.Context())
+		_, err := nodes[0].StartCheck(t.Context())
 		Must(t, err)
 		s.await(t, checkedPartitions-2)
 		CloseAll(t, nodes...)

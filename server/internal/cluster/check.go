@@ -9,6 +9,8 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -19,6 +21,47 @@ func (s *Service) check(c *gin.Context) error {
 		return err
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, resultOf(status.Node, status.Report))
+}
+
+// startCheck is POST /cluster/checks.
+func (s *Service) startCheck(c *gin.Context) error {
+	if _, err := rest.Unconditional(c); err != nil {
+		return err
+	}
+	status, err := s.untilClosing(c, s.Node.StartCheck)
+	if err != nil {
+		return err
+	}
+	return s.IO.WriteJSON(c, http.StatusAccepted, checkStatusOf(status))
+}
+
+func checkParam(c *gin.Context) (string, error) {
+	return httpx.DecodeName("check's id", c.Param("check"))
+}
+
+// awaitCheck is GET /cluster/checks/:check.
+func (s *Service) awaitCheck(c *gin.Context, id string) error {
+	status, err := s.untilClosing(c, func(ctx context.Context) (replication.CheckStatus, error) {
+		if id == "last" {
+			return s.Node.LastCheck(ctx)
+		}
+		return s.Node.AwaitCheck(ctx, id)
+	})
+	if err != nil {
+		return err
+	}
+	return s.IO.WriteJSON(c, http.StatusOK, checkStatusOf(status))
+}
+
+func checkStatusOf(s replication.CheckStatus) api.CheckStatus {
+	out := api.CheckStatus{ID: s.ID, Node: s.Node, Started: s.Started.UTC(), Ended: s.Ended.UTC(), Seconds: s.Age.Seconds(),
+		Pass: max(1, s.Pass), Stage: s.Stage, Done: s.Done, Total: s.Total}
+	if s.Report != nil {
+		out.Result = new(resultOf(s.Node, s.Report))
+	} else if s.Error != "" {
+		out.Error, out.ErrorKind = s.Error, s.ErrorKind.String()
+	}
+	return out
 }
 
 // untilClosing makes a call that waits for a check, and ends it when the shutdown begins.

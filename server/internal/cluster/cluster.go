@@ -21,6 +21,7 @@ import (
 
 // Node is what these routes use of the node.
 type Node interface {
+	AwaitCheck(ctx context.Context, id string) (replication.CheckStatus, error)
 	Clients(ctx context.Context) (replication.ClientListing, error)
 	Configure(ctx context.Context, change func(*replication.Settings)) (replication.Settings, error)
 	ConfirmClock(now time.Time) error
@@ -31,6 +32,7 @@ type Node interface {
 	HoldUpgrade(ctx context.Context, hold bool) error
 	Jobs(ctx context.Context) api.Jobs
 	LabelProgress(ctx context.Context) *replication.LabelProgress
+	LastCheck(ctx context.Context) (replication.CheckStatus, error)
 	LoadHistory(ctx context.Context) replication.LoadHistory
 	PauseJob(ctx context.Context, name string, pause bool) (api.Jobs, error)
 	QuotaEvaders() []string
@@ -40,6 +42,7 @@ type Node interface {
 	SetWeight(ctx context.Context, node string, weight uint32) error
 	SetZone(ctx context.Context, node, zone string) error
 	Settings(ctx context.Context) (replication.Settings, error)
+	StartCheck(ctx context.Context) (replication.CheckStatus, error)
 	Status(ctx context.Context) (replication.Status, error)
 	TransferLeadership(ctx context.Context, partition object.PartitionID, to string, keep time.Duration) (leader string, err error)
 	Upgrade(ctx context.Context) (*replication.UpgradeStatus, error)
@@ -57,6 +60,8 @@ type Service struct {
 func (s *Service) Register(handle rest.Router) {
 	handle("GET", "/cluster", rest.Counted, rest.Read, s.cluster)
 	handle("GET", "/cluster/check", rest.Counted, rest.Own, s.check)
+	handle("POST", "/cluster/checks", rest.Counted, rest.Own, s.startCheck)
+	handle("GET", "/cluster/checks/:check", rest.Counted, rest.Own, rest.With(checkParam, s.awaitCheck))
 	handle("GET", "/cluster/clients", rest.Counted, rest.Own, s.listClients)
 	handle("DELETE", "/cluster/clients/:session", rest.Counted, rest.Own, rest.With(rest.Session, s.evictClient))
 	handle("POST", "/cluster/clock/confirm", rest.Counted, rest.Own, s.confirmClock)
