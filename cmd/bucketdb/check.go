@@ -19,7 +19,7 @@ import (
 // checkCommand has the cluster compare its store with its invariants.
 func (a *app) checkCommand() *cobra.Command {
 	var timeout time.Duration
-	var last bool
+	var last, attach bool
 	c := &cobra.Command{
 		Use:   "check",
 		Short: "Check the consistency of the store",
@@ -27,7 +27,8 @@ func (a *app) checkCommand() *cobra.Command {
 counts are correct, and the recorded chunks match the files on disk. The check reads all metadata
 and no data, and changes no data. The nodes share the work, and keep serving.
 
-The command attaches to a check that is running, or else starts one, and shows its progress. The
+The command starts a check, and shows its progress. If one is running, the command waits for it and
+then starts another, because that one may have missed recent damage; --attach only waits. The
 check goes on if the command ends; 'bucketdb cluster jobs pause check' suspends it. A node of 0.4.0
 checks by itself, only while the command waits, and for at most 30 minutes.
 
@@ -60,7 +61,7 @@ violated or the check could not run; and 2 for a usage error.`,
 				ctx, cancel = context.WithTimeout(ctx, timeout)
 				defer cancel()
 			}
-			s, err := a.check(ctx, last)
+			s, err := a.check(ctx, last, attach)
 			if err != nil {
 				return err
 			}
@@ -81,12 +82,13 @@ violated or the check could not run; and 2 for a usage error.`,
 	a.endpointFlag(c)
 	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
 	c.Flags().BoolVar(&last, "last", false, "print the report of the last check, and start none")
+	c.Flags().BoolVar(&attach, "attach", false, "accept the report of a check that is already running")
 	c.Flags().DurationVar(&timeout, "timeout", 0, "stop waiting after this `TIME` (default: no limit)")
 	return c
 }
 
 // check returns a check that has a result.
-func (a *app) check(ctx context.Context, last bool) (s api.CheckStatus, _ error) {
+func (a *app) check(ctx context.Context, last, attach bool) (s api.CheckStatus, _ error) {
 	client, err := a.client(api.ClientOptions{})
 	if err != nil {
 		return s, err
@@ -100,13 +102,13 @@ func (a *app) check(ctx context.Context, last bool) (s api.CheckStatus, _ error)
 		}
 		return s, err
 	}
-	if s, err = a.followCheck(ctx, client); object.IsKind(err, object.KindNotSupported) && s.ID == "" {
+	if s, err = a.runCheck(ctx, client, attach); object.IsKind(err, object.KindNotSupported) && s.ID == "" {
 		s.Result, err = a.checkInOneRequest(ctx)
 	}
 	switch {
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
 		err = cli.Advise(object.Errorf(object.KindTimeout, "the check has not ended in time"),
-			"Run the command again with a longer --timeout. The check goes on meanwhile, unless the node runs 0.4.0.")
+			"Run the command again with --attach and a longer --timeout. The check goes on meanwhile, unless the node runs 0.4.0.")
 	case object.IsKind(err, object.KindBusy):
 		err = cli.Advise(err, "Wait until the other check is done, then try again.")
 	}
@@ -116,11 +118,27 @@ func (a *app) check(ctx context.Context, last bool) (s api.CheckStatus, _ error)
 // maxCheckAbsence bounds the wait for the node that runs a check.
 const maxCheckAbsence = 10 * time.Minute
 
-// followCheck starts or joins a check, and waits for its result. If the check's node fails, it waits for
-// that as long as the check had run, and then starts another.
-func (a *app) followCheck(ctx context.Context, client *api.Client) (api.CheckStatus, error) {
-	show := a.checkProgress()
+// runCheck starts or joins a check, and returns its result. Without attach, it does not accept one
+// that began noticeably before the call.
+func (a *app) runCheck(ctx context.Context, client *api.Client, attach bool) (api.CheckStatus, error) {
 	s, err := client.StartCheck(ctx)
+	if earlier := s.ID; err == nil && s.Seconds >= 1 && !attach {
+		fmt.Fprintf(a.io.err, "a check has been running since %s; another follows it, unless you use --attach\n", s.Started.Local().Format(time.DateTime))
+		if s, err = a.followCheck(ctx, client, s); err != nil || s.ID != earlier {
+			return s, err
+		}
+		s, err = client.StartCheck(ctx)
+	}
+	if err != nil {
+		return s, err
+	}
+	return a.followCheck(ctx, client, s)
+}
+
+// followCheck waits for the result of a check. If the check's node fails, it waits for
+// that as long as the check had run, and then starts another.
+func (a *app) followCheck(ctx context.Context, client *api.Client, s api.CheckStatus) (_ api.CheckStatus, err error) {
+	show := a.checkProgress()
 	for seen := time.Now(); err == nil && s.Result == nil; {
 		show(s)
 		var next api.CheckStatus

@@ -125,3 +125,25 @@ func TestCopyOfASilentInputCanBeInterrupted(t *testing.T) {
 		t.Fatal("it does not end")
 	}
 }
+
+// A check that began before the command has found nothing, and the next finds a fault.
+func TestCheckAcceptsAnEarlierOneOnlyWithAttach(t *testing.T) {
+	t.Parallel()
+	for command, want := range map[string]int{"cluster check": exitFailure, "cluster check --attach": exitOK} {
+		var started atomic.Int64
+		srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			s := api.CheckStatus{ID: path.Base(r.URL.Path), Node: "n2", Seconds: 90}
+			if r.Method == "POST" {
+				s.ID = fmt.Sprint(started.Add(1))
+				w.WriteHeader(http.StatusAccepted)
+			} else if s.ID == "1" {
+				s.Result = &api.CheckResult{Node: "n2", OK: true}
+			} else {
+				s.Error, s.ErrorKind = "a later fault", object.KindCorrupt.String()
+			}
+			_ = json.NewEncoder(w).Encode(s)
+		}))
+		defer srv.Close()
+		wantRun(t, srv.URL, command, want)
+	}
+}

@@ -94,10 +94,18 @@ func (e *Expirer) objects(ctx context.Context, w *walk, after string) (string, e
 		g.SetLimit(int(jobs.Boost(ctx))) // one deletion at a time would not reach the higher rates
 		stays := func(o replication.Object) bool { return o.Inode.IsDir() || !w.rules.IsExpired(o.Key, o.Inode, e.Now()) }
 		for _, o := range slices.DeleteFunc(page.Objects, stays) {
-			g.Go(func() error { return e.deleteObject(deleting, w, o) })
+			g.Go(func() error {
+				if err := e.deleteObject(deleting, w, o); !errors.Is(err, errTooManyFailures) {
+					return err
+				}
+				return nil // or the rest of the page would never have its turn
+			})
 		}
 		if err := g.Wait(); err != nil {
-			return stoppedAt(err, after, page.Next), err
+			return after, err
+		}
+		if w.failures >= expireFailures {
+			return page.Next, errTooManyFailures
 		}
 		if after = page.Next; after == "" {
 			break

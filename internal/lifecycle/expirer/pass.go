@@ -16,9 +16,9 @@ import (
 // A pass reads one listing of a bucket from its start to its end. That can take days, so it is made in
 // turns, and any node can continue it from its cursor.
 //
-// A pass never starts over. If the date or the rules change, it goes on under the new ones, and
-// another pass follows it. Otherwise a bucket that takes longer than a day, or whose rules change
-// daily, would never be read to its end.
+// A pass starts over only if it is stuck at a page when the date changes. If it is not, and the date or
+// the rules change, it goes on under the new ones, and another pass follows it. Otherwise a bucket that
+// takes longer than a day, or whose rules change daily, would never be read to its end.
 
 // listing is what a pass reads. Each has its own pass, so that one that fails does not stop the others.
 type listing struct {
@@ -53,6 +53,8 @@ type position struct {
 // progress is the state of one listing of a bucket.
 type progress struct {
 	done stamp // of the last pass that has ended
+	// stuckOn is the midnight of the day since which each turn has failed at its first page, or 0.
+	stuckOn int64
 	// cursor is nil until the node has read it. Later passes do not read it again, or one that could
 	// not be dropped would make each of them skip the start.
 	cursor interface {
@@ -82,6 +84,14 @@ func (e *Expirer) turn(ctx context.Context, w *walk) (more bool, _ error) {
 		return false, err
 	}
 	next, err := w.read(e, ctx, w, string(w.After))
+	switch stuck := err != nil && ctx.Err() == nil && next == string(w.After); {
+	case !stuck:
+		w.stuckOn = 0
+	case w.stuckOn == 0:
+		w.stuckOn = w.today.Midnight
+	case w.stuckOn != w.today.Midnight: // or nothing before this page would expire again
+		next, w.stuckOn = "", 0
+	}
 	if w.After = []byte(next); w.err != nil {
 		w.Stamp = stamp{}
 	}

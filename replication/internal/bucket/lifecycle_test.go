@@ -218,6 +218,10 @@ func TestLifecycleGetsPastObjectsThatItCannotDelete(t *testing.T) {
 		if hasKey(t, n, "box", "last") {
 			t.Error("two rounds have not reached the end")
 		}
+		MustPut(t, n, "last", nil)
+		if e.PageSize = 200; e.Round(ctx) == nil || hasKey(t, n, "box", "last") {
+			t.Error("the failures have ended their page")
+		}
 		stop()
 		Must(t, e.Round(ctx))
 		WantKeys(t, n, "")

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/control"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 )
@@ -51,5 +53,23 @@ func TestCursorsLeaveSpaceForPauses(t *testing.T) {
 		}
 		_, err := n.PauseJob(ctx, "vacuum", true)
 		Must(t, err)
+	})
+}
+
+func TestRecoveryVoidsCursors(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := TwoNodes(t, nil)
+		saveCursor(t, nodes[0], "walk", []byte("far"))
+		AwaitApplied(t, nodes...)
+		CloseAll(t, nodes...)
+		cfg := nodes[0].Config
+		Must(t, replication.Recover(t.Context(), cfg.Config, PlanOf(t, []control.NodeID{"n2"}, ReportOf(t, cfg))))
+		n := OpenMember(t, cfg)
+		if position := storedCursor(t, n, "walk"); position != nil {
+			t.Errorf("the walk resumes at %q", position)
+		}
+		if saveCursor(t, n, "walk", []byte("near")); string(storedCursor(t, n, "walk")) != "near" {
+			t.Error("a new position is not stored")
+		}
 	})
 }

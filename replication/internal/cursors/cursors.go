@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/recovery"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -43,6 +44,8 @@ type table map[string]record
 type record struct {
 	Position cbor.RawMessage `cbor:"1,keyasint"`
 	Saved    int64           `cbor:"2,keyasint"` // in Unix seconds
+	// Era counts the recoveries before that. A later one may have lost what the walk had committed.
+	Era uint64 `cbor:"3,keyasint,omitempty"`
 }
 
 // Cursor is the stored position of one walk. One goroutine may use it at a time.
@@ -52,6 +55,7 @@ type record struct {
 type Cursor struct {
 	store *Store
 	name  string
+	era   uint64
 	due   time.Time // the next commit
 	// stored means that the table may have the cursor.
 	stored bool
@@ -64,9 +68,14 @@ func (s *Store) Open(ctx context.Context, name string, position any) (*Cursor, e
 	if err != nil {
 		return nil, err
 	}
+	control := s.Coord.Partitions()[object.Control].Local()
+	if control == nil {
+		return nil, object.Errorf(object.KindUnavailable, "this node's replica of the control group is not open: try again")
+	}
+	era := control.Machine.Applied() / recovery.Jump
 	r, stored := all[name]
-	c := &Cursor{store: s, name: name, due: time.Now().Add(s.Interval), stored: stored}
-	if !stored {
+	c := &Cursor{store: s, name: name, era: era, due: time.Now().Add(s.Interval), stored: stored}
+	if !stored || r.Era != era {
 		return c, nil
 	}
 	if err := cbor.Unmarshal(r.Position, position); err != nil {
@@ -95,7 +104,7 @@ func (c *Cursor) Update(ctx context.Context, position any) {
 func (c *Cursor) put(ctx context.Context, position any) {
 	raw, err := cbor.Marshal(position)
 	if c.stored = true; err == nil {
-		err = c.store.change(ctx, c.name, raw)
+		err = c.store.change(ctx, c.name, record{Position: raw, Era: c.era})
 	}
 	c.due = time.Now().Add(c.store.Interval)
 	c.logFailure(ctx, err)
@@ -104,7 +113,7 @@ func (c *Cursor) put(ctx context.Context, position any) {
 // Drop removes the cursor of a walk that has ended.
 func (c *Cursor) Drop(ctx context.Context) {
 	if c.stored {
-		err := c.store.change(ctx, c.name, nil)
+		err := c.store.change(ctx, c.name, record{})
 		c.stored = err != nil
 		c.logFailure(ctx, err)
 	}
@@ -128,15 +137,15 @@ func (s *Store) read(ctx context.Context) (table, *object.Inode, error) {
 	return all, root, nil
 }
 
-// change sets a position, or with nil removes it. Its entry is conditional on the state of the root
-// directory that it has read, so it undoes no other node's change, however late it arrives.
-func (s *Store) change(ctx context.Context, name string, position []byte) error {
+// change sets a record, or removes one that has no position. Its entry is conditional on the state of
+// the root directory that it has read, so it undoes no other node's change, however late it arrives.
+func (s *Store) change(ctx context.Context, name string, r record) error {
 	for attempt := 1; ; attempt++ {
 		all, root, err := s.read(ctx)
-		if _, stored := all[name]; err != nil || !stored && position == nil {
+		if _, stored := all[name]; err != nil || !stored && r.Position == nil {
 			return err
 		}
-		op, err := all.with(name, position, s.Coord.Cluster.Now())
+		op, err := all.with(name, r, s.Coord.Cluster.Now())
 		if err != nil {
 			return err
 		}
@@ -150,12 +159,12 @@ func (s *Store) change(ctx context.Context, name string, position []byte) error 
 
 // with changes the table, and returns the operation that stores it. A full table refuses the new
 // position rather than evict another, so that the walks which have a cursor reach their ends.
-func (t table) with(name string, position []byte, now time.Time) (_ *namespace.SetXattr, err error) {
+func (t table) with(name string, changed record, now time.Time) (_ *namespace.SetXattr, err error) {
 	maps.DeleteFunc(t, func(other string, r record) bool {
 		return other == name || now.Sub(time.Unix(r.Saved, 0)) > abandonedAfter
 	})
-	if position != nil {
-		t[name] = record{position, now.Unix()}
+	if changed.Saved = now.Unix(); changed.Position != nil {
+		t[name] = changed
 	}
 	op := &namespace.SetXattr{Inode: object.RootInode, Name: types.ReservedAttr(attr), Remove: len(t) == 0}
 	if !op.Remove {

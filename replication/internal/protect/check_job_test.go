@@ -258,9 +258,13 @@ func TestCheckOutlastsItsClientAndAPause(t *testing.T) {
 		assert.Kind(t, err, object.KindConflict)
 		_, err = n.PauseJob(ctx, jobs.Check, false)
 		Must(t, err)
-		done := runCheckAt(t, n)()
-		if done.ID != status.ID || len(done.Report.Problems) > 0 || s.count() != checkedPartitions+1 {
-			t.Errorf("after the surveys %v, it is %+v", s.by, done)
+		later := runCheckAt(t, n)
+		done := attachToCheck(t, n, status.ID)
+		if len(done.Report.Problems) > 0 {
+			t.Errorf("it is %+v", done)
+		}
+		if done = later(); done.ID == status.ID || s.count() != 2*checkedPartitions+1 {
+			t.Errorf("a client that came during the check has got %+v, after the surveys %v", done, s.by)
 		}
 
 		Must(t, n.Close())
@@ -283,18 +287,28 @@ func TestCheckOutlastsItsClientAndAPause(t *testing.T) {
 	})
 }
 
+func attachToCheck(t *testing.T, n *Node, id string) (s replication.CheckStatus) {
+	t.Helper()
+	WaitFor(t, "the report", func() bool {
+		var err error
+		s, err = n.AwaitCheck(t.Context(), id)
+		return err == nil && s.Report != nil
+	})
+	return s
+}
+
 func TestCheckBeginsAgainAfterARecovery(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		s := surveys{each: 10 * time.Second}
 		nodes := clusterToCheck(t, &s)
-		_, err := nodes[0].StartCheck(t.Context())
+		started, err := nodes[0].StartCheck(t.Context())
 		Must(t, err)
 		s.await(t, checkedPartitions-2)
 		CloseAll(t, nodes...)
 		s.hurry()
 		before, cfg := s.count(), nodes[0].Config
 		Must(t, replication.Recover(t.Context(), cfg.Config, PlanOf(t, []control.NodeID{"n2", "n3"}, ReportOf(t, cfg))))
-		if done := runCheckAt(t, OpenMember(t, cfg))(); s.count()-before != done.Pass*checkedPartitions {
+		if done := attachToCheck(t, OpenMember(t, cfg), started.ID); s.count()-before != done.Pass*checkedPartitions {
 			t.Errorf("%d passes have made %d surveys", done.Pass, s.count()-before)
 		}
 	})

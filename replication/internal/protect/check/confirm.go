@@ -12,19 +12,31 @@ const (
 )
 
 // passes keeps only the problems that every pass finds. A concurrent change can look like a problem
-// once, because partitions are read in turn; damage shows every time.
+// once, because partitions are read in turn; damage shows every time. A chunk can go missing during a
+// long check, so two passes in a row suffice for that.
 type passes struct {
-	Count int
-	Last  *Report
+	Count   int
+	Last    *Report
+	Missing []Problem // all that the last pass has found of that kind
 }
 
 // add removes from the report of a pass what the earlier ones lack, and reports whether it is final.
 func (p *passes) add(r *Report) (final bool) {
+	missing, incomplete := ofKind(r, ProblemMissing), len(ofKind(r, ProblemUnchecked)) > 0
 	if p.Count++; p.Last != nil {
-		r.Problems = inBoth(p.Last, r)
+		before := *p.Last
+		before.Problems = slices.Concat(before.Problems, p.Missing)
+		r.Problems = inBoth(&before, r)
 	}
-	p.Last = new(*r)
-	return p.Count == maxPasses || len(r.Problems) == 0
+	if p.Count == maxPasses && incomplete { // this pass cannot clear what the others have confirmed
+		for _, confirmed := range ofKind(p.Last, ProblemMissing) {
+			if !slices.ContainsFunc(missing, func(m Problem) bool { return withoutCause(m) == withoutCause(confirmed) }) {
+				r.Problems = append(r.Problems, confirmed)
+			}
+		}
+	}
+	p.Last, p.Missing = new(*r), missing
+	return p.Count == maxPasses || len(r.Problems)+len(missing) == 0
 }
 
 // inBoth returns the problems in both reports, and all current ones of a truncated kind.

@@ -140,10 +140,25 @@ func (svc *Service) Last(ctx context.Context) (Status, error) {
 	return svc.Await(ctx, last.ID)
 }
 
-// Run starts or joins a check, and returns when it is done. If the checking node fails, Run waits for
-// it as long as the check had run, up to ten minutes, and then starts another.
+// Run returns a check that is done, and that did not begin noticeably before the call. It waits for
+// an earlier one to end.
 func (svc *Service) Run(ctx context.Context) (Status, error) {
 	s, err := svc.Start(ctx)
+	if earlier := s.ID; err == nil && s.Age >= time.Second {
+		if s, err = svc.follow(ctx, s); err != nil || s.ID != earlier {
+			return s, err
+		}
+		s, err = svc.Start(ctx)
+	}
+	if err != nil {
+		return s, err
+	}
+	return svc.follow(ctx, s)
+}
+
+// follow waits for a check. If the checking node fails, it waits for that as long as the check had
+// run, up to ten minutes, and then starts another.
+func (svc *Service) follow(ctx context.Context, s Status) (_ Status, err error) {
 	for seen := time.Now(); err == nil && s.Report == nil; {
 		var next Status
 		switch next, err = svc.Await(ctx, s.ID); {
