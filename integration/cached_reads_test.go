@@ -114,6 +114,7 @@ func TestCachedBlocksOutliveOtherChanges(t *testing.T) {
 	const size, block = 70 << 20, 1 << 20 // more than one window of fingerprints
 	n := startNode(t)
 	cli(t, n, "mb", "data")
+	cli(t, n, "cluster", "jobs", "pause", "chunk-cleaner") // it would rewrite the chunk that the test cuts in half
 	flags := []string{"--cache-dir", t.TempDir(), "--cache-size", "256M"}
 	own, other, local := mount(t, n, "data", flags...), mount(t, n, "data"), t.TempDir()
 	check(t, os.WriteFile(local+"/f", testrand.Bytes(1, size), 0o644))

@@ -3498,6 +3498,7 @@ components:
         scrubbing: {type: integer, description: "progress of the current scrub, 1 to 99 percent; 0: none is running"}
         rate: {type: integer, description: "bytes per second that it may now fetch for repairs, and separately for moves"}
         speed: {type: integer, description: bytes per second that it has lately fetched}
+        verified_since: {type: integer, description: "Unix time after which each of its chunks was verified or written; 0 if unknown"}
     Placement:
       type: object
       required: [epoch, old, partitions, groups]

@@ -23,7 +23,7 @@ func TestJobsAreShownPausedAndRun(t *testing.T) {
 	}
 	wantRun(t, at, "cluster jobs resume scrub", exitOK)
 	wantRun(t, at, "cluster jobs run scrub --on n1", exitOK, "scrub has succeeded on 1 node")
-	wantRun(t, at, "cluster jobs scrub", exitOK, `n1 +idle +0 partitions +\d+s ago +in (6d 23h|7d 0h) +1 +0 +-`)
+	wantRun(t, at, "cluster jobs scrub", exitOK, `n1 +idle +0 B +\d+s ago +in (6d 23h|7d 0h) +1 +0 +-`)
 	wantRun(t, at, "cluster jobs run mirrors", exitOK, ".*nothing to do")
 	wantRun(t, at, "cluster jobs pause repair", exitFailure, ".*cannot be paused.*repair-rate.*")
 	wantRun(t, at, "cluster jobs scrab", exitFailure, `.*no job "scrab".*`)
