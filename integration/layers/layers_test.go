@@ -22,7 +22,7 @@ var floors = map[string]int{
 	"internal/testkit/chunktest":      20,
 	"internal/namehash":               0,
 	"internal/escape":                 0,
-	"internal/testkit/spindle":        20,
+	"internal/testkit/spindle":        21,
 	"internal/testkit/examplenode":    101,
 	"internal/credit":                 1,
 	"internal/era":                    0,
