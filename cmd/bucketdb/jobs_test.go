@@ -16,7 +16,7 @@ func TestJobsAreShownPausedAndRun(t *testing.T) {
 	for range 2 {
 		wantRun(t, at, "cluster jobs pause scrub", exitOK, "scrub is paused on all nodes")
 	}
-	wantRun(t, at, "cluster jobs", exitOK, "scrub +paused +0 partitions +- +- +-", "mirrors +standby .*")
+	wantRun(t, at, "cluster jobs", exitOK, "scrub +paused +0 B +- +- +-", "mirrors +standby .*")
 	wantRun(t, at, "cluster status", exitOK, "paused jobs +scrub")
 	if out := wantRun(t, at, "cluster jobs run scrub", exitFailure, ".*resume scrub.*"); strings.Contains(out, "try again") {
 		t.Errorf("misleading advice: %s", out)
