@@ -167,7 +167,8 @@ func (e *Expirer) versions(ctx context.Context, w *walk, after string) (string, 
 				return stoppedAt(err, after, v.Key), err
 			}
 		}
-		if o.After, o.AfterID = page.Next, page.NextID; page.Next == "" {
+		o.After, o.AfterID = page.Next, page.NextID
+		if page.Next == "" {
 			return "", nil
 		}
 	}
@@ -177,7 +178,8 @@ func (e *Expirer) versions(ctx context.Context, w *walk, after string) (string, 
 // endVersion ends a version if it is due, and adds it to its key's history. oldest means that it may be the last.
 func (e *Expirer) endVersion(ctx context.Context, w *walk, v replication.Version, h *keyHistory, oldest bool) error {
 	rules, replaced := &w.rules, h.since
-	if h.since = v.Inode.Btime; v.Latest && v.Marker {
+	h.since = v.Inode.Btime
+	if v.Latest && v.Marker {
 		h.since = v.Inode.Ctime
 	}
 	if v.Latest {

@@ -92,7 +92,8 @@ func (e *Expirer) turn(ctx context.Context, w *walk) (more bool, _ error) {
 	case w.stuckOn != w.today.Midnight: // or nothing before this page would expire again
 		next, w.stuckOn = "", 0
 	}
-	if w.After = []byte(next); w.err != nil {
+	w.After = []byte(next)
+	if w.err != nil {
 		w.Stamp = stamp{}
 	}
 	if next != "" {

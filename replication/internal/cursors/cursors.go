@@ -103,7 +103,8 @@ func (c *Cursor) Update(ctx context.Context, position any) {
 
 func (c *Cursor) put(ctx context.Context, position any) {
 	raw, err := cbor.Marshal(position)
-	if c.stored = true; err == nil {
+	c.stored = true
+	if err == nil {
 		err = c.store.change(ctx, c.name, record{Position: raw, Era: c.era})
 	}
 	c.due = time.Now().Add(c.store.Interval)
@@ -163,7 +164,8 @@ func (t table) with(name string, changed record, now time.Time) (_ *namespace.Se
 	maps.DeleteFunc(t, func(other string, r record) bool {
 		return other == name || now.Sub(time.Unix(r.Saved, 0)) > abandonedAfter
 	})
-	if changed.Saved = now.Unix(); changed.Position != nil {
+	changed.Saved = now.Unix()
+	if changed.Position != nil {
 		t[name] = changed
 	}
 	op := &namespace.SetXattr{Inode: object.RootInode, Name: types.ReservedAttr(attr), Remove: len(t) == 0}

@@ -76,7 +76,8 @@ func (r *remover) removeInBulk(ctx context.Context, items []api.Listed) (left []
 	for some := range slices.Chunk(items, api.MaxListed) {
 		if !r.singly {
 			rest, err := r.client.DeleteListed(ctx, r.bucket, some)
-			if r.singly = object.IsKind(err, object.KindNotSupported) || object.IsKind(err, object.KindPermission); err == nil {
+			r.singly = object.IsKind(err, object.KindNotSupported) || object.IsKind(err, object.KindPermission)
+			if err == nil {
 				some = rest
 			} else if !r.singly {
 				return nil, err
@@ -115,7 +116,8 @@ func (r *remover) removeBelow(ctx context.Context, prefix string) (found bool, _
 		if err := r.removeFiles(ctx, files); err != nil {
 			return found, err
 		}
-		if o.Cursor = page.Cursor; o.Cursor == "" {
+		o.Cursor = page.Cursor
+		if o.Cursor == "" {
 			break
 		}
 	}
@@ -165,7 +167,8 @@ func (r *remover) removeVersions(ctx context.Context) (removed bool, _ error) {
 			}
 			removed = removed || err == nil
 		}
-		if o.Cursor = page.Cursor; o.Cursor == "" {
+		o.Cursor = page.Cursor
+		if o.Cursor == "" {
 			return removed, nil
 		}
 	}

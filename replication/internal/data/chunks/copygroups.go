@@ -224,10 +224,12 @@ func (mgr *Manager) copyPage(
 				t.waiting[id] = true
 			}
 		}
-		if t.ended = p.last; !t.covers(p.end) {
+		t.ended = p.last
+		if !t.covers(p.end) {
 			t.after = p.end
 		}
-		if t.resolved, t.pending = nil, nil; len(t.waiting) > maxWaiting {
+		t.resolved, t.pending = nil, nil
+		if len(t.waiting) > maxWaiting {
 			delete(todo, i) // it goes on when these are resolved
 		}
 	}

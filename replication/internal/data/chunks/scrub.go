@@ -90,7 +90,8 @@ func (mgr *Manager) ScrubChunks(ctx context.Context, resume bool) error {
 	complete := err == nil && search.Incomplete() == nil
 	mgr.toScrub.Store(0)
 	mgr.scrubState.change(func(m *scrubProgress) {
-		if m.Ended, m.Next, m.Disks = time.Now().Unix(), 0, nil; complete {
+		m.Ended, m.Next, m.Disks = time.Now().Unix(), 0, nil
+		if complete {
 			m.Verified = m.Began
 		}
 	})
@@ -102,7 +103,8 @@ func (run *scrubRun) allDisks(ctx context.Context, progress map[string]diskProgr
 	var read int64
 	for dir, size := range run.left {
 		at := progress[cmp.Or(run.DiskID(dir), dir)]
-		if run.total, read = run.total+size, read+at.Bytes; at.Done {
+		run.total, read = run.total+size, read+at.Bytes
+		if at.Done {
 			delete(run.left, dir)
 		}
 	}

@@ -48,7 +48,8 @@ func (c *checker) inspectSuspects(ctx context.Context) error {
 	if err := w.compareChunks(); err != nil {
 		return err
 	}
-	if c.Walk, c.Inspected = nil, w.Last+1; w.Last < math.MaxUint64 {
+	c.Walk, c.Inspected = nil, w.Last+1
+	if w.Last < math.MaxUint64 {
 		c.enter(stageDetail)
 	} else {
 		c.enter(stageComplete)

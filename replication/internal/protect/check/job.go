@@ -90,7 +90,8 @@ func (svc *Service) runJob(ctx context.Context) error {
 	}
 	ended := *r.Running
 	ended.Ended = time.Now()
-	if r.Running, r.Checkpoint, r.Failed = nil, nil, nil; err != nil {
+	r.Running, r.Checkpoint, r.Failed = nil, nil, nil
+	if err != nil {
 		ended.ErrorKind, ended.Error, r.Failed = object.KindOf(err), err.Error(), &ended
 	} else {
 		r.Last, r.Report = &ended, encoded

@@ -89,7 +89,8 @@ func (svc *Service) Start(ctx context.Context) (Status, error) {
 			first = k.Running
 		}
 	}
-	if r.Running = nil; first == proposed {
+	r.Running = nil
+	if first == proposed {
 		first = new(*proposed)
 		first.Pass, r.Running = 1, first
 	}
