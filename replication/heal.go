@@ -23,7 +23,7 @@ func (n *Node) wireHealer() {
 	n.cluster.Rejoining.Store(n.dir.Rejoining)
 	n.healer = &heal.Healer{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Dir: n.dir, Host: n.host,
-		Log: n.log, Stores: n.meta, MetadataReserve: n.cfg.MetadataReserve, OnCaughtUp: n.resumeReclaiming,
+		Log: n.log, Stores: n.meta, MetadataReserve: n.cfg.MetadataReserve, OnCaughtUp: func() { n.resumeReclaiming(true) },
 		Reopen: func(ctx context.Context, p object.PartitionID, id control.ReplicaID) error {
 			defer n.events.ReplicasChanged()
 			return n.steward.Reopen(ctx, p, id)

@@ -25,6 +25,7 @@ func (n *Node) jobTable() []jobs.Job {
 			{First: reclaim.JanitorInterval, Every: reclaim.JanitorInterval, Leads: n.coord.LeadsControl, Run: func(ctx context.Context) error {
 				return errors.Join(n.buckets.EndLeftSettings(ctx), n.buckets.DropEndedWebhooks(ctx, n.cluster.Earliest()))
 			}}}},
+		{Name: "disk-balance", Summary: "Moves chunks from a node's full disks to its empty ones", Unit: "bytes", Tasks: tasks{n.balanceTask()}},
 		{Name: "disks", Summary: "Checks the disks and measures their space", Required: "a node must notice a full or failed disk",
 			Tasks: append(n.disks.Tasks(), n.diskSet.Task(n.background.Context(), n.onDisksChanged))},
 		{Name: jobs.Garbage, Summary: "Frees the space of deleted and replaced data", Unit: "records"},
@@ -52,7 +53,7 @@ func (n *Node) jobTable() []jobs.Job {
 		{Name: "recount", Summary: "Recounts references after a recovery", Required: awaited, Tasks: n.recount.Tasks()},
 		{Name: "repair", Summary: "Fetches missing and damaged chunks", Unit: "chunks",
 			Required: "data would stay short of copies; the setting repair-rate slows it down",
-			Tasks:    tasks{n.repair.CompareTask(), n.repair.DamageTask()}},
+			Tasks:    tasks{n.repair.CompareTask(), n.repair.AdvanceTask(), n.repair.DamageTask()}},
 		{Name: "rewrite", Summary: "Applies a bucket's storage scheme and encryption to existing files", Unit: "files",
 			Tasks: tasks{n.rewriter.WalkTask(), n.rewriter.ReencodeTask()}},
 		{Name: "scrub", Summary: "Verifies the checksums of all chunks", Unit: "bytes", Tasks: tasks{n.repair.ScrubTask()}},

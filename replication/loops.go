@@ -52,14 +52,15 @@ func (n *Node) startTask(job string, t jobs.Task) {
 	n.background.Go(func() { n.jobs.Work(n.background.Context(), job, t) })
 }
 
-// resumeReclaiming wakes the work that has waited for the recount.
-func (n *Node) resumeReclaiming() {
+// resumeReclaiming wakes the work that has waited for the recount, or for this node to rejoin its
+// cluster after a recovery.
+func (n *Node) resumeReclaiming(rejoined bool) {
 	for _, p := range n.coord.Partitions() {
 		p.WakeGC()
 	}
 	n.snapshots.Wake(0)
 	n.orphans.Wake.Notify()
-	n.repair.Reconsider()
+	n.repair.Reconsider(rejoined)
 }
 
 // watchLog fails every local replica when the WAL can no longer be written.

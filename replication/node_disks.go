@@ -3,7 +3,10 @@ package replication
 import (
 	"context"
 	"path/filepath"
+	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/jobs"
+	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/disks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 )
@@ -33,9 +36,23 @@ func (n *Node) onDisksChanged(lost bool) {
 	if lost {
 		n.repair.OnLoss()
 	}
-	n.repair.Reconsider()
+	n.repair.Reconsider(true)
 	n.orphans.Wake.Notify()
 	n.disks.Remeasure.Notify()
+}
+
+// balanceTask stops under a hold, because an operator may be copying one disk after the other.
+func (n *Node) balanceTask() jobs.Task {
+	every := simhook.Size(simhook.BalanceEvery, time.Minute)
+	return jobs.Task{First: every, Every: every, Blocked: n.cluster.WhyGCPaused, Backlog: n.chunks.Imbalance,
+		Run: func(ctx context.Context) error {
+			return n.chunks.Balance(ctx, func(ctx context.Context, bytes int64) error {
+				if n.cluster.GCPaused() {
+					return jobs.ErrSkipped
+				}
+				return n.content.RewritePacer.Wait(ctx, bytes)
+			})
+		}}
 }
 
 // chunkCacheName is the directory in the metadata path from which the chunk store serves its lookups.

@@ -172,7 +172,7 @@ func (n *Node) wireChunks() (err error) {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Orphans: n.orphans,
 		Log: n.log, Store: n.chunks, BufferMemory: n.cfg.BufferMemory, FS: n.cfg.FS,
 		Join: n.cfg.Join, MetadataPath: n.cfg.MetadataPath, RepairRate: n.cfg.RepairRate,
-		StoreID: n.dir.Identity.Store, Net: n.cfg.hooks.Net, MovePage: n.cfg.hooks.MovePage,
+		StoreID: n.dir.Identity.Store, Net: n.cfg.hooks.Net, MovePage: n.cfg.hooks.MovePage, CompareRest: n.cfg.hooks.CompareRest,
 		Adaptive: n.cfg.adaptiveRepair, Survey: func() (float64, int64) { return n.peers.Survey() },
 		NearlyFull: func() bool { return n.disks.NearlyFull.Load() }, DiskID: n.diskID,
 	})
@@ -226,7 +226,7 @@ func (n *Node) wireServices() {
 	}
 	n.recount = &recount.Service{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Log: n.log,
-		Responds: n.peers.Responds, OnEnd: n.resumeReclaiming, Rows: n.cfg.hooks.RecountRows,
+		Responds: n.peers.Responds, OnEnd: func() { n.resumeReclaiming(false) }, Rows: n.cfg.hooks.RecountRows,
 	}
 	n.admin = &admin.Service{
 		Background: n.background, Jobs: n.jobs, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,

@@ -21,6 +21,7 @@ const (
 	EndPageEarly            Point = "end a listing's page early"
 	SkipDirectoryCache      Point = "skip the cache of directories"
 	FailChunkPut            Point = "fail one replica's chunk put"
+	MoveBetweenDisks        Point = "move chunks between disks that are balanced"
 	DropEventStream         Point = "drop an event stream"
 )
 
@@ -43,6 +44,7 @@ var Points = map[Point]float64{
 	EndPageEarly:            0.5,
 	SkipDirectoryCache:      0.5,
 	FailChunkPut:            0.2,
+	MoveBetweenDisks:        1,
 	DropEventStream:         0.05,
 }
 
@@ -84,6 +86,9 @@ const (
 	IdleShareLife    Knob = "life of an unused quota share"
 	AuditEvery       Knob = "time between audits of orphan chunks"
 	CompareEvery     Knob = "time between comparisons of chunks"
+	CompareRest      Knob = "time before a restart causes a full comparison of chunks"
+	FewFiles         Knob = "chunks below which a listing looks at the disk"
+	BalanceEvery     Knob = "time between looks at the balance of disks"
 	ScrubEvery       Knob = "time between scrubs of chunks"
 	EarlierPointLife Knob = "life of a mirror's earlier point"
 	ExpireEvery      Knob = "time between looks at lifecycle rules"
@@ -121,6 +126,9 @@ var Knobs = map[Knob][]int64{
 	IdleShareLife:     {int64(30 * time.Second)},
 	AuditEvery:        {int64(10 * time.Second), int64(30 * time.Second)},
 	CompareEvery:      {int64(30 * time.Second)},
+	CompareRest:       {int64(30 * time.Second)},
+	FewFiles:          {1},
+	BalanceEvery:      {int64(2 * time.Second)},
 	ScrubEvery:        {int64(time.Minute)},
 	EarlierPointLife:  {int64(30 * time.Second)},
 	ExpireEvery:       {int64(5 * time.Second)},
@@ -160,6 +168,7 @@ const (
 	ChunkQuarantined    Probe = "a chunk was quarantined"
 	DiskFailed          Probe = "a data disk failed"
 	PackCompacted       Probe = "a pack was compacted"
+	ChunkChangedDisk    Probe = "a chunk moved to another disk"
 	ChunkRepaired       Probe = "a chunk was repaired"
 	DegradedRead        Probe = "a read computed a missing shard"
 	OrphanRemoved       Probe = "an orphan chunk was removed"
@@ -186,7 +195,7 @@ var Probes = []Probe{
 	ThawedByTimeout, WideSnapshot, RenameAbandoned, ListingRepeated, RecallTimedOut, ClaimInGrace,
 	LeaseExpired, SessionUnsure, SessionConfirmed, LocksLost, QueuedCallRefused, BatchTailKept,
 	DraftPublished, Spilled, FlushRetried, EventGap, ImageInstalled, Resigned, ChunkQuarantined,
-	DiskFailed, PackCompacted, ChunkRepaired, DegradedRead, OrphanRemoved, StagedDropped,
+	DiskFailed, PackCompacted, ChunkChangedDisk, ChunkRepaired, DegradedRead, OrphanRemoved, StagedDropped,
 	IdleSessionEnded, ExtentsConsolidated, QuotaRefused, GrantsRecalled, SharesRecalled,
 	GrantLapsed, PointResumed, PointDropped, PointRolledBack, FollowedPromoted, NodeShed,
 	WidthRetired, UpgradeFinished,

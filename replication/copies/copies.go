@@ -56,6 +56,8 @@ type Options struct {
 	// Compare, where set, has this node compare what it has with the owners' lists soon: it
 	// lacks so many chunks, of which nobody can tell it one by one. It must not block.
 	Compare func(chunks int)
+	// CatchUp, where set, replaces Compare for chunks that another node could not deliver here.
+	CatchUp func(chunks int)
 	// Members lists the cluster's nodes, which are searched for a chunk that its holders lack; nil: none.
 	Members func() []string
 	// Known tells whether a node is still one of the cluster; nil: all are.

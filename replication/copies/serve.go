@@ -330,7 +330,11 @@ func (s *Store) serveCompare(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.log.Info("chunks were written while this node was offline; fetching them", "chunks", n, "reported_by", peerOf(r))
-	s.lacks(s.o.Self, n)
+	if s.o.CatchUp != nil {
+		s.o.CatchUp(n)
+	} else {
+		s.lacks(s.o.Self, n)
+	}
 	w.WriteHeader(http.StatusAccepted)
 }
 

@@ -58,7 +58,7 @@ func (s *state) raiseCounts(c *RaiseCounts) *Result {
 	}
 	for _, d := range c.Chunks {
 		rec := chunkRec{Length: d.Chunk.Length, SHA256: d.Chunk.SHA256, Scheme: d.Chunk.Scheme}
-		s.load(chunkTail(keyChunk, d.Chunk.ID), &rec)
+		s.loadChunkToStore(d.Chunk.ID, &rec)
 		rec.Refs += d.Refs
 		s.store(chunkTail(keyChunk, d.Chunk.ID), &rec)
 		s.drop(chunkTail(keyRelease, d.Chunk.ID))

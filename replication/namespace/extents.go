@@ -30,7 +30,7 @@ func (s *state) addExtents(c object.ContentID, list []object.Extent, off int64, 
 // lacks (it may be older than the field) is taken from the reference.
 func (s *state) refLocal(c ChunkRef) {
 	rec := chunkRec{Length: c.Length, Scheme: c.Scheme}
-	s.load(chunkTail(keyChunk, c.ID), &rec)
+	s.loadChunkToStore(c.ID, &rec)
 	if rec.Refs++; len(rec.SHA256) == 0 {
 		rec.SHA256 = c.SHA256
 	}

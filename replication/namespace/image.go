@@ -42,6 +42,7 @@ func (m *Machine) Restore(ctx context.Context, r io.Reader) error {
 	if err := ImportPartition(ctx, m.o.Store, r, m.o.MaxKeys/2, m.o.MaxBytes/2); err != nil {
 		return err
 	}
+	m.created.reset(m.Applied())
 	m.names.end()
 	return nil
 }

@@ -80,12 +80,18 @@ type Machine struct {
 	covers   atomic.Pointer[coverage]
 	captures captures
 	recent   recentClaims
+	created  recentChunks
 	ahead    *evaluation // by EvaluateAhead, until the next batch
 }
 
 // New makes a machine.
 func New(o Options) *Machine {
-	return &Machine{o: o, recent: recentClaims{missed: o.Store != nil && o.Store.Applied() > 0}}
+	m := &Machine{o: o}
+	if o.Store != nil {
+		m.recent.missed = o.Store.Applied() > 0
+		m.created.reset(o.Store.Applied())
+	}
+	return m
 }
 
 // Applied is the index of the last entry whose effects the store has.
@@ -138,6 +144,7 @@ func (m *Machine) batch(entries []group.Entry, results []any) (int, error) {
 	m.txLow.Store(s.txLow)
 	m.covers.Store(s.covers)
 	m.recent.note(s.claims)
+	m.created.note(s.created, last)
 	m.captures.deliver(s.marker, last, m.o.Store)
 	m.notify(s)
 	return n, nil
@@ -235,6 +242,7 @@ type state struct {
 	usage      map[object.InodeID]Holdings // by which that of buckets changed
 	unlocks    []object.InodeID
 	claims     []object.InodeID // for recentClaims
+	created    []createdChunk   // for recentChunks
 	covers     *coverage
 	marks      *Marks           // nil until labels has read them
 	catalogs   []object.InodeID // for OnCatalog

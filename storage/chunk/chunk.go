@@ -151,6 +151,8 @@ type Store struct {
 
 	packingShards atomic.Bool              // see EnableShardPacks
 	cache         atomic.Pointer[cacheDir] // see EnableCache
+	reindexed     atomic.Bool              // see Reindexed
+	lookups       lookups
 }
 
 // Open opens or makes the store. It recovers the packs, replays any journal, and drops the temporary

@@ -62,24 +62,24 @@ func (set *fileSet) chunksFrom(ctx context.Context, from object.ChunkID) source 
 	if c == nil {
 		return set.walk(ctx, from)
 	}
-	var instead source
+	next, fromCatalog := restOfPartition(c.list, from), true
+	var last *entry // that was returned
 	return func() ([]entry, error) {
-		if instead != nil {
-			return instead()
-		}
-		list, err := c.list(from, listPage+1)
-		if err != nil {
+		list, err := next()
+		if err != nil && fromCatalog {
 			set.discard(c, err)
-			instead = set.walk(ctx, from)
-			return instead()
+			next, fromCatalog = set.walk(ctx, from), false
+			list, err = next()
 		}
-		list = slices.DeleteFunc(list, func(e entry) bool { return e.id.Owner != from.Owner })
-		if len(list) <= listPage {
-			instead = func() ([]entry, error) { return nil, nil }
-			return list, nil
+		for err == nil && last != nil && len(list) > 0 && list[0].id.Compare(last.id) <= 0 { // the walk catches up
+			if list = list[1:]; len(list) == 0 {
+				list, err = next()
+			}
 		}
-		from = list[listPage].id
-		return list[:listPage], nil
+		if len(list) > 0 {
+			last = &list[len(list)-1]
+		}
+		return list, err
 	}
 }
 

@@ -13,6 +13,7 @@ const listPage = 512
 
 // Partitions lists the partitions that own chunks here, or did, in order.
 func (s *Store) Partitions() (list []object.PartitionID, _ error) {
+	defer s.lookups.end(s.lookups.begin())
 	for _, d := range s.disks() {
 		for _, partitions := range []func() ([]object.PartitionID, error){d.files.partitions, d.packs.partitions} {
 			owners, err := partitions()
@@ -31,11 +32,13 @@ func (s *Store) Partitions() (list []object.PartitionID, _ error) {
 // meanwhile may be seen or not. It holds a page of each table or the names of one
 // directory at a time, and no lock while it calls fn.
 func (s *Store) Each(ctx context.Context, p object.PartitionID, after object.ChunkID, fn func(object.ChunkID) error) error {
+	defer s.lookups.end(s.lookups.begin())
 	return s.each(ctx, s.disks(), p, after, fn)
 }
 
 // EachStored is Each for the chunks that Has counts, and so without those of bypassed disks.
 func (s *Store) EachStored(ctx context.Context, p object.PartitionID, after object.ChunkID, fn func(object.ChunkID) error) error {
+	defer s.lookups.end(s.lookups.begin())
 	return s.each(ctx, slices.DeleteFunc(slices.Clone(s.disks()), s.bypassed), p, after, fn)
 }
 
@@ -74,14 +77,12 @@ func (s *Store) each(ctx context.Context, disks []*disk, p object.PartitionID, a
 // Has tells whether a disk has the chunk, without reading it. A copy on a failed disk does not
 // count while another disk could take a new one.
 func (s *Store) Has(id object.ChunkID) (bool, error) {
+	defer s.lookups.end(s.lookups.begin())
 	for _, d := range s.rank(id) {
 		if s.bypassed(d) {
 			continue
 		}
-		has, err := d.packs.has(id)
-		if err == nil && !has {
-			has, err = d.files.has(id)
-		}
+		has, err := d.has(id)
 		if has {
 			return true, nil
 		}
@@ -90,4 +91,11 @@ func (s *Store) Has(id object.ChunkID) (bool, error) {
 		}
 	}
 	return false, nil
+}
+
+func (d *disk) has(id object.ChunkID) (bool, error) {
+	if has, err := d.packs.has(id); has || err != nil {
+		return has, err
+	}
+	return d.files.has(id)
 }

@@ -131,22 +131,17 @@ func (ps *packSet) findMissing() error {
 // chunksFrom returns the chunks from an ID on, up to the end of its partition. It omits those whose
 // pack is missing, so that they are fetched again.
 func (ps *packSet) chunksFrom(from object.ChunkID) source {
-	more, present := true, map[uint32]bool{}
+	next, present := restOfPartition(ps.list, from), map[uint32]bool{}
 	return func() (found []entry, _ error) {
-		for more && len(found) == 0 {
-			list, err := ps.list(from, listPage+1)
-			if err != nil {
+		for len(found) == 0 {
+			list, err := next()
+			if err != nil || len(list) == 0 {
 				return nil, err
 			}
-			if more = len(list) > listPage && list[listPage].id.Owner == from.Owner; more {
-				from, list = list[listPage].id, list[:listPage]
-			}
 			for _, e := range list {
-				if e.id.Owner != from.Owner {
-					break
-				}
 				has := present[e.pack] || ps.presumedPresent(e.pack) || ps.statPack(e.pack) == nil
-				if present[e.pack] = has; !has { // compaction may have moved the chunk meanwhile
+				present[e.pack] = has
+				if !has { // compaction may have moved the chunk meanwhile
 					if has, err = ps.has(e.id); err != nil {
 						return nil, err
 					}
@@ -164,7 +159,7 @@ func (ps *packSet) chunksFrom(from object.ChunkID) source {
 func (ps *packSet) partitions() ([]object.PartitionID, error) { return ownersIn(ps.list) }
 
 // ownersIn lists the owners of a table's chunks, in order.
-func ownersIn(list func(from object.ChunkID, limit int) ([]entry, error)) (owners []object.PartitionID, _ error) {
+func ownersIn(list lister) (owners []object.PartitionID, _ error) {
 	for from := (object.ChunkID{}); ; {
 		first, err := list(from, 1)
 		if err != nil || len(first) == 0 {

@@ -98,6 +98,9 @@ func (r recovery) run(fromCheckpoint bool) (err error) {
 			return err
 		}
 	}
+	if from == (position{}) {
+		r.disk.store.reindexed.Store(true)
+	}
 	r.skipNumber(from.pack)
 	names, err := r.disk.listPacks()
 	if err != nil {

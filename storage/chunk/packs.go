@@ -24,7 +24,8 @@ type packLimits struct {
 }
 
 func defaultPackLimits() packLimits {
-	return packLimits{packBytes: simhook.Size(simhook.PackBytes, int64(64<<20)), backlog: 4096, held: 1 << 20, fewFiles: 1024}
+	return packLimits{packBytes: simhook.Size(simhook.PackBytes, int64(64<<20)), backlog: 4096, held: 1 << 20,
+		fewFiles: simhook.Size(simhook.FewFiles, int64(1024))}
 }
 
 // EnablePacks lets puts of up to 1 MiB go into packs. Call it only once no build that ignores packs

@@ -100,6 +100,7 @@ func (s *Store) readWhole(f *chunkFile) ([]byte, error) {
 
 // Verify reads and checks the whole chunk, past the cache of open files, as a scrubber does.
 func (s *Store) Verify(ctx context.Context, id object.ChunkID) error {
+	defer s.lookups.end(s.lookups.begin())
 	found, search := false, s.BeginSearch()
 	var unreadable error
 	for _, d := range s.rank(id) {
@@ -188,6 +189,7 @@ func (s *Store) readOnce(ctx context.Context, id object.ChunkID, use func(*chunk
 // find opens the chunk on whichever disk has it. A damaged or unreadable copy
 // is reported only when no disk has a better one.
 func (s *Store) find(id object.ChunkID) (*chunkFile, error) {
+	defer s.lookups.end(s.lookups.begin())
 	var worst error
 	search := s.BeginSearch()
 	for _, d := range s.rank(id) {

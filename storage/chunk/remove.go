@@ -36,11 +36,22 @@ func (s *Store) remove(ctx context.Context, ids []object.ChunkID) error {
 		return object.WithOp(err, "chunk.delete", "", "")
 	}
 	defer unlock()
-	err = s.onEachDisk(func(d *disk) error { return errors.Join(s.removeRecords(d, ids), s.removeFiles(d, ids)) })
+	err = s.onEachDisk(func(d *disk) error {
+		n, err := s.removeFrom(d, ids)
+		s.stats.deletes.Add(int64(n))
+		return err
+	})
 	for _, id := range ids {
 		s.files.evict(id)
 	}
 	return err
+}
+
+// removeFrom returns how many chunks it has removed from a disk. The caller holds the locks of the IDs.
+func (s *Store) removeFrom(d *disk, ids []object.ChunkID) (int, error) {
+	records, recordsErr := s.removeRecords(d, ids)
+	files, filesErr := s.removeFiles(d, ids)
+	return records + files, errors.Join(recordsErr, filesErr)
 }
 
 // removalError returns nil if other disks do the work of d. Should d recover, the orphan audit finds
@@ -52,11 +63,11 @@ func (s *Store) removalError(d *disk, id object.ChunkID, err error) error {
 	return failed("chunk.delete", id, err)
 }
 
-func (s *Store) removeRecords(d *disk, ids []object.ChunkID) (errs error) {
+func (s *Store) removeRecords(d *disk, ids []object.ChunkID) (count int, errs error) {
 	var records []entry
 	for _, id := range ids {
 		if s.bypassed(d) {
-			return errs
+			return 0, errs
 		}
 		e, err := d.packs.lookup(id)
 		if errs = errors.Join(errs, s.removalError(d, id, err)); e.exists() {
@@ -64,16 +75,15 @@ func (s *Store) removeRecords(d *disk, ids []object.ChunkID) (errs error) {
 		}
 	}
 	if len(records) == 0 { // a put or a deletion whose sync failed may have left something
-		return errors.Join(errs, s.removalError(d, ids[0], d.failure()))
+		return 0, errors.Join(errs, s.removalError(d, ids[0], d.failure()))
 	}
-	n, err := d.packs.remove(records, discard)
-	s.stats.deletes.Add(int64(n))
-	return errors.Join(errs, s.removalError(d, records[0].id, err))
+	count, err := d.packs.remove(records, discard)
+	return count, errors.Join(errs, s.removalError(d, records[0].id, err))
 }
 
 // removeFiles takes a file out of the catalog only when its removal is durable, so that a repeated
 // call syncs the directory again.
-func (s *Store) removeFiles(d *disk, ids []object.ChunkID) (errs error) {
+func (s *Store) removeFiles(d *disk, ids []object.ChunkID) (count int, errs error) {
 	removed := map[string][]object.ChunkID{} // by directory
 	for _, id := range ids {
 		if s.bypassed(d) || !d.files.mayHave(id) {
@@ -81,7 +91,7 @@ func (s *Store) removeFiles(d *disk, ids []object.ChunkID) (errs error) {
 		}
 		err := d.fs.Remove(OpRemove, d.path(id))
 		if err == nil {
-			s.stats.deletes.Add(1)
+			count++
 		}
 		if err == nil || errors.Is(err, fs.ErrNotExist) {
 			removed[d.leaf(id)] = append(removed[d.leaf(id)], id)
@@ -98,7 +108,7 @@ func (s *Store) removeFiles(d *disk, ids []object.ChunkID) (errs error) {
 			d.files.set(id, noFile)
 		}
 	}
-	return errs
+	return count, errs
 }
 
 // syncIfThere is sync of a directory that may not have been made.

@@ -202,24 +202,16 @@ func (sc scrub) accountsFor(number uint32, sound []entry) bool {
 
 // recordsOf verifies what the index has in some packs, one record at a time.
 func (sc scrub) recordsOf(ctx context.Context, packs map[uint32]bool) error {
-	for from, more := (object.ChunkID{}), len(packs) > 0; more; {
-		list, err := sc.disk.packs.list(from, listPage+1)
-		if err = cmp.Or(err, ctx.Err()); err != nil {
-			return err
-		}
-		if more = len(list) > listPage; more {
-			from, list = list[listPage].id, list[:listPage]
-		}
-		for _, e := range list {
-			if !packs[e.pack] {
-				continue
-			}
-			if err := cmp.Or(sc.Pace(ctx, e.span()), sc.conclude(ctx, e.id, errNotLive)); err != nil {
-				return err
-			}
-		}
+	if len(packs) == 0 {
+		return nil
 	}
-	return nil
+	all := pagesOf(sc.disk.packs.list, object.ChunkID{}, func(entry) bool { return true })
+	return merge([]source{all}, func(e entry) error {
+		if !packs[e.pack] {
+			return ctx.Err()
+		}
+		return cmp.Or(sc.Pace(ctx, e.span()), sc.conclude(ctx, e.id, errNotLive))
+	})
 }
 
 // window serves reads at rising offsets from few long ones.

@@ -34,6 +34,19 @@ func (d *disk) size() int64 {
 	return files + records
 }
 
+// EstimateCount returns about how many chunks the store has, without reading a disk.
+func (s *Store) EstimateCount() (chunks int64) {
+	for _, d := range s.disks() {
+		files, _ := d.files.catalog.Load().totals()
+		chunks += files + d.packs.index.Load().size.Load()
+	}
+	return chunks
+}
+
+// Reindexed reports whether an index was built without a checkpoint. Packs may then have vanished
+// without a call of Options.OnPackRemoved.
+func (s *Store) Reindexed() bool { return s.reindexed.Load() }
+
 // SeeksToMeasure estimates what Measure costs the disk with the most names.
 func (s *Store) SeeksToMeasure() (most int64) {
 	const namesPerBlock = 100

@@ -111,17 +111,33 @@ func sourcesFrom(id object.ChunkID, recent ordered.Set[entry], runs []*run) []so
 
 // all returns all entries, a page at a time. Those that come or go meanwhile may be seen or not.
 func (t *table) all() source {
-	from, more := object.ChunkID{}, true
+	return pagesOf(t.list, object.ChunkID{}, func(entry) bool { return true })
+}
+
+// lister is table.list.
+type lister func(from object.ChunkID, limit int) ([]entry, error)
+
+// pagesOf returns the entries from an ID on, up to the first that is not within some range.
+func pagesOf(list lister, from object.ChunkID, within func(entry) bool) source {
+	more := true
 	return func() ([]entry, error) {
 		if !more {
 			return nil, nil
 		}
-		list, err := t.list(from, listPage+1)
-		if more = len(list) > listPage; more {
-			from, list = list[listPage].id, list[:listPage]
+		page, err := list(from, listPage+1)
+		if end := slices.IndexFunc(page, func(e entry) bool { return !within(e) }); end >= 0 {
+			page = page[:end]
 		}
-		return list, err
+		if more = len(page) > listPage && err == nil; more {
+			from, page = page[listPage].id, page[:listPage]
+		}
+		return page, err
 	}
+}
+
+// restOfPartition is pagesOf up to the end of the ID's partition.
+func restOfPartition(list lister, from object.ChunkID) source {
+	return pagesOf(list, from, func(e entry) bool { return e.id.Owner == from.Owner })
 }
 
 // held is the number of entries in memory.

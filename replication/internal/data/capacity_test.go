@@ -30,10 +30,11 @@ type farm struct {
 	meters []*spindle.FS
 	scheme copies.Scheme
 	wrote  ObjectSet
+	edits  []func(*Config)
 }
 
-func newFarm(t *testing.T, nodes int, scheme string) *farm {
-	f := &farm{scheme: copies.SchemeOf(MustScheme(t, scheme)), wrote: ObjectSet{}}
+func newFarm(t *testing.T, nodes int, scheme string, edits ...func(*Config)) *farm {
+	f := &farm{scheme: copies.SchemeOf(MustScheme(t, scheme)), wrote: ObjectSet{}, edits: edits}
 	f.nodes = Members(t, nodes, func(_ int, cfg *Config) { f.equip(cfg) })
 	AwaitPlacement(t, f.nodes[0], 3, f.nodes...)
 	BucketWithScheme(t, f.nodes[0], "box", MustScheme(t, scheme))
@@ -46,6 +47,9 @@ func (f *farm) equip(cfg *Config) {
 	cfg.StoragePaths = append(cfg.StoragePaths, filepath.Join(filepath.Dir(cfg.StoragePaths[0]), "disk2"))
 	f.meters = append(f.meters, spindle.New(cfg.FS, cfg.StoragePaths...))
 	cfg.FS = f.meters[len(f.meters)-1]
+	for _, edit := range f.edits {
+		edit(cfg)
+	}
 }
 
 func (f *farm) join(t *testing.T) *Node {
@@ -56,14 +60,19 @@ func (f *farm) join(t *testing.T) *Node {
 	return f.nodes[len(f.nodes)-1]
 }
 
-// fill stores objects of one chunk, with copies or shards of a size.
+// fill is put, and waits for the copies beyond the quorum.
 func (f *farm) fill(t *testing.T, prefix string, objects, shard int) {
+	f.put(t, prefix, objects, shard)
+	WaitFor(t, "all copies", func() bool { return f.stored(t) == len(LiveChunks(t, f.nodes[0]))*f.scheme.Width() })
+}
+
+// put stores objects of one chunk, with copies or shards of a size.
+func (f *farm) put(t *testing.T, prefix string, objects, shard int) {
 	for i := range objects {
 		key, data := fmt.Sprint(prefix, i), RandomBytes(int64(i), shard*f.scheme.Data)
 		MustPut(t, f.nodes[0], key, data)
 		f.wrote[key] = string(data)
 	}
-	time.Sleep(time.Second) // the copies beyond the quorum arrive
 }
 
 // settle waits until all is where it is planned, and nowhere else.
@@ -131,7 +140,7 @@ func TestMoveThatWaitsForAnUploadReadsNothing(t *testing.T) {
 		}()
 		_, err := feed.Write(data[:len(data)-1])
 		Must(t, err)
-		time.Sleep(time.Second)
+		WaitFor(t, "the upload's first chunk", func() bool { return f.stored(t) >= (len(f.wrote)+1)*f.scheme.Width() })
 		newcomer := f.join(t)
 		time.Sleep(10 * time.Second)
 		f.take()
@@ -187,7 +196,7 @@ func TestReturningNodeReadsNothingThatItHas(t *testing.T) {
 				if failover {
 					giveUp(t, f.nodes[0], spare)
 				}
-				f.fill(t, "new", missed, 20_000)
+				f.put(t, "new", missed, 20_000)
 				f.nodes[4] = OpenMember(t, spare.Config)
 				f.meters[4].Take()
 				WaitFor(t, "its return to its slots", func() bool {

@@ -128,7 +128,7 @@ func TestBacklog(t *testing.T) {
 				}
 			}
 		}
-		n.Parts.Repair.Moves.Compare.Notify()
+		n.Parts.Repair.Reconsider(true)
 		untilChunks(t, n, "all counted", func(st replication.ChunkStatus) bool {
 			return st.UnderReplicated > 3*chunks.Fetchers && st.BytesToGo > 500_000
 		})

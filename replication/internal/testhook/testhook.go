@@ -55,6 +55,7 @@ import (
 type Options struct {
 	AdaptiveRepair bool                     // the repair rate follows the load, although one is given
 	MovePage       int                      // chunks in one page of a move
+	CompareRest    time.Duration            // between two full comparisons of chunks, as on a large node
 	RecountRows    int                      // IDs that one walk of the recount measures
 	ReclaimEvery   time.Duration            // the shortest pause between two searches for dead space
 	Versions       [2]uint64                // the oldest and the newest node protocol

@@ -46,6 +46,8 @@ const (
 
 	MethodEndUploads   uint16 = 0xb0 // growth: settle the uploads of a retiring width
 	MethodAwaitUploads uint16 = 0xb1 // chunks: wait for the uploads from before a failover
+	MethodRecentChunks uint16 = 0xb2 // chunks: ask a leader for the chunks recorded after an index
+	MethodHasChunks    uint16 = 0xb3 // chunks: which of these chunks a node has
 
 	MethodSeal    uint16 = 0xc0 // upgrade: make the previous release refuse the node's directories
 	MethodCapture uint16 = 0xc1 // check: keep a replica's state at a marker that is yet to come
@@ -70,6 +72,7 @@ var MethodNames = map[uint16]string{
 	MethodFind: "Find", MethodInodes: "Inodes", MethodBusiest: "Busiest",
 	MethodEndUploads: "EndUploads", MethodSeal: "Seal", MethodCapture: "Capture", MethodDigest: "Digest",
 	MethodPauseCrossings: "PauseCrossings", MethodOpenFiles: "OpenFiles", MethodJobs: "Jobs",
+	MethodRecentChunks: "RecentChunks", MethodHasChunks: "HasChunks",
 	MethodCheckWork: "CheckWork", MethodCheckStatus: "CheckStatus",
 	access.MethodPropose: "Propose", access.MethodIndex: "ReadIndex", access.MethodView: "View",
 	access.MethodLeasedIndexes: "LeasedIndexes",

@@ -6,6 +6,7 @@ package chunks
 import (
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -44,9 +45,10 @@ type Deps struct {
 	DiskID func(dir string) string
 
 	StoreID string // sets the time of the first scrub
-	// Net and MovePage replace the cluster's network and pageChunks in tests.
-	Net      *Network
-	MovePage int
+	// Net, MovePage and CompareRest replace the cluster's network, pageChunks and fullRest in tests.
+	Net         *Network
+	MovePage    int
+	CompareRest time.Duration
 }
 
 // Manager moves, repairs and scrubs this node's chunks. It is safe for concurrent use.
@@ -65,6 +67,7 @@ type Manager struct {
 	scrubAll    atomic.Bool         // the next scrub must not resume an earlier one
 	toScrub     atomic.Int64        // the bytes that the current scrub has not read
 	scrubState  scrubState
+	watermarks  watermarks
 	fetchError  atomic.Pointer[error] // the latest
 }
 
@@ -72,6 +75,7 @@ type Manager struct {
 func Open(d Deps) (*Manager, error) {
 	mgr := &Manager{Deps: d, damaged: make(chan object.ChunkID, maxDamaged), suspect: wait.NewSignal(), quarantined: wait.NewSignal()}
 	mgr.Moves.open(d.RepairRate, d.MovePage)
+	mgr.loadWatermarks()
 	return mgr, mgr.openCopies()
 }
 
@@ -89,7 +93,7 @@ func (mgr *Manager) ScrubSoon() {
 // comparison has counted them. It does not block.
 func (mgr *Manager) OnLoss() {
 	mgr.distrustMoves()
-	mgr.onMissedChunks(1)
+	mgr.onLostChunks(1)
 }
 
 // distrustMoves keeps this node from relying on what its moves have found.
@@ -98,10 +102,15 @@ func (mgr *Manager) distrustMoves() {
 	mgr.Moves.slots.forgetArrivals()
 }
 
-// Reconsider compares the chunks and drops the moved ones soon, because records or disks have changed.
-func (mgr *Manager) Reconsider() {
+// Reconsider compares the chunks and drops the moved ones soon, because records or disks may have
+// changed. The comparison is a full one if this node may have lost chunks by that.
+func (mgr *Manager) Reconsider(mayHaveLost bool) {
 	mgr.distrustMoves()
-	mgr.Moves.Compare.Notify()
+	if mayHaveLost {
+		mgr.compareFully()
+	} else {
+		mgr.compareSoon()
+	}
 	mgr.Moves.drop.Notify()
 }
 

@@ -73,6 +73,7 @@ type Moves struct {
 	page       int          // pageChunks, except in tests
 	Pages      atomic.Int64 // page listings so far
 	MaxPageIDs atomic.Int64 // IDs in the largest page listing
+	Compared   atomic.Int64 // records that comparisons have read here
 	Compare    wait.Signal  // this node may lack chunks
 	drop       wait.Signal  // this node may have chunks that belong elsewhere
 	counts     chunkCounts
@@ -174,10 +175,10 @@ func (mgr *Manager) AdoptPlacement(old, s *control.State) (wake func()) {
 		}
 		if orphans.ProcessEnded(control.NodeID(mgr.Cluster.NodeID), old, s) {
 			mgr.Orphans.Wake.Notify()
-			mgr.Moves.Compare.Notify() // that process can no longer report what this node lacks
+			mgr.compareSoon() // that process can no longer report what this node lacks
 		}
 		if failedOver || returned {
-			mgr.Moves.Compare.Notify()
+			mgr.compareSoon()
 		}
 	}
 }

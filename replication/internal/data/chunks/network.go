@@ -51,7 +51,8 @@ func (mgr *Manager) openCopies() (err error) {
 	mgr.Copies, err = copies.New(copies.Options{
 		Self: mgr.Cluster.NodeID, Local: mgr.Store, Locate: net.Placement.Locate, Client: net.Client, Newer: net.newer, Live: mgr.IsReferenced,
 		Late: min(copies.DefaultLate, mgr.BufferMemory/2), RepairRate: mgr.RepairRate, Logger: mgr.Log,
-		Compare: mgr.onMissedChunks, Arrived: mgr.hasArrived, Members: mgr.members, Known: mgr.Cluster.IsMember, Counts: mgr.Cluster.IsReplicaNode,
+		Compare: mgr.onLostChunks, CatchUp: mgr.onMissedChunks,
+		Arrived: mgr.hasArrived, Members: mgr.members, Known: mgr.Cluster.IsMember, Counts: mgr.Cluster.IsReplicaNode,
 		Near: func(node string) bool {
 			s := mgr.Cluster.State()
 			return s != nil && mgr.Cluster.Distance(s, node) == 0

@@ -127,6 +127,7 @@ func (mgr *Manager) DifferingRanges(ctx context.Context, owner object.PartitionI
 	local := &rangeSums{epoch: mgr.Placement.epoch()}
 	err = mgr.Store.EachStored(ctx, owner, object.ChunkID{}, func(id object.ChunkID) error {
 		local.add(id)
+		mgr.Moves.Compared.Add(1)
 		return nil
 	})
 	if err != nil {
@@ -160,10 +161,10 @@ func (mgr *Manager) requestRanges(ctx context.Context, owner object.PartitionID)
 	return decodeRanges(b)
 }
 
-// eachMissing calls report for each live chunk of an owner that this node lacks. With a local
-// replica of the owner it skips the digests, which would cost as much as reading the list. So does a
-// rebuild, for which the names of the files are not enough.
-func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, r *rebuild, report func(namespace.ChunkRef)) error {
+// compareWhole is eachMissing over all of an owner's chunks. With a local replica of the owner it
+// skips the digests, which would cost as much as reading the list. So does a rebuild, for which the
+// names of the files are not enough.
+func (mgr *Manager) compareWhole(ctx context.Context, owner object.PartitionID, r *rebuild, report func(namespace.ChunkRef)) error {
 	if mgr.Coord.Partitions()[owner].Local() != nil || r.groups > 0 {
 		return mgr.compareFrom(ctx, owner, object.ChunkID{Owner: owner}, Ranges, report)
 	}
@@ -181,7 +182,7 @@ func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, r
 	return err
 }
 
-// compareFrom does the work of eachMissing from the ID after up to, but excluding, range end. No
+// compareFrom does the work of compareWhole from the ID after up to, but excluding, range end. No
 // chunk has the ID after itself, because upload IDs are random.
 func (mgr *Manager) compareFrom(
 	ctx context.Context, owner object.PartitionID, after object.ChunkID, end int, report func(namespace.ChunkRef),
@@ -197,6 +198,7 @@ func (mgr *Manager) compareFrom(
 		if err != nil {
 			return err
 		}
+		mgr.Moves.Compared.Add(int64(len(page)))
 		full := len(page) == ownerBatch
 		for len(page) > 0 && int(page[len(page)-1].ID.Upload[0]) >= end {
 			page, full = page[:len(page)-1], false
@@ -250,5 +252,7 @@ func (j *localJoin) has(id object.ChunkID) bool {
 // HandleCalls registers the handlers for requests from other nodes.
 func (mgr *Manager) HandleCalls() {
 	mgr.Cluster.Net.HandleCall(member.MethodRanges, mgr.serveRanges)
+	mgr.Cluster.Net.HandleCall(member.MethodRecentChunks, mgr.serveRecent)
+	mgr.Cluster.Net.HandleCall(member.MethodHasChunks, mgr.serveHas)
 	mgr.Cluster.Net.HandleCall(member.MethodAwaitUploads, mgr.serveAwaitUploads)
 }

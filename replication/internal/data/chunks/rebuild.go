@@ -49,6 +49,15 @@ func (mgr *Manager) rebuilding(l *placement.Layout) (keys []control.GroupKey) {
 	return keys
 }
 
+func (mgr *Manager) hasSlotToRebuild() bool {
+	for width := range mgr.Placement.ByWidth {
+		if l := mgr.Placement.ByWidth[width].Load(); l != nil && len(mgr.rebuilding(l)) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // beginRebuild must precede a comparison's first read of an owner.
 func (mgr *Manager) beginRebuild(ctx context.Context) *rebuild {
 	r := &rebuild{layouts: map[int]*placement.Layout{}, complete: map[control.GroupKey]bool{}, failovers: mgr.Moves.failovers.Load()}
@@ -66,6 +75,7 @@ func (mgr *Manager) beginRebuild(ctx context.Context) *rebuild {
 	if r.groups == 0 {
 		return r
 	}
+	mgr.watermarks.discard() // they say nothing about a new slot
 	if err := mgr.awaitAllUploads(ctx, epoch); err != nil {
 		mgr.Log.Debug("uploads from before a failover may still commit, so the rebuild needs another pass", "err", err)
 		clear(r.complete)

@@ -8,13 +8,10 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/orphans"
-	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -24,7 +21,7 @@ import (
 // lacks, and deletes those that have safely moved elsewhere.
 
 const (
-	compareInterval = time.Hour
+	compareInterval, maxCompareInterval = time.Hour, 24 * time.Hour
 	// retryInterval is how soon unfinished work is retried.
 	retryInterval = time.Minute
 	// minRetryPause is the shortest pause after unfinished work, even if a run is requested.
@@ -34,23 +31,59 @@ const (
 	lostIdleFactor = 20
 )
 
-// onMissedChunks requests a comparison because this node missed writes (copies.Options.Compare).
+// compareFully requests a comparison of all chunks, because some may have vanished from this node.
+func (mgr *Manager) compareFully() {
+	mgr.watermarks.discard()
+	mgr.Moves.Compare.Notify()
+}
+
+// compareSoon requests a comparison of the chunks after the watermarks, and brings the next full one
+// forward.
+func (mgr *Manager) compareSoon() {
+	mgr.watermarks.markSuspect()
+	mgr.Moves.Compare.Notify()
+}
+
+// onLostChunks is copies.Options.Compare.
+func (mgr *Manager) onLostChunks(chunks int) {
+	mgr.watermarks.discard()
+	mgr.onMissedChunks(chunks)
+}
+
+// onMissedChunks is copies.Options.CatchUp.
 func (mgr *Manager) onMissedChunks(chunks int) {
+	mgr.watermarks.markSuspect()
 	mgr.Moves.counts.reportedMissing.Add(int64(chunks))
 	mgr.Moves.Compare.Notify()
 }
 
-// CompareTask runs CompareOnce at startup, after a failover, when a node returns or restarts, and
-// hourly. A single node has nowhere to fetch from, but learns what it has lost.
+// CompareTask compares at startup, after a failover, when a node returns or restarts, and hourly. A
+// single node has nowhere to fetch from, but learns what it has lost.
 func (mgr *Manager) CompareTask() jobs.Task {
-	return mgr.compareTask(func(ctx context.Context) (remaining bool, _ error) {
+	period := hourlyInterval(0)
+	untilFull := func() time.Duration { return mgr.watermarks.untilFull(period, mgr.fullRest()) }
+	t := mgr.compareTask(func(ctx context.Context) (remaining bool, err error) {
 		var measured error
 		if jobs.Requested(ctx) { // the operator may know of files that were removed or restored by hand
 			measured = mgr.Store.Measure(ctx)
+		} else if untilFull() > 0 {
+			return mgr.catchUp(ctx)
 		}
-		remaining, err := mgr.CompareOnce(ctx)
+		// What the node has missed does not wait for the full comparison, which repeats any error.
+		if mgr.watermarks.any() && !mgr.hasSlotToRebuild() {
+			_, _ = mgr.compare(ctx)
+		}
+		began := time.Now()
+		remaining, err = mgr.CompareOnce(ctx)
+		period = hourlyInterval(time.Since(began))
 		return remaining, errors.Join(err, measured)
 	})
+	step := t.Step
+	t.Step = func(ctx context.Context) (time.Duration, error) {
+		next, err := step(ctx)
+		return min(next, max(untilFull(), minRetryPause)), err
+	}
+	return t
 }
 
 func (mgr *Manager) compareTask(compare func(context.Context) (remaining bool, err error)) jobs.Task {
@@ -99,92 +132,14 @@ func hourly(wake wait.Signal, do func(context.Context) (remaining bool, err erro
 				return retryInterval, err
 			}
 			rest = 0
-			every := simhook.Size(simhook.CompareEvery, compareInterval)
-			return orphans.PassInterval(every/2+rand.N(every), time.Since(began)), err
+			return hourlyInterval(time.Since(began)), err
 		}}
 }
 
-// CompareOnce fetches the live chunks that this node lacks. remaining reports that some could not
-// be fetched.
-func (mgr *Manager) CompareOnce(ctx context.Context) (remaining bool, err error) {
-	backlog, reported := &mgr.Moves.counts.backlog, mgr.Moves.counts.reportedMissing.Load()
-	if !mgr.hasAnySlot() {
-		backlog.reset()
-		mgr.Moves.counts.reportedMissing.Add(-reported)
-		mgr.Moves.counts.compared.Store(time.Now().Unix())
-		return false, nil
-	}
-	r := mgr.beginRebuild(ctx)
-	queue := newRepairQueue()
-	var fetching errgroup.Group
-	fetching.Go(func() (errs error) { // at once, but the counting does not wait for it: it may take days
-		for part, ok := queue.take(); ok; part, ok = queue.take() {
-			errs = errors.Join(errs, mgr.fetchMissing(ctx, part, r))
-		}
-		return errs
-	})
-	var errs []error
-	for id := range mgr.Coord.PartitionIDs(txn.FirstData) {
-		if ctx.Err() != nil {
-			break
-		}
-		var found deficit
-		margins := map[int]bool{}
-		err := mgr.eachMissing(ctx, id, r, func(c namespace.ChunkRef) {
-			found.add(c, 1)
-			margins[mgr.margin(c)] = true
-		})
-		if err != nil {
-			errs = append(errs, err) // a partition without a leader must not delay the others
-			continue
-		}
-		backlog.change(id, func(l *deficit) { *l = deficit{found.chunks, found.bytes, min(l.lost, found.chunks)} })
-		queue.add(id, margins)
-	}
-	queue.close()
-	errs = append(errs, fetching.Wait(), ctx.Err())
-	if err := errors.Join(errs...); err != nil {
-		return true, err
-	}
-	mgr.Moves.counts.reportedMissing.Add(-reported)
-	mgr.Moves.counts.compared.Store(time.Now().Unix())
-	return mgr.endRebuild(r) || backlog.sum().chunks > 0, nil
-}
-
-// fetchMissing fetches the live chunks of a part that this node lacks.
-func (mgr *Manager) fetchMissing(ctx context.Context, part repairPart, r *rebuild) error {
-	owner := part.owner
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(mgr.fetchers())
-	backlog, remaining := &mgr.Moves.counts.backlog, deficit{} // the backlog's lock guards remaining
-	err := mgr.eachMissing(gctx, owner, r, func(c namespace.ChunkRef) {
-		if !part.last && mgr.margin(c) > part.margin {
-			return
-		}
-		g.Go(func() error {
-			ok, lost, err := mgr.restore(gctx, c, r)
-			if !part.last && (lost || !ok) { // the last part meets it again, and counts it
-				return err
-			}
-			backlog.change(owner, func(l *deficit) {
-				if lost {
-					remaining.lost++
-					l.lost = max(l.lost, remaining.lost)
-				}
-				if ok {
-					l.add(c, -1)
-				} else {
-					remaining.add(c, 1)
-				}
-			})
-			return err
-		})
-	})
-	if err := cmp.Or(g.Wait(), err); err != nil || !part.last {
-		return err
-	}
-	backlog.change(owner, func(l *deficit) { *l = remaining })
-	return nil
+// hourlyInterval returns the time until the next pass after one that took some time.
+func hourlyInterval(took time.Duration) time.Duration {
+	every := simhook.Size(simhook.CompareEvery, compareInterval)
+	return orphans.PassInterval(every/2+rand.N(every), took)
 }
 
 // hasAnySlot reports whether this node stores a chunk group, now or after a move.

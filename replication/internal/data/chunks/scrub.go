@@ -82,7 +82,7 @@ func (mgr *Manager) ScrubChunks(ctx context.Context, resume bool) error {
 	run := &scrubRun{Manager: mgr, left: mgr.Store.DiskSizes()}
 	err := run.allDisks(ctx, progress.Disks)
 	if run.damaged.Load() > 0 || err != nil {
-		mgr.Moves.Compare.Notify()
+		mgr.compareFully()
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()

@@ -1,25 +1,20 @@
 package chunks
 
 import (
-	"encoding/json"
 	"hash/crc32"
 	"maps"
-	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	"github.com/skshohagmiah/bucketdb/storage/object"
-	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
 const (
 	// Both files are under MetadataPath. 0.4.0 reads and writes the first, and ignores the second.
 	scrubName, scrubDetailName = "SCRUB.json", "SCRUB-DISKS.json"
 
-	opScrub = vfs.Op("scrub.mark")
 	// scrubSaveInterval is how much of a scrub a crash can cost.
 	scrubSaveInterval = time.Minute
 )
@@ -100,7 +95,7 @@ func (s *scrubState) setDisk(disk string, at diskProgress) (due bool) {
 }
 
 func (mgr *Manager) loadScrubProgress() scrubProgress {
-	summary, m := readScrubFile[scrubSummary](mgr, scrubName), readScrubFile[scrubProgress](mgr, scrubDetailName)
+	summary, m := readProgress[scrubSummary](mgr, scrubName), readProgress[scrubProgress](mgr, scrubDetailName)
 	if m.scrubSummary != summary { // 0.4.0 has scrubbed meanwhile
 		m = scrubProgress{scrubSummary: summary, Verified: m.Verified}
 	}
@@ -109,30 +104,13 @@ func (mgr *Manager) loadScrubProgress() scrubProgress {
 	return m
 }
 
-func readScrubFile[T scrubSummary | scrubProgress](mgr *Manager, name string) (content T) {
-	b, err := datadir.ReadPrefix(mgr.FS, opScrub, filepath.Join(mgr.MetadataPath, name), 1<<20)
-	if err == nil && b != nil {
-		err = json.Unmarshal(b, &content)
-	}
-	mgr.Background.LogFailure("reading the scrub's progress", err)
-	return content
-}
-
 func (mgr *Manager) saveScrubProgress() {
 	mgr.scrubState.saving.Lock()
 	defer mgr.scrubState.saving.Unlock()
 	m := mgr.scrubState.get()
-	writeScrubFile(mgr, scrubDetailName, m)
-	writeScrubFile(mgr, scrubName, m.scrubSummary)
+	writeProgress(mgr, scrubDetailName, m)
+	writeProgress(mgr, scrubName, m.scrubSummary)
 	mgr.showScrubProgress(m)
-}
-
-func writeScrubFile[T scrubSummary | scrubProgress](mgr *Manager, name string, content T) {
-	b, err := json.Marshal(content)
-	if err == nil {
-		err = vfs.WriteBytes(mgr.FS, opScrub, filepath.Join(mgr.MetadataPath, name), 0o644, b)
-	}
-	mgr.Background.LogFailure("saving the scrub's progress", err)
 }
 
 func (mgr *Manager) showScrubProgress(m scrubProgress) {

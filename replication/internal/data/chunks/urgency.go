@@ -7,29 +7,8 @@ import (
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/internal/wait"
-	"github.com/skshohagmiah/bucketdb/replication/copies"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
-	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
-
-// margin returns how many more copies or shards a chunk that this node lacks can lose, by the map: a
-// slot counts unless it is empty, its node is gone, or it is being rebuilt.
-func (mgr *Manager) margin(c namespace.ChunkRef) int {
-	scheme := copies.SchemeOf(c.Scheme)
-	site, err := mgr.Placement.Locate(c.ID, scheme)
-	if err != nil {
-		return 0
-	}
-	left := 0
-	for i := range site.Width() {
-		node := site.Now(i)
-		if node != placement.None && string(node) != mgr.Cluster.NodeID && site.Former(i) == nil && mgr.Cluster.IsReplicaNode(string(node)) {
-			left++
-		}
-	}
-	return max(left-scheme.Data, 0)
-}
 
 // repairPart is the missing chunks of an owner whose margin is at most some number.
 type repairPart struct {
