@@ -219,6 +219,7 @@ func (n *Node) shutdown() error {
 	}
 	if n.copies != nil {
 		n.copies.Close()
+		n.repair.SaveWatermarks()
 	}
 	if n.chunks != nil {
 		errs = append(errs, n.chunks.Close())

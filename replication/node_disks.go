@@ -41,7 +41,7 @@ func (n *Node) onDisksChanged(lost bool) {
 	n.disks.Remeasure.Notify()
 }
 
-// balanceTask stops under a hold, because an operator may be copying one disk after the other.
+// balanceTask stops during a GC pause, because an operator may be copying one disk after the other.
 func (n *Node) balanceTask() jobs.Task {
 	every := simhook.Size(simhook.BalanceEvery, time.Minute)
 	return jobs.Task{First: every, Every: every, Blocked: n.cluster.WhyGCPaused, Backlog: n.chunks.Imbalance,

@@ -18,7 +18,7 @@ const (
 	hintDelay   = 2 * time.Second // after the first try that fails; then four times as long, up to half a minute
 	hintTries   = 5
 	// tellTries is how often a holder is told of one chunk. Then it is away, and will be
-	// asked to compare all it has once it answers.
+	// asked to compare its chunks once it answers.
 	tellTries = 2
 	// commitTries is for a chunk that its owner does not reference: the upload may go on for an hour.
 	commitTries  = 32
@@ -184,7 +184,7 @@ func (s *Store) Report(c Chunk) {
 
 // Run deals with reports of missing and bad copies until ctx or the store ends:
 // those about this node it repairs, others it passes on to the holder. One that is away
-// is asked to compare everything as soon as it answers. A repair that comes to nothing
+// is asked to compare its chunks as soon as it answers. A repair that comes to nothing
 // is tried again for some minutes, then this node compares; while the chunk is not
 // committed, for an hour.
 func (s *Store) Run(ctx context.Context) {

@@ -17,7 +17,7 @@ import (
 const (
 	// balanceGap is by how much of their capacity two disks must differ before chunks move between them.
 	balanceGap = 0.05
-	// balanceStep bounds the bytes that are on two disks at a time.
+	// balanceStep is about the most bytes that are on two disks at a time.
 	balanceStep = 64 << 20
 	// balanceCopies is how many chunks are copied at a time, so that they share syncs.
 	balanceCopies = 4
@@ -31,12 +31,12 @@ func (s *Store) Balance(ctx context.Context, pace func(ctx context.Context, byte
 		from, to := fills[len(fills)-1].disk, fills[0].disk
 		return diskMove{s, from, to, pace}.run(ctx, newDonor(ctx, from).take(balanceStep))
 	}
-	donors := map[*disk]*donor{}
+	donors, finished := map[*disk]*donor{}, map[[2]*disk]bool{}
 	for ctx.Err() == nil {
 		if _, err := s.Usage(); err != nil { // it measures the free space
 			return object.WithOp(err, "chunk.balance", "", "")
 		}
-		from, to, ok := widestGap(s.fills(), func(d *disk) bool { return donors[d] == nil || !donors[d].exhausted })
+		from, to, ok := widestGap(s.fills(), finished)
 		if !ok {
 			return nil
 		}
@@ -44,8 +44,11 @@ func (s *Store) Balance(ctx context.Context, pace func(ctx context.Context, byte
 			donors[from.disk] = newDonor(ctx, from.disk)
 		}
 		progress.Note(ctx)
-		batch := donors[from.disk].take(min(from.surplusOver(to), balanceStep))
-		if err := (diskMove{s, from.disk, to.disk, pace}).run(ctx, batch); err != nil {
+		batch := donors[from.disk].take(from.surplusOver(to))
+		err := diskMove{s, from.disk, to.disk, pace}.run(ctx, batch)
+		if len(batch) == 0 || object.IsKind(err, object.KindNoSpace) {
+			finished[[2]*disk{from.disk, to.disk}] = true
+		} else if err != nil {
 			return object.WithOp(err, "chunk.balance", "", "")
 		}
 	}
@@ -55,7 +58,7 @@ func (s *Store) Balance(ctx context.Context, pace func(ctx context.Context, byte
 // Imbalance estimates the bytes that Balance has yet to move.
 func (s *Store) Imbalance() (bytes int64) {
 	fills := s.fills()
-	if _, _, ok := widestGap(fills, func(*disk) bool { return true }); !ok {
+	if _, _, ok := widestGap(fills, nil); !ok {
 		return 0
 	}
 	var all fill
@@ -98,11 +101,11 @@ func (s *Store) fills() (list []fill) {
 	return list
 }
 
-// widestGap picks the fullest disk that can give, and the emptiest on another device.
-func widestGap(fills []fill, canGive func(*disk) bool) (from, to fill, ok bool) {
+// widestGap picks the fullest disk, and the emptiest on another device. It passes over the finished pairs.
+func widestGap(fills []fill, finished map[[2]*disk]bool) (from, to fill, ok bool) {
 	for _, from := range slices.Backward(fills) {
 		for _, to := range fills {
-			if from.ratio()-to.ratio() > balanceGap && from.disk.device != to.disk.device && canGive(from.disk) {
+			if from.ratio()-to.ratio() > balanceGap && from.disk.device != to.disk.device && !finished[[2]*disk{from.disk, to.disk}] {
 				return from, to, true
 			}
 		}
@@ -112,9 +115,8 @@ func widestGap(fills []fill, canGive func(*disk) bool) (from, to fill, ok bool) 
 
 // donor hands out the chunks of a disk in the order in which a scrub reads them, each once.
 type donor struct {
-	next      source // a page of files or a pack at a time, with the space that each chunk takes
-	pending   []entry
-	exhausted bool
+	next    source // a page of files or a pack at a time, with the space that each chunk takes
+	pending []entry
 }
 
 func newDonor(ctx context.Context, d *disk) *donor {
@@ -149,17 +151,18 @@ func (ps *packSet) recordsIn(number uint32) (list []entry) {
 	return list
 }
 
-// take returns chunks of up to so many bytes, all of one pack if they are in one. That spares
-// compaction a half-empty pack. If the next chunk alone is larger, the disk has given enough.
-func (d *donor) take(bytes int64) (batch []entry) {
+// take returns one step's chunks, of up to so many bytes. They are all of one pack if they are in one,
+// which spares compaction a half-empty pack.
+func (d *donor) take(limit int64) (batch []entry) {
 	if len(d.pending) == 0 {
 		d.pending, _ = d.next()
 	}
-	for len(d.pending) > 0 && int64(d.pending[0].size) <= bytes {
-		bytes -= int64(d.pending[0].size)
+	for bytes := int64(0); len(d.pending) > 0 && bytes < balanceStep; {
+		if bytes += int64(d.pending[0].size); bytes > limit {
+			break
+		}
 		batch, d.pending = append(batch, d.pending[0]), d.pending[1:]
 	}
-	d.exhausted = len(batch) == 0
 	return batch
 }
 

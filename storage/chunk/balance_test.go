@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/spindle"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -91,6 +92,18 @@ func TestBalanceGivesANewDiskItsShareAndThenRests(t *testing.T) {
 	}
 }
 
+func TestBalanceMovesChunksOfTheLargestSize(t *testing.T) {
+	s, data := openTwoDisks(t, vfs.NewPowerCut(), 4*MaxLength, "/old"), noise(MaxLength, 1)
+	for n := range 3 {
+		mustPut(t, s, id(n), data)
+	}
+	must(t, s.Attach("/new", nil))
+	must(t, s.Measure(ctx))
+	if must(t, s.Balance(ctx, unpaced)); s.diskAt("/new").size() == 0 {
+		t.Errorf("none of %d bytes has moved", s.Imbalance())
+	}
+}
+
 func TestBalanceLeavesDirectoriesOfOneDevice(t *testing.T) {
 	s := newLopsided(t, vfs.NewPowerCut(), 40)
 	s.diskAt("/new").device = s.diskAt("/old").device
@@ -102,7 +115,7 @@ func TestBalanceLeavesDirectoriesOfOneDevice(t *testing.T) {
 
 // The listing has passed the new disk's end when the chunks arrive there.
 func TestListingMissesNoChunkThatMoves(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newLopsided(t, vfs.NewPowerCut(), 12*listPage)
 		want := collect(t, s.Store, 1, object.ChunkID{})
 		var got []object.ChunkID

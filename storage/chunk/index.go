@@ -135,6 +135,16 @@ func (x *index) packsWhere(match func(packInfo) bool) (list []packInfo) {
 	return list
 }
 
+// end returns the number of the last pack in the upper half, and its size in the lower.
+func (x *index) end() (last uint64) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, p := range x.packs {
+		last = max(last, uint64(p.number)<<32+uint64(p.size))
+	}
+	return last
+}
+
 func (x *index) packCount() int {
 	x.mu.Lock()
 	defer x.mu.Unlock()

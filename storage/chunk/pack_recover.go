@@ -98,13 +98,13 @@ func (r recovery) run(fromCheckpoint bool) (err error) {
 			return err
 		}
 	}
-	if from == (position{}) {
-		r.disk.store.reindexed.Store(true)
-	}
 	r.skipNumber(from.pack)
 	names, err := r.disk.listPacks()
 	if err != nil {
 		return err
+	}
+	if from == (position{}) && len(names) > 0 {
+		r.disk.store.reindexed.Store(true)
 	}
 	if fromCheckpoint && from == (position{}) && len(names) > 1 {
 		r.disk.log.Info("the index has no checkpoint; reading the markers of all packs", "dir", r.disk.dir, "packs", len(names))

@@ -43,7 +43,17 @@ func (s *Store) EstimateCount() (chunks int64) {
 	return chunks
 }
 
-// Reindexed reports whether an index was built without a checkpoint. Packs may then have vanished
+// PackEnds returns where each disk's last pack ends, by the disk's directory. A disk whose number is
+// lower than it once was may have returned to an earlier state.
+func (s *Store) PackEnds() map[string]uint64 {
+	ends := map[string]uint64{}
+	for _, d := range s.disks() {
+		ends[d.dir] = d.packs.index.Load().end()
+	}
+	return ends
+}
+
+// Reindexed reports whether packs were indexed without a checkpoint. Others may then have vanished
 // without a call of Options.OnPackRemoved.
 func (s *Store) Reindexed() bool { return s.reindexed.Load() }
 

@@ -1,9 +1,11 @@
 package data_test
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -22,10 +24,14 @@ func largeFarm(t *testing.T, objects int, rest time.Duration) *farm {
 		Must(t, err)
 	}
 	f.fill(t, "old", objects, 20_000)
+	f.advance(t)
+	return f
+}
+
+func (f *farm) advance(t *testing.T) {
 	for _, n := range f.nodes {
 		_ = n.Parts.Repair.AdvanceTask().Run(t.Context()) // it never fails
 	}
-	return f
 }
 
 // compared returns the records that the comparisons of the nodes' present processes have read.
@@ -106,14 +112,92 @@ func TestLossDuringAnAbsenceIsRepaired(t *testing.T) {
 	}
 }
 
+func TestRestoredDiskIsRepaired(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := largeFarm(t, 24, time.Hour)
+		cfg := f.nodes[3].Config
+		dir, old := cfg.StoragePaths[1], filepath.Join(t.TempDir(), "old")
+		Must(t, f.nodes[3].Close())
+		Must(t, os.CopyFS(old, os.DirFS(dir)))
+		f.nodes[3] = OpenMember(t, cfg)
+		f.fill(t, "new", 24, 20_000)
+		f.advance(t)
+		Must(t, f.nodes[3].Close())
+		Must(t, os.RemoveAll(dir))
+		Must(t, os.CopyFS(dir, os.DirFS(old)))
+		f.nodes[3] = OpenMember(t, cfg)
+		awaitWhole(t, f, f.nodes[3])
+	})
+}
+
+func TestQuarantinedChunksAreRepairedAfterARestart(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := largeFarm(t, 24, time.Hour)
+		n := f.nodes[3]
+		slowRepairs(t, n)
+		for _, c := range LiveChunks(t, n)[:12] {
+			Must(t, n.Parts.Chunks.Quarantine(t.Context(), c.ID, os.ErrInvalid))
+		}
+		Must(t, n.Close())
+		f.nodes[3] = OpenMember(t, n.Config)
+		awaitWhole(t, f, f.nodes[3])
+	})
+}
+
+// The first start rebuilds the index, and the second finds nothing wrong with it.
+func TestLossIsRepairedAfterAFailedStart(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := largeFarm(t, 48, time.Hour)
+		cfg := f.nodes[3].Config
+		CloseAll(t, f.nodes...)
+		Must(t, os.RemoveAll(filepath.Join(cfg.StoragePaths[1], "index")))
+		Must(t, StoredChunks(t, cfg.StoragePaths[1])[0].Lose())
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if _, err := Open(ctx, cfg); err == nil {
+			t.Fatal("the node has started without a majority")
+		}
+		var starts sync.WaitGroup
+		for i, n := range f.nodes {
+			starts.Go(func() { f.nodes[i] = OpenMember(t, n.Config) })
+		}
+		starts.Wait()
+		awaitWhole(t, f, f.nodes[3])
+	})
+}
+
+func TestWatermarksOutlastAPausedScrubAndADiskWithoutPacks(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := largeFarm(t, 0, time.Hour)
+		f.fill(t, "file", 6, 1500_000)
+		f.advance(t)
+		paused, pause := context.WithCancel(t.Context())
+		pause()
+		if f.nodes[3].Parts.Repair.ScrubChunks(paused, false) == nil {
+			t.Fatal("the scrub has ended")
+		}
+		Must(t, f.nodes[3].Close())
+		f.nodes[3] = OpenMember(t, f.nodes[3].Config)
+		awaitWhole(t, f, f.nodes[3])
+		if got := compared(f.nodes[3:]); got > 0 {
+			t.Errorf("%d records were compared", got)
+		}
+	})
+}
+
+// slowRepairs lets a node fetch a shard of 20,000 bytes in a second.
+func slowRepairs(t *testing.T, n *Node) {
+	setRepairRate(t, n, 20_000)
+	WaitFor(t, "the rate", func() bool { return n.Parts.Repair.Moves.Repair.Rate() == 20_000 })
+}
+
 // The map shows neither loss. The other node has not noticed its own.
 func TestRepairBeginsWithChunksThatAnotherNodeLacksToo(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		f := newFarm(t, 4, "rs:2+2")
 		f.fill(t, "old", 60, 20_000)
 		n, other := f.nodes[0], f.nodes[1]
-		setRepairRate(t, n, 20_000) // a shard a second
-		WaitFor(t, "the rate", func() bool { return n.Parts.Repair.Moves.Repair.Rate() == 20_000 })
+		slowRepairs(t, n)
 		var all []object.ChunkID
 		for _, c := range LiveChunks(t, n) {
 			all = append(all, c.ID)

@@ -23,7 +23,7 @@ func (mgr *Manager) CompareOnce(ctx context.Context) (remaining bool, err error)
 func (mgr *Manager) catchUp(ctx context.Context) (remaining bool, err error) {
 	counts := &mgr.Moves.counts
 	reported := counts.reportedMissing.Load()
-	defer mgr.saveWatermarks()
+	defer mgr.SaveWatermarks()
 	c, err := mgr.compare(ctx)
 	if err != nil {
 		return true, err
@@ -43,7 +43,6 @@ type comparison struct {
 
 // compare fetches the chunks that this node lacks after the owners' watermarks.
 func (mgr *Manager) compare(ctx context.Context) (*comparison, error) {
-	mgr.followDisks()
 	c := &comparison{Manager: mgr, rebuild: &rebuild{}, margins: newMargins(mgr)}
 	if !mgr.hasAnySlot() {
 		mgr.Moves.counts.backlog.reset()
@@ -52,8 +51,8 @@ func (mgr *Manager) compare(ctx context.Context) (*comparison, error) {
 		return c, nil
 	}
 	c.rebuild = mgr.beginRebuild(ctx)
+	mgr.SaveWatermarks() // a discard must outlast a crash during the pass
 	c.generation = mgr.watermarks.currentGeneration()
-	mgr.saveWatermarks() // a discard must outlast a crash during the pass
 	queue := newRepairQueue()
 	var fetching errgroup.Group
 	fetching.Go(func() (errs error) { // at once, but the counting does not wait for it: it may take days

@@ -54,6 +54,7 @@ func (mgr *Manager) fetchPending(ctx context.Context, width int, todo map[int]*i
 				g.Go(func() error {
 					ok, lost, err := mgr.fetch(gctx, c, mgr.Moves.Fetch)
 					if lost {
+						mgr.watermarks.distrust(owner)
 						mgr.Moves.counts.backlog.change(owner, func(l *deficit) { l.lost++ })
 					}
 					if ok {

@@ -18,12 +18,12 @@ import (
 const (
 	// marginBatch is how many missing chunks share one request to each of their replica nodes.
 	marginBatch = 1024
-	// marginTimeout bounds that request, and a node that has failed it is not asked for marginPause.
+	// marginTimeout bounds that request, and a node that has failed it gets none for marginPause.
 	marginTimeout, marginPause = 2 * time.Second, time.Minute
 )
 
 // margins finds how many more copies or shards the chunks that this node lacks can lose. The map does
-// not show a lost disk, so it asks their other replica nodes. A margin only orders the repairs, so it
+// not show a lost disk, so it queries their other replica nodes. A margin only orders the repairs, so it
 // may be wrong. It is safe for concurrent use.
 type margins struct {
 	mgr *Manager
@@ -56,7 +56,7 @@ func (m *margins) batched(ctx context.Context, report func(c namespace.ChunkRef,
 func (m *margins) of(ctx context.Context, batch []namespace.ChunkRef) []int {
 	positions := map[placement.NodeID][]int{}
 	for i, c := range batch {
-		for _, node := range m.otherHolders(c) {
+		for _, node := range m.otherReplicaNodes(c) {
 			positions[node] = append(positions[node], i)
 		}
 	}
@@ -86,8 +86,8 @@ func (m *margins) of(ctx context.Context, batch []namespace.ChunkRef) []int {
 	return found
 }
 
-// otherHolders returns a chunk's replica nodes, but for this one and those that are gone.
-func (m *margins) otherHolders(c namespace.ChunkRef) (nodes []placement.NodeID) {
+// otherReplicaNodes returns a chunk's replica nodes, but for this one and those that are gone.
+func (m *margins) otherReplicaNodes(c namespace.ChunkRef) (nodes []placement.NodeID) {
 	site, err := m.mgr.Placement.Locate(c.ID, copies.SchemeOf(c.Scheme))
 	if err != nil {
 		return nil
@@ -101,7 +101,7 @@ func (m *margins) otherHolders(c namespace.ChunkRef) (nodes []placement.NodeID) 
 }
 
 // request returns the response of serveHas. A node that does not respond has nothing. Until an upgrade
-// is finished no node is asked, and each has everything.
+// is finished it sends no request, and each node has everything.
 func (m *margins) request(ctx context.Context, node placement.NodeID, ids []byte) []byte {
 	if !m.mgr.Cluster.Uses(formats.ManyDisks) {
 		return slices.Repeat([]byte{1}, len(ids)/object.ChunkIDSize)

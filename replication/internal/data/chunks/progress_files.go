@@ -8,7 +8,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-const opProgress = vfs.Op("scrub.mark")
+const opProgress = vfs.Op("chunks.progress")
 
 // progress is the content of a file under MetadataPath that only saves work, so failures are logged.
 type progress interface {
@@ -27,6 +27,14 @@ func readProgress[T progress](mgr *Manager, name string) T {
 		return none
 	}
 	return content
+}
+
+func removeProgress(mgr *Manager, name string) {
+	err := mgr.FS.Remove(opProgress, filepath.Join(mgr.MetadataPath, name))
+	if err == nil {
+		err = mgr.FS.SyncDir(opProgress, mgr.MetadataPath)
+	}
+	mgr.Background.LogFailure("removing "+name, err)
 }
 
 func writeProgress[T progress](mgr *Manager, name string, content T) {

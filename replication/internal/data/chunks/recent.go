@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
+	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -29,7 +30,7 @@ const (
 	recentPageChunks = 1024
 	// advanceInterval is how often the watermarks follow the owners, so that those still remember them.
 	advanceInterval = 5 * time.Minute
-	// noWatermark is after every entry, so a request for it returns only the owner's last.
+	// noWatermark stands for none. It is after every entry, so no leader remembers it.
 	noWatermark = math.MaxUint64
 )
 
@@ -122,15 +123,22 @@ func (mgr *Manager) requestRecentOnce(ctx context.Context, owner object.Partitio
 	return page, err
 }
 
-// missingIn returns the chunks of a page that this node should store and lacks.
-func (mgr *Manager) missingIn(page recentPage) (missing []namespace.ChunkRef) {
+// missingIn returns the chunks of a page that this node should store and lacks. awaited reports that it
+// lacks one for a slot that is moving here, or whose placement it does not know yet.
+func (mgr *Manager) missingIn(page recentPage) (missing []namespace.ChunkRef, awaited bool) {
 	mgr.Moves.Compared.Add(int64(len(page.Chunks)))
+	self := placement.NodeID(mgr.Cluster.NodeID)
 	for _, c := range page.Chunks {
-		if mgr.StoresNow(placement.NodeID(mgr.Cluster.NodeID), c) && !mgr.has(c.ID) {
+		site, err := mgr.Placement.Locate(c.ID, copies.SchemeOf(c.Scheme))
+		switch {
+		case err == nil && site.Shard(self) < 0 || mgr.has(c.ID):
+		case err == nil && site.Now(site.Shard(self)) == self:
 			missing = append(missing, c)
+		default:
+			awaited = true
 		}
 	}
-	return missing
+	return missing, awaited
 }
 
 // eachMissing calls report for each live chunk of an owner that this node lacks. It reads only those
@@ -141,20 +149,25 @@ func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, r
 		return noWatermark, mgr.compareWhole(ctx, owner, r, report)
 	}
 	page := recentPage{Through: mgr.watermarks.get(owner), More: true}
+	through, blocked := page.Through, false
 	for page.More {
 		var err error
 		if page, err = mgr.requestRecent(ctx, owner, page.Through); err != nil {
 			return noWatermark, err
 		}
-		for _, c := range mgr.missingIn(page) {
+		missing, awaited := mgr.missingIn(page)
+		for _, c := range missing {
 			report(c)
+		}
+		if blocked = blocked || awaited; !blocked {
+			through = page.Through
 		}
 	}
 	if page.Forgotten {
 		mgr.watermarks.drop(owner)
 		return page.Through, mgr.compareWhole(ctx, owner, r, report)
 	}
-	return page.Through, nil
+	return through, nil
 }
 
 // AdvanceTask moves the watermarks past the chunks that this node has. It fetches nothing, and its
@@ -168,7 +181,7 @@ func (mgr *Manager) AdvanceTask() jobs.Task {
 		if err := errors.Join(errs...); err != nil {
 			mgr.Log.Debug("some watermarks of the comparison were not advanced", "err", err)
 		}
-		mgr.saveWatermarks()
+		mgr.SaveWatermarks()
 		return jobs.ErrSkipped // the job's history is that of its repairs
 	}}
 }
@@ -177,8 +190,11 @@ func (mgr *Manager) advance(ctx context.Context, owner object.PartitionID) (err 
 	generation := mgr.watermarks.currentGeneration()
 	page := recentPage{Through: mgr.watermarks.get(owner)}
 	for more := page.Through != noWatermark; more; more = page.More {
-		if page, err = mgr.requestRecent(ctx, owner, page.Through); err != nil || page.Forgotten || len(mgr.missingIn(page)) > 0 {
+		if page, err = mgr.requestRecent(ctx, owner, page.Through); err != nil || page.Forgotten {
 			return err
+		}
+		if missing, awaited := mgr.missingIn(page); len(missing) > 0 || awaited {
+			return nil
 		}
 		mgr.watermarks.raise(generation, owner, page.Through)
 	}

@@ -167,6 +167,7 @@ const maxDamaged = 1024
 func (mgr *Manager) OnCorrupt(id object.ChunkID, _ error) {
 	mgr.Moves.counts.corrupt.Add(1)
 	mgr.distrustMoves()
+	mgr.watermarks.distrust(id.Owner) // the queue does not outlast the process
 	mgr.ScrubSoon()
 	mgr.repairLater(id)
 }
@@ -184,6 +185,7 @@ func (mgr *Manager) repairLater(id object.ChunkID) {
 // scrub or a read served by another node, may have ended.
 func (mgr *Manager) DamageTask() jobs.Task {
 	return jobs.Task{First: compareInterval, Every: compareInterval, Wake: mgr.quarantined, Run: func(ctx context.Context) (failed error) {
+		mgr.SaveWatermarks()
 		for range len(mgr.damaged) {
 			id := <-mgr.damaged
 			failed = cmp.Or(failed, mgr.Coord.InView(ctx, id.Owner, func(v *namespace.View) error {

@@ -81,7 +81,7 @@ func (mgr *Manager) ScrubChunks(ctx context.Context, resume bool) error {
 	mgr.Background.LogFailure("looking for missing files before the scrub", mgr.Store.Measure(ctx))
 	run := &scrubRun{Manager: mgr, left: mgr.Store.DiskSizes()}
 	err := run.allDisks(ctx, progress.Disks)
-	if run.damaged.Load() > 0 || err != nil {
+	if run.damaged.Load() > 0 || err != nil && ctx.Err() == nil {
 		mgr.compareFully()
 	}
 	if ctx.Err() != nil {

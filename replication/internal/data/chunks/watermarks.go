@@ -3,7 +3,6 @@ package chunks
 import (
 	"cmp"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -31,8 +30,8 @@ type comparedState struct {
 	// since, or zero.
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended,omitzero"`
-	// Disks has the IDs of the disks on which those chunks are, in order.
-	Disks []string `json:"disks"`
+	// Disks has the disks on which those chunks are, by their IDs, with their chunk.Store.PackEnds.
+	Disks map[string]uint64 `json:"disks"`
 }
 
 // watermarks is safe for concurrent use.
@@ -41,9 +40,9 @@ type watermarks struct {
 
 	mu    sync.Mutex // guards what follows
 	state comparedState
-	// generation counts the discards, so that a pass raises no watermark over a loss.
+	// generation counts the discards and the losses, so that a pass raises no watermark over a loss.
 	generation int
-	// suspect means that a process has ended, with its reports of chunks below the watermarks.
+	// suspect means that a report of a missing chunk below the watermarks may have been lost.
 	suspect bool
 	unsaved bool
 }
@@ -80,12 +79,25 @@ func (w *watermarks) raise(generation int, owner object.PartitionID, through uin
 func (w *watermarks) discard() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.discardLocked()
+}
+
+func (w *watermarks) discardLocked() {
 	w.generation++
 	w.state = comparedState{Began: time.Now(), Disks: w.state.Disks}
 	w.suspect, w.unsaved = false, true
 }
 
-// drop is discard for one owner.
+// distrust is drop for an owner of which this node has lost a chunk, perhaps during a pass.
+func (w *watermarks) distrust(owner object.PartitionID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.generation++
+	delete(w.state.Through, owner)
+	w.unsaved = true
+}
+
+// drop makes the next comparison of an owner a whole one.
 func (w *watermarks) drop(owner object.PartitionID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -142,54 +154,55 @@ func (mgr *Manager) fullRest() time.Duration {
 	return simhook.Size(simhook.CompareRest, cmp.Or(mgr.CompareRest, rest))
 }
 
-// disksInUse returns the IDs of the disks whose chunks count as stored, in order.
-func (mgr *Manager) disksInUse() (ids []string) {
-	for dir := range mgr.Store.DiskSizes() {
+// disksInUse returns the disks whose chunks count as stored, as comparedState has them.
+func (mgr *Manager) disksInUse() map[string]uint64 {
+	disks := map[string]uint64{}
+	for dir, end := range mgr.Store.PackEnds() {
 		if mgr.Store.Failure(dir) == nil {
-			ids = append(ids, mgr.DiskID(dir))
+			disks[mgr.DiskID(dir)] = end
 		}
 	}
-	slices.Sort(ids)
-	return ids
+	return disks
 }
 
 // loadWatermarks keeps the stored ones only if the disks seem to be as the last process left them.
+// Otherwise it removes them, because the next start may no longer see the difference.
 func (mgr *Manager) loadWatermarks() {
-	if !mgr.Store.Reindexed() {
-		mgr.watermarks.state = readProgress[comparedState](mgr, watermarksName)
+	w := &mgr.watermarks
+	w.state = readProgress[comparedState](mgr, watermarksName)
+	disks := mgr.disksInUse()
+	if mgr.Store.Reindexed() || !maps.EqualFunc(w.state.Disks, disks, func(stored, now uint64) bool { return stored <= now }) {
+		if w.any() {
+			removeProgress(mgr, watermarksName)
+		}
+		w.state.Disks = disks
+		w.discard()
 	}
-	mgr.watermarks.markSuspect()
-	mgr.followDisks()
+	w.markSuspect()
 }
 
-// followDisks discards the watermarks if other disks are in use than they were made with.
-func (mgr *Manager) followDisks() {
-	w, disks := &mgr.watermarks, mgr.disksInUse()
-	w.mu.Lock()
-	same := slices.Equal(w.state.Disks, disks)
-	w.mu.Unlock()
-	if same {
-		return
-	}
-	w.discard()
+// followDisks records the state of the disks, and discards the watermarks if they were made with
+// others. It returns a copy of the result, and whether that differs from the one returned last.
+func (mgr *Manager) followDisks() (state comparedState, changed bool) {
+	w := &mgr.watermarks
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.state.Disks, w.unsaved = disks, true
+	disks := mgr.disksInUse() // under the lock, so that the packs' ends cover every watermark
+	if !maps.EqualFunc(w.state.Disks, disks, func(_, _ uint64) bool { return true }) {
+		w.discardLocked()
+	}
+	changed = w.unsaved || !maps.Equal(w.state.Disks, disks)
+	w.state.Disks, w.unsaved = disks, false
+	state = w.state
+	state.Through = maps.Clone(state.Through)
+	return state, changed
 }
 
-func (mgr *Manager) saveWatermarks() {
-	if !mgr.Cluster.Uses(formats.ManyDisks) {
-		return
-	}
-	mgr.followDisks()
-	w := &mgr.watermarks
-	w.saving.Lock()
-	defer w.saving.Unlock()
-	w.mu.Lock()
-	state, unsaved := w.state, w.unsaved
-	state.Through, w.unsaved = maps.Clone(state.Through), false
-	w.mu.Unlock()
-	if unsaved {
+// SaveWatermarks runs followDisks, and stores the result once the cluster's upgrade is finished.
+func (mgr *Manager) SaveWatermarks() {
+	mgr.watermarks.saving.Lock()
+	defer mgr.watermarks.saving.Unlock()
+	if state, changed := mgr.followDisks(); changed && mgr.Cluster.Uses(formats.ManyDisks) {
 		writeProgress(mgr, watermarksName, state)
 	}
 }
