@@ -85,7 +85,7 @@ func TestCheckCanBeFollowedAndReadAgain(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		f := newFixture(t, Options{})
 		f.want(404, "GET", "/cluster/checks/last", "")
-		f.want(404, "GET", "/cluster/checks/0123.stranger", "")
+		f.want(404, "GET", "/cluster/checks/0123.nonmember", "")
 		var started api.CheckStatus
 		check(t, json.Unmarshal([]byte(f.want(202, "POST", "/cluster/checks", "").body), &started))
 		if started.Result != nil || !started.Ended.IsZero() || started.Total == 0 {

@@ -14,12 +14,12 @@ import (
 // This file runs a check on the checking node. See "The job" in DESIGN.md.
 
 const (
-	patienceDivisor = 10
-	maxPatience     = 10 * time.Minute
+	timeoutDivisor = 10
+	maxTimeout     = 10 * time.Minute
 )
 
-// patienceAt returns how long a check of some age waits for a failure to end.
-func patienceAt(age time.Duration) time.Duration { return min(age/patienceDivisor, maxPatience) }
+// timeoutAt returns how long a check of some age waits for a failure to end.
+func timeoutAt(age time.Duration) time.Duration { return min(age/timeoutDivisor, maxTimeout) }
 
 // job is this node's part as a checking node. The lock order is starting, mu.
 type job struct {
@@ -101,14 +101,14 @@ func (svc *Service) runJob(ctx context.Context) error {
 	return err
 }
 
-// mayRetry records a failed run, and reports whether the check still has patience.
+// mayRetry records a failed run, and reports whether the timeout allows another.
 func (j *job) mayRetry() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.failingSince.IsZero() {
 		j.failingSince = time.Now()
 	}
-	return time.Since(j.failingSince)+retryPause < patienceAt(j.failingSince.Sub(j.record.Running.Started))
+	return time.Since(j.failingSince)+retryPause < timeoutAt(j.failingSince.Sub(j.record.Running.Started))
 }
 
 // continueCheck makes the passes of a check, from a checkpoint on.
@@ -123,7 +123,7 @@ func (svc *Service) continueCheck(ctx context.Context, status Status, checkpoint
 		s = state{Era: era, Pass: c.pass}
 	}
 	c.pass, c.helpers = s.Pass, &leaders{svc: svc}
-	c.patience = func() time.Duration { return max(1, patienceAt(time.Since(status.Started))) } // 0 would never grow
+	c.timeout = func() time.Duration { return max(1, timeoutAt(time.Since(status.Started))) } // 0 would never grow
 	c.checkpoint = func() { svc.recordStep(status, &s) }
 	for c.Stage != stageDamage {
 		if err := svc.runPass(ctx, c); err != nil {

@@ -130,8 +130,8 @@ type checker struct {
 	self, subject string
 	// helpers survey the partitions that they lead; nil if this node works alone.
 	helpers helpers
-	// patience returns how long to wait for a node that has just failed to respond.
-	patience func() time.Duration
+	// timeout returns how long to wait for a node that has just failed to respond.
+	timeout func() time.Duration
 	// checkpoint is called after each step, when the pass can be encoded and later continued.
 	checkpoint func()
 	// For tests: a hook, the number of detail walks, and the most rows in one.
@@ -145,7 +145,7 @@ type checker struct {
 func newChecker(store target, limits Limits) *checker {
 	limits.Page = cmp.Or(limits.Page, maxPage)
 	return &checker{pass: newPass(limits), store: store, limits: limits,
-		patience: func() time.Duration { return 0 }, checkpoint: func() {}}
+		timeout: func() time.Duration { return 0 }, checkpoint: func() {}}
 }
 
 // step makes a change that records progress.
@@ -169,12 +169,12 @@ func (c *checker) remaining() []object.PartitionID {
 	return slices.DeleteFunc(c.store.partitions(), func(p object.PartitionID) bool { return c.Done[p] })
 }
 
-// persist calls try until it reports true, or the patience since its first failure has run out.
+// persist calls try until it reports true, or the timeout since its first failure has run out.
 func (c *checker) persist(ctx context.Context, try func() bool) {
 	if try() {
 		return
 	}
-	for end := time.Now().Add(c.patience()); time.Until(end) >= retryPause; progress.Note(ctx) {
+	for end := time.Now().Add(c.timeout()); time.Until(end) >= retryPause; progress.Note(ctx) {
 		if wait.Sleep(ctx, retryPause) != nil || try() {
 			return
 		}

@@ -78,7 +78,7 @@ func (run *comparison) comparePartition(ctx context.Context, id object.Partition
 			return err
 		}
 		if attempt == 1 {
-			waitUntil = time.Now().Add(run.c.patience())
+			waitUntil = time.Now().Add(run.c.timeout())
 		}
 		if err != nil || len(failures) > 0 && attempt < compareAttempts || run.mayReturn(failures) && time.Until(waitUntil) >= retryPause {
 			if err := wait.Sleep(ctx, retryPause); err != nil {

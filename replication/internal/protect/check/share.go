@@ -54,7 +54,7 @@ func (c *checker) surveyRemaining(ctx context.Context, sum *findings) error {
 				if object.IsKind(err, object.KindNotSupported) {
 					return nil
 				}
-				return wait.Sleep(ctx, min(c.patience(), electionPause))
+				return wait.Sleep(ctx, min(c.timeout(), electionPause))
 			})
 		}
 		if err := group.Wait(); err != nil {
@@ -105,7 +105,7 @@ func (c *checker) requestFor(p object.PartitionID) workRequest {
 	c.stepping.Lock()
 	defer c.stepping.Unlock()
 	return workRequest{Key: workKey{Pass: c.Hash.Seed, Survey: true, Round: c.Rechecks, Partition: p}, Subject: c.self,
-		Unreachable: slices.Collect(maps.Keys(c.Unreachable)), Patience: c.patience(), Sums: c.limits.Sums}
+		Unreachable: slices.Collect(maps.Keys(c.Unreachable)), Timeout: c.timeout(), Sums: c.limits.Sums}
 }
 
 func (c *checker) addPartition(sum *findings, p object.PartitionID, f *findings) {
@@ -121,8 +121,8 @@ func (c *checker) surveyAsRequested(ctx context.Context, req workRequest, v targ
 	if req.Subject != c.self {
 		c.subject = req.Subject
 	}
-	if began := time.Now(); req.Patience > 0 { // it grows with the age of the check
-		c.patience = func() time.Duration { return patienceAt(req.Patience*patienceDivisor + time.Since(began)) }
+	if began := time.Now(); req.Timeout > 0 { // it grows with the age of the check
+		c.timeout = func() time.Duration { return timeoutAt(req.Timeout*timeoutDivisor + time.Since(began)) }
 	}
 	for _, node := range req.Unreachable {
 		c.Unreachable[node] = unreachableNode{}

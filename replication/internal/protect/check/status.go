@@ -167,7 +167,7 @@ func (svc *Service) follow(ctx context.Context, s Status) (_ Status, err error) 
 			err = object.Errorf(next.ErrorKind, "%s", next.Error)
 		case err == nil:
 			s, seen = next, time.Now()
-		case types.IsTransient(err) && time.Since(seen) < min(s.Age, maxPatience):
+		case types.IsTransient(err) && time.Since(seen) < min(s.Age, maxTimeout):
 			err = wait.Sleep(ctx, retryPause)
 		case types.IsTransient(err), object.IsKind(err, object.KindNotFound):
 			if err = wait.Sleep(ctx, passPause); err == nil {

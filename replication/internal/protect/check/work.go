@@ -44,7 +44,7 @@ type workRequest struct {
 
 	Subject     string        `cbor:"3,keyasint,omitempty"` // the checking node
 	Unreachable []string      `cbor:"4,keyasint,omitempty"`
-	Patience    time.Duration `cbor:"5,keyasint,omitempty"`
+	Timeout     time.Duration `cbor:"5,keyasint,omitempty"`
 	Sums        int           `cbor:"6,keyasint,omitempty"`
 }
 
