@@ -32,6 +32,7 @@ var floors = map[string]int{
 	"internal/fingerprint":            2,
 	"internal/digest":                 0,
 	"internal/filelock":               0,
+	"internal/follow":                 11,
 	"internal/formats":                0,
 	"internal/inject":                 0,
 	"internal/testkit/sim":            25,
