@@ -70,10 +70,11 @@ type (
 	UpgradeState  = upgrade.State
 	UpgradeNode   = upgrade.Node
 
-	ProblemKind = check.ProblemKind
-	Problem     = check.Problem
-	CheckReport = check.Report
-	CheckStatus = check.Status
+	ProblemKind  = check.ProblemKind
+	Problem      = check.Problem
+	CheckOptions = check.Options
+	CheckReport  = check.Report
+	CheckStatus  = check.Status
 
 	BucketUsage    = quota.BucketUsage
 	BucketHoldings = quota.BucketHoldings

@@ -10,17 +10,22 @@ import (
 )
 
 // Check verifies the invariants of the whole store, and reports what is broken. It is one pass by this
-// node alone, which stops when ctx ends. On a store in use, a change may appear as a problem.
+// node alone, which stops when ctx ends. On a store in use, a change may appear as a problem. It
+// reads the headers of all chunks, unless the cluster is a single node.
 func (n *Node) Check(ctx context.Context) (*CheckReport, error) {
 	return n.checker.Check(ctx)
 }
 
-// RunCheck starts the job that checks the store, or joins the check that is running, and returns when
-// that is done. The check goes on if ctx ends.
-func (n *Node) RunCheck(ctx context.Context) (CheckStatus, error) { return n.checker.Run(ctx) }
+// RunCheck starts the job that checks the store, and returns when that is done. It first waits for a
+// check that began earlier. The check goes on if ctx ends.
+func (n *Node) RunCheck(ctx context.Context, o CheckOptions) (CheckStatus, error) {
+	return n.checker.Run(ctx, o)
+}
 
 // StartCheck is as api.Client.StartCheck.
-func (n *Node) StartCheck(ctx context.Context) (CheckStatus, error) { return n.checker.Start(ctx) }
+func (n *Node) StartCheck(ctx context.Context, o CheckOptions) (CheckStatus, error) {
+	return n.checker.Start(ctx, o)
+}
 
 // AwaitCheck is as api.Client.AwaitCheck.
 func (n *Node) AwaitCheck(ctx context.Context, id string) (CheckStatus, error) {

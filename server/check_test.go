@@ -49,6 +49,15 @@ func TestCheck(t *testing.T) {
 		if !r.OK || len(r.Findings) != 0 || r.Inodes < 3 || r.Dentries < 3 || r.Chunks != 4 || r.Extents != 4 || r.Node == "" || r.Truncated {
 			t.Fatalf("a sound store: %+v", r)
 		}
+		if r.AllHeaders || r.NamesOnly != 4 {
+			t.Errorf("a single node compares only names: %+v", r)
+		}
+		if a := f.want(200, "GET", "/cluster/check?headers=true", ""); !strings.Contains(a.body, `"all_headers":true`) {
+			t.Errorf("with all headers: %s", a.body)
+		}
+		if s, err := f.client.RunCheck(t.Context(), api.CheckOptions{Headers: true}); err != nil || !s.Headers || !s.Result.AllHeaders || s.Result.NamesOnly != 0 {
+			t.Errorf("with all headers: %+v, %v", s, err)
+		}
 		files := chunkFiles(t, dir)
 		if len(files) != 4 {
 			t.Fatalf("%d chunk files", len(files))

@@ -1743,9 +1743,11 @@ paths:
         disk. It also compares the replicas of each partition by hash, for which it appends one empty entry to the partition's log.
         It reads all metadata and no data, which is verified whenever it is read. A problem is reported only if three passes find it,
         so that a change in progress is not mistaken for one; a difference between replicas needs only one pass. The result is exact if
-        `open` and `garbage` are 0. The request starts a check, or joins the one that is running, and responds when that is done. The
-        check goes on if the client leaves. Refused (409, Conflict) while the job `check` is paused. A node of 0.4.0 refuses a second
-        check (409, Busy), and ends one after 30 minutes.
+        `open` and `garbage` are 0. The request waits for a check that is running, starts another, and responds when that is done.
+        The check goes on if the client leaves. Refused (409, Conflict) while the job `check` is paused. A node of 0.4.0 refuses a second
+        check (409, Busy), ends one after 30 minutes, and refuses `headers` (400, InvalidArgument).
+      parameters:
+        - {name: headers, in: query, schema: {type: boolean}, description: "as for POST /cluster/checks"}
       responses:
         "200": {description: The findings; `ok` is true if there are none but `stray-data`, content: {application/json: {schema: {$ref: "#/components/schemas/CheckResult"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -1757,6 +1759,8 @@ paths:
       description: >-
         Starts what GET /cluster/check waits for. It is safe to repeat. Refused (409, Conflict) while the job `check` is paused. Nodes before
         0.5.0 lack the routes under /cluster/checks (404, NotSupported).
+      parameters:
+        - {name: headers, in: query, schema: {type: boolean}, description: "read the header of every copy and shard; refused (409, Busy) while a check without it is running. Otherwise a cluster reads headers for 30 minutes, and a single node reads none"}
       responses:
         "202": {description: The check that is running, content: {application/json: {schema: {$ref: "#/components/schemas/CheckStatus"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -3675,11 +3679,12 @@ components:
         problems: {type: array, items: {type: string}, description: nodes that did not respond}
     CheckStatus:
       type: object
-      required: [id, node, started, seconds, pass, stage, done, total]
+      required: [id, node, headers, started, seconds, pass, stage, done, total]
       additionalProperties: false
       properties:
         id: {type: string}
         node: {type: string, description: the node that began the check}
+        headers: {type: boolean, description: it was asked to read all headers}
         started: {type: string, format: date-time}
         ended: {type: string, format: date-time, description: "absent while it runs; otherwise it has `result` or `error`"}
         seconds: {type: number, description: "from its start until now, or until its end"}
@@ -3701,6 +3706,8 @@ components:
         dentries: {type: integer}
         extents: {type: integer}
         chunks: {type: integer}
+        all_headers: {type: boolean, description: "the header of every copy and shard was compared with its record, on the nodes that responded; absent otherwise, and before 0.5.0"}
+        names_only: {type: integer, minimum: 1, description: "chunks whose headers were not read, so that only their file names were compared"}
         open: {type: integer, description: changes in progress; not an error}
         garbage: {type: integer, description: items waiting to be reclaimed; not an error}
         replicas: {type: integer, description: replicas of partitions that were compared; absent before 0.4.0}
@@ -3722,7 +3729,8 @@ components:
     FindingKind:
       type: string
       description: |
-        Stable values for programs; later versions may add more. `missing-data`: a chunk is recorded but its file is not on disk.
+        Stable values for programs; later versions may add more. `missing-data`: a chunk is recorded but its file is not on disk
+        or has the wrong header.
         `references`: a chunk's reference count is wrong. `names`: names, inodes, types and link counts are inconsistent. `stray-data`: a
         chunk file is on disk but not recorded. `not-checked`: a node did not respond, so its data was not checked. `locks`: the locks on a
         file are inconsistent. `usage`: a bucket's recorded usage is wrong. `snapshots`: the records kept for snapshots are inconsistent.

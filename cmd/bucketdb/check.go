@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
-	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -19,7 +18,8 @@ import (
 // checkCommand has the cluster compare its store with its invariants.
 func (a *app) checkCommand() *cobra.Command {
 	var timeout time.Duration
-	var last, attach bool
+	var last bool
+	var o api.CheckOptions
 	c := &cobra.Command{
 		Use:   "check",
 		Short: "Check the consistency of the store",
@@ -32,13 +32,18 @@ then starts another, because that one may have missed recent damage; --attach on
 check goes on if the command ends; 'bucketdb cluster jobs pause check' suspends it. A node of 0.4.0
 checks by itself, only while the command waits, and for at most 30 minutes.
 
+A chunk's header shows a misplaced shard, or a file that is not the recorded one, but costs a disk
+seek. A cluster reads headers for the first 30 minutes, and compares only the file names of the
+remaining chunks. A single node compares only names. --headers reads all headers, which can take
+days on hard disks. The report says which was done.
+
 The check also compares the replicas of each partition: it appends an empty entry to the
 partition's log, and every replica hashes its metadata as of that entry. Nodes before 0.4.0 cannot
 take part. The report names them, and they do not change the exit code.
 
 The report explains each kind of finding and what to do about it. For scripts, --json lists
 the kinds under "findings":
-  missing-data  a chunk is recorded, but its file is not on disk
+  missing-data  a chunk is recorded, but its file is not on disk or has the wrong header
   references    a chunk's reference count is wrong
   names         names, inodes, types and link counts are inconsistent
   stray-data    a chunk is on disk but not recorded; harmless, and the node deletes it
@@ -61,7 +66,7 @@ violated or the check could not run; and 2 for a usage error.`,
 				ctx, cancel = context.WithTimeout(ctx, timeout)
 				defer cancel()
 			}
-			s, err := a.check(ctx, last, attach)
+			s, err := a.check(ctx, last, o)
 			if err != nil {
 				return err
 			}
@@ -82,13 +87,14 @@ violated or the check could not run; and 2 for a usage error.`,
 	a.endpointFlag(c)
 	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
 	c.Flags().BoolVar(&last, "last", false, "print the report of the last check, and start none")
-	c.Flags().BoolVar(&attach, "attach", false, "accept the report of a check that is already running")
+	c.Flags().BoolVar(&o.Attach, "attach", false, "accept the report of a check that is already running")
+	c.Flags().BoolVar(&o.Headers, "headers", false, "read the header of every copy and shard, however long it takes")
 	c.Flags().DurationVar(&timeout, "timeout", 0, "stop waiting after this `TIME` (default: no limit)")
 	return c
 }
 
 // check returns a check that has a result.
-func (a *app) check(ctx context.Context, last, attach bool) (s api.CheckStatus, _ error) {
+func (a *app) check(ctx context.Context, last bool, o api.CheckOptions) (s api.CheckStatus, _ error) {
 	client, err := a.client(api.ClientOptions{})
 	if err != nil {
 		return s, err
@@ -99,10 +105,13 @@ func (a *app) check(ctx context.Context, last, attach bool) (s api.CheckStatus, 
 			err = object.Errorf(object.KindInternal, "the last check has no result")
 		} else if object.IsKind(err, object.KindNotFound) {
 			err = cli.Advise(err, "Run the command without --last, or bring back the node that began the last check.")
+		} else if err == nil && o.Headers && !s.Result.AllHeaders {
+			err = cli.Advise(object.Errorf(object.KindNotFound, "the last check did not read all headers"), "Run the command without --last.")
 		}
 		return s, err
 	}
-	if s, err = a.runCheck(ctx, client, attach); object.IsKind(err, object.KindNotSupported) && s.ID == "" {
+	o.Progress = a.checkProgress()
+	if s, err = client.RunCheck(ctx, o); object.IsKind(err, object.KindNotSupported) && s.ID == "" && !o.Headers {
 		s.Result, err = a.checkInOneRequest(ctx)
 	}
 	switch {
@@ -115,56 +124,15 @@ func (a *app) check(ctx context.Context, last, attach bool) (s api.CheckStatus, 
 	return s, err
 }
 
-// maxCheckAbsence bounds the wait for the node that runs a check.
-const maxCheckAbsence = 10 * time.Minute
-
-// runCheck starts or joins a check, and returns its result. Without attach, it does not accept one
-// that began noticeably before the call.
-func (a *app) runCheck(ctx context.Context, client *api.Client, attach bool) (api.CheckStatus, error) {
-	s, err := client.StartCheck(ctx)
-	if earlier := s.ID; err == nil && s.Seconds >= 1 && !attach {
-		fmt.Fprintf(a.io.err, "a check has been running since %s; another follows it, unless you use --attach\n", s.Started.Local().Format(time.DateTime))
-		if s, err = a.followCheck(ctx, client, s); err != nil || s.ID != earlier {
-			return s, err
-		}
-		s, err = client.StartCheck(ctx)
-	}
-	if err != nil {
-		return s, err
-	}
-	return a.followCheck(ctx, client, s)
-}
-
-// followCheck waits for the result of a check. If the check's node fails, it waits for
-// that as long as the check had run, and then starts another.
-func (a *app) followCheck(ctx context.Context, client *api.Client, s api.CheckStatus) (_ api.CheckStatus, err error) {
-	show := a.checkProgress()
-	for seen := time.Now(); err == nil && s.Result == nil; {
-		show(s)
-		var next api.CheckStatus
-		next, err = client.AwaitCheck(ctx, s.ID)
-		away := object.IsKind(err, object.KindUnavailable) || object.IsKind(err, object.KindTimeout) || object.IsKind(err, object.KindOverload)
-		switch {
-		case err == nil && next.Error != "":
-			err = object.Errorf(object.ParseKind(next.ErrorKind), "the check has failed on node %s: %s", next.Node, next.Error)
-		case err == nil:
-			s, seen = next, time.Now()
-		case away && time.Since(seen).Seconds() < min(s.Seconds, maxCheckAbsence.Seconds()):
-			err = wait.Sleep(ctx, time.Second)
-		case away || object.IsKind(err, object.KindNotFound):
-			if err = wait.Sleep(ctx, 100*time.Millisecond); err == nil {
-				s, err = client.StartCheck(ctx)
-				seen = time.Now()
-			}
-		}
-	}
-	return s, err
-}
-
 // checkProgress returns a function that prints a line whenever a check that is not brief has advanced.
-func (a *app) checkProgress() func(api.CheckStatus) {
+func (a *app) checkProgress() func(api.CheckStatus, bool) {
 	shown := ""
-	return func(s api.CheckStatus) {
+	announced := false
+	return func(s api.CheckStatus, earlier bool) {
+		if earlier && !announced {
+			fmt.Fprintf(a.io.err, "a check has been running since %s; another follows it, unless you use --attach\n", s.Started.Local().Format(time.DateTime))
+			announced = true
+		}
 		unit := "partitions"
 		if s.Stage == "directories" {
 			unit = "nodes"
@@ -197,6 +165,11 @@ func (a *app) printCheck(r api.CheckResult, ended time.Time) error {
 		fmt.Fprintf(w, "ended\t%s\n", ended.Local().Format(time.DateTime))
 	}
 	fmt.Fprintf(w, "checked\t%d inodes, %d names, %d extents, %d chunks\n", r.Inodes, r.Dentries, r.Extents, r.Chunks)
+	if r.AllHeaders {
+		fmt.Fprintf(w, "headers\tall read\n")
+	} else if r.NamesOnly > 0 {
+		fmt.Fprintf(w, "headers\tnot read for %d chunks, of which only names were compared; --headers reads all\n", r.NamesOnly)
+	}
 	fmt.Fprintf(w, "in progress\t%d changes, %d removals (not errors)\n", r.Open, r.Garbage)
 	if r.Replicas > 0 {
 		fmt.Fprintf(w, "replicas\t%d compared by hash\n", r.Replicas)

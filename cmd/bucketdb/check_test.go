@@ -60,7 +60,7 @@ func TestCheckFollowsTheJob(t *testing.T) {
 	defer srv.Close()
 	wantRun(t, srv.URL, "cluster check", exitOK, "checking for 1m30s: node n2, pass 1, survey: 3 of 65 partitions",
 		"checking for .* 40 of 65 partitions", "result +every invariant holds")
-	wantRun(t, srv.URL, "cluster check", exitFailure, "bucketdb: the check has failed on node n2: partition 2 has no leader")
+	wantRun(t, srv.URL, "cluster check", exitFailure, "bucketdb: the check on node n2 has no result: partition 2 has no leader")
 }
 
 // The report names each kind as programs know it, and says where it was cut off.
@@ -146,4 +146,23 @@ func TestCheckAcceptsAnEarlierOneOnlyWithAttach(t *testing.T) {
 		defer srv.Close()
 		wantRun(t, srv.URL, command, want)
 	}
+}
+
+func TestCheckWithHeadersAcceptsNoReportOfNames(t *testing.T) {
+	t.Parallel()
+	srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s := api.CheckStatus{ID: "1", Result: &api.CheckResult{OK: true, Chunks: 7, NamesOnly: 5}}
+		if r.URL.Query().Has("headers") {
+			s.Result.AllHeaders, s.Result.NamesOnly = true, 0
+		}
+		_ = json.NewEncoder(w).Encode(s)
+	}))
+	defer srv.Close()
+	wantRun(t, srv.URL, "cluster check", exitOK, "headers +not read for 5 chunks, .*")
+	wantRun(t, srv.URL, "cluster check --headers", exitOK, "headers +all read")
+	wantRun(t, srv.URL, "cluster check --headers --last", exitFailure, "bucketdb: the last check did not read all headers")
+
+	old := newNodeThatChecksAlone(&api.CheckResult{OK: true})
+	defer old.Close()
+	wantRun(t, old.URL, "cluster check --headers", exitFailure, ".* needs a node of version 0.5.0 .*")
 }

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"net/url"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/follow"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // CheckResult is the response to GET /cluster/check. It counts what was examined, and lists the
@@ -17,6 +20,11 @@ type CheckResult struct {
 	Dentries int `json:"dentries"`
 	Extents  int `json:"extents"`
 	Chunks   int `json:"chunks"`
+	// AllHeaders means that the header of every copy and shard was compared with its record, on the nodes
+	// that responded. Otherwise NamesOnly counts the chunks of which only the file names were. A node
+	// of 0.4.0 sets neither: it reads the other nodes' headers, and not its own.
+	AllHeaders bool `json:"all_headers,omitempty"`
+	NamesOnly  int  `json:"names_only,omitempty"`
 	// Open counts unfinished changes, and Garbage what is waiting to be reclaimed. Neither is a
 	// fault. If both are zero, the check is exact; otherwise a finding may be due to an unfinished
 	// change.
@@ -73,8 +81,8 @@ func (r *CheckResult) Problems() (n int) {
 
 // Check verifies the invariants of the store. It reads all metadata and lists all chunks, but does
 // not read their content. The node responds only when it is done, so a large store needs a long ctx
-// and ClientOptions.AnswerTimeout. It joins a check that is running, and the check goes on if ctx
-// ends. A node of 0.4.0 fails with KindBusy instead, and stops.
+// and ClientOptions.AnswerTimeout. It first waits for a check that is running, and the check goes on
+// if ctx ends. A node of 0.4.0 fails with KindBusy instead, and stops. RunCheck has more options.
 func (c *Client) Check(ctx context.Context) (r CheckResult, err error) {
 	const absent = -1
 	r.Replicas = absent
@@ -93,7 +101,8 @@ const checkJobRelease = "0.5.0"
 // CheckStatus describes a check. One that has ended has a Result, or else an Error.
 type CheckStatus struct {
 	ID      string    `json:"id"`
-	Node    string    `json:"node"` // that began it
+	Node    string    `json:"node"`    // that began it
+	Headers bool      `json:"headers"` // it was asked to read all headers
 	Started time.Time `json:"started"`
 	Ended   time.Time `json:"ended,omitzero"`
 	Seconds float64   `json:"seconds"` // from its start until now, or until its end
@@ -110,13 +119,47 @@ type CheckStatus struct {
 	ErrorKind string       `json:"error_kind,omitempty"` // the name of an object.Kind
 }
 
+// CheckOptions are the options of StartCheck and RunCheck.
+type CheckOptions struct {
+	// Headers makes the check read the header of every copy and shard, which can take days on hard
+	// disks. Otherwise a cluster reads headers for 30 minutes, and a single node reads none.
+	Headers bool
+
+	// Attach makes RunCheck accept a check that began earlier, and so may have missed recent damage.
+	Attach bool
+	// Progress, unless nil, gets each status of a check that RunCheck waits for. earlier means that
+	// another check will follow this one.
+	Progress func(s CheckStatus, earlier bool)
+}
+
+// RunCheck starts a check, and returns it once it has a Result. Without Attach, it first waits for one
+// that is running. If the node that runs the check fails, RunCheck waits for it as long as the check had
+// run, up to ten minutes, and then starts another. It fails like StartCheck, or with the check's error,
+// and then returns the last status that it has seen. The check goes on if ctx ends.
+func (c *Client) RunCheck(ctx context.Context, o CheckOptions) (CheckStatus, error) {
+	return follow.Check[CheckStatus]{
+		Start: func(ctx context.Context) (CheckStatus, error) { return c.StartCheck(ctx, o) },
+		Await: c.AwaitCheck,
+		State: func(s CheckStatus) follow.State {
+			return follow.State{ID: s.ID, Node: s.Node, Age: time.Duration(s.Seconds * float64(time.Second)),
+				Done: s.Result != nil, Error: s.Error, ErrorKind: object.ParseKind(s.ErrorKind)}
+		},
+		Attach:   o.Attach,
+		Progress: o.Progress,
+	}.Run(ctx)
+}
+
 // StartCheck starts what Check waits for, unless a check is running, and describes that check. It fails
-// with KindConflict while the job "check" is paused.
+// with KindConflict while the job "check" is paused, and with KindBusy if o asks for all headers and the
+// running check may read fewer.
 //
 // Like AwaitCheck and LastCheck, it needs the owner role. It passes over endpoints that run 0.4.0 or
 // older, and fails with KindNotSupported if all do.
-func (c *Client) StartCheck(ctx context.Context) (s CheckStatus, err error) {
+func (c *Client) StartCheck(ctx context.Context, o CheckOptions) (s CheckStatus, err error) {
 	k := &call{op: "check", method: "POST", path: "/cluster/checks", since: checkJobRelease, misses: map[int]int{}, slow: true}
+	if o.Headers {
+		k.query = url.Values{"headers": {"true"}}
+	}
 	return s, c.doJSON(ctx, k, &s)
 }
 

@@ -102,7 +102,7 @@ func runCheckAt(t *testing.T, n *Node) func() replication.CheckStatus {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		var err error
-		s, err = n.RunCheck(ctx)
+		s, err = n.RunCheck(ctx, replication.CheckOptions{})
 		done <- err
 	}()
 	return func() replication.CheckStatus {
@@ -131,8 +131,8 @@ func TestLeadersShareACheck(t *testing.T) {
 				t.Errorf("%v surveyed partition %d, which %s leads", s.by[p], p, leader)
 			}
 		}
-		if want := CheckWholeAtRest(t, nodes[0]); !reflect.DeepEqual(first.Report, want) {
-			t.Errorf("the leaders found %+v, and one node %+v", first.Report, want)
+		if want, err := nodes[0].Check(t.Context()); err != nil || len(want.Problems) > 0 || !reflect.DeepEqual(first.Report, want) {
+			t.Errorf("the leaders found %+v, and one node %+v, %v", first.Report, want, err)
 		}
 	})
 }
@@ -195,7 +195,7 @@ func TestCheckOutlastsANodeWhileTwoClientsWait(t *testing.T) {
 			s := surveys{each: each}
 			nodes := clusterToCheck(t, &s)
 			chunks := len(LiveChunks(t, nodes[0]))
-			started, err := nodes[0].StartCheck(t.Context())
+			started, err := nodes[0].StartCheck(t.Context(), replication.CheckOptions{})
 			Must(t, err)
 			first, second := runCheckAt(t, nodes[1-tc.victim]), runCheckAt(t, nodes[2])
 			s.await(t, checkedPartitions-2)
@@ -238,14 +238,14 @@ func TestCheckOutlastsItsClientAndAPause(t *testing.T) {
 		assert.Kind(t, err, object.KindNotFound)
 		brief, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		if _, err := n.RunCheck(brief); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := n.RunCheck(brief, replication.CheckOptions{}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatal(err)
 		}
 		s.await(t, 4)
 		if job := jobOfCheck(n); job.State != api.JobRunning || job.Backlog != checkedPartitions-3 {
 			t.Errorf("the job is %+v", job)
 		}
-		status, err := n.StartCheck(ctx)
+		status, err := n.StartCheck(ctx, replication.CheckOptions{})
 		if err != nil || status.Stage != "survey" || status.Done != 3 || status.Total != checkedPartitions || status.Pass != 1 {
 			t.Errorf("the progress is %+v, %v", status, err)
 		}
@@ -254,7 +254,7 @@ func TestCheckOutlastsItsClientAndAPause(t *testing.T) {
 		Must(t, err)
 		_, err = n.AwaitCheck(ctx, status.ID)
 		assert.Kind(t, err, object.KindConflict)
-		_, err = n.RunCheck(ctx)
+		_, err = n.RunCheck(ctx, replication.CheckOptions{})
 		assert.Kind(t, err, object.KindConflict)
 		_, err = n.PauseJob(ctx, jobs.Check, false)
 		Must(t, err)
@@ -301,7 +301,7 @@ func TestCheckBeginsAgainAfterARecovery(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		s := surveys{each: 10 * time.Second}
 		nodes := clusterToCheck(t, &s)
-		started, err := nodes[0].StartCheck(t.Context())
+		started, err := nodes[0].StartCheck(t.Context(), replication.CheckOptions{})
 		Must(t, err)
 		s.await(t, checkedPartitions-2)
 		CloseAll(t, nodes...)

@@ -14,9 +14,14 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+func checkOptions(c *gin.Context) (replication.CheckOptions, error) {
+	headers, err := httpx.BoolParam(rest.Query(c), "headers")
+	return replication.CheckOptions{Headers: headers}, err
+}
+
 // check is GET /cluster/check. The check goes on if the client leaves.
-func (s *Service) check(c *gin.Context) error {
-	status, err := s.untilClosing(c, s.Node.RunCheck)
+func (s *Service) check(c *gin.Context, o replication.CheckOptions) error {
+	status, err := s.untilClosing(c, func(ctx context.Context) (replication.CheckStatus, error) { return s.Node.RunCheck(ctx, o) })
 	if err != nil {
 		return err
 	}
@@ -24,11 +29,11 @@ func (s *Service) check(c *gin.Context) error {
 }
 
 // startCheck is POST /cluster/checks.
-func (s *Service) startCheck(c *gin.Context) error {
+func (s *Service) startCheck(c *gin.Context, o replication.CheckOptions) error {
 	if _, err := rest.Unconditional(c); err != nil {
 		return err
 	}
-	status, err := s.untilClosing(c, s.Node.StartCheck)
+	status, err := s.untilClosing(c, func(ctx context.Context) (replication.CheckStatus, error) { return s.Node.StartCheck(ctx, o) })
 	if err != nil {
 		return err
 	}
@@ -55,7 +60,7 @@ func (s *Service) awaitCheck(c *gin.Context, id string) error {
 
 func checkStatusOf(s replication.CheckStatus) api.CheckStatus {
 	out := api.CheckStatus{ID: s.ID, Node: s.Node, Started: s.Started.UTC(), Ended: s.Ended.UTC(), Seconds: s.Age.Seconds(),
-		Pass: max(1, s.Pass), Stage: s.Stage, Done: s.Done, Total: s.Total}
+		Pass: max(1, s.Pass), Stage: s.Stage, Done: s.Done, Total: s.Total, Headers: s.Headers}
 	if s.Report != nil {
 		out.Result = new(resultOf(s.Node, s.Report))
 	} else if s.Error != "" {
@@ -87,7 +92,8 @@ func isFault(p replication.Problem) bool { return p.Kind != replication.ProblemS
 // resultOf groups a report's problems by kind.
 func resultOf(node string, r *replication.CheckReport) api.CheckResult {
 	out := api.CheckResult{Node: node, OK: !slices.ContainsFunc(r.Problems, isFault), Inodes: r.Inodes, Dentries: r.Dentries, Extents: r.Extents, Chunks: r.Chunks,
-		Open: r.Open, Garbage: r.Garbage, Findings: []api.Finding{}, Truncated: len(r.Unlisted) > 0, Replicas: r.Replicas, Uncompared: r.Uncompared}
+		Open: r.Open, Garbage: r.Garbage, Findings: []api.Finding{}, Truncated: len(r.Unlisted) > 0, Replicas: r.Replicas, Uncompared: r.Uncompared,
+		AllHeaders: r.Headers == r.Chunks, NamesOnly: r.Chunks - r.Headers}
 	for _, kind := range replication.ProblemKinds() {
 		f := finding(kind)
 		f.Truncated, f.Unlisted = r.Truncated(kind), r.Unlisted[kind]
@@ -109,7 +115,7 @@ func finding(kind replication.ProblemKind) api.Finding {
 	f := api.Finding{Kind: kind.String()}
 	switch kind {
 	case replication.ProblemMissing:
-		f.Meaning = "A node lacks this chunk. Reads use the other nodes' copies or shards. Only if too few are left do they fail, with the error Corrupt."
+		f.Meaning = "A node lacks this chunk, or its file has the wrong header. Reads use the other nodes' copies or shards. Only if too few are left do they fail, with the error Corrupt."
 		f.Advice = "While 'bucketdb cluster status' shows a fault or copies that are being repaired, wait for that to end and check again. " +
 			"Check with 'bucketdb disk list' that no disk is missing. Look in quarantine/ under the storage paths for a " +
 			"damaged copy. Otherwise restore the damaged files from a backup, or upload them again. A lost chunk is reported until " +

@@ -37,12 +37,12 @@ type Node interface {
 	PauseJob(ctx context.Context, name string, pause bool) (api.Jobs, error)
 	QuotaEvaders() []string
 	Remove(ctx context.Context, node string) error
-	RunCheck(ctx context.Context) (replication.CheckStatus, error)
+	RunCheck(ctx context.Context, o replication.CheckOptions) (replication.CheckStatus, error)
 	RunJob(ctx context.Context, name, node string) (api.Jobs, error)
 	SetWeight(ctx context.Context, node string, weight uint32) error
 	SetZone(ctx context.Context, node, zone string) error
 	Settings(ctx context.Context) (replication.Settings, error)
-	StartCheck(ctx context.Context) (replication.CheckStatus, error)
+	StartCheck(ctx context.Context, o replication.CheckOptions) (replication.CheckStatus, error)
 	Status(ctx context.Context) (replication.Status, error)
 	TransferLeadership(ctx context.Context, partition object.PartitionID, to string, keep time.Duration) (leader string, err error)
 	Upgrade(ctx context.Context) (*replication.UpgradeStatus, error)
@@ -59,8 +59,8 @@ type Service struct {
 // Register declares the routes.
 func (s *Service) Register(handle rest.Router) {
 	handle("GET", "/cluster", rest.Counted, rest.Read, s.cluster)
-	handle("GET", "/cluster/check", rest.Counted, rest.Own, s.check)
-	handle("POST", "/cluster/checks", rest.Counted, rest.Own, s.startCheck)
+	handle("GET", "/cluster/check", rest.Counted, rest.Own, rest.With(checkOptions, s.check))
+	handle("POST", "/cluster/checks", rest.Counted, rest.Own, rest.With(checkOptions, s.startCheck))
 	handle("GET", "/cluster/checks/:check", rest.Counted, rest.Own, rest.With(checkParam, s.awaitCheck))
 	handle("GET", "/cluster/clients", rest.Counted, rest.Own, s.listClients)
 	handle("DELETE", "/cluster/clients/:session", rest.Counted, rest.Own, rest.With(rest.Session, s.evictClient))

@@ -58,9 +58,12 @@ type Service struct {
 // exact under load too.
 //
 // Check is one pass by this node alone, which stops when ctx ends; Start has the cluster make a check.
+// It reads all chunk headers, unless the cluster is a single node.
 // It uses at most 64 MiB at any store size, and walks a consistent, idle store once (see DESIGN.md).
 func (svc *Service) Check(ctx context.Context) (*Report, error) {
-	return svc.CheckWithin(ctx, defaultLimits())
+	limits := defaultLimits()
+	limits.Headers = nodeTarget{svc}.nodeCount() > 1
+	return svc.CheckWithin(ctx, limits)
 }
 
 // CheckWithin is like Check, with the given limits.
@@ -120,6 +123,7 @@ type Limits struct {
 	Sums        int           // per array (there are two), 8 bytes each; a power of two, at least 2
 	Rows        int           // per detail walk, about 130 bytes each
 	Page        int           // IDs in one request for a node's list; 0 for the default
+	Headers     bool          // read the header of every copy and shard
 	All         bool          // for tests: treat every ID as suspect
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -59,11 +60,22 @@ func (j *fileJoin) skipTo(id object.ChunkID) {
 	}
 }
 
+// localCopy is what a survey has learned of this node's copy or shard from its own list.
+type localCopy uint8
+
+const (
+	localUnknown  localCopy = iota // it is probed like the others, if this node has any part in the chunk
+	localPresumed                  // it counts as intact
+	localMissing                   // it was reported
+)
+
 // checkRecorded processes the next chunk record.
 func (j *fileJoin) checkRecorded(ch copies.Chunk) {
 	j.skipTo(ch.ID)
-	at := j.c.store.replicas(ch)
-	intact := at.here
+	at, headers, local := j.c.store.replicas(ch), j.c.takeHeader(ch.ID), localUnknown
+	if at.here && !headers {
+		local = localPresumed
+	}
 	switch {
 	case j.err != nil:
 		return
@@ -71,18 +83,25 @@ func (j *fileJoin) checkRecorded(ch copies.Chunk) {
 		j.step()
 	case at.here:
 		incomplete := j.c.store.beginSearch()
-		intact = !j.checkMissing(ch.ID) || incomplete() != nil // a disk that is away is presumed to have it
-		if !intact && !at.elsewhere {
-			j.c.addLost(ch.ID)
+		switch {
+		case !j.checkMissing(ch.ID):
+		case incomplete() != nil: // a disk that is away is presumed to have it
+			local = localPresumed
+		default:
+			local = localMissing
+			if !at.elsewhere {
+				j.c.addLost(ch.ID)
+			}
 		}
 	}
-	if at.elsewhere && j.ctx.Err() == nil {
-		j.checkElsewhere(ch, at, intact)
+	if (at.elsewhere || at.here && local == localUnknown) && j.ctx.Err() == nil {
+		j.checkReplicaNodes(ch, at, local, headers || at.unsettled)
 	}
 }
 
-// checkElsewhere looks for a chunk in the other nodes' lists, and probes it if they leave a doubt.
-func (j *fileJoin) checkElsewhere(ch copies.Chunk, at site, intactHere bool) {
+// checkReplicaNodes looks for a chunk in the other nodes' lists. It probes the chunk if they leave a
+// doubt, or if its headers are to be read.
+func (j *fileJoin) checkReplicaNodes(ch copies.Chunk, at site, local localCopy, headers bool) {
 	var listed, lacking, skipped []string
 	presumed := 0
 	for _, node := range at.others {
@@ -98,20 +117,20 @@ func (j *fileJoin) checkElsewhere(ch copies.Chunk, at site, intactHere bool) {
 		}
 	}
 	found := len(listed)
-	if intactHere {
+	if local == localPresumed {
 		found++
 	}
-	if !at.unsettled && len(listed)+len(skipped) == len(at.others) && found+presumed >= ch.Scheme.Data {
+	if !headers && len(listed)+len(skipped) == len(at.others) && found+presumed >= ch.Scheme.Data {
 		for _, node := range skipped {
 			j.c.recordUnreachable(node, 1, nil)
 		}
 		return
 	}
-	if at.unsettled || found <= ch.Scheme.Data { // whether it is lost depends on each header
+	if headers || found <= ch.Scheme.Data { // with so few, whether it is lost depends on each header
 		listed = nil
 	}
 	j.probes.Go(func() error {
-		err := j.c.checkRemote(j.ctx, ch, intactHere, listed, lacking)
+		err := j.c.probeChunk(j.ctx, ch, local, listed, lacking)
 		if err != nil {
 			j.fail(err)
 		}
@@ -119,20 +138,21 @@ func (j *fileJoin) checkElsewhere(ch copies.Chunk, at site, intactHere bool) {
 	})
 }
 
-// probeConcurrency is how many chunks are probed on other nodes at a time.
+// probeConcurrency is how many chunks are probed at a time.
 const probeConcurrency = 16
 
-// checkRemote reports a chunk that another replica node lacks. A node that does not respond is no
+// probeChunk reports a chunk that a replica node lacks. A node that does not respond is no
 // longer probed, and its chunks are only counted. Unless it is gone, it is presumed to have them.
 // So are the nodes in listed. Those in lacking did not list the chunk.
-func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere bool, listed, lacking []string) error {
+func (c *checker) probeChunk(ctx context.Context, ch copies.Chunk, local localCopy, listed, lacking []string) error {
+	progress.Note(ctx)
 	var list []copies.Holding
 	var skipped []string
 	var err error
 	c.persist(ctx, func() bool {
 		skipped = nil
 		list, err = c.store.probe(ctx, ch, func(node string) bool {
-			if slices.Contains(listed, node) {
+			if slices.Contains(listed, node) || node == c.self && local != localUnknown {
 				return false
 			}
 			unreachable := c.isUnreachable(node)
@@ -149,7 +169,7 @@ func (c *checker) checkRemote(ctx context.Context, ch copies.Chunk, intactHere b
 		return err
 	}
 	presumed := len(listed) // copies or shards on nodes that were not probed
-	if intactHere {
+	if local == localPresumed {
 		presumed++
 	}
 	for _, node := range skipped {

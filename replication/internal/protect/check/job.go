@@ -68,7 +68,7 @@ func (svc *Service) Task() jobs.Task {
 
 func (svc *Service) runJob(ctx context.Context) error {
 	if jobs.Requested(ctx) {
-		if _, err := svc.Start(ctx); err != nil {
+		if _, err := svc.Start(ctx, Options{}); err != nil {
 			return err
 		}
 	}
@@ -121,6 +121,7 @@ func (svc *Service) continueCheck(ctx context.Context, status Status, checkpoint
 	var s state
 	if decode(checkpoint, &s) != nil || s.Era != era {
 		s = state{Era: era, Pass: c.pass}
+		s.Pass.Headers = planHeaders(status, c.store.nodeCount())
 	}
 	c.pass, c.helpers = s.Pass, &leaders{svc: svc}
 	c.timeout = func() time.Duration { return max(1, timeoutAt(time.Since(status.Started))) } // 0 would never grow
@@ -135,7 +136,8 @@ func (svc *Service) continueCheck(ctx context.Context, status Status, checkpoint
 		}
 		c.step(func() {
 			s.Pass = newPass(c.limits)
-			s.Pass.Measured, c.pass = c.Measured, s.Pass
+			s.Pass.Measured, s.Pass.Headers = c.Measured, c.Headers.next(&c.findings)
+			c.pass = s.Pass
 		})
 		if err := wait.Sleep(ctx, passPause); err != nil {
 			return nil, err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -43,6 +44,8 @@ type findings struct {
 	Releasing   int
 	Unreachable map[string]unreachableNode // by node ID
 	Lost        map[object.ChunkID]bool
+	// HeaderEnds has the first chunk whose headers were not read, for each partition that has one.
+	HeaderEnds map[object.PartitionID]object.ChunkID
 }
 
 // unreachableNode is a node that failed to respond and is no longer probed.
@@ -53,7 +56,7 @@ type unreachableNode struct {
 
 func newFindings(limits Limits) *findings {
 	return &findings{Inodes: newSums(limits.Sums), Chunks: newSums(limits.Sums),
-		Unreachable: map[string]unreachableNode{}, Lost: map[object.ChunkID]bool{}}
+		Unreachable: map[string]unreachableNode{}, Lost: map[object.ChunkID]bool{}, HeaderEnds: map[object.PartitionID]object.ChunkID{}}
 }
 
 // add records a problem. Each kind has its own limit, so that many of one kind do not hide another.
@@ -73,6 +76,8 @@ func (f *findings) merge(other *findings) {
 	r, o := &f.Report, &other.Report
 	r.Inodes, r.Dentries, r.Extents, r.Chunks = r.Inodes+o.Inodes, r.Dentries+o.Dentries, r.Extents+o.Extents, r.Chunks+o.Chunks
 	r.Open, r.Garbage, f.Releasing = r.Open+o.Open, r.Garbage+o.Garbage, f.Releasing+other.Releasing
+	r.Headers += o.Headers
+	maps.Copy(f.HeaderEnds, other.HeaderEnds)
 	f.Inodes.merge(other.Inodes)
 	f.Chunks.merge(other.Chunks)
 	for _, p := range o.Problems {
@@ -103,9 +108,10 @@ func (f *findings) countSuspects() int { return f.Inodes.countSuspects() + f.Chu
 // pass is all that a pass has to remember.
 type pass struct {
 	findings
-	Hash  hasher
-	Stage stage
-	Done  map[object.PartitionID]bool // in this stage, round or walk
+	Hash    hasher
+	Headers headerPlan
+	Stage   stage
+	Done    map[object.PartitionID]bool // in this stage, round or walk
 
 	Skipped   map[string]*skippedNode // by node ID
 	Measured  map[string]bool         // the nodes that have read their directories, in this pass or an earlier
@@ -116,7 +122,7 @@ type pass struct {
 }
 
 func newPass(limits Limits) *pass {
-	return &pass{findings: *newFindings(limits), Hash: newHasher(), Done: map[object.PartitionID]bool{},
+	return &pass{findings: *newFindings(limits), Hash: newHasher(), Headers: headerPlan{Read: limits.Headers}, Done: map[object.PartitionID]bool{},
 		Skipped: map[string]*skippedNode{}, Measured: map[string]bool{}}
 }
 
@@ -128,6 +134,9 @@ type checker struct {
 	limits Limits
 	// self is this node, and subject the checking node if that is another.
 	self, subject string
+	// headers says which headers the survey of one partition reads, and began when that survey did.
+	headers headerRange
+	began   time.Time
 	// helpers survey the partitions that they lead; nil if this node works alone.
 	helpers helpers
 	// timeout returns how long to wait for a node that has just failed to respond.

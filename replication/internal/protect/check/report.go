@@ -68,6 +68,9 @@ func (p Problem) String() string { return p.Kind.String() + ": " + p.Text }
 type Report struct {
 	// The numbers of records examined. Chunks counts the records in the owner partitions.
 	Inodes, Dentries, Extents, Chunks int
+	// Headers counts the chunks whose headers were compared with their records, on all replica nodes
+	// that responded. Of the others, only the names of the files were compared.
+	Headers int
 	// Open counts transactions in progress, and Garbage the items awaiting reclamation. Neither is
 	// a fault, but when both are zero every count must be exact.
 	Open, Garbage int

@@ -105,7 +105,8 @@ func (c *checker) requestFor(p object.PartitionID) workRequest {
 	c.stepping.Lock()
 	defer c.stepping.Unlock()
 	return workRequest{Key: workKey{Pass: c.Hash.Seed, Survey: true, Round: c.Rechecks, Partition: p}, Subject: c.self,
-		Unreachable: slices.Collect(maps.Keys(c.Unreachable)), Timeout: c.timeout(), Sums: c.limits.Sums}
+		Unreachable: slices.Collect(maps.Keys(c.Unreachable)), Timeout: c.timeout(), Sums: c.limits.Sums,
+		Headers: c.Headers.rangeOf(p, time.Now())}
 }
 
 func (c *checker) addPartition(sum *findings, p object.PartitionID, f *findings) {
@@ -117,12 +118,12 @@ func (c *checker) addPartition(sum *findings, p object.PartitionID, f *findings)
 
 // surveyAsRequested makes a new checker survey one partition.
 func (c *checker) surveyAsRequested(ctx context.Context, req workRequest, v targetView) error {
-	c.Hash.Seed = req.Key.Pass
+	c.Hash.Seed, c.headers, c.began = req.Key.Pass, req.Headers, time.Now()
 	if req.Subject != c.self {
 		c.subject = req.Subject
 	}
-	if began := time.Now(); req.Timeout > 0 { // it grows with the age of the check
-		c.timeout = func() time.Duration { return timeoutAt(req.Timeout*timeoutDivisor + time.Since(began)) }
+	if req.Timeout > 0 { // it grows with the age of the check
+		c.timeout = func() time.Duration { return timeoutAt(req.Timeout*timeoutDivisor + time.Since(c.began)) }
 	}
 	for _, node := range req.Unreachable {
 		c.Unreachable[node] = unreachableNode{}

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/follow"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
-	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -24,6 +24,7 @@ const searchTimeout = 3 * time.Second
 type Status struct {
 	ID             string // a random number, a dot, and Node
 	Node           string // the checking node
+	Headers        bool   // it was asked to read all headers
 	Started, Ended time.Time
 	Age            time.Duration // until now or Ended, by the checking node's clock
 
@@ -63,8 +64,17 @@ type statusResponse struct {
 type known struct{ Running, Last, Requested *Status }
 
 // Start starts a check, unless a node that responds has one running. It describes that check, which
-// goes on when ctx ends. It fails with KindConflict while the job is paused.
-func (svc *Service) Start(ctx context.Context) (Status, error) {
+// goes on when ctx ends. It fails with KindConflict while the job is paused, and with KindBusy if the
+// running check may read fewer headers than o asks for.
+func (svc *Service) Start(ctx context.Context, o Options) (Status, error) {
+	s, err := svc.startOrJoin(ctx, o)
+	if err == nil && o.Headers && !s.Headers {
+		return Status{}, object.Errorf(object.KindBusy, "node %s is running a check that may not read all headers", s.Node)
+	}
+	return s, err
+}
+
+func (svc *Service) startOrJoin(ctx context.Context, o Options) (Status, error) {
 	if err := svc.Jobs.CheckResumed(jobs.Check); err != nil {
 		return Status{}, err
 	}
@@ -80,7 +90,7 @@ func (svc *Service) Start(ctx context.Context) (Status, error) {
 	}
 	id, self := types.RandomID(), svc.Cluster.NodeID
 	proposed := &Status{ID: hex.EncodeToString(id[:8]) + "." + self, Node: self, Started: time.Now(), Stage: stageReplicas.String(),
-		Total: int(svc.Coord.LastAnnounced()) + 1}
+		Total: int(svc.Coord.LastAnnounced()) + 1, Headers: o.Headers}
 	r.Running = proposed
 	j.replace(r)
 	first := proposed
@@ -143,40 +153,14 @@ func (svc *Service) Last(ctx context.Context) (Status, error) {
 
 // Run returns a check that is done, and that did not begin noticeably before the call. It waits for
 // an earlier one to end.
-func (svc *Service) Run(ctx context.Context) (Status, error) {
-	s, err := svc.Start(ctx)
-	if earlier := s.ID; err == nil && s.Age >= time.Second {
-		if s, err = svc.follow(ctx, s); err != nil || s.ID != earlier {
-			return s, err
-		}
-		s, err = svc.Start(ctx)
-	}
-	if err != nil {
-		return s, err
-	}
-	return svc.follow(ctx, s)
-}
-
-// follow waits for a check. If the checking node fails, it waits for that as long as the check had
-// run, up to ten minutes, and then starts another.
-func (svc *Service) follow(ctx context.Context, s Status) (_ Status, err error) {
-	for seen := time.Now(); err == nil && s.Report == nil; {
-		var next Status
-		switch next, err = svc.Await(ctx, s.ID); {
-		case err == nil && next.Error != "":
-			err = object.Errorf(next.ErrorKind, "%s", next.Error)
-		case err == nil:
-			s, seen = next, time.Now()
-		case types.IsTransient(err) && time.Since(seen) < min(s.Age, maxTimeout):
-			err = wait.Sleep(ctx, retryPause)
-		case types.IsTransient(err), object.IsKind(err, object.KindNotFound):
-			if err = wait.Sleep(ctx, passPause); err == nil {
-				s, err = svc.Start(ctx)
-				seen = time.Now()
-			}
-		}
-	}
-	return s, err
+func (svc *Service) Run(ctx context.Context, o Options) (Status, error) {
+	return follow.Check[Status]{
+		Start: func(ctx context.Context) (Status, error) { return svc.Start(ctx, o) },
+		Await: svc.Await,
+		State: func(s Status) follow.State {
+			return follow.State{ID: s.ID, Node: s.Node, Age: s.Age, Done: s.Report != nil, Error: s.Error, ErrorKind: s.ErrorKind}
+		},
+	}.Run(ctx)
 }
 
 // searchOthers returns the checks of the other nodes. One that does not respond, or runs 0.4.0, has none.

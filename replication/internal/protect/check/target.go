@@ -33,7 +33,7 @@ type target interface {
 	// list calls fn for up to limit chunk files of a node, in ID order, behind after and up to end. It
 	// reads only names.
 	list(ctx context.Context, node string, after, end object.ChunkID, limit int, fn func(object.ChunkID)) error
-	// probe looks for a chunk on the other replica nodes that include selects. It is safe for
+	// probe looks for a chunk on the replica nodes that include selects. It is safe for
 	// concurrent use.
 	probe(ctx context.Context, c copies.Chunk, include func(node string) bool) ([]copies.Holding, error)
 	// isGone reports whether the cluster has given a node up. It is safe for concurrent use.
@@ -174,8 +174,7 @@ func (c nodeTarget) list(ctx context.Context, node string, after, end object.Chu
 }
 
 func (c nodeTarget) probe(ctx context.Context, ch copies.Chunk, include func(node string) bool) ([]copies.Holding, error) {
-	here := c.replicas(ch).here // as a former or future holder, this node is probed like the others
-	list, err := c.svc.Copies.Look(ctx, ch, func(node string) bool { return (!here || node != c.svc.Cluster.NodeID) && include(node) })
+	list, err := c.svc.Copies.Look(ctx, ch, include)
 	c.svc.Probes.Add(int64(len(list)))
 	return list, err
 }

@@ -46,6 +46,7 @@ type workRequest struct {
 	Unreachable []string      `cbor:"4,keyasint,omitempty"`
 	Timeout     time.Duration `cbor:"5,keyasint,omitempty"`
 	Sums        int           `cbor:"6,keyasint,omitempty"`
+	Headers     headerRange   `cbor:"7,keyasint"`
 }
 
 type workResponse struct {
