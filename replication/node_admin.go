@@ -32,6 +32,9 @@ func (n *Node) AwaitCheck(ctx context.Context, id string) (CheckStatus, error) {
 	return n.checker.Await(ctx, id)
 }
 
+// CancelCheck is as api.Client.CancelCheck.
+func (n *Node) CancelCheck(ctx context.Context) (CheckStatus, error) { return n.checker.Cancel(ctx) }
+
 // LastCheck is as api.Client.LastCheck.
 func (n *Node) LastCheck(ctx context.Context) (CheckStatus, error) { return n.checker.Last(ctx) }
 

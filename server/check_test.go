@@ -104,6 +104,7 @@ func TestCheckCanBeFollowedAndReadAgain(t *testing.T) {
 		if last, err := f.client.LastCheck(t.Context()); err != nil || last.ID != started.ID || last.Ended.IsZero() || !last.Result.OK {
 			t.Errorf("the last check: %+v, %v", last, err)
 		}
+		f.want(404, "DELETE", "/cluster/checks", "")
 		f.want(200, "PUT", "/cluster/jobs/check/pause", "")
 		f.want(409, "POST", "/cluster/checks", "")
 		f.want(409, "GET", "/cluster/check", "")

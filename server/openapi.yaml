@@ -1764,6 +1764,16 @@ paths:
       responses:
         "202": {description: The check that is running, content: {application/json: {schema: {$ref: "#/components/schemas/CheckStatus"}}}}
         default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [cluster]
+      operationId: cancelCheck
+      summary: Cancel the check that is running
+      description: >-
+        Ends the check, also if it is paused or another node began it. A request to GET /cluster/check that waits for it fails (409,
+        Conflict), and the last result stays. Fails (404, NotFound) if no node that responds has a running check.
+      responses:
+        "200": {description: The check that was canceled, content: {application/json: {schema: {$ref: "#/components/schemas/CheckStatus"}}}}
+        default: {$ref: "#/components/responses/Problem"}
   /cluster/checks/{check}:
     parameters: [{name: check, in: path, required: true, schema: {type: string}, description: "a check's id, or `last` for the latest that has a result"}]
     get:

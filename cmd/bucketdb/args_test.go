@@ -88,6 +88,7 @@ func TestExitCodes(t *testing.T) {
 		{"cluster status x", exitUsage, "unknown command"},
 		{"snapshot delete box one", exitUsage, "unknown command"},
 		{"cluster check x", exitUsage, "unknown command"},
+		{"cluster check --cancel --last", exitUsage, "--cancel cannot be combined"},
 		{"cluster check --timeout 0", exitUsage, "--timeout is 0s"},
 		{"-metadata-reserve 1,5G", exitUsage, "not a size"},
 		{"--log-level loud ls", exitUsage, "--log-level"},

@@ -18,7 +18,7 @@ import (
 // checkCommand has the cluster compare its store with its invariants.
 func (a *app) checkCommand() *cobra.Command {
 	var timeout time.Duration
-	var last bool
+	var last, cancelRunning bool
 	var o api.CheckOptions
 	c := &cobra.Command{
 		Use:   "check",
@@ -29,8 +29,9 @@ and no data, and changes no data. The nodes share the work, and keep serving.
 
 The command starts a check, and shows its progress. If one is running, the command waits for it and
 then starts another, because that one may have missed recent damage; --attach only waits. The
-check goes on if the command ends; 'bucketdb cluster jobs pause check' suspends it. A node of 0.4.0
-checks by itself, only while the command waits, and for at most 30 minutes.
+check goes on if the command ends. --cancel ends it, and 'bucketdb cluster jobs pause check'
+suspends it. A node of 0.4.0 checks by itself, only while the command waits, and for at most 30
+minutes.
 
 A chunk's header shows a misplaced shard, or a file that is not the recorded one, but costs a disk
 seek. A cluster reads headers for the first 30 minutes, and compares only the file names of the
@@ -66,6 +67,12 @@ violated or the check could not run; and 2 for a usage error.`,
 				ctx, cancel = context.WithTimeout(ctx, timeout)
 				defer cancel()
 			}
+			if cancelRunning {
+				if last || o.Attach || o.Headers {
+					return cli.Usagef("--cancel cannot be combined with --last, --attach or --headers")
+				}
+				return a.cancelCheck(ctx)
+			}
 			s, err := a.check(ctx, last, o)
 			if err != nil {
 				return err
@@ -89,6 +96,7 @@ violated or the check could not run; and 2 for a usage error.`,
 	c.Flags().BoolVar(&last, "last", false, "print the report of the last check, and start none")
 	c.Flags().BoolVar(&o.Attach, "attach", false, "accept the report of a check that is already running")
 	c.Flags().BoolVar(&o.Headers, "headers", false, "read the header of every copy and shard, however long it takes")
+	c.Flags().BoolVar(&cancelRunning, "cancel", false, "cancel the check that is running, and start none")
 	c.Flags().DurationVar(&timeout, "timeout", 0, "stop waiting after this `TIME` (default: no limit)")
 	return c
 }
@@ -118,10 +126,31 @@ func (a *app) check(ctx context.Context, last bool, o api.CheckOptions) (s api.C
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
 		err = cli.Advise(object.Errorf(object.KindTimeout, "the check has not ended in time"),
 			"Run the command again with --attach and a longer --timeout. The check goes on meanwhile, unless the node runs 0.4.0.")
+	case object.IsKind(err, object.KindBusy) && o.Headers:
+		err = cli.Advise(err, "Wait for that check with --attach, or end it with --cancel. Then try again.")
+	case object.IsKind(err, object.KindConflict) && s.Error != "":
+		err = cli.Advise(err, "Run the command again for a new check, or with --last for the previous report.")
 	case object.IsKind(err, object.KindBusy):
 		err = cli.Advise(err, "Wait until the other check is done, then try again.")
 	}
 	return s, err
+}
+
+func (a *app) cancelCheck(ctx context.Context) error {
+	client, err := a.client(api.ClientOptions{})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	s, err := client.CancelCheck(ctx)
+	if err != nil {
+		return err
+	}
+	if a.asJSON {
+		return a.printJSON(s)
+	}
+	_, err = fmt.Fprintf(a.io.out, "canceled the check that node %s began at %s\n", cli.OneLine(s.Node), s.Started.Local().Format(time.DateTime))
+	return err
 }
 
 // checkProgress returns a function that prints a line whenever a check that is not brief has advanced.

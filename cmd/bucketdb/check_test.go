@@ -166,3 +166,15 @@ func TestCheckWithHeadersAcceptsNoReportOfNames(t *testing.T) {
 	defer old.Close()
 	wantRun(t, old.URL, "cluster check --headers", exitFailure, ".* needs a node of version 0.5.0 .*")
 }
+
+func TestCheckCancelStartsNoCheck(t *testing.T) {
+	t.Parallel()
+	srv := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != "DELETE" || r.URL.Path != "/cluster/checks" {
+			t.Errorf("a request %s %s", r.Method, r.URL)
+		}
+		_ = json.NewEncoder(w).Encode(api.CheckStatus{ID: "1", Node: "n2"})
+	}))
+	defer srv.Close()
+	wantRun(t, srv.URL, "cluster check --cancel", exitOK, "canceled the check that node n2 began at .*")
+}

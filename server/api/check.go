@@ -153,8 +153,8 @@ func (c *Client) RunCheck(ctx context.Context, o CheckOptions) (CheckStatus, err
 // with KindConflict while the job "check" is paused, and with KindBusy if o asks for all headers and the
 // running check may read fewer.
 //
-// Like AwaitCheck and LastCheck, it needs the owner role. It passes over endpoints that run 0.4.0 or
-// older, and fails with KindNotSupported if all do.
+// Like AwaitCheck, CancelCheck and LastCheck, it needs the owner role. It passes over endpoints that
+// run 0.4.0 or older, and fails with KindNotSupported if all do.
 func (c *Client) StartCheck(ctx context.Context, o CheckOptions) (s CheckStatus, err error) {
 	k := &call{op: "check", method: "POST", path: "/cluster/checks", since: checkJobRelease, misses: map[int]int{}, slow: true}
 	if o.Headers {
@@ -167,6 +167,13 @@ func (c *Client) StartCheck(ctx context.Context, o CheckOptions) (s CheckStatus,
 // the node that began the check no longer knows it, and with KindConflict while the check is paused.
 func (c *Client) AwaitCheck(ctx context.Context, id string) (s CheckStatus, err error) {
 	return s, c.doJSON(ctx, &call{op: "check", method: "GET", path: "/cluster/checks/" + url.PathEscape(id), since: checkJobRelease, slow: true}, &s)
+}
+
+// CancelCheck ends the check that is running or paused, and describes it. Its clients fail with
+// KindConflict, and the last result stays. CancelCheck fails with KindNotFound if no node that responds
+// has such a check.
+func (c *Client) CancelCheck(ctx context.Context) (s CheckStatus, err error) {
+	return s, c.doJSON(ctx, &call{op: "cancel check", method: "DELETE", path: "/cluster/checks", since: checkJobRelease, slow: true}, &s)
 }
 
 // LastCheck returns the latest check that has a result, or fails with KindNotFound. Only the node that

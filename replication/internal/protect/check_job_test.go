@@ -287,6 +287,65 @@ func TestCheckOutlastsItsClientAndAPause(t *testing.T) {
 	})
 }
 
+func TestCanceledCheckFailsItsClientsAndStaysEnded(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		s, ctx := surveys{each: 10 * time.Second}, t.Context()
+		nodes := clusterToCheck(t, &s)
+		last := runCheckAt(t, nodes[0])()
+		_, err := nodes[1].CancelCheck(ctx)
+		assert.Kind(t, err, object.KindNotFound)
+
+		started, err := nodes[0].StartCheck(ctx, replication.CheckOptions{})
+		Must(t, err)
+		failures := make(chan error, 2)
+		for _, n := range nodes[:2] {
+			go func() {
+				_, err := n.RunCheck(ctx, replication.CheckOptions{})
+				failures <- err
+			}()
+		}
+		s.await(t, checkedPartitions+4)
+		if canceled, err := nodes[2].CancelCheck(ctx); err != nil || canceled.ID != started.ID || canceled.Ended.IsZero() {
+			t.Fatalf("canceled %+v, %v", canceled, err)
+		}
+		begun := s.count()
+		for range cap(failures) {
+			if err := <-failures; !object.IsKind(err, object.KindConflict) || !strings.Contains(err.Error(), "an administrator has canceled it") {
+				t.Errorf("a client has got %v", err)
+			}
+		}
+		wantEnded := func(n *Node) {
+			t.Helper()
+			WaitFor(t, "an idle job", func() bool { return jobOfCheck(n).State == api.JobIdle })
+			if got, err := n.AwaitCheck(ctx, started.ID); err != nil || got.Error == "" || s.count() != begun {
+				t.Errorf("after %d more surveys it is %+v, %v", s.count()-begun, got, err)
+			}
+			if got, err := n.LastCheck(ctx); err != nil || got.ID != last.ID || got.Report == nil {
+				t.Errorf("the last check is %+v, %v", got, err)
+			}
+		}
+		wantEnded(nodes[0])
+		Must(t, nodes[0].Close())
+		n := OpenMember(t, nodes[0].Config)
+		wantEnded(n)
+
+		// A paused check can be canceled too, and another can follow at once.
+		MustChange(t, n, func(ctx context.Context) (err error) {
+			started, err = n.StartCheck(ctx, replication.CheckOptions{})
+			return err
+		})
+		_, err = n.PauseJob(ctx, jobs.Check, true)
+		Must(t, err)
+		_, err = n.CancelCheck(ctx)
+		Must(t, err)
+		_, err = n.PauseJob(ctx, jobs.Check, false)
+		Must(t, err)
+		if next := runCheckAt(t, n)(); next.ID == started.ID || len(next.Report.Problems) > 0 {
+			t.Errorf("the next check is %+v", next)
+		}
+	})
+}
+
 func attachToCheck(t *testing.T, n *Node, id string) (s replication.CheckStatus) {
 	t.Helper()
 	WaitFor(t, "the report", func() bool {

@@ -40,6 +40,18 @@ func (s *Service) startCheck(c *gin.Context, o replication.CheckOptions) error {
 	return s.IO.WriteJSON(c, http.StatusAccepted, checkStatusOf(status))
 }
 
+// cancelCheck is DELETE /cluster/checks.
+func (s *Service) cancelCheck(c *gin.Context) error {
+	if _, err := rest.Unconditional(c); err != nil {
+		return err
+	}
+	status, err := s.untilClosing(c, s.Node.CancelCheck)
+	if err != nil {
+		return err
+	}
+	return s.IO.WriteJSON(c, http.StatusOK, checkStatusOf(status))
+}
+
 func checkParam(c *gin.Context) (string, error) {
 	return httpx.DecodeName("check's id", c.Param("check"))
 }

@@ -22,6 +22,7 @@ import (
 // Node is what these routes use of the node.
 type Node interface {
 	AwaitCheck(ctx context.Context, id string) (replication.CheckStatus, error)
+	CancelCheck(ctx context.Context) (replication.CheckStatus, error)
 	Clients(ctx context.Context) (replication.ClientListing, error)
 	Configure(ctx context.Context, change func(*replication.Settings)) (replication.Settings, error)
 	ConfirmClock(now time.Time) error
@@ -61,6 +62,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("GET", "/cluster", rest.Counted, rest.Read, s.cluster)
 	handle("GET", "/cluster/check", rest.Counted, rest.Own, rest.With(checkOptions, s.check))
 	handle("POST", "/cluster/checks", rest.Counted, rest.Own, rest.With(checkOptions, s.startCheck))
+	handle("DELETE", "/cluster/checks", rest.Counted, rest.Own, s.cancelCheck)
 	handle("GET", "/cluster/checks/:check", rest.Counted, rest.Own, rest.With(checkParam, s.awaitCheck))
 	handle("GET", "/cluster/clients", rest.Counted, rest.Own, s.listClients)
 	handle("DELETE", "/cluster/clients/:session", rest.Counted, rest.Own, rest.With(rest.Session, s.evictClient))

@@ -38,9 +38,24 @@ type record struct {
 	Version    int
 	Running    *Status
 	Checkpoint []byte  // the encoded state of Running; empty before its first step
-	Failed     *Status // the latest check, if it has failed
+	Failed     *Status // the latest check, if it has failed or was canceled
 	Last       *Status // the latest that is done
 	Report     []byte  // of Last, encoded
+}
+
+func (r record) isRunning(id string) bool { return r.Running != nil && r.Running.ID == id }
+
+// ended returns the record after its running check has ended with an encoded report, or with err.
+func (r record) ended(report []byte, err error) record {
+	s := *r.Running
+	s.Ended = time.Now()
+	r.Running, r.Checkpoint, r.Failed = nil, nil, nil
+	if err != nil {
+		s.ErrorKind, s.Error, r.Failed = object.KindOf(err), err.Error(), &s
+	} else {
+		r.Last, r.Report = &s, report
+	}
+	return r
 }
 
 func encode(v any) ([]byte, error) {
@@ -91,10 +106,11 @@ func (svc *Service) readRecord() (r record, _ error) {
 	return r, err
 }
 
-// save writes a record, unless the node may still return to 0.4.0. Calls must not overlap.
-func (svc *Service) save(r record) {
+// save writes a record, unless the node may still return to 0.4.0. It logs its error. The caller
+// must hold job.changing.
+func (svc *Service) save(r record) error {
 	if !svc.Cluster.Uses(formats.Rules24) {
-		return
+		return nil
 	}
 	r.Version = recordVersion
 	b, err := encode(r)
@@ -103,10 +119,20 @@ func (svc *Service) save(r record) {
 		err = vfs.WriteBytes(svc.FS, opRecord, filepath.Join(svc.MetadataPath, recordName), 0o600, b)
 	}
 	svc.Background.LogFailure("saving the progress of a check", err)
+	return err
+}
+
+// saveProgress saves the latest checkpoint of a check, unless that has ended.
+func (svc *Service) saveProgress(id string) {
+	svc.job.changing.Lock()
+	defer svc.job.changing.Unlock()
+	if r := svc.job.current(); r.isRunning(id) {
+		_ = svc.save(r) // logged, and costs only progress
+	}
 }
 
 // keepSaving saves the latest checkpoint in the background, until the returned function has returned.
-func (svc *Service) keepSaving(ctx context.Context) (stop func()) {
+func (svc *Service) keepSaving(ctx context.Context, id string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	stopped := make(chan struct{})
 	go func() {
@@ -114,7 +140,7 @@ func (svc *Service) keepSaving(ctx context.Context) (stop func()) {
 		for wait.Sleep(ctx, saveEvery) == nil {
 			select {
 			case <-svc.job.unsaved:
-				svc.save(svc.job.current())
+				svc.saveProgress(id)
 			case <-ctx.Done():
 			}
 		}

@@ -21,15 +21,24 @@ const (
 // timeoutAt returns how long a check of some age waits for a failure to end.
 func timeoutAt(age time.Duration) time.Duration { return min(age/timeoutDivisor, maxTimeout) }
 
-// job is this node's part as a checking node. The lock order is starting, mu.
+// job is this node's part as a checking node. The lock order is changing, mu.
 type job struct {
-	starting      wait.Mutex // held while a check is proposed
+	changing      wait.Mutex // held while a check is proposed, saved or ended
 	wake, unsaved wait.Signal
 
 	mu           sync.Mutex // guards what follows
 	record       record
-	changed      chan struct{} // closed and replaced when Running ends
-	failingSince time.Time     // zero if the last run has made a step since it failed
+	changed      chan struct{}      // closed and replaced when Running ends
+	failingSince time.Time          // zero if the last run has made a step since it failed
+	stopRun      context.CancelFunc // ends the latest run; nil before the first
+}
+
+// beginRun returns the record for a run, which stop ends if its check is canceled.
+func (j *job) beginRun(stop context.CancelFunc) record {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.stopRun = stop
+	return j.record
 }
 
 func (j *job) current() record {
@@ -38,11 +47,15 @@ func (j *job) current() record {
 	return j.record
 }
 
-// replace makes r the record, and wakes those that wait for a check to end.
+// replace makes r the record, ends the run of the previous one, and wakes those that wait for a check
+// to end.
 func (j *job) replace(r record) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.record, j.failingSince = r, time.Time{}
+	if j.stopRun != nil {
+		j.stopRun()
+	}
 	close(j.changed)
 	j.changed = make(chan struct{})
 }
@@ -72,43 +85,62 @@ func (svc *Service) runJob(ctx context.Context) error {
 			return err
 		}
 	}
-	r := svc.job.current()
+	runCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r := svc.job.beginRun(cancel)
 	if r.Running == nil || r.Running.isProposed() {
 		return nil
 	}
-	stop := svc.keepSaving(ctx)
-	report, err := svc.continueCheck(ctx, *r.Running, r.Checkpoint)
+	status := *r.Running
+	stop := svc.keepSaving(runCtx, status.ID)
+	report, err := svc.continueCheck(runCtx, status, r.Checkpoint)
 	stop()
 	var encoded []byte
 	if err == nil {
 		encoded, err = encode(report)
 	}
-	r = svc.job.current()
-	if err != nil && (ctx.Err() != nil || svc.job.mayRetry()) {
-		svc.save(r)
-		return err
+	j := &svc.job
+	j.changing.Lock()
+	defer j.changing.Unlock()
+	switch r = j.current(); {
+	case !r.isRunning(status.ID): // it was canceled
+		return nil
+	case err != nil && (ctx.Err() != nil || j.mayRetry(status.Started)):
+		_ = svc.save(r) // logged, and costs only progress
+	default:
+		r = r.ended(encoded, err)
+		_ = svc.save(r) // logged, and the clients still get the result
+		j.replace(r)
 	}
-	ended := *r.Running
-	ended.Ended = time.Now()
-	r.Running, r.Checkpoint, r.Failed = nil, nil, nil
-	if err != nil {
-		ended.ErrorKind, ended.Error, r.Failed = object.KindOf(err), err.Error(), &ended
-	} else {
-		r.Last, r.Report = &ended, encoded
-	}
-	svc.save(r)
-	svc.job.replace(r)
 	return err
 }
 
+// cancelOwn ends the check that this node runs, and returns it, or nil if there is none. It does not
+// wait for the run, which may hang, and whose further steps are ignored. An error means that the
+// check has ended, but that a restart may resume it.
+func (svc *Service) cancelOwn() (*Status, error) {
+	j := &svc.job
+	j.changing.Lock()
+	defer j.changing.Unlock()
+	r := j.current()
+	if r.Running == nil {
+		return nil, nil
+	}
+	// Not KindCanceled, which tells a server that its own client has left.
+	r = r.ended(nil, object.Errorf(object.KindConflict, "an administrator has canceled it"))
+	err := svc.save(r)
+	j.replace(r)
+	return r.Failed, err
+}
+
 // mayRetry records a failed run, and reports whether the timeout allows another.
-func (j *job) mayRetry() bool {
+func (j *job) mayRetry(started time.Time) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.failingSince.IsZero() {
 		j.failingSince = time.Now()
 	}
-	return time.Since(j.failingSince)+retryPause < timeoutAt(j.failingSince.Sub(j.record.Running.Started))
+	return time.Since(j.failingSince)+retryPause < timeoutAt(j.failingSince.Sub(started))
 }
 
 // continueCheck makes the passes of a check, from a checkpoint on.
@@ -176,6 +208,9 @@ func (svc *Service) recordStep(status Status, s *state) {
 	j := &svc.job
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	if !j.record.isRunning(status.ID) { // it was canceled
+		return
+	}
 	j.record.Running, j.record.Checkpoint, j.failingSince = &status, checkpoint, time.Time{}
 	j.unsaved.Notify()
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// This file lets any node start a check, or follow the one that another runs.
+// This file lets any node start a check, or follow or cancel the one that another runs.
 
 // searchTimeout bounds the question to another node which checks it knows.
 const searchTimeout = 3 * time.Second
@@ -53,6 +53,7 @@ func (s *Status) precedes(other *Status) bool {
 type statusRequest struct {
 	ID     string `cbor:"1,keyasint,omitempty"`
 	Offset int    `cbor:"2,keyasint,omitempty"` // in the report
+	Cancel bool   `cbor:"3,keyasint,omitempty"` // cancel the node's running check instead
 }
 
 type statusResponse struct {
@@ -60,8 +61,11 @@ type statusResponse struct {
 	Report slice  `cbor:"2,keyasint"`
 }
 
-// known has the checks of a node. Requested is the one with the request's ID.
-type known struct{ Running, Last, Requested *Status }
+// known has the checks of a node. Requested is the one with the request's ID, or that it has canceled.
+type known struct {
+	Running, Last, Requested *Status
+	Unsaved                  string // why the cancellation is not on disk
+}
 
 // Start starts a check, unless a node that responds has one running. It describes that check, which
 // goes on when ctx ends. It fails with KindConflict while the job is paused, and with KindBusy if the
@@ -82,8 +86,8 @@ func (svc *Service) startOrJoin(ctx context.Context, o Options) (Status, error) 
 		return Status{}, err
 	}
 	j := &svc.job
-	j.starting.Lock()
-	defer j.starting.Unlock()
+	j.changing.Lock()
+	defer j.changing.Unlock()
 	r := j.current()
 	if r.Running != nil {
 		return *withAge(r.Running), nil
@@ -128,7 +132,7 @@ func (svc *Service) Await(ctx context.Context, id string) (Status, error) {
 		return s, nil
 	}
 	report, err := first.whole(func(offset int) (slice, error) {
-		_, next, err := svc.request(ctx, node, statusRequest{id, offset})
+		_, next, err := svc.request(ctx, node, statusRequest{ID: id, Offset: offset})
 		return next, err
 	})
 	if err != nil {
@@ -163,18 +167,48 @@ func (svc *Service) Run(ctx context.Context, o Options) (Status, error) {
 	}.Run(ctx)
 }
 
+// Cancel ends the checks that are running or paused on the nodes that respond, and describes one of them.
+// It fails with KindNotFound if there is none.
+func (svc *Service) Cancel(ctx context.Context) (Status, error) {
+	nodes := append(svc.Cluster.Others(), svc.Cluster.NodeID)
+	list, errs := svc.requestEach(ctx, nodes, statusRequest{Cancel: true})
+	var canceled *Status
+	var silent []string
+	for i, err := range errs {
+		switch {
+		case err == nil && list[i].Unsaved != "":
+			return Status{}, object.Errorf(object.KindInternal, "node %s has canceled its check, but may resume it after a restart: %s", nodes[i], list[i].Unsaved)
+		case err == nil:
+			canceled = cmp.Or(canceled, list[i].Requested)
+		case !object.IsKind(err, object.KindNotFound):
+			silent = append(silent, nodes[i])
+		}
+	}
+	switch {
+	case canceled != nil:
+		return *canceled, nil
+	case len(silent) > 0:
+		return Status{}, object.Errorf(object.KindNotFound, "no check is running, except perhaps on %s, which did not respond", strings.Join(silent, " and "))
+	}
+	return Status{}, object.Errorf(object.KindNotFound, "no check is running")
+}
+
 // searchOthers returns the checks of the other nodes. One that does not respond, or runs 0.4.0, has none.
 func (svc *Service) searchOthers(ctx context.Context) []known {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
-	nodes := svc.Cluster.Others()
-	list := make([]known, len(nodes))
+	list, _ := svc.requestEach(ctx, svc.Cluster.Others(), statusRequest{})
+	return list
+}
+
+func (svc *Service) requestEach(ctx context.Context, nodes []string, req statusRequest) ([]known, []error) {
+	list, errs := make([]known, len(nodes)), make([]error, len(nodes))
 	var calls sync.WaitGroup
 	for i, node := range nodes {
-		calls.Go(func() { list[i], _, _ = svc.request(ctx, node, statusRequest{}) })
+		calls.Go(func() { list[i], _, errs[i] = svc.request(ctx, node, req) })
 	}
 	calls.Wait()
-	return list
+	return list, errs
 }
 
 func (svc *Service) request(ctx context.Context, node string, req statusRequest) (k known, _ slice, err error) {
@@ -191,6 +225,15 @@ func (svc *Service) request(ctx context.Context, node string, req statusRequest)
 }
 
 func (svc *Service) serveStatus(ctx context.Context, req statusRequest) (resp statusResponse, err error) {
+	if req.Cancel {
+		canceled, saveErr := svc.cancelOwn()
+		k := known{Requested: withAge(canceled)}
+		if saveErr != nil {
+			k.Unsaved = saveErr.Error()
+		}
+		resp.Checks, err = encode(k)
+		return resp, err
+	}
 	r, err := svc.awaitEnd(ctx, req.ID)
 	if err != nil {
 		return resp, err
@@ -219,7 +262,7 @@ func (svc *Service) awaitEnd(ctx context.Context, id string) (record, error) {
 		j.mu.Lock()
 		r, changed := j.record, j.changed
 		j.mu.Unlock()
-		if r.Running == nil || r.Running.ID != id {
+		if !r.isRunning(id) {
 			return r, nil
 		}
 		select {
