@@ -62,7 +62,7 @@ type Service struct {
 // It uses at most 64 MiB at any store size, and walks a consistent, idle store once (see DESIGN.md).
 func (svc *Service) Check(ctx context.Context) (*Report, error) {
 	limits := defaultLimits()
-	limits.Headers = nodeTarget{svc}.nodeCount() > 1
+	limits.Headers = len(svc.Cluster.Others()) > 0
 	return svc.CheckWithin(ctx, limits)
 }
 

@@ -153,7 +153,7 @@ func (svc *Service) continueCheck(ctx context.Context, status Status, checkpoint
 	var s state
 	if decode(checkpoint, &s) != nil || s.Era != era {
 		s = state{Era: era, Pass: c.pass}
-		s.Pass.Headers = planHeaders(status, c.store.nodeCount())
+		s.Pass.Headers = planHeaders(status, len(svc.Cluster.Others())+1)
 	}
 	c.pass, c.helpers = s.Pass, &leaders{svc: svc}
 	c.timeout = func() time.Duration { return max(1, timeoutAt(time.Since(status.Started))) } // 0 would never grow
