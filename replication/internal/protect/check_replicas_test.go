@@ -6,10 +6,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -99,6 +102,41 @@ func TestCheckReportsReplicasThatItCannotCompare(t *testing.T) {
 		r, texts := replicaProblems(t, nodes[0], replication.ProblemUnchecked)
 		if len(texts) != 1 || !strings.HasPrefix(texts[0], "2 replicas on node n3 were not compared") || r.Replicas != 4 {
 			t.Errorf("beside a stopped node: %+v", r)
+		}
+	})
+}
+
+func TestReplicaIsHashedForAsLongAsItMakesProgress(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		var hung atomic.Bool
+		nodes := Members(t, 2, func(i int, cfg *Config) {
+			cfg.Partitions, cfg.Logger = 1, nil
+			cfg.Starting = func(n *Node) {
+				n.Parts.Checker.OnHashStep = func(ctx context.Context) {
+					if i == 1 && hung.Load() {
+						<-ctx.Done()
+					} else if !hung.Load() {
+						_ = wait.Sleep(ctx, 4*time.Minute) // the hashing notices the end of ctx
+					}
+				}
+			}
+		})
+		AwaitPlacement(t, nodes[0], 2, nodes...)
+		_, err := nodes[0].CreateBucket(t.Context(), "box", "me")
+		Must(t, err)
+		for i := range 1600 { // a name and an inode each, so three steps
+			MustPut(t, nodes[0], fmt.Sprint(i), nil)
+		}
+		began := time.Now()
+		r, err := nodes[0].Check(t.Context())
+		if took := time.Since(began); err != nil || len(r.Problems) > 0 || r.Replicas != 4 || took < 12*time.Minute {
+			t.Fatalf("after %s: %+v, %v", took, r, err)
+		}
+		hung.Store(true)
+		r, err = nodes[0].Check(t.Context())
+		if err != nil || len(r.Problems) != 1 || !strings.Contains(r.Problems[0].Text, "on node n2 were not compared") ||
+			!strings.Contains(r.Problems[0].Text, "no progress") {
+			t.Errorf("with a hung disk: %+v, %v", r, err)
 		}
 	})
 }

@@ -44,6 +44,8 @@ type Service struct {
 
 	// BeforeSurvey is a hook for tests, called on the node that surveys a partition and its files.
 	BeforeSurvey func(context.Context, object.PartitionID)
+	// OnHashStep is a hook for tests, called at each step of hashing a replica on this node.
+	OnHashStep func(context.Context)
 
 	captures captureTable
 	job      job

@@ -9,6 +9,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/skshohagmiah/bucketdb/internal/progress"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -23,6 +24,12 @@ const (
 	markerWait = 15 * time.Second
 	// maxCaptures bounds a node's captures, since each keeps old versions of records alive.
 	maxCaptures = 256
+	// captureTimeout bounds the request to capture, which does no I/O.
+	captureTimeout = 10 * time.Second
+	// oldDigestTimeout bounds the hashing on a node of 0.4.0, which shows no progress.
+	oldDigestTimeout = 5 * time.Minute
+	// hashStep is how many records are hashed between two notes of progress.
+	hashStep = 1024
 )
 
 // marker names one comparison of a partition. It is the request of MethodCapture and MethodDigest.
@@ -136,7 +143,7 @@ func (svc *Service) digest(ctx context.Context, m marker) (digest, error) {
 	select {
 	case captured := <-c.result:
 		defer captured.Records.Close()
-		sums, err := hashRecords(ctx, captured.Records)
+		sums, err := svc.hashRecords(ctx, captured.Records)
 		return digest{captured.Index, sums}, err
 	case <-timeout.C:
 		return digest{}, object.Errorf(object.KindBusy, "its replica is more than %s behind", markerWait)
@@ -145,11 +152,51 @@ func (svc *Service) digest(ctx context.Context, m marker) (digest, error) {
 	}
 }
 
+// encodedDigest is digest as work.
+func (svc *Service) encodedDigest(ctx context.Context, m marker) ([]byte, error) {
+	d, err := svc.digest(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	return encode(d)
+}
+
+// awaitDigest has a node hash what it has captured, for as long as that makes progress.
+func (svc *Service) awaitDigest(ctx context.Context, node string, m marker) (d digest, _ error) {
+	result, err := svc.awaitWork(ctx, node, workRequest{Key: workKey{Partition: m.Partition, Marker: m.ID}})
+	if object.IsKind(err, object.KindNotSupported) {
+		ctx, cancel := context.WithTimeout(ctx, oldDigestTimeout)
+		defer cancel()
+		return member.Call[digest](ctx, svc.Cluster, node, member.MethodDigest, m)
+	}
+	if err == nil {
+		err = decode(result.Data, &d) // at most 256 sums, which fit in the first slice
+	}
+	return d, err
+}
+
+// requestCapture has a node capture its replica at a marker.
+func (svc *Service) requestCapture(ctx context.Context, node string, m marker) (struct{}, error) {
+	if node == svc.Cluster.NodeID {
+		return svc.capture(ctx, m)
+	}
+	ctx, cancel := context.WithTimeout(ctx, captureTimeout)
+	defer cancel()
+	return member.Call[struct{}](ctx, svc.Cluster, node, member.MethodCapture, m)
+}
+
 // hashRecords hashes the keys and values of each key letter, in order.
-func hashRecords(ctx context.Context, records meta.Reader) (map[byte]uint64, error) {
+func (svc *Service) hashRecords(ctx context.Context, records meta.Reader) (map[byte]uint64, error) {
 	var hashes [256]*xxhash.Digest
 	var lengths [8]byte
+	count := 0
 	err := records.Ascend(nil, nil, func(key, value []byte) (bool, error) {
+		if count++; count%hashStep == 0 {
+			progress.Note(ctx)
+			if svc.OnHashStep != nil {
+				svc.OnHashStep(ctx)
+			}
+		}
 		h := hashes[key[0]]
 		if h == nil {
 			h = xxhash.New()

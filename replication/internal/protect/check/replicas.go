@@ -14,7 +14,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -27,10 +26,6 @@ const (
 	compareAttempts = 2
 	// retryPause precedes the second attempt. In that time a lost connection is dialed again.
 	retryPause = time.Second
-	// captureTimeout bounds the request to capture, which does no I/O.
-	captureTimeout = 10 * time.Second
-	// digestTimeout bounds the hashing of one replica, so that a hung disk is reported.
-	digestTimeout = 5 * time.Minute
 )
 
 // comparison compares the replicas of all partitions. See "Replicas" in DESIGN.md.
@@ -127,15 +122,11 @@ func (run *comparison) collect(ctx context.Context, id object.PartitionID, nodes
 	run.c.stepping.Unlock()
 
 	m, failures := marker{id, object.ContentID(types.RandomID())}, map[string]error{}
-	captureCtx, cancel := context.WithTimeout(ctx, captureTimeout)
-	defer cancel()
-	capturing := callEach(captureCtx, run.svc.Cluster, nodes, member.MethodCapture, run.svc.capture, m, failures)
+	capturing := callEach(ctx, nodes, run.svc.requestCapture, m, failures)
 	if _, err := run.svc.Coord.Propose(ctx, id, &namespace.Command{Unstage: &namespace.Unstage{Content: m.ID}}); err != nil {
 		return nil, nil, err
 	}
-	digestCtx, cancel := context.WithTimeout(ctx, digestTimeout)
-	defer cancel()
-	digests := callEach(digestCtx, run.svc.Cluster, slices.Collect(maps.Keys(capturing)), member.MethodDigest, run.svc.digest, m, failures)
+	digests := callEach(ctx, slices.Collect(maps.Keys(capturing)), run.svc.awaitDigest, m, failures)
 
 	// The log may have the marker twice, and a replica may have skipped the first.
 	first := ^uint64(0)
@@ -151,20 +142,14 @@ func (run *comparison) collect(ctx context.Context, id object.PartitionID, nodes
 	return digests, failures, ctx.Err()
 }
 
-// callEach calls nodes concurrently, this one through local. It adds their errors to failures.
-func callEach[Resp any](ctx context.Context, self *member.Member, nodes []string, method uint16,
-	local func(context.Context, marker) (Resp, error), m marker, failures map[string]error,
+// callEach calls nodes concurrently. It adds their errors to failures.
+func callEach[Resp any](ctx context.Context, nodes []string, call func(context.Context, string, marker) (Resp, error),
+	m marker, failures map[string]error,
 ) map[string]Resp {
 	responses, errs := make([]Resp, len(nodes)), make([]error, len(nodes))
 	var calls sync.WaitGroup
 	for i, node := range nodes {
-		calls.Go(func() {
-			if node == self.NodeID {
-				responses[i], errs[i] = local(ctx, m)
-			} else {
-				responses[i], errs[i] = member.Call[Resp](ctx, self, node, method, m)
-			}
-		})
+		calls.Go(func() { responses[i], errs[i] = call(ctx, node, m) })
 	}
 	calls.Wait()
 	byNode := map[string]Resp{}

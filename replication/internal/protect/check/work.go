@@ -31,10 +31,12 @@ const (
 // workKey names a piece of work. A poll starts it, unless the node has it already.
 type workKey struct {
 	Pass seed `cbor:"1,keyasint"`
-	// Survey means a round of a partition's survey. Otherwise the node reads its directories.
+	// Survey means a round of a partition's survey, and a Marker the hashing of the replica that was
+	// captured at it. With neither, the node reads its directories.
 	Survey    bool               `cbor:"2,keyasint,omitempty"`
 	Round     int                `cbor:"3,keyasint,omitempty"` // 0 includes the files; the others are rechecks
 	Partition object.PartitionID `cbor:"4,keyasint,omitempty"`
+	Marker    object.ContentID   `cbor:"5,keyasint"`
 }
 
 // workRequest is the request of MethodCheckWork. The fields after Offset are those of a survey.
@@ -51,7 +53,7 @@ type workRequest struct {
 
 type workResponse struct {
 	Done   bool  `cbor:"1,keyasint"`
-	Result slice `cbor:"2,keyasint"` // the encoded findings of a survey
+	Result slice `cbor:"2,keyasint"` // encoded findings, or an encoded digest
 }
 
 // slice is a part of a result that may be too large for one call.
@@ -149,6 +151,8 @@ func (svc *Service) startWork(req workRequest) (*work, error) {
 			w.err = ctx.Err()
 		case req.Key.Survey:
 			w.result, w.err = svc.surveyFor(ctx, req)
+		case !req.Key.Marker.IsZero():
+			w.result, w.err = svc.encodedDigest(ctx, marker{req.Key.Partition, req.Key.Marker})
 		default:
 			w.err = svc.Store.Measure(ctx)
 		}
@@ -181,11 +185,17 @@ func (svc *Service) serveWork(ctx context.Context, req workRequest) (resp workRe
 	return resp, err
 }
 
-// awaitWork has another node do work, and returns the first part of the result. A node of 0.4.0 fails
-// with KindNotSupported.
-func (svc *Service) awaitWork(ctx context.Context, node string, req workRequest) (slice, error) {
+// awaitWork has a node do work, and returns the first part of the result. A node of 0.4.0 fails with
+// KindNotSupported.
+func (svc *Service) awaitWork(ctx context.Context, node string, req workRequest) (_ slice, err error) {
 	for {
-		resp, err := poll[workResponse](ctx, svc.Cluster, node, member.MethodCheckWork, req)
+		var resp workResponse
+		if node == svc.Cluster.NodeID {
+			progress.Note(ctx)
+			resp, err = svc.serveWork(ctx, req)
+		} else {
+			resp, err = poll[workResponse](ctx, svc.Cluster, node, member.MethodCheckWork, req)
+		}
 		if err != nil || resp.Done {
 			return resp.Result, err
 		}
