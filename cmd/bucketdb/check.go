@@ -143,7 +143,9 @@ func (a *app) cancelCheck(ctx context.Context) error {
 	}
 	defer client.Close()
 	s, err := client.CancelCheck(ctx)
-	if err != nil {
+	if object.IsKind(err, object.KindNotFound) {
+		return cli.Advise(err, "'bucketdb cluster check --last' prints the last report.")
+	} else if err != nil {
 		return err
 	}
 	if a.asJSON {

@@ -173,7 +173,7 @@ func (c *Client) AwaitCheck(ctx context.Context, id string) (s CheckStatus, err 
 // KindConflict, and the last result stays. CancelCheck fails with KindNotFound if no node that responds
 // has such a check.
 func (c *Client) CancelCheck(ctx context.Context) (s CheckStatus, err error) {
-	return s, c.doJSON(ctx, &call{op: "cancel check", method: "DELETE", path: "/cluster/checks", since: checkJobRelease, slow: true}, &s)
+	return s, c.doJSON(ctx, &call{op: "check", method: "DELETE", path: "/cluster/checks", since: checkJobRelease, slow: true}, &s)
 }
 
 // LastCheck returns the latest check that has a result, or fails with KindNotFound. Only the node that
