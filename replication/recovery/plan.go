@@ -25,6 +25,10 @@ const (
 	margin = 1 << 20
 )
 
+// Era returns a number that every recovery and salvage raises, for an index of the control group's log.
+// It is 0 before the first.
+func Era(index uint64) uint64 { return index / Jump }
+
 // ErrUnfinished is in the chain of the error of a node that does not start during a recovery.
 var ErrUnfinished = errors.New("a recovery is unfinished")
 

@@ -72,7 +72,7 @@ func (s *Store) Open(ctx context.Context, name string, position any) (*Cursor, e
 	if control == nil {
 		return nil, object.Errorf(object.KindUnavailable, "this node's replica of the control group is not open: try again")
 	}
-	era := control.Machine.Applied() / recovery.Jump
+	era := recovery.Era(control.Machine.Applied())
 	r, stored := all[name]
 	c := &Cursor{store: s, name: name, era: era, due: time.Now().Add(s.Interval), stored: stored}
 	if !stored || r.Era != era {

@@ -19,7 +19,7 @@ const maxFailing = time.Minute
 // could empty both by removing one. index is one that the control group has reached since this
 // process started. It calls waiting before each pause, with the error of its last look, if any.
 func (svc *Service) AwaitDirectories(ctx context.Context, index uint64, waiting func(error)) error {
-	svc.startEra.Store(index / recovery.Jump)
+	svc.startEra.Store(recovery.Era(index))
 	for era := svc.startEra.Load(); era > 0 && svc.allRecount(); {
 		root, err := svc.Coord.GetAttr(ctx, object.RootInode)
 		if err == nil && stateOf(root, era).admitsClients() {

@@ -76,7 +76,7 @@ func (svc *Service) localState() (s state, known bool) {
 			return err
 		}
 		applied := r.Machine.Applied()
-		s, known = stateOf(root, applied/recovery.Jump), applied > 0 // 0: the replica is being replaced
+		s, known = stateOf(root, recovery.Era(applied)), applied > 0 // 0: the replica is being replaced
 		return nil
 	})
 	return s, known && err == nil
