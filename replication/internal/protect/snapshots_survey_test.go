@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -49,10 +48,12 @@ func TestInterruptedSurveyResumesAndMissesNothing(t *testing.T) {
 			return nil
 		})
 		s := SnapshotBox(t, n, "wide")
-		time.Sleep(2 * time.Minute) // simulated: the job retries
-		AwaitNarrow(t, n, s)
+		AwaitNarrow(t, n, s) // the job retries
 		mu.Lock()
 		defer mu.Unlock()
+		if !failed {
+			t.Error("the survey was not interrupted")
+		}
 		for i, id := range files {
 			if enrolled[id] != 1 {
 				t.Errorf("file %d was enrolled %d times", i, enrolled[id])
