@@ -38,6 +38,18 @@ func (n *Node) DeleteListed(ctx context.Context, bucket string, list []Listed) (
 	return n.pipeline.DeleteListed(ctx, mutationOf(ctx), bucket, list)
 }
 
+// KeyVersion is an object or a version for DeleteKeys.
+type KeyVersion = types.KeyVersion
+
+// BulkOutcome is what DeleteKeys has done to one of them.
+type BulkOutcome = types.BulkOutcome
+
+// DeleteKeys is DeleteMarked or DeleteVersion for those of some items that can share their commits. Pass
+// each whose outcome is zero to those afterwards.
+func (n *Node) DeleteKeys(ctx context.Context, bucket string, keys []KeyVersion) []BulkOutcome {
+	return n.pipeline.DeleteKeys(ctx, mutationOf(ctx), bucket, keys)
+}
+
 // LinkObject makes newKey a hard link to an object.
 func (n *Node) LinkObject(ctx context.Context, bucket, key, newBucket, newKey string) error {
 	return n.objects.LinkObject(ctx, mutationOf(ctx), bucket, key, newBucket, newKey)

@@ -13,6 +13,7 @@ import (
 // objectStore reads and writes objects by key.
 type objectStore interface {
 	Copy(ctx context.Context, bucket, key, newBucket, newKey string, o replication.CopyOptions) (replication.Object, error)
+	DeleteKeys(ctx context.Context, bucket string, keys []replication.KeyVersion) []replication.BulkOutcome
 	DeleteMarked(ctx context.Context, bucket, key string, c replication.Conditions) (marker string, err error)
 	DeleteVersion(ctx context.Context, bucket, key, id string) (marker bool, err error)
 	LatestMarker(ctx context.Context, bucket, key string) string

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/xml"
@@ -420,7 +421,38 @@ func (x objectCall) permitDeletions(in *deletion) ([]error, error) {
 	return refused, err
 }
 
-// deleteObjects deletes up to 1,000 objects. Each is a change of its own.
+// removeInBulk deletes the entries without an error that can share their commits, and sets their results.
+// It returns the indexes of the others, which include all that have conditions or are locked.
+func (x objectCall) removeInBulk(in *deletion, done []removed, errs []error) (left []int) {
+	mayBypass := func(key string) bool {
+		_, err := x.bypass(key)
+		return err == nil
+	}
+	var keys []replication.KeyVersion
+	var indexes []int
+	for i, o := range in.Objects {
+		switch key := escape.OriginalKey(o.Key); {
+		case errs[i] != nil:
+		case len(in.Objects) == 1, len(o.ETag) > 0, o.Size != "", o.Modified != "", o.VersionID != "" && !mayBypass(key):
+			left = append(left, i)
+		default:
+			keys, indexes = append(keys, replication.KeyVersion{Key: key, Version: o.VersionID}), append(indexes, i)
+		}
+	}
+	if len(keys) == 0 {
+		return left
+	}
+	for k, o := range x.node.DeleteKeys(x.ctx, x.bucket, keys) {
+		if i := indexes[k]; o.Deleted || o.Err != nil {
+			done[i], errs[i] = removed{version: cmp.Or(keys[k].Version, o.Marker), marker: o.Marker != ""}, o.Err
+		} else {
+			left = append(left, i)
+		}
+	}
+	return left
+}
+
+// deleteObjects deletes up to 1,000 objects. Each succeeds or fails by itself.
 func (x objectCall) deleteObjects() error {
 	var in deletion
 	raw, err := x.text(maxXML)
@@ -441,19 +473,20 @@ func (x objectCall) deleteObjects() error {
 	if len(errs) > 0 && !slices.Contains(errs, nil) {
 		return errs[0]
 	}
-	done := make([]removed, len(errs))
-	inParallel(len(errs), func(i int) {
-		defer fair.Step(x.ctx, fair.Commit).End()
-		o := in.Objects[i]
-		switch {
-		case errs[i] != nil:
-		case o.Key == "":
+	for i, o := range in.Objects {
+		if errs[i] == nil && o.Key == "" {
 			errs[i] = fail(codeInvalidRequest, "a key is empty")
-		case checkVersion(o.VersionID) != nil:
+		} else if errs[i] == nil {
 			errs[i] = checkVersion(o.VersionID)
-		default:
-			done[i], errs[i] = x.removeIf(escape.OriginalKey(o.Key), o.VersionID, o.Size, o.Modified, replication.Conditions{IfMatch: tagsOf(o.ETag)})
 		}
+	}
+	done := make([]removed, len(errs))
+	left := x.removeInBulk(&in, done, errs)
+	inParallel(len(left), func(k int) {
+		defer fair.Step(x.ctx, fair.Commit).End()
+		i := left[k]
+		o := in.Objects[i]
+		done[i], errs[i] = x.removeIf(escape.OriginalKey(o.Key), o.VersionID, o.Size, o.Modified, replication.Conditions{IfMatch: tagsOf(o.ETag)})
 	})
 	out := struct {
 		XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ DeleteResult"`

@@ -128,3 +128,15 @@ func AwaitNoTransactions(t testing.TB, n *Node) {
 		return txn.ActiveTransactions(n.Parts.Coord) == 0
 	})
 }
+
+// CountChanges counts the entries from now on that change names, with all those of transactions.
+func CountChanges(t *testing.T, n *Node) *atomic.Int64 {
+	var commits atomic.Int64
+	InterceptEntries(t, n, func(_ object.PartitionID, cmd *namespace.Command) error {
+		if cmd.Names() || cmd.Prepare != nil || cmd.Decide != nil || cmd.Finish != nil {
+			commits.Add(1)
+		}
+		return nil
+	})
+	return &commits
+}

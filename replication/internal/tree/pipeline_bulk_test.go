@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
@@ -82,16 +81,10 @@ func TestBulkDeletionSharesItsCommits(t *testing.T) {
 			for i := range c.files {
 				MustPut(t, n, fmt.Sprint("dir/", i), nil)
 			}
-			var commits atomic.Int64
-			stop := InterceptEntries(t, n, func(_ object.PartitionID, cmd *namespace.Command) error {
-				if cmd.Names() || cmd.Prepare != nil || cmd.Decide != nil || cmd.Finish != nil {
-					commits.Add(1)
-				}
-				return nil
-			})
+			commits := CountChanges(t, n)
 			wantLeft(t, n, listedFiles(t, n))
 			wantLeft(t, n, listedVersions(t, n))
-			if stop(); commits.Load() > c.most {
+			if commits.Load() > c.most {
 				t.Errorf("it took %d commits, want at most %d", commits.Load(), c.most)
 			}
 			wantEmptyBox(t, n)
@@ -293,5 +286,26 @@ func TestSnapshotKeepsWhatIsDeletedInBulk(t *testing.T) {
 		if got := string(ReadSnapshot(t, n, "before", "dir/a")) + string(ReadSnapshot(t, n, "before", "dir/b")); got != "12" {
 			t.Errorf("the snapshot has %q", got)
 		}
+	})
+}
+
+func TestDeletionByKeysReportsEntriesThatMayHaveBeenApplied(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n := VersionedNode(t)
+		MustPut(t, n, "a", []byte("1"))
+		MustPut(t, n, "b", []byte("2"))
+		WatchEntries(n, func(c *namespace.Command, propose func() (*namespace.Result, error)) (*namespace.Result, error) {
+			r, err := propose()
+			if err == nil && (c.Batch != nil || c.Decide != nil && c.Decide.Batch != nil) {
+				return nil, object.Errorf(object.KindTimeout, "injected")
+			}
+			return r, err
+		})
+		for i, o := range n.DeleteKeys(t.Context(), "box", []replication.KeyVersion{{Key: "b"}, {Key: "a"}}) {
+			if o == (replication.BulkOutcome{}) {
+				t.Errorf("item %d counts as left, so its caller would store a second marker", i)
+			}
+		}
+		WantVersions(t, n, "a!", "a 1", "b!", "b 2")
 	})
 }

@@ -140,4 +140,18 @@ type Listed struct {
 	Inode object.InodeID
 	// Version is the ID of a noncurrent version or a delete marker, or "" for the current object.
 	Version string
+	// Change, unless it is 0, is the Inode.Change that the current object must still have.
+	Change uint64
+}
+
+// KeyVersion names an object or, if Version is set, any of its versions.
+type KeyVersion struct{ Key, Version string }
+
+// BulkOutcome is what a deletion in bulk has done to one item. The zero value means that it was left.
+type BulkOutcome struct {
+	Deleted bool
+	// Marker is the version ID of the delete marker that was stored or deleted.
+	Marker string
+	// Err is the failure of an entry that may have deleted the item, or may still do so.
+	Err error
 }

@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -39,6 +40,18 @@ type deletion struct {
 	bytes    int
 	step     *Step
 	purge    *purgePlan
+	// unversioned means that the step stands for a Purge, as it can only in a bucket without versions.
+	unversioned bool
+	// marker is as in types.BulkOutcome. For a step it is known if that was not replayed.
+	marker string
+	known  bool
+}
+
+func (d *deletion) inode() object.InodeID {
+	if d.purge != nil {
+		return d.purge.target.Inode
+	}
+	return d.step.Named.Inode
 }
 
 // bulkGroup is what the deletions of one entry have in common.
@@ -55,35 +68,80 @@ type bulkGroup struct {
 // It needs no token, because it deletes nothing but the inodes that it is given. After an error,
 // more may have been deleted than it reports.
 func (p *Pipeline) DeleteListed(ctx context.Context, mut txn.Mutation, bucket string, list []types.Listed) (deleted []bool, _ error) {
+	outcomes, err := p.deleteInBulk(ctx, mut, bucket, list, false)
 	deleted = make([]bool, len(list))
-	if err := p.Coord.ConfirmSettings(ctx); err != nil || !p.Cluster.Uses(formats.VersionEdits) {
-		return deleted, err
+	for i, o := range outcomes {
+		deleted[i], err = o.Deleted, cmp.Or(err, o.Err)
 	}
-	groups, err := p.readBulk(ctx, bucket, list, mut.BypassGovernance)
+	return deleted, err
+}
+
+// DeleteKeys is DeleteListed for whatever some keys and version IDs name now. It takes only the items
+// on which it has the effect of S3's DeleteObject: an Unlink that Marks, or a Purge. The caller deletes
+// the others afterwards, but not one with an error, because that might store a second marker or delete
+// a newer object.
+func (p *Pipeline) DeleteKeys(ctx context.Context, mut txn.Mutation, bucket string, keys []types.KeyVersion) []types.BulkOutcome {
+	order := make([]int, len(keys))
+	for i := range order {
+		order[i] = i
+	}
+	// The oldest version of a key has the highest ID. It goes first, so that none would become current.
+	slices.SortStableFunc(order, func(a, b int) int {
+		return cmp.Or(cmp.Compare(keys[a].Key, keys[b].Key), cmp.Compare(keys[b].Version, keys[a].Version))
+	})
+	list := make([]types.Listed, len(keys))
+	for k, i := range order {
+		list[k] = types.Listed{Key: keys[i].Key, Version: keys[i].Version}
+	}
+	sorted, _ := p.deleteInBulk(ctx, mut, bucket, list, true) // then all are left, and each reports its own failure
+	outcomes := make([]types.BulkOutcome, len(keys))
+	for k, i := range order {
+		outcomes[i] = sorted[k]
+	}
+	return outcomes
+}
+
+// deleteInBulk returns an outcome for each item, also with an error, which means that it has proposed
+// nothing. With byKey the items have no inodes, and are as for DeleteKeys.
+func (p *Pipeline) deleteInBulk(ctx context.Context, mut txn.Mutation, bucket string, list []types.Listed, byKey bool) ([]types.BulkOutcome, error) {
+	outcomes := make([]types.BulkOutcome, len(list))
+	if err := p.Coord.ConfirmSettings(ctx); err != nil || !p.Cluster.Uses(formats.VersionEdits) {
+		return outcomes, err
+	}
+	groups, err := p.newBulkReader(bucket, mut.BypassGovernance, byKey).read(ctx, list)
 	if err != nil {
-		return deleted, err
+		return outcomes, err
 	}
 	mut.Token = types.Token{}
 	var g errgroup.Group
 	g.SetLimit(bulkPartitions)
 	for _, group := range slices.SortedFunc(maps.Values(groups), func(a, b []deletion) int { return a[0].index - b[0].index }) {
 		g.Go(func() error {
-			for len(group) > 0 {
-				count, err := p.commitBulk(ctx, mut, group[:fitInEntry(group)])
-				if err != nil && (types.IsIndeterminate(err) || ctx.Err() != nil) {
-					return err
-				} else if err != nil {
-					return nil // it may be due to any of them
-				}
-				for _, d := range group[:count] {
-					deleted[d.index] = true
-				}
-				group = group[count:]
-			}
+			p.commitGroup(ctx, mut, bucket, group, outcomes)
 			return nil
 		})
 	}
-	return deleted, g.Wait()
+	return outcomes, g.Wait()
+}
+
+// commitGroup commits deletions in their order, until an entry fails. It sets their outcomes.
+func (p *Pipeline) commitGroup(ctx context.Context, mut txn.Mutation, bucket string, group []deletion, outcomes []types.BulkOutcome) {
+	for len(group) > 0 {
+		entry := group[:fitInEntry(group)]
+		count, err := p.commitBulk(ctx, mut, bucket, entry)
+		if err != nil {
+			if types.IsIndeterminate(err) || ctx.Err() != nil { // a refusal may be due to any of them, and leaves all
+				for _, d := range entry {
+					outcomes[d.index].Err = err
+				}
+			}
+			return
+		}
+		for _, d := range entry[:count] {
+			outcomes[d.index] = types.BulkOutcome{Deleted: true, Marker: d.marker}
+		}
+		group = group[count:]
+	}
 }
 
 // fitInEntry returns how many deletions one entry can have, from the first on.
@@ -98,7 +156,7 @@ func fitInEntry(list []deletion) int {
 }
 
 // commitBulk applies at least the first of some deletions, and returns how many.
-func (p *Pipeline) commitBulk(ctx context.Context, mut txn.Mutation, list []deletion) (count int, _ error) {
+func (p *Pipeline) commitBulk(ctx context.Context, mut txn.Mutation, bucket string, list []deletion) (count int, _ error) {
 	defer fair.Step(ctx, fair.Commit).End()
 	via, seen := txn.Resolution{}, map[object.InodeID]bool{}
 	for _, d := range list {
@@ -123,6 +181,11 @@ func (p *Pipeline) commitBulk(ctx context.Context, mut txn.Mutation, list []dele
 	case list[0].purge != nil:
 		return len(list), nil
 	}
+	for i := range list[:r.Length] {
+		if d := &list[i]; d.step.Marks && !d.known {
+			d.marker = p.Versions.LatestMarker(ctx, bucket, d.location.Key)
+		}
+	}
 	return int(r.Length), nil
 }
 
@@ -132,11 +195,18 @@ func (p *Pipeline) unlinkAll(ctx context.Context, mut txn.Mutation, list []delet
 	steps := make([]Step, len(list))
 	for i, d := range list {
 		l := *d.location
+		if d.unversioned && p.settingsAt(ctx, &l).versioning != nil {
+			return nil, object.Errorf(object.KindConflict, "the bucket has become versioned")
+		}
 		l.Via = via
 		steps[i] = d.step.atLocation(&l)
 	}
 	a := attempt{Pipeline: p, Request: Request{Steps: steps, Queued: true}, bulk: true}
-	return a.commit(txn.ForHolder(txn.WithHolder(ctx, namespace.HolderID(types.RandomID()))), mut, steps)
+	r, err := a.commit(txn.ForHolder(txn.WithHolder(ctx, namespace.HolderID(types.RandomID()))), mut, steps)
+	for i, marker := range a.markers {
+		list[i].marker, list[i].known = marker, true
+	}
+	return r, err
 }
 
 // purgeAll is one attempt to delete noncurrent versions, all or none.

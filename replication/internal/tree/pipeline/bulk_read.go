@@ -24,6 +24,10 @@ type bulkReader struct {
 	versionDirs // for its views
 	bucket      string
 	bypass      bool
+	byKey       bool // see deleteInBulk
+	// taken has the inodes of the deletions so far. One entry cannot change an inode twice: an intent
+	// would wait for the other.
+	taken map[object.InodeID]bool
 	// dirs and hidden have the location of some key, and that of its versions, by its directory.
 	dirs, hidden map[string]paths.Location
 	// stored has the noncurrent versions of the last key.
@@ -31,35 +35,38 @@ type bulkReader struct {
 	stored    []versions.Noncurrent
 }
 
-func (p *Pipeline) readBulk(ctx context.Context, bucket string, list []types.Listed, bypass bool) (map[bulkGroup][]deletion, error) {
-	r := &bulkReader{Pipeline: p, versionDirs: p.newVersionDirs(), bucket: bucket, bypass: bypass,
-		dirs: map[string]paths.Location{}, hidden: map[string]paths.Location{}}
+func (p *Pipeline) newBulkReader(bucket string, bypass, byKey bool) *bulkReader {
+	return &bulkReader{Pipeline: p, versionDirs: p.newVersionDirs(), bucket: bucket, bypass: bypass, byKey: byKey,
+		taken: map[object.InodeID]bool{}, dirs: map[string]paths.Location{}, hidden: map[string]paths.Location{}}
+}
+
+func (r *bulkReader) read(ctx context.Context, list []types.Listed) (map[bulkGroup][]deletion, error) {
 	defer r.closeViews()
-	groups, taken, left := map[bulkGroup][]deletion{}, map[object.InodeID]bool{}, map[string]bool{}
+	groups, left := map[bulkGroup][]deletion{}, map[string]bool{}
 	groupOf := map[string]bulkGroup{} // groups are committed in any order, so a key has only one
 	for i, item := range list {
-		// One entry cannot change an inode twice: an intent would wait for the other.
-		if left[item.Key] || taken[item.Inode] || paths.CheckPath(item.Key) != nil || strings.HasSuffix(item.Key, "/") {
+		if left[item.Key] || paths.CheckPath(item.Key) != nil || strings.HasSuffix(item.Key, "/") {
 			left[item.Key] = true
 			continue
 		}
-		l, err := r.locate(r.dirs, item.Key, "", func() (paths.Location, error) { return p.Paths.Locate(ctx, bucket, item.Key) })
+		l, err := r.locate(r.dirs, item.Key, "", func() (paths.Location, error) { return r.Paths.Locate(ctx, r.bucket, item.Key) })
 		if err != nil {
 			return nil, err
 		}
 		d, group := deletion{index: i, location: l}, bulkGroup{decider: l.Dir.Partition()}
-		if item.Version == "" {
+		d.unversioned = r.byKey && item.Version == versions.NullVersion && r.settingsAt(ctx, l).versioning == nil
+		if item.Version == "" || d.unversioned {
 			err = r.readFile(ctx, item, &d)
 		} else if err = r.readVersion(ctx, item, &d); d.purge != nil {
 			group = bulkGroup{d.purge.decider(), true}
 		}
 		switch earlier, seen := groupOf[item.Key]; {
-		case err != nil && !p.Coord.Redirected(err) && !object.IsKind(err, object.KindStale):
+		case err != nil && !r.Coord.Redirected(err) && !object.IsKind(err, object.KindStale):
 			return nil, err
-		case d.step == nil && d.purge == nil, seen && earlier != group:
+		case d.step == nil && d.purge == nil, r.taken[d.inode()], seen && earlier != group:
 			left[item.Key] = true
 		default:
-			groups[group], groupOf[item.Key], taken[item.Inode] = append(groups[group], d), group, true
+			groups[group], groupOf[item.Key], r.taken[d.inode()] = append(groups[group], d), group, true
 		}
 	}
 	return groups, nil
@@ -80,17 +87,21 @@ func (r *bulkReader) locate(known map[string]paths.Location, key, suffix string,
 	return &l, nil
 }
 
-// entry returns the entry at a location if it leads to an inode, and no transaction is changing it.
-func (r *bulkReader) entry(ctx context.Context, l *paths.Location, id object.InodeID) (*namespace.Entry, error) {
+// isWanted reports whether an item stands for the inode that its name leads to.
+func (r *bulkReader) isWanted(item types.Listed, id object.InodeID) bool {
+	return r.byKey || item.Inode == id
+}
+
+// entry returns the entry of the file at a location, or nil.
+func (r *bulkReader) entry(ctx context.Context, l *paths.Location) (*namespace.Entry, error) {
+	if !l.Found() {
+		return nil, nil
+	}
 	v, err := r.view(ctx, l.Dir.Partition())
-	if err != nil || !l.Found() {
+	if err != nil {
 		return nil, err
 	}
-	e, err := v.LookupOne(l.Dir, l.Name, false)
-	if err != nil || e == nil || e.Inode != id || e.Tx != nil {
-		return nil, err
-	}
-	return e, nil
+	return v.LookupOne(l.Dir, l.Name, false)
 }
 
 func (r *bulkReader) inode(ctx context.Context, id object.InodeID) (*object.Inode, error) {
@@ -104,18 +115,21 @@ func (r *bulkReader) inode(ctx context.Context, id object.InodeID) (*object.Inod
 // readFile gives d its step, if a batch can have that.
 func (r *bulkReader) readFile(ctx context.Context, item types.Listed, d *deletion) error {
 	l := d.location
-	if e, err := r.entry(ctx, l, item.Inode); e == nil {
+	e, err := r.entry(ctx, l)
+	if e == nil || e.Tx != nil || !r.isWanted(item, e.Inode) {
 		return err
 	}
-	s := &Step{Step: namespace.Step{Named: &namespace.Named{Dir: l.Dir, Name: l.Name, Inode: item.Inode}, Unlink: &namespace.Unlink{}}}
-	if item.Inode.Partition() != l.Dir.Partition() {
-		if r.settingsAt(ctx, l).versioning == nil { // else its version needs a transaction of its own
+	s := &Step{Step: namespace.Step{Named: &namespace.Named{Dir: l.Dir, Name: l.Name, Inode: e.Inode}, Unlink: &namespace.Unlink{}}}
+	s.Marks = r.byKey && !d.unversioned
+	if e.Inode.Partition() != l.Dir.Partition() {
+		// Its version, or a condition on it, needs a transaction of its own.
+		if r.settingsAt(ctx, l).versioning == nil && item.Change == 0 {
 			d.step, d.bytes = s, recordBytes(item.Key, nil)
 		}
 		return nil
 	}
-	file, err := r.inode(ctx, item.Inode)
-	if err == nil {
+	file, err := r.inode(ctx, e.Inode)
+	if err == nil && (item.Change == 0 || item.Change == file.Change) {
 		s.Seen = &namespace.Seen{Inode: file.ID, Change: file.Change, Ctime: file.Ctime} // so it is as large as it was
 		d.step, d.bytes = s, recordBytes(item.Key, file)
 	}
@@ -136,7 +150,9 @@ func (r *bulkReader) readVersion(ctx context.Context, item types.Listed, d *dele
 	if err := r.readStored(ctx, item.Key, at); err != nil {
 		return err
 	}
-	i := slices.IndexFunc(r.stored, func(k versions.Noncurrent) bool { return k.Inode == item.Inode && versions.ID(k.Name) == item.Version })
+	i := slices.IndexFunc(r.stored, func(k versions.Noncurrent) bool {
+		return r.isWanted(item, k.Inode) && versions.ID(k.Name) == item.Version
+	})
 	if i < 0 || i+1 == maxBulkVersions {
 		return nil
 	}
@@ -144,7 +160,7 @@ func (r *bulkReader) readVersion(ctx context.Context, item types.Listed, d *dele
 	for _, k := range r.stored[i:min(i+2, len(r.stored))] {
 		v := &storedVersion{Noncurrent: k, at: *at}
 		v.at.Name = namespace.VersionName(l.Name, k.Name)
-		if v.entry, err = r.entry(ctx, &v.at, k.Inode); v.entry == nil {
+		if v.entry, err = r.entry(ctx, &v.at); v.entry == nil || v.entry.Tx != nil || v.entry.Inode != k.Inode {
 			return err
 		}
 		if v.file, err = r.inode(ctx, k.Inode); err != nil || v.file.Nlink == 0 {
@@ -153,12 +169,45 @@ func (r *bulkReader) readVersion(ctx context.Context, item types.Listed, d *dele
 		found = append(found, v)
 	}
 	h.target, h.older = found[0], found[1:]
+	if r.byKey {
+		if plain, err := r.readNeighbors(ctx, h, i); !plain {
+			return err
+		}
+	}
 	earliest := r.Cluster.Earliest().UnixNano()
 	pl, err := rules{now: r.Cluster.Now().UnixNano(), earliest: earliest, atomic: true}.planPurge(h)
-	if err == nil && len(pl.dropped) == 1 && !h.target.file.Retain.Holds(earliest, r.bypass) { // the entry decides, but for all
-		d.purge, d.bytes = pl, recordBytes(item.Key, h.target.file)
+	if err != nil || !pl.onlyDropsTarget() || h.target.file.Retain.Holds(earliest, r.bypass) { // the entry decides, but for all
+		return err
 	}
-	return err
+	d.purge, d.bytes = pl, recordBytes(item.Key, h.target.file)
+	if h.target.IsMarker() {
+		d.marker = h.ID
+	}
+	return nil
+}
+
+// readNeighbors completes the lineage of r.stored[i] for a Purge that is not Expired, which may have to
+// restore a version or store a marker. It reports false if the target may be the current version.
+func (r *bulkReader) readNeighbors(ctx context.Context, h *lineage, i int) (plain bool, _ error) {
+	h.newest = &storedVersion{Noncurrent: r.stored[0]}
+	stays := func(k versions.Noncurrent) bool { return !r.taken[k.Inode] }
+	if h.target.IsMarker() && len(r.stored) < maxBulkVersions && !slices.ContainsFunc(r.stored[i+1:], stays) {
+		h.older = nil // they go before it, so it uncovers none
+	}
+	e, err := r.entry(ctx, h.location)
+	if e == nil || e.Tx != nil {
+		return e == nil && err == nil, err
+	}
+	file, err := r.inode(ctx, e.Inode)
+	if err != nil {
+		return false, err
+	}
+	h.current, h.named = &storedVersion{Noncurrent: versions.Noncurrent{Inode: e.Inode}, at: *h.location, file: file}, e.Inode
+	return file.Nlink > 0 && !h.isWanted(h.current), nil
+}
+
+func (pl *purgePlan) onlyDropsTarget() bool {
+	return len(pl.dropped) == 1 && pl.dropped[0] == pl.target && pl.restored == nil && pl.witness == nil && pl.marker == ""
 }
 
 // readStored reads the noncurrent versions of a key, newest first. at.Name is their prefix.

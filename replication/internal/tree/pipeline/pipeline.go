@@ -123,6 +123,8 @@ type attempt struct {
 	// These are for Outcome.
 	marker  string
 	partial []uint64
+	// markers has the marker of each step that a bulk attempt has applied.
+	markers []string
 }
 
 // commit resolves, plans and proposes steps that have their places and their content.

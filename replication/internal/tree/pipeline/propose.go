@@ -222,5 +222,8 @@ func (a *attempt) complete(ctx context.Context, mut txn.Mutation, pl *requestPla
 				}
 			}
 		}
+		if a.bulk {
+			a.markers = append(a.markers, a.marker)
+		}
 	}
 }
