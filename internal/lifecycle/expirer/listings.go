@@ -3,16 +3,11 @@ package expirer
 import (
 	"bytes"
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
-	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -29,49 +24,6 @@ type tally struct {
 // errTooManyFailures ends a turn behind the page that has caused it. Objects that can never be deleted
 // must not keep a pass from those that follow.
 var errTooManyFailures = object.Errorf(object.KindUnavailable, "%d failures", expireFailures)
-
-// stoppedAt returns where a listing goes on after an error between two positions.
-func stoppedAt(err error, after, next string) string {
-	if errors.Is(err, errTooManyFailures) {
-		return next
-	}
-	return after
-}
-
-// lastDeletionWait is how long a deletion may continue after its round has been interrupted.
-const lastDeletionWait = 5 * time.Second
-
-// delete makes one deletion in its turn, and counts it. It ignores what a client has changed or deleted
-// meanwhile. An error ends the round.
-func (e *Expirer) delete(round context.Context, w *walk, do func(context.Context) error) error {
-	if err := e.ends.Wait(round); err != nil {
-		return err
-	}
-	// An abandoned entry could commit after a pause has been confirmed.
-	ctx, cancel := context.WithCancel(context.WithoutCancel(round))
-	defer cancel()
-	defer context.AfterFunc(round, func() { _ = wait.Sleep(ctx, lastDeletionWait); cancel() })()
-	err := do(ctx)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	switch {
-	case err == nil:
-		w.deleted++
-		e.ended.WithLabelValues(w.name).Inc()
-	case object.IsKind(err, object.KindPrecondition), object.IsKind(err, object.KindNotFound), object.IsKind(err, object.KindBucketNotFound):
-	case round.Err() != nil:
-		return err
-	default:
-		if w.err == nil {
-			w.err = err
-		}
-		e.failed.Inc()
-		if w.failures++; w.failures >= expireFailures {
-			return errTooManyFailures
-		}
-	}
-	return nil
-}
 
 // objects ends those that are due. One that was replaced since it was listed, or is not due any more, stays.
 func (e *Expirer) objects(ctx context.Context, w *walk, after string) (string, error) {
@@ -90,18 +42,8 @@ func (e *Expirer) objects(ctx context.Context, w *walk, after string) (string, e
 		if err := e.same(ctx, w.bucket); err != nil {
 			return after, err
 		}
-		g, deleting := errgroup.WithContext(ctx)
-		g.SetLimit(int(jobs.Boost(ctx))) // one deletion at a time would not reach the higher rates
 		stays := func(o replication.Object) bool { return o.Inode.IsDir() || !w.rules.IsExpired(o.Key, o.Inode, e.Now()) }
-		for _, o := range slices.DeleteFunc(page.Objects, stays) {
-			g.Go(func() error {
-				if err := e.deleteObject(deleting, w, o); !errors.Is(err, errTooManyFailures) {
-					return err
-				}
-				return nil // or the rest of the page would never have its turn
-			})
-		}
-		if err := g.Wait(); err != nil {
+		if err := e.deleteObjects(ctx, w, slices.DeleteFunc(page.Objects, stays)); err != nil {
 			return after, err
 		}
 		if w.failures >= expireFailures {
@@ -112,18 +54,6 @@ func (e *Expirer) objects(ctx context.Context, w *walk, after string) (string, e
 		}
 	}
 	return after, nil
-}
-
-func (e *Expirer) deleteObject(ctx context.Context, w *walk, o replication.Object) error {
-	return e.delete(ctx, w, func(ctx context.Context) error {
-		now, err := e.node.Stat(ctx, w.bucket.Name, o.Key)
-		if err != nil {
-			return err
-		} else if !w.rules.IsExpired(o.Key, now.Inode, e.Now()) { // the conditions do not cover that
-			return object.Errorf(object.KindPrecondition, "its tags have changed")
-		}
-		return e.node.Delete(ctx, w.bucket.Name, o.Key, replication.Conditions{IfMatch: []string{o.Inode.ETag()}, Version: o.Inode.Version})
-	})
 }
 
 // keyHistory is what the newer versions of a key say about the next one.
@@ -158,15 +88,22 @@ func (e *Expirer) versions(ctx context.Context, w *walk, after string) (string, 
 		if err := e.same(ctx, w.bucket); err != nil {
 			return after, err
 		}
+		var due dueVersions
+		finished := after
 		for i, v := range page.Versions {
 			if v.Key != h.key {
-				after, h = h.key, keyHistory{key: v.Key, deleted: v.Marker}
+				finished, h = h.key, keyHistory{key: v.Key, deleted: v.Marker}
 			}
 			oldest := i+1 == len(page.Versions) || page.Versions[i+1].Key != v.Key
-			if err := e.endVersion(ctx, w, v, &h, oldest); err != nil {
-				return stoppedAt(err, after, v.Key), err
-			}
+			due.add(&w.rules, v, &h, oldest, e.Now())
 		}
+		if err := e.endVersions(ctx, w, due); err != nil {
+			return after, err
+		}
+		if w.failures >= expireFailures {
+			return h.key, errTooManyFailures
+		}
+		after = finished
 		o.After, o.AfterID = page.Next, page.NextID
 		if page.Next == "" {
 			return "", nil
@@ -175,42 +112,68 @@ func (e *Expirer) versions(ctx context.Context, w *walk, after string) (string, 
 	return after, nil
 }
 
-// endVersion ends a version if it is due, and adds it to its key's history. oldest means that it may be the last.
-func (e *Expirer) endVersion(ctx context.Context, w *walk, v replication.Version, h *keyHistory, oldest bool) error {
-	rules, replaced := &w.rules, h.since
+// dueVersions is what the rules end in one page of versions.
+type dueVersions struct {
+	noncurrent []replication.Version
+	// These keys lose their delete markers if nothing else is left of them: alone before the noncurrent
+	// versions have gone, and emptied afterwards.
+	alone, emptied []string
+}
+
+// add evaluates a version, and adds it to its key's history. oldest means that it may be the last.
+func (d *dueVersions) add(rules *lifecycle.Configuration, v replication.Version, h *keyHistory, oldest bool, now time.Time) {
+	replaced := h.since
 	h.since = v.Inode.Btime
 	if v.Latest && v.Marker {
 		h.since = v.Inode.Ctime
 	}
 	if v.Latest {
 		if v.Marker && (rules.DeletesMarker(v.Key, v.Inode) ||
-			!rules.DecidesMarkers(v.Key, v.Inode) && rules.IsOutdated(v.Key, v.Inode, 0, 0, e.Now())) { // a round has left it
-			return e.endLoneMarker(ctx, w, v.Key)
+			!rules.DecidesMarkers(v.Key, v.Inode) && rules.IsOutdated(v.Key, v.Inode, 0, 0, now)) { // a round has left it
+			d.alone = append(d.alone, v.Key)
 		}
-		return nil
+		return
 	}
-	ends := rules.IsOutdated(v.Key, v.Inode, replaced, h.newer, e.Now())
+	ends := rules.IsOutdated(v.Key, v.Inode, replaced, h.newer, now)
 	if !v.Marker {
 		h.newer++
 	}
-	if !ends || v.Inode.Retain.Holds(e.Now().UnixNano(), false) {
-		return nil
+	if !ends || v.Inode.Retain.Holds(now.UnixNano(), false) {
+		return
 	}
-	err := e.delete(ctx, w, func(ctx context.Context) error { return e.node.EndVersion(ctx, w.bucket.Root, v) })
-	if err == nil && oldest && h.deleted && !rules.DecidesMarkers(v.Key, v.Inode) {
-		return e.endLoneMarker(ctx, w, v.Key)
+	d.noncurrent = append(d.noncurrent, v)
+	if oldest && h.deleted && !rules.DecidesMarkers(v.Key, v.Inode) {
+		d.emptied = append(d.emptied, v.Key)
 	}
-	return err
 }
 
-// endLoneMarker removes a key's delete marker if that is all that is left of the key.
-func (e *Expirer) endLoneMarker(ctx context.Context, w *walk, key string) error {
-	page, err := e.node.Versions(ctx, w.bucket.Name, replication.VersionOptions{Prefix: key, Limit: 2})
-	own := slices.DeleteFunc(page.Versions, func(v replication.Version) bool { return v.Key != key })
-	if err != nil || len(own) != 1 || !own[0].Marker {
+func (e *Expirer) endVersions(ctx context.Context, w *walk, due dueVersions) error {
+	markers, err := e.loneMarkers(ctx, w, due.alone)
+	if err != nil {
 		return err
 	}
-	return e.delete(ctx, w, func(ctx context.Context) error { return e.node.EndVersion(ctx, w.bucket.Root, own[0]) })
+	if err := e.deleteVersions(ctx, w, append(markers, due.noncurrent...)); err != nil {
+		return err
+	}
+	if markers, err = e.loneMarkers(ctx, w, due.emptied); err != nil {
+		return err
+	}
+	return e.deleteVersions(ctx, w, markers)
+}
+
+// loneMarkers returns the delete markers that are all that is left of their keys.
+func (e *Expirer) loneMarkers(ctx context.Context, w *walk, keys []string) (markers []replication.Version, _ error) {
+	for _, key := range keys {
+		page, err := e.node.Versions(ctx, w.bucket.Name, replication.VersionOptions{Prefix: key, Limit: 2})
+		if err != nil {
+			return nil, err
+		}
+		own := slices.DeleteFunc(page.Versions, func(v replication.Version) bool { return v.Key != key })
+		if len(own) == 1 && own[0].Marker {
+			markers = append(markers, own[0])
+		}
+	}
+	return markers, nil
 }
 
 // same ends a round if the bucket, its rules or its leader have changed, or the date has come into
@@ -249,10 +212,12 @@ func (e *Expirer) uploads(ctx context.Context, w *walk, after string) (string, e
 		}
 		for _, u := range list {
 			if w.rules.IsAbandoned(u.Key, u.Started, e.Now()) {
-				err := e.delete(ctx, w, func(ctx context.Context) error { return e.node.AbortUpload(ctx, w.bucket.Name, u.Key, u.ID) })
-				if err != nil {
-					return stoppedAt(err, after, u.Cursor()), err
+				if err := e.abort(ctx, w, u); err != nil {
+					return after, err
 				}
+			}
+			if w.failures >= expireFailures {
+				return u.Cursor(), errTooManyFailures
 			}
 			after = u.Cursor()
 		}

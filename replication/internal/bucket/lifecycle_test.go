@@ -204,7 +204,7 @@ func TestLifecycleGetsPastObjectsThatItCannotDelete(t *testing.T) {
 		MustPut(t, n, "last", nil)
 		setRule(t, n, "box", expireAll)
 		stop := InterceptEntries(t, n, func(_ object.PartitionID, cmd *namespace.Command) error {
-			if cmd.Unlink != nil && cmd.Unlink.Name != "last" {
+			if cmd.Batch != nil || cmd.Unlink != nil && cmd.Unlink.Name != "last" {
 				return object.Errorf(object.KindCorrupt, "injected")
 			}
 			return nil
@@ -263,17 +263,86 @@ func TestNewRulesApplyDuringAnotherBucketsPass(t *testing.T) {
 		Must(t, PutSize(n, ctx, "small", "old", 1))
 		e := newExpirer(n)
 		now, ended := e.Now, make(chan struct{})
-		e.Now = func() time.Time { time.Sleep(time.Second); return now() } // so a key takes a simulated second
+		var readings atomic.Int64
+		e.Now = func() time.Time {
+			readings.Add(1)
+			time.Sleep(time.Second) // so a key takes a simulated second
+			return now()
+		}
 		go func() { defer close(ended); e.Run(ctx) }()
 		defer func() { cancel(); <-ended }()
 
-		time.Sleep(10 * time.Second)
+		WaitFor(t, "the large bucket's pass to begin", func() bool { return readings.Load() > 10 })
 		setRule(t, n, "small", expireNonEmpty)
-		if time.Sleep(3 * time.Minute); hasKey(t, n, "small", "old") || !hasKey(t, n, "box", "last") {
+		WaitFor(t, "the small bucket's pass", func() bool { return !hasKey(t, n, "small", "old") })
+		if !hasKey(t, n, "box", "last") {
 			t.Error("the small bucket must be done before the large one")
 		}
-		if time.Sleep(3 * time.Minute); hasKey(t, n, "box", "last") {
-			t.Error("the large bucket's pass has not gone on")
-		}
+		WaitFor(t, "the middle of the large bucket's pass", func() bool { return readings.Load() > longPass/2 })
+		WaitFor(t, "its end", func() bool { return !hasKey(t, n, "box", "last") })
 	})
+}
+
+func TestLifecycleSharesItsCommits(t *testing.T) {
+	const keys = 480
+	for _, c := range []struct {
+		versioned bool
+		most      int64
+	}{{false, 6}, {true, 50}} {
+		SimulateCase(t, fmt.Sprint("versioned ", c.versioned), func(t *testing.T) {
+			n, ctx := NewNode(t)
+			if c.versioned {
+				Must(t, n.SetVersioning(ctx, "box", true))
+			}
+			putNumbered(t, n, keys)
+			setRule(t, n, "box", expireAll+"<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>")
+			commits := CountChanges(t, n)
+			e := newExpirer(n)
+			e.PageSize = 240
+			Must(t, e.Round(ctx))
+			if t.Log(commits.Load(), "commits"); commits.Load() > c.most {
+				t.Errorf("%d keys took %d commits, want at most %d", keys, commits.Load(), c.most)
+			}
+			WantVersions(t, n)
+		})
+	}
+}
+
+func TestLifecycleSparesObjectsThatChangeAfterTheirEvaluation(t *testing.T) {
+	const expireTagged = "<Filter><Tag><Key>old</Key><Value>yes</Value></Tag></Filter><Expiration><Days>1</Days></Expiration>"
+	changes := map[string]func(*testing.T, *Node, object.InodeID){
+		"replaced": func(t *testing.T, n *Node, _ object.InodeID) { MustPut(t, n, "b", nil) },
+		"written":  func(t *testing.T, n *Node, file object.InodeID) { WriteAt(t, n, file, 0, []byte("new")) },
+		"untagged": func(t *testing.T, n *Node, file object.InodeID) {
+			Must(t, n.RemoveXattr(t.Context(), file, object.XattrTags))
+		},
+	}
+	for name, change := range changes {
+		for _, when := range []string{"before the bulk's reads", "before its entry"} {
+			SimulateCase(t, name+" "+when, func(t *testing.T) {
+				n, ctx := NewNode(t)
+				files := map[string]object.InodeID{}
+				for _, key := range []string{"a", "b", "c"} {
+					files[key] = MustPut(t, n, key, []byte("old")).Inode.ID
+					Must(t, n.SetXattr(ctx, files[key], object.XattrTags, []byte("old=yes"), false, false))
+				}
+				setRule(t, n, "box", expireTagged)
+				e := newExpirer(n)
+				e.PageSize = 10
+				if now := e.Now; when == "before its entry" {
+					BeforeEntry(n, func(c *namespace.Command) bool { return c.Batch != nil }, func() { change(t, n, files["b"]) })
+				} else {
+					var readings atomic.Int64
+					e.Now = func() time.Time {
+						if readings.Add(1) == 1+2*3 { // the round reads it once, and twice for each object
+							change(t, n, files["b"])
+						}
+						return now()
+					}
+				}
+				Must(t, e.Round(ctx))
+				WantKeys(t, n, "b")
+			})
+		}
+	}
 }
