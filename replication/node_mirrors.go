@@ -64,7 +64,12 @@ func (n *Node) Mirrors(ctx context.Context) ([]api.Mirror, error) { return n.mir
 // VerifyMirror compares a source's last complete point with its target's. It calls report with each
 // difference, and now and then without one.
 func (n *Node) VerifyMirror(ctx context.Context, bucket string, report func(api.MirrorCheck)) (api.MirrorCheck, error) {
-	sum, err := n.mirrors.Verify(ctx, bucket, report)
+	return n.VerifyMirrorFrom(ctx, bucket, "", report)
+}
+
+// VerifyMirrorFrom is VerifyMirror for the keys from one on.
+func (n *Node) VerifyMirrorFrom(ctx context.Context, bucket, from string, report func(api.MirrorCheck)) (api.MirrorCheck, error) {
+	sum, err := n.mirrors.Verify(ctx, bucket, from, report)
 	return sum, object.WithOp(err, "verify mirror", bucket, "")
 }
 

@@ -748,6 +748,9 @@ paths:
       summary: Compare a source with its target by checksum
       description: >-
         Requires the owner role. The status is sent before the outcome is known, so read the last line.
+        To continue after an interruption, pass the last `next` that a line had as `from`.
+      parameters:
+        - {name: from, in: query, schema: {type: string}, description: only this key and those after it}
       responses:
         "200": {description: "Lines of progress, and one with `difference` for each; the last has `done` or `error`", content: {application/x-ndjson: {schema: {type: string}}}}
         default: {$ref: "#/components/responses/Problem"}

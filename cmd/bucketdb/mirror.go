@@ -277,21 +277,27 @@ func (a *app) warnIfStopped(ctx context.Context, client *api.Client, bucket stri
 }
 
 func (a *app) mirrorVerifyCommand() *cobra.Command {
+	var from string
 	c := a.clientCommand(&cobra.Command{
 		Use:   "verify BUCKET|'*'",
 		Short: "Compare a source with its target by checksum",
 		Long: `Read the last complete point on both sides, and compare names, attributes, links and the SHA-256
 of all content. Run it at the source. Only checksums travel, and the mirror continues meanwhile.
 If the mirror is failing or behind, that point is old, and the command warns. With '*', it compares
-every bucket that this cluster sends.
+every bucket that this cluster sends. If it is interrupted, it prints the key from which --from
+continues.
 
 The exit code is 0 if both sides are equal, and 1 otherwise.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
-		if args[0] == api.AllBuckets {
-			return a.verifyAll(ctx, client)
+		switch {
+		case args[0] != api.AllBuckets:
+			return a.verifyMirror(ctx, client, remote.BucketName(args[0]), from, "")
+		case from != "":
+			return object.Errorf(object.KindInvalid, "--from needs the name of one bucket")
 		}
-		return a.verifyMirror(ctx, client, remote.BucketName(args[0]), "")
+		return a.verifyAll(ctx, client)
 	})
+	c.Flags().StringVar(&from, "from", "", "compare only this `KEY` and those after it")
 	c.Flags().BoolVar(&a.asJSON, "json", false, "print one line of JSON for each difference, and one at the end")
 	return c
 }
@@ -309,7 +315,7 @@ func (a *app) verifyAll(ctx context.Context, client *api.Client) error {
 	}
 	all := cli.NewProgress(a.io.err, "", true)
 	for _, m := range sources {
-		if err := a.verifyMirror(ctx, client, m.Bucket, m.Bucket); ctx.Err() != nil {
+		if err := a.verifyMirror(ctx, client, m.Bucket, "", m.Bucket); ctx.Err() != nil {
 			return ctx.Err()
 		} else if err != nil {
 			all.Skip(m.Bucket, err)
@@ -324,7 +330,7 @@ func (a *app) verifyAll(ctx context.Context, client *api.Client) error {
 }
 
 // verifyMirror begins each line with label, unless that is "".
-func (a *app) verifyMirror(ctx context.Context, client *api.Client, bucket, label string) error {
+func (a *app) verifyMirror(ctx context.Context, client *api.Client, bucket, from, label string) error {
 	report := func(line api.MirrorCheck, format string, args ...any) error {
 		if label == "" {
 			return a.printLine(line, format, args...)
@@ -334,15 +340,22 @@ func (a *app) verifyMirror(ctx context.Context, client *api.Client, bucket, labe
 			api.MirrorCheck
 		}{label, line}, "%s: %s", cli.Quote(label), fmt.Sprintf(format, args...))
 	}
-	last, err := client.VerifyMirror(ctx, bucket, func(line api.MirrorCheck) error {
+	last, err := client.VerifyMirrorFrom(ctx, bucket, from, func(line api.MirrorCheck) error {
 		if d := line.Difference; d != nil {
 			return report(line, "%s: %s", cli.Quote(cmp.Or(d.Key, "/")), cli.OneLine(d.Problem))
 		}
 		return nil
 	})
 	if err == nil {
+		part := cli.Quote(last.Snapshot)
+		if from != "" {
+			part += ", from " + cli.Quote(from) + " on"
+		}
 		err = report(last, "Compared %d files and directories (%s) of snapshot %s: %s.", last.Files, cli.Bytes(uint64(last.Bytes)),
-			cli.Quote(last.Snapshot), plural(int(last.Differences), "difference"))
+			part, plural(int(last.Differences), "difference"))
+	} else if last.Next != "" { // not as advice, which an interruption lacks
+		fmt.Fprintf(a.io.err, "The verification of %s has stopped, with %s so far. To continue it, pass this key to --from: %s\n",
+			cli.Quote(bucket), plural(int(last.Differences), "difference"), cli.Quote(last.Next))
 	}
 	if statusErr := a.warnIfStopped(ctx, client, bucket); err == nil {
 		err = statusErr

@@ -3,7 +3,9 @@ package main
 import (
 	"bytes"
 	"io"
+	"maps"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -151,5 +153,29 @@ func TestSnapshotDiffShowsRenamesAndRanges(t *testing.T) {
 	}
 	if got := s.ok("snapshot", "diff", "box", "one", "--no-renames"); !strings.HasSuffix(got, "removed   old/a\nremoved   old/b\n") {
 		t.Errorf("without renames: %q", got)
+	}
+}
+
+func TestVerifySaysWhereToContinue(t *testing.T) {
+	s := mirrored(t, "1h")
+	cut := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		if strings.HasSuffix(r.URL.Path, "/verify") {
+			whole := httptest.NewRecorder()
+			node.ServeHTTP(whole, r)
+			maps.Copy(w.Header(), whole.Header())
+			w.Header().Del("Content-Length")
+			_, _ = w.Write([]byte(`{"files":7,"next":"old"}`))
+			return
+		}
+		node.ServeHTTP(w, r)
+	})
+	if code, _, errs := cut.run("mirror", "verify", "box"); code == exitOK || !strings.Contains(errs, "--from: old\n") {
+		t.Errorf("verify exits with %d, and prints %q", code, errs)
+	}
+	if got := s.ok("mirror", "verify", "box", "--from", "old"); !strings.Contains(got, "Compared 1 ") || !strings.Contains(got, "from old on") {
+		t.Errorf("verify prints %q", got)
+	}
+	if code, _, errs := s.run("mirror", "verify", "*", "--from", "old"); code == exitOK || !strings.Contains(errs, "one bucket") {
+		t.Errorf("verify exits with %d, and prints %q", code, errs)
 	}
 }

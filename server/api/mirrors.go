@@ -130,6 +130,8 @@ type MirrorCheck struct {
 	Files       int64  `json:"files"`              // and directories
 	Bytes       int64  `json:"bytes"`
 	Differences int64  `json:"differences"`
+	// Next is the key from which another verification can continue. All differences before it were reported.
+	Next Name `json:"next,omitempty"`
 	// Difference is set in one line for each.
 	Difference *MirrorDifference `json:"difference,omitempty"`
 	Done       bool              `json:"done,omitempty"`
@@ -240,7 +242,16 @@ func (c *Client) PreviewMirrorDemotion(ctx context.Context, bucket string) (d Mi
 // VerifyMirror compares a source's last complete point with its target's, by reading both. It calls each,
 // if set, with every line but the last, which it returns. Differences are no error.
 func (c *Client) VerifyMirror(ctx context.Context, bucket string, each func(MirrorCheck) error) (last MirrorCheck, err error) {
+	return c.VerifyMirrorFrom(ctx, bucket, "", each)
+}
+
+// VerifyMirrorFrom is VerifyMirror for the keys from one on. After an error, the line that it returns has
+// the key from which to continue, if there is one. Nodes before release 0.5.0 refuse a key.
+func (c *Client) VerifyMirrorFrom(ctx context.Context, bucket, from string, each func(MirrorCheck) error) (last MirrorCheck, err error) {
 	k := mirrorCall("verify mirror", "POST", bucket, "/verify")
+	if from != "" {
+		k.query = url.Values{"from": {from}}
+	}
 	resp, err := c.do(ctx, k)
 	if err != nil {
 		return last, err

@@ -34,7 +34,7 @@ type Node interface {
 	RemoveRemote(ctx context.Context, name string) error
 	SetMirror(ctx context.Context, bucket string, s api.MirrorSettings) (api.Mirror, error)
 	SetRemote(ctx context.Context, name string, r api.NewRemote) error
-	VerifyMirror(ctx context.Context, bucket string, report func(api.MirrorCheck)) (api.MirrorCheck, error)
+	VerifyMirrorFrom(ctx context.Context, bucket, from string, report func(api.MirrorCheck)) (api.MirrorCheck, error)
 }
 
 // Service serves the routes. Its fields must be set before the first request.
@@ -193,11 +193,11 @@ func (s *Service) verify(c *gin.Context, bucket string) error {
 	defer context.AfterFunc(s.Closing, cancel)()
 	var last api.MirrorCheck
 	var failed error
-	reports := make(chan api.MirrorCheck)
+	from, reports := rest.Query(c).Get("from"), make(chan api.MirrorCheck)
 	go func() {
 		defer close(reports)
 		defer rest.RecoverInto(&failed)
-		last, failed = s.Node.VerifyMirror(ctx, bucket, func(line api.MirrorCheck) { reports <- line })
+		last, failed = s.Node.VerifyMirrorFrom(ctx, bucket, from, func(line api.MirrorCheck) { reports <- line })
 	}()
 	heartbeat := time.NewTicker(api.HeartbeatEvery)
 	defer heartbeat.Stop()

@@ -21,7 +21,10 @@ const windowBytes = 32 << 20
 
 // Verify compares the base of a source with its target's, by reading both. It calls report with each
 // difference, and now and then without one. The mirror goes on meanwhile.
-func (svc *Service) Verify(ctx context.Context, bucket string, report func(api.MirrorCheck)) (api.MirrorCheck, error) {
+//
+// It compares only the keys from one on; "" is the first. It stores no cursor, because its result is what
+// its client has received. Instead each report has the key from which the client can continue.
+func (svc *Service) Verify(ctx context.Context, bucket, from string, report func(api.MirrorCheck)) (api.MirrorCheck, error) {
 	m, err := svc.open(ctx, bucket)
 	switch {
 	case err != nil:
@@ -41,7 +44,8 @@ func (svc *Service) Verify(ctx context.Context, bucket string, report func(api.M
 	}
 	defer p.close()
 	v := &verifier{Service: svc, m: m, peer: p, report: report, here: map[object.InodeID]object.InodeID{}, there: map[object.InodeID]object.InodeID{}}
-	err = v.run(ctx)
+	v.current, v.sum.Next = from, api.Name(from)
+	err = v.run(ctx, from)
 	return v.sum, err
 }
 
@@ -58,6 +62,8 @@ type verifier struct {
 	page []listedEntry // the target's next entries
 	more bool
 	last string
+	// current is the key that is being compared. Those before it are done, except for their windows.
+	current string
 	// here and there pair the files with several names, by their IDs at the source and at the target.
 	here, there map[object.InodeID]object.InodeID
 	windows     []window // yet to be compared
@@ -65,23 +71,26 @@ type verifier struct {
 	mismatched  string   // the last key whose content differs
 }
 
-func (v *verifier) run(ctx context.Context) error {
-	if err := v.begin(ctx); err != nil {
+func (v *verifier) run(ctx context.Context, from string) error {
+	if err := v.begin(ctx, from); err != nil {
 		return err
 	}
-	err := v.eachEntry(ctx, v.m, v.tree, "", func(e listedEntry, n *object.Inode) error { return v.compare(ctx, e, n) })
+	err := v.eachEntry(ctx, v.m, v.tree, from, func(e listedEntry, n *object.Inode) error { return v.compare(ctx, e, n) })
 	if err == nil {
 		_, err = v.theirs(ctx, "\xff", true)
 	}
-	return cmp.Or(err, v.flush(ctx))
+	if err = cmp.Or(err, v.flush(ctx)); err == nil {
+		v.sum.Next = ""
+	}
+	return err
 }
 
 // begin has both sides keep one point, and gets the target's first entries.
-func (v *verifier) begin(ctx context.Context) (err error) {
+func (v *verifier) begin(ctx context.Context, from string) (err error) {
 	for attempt := 1; ; attempt++ {
 		v.point, v.sum.Snapshot = v.m.Base.ID, v.m.Base.Snapshot
 		// The target's base is the newer one for a moment.
-		if err = v.list(ctx, ""); !errors.Is(err, errNoPoint) || attempt == 20 {
+		if err = v.list(ctx, from); !errors.Is(err, errNoPoint) || attempt == 20 {
 			return err
 		}
 		if err := cmp.Or(wait.Sleep(ctx, minPause), v.reload(ctx, v.m)); err != nil {
@@ -144,9 +153,14 @@ func (v *verifier) differs(key, problem string) {
 
 func (v *verifier) compare(ctx context.Context, ours listedEntry, n *object.Inode) error {
 	theirs, err := v.theirs(ctx, ours.Key, false)
-	switch v.sum.Files++; {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	v.current = ours.Key
+	if len(v.windows) == 0 {
+		v.sum.Next = api.Name(v.current)
+	}
+	switch v.sum.Files++; {
 	case theirs == nil:
 		v.differs(ours.Key, "the target lacks it")
 	case ours.Attributes == nil || !bytes.Equal(ours.Attributes, theirs.Attributes):
@@ -245,6 +259,7 @@ func (v *verifier) flush(ctx context.Context) error {
 		v.mismatched = w.Key
 		v.differs(w.Key, problem)
 	}
+	v.sum.Next = api.Name(v.current)
 	v.report(v.sum)
 	return nil
 }
