@@ -36,6 +36,7 @@ var jobs = []action[func(*job) bool]{
 	{"change-attributes", (*job).changeAttributes},
 	{"lifecycle", (*job).expire},
 	{"delete-version", (*job).deleteVersion},
+	{"bulk-delete-versions", (*job).deleteOldestVersions},
 	{"restore-version", (*job).restoreVersion},
 	{movesBetweenBuckets, (*job).visitOtherBucket},
 	{"handover", (*job).handOver},

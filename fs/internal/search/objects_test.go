@@ -21,6 +21,9 @@ type objectStore interface {
 	upload(ctx context.Context, key, data string) (complete func(condition) error, abort func() error, _ error)
 	copy(ctx context.Context, from, to string) error
 	remove(ctx context.Context, key string) error
+	// removeAll deletes in one request, and returns the result of each item. S3 ignores their inodes, and
+	// REST returns errLeft for those that it has left.
+	removeAll(ctx context.Context, items []api.Listed) ([]error, error)
 	// scan returns a page of the keys that follow one.
 	scan(ctx context.Context, prefix, after string, limit int) (page []model.Size, more bool, _ error)
 }
@@ -84,6 +87,7 @@ var objectTasks = []action[objectTask]{
 	}},
 	{taskScan, scanKeys},
 	{"delete", func(u *user, key string) { u.delete(u.orInTree(key)) }},
+	{"bulk-delete", bulkDelete},
 	{"copy", func(u *user, key string) {
 		if c := (&model.Call{Op: model.Copy, Key: key, ToKey: u.anyKey()}); c.ToKey != key {
 			u.do(c, func(ctx context.Context) error { return u.copy(ctx, u.full(key), u.full(c.ToKey)) })
@@ -178,6 +182,10 @@ func (u *user) do(c *model.Call, run func(context.Context) error) bool {
 		switch {
 		case u.site.ctx.Err() != nil:
 			return model.Crashed
+		case err == errLeft:
+			return model.Refused
+		case err == errPerhapsLeft:
+			return model.Crashed // an unknown outcome that needs no excuse
 		case c.Op == model.Put && c.Exclusive && object.IsKind(err, object.KindPrecondition):
 			return model.Exists
 		case c.Op == model.Chmod && object.IsKind(err, object.KindConflict) && strings.Contains(err.Error(), "was replaced"):

@@ -61,7 +61,7 @@ const (
 	Scan    Op = "scan"   // the keys that begin with Key and follow ToKey, to Sizes and More
 	Put     Op = "put"    // Key, Data; Exclusive, or if Conditional only in place of Was
 	Copy    Op = "copy"   // Key, ToKey
-	Delete  Op = "delete" // Key
+	Delete  Op = "delete" // Key; if Inode is set, only that file
 	Move    Op = "move"   // Key, ToKey; Exclusive or Exchange
 	LinkKey Op = "alias"  // Key, ToKey
 )

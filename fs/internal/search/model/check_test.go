@@ -162,3 +162,17 @@ func TestCallFromAnotherSiteKeepsTheStateATree(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletionOfAListedFileSparesItsSuccessor(t *testing.T) {
+	for _, replaced := range []bool{false, true} {
+		h := &History{Clock: new(Clock)}
+		h.Record(&Call{Client: gateway, Op: Reset, Tree: treeWith("old")}, func() {})
+		if replaced {
+			h.Record(&Call{Client: gateway, Op: Put, Key: "a/f", Data: "new", Inode: file + 100}, func() {})
+		}
+		h.Record(&Call{Client: gateway, Op: Delete, Key: "a/f", Inode: file}, func() {})
+		if err := h.Check(time.Minute); (err != nil) != replaced {
+			t.Errorf("replaced: %v: got %v", replaced, err)
+		}
+	}
+}

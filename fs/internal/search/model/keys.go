@@ -19,7 +19,7 @@ func (t *state) applyToKey(s *step) Result {
 		return Exists
 	case s.Op == Put && !s.Conditional:
 		return t.put(s, s.Key, File{Data: s.Data, Mode: n.Mode}) // it keeps the permissions of the file that it replaces
-	case !found && s.Op == Delete && s.Result == Succeeded: // S3, and a delete marker, do not tell
+	case !found && s.Op == Delete && s.Inode == 0 && s.Result == Succeeded: // S3, and a delete marker, do not tell
 		return Succeeded
 	case !found:
 		return Gone
@@ -39,6 +39,9 @@ func (t *state) applyToKey(s *step) Result {
 		t.held = with(t.held, s.Call, n.Data)
 		return Succeeded
 	case Delete:
+		if !t.bind(i, s.Inode) {
+			return never
+		}
 		return t.remove(s, at)
 	case Chmod:
 		n.Mode = s.Mode
