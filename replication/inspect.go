@@ -43,7 +43,7 @@ func (n *Node) parts() testhook.Parts {
 		Dir: n.dir, Secrets: n.secrets, Meta: n.meta.Current(), Stores: n.meta, WAL: n.wal,
 		DiskSet: n.diskSet, DiskMonitor: n.disks, Host: n.host, Admission: n.admission,
 		Cluster: n.cluster, Book: n.book, Steward: n.steward, Peers: n.peers,
-		Admin: n.admin, Upgrade: n.upgrade, PeerAddress: n.peerAddress,
+		Admin: n.admin, Upgrade: n.upgrade, Growth: n.growth, PeerAddress: n.peerAddress,
 		Coord: n.coord, Cursors: n.cursors, Paths: n.paths, Dentries: n.dentries, Versions: n.versions,
 		Pipeline: n.pipeline, Rename: n.rename, Objects: n.objects, Multipart: n.multipart,
 		Files: n.files, Splitter: n.splitter,

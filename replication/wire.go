@@ -161,7 +161,7 @@ func (n *Node) wireCoordinator() error {
 // wireChunks builds what looks after this node's chunks.
 func (n *Node) wireChunks() (err error) {
 	n.orphans = &orphans.Auditor{
-		Cluster: n.cluster, Coord: n.coord, Log: n.log,
+		Cluster: n.cluster, Coord: n.coord, Cursors: n.cursors, Log: n.log,
 		Store: n.chunks,
 		Wake:  wait.NewSignal(),
 		DeleteLocal: func(ctx context.Context, ids []object.ChunkID) error {
@@ -260,7 +260,7 @@ func (n *Node) wireTree() {
 		Background: n.background, Cluster: n.cluster, Coord: n.coord,
 		ResolveRename: func(ctx context.Context, rec *namespace.DirRename) error { return n.rename.Resolve(ctx, rec) },
 	})
-	n.growth = &growth.Service{Cluster: n.cluster, Coord: n.coord, Labels: n.labels, Orphans: n.orphans}
+	n.growth = &growth.Service{Cluster: n.cluster, Coord: n.coord, Cursors: n.cursors, Labels: n.labels, Orphans: n.orphans}
 	n.quota = quota.New(quota.Deps{
 		Background: n.background, Cluster: n.cluster, Coord: n.coord, Disks: n.disks,
 		Content: n.content, Paths: n.paths, OpenFiles: n.openFiles,
@@ -336,7 +336,7 @@ func (n *Node) wireTree() {
 		Announce: n.delegations.AnnounceCall,
 	}
 	n.splitter = split.New(split.Deps{
-		Background: n.background, Cluster: n.cluster, Coord: n.coord,
+		Background: n.background, Cluster: n.cluster, Coord: n.coord, Cursors: n.cursors,
 		IsDelegated: n.delegations.IsDelegated, Large: n.cfg.Env.LargeDirectory,
 		AnyNodeFull: func() bool { return n.disks.AtReserve.Load() || n.peers.AnyPeerFull() },
 	})
@@ -349,7 +349,7 @@ func (n *Node) wireTree() {
 	})
 	n.vacuum = &reclaim.Vacuum{Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Cursors: n.cursors}
 	n.rewriter = &rewrite.Rewriter{
-		Cluster: n.cluster, Coord: n.coord, Peers: n.peers,
+		Cluster: n.cluster, Coord: n.coord, Cursors: n.cursors, Peers: n.peers,
 		Content: n.content, Listing: n.listing, Log: n.log, ReclaimInterval: n.cfg.reclaimEvery,
 	}
 }

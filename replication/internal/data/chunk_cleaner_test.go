@@ -2,12 +2,15 @@ package data_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/replication"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -158,6 +161,46 @@ func TestSmallPieceIsNotMovedIntoAFullMetadataDisk(t *testing.T) {
 		CheckWholeAtRest(t, n)
 		if stored := liveChunkBytes(t, n); stored != testChunk {
 			t.Errorf("%d bytes are in chunks, want the old chunk", stored)
+		}
+	})
+}
+
+func TestInterruptedCleanerGoesOnWithTheNextPartition(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, _ := NodeOf(t, 4)
+		n.Parts.Cursors.Interval = 0
+		dirs := map[object.PartitionID]object.InodeID{}
+		for i := 0; len(dirs) < 4; i++ {
+			dir := Mkdirs(t, n, fmt.Sprint(i))
+			dirs[dir.Partition()] = dir
+		}
+		var cleaned []object.PartitionID
+		for round := range 4 {
+			for _, dir := range dirs { // every partition has work in every round
+				file := NewFile(t, n, dir, fmt.Sprint(round), string(RandomBytes(1, testChunk)))
+				_, err := n.SetAttr(t.Context(), file.ID, replication.SetAttr{Size: new(int64(100))})
+				Must(t, err)
+			}
+			CheckWholeAtRest(t, n)
+			ctx, cancel := context.WithCancel(t.Context())
+			stop := InterceptEntries(t, n, func(id object.PartitionID, cmd *namespace.Command) error {
+				switch {
+				case cmd.Compact == nil:
+				case len(cleaned) == round:
+					cleaned = append(cleaned, id)
+				case cleaned[round] != id: // it has finished one partition
+					cancel()
+				}
+				return nil
+			})
+			if _, err := n.Parts.Rewriter.CleanOnce(ctx); err == nil {
+				t.Fatal("the round was not interrupted")
+			}
+			stop()
+			cancel()
+		}
+		if want := []object.PartitionID{1, 2, 3, 4}; !slices.Equal(cleaned, want) {
+			t.Errorf("the rounds began with the partitions %v, want %v", cleaned, want)
 		}
 	})
 }

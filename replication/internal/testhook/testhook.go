@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/webhooks"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/admin"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/growth"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/upgrade"
@@ -103,6 +104,7 @@ type Parts struct {
 	Peers       *peers.Tracker
 	Admin       *admin.Service
 	Upgrade     *upgrade.Service
+	Growth      *growth.Service
 	PeerAddress string
 
 	Coord     *txn.Coordinator

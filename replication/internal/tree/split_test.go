@@ -25,6 +25,7 @@ import (
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/split"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -668,4 +669,52 @@ func TestFilesFromBeforeASplitAreListedInFewCalls(t *testing.T) {
 			return err
 		})
 	})
+}
+
+func TestSearchForLargeDirectoriesSurvivesRestarts(t *testing.T) {
+	for _, place := range []string{"first", "last"} {
+		SimulateCase(t, place, func(t *testing.T) {
+			nodes, ctx := TwoNodes(t, func(_ int, cfg *Config) { cfg.Env.LargeDirectory, cfg.Partitions = 8, 2 }), t.Context()
+			n := nodes[0]
+			AwaitReplicas(t, n, 2, 2)
+			AwaitPlannedLeaders(t, nodes)
+			_, err := n.PauseJob(ctx, "splits", true)
+			Must(t, err)
+			var dirs []object.InodeID // the search takes a tick for each
+			for i := 0; len(dirs) < 40; i++ {
+				if dir := Mkdirs(t, n, fmt.Sprint(i/49), fmt.Sprint(i/7%7), fmt.Sprint(i%7)); dir.Partition() == 1 {
+					NewFile(t, n, dir, "file", "")
+					dirs = append(dirs, dir)
+				}
+			}
+			slices.Sort(dirs)
+			large := map[string]object.InodeID{"first": dirs[0], "last": dirs[len(dirs)-1]}[place]
+			for i := range 8 {
+				NewFile(t, n, large, fmt.Sprint(i), "")
+			}
+			leader := LeaderOf(t, nodes, 1).Parts.Splitter
+			ticks := time.NewTicker(time.Second)
+			defer ticks.Stop()
+			runFor := func(count int) { // as after a restart, which forgets all
+				svc := split.New(leader.Deps)
+				svc.ScanRate.Store(1)
+				task := svc.Task()
+				for range count {
+					<-ticks.C
+					Must(t, task.Run(ctx))
+				}
+			}
+			if place == "first" {
+				runFor(13) // it finds the directory and stores its cursor, but splits only after 15 s
+				runFor(120)
+			} else {
+				for range 3 {
+					runFor(35)
+				}
+			}
+			if AttrOf(t, n, large).Split == nil {
+				t.Error("the directory was not split")
+			}
+		})
+	}
 }

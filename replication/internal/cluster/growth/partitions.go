@@ -13,6 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/labels"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/orphans"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -31,6 +32,7 @@ const (
 type Service struct {
 	Cluster *member.Member
 	Coord   *txn.Coordinator
+	Cursors *cursors.Store
 	Labels  *labels.Service
 	Orphans *orphans.Auditor
 

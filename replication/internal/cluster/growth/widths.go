@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -36,14 +37,27 @@ const (
 // use remembers where a width was last found, so that one in use costs a read or two.
 type use struct {
 	bucket object.InodeID
-	after  object.ChunkID // its owner is the partition; zero: from the start
+	scan
+	// cursor stores scan. It is nil before the first attempt, and for a scan that no other node continues.
+	cursor *cursors.Cursor
+}
+
+// scan is a position in the chunk records of all partitions. See "Retiring a width" in replication/DESIGN.md.
+type scan struct {
+	After object.ChunkID `cbor:"1,keyasint"` // its owner is the partition; zero: from the start
+	// Since is set if the scan began after the audits of the retirement with this epoch. Only then does it
+	// prove anything, because otherwise a record may have appeared behind it.
+	Since uint64 `cbor:"2,keyasint,omitempty"`
+	// Found means that it has stopped at a chunk of the width, perhaps for long.
+	Found bool `cbor:"3,keyasint,omitempty"`
 }
 
 // RetirementTask retires unused widths.
 func (svc *Service) RetirementTask() jobs.Task {
 	var uses [object.MaxWidth + 1]use
 	return jobs.Task{First: retireInterval, Every: retireInterval, Retry: retireInterval, MaxRetry: maxRetirePause, Leads: svc.Coord.LeadsControl,
-		Blocked: svc.Cluster.WhyGCPaused, Step: func(ctx context.Context) (next time.Duration, failed error) {
+		OnSuspend: func() { clear(uses[:]) }, // another leader may come further
+		Blocked:   svc.Cluster.WhyGCPaused, Step: func(ctx context.Context) (next time.Duration, failed error) {
 			if !svc.Cluster.Uses(formats.Growth) {
 				return 0, nil
 			}
@@ -67,7 +81,10 @@ var errWaiting = errors.New("an unused storage width cannot be retired yet")
 // reads no records.
 func (svc *Service) retire(ctx context.Context, l *control.Layout, u *use) error {
 	width := l.Width
-	if l.Retiring == 0 || u.bucket != 0 || u.after.Owner != 0 {
+	if err := svc.openCursor(ctx, l, u); err != nil {
+		return err
+	}
+	if l.Retiring == 0 || u.bucket != 0 || u.Found {
 		if used, err := svc.isUsed(ctx, width, u); used || err != nil {
 			return err
 		}
@@ -80,15 +97,18 @@ func (svc *Service) retire(ctx context.Context, l *control.Layout, u *use) error
 		return err
 	}
 	since := s.Layout(width).Retiring
-	if err := svc.endUploads(ctx, s, endRequest{width, since, false}); object.IsKind(err, object.KindBusy) {
-		return nil // an upload is in progress
-	} else if err != nil {
-		return fmt.Errorf("%w: %w", errWaiting, err)
+	if u.Since != since {
+		if err := svc.endUploads(ctx, s, endRequest{width, since, false}); object.IsKind(err, object.KindBusy) {
+			return nil // an upload is in progress
+		} else if err != nil {
+			return fmt.Errorf("%w: %w", errWaiting, err)
+		}
+		if err := svc.endUploads(ctx, s, endRequest{width, since, true}); err != nil {
+			return err
+		}
+		u.scan = scan{Since: since}
 	}
-	if err := svc.endUploads(ctx, s, endRequest{width, since, true}); err != nil {
-		return err
-	}
-	if used, err := svc.isUsed(ctx, width, u); used || err != nil { // from the start, and conclusive
+	if used, err := svc.isUsed(ctx, width, u); used || err != nil { // this one is conclusive
 		return err
 	}
 	if err = svc.propose(ctx, control.Retire{Width: width, Since: since}); err == nil {
@@ -96,6 +116,23 @@ func (svc *Service) retire(ctx context.Context, l *control.Layout, u *use) error
 		svc.Coord.Log.Info("retired an unused storage width", "width", width)
 	}
 	return err
+}
+
+// openCursor continues an earlier leader's scan, if this is the node's first attempt.
+func (svc *Service) openCursor(ctx context.Context, l *control.Layout, u *use) error {
+	var stored scan
+	cursor, err := svc.Cursors.Open(ctx, fmt.Sprintf("storage-widths/%d", l.Width), &stored)
+	if err != nil {
+		return err
+	}
+	if u.cursor == nil {
+		u.scan = stored
+	}
+	u.cursor = cursor
+	if u.Since != 0 && u.Since != l.Retiring { // the width has been used since
+		u.scan = scan{}
+	}
+	return nil
 }
 
 // UnusedWidths returns the retiring widths that no bucket and no chunk has now, and no upload of a node
@@ -151,7 +188,8 @@ func (svc *Service) hasBucket(ctx context.Context, matches func(object.Scheme) b
 			return used, err
 		}
 	}
-	if u.bucket = 0; u.after.Owner != 0 {
+	u.bucket = 0
+	if u.Found {
 		return false, nil // hasChunk resumes, and so reports a use
 	}
 	var roots []object.InodeID
@@ -172,25 +210,33 @@ func (svc *Service) hasBucket(ctx context.Context, matches func(object.Scheme) b
 }
 
 // hasChunk reports whether a partition records a chunk of the width, live or released. It continues
-// where it last found one, and starts from the beginning after it has found none.
+// where it was interrupted or last found one, and starts from the beginning after it has found none.
 func (svc *Service) hasChunk(ctx context.Context, width int, u *use) (found bool, err error) {
-	resumed := u.after.Owner != 0
-	for id := range svc.Coord.PartitionIDs(max(u.after.Owner, txn.FirstData)) {
-		if u.after.Owner != id {
-			u.after = object.ChunkID{Owner: id}
+	for id := range svc.Coord.PartitionIDs(max(u.After.Owner, txn.FirstData)) {
+		if u.After.Owner != id {
+			u.After = object.ChunkID{Owner: id}
 		}
 		for more := true; more; {
+			if u.cursor != nil {
+				u.cursor.Save(ctx, u.scan)
+			}
 			err := svc.Coord.InView(ctx, id, func(v *namespace.View) (err error) {
-				found, more, err = scanChunks(v, width, &u.after)
+				found, more, err = scanChunks(v, width, &u.After)
 				return err
 			})
+			if found {
+				u.Since, u.Found = 0, true
+			}
 			if found || err != nil {
 				return found, err
 			}
 		}
 	}
-	u.after = object.ChunkID{}
-	return resumed, nil // the next call looks at the buckets and the earlier partitions again
+	if u.cursor != nil {
+		u.cursor.Drop(ctx)
+	}
+	found, u.scan = u.Found, scan{}
+	return found, nil // if so, the next call looks at the buckets and the earlier partitions again
 }
 
 // scanChunks reads a page of live chunks and advances after past those of other widths. After the last

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/chunk"
@@ -45,6 +46,7 @@ const (
 type Auditor struct {
 	Cluster *member.Member
 	Coord   *txn.Coordinator
+	Cursors *cursors.Store
 	Log     *slog.Logger
 	Store   *chunk.Store
 
@@ -96,12 +98,24 @@ func ProcessEnded(self control.NodeID, old, s *control.State) bool {
 	return false
 }
 
-// AuditOnce audits every chunk on this node, unless garbage collection is paused.
+// AuditOnce audits every chunk on this node, unless garbage collection is paused. It first finishes an
+// audit that was interrupted, so that the last chunks of a large node have their turn.
 func (au *Auditor) AuditOnce(ctx context.Context) error {
 	if au.Cluster.GCPaused() {
 		return nil
 	}
-	return au.audit(ctx)
+	var stored object.ChunkID
+	cursor, err := au.Cursors.Open(ctx, "orphans/"+au.Cluster.NodeID, &stored)
+	if err != nil {
+		return err
+	}
+	for _, from := range slices.Compact([]object.ChunkID{stored, {}}) {
+		if err := au.audit(ctx, from, func(done object.ChunkID) { cursor.Save(ctx, done) }); err != nil {
+			return err
+		}
+		cursor.Drop(ctx)
+	}
+	return nil
 }
 
 // RefuseEnded is AuditOnce, but succeeds only if no upload that had ended before the call can commit
@@ -111,24 +125,32 @@ func (au *Auditor) RefuseEnded(ctx context.Context) error {
 		return object.Errorf(object.KindBusy, "garbage collection is paused")
 	}
 	before := au.unanswered.Load()
-	err := au.audit(ctx)
+	err := au.audit(ctx, object.ChunkID{}, func(object.ChunkID) {})
 	if err == nil && au.unanswered.Load() != before {
 		return object.Errorf(object.KindUnavailable, "a node did not report its uploads")
 	}
 	return err
 }
 
-func (au *Auditor) audit(ctx context.Context) error {
+// audit audits the chunks that follow one, and calls reached with the last of each batch.
+func (au *Auditor) audit(ctx context.Context, from object.ChunkID, reached func(object.ChunkID)) error {
 	owners, err := au.Store.Partitions()
 	if err != nil {
 		return err
 	}
+	slices.Sort(owners)
 	for _, owner := range owners {
+		var after object.ChunkID
+		if owner < from.Owner {
+			continue
+		} else if owner == from.Owner {
+			after = from
+		}
 		if int(owner) >= len(au.Coord.Partitions()) {
 			au.Log.Warn("ignoring the chunks of a partition that this store does not have", "partition", owner)
 			continue
 		}
-		for after, more := (object.ChunkID{}), true; more; {
+		for more := true; more; {
 			var ids []object.ChunkID
 			errBatchFull := errors.New("batch is full")
 			err := au.Store.Each(ctx, owner, after, func(id object.ChunkID) error {
@@ -147,8 +169,9 @@ func (au *Auditor) audit(ctx context.Context) error {
 			if err := au.auditChunks(ctx, owner, suspects); err != nil {
 				return err
 			}
-			if more {
+			if len(ids) > 0 {
 				after = ids[len(ids)-1]
+				reached(after)
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package rewrite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -62,27 +64,67 @@ func cleanerPause(scanned, period time.Duration, change int64) time.Duration {
 
 // CleanOnce cleans every partition that has changed, and returns the time that it spent scanning.
 func (rw *Rewriter) CleanOnce(ctx context.Context) (scanned time.Duration, err error) {
-	surveys, dead := map[object.PartitionID]chunkSurvey{}, int64(0)
+	surveys := map[object.PartitionID]chunkSurvey{}
+	var due []object.PartitionID
 	for p, r := range rw.Coord.Led(object.Control) {
-		s, surveyed := rw.lastSurveys[p.ID]
-		if !surveyed || s.unfinished || s.applied != r.Machine.Applied() {
-			var files map[object.InodeID]usedBytes
-			var cleanErr error
-			s, files, cleanErr = rw.surveyChunks(ctx, p.ID, r)
-			scanned += s.took
-			if cleanErr == nil {
-				cleanErr = rw.rewriteFiles(ctx, files)
-			}
-			s.unfinished = s.unfinished || cleanErr != nil
-			err = errors.Join(err, cleanErr)
+		if s, surveyed := rw.lastSurveys[p.ID]; surveyed && !s.unfinished && s.applied == r.Machine.Applied() {
+			surveys[p.ID] = s
+		} else {
+			due = append(due, p.ID)
 		}
-		surveys[p.ID] = s
-		dead += s.deadBytes
 	}
-	if rw.lastSurveys = surveys; ctx.Err() == nil {
+	err = rw.inTurn(ctx, due, func(id object.PartitionID) error {
+		r := rw.Coord.Partitions()[id].IntactLeader()
+		if r == nil {
+			return nil // another node leads it by now
+		}
+		s, files, err := rw.surveyChunks(ctx, id, r)
+		scanned += s.took
+		if err == nil {
+			err = rw.rewriteFiles(ctx, files)
+		}
+		s.unfinished = s.unfinished || err != nil
+		surveys[id] = s
+		return err
+	})
+	rw.lastSurveys = surveys
+	if ctx.Err() == nil {
+		dead := int64(0)
+		for _, s := range surveys {
+			dead += s.deadBytes
+		}
 		rw.DeadBytes.Store(dead)
 	}
 	return scanned, err
+}
+
+// inTurn cleans some partitions, which are in order. It begins where this node's last round was
+// interrupted, and continues after errors.
+//
+// A round can take hours, and busy partitions always have work. If each round began with the first, the
+// last might never have its turn. Within a partition no cursor is needed: the rewriting, which takes
+// the time, is not repeated.
+func (rw *Rewriter) inTurn(ctx context.Context, ids []object.PartitionID, clean func(object.PartitionID) error) (failed error) {
+	var cursor *cursors.Cursor
+	if len(ids) > 1 {
+		var next object.PartitionID
+		cursor, failed = rw.Cursors.Open(ctx, "chunk-cleaner/"+rw.Cluster.NodeID, &next)
+		first, _ := slices.BinarySearch(ids, next)
+		ids = slices.Concat(ids[first:], ids[:first])
+	}
+	for i, id := range ids {
+		if cursor != nil && i > 0 {
+			cursor.Save(ctx, id)
+		}
+		failed = errors.Join(failed, clean(id))
+		if ctx.Err() != nil {
+			return cmp.Or(failed, ctx.Err())
+		}
+	}
+	if cursor != nil {
+		cursor.Drop(ctx)
+	}
+	return failed
 }
 
 // surveyChunks scans a partition, and returns the chunks to move each file out of.

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/peers"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/listing"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -25,6 +26,7 @@ import (
 type Rewriter struct {
 	Cluster *member.Member
 	Coord   *txn.Coordinator
+	Cursors *cursors.Store
 	Peers   *peers.Tracker
 	Content *content.Store
 	Listing *listing.Service

@@ -213,7 +213,8 @@ func (h *Healer) Task() jobs.Task {
 		}}
 }
 
-// ScrubTasks look for the damage that no request meets.
+// ScrubTasks look for the damage that no request meets. They keep no position across restarts: a pass
+// reads one disk at full speed, and compactions replace the tables anyway.
 func (h *Healer) ScrubTasks() []jobs.Task {
 	const day = 24 * time.Hour
 	return []jobs.Task{

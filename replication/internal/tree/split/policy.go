@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -141,7 +143,10 @@ func (svc *Service) Task() jobs.Task {
 		for dir, c := range due {
 			err = cmp.Or(err, lasting(svc.consider(ctx, dir, c)))
 		}
-		budget := scanRate
+		budget := cmp.Or(int(svc.ScanRate.Load()), scanRate)
+		maps.DeleteFunc(scans, func(id object.PartitionID, s *scan) bool { // another leader continues it
+			return s.cursor != nil && !svc.Coord.Partitions()[id].IsLed()
+		})
 		for p, r := range svc.Coord.Led(txn.FirstData) {
 			if review {
 				err = cmp.Or(err, lasting(svc.review(ctx, r)))
@@ -149,7 +154,7 @@ func (svc *Service) Task() jobs.Task {
 			if scans[p.ID] == nil {
 				scans[p.ID] = &scan{}
 			}
-			err = cmp.Or(err, svc.scan(ctx, r, scans[p.ID], &budget))
+			err = cmp.Or(err, svc.scan(ctx, p.ID, r, scans[p.ID], &budget))
 		}
 		if review {
 			reviewed, failed = time.Now(), false
@@ -223,30 +228,65 @@ func (svc *Service) consider(ctx context.Context, id object.InodeID, c changes) 
 }
 
 // scan is the search of a partition for directories that grew while no node was counting.
+//
+// What it finds is only in memory. So a search that has continued from a stored cursor is followed at
+// once by a whole one.
 type scan struct {
-	from object.InodeID
-	next time.Time // when to start again
+	from    object.InodeID
+	cursor  *cursors.Cursor // nil between two searches
+	resumed bool
+	// whole means that the last search was resumed, so that this one ignores a cursor that is left.
+	whole bool
+	next  time.Time // when to start again
 }
 
 // scan continues a search until it has used up a budget of names.
-func (svc *Service) scan(ctx context.Context, r *txn.Replica, s *scan, budget *int) error {
+func (svc *Service) scan(ctx context.Context, id object.PartitionID, r *txn.Replica, s *scan, budget *int) (err error) {
 	if *budget <= 0 || time.Now().Before(s.next) {
 		return nil
 	}
+	if s.cursor == nil {
+		var stored object.InodeID
+		s.cursor, err = svc.Cursors.Open(ctx, fmt.Sprintf("splits/%d", id), &stored)
+		if err != nil {
+			return err
+		}
+		if !s.whole {
+			s.from, s.resumed = stored, stored != 0
+		}
+	}
+	ended, err := svc.scanNames(ctx, r, s, budget)
+	if !ended {
+		s.cursor.Save(ctx, s.from)
+		return err
+	}
+	s.cursor.Drop(ctx)
+	if s.resumed {
+		*s = scan{whole: true}
+	} else {
+		*s = scan{next: time.Now().Add(scanEvery)}
+	}
+	return err
+}
+
+// scanNames advances s.from, and reports whether it has reached the end or an unreadable record.
+func (svc *Service) scanNames(ctx context.Context, r *txn.Replica, s *scan, budget *int) (ended bool, _ error) {
 	const seekCost = 16 // in names
-	return txn.InLocalView(ctx, r, func(v *namespace.View) error {
+	err := txn.InLocalView(ctx, r, func(v *namespace.View) error {
 		for *budget > 0 {
 			dir, names, err := v.CountNames(s.from, svc.Large)
 			if err != nil || dir == 0 {
-				*s = scan{next: time.Now().Add(scanEvery)}
+				ended = true
 				return err
 			}
-			if s.from, *budget = dir+1, *budget-names-seekCost; names >= svc.Large {
+			s.from, *budget = dir+1, *budget-names-seekCost
+			if names >= svc.Large {
 				svc.activity.setLarge(dir, true) // by the next review, a mount that uses it has it again
 			}
 		}
 		return nil
 	})
+	return ended, err
 }
 
 // review widens the split directories of a partition if the cluster has outgrown them.

@@ -14,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cursors"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -24,6 +25,7 @@ type Deps struct {
 	Background *background.Runner
 	Cluster    *member.Member
 	Coord      *txn.Coordinator
+	Cursors    *cursors.Store
 	// IsDelegated reports whether a mount is caching a directory that this node leads.
 	IsDelegated func(dir object.InodeID) bool
 	// AnyNodeFull reports whether a node's metadata disk is at its reserve.
@@ -37,6 +39,8 @@ type Service struct {
 	Deps
 	// Begun counts the directories and fragments that this node has split.
 	Begun atomic.Int64
+	// ScanRate, unless it is 0, replaces scanRate in tests.
+	ScanRate atomic.Int64
 
 	activity  activity
 	splitting atomic.Uint64 // the inode that Split is working on
