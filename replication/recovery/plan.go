@@ -25,7 +25,7 @@ const (
 	margin = 1 << 20
 )
 
-// Era returns a number that every recovery and salvage raises, for an index of the control group's log.
+// Era returns a number that every recovery and salvage raises, for an index of a group's log.
 // It is 0 before the first.
 func Era(index uint64) uint64 { return index / Jump }
 

@@ -69,7 +69,7 @@ func (mgr *Manager) readRecent(ctx context.Context, owner object.PartitionID, af
 	}
 	recent := replica.Machine.ChunksAfter(after, recentPageChunks)
 	// A recovery may bring back the records of chunks that the node has deleted.
-	if recent.Forgotten || after/recovery.Jump != recent.Through/recovery.Jump {
+	if recent.Forgotten || recovery.Era(after) != recovery.Era(recent.Through) {
 		return recentPage{Through: recent.Through, Forgotten: true}, nil
 	}
 	page = recentPage{Through: recent.Through, More: recent.More}

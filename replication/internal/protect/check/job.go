@@ -187,7 +187,7 @@ func (svc *Service) currentEra(ctx context.Context) (uint64, error) {
 	if r == nil {
 		return 0, object.Errorf(object.KindUnavailable, "this node's replica of the control group is not open: try again")
 	}
-	return r.Machine.Applied() / recovery.Jump, nil
+	return recovery.Era(r.Machine.Applied()), nil
 }
 
 // recordStep makes a checkpoint, and shows the progress.
