@@ -102,10 +102,10 @@ func (h *History) Check(limit time.Duration) error {
 	}
 	noteAudits(all)
 	err := h.linearize(all, limit)
+	if _, strictlyWrong := errors.AsType[*Violation](err); strictlyWrong { // that demands more of listings than is promised
+		err = h.linearize(withScanWindows(all), limit)
+	}
 	if v, ok := errors.AsType[*Violation](err); ok {
-		if h.linearize(withScanWindows(all), limit) == nil {
-			return nil
-		}
 		return cmp.Or(h.diagnose(all, v, limit), v)
 	}
 	return err
