@@ -3697,7 +3697,7 @@ components:
       properties:
         id: {type: string}
         node: {type: string, description: the node that began the check}
-        headers: {type: boolean, description: it was asked to read all headers}
+        headers: {type: boolean, description: all headers were requested}
         started: {type: string, format: date-time}
         ended: {type: string, format: date-time, description: "absent while it runs; otherwise it has `result` or `error`"}
         seconds: {type: number, description: "from its start until now, or until its end"}

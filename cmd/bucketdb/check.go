@@ -197,7 +197,7 @@ func (a *app) printCheck(r api.CheckResult, ended time.Time) error {
 	}
 	fmt.Fprintf(w, "checked\t%d inodes, %d names, %d extents, %d chunks\n", r.Inodes, r.Dentries, r.Extents, r.Chunks)
 	if r.AllHeaders {
-		fmt.Fprintf(w, "headers\tall read\n")
+		fmt.Fprintf(w, "headers\tall read, on the nodes that responded\n")
 	} else if r.NamesOnly > 0 {
 		fmt.Fprintf(w, "headers\tnot read for %d chunks, of which only names were compared; --headers reads all\n", r.NamesOnly)
 	}

@@ -159,7 +159,7 @@ func TestCheckWithHeadersAcceptsNoReportOfNames(t *testing.T) {
 	}))
 	defer srv.Close()
 	wantRun(t, srv.URL, "cluster check", exitOK, "headers +not read for 5 chunks, .*")
-	wantRun(t, srv.URL, "cluster check --headers", exitOK, "headers +all read")
+	wantRun(t, srv.URL, "cluster check --headers", exitOK, "headers +all read, on the nodes that responded")
 	wantRun(t, srv.URL, "cluster check --headers --last", exitFailure, "bucketdb: the last check did not read all headers")
 
 	old := newNodeThatChecksAlone(&api.CheckResult{OK: true})

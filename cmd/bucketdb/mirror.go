@@ -287,7 +287,8 @@ If the mirror is failing or behind, that point is old, and the command warns. Wi
 every bucket that this cluster sends. If it is interrupted, it prints the key from which --from
 continues.
 
-The exit code is 0 if both sides are equal, and 1 otherwise.`,
+The exit code is 0 if both sides are equal, and 1 otherwise. With --from it covers only the keys from
+there on, and it is 1 if there are none.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
 		switch {
 		case args[0] != api.AllBuckets:
@@ -346,6 +347,9 @@ func (a *app) verifyMirror(ctx context.Context, client *api.Client, bucket, from
 		}
 		return nil
 	})
+	if err == nil && from != "" && last.Files == 0 && last.Differences == 0 {
+		return object.Errorf(object.KindNotFound, "nothing was compared: the bucket has no key from %s on", cli.Quote(from))
+	}
 	if err == nil {
 		part := cli.Quote(last.Snapshot)
 		if from != "" {

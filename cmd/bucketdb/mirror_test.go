@@ -175,6 +175,9 @@ func TestVerifySaysWhereToContinue(t *testing.T) {
 	if got := s.ok("mirror", "verify", "box", "--from", "old"); !strings.Contains(got, "Compared 1 ") || !strings.Contains(got, "from old on") {
 		t.Errorf("verify prints %q", got)
 	}
+	if code, _, errs := s.run("mirror", "verify", "box", "--from", "zzz"); code == exitOK || !strings.Contains(errs, "nothing was compared") {
+		t.Errorf("verify exits with %d, and prints %q", code, errs)
+	}
 	if code, _, errs := s.run("mirror", "verify", "*", "--from", "old"); code == exitOK || !strings.Contains(errs, "one bucket") {
 		t.Errorf("verify exits with %d, and prints %q", code, errs)
 	}

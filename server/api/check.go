@@ -102,7 +102,7 @@ const checkJobRelease = "0.5.0"
 type CheckStatus struct {
 	ID      string    `json:"id"`
 	Node    string    `json:"node"`    // that began it
-	Headers bool      `json:"headers"` // it was asked to read all headers
+	Headers bool      `json:"headers"` // all headers were requested
 	Started time.Time `json:"started"`
 	Ended   time.Time `json:"ended,omitzero"`
 	Seconds float64   `json:"seconds"` // from its start until now, or until its end

@@ -422,7 +422,8 @@ func (x objectCall) permitDeletions(in *deletion) ([]error, error) {
 }
 
 // removeInBulk deletes the entries without an error that can share their commits, and sets their results.
-// It returns the indexes of the others, which include all that have conditions or are locked.
+// It returns the indexes of the others, which include all that have conditions or are locked, even
+// if the request may bypass the lock.
 func (x objectCall) removeInBulk(in *deletion, done []removed, errs []error) (left []int) {
 	mayBypass := func(key string) bool {
 		_, err := x.bypass(key)

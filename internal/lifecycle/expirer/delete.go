@@ -21,7 +21,7 @@ const lastDeletionWait = 5 * time.Second
 
 // deleteObjects deletes those of some listed objects that are unchanged and still due.
 func (e *Expirer) deleteObjects(ctx context.Context, w *walk, objects []replication.Object) error {
-	if err := e.pace(ctx, len(objects)); err != nil {
+	if err := e.pace(ctx, w, len(objects)); err != nil {
 		return err
 	}
 	list := make([]replication.Listed, len(objects))
@@ -70,7 +70,7 @@ func (e *Expirer) stillDue(ctx context.Context, w *walk, listed replication.Obje
 
 // deleteVersions deletes those of some versions and delete markers that are still noncurrent.
 func (e *Expirer) deleteVersions(ctx context.Context, w *walk, versions []replication.Version) error {
-	if err := e.pace(ctx, len(versions)); err != nil {
+	if err := e.pace(ctx, w, len(versions)); err != nil {
 		return err
 	}
 	list := make([]replication.Listed, len(versions))
@@ -86,20 +86,24 @@ func (e *Expirer) deleteVersions(ctx context.Context, w *walk, versions []replic
 }
 
 func (e *Expirer) abort(ctx context.Context, w *walk, u replication.Upload) error {
-	if err := e.pace(ctx, 1); err != nil {
+	if err := e.pace(ctx, w, 1); err != nil {
 		return err
 	}
 	return e.delete(ctx, w, func(ctx context.Context) error { return e.node.AbortUpload(ctx, w.bucket.Name, u.Key, u.ID) })
 }
 
-// pace waits until the rate allows so many deletions.
-func (e *Expirer) pace(ctx context.Context, count int) error {
+// pace waits until the rate allows so many deletions. That takes seconds for a page, so it then checks
+// that the rules still apply.
+func (e *Expirer) pace(ctx context.Context, w *walk, count int) error {
+	if count == 0 {
+		return nil
+	}
 	for range count {
 		if err := e.ends.Wait(ctx); err != nil {
 			return err
 		}
 	}
-	return nil
+	return e.same(ctx, w.bucket)
 }
 
 // deleteListed deletes in bulk, and returns the indexes of the items that may be left. It ignores its

@@ -346,3 +346,27 @@ func TestLifecycleSparesObjectsThatChangeAfterTheirEvaluation(t *testing.T) {
 		}
 	}
 }
+
+func TestRuleWithdrawnWhileAPageWaitsDeletesNothingMore(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := NewNode(t)
+		putNumbered(t, n, 250)
+		setRule(t, n, "box", expireAll)
+		count := func() int {
+			page, err := n.List(ctx, "box", replication.ListOptions{Limit: 1000})
+			Must(t, err)
+			return len(page.Objects)
+		}
+		e := newExpirer(n)
+		e.PageSize = 250
+		ended := make(chan struct{})
+		go func() { defer close(ended); _ = e.Round(ctx) }()
+		time.Sleep(20 * time.Millisecond) // the rate delays the page for seconds
+		Must(t, n.RemoveXattr(ctx, BoxRoot(t, n), lifecycle.Attribute))
+		before := count()
+		<-ended
+		if after := count(); after != before || before == 0 {
+			t.Errorf("%d objects when the rule was withdrawn, %d afterwards", before, after)
+		}
+	})
+}

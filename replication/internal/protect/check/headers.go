@@ -8,7 +8,7 @@ import (
 
 // This file decides which chunks have their headers read. See "Headers" in DESIGN.md.
 
-// headerPeriod is how long a check reads headers, unless it was asked for all. It is the time after
+// headerPeriod is how long a check reads headers, unless all were requested. It is the time after
 // which 0.4.0, which read them, gave a check up.
 const headerPeriod = 30 * time.Minute
 

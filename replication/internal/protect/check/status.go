@@ -24,7 +24,7 @@ const searchTimeout = 3 * time.Second
 type Status struct {
 	ID             string // a random number, a dot, and Node
 	Node           string // the checking node
-	Headers        bool   // it was asked to read all headers
+	Headers        bool   // all headers were requested
 	Started, Ended time.Time
 	Age            time.Duration // until now or Ended, by the checking node's clock
 

@@ -42,9 +42,9 @@ type deletion struct {
 	purge    *purgePlan
 	// unversioned means that the step stands for a Purge, as it can only in a bucket without versions.
 	unversioned bool
-	// marker is as in types.BulkOutcome. For a step it is known if that was not replayed.
-	marker string
-	known  bool
+	// marker is as in types.BulkOutcome. hasMarker means that it was set by a step that was not replayed.
+	marker    string
+	hasMarker bool
 }
 
 func (d *deletion) inode() object.InodeID {
@@ -182,7 +182,7 @@ func (p *Pipeline) commitBulk(ctx context.Context, mut txn.Mutation, bucket stri
 		return len(list), nil
 	}
 	for i := range list[:r.Length] {
-		if d := &list[i]; d.step.Marks && !d.known {
+		if d := &list[i]; d.step.Marks && !d.hasMarker {
 			d.marker = p.Versions.LatestMarker(ctx, bucket, d.location.Key)
 		}
 	}
@@ -204,7 +204,7 @@ func (p *Pipeline) unlinkAll(ctx context.Context, mut txn.Mutation, list []delet
 	a := attempt{Pipeline: p, Request: Request{Steps: steps, Queued: true}, bulk: true}
 	r, err := a.commit(txn.ForHolder(txn.WithHolder(ctx, namespace.HolderID(types.RandomID()))), mut, steps)
 	for i, marker := range a.markers {
-		list[i].marker, list[i].known = marker, true
+		list[i].marker, list[i].hasMarker = marker, true
 	}
 	return r, err
 }

@@ -118,7 +118,7 @@ type attempt struct {
 	Request
 	began     time.Time // the first attempt of a Run
 	repeated  bool      // it is not that one
-	bulk      bool      // its steps are planned as if they were queued, but come from DeleteListed
+	bulk      bool      // its steps are planned as if they were queued, but come from deleteInBulk
 	versioned bool      // it has read a key's versions
 	// These are for Outcome.
 	marker  string
