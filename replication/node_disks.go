@@ -46,6 +46,15 @@ func (n *Node) balanceTask() jobs.Task {
 	every := simhook.Size(simhook.BalanceEvery, time.Minute)
 	return jobs.Task{First: every, Every: every, Blocked: n.cluster.WhyGCPaused, Backlog: n.chunks.Imbalance,
 		Run: func(ctx context.Context) error {
+			metadata, err := n.cfg.FS.Usage(disks.OpRead, n.cfg.MetadataPath)
+			if err == nil && jobs.Requested(ctx) { // a disk that was just added has not been measured
+				err = n.chunks.Measure(ctx)
+			}
+			if err != nil {
+				return err
+			}
+			// A twentieth is where the node would count as nearly full.
+			n.chunks.KeepFree(metadata.Device, n.metadataHeadroom()+int64(metadata.TotalBytes/20))
 			return n.chunks.Balance(ctx, func(ctx context.Context, bytes int64) error {
 				if n.cluster.GCPaused() {
 					return jobs.ErrSkipped
@@ -58,10 +67,12 @@ func (n *Node) balanceTask() jobs.Task {
 // chunkCacheName is the directory in the metadata path from which the chunk store serves its lookups.
 const chunkCacheName = "chunk-index"
 
-// enableChunkCache leaves twice the reserve to the metadata, so that the cache yields before the node
-// refuses data.
+// metadataHeadroom is the free space of the metadata disk that caches and moves leave alone. It is
+// twice the reserve, so that they yield before the node refuses data.
+func (n *Node) metadataHeadroom() int64 { return 2 * max(n.cfg.MetadataReserve, disks.MinFree) }
+
 func (n *Node) enableChunkCache() {
-	n.chunks.EnableCache(filepath.Join(n.cfg.MetadataPath, chunkCacheName), 2*max(n.cfg.MetadataReserve, disks.MinFree))
+	n.chunks.EnableCache(filepath.Join(n.cfg.MetadataPath, chunkCacheName), n.metadataHeadroom())
 }
 
 // diskID returns the ID of the disk in one of the chunk store's directories, or "".

@@ -339,6 +339,7 @@ func (s *Store) survey(ctx context.Context, p place, c Chunk, verify bool) []Hol
 			case sp.node != s.o.Self:
 				h.kept, h.Err = s.statAt(ctx, sp.node, w, verify)
 			default:
+				s.o.Local.Uncache(c.ID)
 				if verify {
 					h.Err = s.o.Local.Verify(ctx, c.ID)
 				}

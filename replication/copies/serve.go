@@ -239,6 +239,9 @@ func (s *Store) serveRead(w http.ResponseWriter, r *http.Request, ask want) erro
 			return err
 		}
 	}
+	if r.Method == http.MethodHead {
+		s.o.Local.Uncache(ask.chunk.ID)
+	}
 	from, done := s.readerFor(ask)
 	defer done()
 	k, err := openIn(r.Context(), from, ask.chunk, ask.shard)

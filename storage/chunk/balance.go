@@ -55,6 +55,14 @@ func (s *Store) Balance(ctx context.Context, pace func(ctx context.Context, byte
 	return ctx.Err()
 }
 
+// KeepFree makes Balance leave so many bytes free on a device, for others that share it.
+func (s *Store) KeepFree(device uint64, bytes int64) { s.keptFree.Store(&headroom{device, bytes}) }
+
+type headroom struct {
+	device uint64
+	bytes  int64
+}
+
 // Imbalance estimates the bytes that Balance has yet to move.
 func (s *Store) Imbalance() (bytes int64) {
 	fills := s.fills()
@@ -91,8 +99,11 @@ func (f fill) surplusOver(to fill) int64 {
 // disk.
 func (s *Store) fills() (list []fill) {
 	for _, d := range s.disks() {
-		f := fill{disk: d, stored: d.size()}
-		f.capacity = f.stored + max(int64(d.free.Load())-s.opts.Reserve, 0)/int64(max(d.sharers.Load(), 1))
+		f, reserve := fill{disk: d, stored: d.size()}, s.opts.Reserve
+		if h := s.keptFree.Load(); h != nil && h.device == d.device {
+			reserve = max(reserve, h.bytes)
+		}
+		f.capacity = f.stored + max(int64(d.free.Load())-reserve, 0)/int64(max(d.sharers.Load(), 1))
 		if f.capacity > 0 && d.takesWrites() && d.files.catalog.Load().complete.Load() {
 			list = append(list, f)
 		}

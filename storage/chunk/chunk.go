@@ -152,6 +152,7 @@ type Store struct {
 	packingShards atomic.Bool              // see EnableShardPacks
 	cache         atomic.Pointer[cacheDir] // see EnableCache
 	reindexed     atomic.Bool              // see Reindexed
+	keptFree      atomic.Pointer[headroom] // see KeepFree
 	lookups       lookups
 }
 

@@ -34,6 +34,9 @@ func (s *Store) Stat(ctx context.Context, id object.ChunkID) (info Info, err err
 	return info, err
 }
 
+// Uncache makes the next Stat or read of a chunk open it again, and so see its present header.
+func (s *Store) Uncache(id object.ChunkID) { s.files.evict(id) }
+
 func (f *chunkFile) info() Info {
 	return Info{Ref{f.sha, f.length, f.stored}, f.compression, f.disk.dir}
 }

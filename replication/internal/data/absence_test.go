@@ -30,7 +30,7 @@ func largeFarm(t *testing.T, objects int, rest time.Duration) *farm {
 
 func (f *farm) advance(t *testing.T) {
 	for _, n := range f.nodes {
-		_ = n.Parts.Repair.AdvanceTask().Run(t.Context()) // it never fails
+		Must(t, n.Parts.Repair.AdvanceTask().Run(t.Context()))
 	}
 }
 

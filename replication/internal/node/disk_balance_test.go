@@ -30,24 +30,55 @@ func TestAddedDiskGetsItsShareUnlessChunksAreHeld(t *testing.T) {
 		Must(t, os.Mkdir(added, 0o755))
 		_, err := replication.ChangeDisks(ctx, cfg.Config, replication.DiskChange{Add: added})
 		Must(t, err)
-		WaitFor(t, "the backlog", func() bool { return n.Parts.Chunks.Imbalance() > 0 })
-		runJob := func() {
-			_, err := n.RunJob(ctx, "disk-balance", "")
-			Must(t, err)
+		if job := runToEnd(t, n, "disk-balance"); job.RequestError == "" {
+			t.Errorf("under a hold: %+v", job)
 		}
-		runJob()
-		WaitFor(t, "the job to refuse", func() bool { return jobOf(n, "disk-balance").RequestError != "" })
 		if moved := n.Parts.Chunks.DiskSizes()[added]; moved > 0 {
 			t.Fatalf("%d bytes moved under a hold", moved)
 		}
 		hold(false)
-		runJob()
-		WaitFor(t, "the balance", func() bool { return jobOf(n, "disk-balance").Runs > 0 })
+		runToEnd(t, n, "disk-balance")
 		if stay, moved := len(StoredChunks(t, first)), len(StoredChunks(t, added)); stay+moved != 24 || moved < 10 || moved > 12 {
 			t.Errorf("%d chunks stayed, and %d moved", stay, moved)
 		}
 		wantSpread(t, n, "first", 1)
 	})
+}
+
+func TestBalanceLeavesTheMetadataItsReserve(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		cfg := NewConfig(t)
+		first, beside := cfg.StoragePaths[0], filepath.Join(filepath.Dir(cfg.MetadataPath), "beside")
+		cfg.MetadataReserve = 512 << 20
+		cfg.FS = spindle.Devices{FS: cfg.FS, Same: map[string]string{beside: cfg.MetadataPath},
+			Free: map[string]uint64{first: chunk.DefaultReserve + 2<<20, cfg.MetadataPath: 513 << 20}}
+		n, ctx := NodeWith(t, cfg)
+		MustPut(t, n, "first", manyChunks(1))
+		Must(t, os.Mkdir(beside, 0o755))
+		_, err := replication.ChangeDisks(ctx, cfg.Config, replication.DiskChange{Add: beside})
+		Must(t, err)
+		if runToEnd(t, n, "disk-balance"); n.Parts.Chunks.DiskSizes()[beside] > 0 {
+			t.Errorf("the disks have %v", n.Parts.Chunks.DiskSizes())
+		}
+	})
+}
+
+func TestRequestedRepairEnds(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, _ := NewNode(t)
+		if job := runToEnd(t, n, "repair"); job.Request != api.JobRequestDone {
+			t.Errorf("%+v", job)
+		}
+	})
+}
+
+// runToEnd requests a run of a job, and returns its status after that.
+func runToEnd(t *testing.T, n *Node, name string) api.Job {
+	t.Helper()
+	_, err := n.RunJob(t.Context(), name, "")
+	Must(t, err)
+	WaitFor(t, "the run of "+name, func() bool { return jobOf(n, name).Request != api.JobRequestPending })
+	return jobOf(n, name)
 }
 
 func jobOf(n *Node, name string) (job api.Job) {

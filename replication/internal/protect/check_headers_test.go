@@ -71,6 +71,27 @@ func TestCheckFindsMisplacedShardsAndWrongHeadersAtRest(t *testing.T) {
 	})
 }
 
+func TestCheckReadsTheHeadersOfOpenFilesAgain(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		nodes := ThreeNodesWith(t, ObjectSet{}, 1)
+		id := AwaitCopies(t, nodes)[0].ID
+		for _, n := range nodes[:2] {
+			_, err := n.Parts.Chunks.Stat(t.Context(), id)
+			Must(t, err)
+			stored, err := chunktest.Find(n.Config.StoragePaths[0], id)
+			Must(t, err)
+			Must(t, stored.Flip(20, 1))
+		}
+		_, err := nodes[0].Check(t.Context())
+		Must(t, err)
+		for _, n := range nodes[:2] {
+			if got := n.ChunkStatus().Corrupt; got != 1 {
+				t.Errorf("%s has found %d damaged chunks", n.NodeID(), got)
+			}
+		}
+	})
+}
+
 func TestSingleNodeReadsHeadersOnRequest(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		cfg := NewConfig(t)

@@ -182,7 +182,7 @@ func (mgr *Manager) AdvanceTask() jobs.Task {
 			mgr.Log.Debug("some watermarks of the comparison were not advanced", "err", err)
 		}
 		mgr.SaveWatermarks()
-		return jobs.ErrSkipped // the job's history is that of its repairs
+		return nil
 	}}
 }
 
