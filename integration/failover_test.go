@@ -286,8 +286,7 @@ func (w *failoverWork) openOnMount(nodes []*served) (after func(failed time.Time
 		check(t, err)
 		check(t, f.Sync())
 	}
-	check(t, os.Mkdir(filepath.Join(dir, "a"), 0o700))
-	check(t, os.Rename(filepath.Join(dir, "a"), filepath.Join(dir, "b"))) // it has reported its open files now
+	reportOpenFiles(t, dir)
 	other, err := api.NewClient([]string{nodes[0].proxy.Addr()}, api.ClientOptions{})
 	check(t, err)
 	defer other.Close()

@@ -332,6 +332,14 @@ func wantLines(t *testing.T, path string, counts []int) {
 	}
 }
 
+// reportOpenFiles makes a mount report its open files now, as it does before it removes one of them.
+func reportOpenFiles(t *testing.T, mount string) {
+	t.Helper()
+	f, err := os.CreateTemp(mount, "open")
+	check(t, err)
+	check(t, errors.Join(os.Remove(f.Name()), f.Close()))
+}
+
 // A file lives while any mount has it open, and no longer than that mount's lease.
 func TestOpenFileOfAnotherMount(t *testing.T) {
 	need.Long(t)
@@ -344,7 +352,7 @@ func TestOpenFileOfAnotherMount(t *testing.T) {
 	held, lapsed := opened(t, holder.Dir+"/held"), opened(t, other.Dir+"/lapsed")
 	var st unix.Stat_t
 	check(t, unix.Fstat(int(lapsed.Fd()), &st))
-	check(t, errors.Join(os.Mkdir(holder.Dir+"/a", 0o700), os.Rename(holder.Dir+"/a", holder.Dir+"/b"))) // it has reported its open files now
+	reportOpenFiles(t, holder.Dir)
 	check(t, errors.Join(os.Remove(other.Dir+"/held"), os.Remove(other.Dir+"/lapsed"), other.Kill()))
 	check(t, harness.Poll(t.Context(), 5*time.Minute, func() error {
 		if _, err := c.GetAttr(t.Context(), object.InodeID(st.Ino)); !object.IsKind(err, object.KindStale) {
