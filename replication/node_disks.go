@@ -53,8 +53,7 @@ func (n *Node) balanceTask() jobs.Task {
 			if err != nil {
 				return err
 			}
-			// A twentieth is where the node would count as nearly full.
-			n.chunks.KeepFree(metadata.Device, n.metadataHeadroom()+int64(metadata.TotalBytes/20))
+			n.chunks.KeepFree(metadata.Device, n.metadataHeadroom()+int64(metadata.TotalBytes/disks.NearlyFullDivisor))
 			return n.chunks.Balance(ctx, func(ctx context.Context, bytes int64) error {
 				if n.cluster.GCPaused() {
 					return jobs.ErrSkipped

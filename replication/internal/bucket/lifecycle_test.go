@@ -359,9 +359,11 @@ func TestRuleWithdrawnWhileAPageWaitsDeletesNothingMore(t *testing.T) {
 		}
 		e := newExpirer(n)
 		e.PageSize = 250
-		ended := make(chan struct{})
+		var readings atomic.Int64
+		now, ended := e.Now, make(chan struct{})
+		e.Now = func() time.Time { readings.Add(1); return now() }
 		go func() { defer close(ended); _ = e.Round(ctx) }()
-		time.Sleep(20 * time.Millisecond) // the rate delays the page for seconds
+		WaitFor(t, "the evaluation of the page, which then waits for its rate", func() bool { return readings.Load() >= 250 })
 		Must(t, n.RemoveXattr(ctx, BoxRoot(t, n), lifecycle.Attribute))
 		before := count()
 		<-ended

@@ -136,7 +136,8 @@ func (mgr *Manager) serveHas(ctx context.Context, _ transport.Peer, request []by
 		if err != nil {
 			return nil, err
 		}
-		if has = append(has, 0); mgr.has(id) {
+		has = append(has, 0)
+		if mgr.has(id) {
 			has[len(has)-1] = 1
 		}
 	}

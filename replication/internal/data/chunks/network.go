@@ -6,6 +6,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -87,6 +88,31 @@ func (mgr *Manager) clusterNetwork() (*Network, error) {
 	net.newer = mgr.Cluster.AwaitEpoch
 	net.Placement.starting.Store(true)
 	return net, nil
+}
+
+// findLeader returns the node that leads an owner, which may be this one.
+func (mgr *Manager) findLeader(ctx context.Context, owner object.PartitionID) (node string, _ error) {
+	if err := mgr.Coord.Access.FindLeader(ctx, owner); err != nil {
+		return "", err
+	}
+	node, ok := mgr.Coord.Access.Leader(owner)
+	if !ok {
+		return "", txn.ErrNoLeader(owner)
+	}
+	return node, nil
+}
+
+// leaderReplica returns this node's replica of an owner, or KindUnavailable unless that is the leader.
+func (mgr *Manager) leaderReplica(owner object.PartitionID) (*txn.Replica, error) {
+	p, err := mgr.Coord.Partition(owner)
+	if err != nil {
+		return nil, err
+	}
+	replica := p.LeaderReplica()
+	if replica == nil {
+		return nil, object.Errorf(object.KindUnavailable, "node %s does not lead partition %d", mgr.Cluster.NodeID, owner)
+	}
+	return replica, nil
 }
 
 // IsReferenced reports whether a chunk's owner records any reference to it.

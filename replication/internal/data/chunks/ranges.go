@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
@@ -69,15 +70,12 @@ func (mgr *Manager) serveRanges(ctx context.Context, from transport.Peer, reques
 	if len(request) != 2 {
 		return nil, object.Errorf(object.KindInvalid, "chunk range request has an invalid length of %d bytes", len(request))
 	}
-	p, err := mgr.Coord.Partition(object.PartitionID(binary.BigEndian.Uint16(request)))
-	if err != nil {
+	owner := object.PartitionID(binary.BigEndian.Uint16(request))
+	if _, err := mgr.leaderReplica(owner); err != nil {
 		return nil, err
 	}
-	if p.LeaderReplica() == nil {
-		return nil, object.Errorf(object.KindUnavailable, "node %s does not lead partition %d", mgr.Cluster.NodeID, p.ID)
-	}
 	out := &rangeSums{epoch: mgr.Placement.epoch()}
-	err = mgr.Coord.InView(ctx, p.ID, func(v *namespace.View) error {
+	err := mgr.Coord.InView(ctx, owner, func(v *namespace.View) error {
 		return eachChunk(ctx, v, func(c namespace.ChunkRef) {
 			if mgr.StoresNow(placement.NodeID(from.Node), c) {
 				out.add(c.ID)
@@ -147,12 +145,12 @@ func (mgr *Manager) DifferingRanges(ctx context.Context, owner object.PartitionI
 }
 
 func (mgr *Manager) requestRanges(ctx context.Context, owner object.PartitionID) (*rangeSums, error) {
-	if err := mgr.Coord.Access.FindLeader(ctx, owner); err != nil {
+	node, err := mgr.findLeader(ctx, owner)
+	if err != nil {
 		return nil, err
 	}
-	node, ok := mgr.Coord.Access.Leader(owner)
-	if !ok || node == mgr.Cluster.NodeID {
-		return nil, object.Errorf(object.KindUnavailable, "the leader of partition %d is not known", owner)
+	if node == mgr.Cluster.NodeID {
+		return nil, txn.ErrNoLeader(owner)
 	}
 	b, err := mgr.Cluster.Net.Call(ctx, node, member.MethodRanges, binary.BigEndian.AppendUint16(nil, uint16(owner)))
 	if err != nil {

@@ -56,13 +56,9 @@ func (mgr *Manager) serveRecent(ctx context.Context, _ transport.Peer, request [
 
 // readRecent returns the first chunks after an index, if this node leads their owner.
 func (mgr *Manager) readRecent(ctx context.Context, owner object.PartitionID, after uint64) (page recentPage, err error) {
-	p, err := mgr.Coord.Partition(owner)
+	replica, err := mgr.leaderReplica(owner)
 	if err != nil {
 		return page, err
-	}
-	replica := p.LeaderReplica()
-	if replica == nil {
-		return page, object.Errorf(object.KindUnavailable, "node %s does not lead partition %d", mgr.Cluster.NodeID, owner)
 	}
 	if err := replica.Group.Read(ctx); err != nil {
 		return page, err
@@ -104,12 +100,9 @@ func (mgr *Manager) requestRecent(ctx context.Context, owner object.PartitionID,
 }
 
 func (mgr *Manager) requestRecentOnce(ctx context.Context, owner object.PartitionID, after uint64) (page recentPage, err error) {
-	if err := mgr.Coord.Access.FindLeader(ctx, owner); err != nil {
+	node, err := mgr.findLeader(ctx, owner)
+	if err != nil {
 		return page, err
-	}
-	node, ok := mgr.Coord.Access.Leader(owner)
-	if !ok {
-		return page, txn.ErrNoLeader(owner)
 	}
 	if node == mgr.Cluster.NodeID {
 		return mgr.readRecent(ctx, owner, after)

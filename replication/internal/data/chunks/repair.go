@@ -70,7 +70,7 @@ func (mgr *Manager) CompareTask() jobs.Task {
 			return mgr.catchUp(ctx)
 		}
 		// What the node has missed does not wait for the full comparison, which repeats any error.
-		if mgr.watermarks.any() && !mgr.hasSlotToRebuild() {
+		if mgr.watermarks.exist() && !mgr.hasSlotToRebuild() {
 			_, _ = mgr.compare(ctx)
 		}
 		began := time.Now()

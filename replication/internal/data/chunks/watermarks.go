@@ -107,7 +107,7 @@ func (w *watermarks) drop(owner object.PartitionID) {
 	}
 }
 
-func (w *watermarks) any() bool {
+func (w *watermarks) exist() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.state.Through) > 0
@@ -172,7 +172,7 @@ func (mgr *Manager) loadWatermarks() {
 	w.state = readProgress[comparedState](mgr, watermarksName)
 	disks := mgr.disksInUse()
 	if mgr.Store.Reindexed() || !maps.EqualFunc(w.state.Disks, disks, func(stored, now uint64) bool { return stored <= now }) {
-		if w.any() {
+		if w.exist() {
 			removeProgress(mgr, watermarksName)
 		}
 		w.state.Disks = disks

@@ -102,18 +102,18 @@ func (mon *Monitor) CheckReserve() error {
 
 // inodeReserve is how many inodes the metadata disk keeps free. Its lower bound exceeds what the
 // metadata store releases in an emergency, so that the disk still counts as full then.
-func inodeReserve(u vfs.Usage) uint64 { return min(max(u.TotalInodes/nearlyFullDivisor, 32), 1024) }
+func inodeReserve(u vfs.Usage) uint64 { return min(max(u.TotalInodes/NearlyFullDivisor, 32), 1024) }
 
-// A disk is nearly full if less than 1/nearlyFullDivisor of it is free.
-const nearlyFullDivisor = 20
+// NearlyFullDivisor gives the free share of a disk below which its node is nearly full.
+const NearlyFullDivisor = 20
 
 // CheckNearlyFull sets NearlyFull when less than 1/20 of the metadata disk, or of the chunk disks
 // together, is free, and clears it at 1/16. It ignores disks that cannot be measured.
 func (mon *Monitor) CheckNearlyFull() {
 	was := mon.NearlyFull.Load()
-	divisor := uint64(nearlyFullDivisor)
+	divisor := uint64(NearlyFullDivisor)
 	if was {
-		divisor = nearlyFullDivisor * 4 / 5
+		divisor = NearlyFullDivisor * 4 / 5
 	}
 	meta, _ := mon.FS.Usage(OpRead, mon.MetadataPath)
 	disks, _ := mon.Store.Usage()
