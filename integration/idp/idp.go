@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/oauth2"
 
@@ -28,6 +29,9 @@ const (
 	ClientID, ClientSecret = "bucketdb", "the client+secret/1"
 	Workload, Brief        = "workload", "brief"
 )
+
+// startTimeout allows for a busy machine.
+const startTimeout = 2 * time.Minute
 
 //go:embed provider/package.json provider/package-lock.json provider/provider.mjs
 var files embed.FS
@@ -64,9 +68,12 @@ func Start(t *testing.T, pages ...string) *Provider {
 		}
 	})
 	t.Cleanup(p.Stop)
+	// A provider that hangs fails this test alone, and not every later test of the package.
+	deadline := time.AfterFunc(startTimeout, func() { _ = cmd.Process.Kill() }) // an error means that it has ended
+	defer deadline.Stop()
 	for lines := bufio.NewScanner(out); !strings.HasPrefix(p.Issuer, "http://"); p.Issuer = lines.Text() {
 		if !lines.Scan() {
-			t.Fatal("the provider has not started")
+			t.Fatalf("the provider ended, or did not start within %v", startTimeout)
 		}
 	}
 	return p

@@ -1,6 +1,6 @@
 // Runs oidc-provider on loopback, and prints its issuer. The arguments are the redirect URIs. All pages
 // are replaced, because the package's own load fonts from the internet.
-import { generateKeyPairSync, randomUUID } from "node:crypto";
+import { createPrivateKey, generateKeyPairSync, randomUUID } from "node:crypto";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import Provider from "oidc-provider";
@@ -13,7 +13,12 @@ const groups = { ana: ["staff"], pod: ["staff"], eve: ["guests"] };
 const disabled = new Set();
 const page = (body) => `<!doctype html><html lang="en"><title>Provider</title><link rel="icon" href="data:,">${body}</html>`;
 const show = (ctx, body) => { ctx.type = "html"; ctx.body = page(body); };
-const key = generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey.export({ format: "jwk" });
+
+// The key takes a detour through PEM. Node 20 deadlocks if it collects garbage while it exports a
+// generated key object as JWK: the generator's destructor waits for the lock that the export holds.
+const pair = generateKeyPairSync("rsa", { modulusLength: 2048,
+  publicKeyEncoding: { type: "spki", format: "pem" }, privateKeyEncoding: { type: "pkcs8", format: "pem" } });
+const key = createPrivateKey(pair.privateKey).export({ format: "jwk" });
 
 const provider = new Provider(issuer, {
   clients: [
