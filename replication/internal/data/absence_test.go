@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
 // largeFarm has nodes that rest between full comparisons as long as large ones, and whose watermarks
@@ -131,17 +133,26 @@ func TestRestoredDiskIsRepaired(t *testing.T) {
 }
 
 func TestQuarantinedChunksAreRepairedAfterARestart(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		f := largeFarm(t, 24, time.Hour)
-		n := f.nodes[3]
-		slowRepairs(t, n)
-		for _, c := range LiveChunks(t, n)[:12] {
-			Must(t, n.Parts.Chunks.Quarantine(t.Context(), c.ID, os.ErrInvalid))
-		}
-		Must(t, n.Close())
-		f.nodes[3] = OpenMember(t, n.Config)
-		awaitWhole(t, f, f.nodes[3])
-	})
+	for name, saving := range map[string]error{"saved": nil, "full metadata disk": syscall.ENOSPC} {
+		SimulateCase(t, name, func(t *testing.T) {
+			f := largeFarm(t, 24, time.Hour)
+			cfg := f.nodes[3].Config
+			Must(t, f.nodes[3].Close())
+			disk := vfs.NewFaulty(cfg.FS)
+			cfg.FS = disk
+			n := OpenMember(t, cfg)
+			awaitWhole(t, f, n)
+			slowRepairs(t, n)
+			disk.Fail(vfs.WriteOp("chunks.progress"), saving)
+			for _, c := range LiveChunks(t, n)[:12] {
+				Must(t, n.Parts.Chunks.Quarantine(t.Context(), c.ID, os.ErrInvalid))
+			}
+			Must(t, n.Close())
+			disk.Clear()
+			f.nodes[3] = OpenMember(t, cfg)
+			awaitWhole(t, f, f.nodes[3])
+		})
+	}
 }
 
 // The first start rebuilds the index, and the second finds nothing wrong with it.

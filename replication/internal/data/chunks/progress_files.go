@@ -2,6 +2,8 @@ package chunks
 
 import (
 	"encoding/json"
+	"errors"
+	"io/fs"
 	"path/filepath"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
@@ -31,16 +33,20 @@ func readProgress[T progress](mgr *Manager, name string) T {
 
 func removeProgress(mgr *Manager, name string) {
 	err := mgr.FS.Remove(opProgress, filepath.Join(mgr.MetadataPath, name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return
+	}
 	if err == nil {
 		err = mgr.FS.SyncDir(opProgress, mgr.MetadataPath)
 	}
 	mgr.Background.LogFailure("removing "+name, err)
 }
 
-func writeProgress[T progress](mgr *Manager, name string, content T) {
+func writeProgress[T progress](mgr *Manager, name string, content T) (saved bool) {
 	b, err := json.Marshal(content)
 	if err == nil {
 		err = vfs.WriteBytes(mgr.FS, opProgress, filepath.Join(mgr.MetadataPath, name), 0o644, b)
 	}
 	mgr.Background.LogFailure("saving "+name, err)
+	return err == nil
 }

@@ -119,6 +119,12 @@ func (w *watermarks) markSuspect() {
 	w.suspect = true
 }
 
+func (w *watermarks) markUnsaved() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.unsaved = true
+}
+
 // endPass records that a pass has read every owner. It returns when the last full comparison ended.
 func (w *watermarks) endPass(generation int) time.Time {
 	w.mu.Lock()
@@ -202,7 +208,13 @@ func (mgr *Manager) followDisks() (state comparedState, changed bool) {
 func (mgr *Manager) SaveWatermarks() {
 	mgr.watermarks.saving.Lock()
 	defer mgr.watermarks.saving.Unlock()
-	if state, changed := mgr.followDisks(); changed && mgr.Cluster.Uses(formats.ManyDisks) {
-		writeProgress(mgr, watermarksName, state)
+	state, changed := mgr.followDisks()
+	if !changed || !mgr.Cluster.Uses(formats.ManyDisks) {
+		return
+	}
+	if !writeProgress(mgr, watermarksName, state) {
+		// The stored watermarks could hide a loss from the next process. A full disk allows a removal.
+		removeProgress(mgr, watermarksName)
+		mgr.watermarks.markUnsaved()
 	}
 }
