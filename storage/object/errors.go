@@ -121,10 +121,11 @@ func (e *Error) Error() string {
 // Unwrap is the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Is makes errors.Is(err, &Error{Kind: k}) ask for the kind alone.
+// Is makes errors.Is(err, &Error{Kind: k}) ask for the kind alone. A target with a cause also needs that
+// cause, so an error from Errorf matches the copies that WithOp makes of it.
 func (e *Error) Is(target error) bool {
 	t, ok := target.(*Error)
-	return ok && t.Op == "" && t.Bucket == "" && t.Key == "" && t.Err == nil && t.Kind == e.Kind
+	return ok && t.Op == "" && t.Bucket == "" && t.Key == "" && t.Kind == e.Kind && (t.Err == nil || errors.Is(e.Err, t.Err))
 }
 
 // Errorf makes an error of a kind with a message for the person who meets it.

@@ -109,7 +109,8 @@ func (t *Table) Sent(id ID, result uint64, done bool) {
 	}
 }
 
-// Fail records the error of a call. It must precede the note that the call has reported a loss.
+// Fail records the error of a call, in place of Sent if the outcome of its request stays unknown. It must
+// precede the note that the call has reported a loss.
 func (t *Table) Fail(id ID, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

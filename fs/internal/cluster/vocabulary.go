@@ -54,6 +54,9 @@ func IsOutage(err error) bool {
 	return errors.Is(err, api.ErrNoVerdict)
 }
 
+// LacksVerdict reports whether an outage or a signal has ended the wait for a request.
+func LacksVerdict(err error) bool { return IsOutage(err) || object.IsKind(err, object.KindCanceled) }
+
 // ErrNotSent is in the error of a change that was never sent, because it had to follow a queued call
 // or a renewal of the session.
 var ErrNotSent = errors.New("the change was not sent")

@@ -45,14 +45,9 @@ func (t *Table) Unflushed() (files []object.InodeID) {
 	return files
 }
 
-// lacksVerdict reports whether an outage or a signal has ended the wait for a flush.
-func lacksVerdict(err error) bool {
-	return cluster.IsOutage(err) || object.IsKind(err, object.KindCanceled)
-}
-
 // noteOverdue records a close that has failed.
 func (t *Table) noteOverdue(fl *File, err error) {
-	if lacksVerdict(err) {
+	if cluster.LacksVerdict(err) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if t.byID[fl.ID] == fl {
@@ -90,7 +85,7 @@ func (w *Writer) eachOverdue(flush func(*File) error) error {
 	closes := maps.Clone(t.overdue)
 	t.mu.Unlock()
 	return op.Parallel(maxSending, slices.Collect(maps.Keys(closes)), func(fl *File) error {
-		if err := flush(fl); lacksVerdict(err) {
+		if err := flush(fl); cluster.LacksVerdict(err) {
 			return err
 		}
 		t.mu.Lock()

@@ -103,7 +103,7 @@ func (s *sender) resolve() error {
 	}
 	n, _, happened, err := p.token.Settle(ctx, s.fl.ID)
 	// A refusal must not keep the whole mount from its fence. The cluster then forgets the outcome.
-	if err != nil && (!s.beforeFence || lacksVerdict(err) || ctx.Err() != nil) {
+	if err != nil && (!s.beforeFence || cluster.LacksVerdict(err) || ctx.Err() != nil) {
 		return err
 	}
 	if !happened && !p.part.Empty() && !p.since.IsZero() && (err != nil || time.Since(p.since) > s.w.TokenLife) {

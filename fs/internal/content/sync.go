@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -67,7 +68,7 @@ func (w *Writer) Close(caller context.Context, who op.Caller, h *Handle) error {
 func (fl *File) noteFailedClose(changes uint64, err error) {
 	fl.mu.Lock()
 	defer fl.mu.Unlock()
-	fl.closeRefused = !lacksVerdict(err) && fl.changes == changes
+	fl.closeRefused = !cluster.LacksVerdict(err) && fl.changes == changes
 }
 
 func (h *Handle) noteClose() (lossesSeen, changes uint64) {
@@ -126,7 +127,7 @@ func (w *Writer) flushAndReport(ctx context.Context, fl *File, seen *uint64) err
 // report a refusal, even if a later flush succeeds: that no longer reaches the version.
 func (w *Writer) FlushVersion(caller context.Context, fl *File) error {
 	err := w.Await(caller, fl)
-	if err == nil || lacksVerdict(err) {
+	if err == nil || cluster.LacksVerdict(err) {
 		return err
 	}
 	fl.mu.Lock()

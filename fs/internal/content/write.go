@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
+	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/dirty"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
@@ -151,7 +152,7 @@ func (w *Writer) SyncWrite(caller context.Context, who op.Caller, h *Handle, wri
 // withdraw discards a write that is about to return the cluster's refusal, if it is the file's only
 // unsent change. It would otherwise show in reads, fail every flush, and be stored much later.
 func (w *Writer) withdraw(fl *File, write Written, err error) {
-	if err == nil || lacksVerdict(err) || write.sole == 0 {
+	if err == nil || cluster.LacksVerdict(err) || write.sole == 0 {
 		return
 	}
 	fl.mu.Lock()

@@ -3,12 +3,14 @@ package pipeline
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
+	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -51,8 +53,17 @@ func (p *Pipeline) decide(ctx context.Context, r request, send func(context.Cont
 	defer token.Done()
 	p.Calls.Sending(id, cluster.SavedToken(token, time.Now()), string(encoded))
 	n, err := send(ctx)
-	p.Calls.Sent(id, resultOf(n), err == nil)
+	if token.Unheard() && leavesOutcomeOpen(err) {
+		p.Calls.Fail(id, err) // a successor that served the call anew could make the change twice
+	} else {
+		p.Calls.Sent(id, resultOf(n), err == nil)
+	}
 	return n, err
+}
+
+// leavesOutcomeOpen reports whether a request has failed without the cluster's verdict on its earlier attempts.
+func leavesOutcomeOpen(err error) bool {
+	return cluster.LacksVerdict(err) || errors.Is(err, session.ErrLocksLost)
 }
 
 // decideChange is decide for a request that creates nothing.
