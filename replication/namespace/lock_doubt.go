@@ -42,6 +42,7 @@ type lockDoubt struct {
 	open             func() (*View, error)
 	view             *View
 	peersMayLock     func(bucket object.InodeID) bool
+	decides          *TxID // the transaction, if the command is its decision
 	found, queued    bool
 	exposed          bool // a peer could give one of the files such a lock
 	err              error
@@ -71,6 +72,7 @@ func (d *lockDoubt) command(c *Command) {
 }
 
 func (d *lockDoubt) decision(c *Decide) {
+	d.decides = &c.Tx
 	d.command(&Command{Put: c.Put, Unlink: c.Unlink, SetAttr: c.SetAttr, Splice: c.Splice, SetXattr: c.SetXattr, Batch: c.Batch})
 	if c.PutDentry != nil {
 		d.unlinks(d.named(c.PutDentry.Dir, c.PutDentry.Name))
@@ -145,9 +147,23 @@ func (d *lockDoubt) changes(id object.InodeID) { d.passes(d.inode(id).I.Retain, 
 
 // unlinks is the counterpart of state.lastLocked.
 func (d *lockDoubt) unlinks(id object.InodeID) {
+	if d.isSaved(id) {
+		return
+	}
 	if r := d.inode(id); r.I.Nlink <= 1 && !r.LockCopied {
 		d.passes(r.I.Retain, false)
 	}
+}
+
+// isSaved reports whether a participant of the command's transaction has saved a file, which has another name.
+// No peer can change that before the decision.
+func (d *lockDoubt) isSaved(id object.InodeID) bool {
+	if d.decides == nil || id == 0 {
+		return false
+	}
+	var r inodeRec
+	d.load(inodeKey(id), &r)
+	return r.Saving != nil && r.Saving.ID == *d.decides && r.I.Nlink > 1
 }
 
 // passes ignores a legal hold, which may be lifted before the command is applied.
