@@ -156,7 +156,7 @@ func (d *lockDoubt) unlinks(id object.InodeID) {
 }
 
 // isSaved reports whether a participant of the command's transaction has saved a file, which has another name.
-// No peer can change that before the decision.
+// No peer can remove that version before the decision.
 func (d *lockDoubt) isSaved(id object.InodeID) bool {
 	if d.decides == nil || id == 0 {
 		return false

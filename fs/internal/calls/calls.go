@@ -114,6 +114,10 @@ func (t *Table) Sent(id ID, result uint64, done bool) {
 func (t *Table) Fail(id ID, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.failLocked(id, err)
+}
+
+func (t *Table) failLocked(id ID, err error) {
 	if record, ok := t.failures[id]; !ok && id != 0 {
 		t.journal.Put(&record, &journal.Failure{Call: uint64(id), Error: journal.ErrorOf(err)})
 		t.failures[id] = record
@@ -188,9 +192,13 @@ func (t *Table) Resolve(c *Inherited, result uint64, done bool) {
 	close(c.known)
 }
 
-// Abandon is Resolve for a request that must not be repeated. Its call fails.
+// Abandon is Resolve for a request that must not be repeated. Its call fails, unless it has ended.
 func (t *Table) Abandon(c *Inherited, err error) {
-	t.Fail(ID(c.ID), err)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.records[ID(c.ID)] != nil {
+		t.failLocked(ID(c.ID), err)
+	}
 	c.err = err
 	close(c.known)
 }

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -10,7 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
-	"github.com/skshohagmiah/bucketdb/fs/internal/session"
+	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -139,8 +138,8 @@ func (c *Client) sendInheritedSteps(ctx context.Context) {
 	c.Cache.EndInherited(ctx)
 }
 
-// repeat learns the outcome of a request, for as long as its call waits. A refusal is final, and says that
-// the call has had no effect so far.
+// repeat learns the outcome of a request, for as long as its call waits. Unless a refusal fails the
+// call, it says that the call has had no effect so far.
 func (c *Client) repeat(r inheritedRequest) {
 	defer r.token.Done()
 	for !c.Calls.HasEnded(calls.ID(r.call.ID)) && time.Since(r.call.Token.Sent()) < c.opts.TokenLife {
@@ -149,7 +148,7 @@ func (c *Client) repeat(r inheritedRequest) {
 		result, err := c.Pipeline.Repeat(ctx, r.call.Call)
 		stop()
 		cancel()
-		if errors.Is(err, session.ErrLocksLost) {
+		if pipeline.ForbidsRetry(err) {
 			c.Calls.Abandon(r.call, err)
 			return
 		}

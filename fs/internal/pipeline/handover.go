@@ -3,14 +3,12 @@ package pipeline
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/fs/internal/calls"
 	"github.com/skshohagmiah/bucketdb/fs/internal/cluster"
 	"github.com/skshohagmiah/bucketdb/fs/internal/journal"
 	"github.com/skshohagmiah/bucketdb/fs/internal/queue"
-	"github.com/skshohagmiah/bucketdb/fs/internal/session"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -53,7 +51,7 @@ func (p *Pipeline) decide(ctx context.Context, r request, send func(context.Cont
 	defer token.Done()
 	p.Calls.Sending(id, cluster.SavedToken(token, time.Now()), string(encoded))
 	n, err := send(ctx)
-	if token.Unheard() && leavesOutcomeOpen(err) {
+	if token.Unheard() && (cluster.LacksVerdict(err) || ForbidsRetry(err)) {
 		p.Calls.Fail(id, err) // a successor that served the call anew could make the change twice
 	} else {
 		p.Calls.Sent(id, resultOf(n), err == nil)
@@ -61,9 +59,11 @@ func (p *Pipeline) decide(ctx context.Context, r request, send func(context.Cont
 	return n, err
 }
 
-// leavesOutcomeOpen reports whether a request has failed without the cluster's verdict on its earlier attempts.
-func leavesOutcomeOpen(err error) bool {
-	return cluster.LacksVerdict(err) || errors.Is(err, session.ErrLocksLost)
+// ForbidsRetry reports whether a call must fail with the refusal of a request that may have been sent before.
+// A node that denies access has not looked for an earlier result. An ended session may have had the locks
+// that guarded the call.
+func ForbidsRetry(err error) bool {
+	return object.IsKind(err, object.KindPermission) || object.IsKind(err, object.KindSessionEnded)
 }
 
 // decideChange is decide for a request that creates nothing.

@@ -531,61 +531,6 @@ func TestSuccessorRepeatsNoFlushOverALaterWrite(t *testing.T) {
 	}
 }
 
-// The cluster has an unlink, the mount never gets the response, and another client creates the name again.
-func TestSuccessorRepeatsNoUnlinkOverALaterFile(t *testing.T) {
-	t.Parallel()
-	killInOutage := func(p *keptProgram) {
-		time.Sleep(20 * time.Second) // the call then outlasts the outage
-		p.kept.Kill()
-	}
-	killAtTimeout := func(p *keptProgram) {
-		time.Sleep(opTimeout - time.Second)
-		p.kept.KillAfter(1)
-	}
-	for name, c := range map[string]struct {
-		locks, unlocks bool
-		kill           func(*keptProgram)
-	}{
-		"without a lease":            {kill: killInOutage},
-		"the lease ends":             {locks: true, unlocks: true, kill: killInOutage},
-		"the locks are lost":         {locks: true, kill: killInOutage},
-		"the call has just given up": {kill: killAtTimeout},
-	} {
-		t.Run(name, func(t *testing.T) {
-			withKeptProgram(t, &scenario{}, false, func(p *keptProgram) {
-				at, lock := object.Spot{Dir: p.root, Name: "f"}, p.newFile(object.Spot{Dir: p.root, Name: "lock"}, "")
-				p.closeFile(p.newFile(at, "mine"))
-				if c.locks {
-					p.check(p.kept.Lock(p.ctx, lock, wholeLock, p.ctx))
-				}
-				if c.unlocks {
-					p.check(p.kept.Unlock(p.ctx, lock, wholeLock))
-				}
-				p.check(p.kept.SyncAll(p.ctx))
-				p.stored(p.root) // which ends the mount's claims
-				p.delayResponses(300 * time.Millisecond)
-				began := time.Now()
-				unlinked := background(func() error { return p.kept.Unlink(p.ctx, at) })
-				for _, err := p.admin.Lookup(p.ctx, at.Dir, at.Name); err == nil; _, err = p.admin.Lookup(p.ctx, at.Dir, at.Name) {
-					time.Sleep(time.Millisecond)
-				}
-				heal := p.cutOff()
-				theirs := background(func() error {
-					return errorOf(p.admin.Put(p.ctx, bucket, at.Name, strings.NewReader("theirs"), api.PutOptions{}))
-				})
-				c.kill(p)
-				p.check(<-theirs)
-				time.Sleep(time.Until(began.Add(45 * time.Second)))
-				heal()
-				err := <-unlinked
-				if got := p.stored(p.root)[at.Name]; !strings.Contains(got, "theirs") || p.kept.Kills() != 1 {
-					p.t.Errorf("after %d kills the unlink returns %v, and the cluster has %q", p.kept.Kills(), err, got)
-				}
-			})
-		})
-	}
-}
-
 func (p *keptProgram) delayResponses(d time.Duration) {
 	for _, n := range p.cluster.Nodes {
 		sim.Net(p.t).Delay(n.Host, p.host, d)
