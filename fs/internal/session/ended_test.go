@@ -33,13 +33,17 @@ func (b *endedBackend) OpenLease(context.Context) (time.Duration, error) {
 	return 0, &object.Error{Kind: object.KindUnavailable}
 }
 
+func newSession(b Backend) *Session {
+	return New(Options{Backend: b, Log: slog.New(slog.DiscardHandler),
+		Now:    func() time.Duration { return time.Hour },
+		Revoke: func(bool) func() { return func() {} }})
+}
+
 // A refused flush is sent only once more, so it needs the next session by then.
 func TestSuspectLeavesAnEndedSessionDespiteARegistration(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := &endedBackend{giveUp: make(chan struct{})}
-		s := New(Options{Backend: b, Log: slog.New(slog.DiscardHandler),
-			Now:    func() time.Duration { return time.Hour },
-			Revoke: func(bool) func() { return func() {} }})
+		s := newSession(b)
 		go func() { _, _ = s.Acquire(t.Context()) }() // it fails with the registration
 		synctest.Wait()
 		b.refused.Store(true)
@@ -52,6 +56,21 @@ func TestSuspectLeavesAnEndedSessionDespiteARegistration(t *testing.T) {
 		close(b.giveUp)
 		if got := <-begun; got != 1 {
 			t.Errorf("%d sessions have begun when Suspect returns, want 1", got)
+		}
+	})
+}
+
+// The fence waits for the calls that a crashed worker has queued, and those need the next session.
+func TestLockThatAwaitsTheFenceLetsTheClientLeaveAnEndedSession(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := &endedBackend{}
+		s := newSession(b)
+		s.fenced = make(chan struct{})
+		go func() { _, _ = s.Acquire(t.Context()) }() // it ends with the test
+		synctest.Wait()
+		b.refused.Store(true)
+		if s.Current(); b.sessions.Load() != 1 {
+			t.Error("the client keeps the ended session")
 		}
 	})
 }

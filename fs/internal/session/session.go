@@ -139,6 +139,10 @@ func (s *Session) Acquire(ctx context.Context) (*Lease, error) {
 	if l := s.Current(); l != nil {
 		return l, nil
 	}
+	// The fence may have to wait for the next session, which cannot begin while opening is held.
+	if err := s.AwaitFence(ctx); err != nil {
+		return nil, err
+	}
 	select {
 	case s.opening <- struct{}{}:
 		defer func() { <-s.opening }()
@@ -146,7 +150,7 @@ func (s *Session) Acquire(ctx context.Context) (*Lease, error) {
 		return nil, context.Cause(ctx)
 	}
 	for {
-		if l, err := s.await(ctx); l != nil || err != nil {
+		if l, err := s.awaitSure(ctx); l != nil || err != nil {
 			return l, err
 		}
 		l := &Lease{session: s.Backend.Session()}
