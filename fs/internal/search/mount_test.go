@@ -88,7 +88,8 @@ func (s *site) mountWith(mode feature, rng *rand.Rand, hasKeeper bool) *mount {
 	}
 	process, rest := connect()
 	target, err := client.Find(s.ctx, cluster.REST{Client: rest}, bucket, "", opTimeout)
-	if !s.vet("mounting", err) {
+	isHidden := object.IsKind(err, object.KindBucketNotFound) && user != s.root && s.shutsOut.Load() // as is every unreadable bucket
+	if isHidden || !s.vet("mounting", err) {
 		rest.Close()
 		return nil
 	}
