@@ -114,7 +114,7 @@ func TestSuccessorRepeatsNoUnlinkUnderLostLocks(t *testing.T) {
 				p.closeFile(p.newFile(other, ""))
 				p.check(p.kept.Lock(p.ctx, lock, wholeLock, p.ctx))
 				p.check(p.kept.SyncAll(p.ctx))
-				p.stored(p.root) // which ends the mount's claims
+				p.stored(p.root)                     // which ends the mount's claims
 				p.check(p.kept.Unlink(p.ctx, other)) // which reports the open files, so the next one is sent at once
 				heal, began := p.cutOff(), time.Now()
 				unlinked := background(func() error { return p.kept.Unlink(p.ctx, at) })
