@@ -171,6 +171,9 @@ func checkAfterLoss(s *step, refusals []*refusal) *Violation {
 		decided = s.begins()
 	}
 	s.afterLoss = slices.ContainsFunc(refusals, func(r *refusal) bool {
+		if r.Uncertain && decided < r.time { // the cluster may have applied both before the mount gave up
+			return false
+		}
 		return r.blocks && r.from < s.begins() && (decided < r.time || !r.isReported(func(report *step) bool { return report.Start < decided }))
 	})
 	switch {

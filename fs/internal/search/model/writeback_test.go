@@ -56,6 +56,14 @@ func TestCheckKeepsThePromisesOfTheQueue(t *testing.T) {
 		s.queue(Call{Op: Create, At: at, Inode: file + 1})
 		s.NoteLoss(Loss{Client: mount, Number: s.last, At: at, Inode: file + 1, Creates: true, Content: true})
 	}
+	// giveUpCreate has mount report a create as lost, although the cluster may have it.
+	giveUpCreate := func(s *story, meanwhile func()) {
+		at := Spot{dir, "g"}
+		s.queue(Call{Op: Create, At: at, Inode: file + 1})
+		number := s.last
+		meanwhile()
+		s.NoteLoss(Loss{Client: mount, Number: number, At: at, Inode: file + 1, Creates: true, Content: true, Uncertain: true})
+	}
 	// Another program of mount sends a call between the two parts.
 	replaceInParts := func(s *story) {
 		c := Call{Client: mount, Op: Replace, Inode: file, Data: "A"}
@@ -130,6 +138,16 @@ func TestCheckKeepsThePromisesOfTheQueue(t *testing.T) {
 			s.lose(1, false)
 			s.lose(2, true)
 			s.end(treeWith("Bld"))
+		}},
+		"an unlink that was sent with a call whose outcome is unknown": {tell: func(s *story) {
+			giveUpCreate(s, func() { s.queue(Call{Op: Unlink, At: shared, Destroys: true}) })
+			s.call(neighbor, Call{Op: Lookup, At: Spot{dir, "g"}, Inode: file + 1})
+			s.call(neighbor, Call{Op: Lookup, At: shared, Result: Gone})
+		}},
+		"one that follows the report of that loss": {rule: "a call has destroyed data after a refusal", tell: func(s *story) {
+			giveUpCreate(s, func() {})
+			s.queue(Call{Op: Unlink, At: shared, Destroys: true})
+			s.end(treeWith(""))
 		}},
 		"an overwrite behind a refusal": {rule: misfit, tell: func(s *story) {
 			s.call(neighbor, write(3, "B"))
