@@ -4,6 +4,7 @@ package idp
 
 import (
 	"bufio"
+	"cmp"
 	"embed"
 	"html"
 	"io"
@@ -69,11 +70,11 @@ func Start(t *testing.T, pages ...string) *Provider {
 	})
 	t.Cleanup(p.Stop)
 	// A provider that hangs fails this test alone, and not every later test of the package.
-	deadline := time.AfterFunc(startTimeout, func() { _ = cmd.Process.Kill() }) // an error means that it has ended
-	defer deadline.Stop()
+	p.check(out.(*os.File).SetReadDeadline(time.Now().Add(startTimeout)))
 	for lines := bufio.NewScanner(out); !strings.HasPrefix(p.Issuer, "http://"); p.Issuer = lines.Text() {
 		if !lines.Scan() {
-			t.Fatalf("the provider ended, or did not start within %v", startTimeout)
+			_ = cmd.Process.Kill() // it may have ended
+			t.Fatalf("the provider has not started: %v", cmp.Or(lines.Err(), io.EOF))
 		}
 	}
 	return p
