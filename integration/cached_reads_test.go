@@ -89,9 +89,9 @@ func TestWarmupSparesReadsTheirContent(t *testing.T) {
 	uncached := mount(t, n, "data")
 	for says, paths := range map[string][]string{
 		"they need 49.2 MiB, and the cache directory keeps 48.0 MiB": {m.Dir + "/large"},
-		"has no cache directory":                                     {uncached.Dir},
-		"not on a BucketDB mount":                                    {t.TempDir()},
-		"no such file":                                               {m.Dir + "/missing"},
+		"has no cache directory":  {uncached.Dir},
+		"not on a BucketDB mount": {t.TempDir()},
+		"no such file":            {m.Dir + "/missing"},
 	} {
 		if code, out := exitCode(t, n, append([]string{"warmup"}, paths...)...); code != 1 || !strings.Contains(out, says) {
 			t.Errorf("warmup %v: exit code %d, want %q in: %s", paths, code, says, out)

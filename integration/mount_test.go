@@ -145,7 +145,7 @@ func TestGoBuild(t *testing.T) {
 	sh(t, m.Dir, `mkdir prog && cd prog && cat > go.mod <<-X
 		module prog
 
-		go 1.26
+		go 1.27
 	X
 	cat > main.go <<-X
 		package main

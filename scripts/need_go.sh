@@ -12,7 +12,7 @@ if ! command -v "$go" >/dev/null; then
   refuse "Go is not installed. Get version $need or newer from https://go.dev/dl/"
 fi
 older() { [ "$1" != "$2" ] && [ "$(printf '%s\n' "$1" "$2" | sort -V | head -n 1)" = "$1" ]; }
-have=$(GOTOOLCHAIN=local "$go" env GOVERSION) # of releases "go1.26.8"; others know what they do
+have=$(GOTOOLCHAIN=local "$go" env GOVERSION) # of releases "go1.27.5"; others know what they do
 if [[ $have =~ ^(go([0-9.]+).*)?$ ]] && have=${BASH_REMATCH[2]:-1.15} && older "$have" "$need"; then
   # From 1.21 on Go fetches the version that a module asks for, unless it was told not to, as some distributions do.
   older "$have" 1.21 && refuse "This Go is $("$go" version | cut -d ' ' -f 3), which is too old. Get version $need or newer from https://go.dev/dl/"

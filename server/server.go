@@ -240,6 +240,8 @@ func (s *Server) accept(l net.Listener, routes http.Handler) error {
 		IdleTimeout:       rest.KeepAliveTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+		// In effect no limit: run enforces maxHeaders, with an error that names it.
+		MaxHeaderValueCount: maxHeaderBytes,
 	}
 	s.mu.Lock()
 	if s.closing.Err() != nil {

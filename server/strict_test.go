@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -77,6 +78,27 @@ func TestCopyWithoutReplaceKeepsTheSourcesMetadata(t *testing.T) {
 		got, err := f.client.Copy(t.Context(), "assets", "a", to, api.Conditions{})
 		if err != nil || got.ContentType != "text/source" || got.Meta["from"] != "source" {
 			t.Errorf("%+v, %v", got, err)
+		}
+	})
+}
+
+// Each name of user metadata is a header line, and net/http accepts only 500 by default.
+func TestRequestMayHaveThousandsOfHeaders(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{})
+		headers := make([]string, maxHeaders+1)
+		for i := range headers {
+			headers[i] = fmt.Sprint(api.HeaderMeta, i, ": x")
+		}
+		const allowed = maxHeaders - 10 // the client adds its own
+		f.want(201, "PUT", "/objects/assets/a", "", headers[:allowed]...)
+		stored := f.want(200, "HEAD", "/objects/assets/a", "").header
+		if last := fmt.Sprint(api.HeaderMeta, allowed-1); stored.Get(last) != "x" {
+			t.Errorf("the object lacks %s", last)
+		}
+		refusal := f.want(400, "PUT", "/objects/assets/a", "", headers...).body
+		if !strings.Contains(refusal, "up to 4096 are allowed") {
+			t.Errorf("the refusal does not name the limit: %s", refusal)
 		}
 	})
 }

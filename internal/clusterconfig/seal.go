@@ -32,6 +32,7 @@ type Key struct {
 
 // NewKey returns a key, and the text of its file.
 func NewKey() (*Key, []byte, error) {
+	//lint:ignore SA1019 Configuration 1 has X25519 keys, and nodes of 0.4.0 accept no others.
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, nil, err
@@ -68,6 +69,7 @@ func CheckPublicKey(public string) error {
 }
 
 func seal(plain []byte, public string) ([]byte, error) {
+	//lint:ignore SA1019 The keys that clusters have stored are X25519 keys.
 	recipient, err := age.ParseX25519Recipient(public)
 	if err != nil { // its text would show a secret key that was given by mistake
 		return nil, invalid("that is not the public half of a configuration key, which begins with age1")

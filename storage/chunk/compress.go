@@ -80,7 +80,7 @@ type codec struct {
 
 func newCodec() *codec {
 	return &codec{
-		zeros: sync.OnceValue(func() []byte { return s2.Encode(nil, make([]byte, FrameSize)) }),
+		zeros: sync.OnceValue(func() []byte { return encodeS2(nil, make([]byte, FrameSize)) }),
 		encoder: sync.OnceValues(func() (*zstd.Encoder, error) {
 			return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderCRC(false),
 				zstd.WithWindowSize(FrameSize), zstd.WithEncoderConcurrency(runtime.GOMAXPROCS(0)))
@@ -89,6 +89,11 @@ func newCodec() *codec {
 			return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(FrameSize), zstd.WithDecoderConcurrency(0))
 		}),
 	}
+}
+
+func encodeS2(buf, src []byte) []byte {
+	//lint:ignore SA1019 S2 is part of the chunk format, and no release reads its successor.
+	return s2.Encode(buf, src)
 }
 
 func worthwhile(stored, full int) bool { return stored <= full-max(1, full/leastSaving) }
@@ -101,7 +106,7 @@ func maxEncoded() int { return s2.MaxEncodedLen(FrameSize) + 64 }
 func (c *codec) compress(kind Compression, buf, src []byte) (out []byte, ok bool, err error) {
 	switch kind {
 	case S2:
-		out = s2.Encode(buf[:cap(buf)], src)
+		out = encodeS2(buf[:cap(buf)], src)
 	case Zstd:
 		enc, err := c.encoder()
 		if err != nil {
