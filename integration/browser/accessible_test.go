@@ -17,7 +17,7 @@ import (
 // axe is the source of axe-core, which finds what keeps people with a screen reader or weak eyes out. npm brings it.
 func axe(t *testing.T) string {
 	dir := t.TempDir()
-	if out, err := exec.CommandContext(t.Context(), "npm", "install", "--prefer-offline", "--no-audit", "--ignore-scripts", "--prefix", dir, "axe-core@4.14.1").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "npm", "install", "--prefer-offline", "--no-audit", "--ignore-scripts", "--prefix", dir, "axe-core@4.14.2").CombinedOutput(); err != nil {
 		need.Skip(t, "npm does not bring axe-core, without which accessibility is not checked: %v %s", err, out)
 	}
 	source, err := os.ReadFile(filepath.Join(dir, "node_modules", "axe-core", "axe.min.js"))
