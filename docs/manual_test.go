@@ -29,7 +29,7 @@ func files(t *testing.T, pathspec string) map[string]string {
 		t.Fatal(err)
 	}
 	contents := map[string]string{}
-	for _, path := range strings.Fields(string(list)) {
+	for path := range strings.FieldsSeq(string(list)) {
 		raw, err := os.ReadFile(filepath.Join("..", path))
 		if err != nil && !os.IsNotExist(err) { // a deletion may not be staged yet
 			t.Fatal(err)

@@ -33,16 +33,14 @@ func BenchmarkPut4K(b *testing.B) {
 			var wg sync.WaitGroup
 			b.ResetTimer()
 			for range clients {
-				wg.Add(1)
-				go func() {
-					defer wg.Done()
+				wg.Go(func() {
 					for i := next.Add(1); i <= int64(b.N); i = next.Add(1) {
 						if _, err := n.Put(context.Background(), "box", fmt.Sprintf("k%d", i), bytes.NewReader(body), replication.PutOptions{Size: 4096}); err != nil {
 							b.Error(err)
 							return
 						}
 					}
-				}()
+				})
 			}
 			wg.Wait()
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "puts/s")

@@ -28,9 +28,7 @@ func TestOneOfManyConditionalWritersWins(t *testing.T) {
 			var mu sync.Mutex
 			var wg sync.WaitGroup
 			for i := range writers {
-				wg.Add(1)
-				go func() {
-					defer wg.Done()
+				wg.Go(func() {
 					body := fmt.Sprintf("writer %d", i)
 					_, err := f.client.Put(context.Background(), "assets", "race", strings.NewReader(body), api.PutOptions{Cond: cond})
 					mu.Lock()
@@ -43,7 +41,7 @@ func TestOneOfManyConditionalWritersWins(t *testing.T) {
 					case !object.IsKind(err, object.KindPrecondition):
 						t.Errorf("writer %d: %v", i, err)
 					}
-				}()
+				})
 			}
 			wg.Wait()
 			return winner

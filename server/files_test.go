@@ -16,8 +16,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-func ptr[T any](v T) *T { return &v }
-
 func TestFilesByInode(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		f := newFixture(t, Options{})
@@ -45,7 +43,7 @@ func TestFilesByInode(t *testing.T) {
 			t.Errorf("exclusive: %v", err)
 		}
 		data := strings.Repeat("0123456789", 100000)
-		n, at, err := c.Write(ctx, file.ID, 0, strings.NewReader(data), api.WriteOptions{Attr: api.SetAttr{Mode: ptr(uint32(0o600)), Mtime: ptr(int64(1e18 + 1))}})
+		n, at, err := c.Write(ctx, file.ID, 0, strings.NewReader(data), api.WriteOptions{Attr: api.SetAttr{Mode: new(uint32(0o600)), Mtime: new(int64(1e18 + 1))}})
 		if err != nil || at != 0 || n.Size != int64(len(data)) || n.Mode != 0o600 || n.Mtime != 1e18+1 {
 			t.Fatalf("%+v at %d, %v", n, at, err)
 		}
@@ -87,14 +85,14 @@ func TestFileChangesByInode(t *testing.T) {
 			t.Fatal(err)
 		}
 		file, err := c.CreateWith(ctx, root.ID, "f", api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o600}, strings.NewReader("0123456789"),
-			api.WriteOptions{Attr: api.SetAttr{Mtime: ptr(int64(5)), ContentType: ptr("text/ü")}})
+			api.WriteOptions{Attr: api.SetAttr{Mtime: new(int64(5)), ContentType: new("text/ü")}})
 		if err != nil || file.Size != 10 || file.Mtime != 5 || file.ContentType != "text/ü" {
 			t.Fatalf("%+v, %v", file, err)
 		}
 		if _, err := c.CreateWith(ctx, root.ID, "f", api.NewNode{Type: api.Type(object.TypeRegular)}, strings.NewReader("x"), api.WriteOptions{}); !object.IsKind(err, object.KindExists) {
 			t.Errorf("create twice: %v", err)
 		}
-		if n, err := c.SetAttr(ctx, file.ID, api.SetAttr{Size: ptr(int64(4)), Atime: ptr(int64(-1))}); err != nil || n.Size != 4 || n.Atime != -1 {
+		if n, err := c.SetAttr(ctx, file.ID, api.SetAttr{Size: new(int64(4)), Atime: new(int64(-1))}); err != nil || n.Size != 4 || n.Atime != -1 {
 			t.Errorf("%+v, %v", n, err)
 		}
 		if n, err := c.Punch(ctx, file.ID, 1, 2, false); err != nil || n.Size != 4 {

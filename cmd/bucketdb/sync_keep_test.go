@@ -106,9 +106,7 @@ func TestPrivateFilesAreNeverExposed(t *testing.T) {
 					}
 				}
 			}
-			for key, values := range response.Header() {
-				w.Header()[key] = values
-			}
+			maps.Copy(w.Header(), response.Header())
 			w.WriteHeader(response.Code)
 			body := response.Body.Bytes()
 			if len(body) == 600000 { // the download stops halfway until its file is seen

@@ -47,7 +47,7 @@ func TestWantsTraces(t *testing.T) {
 		"EXPORTER_OTLP_PROTOCOL=grpc EXPORTER_OTLP_TRACES_PROTOCOL=http/protobuf EXPORTER_OTLP_ENDPOINT=http://c:4318": "on",
 	} {
 		env := func(name string) (string, bool) {
-			for _, s := range strings.Fields(settings) {
+			for s := range strings.FieldsSeq(settings) {
 				if k, v, _ := strings.Cut(s, "="); "OTEL_"+k == name {
 					return v, true
 				}

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 )
 
@@ -18,9 +20,7 @@ func call(method, path, body string, header http.Header, fine ...int) ([]byte, e
 	if err != nil {
 		return nil, err
 	}
-	for name, values := range header {
-		req.Header[name] = values
-	}
+	maps.Copy(req.Header, header)
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return nil, err
@@ -30,12 +30,7 @@ func call(method, path, body string, header http.Header, fine ...int) ([]byte, e
 	if err != nil {
 		return nil, err // the answer broke off: what there is of it is not the object
 	}
-	if resp.StatusCode >= 300 {
-		for _, status := range fine {
-			if resp.StatusCode == status {
-				return answer, nil
-			}
-		}
+	if resp.StatusCode >= 300 && !slices.Contains(fine, resp.StatusCode) {
 		return nil, fmt.Errorf("%s %s: %s: %s", method, path, resp.Status, answer)
 	}
 	return answer, nil

@@ -358,9 +358,7 @@ func concurrent(t *testing.T, dir string) {
 	const workers, rounds, size = 4, 8, 200_000
 	var wg sync.WaitGroup
 	for w := range workers {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			rng := rand.New(rand.NewPCG(uint64(w), 1))
 			p := filepath.Join(dir, fmt.Sprint("f", w))
 			for r := range rounds {
@@ -378,7 +376,7 @@ func concurrent(t *testing.T, dir string) {
 					t.Error(err)
 				}
 			}
-		}()
+		})
 	}
 	wg.Wait()
 }

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sort"
 	"strings"
 	"syscall"
@@ -95,17 +96,17 @@ func seekDir(t *testing.T, dir string) {
 		pos, err = unix.Seek(fd, 0, 1)
 		ok(t, err)
 	}
-	for i := len(places) - 1; i >= 0; i-- {
-		if places[i].name == "" {
+	for _, place := range slices.Backward(places) {
+		if place.name == "" {
 			continue
 		}
-		_, err := unix.Seek(fd, places[i].pos, 0)
+		_, err := unix.Seek(fd, place.pos, 0)
 		ok(t, err)
 		n, err := unix.Getdents(fd, buf)
 		ok(t, err)
 		_, _, names := unix.ParseDirent(buf[:n], -1, nil)
-		if len(names) == 0 || names[0] != places[i].name {
-			t.Fatalf("position %d leads to %.40q, was %s", places[i].pos, names, places[i].name)
+		if len(names) == 0 || names[0] != place.name {
+			t.Fatalf("position %d leads to %.40q, was %s", place.pos, names, place.name)
 		}
 	}
 }

@@ -31,7 +31,7 @@ const (
 // "g:80001:rwx", "m::rw", "o::r".
 func encodeACL(text string) []byte {
 	b := binary.LittleEndian.AppendUint32(nil, 2)
-	for _, e := range strings.Fields(text) {
+	for e := range strings.FieldsSeq(text) {
 		f := strings.Split(e, ":")
 		tag := map[string]uint16{"u": 1, "g": 4, "m": 0x10, "o": 0x20}[f[0]]
 		id := uint32(0xffffffff)

@@ -128,7 +128,7 @@ func TestFlatBucketSpreadsItsWork(t *testing.T) {
 		b.send(warm, get)
 		time.Sleep(4 * time.Second)
 
-		for _, order := range strings.Split(*scaleRuns, ",") {
+		for order := range strings.SplitSeq(*scaleRuns, ",") {
 			if order != "in turn" && len(b.clients) > 1 { // a client of all nodes follows their hints
 				b.clients = []*api.Client{b.cluster.Client(sim.Net(t).Local, api.ClientOptions{})}
 				b.send(warm, get)

@@ -22,9 +22,9 @@ func Bind(text string, era int64) string {
 
 // Split is the inverse of Bind.
 func Split(bound string) (text string, era int64) {
-	if i := strings.LastIndex(bound, separator); i >= 0 {
-		if era, err := strconv.ParseInt(bound[i+len(separator):], 10, 64); err == nil {
-			return bound[:i], era
+	if before, number, ok := strings.CutLast(bound, separator); ok {
+		if era, err := strconv.ParseInt(number, 10, 64); err == nil {
+			return before, era
 		}
 	}
 	return bound, 0

@@ -162,8 +162,8 @@ func (s *change) get(key []byte) ([]byte, bool) {
 	if s.err != nil {
 		return nil, false
 	}
-	for i := len(s.writes) - 1; i >= 0; i-- {
-		if w := s.writes[i]; string(w.key) == string(key) {
+	for _, w := range slices.Backward(s.writes) {
+		if string(w.key) == string(key) {
 			return w.value, w.value != nil
 		}
 	}

@@ -2,6 +2,7 @@ package control
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -309,9 +310,7 @@ func (w *world) observe() *Observed {
 		seen := NodeSeen{Up: n.up && !n.dead, NearFull: n.near}
 		if seen.Up {
 			seen.Epoch, seen.Replicas = n.epoch, map[ReplicaKey]Held{}
-			for k, h := range n.held {
-				seen.Replicas[k] = h
-			}
+			maps.Copy(seen.Replicas, n.held)
 		} else if n.dead || n.away {
 			seen.Silent = time.Hour
 		}
@@ -382,9 +381,7 @@ func (w *world) reconfigure(p int, a Action) {
 	}
 	voter, member := g.members[a.Replica]
 	next := map[ReplicaID]bool{}
-	for id, v := range g.members {
-		next[id] = v
-	}
+	maps.Copy(next, g.members)
 	switch {
 	case a.Verb == Transfer:
 		if voter && w.alive(p, a.Replica) {

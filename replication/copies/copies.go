@@ -202,11 +202,7 @@ func (s *Store) enter() error {
 
 // background runs fn beside a call that has entered.
 func (s *Store) background(fn func()) {
-	s.tasks.Add(1)
-	go func() {
-		defer s.tasks.Done()
-		fn()
-	}()
+	s.tasks.Go(fn)
 }
 
 // bounded is ctx, but ends with the store too.

@@ -191,8 +191,7 @@ func (e *NotLeader) Error() string {
 // LeaderOf is the replica that leads, according to the error of one that does not.
 // ok is false for other errors, and when none was known.
 func LeaderOf(err error) (replica string, ok bool) {
-	var e *NotLeader
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*NotLeader](err); ok {
 		return e.Leader, e.Leader != ""
 	}
 	return "", false

@@ -221,8 +221,7 @@ func readImageEnd(in *bufio.Reader, count uint64) error {
 
 // badImage keeps the kind of an error that is not about the bytes.
 func badImage(err error) error {
-	var ours *object.Error
-	if errors.As(err, &ours) {
+	if _, ok := errors.AsType[*object.Error](err); ok {
 		return err
 	}
 	if errors.Is(err, io.EOF) {

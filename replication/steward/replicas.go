@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 
@@ -73,9 +74,7 @@ func (r *replicas) groups() map[object.PartitionID]Group {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	list := make(map[object.PartitionID]Group, len(r.open))
-	for p, g := range r.open {
-		list[p] = g
-	}
+	maps.Copy(list, r.open)
 	return list
 }
 

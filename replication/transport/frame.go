@@ -224,8 +224,7 @@ func appendString(b []byte, v string) []byte {
 func appendError(b []byte, err error) []byte {
 	e := object.Error{Kind: object.KindOf(err)}
 	msg := err.Error()
-	var ours *object.Error
-	if errors.As(err, &ours) {
+	if ours, ok := errors.AsType[*object.Error](err); ok {
 		e = *ours
 		if msg = ""; e.Err != nil {
 			msg = e.Err.Error()

@@ -19,7 +19,7 @@ func script() []step {
 		{what: "store", group: 9, lo: 1, hi: 3, term: 3, size: 40},
 		{what: "snapshot", group: 9, lo: 1, term: 1, size: 30},
 	}
-	for i := uint64(0); i < 6; i++ {
+	for i := range uint64(6) {
 		g := object.PartitionID(i % 2)
 		steps = append(steps,
 			step{what: "store", group: g, lo: i*4 + 1, hi: i*4 + 4, term: i + 1, size: 100},
@@ -85,7 +85,7 @@ func TestPowerCutAtEveryCall(t *testing.T) {
 			before, after, _ = play(l, model{}, script())
 			_ = l.Close() // fails when the power is gone
 		}
-		for seed := int64(0); seed < 5; seed++ {
+		for seed := range int64(5) {
 			if err := crashAndCheck(disk, before, after, seed); err != nil {
 				t.Fatalf("cut at call %d (%s), seed %d: %v", n+1, op, seed, err)
 			}

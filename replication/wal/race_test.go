@@ -78,7 +78,7 @@ func TestCopyAgainstDelete(t *testing.T) {
 func TestKilledThenPowerCut(t *testing.T) {
 	t.Parallel()
 	for cut := 1; cut < 14; cut++ {
-		for seed := int64(0); seed < 15; seed++ {
+		for seed := range int64(15) {
 			disk := vfs.NewPowerCut()
 			fsys := vfs.NewFaulty(disk)
 			l := mustOpen(t, small(fsys, "/wal"))

@@ -180,8 +180,7 @@ func (c *Client) Send(ctx context.Context, t Target, e Event) error {
 		if cause := context.Cause(ctx); cause != nil {
 			return cause
 		}
-		var with *url.Error
-		if errors.As(err, &with) {
+		if with, ok := errors.AsType[*url.Error](err); ok {
 			err = with.Err
 		}
 		return err

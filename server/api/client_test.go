@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -192,9 +193,7 @@ func content(data string, broken func(n int, length int) int) http.HandlerFunc {
 		rec := httptest.NewRecorder()
 		r.Header.Del("If-Match")
 		http.ServeContent(rec, r, "", time.Time{}, strings.NewReader(data))
-		for k, v := range rec.Header() {
-			w.Header()[k] = v
-		}
+		maps.Copy(w.Header(), rec.Header())
 		if rec.Code == http.StatusRequestedRangeNotSatisfiable {
 			w.Header().Set(HeaderError, object.KindRange.String())
 		}

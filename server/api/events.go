@@ -49,7 +49,7 @@ func ParseSince(s string) (map[object.PartitionID]uint64, error) {
 	if s == "" {
 		return since, nil
 	}
-	for _, part := range strings.Split(s, ",") {
+	for part := range strings.SplitSeq(s, ",") {
 		p, index, ok := strings.Cut(part, ":")
 		id, err1 := strconv.ParseUint(p, 10, 16)
 		i, err2 := strconv.ParseUint(index, 10, 64)

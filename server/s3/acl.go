@@ -217,7 +217,7 @@ func (x *call) headerGrants(owner string) (grants []policy.Grant, err error) {
 		if !slices.Contains(policy.Permissions(), permission) {
 			return nil, argument(strings.ToLower(name), values[0], "There is no such permission.")
 		}
-		for _, who := range strings.Split(strings.Join(values, ","), ",") {
+		for who := range strings.SplitSeq(strings.Join(values, ","), ",") {
 			kind, id, _ := strings.Cut(strings.TrimSpace(who), "=")
 			id = strings.Trim(id, `"`)
 			switch strings.ToLower(kind) {

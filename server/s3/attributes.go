@@ -94,7 +94,7 @@ func (x objectCall) attributes() error {
 	}
 	var asked []string
 	for _, v := range x.Request.Header["X-Amz-Object-Attributes"] {
-		for _, a := range strings.Split(v, ",") {
+		for a := range strings.SplitSeq(v, ",") {
 			if a = strings.TrimSpace(a); a != "" {
 				asked = append(asked, a)
 			}

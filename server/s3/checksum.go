@@ -170,7 +170,7 @@ func declaredChecksum(h http.Header) (d declared, err error) {
 			}
 		}
 	}
-	for _, name := range strings.Split(h.Get("X-Amz-Trailer"), ",") {
+	for name := range strings.SplitSeq(h.Get("X-Amz-Trailer"), ",") {
 		if name = http.CanonicalHeaderKey(strings.TrimSpace(name)); strings.HasPrefix(name, headerChecksum) {
 			if err := take(name, ""); err != nil {
 				return d, err

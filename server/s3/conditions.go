@@ -37,7 +37,7 @@ func dateOf(value string) (_ time.Time, ok bool) {
 // write unconditionally.
 func tagsOf(lists []string) (tags []string) {
 	for _, list := range lists {
-		for _, t := range strings.Split(list, ",") {
+		for t := range strings.SplitSeq(list, ",") {
 			tags = append(tags, strings.Trim(strings.TrimPrefix(strings.TrimSpace(t), "W/"), `"`))
 		}
 	}

@@ -135,7 +135,7 @@ func (x bucketCall) preflight() error {
 		return fail(codeBadRequest, "Invalid Access-Control-Request-Method: %s", orNull(method))
 	}
 	var headers []string
-	for _, h := range strings.Split(strings.Join(x.Request.Header[headerAllow+"Request-Headers"], ","), ",") {
+	for h := range strings.SplitSeq(strings.Join(x.Request.Header[headerAllow+"Request-Headers"], ","), ",") {
 		if h = strings.ToLower(strings.TrimSpace(h)); h == "" {
 			continue
 		}

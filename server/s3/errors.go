@@ -305,8 +305,7 @@ func withCause(err error) error {
 
 // tell adds elements to an error in S3's own words: names, and their values.
 func tell(err error, pairs ...string) error {
-	var r *refusal
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*refusal](err); ok {
 		for i := 0; i < len(pairs); i += 2 {
 			r.facts = append(r.facts, fact{xml.Name{Local: pairs[i]}, pairs[i+1]})
 		}
@@ -380,8 +379,7 @@ func describe(err error) (p problem, status int) {
 	if more := (detailed{}); errors.As(err, &more) {
 		p.Facts = append(slices.Clip(p.Facts), more.facts...)
 	}
-	var about *object.Error
-	if errors.As(err, &about) {
+	if about, ok := errors.AsType[*object.Error](err); ok {
 		switch p.Code {
 		case codeNoSuchBucket:
 			p.BucketName = about.Bucket

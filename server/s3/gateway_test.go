@@ -156,8 +156,7 @@ func (f *fixture) get(key string) string {
 func wantCode(t *testing.T, what string, err error, code string) {
 	t.Helper()
 	got := ""
-	var e smithy.APIError
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[smithy.APIError](err); ok {
 		got = e.ErrorCode()
 	}
 	if got != code || (err == nil) != (code == "") {

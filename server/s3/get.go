@@ -177,8 +177,8 @@ func (x *call) copySource() (s source, err error) {
 	header := x.header("X-Amz-Copy-Source")
 	path, version, versioned := strings.Cut(header, "?versionId=")
 	if whole, bad := url.QueryUnescape(header); !versioned && bad == nil { // all of it was encoded
-		if i := strings.LastIndex(whole, "?versionId="); i >= 0 {
-			path, version, versioned = url.QueryEscape(whole[:i]), whole[i+len("?versionId="):], true
+		if name, id, ok := strings.CutLast(whole, "?versionId="); ok {
+			path, version, versioned = url.QueryEscape(name), id, true
 		}
 	}
 	if s.bucket, s.key, err = splitSource(path); err != nil {

@@ -184,7 +184,7 @@ func (x *call) description() (d description, err error) {
 // withoutChunks is a Content-Encoding without the framing of the body, which is gone by now.
 func withoutChunks(v string) string {
 	var left []string
-	for _, coding := range strings.Split(v, ",") {
+	for coding := range strings.SplitSeq(v, ",") {
 		if coding = strings.TrimSpace(coding); coding != "" && coding != "aws-chunked" {
 			left = append(left, coding)
 		}
@@ -306,7 +306,7 @@ func (r record) count() int { _, _, count, _ := r.part(0); return count }
 // part is where the part with a number, from 1, lies in the object, and how many there are; ok is false where there is no such part.
 func (r record) part(number int) (offset, length int64, count int, ok bool) {
 	at := int64(0)
-	for _, run := range strings.Split(r.Parts, ",") {
+	for run := range strings.SplitSeq(r.Parts, ",") {
 		size, times, _ := strings.Cut(run, "x")
 		s, err := strconv.ParseInt(size, 10, 64)
 		if err != nil {

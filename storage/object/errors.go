@@ -136,8 +136,7 @@ func Errorf(k Kind, format string, args ...any) *Error {
 // KindOf is the kind of an error: that of the outermost *Error in its chain, or
 // what the standard library's error amounts to. A nil error has no kind; do not ask.
 func KindOf(err error) Kind {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Kind
 	}
 	switch {
@@ -167,8 +166,7 @@ func WithOp(err error, op, bucket, key string) error {
 	if err == nil {
 		return nil
 	}
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		c := *e
 		if c.Op == "" {
 			c.Op = op

@@ -1,7 +1,6 @@
 package tracing
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"strings"
@@ -46,8 +45,7 @@ func TestChildren(t *testing.T) {
 		t.Error("a span without one above it")
 	}
 	ctx, root := Root(t.Context(), Server, "request")
-	other, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	other := t.Context()
 	_, late := Child(Carry(other, ctx), Internal, "late")
 	late.End(errors.New("box/secret is gone"))
 	root.Text("agent", "\xff"+strings.Repeat("ä", maxText))

@@ -3,6 +3,7 @@ package vfs
 import (
 	"io"
 	"io/fs"
+	"maps"
 	"sync"
 )
 
@@ -82,9 +83,7 @@ func (f *Faulty) Ops() map[Op]int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	seen := make(map[Op]int, len(f.count))
-	for op, n := range f.count {
-		seen[op] = n
-	}
+	maps.Copy(seen, f.count)
 	return seen
 }
 

@@ -76,7 +76,7 @@ func TestDoubtBeforeTheFinishAllowsNewVersionsInASplitDirectory(t *testing.T) {
 			Must(t, err)
 			return o.Inode
 		}
-		for _, key := range strings.Fields("a b c d e f g h") {
+		for key := range strings.FieldsSeq("a b c d e f g h") {
 			n.Parts.Cluster.Clock.Compare([]clock.Sample{{System: ahead, Best: ahead, Uptime: n.Parts.Cluster.Uptime()}}, 1)
 			replaced := n.VersionID(b.Root, put(key))
 			put(key)

@@ -146,9 +146,7 @@ func TestWritersWhileAFileOfManyPiecesIsCut(t *testing.T) {
 		stop, size := make(chan struct{}), int64(600)
 		var writers sync.WaitGroup
 		for w := range 2 {
-			writers.Add(1)
-			go func() {
-				defer writers.Done()
+			writers.Go(func() {
 				for i := w; i < int(size); i += 2 {
 					select {
 					case <-stop:
@@ -160,7 +158,7 @@ func TestWritersWhileAFileOfManyPiecesIsCut(t *testing.T) {
 					}
 					model[i] = 'w'
 				}
-			}()
+			})
 		}
 		err := inSteps(ctx, n, cutTo(f, size))
 		for err != nil && object.IsKind(err, object.KindConflict) { // changed all the time: it says so

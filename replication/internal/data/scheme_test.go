@@ -304,9 +304,7 @@ func TestNoWriteIsLostToARewrite(t *testing.T) {
 		}
 		var wg sync.WaitGroup
 		for i := range files {
-			wg.Add(1)
-			go func() {
-				defer wg.Done()
+			wg.Go(func() {
 				rnd := rand.New(rand.NewSource(int64(i)))
 				for range writes {
 					off, length := rnd.Intn(size), 1+rnd.Intn(90_000)
@@ -319,7 +317,7 @@ func TestNoWriteIsLostToARewrite(t *testing.T) {
 					// As the rewriter does, but all the time.
 					strays(t, n)
 				}
-			}()
+			})
 		}
 		for _, s := range schemes {
 			if _, err := n.SetScheme(ctx, "box", s); err != nil {

@@ -3,6 +3,7 @@ package mounts_test
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -61,9 +62,7 @@ func TestChangeThroughAnotherNameRecallsALinkedFile(t *testing.T) {
 			return at.n.Delete(ctx, "box", "b/f", replication.Conditions{})
 		},
 	}
-	for name, change := range changesByName {
-		changes[name] = change
-	}
+	maps.Copy(changes, changesByName)
 	for name, change := range changes {
 		for suffix, versioned := range map[string]bool{"": false, " with versions": true} {
 			t.Run(name+suffix, func(t *testing.T) {

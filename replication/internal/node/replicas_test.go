@@ -83,7 +83,7 @@ func TestOnlyReplicaIsNotLost(t *testing.T) {
 		if _, err := n.CreateBucket(t.Context(), "box", "me"); err != nil {
 			t.Fatal(err)
 		}
-		for _, dir := range strings.Split("abcdefghijklmnop", "") {
+		for dir := range strings.SplitSeq("abcdefghijklmnop", "") {
 			MustPut(t, n, dir+"/f", []byte(dir))
 		}
 		recordSecond(t, n)
@@ -110,7 +110,7 @@ func TestOnlyReplicaIsNotLost(t *testing.T) {
 			copyLog(t, n.Parts.Dir.WALPath(), backup)
 		}
 		n = OpenNode(t, cfg)
-		for _, dir := range strings.Split("abcdefghijklmnop", "") {
+		for dir := range strings.SplitSeq("abcdefghijklmnop", "") {
 			if got := MustGet(t, n, dir+"/f"); string(got) != dir {
 				t.Errorf("%s has %q", dir, got)
 			}

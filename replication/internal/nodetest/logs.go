@@ -2,6 +2,7 @@ package nodetest
 
 import (
 	"context"
+	"maps"
 	"path"
 	"testing"
 
@@ -25,9 +26,7 @@ func NewLog(t *testing.T, n *Node, ids map[string]object.InodeID) *Log {
 	Must(t, n.Parts.Coord.Require(t.Context(), formats.QueuedLog))
 	l := &Log{Holder: NewHolder(t, n), IDs: map[string]object.InodeID{".": BoxRoot(t, n)}, Parts: map[object.InodeID]object.InodeID{},
 		seen: map[object.InodeID]uint64{}, free: map[object.PartitionID][]object.InodeID{}}
-	for name, id := range ids {
-		l.IDs[name] = id
-	}
+	maps.Copy(l.IDs, ids)
 	for _, id := range l.IDs {
 		l.seen[id] = AttrOf(t, n, id).Change
 	}

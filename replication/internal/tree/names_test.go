@@ -155,9 +155,7 @@ func TestImplicitDirectoriesUnderContention(t *testing.T) {
 		n, ctx := NewNode(t)
 		var wg sync.WaitGroup
 		for w := range 8 {
-			wg.Add(1)
-			go func() {
-				defer wg.Done()
+			wg.Go(func() {
 				for i := range 25 {
 					key := fmt.Sprintf("p/q/r/%d", w)
 					if _, err := n.Put(ctx, "box", key, strings.NewReader(key), replication.PutOptions{Size: -1}); err != nil {
@@ -167,7 +165,7 @@ func TestImplicitDirectoriesUnderContention(t *testing.T) {
 						t.Errorf("delete %d: %v", i, err)
 					}
 				}
-			}()
+			})
 		}
 		wg.Wait()
 		if _, err := n.Resolve(ctx, "box", "p"); !object.IsKind(err, object.KindNotFound) {
@@ -182,16 +180,14 @@ func TestConditionsAreAtomic(t *testing.T) {
 		var wins atomic.Int32
 		var wg sync.WaitGroup
 		for range 32 {
-			wg.Add(1)
-			go func() {
-				defer wg.Done()
+			wg.Go(func() {
 				_, err := n.Put(ctx, "box", "d/once", strings.NewReader("x"), replication.PutOptions{Size: 1, Cond: replication.Conditions{IfNoneMatch: []string{"*"}}})
 				if err == nil {
 					wins.Add(1)
 				} else if !object.IsKind(err, object.KindPrecondition) {
 					t.Error(err)
 				}
-			}()
+			})
 		}
 		wg.Wait()
 		if wins.Load() != 1 {
@@ -219,9 +215,7 @@ func TestConditionsAreAtomic(t *testing.T) {
 		}
 		var total atomic.Int32
 		for range 8 {
-			wg.Add(1)
-			go func() {
-				defer wg.Done()
+			wg.Go(func() {
 				for range 10 {
 					for {
 						r, err := n.OpenObject(ctx, "box", key)
@@ -244,7 +238,7 @@ func TestConditionsAreAtomic(t *testing.T) {
 						}
 					}
 				}
-			}()
+			})
 		}
 		wg.Wait()
 		if got := string(MustGet(t, n, key)); got != "80" || total.Load() != 80 {

@@ -430,14 +430,12 @@ func TestTwoAttemptsOfOneTokenAtOnce(t *testing.T) {
 			var wg sync.WaitGroup
 			var dirs [2]*object.Inode
 			for try := range 2 {
-				wg.Add(1)
-				go func() {
-					defer wg.Done()
+				wg.Go(func() {
 					var err error
 					if dirs[try], _, err = n.Create(c, a, fmt.Sprintf("d%d", i), replication.NewNode{Type: object.TypeDirectory, Mode: 0o755}, true); err != nil {
 						t.Errorf("mkdir, attempt %d: %v", try, err)
 					}
-				}()
+				})
 			}
 			wg.Wait()
 			if dirs[0] == nil || dirs[1] == nil || dirs[0].ID != dirs[1].ID {
@@ -445,13 +443,11 @@ func TestTwoAttemptsOfOneTokenAtOnce(t *testing.T) {
 			}
 			c = once(ctx)
 			for range 2 {
-				wg.Add(1)
-				go func() {
-					defer wg.Done()
+				wg.Go(func() {
 					if _, err := n.Link(c, f.ID, b, fmt.Sprintf("l%d", i)); err != nil {
 						t.Error(err)
 					}
-				}()
+				})
 			}
 			wg.Wait()
 		}

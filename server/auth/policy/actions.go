@@ -12,10 +12,10 @@ func Known(action string) bool {
 // actions are Amazon's, also those that nothing here asks for: policies that are brought along name them. true: on objects.
 var actions = func() map[string]bool {
 	all := map[string]bool{}
-	for _, name := range strings.Fields(onObjects) {
+	for name := range strings.FieldsSeq(onObjects) {
 		all[name] = true
 	}
-	for _, name := range strings.Fields(onBuckets) {
+	for name := range strings.FieldsSeq(onBuckets) {
 		all[name] = false
 	}
 	return all

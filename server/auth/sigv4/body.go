@@ -72,7 +72,7 @@ func (s *Signed) chunked(b *Body, h http.Header) error {
 	if s.Payload != StreamingSigned {
 		d.trailers = true
 		for _, v := range h["X-Amz-Trailer"] {
-			for _, name := range strings.Split(v, ",") {
+			for name := range strings.SplitSeq(v, ",") {
 				if name = strings.ToLower(strings.TrimSpace(name)); name != "" {
 					d.announced = append(d.announced, name)
 				}

@@ -47,8 +47,7 @@ func refuse(kind object.Kind, code Code, format string, args ...any) error {
 
 // tell adds facts, each a name and a value, to a refusal.
 func tell(err error, facts ...string) error {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		for i := 0; i+1 < len(facts); i += 2 {
 			e.Facts = append(e.Facts, Fact{facts[i], facts[i+1]})
 		}

@@ -273,7 +273,7 @@ func parseAuthorization(header, service string) (c claim, err error) {
 		return c, tell(refuse(object.KindInvalid, InvalidArgument, "Unsupported Authorization Type"), "ArgumentName", "Authorization", "ArgumentValue", scheme)
 	}
 	fields := map[string]string{}
-	for _, field := range strings.Split(rest, ",") {
+	for field := range strings.SplitSeq(rest, ",") {
 		name, value, ok := strings.Cut(strings.TrimSpace(field), "=")
 		if _, twice := fields[name]; !ok || value == "" || twice {
 			return c, malformed(HeaderMalformed, "the authorization component %q is malformed.", field)

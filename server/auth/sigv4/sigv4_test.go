@@ -3,6 +3,7 @@ package sigv4
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -52,8 +53,7 @@ func received(t rapid.TB, method, target string, h http.Header) *http.Request {
 }
 
 func codeOf(err error) Code {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Code
 	}
 	return ""
@@ -65,9 +65,7 @@ func signedBySDK(t rapid.TB, method, target, payload string, h http.Header) *htt
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, values := range h {
-		r.Header[name] = values
-	}
+	maps.Copy(r.Header, h)
 	r.Header.Set("X-Amz-Content-Sha256", payload)
 	if err := sdkSigner().SignHTTP(context.Background(), credentials, r, payload, "s3", "eu-central-1", today); err != nil {
 		t.Fatal(err)

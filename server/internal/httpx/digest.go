@@ -142,7 +142,7 @@ func rejectUnsupported(h http.Header) error {
 // parseContentDigest parses "sha-256=:BASE64:, sha-512=:BASE64:" into algorithm and value pairs. It
 // ignores algorithms that RFC 9530 does not list as active.
 func parseContentDigest(header string) (pairs [][2]string, err error) {
-	for _, member := range strings.Split(header, ",") {
+	for member := range strings.SplitSeq(header, ",") {
 		member = strings.Trim(member, " \t")
 		if member == "" {
 			continue

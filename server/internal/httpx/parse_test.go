@@ -176,7 +176,7 @@ func TestReadConditions(t *testing.T) {
 		{`If-Match: tag`, object.KindInvalid},
 	} {
 		h := http.Header{}
-		for _, line := range strings.Split(tc.header, "\n") {
+		for line := range strings.SplitSeq(tc.header, "\n") {
 			name, value, _ := strings.Cut(line, ": ")
 			h.Add(name, value)
 		}

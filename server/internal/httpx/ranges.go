@@ -23,7 +23,7 @@ func ParseRange(header string) (ranges []object.Range, ok bool) {
 	if !found || !strings.EqualFold(strings.TrimSpace(unit), "bytes") || strings.Count(set, ",") >= maxRanges {
 		return nil, false
 	}
-	for _, spec := range strings.Split(set, ",") {
+	for spec := range strings.SplitSeq(set, ",") {
 		spec = strings.Trim(spec, " \t")
 		if spec == "" {
 			continue // a list may have empty elements

@@ -3,6 +3,7 @@ package dirsync
 import (
 	"bytes"
 	"context"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -52,9 +53,7 @@ func newResumeSession(t *testing.T) *resumeSession {
 		case interrupt != nil && span != "":
 			whole := httptest.NewRecorder()
 			node.ServeHTTP(whole, r)
-			for name, values := range whole.Header() {
-				w.Header()[name] = values
-			}
+			maps.Copy(w.Header(), whole.Header())
 			w.WriteHeader(whole.Code)
 			_, _ = w.Write(whole.Body.Bytes()[:3*testPartSize+10])
 			_ = http.NewResponseController(w).Flush()

@@ -217,9 +217,7 @@ func (h *Host) openGroup(ctx context.Context, cfg group.Config, cleanup func() e
 		err error
 	}
 	done := make(chan opened, 1)
-	h.opening.Add(1)
-	go func() {
-		defer h.opening.Done()
+	h.opening.Go(func() {
 		var o opened
 		defer func() {
 			if p := recover(); p != nil {
@@ -229,7 +227,7 @@ func (h *Host) openGroup(ctx context.Context, cfg group.Config, cleanup func() e
 			done <- o
 		}()
 		o.g, o.err = group.Open(cfg)
-	}()
+	})
 	var err error
 	select {
 	case o := <-done:
@@ -243,14 +241,12 @@ func (h *Host) openGroup(ctx context.Context, cfg group.Config, cleanup func() e
 		err = object.Errorf(object.KindUnavailable,
 			"partition %d did not start because the write-ahead log failed: check the disk, then restart: %w", cfg.ID, h.WAL.Err())
 	}
-	h.opening.Add(1)
-	go func() {
-		defer h.opening.Done()
+	h.opening.Go(func() {
 		if o := <-done; o.g != nil { // opened after it was abandoned
 			_ = o.g.Close()
 		}
 		_ = cleanup()
-	}()
+	})
 	return nil, err
 }
 
