@@ -168,3 +168,16 @@ func TestDeleteObjectsHasTheResultsOfSingleDeletions(t *testing.T) {
 		})
 	}
 }
+
+// Clients exit with 0 after a response of 200, whatever errors it lists.
+func TestDeleteObjectsInAMissingBucketFails(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t)
+		entries := []types.ObjectIdentifier{{Key: new("a")}, {Key: new("d/b"), VersionId: new("null")}}
+		out, err := f.DeleteObjects(t.Context(), &sdk.DeleteObjectsInput{Bucket: new("missing"), Delete: &types.Delete{Objects: entries}})
+		if err == nil {
+			t.Fatalf("it succeeded, with %d deletions and %d errors", len(out.Deleted), len(out.Errors))
+		}
+		wantCode(t, "DeleteObjects", err, "NoSuchBucket")
+	})
+}

@@ -43,15 +43,15 @@ func (x uploadCall) completeUpload() error {
 	id := x.query.Get("uploadId")
 	up, r, err := x.upload()
 	if err != nil {
-		return x.completedBefore(id, err)
+		return x.completedBefore(id, in.Parts, err)
 	}
 	stored, err := x.node.Parts(x.ctx, x.bucket, x.key, id, 0, maxParts)
 	if err != nil {
-		return x.completedBefore(id, x.uploadError(err))
+		return x.completedBefore(id, in.Parts, x.uploadError(err))
 	}
 	w, err := x.assemble(in.Parts, stored, &r)
 	if err != nil {
-		return x.completedBefore(id, err)
+		return x.completedBefore(id, in.Parts, err)
 	}
 	if err := x.checkWhole(&w, r); err != nil {
 		return err
@@ -63,7 +63,7 @@ func (x uploadCall) completeUpload() error {
 		r.put(n)
 	})
 	if err != nil {
-		return x.completedBefore(id, x.conditional(x.uploadError(err), cond))
+		return x.completedBefore(id, in.Parts, x.conditional(x.uploadError(err), cond))
 	}
 	return x.completed(obj.Inode)
 }
@@ -101,7 +101,7 @@ func (x uploadCall) assemble(named []completedPart, stored []replication.Part, r
 	if algorithm == "" {
 		algorithm, r.Whole = defaultAlgorithm, true
 	}
-	sum, tags := newJoined(algorithm, r.Whole), md5.New()
+	sum := newJoined(algorithm, r.Whole)
 	var sizes []int64
 	var sums []byte
 	for i, p := range named {
@@ -118,11 +118,6 @@ func (x uploadCall) assemble(named []completedPart, stored []replication.Part, r
 			return w, err
 		}
 		sum.add(s.Checksum, s.Size)
-		raw, err := hex.DecodeString(s.ETag)
-		if err != nil {
-			return w, object.Errorf(object.KindInternal, "part %d has the ETag %q", s.Number, s.ETag)
-		}
-		tags.Write(raw)
 		w.parts = append(w.parts, replication.Part{Number: s.Number, ETag: s.ETag})
 		w.size += s.Size
 		sizes = append(sizes, s.Size)
@@ -136,8 +131,24 @@ func (x uploadCall) assemble(named []completedPart, stored []replication.Part, r
 	if r.Chosen && r.Checksum != "" && len(sums) <= maxPacked { // every look at the object reads them
 		r.Sums = sums
 	}
-	w.etag = hex.EncodeToString(tags.Sum(nil)) + "-" + strconv.Itoa(len(w.parts))
+	w.etag = joinETags(named)
+	if w.etag == "" {
+		return w, object.Errorf(object.KindInternal, "a stored part has an ETag that is not hexadecimal")
+	}
 	return w, nil
+}
+
+// joinETags returns the ETag of an object that consists of some parts, or "" if one's is malformed.
+func joinETags(parts []completedPart) string {
+	sum := md5.New()
+	for _, p := range parts {
+		raw, err := hex.DecodeString(strings.Trim(*p.ETag, `"`))
+		if err != nil {
+			return ""
+		}
+		sum.Write(raw)
+	}
+	return hex.EncodeToString(sum.Sum(nil)) + "-" + strconv.Itoa(len(parts))
 }
 
 // checkSum holds the checksum that the client names for a part against the part's.
@@ -213,11 +224,11 @@ func (x uploadCall) checkWhole(w *whole, r record) error {
 	return nil
 }
 
-// completedBefore answers a completion that comes again as the first time, if the object is that upload's. Where the node died
-// between the two, the upload is still there, and goes now.
-func (x uploadCall) completedBefore(id string, err error) error {
+// completedBefore gives a repeated completion the first one's response, if the object consists of
+// those parts of that upload. If the node failed in between, the upload remains and is removed now.
+func (x uploadCall) completedBefore(id string, parts []completedPart, err error) error {
 	obj, statErr := x.node.Stat(x.ctx, x.bucket, x.key)
-	if statErr != nil || recordOf(obj.Inode).Upload != id || id == "" {
+	if statErr != nil || recordOf(obj.Inode).Upload != id || id == "" || obj.Inode.ETag() != joinETags(parts) {
 		return err
 	}
 	if object.IsKind(err, object.KindInvalid) || object.IsKind(err, object.KindPrecondition) { // it was found

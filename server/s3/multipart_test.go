@@ -107,6 +107,13 @@ func TestMultipart(t *testing.T) {
 			if err != nil || *again.ETag != *first.ETag || !strings.HasSuffix(*first.ETag, `-3"`) {
 				t.Errorf("%+v, %v", again, err)
 			}
+			other := slices.Clone(done)
+			other[2].ETag = other[0].ETag
+			for name, parts := range map[string][]types.CompletedPart{"fewer parts": done[:2], "another last part": other} {
+				in.MultipartUpload.Parts = parts
+				_, err = f.CompleteMultipartUpload(ctx, in)
+				wantCode(t, "a second completion with "+name, err, "NoSuchUpload")
+			}
 			whole := slices.Concat(bodies[1], bodies[2], bodies[9])
 			if f.get("big") != string(whole) {
 				t.Error("another body")
@@ -239,15 +246,16 @@ func TestCompletedAndLeft(t *testing.T) {
 		f := newFixture(t)
 		in := f.begun("o", "hello", "")
 		in.IfNoneMatch = aws.String("*")
+		const etag = "62109206880d38a4010a98e11243924a-1" // the MD5 of the MD5 of "hello"
 		_, err := f.node.Put(t.Context(), "box", "o", strings.NewReader("hello"), replication.PutOptions{Size: 5, Seal: func(n *object.Inode) {
-			n.ETagValue = "made"
-			record{ETag: "made", Upload: *in.UploadId}.put(n)
+			n.ETagValue = etag
+			record{ETag: etag, Upload: *in.UploadId}.put(n)
 		}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		out, err := f.CompleteMultipartUpload(t.Context(), in)
-		if err != nil || *out.ETag != `"made"` {
+		if err != nil || *out.ETag != quote(etag) {
 			t.Errorf("%+v, %v", out, err)
 		}
 		uploads, err := f.ListMultipartUploads(t.Context(), &sdk.ListMultipartUploadsInput{Bucket: box})

@@ -453,6 +453,8 @@ func (x objectCall) removeInBulk(in *deletion, done []removed, errs []error) (le
 	return left
 }
 
+func isMissingBucket(err error) bool { return object.IsKind(err, object.KindBucketNotFound) }
+
 // deleteObjects deletes up to 1,000 objects. Each succeeds or fails by itself.
 func (x objectCall) deleteObjects() error {
 	var in deletion
@@ -489,6 +491,9 @@ func (x objectCall) deleteObjects() error {
 		o := in.Objects[i]
 		done[i], errs[i] = x.removeIf(escape.OriginalKey(o.Key), o.VersionID, o.Size, o.Modified, replication.Conditions{IfMatch: tagsOf(o.ETag)})
 	})
+	if i := slices.IndexFunc(errs, isMissingBucket); i >= 0 && !slices.Contains(errs, nil) {
+		return errs[i]
+	}
 	out := struct {
 		XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ DeleteResult"`
 		Deleted []deleted
