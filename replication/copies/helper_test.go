@@ -365,11 +365,14 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
+func (n *node) path(id object.ChunkID) string {
+	return filepath.Join(n.dir, "chunks", fmt.Sprintf("%04x", uint16(id.Owner)), fmt.Sprintf("%02x", id.Upload[0]), id.String())
+}
+
 // file opens the file of a chunk at a node.
 func (n *node) file(t *testing.T, id object.ChunkID) (vfs.File, int64) {
 	t.Helper()
-	path := filepath.Join(n.dir, "chunks", fmt.Sprintf("%04x", uint16(id.Owner)), fmt.Sprintf("%02x", id.Upload[0]), id.String())
-	f, err := n.disk.OpenFile("test", path, os.O_RDWR, 0)
+	f, err := n.disk.OpenFile("test", n.path(id), os.O_RDWR, 0)
 	must(t, err)
 	st, err := f.Stat()
 	must(t, err)

@@ -489,3 +489,21 @@ func TestRepairsLeaveMemoryToClients(t *testing.T) {
 		must(t, in[0].store.Repair(t.Context(), ch))
 	})
 }
+
+// The store keeps a file open after a read, and can still read it once it has been removed.
+func TestRepairRestoresAFileThatWasRemovedWhileOpen(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		for _, scheme := range []Scheme{Copies(3), {2, 1}} {
+			c, id := start(t, 3, 3), someID()
+			in, _ := c.holders(id, scheme)
+			n, ch := in[0], c.put(in[0], id, scheme, someData(300_000))
+			_, err := n.local.Stat(t.Context(), id)
+			must(t, err)
+			must(t, n.disk.Remove("test", n.path(id)))
+			must(t, n.store.Repair(t.Context(), ch))
+			if _, err := n.disk.Stat("test", n.path(id)); err != nil {
+				t.Errorf("%v: after the repair: %v", scheme, err)
+			}
+		}
+	})
+}

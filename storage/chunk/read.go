@@ -134,6 +134,7 @@ func (s *Store) Verify(ctx context.Context, id object.ChunkID) error {
 		}
 	}
 	if !found {
+		s.files.evict(id) // a removed file that is still open would pass for a copy
 		return failed("chunk.verify", id, cmp.Or(unreadable, search.Incomplete(), notHere()))
 	}
 	return nil
