@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/pelletier/go-toml/v2"
 	"github.com/pelletier/go-toml/v2/unstable"
@@ -144,7 +145,10 @@ func yamlSetting(name string, value *yaml.Node) (setting, error) {
 func parseTOML(text []byte) (settings []setting, err error) {
 	if err := toml.Unmarshal(text, &struct{}{}); err != nil { // the parser below does not say where
 		if bad, ok := errors.AsType[*toml.DecodeError](err); ok {
-			line, _ := bad.Position()
+			line, column := bad.Position()
+			if r := runeAt(text, line, column); r >= utf8.RuneSelf { // the parser names only its first byte
+				err = fmt.Errorf("unexpected character %#U", r)
+			}
 			err = fmt.Errorf("line %d: %w", line, err)
 		}
 		return nil, err
@@ -175,6 +179,19 @@ func parseTOML(text []byte) (settings []setting, err error) {
 		settings = append(settings, s)
 	}
 	return settings, p.Error()
+}
+
+// runeAt returns the character that begins at a line and a byte in it, both counted from 1, or 0.
+func runeAt(text []byte, line, column int) rune {
+	lines := bytes.Split(text, []byte("\n"))
+	if line < 1 || line > len(lines) || column < 1 || column > len(lines[line-1]) {
+		return 0
+	}
+	r, _ := utf8.DecodeRune(lines[line-1][column-1:])
+	if r == utf8.RuneError {
+		return 0
+	}
+	return r
 }
 
 func parseJSON(text []byte) (settings []setting, err error) {
