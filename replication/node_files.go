@@ -28,7 +28,7 @@ func (n *Node) Lookup(ctx context.Context, dir object.InodeID, name string) (*ob
 
 // Resolve returns the inode at a path in a bucket. It follows no symlink.
 func (n *Node) Resolve(ctx context.Context, bucket, path string) (*object.Inode, error) {
-	return byKey(ctx, n, bucket, func(base *SnapshotTree) (*object.Inode, error) {
+	return readByKey(ctx, n, bucket, func(base *SnapshotTree) (*object.Inode, error) {
 		if path == "" {
 			return n.GetAttr(ctx, base.Snapshot().Root)
 		}

@@ -65,7 +65,7 @@ func (n *Node) Copy(ctx context.Context, bucket, key, newBucket, newKey string, 
 
 // List returns a page of keys in byte order.
 func (n *Node) List(ctx context.Context, bucket string, o ListOptions) (ListPage, error) {
-	return byKey(ctx, n, bucket, func(base *SnapshotTree) (ListPage, error) { return base.List(ctx, o) },
+	return readByKey(ctx, n, bucket, func(base *SnapshotTree) (ListPage, error) { return base.List(ctx, o) },
 		func() (ListPage, error) { return n.listing.List(ctx, bucket, o) })
 }
 

@@ -69,7 +69,7 @@ func (n *Node) DeleteMarked(ctx context.Context, bucket, key string, c Condition
 
 // Versions lists the versions of a bucket's objects.
 func (n *Node) Versions(ctx context.Context, bucket string, o VersionOptions) (page VersionPage, err error) {
-	return n.history.List(ctx, bucket, o)
+	return repeatIfViewLost(func() (VersionPage, error) { return n.history.List(ctx, bucket, o) })
 }
 
 // LocksOf reports whether a bucket has object lock, and returns its default retention.
@@ -115,14 +115,14 @@ func (n *Node) SetVersionXattr(ctx context.Context, bucket, key, id, name string
 
 // OpenVersion pins a version of an object ("": the current one) for reading.
 func (n *Node) OpenVersion(ctx context.Context, bucket, key, id string) (r *Reader, err error) {
-	return byKey(ctx, n, bucket, func(base *SnapshotTree) (*Reader, error) { return n.openShown(ctx, base, key, id) },
+	return readByKey(ctx, n, bucket, func(base *SnapshotTree) (*Reader, error) { return n.openShown(ctx, base, key, id) },
 		func() (*Reader, error) { return n.versions.OpenVersion(ctx, bucket, key, id) })
 }
 
 // StatVersion describes a version of an object.
 func (n *Node) StatVersion(ctx context.Context, bucket, key, id string) (o Object, err error) {
 	live := func() (Object, error) { return n.versions.StatVersion(ctx, mutationOf(ctx), bucket, key, id) }
-	return byKey(ctx, n, bucket, func(base *SnapshotTree) (Object, error) {
+	return readByKey(ctx, n, bucket, func(base *SnapshotTree) (Object, error) {
 		if o, ok, err := n.statShown(ctx, base, key, id); ok {
 			return o, err
 		}

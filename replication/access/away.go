@@ -3,6 +3,7 @@ package access
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/remote"
@@ -12,6 +13,10 @@ import (
 // closeWait is how long a node may take to hear that a view is closed; it would
 // end it by itself a little later.
 const closeWait = time.Second
+
+// ErrViewLost is in the chain of the error of a view whose replica has stopped serving it. A new view
+// begins at another replica.
+var ErrViewLost = errors.New("lost the view")
 
 // away is a snapshot at another node. For one goroutine, as its Reader.
 type away struct {
@@ -53,7 +58,7 @@ func (a *away) call(ctx context.Context, request []byte) ([]byte, error) {
 		return nil, gaveUp(a.pt, ctx.Err(), err)
 	}
 	a.p.suspects.add(a.node) // whatever it was: the next view shall try another first
-	return nil, object.Errorf(object.KindUnavailable, "the view of partition %d at node %s is lost; read again: %w", a.pt.id, a.node, err)
+	return nil, object.Errorf(object.KindUnavailable, "%w of partition %d at node %s; read again: %w", ErrViewLost, a.pt.id, a.node, err)
 }
 
 // first opens the snapshot with its first read, at one node after the other. A

@@ -199,7 +199,7 @@ func (f *failover) move(cause error) error {
 	if !errors.Is(cause, meta.ErrDamaged) {
 		return cause
 	}
-	lost := object.Errorf(object.KindUnavailable, "no other replica can continue the view; read again: %w", cause)
+	lost := object.Errorf(object.KindUnavailable, "%w, which no other replica can continue; read again: %w", ErrViewLost, cause)
 	h := f.history
 	if h == nil {
 		return lost
