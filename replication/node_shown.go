@@ -25,7 +25,7 @@ func byKey[T any](ctx context.Context, n *Node, bucket string, shown func(*snaps
 	return live()
 }
 
-// readByKey is byKey for functions that change nothing.
+// readByKey is byKey for reads, which are safe to repeat.
 func readByKey[T any](ctx context.Context, n *Node, bucket string, shown func(*snapshots.Tree) (T, error), live func() (T, error)) (T, error) {
 	return repeatIfViewLost(func() (T, error) { return byKey(ctx, n, bucket, shown, live) })
 }
