@@ -2,10 +2,8 @@ package replication
 
 import (
 	"context"
-	"errors"
 	"slices"
 
-	"github.com/skshohagmiah/bucketdb/replication/access"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/mirror"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -23,22 +21,6 @@ func byKey[T any](ctx context.Context, n *Node, bucket string, shown func(*snaps
 		return shown(base)
 	}
 	return live()
-}
-
-// readByKey is byKey for reads, which are safe to repeat.
-func readByKey[T any](ctx context.Context, n *Node, bucket string, shown func(*snapshots.Tree) (T, error), live func() (T, error)) (T, error) {
-	return repeatIfViewLost(func() (T, error) { return byKey(ctx, n, bucket, shown, live) })
-}
-
-// repeatIfViewLost repeats a read during which the node that served it has failed.
-func repeatIfViewLost[T any](read func() (T, error)) (T, error) {
-	const attempts = 3
-	for attempt := 1; ; attempt++ {
-		result, err := read()
-		if attempt == attempts || !errors.Is(err, access.ErrViewLost) {
-			return result, err
-		}
-	}
 }
 
 // byID is byKey for an inode.

@@ -188,9 +188,6 @@ func runeAt(text []byte, line, column int) rune {
 		return 0
 	}
 	r, _ := utf8.DecodeRune(lines[line-1][column-1:])
-	if r == utf8.RuneError {
-		return 0
-	}
 	return r
 }
 

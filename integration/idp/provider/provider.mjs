@@ -14,7 +14,7 @@ const disabled = new Set();
 const page = (body) => `<!doctype html><html lang="en"><title>Provider</title><link rel="icon" href="data:,">${body}</html>`;
 const show = (ctx, body) => { ctx.type = "html"; ctx.body = page(body); };
 
-// The key takes a detour through PEM. Node.js can deadlock if it collects garbage while it exports a
+// The key takes a detour through PEM. Node 20 deadlocks if it collects garbage while it exports a
 // generated key object as JWK: the generator's destructor waits for the lock that the export holds.
 const pair = generateKeyPairSync("rsa", { modulusLength: 2048,
   publicKeyEncoding: { type: "spki", format: "pem" }, privateKeyEncoding: { type: "pkcs8", format: "pem" } });

@@ -25,8 +25,9 @@ func TestReadsOutliveTheNodeThatServesTheirView(t *testing.T) {
 			victim, closed := nodes[i], make(chan struct{})
 			var readers sync.WaitGroup
 			for _, n := range slices.Delete(slices.Clone(nodes), i, i+1) {
-				for range 4 {
-					readers.Go(func() { readUntil(t, n, closed) })
+				for reader := range 4 {
+					pauses := rand.New(rand.NewPCG(uint64(round), uint64(reader)))
+					readers.Go(func() { readUntil(t, n, pauses, closed) })
 				}
 			}
 			Must(t, victim.Close())
@@ -38,7 +39,7 @@ func TestReadsOutliveTheNodeThatServesTheirView(t *testing.T) {
 	})
 }
 
-func readUntil(t *testing.T, n *Node, end <-chan struct{}) {
+func readUntil(t *testing.T, n *Node, pauses *rand.Rand, end <-chan struct{}) {
 	for {
 		if _, err := n.Stat(t.Context(), "box", "d/file"); err != nil {
 			t.Errorf("stat: %v", err)
@@ -49,7 +50,7 @@ func readUntil(t *testing.T, n *Node, end <-chan struct{}) {
 		select {
 		case <-end:
 			return
-		case <-time.After(1 + rand.N(sim.Latency)): // spreads the readers, and lets the clock advance
+		case <-time.After(1 + time.Duration(pauses.Int64N(int64(sim.Latency)))): // spreads the readers, and lets the clock advance
 		}
 	}
 }
