@@ -5,10 +5,12 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/socket"
@@ -61,12 +63,17 @@ func (n *Node) accept(l net.Listener) {
 			}
 			continue
 		}
-		n.handshakes.begin(c)
+		if oldest := n.handshakes.begin(c); oldest != nil {
+			_ = oldest.Close()
+			n.logRefused(oldest, errDisplaced)
+		}
 		n.tasks.Go(func() { n.receive(c) })
 	}
 }
 
 const maxHandshakes = 256
+
+var errDisplaced = fmt.Errorf("its handshake had not ended when %d newer connections were waiting", maxHandshakes)
 
 // handshakes are the connections that are not authenticated yet, oldest first. It is safe for concurrent use.
 type handshakes struct {
@@ -74,15 +81,17 @@ type handshakes struct {
 	list []net.Conn
 }
 
-// begin makes room at the cost of the oldest: a peer is through in milliseconds, and strangers who say nothing must not keep it out.
-func (h *handshakes) begin(c net.Conn) {
+// begin adds a connection. If the list is full it removes the oldest, which the caller must close: a
+// peer's handshake takes milliseconds, and silent clients must not keep it out.
+func (h *handshakes) begin(c net.Conn) (oldest net.Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.list) == maxHandshakes {
-		_ = h.list[0].Close() // who reads it logs that
+		oldest = h.list[0]
 		h.list = slices.Delete(h.list, 0, 1)
 	}
 	h.list = append(h.list, c)
+	return oldest
 }
 
 func (h *handshakes) end(c net.Conn) {
@@ -120,20 +129,27 @@ func (n *Node) receive(c net.Conn) {
 // logRefused logs at most one refusal a second: anybody can cause them. A node that fails to join
 // reports that itself.
 func (n *Node) logRefused(c net.Conn, err error) {
-	if errors.Is(err, errNotJoined) {
+	if n.ctx.Err() != nil || errors.Is(err, errNotJoined) || connectionEnded(err) {
 		return
 	}
 	now, last := n.clock(), n.refused.Load()
-	if n.ctx.Err() != nil || errors.Is(err, io.EOF) || (last != 0 && now-last < int64(time.Second)) || !n.refused.CompareAndSwap(last, now) {
+	if (last != 0 && now-last < int64(time.Second)) || !n.refused.CompareAndSwap(last, now) {
 		return
 	}
 	n.log.Warn("refused a connection", "from", c.RemoteAddr().String(), "error", err)
 }
 
+// connectionEnded reports whether a handshake failed only because one end closed the connection.
+// Healthy nodes do that when they join, drop a secret or restart, so it is no refusal.
+func connectionEnded(err error) bool {
+	ends := []error{net.ErrClosed, io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE, errOutdated}
+	return slices.ContainsFunc(ends, func(end error) bool { return errors.Is(err, end) })
+}
+
 // authenticate makes a wire of an accepted connection and tells what it speaks.
 // On plain TCP the peer's name comes with the greeting.
 func (n *Node) authenticate(c net.Conn) (*wire, *bufio.Reader, string, error) {
-	w := &wire{Conn: socket.Wrap(c), raw: c, patience: writeTimeout, n: n}
+	w := &wire{Conn: socket.Wrap(c), raw: c, patience: writeTimeout, n: n, cluster: n.id.clusterID()}
 	alpn := ""
 	if len(n.id.names()) > 0 {
 		state, err := n.shakeServer(w)
@@ -145,9 +161,8 @@ func (n *Node) authenticate(c net.Conn) (*wire, *bufio.Reader, string, error) {
 		return nil, nil, "", object.Errorf(object.KindPermission, "not a loopback address")
 	}
 	w.heard.Store(n.clock())
-	if !n.register(w) {
-		_ = c.Close()
-		return nil, nil, "", errClosed()
+	if err := n.register(w); err != nil {
+		return nil, nil, "", err
 	}
 	br := newBuffered(w)
 	if w.under == "" {

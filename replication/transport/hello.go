@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -58,11 +59,11 @@ func decodeHello(payload []byte) (hello, error) {
 	return h, r.err
 }
 
-func (n *Node) hello(r role, meant string) hello {
+func (n *Node) hello(w *wire, r role, meant string) hello {
 	return hello{
 		min: n.opt.Versions[0], max: n.opt.Versions[1], role: r, meant: meant, release: n.opt.Release, features: featureTraces,
 		revision: n.opt.revision,
-		peer:     Peer{Cluster: n.id.clusterID(), Node: n.opt.Node, Address: n.opt.Advertise},
+		peer:     Peer{Cluster: w.cluster, Node: n.opt.Node, Address: n.opt.Advertise},
 	}
 }
 
@@ -93,7 +94,7 @@ func known(release string) string {
 func (n *Node) greet(w *wire, br *bufio.Reader, r role, node string) error {
 	addr := w.peer.Address
 	_ = w.SetReadDeadline(time.Now().Add(handshakeTimeout))
-	first := append([]byte{frameMagic}, n.hello(r, node).encode(frameHello)...)
+	first := append([]byte{frameMagic}, n.hello(w, r, node).encode(frameHello)...)
 	if _, err := w.Write(first); err != nil {
 		return greetError(addr, err)
 	}
@@ -155,10 +156,10 @@ func (n *Node) welcome(w *wire, br *bufio.Reader) (hello, error) {
 	if err != nil || f.typ != frameHello {
 		return hello{}, object.Errorf(object.KindInvalid, "no greeting")
 	}
-	answer := n.hello(h.role, "")
+	answer := n.hello(w, h.role, "")
 	answer.err = n.admit(w, h)
 	if _, err := w.Write(answer.encode(frameWelcome)); err != nil || answer.err != nil {
-		return hello{}, errors.Join(answer.err, err)
+		return hello{}, cmp.Or(answer.err, err)
 	}
 	w.peer = h.peer
 	return h, w.SetReadDeadline(time.Time{})

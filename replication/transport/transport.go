@@ -240,22 +240,24 @@ func (n *Node) wires() []*wire {
 	return out
 }
 
-// register makes a connection known until it closes; it reports false when the
-// node has closed, or the secret the connection stands under was dropped.
-func (n *Node) register(w *wire) bool {
+// errOutdated ends a connection that began under a secret or a cluster ID that the node no longer has.
+var errOutdated = errors.New("this node joined a cluster or dropped a secret during the handshake")
+
+// register makes a connection known until it closes. After an error the caller closes it.
+func (n *Node) register(w *wire) error {
 	n.mu.Lock()
 	if n.closed {
 		n.mu.Unlock()
-		return false
+		return errClosed()
 	}
 	n.conns[w] = struct{}{}
 	n.mu.Unlock()
-	// After it is in the table: SetSecrets sees it there, or we see the new set.
-	if n.id.trusts(w.under) {
-		return true
+	// After it is in the table: SetSecrets and SetCluster see it there, or we see their change.
+	if n.id.trusts(w.under) && n.id.clusterID() == w.cluster {
+		return nil
 	}
 	n.unregister(w)
-	return false
+	return unavailable("%w", errOutdated)
 }
 
 func (n *Node) unregister(w *wire) {
@@ -288,8 +290,8 @@ func (n *Node) SetSecrets(secrets ...Secret) error {
 	return nil
 }
 
-// SetCluster names the cluster that this node has joined. Its connections are
-// made anew.
+// SetCluster names the cluster that this node has joined. It ends all connections, since
+// their certificates and greetings name none.
 func (n *Node) SetCluster(cluster string) error {
 	check := Options{Node: n.opt.Node, Cluster: cluster}
 	if err := check.complete(); err != nil || cluster == "" {

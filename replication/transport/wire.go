@@ -31,6 +31,8 @@ type wire struct {
 	n     *Node
 	under string // server name of the secret; "" plain
 	raw   net.Conn
+	// cluster is this node's when the connection began. Its certificate and its greeting both name that.
+	cluster string
 	// patience is how long a write may make no progress.
 	patience time.Duration
 	peer     Peer   // Cluster and Node by certificate (on plain TCP: by greeting)
@@ -140,7 +142,8 @@ func (n *Node) dialUnder(ctx context.Context, addr, node, alpn, name string) (*w
 		return nil, unavailable("cannot reach %s: %w", addr, err)
 	}
 	tune(raw)
-	w := &wire{Conn: socket.Wrap(raw), raw: raw, patience: writeTimeout, n: n, under: name, peer: Peer{Node: node, Address: addr}, dialled: addr, bulk: alpn == alpnHTTP}
+	w := &wire{Conn: socket.Wrap(raw), raw: raw, patience: writeTimeout, n: n, under: name, cluster: n.id.clusterID(),
+		peer: Peer{Node: node, Address: addr}, dialled: addr, bulk: alpn == alpnHTTP}
 	if name == "" {
 		if !loopback(raw.RemoteAddr()) {
 			_ = raw.Close()
@@ -152,9 +155,9 @@ func (n *Node) dialUnder(ctx context.Context, addr, node, alpn, name string) (*w
 		return nil, err
 	}
 	w.heard.Store(w.n.clock())
-	if !n.register(w) {
+	if err := n.register(w); err != nil {
 		_ = raw.Close()
-		return nil, errClosed()
+		return nil, err
 	}
 	return w, nil
 }
