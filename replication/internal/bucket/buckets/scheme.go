@@ -85,15 +85,24 @@ func (svc *Service) CheckScheme(ctx context.Context, scheme object.Scheme) error
 // checkNodeCount rejects a scheme that needs more nodes than the cluster has. Up to the default
 // number of copies is always allowed: missing copies are made when nodes join.
 func checkNodeCount(s *control.State, scheme object.Scheme) error {
-	nodes, need := 0, scheme.Width()
+	nodes, joining, need := 0, 0, scheme.Width()
 	for _, p := range s.Plannable() {
 		if p.Weight > 0 {
 			nodes++
 		}
 	}
+	for i := range s.Nodes {
+		if n := &s.Nodes[i]; n.State() == control.NodeJoining && n.Weight > 0 {
+			joining++
+		}
+	}
 	switch {
 	case nodes >= need || scheme.Copies() && need <= object.DefaultScheme.Width():
 		return nil
+	case nodes+joining >= need:
+		return object.Errorf(object.KindInvalid,
+			"%s needs %d nodes that take data, and the cluster has %d: try again when 'bucketdb cluster nodes' shows none as joining",
+			scheme, need, nodes)
 	case scheme.Copies():
 		return object.Errorf(object.KindInvalid,
 			"%d copies need %d nodes that take data, the cluster has %d: add nodes, or choose replicated:%d", need, need, nodes,

@@ -58,6 +58,17 @@ func TestSchemeRequiresEnoughNodes(t *testing.T) {
 	assert.Kind(t, checkNodeCount(s, mustScheme(t, "rs:2+2")), object.KindInvalid)
 }
 
+func TestSchemeAdvisesWaitingForJoiningNodes(t *testing.T) {
+	t.Parallel()
+	s := stateOf(3, 2)
+	s.Nodes[2].Life = control.NodeJoining
+	for scheme, advice := range map[string]string{"rs:2+1": "try again", "rs:2+2": "add nodes"} {
+		if err := checkNodeCount(s, mustScheme(t, scheme)); err == nil || !strings.Contains(err.Error(), advice) {
+			t.Errorf("%s: %v, want the advice %q", scheme, err, advice)
+		}
+	}
+}
+
 func TestErasureCodingWaitsForFullPlacement(t *testing.T) {
 	t.Parallel()
 	for replicas, want := range map[int]bool{1: false, 2: false, 3: true} {

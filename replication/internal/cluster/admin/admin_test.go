@@ -84,3 +84,14 @@ func TestNearlyFullNodeGetsANote(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanAwaitsAJoiningNodeOnlyWhileItResponds(t *testing.T) {
+	t.Parallel()
+	s := &control.State{Nodes: []control.Node{{ID: "a", Life: control.NodeUp}, {ID: "b", Life: control.NodeJoining}}}
+	for _, err := range []error{nil, errors.New("no response")} {
+		e := newEvidence(map[string]peers.Response{"a": {}, "b": {Err: err}}, nil)
+		if got, want := isPlanned(s, e), err != nil; got != want {
+			t.Errorf("the joining node's error is %v: planned %v, want %v", err, got, want)
+		}
+	}
+}

@@ -217,7 +217,7 @@ func LocalOverview(s *control.State, self string, own peers.Info, faults []types
 // overviewOf compares the control state with what works.
 func overviewOf(s *control.State, e *evidence) *Overview {
 	o := &Overview{Cluster: object.ClusterID(s.Cluster).String(), Epoch: s.Epoch, Settings: s.Settings}
-	o.Progress.Planned, o.Progress.Adding, o.Progress.Suggested = s.Planned >= s.Inputs, s.Closed, suggestedPartitions(s)
+	o.Progress.Planned, o.Progress.Adding, o.Progress.Suggested = isPlanned(s, e), s.Closed, suggestedPartitions(s)
 	o.Tolerance, o.Outage = assess(s, e)
 	stalled := stalledReplicas(s, e)
 	for i := range s.Nodes {
@@ -243,6 +243,15 @@ func overviewOf(s *control.State, e *evidence) *Overview {
 		o.Progress.ShortGroups += g.Short
 	}
 	return o
+}
+
+// isPlanned reports whether the plan reflects the current nodes and settings. A joining node is in no
+// plan until the reconciler admits it, which can be after the node is ready. One that does not respond
+// may never be admitted, so nothing waits for it.
+func isPlanned(s *control.State, e *evidence) bool {
+	return s.Planned >= s.Inputs && !slices.ContainsFunc(s.Nodes, func(n control.Node) bool {
+		return n.Life == control.NodeJoining && e.responds(n.ID)
+	})
 }
 
 // stalledReplicas counts for each responding node the replicas in force that do not work.
