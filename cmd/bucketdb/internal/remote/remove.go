@@ -48,6 +48,10 @@ func RemoveTree(ctx context.Context, client *api.Client, at Location) error {
 // RemoveBucket deletes a bucket with its objects and their versions. What it has deleted is in no
 // listing, so after an interruption it only does the rest.
 func RemoveBucket(ctx context.Context, client *api.Client, name string) error {
+	// A writer may delete the objects but not the bucket. Any such refusal must come first.
+	if err := client.DeleteBucket(ctx, name); !object.IsKind(err, object.KindNotEmpty) {
+		return err
+	}
 	r := &remover{client: client, bucket: name}
 	if _, err := r.removeBelow(ctx, ""); err != nil {
 		return err

@@ -13,7 +13,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -55,7 +57,7 @@ func TestRemoveBucketSendsTwoRequestsForAPage(t *testing.T) {
 		objects   int
 		versioned bool
 		requests  int64
-	}{{150, false, 3}, {1500, false, 5}, {150, true, 6}, {1500, true, 12}} {
+	}{{150, false, 4}, {1500, false, 6}, {150, true, 7}, {1500, true, 13}} {
 		t.Run(fmt.Sprintf("%d objects, versioned %v", c.objects, c.versioned), func(t *testing.T) {
 			n := filled(t, c.objects, c.versioned)
 			var requests atomic.Int64
@@ -70,6 +72,29 @@ func TestRemoveBucketSendsTwoRequestsForAPage(t *testing.T) {
 				t.Errorf("it took %d requests, want at most %d", requests.Load(), c.requests)
 			}
 		})
+	}
+}
+
+func TestRemoveBucketDeletesNothingWithoutTheOwnerRole(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	n, node := testnode.Start(t, "", server.Options{RequireAuth: true})
+	root, err := auth.EnsureRoot(ctx, node, nil, t.TempDir())
+	n.Check(err)
+	n = n.As(api.Credentials{AccessKey: root.ID, SecretKey: root.Secret})
+	_, err = n.Client.CreateBucket(ctx, "box", "")
+	n.Check(err)
+	n.Put("box", "a", "d/b")
+	n.Check(n.Client.AddUser(ctx, "ana"))
+	n.Check(n.Client.Grant(ctx, "ana", api.Grant{Bucket: "box", Role: "write"}))
+	writer, err := n.Client.AddKey(ctx, "ana", "")
+	n.Check(err)
+
+	if err := RemoveBucket(ctx, n.As(writer).Client, "box"); !object.IsKind(err, object.KindPermission) {
+		t.Errorf("got %v, want a refusal", err)
+	}
+	if keys := n.Keys("box"); keys != "a d/b" {
+		t.Errorf("the bucket has the keys %q", keys)
 	}
 }
 

@@ -77,8 +77,15 @@ func New(t *testing.T) Node {
 }
 
 // At returns the node as it is reached at an address.
-func (n Node) At(addr string) Node {
-	client, err := api.NewClient([]string{addr}, api.ClientOptions{})
+func (n Node) At(addr string) Node { return n.connect(addr, api.ClientOptions{}) }
+
+// As returns the node with a client that has credentials.
+func (n Node) As(c api.Credentials) Node {
+	return n.connect(n.Addr, api.ClientOptions{Authorize: c.Authorize()})
+}
+
+func (n Node) connect(addr string, o api.ClientOptions) Node {
+	client, err := api.NewClient([]string{addr}, o)
 	n.Check(err)
 	n.Cleanup(client.Close)
 	return Node{n.T, addr, client}

@@ -140,15 +140,9 @@ func TestReadRoleOnOneBucketSuffices(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	n, node := testnode.Start(t, "", server.Options{RequireAuth: true})
-	as := func(c api.Credentials) *api.Client {
-		client, err := api.NewClient([]string{n.Addr}, api.ClientOptions{Authorize: c.Authorize()})
-		n.Check(err)
-		t.Cleanup(client.Close)
-		return client
-	}
 	root, err := auth.EnsureRoot(ctx, node, nil, t.TempDir())
 	n.Check(err)
-	n.Client = as(api.Credentials{AccessKey: root.ID, SecretKey: root.Secret})
+	n = n.As(api.Credentials{AccessKey: root.ID, SecretKey: root.Secret})
 	for _, bucket := range []string{"box", "other"} {
 		_, err := n.Client.CreateBucket(ctx, bucket, "")
 		n.Check(err)
@@ -162,9 +156,9 @@ func TestReadRoleOnOneBucketSuffices(t *testing.T) {
 		m = node.LabelMarks()
 	}
 
-	s := start(n, as(key), "", 100)
+	s := start(n, n.As(key).Client, "", 100)
 	s.eachKind()
-	if err := Run(ctx, as(key), remote.Location{Bucket: "other"}, Options{}, nil); !object.IsKind(err, object.KindPermission) {
+	if err := Run(ctx, n.As(key).Client, remote.Location{Bucket: "other"}, Options{}, nil); !object.IsKind(err, object.KindPermission) {
 		t.Errorf("another bucket: %v", err)
 	}
 	n.Check(n.Client.Grant(ctx, "ana", api.Grant{Bucket: "box", Role: "none"}))
