@@ -231,6 +231,9 @@ func (x uploadCall) completedBefore(id string, parts []completedPart, err error)
 	if statErr != nil || recordOf(obj.Inode).Upload != id || id == "" || obj.Inode.ETag() != joinETags(parts) {
 		return err
 	}
+	if err := x.checkWhole(&whole{size: obj.Inode.Size}, recordOf(obj.Inode)); err != nil {
+		return err
+	}
 	if object.IsKind(err, object.KindInvalid) || object.IsKind(err, object.KindPrecondition) { // it was found
 		if err := x.node.AbortUpload(x.ctx, x.bucket, x.key, id); err != nil && !object.IsKind(err, object.KindNotFound) {
 			return err

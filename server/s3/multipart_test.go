@@ -107,6 +107,10 @@ func TestMultipart(t *testing.T) {
 			if err != nil || *again.ETag != *first.ETag || !strings.HasSuffix(*first.ETag, `-3"`) {
 				t.Errorf("%+v, %v", again, err)
 			}
+			wrongSize := *in
+			wrongSize.MpuObjectSize = aws.Int64(1)
+			_, err = f.CompleteMultipartUpload(ctx, &wrongSize)
+			wantCode(t, "a second completion with another size", err, "InvalidRequest")
 			other := slices.Clone(done)
 			other[2].ETag = other[0].ETag
 			for name, parts := range map[string][]types.CompletedPart{"fewer parts": done[:2], "another last part": other} {
