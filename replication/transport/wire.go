@@ -219,7 +219,7 @@ func handshakeError(addr string, err error) error {
 		return ours
 	case errors.As(err, &alert) && alert.Op == "remote error", errors.As(err, &record), errors.Is(err, io.EOF):
 		return object.Errorf(object.KindUnauthenticated,
-			"%s refused this node (%w): the cluster secrets differ, or one of the two has none; compare them with `bucketdb cluster secret`", addr, err)
+			"%s refused this node (%w): the cluster secrets differ, or one of the two has none; give both the same one (--cluster-secret-file)", addr, err)
 	}
 	return unavailable("no response from %s: %w", addr, err)
 }
