@@ -87,6 +87,7 @@ function judge({ health, nodes, progress: p, tolerance, mirrors, outbound, fault
   if (failingJobs) return ["warn", `Background jobs are failing: ${failingJobs.join(", ")}.`];
   if (pausedJobs) return ["warn", `Background jobs are paused: ${pausedJobs.join(", ")}.`];
   if (p.adding) return ["busy", `${count(p.adding, "partition")} ${p.adding === 1 ? "is" : "are"} being added.`];
+  if (!p.planned) return ["busy", "The placement of the data is being planned."];
   if (!p.done) return ["busy", `Data is being rebalanced: ${count(p.partitions_left, "partition")} and ${count(p.groups_left, "group")} of chunks are left.`];
   if (p.suggested_partitions) return ["good", `Everything is up. The nodes have outgrown the partitions: run “bucketdb cluster grow ${p.suggested_partitions}”.`];
   if (!tolerance.losses) return ["good", "Everything is up, but some data has only one copy: it survives no failure of a node or disk."];
