@@ -140,7 +140,7 @@ func (n *Node) logRefused(c net.Conn, err error) {
 }
 
 // connectionEnded reports whether a handshake failed only because one end closed the connection.
-// Healthy nodes do that when they join, drop a secret or restart, so it is no refusal.
+// Healthy nodes do that when they join or restart, so it is no refusal.
 func connectionEnded(err error) bool {
 	ends := []error{net.ErrClosed, io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE, errOutdated}
 	return slices.ContainsFunc(ends, func(end error) bool { return errors.Is(err, end) })

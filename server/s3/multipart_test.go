@@ -99,6 +99,7 @@ func TestMultipart(t *testing.T) {
 			_, err = f.CompleteMultipartUpload(ctx, in)
 			wantCode(t, "parts out of order", err, "InvalidPartOrder")
 			slices.Reverse(done)
+			in.MpuObjectSize = aws.Int64(int64(len(bodies[1]) + len(bodies[2]) + len(bodies[9])))
 			first, err := f.CompleteMultipartUpload(ctx, in)
 			if err != nil {
 				t.Fatal(err)
