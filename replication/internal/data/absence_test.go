@@ -177,6 +177,24 @@ func TestLossIsRepairedAfterAFailedStart(t *testing.T) {
 	})
 }
 
+// A node's map can lag behind the owner's records, and so lack the placement of a new scheme.
+func TestWatermarkPassesNoChunkOfUnknownPlacement(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := largeFarm(t, 12, time.Hour)
+		n := f.nodes[3]
+		lost := LiveChunks(t, n)[0]
+		Must(t, n.Parts.Chunks.Delete(t.Context(), lost.ID))
+		placement := &n.Parts.Repair.Placement.ByWidth[lost.Scheme.Width()]
+		layout := placement.Swap(nil)
+		_, err := n.Parts.Repair.CompareOnce(t.Context())
+		Must(t, err)
+		placement.Store(layout)
+
+		n.Parts.Repair.Reconsider(false)
+		awaitWhole(t, f, n)
+	})
+}
+
 func TestWatermarksOutlastAPausedScrubAndADiskWithoutPacks(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		f := largeFarm(t, 0, time.Hour)

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/replication/copies"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -49,6 +50,16 @@ func (p *Placement) Locate(id object.ChunkID, s copies.Scheme) (placement.Site, 
 			"this node's cluster map has no placement for scheme %v: try again", s)
 	}
 	return l.Locate(id), nil
+}
+
+// storesNow reports whether a node is a current replica node of a chunk, if its placement is known.
+func (p *Placement) storesNow(node placement.NodeID, c namespace.ChunkRef) (stores, known bool) {
+	site, err := p.Locate(c.ID, copies.SchemeOf(c.Scheme))
+	if err != nil {
+		return false, false
+	}
+	i := site.Shard(node)
+	return i >= 0 && site.Now(i) == node, true
 }
 
 // inEveryWidth reports whether a node has a slot for the chunk in every placement, in which case

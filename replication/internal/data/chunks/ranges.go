@@ -6,7 +6,6 @@ import (
 	"errors"
 	"iter"
 
-	"github.com/skshohagmiah/bucketdb/replication/copies"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -44,6 +43,18 @@ func (s *rangeSums) add(id object.ChunkID) {
 	r.sum += placement.Hash(id)
 }
 
+// addIfStored adds a chunk that a node should store now. A leader can locate none while it starts, and
+// its empty ranges would match those from which the node has lost every chunk. So a chunk that cannot
+// be located voids the digests: no node that stores chunks has epoch 0.
+func (s *rangeSums) addIfStored(p *Placement, node placement.NodeID, c namespace.ChunkRef) {
+	switch stores, known := p.storesNow(node, c); {
+	case !known:
+		s.epoch = 0
+	case stores:
+		s.add(c.ID)
+	}
+}
+
 func (s *rangeSums) encode() []byte {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, encodedRangesSize), s.epoch)
 	for _, r := range s.ranges {
@@ -76,11 +87,7 @@ func (mgr *Manager) serveRanges(ctx context.Context, from transport.Peer, reques
 	}
 	out := &rangeSums{epoch: mgr.Placement.epoch()}
 	err := mgr.Coord.InView(ctx, owner, func(v *namespace.View) error {
-		return eachChunk(ctx, v, func(c namespace.ChunkRef) {
-			if mgr.StoresNow(placement.NodeID(from.Node), c) {
-				out.add(c.ID)
-			}
-		})
+		return eachChunk(ctx, v, func(c namespace.ChunkRef) { out.addIfStored(mgr.Placement, placement.NodeID(from.Node), c) })
 	})
 	if mgr.Placement.epoch() != out.epoch { // the placement changed during the scan: force a mismatch
 		out.epoch = 0
@@ -111,12 +118,8 @@ func eachChunk(ctx context.Context, v *namespace.View, fn func(namespace.ChunkRe
 // StoresNow reports whether a node is a current replica node of a chunk. A future one gets the
 // chunk through the move.
 func (mgr *Manager) StoresNow(id placement.NodeID, c namespace.ChunkRef) bool {
-	site, err := mgr.Placement.Locate(c.ID, copies.SchemeOf(c.Scheme))
-	if err != nil {
-		return false // the map has no placement for the scheme yet
-	}
-	i := site.Shard(id)
-	return i >= 0 && site.Now(i) == id
+	stores, _ := mgr.Placement.storesNow(id, c)
+	return stores
 }
 
 // DifferingRanges returns the ranges in which this node's files differ from what the owner's leader
@@ -161,10 +164,22 @@ func (mgr *Manager) requestRanges(ctx context.Context, owner object.PartitionID)
 
 // compareWhole is eachMissing over all of an owner's chunks. With a local replica of the owner it
 // skips the digests, which would cost as much as reading the list. So does a rebuild, for which the
-// names of the files are not enough.
-func (mgr *Manager) compareWhole(ctx context.Context, owner object.PartitionID, r *rebuild, report func(namespace.ChunkRef)) error {
+// names of the files are not enough. unplaced reports that the node lacks a chunk whose placement it
+// does not know yet.
+func (mgr *Manager) compareWhole(
+	ctx context.Context, owner object.PartitionID, r *rebuild, report func(namespace.ChunkRef),
+) (unplaced bool, err error) {
+	visit := func(c namespace.ChunkRef, listed bool) {
+		switch stores, known := mgr.Placement.storesNow(placement.NodeID(mgr.Cluster.NodeID), c); {
+		case !known:
+			unplaced = unplaced || !listed
+		case stores && (!listed && !mgr.has(c.ID) || mgr.isMisplaced(ctx, c)):
+			report(c)
+		}
+	}
 	if mgr.Coord.Partitions()[owner].Local() != nil || r.groups > 0 {
-		return mgr.compareFrom(ctx, owner, object.ChunkID{Owner: owner}, Ranges, report)
+		err = mgr.compareFrom(ctx, owner, object.ChunkID{Owner: owner}, Ranges, visit)
+		return unplaced, err
 	}
 	list, err := mgr.DifferingRanges(ctx, owner)
 	for k := 0; k < len(list) && err == nil; {
@@ -174,16 +189,16 @@ func (mgr *Manager) compareWhole(ctx context.Context, owner object.PartitionID, 
 		}
 		first := object.ChunkID{Owner: owner}
 		first.Upload[0] = byte(list[k])
-		err = mgr.compareFrom(ctx, owner, first, list[end-1]+1, report)
+		err = mgr.compareFrom(ctx, owner, first, list[end-1]+1, visit)
 		k = end
 	}
-	return err
+	return unplaced, err
 }
 
-// compareFrom does the work of compareWhole from the ID after up to, but excluding, range end. No
-// chunk has the ID after itself, because upload IDs are random.
+// compareFrom visits an owner's chunks from the ID after up to, but excluding, range end, and says
+// whether this node's index lists each. No chunk has the ID after itself, because upload IDs are random.
 func (mgr *Manager) compareFrom(
-	ctx context.Context, owner object.PartitionID, after object.ChunkID, end int, report func(namespace.ChunkRef),
+	ctx context.Context, owner object.PartitionID, after object.ChunkID, end int, visit func(c namespace.ChunkRef, listed bool),
 ) error {
 	local := mgr.joinLocal(ctx, after)
 	defer local.stop()
@@ -202,12 +217,7 @@ func (mgr *Manager) compareFrom(
 			page, full = page[:len(page)-1], false
 		}
 		for _, c := range page {
-			if !mgr.StoresNow(placement.NodeID(mgr.Cluster.NodeID), c) {
-				continue
-			}
-			if !local.has(c.ID) && !mgr.has(c.ID) || mgr.isMisplaced(ctx, c) {
-				report(c)
-			}
+			visit(c, local.has(c.ID))
 		}
 		if !full {
 			return nil

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/replication/placement"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -17,4 +19,23 @@ func FuzzRanges(f *testing.F) {
 			t.Fatalf("%x became %+v", b, s)
 		}
 	})
+}
+
+func TestStartingLeaderVoidsItsDigests(t *testing.T) {
+	t.Parallel()
+	layout, err := placement.NewLayout([]placement.Node{{ID: "a", Weight: 1}, {ID: "b", Weight: 1}, {ID: "c", Weight: 1}}, 3, 4, 7)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := namespace.ChunkRef{ID: object.ChunkID{Owner: 1}, Scheme: object.DefaultScheme}
+	for _, starting := range []bool{false, true} {
+		var p Placement
+		p.Adopt(layout)
+		p.starting.Store(starting)
+		sums := rangeSums{epoch: p.epoch()}
+		sums.addIfStored(&p, "a", c)
+		if valid, counted := sums.epoch == p.epoch(), sums.ranges[0].count == 1; valid == starting || counted == starting {
+			t.Errorf("starting: %v, but the digests are valid: %v, and have the chunk: %v", starting, valid, counted)
+		}
+	}
 }

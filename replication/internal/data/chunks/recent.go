@@ -139,7 +139,8 @@ func (mgr *Manager) missingIn(page recentPage) (missing []namespace.ChunkRef, aw
 // that the node will have reached once it has the reported chunks.
 func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, r *rebuild, report func(namespace.ChunkRef)) (through uint64, _ error) {
 	if !mgr.Cluster.Uses(formats.ManyDisks) {
-		return noWatermark, mgr.compareWhole(ctx, owner, r, report)
+		_, err := mgr.compareWhole(ctx, owner, r, report)
+		return noWatermark, err
 	}
 	page := recentPage{Through: mgr.watermarks.get(owner), More: true}
 	through, blocked := page.Through, false
@@ -158,7 +159,10 @@ func (mgr *Manager) eachMissing(ctx context.Context, owner object.PartitionID, r
 	}
 	if page.Forgotten {
 		mgr.watermarks.drop(owner)
-		return page.Through, mgr.compareWhole(ctx, owner, r, report)
+		if unplaced, err := mgr.compareWhole(ctx, owner, r, report); unplaced || err != nil {
+			return noWatermark, err
+		}
+		return page.Through, nil
 	}
 	return through, nil
 }
