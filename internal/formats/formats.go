@@ -81,6 +81,7 @@ const (
 	QueuedLog
 	LocalMkdir
 	ManyDisks
+	History
 
 	featureCount
 )
@@ -147,6 +148,7 @@ var table = [featureCount]row{
 	QueuedLog:       {"0.5.0", 24, 22, "queueing every change with --writeback, and caching linked files"},
 	LocalMkdir:      {"0.5.0", 24, 22, "creating a directory in one entry"},
 	ManyDisks:       {"0.5.0", 24, 22, "shards of 1 MiB in packs, and the cache of the chunk indexes"},
+	History:         {"0.5.0", 24, 22, "copies that keep the IDs, times and locks of versions"},
 }
 
 // Features returns all features, oldest first.

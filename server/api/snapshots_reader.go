@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -17,6 +18,7 @@ type SnapshotReader struct {
 	c        *Client
 	bucket   string
 	snapshot Snapshot
+	version  string // see AtVersion
 }
 
 // OpenSnapshot returns a reader of the snapshot that has this name now, or KindNotFound.
@@ -34,7 +36,7 @@ func (c *Client) OpenSnapshot(ctx context.Context, bucket, name string) (*Snapsh
 
 // SnapshotReader returns a reader of a snapshot that is already known. It sends no request.
 func (c *Client) SnapshotReader(bucket string, s Snapshot) *SnapshotReader {
-	return &SnapshotReader{c, bucket, s}
+	return &SnapshotReader{c: c, bucket: bucket, snapshot: s}
 }
 
 // Snapshot describes the snapshot.
@@ -44,6 +46,9 @@ func (r *SnapshotReader) call(op, sub, key string) *call {
 	k := snapshotsCall(op, "GET", r.bucket)
 	k.path += "/" + url.PathEscape(r.snapshot.Name) + sub
 	k.key, k.query = key, url.Values{"id": {strconv.FormatUint(r.snapshot.ID, 10)}, "key": {key}}
+	if r.version != "" { // an older node would ignore the parameter, so it has a route of its own
+		k.path, k.since = strings.TrimSuffix(k.path, sub)+"/versions/"+url.PathEscape(r.version)+sub, historySince
+	}
 	return k
 }
 
