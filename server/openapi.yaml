@@ -355,6 +355,51 @@ paths:
       responses:
         "200": {description: The page, content: {application/json: {schema: {$ref: "#/components/schemas/VersionList"}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/history:
+    parameters: [{$ref: "#/components/parameters/bucket"}]
+    get:
+      tags: [buckets]
+      operationId: readHistory
+      summary: A page of all that a copy of the bucket needs
+      description: >-
+        Lists directories, versions and delete markers with all their attributes and locks, by key, and newest first within a key. A page
+        can be empty although it has a cursor. With `since`, it lists only the keys that differ from that snapshot, each with all its
+        entries, or with one that is `gone`.
+      parameters:
+        - {name: snapshot, in: query, schema: {type: string}, description: the snapshot to read instead of the bucket as it is}
+        - {name: snapshot_id, in: query, schema: {type: string}, description: 410 unless that snapshot has this ID}
+        - {name: since, in: query, schema: {type: string}, description: an earlier snapshot}
+        - {name: since_id, in: query, schema: {type: string}, description: 410 unless that snapshot has this ID}
+        - {name: prefix, in: query, schema: {type: string}}
+        - {$ref: "#/components/parameters/cursor"}
+        - {$ref: "#/components/parameters/limit"}
+      responses:
+        "200": {description: The page, content: {application/json: {schema: {$ref: "#/components/schemas/HistoryPage"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    post:
+      tags: [buckets]
+      operationId: putVersion
+      summary: Add a version or a delete marker of another bucket
+      description: >-
+        Requires the owner role. The body is one line of JSON, `{"entry": ENTRY, "replaces": VERSION}`, and then the bytes of a regular
+        file of any size. The entry keeps its ID, its times and its lock, and gets no default retention. Unless it is `noncurrent`,
+        `replaces` must be the `version` in the record of the key's current file, which must be older, or be absent if there is none. With
+        `"sparse": true`, the body has only the ranges in `"data": [{"offset": 0, "length": 1}]`. It fails with 409 if the key has a
+        version with that ID.
+      requestBody: {required: true, content: {"*/*": {schema: {type: string, format: binary}}}}
+      responses:
+        "201": {description: The entry as it is stored, content: {application/json: {schema: {$ref: "#/components/schemas/HistoryEntry"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    patch:
+      tags: [buckets]
+      operationId: changeVersion
+      summary: Change the tags or the lock of a version
+      description: >-
+        Requires the owner role. It never shortens a retention that is in force, in either mode.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/VersionChange"}}}}
+      responses:
+        "204": {description: Changed}
+        default: {$ref: "#/components/responses/Problem"}
   /buckets/{bucket}/delete:
     parameters: [{$ref: "#/components/parameters/bucket"}]
     post:
@@ -519,6 +564,54 @@ paths:
       description: >-
         Works like the seek of an inode, on a key in the snapshot.
       x-mount-only: true
+      parameters:
+        - {$ref: "#/components/parameters/snapshotID"}
+        - {$ref: "#/components/parameters/snapshotKey"}
+        - {name: offset, in: query, schema: {type: integer}}
+        - {name: hole, in: query, allowEmptyValue: true, schema: {type: string}}
+        - {name: block, in: query, schema: {type: integer}}
+      responses:
+        "200": {description: Found, content: {application/json: {schema: {type: object, required: [offset], additionalProperties: false, properties: {offset: {type: integer}}}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/snapshots/{snapshot}/versions/{version}/inode:
+    parameters: [{$ref: "#/components/parameters/bucket"}, {$ref: "#/components/parameters/snapshot"}, {$ref: "#/components/parameters/versionID"}]
+    get:
+      tags: [buckets]
+      operationId: getSnapshotVersion
+      summary: A version's record
+      description: >-
+        Returns the record of a version of a key in the snapshot. With `content`, a file of at most that many bytes follows its record.
+      parameters:
+        - {$ref: "#/components/parameters/snapshotID"}
+        - {$ref: "#/components/parameters/snapshotKey"}
+        - {name: content, in: query, schema: {type: integer}}
+      responses:
+        "200": {description: "The record, then any content", content: {application/json: {schema: {$ref: "#/components/schemas/Inode"}}, application/octet-stream: {schema: {type: string, format: binary}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/snapshots/{snapshot}/versions/{version}/content:
+    parameters: [{$ref: "#/components/parameters/bucket"}, {$ref: "#/components/parameters/snapshot"}, {$ref: "#/components/parameters/versionID"}]
+    get:
+      tags: [buckets]
+      operationId: readSnapshotVersion
+      summary: A version's bytes
+      description: >-
+        Reads a version that the key had when the snapshot was taken, whole or by Range. It may have been deleted since.
+      parameters:
+        - {$ref: "#/components/parameters/snapshotID"}
+        - {$ref: "#/components/parameters/snapshotKey"}
+      responses:
+        "200": {description: The whole file, content: {"*/*": {schema: {type: string, format: binary}}}}
+        "206": {description: The range, content: {"*/*": {schema: {type: string, format: binary}}}}
+        "304": {$ref: "#/components/responses/NotModified"}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/snapshots/{snapshot}/versions/{version}/seek:
+    parameters: [{$ref: "#/components/parameters/bucket"}, {$ref: "#/components/parameters/snapshot"}, {$ref: "#/components/parameters/versionID"}]
+    get:
+      tags: [buckets]
+      operationId: seekInSnapshotVersion
+      summary: A version's next data or hole
+      description: >-
+        Works like the seek of an inode, on a version of a key in the snapshot.
       parameters:
         - {$ref: "#/components/parameters/snapshotID"}
         - {$ref: "#/components/parameters/snapshotKey"}
@@ -2140,6 +2233,7 @@ components:
     snapshot: {name: snapshot, in: path, required: true, schema: {type: string}}
     snapshotID: {name: id, in: query, schema: {type: string}, description: 410 unless the snapshot has this ID}
     snapshotKey: {name: key, in: query, schema: {type: string}}
+    versionID: {name: version, in: path, required: true, schema: {type: string}, description: a version ID}
     user: {name: user, in: path, required: true, schema: {type: string}, description: a user's name}
     job: {name: job, in: path, required: true, schema: {type: string}, description: a background job's name}
     node: {name: node, in: path, required: true, schema: {type: string}, description: a node's id}
@@ -2740,6 +2834,46 @@ components:
       additionalProperties: false
       properties:
         left: {type: array, items: {type: integer}, description: "the indexes of the items that were not deleted"}
+    HistoryPage:
+      type: object
+      required: [entries]
+      additionalProperties: false
+      properties:
+        entries: {type: array, items: {$ref: "#/components/schemas/HistoryEntry"}}
+        cursor: {type: string}
+    HistoryEntry:
+      type: object
+      required: [key]
+      additionalProperties: false
+      properties:
+        key: {$ref: "#/components/schemas/Name"}
+        id: {type: string, description: "the version ID; absent for a directory, and in a bucket that was never versioned"}
+        noncurrent: {type: boolean}
+        marker: {type: boolean, description: "a delete marker, whose time is the `ctime` of its node"}
+        node: {$ref: "#/components/schemas/Inode"}
+        retention: {$ref: "#/components/schemas/Retention"}
+        legal_hold: {type: boolean}
+        encrypted: {type: boolean, description: encrypted at rest}
+        customer_key: {type: boolean, description: encrypted by SSE-C}
+        gone: {type: boolean, description: the key has nothing left}
+        unreadable: {type: string, description: why it has no node}
+    Retention:
+      type: object
+      required: [mode]
+      additionalProperties: false
+      properties:
+        mode: {type: string, description: "`governance` or `compliance`; in a change, an empty string removes one that has ended"}
+        until: {type: string, format: date-time}
+    VersionChange:
+      type: object
+      required: [key]
+      additionalProperties: false
+      properties:
+        key: {$ref: "#/components/schemas/Name"}
+        id: {type: string, description: the version ID; the default is the current version}
+        tags: {type: string, description: "`NAME=VALUE&NAME=VALUE`, escaped as in a query; an empty string removes them"}
+        retention: {$ref: "#/components/schemas/Retention"}
+        legal_hold: {type: boolean}
     VersionList:
       type: object
       required: [versions]

@@ -18,6 +18,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/internal/events"
 	"github.com/skshohagmiah/bucketdb/server/internal/files"
 	"github.com/skshohagmiah/bucketdb/server/internal/guard"
+	"github.com/skshohagmiah/bucketdb/server/internal/history"
 	"github.com/skshohagmiah/bucketdb/server/internal/locks"
 	"github.com/skshohagmiah/bucketdb/server/internal/login"
 	"github.com/skshohagmiah/bucketdb/server/internal/mirrors"
@@ -40,6 +41,7 @@ type families struct {
 	objects     objects.Service
 	buckets     buckets.Service
 	snapshots   snapshots.Service
+	history     history.Service
 	mirrors     mirrors.Service
 	files       files.Service
 	dirs        dirs.Service
@@ -65,6 +67,7 @@ func (s *Server) Attach(node *replication.Node) {
 	f.buckets = buckets.Service{Node: node, IO: s.io, Guard: s.guard, Forget: s.authority.Forget,
 		Lifecycle: buckets.LifecycleCodec(s.opts.Lifecycle), Log: s.log}
 	f.snapshots = snapshots.Service{Node: node, IO: s.io, Guard: s.guard, Closing: s.closing, Log: s.log}
+	f.history = history.Service{Node: node, IO: s.io, Guard: s.guard, Keys: keys}
 	f.mirrors = mirrors.Service{Node: node, IO: s.io, Guard: s.guard, Closing: s.closing, Log: s.log}
 	f.files = files.Service{Node: node, IO: s.io, Guard: s.guard, Scope: s.scope, Records: builder}
 	f.dirs = dirs.Service{Node: node, IO: s.io, Guard: s.guard, Scope: s.scope, Keys: keys, Records: builder}
@@ -92,7 +95,7 @@ func (s *Server) monitoredNode() monitor.Node {
 // routes declares all routes. The order of the first family's methods is that of the Allow header.
 func (s *Server) routes() {
 	f := &s.families
-	for _, register := range []func(rest.Router){f.objects.Register, f.buckets.Register, f.snapshots.Register, f.files.Register, f.dirs.Register,
+	for _, register := range []func(rest.Router){f.objects.Register, f.buckets.Register, f.snapshots.Register, f.history.Register, f.files.Register, f.dirs.Register,
 		f.mirrors.Register, f.locks.Register, f.delegations.Register, f.events.Register, f.cluster.Register, f.users.Register, f.usage.Register, f.login.Register} {
 		register(s.handle)
 	}

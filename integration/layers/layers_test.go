@@ -225,6 +225,7 @@ var floors = map[string]int{
 	"server/internal/dirs":        85,
 	"server/internal/events":      85,
 	"server/internal/files":       85,
+	"server/internal/history":     85,
 	"server/internal/locks":       85,
 	"server/internal/login":       85,
 	"server/internal/mirrors":     85,

@@ -235,6 +235,8 @@ func (d *decoder) inode(n *object.Inode) {
 			n.Moved = d.int64()
 		case 38:
 			n.VersionLinks = d.uint32()
+		case 44:
+			n.Imported = d.bool()
 		default:
 			d.failed = true
 		}

@@ -82,10 +82,12 @@ type HintedInode struct {
 	Saving, Saved bool
 	// Hold is the transaction that has an intent lock on the file, and lowers its link count if it commits.
 	Hold *TxRef
+	// SavedAs has the name of that version, if the file is Saved.
+	SavedAs []object.Spot
 }
 
 func (r *inodeRec) hinted() *HintedInode {
-	return &HintedInode{&r.I, r.Hints.spots(), r.Dead != nil, r.Writer, r.Saving != nil, r.SavedAs != nil, r.Hold}
+	return &HintedInode{&r.I, r.Hints.spots(), r.Dead != nil, r.Writer, r.Saving != nil, r.SavedAs != nil, r.Hold, r.SavedAs.spots()}
 }
 
 // HintedInode returns an inode of the partition, or nil if there is none.

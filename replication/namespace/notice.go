@@ -53,6 +53,8 @@ type Object struct {
 	Tree        bool   `cbor:"15,keyasint,omitempty"` // a directory that was renamed, with all that is under it
 	// Version is the ID of a version that was deleted. Since formats.VersionEdits.
 	Version string `cbor:"211,keyasint,omitempty"`
+	// Imported is as in object.Inode. Since formats.History.
+	Imported bool `cbor:"240,keyasint,omitempty"`
 }
 
 // Created reports whether the key leads to something new.
@@ -63,7 +65,7 @@ func ObjectOf(i *object.Inode) Object {
 	if i.IsDir() {
 		return Object{}
 	}
-	return Object{Size: i.Size, ETag: i.ETag(), ContentType: i.ContentType, Born: i.Btime, Null: i.Null}
+	return Object{Size: i.Size, ETag: i.ETag(), ContentType: i.ContentType, Born: i.Btime, Null: i.Null, Imported: i.Imported}
 }
 
 // NoticeID names a notice of a bucket in a partition, in their order.

@@ -38,6 +38,8 @@ type VersionEdit struct {
 	// Apart, if set, is the copy of a file in another partition, which a SaveFile has made. Since
 	// formats.QueuedLog.
 	Apart *CopyApart `cbor:"220,keyasint,omitempty"`
+	// MarkedAt, unless 0, is the time of the Marker. Since formats.History.
+	MarkedAt int64 `cbor:"240,keyasint,omitempty"`
 }
 
 // CopyApart is a noncurrent version that a run names, and that its participant creates.
@@ -334,7 +336,7 @@ func (s *state) applyEdit(e *checkedEdit) {
 	}
 	if e.Marker != "" {
 		name := VersionName(e.At.Name, e.Marker)
-		s.putDentry(dir, name, dentryRec{Inode: s.createMarker(dir, name), Type: object.TypeRegular}, nil)
+		s.putDentry(dir, name, dentryRec{Inode: s.createMarker(dir, name, e.MarkedAt), Type: object.TypeRegular}, nil)
 	}
 	for _, suffix := range e.Dropped {
 		name := VersionName(e.At.Name, suffix)
@@ -346,10 +348,11 @@ func (s *state) applyEdit(e *checkedEdit) {
 	s.touchDir(dir, 0, false)
 }
 
-// createMarker stores the inode of a delete marker, which is an empty file.
-func (s *state) createMarker(dir *inodeRec, name string) object.InodeID {
+// createMarker stores the inode of a delete marker, which is an empty file. Its time is at, unless that is 0.
+func (s *state) createMarker(dir *inodeRec, name string, at int64) object.InodeID {
+	at = cmp.Or(at, s.now)
 	marker := object.Inode{ID: s.newID(), Type: object.TypeRegular, Mode: 0o444, Nlink: 1, Version: s.index, Change: s.index,
-		Atime: s.now, Mtime: s.now, Ctime: s.now, Btime: s.now, Scheme: dir.I.Scheme, Bucket: dir.I.Home()}
+		Atime: at, Mtime: at, Ctime: at, Btime: at, Scheme: dir.I.Scheme, Bucket: dir.I.Home()}
 	s.storeNew(&marker, &Body{}, s.spotIn(dir, name))
 	return marker.ID
 }

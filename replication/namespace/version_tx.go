@@ -154,6 +154,8 @@ type NameVersion struct {
 	Label  object.InodeID  `cbor:"4,keyasint,omitempty"`
 	Type   object.FileType `cbor:"5,keyasint,omitempty"`
 	Marker bool            `cbor:"6,keyasint,omitempty"`
+	// MarkedAt is as in VersionEdit.
+	MarkedAt int64 `cbor:"240,keyasint,omitempty"`
 }
 
 func (s *state) nameVersion(h *NameVersion, ref *TxRef) *Result {
@@ -165,7 +167,7 @@ func (s *state) nameVersion(h *NameVersion, ref *TxRef) *Result {
 		return bad
 	}
 	if h.Marker {
-		h.Inode, h.Label = s.createMarker(dir, h.Name), dir.I.Home()
+		h.Inode, h.Label = s.createMarker(dir, h.Name, h.MarkedAt), dir.I.Home()
 	}
 	s.storeNewDentry(dir, h.Name, dentryRec{Inode: h.Inode, Type: cmp.Or(h.Type, object.TypeRegular), Tx: ref,
 		In: valueIf(h.Label != dir.I.Home() && s.labels().Started, dir.I.Home())})

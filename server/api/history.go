@@ -33,7 +33,7 @@ type HistoryEntry struct {
 	Noncurrent bool `json:"noncurrent,omitempty"`
 	Marker     bool `json:"marker,omitempty"`
 	// Node has all attributes, with the tags and S3's checksums among the extended ones. Its Btime orders
-	// the versions of a key, and is the time of a marker.
+	// the versions of a key. The time of a marker is its Ctime.
 	Node      Inode      `json:"node,omitzero"`
 	Retention *Retention `json:"retention,omitempty"`
 	LegalHold bool       `json:"legal_hold,omitempty"`
@@ -115,8 +115,8 @@ func VersionIDAt(created time.Time, marker bool) string {
 type NewVersion struct {
 	// Entry is stored exactly so, but for the fields of Node that only a cluster can know: the IDs, the
 	// counts of links and changes, and Ctime. It gets no default retention. The time in a version ID takes
-	// the place of Node.Btime. A marker needs a Node only if its ID is NullVersion. A file without an ETag
-	// gets its MD5.
+	// the place of Node.Btime. A marker needs a Node only if its ID is NullVersion, or its time is not that
+	// in its ID. A file without an ETag gets its MD5.
 	Entry HistoryEntry `json:"entry"`
 	// Sparse means that the body has only the ranges in Data, which ascend, and that the rest are holes.
 	Sparse bool           `json:"sparse,omitempty"`

@@ -298,7 +298,7 @@ func (a *Authority) PermitVersions(ctx context.Context, who Identity, what Actio
 // PermitAll is Permit for count requests in one bucket, each of which fill makes from a copy of r.
 func (a *Authority) PermitAll(ctx context.Context, who Identity, what Action, r policy.Request, count int, fill func(i int, one *policy.Request)) ([]error, error) {
 	r.User, r.Now = who.User, a.now
-	if r.REST && r.HTTP != nil && strings.Contains(r.Action, "ObjectVersion") {
+	if r.REST && r.HTTP != nil && r.Version == "" && strings.Contains(r.Action, "ObjectVersion") {
 		r.Version = r.HTTP.URL.Query().Get("version")
 	}
 	refused := make([]error, count)

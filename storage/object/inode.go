@@ -134,6 +134,9 @@ type Inode struct {
 	NameChanges uint64    `cbor:"42,keyasint,omitempty"`
 	// FormerBucket is the bucket in which a file without names counts if it has no Bucket. It gives no access.
 	FormerBucket InodeID `cbor:"43,keyasint,omitempty"`
+	// Imported means that a copy has brought it with its Btime and Null. It has that version ID even if it is
+	// older than its bucket's versioning.
+	Imported bool `cbor:"44,keyasint,omitempty"`
 	// Ticket lets a user with only some buckets reach the file after it has lost its last name. It is never stored.
 	Ticket uint64 `cbor:"-"`
 	// Keeps: its bucket keeps versions, so who is about to change the file in place asks for one first. It is never stored.

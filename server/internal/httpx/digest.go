@@ -33,6 +33,9 @@ type Digest struct {
 	sum  digest.Summer // shared by the digests of one algorithm
 }
 
+// SHA256 returns a digest that something other than a header declares. name says what, in error messages.
+func SHA256(name string, sum []byte) Digest { return Digest{name, sum, digest.NewSHA256()} }
+
 // NewHash returns the hash for an x-amz-checksum-* or Content-Digest algorithm, or nil.
 func NewHash(name string) hash.Hash {
 	switch name {

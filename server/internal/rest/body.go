@@ -2,6 +2,7 @@ package rest
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -121,6 +122,14 @@ func (x *IO) OpenWhole(c *gin.Context) (io.Reader, int64, error) {
 		return nil, 0, err
 	}
 	return x.OpenBody(c)
+}
+
+// OpenFile is OpenWhole for a body that can be as large as a file, which a copy cannot send in parts.
+func (x *IO) OpenFile(c *gin.Context) (io.Reader, error) {
+	if err := cmp.Or(RefuseFragment(c.Request.Header), refuseCoding(c.Request.Header)); err != nil {
+		return nil, err
+	}
+	return x.newBody(c, 2*object.MaxFileSize), nil // the file's description precedes it
 }
 
 // refuseCoding refuses a body that would have to be decoded, now or by its readers.

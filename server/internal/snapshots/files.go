@@ -4,7 +4,6 @@ import (
 	"math"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 
 	"github.com/gin-gonic/gin"
@@ -24,6 +23,9 @@ import (
 // treeKey is where gin's context has the snapshot that the request reads.
 const treeKey = "bucketdb.snapshot"
 
+// versionPath makes a route under a snapshot read a version of its key, which may be noncurrent.
+const versionPath = "/versions/:version"
+
 // tree opens the snapshot in the request's path, once. With ?id=, any other snapshot is KindStale.
 func (s *Service) tree(c *gin.Context) (*replication.SnapshotTree, error) {
 	if t, ok := c.Get(treeKey); ok {
@@ -34,16 +36,11 @@ func (s *Service) tree(c *gin.Context) (*replication.SnapshotTree, error) {
 		return nil, err
 	}
 	t, err := s.Node.OpenSnapshot(c.Request.Context(), bucket, name)
-	if text, pinned := c.GetQuery("id"); pinned {
-		id, bad := strconv.ParseUint(text, 10, 64)
-		switch {
-		case bad != nil:
-			return nil, object.Errorf(object.KindInvalid, "id=%q is not a snapshot's ID", text)
-		case err == nil && t.Snapshot().ID != id, object.IsKind(err, object.KindNotFound), object.IsKind(err, object.KindBucketNotFound):
-			return nil, object.Errorf(object.KindStale, "snapshot %q of bucket %s was deleted", name, bucket)
-		}
+	if id, pinned := c.GetQuery("id"); pinned {
+		err = snapview.CheckID(t, err, bucket, name, id)
 	}
 	if err == nil {
+		t = t.AtVersion(c.Param("version"))
 		c.Set(treeKey, t)
 	}
 	return t, err
@@ -52,7 +49,7 @@ func (s *Service) tree(c *gin.Context) (*replication.SnapshotTree, error) {
 // Restate makes the request of a route that reads a snapshot's files name their original keys.
 func (s *Service) Restate(c *gin.Context, path string, r *policy.Request) {
 	key := r.Query.Get("key")
-	switch strings.TrimPrefix(path, snapshotRoute) {
+	switch strings.TrimPrefix(strings.TrimPrefix(path, snapshotRoute), versionPath) {
 	case "/inode": // the handler authorizes the key that it finds
 		r.Action = ""
 	case "/entries":
@@ -61,7 +58,9 @@ func (s *Service) Restate(c *gin.Context, path string, r *policy.Request) {
 	case "/diff": // the handler authorizes the other snapshot
 		r.Alias = aliasOf(c, r.Query.Get("prefix"))
 	case "/content", "/seek":
-		r.Action, r.Key, r.Alias, r.DenyOnly = "s3:GetObject", key, aliasOf(c, key), false
+		r.Key, r.Alias = key, aliasOf(c, key)
+		r.Action, r.Version = readAction(c)
+		r.DenyOnly = r.Version != ""
 		r.Tags = func() ([]byte, error) {
 			t, err := s.tree(c)
 			if object.IsKind(err, object.KindStale) { // for the handler to report
@@ -72,6 +71,14 @@ func (s *Service) Restate(c *gin.Context, path string, r *policy.Request) {
 			return guard.TagsOf(t.Inode(c.Request.Context(), key))
 		}
 	}
+}
+
+// readAction returns the S3 action of a request that reads a file, and its version ID or "".
+func readAction(c *gin.Context) (action, version string) {
+	if version = c.Param("version"); version != "" {
+		return "s3:GetObjectVersion", version
+	}
+	return "s3:GetObject", ""
 }
 
 // aliasOf returns the virtual key of an object in the snapshot that the request's path names.
@@ -102,8 +109,9 @@ func (s *Service) getInode(c *gin.Context, t *replication.SnapshotTree) error {
 		key = strings.TrimSuffix(key, "/")
 		n, missing = t.Inode(ctx, key)
 	}
-	get := policy.Request{Action: "s3:GetObject", Bucket: t.Snapshot().Bucket, Key: key, Alias: aliasOf(c, key),
+	get := policy.Request{Bucket: t.Snapshot().Bucket, Key: key, Alias: aliasOf(c, key),
 		Tags: func() ([]byte, error) { return guard.TagsOf(n, nil) }}
+	get.Action, get.Version = readAction(c)
 	if err := s.Guard.Permit(c, auth.Read, get); err != nil {
 		return err
 	}

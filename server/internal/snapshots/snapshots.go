@@ -58,6 +58,9 @@ func (s *Service) Register(handle rest.Router) {
 	handle("GET", snapshotRoute+"/entries", rest.Counted, rest.Read, rest.With(s.tree, s.readDir))
 	handle("GET", snapshotRoute+"/content", rest.Data, rest.Read, rest.With(s.tree, s.readContent))
 	handle("GET", snapshotRoute+"/seek", rest.Counted, rest.Read, rest.With(s.tree, s.seek))
+	handle("GET", snapshotRoute+versionPath+"/inode", rest.Counted, rest.Read, rest.With(s.tree, s.getInode))
+	handle("GET", snapshotRoute+versionPath+"/content", rest.Data, rest.Read, rest.With(s.tree, s.readContent))
+	handle("GET", snapshotRoute+versionPath+"/seek", rest.Counted, rest.Read, rest.With(s.tree, s.seek))
 }
 
 const (

@@ -1,6 +1,8 @@
 package snapview
 
 import (
+	"strconv"
+
 	"context"
 
 	"github.com/gin-gonic/gin"
@@ -71,4 +73,16 @@ func (k Keys) CheckNewName(c *gin.Context, dir object.InodeID, name string) erro
 		return err
 	}
 	return k.CheckWritable(c, bucket, name)
+}
+
+// CheckID completes the opening of a snapshot whose ID the client has given too. Any other is KindStale.
+func CheckID(t *replication.SnapshotTree, opening error, bucket, name, id string) error {
+	wanted, bad := strconv.ParseUint(id, 10, 64)
+	switch {
+	case bad != nil:
+		return object.Errorf(object.KindInvalid, "%q is not a snapshot's ID", id)
+	case opening == nil && t.Snapshot().ID != wanted, object.IsKind(opening, object.KindNotFound), object.IsKind(opening, object.KindBucketNotFound):
+		return object.Errorf(object.KindStale, "snapshot %q of bucket %s was deleted", name, bucket)
+	}
+	return opening
 }

@@ -439,7 +439,7 @@ func (dp *Dispatcher) EventOf(p *txn.Partition, h *types.Webhook, w *namespace.P
 	id := fmt.Sprintf("%s-%d-%d-%d-%x", dp.Cluster.ClusterID(), p.ID, w.ID.Index, w.ID.Ord, w.Time)
 	e := webhook.Event{ID: id, Name: w.Event, Time: time.Unix(0, w.Time), Bucket: h.Name, Key: w.Key, Tree: w.Tree, Version: w.Version}
 	if w.Born != 0 {
-		e.Version = dp.Versions.VersionID(h.Bucket, &object.Inode{Type: object.TypeRegular, Btime: w.Born, Null: w.Null})
+		e.Version = dp.Versions.VersionID(h.Bucket, &object.Inode{Type: object.TypeRegular, Btime: w.Born, Null: w.Null, Imported: w.Imported})
 	}
 	if w.Created() {
 		file := object.Inode{Type: object.TypeRegular, ContentType: w.ContentType}

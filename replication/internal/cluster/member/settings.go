@@ -46,7 +46,9 @@ func (m *Member) VersioningOf(root object.InodeID) (enabled, ever bool) {
 }
 
 // IsNullVersion reports whether an object was stored while its bucket's versioning was not enabled.
-func IsNullVersion(v *control.Versioning, i *object.Inode) bool { return i.Null || i.Btime < v.Since }
+func IsNullVersion(v *control.Versioning, i *object.Inode) bool {
+	return i.Null || i.Btime < v.Since && !i.Imported
+}
 
 // SavesVersion reports whether a file's content stays as a noncurrent version when it is changed,
 // replaced or deleted. v is nil in a bucket that was never versioned.

@@ -23,9 +23,14 @@ func (store *Store) WithMD5(ctx context.Context, body io.Reader, size int64) (io
 	if size <= 0 || size > MaxHashed || !store.Coord.Unified(ctx) {
 		return body, func() string { return "" }
 	}
+	return HashMD5(body)
+}
+
+// HashMD5 is WithMD5 for a body of any size.
+func HashMD5(body io.Reader) (io.Reader, func() string) {
 	h, d := digest.NewMD5(), describe(body)
 	var hashing sync.WaitGroup
-	if inMemory, ok := d.Reader.(*bytes.Reader); ok && size >= minHashedApart {
+	if inMemory, ok := d.Reader.(*bytes.Reader); ok && inMemory.Len() >= minHashedApart {
 		again := *inMemory
 		hashing.Go(func() { _, _ = again.WriteTo(h) }) // a hash never fails
 	} else {

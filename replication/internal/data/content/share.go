@@ -1,8 +1,10 @@
 package content
 
 import (
+	"cmp"
 	"context"
 	"math"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -18,7 +20,7 @@ func (store *Store) Adopt(ctx context.Context, rc *Received, part object.Partiti
 		return nil
 	}
 	if rc.Body.Staged {
-		return store.adoptStaged(ctx, rc, part)
+		return store.reshare(ctx, rc, part, func(same []object.Extent) []object.Extent { return same })
 	}
 	st := &namespace.Stage{Owner: store.Cluster.Incarnation,
 		Body: namespace.Body{Content: rc.Body.Content, Extents: rc.Body.Extents}}
@@ -38,10 +40,12 @@ func (store *Store) Adopt(ctx context.Context, rc *Received, part object.Partiti
 	return nil
 }
 
-// adoptStaged is Adopt for a body that is staged already. It shares that content, and then drops it.
-func (store *Store) adoptStaged(ctx context.Context, rc *Received, part object.PartitionID) (err error) {
+// reshare gives a body with chunks another content in a partition, which has the extents that place makes of
+// its own. It stages the first content, shares it, and then drops it.
+func (store *Store) reshare(ctx context.Context, rc *Received, part object.PartitionID, place func([]object.Extent) []object.Extent) (err error) {
 	if len(rc.Body.Extents) > 0 {
-		rest := &namespace.Stage{Owner: store.Cluster.Incarnation, Body: namespace.Body{Content: rc.Body.Content, Extents: rc.Body.Extents, Staged: true}}
+		rest := &namespace.Stage{Owner: store.Cluster.Incarnation, Body: namespace.Body{Content: rc.Body.Content, Extents: rc.Body.Extents, Staged: rc.Body.Staged}}
+		rc.Body.Staged = true
 		if _, err := store.Coord.Apply(ctx, rc.Owner, &namespace.Command{Stage: rest}); err != nil {
 			rc.indeterminate = rc.indeterminate || types.IsIndeterminate(err)
 			return err
@@ -55,11 +59,13 @@ func (store *Store) adoptStaged(ctx context.Context, rc *Received, part object.P
 			exts, next, err = v.Extents(rc.Body.Content, math.MaxUint64-1, next, body.Size, namespace.MaxExtents/2)
 			return err
 		})
-		if err == nil {
-			err = store.StageShared(ctx, part, &body, 0, exts)
+		for page := range slices.Chunk(place(exts), namespace.MaxExtents/2) {
+			if err == nil {
+				err = store.StageShared(ctx, part, &body, 0, page)
+			}
 		}
 	}
-	if err == nil && body.SharedBytes() != body.Size {
+	if err == nil && body.SharedBytes() != cmp.Or(rc.Body.SharedBytes(), body.Size) { // one that was shared before may have holes
 		err = object.Errorf(object.KindUnavailable, "the staged content was discarded: send it again")
 	}
 	if err != nil {

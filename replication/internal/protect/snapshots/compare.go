@@ -28,6 +28,9 @@ type scope struct {
 	whole bool
 	// links adds all names of the files with several, if any has changed.
 	links bool
+	// history adds the versions whose lock or tags have changed, and the files that have got a second name or
+	// lost it.
+	history bool
 }
 
 // Compare prepares a whole comparison of two snapshots, with renames. A nil old is an empty bucket.

@@ -105,16 +105,20 @@ func (c *Comparison) buildGuide(ctx context.Context, changes namespace.Changes) 
 		}
 		g.add(dir, at.Name)
 	}
-	var files []*namespace.HintedInode
+	var files, noncurrent []*namespace.HintedInode
 	for _, id := range distinct(changes.Inodes) {
 		now, err := c.new.member(ctx, id)
 		switch {
+		case now == nil && err == nil && c.history:
+			if now, err = c.changedVersion(ctx, id); now != nil {
+				noncurrent = append(noncurrent, now)
+			}
 		case now == nil:
 		case now.IsDir():
 			err = c.addDir(ctx, g, now.Inode)
 		default: // a file that the old state lacks has only new names
 			var was *namespace.HintedInode
-			if was, err = c.old.member(ctx, id); was != nil && !Identical(was.Inode, now.Inode) {
+			if was, err = c.old.member(ctx, id); was != nil && c.differs(was.Inode, now.Inode) {
 				files = append(files, now)
 			}
 		}
@@ -123,8 +127,35 @@ func (c *Comparison) buildGuide(ctx context.Context, changes namespace.Changes) 
 		}
 	}
 	found, err := c.new.files(ctx, files, false)
+	if g.addPlaces(found); err != nil {
+		return nil, err
+	}
+	for _, n := range files {
+		if c.history && len(found[n.ID]) == 0 { // not every version counts its link as one
+			noncurrent = append(noncurrent, n)
+		}
+	}
+	found, err = c.new.versions(ctx, noncurrent)
 	g.addPlaces(found)
 	return g, err
+}
+
+func (c *Comparison) differs(was, now *object.Inode) bool {
+	return !Identical(was, now) || c.history && !sameEntry(Pair{Old: was, New: now})
+}
+
+// changedVersion returns an inode's new record if both states have it only as a noncurrent version, and
+// it differs. One that has become a version has a new name.
+func (c *Comparison) changedVersion(ctx context.Context, id object.InodeID) (*namespace.HintedInode, error) {
+	now, err := c.new.state.hinted(ctx, id)
+	if now == nil || !namespace.IsOnlyVersion(now.Inode) || !now.IsIn(c.new.root.inode) {
+		return nil, err
+	}
+	was, err := c.old.state.hinted(ctx, id)
+	if was == nil || !namespace.IsOnlyVersion(was.Inode) || !c.differs(was.Inode, now.Inode) {
+		return nil, err
+	}
+	return now, nil
 }
 
 // addDir adds a changed directory or fragment to a guide.

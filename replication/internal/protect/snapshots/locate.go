@@ -137,6 +137,29 @@ func (l *locator) files(ctx context.Context, list []*namespace.HintedInode, one 
 	return found, nil
 }
 
+// versions returns the places of noncurrent versions. A copy of a file has no hint, so it takes a search of
+// the version directories.
+func (l *locator) versions(ctx context.Context, list []*namespace.HintedInode) (map[object.InodeID][]*place, error) {
+	s := newSearch(l)
+	for _, n := range list {
+		places, err := l.byHints(ctx, &namespace.HintedInode{Inode: n.Inode, Hints: slices.Concat(n.SavedAs, n.Hints)})
+		if err != nil {
+			return nil, err
+		}
+		if s.found[n.ID] = places; len(places) < int(n.Nlink) {
+			s.wanted[n.ID] = n.Inode
+		}
+	}
+	if len(s.wanted) == 0 {
+		return s.found, nil
+	}
+	id, err := l.state.lookup(ctx, l.root.inode, versionsPrefix)
+	if id != 0 {
+		err = s.scan(ctx, &place{id, l.root, versionsPrefix}, true)
+	}
+	return s.found, err
+}
+
 // namesOf returns how many names a file has in the bucket, at most.
 func (l *locator) namesOf(n *object.Inode) int {
 	if i := slices.IndexFunc(n.Buckets, func(b object.BucketLinks) bool { return b.Bucket == l.root.inode }); i >= 0 {
@@ -184,7 +207,7 @@ func newSearch(l *locator, wanted ...*object.Inode) *search {
 // scan reads a directory or, if deep, all visible names below it.
 func (s *search) scan(ctx context.Context, dir *place, deep bool) error {
 	names := dirCursor{read: s.state.names, dir: dir.inode}
-	if deep {
+	if deep && dir == s.root {
 		names.from = firstVisible
 	}
 	for p, err := range pairs(ctx, names, dirCursor{}) {

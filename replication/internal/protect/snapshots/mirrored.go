@@ -24,7 +24,7 @@ func (svc *Service) CreateForMirror(ctx context.Context, m *namespace.Mirror, pr
 
 // OpenPoint returns the snapshot of a mirror's point. It asks nobody.
 func (svc *Service) OpenPoint(m *namespace.Mirror, p namespace.MirrorPoint) *Tree {
-	return &Tree{svc, types.Snapshot{Bucket: m.Name, Name: p.Snapshot, ID: p.SnapshotID, Root: m.Bucket, Mirror: true}}
+	return &Tree{svc: svc, info: types.Snapshot{Bucket: m.Name, Name: p.Snapshot, ID: p.SnapshotID, Root: m.Bucket, Mirror: true}}
 }
 
 // RollBack makes a read-only bucket equal to a snapshot, whatever its quota. ctx must have the mirror's

@@ -31,7 +31,7 @@ func (svc *Service) surveyAll(ctx context.Context, root object.InodeID) error {
 
 // survey walks a wide snapshot, and enrolls its foreign inodes. After that its cuts can be narrowed.
 func (svc *Service) survey(ctx context.Context, root object.InodeID, rec namespace.SnapshotRec) (err error) {
-	s := &surveyor{Tree: &Tree{svc, describe("", root, rec)}}
+	s := &surveyor{Tree: &Tree{svc: svc, info: describe("", root, rec)}}
 	if s.cursor, err = svc.Cursors.Open(ctx, fmt.Sprintf("survey/%s/%d", root, rec.ID), &s.surveyPosition); err != nil {
 		return err
 	}

@@ -20,6 +20,8 @@ import (
 type Tree struct {
 	svc  *Service
 	info types.Snapshot
+
+	version string // see AtVersion
 }
 
 // Open returns a snapshot for reading, or KindNotFound.
@@ -30,7 +32,7 @@ func (svc *Service) Open(ctx context.Context, bucket, name string) (t *Tree, err
 	err = svc.inCatalog(ctx, bucket, func(v *namespace.View, root object.InodeID) error {
 		rec, err := v.SnapshotNamed(root, name)
 		if err == nil {
-			t = &Tree{svc, describe(bucket, root, rec)}
+			t = &Tree{svc: svc, info: describe(bucket, root, rec)}
 		}
 		return err
 	})
@@ -178,11 +180,11 @@ func (t *Tree) Inode(ctx context.Context, key string) (*object.Inode, error) {
 		return nil, err
 	}
 	n, moved, err := t.find(ctx, key)
-	if n, err = t.withFragments(ctx, n, err); err != nil {
-		return nil, object.WithOp(err, "stat", t.info.Bucket, key)
+	if n, err = t.withFragments(ctx, n, err); err == nil {
+		paths.AdvanceModified(n, moved)
 	}
-	paths.AdvanceModified(n, moved)
-	return n, nil
+	n, err = t.findVersion(ctx, key, n, err)
+	return n, object.WithOp(err, "stat", t.info.Bucket, key)
 }
 
 // Stat describes an object, or an explicit directory if the key ends in "/".

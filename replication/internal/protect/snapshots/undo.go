@@ -33,7 +33,7 @@ func (svc *Service) createUndo(ctx context.Context, from *Tree) (*Tree, error) {
 		return nil, object.Errorf(object.KindOf(err),
 			"nothing was changed, because the undo snapshot failed (--no-undo restores without one): %w", err)
 	}
-	return &Tree{svc, describe(c.bucket, c.root, rec)}, nil
+	return &Tree{svc: svc, info: describe(c.bucket, c.root, rec)}, nil
 }
 
 func (svc *Service) expireUndo(ctx context.Context, root object.InodeID) error {

@@ -74,13 +74,6 @@ type versionEntry struct {
 	common bool
 }
 
-// sharesIDWith reports whether a noncurrent version is another object than the current one, but has its
-// ID. A null version that was stored while versioning was suspended supersedes the earlier one.
-func (e *versionEntry) sharesIDWith(v *control.Versioning, live *object.Inode) bool {
-	return versions.ID(versions.NameOf(v, live)) == versions.ID(e.noncurrent.Name) && !live.Null && !e.noncurrent.IsMarker() &&
-		e.attr.ID != live.ID && e.attr.CopyOf != live.ID && e.attr.ETag() != live.ETag()
-}
-
 // Current reads the current versions of objects, as readers of the bucket get them.
 type Current interface {
 	Stat(ctx context.Context, bucket, key string) (types.Object, error)
@@ -247,18 +240,14 @@ func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *Version
 		}
 		return true
 	}
-	live, first := atCursor, o.AfterID == "" // the state of the key that ended the previous page
-	last, before := o.After, previous
+	last, lineage := o.After, versions.Lineage{Versioning: v, Current: atCursor, Before: previous, Begun: o.AfterID != ""}
 	for i, e := range all {
 		if e.key != last || i == 0 && o.AfterID == "" {
-			last, live, first, before = e.key, nil, true, nil
+			last, lineage = e.key, versions.NewLineage(v, nil)
 		}
 		switch {
 		case e.common:
-			if len(p.Prefixes) > 0 && p.Prefixes[len(p.Prefixes)-1] == e.key {
-				continue
-			}
-			if !add(e.key, "", nil) {
+			if (len(p.Prefixes) == 0 || p.Prefixes[len(p.Prefixes)-1] != e.key) && !add(e.key, "", nil) {
 				return true
 			}
 			continue
@@ -270,36 +259,19 @@ func (p *VersionPage) fill(all []versionEntry, v *control.Versioning, o *Version
 			if !add(e.key, name, &Version{Key: e.key, ID: id, Latest: true, Inode: e.live}) {
 				return true
 			}
-			live, first, before = e.live, false, e.live
+			lineage = versions.NewLineage(v, e.live)
 			continue
-		case before != nil && versions.Hides(before, e.attr):
-			continue // a copy that still equals its original
-		case live != nil && e.sharesIDWith(v, live):
-			id := versions.Alias(e.noncurrent.Name)
-			if !add(e.key, id, &Version{Key: e.key, ID: id, Inode: e.attr}) {
-				return true
-			}
-			before = e.attr
-			continue
-		case live != nil && versions.ID(versions.NameOf(v, live)) == versions.ID(e.noncurrent.Name):
-			continue // left by an unfinished replacement or deletion
 		}
-		if first && !e.noncurrent.IsMarker() {
-			id := versions.ImpliedMarker(e.noncurrent)
-			if !add(e.key, id, &Version{Key: e.key, ID: id, Latest: true, Marker: true, Inode: e.attr}) {
-				return true
-			}
-			first = false
-		}
-		if !e.isMarkerAfter(live) { // the current file's copies sort below such a marker
-			before = e.attr
-		}
-		id := versions.ID(e.noncurrent.Name)
-		if !add(e.key, e.noncurrent.Name,
-			&Version{Key: e.key, ID: id, Latest: first, Marker: e.noncurrent.IsMarker(), Inode: e.attr}) {
+		shown, cursor := lineage.Next(e.noncurrent, e.attr), e.noncurrent.Name
+		if shown.Implied != "" && !add(e.key, shown.Implied, &Version{Key: e.key, ID: shown.Implied, Latest: true, Marker: true, Inode: e.attr}) {
 			return true
 		}
-		first = false
+		if shown.ID != versions.Unalias(shown.ID) {
+			cursor = shown.ID
+		}
+		if shown.ID != "" && !add(e.key, cursor, &Version{Key: e.key, ID: shown.ID, Latest: shown.Latest, Marker: e.noncurrent.IsMarker(), Inode: e.attr}) {
+			return true
+		}
 	}
 	return false
 }

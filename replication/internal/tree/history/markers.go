@@ -7,11 +7,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// isMarkerAfter reports whether the entry is a delete marker that is younger than its key's current file.
-func (e *versionEntry) isMarkerAfter(live *object.Inode) bool {
-	return live != nil && e.noncurrent != nil && e.noncurrent.IsMarker() && e.noncurrent.Btime > live.Btime
-}
-
 // withoutConcurrentMarkers leaves out the markers of files that were deleted after the listing read them as
 // current. Times alone cannot tell, because a link, a renamed directory or a mirror can bring an old file to
 // a deleted key. So it reads such a key again. live is the current version of key, where the page starts.
@@ -23,7 +18,7 @@ func (svc *Service) withoutConcurrentMarkers(
 		if e.key != key {
 			key, live, checked = e.key, e.live, false
 		}
-		younger := e.isMarkerAfter(live)
+		younger := e.noncurrent.IsMarkerAfter(live)
 		if younger && !checked {
 			now, err := svc.Current.Stat(ctx, bucket, key)
 			if types.IgnoreNotFound(err) != nil {

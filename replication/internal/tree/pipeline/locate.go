@@ -33,6 +33,8 @@ func (a *attempt) locateAndCommit(ctx context.Context, mut txn.Mutation) (*names
 		return a.markDir(ctx, mut, &s)
 	case s.RemoveDir != nil:
 		return a.removeDir(ctx, mut, &s)
+	case s.Import != nil && s.Import.Noncurrent:
+		return a.commitNoncurrent(ctx, mut, s)
 	case s.Key != nil:
 		return a.commitByKey(ctx, mut, s)
 	case s.Location != nil:

@@ -106,7 +106,7 @@ func (p *participants) operations(ctx context.Context) (ops []txn.Operation, _ e
 			}
 			if n.marker != "" {
 				at := p.versionSpot(n, n.marker)
-				add(at.Dir, namespace.Half{NameVersion: &namespace.NameVersion{Dir: at.Dir, Name: at.Name, Marker: true}})
+				add(at.Dir, namespace.Half{NameVersion: &namespace.NameVersion{Dir: at.Dir, Name: at.Name, Marker: true, MarkedAt: n.imported.markedAt()}})
 			}
 		}
 	}

@@ -53,6 +53,8 @@ type transition struct {
 	// displaces means that its rename replaces another file, and crosses that it leaves the bucket.
 	displaces, crosses bool
 	marks              bool // see Step
+	// imported is set if a copy brings the marker or the file that arrives.
+	imported *Import
 
 	arrival
 	// incoming is the inode that arrives. An existing one that was not read has only its ID and type.
@@ -210,7 +212,7 @@ func (r rules) save(t *transition, e *effects) {
 	if e.saved = versions.NameOf(v, file); taken {
 		e.saved = versions.FormatName(max(file.Btime, t.latest.Btime+1), versions.KindNumbered)
 	}
-	if r.atomic && t.latest != nil && t.latest.IsMarker() && t.latest.Name < e.saved {
+	if r.atomic && t.imported == nil && t.latest != nil && t.latest.IsMarker() && t.latest.Name < e.saved {
 		e.supersede(t.latest) // the file came later, by a link or with its directory, and has hidden it since
 	}
 	if member.AwaitsRetention(v, file) {
@@ -233,23 +235,28 @@ func (r rules) planMarker(t *transition, e *effects) {
 		kind = versions.KindNullMarker
 		e.supersede(t.null)
 	}
-	e.marker = versions.FormatName(max(r.now, newest(t, e)+1), kind)
+	if e.marker = versions.FormatName(max(r.now, newest(t, e)+1), kind); t.imported != nil {
+		e.marker = t.imported.Suffix
+	}
 }
 
 // planBirth makes the incoming file the latest version, whatever the clocks say, and locks a stored object.
+// An imported one brings both its birth time and its lock.
 func (r rules) planBirth(t *transition, e *effects) {
 	if t.arrival != created && t.arrival != stored && t.arrival != moved || t.incoming.IsDir() {
 		return
 	}
 	v, after := t.versioning, newest(t, e)
-	e.birth = &namespace.Reborn{After: after, Btime: max(r.now, after+1), Null: !v.Enabled()}
+	if t.imported == nil {
+		e.birth = &namespace.Reborn{After: after, Btime: max(r.now, after+1), Null: !v.Enabled()}
+	}
 	if t.arrival != stored { // its content may be yet to come
 		return
 	}
 	if !v.Enabled() && (t.file == nil || !member.IsNullVersion(v, t.file)) {
 		e.supersede(t.null)
 	}
-	if own := t.incoming.Retain; v.Locks && v.Retain.Mode != object.NoRetention && (own == nil || own.Mode == object.NoRetention) {
+	if own := t.incoming.Retain; t.imported == nil && v.Locks && v.Retain.Mode != object.NoRetention && (own == nil || own.Mode == object.NoRetention) {
 		e.retain = &object.Retention{Mode: v.Retain.Mode, Until: v.Retain.Until(r.now), Hold: own != nil && own.Hold}
 	}
 }

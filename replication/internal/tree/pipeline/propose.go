@@ -187,13 +187,14 @@ func (pl *requestPlan) edit(n *namePlan) namespace.VersionEdit {
 		return e
 	}
 	e.Dir, e.Below, e.Saved, e.Copy, e.Attrs, e.Marker = n.dir.id, n.dir.missing, n.saved, n.copied, n.attrs, n.marker
+	e.MarkedAt = n.imported.markedAt()
 	for _, k := range n.superseded {
 		if pl.dropsInEntry(n, k) {
 			e.Dropped = append(e.Dropped, k.Name)
 		}
 	}
 	// The plan for any later numbered version would differ only in its times.
-	e.OrLater = n.arrival == stored && n.versioning.Enabled() && !n.versioning.MountRetention && !n.copied && n.superseded == nil &&
+	e.OrLater = n.arrival == stored && n.imported == nil && n.versioning.Enabled() && !n.versioning.MountRetention && !n.copied && n.superseded == nil &&
 		n.saved == versions.FormatName(e.Btime, versions.KindNumbered) && n.birth.After == e.Btime
 	return e
 }

@@ -166,6 +166,7 @@ func (r *resolver) planStep(ctx context.Context, s *stepPlan) (err error) {
 			}
 		}
 		t.settings = r.settingsAt(ctx, t.location)
+		t.versioning = s.Import.versioning(t.versioning)
 		s.conditional = s.conditional || t.versioning != nil && (t.losesFile() || t.arrival == moved && !t.incoming.IsDir())
 		s.conditional = s.conditional || r.Logged && s.Revise != nil && t.webhook != nil
 		s.names = append(s.names, namePlan{transition: t})

@@ -42,6 +42,8 @@ type Step struct {
 	Body *Body
 	// Marks makes an Unlink store a delete marker as S3 does, also under suspension or for a missing key.
 	Marks bool
+	// Import, if set, says which version a Put or an Unlink by key adds.
+	Import *Import
 
 	// reservedApart means that a Put's reserved ID is from its directory, which has been split since.
 	reservedApart bool
@@ -155,7 +157,7 @@ func (s *Step) via() txn.Resolution {
 
 // transitions returns what the step does to its names, that of its spot first. event is as in txn.Mutation.
 func (s *Step) transitions(event string) []transition {
-	t := transition{at: s.spot(), location: s.Location}
+	t := transition{at: s.spot(), location: s.Location, imported: s.Import}
 	switch {
 	case s.Put != nil && s.Put.Mount:
 		t.arrival, t.incoming = created, &s.Put.Node

@@ -26,6 +26,8 @@ type Body struct {
 	// Data has Size bytes, or up to Limit if Size is -1.
 	Data        io.Reader
 	Size, Limit int64
+	// Sparse, if set, says where those bytes are in a file with holes.
+	Sparse *content.Sparse
 	// Encryption is what a request by key asks for. Reencryption takes its place in a copy.
 	Encryption   *types.Encryption
 	Reencryption *encryption.Reencryption
@@ -109,7 +111,12 @@ func (p *Pipeline) receive(ctx context.Context, mut txn.Mutation, s *Step, c *co
 			data, etag = p.Content.WithMD5(ctx, data, b.Size)
 		}
 	}
-	rc, err := p.Content.Receive(ctx, owner, like, data, b.Size, b.Limit, c)
+	var rc *content.Received
+	if b.Sparse != nil {
+		rc, err = p.Content.ReceiveSparse(ctx, owner, like, data, b.Sparse, c)
+	} else {
+		rc, err = p.Content.Receive(ctx, owner, like, data, b.Size, b.Limit, c)
+	}
 	sum := etag()
 	if err != nil {
 		return err
@@ -157,7 +164,7 @@ func (p *Pipeline) admit(ctx context.Context, mut txn.Mutation, s *Step) (owner 
 		return like.Partition(), like, nil
 	case s.Key == nil:
 		return p.Coord.FragmentOf(at.Dir, at.Name).Partition(), at.Dir, p.Quota.Check(ctx, mut, p.growth(at.Dir, nil, size))
-	case size >= 0 && size <= simhook.Size(simhook.InlineBytes, int64(object.MaxInline)):
+	case s.Body.Sparse == nil && size >= 0 && size <= simhook.Size(simhook.InlineBytes, int64(object.MaxInline)):
 		return p.Coord.RandomPartition(), object.RootInode, nil // it has no chunks, so its key need not be resolved yet
 	}
 	l, err := p.Paths.Guess(ctx, s.Key.Bucket, s.Key.Key)

@@ -17,7 +17,7 @@ import (
 // markVacant follows an Unlink with Marks that has found no file. It returns KindNotFound if it adds no
 // marker, as when the quota is full.
 func (a *attempt) markVacant(ctx context.Context, mut txn.Mutation, s Step, l *paths.Location) (*namespace.Result, error) {
-	if !s.Marks || len(s.Unlink.Cond.Match) > 0 || a.Cluster.Versioning(l.Bucket) == nil || !a.Cluster.Uses(formats.VersionEdits) ||
+	if !s.Marks || s.Import != nil || len(s.Unlink.Cond.Match) > 0 || a.Cluster.Versioning(l.Bucket) == nil || !a.Cluster.Uses(formats.VersionEdits) ||
 		paths.CheckKey(l.Key, true) != nil {
 		return nil, types.ErrNoObject()
 	}

@@ -73,6 +73,28 @@ func Unalias(id string) string {
 	return id
 }
 
+// SuffixOf is the inverse of ID, for a version or a marker of another bucket. "" is the null version too,
+// which was born at the given time.
+func SuffixOf(id string, born int64, marker bool) (string, error) {
+	switch isNull := id == "" || id == NullVersion; {
+	case isNull && (born <= 0 || born > maxBorn):
+		return "", object.Errorf(object.KindInvalid, "the birth time of a version must be between the years 1970 and 2200")
+	case isNull && marker:
+		return FormatName(born, KindNullMarker), nil
+	case isNull:
+		return FormatName(born, kindNull), nil
+	}
+	suffix := Unalias(id)
+	born, kind, ok := ParseName(suffix)
+	if !ok || born <= 0 || born > maxBorn || suffix != FormatName(born, kind) || marker != (kind == KindMarker) || ID(id) == NullVersion {
+		return "", object.Errorf(object.KindInvalid, "%q is not an ID that BucketDB gives to such a version: derive one from the version's time", id)
+	}
+	return suffix, nil
+}
+
+// maxBorn leaves room for the later versions of a key, in the year 2200.
+const maxBorn = 7_258_118_400 * int64(time.Second)
+
 // VersionTime returns the birth time in a version ID, or the zero time for NullVersion.
 func VersionTime(id string) time.Time {
 	if born, _, ok := ParseName(Unalias(id)); ok {

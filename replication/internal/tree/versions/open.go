@@ -69,7 +69,7 @@ func (vs *Store) atVersion(
 		case k == nil:
 			continue
 		case k.IsMarker():
-			return object.Errorf(object.KindNotSupported, "this version is a delete marker")
+			return ErrMarker()
 		}
 		if _, err = read(vs.Paths.WithVersions(), paths.VersionsDir+"/"+key+"\x00"+k.Name); !object.IsKind(err,
 			object.KindNotFound) {
@@ -77,4 +77,9 @@ func (vs *Store) atVersion(
 		}
 	}
 	return types.ErrNoVersion()
+}
+
+// ErrMarker returns the error for the read of a delete marker.
+func ErrMarker() error {
+	return object.Errorf(object.KindNotSupported, "this version is a delete marker")
 }
