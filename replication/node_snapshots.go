@@ -43,6 +43,18 @@ func (n *Node) CreateSnapshot(ctx context.Context, bucket, name string) (Snapsho
 	return n.snapshots.Create(ctx, mutationOf(ctx), bucket, name)
 }
 
+// CreateBackupSnapshot is CreateSnapshot for a backup that a user makes. The snapshot expires, and gives
+// way to other snapshots and to that user's later ones.
+func (n *Node) CreateBackupSnapshot(ctx context.Context, bucket, name, user string) (Snapshot, error) {
+	return n.snapshots.CreateForBackup(ctx, mutationOf(ctx), bucket, name, user)
+}
+
+// DeleteBackupSnapshot deletes a snapshot of that user's backup, if it exists. It fails with
+// KindPermission for any other snapshot.
+func (n *Node) DeleteBackupSnapshot(ctx context.Context, bucket, name, user string) error {
+	return n.snapshots.DeleteForBackup(ctx, bucket, name, user)
+}
+
 // Snapshots lists a bucket's snapshots, oldest first.
 func (n *Node) Snapshots(ctx context.Context, bucket string) ([]Snapshot, error) {
 	return n.snapshots.List(ctx, bucket)

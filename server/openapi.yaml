@@ -450,6 +450,30 @@ paths:
       responses:
         "204": {description: Set}
         default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/backup-snapshots:
+    parameters: [{$ref: "#/components/parameters/bucket"}]
+    post:
+      tags: [buckets]
+      operationId: createBackupSnapshot
+      summary: Take a snapshot for a backup
+      description: >-
+        Requires the read role on all buckets. The snapshot expires after 8 days, does not keep its bucket from being deleted, and gives way
+        if another snapshot needs its slot or its share of the quota. A user's fifth one of a bucket replaces their oldest.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/NewSnapshot"}}}}
+      responses:
+        "201": {description: Created, content: {application/json: {schema: {$ref: "#/components/schemas/Snapshot"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+  /buckets/{bucket}/backup-snapshots/{snapshot}:
+    parameters: [{$ref: "#/components/parameters/bucket"}, {$ref: "#/components/parameters/snapshot"}]
+    delete:
+      tags: [buckets]
+      operationId: deleteBackupSnapshot
+      summary: Delete a snapshot of one's own backup
+      description: >-
+        Requires the read role on all buckets, and refuses a snapshot that the same user has not taken for a backup.
+      responses:
+        "204": {description: "Deleted, or there was none"}
+        default: {$ref: "#/components/responses/Problem"}
   /buckets/{bucket}/snapshots/{snapshot}:
     parameters: [{$ref: "#/components/parameters/bucket"}, {$ref: "#/components/parameters/snapshot"}]
     get:
@@ -2561,7 +2585,8 @@ components:
         created: {type: string, format: date-time}
         scheduled: {type: boolean}
         mirror: {type: boolean, description: "a mirror took it, and will delete it"}
-        expires: {type: string, format: date-time, description: only of an undo snapshot}
+        backup: {type: boolean, description: a backup took it}
+        expires: {type: string, format: date-time, description: only of an undo snapshot and that of a backup}
         bytes: {type: integer, format: int64}
     SnapshotSchedule:
       type: object
@@ -3030,6 +3055,7 @@ components:
         rewriting: {$ref: "#/components/schemas/Rewriting"}
         quota: {$ref: "#/components/schemas/Quota"}
         versioning: {type: string, enum: [enabled, suspended], description: absent if the bucket was never versioned}
+        object_lock: {$ref: "#/components/schemas/ObjectLock"}
         mount_retention: {type: boolean, description: the default retention covers the files of mounts}
         compression: {$ref: "#/components/schemas/Compression"}
         encryption: {type: boolean, description: new data is encrypted}

@@ -110,6 +110,8 @@ func (a *app) printSnapshots(list []api.Snapshot) error {
 			origin = "schedule"
 		} else if s.Mirror {
 			origin = "mirror"
+		} else if s.Backup {
+			origin = "backup, expires " + s.Expires.Local().Format(time.DateTime)
 		} else if s.IsUndo() {
 			origin = "restore, expires " + s.Expires.Local().Format(time.DateTime)
 		}

@@ -101,6 +101,7 @@ var objectLock = &row[*api.ObjectLock]{
 		}
 		return c.SetObjectLock(ctx, bucket, *lock)
 	},
+	public: describedBy(func(d *api.Bucket) **api.ObjectLock { return &d.ObjectLock }),
 	patch: patchedBy(func(in api.BucketChange) *api.ObjectLock { return in.ObjectLock }, func(n Node, ctx context.Context, bucket string, lock api.ObjectLock) error {
 		r, err := retentionOf(lock)
 		if err != nil {

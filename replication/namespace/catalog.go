@@ -30,10 +30,16 @@ type SnapshotRec struct {
 	Restored int64 `cbor:"7,keyasint,omitempty"`
 	// Mirror means that a mirror took it, and will delete it. Since formats.Mirrors.
 	Mirror bool `cbor:"8,keyasint,omitempty"`
+	// Backup means that a backup took it, as User. Since formats.History.
+	Backup bool   `cbor:"9,keyasint,omitempty"`
+	User   string `cbor:"10,keyasint,omitempty"`
 }
 
 // IsUndo reports whether a restore took the snapshot, of what it was about to replace.
-func (rec *SnapshotRec) IsUndo() bool { return !rec.Scheduled && rec.Restored != 0 }
+func (rec *SnapshotRec) IsUndo() bool { return !rec.Scheduled && !rec.Backup && rec.Restored != 0 }
+
+// Expires reports whether the cluster deletes the snapshot after a time, and with its bucket.
+func (rec *SnapshotRec) Expires() bool { return rec.IsUndo() || rec.Backup }
 
 // Schedule says how many scheduled snapshots a bucket keeps. Zero is no schedule.
 type Schedule struct {

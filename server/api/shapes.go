@@ -19,6 +19,8 @@ type Bucket struct {
 	Quota     *Quota     `json:"quota,omitempty"`
 	// Versioning is "enabled", "suspended", or "" if it was never enabled.
 	Versioning string `json:"versioning,omitempty"`
+	// ObjectLock is nil if the bucket has no object lock, and from nodes before 0.5.0.
+	ObjectLock *ObjectLock `json:"object_lock,omitempty"`
 	// MountRetention means that the default retention of object lock covers the files of mounts.
 	MountRetention bool `json:"mount_retention,omitempty"`
 	// Compression is "zstd", "snappy", "none", or "" if each node uses its own setting.

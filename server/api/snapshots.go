@@ -21,7 +21,8 @@ type Snapshot struct {
 	Created   time.Time `json:"created"`
 	Scheduled bool      `json:"scheduled,omitempty"` // the schedule created it, and will delete it
 	Mirror    bool      `json:"mirror,omitempty"`    // likewise, a mirror
-	// Expires is when an undo snapshot, which a restore took, is deleted. It is zero for the others.
+	Backup    bool      `json:"backup,omitempty"`    // see CreateBackupSnapshot
+	// Expires is when that of a backup, or an undo snapshot, is deleted. It is zero for the others.
 	Expires time.Time `json:"expires,omitzero"`
 	// Bytes is what it has that neither a later snapshot nor the bucket has; nil unless requested.
 	Bytes *int64 `json:"bytes,omitempty"`
@@ -29,7 +30,7 @@ type Snapshot struct {
 
 // IsUndo reports whether a restore took the snapshot. It then does not keep its bucket from being
 // deleted.
-func (s Snapshot) IsUndo() bool { return !s.Expires.IsZero() }
+func (s Snapshot) IsUndo() bool { return !s.Expires.IsZero() && !s.Backup }
 
 // SnapshotSchedule says how many hourly, daily and weekly snapshots a bucket keeps.
 type SnapshotSchedule struct {
@@ -278,12 +279,12 @@ func (c *Client) SetSnapshotSchedule(ctx context.Context, bucket string, s Snaps
 	return c.doJSON(ctx, k, nil)
 }
 
-// BlockingSnapshots lists the snapshots that keep a bucket from being deleted. Undo snapshots go with their
+// BlockingSnapshots lists the snapshots that keep a bucket from being deleted. Those that expire go with their
 // bucket, and so do those that the mirror of all buckets has taken of a writable one.
 func (c *Client) BlockingSnapshots(ctx context.Context, bucket string) ([]Snapshot, error) {
 	list, err := c.Snapshots(ctx, bucket, false)
 	isMirrors := func(s Snapshot) bool { return s.Mirror }
-	if list = slices.DeleteFunc(list, Snapshot.IsUndo); slices.ContainsFunc(list, isMirrors) {
+	if list = slices.DeleteFunc(list, func(s Snapshot) bool { return !s.Expires.IsZero() }); slices.ContainsFunc(list, isMirrors) {
 		if m, err := c.Mirror(ctx, bucket); err == nil && m.OfSite && (m.State == MirrorSending || m.State == MirrorPromoted) {
 			list = slices.DeleteFunc(list, isMirrors)
 		}

@@ -17,7 +17,8 @@ type Snapshot struct {
 	Created   time.Time
 	Scheduled bool // the schedule created it, and will delete it
 	Mirror    bool // likewise, a mirror
-	// Expires is when an undo snapshot, which a restore took, is deleted. It is zero for the others.
+	Backup    bool // a backup took it
+	// Expires is when that of a backup, or an undo snapshot, is deleted. It is zero for the others.
 	Expires time.Time
 }
 

@@ -6,7 +6,7 @@ import { job } from "./jobs.js";
 import { fromWire, toWire } from "./keys.js";
 
 /**
- * @typedef {{name: string, created: string, scheduled?: boolean, mirror?: boolean, expires?: string, bytes?: number}} Snapshot
+ * @typedef {{name: string, created: string, scheduled?: boolean, mirror?: boolean, backup?: boolean, expires?: string, bytes?: number}} Snapshot
  * @typedef {{path?: import("./keys.js").WireName, as?: string, keep_new?: boolean, no_undo?: boolean, dry_run?: boolean}} RestoreOptions
  * @typedef {{hourly: number, daily: number, weekly: number}} Schedule
  */
@@ -49,10 +49,10 @@ export function snapshotsView([bucket = ""]) {
   const change = (dialog) => ask(dialog).then((done) => done && load()).catch(complain);
 
   /** @param {Snapshot} snapshot */
-  function row({ name, created, scheduled, mirror, expires, bytes: size = 0 }) {
+  function row({ name, created, scheduled, mirror, backup, expires, bytes: size = 0 }) {
     const remove = () => change({ title: `Delete the snapshot ${name}?`, action: "Delete", danger: true,
       fields: [h("p", {}, "This cannot be undone. The bucket's files stay as they are.")], submit: () => send("DELETE", pathOf(bucket, name)) });
-    return [h("a", { href: `${files}.snapshots/${encodeURIComponent(name)}/` }, name), when(created), bytes(size), expires ? `restore, expires ${when(expires)}` : scheduled ? "schedule" : mirror ? "mirror" : "manual",
+    return [h("a", { href: `${files}.snapshots/${encodeURIComponent(name)}/` }, name), when(created), bytes(size), expires ? `${backup ? "backup" : "restore"}, expires ${when(expires)}` : scheduled ? "schedule" : mirror ? "mirror" : "manual",
       menu(`Actions for ${name}`, () => [["Restore…", () => restoreSnapshot(bucket, name).then(load).catch(complain)], ["Clone…", () => clone(bucket, name)], ["Delete…", remove, true]])];
   }
 

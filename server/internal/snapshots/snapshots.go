@@ -24,7 +24,9 @@ import (
 
 // Node is what these routes use of the node.
 type Node interface {
+	CreateBackupSnapshot(ctx context.Context, bucket, name, user string) (replication.Snapshot, error)
 	CreateSnapshot(ctx context.Context, bucket, name string) (replication.Snapshot, error)
+	DeleteBackupSnapshot(ctx context.Context, bucket, name, user string) error
 	DeleteSnapshot(ctx context.Context, bucket, name string) error
 	DiffSnapshots(ctx context.Context, bucket, from, to string, o replication.DiffOptions) (replication.DiffPage, error)
 	OpenSnapshot(ctx context.Context, bucket, name string) (*replication.SnapshotTree, error)
@@ -50,6 +52,8 @@ func (s *Service) Register(handle rest.Router) {
 	handle("GET", snapshotsRoute, rest.Counted, rest.Read, rest.With(rest.Bucket, s.list))
 	handle("POST", snapshotsRoute, rest.Counted, rest.Own, rest.With(rest.Bucket, s.create))
 	handle("PATCH", snapshotsRoute, rest.Counted, rest.Own, rest.With(rest.Bucket, s.configure))
+	handle("POST", backupsRoute, rest.Counted, rest.Read, rest.With(rest.Bucket, s.createForBackup))
+	handle("DELETE", backupsRoute+"/:snapshot", rest.Counted, rest.Read, rest.WithPair(bucketAndSnapshot, s.deleteForBackup))
 	handle("GET", snapshotRoute, rest.Counted, rest.Read, rest.With(s.tree, s.get))
 	handle("DELETE", snapshotRoute, rest.Counted, rest.Own, rest.WithPair(bucketAndSnapshot, s.delete))
 	handle("GET", snapshotRoute+"/diff", rest.Counted, rest.Read, rest.WithPair(bucketAndSnapshot, s.diff))
@@ -69,7 +73,7 @@ const (
 )
 
 func snapshotOf(s replication.Snapshot) api.Snapshot {
-	return api.Snapshot{Name: s.Name, ID: s.ID, Created: s.Created.UTC(), Scheduled: s.Scheduled, Mirror: s.Mirror, Expires: s.Expires.UTC()}
+	return api.Snapshot{Name: s.Name, ID: s.ID, Created: s.Created.UTC(), Scheduled: s.Scheduled, Mirror: s.Mirror, Backup: s.Backup, Expires: s.Expires.UTC()}
 }
 
 func bucketAndSnapshot(c *gin.Context) (bucket, name string, err error) {

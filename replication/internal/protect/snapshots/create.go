@@ -38,24 +38,24 @@ func errLimit() error { return object.Errorf(object.KindQuota, "%w: delete one f
 
 // Create takes a snapshot. An empty name stands for the time.
 func (svc *Service) Create(ctx context.Context, mut txn.Mutation, bucket, name string) (types.Snapshot, error) {
-	s, err := svc.createNamed(ctx, mut, bucket, name)
+	s, err := svc.createNamed(ctx, mut, &creation{bucket: bucket, name: name}, formats.Snapshots)
 	return s, object.WithOp(err, "create snapshot", bucket, "")
 }
 
-func (svc *Service) createNamed(ctx context.Context, mut txn.Mutation, bucket, name string) (types.Snapshot, error) {
-	if err := checkName(name); err != nil && name != "" {
+// createNamed runs a creation that a client has asked for.
+func (svc *Service) createNamed(ctx context.Context, mut txn.Mutation, c *creation, needs formats.Feature) (_ types.Snapshot, err error) {
+	if err := checkName(c.name); err != nil && c.name != "" {
 		return types.Snapshot{}, err
 	}
-	_, root, err := svc.Paths.Root(ctx, bucket)
-	if err != nil {
+	c.Service = svc
+	if _, c.root, err = svc.Paths.Root(ctx, c.bucket); err != nil {
 		return types.Snapshot{}, err
 	}
-	if err := svc.Coord.Require(ctx, formats.Snapshots); err != nil {
+	if err := svc.Coord.Require(ctx, needs); err != nil {
 		return types.Snapshot{}, err
 	}
-	c := &creation{Service: svc, bucket: bucket, root: root, name: name}
 	rec, err := c.run(ctx, mut)
-	return describe(bucket, root, rec), err
+	return describe(c.bucket, c.root, rec), err
 }
 
 // creation is the state of one Create across its attempts.
@@ -69,6 +69,8 @@ type creation struct {
 	// forMirror exempts it from the quota. With a prefix for its name, it is a user's all the same.
 	forMirror bool
 	prefix    string
+	forBackup bool
+	user      string // of the backup
 
 	pending uint64 // the ID of the latest attempt
 	wide    bool
@@ -76,7 +78,7 @@ type creation struct {
 
 func (c *creation) run(ctx context.Context, mut txn.Mutation) (namespace.SnapshotRec, error) {
 	r, err := c.Coord.Idempotent(ctx, mut, func(mut txn.Mutation) (*namespace.Result, error) {
-		if err := c.checkQuota(ctx); err != nil {
+		if err := c.makeRoom(ctx); err != nil {
 			return nil, err
 		}
 		if shows, err := c.checkMirror(ctx); err != nil {
@@ -115,7 +117,7 @@ func (c *creation) cutWithRetries(ctx context.Context) (rec namespace.SnapshotRe
 		if err := c.begin(ctx); err != nil {
 			return rec, notCreated(err)
 		}
-		if err := c.checkQuota(ctx); err != nil { // other creations may have come first
+		if err := c.makeRoom(ctx); err != nil { // other creations may have come first
 			return rec, err
 		}
 		if rec, err = c.cut(ctx, freezeTimeout<<attempt); err != nil {
@@ -155,7 +157,7 @@ func (c *creation) begin(ctx context.Context) error {
 			return nil
 		}
 		if object.IsKind(err, object.KindQuota) {
-			if c.displaceUndo(ctx) {
+			if c.displaceExpiring(ctx) {
 				continue
 			}
 			return errLimit()
@@ -225,7 +227,7 @@ func (c *creation) cut(ctx context.Context, timeout time.Duration) (rec namespac
 
 // record returns the snapshot's record, without what depends on its cuts.
 func (c *creation) record(earlier []namespace.SnapshotRec, now time.Time) namespace.SnapshotRec {
-	rec := namespace.SnapshotRec{Name: c.name, Created: now.UnixNano(), Scheduled: c.scheduled}
+	rec := namespace.SnapshotRec{Name: c.name, Created: now.UnixNano(), Scheduled: c.scheduled, Backup: c.forBackup, User: c.user}
 	switch {
 	case c.undoOf != 0:
 		rec.Name, rec.Restored = freeName(earlier, undoPrefix, now), rec.Created

@@ -93,7 +93,7 @@ func (c *creation) checkMirror(ctx context.Context) (showsBase bool, _ error) {
 		users = len(slices.DeleteFunc(list, func(rec namespace.SnapshotRec) bool { return rec.Mirror }))
 		return err
 	})
-	if err == nil && users >= namespace.MaxSnapshots-mirrorSlots && !c.displaceUndo(ctx) {
+	if err == nil && users >= namespace.MaxSnapshots-mirrorSlots && !c.displaceExpiring(ctx) {
 		err = object.Errorf(object.KindQuota, "%w, of which its mirror needs %d: delete one first", ErrLimit, mirrorSlots)
 	}
 	return showsBase, err

@@ -77,7 +77,7 @@ func checkName(name string) error {
 
 func describe(bucket string, root object.InodeID, rec namespace.SnapshotRec) types.Snapshot {
 	return types.Snapshot{Bucket: bucket, Name: rec.Name, ID: rec.ID, Root: root, Created: time.Unix(0, rec.Created),
-		Scheduled: rec.Scheduled, Mirror: rec.Mirror, Expires: expiryOf(rec)}
+		Scheduled: rec.Scheduled, Mirror: rec.Mirror, Backup: rec.Backup, Expires: expiryOf(rec)}
 }
 
 // inCatalog calls fn with a bucket's root and a view of the control group.
