@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -67,12 +66,18 @@ func (d *Dir) checkSnapshots(ctx context.Context, found chan<- Problem) error {
 			found <- Problem{s.path, err.Error()}
 		}
 	}
+	dirs, _ := d.bucketDirs() // they were listed just now
+	for _, dir := range dirs {
+		if d.key != nil && d.bucketDir(d.bucketIn(dir)) != dir {
+			found <- Problem{filepath.Join(dir, bucketFile), "the bucket's name is damaged or missing: its next backup repairs that"}
+		}
+	}
 	unfinished, err := d.Unfinished()
 	for _, bucket := range unfinished {
 		found <- Problem{bucket, "this bucket has no completed backup"}
 	}
 	if len(list)+len(unfinished) == 0 {
-		found <- Problem{filepath.Join(d.path, snapshotsDir), "there is no snapshot"}
+		found <- Problem{d.listsDir(), "there is no snapshot"}
 	}
 	return err
 }
@@ -80,7 +85,7 @@ func (d *Dir) checkSnapshots(ctx context.Context, found chan<- Problem) error {
 // checkSnapshot reads a snapshot, and asks for each piece whether it is there. In the newest
 // snapshot of a bucket, a name that could not be saved is a problem too.
 func (d *Dir) checkSnapshot(ctx context.Context, s Snapshot, newest bool, found chan<- Problem) error {
-	r, err := openSnapshot(s.path)
+	r, err := d.openSnapshot(s.path)
 	if err != nil {
 		return err
 	}
@@ -94,13 +99,11 @@ func (d *Dir) checkSnapshot(ctx context.Context, s Snapshot, newest bool, found 
 			return err
 		}
 		if newest && e.Missing != "" {
-			found <- Problem{s.Name + ": " + string(e.Path), "it was not saved: " + e.Missing}
+			found <- Problem{s.Name + ": " + e.label(), "it was not saved: " + e.Missing}
 		}
 		for _, p := range e.Pieces {
-			if info, err := os.Stat(d.piecePath(p.SHA256)); err != nil {
-				found <- Problem{s.Name + ": " + string(e.Path), err.Error()}
-			} else if info.Size() != p.Size {
-				found <- Problem{s.Name + ": " + string(e.Path), damagedPiece(d.piecePath(p.SHA256)).Error()}
+			if err := d.stat(p); err != nil {
+				found <- Problem{s.Name + ": " + e.label(), err.Error()}
 			}
 		}
 	}

@@ -55,8 +55,11 @@ type span struct{ from, to int64 }
 // where it came along.
 func (r *run) content(ctx context.Context, j *job, n *object.Inode, small []byte, asOne bool) (pieces []Piece, err error) {
 	if small != nil {
-		p := Piece{Size: n.Size}
-		if p.SHA256, err = r.dir.keep(bytes.NewReader(small), p.Size); err != nil {
+		if int64(len(small)) != n.Size {
+			return nil, object.Errorf(object.KindIncomplete, "the content has %d bytes instead of %d", len(small), n.Size)
+		}
+		p, err := r.dir.keepBytes(small)
+		if err != nil {
 			return nil, err
 		}
 		r.moved(j, p.Size)

@@ -2,9 +2,7 @@ package backup
 
 import (
 	"bytes"
-	"crypto/sha256"
 	_ "embed" // extract.py
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -12,19 +10,23 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/skshohagmiah/bucketdb/internal/filelock"
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Names in a backup's directory.
 const (
-	dataDir      = "data"      // pieces, each named by its SHA-256, in a directory of its first two digits
-	snapshotsDir = "snapshots" // a directory for each bucket, in it a file for each snapshot
+	dataDir      = "data"       // pieces, each named by its SHA-256, in a directory of its first two digits
+	snapshotsDir = "snapshots"  // a directory for each bucket, in it a file for each snapshot
+	encryptedDir = "encrypted-" // and the key's ID: it takes the place of snapshotsDir
+	bucketFile   = "bucket"     // in an encrypted bucket's directory: its name
+	formatFile   = "FORMAT"     // of new snapshots; a directory without it has flatFormat
 	extractor    = "extract.py"
 	ending       = ".jsonl"
 	unfinished   = ".partial"
@@ -42,43 +44,148 @@ var extractPy []byte
 // Dir is a directory with backups. It is safe for concurrent use.
 type Dir struct {
 	path   string
+	key    *Key       // nil if it is not encrypted
 	root   *os.File   // the directory itself
 	closer io.Closer  // closes root, and unlocks it if this is the writer
-	saving sync.Mutex // gives each configuration its own name
+	saving sync.Mutex // gives each configuration its own name, and guards format
+	format int        // of new snapshots; 0 until the first backup chooses it
+}
+
+// DirOptions are the options of OpenWith and CreateWith.
+type DirOptions struct {
+	// Key encrypts a new directory, and is needed for every use of it from then on.
+	Key *Key
+	// Format is that of new snapshots. 1 has only current files, and release 0.4.0 reads it. 2 also has
+	// versions and locks, and a run writes only what has changed; a directory that has it keeps it. With
+	// 0, a directory that has snapshots keeps its format, and a new one gets 2 unless the cluster can
+	// still return to 0.4.0.
+	Format int
 }
 
 // Open opens a backup directory for reading.
-func Open(path string) (*Dir, error) {
-	if _, err := os.Stat(filepath.Join(path, snapshotsDir)); err != nil {
+func Open(path string) (*Dir, error) { return OpenWith(path, DirOptions{}) }
+
+// OpenWith is Open with options. It fails with KindInvalid if the key is not the directory's.
+func OpenWith(path string, o DirOptions) (*Dir, error) {
+	d := &Dir{path: path, key: o.Key}
+	if err := d.identify(); err != nil {
+		return nil, err
+	}
+	if _, err := os.Stat(d.listsDir()); err != nil {
 		return nil, fmt.Errorf("%s has no backup: 'bucketdb backup create %s' creates one (%w)", path, path, err)
 	}
 	f, err := os.Open(path)
-	return &Dir{path: path, root: f, closer: f}, err
+	d.root, d.closer = f, f
+	return d, err
 }
 
 // Create opens a backup directory for writing, and creates it if necessary. It fails with KindBusy
 // if another writer has it open, and with KindInvalid if it contains other files.
-func Create(path string) (*Dir, error) {
+func Create(path string) (*Dir, error) { return CreateWith(path, DirOptions{}) }
+
+// CreateWith is Create with options. It fails with KindInvalid if they contradict the directory.
+func CreateWith(path string, o DirOptions) (*Dir, error) {
+	switch {
+	case o.Format < 0 || o.Format > format:
+		return nil, object.Errorf(object.KindInvalid, "there is no backup format %d: give %d or %d", o.Format, flatFormat, format)
+	case o.Key != nil && o.Format == flatFormat:
+		return nil, object.Errorf(object.KindInvalid, "a backup of format %d cannot be encrypted", flatFormat)
+	case o.Key != nil:
+		o.Format = format
+	}
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, err
-	}
-	names, err := os.ReadDir(path)
-	if err != nil {
-		return nil, err
-	}
-	if len(names) > 0 && !slices.ContainsFunc(names, func(e fs.DirEntry) bool { return e.Name() == snapshotsDir }) {
-		return nil, object.Errorf(object.KindInvalid, "%s contains other files: give a directory that is new, empty, or contains backups", path)
 	}
 	lock, err := lockForWriting(path)
 	if err != nil {
 		return nil, err
 	}
-	d := &Dir{path: path, root: lock.File, closer: lock}
-	if err := d.prepare(); err != nil {
+	d := &Dir{path: path, key: o.Key, root: lock.File, closer: lock}
+	if err := d.create(o.Format); err != nil {
 		d.Close()
 		return nil, err
 	}
 	return d, nil
+}
+
+func (d *Dir) create(wanted int) error {
+	if err := d.identify(); err != nil {
+		return err
+	}
+	names, err := os.ReadDir(d.path)
+	if err != nil {
+		return err
+	}
+	if _, err := os.Lstat(d.listsDir()); err != nil && len(names) > 0 {
+		return object.Errorf(object.KindInvalid, "%s contains other files: give a directory that is new, empty, or contains backups", d.path)
+	}
+	if wanted != 0 && wanted < d.format {
+		return object.Errorf(object.KindInvalid, "%s has format %d, and keeps it: give a new directory for format %d", d.path, d.format, wanted)
+	}
+	if err := d.prepare(); err != nil {
+		return err
+	}
+	return d.setFormat(wanted)
+}
+
+// identify checks that the key is the directory's, and reads its format.
+func (d *Dir) identify() error {
+	entries, _ := os.ReadDir(d.path) // the caller reports one that cannot be read
+	for _, e := range entries {
+		encrypted := strings.HasPrefix(e.Name(), encryptedDir) && len(e.Name()) == len(encryptedDir)+16
+		switch {
+		case e.Name() == d.key.listsDir():
+		case encrypted && d.key == nil:
+			return object.Errorf(object.KindInvalid, "%s is encrypted: name its key with --backup-key", d.path)
+		case encrypted:
+			return object.Errorf(object.KindInvalid, "%s is encrypted with another key", d.path)
+		case e.Name() == snapshotsDir:
+			return object.Errorf(object.KindInvalid, "%s is not encrypted: omit the key, or start an encrypted backup in a new directory", d.path)
+		}
+	}
+	path := filepath.Join(d.path, formatFile)
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if d.format, err = strconv.Atoi(string(bytes.TrimSpace(text))); err != nil || d.format < flatFormat {
+		return object.Errorf(object.KindInvalid, "%s does not have the number of a backup format, such as %d", path, format)
+	}
+	return checkFormat(d.path, d.format)
+}
+
+func (d *Dir) setFormat(wanted int) error {
+	if wanted <= d.format {
+		return nil
+	}
+	if wanted > flatFormat {
+		if err := replaceFile(filepath.Join(d.path, formatFile), nil, fmt.Appendln(nil, wanted)); err != nil {
+			return err
+		}
+	}
+	d.format = wanted
+	return nil
+}
+
+// chooseFormat returns the format of a new snapshot. A backup is the way back from a failed upgrade, so
+// a new directory is one that the previous release reads for as long as the cluster can return to it.
+func (d *Dir) chooseFormat(cluster api.Cluster) (int, error) {
+	d.saving.Lock()
+	defer d.saving.Unlock()
+	if d.format != 0 {
+		return d.format, nil
+	}
+	buckets, err := d.bucketDirs()
+	if err != nil {
+		return 0, err
+	}
+	chosen := flatFormat
+	if len(buckets) == 0 && cluster.Upgrade != nil && formats.History.In(cluster.Upgrade.Protocol) {
+		chosen = format
+	}
+	return chosen, d.setFormat(chosen)
 }
 
 func lockForWriting(path string) (*filelock.File, error) {
@@ -93,8 +200,8 @@ func lockForWriting(path string) (*filelock.File, error) {
 }
 
 func (d *Dir) prepare() error {
-	for _, sub := range []string{snapshotsDir, dataDir} {
-		if err := os.MkdirAll(filepath.Join(d.path, sub), 0o700); err != nil {
+	for _, sub := range []string{d.listsDir(), filepath.Join(d.path, dataDir)} {
+		if err := os.MkdirAll(sub, 0o700); err != nil {
 			return err
 		}
 	}
@@ -113,14 +220,22 @@ func (d *Dir) prepare() error {
 // Close closes the directory, and releases the lock of Create.
 func (d *Dir) Close() error { return d.closer.Close() }
 
-func (d *Dir) piecePath(sum []byte) string {
-	name := hex.EncodeToString(sum)
-	return filepath.Join(d.path, dataDir, name[:2], name)
-}
+func (d *Dir) listsDir() string { return filepath.Join(d.path, d.key.listsDir()) }
 
-// isSHA256 reports whether name is a checksum as it is written in the names of files.
-func isSHA256(name string) bool {
-	return len(name) == 2*sha256.Size && strings.Trim(name, "0123456789abcdef") == ""
+// replaceFile gives a file a new content atomically, and encrypts it if there is a key. Its directory
+// has one writer, and needs a sync for the change to be durable.
+func replaceFile(path string, key *Key, content []byte) error {
+	f, err := os.OpenFile(filepath.Join(filepath.Dir(path), newPiece+"file"), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	if err = errors.Join(key.copy(f, bytes.NewReader(content)), f.Sync(), f.Close()); err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return nil
 }
 
 func syncEach(paths ...string) error {
@@ -134,146 +249,4 @@ func syncEach(paths ...string) error {
 		}
 	}
 	return nil
-}
-
-// has reports whether all pieces are there: one that was damaged may have been moved away.
-func (d *Dir) has(list []Piece) bool {
-	return !slices.ContainsFunc(list, func(p Piece) bool {
-		i, err := os.Stat(d.piecePath(p.SHA256))
-		return err != nil || i.Size() != p.Size
-	})
-}
-
-// keep keeps what r has, of size bytes, as a piece.
-func (d *Dir) keep(r io.Reader, size int64) (sum api.Digest, err error) {
-	f, err := os.CreateTemp(filepath.Join(d.path, dataDir), newPiece)
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		f.Close()
-		if err != nil {
-			os.Remove(f.Name())
-		}
-	}()
-	h := sha256.New()
-	n, err := io.Copy(io.MultiWriter(f, h), io.LimitReader(r, size))
-	if err != nil {
-		return nil, err
-	}
-	if n != size {
-		return nil, object.Errorf(object.KindIncomplete, "the content ended after %d bytes of %d", n, size)
-	}
-	if err := f.Close(); err != nil {
-		return nil, err
-	}
-	sum = h.Sum(nil)
-	path := d.piecePath(sum)
-	if d.check(path, size) == nil {
-		return sum, errors.Join(os.Remove(f.Name()), syncPiece(path))
-	}
-	// There is none, or one that a power cut left in pieces.
-	err = os.Rename(f.Name(), path)
-	if errors.Is(err, fs.ErrNotExist) {
-		if err = os.Mkdir(filepath.Dir(path), 0o700); err == nil || errors.Is(err, fs.ErrExist) {
-			err = os.Rename(f.Name(), path)
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	return sum, syncPiece(path)
-}
-
-// check reads a piece and compares it with its name, and with its size where that is not negative.
-func (d *Dir) check(path string, size int64) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	h := sha256.New()
-	n, err := io.Copy(h, f)
-	if err == nil && (size >= 0 && n != size || hex.EncodeToString(h.Sum(nil)) != filepath.Base(path)) {
-		err = damagedPiece(path)
-	}
-	return err
-}
-
-func damagedPiece(path string) error {
-	return object.Errorf(object.KindCorrupt, "%s is damaged: its content does not match the SHA-256 in its name; replace it from another copy of the backup, or move it away and back up again", path)
-}
-
-// read is the bytes of a small piece, checked.
-func (d *Dir) read(p Piece) ([]byte, error) {
-	path := d.piecePath(p.SHA256)
-	raw, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	if sum := sha256.Sum256(raw); !bytes.Equal(sum[:], p.SHA256) || int64(len(raw)) != p.Size {
-		return nil, damagedPiece(path)
-	}
-	return raw, nil
-}
-
-// Snapshot identifies one backup of a bucket.
-type Snapshot struct {
-	Bucket string
-	Name   string
-	path   string
-}
-
-// Snapshots lists the backups of a bucket, oldest first. If bucket is "", it lists those of all
-// buckets.
-func (d *Dir) Snapshots(bucket string) ([]Snapshot, error) { return d.list(bucket, ending) }
-
-// Header returns the first line of a snapshot.
-func (d *Dir) Header(s Snapshot) (Header, error) {
-	r, err := openSnapshot(s.path)
-	if err != nil {
-		return Header{}, err
-	}
-	return r.Header, r.Close()
-}
-
-// Unfinished lists the buckets whose backup was started but has no complete snapshot.
-func (d *Dir) Unfinished() (buckets []string, err error) {
-	started, err := d.list("", ending+unfinished)
-	if err != nil {
-		return nil, err
-	}
-	for _, s := range started {
-		whole, err := d.Snapshots(s.Bucket)
-		if err != nil {
-			return nil, err
-		}
-		if len(whole) == 0 {
-			buckets = append(buckets, s.Bucket)
-		}
-	}
-	return slices.Compact(buckets), nil
-}
-
-func (d *Dir) list(bucket, ending string) (out []Snapshot, err error) {
-	buckets, err := os.ReadDir(filepath.Join(d.path, snapshotsDir))
-	if err != nil {
-		return nil, err
-	}
-	for _, b := range buckets {
-		if bucket != "" && b.Name() != bucket || b.Type().IsRegular() {
-			continue
-		}
-		dir := filepath.Join(d.path, snapshotsDir, b.Name())
-		files, err := os.ReadDir(dir)
-		if err != nil {
-			return nil, err
-		}
-		for _, f := range files {
-			if name, ok := strings.CutSuffix(f.Name(), ending); ok {
-				out = append(out, Snapshot{Bucket: b.Name(), Name: name, path: filepath.Join(dir, f.Name())})
-			}
-		}
-	}
-	return out, nil
 }

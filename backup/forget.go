@@ -41,6 +41,7 @@ func (p Policy) Validate() error {
 type ForgetOptions struct {
 	Keep    Policy
 	Buckets []string // whose snapshots may expire; none means all
+	Key     *Key     // of an encrypted directory
 	DryRun  bool     // report the same, and change nothing
 }
 
@@ -68,7 +69,7 @@ func Forget(ctx context.Context, path string, o ForgetOptions) (report ForgetRep
 	if err := o.Keep.Validate(); err != nil {
 		return report, err
 	}
-	d, err := Open(path)
+	d, err := OpenWith(path, DirOptions{Key: o.Key})
 	if err != nil {
 		return report, err
 	}
@@ -83,7 +84,7 @@ func Forget(ctx context.Context, path string, o ForgetOptions) (report ForgetRep
 		return report, fmt.Errorf("nothing was removed: %w", err)
 	}
 	if !o.DryRun {
-		readers, err := filelock.Take(filepath.Join(path, snapshotsDir), os.O_RDONLY)
+		readers, err := filelock.Take(d.listsDir(), os.O_RDONLY)
 		if errors.Is(err, filelock.ErrLocked) {
 			err = object.Errorf(object.KindBusy, "a restore or check is reading %s: wait for it to finish", path)
 		}
@@ -118,7 +119,7 @@ func (p *expiry) removeExpired(ctx context.Context) error {
 		}
 	}
 	// All directories: an interrupted run, or a user, may have removed snapshots without a sync.
-	if err := errors.Join(syncEach(p.bucketDirs...), syncEach(filepath.Join(p.dir.path, snapshotsDir))); err != nil {
+	if err := errors.Join(syncEach(p.bucketDirs...), syncEach(p.dir.listsDir())); err != nil {
 		return err
 	}
 	for _, c := range p.configurations {

@@ -2,8 +2,6 @@ package backup
 
 import (
 	"context"
-	"crypto/sha256"
-	"errors"
 	"fmt"
 	"hash/maphash"
 	"io"
@@ -39,7 +37,7 @@ type expiry struct {
 	bucketDirs     []string
 	decisions      []Decision
 	configurations []configuration // that have expired
-	used           pieceSet        // by what stays
+	used           pieceSet        // by what stays, under their stored names
 	times          []time.Time     // at which the snapshots that stay began
 }
 
@@ -52,14 +50,14 @@ func (d *Dir) planExpiry(ctx context.Context, policy keep.Policy, buckets []stri
 		return nil, err
 	}
 	for _, name := range buckets {
-		if !slices.ContainsFunc(p.bucketDirs, func(dir string) bool { return filepath.Base(dir) == name }) {
+		if !slices.ContainsFunc(p.bucketDirs, func(dir string) bool { return d.bucketIn(dir) == name }) {
 			return nil, fmt.Errorf("%s has no backup of the bucket %q", d.path, name)
 		}
 	}
 	var err error
 	for _, dir := range p.bucketDirs {
 		var decisions []Decision
-		if name := filepath.Base(dir); len(buckets) == 0 || slices.Contains(buckets, name) {
+		if name := d.bucketIn(dir); len(buckets) == 0 || slices.Contains(buckets, name) {
 			if decisions, err = d.decide(ctx, name, policy, now); err != nil {
 				return nil, err
 			}
@@ -73,16 +71,9 @@ func (d *Dir) planExpiry(ctx context.Context, policy keep.Policy, buckets []stri
 	return p, err
 }
 
-func (p *expiry) findBuckets() error {
-	dir := filepath.Join(p.dir.path, snapshotsDir)
-	entries, err := os.ReadDir(dir)
-	for _, e := range entries {
-		if !e.Type().IsRegular() && e.Name() != "lost+found" {
-			p.bucketDirs = append(p.bucketDirs, filepath.Join(dir, e.Name()))
-		}
-	}
-	if err == nil && len(p.bucketDirs) == 0 {
-		return fmt.Errorf("%s has no snapshot: if it is on another disk, mount that", dir)
+func (p *expiry) findBuckets() (err error) {
+	if p.bucketDirs, err = p.dir.bucketDirs(); err == nil && len(p.bucketDirs) == 0 {
+		return fmt.Errorf("%s has no snapshot: if it is on another disk, mount that", p.dir.listsDir())
 	}
 	return err
 }
@@ -107,7 +98,7 @@ func (p *expiry) markBucket(ctx context.Context, dir string, decisions []Decisio
 		if expired[path] {
 			continue
 		}
-		head, err := scanPieces(ctx, path, func(piece Piece) { p.used.add(piece.SHA256) })
+		head, err := p.dir.scanPieces(ctx, path, func(piece Piece) { p.used.add(p.dir.storedName(piece.SHA256)) })
 		if strings.HasSuffix(path, unfinished) && object.IsKind(err, object.KindCorrupt) {
 			continue // the run that resumes it reads no further either
 		}
@@ -119,13 +110,20 @@ func (p *expiry) markBucket(ctx context.Context, dir string, decisions []Decisio
 	return nil
 }
 
-// scan visits the entries of a snapshot, and verifies its checksum at the end.
-func scan(ctx context.Context, path string, visit func(*Entry)) (Header, error) {
-	r, err := openSnapshot(path)
+// scan visits the entries of a snapshot, and verifies its checksum at the end. It passes the segments to
+// onSegment, unless that is nil.
+func (d *Dir) scan(ctx context.Context, path string, visit func(*Entry), onSegment func(Piece)) (Header, error) {
+	r, err := d.openSnapshot(path)
 	if err != nil {
 		return Header{}, err
 	}
 	defer r.Close()
+	if onSegment != nil {
+		r.enter = func(s *segment) bool {
+			onSegment(s.piece())
+			return true
+		}
+	}
 	for ctx.Err() == nil {
 		e, err := r.next()
 		switch {
@@ -133,18 +131,17 @@ func scan(ctx context.Context, path string, visit func(*Entry)) (Header, error) 
 			return r.Header, nil
 		case err != nil:
 			return Header{}, err
-		case slices.ContainsFunc(e.Pieces, func(p Piece) bool { return len(p.SHA256) != sha256.Size }):
-			return Header{}, r.damaged(errors.New("a piece has no valid SHA-256"))
 		}
 		visit(e)
 	}
 	return Header{}, ctx.Err()
 }
 
-func scanPieces(ctx context.Context, path string, visit func(Piece)) (Header, error) {
-	return scan(ctx, path, func(e *Entry) {
+// scanPieces visits all pieces that a snapshot needs: its segments and its files' content.
+func (d *Dir) scanPieces(ctx context.Context, path string, visit func(Piece)) (Header, error) {
+	return d.scan(ctx, path, func(e *Entry) {
 		for _, p := range e.Pieces {
 			visit(p)
 		}
-	})
+	}, visit)
 }

@@ -21,8 +21,8 @@ const (
 // candidate is a snapshot that may expire.
 type candidate struct {
 	*Decision
-	started time.Time
-	doubted bool // started may be wrong
+	date    time.Time // of its state
+	doubted bool      // date may be wrong
 	health  health
 }
 
@@ -34,14 +34,7 @@ func (c *candidate) keepFor(reasons ...string) {
 	}
 }
 
-// origin distinguishes buckets of the same name.
-type origin struct {
-	cluster string
-	root    api.ID
-	created int64
-}
-
-// series is the snapshots of one origin, oldest first. The policy applies to each series alone.
+// series is the snapshots of one origin, from the oldest state to the newest. The policy applies to each series alone.
 type series struct {
 	dir              *Dir
 	all              []*candidate
@@ -50,7 +43,7 @@ type series struct {
 
 // decide applies the policy to the snapshots under one bucket name.
 func (d *Dir) decide(ctx context.Context, bucket string, policy keep.Policy, now time.Time) ([]Decision, error) {
-	list, err := d.Snapshots(bucket)
+	list, err := d.described(bucket)
 	if err != nil {
 		return nil, err
 	}
@@ -58,20 +51,18 @@ func (d *Dir) decide(ctx context.Context, bucket string, policy keep.Policy, now
 	byOrigin := map[origin][]*candidate{}
 	var latest origin
 	for i, s := range list {
-		r, err := openSnapshot(s.path)
-		if err != nil {
-			return nil, err
+		if s.unreadable != nil {
+			return nil, s.unreadable
 		}
-		r.Close()
-		decisions[i].Snapshot = s
-		c := &candidate{Decision: &decisions[i], started: r.Header.Started, doubted: r.Header.DateDoubted}
+		decisions[i].Snapshot = s.Snapshot
+		c := &candidate{Decision: &decisions[i], date: s.StateTime(), doubted: s.DateDoubted}
 		switch {
-		case s.Name != c.started.UTC().Format(nameFormat):
+		case s.Name != s.Started.UTC().Format(nameFormat):
 			c.keepFor("renamed")
-		case c.started.After(now):
+		case s.Started.After(now) || c.date.After(now):
 			c.keepFor("dated in the future")
 		default:
-			latest = origin{r.Header.Cluster, r.Header.Bucket.Root, r.Header.Bucket.Created.UnixNano()}
+			latest = s.origin()
 			byOrigin[latest] = append(byOrigin[latest], c)
 		}
 	}
@@ -114,10 +105,15 @@ func (s *series) decide(ctx context.Context, policy keep.Policy) error {
 
 // inspect sets each snapshot's health, and clears its reasons.
 func (s *series) inspect(ctx context.Context) error {
+	history := false
 	for _, c := range s.all {
 		c.health, c.Reasons = complete, nil
-		if _, err := scan(ctx, c.Snapshot.path, func(e *Entry) { c.health = min(c.health, s.healthOf(e)) }); err != nil {
+		head, err := s.dir.scan(ctx, c.Snapshot.path, func(e *Entry) { c.health = min(c.health, s.healthOf(e)) }, nil)
+		if err != nil {
 			return err
+		}
+		if history = history || head.History; history && !head.History && head.Bucket.Versioning != "" {
+			c.health = min(c.health, lacksFiles) // it lacks the versions that an earlier one has
 		}
 	}
 	return nil
@@ -155,38 +151,59 @@ func (s *series) apply(policy keep.Policy) {
 	}
 }
 
+// keepBy applies the policy by the dates of the snapshots. Those may be wrong, so it also keeps the ones
+// with the newest states.
 func keepBy(policy keep.Policy, list []*candidate) {
+	byDate := slices.SortedStableFunc(slices.Values(list), func(a, b *candidate) int { return a.date.Compare(b.date) })
 	times := make([]time.Time, len(list))
-	for i, c := range list {
-		times[i] = c.started
+	for i, c := range byDate {
+		times[i] = c.date
 	}
 	for i, reasons := range policy.Reasons(times) {
-		list[i].keepFor(reasons...)
+		byDate[i].keepFor(reasons...)
+	}
+	for i, reasons := range (keep.Policy{Last: policy.Last}).Reasons(times) {
+		if len(list[i].Reasons) == 0 {
+			list[i].keepFor(reasons...)
+		}
 	}
 }
 
-// keepLastCopies keeps, for each name that the newest snapshot cannot restore, the latest that can.
+// version names a noncurrent version or, without an ID, whatever a path leads to.
+type version struct {
+	path api.Name
+	id   string
+}
+
+// keepLastCopies keeps, for each name or version that the newest snapshot cannot restore, the latest that can.
 func (s *series) keepLastCopies(ctx context.Context) error {
 	newest := len(s.all) - 1
 	if s.all[newest].health == complete {
 		return nil
 	}
-	lacking := map[api.Name]bool{}
-	_, err := scan(ctx, s.all[newest].Snapshot.path, func(e *Entry) {
-		if s.healthOf(e) != complete {
-			lacking[e.Path] = true
+	lacking := map[version]bool{}
+	_, err := s.dir.scan(ctx, s.all[newest].Snapshot.path, func(e *Entry) {
+		if s.healthOf(e) == complete {
+			return
+		} else if e.Noncurrent {
+			lacking[version{e.Path, e.VersionID}] = true
+		} else {
+			lacking[version{path: e.Path}] = true
 		}
-	})
+	}, nil)
 	for i := newest - 1; i >= 0 && len(lacking) > 0 && err == nil; i-- {
-		saved := map[api.Name]bool{} // a directory's second line overrides its first
-		_, err = scan(ctx, s.all[i].Snapshot.path, func(e *Entry) {
-			if lacking[e.Path] {
-				saved[e.Path] = s.healthOf(e) == complete
+		saved := map[version]bool{} // a directory's second line overrides its first
+		_, err = s.dir.scan(ctx, s.all[i].Snapshot.path, func(e *Entry) {
+			if v := (version{e.Path, e.VersionID}); lacking[v] {
+				saved[v] = s.healthOf(e) == complete
 			}
-		})
-		for path, ok := range saved {
+			if v := (version{path: e.Path}); lacking[v] && e.IsCurrent() {
+				saved[v] = s.healthOf(e) == complete
+			}
+		}, nil)
+		for v, ok := range saved {
 			if ok {
-				delete(lacking, path)
+				delete(lacking, v)
 				s.all[i].keepFor("last copy of a file")
 			}
 		}
@@ -206,7 +223,7 @@ func (s *series) verify(ctx context.Context) error {
 		if len(list) == 0 || list[len(list)-1].health != h {
 			continue
 		}
-		_, err := scanPieces(ctx, list[len(list)-1].Snapshot.path, func(p Piece) {
+		_, err := s.dir.scanPieces(ctx, list[len(list)-1].Snapshot.path, func(p Piece) {
 			if !skip.has(p.SHA256) && ctx.Err() == nil && s.dir.check(s.dir.piecePath(p.SHA256), p.Size) != nil {
 				s.damaged.add(p.SHA256)
 			}
@@ -226,7 +243,7 @@ func (s *series) commonToExpired(ctx context.Context) (common *pieceSet, err err
 			continue
 		}
 		next := newPieceSet()
-		_, err := scanPieces(ctx, c.Snapshot.path, func(p Piece) {
+		_, err := s.dir.scanPieces(ctx, c.Snapshot.path, func(p Piece) {
 			if common == nil || common.has(p.SHA256) {
 				next.add(p.SHA256)
 			}

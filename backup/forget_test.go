@@ -29,7 +29,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T) *fixture {
-	f := &fixture{T: t, Dir: &Dir{path: t.TempDir()}, head: Header{Format: format, Bucket: api.Bucket{Name: "box"}}}
+	f := &fixture{T: t, Dir: &Dir{path: t.TempDir()}, head: Header{Format: flatFormat, Bucket: api.Bucket{Name: "box"}}}
 	f.must(f.prepare())
 	return f
 }
@@ -165,7 +165,7 @@ func TestForgetFollowsSymlinksAndWaitsForAnUnmountedDataDisk(t *testing.T) {
 func TestForgetChangesNothingWhenItCannotBeSafe(t *testing.T) {
 	for message, prepare := range map[string]func(*fixture){
 		"is damaged":     func(f *fixture) { f.write(f.save(3, "c"), "{") },
-		"has format 2":   func(f *fixture) { f.head.Format++; f.save(3, "c") },
+		"has format 3":   func(f *fixture) { f.head.Format = format + 1; f.save(3, "c") },
 		"jsonl.gz":       func(f *fixture) { f.write(f.at("snapshots/box/x.jsonl.gz"), "compressed") },
 		"mount its disk": func(f *fixture) { f.must(os.Remove(f.save(3, "c"))) },
 		"no such file":   func(f *fixture) { f.must(os.Symlink("unmounted", f.at("snapshots/other"))) },

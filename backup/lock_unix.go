@@ -5,7 +5,6 @@ package backup
 import (
 	"context"
 	"os"
-	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,7 +16,7 @@ const lockRetry = 100 * time.Millisecond
 // lockForReading waits while Forget deletes, and then excludes it until unlock is called. Where the
 // filesystem has no locks it takes none: a restore must work there, and Forget does not.
 func (d *Dir) lockForReading(ctx context.Context) (unlock func(), err error) {
-	f, err := os.Open(filepath.Join(d.path, snapshotsDir))
+	f, err := os.Open(d.listsDir())
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,8 @@ package backup
 
 import (
 	"context"
-	"encoding/json"
+	"maps"
+	"strings"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -27,11 +28,9 @@ func (t *restoring) rebindACL(e *Entry, was api.Bucket) {
 	}
 }
 
-// withoutRoot returns attributes that are equal whether or not their ACL was rebound.
-func withoutRoot(xattrs map[string][]byte) map[string][]byte {
-	var l policy.List
-	if json.Unmarshal(xattrs[policy.ListAttribute], &l) != nil {
-		return xattrs
-	}
-	return policy.SwapRoots(xattrs, l.Bucket, "")
+// withoutACL returns attributes that are equal whether an ACL was rebound, left void or omitted.
+func withoutACL(xattrs map[string][]byte) map[string][]byte {
+	xattrs = maps.Clone(xattrs)
+	maps.DeleteFunc(xattrs, func(name string, _ []byte) bool { return strings.HasPrefix(name, policy.ListAttribute) })
+	return xattrs
 }

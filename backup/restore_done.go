@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -16,18 +17,18 @@ var errNotRestored = errors.New("the bucket differs from the snapshot")
 // confirm succeeds if a bucket with names in it is one that a finished restore of the snapshot has
 // filled. It compares every name, so a bucket that has lost a file since is refused like any other. It
 // changes nothing.
-func (t *restoring) confirm(ctx context.Context, in *reader) error {
+func (t *restoring) confirm(ctx context.Context, in *selection) error {
 	b, err := t.client.Bucket(ctx, t.bucket)
 	if err != nil {
 		return err
 	}
-	if was := in.Header.Bucket; b.Root == was.Root && b.Created.Equal(was.Created) {
+	if was := t.head.Bucket; b.Root == was.Root && b.Created.Equal(was.Created) {
 		return t.errOccupied() // it is the original
 	}
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(max(1, t.o.Jobs))
 	for gctx.Err() == nil {
-		e, readErr := in.next()
+		e, readErr := t.next(in)
 		if readErr != nil {
 			if readErr != io.EOF {
 				err = readErr
@@ -36,7 +37,18 @@ func (t *restoring) confirm(ctx context.Context, in *reader) error {
 		}
 		t.report.Entries++
 		if e.Missing != "" {
-			t.note(e.Path, "it is not in the backup: "+e.Missing)
+			t.note(e.label(), "it is not in the backup: "+e.Missing)
+		} else if t.history && e.Link == "" && (e.Marker || !e.Node.IsDir()) {
+			var have *api.HistoryEntry
+			if have, err = t.presentAs(gctx, e); err == nil && (have == nil || !t.isRestored(e, have) || !isLockedAs(have, e)) {
+				err = errNotRestored
+			}
+			if err != nil {
+				break
+			}
+			if !e.Marker {
+				t.made(e, have.Node.ID)
+			}
 		} else if e.Path != "" {
 			g.Go(func() error { return t.compare(gctx, e) })
 		}
@@ -66,7 +78,7 @@ func (t *restoring) compare(ctx context.Context, e *Entry) error {
 			return errNotRestored
 		}
 		return err
-	case have.Type != want.Type, !want.IsDir() && !same(have, withRecordFor(want, have.ETagValue)):
+	case have.Type != want.Type, !want.IsDir() && !sameFile(have, want):
 		return errNotRestored
 	}
 	t.made(e, have.ID)

@@ -3,12 +3,8 @@ package backup
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
-	"hash"
-	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -25,7 +21,7 @@ const (
 	staged = ".bucketdb-restoring-"
 )
 
-// make makes a file, or anything else that is no directory.
+// make makes a file, or anything else that is no directory, in a cluster that cannot store versions.
 func (t *restoring) make(ctx context.Context, at object.InodeID, name string, e *Entry) error {
 	want := e.Node.Inode
 	if t.resumed {
@@ -33,12 +29,12 @@ func (t *restoring) make(ctx context.Context, at object.InodeID, name string, e 
 		if err != nil {
 			return err
 		}
-		if have != nil && have.Type == want.Type && same(have, withRecordFor(want, have.ETagValue)) {
+		if have != nil && sameFile(have, want) {
 			t.made(e, have.ID)
 			return nil
 		}
 		if have != nil {
-			return object.Errorf(object.KindExists, "skipped because the name is now in use")
+			return errInUse()
 		}
 	}
 	n, err := (*object.Inode)(nil), error(nil)
@@ -61,8 +57,8 @@ func (t *restoring) made(e *Entry, id object.InodeID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.report.Bytes += e.Node.Size
-	if e.Node.Nlink > 1 {
-		t.linked[e.Path] = id
+	if e.mayHaveLinks() {
+		t.linked[e.Path] = linkedFile{id, e}
 	}
 }
 
@@ -82,11 +78,16 @@ func (t *restoring) find(ctx context.Context, at object.InodeID, name string, e 
 	return n, err
 }
 
+// sameFile is same, whether or not the restore had to change the ETag in the file's record.
+func sameFile(have, want *object.Inode) bool {
+	return have.Type == want.Type && (same(have, want) || same(have, withRecordFor(want, have.ETagValue)))
+}
+
 // same reports that a file is what was to be made: the last step gives it its name.
 func same(have, want *object.Inode) bool {
 	return have.Size == want.Size && have.Mode == want.Mode && have.UID == want.UID && have.GID == want.GID && have.Mtime == want.Mtime &&
 		have.Rdev == want.Rdev && have.Target == want.Target && have.ContentType == want.ContentType && maps.Equal(have.Meta, want.Meta) &&
-		maps.EqualFunc(withoutRoot(have.Xattrs), withoutRoot(want.Xattrs), bytes.Equal) &&
+		maps.EqualFunc(withoutACL(have.Xattrs), withoutACL(want.Xattrs), bytes.Equal) &&
 		(have.SHA256 == nil || want.SHA256 == nil || bytes.Equal(have.SHA256, want.SHA256))
 }
 
@@ -132,19 +133,28 @@ func (t *restoring) whole(ctx context.Context, at object.InodeID, name string, e
 		defer body.Close()
 		return t.client.CreateWith(ctx, at, name, node, body, o)
 	}
+	content, err := t.readSmall(e.Pieces)
+	if err != nil {
+		return nil, err
+	}
+	n, err := t.client.CreateWith(ctx, at, name, node, content, o)
+	if t.o.Moved != nil && err == nil {
+		t.o.Moved(want.Size)
+	}
+	return n, err
+}
+
+// readSmall returns the content of a small file, checked before any of it is sent.
+func (t *restoring) readSmall(list []Piece) (*bytes.Reader, error) {
 	var content []byte
-	for _, p := range e.Pieces {
+	for _, p := range list {
 		raw, err := t.dir.read(p)
 		if err != nil {
 			return nil, err
 		}
 		content = append(content, raw...)
 	}
-	n, err := t.client.CreateWith(ctx, at, name, node, bytes.NewReader(content), o)
-	if t.o.Moved != nil && err == nil {
-		t.o.Moved(want.Size)
-	}
-	return n, err
+	return bytes.NewReader(content), nil
 }
 
 func timesOf(n *object.Inode) api.SetAttr { return api.SetAttr{Atime: &n.Atime, Mtime: &n.Mtime} }
@@ -241,73 +251,4 @@ func (t *restoring) dress(ctx context.Context, id object.InodeID, n *object.Inod
 		}
 	}
 	return nil
-}
-
-// pieces is a body made of pieces that follow each other. Each is compared with its SHA-256 before its last bytes are
-// given away, so that nobody takes a damaged one for whole. A client that sends it again seeks to its start.
-type pieces struct {
-	dir   *Dir
-	list  []Piece
-	moved func(int64)
-
-	pos  int64 // from the start of the first
-	next int   // in list
-	left int64 // of the open one
-	file *os.File
-	sum  hash.Hash
-}
-
-func (p *pieces) Read(b []byte) (int, error) {
-	for p.file == nil {
-		if p.next == len(p.list) {
-			return 0, io.EOF
-		}
-		f, err := os.Open(p.dir.piecePath(p.list[p.next].SHA256))
-		if err != nil {
-			return 0, err
-		}
-		p.file, p.left, p.sum = f, p.list[p.next].Size, sha256.New()
-	}
-	n, err := p.file.Read(b[:min(int64(len(b)), p.left)])
-	p.sum.Write(b[:n])
-	p.pos += int64(n)
-	if p.left -= int64(n); p.left == 0 && !bytes.Equal(p.sum.Sum(nil), p.list[p.next].SHA256) || err == io.EOF {
-		return 0, damagedPiece(p.file.Name())
-	}
-	if p.moved != nil {
-		p.moved(int64(n))
-	}
-	if p.left == 0 {
-		p.next++
-		err = p.Close()
-	}
-	return n, err
-}
-
-// Seek goes to the start, or tells where the end is.
-func (p *pieces) Seek(offset int64, whence int) (int64, error) {
-	switch {
-	case whence == io.SeekEnd && offset == 0:
-		size := int64(0)
-		for _, x := range p.list {
-			size += x.Size
-		}
-		return size, nil
-	case whence == io.SeekCurrent && offset == 0:
-		return p.pos, nil
-	case whence == io.SeekStart && offset == 0:
-		p.pos, p.next = 0, 0
-		return 0, p.Close()
-	}
-	return 0, os.ErrInvalid
-}
-
-// Close closes the piece that is open.
-func (p *pieces) Close() error {
-	if p.file == nil {
-		return nil
-	}
-	f := p.file
-	p.file = nil
-	return f.Close()
 }

@@ -1,12 +1,15 @@
 package backup
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // settingsAt returns the settings of a saved bucket that a restore must write at a stage.
@@ -16,6 +19,55 @@ func settingsAt(stage bucketsettings.Stage, was api.Bucket) []bucketsettings.Set
 		d := s.Compare(bucketsettings.Bucket{}, saved)
 		return s.About().Restore != stage || d.Old == d.New
 	})
+}
+
+// encrypt gives a new bucket the settings that its first file needs, or deletes it again.
+func (t *restoring) encrypt(ctx context.Context) error {
+	for _, s := range settingsAt(bucketsettings.BeforeData, t.head.Bucket) {
+		if _, err := s.Write(ctx, t.client, t.bucket, bucketsettings.Described(t.head.Bucket)); err != nil {
+			err = object.Errorf(object.KindOf(err), "the bucket had %s: %w. Or create the bucket yourself, and restore into it without %[1]s", s.About().Title, err)
+			return errors.Join(err, t.client.DeleteBucket(ctx, t.bucket))
+		}
+	}
+	return nil
+}
+
+// allowHistory gives the bucket what it needs to store versions and locks. A default retention comes
+// last, and so does the suspension of versioning.
+func (t *restoring) allowHistory(ctx context.Context) error {
+	if !t.history {
+		return nil
+	}
+	b, err := t.client.SetVersioning(ctx, t.bucket, true)
+	if err == nil && t.locks && b.ObjectLock == nil {
+		_, err = t.client.SetObjectLock(ctx, t.bucket, api.ObjectLock{})
+	}
+	return err
+}
+
+// finish gives the bucket the settings that would have been in the way, and takes the mark away.
+func (t *restoring) finish(ctx context.Context) error {
+	was := t.head.Bucket
+	settings := settingsAt(bucketsettings.AfterData, was)
+	if t.history && was.Versioning == bucketsettings.Suspended {
+		if _, err := t.client.SetVersioning(ctx, t.bucket, false); err != nil {
+			return err
+		}
+	}
+	if t.locks {
+		settings = append(settings, settingsAt(bucketsettings.WithLocks, was)...)
+	} else if was.ObjectLock != nil && !t.head.History && !t.o.CurrentOnly && !t.o.WithoutLocks {
+		t.report.warn("the bucket had object lock, but this snapshot has no locks, so nothing in it is locked")
+	}
+	for _, s := range settings {
+		_, err := s.Write(ctx, t.client, t.bucket, bucketsettings.Described(was))
+		if about := s.About(); about.AdminOnly != "" && object.IsKind(err, object.KindPermission) {
+			t.note("", "its "+about.Title+": "+err.Error())
+		} else if err != nil {
+			return err
+		}
+	}
+	return t.client.RemoveXattr(ctx, t.root, attrRestoring)
 }
 
 // withoutDeletingSettings returns the attributes of a bucket's root without the settings that delete.

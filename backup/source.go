@@ -11,8 +11,9 @@ import (
 
 // place names a file or directory both ways: a live bucket is read by ID, and a snapshot by key.
 type place struct {
-	id  object.InodeID
-	key string
+	id      object.InodeID
+	key     string
+	version string // the ID of a noncurrent one
 }
 
 // source is what a backup reads.
@@ -61,6 +62,11 @@ type byKeyError struct{ cause string }
 
 func (e byKeyError) Error() string { return e.cause }
 
+// errDeleted is no object.Error, so that it ends the run.
+func errDeleted(snapshot string) error {
+	return fmt.Errorf("the snapshot %s was deleted during the backup", snapshot)
+}
+
 // explain replaces the errors that would pass for a removed name, which gets no line in a backup.
 func (b frozenBucket) explain(p place, err error) error {
 	switch {
@@ -68,8 +74,8 @@ func (b frozenBucket) explain(p place, err error) error {
 		return byKeyError{err.Error()}
 	case !gone(err):
 		return err
-	case object.IsKind(err, object.KindStale): // no object.Error, so that it ends the run
-		return fmt.Errorf("the snapshot %s was deleted during the backup", b.reader.Snapshot().Name)
+	case object.IsKind(err, object.KindStale):
+		return errDeleted(b.reader.Snapshot().Name)
 	}
 	return object.Errorf(object.KindCorrupt, "%q: %s", p.key, inodeMissing)
 }
@@ -80,7 +86,7 @@ func (b frozenBucket) entries(ctx context.Context, dir place, cursor string) ([]
 }
 
 func (b frozenBucket) attr(ctx context.Context, p place) (*object.Inode, error) {
-	n, err := b.reader.GetAttr(ctx, p.key)
+	n, err := b.reader.AtVersion(p.version).GetAttr(ctx, p.key)
 	return n, b.explain(p, err)
 }
 
@@ -89,16 +95,16 @@ func (b frozenBucket) open(ctx context.Context, p place, known uint64) (*object.
 	if known != 0 { // the listing has shown that this is the file's version
 		limit = 0
 	}
-	n, content, err := b.reader.GetWithContent(ctx, p.key, limit)
+	n, content, err := b.reader.AtVersion(p.version).GetWithContent(ctx, p.key, limit)
 	return n, content, b.explain(p, err)
 }
 
 func (b frozenBucket) seek(ctx context.Context, p place, off int64, hole bool) (int64, error) {
-	at, err := b.reader.Seek(ctx, p.key, off, 1, hole)
+	at, err := b.reader.AtVersion(p.version).Seek(ctx, p.key, off, 1, hole)
 	return at, b.explain(p, err)
 }
 
 func (b frozenBucket) stream(ctx context.Context, p place, s span, _ uint64) (io.ReadCloser, error) {
-	body, err := b.reader.Open(ctx, p.key, s.from, s.to-s.from)
+	body, err := b.reader.AtVersion(p.version).Open(ctx, p.key, s.from, s.to-s.from)
 	return body, b.explain(p, err)
 }

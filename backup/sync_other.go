@@ -13,7 +13,7 @@ func syncPiece(path string) error { return syncEach(path, filepath.Dir(path)) }
 
 // sync makes the directories durable that lead to pieces and snapshots.
 func (d *Dir) sync() error {
-	snapshots := filepath.Join(d.path, snapshotsDir)
+	snapshots := d.listsDir()
 	paths := []string{filepath.Dir(filepath.Clean(d.path)), d.path, filepath.Join(d.path, extractor), filepath.Join(d.path, dataDir), snapshots}
 	buckets, err := os.ReadDir(snapshots)
 	for _, b := range buckets {

@@ -3,6 +3,7 @@ package integration
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -200,6 +201,23 @@ func oneVersionEach(t *testing.T, dir string) {
 // TestBackupGoesOn: a backup that was killed is gone on with, and the next one reads only what changed.
 func TestBackupGoesOn(t *testing.T) {
 	need.Long(t)
+	t.Run("format 1", func(t *testing.T) { resumeBackup(t, "1", 0) })
+	t.Run("format 2", func(t *testing.T) { resumeBackup(t, "2", 1) })
+}
+
+// entriesIn counts the entries that the lines of a snapshot stand for.
+func entriesIn(raw []byte) (entries int) {
+	for text := range bytes.Lines(raw) {
+		var line struct{ Segment struct{ Entries int } }
+		if json.Unmarshal(text, &line) == nil {
+			entries += max(line.Segment.Entries, 1)
+		}
+	}
+	return entries
+}
+
+// resumeBackup expects a finished run to keep so many snapshots in the cluster.
+func resumeBackup(t *testing.T, format string, kept int) {
 	n := startNode(t)
 	c := client(t, n, api.ClientOptions{})
 	_, err := c.CreateBucket(t.Context(), "box", "")
@@ -229,7 +247,9 @@ func TestBackupGoesOn(t *testing.T) {
 	}))
 	t.Cleanup(door.Close)
 	dir := filepath.Join(t.TempDir(), "backup")
-	backup := func() *exec.Cmd { return exec.Command(bin(t), "backup", "create", dir, "--endpoint", door.URL) }
+	backup := func() *exec.Cmd {
+		return exec.Command(bin(t), "backup", "create", dir, "--format", format, "--endpoint", door.URL)
+	}
 
 	limit.Store(200)
 	killed := backup()
@@ -240,7 +260,7 @@ func TestBackupGoesOn(t *testing.T) {
 			return fmt.Errorf("it has not begun: %v", err)
 		}
 		raw, err := os.ReadFile(left[0])
-		if lines := bytes.Count(raw, []byte("\n")); err == nil && lines < 150 {
+		if lines := entriesIn(raw); err == nil && lines < 150 {
 			err = fmt.Errorf("%d lines", lines)
 		}
 		return err
@@ -254,7 +274,7 @@ func TestBackupGoesOn(t *testing.T) {
 		}
 	}
 	wantSnapshots("after a kill", 1)
-	cli(t, n, "backup", "create", filepath.Join(t.TempDir(), "another"))
+	cli(t, n, "backup", "create", filepath.Join(t.TempDir(), "another"), "--keep-no-snapshot")
 	wantSnapshots("after a backup to another directory", 1)
 
 	asked.Store(0)
@@ -286,7 +306,7 @@ func TestBackupGoesOn(t *testing.T) {
 	if n := run(); n > 10 {
 		t.Errorf("for one change %d files were asked for", n)
 	}
-	wantSnapshots("in the end", 0)
+	wantSnapshots("in the end", kept)
 	cli(t, n, "backup", "restore", dir, "box", "--as", "back")
 	if want, got := keys(t, c, "box"), keys(t, c, "back"); want != got {
 		t.Errorf("there were\n%s, and now there are\n%s", want, got)

@@ -88,6 +88,8 @@ func TestEncryption(t *testing.T) {
 	if out, err := tryCLI(t, n, "backup", "create", saved, "box"); err == nil || !strings.Contains(out, "mine") || !strings.Contains(out, "SSE-C") {
 		t.Errorf("a backup without an object that it cannot read: %v\n%s", err, out)
 	}
+	out, _ := tryCLI(t, n, "backup", "create", saved, "box") // of the changes alone
+	wantWords(t, out, "missing: mine", "SSE-C", "saved as plaintext", " 0 B read")
 	if out, err := tryCLI(t, n, "backup", "restore", saved, "box", "--as", "again"); err == nil || !strings.Contains(out, "1 names are missing") {
 		t.Errorf("a restore that lacks one: %v\n%s", err, out)
 	}
@@ -97,6 +99,10 @@ func TestEncryption(t *testing.T) {
 	without := startNode(t)
 	if out, err := tryCLI(t, without, "backup", "restore", saved, "box"); err == nil || !strings.Contains(out, "--encryption-key-file") {
 		t.Errorf("a restore where nothing can be encrypted: %v\n%s", err, out)
+	}
+	out, _ = tryCLI(t, without, "backup", "restore", saved, "box", "--as", "plain", "--without-encryption")
+	if wantWords(t, out, "1 names are missing"); cli(t, without, "cat", "plain/dir/copy") != string(want) {
+		t.Error("what was restored --without-encryption is something else")
 	}
 	cli(t, without, "mb", "box")
 	_, _ = tryCLI(t, without, "backup", "restore", saved, "box") // that one is missing, again

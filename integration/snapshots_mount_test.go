@@ -147,7 +147,9 @@ func TestSnapshotsForReaders(t *testing.T) {
 	stop := writeAll(t, c)
 	out := cli(t, n, "backup", "create", dir+"/new", "box", asAna)
 	stop()
-	wantWords(t, out, "file by file", "owner")
+	if strings.Contains(out, "warning") {
+		t.Errorf("a reader of all buckets gets no consistent backup: %s", out)
+	}
 
 	// A policy binds reads of a snapshot, but must not cost a backup its files.
 	check(t, c.SetPolicy(t.Context(), "box", []byte(`{"Version": "2012-10-17", "Statement": [

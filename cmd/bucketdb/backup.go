@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -20,7 +21,7 @@ func (a *app) backupCommand() *cobra.Command {
 	create, restore := a.backupCreateCommand(), a.backupRestoreCommand()
 	a.endpointFlag(create)
 	a.endpointFlag(restore)
-	c.AddCommand(create, restore, a.backupListCommand(), a.backupCheckCommand(), a.backupForgetCommand())
+	c.AddCommand(create, restore, a.backupListCommand(), a.backupFilesCommand(), a.backupCheckCommand(), a.backupForgetCommand(), a.backupKeyCommand())
 	return c
 }
 
@@ -37,7 +38,9 @@ func (f *transfers) add(c *cobra.Command) {
 
 func (a *app) backupCreateCommand() *cobra.Command {
 	var f transfers
-	var from string
+	var key backupKey
+	var o backup.Options
+	var format int
 	c := &cobra.Command{
 		Use:   "create DIR [BUCKET...]",
 		Short: "Back up the named buckets, or all buckets",
@@ -46,14 +49,22 @@ Each run reads only what changed since the last one, and resumes an interrupted 
 'bucketdb backup restore' restores buckets, and extract.py in the directory extracts them as
 files without BucketDB.
 
-Each bucket is read from a temporary snapshot, so its backup is one point in time. That needs
-the owner role. If no snapshot can be taken, the bucket is read file by file, with a warning.
+Each bucket is read from a snapshot, so its backup is one point in time. That needs the read
+role in all buckets. The snapshot stays until the next run, which reads only the changes since.
+If no snapshot can be taken, the bucket is read file by file, with a warning.
+
+A new directory has format 2, which holds all versions, delete markers and locks. One that 0.4.0
+has begun, or that was begun during an upgrade from it, has format 1 until you pass --format 2.
 If the cluster has a configuration key, each run also saves the sealed configuration.
 
 The exit code is 1 if anything is missing from the backup; the output says what and why.`,
 		Args: asUsage(cobra.MinimumNArgs(1)),
 		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			dir, err := backup.Create(args[0])
+			k, err := key.read()
+			if err != nil {
+				return err
+			}
+			dir, err := backup.CreateWith(args[0], backup.DirOptions{Key: k, Format: format})
 			if err != nil {
 				return err
 			}
@@ -79,13 +90,14 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 			for _, arg := range names {
 				name := remote.BucketName(arg)
 				p := cli.NewProgress(a.io.err, name, f.quiet)
-				s, report, err := dir.Backup(ctx, client, name, backup.Options{Jobs: f.jobs, Moved: p.AddUnexpected, FromSnapshot: from})
+				o.Jobs, o.Moved = f.jobs, p.AddUnexpected
+				s, report, err := dir.Backup(ctx, client, name, o)
 				p.Done(err != nil)
 				if report.NoSnapshot != nil && ctx.Err() == nil {
 					fmt.Fprintf(a.io.err, "warning: %s was read file by file, not at one point in time, because no snapshot could be used: %s\n",
 						name, cli.OneLine(report.NoSnapshot.Error()))
 				}
-				if from != "" && object.IsKind(err, object.KindNotFound) {
+				if o.FromSnapshot != "" && object.IsKind(err, object.KindNotFound) {
 					err = cli.Advise(fmt.Errorf("backup of %s: %w", name, err), "'bucketdb snapshot ls %s' lists its snapshots.", name)
 				} else if err != nil {
 					err = cli.AdviseResume(fmt.Errorf("backup of %s: %w", name, err))
@@ -98,6 +110,7 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 					continue
 				}
 				missing += report.Missing
+				a.printWarnings(name, report)
 				a.printReport(report, "%s: %d names, %s read: snapshot %s\n", name, report.Entries, cli.Bytes(uint64(report.Bytes)), s.Name)
 			}
 			if unsaved == nil && !f.quiet {
@@ -107,13 +120,22 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 		}),
 	}
 	f.add(c)
-	c.Flags().StringVar(&from, "from-snapshot", "", "read each bucket's existing snapshot of this `NAME`")
+	key.flag(c)
+	c.Flags().StringVar(&o.FromSnapshot, "from-snapshot", "", "read each bucket's existing snapshot of this `NAME`")
+	c.Flags().BoolVar(&o.KeepNoSnapshot, "keep-no-snapshot", false, "leave no snapshot in the cluster, so that the next run lists all files")
+	c.Flags().IntVar(&format, "format", 0, "write format `N`: 2 has versions and locks, and 0.4.0 reads only 1 (default: the directory's)")
 	return c
 }
 
 // endsBuckets reports whether an error about one bucket would affect all the others too.
 func endsBuckets(ctx context.Context, err error) bool {
 	return cli.EndsRun(ctx, err) && !object.IsKind(err, object.KindBucketNotFound)
+}
+
+func (a *app) printWarnings(bucket string, r backup.Report) {
+	for _, w := range r.Warnings {
+		fmt.Fprintf(a.io.err, "warning: %s: %s\n", cli.Quote(bucket), cli.OneLine(w))
+	}
 }
 
 // printReport prints what came of one bucket.
@@ -134,135 +156,18 @@ func incomplete(missing int64, where string) error {
 	return fmt.Errorf("%d names are missing %s: see the lines above", missing, where)
 }
 
-func (a *app) backupRestoreCommand() *cobra.Command {
-	var f transfers
-	var as, at string
-	var with restoreFlags
-	c := &cobra.Command{
-		Use:   "restore DIR [BUCKET...]",
-		Short: "Restore the named buckets, or all buckets",
-		Long: `Restore the named buckets, or all buckets, from a backup into the original cluster or another
-one. Nothing is overwritten: a bucket that exists and is not empty is left unchanged. In that
-case, restore it under another name and copy what you need:
-
-  bucketdb backup restore /backup photos --as photos-restored
-  bucketdb cp -r bd://photos-restored/2024 bd://photos/      no data moves: the copies share it
-
-With --with-configuration, applications then connect with the keys that they had. The rules are
-those of "bucketdb mirror promote '*'": it only shows the differences until you pass --yes, and
-no user or key that was removed returns without --revive. A bucket that was deleted before the
-last backup is never restored as a public one.
-
-Run the same command again to resume an interrupted restore.`,
-		Args: asUsage(cobra.MinimumNArgs(1)),
-		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
-			if as != "" && len(args) != 2 {
-				return cli.Usagef("--as needs exactly one bucket: give its name in the backup")
-			}
-			dir, err := backup.Open(args[0])
-			if err != nil {
-				return err
-			}
-			defer dir.Close()
-			chosen, err := snapshots(dir, args[1:], at)
-			if err != nil {
-				return err
-			}
-			configuration, err := a.previewConfiguration(ctx, client, dir, chosen, remote.BucketName(as), with)
-			if err != nil {
-				return err
-			}
-			missing := int64(0)
-			if len(args) == 1 && at == "" {
-				unfinished, err := dir.Unfinished()
-				if err != nil {
-					return err
-				}
-				for _, name := range unfinished {
-					fmt.Fprintf(a.io.err, "missing: %s: this bucket has no completed backup\n", cli.Quote(name))
-					missing++
-				}
-			}
-			all := cli.NewProgress(a.io.err, "", true) // each bucket has its own bar
-			for _, s := range chosen {
-				name := s.Bucket
-				if as != "" {
-					name = remote.BucketName(as)
-				}
-				options := backup.Options{Configures: configuration != nil && configuration.described[s], Private: configuration != nil}
-				if deleted, _ := dir.WasDeleted(s); deleted && configuration == nil { // the restore reports a damaged snapshot
-					options.Private = true
-					fmt.Fprintf(a.io.err, deletedNote, cli.Quote(s.Bucket))
-				}
-				n, err := a.restoreBucket(ctx, client, dir, s, name, f, options)
-				if err != nil && (len(chosen) == 1 || endsBuckets(ctx, err)) {
-					return err
-				} else if err != nil {
-					all.Skip(name, err)
-				}
-				configuration.add(s, name, err)
-				missing += n
-			}
-			return errors.Join(configuration.apply(ctx, a), incomplete(missing, "from the restore"), all.SkipError("the other buckets were restored"))
-		}),
-	}
-	f.add(c)
-	with.add(c)
-	c.Flags().StringVar(&as, "as", "", "restore the bucket under this `NAME`")
-	c.Flags().StringVar(&at, "at", "", "`SNAPSHOT` to restore, as shown by 'bucketdb backup list' (default: the newest of each bucket)")
-	return c
-}
-
-// snapshots chooses what is to be restored: those named at, or the newest of each bucket.
-func snapshots(dir *backup.Dir, buckets []string, at string) (out []backup.Snapshot, err error) {
-	if len(buckets) == 0 {
-		buckets = []string{""}
-	}
-	for _, b := range buckets {
-		list, err := dir.Snapshots(remote.BucketName(b))
-		if err != nil {
-			return nil, err
-		}
-		before := len(out)
-		for i, s := range list {
-			if newest := i+1 == len(list) || list[i+1].Bucket != s.Bucket; at == s.Name || at == "" && newest {
-				out = append(out, s)
-			}
-		}
-		if len(out) == before {
-			return nil, cli.Advise(errors.New("the backup has no such snapshot"), "'bucketdb backup list DIR' lists the snapshots.")
-		}
-	}
-	return out, nil
-}
-
-func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup.Dir, s backup.Snapshot, name string, f transfers, o backup.Options) (missing int64, err error) {
-	p := cli.NewProgress(a.io.err, name, f.quiet)
-	o.Jobs, o.Moved = f.jobs, p.AddUnexpected
-	report, err := dir.Restore(ctx, client, s, name, o)
-	p.Done(err != nil)
-	if object.IsKind(err, object.KindBucketExists) {
-		return 0, cli.Advise(err, "Restore it under another name with --as, then copy what you need: 'bucketdb cp' within the store moves no data.")
-	}
-	if err != nil {
-		return 0, cli.AdviseResume(fmt.Errorf("restore of %s: %w", s.Bucket, err))
-	}
-	already := ""
-	if report.AlreadyRestored {
-		already = ", already restored"
-	}
-	a.printReport(report, "%s: %d names, %s, as of %s%s\n", name, report.Entries, cli.Bytes(uint64(report.Bytes)), cli.Quote(s.Name), already)
-	return report.Missing, nil
-}
-
 func (a *app) backupListCommand() *cobra.Command {
 	var configurations bool
+	var key backupKey
 	c := &cobra.Command{
 		Use:   "list DIR",
 		Short: "List the snapshots in a backup",
-		Args:  asUsage(cobra.ExactArgs(1)),
+		Long: `List each bucket's snapshots, from the oldest state to the newest, which a restore takes. That
+is the order of their names, unless a clock was wrong or a run had --from-snapshot. In an encrypted
+backup, a third column has the directory of the bucket's snapshots.`,
+		Args: asUsage(cobra.ExactArgs(1)),
 		RunE: func(_ *cobra.Command, args []string) error {
-			dir, err := backup.Open(args[0])
+			dir, err := key.open(args[0])
 			if err != nil {
 				return err
 			}
@@ -276,23 +181,29 @@ func (a *app) backupListCommand() *cobra.Command {
 			}
 			list, err := dir.Snapshots("")
 			for _, s := range list {
-				fmt.Fprintf(a.io.out, "%s  %s\n", cli.Quote(s.Name), cli.Quote(s.Bucket))
+				where := ""
+				if key != "" {
+					where = "  " + cli.Quote(filepath.Dir(s.Path()))
+				}
+				fmt.Fprintf(a.io.out, "%s  %s%s\n", cli.Quote(s.Name), cli.Quote(s.Bucket), where)
 			}
 			return err
 		},
 	}
+	key.flag(c)
 	c.Flags().BoolVar(&configurations, "configurations", false, "list the sealed configurations instead")
 	return c
 }
 
 func (a *app) backupCheckCommand() *cobra.Command {
 	var f transfers
+	var key backupKey
 	c := &cobra.Command{
 		Use:   "check DIR",
 		Short: "Verify a whole backup against its checksums",
 		Args:  asUsage(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
-			dir, err := backup.Open(args[0])
+			dir, err := key.open(args[0])
 			if err != nil {
 				return err
 			}
@@ -315,5 +226,6 @@ func (a *app) backupCheckCommand() *cobra.Command {
 		},
 	}
 	f.add(c)
+	key.flag(c)
 	return c
 }

@@ -14,6 +14,7 @@ import (
 
 func (a *app) backupForgetCommand() *cobra.Command {
 	var o backup.ForgetOptions
+	var key backupKey
 	c := &cobra.Command{
 		Use:   "forget DIR [BUCKET...]",
 		Short: "Remove old snapshots from a backup, and free their data",
@@ -28,12 +29,15 @@ stays, and one that lacks files or data never takes the place of a complete one.
 Nothing is removed while a backup, restore or check uses the directory, or if a snapshot is
 unreadable. Run the same command again to finish an interrupted run.`,
 		Args: asUsage(cobra.MinimumNArgs(1)),
-		RunE: func(c *cobra.Command, args []string) error {
+		RunE: func(c *cobra.Command, args []string) (err error) {
 			if err := o.Keep.Validate(); err != nil {
 				return cli.Usagef("%s: give one such as --keep-daily 7", cli.Message(err))
 			}
 			for _, arg := range args[1:] {
 				o.Buckets = append(o.Buckets, remote.BucketName(arg))
+			}
+			if o.Key, err = key.read(); err != nil {
+				return err
 			}
 			report, err := backup.Forget(c.Context(), args[0], o)
 			if object.IsKind(err, object.KindCorrupt) {
@@ -51,6 +55,7 @@ unreadable. Run the same command again to finish an interrupted run.`,
 			return nil
 		},
 	}
+	key.flag(c)
 	f := c.Flags()
 	f.IntVar(&o.Keep.Last, "keep-last", 0, "keep the newest `N` snapshots")
 	f.IntVar(&o.Keep.Hourly, "keep-hourly", 0, "keep the last snapshot in each of `N` hours")

@@ -45,18 +45,23 @@ func (k keyFile) create() (*clusterconfig.Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.OpenFile(string(k), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	return key, createSecretFile(string(k), text)
+}
+
+// createSecretFile durably writes a new file that only its owner can read.
+func createSecretFile(path string, text []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	_, err = f.Write(text)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return nil, errors.Join(err, os.Remove(string(k)))
+		return errors.Join(err, os.Remove(path))
 	}
-	if dir, err := os.Open(filepath.Dir(string(k))); err == nil {
+	if dir, err := os.Open(filepath.Dir(path)); err == nil {
 		_ = errors.Join(dir.Sync(), dir.Close()) // Windows cannot sync a directory
 	}
-	return key, nil
+	return nil
 }
 
 // useKey makes a file's key the cluster's, and creates the file if there is none.

@@ -192,12 +192,15 @@ func TestEntriesThatVanishAreNamed(t *testing.T) {
 	}
 }
 
+// isForHistory reports a request whose refusal makes a backup walk the bucket, as it does that of 0.4.0.
+func isForHistory(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/history") }
+
 func TestBackupGoesOnPastWhatItCannotRead(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
 	s.Put("box", "closed/f", "z")
 	s.ok("snapshot", "create", "box", "s")
 	refusing := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
-		if strings.HasSuffix(r.URL.Path, "/entries") && r.URL.Query().Get("key") == "closed/" {
+		if isForHistory(r) || strings.HasSuffix(r.URL.Path, "/entries") && r.URL.Query().Get("key") == "closed/" {
 			r.Header.Set("Via", "1.1 proxy") // a node without credentials refuses that
 		}
 		node.ServeHTTP(w, r)
@@ -215,7 +218,9 @@ func TestBackupGoesOnPastALaterPage(t *testing.T) {
 	s.Put("box", "long/a", "long/b", "z")
 	s.ok("snapshot", "create", "box", "s")
 	refusing := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
-		if q := r.URL.Query(); strings.HasSuffix(r.URL.Path, "/entries") && q.Get("key") == "long/" {
+		if q := r.URL.Query(); isForHistory(r) {
+			r.Header.Set("Via", "1.1 proxy")
+		} else if strings.HasSuffix(r.URL.Path, "/entries") && q.Get("key") == "long/" {
 			if q.Has("cursor") {
 				r.Header.Set("Via", "1.1 proxy")
 			}
@@ -230,13 +235,18 @@ func TestBackupGoesOnPastALaterPage(t *testing.T) {
 }
 
 func TestBackupNamesWhatVanishes(t *testing.T) {
+	t.Run("walk", func(t *testing.T) { backUpWhileNamesVanish(t, "/entries", "gone", "d/") })
+	t.Run("history", func(t *testing.T) { backUpWhileNamesVanish(t, "/history", "gone") })
+}
+
+func backUpWhileNamesVanish(t *testing.T, listing string, vanished ...string) {
 	s, dir := newSession(t), t.TempDir()
 	s.Put("box", "d/f", "gone", "gone-not")
 	gone, err := s.Client.Attributes(t.Context(), "box", "gone")
 	noError(t, err)
 	var once atomic.Bool
 	changing := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
-		if strings.Contains(r.URL.Path, "/snapshots") {
+		if strings.Contains(r.URL.Path, "snapshots") || isForHistory(r) && listing != "/history" {
 			r.Header.Set("Via", "1.1 proxy") // so the bucket is read file by file
 		}
 		if r.URL.Path == "/fs/inodes/"+gone.ID.String() { // as when the removed inode has been collected
@@ -244,7 +254,7 @@ func TestBackupNamesWhatVanishes(t *testing.T) {
 		}
 		response := httptest.NewRecorder()
 		node.ServeHTTP(response, r)
-		if strings.HasSuffix(r.URL.Path, "/entries") && !once.Swap(true) {
+		if strings.HasSuffix(r.URL.Path, listing) && !once.Swap(true) {
 			s.ok("rm", "box/gone", "box/d/f")
 		}
 		maps.Copy(w.Header(), response.Header())
@@ -252,8 +262,10 @@ func TestBackupNamesWhatVanishes(t *testing.T) {
 		_, _ = w.Write(response.Body.Bytes())
 	})
 	code, _, said := changing.run("backup", "create", dir, "box")
-	if code != exitFailure || !strings.Contains(said, "missing: gone: it vanished") || !strings.Contains(said, "missing: d/: it vanished") {
-		t.Errorf("exit code %d: %s", code, said)
+	for _, name := range vanished {
+		if code != exitFailure || !strings.Contains(said, "missing: "+name+": it vanished") {
+			t.Errorf("exit code %d: %s", code, said)
+		}
 	}
 	s.ok("backup", "restore", dir, "box", "--as", "back")
 	s.ok("cat", "back/gone-not")

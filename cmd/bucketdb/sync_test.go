@@ -28,7 +28,10 @@ func (s session) through(handle func(w http.ResponseWriter, r *http.Request, nod
 
 func (s session) run(args ...string) (code int, out, errs string) {
 	var o, e bytes.Buffer
-	code = run(s.Context(), append(args, "--endpoint", s.Addr), streams{out: &o, err: &e}, noEnv)
+	if args[0] != "backup" || args[1] == "create" || args[1] == "restore" { // the others need no cluster
+		args = append(args, "--endpoint", s.Addr)
+	}
+	code = run(s.Context(), args, streams{out: &o, err: &e}, noEnv)
 	return code, o.String(), e.String()
 }
 

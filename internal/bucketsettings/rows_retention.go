@@ -71,7 +71,7 @@ const (
 
 var objectLock = &row[*api.ObjectLock]{
 	Facts: Facts{Name: "object_lock", Title: "object lock and its default retention", PatchField: "object_lock", Action: actionObjectLock,
-		Takeover: KeepOwnAndReport, Restore: Never},
+		Takeover: KeepOwnAndReport, Restore: WithLocks},
 	field: func(b *Bucket) **api.ObjectLock { return &b.ObjectLock },
 	validate: func(lock **api.ObjectLock) error {
 		err := configtext.Choose("the mode of object lock", &(*lock).Mode, "", governance, compliance)
@@ -122,7 +122,7 @@ func retentionOf(in api.ObjectLock) (control.Retention, error) {
 
 var mountRetention = &row[bool]{
 	Facts: Facts{Name: "mount_retention", Title: "mount retention", PatchField: "mount_retention", Action: actionObjectLock,
-		Takeover: KeepOwn, Restore: Never,
+		Takeover: KeepOwn, Restore: WithLocks,
 		Command: &Command{Words: switchWords, Short: "Show or set whether default retention covers a mount's files",
 			Long: "Show or set whether the default retention of object lock covers files that are written on a mount.\n" +
 				"With it on, such a file stays writable while it is current, but cannot be deleted by its version ID.\n" +

@@ -142,6 +142,7 @@ const (
 	BeforeData
 	WithRoot  // as an attribute of the root directory
 	AfterData // it would have been in the way
+	WithLocks // after the data, if that is restored with its locks
 )
 
 // Command has the help of a subcommand.

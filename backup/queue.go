@@ -1,0 +1,240 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file reads the files of a run side by side, and writes their entries in order.
+
+// ahead is how many names may be begun before the first of them is done: lines are written in order.
+const ahead = 1024
+
+// job is one name on its way into the snapshot.
+type job struct {
+	entry    Entry
+	dir      object.InodeID // and the name in it, unless it is listed
+	name     string
+	id       object.InodeID
+	kind     object.FileType
+	listed   bool          // by the history, so that the entry has its Node
+	complete bool          // the entry needs no request
+	first    bool          // of several names of a file
+	old      *Entry        // of an earlier snapshot, with the same content
+	done     chan struct{} // closed when the rest is set
+	gone     bool
+	moved    int64
+	// replaced: the name leads to another file than it did when its directory was read.
+	replaced bool
+	err      error
+}
+
+func (j *job) place() place {
+	p := place{id: j.id, key: string(j.entry.Path)}
+	if j.entry.Noncurrent {
+		p.version = j.entry.VersionID
+	}
+	return p
+}
+
+// noteLink makes a job a link, unless it has the first name of its file.
+func (r *run) noteLink(j *job) {
+	if link, seen := r.links[j.id]; seen {
+		j.entry.Link = link
+	} else {
+		r.links[j.id], j.first = j.entry.Path, true
+	}
+}
+
+// run lists the bucket, has files read side by side, and writes their lines in order.
+func (r *run) run(ctx context.Context, w *writer) (_ Report, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var listed error
+	var all sync.WaitGroup
+	for range max(1, r.o.Jobs) {
+		all.Go(func() {
+			for j := range r.work {
+				j.err = r.read(ctx, j)
+				close(j.done)
+			}
+		})
+	}
+	all.Go(func() {
+		defer close(r.queue)
+		defer close(r.work)
+		if r.history != nil {
+			listed = r.addHistory(ctx)
+		} else {
+			listed = r.addTree(ctx)
+		}
+	})
+	out := &recorder{run: r, w: w, lost: "\x00", firsts: map[api.Name]*Entry{}} // no key has a NUL in it
+	for j := range r.queue {
+		if serr := w.until(j.done); err == nil {
+			err = serr
+		}
+		if err == nil {
+			err = out.record(ctx, j)
+		}
+		if err != nil {
+			cancel() // the rest of the queue ends soon
+		}
+	}
+	all.Wait()
+	if err == nil {
+		err = listed
+	}
+	r.warnOfGaps(&out.report, out.encrypted)
+	return out.report, err
+}
+
+// recorder writes the entries of finished jobs.
+type recorder struct {
+	*run
+	w         *writer
+	report    Report
+	lost      string              // a directory that is gone
+	firsts    map[api.Name]*Entry // the first names of files that have several, unless they were replaced
+	encrypted bool                // some file is
+}
+
+func (o *recorder) record(ctx context.Context, j *job) error {
+	e, path := &j.entry, string(j.entry.Path)
+	if first := o.firsts[e.Link]; first != nil {
+		e.Node, e.Pieces, e.Missing = first.Node, first.Pieces, first.Missing
+	} else if e.Link != "" { // the first name leads to another file by now, or to none
+		e.Link = ""
+		j.err = o.read(ctx, j)
+	}
+	if j.err != nil || strings.HasPrefix(path, o.lost) {
+		return j.err
+	}
+	if j.gone { // it gets no line, because a restore lacks nothing that the bucket has
+		if o.report.add(e.label(), "it vanished during the backup"); j.kind == object.TypeDirectory {
+			o.lost = path
+		}
+		return nil
+	}
+	if j.first && !j.replaced {
+		o.firsts[e.Path] = e
+	}
+	o.report.Entries, o.report.Bytes = o.report.Entries+1, o.report.Bytes+j.moved
+	if o.encrypted = o.encrypted || e.Encrypted && !e.CustomerKey; e.Missing != "" {
+		o.report.add(e.label(), e.Missing)
+	}
+	switch {
+	case o.head.Format != flatFormat:
+	case e.Link != "" && e.Missing == "":
+		e = &Entry{Path: e.Path, Link: e.Link}
+	default:
+		e = &Entry{Path: e.Path, Node: e.Node, Pieces: e.Pieces, Missing: e.Missing}
+	}
+	return o.w.write(e)
+}
+
+// add puts a name into the queue.
+func (r *run) add(ctx context.Context, j *job) error {
+	j.done = make(chan struct{})
+	known := j.complete || j.gone || j.entry.Link != "" || j.entry.Missing != ""
+	if known {
+		close(j.done)
+	}
+	select {
+	case r.queue <- j:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if known {
+		return nil
+	}
+	select {
+	case r.work <- j:
+		return nil
+	case <-ctx.Done():
+		j.err = ctx.Err()
+		close(j.done)
+		return j.err
+	}
+}
+
+// read completes a job: the record, and for a file its content.
+func (r *run) read(ctx context.Context, j *job) error {
+	e := &j.entry
+	if j.listed && r.hasContent(e.Node.Inode) {
+		e.Pieces = []Piece{{Size: e.Node.Size, SHA256: e.Node.SHA256}}
+		return nil
+	}
+	n, pieces, err := r.file(ctx, j)
+	for try := 1; gone(err) && try < allTries; try++ {
+		if err = r.lookAgain(ctx, j); gone(err) {
+			j.gone = true
+			return nil
+		}
+		if err == nil {
+			n, pieces, err = r.file(ctx, j)
+		}
+	}
+	if err != nil && r.endsRun(ctx, err) {
+		return err
+	}
+	switch e.Pieces = pieces; {
+	case err != nil:
+		e.Node, e.Pieces, e.Missing = api.Inode{}, nil, err.Error()
+	case !j.listed:
+		e.Node.Inode = n
+	case n.ID != e.Node.ID || n.Version != e.Node.Version: // in a live bucket: it is another version than the listed one
+		if e.Node.Inode = n; j.replaced && e.VersionID != "" {
+			e.VersionID, e.Retention, e.LegalHold = api.VersionIDAt(time.Unix(0, n.Btime), false), nil, false
+		}
+	}
+	return nil
+}
+
+// lookAgain finds the file that has a job's name now: most are replaced by another one, and not written to.
+func (r *run) lookAgain(ctx context.Context, j *job) (err error) {
+	if j.entry.Noncurrent {
+		return object.Errorf(object.KindNotFound, "it was deleted during the backup")
+	}
+	var n *object.Inode
+	if !j.listed {
+		n, err = r.client.Lookup(ctx, j.dir, j.name)
+	}
+	if j.listed || !usual(j.name) || err == nil && n.IsDir() && j.kind != object.TypeDirectory { // which has the name, too
+		n, err = r.client.Attributes(ctx, r.bucket, string(j.entry.Path))
+	}
+	if err != nil {
+		return err
+	}
+	if n.IsDir() != (j.kind == object.TypeDirectory) {
+		return object.Errorf(object.KindNotFound, "it was replaced during the backup")
+	}
+	j.id, j.kind, j.old, j.replaced = n.ID, n.Type, nil, true
+	return nil
+}
+
+// endsRun reports whether an error about one name is that of this machine or of the whole cluster.
+func (r *run) endsRun(ctx context.Context, err error) bool {
+	if ctx.Err() != nil || isLocal(err) {
+		return true
+	}
+	_, err = r.source.attr(ctx, place{id: r.root})
+	return err != nil
+}
+
+// gone reports that a name went while the backup was on its way to it.
+func gone(err error) bool {
+	return err != nil && (object.IsKind(err, object.KindStale) || object.IsKind(err, object.KindNotFound))
+}
+
+// isLocal reports an error of this machine: no answer of the cluster.
+func isLocal(err error) bool {
+	var own *object.Error
+	return !errors.As(err, &own)
+}
