@@ -546,7 +546,8 @@ const XattrS3ACL = SettingsXattr + "acl"
 // isMutableXattr reports whether an attribute can change even on a version that is saved or locked. If the
 // ACL could not, a public version would stay public until its retention ends.
 func (s *state) isMutableXattr(name string) bool {
-	return name == object.XattrTags || name == XattrS3ACL && formats.Rules24.In(s.protocol)
+	return name == object.XattrTags || name == XattrS3ACL && formats.Rules24.In(s.protocol) ||
+		name == object.XattrOrigin && formats.History.In(s.protocol)
 }
 
 // checkACL judges an access control list that is to be set on an inode.

@@ -177,10 +177,13 @@ type VersionChange struct {
 	Tags      *string    `json:"tags,omitempty"`
 	Retention *Retention `json:"retention,omitempty"`
 	LegalHold *bool      `json:"legal_hold,omitempty"`
+	// Origin is a new value of object.XattrOrigin, which is not empty. It is stored after the rest.
+	Origin *string `json:"origin,omitempty"`
 }
 
 // ChangeVersion changes what can change in a version. It needs the owner role, and fails with
-// KindPermission rather than shorten a retention that is in force, in either mode.
+// KindPermission rather than shorten a retention that is in force, in either mode. Governance can become
+// compliance.
 func (c *Client) ChangeVersion(ctx context.Context, bucket string, change VersionChange) error {
 	k, err := historyCall("change version", "PATCH", bucket).withJSON(change)
 	if err != nil {

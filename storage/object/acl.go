@@ -10,6 +10,8 @@ const (
 	XattrACL        = "system.posix_acl_access"
 	XattrTags       = "trusted.bucketdb.tags" // where the S3 gateway keeps an object's tags
 	XattrDefaultACL = "system.posix_acl_default"
+	// XattrOrigin is where an import notes which version of its source a file is, and what that came with.
+	XattrOrigin = "trusted.bucketdb.origin"
 	// XattrCapability holds a program's capabilities; it goes when content or owner change.
 	XattrCapability = "security.capability"
 )

@@ -3,6 +3,7 @@ package history
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"io"
@@ -259,7 +260,7 @@ func (s *Service) change(c *gin.Context, bucket string) error {
 	key := string(in.Key)
 	retain, err := s.checkChange(c, bucket, &in)
 	if err == nil && (retain != nil || in.LegalHold != nil) {
-		err = s.Node.RelockVersion(ctx, bucket, key, in.ID, retain, in.LegalHold)
+		err = s.relock(ctx, bucket, key, in.ID, retain, in.LegalHold)
 	}
 	if err == nil && in.Tags != nil {
 		var tags []byte
@@ -268,7 +269,23 @@ func (s *Service) change(c *gin.Context, bucket string) error {
 		}
 		err = s.Node.SetVersionXattr(ctx, bucket, key, in.ID, object.XattrTags, tags)
 	}
+	if err == nil && in.Origin != nil {
+		err = s.Node.SetVersionXattr(ctx, bucket, key, in.ID, object.XattrOrigin, []byte(*in.Origin))
+	}
 	return s.IO.NoContent(c, object.WithOp(err, "change version", bucket, key))
+}
+
+// relock changes a version's lock. Going from governance to compliance weakens nothing, but counts as a bypass, which
+// would also let the period shrink. So the new end is first set in governance mode, where an earlier one is refused.
+func (s *Service) relock(ctx context.Context, bucket, key, id string, retain *object.Retention, hold *bool) error {
+	err := s.Node.RelockVersion(ctx, bucket, key, id, retain, hold)
+	if !object.IsKind(err, object.KindPermission) || retain == nil || retain.Mode != object.Compliance {
+		return err
+	}
+	if err := s.Node.RelockVersion(ctx, bucket, key, id, &object.Retention{Mode: object.Governance, Until: retain.Until}, nil); err != nil {
+		return err
+	}
+	return s.Node.RelockVersion(replication.WithBypass(ctx), bucket, key, id, retain, hold)
 }
 
 // checkChange validates and authorizes a change, and returns its retention, if it has one.
@@ -295,8 +312,11 @@ func (s *Service) checkChange(c *gin.Context, bucket string, in *api.VersionChan
 	if in.LegalHold != nil {
 		actions = append(actions, "s3:PutObjectLegalHold")
 	}
-	if len(actions) == 0 {
-		return nil, object.Errorf(object.KindInvalid, "the body changes nothing: give tags, retention or legal_hold")
+	if in.Origin != nil && (*in.Origin == "" || len(*in.Origin) > object.MaxXattrValue) {
+		return nil, object.Errorf(object.KindInvalid, "an origin has from 1 to %d bytes", object.MaxXattrValue)
+	}
+	if len(actions) == 0 && in.Origin == nil {
+		return nil, object.Errorf(object.KindInvalid, "the body changes nothing: give tags, retention, legal_hold or origin")
 	}
 	if err := s.permit(c, bucket, key, in.ID, actions...); err != nil || retain == nil && in.LegalHold == nil {
 		return nil, err

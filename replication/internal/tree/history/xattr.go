@@ -17,8 +17,14 @@ import (
 // very change may cause. So the change is repeated until the version still has the inode that got it.
 // A copy that the version hides gets the change too: no listing shows it, but its ID can be read.
 func (svc *Service) SetXattr(ctx context.Context, mut txn.Mutation, bucket, key, id, name string, value []byte) error {
-	if name != object.XattrTags && name != namespace.XattrS3ACL {
-		return object.Errorf(object.KindInvalid, "only the tags and the S3 ACL of a version can be changed, not %q", name)
+	switch name {
+	case object.XattrTags, namespace.XattrS3ACL:
+	case object.XattrOrigin:
+		if err := svc.requireHistory(ctx); err != nil {
+			return err
+		}
+	default:
+		return object.Errorf(object.KindInvalid, "only the tags, the S3 ACL and the origin of a version can be changed, not %q", name)
 	}
 	set := func(ino object.InodeID) error {
 		op := &namespace.SetXattr{Inode: ino, Name: name, Value: value, Remove: value == nil}
