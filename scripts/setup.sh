@@ -18,6 +18,7 @@ need ip iproute2 # the nemesis cuts the network between nodes
 need iptables-restore iptables
 monitoring() { true; }
 charts() { true; }
+leaving() { true; }
 proxy() { true; }
 shares() { true; }
 if [ "${1:-}" = kernels ]; then
@@ -47,8 +48,9 @@ if [ "${1:-}" = ecosystem ]; then
   proxy() { command -v nginx; } >/dev/null # the configuration of docs/proxy.md
   shares() { smbd --version; } >/dev/null 2>&1 # it runs only with the libraries of its own version
   charts() { command -v helm || ! command -v micromamba; } >/dev/null # Debian has no helm, conda-forge has
+  leaving() { { command -v minio && command -v mcli; } || ! command -v micromamba; } >/dev/null # likewise; "mc" is also Midnight Commander
 fi
-wanted="${missing[*]}$(monitoring || echo ' prometheus')$(proxy || echo ' nginx')$(shares || echo ' samba')$(charts || echo ' helm')"
+wanted="${missing[*]}$(monitoring || echo ' prometheus')$(proxy || echo ' nginx')$(shares || echo ' samba')$(charts || echo ' helm')$(leaving || echo ' minio')"
 [ -n "$wanted" ] || exit 0
 
 if ! command -v apt-get >/dev/null; then
@@ -66,7 +68,9 @@ install_missing() {
   monitoring || (cd "$tmp" && apt-get download prometheus && dpkg-deb -x prometheus_*.deb . && $sudo install usr/bin/prometheus usr/bin/promtool /usr/local/bin/) || return
   proxy || (cd "$tmp" && apt-get download nginx && dpkg-deb -x nginx_*.deb . && $sudo install usr/sbin/nginx /usr/local/bin/) || return
   shares || (cd "$tmp" && $sudo apt-get install -y --no-install-recommends samba-libs && apt-get download samba && dpkg-deb -x samba_*.deb . && $sudo install usr/sbin/smbd /usr/local/bin/) || return
-  charts || { micromamba create -y -p "$tmp/helm" -c conda-forge kubernetes-helm && $sudo install "$tmp/helm/bin/helm" /usr/local/bin/; }
+  charts || { micromamba create -y -p "$tmp/helm" -c conda-forge kubernetes-helm && $sudo install "$tmp/helm/bin/helm" /usr/local/bin/; } || return
+  leaving || { micromamba create -y -p "$tmp/minio" -c conda-forge minio-server minio-client && $sudo install "$tmp/minio/bin/minio" /usr/local/bin/ &&
+    $sudo install "$tmp/minio/bin/mc" /usr/local/bin/mcli; }
 }
 if ! install_missing >"$tmp/log" 2>&1; then
   cat "$tmp/log" >&2

@@ -3,14 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/dirsync"
-	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
-	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/s3import"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/transfer"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -137,63 +134,5 @@ cannot hold are reported and skipped, and the exit status is then 1.`,
 	f.BoolVarP(&quiet, "quiet", "q", false, "do not show progress")
 	f.BoolVar(&a.asJSON, "json", false, "print one line of JSON for each change")
 	f.IntVarP(&o.Jobs, "jobs", "j", syncJobs, "number of parallel transfers")
-	return c
-}
-
-func (a *app) importCommand() *cobra.Command {
-	var (
-		f    transfers
-		from s3import.SourceOptions
-		o    = s3import.Options{PartSize: 5 << 30}
-	)
-	c := &cobra.Command{
-		Use:   "import --from-s3 URL BUCKET [TARGET]",
-		Short: "Copy a bucket from another S3 store",
-		Long: `Copy the objects of a bucket from another S3 store, such as MinIO, into a bucket of the same name
-or TARGET, with their content types, headers, metadata, tags and times. The credentials and region
-for the source are found in the same places as for the AWS tools: AWS_ACCESS_KEY_ID,
-AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_PROFILE, ~/.aws. Without credentials, or with
---no-sign-request, requests are anonymous.
-
-You can run it again at any time: it copies new and updated objects, and resumes an interrupted
-import. The exit code is 0 only if the copy is complete. Each incomplete object is listed with the
-cause: it failed, is newer here, has unreadable tags, or has a retention period or legal hold.`,
-		Args: cobra.RangeArgs(1, 2),
-		RunE: a.withClient(func(ctx context.Context, client *api.Client, args []string) (err error) {
-			if o.Jobs = f.jobs; o.PartSize == 0 {
-				return cli.Usagef("--parts-from is 0; give the size of a part")
-			}
-			if from.Logger, err = a.logger(a.io.err); err != nil {
-				return err
-			}
-			from.AccessKey, _ = a.env("AWS_ACCESS_KEY_ID")
-			from.SecretKey, _ = a.env("AWS_SECRET_ACCESS_KEY")
-			from.SessionToken, _ = a.env("AWS_SESSION_TOKEN")
-			source, err := s3import.OpenSource(ctx, args[0], from)
-			if err != nil {
-				return err
-			}
-			target, p := remote.BucketName(args[len(args)-1]), cli.NewProgress(a.io.err, "import", f.quiet)
-			result, err := s3import.Run(ctx, source, client, target, o, p)
-			if p.Done(err != nil); err != nil {
-				return err
-			}
-			fmt.Fprintf(a.io.out, "%s: %d objects copied, %d already present\n", target, result.Copied, result.Present)
-			return result.Err(target)
-		}),
-	}
-	f.add(c)
-	flags := c.Flags()
-	flags.StringVar(&from.Endpoint, "from-s3", "", "`URL` of the other store, such as http://minio:9000 (default: AWS_ENDPOINT_URL, or endpoint_url of the profile)")
-	flags.StringVar(&from.Region, "region", "", "`REGION` of the bucket (default: AWS_REGION, that of the profile, or us-east-1)")
-	flags.StringVar(&from.Profile, "profile", "", "`NAME` of a profile in ~/.aws (default: AWS_PROFILE)")
-	flags.BoolVar(&from.Unsigned, "no-sign-request", false, "send anonymous requests to the other store, even if there are AWS credentials")
-	flags.StringVar(&o.Prefix, "prefix", "", "copy only keys that begin with this `TEXT`")
-	flags.Var((*size)(&o.PartSize), "parts-from", "copy larger objects in parts of this `SIZE`, at most the node's --max-object-size")
-	flags.DurationVar(&from.RetryFor, "retry-for", 10*time.Minute, "`TIME` to wait for a source that throttles or has become unreachable")
-	flags.BoolVar(&o.NoTags, "no-tags", false, "do not read or copy tags")
-	flags.BoolVar(&o.NoLocks, "no-locks", false, "accept that retention and legal holds are not copied")
-	flags.BoolVar(&o.NoMD5, "no-md5", false, "do not compare contents with ETags, for a source whose ETags only look like MD5 sums")
-	a.endpointFlag(c)
 	return c
 }

@@ -74,3 +74,22 @@ func TestImportFindsCredentialsAsAWSToolsDo(t *testing.T) {
 		}
 	}
 }
+
+func TestImportRefusesFlagsWithoutEffect(t *testing.T) {
+	s := newSession(t)
+	args := []string{"import", "--no-sign-request", "--from-s3", oneObjectSource(t, new(atomic.Pointer[string]))}
+	for flags, want := range map[string]string{
+		"":                                  "arg",
+		"--all src":                         "give no BUCKET",
+		"--all --prefix=a":                  "--prefix is for one bucket",
+		"--all --skip=versioning":           `--skip names "versioning"`,
+		"--all --dry-run --version-map=ids": "--dry-run does not make",
+		"--verify src":                      "need --history or --all",
+		"--history --iam=export.zip src":    "--iam needs --all",
+	} {
+		s.fails(exitUsage, want, append(args, strings.Fields(flags)...)...)
+	}
+	s.fails(exitFailure, "not the ZIP file", append(args, "--all", "--iam", "import_test.go")...)
+	s.fails(exitFailure, "no bucket", append(args, "--all")...)
+	s.fails(exitFailure, "--version-map", append(args, "--all", "--version-map", t.TempDir())...)
+}

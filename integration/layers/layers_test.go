@@ -243,6 +243,7 @@ var floors = map[string]int{
 	"cmd/bucketdb/internal/watch":     63,
 	"cmd/bucketdb/internal/transfer":  64,
 	"cmd/bucketdb/internal/dirsync":   65,
+	"cmd/bucketdb/internal/minioiam":  64,
 	"cmd/bucketdb/internal/s3import":  65,
 	"cmd/bucketdb/internal/csidriver": 80,
 	"cmd/bucketdb/internal/testnode":  110,

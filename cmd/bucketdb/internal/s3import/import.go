@@ -1,14 +1,19 @@
-// Package s3import copies a bucket from another S3 store, and reports what it could not copy.
+// Package s3import copies buckets from another S3 store, and reports what it could not copy.
+//
+// Without Options.History it copies current objects, by ordinary writes (object.go). With it, a bucket's versions
+// (history.go, key.go) and settings (settings.go) follow the source's, but nothing that was written here is changed
+// (origin.go).
 package s3import
 
 import (
 	"context"
+	"encoding/csv"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 
-	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go"
 	"golang.org/x/sync/errgroup"
 
@@ -23,53 +28,64 @@ type Options struct {
 	Jobs                   int
 	PartSize               int64 // larger objects are copied in parts of this size, which is positive
 	NoTags, NoLocks, NoMD5 bool
+	DryRun                 bool
+
+	// History adds versions, delete markers, locks, encryption and the bucket's settings. The rest need it.
+	History bool
+	Verify  bool     // compare the content of every version
+	Skip    []string // among Skippable
+	// VersionMap, unless it is nil, gets the bucket, the key, the old ID and the new ID of each version.
+	VersionMap *csv.Writer
 }
 
-// Result counts the objects of an import.
-type Result struct {
-	Copied, Present int64
-	incomplete      int64
-	denied          bool // the source responded with 403 for an object
-}
-
-// Err returns nil if the copy in the bucket target is complete.
-func (r Result) Err(target string) error {
-	if r.incomplete == 0 {
-		return nil
-	}
-	err := fmt.Errorf("%d objects are missing or incomplete in %s: see the lines above", r.incomplete, target)
-	if r.denied {
-		return cli.Advise(err, deniedAdvice)
-	}
-	return err
+func (o *Options) skips(setting string) bool {
+	return slices.Contains(o.Skip, setting) || o.NoLocks && setting == "object_lock"
 }
 
 // Run copies what the bucket target lacks, and creates it if necessary. It names each
 // incomplete object on p, and returns an error only if the import could not go on.
 func Run(ctx context.Context, from *Source, to *api.Client, target string, o Options, p *cli.Progress) (Result, error) {
 	im := &importer{Options: o, from: from, to: to, target: target, progress: p}
-	err := im.run(ctx)
-	return im.result, err
+	return im.run(ctx)
 }
 
-// importer is one run of import.
+// importer is one run of import for one bucket.
 type importer struct {
 	Options
-	from       *Source
-	to         *api.Client
-	target     string
-	queryLocks bool // the source's bucket may have object locks
-	progress   *cli.Progress
+	from     *Source
+	to       *api.Client
+	target   string
+	progress *cli.Progress
+	label    string // precedes keys in messages
+	users    *users // nil unless they are imported too
 
-	mu     sync.Mutex // guards result
+	// These are set before the first key is imported.
+	queryLocks bool   // the source's bucket may have object locks
+	versioned  bool   // it has or had versioning
+	exists     bool   // the target, which it need not in a dry run
+	versioning string // the target's
+	encrypts   bool   // the target does by default
+	noKey      error  // why the nodes cannot encrypt, if that is known
+
+	mu     sync.Mutex // guards result and VersionMap
 	result Result
 }
 
-// objectTries bounds the transfers of one object.
-const objectTries = 3
+func (im *importer) run(ctx context.Context) (Result, error) {
+	im.result = Result{Bucket: im.target, options: im.Options}
+	run := im.runCurrent
+	if im.History {
+		run = im.runHistory
+	}
+	err := run(ctx)
+	if statusOf(err) == http.StatusForbidden {
+		err = cli.Advise(err, deniedAdvice)
+	}
+	return im.result, err
+}
 
-// run lists the source, and looks each key up here: the two listings need not have the same order.
-func (im *importer) run(ctx context.Context) error {
+// runCurrent lists the source, and looks each key up here: the two listings need not have the same order.
+func (im *importer) runCurrent(ctx context.Context) error {
 	// The target is made only once the source is known to exist.
 	begin := sync.OnceValue(func() (err error) {
 		if !im.NoLocks {
@@ -77,69 +93,96 @@ func (im *importer) run(ctx context.Context) error {
 				return err
 			}
 		}
-		if _, err := im.to.CreateBucket(ctx, im.target, ""); !object.IsKind(err, object.KindBucketExists) {
-			return err
-		}
-		return nil
+		b, err := im.openTarget(ctx)
+		im.encrypts = b.Encryption
+		return err
 	})
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(max(1, im.Jobs))
 	found := false
-	listErr := im.from.list(gctx, im.Prefix, func(listed types.Object) {
+	listErr := im.from.list(gctx, im.Prefix, func(v version) bool {
 		found = true
 		g.Go(func() error {
 			if err := begin(); err != nil {
 				return err
 			}
-			return im.importObject(gctx, listed)
+			return im.importKey(gctx, v.key, func(_ bool, out *outcome) error { return im.syncObject(gctx, v, out) })
 		})
+		return true
 	})
 	switch err := g.Wait(); {
 	case err != nil:
 		return cli.AdviseResume(err)
-	case statusOf(listErr) == http.StatusForbidden:
-		return cli.Advise(listErr, deniedAdvice)
 	case listErr != nil:
 		return listErr
 	case !found && im.Prefix != "":
-		return fmt.Errorf("no key in %s at the source begins with %q", im.from.bucket, im.Prefix)
+		return im.errNoKey()
 	}
-	return begin()
-}
-
-// importObject imports an object and counts it. Its error ends the run.
-func (im *importer) importObject(ctx context.Context, listed types.Object) error {
-	result, err := im.sync(ctx, listed)
-	for try := 1; try < objectTries && isRetryable(err) && ctx.Err() == nil; try++ {
-		result, err = im.sync(ctx, listed)
-	}
-	if err != nil && (ctx.Err() != nil || errors.Is(err, errSourceDown) || object.IsKind(err, object.KindNoSpace) || object.IsKind(err, object.KindQuota) ||
-		object.IsKind(err, object.KindUnauthenticated) || object.IsKind(err, object.KindBucketNotFound)) {
+	if err := begin(); err != nil {
 		return err
 	}
-	im.mu.Lock()
-	defer im.mu.Unlock()
-	switch {
-	case err != nil:
-		result.lacks = []string{cli.Message(err)}
-		im.result.denied = im.result.denied || statusOf(err) == http.StatusForbidden
-	case result.copied:
-		im.result.Copied++
-	default:
-		im.result.Present++
-	}
-	for _, what := range result.lacks {
-		im.progress.Printf("missing: %s: %s", cli.Quote(*listed.Key), cli.OneLine(what))
-	}
-	if len(result.lacks) > 0 {
-		im.result.incomplete++
-	}
+	im.warnOfRest(ctx)
 	return nil
 }
 
+func (im *importer) errNoKey() error {
+	return fmt.Errorf("no key in %s at the source begins with %q", im.from.bucket, im.Prefix)
+}
+
+// openTarget returns the target, and creates it unless this is a dry run.
+func (im *importer) openTarget(ctx context.Context) (api.Bucket, error) {
+	if !im.DryRun {
+		if _, err := im.to.CreateBucket(ctx, im.target, ""); err != nil && !object.IsKind(err, object.KindBucketExists) {
+			// A user who may not create buckets may have this one.
+			if _, missing := im.to.Bucket(ctx, im.target); missing != nil {
+				return api.Bucket{}, err
+			}
+		}
+	}
+	b, err := im.to.Bucket(ctx, im.target)
+	switch im.exists = err == nil; {
+	case im.DryRun && object.IsKind(err, object.KindBucketNotFound):
+	case !im.History && object.IsKind(err, object.KindPermission): // a policy may deny this, and allow the writes
+	default:
+		return b, err
+	}
+	return b, nil
+}
+
+// keyTries bounds the attempts for one key.
+const keyTries = 3
+
+// importKey imports a key by a function, and counts it. Its error ends the run.
+func (im *importer) importKey(ctx context.Context, key string, sync func(again bool, out *outcome) error) error {
+	var out outcome
+	err := sync(false, &out)
+	for try := 1; try < keyTries && im.isRetryable(err) && !endsBucket(ctx, err); try++ {
+		out = out.repeated()
+		err = sync(true, &out)
+	}
+	if err != nil && endsBucket(ctx, err) {
+		return err
+	}
+	return im.record(key, &out, err)
+}
+
+// endsAll reports whether an error would recur in every bucket.
+func endsAll(ctx context.Context, err error) bool {
+	return ctx.Err() != nil || errors.Is(err, errSourceDown) || errors.Is(err, errNoHistory) ||
+		object.IsKind(err, object.KindNoSpace) || object.IsKind(err, object.KindUnauthenticated)
+}
+
+func endsBucket(ctx context.Context, err error) bool {
+	return endsAll(ctx, err) || object.IsKind(err, object.KindQuota) || object.IsKind(err, object.KindBucketNotFound)
+}
+
 // isRetryable reports whether another transfer may succeed. Failed requests to the source have had
-// their retries.
-func isRetryable(err error) bool {
-	_, ofRequest := errors.AsType[*smithy.OperationError](err)
-	return err != nil && !ofRequest && !errors.Is(err, errNewerHere)
+// their retries. With history, the key is listed again first, which helps if it has changed.
+func (im *importer) isRetryable(err error) bool {
+	if _, ofRequest := errors.AsType[*smithy.OperationError](err); ofRequest {
+		return im.History && (statusOf(err) == http.StatusNotFound || statusOf(err) == http.StatusPreconditionFailed)
+	}
+	_, isPermanent := errors.AsType[permanent](err)
+	return err != nil && !isPermanent && !slices.ContainsFunc([]error{errNewerHere, errWrittenHere, errCustomerKey, errTooManyVersions},
+		func(final error) bool { return errors.Is(err, final) })
 }

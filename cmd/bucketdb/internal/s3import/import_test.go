@@ -116,7 +116,7 @@ func runImport(n testnode.Node, source, target string, change func(*settings)) (
 	var out strings.Builder
 	result, err := Run(n.Context(), from, n.Client, target, s.Options, cli.NewProgress(&out, "import", true))
 	fmt.Fprintf(&out, "%d objects copied, %d already present\n", result.Copied, result.Present)
-	if err = cmp.Or(err, result.Err(target)); err != nil {
+	if err = cmp.Or(err, result.Err()); err != nil {
 		out.WriteString(cli.Format(err))
 	}
 	return err == nil, out.String()

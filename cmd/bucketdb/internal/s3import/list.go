@@ -11,6 +11,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 // listCursor is where a listing continues: at a token of ListObjectsV2, or at a marker of the older
@@ -50,9 +52,9 @@ func (l *listedKeys) add(key string) bool {
 }
 
 // list calls found for each object under prefix, in the source's order, which need not be sorted.
-// It returns nil only if the listing reached its end. A source that announces the end is queried
-// for what follows its last key and its highest key, until that brings nothing new.
-func (s *Source) list(ctx context.Context, prefix string, found func(types.Object)) error {
+// It returns nil only if the listing reached its end, or found wants no more. A source that announces
+// the end is queried for what follows its last key and its highest key, until that brings nothing new.
+func (s *Source) list(ctx context.Context, prefix string, found func(version) (more bool)) error {
 	var (
 		at            listCursor
 		visited       = map[listCursor]bool{}
@@ -79,7 +81,9 @@ func (s *Source) list(ctx context.Context, prefix string, found func(types.Objec
 			last, highest = *o.Key, max(highest, *o.Key)
 			if listed.add(last) {
 				verifying = false
-				found(o)
+				if !found(version{key: last, id: api.NullVersion, etag: aws.ToString(o.ETag), size: aws.ToInt64(o.Size), modified: aws.ToTime(o.LastModified)}) {
+					return nil
+				}
 			}
 		}
 		candidates := []listCursor{{at.v1, page.next}, {true, last}}

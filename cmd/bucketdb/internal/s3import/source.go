@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -22,7 +23,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go"
 	"github.com/aws/smithy-go/logging"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
@@ -51,8 +51,14 @@ const (
 
 // Source is the bucket that an import copies from. It is safe for concurrent use.
 type Source struct {
+	*store
+	bucket string
+}
+
+// store is what the buckets of a source share.
+type store struct {
 	client   *s3.Client
-	bucket   string
+	host     string
 	retryFor time.Duration
 	log      *slog.Logger
 	warning  rate.Sometimes
@@ -98,7 +104,40 @@ func OpenSource(ctx context.Context, bucket string, o SourceOptions) (*Source, e
 			o.BaseEndpoint, o.UsePathStyle = nil, false
 		}
 	})
-	return &Source{client: client, bucket: bucket, retryFor: o.RetryFor, log: o.Logger, warning: rate.Sometimes{Interval: time.Minute}}, nil
+	return &Source{&store{client: client, host: u.Host, retryFor: o.RetryFor, log: o.Logger, warning: rate.Sometimes{Interval: time.Minute}}, bucket}, nil
+}
+
+// accessKey is the one with which requests are signed, or "".
+func (s *store) accessKey(ctx context.Context) string {
+	if provider := s.client.Options().Credentials; provider != nil {
+		if c, err := provider.Retrieve(ctx); err == nil {
+			return c.AccessKeyID
+		}
+	}
+	return ""
+}
+
+// buckets returns the names of all buckets that the source shows.
+func (s *Source) buckets(ctx context.Context) (names []string, err error) {
+	in, tokens := &s3.ListBucketsInput{}, map[string]bool{}
+	for {
+		out, err := request(ctx, s, s.client.ListBuckets, in)
+		if err != nil {
+			return nil, fmt.Errorf("listing the buckets of the source: %w", err)
+		}
+		for _, b := range out.Buckets {
+			names = append(names, aws.ToString(b.Name))
+		}
+		switch token := aws.ToString(out.ContinuationToken); {
+		case token == "":
+			slices.Sort(names)
+			return slices.Compact(names), nil
+		case tokens[token]:
+			return nil, errors.New("the listing of the source's buckets is truncated, and does not continue")
+		default:
+			tokens[token], in.ContinuationToken = true, &token
+		}
+	}
 }
 
 // deniedAdvice is the advice for a 403 from the source.
@@ -202,69 +241,4 @@ func codeOf(err error) string {
 		return ""
 	}
 	return e.ErrorCode()
-}
-
-// S3 leaves the tag count and the lock headers out of a response to a client that may not read
-// them, and some stores never send them. Their absence proves nothing, so the source is queried.
-
-// tags reads an object's tags. got is the response that carried its content.
-func (s *Source) tags(ctx context.Context, key string, got *s3.GetObjectOutput) (url.Values, error) {
-	if got.TagCount != nil && *got.TagCount == 0 {
-		return nil, nil
-	}
-	out, err := request(ctx, s, s.client.GetObjectTagging, &s3.GetObjectTaggingInput{Bucket: &s.bucket, Key: &key})
-	if got.TagCount == nil && isAbsent(err) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	tags := url.Values{}
-	for _, t := range out.TagSet {
-		tags.Set(aws.ToString(t.Key), aws.ToString(t.Value))
-	}
-	if announced := int(aws.ToInt32(got.TagCount)); len(tags) < announced {
-		return nil, fmt.Errorf("the source announced %d and returned %d", announced, len(tags))
-	}
-	return tags, nil
-}
-
-// mayHaveLocks is false if the source says that the bucket has no object lock.
-func (s *Source) mayHaveLocks(ctx context.Context) (bool, error) {
-	_, err := request(ctx, s, s.client.GetObjectLockConfiguration, &s3.GetObjectLockConfigurationInput{Bucket: &s.bucket})
-	if errors.Is(err, errSourceDown) {
-		return false, err
-	}
-	return !isAbsent(err), nil
-}
-
-// lock describes the retention or legal hold that protects an object; "": none does. Without query
-// it goes by the headers of got alone.
-func (s *Source) lock(ctx context.Context, key string, got *s3.GetObjectOutput, query bool) (string, error) {
-	until, hold := got.ObjectLockRetainUntilDate, got.ObjectLockLegalHoldStatus
-	if query && until == nil {
-		out, err := request(ctx, s, s.client.GetObjectRetention, &s3.GetObjectRetentionInput{Bucket: &s.bucket, Key: &key})
-		if err != nil && !isAbsent(err) {
-			return "", err
-		}
-		if err == nil && out.Retention != nil {
-			until = out.Retention.RetainUntilDate
-		}
-	}
-	if until != nil && until.After(time.Now()) {
-		return "retention until " + until.UTC().Format(time.RFC3339), nil
-	}
-	if query && hold == "" {
-		out, err := request(ctx, s, s.client.GetObjectLegalHold, &s3.GetObjectLegalHoldInput{Bucket: &s.bucket, Key: &key})
-		if err != nil && !isAbsent(err) {
-			return "", err
-		}
-		if err == nil && out.LegalHold != nil {
-			hold = out.LegalHold.Status
-		}
-	}
-	if hold == types.ObjectLockLegalHoldStatusOn {
-		return "legal hold", nil
-	}
-	return "", nil
 }

@@ -30,6 +30,15 @@ func Start(t *testing.T, peer string, o server.Options) (Node, *replication.Node
 	return serve(t, newConfig(t, peer), o)
 }
 
+// Guarded marks the test as parallel, and runs a node that requires credentials. Its client is root.
+func Guarded(t *testing.T) Node {
+	t.Parallel()
+	root := api.Credentials{AccessKey: "ROOTKEY", SecretKey: "the-secret-of-root"}
+	n, node := Start(t, "", server.Options{RequireAuth: true})
+	n.Check(node.SetRoot(t.Context(), root.AccessKey, root.SecretKey, true))
+	return n.As(root)
+}
+
 // Upgraded runs a node on a store with the formats of the previous release, so its upgrade is open.
 func Upgraded(t *testing.T) Node { return UpgradedFrom(t, formats.PreviousProtocol) }
 

@@ -1,0 +1,150 @@
+package minioiam
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+)
+
+// Access is what gives the users of a translation their rights in one bucket.
+//
+// A user gets a role if its policies allow all that the role does, on all keys and without conditions, and deny it
+// nothing in the bucket. The rest becomes statements of the bucket's policy. So a user with a Deny has its Allows in
+// the same document, and loses both if that is replaced.
+type Access struct {
+	Roles      map[string]string // by user
+	Statements []json.RawMessage
+	Findings   []Finding
+}
+
+// In returns the access of some of the translation's users to a bucket. The statements take at most room bytes,
+// with a comma each.
+func (t *Translation) In(bucket string, users []string, room int) Access {
+	a := Access{Roles: map[string]string{}}
+	type shared struct {
+		rule  rule
+		users []string
+	}
+	var statements []*shared
+	byText := map[string]*shared{}
+	for _, name := range users {
+		lacks := func(format string, args ...any) {
+			f := Finding{Subject: fmt.Sprintf("user %q", name), Reason: fmt.Sprintf(format, args...)}
+			if !slices.Contains(a.Findings[max(0, len(a.Findings)-16):], f) {
+				a.Findings = append(a.Findings, f)
+			}
+		}
+		granted, rules := withRole(t.identities[name].rulesIn(bucket, lacks))
+		if granted != noRole {
+			a.Roles[name] = granted.String()
+		}
+		byOwnText, size := map[string]rule{}, 0
+		var order []string
+		for _, r := range rules {
+			text := string(r.statementFor(bucket, nil))
+			if has(byOwnText, text) {
+				continue
+			}
+			byOwnText[text], order = r, append(order, text)
+			if size += len(name) + len(`"",`); byText[text] == nil {
+				size += len(text)
+			}
+		}
+		if size > room { // it gets all of its statements or none, so that no Deny is left out
+			lacks("the bucket's policy has no room for its statements")
+			continue
+		}
+		room -= size
+		for _, text := range order {
+			if byText[text] == nil {
+				byText[text] = &shared{rule: byOwnText[text]}
+				statements = append(statements, byText[text])
+			}
+			byText[text].users = append(byText[text].users, name)
+		}
+	}
+	for _, s := range statements {
+		a.Statements = append(a.Statements, s.rule.statementFor(bucket, s.users))
+	}
+	return a
+}
+
+// rulesIn returns what the identity is allowed and denied in a bucket, and reports what is left out.
+func (who *identity) rulesIn(bucket string, lacks func(format string, args ...any)) (allows, denies []rule) {
+	var broadened []func()
+	for i, list := range who.lists {
+		var own []rule
+		for _, s := range list {
+			r, inexact := s.in(bucket, who)
+			switch {
+			case inexact == nil:
+			case s.allows():
+				lacks("an Allow of %s is left out: %v", s.policy, inexact)
+			default:
+				broadened = append(broadened, func() { lacks("a Deny of %s denies more here: %v", s.policy, inexact) })
+			}
+			switch {
+			case r.actions == 0:
+			case r.allow:
+				own = append(own, r)
+			default:
+				denies = append(denies, r)
+			}
+		}
+		if i > 0 {
+			own = intersect(bucket, allows, own, lacks)
+		}
+		allows = own
+	}
+	if len(allows) == 0 {
+		return nil, nil
+	}
+	for _, report := range broadened {
+		report()
+	}
+	return allows, denies
+}
+
+// intersect returns the rules that allow what both a service account's parent and its own policy allow.
+func intersect(bucket string, parent, own []rule, lacks func(string, ...any)) (rules []rule) {
+	for _, p := range parent {
+		for _, o := range own {
+			both, exact := p.and(o)
+			if both.actions != 0 && both.check(bucket) != nil {
+				both, exact = rule{}, false
+			}
+			if !exact {
+				lacks("an Allow of its own policy is left out: what it has in common with %s cannot be written as a statement", p.policy)
+			}
+			if both.actions != 0 {
+				rules = append(rules, both)
+			}
+		}
+	}
+	return rules
+}
+
+// withRole returns the highest role that some rules include, and the rules for the rest.
+func withRole(allows, denies []rule) (granted role, rest []rule) {
+	var everywhere, covered actionSet
+	for _, r := range allows {
+		switch {
+		case len(r.conditions) > 0:
+		case slices.Contains(r.keys, "*"):
+			everywhere |= r.actions
+		default:
+			everywhere |= r.actions &^ onObjects()
+		}
+	}
+	for r := readRole; r <= ownerRole && len(denies) == 0; r++ {
+		if needed := actionsWhere(func(a action) bool { return a.role <= r }); needed&^everywhere == 0 {
+			granted, covered = r, needed
+		}
+	}
+	for _, r := range allows {
+		if r.actions &^= covered; r.actions != 0 {
+			rest = append(rest, r)
+		}
+	}
+	return granted, append(rest, denies...)
+}

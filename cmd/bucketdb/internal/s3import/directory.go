@@ -1,0 +1,92 @@
+package s3import
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// syncDir imports a key that ends in "/". have is the directory here, or nil. A directory gets its
+// attributes in several requests, so every run queries the source and adds what is missing. What is
+// here already is replaced only if the source's key is newer.
+func (im *importer) syncDir(ctx context.Context, v version, have *object.Inode, out *outcome) error {
+	if v.size > 0 {
+		return fmt.Errorf("it has %d bytes, but a key that ends in / is a directory here", v.size)
+	}
+	d, err := im.describeDir(ctx, v)
+	if err != nil {
+		return err
+	}
+	isNew, tags := have == nil || have.Implicit, d.tags
+	changed := isNew
+	if im.History {
+		d.tags = nil // they follow as a version's do
+	}
+	if !im.DryRun {
+		if have, changed, err = im.writeDir(ctx, v, d, have); err != nil {
+			return err
+		}
+	}
+	if im.History && have != nil {
+		came := originOf(have)
+		if isNew {
+			came = origin{Seal: im.from.seal(v)}
+		}
+		if err := im.follow(ctx, v, api.HistoryEntry{Node: api.Inode{Inode: have}}, changeable{tags: tags}, came, out); err != nil {
+			return err
+		}
+	}
+	if out.lack(v, d.lacks.reasons...); changed {
+		out.Copied, out.Updated = out.Copied+1, 0
+	} else if out.Updated == 0 {
+		out.Present++
+	}
+	return nil
+}
+
+func (im *importer) writeDir(ctx context.Context, v version, d description, have *object.Inode) (_ *object.Inode, changed bool, err error) {
+	replace := have == nil || have.Implicit || have.LastModified() < v.modified.UnixNano()
+	if replace || len(have.Meta) == 0 && len(d.meta) > 0 {
+		if _, err := im.to.Put(ctx, im.target, v.key, nil, api.PutOptions{Meta: d.meta}); err != nil {
+			return nil, false, err
+		}
+		if have, err = im.to.Attributes(ctx, im.target, v.key); err != nil {
+			return nil, false, err
+		}
+		changed = true
+	}
+	if d.contentType != "" && (replace || have.ContentType == "") {
+		if _, err := im.to.SetAttr(ctx, have.ID, api.SetAttr{ContentType: &d.contentType}); err != nil {
+			return nil, false, err
+		}
+		changed = true
+	}
+	for _, x := range d.xattrs() {
+		if _, has := have.Xattrs[string(x.Name)]; replace || !has {
+			if err := im.to.SetXattr(ctx, have.ID, string(x.Name), x.Value, false, false); err != nil {
+				return nil, false, err
+			}
+			changed = true
+		}
+	}
+	return have, changed, nil
+}
+
+// describeDir is describe for a key that ends in "/".
+func (im *importer) describeDir(ctx context.Context, v version) (d description, err error) {
+	got, err := im.from.head(ctx, v)
+	switch {
+	case errors.Is(err, errSourceDown) || ctx.Err() != nil:
+		return d, errors.Join(err, ctx.Err())
+	case statusOf(err) == http.StatusNotFound: // some stores list directories that are not objects
+		return d, nil
+	case err != nil:
+		d.lacks.add("metadata", "its metadata, if it has any: %v", err)
+		return d, nil
+	}
+	return im.describe(ctx, v, got)
+}

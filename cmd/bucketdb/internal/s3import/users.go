@@ -1,0 +1,153 @@
+package s3import
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/minioiam"
+	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
+	"github.com/skshohagmiah/bucketdb/server/api"
+)
+
+// users imports the users of an export. They get their keys first, which admit them to nothing, and then their access
+// with each bucket.
+type users struct {
+	*minioiam.Translation
+	progress   *cli.Progress
+	here       clusterconfig.Cluster // as it was before the import
+	names      []string              // of those who get access
+	added      int
+	incomplete int
+}
+
+func (u *users) summary(dryRun bool) string {
+	verb := "added"
+	if dryRun {
+		verb = "would be added"
+	}
+	return fmt.Sprintf("users: %d %s, %d already present", u.added, verb, len(u.names)-u.added)
+}
+
+func (u *users) report(f minioiam.Finding) {
+	kind := "warning"
+	if !f.Harmless {
+		kind, u.incomplete = "missing", u.incomplete+1
+	}
+	u.progress.Printf("%s: %s: %s", kind, cli.OneLine(f.Subject), cli.OneLine(f.Reason))
+}
+
+// create adds the users with their keys and limits, as "cluster apply" would.
+func (u *users) create(ctx context.Context, to *api.Client, dryRun bool) (err error) {
+	if u.here, err = clusterconfig.Inspect(ctx, to); err != nil {
+		return fmt.Errorf("importing users needs an administrator: %w", err)
+	}
+	for _, f := range u.Findings {
+		u.report(f)
+	}
+	keys, removals := map[string]bool{}, map[string]api.Removal{}
+	for _, have := range u.here.Users {
+		for id := range have.Keys {
+			keys[id] = true
+		}
+	}
+	for _, r := range u.here.Origin.Removed {
+		if r.ID == r.User {
+			removals[r.User] = r
+		}
+	}
+	root, err := rootKeys(ctx, to)
+	if err != nil {
+		return err
+	}
+	want := clusterconfig.New()
+	for name := range u.here.Users {
+		want.Users[name] = clusterconfig.User{} // so that a name which differs in case is not taken for a misspelling
+	}
+	for _, user := range u.Users {
+		note := func(harmless bool, reason string) {
+			u.report(minioiam.Finding{Subject: fmt.Sprintf("user %q", user.Name), Reason: reason, Harmless: harmless})
+		}
+		have, exists := u.here.Users[user.Name]
+		secret, hasKey := have.Keys[user.Name]
+		removal, removed := removals[user.Name]
+		switch {
+		case hasKey && secret != user.Secret && secret != clusterconfig.Hidden:
+			note(false, "its key has another secret here, which stays")
+		case hasKey:
+		case removed && exists && !removal.WithUser:
+			note(true, "its key was removed here, and stays so")
+		case removed:
+			note(true, "it was removed here, and stays so")
+			continue
+		case exists && (len(have.Keys) > 0 || len(have.Grants) > 0), keys[user.Name], user.Name == "root", slices.Contains(root, user.Name):
+			note(false, "another user here has that name or access key")
+			continue
+		default: // one that exists is from a run that ended before its key
+			want.Users[user.Name] = clusterconfig.User{Keys: map[string]string{user.Name: user.Secret}}
+			u.added++
+		}
+		if !user.CreatesBuckets && u.here.Limits[user.Name].Buckets == nil { // any user here could otherwise
+			want.Limits[user.Name] = api.Limits{Buckets: new(int64(0))}
+		}
+		if isAdmin := have.Grants[api.AllBuckets] == "owner"; user.Administers && !isAdmin {
+			note(false, "its administrative actions have no counterpart but all of them, which the role owner in '*' grants")
+		} else if user.AllBuckets && have.Grants[api.AllBuckets] == "" {
+			note(true, "its policy for all buckets covers only the imported ones")
+		}
+		u.names = append(u.names, user.Name)
+	}
+	plan, err := u.here.Compare(want, clusterconfig.Options{})
+	if err == nil {
+		err = plan.Check(ctx, to)
+	}
+	if err == nil && !dryRun {
+		err = plan.Apply(ctx, to)
+	}
+	if err != nil {
+		return fmt.Errorf("adding the users: %w", err)
+	}
+	return nil
+}
+
+// rootKeys returns root's access keys, which a configuration does not show.
+func rootKeys(ctx context.Context, to *api.Client) (ids []string, err error) {
+	all, err := to.Users(ctx)
+	for _, u := range all.Users {
+		for _, key := range u.Keys {
+			if u.Name == "root" {
+				ids = append(ids, key.ID)
+			}
+		}
+	}
+	return ids, err
+}
+
+// applyRoles makes the roles of the imported users in a bucket follow the export, unless they were changed here.
+func (s *settingsImport) applyRoles(ctx context.Context, want map[string]string) error {
+	names := slices.Concat(slices.Collect(maps.Keys(want)), slices.Collect(maps.Keys(s.note.Roles)))
+	slices.Sort(names)
+	next := map[string]string{}
+	maps.Copy(next, want)
+	for _, name := range slices.Compact(names) {
+		theirs, ours, last := want[name], s.users.here.Users[name].Grants[s.target], s.note.Roles[name]
+		switch {
+		case theirs == ours || theirs == last:
+		case ours != last:
+			s.result.unset++
+			s.printAboutBucket("missing", "user %q: its role was set both here and at the source, so %q stays", name, ours)
+			if next[name] = last; last == "" {
+				delete(next, name)
+			}
+		case !s.DryRun:
+			if err := s.to.Grant(ctx, name, api.Grant{Bucket: api.Name(s.target), Role: cmp.Or(theirs, "none")}); err != nil {
+				return fmt.Errorf("the role of %q in %s: %w", name, s.target, err)
+			}
+		}
+	}
+	s.note.Roles = next
+	return s.saveNote(ctx)
+}
