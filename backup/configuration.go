@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -43,6 +44,9 @@ func (d *Dir) SaveConfigurationOf(cluster api.Cluster, sealed []byte) (name stri
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
+	if err := writeOrder(dir, append(taken, name)); err != nil {
+		return "", err
+	}
 	f, err := os.CreateTemp(dir, newPiece)
 	if err != nil {
 		return "", err
@@ -57,7 +61,35 @@ func (d *Dir) SaveConfigurationOf(cluster api.Cluster, sealed []byte) (name stri
 	return name, syncEach(dir, d.path)
 }
 
-// Configurations lists the names of the sealed configurations, oldest first.
+// orderFile lists the configurations in the order in which they were saved. It exists only once a wrong
+// clock has made that differ from the order of their names. A restore needs it to learn from the later
+// ones which users have been removed.
+const orderFile = "ORDER"
+
+func writeOrder(dir string, names []string) error {
+	path := filepath.Join(dir, orderFile)
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) && slices.IsSorted(names) {
+		return nil
+	}
+	return replaceFile(path, nil, []byte(strings.Join(names, "\n")+"\n"))
+}
+
+// applyOrder sorts configurations by the file. Those that it lacks were added later, by an earlier release.
+func applyOrder(dir string, all []configuration) error {
+	text, err := os.ReadFile(filepath.Join(dir, orderFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	names := strings.Fields(string(text))
+	rank := map[string]int{} // negative, so that the others come last
+	for i, name := range names {
+		rank[name] = i - len(names)
+	}
+	slices.SortStableFunc(all, func(a, b configuration) int { return rank[a.name] - rank[b.name] })
+	return err
+}
+
+// Configurations lists the names of the sealed configurations in the order in which they were saved.
 func (d *Dir) Configurations() (names []string, err error) {
 	all, err := d.configurations()
 	for _, c := range all {
@@ -95,7 +127,7 @@ func (d *Dir) configurations() (all []configuration, err error) {
 			all = append(all, configuration{name, sum, filepath.Join(dir, f.Name())})
 		}
 	}
-	return all, err
+	return all, cmp.Or(err, applyOrder(dir, all))
 }
 
 func (c configuration) read() ([]byte, error) {
@@ -118,22 +150,24 @@ func (d *Dir) checkConfigurations(found chan<- Problem) {
 	}
 }
 
-// expiredConfigurations returns those that were current neither at one of the times nor at now or
-// later. The predecessor of a damaged one stays with it.
+// expiredConfigurations returns those that are not the last one, and were current neither at one of the
+// times nor at now or later. The predecessor of a damaged one stays with it.
 func (d *Dir) expiredConfigurations(times []time.Time, now time.Time) ([]configuration, error) {
 	all, err := d.configurations()
 	needed := map[configuration]bool{}
-	for _, t := range slices.Concat(times, []time.Time{now}) {
-		at := t.UTC().Format(nameFormat)
-		for _, c := range slices.Backward(all) {
-			if c.name > at {
-				continue
-			}
+	needLast := func(list []configuration) {
+		for _, c := range slices.Backward(list) {
 			needed[c] = true
 			if _, err := c.read(); err == nil {
 				break
 			}
 		}
+	}
+	needLast(all)
+	byDate := slices.SortedFunc(slices.Values(all), func(a, b configuration) int { return cmp.Compare(a.name, b.name) })
+	for _, t := range slices.Concat(times, []time.Time{now}) {
+		at := t.UTC().Format(nameFormat)
+		needLast(slices.DeleteFunc(slices.Clone(byDate), func(c configuration) bool { return c.name > at }))
 	}
 	present := now.UTC().Format(nameFormat)
 	return slices.DeleteFunc(all, func(c configuration) bool { return needed[c] || c.name > present }), err

@@ -16,7 +16,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/backup"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
+	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -178,6 +180,47 @@ func TestBackupRepairsWhatWasMovedAway(t *testing.T) {
 		}
 	}
 	s.wantSnapshotCount(1)
+}
+
+func TestBackupStaysConsistentUnderAQuotaForSnapshots(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	s.must(s.Client.SetQuota(t.Context(), "box", api.Quota{SnapshotBytes: 1000}))
+	for i := range 3 {
+		s.write("box", "large", strings.Repeat(fmt.Sprint(i), 100_000))
+		if code, _, said := s.run("backup", "create", dir, "box", "-q"); code != exitOK || said != "" {
+			t.Fatalf("run %d exits with %d: %s", i, code, said)
+		}
+	}
+	s.wantSnapshotCount(1)
+	s.ok("backup", "restore", dir, "box", "--as", "back")
+	s.wantHistory("back", s.history("box"))
+}
+
+func TestBackupOfAMirrorsTargetFollowsItsPoints(t *testing.T) {
+	source, dir := newSession(t), t.TempDir()
+	empty, _ := testnode.Start(t, "", server.Options{})
+	target := session{empty}
+	source.Put("box", "unchanged")
+	target.ok("mb", "box")
+	source.Check(source.Client.SetRemote(t.Context(), "dr", api.NewRemote{Endpoints: []string{"http://" + target.Addr}}))
+	source.ok("mirror", "add", "box", "dr/box", "--every", "1s")
+	for _, key := range []string{"one", "two", "three"} {
+		source.Put("box", key)
+		target.awaitMirror(func(m api.Mirror) bool {
+			_, err := target.Client.Head(t.Context(), "box", api.SnapshotsDir+"/"+m.Snapshot+"/"+key, api.Conditions{})
+			return err == nil
+		})
+		for range 2 { // mostly of one point
+			if code, _, said := target.run("backup", "create", dir, "box", "-q"); code != exitOK || said != "" {
+				t.Fatalf("the backup exits with %d: %s", code, said)
+			}
+		}
+	}
+	target.ok("backup", "restore", dir, "box", "--as", "back")
+	if got := target.Keys("back"); got != source.Keys("box") {
+		t.Errorf("the backup has %s", got)
+	}
+	target.Put("back", "it is writable")
 }
 
 func TestNewestBackupHasTheNewestState(t *testing.T) {

@@ -57,9 +57,17 @@ func (f *restoreFlags) add(c *cobra.Command) {
 // configurationOf opens the configuration that was saved before the newest of some snapshots.
 func (f *restoreFlags) configurationOf(dir *backup.Dir, chosen []backup.Snapshot, key *clusterconfig.Key) (*clusterconfig.Document, error) {
 	names, err := dir.Configurations()
-	names = slices.DeleteFunc(names, func(name string) bool {
-		return !slices.ContainsFunc(chosen, func(s backup.Snapshot) bool { return name <= s.Name })
-	})
+	own := map[string]bool{} // a snapshot's is the last one by date, since one clock has dated both
+	for _, s := range chosen {
+		latest := ""
+		for _, name := range names {
+			if name <= s.Name {
+				latest = max(latest, name)
+			}
+		}
+		own[latest] = true
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return !own[name] })
 	switch {
 	case err != nil:
 		return nil, err
@@ -81,10 +89,7 @@ const deletedNote = "note: bucket %s was deleted before the last backup, so it i
 // laterConfigurations opens those of the same cluster that were saved after the chosen one, oldest first.
 func (a *app) laterConfigurations(dir *backup.Dir, chosen string, from *clusterconfig.Document, key *clusterconfig.Key) (later []*clusterconfig.Document, _ error) {
 	names, err := dir.Configurations()
-	for _, name := range names {
-		if name <= chosen {
-			continue
-		}
+	for _, name := range names[slices.Index(names, chosen)+1:] {
 		var d *clusterconfig.Document
 		sealed, err := dir.Configuration(name)
 		if err == nil {

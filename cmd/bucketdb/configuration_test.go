@@ -114,6 +114,29 @@ func TestRestoreBringsBackNothingThatWasRemoved(t *testing.T) {
 	wantOutput(t, fresh.ok("user", "list"), "box:write")
 }
 
+func TestRestoreKnowsTheRemovalsAfterABackupWithAWrongDate(t *testing.T) {
+	old, fresh, key := configuredSession(t)
+	dir := t.TempDir()
+	old.ok("cluster", "key", key)
+	old.ok("backup", "create", dir, "box")
+	old.Shell(dir, `for f in configurations/2* snapshots/box/2*; do mv $f $(dirname $f)/3${f##*/2}; done`) // a thousand years ahead
+	old.ok("user", "rm", "ana")
+	old.ok("user", "add", "ben")
+	old.ok("backup", "create", dir, "other")
+	names := strings.Fields(old.ok("backup", "list", dir, "--configurations"))
+	if len(names) != 2 || names[0] < names[1] {
+		t.Fatalf("the configurations are %q", names)
+	}
+
+	restore := []string{"backup", "restore", dir, "--with-configuration", "--key-file", key}
+	_, out, _ := fresh.run(restore...)
+	wantOutput(t, out, "configuration of "+names[1], "ben")
+	wantOutput(t, fresh.ok(append(restore, "box", "--yes")...), "configuration of "+names[0])
+	if users := fresh.ok("user", "list"); strings.Contains(users, "ana") {
+		t.Errorf("a removed user is back:\n%s", users)
+	}
+}
+
 func TestCommandsForAllBuckets(t *testing.T) {
 	source, target, key := configuredSession(t)
 	source.Check(source.Client.SetRemote(t.Context(), "dr", api.NewRemote{Endpoints: []string{"http://" + target.Addr}}))

@@ -106,6 +106,27 @@ func TestUndoSnapshotRestoresWhatWasReplacedUntilItExpires(t *testing.T) {
 	})
 }
 
+func TestBackupSnapshotExpires(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		cfg, ctx := NewConfig(t), t.Context()
+		host := sim.Net(t).NewHost()
+		cfg.Env.WallClock = host.WallClock
+		n := OpenNode(t, cfg)
+		_, err := n.CreateBucket(ctx, "box", "me")
+		Must(t, err)
+		for days, name := range []string{"first", "second"} {
+			host.SetWallClockAhead(time.Duration(days) * 24 * time.Hour)
+			Must(t, n.ConfirmClock(host.WallClock()))
+			_, err := n.CreateBackupSnapshot(ctx, "box", name, "saver")
+			Must(t, err)
+		}
+		host.SetWallClockAhead((8*24 + 1) * time.Hour)
+		Must(t, n.ConfirmClock(host.WallClock()))
+		n.Parts.Snapshots.Wake(0)
+		WaitFor(t, "only the first to expire", func() bool { return slices.Equal(snapshotNames(t, n), []string{"second"}) })
+	})
+}
+
 func TestUndoSnapshotGoesOnlyWithItsBucket(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		for _, api := range []string{"DeleteBucket", "Rmdir"} {
