@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
@@ -74,6 +75,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "user-limits", write: writeUserLimits, verify: verifyUserLimits, tryEarly: setUserLimits, needs: formats.UserLimits},
 		{name: "site", write: writeSite, verify: verifySite, tryEarly: acceptSite, needs: formats.Sites},
 		{name: "disabled-user", write: writeDisabledUser, verify: verifyDisabledUser, tryEarly: disableUser, needs: formats.Standby},
+		{name: "imported-version", write: writeImportedVersion, verify: verifyImportedVersion, tryEarly: importVersion, needs: formats.History},
 		{name: "version-acls", write: writeVersionACLs, verify: verifyVersionACLs},
 		{name: "queued-log", write: writeQueuedLog, verify: verifyQueuedLog, tryEarly: claimRoot, needs: formats.QueuedLog},
 		{name: "paused-job", write: writePausedJob, verify: verifyPausedJob},
@@ -250,5 +252,24 @@ func writeDisabledUser(t *testing.T, f recordFixture) { check(t, disableUser(t, 
 func verifyDisabledUser(t *testing.T, f recordFixture) {
 	if list, err := f.rest.Users(t.Context()); !slices.ContainsFunc(list.Users, func(u api.User) bool { return u.Name == f.bucket && u.Disabled }) {
 		t.Errorf("the users are %+v: %v", list, err)
+	}
+}
+
+// importedID is older than the versioning of any bucket here.
+func importedID() string { return api.VersionIDAt(time.Unix(1e9, 0), false) }
+
+func importVersion(t *testing.T, f recordFixture) error {
+	_, err := f.rest.SetVersioning(t.Context(), f.bucket, true)
+	check(t, err)
+	file := api.Inode{Inode: &object.Inode{Type: object.TypeRegular, Mode: 0o644}}
+	_, err = f.rest.PutVersion(t.Context(), f.bucket, api.NewVersion{Entry: api.HistoryEntry{Key: "imported", ID: importedID(), Node: file}}, nil)
+	return err
+}
+
+func writeImportedVersion(t *testing.T, f recordFixture) { check(t, importVersion(t, f)) }
+
+func verifyImportedVersion(t *testing.T, f recordFixture) {
+	if page, err := f.rest.Versions(t.Context(), f.bucket, api.ListOptions{Prefix: "imported"}); err != nil || len(page.Versions) != 1 || page.Versions[0].ID != importedID() {
+		t.Errorf("the versions are %+v: %v", page.Versions, err)
 	}
 }

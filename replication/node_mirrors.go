@@ -30,6 +30,12 @@ func (n *Node) SetMirror(ctx context.Context, bucket string, s api.MirrorSetting
 	return m, object.WithOp(err, "add mirror", bucket, "")
 }
 
+// LimitMirror bounds what a source may impose on a bucket while that is its target.
+func (n *Node) LimitMirror(ctx context.Context, bucket string, l api.MirrorLimits) (api.Mirror, error) {
+	m, err := n.mirrors.Limit(ctx, bucket, l)
+	return m, object.WithOp(err, "limit mirror", bucket, "")
+}
+
 // RemoveMirror ends a bucket's part in a mirror. A read-only bucket becomes writable in the background.
 func (n *Node) RemoveMirror(ctx context.Context, bucket string) error {
 	return object.WithOp(n.mirrors.Remove(ctx, bucket), "remove mirror", bucket, "")

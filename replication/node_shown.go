@@ -6,6 +6,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/mirror"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/history"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -47,29 +48,18 @@ func (n *Node) readDir(ctx context.Context, dir object.InodeID, cursor string, l
 	return live()
 }
 
-// statShown describes a version of an object of a target: the one that its point has, or a noncurrent one
-// from before it became a target. ok is false for the latter.
-func (n *Node) statShown(ctx context.Context, base *snapshots.Tree, key, id string) (o Object, ok bool, err error) {
-	o, err = base.Stat(ctx, key)
-	if id == "" || err != nil && !object.IsKind(err, object.KindNotFound) {
-		return o, true, err
-	}
-	root := base.Snapshot().Root
-	if n.cluster.Versioning(root) == nil && id == NullVersion {
-		return o, true, err
-	}
-	return o, err == nil && n.versions.VersionID(root, o.Inode) == id, nil
+// shownVersions is history.Service.Shown.
+func (n *Node) shownVersions(ctx context.Context, bucket string) (history.Stored, error) {
+	return byKey(ctx, n, bucket, func(base *snapshots.Tree) (history.Stored, error) { return base, nil }, func() (history.Stored, error) { return nil, nil })
 }
 
 // openShown is OpenVersion in a target.
 func (n *Node) openShown(ctx context.Context, base *snapshots.Tree, key, id string) (*Reader, error) {
-	switch o, ok, err := n.statShown(ctx, base, key, id); {
-	case err != nil:
+	o, err := base.AtVersion(id).Stat(ctx, key)
+	if err != nil {
 		return nil, err
-	case ok:
-		return n.mirrors.OpenShown(ctx, base, o.Inode)
 	}
-	return n.versions.OpenVersion(ctx, base.Snapshot().Bucket, key, id)
+	return n.mirrors.OpenShown(ctx, base, o.Inode)
 }
 
 // showLabels gives the inodes of a target the labels that they have in its point, which may have files that

@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -29,7 +30,11 @@ func (n *Node) Keeps(i *object.Inode) bool {
 
 // LatestMarker returns the id of the delete marker that hides a key, or "".
 func (n *Node) LatestMarker(ctx context.Context, bucket, key string) string {
-	return n.versions.LatestMarker(ctx, bucket, key)
+	id, _ := byKey(ctx, n, bucket, func(base *SnapshotTree) (string, error) {
+		newest, _, err := base.FindNoncurrent(ctx, key, "")
+		return versions.MarkerAbove(newest), err
+	}, func() (string, error) { return n.versions.LatestMarker(ctx, bucket, key), nil })
+	return id
 }
 
 // SetVersioning enables or suspends versioning in a bucket.
@@ -121,13 +126,8 @@ func (n *Node) OpenVersion(ctx context.Context, bucket, key, id string) (r *Read
 
 // StatVersion describes a version of an object.
 func (n *Node) StatVersion(ctx context.Context, bucket, key, id string) (o Object, err error) {
-	live := func() (Object, error) { return n.versions.StatVersion(ctx, mutationOf(ctx), bucket, key, id) }
-	return readByKey(ctx, n, bucket, func(base *SnapshotTree) (Object, error) {
-		if o, ok, err := n.statShown(ctx, base, key, id); ok {
-			return o, err
-		}
-		return live()
-	}, live)
+	return readByKey(ctx, n, bucket, func(base *SnapshotTree) (Object, error) { return base.AtVersion(id).Stat(ctx, key) },
+		func() (Object, error) { return n.versions.StatVersion(ctx, mutationOf(ctx), bucket, key, id) })
 }
 
 // EndVersion deletes a listed version for good, if it is still noncurrent.

@@ -300,7 +300,7 @@ func (n *Node) wireTree() {
 		Log: n.log, MaxObjectSize: n.cfg.MaxObjectSize,
 	}
 	n.history = &history.Service{
-		Current: n,
+		Current: n, Shown: n.shownVersions,
 		Cluster: n.cluster, Coord: n.coord, Paths: n.paths, Listing: n.listing,
 		Versions: n.versions, Pipeline: n.pipeline, Objects: n.objects,
 	}

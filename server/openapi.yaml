@@ -816,6 +816,16 @@ paths:
       responses:
         "200": {description: The mirror, content: {application/json: {schema: {$ref: "#/components/schemas/Mirror"}}}}
         default: {$ref: "#/components/responses/Problem"}
+    patch:
+      tags: [mirrors]
+      operationId: limitMirror
+      summary: Bound what a source may impose on its target
+      description: >-
+        Requires an administrator. A point with a longer retention does not arrive.
+      requestBody: {required: true, content: {application/json: {schema: {type: object, additionalProperties: false, properties: {max_retention_days: {type: integer, description: 0 is the default}}}}}}
+      responses:
+        "200": {description: The mirror, content: {application/json: {schema: {$ref: "#/components/schemas/Mirror"}}}}
+        default: {$ref: "#/components/responses/Problem"}
     delete:
       tags: [mirrors]
       operationId: removeMirror
@@ -2682,6 +2692,8 @@ components:
         every_seconds: {type: number}
         rate: {type: integer, format: int64, description: "bytes per second, after compression; 0 is unlimited"}
         allow_unencrypted: {type: boolean, description: "send encrypted data without TLS, and into a bucket that does not encrypt"}
+        history: {type: boolean, description: "carry versions, delete markers, locks and SSE-C objects, for good; a new mirror does so by default"}
+        no_history: {type: boolean, description: add a new mirror without them}
     Mirror:
       type: object
       required: [bucket, state, every_seconds, lag_seconds]
@@ -2694,6 +2706,9 @@ components:
         every_seconds: {type: number}
         rate: {type: integer, format: int64, description: "bytes per second, after compression; 0 is unlimited"}
         allow_unencrypted: {type: boolean, description: "send encrypted data without TLS, and into a bucket that does not encrypt"}
+        history: {type: boolean, description: it is to carry history}
+        has_history: {type: boolean, description: the last complete point has carried it}
+        max_retention_days: {type: integer, description: "at a target, how far ahead its source may lock a version"}
         snapshot: {type: string, description: has the last complete point; absent during the first copy}
         transferring: {type: boolean}
         lag_seconds: {type: number, description: since the source was as the target shows it}
@@ -2757,6 +2772,8 @@ components:
         every_seconds: {type: number}
         rate: {type: integer, format: int64, description: bytes per second of all buckets together}
         allow_unencrypted: {type: boolean}
+        history: {type: boolean, description: as for one bucket}
+        no_history: {type: boolean, description: as for one bucket}
         exclude: {type: array, items: {type: string}, description: patterns of bucket names}
         key: {type: string, description: "an age recipient for which the configuration is sealed, in place of the cluster's key"}
     SiteOutbound:
@@ -2778,6 +2795,7 @@ components:
         quota: {$ref: "#/components/schemas/Quota"}
         schedule: {$ref: "#/components/schemas/SnapshotSchedule"}
         storage: {$ref: "#/components/schemas/Storage"}
+        max_retention_days: {type: integer, description: "how far ahead the site may lock a version; 0 is the default"}
     SiteInbound:
       type: object
       additionalProperties: false

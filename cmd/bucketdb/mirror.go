@@ -29,14 +29,14 @@ With '*' in place of a bucket, these commands act on all buckets and on the conf
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	c.AddCommand(a.mirrorAddCommand(), a.mirrorStatusCommand(), a.mirrorPromoteCommand(), a.mirrorDemoteCommand(),
-		a.mirrorAcceptCommand(), a.mirrorConfigurationsCommand(), a.mirrorDrillCommand(), a.mirrorVerifyCommand(), a.mirrorRmCommand())
+		a.mirrorAcceptCommand(), a.mirrorLimitCommand(), a.mirrorConfigurationsCommand(), a.mirrorDrillCommand(), a.mirrorVerifyCommand(), a.mirrorRmCommand())
 	return c
 }
 
 func (a *app) mirrorAddCommand() *cobra.Command {
 	var s api.MirrorSettings
 	var all siteFlags
-	every := age(time.Minute)
+	every, history := age(time.Minute), true
 	c := &cobra.Command{
 		Use:   "add BUCKET REMOTE/BUCKET | '*' REMOTE",
 		Short: "Mirror a bucket to a remote, or change its mirror's settings",
@@ -44,12 +44,18 @@ func (a *app) mirrorAddCommand() *cobra.Command {
 of this one. The cluster sends in the background. For a bucket that has this mirror already, the
 command changes the settings that it names, and keeps the others. Only an administrator may run it.
 
+A new mirror carries history: noncurrent versions, delete markers, locks and SSE-C objects. One that
+lacks it gets it with --history, and keeps it from then on.
+
 With '*', the cluster mirrors all buckets, present and future, and its sealed configuration. The
 remote creates the targets, after 'bucketdb mirror accept' there. The command waits until each
 bucket has one.`,
 	}
 	a.adminCommand(c, 2, func(ctx context.Context, client *api.Client, args []string) (string, error) {
 		s.Remote, s.RemoteBucket, _ = strings.Cut(strings.TrimSuffix(args[1], "/"), "/")
+		if c.Flags().Changed("history") {
+			s.History, s.NoHistory = history, !history
+		}
 		if s.EverySeconds = time.Duration(every).Seconds(); args[0] == api.AllBuckets {
 			if s.Remote == "" || s.RemoteBucket != "" {
 				return "", cli.Usagef("the target is %q; for all buckets, give only the remote's name", args[1])
@@ -73,6 +79,7 @@ bucket has one.`,
 	all.add(c)
 	c.Flags().Var(&every, "every", "send the changes at this interval")
 	c.Flags().Var((*size)(&s.Rate), "rate", "send at most this many bytes per second, after compression; 0 is unlimited")
+	c.Flags().BoolVar(&history, "history", true, "carry versions, delete markers, locks and SSE-C objects; an existing mirror stays as it is without this flag")
 	c.Flags().BoolVar(&s.AllowUnencrypted, "allow-unencrypted", false, "send encrypted data without TLS, and into a bucket that does not encrypt")
 	return c
 }
@@ -97,6 +104,9 @@ func mirrorSettingsText(s api.MirrorSettings) string {
 	}
 	if s.AllowUnencrypted {
 		text += ", with --allow-unencrypted"
+	}
+	if !s.History {
+		text += ", without versions and locks"
 	}
 	return text
 }
@@ -159,8 +169,8 @@ func (a *app) printMirrors(list mirrorStatus) error {
 func describeMirror(m api.Mirror) [][2]string {
 	rows := [][2]string{{"bucket", cli.Quote(m.Bucket)}, {"state", mirrorStateText(m)}, {"lag", lagText(m)},
 		{"last success", lastSuccessText(m)}, {"last error", lastErrorText(m)}, {"snapshot", m.Snapshot}, {"unsent changes", m.Saved},
-		{"displaced SSE-C objects", m.CustomerKeySnapshot}}
-	if m.Remote != "" || m.LeftOut != (api.MirrorLeftOut{}) {
+		{"displaced SSE-C objects", m.CustomerKeySnapshot}, {"history", historyText(m)}}
+	if m.Remote != "" && !m.HasHistory || m.LeftOut != (api.MirrorLeftOut{}) {
 		rows = append(rows, [2]string{"left out", leftOutText(m.LeftOut)})
 	}
 	if m.Remote == "" {
@@ -282,7 +292,8 @@ func (a *app) mirrorVerifyCommand() *cobra.Command {
 		Use:   "verify BUCKET|'*'",
 		Short: "Compare a source with its target by checksum",
 		Long: `Read the last complete point on both sides, and compare names, attributes, links and the SHA-256
-of all content. Run it at the source. Only checksums travel, and the mirror continues meanwhile.
+of all content, and with history also versions, their IDs and their locks. Run it at the source.
+Only checksums travel, and the mirror continues meanwhile.
 If the mirror is failing or behind, that point is old, and the command warns. With '*', it compares
 every bucket that this cluster sends. If it is interrupted, it prints the key from which --from
 continues.

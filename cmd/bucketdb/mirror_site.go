@@ -46,7 +46,8 @@ func (a *app) mirrorAll(ctx context.Context, client *api.Client, s api.MirrorSet
 	slices.Sort(f.exclude)
 	f.exclude = slices.Compact(f.exclude)
 	f.exclude = slices.DeleteFunc(f.exclude, func(pattern string) bool { return slices.Contains(f.include, pattern) })
-	settings := api.SiteMirror{Remote: s.Remote, EverySeconds: s.EverySeconds, Rate: s.Rate, AllowUnencrypted: s.AllowUnencrypted, Exclude: f.exclude}
+	settings := api.SiteMirror{Remote: s.Remote, EverySeconds: s.EverySeconds, Rate: s.Rate, AllowUnencrypted: s.AllowUnencrypted, Exclude: f.exclude,
+		History: s.History, NoHistory: s.NoHistory}
 	if i := slices.IndexFunc(f.include, settings.Excludes); i >= 0 {
 		return "", cli.Usagef("%q would stay excluded: --include takes back one of %q", f.include[i], f.exclude)
 	}
@@ -80,7 +81,7 @@ func (a *app) keyOfMirror(ctx context.Context, client *api.Client, site api.Site
 }
 
 func settingsOfSite(s api.SiteMirror) api.MirrorSettings {
-	return api.MirrorSettings{EverySeconds: s.EverySeconds, Rate: s.Rate, AllowUnencrypted: s.AllowUnencrypted}
+	return api.MirrorSettings{EverySeconds: s.EverySeconds, Rate: s.Rate, AllowUnencrypted: s.AllowUnencrypted, History: s.History}
 }
 
 func outboundText(out api.SiteOutbound) string {
@@ -221,6 +222,7 @@ Buckets that the site has deleted stay here, and share --buckets times --quota w
 	f.IntVar(&t.Schedule.Hourly, "hourly", 24, "how many hourly snapshots each keeps")
 	f.IntVar(&t.Schedule.Daily, "daily", 7, "how many daily snapshots each keeps")
 	f.IntVar(&t.Schedule.Weekly, "weekly", 0, "how many weekly snapshots each keeps")
+	f.Var((*retentionDays)(&t.MaxRetentionDays), "max-retention", "the longest retention that it may impose, such as 90d or 30y (default 10y)")
 	f.StringVar(&scheme, "scheme", "", "storage `SCHEME` of the new buckets, such as rs:4+2 (default: three copies)")
 	return c
 }
@@ -235,6 +237,7 @@ func keepTerms(t *api.SiteTerms, old api.SiteTerms, given func(flag string) bool
 		"quota-snapshots": func() { t.Quota.SnapshotBytes = old.Quota.SnapshotBytes },
 		"hourly":          func() { t.Schedule.Hourly = old.Schedule.Hourly },
 		"daily":           func() { t.Schedule.Daily = old.Schedule.Daily },
+		"max-retention":   func() { t.MaxRetentionDays = old.MaxRetentionDays },
 		"weekly":          func() { t.Schedule.Weekly = old.Schedule.Weekly },
 	} {
 		if !given(flag) {

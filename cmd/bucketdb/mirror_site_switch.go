@@ -136,7 +136,9 @@ func (a *app) printPromotion(p *sites.Promotion) error {
 		oldest := slices.MaxFunc(behind, func(a, b api.Mirror) int { return cmp.Compare(a.LagSeconds, b.LagSeconds) })
 		text += fmt.Sprintf(" The oldest point is that of %s, from %s ago; later changes are not here.", cli.Quote(oldest.Bucket), seconds(oldest.LagSeconds).Round(time.Second))
 	}
-	text += fmt.Sprintf("\nOnly the other site has %s, and the retention of %s.", leftOutText(p.AtSource.MirrorLeftOut), plural(int(p.AtSource.RetainedObjects), "object"))
+	if slices.ContainsFunc(p.Buckets, func(m api.Mirror) bool { return !m.HasHistory }) {
+		text += fmt.Sprintf("\nOnly the other site has %s, and the retention of %s.", leftOutText(p.AtSource.MirrorLeftOut), plural(int(p.AtSource.RetainedObjects), "object"))
+	}
 	if p.Resumes != nil {
 		text += "\nThe mirror to " + cli.Quote(p.Resumes.Remote) + " resumes once all of this is done."
 	}
@@ -167,8 +169,11 @@ func (a *app) demoteAll(ctx context.Context, o sites.Operator, yes bool) (string
 			fmt.Fprintf(a.io.out, "%s: the snapshot %s has its unsent changes.\n", cli.Quote(m.Bucket), cli.Quote(m.Saved))
 		}
 	}
-	text := fmt.Sprintf("Demoted %s, whose %s stay here.\nWhile this site stands by, only these can administer and promote it: %s.", plural(len(d.Buckets), "bucket"), leftOutText(left),
-		strings.Join(d.Promoters, ", "))
+	text := "Demoted " + plural(len(d.Buckets), "bucket")
+	if left != (api.MirrorLeftOut{}) {
+		text += ", whose " + leftOutText(left) + " stay here"
+	}
+	text += fmt.Sprintf(".\nWhile this site stands by, only these can administer and promote it: %s.", strings.Join(d.Promoters, ", "))
 	if !d.Sends() {
 		text += "\nAny user or key that was removed here since the promotion stays out of the next one, unless that has --revive."
 	}

@@ -71,8 +71,8 @@ With '*', the command promotes all buckets of the other site, and applies its co
 applications connect with the keys that they have. It only shows the differences until you pass
 --yes. The other site's users get exactly the access that its configuration gave, except what was
 removed at either site, and those that it lacks are disabled. This site's own users keep theirs.
-The command turns on no lifecycle rule that this site did not have, and no snapshot schedule,
-webhook or object lock. Run it again to resume it.
+The command turns on no lifecycle rule that this site did not have, and no snapshot schedule or
+webhook. Object lock arrives only with the history of a bucket. Run it again to resume it.
 
 The exit code is 0 when the bucket is writable (with --no-wait: when the change is recorded).`,
 	}, mirrorSwitch{

@@ -52,16 +52,25 @@ func TestMirrorCommands(t *testing.T) {
 	source.fails(exitFailure, "copy", "mirror", "add", "box", "dr/copy")
 	prints(source, "No bucket has a mirror", "mirror", "status")
 	target.ok("mb", "copy")
-	prints(source, "every 1h", "mirror", "add", "box", "dr/copy", "--every", "1h", "--rate", "1M")
-	for deadline := time.Now().Add(time.Minute); strings.Contains(source.ok("mirror", "status", "box"), "never"); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal(source.ok("mirror", "status"))
+	prints(source, "every 1h", "mirror", "add", "box", "dr/copy", "--every", "1h", "--rate", "1M", "--history=false")
+	awaitStatus := func(says string) {
+		for deadline := time.Now().Add(time.Minute); !strings.Contains(source.ok("mirror", "status", "box"), says); time.Sleep(10 * time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatal(source.ok("mirror", "status"))
+			}
 		}
 	}
+	awaitStatus("NOT CARRIED: ")
 	prints(source, "every 2h0m0s, at up to 1", "mirror", "add", "box", "dr/copy", "--every", "2h")
 	prints(source, "every 2h0m0s, at up to 1", "mirror", "add", "box", "dr/copy", "--allow-unencrypted")
 	prints(source, "/s, with --allow-unencrypted", "mirror", "add", "box", "dr/copy", "--every", "1h")
 	prints(source, "0 noncurrent versions and 0 SSE-C objects", "mirror", "status")
+	source.ok("mirror", "add", "box", "dr/copy", "--history")
+	awaitStatus("history       carried\n")
+	source.fails(exitFailure, "history", "mirror", "add", "box", "dr/copy", "--history=false")
+	target.fails(exitUsage, "90d or 30y", "mirror", "limit", "copy", "--max-retention", "90")
+	prints(target, "for up to 731 days", "mirror", "limit", "copy", "--max-retention", "2y")
+	prints(target, "retention of up to 731 days", "mirror", "status")
 	prints(source, `"rate":1048576`, "mirror", "status", "--json")
 	prints(source, "mirror", "snapshot", "ls", "box")
 	prints(source, "0 differences", "mirror", "verify", "box")

@@ -133,7 +133,7 @@ func (s *state) renameApart(host *inodeRec, id object.InodeID, newName string) *
 	switch {
 	case r == nil || r.I.IsDir():
 		return failf(object.KindStale, "another client has removed the file since the call was queued")
-	case r.I.Retain.Holds(s.earliest, false):
+	case s.isLocked(r, false):
 		return lockedIn()
 	case !s.labels().Trusts(&host.I): // the name could pass behind the verifier
 		return failf(object.KindUnavailable, "a directory is moving between buckets: try again")

@@ -141,7 +141,7 @@ func (s *state) claimAnchors(g *ClaimGroup) bool {
 }
 
 func (s *state) mayClaimFile(g *ClaimGroup, r *inodeRec) bool {
-	return s.mayClaim(g, r) && !r.I.IsDir() && r.I.Names() > 0 && !r.I.SSE.Customer() && !r.I.Retain.Holds(s.earliest, false)
+	return s.mayClaim(g, r) && !r.I.IsDir() && r.I.Names() > 0 && !r.I.SSE.Customer() && !s.isLocked(r, false)
 }
 
 // claimFile claims a file of a group. The entry may be a late duplicate, so it takes away neither the anchor

@@ -58,6 +58,10 @@ type MirrorPoint struct {
 	// Retained is the number of objects with a retention or a legal hold, if Counted. Since formats.Sites.
 	Retained int64 `cbor:"6,keyasint,omitempty"`
 	Counted  bool  `cbor:"7,keyasint,omitempty"`
+	// History says that it has the versions, the locks and the SSE-C objects. Sent adds that this side has sent
+	// it, so that the other has every version that this one has. Both are since formats.History.
+	History bool `cbor:"8,keyasint,omitempty"`
+	Sent    bool `cbor:"9,keyasint,omitempty"`
 }
 
 // MirrorLeftOut counts what a snapshot has and a mirror does not send.
@@ -119,6 +123,10 @@ type Mirror struct {
 
 	// Target has what a site's target needs since formats.Standby.
 	Target SiteTarget `cbor:"40,keyasint,omitzero"`
+	// History makes a source send that. MaxRetentionDays, unless 0, bounds the locks that a target takes.
+	// Both are since formats.History.
+	History          bool  `cbor:"41,keyasint,omitempty"`
+	MaxRetentionDays int32 `cbor:"42,keyasint,omitempty"`
 
 	// Base is the last complete point. Without Next, a target's bucket is as Base has it.
 	Base MirrorPoint     `cbor:"20,keyasint,omitzero"`

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -124,11 +125,17 @@ func (s *state) isBucketRoot(id object.InodeID) bool {
 }
 
 // imprint gives an inode exactly the attributes that a mirror sends. A bucket's root keeps its owner
-// and its settings.
+// and its settings. Only an Imported one has a version ID and a lock.
 func (s *state) imprint(r *inodeRec, like *object.Inode) *Result {
 	n := &r.I
 	if n.Type != like.Type || n.Type == object.TypeRegular && n.Size != like.Size {
 		return failf(object.KindInvalid, "inode %s has another type or size than the source's", n.ID)
+	}
+	if formats.History.In(s.protocol) && s.isLocked(r, false) { // it has a name in another bucket
+		return locked()
+	}
+	if like.Imported {
+		n.Imported, n.Null, n.Local, n.Retain, r.LockCopied = true, like.Null, like.Local, like.Retain, false
 	}
 	if n.Parent == object.RootInode {
 		n.Xattrs = WithSettingsOf(like.Xattrs, n.Xattrs)
@@ -140,7 +147,10 @@ func (s *state) imprint(r *inodeRec, like *object.Inode) *Result {
 	if n.Split != nil {
 		r.MtimeSet = s.index
 	}
-	s.changed(r)
+	if s.changed(r); like.Imported && like.Ctime != 0 { // a noncurrent version's is when it became one
+		n.Ctime = like.Ctime
+		s.storeInode(r)
+	}
 	return &Result{}
 }
 

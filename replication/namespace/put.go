@@ -330,7 +330,7 @@ func (s *state) move(c *Move) *Result {
 	if c.Exchange {
 		return s.exchange(c, from, to, e, old)
 	}
-	if r := s.inode(e.Inode); r != nil && !c.Back && r.I.Retain.Holds(s.earliest, false) {
+	if r := s.inode(e.Inode); r != nil && !c.Back && s.isLocked(r, false) {
 		return lockedIn()
 	}
 	if c.Over != nil && (old == nil && *c.Over != 0 || old != nil && *c.Over != old.Inode) {

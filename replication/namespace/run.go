@@ -198,7 +198,7 @@ func (s *state) prepareRenamed(h *Renamed) *Result {
 	switch r := s.inode(h.Inode); {
 	case r == nil || r.I.IsDir():
 		return failf(object.KindStale, "another client has removed the file since the call was queued")
-	case r.I.Retain.Holds(s.earliest, false):
+	case s.isLocked(r, false):
 		return lockedIn()
 	}
 	return &Result{}

@@ -102,6 +102,8 @@ type Outbound struct {
 	Completed uint64 `cbor:"8,keyasint,omitempty"`
 	// Key, if set, seals the configuration in place of Site.Key. Since formats.Standby.
 	Key string `cbor:"9,keyasint,omitempty"`
+	// History is as in Mirror. Since formats.History.
+	History bool `cbor:"30,keyasint,omitempty"`
 
 	// Error is why that round has failed, and Refused why the target has refused some buckets, by name.
 	Error          string            `cbor:"10,keyasint,omitempty"`
@@ -139,6 +141,8 @@ type Inbound struct {
 	Quota    control.Quota `cbor:"3,keyasint"`
 	Schedule Schedule      `cbor:"4,keyasint"`
 	Scheme   object.Scheme `cbor:"5,keyasint,omitempty"`
+	// MaxRetentionDays is for the targets that have none of their own. Since formats.History.
+	MaxRetentionDays int32 `cbor:"30,keyasint,omitempty"`
 	// Promoted refuses further buckets and configurations.
 	Promoted  bool          `cbor:"6,keyasint,omitempty"`
 	Promotion Promotion     `cbor:"7,keyasint,omitzero"`

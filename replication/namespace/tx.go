@@ -147,7 +147,7 @@ func (s *state) markMoving(h *Moving, ref *TxRef) *Result {
 	case h.In != nil && *h.In != e.In:
 		return recounted()
 	}
-	if f := s.inode(e.Inode); f != nil && !h.Back && f.I.Retain.Holds(s.earliest, false) {
+	if f := s.inode(e.Inode); f != nil && !h.Back && s.isLocked(f, false) {
 		return lockedIn()
 	}
 	if h.Whiteout != nil {
@@ -204,7 +204,7 @@ func (s *state) hold(h *Hold, ref *TxRef) *Result {
 	if bad := checkCond(&h.Cond, &r.I); bad != nil {
 		return bad
 	}
-	if h.Final && r.I.Retain.Holds(s.earliest, h.Bypass) {
+	if h.Final && s.isLocked(r, h.Bypass) {
 		return locked()
 	}
 	r.Hold, r.Still = ref, h.Still

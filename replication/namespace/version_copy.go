@@ -68,7 +68,7 @@ func (s *state) describeCopy(id object.InodeID, file *object.Inode, bucket objec
 	n := *file
 	n.ETagValue, n.Modified = file.ETag(), file.LastModified()
 	n.ID, n.Version, n.Change, n.Ctime, n.Nlink, n.VersionLinks = id, s.index, s.index, s.now, 1, 1
-	n.Bucket, n.Buckets, n.At, n.Previous, n.CopyOf, n.CopyAt = bucket, nil, nil, 0, 0, 0
+	n.Bucket, n.Buckets, n.At, n.Previous, n.CopyOf, n.CopyAt, n.Local = bucket, nil, nil, 0, 0, 0, false
 	if a.lock(&n); a.Provisional {
 		n.CopyOf, n.CopyAt = file.ID, file.Version
 	}
@@ -86,7 +86,7 @@ func (s *state) completeCopy(id object.InodeID, file *object.Inode) {
 		older.I.CopyOf, older.I.CopyAt = id, copied.I.Version
 		s.storeInode(older)
 	}
-	if r := s.inode(file.ID); r != nil && r.I.Retain.Holds(s.earliest, false) {
+	if r := s.inode(file.ID); r != nil && s.isLocked(r, false) {
 		r.LockCopied = true
 		s.storeInode(r)
 	}

@@ -55,7 +55,7 @@ func (s *state) saveFile(h *SaveFile, ref *TxRef) *Result {
 	if r.I.Btime != h.Btime || r.I.Bucket != h.Label || h.Detach && !slices.Contains(r.SavedAs.spots(), h.Name) {
 		return errReplan()
 	}
-	if h.Unlocked && r.I.Retain.Holds(s.earliest, false) {
+	if h.Unlocked && s.isLocked(r, false) {
 		return lockedIn()
 	}
 	switch h.As {

@@ -14,7 +14,7 @@ func (s *state) file(id object.InodeID) (*inodeRec, *Result) {
 	switch {
 	case bad != nil:
 		return nil, bad
-	case r.I.Retain.Holds(s.earliest, false):
+	case s.isLocked(r, false):
 		return nil, locked()
 	case r.SavedAs != nil || r.Saving != nil:
 		return nil, r.refuseSaved()
@@ -36,6 +36,16 @@ func (s *state) regular(id object.InodeID) (*inodeRec, *Result) {
 		return nil, meet(r.Hold)
 	}
 	return r, nil
+}
+
+// isLocked reports whether a file's object lock stops the entry. Since formats.History it stops no entry of a
+// mirror, which keeps the locked versions of its own bucket itself.
+func (s *state) isLocked(r *inodeRec, bypass bool) bool {
+	if !r.I.Retain.Holds(s.earliest, bypass) {
+		return false
+	}
+	ofMirror := s.generation != 0 && s.covers.fences.of[r.I.Home()].Generation == s.generation
+	return !ofMirror || !formats.History.In(s.protocol) || len(r.I.Buckets) > 1
 }
 
 func locked() *Result {
@@ -352,7 +362,7 @@ func (s *state) setAttr(c *SetAttr) *Result {
 		return bad
 	}
 	if (r.SavedAs != nil || r.Saving != nil) && c.changesDescription() {
-		if r.SavedAs != nil && r.I.Retain.Holds(s.earliest, false) {
+		if r.SavedAs != nil && s.isLocked(r, false) {
 			return locked()
 		}
 		return r.refuseSaved()
@@ -392,10 +402,10 @@ func (c *SetAttr) changesDescription() bool {
 
 // relock changes an inode's lock, and refuses what that forbids.
 func (s *state) relock(r *inodeRec, c *SetAttr) *Result {
-	if (c.SetMeta || c.ContentType != nil || c.Mtime != nil) && r.I.Retain.Holds(s.earliest, false) {
+	if (c.SetMeta || c.ContentType != nil || c.Mtime != nil) && s.isLocked(r, false) {
 		return locked()
 	}
-	if c.Unlocked && r.I.Retain.Holds(s.earliest, false) {
+	if c.Unlocked && s.isLocked(r, false) {
 		return errReplan()
 	}
 	if c.Retain == nil && c.LegalHold == nil {
@@ -425,7 +435,7 @@ func (s *state) relock(r *inodeRec, c *SetAttr) *Result {
 // lastLocked refuses to take the last name from a locked inode. Who keeps versions gives it another one first: this is
 // for a node that has not heard yet that it is to.
 func (s *state) lastLocked(id object.InodeID) *Result {
-	if r := s.inode(id); r != nil && r.I.Nlink <= 1 && !r.LockCopied && r.I.Retain.Holds(s.earliest, false) {
+	if r := s.inode(id); r != nil && r.I.Nlink <= 1 && !r.LockCopied && s.isLocked(r, false) {
 		return &Result{Failed: true, Kind: object.KindConflict, Message: "the object is locked, so its version must be kept", Again: true}
 	}
 	return nil
@@ -496,7 +506,7 @@ func (s *state) setXattr(c *SetXattr) *Result {
 	}
 	_, has := r.I.Xattrs[c.Name]
 	switch {
-	case !s.isMutableXattr(c.Name) && r.I.Retain.Holds(s.earliest, false):
+	case !s.isMutableXattr(c.Name) && s.isLocked(r, false):
 		return locked()
 	case r.Saving != nil, r.SavedAs != nil && !s.isMutableXattr(c.Name):
 		return r.refuseSaved()

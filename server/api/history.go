@@ -152,7 +152,10 @@ func (c *Client) PutVersion(ctx context.Context, bucket string, v NewVersion, co
 			return stored, k.fail(err)
 		}
 	}
-	return stored, c.doJSON(ctx, k, &stored)
+	if err = c.doJSON(ctx, k, &stored); object.IsKind(err, object.KindVersion) { // callers treat it like an older node
+		err = &object.Error{Kind: object.KindNotSupported, Err: err}
+	}
+	return stored, err
 }
 
 // ContentBytes returns how many bytes follow the line.

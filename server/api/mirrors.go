@@ -38,6 +38,16 @@ type MirrorSettings struct {
 	Rate         int64   `json:"rate,omitempty"` // bytes per second, after compression; 0: no limit
 	// AllowUnencrypted lets encrypted data travel without TLS, and into a bucket that does not encrypt.
 	AllowUnencrypted bool `json:"allow_unencrypted,omitempty"`
+	// History makes the mirror carry versions, delete markers, locks and SSE-C objects, for good. A new mirror
+	// does so unless NoHistory is set.
+	History   bool `json:"history,omitempty"`
+	NoHistory bool `json:"no_history,omitempty"`
+}
+
+// MirrorLimits is the body of PATCH /buckets/BUCKET/mirror.
+type MirrorLimits struct {
+	// MaxRetentionDays is how far ahead a source may lock a version in its target. 0 is the default.
+	MaxRetentionDays int32 `json:"max_retention_days,omitempty"`
 }
 
 // MirrorState says what a bucket does in a mirror.
@@ -59,6 +69,9 @@ type Mirror struct {
 	Bucket string      `json:"bucket"`
 	State  MirrorState `json:"state"`
 	MirrorSettings
+	MirrorLimits // of a target
+	// HasHistory says that the last complete point has carried it, which a target of 0.4.0 prevents.
+	HasHistory bool `json:"has_history,omitempty"`
 	// Snapshot has the last complete point on this side. It is "" during the first copy.
 	Snapshot     string `json:"snapshot,omitempty"`
 	Transferring bool   `json:"transferring,omitempty"`
@@ -207,6 +220,17 @@ func (c *Client) SetMirror(ctx context.Context, bucket string, s MirrorSettings)
 		return m, err
 	}
 	k.slow = true
+	err = c.doJSON(ctx, k, &m)
+	return m, err
+}
+
+// LimitMirror bounds what a source may impose on a bucket while that is its target. It needs an administrator.
+func (c *Client) LimitMirror(ctx context.Context, bucket string, l MirrorLimits) (m Mirror, err error) {
+	k, err := mirrorCall("limit mirror", "PATCH", bucket, "").withJSON(l)
+	if err != nil {
+		return m, err
+	}
+	k.since = historySince
 	err = c.doJSON(ctx, k, &m)
 	return m, err
 }

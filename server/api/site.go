@@ -32,6 +32,9 @@ type SiteMirror struct {
 	Exclude []string `json:"exclude,omitempty"`
 	// Key, if set, is the public key that seals the configuration for that site, in place of Site.Key.
 	Key string `json:"key,omitempty"`
+	// These are as in MirrorSettings.
+	History   bool `json:"history,omitempty"`
+	NoHistory bool `json:"no_history,omitempty"`
 }
 
 // Excludes reports whether the mirror leaves a bucket out.
@@ -64,6 +67,8 @@ type SiteTerms struct {
 	Quota    Quota            `json:"quota"`
 	Schedule SnapshotSchedule `json:"schedule"`
 	Storage  *Storage         `json:"storage,omitempty"` // nil means three copies
+	// MaxRetentionDays is as in MirrorLimits.
+	MaxRetentionDays int32 `json:"max_retention_days,omitempty"`
 }
 
 // SiteInbound describes a mirror of all buckets at its target.

@@ -137,6 +137,8 @@ type Inode struct {
 	// Imported means that a copy has brought it with its Btime and Null. It has that version ID even if it is
 	// older than its bucket's versioning.
 	Imported bool `cbor:"44,keyasint,omitempty"`
+	// Local marks a noncurrent version that only this side of a mirror has. No source can change or remove it.
+	Local bool `cbor:"45,keyasint,omitempty"`
 	// Ticket lets a user with only some buckets reach the file after it has lost its last name. It is never stored.
 	Ticket uint64 `cbor:"-"`
 	// Keeps: its bucket keeps versions, so who is about to change the file in place asks for one first. It is never stored.

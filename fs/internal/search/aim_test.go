@@ -27,7 +27,7 @@ var prerequisites = sync.OnceValue(func() map[feature][]feature {
 	add(slices.Concat(featuresOf(mountTasks), featuresOf(mountFaults)), defaultMounts)
 	add(featuresOf(objectTasks), restClients, s3Clients)
 	add(featuresOf(snapshotTasks), snapshots)
-	add(append(featuresOf(siteChanges), wholeSite), mirrors)
+	add(append(featuresOf(siteChanges), wholeSite, mirrorHistory), mirrors)
 	for point := range simhook.Points {
 		add([]feature{hookFeature(point)}, faultPoints)
 	}

@@ -29,20 +29,21 @@ const (
 	pinnedClients   feature = "pinned-clients"
 	tenants         feature = "tenants"
 
-	loneNode     feature = "lone-node"
-	spareNodes   feature = "spare-nodes"
-	upgrades     feature = "upgrade"
-	splits       feature = "splits"
-	shortLeases  feature = "short-leases"
-	versioning   feature = "versioning"
-	wideQuota    feature = "wide-quota"
-	tightQuota   feature = "tight-quota"
-	encryption   feature = "encryption"
-	erasureCodes feature = "erasure-codes"
-	webhooks     feature = "webhooks"
-	mirrors      feature = "mirror"
-	wholeSite    feature = "whole-site"
-	snapshots    feature = "snapshots"
+	loneNode      feature = "lone-node"
+	spareNodes    feature = "spare-nodes"
+	upgrades      feature = "upgrade"
+	splits        feature = "splits"
+	shortLeases   feature = "short-leases"
+	versioning    feature = "versioning"
+	wideQuota     feature = "wide-quota"
+	tightQuota    feature = "tight-quota"
+	encryption    feature = "encryption"
+	erasureCodes  feature = "erasure-codes"
+	webhooks      feature = "webhooks"
+	mirrors       feature = "mirror"
+	wholeSite     feature = "whole-site"
+	mirrorHistory feature = "mirror-history"
+	snapshots     feature = "snapshots"
 
 	largeFiles   feature = "large-files"
 	heldLocks    feature = "held-locks"
@@ -65,7 +66,7 @@ var chances = map[feature]float64{
 	s3Clients: 0.6, restClients: 0.7, pinnedClients: 0.7, tenants: 0.5,
 	loneNode: 0.12, spareNodes: 0.3, upgrades: 0.12, splits: 0.4, shortLeases: 0.25,
 	versioning: 0.4, wideQuota: 0.3, tightQuota: 0.25, encryption: 0.3, erasureCodes: 0.6,
-	webhooks: 0.4, mirrors: 0.35, wholeSite: 0.5, snapshots: 0.6,
+	webhooks: 0.4, mirrors: 0.35, wholeSite: 0.5, mirrorHistory: 0.5, snapshots: 0.6,
 	largeFiles: 0.6, implicitDirs: 0.5, doubleFaults: 0.5, busyOperator: 0.25, ambushes: 0.5, faultPoints: 0.5,
 	smallSizes: 0.7, replacements: 0.5, leakCheck: 0.5, hoarder: 0.4, archivist: 0.25, glutton: 0.3, userRates: 0.3,
 	pausedJobs: 0.4, forcedJobs: 0.4, wrongDates: 0.25, promisedFailures: 0.5, twoOfFive: 0.1,

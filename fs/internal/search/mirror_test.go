@@ -60,7 +60,8 @@ func (s *site) addMirror() bool {
 		return s.mirrorAll(every)
 	}
 	return s.persist("adding the mirror", func() error {
-		_, err := s.admin.SetMirror(s.ctx, bucket, api.MirrorSettings{Remote: "other", RemoteBucket: bucket, EverySeconds: every, AllowUnencrypted: true})
+		_, err := s.admin.SetMirror(s.ctx, bucket, api.MirrorSettings{Remote: "other", RemoteBucket: bucket, EverySeconds: every, AllowUnencrypted: true,
+			NoHistory: !s.adopts(mirrorHistory)})
 		if object.IsKind(err, object.KindInvalid) && s.target().timeline.isUnsettled(time.Now()) { // the kind of any error of a remote
 			err = object.Errorf(object.KindUnavailable, "%v", err)
 		}
@@ -173,8 +174,12 @@ func (w *world) moveClients(source, target *site, how feature) {
 		return
 	}
 	defer w.turns.Release(allTurns)
+	target.inheritVersioning(source)
 	left := estate{}
 	for _, a := range w.arenas.followed() {
+		if how == switchSites {
+			w.checkHistory(a, source, target)
+		}
 		if how == switchSites || a.isUsable() { // in the others, a late change could tear the read
 			left[a] = source.audit(a, false)
 		}
@@ -185,7 +190,7 @@ func (w *world) moveClients(source, target *site, how feature) {
 	for _, a := range w.arenas.list() {
 		w.continueAt(target, a, left[a], how == switchSites)
 	}
-	if source.estate = left; how == failOver { // its unsent changes have left it
+	if source.estate = left; how == failOver || w.has(mirrorHistory) { // its unsent changes have left it, or the other site may delete them
 		source.estate = nil
 	}
 	w.source.Store(target)
@@ -208,7 +213,7 @@ func (w *world) continueAt(s *site, a *arena, sent *model.Tree, planned bool) {
 	if a.abandoned.Load() {
 		return
 	}
-	point := &model.Tree{Files: tree.Files, Renumbered: true, NoSecrets: true}
+	point := &model.Tree{Files: tree.Files, Renumbered: true, NoSecrets: !planned || !w.carriesHistory()}
 	if !planned {
 		a.noteAudit("the point at site "+s.name, point, model.AnyTime, w.clock.Tick())
 	} else if sent == nil || !w.wantSame("a planned switch has lost a change", a.prefix+" at site "+s.name, sent, point) {
@@ -276,6 +281,7 @@ func (w *world) checkMirror() {
 		for a, copied := range target.auditSnapshot(snap, w.arenas.followed(), start, w.clock.Tick()) {
 			if original := source.audit(a, false); original != nil {
 				w.wantSame("a target differs from its source", a.prefix+" at site "+target.name, original, copied)
+				w.checkHistory(a, source, target)
 			}
 		}
 	}

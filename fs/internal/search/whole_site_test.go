@@ -39,7 +39,8 @@ func (w *world) mirrorWholeSites() {
 // mirrorAll leaves out the buckets of the actors that stay at one site.
 func (s *site) mirrorAll(every float64) bool {
 	return s.eventually(ruleMirrorStuck, func() error {
-		out, err := s.operator().Send(s.ctx, api.SiteMirror{Remote: "other", EverySeconds: every, AllowUnencrypted: true, Exclude: []string{"[^w]*"}})
+		out, err := s.operator().Send(s.ctx, api.SiteMirror{Remote: "other", EverySeconds: every, AllowUnencrypted: true, Exclude: []string{"[^w]*"},
+			NoHistory: !s.adopts(mirrorHistory)})
 		if err == nil && out.Error != "" {
 			err = fmt.Errorf("at site %s: %s", s.name, out.Error)
 		}

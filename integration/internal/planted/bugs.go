@@ -56,10 +56,10 @@ var bugs = []bug{
 		"want := *src\n", "want := *src\nif PLANTED {\nwant.Mode = 0o755\n}\n"}},
 		"has the mode 755"},
 	{"a failback loses versions", []edit{{"replication/internal/protect/mirror/settle.go",
-		"if s.note.Demoted != nil {", "if s.note.Demoted != nil && !PLANTED {"}},
+		"if s.note.Demoted != nil && !s.note.Versioned {", "if s.note.Demoted != nil && !s.note.Versioned && !PLANTED {"}},
 		"lost what its mirror does not carry"},
 	{"a failback loses SSE-C objects", []edit{{"replication/internal/protect/mirror/settle.go",
-		"if outcomes[i].unnamed && p.Old.SSE.Customer() {", "if outcomes[i].unnamed && p.Old.SSE.Customer() && !PLANTED {"}},
+		"if outcomes[i].unnamed && s.isOwnCustomerKey(p.Old) {", "if outcomes[i].unnamed && s.isOwnCustomerKey(p.Old) && !PLANTED {"}},
 		"lost what its mirror does not carry"},
 	{"a mirror sticks on a point that fits", []edit{
 		{"replication/internal/bucket/quota/quota.go", "g.Exempt || txn.IsMirror(ctx) {", "g.Exempt || txn.IsMirror(ctx) && !PLANTED {"},

@@ -25,6 +25,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/transport"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/meta"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -175,7 +176,7 @@ func recordFixture(t *testing.T) {
 	cfg := ConfigWithKey(t)
 	cfg.Env.MemTable = 0
 	cfg.Partitions = 2
-	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate, useQueuedLog, useLocalMkdir), useStandby, UseEscapesFromAMovedTree))
+	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate, useQueuedLog, useLocalMkdir, useHistory), useStandby, UseEscapesFromAMovedTree))
 	text, err := json.MarshalIndent(partitions, "", " ")
 	Must(t, err)
 	Must(t, os.MkdirAll("testdata", 0o755))
@@ -193,6 +194,31 @@ func useDoubtedDate(t *testing.T, n *Node) {
 	n.Parts.Cluster.Clock.Compare([]clock.Sample{{System: ahead, Best: ahead, Uptime: n.Parts.Cluster.Uptime()}}, 1)
 	defer n.Parts.Cluster.Clock.Compare(nil, 0)
 	assert.Kind(t, n.Relock(ctx, o.Inode.ID, &object.Retention{}, nil), object.KindPermission)
+}
+
+// useHistory imports versions and a marker. Then a mirror changes the lock of one, and deletes another that is locked.
+func useHistory(t *testing.T, n *Node) {
+	ctx := t.Context()
+	b, err := n.CreateBucket(ctx, "history", "me")
+	Must(t, err)
+	Must(t, errors.Join(n.SetVersioning(ctx, b.Name, true), n.SetLocks(ctx, b.Name, replication.Retention{})))
+	put := func(key string, year int, marker bool, replaces uint64) *object.Inode {
+		file := &object.Inode{Type: object.TypeRegular, Size: 1, Retain: &object.Retention{Hold: true}}
+		e := replication.HistoryEntry{Key: key, ID: api.VersionIDAt(time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC), marker), Marker: marker, Inode: file}
+		e, err := n.PutVersion(ctx, b.Name, replication.NewVersion{HistoryEntry: e, Replaces: replaces}, strings.NewReader("x"))
+		Must(t, err)
+		return e.Inode
+	}
+	put("deleted", 1991, true, put("deleted", 1990, false, 0).Version)
+	relocked := put("relocked", 1990, false, 0)
+	put("unlinked", 1990, false, 0)
+
+	mirror := txn.WithGeneration(ctx, SetMirrorState(t, n, b, namespace.MirrorPromoted))
+	relocked.Retain, relocked.Local = nil, true
+	_, err = n.Parts.Coord.Apply(mirror, relocked.ID.Partition(), &namespace.Command{SetAttr: &namespace.SetAttr{Inode: relocked.ID, Like: relocked}})
+	Must(t, err)
+	_, err = n.Parts.Coord.Apply(mirror, b.Root.Partition(), &namespace.Command{Unlink: &namespace.Unlink{Dir: b.Root, Name: "unlinked"}})
+	Must(t, err)
 }
 
 // useLocalMkdir creates a directory beside its parent, and fails to create it again.

@@ -12,8 +12,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// SetMirrorState stores a bucket's record under a new generation, which it fences. State 0 drops it.
-func SetMirrorState(t *testing.T, n *Node, b replication.Bucket, state namespace.MirrorState) {
+// SetMirrorState stores a bucket's record under a new generation, which it fences and returns. State 0 drops it.
+func SetMirrorState(t *testing.T, n *Node, b replication.Bucket, state namespace.MirrorState) uint64 {
 	t.Helper()
 	var m namespace.Mirror
 	Must(t, n.Parts.Coord.InView(t.Context(), object.Control, func(v *namespace.View) (err error) {
@@ -28,6 +28,7 @@ func SetMirrorState(t *testing.T, n *Node, b replication.Bucket, state namespace
 		_, err := n.Parts.Coord.Apply(t.Context(), id, &namespace.Command{Mirror: &namespace.MirrorOp{Fence: new(m.Fence())}})
 		Must(t, err)
 	}
+	return m.Generation
 }
 
 // BucketWithRecords returns an empty bucket that has left a fence in every partition, and an outbox.

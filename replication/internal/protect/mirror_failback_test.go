@@ -56,6 +56,7 @@ func (s *site) wantSecret(in, key, content string) {
 func TestFailbackKeepsCustomerKeyObjects(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		first, second := newPair(t, single)
+		first.noHistory = true
 		for _, key := range []string{"removed/secret", "replaced", "renamed/secret", "later/secret", "untouched"} {
 			first.putSecret(key)
 		}
@@ -128,6 +129,7 @@ func TestFailbackKeepsTheVersionsOfTheFirstSite(t *testing.T) {
 		t.Run(how, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				first, second := newPair(t, single)
+				first.noHistory = true
 				first.put("null", []byte("from before versioning"))
 				Must(t, first.node().SetVersioning(t.Context(), bucket, true))
 				first.put("replaced", []byte("draft"))
@@ -205,6 +207,7 @@ func TestSearchForLostVersions(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		c := changer{testrand.New(t)}
 		first, second := newPair(t, simcluster.Options{Nodes: 1, LargeDirectory: 4 * c.IntN(2)})
+		first.noHistory = true
 		Must(t, first.node().SetVersioning(t.Context(), bucket, true))
 		c.run(first, 80)
 		for range 5 {
@@ -244,6 +247,7 @@ func TestSearchForLostVersions(t *testing.T) {
 func TestSettlingSurvivesCrashes(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		first, second := newPair(t, single)
+		first.noHistory = true
 		Must(t, first.node().SetVersioning(t.Context(), bucket, true))
 		const rounds = 8
 		for i := range rounds {
@@ -278,6 +282,7 @@ func TestSettlingSurvivesCrashes(t *testing.T) {
 func TestSettlingResumesInALargeRemoval(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		first, second := newPair(t, single)
+		first.noHistory = true
 		Must(t, first.node().SetVersioning(t.Context(), bucket, true))
 		const files = 300
 		each := func(change func(key string) error) {
@@ -322,6 +327,7 @@ func TestCalledOffSwitchResumesAndAnUnfinishedOneIsReported(t *testing.T) {
 
 		_, err = first.admin.PromoteMirror(t.Context(), bucket)
 		Must(t, err)
+		limited.History = true // as for any new mirror
 		if m := first.awaitState(api.MirrorSending); m.MirrorSettings != limited {
 			t.Errorf("the settings are %+v", m.MirrorSettings)
 		}
@@ -397,6 +403,7 @@ func TestFailbackKeepsVersionsWhateverTheClocks(t *testing.T) {
 		t.Run(fmt.Sprint("rolled back: ", rolledBack), func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				first, second := newPair(t, single)
+				first.noHistory = true
 				Must(t, first.node().SetVersioning(t.Context(), bucket, true))
 				first.put("file", []byte("first site"))
 				first.Nodes[0].Host.SetWallClockAhead(-5 * time.Minute)

@@ -49,6 +49,8 @@ type site struct {
 	admin   *api.Client
 	mirrors api.Credentials
 	link    *link // through which the other site reaches it
+	// noHistory makes the site add mirrors without history, as those of earlier releases are.
+	noHistory bool
 }
 
 func newSite(t *testing.T, o simcluster.Options) *site {
@@ -106,7 +108,9 @@ func settings() api.MirrorSettings {
 
 func (s *site) addMirror() {
 	s.t.Helper()
-	_, err := s.admin.SetMirror(s.t.Context(), bucket, settings())
+	with := settings()
+	with.NoHistory = s.noHistory
+	_, err := s.admin.SetMirror(s.t.Context(), bucket, with)
 	Must(s.t, err)
 }
 

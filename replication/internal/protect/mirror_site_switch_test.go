@@ -149,6 +149,7 @@ func TestSwitchOfAllIsCalledOffAtEitherSite(t *testing.T) {
 func TestFailoverSaysWhatStaysBehind(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1})
+		source.noHistory = true
 		ctx, app := t.Context(), source.addApplication("app")
 		acl := fmt.Appendf(nil, `{"bucket":"%s","grants":[{"to":"%s","permission":"READ"}]}`, source.inode(""), policy.Everybody)
 		Must(t, source.admin.SetXattr(ctx, source.put("public", nil).ID, policy.ListAttribute, acl, false, false))

@@ -51,7 +51,7 @@ func (s *site) operator() sites.Operator { return sites.Operator{Client: s.admin
 // sendAll sets the mirror of all buckets, and returns the error of its first round.
 func (s *site) sendAll(exclude ...string) error {
 	s.t.Helper()
-	out, err := s.operator().Send(s.t.Context(), api.SiteMirror{Remote: "other", EverySeconds: every.Seconds(), Exclude: exclude})
+	out, err := s.operator().Send(s.t.Context(), api.SiteMirror{Remote: "other", EverySeconds: every.Seconds(), Exclude: exclude, NoHistory: s.noHistory})
 	if Must(s.t, err); out.Error != "" {
 		return errors.New(out.Error)
 	}

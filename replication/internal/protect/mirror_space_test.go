@@ -81,6 +81,7 @@ func TestPointBeyondTheQuotaIsNotCommittedAndGivesWay(t *testing.T) {
 		Must(t, source.node().SetVersioning(t.Context(), bucket, true)) // so that its usage never shrinks
 		target.setQuota(replication.Quota{Bytes: 300_000})
 		slow := settings()
+		slow.NoHistory = true
 		slow.Rate = 16 << 10 // which makes the source patient
 		_, err := source.admin.SetMirror(t.Context(), bucket, slow)
 		Must(t, err)
@@ -221,7 +222,7 @@ func TestTargetRefusesSettingsThatWouldStopIt(t *testing.T) {
 		source.put("b", nil)
 		source.addMirror()
 		source.awaitSent()
-		wantError(t, n.SetLocks(ctx, bucket, replication.Retention{}), "target of a mirror")
+		Must(t, n.SetLocks(ctx, bucket, replication.Retention{})) // which stops no mirror
 		_, err := target.admin.SetEncryption(ctx, bucket, false)
 		wantError(t, err, "--allow-unencrypted")
 		_, err = target.admin.SetQuota(ctx, bucket, api.Quota{Bytes: 999})
@@ -241,9 +242,10 @@ func TestTargetRefusesSettingsThatWouldStopIt(t *testing.T) {
 		target.shows(source.tree())
 
 		target.promote()
-		Must(t, n.SetLocks(ctx, bucket, replication.Retention{}))
-		_, err = target.admin.DemoteMirror(ctx, bucket)
-		wantError(t, err, "object lock")
+		target.demote()
+		source.put("a", []byte("in a bucket with object lock"))
+		source.awaitSent()
+		target.shows(source.tree())
 	})
 }
 

@@ -65,6 +65,7 @@ func TestEverythingArrives(t *testing.T) {
 func TestVersionsAndCustomerKeysAreLeftOutAndCounted(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, single)
+		source.noHistory = true
 		Must(t, source.node().SetVersioning(t.Context(), bucket, true))
 		source.put("file", []byte("one"))
 		source.put("file", []byte("two"))

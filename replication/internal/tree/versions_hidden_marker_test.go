@@ -59,6 +59,7 @@ func TestMarkerOfAConcurrentDeletionIsNotListedAsNoncurrent(t *testing.T) {
 		MustPut(t, n, "k", []byte("1"))
 		p := n.Parts
 		svc := history.Service{Cluster: p.Cluster, Coord: p.Coord, Paths: p.Paths, Versions: p.Versions,
+			Shown:   func(context.Context, string) (history.Stored, error) { return nil, nil },
 			Listing: &listing.Service{Coord: p.Coord, Paths: p.Paths}}
 		svc.Current = overtakenList{n, func() { Must(t, n.Delete(ctx, "box", "k", replication.Conditions{})) }}
 		if page, err := svc.List(ctx, "box", history.VersionOptions{}); err != nil || len(page.Versions) != 1 || page.Versions[0].Marker {

@@ -24,6 +24,7 @@ import (
 type Node interface {
 	siteNode
 	DemoteMirror(ctx context.Context, bucket string) (api.Mirror, error)
+	LimitMirror(ctx context.Context, bucket string, l api.MirrorLimits) (api.Mirror, error)
 	Mirror(ctx context.Context, bucket string) (api.Mirror, error)
 	Mirrors(ctx context.Context) ([]api.Mirror, error)
 	PreviewMirrorDemotion(ctx context.Context, bucket string) (api.MirrorDemotion, error)
@@ -56,6 +57,7 @@ func (s *Service) Register(handle rest.Router) {
 	handle("GET", "/cluster/mirrors", rest.Counted, rest.Read, s.list)
 	handle("GET", mirrorRoute, rest.Counted, rest.Read, rest.With(rest.Bucket, s.get))
 	handle("PUT", mirrorRoute, rest.Counted, rest.Own, rest.With(rest.Bucket, s.set))
+	handle("PATCH", mirrorRoute, rest.Counted, rest.Own, rest.With(rest.Bucket, s.limit))
 	handle("DELETE", mirrorRoute, rest.Counted, rest.Own, rest.With(rest.Bucket, s.remove))
 	handle("POST", mirrorRoute+"/promote", rest.Counted, rest.Own, rest.With(rest.Bucket, s.promote))
 	handle("POST", mirrorRoute+"/demote", rest.Counted, rest.Own, rest.With(rest.Bucket, s.demote))
@@ -130,6 +132,21 @@ func (s *Service) set(c *gin.Context, bucket string) error {
 	}
 	return s.describe(c, http.StatusOK, bucket, func(ctx context.Context, bucket string) (api.Mirror, error) {
 		return s.Node.SetMirror(ctx, bucket, in)
+	})
+}
+
+// limit is PATCH /buckets/:bucket/mirror. Locks can keep the cluster's space from its administrator, so
+// only that may.
+func (s *Service) limit(c *gin.Context, bucket string) error {
+	if err := s.Guard.Allow(c, auth.Own, auth.Everything); err != nil {
+		return err
+	}
+	_, in, err := rest.JSONMutation[api.MirrorLimits](c, s.IO)
+	if err != nil {
+		return err
+	}
+	return s.describe(c, http.StatusOK, bucket, func(ctx context.Context, bucket string) (api.Mirror, error) {
+		return s.Node.LimitMirror(ctx, bucket, in)
 	})
 }
 

@@ -10,7 +10,8 @@ import (
 // Cipher is the encryption context of new content. A nil Cipher means no encryption.
 type Cipher struct {
 	key    sse.Key
-	Record *object.SSE // stored in the file's inode
+	Record *object.SSE    // stored in the file's inode
+	given  *object.Cipher // see Encrypted
 }
 
 // SSE returns the record to store in the inode, or nil without encryption.
@@ -33,7 +34,7 @@ func (c *Cipher) Digest(sum []byte) []byte {
 // CustomerCipher returns an encryption context for new content under a client's key (SSE-C).
 func CustomerCipher(key []byte) *Cipher {
 	k := sse.Key{Bytes: key}
-	return &Cipher{k, k.Lock()}
+	return &Cipher{key: k, Record: k.Lock()}
 }
 
 // ClusterCipher returns an encryption context under the cluster's current key.
@@ -42,7 +43,7 @@ func (store *Store) ClusterCipher() (*Cipher, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Cipher{k, &object.SSE{}}, nil
+	return &Cipher{key: k, Record: &object.SSE{}}, nil
 }
 
 // PartCipher returns the encryption context for a part of a multipart upload created with s.
@@ -58,7 +59,7 @@ func (store *Store) PartCipher(s *object.SSE, key []byte) (*Cipher, error) {
 	case !k.Opens(s):
 		return nil, errWrongKey()
 	}
-	return &Cipher{k, s}, nil
+	return &Cipher{key: k, Record: s}, nil
 }
 
 // ErrCustomerKeyRequired returns the KindPermission error for access to an SSE-C object without its key.
@@ -84,7 +85,7 @@ func (r *Reader) Unlock(key []byte) error {
 // decrypt decrypts b in place. b starts skip bytes into the extent.
 func (r *Reader) decrypt(e *object.Extent, skip int64, b []byte) error {
 	c := e.Cipher
-	if c == nil {
+	if c == nil || c.Key == "" && r.undecrypted {
 		return nil
 	}
 	k, err := sse.Key{}, error(nil)
@@ -105,7 +106,7 @@ func (r *Reader) decrypt(e *object.Extent, skip int64, b []byte) error {
 // encryptSmall encrypts data in place, and returns it as a body with one inline extent. Inline content
 // would be changed in place, which would mix keystreams.
 func (c *Cipher) encryptSmall(data []byte) namespace.Body {
-	e := object.Extent{Length: int64(len(data)), Data: data, Cipher: c.key.New()}
-	c.key.Stream(e.Cipher, 0).Apply(e.Data)
+	e := object.Extent{Length: int64(len(data)), Data: data, Cipher: c.extentCipher(0)}
+	c.encrypt(e.Cipher, e.Data)
 	return namespace.Body{Size: e.Length, Content: types.NewContentID(), Extents: []object.Extent{e}}
 }

@@ -327,7 +327,7 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 	in.hashPending(end)
 	sha := in.knownChunkSum(length, end)
 	if in.rc.Cipher != nil {
-		e.Cipher = in.rc.Cipher.key.New()
+		e.Cipher = in.rc.Cipher.extentCipher(e.Offset)
 	}
 	pieces, wctx, written := in.pending, in.wctx, make(chan struct{})
 	reserved := min(in.reserved, int64(len(pieces)))
@@ -348,10 +348,7 @@ func (in *intake) cut(ctx context.Context, end bool) error {
 			defer turn.End()
 		}
 		if e.Cipher != nil {
-			s := in.rc.Cipher.key.Stream(e.Cipher, 0)
-			for _, p := range pieces {
-				s.Apply(p)
-			}
+			in.rc.Cipher.encrypt(e.Cipher, pieces...)
 		}
 		c, err := in.store.Copies.PutPiecesHash(wctx, e.Chunk, scheme, pieces, sha, func() {
 			if in.release(pieces, reserved); !scheme.Coded() {

@@ -22,16 +22,17 @@ const (
 // Reader reads one pinned version of a file, unaffected by later writes. It is safe for concurrent
 // use and must be closed.
 type Reader struct {
-	store      *Store
-	part       *txn.Partition
-	inode      *object.Inode
-	Inline     []byte
-	hasPin     bool // false if Inline is the whole content
-	pin        pins.Pin
-	once       sync.Once
-	snapshot   *namespace.SnapshotRef // nil for a live file
-	key        *sse.Key               // the SSE-C key; see Unlock
-	prefetched struct {               // the extents of [from, to), fetched with the inode
+	store       *Store
+	part        *txn.Partition
+	inode       *object.Inode
+	Inline      []byte
+	hasPin      bool // false if Inline is the whole content
+	pin         pins.Pin
+	once        sync.Once
+	snapshot    *namespace.SnapshotRef // nil for a live file
+	key         *sse.Key               // the SSE-C key; see Unlock
+	undecrypted bool                   // see Ciphertext
+	prefetched  struct {               // the extents of [from, to), fetched with the inode
 		from, to int64
 		list     []object.Extent
 	}

@@ -109,6 +109,14 @@ func (pol *Policy) forRequest(ctx context.Context, e *types.Encryption) (*conten
 	return pol.Content.ClusterCipher()
 }
 
+// AllowCustomerKeys prepares the cluster for SSE-C objects, as the first request with such a key does.
+func (pol *Policy) AllowCustomerKeys(ctx context.Context) error {
+	if s := pol.Cluster.State(); s != nil && s.Encrypts(0) {
+		return nil
+	}
+	return pol.Set(ctx, txn.Mutation{}, 0, false)
+}
+
 // Set turns a bucket's encryption on or off, and waits for the nodes to adopt the setting. Root 0
 // lets clients request encryption.
 func (pol *Policy) Set(ctx context.Context, mut txn.Mutation, root object.InodeID, off bool) error {

@@ -33,10 +33,14 @@ func (svc *Service) Add(ctx context.Context, bucket string, s api.MirrorSettings
 	if err == nil {
 		err = svc.Coord.Require(ctx, formats.Mirrors)
 	}
+	if err == nil {
+		err = svc.checkHistory(ctx, s.History, s.NoHistory, sendsHistory(m))
+	}
 	if err != nil {
 		return api.Mirror{}, err
 	}
 	set := func(m *record) {
+		m.History = s.History || sendsHistory(m) || m.State == 0 && !s.NoHistory && svc.Cluster.Uses(formats.History)
 		m.Remote, m.RemoteBucket, m.Rate, m.AllowUnencrypted = s.Remote, s.RemoteBucket, s.Rate, s.AllowUnencrypted
 		m.OfSite, m.Origin, m.AtSource, m.Target = false, "", namespace.MirrorAtSource{}, namespace.SiteTarget{}
 		m.Every = time.Duration(s.EverySeconds * float64(time.Second))
@@ -48,6 +52,9 @@ func (svc *Service) Add(ctx context.Context, bucket string, s api.MirrorSettings
 	if err == nil {
 		err = svc.update(ctx, m, func(m *record) error {
 			err := mayAdd(m, s)
+			if s.History && m.State == namespace.MirrorSending && !sendsHistory(m) {
+				m.Since = svc.now() // a round is due
+			}
 			if set(m); m.State != namespace.MirrorSending {
 				m.State, m.Since, m.Failing = namespace.MirrorSending, svc.now(), false
 			}
@@ -55,6 +62,47 @@ func (svc *Service) Add(ctx context.Context, bucket string, s api.MirrorSettings
 		})
 	}
 	return svc.describe(m, new(namespace.Site)), err
+}
+
+// checkHistory refuses to turn history on during an upgrade, and off for a mirror that has it.
+func (svc *Service) checkHistory(ctx context.Context, on, off, has bool) error {
+	switch {
+	case off && (on || has):
+		return object.Errorf(object.KindInvalid, "a mirror that carries history cannot do without it: remove the mirror, and add a new one")
+	case on:
+		return svc.Coord.Require(ctx, formats.History)
+	}
+	return nil
+}
+
+// mostRetentionDays keeps the end of a retention within what a lock can store.
+const mostRetentionDays = 200 * 365
+
+func (svc *Service) checkMaxRetention(ctx context.Context, days int32) error {
+	if days < 0 || days > mostRetentionDays {
+		return object.Errorf(object.KindInvalid, "a target bounds retention to between 1 and %d days, or with 0 to its default", mostRetentionDays)
+	} else if days == 0 {
+		return nil
+	}
+	return svc.Coord.Require(ctx, formats.History)
+}
+
+// Limit sets for how many days ahead a source may lock versions in a bucket, while that is its target.
+func (svc *Service) Limit(ctx context.Context, bucket string, l api.MirrorLimits) (api.Mirror, error) {
+	m, err := svc.open(ctx, bucket)
+	if err = cmp.Or(err, svc.checkMaxRetention(ctx, l.MaxRetentionDays)); err != nil {
+		return api.Mirror{}, err
+	}
+	err = svc.update(ctx, m, func(m *record) error {
+		if m.MaxRetentionDays = l.MaxRetentionDays; m.State == 0 {
+			return errNoMirror(m)
+		}
+		return nil
+	})
+	if err != nil {
+		return api.Mirror{}, err
+	}
+	return svc.describeNow(ctx, m)
 }
 
 func checkPace(everySeconds float64, rate int64) error {
@@ -217,7 +265,7 @@ func (svc *Service) Remove(ctx context.Context, bucket string) error {
 			return errOfSite(m)
 		case !m.State.ReadOnly():
 			m.State = 0
-		case m.State.ShowsBase() && !m.Base.ID.IsZero():
+		case m.State.ShowsBase() && (!m.Base.ID.IsZero() || m.Next != nil && m.Next.History):
 			m.State = namespace.MirrorPromoting
 		default:
 			m.State = namespace.MirrorOpening

@@ -38,6 +38,7 @@ type applier struct {
 	m     *record
 	base  snapshots.Inodes
 	stash string // its name in the root
+	note  func() (note, error)
 
 	moving wait.Mutex // directories move one at a time, because their transactions would abort each other
 	mu     sync.Mutex // guards dirs
@@ -49,9 +50,9 @@ type knownDir struct {
 	id object.InodeID
 }
 
-func (svc *Service) newApplier(m *record) *applier {
+func (svc *Service) newApplier(ctx context.Context, m *record) *applier {
 	return &applier{Service: svc, m: m, base: snapshots.Inodes{Tree: svc.base(m)}, stash: ".bucketdb-mirror-" + m.Next.ID.String(),
-		dirs: map[string]*knownDir{}}
+		dirs: map[string]*knownDir{}, note: sync.OnceValues(func() (note, error) { return svc.readNote(ctx, m) })}
 }
 
 // errMore ends an operation that has used up its time.
@@ -74,7 +75,7 @@ func (a *applier) run(ctx context.Context, phase uint8, ops []op) (more bool, _ 
 				err = apply(ctx, &ops[i])
 			}
 			if err != nil && ops[i].Key != "" {
-				return object.Errorf(object.KindOf(err), "the target cannot store %q: %w", ops[i].Key, err)
+				return object.Errorf(object.KindOf(err), "the target cannot store %s: %w", quoteKey(ops[i].Key), err)
 			}
 			return err
 		})
@@ -162,6 +163,9 @@ func (a *applier) hold(ctx context.Context, o *op) error {
 }
 
 func (a *applier) remove(ctx context.Context, o *op) error {
+	if isVersion(o.Key) {
+		return a.removeVersion(ctx, o.Key)
+	}
 	n, dir, err := a.base.Find(ctx, o.Key)
 	if err != nil {
 		return types.IgnoreNotFound(err)

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"strings"
@@ -28,19 +29,15 @@ func (a *applier) create(ctx context.Context, o *op) error {
 			return object.Errorf(object.KindDigest, "the %d bytes at offset %d do not have their checksum", p.Length, p.Offset)
 		}
 	}
-	dir, name, err := a.parent(ctx, o.Key)
-	if err != nil {
+	open := a.openFile
+	if isVersion(o.Key) {
+		open = a.openVersion
+	}
+	file, err := open(ctx, o)
+	if err != nil || file == 0 {
 		return err
 	}
-	if whole, ok := o.wholeContent(); ok {
-		_, err := a.put(ctx, dir, name, o, whole)
-		return err
-	}
-	file, err := a.openFile(ctx, dir, name, o)
-	if err == nil {
-		err = a.write(ctx, file, o.Pieces)
-	}
-	if err == nil && o.Finish {
+	if err = a.write(ctx, file, o.Pieces); err == nil && o.Finish {
 		err = a.imprint(ctx, file, o.Attr)
 	}
 	return err
@@ -58,8 +55,17 @@ func (o *op) wholeContent() (_ *piece, ok bool) {
 	return p, o.Attr.Type == object.TypeRegular && p.Offset == 0 && len(p.Data) > 0 && p.Length == o.Attr.Size
 }
 
-// openFile returns an operation's file, which then has its name and its size.
-func (a *applier) openFile(ctx context.Context, dir object.InodeID, name string, o *op) (file object.InodeID, err error) {
+// openFile returns an operation's file, which then has its name and its size. It returns 0 if one entry
+// has done all of the operation.
+func (a *applier) openFile(ctx context.Context, o *op) (file object.InodeID, _ error) {
+	dir, name, err := a.parent(ctx, o.Key)
+	if err != nil {
+		return 0, err
+	}
+	if whole, ok := o.wholeContent(); ok {
+		_, err := a.put(ctx, dir, name, o, whole)
+		return 0, err
+	}
 	switch o.Open {
 	case openAgain:
 		return a.lookup(ctx, dir, name)
@@ -85,7 +91,7 @@ func (a *applier) openFile(ctx context.Context, dir object.InodeID, name string,
 func (a *applier) lookup(ctx context.Context, dir object.InodeID, name string) (object.InodeID, error) {
 	e, _, err := a.Paths.Entries(ctx, dir, name)
 	if e == nil && err == nil {
-		err = object.Errorf(object.KindCorrupt, "it lacks the file that the source has changed: compare both with \"bucketdb mirror verify\"")
+		err = errLacksFile()
 	}
 	if err != nil {
 		return 0, err
@@ -93,23 +99,39 @@ func (a *applier) lookup(ctx context.Context, dir object.InodeID, name string) (
 	return e.Inode, nil
 }
 
+func errLacksFile() error {
+	return object.Errorf(object.KindCorrupt, "it lacks the file that the source has changed: compare both with \"bucketdb mirror verify\"")
+}
+
 // put creates a file with an operation's attributes. Its content is whole, that of o.Shared, or a hole.
 func (a *applier) put(ctx context.Context, dir object.InodeID, name string, o *op, whole *piece) (file object.InodeID, _ error) {
-	put := namespace.Put{Dir: dir, Name: name, Node: o.Attr.inode(), Exclusive: o.Open == openLinked}
-	put.Node.Ctime = a.Cluster.Now().UnixNano()
+	s, err := a.putStep(ctx, o, whole)
+	if err != nil {
+		return 0, err
+	}
+	s.Put.Dir, s.Put.Name, s.Location = dir, name, a.locate(dir, name)
+	r, err := a.Files.Pipeline.Do(ctx, txn.Mutation{}, s)
+	if err != nil {
+		return 0, err
+	}
+	return r.Inode.ID, nil
+}
+
+// putStep returns the step of put, without its place.
+func (a *applier) putStep(ctx context.Context, o *op, whole *piece) (s pipeline.Step, err error) {
+	put := namespace.Put{Node: o.Attr.inode(), Exclusive: o.Open == openLinked}
+	put.Node.Ctime = cmp.Or(put.Node.Ctime, a.Cluster.Now().UnixNano())
 	if _, complete := o.wholeContent(); !complete { // a rollback must not take it for the file that it replaces
 		put.Node.ETagValue, put.Node.SHA256 = "", nil
 	}
 	var cipher *content.Cipher
-	var err error
 	if o.Attr.Type == object.TypeRegular {
-		if cipher, err = a.cipher(ctx, o.Attr); err != nil {
-			return 0, err
+		if cipher, err = a.cipher(ctx, o.Attr, whole); err != nil {
+			return s, err
 		}
 		put.Node.SSE, put.Body = cipher.SSE(), namespace.Body{Size: o.Attr.Size, Content: types.NewContentID()}
 	}
-	s := pipeline.Step{Step: namespace.Step{Put: &put}, Location: a.locate(dir, name)}
-	switch {
+	switch s.Put = &put; {
 	case whole != nil:
 		s.Body = &pipeline.Body{Data: content.Verified(bytes.NewReader(whole.Data), [sha256.Size]byte(whole.SHA256)), Size: whole.Length,
 			Limit: object.MaxFileSize, Reencryption: &encryption.Reencryption{Cipher: cipher},
@@ -119,16 +141,17 @@ func (a *applier) put(ctx context.Context, dir object.InodeID, name string, o *o
 			return a.share(ctx, o.Shared, dir, cipher)
 		}}
 	}
-	r, err := a.Files.Pipeline.Do(ctx, txn.Mutation{}, s)
-	if err != nil {
-		return 0, err
-	}
-	return r.Inode.ID, nil
+	return s, nil
 }
 
-// cipher returns the cipher for a new file, or nil.
-func (a *applier) cipher(ctx context.Context, attr *attributes) (*content.Cipher, error) {
+// cipher returns the cipher for a new file, or nil. whole is its content, or nil.
+func (a *applier) cipher(ctx context.Context, attr *attributes, whole *piece) (*content.Cipher, error) {
+	isCustomers := attr.Version != nil && len(attr.Version.KeyCheck) > 0
 	switch {
+	case whole != nil && isCustomers != (whole.Cipher != nil):
+		return nil, errCiphertext()
+	case isCustomers:
+		return content.Encrypted(&object.SSE{Check: attr.Version.KeyCheck}, cmp.Or(whole, &piece{}).Cipher), nil
 	case a.Cluster.Encrypts(a.m.Bucket): // the request has confirmed the settings
 		return a.Content.ClusterCipher()
 	case attr.Encrypted:
@@ -143,7 +166,7 @@ func (a *applier) share(ctx context.Context, key string, dir object.InodeID, c *
 	if err != nil {
 		return body, err
 	}
-	if n.Type != object.TypeRegular || n.SSE.Customer() {
+	if n.Type != object.TypeRegular || n.SSE.Customer() != c.SSE().Customer() {
 		return body, badMessage("%q has no content to share", key)
 	}
 	r, err := a.base.OpenInode(ctx, n)
@@ -163,9 +186,12 @@ func (a *applier) write(ctx context.Context, file object.InodeID, pieces []piece
 	g.SetLimit(applyWorkers)
 	for _, p := range pieces {
 		g.Go(func() (err error) {
-			if len(p.Data) == 0 {
+			switch {
+			case len(p.Data) == 0:
 				_, err = a.Files.Punch(ctx, txn.Mutation{}, file, p.Offset, p.Length, false)
-			} else {
+			case p.Cipher != nil:
+				err = a.writeCiphertext(ctx, file, p)
+			default:
 				_, _, err = a.Files.Write(ctx, txn.Mutation{}, file, p.Offset, bytes.NewReader(p.Data), types.WriteOptions{Size: p.Length})
 			}
 			return err
@@ -173,3 +199,18 @@ func (a *applier) write(ctx context.Context, file object.InodeID, pieces []piece
 	}
 	return g.Wait()
 }
+
+// writeCiphertext writes a piece of an SSE-C object.
+func (a *applier) writeCiphertext(ctx context.Context, file object.InodeID, p piece) error {
+	n, err := a.Coord.GetAttr(ctx, file)
+	if err != nil || !n.SSE.Customer() {
+		return cmp.Or(err, errCiphertext())
+	}
+	body := a.Files.WriteBody(bytes.NewReader(p.Data), p.Length)
+	body.Reencryption = &encryption.Reencryption{Cipher: content.Encrypted(n.SSE, p.Cipher)}
+	write := &pipeline.Change{Inode: file, Splice: &namespace.Splice{Inode: file, Offset: p.Offset, Content: types.NewContentID()}}
+	_, err = a.Files.Pipeline.Do(ctx, txn.Mutation{}, pipeline.Step{Change: write, Body: body})
+	return err
+}
+
+func errCiphertext() error { return badMessage("an SSE-C object, and nothing else, has ciphertext") }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -132,10 +133,14 @@ func (svc *Service) followPromoted(ctx context.Context, m *record) error {
 	if err != nil {
 		return err
 	}
-	base, changed := svc.base(m), false
-	c, err := svc.Snapshots.Compare(ctx, base, svc.Snapshots.OpenPoint(m, namespace.MirrorPoint{Snapshot: unsent.Name, SnapshotID: unsent.ID}))
+	base, now := svc.base(m), svc.Snapshots.OpenPoint(m, namespace.MirrorPoint{Snapshot: unsent.Name, SnapshotID: unsent.ID})
+	changed, local := false, int64(0)
+	c, err := svc.Snapshots.Compare(ctx, base, now)
 	if err == nil {
 		changed, err = differs(ctx, base, c)
+	}
+	if err == nil && changed && svc.Cluster.Uses(formats.History) {
+		local, err = svc.newLockKeeper(m).keepUnsent(ctx, now)
 	}
 	if err == nil && !changed {
 		err, unsent.Name = svc.Snapshots.Delete(ctx, txn.Mutation{}, m.Name, unsent.Name), ""
@@ -146,6 +151,7 @@ func (svc *Service) followPromoted(ctx context.Context, m *record) error {
 	return svc.update(ctx, m, whileIn(m, func(m *record) {
 		stopSending(m, namespace.MirrorReverting)
 		m.Next, m.Saved = &namespace.MirrorTransfer{}, unsent.Name // there is something to roll back
+		m.Base.Sent, m.Base.LeftOut.Versions = m.Base.Sent && !changed, m.Base.LeftOut.Versions+local
 	}))
 }
 
@@ -165,7 +171,7 @@ func differs(ctx context.Context, base *snapshots.Tree, c *snapshots.Comparison)
 		return true, nil
 	}
 	err = c.Walk(ctx, "", func(p snapshots.Pair) error {
-		if snapshots.Identical(p.Old, p.New) {
+		if snapshots.SameInHistory(p.Old, p.New) {
 			return nil
 		}
 		return errDiffers

@@ -17,6 +17,10 @@ const attrNote = namespace.SettingsXattr + "mirror"
 type note struct {
 	// Demoted has each partition's log index from when the bucket last stopped being a source.
 	Demoted []uint64 `json:"demoted_at,omitempty"`
+	// Sent says that the other site had got all its history by then, and Versioned that versioning was enabled,
+	// as it therefore is there.
+	Sent      bool `json:"sent,omitempty"`
+	Versioned bool `json:"versioned,omitempty"`
 	// Restored is the latest modification time among the files from before that which a rollback has
 	// restored, as other inodes.
 	Restored int64 `json:"restored,omitempty"`

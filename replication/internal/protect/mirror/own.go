@@ -18,13 +18,22 @@ func (n *note) owns(file *object.Inode) bool {
 	return n.Restored != 0 && file.LastModified() <= n.Restored
 }
 
+// ownsVersion reports whether only this site has a noncurrent version. Before formats.History, those that
+// were saved since the demotion got no mark.
+func (n *note) ownsVersion(file *object.Inode) bool {
+	return file.Local || n.Demoted != nil && !n.Sent && (n.owns(file) || !file.Imported)
+}
+
 // markOwn records that all files of a read-only bucket are its own.
 func (svc *Service) markOwn(ctx context.Context, m *record) error {
 	indexes, err := svc.fence(ctx, m)
 	if err != nil {
 		return err
 	}
-	return svc.updateNote(ctx, m, func(n *note) { n.Demoted, n.Restored = indexes, 0 })
+	enabled, _ := svc.Cluster.VersioningOf(m.Bucket)
+	return svc.updateNote(ctx, m, func(n *note) {
+		n.Demoted, n.Restored, n.Sent, n.Versioned = indexes, 0, m.Base.Sent, m.Base.Sent && enabled
+	})
 }
 
 // markRestored keeps the files that a rollback has restored from the base a bucket's own, if they were.

@@ -51,6 +51,9 @@ func (t *transfer) remove(ctx context.Context, out *transmitter, from position) 
 	if !t.removes {
 		return nil
 	}
+	if err := t.removeVersions(ctx, out, from); err != nil {
+		return err
+	}
 	return t.each(ctx, from.Key, func(p snapshots.Pair) error {
 		makesWay := p.Old != nil && p.New != nil && p.Old.ID != p.New.ID && t.crowded[p.Old.ID]
 		if p.New != nil && !makesWay || p.InRemoved {
@@ -80,6 +83,9 @@ func (t *transfer) attach(ctx context.Context, out *transmitter, from position) 
 }
 
 func (t *transfer) files(ctx context.Context, out *transmitter, from position) error {
+	if err := t.sendVersions(ctx, out, from); err != nil {
+		return err
+	}
 	sent := map[object.InodeID]bool{}
 	return t.each(ctx, from.Key, func(p snapshots.Pair) error {
 		switch n := p.New; {
@@ -97,21 +103,51 @@ func (t *transfer) files(ctx context.Context, out *transmitter, from position) e
 		case p.New.Names() > 1 && len(sent) < maxSentLinks:
 			sent[p.New.ID] = true
 		}
-		if p.Key == from.Key && from.Offset > 0 {
-			o.Open, o.Shared = openAgain, ""
-			return t.file(ctx, out, o, base, p.New, from.Offset)
-		}
-		return t.file(ctx, out, o, base, p.New, 0)
+		return t.resumeFile(ctx, out, o, base, p.New, from)
 	})
+}
+
+// resumeFile is file for all that a transfer which resumes at a position has yet to send.
+func (t *transfer) resumeFile(ctx context.Context, out *transmitter, o op, base, n *object.Inode, from position) error {
+	if o.Key != from.Key || from.Offset == 0 {
+		return t.file(ctx, out, o, base, n, 0)
+	}
+	o.Open, o.Shared = openAgain, ""
+	return t.file(ctx, out, o, base, n, from.Offset)
+}
+
+// newFile returns the operation that creates a file under a key.
+func (t *transfer) newFile(key string, n *object.Inode) op {
+	o := op{Key: key, Attr: t.attributes(key, n), Open: openNew}
+	o.Attr.Encrypted = hasClusterKey(n) && !t.peer.allowUnencrypted
+	return o
+}
+
+// share makes o begin with the content that the base has under a key, if that saves sending some of n. It
+// then returns old, which is that file or nil.
+func (t *transfer) share(ctx context.Context, o *op, key string, old, n *object.Inode) (*object.Inode, error) {
+	if old == nil || min(old.Blocks, n.Blocks) < minShared || old.SSE.Customer() && (t.resendsCustomerKeys || old.ID != n.ID) || n.SSE.Customer() != old.SSE.Customer() {
+		return nil, nil
+	}
+	differing := int64(0)
+	err := t.differences(ctx, old, n, 0, func(d content.Difference) error {
+		if !d.Hole {
+			differing += d.Length
+		}
+		return nil
+	})
+	if differing >= n.Blocks {
+		return nil, err
+	}
+	o.Open, o.Shared = openCopy, key
+	return old, err
 }
 
 // opening returns the operation that opens a file at the target, and the file of the base whose content
 // it then has, or nil.
 func (t *transfer) opening(ctx context.Context, p snapshots.Pair) (o op, base *object.Inode, _ error) {
 	n := p.New
-	o = op{Key: p.Key, Attr: attributesOf(n), Open: openNew}
-	o.Attr.Encrypted = n.SSE != nil && !t.peer.allowUnencrypted
-	switch {
+	switch o = t.newFile(p.Key, n); {
 	case p.Old != nil && p.Old.ID == n.ID:
 		o.Open, base = openExisting, p.Old
 	case t.held[n.ID] != "":
@@ -122,17 +158,8 @@ func (t *transfer) opening(ctx context.Context, p snapshots.Pair) (o op, base *o
 		o.Open, o.Stashed, base = openHeld, n.ID, was.Inode
 	case n.Names() > 1:
 		o.Open, o.Stashed = openLinked, n.ID
-	case p.Old != nil && min(p.Old.Blocks, n.Blocks) >= minShared: // as after a copy, or a restore
-		differing := int64(0)
-		err := t.differences(ctx, p.Old, n, 0, func(d content.Difference) error {
-			if !d.Hole {
-				differing += d.Length
-			}
-			return nil
-		})
-		if differing < n.Blocks {
-			o.Open, o.Shared, base = openCopy, p.OldKey, p.Old
-		}
+	default: // as after a copy, or a restore
+		base, err := t.share(ctx, &o, p.OldKey, p.Old, n)
 		return o, base, err
 	}
 	return o, base, nil

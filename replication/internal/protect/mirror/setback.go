@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strconv"
 	"strings"
 	"time"
 
@@ -41,7 +40,7 @@ func blame(err error, ops []op) error {
 	}
 	text := err.Error()
 	for i := range ops {
-		if key := ops[i].Key; key != "" && strings.Contains(text, strconv.Quote(key)) {
+		if key := ops[i].Key; key != "" && strings.Contains(text, quoteKey(key)) {
 			return &fileError{key, err}
 		}
 	}
@@ -84,7 +83,10 @@ func (w *worker) givesWay(ctx context.Context, m *record) (bool, error) {
 		return !unchanged && err == nil, err
 	case s.key == "" && !s.full:
 		return false, nil
+	case isVersion(s.key):
+		return w.versionDiffers(ctx, m, s.key)
 	}
+	t := &transfer{point: m.Next.MirrorPoint}
 	c, err := w.Snapshots.CompareLive(ctx, point)
 	if err != nil {
 		return false, err
@@ -94,7 +96,7 @@ func (w *worker) givesWay(ctx context.Context, m *record) (bool, error) {
 		switch {
 		case s.key != "" && p.Key > s.key:
 			return errStop
-		case !toSend(&p):
+		case !t.toSend(&p):
 		case p.Key == s.key:
 			return errDiffers
 		default:
@@ -106,6 +108,21 @@ func (w *worker) givesWay(ctx context.Context, m *record) (bool, error) {
 		return errors.Is(err, errDiffers), nil
 	}
 	return err == nil && s.full && min(growth.Bytes, growth.Inodes) < 0, err
+}
+
+// versionDiffers reports whether the bucket has lost or changed a noncurrent version of the record's Next.
+func (w *worker) versionDiffers(ctx context.Context, m *record, hidden string) (bool, error) {
+	key, suffix, _ := snapshots.SplitVersionKey(hidden)
+	_, was, err := w.Snapshots.OpenPoint(m, m.Next.MirrorPoint).FindNoncurrent(ctx, key, suffix)
+	if err != nil {
+		return false, err
+	}
+	k, err := w.Versions.Find(ctx, m.Bucket, key, suffix)
+	if k == nil {
+		return err == nil && was != nil, err
+	}
+	now, err := w.Coord.GetAttr(ctx, k.Inode)
+	return err == nil && !snapshots.SameInHistory(was, now), types.IgnoreStale(err)
 }
 
 var errStop = errors.New("the walk has passed the key")

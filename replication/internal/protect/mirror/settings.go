@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -15,8 +16,8 @@ func (svc *Service) checkTargetSettings(ctx context.Context, m *record, mustEncr
 	err := svc.Coord.ConfirmSettings(ctx)
 	switch locks, _ := svc.Cluster.ObjectLockOf(m.Bucket); {
 	case err != nil:
-	case locks:
-		return object.Errorf(object.KindInvalid, "bucket %s has object lock, but a mirror has to replace and delete its files", m.Name)
+	case locks && !svc.Cluster.Uses(formats.History):
+		return object.Errorf(object.KindInvalid, "bucket %s has object lock, so it can be a target only once the upgrade of its cluster is finished", m.Name)
 	case mustEncrypt && !svc.Cluster.Encrypts(m.Bucket):
 		return object.Errorf(object.KindInvalid,
 			"the source is encrypted, but its target %s is not: turn the target's encryption on, or pass --allow-unencrypted", m.Name)
@@ -46,11 +47,11 @@ func (svc *Service) CheckObjectLock(ctx context.Context, bucket string) error {
 	if m == nil {
 		return err
 	}
-	if locks, _ := svc.Cluster.ObjectLockOf(m.Bucket); locks {
+	if locks, _ := svc.Cluster.ObjectLockOf(m.Bucket); locks || svc.Cluster.Uses(formats.History) {
 		return nil
 	}
 	return object.Errorf(object.KindInvalid,
-		"bucket %s is the target of a mirror, which object lock would stop for good: keep its states with a snapshot schedule instead", m.Name)
+		"bucket %s is the target of a mirror, which object lock would stop until the upgrade of its cluster is finished", m.Name)
 }
 
 // CheckEncryptionOff fails if turning encryption off would stop a mirror.

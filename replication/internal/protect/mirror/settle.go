@@ -27,9 +27,10 @@ const (
 	customerKeyPrefix = "sse-c-"
 
 	// In the phase finish, the key firstKey means that the quota was checked, and the offset settled that
-	// nothing is left to do.
-	firstKey = "\x00"
-	settled  = 1
+	// nothing is left to do. While the locks are examined, a key follows firstKey.
+	firstKey   = "\x00"
+	afterLocks = "\x01"
+	settled    = 1
 )
 
 // settler settles one transfer, for the time of one request. Its methods run on one goroutine, but for
@@ -56,8 +57,11 @@ func (svc *Service) settle(ctx context.Context, m *record, budget time.Duration)
 	if err := s.findDemotion(ctx); err != nil {
 		return err
 	}
+	locks, _ := svc.Cluster.ObjectLockOf(m.Bucket)
+	hasOwn, start := s.versioning != nil || m.Base.LeftOut.CustomerKeys > 0, time.Now()
+	isSpent := func() bool { return budget > 0 && time.Since(start) > budget }
 	if from.Key == "" {
-		if err := svc.checkArrived(ctx, m); err != nil || s.versioning == nil && m.Base.LeftOut.CustomerKeys == 0 {
+		if err := svc.checkArrived(ctx, m); err != nil || !locks && !hasOwn {
 			return err
 		}
 		s.leftOut, from.Key = m.Base.LeftOut, firstKey
@@ -65,29 +69,15 @@ func (svc *Service) settle(ctx context.Context, m *record, budget time.Duration)
 			return err
 		}
 	}
-	c, err := svc.Snapshots.CompareLive(ctx, s.base)
-	if err != nil {
-		return err
+	var err error
+	if locks && strings.HasPrefix(from.Key, firstKey) {
+		err = s.keepRetained(ctx, &from, isSpent)
 	}
-	var batch []snapshots.Pair
-	start, visited := time.Now(), 0
-	err = c.Walk(ctx, from.Key, func(p snapshots.Pair) error {
-		if visited++; visited%batchOps == 0 {
-			if err := s.keep(ctx, batch); err != nil {
-				return err
-			}
-			if batch = nil; budget > 0 && time.Since(start) > budget {
-				from.Key = p.Key
-				return errMore
-			}
-		}
-		if n := p.Old; n != nil && !n.IsDir() && (n.SSE.Customer() || s.isOwn(n)) && !snapshots.Identical(n, p.New) {
-			batch = append(batch, p)
-		}
-		return nil
-	})
+	if err == nil && hasOwn {
+		err = s.keepOwn(ctx, &from, isSpent)
+	}
 	if err == nil {
-		err, from.Offset = s.keep(ctx, batch), settled
+		from.Offset = settled
 	}
 	if err == nil || errors.Is(err, errMore) {
 		return cmp.Or(s.advance(ctx, from), err)
@@ -95,19 +85,74 @@ func (svc *Service) settle(ctx context.Context, m *record, budget time.Duration)
 	return err
 }
 
-// findDemotion finds out which files become versions.
+// keepRetained keeps the retained versions of the base, from a position on, which it advances.
+func (s *settler) keepRetained(ctx context.Context, from *position, isSpent func() bool) error {
+	c, err := s.Snapshots.CompareHistory(ctx, s.base, nil)
+	if err != nil {
+		return err
+	}
+	keeper, first := s.newLockKeeper(s.m), from.Key[len(firstKey):]
+	for key, err := range c.Keys(ctx, first) {
+		if err != nil {
+			return err
+		}
+		if from.Key = firstKey + key.Key; key.Key != first && isSpent() {
+			return errMore
+		}
+		saved, err := keeper.keepRetained(ctx, key)
+		if err != nil {
+			return object.Errorf(object.KindOf(err), "the target cannot keep its locked versions of %q: %w", key.Key, err)
+		}
+		if s.leftOut.Versions += saved; saved > 0 {
+			s.Log.Warn("a mirror's source has removed or changed versions under retention, which the target keeps", "bucket", s.m.Name, "key", key.Key)
+		}
+	}
+	from.Key = afterLocks
+	return nil
+}
+
+// keepOwn keeps the displaced files that only this site had, from a position on, which it advances.
+func (s *settler) keepOwn(ctx context.Context, from *position, isSpent func() bool) error {
+	c, err := s.Snapshots.CompareLive(ctx, s.base)
+	if err != nil {
+		return err
+	}
+	var batch []snapshots.Pair
+	visited := 0
+	err = c.Walk(ctx, from.Key, func(p snapshots.Pair) error {
+		if visited++; visited%batchOps == 0 {
+			if err := s.keep(ctx, batch); err != nil {
+				return err
+			}
+			if batch = nil; isSpent() {
+				from.Key = p.Key
+				return errMore
+			}
+		}
+		if n := p.Old; n != nil && !n.IsDir() && (s.isOwnCustomerKey(n) || s.isOwn(n)) && !snapshots.Identical(n, p.New) {
+			batch = append(batch, p)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return s.keep(ctx, batch)
+}
+
+// findDemotion finds out which files become versions. None does if the source has them all, and sends its own.
 func (s *settler) findDemotion(ctx context.Context) (err error) {
 	v := s.Cluster.Versioning(s.m.Bucket)
-	if v == nil {
+	if v == nil && s.m.Base.LeftOut.CustomerKeys == 0 {
 		return nil
 	}
 	s.note, err = s.readNote(ctx, s.m)
-	if err == nil && s.note.Demoted == nil && s.m.Base.LeftOut.Versions > 0 { // 0.3.0 has demoted it
+	if err == nil && s.note.Demoted == nil && s.m.Base.LeftOut.Versions > 0 && !s.m.Base.History { // 0.3.0 has demoted it
 		if err = s.markOwn(ctx, s.m); err == nil {
 			s.note, err = s.readNote(ctx, s.m)
 		}
 	}
-	if s.note.Demoted != nil {
+	if s.note.Demoted != nil && !s.note.Versioned {
 		s.versioning = v
 	}
 	return err
@@ -116,6 +161,11 @@ func (s *settler) findDemotion(ctx context.Context) (err error) {
 // isOwn reports whether a file is a version from before the demotion.
 func (s *settler) isOwn(n *object.Inode) bool {
 	return member.SavesVersion(s.versioning, n) && s.note.owns(n)
+}
+
+// isOwnCustomerKey reports whether a file is an SSE-C object that the source has not sent.
+func (s *settler) isOwnCustomerKey(n *object.Inode) bool {
+	return n.SSE.Customer() && (!n.Imported || s.note.owns(n))
 }
 
 // advance stores how far the comparison is.
@@ -153,7 +203,7 @@ func (s *settler) keep(ctx context.Context, batch []snapshots.Pair) error {
 		if outcomes[i].saved {
 			s.leftOut.Versions++
 		}
-		if outcomes[i].unnamed && p.Old.SSE.Customer() {
+		if outcomes[i].unnamed && s.isOwnCustomerKey(p.Old) {
 			if err := s.keepInSnapshot(ctx, p.Old); err != nil {
 				return object.Errorf(object.KindOf(err), "the target cannot keep its SSE-C object %q in a snapshot: %w", p.Key, err)
 			}

@@ -84,7 +84,7 @@ func (svc *Service) ChangeSite(ctx context.Context, mut txn.Mutation, c api.Site
 		if c.Mirror != nil && s.Outbound == nil && s.Inbound == nil && s.StandsBy() { // it has left the other site
 			s.Tenures = append(s.Tenures, namespace.Tenure{From: users.Generation + 1})
 		}
-		return cmp.Or(setOutbound(s, c.Mirror), takeStep(s, c.Step, users.Generation+1))
+		return cmp.Or(svc.setOutbound(s, c.Mirror), takeStep(s, c.Step, users.Generation+1))
 	})
 	if err != nil {
 		return err
@@ -147,7 +147,8 @@ func (svc *Service) checkOutbound(ctx context.Context, in *api.SiteMirror) error
 			return object.Errorf(object.KindInvalid, "%.100q can match no bucket: give a name in lower case, which may have *, ? and [a-z]", pattern)
 		}
 	}
-	if s, err := svc.site(ctx); err != nil || s.Outbound != nil {
+	s, err := svc.site(ctx)
+	if err = cmp.Or(err, svc.checkHistory(ctx, in.History, in.NoHistory, s.Outbound != nil && s.Outbound.History)); err != nil || s.Outbound != nil {
 		return err
 	}
 	p, err := svc.dial(ctx, &record{Remote: in.Remote}, probeFor)
@@ -165,18 +166,19 @@ func (svc *Service) checkOutbound(ctx context.Context, in *api.SiteMirror) error
 	return nil
 }
 
-func setOutbound(s *namespace.Site, in *api.SiteMirror) error {
+func (svc *Service) setOutbound(s *namespace.Site, in *api.SiteMirror) error {
 	switch {
 	case in == nil:
 		return nil
 	case s.Key == "":
 		return object.Errorf(object.KindInvalid, "the cluster has no key to seal its configuration with: name a new or an existing one with --key-file")
 	case s.Outbound == nil:
-		s.Outbound = &namespace.Outbound{Remote: in.Remote}
+		s.Outbound = &namespace.Outbound{Remote: in.Remote, History: !in.NoHistory && svc.Cluster.Uses(formats.History)}
 	case s.Outbound.Remote != in.Remote:
 		return object.Errorf(object.KindExists, "all buckets are mirrored to %s already: \"bucketdb mirror rm '*'\" ends that", s.Outbound.Remote)
 	}
 	out := s.Outbound
+	out.History = out.History || in.History
 	out.Every, out.Rate, out.AllowUnencrypted, out.Exclude = time.Duration(in.EverySeconds*float64(time.Second)), in.Rate, in.AllowUnencrypted, in.Exclude
 	out.Key, out.Demoted, out.Requested = cmp.Or(in.Key, out.Key), false, s.Revision+1
 	return nil
@@ -184,7 +186,7 @@ func setOutbound(s *namespace.Site, in *api.SiteMirror) error {
 
 // prepareInbound checks some terms, and keeps their user from creating buckets in any other way.
 func (svc *Service) prepareInbound(ctx context.Context, t *api.SiteTerms) (*namespace.Inbound, error) {
-	in := &namespace.Inbound{User: t.User, Buckets: t.Buckets, Schedule: namespace.Schedule(t.Schedule),
+	in := &namespace.Inbound{User: t.User, Buckets: t.Buckets, Schedule: namespace.Schedule(t.Schedule), MaxRetentionDays: t.MaxRetentionDays,
 		Quota: control.Quota{Bytes: t.Quota.Bytes, Inodes: t.Quota.Files, SnapshotBytes: t.Quota.SnapshotBytes}}
 	users, err := svc.users(ctx)
 	if err != nil {
@@ -206,7 +208,7 @@ func (svc *Service) prepareInbound(ctx context.Context, t *api.SiteTerms) (*name
 	case t.Storage != nil:
 		in.Scheme, err = t.Storage.Scheme()
 	}
-	if err = cmp.Or(err, bucketsettings.CheckSchedule(t.Schedule)); err == nil {
+	if err = cmp.Or(err, bucketsettings.CheckSchedule(t.Schedule), svc.checkMaxRetention(ctx, t.MaxRetentionDays)); err == nil {
 		err = svc.Buckets.EnsurePlacement(ctx, in.Scheme)
 	}
 	if err != nil {

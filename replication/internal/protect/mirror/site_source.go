@@ -126,6 +126,7 @@ func (r *siteRound) sends(m *record) bool {
 func (r *siteRound) giveSettings(m *record) {
 	m.Base.At = cmp.Or(m.Base.At, m.Since) // the lag of a first copy goes on
 	m.Remote, m.Every, m.Rate, m.AllowUnencrypted, m.Since = r.out.Remote, r.out.Every, r.out.Rate, r.out.AllowUnencrypted, r.now()
+	m.History = m.History || r.out.History
 }
 
 // followSettings ends the mirrors of the excluded buckets, and updates the others.
@@ -141,7 +142,7 @@ func (r *siteRound) followSettings(ctx context.Context) (err error) {
 				err = r.deleteSnapshots(detached, m)
 				cancel()
 			}
-		case m.Every != r.out.Every || m.Rate != r.out.Rate || m.AllowUnencrypted != r.out.AllowUnencrypted:
+		case m.Every != r.out.Every || m.Rate != r.out.Rate || m.AllowUnencrypted != r.out.AllowUnencrypted || r.out.History && !m.History:
 			err = r.update(ctx, m, whileIn(m, r.giveSettings))
 		}
 	}

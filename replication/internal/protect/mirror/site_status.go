@@ -22,7 +22,7 @@ func (svc *Service) Site(ctx context.Context) (api.Site, error) {
 	if in := s.Inbound; in != nil {
 		out.Inbound = &api.SiteInbound{Promoted: in.Promoted, Configured: in.Generation != 0, Promotion: api.SitePromotion(in.Promotion), Terms: api.SiteTerms{User: in.User, Buckets: in.Buckets,
 			Quota:    api.Quota{Bytes: in.Quota.Bytes, Files: in.Quota.Inodes, SnapshotBytes: in.Quota.SnapshotBytes},
-			Schedule: api.SnapshotSchedule(in.Schedule), Storage: new(api.StorageOf(in.Scheme))}}
+			Schedule: api.SnapshotSchedule(in.Schedule), Storage: new(api.StorageOf(in.Scheme)), MaxRetentionDays: in.MaxRetentionDays}}
 	}
 	for _, c := range s.Configurations {
 		out.Configurations = append(out.Configurations, api.SiteConfiguration{ID: c.ID, Received: time.Unix(0, c.Received).UTC(), Size: c.Size})
@@ -62,7 +62,8 @@ func (svc *Service) describeOutbound(o *namespace.Outbound) *api.SiteOutbound {
 		o.Completed, o.Error, o.TargetPromoted = o.Requested, err.Error(), false
 	}
 	return &api.SiteOutbound{Demoted: o.Demoted, Pending: o.Completed != o.Requested, Error: o.Error, TargetPromoted: o.TargetPromoted, Own: o.Own,
-		Settings: api.SiteMirror{Remote: o.Remote, EverySeconds: o.Every.Seconds(), Rate: o.Rate, AllowUnencrypted: o.AllowUnencrypted, Exclude: o.Exclude, Key: o.Key}}
+		Settings: api.SiteMirror{Remote: o.Remote, EverySeconds: o.Every.Seconds(), Rate: o.Rate, AllowUnencrypted: o.AllowUnencrypted, Exclude: o.Exclude, Key: o.Key,
+			History: o.History}}
 }
 
 func excludes(o *namespace.Outbound, bucket string) bool {

@@ -69,7 +69,8 @@ func (svc *Service) ReceiveSite(ctx context.Context, message []byte) ([]byte, er
 	if err != nil || site.Inbound == nil {
 		return nil, cmp.Or(err, errNotAccepted())
 	}
-	in := &intake{svc, site.Inbound, records, req.Cluster, len(site.Tenures) > 0, site.Outbound != nil && !site.Outbound.Demoted, siteResponse{Promoted: site.Inbound.Promoted}}
+	in := &intake{svc, site.Inbound, records, req.Cluster, len(site.Tenures) > 0, site.Outbound != nil && !site.Outbound.Demoted,
+		siteResponse{Promoted: site.Inbound.Promoted, History: svc.Cluster.Uses(formats.History)}}
 	if n := len(site.Configurations); n > 0 {
 		in.resp.Receipt = site.Configurations[n-1].SHA256
 	}

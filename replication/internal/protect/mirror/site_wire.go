@@ -61,6 +61,7 @@ type siteResponse struct {
 	Age  time.Duration `cbor:"6,keyasint,omitempty"`
 	// Renamed has the new names of some of the listed buckets' targets.
 	Renamed map[object.InodeID]string `cbor:"7,keyasint,omitempty"`
+	History bool                      `cbor:"8,keyasint,omitempty"` // as in response
 }
 
 // identityOf names a bucket among those of all clusters, in messages. originOf does so in the REST API.

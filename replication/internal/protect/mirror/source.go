@@ -69,6 +69,9 @@ func (svc *Service) commitOf(m *record, point object.TxID, age time.Duration) *c
 		if p.ID == point && m.OfSite {
 			commit.AtSource = namespace.MirrorAtSource{LeftOut: p.LeftOut, Retained: p.Retained}
 		}
+		if p.ID == point && p.History {
+			commit.Settings = svc.settingsOf(m)
+		}
 	}
 	return commit
 }
@@ -96,10 +99,13 @@ func (w *worker) round(ctx context.Context, m *record, p *peer) (current bool, _
 		return false, err
 	}
 	if current = m.Next == nil; current {
-		if confirmed, err := w.confirmBase(ctx, m, p); confirmed || err != nil {
-			return true, err
+		history := sendsHistory(m) && target.History
+		if !history || !owesHistory(m) {
+			if confirmed, err := w.confirmBase(ctx, m, p); confirmed || err != nil {
+				return true, err
+			}
 		}
-		if err := w.takePoint(ctx, m); err != nil {
+		if err := w.takePoint(ctx, m, history); err != nil {
 			return false, err
 		}
 	}
@@ -204,7 +210,7 @@ const (
 )
 
 // takePoint takes the snapshot that is to be sent next.
-func (w *worker) takePoint(ctx context.Context, m *record) error {
+func (w *worker) takePoint(ctx context.Context, m *record, history bool) error {
 	release, err := share(ctx, m.OfSite, w.cutting)
 	if err != nil {
 		return err
@@ -216,7 +222,7 @@ func (w *worker) takePoint(ctx context.Context, m *record) error {
 	if err != nil {
 		return err
 	}
-	point := namespace.MirrorPoint{ID: types.RandomID(), Snapshot: rec.Name, SnapshotID: rec.ID, At: at}
+	point := namespace.MirrorPoint{ID: types.RandomID(), Snapshot: rec.Name, SnapshotID: rec.ID, At: at, History: history, Sent: history}
 	ctx, cancel := w.Background.Detached()
 	defer cancel()
 	err = w.updateNext(ctx, m, object.TxID{}, func(m *record) { m.Next, m.Sent = &namespace.MirrorTransfer{MirrorPoint: point}, 0 })
@@ -235,7 +241,7 @@ func (svc *Service) transfer(ctx context.Context, m *record, p *peer) error {
 	if err := svc.Coord.ConfirmSettings(ctx); err != nil {
 		return err
 	}
-	begin := &beginRequest{Base: m.Base.ID, Point: t.point.ID, Growth: t.growth}
+	begin := &beginRequest{Base: m.Base.ID, Point: t.point.ID, Growth: t.growth, History: t.point.History}
 	if t.replaces {
 		begin.Growth = namespace.Usage{} // what the target has is unknown
 	}

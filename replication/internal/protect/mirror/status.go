@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -66,6 +67,10 @@ func (svc *Service) describe(stored *record, site *namespace.Site) api.Mirror {
 		out.Snapshot = m.Base.Snapshot
 	}
 	out.SentBytes, out.LeftOut = m.Sent, describeLeftOut(m.Base.LeftOut)
+	out.History, out.HasHistory = sendsHistory(&m), m.Base.History
+	if m.State.ShowsBase() && svc.Cluster.Uses(formats.History) {
+		out.MaxRetentionDays = maxRetentionDays(&m, site)
+	}
 	out.OfSite, out.Origin = m.OfSite, m.Origin
 	out.SourceGone = isTarget(&m) && m.Origin != "" && site.Inbound != nil && site.Inbound.Confirmed[m.Base.SnapshotID].Gone
 	if m.OfSite && m.State.ShowsBase() && m.Origin == "" {

@@ -29,6 +29,11 @@ type transfer struct {
 	diff  *snapshots.Comparison
 	// replaces means that the source has no snapshot of its base, so the target deletes all that it has.
 	replaces bool
+	// versions is nil unless the point has history, and the bucket versioning.
+	versions *snapshots.HistoryComparison
+	// resendsFiles means that the target's files lack their version IDs and locks, and resendsCustomerKeys
+	// that it may lack SSE-C objects of the base.
+	resendsFiles, resendsCustomerKeys bool
 
 	// The survey sets what follows.
 	changes []snapshots.Pair // unless there are too many
@@ -49,6 +54,15 @@ func (t *transfer) survey(ctx context.Context) (err error) {
 		return err
 	}
 	t.replaces = t.old == nil && !t.m.Base.ID.IsZero()
+	if base := t.m.Base; t.point.History {
+		t.resendsFiles, t.resendsCustomerKeys = !base.History, !base.History || !base.Sent && base.LeftOut.CustomerKeys > 0
+	}
+	if t.resendsCustomerKeys {
+		t.diff.VisitAll()
+	}
+	if err := t.compareVersions(ctx); err != nil {
+		return err
+	}
 	retained := t.m.Base.Retained
 	t.held, t.leftOut = map[object.InodeID]string{}, t.m.Base.LeftOut
 	moved, linked := map[object.InodeID]*namespace.HintedInode{}, map[object.InodeID]bool{}
@@ -59,9 +73,9 @@ func (t *transfer) survey(ctx context.Context) (err error) {
 		t.countLeftOut(p.Key, p.New, 1)
 		retained += countRetained(p)
 		if p.Dangling && !isVersion(p.Key) {
-			return object.Errorf(object.KindCorrupt, "%q refers to a missing inode: run \"bucketdb cluster check\", and remove it", p.Key)
+			return errDangling(p.Key)
 		}
-		if !toSend(&p) {
+		if !t.toSend(&p) {
 			return nil
 		}
 		if t.count++; t.count <= maxRemembered {
@@ -72,7 +86,8 @@ func (t *transfer) survey(ctx context.Context) (err error) {
 		}
 		t.removes = t.removes || p.New == nil
 		t.countGrowth(p, linked)
-		if n := p.New; n == nil || n.IsDir() || p.Old != nil && p.Old.ID == n.ID || n.Names() == 1 && len(moved) >= maxHeldFiles {
+		if n := p.New; n == nil || n.IsDir() || p.Old != nil && p.Old.ID == n.ID || n.Names() == 1 && len(moved) >= maxHeldFiles ||
+			n.SSE.Customer() && t.resendsCustomerKeys {
 			return nil
 		}
 		was, err := t.diff.OldFile(ctx, p.New.ID)
@@ -84,11 +99,13 @@ func (t *transfer) survey(ctx context.Context) (err error) {
 		}
 		return err
 	})
-	if err != nil {
-		return err
+	if err == nil && t.point.History {
+		err = t.surveyVersions(ctx)
+	} else if err == nil {
+		t.point.LeftOut = namespace.MirrorLeftOut{CustomerKeys: max(0, t.leftOut.CustomerKeys), Versions: max(0, t.leftOut.Versions)}
+		err = t.noteRetained(ctx, retained)
 	}
-	t.point.LeftOut = namespace.MirrorLeftOut{CustomerKeys: max(0, t.leftOut.CustomerKeys), Versions: max(0, t.leftOut.Versions)}
-	if err := t.noteRetained(ctx, retained); err != nil {
+	if err != nil {
 		return err
 	}
 	for id, names := range gained {
@@ -171,21 +188,22 @@ func (t *transfer) noteRetained(ctx context.Context, count int64) error {
 func (t *transfer) countGrowth(p snapshots.Pair, linked map[object.InodeID]bool) {
 	t.growth = t.growth.Minus(usageOf(p.Old))
 	if n := p.New; n != nil && !linked[n.ID] && len(linked) < maxHeldFiles {
-		t.growth, t.hasEncrypted = t.growth.Plus(usageOf(n)), t.hasEncrypted || n.SSE != nil
+		t.growth, t.hasEncrypted = t.growth.Plus(usageOf(n)), t.hasEncrypted || hasClusterKey(n)
 		if !n.IsDir() && n.Names() > 1 {
 			linked[n.ID] = true
 		}
 	} else if n != nil {
-		t.hasEncrypted = t.hasEncrypted || n.SSE != nil
+		t.hasEncrypted = t.hasEncrypted || hasClusterKey(n)
 	}
 }
 
-// toSend takes what a mirror leaves out from a pair, and reports whether the target has to change.
-func toSend(p *snapshots.Pair) bool {
-	if p.Old != nil && p.Old.SSE.Customer() {
+// toSend takes what the target lacks of the base, and what the point leaves out, from a pair of the visible
+// tree. It reports whether the target has to change.
+func (t *transfer) toSend(p *snapshots.Pair) bool {
+	if p.Old != nil && p.Old.SSE.Customer() && (!t.point.History || t.resendsFiles || t.resendsCustomerKeys && p.New != nil) {
 		p.Old = nil
 	}
-	if p.New != nil && p.New.SSE.Customer() {
+	if p.New != nil && p.New.SSE.Customer() && !t.point.History {
 		p.New = nil
 	}
 	switch {
@@ -193,6 +211,8 @@ func toSend(p *snapshots.Pair) bool {
 		return false
 	case p.Renamed || !snapshots.Identical(p.Old, p.New):
 		return true
+	case t.point.History && !p.New.IsDir():
+		return t.resendsFiles || !snapshots.SameInHistory(p.Old, p.New)
 	}
 	// A change of its entries gives the target's directory another mtime, which has to be set again.
 	return p.New.IsDir() && (p.Old.Change != p.New.Change || p.Old.Ctime != p.New.Ctime || p.Old.Nlink != p.New.Nlink || p.New.Split != nil)
@@ -202,7 +222,7 @@ func toSend(p *snapshots.Pair) bool {
 func (t *transfer) each(ctx context.Context, from string, fn func(snapshots.Pair) error) error {
 	if t.count > len(t.changes) {
 		return t.diff.Walk(ctx, from, func(p snapshots.Pair) error {
-			if !toSend(&p) {
+			if !t.toSend(&p) {
 				return nil
 			}
 			return fn(p)

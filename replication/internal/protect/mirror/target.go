@@ -37,7 +37,7 @@ func (svc *Service) Receive(ctx context.Context, bucket string, message []byte) 
 			return nil, err
 		}
 	}
-	resp := &response{Settles: true}
+	resp := &response{Settles: true, History: svc.Cluster.Uses(formats.History)}
 	if err := svc.handle(ctx, m, req, resp); err != nil {
 		if req.Attach == nil && req.Verify == nil && isRefusal(err) && ctx.Err() == nil && accepts(m, req.Source) == nil {
 			svc.noteRefusal(ctx, m, err)
@@ -85,7 +85,7 @@ func (svc *Service) handle(ctx context.Context, m *record, req *request, resp *r
 		return svc.begin(ctx, m, req.Source, req.Begin)
 	case req.Commit != nil:
 		return svc.complete(ctx, m, req.Source, req.Commit)
-	case req.Apply == nil && req.Verify == nil && m.State != 0 && !isTarget(m): // its source is to learn the base
+	case req.Apply == nil && req.Verify == nil && req.Has == nil && m.State != 0 && !isTarget(m): // its source is to learn the base
 		if m.State == namespace.MirrorPromoted && (!m.Failing || svc.since(m.Failed) > maxPause) {
 			svc.recordFailure(ctx, m, taskOf(m), errStillSending(m))
 		}
@@ -98,6 +98,8 @@ func (svc *Service) handle(ctx context.Context, m *record, req *request, resp *r
 		return svc.apply(ctx, m, req.Apply, resp)
 	case req.Verify != nil:
 		return svc.describeFiles(ctx, m, req.Verify, resp)
+	case req.Has != nil:
+		return svc.describeVersions(ctx, m, req.Has, resp)
 	}
 	return nil
 }
@@ -203,6 +205,9 @@ func (svc *Service) begin(ctx context.Context, m *record, source string, req *be
 		if m.Base.ID != req.Base || req.Point.IsZero() {
 			return namespace.Superseded().Err()
 		}
+		if req.History && !svc.Cluster.Uses(formats.History) || m.Base.History && !req.History {
+			return object.Errorf(object.KindInvalid, "the source and bucket %s disagree on whether their points have history: run \"bucketdb mirror add\" with --history at the source", m.Name)
+		}
 		return nil
 	}
 	if accepts(m, source) == nil && m.Base.ID == req.Point {
@@ -224,8 +229,8 @@ func (svc *Service) begin(ctx context.Context, m *record, source string, req *be
 		case err != nil:
 			return err
 		case m.Next == nil:
-			m.Next = &namespace.MirrorTransfer{MirrorPoint: namespace.MirrorPoint{ID: req.Point}}
-		case m.Next.ID != req.Point:
+			m.Next = &namespace.MirrorTransfer{MirrorPoint: namespace.MirrorPoint{ID: req.Point, History: req.History}}
+		case m.Next.ID != req.Point || m.Next.History != req.History:
 			m.State = namespace.MirrorReverting
 		}
 		follow(m, source)
@@ -252,6 +257,9 @@ func (svc *Service) apply(ctx context.Context, m *record, req *applyRequest, res
 	if err := svc.checkTargetSettings(ctx, m, m.Next.Encrypted); err != nil {
 		return err
 	}
+	if err := svc.admitHistory(ctx, m, req.Ops); err != nil {
+		return err
+	}
 	switch req.Done.Phase {
 	case phaseAttach, phaseFiles, phaseDirs:
 		if err := svc.checkInTransit(ctx, m); err != nil {
@@ -270,7 +278,8 @@ func (svc *Service) apply(ctx context.Context, m *record, req *applyRequest, res
 			return cmp.Or(err, namespace.Superseded().Err())
 		}
 	}
-	resp.More, err = svc.newApplier(m).run(txn.WithGeneration(ctx, m.Generation), req.Done.Phase, req.Ops)
+	ctx = txn.WithGeneration(ctx, m.Generation)
+	resp.More, err = svc.newApplier(ctx, m).run(ctx, req.Done.Phase, req.Ops)
 	return err
 }
 
@@ -288,6 +297,14 @@ func (svc *Service) complete(ctx context.Context, m *record, source string, req 
 		if m.Next == nil || m.Next.ID != req.Point || m.Generation != req.Generation || m.Next.Done.Phase != phaseFinish {
 			return namespace.Superseded().Err()
 		}
+		point.History, point.Sent = m.Next.History, false
+	}
+	if req.Settings != nil && point.History { // before the point, whose locks would otherwise bind nobody
+		if err := svc.followSettings(ctx, m, req.Settings); err != nil {
+			return err
+		}
+	}
+	if point.ID != req.Point {
 		ctx := txn.WithGeneration(ctx, m.Generation)
 		if err := svc.settle(ctx, m, 0); err != nil {
 			return err

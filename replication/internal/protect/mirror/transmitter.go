@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/internal/simhook"
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -165,7 +166,7 @@ func (p *transmitter) run(ctx context.Context, j *job) error {
 	req := &applyRequest{Generation: p.generation, Ops: make([]op, len(j.items))}
 	for i, it := range j.items {
 		if req.Ops[i], err = p.load(ctx, it); err != nil {
-			return &fileError{it.Key, object.Errorf(object.KindOf(err), "cannot read %q: %w", it.Key, err)}
+			return &fileError{it.Key, object.Errorf(object.KindOf(err), "cannot read %s: %w", quoteKey(it.Key), err)}
 		}
 	}
 	j.items, j.after, req.Done = nil, nil, p.done()
@@ -202,7 +203,11 @@ func (p *transmitter) load(ctx context.Context, it item) (op, error) {
 		return it.op, err
 	}
 	defer r.Close()
-	it.Pieces = slices.Clone(it.Pieces)
+	if it.Pieces = slices.Clone(it.Pieces); it.file.SSE.Customer() {
+		if it.Pieces, err = byKeystream(ctx, content.Ciphertext(r), it.Pieces); err != nil {
+			return it.op, err
+		}
+	}
 	for i := range it.Pieces {
 		if piece := &it.Pieces[i]; !piece.hole {
 			data := bytes.NewBuffer(make([]byte, 0, piece.Length))
@@ -214,4 +219,18 @@ func (p *transmitter) load(ctx context.Context, it item) (op, error) {
 		}
 	}
 	return it.op, nil
+}
+
+// byKeystream divides the pieces of an SSE-C object so that each has one cipher.
+func byKeystream(ctx context.Context, r *content.Reader, pieces []piece) (divided []piece, _ error) {
+	for _, p := range pieces {
+		err := content.EachKeystream(ctx, r, p.Offset, p.Offset+p.Length, func(off, length int64, c object.Cipher) error {
+			divided = append(divided, piece{Offset: off, Length: length, Cipher: &c})
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return divided, nil
 }

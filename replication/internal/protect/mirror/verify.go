@@ -5,6 +5,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
+	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -12,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/wait"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -140,13 +144,18 @@ func (v *verifier) theirs(ctx context.Context, key string, rest bool) (*listedEn
 		if v.page, v.last = v.page[1:], e.Key; e.Key == key && !rest {
 			return e, nil
 		}
-		v.differs(e.Key, "only the target has it")
+		if !strings.Contains(e.Key, "\x00") { // a target may have versions of its own
+			v.differs(e.Key, "only the target has it")
+		}
 	}
 }
 
 func (v *verifier) differs(key, problem string) {
 	v.sum.Differences++
 	line := v.sum
+	if visible, suffix, ok := snapshots.SplitVersionKey(hiddenKey(key)); ok {
+		key, problem = visible, "version "+versions.ID(suffix)+": "+problem
+	}
 	line.Difference = &api.MirrorDifference{Key: api.Name(key), Problem: problem}
 	v.report(line)
 }
@@ -156,7 +165,7 @@ func (v *verifier) compare(ctx context.Context, ours listedEntry, n *object.Inod
 	if err != nil {
 		return err
 	}
-	v.current = ours.Key
+	v.current, _, _ = strings.Cut(ours.Key, "\x00")
 	if len(v.windows) == 0 {
 		v.sum.Next = api.Name(v.current)
 	}
@@ -165,6 +174,10 @@ func (v *verifier) compare(ctx context.Context, ours listedEntry, n *object.Inod
 		v.differs(ours.Key, "the target lacks it")
 	case ours.Attributes == nil || !bytes.Equal(ours.Attributes, theirs.Attributes):
 		v.differs(ours.Key, "the attributes differ")
+	case ours.ID != theirs.ID:
+		v.differs(ours.Key, "the version IDs differ")
+	case !covers(theirs.Retain, ours.Retain, 0) || ours.Retain != nil && ours.Retain.Hold && !theirs.Retain.Holds(math.MaxInt64, false):
+		v.differs(ours.Key, "the target lacks its lock")
 	case ours.Linked || theirs.Linked:
 		a, seen := v.here[ours.Inode]
 		if b := v.there[theirs.Inode]; cmp.Or(a, theirs.Inode) != theirs.Inode || cmp.Or(b, ours.Inode) != ours.Inode {
@@ -227,15 +240,19 @@ func (v *verifier) flush(ctx context.Context) error {
 	if _, err := v.keep(ctx, v.m, v.point); err != nil {
 		return err
 	}
+	stored := slices.Clone(windows)
+	for i := range stored {
+		stored[i].Key = hiddenKey(stored[i].Key)
+	}
 	var ours []windowResult
 	var theirs *response
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
-		ours, err = sumWindows(ctx, v.tree, windows)
+		ours, err = sumWindows(ctx, v.tree, stored)
 		return err
 	})
 	g.Go(func() (err error) {
-		theirs, err = v.call(ctx, verifyRequest{Windows: windows})
+		theirs, err = v.call(ctx, verifyRequest{Windows: stored})
 		return err
 	})
 	if err := g.Wait(); err != nil {

@@ -9,6 +9,9 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -32,6 +35,8 @@ type request struct {
 	Apply  *applyRequest  `cbor:"12,keyasint,omitempty"`
 	Commit *commitRequest `cbor:"13,keyasint,omitempty"`
 	Verify *verifyRequest `cbor:"14,keyasint,omitempty"`
+	// Has asks which of these noncurrent versions the base has. Only a target with History knows it.
+	Has []string `cbor:"15,keyasint,omitempty"`
 }
 
 // response has the target's state after the request.
@@ -48,6 +53,9 @@ type response struct {
 	Sums    []windowResult `cbor:"8,keyasint,omitempty"`
 	// Settles means that the target keeps what a point displaces. One of 0.3.0 does not.
 	Settles bool `cbor:"9,keyasint,omitempty"`
+	// History means that the target takes points with history. One of 0.4.0 does not.
+	History bool   `cbor:"10,keyasint,omitempty"`
+	Has     []bool `cbor:"11,keyasint,omitempty"`
 }
 
 type position = namespace.MirrorPosition
@@ -75,6 +83,7 @@ type beginRequest struct {
 	Point     object.TxID     `cbor:"2,keyasint"`
 	Growth    namespace.Usage `cbor:"3,keyasint"` // at least
 	Encrypted bool            `cbor:"4,keyasint,omitempty"`
+	History   bool            `cbor:"5,keyasint,omitempty"`
 }
 
 type applyRequest struct {
@@ -93,11 +102,31 @@ type commitRequest struct {
 	Encrypted  *bool         `cbor:"6,keyasint,omitempty"` // the target must be; nil from 0.3.0
 
 	AtSource namespace.MirrorAtSource `cbor:"7,keyasint,omitzero"`
+	// Settings go with a point that has history, unless its bucket was never versioned.
+	Settings *historySettings `cbor:"8,keyasint,omitempty"`
+}
+
+// historySettings are a source's versioning and object lock.
+type historySettings struct {
+	Suspended      bool              `cbor:"1,keyasint,omitempty"`
+	Locks          bool              `cbor:"2,keyasint,omitempty"`
+	Default        control.Retention `cbor:"3,keyasint,omitzero"`
+	MountRetention bool              `cbor:"4,keyasint,omitempty"`
+}
+
+func (s *historySettings) check() error {
+	const maxYears = 100
+	if d := s.Default; d.Mode > object.Compliance || min(d.Days, d.Years) != 0 || d.Days > 366*maxYears || d.Years > maxYears ||
+		(d.Mode == object.NoRetention) != (d.Days+d.Years == 0) {
+		return badMessage("its default retention is invalid")
+	}
+	return nil
 }
 
 // op is one operation. Its phase says what it does.
 type op struct {
-	// Key is the key in the base in the phases hold and remove, and else the new one.
+	// Key is the key in the base in the phases hold and remove, and else the new one. That of a noncurrent
+	// version is its hidden key.
 	Key string `cbor:"1,keyasint,omitempty"`
 	// Stashed, unless 0, names an entry in the stash. It is the source's inode ID.
 	Stashed object.InodeID `cbor:"2,keyasint,omitempty"`
@@ -131,6 +160,8 @@ type piece struct {
 	Length int64  `cbor:"2,keyasint"`
 	Data   []byte `cbor:"3,keyasint,omitempty"`
 	SHA256 []byte `cbor:"4,keyasint,omitempty"`
+	// Cipher is that of the first byte of Data, which is the ciphertext of an SSE-C object.
+	Cipher *object.Cipher `cbor:"5,keyasint,omitempty"`
 
 	hole bool // at the source, until Data is read
 }
@@ -157,6 +188,25 @@ type attributes struct {
 	Xattrs      map[string][]byte `cbor:"18,keyasint,omitempty"`
 	// Encrypted asks to encrypt the file, also in a bucket that does not.
 	Encrypted bool `cbor:"19,keyasint,omitempty"`
+	// Version is set for the files of a point with history.
+	Version *versionAttributes `cbor:"20,keyasint,omitempty"`
+}
+
+// versionAttributes are what history adds to a file. With Btime, Null gives its version ID.
+type versionAttributes struct {
+	Null   bool              `cbor:"1,keyasint,omitempty"`
+	Retain *object.Retention `cbor:"2,keyasint,omitempty"`
+	// Ctime is when a version became noncurrent, and the time of a marker.
+	Ctime    int64  `cbor:"3,keyasint,omitempty"`
+	KeyCheck []byte `cbor:"4,keyasint,omitempty"` // of an SSE-C object
+}
+
+// version returns the Version of attributes, which may be nil.
+func (a *attributes) version() *versionAttributes {
+	if a == nil {
+		return nil
+	}
+	return a.Version
 }
 
 func attributesOf(n *object.Inode) *attributes {
@@ -170,9 +220,13 @@ func attributesOf(n *object.Inode) *attributes {
 }
 
 func (a *attributes) inode() object.Inode {
-	return object.Inode{Type: a.Type, Mode: a.Mode, UID: a.UID, GID: a.GID, Size: a.Size, Atime: a.Atime, Mtime: a.Mtime, Btime: a.Btime,
+	n := object.Inode{Type: a.Type, Mode: a.Mode, UID: a.UID, GID: a.GID, Size: a.Size, Atime: a.Atime, Mtime: a.Mtime, Btime: a.Btime,
 		Modified: a.Modified, Moved: a.Moved, Target: a.Target, Rdev: a.Rdev, Implicit: a.Implicit, ContentType: a.ContentType,
 		ETagValue: a.ETag, SHA256: a.SHA256, Meta: a.Meta, Xattrs: a.Xattrs}
+	if v := a.Version; v != nil {
+		n.Imported, n.Null, n.Retain, n.Ctime = true, v.Null, v.Retain, v.Ctime
+	}
+	return n
 }
 
 // bytes estimates the encoded size.
@@ -188,6 +242,7 @@ const (
 	maxOps, maxPieces = 1024, 1024
 	// maxTextBytes bounds a content type and an ETag together.
 	maxTextBytes = 64 << 10
+	maxKeyCheck  = 256
 )
 
 // check refuses an operation that no source sends in a phase. The source is another site's, and may be
@@ -198,6 +253,8 @@ func (o *op) check(phase uint8) error {
 	switch {
 	case phase > phaseFinish || (o.Key == "") != (phase == phasePurge || phase == phaseFinish):
 		return badMessage("an operation has no place in phase %d", phase)
+	case isVersionKey(o.Key) && (phase != phaseRemove && phase != phaseFiles || o.Open > openCopy || o.Attr != nil && o.Attr.Version == nil):
+		return badMessage("the operation on %s is none for a version", quoteKey(o.Key))
 	case !isValidKey(o.Key) || !isValidKey(o.Shared) || strings.HasSuffix(o.Shared, "/") || (o.Shared != "") != (o.Open == openCopy):
 		return badMessage("an operation has an invalid key")
 	case o.Open > openLinked || len(o.Pieces) > maxPieces || isDir && len(o.Pieces) > 0 || phase == phaseAttach && !isDir:
@@ -206,14 +263,24 @@ func (o *op) check(phase uint8) error {
 		return badMessage("the attributes of %q are invalid", o.Key)
 	}
 	for _, p := range o.Pieces {
-		if p.Offset < 0 || p.Length <= 0 || p.Length > object.MaxFileSize-p.Offset || len(p.Data) > 0 && (int64(len(p.Data)) != p.Length || len(p.SHA256) != sha256.Size) {
+		if p.Offset < 0 || p.Length <= 0 || p.Length > object.MaxFileSize-p.Offset || len(p.Data) > 0 && (int64(len(p.Data)) != p.Length || len(p.SHA256) != sha256.Size) ||
+			p.Cipher != nil && (p.Cipher.Key != "" || p.Cipher.From < 0 || p.Cipher.From > object.MaxFileSize || len(p.Data) == 0) {
 			return badMessage("a range of %q is invalid", o.Key)
 		}
 	}
 	return nil
 }
 
-func isValidKey(key string) bool {
+func isValidKey(key string) bool { return isVisibleKey(key) || isVersionKey(key) }
+
+// isVersionKey reports whether a key is the hidden one of a noncurrent version.
+func isVersionKey(hidden string) bool {
+	key, suffix, ok := snapshots.SplitVersionKey(hidden)
+	born, kind, parsed := versions.ParseName(suffix)
+	return ok && parsed && suffix == versions.FormatName(born, kind) && key != "" && !strings.HasSuffix(key, "/") && isVisibleKey(key)
+}
+
+func isVisibleKey(key string) bool {
 	for name := range strings.SplitSeq(key, "/") {
 		if len(name) > object.MaxPath {
 			return false
@@ -230,6 +297,7 @@ func (a *attributes) isValid(isDir bool) bool {
 	case a.Type != object.TypeRegular && a.Size != int64(len(a.Target)):
 	case len(a.ContentType)+len(a.ETag) > maxTextBytes || len(a.SHA256) != 0 && len(a.SHA256) != sha256.Size:
 	case object.AttributeBytes(a.Xattrs, a.Meta) > object.MaxXattrTotal:
+	case a.Version != nil && (isDir || len(a.Version.KeyCheck) > maxKeyCheck || a.Version.Retain != nil && a.Version.Retain.Mode > object.Compliance):
 	default:
 		return true
 	}

@@ -16,6 +16,7 @@ import (
 type Comparison struct {
 	old, new *locator // old is nil for an empty bucket
 	guide    guide    // nil if every name must be visited
+	all      bool     // see VisitAll
 	scope
 }
 
@@ -38,13 +39,13 @@ func (svc *Service) Compare(ctx context.Context, old, new *Tree) (*Comparison, e
 	if old == nil {
 		return &Comparison{new: svc.newLocator(new, new.info.Root), scope: scope{whole: true}}, nil
 	}
-	return svc.compare(ctx, old, new, scope{renames: true, whole: true})
+	return svc.compare(ctx, old, new, scope{renames: true, whole: true, history: true})
 }
 
 // CompareLive prepares a comparison of a snapshot with its bucket as it is. It follows no renames, and
 // leaves out the noncurrent versions, so all its keys are in order.
 func (svc *Service) CompareLive(ctx context.Context, old *Tree) (*Comparison, error) {
-	return svc.compare(ctx, old, live{svc}, scope{})
+	return svc.compare(ctx, old, live{svc}, scope{history: true})
 }
 
 func (svc *Service) newLocator(s state, root object.InodeID) *locator {
@@ -117,6 +118,8 @@ type Pair struct {
 	Dangling bool
 
 	old, new object.InodeID
+	// moved means that a directory above it was renamed, and has its key again. That changes Last-Modified.
+	moved bool
 }
 
 // Root returns the pair of the roots, which Walk does not visit.
@@ -142,12 +145,17 @@ func (c *Comparison) descend(ctx context.Context, dir Pair, from string, visit f
 	if !ok {
 		return nil
 	}
-	for e, err := range c.pairs(ctx, dir.old, dir.new, start) {
+	reader := c
+	moved := dir.moved || c.history && !c.renames && dir.Old != nil && dir.New != nil && dir.Old.Moved != dir.New.Moved
+	if moved {
+		reader = &Comparison{old: c.old, new: c.new, scope: c.scope}
+	}
+	for e, err := range reader.pairs(ctx, dir.old, dir.new, start) {
 		if err != nil {
 			return err
 		}
 		p := Pair{Key: dir.Key + e.stored, OldKey: dir.OldKey + e.stored, Old: attrOf(e.a), New: attrOf(e.b), old: idOf(e.a), new: idOf(e.b),
-			InRemoved: dir.new == 0, Dangling: e.b != nil && e.b.Attr == nil}
+			InRemoved: dir.new == 0, Dangling: e.b != nil && e.b.Attr == nil, moved: moved}
 		if p.Key > c.prefix && !c.includes(p.Key) {
 			return nil
 		}

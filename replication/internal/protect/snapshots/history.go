@@ -201,34 +201,17 @@ type keyChange struct {
 // the same order.
 func (c *Comparison) eachKey(ctx context.Context, from string) iter.Seq2[keyChange, error] {
 	return func(yield func(keyChange, error) bool) {
-		nextFile, stopFiles := iter.Pull2(c.walk(ctx, from))
-		defer stopFiles()
-		nextVersioned, stopVersioned := iter.Pull2(c.versionedKeys(ctx, from))
-		defer stopVersioned()
-		file, fileErr, moreFiles := nextFile()
-		versioned, versionedErr, moreVersioned := nextVersioned()
-		for moreFiles || moreVersioned {
-			if err := cmp.Or(fileErr, versionedErr); err != nil {
-				yield(keyChange{}, err)
-				return
-			}
-			takesFile, takesVersioned := moreFiles && (!moreVersioned || file.Key <= versioned.Key), moreVersioned && (!moreFiles || versioned.Key <= file.Key)
+		for m, err := range merge(c.walk(ctx, from), c.versionedKeys(ctx, from), func(p *Pair) string { return p.Key }, func(k *keyChange) string { return k.Key }) {
 			var k keyChange
-			if takesVersioned {
-				k = versioned
+			if m.b != nil {
+				k = *m.b
 			}
-			if takesFile { // a comparison passes over versions that have not changed
-				k = keyChange{Pair: file, read: true, changed: k.changed || !sameEntry(file), wasThere: k.wasThere || file.old != 0,
-					hasVersions: (takesVersioned || c.old != nil) && !strings.HasSuffix(file.Key, "/")}
+			if file := m.a; file != nil { // a comparison passes over versions that have not changed
+				k = keyChange{Pair: *file, read: true, changed: k.changed || file.moved || !sameEntry(*file), wasThere: k.wasThere || file.old != 0,
+					hasVersions: (m.b != nil || c.old != nil) && !strings.HasSuffix(file.Key, "/")}
 			}
-			if !yield(k, nil) {
+			if !yield(k, err) {
 				return
-			}
-			if takesFile {
-				file, fileErr, moreFiles = nextFile()
-			}
-			if takesVersioned {
-				versioned, versionedErr, moreVersioned = nextVersioned()
 			}
 		}
 	}

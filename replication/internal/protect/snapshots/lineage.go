@@ -130,8 +130,9 @@ func (r *keyReader) shown(ctx context.Context, v *control.Versioning, key string
 
 func (t *Tree) keys() *keyReader { return &keyReader{state: t, root: t.info.Root} }
 
-// FindNoncurrent returns the noncurrent version of a key with an ID, or nil.
-func (t *Tree) FindNoncurrent(ctx context.Context, key, id string) (*Version, error) {
+// FindNoncurrent returns the noncurrent version of a key with an ID, or nil, and its inode. The ID "" is the
+// newest.
+func (t *Tree) FindNoncurrent(ctx context.Context, key, id string) (*versions.Noncurrent, *object.Inode, error) {
 	isNull, from := id == versions.NullVersion, versions.Unalias(id)
 	if isNull {
 		from = ""
@@ -139,14 +140,14 @@ func (t *Tree) FindNoncurrent(ctx context.Context, key, id string) (*Version, er
 	for k, err := range t.keys().stored(ctx, key, from) {
 		switch {
 		case err != nil:
-			return nil, err
-		case isNull && k.IsNull() || k.Name == from:
-			return &k, nil
+			return nil, nil, err
+		case id == "" || isNull && k.IsNull() || k.Name == from:
+			return &k.Noncurrent, k.Attr, nil
 		case !isNull:
-			return nil, nil
+			return nil, nil, nil
 		}
 	}
-	return nil, nil
+	return nil, nil, nil
 }
 
 // AtVersion returns a Tree that reads the version with an ID of each key that it is given. A marker is
@@ -165,16 +166,16 @@ func (t *Tree) findVersion(ctx context.Context, key string, n *object.Inode, fai
 			return n, nil
 		}
 	}
-	switch k, err := t.FindNoncurrent(ctx, key, t.version); {
+	switch k, attr, err := t.FindNoncurrent(ctx, key, t.version); {
 	case err != nil:
 		return nil, err
 	case k == nil:
 		return nil, types.ErrNoVersion()
 	case k.IsMarker():
 		return nil, versions.ErrMarker()
-	case k.Attr == nil:
+	case attr == nil:
 		return nil, errDangling(k.Inode)
 	default:
-		return k.Attr, nil
+		return attr, nil
 	}
 }

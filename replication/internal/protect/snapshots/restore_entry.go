@@ -121,6 +121,9 @@ func (r *pass) keeps(src *object.Inode, have *object.DirEntry) bool {
 	if have == nil || r.o.As != "" {
 		return have != nil
 	}
+	if r.rollsBack && src.Retain != nil && (have.Attr == nil || have.Inode != src.ID || have.Attr.Version != src.Version) {
+		return false // a source can give other content the same attributes
+	}
 	linkedSince := have.Attr != nil && src.Names() == 1 && have.Attr.Names() > 1
 	return sameFile(src, have.Attr) && (r.o.KeepNew || !linkedSince)
 }

@@ -224,6 +224,11 @@ func (t *Tree) List(ctx context.Context, o types.ListOptions) (types.ListPage, e
 	return page, object.WithOp(err, "list", t.info.Bucket, o.Prefix)
 }
 
+// ListNoncurrent is List for the hidden keys of the noncurrent versions.
+func (t *Tree) ListNoncurrent(ctx context.Context, o types.ListOptions) (types.ListPage, error) {
+	return listing.ListImmutable(ctx, t.info.Bucket, t.info.Root, o, t.list)
+}
+
 // ReadDir returns up to limit entries of a directory after a cursor, and the next cursor ("" at the
 // end). Names are as stored, without aliases. Only a dangling name has no Attr.
 func (t *Tree) ReadDir(ctx context.Context, key, cursor string, limit int) (list []object.DirEntry, next string, err error) {
@@ -307,7 +312,7 @@ func (svc *Service) Copy(
 	ctx context.Context, mut txn.Mutation, from *Tree, key, newBucket, newKey string, o types.CopyOptions,
 ) (types.Object, error) {
 	if o.Version != "" {
-		return types.Object{}, object.Errorf(object.KindInvalid, "a snapshot has no noncurrent versions: omit the version")
+		return types.Object{}, object.Errorf(object.KindInvalid, "the noncurrent versions of a snapshot cannot be copied by key: omit the version")
 	}
 	return svc.Objects.CopyFrom(ctx, mut, func() (*content.Reader, error) { return from.Open(ctx, key) }, key, newBucket, newKey, o)
 }

@@ -109,22 +109,19 @@ func (svc *Service) NoncurrentVersions(
 
 // NoncurrentVersion returns one of NoncurrentVersions by ID, or KindNotFound.
 func (svc *Service) NoncurrentVersion(ctx context.Context, dir object.InodeID, name, id string) (*object.Inode, error) {
-	_, p, err := svc.locate(ctx, dir, name)
+	bucket, p, err := svc.locate(ctx, dir, name)
 	if err != nil {
 		return nil, err
 	}
-	k, err := svc.Versions.Find(ctx, p.Bucket, p.Key, id)
-	if err == nil && (k == nil || k.IsMarker()) {
-		err = types.ErrNoVersion()
-	}
+	stored, err := svc.storedIn(ctx, bucket, p.Bucket)
 	if err != nil {
 		return nil, err
 	}
-	i, err := svc.Coord.GetAttrForClient(ctx, k.Inode)
-	if object.IsKind(err, object.KindStale) {
-		err = types.ErrNoVersion()
+	k, n, err := stored.FindNoncurrent(ctx, p.Key, id)
+	if err == nil && (n == nil || k.IsMarker() || id == "") {
+		return nil, types.ErrNoVersion()
 	}
-	return i, err
+	return n, err
 }
 
 // listNoncurrent returns up to limit noncurrent versions of a key, without delete markers.

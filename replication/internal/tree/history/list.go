@@ -30,6 +30,8 @@ type Service struct {
 	Pipeline *pipeline.Pipeline
 	Objects  *objects.Service
 	Current  Current
+	// Shown returns the versions of a bucket that readers do not get as it is, or nil.
+	Shown func(ctx context.Context, bucket string) (Stored, error)
 }
 
 // Version is one version of an object.
@@ -115,11 +117,15 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 	if err != nil {
 		return false, err
 	}
+	stored, err := svc.storedIn(ctx, bucket, root)
+	if err != nil {
+		return false, err
+	}
 	var older types.ListPage
 	v := svc.Cluster.Versioning(root)
 	if v == nil {
 		v = &control.Versioning{Since: math.MaxInt64}
-	} else if older, err = svc.noncurrentPage(ctx, bucket, root, v, o, atCursor); err != nil {
+	} else if older, err = noncurrentPage(ctx, stored, v, o, atCursor); err != nil {
 		return false, err
 	}
 	var all []versionEntry
@@ -159,7 +165,7 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 	if all, err = svc.withoutConcurrentMarkers(ctx, bucket, all, o.After, atCursor); err != nil {
 		return false, err
 	}
-	previous, err := svc.versionAtCursor(ctx, root, v, o, atCursor)
+	previous, err := versionAtCursor(ctx, stored, v, o, atCursor)
 	if err != nil {
 		return false, err
 	}
@@ -174,26 +180,21 @@ func (svc *Service) versionsPage(ctx context.Context, bucket string, o *VersionO
 }
 
 // versionAtCursor returns the version that ended the previous page. It hides an equal copy that follows.
-func (svc *Service) versionAtCursor(
-	ctx context.Context, root object.InodeID, v *control.Versioning, o *VersionOptions, current *object.Inode,
-) (*object.Inode, error) {
+func versionAtCursor(ctx context.Context, stored Stored, v *control.Versioning, o *VersionOptions, current *object.Inode) (*object.Inode, error) {
 	id := strings.TrimSuffix(o.AfterID, noncurrentMark)
 	if id == "" || current != nil && versions.ID(versions.NameOf(v, current)) == versions.ID(id) {
 		return current, nil
 	}
-	k, err := svc.Versions.Find(ctx, root, o.After, id)
+	k, n, err := stored.FindNoncurrent(ctx, o.After, id)
 	if err != nil || k == nil || k.IsMarker() {
 		return current, err
 	}
-	n, err := svc.Coord.GetAttr(ctx, k.Inode)
-	return n, types.IgnoreStale(err)
+	return n, nil
 }
 
 // noncurrentPage lists noncurrent versions. It leaves delimiters other than "/" to the caller,
 // because they could match within a version suffix.
-func (svc *Service) noncurrentPage(
-	ctx context.Context, bucket string, root object.InodeID, v *control.Versioning, o *VersionOptions, atCursor *object.Inode,
-) (types.ListPage, error) {
+func noncurrentPage(ctx context.Context, stored Stored, v *control.Versioning, o *VersionOptions, atCursor *object.Inode) (types.ListPage, error) {
 	in := types.ListOptions{Prefix: paths.VersionsDir + "/" + o.Prefix, Limit: o.Limit + 1}
 	if o.Delimiter == "/" {
 		in.Delimiter = "/"
@@ -208,7 +209,7 @@ func (svc *Service) noncurrentPage(
 		}
 		name := versions.Unalias(o.AfterID)
 		if name == versions.NullVersion { // the client built the cursor from a version ID
-			k, err := svc.Versions.FindNull(ctx, root, o.After)
+			k, _, err := stored.FindNoncurrent(ctx, o.After, name)
 			if err != nil {
 				return types.ListPage{}, err
 			}
@@ -224,7 +225,7 @@ func (svc *Service) noncurrentPage(
 	default:
 		in.After = paths.VersionsDir + "/" + o.After + "\x00\xff"
 	}
-	return svc.Listing.WithVersions().List(ctx, bucket, in)
+	return stored.ListNoncurrent(ctx, in)
 }
 
 // fill adds entries until the page is full. They are sorted by key, the current version first.

@@ -48,7 +48,7 @@ func (svc *Service) Put(ctx context.Context, mut txn.Mutation, bucket string, in
 func (svc *Service) importStep(
 	ctx context.Context, bucket string, in types.NewVersion, body io.Reader,
 ) (s pipeline.Step, v *control.Versioning, err error) {
-	if err := svc.requireHistory(ctx); err != nil {
+	if err := svc.Coord.Require(ctx, formats.History); err != nil {
 		return s, nil, err
 	}
 	node, suffix, err := svc.importedInode(in)
@@ -87,15 +87,6 @@ func (svc *Service) importStep(
 		s.Body, err = importedBody(in, s.Put, body)
 	}
 	return s, v, err
-}
-
-// requireHistory fails as a node without the feature does, so that a client takes the same way for both.
-func (svc *Service) requireHistory(ctx context.Context) error {
-	err := svc.Coord.Require(ctx, formats.History)
-	if object.IsKind(err, object.KindVersion) {
-		return object.Errorf(object.KindNotSupported, "%v", err)
-	}
-	return err
 }
 
 // importedInode returns the record of a new version, and its suffix among the noncurrent ones.

@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -20,7 +21,7 @@ func (svc *Service) SetXattr(ctx context.Context, mut txn.Mutation, bucket, key,
 	switch name {
 	case object.XattrTags, namespace.XattrS3ACL:
 	case object.XattrOrigin:
-		if err := svc.requireHistory(ctx); err != nil {
+		if err := svc.Coord.Require(ctx, formats.History); err != nil {
 			return err
 		}
 	default:

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -48,12 +49,12 @@ func (r *resolver) locator(ctx context.Context, mut txn.Mutation, steps []Step) 
 }
 
 // settingsAt returns the settings that apply to a change. A mirror's rollback keeps no versions, because
-// what it undoes is incomplete or in a snapshot. Object lock needs them all the same.
+// what it undoes is incomplete or in a snapshot. Before formats.History, object lock needs them all the same.
 func (p *Pipeline) settingsAt(ctx context.Context, l *paths.Location) (s settings) {
 	if l == nil || strings.HasPrefix(l.Key, paths.VersionsDir) {
 		return s
 	}
-	if v := p.Cluster.Versioning(l.Bucket); v != nil && l.Key != "" && (v.Locks || !txn.IsMirror(ctx)) {
+	if v := p.Cluster.Versioning(l.Bucket); v != nil && l.Key != "" && (!txn.IsMirror(ctx) || v.Locks && !p.Cluster.Uses(formats.History)) {
 		s.versioning = v
 	}
 	if !txn.IsMirror(ctx) { // no reader sees its steps

@@ -145,11 +145,19 @@ func (vs *Store) LatestMarker(ctx context.Context, bucket, key string) string {
 		return ""
 	}
 	list, err := vs.List(ctx, root, key, 1)
-	switch {
-	case err != nil || len(list) == 0:
+	if err != nil || len(list) == 0 {
 		return ""
-	case list[0].IsMarker():
-		return ID(list[0].Name)
 	}
-	return ImpliedMarker(&list[0])
+	return MarkerAbove(&list[0])
+}
+
+// MarkerAbove returns the ID of the delete marker of a missing key, or "" if its newest version is nil.
+func MarkerAbove(newest *Noncurrent) string {
+	switch {
+	case newest == nil:
+		return ""
+	case newest.IsMarker():
+		return ID(newest.Name)
+	}
+	return ImpliedMarker(newest)
 }

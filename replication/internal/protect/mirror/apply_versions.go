@@ -1,0 +1,199 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
+	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// This file applies a target's operations on noncurrent versions, and the settings that come with them.
+
+// isOwnVersion reports whether the base has a version under a hidden key that only this site has. No
+// operation of a source touches it.
+func (a *applier) isOwnVersion(ctx context.Context, hidden string) (bool, error) {
+	n, _, err := a.base.Find(ctx, hidden)
+	if err != nil {
+		return false, types.IgnoreNotFound(err)
+	}
+	note, err := a.note()
+	return note.ownsVersion(n), err
+}
+
+func (a *applier) removeVersion(ctx context.Context, hidden string) error {
+	if own, err := a.isOwnVersion(ctx, hidden); own || err != nil {
+		return err
+	}
+	key, suffix, _ := snapshots.SplitVersionKey(hidden)
+	return a.dropVersion(ctx, a.m, key, suffix)
+}
+
+func (svc *Service) dropVersion(ctx context.Context, m *record, key, suffix string) error {
+	return types.IgnoreNotFound(svc.Versions.Drop(ctx, txn.Mutation{}, m.Bucket, key, suffix))
+}
+
+// openVersion is openFile for a noncurrent version. It returns 0 if the operation has nothing left to do.
+func (a *applier) openVersion(ctx context.Context, o *op) (object.InodeID, error) {
+	if own, err := a.isOwnVersion(ctx, o.Key); own || err != nil {
+		return 0, err
+	}
+	key, suffix, _ := snapshots.SplitVersionKey(o.Key)
+	if o.Open == openAgain || o.Open == openExisting {
+		k, err := a.Versions.Find(ctx, a.m.Bucket, key, suffix)
+		if k == nil {
+			return 0, cmp.Or(err, errLacksFile())
+		}
+		return k.Inode, nil
+	}
+	whole, complete := o.wholeContent()
+	if !complete {
+		whole = nil
+	}
+	file, err := a.putVersion(ctx, a.m, key, suffix, func() (pipeline.Step, error) { return a.putStep(ctx, o, whole) })
+	if complete {
+		return 0, err
+	}
+	return file, err
+}
+
+// putVersion stores the file of a step as a noncurrent version, in place of any with that suffix. It calls
+// newStep for each attempt.
+func (svc *Service) putVersion(ctx context.Context, m *record, key, suffix string, newStep func() (pipeline.Step, error)) (file object.InodeID, _ error) {
+	err := svc.Coord.Retry(ctx, func() error {
+		if err := svc.dropVersion(ctx, m, key, suffix); err != nil {
+			return err
+		}
+		of := &paths.Location{Bucket: m.Bucket, Key: key, Dir: object.NewInodeID(svc.Coord.RandomPartition(), 0, 0)}
+		if err := svc.Versions.MakeDirs(ctx, of, 0, false); err != nil {
+			return err
+		}
+		at, err := svc.Versions.Locate(ctx, m.Bucket, key, suffix)
+		if err != nil || !at.Found() {
+			return cmp.Or(err, versions.ErrChanged())
+		}
+		s, err := newStep()
+		if err != nil {
+			return err
+		}
+		_, kind, _ := versions.ParseName(suffix)
+		if k := (versions.Noncurrent{Kind: kind}); !k.IsMarker() {
+			s.Put.Node.VersionLinks = 1
+		}
+		s.Put.Dir, s.Put.Name, s.Put.Exclusive, s.Location = at.Dir, at.Name, true, &at
+		r, err := svc.Files.Pipeline.Do(ctx, txn.Mutation{InVersions: true}, s)
+		switch object.KindOf(err) {
+		case object.KindStale, object.KindNotFound: // the directory went with another version, which was its last
+			return txn.Again(err)
+		}
+		if err == nil {
+			file = r.Inode.ID
+		}
+		return err
+	})
+	return file, err
+}
+
+// describeVersions answers which of some noncurrent versions the base has.
+func (svc *Service) describeVersions(ctx context.Context, m *record, hidden []string, resp *response) error {
+	base := snapshots.Inodes{Tree: svc.base(m)}
+	for _, key := range hidden {
+		if !isVersionKey(key) {
+			return badMessage("a version has an invalid key")
+		}
+		_, _, err := base.Find(ctx, key)
+		if resp.Has = append(resp.Has, err == nil); types.IgnoreNotFound(err) != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// defaultMaxRetentionDays is how long a source can lock a version at a target whose administrator has set
+// no other bound: ten years. An intruder's locks end then at the latest.
+const defaultMaxRetentionDays = 3653
+
+// maxRetentionDays returns the bound of a target. site may be nil.
+func maxRetentionDays(m *record, site *namespace.Site) int32 {
+	if site != nil && site.Inbound != nil && m.OfSite {
+		return cmp.Or(m.MaxRetentionDays, site.Inbound.MaxRetentionDays, defaultMaxRetentionDays)
+	}
+	return cmp.Or(m.MaxRetentionDays, defaultMaxRetentionDays)
+}
+
+// checkRetention refuses a lock that ends later than a target's administrator allows. what names it.
+func (svc *Service) checkRetention(ctx context.Context, m *record, what string, until int64) error {
+	site, err := svc.site(ctx)
+	if err != nil {
+		return err
+	}
+	days := maxRetentionDays(m, &site)
+	if until <= (control.Retention{Days: days}).Until(svc.now()) {
+		return nil
+	}
+	return object.Errorf(object.KindInvalid, "%s lasts until %s, but the target accepts no retention beyond %d days: "+
+		"its administrator raises that with \"bucketdb mirror limit %s --max-retention\"", what, time.Unix(0, until).UTC().Format(time.DateOnly), days, m.Name)
+}
+
+// admitHistory refuses operations with history in a point that has none, and locks that last too long.
+func (svc *Service) admitHistory(ctx context.Context, m *record, ops []op) error {
+	var longest *op
+	until, customerKeys := int64(0), false
+	for i := range ops {
+		o := &ops[i]
+		v := o.Attr.version()
+		if !m.Next.History && (v != nil || isVersion(o.Key) || isVersion(o.Shared)) {
+			return badMessage("the operation on %s has history, but its point has none", quoteKey(o.Key))
+		}
+		if v != nil && v.Retain != nil && v.Retain.Until > until {
+			longest, until = o, v.Retain.Until
+		}
+		customerKeys = customerKeys || v != nil && v.KeyCheck != nil
+	}
+	if longest != nil {
+		if err := svc.checkRetention(ctx, m, "the retention of "+quoteKey(longest.Key), until); err != nil {
+			return err
+		}
+	}
+	if customerKeys {
+		return svc.Encryption.AllowCustomerKeys(ctx)
+	}
+	return nil
+}
+
+// followSettings gives a target the versioning and the object lock of its source. It turns neither off, nor
+// does it suspend versioning that is enabled.
+func (svc *Service) followSettings(ctx context.Context, m *record, s *historySettings) (err error) {
+	if err = s.check(); err == nil && s.Locks && s.Default.Mode != object.NoRetention {
+		err = svc.checkRetention(ctx, m, "the default retention", s.Default.Until(svc.now()))
+	}
+	if err = cmp.Or(err, svc.Coord.ConfirmSettings(ctx)); err != nil {
+		return err
+	}
+	var v control.Versioning
+	if now := svc.Cluster.Versioning(m.Bucket); now != nil {
+		v = *now
+	}
+	mut, suspended := txn.Mutation{}, s.Suspended && !s.Locks
+	if v.Since == 0 || !v.Enabled() && !suspended {
+		err = svc.Buckets.SetVersioning(ctx, mut, m.Name, true)
+	}
+	if err == nil && v.Since == 0 && suspended {
+		err = svc.Buckets.SetVersioning(ctx, mut, m.Name, false)
+	}
+	if err == nil && s.Locks && (!v.Locks || v.Retain != s.Default) {
+		err = svc.Buckets.SetLocks(ctx, mut, m.Name, s.Default)
+	}
+	if wanted := s.MountRetention && s.Default.Mode != object.NoRetention; err == nil && s.Locks && v.MountRetention != wanted {
+		err = svc.Buckets.SetMountRetention(ctx, mut, m.Name, wanted)
+	}
+	return err
+}
