@@ -137,7 +137,12 @@ func (n *Node) EndVersion(ctx context.Context, root object.InodeID, v Version) e
 
 // DeleteVersion deletes a version for good, and reports whether it was a delete marker.
 func (n *Node) DeleteVersion(ctx context.Context, bucket, key, id string) (marker bool, err error) {
-	return n.history.DeleteVersion(ctx, mutationOf(ctx), bucket, key, id)
+	return n.DeleteVersionIf(ctx, bucket, key, id, Conditions{})
+}
+
+// DeleteVersionIf is DeleteVersion on conditions, to which a delete marker is an object that does not exist.
+func (n *Node) DeleteVersionIf(ctx context.Context, bucket, key, id string, c Conditions) (marker bool, err error) {
+	return n.history.DeleteVersion(ctx, mutationOf(ctx), bucket, key, id, c)
 }
 
 // ConfirmSettings returns once this node knows every acknowledged change of versioning, encryption

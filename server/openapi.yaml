@@ -201,7 +201,8 @@ paths:
       summary: Remove an object, an extended attribute (?xattr=), an upload (?upload=) or, permanently, a version (?version=)
       description: >-
         Returns 404 if the key does not exist. In a versioned bucket, the object becomes a noncurrent version. A key that ends in `/`
-        removes an empty directory; one that has entries stays until its last entry is removed.
+        removes an empty directory; one that has entries stays until its last entry is removed. With ?version, conditions apply to that
+        version, and a delete marker counts as an object that does not exist.
       parameters:
         - {$ref: "#/components/parameters/version"}
         - {$ref: "#/components/parameters/session"}

@@ -51,7 +51,16 @@ func ofVersion(id string) url.Values {
 // DeleteVersion deletes a version permanently. If it was the current one, the previous version
 // becomes current.
 func (c *Client) DeleteVersion(ctx context.Context, bucket, key, id string) error {
-	return c.doJSON(ctx, objectCall("delete version", "DELETE", bucket, key, url.Values{"version": {id}}), nil)
+	return c.DeleteVersionIf(ctx, bucket, key, id, Conditions{})
+}
+
+// DeleteVersionIf is DeleteVersion on conditions, which NullVersion needs: a write may give that ID to
+// another object. To the conditions, a delete marker is an object that does not exist. With any, it
+// fails with KindNotSupported before release 0.5.0.
+func (c *Client) DeleteVersionIf(ctx context.Context, bucket, key, id string, cond Conditions) error {
+	k := objectCall("delete version", "DELETE", bucket, key, url.Values{"version": {id}})
+	cond.stamp(k)
+	return c.doJSON(ctx, k, nil)
 }
 
 // Restore makes a copy of a version the current version of its key. The copy shares its chunks.

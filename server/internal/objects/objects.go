@@ -36,7 +36,7 @@ type Node interface {
 	CreateUpload(ctx context.Context, bucket, key string, o replication.PutOptions) (replication.Upload, error)
 	Delete(ctx context.Context, bucket, key string, c replication.Conditions) error
 	DeleteListed(ctx context.Context, bucket string, list []replication.Listed) (deleted []bool, err error)
-	DeleteVersion(ctx context.Context, bucket, key, id string) (marker bool, err error)
+	DeleteVersionIf(ctx context.Context, bucket, key, id string, c replication.Conditions) (marker bool, err error)
 	FragmentHint(ctx context.Context, bucket, key string) iter.Seq2[object.InodeID, object.Fragment]
 	LinkObject(ctx context.Context, bucket, key, newBucket, newKey string) error
 	Parts(ctx context.Context, bucket, key, upload string, after, limit int) ([]replication.Part, error)
@@ -196,11 +196,11 @@ func (s *Service) deleteObject(c *gin.Context, bucket, key string) error {
 
 // deleteVersion is DELETE /objects/:bucket/*key?version=.
 func (s *Service) deleteVersion(c *gin.Context, bucket, key, id string) error {
-	ctx, err := rest.Unconditional(c)
+	ctx, cond, err := rest.Mutation(c)
 	if err != nil {
 		return err
 	}
-	if _, err := s.Node.DeleteVersion(ctx, bucket, key, id); err != nil {
+	if _, err := s.Node.DeleteVersionIf(ctx, bucket, key, id, cond); err != nil {
 		return err
 	}
 	return s.IO.NoContent(c, nil)

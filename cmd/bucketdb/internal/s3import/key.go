@@ -237,12 +237,15 @@ func (im *importer) whyKept(p *pairing, e *api.HistoryEntry) string {
 	return "its tags were changed here"
 }
 
+// delete removes a copy, unless a write here has just taken its place, as it can under the null version ID.
 func (im *importer) delete(ctx context.Context, e *api.HistoryEntry) error {
 	switch {
 	case im.DryRun:
 		return nil
+	case e.Marker:
+		return im.to.DeleteVersionIf(ctx, im.target, string(e.Key), e.ID, api.Conditions{IfNoneMatch: []string{"*"}})
 	case e.ID != "":
-		return im.to.DeleteVersion(ctx, im.target, string(e.Key), e.ID)
+		return im.to.DeleteVersionIf(ctx, im.target, string(e.Key), e.ID, api.Conditions{IfMatch: []string{e.Node.ETag()}})
 	case e.Node.IsDir():
 		return im.to.Delete(ctx, im.target, string(e.Key), api.Conditions{})
 	}

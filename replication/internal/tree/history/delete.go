@@ -20,14 +20,14 @@ func (svc *Service) ExpireVersion(ctx context.Context, mut txn.Mutation, root ob
 
 // DeleteVersion permanently removes a version, and reports whether it was a delete marker. If it
 // was the latest, its predecessor becomes current. A replay does not report a marker whose ID is null.
-func (svc *Service) DeleteVersion(ctx context.Context, mut txn.Mutation, bucket, key, id string) (marker bool, err error) {
+func (svc *Service) DeleteVersion(ctx context.Context, mut txn.Mutation, bucket, key, id string, c types.Conditions) (marker bool, err error) {
 	var out pipeline.Outcome
 	switch err = paths.CheckPath(key); {
 	case err != nil:
 	case strings.HasSuffix(key, "/") && id == versions.NullVersion:
-		err = svc.Objects.Delete(ctx, mut, bucket, key, types.Conditions{})
+		err = svc.Objects.Delete(ctx, mut, bucket, key, c)
 	default:
-		s := pipeline.Step{Key: &txn.ObjectKey{Bucket: bucket, Key: key}, Purge: &pipeline.Purge{ID: id}}
+		s := pipeline.Step{Key: &txn.ObjectKey{Bucket: bucket, Key: key}, Purge: &pipeline.Purge{ID: id, Cond: types.LogConditions(c)}}
 		out, err = svc.Pipeline.Run(ctx, mut, pipeline.Request{Steps: []pipeline.Step{s}})
 	}
 	_, kind, _ := versions.ParseName(id)

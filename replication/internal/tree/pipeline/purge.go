@@ -19,6 +19,8 @@ import (
 // becomes current.
 type Purge struct {
 	ID string
+	// Cond must hold for the version. To it, a delete marker is an object that does not exist.
+	Cond namespace.Cond
 	// Expired, if set, is the inode that the version must have, and it must be noncurrent. Then nothing
 	// becomes current, and Root stands for the name of the bucket.
 	Expired, Root object.InodeID
@@ -65,11 +67,14 @@ func (a *attempt) commitPurge(ctx context.Context, mut txn.Mutation, s *Step) (*
 		if h.ID != versions.NullVersion || h.Expired != 0 {
 			return nil, types.ErrNoVersion()
 		}
-		return a.commitByKey(ctx, mut, Step{Step: namespace.Step{Unlink: &namespace.Unlink{}}, Key: s.Key})
+		return a.commitByKey(ctx, mut, Step{Step: namespace.Step{Unlink: &namespace.Unlink{Cond: h.Cond}}, Key: s.Key})
 	}
 	a.versioned = true
 	if err := a.readLineage(ctx, h); err != nil {
 		return nil, a.Paths.ConfirmRefusal(ctx, &l, err)
+	}
+	if err := h.Cond.Check(h.targetFile()); err != nil {
+		return nil, err
 	}
 	pl, err := rules{now: a.Cluster.Now().UnixNano(), earliest: a.Cluster.Earliest().UnixNano(),
 		atomic: a.Cluster.Uses(formats.VersionEdits)}.planPurge(h)
@@ -150,6 +155,14 @@ func (p *Pipeline) readNull(ctx context.Context, l *paths.Location) (*storedVers
 		return nil, cmp.Or(err, errVersionsChanged())
 	}
 	return list[0], nil
+}
+
+// targetFile returns the file of the target, or nil if that is a marker.
+func (h *lineage) targetFile() *object.Inode {
+	if h.target == nil || h.target.IsMarker() {
+		return nil
+	}
+	return h.target.file
 }
 
 func (h *lineage) isWanted(current *storedVersion) bool {

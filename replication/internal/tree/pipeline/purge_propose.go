@@ -91,7 +91,7 @@ func (tx *purgeTx) unlinkCurrent() {
 	if tx.atomic { // once a change in place has saved this version, the file is a later one
 		tx.add(file.ID, namespace.Half{SaveFile: &namespace.SaveFile{Inode: file.ID, Btime: file.Btime, Label: file.Bucket}})
 	}
-	hold := &namespace.Hold{Inode: file.ID, Final: true, Bypass: tx.bypass}
+	hold := &namespace.Hold{Inode: file.ID, Final: true, Bypass: tx.bypass, Cond: tx.Cond}
 	if tx.restored == nil {
 		tx.decision = &namespace.Decide{Unlink: &namespace.Unlink{Dir: l.Dir, Name: l.Name, Inode: file.ID, Cascade: l.Ancestors}}
 	} else { // replacing the name takes its link, so the Hold, which evaluates the object lock, needs another
