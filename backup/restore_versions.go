@@ -100,9 +100,10 @@ func (t *restoring) put(ctx context.Context, e *Entry, have *api.HistoryEntry) (
 	}
 	if have == nil {
 		stored, err := t.send(ctx, e)
-		if object.IsKind(err, object.KindPrecondition) {
-			return errInUse()
-		} else if err != nil {
+		if object.IsKind(err, object.KindPrecondition) || object.IsKind(err, object.KindExists) {
+			stored, err = t.findRestored(ctx, e)
+		}
+		if err != nil {
 			return err
 		}
 		have = &stored
@@ -111,6 +112,22 @@ func (t *restoring) put(ctx context.Context, e *Entry, have *api.HistoryEntry) (
 		t.made(e, have.Node.ID)
 	}
 	return nil
+}
+
+// findRestored returns what has taken an entry's place since the bucket was listed, if that is the entry.
+// The last request of a killed restore may commit that late.
+func (t *restoring) findRestored(ctx context.Context, e *Entry) (api.HistoryEntry, error) {
+	list := historyReader{client: t.client, bucket: t.bucket, o: api.HistoryOptions{Prefix: string(e.Path)}}
+	for ; ; list.skip() {
+		switch h, err := list.peek(ctx); {
+		case err != nil:
+			return api.HistoryEntry{}, err
+		case h == nil || h.Key != e.Path:
+			return api.HistoryEntry{}, errInUse()
+		case (h.ID == e.VersionID || e.VersionID == "" && !h.Noncurrent) && t.isRestored(e, h):
+			return *h, nil
+		}
+	}
 }
 
 func errInUse() error {
