@@ -240,6 +240,30 @@ func versionAt(year int, content string) api.NewVersion {
 		Node: api.Inode{Inode: &object.Inode{Type: object.TypeRegular, Mode: 0o644, Size: int64(len(content)), Mtime: at.UnixNano()}}}}
 }
 
+// Between a listing and a deletion, a write may give the null version ID to another object.
+func TestDeleteVersionOnConditions(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f, ctx := newFixture(t, Options{}), t.Context()
+		isMarker := api.Conditions{IfNoneMatch: []string{"*"}}
+		for _, versioned := range []bool{false, true} {
+			listed, err := f.client.Put(ctx, "assets", "k", strings.NewReader("listed"), api.PutOptions{})
+			check(t, err)
+			written, err := f.client.Put(ctx, "assets", "k", strings.NewReader("written"), api.PutOptions{})
+			check(t, err)
+			for _, cond := range []api.Conditions{{IfMatch: []string{listed.ETag}}, isMarker} {
+				if err := f.client.DeleteVersionIf(ctx, "assets", "k", api.NullVersion, cond); !object.IsKind(err, object.KindPrecondition) {
+					t.Errorf("with versions %t, deleting on the condition %+v: %v", versioned, cond, err)
+				}
+			}
+			check(t, f.client.DeleteVersionIf(ctx, "assets", "k", api.NullVersion, api.Conditions{IfMatch: []string{written.ETag}}))
+			for _, enabled := range []bool{true, false} {
+				_, err = f.client.SetVersioning(ctx, "assets", enabled)
+				check(t, err)
+			}
+		}
+	})
+}
+
 func TestPutVersionNeitherReplacesNorUnlocks(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		f, ctx := newFixture(t, Options{}), t.Context()
@@ -260,10 +284,13 @@ func TestPutVersionNeitherReplacesNorUnlocks(t *testing.T) {
 		}{
 			"the same ID":             {"vault", with(versionAt(1990, "two"), replacing), object.KindExists},
 			"the same ID, noncurrent": {"vault", with(versionAt(1990, "two"), func(v *api.NewVersion) { v.Entry.Noncurrent = true }), object.KindExists},
-			"an older one on top":     {"vault", with(versionAt(1980, "two"), replacing), object.KindPrecondition},
-			"over an unknown file":    {"vault", versionAt(1995, "two"), object.KindPrecondition},
-			"a foreign ID":            {"vault", with(versionAt(1995, "two"), func(v *api.NewVersion) { v.Entry.ID = "0b1c-4f" }), object.KindInvalid},
-			"a bucket without them":   {"assets", versionAt(1995, "two"), object.KindInvalid},
+			"its alias": {"vault", with(versionAt(1990, "two"), func(v *api.NewVersion) {
+				v.Entry.ID, v.Entry.Noncurrent = strings.TrimSuffix(first.ID, "v")+"w", true
+			}), object.KindExists},
+			"an older one on top":   {"vault", with(versionAt(1980, "two"), replacing), object.KindPrecondition},
+			"over an unknown file":  {"vault", versionAt(1995, "two"), object.KindPrecondition},
+			"a foreign ID":          {"vault", with(versionAt(1995, "two"), func(v *api.NewVersion) { v.Entry.ID = "0b1c-4f" }), object.KindInvalid},
+			"a bucket without them": {"assets", versionAt(1995, "two"), object.KindInvalid},
 			"other content": {"vault", with(versionAt(1995, "two"), func(v *api.NewVersion) {
 				v.Replaces, v.Entry.Node.SHA256 = first.Node.Version, first.Node.SHA256
 			}), object.KindDigest},

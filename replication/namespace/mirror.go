@@ -91,6 +91,9 @@ type MirrorTransfer struct {
 	Encrypted bool           `cbor:"3,keyasint,omitempty"`
 	// Usage is what a source of 0.3.0 stores once its target has run out of space.
 	Usage int64 `cbor:"4,keyasint,omitempty"`
+	// Sealed is the generation that the source's requests name, once the target has ended that to settle
+	// its locks. Since formats.History.
+	Sealed uint64 `cbor:"5,keyasint,omitempty"`
 }
 
 // Mirror is the record of a bucket in a mirror.

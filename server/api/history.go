@@ -152,10 +152,16 @@ func (c *Client) PutVersion(ctx context.Context, bucket string, v NewVersion, co
 			return stored, k.fail(err)
 		}
 	}
-	if err = c.doJSON(ctx, k, &stored); object.IsKind(err, object.KindVersion) { // callers treat it like an older node
-		err = &object.Error{Kind: object.KindNotSupported, Err: err}
+	err = c.doJSON(ctx, k, &stored)
+	return stored, likeOlderNode(err)
+}
+
+// likeOlderNode gives the refusal of a cluster whose upgrade is open the kind of an older node's.
+func likeOlderNode(err error) error {
+	if object.IsKind(err, object.KindVersion) {
+		return &object.Error{Kind: object.KindNotSupported, Err: err}
 	}
-	return stored, err
+	return err
 }
 
 // ContentBytes returns how many bytes follow the line.
@@ -193,7 +199,7 @@ func (c *Client) ChangeVersion(ctx context.Context, bucket string, change Versio
 		return err
 	}
 	k.key = string(change.Key)
-	return c.doJSON(ctx, k, nil)
+	return likeOlderNode(c.doJSON(ctx, k, nil))
 }
 
 // prefixed returns a body of a given size that has a line and then content. It can be sent again if

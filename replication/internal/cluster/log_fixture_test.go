@@ -196,7 +196,8 @@ func useDoubtedDate(t *testing.T, n *Node) {
 	assert.Kind(t, n.Relock(ctx, o.Inode.ID, &object.Retention{}, nil), object.KindPermission)
 }
 
-// useHistory imports versions and a marker. Then a mirror changes the lock of one, and deletes another that is locked.
+// useHistory imports versions and a marker, and takes a backup's snapshot. Then a mirror changes the lock of one
+// version, and deletes another that is locked.
 func useHistory(t *testing.T, n *Node) {
 	ctx := t.Context()
 	b, err := n.CreateBucket(ctx, "history", "me")
@@ -212,6 +213,9 @@ func useHistory(t *testing.T, n *Node) {
 	put("deleted", 1991, true, put("deleted", 1990, false, 0).Version)
 	relocked := put("relocked", 1990, false, 0)
 	put("unlinked", 1990, false, 0)
+	Must(t, n.SetVersionXattr(ctx, b.Name, "relocked", n.VersionOf(ctx, b.Name, relocked), object.XattrOrigin, []byte("origin")))
+	_, err = n.CreateBackupSnapshot(ctx, b.Name, "backup", "me")
+	Must(t, errors.Join(err, n.DeleteBackupSnapshot(ctx, b.Name, "backup", "me")))
 
 	mirror := txn.WithGeneration(ctx, SetMirrorState(t, n, b, namespace.MirrorPromoted))
 	relocked.Retain, relocked.Local = nil, true

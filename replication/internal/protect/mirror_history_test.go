@@ -314,6 +314,50 @@ func TestSourceCannotTouchTheVersionsOfItsTarget(t *testing.T) {
 	})
 }
 
+// The source gives a retained file the ID of a version that only the target has, and then deletes the file.
+func TestRetainedFileDisplacesNoVersionOfTheTarget(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		first, other := newPair(t, single)
+		ctx := replication.WithBypass(t.Context())
+		first.lock(replication.Retention{})
+		first.addMirror()
+		first.awaitSent()
+		other.promote()
+		unsent := first.put("key", []byte("unsent"))
+		id := first.node().VersionOf(ctx, bucket, unsent)
+		first.put("key", []byte("in the snapshot"))
+		first.demote()
+		twin := replication.NewVersion{HistoryEntry: replication.HistoryEntry{Key: "key", ID: id, Inode: &object.Inode{Type: object.TypeRegular, Size: 4}}}
+		Must(t, second(other.node().PutVersion(ctx, bucket, twin, strings.NewReader("twin"))))
+		other.retain("key", "", object.Governance, time.Hour)
+		other.addMirror()
+		other.awaitSent()
+		Must(t, second(other.node().DeleteVersion(ctx, bucket, "key", id)))
+		other.awaitSent()
+		got := first.versions()["key"]
+		if !slices.Contains(got, version{id, "unsent"}) || !strings.Contains(fmt.Sprint(got), "twin") {
+			t.Errorf("the first site has the versions %q", got)
+		}
+	})
+}
+
+func TestDemotionKeepsAnUnsentLockOfARetaggedFile(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		first, other := newPair(t, single)
+		first.lock(replication.Retention{})
+		id := first.node().VersionOf(t.Context(), bucket, first.put("key", []byte("sent")))
+		first.addMirror()
+		first.awaitSent()
+		other.promote()
+		Must(t, first.node().SetVersionXattr(t.Context(), bucket, "key", id, object.XattrTags, []byte("a=b")))
+		first.retain("key", "", object.Compliance, time.Hour)
+		first.demote()
+		if got := first.history(); len(got) != 1 || !strings.Contains(got[0], "Until") {
+			t.Errorf("the first site has %q", got)
+		}
+	})
+}
+
 func TestTargetBoundsRetention(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		source, target := newPair(t, single)
@@ -386,6 +430,7 @@ func TestInterruptedPointLeavesNoVersionAndNoLock(t *testing.T) {
 					simcluster.Eventually(t, "a writable bucket", func() error {
 						return second(target.node().Put(t.Context(), bucket, "own", strings.NewReader(""), replication.PutOptions{}))
 					})
+					Must(t, target.node().SetVersioning(t.Context(), bucket, true)) // which would show them
 					if got := strings.Join(target.history(), "\n"); len(shown) == 0 && (strings.Contains(got, "Until") || strings.Contains(got, "latest=false")) {
 						t.Errorf("a part of a first copy has versions or locks:\n%s", got)
 					}

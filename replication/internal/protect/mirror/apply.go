@@ -246,14 +246,14 @@ func (a *applier) finish(ctx context.Context, o *op) error {
 	if stash != 0 {
 		err = a.deleteTree(ctx, a.m.Bucket, a.stash, stash, time.Now().Add(purgeFor))
 	}
+	m := *a.m // the operations of a request run in parallel
 	if err == nil {
-		m := *a.m // the operations of a request run in parallel
 		err = a.settle(ctx, &m, purgeFor)
 	}
 	if err != nil {
 		return err
 	}
-	return a.imprint(ctx, a.m.Bucket, o.Attr)
+	return a.imprint(txn.WithGeneration(ctx, m.Generation), a.m.Bucket, o.Attr)
 }
 
 func (a *applier) deleteTree(ctx context.Context, parent object.InodeID, name string, dir object.InodeID, until time.Time) error {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"strconv"
 
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -73,6 +74,9 @@ func (a *applier) referred(ctx context.Context, stash, stashed object.InodeID) (
 	}
 	if err != nil || !n.IsIn(a.m.Bucket) { // a source can write into the stash
 		return 0, cmp.Or(err, badMessage("the stash refers to a file of another bucket"))
+	}
+	if namespace.IsOnlyVersion(n) {
+		return 0, badMessage("the stash refers to a noncurrent version")
 	}
 	return n.ID, nil
 }

@@ -139,8 +139,9 @@ func (svc *Service) followPromoted(ctx context.Context, m *record) error {
 	if err == nil {
 		changed, err = differs(ctx, base, c)
 	}
-	if err == nil && changed && svc.Cluster.Uses(formats.History) {
+	if err == nil && svc.Cluster.Uses(formats.History) {
 		local, err = svc.newLockKeeper(m).keepUnsent(ctx, now)
+		changed = changed || local > 0
 	}
 	if err == nil && !changed {
 		err, unsent.Name = svc.Snapshots.Delete(ctx, txn.Mutation{}, m.Name, unsent.Name), ""

@@ -63,6 +63,7 @@ func (k *lockKeeper) keepRetained(ctx context.Context, key snapshots.ChangedKey)
 		current = versions.ID(versions.NameOf(k.versioning, key.New))
 	}
 	var list []retained
+	untouched := map[string]bool{} // the suffixes of versions that are as in the base
 	if k.isRetained(key.Old) {
 		list = append(list, retained{versions.NameOf(k.versioning, key.Old), key.Old})
 	}
@@ -74,7 +75,8 @@ func (k *lockKeeper) keepRetained(ctx context.Context, key snapshots.ChangedKey)
 		if id == versions.NullVersion && p.New != nil {
 			nulls = append(nulls, p.Suffix)
 		}
-		if k.isRetained(old) && (!snapshots.SameInHistory(old, inodeOf(p.New)) || id == current || id == versions.NullVersion) {
+		untouched[p.Suffix] = old != nil && snapshots.SameInHistory(old, inodeOf(p.New))
+		if k.isRetained(old) && (!untouched[p.Suffix] || id == current || id == versions.NullVersion) {
 			list = append(list, retained{p.Suffix, old})
 		}
 	}
@@ -83,8 +85,13 @@ func (k *lockKeeper) keepRetained(ctx context.Context, key snapshots.ChangedKey)
 		if versions.ID(r.suffix) == versions.NullVersion {
 			suffixes = nulls
 		}
-		kept, err := k.keepVersion(ctx, key, r, suffixes)
+		kept, err := k.keepVersion(ctx, key, r, suffixes, untouched)
 		if err == nil && !kept {
+			for untouched[r.suffix] { // the base has two versions with this ID
+				r.file = new(*r.file)
+				r.file.Btime, r.file.Null, r.file.Imported = r.file.Btime+1, false, true
+				r.suffix = versions.NameOf(k.versioning, r.file)
+			}
 			saved, err = saved+1, k.copyVersion(ctx, k.base(k.m), key.Key, r.suffix, r.file, true)
 		}
 		if err != nil {
@@ -95,9 +102,9 @@ func (k *lockKeeper) keepRetained(ctx context.Context, key snapshots.ChangedKey)
 }
 
 // keepVersion looks at everything that has the ID of a retained version: the current file, and the noncurrent
-// versions with some suffixes. What has other content loses that ID, and the rest gets its retention back.
-// It reports whether there is any of the latter.
-func (k *lockKeeper) keepVersion(ctx context.Context, key snapshots.ChangedKey, r retained, suffixes []string) (kept bool, _ error) {
+// versions with some suffixes. What has other content loses that ID, unless the base had it so, and the rest
+// gets its retention back. It reports whether there is any of the latter.
+func (k *lockKeeper) keepVersion(ctx context.Context, key snapshots.ChangedKey, r retained, suffixes []string, untouched map[string]bool) (kept bool, _ error) {
 	check := func(id object.InodeID, evict func(*object.Inode) error) error {
 		n, err := k.Coord.GetAttr(ctx, id)
 		if err != nil {
@@ -116,7 +123,12 @@ func (k *lockKeeper) keepVersion(ctx context.Context, key snapshots.ChangedKey, 
 	for _, suffix := range suffixes {
 		v, err := k.Versions.Find(ctx, k.m.Bucket, key.Key, suffix)
 		if v != nil {
-			err = check(v.Inode, func(*object.Inode) error { return k.dropVersion(ctx, k.m, key.Key, suffix) })
+			err = check(v.Inode, func(*object.Inode) error {
+				if untouched[suffix] {
+					return nil
+				}
+				return k.dropVersion(ctx, k.m, key.Key, suffix)
+			})
 		}
 		if err != nil {
 			return false, err

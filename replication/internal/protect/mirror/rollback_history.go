@@ -46,8 +46,11 @@ func (k *lockKeeper) keepUnsent(ctx context.Context, unsent *snapshots.Tree) (co
 			}
 		}
 		n := key.New
-		if n == nil || !n.Retain.Holds(k.now, false) || key.Old != nil && key.Old.ID == n.ID && key.Old.Version == n.Version {
+		if n == nil || !n.Retain.Holds(k.now, false) {
 			return nil
+		}
+		if key.Old != nil && key.Old.ID == n.ID && key.Old.Version == n.Version {
+			return k.restoreLock(ctx, key.Old, n, true) // for other tags the rollback would replace the file, without its lock
 		}
 		count++
 		return k.copyVersion(ctx, unsent, key.Key, versions.NameOf(k.versioning, n), n, true)

@@ -10,11 +10,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/versions"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -47,17 +49,23 @@ type settler struct {
 }
 
 // settle checks the quota of a target that has all of a transfer, and keeps what only it had. With a
-// budget, it returns errMore after about that time. ctx must have the transfer's generation.
+// budget, it returns errMore after about that time. It may give m a new generation.
 func (svc *Service) settle(ctx context.Context, m *record, budget time.Duration) error {
 	from := m.Next.Done
 	if from.Offset == settled {
 		return nil
 	}
+	locks, _ := svc.Cluster.ObjectLockOf(m.Bucket)
+	if locks && from.Key == "" {
+		if err := svc.seal(ctx, m); err != nil {
+			return err
+		}
+	}
+	ctx = txn.WithGeneration(ctx, m.Generation)
 	s := &settler{Service: svc, m: m, base: svc.base(m), leftOut: m.Next.LeftOut}
 	if err := s.findDemotion(ctx); err != nil {
 		return err
 	}
-	locks, _ := svc.Cluster.ObjectLockOf(m.Bucket)
 	hasOwn, start := s.versioning != nil || m.Base.LeftOut.CustomerKeys > 0, time.Now()
 	isSpent := func() bool { return budget > 0 && time.Since(start) > budget }
 	if from.Key == "" {
@@ -83,6 +91,19 @@ func (svc *Service) settle(ctx context.Context, m *record, budget time.Duration)
 		return cmp.Or(s.advance(ctx, from), err)
 	}
 	return err
+}
+
+// seal ends the generation of a transfer. A source that has not waited for its earlier requests could
+// otherwise change a key after its locks were examined.
+func (svc *Service) seal(ctx context.Context, m *record) error {
+	point, generation := m.Next.ID, m.Generation
+	inState := whileIn(m, func(m *record) { m.Next.Sealed = cmp.Or(m.Next.Sealed, generation) })
+	return svc.updateFenced(ctx, m, func(m *record) error {
+		if nextOf(m) != point || !svc.Cluster.Uses(formats.History) {
+			return namespace.Superseded().Err()
+		}
+		return inState(m)
+	})
 }
 
 // keepRetained keeps the retained versions of the base, from a position on, which it advances.
@@ -246,7 +267,7 @@ func (s *settler) keepInSnapshot(ctx context.Context, n *object.Inode) error {
 			return err
 		}
 		for _, snap := range slices.Backward(list) {
-			if strings.HasPrefix(snap.Name, customerKeyPrefix) {
+			if strings.HasPrefix(snap.Name, customerKeyPrefix) && !snap.Backup { // any reader can delete one of those
 				s.kept = s.Snapshots.OpenPoint(s.m, namespace.MirrorPoint{Snapshot: snap.Name, SnapshotID: snap.ID})
 				break
 			}

@@ -234,7 +234,7 @@ func (svc *Service) begin(ctx context.Context, m *record, source string, req *be
 			m.State = namespace.MirrorReverting
 		}
 		follow(m, source)
-		m.Next.Encrypted, m.AllowUnencrypted, m.SourceDemoted = req.Encrypted, !req.Encrypted, false
+		m.Next.Encrypted, m.Next.Sealed, m.AllowUnencrypted, m.SourceDemoted = req.Encrypted, 0, !req.Encrypted, false
 		return nil
 	})
 	return cmp.Or(err, accepts(m, source))
@@ -242,7 +242,7 @@ func (svc *Service) begin(ctx context.Context, m *record, source string, req *be
 
 // apply stores how far a transfer is, and then applies a request's operations.
 func (svc *Service) apply(ctx context.Context, m *record, req *applyRequest, resp *response) (err error) {
-	if m.Next == nil || m.Generation != req.Generation || req.Done.Phase < m.Next.Done.Phase {
+	if !isTransferOf(m, req.Generation) || req.Done.Phase < m.Next.Done.Phase {
 		return namespace.Superseded().Err()
 	}
 	if len(req.Ops) > maxOps || req.Done.Phase > phaseFinish {
@@ -283,6 +283,17 @@ func (svc *Service) apply(ctx context.Context, m *record, req *applyRequest, res
 	return err
 }
 
+// isTransferOf reports whether a request's generation is that of a target's transfer.
+func isTransferOf(m *record, generation uint64) bool {
+	if m.Next == nil {
+		return false
+	}
+	if m.Next.Sealed != 0 { // a rollback has a generation of its own
+		return generation == m.Next.Sealed && m.State == namespace.MirrorReceiving
+	}
+	return generation == m.Generation
+}
+
 func isBefore(a, b position) bool {
 	return cmp.Or(cmp.Compare(a.Phase, b.Phase), cmp.Compare(a.Key, b.Key), cmp.Compare(a.Offset, b.Offset)) < 0
 }
@@ -294,7 +305,7 @@ func (svc *Service) complete(ctx context.Context, m *record, source string, req 
 	}
 	point, bytes, at := m.Base, m.Target.Bytes, svc.now()-int64(max(0, req.Age))
 	if point.ID != req.Point {
-		if m.Next == nil || m.Next.ID != req.Point || m.Generation != req.Generation || m.Next.Done.Phase != phaseFinish {
+		if !isTransferOf(m, req.Generation) || m.Next.ID != req.Point || m.Next.Done.Phase != phaseFinish {
 			return namespace.Superseded().Err()
 		}
 		point.History, point.Sent = m.Next.History, false
@@ -305,10 +316,10 @@ func (svc *Service) complete(ctx context.Context, m *record, source string, req 
 		}
 	}
 	if point.ID != req.Point {
-		ctx := txn.WithGeneration(ctx, m.Generation)
 		if err := svc.settle(ctx, m, 0); err != nil {
 			return err
 		}
+		ctx := txn.WithGeneration(ctx, m.Generation)
 		if m.Next.Done.Offset == settled {
 			point.LeftOut = m.Next.LeftOut
 		}

@@ -16,7 +16,7 @@ import (
 // at their keys. One goroutine at a time may use it.
 type HistoryComparison struct {
 	*Comparison
-	versioning       *control.Versioning // nil if there are no noncurrent versions
+	versioning       *control.Versioning // nil if the bucket shows no noncurrent versions
 	oldKeys, newKeys *keyReader          // oldKeys is nil for an empty bucket
 }
 
@@ -89,19 +89,22 @@ type VersionPair struct {
 
 // Shown yields the key's noncurrent versions that clients see in either state, newest first.
 func (k ChangedKey) Shown(ctx context.Context) iter.Seq2[VersionPair, error] {
+	if k.of.versioning == nil {
+		return func(func(VersionPair, error) bool) {}
+	}
 	return k.pairs(func(r *keyReader, current *object.Inode) iter.Seq2[Version, error] {
 		return r.shown(ctx, k.of.versioning, k.Key, current, "")
 	})
 }
 
-// Stored is Shown with the hidden versions too. It sets no IDs.
+// Stored is Shown with the hidden versions too, which are all in a target that has no versioning yet. It sets no IDs.
 func (k ChangedKey) Stored(ctx context.Context) iter.Seq2[VersionPair, error] {
 	return k.pairs(func(r *keyReader, _ *object.Inode) iter.Seq2[Version, error] { return r.stored(ctx, k.Key, "") })
 }
 
 func (k ChangedKey) pairs(read func(*keyReader, *object.Inode) iter.Seq2[Version, error]) iter.Seq2[VersionPair, error] {
 	return func(yield func(VersionPair, error) bool) {
-		if k.of.versioning == nil || strings.HasSuffix(k.Key, "/") {
+		if strings.HasSuffix(k.Key, "/") {
 			return
 		}
 		olds := iter.Seq2[Version, error](func(func(Version, error) bool) {})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/cluster/member"
 	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/pipeline"
@@ -146,7 +147,9 @@ func (svc *Service) checkKey(ctx context.Context, bucket string, root object.Ino
 		if err != nil {
 			return err
 		}
-		if k != nil && !replacesNull || current != nil && versions.ID(versions.NameOf(v, current)) == id && !replacesNull && !isAlias {
+		// A version under an alias gets the ID itself once the current file is replaced.
+		mayShareID := isAlias && current != nil && !current.Retain.Holds(svc.Cluster.Earliest().UnixNano(), false) && !member.AwaitsRetention(v, current)
+		if !replacesNull && (k != nil || current != nil && versions.ID(versions.NameOf(v, current)) == id && !mayShareID) {
 			return object.Errorf(object.KindExists, "the key already has the version %s", id)
 		}
 	}
