@@ -2,22 +2,15 @@ package integration
 
 import (
 	"bytes"
-	"crypto/md5"
 	"crypto/sha256"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,7 +19,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
-	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -169,6 +161,9 @@ func (s importSide) shown(withIDs bool) (lines []string) {
 			add(m.Key, id(m.VersionId), m.IsLatest, m.LastModified)
 		}
 		for _, v := range list.Versions {
+			if strings.HasSuffix(*v.Key, "/") { // a directory has no history, and is as old as its copy
+				v.LastModified = nil
+			}
 			o, err := s.s3.GetObject(ctx, &s3.GetObjectInput{Bucket: &bucket, Key: v.Key, VersionId: v.VersionId, ChecksumMode: types.ChecksumModeEnabled})
 			check(s, err)
 			content, err := io.ReadAll(o.Body)
@@ -209,46 +204,11 @@ func (here importSide) equals(there importSide) {
 	}
 }
 
-// importsWithKills kills each run a few requests to the source later than the one before, until one ends by itself.
+// importsWithKills imports the buckets of fill before and after their change.
 func (here importSide) importsWithKills(there importSide) {
-	var left atomic.Int64
-	due := make(chan struct{}, 1)
-	var behind atomic.Pointer[string]
-	behind.Store(new(there.address))
-	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", *behind.Load() }}
-	proxy.ErrorHandler = func(http.ResponseWriter, *http.Request, error) {} // a killed client is none
-	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if left.Add(-1) == 0 {
-			due <- struct{}{}
-		}
-		proxy.ServeHTTP(w, r)
-	}))
-	here.Cleanup(front.Close)
-	there.address = front.Listener.Addr().String()
-	run := func() {
-		for requests := int64(16); ; requests += 7 {
-			left.Store(requests)
-			cmd, ended := here.importCommand(there, "--all"), make(chan error, 1)
-			var out bytes.Buffer
-			cmd.Stdout, cmd.Stderr = &out, &out
-			check(here, cmd.Start())
-			go func() { ended <- cmd.Wait() }()
-			select {
-			case <-due:
-				_ = cmd.Process.Kill() // it may have ended
-				<-ended
-			case err := <-ended:
-				if err != nil {
-					here.Fatalf("%v:\n%s", err, &out)
-				}
-				select {
-				case <-due:
-				default:
-				}
-				return
-			}
-		}
-	}
+	front := startKiller(here.T, there.address)
+	there.address = front.address
+	run := func() { front.run(16, 7, func() *exec.Cmd { return here.importCommand(there, "--all") }) }
 	change := there.fill()
 	here.imports(there, 0, "records: 8 versions (5.0 MiB) would be copied", "--all", "--dry-run")
 	if listed, err := here.s3.ListBuckets(here.Context(), nil); err != nil || len(listed.Buckets) > 0 {
@@ -265,26 +225,7 @@ func (here importSide) importsWithKills(there importSide) {
 	cli(here, here.node, "user", "add", "job")
 	cli(here, here.node, "grant", "job", "*", "owner")
 	check(here, client(here, here.node, api.ClientOptions{}).ImportKey(here.Context(), "job", there.root))
-	behind.Store(&here.address)
+	front.behind.Store(&here.address)
 	here.imports(there, 0, "records: 0 versions (0 B) copied, 0 updated, 0 deleted", "--all")
 	here.equals(there)
-}
-
-// From another BucketDB, everything that S3 shows arrives, with the IDs of the versions.
-func TestImportOfEverythingResumes(t *testing.T) {
-	need.Long(t)
-	here, there := startImportSide(t), startImportSide(t)
-	here.importsWithKills(there)
-
-	key := bytes.Repeat([]byte{7}, 32)
-	sum := md5.Sum(key)
-	there.put("mixed", "sealed", "secret", func(in *s3.PutObjectInput) {
-		in.SSECustomerAlgorithm, in.SSECustomerKey, in.SSECustomerKeyMD5 = new("AES256"), new(base64.StdEncoding.EncodeToString(key)), new(base64.StdEncoding.EncodeToString(sum[:]))
-	})
-	for _, dry := range []bool{true, false} {
-		said := here.imports(there, 1, "missing: mixed/sealed (version null): it is encrypted with a customer's key", "--all", fmt.Sprint("--dry-run=", dry))
-		if strings.Contains(said, "other IDs") {
-			t.Errorf("IDs have changed:\n%s", said)
-		}
-	}
 }
