@@ -170,7 +170,10 @@ func describeMirror(m api.Mirror) [][2]string {
 	rows := [][2]string{{"bucket", cli.Quote(m.Bucket)}, {"state", mirrorStateText(m)}, {"lag", lagText(m)},
 		{"last success", lastSuccessText(m)}, {"last error", lastErrorText(m)}, {"snapshot", m.Snapshot}, {"unsent changes", m.Saved},
 		{"displaced SSE-C objects", m.CustomerKeySnapshot}, {"history", historyText(m)}}
-	if m.Remote != "" && !m.HasHistory || m.LeftOut != (api.MirrorLeftOut{}) {
+	switch hasMore := m.LeftOut != (api.MirrorLeftOut{}); {
+	case hasMore && m.HasHistory:
+		rows = append(rows, [2]string{"only here", leftOutText(m.LeftOut)})
+	case hasMore || m.Remote != "" && !m.HasHistory:
 		rows = append(rows, [2]string{"left out", leftOutText(m.LeftOut)})
 	}
 	if m.Remote == "" {
@@ -273,7 +276,8 @@ func mirrorHealthText(s api.Cluster) string {
 	return text
 }
 
-// warnIfStopped says that a verification is about an old point, if the mirror does not advance.
+// warnIfStopped says that a verification is about an old point, if the mirror does not advance, and
+// what the mirror leaves out.
 func (a *app) warnIfStopped(ctx context.Context, client *api.Client, bucket string) error {
 	m, err := client.Mirror(ctx, bucket)
 	switch lag := seconds(m.LagSeconds).Round(time.Second); {
@@ -282,6 +286,9 @@ func (a *app) warnIfStopped(ctx context.Context, client *api.Client, bucket stri
 		fmt.Fprintf(a.io.err, "warning: the mirror is failing, so the target lacks the changes of the last %s: %s\n", lag, cli.OneLine(m.LastError))
 	case m.Behind:
 		fmt.Fprintf(a.io.err, "warning: the mirror is behind, so the target lacks the changes of the last %s\n", lag)
+	}
+	if err == nil && !m.HasHistory && m.LeftOut != (api.MirrorLeftOut{}) {
+		fmt.Fprintf(a.io.err, "warning: the mirror carries no history, so the target lacks %s\n", leftOutText(m.LeftOut))
 	}
 	return err
 }
@@ -377,7 +384,7 @@ func (a *app) verifyMirror(ctx context.Context, client *api.Client, bucket, from
 	}
 	if err == nil && last.Differences > 0 {
 		return cli.Advise(object.Errorf(object.KindCorrupt, "the target differs from the source"),
-			"Run 'bucketdb cluster check' at both sites. To copy everything again, remove the mirror and add one to an empty bucket.")
+			"Run 'bucketdb cluster check' at both sites, and save what only the target has. To copy everything again, remove the mirror and add one to an empty bucket.")
 	}
 	return err
 }

@@ -76,6 +76,8 @@ func historyText(m api.Mirror) string {
 		return ""
 	case m.History:
 		return "NOT CARRIED YET: the next point has it, unless the target still has to finish its upgrade to 0.5.0"
+	case m.Remote == "":
+		return "NOT CARRIED: 'bucketdb mirror status' at the source says what that needs"
 	}
 	return "NOT CARRIED: 'bucketdb mirror add' with --history at the source adds versions and locks"
 }

@@ -90,6 +90,18 @@ func wantHistory(t testing.TB, got, want []string) {
 	}
 }
 
+func wantUniqueIDs(t testing.TB, history []string) {
+	t.Helper()
+	seen := map[string]bool{}
+	for _, line := range history {
+		keyAndID, _, _ := strings.Cut(line, " latest=")
+		if seen[keyAndID] {
+			t.Fatalf("the history has %s twice:\n%s", keyAndID, strings.Join(history, "\n"))
+		}
+		seen[keyAndID] = true
+	}
+}
+
 // sendsHistoryTo waits for a point, and compares both sites in every way.
 func (s *site) sendsHistoryTo(target *site) {
 	s.t.Helper()
@@ -99,7 +111,7 @@ func (s *site) sendsHistoryTo(target *site) {
 }
 
 // changeHistory makes some random changes, many of which only a history shows. A lock may refuse them.
-func (c changer) changeHistory(s *site, count int) {
+func (c changer) changeHistory(s *site, count int, locks bool) {
 	ctx, n := s.t.Context(), s.node()
 	for range count {
 		page, err := n.Versions(ctx, bucket, replication.VersionOptions{})
@@ -117,9 +129,11 @@ func (c changer) changeHistory(s *site, count int) {
 		case 2:
 			_ = n.SetVersionXattr(ctx, bucket, v.Key, v.ID, object.XattrTags, fmt.Append(nil, "n=", c.IntN(100)))
 		case 3:
-			_ = n.RelockVersion(ctx, bucket, v.Key, v.ID, nil, new(c.IntN(2) == 0))
+			if locks {
+				_ = n.RelockVersion(ctx, bucket, v.Key, v.ID, nil, new(c.IntN(2) == 0))
+			}
 		case 4:
-			if !strings.Contains(v.Key, "/") { // a target keeps a retained version at the key that its directory has left
+			if locks && !strings.Contains(v.Key, "/") { // a target keeps a retained version at the key that its directory has left
 				_ = n.RelockVersion(ctx, bucket, v.Key, v.ID, &object.Retention{Mode: object.Compliance, Until: time.Now().AddDate(0, 0, 9).UnixNano()}, nil)
 			}
 		case 5:
@@ -133,20 +147,29 @@ func (c changer) changeHistory(s *site, count int) {
 }
 
 func TestMirrorCarriesRandomHistoriesBothWays(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range uint64(6) {
 		SimulateCase(t, int(seed), func(t *testing.T) {
 			source, target := newPair(t, single)
 			c := changer{rand.New(rand.NewPCG(seed, 86))}
 			source.put("f", []byte("from before versioning"))
-			source.lock(replication.Retention{})
+			suspends := seed%2 == 1
+			if source.setVersioning(true); !suspends {
+				source.lock(replication.Retention{})
+			}
 			source.addMirror()
 			for round := range 9 {
-				c.changeHistory(source, 12)
+				if suspends {
+					source.setVersioning(c.IntN(2) == 0)
+				}
+				c.changeHistory(source, 12, !suspends)
 				source.awaitSent()
-				// A former source shows the copies that its files hid, once those files are replaced.
 				got, want := target.history(), source.history()
-				if round >= 3 {
-					got = slices.DeleteFunc(got, func(line string) bool { return !slices.Contains(want, line) && strings.Contains(line, "latest=false") })
+				wantUniqueIDs(t, got)
+				if suspends && round >= 3 { // a former source keeps the null versions that the other site replaces
+					want = slices.DeleteFunc(want, func(line string) bool { return strings.Contains(line, "latest=true marker") }) // those hide it
+					got = slices.DeleteFunc(got, func(line string) bool {
+						return !slices.Contains(want, line) && (strings.Contains(line, "latest=false") || strings.Contains(line, "marker"))
+					})
 				}
 				wantHistory(t, got, want)
 				if source.verify(target); round%3 == 2 {
@@ -156,6 +179,27 @@ func TestMirrorCarriesRandomHistoriesBothWays(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Such a version begins as a copy of the file that the last point had.
+func TestMirrorCarriesVersionsOfAnotherSizeThanTheirFile(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		source, target := newPair(t, single)
+		source.setVersioning(true)
+		sizes := map[string]int64{"truncated": 150 << 10, "extended": 300 << 10}
+		for key := range sizes {
+			source.put(key, testrand.Bytes(1, 200<<10))
+		}
+		source.addMirror()
+		source.awaitSent()
+		target.link.whileClosed(func() {
+			for key, size := range sizes {
+				Must(t, second(source.node().SetAttr(t.Context(), source.inode(key), replication.SetAttr{Size: &size})))
+				source.put(key, []byte("later"))
+			}
+		})
+		source.sendsHistoryTo(target)
+	})
 }
 
 func TestLockedBucketFailsOverAndBack(t *testing.T) {

@@ -78,14 +78,22 @@ func (a *applier) openFile(ctx context.Context, o *op) (file object.InodeID, _ e
 	default:
 		file, err = a.linkStashed(ctx, o, dir, name)
 	}
-	if err != nil || o.Attr.Type != object.TypeRegular {
-		return file, err
+	if err != nil {
+		return 0, err
+	}
+	return file, a.resize(ctx, file, o)
+}
+
+// resize gives a file that has begun with other content the size of an operation.
+func (a *applier) resize(ctx context.Context, file object.InodeID, o *op) error {
+	if o.Attr.Type != object.TypeRegular {
+		return nil
 	}
 	n, err := a.Coord.GetAttr(ctx, file)
 	if err == nil && n.Size != o.Attr.Size {
 		_, err = a.Files.SetAttr(ctx, txn.Mutation{}, file, types.SetAttr{Size: &o.Attr.Size})
 	}
-	return file, err
+	return err
 }
 
 func (a *applier) lookup(ctx context.Context, dir object.InodeID, name string) (object.InodeID, error) {

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
@@ -19,7 +20,7 @@ import (
 // This file applies a target's operations on noncurrent versions, and the settings that come with them.
 
 // isOwnVersion reports whether the base has a version under a hidden key that only this site has. No
-// operation of a source touches it.
+// operation of a source removes or replaces it.
 func (a *applier) isOwnVersion(ctx context.Context, hidden string) (bool, error) {
 	n, _, err := a.base.Find(ctx, hidden)
 	if err != nil {
@@ -43,8 +44,10 @@ func (svc *Service) dropVersion(ctx context.Context, m *record, key, suffix stri
 
 // openVersion is openFile for a noncurrent version. It returns 0 if the operation has nothing left to do.
 func (a *applier) openVersion(ctx context.Context, o *op) (object.InodeID, error) {
-	if own, err := a.isOwnVersion(ctx, o.Key); own || err != nil {
+	if own, err := a.isOwnVersion(ctx, o.Key); err != nil {
 		return 0, err
+	} else if own {
+		return 0, a.extendOwnRetention(ctx, o)
 	}
 	key, suffix, _ := snapshots.SplitVersionKey(o.Key)
 	if o.Open == openAgain || o.Open == openExisting {
@@ -59,10 +62,10 @@ func (a *applier) openVersion(ctx context.Context, o *op) (object.InodeID, error
 		whole = nil
 	}
 	file, err := a.putVersion(ctx, a.m, key, suffix, func() (pipeline.Step, error) { return a.putStep(ctx, o, whole) })
-	if complete {
+	if complete || err != nil {
 		return 0, err
 	}
-	return file, err
+	return file, a.resize(ctx, file, o)
 }
 
 // putVersion stores the file of a step as a noncurrent version, in place of any with that suffix. It calls
@@ -145,28 +148,52 @@ func (svc *Service) checkRetention(ctx context.Context, m *record, what string, 
 
 // admitHistory refuses operations with history in a point that has none, and locks that last too long.
 func (svc *Service) admitHistory(ctx context.Context, m *record, ops []op) error {
-	var longest *op
-	until, customerKeys := int64(0), false
+	var locked []*op
+	customerKeys := false
 	for i := range ops {
 		o := &ops[i]
 		v := o.Attr.version()
 		if !m.Next.History && (v != nil || isVersion(o.Key) || isVersion(o.Shared)) {
 			return badMessage("the operation on %s has history, but its point has none", quoteKey(o.Key))
 		}
-		if v != nil && v.Retain != nil && v.Retain.Until > until {
-			longest, until = o, v.Retain.Until
+		if v != nil && v.Retain != nil {
+			locked = append(locked, o)
 		}
 		customerKeys = customerKeys || v != nil && v.KeyCheck != nil
 	}
-	if longest != nil {
-		if err := svc.checkRetention(ctx, m, "the retention of "+quoteKey(longest.Key), until); err != nil {
-			return err
+	slices.SortFunc(locked, func(a, b *op) int { return cmp.Compare(b.Attr.Version.Retain.Until, a.Attr.Version.Retain.Until) })
+	for _, o := range locked {
+		refusal := svc.checkRetention(ctx, m, "the retention of "+quoteKey(o.Key), o.Attr.Version.Retain.Until)
+		if refusal == nil {
+			break
+		}
+		if accepted, err := svc.hasAccepted(ctx, m, o); !accepted {
+			return cmp.Or(err, refusal)
 		}
 	}
 	if customerKeys {
 		return svc.Encryption.AllowCustomerKeys(ctx)
 	}
 	return nil
+}
+
+// hasAccepted reports whether the base has an operation's version under its retention already, as it may from
+// before the bound was lowered.
+func (svc *Service) hasAccepted(ctx context.Context, m *record, o *op) (bool, error) {
+	keys, sent := []string{o.Key}, o.Attr.inode()
+	if key, _, ok := snapshots.SplitVersionKey(o.Key); ok {
+		keys = append(keys, key)
+	}
+	for _, key := range keys {
+		n, _, err := snapshots.Inodes{Tree: svc.base(m)}.Find(ctx, key)
+		if types.IgnoreNotFound(err) != nil {
+			return false, err
+		}
+		if err == nil && n.Btime == sent.Btime && n.Size == sent.Size && covers(n.Retain, o.Attr.Version.Retain, 0) {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // followSettings gives a target the versioning and the object lock of its source. It turns neither off, nor

@@ -163,7 +163,7 @@ func (t *transfer) forgetLacking(ctx context.Context, batch []versionChange) err
 }
 
 func (t *transfer) sendVersion(ctx context.Context, out *transmitter, c versionChange, from position) (err error) {
-	if snapshots.SameInHistory(c.Old, c.New) {
+	if snapshots.SameInHistory(c.Old, c.New) && (!t.resendsLocks || c.New.Retain == nil) {
 		return nil
 	}
 	o, base := t.newFile(c.Key, c.New), c.Old

@@ -31,22 +31,29 @@ func (svc *Service) newLockKeeper(m *record) *lockKeeper {
 }
 
 // isRetained reports whether a file, which may be nil, is under a retention. A legal hold is the source's
-// to release.
+// to release, unless only this site has it.
 func (k *lockKeeper) isRetained(n *object.Inode) bool {
-	return n != nil && n.Retain != nil && n.Retain.Mode != object.NoRetention && k.now < n.Retain.Until
+	return n != nil && n.Retain != nil && (n.Retain.Mode != object.NoRetention && k.now < n.Retain.Until || hasOwnHold(n))
 }
+
+func isHeld(n *object.Inode) bool     { return n.Retain != nil && n.Retain.Hold }
+func hasOwnHold(n *object.Inode) bool { return n.Local && isHeld(n) }
 
 // covers reports whether the retention of a lock is at least that of another, if that is in force.
 func covers(l, other *object.Retention, now int64) bool {
 	return other == nil || other.Mode == object.NoRetention || other.Until <= now || l != nil && l.Mode >= other.Mode && l.Until >= other.Until
 }
 
-// atLeast returns a lock with the retention of floor, unless its own covers that.
+// atLeast returns a lock that covers the retentions of both l and floor.
 func (k *lockKeeper) atLeast(l, floor *object.Retention) *object.Retention {
 	if covers(l, floor, k.now) {
 		return l
 	}
-	return &object.Retention{Mode: floor.Mode, Until: floor.Until, Hold: l != nil && l.Hold}
+	both := object.Retention{Mode: floor.Mode, Until: floor.Until, Hold: l != nil && l.Hold}
+	if l != nil && l.Until > k.now {
+		both.Mode, both.Until = max(both.Mode, l.Mode), max(both.Until, l.Until)
+	}
+	return &both
 }
 
 // retained is a version of the base that is under a retention, with the suffix that it has or would have.
@@ -86,12 +93,11 @@ func (k *lockKeeper) keepRetained(ctx context.Context, key snapshots.ChangedKey)
 			suffixes = nulls
 		}
 		kept, err := k.keepVersion(ctx, key, r, suffixes, untouched)
-		if err == nil && !kept {
-			for untouched[r.suffix] { // the base has two versions with this ID
-				r.file = new(*r.file)
-				r.file.Btime, r.file.Null, r.file.Imported = r.file.Btime+1, false, true
-				r.suffix = versions.NameOf(k.versioning, r.file)
-			}
+		switch {
+		case err != nil || kept:
+		case untouched[r.suffix]: // the base has two versions with this ID
+			saved, err = saved+1, k.copyUnderNewID(ctx, k.base(k.m), key.Key, r.file)
+		default:
 			saved, err = saved+1, k.copyVersion(ctx, k.base(k.m), key.Key, r.suffix, r.file, true)
 		}
 		if err != nil {
@@ -115,7 +121,10 @@ func (k *lockKeeper) keepVersion(ctx context.Context, key snapshots.ChangedKey, 
 		} else if !same {
 			return evict(n)
 		}
-		if kept = true; covers(n.Retain, r.file.Retain, k.now) {
+		switch kept = true; {
+		case hasOwnHold(r.file):
+			return k.describe(ctx, n, func(n *object.Inode) { n.Retain, n.Local = k.strongest(n.Retain, r.file.Retain), true })
+		case covers(n.Retain, r.file.Retain, k.now):
 			return nil
 		}
 		return k.describe(ctx, n, func(n *object.Inode) { n.Retain = k.atLeast(n.Retain, r.file.Retain) })

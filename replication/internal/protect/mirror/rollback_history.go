@@ -38,7 +38,15 @@ func (k *lockKeeper) keepUnsent(ctx context.Context, unsent *snapshots.Tree) (co
 	err := k.eachChangedKey(ctx, k.base(k.m), unsent, func(key snapshots.ChangedKey) error {
 		for p, err := range key.Stored(ctx) {
 			n := inodeOf(p.New)
-			if err == nil && n != nil && p.Old == nil && !k.returnsAsCurrent(key, p.Suffix, n) {
+			switch {
+			case err != nil || n == nil || p.Old != nil || k.returnsAsCurrent(key, p.Suffix, n):
+			case p.New.IsNull() && p.New.IsMarker() && k.m.Base.History:
+				err = k.dropVersion(ctx, k.m, key.Key, p.Suffix)
+			case k.needsNewID(key, p.Suffix, n):
+				if count, err = count+1, k.copyUnderNewID(ctx, unsent, key.Key, n); err == nil {
+					err = k.dropVersion(ctx, k.m, key.Key, p.Suffix)
+				}
+			default:
 				count, err = count+1, k.describe(ctx, n, func(n *object.Inode) { n.Local = true })
 			}
 			if err != nil {
@@ -53,9 +61,25 @@ func (k *lockKeeper) keepUnsent(ctx context.Context, unsent *snapshots.Tree) (co
 			return k.restoreLock(ctx, key.Old, n, true) // for other tags the rollback would replace the file, without its lock
 		}
 		count++
-		return k.copyVersion(ctx, unsent, key.Key, versions.NameOf(k.versioning, n), n, true)
+		suffix := versions.NameOf(k.versioning, n)
+		if k.needsNewID(key, suffix, n) {
+			return k.copyUnderNewID(ctx, unsent, key.Key, n)
+		}
+		return k.copyVersion(ctx, unsent, key.Key, suffix, n, true)
 	})
 	return count, err
+}
+
+// needsNewID reports whether the other site may use the ID of an unsent version for other content. It may if
+// that is the null ID, or that of a file which was open while the point was taken.
+func (k *lockKeeper) needsNewID(key snapshots.ChangedKey, suffix string, n *object.Inode) bool {
+	if !k.m.Base.History {
+		return false
+	}
+	if key.Old != nil && versions.NameOf(k.versioning, key.Old) == suffix {
+		return key.Old.ETag() != n.ETag()
+	}
+	return versions.ID(suffix) == versions.NullVersion
 }
 
 // returnsAsCurrent reports whether a noncurrent version is only the base's current file, without a stronger lock.
@@ -117,9 +141,9 @@ func (k *lockKeeper) restoreLock(ctx context.Context, old, now *object.Inode, de
 	}
 	want := k.asImported(k.m, old)
 	if demotion && now.ID == old.ID {
-		want.Retain = k.strongest(want.Retain, now.Retain)
+		want.Retain, want.Local = k.strongest(want.Retain, now.Retain), old.Local || isHeld(now) && !isHeld(old)
 	}
-	if sameLock(want.Retain, now.Retain) && want.Null == isNull(k.Cluster, k.m, now) && want.Btime == now.Btime && (now.ID != old.ID || snapshots.Identical(old, now)) &&
+	if sameLock(want.Retain, now.Retain) && want.Local == now.Local && want.Null == isNull(k.Cluster, k.m, now) && want.Btime == now.Btime && (now.ID != old.ID || snapshots.Identical(old, now)) &&
 		(now.Imported || !old.Imported) {
 		return nil
 	}

@@ -68,8 +68,9 @@ func (svc *Service) settle(ctx context.Context, m *record, budget time.Duration)
 	}
 	hasOwn, start := s.versioning != nil || m.Base.LeftOut.CustomerKeys > 0, time.Now()
 	isSpent := func() bool { return budget > 0 && time.Since(start) > budget }
+	examinesKeys := locks || s.hasServed()
 	if from.Key == "" {
-		if err := svc.checkArrived(ctx, m); err != nil || !locks && !hasOwn {
+		if err := svc.checkArrived(ctx, m); err != nil || !examinesKeys && !hasOwn {
 			return err
 		}
 		s.leftOut, from.Key = m.Base.LeftOut, firstKey
@@ -78,8 +79,8 @@ func (svc *Service) settle(ctx context.Context, m *record, budget time.Duration)
 		}
 	}
 	var err error
-	if locks && strings.HasPrefix(from.Key, firstKey) {
-		err = s.keepRetained(ctx, &from, isSpent)
+	if examinesKeys && strings.HasPrefix(from.Key, firstKey) {
+		err = s.keepVersions(ctx, &from, isSpent)
 	}
 	if err == nil && hasOwn {
 		err = s.keepOwn(ctx, &from, isSpent)
@@ -106,8 +107,13 @@ func (svc *Service) seal(ctx context.Context, m *record) error {
 	})
 }
 
-// keepRetained keeps the retained versions of the base, from a position on, which it advances.
-func (s *settler) keepRetained(ctx context.Context, from *position, isSpent func() bool) error {
+// hasServed reports whether a target that gets history may have versions that its source does not know.
+func (s *settler) hasServed() bool {
+	return s.m.Next.History && (s.note.Demoted != nil || s.m.Base.LeftOut.Versions > 0)
+}
+
+// keepVersions keeps the retained and the own versions of the base, from a position on, which it advances.
+func (s *settler) keepVersions(ctx context.Context, from *position, isSpent func() bool) error {
 	c, err := s.Snapshots.CompareHistory(ctx, s.base, nil)
 	if err != nil {
 		return err
@@ -126,6 +132,12 @@ func (s *settler) keepRetained(ctx context.Context, from *position, isSpent func
 		}
 		if s.leftOut.Versions += saved; saved > 0 {
 			s.Log.Warn("a mirror's source has removed or changed versions under retention, which the target keeps", "bucket", s.m.Name, "key", key.Key)
+		}
+		if s.hasServed() {
+			uncovered, err := keeper.keepApart(ctx, key, &s.note)
+			if s.leftOut.Versions += uncovered; err != nil {
+				return object.Errorf(object.KindOf(err), "the target cannot keep its own versions of %q: %w", key.Key, err)
+			}
 		}
 	}
 	from.Key = afterLocks

@@ -31,6 +31,8 @@ type transfer struct {
 	replaces bool
 	// versions is nil unless the point has history, and the bucket versioning.
 	versions *snapshots.HistoryComparison
+	// resendsLocks is set if the base may have locks that the target lacks, from before a failover.
+	resendsLocks bool
 	// resendsFiles means that the target's files lack their version IDs and locks, and resendsCustomerKeys
 	// that it may lack SSE-C objects of the base.
 	resendsFiles, resendsCustomerKeys bool
@@ -56,8 +58,10 @@ func (t *transfer) survey(ctx context.Context) (err error) {
 	t.replaces = t.old == nil && !t.m.Base.ID.IsZero()
 	if base := t.m.Base; t.point.History {
 		t.resendsFiles, t.resendsCustomerKeys = !base.History, !base.History || !base.Sent && base.LeftOut.CustomerKeys > 0
+		locks, _ := t.svc.Cluster.ObjectLockOf(t.m.Bucket)
+		t.resendsLocks = locks && !base.Sent
 	}
-	if t.resendsCustomerKeys {
+	if t.resendsCustomerKeys || t.resendsLocks {
 		t.diff.VisitAll()
 	}
 	if err := t.compareVersions(ctx); err != nil {
@@ -212,7 +216,7 @@ func (t *transfer) toSend(p *snapshots.Pair) bool {
 	case p.Renamed || !snapshots.Identical(p.Old, p.New):
 		return true
 	case t.point.History && !p.New.IsDir():
-		return t.resendsFiles || !snapshots.SameInHistory(p.Old, p.New)
+		return t.resendsFiles || t.resendsLocks && p.New.Retain != nil || !snapshots.SameInHistory(p.Old, p.New)
 	}
 	// A change of its entries gives the target's directory another mtime, which has to be set again.
 	return p.New.IsDir() && (p.Old.Change != p.New.Change || p.Old.Ctime != p.New.Ctime || p.Old.Nlink != p.New.Nlink || p.New.Split != nil)
