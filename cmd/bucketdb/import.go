@@ -82,6 +82,7 @@ the cause.`,
 	flags.StringVar(&f.iam, "iam", "", "with --all, add the users in this `FILE` of 'mc admin cluster iam export'")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "change nothing, and list what cannot be carried")
 	flags.BoolVar(&o.Verify, "verify", false, "also read every version on both sides, and compare the two")
+	flags.BoolVar(&o.TrustSource, "trust-source", false, "with --history, follow a bucket that was made again or is empty, and delete the copies of what it lacks")
 	flags.StringSliceVar(&o.Skip, "skip", nil, "leave out the setting with this `NAME`: "+strings.Join(s3import.Skippable(), ", "))
 	flags.StringVar(&f.versionMap, "version-map", "", "write the bucket, key, old ID and new ID of each version whose ID changes to this CSV `FILE`")
 	a.endpointFlag(c)
@@ -100,6 +101,8 @@ func (f *importFlags) check() error {
 		return cli.Usagef("--skip names %q; choose from %s", o.Skip[unknown], strings.Join(s3import.Skippable(), ", "))
 	case !o.History && (o.Verify || len(o.Skip) > 0 || f.versionMap != ""):
 		return cli.Usagef("--verify, --skip and --version-map need --history or --all")
+	case o.TrustSource && (f.all || !o.History):
+		return cli.Usagef("--trust-source is for one bucket: give --history and its name")
 	case !f.all && f.iam != "":
 		return cli.Usagef("--iam needs --all, because its policies are about all buckets")
 	case f.all && o.Prefix != "":

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
@@ -25,7 +27,8 @@ func (s *Summary) Err() error { return errors.Join(s.incomplete...) }
 // RunAll imports every bucket of the source with its history and, unless export is nil, the users of that. A bucket that
 // fails does not keep the others from being imported. The error says that the import could not go on.
 func RunAll(ctx context.Context, from *Source, to *api.Client, export *minioiam.Export, o Options, p *cli.Progress) (s Summary, err error) {
-	names, err := from.buckets(ctx)
+	created, err := from.buckets(ctx, nil)
+	names := slices.Sorted(maps.Keys(created))
 	switch {
 	case statusOf(err) == 403:
 		return s, cli.Advise(err, deniedAdvice)

@@ -36,6 +36,7 @@ func (v *fakeVersion) isMarker() bool { return strings.HasPrefix(v.name, "-") }
 type fakeStore struct {
 	testnode.Node
 	bucket, url string
+	created     string            // the bucket's CreationDate element, or ""
 	versions    []*fakeVersion    // newest first
 	settings    map[string]string // the documents, by their query
 	clock       time.Time
@@ -94,7 +95,7 @@ func (f *fakeStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch q := r.URL.Query(); {
 	case f.quirk != nil && f.quirk(w, r, key):
 	case bucket == "":
-		fmt.Fprintf(w, "<ListAllMyBucketsResult><Buckets><Bucket><Name>%s</Name></Bucket></Buckets></ListAllMyBucketsResult>", f.bucket)
+		fmt.Fprintf(w, "<ListAllMyBucketsResult><Buckets><Bucket><Name>%s</Name>%s</Bucket></Buckets></ListAllMyBucketsResult>", f.bucket, f.created)
 	case bucket == "minio":
 		fmt.Fprint(w, cmp.Or(f.settings["quota"], "{}"))
 	case bucket != f.bucket:
@@ -228,6 +229,7 @@ func (f *fakeStore) run(export *minioiam.Export, changes ...func(*Options)) (com
 }
 
 func verifying(o *Options)      { o.Verify = true }
+func trusting(o *Options)       { o.TrustSource = true }
 func dryRun(o *Options)         { o.DryRun = true }
 func withoutHistory(o *Options) { o.History = false }
 

@@ -90,7 +90,7 @@ func TestHistoryFollowsTheSource(t *testing.T) {
 			}
 			return skips
 		}
-		f.completes(nothingToDo)
+		f.completes(nothingToDo, trusting)
 		f.has("a", "a2 a1")
 	})
 
@@ -198,7 +198,7 @@ func TestHistoryMatchesARandomSource(t *testing.T) {
 				if r.IntN(4) > 0 {
 					continue
 				}
-				f.completes("", verifying)
+				f.completes("", verifying, func(o *Options) { o.TrustSource = len(f.versions) == 0 })
 				for _, key := range keys {
 					var want []string
 					for _, v := range f.versions {
@@ -259,7 +259,7 @@ func TestHistoryKeepsWhatWasWrittenHere(t *testing.T) {
 		f.fails("missing: deleted (version id-d2): " + skipped)
 		f.has("written", "mine w2 w1")
 		f.versions = nil
-		f.completes("5 deleted")
+		f.completes("5 deleted", trusting)
 		f.has("written", "mine")
 		f.has("deleted", "-")
 		f.has("restored", "r1")
@@ -305,7 +305,7 @@ func TestHistoryNeverWeakensALock(t *testing.T) {
 		}
 	}
 	f.purge("record")
-	f.fails("the current file here is not the source's, but stays because it is locked")
+	f.fails("the current file here is not the source's, but stays because it is locked", trusting)
 	f.put("k", "next")
 	f.completes("is not at the source, but stays because it is locked")
 	f.has("k", "next record")

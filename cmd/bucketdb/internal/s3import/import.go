@@ -34,6 +34,8 @@ type Options struct {
 	History bool
 	Verify  bool     // compare the content of every version
 	Skip    []string // among Skippable
+	// TrustSource follows a source bucket that was made again or lists nothing, although that may delete every copy.
+	TrustSource bool
 	// VersionMap, unless it is nil, gets the bucket, the key, the old ID and the new ID of each version.
 	VersionMap *csv.Writer
 }

@@ -21,6 +21,8 @@ import (
 type settingsNote struct {
 	Settings map[string]importedValue `json:"settings,omitempty"`
 	Roles    map[string]string        `json:"roles,omitempty"` // that the users of an export were granted
+	// Sources has the creation date, or "", of each bucket that was imported into this one, by Source.id.
+	Sources map[string]string `json:"sources,omitempty"`
 }
 
 // importedValue has digests of a setting at the source and here, which may spell it differently.
@@ -73,6 +75,9 @@ func (im *importer) openSettings(ctx context.Context, theirs *sourceSettings) (*
 	}
 	if s.note.Settings == nil {
 		s.note.Settings = map[string]importedValue{}
+	}
+	if s.note.Sources == nil {
+		s.note.Sources = map[string]string{}
 	}
 	if s.isAdmin {
 		err := im.to.CheckConfiguration(ctx, api.ConfigurationCheck{Buckets: map[string]api.BucketChange{im.target: {Encryption: new(true)}}})

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -117,21 +116,25 @@ func (s *store) accessKey(ctx context.Context) string {
 	return ""
 }
 
-// buckets returns the names of all buckets that the source shows.
-func (s *Source) buckets(ctx context.Context) (names []string, err error) {
-	in, tokens := &s3.ListBucketsInput{}, map[string]bool{}
+// buckets returns the creation date of each bucket that the source shows, or "" if it tells none. A source may ignore
+// the prefix, which is nil for all buckets.
+func (s *Source) buckets(ctx context.Context, prefix *string) (map[string]string, error) {
+	in, tokens, created := &s3.ListBucketsInput{Prefix: prefix}, map[string]bool{}, map[string]string{}
 	for {
 		out, err := request(ctx, s, s.client.ListBuckets, in)
 		if err != nil {
 			return nil, fmt.Errorf("listing the buckets of the source: %w", err)
 		}
 		for _, b := range out.Buckets {
-			names = append(names, aws.ToString(b.Name))
+			date := ""
+			if at := aws.ToTime(b.CreationDate); at.Unix() > 0 {
+				date = at.UTC().Format(time.RFC3339Nano)
+			}
+			created[aws.ToString(b.Name)] = date
 		}
 		switch token := aws.ToString(out.ContinuationToken); {
 		case token == "":
-			slices.Sort(names)
-			return slices.Compact(names), nil
+			return created, nil
 		case tokens[token]:
 			return nil, errors.New("the listing of the source's buckets is truncated, and does not continue")
 		default:

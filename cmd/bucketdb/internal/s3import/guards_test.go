@@ -1,0 +1,55 @@
+package s3import
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+)
+
+func createdIn(year string) string {
+	return "<CreationDate>" + year + "-01-01T00:00:00.000Z</CreationDate>"
+}
+
+func TestCopyOutlivesItsSource(t *testing.T) {
+	node := testnode.New(t)
+
+	t.Run("made again", func(t *testing.T) {
+		f := newStore(t, node, "")
+		f.created = createdIn("2019")
+		f.put("a", "old")
+		f.put("b", "only here")
+		f.completes("2 versions")
+		f.created, f.versions = createdIn("2020"), nil
+		f.put("a", "new")
+		f.fails("is the copy of one that was created at 2019", dryRun)
+		f.fails("--trust-source")
+		f.quirk = func(w http.ResponseWriter, r *http.Request, _ string) bool {
+			return r.URL.Path == "/" && writeS3Error(w, 400, "InvalidRequest")
+		}
+		f.fails("listing the buckets")
+		f.has("a", "old")
+		f.has("b", "only here")
+		f.quirk = nil
+		f.completes("1 deleted", trusting)
+		f.completes(nothingToDo)
+		f.has("a", "new")
+	})
+
+	t.Run("without a date", func(t *testing.T) {
+		f := newStore(t, node, "Enabled")
+		f.quirk = func(w http.ResponseWriter, r *http.Request, _ string) bool {
+			return r.URL.Path == "/" && writeS3Error(w, 403, "AccessDenied")
+		}
+		f.put("a", "1", "2")
+		f.completes("2 versions")
+		f.writeHere("0", "mine")
+		f.versions = nil
+		f.fails("lists nothing", dryRun)
+		f.fails("lists nothing")
+		f.has("a", "2 1")
+		f.completes("2 deleted", trusting)
+		f.completes(nothingToDo)
+		f.has("0", "mine")
+	})
+}
