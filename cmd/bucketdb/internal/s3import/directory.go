@@ -26,6 +26,10 @@ func (im *importer) syncDir(ctx context.Context, v version, have *object.Inode, 
 	if im.History {
 		d.tags = nil // they follow as a version's do
 	}
+	isOwn := im.History && !isNew && im.from.gave(v.key, have) && hasOwnAttributes(have)
+	if isOwn && statesAttributes(d.meta, true) && needsPut(v, d, have) {
+		return errWrittenHere
+	}
 	if !im.DryRun {
 		if have, changed, err = im.writeDir(ctx, v, d, have); err != nil {
 			return err
@@ -35,6 +39,9 @@ func (im *importer) syncDir(ctx context.Context, v version, have *object.Inode, 
 		came := originOf(have)
 		if isNew {
 			came = origin{Seal: im.from.seal(v)}
+		}
+		if came.Seal == im.from.seal(v) && !isOwn {
+			came.Attributes = attributeDigest(have) // a directory inherits some from its parent
 		}
 		if err := im.follow(ctx, v, api.HistoryEntry{Node: api.Inode{Inode: have}}, changeable{tags: tags}, came, out); err != nil {
 			return err
@@ -48,9 +55,18 @@ func (im *importer) syncDir(ctx context.Context, v version, have *object.Inode, 
 	return nil
 }
 
+func isOutdated(v version, have *object.Inode) bool {
+	return have == nil || have.Implicit || have.LastModified() < v.modified.UnixNano()
+}
+
+// needsPut reports whether a directory gets the source's user metadata, and with that any mode and owner in it.
+func needsPut(v version, d description, have *object.Inode) bool {
+	return isOutdated(v, have) || len(have.Meta) == 0 && len(d.meta) > 0
+}
+
 func (im *importer) writeDir(ctx context.Context, v version, d description, have *object.Inode) (_ *object.Inode, changed bool, err error) {
-	replace := have == nil || have.Implicit || have.LastModified() < v.modified.UnixNano()
-	if replace || len(have.Meta) == 0 && len(d.meta) > 0 {
+	replace := isOutdated(v, have)
+	if needsPut(v, d, have) {
 		if _, err := im.to.Put(ctx, im.target, v.key, nil, api.PutOptions{Meta: d.meta}); err != nil {
 			return nil, false, err
 		}

@@ -33,13 +33,13 @@ func (im *importer) revisitVersion(ctx context.Context, p *pairing, i int, out *
 		came.Seal = im.from.seal(v) // the source may have another address by now
 	} else if d, err = im.describeByHead(ctx, v); err == nil { // it may be from an import without history
 		needsKey := d.encrypted && !e.Encrypted && !im.skips("encryption")
-		if (needsKey || d.record.Checksum != recordOf(e).Checksum) && im.replacesNull(p, i) && !hasOwnTags(e) {
+		if (needsKey || d.record.Checksum != recordOf(e).Checksum) && im.replacesNull(p, i) && !isChangedHere(e) {
 			return im.add(ctx, p, i, out)
 		}
 		if needsKey {
 			d.lacks.add("encryption", "it is encrypted at the source, but its earlier copy is not: delete the version %s here, and import again", e.ID)
 		}
-		came = im.originFor(v, d, e.Encrypted, came.Tags)
+		came = im.originFor(v, d, e.Encrypted, came)
 	}
 	if err != nil {
 		return err

@@ -265,6 +265,46 @@ func TestHistoryKeepsWhatWasWrittenHere(t *testing.T) {
 		f.has("restored", "r1")
 	})
 
+	for name, change := range map[string]func(*fakeStore, object.InodeID) error{
+		"mode": func(f *fakeStore, id object.InodeID) error {
+			_, err := f.Client.SetAttr(f.Context(), id, api.SetAttr{Mode: new(uint32(0o600))})
+			return err
+		},
+		"owner": func(f *fakeStore, id object.InodeID) error {
+			_, err := f.Client.SetAttr(f.Context(), id, api.SetAttr{UID: new(uint32(7))})
+			return err
+		},
+		"xattr": func(f *fakeStore, id object.InodeID) error {
+			return f.Client.SetXattr(f.Context(), id, "user.note", []byte("mine"), false, false)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newStore(t, node, "")
+			stated := map[string]string{"X-Amz-Meta-Mode": "640", "X-Amz-Meta-Uid": "5"}
+			f.put("early", "e").header = stated
+			f.put("untouched-early", "ue").header = stated
+			f.completes("2 objects", withoutHistory)
+			f.put("replaced", "1")
+			f.put("deleted", "d")
+			f.put("stated", "s").header = stated
+			f.put("dir/", "dir")
+			f.put("untouched", "u").header = stated
+			f.put("untouched-dir/", "ud").header = stated
+			f.completes("6 versions")
+			for _, key := range []string{"early", "replaced", "deleted", "stated", "dir/"} {
+				f.Check(change(f, f.entries(key)[0].Node.ID))
+			}
+			f.completes(nothingToDo)
+			f.put("replaced", "2")
+			f.purge("e", "ue", "d", "s", "dir", "u", "ud")
+			f.fails("missing: replaced: " + skipped)
+			f.fails("stays because its mode, owner or extended attributes were changed here")
+			if f.has("replaced", "1"); f.Keys(f.bucket) != "deleted dir/ early replaced stated" {
+				t.Errorf("the bucket has %q", f.Keys(f.bucket))
+			}
+		})
+	}
+
 	t.Run("tags", func(t *testing.T) {
 		f := newStore(t, node, "Enabled")
 		old := f.put("k", "old")

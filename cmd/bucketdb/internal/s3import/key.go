@@ -13,7 +13,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
-	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -107,7 +106,7 @@ var errWrittenHere = errors.New("skipped because the key was written or deleted 
 func (im *importer) add(ctx context.Context, p *pairing, i int, out *outcome) error {
 	v, replaces := p.theirs[i], im.replacesNull(p, i)
 	if p.isWrittenHere() && (im.versioning == "" || !p.isBelowTop(i)) || v.isNull() && slices.ContainsFunc(p.foreign, isNull) ||
-		replaces && hasOwnTags(p.current()) {
+		replaces && isChangedHere(p.current()) {
 		return errWrittenHere
 	}
 	node := &object.Inode{Type: object.TypeRegular, Btime: p.born[i]}
@@ -157,26 +156,33 @@ type permanent struct{ error }
 // fill gives a new entry the attributes of a version.
 func (im *importer) fill(e *api.HistoryEntry, v version, d description) {
 	n, modified := e.Node.Inode, v.modified.UnixNano()
-	stated := namespace.ParsePOSIXMetadata(d.meta, false)
+	stated := statedAttributes(d.meta, false)
 	n.Size, n.ETagValue, n.ContentType, n.Meta = v.size, v.plainETag(), d.contentType, d.meta
-	n.Mode, n.UID, n.GID = *cmp.Or(stated.Mode, new(uint32(0o644))), aws.ToUint32(stated.UID), aws.ToUint32(stated.GID)
-	n.Modified, n.Atime, n.Mtime = modified, modified, *cmp.Or(stated.Mtime, &modified)
+	n.Mode, n.UID, n.GID = stated.Mode, stated.UID, stated.GID
+	n.Modified, n.Atime, n.Mtime = modified, modified, *cmp.Or(statedMtime(d.meta), &modified)
 	e.Retention, e.LegalHold = d.retention, d.hold
 	e.Encrypted = im.encrypts || d.encrypted && !im.skips("encryption")
-	n.Xattrs = map[string][]byte{object.XattrOrigin: []byte(im.originFor(v, d, e.Encrypted, textDigest(aws.ToString(d.tags))).String())}
+	came := origin{Tags: textDigest(aws.ToString(d.tags)), Attributes: attributesToNote(d.meta)}
+	n.Xattrs = map[string][]byte{object.XattrOrigin: []byte(im.originFor(v, d, e.Encrypted, came).String())}
 	for _, x := range d.xattrs() {
 		n.Xattrs[string(x.Name)] = x.Value
 	}
 }
 
-func (im *importer) originFor(v version, d description, encryptedHere bool, tags string) origin {
-	return origin{Seal: im.from.seal(v), Version: v.id, Tags: tags, Encrypted: d.encrypted,
+// originFor returns the origin of a version's copy, with the tags and attributes of came.
+func (im *importer) originFor(v version, d description, encryptedHere bool, came origin) origin {
+	return origin{Seal: im.from.seal(v), Version: v.id, Tags: came.Tags, Attributes: came.Attributes, Encrypted: d.encrypted,
 		Partial: slices.Contains(d.lacks.kinds, "metadata") || d.encrypted && !encryptedHere}
 }
 
 // hasOwnTags reports whether the tags of a copy were changed here.
 func hasOwnTags(e *api.HistoryEntry) bool {
 	return !e.Marker && textDigest(tagsOf(e.Node.Inode)) != originOf(e.Node.Inode).Tags
+}
+
+// isChangedHere reports whether replacing a copy would discard something that was set here.
+func isChangedHere(e *api.HistoryEntry) bool {
+	return hasOwnTags(e) || !e.Marker && hasOwnAttributes(e.Node.Inode)
 }
 
 // prune deletes those stale copies of a key that are wanted. It first lists the key again on both sides: a long
@@ -227,6 +233,8 @@ func (im *importer) whyKept(p *pairing, e *api.HistoryEntry) string {
 	switch {
 	case e.LegalHold || e.Retention != nil && e.Retention.Until.After(time.Now()):
 		return "it is locked"
+	case !e.Marker && hasOwnAttributes(e.Node.Inode):
+		return "its mode, owner or extended attributes were changed here"
 	case !hasOwnTags(e):
 		return ""
 	case originOf(e.Node.Inode) == origin{} && (im.DryRun || slices.ContainsFunc(p.copies, func(twin *api.HistoryEntry) bool {

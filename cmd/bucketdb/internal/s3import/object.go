@@ -94,7 +94,7 @@ func (im *importer) copy(ctx context.Context, v version, cond api.Conditions, la
 	if err != nil {
 		return err
 	}
-	came := origin{Seal: im.from.seal(v), Tags: textDigest(aws.ToString(d.tags)), Encrypted: d.encrypted}
+	came := origin{Seal: im.from.seal(v), Tags: textDigest(aws.ToString(d.tags)), Attributes: attributesToNote(d.meta), Encrypted: d.encrypted}
 	o := api.PutOptions{ContentType: d.contentType, Meta: d.meta, Mtime: v.modified, ETag: v.plainETag(),
 		Xattrs: append(d.xattrs(), api.Xattr{Name: object.XattrOrigin, Value: []byte(came.String())})}
 	mark := strings.Join(d.lacks.kinds, ",")

@@ -1,13 +1,19 @@
 package s3import
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"net/url"
+	"strings"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -23,6 +29,8 @@ type origin struct {
 	Version string `json:"version,omitempty"`
 	// Tags is a digest of those that it has got from the source. If it has others, they were changed here.
 	Tags string `json:"tags,omitempty"`
+	// Attributes is the attributeDigest that it came with. Without one, its user metadata says what that was.
+	Attributes string `json:"attributes,omitempty"`
 	// Encrypted means that it was so at the source.
 	Encrypted bool `json:"encrypted,omitempty"`
 	// Partial means that it lacks something which only its headers at the source show.
@@ -71,6 +79,51 @@ func (s *Source) gave(key string, n *object.Inode) bool {
 func tagsOf(n *object.Inode) string {
 	tags, _ := url.ParseQuery(string(n.Xattrs[object.XattrTags]))
 	return tags.Encode()
+}
+
+// ownXattrs returns the extended attributes of a file that neither an import nor S3's tags and headers account for.
+func ownXattrs(n *object.Inode) map[string][]byte {
+	own := map[string][]byte{}
+	for name, value := range n.Xattrs {
+		if name == policy.ListAttribute || name != attrIncomplete && !strings.HasPrefix(name, "trusted.bucketdb.") {
+			own[name] = append([]byte{}, value...) // an empty value may come as nil
+		}
+	}
+	return own
+}
+
+// attributeDigest covers what can be set on a file without changing its content or its Last-Modified, besides tags.
+func attributeDigest(n *object.Inode) string {
+	return fmt.Sprintf("%x", digest(n.Mode, n.UID, n.GID, ownXattrs(n)))
+}
+
+// statedAttributes returns the mode and owner that a copy with some user metadata gets.
+func statedAttributes(meta map[string]string, isDir bool) *object.Inode {
+	stated, mode := namespace.ParsePOSIXMetadata(meta, isDir), uint32(0o644)
+	if isDir {
+		mode = 0o755
+	}
+	return &object.Inode{Mode: *cmp.Or(stated.Mode, &mode), UID: aws.ToUint32(stated.UID), GID: aws.ToUint32(stated.GID)}
+}
+
+// statesAttributes reports whether user metadata has a mode or an owner.
+func statesAttributes(meta map[string]string, isDir bool) bool {
+	stated := namespace.ParsePOSIXMetadata(meta, isDir)
+	return stated.Mode != nil || stated.UID != nil || stated.GID != nil
+}
+
+// attributesToNote returns origin.Attributes for a new file. Metadata that states a mode or an owner cannot serve in its
+// place, because a chmod or chown rewrites that.
+func attributesToNote(meta map[string]string) string {
+	if !statesAttributes(meta, false) {
+		return ""
+	}
+	return attributeDigest(statedAttributes(meta, false))
+}
+
+// hasOwnAttributes reports whether the mode, owner or extended attributes of a copy were changed here.
+func hasOwnAttributes(n *object.Inode) bool {
+	return attributeDigest(n) != cmp.Or(originOf(n).Attributes, attributeDigest(statedAttributes(n.Meta, n.IsDir())))
 }
 
 // tagChange says what to do about the tags of a copy.
