@@ -52,7 +52,7 @@ func RunAll(ctx context.Context, from *Source, to *api.Client, export *minioiam.
 	}
 	o.History = true
 	for _, name := range names {
-		im := &importer{Options: o, from: &Source{from.store, name}, to: to, target: name, progress: p, label: name + "/", users: u}
+		im := &importer{Options: o, from: &Source{from.store, name}, to: to, target: name, progress: p, label: name + "/", unnamed: true, users: u}
 		result, err := im.run(ctx)
 		s.Buckets = append(s.Buckets, result)
 		switch {

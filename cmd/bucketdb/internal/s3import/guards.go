@@ -5,12 +5,34 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
+
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 )
 
 // This file refuses a source and a target that do not belong together, before either a setting or a key is changed.
 
 // id tells the source's bucket from those with another name or host.
 func (s *Source) id() string { return fmt.Sprintf("%x", digest(s.host, s.bucket)) }
+
+// checkTarget fails if a bucket that only has the source's name would show the copies to others.
+func (s *settingsImport) checkTarget() error {
+	isGroup := func(g bucketsettings.ACLGrant) bool { return g.To == policy.Everybody || g.To == policy.KnownUsers }
+	var why string
+	switch _, imported := s.note.Sources[s.from.id()]; {
+	case !s.unnamed || imported:
+		return nil
+	case s.caller.Required && s.ours.Owner != "" && s.ours.Owner != s.caller.User:
+		why = fmt.Sprintf("belongs to %q", s.ours.Owner)
+	case policy.Kept([]byte(s.ours.Policy)).AllowsEveryone() || slices.ContainsFunc(s.ours.ACL, isGroup):
+		why = "is public"
+	default:
+		return nil
+	}
+	return fmt.Errorf("%s exists here and %s, so nothing is copied into it. Import it with '--history %[1]s OTHER-NAME', "+
+		"or run '--history %[1]s' once if this is the right bucket", s.target, why)
+}
 
 // checkSource fails if the source's bucket may be another than the one that the copy was made from. Otherwise it notes
 // the bucket's creation date for the next run.

@@ -2,6 +2,7 @@ package s3import
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
@@ -52,4 +53,36 @@ func TestCopyOutlivesItsSource(t *testing.T) {
 		f.completes(nothingToDo)
 		f.has("0", "mine")
 	})
+}
+
+func TestAllRefusesABucketThatOthersCanRead(t *testing.T) {
+	node := testnode.Guarded(t)
+	node.Check(node.Client.AddUser(t.Context(), "tenant"))
+	for name, c := range map[string]struct {
+		owner   string
+		public  bool
+		refusal string
+	}{"foreign": {"tenant", false, `foreign exists here and belongs to "tenant"`}, "public": {"", true, "public exists here and is public"}, "own": {}} {
+		t.Run(name, func(t *testing.T) {
+			f, nobody := newStore(t, node, ""), exportOf(t)
+			f.put("k", "private")
+			_, err := f.Client.CreateBucket(t.Context(), f.bucket, c.owner)
+			if f.Check(err); c.public {
+				f.Check(f.Client.SetPolicy(t.Context(), f.bucket, []byte(policyOf(f.statement("Allow", "*", "")))))
+			}
+			if c.refusal != "" {
+				for _, dry := range []bool{true, false, false} {
+					if complete, said := f.run(nobody, func(o *Options) { o.DryRun = dry }); complete || !strings.Contains(said, c.refusal) {
+						t.Fatalf("dry run: %v, complete: %v:\n%s", dry, complete, said)
+					}
+				}
+				f.has("k", "")
+				f.completes("1 versions") // by its name
+			}
+			if complete, said := f.run(nobody); !complete {
+				t.Fatal(said)
+			}
+			f.has("k", "private")
+		})
+	}
 }

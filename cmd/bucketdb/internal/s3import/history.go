@@ -30,6 +30,9 @@ func (im *importer) runHistory(ctx context.Context) error {
 	}
 	s, err := im.openSettings(ctx, theirs)
 	if err == nil {
+		err = s.checkTarget()
+	}
+	if err == nil {
 		err = s.checkSource(ctx)
 	}
 	if err == nil {

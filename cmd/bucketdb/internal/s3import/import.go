@@ -59,6 +59,7 @@ type importer struct {
 	target   string
 	progress *cli.Progress
 	label    string // precedes keys in messages
+	unnamed  bool   // the user has not named the target
 	users    *users // nil unless they are imported too
 
 	// These are set before the first key is imported.

@@ -34,6 +34,7 @@ type settingsImport struct {
 	theirs  *sourceSettings
 	ours    bucketsettings.Bucket
 	root    object.InodeID
+	caller  api.Login
 	isAdmin bool
 	note    settingsNote
 	saved   string // the note as it is stored
@@ -62,7 +63,7 @@ func (im *importer) openSettings(ctx context.Context, theirs *sourceSettings) (*
 	if err != nil {
 		return nil, err
 	}
-	s := &settingsImport{importer: im, theirs: theirs, isAdmin: !who.Required || who.Role == "owner"}
+	s := &settingsImport{importer: im, theirs: theirs, caller: who, isAdmin: !who.Required || who.Role == "owner"}
 	if _, err := im.openTarget(ctx); err != nil {
 		return nil, err
 	}
@@ -111,6 +112,7 @@ func (s *settingsImport) readOurs(ctx context.Context) (xattrs map[string][]byte
 	described := bucketsettings.Described(b)
 	s.root, s.ours = root.ID, bucketsettings.Stored{Root: root.ID, Xattrs: root.Xattrs, Control: &control.State{}}.Read()
 	s.ours.Versioning, s.ours.ObjectLock, s.ours.Encryption, s.ours.Quota = described.Versioning, described.ObjectLock, described.Encryption, described.Quota
+	s.ours.Owner = b.Owner
 	if s.ours.Lifecycle, s.ours.Policy = b.Lifecycle, string(document); b.Webhook != nil {
 		s.ours.Webhook = *b.Webhook
 	}
