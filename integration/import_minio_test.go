@@ -84,7 +84,8 @@ func TestEcosystemMinIOUsersKeepTheirAccess(t *testing.T) {
 	}
 	export := filepath.Join(dir, "m-iam-info.zip")
 	said := here.imports(there, 1, `missing: bucket logs: user "grouped": an Allow of the policy "grouped" is left out`, "--all", "--iam", export)
-	if strings.Count(said, "missing: ") != 2 || !strings.Contains(said, `"left" is in the disabled group`) {
+	if strings.Count(said, "missing: ") != 3 || !strings.Contains(said, `"denied": it does not get s3:PutBucketPolicy`) ||
+		!strings.Contains(said, `"left" is in the disabled group`) {
 		t.Errorf("more is missing:\n%s", said)
 	}
 	configuration := cli(t, here.node, "cluster", "export")

@@ -4,13 +4,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Access is what gives the users of a translation their rights in one bucket.
 //
 // A user gets a role if its policies allow all that the role does, on all keys and without conditions, and deny it
 // nothing in the bucket. The rest becomes statements of the bucket's policy. So a user with a Deny has its Allows in
-// the same document, and loses both if that is replaced.
+// the same document, and loses both if that is replaced. It never gets the right to replace it.
 type Access struct {
 	Roles      map[string]string // by user
 	Statements []json.RawMessage
@@ -102,7 +103,30 @@ func (who *identity) rulesIn(bucket string, lacks func(format string, args ...an
 	for _, report := range broadened {
 		report()
 	}
-	return allows, denies
+	return withoutPolicyChanges(allows, denies, lacks), denies
+}
+
+// withoutPolicyChanges takes the right to change the bucket's policy from a user with a Deny. MinIO keeps that Deny out
+// of the user's reach, whereas here it is a statement of that policy.
+func withoutPolicyChanges(allows, denies []rule, lacks func(string, ...any)) []rule {
+	if len(denies) == 0 {
+		return allows
+	}
+	changes := actionsNamed("PutBucketPolicy", "DeleteBucketPolicy")
+	var lost actionSet
+	for i := range allows {
+		lost |= allows[i].actions & changes
+		allows[i].actions &^= changes
+	}
+	for _, r := range denies {
+		if len(r.conditions) == 0 {
+			lost &^= r.actions
+		}
+	}
+	if lost != 0 {
+		lacks("it does not get %s, with which it could lift its Deny", strings.Join(lost.names(), " and "))
+	}
+	return allows
 }
 
 // intersect returns the rules that allow what both a service account's parent and its own policy allow.

@@ -93,6 +93,10 @@ func actionsWhere(keep func(action) bool) (set actionSet) {
 	return set
 }
 
+func actionsNamed(names ...string) actionSet {
+	return actionsWhere(func(a action) bool { return slices.Contains(names, a.name) })
+}
+
 func (set actionSet) names() (names []string) {
 	for i, a := range actions() {
 		if set&(1<<i) != 0 {
