@@ -11,7 +11,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/minioiam"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
+
+var errNoBucket = errors.New("the source shows these credentials no bucket")
 
 // Summary is the result of importing a whole store.
 type Summary struct {
@@ -34,15 +37,17 @@ func RunAll(ctx context.Context, from *Source, to *api.Client, export *minioiam.
 		return s, cli.Advise(err, deniedAdvice)
 	case err != nil:
 		return s, err
-	case len(names) == 0:
-		return s, errors.New("the source shows these credentials no bucket")
+	case len(names) == 0 && export == nil:
+		return s, errNoBucket
+	case len(names) == 0: // its users may still have access to lose
+		s.incomplete = append(s.incomplete, errNoBucket)
 	}
 	if err := requireHistory(ctx, to); err != nil {
 		return s, err
 	}
 	var u *users
 	if export != nil {
-		u = &users{Translation: export.Translate(from.accessKey(ctx), time.Now()), progress: p}
+		u = &users{Translation: export.Translate(from.accessKey(ctx), time.Now()), progress: p, applied: map[string]bool{}}
 		if err := u.create(ctx, to, o.DryRun); err != nil {
 			return s, err
 		}
@@ -51,9 +56,11 @@ func RunAll(ctx context.Context, from *Source, to *api.Client, export *minioiam.
 		}
 	}
 	o.History = true
+	importerOf := func(name string) *importer {
+		return &importer{Options: o, from: &Source{from.store, name}, to: to, target: name, progress: p, label: name + "/", unnamed: true, users: u}
+	}
 	for _, name := range names {
-		im := &importer{Options: o, from: &Source{from.store, name}, to: to, target: name, progress: p, label: name + "/", unnamed: true, users: u}
-		result, err := im.run(ctx)
+		result, err := importerOf(name).run(ctx)
 		s.Buckets = append(s.Buckets, result)
 		switch {
 		case err != nil && endsAll(ctx, err):
@@ -62,6 +69,20 @@ func RunAll(ctx context.Context, from *Source, to *api.Client, export *minioiam.
 			s.incomplete = append(s.incomplete, fmt.Errorf("the bucket %s is incomplete: %w", name, err))
 		case result.Err() != nil:
 			s.incomplete = append(s.incomplete, result.Err())
+		}
+	}
+	if u == nil {
+		return s, nil
+	}
+	ours, err := to.Buckets(ctx)
+	if err != nil {
+		return s, errors.Join(s.Err(), err)
+	}
+	for _, b := range ours {
+		if name := string(b.Name); !u.applied[name] {
+			if err := importerOf(name).reviewAccess(ctx); err != nil && !object.IsKind(err, object.KindBucketNotFound) {
+				s.incomplete = append(s.incomplete, fmt.Errorf("the users' access to %s: %w", name, err))
+			}
 		}
 	}
 	return s, nil

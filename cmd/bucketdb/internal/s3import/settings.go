@@ -21,6 +21,8 @@ import (
 type settingsNote struct {
 	Settings map[string]importedValue `json:"settings,omitempty"`
 	Roles    map[string]string        `json:"roles,omitempty"` // that the users of an export were granted
+	// Users is the Source.id of the bucket for which the users of an export were last given access here.
+	Users string `json:"users,omitempty"`
 	// Sources has the creation date, or "", of each bucket that was imported into this one, by Source.id.
 	Sources map[string]string `json:"sources,omitempty"`
 }
@@ -71,6 +73,17 @@ func (im *importer) openSettings(ctx context.Context, theirs *sourceSettings) (*
 	if err != nil {
 		return nil, err
 	}
+	if s.readNote(xattrs); s.isAdmin {
+		err := im.to.CheckConfiguration(ctx, api.ConfigurationCheck{Buckets: map[string]api.BucketChange{im.target: {Encryption: new(true)}}})
+		if kind := object.KindOf(err); err != nil && (kind == object.KindInvalid || kind == object.KindNotSupported) {
+			im.noKey = err
+		}
+	}
+	return s, nil
+}
+
+// readNote takes the note from the attributes of the target's root.
+func (s *settingsImport) readNote(xattrs map[string][]byte) {
 	if s.saved = string(xattrs[s.noteAttribute()]); json.Unmarshal([]byte(s.saved), &s.note) != nil {
 		s.note = settingsNote{}
 	}
@@ -80,13 +93,6 @@ func (im *importer) openSettings(ctx context.Context, theirs *sourceSettings) (*
 	if s.note.Sources == nil {
 		s.note.Sources = map[string]string{}
 	}
-	if s.isAdmin {
-		err := im.to.CheckConfiguration(ctx, api.ConfigurationCheck{Buckets: map[string]api.BucketChange{im.target: {Encryption: new(true)}}})
-		if kind := object.KindOf(err); err != nil && (kind == object.KindInvalid || kind == object.KindNotSupported) {
-			im.noKey = err
-		}
-	}
-	return s, nil
 }
 
 // readOurs reads the target's settings, and returns the attributes of its root.

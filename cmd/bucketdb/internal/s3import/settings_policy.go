@@ -35,16 +35,10 @@ func (s *settingsImport) applyAccess(ctx context.Context) error {
 		follows, rest = true, s.theirs.Policy
 	}
 	if s.users != nil {
-		const frame = len(`{"Version":"2012-10-17","Statement":[]}`)
-		access := s.users.In(s.from.bucket, s.users.names, policy.MaxSize-len(rest)-frame)
-		for _, f := range access.Findings {
-			s.result.unset++
-			s.printAboutBucket("missing", "%s: %s", f.Subject, f.Reason)
-		}
-		if err := s.applyRoles(ctx, access.Roles); err != nil {
+		var err error
+		if statements, err = s.applyUsers(ctx, s.users.names, rest); err != nil {
 			return err
 		}
-		statements = access.Statements
 	}
 	if want := withStatements(rest, statements); policyDigest(want) != policyDigest(s.ours.Policy) {
 		if err := s.write(ctx, rowNamed("policy"), bucketsettings.Bucket{Policy: want}); endsBucket(ctx, err) {
@@ -58,6 +52,19 @@ func (s *settingsImport) applyAccess(ctx context.Context) error {
 		s.remember("policy", theirs)
 	}
 	return s.saveNote(ctx)
+}
+
+// applyUsers gives some of the export's users their roles, and takes those of the others. It returns the statements that
+// are to follow the rest of the policy.
+func (s *settingsImport) applyUsers(ctx context.Context, names []string, rest string) ([]json.RawMessage, error) {
+	const frame = len(`{"Version":"2012-10-17","Statement":[]}`)
+	access := s.users.In(s.from.bucket, names, policy.MaxSize-len(rest)-frame)
+	for _, f := range access.Findings {
+		s.result.unset++
+		s.printAboutBucket("missing", "%s: %s", f.Subject, f.Reason)
+	}
+	s.note.Users, s.users.applied[s.target] = s.from.id(), true
+	return access.Statements, s.applyRoles(ctx, access.Roles)
 }
 
 // policyDigest depends on the statements alone.

@@ -263,3 +263,46 @@ func TestUsersFollowTheExport(t *testing.T) {
 	has("dora", ",,false")
 	has("ROOTKEY", ",,false")
 }
+
+func TestUsersLoseAccessToBucketsThatAreNotImported(t *testing.T) {
+	for name, change := range map[string]func(*fakeStore){
+		"deleted":    func(f *fakeStore) { f.bucket = "another" },
+		"made again": func(f *fakeStore) { f.created = createdIn("2020") },
+		"none left": func(f *fakeStore) {
+			f.quirk = func(w http.ResponseWriter, _ *http.Request, _ string) bool {
+				fmt.Fprint(w, "<ListAllMyBucketsResult/>")
+				return true
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newStore(t, testnode.Guarded(t), "")
+			f.bucket, f.created = "src", createdIn("2019")
+			admits := func(want string) {
+				t.Helper()
+				d := f.configuration()
+				var got []string
+				for _, user := range []string{"ana", "ben", "cleo", "dora", "eve"} {
+					if d.Users[user].Grants["src"] != "" || strings.Contains(d.Buckets["src"].Policy, `"`+user+`"`) {
+						got = append(got, user)
+					}
+				}
+				if strings.Join(got, " ") != want {
+					t.Fatalf("%q have access, want %q", got, want)
+				}
+			}
+			f.run(exportOf(t, "ana", "all", "ben", "get", "cleo", "all", "dora", "get"))
+			other := newStore(t, f.Node, "")
+			other.bucket = "elsewhere"
+			other.run(exportOf(t))
+			change(f)
+			later := exportOf(t, "cleo", "all", "dora", "get", "eve", "all")
+			f.run(later, dryRun)
+			admits("ana ben cleo dora")
+			if complete, said := f.run(later); complete != (name == "deleted") {
+				t.Errorf("complete: %v:\n%s", complete, said)
+			}
+			admits("cleo dora")
+		})
+	}
+}

@@ -3,12 +3,14 @@ package s3import
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/minioiam"
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
@@ -20,6 +22,7 @@ type users struct {
 	progress   *cli.Progress
 	here       clusterconfig.Cluster // as it was before the import
 	names      []string              // of those who get access
+	applied    map[string]bool       // the buckets in which this run has dealt with their access
 	added      int
 	incomplete int
 }
@@ -150,4 +153,33 @@ func (s *settingsImport) applyRoles(ctx context.Context, want map[string]string)
 	}
 	s.note.Roles = next
 	return s.saveNote(ctx)
+}
+
+// reviewAccess makes the access that an earlier run has given follow the export, in a bucket that this run has not
+// imported: the source has deleted it, or it was refused or has failed. It admits no further user.
+func (im *importer) reviewAccess(ctx context.Context) error {
+	im.exists, im.result = true, Result{Bucket: im.target, options: im.Options}
+	s := &settingsImport{importer: im, isAdmin: true} // only an administrator imports users
+	xattrs, err := s.readOurs(ctx)
+	if err != nil {
+		return err
+	}
+	if s.readNote(xattrs); s.note.Users != im.from.id() { // the users of another store are not in this export
+		return nil
+	}
+	admitted := map[string]bool{}
+	for _, raw := range ofImportedUsers(s.ours.Policy) {
+		var statement struct{ Principal struct{ AWS []string } }
+		_ = json.Unmarshal(raw, &statement) // one that was rewritten here admits nobody again
+		for _, name := range statement.Principal.AWS {
+			admitted[name] = true
+		}
+	}
+	names := slices.DeleteFunc(slices.Clone(im.users.names), func(name string) bool { return !admitted[name] && s.note.Roles[name] == "" })
+	rest := withoutImportedUsers(s.ours.Policy)
+	statements, err := s.applyUsers(ctx, names, rest)
+	if want := withStatements(rest, statements); err == nil && policyDigest(want) != policyDigest(s.ours.Policy) {
+		err = s.write(ctx, rowNamed("policy"), bucketsettings.Bucket{Policy: want})
+	}
+	return cmp.Or(err, im.result.Err())
 }
