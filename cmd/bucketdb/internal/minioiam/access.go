@@ -16,6 +16,9 @@ type Access struct {
 	Roles      map[string]string // by user
 	Statements []json.RawMessage
 	Findings   []Finding
+	// Untagged are the users who may upload, but lack a right that tags need here. MinIO asks for none when it stores or
+	// copies an object with tags. Granting them would also let the user read or change the tags of other objects.
+	Untagged []string
 }
 
 // In returns the access of some of the translation's users to a bucket. The statements take at most room bytes,
@@ -35,7 +38,11 @@ func (t *Translation) In(bucket string, users []string, room int) Access {
 				a.Findings = append(a.Findings, f)
 			}
 		}
-		granted, rules := withRole(t.identities[name].rulesIn(bucket, lacks))
+		allows, denies := t.identities[name].rulesIn(bucket, lacks)
+		if lacksTagging(allows, denies) {
+			a.Untagged = append(a.Untagged, name)
+		}
+		granted, rules := withRole(allows, denies)
 		if granted != noRole {
 			a.Roles[name] = granted.String()
 		}
@@ -127,6 +134,21 @@ func withoutPolicyChanges(allows, denies []rule, lacks func(string, ...any)) []r
 		lacks("it does not get %s, with which it could lift its Deny", strings.Join(lost.names(), " and "))
 	}
 	return allows
+}
+
+// lacksTagging reports whether some rules allow an upload or a copy that fails here if the object has tags.
+func lacksTagging(allows, denies []rule) bool {
+	var allowed actionSet
+	for _, r := range allows {
+		allowed |= r.actions
+	}
+	for _, r := range denies {
+		if len(r.conditions) == 0 && slices.Contains(r.keys, "*") {
+			allowed &^= r.actions
+		}
+	}
+	may := func(name string) bool { return allowed&actionsNamed(name) != 0 }
+	return may("PutObject") && (!may("PutObjectTagging") || may("GetObject") && !may("GetObjectTagging"))
 }
 
 // intersect returns the rules that allow what both a service account's parent and its own policy allow.

@@ -63,6 +63,10 @@ func (s *settingsImport) applyUsers(ctx context.Context, names []string, rest st
 		s.result.unset++
 		s.printAboutBucket("missing", "%s: %s", f.Subject, f.Reason)
 	}
+	if len(access.Untagged) > 0 {
+		s.printAboutBucket("warning", "uploads with tags need s3:PutObjectTagging here, and copies of tagged objects also s3:GetObjectTagging, "+
+			"which MinIO does not require and these users lack: %s", strings.Join(access.Untagged, ", "))
+	}
 	s.note.Users, s.users.applied[s.target] = s.from.id(), true
 	return access.Statements, s.applyRoles(ctx, access.Roles)
 }

@@ -197,6 +197,7 @@ func exportOf(t *testing.T, policies ...string) *minioiam.Export {
 	for name, members := range map[string]string{"users": strings.Join(users, ","), "user_mappings": strings.Join(mappings, ","),
 		"groups": "", "group_mappings": "", "svcaccts": "",
 		"policies": `"all":` + policyOf(`{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::src/*"}`) +
+			`,"put":` + policyOf(`{"Effect":"Allow","Action":"s3:PutObject","Resource":"arn:aws:s3:::src/*"}`) +
 			`,"get":` + policyOf(`{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::src/*"}`),
 	} {
 		w, err := archive.Create("iam-assets/" + name + ".json")
@@ -304,5 +305,13 @@ func TestUsersLoseAccessToBucketsThatAreNotImported(t *testing.T) {
 			}
 			admits("cleo dora")
 		})
+	}
+}
+
+func TestUploadsThatDifferFromMinIOsAreNamed(t *testing.T) {
+	f := newStore(t, testnode.Guarded(t), "")
+	complete, said := f.run(exportOf(t, "ana", "all", "ben", "put", "cleo", "get"), dryRun)
+	if !complete || !strings.Contains(said, "warning: users: MinIO ignores an upload's ACL") || !strings.Contains(said, "these users lack: ben\n") {
+		t.Errorf("complete: %v:\n%s", complete, said)
 	}
 }

@@ -103,6 +103,10 @@ func (u *users) create(ctx context.Context, to *api.Client, dryRun bool) (err er
 		}
 		u.names = append(u.names, user.Name)
 	}
+	if len(u.names) > 0 {
+		u.report(minioiam.Finding{Subject: "users", Harmless: true, Reason: "MinIO ignores an upload's ACL, but here one such as public-read " +
+			"makes the object public if the user has the owner role, and is refused otherwise: a public access block with IgnorePublicAcls keeps such objects private"})
+	}
 	plan, err := u.here.Compare(want, clusterconfig.Options{})
 	if err == nil {
 		err = plan.Check(ctx, to)
