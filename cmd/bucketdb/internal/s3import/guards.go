@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
@@ -42,6 +43,8 @@ func (s *settingsImport) checkSource(ctx context.Context) error {
 	switch {
 	case err != nil && endsAll(ctx, err):
 		return err
+	case is == s.created.UTC().Truncate(time.Millisecond).Format(time.RFC3339Nano):
+		return nil // the source's address leads to this very bucket, as it may after the switch
 	case s.TrustSource:
 		was = ""
 	case err != nil && was != "" && statusOf(err) != http.StatusForbidden: // a key need not be allowed to list buckets

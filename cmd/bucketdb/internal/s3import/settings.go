@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
@@ -36,6 +37,7 @@ type settingsImport struct {
 	theirs  *sourceSettings
 	ours    bucketsettings.Bucket
 	root    object.InodeID
+	created time.Time // of the target
 	caller  api.Login
 	isAdmin bool
 	note    settingsNote
@@ -118,7 +120,7 @@ func (s *settingsImport) readOurs(ctx context.Context) (xattrs map[string][]byte
 	described := bucketsettings.Described(b)
 	s.root, s.ours = root.ID, bucketsettings.Stored{Root: root.ID, Xattrs: root.Xattrs, Control: &control.State{}}.Read()
 	s.ours.Versioning, s.ours.ObjectLock, s.ours.Encryption, s.ours.Quota = described.Versioning, described.ObjectLock, described.Encryption, described.Quota
-	s.ours.Owner = b.Owner
+	s.ours.Owner, s.created = b.Owner, b.Created
 	if s.ours.Lifecycle, s.ours.Policy = b.Lifecycle, string(document); b.Webhook != nil {
 		s.ours.Webhook = *b.Webhook
 	}
