@@ -47,7 +47,9 @@ type Report struct {
 	Entries int64 // files, directories and other names, and their earlier versions
 	Bytes   int64 // of content that was transferred
 	Missing int64 // names whose file could not be read or restored
-	// Problems gives the reasons for the first 100 of those.
+	// Partial is how many of Missing are not a whole file, but its locks or a setting of the bucket.
+	Partial int64
+	// Problems gives the reasons for the first 100 of Missing. The path "" stands for the bucket.
 	Problems []Problem
 	// Warnings say in sentences what else the copy lacks, such as versions or encryption.
 	Warnings []string
@@ -69,6 +71,11 @@ func (r *Report) add(path, why string) {
 	if r.Missing++; len(r.Problems) < maxProblems {
 		r.Problems = append(r.Problems, Problem{path, why})
 	}
+}
+
+func (r *Report) addPartial(path, why string) {
+	r.Partial++
+	r.add(path, why)
 }
 
 func (r *Report) warn(format string, args ...any) {
@@ -321,7 +328,7 @@ func (r *run) warnOfGaps(report *Report, encrypted bool) {
 	default:
 		report.warn("its %d noncurrent versions and delete markers, its version IDs and its locks are not saved, because the directory has format 1: --format 2 saves them", r.omitted)
 	}
-	if r.unknownLocks > 0 {
+	if r.unknownLocks > 0 && !r.head.History { // otherwise the report names each
 		report.warn("the locks of %d files are not saved, because the bucket's policy denies reading them by key", r.unknownLocks)
 	}
 	if (encrypted || b.Encryption) && r.dir.key == nil {

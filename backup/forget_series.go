@@ -14,7 +14,7 @@ type health int
 
 const (
 	lacksData  health = iota // pieces are missing or damaged
-	lacksFiles               // the backup could not read some names
+	lacksFiles               // the backup could not read some names or locks
 	complete
 )
 
@@ -79,7 +79,7 @@ func (d *Dir) decide(ctx context.Context, bucket string, policy keep.Policy, now
 			case lacksData:
 				c.Warnings = append(c.Warnings, "data is missing or damaged")
 			case lacksFiles:
-				c.Warnings = append(c.Warnings, "lacks files")
+				c.Warnings = append(c.Warnings, "lacks files, locks or history")
 			}
 		}
 	}
@@ -126,7 +126,7 @@ func (s *series) healthOf(e *Entry) health {
 		}
 		s.present.add(p.SHA256)
 	}
-	if e.Missing != "" {
+	if e.Missing != "" || e.LocksUnknown {
 		return lacksFiles
 	}
 	return complete

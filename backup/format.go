@@ -71,7 +71,14 @@ type Entry struct {
 	LegalHold   bool           `json:"legal_hold,omitempty"`
 	Encrypted   bool           `json:"encrypted,omitempty"`
 	CustomerKey bool           `json:"customer_key,omitempty"`
+
+	// LocksUnknown says that the file may have had a retention or legal hold, which could not be read.
+	// It is absent in format 1.
+	LocksUnknown bool `json:"locks_unknown,omitempty"`
 }
+
+// locksNotSaved is what a report says of an entry with LocksUnknown.
+const locksNotSaved = "its retention and legal hold, if any, are not in the backup, because the bucket's policy denied reading them"
 
 // IsCurrent reports whether the entry is what its path leads to: no earlier version, and no marker.
 func (e *Entry) IsCurrent() bool { return !e.Noncurrent && !e.Marker }

@@ -150,6 +150,7 @@ func (r *run) findUnreadable(ctx context.Context, e *Entry, why string) error {
 		e.Node, e.Missing = api.Inode{Inode: n}, ""
 		if r.head.Bucket.ObjectLock != nil && !n.IsDir() {
 			r.unknownLocks++
+			e.LocksUnknown = r.head.History
 		}
 	}
 	return nil

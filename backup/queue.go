@@ -128,6 +128,8 @@ func (o *recorder) record(ctx context.Context, j *job) error {
 	o.report.Entries, o.report.Bytes = o.report.Entries+1, o.report.Bytes+j.moved
 	if o.encrypted = o.encrypted || e.Encrypted && !e.CustomerKey; e.Missing != "" {
 		o.report.add(e.label(), e.Missing)
+	} else if e.LocksUnknown {
+		o.report.addPartial(e.label(), locksNotSaved)
 	}
 	switch {
 	case o.head.Format != flatFormat:

@@ -231,3 +231,9 @@ func (t *restoring) note(path, why string) {
 	defer t.mu.Unlock()
 	t.report.add(path, why)
 }
+
+func (t *restoring) notePartial(path, why string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.report.addPartial(path, why)
+}

@@ -28,7 +28,8 @@ func (t *restoring) probe(ctx context.Context) error {
 	return nil
 }
 
-// next returns the next entry that the restore is to make, as it is to be made.
+// next returns the next entry that the restore is to make, as it is to be made. It reports the
+// locks that the backup lacks.
 func (t *restoring) next(in *selection) (*Entry, error) {
 	for {
 		e, err := in.next()
@@ -43,6 +44,8 @@ func (t *restoring) next(in *selection) (*Entry, error) {
 		}
 		if !t.locks {
 			e.Retention, e.LegalHold = nil, false
+		} else if e.LocksUnknown && e.Missing == "" {
+			t.notePartial(e.label(), locksNotSaved)
 		}
 		e.Encrypted = e.Encrypted && !t.plaintext
 		t.rebindACL(e, t.head.Bucket)

@@ -85,7 +85,7 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 			if err := dir.NoteDeletions(ctx, client); err != nil {
 				return cli.AdviseResume(err)
 			}
-			var missing int64
+			var missing gaps
 			all := cli.NewProgress(a.io.err, "", true) // each bucket has its own bar
 			for _, arg := range names {
 				name := remote.BucketName(arg)
@@ -109,14 +109,14 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 					all.Skip(name, err)
 					continue
 				}
-				missing += report.Missing
+				missing.add(report)
 				a.printWarnings(name, report)
 				a.printReport(report, "%s: %d names, %s read: snapshot %s\n", name, report.Entries, cli.Bytes(uint64(report.Bytes)), s.Name)
 			}
 			if unsaved == nil && !f.quiet {
 				fmt.Fprintln(a.io.out, configuration)
 			}
-			return errors.Join(unsaved, incomplete(missing, "from the backup"), all.SkipError("the other buckets were backed up"))
+			return errors.Join(unsaved, missing.err("from the backup"), all.SkipError("the other buckets were backed up"))
 		}),
 	}
 	f.add(c)
@@ -149,11 +149,27 @@ func (a *app) printReport(r backup.Report, format string, args ...any) {
 	fmt.Fprintf(a.io.out, format, args...)
 }
 
-func incomplete(missing int64, where string) error {
-	if missing == 0 {
-		return nil
+// gaps counts what a command has reported as missing.
+type gaps struct {
+	names int64
+	parts int64 // locks and settings
+}
+
+func (g *gaps) add(r backup.Report) {
+	g.names, g.parts = g.names+r.Missing-r.Partial, g.parts+r.Partial
+}
+
+// err returns nil if nothing is missing.
+func (g gaps) err(where string) error {
+	switch {
+	case g.names > 0 && g.parts > 0:
+		return fmt.Errorf("%d names are missing %s, and so are settings or locks: see the lines above", g.names, where)
+	case g.names > 0:
+		return fmt.Errorf("%d names are missing %s: see the lines above", g.names, where)
+	case g.parts > 0:
+		return fmt.Errorf("settings or locks are missing %s: see the lines above", where)
 	}
-	return fmt.Errorf("%d names are missing %s: see the lines above", missing, where)
+	return nil
 }
 
 func (a *app) backupListCommand() *cobra.Command {

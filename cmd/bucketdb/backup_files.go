@@ -50,7 +50,7 @@ The exit code is 1 if the snapshot lacks the path, or could not save one of the 
 					fmt.Fprintln(a.io.out, savedEntryText(e, versions))
 				}
 			}
-			return incomplete(missing, "from the backup")
+			return gaps{names: missing}.err("from the backup")
 		},
 	}
 	key.flag(c)
@@ -82,6 +82,9 @@ func savedEntryText(e *backup.Entry, withVersion bool) string {
 	}
 	if e.LegalHold {
 		text += ", legal hold"
+	}
+	if e.LocksUnknown {
+		text += ", locks unknown"
 	}
 	return text
 }

@@ -64,7 +64,7 @@ Run the same command again to resume an interrupted restore.`,
 			if err != nil {
 				return err
 			}
-			missing := int64(0)
+			var missing gaps
 			if len(args) == 1 && at == "" {
 				unfinished, err := dir.Unfinished()
 				if err != nil {
@@ -72,7 +72,7 @@ Run the same command again to resume an interrupted restore.`,
 				}
 				for _, name := range unfinished {
 					fmt.Fprintf(a.io.err, "missing: %s: this bucket has no completed backup\n", cli.Quote(name))
-					missing++
+					missing.names++
 				}
 			}
 			all := cli.NewProgress(a.io.err, "", true) // each bucket has its own bar
@@ -87,16 +87,16 @@ Run the same command again to resume an interrupted restore.`,
 					options.Private = true
 					fmt.Fprintf(a.io.err, deletedNote, cli.Quote(s.Bucket))
 				}
-				n, err := a.restoreBucket(ctx, client, dir, s, name, f, options)
+				report, err := a.restoreBucket(ctx, client, dir, s, name, f, options)
 				if err != nil && (len(chosen) == 1 || endsBuckets(ctx, err)) {
 					return err
 				} else if err != nil {
 					all.Skip(name, err)
 				}
 				configuration.add(s, name, err)
-				missing += n
+				missing.add(report)
 			}
-			return errors.Join(configuration.apply(ctx, a), incomplete(missing, "from the restore"), all.SkipError("the other buckets were restored"))
+			return errors.Join(configuration.apply(ctx, a), missing.err("from the restore"), all.SkipError("the other buckets were restored"))
 		}),
 	}
 	f.add(c)
@@ -135,22 +135,22 @@ func snapshots(dir *backup.Dir, buckets []string, at string) (out []backup.Snaps
 	return out, nil
 }
 
-func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup.Dir, s backup.Snapshot, name string, f transfers, o backup.Options) (missing int64, err error) {
+func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup.Dir, s backup.Snapshot, name string, f transfers, o backup.Options) (backup.Report, error) {
 	p := cli.NewProgress(a.io.err, name, f.quiet)
 	o.Jobs, o.Moved = f.jobs, p.AddUnexpected
 	report, err := dir.Restore(ctx, client, s, name, o)
 	p.Done(err != nil)
 	if object.IsKind(err, object.KindBucketExists) {
-		return 0, cli.Advise(err, "Restore it under another name with --as, then copy what you need: 'bucketdb cp' within the store moves no data.")
+		return backup.Report{}, cli.Advise(err, "Restore it under another name with --as, then copy what you need: 'bucketdb cp' within the store moves no data.")
 	}
 	if errors.Is(err, backup.ErrLocks) {
-		return 0, cli.Advise(err, "Pass --with-locks to lock them again, --without-locks to restore them unlocked, or --current-only.")
+		return backup.Report{}, cli.Advise(err, "Pass --with-locks to lock them again, --without-locks to restore them unlocked, or --current-only.")
 	}
 	if o.Path != "" && object.IsKind(err, object.KindNotFound) {
-		return 0, cli.Advise(err, "'bucketdb backup files DIR %s' lists the paths.", s.Bucket)
+		return backup.Report{}, cli.Advise(err, "'bucketdb backup files DIR %s' lists the paths.", s.Bucket)
 	}
 	if err != nil {
-		return 0, cli.AdviseResume(fmt.Errorf("restore of %s: %w", s.Bucket, err))
+		return backup.Report{}, cli.AdviseResume(fmt.Errorf("restore of %s: %w", s.Bucket, err))
 	}
 	a.printWarnings(name, report)
 	already := ""
@@ -158,5 +158,5 @@ func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup
 		already = ", already restored"
 	}
 	a.printReport(report, "%s: %d names, %s, as of %s%s\n", name, report.Entries, cli.Bytes(uint64(report.Bytes)), cli.Quote(s.Name), already)
-	return report.Missing, nil
+	return report, nil
 }

@@ -1,0 +1,66 @@
+package main
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+	"github.com/skshohagmiah/bucketdb/server/api"
+)
+
+// signedSession runs commands with an access key.
+type signedSession struct {
+	session
+	accessKey, secretKey string
+}
+
+// newSignedSessions starts a node with the bucket "box". Policies apply to the reader, but not to root.
+func newSignedSessions(t *testing.T) (root, reader signedSession) {
+	root = signedSession{session{testnode.Guarded(t)}, "ROOTKEY", "the-secret-of-root"}
+	root.want(exitOK, "", "mb", "box")
+	key := regexp.MustCompile(`access_key = (\S+)\s+secret_key = (\S+)`).FindStringSubmatch(root.want(exitOK, "secret_key", "user", "add", "reader"))
+	root.want(exitOK, "", "grant", "reader", "*", "read")
+	return root, signedSession{root.session, key[1], key[2]}
+}
+
+// want runs a command, checks its exit code and a part of its output, and returns that output.
+func (s signedSession) want(code int, says string, args ...string) string {
+	s.Helper()
+	env := map[string]string{"BUCKETDB_ENDPOINT": s.Addr, "BUCKETDB_ACCESS_KEY": s.accessKey, "BUCKETDB_SECRET_KEY": s.secretKey}
+	var out strings.Builder
+	got := run(s.Context(), args, streams{out: &out, err: &out}, func(name string) (string, bool) { return env[name], env[name] != "" })
+	if got != code || !strings.Contains(out.String(), says) {
+		s.Errorf("%q: exit code %d, want %d and %q in: %s", args, got, code, says, &out)
+	}
+	return out.String()
+}
+
+func TestBackupRecordsTheLocksThatItCannotRead(t *testing.T) {
+	s, reader := newSignedSessions(t)
+	dir := t.TempDir()
+	s.must(s.Client.SetVersioning(t.Context(), "box", true))
+	s.must(s.Client.SetObjectLock(t.Context(), "box", api.ObjectLock{}))
+	s.Put("box", "open", "secret/held")
+	s.Check(s.Client.ChangeVersion(t.Context(), "box", api.VersionChange{Key: "secret/held", LegalHold: new(true)}))
+	reader.want(exitOK, "", "backup", "create", dir, "box", "--keep-no-snapshot")
+	s.Check(s.Client.SetPolicy(t.Context(), "box", []byte(`{"Statement":
+		{"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/secret/*"}}`)))
+
+	const gap = "secret/held: its retention and legal hold"
+	reader.want(exitFailure, gap, "backup", "create", dir, "box")
+	s.want(exitFailure, gap, "backup", "check", dir)
+	s.want(exitOK, "locks unknown", "backup", "files", dir, "box", "--versions")
+	for range 2 { // the second run finds the bucket restored
+		s.want(exitFailure, gap, "backup", "restore", dir, "box", "--as", "back")
+		s.Check(s.Client.DeletePolicy(t.Context(), "back"))
+	}
+	s.want(exitOK, "secret/held", "cat", "back/secret/held")
+	s.want(exitOK, "", "backup", "restore", dir, "box", "--as", "current", "--current-only")
+	s.want(exitOK, "", "backup", "restore", dir, "box", "--as", "unlocked", "--without-locks")
+	s.want(exitOK, "", "backup", "forget", dir, "--keep-last", "1")
+	if list := s.want(exitOK, "", "backup", "list", dir); strings.Count(list, "\n") != 2 {
+		t.Errorf("the snapshot with the lock has expired:\n%s", list)
+	}
+	reader.want(exitOK, "the locks of 1 files", "backup", "create", t.TempDir(), "box", "--format", "1")
+}
