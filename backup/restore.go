@@ -38,6 +38,7 @@ type restoring struct {
 	versioned bool           // the bucket was, before this run
 	present   *historyReader // what the bucket has, if that needs comparing
 	presentAt presentKey
+	policy    []byte // what finishDirs has stored as the bucket's policy
 
 	mu     sync.Mutex // guards what follows
 	report Report

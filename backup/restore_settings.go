@@ -67,7 +67,11 @@ func (t *restoring) finish(ctx context.Context) error {
 			return err
 		}
 	}
-	return t.client.RemoveXattr(ctx, t.root, attrRestoring)
+	if err := t.client.RemoveXattr(ctx, t.root, attrRestoring); err != nil {
+		return err
+	}
+	t.announcePolicy(ctx)
+	return nil
 }
 
 // withoutDeletingSettings returns the attributes of a bucket's root without the settings that delete.

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -182,9 +183,16 @@ func (t *restoring) finishDir(ctx context.Context, id object.InodeID, e *Entry) 
 	if e.Path == "" {
 		n.Meta = nil // it says who owns the bucket
 		n.Xattrs = t.withoutPublicAccess(t.withoutDeletingSettings(n.Xattrs))
+		t.renamePolicy(n.Xattrs)
 	}
-	if err := t.dress(ctx, id, &n); err != nil || !n.Implicit {
+	if err := t.dress(ctx, id, &n); err != nil {
 		return err
+	}
+	if e.Path == "" {
+		t.policy = n.Xattrs[policy.Attribute]
+	}
+	if !n.Implicit {
+		return nil
 	}
 	err := t.client.Delete(ctx, t.bucket, string(e.Path), api.Conditions{}) // an object's key made it, and its last one ends it
 	if object.IsKind(err, object.KindNotFound) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -63,4 +64,24 @@ func TestBackupRecordsTheLocksThatItCannotRead(t *testing.T) {
 		t.Errorf("the snapshot with the lock has expired:\n%s", list)
 	}
 	reader.want(exitOK, "the locks of 1 files", "backup", "create", t.TempDir(), "box", "--format", "1")
+}
+
+func TestRestoreUnderAnotherNameRenamesThePolicy(t *testing.T) {
+	s, reader := newSignedSessions(t)
+	dir := t.TempDir()
+	s.Put("box", "open", "secret/x")
+	const text = `{"Statement": [
+		{"Sid": "arn:aws:s3:::box", "Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::%[1]s/secret/*"},
+		{"Effect": "Allow", "Principal": "*", "Action": "s3:*", "NotResource": ["arn:aws:s3:::%[1]s", "arn:aws:s3:::%[1]s/]\"arn:aws:s3:::box/*"]}]}`
+	s.Check(s.Client.SetPolicy(t.Context(), "box", fmt.Appendf(nil, text, "box")))
+	reader.want(exitOK, "", "backup", "create", dir, "box")
+	s.want(exitOK, "", "backup", "restore", dir, "box", "--as", "back")
+	reader.want(exitOK, "open", "cat", "back/open")
+	reader.want(exitFailure, "policy", "cat", "back/secret/x")
+	got, err := s.Client.Policy(t.Context(), "back")
+	s.Check(err)
+	if string(got) != fmt.Sprintf(text, "back") {
+		t.Errorf("the policy is %s", got)
+	}
+	s.Check(s.Client.SetPolicy(t.Context(), "back", got))
 }
