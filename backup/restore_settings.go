@@ -25,7 +25,7 @@ func settingsAt(stage bucketsettings.Stage, was api.Bucket) []bucketsettings.Set
 func (t *restoring) encrypt(ctx context.Context) error {
 	for _, s := range settingsAt(bucketsettings.BeforeData, t.head.Bucket) {
 		if _, err := s.Write(ctx, t.client, t.bucket, bucketsettings.Described(t.head.Bucket)); err != nil {
-			err = object.Errorf(object.KindOf(err), "the bucket had %s: %w. Or create the bucket yourself, and restore into it without %[1]s", s.About().Title, err)
+			err = object.Errorf(object.KindOf(err), "the bucket had %s: %w. Or pass --without-encryption to restore it as plaintext", s.About().Title, err)
 			return errors.Join(err, t.client.DeleteBucket(ctx, t.bucket))
 		}
 	}

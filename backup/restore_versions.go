@@ -106,6 +106,9 @@ func (t *restoring) put(ctx context.Context, e *Entry, have *api.HistoryEntry) (
 		if object.IsKind(err, object.KindPrecondition) || object.IsKind(err, object.KindExists) {
 			stored, err = t.findRestored(ctx, e)
 		}
+		if e.Encrypted && object.IsKind(err, object.KindNotSupported) {
+			return object.Errorf(object.KindNotSupported, "%w. Or pass --without-encryption to restore it as plaintext", err)
+		}
 		if err != nil {
 			return err
 		}

@@ -2,12 +2,16 @@ package main
 
 import (
 	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // signedSession runs commands with an access key.
@@ -84,4 +88,49 @@ func TestRestoreUnderAnotherNameRenamesThePolicy(t *testing.T) {
 		t.Errorf("the policy is %s", got)
 	}
 	s.Check(s.Client.SetPolicy(t.Context(), "back", got))
+}
+
+// encryptedBackup returns a directory in which the file "box/secret" is marked as encrypted. The node
+// has no keys, so the mark is added to its responses.
+func (s session) encryptedBackup(flags ...string) (dir, said string) {
+	dir = s.TempDir()
+	s.Put("box", "open", "secret")
+	marking := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		if !strings.HasSuffix(r.URL.Path, "/history") {
+			node.ServeHTTP(w, r)
+			return
+		}
+		got := httptest.NewRecorder()
+		node.ServeHTTP(got, r)
+		maps.Copy(w.Header(), got.Header())
+		w.Header().Del("Content-Length")
+		w.WriteHeader(got.Code)
+		fmt.Fprint(w, strings.Replace(got.Body.String(), `"key":"secret"`, `"key":"secret","encrypted":true`, 1))
+	})
+	code, _, said := marking.run(append([]string{"backup", "create", dir, "box"}, flags...)...)
+	if code != exitOK {
+		s.Fatal(said)
+	}
+	return dir, said
+}
+
+func TestRestoreNamesMissingEncryptionKeys(t *testing.T) {
+	s := newSession(t)
+	dir, _ := s.encryptedBackup()
+	restore := []string{"backup", "restore", dir, "box", "--as", "back"}
+	s.fails(exitFailure, "no encryption keys", restore...)
+	s.fails(exitFailure, "--without-encryption", restore...)
+	s.ok(append(restore, "--without-encryption")...)
+	wantOutput(t, s.ok("cat", "back/secret"), "secret")
+
+	older := oldNode(t)
+	for _, endpoints := range [][]string{{s.Addr}, {s.Addr, older}, {older, s.Addr}} {
+		c, err := api.NewClient(endpoints, api.ClientOptions{})
+		s.Check(err)
+		e := api.HistoryEntry{Key: "new", Encrypted: true, Node: api.Inode{Inode: &object.Inode{Type: object.TypeRegular, Size: 1}}}
+		_, err = c.PutVersion(t.Context(), "box", api.NewVersion{Entry: e}, strings.NewReader("x"))
+		if !object.IsKind(err, object.KindNotSupported) || !strings.Contains(err.Error(), "no encryption keys") {
+			t.Errorf("with %d endpoints: %v", len(endpoints), err)
+		}
+	}
 }

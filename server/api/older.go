@@ -1,7 +1,9 @@
 package api
 
 import (
+	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -14,8 +16,8 @@ const (
 	maxMisses = 3
 )
 
-// noteOlder reports whether err means that k's node is too old for k's route. The call then stays
-// away from that node.
+// noteOlder reports whether err means that k's node is too old for k's route, or does not support the
+// request, as another node may. The call then stays away from that node.
 func (c *Client) noteOlder(k *call, err error) bool {
 	switch {
 	case k.misses != nil && unanswered(err):
@@ -31,6 +33,16 @@ func (c *Client) noteOlder(k *call, err error) bool {
 	}
 	k.older = append(k.older, k.node)
 	return true
+}
+
+// lacksRoute matches what a node says of a route or method that it lacks.
+var lacksRoute = regexp.MustCompile(`^(there is nothing at /|[A-Z]+ is not allowed on /)`)
+
+// isOwnRefusal reports whether a node has given a reason, other than a missing route, for which it does
+// not support a request. A node's reasons have a request ID.
+func isOwnRefusal(err error) bool {
+	p, ok := errors.AsType[*Problem](err)
+	return ok && p.RequestID != "" && object.IsKind(err, object.KindNotSupported) && !lacksRoute.MatchString(p.Message)
 }
 
 // nextNode returns the endpoint of k's next attempt. Some endpoint must not be in k.older.

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -50,6 +51,7 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 		}
 	}
 	var spent time.Duration // in which nothing got on
+	var refusal error       // of a node that has the route, but does not support the request
 	redated := 0
 	k.node = c.nodes.first()
 	for attempt := 0; ; attempt++ {
@@ -101,8 +103,14 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 			}
 		}
 		if c.noteOlder(k, err) {
+			if isOwnRefusal(err) {
+				refusal = err
+			}
 			if len(k.older) == len(c.nodes.urls) {
-				return nil, k.fail(errAllOlder(k))
+				return nil, k.fail(cmp.Or(refusal, errAllOlder(k)))
+			}
+			if !again(ctx, p, c.opts.RetryFor) {
+				return nil, k.fail(ended(ctx, cmp.Or(refusal, err)))
 			}
 			k.node = c.nextNode(k)
 			attempt-- // nothing has failed
