@@ -328,6 +328,13 @@ func (r *run) warnOfGaps(report *Report, encrypted bool) {
 	default:
 		report.warn("its %d noncurrent versions and delete markers, its version IDs and its locks are not saved, because the directory has format 1: --format 2 saves them", r.omitted)
 	}
+	switch {
+	case b.Encryption: // a restore encrypts all files
+	case r.head.Format == flatFormat && encrypted:
+		report.warn("format 1 does not record which files are encrypted, so a restore stores them as plaintext: --format 2 records it")
+	case r.history == nil && b.Versioning != "":
+		report.warn("the backup does not record which files are encrypted either, so a restore stores them as plaintext")
+	}
 	if r.unknownLocks > 0 && !r.head.History { // otherwise the report names each
 		report.warn("the locks of %d files are not saved, because the bucket's policy denies reading them by key", r.unknownLocks)
 	}

@@ -134,3 +134,12 @@ func TestRestoreNamesMissingEncryptionKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestFormat1WarnsThatItForgetsEncryption(t *testing.T) {
+	s := newSession(t)
+	for range 2 { // without versioning, and with it
+		_, said := s.encryptedBackup("--format", "1")
+		wantOutput(t, said, "does not record which files are encrypted")
+		s.ok("bucket", "versioning", "box", "on")
+	}
+}
