@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -62,7 +63,7 @@ func (t *restoring) finish(ctx context.Context) error {
 	for _, s := range settings {
 		_, err := s.Write(ctx, t.client, t.bucket, bucketsettings.Described(was))
 		if about := s.About(); about.AdminOnly != "" && object.IsKind(err, object.KindPermission) {
-			t.note("", "its "+about.Title+": "+err.Error())
+			t.notePartial("", "its "+about.Title+": "+err.Error())
 		} else if err != nil {
 			return err
 		}
@@ -76,19 +77,39 @@ func (t *restoring) finish(ctx context.Context) error {
 
 // withoutDeletingSettings returns the attributes of a bucket's root without the settings that delete.
 // They may be why the restore is needed.
-func (t *restoring) withoutDeletingSettings(xattrs map[string][]byte) map[string][]byte {
+func withoutDeletingSettings(xattrs map[string][]byte) map[string][]byte {
 	xattrs = maps.Clone(xattrs)
 	for _, s := range bucketsettings.All() {
-		about := s.About()
-		if about.Effects&bucketsettings.Deletes == 0 || xattrs[about.Attribute] == nil {
-			continue
-		}
-		delete(xattrs, about.Attribute)
-		if !t.o.Configures {
-			t.note("", "its "+about.Title+", which could delete the restored objects: set them again if you want them")
+		if about := s.About(); about.Effects&bucketsettings.Deletes != 0 {
+			delete(xattrs, about.Attribute)
 		}
 	}
 	return xattrs
+}
+
+// restoreLifecycle sets the saved lifecycle rules that are disabled, and reports the others.
+func (t *restoring) restoreLifecycle(ctx context.Context, saved []byte) error {
+	if saved == nil || t.o.Configures {
+		return nil
+	}
+	all, err := lifecycle.Parse(saved)
+	if err != nil {
+		t.notePartial("", "its lifecycle rules, which cannot be read: "+err.Error())
+		return nil
+	}
+	off := slices.DeleteFunc(all.RESTRules(), func(r api.LifecycleRule) bool { return !r.Off })
+	if len(off) < len(all.Rules) {
+		t.notePartial("", "its enabled lifecycle rules, which could delete the restored objects: set them again if you want them")
+	}
+	if len(off) == 0 {
+		return nil
+	}
+	_, err = t.client.SetLifecycle(ctx, t.bucket, off)
+	if object.IsKind(err, object.KindPermission) || object.IsKind(err, object.KindNotSupported) || object.IsKind(err, object.KindInvalid) {
+		t.notePartial("", "its disabled lifecycle rules: "+err.Error())
+		return nil
+	}
+	return err
 }
 
 // withoutPublicAccess changes the attributes of a bucket's root as Options.Private asks.

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -168,7 +169,7 @@ func (t *restoring) finishDirs(ctx context.Context, dirs []object.InodeID) error
 			g.Go(func() error {
 				err := t.finishDir(ctx, id, e)
 				if e.Path == "" && object.IsKind(err, object.KindPermission) { // a policy, which an administrator can set by hand
-					t.note("", "some of its settings: "+err.Error())
+					t.notePartial("", "some of its settings: "+err.Error())
 					return nil
 				}
 				return t.problem(ctx, e, err)
@@ -181,8 +182,11 @@ func (t *restoring) finishDirs(ctx context.Context, dirs []object.InodeID) error
 func (t *restoring) finishDir(ctx context.Context, id object.InodeID, e *Entry) error {
 	n := *e.Node.Inode
 	if e.Path == "" {
+		if err := t.restoreLifecycle(ctx, n.Xattrs[lifecycle.Attribute]); err != nil {
+			return err
+		}
 		n.Meta = nil // it says who owns the bucket
-		n.Xattrs = t.withoutPublicAccess(t.withoutDeletingSettings(n.Xattrs))
+		n.Xattrs = t.withoutPublicAccess(withoutDeletingSettings(n.Xattrs))
 		t.renamePolicy(n.Xattrs)
 	}
 	if err := t.dress(ctx, id, &n); err != nil {

@@ -23,7 +23,7 @@ func (t *restoring) probe(ctx context.Context) error {
 		return err
 	case t.history:
 		t.history, t.locks = false, false
-		t.note("", "its noncurrent versions, version IDs and locks, which a cluster stores only once its upgrade from 0.4.0 is finished; --current-only omits them")
+		t.notePartial("", "its noncurrent versions, version IDs and locks, which a cluster stores only once its upgrade from 0.4.0 is finished; --current-only omits them")
 	}
 	return nil
 }

@@ -111,7 +111,7 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 				}
 				missing.add(report)
 				a.printWarnings(name, report)
-				a.printReport(report, "%s: %d names, %s read: snapshot %s\n", name, report.Entries, cli.Bytes(uint64(report.Bytes)), s.Name)
+				a.printReport(name, report, "%s: %d names, %s read: snapshot %s\n", name, report.Entries, cli.Bytes(uint64(report.Bytes)), s.Name)
 			}
 			if unsaved == nil && !f.quiet {
 				fmt.Fprintln(a.io.out, configuration)
@@ -139,9 +139,13 @@ func (a *app) printWarnings(bucket string, r backup.Report) {
 }
 
 // printReport prints what came of one bucket.
-func (a *app) printReport(r backup.Report, format string, args ...any) {
+func (a *app) printReport(bucket string, r backup.Report, format string, args ...any) {
 	for _, p := range r.Problems {
-		fmt.Fprintf(a.io.err, "missing: %s: %s\n", cli.Quote(p.Path), cli.OneLine(p.Why))
+		what := cli.Quote(p.Path)
+		if p.Path == "" {
+			what = "bucket " + cli.Quote(bucket)
+		}
+		fmt.Fprintf(a.io.err, "missing: %s: %s\n", what, cli.OneLine(p.Why))
 	}
 	if more := r.Missing - int64(len(r.Problems)); more > 0 {
 		fmt.Fprintf(a.io.err, "missing: %d more\n", more)
@@ -233,7 +237,7 @@ func (a *app) backupCheckCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			a.printReport(report, "")
+			a.printReport("", report, "")
 			if report.Missing > 0 {
 				return fmt.Errorf("%d files of the backup are damaged or missing", report.Missing)
 			}

@@ -5,12 +5,16 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
+	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/s3"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -141,5 +145,30 @@ func TestFormat1WarnsThatItForgetsEncryption(t *testing.T) {
 		_, said := s.encryptedBackup("--format", "1")
 		wantOutput(t, said, "does not record which files are encrypted")
 		s.ok("bucket", "versioning", "box", "on")
+	}
+}
+
+func TestRestoreAppliesOnlyDisabledLifecycleRules(t *testing.T) {
+	t.Parallel()
+	n, _ := testnode.Start(t, "", server.Options{Lifecycle: s3.Lifecycle()})
+	s, dir := session{n}, t.TempDir()
+	s.ok("mb", "box")
+	rules := []api.LifecycleRule{{ID: "off", Off: true, Prefix: "logs/", Days: 30}, {ID: "on", Days: 60}}
+	for i, bucket := range []string{"harmless", "mixed"} {
+		s.must(s.Client.SetLifecycle(t.Context(), "box", rules[:i+1]))
+		s.ok("backup", "create", dir, "box")
+		code, _, said := s.run("backup", "restore", dir, "box", "--as", bucket)
+		if bucket == "mixed" {
+			wantOutput(t, said, "missing: bucket mixed: its enabled lifecycle rules", "settings or locks are missing from the restore")
+		}
+		if (code == exitOK) != (bucket == "harmless") || strings.Contains(said, "names are missing") {
+			t.Errorf("%s: exit code %d: %s", bucket, code, said)
+		}
+		root, err := s.Client.Resolve(t.Context(), bucket, "")
+		s.Check(err)
+		got, err := lifecycle.Parse(root.Xattrs[lifecycle.Attribute])
+		if err != nil || !reflect.DeepEqual(got.RESTRules(), rules[:1]) {
+			t.Errorf("%s has the rules %+v: %v", bucket, got.RESTRules(), err)
+		}
 	}
 }
