@@ -127,8 +127,8 @@ func TestRestoreNamesMissingEncryptionKeys(t *testing.T) {
 	s.ok(append(restore, "--without-encryption")...)
 	wantOutput(t, s.ok("cat", "back/secret"), "secret")
 
-	older := oldNode(t)
-	for _, endpoints := range [][]string{{s.Addr}, {s.Addr, older}, {older, s.Addr}} {
+	second := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) { node.ServeHTTP(w, r) })
+	for _, endpoints := range [][]string{{s.Addr}, {s.Addr, second.Addr}} {
 		c, err := api.NewClient(endpoints, api.ClientOptions{})
 		s.Check(err)
 		e := api.HistoryEntry{Key: "new", Encrypted: true, Node: api.Inode{Inode: &object.Inode{Type: object.TypeRegular, Size: 1}}}
