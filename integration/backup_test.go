@@ -91,7 +91,8 @@ func TestBackupUnderLoad(t *testing.T) {
 		if got := sh(t, at.Dir, `stat -c %x tree/large`); !strings.HasPrefix(got, "2003-04-05 06:07:08.987654321") { // before it is read
 			t.Errorf("it was read last on %s", got)
 		}
-		if diff := differences(t, m.Dir, at.Dir, "--exclude", "/load"); diff != "" {
+		// The root has the policy, which names its bucket.
+		if diff := differences(t, m.Dir, at.Dir, "--exclude", "/load"); diff != []string{"", ".d........x ./\n"}[i] {
 			t.Errorf("restore %d:\n%s", i, diff)
 		}
 		oneVersionEach(t, filepath.Join(at.Dir, "load"))
@@ -115,6 +116,9 @@ func TestBackupUnderLoad(t *testing.T) {
 	if *p.Policy != policy {
 		t.Errorf("%s", *p.Policy)
 	}
+	p, err = s.GetBucketPolicy(t.Context(), &s3.GetBucketPolicyInput{Bucket: aws.String("again")})
+	check(t, err)
+	wantWords(t, *p.Policy, "arn:aws:s3:::again/public/*")
 
 	// Without BucketDB. (Other filesystems take smaller attributes.)
 	files := filepath.Join(t.TempDir(), "files")
