@@ -90,7 +90,9 @@ func (f recordFixture) mirror(t *testing.T) api.Mirror {
 func verifyMirror(t *testing.T, f recordFixture) {
 	source, target := f.mirror(t), f.mirrorTarget()
 	wantSame(t, "state of the source", source.State, api.MirrorSending)
-	wantSame(t, "settings", source.MirrorSettings, f.mirrorSettings())
+	settings := f.mirrorSettings()
+	settings.History = source.HasHistory // only a mirror that is added after the upgrade has it
+	wantSame(t, "settings", source.MirrorSettings, settings)
 	wantSame(t, "state of the target", target.mirror(t).State, api.MirrorReceiving)
 	_, err := f.rest.Put(t.Context(), target.bucket, "refused", bytes.NewReader(nil), api.PutOptions{})
 	wantErrorKind(t, "write to the target", err, object.KindReadOnly)
