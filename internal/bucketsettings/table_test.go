@@ -41,7 +41,7 @@ func TestEverySettingHasARow(t *testing.T) {
 
 // S3 keeps its settings in attributes, of which no type of the REST API knows.
 func TestEveryAttributeHasARow(t *testing.T) {
-	notSettings := []string{"s3", "explicit-owner", "cloning"}
+	notSettings := []string{"s3", "explicit-owner", "cloning", "origin"}
 	attribute, found := regexp.MustCompile(`"(trusted\.bucketdb\.([\w-]+))"`), 0
 	for _, dir := range []string{"internal", "replication", "server", "storage"} {
 		err := filepath.WalkDir("../../"+dir, func(path string, _ fs.DirEntry, err error) error {

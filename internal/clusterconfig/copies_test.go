@@ -1,6 +1,7 @@
 package clusterconfig_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/backup"
@@ -36,7 +37,8 @@ func TestCopiesHaveTheSettingsThatTheTableSays(t *testing.T) {
 				}
 				tried = true
 				for kind, carried := range map[string]bool{"-restored": about.Restore != bucketsettings.Never, "-cloned": about.Cloned} {
-					if d := s.Compare(buckets[name+kind], source); (d.Old == d.New) != carried {
+					d := s.Compare(buckets[name+kind], source)
+					if renamed := strings.ReplaceAll(d.New, ":::"+name, ":::"+name+kind); (d.Old == renamed) != carried { // a policy names its bucket
 						t.Errorf("%s of %s%s is %q, and that of its source %q", about.Name, name, kind, d.Old, d.New)
 					}
 				}
