@@ -217,7 +217,8 @@ func (r *run) attempt(ctx context.Context) (Snapshot, Report, error) {
 
 	defer r.closeEarlier()
 	report, err := r.save(ctx, w, whole, left, base)
-	if report.NoSnapshot = r.noSnapshot; err != nil {
+	report.NoSnapshot = r.noSnapshot
+	if err != nil {
 		_ = w.sync() // the next run can use what is done, but the first error is the one to tell
 		return Snapshot{}, report, errors.Join(err, release())
 	}

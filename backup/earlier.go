@@ -74,7 +74,7 @@ func (s savedVersions) find(d *Dir, now *object.Inode) (found *Entry) {
 }
 
 // hasContent reports whether an earlier run has saved a file's content as one piece, under any name, as
-// before a rename. Only this bucket's content counts: whoever can make a file claim a checksum must not
+// before a rename. Only this bucket's content counts: a user who can make a file claim a checksum must not
 // get another bucket's data for it.
 func (r *run) hasContent(n *object.Inode) bool {
 	p := Piece{Size: n.Size, SHA256: n.SHA256}
@@ -94,7 +94,7 @@ func (r *run) earlierPieces(ctx context.Context) pieceSet {
 }
 
 // unchanged reports that nothing about a file changed since it was saved. The times are there for a cluster that was
-// recovered from a part of its nodes: it counts changes anew from an earlier one.
+// recovered from a part of its nodes: it counts changes again from an earlier one.
 func unchanged(old, now *object.Inode) bool {
 	return old != nil && old.ID == now.ID && old.Change == now.Change && old.Ctime == now.Ctime && sameContent(old, now)
 }

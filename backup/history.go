@@ -131,7 +131,8 @@ func (r *run) addListed(ctx context.Context, h *api.HistoryEntry, saved savedVer
 // findUnreadable completes an entry that the history has only named. A policy can deny a key even to a
 // user who reads all buckets, but not its inode, which only the live bucket can be asked for.
 func (r *run) findUnreadable(ctx context.Context, e *Entry, why string) error {
-	if e.Missing = why; !e.IsCurrent() {
+	e.Missing = why
+	if !e.IsCurrent() {
 		return nil
 	}
 	if r.head.Source != nil {

@@ -126,7 +126,8 @@ func (o *recorder) record(ctx context.Context, j *job) error {
 		o.firsts[e.Path] = e
 	}
 	o.report.Entries, o.report.Bytes = o.report.Entries+1, o.report.Bytes+j.moved
-	if o.encrypted = o.encrypted || e.Encrypted && !e.CustomerKey; e.Missing != "" {
+	o.encrypted = o.encrypted || e.Encrypted && !e.CustomerKey
+	if e.Missing != "" {
 		o.report.add(e.label(), e.Missing)
 	} else if e.LocksUnknown {
 		o.report.addPartial(e.label(), locksNotSaved)
@@ -186,7 +187,8 @@ func (r *run) read(ctx context.Context, j *job) error {
 	if err != nil && r.endsRun(ctx, err) {
 		return err
 	}
-	switch e.Pieces = pieces; {
+	e.Pieces = pieces
+	switch {
 	case err != nil:
 		e.Node, e.Pieces, e.Missing = api.Inode{}, nil, err.Error()
 	case !j.listed:

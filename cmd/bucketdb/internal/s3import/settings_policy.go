@@ -19,7 +19,8 @@ import (
 // applyAccess imports the policy, and the statements and roles of an export's users. A run without an export leaves
 // those as they are.
 func (s *settingsImport) applyAccess(ctx context.Context) error {
-	// The users' statements follow whoever has changed the rest, or one who has lost access at the source would keep it.
+	// The users' statements follow the source even if the rest was changed here, or a user who has lost access
+	// there would keep it.
 	rest, statements := withoutImportedUsers(s.ours.Policy), ofImportedUsers(s.ours.Policy)
 	last, theirs := s.note.Settings["policy"], importedValue{policyDigest(s.theirs.Policy), policyDigest(withoutImportedUsers(s.theirs.Policy))}
 	follows := false
