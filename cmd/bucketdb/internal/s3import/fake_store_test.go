@@ -57,7 +57,7 @@ func newStore(t *testing.T, node testnode.Node, versioning string) *fakeStore {
 	node.T = t
 	_, name, _ := strings.Cut(t.Name(), "/")
 	f := &fakeStore{Node: node, bucket: strings.ReplaceAll(cmp.Or(name, "src"), "_", "-"), clock: time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC),
-		tick: time.Second, settings: map[string]string{"versioning": versioningXML(versioning)}, requests: map[string]int{}}
+		created: createdIn("2019"), tick: time.Second, settings: map[string]string{"versioning": versioningXML(versioning)}, requests: map[string]int{}}
 	srv := httptest.NewServer(f)
 	t.Cleanup(srv.Close)
 	f.url = srv.URL

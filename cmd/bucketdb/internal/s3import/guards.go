@@ -3,12 +3,15 @@ package s3import
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 )
 
@@ -35,8 +38,8 @@ func (s *settingsImport) checkTarget() error {
 		"or run '--history %[1]s' once if this is the right bucket", s.target, why)
 }
 
-// checkSource fails if the source's bucket may be another than the one that the copy was made from. Otherwise it notes
-// the bucket's creation date for the next run.
+// checkSource fails unless the source's bucket shows that it is the one that the copy was made from: by its creation
+// date or, without that, by a version that both still have. It notes the date for the next run.
 func (s *settingsImport) checkSource(ctx context.Context) error {
 	dates, err := s.from.buckets(ctx, &s.from.bucket)
 	was, is := s.note.Sources[s.from.id()], dates[s.from.bucket]
@@ -56,6 +59,11 @@ func (s *settingsImport) checkSource(ctx context.Context) error {
 			return err
 		} else if empties {
 			return s.errOtherSource(fmt.Sprintf("lists nothing, so following it would delete its copies in %s", s.target))
+		}
+		if was == "" || is == "" {
+			if err := s.checkSharedVersion(ctx); err != nil {
+				return err
+			}
 		}
 	}
 	s.note.Sources[s.from.id()] = cmp.Or(is, was)
@@ -90,4 +98,74 @@ func (im *importer) wouldEmpty(ctx context.Context) (bool, error) {
 			return true, nil
 		}
 	}
+}
+
+// evidence is how much a copy says about the source's bucket, if that still has its version.
+type evidence int
+
+const (
+	noEvidence evidence = iota // it is no copy, or a directory, which any bucket can have again
+	unchecked                  // a run without history has made it, and those take any bucket of that name
+	checked
+)
+
+func (im *importer) evidenceOf(e *api.HistoryEntry) evidence {
+	switch {
+	case e.Node.Inode == nil || strings.HasSuffix(string(e.Key), "/") || !im.stored(e):
+		return noEvidence
+	case !e.Marker && originOf(e.Node.Inode).Version == "":
+		return unchecked
+	}
+	return checked
+}
+
+// checkSharedVersion fails if the target has copies, and the source has the version of none of the best kind. It also
+// looks outside the prefix, or the copies of this run would vouch for a new bucket in the next.
+func (im *importer) checkSharedVersion(ctx context.Context) error {
+	best := noEvidence
+	for here := im.readHistory("", 0); best < checked; {
+		ours, err := here.nextKey(ctx, "")
+		if err != nil {
+			return err
+		} else if ours == nil {
+			break
+		}
+		for i := range ours {
+			best = max(best, im.evidenceOf(&ours[i]))
+		}
+	}
+	if best == noEvidence {
+		return nil
+	}
+	for _, prefix := range slices.Compact([]string{im.Prefix, ""}) {
+		var shares bool
+		var readErr error
+		err := im.from.eachKey(ctx, prefix, im.versioned, func(theirs []version) bool {
+			var ours []api.HistoryEntry
+			ours, readErr = im.entriesOf(ctx, theirs[0].key)
+			ours = slices.DeleteFunc(ours, func(e api.HistoryEntry) bool { return im.evidenceOf(&e) != best })
+			shares = sharesVersion(theirs, ours)
+			return readErr == nil && !shares
+		})
+		if prefix != im.Prefix && statusOf(err) == http.StatusForbidden { // a key may be limited to its prefix
+			break
+		}
+		if err = errors.Join(err, readErr); err != nil || shares {
+			return err
+		}
+	}
+	return im.errOtherSource(fmt.Sprintf("may have been made again: it shows none of the versions that were copied to %s, "+
+		"and there is no creation date to compare", im.target))
+}
+
+// sharesVersion reports whether one of a key's copies has the Last-Modified and the content of one of its versions.
+func sharesVersion(theirs []version, copies []api.HistoryEntry) bool {
+	byTime := map[int64][]api.HistoryEntry{}
+	for _, e := range copies {
+		at := timeOf(&e).UnixMilli()
+		byTime[at] = append(byTime[at], e)
+	}
+	return slices.ContainsFunc(theirs, func(v version) bool {
+		return slices.ContainsFunc(byTime[v.modified.UnixMilli()], func(e api.HistoryEntry) bool { return hasContent(&e, v) || e.Marker && v.marker })
+	})
 }

@@ -17,7 +17,6 @@ func TestCopyOutlivesItsSource(t *testing.T) {
 
 	t.Run("made again", func(t *testing.T) {
 		f := newStore(t, node, "")
-		f.created = createdIn("2019")
 		f.put("a", "old")
 		f.put("b", "only here")
 		f.completes("2 versions")
@@ -53,6 +52,43 @@ func TestCopyOutlivesItsSource(t *testing.T) {
 		f.completes(nothingToDo)
 		f.has("0", "mine")
 	})
+
+	for name, versioning := range map[string]string{"unversioned": "", "versioned": "Enabled"} {
+		t.Run("made again without a date and "+name, func(t *testing.T) {
+			f := newStore(t, node, versioning)
+			f.created = ""
+			f.put("a", "old")
+			f.put("b", "deleted")
+			f.put("d/", "dir")
+			f.put("z", "last")
+			f.completes("4 versions")
+			f.purge("deleted")
+			f.completes("1 deleted")
+			f.put("more/a", "m")
+			f.completes("1 versions", func(o *Options) { o.Prefix = "more/" })
+
+			f.versions = nil
+			f.put("a", "new")
+			f.put("d/", "dir")
+			f.put("new/a", "n")
+			f.put("z", "last") // the same ID and ETag, at another time
+			f.fails("--trust-source", dryRun)
+			f.fails("--trust-source")
+			// Neither these runs nor a date that is seen for the first time may vouch for the new bucket.
+			f.fails("--trust-source", func(o *Options) { o.Prefix = "new/" })
+			f.completes("1 objects copied", withoutHistory, func(o *Options) { o.Prefix = "new/" })
+			f.created = createdIn("2020")
+			f.fails("--trust-source")
+			f.has("a", "old")
+			f.has("more/a", "m")
+
+			f.created = ""
+			f.completes("", trusting)
+			f.completes(nothingToDo)
+			f.has("a", "new")
+			f.has("more/a", "")
+		})
+	}
 }
 
 func TestAllRefusesABucketThatOthersCanRead(t *testing.T) {
