@@ -47,7 +47,7 @@ type Report struct {
 	Entries int64 // files, directories and other names, and their earlier versions
 	Bytes   int64 // of content that was transferred
 	Missing int64 // names whose file could not be read or restored
-	// Partial is how many of Missing are not a whole file, but its locks or a setting of the bucket.
+	// Partial is how many of Missing are no file, but the bucket's history or one of its settings.
 	Partial int64
 	// Problems gives the reasons for the first 100 of Missing. The path "" stands for the bucket.
 	Problems []Problem
@@ -104,10 +104,8 @@ type run struct {
 	known   func() pieceSet // the content that they have
 	base    *earlier        // the one of them that has all keys which the history leaves out, or nil
 
-	// These belong to the goroutine that lists the bucket.
-	links        map[object.InodeID]api.Name // the first names of files that have several
-	omitted      int64                       // versions and markers for which the format has no place
-	unknownLocks int64                       // files that were saved without knowing their locks
+	// links has the first names of files that have several. It belongs to the goroutine that lists.
+	links map[object.InodeID]api.Name
 
 	queue chan *job // in the order of the snapshot
 	work  chan *job
@@ -306,7 +304,7 @@ func (r *run) openHistory(ctx context.Context, base *described) error {
 		r.history = h
 	case base != nil && ctx.Err() == nil: // as when it has given way to the new snapshot
 		return r.openHistory(ctx, nil)
-	case object.IsKind(err, object.KindPermission) && r.head.Source != nil && !r.head.Chosen && r.head.Bucket.Versioning != "":
+	case object.IsKind(err, object.KindPermission) && r.head.Source != nil && !r.head.Chosen:
 		if _, live := r.client.History(ctx, r.bucket, api.HistoryOptions{Limit: 1}); live == nil { // the policy hides only the snapshots
 			return byKeyError{err.Error()}
 		}
@@ -319,25 +317,19 @@ func (r *run) openHistory(ctx context.Context, base *described) error {
 	return nil
 }
 
-// warnOfGaps adds to a report what the snapshot lacks besides its missing names.
-func (r *run) warnOfGaps(report *Report, encrypted bool) {
+// reportGaps adds to a report what the snapshot lacks besides its missing names.
+func (r *run) reportGaps(report *Report, encrypted bool) {
+	for _, gap := range r.head.gaps(Options{}) {
+		report.addPartial("", fmt.Sprint(gap, historyUnread, ": ", r.noHistory))
+	}
 	b := r.head.Bucket
-	switch {
-	case r.head.History || b.Versioning == "":
-	case r.history == nil:
-		report.warn("its noncurrent versions, version IDs and locks are not saved, because its history cannot be read: %v", r.noHistory)
-	default:
-		report.warn("its %d noncurrent versions and delete markers, its version IDs and its locks are not saved, because the directory has format 1: --format 2 saves them", r.omitted)
-	}
-	switch {
-	case b.Encryption: // a restore encrypts all files
-	case r.head.Format == flatFormat && encrypted:
-		report.warn("format 1 does not record which files are encrypted, so a restore stores them as plaintext: --format 2 records it")
-	case r.history == nil && b.Versioning != "":
-		report.warn("the backup does not record which files are encrypted either, so a restore stores them as plaintext")
-	}
-	if r.unknownLocks > 0 && !r.head.History { // otherwise the report names each
-		report.warn("the locks of %d files are not saved, because the bucket's policy denies reading them by key", r.unknownLocks)
+	if r.head.Format == flatFormat { // only warnings, because 0.4.0 exits with 0
+		if b.Versioning != "" {
+			report.warn("its noncurrent versions and delete markers, its version IDs and its locks are not saved, because the directory has format 1: --format 2 saves them")
+		}
+		if !b.Encryption && (encrypted || r.history == nil && b.Versioning != "") {
+			report.warn("format 1 does not record which files are encrypted, so a restore stores them as plaintext: --format 2 records it")
+		}
 	}
 	if (encrypted || b.Encryption) && r.dir.key == nil {
 		report.warn("it is encrypted in the cluster, but saved as plaintext: --backup-key encrypts a new backup directory")

@@ -83,13 +83,18 @@ func (d *Dir) checkSnapshots(ctx context.Context, found chan<- Problem) error {
 }
 
 // checkSnapshot reads a snapshot, and asks for each piece whether it is there. In the newest
-// snapshot of a bucket, a name or lock that could not be saved is a problem too.
+// snapshot of a bucket, a name or a history that could not be saved is a problem too.
 func (d *Dir) checkSnapshot(ctx context.Context, s Snapshot, newest bool, found chan<- Problem) error {
 	r, err := d.openSnapshot(s.path)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
+	if newest {
+		for _, gap := range r.Header.gaps(Options{}) {
+			found <- Problem{s.Name + ": bucket " + s.Bucket, gap + historyUnread}
+		}
+	}
 	for {
 		e, err := r.next()
 		if err == io.EOF {
@@ -100,8 +105,6 @@ func (d *Dir) checkSnapshot(ctx context.Context, s Snapshot, newest bool, found 
 		}
 		if newest && e.Missing != "" {
 			found <- Problem{s.Name + ": " + e.label(), "it was not saved: " + e.Missing}
-		} else if newest && e.LocksUnknown {
-			found <- Problem{s.Name + ": " + e.label(), locksNotSaved}
 		}
 		for _, p := range e.Pieces {
 			if err := d.stat(p); err != nil {

@@ -13,8 +13,9 @@ import (
 type health int
 
 const (
-	lacksData  health = iota // pieces are missing or damaged
-	lacksFiles               // the backup could not read some names or locks
+	lacksData    health = iota // pieces are missing or damaged
+	lacksHistory               // the backup could not read the bucket's history
+	lacksFiles                 // or some of its names
 	complete
 )
 
@@ -78,8 +79,10 @@ func (d *Dir) decide(ctx context.Context, bucket string, policy keep.Policy, now
 			switch c.health {
 			case lacksData:
 				c.Warnings = append(c.Warnings, "data is missing or damaged")
+			case lacksHistory:
+				c.Warnings = append(c.Warnings, "lacks history")
 			case lacksFiles:
-				c.Warnings = append(c.Warnings, "lacks files, locks or history")
+				c.Warnings = append(c.Warnings, "lacks files")
 			}
 		}
 	}
@@ -112,8 +115,10 @@ func (s *series) inspect(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if history = history || head.History; history && !head.History && head.Bucket.Versioning != "" {
-			c.health = min(c.health, lacksFiles) // it lacks the versions that an earlier one has
+		history = history || head.History
+		// A list of format 1 lacks the versions that an earlier one has, as when 0.4.0 has added it.
+		if len(head.gaps(Options{})) > 0 || history && !head.History && head.Bucket.Versioning != "" {
+			c.health = min(c.health, lacksHistory)
 		}
 	}
 	return nil
@@ -126,7 +131,7 @@ func (s *series) healthOf(e *Entry) health {
 		}
 		s.present.add(p.SHA256)
 	}
-	if e.Missing != "" || e.LocksUnknown {
+	if e.Missing != "" {
 		return lacksFiles
 	}
 	return complete
@@ -218,7 +223,7 @@ func (s *series) verify(ctx context.Context) error {
 	if skip == nil {
 		return err
 	}
-	for _, h := range []health{lacksFiles, complete} {
+	for _, h := range []health{lacksHistory, lacksFiles, complete} {
 		list := s.atLeast(h)
 		if len(list) == 0 || list[len(list)-1].health != h {
 			continue

@@ -51,6 +51,24 @@ type Header struct {
 	Follows []string `json:"follows,omitempty"`
 }
 
+// gaps returns what a snapshot lacks because the bucket's history could not be read, but for what the
+// options of a restore omit anyway. It returns nothing for format 1, which never has a history.
+func (h *Header) gaps(o Options) (lacking []string) {
+	if h.History || h.Format == flatFormat {
+		return nil
+	}
+	if h.Bucket.Versioning != "" && !o.CurrentOnly {
+		lacking = append(lacking, "its noncurrent versions, version IDs and locks")
+	}
+	if !h.Bucket.Encryption && !o.WithoutEncryption { // else a restore encrypts all files, or none
+		lacking = append(lacking, "the record of which of its files are encrypted")
+	}
+	return lacking
+}
+
+// historyUnread follows one of the gaps in a report.
+const historyUnread = ": the backup could not read the bucket's history"
+
 // Entry is one name in a bucket, or one version of it. Entries are sorted by path, so a directory
 // precedes its contents, and the versions of a path from the newest to the oldest.
 // A directory that could be listed only in part is repeated after its entries, with Missing.
@@ -71,14 +89,7 @@ type Entry struct {
 	LegalHold   bool           `json:"legal_hold,omitempty"`
 	Encrypted   bool           `json:"encrypted,omitempty"`
 	CustomerKey bool           `json:"customer_key,omitempty"`
-
-	// LocksUnknown says that the file may have had a retention or legal hold, which could not be read.
-	// It is absent in format 1.
-	LocksUnknown bool `json:"locks_unknown,omitempty"`
 }
-
-// locksNotSaved is what a report says of an entry with LocksUnknown.
-const locksNotSaved = "its retention and legal hold, if any, are not in the backup, because the bucket's policy denied reading them"
 
 // IsCurrent reports whether the entry is what its path leads to: no earlier version, and no marker.
 func (e *Entry) IsCurrent() bool { return !e.Noncurrent && !e.Marker }

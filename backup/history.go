@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -110,15 +109,15 @@ func (r *run) addListed(ctx context.Context, h *api.HistoryEntry, saved savedVer
 	e := Entry{Path: h.Key, Node: h.Node, VersionID: h.ID, Noncurrent: h.Noncurrent, Marker: h.Marker,
 		Retention: h.Retention, LegalHold: h.LegalHold, Encrypted: h.Encrypted, CustomerKey: h.CustomerKey}
 	if !r.head.History && !e.IsCurrent() {
-		r.omitted++
 		return nil
 	}
 	if h.CustomerKey {
 		e.Node, e.Missing = api.Inode{}, customerKeyMissing
 	} else if h.Unreadable != "" {
-		if err := r.findUnreadable(ctx, &e, h.Unreadable); err != nil {
+		if err := r.checkDenied(ctx, &e); err != nil {
 			return err
 		}
+		e.Missing = h.Unreadable
 	}
 	var old *Entry
 	if n := e.Node.Inode; n != nil {
@@ -128,31 +127,14 @@ func (r *run) addListed(ctx context.Context, h *api.HistoryEntry, saved savedVer
 	return r.addVersion(ctx, e, old)
 }
 
-// findUnreadable completes an entry that the history has only named. A policy can deny a key even to a
-// user who reads all buckets, but not its inode, which only the live bucket can be asked for.
-func (r *run) findUnreadable(ctx context.Context, e *Entry, why string) error {
-	e.Missing = why
-	if !e.IsCurrent() {
+// checkDenied returns a byKeyError if an entry that the history has only named is a current file which
+// the policy hides in the run's snapshot. The live bucket shows it to a user who reads all buckets.
+func (r *run) checkDenied(ctx context.Context, e *Entry) error {
+	if r.head.Source == nil || !e.IsCurrent() {
 		return nil
 	}
-	if r.head.Source != nil {
-		if _, err := r.source.attr(ctx, place{key: string(e.Path)}); errors.As(err, &byKeyError{}) {
-			return err
-		}
-		return nil
-	}
-	n, err := r.client.GetAttr(ctx, r.root)
-	for name := range strings.SplitSeq(strings.TrimSuffix(string(e.Path), "/"), "/") {
-		if err == nil && e.Path != "" {
-			n, err = r.client.Lookup(ctx, n.ID, name)
-		}
-	}
-	if err == nil && n.IsDir() == (e.Path == "" || strings.HasSuffix(string(e.Path), "/")) {
-		e.Node, e.Missing = api.Inode{Inode: n}, ""
-		if r.head.Bucket.ObjectLock != nil && !n.IsDir() {
-			r.unknownLocks++
-			e.LocksUnknown = r.head.History
-		}
+	if _, err := r.source.attr(ctx, place{key: string(e.Path)}); errors.As(err, &byKeyError{}) {
+		return err
 	}
 	return nil
 }

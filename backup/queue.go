@@ -91,7 +91,7 @@ func (r *run) run(ctx context.Context, w *writer) (_ Report, err error) {
 	if err == nil {
 		err = listed
 	}
-	r.warnOfGaps(&out.report, out.encrypted)
+	r.reportGaps(&out.report, out.encrypted)
 	return out.report, err
 }
 
@@ -129,8 +129,6 @@ func (o *recorder) record(ctx context.Context, j *job) error {
 	o.encrypted = o.encrypted || e.Encrypted && !e.CustomerKey
 	if e.Missing != "" {
 		o.report.add(e.label(), e.Missing)
-	} else if e.LocksUnknown {
-		o.report.addPartial(e.label(), locksNotSaved)
 	}
 	switch {
 	case o.head.Format != flatFormat:

@@ -78,6 +78,9 @@ func (d *Dir) Restore(ctx context.Context, client *api.Client, s Snapshot, bucke
 	if err := t.begin(ctx); err != nil {
 		return Report{}, err
 	}
+	for _, gap := range t.head.gaps(o) {
+		t.notePartial("", gap+historyUnread)
+	}
 	if t.occupied {
 		err := t.confirm(ctx, in)
 		return t.report, err

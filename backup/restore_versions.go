@@ -28,8 +28,7 @@ func (t *restoring) probe(ctx context.Context) error {
 	return nil
 }
 
-// next returns the next entry that the restore is to make, as it is to be made. It reports the
-// locks that the backup lacks.
+// next returns the next entry that the restore is to make, as it is to be made.
 func (t *restoring) next(in *selection) (*Entry, error) {
 	for {
 		e, err := in.next()
@@ -44,8 +43,6 @@ func (t *restoring) next(in *selection) (*Entry, error) {
 		}
 		if !t.locks {
 			e.Retention, e.LegalHold = nil, false
-		} else if e.LocksUnknown && e.Missing == "" {
-			t.notePartial(e.label(), locksNotSaved)
 		}
 		e.Encrypted = e.Encrypted && !t.plaintext
 		t.rebindACL(e, t.head.Bucket)

@@ -371,7 +371,7 @@ func TestHistoryFollowsRolesAndPolicies(t *testing.T) {
 			_, err := f.client.Put(ctx, "assets", key, strings.NewReader(key), api.PutOptions{Xattrs: []api.Xattr{{Name: object.XattrTags, Value: []byte("a=b")}}})
 			check(t, err)
 		}
-		snapshot, user := f.snapshot("assets"), f.user("ann")
+		snapshot, user, saver := f.snapshot("assets"), f.user("ann"), f.user("bob")
 		f.rule(`{'Effect':'Deny','Principal':'*','Action':['s3:GetObject','s3:PutObject'],'Resource':'arn:aws:s3:::assets/secret'},
 			{'Effect':'Deny','Principal':'*','Action':'s3:GetObjectVersion','Resource':'arn:aws:s3:::assets/*'}`)
 		f.grant("ann", "assets", "write")
@@ -391,6 +391,27 @@ func TestHistoryFollowsRolesAndPolicies(t *testing.T) {
 			t.Errorf("reading a denied version: %v", err)
 		}
 
+		// A reader of all buckets can open the current files by inode, but no others.
+		f.grant("bob", "*", "read")
+		bob := clientAt(t, f.addr, api.ClientOptions{Authorize: saver.Authorize()})
+		for _, c := range []struct {
+			who    *api.Client
+			in     *api.Snapshot
+			hidden string
+		}{{ann, nil, "open secret "}, {bob, snapshot, "open secret "}, {bob, nil, "open "}} {
+			page, err := c.who.History(ctx, "assets", api.HistoryOptions{Snapshot: c.in})
+			check(t, err)
+			hidden := ""
+			for _, e := range page.Entries {
+				if e.Node.Inode == nil {
+					hidden += string(e.Key) + " "
+				}
+			}
+			if hidden != c.hidden {
+				t.Errorf("in the snapshot %v, %q are hidden, want %q", c.in, hidden, c.hidden)
+			}
+		}
+
 		put := func(key api.Name) error {
 			v := versionAt(1990, "")
 			v.Entry.Key, v.Entry.Noncurrent = key, true
@@ -405,5 +426,10 @@ func TestHistoryFollowsRolesAndPolicies(t *testing.T) {
 			t.Errorf("an owner adds a version to a denied key: %v", err)
 		}
 		check(t, put("open"))
+
+		f.rule(`{'Effect':'Deny','Principal':'*','Action':'s3:ListBucketVersions','Resource':'arn:aws:s3:::assets'}`)
+		if _, err := bob.History(ctx, "assets", api.HistoryOptions{}); !object.IsKind(err, object.KindPermission) {
+			t.Errorf("listing versions against the policy: %v", err)
+		}
 	})
 }

@@ -365,7 +365,9 @@ paths:
       description: >-
         Lists directories, versions and delete markers with all their attributes and locks, by key, and newest first within a key. A page
         can be empty although it has a cursor. With `since`, it lists only the keys that differ from that snapshot, each with all its
-        entries, or with one that is `gone`.
+        entries, or with one that is `gone`. A bucket's policy must not deny `s3:ListBucket` or, once the bucket has had versioning,
+        `s3:ListBucketVersions`. An entry that it denies reading is `unreadable`, except for a current file of the live bucket if the
+        caller may read all buckets.
       parameters:
         - {name: snapshot, in: query, schema: {type: string}, description: the snapshot to read instead of the bucket as it is}
         - {name: snapshot_id, in: query, schema: {type: string}, description: 410 unless that snapshot has this ID}

@@ -156,7 +156,7 @@ func (a *app) printReport(bucket string, r backup.Report, format string, args ..
 // gaps counts what a command has reported as missing.
 type gaps struct {
 	names int64
-	parts int64 // locks and settings
+	parts int64 // settings and histories
 }
 
 func (g *gaps) add(r backup.Report) {
@@ -167,11 +167,11 @@ func (g *gaps) add(r backup.Report) {
 func (g gaps) err(where string) error {
 	switch {
 	case g.names > 0 && g.parts > 0:
-		return fmt.Errorf("%d names are missing %s, and so are settings or locks: see the lines above", g.names, where)
+		return fmt.Errorf("%d names are missing %s, and so are settings or history: see the lines above", g.names, where)
 	case g.names > 0:
 		return fmt.Errorf("%d names are missing %s: see the lines above", g.names, where)
 	case g.parts > 0:
-		return fmt.Errorf("settings or locks are missing %s: see the lines above", where)
+		return fmt.Errorf("settings or history are missing %s: see the lines above", where)
 	}
 	return nil
 }

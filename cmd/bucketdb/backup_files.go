@@ -83,8 +83,5 @@ func savedEntryText(e *backup.Entry, withVersion bool) string {
 	if e.LegalHold {
 		text += ", legal hold"
 	}
-	if e.LocksUnknown {
-		text += ", locks unknown"
-	}
 	return text
 }

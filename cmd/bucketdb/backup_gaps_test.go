@@ -24,9 +24,9 @@ type signedSession struct {
 	accessKey, secretKey string
 }
 
-// newSignedSessions starts a node with the bucket "box". Policies apply to the reader, but not to root.
+// newSignedSessions starts a node with the bucket "box". The reader has the role of a backup.
 func newSignedSessions(t *testing.T) (root, reader signedSession) {
-	root = signedSession{session{testnode.Guarded(t)}, "ROOTKEY", "the-secret-of-root"}
+	root = signedSession{session{testnode.Encrypting(t)}, "ROOTKEY", "the-secret-of-root"}
 	root.want(exitOK, "", "mb", "box")
 	key := regexp.MustCompile(`access_key = (\S+)\s+secret_key = (\S+)`).FindStringSubmatch(root.want(exitOK, "secret_key", "user", "add", "reader"))
 	root.want(exitOK, "", "grant", "reader", "*", "read")
@@ -45,33 +45,99 @@ func (s signedSession) want(code int, says string, args ...string) string {
 	return out.String()
 }
 
-func TestBackupRecordsTheLocksThatItCannotRead(t *testing.T) {
+// deny gives "box" a policy that denies everyone an action on a resource.
+func (s session) deny(action, resource string) {
+	s.Helper()
+	s.Check(s.Client.SetPolicy(s.Context(), "box", fmt.Appendf(nil,
+		`{"Statement": {"Effect": "Deny", "Principal": "*", "Action": %q, "Resource": "arn:aws:s3:::%s"}}`, action, resource)))
+}
+
+// putEncrypted stores an encrypted file in "box", which does not encrypt by itself.
+func (s session) putEncrypted(key string) {
+	s.Helper()
+	s.must(s.Client.SetEncryption(s.Context(), "box", true))
+	s.Put("box", key)
+	s.must(s.Client.SetEncryption(s.Context(), "box", false))
+}
+
+// current returns the latest version of a key.
+func (s session) current(bucket, key string) api.HistoryEntry {
+	s.Helper()
+	page, err := s.Client.History(s.Context(), bucket, api.HistoryOptions{Prefix: key})
+	s.Check(err)
+	if len(page.Entries) == 0 {
+		s.Fatalf("%s lacks %s", bucket, key)
+	}
+	return page.Entries[0]
+}
+
+func TestBackupHasTheAttributesOfEveryFileThatItReads(t *testing.T) {
+	for _, c := range []struct {
+		action, resource string
+		locked           bool
+	}{
+		{"s3:GetObject", "box/secret/*", false},
+		{"s3:GetObject", "box/secret/*", true},
+		{"s3:GetObjectTagging", "box/secret/*", false},
+		{"s3:ListBucketVersions", "box", false},
+	} {
+		t.Run(fmt.Sprint(c.action, " ", c.locked), func(t *testing.T) {
+			s, reader := newSignedSessions(t)
+			dir := t.TempDir()
+			if c.locked {
+				s.must(s.Client.SetVersioning(t.Context(), "box", true))
+				s.must(s.Client.SetObjectLock(t.Context(), "box", api.ObjectLock{}))
+			}
+			s.putEncrypted("secret/file")
+			s.Check(s.Client.ChangeVersion(t.Context(), "box", api.VersionChange{Key: "secret/file", Tags: new("a=b")}))
+			if c.locked {
+				s.Check(s.Client.ChangeVersion(t.Context(), "box", api.VersionChange{Key: "secret/file", LegalHold: new(true)}))
+			}
+			s.deny(c.action, c.resource)
+			reader.want(exitOK, "saved as plaintext", "backup", "create", dir, "box")
+			s.want(exitOK, "", "backup", "check", dir)
+			s.want(exitOK, "", "backup", "restore", dir, "box", "--as", "back")
+			if got := s.current("back", "secret/file"); !got.Encrypted || got.LegalHold != c.locked || got.ID != s.current("box", "secret/file").ID {
+				t.Errorf("the restored file is %+v", got)
+			}
+		})
+	}
+}
+
+func TestBackupWithoutHistoryIsIncomplete(t *testing.T) {
 	s, reader := newSignedSessions(t)
 	dir := t.TempDir()
 	s.must(s.Client.SetVersioning(t.Context(), "box", true))
-	s.must(s.Client.SetObjectLock(t.Context(), "box", api.ObjectLock{}))
-	s.Put("box", "open", "secret/held")
-	s.Check(s.Client.ChangeVersion(t.Context(), "box", api.VersionChange{Key: "secret/held", LegalHold: new(true)}))
-	reader.want(exitOK, "", "backup", "create", dir, "box", "--keep-no-snapshot")
-	s.Check(s.Client.SetPolicy(t.Context(), "box", []byte(`{"Statement":
-		{"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/secret/*"}}`)))
+	s.Put("box", "file", "file")
+	s.deny("s3:ListBucketVersions", "box")
+	reader.want(exitOK, "are not saved", "backup", "create", t.TempDir(), "box", "--format", "1") // as in 0.4.0
 
-	const gap = "secret/held: its retention and legal hold"
-	reader.want(exitFailure, gap, "backup", "create", dir, "box")
-	s.want(exitFailure, gap, "backup", "check", dir)
-	s.want(exitOK, "locks unknown", "backup", "files", dir, "box", "--versions")
+	const versions, encryption = "missing: bucket %s: its noncurrent versions", "which of its files are encrypted"
+	wantOutput(t, reader.want(exitFailure, fmt.Sprintf(versions, "box"), "backup", "create", dir, "box"), encryption, "policy")
+	wantOutput(t, s.want(exitFailure, "its noncurrent versions", "backup", "check", dir), encryption)
 	for range 2 { // the second run finds the bucket restored
-		s.want(exitFailure, gap, "backup", "restore", dir, "box", "--as", "back")
-		s.Check(s.Client.DeletePolicy(t.Context(), "back"))
+		wantOutput(t, s.want(exitFailure, fmt.Sprintf(versions, "back"), "backup", "restore", dir, "box", "--as", "back"), encryption)
 	}
-	s.want(exitOK, "secret/held", "cat", "back/secret/held")
-	s.want(exitOK, "", "backup", "restore", dir, "box", "--as", "current", "--current-only")
-	s.want(exitOK, "", "backup", "restore", dir, "box", "--as", "unlocked", "--without-locks")
-	s.want(exitOK, "", "backup", "forget", dir, "--keep-last", "1")
-	if list := s.want(exitOK, "", "backup", "list", dir); strings.Count(list, "\n") != 2 {
-		t.Errorf("the snapshot with the lock has expired:\n%s", list)
+	s.want(exitOK, "file", "cat", "back/file")
+	s.want(exitFailure, encryption, "backup", "restore", dir, "box", "--as", "current", "--current-only")
+	s.want(exitOK, "", "backup", "restore", dir, "box", "--as", "plain", "--current-only", "--without-encryption")
+	s.want(exitOK, "lacks history", "backup", "forget", dir, "--keep-last", "1")
+}
+
+func TestSnapshotWithoutHistoryExpiresNoneThatHasSome(t *testing.T) {
+	s, reader := newSignedSessions(t)
+	dir := t.TempDir()
+	s.must(s.Client.SetVersioning(t.Context(), "box", true))
+	s.Put("box", "file", "file", "secret", "secret")
+	s.deny("s3:GetObjectVersion", "box/secret")
+	reader.want(exitFailure, "missing: secret (version", "backup", "create", dir, "box")
+	s.deny("s3:ListBucketVersions", "box")
+	for range 2 {
+		reader.want(exitFailure, "its noncurrent versions", "backup", "create", dir, "box")
 	}
-	reader.want(exitOK, "the locks of 1 files", "backup", "create", t.TempDir(), "box", "--format", "1")
+	before := strings.Fields(s.want(exitOK, "", "backup", "list", dir))
+	s.want(exitOK, "removed 1 of 3", "backup", "forget", dir, "--keep-last", "1")
+	s.want(exitOK, before[0], "backup", "list", dir)
 }
 
 func TestRestoreUnderAnotherNameRenamesThePolicy(t *testing.T) {
@@ -159,7 +225,7 @@ func TestRestoreAppliesOnlyDisabledLifecycleRules(t *testing.T) {
 		s.ok("backup", "create", dir, "box")
 		code, _, said := s.run("backup", "restore", dir, "box", "--as", bucket)
 		if bucket == "mixed" {
-			wantOutput(t, said, "missing: bucket mixed: its enabled lifecycle rules", "settings or locks are missing from the restore")
+			wantOutput(t, said, "missing: bucket mixed: its enabled lifecycle rules", "settings or history are missing from the restore")
 		}
 		if (code == exitOK) != (bucket == "harmless") || strings.Contains(said, "names are missing") {
 			t.Errorf("%s: exit code %d: %s", bucket, code, said)

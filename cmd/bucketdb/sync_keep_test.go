@@ -267,7 +267,7 @@ func backUpWhileNamesVanish(t *testing.T, listing string, vanished ...string) {
 			t.Errorf("exit code %d: %s", code, said)
 		}
 	}
-	s.ok("backup", "restore", dir, "box", "--as", "back")
+	s.ok("backup", "restore", dir, "box", "--as", "back", "--without-encryption") // of which a walk has no record
 	s.ok("cat", "back/gone-not")
 }
 

@@ -230,7 +230,7 @@ func actionOf(method, path string, q url.Values) (action string, plain bool) {
 		return "s3:ListBucket", true
 	case path == "/buckets/:bucket/uploads":
 		return "s3:ListBucketMultipartUploads", false
-	case path == "/buckets/:bucket/versions", path == HistoryRoute && reads:
+	case path == "/buckets/:bucket/versions":
 		return "s3:ListBucketVersions", false
 	case path == "/buckets/:bucket/policy":
 		return policyActions[method], false

@@ -11,15 +11,20 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// HistoryRoute reads and writes all versions of a bucket.
-const HistoryRoute = "/buckets/:bucket/history"
-
 // PermitHistory returns, for each entry, why the caller may not read all of it, or nil. snapshot is the
 // name of the one that has them, or "".
+//
+// A reader of all buckets gets the attributes of each file whose content it can read by another route.
+// No policy keeps it from the live bucket's current files, which it can open by inode, or from the tags
+// in an inode that it may read.
 func (g *Guard) PermitHistory(c *gin.Context, bucket, snapshot string, entries []replication.HistoryEntry) ([]error, error) {
 	refused := make([]error, len(entries))
 	if !g.Required {
 		return refused, nil
+	}
+	all, err := g.Everywhere(c, auth.Read)
+	if err != nil {
+		return nil, err
 	}
 	type read struct {
 		entry  int
@@ -30,7 +35,10 @@ func (g *Guard) PermitHistory(c *gin.Context, bucket, snapshot string, entries [
 		if e.Inode == nil || e.Marker || e.Key == "" { // a listing shows all of these
 			continue
 		}
-		if reads = append(reads, read{i, ""}); e.Inode.Xattrs[object.XattrTags] != nil {
+		if all && snapshot == "" && !e.Noncurrent {
+			continue
+		}
+		if reads = append(reads, read{i, ""}); !all && e.Inode.Xattrs[object.XattrTags] != nil {
 			reads = append(reads, read{i, "Tagging"})
 		}
 	}

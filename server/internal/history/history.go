@@ -24,6 +24,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+const route = "/buckets/:bucket/history"
+
 // Node is what these routes use of the node.
 type Node interface {
 	Bucket(ctx context.Context, name string) (replication.Bucket, error)
@@ -33,6 +35,7 @@ type Node interface {
 	PutVersion(ctx context.Context, bucket string, v replication.NewVersion, body io.Reader) (replication.HistoryEntry, error)
 	RelockVersion(ctx context.Context, bucket, key, id string, retain *object.Retention, hold *bool) error
 	SetVersionXattr(ctx context.Context, bucket, key, id, name string, value []byte) error
+	VersioningOf(root object.InodeID) (enabled, ever bool)
 }
 
 // Service serves the routes. Its fields must be set before the first request.
@@ -45,9 +48,9 @@ type Service struct {
 
 // Register declares the routes.
 func (s *Service) Register(handle rest.Router) {
-	handle("GET", guard.HistoryRoute, rest.Counted, rest.Read, s.read)
-	handle("POST", guard.HistoryRoute, rest.Counted, rest.Own, rest.With(rest.Bucket, s.put))
-	handle("PATCH", guard.HistoryRoute, rest.Counted, rest.Own, rest.With(rest.Bucket, s.change))
+	handle("GET", route, rest.Counted, rest.Read, s.read)
+	handle("POST", route, rest.Counted, rest.Own, rest.With(rest.Bucket, s.put))
+	handle("PATCH", route, rest.Counted, rest.Own, rest.With(rest.Bucket, s.change))
 }
 
 // read is GET /buckets/:bucket/history?snapshot=&snapshot_id=&since=&since_id=&prefix=&cursor=&limit=.
@@ -66,6 +69,9 @@ func (s *Service) read(c *gin.Context) error {
 	}
 	page, err := s.Node.History(c.Request.Context(), bucket, in, since, replication.HistoryOptions{Prefix: q.Get("prefix"), Cursor: cursor, Limit: limit})
 	if err != nil {
+		return err
+	}
+	if err := s.permitVersions(c, bucket, q); err != nil { // after the read, since versioning may begin during it
 		return err
 	}
 	refused, err := s.Guard.PermitHistory(c, bucket, q.Get("snapshot"), page.Entries)
@@ -90,9 +96,30 @@ func (s *Service) read(c *gin.Context) error {
 	return s.IO.WriteJSON(c, http.StatusOK, out)
 }
 
+// permitVersions refuses a caller who may not list versions, unless the bucket has never had any. Its
+// history is then a listing like any other.
+func (s *Service) permitVersions(c *gin.Context, bucket string, q url.Values) error {
+	refused := s.Guard.Permit(c, auth.Read, listing("s3:ListBucketVersions", bucket, q))
+	if !object.IsKind(refused, object.KindPermission) {
+		return refused
+	}
+	b, err := s.Node.Bucket(c.Request.Context(), bucket)
+	if err != nil {
+		return err
+	}
+	if _, ever := s.Node.VersioningOf(b.Root); ever {
+		return refused
+	}
+	return nil
+}
+
+func listing(action, bucket string, q url.Values) policy.Request {
+	return policy.Request{Action: action, Bucket: bucket, Query: url.Values{"prefix": q["prefix"], "max-keys": q["limit"]}}
+}
+
 // snapshot opens the snapshot that a parameter names, or returns nil. The caller must be allowed to list it.
 func (s *Service) snapshot(c *gin.Context, bucket string, q url.Values, parameter string) (*replication.SnapshotTree, error) {
-	list := policy.Request{Action: "s3:ListBucket", Bucket: bucket, Query: url.Values{"prefix": q["prefix"], "max-keys": q["limit"]}}
+	list := listing("s3:ListBucket", bucket, q)
 	name := q.Get(parameter)
 	if name != "" {
 		list.Alias = snapview.Key(name, q.Get("prefix"))

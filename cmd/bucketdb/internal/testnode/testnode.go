@@ -7,7 +7,9 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -31,10 +33,20 @@ func Start(t *testing.T, peer string, o server.Options) (Node, *replication.Node
 }
 
 // Guarded marks the test as parallel, and runs a node that requires credentials. Its client is root.
-func Guarded(t *testing.T) Node {
+func Guarded(t *testing.T) Node { return guarded(t, newConfig(t, "")) }
+
+// Encrypting is Guarded for a node that has an encryption key.
+func Encrypting(t *testing.T) Node {
+	config := newConfig(t, "")
+	config.EncryptionKeyFile = filepath.Join(t.TempDir(), "keys")
+	Node{T: t}.Check(os.WriteFile(config.EncryptionKeyFile, []byte("test:"+strings.Repeat("A", 43)+"="), 0o600))
+	return guarded(t, config)
+}
+
+func guarded(t *testing.T, config replication.Config) Node {
 	t.Parallel()
 	root := api.Credentials{AccessKey: "ROOTKEY", SecretKey: "the-secret-of-root"}
-	n, node := Start(t, "", server.Options{RequireAuth: true})
+	n, node := serve(t, config, server.Options{RequireAuth: true})
 	n.Check(node.SetRoot(t.Context(), root.AccessKey, root.SecretKey, true))
 	return n.As(root)
 }
