@@ -132,3 +132,36 @@ func TestImportTiesContentEncodingToTheContent(t *testing.T) {
 		t.Errorf("the record is %s, want %s", got, want)
 	}
 }
+
+func TestReplacedFileKeepsItsExtendedAttributes(t *testing.T) {
+	node := testnode.New(t)
+	for name, partSize := range map[string]int64{"whole": 100, "parts": 2} {
+		t.Run(name, func(t *testing.T) {
+			f, current := newStore(t, node, ""), func(o *Options) { o.History, o.PartSize = false, partSize }
+			v := f.put("k", "first")
+			f.completes("1 objects copied", current)
+			set := func(name, value string) {
+				f.Check(f.Client.SetXattr(t.Context(), f.entries("k")[0].Node.ID, name, []byte(value), false, false))
+			}
+			isReplaced := func(says string) {
+				t.Helper()
+				f.completes(says, current)
+				if got := f.entries("k")[0].Node.Xattrs; string(got["user.note"]) != "mine" {
+					t.Fatalf("the attributes are %q", got)
+				}
+			}
+			set("user.note", "mine")
+			v.tags = "of=source"
+			isReplaced("1 objects copied")
+
+			set("user.large", strings.Repeat("x", 60<<10))
+			set("security.label", "of the old content")
+			f.tagHere("k", "of=mine")
+			f.put("k", "second")
+			const warning = `warning: k: replacing it discards what was set here: its tags, the attribute "security.label", the attribute "user.large"`
+			f.completes(warning, current, dryRun)
+			isReplaced(warning)
+			f.has("k", "second")
+		})
+	}
+}

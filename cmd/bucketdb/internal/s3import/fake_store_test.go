@@ -179,7 +179,8 @@ func (f *fakeStore) serveVersion(w http.ResponseWriter, r *http.Request, key str
 		for name, value := range v.header {
 			w.Header().Set(name, value)
 		}
-		fmt.Fprint(w, v.content())
+		w.Header().Set("ETag", md5ETag(v.content()))
+		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(v.content()))
 	}
 }
 

@@ -121,15 +121,11 @@ func (im *importer) add(ctx context.Context, p *pairing, i int, out *outcome) er
 	if v.marker {
 		node.Ctime = im.from.markerTime(p.key, v.modified)
 	} else {
-		got, err := im.open(ctx, v, v.size)
+		got, d, err := im.open(ctx, v, v.size)
 		if err != nil {
 			return err
 		}
 		defer got.Body.Close()
-		d, err := im.describe(ctx, v, got)
-		if err != nil {
-			return err
-		}
 		if im.fill(&in.Entry, v, d); in.Entry.Encrypted && im.noKey != nil {
 			return permanent{fmt.Errorf("it is encrypted at the source (store it unencrypted with --skip encryption): %w", im.noKey)}
 		}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -15,6 +17,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/transfer"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -37,7 +40,7 @@ func (im *importer) syncObject(ctx context.Context, v version, out *outcome) err
 	case v.isDir():
 		return im.syncDir(ctx, v, have, out)
 	case isMissing:
-		return im.copy(ctx, v, api.Conditions{IfNoneMatch: []string{"*"}}, "", out)
+		return im.copy(ctx, v, nil, "", out)
 	}
 	modified, lacked := v.modified.UnixNano(), string(have.Xattrs[attrIncomplete])
 	written := have.LastModified() // clients choose the mtime
@@ -50,7 +53,7 @@ func (im *importer) syncObject(ctx context.Context, v version, out *outcome) err
 	case !same:
 		lacked = ""
 	}
-	return im.copy(ctx, v, api.Conditions{IfMatch: []string{have.ETag()}}, lacked, out)
+	return im.copy(ctx, v, have, lacked, out)
 }
 
 // revisit compares what may have changed at the source since an object was copied.
@@ -61,7 +64,7 @@ func (im *importer) revisit(ctx context.Context, v version, have *object.Inode, 
 	}
 	switch change := compareTags(have, c.tags); {
 	case change == tagsFollow: // the write role cannot change tags in any other way
-		return im.copy(ctx, v, api.Conditions{IfMatch: []string{have.ETag()}}, "", out)
+		return im.copy(ctx, v, have, "", out)
 	case change == tagsConflict && im.from.gave(v.key, have):
 		out.lack(v, tagsConflictReason)
 	case change == tagsConflict:
@@ -82,18 +85,14 @@ func (im *importer) notePlaintext(wasEncrypted bool, out *outcome) {
 	}
 }
 
-// copy copies one object, which appears whole. lacked is the attrIncomplete of an earlier copy of
-// the same content, which stays if no more can be brought now.
-func (im *importer) copy(ctx context.Context, v version, cond api.Conditions, lacked string, out *outcome) error {
-	got, err := im.open(ctx, v, min(v.size, im.PartSize))
+// copy copies one object, which appears whole, in place of have unless that is nil. lacked is the
+// attrIncomplete of an earlier copy of the same content, which stays if no more can be brought now.
+func (im *importer) copy(ctx context.Context, v version, have *object.Inode, lacked string, out *outcome) error {
+	got, d, err := im.open(ctx, v, min(v.size, im.PartSize))
 	if err != nil {
 		return err
 	}
 	defer got.Body.Close()
-	d, err := im.describe(ctx, v, got)
-	if err != nil {
-		return err
-	}
 	came := origin{Seal: im.from.seal(v), Tags: textDigest(aws.ToString(d.tags)), Attributes: attributesToNote(d.meta), Encrypted: d.encrypted}
 	o := api.PutOptions{ContentType: d.contentType, Meta: d.meta, Mtime: v.modified, ETag: v.plainETag(),
 		Xattrs: append(d.xattrs(), api.Xattr{Name: object.XattrOrigin, Value: []byte(came.String())})}
@@ -101,28 +100,59 @@ func (im *importer) copy(ctx context.Context, v version, cond api.Conditions, la
 	if mark != "" {
 		o.Xattrs = append(o.Xattrs, api.Xattr{Name: attrIncomplete, Value: []byte(mark)})
 	}
+	cond, lost := api.Conditions{IfNoneMatch: []string{"*"}}, []string(nil)
+	if have != nil {
+		cond, lost = api.Conditions{IfMatch: []string{have.ETag()}}, carryOver(have, aws.ToString(d.tags), &o)
+	}
 	if mark != "" && mark == lacked {
 		out.Present++
 	} else if err := im.store(ctx, v, got, o, cond); err != nil {
 		return err
-	} else {
-		out.copied(v)
+	} else if out.copied(v); lost != nil {
+		out.warn(v, "replacing it discards what was set here: "+strings.Join(lost, ", "))
 	}
 	out.lack(v, d.lacks.reasons...)
 	im.notePlaintext(d.encrypted, out)
 	return nil
 }
 
-// open fetches the first n bytes of a version, or in a dry run none.
-func (im *importer) open(ctx context.Context, v version, n int64) (*s3.GetObjectOutput, error) {
-	if !im.DryRun {
-		return im.from.get(ctx, v, 0, n)
+// maxCarried bounds the attributes that carryOver adds. They travel in a header, which a proxy may limit.
+const maxCarried = 4 << 10
+
+// carryOver adds the user attributes of a file to the upload that replaces it, and names what else was set here and is
+// lost. Attributes of other namespaces may grant rights that were meant for the old content.
+func carryOver(have *object.Inode, newTags string, o *api.PutOptions) (lost []string) {
+	if tags := tagsOf(have); tags != "" && tags != newTags && textDigest(tags) != originOf(have).Tags {
+		lost = append(lost, "its tags")
 	}
-	got, err := im.from.head(ctx, v)
-	if err == nil {
-		got.Body = http.NoBody
+	own, free := ownXattrs(have), maxCarried
+	for _, name := range slices.Sorted(maps.Keys(own)) {
+		switch size := len(name) + len(own[name]); {
+		case name == object.XattrACL: // any upload keeps that, with the mode and the owner
+		case name == policy.ListAttribute:
+			lost = append(lost, "its S3 ACL")
+		case strings.HasPrefix(name, "user.") && size <= free:
+			o.Xattrs, free = append(o.Xattrs, api.Xattr{Name: api.Name(name), Value: own[name]}), free-size
+		default:
+			lost = append(lost, fmt.Sprintf("the attribute %q", name))
+		}
 	}
-	return got, err
+	return lost
+}
+
+// open describes a version and fetches its first n bytes, or in a dry run none.
+func (im *importer) open(ctx context.Context, v version, n int64) (got *s3.GetObjectOutput, d description, err error) {
+	if im.DryRun {
+		d, err = im.describeByHead(ctx, v)
+		return &s3.GetObjectOutput{Body: http.NoBody}, d, err
+	}
+	if got, err = im.from.get(ctx, v, 0, n); err != nil {
+		return nil, d, err
+	}
+	if d, err = im.describe(ctx, v, got); err != nil {
+		got.Body.Close()
+	}
+	return got, d, err
 }
 
 // store writes an object, of which got has the first part.
