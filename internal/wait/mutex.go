@@ -97,3 +97,16 @@ func (o *Once) Do(f func()) {
 		f()
 	}
 }
+
+// OnceValues is sync.OnceValues for a function that may wait.
+func OnceValues[T, U any](f func() (T, U)) func() (T, U) {
+	var (
+		once Once
+		t    T
+		u    U
+	)
+	return func() (T, U) {
+		once.Do(func() { t, u = f() })
+		return t, u
+	}
+}

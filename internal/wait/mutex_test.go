@@ -59,3 +59,23 @@ func TestRWMutexAdmitsInOrderOfArrival(t *testing.T) {
 		}
 	})
 }
+
+func TestOnceValuesLetsTheClockRunWhileCallersWait(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		calls := 0
+		get := OnceValues(func() (int, string) {
+			time.Sleep(time.Hour)
+			calls++
+			return calls, "first"
+		})
+		var callers sync.WaitGroup
+		for range 3 {
+			callers.Go(func() {
+				if n, s := get(); n != 1 || s != "first" {
+					t.Errorf("got %d and %q", n, s)
+				}
+			})
+		}
+		callers.Wait()
+	})
+}

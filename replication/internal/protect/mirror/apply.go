@@ -52,7 +52,7 @@ type knownDir struct {
 
 func (svc *Service) newApplier(ctx context.Context, m *record) *applier {
 	return &applier{Service: svc, m: m, base: snapshots.Inodes{Tree: svc.base(m)}, stash: ".bucketdb-mirror-" + m.Next.ID.String(),
-		dirs: map[string]*knownDir{}, note: sync.OnceValues(func() (note, error) { return svc.readNote(ctx, m) })}
+		dirs: map[string]*knownDir{}, note: wait.OnceValues(func() (note, error) { return svc.readNote(ctx, m) })}
 }
 
 // errMore ends an operation that has used up its time.
