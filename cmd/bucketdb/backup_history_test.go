@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -215,6 +216,31 @@ func TestRestoreOfHistoryResumesAfterEveryChange(t *testing.T) {
 		}
 		s.ok(restore...)
 		s.wantHistory(bucket, want)
+	}
+}
+
+// The last request of a killed restore can commit after the next run has listed the bucket. Here each
+// request is preceded by such a twin.
+func TestRestoreAcceptsWhatAKilledRunCommitsLate(t *testing.T) {
+	s := newSession(t)
+	late := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		if r.Method == http.MethodPost && isForHistory(r) {
+			body, _ := io.ReadAll(r.Body)
+			twin := r.Clone(r.Context())
+			for _, name := range []string{api.HeaderSession, api.HeaderSeq, api.HeaderAck, "Expect"} {
+				twin.Header.Del(name)
+			}
+			twin.Body, r.Body = io.NopCloser(bytes.NewReader(body)), io.NopCloser(bytes.NewReader(body))
+			node.ServeHTTP(httptest.NewRecorder(), twin)
+		}
+		node.ServeHTTP(w, r)
+	})
+	for i, fill := range []func(){func() { s.Put("box", "plain", "plain-too") }, s.fillRecords} {
+		fill()
+		dir, bucket := t.TempDir(), fmt.Sprint("back-", i)
+		s.ok("backup", "create", dir, "box")
+		late.ok("backup", "restore", dir, "box", "--as", bucket, "--with-locks")
+		s.wantHistory(bucket, s.history("box"))
 	}
 }
 
