@@ -348,9 +348,12 @@ func TestPutVersionKeepsHoles(t *testing.T) {
 				file, data = append(file, piece...), append(data, piece...)
 			}
 			file = append(file, make([]byte, 50)...)
-			v.Entry.Node.Size = int64(len(file))
+			v.Entry.Node.Size, v.Entry.Node.SHA256 = int64(len(file)), bytes.Repeat([]byte{1}, 32)
 			stored, err := f.client.PutVersion(t.Context(), "vault", v, bytes.NewReader(data))
 			check(t, err)
+			if stored.Node.SHA256 != nil {
+				t.Errorf("%d ranges: the file has the unverified SHA-256 %x", count, stored.Node.SHA256)
+			}
 			got := f.want(200, "GET", fmt.Sprint("/objects/vault/", v.Entry.Key, "?version=", v.Entry.ID), "")
 			if got.body != string(file) || stored.Node.Blocks != int64(len(data)) {
 				t.Errorf("%d ranges: the content is equal: %t; it takes %d bytes, want %d", count, got.body == string(file), stored.Node.Blocks, len(data))

@@ -387,8 +387,8 @@ paths:
         Requires the owner role. The body is one line of JSON, `{"entry": ENTRY, "replaces": VERSION}`, and then the bytes of a regular
         file of any size. The entry keeps its ID, its times and its lock, and gets no default retention. Unless it is `noncurrent`,
         `replaces` must be the `version` in the record of the key's current file, which must be older, or be absent if there is none. With
-        `"sparse": true`, the body has only the ranges in `"data": [{"offset": 0, "length": 1}]`. It fails with 409 if the key has a
-        version with that ID.
+        `"sparse": true`, the body has only the ranges in `"data": [{"offset": 0, "length": 1}]`, and the file gets no SHA-256.
+        It fails with 409 if the key has a version with that ID.
       requestBody: {required: true, content: {"*/*": {schema: {type: string, format: binary}}}}
       responses:
         "201": {description: The entry as it is stored, content: {application/json: {schema: {$ref: "#/components/schemas/HistoryEntry"}}}}

@@ -127,8 +127,8 @@ type NewVersion struct {
 }
 
 // PutVersion adds an entry other than a directory to a key's history, and returns it as it is stored. It
-// needs the owner role. content has the bytes of a regular file, and is verified if Node has a SHA-256 and
-// the file is not sparse. Only a content that can seek is sent again after a failure.
+// needs the owner role. content has the bytes of a regular file, and is verified if Node has a SHA-256. A
+// sparse file gets none. Only a content that can seek is sent again after a failure.
 //
 // Nothing is lost by it in a bucket with versioning enabled: a replaced file becomes noncurrent. So write
 // a key's versions in any order, but add a latest one only if it is younger than the current file.

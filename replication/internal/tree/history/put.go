@@ -114,7 +114,7 @@ func (svc *Service) importedInode(in types.NewVersion) (node object.Inode, suffi
 	}
 	return object.Inode{Type: src.Type, Mode: src.Mode, UID: src.UID, GID: src.GID, Size: src.Size, Target: src.Target, Rdev: src.Rdev,
 		Atime: src.Atime, Mtime: src.Mtime, Modified: src.LastModified(), Ctime: now, Btime: born,
-		ContentType: src.ContentType, ETagValue: src.ETagValue, SHA256: src.SHA256, Meta: src.Meta, Xattrs: src.Xattrs,
+		ContentType: src.ContentType, ETagValue: src.ETagValue, Meta: src.Meta, Xattrs: src.Xattrs,
 		Retain: src.Retain, Null: versions.ID(suffix) == versions.NullVersion, Imported: true}, suffix, nil
 }
 
