@@ -124,7 +124,7 @@ func (r *reader) descend(s *segment) (lost *Entry, _ error) {
 		r.open = append(r.open, lines)
 		return nil, nil
 	}
-	err = fmt.Errorf("the list of %d names, from %q to %q, cannot be read: %w", s.Entries, s.First, s.Last, err)
+	err = fmt.Errorf("the list of the names from %q to %q (%d in all) cannot be read: %w", s.First, s.Last, s.Entries, err)
 	if !r.salvage {
 		return nil, r.damaged(err)
 	}

@@ -122,7 +122,9 @@ func (t *restoring) preview(ctx context.Context) error {
 			}
 		}
 	}
-	if count > 0 {
+	if count == 1 {
+		return object.Errorf(object.KindInvalid, "1 version is locked in compliance mode until %s, and %w", until.Format(time.DateOnly), ErrLocks)
+	} else if count > 1 {
 		return object.Errorf(object.KindInvalid, "%d versions are locked in compliance mode, the last until %s, and %w", count, until.Format(time.DateOnly), ErrLocks)
 	}
 	return nil

@@ -90,7 +90,7 @@ func TestEncryption(t *testing.T) {
 	}
 	out, _ := tryCLI(t, n, "backup", "create", saved, "box") // of the changes alone
 	wantWords(t, out, "missing: mine", "SSE-C", "saved as plaintext", " 0 B read")
-	if out, err := tryCLI(t, n, "backup", "restore", saved, "box", "--as", "again"); err == nil || !strings.Contains(out, "1 names are missing") {
+	if out, err := tryCLI(t, n, "backup", "restore", saved, "box", "--as", "again"); err == nil || !strings.Contains(out, "1 name is missing") {
 		t.Errorf("a restore that lacks one: %v\n%s", err, out)
 	}
 	if out := cli(t, n, "bucket", "encryption", "again"); !strings.Contains(out, "on") || cli(t, n, "cat", "again/dir/copy") != string(want) {
@@ -101,7 +101,7 @@ func TestEncryption(t *testing.T) {
 		t.Errorf("a restore where nothing can be encrypted: %v\n%s", err, out)
 	}
 	out, _ = tryCLI(t, without, "backup", "restore", saved, "box", "--as", "plain", "--without-encryption")
-	if wantWords(t, out, "1 names are missing"); cli(t, without, "cat", "plain/dir/copy") != string(want) {
+	if wantWords(t, out, "1 name is missing"); cli(t, without, "cat", "plain/dir/copy") != string(want) {
 		t.Error("what was restored --without-encryption is something else")
 	}
 	cli(t, without, "mb", "box")

@@ -111,7 +111,7 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 				}
 				missing.add(report)
 				a.printWarnings(name, report)
-				a.printReport(name, report, "%s: %d names, %s read: snapshot %s\n", name, report.Entries, cli.Bytes(uint64(report.Bytes)), s.Name)
+				a.printReport(name, report, "%s: %s, %s read: snapshot %s\n", name, plural(int(report.Entries), "name"), cli.Bytes(uint64(report.Bytes)), s.Name)
 			}
 			if unsaved == nil && !f.quiet {
 				fmt.Fprintln(a.io.out, configuration)
@@ -165,11 +165,15 @@ func (g *gaps) add(r backup.Report) {
 
 // err returns nil if nothing is missing.
 func (g gaps) err(where string) error {
+	names := fmt.Sprint(g.names, " names are")
+	if g.names == 1 {
+		names = "1 name is"
+	}
 	switch {
 	case g.names > 0 && g.parts > 0:
-		return fmt.Errorf("%d names are missing %s, and so are settings or history: see the lines above", g.names, where)
+		return fmt.Errorf("%s missing %s, and so are settings or history: see the lines above", names, where)
 	case g.names > 0:
-		return fmt.Errorf("%d names are missing %s: see the lines above", g.names, where)
+		return fmt.Errorf("%s missing %s: see the lines above", names, where)
 	case g.parts > 0:
 		return fmt.Errorf("settings or history are missing %s: see the lines above", where)
 	}
@@ -238,7 +242,9 @@ func (a *app) backupCheckCommand() *cobra.Command {
 				return err
 			}
 			a.printReport("", report, "")
-			if report.Missing > 0 {
+			if report.Missing == 1 {
+				return errors.New("1 file of the backup is damaged or missing")
+			} else if report.Missing > 1 {
 				return fmt.Errorf("%d files of the backup are damaged or missing", report.Missing)
 			}
 			fmt.Fprintln(a.io.out, "the backup is intact")

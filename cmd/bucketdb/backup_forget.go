@@ -47,11 +47,11 @@ unreadable. Run the same command again to finish an interrupted run.`,
 			if err != nil {
 				return err
 			}
-			summary := "removed %d of %d snapshots and freed %s\n"
+			summary := "removed %d of %s and freed %s\n"
 			if o.DryRun {
-				summary = "would remove %d of %d snapshots and free %s\n"
+				summary = "would remove %d of %s and free %s\n"
 			}
-			fmt.Fprintf(a.io.out, summary, removed, len(report.Decisions), cli.Bytes(uint64(report.Bytes)))
+			fmt.Fprintf(a.io.out, summary, removed, plural(len(report.Decisions), "snapshot"), cli.Bytes(uint64(report.Bytes)))
 			return nil
 		},
 	}

@@ -227,7 +227,7 @@ func TestRestoreAppliesOnlyDisabledLifecycleRules(t *testing.T) {
 		if bucket == "mixed" {
 			wantOutput(t, said, "missing: bucket mixed: its enabled lifecycle rules", "settings or history are missing from the restore")
 		}
-		if (code == exitOK) != (bucket == "harmless") || strings.Contains(said, "names are missing") {
+		if (code == exitOK) != (bucket == "harmless") || strings.Contains(said, "1 name is missing") {
 			t.Errorf("%s: exit code %d: %s", bucket, code, said)
 		}
 		root, err := s.Client.Resolve(t.Context(), bucket, "")
@@ -237,4 +237,20 @@ func TestRestoreAppliesOnlyDisabledLifecycleRules(t *testing.T) {
 			t.Errorf("%s has the rules %+v: %v", bucket, got.RESTRules(), err)
 		}
 	}
+}
+
+func TestBackupCountsInTheSingular(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	wantOutput(t, s.ok("backup", "create", dir, "other"), "other: 1 name, ")
+	wantOutput(t, s.ok("backup", "restore", dir, "other", "--as", "empty"), "empty: 1 name, ")
+	wantOutput(t, s.ok("backup", "forget", dir, "--keep-last", "1"), "removed 0 of 1 snapshot and")
+
+	s.must(s.Client.SetVersioning(t.Context(), "box", true))
+	s.must(s.Client.SetObjectLock(t.Context(), "box", api.ObjectLock{Mode: "compliance", Days: 1}))
+	s.write("box", "file", "the content")
+	s.ok("backup", "create", dir, "box")
+	s.fails(exitFailure, "1 version is locked in compliance mode until", "backup", "restore", dir, "box", "--as", "back")
+	s.Shell(dir, `rm "$(grep -rlx 'the content' data)"`)
+	s.fails(exitFailure, "1 name is missing", "backup", "restore", dir, "box", "--as", "back", "--current-only")
+	s.fails(exitFailure, "1 file of the backup is damaged", "backup", "check", dir)
 }

@@ -157,6 +157,6 @@ func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup
 	if report.AlreadyRestored {
 		already = ", already restored"
 	}
-	a.printReport(name, report, "%s: %d names, %s, as of %s%s\n", name, report.Entries, cli.Bytes(uint64(report.Bytes)), cli.Quote(s.Name), already)
+	a.printReport(name, report, "%s: %s, %s, as of %s%s\n", name, plural(int(report.Entries), "name"), cli.Bytes(uint64(report.Bytes)), cli.Quote(s.Name), already)
 	return report, nil
 }
