@@ -37,6 +37,8 @@ func (r *run) file(ctx context.Context, j *job) (*object.Inode, []Piece, error) 
 		switch {
 		case err != nil:
 			return nil, nil, err
+		case j.isSuperseded(n):
+			return nil, nil, object.Errorf(object.KindStale, "it keeps getting new versions")
 		case known != 0 && n.Version == known:
 			return n, j.old.Pieces, nil
 		case n.Size == 0:

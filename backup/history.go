@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -35,6 +36,18 @@ func (h *historyReader) peek(ctx context.Context) (*api.HistoryEntry, error) {
 }
 
 func (h *historyReader) skip() { h.page = h.page[1:] }
+
+// versionsOf returns the entries of one key in the live bucket, the latest first.
+func versionsOf(ctx context.Context, client *api.Client, bucket string, key api.Name) (all []api.HistoryEntry, err error) {
+	list := historyReader{client: client, bucket: bucket, o: api.HistoryOptions{Prefix: string(key)}}
+	for ; ; list.skip() {
+		h, err := list.peek(ctx)
+		if err != nil || h == nil || h.Key != key {
+			return all, err
+		}
+		all = append(all, *h)
+	}
+}
 
 // errNoBase ends a run whose earlier snapshot cannot stand for what has not changed. The next attempt
 // lists the whole bucket.
@@ -105,23 +118,31 @@ func (r *run) addUnchanged(ctx context.Context, changed *api.HistoryEntry) error
 	return nil
 }
 
-func (r *run) addListed(ctx context.Context, h *api.HistoryEntry, saved savedVersions) error {
+// entryOf returns what a snapshot records of an entry of the history, without its content.
+func entryOf(h *api.HistoryEntry) Entry {
 	e := Entry{Path: h.Key, Node: h.Node, VersionID: h.ID, Noncurrent: h.Noncurrent, Marker: h.Marker,
-		Retention: h.Retention, LegalHold: h.LegalHold, Encrypted: h.Encrypted, CustomerKey: h.CustomerKey}
+		Retention: h.Retention, LegalHold: h.LegalHold, Encrypted: h.Encrypted, CustomerKey: h.CustomerKey, Missing: h.Unreadable}
+	if h.CustomerKey {
+		e.Node, e.Missing = api.Inode{}, customerKeyMissing
+	}
+	if n := e.Node.Inode; n != nil {
+		n.Ticket, n.Room, n.RoomIn = 0, nil, 0 // they are about the request, and would make each list differ
+	}
+	return e
+}
+
+func (r *run) addListed(ctx context.Context, h *api.HistoryEntry, saved savedVersions) error {
+	e := entryOf(h)
 	if !r.head.History && !e.IsCurrent() {
 		return nil
 	}
-	if h.CustomerKey {
-		e.Node, e.Missing = api.Inode{}, customerKeyMissing
-	} else if h.Unreadable != "" {
+	if h.Unreadable != "" {
 		if err := r.checkDenied(ctx, &e); err != nil {
 			return err
 		}
-		e.Missing = h.Unreadable
 	}
 	var old *Entry
 	if n := e.Node.Inode; n != nil {
-		n.Ticket, n.Room, n.RoomIn = 0, nil, 0 // they are about the request, and would make each list differ
 		old = saved.find(r.dir, n)
 	}
 	return r.addVersion(ctx, e, old)
@@ -136,6 +157,29 @@ func (r *run) checkDenied(ctx context.Context, e *Entry) error {
 	if _, err := r.source.attr(ctx, place{key: string(e.Path)}); errors.As(err, &byKeyError{}) {
 		return err
 	}
+	return nil
+}
+
+// listAgain gives a job whose inode no longer has the listed version the inode that has it now. If that
+// version is gone, the key's current file takes the place of a current one, with its own attributes.
+func (r *run) listAgain(ctx context.Context, j *job) error {
+	all, err := versionsOf(ctx, r.client, r.bucket, j.entry.Path)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(all, func(h api.HistoryEntry) bool { return h.ID == j.entry.VersionID })
+	if i < 0 && len(all) > 0 && !j.entry.Noncurrent && !all[0].Noncurrent {
+		i = 0
+	}
+	if i < 0 || all[i].Marker {
+		return object.Errorf(object.KindNotFound, "it was deleted during the backup")
+	}
+	e := entryOf(&all[i])
+	if e.Missing != "" {
+		return object.Errorf(object.KindPermission, "%s", e.Missing)
+	}
+	e.Noncurrent = j.entry.Noncurrent
+	j.entry, j.id, j.kind, j.replaced = e, e.Node.ID, e.Node.Type, true
 	return nil
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -41,6 +40,11 @@ func (j *job) place() place {
 		p.version = j.entry.VersionID
 	}
 	return p
+}
+
+// isSuperseded reports whether a write in place has made the job's inode a later version than the listed one.
+func (j *job) isSuperseded(now *object.Inode) bool {
+	return j.listed && j.entry.VersionID != "" && now.Version != j.entry.Node.Version && now.Btime != j.entry.Node.Btime
 }
 
 // noteLink makes a job a link, unless it has the first name of its file.
@@ -189,26 +193,19 @@ func (r *run) read(ctx context.Context, j *job) error {
 	switch {
 	case err != nil:
 		e.Node, e.Pieces, e.Missing = api.Inode{}, nil, err.Error()
-	case !j.listed:
+	case !j.listed, n.Version != e.Node.Version: // in a live bucket, a file may be written after it was listed
 		e.Node.Inode = n
-	case n.ID != e.Node.ID || n.Version != e.Node.Version: // in a live bucket: it is another version than the listed one
-		if e.Node.Inode = n; j.replaced && e.VersionID != "" {
-			e.VersionID, e.Retention, e.LegalHold = api.VersionIDAt(time.Unix(0, n.Btime), false), nil, false
-		}
 	}
 	return nil
 }
 
 // lookAgain finds the file that has a job's name now: most are replaced by another one, and not written to.
-func (r *run) lookAgain(ctx context.Context, j *job) (err error) {
-	if j.entry.Noncurrent {
-		return object.Errorf(object.KindNotFound, "it was deleted during the backup")
+func (r *run) lookAgain(ctx context.Context, j *job) error {
+	if j.listed {
+		return r.listAgain(ctx, j)
 	}
-	var n *object.Inode
-	if !j.listed {
-		n, err = r.client.Lookup(ctx, j.dir, j.name)
-	}
-	if j.listed || !usual(j.name) || err == nil && n.IsDir() && j.kind != object.TypeDirectory { // which has the name, too
+	n, err := r.client.Lookup(ctx, j.dir, j.name)
+	if !usual(j.name) || err == nil && n.IsDir() && j.kind != object.TypeDirectory { // which has the name, too
 		n, err = r.client.Attributes(ctx, r.bucket, string(j.entry.Path))
 	}
 	if err != nil {

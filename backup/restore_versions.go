@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -120,17 +121,13 @@ func (t *restoring) put(ctx context.Context, e *Entry, have *api.HistoryEntry) (
 // findRestored returns what has taken an entry's place since the bucket was listed, if that is the entry.
 // The last request of a killed restore may commit that late.
 func (t *restoring) findRestored(ctx context.Context, e *Entry) (api.HistoryEntry, error) {
-	list := historyReader{client: t.client, bucket: t.bucket, o: api.HistoryOptions{Prefix: string(e.Path)}}
-	for ; ; list.skip() {
-		switch h, err := list.peek(ctx); {
-		case err != nil:
-			return api.HistoryEntry{}, err
-		case h == nil || h.Key != e.Path:
-			return api.HistoryEntry{}, errInUse()
-		case (h.ID == e.VersionID || e.VersionID == "" && !h.Noncurrent) && t.isRestored(e, h):
-			return *h, nil
+	all, err := versionsOf(ctx, t.client, t.bucket, e.Path)
+	for _, h := range all {
+		if (h.ID == e.VersionID || e.VersionID == "" && !h.Noncurrent) && t.isRestored(e, &h) {
+			return h, nil
 		}
 	}
+	return api.HistoryEntry{}, cmp.Or(err, errInUse())
 }
 
 func errInUse() error {
