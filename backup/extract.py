@@ -164,8 +164,11 @@ def main(bucket, target, snapshot):
     os.mkdir(target, 0o700)
     root, dirs, ended = os.fsencode(target), [], False
     for entry in entries(lines):
-        if entry.get("backup", {}).get("format", 1) > 2:
+        head = entry.get("backup", {})
+        if head.get("format", 1) > 2:
             sys.exit("this snapshot needs the extract.py of a newer release")
+        if args.versions and head.get("bucket", {}).get("versioning") and not head.get("history"):
+            complain(root, "the bucket had versioning, but this snapshot has no noncurrent versions")
         ended = "end" in entry
         if "path" not in entry or entry.get("marker") or entry.get("noncurrent") and not args.versions:
             continue

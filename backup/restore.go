@@ -35,6 +35,7 @@ type restoring struct {
 	history   bool           // versions and markers are restored
 	locks     bool           // and so are their locks
 	plaintext bool           // nothing is to be encrypted
+	encrypts  bool           // the bucket encrypts every new file
 	versioned bool           // the bucket was, before this run
 	present   *historyReader // what the bucket has, if that needs comparing
 	presentAt presentKey
@@ -157,20 +158,13 @@ func (t *restoring) begin(ctx context.Context) error {
 		return err
 	}
 	t.root, t.versioned = object.InodeID(b.Root), b.Versioning != ""
-	switch {
-	case t.o.WithoutEncryption:
-		t.plaintext = true
-	case made:
-		err = t.encrypt(ctx)
-	case was.Encryption && !b.Encryption:
-		t.plaintext = true
-		t.report.warn("the bucket exists without encryption, so its files are restored as plaintext")
-	}
-	if err == nil {
-		err = t.probe(ctx)
-	}
+	t.plaintext, t.encrypts = t.o.WithoutEncryption, b.Encryption
+	err = t.probe(ctx)
 	if err == nil && !made {
 		err = t.resume(ctx, b)
+	}
+	if err == nil && was.Encryption && !t.encrypts && !t.plaintext {
+		err = t.encrypt(ctx, made)
 	}
 	if err != nil || t.occupied {
 		return err

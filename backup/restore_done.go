@@ -38,7 +38,7 @@ func (t *restoring) confirm(ctx context.Context, in *selection) error {
 		t.report.Entries++
 		if e.Missing != "" {
 			t.note(e.label(), "it is not in the backup: "+e.Missing)
-		} else if t.history && e.Link == "" && (e.Marker || !e.Node.IsDir()) {
+		} else if (t.history || t.exact && e.Encrypted) && e.Link == "" && (e.Marker || !e.Node.IsDir()) {
 			var have *api.HistoryEntry
 			if have, err = t.presentAs(gctx, e); err == nil && (have == nil || !t.isRestored(e, have) || !isLockedAs(have, e)) {
 				err = errNotRestored

@@ -37,6 +37,10 @@ func (t *restoring) make(ctx context.Context, at object.InodeID, name string, e 
 			return errInUse()
 		}
 	}
+	if e.Encrypted && !t.encrypts {
+		return object.Errorf(object.KindNotSupported, "it was encrypted, and restoring that needs the owner role and a finished upgrade "+
+			"from 0.4.0. Or pass --without-encryption to restore it as plaintext")
+	}
 	n, err := (*object.Inode)(nil), error(nil)
 	simple := usual(name) && fitsOneBody(e) && isLight(want) && !needsNewETag(want)
 	if simple {

@@ -22,14 +22,30 @@ func settingsAt(stage bucketsettings.Stage, was api.Bucket) []bucketsettings.Set
 	})
 }
 
-// encrypt gives a new bucket the settings that its first file needs, or deletes it again.
-func (t *restoring) encrypt(ctx context.Context) error {
-	for _, s := range settingsAt(bucketsettings.BeforeData, t.head.Bucket) {
-		if _, err := s.Write(ctx, t.client, t.bucket, bucketsettings.Described(t.head.Bucket)); err != nil {
-			err = object.Errorf(object.KindOf(err), "the bucket had %s: %w. Or pass --without-encryption to restore it as plaintext", s.About().Title, err)
+// encrypt turns on the encryption that a bucket needs before its first file. A restore that is killed
+// may leave it as if a user had made it, so one that exists gets it too. If that is refused, a new bucket
+// is deleted again, and another gets plaintext, which is how 0.4.0 restores into a cluster without keys.
+func (t *restoring) encrypt(ctx context.Context, made bool) error {
+	if !t.resumed && !t.occupied {
+		var err error
+		for _, s := range settingsAt(bucketsettings.BeforeData, t.head.Bucket) {
+			if err == nil {
+				_, err = s.Write(ctx, t.client, t.bucket, bucketsettings.Described(t.head.Bucket))
+			}
+		}
+		switch {
+		case err == nil:
+			t.encrypts = true
+			return nil
+		case made:
+			err = object.Errorf(object.KindOf(err), "the bucket had encryption: %w. Or pass --without-encryption to restore it as plaintext", err)
 			return errors.Join(err, t.client.DeleteBucket(ctx, t.bucket))
+		case !object.IsKind(err, object.KindNotSupported) && !object.IsKind(err, object.KindPermission):
+			return err
 		}
 	}
+	t.plaintext = true
+	t.report.warn("the bucket exists without encryption, so its files are restored as plaintext")
 	return nil
 }
 

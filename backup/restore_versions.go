@@ -84,7 +84,7 @@ func (t *restoring) isRestored(e *Entry, have *api.HistoryEntry) bool {
 	if e.Marker || have.Marker {
 		return e.Marker == have.Marker
 	}
-	return have.Node.Inode != nil && sameFile(have.Node.Inode, e.Node.Inode)
+	return have.Node.Inode != nil && sameFile(have.Node.Inode, e.Node.Inode) && (have.Encrypted || !e.Encrypted)
 }
 
 // isLockedAs reports whether a version has the lock of an entry, or a stronger one.

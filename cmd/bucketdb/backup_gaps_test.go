@@ -5,9 +5,11 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"os/exec"
 	"reflect"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
@@ -253,4 +255,109 @@ func TestBackupCountsInTheSingular(t *testing.T) {
 	s.Shell(dir, `rm "$(grep -rlx 'the content' data)"`)
 	s.fails(exitFailure, "1 name is missing", "backup", "restore", dir, "box", "--as", "back", "--current-only")
 	s.fails(exitFailure, "1 file of the backup is damaged", "backup", "check", dir)
+}
+
+// A restore that is killed just after it has made the bucket leaves it like one that a user has made.
+func TestRestoreEncryptsAnEmptyBucketThatExists(t *testing.T) {
+	s, _ := newSignedSessions(t)
+	dir := t.TempDir()
+	s.must(s.Client.SetEncryption(t.Context(), "box", true))
+	s.Put("box", "file")
+	s.want(exitOK, "", "backup", "create", dir, "box")
+	s.want(exitOK, "", "mb", "back")
+	s.want(exitOK, "", "backup", "restore", dir, "box", "--as", "back")
+	if b, err := s.Client.Bucket(t.Context(), "back"); err != nil || !b.Encryption || !s.current("back", "file").Encrypted {
+		t.Errorf("the file is plaintext in %+v: %v", b, err)
+	}
+
+	keyless, _ := testnode.Start(t, "", server.Options{})
+	session{keyless}.ok("mb", "box")
+	session{keyless}.fails(exitOK, "restored as plaintext", "backup", "restore", dir, "box") // as in 0.4.0
+}
+
+func TestPlaintextCopyDoesNotCountAsRestored(t *testing.T) {
+	s, _ := newSignedSessions(t)
+	s.putEncrypted("file")
+	for _, bucket := range []string{"unversioned", "versioned"} {
+		dir := t.TempDir()
+		s.want(exitOK, "", "backup", "create", dir, "box")
+		restore := []string{"backup", "restore", dir, "box", "--as", bucket}
+		s.want(exitOK, "", append(restore, "--without-encryption")...)
+		s.want(exitOK, "already restored", append(restore, "--without-encryption")...)
+		s.want(exitFailure, "never overwrites", restore...)
+		for _, says := range []string{"", "already restored"} {
+			s.want(exitOK, says, "backup", "restore", dir, "box", "--as", bucket+"-encrypted")
+		}
+		s.must(s.Client.SetVersioning(t.Context(), "box", true))
+	}
+}
+
+func TestRestoreDuringAnUpgradeStoresNoPlaintextUnasked(t *testing.T) {
+	s, open := newSession(t), session{testnode.Upgraded(t)}
+	dir, _ := s.encryptedBackup()
+	open.fails(exitFailure, "missing: secret: it was encrypted", "backup", "restore", dir)
+	wantOutput(t, open.Keys("box"), "open")
+	open.fails(exitFailure, "secret", "cat", "box/secret")
+	open.ok("backup", "restore", dir, "--without-encryption")
+	wantOutput(t, open.ok("cat", "box/secret"), "secret")
+}
+
+func TestLiveBackupHasTheAttributesOfAFileThatReplacedTheListedOne(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	s.must(s.Client.SetVersioning(t.Context(), "box", true))
+	s.must(s.Client.SetObjectLock(t.Context(), "box", api.ObjectLock{}))
+	s.write("box", "file", "listed")
+	listed := s.current("box", "file")
+	var replaced atomic.Bool
+	changing := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		if strings.HasSuffix(r.URL.Path, "snapshots") {
+			r.Header.Set("Via", "1.1 proxy") // so the bucket is read file by file
+		}
+		if r.URL.Path == "/fs/inodes/"+listed.Node.ID.String() {
+			if !replaced.Swap(true) {
+				s.write("box", "file", "its successor")
+				s.Check(s.Client.ChangeVersion(t.Context(), "box", api.VersionChange{Key: "file", LegalHold: new(true)}))
+				s.Check(s.Client.DeleteVersion(t.Context(), "box", "file", listed.ID))
+			}
+			r.URL.Path = "/fs/inodes/" + (listed.Node.ID + 1<<20).String() // as when it has been collected
+		}
+		node.ServeHTTP(w, r)
+	})
+	changing.ok("backup", "create", dir, "box")
+	s.ok("backup", "restore", dir, "box", "--as", "back")
+	s.wantHistory("back", s.history("box"))
+}
+
+func TestLiveBackupKeepsAVersionThatIsChangedInPlace(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	s.must(s.Client.SetVersioning(t.Context(), "box", true))
+	s.write("box", "file", "listed")
+	listed := s.current("box", "file")
+	var changed atomic.Bool
+	changing := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		if strings.HasSuffix(r.URL.Path, "snapshots") {
+			r.Header.Set("Via", "1.1 proxy")
+		}
+		if r.URL.Path == "/fs/inodes/"+listed.Node.ID.String() && !changed.Swap(true) {
+			s.must(s.Client.SetAttributes(t.Context(), "box", "file", api.SetAttr{Size: new(int64(4))}))
+		}
+		node.ServeHTTP(w, r)
+	})
+	changing.ok("backup", "create", dir, "box")
+	s.ok("backup", "restore", dir, "box", "--as", "back")
+	if id, content := s.current("back", "file").ID, s.ok("cat", "back/file"); id != listed.ID || content != "listed" {
+		t.Errorf("the version %s has %q, want the listed %s", id, content, listed.ID)
+	}
+}
+
+func TestExtractSaysThatASnapshotHasNoVersions(t *testing.T) {
+	if _, err := exec.LookPath("python3"); err != nil {
+		t.Skip("it needs python3")
+	}
+	s, dir := newSession(t), t.TempDir()
+	s.ok("bucket", "versioning", "box", "on")
+	s.Put("box", "file", "file")
+	s.ok("backup", "create", dir, "box", "--format", "1")
+	wantOutput(t, s.Shell(dir, `python3 extract.py --versions box all 2>&1 || echo failed; python3 extract.py box current && cat all/file`),
+		"no noncurrent versions", "failed\nfile")
 }
