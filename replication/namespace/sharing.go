@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -120,6 +121,16 @@ func (s *state) leaveSuccessor(r *inodeRec, predecessor object.InodeID) {
 		s.storeInode(newer)
 	}
 	r.Next, r.Unshared = 0, unshared{}
+}
+
+// diverge charges an inode that is written for bytes that its successor does not have. A noncurrent version,
+// which a mirror builds from its successor, keeps the rest in common. The caller stores the inode.
+func (s *state) diverge(r *inodeRec, written Piece) {
+	if r.Next != 0 && IsOnlyVersion(&r.I) && formats.History.In(s.protocol) {
+		r.Unshared.add(written.From, min(written.To, r.I.Size))
+		return
+	}
+	s.leaveSuccessor(r, 0)
 }
 
 // unshare charges the version before a file for the bytes that the file is losing: those of had

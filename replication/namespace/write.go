@@ -119,7 +119,7 @@ func (s *state) written(r *inodeRec, bytes Piece) {
 	r.I.ETagValue, r.I.SHA256 = "", nil
 	delete(r.I.Xattrs, object.XattrCapability)
 	s.describeWritten(&r.I)
-	s.leaveSuccessor(r, 0)
+	s.diverge(r, bytes)
 	s.unsettled(&r.I)
 }
 

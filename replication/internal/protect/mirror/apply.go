@@ -37,6 +37,7 @@ type applier struct {
 	*Service
 	m     *record
 	base  snapshots.Inodes
+	phase uint8
 	stash string // its name in the root
 	note  func() (note, error)
 
@@ -50,8 +51,8 @@ type knownDir struct {
 	id object.InodeID
 }
 
-func (svc *Service) newApplier(ctx context.Context, m *record) *applier {
-	return &applier{Service: svc, m: m, base: snapshots.Inodes{Tree: svc.base(m)}, stash: ".bucketdb-mirror-" + m.Next.ID.String(),
+func (svc *Service) newApplier(ctx context.Context, m *record, phase uint8) *applier {
+	return &applier{Service: svc, m: m, base: snapshots.Inodes{Tree: svc.base(m)}, phase: phase, stash: ".bucketdb-mirror-" + m.Next.ID.String(),
 		dirs: map[string]*knownDir{}, note: wait.OnceValues(func() (note, error) { return svc.readNote(ctx, m) })}
 }
 
@@ -59,23 +60,27 @@ func (svc *Service) newApplier(ctx context.Context, m *record) *applier {
 var errMore = errors.New("there is more to do")
 
 // run applies operations, and reports whether they have to be sent again to be complete.
-func (a *applier) run(ctx context.Context, phase uint8, ops []op) (more bool, _ error) {
-	apply := [...]func(context.Context, *op) error{
-		phaseHold: a.hold, phaseRemove: a.remove, phasePurge: a.purge, phaseAttach: a.attach,
-		phaseFiles: a.create, phaseDirs: a.describeDir, phaseFinish: a.finish,
-	}[phase]
+func (a *applier) run(ctx context.Context, ops []op) (more bool, _ error) {
 	g, ctx := errgroup.WithContext(ctx)
-	if g.SetLimit(applyWorkers); phase == phaseAttach {
+	if g.SetLimit(applyWorkers); a.phase == phaseAttach {
 		g.SetLimit(1)
 	}
+	applied := map[string]chan struct{}{} // by key; each is closed once its operation has succeeded
 	for i := range ops {
+		o := &ops[i]
+		after, done := applied[o.follows()], make(chan struct{})
+		if isVersion(o.Key) {
+			applied[o.Key] = done
+		}
 		g.Go(func() error {
-			err := ctx.Err()
+			err := awaitClosed(ctx, after)
 			if err == nil {
-				err = apply(ctx, &ops[i])
+				err = a.apply(ctx, o)
 			}
-			if err != nil && ops[i].Key != "" {
-				return object.Errorf(object.KindOf(err), "the target cannot store %s: %w", quoteKey(ops[i].Key), err)
+			if err == nil {
+				close(done)
+			} else if o.Key != "" {
+				return object.Errorf(object.KindOf(err), "the target cannot store %s: %w", quoteKey(o.Key), err)
 			}
 			return err
 		})
@@ -84,6 +89,27 @@ func (a *applier) run(ctx context.Context, phase uint8, ops []op) (more bool, _ 
 		return false, err
 	}
 	return true, nil
+}
+
+// awaitClosed waits until a channel, which may be nil, is closed. It fails once ctx has ended.
+func awaitClosed(ctx context.Context, done chan struct{}) error {
+	if done != nil {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+func (a *applier) apply(ctx context.Context, o *op) error {
+	if o.writesFile(a.phase) {
+		return a.create(ctx, o)
+	}
+	return [...]func(context.Context, *op) error{
+		phaseHold: a.hold, phaseRemove: a.remove, phasePurge: a.purge, phaseAttach: a.attach,
+		phaseFiles: a.createDir, phaseDirs: a.describeDir, phaseFinish: a.finish,
+	}[a.phase](ctx, o)
 }
 
 // once commits a change exactly once. try must route its names again each time.
@@ -142,6 +168,11 @@ func (a *applier) dir(ctx context.Context, key string) (object.InodeID, error) {
 		return nil, err
 	})
 	return known.id, err
+}
+
+func (a *applier) createDir(ctx context.Context, o *op) error {
+	_, err := a.dir(ctx, o.Key)
+	return err
 }
 
 func (a *applier) hold(ctx context.Context, o *op) error {

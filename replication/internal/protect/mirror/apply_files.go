@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -18,12 +17,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// create applies an operation of the phase files.
+// create applies an operation that writes a file or a noncurrent version.
 func (a *applier) create(ctx context.Context, o *op) error {
-	if strings.HasSuffix(o.Key, "/") {
-		_, err := a.dir(ctx, o.Key)
-		return err
-	}
 	for _, p := range o.Pieces {
 		if sum := sha256.Sum256(p.Data); len(p.Data) > 0 && !bytes.Equal(sum[:], p.SHA256) {
 			return object.Errorf(object.KindDigest, "the %d bytes at offset %d do not have their checksum", p.Length, p.Offset)
@@ -117,12 +112,32 @@ func (a *applier) put(ctx context.Context, dir object.InodeID, name string, o *o
 	if err != nil {
 		return 0, err
 	}
+	if s.Put.Origin, err = a.predecessor(ctx, o); err != nil {
+		return 0, err
+	}
 	s.Put.Dir, s.Put.Name, s.Location = dir, name, a.locate(dir, name)
 	r, err := a.Files.Pipeline.Do(ctx, txn.Mutation{}, s)
 	if err != nil {
 		return 0, err
 	}
 	return r.Inode.ID, nil
+}
+
+// predecessor returns the file that an operation replaces by a copy, if its versions are then to be charged
+// as those of the copy, or else nil.
+func (a *applier) predecessor(ctx context.Context, o *op) (*namespace.Origin, error) {
+	if o.Open != openCopy || !a.m.Next.History {
+		return nil, nil
+	}
+	was, err := a.findInBase(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	n, err := a.Coord.GetAttr(ctx, was.ID)
+	if err != nil || n.Previous == 0 || n.Version != was.Version || n.Nlink != 1 {
+		return nil, types.IgnoreStale(err)
+	}
+	return &namespace.Origin{Inode: n.ID, Content: n.Content}, nil
 }
 
 // putStep returns the step of put, without its place.
@@ -144,9 +159,9 @@ func (a *applier) putStep(ctx context.Context, o *op, whole *piece) (s pipeline.
 		s.Body = &pipeline.Body{Data: content.Verified(bytes.NewReader(whole.Data), [sha256.Size]byte(whole.SHA256)), Size: whole.Length,
 			Limit: object.MaxFileSize, Reencryption: &encryption.Reencryption{Cipher: cipher},
 			Describe: func(*content.Received) {}} // it keeps the source's ETag
-	case o.Open == openCopy:
+	case o.Shared != "":
 		s.Body = &pipeline.Body{Share: func(ctx context.Context, dir object.InodeID) (namespace.Body, error) {
-			return a.share(ctx, o.Shared, dir, cipher)
+			return a.share(ctx, o, dir, cipher)
 		}}
 	}
 	return s, nil
@@ -168,24 +183,42 @@ func (a *applier) cipher(ctx context.Context, attr *attributes, whole *piece) (*
 	return nil, nil
 }
 
-// share stages the content of a file of the base for a new one in dir.
-func (a *applier) share(ctx context.Context, key string, dir object.InodeID, c *content.Cipher) (body namespace.Body, _ error) {
-	n, _, err := a.base.Find(ctx, key)
-	if err != nil {
-		return body, err
-	}
-	if n.Type != object.TypeRegular || n.SSE.Customer() != c.SSE().Customer() {
-		return body, badMessage("%q has no content to share", key)
-	}
-	r, err := a.base.OpenInode(ctx, n)
+// share stages the content of o.Shared for a new file in dir.
+func (a *applier) share(ctx context.Context, o *op, dir object.InodeID, c *content.Cipher) (body namespace.Body, _ error) {
+	r, err := a.openShared(ctx, o, c.SSE())
 	if err != nil {
 		return body, err
 	}
 	defer r.Close()
-	if c != nil && n.SSE == nil {
+	if c != nil && r.Inode().SSE == nil {
 		return a.Content.Reencrypt(ctx, r, dir, c)
 	}
 	return a.Content.Share(ctx, []*content.Reader{r}, dir.Partition())
+}
+
+// openShared returns a reader of o.Shared, for a new file with an encryption.
+func (a *applier) openShared(ctx context.Context, o *op, sse *object.SSE) (*content.Reader, error) {
+	find, open := a.findSuccessor, a.openLive
+	if o.Open == openCopy {
+		find, open = a.findInBase, a.base.OpenInode
+	}
+	n, err := find(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	if n.Type != object.TypeRegular || n.SSE.Customer() != sse.Customer() {
+		return nil, badMessage("%s has no content to share", quoteKey(o.Shared))
+	}
+	return open(ctx, n)
+}
+
+func (a *applier) findInBase(ctx context.Context, o *op) (*object.Inode, error) {
+	n, _, err := a.base.Find(ctx, o.Shared)
+	return n, err
+}
+
+func (a *applier) openLive(ctx context.Context, n *object.Inode) (*content.Reader, error) {
+	return a.Content.OpenInode(ctx, n.ID)
 }
 
 // write writes pieces, which do not overlap, in place.

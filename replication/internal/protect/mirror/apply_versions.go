@@ -49,33 +49,125 @@ func (a *applier) openVersion(ctx context.Context, o *op) (object.InodeID, error
 	} else if own {
 		return 0, a.extendOwnRetention(ctx, o)
 	}
-	key, suffix, _ := snapshots.SplitVersionKey(o.Key)
 	if o.Open == openAgain || o.Open == openExisting {
-		k, err := a.Versions.Find(ctx, a.m.Bucket, key, suffix)
-		if k == nil {
-			return 0, cmp.Or(err, errLacksFile())
-		}
-		return k.Inode, nil
+		return a.lookupVersion(ctx, o.Key)
 	}
 	whole, complete := o.wholeContent()
 	if !complete {
 		whole = nil
 	}
-	file, err := a.putVersion(ctx, a.m, key, suffix, func() (pipeline.Step, error) { return a.putStep(ctx, o, whole) })
+	file, err := a.newVersion(ctx, o, whole)
 	if complete || err != nil {
 		return 0, err
 	}
 	return file, a.resize(ctx, file, o)
 }
 
+// newVersion is put for a noncurrent version.
+func (a *applier) newVersion(ctx context.Context, o *op, whole *piece) (object.InodeID, error) {
+	key, suffix, _ := snapshots.SplitVersionKey(o.Key)
+	newStep := func() (pipeline.Step, error) { return a.putStep(ctx, o, whole) }
+	if o.Open != openBefore {
+		return a.putVersion(ctx, a.m, key, suffix, newStep)
+	}
+	s, err := newStep()
+	if err != nil {
+		return 0, err
+	}
+	node := s.Put.Node
+	r, err := a.openShared(ctx, o, node.SSE)
+	if err != nil {
+		return 0, err
+	}
+	defer r.Close()
+	if node.SSE != nil && r.Inode().SSE == nil { // encrypting it leaves no bytes in common
+		return a.putVersion(ctx, a.m, key, suffix, newStep)
+	}
+	node.VersionLinks = versionLinks(suffix)
+	return a.replaceVersion(ctx, a.m, key, suffix, r.Inode().ID.Partition(), func(at *paths.Location) (object.InodeID, error) {
+		if _, err := a.Versions.PutBefore(ctx, at, node, r); err != nil {
+			return 0, err
+		}
+		return a.lookup(ctx, at.Dir, at.Name)
+	})
+}
+
+// findSuccessor returns the Shared of an operation with openBefore, as the bucket has it now.
+func (a *applier) findSuccessor(ctx context.Context, o *op) (*object.Inode, error) {
+	id, err := a.successorID(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	n, err := a.Coord.GetAttr(ctx, id)
+	if err == nil && n.ETag() != o.SharedETag {
+		return nil, object.Errorf(object.KindCorrupt, "it has other content as %s than the source: compare both with \"bucketdb mirror verify\"", quoteKey(o.Shared))
+	}
+	return n, err
+}
+
+func (a *applier) successorID(ctx context.Context, o *op) (object.InodeID, error) {
+	switch {
+	case a.phase == phaseHold:
+		n, err := a.findInBase(ctx, o)
+		if err != nil {
+			return 0, err
+		}
+		return n.ID, nil
+	case isVersion(o.Shared):
+		return a.lookupVersion(ctx, o.Shared)
+	}
+	dir, name, err := a.parent(ctx, o.Shared)
+	if err != nil {
+		return 0, err
+	}
+	return a.lookup(ctx, dir, name)
+}
+
+func (a *applier) lookupVersion(ctx context.Context, hidden string) (object.InodeID, error) {
+	key, suffix, _ := snapshots.SplitVersionKey(hidden)
+	k, err := a.Versions.Find(ctx, a.m.Bucket, key, suffix)
+	if k == nil {
+		return 0, cmp.Or(err, errLacksFile())
+	}
+	return k.Inode, nil
+}
+
+// versionLinks returns the VersionLinks of the version with a suffix. A delete marker has none.
+func versionLinks(suffix string) uint32 {
+	if _, kind, _ := versions.ParseName(suffix); (&versions.Noncurrent{Kind: kind}).IsMarker() {
+		return 0
+	}
+	return 1
+}
+
 // putVersion stores the file of a step as a noncurrent version, in place of any with that suffix. It calls
 // newStep for each attempt.
-func (svc *Service) putVersion(ctx context.Context, m *record, key, suffix string, newStep func() (pipeline.Step, error)) (file object.InodeID, _ error) {
+func (svc *Service) putVersion(ctx context.Context, m *record, key, suffix string, newStep func() (pipeline.Step, error)) (object.InodeID, error) {
+	return svc.replaceVersion(ctx, m, key, suffix, svc.Coord.RandomPartition(), func(at *paths.Location) (object.InodeID, error) {
+		s, err := newStep()
+		if err != nil {
+			return 0, err
+		}
+		s.Put.Node.VersionLinks = versionLinks(suffix)
+		s.Put.Dir, s.Put.Name, s.Put.Exclusive, s.Location = at.Dir, at.Name, true, at
+		r, err := svc.Files.Pipeline.Do(ctx, txn.Mutation{InVersions: true}, s)
+		if err != nil {
+			return 0, err
+		}
+		return r.Inode.ID, nil
+	})
+}
+
+// replaceVersion frees the name of a noncurrent version, and has store create it there. Directories that it
+// needs are made in a partition.
+func (svc *Service) replaceVersion(
+	ctx context.Context, m *record, key, suffix string, part object.PartitionID, store func(*paths.Location) (object.InodeID, error),
+) (file object.InodeID, _ error) {
 	err := svc.Coord.Retry(ctx, func() error {
 		if err := svc.dropVersion(ctx, m, key, suffix); err != nil {
 			return err
 		}
-		of := &paths.Location{Bucket: m.Bucket, Key: key, Dir: object.NewInodeID(svc.Coord.RandomPartition(), 0, 0)}
+		of := &paths.Location{Bucket: m.Bucket, Key: key, Dir: object.NewInodeID(part, 0, 0)}
 		if err := svc.Versions.MakeDirs(ctx, of, 0, false); err != nil {
 			return err
 		}
@@ -83,22 +175,10 @@ func (svc *Service) putVersion(ctx context.Context, m *record, key, suffix strin
 		if err != nil || !at.Found() {
 			return cmp.Or(err, versions.ErrChanged())
 		}
-		s, err := newStep()
-		if err != nil {
-			return err
-		}
-		_, kind, _ := versions.ParseName(suffix)
-		if k := (versions.Noncurrent{Kind: kind}); !k.IsMarker() {
-			s.Put.Node.VersionLinks = 1
-		}
-		s.Put.Dir, s.Put.Name, s.Put.Exclusive, s.Location = at.Dir, at.Name, true, &at
-		r, err := svc.Files.Pipeline.Do(ctx, txn.Mutation{InVersions: true}, s)
+		file, err = store(&at)
 		switch object.KindOf(err) {
 		case object.KindStale, object.KindNotFound: // the directory went with another version, which was its last
 			return txn.Again(err)
-		}
-		if err == nil {
-			file = r.Inode.ID
 		}
 		return err
 	})

@@ -54,8 +54,10 @@ func (t *transfer) compareVersions(ctx context.Context) (err error) {
 // versionChange is a pair of noncurrent versions under their hidden key.
 type versionChange struct {
 	snapshots.Pair
-	// file is what the base has under the visible key, or nil. A new version usually has its content.
+	// file is what the base has under the visible key, or nil.
 	file *object.Inode
+	// newer is the file or version that comes before it in the point's listing of its key.
+	newer successor
 }
 
 // eachVersion calls fn, in order, for the noncurrent versions of the changed keys, from a hidden key on.
@@ -69,8 +71,12 @@ func (t *transfer) eachVersion(ctx context.Context, from string, fn func(version
 		if err != nil {
 			return err
 		}
+		newer := successor{k.Key, k.New}
 		for p, err := range k.Shown(ctx) {
-			c := versionChange{snapshots.Pair{Key: snapshots.VersionKey(k.Key, p.Suffix), Old: inodeOf(p.Old), New: inodeOf(p.New)}, k.Old}
+			c := versionChange{snapshots.Pair{Key: snapshots.VersionKey(k.Key, p.Suffix), Old: inodeOf(p.Old), New: inodeOf(p.New)}, k.Old, newer}
+			if c.New != nil && c.New.Blocks > 0 {
+				newer = successor{c.Key, c.New}
+			}
 			switch c.OldKey = c.Key; {
 			case err != nil || c.Key < from:
 			case p.New != nil && c.New == nil:
@@ -101,6 +107,9 @@ func (t *transfer) surveyVersions(ctx context.Context) error {
 			t.removes, t.growth = true, t.growth.Minus(usageOf(c.Old))
 		}
 		t.hasEncrypted = t.hasEncrypted || hasClusterKey(c.New)
+		if t.noteSuccessor(c.Pair); c.New != nil && c.newer.file != nil && c.newer.file.Previous == c.New.ID {
+			delete(t.successors, c.New.ID)
+		}
 		return nil
 	})
 }
@@ -114,7 +123,8 @@ func (t *transfer) removeVersions(ctx context.Context, out *transmitter, from po
 	})
 }
 
-// sendVersions sends the noncurrent versions that are new or have changed, and those that the target lacks.
+// sendVersions sends the noncurrent versions that are new or have changed, and those that the target lacks,
+// but for those of saveFiles.
 func (t *transfer) sendVersions(ctx context.Context, out *transmitter, from position) error {
 	var batch []versionChange
 	bytes := 0
@@ -127,7 +137,7 @@ func (t *transfer) sendVersions(ctx context.Context, out *transmitter, from posi
 		return err
 	}
 	err := t.eachVersion(ctx, from.Key, func(c versionChange) error {
-		if c.New == nil {
+		if c.New == nil || c.savesFile() {
 			return nil
 		}
 		if batch, bytes = append(batch, c), bytes+len(c.Key); len(batch) < batchOps && bytes < maxPartBytes {
@@ -162,23 +172,16 @@ func (t *transfer) forgetLacking(ctx context.Context, batch []versionChange) err
 	return err
 }
 
-func (t *transfer) sendVersion(ctx context.Context, out *transmitter, c versionChange, from position) (err error) {
+func (t *transfer) sendVersion(ctx context.Context, out *transmitter, c versionChange, from position) error {
 	if snapshots.SameInHistory(c.Old, c.New) && (!t.resendsLocks || c.New.Retain == nil) {
 		return nil
 	}
-	o, base := t.newFile(c.Key, c.New), c.Old
-	switch key, _, _ := snapshots.SplitVersionKey(c.Key); {
-	case c.Old != nil && c.Old.ID == c.New.ID && c.Old.Size == c.New.Size:
-		o.Open = openExisting
-	case c.Old != nil:
-		base, err = t.share(ctx, &o, c.Key, c.Old, c.New)
-	default:
-		base, err = t.share(ctx, &o, key, c.file, c.New)
-	}
+	o := t.newFile(c.Key, c.New)
+	begins, err := t.versionOpening(ctx, &o, c)
 	if err != nil {
 		return err
 	}
-	return t.resumeFile(ctx, out, o, base, c.New, from)
+	return t.resumeFile(ctx, out, o, begins, c.New, from)
 }
 
 // hasClusterKey reports whether a file, which may be nil, is encrypted with a key that its cluster has.

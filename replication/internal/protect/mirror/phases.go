@@ -36,6 +36,9 @@ func (t *transfer) sendPhases(ctx context.Context, generation uint64, from posit
 }
 
 func (t *transfer) hold(ctx context.Context, out *transmitter, from position) error {
+	if err := t.saveFiles(ctx, out, from); err != nil {
+		return err
+	}
 	byKey := func(a, b object.InodeID) int { return cmp.Compare(t.held[a], t.held[b]) }
 	for _, id := range slices.SortedFunc(maps.Keys(t.held), byKey) {
 		if key := t.held[id]; key >= from.Key {
@@ -83,9 +86,6 @@ func (t *transfer) attach(ctx context.Context, out *transmitter, from position) 
 }
 
 func (t *transfer) files(ctx context.Context, out *transmitter, from position) error {
-	if err := t.sendVersions(ctx, out, from); err != nil {
-		return err
-	}
 	sent := map[object.InodeID]bool{}
 	return t.each(ctx, from.Key, func(p snapshots.Pair) error {
 		switch n := p.New; {
@@ -103,12 +103,12 @@ func (t *transfer) files(ctx context.Context, out *transmitter, from position) e
 		case p.New.Names() > 1 && len(sent) < maxSentLinks:
 			sent[p.New.ID] = true
 		}
-		return t.resumeFile(ctx, out, o, base, p.New, from)
+		return t.resumeFile(ctx, out, o, t.inBase(base), p.New, from)
 	})
 }
 
 // resumeFile is file for all that a transfer which resumes at a position has yet to send.
-func (t *transfer) resumeFile(ctx context.Context, out *transmitter, o op, base, n *object.Inode, from position) error {
+func (t *transfer) resumeFile(ctx context.Context, out *transmitter, o op, base model, n *object.Inode, from position) error {
 	if o.Key != from.Key || from.Offset == 0 {
 		return t.file(ctx, out, o, base, n, 0)
 	}
@@ -129,18 +129,23 @@ func (t *transfer) share(ctx context.Context, o *op, key string, old, n *object.
 	if old == nil || min(old.Blocks, n.Blocks) < minShared || old.SSE.Customer() && (t.resendsCustomerKeys || old.ID != n.ID) || n.SSE.Customer() != old.SSE.Customer() {
 		return nil, nil
 	}
+	if shares, err := t.haveBytesInCommon(ctx, t.inBase(old), n); !shares || err != nil {
+		return nil, err
+	}
+	o.Open, o.Shared = openCopy, key
+	return old, nil
+}
+
+// haveBytesInCommon reports whether some data of n need not be sent to a file that begins with a model.
+func (t *transfer) haveBytesInCommon(ctx context.Context, m model, n *object.Inode) (bool, error) {
 	differing := int64(0)
-	err := t.differences(ctx, old, n, 0, func(d content.Difference) error {
+	err := t.differences(ctx, m, n, 0, func(d content.Difference) error {
 		if !d.Hole {
 			differing += d.Length
 		}
 		return nil
 	})
-	if differing >= n.Blocks {
-		return nil, err
-	}
-	o.Open, o.Shared = openCopy, key
-	return old, err
+	return differing < n.Blocks, err
 }
 
 // opening returns the operation that opens a file at the target, and the file of the base whose content
@@ -165,8 +170,18 @@ func (t *transfer) opening(ctx context.Context, p snapshots.Pair) (o op, base *o
 	return o, base, nil
 }
 
-// differences is content.EachDifference for a file of the base, which may be nil, and one of the point.
-func (t *transfer) differences(ctx context.Context, base, n *object.Inode, from int64, fn func(content.Difference) error) error {
+// model is the file whose content another begins with at the target, and the snapshot that has it. The zero
+// value is one hole.
+type model struct {
+	file *object.Inode
+	in   *snapshots.Tree
+}
+
+func (t *transfer) inBase(n *object.Inode) model { return model{n, t.old} }
+
+// differences is content.EachDifference for a model, and a file of the point.
+func (t *transfer) differences(ctx context.Context, m model, n *object.Inode, from int64, fn func(content.Difference) error) error {
+	base := m.file
 	switch {
 	case n.Type != object.TypeRegular || from >= n.Size, base != nil && base.ID == n.ID && base.Version == n.Version:
 		return nil
@@ -178,7 +193,7 @@ func (t *transfer) differences(ctx context.Context, base, n *object.Inode, from 
 	var old *content.Reader
 	now, err := snapshots.Inodes{Tree: t.new}.OpenInode(ctx, n)
 	if err == nil && base != nil {
-		old, err = snapshots.Inodes{Tree: t.old}.OpenInode(ctx, base)
+		old, err = snapshots.Inodes{Tree: m.in}.OpenInode(ctx, base)
 	}
 	if err != nil {
 		return err
@@ -188,7 +203,7 @@ func (t *transfer) differences(ctx context.Context, base, n *object.Inode, from 
 
 // file sends a file's changes from an offset on. If one operation takes them all, it shares a request
 // with others. Otherwise the parts travel in parallel, after the file was opened, and before it is finished.
-func (t *transfer) file(ctx context.Context, out *transmitter, first op, base, n *object.Inode, from int64) error {
+func (t *transfer) file(ctx context.Context, out *transmitter, first op, base model, n *object.Inode, from int64) error {
 	var opened *job
 	var parts []*job
 	part := item{file: n, op: op{Key: first.Key}}
@@ -234,6 +249,9 @@ func (t *transfer) file(ctx context.Context, out *transmitter, first op, base, n
 }
 
 func (t *transfer) dirs(ctx context.Context, out *transmitter, from position) error {
+	if err := t.sendVersions(ctx, out, from); err != nil {
+		return err
+	}
 	return t.each(ctx, from.Key, func(p snapshots.Pair) error {
 		if p.New == nil || !p.New.IsDir() {
 			return nil

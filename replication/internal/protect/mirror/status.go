@@ -120,7 +120,7 @@ func (svc *Service) describeNow(ctx context.Context, m *record) (out api.Mirror,
 func customerKeySnapshot(v *namespace.View, m *record) (string, error) {
 	list, err := v.Snapshots(m.Bucket)
 	for _, rec := range slices.Backward(list) {
-		if strings.HasPrefix(rec.Name, customerKeyPrefix) {
+		if strings.HasPrefix(rec.Name, customerKeyPrefix) && !rec.Backup {
 			return rec.Name, err
 		}
 	}

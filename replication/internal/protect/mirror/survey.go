@@ -43,7 +43,9 @@ type transfer struct {
 	// held has the base's keys of the inodes that have a new name.
 	held map[object.InodeID]string
 	// crowded has the held files that would have too many links with both their old and their new names.
-	crowded                        map[object.InodeID]bool
+	crowded map[object.InodeID]bool
+	// successors has, by a version's inode, the file that it shares bytes with under another key.
+	successors                     map[object.InodeID]successor
 	removes, renames, hasEncrypted bool
 	growth                         namespace.Usage
 	leftOut                        namespace.MirrorLeftOut
@@ -70,7 +72,7 @@ func (t *transfer) survey(ctx context.Context) (err error) {
 	retained := t.m.Base.Retained
 	t.held, t.leftOut = map[object.InodeID]string{}, t.m.Base.LeftOut
 	moved, linked := map[object.InodeID]*namespace.HintedInode{}, map[object.InodeID]bool{}
-	t.crowded = map[object.InodeID]bool{}
+	t.crowded, t.successors = map[object.InodeID]bool{}, map[object.InodeID]successor{}
 	gained := map[object.InodeID]newNames{}
 	err = t.diff.Walk(ctx, "", func(p snapshots.Pair) error {
 		t.countLeftOut(p.Key, p.Old, -1)
@@ -90,6 +92,7 @@ func (t *transfer) survey(ctx context.Context) (err error) {
 		}
 		t.removes = t.removes || p.New == nil
 		t.countGrowth(p, linked)
+		t.noteSuccessor(p)
 		if n := p.New; n == nil || n.IsDir() || p.Old != nil && p.Old.ID == n.ID || n.Names() == 1 && len(moved) >= maxHeldFiles ||
 			n.SSE.Customer() && t.resendsCustomerKeys {
 			return nil

@@ -261,7 +261,7 @@ func (svc *Service) apply(ctx context.Context, m *record, req *applyRequest, res
 		return err
 	}
 	switch req.Done.Phase {
-	case phaseAttach, phaseFiles, phaseDirs:
+	case phaseHold, phaseAttach, phaseFiles, phaseDirs:
 		if err := svc.checkInTransit(ctx, m); err != nil {
 			return err
 		}
@@ -279,7 +279,7 @@ func (svc *Service) apply(ctx context.Context, m *record, req *applyRequest, res
 		}
 	}
 	ctx = txn.WithGeneration(ctx, m.Generation)
-	resp.More, err = svc.newApplier(ctx, m).run(ctx, req.Done.Phase, req.Ops)
+	resp.More, err = svc.newApplier(ctx, m, req.Done.Phase).run(ctx, req.Ops)
 	return err
 }
 

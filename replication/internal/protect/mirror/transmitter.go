@@ -23,6 +23,8 @@ const (
 	maxPartBytes = 2 << 20
 	// batchOps is how many operations share a request.
 	batchOps = 256
+	// batchFollowers is how many of them may wait for each other, so that the request is answered in time.
+	batchFollowers = 32
 	// checkpointEvery is how often both sides store how far a transfer is.
 	checkpointEvery = 2 * time.Second
 )
@@ -97,6 +99,9 @@ func (p *transmitter) add(ctx context.Context, key string, it item) error {
 // addAt is add for an operation that must wait for some requests.
 func (p *transmitter) addAt(ctx context.Context, at position, it item, after ...*job) error {
 	size := it.data + int64(len(it.Key)+len(it.Shared)+it.Attr.bytes()+64*len(it.Pieces))
+	if it.follows() != "" {
+		size = max(size, p.partBytes/batchFollowers)
+	}
 	if j := p.open; j != nil && (len(j.items) == simhook.Size(simhook.MirrorOperations, batchOps) || j.bytes+size > p.partBytes) {
 		if err := p.flush(ctx); err != nil {
 			return err
@@ -105,7 +110,22 @@ func (p *transmitter) addAt(ctx context.Context, at position, it item, after ...
 	if p.open == nil {
 		p.open = &job{at: at, done: make(chan struct{})}
 	}
+	if key := it.follows(); key != "" && key < p.open.at.Key { // the target orders those of one request
+		after = append(after, p.finishing(key)...)
+	}
 	p.open.items, p.open.bytes, p.open.after = append(p.open.items, it), p.open.bytes+size, append(p.open.after, after...)
+	return nil
+}
+
+// finishing returns the started request with the last operation on a key, unless that has succeeded.
+func (p *transmitter) finishing(key string) []*job {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, j := range slices.Backward(p.jobs) {
+		if j.at.Key <= key {
+			return []*job{j}
+		}
+	}
 	return nil
 }
 
@@ -151,10 +171,8 @@ func (p *transmitter) close(failed error) error {
 
 func (p *transmitter) run(ctx context.Context, j *job) error {
 	for _, earlier := range j.after {
-		select {
-		case <-earlier.done:
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := awaitClosed(ctx, earlier.done); err != nil {
+			return err
 		}
 	}
 	simhook.Stall(ctx, simhook.StallMirror, time.Second)

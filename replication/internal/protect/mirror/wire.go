@@ -67,7 +67,7 @@ const (
 	phasePurge
 	phaseAttach
 	phaseFiles
-	phaseDirs
+	phaseDirs // and, before them, the noncurrent versions
 	phaseFinish
 )
 
@@ -134,12 +134,14 @@ type op struct {
 
 	// These are for a file. An operation opens it, writes Pieces, and with Finish sets Attr.
 	Open   openMode `cbor:"4,keyasint,omitempty"`
-	Shared string   `cbor:"5,keyasint,omitempty"` // for openCopy: a key in the base
+	Shared string   `cbor:"5,keyasint,omitempty"` // for openCopy a key in the base, and for openBefore one as Key is
 	Pieces []piece  `cbor:"6,keyasint,omitempty"`
 	Finish bool     `cbor:"7,keyasint,omitempty"`
 
 	// Everything makes a purge empty the whole bucket. Only a target that takes offers knows it.
 	Everything bool `cbor:"8,keyasint,omitempty"`
+	// SharedETag is, for openBefore, the ETag of Shared.
+	SharedETag string `cbor:"9,keyasint,omitempty"`
 }
 
 // openMode says where an operation finds its file. All but openAgain give it the size in Attr.
@@ -152,7 +154,24 @@ const (
 	openCopy                     // a new inode with the content of Shared
 	openHeld                     // a link to the entry in the stash
 	openLinked                   // the same, which is created if necessary
+	openBefore                   // a new version with the content of Shared, which is its successor
 )
+
+// follows returns the key of the version that must be complete before an operation, or "".
+func (o *op) follows() string {
+	if o.Open == openBefore && isVersion(o.Shared) {
+		return o.Shared
+	}
+	return ""
+}
+
+// writesFile reports whether an operation of a phase opens a file or a noncurrent version.
+func (o *op) writesFile(phase uint8) bool {
+	if isVersion(o.Key) {
+		return phase == phaseHold || phase == phaseDirs
+	}
+	return phase == phaseFiles && !strings.HasSuffix(o.Key, "/")
+}
 
 // piece is a range of a file. Without Data it is a hole.
 type piece struct {
@@ -249,15 +268,18 @@ const (
 // anybody's who has its credentials.
 func (o *op) check(phase uint8) error {
 	isDir := o.Key == "" || strings.HasSuffix(o.Key, "/")
-	needsAttr := phase >= phaseDirs || phase == phaseFiles && !isDir && (o.Open != openAgain || o.Finish)
+	needsAttr := phase >= phaseDirs
+	if o.writesFile(phase) {
+		needsAttr = o.Open != openAgain || o.Finish
+	}
 	switch {
 	case phase > phaseFinish || (o.Key == "") != (phase == phasePurge || phase == phaseFinish):
 		return badMessage("an operation has no place in phase %d", phase)
-	case isVersionKey(o.Key) && (phase != phaseRemove && phase != phaseFiles || o.Open > openCopy || o.Attr != nil && o.Attr.Version == nil):
+	case isVersionKey(o.Key) && (phase != phaseRemove && !o.writesFile(phase) || o.Open == openHeld || o.Open == openLinked || o.Attr != nil && o.Attr.Version == nil):
 		return badMessage("the operation on %s is none for a version", quoteKey(o.Key))
-	case !isValidKey(o.Key) || !isValidKey(o.Shared) || strings.HasSuffix(o.Shared, "/") || (o.Shared != "") != (o.Open == openCopy):
+	case !isValidKey(o.Key) || !isValidKey(o.Shared) || strings.HasSuffix(o.Shared, "/") || (o.Shared != "") != (o.Open == openCopy || o.Open == openBefore):
 		return badMessage("an operation has an invalid key")
-	case o.Open > openLinked || len(o.Pieces) > maxPieces || isDir && len(o.Pieces) > 0 || phase == phaseAttach && !isDir:
+	case o.Open > openBefore || o.Open == openBefore && !isVersion(o.Key) || len(o.Pieces) > maxPieces || isDir && len(o.Pieces) > 0 || phase == phaseAttach && !isDir:
 		return badMessage("the operation on %q is invalid", o.Key)
 	case o.Attr == nil && needsAttr, o.Attr != nil && !o.Attr.isValid(isDir):
 		return badMessage("the attributes of %q are invalid", o.Key)

@@ -36,8 +36,8 @@ func FuzzRequest(f *testing.F) {
 			if o.check(req.Apply.Done.Phase) != nil {
 				continue
 			}
-			isFile := req.Apply.Done.Phase == phaseFiles && !strings.HasSuffix(o.Key, "/")
-			if strings.Contains(o.Key, "\x00") || isFile && o.Open != openAgain && o.Attr == nil {
+			isFile := o.writesFile(req.Apply.Done.Phase)
+			if strings.Contains(o.Key, "\x00") && !isVersionKey(o.Key) || isFile && o.Open != openAgain && o.Attr == nil {
 				t.Fatalf("the check has passed %+v", o)
 			}
 			if !isFile {

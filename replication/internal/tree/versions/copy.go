@@ -93,6 +93,13 @@ func (vs *Store) PutCopy(ctx context.Context, at *paths.Location, suffix string,
 		return vs.putShared(ctx, at, node, r)
 	}
 	node.Modified, node.ETagValue = src.LastModified(), src.ETag()
+	return vs.PutBefore(ctx, at, node, r)
+}
+
+// PutBefore stores a node with the content of a file under a free name in a version directory, as the version
+// before that file.
+func (vs *Store) PutBefore(ctx context.Context, at *paths.Location, node object.Inode, r *content.Reader) (*namespace.Result, error) {
+	src := r.Inode()
 	if err := vs.Dentries.Inherit(ctx, &node, at.Dir); err != nil {
 		return nil, err
 	}

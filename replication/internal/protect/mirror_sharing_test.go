@@ -1,0 +1,115 @@
+package protect_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
+	"github.com/skshohagmiah/bucketdb/replication"
+	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
+)
+
+// edit writes into a file of the root as a mount does, which has it saved as a version first.
+func (s *site) edit(key string, off int64, data []byte) {
+	s.t.Helper()
+	Must(s.t, s.node().Snap(s.t.Context(), s.inode(key), s.inode(""), key))
+	s.write(key, off, data)
+}
+
+// appendTo makes some versions of a file, each longer than the last.
+func (s *site) appendTo(key string, times int) {
+	s.t.Helper()
+	for range times {
+		n, err := s.node().Resolve(s.t.Context(), bucket, key)
+		Must(s.t, err)
+		s.edit(key, n.Size, testrand.Bytes(uint64(n.Size), 100))
+	}
+}
+
+func (s *site) charged() int64 {
+	s.t.Helper()
+	b, err := s.node().Bucket(s.t.Context(), bucket)
+	Must(s.t, err)
+	u, err := s.node().BucketUsage(s.t.Context(), b)
+	Must(s.t, err)
+	return u.Bytes
+}
+
+func TestVersionsShareTheirBytesAtTheTarget(t *testing.T) {
+	const size = 500 << 10
+	for name, c := range map[string]struct {
+		change func(s *site)
+		more   int64 // than the source is charged for
+	}{
+		"one append":   {change: func(s *site) { s.appendTo("log", 1) }},
+		"many appends": {change: func(s *site) { s.appendTo("log", 40) }},
+		"a small file": {change: func(s *site) { s.appendTo("small", 3) }},
+		"an overwrite": {change: func(s *site) { s.edit("log", 5000, testrand.Bytes(2, 1000)) }},
+		"overwrites": {more: 2 * 1000, change: func(s *site) {
+			for i := range 3 {
+				s.edit("log", int64(i)*50_000, testrand.Bytes(2, 1000))
+			}
+		}},
+		"a deletion": {change: func(s *site) { s.remove("log") }},
+		"a rename":   {change: func(s *site) { s.rename("log", "log.1") }},
+		"new metadata": {change: func(s *site) {
+			Must(s.t, second(s.node().Copy(s.t.Context(), bucket, "log", bucket, "log", replication.CopyOptions{Replace: true, ContentType: "text/x"})))
+		}},
+	} {
+		for _, point := range []string{"first", "later"} {
+			SimulateCase(t, fmt.Sprint(name, " in a ", point, " point"), func(t *testing.T) {
+				source, target := newPair(t, single)
+				source.setVersioning(true)
+				source.put("log", testrand.Bytes(1, size))
+				source.put("small", testrand.Bytes(1, 1000))
+				source.appendTo("log", 2)
+				more, most := int64(0), int64(size+size/10)
+				if point == "later" {
+					source.addMirror()
+					source.awaitSent()
+					more, most = c.more, size/10
+				}
+				target.link.bytes.Store(0)
+				if target.link.whileClosed(func() { c.change(source) }); point == "first" {
+					source.addMirror()
+				}
+				source.awaitSent()
+				if sent := target.link.bytes.Load(); sent > most {
+					t.Errorf("%d bytes were sent", sent)
+				}
+				source.sendsHistoryTo(target)
+				if got, want := target.charged(), source.charged()+more; got != want || want > size+size/10 {
+					t.Errorf("the target is charged for %d bytes, want %d", got, want)
+				}
+			})
+		}
+	}
+}
+
+// The point stops at each of its messages in turn, and a site crashes.
+func TestVersionsThatShareBytesArriveAfterACrash(t *testing.T) {
+	for at := int64(3); at <= 14; at++ {
+		SimulateCase(t, int(at), func(t *testing.T) {
+			source, target := newPair(t, single)
+			source.setVersioning(true)
+			source.put("db", testrand.Bytes(1, 4<<20))
+			source.put("log", testrand.Bytes(2, 1000))
+			source.addMirror()
+			source.awaitSent()
+			var trap *trap
+			target.link.whileClosed(func() {
+				source.write("db", 100, testrand.Bytes(3, 3<<20)) // the point had a version that was still being written
+				source.edit("db", 0, testrand.Bytes(4, 10))
+				source.edit("db", 200, testrand.Bytes(5, 3<<20))
+				source.appendTo("db", 2)
+				source.appendTo("log", 40)
+				trap = target.link.stopAt(at)
+			})
+			trap.await(t, time.Second)
+			[]*site{source, target}[at%2].crash()
+			close(trap.release)
+			source.sendsHistoryTo(target)
+		})
+	}
+}
