@@ -2,6 +2,7 @@ package protect_test
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -84,6 +85,68 @@ func TestVersionsShareTheirBytesAtTheTarget(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// editAtRandom changes a few files of the root, mostly in place. The bucket's state refuses some changes.
+func (c changer) editAtRandom(s *site, count int) {
+	ctx, n := s.t.Context(), s.node()
+	for range count {
+		key, other := c.pick("a", "b", "c"), c.pick("a", "b", "c")
+		file, err := n.Resolve(ctx, bucket, key)
+		switch choice := c.IntN(12); {
+		case err != nil || choice == 0:
+			s.put(key, c.data())
+		case choice == 1:
+			s.remove(key)
+		case choice == 2:
+			_ = n.RenameObject(ctx, bucket, key, bucket, other, replication.RenameFlags{})
+		case choice == 3:
+			_ = n.LinkObject(ctx, bucket, key, bucket, other)
+		case choice == 4:
+			_, _ = n.Copy(ctx, bucket, key, bucket, key, replication.CopyOptions{Replace: true})
+		default:
+			if choice > 5 { // otherwise a program has had it open
+				Must(s.t, n.Snap(ctx, file.ID, s.inode(""), key))
+			}
+			Must(s.t, c.changeInPlace(ctx, n, file, c.data()))
+		}
+	}
+}
+
+// purge deletes every version for good.
+func (s *site) purge() {
+	s.t.Helper()
+	for {
+		page, err := s.node().Versions(s.t.Context(), bucket, replication.VersionOptions{})
+		if Must(s.t, err); len(page.Versions) == 0 {
+			return
+		}
+		oldest := page.Versions[len(page.Versions)-1]
+		Must(s.t, second(s.node().DeleteVersion(s.t.Context(), bucket, oldest.Key, oldest.ID)))
+	}
+}
+
+func TestRandomVersionsThatShareBytesArriveBothWays(t *testing.T) {
+	for seed := range uint64(4) {
+		SimulateCase(t, int(seed), func(t *testing.T) {
+			source, target := newPair(t, single)
+			c := changer{rand.New(rand.NewPCG(seed, 87))}
+			source.setVersioning(true)
+			c.editAtRandom(source, 10)
+			source.addMirror()
+			for round := range 6 {
+				target.link.whileClosed(func() { c.editAtRandom(source, 10) })
+				if source.sendsHistoryTo(target); round == 2 {
+					source.switchTo(target)
+					source, target = target, source
+				}
+			}
+			source.purge()
+			if source.sendsHistoryTo(target); target.charged() != 0 {
+				t.Errorf("a target without versions is charged for %d bytes", target.charged())
+			}
+		})
 	}
 }
 
