@@ -2,9 +2,11 @@ package integration
 
 import (
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -20,13 +22,14 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// startMinIO starts a MinIO that can encrypt.
-func startMinIO(t *testing.T) importSide {
+// startMinIO starts a MinIO that can encrypt, with some more environment variables.
+func startMinIO(t *testing.T, env ...string) importSide {
 	need.Command(t, "minio", "mcli")
 	address, dir, root := addresses(t, 1)[0], t.TempDir(), api.Credentials{AccessKey: "minioroot", SecretKey: "minioroot-secret"}
 	cmd := exec.CommandContext(t.Context(), "minio", "server", "--quiet", "--address", address, filepath.Join(dir, "data"))
 	cmd.Env = []string{"HOME=" + dir, "MINIO_UPDATE=off", "MINIO_BROWSER=off", "MINIO_ROOT_USER=" + root.AccessKey, "MINIO_ROOT_PASSWORD=" + root.SecretKey,
 		"MINIO_KMS_SECRET_KEY=key:" + base64.StdEncoding.EncodeToString(make([]byte, 32))}
+	cmd.Env = append(cmd.Env, env...)
 	check(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the context has killed it
 	check(t, harness.Poll(t.Context(), time.Minute, func() error {
@@ -148,4 +151,44 @@ func TestEcosystemMinIOUsersKeepTheirAccess(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestEcosystemMinIOWebhookArrivesTurnedOff(t *testing.T) {
+	came := make(chan string, 100)
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var event struct{ EventName, Key string }
+		if json.NewDecoder(r.Body).Decode(&event) == nil {
+			came <- fmt.Sprintln(r.URL, r.Header.Get("Authorization"), event)
+		}
+	}))
+	t.Cleanup(receiver.Close)
+	receives := func(key string) {
+		t.Helper()
+		select {
+		case got := <-came:
+			wantSame(t, "the next request", got, "/hook?a=1 Bearer sesame {s3:ObjectCreated:Put photos/"+key+"}\n")
+		case <-time.After(time.Minute):
+			t.Fatal("no event has come for", key)
+		}
+	}
+	there := startMinIO(t, "MINIO_NOTIFY_WEBHOOK_ENABLE_APP=on", "MINIO_NOTIFY_WEBHOOK_ENDPOINT_APP="+receiver.URL+"/hook?a=1", "MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN_APP=sesame")
+	here, dir := startImportSide(t), t.TempDir()
+	sh(t, dir, `export MC_CONFIG_DIR=$PWD/mc MC_UPDATE=off MC_HOST_m=$1
+		mc() { (exec -a mc mcli "$@"); }
+		mc mb m/photos
+		mc event add m/photos arn:minio:sqs::APP:webhook --event put --prefix in/
+		mc admin config export m >exported
+		mc admin config get m notify_webhook >redacted`, fmt.Sprintf("http://%s:%s@%s", there.root.AccessKey, there.root.SecretKey, there.address))
+	there.put("photos", "in/first", "at MinIO", nil)
+	receives("in/first")
+
+	here.imports(there, 1, "give --minio-config", "--all")
+	here.imports(there, 1, "without their token", "--all", "--minio-config", filepath.Join(dir, "redacted"))
+	here.imports(there, 0, "'bucketdb bucket webhook photos --on'", "--all", "--minio-config", filepath.Join(dir, "exported"))
+	here.put("photos", "in/second", "while it is off", nil)
+	cli(t, here.node, "bucket", "webhook", "photos", "--on")
+	here.imports(there, 0, "", "--all", "--minio-config", filepath.Join(dir, "exported"))
+	here.put("photos", "outside", "the filter", nil)
+	here.put("photos", "in/third", "after it is turned on", nil)
+	receives("in/third")
 }

@@ -76,6 +76,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "site", write: writeSite, verify: verifySite, tryEarly: acceptSite, needs: formats.Sites},
 		{name: "disabled-user", write: writeDisabledUser, verify: verifyDisabledUser, tryEarly: disableUser, needs: formats.Standby},
 		{name: "imported-version", write: writeImportedVersion, verify: verifyImportedVersion, tryEarly: importVersion, needs: formats.History},
+		{name: "webhook-off", write: writeWebhookOff, verify: verifyWebhookOff, tryEarly: setWebhookOff, needs: formats.WebhooksOff},
 		{name: "version-acls", write: writeVersionACLs, verify: verifyVersionACLs},
 		{name: "queued-log", write: writeQueuedLog, verify: verifyQueuedLog, tryEarly: claimRoot, needs: formats.QueuedLog},
 		{name: "paused-job", write: writePausedJob, verify: verifyPausedJob},
@@ -271,5 +272,18 @@ func writeImportedVersion(t *testing.T, f recordFixture) { check(t, importVersio
 func verifyImportedVersion(t *testing.T, f recordFixture) {
 	if page, err := f.rest.Versions(t.Context(), f.bucket, api.ListOptions{Prefix: "imported"}); err != nil || len(page.Versions) != 1 || page.Versions[0].ID != importedID() {
 		t.Errorf("the versions are %+v: %v", page.Versions, err)
+	}
+}
+
+func setWebhookOff(t *testing.T, f recordFixture) error {
+	_, err := f.rest.SetWebhook(t.Context(), f.bucket, api.Webhook{URL: f.webhooks.url, Off: true})
+	return err
+}
+
+func writeWebhookOff(t *testing.T, f recordFixture) { check(t, setWebhookOff(t, f)) }
+
+func verifyWebhookOff(t *testing.T, f recordFixture) {
+	if hook := f.bucketInfo(t).Webhook; hook == nil || !hook.Off {
+		t.Errorf("the webhook is %+v", hook)
 	}
 }

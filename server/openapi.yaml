@@ -3005,6 +3005,7 @@ components:
       additionalProperties: false
       properties:
         url: {type: string, description: http or https; an empty URL removes the webhook}
+        "off": {type: boolean, description: "nothing is sent, and undelivered events are discarded; needs a finished upgrade to 0.5.0"}
         events:
           type: array
           items: {type: string}
@@ -3013,8 +3014,8 @@ components:
         suffix: {type: string, description: key suffix}
         authorization: {type: string, writeOnly: true, description: "value of the requests' Authorization header; a single word is a bearer token"}
         secret: {type: string, writeOnly: true, description: "24 to 64 bytes in base64: the Standard Webhooks signing key"}
-        authorized: {type: boolean, readOnly: true, description: an authorization is set}
-        signed: {type: boolean, readOnly: true, description: a secret is set}
+        authorized: {type: boolean, description: "an authorization is set; a request with the same URL keeps it by this"}
+        signed: {type: boolean, description: "a secret is set; a request with the same URL keeps it by this"}
     Quota:
       type: object
       description: A bucket's limits. An omitted field, or 0, means no limit.

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -15,7 +16,10 @@ func TestWebhookOverREST(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		f := newFixture(t, Options{RequireAuth: true})
 		came := make(chan string, 100)
-		to := sim.HTTPServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { came <- r.Header.Get("Authorization") }))
+		to := sim.HTTPServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			event, _ := io.ReadAll(r.Body) // the test fails if it is cut off
+			came <- r.Header.Get("Authorization") + " " + string(event)
+		}))
 		const secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 		set := func(status int, body string, want ...string) {
 			t.Helper()
@@ -33,10 +37,13 @@ func TestWebhookOverREST(t *testing.T) {
 		set(400, `{"url":"`+to.URL+`","secret":"sesame!"}`, "openssl")
 		set(400, `{"url":"`+to.URL+`","events":["ObjectCreated"]}`, "s3:ObjectCreated:Put")
 		set(200, `{"url":"`+to.URL+`","authorization":"Basic sesame","secret":"`+secret+`","prefix":"in/"}`, `"authorized":true`, `"signed":true`, `"prefix":"in/"`)
-		set(400, `{"url":"`+to.URL+`","authorized":true}`, "again") // who sends back what was shown would lose it
+		set(400, `{"url":"`+to.URL+`/other","authorized":true}`, "again") // no secret passes to another URL
+		set(200, `{"url":"`+to.URL+`","off":true,"authorized":true,"signed":true}`, `"off":true`)
+		f.want(201, "PUT", "/objects/assets/in/a", "unreported", as(f.root))
+		set(200, `{"url":"`+to.URL+`","authorized":true,"signed":true}`, `"authorized":true`, `"signed":true`)
 		f.want(201, "PUT", "/objects/assets/in/a", "hello", as(f.root))
-		if got := <-came; got != "Basic sesame" {
-			t.Errorf("authorization %q", got)
+		if got := <-came; !strings.HasPrefix(got, "Basic sesame {") || !strings.Contains(got, `"size":5,`) {
+			t.Errorf("the first request has %s", got)
 		}
 
 		owner := f.user("ana")

@@ -16,6 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/minioiam"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/s3import"
+	"github.com/skshohagmiah/bucketdb/internal/textfile"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
@@ -26,6 +27,7 @@ type importFlags struct {
 	options         s3import.Options
 	all             bool
 	iam, versionMap string
+	minioConfig     string
 }
 
 func (a *app) importCommand() *cobra.Command {
@@ -40,7 +42,8 @@ AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_PROFILE, ~/.aws. Without credentials, or 
 --no-sign-request, requests are anonymous.
 
 --history adds versions, delete markers, locks, encryption and the bucket's settings, and --all does
-that for every bucket. Lifecycle rules arrive turned off. --iam adds MinIO's users with their keys.
+that for every bucket. --iam adds MinIO's users with their keys, and --minio-config its webhooks.
+Lifecycle rules and webhooks arrive turned off.
 
   bucketdb import --from-s3 http://minio:9000 --all --iam minio-iam-info.zip --dry-run
 
@@ -80,6 +83,7 @@ the cause.`,
 	flags.BoolVar(&f.all, "all", false, "copy every bucket, with its history and settings")
 	flags.BoolVar(&o.History, "history", false, "also copy versions, delete markers, locks, encryption and the bucket's settings")
 	flags.StringVar(&f.iam, "iam", "", "with --all, add the users in this `FILE` of 'mc admin cluster iam export'")
+	flags.StringVar(&f.minioConfig, "minio-config", "", "take the addresses and tokens of webhooks from this `FILE` of 'mc admin config export'")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "change nothing, and list what cannot be carried")
 	flags.BoolVar(&o.Verify, "verify", false, "also read every version on both sides, and compare the two")
 	flags.BoolVar(&o.TrustSource, "trust-source", false, "with --history, follow a bucket that was made again or is empty, and delete the copies of what it lacks")
@@ -99,8 +103,8 @@ func (f *importFlags) check() error {
 		return cli.Usagef("--parts-from is 0; give the size of a part")
 	case unknown >= 0:
 		return cli.Usagef("--skip names %q; choose from %s", o.Skip[unknown], strings.Join(s3import.Skippable(), ", "))
-	case !o.History && (o.Verify || len(o.Skip) > 0 || f.versionMap != ""):
-		return cli.Usagef("--verify, --skip and --version-map need --history or --all")
+	case !o.History && (o.Verify || len(o.Skip) > 0 || f.versionMap != "" || f.minioConfig != ""):
+		return cli.Usagef("--verify, --skip, --minio-config and --version-map need --history or --all")
 	case o.TrustSource && (f.all || !o.History):
 		return cli.Usagef("--trust-source is for one bucket: give --history and its name")
 	case !f.all && f.iam != "":
@@ -118,6 +122,9 @@ func (a *app) runImport(ctx context.Context, client *api.Client, f *importFlags,
 	export, err := readIAMExport(f.iam)
 	if err != nil {
 		return err
+	}
+	if f.options.MinIO, err = readMinIOConfig(f.minioConfig); err != nil {
+		return fmt.Errorf("--minio-config: %w", err)
 	}
 	if f.from.Logger, err = a.logger(a.io.err); err != nil {
 		return err
@@ -187,4 +194,16 @@ func readIAMExport(path string) (*minioiam.Export, error) {
 		return nil, fmt.Errorf("--iam: %s: %w", path, err)
 	}
 	return export, nil
+}
+
+// readMinIOConfig returns nil if no file was named.
+func readMinIOConfig(path string) (*s3import.MinIOConfig, error) {
+	if path == "" {
+		return nil, nil
+	}
+	text, err := textfile.Read(path)
+	if err != nil {
+		return nil, err
+	}
+	return s3import.ParseMinIOConfig(string(text))
 }

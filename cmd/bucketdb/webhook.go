@@ -17,14 +17,15 @@ func (a *app) webhookCommand() *cobra.Command {
 	var (
 		h             api.Webhook
 		words, secret string
-		none          bool
+		none, on      bool
 	)
 	c := &cobra.Command{
-		Use:   "webhook BUCKET [URL] [--event NAME]... [--prefix PREFIX] [--suffix SUFFIX] | [--none]",
+		Use:   "webhook BUCKET [URL] [--event NAME]... [--prefix PREFIX] [--suffix SUFFIX] | [--on] | [--none]",
 		Short: "Show or set a bucket's webhook",
 		Long: `Show or set a bucket's webhook. Each change to an object, through S3, REST or a mount, is POSTed
 to the URL as an S3 event message, at least once. The new settings replace all previous ones,
-including secrets, which are never shown.
+including secrets, which are never shown. A webhook that 'bucketdb import' has brought is off, and
+--on turns it on.
 
 Events are s3:ObjectCreated:Put, :Copy and :CompleteMultipartUpload, s3:ObjectRemoved:Delete and
 :DeleteMarkerCreated, or 's3:ObjectCreated:*' and 's3:ObjectRemoved:*'.
@@ -40,8 +41,8 @@ requires the owner role on all buckets.`,
 			h.URL = args[1]
 		}
 		filtered := len(h.Events) > 0 || h.Prefix+h.Suffix+words+secret != ""
-		if none && len(args) == 2 || filtered && len(args) == 1 {
-			return cli.Usagef("give a URL with optional filters, or --none alone")
+		if none && len(args) == 2 || filtered && len(args) == 1 || on && sets {
+			return cli.Usagef("give a URL with optional filters, or --on or --none alone")
 		}
 		if h.Authorization, err = wordIn(words); err != nil {
 			return err
@@ -49,9 +50,12 @@ requires the owner role on all buckets.`,
 		if h.Secret, err = wordIn(secret); err != nil {
 			return err
 		}
-		if sets {
+		switch {
+		case sets:
 			b, err = client.SetWebhook(ctx, name, h)
-		} else {
+		case on:
+			b, err = turnWebhookOn(ctx, client, name)
+		default:
 			b, err = client.Bucket(ctx, name)
 		}
 		return a.describe(err, b, describeWebhook(b.Webhook))
@@ -62,9 +66,24 @@ requires the owner role on all buckets.`,
 	f.StringVar(&h.Suffix, "suffix", "", "send only events for keys with this suffix")
 	f.StringVar(&words, "authorization-file", "", "`FILE` with the value of the requests' Authorization header, or a bearer token alone")
 	f.StringVar(&secret, "secret-file", "", "`FILE` with the Standard Webhooks signing key: 24 to 64 bytes in base64 (openssl rand -base64 32)")
+	f.BoolVar(&on, "on", false, "turn on a webhook that is off, with its filters and secrets")
 	f.BoolVar(&none, "none", false, "remove the webhook and discard undelivered events")
 	f.BoolVar(&a.asJSON, "json", false, "print JSON")
 	return c
+}
+
+func turnWebhookOn(ctx context.Context, client *api.Client, bucket string) (api.Bucket, error) {
+	b, err := client.Bucket(ctx, bucket)
+	switch {
+	case err != nil:
+		return b, err
+	case b.Webhook == nil:
+		return b, fmt.Errorf("%s has no webhook, or you are not allowed to see it", bucket)
+	case !b.Webhook.Off:
+		return b, nil
+	}
+	b.Webhook.Off = false
+	return client.SetWebhook(ctx, bucket, *b.Webhook)
 }
 
 // wordIn is the text of a file, without the blanks around it; "" without a file.
@@ -91,6 +110,10 @@ func describeWebhook(h *api.Webhook) [][2]string {
 	if h.Signed {
 		with = append(with, "a signature")
 	}
-	return [][2]string{{"webhook", h.URL}, {"events", strings.Join(h.Events, ", ")}, {"prefix", h.Prefix}, {"suffix", h.Suffix},
+	state := ""
+	if h.Off {
+		state = "off: turn it on with --on"
+	}
+	return [][2]string{{"webhook", h.URL}, {"state", state}, {"events", strings.Join(h.Events, ", ")}, {"prefix", h.Prefix}, {"suffix", h.Suffix},
 		{"with", strings.Join(with, " and ")}}
 }

@@ -116,6 +116,7 @@ var webhook = &row[api.Webhook]{
 		if wanted.URL == "" {
 			return wanted
 		}
+		old.Off = old.Off || wanted.Off && old.URL != ""
 		return old // removing it in between would drop its pending events
 	},
 	addTo: func(change *api.BucketChange, h api.Webhook) { change.Webhook = &h },
@@ -124,7 +125,7 @@ var webhook = &row[api.Webhook]{
 		if h == nil {
 			return api.Webhook{}
 		}
-		return api.Webhook{URL: h.URL, Events: h.Events, Prefix: h.Prefix, Suffix: h.Suffix, Authorization: h.Authorization,
+		return api.Webhook{URL: h.URL, Off: h.Off, Events: h.Events, Prefix: h.Prefix, Suffix: h.Suffix, Authorization: h.Authorization,
 			Secret: base64.StdEncoding.EncodeToString(h.Secret)}
 	},
 	send:  (*api.Client).SetWebhook,
@@ -142,6 +143,6 @@ func storeWebhook(n Node, ctx context.Context, bucket string, in api.Webhook) er
 	if err != nil {
 		return err
 	}
-	return n.SetWebhook(ctx, bucket, &control.Webhook{URL: in.URL, Events: in.Events, Prefix: in.Prefix, Suffix: in.Suffix,
+	return n.SetWebhook(ctx, bucket, &control.Webhook{URL: in.URL, Off: in.Off, Events: in.Events, Prefix: in.Prefix, Suffix: in.Suffix,
 		Authorization: in.Authorization, Secret: secret})
 }

@@ -82,6 +82,7 @@ const (
 	LocalMkdir
 	ManyDisks
 	History
+	WebhooksOff
 
 	featureCount
 )
@@ -149,6 +150,7 @@ var table = [featureCount]row{
 	LocalMkdir:      {"0.5.0", 24, 22, "creating a directory in one entry"},
 	ManyDisks:       {"0.5.0", 24, 22, "shards of 1 MiB in packs, and the cache of the chunk indexes"},
 	History:         {"0.5.0", 24, 22, "copies that keep the IDs, times and locks of versions"},
+	WebhooksOff:     {"0.5.0", 24, 22, "webhooks that are turned off"},
 }
 
 // Features returns all features, oldest first.

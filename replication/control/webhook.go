@@ -40,6 +40,9 @@ type Webhook struct {
 	Secret        []byte `cbor:"7,keyasint,omitempty"`
 	// Ended is when the bucket was deleted, ns since 1970.
 	Ended int64 `cbor:"8,keyasint,omitempty"`
+	// Off means that it wants no event. Since formats.WebhooksOff. The digest of the settings is of their JSON, which
+	// must otherwise stay that of earlier releases.
+	Off bool `cbor:"9,keyasint,omitempty" json:",omitempty"`
 }
 
 // SetWebhook gives a bucket a webhook (Hook), takes it away (neither), or notes that the bucket was deleted (Ended).
@@ -66,7 +69,7 @@ const (
 
 // Wants reports whether a webhook is to be told of an event.
 func (h *Webhook) Wants(event, key string) bool {
-	return strings.HasPrefix(key, h.Prefix) && strings.HasSuffix(key, h.Suffix) &&
+	return !h.Off && strings.HasPrefix(key, h.Prefix) && strings.HasSuffix(key, h.Suffix) &&
 		(len(h.Events) == 0 || slices.ContainsFunc(h.Events, func(of string) bool { return matches(of, event) }))
 }
 

@@ -41,13 +41,16 @@ type Bucket struct {
 // Webhook is an HTTP server that is notified of the changes in a bucket.
 type Webhook struct {
 	URL string `json:"url"` // http or https; "" removes the webhook
+	// Off means that it is sent nothing. That needs a finished upgrade to 0.5.0.
+	Off bool `json:"off,omitempty"`
 	// Events are S3 event names, such as s3:ObjectCreated:Put, or prefixes of them that end in "*".
 	// An empty list means all.
 	Events []string `json:"events,omitempty"`
 	Prefix string   `json:"prefix,omitempty"` // of keys
 	Suffix string   `json:"suffix,omitempty"`
 	// Authorization is the value of that header, and Secret is the base64 key that signs messages.
-	// Responses omit both; Authorized and Signed say whether they are set.
+	// Responses omit both; Authorized and Signed say whether they are set. In a request with
+	// the URL that the webhook has already, those two keep them.
 	Authorization string `json:"authorization,omitempty"`
 	Secret        string `json:"secret,omitempty"`
 	Authorized    bool   `json:"authorized,omitempty"`

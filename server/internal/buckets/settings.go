@@ -1,7 +1,9 @@
 package buckets
 
 import (
+	"cmp"
 	"context"
+	"encoding/base64"
 	"net/http"
 	"slices"
 	"strings"
@@ -28,6 +30,9 @@ func (s *Service) patchBucket(c *gin.Context, name string) error {
 	}
 	if err == nil && len(settings) != 1 { // each is a change of its own, with the client's one token
 		err = errNotOneSetting()
+	}
+	if err == nil && in.Webhook != nil {
+		err = s.restoreSecrets(ctx, name, in.Webhook)
 	}
 	var b replication.Bucket
 	if err == nil {
@@ -103,7 +108,25 @@ func (s *Service) webhookOf(c *gin.Context, b replication.Bucket) *api.Webhook {
 	if h == nil || s.Guard.Allow(c, auth.Own, auth.Everything) != nil {
 		return nil
 	}
-	return &api.Webhook{URL: h.URL, Events: h.Events, Prefix: h.Prefix, Suffix: h.Suffix, Authorized: h.Authorization != "", Signed: len(h.Secret) > 0}
+	return &api.Webhook{URL: h.URL, Off: h.Off, Events: h.Events, Prefix: h.Prefix, Suffix: h.Suffix,
+		Authorized: h.Authorization != "", Signed: len(h.Secret) > 0}
+}
+
+// restoreSecrets completes a webhook that a client sends back as webhookOf has shown it. No secret passes to another URL.
+func (s *Service) restoreSecrets(ctx context.Context, bucket string, in *api.Webhook) error {
+	b, err := s.Node.Bucket(ctx, bucket)
+	if err != nil {
+		return err
+	}
+	if h := s.Node.Webhook(b.Root); h != nil && h.URL == in.URL {
+		if in.Authorized {
+			in.Authorization = cmp.Or(in.Authorization, h.Authorization)
+		}
+		if in.Signed {
+			in.Secret = cmp.Or(in.Secret, base64.StdEncoding.EncodeToString(h.Secret))
+		}
+	}
+	return nil
 }
 
 // lifecycleOf returns a bucket's rules, or nil if the caller may not see them. Unreadable rules are

@@ -36,6 +36,8 @@ type Options struct {
 	Skip    []string // among Skippable
 	// TrustSource follows a source bucket that was made again or lists nothing, although that may delete every copy.
 	TrustSource bool
+	// MinIO, unless it is nil, has the addresses of the source's webhooks.
+	MinIO *MinIOConfig
 	// VersionMap, unless it is nil, gets the bucket, the key, the old ID and the new ID of each version.
 	VersionMap *csv.Writer
 }

@@ -193,7 +193,8 @@ func (im *importer) warnOfRest(ctx context.Context) {
 func (s *sourceSettings) present() (names []string) {
 	for _, r := range settingReaders()[1:] {
 		row := rowNamed(r.name)
-		if len(s.lacks[r.name]) > 0 || row != nil && row.Compare(bucketsettings.Bucket{}, s.Bucket).New != "" {
+		if len(s.lacks[r.name]) > 0 || r.name == "webhook" && len(s.notifications) > 0 ||
+			row != nil && row.Compare(bucketsettings.Bucket{}, s.Bucket).New != "" {
 			names = append(names, r.name)
 		}
 	}

@@ -162,10 +162,12 @@ func (s *settingsImport) applyEach(ctx context.Context, afterData bool) error {
 		switch {
 		case r.name == "policy":
 			err = s.applyAccess(ctx)
-		case s.skips(r.name) || row == nil || r.name == "webhook":
+		case s.skips(r.name) || row == nil:
 		case r.name == "quota" && s.theirs.server != minio: // S3 does not show it
 		case unread != nil:
 			s.closed = s.closed || row.About().Effects&bucketsettings.Restricts != 0
+		case r.name == "webhook":
+			err = s.applyWebhook(ctx)
 		default:
 			err = s.apply(ctx, row, s.theirs.Bucket)
 		}
@@ -183,9 +185,7 @@ func (s *settingsImport) report(name string) {
 		s.lackSetting(name, "it cannot be read: %v", err)
 	}
 	for _, what := range s.theirs.lacks[name] {
-		if name != "webhook" || s.ours.Webhook.URL == "" {
-			s.lackSetting(name, "%s", what)
-		}
+		s.lackSetting(name, "%s", what)
 	}
 	for _, what := range s.theirs.warnings[name] {
 		s.printAboutBucket("warning", "%s: %s", name, what)
@@ -199,11 +199,15 @@ var (
 
 // apply makes a setting follow the source. Its error ends the import of the bucket.
 func (s *settingsImport) apply(ctx context.Context, row bucketsettings.Setting, want bucketsettings.Bucket) error {
-	name := row.About().Name
 	err := row.Validate(&want)
 	if err == nil {
 		err = s.follow(ctx, row, want)
 	}
+	return s.conclude(ctx, row.About().Name, err)
+}
+
+// conclude notes a setting that has followed the source, or reports the error for which it has not.
+func (s *settingsImport) conclude(ctx context.Context, name string, err error) error {
 	switch {
 	case err == nil:
 		return s.saveNote(ctx)

@@ -25,6 +25,8 @@ type sourceSettings struct {
 	warnings map[string][]string // what works differently here
 	bucket   string
 	server   product
+
+	notifications []notification // from which applyWebhook makes the Webhook
 }
 
 // settingReader reads one setting. Its name is that of a row in the table of settings, unless BucketDB has none.
@@ -195,25 +197,13 @@ func parseLifecycle(s *sourceSettings, d document) error {
 	return nil
 }
 
-// parseNotifications only names them. The address of a target is in the configuration of the source's servers.
 func parseNotifications(s *sourceSettings, d document) error {
 	var c struct {
-		XMLName xml.Name `xml:"NotificationConfiguration"`
-		Targets []struct {
-			Queue, Topic, CloudFunction string
-			Events                      []string                       `xml:"Event"`
-			Filters                     []struct{ Name, Value string } `xml:"Filter>S3Key>FilterRule"`
-		} `xml:",any"`
+		XMLName xml.Name       `xml:"NotificationConfiguration"`
+		Targets []notification `xml:",any"`
 	}
 	err := xml.Unmarshal(d.body, &c)
-	for _, t := range c.Targets {
-		what := slices.Clone(t.Events)
-		for _, f := range t.Filters {
-			what = append(what, fmt.Sprintf("%s %q", strings.ToLower(f.Name), f.Value))
-		}
-		s.lack("webhook", "the notifications to %q (%s) are off, because S3 does not show their address: set it with 'bucketdb bucket webhook'",
-			t.Queue+t.Topic+t.CloudFunction, strings.Join(what, ", "))
-	}
+	s.notifications = c.Targets
 	return err
 }
 

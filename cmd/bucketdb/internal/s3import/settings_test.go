@@ -132,7 +132,7 @@ func TestSettingsFollowTheSource(t *testing.T) {
 		f.settings["policy"] = policyOf(f.statement("Allow", "ana", ""))
 		for _, dry := range []bool{true, false} {
 			_, said := f.run(nil, func(o *Options) { o.DryRun = dry })
-			for _, want := range []string{`lifecycle: the rule "all"`, "replication: it cannot be carried", `"arn:minio:sqs::1:webhook" (s3:ObjectCreated:*) are off`,
+			for _, want := range []string{`lifecycle: the rule "all"`, "replication: it cannot be carried", `"arn:minio:sqs::1:webhook" (s3:ObjectCreated:*): S3 does not show`,
 				"--encryption-key-file", "cors: it cannot be read", "policy: statement 1: it allows named principals", "6 settings"} {
 				if !strings.Contains(said, want) {
 					t.Errorf("dry run: %v: %q is not in\n%s", dry, want, said)

@@ -164,14 +164,17 @@ func (svc *Service) changeLocking(ctx context.Context, mut txn.Mutation, op stri
 }
 
 // SetWebhook sets the webhook for all changes that begin after it returns. A nil h removes the
-// webhook and drops pending events. It returns KindInvalid for an invalid webhook, and KindVersion
-// if a node's release lacks webhooks.
+// webhook and drops pending events, as one that is off does. It returns KindInvalid for an invalid
+// webhook, and KindVersion if a node's release lacks webhooks, or an unfinished upgrade those that are off.
 func (svc *Service) SetWebhook(ctx context.Context, mut txn.Mutation, bucket string, h *types.Webhook) error {
 	b, err := svc.Paths.Bucket(ctx, bucket)
 	if err == nil && h != nil {
 		named := *h
 		named.Name, h = bucket, &named
 		err = h.Validate()
+	}
+	if err == nil && h != nil && h.Off {
+		err = svc.Coord.Require(ctx, formats.WebhooksOff)
 	}
 	if err == nil {
 		err = svc.change(ctx, mut, "set webhook", b.Root, &control.Command{SetWebhook: &control.SetWebhook{Bucket: b.Root, Hook: h}})

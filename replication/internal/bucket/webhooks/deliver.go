@@ -250,7 +250,7 @@ func (dp *Dispatcher) deliverBatch(ctx context.Context, p *txn.Partition, bucket
 	}
 	state := dp.Cluster.State()
 	h := state.Webhook(bucket)
-	if h == nil { // the webhook was removed
+	if h == nil || h.Off { // the webhook was removed or turned off
 		if err := dp.checkStateCurrent(ctx, state); err != nil {
 			return 0, err
 		}

@@ -41,7 +41,7 @@ func For(h *types.Webhook, p *paths.Location, isDir bool, event string, obj name
 	}
 	if p.Key == "" { // see LocateChange
 		n.At = &object.Spot{Dir: p.Dir, Name: p.Name}
-		return n, h != nil
+		return n, h != nil && !h.Off
 	}
 	return n, h != nil && !strings.HasPrefix(n.Key, "\x00") && h.Wants(event, n.Key)
 }
