@@ -166,6 +166,8 @@ type SetAttr struct {
 	Hint   *object.Spot  `cbor:"180,keyasint,omitempty"`
 	Like   *object.Inode `cbor:"181,keyasint,omitempty"`
 	Change               // of the size
+	// Precedes changes nothing but the chain of a noncurrent version. Since formats.History.
+	Precedes *Successor `cbor:"213,keyasint,omitempty"`
 }
 
 func (c *SetAttr) attributes() int {

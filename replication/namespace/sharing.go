@@ -17,6 +17,12 @@ type Origin struct {
 	Content object.ContentID `cbor:"2,keyasint"`
 }
 
+// Successor is a file that shares all bytes of a version but those in Unshared.
+type Successor struct {
+	Inode    object.InodeID `cbor:"1,keyasint"`
+	Unshared []Piece        `cbor:"2,keyasint,omitempty"`
+}
+
 // maxUnshared bounds the ranges in one inode's record.
 const maxUnshared = 128
 
@@ -94,6 +100,22 @@ func (s *state) chainAfter(o *Origin, copied *inodeRec) {
 		s.storeInode(r)
 		s.storeInode(copied)
 	}
+}
+
+// rejoin makes the last version of a chain the one before a file. It does nothing unless both can be linked.
+func (s *state) rejoin(r *inodeRec, to *Successor) *Result {
+	next := s.neighbor(to.Inode)
+	if next == nil || next.Unlinked || next.I.Previous != 0 || next.Next != 0 || next.I.ID == r.I.ID ||
+		r.Next != 0 || !IsOnlyVersion(&r.I) || r.was.bucket == 0 || r.was.bucket != next.was.bucket {
+		return &Result{}
+	}
+	r.Next, next.I.Previous = next.I.ID, r.I.ID
+	for _, p := range to.Unshared {
+		r.Unshared.add(p.From, p.To)
+	}
+	s.storeInode(r)
+	s.storeInode(next)
+	return &Result{}
 }
 
 // leaveChain joins an inode's neighbors. The caller stores the inode.

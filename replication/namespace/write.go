@@ -321,6 +321,9 @@ func (s *state) setAttr(c *SetAttr) *Result {
 		// Whoever resolved a path to it resolves again.
 		return &Result{Failed: true, Kind: object.KindStale, Message: "the file was deleted", Again: c.Explicit || c.Unmark}
 	}
+	if c.Precedes != nil {
+		return s.rejoin(r, c.Precedes)
+	}
 	if c.Like != nil {
 		return s.imprint(r, c.Like)
 	}

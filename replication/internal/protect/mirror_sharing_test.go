@@ -88,6 +88,44 @@ func TestVersionsShareTheirBytesAtTheTarget(t *testing.T) {
 	}
 }
 
+func TestRollbackLeavesVersionsTheirSharedBytes(t *testing.T) {
+	for name, rollBack := range map[string]func(source, target *site){
+		"a failover during a transfer": func(source, target *site) {
+			var trap *trap
+			target.link.whileClosed(func() {
+				source.appendTo("log", 1)
+				source.remove("removed")
+				trap = target.link.stopAt(6)
+			})
+			trap.await(source.t, time.Second)
+			defer close(trap.release)
+			target.promote()
+		},
+		"the end of a drill": func(_, target *site) {
+			target.promote()
+			target.appendTo("log", 1)
+			target.demote()
+		},
+	} {
+		SimulateCase(t, name, func(t *testing.T) {
+			source, target := newPair(t, single)
+			source.setVersioning(true)
+			for _, key := range []string{"log", "removed"} {
+				source.put(key, testrand.Bytes(1, 500<<10))
+				source.appendTo(key, 2)
+				source.edit(key, 5000, testrand.Bytes(2, 1000))
+			}
+			source.addMirror()
+			source.awaitSent()
+			want, was := target.charged(), target.inode("log")
+			rollBack(source, target)
+			if got := target.charged(); got != want || target.inode("log") == was {
+				t.Errorf("the target is charged for %d bytes, want %d; its log was inode %s, and is %s", got, want, was, target.inode("log"))
+			}
+		})
+	}
+}
+
 // editAtRandom changes a few files of the root, mostly in place. The bucket's state refuses some changes.
 func (c changer) editAtRandom(s *site, count int) {
 	ctx, n := s.t.Context(), s.node()

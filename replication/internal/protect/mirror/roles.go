@@ -91,6 +91,9 @@ func (svc *Service) rollBack(ctx context.Context, m *record) error {
 	}
 	if err == nil && svc.Cluster.Uses(formats.History) {
 		err = svc.newLockKeeper(m).rollBackHistory(ctx, m.Next.ID.IsZero())
+		if err == nil {
+			err = svc.rejoinVersions(ctx, m)
+		}
 	}
 	if err == nil {
 		err = svc.markRestored(ctx, m)

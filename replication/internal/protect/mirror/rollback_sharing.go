@@ -1,0 +1,77 @@
+package mirror
+
+import (
+	"context"
+
+	"github.com/skshohagmiah/bucketdb/replication/internal/data/content"
+	"github.com/skshohagmiah/bucketdb/replication/internal/protect/snapshots"
+	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// maxUnsharedRanges bounds the ranges in one entry. The last one then reaches as far as any further.
+const maxUnsharedRanges = 1024
+
+// rejoinVersions ends a rollback. A restored file is another inode, and the version before it would be charged
+// for the bytes that the two share.
+func (svc *Service) rejoinVersions(ctx context.Context, m *record) error {
+	return svc.eachChangedKey(ctx, svc.base(m), nil, func(key snapshots.ChangedKey) error {
+		if key.New == nil || key.New.Previous != 0 {
+			return nil
+		}
+		for p, err := range key.Stored(ctx) {
+			if err != nil {
+				return err
+			}
+			if n := inodeOf(p.New); n != nil && n.Blocks > 0 {
+				return svc.rejoin(ctx, n, key.New)
+			}
+		}
+		return nil
+	})
+}
+
+// rejoin has a version charged only for the bytes that a file does not have.
+func (svc *Service) rejoin(ctx context.Context, version, file *object.Inode) error {
+	if !canPrecede(version, file) || version.ID.Partition() != file.ID.Partition() {
+		return nil
+	}
+	unshared, err := svc.unsharedRanges(ctx, version.ID, file.ID)
+	switch {
+	case object.IsKind(err, object.KindCorrupt): // a damaged version must not keep a site from serving
+		return nil
+	case err != nil, len(unshared) == 1 && unshared[0].To-unshared[0].From == version.Size:
+		return err
+	}
+	set := &namespace.SetAttr{Inode: version.ID, Precedes: &namespace.Successor{Inode: file.ID, Unshared: unshared}}
+	_, err = svc.Coord.Idempotent(ctx, txn.Mutation{}, func(mut txn.Mutation) (*namespace.Result, error) {
+		return svc.Coord.Commit(ctx, mut, version.ID.Partition(), &namespace.Command{SetAttr: set})
+	})
+	return err
+}
+
+// unsharedRanges returns where a version has other data than a file.
+func (svc *Service) unsharedRanges(ctx context.Context, version, file object.InodeID) (ranges []namespace.Piece, _ error) {
+	older, err := svc.Content.OpenInode(ctx, version)
+	if err != nil {
+		return nil, err
+	}
+	defer older.Close()
+	newer, err := svc.Content.OpenInode(ctx, file)
+	if err != nil {
+		return nil, err
+	}
+	defer newer.Close()
+	err = content.EachDifference(ctx, newer, older, 0, func(d content.Difference) error {
+		switch end := d.Offset + d.Length; {
+		case d.Hole:
+		case len(ranges) == maxUnsharedRanges:
+			ranges[len(ranges)-1].To = end
+		default:
+			ranges = append(ranges, namespace.Piece{From: d.Offset, To: end})
+		}
+		return nil
+	})
+	return ranges, err
+}
