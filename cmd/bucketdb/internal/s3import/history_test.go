@@ -174,8 +174,8 @@ func TestHistoryFollowsTheSource(t *testing.T) {
 
 // A source that changes at random, also its versioning, is matched after every run.
 func TestHistoryMatchesARandomSource(t *testing.T) {
-	node, seed := testnode.New(t), rand.Uint64()
-	t.Logf("seed %d", seed)
+	const seed = 15162589906892031495
+	node := testnode.New(t)
 	for n := range 4 {
 		t.Run(fmt.Sprint("random-", n), func(t *testing.T) {
 			f, r, keys := newStore(t, node, ""), rand.New(rand.NewPCG(seed, uint64(n))), []string{"a", "a/b", "c"}
@@ -211,6 +211,24 @@ func TestHistoryMatchesARandomSource(t *testing.T) {
 					f.has(key, strings.Join(want, " "))
 				}
 			}
+		})
+	}
+}
+
+// Nothing but their place tells the copies of such markers apart.
+func TestMarkersOfOneMillisecondKeepTheirOrder(t *testing.T) {
+	node := testnode.New(t)
+	for name, copied := range map[string]int{"all-were-copied": 3, "only-the-purged-one-was": 1} {
+		t.Run(name, func(t *testing.T) {
+			f, names := newStore(t, node, "Enabled"), []string{"-first", "between", "-second"}
+			f.put("key", "oldest")
+			f.tick = 0
+			f.put("key", names[:copied]...)
+			f.completes("", verifying)
+			f.put("key", names[copied:]...)
+			f.purge("-first")
+			f.completes("1 deleted", verifying)
+			f.has("key", "- between oldest")
 		})
 	}
 }

@@ -35,24 +35,34 @@ func (im *importer) pair(key string, theirs []version, ours []api.HistoryEntry) 
 	for i, v := range slices.Backward(theirs) {
 		byTime[v.modified.UnixMilli()] = append(byTime[v.modified.UnixMilli()], i)
 	}
-	for j := range slices.Backward(ours) {
-		e := &ours[j]
-		if e.Node.Inode == nil {
-			p.foreign = append(p.foreign, e)
-			continue
+	paired := map[*api.HistoryEntry]bool{}
+	for _, markers := range []bool{false, true} { // the files give the markers their places
+		for j := range slices.Backward(ours) {
+			e := &ours[j]
+			if e.Node.Inode == nil || e.Marker != markers {
+				continue
+			}
+			candidates := byTime[timeOf(e).UnixMilli()]
+			at := slices.IndexFunc(candidates, func(i int) bool {
+				return p.copies[i] == nil && isCopy(e, theirs[i]) && (!markers || p.keepsOrder(e, i, candidates))
+			})
+			if at >= 0 {
+				p.copies[candidates[at]], paired[e] = e, true
+			}
 		}
-		candidates := byTime[timeOf(e).UnixMilli()]
-		switch at := slices.IndexFunc(candidates, func(i int) bool { return p.copies[i] == nil && isCopy(e, theirs[i]) }); {
-		case at >= 0:
-			p.copies[candidates[at]] = e
-		case im.stored(e), originOf(e.Node.Inode) == origin{} && slices.ContainsFunc(candidates, func(i int) bool { return hasContent(e, theirs[i]) }):
+	}
+	for j := range ours {
+		switch e := &ours[j]; {
+		case paired[e]:
+		case e.Node.Inode == nil:
+			p.foreign = append(p.foreign, e)
+		case im.stored(e), originOf(e.Node.Inode) == origin{} &&
+			slices.ContainsFunc(byTime[timeOf(e).UnixMilli()], func(i int) bool { return hasContent(e, theirs[i]) }):
 			p.stale = append(p.stale, e) // the second kind is from a release that recorded no origin
 		default:
 			p.foreign = append(p.foreign, e)
 		}
 	}
-	slices.Reverse(p.stale)
-	slices.Reverse(p.foreign)
 	// IDs order the versions here, so equal times are set a nanosecond apart, and the source's order wins over its clock.
 	var previous int64
 	for i, v := range slices.Backward(theirs) {
@@ -66,6 +76,26 @@ func (im *importer) pair(key string, theirs []version, ours []api.HistoryEntry) 
 		p.born[i], previous = born, born
 	}
 	return p
+}
+
+// keepsOrder reports whether a marker here has the place of the ith version among those with its Last-Modified, which
+// peers lists from the oldest on. Its copy records no ID of the source, unless it has that ID.
+func (p *pairing) keepsOrder(marker *api.HistoryEntry, i int, peers []int) bool {
+	if marker.ID == p.theirs[i].id && !isNull(marker) {
+		return true
+	}
+	var previous int64
+	for _, k := range peers {
+		switch c := p.copies[k]; {
+		case k > i && c != nil:
+			previous = c.Node.Btime
+		case k > i:
+			previous = max(p.theirs[k].modified.UnixNano(), previous+1)
+		case k < i && c != nil && c.Node.Btime < marker.Node.Btime:
+			return false
+		}
+	}
+	return previous < marker.Node.Btime
 }
 
 // isImplied reports whether a key's first entry is a marker that the nodes only show, because its newest version is a
