@@ -19,6 +19,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
+// isForHistory reports a request whose refusal makes a backup walk the bucket, as it does that of 0.4.0.
+func isForHistory(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/history") }
+
 func (s session) must(_ any, err error) {
 	s.Helper()
 	s.Check(err)

@@ -192,9 +192,6 @@ func TestEntriesThatVanishAreNamed(t *testing.T) {
 	}
 }
 
-// isForHistory reports a request whose refusal makes a backup walk the bucket, as it does that of 0.4.0.
-func isForHistory(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/history") }
-
 func TestBackupGoesOnPastWhatItCannotRead(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
 	s.Put("box", "closed/f", "z")
