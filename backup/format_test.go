@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -83,9 +84,7 @@ func TestBackupsOfFormat2AreStillRead(t *testing.T) {
 }
 
 func TestExtractReadsFormat2WithoutBucketDB(t *testing.T) {
-	if _, err := exec.LookPath("python3"); err != nil {
-		t.Skip("it needs python3")
-	}
+	need.Command(t, "python3")
 	f, bin := &fixture{T: t}, t.TempDir()
 	self, err := os.Executable()
 	f.must(err)

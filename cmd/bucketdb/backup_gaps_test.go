@@ -5,7 +5,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"os/exec"
 	"reflect"
 	"regexp"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
+	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/server"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -351,9 +351,7 @@ func TestLiveBackupKeepsAVersionThatIsChangedInPlace(t *testing.T) {
 }
 
 func TestExtractSaysThatASnapshotHasNoVersions(t *testing.T) {
-	if _, err := exec.LookPath("python3"); err != nil {
-		t.Skip("it needs python3")
-	}
+	need.Command(t, "python3")
 	s, dir := newSession(t), t.TempDir()
 	s.ok("bucket", "versioning", "box", "on")
 	s.Put("box", "file", "file")

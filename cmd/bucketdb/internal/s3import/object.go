@@ -108,8 +108,11 @@ func (im *importer) copy(ctx context.Context, v version, have *object.Inode, lac
 		out.Present++
 	} else if err := im.store(ctx, v, got, o, cond); err != nil {
 		return err
-	} else if out.copied(v); lost != nil {
-		out.warn(v, "replacing it discards what was set here: "+strings.Join(lost, ", "))
+	} else {
+		out.copied(v)
+		if lost != nil {
+			out.warn(v, "replacing it discards what was set here: "+strings.Join(lost, ", "))
+		}
 	}
 	out.lack(v, d.lacks.reasons...)
 	im.notePlaintext(d.encrypted, out)

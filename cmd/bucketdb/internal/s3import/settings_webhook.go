@@ -83,7 +83,8 @@ func (s *settingsImport) applyWebhook(ctx context.Context) error {
 		h, lacks, err := s.MinIO.webhookFor(n)
 		switch {
 		case errors.Is(err, errNoAddress):
-			if unknown = true; len(s.theirs.notifications) == 1 && s.ours.Webhook.URL != "" {
+			unknown = true
+			if len(s.theirs.notifications) == 1 && s.ours.Webhook.URL != "" {
 				continue // an earlier run or an administrator has set it
 			}
 		case err != nil:

@@ -107,8 +107,9 @@ func (t *transfer) surveyVersions(ctx context.Context) error {
 			t.removes, t.growth = true, t.growth.Minus(usageOf(c.Old))
 		}
 		t.hasEncrypted = t.hasEncrypted || hasClusterKey(c.New)
-		if t.noteSuccessor(c.Pair); c.New != nil && c.newer.file != nil && c.newer.file.Previous == c.New.ID {
-			delete(t.successors, c.New.ID)
+		t.noteSuccessor(c.Pair)
+		if c.New != nil && c.newer.file != nil && c.newer.file.Previous == c.New.ID {
+			delete(t.successors, c.New.ID) // eachVersion finds that one again
 		}
 		return nil
 	})

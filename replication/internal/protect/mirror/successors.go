@@ -10,7 +10,7 @@ import (
 // This file chooses the content that a version begins with at the target, so that versions share their bytes
 // there too. See "Shared bytes" in DESIGN.md.
 
-// maxSuccessors bounds the renamed files whose versions are known to share their bytes.
+// maxSuccessors bounds the files that a survey notes as successors. A version finds any other only under its own key.
 const maxSuccessors = 1 << 16
 
 // successor is a file or version that an earlier version may share bytes with. file may be nil.
