@@ -31,8 +31,7 @@ echo linked > one; chmod 4751 one; chown 12:34 one; ln one sub/another; ln -s ..
 truncate -s 3M holes; printf middle | dd of=holes bs=1 seek=1M conv=notrunc status=none
 python3 -c 'import os; os.setxattr("edited", "user.note", b"some text")'
 echo doomed > sub/removed; rm sub/removed; touch -d '2001-02-03 04:05:06.123456789Z' saved`
-	// An import that is killed while it makes a directory never removes that, so the name sub stays in use.
-	changedFiles = `cd tree; printf changed | dd of=holes bs=1 seek=2M conv=notrunc status=none; rm edited; mv sub moved; mkdir sub`
+	changedFiles = `cd tree; printf changed | dd of=holes bs=1 seek=2M conv=notrunc status=none; rm edited; mv sub moved`
 
 	// versionsOnAMount lists the noncurrent versions of a directory with their contents.
 	versionsOnAMount = `cd tree/.versions; find . -type f -exec sha256sum {} + | sort`

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -30,6 +31,12 @@ func (im *importer) syncDir(ctx context.Context, v version, have *object.Inode, 
 	if isOwn && statesAttributes(d.meta, true) && needsPut(v, d, have) {
 		return errWrittenHere
 	}
+	pending := im.History && isNew && !im.DryRun
+	if pending {
+		if err := im.to.SetXattr(ctx, im.root, im.attrPending(v.key), []byte(v.key), false, false); err != nil {
+			return err
+		}
+	}
 	if !im.DryRun {
 		if have, changed, err = im.writeDir(ctx, v, d, have); err != nil {
 			return err
@@ -47,10 +54,60 @@ func (im *importer) syncDir(ctx context.Context, v version, have *object.Inode, 
 			return err
 		}
 	}
+	if pending {
+		if err := im.clearPending(ctx, v.key); err != nil {
+			return err
+		}
+	}
 	if out.lack(v, d.lacks.reasons...); changed {
 		out.Copied, out.Updated = out.Copied+1, 0
 	} else if out.Updated == 0 {
 		out.Present++
+	}
+	return nil
+}
+
+// pendingPrefix begins the names of the attributes in which the target's root has the keys of the directories that are
+// being made. No request makes a directory together with its origin.
+const pendingPrefix = "user.bucketdb.import-directory."
+
+func (im *importer) attrPending(key string) string {
+	return pendingPrefix + im.from.seal(version{key: key})
+}
+
+func (im *importer) clearPending(ctx context.Context, key string) error {
+	err := im.to.RemoveXattr(ctx, im.root, im.attrPending(key))
+	if object.IsKind(err, object.KindNoAttr) {
+		return nil // another run has cleared it
+	}
+	return err
+}
+
+// resumeDirs gives their origin to the directories that an earlier run was making when it ended.
+func (im *importer) resumeDirs(ctx context.Context) error {
+	if im.DryRun {
+		return nil
+	}
+	root, err := im.to.GetAttr(ctx, im.root)
+	if err != nil {
+		return err
+	}
+	for name, value := range root.Xattrs {
+		key := string(value)
+		if !strings.HasSuffix(key, "/") || name != im.attrPending(key) {
+			continue
+		}
+		have, err := im.to.Attributes(ctx, im.target, key)
+		if err == nil && !have.Implicit && !im.from.gave(key, have) {
+			came := origin{Seal: im.from.seal(version{key: key})}
+			err = im.to.ChangeVersion(ctx, im.target, api.VersionChange{Key: api.Name(key), Origin: new(came.String())})
+		}
+		if err == nil || object.IsKind(err, object.KindNotFound) {
+			err = im.clearPending(ctx, key)
+		}
+		if err != nil {
+			return fmt.Errorf("completing the directory %q of an earlier run: %w", key, err)
+		}
 	}
 	return nil
 }

@@ -39,6 +39,9 @@ func (im *importer) runHistory(ctx context.Context) error {
 		err = s.applyBeforeData(ctx)
 	}
 	if err == nil {
+		err = im.resumeDirs(ctx)
+	}
+	if err == nil {
 		err = im.walk(ctx)
 	}
 	if err == nil {

@@ -72,6 +72,8 @@ type importer struct {
 	encrypts   bool   // the target does by default
 	noKey      error  // why the nodes cannot encrypt, if that is known
 
+	root object.InodeID // the target's, with history
+
 	mu     sync.Mutex // guards result and VersionMap
 	result Result
 }

@@ -36,7 +36,6 @@ type settingsImport struct {
 	*importer
 	theirs  *sourceSettings
 	ours    bucketsettings.Bucket
-	root    object.InodeID
 	created time.Time // of the target
 	caller  api.Login
 	isAdmin bool
