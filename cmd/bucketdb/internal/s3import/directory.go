@@ -47,8 +47,11 @@ func (im *importer) syncDir(ctx context.Context, v version, have *object.Inode, 
 		if isNew {
 			came = origin{Seal: im.from.seal(v)}
 		}
-		if came.Seal == im.from.seal(v) && !isOwn {
-			came.Attributes = attributeDigest(have) // a directory inherits some from its parent
+		if came.Seal == im.from.seal(v) {
+			came.Modified = v.modified.UnixMilli()
+			if !isOwn {
+				came.Attributes = attributeDigest(have) // a directory inherits some from its parent
+			}
 		}
 		if err := im.follow(ctx, v, api.HistoryEntry{Node: api.Inode{Inode: have}}, changeable{tags: tags}, came, out); err != nil {
 			return err

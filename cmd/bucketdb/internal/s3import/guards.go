@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
@@ -104,15 +103,20 @@ func (im *importer) wouldEmpty(ctx context.Context) (bool, error) {
 type evidence int
 
 const (
-	noEvidence evidence = iota // it is no copy, or a directory, which any bucket can have again
+	noEvidence evidence = iota // it is no copy
+	directory                  // its time may change at the source while it stays
 	unchecked                  // a run without history has made it, and those take any bucket of that name
 	checked
 )
 
 func (im *importer) evidenceOf(e *api.HistoryEntry) evidence {
 	switch {
-	case e.Node.Inode == nil || strings.HasSuffix(string(e.Key), "/") || !im.stored(e):
+	case e.Node.Inode == nil || !im.stored(e):
 		return noEvidence
+	case e.Node.IsDir() && originOf(e.Node.Inode).Modified == 0: // a killed run has left it
+		return noEvidence
+	case e.Node.IsDir():
+		return directory
 	case !e.Marker && originOf(e.Node.Inode).Version == "":
 		return unchecked
 	}
@@ -160,6 +164,10 @@ func (im *importer) checkSharedVersion(ctx context.Context) error {
 
 // sharesVersion reports whether one of a key's copies has the Last-Modified and the content of one of its versions.
 func sharesVersion(theirs []version, copies []api.HistoryEntry) bool {
+	if len(copies) > 0 && copies[0].Node.IsDir() {
+		at := originOf(copies[0].Node.Inode).Modified
+		return slices.ContainsFunc(theirs, func(v version) bool { return v.modified.UnixMilli() == at })
+	}
 	byTime := map[int64][]api.HistoryEntry{}
 	for _, e := range copies {
 		at := timeOf(&e).UnixMilli()

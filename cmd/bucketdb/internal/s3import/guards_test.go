@@ -53,6 +53,32 @@ func TestCopyOutlivesItsSource(t *testing.T) {
 		f.has("0", "mine")
 	})
 
+	t.Run("only directories without a date", func(t *testing.T) {
+		f := newStore(t, node, "")
+		f.created = ""
+		f.put("a/", "a")
+		f.put("b/", "b")
+		f.put("c/", "c")
+		f.completes("3 versions")
+		f.purge("c")
+		f.put("b/", "b again")
+		f.completes("1 deleted")
+		f.purge("a")
+		f.completes("1 deleted")
+		f.put("c/", "c")
+		f.completes("1 versions")
+
+		f.versions = nil
+		f.put("b/", "b")
+		f.put("file", "new")
+		f.fails("may have been made again")
+		if got := f.Keys(f.bucket); got != "b/ c/" {
+			t.Errorf("the bucket has %q", got)
+		}
+		f.completes("1 deleted", trusting)
+		f.completes(nothingToDo)
+	})
+
 	for name, versioning := range map[string]string{"unversioned": "", "versioned": "Enabled"} {
 		t.Run("made again without a date and "+name, func(t *testing.T) {
 			f := newStore(t, node, versioning)

@@ -27,6 +27,8 @@ type origin struct {
 	Seal string `json:"seal"`
 	// Version is the ID at the source. It is "" after an import without history.
 	Version string `json:"version,omitempty"`
+	// Modified is the Last-Modified of a directory at the source, in milliseconds. A file keeps that as its own.
+	Modified int64 `json:"modified,omitempty"`
 	// Tags is a digest of those that it has got from the source. If it has others, they were changed here.
 	Tags string `json:"tags,omitempty"`
 	// Attributes is the attributeDigest that it came with. Without one, its user metadata says what that was.
