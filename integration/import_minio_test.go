@@ -176,7 +176,7 @@ func TestEcosystemMinIOWebhookArrivesTurnedOff(t *testing.T) {
 	sh(t, dir, `export MC_CONFIG_DIR=$PWD/mc MC_UPDATE=off MC_HOST_m=$1
 		mc() { (exec -a mc mcli "$@"); }
 		mc mb m/photos
-		mc event add m/photos arn:minio:sqs::APP:webhook --event put --prefix in/
+		mc event add m/photos arn:minio:sqs::APP:webhook --prefix in/
 		mc admin config export m >exported
 		mc admin config get m notify_webhook >redacted`, fmt.Sprintf("http://%s:%s@%s", there.root.AccessKey, there.root.SecretKey, there.address))
 	there.put("photos", "in/first", "at MinIO", nil)
@@ -184,10 +184,12 @@ func TestEcosystemMinIOWebhookArrivesTurnedOff(t *testing.T) {
 
 	here.imports(there, 1, "give --minio-config", "--all")
 	here.imports(there, 1, "without their token", "--all", "--minio-config", filepath.Join(dir, "redacted"))
-	here.imports(there, 0, "'bucketdb bucket webhook photos --on'", "--all", "--minio-config", filepath.Join(dir, "exported"))
+	here.imports(there, 1, "--skip unsent_events", "--all", "--minio-config", filepath.Join(dir, "exported"), "--dry-run")
+	complete := []string{"--all", "--minio-config", filepath.Join(dir, "exported"), "--skip", "unsent_events"}
+	here.imports(there, 0, "'bucketdb bucket webhook photos --on'", complete...)
 	here.put("photos", "in/second", "while it is off", nil)
 	cli(t, here.node, "bucket", "webhook", "photos", "--on")
-	here.imports(there, 0, "", "--all", "--minio-config", filepath.Join(dir, "exported"))
+	here.imports(there, 0, "", complete...)
 	here.put("photos", "outside", "the filter", nil)
 	here.put("photos", "in/third", "after it is turned on", nil)
 	receives("in/third")

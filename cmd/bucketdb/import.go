@@ -87,7 +87,7 @@ the cause.`,
 	flags.BoolVar(&o.DryRun, "dry-run", false, "change nothing, and list what cannot be carried")
 	flags.BoolVar(&o.Verify, "verify", false, "also read every version on both sides, and compare the two")
 	flags.BoolVar(&o.TrustSource, "trust-source", false, "with --history, follow a bucket that was made again or is empty, and delete the copies of what it lacks")
-	flags.StringSliceVar(&o.Skip, "skip", nil, "leave out the setting with this `NAME`: "+strings.Join(s3import.Skippable(), ", "))
+	flags.StringSliceVar(&o.Skip, "skip", nil, "leave out the setting or the part with this `NAME`: "+strings.Join(s3import.Skippable(), ", "))
 	flags.StringVar(&f.versionMap, "version-map", "", "write the bucket, key, old ID and new ID of each version whose ID changes to this CSV `FILE`")
 	a.endpointFlag(c)
 	return c

@@ -32,13 +32,19 @@ func (t *Translation) In(bucket string, users []string, room int) Access {
 	var statements []*shared
 	byText := map[string]*shared{}
 	for _, name := range users {
+		subject := fmt.Sprintf("user %q", name)
 		lacks := func(format string, args ...any) {
-			f := Finding{Subject: fmt.Sprintf("user %q", name), Reason: fmt.Sprintf(format, args...)}
+			f := Finding{Subject: subject, Reason: fmt.Sprintf(format, args...)}
 			if !slices.Contains(a.Findings[max(0, len(a.Findings)-16):], f) {
 				a.Findings = append(a.Findings, f)
 			}
 		}
 		allows, denies := t.identities[name].rulesIn(bucket, lacks)
+		lost := removePolicyChanges(allows, denies)
+		if lost != 0 {
+			a.Findings = append(a.Findings, Finding{Subject: subject, PolicyChanges: true,
+				Reason: fmt.Sprintf("it does not get %s, with which it could lift its Deny", strings.Join(lost.names(), " and "))})
+		}
 		if lacksTagging(allows, denies) {
 			a.Untagged = append(a.Untagged, name)
 		}
@@ -110,17 +116,16 @@ func (who *identity) rulesIn(bucket string, lacks func(format string, args ...an
 	for _, report := range broadened {
 		report()
 	}
-	return withoutPolicyChanges(allows, denies, lacks), denies
+	return allows, denies
 }
 
-// withoutPolicyChanges takes the right to change the bucket's policy from a user with a Deny. MinIO keeps that Deny out
-// of the user's reach, whereas here it is a statement of that policy.
-func withoutPolicyChanges(allows, denies []rule, lacks func(string, ...any)) []rule {
+// removePolicyChanges takes the right to change the bucket's policy from a user with a Deny, and returns what that loses.
+// MinIO keeps the Deny out of the user's reach, whereas here it is a statement of that policy.
+func removePolicyChanges(allows, denies []rule) (lost actionSet) {
 	if len(denies) == 0 {
-		return allows
+		return 0
 	}
 	changes := actionsNamed("PutBucketPolicy", "DeleteBucketPolicy")
-	var lost actionSet
 	for i := range allows {
 		lost |= allows[i].actions & changes
 		allows[i].actions &^= changes
@@ -130,10 +135,7 @@ func withoutPolicyChanges(allows, denies []rule, lacks func(string, ...any)) []r
 			lost &^= r.actions
 		}
 	}
-	if lost != 0 {
-		lacks("it does not get %s, with which it could lift its Deny", strings.Join(lost.names(), " and "))
-	}
-	return allows
+	return lost
 }
 
 // lacksTagging reports whether some rules allow an upload or a copy that fails here if the object has tags.

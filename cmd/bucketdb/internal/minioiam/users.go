@@ -26,6 +26,8 @@ type Finding struct {
 	Subject, Reason string
 	// Harmless means that it gave no access at the source either.
 	Harmless bool
+	// PolicyChanges means that it is only the right to change a bucket's policy.
+	PolicyChanges bool
 }
 
 // identity is a user with its statements. A request needs an Allow in each list, and no Deny in any.
@@ -88,7 +90,7 @@ func (t *translator) add(kind, name, secret string, who *identity, err error) {
 		err = errors.New("a user has the same access key")
 	}
 	if err != nil {
-		t.Findings = append(t.Findings, Finding{fmt.Sprintf("%s %q", kind, name), err.Error(), err == errInactive})
+		t.Findings = append(t.Findings, Finding{Subject: fmt.Sprintf("%s %q", kind, name), Reason: err.Error(), Harmless: err == errInactive})
 		return
 	}
 	t.identities[name] = who

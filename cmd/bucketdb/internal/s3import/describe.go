@@ -184,7 +184,7 @@ func packSizes(parts []types.ObjectPart) string {
 	return strings.Join(runs, ",")
 }
 
-// readChangeable reads a version's tags and lock. got may be empty.
+// readChangeable reads a version's tags, lock and ACL. got may be empty.
 //
 // S3 leaves the tag count and the lock headers out of a response to a client that may not read
 // them, and some stores never send them. Their absence proves nothing, so the source is queried.
@@ -214,6 +214,11 @@ func (im *importer) readChangeable(ctx context.Context, v version, got *s3.GetOb
 			c.lacks.add("lock", "its %s, which only --history copies (skip it with --no-locks)", c.lockInForce())
 		case c.lockInForce() != "" && v.isDir():
 			c.lacks.add("lock", "its %s, because a directory cannot be locked (skip it with --no-locks)", c.lockInForce())
+		}
+	}
+	if im.queryACLs {
+		if err := im.checkACL(ctx, v, &c.lacks); err != nil {
+			return c, err
 		}
 	}
 	return c, ctx.Err()

@@ -234,6 +234,8 @@ func trusting(o *Options)       { o.TrustSource = true }
 func dryRun(o *Options)         { o.DryRun = true }
 func withoutHistory(o *Options) { o.History = false }
 
+func skipping(names ...string) func(*Options) { return func(o *Options) { o.Skip = names } }
+
 // completes requires an import to be complete and to say something, and fails that it is not.
 func (f *fakeStore) completes(says string, changes ...func(*Options)) {
 	f.Helper()

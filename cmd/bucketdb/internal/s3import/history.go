@@ -17,7 +17,7 @@ var errNoHistory = errors.New("the cluster cannot store a bucket's history")
 
 // runHistory imports a bucket with its versions and settings.
 func (im *importer) runHistory(ctx context.Context) error {
-	theirs, err := im.from.readSettings(ctx, func(name string) bool { return im.skips(name) })
+	theirs, err := im.from.readSettings(ctx, im.skips)
 	if err == nil && theirs.unread["versioning"] != nil {
 		err = fmt.Errorf("reading the versioning of %s at the source: %w", im.from.bucket, theirs.unread["versioning"])
 	}
@@ -25,6 +25,7 @@ func (im *importer) runHistory(ctx context.Context) error {
 		return err
 	}
 	im.versioned, im.queryLocks = theirs.Versioning != "", theirs.ObjectLock != nil || theirs.unread["object_lock"] != nil
+	im.queryACLs, im.bucketOwner = theirs.mayHaveObjectACLs() && !im.skips(skipObjectACL), theirs.owner
 	if err := requireHistory(ctx, im.to); err != nil {
 		return err
 	}

@@ -72,7 +72,10 @@ type importer struct {
 	encrypts   bool   // the target does by default
 	noKey      error  // why the nodes cannot encrypt, if that is known
 
-	root object.InodeID // the target's, with history
+	// These are set too, but only with history.
+	root        object.InodeID // the target's
+	queryACLs   bool           // the source's objects may have some
+	bucketOwner string         // as the source's ACLs name it
 
 	mu     sync.Mutex // guards result and VersionMap
 	result Result

@@ -163,8 +163,13 @@ func (im *importer) printAboutBucket(kind, format string, args ...any) {
 
 // lackSetting reports a setting, or a part of one, that the target does not get.
 func (im *importer) lackSetting(name, format string, args ...any) {
+	im.lackSkippable(name, name, fmt.Sprintf(format, args...))
+}
+
+// lackSkippable reports what the target does not get, with the name by which --skip accepts that.
+func (im *importer) lackSkippable(skip, subject, reason string) {
 	im.result.unset++
-	im.printAboutBucket("missing", "%s: %s (skip it with --skip %s)", name, fmt.Sprintf(format, args...), name)
+	im.printAboutBucket("missing", "%s: %s (skip it with --skip %s)", subject, reason, skip)
 }
 
 // surveyTime bounds the requests that only lead to warnings.
@@ -183,6 +188,9 @@ func (im *importer) warnOfRest(ctx context.Context) {
 	}
 	if names := theirs.present(); len(names) > 0 {
 		im.printAboutBucket("warning", "these settings are copied only with --history: %s", strings.Join(names, ", "))
+	}
+	if theirs.mayHaveObjectACLs() {
+		im.printAboutBucket("warning", "its objects may have ACLs, which are not copied: --history --dry-run names those that do")
 	}
 	if theirs.unread["versioning"] != nil {
 		im.printAboutBucket("warning", "its settings cannot be read; they and any noncurrent versions are copied only with --history")

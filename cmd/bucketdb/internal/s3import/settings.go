@@ -37,11 +37,14 @@ type settingsImport struct {
 	theirs  *sourceSettings
 	ours    bucketsettings.Bucket
 	created time.Time // of the target
+	used    int64     // bytes of its quota
 	caller  api.Login
 	isAdmin bool
 	note    settingsNote
 	saved   string // the note as it is stored
 	closed  bool   // a setting that restricts is missing, so none that admits is written
+
+	raisesQuota bool // the source allows more than the quota here, which the data may need
 }
 
 func rowNamed(name string) bucketsettings.Setting {
@@ -120,6 +123,9 @@ func (s *settingsImport) readOurs(ctx context.Context) (xattrs map[string][]byte
 	s.root, s.ours = root.ID, bucketsettings.Stored{Root: root.ID, Xattrs: root.Xattrs, Control: &control.State{}}.Read()
 	s.ours.Versioning, s.ours.ObjectLock, s.ours.Encryption, s.ours.Quota = described.Versioning, described.ObjectLock, described.Encryption, described.Quota
 	s.ours.Owner, s.created = b.Owner, b.Created
+	if b.Usage != nil {
+		s.used = b.Usage.Bytes
+	}
 	if s.ours.Lifecycle, s.ours.Policy = b.Lifecycle, string(document); b.Webhook != nil {
 		s.ours.Webhook = *b.Webhook
 	}
@@ -127,11 +133,13 @@ func (s *settingsImport) readOurs(ctx context.Context) (xattrs map[string][]byte
 }
 
 // isAfterData reports whether a setting could be in the way of the data, or would open a bucket that is not complete.
-func isAfterData(name string) bool {
-	return name == "quota" || name == "policy" || name == "ownership" || name == "acl"
+func (s *settingsImport) isAfterData(name string) bool {
+	return name == "quota" && !s.raisesQuota || name == "policy" || name == "ownership" || name == "acl"
 }
 
 func (s *settingsImport) applyBeforeData(ctx context.Context) error {
+	ours, theirs := s.ours.Quota.Bytes, s.theirs.Quota.Bytes
+	s.raisesQuota = ours > 0 && (theirs == 0 || theirs > ours)
 	if err := s.applyEach(ctx, false); err != nil {
 		return err
 	}
@@ -142,15 +150,28 @@ func (s *settingsImport) applyBeforeData(ctx context.Context) error {
 }
 
 func (s *settingsImport) applyAfterData(ctx context.Context) error {
-	if _, err := s.readOurs(ctx); err != nil { // the data may have taken days
+	if !s.DryRun { // that has changed s.ours alone
+		if _, err := s.readOurs(ctx); err != nil { // the data may have taken days
+			return err
+		}
+	}
+	if err := s.applyEach(ctx, true); err != nil {
 		return err
 	}
-	return s.applyEach(ctx, true)
+	used := s.used
+	if s.DryRun {
+		used += s.result.Bytes
+	}
+	if limit := s.ours.Quota.Bytes; limit > 0 && used >= limit {
+		s.printAboutBucket("warning", "quota: its %s fill the quota of %s, so writes fail: raise it with 'bucketdb bucket quota %s --bytes SIZE'",
+			cli.Bytes(uint64(used)), cli.Bytes(uint64(limit)), s.target)
+	}
+	return nil
 }
 
 func (s *settingsImport) applyEach(ctx context.Context, afterData bool) error {
 	for _, r := range settingReaders() {
-		if isAfterData(r.name) != afterData {
+		if s.isAfterData(r.name) != afterData {
 			continue
 		}
 		row, unread := rowNamed(r.name), s.theirs.unread[r.name]
@@ -271,6 +292,9 @@ func (s *settingsImport) write(ctx context.Context, row bucketsettings.Setting, 
 		return errors.New("only an administrator can import it: set it through S3")
 	case s.DryRun && name == "versioning":
 		s.ours.Versioning = want.Versioning
+		return nil
+	case s.DryRun && name == "quota":
+		s.ours.Quota = want.Quota
 		return nil
 	case s.DryRun:
 		return nil

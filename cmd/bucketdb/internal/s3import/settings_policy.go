@@ -61,8 +61,13 @@ func (s *settingsImport) applyUsers(ctx context.Context, names []string, rest st
 	const frame = len(`{"Version":"2012-10-17","Statement":[]}`)
 	access := s.users.In(s.from.bucket, names, policy.MaxSize-len(rest)-frame)
 	for _, f := range access.Findings {
-		s.result.unset++
-		s.printAboutBucket("missing", "%s: %s", f.Subject, f.Reason)
+		switch {
+		case !f.PolicyChanges:
+			s.result.unset++
+			s.printAboutBucket("missing", "%s: %s", f.Subject, f.Reason)
+		case !s.skips(skipPolicyChanges):
+			s.lackSkippable(skipPolicyChanges, f.Subject, f.Reason)
+		}
 	}
 	if len(access.Untagged) > 0 {
 		s.printAboutBucket("warning", "uploads with tags need s3:PutObjectTagging here, and copies of tagged objects also s3:GetObjectTagging, "+

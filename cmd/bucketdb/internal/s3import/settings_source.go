@@ -24,6 +24,7 @@ type sourceSettings struct {
 	lacks    map[string][]string // what the source has, and Bucket does not
 	warnings map[string][]string // what works differently here
 	bucket   string
+	owner    string // its ID in ACLs
 	server   product
 
 	notifications []notification // from which applyWebhook makes the Webhook
@@ -57,12 +58,25 @@ func settingReaders() []settingReader {
 	}
 }
 
-// Skippable returns the names of the settings that an import can leave out.
+// These name what is never carried, and is no setting by itself.
+const (
+	skipObjectACL     = "object_acl"
+	skipPolicyChanges = "policy_changes" // the right to them, for a user with a Deny
+	skipUnsentEvents  = "unsent_events"  // of a webhook
+)
+
+// Skippable returns the names of what an import can leave out.
 func Skippable() (names []string) {
 	for _, r := range settingReaders()[1:] {
 		names = append(names, r.name)
 	}
-	return names
+	return append(names, skipObjectACL, skipPolicyChanges, skipUnsentEvents)
+}
+
+// describesObjects reports whether a setting says which locks and ACLs objects can have, so that it is read even if it
+// is skipped.
+func describesObjects(name string) bool {
+	return name == "object_lock" || name == "ownership" || name == "acl"
 }
 
 // readSettings reads those that are not skipped. With an error it returns what it has read until then.
@@ -72,7 +86,7 @@ func (s *Source) readSettings(ctx context.Context, skips func(name string) bool)
 		var d document
 		var err error
 		switch {
-		case skips(r.name) && r.name != "object_lock": // that one also says whether objects can be locked
+		case skips(r.name) && !describesObjects(r.name):
 			continue
 		case r.resource != "":
 			d, err = s.fetch(ctx, "", url.Values{r.resource: {""}})
@@ -237,6 +251,7 @@ func parseACL(s *sourceSettings, d document) error {
 		} `xml:"AccessControlList>Grant"`
 	}
 	err := xml.Unmarshal(d.body, &c)
+	s.owner = c.Owner
 	for _, g := range c.Grants {
 		switch who := g.Grantee.ID + g.Grantee.URI + g.Grantee.EmailAddress; who {
 		case c.Owner:

@@ -173,6 +173,25 @@ func TestSettingsFollowTheSource(t *testing.T) {
 		}
 	})
 
+	t.Run("over quota", func(t *testing.T) {
+		f := newStore(t, node, "")
+		f.put("a", "0123456789")
+		f.settings["quota"] = `{"size":8}`
+		const full = "warning: bucket over-quota: quota: its 10 B fill the quota of 8 B, so writes fail: " +
+			"raise it with 'bucketdb bucket quota over-quota --bytes SIZE'"
+		f.completes(full, dryRun)
+		f.completes(full)
+		f.completes(full)
+		f.put("b", "more")
+		f.settings["quota"] = `{"size":100}` // the new object needs it
+		if complete, said := f.run(nil); !complete || strings.Contains(said, "warning") {
+			t.Errorf("complete: %v:\n%s", complete, said)
+		}
+		f.put("c", strings.Repeat("c", 200))
+		f.settings["quota"] = "{}"
+		f.completes("1 versions")
+	})
+
 	t.Run("missing", func(t *testing.T) {
 		f := newStore(t, node, "")
 		f.quirk = func(w http.ResponseWriter, _ *http.Request, _ string) bool {
@@ -197,6 +216,7 @@ func exportOf(t *testing.T, policies ...string) *minioiam.Export {
 	for name, members := range map[string]string{"users": strings.Join(users, ","), "user_mappings": strings.Join(mappings, ","),
 		"groups": "", "group_mappings": "", "svcaccts": "",
 		"policies": `"all":` + policyOf(`{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::src/*"}`) +
+			`,"deny":` + policyOf(`{"Effect":"Deny","Action":"s3:GetObject","Resource":"arn:aws:s3:::src/secret"}`) +
 			`,"put":` + policyOf(`{"Effect":"Allow","Action":"s3:PutObject","Resource":"arn:aws:s3:::src/*"}`) +
 			`,"get":` + policyOf(`{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::src/*"}`),
 	} {
@@ -305,6 +325,22 @@ func TestUsersLoseAccessToBucketsThatAreNotImported(t *testing.T) {
 			}
 			admits("cleo dora")
 		})
+	}
+}
+
+func TestUserWithADenyCanDoWithoutPolicyChanges(t *testing.T) {
+	f, export := newStore(t, testnode.Guarded(t), ""), exportOf(t, "ana", "all,deny")
+	if complete, said := f.run(export); complete || !strings.Contains(said, "lift its Deny (skip it with --skip policy_changes)") {
+		t.Errorf("complete: %v:\n%s", complete, said)
+	}
+	if complete, said := f.run(export, skipping("policy_changes")); !complete {
+		t.Error(said)
+	}
+	here := policy.Kept([]byte(f.settingsHere().Policy))
+	for r, want := range map[[2]string]bool{{"s3:GetObject", "k"}: true, {"s3:GetObject", "secret"}: false, {"s3:PutBucketPolicy"}: false} {
+		if got := here.Decide(&policy.Request{Action: r[0], Bucket: "src", Key: r[1], User: "ana"}) == policy.Allowed; got != want {
+			t.Errorf("%v is allowed: %v", r, got)
+		}
 	}
 }
 

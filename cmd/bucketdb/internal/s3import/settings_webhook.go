@@ -32,10 +32,37 @@ func (n notification) String() string {
 	return fmt.Sprintf("the notifications to %q (%s)", n.arn(), strings.Join(what, ", "))
 }
 
+// selection returns a webhook that has only the notification's filters and events, and the events that BucketDB does not
+// send.
+func (n notification) selection() (h api.Webhook, unsent []string) {
+	for _, f := range n.Filters {
+		if strings.EqualFold(f.Name, "prefix") {
+			h.Prefix = strings.TrimRight(f.Value, "*")
+		} else {
+			h.Suffix = strings.TrimLeft(f.Value, "*")
+		}
+	}
+	for _, event := range n.Events {
+		if (&control.Webhook{URL: "http://valid", Events: []string{event}}).Validate() == nil {
+			h.Events = append(h.Events, event)
+		} else {
+			unsent = append(unsent, event)
+		}
+	}
+	return h, unsent
+}
+
+// selectsSame reports whether two webhooks get the same events, however they spell them.
+func selectsSame(a, b api.Webhook) bool {
+	wants := func(h api.Webhook, event string) bool { return (&control.Webhook{Events: h.Events}).Wants(event, "") }
+	return a.Prefix == b.Prefix && a.Suffix == b.Suffix &&
+		!slices.ContainsFunc(control.WebhookEvents, func(event string) bool { return wants(a, event) != wants(b, event) })
+}
+
 var errNoAddress = errors.New("S3 does not show their address: give --minio-config the file of 'mc admin config export', " +
 	"or set it with 'bucketdb bucket webhook'")
 
-// webhookFor returns the webhook of a notification, and what that lacks. c may be nil.
+// webhookFor returns the webhook of a notification, and what its target lacks. c may be nil.
 func (c *MinIOConfig) webhookFor(n notification) (h api.Webhook, lacks []string, err error) {
 	arn := strings.Split(n.arn(), ":") // arn:minio:sqs:REGION:NAME:webhook
 	if len(arn) != 6 || arn[5] != "webhook" {
@@ -46,47 +73,39 @@ func (c *MinIOConfig) webhookFor(n notification) (h api.Webhook, lacks []string,
 	}
 	target := c.targets[arn[4]]
 	token, shown := target["auth_token"]
-	h = api.Webhook{URL: target["endpoint"], Authorization: token, Off: true}
+	h, _ = n.selection()
+	h.URL, h.Authorization, h.Off = target["endpoint"], token, true
 	if !shown && !c.whole {
 		lacks = append(lacks, "their token, if they have one, which only 'mc admin config export' prints")
 	}
 	if target["client_cert"] != "" {
 		lacks = append(lacks, "their client certificate")
 	}
-	for _, f := range n.Filters {
-		if strings.EqualFold(f.Name, "prefix") {
-			h.Prefix = strings.TrimRight(f.Value, "*")
-		} else {
-			h.Suffix = strings.TrimLeft(f.Value, "*")
-		}
-	}
 	if strings.ContainsAny(h.Prefix+h.Suffix, "*?") {
 		return h, nil, errors.New("a filter here has no wildcards")
-	}
-	for _, event := range n.Events {
-		if (&control.Webhook{URL: "http://valid", Events: []string{event}}).Validate() == nil {
-			h.Events = append(h.Events, event)
-		} else {
-			lacks = append(lacks, "the event "+event)
-		}
-	}
-	if h.Events == nil { // that would mean all
-		return h, nil, errors.New("BucketDB sends none of these events")
 	}
 	return h, lacks, (&control.Webhook{URL: h.URL, Prefix: h.Prefix, Suffix: h.Suffix, Authorization: h.Authorization}).Validate()
 }
 
 // applyWebhook imports the first notification that can be carried, with those that differ from it only in their events.
-func (s *settingsImport) applyWebhook(ctx context.Context) error {
+func (s *settingsImport) applyWebhook(ctx context.Context) (err error) {
 	want, unknown := &s.theirs.Webhook, false
 	for _, n := range s.theirs.notifications {
+		selected, unsent := n.selection()
+		if unsent != nil && !s.skips(skipUnsentEvents) {
+			s.lackSkippable(skipUnsentEvents, "webhook", fmt.Sprintf("%v: BucketDB does not send %s", n, strings.Join(unsent, " or ")))
+		}
+		if selected.Events == nil { // for a webhook, that would mean all
+			continue
+		}
 		h, lacks, err := s.MinIO.webhookFor(n)
+		unknown = unknown || errors.Is(err, errNoAddress)
 		switch {
-		case errors.Is(err, errNoAddress):
-			unknown = true
-			if len(s.theirs.notifications) == 1 && s.ours.Webhook.URL != "" {
-				continue // an earlier run or an administrator has set it
+		case errors.Is(err, errNoAddress) && len(s.theirs.notifications) == 1 && s.ours.Webhook.URL != "":
+			if selectsSame(selected, s.ours.Webhook) { // an earlier run or an administrator has set it
+				continue
 			}
+			err = errors.New("the webhook here has other events or filters: change them with 'bucketdb bucket webhook'")
 		case err != nil:
 		case want.URL == "":
 			*want = h
@@ -101,12 +120,11 @@ func (s *settingsImport) applyWebhook(ctx context.Context) error {
 			s.lackSetting("webhook", "%v arrive without %s", n, strings.Join(lacks, " and "))
 		}
 	}
-	if unknown && want.URL == "" { // it may be the one that is here
-		return nil
+	if !unknown || want.URL != "" { // the one that is here may have the unknown address
+		slices.Sort(want.Events)
+		want.Events = slices.Compact(want.Events)
+		err = s.followWebhook(ctx, *want)
 	}
-	slices.Sort(want.Events)
-	want.Events = slices.Compact(want.Events)
-	err := s.followWebhook(ctx, *want)
 	if err == nil && s.ours.Webhook.Off {
 		s.printAboutBucket("warning", "webhook: it is off: after the switch, turn it on with 'bucketdb bucket webhook %s --on'", s.target)
 	}

@@ -58,8 +58,8 @@ func TestWebhooksArriveTurnedOff(t *testing.T) {
 			"{url:/one?a=1&b=2,off:true,events:[s3:ObjectCreated:*,s3:ObjectRemoved:*],authorization:Basic abc==}"},
 		"second":      {"ENV:webhook Created:*;one:webhook Removed:*", "has one webhook", env},
 		"kafka":       {"one:kafka Removed:*;ENV:webhook Created:*", "notifies only webhooks", env},
-		"reads":       {"ENV:webhook Created:*,Accessed:*", "without the event s3:ObjectAccessed:*", env},
-		"only reads":  {"ENV:webhook Accessed:*", "none of these events", ""},
+		"reads":       {"ENV:webhook Created:*,Accessed:*", "does not send s3:ObjectAccessed:* (skip it with --skip unsent_events)", env},
+		"only reads":  {"ENV:webhook Accessed:*", "--skip unsent_events", ""},
 		"wildcard":    {"ENV:webhook Created:* a*/", "no wildcards", ""},
 		"unknown":     {"other:webhook Created:*", "--minio-config", ""},
 		"password":    {"login:webhook Created:*", "user name or password", ""},
@@ -78,6 +78,30 @@ func TestWebhooksArriveTurnedOff(t *testing.T) {
 			f.hasWebhook(c.want)
 		})
 	}
+
+	t.Run("default events", func(t *testing.T) {
+		f := newStore(t, node, "")
+		f.notifies("one:webhook Accessed:*", "ENV:webhook Created:*,Accessed:*")
+		f.completes("--on", withConfig(t, exportedConfig), skipping("unsent_events"))
+		f.hasWebhook(env)
+	})
+
+	t.Run("set here", func(t *testing.T) {
+		f := newStore(t, node, "")
+		f.completes("")
+		_, err := f.Client.SetWebhook(t.Context(), f.bucket, api.Webhook{URL: "http://127.0.0.1:1/mine", Prefix: "in/", Off: true})
+		f.Check(err)
+		for _, other := range []string{"Created:* in/", "Created:*,Removed:Delete in/", "Created:*,Removed:*", "Created:*,Removed:* in/a"} {
+			f.notifies("one:webhook " + other)
+			f.fails("has other events or filters")
+		}
+		f.notifies("one:webhook Created:*,Removed:* in/*")
+		f.completes("--on")
+		f.notifies("one:webhook Created:*,Removed:*,Accessed:* in/")
+		f.fails("--skip unsent_events")
+		f.completes("", skipping("unsent_events"))
+		f.hasWebhook("{url:/mine,off:true,prefix:in/}")
+	})
 
 	t.Run("repeated", func(t *testing.T) {
 		f, config := newStore(t, node, ""), withConfig(t, exportedConfig)
