@@ -157,7 +157,8 @@ func TestEcosystemMinIOWebhookArrivesTurnedOff(t *testing.T) {
 	came := make(chan string, 100)
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var event struct{ EventName, Key string }
-		if json.NewDecoder(r.Body).Decode(&event) == nil {
+		err := json.NewDecoder(r.Body).Decode(&event)
+		if err == nil && !strings.HasPrefix(event.EventName, "s3:ObjectAccessed:") { // MinIO reports the import's reads
 			came <- fmt.Sprintln(r.URL, r.Header.Get("Authorization"), event)
 		}
 	}))
