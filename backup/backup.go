@@ -104,8 +104,9 @@ type run struct {
 	known   func() pieceSet // the content that they have
 	base    *earlier        // the one of them that has all keys which the history leaves out, or nil
 
-	// links has the first names of files that have several. It belongs to the goroutine that lists.
-	links map[object.InodeID]api.Name
+	// These belong to the goroutine that lists.
+	links     map[object.InodeID]api.Name // the first names of files that have several
+	editedKey api.Name                    // the last one that has an edited version
 
 	queue chan *job // in the order of the snapshot
 	work  chan *job

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"hash"
 	"io"
+	"math/bits"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -13,6 +14,8 @@ import (
 const (
 	smallFile = 1 << 20  // comes with its record, in one request
 	pieceSize = 64 << 20 // of larger files: a run that is broken off keeps whole pieces
+	// The versions of an edited file have about this many pieces, unless those would be below smallFile.
+	editedPieces = 1024
 
 	// A file that is written to while it is read is read anew: in parts around its holes first, then as one stream, which
 	// sees one version from its first byte to its last.
@@ -129,6 +132,12 @@ func (r *run) data(ctx context.Context, file place, n *object.Inode) (spans []sp
 	return spans, err
 }
 
+// editedPieceSize returns the size of an edited file's pieces. They are small and aligned, so that its versions
+// have most of them in common.
+func editedPieceSize(fileSize int64) int64 {
+	return max(smallFile, int64(1)<<bits.Len64(uint64(fileSize/editedPieces)))
+}
+
 // stream keeps a span in pieces, as far as one answer goes, and adds them to the hash of the whole.
 func (r *run) stream(ctx context.Context, j *job, n *object.Inode, s span, whole *hash.Cloner) (pieces []Piece, err error) {
 	body, err := r.source.stream(ctx, j.place(), s, n.Version)
@@ -136,8 +145,12 @@ func (r *run) stream(ctx context.Context, j *job, n *object.Inode, s span, whole
 		return nil, err
 	}
 	defer body.Close()
+	size := editedPieceSize(n.Size)
 	for s.from < s.to {
 		p := Piece{Offset: s.from, Size: min(pieceSize, s.to-s.from)}
+		if j.edited {
+			p.Size = min(p.Size, size-s.from%size)
+		}
 		with, err := (*whole).Clone()
 		if err != nil {
 			return pieces, err

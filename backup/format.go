@@ -89,6 +89,7 @@ type Entry struct {
 	LegalHold   bool           `json:"legal_hold,omitempty"`
 	Encrypted   bool           `json:"encrypted,omitempty"`
 	CustomerKey bool           `json:"customer_key,omitempty"`
+	Edited      bool           `json:"edited,omitempty"`
 }
 
 // IsCurrent reports whether the entry is what its path leads to: no earlier version, and no marker.

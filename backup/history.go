@@ -121,7 +121,7 @@ func (r *run) addUnchanged(ctx context.Context, changed *api.HistoryEntry) error
 // entryOf returns what a snapshot records of an entry of the history, without its content.
 func entryOf(h *api.HistoryEntry) Entry {
 	e := Entry{Path: h.Key, Node: h.Node, VersionID: h.ID, Noncurrent: h.Noncurrent, Marker: h.Marker,
-		Retention: h.Retention, LegalHold: h.LegalHold, Encrypted: h.Encrypted, CustomerKey: h.CustomerKey, Missing: h.Unreadable}
+		Retention: h.Retention, LegalHold: h.LegalHold, Encrypted: h.Encrypted, CustomerKey: h.CustomerKey, Edited: h.Edited, Missing: h.Unreadable}
 	if h.CustomerKey {
 		e.Node, e.Missing = api.Inode{}, customerKeyMissing
 	}
@@ -187,6 +187,10 @@ func (r *run) listAgain(ctx context.Context, j *job) error {
 func (r *run) addVersion(ctx context.Context, e Entry, old *Entry) error {
 	j := &job{entry: e, listed: true, complete: true}
 	j.entry.Link, j.entry.Pieces = "", nil
+	if e.Edited {
+		r.editedKey = e.Path
+	}
+	j.edited = r.head.History && r.editedKey == e.Path
 	n := e.Node.Inode
 	if n == nil || e.Marker {
 		return r.add(ctx, j)

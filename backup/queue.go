@@ -24,6 +24,7 @@ type job struct {
 	kind     object.FileType
 	listed   bool          // by the history, so that the entry has its Node
 	complete bool          // the entry needs no request
+	edited   bool          // it shares bytes with another version of its key
 	first    bool          // of several names of a file
 	old      *Entry        // of an earlier snapshot, with the same content
 	done     chan struct{} // closed when the rest is set

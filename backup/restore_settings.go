@@ -88,7 +88,23 @@ func (t *restoring) finish(ctx context.Context) error {
 		return err
 	}
 	t.announcePolicy(ctx)
+	t.warnOfQuota(ctx)
 	return nil
+}
+
+// warnOfQuota says if the restored bucket is beyond its quota. Files that shared their bytes in the original,
+// as after a rename in a bucket with versioning, may each count in full.
+func (t *restoring) warnOfQuota(ctx context.Context) {
+	if t.head.Bucket.Quota == nil {
+		return
+	}
+	b, err := t.client.Bucket(ctx, t.bucket)
+	if err != nil || b.Quota == nil || b.Usage == nil {
+		return
+	}
+	if q, u := b.Quota, b.Usage; q.Bytes > 0 && u.Bytes > q.Bytes || q.Files > 0 && u.Files > q.Files {
+		t.report.warn("it is beyond its quota, and refuses writes until you raise that: see 'bucketdb bucket quota %s'", t.bucket)
+	}
 }
 
 // withoutDeletingSettings returns the attributes of a bucket's root without the settings that delete.

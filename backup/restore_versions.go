@@ -94,13 +94,36 @@ func isLockedAs(have *api.HistoryEntry, e *Entry) bool {
 		(want == nil || r != nil && !r.Until.Before(want.Until) && (r.Mode == want.Mode || r.Mode == "compliance"))
 }
 
+// storing is an entry that put is to store.
+type storing struct {
+	entry *Entry
+	done  chan struct{} // closed when put has returned
+	// precedes is the ID of the later version whose bytes it shares, or "", and after is the done of that one.
+	precedes string
+	after    chan struct{}
+}
+
+// followedBy returns the storing of the next entry. s, which may be nil, is the last with a content.
+func (s *storing) followedBy(e *Entry) *storing {
+	next := &storing{entry: e, done: make(chan struct{})}
+	if s != nil && s.entry.Edited && s.entry.Path == e.Path {
+		next.precedes, next.after = s.entry.VersionID, s.done
+	}
+	return next
+}
+
 // put stores an entry that is no directory and no link. have is what the bucket has in its place, or nil.
-func (t *restoring) put(ctx context.Context, e *Entry, have *api.HistoryEntry) (err error) {
+func (t *restoring) put(ctx context.Context, s *storing, have *api.HistoryEntry) (err error) {
+	defer close(s.done)
+	if s.after != nil {
+		<-s.after
+	}
+	e := s.entry
 	if have != nil && !t.isRestored(e, have) {
 		return errInUse()
 	}
 	if have == nil {
-		stored, err := t.send(ctx, e)
+		stored, err := t.send(ctx, e, s.precedes)
 		if object.IsKind(err, object.KindPrecondition) || object.IsKind(err, object.KindExists) {
 			stored, err = t.findRestored(ctx, e)
 		}
@@ -134,9 +157,9 @@ func errInUse() error {
 	return object.Errorf(object.KindExists, "skipped because the name is now in use")
 }
 
-func (t *restoring) send(ctx context.Context, e *Entry) (api.HistoryEntry, error) {
+func (t *restoring) send(ctx context.Context, e *Entry, precedes string) (api.HistoryEntry, error) {
 	v := api.NewVersion{Entry: api.HistoryEntry{Key: e.Path, ID: e.VersionID, Noncurrent: e.Noncurrent, Marker: e.Marker,
-		Node: e.Node, Encrypted: e.Encrypted}}
+		Node: e.Node, Encrypted: e.Encrypted}, Precedes: precedes}
 	if t.versioned && !t.history { // it is a new version, after any that the bucket has
 		v.Entry.ID = api.VersionIDAt(time.Now(), false)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -435,4 +436,66 @@ func TestHistoryFollowsRolesAndPolicies(t *testing.T) {
 			t.Errorf("listing versions against the policy: %v", err)
 		}
 	})
+}
+
+func TestPutVersionSharesWhatItsSuccessorHas(t *testing.T) {
+	const block = 4096
+	later := testrand.Bytes(1, 3<<20)
+	scattered := bytes.Clone(later)
+	for off := 0; off < len(scattered); off += 2 * block {
+		scattered[off]++
+	}
+	for name, c := range map[string]struct {
+		content []byte
+		holes   []api.ChangedRange // the ranges of data, if it has holes
+		charged int64
+	}{
+		"the same":       {content: later},
+		"a prefix":       {content: later[:2<<20+5]},
+		"longer":         {content: slices.Concat(later, []byte("more")), charged: 4},
+		"nothing equal":  {content: testrand.Bytes(2, 2<<20), charged: 2 << 20},
+		"scattered":      {content: scattered, charged: int64(len(later) / 2)},
+		"with two holes": {content: slices.Concat(make([]byte, 100), later[100:9000], make([]byte, 7)), holes: []api.ChangedRange{{Offset: 100, Length: 8900}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, func(t *testing.T) {
+				f, ctx := newFixture(t, Options{}), t.Context()
+				f.lockable("vault", api.ObjectLock{})
+				current, v := versionAt(2000, ""), versionAt(1990, "")
+				current.Entry.Node.Size, current.Entry.Noncurrent = int64(len(later)), false
+				_, err := f.client.PutVersion(ctx, "vault", current, bytes.NewReader(later))
+				check(t, err)
+				body, sum := c.content, sha256.Sum256(c.content)
+				v.Entry.Noncurrent, v.Entry.Node.Size, v.Precedes = true, int64(len(body)), current.Entry.ID
+				if v.Sparse, v.Data = c.holes != nil, c.holes; v.Sparse {
+					body = body[c.holes[0].Offset:][:c.holes[0].Length]
+				} else {
+					v.Entry.Node.SHA256 = make([]byte, sha256.Size)
+					if _, err := f.client.PutVersion(ctx, "vault", v, bytes.NewReader(body)); !object.IsKind(err, object.KindDigest) {
+						t.Fatalf("with a wrong SHA-256: %v", err)
+					}
+					v.Entry.Node.SHA256 = sum[:]
+				}
+				stored, err := f.client.PutVersion(ctx, "vault", v, bytes.NewReader(body))
+				check(t, err)
+				if !bytes.Equal(stored.Node.SHA256, v.Entry.Node.SHA256) {
+					t.Errorf("it has the SHA-256 %x", stored.Node.SHA256)
+				}
+				wantCharged := func(want int64) {
+					t.Helper()
+					got := f.want(200, "GET", fmt.Sprint("/objects/vault/", v.Entry.Key, "?version=", v.Entry.ID), "")
+					b, err := f.client.Bucket(ctx, "vault")
+					if check(t, err); got.body != string(c.content) || b.Usage.Bytes != want {
+						t.Errorf("the content is equal: %t; the bucket has %d bytes, want %d", got.body == string(c.content), b.Usage.Bytes, want)
+					}
+				}
+				wantCharged(int64(len(later)) + c.charged)
+				check(t, f.client.DeleteVersionIf(ctx, "vault", string(v.Entry.Key), current.Entry.ID, api.Conditions{}))
+				wantCharged(int64(len(body)))
+				if found := checked(f); !found.OK {
+					t.Errorf("the check finds %+v", found)
+				}
+			})
+		})
+	}
 }

@@ -388,6 +388,7 @@ paths:
         file of any size. The entry keeps its ID, its times and its lock, and gets no default retention. Unless it is `noncurrent`,
         `replaces` must be the `version` in the record of the key's current file, which must be older, or be absent if there is none. With
         `"sparse": true`, the body has only the ranges in `"data": [{"offset": 0, "length": 1}]`, and the file gets no SHA-256.
+        With `"precedes": ID`, a noncurrent entry stores only the blocks in which it differs from that later version of its key.
         It fails with 409 if the key has a version with that ID.
       requestBody: {required: true, content: {"*/*": {schema: {type: string, format: binary}}}}
       responses:
@@ -2901,6 +2902,7 @@ components:
         legal_hold: {type: boolean}
         encrypted: {type: boolean, description: encrypted at rest}
         customer_key: {type: boolean, description: encrypted by SSE-C}
+        edited: {type: boolean, description: "it shares bytes with an earlier version, as after a write in place"}
         gone: {type: boolean, description: the key has nothing left}
         unreadable: {type: string, description: why it has no node}
     Retention:

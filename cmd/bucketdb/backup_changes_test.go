@@ -104,6 +104,7 @@ func (s session) savedEntries(path string) string {
 		if n := e.Node.Inode; !e.Marker { // no restore sets these, so their changes need not be saved
 			n.Ctime, n.Change, n.Nlink, n.VersionLinks = 0, 0, min(n.Nlink-n.VersionLinks, 2), 0
 		}
+		e.Edited = false // a version under another key sets it too, which a restore has no use for
 		s.Check(json.NewEncoder(&out).Encode(e))
 	}
 	return out.String()

@@ -40,6 +40,8 @@ type Put struct {
 	Delegated *DelegatedPut `cbor:"16,keyasint,omitempty"`
 	// Unused, if set, is a condition for a free name. Since formats.VersionEdits.
 	Unused Unused `cbor:"210,keyasint,omitzero"`
+	// Precedes, of a noncurrent version, is the one after it, whose bytes it shares. Since formats.History.
+	Precedes *Successor `cbor:"213,keyasint,omitempty"`
 }
 
 func (c *Put) attributes() int { return object.AttributeBytes(c.Node.Xattrs, c.Node.Meta) }

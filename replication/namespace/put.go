@@ -75,6 +75,7 @@ func (s *state) createFile(c *Put, dir *inodeRec, old *dentryRec) *Result {
 		s.storeInode(r)
 	}
 	s.chainAfter(c.Origin, r)
+	s.precede(r, c.Precedes)
 	if c.Mount { // its content is yet to come
 		s.unsettle(&node, formats.LinkEvents.In(s.protocol))
 	}

@@ -17,11 +17,23 @@ type Origin struct {
 	Content object.ContentID `cbor:"2,keyasint"`
 }
 
-// Successor is a file that shares all bytes of a version but those in Unshared.
+// Successor is a file that had, at a Version, all bytes of a noncurrent version but those in Unshared.
 type Successor struct {
 	Inode    object.InodeID `cbor:"1,keyasint"`
-	Unshared []Piece        `cbor:"2,keyasint,omitempty"`
+	Version  uint64         `cbor:"2,keyasint"`
+	Unshared unshared       `cbor:"3,keyasint,omitzero"`
 }
+
+// NewSuccessor returns the Successor that is a file as it was read, and lacks nothing yet.
+func NewSuccessor(file *object.Inode) *Successor {
+	return &Successor{Inode: file.ID, Version: file.Version}
+}
+
+// Lacks notes that the file does not have the version's bytes [from, to).
+func (s *Successor) Lacks(from, to int64) { s.Unshared.add(from, to) }
+
+// Lacking returns how many bytes those are.
+func (s *Successor) Lacking() int64 { return s.Unshared.bytes() }
 
 // maxUnshared bounds the ranges in one inode's record.
 const maxUnshared = 128
@@ -102,20 +114,22 @@ func (s *state) chainAfter(o *Origin, copied *inodeRec) {
 	}
 }
 
-// rejoin makes the last version of a chain the one before a file. It does nothing unless both can be linked.
-func (s *state) rejoin(r *inodeRec, to *Successor) *Result {
+// precede makes a stored version the one before a successor, which may be nil. It does nothing unless that joins
+// the end of one chain to the start of another.
+func (s *state) precede(r *inodeRec, to *Successor) {
+	if to == nil || r.Next != 0 || !IsOnlyVersion(&r.I) || r.was.bucket == 0 {
+		return
+	}
 	next := s.neighbor(to.Inode)
-	if next == nil || next.Unlinked || next.I.Previous != 0 || next.Next != 0 || next.I.ID == r.I.ID ||
-		r.Next != 0 || !IsOnlyVersion(&r.I) || r.was.bucket == 0 || r.was.bucket != next.was.bucket {
-		return &Result{}
+	if next == nil || next.Unlinked || next.I.Version != to.Version || next.was.bucket != r.was.bucket || next.I.Previous != 0 {
+		return
 	}
-	r.Next, next.I.Previous = next.I.ID, r.I.ID
-	for _, p := range to.Unshared {
-		r.Unshared.add(p.From, p.To)
+	if next.I.ID == r.I.ID || next.Next != 0 && r.I.Previous != 0 { // both may be in the same chain
+		return
 	}
+	r.Next, r.Unshared, next.I.Previous = next.I.ID, to.Unshared, r.I.ID
 	s.storeInode(r)
 	s.storeInode(next)
-	return &Result{}
 }
 
 // leaveChain joins an inode's neighbors. The caller stores the inode.

@@ -322,7 +322,8 @@ func (s *state) setAttr(c *SetAttr) *Result {
 		return &Result{Failed: true, Kind: object.KindStale, Message: "the file was deleted", Again: c.Explicit || c.Unmark}
 	}
 	if c.Precedes != nil {
-		return s.rejoin(r, c.Precedes)
+		s.precede(r, c.Precedes)
+		return &Result{}
 	}
 	if c.Like != nil {
 		return s.imprint(r, c.Like)

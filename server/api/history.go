@@ -40,6 +40,8 @@ type HistoryEntry struct {
 	// Encrypted means encrypted at rest: with the cluster's keys or, with CustomerKey, by SSE-C.
 	Encrypted   bool `json:"encrypted,omitempty"`
 	CustomerKey bool `json:"customer_key,omitempty"`
+	// Edited means that it shares bytes with an earlier version, as after a write in place. PutVersion ignores it.
+	Edited bool `json:"edited,omitempty"`
 
 	// Gone means that a key has nothing left. It occurs only with HistoryOptions.Since, and without a Node.
 	Gone bool `json:"gone,omitempty"`
@@ -124,6 +126,9 @@ type NewVersion struct {
 	// Replaces is the Node.Version of the key's current file, or 0 if the key must have none. A noncurrent
 	// entry ignores it.
 	Replaces uint64 `json:"replaces,omitempty"`
+	// Precedes is the ID of a later version of the key. A noncurrent entry then stores, and counts toward a
+	// quota, only the blocks in which it differs from that one. The body is the same with or without it.
+	Precedes string `json:"precedes,omitempty"`
 }
 
 // PutVersion adds an entry other than a directory to a key's history, and returns it as it is stored. It

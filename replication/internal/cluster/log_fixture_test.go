@@ -213,6 +213,11 @@ func useHistory(t *testing.T, n *Node) {
 	put("deleted", 1991, true, put("deleted", 1990, false, 0).Version)
 	relocked := put("relocked", 1990, false, 0)
 	put("unlinked", 1990, false, 0)
+	edited := put("edited", 1990, false, 0)
+	earlier := replication.NewVersion{Precedes: n.VersionOf(ctx, b.Name, edited), HistoryEntry: replication.HistoryEntry{Key: "edited", Noncurrent: true,
+		ID: api.VersionIDAt(time.Unix(1, 0), false), Inode: &object.Inode{Type: object.TypeRegular, Size: 1}}}
+	shared, err := n.PutVersion(ctx, b.Name, earlier, strings.NewReader("x"))
+	Must(t, errors.Join(err, n.SetWebhook(ctx, b.Name, &replication.Webhook{URL: "http://127.0.0.1:1/", Off: true})))
 	Must(t, n.SetVersionXattr(ctx, b.Name, "relocked", n.VersionOf(ctx, b.Name, relocked), object.XattrOrigin, []byte("origin")))
 	_, err = n.CreateBackupSnapshot(ctx, b.Name, "backup", "me")
 	Must(t, errors.Join(err, n.DeleteBackupSnapshot(ctx, b.Name, "backup", "me")))
@@ -223,6 +228,12 @@ func useHistory(t *testing.T, n *Node) {
 	Must(t, err)
 	_, err = n.Parts.Coord.Apply(mirror, b.Root.Partition(), &namespace.Command{Unlink: &namespace.Unlink{Dir: b.Root, Name: "unlinked"}})
 	Must(t, err)
+	rejoin := &namespace.SetAttr{Inode: shared.Inode.ID, Precedes: namespace.NewSuccessor(relocked)}
+	for _, c := range []*namespace.Command{{Splice: &namespace.Splice{Inode: shared.Inode.ID, Length: 1, Data: []byte("y")}},
+		{Unlink: &namespace.Unlink{Dir: b.Root, Name: "edited"}}, {SetAttr: rejoin}} {
+		_, err = n.Parts.Coord.Apply(mirror, b.Root.Partition(), c)
+		Must(t, err)
+	}
 }
 
 // useLocalMkdir creates a directory beside its parent, and fails to create it again.

@@ -37,4 +37,7 @@ type NewVersion struct {
 	// Replaces is the Version of the key's current file, or 0 if it must have none. A noncurrent entry
 	// ignores it.
 	Replaces uint64
+	// Precedes is the ID of a later version of the key, or "". A noncurrent entry shares those bytes with it
+	// that are equal, and is not charged for them.
+	Precedes string
 }

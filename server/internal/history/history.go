@@ -167,7 +167,7 @@ func entryOf(e replication.HistoryEntry) api.HistoryEntry {
 	case n == nil:
 		out.Gone = !e.Marker
 	default:
-		out.Encrypted, out.CustomerKey = n.SSE != nil, n.SSE.Customer()
+		out.Encrypted, out.CustomerKey, out.Edited = n.SSE != nil, n.SSE.Customer(), n.Previous != 0
 		if l := n.Retain; l != nil {
 			if out.LegalHold = l.Hold; l.Mode != object.NoRetention {
 				out.Retention = &api.Retention{Mode: modeNames()[l.Mode], Until: time.Unix(0, l.Until).UTC()}

@@ -123,7 +123,7 @@ func contentOf(in *api.NewVersion, rest io.Reader) (io.Reader, error) {
 // newVersion validates and converts a request.
 func newVersion(in *api.NewVersion) (v replication.NewVersion, err error) {
 	e := &in.Entry
-	v = replication.NewVersion{Sparse: in.Sparse, Replaces: in.Replaces,
+	v = replication.NewVersion{Sparse: in.Sparse, Replaces: in.Replaces, Precedes: in.Precedes,
 		HistoryEntry: replication.HistoryEntry{Key: string(e.Key), ID: e.ID, Noncurrent: e.Noncurrent, Marker: e.Marker, Inode: e.Node.Inode}}
 	for _, r := range in.Data {
 		v.Data = append(v.Data, replication.Range(r))

@@ -24,6 +24,8 @@ type Received struct {
 	Cipher *Cipher       // nil if the body is not encrypted
 	SHA256 []byte        // of the whole body
 	chunks []object.ChunkID
+	// Successor is the file whose bytes the body shares, or nil.
+	Successor *namespace.Successor
 	// indeterminate is set if an entry that may refer to the chunks has an unknown outcome. The
 	// orphan audit then decides what happens to them.
 	indeterminate bool
@@ -41,7 +43,7 @@ func (store *Store) Receive(
 	return store.receive(ctx, owner, like, r, size, max, c, store.diverts(like, size))
 }
 
-// receive is Receive. With toChunk, a body of known size becomes a chunk even if it is small.
+// receive is Receive. With toChunk, a body that is not empty becomes a chunk even if it is small.
 func (store *Store) receive(
 	ctx context.Context, owner object.PartitionID, like object.InodeID, r io.Reader, size, max int64, c *Cipher, toChunk bool,
 ) (_ *Received, err error) {
@@ -132,7 +134,7 @@ func (store *Store) FinishUploads(bodies []*Received, r *namespace.Result, err e
 func (store *Store) Discard(bodies ...*Received) {
 	var stored []Received // copies, since the step may outlast the call
 	for _, rc := range bodies {
-		if len(rc.chunks) == 0 || rc.indeterminate && !rc.Body.Staged {
+		if !rc.Body.Staged && (len(rc.chunks) == 0 || rc.indeterminate) {
 			store.Orphans.EndUpload(rc.upload)
 		} else {
 			stored = append(stored, *rc)

@@ -16,7 +16,7 @@ import (
 // client created the directory meanwhile. It stages the body there and takes references at the
 // owner.
 func (store *Store) Adopt(ctx context.Context, rc *Received, part object.PartitionID) error {
-	if part == rc.Owner || len(rc.chunks) == 0 {
+	if part == rc.Owner || len(rc.chunks) == 0 && !rc.Body.Staged {
 		return nil
 	}
 	if rc.Body.Staged {

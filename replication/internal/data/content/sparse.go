@@ -29,6 +29,11 @@ func NewSparse(size int64, ranges []types.Range) (*Sparse, error) {
 	return s, nil
 }
 
+// Dense returns the shape of a file without holes, which is not empty.
+func Dense(size int64) *Sparse {
+	return &Sparse{size: size, ranges: []types.Range{{Length: size}}, ends: []int64{size}}
+}
+
 // Bytes returns the length of the body.
 func (s *Sparse) Bytes() int64 {
 	if len(s.ends) == 0 {
@@ -58,12 +63,20 @@ func (store *Store) ReceiveSparse(
 	if err != nil {
 		return nil, err
 	}
-	if s.Bytes() == 0 {
-		rc.Body.Content = types.NewContentID()
-	} else if err := store.reshare(ctx, rc, owner, s.place); err != nil {
+	if err := store.spread(ctx, rc, s); err != nil {
 		store.Discard(rc)
 		return nil, err
 	}
-	rc.Body.Size, rc.SHA256 = s.size, nil
 	return rc, nil
+}
+
+// spread turns a body, which is empty or in chunks, into the file that has its bytes in some ranges.
+func (store *Store) spread(ctx context.Context, rc *Received, s *Sparse) error {
+	if s.Bytes() == 0 {
+		rc.Body.Content = types.NewContentID()
+	} else if err := store.reshare(ctx, rc, rc.Owner, s.place); err != nil {
+		return err
+	}
+	rc.Body.Size, rc.SHA256 = s.size, nil
+	return nil
 }

@@ -10,9 +10,6 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// maxUnsharedRanges bounds the ranges in one entry. The last one then reaches as far as any further.
-const maxUnsharedRanges = 1024
-
 // rejoinVersions ends a rollback. A restored file is another inode, and the version before it would be charged
 // for the bytes that the two share.
 func (svc *Service) rejoinVersions(ctx context.Context, m *record) error {
@@ -37,22 +34,22 @@ func (svc *Service) rejoin(ctx context.Context, version, file *object.Inode) err
 	if !canPrecede(version, file) || version.ID.Partition() != file.ID.Partition() {
 		return nil
 	}
-	unshared, err := svc.unsharedRanges(ctx, version.ID, file.ID)
+	next, err := svc.compareExtents(ctx, version.ID, file.ID)
 	switch {
 	case object.IsKind(err, object.KindCorrupt): // a damaged version must not keep a site from serving
 		return nil
-	case err != nil, len(unshared) == 1 && unshared[0].To-unshared[0].From == version.Size:
+	case err != nil, next.Lacking() >= version.Blocks:
 		return err
 	}
-	set := &namespace.SetAttr{Inode: version.ID, Precedes: &namespace.Successor{Inode: file.ID, Unshared: unshared}}
+	set := &namespace.SetAttr{Inode: version.ID, Precedes: next}
 	_, err = svc.Coord.Idempotent(ctx, txn.Mutation{}, func(mut txn.Mutation) (*namespace.Result, error) {
 		return svc.Coord.Commit(ctx, mut, version.ID.Partition(), &namespace.Command{SetAttr: set})
 	})
 	return err
 }
 
-// unsharedRanges returns where a version has other data than a file.
-func (svc *Service) unsharedRanges(ctx context.Context, version, file object.InodeID) (ranges []namespace.Piece, _ error) {
+// compareExtents returns a file as the successor of a version.
+func (svc *Service) compareExtents(ctx context.Context, version, file object.InodeID) (*namespace.Successor, error) {
 	older, err := svc.Content.OpenInode(ctx, version)
 	if err != nil {
 		return nil, err
@@ -63,15 +60,11 @@ func (svc *Service) unsharedRanges(ctx context.Context, version, file object.Ino
 		return nil, err
 	}
 	defer newer.Close()
-	err = content.EachDifference(ctx, newer, older, 0, func(d content.Difference) error {
-		switch end := d.Offset + d.Length; {
-		case d.Hole:
-		case len(ranges) == maxUnsharedRanges:
-			ranges[len(ranges)-1].To = end
-		default:
-			ranges = append(ranges, namespace.Piece{From: d.Offset, To: end})
+	next := namespace.NewSuccessor(newer.Inode())
+	return next, content.EachDifference(ctx, newer, older, 0, func(d content.Difference) error {
+		if !d.Hole {
+			next.Lacks(d.Offset, d.Offset+d.Length)
 		}
 		return nil
 	})
-	return ranges, err
 }

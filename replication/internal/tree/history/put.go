@@ -28,6 +28,9 @@ import (
 func (svc *Service) Put(ctx context.Context, mut txn.Mutation, bucket string, in types.NewVersion, body io.Reader) (types.HistoryEntry, error) {
 	out := in.HistoryEntry
 	s, v, err := svc.importStep(ctx, bucket, in, body)
+	if err == nil && s.Body != nil && s.Body.Size > 0 && in.Noncurrent && in.Precedes != "" {
+		defer svc.shareWithSuccessor(ctx, bucket, in, s.Body)()
+	}
 	var r *namespace.Result
 	if err == nil {
 		r, err = svc.Pipeline.Do(ctx, mut, s)
@@ -43,6 +46,17 @@ func (svc *Service) Put(ctx context.Context, mut txn.Mutation, bucket string, in
 		}
 	}
 	return out, object.WithOp(err, "put version", bucket, in.Key)
+}
+
+// shareWithSuccessor has a body share the bytes of the version that it precedes. The body is whole without that,
+// so it is stored by itself if that version cannot be opened. The caller calls release after the commit.
+func (svc *Service) shareWithSuccessor(ctx context.Context, bucket string, in types.NewVersion, b *pipeline.Body) (release func()) {
+	r, err := svc.Versions.OpenVersion(ctx, bucket, in.Key, in.Precedes)
+	if err != nil {
+		return func() {}
+	}
+	b.Successor, b.Sparse = r, cmp.Or(b.Sparse, content.Dense(b.Size))
+	return func() { r.Close() }
 }
 
 // importStep checks a new version against its bucket and its key, and returns the step that stores it.

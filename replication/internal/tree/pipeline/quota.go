@@ -29,6 +29,9 @@ func (p *Pipeline) spend(ctx context.Context, mut txn.Mutation, s *Step) (_ txn.
 		if put.Origin != nil && put.Origin.Inode.Partition() == at.Dir.Partition() && p.Cluster.Versioning(s.Location.Bucket) != nil {
 			size = 0 // the two versions are charged once
 		}
+		if put.Precedes != nil && put.Precedes.Inode.Partition() == at.Dir.Partition() {
+			size = min(size, put.Precedes.Lacking())
+		}
 		g := p.growth(at.Dir, s.Location, size)
 		if s.Body != nil && s.Body.Parts { // they leave the allowance to the replaced file
 			g.Replaces, g.Completes = nil, s.Body.Counted

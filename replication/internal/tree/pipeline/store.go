@@ -28,6 +28,8 @@ type Body struct {
 	Size, Limit int64
 	// Sparse, if set, says where those bytes are in a file with holes.
 	Sparse *content.Sparse
+	// Successor, which needs Sparse, is a file whose bytes a noncurrent version shares where they are equal.
+	Successor *content.Reader
 	// Encryption is what a request by key asks for. Reencryption takes its place in a copy.
 	Encryption   *types.Encryption
 	Reencryption *encryption.Reencryption
@@ -112,9 +114,12 @@ func (p *Pipeline) receive(ctx context.Context, mut txn.Mutation, s *Step, c *co
 		}
 	}
 	var rc *content.Received
-	if b.Sparse != nil {
+	switch {
+	case b.Successor != nil:
+		rc, err = p.Content.ReceiveBefore(ctx, owner, like, data, b.Sparse, c, b.Successor)
+	case b.Sparse != nil:
 		rc, err = p.Content.ReceiveSparse(ctx, owner, like, data, b.Sparse, c)
-	} else {
+	default:
 		rc, err = p.Content.Receive(ctx, owner, like, data, b.Size, b.Limit, c)
 	}
 	sum := etag()
@@ -122,6 +127,9 @@ func (p *Pipeline) receive(ctx context.Context, mut txn.Mutation, s *Step, c *co
 		return err
 	}
 	simhook.Stall(ctx, simhook.StallAfterChunks, time.Second)
+	if rc.Successor != nil {
+		s.Put.Precedes = rc.Successor
+	}
 	switch b.received = rc; {
 	case b.Describe != nil:
 		b.Describe(rc)
@@ -154,6 +162,9 @@ func (p *Pipeline) mayBeWhole(ctx context.Context, s *Step) bool {
 // get. It refuses a large upload for the quota before it begins.
 func (p *Pipeline) admit(ctx context.Context, mut txn.Mutation, s *Step) (owner object.PartitionID, like object.InodeID, err error) {
 	at, size := s.spot(), s.Body.Size
+	if s.Body.Successor != nil { // it may need none of its bytes
+		size = 0
+	}
 	switch {
 	case s.Change != nil:
 		sp, size := s.Change.Splice, max(0, size)
