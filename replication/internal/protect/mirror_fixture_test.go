@@ -203,6 +203,7 @@ type link struct {
 	bytes    atomic.Int64
 	senders  sync.Map // the addresses from which a mirror's messages came
 	trap     atomic.Pointer[trap]
+	avoided  atomic.Pointer[simcluster.Node] // it gets no requests, as behind a load balancer
 }
 
 // trap stops at a message, whose answer is then lost.
@@ -221,6 +222,9 @@ func newLink(s *site) *link {
 			mu.Lock()
 			defer mu.Unlock()
 			next++
+			if s.Nodes[next%len(s.Nodes)] == l.avoided.Load() {
+				next++
+			}
 			r.Out.URL.Scheme, r.Out.URL.Host = "http", s.Nodes[next%len(s.Nodes)].API
 		}}
 	l.server = &httptest.Server{Listener: sim.Listen(s.t), Config: &http.Server{Handler: l, ErrorLog: quiet}}

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 	"github.com/skshohagmiah/bucketdb/replication"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
@@ -28,13 +30,15 @@ func (s *site) appendTo(key string, times int) {
 	}
 }
 
-func (s *site) charged() int64 {
+func (s *site) charged() int64 { return s.usage().Bytes }
+
+func (s *site) usage() replication.BucketUsage {
 	s.t.Helper()
 	b, err := s.node().Bucket(s.t.Context(), bucket)
 	Must(s.t, err)
 	u, err := s.node().BucketUsage(s.t.Context(), b)
 	Must(s.t, err)
-	return u.Bytes
+	return u
 }
 
 func TestVersionsShareTheirBytesAtTheTarget(t *testing.T) {
@@ -181,11 +185,91 @@ func TestRandomVersionsThatShareBytesArriveBothWays(t *testing.T) {
 				}
 			}
 			source.purge()
-			if source.sendsHistoryTo(target); target.charged() != 0 {
-				t.Errorf("a target without versions is charged for %d bytes", target.charged())
+			if source.sendsHistoryTo(target); target.usage() != (replication.BucketUsage{}) {
+				t.Errorf("a target without versions is charged for %+v", target.usage())
 			}
 		})
 	}
+}
+
+func TestDirectoriesOfVersionsGoWithTheirLastAtTheTarget(t *testing.T) {
+	for name, large := range map[string]int{"small": 0, "split": 8} {
+		SimulateCase(t, name, func(t *testing.T) {
+			source, target := newPair(t, simcluster.Options{Nodes: 1, LargeDirectory: large})
+			source.setVersioning(true)
+			for i := range 2 * (2 + 2*large) {
+				source.put(fmt.Sprint("d/e/", i/2), []byte("data"))
+			}
+			source.addMirror()
+			source.awaitSent()
+			time.Sleep(time.Minute) // for the splits
+			target.link.whileClosed(source.purge)
+			if source.sendsHistoryTo(target); target.usage() != (replication.BucketUsage{}) {
+				t.Errorf("a target without versions is charged for %+v", target.usage())
+			}
+		})
+	}
+}
+
+// The quota has room for the log only once, and the target's node 0 fails at a message of the second point.
+func TestSharedVersionsFitEqualQuotasThroughAFailureAndASwitch(t *testing.T) {
+	const size = 500 << 10
+	for i, at := range []int64{4, 6} {
+		SimulateCase(t, int(at), func(t *testing.T) {
+			source, target := newPair(t, simcluster.Options{Nodes: 3})
+			for _, s := range []*site{source, target} {
+				s.setQuota(replication.Quota{Bytes: size + size/10})
+				Must(t, s.node().SetEncryption(t.Context(), bucket, i == 0))
+			}
+			source.setVersioning(true)
+			source.put("log", testrand.Bytes(1, size))
+			source.appendTo("log", 2)
+			source.addMirror()
+			source.awaitSent()
+			var trap *trap
+			target.link.whileClosed(func() {
+				source.appendTo("log", 5)
+				source.edit("log", 5000, testrand.Bytes(2, 1000))
+				trap = target.link.stopAt(at)
+			})
+			trap.await(t, 0)
+			target.Nodes[0].Kill()
+			target.link.avoided.Store(target.Nodes[0])
+			close(trap.release)
+			source.awaitSent()
+			wantHistory(t, target.history(), source.history())
+
+			target.Nodes[0].Start()
+			Must(t, target.Nodes[0].AwaitStart())
+			source.switchTo(target)
+			target.appendTo("log", 2)
+			target.sendsHistoryTo(source)
+		})
+	}
+}
+
+// The copy has no bytes in common with the versions, which were stored before the target encrypted.
+func TestTargetChargesACopyThatItEncryptsInFull(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		const size = 500 << 10
+		source, target := newPair(t, single)
+		source.setVersioning(true)
+		source.put("log", testrand.Bytes(1, size))
+		source.appendTo("log", 1)
+		source.addMirror()
+		source.awaitSent()
+		Must(t, target.node().SetEncryption(t.Context(), bucket, true))
+		target.link.whileClosed(func() {
+			file, err := source.node().Resolve(t.Context(), bucket, "log")
+			Must(t, err)
+			was := source.node().VersionOf(t.Context(), bucket, file)
+			Must(t, second(source.node().Copy(t.Context(), bucket, "log", bucket, "log", replication.CopyOptions{Replace: true})))
+			Must(t, second(source.node().DeleteVersion(t.Context(), bucket, "log", was)))
+		})
+		if source.sendsHistoryTo(target); target.charged() < 2*size {
+			t.Errorf("the target is charged for %d bytes", target.charged())
+		}
+	})
 }
 
 // The point stops at each of its messages in turn, and a site crashes.

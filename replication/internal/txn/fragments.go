@@ -266,11 +266,17 @@ func (co *Coordinator) withFragments(ops []Operation) []Operation {
 // Prune removes an implicit directory if it is empty, and then its ancestors that have become so. One
 // that it fails to remove is in no listing.
 func (co *Coordinator) Prune(dir object.InodeID, at *namespace.Cascade) {
+	co.pruneFor(context.Background(), dir, at)
+}
+
+// pruneFor implements Prune. Of caller, only WithPruning counts.
+func (co *Coordinator) pruneFor(caller context.Context, dir object.InodeID, at *namespace.Cascade) {
 	if at == nil {
 		return
 	}
 	ctx, cancel := co.Background.Detached()
 	defer cancel()
+	ctx = pruningFor(ctx, caller)
 	_ = co.Retry(ctx, func() error {
 		drop := &namespace.DropDentry{Dir: co.FragmentOf(at.Parent, at.Name), Name: at.Name, Inode: dir, Cascade: at.Up}
 		_, err := co.Transact(ctx, Mutation{}, Transaction{
@@ -284,11 +290,11 @@ func (co *Coordinator) Prune(dir object.InodeID, at *namespace.Cascade) {
 
 // pruneEmptied prunes the split directories in which no fragment has an entry left. Of two last
 // deletes in different fragments, at least one sees the other.
-func (co *Coordinator) pruneEmptied(list []namespace.Emptied) {
+func (co *Coordinator) pruneEmptied(caller context.Context, list []namespace.Emptied) {
 	for _, e := range list {
 		ctx, cancel := co.Background.Detached()
 		if co.IsEmpty(ctx, e.Dir) {
-			co.Prune(e.Dir, e.At)
+			co.pruneFor(caller, e.Dir, e.At)
 		}
 		cancel()
 	}

@@ -24,6 +24,22 @@ func generationOf(ctx context.Context) uint64 {
 // IsMirror reports whether a change is a mirror's.
 func IsMirror(ctx context.Context) bool { return generationOf(ctx) != 0 }
 
+type pruningKey struct{}
+
+// WithPruning lets a mirror's change remove the implicit directories that it leaves empty, as a client's does.
+// Otherwise the fence refuses those steps, which have no generation.
+func WithPruning(ctx context.Context) context.Context {
+	return context.WithValue(ctx, pruningKey{}, true)
+}
+
+// pruningFor returns ctx with the generation of another context, if that is WithPruning.
+func pruningFor(ctx, other context.Context) context.Context {
+	if other.Value(pruningKey{}) == nil {
+		return ctx
+	}
+	return WithPruning(WithGeneration(ctx, generationOf(other)))
+}
+
 // Hint returns the path hint for a name in a directory, or nil until every node stores hints.
 func (co *Coordinator) Hint(dir object.InodeID, name string) *object.Spot {
 	if !co.Cluster.Uses(formats.Mirrors) {

@@ -112,7 +112,7 @@ func (co *Coordinator) ResolveFor(ctx context.Context, ref namespace.TxRef, at o
 		}
 		// The name of an empty implicit directory has moved to a fragment, so another transaction must drop it.
 		if drop := rec.Owed.DropDentry; drop != nil && co.FragmentOf(drop.Dir, drop.Name) != drop.Dir && snapshot == (namespace.SnapshotRef{}) {
-			defer co.Prune(drop.Inode, &namespace.Cascade{Parent: drop.Dir, Name: drop.Name, Up: drop.Cascade})
+			defer co.pruneFor(ctx, drop.Inode, &namespace.Cascade{Parent: drop.Dir, Name: drop.Name, Up: drop.Cascade})
 		}
 	}
 	r, err := co.Propose(ctx, ref.Decider, &namespace.Command{RefuseTx: &namespace.RefuseTx{Tx: ref.ID}})
@@ -149,7 +149,7 @@ func (co *Coordinator) sendDeferred(ctx context.Context, rec *namespace.Transact
 // followUp does what an entry has left to its coordinator.
 func (co *Coordinator) followUp(ctx context.Context, r *namespace.Result) {
 	co.resolveStarted(ctx, r.Drive)
-	co.pruneEmptied(r.Emptied)
+	co.pruneEmptied(ctx, r.Emptied)
 }
 
 // resumeFollowUp is followUp for a stored result, or nil, whose coordinator may have crashed halfway.
@@ -162,16 +162,16 @@ func (co *Coordinator) resumeFollowUp(ctx context.Context, r *namespace.Result) 
 			co.resolveStarted(ctx, []namespace.TxRef{ref})
 		}
 	}
-	co.pruneEmptied(r.Emptied)
+	co.pruneEmptied(ctx, r.Emptied)
 }
 
 // resolveStarted completes the transactions that an entry started, before the client gets its
-// response. It leaves failures to the sweeper. Of caller, only ForHolder counts.
+// response. It leaves failures to the sweeper. Of caller, only ForHolder and WithPruning count.
 func (co *Coordinator) resolveStarted(caller context.Context, refs []namespace.TxRef) {
 	for _, ref := range refs {
 		co.active.begin(ref.ID)
 		ctx, cancel := co.Background.Detached()
-		if err := co.ResolveTx(likeFor(ctx, caller), ref, ref.ID.First); err != nil {
+		if err := co.ResolveTx(pruningFor(likeFor(ctx, caller), caller), ref, ref.ID.First); err != nil {
 			co.Log.Warn("leaving an unfinished transaction to the sweeper", "tx", ref.ID, "err", err)
 		}
 		cancel()

@@ -112,7 +112,7 @@ func (a *applier) put(ctx context.Context, dir object.InodeID, name string, o *o
 	if err != nil {
 		return 0, err
 	}
-	if s.Put.Origin, err = a.predecessor(ctx, o); err != nil {
+	if s.Put.Origin, err = a.predecessor(ctx, o, s.Put.Node.SSE); err != nil {
 		return 0, err
 	}
 	s.Put.Dir, s.Put.Name, s.Location = dir, name, a.locate(dir, name)
@@ -123,14 +123,14 @@ func (a *applier) put(ctx context.Context, dir object.InodeID, name string, o *o
 	return r.Inode.ID, nil
 }
 
-// predecessor returns the file that an operation replaces by a copy, if its versions are then to be charged
-// as those of the copy, or else nil.
-func (a *applier) predecessor(ctx context.Context, o *op) (*namespace.Origin, error) {
+// predecessor returns the file that an operation replaces by a copy with an encryption, if its versions are
+// then to be charged as those of the copy, or else nil.
+func (a *applier) predecessor(ctx context.Context, o *op, sse *object.SSE) (*namespace.Origin, error) {
 	if o.Open != openCopy || !a.m.Next.History {
 		return nil, nil
 	}
 	was, err := a.findInBase(ctx, o)
-	if err != nil {
+	if err != nil || isEncryptedByCopy(was, sse) {
 		return nil, err
 	}
 	n, err := a.Coord.GetAttr(ctx, was.ID)
@@ -139,6 +139,9 @@ func (a *applier) predecessor(ctx context.Context, o *op) (*namespace.Origin, er
 	}
 	return &namespace.Origin{Inode: n.ID, Content: n.Content}, nil
 }
+
+// isEncryptedByCopy reports whether a copy with an encryption stores a file's bytes again, and so shares none.
+func isEncryptedByCopy(file *object.Inode, sse *object.SSE) bool { return sse != nil && file.SSE == nil }
 
 // putStep returns the step of put, without its place.
 func (a *applier) putStep(ctx context.Context, o *op, whole *piece) (s pipeline.Step, err error) {
@@ -190,7 +193,7 @@ func (a *applier) share(ctx context.Context, o *op, dir object.InodeID, c *conte
 		return body, err
 	}
 	defer r.Close()
-	if c != nil && r.Inode().SSE == nil {
+	if isEncryptedByCopy(r.Inode(), c.SSE()) {
 		return a.Content.Reencrypt(ctx, r, dir, c)
 	}
 	return a.Content.Share(ctx, []*content.Reader{r}, dir.Partition())

@@ -38,8 +38,9 @@ func (a *applier) removeVersion(ctx context.Context, hidden string) error {
 	return a.dropVersion(ctx, a.m, key, suffix)
 }
 
+// dropVersion removes a noncurrent version, and the hidden directories that it leaves empty.
 func (svc *Service) dropVersion(ctx context.Context, m *record, key, suffix string) error {
-	return types.IgnoreNotFound(svc.Versions.Drop(ctx, txn.Mutation{}, m.Bucket, key, suffix))
+	return types.IgnoreNotFound(svc.Versions.Drop(txn.WithPruning(ctx), txn.Mutation{}, m.Bucket, key, suffix))
 }
 
 // openVersion is openFile for a noncurrent version. It returns 0 if the operation has nothing left to do.
@@ -80,7 +81,7 @@ func (a *applier) newVersion(ctx context.Context, o *op, whole *piece) (object.I
 		return 0, err
 	}
 	defer r.Close()
-	if node.SSE != nil && r.Inode().SSE == nil { // encrypting it leaves no bytes in common
+	if isEncryptedByCopy(r.Inode(), node.SSE) {
 		return a.putVersion(ctx, a.m, key, suffix, newStep)
 	}
 	node.VersionLinks = versionLinks(suffix)
