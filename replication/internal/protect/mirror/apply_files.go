@@ -141,7 +141,9 @@ func (a *applier) predecessor(ctx context.Context, o *op, sse *object.SSE) (*nam
 }
 
 // isEncryptedByCopy reports whether a copy with an encryption stores a file's bytes again, and so shares none.
-func isEncryptedByCopy(file *object.Inode, sse *object.SSE) bool { return sse != nil && file.SSE == nil }
+func isEncryptedByCopy(file *object.Inode, sse *object.SSE) bool {
+	return sse != nil && file.SSE == nil
+}
 
 // putStep returns the step of put, without its place.
 func (a *applier) putStep(ctx context.Context, o *op, whole *piece) (s pipeline.Step, err error) {
