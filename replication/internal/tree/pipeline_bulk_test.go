@@ -1,6 +1,7 @@
 package tree_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -308,4 +309,40 @@ func TestDeletionByKeysReportsEntriesThatMayHaveBeenApplied(t *testing.T) {
 		}
 		WantVersions(t, n, "a!", "a 1", "b!", "b 2")
 	})
+}
+
+// A node repeats an entry that waits for seconds at another's gate, and cannot know whether the first copy is
+// still in flight. Meanwhile the directory has changed, so the repetition is refused.
+func TestDeletionByKeysLeavesTheItemsOfARepeatedEntryThatWasRefused(t *testing.T) {
+	for name, appliedMeanwhile := range map[string]bool{"the first copy is late": false, "it is applied meanwhile": true} {
+		SimulateCase(t, name, func(t *testing.T) {
+			n := TwoNodes(t, func(int, *Config) {})[0] // a single node gives its entries no tokens
+			MustPut(t, n, "a", []byte("1"))
+			var first func() (*namespace.Result, error)
+			co, refused := n.Parts.Coord, 0
+			send := func(ctx context.Context, id object.PartitionID, entry []byte) (*namespace.Result, error) {
+				propose := func() (*namespace.Result, error) { return co.Access.Propose(t.Context(), id, slices.Clone(entry)) }
+				if cmd, err := namespace.DecodeCommand(entry); err != nil || cmd.Batch == nil {
+					return propose()
+				}
+				if refused++; refused == 1 {
+					first = propose
+				} else if refused == 2 && appliedMeanwhile {
+					_, _ = first() // the listing below shows its effect
+				}
+				return &namespace.Result{Failed: true, Kind: object.KindStale, Again: true, Doubtful: refused == 1}, nil
+			}
+			co.Hooks.Propose.Store(&send)
+			got := n.DeleteKeys(t.Context(), "box", []replication.KeyVersion{{Key: "a"}})[0]
+			co.Hooks.Propose.Store(nil)
+			if got != (replication.BulkOutcome{Deleted: appliedMeanwhile}) {
+				t.Errorf("the outcome is %+v", got)
+			}
+			_, err := first()
+			Must(t, err)
+			if left := listedFiles(t, n); (len(left) == 0) != appliedMeanwhile {
+				t.Errorf("the bucket has %v", left)
+			}
+		})
+	}
 }

@@ -178,6 +178,24 @@ func (co *Coordinator) Refuse(ctx context.Context, mut Mutation, err error) (*na
 	return co.Idempotent(ctx, mut, func(Mutation) (*namespace.Result, error) { return nil, err })
 }
 
+// Withdraw ends the op of Idempotent with a refusal. It first fences the entries of mut that may still be
+// applied, so that the refusal is certain, and returns the result of one that was applied after all.
+func (co *Coordinator) Withdraw(ctx context.Context, mut Mutation, refusal error) (*namespace.Result, error) {
+	if types.IsIndeterminate(refusal) || !types.IsIndeterminate(mut.pending.qualify(refusal)) {
+		return nil, refusal
+	}
+	mut.fence = newFence(0, nil)
+	stored, err := co.fence(ctx, mut)
+	if stored != nil {
+		co.resumeFollowUp(ctx, stored)
+		return stored, stored.Err()
+	}
+	if err == nil { // otherwise the outcome stays indeterminate
+		mut.pending.clear()
+	}
+	return nil, refusal
+}
+
 const outbidAfter = 8
 
 // newFence returns the number of a retry's fence after it has tried so many. The highest number wins, and
@@ -272,6 +290,13 @@ func (pending *pendingEntries) observe(id object.PartitionID, cmd *namespace.Com
 		}
 		pending.partitions[id] = true
 	}
+}
+
+// clear records that no entry can be applied any more.
+func (pending *pendingEntries) clear() {
+	pending.mu.Lock()
+	defer pending.mu.Unlock()
+	clear(pending.partitions)
 }
 
 func (pending *pendingEntries) noteFence(winner []byte) {

@@ -171,9 +171,12 @@ func (p *Pipeline) commitBulk(ctx context.Context, mut txn.Mutation, bucket stri
 	r, err := p.Coord.Idempotent(ctx, mut, func(mut txn.Mutation) (*namespace.Result, error) {
 		r, err := commit(ctx, mut, list, via)
 		if attempts++; attempts == bulkAttempts && errors.Is(err, txn.ErrAgain) {
-			return nil, object.Errorf(object.KindConflict, "the keys have changed since they were read")
+			err = object.Errorf(object.KindConflict, "the keys have changed since they were read")
 		}
-		return r, err
+		if err == nil || errors.Is(err, txn.ErrAgain) {
+			return r, err
+		}
+		return p.Coord.Withdraw(ctx, mut, err)
 	})
 	switch {
 	case err != nil:
