@@ -183,6 +183,8 @@ func (s *settingsImport) applyEach(ctx context.Context, afterData bool) error {
 		case r.name == "policy":
 			err = s.applyAccess(ctx)
 		case s.skips(r.name) || row == nil:
+		case r.name == "quota" && s.theirs.server == bucketDB && s.ours.Quota == (api.Quota{}):
+			s.printAboutBucket("warning", "quota: S3 does not show whether it has one: see 'bucketdb bucket quota' at the source")
 		case r.name == "quota" && s.theirs.server != minio: // S3 does not show it
 		case unread != nil:
 			s.closed = s.closed || row.About().Effects&bucketsettings.Restricts != 0

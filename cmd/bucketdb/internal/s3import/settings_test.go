@@ -351,3 +351,10 @@ func TestUploadsThatDifferFromMinIOsAreNamed(t *testing.T) {
 		t.Errorf("complete: %v:\n%s", complete, said)
 	}
 }
+
+func TestImportSaysThatItCannotSeeTheQuotaOfABucketDB(t *testing.T) {
+	f := newStore(t, testnode.New(t), "")
+	f.servesACLs("BucketDB", map[string]string{"": aclXML("owner"), "null": aclXML("owner")})
+	f.put("k", "content")
+	f.completes("quota: S3 does not show whether it has one")
+}
