@@ -52,3 +52,12 @@ func TestAdviceNamesNoRESTCall(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceToResumeIsASentenceOfItsOwn(t *testing.T) {
+	for _, earlier := range []string{"ask its owner", "ask its owner."} {
+		err := AdviseResume(Advise(errors.New("denied"), "%s", earlier))
+		if got := Advice(err); got != "ask its owner. Run the same command again to resume." {
+			t.Errorf("after %q: %q", earlier, got)
+		}
+	}
+}

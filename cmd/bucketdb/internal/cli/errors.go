@@ -151,7 +151,7 @@ func Advice(err error) string {
 func AdviseResume(err error) error {
 	advice := Advice(err)
 	if advice != "" {
-		advice += " "
+		advice = strings.TrimSuffix(advice, ".") + ". "
 	}
 	return Advise(err, "%sRun the same command again to resume.", advice)
 }
