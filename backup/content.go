@@ -14,8 +14,9 @@ import (
 const (
 	smallFile = 1 << 20  // comes with its record, in one request
 	pieceSize = 64 << 20 // of larger files: a run that is broken off keeps whole pieces
-	// The versions of an edited file have about this many pieces, unless those would be below smallFile.
-	editedPieces = 1024
+	// The versions of an edited file have about this many pieces, unless those would be below smallFile. The
+	// last ones get smaller, down to minEditedPiece.
+	editedPieces, minEditedPiece = 1024, 4 << 10
 
 	// A file that is written to while it is read is read anew: in parts around its holes first, then as one stream, which
 	// sees one version from its first byte to its last.
@@ -60,15 +61,7 @@ type span struct{ from, to int64 }
 // where it came along.
 func (r *run) content(ctx context.Context, j *job, n *object.Inode, small []byte, asOne bool) (pieces []Piece, err error) {
 	if small != nil {
-		if int64(len(small)) != n.Size {
-			return nil, object.Errorf(object.KindIncomplete, "the content has %d bytes instead of %d", len(small), n.Size)
-		}
-		p, err := r.dir.keepBytes(small)
-		if err != nil {
-			return nil, err
-		}
-		r.moved(j, p.Size)
-		return []Piece{p}, compare(n, p.SHA256)
+		return r.keepSmall(j, n, small)
 	}
 	spans := []span{{0, n.Size}}
 	if !n.Inline && n.Blocks < n.Size && !asOne {
@@ -132,10 +125,38 @@ func (r *run) data(ctx context.Context, file place, n *object.Inode) (spans []sp
 	return spans, err
 }
 
-// editedPieceSize returns the size of an edited file's pieces. They are small and aligned, so that its versions
-// have most of them in common.
-func editedPieceSize(fileSize int64) int64 {
-	return max(smallFile, int64(1)<<bits.Len64(uint64(fileSize/editedPieces)))
+// firstPiece returns the size of the first piece of a span of a job's file. The pieces of an edited file are aligned
+// powers of two, so that its versions have most of them in common, also at the end of one that grows.
+func (j *job) firstPiece(s span, fileSize int64) int64 {
+	if !j.edited {
+		return min(pieceSize, s.to-s.from)
+	}
+	size := min(pieceSize, max(smallFile, int64(1)<<bits.Len64(uint64(fileSize/editedPieces))))
+	for size > minEditedPiece && (s.from%size != 0 || s.from+size > s.to) {
+		size /= 2
+	}
+	return min(size-s.from%size, s.to-s.from)
+}
+
+// keepSmall keeps a content that has come with its record.
+func (r *run) keepSmall(j *job, n *object.Inode, content []byte) (pieces []Piece, _ error) {
+	if int64(len(content)) != n.Size {
+		return nil, object.Errorf(object.KindIncomplete, "the content has %d bytes instead of %d", len(content), n.Size)
+	}
+	for s := (span{0, n.Size}); s.from < s.to; {
+		p, err := r.dir.keepBytes(content[s.from:][:j.firstPiece(s, n.Size)])
+		if err != nil {
+			return nil, err
+		}
+		p.Offset = s.from
+		pieces, s.from = append(pieces, p), s.from+p.Size
+		r.moved(j, p.Size)
+	}
+	if len(pieces) == 1 {
+		return pieces, compare(n, pieces[0].SHA256)
+	}
+	sum := sha256.Sum256(content)
+	return pieces, compare(n, sum[:])
 }
 
 // stream keeps a span in pieces, as far as one answer goes, and adds them to the hash of the whole.
@@ -145,12 +166,8 @@ func (r *run) stream(ctx context.Context, j *job, n *object.Inode, s span, whole
 		return nil, err
 	}
 	defer body.Close()
-	size := editedPieceSize(n.Size)
 	for s.from < s.to {
-		p := Piece{Offset: s.from, Size: min(pieceSize, s.to-s.from)}
-		if j.edited {
-			p.Size = min(p.Size, size-s.from%size)
-		}
+		p := Piece{Offset: s.from, Size: j.firstPiece(s, n.Size)}
 		with, err := (*whole).Clone()
 		if err != nil {
 			return pieces, err

@@ -63,6 +63,23 @@ func TestVersionsShareTheirBytesInABackupAndItsRestore(t *testing.T) {
 	s.write("copy", "new", "the quota has room")
 }
 
+func TestBackupOfALogCostsWhatWasAppended(t *testing.T) {
+	const size, appends = 500_000, 40
+	s, dir := newSession(t), t.TempDir()
+	s.ok("bucket", "versioning", "box", "on")
+	s.write("box", "log", string(testrand.Bytes(1, size)))
+	for n := range int64(appends) {
+		s.edit("log", size+n*100, testrand.Bytes(2, 100))
+	}
+	s.ok("backup", "create", dir, "box")
+	if stored := s.bytesIn(dir); stored > size+appends*8000 {
+		t.Errorf("the backup takes %d bytes", stored)
+	}
+	s.ok("backup", "check", dir)
+	s.ok("backup", "restore", dir, "box", "--as", "copy")
+	s.wantHistory("copy", s.history("box"))
+}
+
 func TestEncryptedVersionsShareTheirBytesInARestore(t *testing.T) {
 	root, _ := newSignedSessions(t)
 	dir := t.TempDir()
