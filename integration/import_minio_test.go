@@ -47,6 +47,26 @@ func TestEcosystemImportFromMinIO(t *testing.T) {
 	startImportSide(t).importsWithKills(there)
 }
 
+func TestEcosystemEncryptedObjectOfMinIOKeepsItsParts(t *testing.T) {
+	there, here, ctx, bucket, key := startMinIO(t), startImportSide(t), t.Context(), new("parts"), new("k")
+	there.must(there.s3.CreateBucket(ctx, &s3.CreateBucketInput{Bucket: bucket}))
+	upload, err := there.s3.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{Bucket: bucket, Key: key, ServerSideEncryption: "AES256"})
+	check(t, err)
+	var done types.CompletedMultipartUpload
+	for i, size := range []int{5 << 20, 10} {
+		number := new(int32(i + 1))
+		part, err := there.s3.UploadPart(ctx, &s3.UploadPartInput{Bucket: bucket, Key: key, UploadId: upload.UploadId, PartNumber: number,
+			Body: strings.NewReader(strings.Repeat("x", size))})
+		check(t, err)
+		done.Parts = append(done.Parts, types.CompletedPart{PartNumber: number, ETag: part.ETag})
+	}
+	there.must(there.s3.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{Bucket: bucket, Key: key, UploadId: upload.UploadId, MultipartUpload: &done}))
+	here.imports(there, 0, "1 verified", "--all", "--verify")
+	got, err := here.s3.HeadObject(ctx, &s3.HeadObjectInput{Bucket: bucket, Key: key, PartNumber: new(int32(2))})
+	check(t, err)
+	wantSame(t, "the size of the second part, and the number of parts", fmt.Sprint(*got.ContentLength, *got.PartsCount), "10 2")
+}
+
 // After the move, each key may do what it could in MinIO and no more, unless the import has said otherwise.
 func TestEcosystemMinIOUsersKeepTheirAccess(t *testing.T) {
 	there, dir := startMinIO(t), t.TempDir()
@@ -67,6 +87,8 @@ func TestEcosystemMinIOUsersKeepTheirAccess(t *testing.T) {
 		user home "$(statement Allow '"s3:GetObject","s3:PutObject","s3:DeleteObject"' 'photos/${aws:username}/*'),$(
 			statement Allow '"s3:ListBucket"' photos ',"Condition":{"StringLike":{"s3:prefix":["${aws:username}/*"]}}')"
 		user grouped "$(statement Allow '"s3:GetObject"' 'logs/*' ',"Condition":{"ForAnyValue:StringEquals":{"aws:groups":["staff"]}}')"
+		user versions "$(statement Allow '"s3:GetObjectVersion","s3:DeleteObject"' 'photos/*')"
+		user unlisted "$(statement Allow '"s3:List*"' photos),$(statement Deny '"s3:ListBucket"' photos)"
 		mc admin user add m member member-secret
 		mc admin group add m staff member grouped
 		mc admin policy attach m writeonly --group staff
@@ -95,7 +117,7 @@ func TestEcosystemMinIOUsersKeepTheirAccess(t *testing.T) {
 	if !strings.Contains(configuration, "bytes: 1073741824") || !strings.Contains(configuration, "off: true") {
 		t.Errorf("the quota or the lifecycle rule is not in\n%s", configuration)
 	}
-	here.imports(there, 1, "users: 0 added, 9 already present", "--all", "--iam", export)
+	here.imports(there, 1, "users: 0 added, 11 already present", "--all", "--iam", export)
 	here.imports(there, 0, "", "--all", "--verify")
 	if again := cli(t, here.node, "cluster", "export"); again != configuration {
 		t.Errorf("repeated runs have changed\n%s\nto\n%s", configuration, again)
@@ -120,6 +142,9 @@ func TestEcosystemMinIOUsersKeepTheirAccess(t *testing.T) {
 		"delete": func(c *s3.Client, b, k *string) (any, error) {
 			return c.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: b, Key: new(*k + ".new")})
 		},
+		"delete version": func(c *s3.Client, b, k *string) (any, error) {
+			return c.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: b, Key: new(*k + ".new"), VersionId: new("null")})
+		},
 		"list": func(c *s3.Client, b, k *string) (any, error) {
 			return c.ListObjectsV2(ctx, &s3.ListObjectsV2Input{Bucket: b, Prefix: k})
 		},
@@ -136,7 +161,7 @@ func TestEcosystemMinIOUsersKeepTheirAccess(t *testing.T) {
 		}
 		return err == nil
 	}
-	for user := range strings.FieldsSeq("owner denied reader home grouped member left inherits narrowed ofroot") {
+	for user := range strings.FieldsSeq("owner denied reader home grouped member left inherits narrowed ofroot versions unlisted") {
 		as := api.Credentials{AccessKey: user, SecretKey: user + "-secret"}
 		before, after := s3Client(there.address, as), s3Client(here.address, as)
 		for name, send := range requests {

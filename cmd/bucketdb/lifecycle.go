@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/csv"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -22,9 +23,10 @@ func (a *app) lifecycleCommand() *cobra.Command {
 		r    api.LifecycleRule
 		file string
 		none bool
+		on   string // a list flag would split an ID at its spaces
 	)
 	c := &cobra.Command{
-		Use:   "lifecycle BUCKET [--days N] [--version-days N] [--upload-days N] [--prefix PREFIX] | [--file FILE] | [--none]",
+		Use:   "lifecycle BUCKET [--days N] [--version-days N] [--upload-days N] [--prefix PREFIX] | [--file FILE] | [--none] | [--on ID,ID]",
 		Short: "Show or set a bucket's lifecycle rules",
 		Long: `Show or set a bucket's lifecycle rules. They expire objects some days after their last change,
 noncurrent versions some days after they were replaced or deleted, and incomplete multipart
@@ -33,6 +35,9 @@ uploads. New rules replace all existing ones, and take effect within a minute.
 The flags define one rule. For several, use a file with a JSON list like the one --json prints:
 
   [{"id": "logs", "prefix": "log/", "days": 30}, {"version_days": 7, "upload_days": 2}]
+
+--on turns on the rules with those IDs, and leaves the others as they are. After an import, use
+the command that it prints, which omits the rules that were disabled at the source.
 
 These are S3 lifecycle rules, so S3 clients see them too.`,
 		Args: cobra.ExactArgs(1),
@@ -43,18 +48,24 @@ These are S3 lifecycle rules, so S3 clients see them too.`,
 				return cli.Usagef("--%s is %q, which has no effect: omit it to match all keys or to never expire", option, f.DefValue)
 			}
 		}
+		ids, err := csv.NewReader(strings.NewReader(on)).Read()
+		if c.Flags().Changed("on") && err != nil {
+			return cli.Usagef(`--on needs the IDs of the rules to turn on, such as old,tmp or '"a, b",c'`)
+		}
 		name, ways := remote.BucketName(args[0]), 0
 		one := r.Days != 0 || r.VersionDays != 0 || r.UploadDays != 0
-		for _, given := range []bool{one, file != "", none} {
+		for _, given := range []bool{one, file != "", none, on != ""} {
 			if given {
 				ways++
 			}
 		}
 		if ways > 1 || r.Prefix != "" && !one {
-			return cli.Usagef("give --days, --version-days or --upload-days, optionally with --prefix; or --file or --none alone")
+			return cli.Usagef("give --days, --version-days or --upload-days, optionally with --prefix; or --file, --none or --on alone")
 		}
 		rules, err := []api.LifecycleRule{r}, error(nil)
-		if !one {
+		if on != "" {
+			rules, err = rulesTurnedOn(ctx, client, name, ids)
+		} else if !one {
 			rules, err = a.rulesIn(file)
 		}
 		b := api.Bucket{}
@@ -75,8 +86,25 @@ These are S3 lifecycle rules, so S3 clients see them too.`,
 	f.StringVar(&r.Prefix, "prefix", "", "apply only to keys with this prefix")
 	f.StringVar(&file, "file", "", "`FILE` with a JSON list of rules; - is standard input")
 	f.BoolVar(&none, "none", false, "remove all rules")
+	f.StringVar(&on, "on", "", "turn on the rules with these `IDs`, separated by commas and quoted as in CSV")
 	f.BoolVar(&a.asJSON, "json", false, "print the rules as a JSON list")
 	return c
+}
+
+// rulesTurnedOn returns a bucket's rules with some of them on.
+func rulesTurnedOn(ctx context.Context, client *api.Client, bucket string, ids []string) ([]api.LifecycleRule, error) {
+	b, err := client.Bucket(ctx, bucket)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range ids {
+		i := slices.IndexFunc(b.Lifecycle, func(r api.LifecycleRule) bool { return r.ID == id })
+		if i < 0 {
+			return nil, fmt.Errorf("%s has no lifecycle rule %q that you can see, so none was turned on", bucket, id)
+		}
+		b.Lifecycle[i].Off = false
+	}
+	return b.Lifecycle, nil
 }
 
 // rulesIn reads a list of rules; none without a file.

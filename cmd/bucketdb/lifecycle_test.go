@@ -48,6 +48,12 @@ func TestLifecycleCommand(t *testing.T) {
 		rules(2, "omit it", empty...)
 	}
 	rules(0, "except the last 2") // what was refused changed nothing
+	keep(`[{"id": "a", "days": 1, "off": true}, {"id": "b, c", "days": 2, "off": true}, {"id": "d", "days": 3, "off": true}]`)
+	rules(0, "(off)", "--file", file)
+	rules(1, `no lifecycle rule "e"`, "--on", "d,e")
+	rules(2, "IDs", "--on", "")
+	rules(2, "alone", "--on", "a", "--none")
+	rules(0, "a     objects after 1 days\nb, c  objects after 2 days\nd     objects after 3 days (off)", "--on", `a,"b, c"`)
 	rules(0, "nothing expires", "--none")
 	rules(0, "[]", "--json")
 	if got := describeLifecycle(nil); got[0][1] != "no rules visible to you" {

@@ -19,12 +19,14 @@ type Access struct {
 	// Untagged are the users who may upload, but lack a right that tags need here. MinIO asks for none when it stores or
 	// copies an object with tags. Granting them would also let the user read or change the tags of other objects.
 	Untagged []string
+	// Narrowed has, by action, the users who are refused it in some cases in which MinIO allows it.
+	Narrowed map[string][]string
 }
 
 // In returns the access of some of the translation's users to a bucket. The statements take at most room bytes,
 // with a comma each.
 func (t *Translation) In(bucket string, users []string, room int) Access {
-	a := Access{Roles: map[string]string{}}
+	a := Access{Roles: map[string]string{}, Narrowed: map[string][]string{}}
 	type shared struct {
 		rule  rule
 		users []string
@@ -40,6 +42,11 @@ func (t *Translation) In(bucket string, users []string, room int) Access {
 			}
 		}
 		allows, denies := t.identities[name].rulesIn(bucket, lacks)
+		narrowed := overruledDenies(allows, denies)
+		narrowed |= listVersions(allows, denies)
+		for _, action := range narrowed.names() {
+			a.Narrowed[action] = append(a.Narrowed[action], name)
+		}
 		lost := removePolicyChanges(allows, denies)
 		if lost != 0 {
 			a.Findings = append(a.Findings, Finding{Subject: subject, PolicyChanges: true,
@@ -117,6 +124,44 @@ func (who *identity) rulesIn(bucket string, lacks func(format string, args ...an
 		report()
 	}
 	return allows, denies
+}
+
+func anyRule(rules []rule, with, without actionSet) bool {
+	return slices.ContainsFunc(rules, func(r rule) bool { return r.actions&with != 0 && r.actions&without == 0 })
+}
+
+// overruledDenies returns the actions on versions whose Deny has no effect in MinIO, which is content with an Allow of their
+// plain counterpart. Here such a Deny holds, as its author meant it to.
+func overruledDenies(allows, denies []rule) (set actionSet) {
+	for _, names := range [][2]string{{"GetObjectVersion", "GetObject"}, {"ListBucketVersions", "ListBucket"},
+		{"GetObjectVersionTagging", "GetObjectTagging"}, {"PutObjectVersionTagging", "PutObjectTagging"}, {"DeleteObjectVersionTagging", "DeleteObjectTagging"}} {
+		if versioned, plain := actionsNamed(names[0]), actionsNamed(names[1]); anyRule(denies, versioned, plain) && anyRule(allows, plain, 0) {
+			set |= versioned
+		}
+	}
+	return set
+}
+
+// listVersions makes some rules list versions as MinIO does: if they allow ListBucketVersions, or else ListBucket. It returns
+// the first if that cannot be exact.
+func listVersions(allows, denies []rule) (narrowed actionSet) {
+	plain, versioned := actionsNamed("ListBucket"), actionsNamed("ListBucketVersions")
+	if !anyRule(allows, versioned, 0) || !anyRule(denies, plain, versioned) {
+		for _, rules := range [][]rule{allows, denies} {
+			for i := range rules {
+				rules[i].actions = withVersionListing(rules[i].actions)
+			}
+		}
+		return 0
+	}
+	// A Deny of ListBucket must not reach what ListBucketVersions allows, so an Allow of ListBucket cannot count.
+	always := func(rules []rule, action actionSet) bool {
+		return slices.ContainsFunc(rules, func(r rule) bool { return r.actions&action != 0 && len(r.conditions) == 0 })
+	}
+	if anyRule(allows, plain, versioned) && !always(denies, plain) && !always(allows, versioned) {
+		return versioned
+	}
+	return 0
 }
 
 // removePolicyChanges takes the right to change the bucket's policy from a user with a Deny, and returns what that loses.

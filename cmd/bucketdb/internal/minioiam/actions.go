@@ -1,9 +1,6 @@
 package minioiam
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
 // The roles that a translation grants, in ascending order.
 const (
@@ -22,8 +19,8 @@ type action struct {
 	name     string
 	onObject bool
 	role     role // the lowest that has it
-	// allowedBy are the alternatives by which a statement allows it, each as actions that are joined by "+".
-	// Without any, that takes the action's own name. Denying any of these, or that name, denies it.
+	// allowedBy are the actions that a statement must all name to allow it. Without any, that takes the action's own
+	// name. Denying any of these, or that name, denies it.
 	allowedBy []string
 	deniedBy  []string // in addition
 }
@@ -32,12 +29,12 @@ type action struct {
 // way around a Deny.
 func actions() []action {
 	return []action{
-		{name: "GetObject", onObject: true, role: readRole, deniedBy: []string{"GetObjectVersion"}},
+		{name: "GetObject", onObject: true, role: readRole},
 		{name: "GetObjectVersion", onObject: true, role: readRole, allowedBy: []string{"GetObject"}},
 		{name: "GetObjectAttributes", onObject: true, role: readRole,
-			allowedBy: []string{"GetObject+GetObjectAttributes"}, deniedBy: []string{"GetObjectVersion"}},
+			allowedBy: []string{"GetObject", "GetObjectAttributes"}},
 		{name: "GetObjectVersionAttributes", onObject: true, role: readRole,
-			allowedBy: []string{"GetObject+GetObjectVersionAttributes"}, deniedBy: []string{"GetObjectVersion"}},
+			allowedBy: []string{"GetObject", "GetObjectVersionAttributes"}, deniedBy: []string{"GetObjectVersion"}},
 		{name: "GetObjectTagging", onObject: true, role: readRole},
 		{name: "GetObjectVersionTagging", onObject: true, role: readRole, allowedBy: []string{"GetObjectTagging"}},
 		{name: "GetObjectRetention", onObject: true, role: readRole},
@@ -46,7 +43,7 @@ func actions() []action {
 		{name: "PutObject", onObject: true, role: writeRole},
 		{name: "AbortMultipartUpload", onObject: true, role: writeRole},
 		{name: "DeleteObject", onObject: true, role: writeRole},
-		{name: "DeleteObjectVersion", onObject: true, role: writeRole, allowedBy: []string{"DeleteObject+DeleteObjectVersion"}},
+		{name: "DeleteObjectVersion", onObject: true, role: writeRole, allowedBy: []string{"DeleteObject"}},
 		{name: "PutObjectTagging", onObject: true, role: writeRole},
 		{name: "PutObjectVersionTagging", onObject: true, role: writeRole, allowedBy: []string{"PutObjectTagging"}},
 		{name: "DeleteObjectTagging", onObject: true, role: writeRole},
@@ -56,7 +53,7 @@ func actions() []action {
 		{name: "BypassGovernanceRetention", onObject: true, role: ownerRole},
 
 		{name: "ListBucket", role: readRole},
-		{name: "ListBucketVersions", role: readRole, allowedBy: []string{"ListBucketVersions", "ListBucket"}},
+		{name: "ListBucketVersions", role: readRole}, // see listVersions
 		{name: "ListBucketMultipartUploads", role: readRole},
 		{name: "GetBucketLocation", role: readRole},
 		{name: "GetBucketVersioning", role: readRole},
@@ -111,12 +108,17 @@ func (a action) allowedWith(named func(string) bool) bool {
 	if a.allowedBy == nil {
 		return named(a.name)
 	}
-	return slices.ContainsFunc(a.allowedBy, func(all string) bool {
-		return !slices.ContainsFunc(strings.Split(all, "+"), func(name string) bool { return !named(name) })
-	})
+	return !slices.ContainsFunc(a.allowedBy, func(name string) bool { return !named(name) })
 }
 
 func (a action) deniedWith(named func(string) bool) bool {
-	return named(a.name) || slices.ContainsFunc(a.deniedBy, named) ||
-		slices.ContainsFunc(a.allowedBy, func(all string) bool { return slices.ContainsFunc(strings.Split(all, "+"), named) })
+	return named(a.name) || slices.ContainsFunc(a.deniedBy, named) || slices.ContainsFunc(a.allowedBy, named)
+}
+
+// withVersionListing adds ListBucketVersions to a set that has ListBucket.
+func withVersionListing(set actionSet) actionSet {
+	if set&actionsNamed("ListBucket") != 0 {
+		set |= actionsNamed("ListBucketVersions")
+	}
+	return set
 }

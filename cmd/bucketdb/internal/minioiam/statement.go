@@ -56,10 +56,27 @@ type statement struct {
 
 func (s *statement) allows() bool { return s.Effect == "Allow" }
 
-// names reports whether the statement is about an action, such as "s3:GetObject".
+// names reports whether the statement is about an action, such as "s3:GetObject". To MinIO, "s3:GetObjectVersion" without a
+// wildcard names that one too.
 func (s *statement) names(action string) bool {
-	fits := func(pattern string) bool { return matches(strings.ToLower(pattern), strings.ToLower(action)) }
+	return s.covers(func(pattern string) bool {
+		return spells(pattern, action) || pattern == "s3:GetObjectVersion" && action == "s3:GetObject"
+	})
+}
+
+func spells(pattern, action string) bool {
+	return matches(strings.ToLower(pattern), strings.ToLower(action))
+}
+
+// covers reports whether the statement is about an action, given which patterns fit that.
+func (s *statement) covers(fits func(pattern string) bool) bool {
 	return (len(s.Action) == 0 || slices.ContainsFunc(s.Action, fits)) && !slices.ContainsFunc(s.NotAction, fits)
+}
+
+// impliedActions are those of BucketDB that the statement allows or denies when MinIO reads it.
+func (s *statement) impliedActions() actionSet {
+	named := func(action string) bool { return s.names("s3:" + action) }
+	return actionsWhere(func(a action) bool { return s.allows() && a.allowedWith(named) || !s.allows() && a.deniedWith(named) })
 }
 
 // parsePolicy refuses a policy with anything that it does not know, since that may restrict.
@@ -82,8 +99,7 @@ func parsePolicy(name string, raw []byte) ([]*statement, error) {
 		case len(s.Action)+len(s.NotAction) == 0:
 			return nil, errors.New("a statement has no action")
 		}
-		named := func(action string) bool { return s.names("s3:" + action) }
-		s.actions = actionsWhere(func(a action) bool { return s.allows() && a.allowedWith(named) || !s.allows() && a.deniedWith(named) })
+		s.actions = s.impliedActions()
 		list = append(list, s)
 	}
 	return list, nil

@@ -17,6 +17,7 @@ import (
 type User struct {
 	Name, Secret   string
 	CreatesBuckets bool // whatever their names
+	CreatedSome    bool // it was allowed to create at least some
 	Administers    bool // it had some of MinIO's administrative actions, which no translation grants
 	AllBuckets     bool // it had access to the buckets that do not exist yet, too
 }
@@ -95,6 +96,7 @@ func (t *translator) add(kind, name, secret string, who *identity, err error) {
 	}
 	t.identities[name] = who
 	t.Users = append(t.Users, User{Name: name, Secret: secret, CreatesBuckets: who.createsBuckets(),
+		CreatedSome: who.each(func(s *statement) bool { return s.names("s3:CreateBucket") }),
 		Administers: who.each(administers), AllBuckets: who.each(reachesAllBuckets)})
 }
 

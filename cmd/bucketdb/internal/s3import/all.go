@@ -46,18 +46,18 @@ func RunAll(ctx context.Context, from *Source, to *api.Client, export *minioiam.
 		return s, err
 	}
 	var u *users
+	o.History = true
+	importerOf := func(name string) *importer {
+		return &importer{Options: o, from: &Source{from.store, name}, to: to, target: name, progress: p, label: name + "/", unnamed: true, users: u}
+	}
 	if export != nil {
 		u = &users{Translation: export.Translate(from.accessKey(ctx), time.Now()), progress: p, applied: map[string]bool{}}
-		if err := u.create(ctx, to, o.DryRun); err != nil {
+		if err := u.follow(ctx, to, importerOf, o.DryRun); err != nil {
 			return s, err
 		}
 		if s.Users = u.summary(o.DryRun); u.incomplete > 0 {
 			s.incomplete = append(s.incomplete, fmt.Errorf("%d users or groups are missing or incomplete: see the lines above", u.incomplete))
 		}
-	}
-	o.History = true
-	importerOf := func(name string) *importer {
-		return &importer{Options: o, from: &Source{from.store, name}, to: to, target: name, progress: p, label: name + "/", unnamed: true, users: u}
 	}
 	for _, name := range names {
 		result, err := importerOf(name).run(ctx)

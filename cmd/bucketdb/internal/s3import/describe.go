@@ -17,6 +17,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -30,6 +31,7 @@ type description struct {
 	meta        map[string]string
 	record      s3Record
 	encrypted   bool
+	lostParts   bool // the source serves parts that the record lacks
 	changeable
 }
 
@@ -89,7 +91,7 @@ func (im *importer) describe(ctx context.Context, v version, got *s3.GetObjectOu
 	d = description{contentType: aws.ToString(got.ContentType), meta: got.Metadata, encrypted: got.ServerSideEncryption != "",
 		record: s3Record{Headers: headersOf(got), ETag: v.plainETag()}}
 	if got.ContentRange == nil && !v.isDir() { // a range may come with the checksum of a part
-		if err := im.from.addChecksums(ctx, v, got, &d.record); err != nil {
+		if err := im.from.addChecksums(ctx, v, got, &d); err != nil {
 			return d, err
 		}
 	}
@@ -119,8 +121,8 @@ func headersOf(got *s3.GetObjectOutput) map[string]string {
 const maxPacked = 4 << 10
 
 // addChecksums adds a version's checksum to its record and, if the source shows them, its parts.
-func (s *Source) addChecksums(ctx context.Context, v version, got *s3.GetObjectOutput, r *s3Record) error {
-	algorithm := ""
+func (s *Source) addChecksums(ctx context.Context, v version, got *s3.GetObjectOutput, d *description) error {
+	r, algorithm := &d.record, ""
 	if response, ok := awsmiddleware.GetRawResponse(got.ResultMetadata).(*smithyhttp.Response); ok {
 		for _, name := range []string{"CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256", "SHA512", "MD5", "XXHASH64", "XXHASH3", "XXHASH128"} {
 			if sum := response.Header.Get("X-Amz-Checksum-" + name); sum != "" {
@@ -128,26 +130,75 @@ func (s *Source) addChecksums(ctx context.Context, v version, got *s3.GetObjectO
 			}
 		}
 	}
-	if _, count, _ := strings.Cut(v.plainETag(), "-"); count == "" || strings.Trim(count, "0123456789") != "" {
+	_, suffix, _ := strings.Cut(v.plainETag(), "-")
+	count, _ := strconv.Atoi(suffix)
+	if count < 1 || count > maxParts {
 		return nil
 	}
+	isFatal := func(err error) bool { return err != nil && (ctx.Err() != nil || errors.Is(err, errSourceDown)) }
 	parts, err := s.partsOf(ctx, v)
-	if err != nil && (ctx.Err() != nil || errors.Is(err, errSourceDown)) {
+	if !isFatal(err) && (len(parts) == 0 || sizeOfAll(parts) != v.size) {
+		parts, err = s.measureParts(ctx, v, parts, count)
+	}
+	if isFatal(err) {
 		return err
 	}
-	var total int64
 	var sums []byte
 	for _, p := range parts {
 		sum, _ := base64.StdEncoding.DecodeString(aws.ToString(map[string]*string{"CRC32": p.ChecksumCRC32, "CRC32C": p.ChecksumCRC32C,
 			"SHA1": p.ChecksumSHA1, "SHA256": p.ChecksumSHA256}[algorithm]))
-		total, sums = total+aws.ToInt64(p.Size), append(sums, sum...)
+		sums = append(sums, sum...)
 	}
-	if sizes := packSizes(parts); total == v.size && len(sizes) <= maxPacked { // MinIO may give the sizes on its disks
+	if sizes := packSizes(parts); err == nil && sizeOfAll(parts) == v.size && len(sizes) <= maxPacked {
 		if r.Parts = sizes; !r.Whole && len(sums) <= maxPacked {
 			r.Sums = sums
 		}
 	}
+	d.lostParts = len(parts) > 0 && r.Parts == ""
 	return nil
+}
+
+// warnOfParts names the parts that the copy of a version lacks.
+func (d *description) warnOfParts(v version, out *outcome) {
+	if d.lostParts {
+		out.warn(v, "its copy cannot be read by part number, because the sizes of its parts are unreadable or too many to store")
+	}
+}
+
+func sizeOfAll(parts []types.ObjectPart) (total int64) {
+	for _, p := range parts {
+		total += aws.ToInt64(p.Size)
+	}
+	return total
+}
+
+// measureParts requests the size of each of count parts. MinIO lists the sizes on its disks, which encryption and
+// compression change, and Amazon lists only parts with checksums. If the source serves no parts, it returns those listed.
+func (s *Source) measureParts(ctx context.Context, v version, listed []types.ObjectPart, count int) ([]types.ObjectPart, error) {
+	parts := slices.Clone(listed)
+	for i := 0; len(listed) == 0 && i < count; i++ {
+		parts = append(parts, types.ObjectPart{PartNumber: new(int32(i + 1))})
+	}
+	head := func(ctx context.Context, p types.ObjectPart) (*s3.HeadObjectOutput, error) {
+		return request(ctx, s, s.client.HeadObject, &s3.HeadObjectInput{Bucket: &s.bucket, Key: &v.key, VersionId: v.requestID(), IfMatch: &v.etag, PartNumber: p.PartNumber})
+	}
+	first, err := head(ctx, parts[0])
+	if err != nil || first.PartsCount == nil {
+		return listed, err
+	}
+	parts[0].Size = first.ContentLength
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(16) // the response with the content is waiting
+	for i := 1; i < len(parts); i++ {
+		g.Go(func() error {
+			h, err := head(ctx, parts[i])
+			if err == nil {
+				parts[i].Size = h.ContentLength
+			}
+			return err
+		})
+	}
+	return parts, g.Wait()
 }
 
 // maxParts is how many parts an upload can have.

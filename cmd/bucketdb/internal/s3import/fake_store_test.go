@@ -28,6 +28,7 @@ type fakeVersion struct {
 	modified      time.Time
 	tags          string // one NAME=VALUE
 	header        map[string]string
+	parts         int // of its upload, or 0
 }
 
 func (v *fakeVersion) isMarker() bool { return strings.HasPrefix(v.name, "-") }
@@ -140,9 +141,16 @@ func (f *fakeStore) serveListing(w io.Writer, q url.Values) {
 			kind = "DeleteMarker"
 		}
 		fmt.Fprintf(w, "<%s><Key>%s</Key><VersionId>%s</VersionId><LastModified>%s</LastModified><ETag>%s</ETag><Size>%d</Size></%[1]s>",
-			kind, url.QueryEscape(v.key), v.id, v.modified.Format(time.RFC3339Nano), md5ETag(v.content()), len(v.content()))
+			kind, url.QueryEscape(v.key), v.id, v.modified.Format(time.RFC3339Nano), v.etag(), len(v.content()))
 	}
 	fmt.Fprintf(w, "</%s>", root)
+}
+
+func (v *fakeVersion) etag() string {
+	if v.parts > 0 {
+		return fmt.Sprintf(`"%s-%d"`, strings.Trim(md5ETag(v.content()), `"`), v.parts)
+	}
+	return md5ETag(v.content())
 }
 
 func (v *fakeVersion) content() string {
@@ -179,7 +187,7 @@ func (f *fakeStore) serveVersion(w http.ResponseWriter, r *http.Request, key str
 		for name, value := range v.header {
 			w.Header().Set(name, value)
 		}
-		w.Header().Set("ETag", md5ETag(v.content()))
+		w.Header().Set("ETag", v.etag())
 		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(v.content()))
 	}
 }

@@ -33,7 +33,7 @@ func (im *importer) revisitVersion(ctx context.Context, p *pairing, i int, out *
 		came.Seal = im.from.seal(v) // the source may have another address by now
 	} else if d, err = im.describeByHead(ctx, v); err == nil { // it may be from an import without history
 		needsKey := d.encrypted && !e.Encrypted && !im.skips("encryption")
-		if (needsKey || d.record.Checksum != recordOf(e).Checksum) && im.replacesNull(p, i) && !isChangedHere(e) {
+		if (needsKey || d.record.Checksum != recordOf(e).Checksum || lacksParts(e, d)) && im.replacesNull(p, i) && !isChangedHere(e) {
 			return im.add(ctx, p, i, out)
 		}
 		if needsKey {
@@ -60,6 +60,10 @@ func (im *importer) describeByHead(ctx context.Context, v version) (description,
 		return description{}, err
 	}
 	return im.describe(ctx, v, got)
+}
+
+func lacksParts(e *api.HistoryEntry, theirs description) bool {
+	return theirs.record.Parts != "" && theirs.record.Parts != recordOf(e).Parts
 }
 
 func recordOf(e *api.HistoryEntry) (r s3Record) {
@@ -153,7 +157,7 @@ func (im *importer) verify(ctx context.Context, key string, theirs []version, ou
 		case i > 1 && p.copies[i-1] != nil && p.born[i-1] < p.born[i]:
 			err = errors.New("its copy is younger than that of the next version")
 		case !v.marker:
-			err = im.compare(ctx, v, e)
+			err = im.compare(ctx, v, e, out)
 		default:
 			err = nil
 		}
@@ -170,7 +174,7 @@ func (im *importer) verify(ctx context.Context, key string, theirs []version, ou
 }
 
 // compare reads a version and its copy.
-func (im *importer) compare(ctx context.Context, v version, e *api.HistoryEntry) error {
+func (im *importer) compare(ctx context.Context, v version, e *api.HistoryEntry, out *outcome) error {
 	got, err := im.from.get(ctx, v, 0, v.size)
 	if err != nil {
 		return err
@@ -188,12 +192,19 @@ func (im *importer) compare(ctx context.Context, v version, e *api.HistoryEntry)
 	if _, err := io.Copy(ours, copied); err != nil {
 		return err
 	}
+	var d description
+	if err := im.from.addChecksums(ctx, v, got, &d); err != nil {
+		return err
+	}
+	d.warnOfParts(v, out)
 	var differs string
 	switch {
 	case !bytes.Equal(theirs.Sum(nil), ours.Sum(nil)):
 		differs = "content"
 	case got.ContentType != nil && *got.ContentType != e.Node.ContentType, !maps.Equal(got.Metadata, e.Node.Meta), !maps.Equal(headersOf(got), recordOf(e).Headers):
 		differs = "metadata"
+	case lacksParts(e, d):
+		differs = "division into parts"
 	default:
 		return nil
 	}

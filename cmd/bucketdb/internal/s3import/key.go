@@ -129,6 +129,9 @@ func (im *importer) add(ctx context.Context, p *pairing, i int, out *outcome) er
 		if im.fill(&in.Entry, v, d); in.Entry.Encrypted && im.noKey != nil {
 			return permanent{fmt.Errorf("it is encrypted at the source (store it unencrypted with --skip encryption): %w", im.noKey)}
 		}
+		if !im.Verify || im.DryRun { // a verification warns of them too
+			d.warnOfParts(v, out)
+		}
 		if lacks = d.lacks.reasons; !im.DryRun {
 			content = im.verified(v, got)
 		}

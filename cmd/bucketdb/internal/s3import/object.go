@@ -110,6 +110,7 @@ func (im *importer) copy(ctx context.Context, v version, have *object.Inode, lac
 		return err
 	} else {
 		out.copied(v)
+		d.warnOfParts(v, out)
 		if lost != nil {
 			out.warn(v, "replacing it discards what was set here: "+strings.Join(lost, ", "))
 		}

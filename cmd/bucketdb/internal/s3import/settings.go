@@ -21,7 +21,7 @@ import (
 // settingsNote is that note.
 type settingsNote struct {
 	Settings map[string]importedValue `json:"settings,omitempty"`
-	Roles    map[string]string        `json:"roles,omitempty"` // that the users of an export were granted
+	Roles    map[string]string        `json:"roles,omitempty"` // that the users of an export were granted, or ""
 	// Users is the Source.id of the bucket for which the users of an export were last given access here.
 	Users string `json:"users,omitempty"`
 	// Sources has the creation date, or "", of each bucket that was imported into this one, by Source.id.
@@ -138,6 +138,9 @@ func (s *settingsImport) isAfterData(name string) bool {
 }
 
 func (s *settingsImport) applyBeforeData(ctx context.Context) error {
+	if err := s.noteCreators(ctx); err != nil {
+		return err
+	}
 	ours, theirs := s.ours.Quota.Bytes, s.theirs.Quota.Bytes
 	s.raisesQuota = ours > 0 && (theirs == 0 || theirs > ours)
 	if err := s.applyEach(ctx, false); err != nil {
@@ -158,6 +161,7 @@ func (s *settingsImport) applyAfterData(ctx context.Context) error {
 	if err := s.applyEach(ctx, true); err != nil {
 		return err
 	}
+	s.reportRulesToTurnOn()
 	used := s.used
 	if s.DryRun {
 		used += s.result.Bytes
@@ -269,9 +273,6 @@ func (s *settingsImport) follow(ctx context.Context, row bucketsettings.Setting,
 		if err := s.write(ctx, row, want); err != nil {
 			return err
 		}
-		if name == "lifecycle" && theirs != "" {
-			s.printAboutBucket("warning", "lifecycle: its rules are off: turn them on after the switch")
-		}
 	}
 	s.remember(name, importedValue{theirs, digestOf(row, s.ours)})
 	return nil
@@ -297,6 +298,9 @@ func (s *settingsImport) write(ctx context.Context, row bucketsettings.Setting, 
 		return nil
 	case s.DryRun && name == "quota":
 		s.ours.Quota = want.Quota
+		return nil
+	case s.DryRun && name == "lifecycle":
+		s.ours.Lifecycle = want.Lifecycle
 		return nil
 	case s.DryRun:
 		return nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -73,6 +74,9 @@ func (s *settingsImport) applyUsers(ctx context.Context, names []string, rest st
 		s.printAboutBucket("warning", "uploads with tags need s3:PutObjectTagging here, and copies of tagged objects also s3:GetObjectTagging, "+
 			"which MinIO does not require and these users lack: %s", strings.Join(access.Untagged, ", "))
 	}
+	for _, action := range slices.Sorted(maps.Keys(access.Narrowed)) {
+		s.printAboutBucket("warning", "a Deny keeps these users from %s in cases where MinIO allows it: %s", action, strings.Join(access.Narrowed[action], ", "))
+	}
 	s.note.Users, s.users.applied[s.target] = s.from.id(), true
 	return access.Statements, s.applyRoles(ctx, access.Roles)
 }
@@ -113,6 +117,12 @@ func parsePolicy(s *sourceSettings, d document) error {
 			if kept = append(kept, raw); p.Denies() && s.server == minio {
 				s.warn("policy", "statement %d: MinIO applies this Deny only to anonymous requests, and BucketDB to all", i+1)
 			}
+		}
+	}
+	if s.server == minio {
+		var lost []string
+		if kept, lost = minioiam.ForAnonymous(kept); lost != nil {
+			s.warn("policy", "anonymous requests do not get %s, which MinIO implies, because the policy has a Deny or a NotAction", strings.Join(lost, " or "))
 		}
 	}
 	s.Policy = joinStatements(kept)

@@ -27,7 +27,8 @@ type sourceSettings struct {
 	owner    string // its ID in ACLs
 	server   product
 
-	notifications []notification // from which applyWebhook makes the Webhook
+	notifications []notification      // from which applyWebhook makes the Webhook
+	enabledRules  []api.LifecycleRule // those of Lifecycle, where all are off, that the source has enabled
 }
 
 // settingReader reads one setting. Its name is that of a row in the table of settings, unless BucketDB has none.
@@ -205,7 +206,11 @@ func parseLifecycle(s *sourceSettings, d document) error {
 			continue
 		}
 		rule := alone.RESTRules()[0]
+		enabled := !rule.Off
 		rule.Off = true
+		if enabled {
+			s.enabledRules = append(s.enabledRules, rule)
+		}
 		s.Lifecycle = append(s.Lifecycle, rule)
 	}
 	return nil

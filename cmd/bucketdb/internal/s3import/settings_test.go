@@ -81,7 +81,7 @@ func TestSettingsFollowTheSource(t *testing.T) {
 		if _, created := f.configuration().Buckets[f.bucket]; created {
 			t.Fatal("a dry run has created the bucket")
 		}
-		f.completes("lifecycle: its rules are off")
+		f.completes("bucketdb bucket lifecycle all --on old")
 		got := f.settingsHere()
 		if !policy.Kept([]byte(got.Policy)).Public() {
 			t.Errorf("the policy is %s", got.Policy)
@@ -211,11 +211,18 @@ func exportOf(t *testing.T, policies ...string) *minioiam.Export {
 		users = append(users, fmt.Sprintf(`%q:{"secretKey":"%[1]s-secret","status":"enabled"}`, policies[i]))
 		mappings = append(mappings, fmt.Sprintf(`%q:{"policy":%q}`, policies[i], policies[i+1]))
 	}
+	return exportWith(t, map[string]string{"users": strings.Join(users, ","), "user_mappings": strings.Join(mappings, ",")})
+}
+
+// exportWith returns an export whose documents have some members.
+func exportWith(t *testing.T, documents map[string]string) *minioiam.Export {
 	var file bytes.Buffer
 	archive := zip.NewWriter(&file)
-	for name, members := range map[string]string{"users": strings.Join(users, ","), "user_mappings": strings.Join(mappings, ","),
-		"groups": "", "group_mappings": "", "svcaccts": "",
+	for name, members := range map[string]string{"users": documents["users"], "user_mappings": documents["user_mappings"],
+		"groups": documents["groups"], "group_mappings": "", "svcaccts": documents["svcaccts"],
 		"policies": `"all":` + policyOf(`{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::src/*"}`) +
+			`,"readwrite":` + policyOf(`{"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::*"}`) +
+			`,"no-versions":` + policyOf(`{"Effect":"Deny","Action":"s3:ListBucketVersions","Resource":"arn:aws:s3:::src"}`) +
 			`,"deny":` + policyOf(`{"Effect":"Deny","Action":"s3:GetObject","Resource":"arn:aws:s3:::src/secret"}`) +
 			`,"put":` + policyOf(`{"Effect":"Allow","Action":"s3:PutObject","Resource":"arn:aws:s3:::src/*"}`) +
 			`,"get":` + policyOf(`{"Effect":"Allow","Action":"s3:GetObject","Resource":"arn:aws:s3:::src/*"}`),
@@ -269,7 +276,7 @@ func TestUsersFollowTheExport(t *testing.T) {
 	f.Check(f.Client.RemoveUser(ctx, "cleo"))
 	imports(exportOf(t, "ana", "get", "cleo", "all"), true, `user "cleo": it was removed here`)
 	has("ana", "ana-secret,,true")
-	has("ben", "ben-secret,,false")
+	has("ben", ",,false")
 	has("cleo", ",,false")
 	if got := f.settingsHere().Policy; !strings.Contains(got, mine) {
 		t.Errorf("the statement that was written here is not in %s", got)
@@ -357,4 +364,61 @@ func TestImportSaysThatItCannotSeeTheQuotaOfABucketDB(t *testing.T) {
 	f.servesACLs("BucketDB", map[string]string{"": aclXML("owner"), "null": aclXML("owner")})
 	f.put("k", "content")
 	f.completes("quota: S3 does not show whether it has one")
+}
+
+func TestEveryRunNamesTheLifecycleRulesToTurnOn(t *testing.T) {
+	t.Parallel()
+	node, _ := testnode.Start(t, "", server.Options{Lifecycle: s3.Lifecycle()})
+	f := newStore(t, node, "")
+	named := func(id string) string { return strings.Replace(expiresAfter(1), "old", id, 1) }
+	f.settings["lifecycle"] = strings.Replace(lifecycleXML(named("disabled"), named("a"), named("it's $b, c")), "Enabled", "Disabled", 1)
+	const both = `bucketdb bucket lifecycle src --on 'a,"it'\''s $b, c"'` + "\n"
+	f.completes(both, dryRun)
+	f.completes(both)
+	f.completes(both)
+	rules := f.settingsHere().Lifecycle
+	rules[2].Off = false
+	_, err := f.Client.SetLifecycle(t.Context(), "src", rules)
+	f.Check(err)
+	f.completes("bucketdb bucket lifecycle src --on a\n")
+	rules[1].Prefix = "" // so it is no longer the source's rule
+	_, err = f.Client.SetLifecycle(t.Context(), "src", rules)
+	f.Check(err)
+	if _, said := f.run(nil); strings.Contains(said, "--on") {
+		t.Error(said)
+	}
+}
+
+func TestNarrowerRightsOfUsersAreNamed(t *testing.T) {
+	f, export := newStore(t, testnode.Guarded(t), ""), exportOf(t, "ana", "readwrite", "ben", "readwrite,no-versions", "cleo", "get")
+	f.importsUsers(export, "--buckets N' allows: ben\n", dryRun)
+	f.importsUsers(export, "s3:ListBucketVersions in cases where MinIO allows it: ben\n", dryRun)
+}
+
+func TestAnonymousAccessToVersionsFollowsMinIO(t *testing.T) {
+	node := testnode.New(t)
+	const deny = `{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::BUCKET/k"}`
+	const allow = `{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::BUCKET/*"}`
+	for name, c := range map[string]struct {
+		policy, says string
+		allowed      bool
+	}{
+		"download":  {policy: policyOf(allow), allowed: true},
+		"with deny": {policy: policyOf(allow, deny)},
+		"other key": {policy: policyOf(allow, strings.Replace(deny, "/k", "/other", 1)), allowed: true},
+		"listing": {policy: strings.NewReplacer("GetObject", "ListBucket", "/*", "", "/k", "").Replace(policyOf(allow, deny)),
+			says: "anonymous requests do not get s3:ListBucketVersions"},
+		"all but":  {policy: policyOf(strings.Replace(allow, "Action", "NotAction", 1))},
+		"wildcard": {policy: policyOf(strings.Replace(allow, "GetObject", "Get*", 1), deny)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newStore(t, node, "")
+			f.settings["policy"] = strings.ReplaceAll(c.policy, "BUCKET", f.bucket)
+			f.completes(c.says)
+			got := policy.Kept([]byte(f.settingsHere().Policy)).Decide(&policy.Request{Action: "s3:GetObjectVersion", Bucket: f.bucket, Key: "k"})
+			if (got == policy.Allowed) != c.allowed {
+				t.Errorf("the policy is %s", f.settingsHere().Policy)
+			}
+		})
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/minioiam"
@@ -22,6 +23,7 @@ type users struct {
 	progress   *cli.Progress
 	here       clusterconfig.Cluster // as it was before the import
 	names      []string              // of those who get access
+	creators   []string              // those of them who were allowed to create any bucket
 	applied    map[string]bool       // the buckets in which this run has dealt with their access
 	added      int
 	incomplete int
@@ -43,14 +45,27 @@ func (u *users) report(f minioiam.Finding) {
 	u.progress.Printf("%s: %s: %s", kind, cli.OneLine(f.Subject), cli.OneLine(f.Reason))
 }
 
-// create adds the users with their keys and limits, as "cluster apply" would.
-func (u *users) create(ctx context.Context, to *api.Client, dryRun bool) (err error) {
+// follow makes the users here, with their keys and limits, follow the export.
+func (u *users) follow(ctx context.Context, to *api.Client, importerOf func(string) *importer, dryRun bool) (err error) {
 	if u.here, err = clusterconfig.Inspect(ctx, to); err != nil {
 		return fmt.Errorf("importing users needs an administrator: %w", err)
 	}
 	for _, f := range u.Findings {
 		u.report(f)
 	}
+	given, err := u.readGifts(ctx, importerOf)
+	if err == nil {
+		err = u.drop(ctx, to, given, dryRun)
+	}
+	if err != nil {
+		return err
+	}
+	return u.create(ctx, to, dryRun)
+}
+
+// create adds the users with their keys and limits, as "cluster apply" would.
+func (u *users) create(ctx context.Context, to *api.Client, dryRun bool) error {
+	var limited []string // the users who could create buckets at the source, and cannot here
 	keys, removals := map[string]bool{}, map[string]api.Removal{}
 	for _, have := range u.here.Users {
 		for id := range have.Keys {
@@ -96,12 +111,23 @@ func (u *users) create(ctx context.Context, to *api.Client, dryRun bool) (err er
 		if !user.CreatesBuckets && u.here.Limits[user.Name].Buckets == nil { // any user here could otherwise
 			want.Limits[user.Name] = api.Limits{Buckets: new(int64(0))}
 		}
+		if user.CreatesBuckets {
+			u.creators = append(u.creators, user.Name)
+		}
+		limit := cmp.Or(want.Limits[user.Name].Buckets, u.here.Limits[user.Name].Buckets, u.here.Limits[api.AllUsers].Buckets)
+		if user.CreatedSome && limit != nil && *limit == 0 {
+			limited = append(limited, user.Name)
+		}
 		if isAdmin := have.Grants[api.AllBuckets] == "owner"; user.Administers && !isAdmin {
 			note(false, "its administrative actions have no counterpart but all of them, which the role owner in '*' grants")
 		} else if user.AllBuckets && have.Grants[api.AllBuckets] == "" {
 			note(true, "its policy for all buckets covers only the imported ones")
 		}
 		u.names = append(u.names, user.Name)
+	}
+	if limited != nil {
+		u.report(minioiam.Finding{Subject: "users", Harmless: true, Reason: "these had s3:CreateBucket, but cannot create buckets here, " +
+			"which 'bucketdb user limit USER --buckets N' allows: " + strings.Join(limited, ", ")})
 	}
 	if len(u.names) > 0 {
 		u.report(minioiam.Finding{Subject: "users", Harmless: true, Reason: "MinIO ignores an upload's ACL, but here one such as public-read " +
@@ -138,6 +164,11 @@ func (s *settingsImport) applyRoles(ctx context.Context, want map[string]string)
 	names := slices.Concat(slices.Collect(maps.Keys(want)), slices.Collect(maps.Keys(s.note.Roles)))
 	slices.Sort(names)
 	next := map[string]string{}
+	for _, name := range s.users.names {
+		if _, noted := s.note.Roles[name]; noted {
+			next[name] = "" // without a role, it still has a key to lose
+		}
+	}
 	maps.Copy(next, want)
 	for _, name := range slices.Compact(names) {
 		theirs, ours, last := want[name], s.users.here.Users[name].Grants[s.target], s.note.Roles[name]
@@ -159,19 +190,26 @@ func (s *settingsImport) applyRoles(ctx context.Context, want map[string]string)
 	return s.saveNote(ctx)
 }
 
-// reviewAccess makes the access that an earlier run has given follow the export, in a bucket that this run has not
-// imported: the source has deleted it, or it was refused or has failed. It admits no further user.
-func (im *importer) reviewAccess(ctx context.Context) error {
+// openAccess reads a bucket that exists here. It returns nil unless the users of this source were given access to it.
+func (im *importer) openAccess(ctx context.Context) (*settingsImport, error) {
 	im.exists, im.result = true, Result{Bucket: im.target, options: im.Options}
 	s := &settingsImport{importer: im, isAdmin: true} // only an administrator imports users
 	xattrs, err := s.readOurs(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if s.readNote(xattrs); s.note.Users != im.from.id() { // the users of another store are not in this export
-		return nil
+		return nil, nil
 	}
+	return s, nil
+}
+
+// knownUsers returns the imported users that the bucket's note or policy names, and whether each has access to it.
+func (s *settingsImport) knownUsers() map[string]bool {
 	admitted := map[string]bool{}
+	for name, role := range s.note.Roles {
+		admitted[name] = role != ""
+	}
 	for _, raw := range ofImportedUsers(s.ours.Policy) {
 		var statement struct{ Principal struct{ AWS []string } }
 		_ = json.Unmarshal(raw, &statement) // one that was rewritten here admits nobody again
@@ -179,7 +217,18 @@ func (im *importer) reviewAccess(ctx context.Context) error {
 			admitted[name] = true
 		}
 	}
-	names := slices.DeleteFunc(slices.Clone(im.users.names), func(name string) bool { return !admitted[name] && s.note.Roles[name] == "" })
+	return admitted
+}
+
+// reviewAccess makes the access that an earlier run has given follow the export, in a bucket that this run has not
+// imported: the source has deleted it, or it was refused or has failed. It admits no further user.
+func (im *importer) reviewAccess(ctx context.Context) error {
+	s, err := im.openAccess(ctx)
+	if s == nil {
+		return err
+	}
+	admitted := s.knownUsers()
+	names := slices.DeleteFunc(slices.Clone(im.users.names), func(name string) bool { return !admitted[name] })
 	rest := withoutImportedUsers(s.ours.Policy)
 	statements, err := s.applyUsers(ctx, names, rest)
 	if want := withStatements(rest, statements); err == nil && policyDigest(want) != policyDigest(s.ours.Policy) {
