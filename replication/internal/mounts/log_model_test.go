@@ -6,11 +6,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -49,11 +51,38 @@ type twins struct {
 	dirs  []string
 	near  string // the directory of the last step
 	steps []replication.QueuedStep
+	left  *leftMarkers
+}
+
+// leftMarkers counts, in a node's log, the superseded delete markers that a crash has kept it from removing.
+// That is a step of its own after the commit, and a marker that stays hides nothing.
+type leftMarkers struct{ atomic.Int32 }
+
+func (l *leftMarkers) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("removing a superseded version")) {
+		l.Add(1)
+	}
+	return len(line), nil
+}
+
+// takeFrom removes as many of the markers that one description of a tree has beyond another.
+func (l *leftMarkers) takeFrom(got, want []string) []string {
+	for i, left := 0, l.Load(); i < len(got) && left > 0; {
+		if key, _, _ := strings.Cut(got[i], " "); strings.HasSuffix(key, "!") && (i >= len(want) || got[i] != want[i]) {
+			got, left = slices.Delete(got, i, i+1), left-1
+		} else {
+			i++
+		}
+	}
+	return got
 }
 
 func newTwins(t *testing.T, seed uint64, prepare func(*testing.T, *Node)) *twins {
+	left := new(leftMarkers)
 	open := func() (*Node, map[string]object.InodeID) {
-		n, _, _ := EncryptedNode(t)
+		n, _, _ := EncryptedNode(t, func(cfg *Config) {
+			cfg.Logger = slog.New(slog.NewMultiHandler(cfg.Logger.Handler(), slog.NewTextHandler(left, nil)))
+		})
 		prepare(t, n)
 		n.Parts.Coord.Hooks.Watch.Store(new(func([]byte) { time.Sleep(time.Millisecond) })) // birth times order the versions
 		root := BoxRoot(t, n)
@@ -62,7 +91,7 @@ func newTwins(t *testing.T, seed uint64, prepare func(*testing.T, *Node)) *twins
 		SplitApart(t, n, ids["wide"])
 		return n, ids
 	}
-	w := &twins{t: t, rand: rand.New(rand.NewPCG(seed, 0)), dirs: []string{"a", "b", "wide", "a/far"}, near: "a"}
+	w := &twins{t: t, rand: rand.New(rand.NewPCG(seed, 0)), dirs: []string{"a", "b", "wide", "a/far"}, near: "a", left: left}
 	n, ids := open()
 	w.log = NewLog(t, n, ids)
 	w.log.Parts[ids["wide"]] = AttrOf(t, n, ids["wide"]).Split.Fragments[0]
@@ -195,6 +224,7 @@ func describeTree(t *testing.T, n *Node, ids map[string]object.InodeID) (lines [
 func (w *twins) compare() {
 	w.t.Helper()
 	got, want := describeTree(w.t, w.log.Node, w.log.IDs), describeTree(w.t, w.plain.Node, w.ids)
+	got = w.left.takeFrom(got, want)
 	if !slices.Equal(got, want) {
 		for _, s := range w.steps {
 			w.t.Logf("op %d %s/%s inode %s to %s/%s over %s %v %d", s.Op, s.Dir, s.Name, s.Inode, s.NewDir, s.NewName, s.Over, s.Ranges, len(s.Content))

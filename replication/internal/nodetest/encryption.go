@@ -35,12 +35,15 @@ func KeyLine(id string) string {
 }
 
 // EncryptedNode is a node with the master key "one", and a bucket "safe" in which everything is encrypted.
-func EncryptedNode(t *testing.T) (n *Node, cfg Config, line string) {
+func EncryptedNode(t *testing.T, changes ...func(*Config)) (n *Node, cfg Config, line string) {
 	t.Helper()
 	cfg, line = NewConfig(t), KeyLine("one")
 	cfg.Compression = "none"
 	cfg.EncryptionKeyFile = filepath.Join(t.TempDir(), "keys")
 	MasterKeys(t, cfg.EncryptionKeyFile, line)
+	for _, change := range changes {
+		change(&cfg)
+	}
 	n = OpenNode(t, cfg)
 	for _, name := range []string{"box", "safe"} {
 		if _, err := n.CreateBucket(t.Context(), name, "me"); err != nil {
