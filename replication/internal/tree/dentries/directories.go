@@ -91,6 +91,7 @@ func (ed *Editor) inheritOwner(ctx context.Context, dir *object.Inode) error {
 // MakeMissing creates the implicit directories in p.Missing and updates p. The deepest goes in
 // partition last, so that it owns the chunks that were uploaded for it.
 func (ed *Editor) MakeMissing(ctx context.Context, mut txn.Mutation, p *paths.Location, last object.PartitionID) error {
+	began := time.Now()
 	for len(p.Missing) > 0 {
 		part := ed.Coord.RandomPartition()
 		if len(p.Missing) == 1 {
@@ -106,8 +107,11 @@ func (ed *Editor) MakeMissing(ctx context.Context, mut txn.Mutation, p *paths.Lo
 		} else if err := ed.inheritOwner(ctx, &node); err != nil {
 			return err
 		}
-		// A side step must not consume the client's token.
+		// A side step must not consume the client's token. So no layer below repeats it if its leader stops.
 		made, err := ed.MakeDir(ctx, mut.Auxiliary(), p.Parent, name, node, part, p.Via, false)
+		if object.IsKind(err, object.KindTimeout) && time.Since(began) < ed.Coord.Timeout() && ctx.Err() == nil {
+			made, err = ed.MakeDir(ctx, mut.Auxiliary(), p.Parent, name, node, part, p.Via, false)
+		}
 		if err == nil {
 			resolver.EnterNew(p, made.ID)
 			continue
