@@ -499,3 +499,23 @@ func TestPutVersionSharesWhatItsSuccessorHas(t *testing.T) {
 		})
 	}
 }
+
+// A file has one version before it. Another counts in full, so the quota must judge it in full.
+func TestPutVersionGetsNoQuotaForASuccessorThatIsTaken(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f, content := newFixture(t, Options{}), string(testrand.Bytes(1, 100<<10))
+		f.lockable("vault", api.ObjectLock{})
+		_, err := f.client.SetQuota(t.Context(), "vault", api.Quota{Bytes: 150 << 10})
+		check(t, err)
+		for year := 2000; year >= 1998; year-- {
+			v := versionAt(year, content)
+			v.Entry.Noncurrent, v.Precedes = year < 2000, versionAt(2000, "").Entry.ID
+			_, err := f.client.PutVersion(t.Context(), "vault", v, strings.NewReader(content))
+			if year > 1998 {
+				check(t, err)
+			} else if !object.IsKind(err, object.KindQuota) {
+				t.Errorf("the second version before the same file: %v", err)
+			}
+		}
+	})
+}

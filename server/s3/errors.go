@@ -390,7 +390,8 @@ func describe(err error) (p problem, status int) {
 	v := verdictOf(p.Code)
 	// S3 says in the message why it denies. Only an authorized request learns that something is read-only.
 	hasCause := own != nil || signature != nil || object.IsKind(err, object.KindReadOnly)
-	if p.Message = v.message; p.Message == "" || p.Code == codeAccessDenied && hasCause {
+	p.Message = v.message
+	if p.Message == "" || p.Code == codeAccessDenied && hasCause {
 		p.Message, p.Detail = p.Detail, ""
 	}
 	if p.Code == codeQuotaExceeded { // clients show only the message, and the detail names the limit

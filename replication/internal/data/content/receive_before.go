@@ -56,7 +56,7 @@ func (store *Store) ReceiveBefore(
 	if s.Bytes() == s.size {
 		rc.SHA256 = rest.sum.Sum(nil)
 	}
-	if len(rest.common) > 0 {
+	if len(rest.common) > 0 && file.Inode().Previous == 0 { // a second version before it is charged in full
 		rc.Successor = namespace.NewSuccessor(file.Inode())
 		for _, r := range rest.own {
 			rc.Successor.Lacks(r.Offset, r.Offset+r.Length)
