@@ -36,7 +36,7 @@ func (t *restoring) files(outer context.Context, in *selection) (dirs []object.I
 	g, ctx := errgroup.WithContext(outer)
 	g.SetLimit(max(1, t.o.Jobs))
 	above := []parent{{"", t.root}}
-	var newer *storing
+	var order keyOrder
 	for {
 		e, rerr := t.next(in)
 		if rerr == io.EOF || ctx.Err() != nil {
@@ -69,11 +69,8 @@ func (t *restoring) files(outer context.Context, in *selection) (dirs []object.I
 		case t.exact:
 			var have *api.HistoryEntry
 			if have, err = t.presentAs(ctx, e); err == nil {
-				next := newer.followedBy(e)
+				next := order.add(e)
 				g.Go(func() error { return t.problem(ctx, e, t.put(ctx, next, have)) })
-				if e.Pieces != nil {
-					newer = next
-				}
 			}
 		case at.id == 0:
 			t.note(e.label(), "its directory could not be created")

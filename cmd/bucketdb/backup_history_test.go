@@ -3,8 +3,10 @@ package main
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -245,6 +247,42 @@ func TestRestoreAcceptsWhatAKilledRunCommitsLate(t *testing.T) {
 		late.ok("backup", "restore", dir, "box", "--as", bucket, "--with-locks")
 		s.wantHistory(bucket, s.history("box"))
 	}
+}
+
+// A version is listed under an alias while the current file has its ID. Stored first, it would take that ID.
+func TestRestoreStoresAFileBeforeItsNamesake(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	s.Put("box", "a/key", "b/key")
+	s.must(s.Client.SetVersioning(t.Context(), "box", true))
+	s.ok("rm", "box/a/key")
+	s.Check(s.Client.RenameObject(t.Context(), "box", "b/", api.Target{Key: "a/"}))
+	if history := s.history("box"); !strings.Contains(history, "o noncurrent=true") {
+		t.Fatalf("no version has an alias:\n%s", history)
+	}
+	s.ok("backup", "create", dir, "box")
+	var stored atomic.Bool
+	watched := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		var v api.NewVersion
+		_ = json.NewDecoder(bytes.NewReader(body)).Decode(&v) // other requests leave it empty
+		switch e := v.Entry; {
+		case e.Key != "a/key":
+		case e.Noncurrent && !stored.Load():
+			t.Errorf("the version %s is sent before the current file is stored", e.ID)
+		case !e.Noncurrent:
+			got := httptest.NewRecorder()
+			node.ServeHTTP(got, r)
+			stored.Store(true)
+			maps.Copy(w.Header(), got.Header())
+			w.WriteHeader(got.Code)
+			_, _ = got.Body.WriteTo(w)
+			return
+		}
+		node.ServeHTTP(w, r)
+	})
+	watched.ok("backup", "restore", dir, "box", "--as", "copy")
+	s.wantHistory("copy", s.history("box"))
 }
 
 func TestBackupWithoutASnapshotStillHasHistory(t *testing.T) {
