@@ -110,10 +110,21 @@ type recorder struct {
 	encrypted bool                // some file is
 }
 
+// underName returns a file's record for another of its names, which was listed with own. The names differ in
+// their Last-Modified if a directory above one was renamed.
+func underName(file, own api.Inode) api.Inode {
+	if file.Inode == nil || own.Inode == nil || own.Version != file.Version {
+		return file
+	}
+	file.Inode = new(*file.Inode)
+	file.Modified = own.Modified
+	return file
+}
+
 func (o *recorder) record(ctx context.Context, j *job) error {
 	e, path := &j.entry, string(j.entry.Path)
 	if first := o.firsts[e.Link]; first != nil {
-		e.Node, e.Pieces, e.Missing = first.Node, first.Pieces, first.Missing
+		e.Node, e.Pieces, e.Missing = underName(first.Node, e.Node), first.Pieces, first.Missing
 	} else if e.Link != "" { // the first name leads to another file by now, or to none
 		e.Link = ""
 		j.err = o.read(ctx, j)

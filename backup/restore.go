@@ -89,10 +89,7 @@ func (d *Dir) Restore(ctx context.Context, client *api.Client, s Snapshot, bucke
 	if err := t.voidACLs(ctx); err != nil {
 		return Report{}, err
 	}
-	dirs, links, err := t.files(ctx, in)
-	if err == nil {
-		err = t.link(ctx, links)
-	}
+	dirs, err := t.files(ctx, in)
 	if err == nil {
 		err = t.lockLinked(ctx)
 	}

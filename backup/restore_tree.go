@@ -23,20 +23,23 @@ type parent struct {
 	id   object.InodeID
 }
 
-// link is another name of a file, made when all files are there.
-type link struct {
-	at   parent
-	name string
-	e    *Entry
-}
-
 // files makes the directories as they come, and what is in them side by side. dirs are the directories' inodes in the order of
 // the snapshot; 0: it could not be made.
-func (t *restoring) files(outer context.Context, in *selection) (dirs []object.InodeID, links []link, err error) {
+func (t *restoring) files(outer context.Context, in *selection) (dirs []object.InodeID, err error) {
 	g, ctx := errgroup.WithContext(outer)
 	g.SetLimit(max(1, t.o.Jobs))
 	above := []parent{{"", t.root}}
-	var order keyOrder
+	order := restoreOrder{firsts: map[api.Name]chan struct{}{}}
+	start := func(e *Entry, restore func(precedes string) error) {
+		turn := order.add(e)
+		g.Go(func() error {
+			defer close(turn.done)
+			if turn.after != nil {
+				<-turn.after
+			}
+			return t.problem(ctx, e, restore(turn.precedes))
+		})
+	}
 	for {
 		e, rerr := t.next(in)
 		if rerr == io.EOF || ctx.Err() != nil {
@@ -59,7 +62,7 @@ func (t *restoring) files(outer context.Context, in *selection) (dirs []object.I
 		case path == "":
 			dirs = append(dirs, t.root)
 		case e.Link != "":
-			links = append(links, link{at, name, e})
+			start(e, func(string) error { return t.link(ctx, at.id, name, e) })
 		case !e.Marker && e.Node.IsDir():
 			id, derr := t.makeDir(ctx, at.id, strings.TrimSuffix(name, "/"), e)
 			if err = t.problem(ctx, e, derr); err == nil {
@@ -69,19 +72,18 @@ func (t *restoring) files(outer context.Context, in *selection) (dirs []object.I
 		case t.exact:
 			var have *api.HistoryEntry
 			if have, err = t.presentAs(ctx, e); err == nil {
-				next := order.add(e)
-				g.Go(func() error { return t.problem(ctx, e, t.put(ctx, next, have)) })
+				start(e, func(precedes string) error { return t.put(ctx, e, precedes, have) })
 			}
 		case at.id == 0:
 			t.note(e.label(), "its directory could not be created")
 		default:
-			g.Go(func() error { return t.problem(ctx, e, t.make(ctx, at.id, name, e)) })
+			start(e, func(string) error { return t.make(ctx, at.id, name, e) })
 		}
 		if err != nil {
 			break
 		}
 	}
-	return dirs, links, cmp.Or(g.Wait(), err, outer.Err())
+	return dirs, cmp.Or(g.Wait(), err, outer.Err())
 }
 
 // usual reports that a filesystem takes the name; others are made by their key.
@@ -121,29 +123,25 @@ func idOf(n *object.Inode) object.InodeID {
 	return n.ID
 }
 
-func (t *restoring) link(ctx context.Context, links []link) error {
-	for _, l := range links {
-		file, ok := t.linked[l.e.Link]
-		if !ok {
-			t.note(l.e.label(), "it is a hard link to "+string(l.e.Link)+", which is missing")
-			continue
-		}
-		first, err := file.id, error(nil)
-		if usual(l.name) {
-			_, err = t.client.Link(ctx, first, l.at.id, l.name)
-		}
-		if !usual(l.name) || object.IsKind(err, object.KindExists) {
-			have, herr := t.find(ctx, l.at.id, l.name, l.e)
-			if herr == nil && have != nil && have.ID == first {
-				continue
-			}
-			err = t.client.LinkObject(ctx, t.bucket, string(l.e.Link), api.Target{Key: l.e.Path})
-		}
-		if err := t.problem(ctx, l.e, err); err != nil {
-			return err
-		}
+// link gives a file that is restored another of its names.
+func (t *restoring) link(ctx context.Context, at object.InodeID, name string, e *Entry) (err error) {
+	t.mu.Lock()
+	file, ok := t.linked[e.Link]
+	t.mu.Unlock()
+	if !ok {
+		t.note(e.label(), "it is a hard link to "+string(e.Link)+", which is missing")
+		return nil
 	}
-	return nil
+	if usual(name) {
+		_, err = t.client.Link(ctx, file.id, at, name)
+	}
+	if usual(name) && !object.IsKind(err, object.KindExists) {
+		return err
+	}
+	if have, err := t.find(ctx, at, name, e); err == nil && have != nil && have.ID == file.id {
+		return nil
+	}
+	return t.client.LinkObject(ctx, t.bucket, string(e.Link), api.Target{Key: e.Path})
 }
 
 // finishDirs gives the directories their attributes, now that nothing changes in them any more.

@@ -94,50 +94,13 @@ func isLockedAs(have *api.HistoryEntry, e *Entry) bool {
 		(want == nil || r != nil && !r.Until.Before(want.Until) && (r.Mode == want.Mode || r.Mode == "compliance"))
 }
 
-// storing is an entry that put is to store.
-type storing struct {
-	entry    *Entry
-	precedes string        // the ID of the later version whose bytes it shares, or ""
-	after    *storing      // what has to be stored first, or nil
-	done     chan struct{} // closed when put has returned
-}
-
-// keyOrder says what each version of a key has to wait for. All wait for the latest, whose ID one of them may
-// have too, and would take if it came first. One that shares the bytes of another waits for that.
-type keyOrder struct {
-	latest, newer *storing // newer is the last with a content, or nil
-}
-
-// add returns the storing of the next entry.
-func (o *keyOrder) add(e *Entry) *storing {
-	s := &storing{entry: e, done: make(chan struct{})}
-	switch {
-	case o.latest == nil || o.latest.entry.Path != e.Path:
-		o.latest, o.newer = s, nil
-	case o.newer != nil && o.newer.entry.Edited:
-		s.precedes, s.after = o.newer.entry.VersionID, o.newer
-	default:
-		s.after = o.latest
-	}
-	if e.Pieces != nil {
-		o.newer = s
-	}
-	return s
-}
-
 // put stores an entry that is no directory and no link. have is what the bucket has in its place, or nil.
-func (t *restoring) put(ctx context.Context, s *storing, have *api.HistoryEntry) (err error) {
-	defer close(s.done)
-	if s.after != nil {
-		<-s.after.done
-		s.after = nil // or a key's versions would all stay in memory
-	}
-	e := s.entry
+func (t *restoring) put(ctx context.Context, e *Entry, precedes string, have *api.HistoryEntry) error {
 	if have != nil && !t.isRestored(e, have) {
 		return errInUse()
 	}
 	if have == nil {
-		stored, err := t.send(ctx, e, s.precedes)
+		stored, err := t.send(ctx, e, precedes)
 		if object.IsKind(err, object.KindPrecondition) || object.IsKind(err, object.KindExists) {
 			stored, err = t.findRestored(ctx, e)
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -89,6 +90,7 @@ func (s session) history(bucket string) string {
 	s.Check(err)
 	defer func() { s.Check(s.Client.DeleteSnapshot(ctx, bucket, snapshot.Name)) }()
 	var out strings.Builder
+	modified := map[object.InodeID]int64{} // a restored file has one Last-Modified, which is that of its first name
 	fmt.Fprintln(&out, "settings:", b.Versioning, b.ObjectLock, b.MountRetention)
 	for o := (api.HistoryOptions{Snapshot: &snapshot}); ; {
 		page, err := s.Client.History(ctx, bucket, o)
@@ -108,7 +110,8 @@ func (s session) history(bucket string) string {
 				content, err := io.ReadAll(body)
 				s.Check(err)
 				body.Close()
-				fmt.Fprintf(&out, " %o %d %d %d names=%d %s %q %.4x", n.Mode, n.UID, n.Mtime, n.LastModified(), n.Nlink-n.VersionLinks, n.ETagValue, n.Xattrs, sha256.Sum256(content))
+				modified[n.ID] = cmp.Or(modified[n.ID], n.LastModified())
+				fmt.Fprintf(&out, " %o %d %d %d names=%d %s %q %.4x", n.Mode, n.UID, n.Mtime, modified[n.ID], n.Nlink-n.VersionLinks, n.ETagValue, n.Xattrs, sha256.Sum256(content))
 				fmt.Fprint(&out, " holes=", !n.Inline && n.Blocks < n.Size)
 			}
 			fmt.Fprintln(&out)
@@ -283,6 +286,26 @@ func TestRestoreStoresAFileBeforeItsNamesake(t *testing.T) {
 	})
 	watched.ok("backup", "restore", dir, "box", "--as", "copy")
 	s.wantHistory("copy", s.history("box"))
+}
+
+// A link to a key that has a version with its file's ID would give the file a new one.
+func TestRestoreLinksAFileBeforeItsNamesake(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	s.Put("box", "a/key", "b/key")
+	s.Check(s.Client.LinkObject(t.Context(), "box", "b/key", api.Target{Key: "0-first"}))
+	s.must(s.Client.SetVersioning(t.Context(), "box", true))
+	s.ok("rm", "box/a/key")
+	s.ok("backup", "create", dir, "box")
+	s.Check(s.Client.RenameObject(t.Context(), "box", "b/", api.Target{Key: "a/"}))
+	s.ok("backup", "create", dir, "box")
+	s.ok("backup", "restore", dir, "box", "--as", "copy")
+	s.wantHistory("copy", s.history("box"))
+
+	// Each name keeps its own Last-Modified in the backup, which the next run builds on.
+	s.ok("rm", "box/0-first")
+	s.ok("backup", "create", dir, "box")
+	s.ok("backup", "restore", dir, "box", "--as", "later")
+	s.wantHistory("later", s.history("box"))
 }
 
 func TestBackupWithoutASnapshotStillHasHistory(t *testing.T) {
