@@ -47,13 +47,13 @@ func runTests(m *testing.M) int {
 		}
 	}
 	return isolate.Run(m, isolate.Order{First: []string{
-		"TestSiteIsLostAndRebuilt", "TestReleasedSplitDirectoryOpensWhole", "TestMirrorsWorkWithPreviousRelease", "TestSingleNodeUpgradesAndReturns",
+		"TestReleasedSplitDirectoryOpensWhole", "TestMirrorsWorkWithPreviousRelease", "TestSingleNodeUpgradesAndReturns",
 		"TestFailover", "TestNodesComeAndGo", "TestOpenFileOfAnotherMount", "TestLinearizable",
 		"TestLinearizableDelegations", "TestLinearizableCompetition", "TestUpgrade",
 		"TestReleasedDataOpensWhole", "TestHeldUpgradeOfPreviousReleaseStaysOpen",
 		"TestArchivedStoreOpensWhole", "TestShardsOnProcesses",
 		"TestWebhookOfEveryDoor", "TestEcosystemRelease", "TestEcosystemVersity", "TestEcosystemS3Clients",
-	}, Alone: []string{"TestUpgradeAndReturn"}})
+	}, Alone: []string{"TestUpgradeAndReturn", "TestSiteIsLostAndRebuilt"}})
 }
 
 // dataDir is a directory for nodes. Only the full sizes use the disk: tests would spend most of
