@@ -39,9 +39,9 @@ func TestEcosystemService(t *testing.T) {
 	check(t, cmd.Wait())
 
 	need.Command(t, "systemd-analyze")
-	unit, err := os.ReadFile("../scripts/systemd/bucketdb.service")
+	unit, err := os.ReadFile("../cmd/bucketdb/internal/service/units/bucketdb.service")
 	check(t, err)
-	mountUnit, err := filepath.Abs("../scripts/systemd/mnt-photos.mount")
+	mountUnit, err := filepath.Abs("../cmd/bucketdb/internal/service/units/mnt-photos.mount")
 	check(t, err)
 	file := filepath.Join(t.TempDir(), "bucketdb.service")
 	check(t, os.WriteFile(file, []byte(strings.ReplaceAll(string(unit), "/usr/local/bin/bucketdb", bin(t))), 0o600))

@@ -11,7 +11,7 @@ import (
 func TestSystemdReloadsTheMountUnit(t *testing.T) {
 	n := hostNode(t)
 	cli(t, n, "mb", "photos")
-	unit, err := filepath.Abs("../scripts/systemd/mnt-photos.mount")
+	unit, err := filepath.Abs("../cmd/bucketdb/internal/service/units/mnt-photos.mount")
 	check(t, err)
 	const boot = `mount -t tmpfs run /run; mount -t tmpfs bin /usr/local; umount /sys/fs/cgroup; mount -t cgroup2 cgroup /sys/fs/cgroup
 container=test SYSTEMD_UNIT_PATH=$PWD/units SYSTEMD_GENERATOR_PATH=/nowhere exec /usr/lib/systemd/systemd --unit=idle.target`

@@ -40,7 +40,7 @@ for target in $targets; do
   cp "$tmp/$target" "$binary"
   cp -r "$tmp/man" "$tmp/completions" LICENSE server/dashboard/static/uPlot.LICENSE.txt "$tmp/$name/"
   git ls-files -z '*.md' 'docs/*' ':!*.go' | xargs -0 cp --parents -t "$tmp/$name" # the README, and what it links to
-  [[ $target != linux-* ]] || cp -r scripts/systemd "$tmp/$name/"
+  [[ $target != linux-* ]] || cp -r cmd/bucketdb/internal/service/units "$tmp/$name/systemd"
   tar -C "$tmp" --sort=name --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX --mtime="$(git log -1 --format=@%ct)" -c "$name" | gzip -n >"$out/$name.tar.gz"
   scripts/go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std -noserial -notimestamp -version "v$version" -output "$tmp/sbom" "$binary" 2>"$tmp/log" ||
     { cat "$tmp/log" >&2; exit 1; }

@@ -10,7 +10,7 @@ import (
 // The unit's command line and environment leave the directories to server.yaml.
 func TestSystemdUnitYieldsToTheConfigFile(t *testing.T) {
 	t.Parallel()
-	unit, err := os.ReadFile("../../scripts/systemd/bucketdb.service")
+	unit, err := os.ReadFile("internal/service/units/bucketdb.service")
 	if err != nil {
 		t.Fatal(err)
 	}
