@@ -22,12 +22,14 @@ type BucketOptions struct {
 	// Storage is the storage scheme. "replicated:3", the default, stores three copies. "rs:4+2"
 	// stores four data and two parity shards (Reed-Solomon), of which any four restore the data.
 	// Each copy or shard needs its own node, but up to three copies also work in a smaller cluster.
+	// The cluster setting "scheme" can change the default.
 	Storage string
 }
 
 func (o *BucketOptions) node() (out replication.BucketOptions, err error) {
 	if o != nil {
-		if out.Owner = o.Owner; o.Storage != "" {
+		out.Owner, out.HasScheme = o.Owner, o.Storage != ""
+		if out.HasScheme {
 			out.Scheme, err = object.ParseScheme(o.Storage)
 		}
 	}

@@ -77,6 +77,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "disabled-user", write: writeDisabledUser, verify: verifyDisabledUser, tryEarly: disableUser, needs: formats.Standby},
 		{name: "imported-version", write: writeImportedVersion, verify: verifyImportedVersion, tryEarly: importVersion, needs: formats.History},
 		{name: "webhook-off", write: writeWebhookOff, verify: verifyWebhookOff, tryEarly: setWebhookOff, needs: formats.WebhooksOff},
+		{name: "cluster-scheme", write: writeClusterScheme, verify: verifyClusterScheme, tryEarly: setClusterScheme, needs: formats.ClusterScheme},
 		{name: "version-acls", write: writeVersionACLs, verify: verifyVersionACLs},
 		{name: "queued-log", write: writeQueuedLog, verify: verifyQueuedLog, tryEarly: claimRoot, needs: formats.QueuedLog},
 		{name: "paused-job", write: writePausedJob, verify: verifyPausedJob},
@@ -286,4 +287,25 @@ func verifyWebhookOff(t *testing.T, f recordFixture) {
 	if hook := f.bucketInfo(t).Webhook; hook == nil || !hook.Off {
 		t.Errorf("the webhook is %+v", hook)
 	}
+}
+
+// setClusterScheme creates a bucket under the setting, and resets that for the other features' buckets.
+func setClusterScheme(t *testing.T, f recordFixture) error {
+	if _, err := f.rest.Configure(t.Context(), api.SettingsChange{Scheme: new("replicated:2")}); err != nil {
+		return err
+	}
+	_, err := f.rest.CreateBucket(t.Context(), f.bucket+"-two", "")
+	check(t, err)
+	_, err = f.rest.Configure(t.Context(), api.SettingsChange{Scheme: new("replicated:3")})
+	return err
+}
+
+func writeClusterScheme(t *testing.T, f recordFixture) { check(t, setClusterScheme(t, f)) }
+
+func verifyClusterScheme(t *testing.T, f recordFixture) {
+	b, err := f.rest.Bucket(t.Context(), f.bucket+"-two")
+	check(t, err)
+	scheme, err := b.Storage.Scheme()
+	check(t, err)
+	wantSame(t, "scheme", scheme.String(), "replicated:2")
 }

@@ -234,6 +234,7 @@ func (n *Node) wireServices() {
 		Faults:       n.Faults,
 		UnusedWidths: func(ctx context.Context) ([]int, error) { return n.growth.UnusedWidths(ctx) },
 		IdleSchemes:  func(ctx context.Context, s *control.State) []object.Scheme { return n.growth.IdleSchemes(ctx, s) },
+		CheckScheme:  func(ctx context.Context, s object.Scheme) error { return n.buckets.CheckScheme(ctx, s) },
 		KeepLead:     func(id object.PartitionID, d time.Duration) { n.steward.KeepLead(id, d) },
 	}
 	n.gc = &reclaim.Collector{

@@ -3788,6 +3788,7 @@ components:
         hold: {type: boolean, description: "pauses garbage collection, so no chunk data is deleted; recovery sets it"}
         repair_rate: {type: integer, description: "bytes per second that each node repairs, and separately receives in moves; 0: it follows the clients' load"}
         rewrite_rate: {type: integer, description: "bytes per second that each node rewrites, for mostly unused chunks and changed storage schemes; 0: the node's own rate"}
+        scheme: {type: string, description: "the storage scheme of a new bucket whose creator names none, such as replicated:3 or rs:4+2"}
     SettingsChange: {type: object, additionalProperties: false, properties: *settings}
     Growth: {type: object, required: [partitions], additionalProperties: false, properties: {partitions: {type: integer, minimum: 1, description: the new number of data partitions}}}
     NodeChange: {type: object, additionalProperties: false, properties: {weight: {type: integer, minimum: 0}, zone: {type: string}}}

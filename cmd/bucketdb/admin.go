@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -204,7 +205,7 @@ and 1 otherwise.`,
 
 // settingNames lists the settings as the command line spells them.
 func settingNames() []string {
-	return []string{"rf", "voters", "gone-after", "moves", "moves-per-node", "group-moves", "groups-per-node", "hold", "repair-rate", "rewrite-rate"}
+	return []string{"rf", "voters", "gone-after", "moves", "moves-per-node", "group-moves", "groups-per-node", "hold", "repair-rate", "rewrite-rate", "scheme"}
 }
 
 func (a *app) settingsCommand() *cobra.Command {
@@ -226,6 +227,8 @@ func (a *app) settingsCommand() *cobra.Command {
                    0 follows the clients' load, from 64M on a busy cluster to 1G on an idle one
   rewrite-rate     bytes per second that each node rewrites, for mostly unused chunks and for
                    buckets whose storage scheme has changed. 0 means 32M
+  scheme           storage scheme of a new bucket whose creator names none, such as rs:4+2.
+                   Existing buckets keep theirs
 
 Each node applies new settings as soon as it receives them, without a restart.
 
@@ -256,6 +259,11 @@ func settingsChange(args []string) (change api.SettingsChange, err error) {
 			return change, cli.Usagef("%q is not a setting; write NAME=VALUE, with one of: %s", arg, strings.Join(settingNames(), ", "))
 		case name == "gone-after":
 			change.GoneAfter = &value
+		case name == "scheme":
+			if _, err := object.ParseScheme(value); err != nil {
+				return change, cli.Usagef("%v", err)
+			}
+			change.Scheme = &value
 		case rates[name] != nil:
 			var rate size
 			if err := rate.Set(value); err != nil {
@@ -282,7 +290,8 @@ func settingsChange(args []string) (change api.SettingsChange, err error) {
 func (a *app) printSettings(s api.Settings) error {
 	w := columns(a.io.out)
 	hold := map[bool]string{false: "no", true: "yes"}[s.Hold]
-	values := []any{s.RF, s.Voters, s.GoneAfter, s.Moves, s.MovesPerNode, s.GroupMoves, s.GroupsPerNode, hold, (*size)(&s.RepairRate), (*size)(&s.RewriteRate)}
+	values := []any{s.RF, s.Voters, s.GoneAfter, s.Moves, s.MovesPerNode, s.GroupMoves, s.GroupsPerNode, hold, (*size)(&s.RepairRate), (*size)(&s.RewriteRate),
+		cmp.Or(s.Scheme, object.DefaultScheme.String())}
 	for i, name := range settingNames() {
 		fmt.Fprintf(w, "%s\t%v\n", name, values[i])
 	}

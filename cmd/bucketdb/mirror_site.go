@@ -223,7 +223,7 @@ Buckets that the site has deleted stay here, and share --buckets times --quota w
 	f.IntVar(&t.Schedule.Daily, "daily", 7, "how many daily snapshots each keeps")
 	f.IntVar(&t.Schedule.Weekly, "weekly", 0, "how many weekly snapshots each keeps")
 	f.Var((*retentionDays)(&t.MaxRetentionDays), "max-retention", "the longest retention that it may impose, such as 90d or 30y (default 10y)")
-	f.StringVar(&scheme, "scheme", "", "storage `SCHEME` of the new buckets, such as rs:4+2 (default: three copies)")
+	f.StringVar(&scheme, "scheme", "", "storage `SCHEME` of the new buckets, such as rs:4+2 (default: the cluster setting scheme)")
 	return c
 }
 

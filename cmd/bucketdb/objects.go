@@ -202,7 +202,7 @@ func (a *app) mbCommand() *cobra.Command {
 		}),
 	}
 	c.Flags().StringVar(&owner, "owner", "", "owner of the bucket")
-	c.Flags().StringVar(&storage, "scheme", "", "storage scheme: replicated:COPIES or rs:DATA+PARITY (default replicated:3)")
+	c.Flags().StringVar(&storage, "scheme", "", "storage scheme: replicated:COPIES or rs:DATA+PARITY (default: the cluster setting scheme)")
 	return c
 }
 

@@ -1,6 +1,7 @@
 package clusterconfig
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -319,7 +320,9 @@ func when(condition bool, text string) string {
 }
 
 func (p *planner) settings() {
-	have, old, wanted := fieldsOf(p.have.Settings), p.have.Settings, p.want.Settings
+	old, wanted := p.have.Settings, p.want.Settings
+	old.Scheme = cmp.Or(old.Scheme, new(object.DefaultScheme.String())) // an export omits the default
+	have := fieldsOf(old)
 	lower := func(old, wanted *int) bool { return old != nil && wanted != nil && *wanted < *old }
 	for name, value := range sorted(fieldsOf(wanted)) {
 		warning := when(name == "rf" && lower(old.RF, wanted.RF) || name == "voters" && lower(old.Voters, wanted.Voters), bucketsettings.LowersRedundancy)

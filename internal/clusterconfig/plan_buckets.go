@@ -22,7 +22,11 @@ func (p *planner) bucket(name string, want Bucket) {
 	if !found {
 		old = Bucket{Scheme: object.DefaultScheme.String()}
 		p.add(Change{Subject: BucketSubject(name), New: exists, vital: true, run: func(ctx context.Context, c *api.Client) error {
-			if _, err := c.CreateBucket(ctx, name, ""); err != nil {
+			in := api.NewBucket{Name: api.Name(name)}
+			if want.Scheme != "" { // the plan starts from old, whatever the cluster's setting is
+				in.Storage = new(api.StorageOf(object.DefaultScheme))
+			}
+			if _, err := c.MakeBucket(ctx, in); err != nil {
 				return err
 			}
 			return writing(bucketsettings.Owner, name, old)(ctx, c) // it was the caller

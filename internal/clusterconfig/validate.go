@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // normalize gives a document that a person has written the spelling of an export, so that equal settings
@@ -33,6 +34,11 @@ func (d *Document) normalize() error {
 		after, err := time.ParseDuration(strings.ToLower(*text))
 		in("settings: gone_after", err)
 		*text = after.String()
+	}
+	if text := d.Settings.Scheme; text != nil {
+		scheme, err := object.ParseScheme(strings.ToLower(*text))
+		in("settings: scheme", err)
+		*text = scheme.String()
 	}
 	holders := map[string]string{}
 	for name, u := range sorted(d.Users) {

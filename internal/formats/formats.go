@@ -83,6 +83,7 @@ const (
 	ManyDisks
 	History
 	WebhooksOff
+	ClusterScheme
 
 	featureCount
 )
@@ -151,6 +152,7 @@ var table = [featureCount]row{
 	ManyDisks:       {"0.5.0", 24, 22, "shards of 1 MiB in packs, and the cache of the chunk indexes"},
 	History:         {"0.5.0", 24, 22, "copies that keep the IDs, times and locks of versions"},
 	WebhooksOff:     {"0.5.0", 24, 22, "webhooks that are turned off"},
+	ClusterScheme:   {"0.5.0", 24, 22, "a storage scheme for all new buckets"},
 }
 
 // Features returns all features, oldest first.

@@ -82,6 +82,8 @@ func (s *change) apply(c *Command) *Result {
 		return s.mark(c.MarkGone, true)
 	case c.MarkBack != nil:
 		return s.mark(c.MarkBack, false)
+	case c.Configure != nil && c.Configure.Scheme != object.DefaultScheme && !s.floor().Has(formats.ClusterScheme):
+		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: finish its upgrade first", formats.ClusterScheme.Protocol())
 	case c.Configure != nil:
 		return s.configure(c.Configure, c.Was)
 	case c.Plan != nil:

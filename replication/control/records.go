@@ -328,6 +328,8 @@ type Settings struct {
 	// a second; 0: the node's own, which for repairs follows the clients' load.
 	RepairRate  int64 `cbor:"9,keyasint,omitempty"`
 	RewriteRate int64 `cbor:"10,keyasint,omitempty"`
+	// Scheme is that of a new bucket whose creator names none. Since formats.ClusterScheme.
+	Scheme object.Scheme `cbor:"11,keyasint,omitempty"`
 }
 
 // LeastRate is the lowest rate that can be set, in bytes a second: slower, damage would be
@@ -354,5 +356,5 @@ func (s *Settings) Validate() error {
 	case s.RepairRate != 0 && s.RepairRate < LeastRate || s.RewriteRate != 0 && s.RewriteRate < LeastRate:
 		return object.Errorf(object.KindInvalid, "the rate must be at least %d bytes per second, or 0 for each node's own rate", LeastRate)
 	}
-	return nil
+	return s.Scheme.Check()
 }

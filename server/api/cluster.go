@@ -256,6 +256,8 @@ type Settings struct {
 	// clients' load.
 	RepairRate  int64 `json:"repair_rate"`  // for repairs, and separately for moves
 	RewriteRate int64 `json:"rewrite_rate"` // for rewriting a bucket whose storage scheme has changed
+	// Scheme is the storage scheme of new buckets, such as "rs:4+2". Older releases do not send it.
+	Scheme string `json:"scheme,omitempty"`
 }
 
 // SettingsChange is the body of PATCH /cluster/settings. A nil field leaves its setting unchanged.
@@ -270,6 +272,7 @@ type SettingsChange struct {
 	Hold          *bool   `json:"hold,omitempty"`
 	RepairRate    *int64  `json:"repair_rate,omitempty"`
 	RewriteRate   *int64  `json:"rewrite_rate,omitempty"`
+	Scheme        *string `json:"scheme,omitempty"`
 }
 
 // NodeChange is the body of PATCH /cluster/nodes/NODE. A nil field is left unchanged.

@@ -176,11 +176,23 @@ func recordFixture(t *testing.T) {
 	cfg := ConfigWithKey(t)
 	cfg.Env.MemTable = 0
 	cfg.Partitions = 2
-	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate, useQueuedLog, useLocalMkdir, useHistory), useStandby, UseEscapesFromAMovedTree))
+	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate, useQueuedLog, useLocalMkdir, useHistory), useStandby, useClusterScheme, UseEscapesFromAMovedTree))
 	text, err := json.MarshalIndent(partitions, "", " ")
 	Must(t, err)
 	Must(t, os.MkdirAll("testdata", 0o755))
 	Must(t, os.WriteFile(FixturePath(transport.MaxVersion), append(text, '\n'), 0o644))
+}
+
+// useClusterScheme creates a bucket with the scheme of the cluster's settings.
+func useClusterScheme(t *testing.T, n *Node) {
+	two, err := object.NewScheme(1, 1)
+	Must(t, err)
+	_, err = n.Configure(t.Context(), func(s *replication.Settings) { s.Scheme = two })
+	Must(t, err)
+	_, err = n.CreateBucket(t.Context(), "two-copies", "me")
+	Must(t, err)
+	_, err = n.Configure(t.Context(), func(s *replication.Settings) { s.Scheme = object.DefaultScheme })
+	Must(t, err)
 }
 
 // useDoubtedDate tries to shorten a lock that has ended only by the later of two disputed dates.

@@ -35,9 +35,11 @@ func (q Quota) Limits() bool { return q.Bytes > 0 || q.Inodes > 0 }
 // BucketOptions are the settings of a bucket.
 type BucketOptions struct {
 	Owner       string
-	Scheme      object.Scheme // replication or erasure coding; zero: the default
+	Scheme      object.Scheme // replication or erasure coding; zero: the cluster's setting
 	Compression string        // as SetCompression takes it; "": the default
 	Allowance   Allowance
+	// HasScheme makes a zero Scheme mean three copies, whatever the cluster's setting is.
+	HasScheme bool
 }
 
 // Retention is the default object lock of a bucket's new objects.

@@ -119,7 +119,7 @@ func (s *Service) createBucket(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
-	o := replication.BucketOptions{Compression: in.Compression}
+	o := replication.BucketOptions{Compression: in.Compression, HasScheme: in.Storage != nil}
 	if o.Owner, err = s.Guard.NewOwner(c, string(in.Name), in.Owner); err != nil {
 		return err
 	}

@@ -204,7 +204,8 @@ func progressOf(p replication.Progress) api.Progress {
 
 func settingsOf(s replication.Settings) api.Settings {
 	return api.Settings{RF: s.RF, Voters: s.Voters, GoneAfter: s.GoneAfter.String(), Moves: s.Moves, MovesPerNode: s.MovesPerNode,
-		GroupMoves: s.GroupMoves, GroupsPerNode: s.GroupsPerNode, Hold: s.Hold, RepairRate: s.RepairRate, RewriteRate: s.RewriteRate}
+		GroupMoves: s.GroupMoves, GroupsPerNode: s.GroupsPerNode, Hold: s.Hold, RepairRate: s.RepairRate, RewriteRate: s.RewriteRate,
+		Scheme: s.Scheme.String()}
 }
 
 // settings is GET /cluster/settings.
@@ -228,6 +229,12 @@ func (s *Service) configure(c *gin.Context) error {
 			return object.Errorf(object.KindInvalid, "gone_after is %q: give a duration such as 10m or 90s", *in.GoneAfter)
 		}
 	}
+	var scheme object.Scheme
+	if in.Scheme != nil {
+		if scheme, err = object.ParseScheme(*in.Scheme); err != nil {
+			return err
+		}
+	}
 	now, err := s.Node.Configure(ctx, func(to *replication.Settings) {
 		for at, v := range map[*int]*int{&to.RF: in.RF, &to.Voters: in.Voters, &to.Moves: in.Moves, &to.MovesPerNode: in.MovesPerNode,
 			&to.GroupMoves: in.GroupMoves, &to.GroupsPerNode: in.GroupsPerNode} {
@@ -245,6 +252,9 @@ func (s *Service) configure(c *gin.Context) error {
 		}
 		if in.Hold != nil {
 			to.Hold = *in.Hold
+		}
+		if in.Scheme != nil {
+			to.Scheme = scheme
 		}
 	})
 	if err != nil {

@@ -75,14 +75,15 @@ func (svc *Service) CreateRoot(
 	if err != nil {
 		return nil, err
 	}
-	if err := svc.EnsurePlacement(ctx, o.Scheme); err != nil {
+	scheme, err := svc.placeNewBucket(ctx, o)
+	if err != nil {
 		return nil, err
 	}
 	svc.Labels.PrepareFirstBucket(ctx)
 	svc.PrepareRenames(ctx)
 	var ino *object.Inode
 	rec := dentries.NewInode(object.TypeDirectory, node, svc.Cluster.Now())
-	rec.Parent, rec.Scheme = object.RootInode, o.Scheme
+	rec.Parent, rec.Scheme = object.RootInode, scheme
 	rec.Meta = map[string]string{paths.MetaOwner: o.Owner}
 	if creator := o.Allowance.Creator; creator != "" && creator != o.Owner {
 		rec.Meta[paths.MetaCreator] = creator

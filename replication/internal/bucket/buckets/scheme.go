@@ -70,6 +70,28 @@ func (svc *Service) EnsurePlacement(ctx context.Context, scheme object.Scheme) e
 	}
 }
 
+// placeNewBucket returns the scheme of a new bucket, and ensures its placement.
+func (svc *Service) placeNewBucket(ctx context.Context, o types.BucketOptions) (object.Scheme, error) {
+	if o.HasScheme || o.Scheme != object.DefaultScheme {
+		return o.Scheme, svc.EnsurePlacement(ctx, o.Scheme)
+	}
+	s, err := svc.Coord.Control(ctx)
+	if err != nil {
+		return 0, err
+	}
+	scheme := s.Settings.Scheme
+	// The creator did not choose the scheme, and through S3 cannot choose another. So a node that is
+	// gone does not stop it, as it does not stop the writers of the other buckets.
+	if scheme != object.DefaultScheme && member.HasScheme(s, scheme) && s.Staying() >= scheme.Width() {
+		return scheme, svc.Cluster.AwaitScheme(ctx, scheme)
+	}
+	err = svc.EnsurePlacement(ctx, scheme)
+	if object.IsKind(err, object.KindInvalid) {
+		err = object.Errorf(object.KindInvalid, "new buckets get the scheme that 'bucketdb cluster settings' shows: %w", err)
+	}
+	return scheme, err
+}
+
 // CheckScheme returns why EnsurePlacement would refuse a scheme.
 func (svc *Service) CheckScheme(ctx context.Context, scheme object.Scheme) error {
 	if err := scheme.Check(); err != nil || scheme == object.DefaultScheme {

@@ -48,6 +48,8 @@ type Service struct {
 	UnusedWidths func(context.Context) ([]int, error)
 	// IdleSchemes returns schemes of the map that no bucket has.
 	IdleSchemes func(context.Context, *control.State) []object.Scheme
+	// CheckScheme returns why a bucket cannot have a scheme now.
+	CheckScheme func(context.Context, object.Scheme) error
 }
 
 // MaxWeight is the largest weight of a node. It keeps sums of weights far from overflow.

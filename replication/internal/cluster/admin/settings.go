@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
@@ -39,6 +40,11 @@ func (svc *Service) Configure(ctx context.Context, mut txn.Mutation, change func
 		}
 		updated := old
 		change(&updated)
+		if updated.Scheme != old.Scheme {
+			if err := svc.checkNewScheme(ctx, updated.Scheme); err != nil {
+				return Settings{}, object.WithOp(err, "settings", "", "")
+			}
+		}
 		err = svc.Coord.Administer(ctx, mut, "settings", &control.Command{Configure: &updated, Was: &old})
 		if err == nil {
 			return updated, nil
@@ -50,4 +56,12 @@ func (svc *Service) Configure(ctx context.Context, mut txn.Mutation, change func
 			return Settings{}, object.WithOp(err, "settings", "", "")
 		}
 	}
+}
+
+// checkNewScheme refuses a scheme for new buckets with which no bucket could be created.
+func (svc *Service) checkNewScheme(ctx context.Context, scheme object.Scheme) error {
+	if err := svc.Coord.Require(ctx, formats.ClusterScheme); err != nil {
+		return err
+	}
+	return svc.CheckScheme(ctx, scheme)
 }

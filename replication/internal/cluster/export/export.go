@@ -41,6 +41,9 @@ func Configuration(ctx context.Context, co *txn.Coordinator, res *paths.Resolver
 	s := e.state.Settings
 	e.Settings = api.SettingsChange{RF: &s.RF, Voters: &s.Voters, GoneAfter: new(s.GoneAfter.String()), Moves: &s.Moves, MovesPerNode: &s.MovesPerNode,
 		GroupMoves: &s.GroupMoves, GroupsPerNode: &s.GroupsPerNode, RepairRate: &s.RepairRate, RewriteRate: &s.RewriteRate}
+	if s.Scheme != object.DefaultScheme { // older releases refuse the field
+		e.Settings.Scheme = new(s.Scheme.String())
+	}
 	e.Origin = clusterconfig.Origin{Cluster: fmt.Sprintf("%x", e.state.Cluster[:]), Generation: e.users.Generation,
 		Roots: map[string]api.ID{}, OwnUsers: map[string]bool{}, OwnProviders: map[string]bool{},
 		Remembers: e.state.Floor.Has(formats.Standby), Disabled: map[string]clusterconfig.DisabledUser{}, Held: map[string][]string{},

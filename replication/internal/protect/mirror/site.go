@@ -207,6 +207,8 @@ func (svc *Service) prepareInbound(ctx context.Context, t *api.SiteTerms) (*name
 		return nil, object.Errorf(object.KindInvalid, "the buckets of another site need a quota of bytes and of files")
 	case t.Storage != nil:
 		in.Scheme, err = t.Storage.Scheme()
+	default:
+		in.Scheme = svc.Cluster.State().Settings.Scheme
 	}
 	if err = cmp.Or(err, bucketsettings.CheckSchedule(t.Schedule), svc.checkMaxRetention(ctx, t.MaxRetentionDays)); err == nil {
 		err = svc.Buckets.EnsurePlacement(ctx, in.Scheme)

@@ -345,7 +345,7 @@ func count(records []record, matches func(*record) bool) (n int64) {
 
 // createTarget returns an empty bucket with the source's name or, if that is taken, with a number after it.
 func (in *intake) createTarget(ctx context.Context, source string, o *offer) (*record, error) {
-	options := types.BucketOptions{Scheme: in.terms.Scheme, Allowance: types.Allowance{Creator: in.terms.User, Buckets: in.terms.Buckets}}
+	options := types.BucketOptions{Scheme: in.terms.Scheme, HasScheme: true, Allowance: types.Allowance{Creator: in.terms.User, Buckets: in.terms.Buckets}}
 	if in.Cluster.Uses(formats.Standby) {
 		options.Allowance.Buckets += count(in.records, func(m *record) bool { return m.Target.Deleted })
 	} else {

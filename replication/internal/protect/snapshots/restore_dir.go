@@ -118,7 +118,7 @@ func (r *restorer) openClone(ctx context.Context) error {
 		want := r.edited(r.src)
 		xattrs := namespace.WithSettingsOf(want.Xattrs, map[string][]byte{attrCloning: r.cloneMarker()})
 		root, err := r.Buckets.CreateRoot(ctx, txn.Mutation{}, r.o.As,
-			types.BucketOptions{Owner: r.o.Owner, Scheme: r.target.Scheme, Compression: r.target.Compression, Allowance: r.o.Allowance},
+			types.BucketOptions{Owner: r.o.Owner, Scheme: r.target.Scheme, HasScheme: true, Compression: r.target.Compression, Allowance: r.o.Allowance},
 			types.NewNode{Mode: want.Mode, UID: want.UID, GID: want.GID, Xattrs: xattrs})
 		if err == nil {
 			r.target = paths.AsBucket(r.o.As, root)
