@@ -25,14 +25,14 @@ func checkProgram(program string) error {
 	if err := checkPath(program); err != nil {
 		return err
 	}
-	target, hidden := resolve(program), slices.Concat(homeDirs(), tempDirs())
+	resolved, hidden := resolve(program), slices.Concat(homeDirs(), tempDirs())
 	var problem string
 	switch {
 	case strings.ContainsAny(program, `"'\`):
 		problem = "systemd allows no quotes or backslashes in the path of a program"
-	case within(program, hidden...) || within(target, hidden...):
+	case within(program, hidden...) || within(resolved, hidden...):
 		problem = "its sandbox hides home directories and temporary ones"
-	case closedParent(program) != "" || denies(target):
+	case closedParent(program) != "" || denies(resolved):
 		problem = "the user " + userName + " has no permission for that"
 	default:
 		return nil
@@ -89,8 +89,8 @@ func denies(name string) bool {
 // resolve follows the symbolic links in as much of an absolute path as exists.
 func resolve(name string) string {
 	name = path.Clean(name)
-	if target, err := filepath.EvalSymlinks(name); err == nil {
-		return filepath.ToSlash(target)
+	if resolved, err := filepath.EvalSymlinks(name); err == nil {
+		return filepath.ToSlash(resolved)
 	}
 	if name == "/" {
 		return name

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"bytes"
 	"embed"
 	"fmt"
 	"os"
@@ -14,7 +15,7 @@ import (
 	"github.com/coreos/go-systemd/v22/unit"
 )
 
-//go:embed units/*.service
+//go:embed units/*.service units/*.target
 var units embed.FS
 
 const (
@@ -24,9 +25,15 @@ const (
 	releasedProgram = "/usr/local/bin/bucketdb"
 	// stateDir is the StateDirectory of bucketdb.service. An instance appends "-N".
 	stateDir = "/var/lib/bucketdb"
+	// target is the unit that follows all nodes of the machine.
+	target = "bucketdb.target"
 	// maxUnitName is the longest name that systemd accepts for a unit.
 	maxUnitName = 255
 )
+
+// MountOption is an option for a mount's line in /etc/fstab. With it, systemd mounts after the nodes
+// of the same machine are ready, and unmounts before it stops them. It does nothing on other machines.
+const MountOption = "x-systemd.after=" + target
 
 // Node is a node on this machine. Its directories are absolute paths.
 type Node struct {
@@ -64,9 +71,10 @@ type File struct {
 	Content []byte
 }
 
-// Files returns what must be written for systemd to run n: the unit, which runs program, unless a
-// package or the operator has installed one; and a drop-in for the node's user and directories. All
-// instances share one unit. It fails if the service could not run program or reach a directory.
+// Files returns what must be written for systemd to run n: the unit, which runs program, and
+// bucketdb.target, unless a package or the operator has installed them; and a drop-in for the node's
+// user and directories. All instances share one unit. It fails if the service could not run program
+// or reach a directory.
 //
 // The caller creates the node's directories for the user of [EnsureUser]. The unit does not start
 // without the metadata directory.
@@ -79,23 +87,32 @@ func files(searchPath []string, program string, n Node) ([]File, error) {
 	if err := n.validate(); err != nil {
 		return nil, err
 	}
-	dropIn := File{path.Join(localUnits, n.Unit()+".d", "10-setup.conf"), []byte(n.dropIn())}
-	installed := slices.ContainsFunc(searchPath, func(dir string) bool {
-		_, err := os.Lstat(path.Join(dir, n.unitFile()))
+	var missing []File
+	for _, name := range []string{n.unitFile(), target} {
+		if isInstalled(searchPath, name) {
+			continue
+		}
+		text, err := units.ReadFile("units/" + name)
+		if err != nil {
+			return nil, err
+		}
+		if name != target {
+			if err := checkProgram(program); err != nil {
+				return nil, err
+			}
+			text = bytes.Replace(text, []byte("ExecStart="+releasedProgram), []byte("ExecStart="+quote(program)), 1)
+		}
+		missing = append(missing, File{path.Join(localUnits, name), text})
+	}
+	return append(missing, File{path.Join(localUnits, n.Unit()+".d", "10-setup.conf"), []byte(n.dropIn())}), nil
+}
+
+// isInstalled reports whether there is a unit of this name, even a masked one.
+func isInstalled(searchPath []string, name string) bool {
+	return slices.ContainsFunc(searchPath, func(dir string) bool {
+		_, err := os.Lstat(path.Join(dir, name))
 		return err == nil
 	})
-	if installed {
-		return []File{dropIn}, nil
-	}
-	if err := checkProgram(program); err != nil {
-		return nil, err
-	}
-	text, err := units.ReadFile("units/" + n.unitFile())
-	if err != nil {
-		return nil, err
-	}
-	content := strings.Replace(string(text), "ExecStart="+releasedProgram, "ExecStart="+quote(program), 1)
-	return []File{{path.Join(localUnits, n.unitFile()), []byte(content)}, dropIn}, nil
 }
 
 var instanceName = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9_.-]{0,62}[A-Za-z0-9]|[A-Za-z0-9]?)$`)

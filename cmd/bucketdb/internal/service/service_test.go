@@ -54,11 +54,12 @@ func TestFilesIncludeTheUnitUnlessItIsInstalled(t *testing.T) {
 	}
 	lone, second := Node{Metadata: "/srv/m"}, Node{Instance: "2", Metadata: "/srv/m"}
 	got, unit := paths("/opt/100% db/bucketdb", lone)
-	if !slices.Equal(got, []string{"bucketdb.service", "bucketdb.service.d/10-setup.conf"}) ||
+	if !slices.Equal(got, []string{"bucketdb.service", "bucketdb.target", "bucketdb.service.d/10-setup.conf"}) ||
 		!slices.Contains(settings(unit), `ExecStart="/opt/100%% db/bucketdb" server --config /etc/bucketdb/server.yaml`) {
 		t.Errorf("%q:\n%s", got, unit)
 	}
 	check(t, os.WriteFile(installed+"/bucketdb.service", nil, 0o644))
+	check(t, os.WriteFile(installed+"/bucketdb.target", nil, 0o644))
 	got, _ = paths("/root/bucketdb", lone) // the installed unit names its own program
 	if !slices.Equal(got, []string{"bucketdb.service.d/10-setup.conf"}) {
 		t.Errorf("with an installed unit: %q", got)
