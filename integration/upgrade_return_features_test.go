@@ -78,6 +78,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "imported-version", write: writeImportedVersion, verify: verifyImportedVersion, tryEarly: importVersion, needs: formats.History},
 		{name: "webhook-off", write: writeWebhookOff, verify: verifyWebhookOff, tryEarly: setWebhookOff, needs: formats.WebhooksOff},
 		{name: "cluster-scheme", write: writeClusterScheme, verify: verifyClusterScheme, tryEarly: setClusterScheme, needs: formats.ClusterScheme},
+		{name: "key-rotation", write: writeKeyRotation, verify: verifyKeyRotation, tryEarly: allowKeyRotation, needs: formats.KeyRotation},
 		{name: "version-acls", write: writeVersionACLs, verify: verifyVersionACLs},
 		{name: "queued-log", write: writeQueuedLog, verify: verifyQueuedLog, tryEarly: claimRoot, needs: formats.QueuedLog},
 		{name: "paused-job", write: writePausedJob, verify: verifyPausedJob},
@@ -88,6 +89,21 @@ func upgradeFeatures() []upgradeFeature {
 func verifyAndEndMirror(t *testing.T, f recordFixture) {
 	verifyMirror(t, f)
 	check(t, f.rest.RemoveMirror(t.Context(), f.bucket))
+}
+
+func allowKeyRotation(t *testing.T, f recordFixture) error {
+	writeUser(t, f)
+	return f.rest.SetLimits(t.Context(), api.LimitsChange{User: f.bucket, Set: api.Limits{RotateKeys: new(true)}})
+}
+
+func writeKeyRotation(t *testing.T, f recordFixture) { check(t, allowKeyRotation(t, f)) }
+
+func verifyKeyRotation(t *testing.T, f recordFixture) {
+	list, err := f.rest.Users(t.Context())
+	check(t, err)
+	if !slices.ContainsFunc(list.Users, func(u api.User) bool { return u.Name == f.bucket && u.Limits.RotateKeys != nil && *u.Limits.RotateKeys }) {
+		t.Errorf("user %s may not rotate its keys", f.bucket)
+	}
 }
 
 // writePausedJob pauses a job unless a node of 0.3.0 serves, and marks the bucket if it has.

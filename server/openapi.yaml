@@ -2408,6 +2408,7 @@ components:
         public: {type: boolean, description: "whether policies and ACLs may open the user's buckets to everyone"}
         requests_per_second: {type: integer, description: on each node}
         bytes_per_second: {type: integer, description: on each node}
+        rotate_keys: {type: boolean, description: "whether a local user may replace its own access keys; false unless something sets it"}
     StoredLimits:
       type: object
       required: [limits]

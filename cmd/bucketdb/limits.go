@@ -31,7 +31,7 @@ inherit only --public from the default, and their buckets get no quota.
 ` + limitsHelp + `
 
   bucketdb user limit '*' --buckets 0 --quota 100G --public no
-  bucketdb user limit ana --buckets 5 --requests 500 --bandwidth 50M`,
+  bucketdb user limit ana --buckets 5 --requests 500 --bandwidth 50M --rotate-keys yes`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
 		change.User = args[0]
 		return setLimits(ctx, client, change)
@@ -59,7 +59,7 @@ func (a *app) providerLimitCommand() *cobra.Command {
 		return setLimits(ctx, client, change)
 	})
 	c.Args = asUsage(cobra.MinimumNArgs(2))
-	addLimitFlags(c.Flags(), &change)
+	addLimitFlags(c.Flags(), &change, control.LimitRotateKeys) // a provider's users have no keys
 	return c
 }
 
@@ -113,26 +113,30 @@ func limitsText(l api.Limits) string {
 // limitFlag is the flag of one limit in a change.
 type limitFlag struct {
 	change     *api.LimitsChange
-	number     **int64 // nil for Public
+	number     **int64 // either this is nil,
+	allowed    **bool  // or this
 	limit      control.Limit
 	flag, help string
 }
 
 func limitFlags(c *api.LimitsChange) []*limitFlag {
 	return []*limitFlag{
-		{c, &c.Set.Buckets, control.LimitBuckets, "buckets", "`NUMBER` of buckets that a user may have; 0 forbids creating any"},
-		{c, &c.Set.QuotaBytes, control.LimitQuotaBytes, "quota", "`SIZE` of the quota that each new bucket gets"},
-		{c, &c.Set.QuotaFiles, control.LimitQuotaFiles, "quota-files", "`NUMBER` of files and directories in that quota"},
-		{c, &c.Set.QuotaSnapshotBytes, control.LimitQuotaSnapshotBytes, "quota-snapshots", "`SIZE` that the snapshots of each new bucket may retain"},
-		{c, nil, control.LimitPublic, "public", "whether policies and ACLs may open a user's buckets to everyone: `WORD` is yes or no"},
-		{c, &c.Set.RequestsPerSecond, control.LimitRequests, "requests", "`NUMBER` of requests per second on each node"},
-		{c, &c.Set.BytesPerSecond, control.LimitBytes, "bandwidth", "`SIZE` transferred per second on each node"},
+		{c, &c.Set.Buckets, nil, control.LimitBuckets, "buckets", "`NUMBER` of buckets that a user may have; 0 forbids creating any"},
+		{c, &c.Set.QuotaBytes, nil, control.LimitQuotaBytes, "quota", "`SIZE` of the quota that each new bucket gets"},
+		{c, &c.Set.QuotaFiles, nil, control.LimitQuotaFiles, "quota-files", "`NUMBER` of files and directories in that quota"},
+		{c, &c.Set.QuotaSnapshotBytes, nil, control.LimitQuotaSnapshotBytes, "quota-snapshots", "`SIZE` that the snapshots of each new bucket may retain"},
+		{c, nil, &c.Set.Public, control.LimitPublic, "public", "whether policies and ACLs may open a user's buckets to everyone: `WORD` is yes or no"},
+		{c, &c.Set.RequestsPerSecond, nil, control.LimitRequests, "requests", "`NUMBER` of requests per second on each node"},
+		{c, &c.Set.BytesPerSecond, nil, control.LimitBytes, "bandwidth", "`SIZE` transferred per second on each node"},
+		{c, nil, &c.Set.RotateKeys, control.LimitRotateKeys, "rotate-keys", "whether a user may rotate its own access keys: `WORD` is yes or no, which holds if nothing sets it"},
 	}
 }
 
-func addLimitFlags(set *pflag.FlagSet, c *api.LimitsChange) {
+func addLimitFlags(set *pflag.FlagSet, c *api.LimitsChange, except ...control.Limit) {
 	for _, f := range limitFlags(c) {
-		set.Var(f, f.flag, f.help)
+		if !slices.Contains(except, f.limit) {
+			set.Var(f, f.flag, f.help)
+		}
 	}
 }
 
@@ -148,7 +152,7 @@ func (f *limitFlag) Set(text string) error {
 		if !yes && text != "no" && text != "false" {
 			return errors.New("give yes, no or inherit")
 		}
-		f.change.Set.Public = &yes
+		*f.allowed = &yes
 	case text == "unlimited":
 		*f.number = new(api.Unlimited)
 	case f.isSize():
@@ -166,9 +170,9 @@ func (f *limitFlag) Set(text string) error {
 
 // String implements pflag.Value. It is empty for a limit that is not set.
 func (f *limitFlag) String() string {
-	switch public := f.change.Set.Public; {
-	case f.number == nil && public != nil:
-		return map[bool]string{true: "yes", false: "no"}[*public]
+	switch {
+	case f.number == nil && *f.allowed != nil:
+		return map[bool]string{true: "yes", false: "no"}[**f.allowed]
 	case f.number == nil || *f.number == nil:
 		return ""
 	case **f.number == api.Unlimited:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -36,13 +37,16 @@ func (l *initialLimits) Set(text string) error {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		switch f.String() {
-		case "", "yes", "unlimited": // as without a default
+		case "":
+		case "yes", "unlimited":
+			l.limits[f.limit] = control.Unlimited
 		case "no":
 			l.limits[f.limit] = 0
 		default:
 			l.limits[f.limit] = **f.number
 		}
 	}
+	maps.DeleteFunc(l.limits, func(limit control.Limit, value int64) bool { return value == limit.Unset() }) // as without a default
 	return l.limits.Validate()
 }
 

@@ -28,6 +28,14 @@ func TestUserLimitSetsShowsAndRemovesLimits(t *testing.T) {
 	says("  quota=1536M public=no requests=10 bandwidth=5M\n", "user", "list")
 	s.ok("user", "limit", "ana", "--requests", "inherit")
 	says("  buckets=unlimited bandwidth=5M\n", "user", "limits")
+	s.ok("user", "limit", "*", "--rotate-keys", "yes")
+	says(" bandwidth=5M rotate-keys=yes\n", "user", "list")
+	s.ok("user", "limit", "ana", "--rotate-keys", "no")
+	says(" bandwidth=5M\n", "user", "list")
+	says("have no access keys", "user", "limit", "corp:ana", "--rotate-keys", "yes")
+	if code, _, errs := command(t, testnode.UpgradedFrom(t, formats.PreviousProtocol).Addr, "user", "limit", "*", "--rotate-keys", "yes"); code == 0 || !strings.Contains(errs, "upgrade finish") {
+		t.Errorf("--rotate-keys during an upgrade exits with %d: %s", code, errs)
+	}
 	says("name a limit", "user", "limit", "ana")
 	says("give a whole number", "user", "limit", "ana", "--buckets", "-1")
 	says("give yes, no or inherit", "user", "limit", "ana", "--public", "maybe")
@@ -56,11 +64,11 @@ func TestInitialLimitsDoNotReplaceTheDefault(t *testing.T) {
 	t.Parallel()
 	n, node := testnode.Start(t, "", server.Options{})
 	var flag initialLimits
-	for _, text := range []string{"buckets=2,quota=1K, public=no,requests=unlimited", "buckets=9"} {
+	for _, text := range []string{"buckets=2,quota=1K, public=no,requests=unlimited,rotate-keys=yes", "buckets=9"} {
 		n.Check(flag.Set(text))
 		n.Check(flag.ensure(t.Context(), node, slog.New(slog.DiscardHandler)))
 	}
-	want := control.Limits{control.LimitBuckets: 2, control.LimitQuotaBytes: 1024, control.LimitPublic: 0}
+	want := control.Limits{control.LimitBuckets: 2, control.LimitQuotaBytes: 1024, control.LimitPublic: 0, control.LimitRotateKeys: control.Unlimited}
 	if got := node.CachedUsers().Limits[control.AllUsers].Limits; !maps.Equal(got, want) {
 		t.Errorf("the default is %v", got)
 	}

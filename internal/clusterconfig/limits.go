@@ -14,10 +14,15 @@ import (
 
 // AllLimits lists the limits that a user can have.
 func AllLimits() []control.Limit {
-	return append(slices.Sorted(maps.Keys(numbersOf(new(api.Limits)))), control.LimitPublic)
+	return append(slices.Sorted(maps.Keys(numbersOf(new(api.Limits)))), control.LimitPublic, control.LimitRotateKeys)
 }
 
-// numbersOf returns the fields of all limits but control.LimitPublic.
+// switchesOf returns the fields of the limits that are either yes or no.
+func switchesOf(l *api.Limits) map[control.Limit]**bool {
+	return map[control.Limit]**bool{control.LimitPublic: &l.Public, control.LimitRotateKeys: &l.RotateKeys}
+}
+
+// numbersOf returns the fields of the other limits.
 func numbersOf(l *api.Limits) map[control.Limit]**int64 {
 	return map[control.Limit]**int64{control.LimitBuckets: &l.Buckets, control.LimitQuotaBytes: &l.QuotaBytes,
 		control.LimitQuotaFiles: &l.QuotaFiles, control.LimitQuotaSnapshotBytes: &l.QuotaSnapshotBytes,
@@ -34,10 +39,12 @@ func ParseLimits(in api.Limits) control.Limits {
 			out[l] = *value
 		}
 	}
-	if in.Public != nil && *in.Public {
-		out[control.LimitPublic] = control.Unlimited
-	} else if in.Public != nil {
-		out[control.LimitPublic] = 0
+	for l, field := range switchesOf(&in) {
+		if allowed := *field; allowed != nil && *allowed {
+			out[l] = control.Unlimited
+		} else if allowed != nil {
+			out[l] = 0
+		}
 	}
 	return out
 }
@@ -51,8 +58,10 @@ func LimitsOf(in control.Limits) (out api.Limits) {
 			*field = &value
 		}
 	}
-	if value, set := in[control.LimitPublic]; set {
-		out.Public = new(value != 0)
+	for l, field := range switchesOf(&out) {
+		if value, set := in[l]; set {
+			*field = new(value != 0)
+		}
 	}
 	return out
 }

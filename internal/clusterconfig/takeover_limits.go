@@ -36,6 +36,9 @@ func (m *merger) pinOwnLimits() {
 	pin := func(whose, prefix string, change api.LimitsChange, l *api.Limits, isAdministrator bool) {
 		own, pinned := ParseLimits(*l), control.Limits{}
 		for _, limit := range AllLimits() {
+			if limit == control.LimitRotateKeys && (change.Provider != "" || !m.have.Origin.Remembers) {
+				continue // a rule cannot have it, and dropRotation removes it from the default
+			}
 			if _, set := own[limit]; !set && valueOf(old, limit) != valueOf(next, limit) && (!isAdministrator || limit == control.LimitPublic) {
 				pinned[limit] = valueOf(old, limit)
 			}
@@ -68,7 +71,7 @@ func valueOf(limits control.Limits, l control.Limit) int64 {
 	if value, set := limits[l]; set {
 		return value
 	}
-	return control.Unlimited
+	return l.Unset()
 }
 
 func (u User) isAdministrator() bool { return u.Grants[api.AllBuckets] == "owner" }
@@ -91,7 +94,23 @@ func (m *merger) mergeLimits(takesDefault bool) {
 			m.want.Limits[name] = inherit(l, inherited, m.From.Users[name].isAdministrator())
 		}
 	}
+	m.dropRotation()
 	m.keepOwnBuckets()
+}
+
+// dropRotation leaves out the permission to rotate keys if this cluster cannot store it yet, so that
+// an open upgrade does not stop a promotion. formats.KeyRotation has the protocol of formats.Standby.
+func (m *merger) dropRotation() {
+	if m.have.Origin.Remembers {
+		return
+	}
+	for name, l := range sorted(m.want.Limits) {
+		if l.RotateKeys != nil {
+			l.RotateKeys = nil
+			m.want.Limits[name] = l
+			m.note("the limit rotate_keys of %s is left out, because this cluster's upgrade is not finished", configtext.Quoted(name))
+		}
+	}
 }
 
 // keepOwnBuckets does not let the limits of root, or the default, open or close an own bucket. keepClosed
@@ -141,7 +160,7 @@ func inherit(l, from api.Limits, isAdministrator bool) api.Limits {
 	l.Public = cmp.Or(l.Public, from.Public)
 	if !isAdministrator {
 		l.Buckets, l.QuotaBytes, l.QuotaFiles = cmp.Or(l.Buckets, from.Buckets), cmp.Or(l.QuotaBytes, from.QuotaBytes), cmp.Or(l.QuotaFiles, from.QuotaFiles)
-		l.QuotaSnapshotBytes = cmp.Or(l.QuotaSnapshotBytes, from.QuotaSnapshotBytes)
+		l.QuotaSnapshotBytes, l.RotateKeys = cmp.Or(l.QuotaSnapshotBytes, from.QuotaSnapshotBytes), cmp.Or(l.RotateKeys, from.RotateKeys)
 		l.RequestsPerSecond, l.BytesPerSecond = cmp.Or(l.RequestsPerSecond, from.RequestsPerSecond), cmp.Or(l.BytesPerSecond, from.BytesPerSecond)
 	}
 	return l

@@ -159,7 +159,7 @@ func (c Cluster) validate(want *Document, prune bool) error {
 		roles := 0
 		for _, r := range p.Rules {
 			roles += len(r.Grants)
-			in(subject("provider", name), cmp.Or(control.CheckClaims(ParseClaims(r.Claims)), ParseLimits(r.Limits).Validate()))
+			in(subject("provider", name), cmp.Or(control.CheckClaims(ParseClaims(r.Claims)), ParseLimits(r.Limits).ValidateFederated()))
 			checkGrants(subject("provider", name), r.Grants)
 		}
 		in(subject("provider", name), atMost(roles, control.MaxRulesOfProvider, "roles in its rules"))
@@ -234,6 +234,7 @@ func (c Cluster) checkLimited(name string, l api.Limits, want *Document, prune b
 		if !has(want.Providers, provider) && (prune || !has(c.Providers, provider)) {
 			return errors.New("there is no such provider")
 		}
+		return ParseLimits(l).ValidateFederated()
 	case !has(want.Users, name) && (prune || !has(c.Users, name)):
 		return errors.New("there is no such user")
 	}

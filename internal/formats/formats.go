@@ -20,7 +20,7 @@ const (
 	Directory = 22
 	// Revision tells apart the builds that lead to Release. Raise it with every change of what
 	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
-	Revision = 21
+	Revision = 22
 
 	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
 	PreviousRelease = "0.4.0"
@@ -84,6 +84,7 @@ const (
 	History
 	WebhooksOff
 	ClusterScheme
+	KeyRotation
 
 	featureCount
 )
@@ -153,6 +154,7 @@ var table = [featureCount]row{
 	History:         {"0.5.0", 24, 22, "copies that keep the IDs, times and locks of versions"},
 	WebhooksOff:     {"0.5.0", 24, 22, "webhooks that are turned off"},
 	ClusterScheme:   {"0.5.0", 24, 22, "a storage scheme for all new buckets"},
+	KeyRotation:     {"0.5.0", 24, 22, "letting users rotate their own keys"},
 }
 
 // Features returns all features, oldest first.

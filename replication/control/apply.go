@@ -137,6 +137,8 @@ func (s *change) apply(c *Command) *Result {
 		return s.retire(c.Retire)
 	case (c.SetLimits != nil || c.AdmitBucket != nil) && !s.floor().Has(formats.UserLimits):
 		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: finish its upgrade first", formats.UserLimits.Protocol())
+	case c.SetLimits != nil && !s.floor().Has(c.SetLimits.Needs()):
+		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: finish its upgrade first", c.SetLimits.Needs().Protocol())
 	case c.SetLimits != nil:
 		return s.setLimits(c.SetLimits)
 	case c.AdmitBucket != nil:

@@ -19,12 +19,23 @@ const (
 	LimitPublic                          // 0: the user's buckets may not be public
 	LimitRequests                        // per second and node
 	LimitBytes                           // likewise
+	LimitRotateKeys                      // not 0: the user may rotate its own keys. Since formats.KeyRotation
 	limitCount
 )
 
 // String is the limit's name in the REST API.
 func (l Limit) String() string {
-	return name([]string{"buckets", "quota_bytes", "quota_files", "quota_snapshot_bytes", "public", "requests_per_second", "bytes_per_second"}, int(l))
+	return name([]string{"buckets", "quota_bytes", "quota_files", "quota_snapshot_bytes", "public", "requests_per_second", "bytes_per_second",
+		"rotate_keys"}, int(l))
+}
+
+// Unset returns the value that the limit has if nothing sets it. Only the rotation of keys is
+// forbidden until an administrator allows it.
+func (l Limit) Unset() int64 {
+	if l == LimitRotateKeys {
+		return 0
+	}
+	return Unlimited
 }
 
 const (
@@ -79,12 +90,16 @@ func (u *Users) LimitsOf(user *User, conditions []uint64) (e EffectiveLimits) {
 			value, found = defaults[l]
 		}
 		if !found || admin && l >= LimitQuotaBytes && l <= LimitQuotaSnapshotBytes {
-			value = Unlimited
+			value = l.Unset()
 		}
 		e[l] = value
 	}
 	if user != nil && user.Guest && !admin {
 		e[LimitBuckets] = 0
+	}
+	// A federated user has no keys, and those of a guest are managed at the site that serves.
+	if user != nil && (user.Guest || provider != nil) {
+		e[LimitRotateKeys] = 0
 	}
 	return e
 }

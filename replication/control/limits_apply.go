@@ -4,7 +4,9 @@ import (
 	"hash/crc32"
 	"maps"
 	"slices"
+	"strings"
 
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -35,11 +37,31 @@ func (limits Limits) Validate() error {
 	return nil
 }
 
+// ValidateFederated is Validate for the limits of a provider's rule, or of one of its users.
+func (limits Limits) ValidateFederated() error {
+	if _, set := limits[LimitRotateKeys]; set {
+		return object.Errorf(object.KindInvalid, "the users of a provider have no access keys, so the limit %s does not apply to them", LimitRotateKeys)
+	}
+	return limits.Validate()
+}
+
+// Needs returns the newest feature that the change depends on.
+func (c *SetLimits) Needs() formats.Feature {
+	if _, set := c.Set[LimitRotateKeys]; set {
+		return formats.KeyRotation
+	}
+	return formats.UserLimits
+}
+
 func (c *SetLimits) check() *Result {
 	if (c.User == "") == (c.Provider == "") || c.User != "" && len(c.Claims) > 0 {
 		return failf(object.KindInvalid, "limits need either a user, which is * for the default, or a provider and claims")
 	}
-	if err := c.Set.Validate(); err != nil {
+	validate := c.Set.Validate
+	if c.Provider != "" || strings.Contains(c.User, ":") {
+		validate = c.Set.ValidateFederated
+	}
+	if err := validate(); err != nil {
 		return failed(err)
 	}
 	for _, l := range slices.Sorted(maps.Keys(c.Set)) {

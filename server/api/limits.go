@@ -23,6 +23,9 @@ type Limits struct {
 	// These hold on each node, for all keys and sessions of the user together.
 	RequestsPerSecond *int64 `json:"requests_per_second,omitempty"`
 	BytesPerSecond    *int64 `json:"bytes_per_second,omitempty"`
+	// RotateKeys is whether a local user may replace its own access keys. Unlike the other limits, it
+	// forbids that if it is nil among effective ones.
+	RotateKeys *bool `json:"rotate_keys,omitempty"`
 }
 
 // LimitsChange is the body of PATCH /limits. It names either a User, or a Provider and the Claims of

@@ -176,7 +176,7 @@ func recordFixture(t *testing.T) {
 	cfg := ConfigWithKey(t)
 	cfg.Env.MemTable = 0
 	cfg.Partitions = 2
-	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate, useQueuedLog, useLocalMkdir, useHistory), useStandby, useClusterScheme, UseEscapesFromAMovedTree))
+	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate, useQueuedLog, useLocalMkdir, useHistory, useKeyRotation), useStandby, useClusterScheme, UseEscapesFromAMovedTree))
 	text, err := json.MarshalIndent(partitions, "", " ")
 	Must(t, err)
 	Must(t, os.MkdirAll("testdata", 0o755))
@@ -193,6 +193,11 @@ func useClusterScheme(t *testing.T, n *Node) {
 	Must(t, err)
 	_, err = n.Configure(t.Context(), func(s *replication.Settings) { s.Scheme = object.DefaultScheme })
 	Must(t, err)
+}
+
+// useKeyRotation lets all users rotate their keys.
+func useKeyRotation(t *testing.T, n *Node) {
+	Must(t, n.SetLimits(t.Context(), control.SetLimits{User: control.AllUsers, Set: control.Limits{control.LimitRotateKeys: control.Unlimited}}))
 }
 
 // useDoubtedDate tries to shorten a lock that has ended only by the later of two disputed dates.

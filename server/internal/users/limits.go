@@ -69,10 +69,11 @@ func (s *Service) setLimits(c *gin.Context) error {
 	return s.IO.NoContent(c, s.Node.SetLimits(ctx, change))
 }
 
+// effectiveLimits leaves out each limit that has the value which it would have if nothing set it.
 func effectiveLimits(in control.EffectiveLimits) api.Limits {
 	bounding := control.Limits{}
 	for l, value := range in {
-		if value != control.Unlimited {
+		if value != control.Limit(l).Unset() {
 			bounding[control.Limit(l)] = value
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -15,7 +14,7 @@ import (
 // SetLimits changes the limits of a user, of a provider's rules, or the default.
 func (svc *Service) SetLimits(ctx context.Context, mut txn.Mutation, c control.SetLimits) error {
 	const op = "set limits"
-	if err := svc.Coord.Require(ctx, formats.UserLimits); err != nil {
+	if err := svc.Coord.Require(ctx, c.Needs()); err != nil {
 		return object.WithOp(err, op, "", "")
 	}
 	return svc.change(ctx, mut, op, &control.Command{SetLimits: &c})
