@@ -126,6 +126,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	}
 	n.background.LogFailure("deleting the unfinished tables of a crash", n.meta.DropUnlisted())
 	n.startServing()
+	n.warnOfLoneDisks()
 	if cfg.Env.Inspect != nil {
 		cfg.Env.Inspect(stores{n})
 	}

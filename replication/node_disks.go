@@ -21,6 +21,15 @@ type (
 // FailedDisks counts this node's data disks that have failed or are missing. It does not block.
 func (n *Node) FailedDisks() int { return types.FailedDisks(n.diskSet.List()) }
 
+// warnOfLoneDisks logs the risk of several disks without other nodes. A node that has just founded
+// a cluster for others to join has had no time to get any.
+func (n *Node) warnOfLoneDisks() {
+	expectsOthers := n.dir.Unused && !n.cluster.Standalone
+	if warning := types.LoneDisksWarning(n.diskSet.List()); warning != "" && n.cluster.Alone() && !expectsOthers {
+		n.log.Warn(warning)
+	}
+}
+
 // RecordedDisks lists the disks that the node with cfg.MetadataPath last saw. It may be running.
 func RecordedDisks(cfg Config) ([]Disk, error) { return disks.Recorded(cfg.dir()) }
 

@@ -3543,6 +3543,7 @@ components:
         budget: {$ref: "#/components/schemas/SiteBudget"}
         unmirrored: {type: array, items: {$ref: "#/components/schemas/UnmirroredBucket"}}
         outbound: {$ref: "#/components/schemas/SiteOutbound"}
+        disk_warning: {type: string, description: "for a lone node with several disks, the risk and what to do"}
         quota_evaders: {type: integer, description: "how many users and providers can create buckets without a quota, if some bucket has one"}
         time: {type: string, format: date-time, description: "the node's trusted time; absent while it doubts the date"}
         clock_warnings: {type: array, items: {type: string}, description: "why the node doubts the date, and which nodes' clocks are off"}
@@ -3560,10 +3561,11 @@ components:
         progress: {$ref: "#/components/schemas/Progress"}
         tolerance:
           type: object
-          description: "how many more nodes may fail now: `failures` while all data stays readable, `write_failures` while all buckets stay writable, `losses` while a copy remains for a recovery; `read_limit` and `write_limit` name the weakest partition or scheme"
+          description: "how many more nodes may fail now: `failures` while all data stays readable, `write_failures` while all buckets stay writable, `losses` while a copy remains for a recovery; `read_limit` and `write_limit` name the weakest partition or scheme. `zone_failures`, `zone_write_failures` and `zone_limit` say the same of whole zones, and `zones` counts them; the nodes that name no zone are one"
           required: [failures, losses]
           additionalProperties: false
-          properties: {failures: {type: integer}, losses: {type: integer}, write_failures: {type: integer}, read_limit: {type: string}, write_limit: {type: string}}
+          properties: {failures: {type: integer}, losses: {type: integer}, write_failures: {type: integer}, read_limit: {type: string}, write_limit: {type: string},
+            zones: {type: integer}, zone_failures: {type: integer}, zone_write_failures: {type: integer}, zone_limit: {type: string}}
         health:
           type: object
           description: "whether the nodes, the metadata and the chunks work: `state` is good, degraded or unavailable, and `problems` has the worst first"

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -144,6 +145,9 @@ func (a *app) printStatus(s api.Cluster) error {
 		if t := s.Tolerance; t.Losses > t.Failures {
 			fmt.Fprintf(w, "\tafter losing %s for good, a copy of all data is left for a recovery\n", plural(t.Losses, "node"))
 		}
+		if text := zoneToleranceText(s); text != "" {
+			fmt.Fprintf(w, "\t%s\n", text)
+		}
 	}
 	if u := openUpgrade(s); u != nil {
 		fmt.Fprintf(w, "upgrade\t%s\n", upgradeSummary(*u))
@@ -155,6 +159,9 @@ func (a *app) printStatus(s api.Cluster) error {
 	}
 	if warning := a.authorityWarning(); warning != "" {
 		fmt.Fprintf(w, "warning\t%s\n", warning)
+	}
+	if s.DiskWarning != "" {
+		fmt.Fprintf(w, "warning\t%s\n", s.DiskWarning)
 	}
 	if s.QuotaEvaders > 0 {
 		fmt.Fprintf(w, "warning\tsome buckets have quotas, but %d of the users and providers can create buckets without one: "+
@@ -200,6 +207,23 @@ func toleranceText(t api.Tolerance) string {
 		return fmt.Sprintf("%s, %d for writing; reading is limited by %s; writing by %s", reads, t.WriteFailures, t.ReadLimit, t.WriteLimit)
 	}
 	return fmt.Sprintf("%s, %d for writing; limited by %s", reads, t.WriteFailures, t.ReadLimit)
+}
+
+// zoneToleranceText says how many zone failures a cluster of several nodes survives, and why.
+func zoneToleranceText(s api.Cluster) string {
+	members := slices.DeleteFunc(slices.Clone(s.Nodes), func(n api.ClusterNode) bool { return n.State == "removed" })
+	t := s.Tolerance
+	switch {
+	case t == nil || t.Zones == 0 || len(members) < 2: // older releases count no zones
+		return ""
+	case t.Zones == 1 && members[0].Zone == "":
+		return "an unknown number of zone failures: 'bucketdb cluster zone' names the machine or rack of each node"
+	case t.Zones == 1:
+		return fmt.Sprintf("0 zone failures: all nodes are in zone %q", members[0].Zone)
+	case t.ZoneWriteFailures < t.ZoneFailures:
+		return fmt.Sprintf("%s for writing, %d for reading; limited by %s", plural(t.ZoneWriteFailures, "zone failure"), t.ZoneFailures, t.ZoneLimit)
+	}
+	return fmt.Sprintf("%s for reading, %d for writing; limited by %s", plural(t.ZoneFailures, "zone failure"), t.ZoneWriteFailures, t.ZoneLimit)
 }
 
 // scrubText says how old the oldest unverified data is, and how far the running scrubs are.

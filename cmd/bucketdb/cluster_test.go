@@ -69,3 +69,27 @@ func TestSurvivesBeginsWithTheLowerNumber(t *testing.T) {
 		}
 	}
 }
+
+func TestSurvivesCountsZones(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		zones     []string
+		tolerance api.Tolerance
+		want      string
+	}{
+		{[]string{"a"}, api.Tolerance{Zones: 1}, ""},
+		{[]string{"a", "b", "c"}, api.Tolerance{}, ""}, // an older release
+		{[]string{"a", "a", "a"}, api.Tolerance{Zones: 1}, `0 zone failures: all nodes are in zone "a"`},
+		{[]string{"", "", ""}, api.Tolerance{Zones: 1}, "an unknown number of zone failures: 'bucketdb cluster zone' names the machine or rack of each node"},
+		{[]string{"a", "b", "c"}, api.Tolerance{Zones: 3, ZoneFailures: 1, ZoneWriteFailures: 1, ZoneLimit: "x"}, "1 zone failure for reading, 1 for writing; limited by x"},
+		{[]string{"a", "b", "c"}, api.Tolerance{Zones: 3, ZoneFailures: 1, ZoneLimit: "x"}, "0 zone failures for writing, 1 for reading; limited by x"},
+	} {
+		s := api.Cluster{Tolerance: &c.tolerance, Nodes: []api.ClusterNode{{State: "removed", Zone: "old"}}}
+		for _, zone := range c.zones {
+			s.Nodes = append(s.Nodes, api.ClusterNode{State: "up", Zone: zone})
+		}
+		if got := zoneToleranceText(s); got != c.want || !strings.Contains(goodHealthText(s), c.want) {
+			t.Errorf("%q and %q, want %q", got, goodHealthText(s), c.want)
+		}
+	}
+}

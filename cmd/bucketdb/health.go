@@ -131,8 +131,22 @@ func (a *app) health(ctx context.Context, h healthFlags) error {
 			return err
 		}
 	}
-	_, err = fmt.Fprintln(a.io.out, "the cluster's health is good")
+	status, _ := client.Cluster(ctx) // without it, the verdict stands alone
+	_, err = fmt.Fprint(a.io.out, goodHealthText(status))
 	return err
+}
+
+// goodHealthText adds to the verdict what the cluster survives, since good health promises none of it.
+func goodHealthText(s api.Cluster) string {
+	text := "the cluster's health is good\n"
+	if zones := zoneToleranceText(s); zones != "" {
+		nodes := min(s.Tolerance.Failures, s.Tolerance.WriteFailures)
+		text += fmt.Sprintf("it survives %s, and %s\n", plural(nodes, "node failure"), zones)
+	}
+	if s.DiskWarning != "" {
+		text += s.DiskWarning + "\n"
+	}
+	return text
 }
 
 // checkFormed says what keeps a cluster from having so many ready nodes and good health.

@@ -281,20 +281,21 @@ func (s *State) Staying() (count int) {
 // most further losses, the highest where several do: of four voters of which one is gone none
 // may follow, of the other three one.
 func (s *State) voters() int {
-	staying, here := 0, 0
+	staying, here, inZone := 0, 0, map[string]int{}
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
 		if n.Life != NodeUp || n.Draining || n.Weight == 0 {
 			continue
 		}
+		inZone[n.Zone]++
 		if staying++; !n.Gone {
 			here++
 		}
 	}
-	best := min(s.Settings.Voters, staying)
 	if staying == 0 {
 		return s.Settings.Voters
 	}
+	best := zoneSafeVoters(inZone, max(3, s.Settings.RF), min(s.Settings.Voters, staying))
 	bears := func(voters int) int { return min(voters, here) - (voters/2 + 1) }
 	for n := best - 1; n >= 3; n-- {
 		if bears(n) > bears(best) {
@@ -302,6 +303,25 @@ func (s *State) voters() int {
 		}
 	}
 	return best
+}
+
+// zoneSafeVoters returns the highest number of voters, from least to most, that keeps its majority
+// when any one zone fails, or most if none does. inZone counts the nodes of each zone.
+//
+// A machine with three nodes that two other machines have joined would have three of five voters, and
+// stop the cluster when it fails. With three voters, each machine has one. least is no lower than the
+// partitions' replicas, so the cluster as a whole survives no fewer node failures for that.
+func zoneSafeVoters(inZone map[string]int, least, most int) int {
+	for voters := most; voters >= least; voters-- {
+		minority, seats := (voters-1)/2, 0
+		for _, nodes := range inZone {
+			seats += min(nodes, minority)
+		}
+		if seats >= voters {
+			return voters
+		}
+	}
+	return most
 }
 
 // today lists the nodes that have a partition or are about to, in order of

@@ -628,6 +628,24 @@ func TestVotersOfThoseThatAreLeft(t *testing.T) {
 	}
 }
 
+func TestNoZoneGetsAMajorityOfVotersThatFewerWouldAvoid(t *testing.T) {
+	for _, c := range []struct {
+		zones    string // a letter for each node
+		rf, want int
+	}{
+		{"aaaaa", 3, 5}, {"aaab", 3, 4}, {"aaabc", 3, 3}, {"aabc", 3, 3}, {"aabbc", 3, 5}, {"aaabcd", 3, 5}, {"abcd", 3, 4}, {"aaaaaabc", 5, 5},
+	} {
+		s := &State{Header: Header{Partitions: 1}, Settings: DefaultSettings(), Partitions: []Partition{{}, {ID: 1}}, Target: Target{Data: placement.NewMap(1)}}
+		s.Settings.RF = c.rf
+		for i, zone := range c.zones {
+			s.Nodes = append(s.Nodes, Node{ID: nodeName(i), Life: NodeUp, Weight: 1, Zone: string(zone)})
+		}
+		if voters := plannedVoters(t, s); len(voters) != c.want {
+			t.Errorf("in the zones %s, %v vote; want %d", c.zones, voters, c.want)
+		}
+	}
+}
+
 // TestLayoutsAreDecodedOnce: who loads the state again has the layouts that did not change.
 func TestLayoutsAreDecodedOnce(t *testing.T) {
 	state, known := memory{}, &Layouts{}

@@ -54,6 +54,8 @@ type Cluster struct {
 	Outage    Outage        `json:"outage,omitzero"`
 	Tolerance *Tolerance    `json:"tolerance,omitempty"` // absent from older releases
 	Disks     []Disk        `json:"disks,omitempty"`     // of the nodes that responded
+	// DiskWarning is set for a lone node with several disks. It names the risk, and says what to do.
+	DiskWarning string `json:"disk_warning,omitempty"`
 	// QuotaEvaders counts the users and providers that can create buckets without a quota, although
 	// some bucket has one. Administrators do not count.
 	QuotaEvaders int `json:"quota_evaders,omitempty"`
@@ -66,7 +68,7 @@ type Fault struct {
 	Message string `json:"message"`        // names them, and says what to check
 }
 
-// Tolerance says how many more nodes may fail now, whichever they are.
+// Tolerance says how many more nodes, and how many zones, may fail now, whichever they are.
 type Tolerance struct {
 	Failures int `json:"failures"` // while all data stays readable
 	Losses   int `json:"losses"`   // permanently, while a copy of all data remains; more than Failures need a recovery
@@ -76,6 +78,15 @@ type Tolerance struct {
 	// Older releases send neither of them, nor WriteFailures.
 	ReadLimit  string `json:"read_limit,omitempty"`
 	WriteLimit string `json:"write_limit,omitempty"`
+
+	// Zones counts the zones of the nodes; those that name none are one zone. Older releases send
+	// neither it nor the fields below.
+	Zones int `json:"zones,omitempty"`
+	// ZoneFailures and ZoneWriteFailures are Failures and WriteFailures for whole zones.
+	ZoneFailures      int `json:"zone_failures"`
+	ZoneWriteFailures int `json:"zone_write_failures"`
+	// ZoneLimit names the partition or the scheme that limits the lower of those two.
+	ZoneLimit string `json:"zone_limit,omitempty"`
 }
 
 // Disk is one data disk of a node.

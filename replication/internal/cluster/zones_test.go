@@ -1,50 +1,47 @@
 package cluster_test
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
-	"github.com/skshohagmiah/bucketdb/replication/access"
+	"github.com/skshohagmiah/bucketdb/replication"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
 )
 
-// TestZoneAtTheJoin: a node says where it stands and how much it takes when it comes; what the
-// cluster is told afterwards outlives its next start. Who is in the same zone is asked first.
-func TestZoneAtTheJoin(t *testing.T) {
+func TestMachineWithThreeNodesMayFailOnceTwoOthersHaveJoined(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		zones := []string{"a", "b", "a"}
-		nodes := Members(t, 3, func(i int, cfg *Config) { cfg.Zone, cfg.Weight = zones[i], uint32(10*(i+1)) })
-		last := nodes[2]
-		Eventually(t, "every node knows the zones", func() error {
-			s := last.Parts.Cluster.State()
-			for i := range s.Nodes {
-				if len(s.Nodes) != 3 || s.Nodes[i].Zone != zones[i] || s.Nodes[i].Weight != uint32(10*(i+1)) {
-					return fmt.Errorf("%+v", s.Nodes)
-				}
-			}
-			return nil
+		machine := Members(t, 3, func(_ int, cfg *Config) { cfg.Zone, cfg.Weight = "a", 33 })
+		await := func(zones, failures int) {
+			t.Helper()
+			AwaitOverview(t, machine[0], "the tolerance", func(o *replication.Overview) bool {
+				got := o.Tolerance
+				return o.Progress.Done() && got.Failures == 1 && got.WriteFailures == 1 &&
+					got.Zones == zones && got.ZoneFailures == failures && got.ZoneWriteFailures == failures
+			})
+		}
+		join := func(id, zone string) *Node {
+			cfg := MemberConfig(t, id)
+			cfg.Join, cfg.Zone = []string{machine[0].Config.Peer}, zone
+			return OpenMember(t, cfg)
+		}
+		await(1, 0)
+		_, err := machine[0].CreateBucket(t.Context(), "box", "me")
+		Must(t, err)
+		body := RandomBytes(1, 300_000)
+		MustPut(t, machine[0], "before", body)
+		other := join("n4", "b")
+		await(2, 0)
+		join("n5", "c")
+		await(3, 1)
+
+		for _, n := range machine {
+			Must(t, n.Close())
+		}
+		Eventually(t, "a new bucket without the first machine", func() error {
+			_, err := other.CreateBucket(t.Context(), "after", "me")
+			return err
 		})
-		s := last.Parts.Cluster.State()
-		if last.Parts.Cluster.Distance(s, "n1") != 0 || last.Parts.Cluster.Distance(s, "n2") != 1 || last.Parts.Cluster.Distance(s, "n3") != 0 || last.Parts.Cluster.Distance(s, "n9") != 1 {
-			t.Error("the distances are wrong")
-		}
-		places := []access.Place{{Node: "n2"}, {Node: "n1"}, {Node: "n3"}}
-		if last.Parts.Cluster.NearFirst(s, places); places[0].Node != "n1" || places[2].Node != "n2" {
-			t.Errorf("asked in this order: %v", places)
-		}
-		if err := last.SetZone(t.Context(), "n3", "b"); err != nil {
-			t.Fatal(err)
-		}
-		if err := last.Close(); err != nil {
-			t.Fatal(err)
-		}
-		last = OpenMember(t, last.Config)
-		Eventually(t, "the zone that was set", func() error {
-			if z := last.Parts.Cluster.State().Node("n3").Zone; z != "b" {
-				return fmt.Errorf("it is %q", z)
-			}
-			return nil
-		})
+		Eventually(t, "a write without the first machine", func() error { return PutSize(other, t.Context(), "after", "file", 300_000) })
+		WantContent(t, other, "before", body)
 	})
 }

@@ -1,5 +1,7 @@
 package types
 
+import "fmt"
+
 // The states of a disk.
 const (
 	DiskOK       = "ok"
@@ -29,4 +31,20 @@ func FailedDisks(list []Disk) (n int) {
 		}
 	}
 	return n
+}
+
+// LoneDisksWarning returns what the operator of a cluster's only node should know about its disks,
+// or "" if it uses just one. Several disks look like redundancy, and are the opposite.
+func LoneDisksWarning(list []Disk) string {
+	used := FailedDisks(list)
+	for _, d := range list {
+		if d.State == DiskOK || d.State == DiskDraining {
+			used++
+		}
+	}
+	if used < 2 {
+		return ""
+	}
+	return fmt.Sprintf("this lone node spreads one copy of each file over %d disks, so each disk is a risk to all files: "+
+		"add two nodes, on other machines or on other disks of this one, or use RAID; and keep a backup", used)
 }

@@ -130,6 +130,7 @@ func Summarize(ctx context.Context, st replication.Status, view func(context.Con
 	for _, d := range v.Disks {
 		out.Disks = append(out.Disks, api.Disk(d))
 	}
+	out.DiskWarning = v.DiskWarning
 	out.FailingJobs, out.PausedJobs = v.FailingJobs, v.PausedJobs
 	out.Cluster, out.Epoch, out.Old = v.Cluster, v.Epoch, v.Old
 	out.Nodes, out.Progress, out.Settings = nodesOf(v.Nodes), progressOf(v.Progress), settingsOf(v.Settings)

@@ -12,6 +12,8 @@ func emitHealth(e emitter, c api.Cluster) {
 	e.gauges("health", "state", states, "1 for the cluster's health in this node's status (good, degraded, unavailable), and 0 for the others.")
 	e.gauges("survivable_failures", "access", map[string]uint64{"read": uint64(c.Tolerance.Failures), "write": uint64(c.Tolerance.WriteFailures)},
 		"How many more nodes may fail now without harm, by access (read, write).")
+	e.gauges("survivable_zone_failures", "access", map[string]uint64{"read": uint64(c.Tolerance.ZoneFailures), "write": uint64(c.Tolerance.ZoneWriteFailures)},
+		"How many whole zones may fail now without harm, by access (read, write). The nodes that name no zone are one.")
 	e.gauge("partitions_without_majority", int64(c.Outage.NoMajority), "Partitions of which this node finds no majority of working replicas.")
 	e.gauge("under_replicated_partitions", int64(c.Progress.UnderReplicated), "Partitions with too few working replicas.")
 	e.gauge("short_chunk_groups", int64(c.Progress.ShortGroups), "Chunk groups with a replica node that is missing or does not respond.")

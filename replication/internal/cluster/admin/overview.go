@@ -77,7 +77,9 @@ type Overview struct {
 	Tolerance  Tolerance
 	Outage     Outage
 	Disks      []types.Disk // of the responding nodes
-	Upgrade    upgrade.Status
+	// DiskWarning is set for a lone node with several disks.
+	DiskWarning string
+	Upgrade     upgrade.Status
 }
 
 // PlacedPartition describes a partition's current and planned replicas.
@@ -172,6 +174,9 @@ func (svc *Service) View(ctx context.Context) (*Overview, error) {
 	o := overviewOf(s, e)
 	o.Old, o.Progress.Recount = old, svc.Recount.Status()
 	o.addNodeInfo(all)
+	if len(all) == 1 {
+		o.DiskWarning = types.LoneDisksWarning(o.Disks)
+	}
 	_, o.PausedJobs = svc.Jobs.Names()
 	o.Upgrade = svc.Upgrade.StatusOf(ctx, s, !old, all)
 	// A transfer between healthy nodes is brief, and should not show as a leaderless partition.

@@ -12,7 +12,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Tolerance says how many more nodes may fail now, whichever they are.
+// Tolerance says how many more nodes, and how many zones, may fail now, whichever they are.
 type Tolerance struct {
 	// Failures is how many may fail while all data stays readable.
 	Failures int
@@ -23,6 +23,12 @@ type Tolerance struct {
 	WriteFailures int
 	// ReadLimit and WriteLimit name the partition or the scheme that limits Failures and WriteFailures.
 	ReadLimit, WriteLimit string
+	// Zones counts the zones of the nodes. The nodes that name none are one zone, as in placement.
+	Zones int
+	// ZoneFailures and ZoneWriteFailures are Failures and WriteFailures for whole zones.
+	ZoneFailures, ZoneWriteFailures int
+	// ZoneLimit names the partition or the scheme that limits the lower of those two.
+	ZoneLimit string
 }
 
 // Outage counts what cannot serve now.
@@ -37,12 +43,14 @@ type Outage struct {
 type quorum struct {
 	needed, good int
 	bad          []string
+	goodNodes    []control.NodeID
 	unconfirmed  int // so many of the good nodes may lack a chunk
 }
 
 func (q *quorum) count(id control.NodeID, good bool) {
 	if good {
 		q.good++
+		q.goodNodes = append(q.goodNodes, id)
 	} else {
 		q.bad = append(q.bad, string(id))
 	}
@@ -102,15 +110,22 @@ func writtenSlots(g placement.Group) [][]placement.NodeID {
 	return [][]placement.NodeID{g.Holders, g.Next}
 }
 
-// weakest finds the first of the quorums that have the least to spare.
+// weakest finds the first of the quorums that have the fewest nodes to spare, and the first of those
+// that have the fewest zones to spare.
 type weakest struct {
-	spare int
-	limit string
+	zones zoneMap
+
+	spare, spareZones int
+	limit, zoneLimit  string
 }
 
 func (w *weakest) add(name string, q quorum) {
 	if w.limit == "" || q.spare() < w.spare {
 		w.spare, w.limit = q.spare(), fmt.Sprintf("%s, which %s", name, q)
+	}
+	shares := w.zones.sharesOf(q.goodNodes)
+	if spare := spareZones(shares, q.spare()); w.zoneLimit == "" || spare < w.spareZones {
+		w.spareZones, w.zoneLimit = spare, fmt.Sprintf("%s, which %s%s", name, q, crowding(shares))
 	}
 }
 
@@ -124,7 +139,8 @@ type assessment struct {
 
 // assess returns the tolerance of the weakest partition or chunk group, and what cannot serve.
 func assess(s *control.State, e *evidence) (Tolerance, Outage) {
-	a := assessment{evidence: e, losses: math.MaxInt}
+	zones := zonesOf(s)
+	a := assessment{evidence: e, losses: math.MaxInt, reads: weakest{zones: zones}, writes: weakest{zones: zones}}
 	for i := range s.AnnouncedPartitions() + 1 {
 		a.addPartition(&s.Partitions[i])
 	}
@@ -132,13 +148,18 @@ func assess(s *control.State, e *evidence) (Tolerance, Outage) {
 		a.addLayout(l)
 	}
 	t := Tolerance{Failures: max(a.reads.spare, 0), WriteFailures: max(a.writes.spare, 0), Losses: max(a.losses, 0),
-		ReadLimit: a.reads.limit, WriteLimit: a.writes.limit}
+		ReadLimit: a.reads.limit, WriteLimit: a.writes.limit,
+		Zones: zones.count(), ZoneFailures: a.reads.spareZones, ZoneWriteFailures: a.writes.spareZones, ZoneLimit: a.reads.zoneLimit}
+	if t.ZoneWriteFailures < t.ZoneFailures {
+		t.ZoneLimit = a.writes.zoneLimit
+	}
 	if e.lostChunks {
 		t.Failures, t.Losses, t.ReadLimit = 0, 0, "chunks that are already lost"
+		t.ZoneFailures, t.ZoneLimit = 0, t.ReadLimit
 	}
 	if len(e.reports) == 1 {
 		const lone = "a lone node, which keeps one copy of its data, however many disks it has"
-		t.ReadLimit, t.WriteLimit = lone, lone
+		t.ReadLimit, t.WriteLimit, t.ZoneLimit = lone, lone, lone
 	}
 	return t, a.outage
 }

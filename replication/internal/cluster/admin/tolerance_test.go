@@ -97,3 +97,37 @@ func TestToleranceCountsOnlyWhatWorks(t *testing.T) {
 		}
 	}
 }
+
+func TestToleranceCountsZones(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		zones                []string
+		shards               []int
+		down                 string
+		count, reads, writes int
+		limit                string
+	}{
+		"one machine":        {zones: []string{"a", "a", "a"}, count: 1, limit: `control group, which needs 2 of 3 nodes, with 3 in zone "a"`},
+		"no zones":           {zones: []string{"", "", ""}, count: 1, limit: "with 3 that name no zone"},
+		"two machines":       {zones: []string{"b", "a", "a"}, count: 2, limit: `with 2 in zone "a"`},
+		"three machines":     {zones: []string{"a", "b", "c"}, count: 3, reads: 1, writes: 1},
+		"one of them down":   {zones: []string{"a", "b", "c"}, down: "n2", count: 3, limit: "cannot count on n2"},
+		"five machines":      {zones: []string{"a", "b", "c", "d", "e"}, count: 5, reads: 2, writes: 2},
+		"a majority in one":  {zones: []string{"b", "c", "a", "a", "a"}, count: 3, limit: `with 3 in zone "a"`},
+		"the largest fails":  {zones: []string{"b", "c", "d", "a", "a"}, count: 4, reads: 1, writes: 1},
+		"two shards in each": {zones: []string{"a", "a", "b", "b", "c", "c"}, shards: []int{4}, count: 3, reads: 1, limit: "rs:4+2, which needs 5 of 6"},
+	} {
+		s, reports := soundCluster(len(c.zones), c.shards)
+		for i, zone := range c.zones {
+			s.Nodes = append(s.Nodes, control.Node{ID: control.NodeID(fmt.Sprint("n", i+1)), Zone: zone, Life: control.NodeUp})
+		}
+		s.Nodes = append(s.Nodes, control.Node{ID: "old", Zone: "z", Life: control.NodeRemoved})
+		if c.down != "" {
+			reports[c.down] = peers.Response{Err: errors.New("down")}
+		}
+		got, _ := assess(s, newEvidence(reports, nil))
+		if got.Zones != c.count || got.ZoneFailures != c.reads || got.ZoneWriteFailures != c.writes || !strings.Contains(got.ZoneLimit, c.limit) {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
