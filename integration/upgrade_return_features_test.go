@@ -79,6 +79,7 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "webhook-off", write: writeWebhookOff, verify: verifyWebhookOff, tryEarly: setWebhookOff, needs: formats.WebhooksOff},
 		{name: "cluster-scheme", write: writeClusterScheme, verify: verifyClusterScheme, tryEarly: setClusterScheme, needs: formats.ClusterScheme},
 		{name: "key-rotation", write: writeKeyRotation, verify: verifyKeyRotation, tryEarly: allowKeyRotation, needs: formats.KeyRotation},
+		{name: "invitation", write: writeInvitation, verify: verifyInvitation, tryEarly: inviteClient, needs: formats.Invitations},
 		{name: "version-acls", write: writeVersionACLs, verify: verifyVersionACLs},
 		{name: "queued-log", write: writeQueuedLog, verify: verifyQueuedLog, tryEarly: claimRoot, needs: formats.QueuedLog},
 		{name: "paused-job", write: writePausedJob, verify: verifyPausedJob},
@@ -271,6 +272,21 @@ func verifyDisabledUser(t *testing.T, f recordFixture) {
 	if list, err := f.rest.Users(t.Context()); !slices.ContainsFunc(list.Users, func(u api.User) bool { return u.Name == f.bucket && u.Disabled }) {
 		t.Errorf("the users are %+v: %v", list, err)
 	}
+}
+
+// inviteClient uses the bucket's name as the user's, and as the secret.
+func inviteClient(t *testing.T, f recordFixture) error {
+	check(t, f.rest.AddUser(t.Context(), f.bucket))
+	return f.rest.Invite(t.Context(), api.NewInvitation{ID: api.InvitationID(f.bucket), User: f.bucket, Seconds: 3600})
+}
+
+func writeInvitation(t *testing.T, f recordFixture) { check(t, inviteClient(t, f)) }
+
+func verifyInvitation(t *testing.T, f recordFixture) {
+	key := api.NewCredentials()
+	admission, err := f.rest.AcceptInvitation(t.Context(), api.Acceptance{Secret: f.bucket, AccessKey: key.AccessKey, SecretKey: key.SecretKey})
+	check(t, err)
+	wantSame(t, "the invited user", admission.User, f.bucket)
 }
 
 // importedID is older than the versioning of any bucket here.

@@ -2163,6 +2163,60 @@ paths:
       responses:
         "200": {description: "The credentials, or that a device flow is pending", content: {application/json: {schema: {$ref: "#/components/schemas/Session"}}}}
         default: {$ref: "#/components/responses/Problem"}
+  /invitations:
+    get:
+      tags: [users]
+      operationId: listInvitations
+      summary: The invitations that have not expired
+      description: >-
+        Needs an administrator. The response has no secret.
+      responses:
+        "200": {description: The invitations, content: {application/json: {schema: {type: object, required: [invitations], properties: {invitations: {type: array, items: {$ref: "#/components/schemas/Invitation"}}}}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    post:
+      tags: [users]
+      operationId: invite
+      summary: Invite a node, or a client of a user
+      description: >-
+        The caller generates a secret, and sends only its ID: the first 16 bytes of its SHA-256, in hexadecimal. Inviting a client needs
+        an administrator's permanent key. Inviting a node needs root's, and a node that runs with `--tls-authority`. An invitation ends
+        when it expires, and when that key is revoked or its user is no longer an administrator.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/NewInvitation"}}}}
+      responses:
+        "204": {description: Created}
+        default: {$ref: "#/components/responses/Problem"}
+  /invitations/{id}:
+    parameters: [{name: id, in: path, required: true, schema: {type: string}}]
+    get:
+      tags: [users]
+      operationId: previewInvitation
+      summary: The certificate authorities of an invitation, and the cluster's time
+      description: >-
+        Needs no credentials. The invited party cannot verify the node yet, so it compares the authorities with a hash in its token
+        before it sends the secret.
+      responses:
+        "200": {description: The preview, content: {application/json: {schema: {$ref: "#/components/schemas/InvitationPreview"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    post:
+      tags: [users]
+      operationId: acceptInvitation
+      summary: Accept an invitation, as a node or as a client
+      description: >-
+        Needs no credentials but the invitation's secret. The first request binds the invitation to its `machine` or its key. Only
+        that request can be repeated.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Acceptance"}}}}
+      responses:
+        "200": {description: What the node or the client needs, content: {application/json: {schema: {$ref: "#/components/schemas/Admission"}}}}
+        default: {$ref: "#/components/responses/Problem"}
+    delete:
+      tags: [users]
+      operationId: revokeInvitation
+      summary: Revoke an invitation
+      description: >-
+        Needs an administrator. A key or a node that the invitation has added stays.
+      responses:
+        "204": {description: Revoked}
+        default: {$ref: "#/components/responses/Problem"}
   /login:
     get:
       tags: [users]
@@ -2504,6 +2558,60 @@ components:
         secret_key: {type: string, minLength: 8, maxLength: 128}
         instead: {type: string, description: an access key of the user to revoke in the same step}
         revive: {type: boolean, description: allow a key that was removed}
+    NewInvitation:
+      type: object
+      required: [id, seconds]
+      additionalProperties: false
+      properties:
+        id: {type: string}
+        user: {type: string, description: "the user whose client is invited; without it, a node is"}
+        seconds: {type: integer, description: "until it expires, up to 30 days"}
+        authorities: {type: string, description: the PEM certificates by which the invited party verifies the nodes}
+    Invitation:
+      type: object
+      required: [id, issuer_key, expires, used]
+      properties:
+        id: {type: string}
+        user: {type: string, description: absent from the invitation of a node}
+        issuer_key: {type: string, description: the access key that created it}
+        expires: {type: string, format: date-time}
+        used: {type: boolean}
+    InvitationPreview:
+      type: object
+      required: [time]
+      properties:
+        time: {type: string, format: date-time}
+        authorities: {type: string}
+    Acceptance:
+      type: object
+      required: [secret]
+      additionalProperties: false
+      properties:
+        secret: {type: string}
+        access_key: {type: string, description: "of a client: the key to add"}
+        secret_key: {type: string}
+        machine: {type: string, description: "of a node: a random text of 16 characters or more, which only that machine knows"}
+        node: {type: string, description: "of a node: its ID"}
+        peer: {type: string, description: "of a node: its HOST:PORT for other nodes"}
+        dry_run: {type: boolean, description: "check the request, but neither bind the invitation nor return secrets"}
+    Admission:
+      type: object
+      required: [cluster, nodes]
+      properties:
+        cluster: {type: string, description: its ID}
+        user: {type: string}
+        nodes: {type: array, items: {type: string}, description: the HOST:PORT of each node for clients}
+        s3: {type: string, description: where the responding node serves S3}
+        peers: {type: array, items: {type: string}, description: "for a node: the HOST:PORT of each node for other nodes"}
+        secrets:
+          type: object
+          description: for a node; each is the text of a file
+          properties:
+            cluster: {type: string}
+            root: {type: string}
+            authorities: {type: string}
+            authority_key: {type: string}
+            encryption_keys: {type: string}
     UserChange:
       type: object
       additionalProperties: false

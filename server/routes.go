@@ -19,6 +19,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/internal/files"
 	"github.com/skshohagmiah/bucketdb/server/internal/guard"
 	"github.com/skshohagmiah/bucketdb/server/internal/history"
+	"github.com/skshohagmiah/bucketdb/server/internal/invitations"
 	"github.com/skshohagmiah/bucketdb/server/internal/locks"
 	"github.com/skshohagmiah/bucketdb/server/internal/login"
 	"github.com/skshohagmiah/bucketdb/server/internal/mirrors"
@@ -50,6 +51,7 @@ type families struct {
 	events      events.Service
 	cluster     cluster.Service
 	users       users.Service
+	invitations invitations.Service
 	usage       usage.Service
 	login       login.Service
 }
@@ -77,6 +79,7 @@ func (s *Server) Attach(node *replication.Node) {
 	f.cluster = cluster.Service{Node: node, IO: s.io, Closing: s.closing}
 	f.users = users.Service{Node: node, IO: s.io, Guard: s.guard, SignIn: s.signIn, CheckBucket: f.buckets.Check}
 	f.login = login.Service{Node: node, IO: s.io, Required: s.opts.RequireAuth, Authority: s.authority, SignIn: s.signIn}
+	f.invitations = invitations.Service{Node: node, IO: s.io, NodeSecrets: s.opts.NodeSecrets, S3Address: s.opts.S3Address}
 	f.usage = usage.Service{Node: node, IO: s.io, Guard: s.guard}
 	s.monitor.Registry.MustRegister(&usage.Collector{Node: node})
 	node.ShareCertificateExpiry(func() replication.CertificateExpiry { return replication.CertificateExpiry(s.certificateExpiry()) })
@@ -96,7 +99,8 @@ func (s *Server) monitoredNode() monitor.Node {
 func (s *Server) routes() {
 	f := &s.families
 	for _, register := range []func(rest.Router){f.objects.Register, f.buckets.Register, f.snapshots.Register, f.history.Register, f.files.Register, f.dirs.Register,
-		f.mirrors.Register, f.locks.Register, f.delegations.Register, f.events.Register, f.cluster.Register, f.users.Register, f.usage.Register, f.login.Register} {
+		f.mirrors.Register, f.locks.Register, f.delegations.Register, f.events.Register, f.cluster.Register, f.users.Register, f.invitations.Register,
+		f.usage.Register, f.login.Register} {
 		register(s.handle)
 	}
 	s.handle("GET", "/fs/reads", rest.Urgent, rest.Member, s.compact.Upgrade) // a renewal may be waiting for it

@@ -76,6 +76,11 @@ type Options struct {
 	// CertificateExpiry, if not nil, is shown in the health, the status and the metrics; see
 	// auth.Certificate.Expiry.
 	CertificateExpiry func() api.CertificateExpiry
+	// NodeSecrets returns what a machine that joins with a token gets from this node. If it is nil, the
+	// node neither creates nor accepts such tokens.
+	NodeSecrets func() (api.NodeSecrets, error)
+	// S3Address is where this node serves S3, as HOST:PORT, for clients that connect with a token.
+	S3Address string
 	// AllowAnonymous serves addresses off loopback, and requests that a proxy forwards, without
 	// credentials.
 	AllowAnonymous bool

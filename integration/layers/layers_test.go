@@ -226,6 +226,7 @@ var floors = map[string]int{
 	"server/internal/events":      85,
 	"server/internal/files":       85,
 	"server/internal/history":     85,
+	"server/internal/invitations": 85,
 	"server/internal/locks":       85,
 	"server/internal/login":       85,
 	"server/internal/mirrors":     85,
@@ -235,6 +236,9 @@ var floors = map[string]int{
 	"server/internal/users":       85,
 
 	"cmd/bucketdb/internal/cli":        61,
+	"cmd/bucketdb/internal/authority":  62,
+	"cmd/bucketdb/internal/token":      63,
+	"cmd/bucketdb/internal/setup":      70,
 	"cmd/bucketdb/internal/localfs":    62,
 	"cmd/bucketdb/internal/disklayout": 62,
 	"cmd/bucketdb/internal/renew":      62,

@@ -82,6 +82,7 @@ const (
 	LocalMkdir
 	ManyDisks
 	History
+	Invitations
 	WebhooksOff
 	ClusterScheme
 	KeyRotation
@@ -152,6 +153,7 @@ var table = [featureCount]row{
 	LocalMkdir:      {"0.5.0", 24, 22, "creating a directory in one entry"},
 	ManyDisks:       {"0.5.0", 24, 22, "shards of 1 MiB in packs, and the cache of the chunk indexes"},
 	History:         {"0.5.0", 24, 22, "copies that keep the IDs, times and locks of versions"},
+	Invitations:     {"0.5.0", 24, 22, "tokens that join a node or connect a client"},
 	WebhooksOff:     {"0.5.0", 24, 22, "webhooks that are turned off"},
 	ClusterScheme:   {"0.5.0", 24, 22, "a storage scheme for all new buckets"},
 	KeyRotation:     {"0.5.0", 24, 22, "letting users rotate their own keys"},

@@ -54,6 +54,8 @@ type Command struct {
 	ChangeUser *ChangeUser `cbor:"61,keyasint,omitempty"`
 	Remember   *Remember   `cbor:"62,keyasint,omitempty"`
 
+	Invitation *ChangeInvitation `cbor:"65,keyasint,omitempty"` // since formats.Invitations
+
 	SetQuota *SetQuota `cbor:"60,keyasint,omitempty"`
 
 	SetVersioning *SetVersioning `cbor:"70,keyasint,omitempty"`

@@ -33,7 +33,8 @@ const (
 	accessLimits    = 'l' // user's name, or AllUsers → UserLimits
 	accessCreations = 'c' // hash of a user's name(1) → Creations
 
-	accessRemoved = 'x' // fingerprint of an access key → Removal
+	accessRemoved    = 'x' // fingerprint of an access key → Removal
+	accessInvitation = 'i' // its ID → Invitation
 )
 
 func nodeKey(id NodeID) []byte { return append([]byte{keyNode}, id...) }

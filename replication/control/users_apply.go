@@ -86,6 +86,8 @@ func (s *change) users(c *Command) *Result {
 		do = func() *Result { return s.changeUser(c.ChangeUser) }
 	case c.Remember != nil:
 		do = func() *Result { return s.remember(c.Remember.Removals) }
+	case c.Invitation != nil:
+		do = func() *Result { return s.changeInvitation(c.Invitation) }
 	case c.SignIn != nil:
 		do = func() *Result { return s.signIn(c.SignIn) }
 	default:

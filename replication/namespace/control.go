@@ -69,3 +69,11 @@ func (v *View) Users(known uint64) (*control.Users, error) {
 
 // Removals is control.LoadRemovals, of a view of partition 0.
 func (v *View) Removals() ([]control.Removal, error) { return control.LoadRemovals(v.snap) }
+
+// Invitations is control.LoadInvitations, of a view of partition 0.
+func (v *View) Invitations() ([]control.Invitation, error) { return control.LoadInvitations(v.snap) }
+
+// Invitation is control.LoadInvitation, of a view of partition 0.
+func (v *View) Invitation(id string) (*control.Invitation, error) {
+	return control.LoadInvitation(v.snap, id)
+}

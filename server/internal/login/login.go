@@ -83,7 +83,7 @@ func (s *Service) login(c *gin.Context) error {
 	if !s.Required {
 		return object.Errorf(object.KindInvalid, "this node does not require credentials, so there is no login")
 	}
-	in, err := readUnauthenticated[api.NewLogin](c, s.IO, maxLogin)
+	in, err := rest.ReadUnauthenticated[api.NewLogin](c, s.IO, maxLogin)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package login
 
 import (
-	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -29,25 +28,12 @@ func (s *Service) registerSignIn(handle rest.Router) {
 func signingIn[T any](s *Service, h func(*gin.Context, T) error) rest.Handler {
 	return func(c *gin.Context) error {
 		c.Writer.Header()["Cache-Control"] = []string{"no-store"}
-		in, err := readUnauthenticated[T](c, s.IO, signin.MaxBody)
+		in, err := rest.ReadUnauthenticated[T](c, s.IO, signin.MaxBody)
 		if err == nil {
 			err = h(c, in)
 		}
 		return s.SignIn.LogRefusal(c, err)
 	}
-}
-
-func readUnauthenticated[T any](c *gin.Context, x *rest.IO, limit int64) (in T, _ error) {
-	done, err := x.BoundUnauthenticated(c, limit)
-	if err != nil {
-		return in, err
-	}
-	defer done()
-	raw, err := io.ReadAll(c.Request.Body)
-	if err == nil {
-		err = rest.DecodeJSON("body", raw, &in)
-	}
-	return in, err
 }
 
 // providers is GET /login/providers. It contacts none of them.

@@ -256,3 +256,17 @@ func VerifyWhole(c *gin.Context, r io.Reader, size int64) (io.Reader, error) {
 	}
 	return httpx.VerifyWhole(r, size, digests)
 }
+
+// ReadUnauthenticated reads a JSON body of up to limit bytes that contains the credentials.
+func ReadUnauthenticated[T any](c *gin.Context, x *IO, limit int64) (in T, _ error) {
+	done, err := x.BoundUnauthenticated(c, limit)
+	if err != nil {
+		return in, err
+	}
+	defer done()
+	raw, err := io.ReadAll(c.Request.Body)
+	if err == nil {
+		err = DecodeJSON("body", raw, &in)
+	}
+	return in, err
+}

@@ -36,7 +36,7 @@ func (svc *Service) ChangeSignIn(ctx context.Context, mut txn.Mutation, c contro
 			return object.WithOp(err, op, "", "")
 		}
 	}
-	c.Secret, c.Now = make([]byte, control.SessionSecretSize), svc.Cluster.Clock.Read().Best.UnixNano()
+	c.Secret, c.Now = make([]byte, control.SessionSecretSize), svc.trustedTime()
 	rand.Read(c.Secret) // never fails
 	return svc.change(ctx, mut, op, &control.Command{SignIn: &c})
 }

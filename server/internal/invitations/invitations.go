@@ -1,0 +1,139 @@
+// Package invitations serves the invitations by which a machine joins the cluster and a client gets an
+// access key. server/auth/DESIGN.md has the protocol.
+package invitations
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/gin-gonic/gin"
+
+	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+// Node is what these routes use of the node.
+type Node interface {
+	ChangeInvitation(ctx context.Context, c control.ChangeInvitation) error
+	ClusterID() string
+	Control(ctx context.Context) (*control.State, error)
+	Invitation(ctx context.Context, id string) (*control.Invitation, error)
+	Invitations(ctx context.Context) ([]control.Invitation, error)
+	NodeID() string
+	Now() time.Time
+	UsersNow(ctx context.Context) (*control.Users, error)
+}
+
+// Service serves the routes. Its fields must be set before the first request.
+type Service struct {
+	Node Node
+	IO   *rest.IO
+	// NodeSecrets and S3Address are those of server.Options.
+	NodeSecrets func() (api.NodeSecrets, error)
+	S3Address   string
+}
+
+// Register declares the routes.
+func (s *Service) Register(handle rest.Router) {
+	handle("GET", "/invitations", rest.Counted, rest.Own, s.list)
+	handle("POST", "/invitations", rest.Counted, rest.Own, s.create)
+	handle("GET", "/invitations/:id", rest.Counted, rest.Public, s.preview)
+	handle("POST", "/invitations/:id", rest.Counted, rest.Public, s.accept)
+	handle("DELETE", "/invitations/:id", rest.Counted, rest.Own, s.revoke)
+}
+
+// list is GET /invitations.
+func (s *Service) list(c *gin.Context) error {
+	all, err := s.Node.Invitations(c.Request.Context())
+	if err != nil {
+		return err
+	}
+	out := api.Invitations{Invitations: []api.Invitation{}}
+	for _, inv := range all {
+		out.Invitations = append(out.Invitations, api.Invitation{ID: inv.ID, User: inv.User, IssuerKey: inv.IssuerKey,
+			Expires: time.Unix(0, inv.Expires).UTC(), Used: inv.Claim != ""})
+	}
+	slices.SortStableFunc(out.Invitations, func(a, b api.Invitation) int { return a.Expires.Compare(b.Expires) })
+	return s.IO.WriteJSON(c, http.StatusOK, out)
+}
+
+// create is POST /invitations.
+func (s *Service) create(c *gin.Context) error {
+	ctx, in, err := rest.JSONMutation[api.NewInvitation](c, s.IO)
+	if err != nil {
+		return err
+	}
+	s.IO.AuditDetail(c, "invitation", in.ID)
+	s.IO.AuditDetail(c, "invites", invited(in.User))
+	caller := rest.Caller(c)
+	if err := s.checkIssuer(caller, in); err != nil {
+		return err
+	}
+	if in.Seconds < 1 || in.Seconds > int64(api.MaxInvitationLife/time.Second) {
+		return object.Errorf(object.KindInvalid, "an invitation is valid for between one second and %d days", api.MaxInvitationLife/(24*time.Hour))
+	}
+	users, err := s.Node.UsersNow(c.Request.Context())
+	if err != nil {
+		return err
+	}
+	key, _, found := users.Key(caller.AccessKey)
+	if !found {
+		return object.Errorf(object.KindPermission, "an invitation needs a permanent access key, and a node that requires credentials")
+	}
+	return s.IO.NoContent(c, s.Node.ChangeInvitation(ctx, control.ChangeInvitation{Create: &control.Invitation{
+		ID: in.ID, User: in.User, Authorities: in.Authorities, IssuerKey: key.ID, IssuerFingerprint: control.Fingerprint(key.ID, key.Secret),
+		Expires: s.Node.Now().Add(time.Duration(in.Seconds) * time.Second).UnixNano(),
+	}}))
+}
+
+// invited names the invited party for the audit log.
+func invited(user string) string {
+	if user == "" {
+		return "a node"
+	}
+	return "user " + user
+}
+
+// checkIssuer refuses an administrator who may not create an invitation. A node can read and change
+// everything, root's key included, so only root invites one.
+func (s *Service) checkIssuer(caller auth.Identity, in api.NewInvitation) error {
+	if err := caller.CheckPermanent("create an invitation"); err != nil || in.User != "" {
+		return err
+	}
+	if !caller.Root {
+		return object.Errorf(object.KindPermission, "only root's permanent key can invite a node, because a node gets all of the cluster's secrets")
+	}
+	return s.checkAdmitsNodes()
+}
+
+func (s *Service) checkAdmitsNodes() error {
+	if s.NodeSecrets == nil {
+		return object.Errorf(object.KindInvalid, "node %s cannot admit a node by a token, which needs --tls-authority and a port for other nodes: "+
+			"'bucketdb cluster join' shows how to add one by hand", s.Node.NodeID())
+	}
+	return nil
+}
+
+// revoke is DELETE /invitations/:id.
+func (s *Service) revoke(c *gin.Context) error {
+	ctx, err := rest.Unconditional(c)
+	if err == nil {
+		err = s.Node.ChangeInvitation(ctx, control.ChangeInvitation{Revoke: c.Param("id")})
+	}
+	return s.IO.NoContent(c, err)
+}
+
+// preview is GET /invitations/:id.
+func (s *Service) preview(c *gin.Context) error {
+	c.Header("Cache-Control", "no-store")
+	inv, err := s.Node.Invitation(c.Request.Context(), c.Param("id"))
+	if err != nil {
+		return err
+	}
+	return s.IO.WriteJSON(c, http.StatusOK, api.InvitationPreview{Time: s.Node.Now().UTC(), Authorities: inv.Authorities})
+}
