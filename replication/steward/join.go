@@ -42,6 +42,10 @@ func (s *Steward) Join(ctx context.Context, addresses []string) error {
 	if len(addresses) == 0 {
 		return object.Errorf(object.KindInvalid, "joining needs the address of a node of the cluster (-join host:port)")
 	}
+	if !slices.ContainsFunc(addresses, func(address string) bool { return address != s.cfg.Self.Peer }) {
+		return object.Errorf(object.KindInvalid, "this node has no cluster in its directories, and is to join only itself: "+
+			"check that its disks are mounted; if they are lost, add another node's address to join")
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
@@ -158,7 +162,7 @@ func advice(err error) string {
 	}
 	switch object.KindOf(err) {
 	case object.KindUnauthenticated, object.KindPermission:
-		return "Check that the join token belongs to this cluster"
+		return "Check that the secret belongs to this cluster"
 	case object.KindExists, object.KindConflict, object.KindBusy:
 		return "It will succeed once that is done"
 	}

@@ -137,12 +137,14 @@ func (d *Dir) setAside(names []string, store string, replace bool) (string, erro
 	return to, errors.Join(err, d.FS.SyncDir(opRejoin, to), d.FS.SyncDir(opRejoin, d.MetadataPath))
 }
 
-// LoadRejoin sets d.Rejoining. If d.Join is empty, it gets the addresses that Rejoin has stored.
+// LoadRejoin sets d.Rejoining. It adds the addresses that Rejoin has stored to d.Join.
 func (d *Dir) LoadRejoin() error {
 	marker, err := ReadPrefix(d.FS, OpRead, filepath.Join(d.MetadataPath, rejoiningName), 1<<20)
 	d.Rejoining = marker != nil
-	if d.Rejoining && len(d.Join) == 0 {
-		d.Join = strings.Fields(string(marker))
+	for address := range strings.FieldsSeq(string(marker)) {
+		if !slices.Contains(d.Join, address) {
+			d.Join = append(slices.Clip(d.Join), address)
+		}
 	}
 	return err
 }

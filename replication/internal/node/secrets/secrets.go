@@ -135,7 +135,7 @@ func (kr *Keyring) find() (fresh bool, err error) {
 	case id == nil && len(kr.Join) > 0:
 		if !OnLoopback(append(kr.Join, kr.Peer)...) {
 			return false, object.Errorf(object.KindInvalid, "joining %s needs the cluster's secret: "+
-				"give the join token that its first node printed, which is in %s under that node's metadata path "+
+				"give the secret that its first node printed, which is in %s under that node's metadata path "+
 				"(--cluster-secret-file, or BUCKETDB_CLUSTER_SECRET)",
 				kr.Join[0], FileName)
 		}
@@ -212,7 +212,7 @@ func (kr *Keyring) givenSecrets() ([]transport.Secret, error) {
 				"the cluster's secret cannot be read: copy the file from the cluster's first node: %s: %w", path, err)
 		}
 		if text = string(b); strings.TrimSpace(text) == "" {
-			return nil, object.Errorf(object.KindInvalid, "%s is empty: put the join token into it", path)
+			return nil, object.Errorf(object.KindInvalid, "%s is empty: put the cluster's secret into it", path)
 		}
 	}
 	if text == "" {
