@@ -56,11 +56,13 @@ until "$bin" health --endpoint "$url" >/dev/null 2>&1; do
   sleep 0.1
 done
 
-# Paths as they are typed in this directory; the command line finds the usual address by itself.
+# Paths as they are typed in this directory; the command line finds the usual address by itself, unless it is
+# connected to another cluster.
 data=${data#"$PWD/"} at=${mnt#"$PWD/"} run=${bin#"$PWD/"}
 file=$data/metadata/root.credentials keys=""
 [ ! -r "$file" ] || keys="$(sed -n 's/^access_key = //p' "$file"), secret $(sed -n 's/^secret_key = //p' "$file") (kept in $file)"
-endpoint=""; [ "$api" = 127.0.0.1:9080 ] || endpoint=" --endpoint $url"
+endpoint=""
+[ "$api" = 127.0.0.1:9080 ] && [ ! -e "${XDG_CONFIG_HOME:-${HOME:-}/.config}/bucketdb/config.yaml" ] || endpoint=" --endpoint $url"
 login="no login needed"
 if [ -n "${BUCKETDB_REQUIRE_AUTH:-}${BUCKETDB_ROOT_USER:-}" ]; then
   login="log in with the key below"

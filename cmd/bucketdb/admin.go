@@ -79,7 +79,9 @@ can return with its data disks by 'bucketdb cluster rejoin --replace', or with e
 			return "", err
 		}
 		return fmt.Sprintf("%s is removed: its old directories can be deleted. It can join again with empty ones, "+
-			"or with its data disks after 'bucketdb cluster rejoin'.", args[0]), nil
+			"or with its data disks after 'bucketdb cluster rejoin'.\n"+
+			"If its disks leave your control, rotate what is on them: the cluster secret, the TLS authority or the node's TLS key, "+
+			"root's credentials, the users' access keys and any encryption keys. docs/security.md has the steps.", args[0]), nil
 	})
 }
 
@@ -359,7 +361,8 @@ func planJoin(s api.Cluster, id string) (joinInfo, error) {
 }
 
 func (a *app) printJoin(s api.Cluster, j joinInfo) error {
-	text := "A node joins when it starts. On the new machine:\n\n  " + j.Command + "\n\n" +
+	text := "If 'bucketdb setup' created this cluster, run 'bucketdb invite node' instead, which prints one command.\n\n" +
+		"A node joins when it starts. On the new machine:\n\n  " + j.Command + "\n\n" +
 		"HOST is an address at which the other nodes can reach it. "
 	if j.Secret {
 		text += fmt.Sprintf("First copy the file cluster.secret from the metadata directory of %s\n(or any other node) to the new machine, with mode 0600: anyone who has it can join.\n", s.Node)

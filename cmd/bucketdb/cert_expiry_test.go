@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/authority"
+
 	"github.com/skshohagmiah/bucketdb/internal/certs"
 )
 
@@ -11,7 +13,7 @@ func TestCertificateDoesNotOutliveItsAuthority(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for name, left := range map[string]time.Duration{"old": certLife / 2, "expired": -time.Hour} {
-		if err := makeCertificates(dir+"/"+name, []string{"localhost"}, time.Now().Add(left-caLife)); err != nil {
+		if err := makeCertificates(dir+"/"+name, []string{"localhost"}, time.Now().Add(left-authority.Life)); err != nil {
 			t.Fatal(err)
 		}
 	}

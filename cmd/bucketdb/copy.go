@@ -111,7 +111,7 @@ cannot hold are reported and skipped, and the exit status is then 1.`,
 			if verbose || o.DryRun || a.asJSON {
 				o.Report = func(c dirsync.Change) error { return a.printLine(c, "%-10s  %s", c.Action, cli.Quote(c.Path)) }
 			}
-			o.Checkpoints = transfer.Checkpoints{Dir: a.userFile("cache", "sync"), Endpoints: a.endpoints}
+			o.Checkpoints = transfer.Checkpoints{Dir: userFile(a.env, "cache", "sync"), Endpoints: a.endpoints}
 			s, err := dirsync.Open(ctx, client, args[0], args[1], o)
 			if err != nil {
 				return err

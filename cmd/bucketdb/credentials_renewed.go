@@ -107,7 +107,7 @@ func (a *app) loginSource() (_ renew.Source, meant bool, _ error) {
 		return nil, false, cli.Advise(err, "The login is in %s.", path)
 	}
 	meant = a.credentialsFile != "" || sharesEndpoint(a.endpoints, stored.Endpoints)
-	if _, err := os.Stat(a.userFile("config", "credentials")); !meant && err == nil {
+	if _, err := os.Stat(userFile(a.env, "config", "credentials")); !meant && err == nil {
 		return nil, false, nil
 	}
 	here := *a
@@ -130,7 +130,7 @@ func (a *app) loginPath() string {
 	if a.credentialsFile != "" {
 		return a.credentialsFile
 	}
-	return a.userFile("config", "login")
+	return userFile(a.env, "config", "login")
 }
 
 func (a *app) hasKeyInEnvironment() bool {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/keeper"
@@ -37,7 +38,11 @@ type streams struct {
 // run is one run of the command line; it returns the exit code.
 func run(ctx context.Context, args []string, io streams, env lookupEnv) int {
 	root := newRoot(io, env)
-	root.SetArgs(normalise(root, fromMount(root, args)))
+	line := fromMount(root, args)
+	if !slices.Equal(line, args) { // a line of /etc/fstab means the same at boot as in root's shell
+		root = newRoot(io, withoutDefaultConfig(env))
+	}
+	root.SetArgs(normalise(root, line))
 	c, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return exitOK

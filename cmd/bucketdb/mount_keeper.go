@@ -78,7 +78,7 @@ func (a *app) settleMount(c *cobra.Command, m *mountFlags) error {
 	return cli.Usage(settle(c, func(name string) (string, bool) {
 		if (m.upgrade || m.remount || m.worker != 0) && strings.HasPrefix(name, envPrefix) && name != envName("keeper-dir") &&
 			!(m.remount && slices.ContainsFunc(remountFlags, func(flag string) bool { return envName(flag) == name })) {
-			return "", false
+			return "", true // an empty BUCKETDB_CONFIG also turns the default file off
 		}
 		return a.env(name)
 	}))

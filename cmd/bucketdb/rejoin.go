@@ -44,7 +44,7 @@ cluster. Rejoin one node at a time, and wait for good health before the next.`,
 	f := c.Flags()
 	f.StringVar(&cfg.MetadataPath, "metadata", bucketdb.DefaultMetadataPath, "the node's new metadata `DIR`")
 	f.StringSliceVar(&cfg.StoragePaths, "storage", []string{bucketdb.DefaultStoragePath}, "the node's data `DIR`; comma-separated for several disks")
-	f.StringSliceVar(&cfg.Join, "join", nil, "`ADDRESS` of another node, if the node starts without --join; comma-separated")
+	f.StringSliceVar(&cfg.Join, "join", nil, "`ADDRESS` of another node, if the node's own --join names none; comma-separated")
 	f.BoolVar(&replace, "replace", false, "move aside the metadata that the directory has, if the node does not start on it")
 	return c
 }

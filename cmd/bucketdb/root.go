@@ -45,7 +45,8 @@ Every long flag can also be given with one dash, as an environment variable
 (--log-level is BUCKETDB_LOG_LEVEL), or as a key in a file named by --config
 (YAML, TOML or JSON). The command line overrides the environment, the environment
 overrides the file, and the file overrides the BUCKETDB_DEFAULT_* variables (such as
-BUCKETDB_DEFAULT_LOG_LEVEL) that service units and images set.`,
+BUCKETDB_DEFAULT_LOG_LEVEL) that service units and images set. Without --config, clients
+read ~/.config/bucketdb/config.yaml, which 'bucketdb connect' writes.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Version:       formats.Release,
@@ -76,6 +77,7 @@ BUCKETDB_DEFAULT_LOG_LEVEL) that service units and images set.`,
 	f.StringVar(&a.logLevel, "log-level", "info", "minimum log `LEVEL`: debug, info, warn or error")
 	f.StringVar(&a.logFormat, "log-format", "text", "log format: text or json")
 	root.AddCommand(a.serverCommand(), a.mountCommand(), a.umountCommand(), a.csiCommand(), a.healthCommand(), a.clusterCommand(), a.diskCommand(), a.versionCommand(), a.certCommand(), a.encryptionKeyCommand(), a.diagnoseCommand(), manCommand())
+	root.AddCommand(a.setupCommand(), a.connectCommand(), a.inviteCommand())
 	root.AddCommand(a.objectCommands()...)
 	root.AddCommand(a.userCommands()...)
 	a.completeArguments(root)

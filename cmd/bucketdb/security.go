@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"time"
@@ -32,21 +31,6 @@ func (s *serverFlags) readRoot(env lookupEnv) (err error) {
 	}
 	s.root = &api.Credentials{AccessKey: user, SecretKey: password}
 	return nil
-}
-
-// tls returns the API's URL scheme and TLS configuration.
-func (s *serverFlags) tls(logger *slog.Logger) (scheme string, c *tls.Config, err error) {
-	if s.tlsCert == "" && s.tlsKey == "" {
-		return "http", nil, nil
-	}
-	if s.tlsCert == "" || s.tlsKey == "" {
-		return "", nil, cli.Usagef("--tls-cert and --tls-key must be used together: give both")
-	}
-	s.certificate, err = auth.OpenCertificate(s.tlsCert, s.tlsKey, logger)
-	if err != nil {
-		return "", nil, err
-	}
-	return "https", s.certificate.Config(), nil
 }
 
 // audit opens the audit log, if one is configured.

@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/skshohagmiah/bucketdb"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/authority"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication"
@@ -62,8 +63,11 @@ type serverFlags struct {
 	encryptionKeys                       string
 	s3                                   string
 	s3Domains                            []string
-	root                                 *api.Credentials  // given ones
-	certificate                          *auth.Certificate // nil without TLS
+	root                                 *api.Credentials // given ones
+	tlsAuthority                         string
+	tlsNames                             []string
+	certificate                          certificate         // nil without TLS
+	renewing                             *authority.Renewing // the same, if the node issues it
 	limits                               initialLimits
 	partitions, keyRate                  int
 	chunkSize, maxObject, reserve        size
@@ -119,7 +123,7 @@ SIGHUP reloads the certificate and the root credentials.
 	f.StringVar(&s.advertise, "advertise", "", "`HOST` or HOST:PORT where other nodes reach this one, when -http listens on all addresses")
 	f.StringSliceVar(&s.join, "join", nil, "`ADDRESS` of a node in the cluster to join; comma-separated. Safe to repeat on restart")
 	f.BoolVar(&s.bootstrap, "bootstrap", false, "start a new cluster (the default without -join)")
-	f.StringVar(&s.secretFile, "cluster-secret-file", "", "`FILE` with the cluster's secret (the join token); or set BUCKETDB_CLUSTER_SECRET")
+	f.StringVar(&s.secretFile, "cluster-secret-file", "", "`FILE` with the cluster's secret; or set BUCKETDB_CLUSTER_SECRET")
 	f.IntVar(&s.rf, "rf", 3, "`NUMBER` of replicas of each partition, if this node starts a new cluster")
 	f.StringVar(&s.zone, "zone", "", "`NAME` of this node's failure domain, such as its rack, when it starts or joins a cluster; change it later with 'bucketdb cluster zone'")
 	f.IntVar(&s.weight, "weight", 100, "`NUMBER` that sets this node's share of the data, relative to 100, when it starts or joins a cluster; change it later with 'bucketdb cluster weight'")
@@ -143,6 +147,8 @@ SIGHUP reloads the certificate and the root credentials.
 	f.StringVar(&s.auditFile, "audit-log", "", "append a line of JSON to `FILE` for each change and each refused request")
 	f.StringVar(&s.tlsCert, "tls-cert", "", "`FILE` with the API's PEM certificate, reloaded when it changes; 'bucketdb cert' creates one")
 	f.StringVar(&s.tlsKey, "tls-key", "", "`FILE` with the certificate's private key")
+	f.StringVar(&s.tlsAuthority, "tls-authority", "", "`DIR` with ca.crt and ca.key, from which the node issues and renews its own certificate; instead of --tls-cert")
+	f.StringSliceVar(&s.tlsNames, "tls-name", nil, "further host `NAME` or IP address for the certificate from --tls-authority; comma-separated")
 	f.StringVar(&s.encryptionKeys, "encryption-key-file", "", "`FILE` with the master keys for server-side encryption, identical on all nodes and reloaded when it changes; 'bucketdb encryption-key' generates a key")
 	f.StringVar(&s.rootFile, "root-credentials-file", "", "`FILE` with the cluster's root credentials; or set BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD (default: generate them)")
 	f.StringSliceVar(&s.hosts, "allow-host", nil, "host `NAME` that clients may use for this node, in addition to IP addresses, localhost, -api and -advertise; comma-separated, or '*' for any")
@@ -249,6 +255,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	}
 	srv, err := server.New(nil, server.Options{Logger: logger, RequireAuth: ask, Rates: auth.NewRates(s.keyRate), TLS: secure, Audit: audit, AllowAnonymous: s.allowAnonymous, MaxObjectSize: cfg.MaxObjectSize, AllowHosts: append(s.hosts, s.api, s.advertise),
 		MaxInFlight: s.maxRequests, MaxStreams: cmp.Or(s.maxStreams, s.maxRequests), MaxConnections: s.maxConnections, IdleTimeout: s.idle, CertificateExpiry: expiry,
+		NodeSecrets: s.nodeSecrets(), S3Address: addressOf(s3ln),
 		Lifecycle: s3.Lifecycle(), Log: s.log, Settings: s.settings, Waiting: func() string { return *cmp.Or(waiting.Load(), new(string)) }})
 	if err != nil {
 		return err
@@ -262,6 +269,9 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	}
 	if err != nil {
 		return errors.Join(openAdvice(err), s.stop(srv, logger))
+	}
+	if s.renewing != nil {
+		s.renewing.UseClock(db.Node().Now)
 	}
 	if err := s.limits.ensure(ctx, db.Node(), logger); err != nil {
 		return errors.Join(err, s.stop(srv, logger), db.Close())
@@ -368,6 +378,14 @@ func (s *serverFlags) listenS3(ctx context.Context) (net.Listener, error) {
 		return nil, err
 	}
 	return listen(ctx, s.s3, "-s3")
+}
+
+// addressOf returns the address of a listener, or "" for nil.
+func addressOf(ln net.Listener) string {
+	if ln == nil {
+		return ""
+	}
+	return ln.Addr().String()
 }
 
 // serveS3 serves the gateway, where there is one, until the server's end.

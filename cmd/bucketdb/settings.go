@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/setup"
 )
 
 // lookupEnv is os.LookupEnv.
@@ -38,6 +40,9 @@ func settleFlags(root *cobra.Command, set *pflag.FlagSet, env lookupEnv) error {
 	}
 	path := config.Value.String()
 	file, err := readConfig(path, flagNames(root))
+	if _, named := env(envName(config.Name)); !named && !config.Changed {
+		path, file, err = readDefaultConfig(root, set, env)
+	}
 	if err != nil {
 		return err
 	}
@@ -47,6 +52,32 @@ func settleFlags(root *cobra.Command, set *pflag.FlagSet, env lookupEnv) error {
 		}
 	})
 	return err
+}
+
+// readDefaultConfig reads the file that 'bucketdb connect' writes, or returns no settings. That file
+// describes one cluster, so it applies only to a client, and not to one that names another cluster.
+func readDefaultConfig(root *cobra.Command, set *pflag.FlagSet, env lookupEnv) (path string, _ map[string]setting, _ error) {
+	path = userFile(env, "config", setup.ConfigName)
+	endpoint := set.Lookup("endpoint")
+	if _, err := os.Stat(path); err != nil || endpoint == nil || set.Changed("local") {
+		return "", nil, nil
+	}
+	file, err := readConfig(path, flagNames(root))
+	if err == nil {
+		err = fromEnv(endpoint, set, env, envName(endpoint.Name))
+	}
+	if err != nil || endpoint.Changed && !sharesEndpoint(splitWords(valuesOf(endpoint)), file[endpoint.Name].values) {
+		return "", nil, err
+	}
+	return path, file, nil
+}
+
+// withoutDefaultConfig returns an environment in which no file is read unless it is named.
+func withoutDefaultConfig(env lookupEnv) lookupEnv {
+	return func(name string) (string, bool) {
+		value, set := env(name)
+		return value, set || name == envName("config")
+	}
 }
 
 func settleFlag(f *pflag.Flag, set *pflag.FlagSet, env lookupEnv, file map[string]setting, path string) error {

@@ -141,7 +141,7 @@ func TestSyncKeepsCheckpointsInTheUsersCache(t *testing.T) {
 	dir := t.TempDir()
 	for variable, want := range map[string]string{"XDG_CACHE_HOME": "bucketdb/sync", localfs.HomeVariable: ".cache/bucketdb/sync"} {
 		a := app{env: envOf(map[string]string{variable: dir})}
-		if got := a.userFile("cache", "sync"); got != filepath.Join(dir, want) {
+		if got := userFile(a.env, "cache", "sync"); got != filepath.Join(dir, want) {
 			t.Errorf("with %s: %s", variable, got)
 		}
 	}

@@ -1,11 +1,8 @@
 package main
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -106,26 +103,4 @@ func adviseOnFinish(err error) error {
 		return cli.Advise(err, "Every node must respond: start or remove one that is down. 'bucketdb cluster upgrade' shows whether the finish has begun.")
 	}
 	return err
-}
-
-// confirm asks a question if a person is at the terminal, and fails unless the answer is yes.
-func (a *app) confirm(ctx context.Context, question string) error {
-	if in, ok := a.io.in.(*os.File); !ok || cli.Terminal(in) == nil || cli.Terminal(a.io.err) == nil {
-		return nil
-	}
-	fmt.Fprintf(a.io.err, "%s [y/N] ", question)
-	answer := make(chan string, 1)
-	go func() { // a read of the terminal cannot be interrupted
-		line, _ := bufio.NewReader(a.io.in).ReadString('\n') // no answer is a refusal
-		answer <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case line := <-answer:
-		if line != "y" && line != "yes" {
-			return errors.New("not confirmed; nothing was changed")
-		}
-		return nil
-	}
 }

@@ -29,7 +29,8 @@ func (a *app) userCommands() []*cobra.Command {
 }
 
 func (a *app) userAddCommand() *cobra.Command {
-	return a.clientCommand(&cobra.Command{
+	var noKey bool
+	c := a.clientCommand(&cobra.Command{
 		Use:   "add NAME",
 		Short: "Create a user with an access key",
 		Long: `Create a user with an access key, and print the key as a credentials file. The secret is shown
@@ -42,16 +43,25 @@ only once. The user can create buckets within its limits, and use other buckets 
 		if err := client.AddUser(ctx, name); err != nil {
 			return err
 		}
-		made, err := client.AddKey(ctx, name, "")
-		if err == nil {
-			err = a.printCredentials(made)
-		}
-		if err != nil {
-			return undoUserAdd(ctx, client, name, err)
+		if !noKey {
+			if err := a.addKey(ctx, client, name); err != nil {
+				return undoUserAdd(ctx, client, name, err)
+			}
 		}
 		a.warnOfOwnedBuckets(ctx, client, name)
 		return nil
 	})
+	c.Flags().BoolVar(&noKey, "no-key", false, "create no access key, as for a user whom 'bucketdb invite client' connects")
+	return c
+}
+
+// addKey gives a user a new access key, and prints it.
+func (a *app) addKey(ctx context.Context, client *api.Client, user string) error {
+	made, err := client.AddKey(ctx, user, "")
+	if err != nil {
+		return err
+	}
+	return a.printCredentials(made)
 }
 
 // undoTimeout bounds the removal of a user whose creation has failed or was interrupted.
@@ -141,11 +151,7 @@ func (a *app) userListCommand() *cobra.Command {
 func (a *app) keyAddCommand() *cobra.Command {
 	return a.clientCommand(&cobra.Command{Use: "add USER", Short: "Give a user another access key, and print it"}, 1,
 		func(ctx context.Context, client *api.Client, args []string) error {
-			made, err := client.AddKey(ctx, args[0], "")
-			if err != nil {
-				return err
-			}
-			return a.printCredentials(made)
+			return a.addKey(ctx, client, args[0])
 		})
 }
 
@@ -270,7 +276,7 @@ func (a *app) credentials() (_ *api.Credentials, path string, _ error) {
 		if access != "" || secret != "" {
 			return nil, "", errors.New("only one of BUCKETDB_ACCESS_KEY and BUCKETDB_SECRET_KEY is set: set both or neither")
 		}
-		if path = a.userFile("config", "credentials"); path == "" {
+		if path = userFile(a.env, "config", "credentials"); path == "" {
 			return nil, "", nil
 		}
 	}
@@ -283,11 +289,11 @@ func (a *app) credentials() (_ *api.Credentials, path string, _ error) {
 
 // userFile returns the path of a name in the user's XDG directory of a kind, which is "config" or
 // "cache". It returns "" for a user without a home directory.
-func (a *app) userFile(kind, name string) string {
-	if dir, _ := a.env(map[string]string{"config": "XDG_CONFIG_HOME", "cache": "XDG_CACHE_HOME"}[kind]); filepath.IsAbs(dir) {
+func userFile(env lookupEnv, kind, name string) string {
+	if dir, _ := env(map[string]string{"config": "XDG_CONFIG_HOME", "cache": "XDG_CACHE_HOME"}[kind]); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "bucketdb", name)
 	}
-	if home, _ := a.env(localfs.HomeVariable); home != "" {
+	if home, _ := env(localfs.HomeVariable); home != "" {
 		return filepath.Join(home, "."+kind, "bucketdb", name)
 	}
 	return ""

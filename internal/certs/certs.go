@@ -28,11 +28,16 @@ func Warning(subject string, expires, now time.Time) string {
 }
 
 // InFile returns the PEM certificates that can be read from a file. It leaves a pipe alone.
-func InFile(path string) (all []*x509.Certificate) {
+func InFile(path string) []*x509.Certificate {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return nil
 	}
 	text, _ := textfile.Read(path) // there are none then
+	return InText(text)
+}
+
+// InText returns the PEM certificates that can be read from a text.
+func InText(text []byte) (all []*x509.Certificate) {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
 			all = append(all, c)

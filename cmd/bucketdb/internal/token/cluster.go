@@ -1,0 +1,169 @@
+package token
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
+)
+
+const (
+	// previewTimeout bounds one attempt to read an invitation, and retryFor all attempts of a request.
+	previewTimeout = 5 * time.Second
+	retryFor       = 15 * time.Second
+)
+
+// Invite creates an invitation, and returns its token. An empty user invites a node. endpoints and
+// authorities are those by which client reaches the cluster.
+func Invite(ctx context.Context, client *api.Client, user string, life time.Duration, endpoints []string, authorities string) (Token, error) {
+	cluster, err := client.Cluster(ctx)
+	if err != nil {
+		return Token{}, err
+	}
+	var nodes []string
+	for _, n := range cluster.Nodes {
+		if n.API != "" && n.State != "removed" {
+			nodes = append(nodes, n.API)
+		}
+	}
+	kind := Connect
+	if user == "" {
+		kind = Join
+	}
+	t := New(kind, Endpoints(endpoints, nodes), authorities)
+	return t, client.Invite(ctx, api.NewInvitation{ID: t.ID(), User: user, Seconds: int64(life / time.Second), Authorities: authorities})
+}
+
+// Endpoints returns the URLs by which another machine should reach a cluster, given some that work here and
+// the addresses of all nodes. If those URLs name a node or loopback, the result names every node. Otherwise
+// they are a proxy's or the operator's own names, and stay.
+func Endpoints(known, nodes []string) []string {
+	var urls []string
+	for _, endpoint := range known {
+		if !strings.Contains(endpoint, "://") {
+			endpoint = "http://" + endpoint
+		}
+		urls = append(urls, strings.TrimRight(endpoint, "/"))
+	}
+	for _, endpoint := range urls {
+		u, err := url.Parse(endpoint)
+		if err != nil || !slices.ContainsFunc(nodes, func(node string) bool { return node == u.Host || isLocalAlias(u, node) }) {
+			continue
+		}
+		all := make([]string, len(nodes))
+		for i, node := range nodes {
+			all[i] = u.Scheme + "://" + node
+		}
+		return all
+	}
+	return urls
+}
+
+// isLocalAlias reports whether a URL is on loopback, at the port of a node.
+func isLocalAlias(u *url.URL, node string) bool {
+	return slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, u.Hostname()) && strings.HasSuffix(node, ":"+u.Port())
+}
+
+// Cluster is the cluster of a token, verified by its pin.
+type Cluster struct {
+	// Authorities are the PEM certificates that verify the nodes, or "" if the system's do.
+	Authorities string
+	// ClockAhead is how far this machine's clock is ahead of the cluster's. It is negative if it is behind.
+	ClockAhead time.Duration
+
+	token  Token
+	client *api.Client
+}
+
+// Open finds the token's cluster. It sends no secret.
+func (t Token) Open(ctx context.Context) (*Cluster, error) {
+	c := &Cluster{token: t}
+	var failures []error
+	for _, endpoint := range t.Endpoints {
+		err := c.preview(ctx, endpoint)
+		if err == nil {
+			return c, c.dial()
+		}
+		failures = append(failures, err)
+	}
+	if i := slices.IndexFunc(failures, func(err error) bool { return object.IsKind(err, object.KindPermission) }); i >= 0 {
+		return nil, withoutStandardAdvice(failures[i])
+	}
+	return nil, cli.Advise(errors.Join(failures...), "Check that the cluster is running, and that this machine can reach %s.", strings.Join(t.Endpoints, " or "))
+}
+
+// preview reads the invitation's authorities from one endpoint. It cannot verify the endpoint yet, so it
+// accepts only those that match the pin.
+func (c *Cluster) preview(ctx context.Context, endpoint string) error {
+	unverified := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
+	client, err := api.NewClient([]string{endpoint}, api.ClientOptions{HTTPClient: &http.Client{Transport: unverified, Timeout: previewTimeout},
+		Retries: 2, RetryFor: retryFor})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	p, err := client.PreviewInvitation(ctx, c.token.ID())
+	if err != nil {
+		return err
+	}
+	if sha256.Sum256([]byte(p.Authorities)) != c.token.Pin {
+		return fmt.Errorf("%s does not have the certificate authority that the token names, so the token was not sent there", endpoint)
+	}
+	c.Authorities, c.ClockAhead = p.Authorities, time.Since(p.Time)
+	return nil
+}
+
+// dial prepares the client that verifies the nodes.
+func (c *Cluster) dial() (err error) {
+	o := api.ClientOptions{RetryFor: retryFor}
+	if c.Authorities != "" {
+		o.RootCAs = x509.NewCertPool()
+		o.RootCAs.AppendCertsFromPEM([]byte(c.Authorities)) // without a certificate it trusts nothing
+	}
+	c.client, err = api.NewClient(c.token.Endpoints, o)
+	return err
+}
+
+// Close releases the connections.
+func (c *Cluster) Close() { c.client.Close() }
+
+// Accept sends the token's secret with an acceptance. It returns the response, and the URLs of all nodes.
+func (c *Cluster) Accept(ctx context.Context, in api.Acceptance) (_ api.Admission, endpoints []string, _ error) {
+	in.Secret = c.token.Secret
+	admission, err := c.client.AcceptInvitation(ctx, in)
+	return admission, Endpoints(c.token.Endpoints, admission.Nodes), withoutStandardAdvice(err)
+}
+
+// withoutStandardAdvice strips a refusal down to the node's message. The usual advice is about credentials
+// and objects.
+func withoutStandardAdvice(err error) error {
+	if problem, ok := errors.AsType[*api.Problem](err); ok && IsRefusal(err) {
+		return RefusalError(problem.Message)
+	}
+	return err
+}
+
+// RefusalError is a node's final refusal of a token.
+type RefusalError string
+
+func (e RefusalError) Error() string { return string(e) }
+
+// IsRefusal reports whether a node has refused a token, so that repeating the request cannot help.
+func IsRefusal(err error) bool {
+	return errors.As(err, new(RefusalError)) || errors.As(err, new(*api.Problem)) && (object.IsKind(err, object.KindPermission) || object.IsKind(err, object.KindExists))
+}
+
+// NewMachine generates the secret by which a machine repeats its acceptance.
+func NewMachine() string { return rand.Text() }
