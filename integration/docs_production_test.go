@@ -2,8 +2,6 @@ package integration
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -12,24 +10,15 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
-// guidePrelude gives one shell the addresses of the guide's machines, and stands in for systemd and
-// the nodes' user. $machine is the machine whose commands run.
-const guidePrelude = `unset "${!BUCKETDB_@}"
-top=$PWD
-export HOME=$top PATH="$1:$PATH" LIBMOUNT_FSTAB=$top/client/etc/fstab BUCKETDB_PARTITIONS=4
-mount --bind "$1" /usr/local/sbin; mount -t tmpfs tmpfs /mnt; ip link set lo up
-for i in 1 2 3; do ip addr add 10.0.0.$i/32 dev lo; mkdir -p n$i/var/lib; done
-mkdir -p client/etc client/sbin
-trap '[ $? = 0 ] || tail -n 5 "$top"/n*/log' EXIT
-trap 'echo "failed on $machine: $BASH_COMMAND"' ERR
-declare -A pid
+// guideStandIns stand in for systemd and the nodes' user. $1 is the machine's log, and $2 its address.
+const guideStandIns = `log=$1 address=$2
 systemctl() {
 	case $* in
 	"enable --now bucketdb")
-		bucketdb server --config "$top/$machine/etc/bucketdb/server.yaml" >>"$top/$machine/log" 2>&1 &
-		pid[$machine]=$!
-		bucketdb health --endpoint "https://10.0.0.${machine#n}:9080" --ca-file "$top/site/ca.crt" --wait 5m ;;
-	"stop bucketdb" | "disable --now bucketdb") kill "${pid[$machine]}"; wait "${pid[$machine]}" ;;
+		bucketdb server --config /etc/bucketdb/server.yaml >>"$log" 2>&1 </dev/null &
+		echo $! >/run/nodes
+		bucketdb health --local --api "$address:9080" --wait 5m >/dev/null ;;
+	"stop bucketdb" | "disable --now bucketdb") ` + stopNodes + ` ;;
 	*) false ;;
 	esac
 }
@@ -42,28 +31,45 @@ var asksForReadiness = regexp.MustCompile(`(?m)^curl .*grep \^bucketdb_ready$`)
 const untilReady = `for _ in $$(seq 600); do shown=$$(${0}); if [ "$$shown" = "bucketdb_ready 1" ]; then break; fi; sleep 0.2; done
 echo "$$shown"`
 
-// TestEcosystemProductionGuide follows docs/production.md and then docs/recovery.md. Each machine's
-// system directories are below a directory of its own, and all share the files that the pages copy.
 func TestEcosystemProductionGuide(t *testing.T) {
-	need.Root(t)
-	need.FUSE(t)
-	need.Command(t, "curl", "unshare", "ip", "mount.fuse3", "openssl")
+	followGuide(t, "docs/production.md docs/recovery.md")
+}
+
+func TestEcosystemManualSetup(t *testing.T) { followGuide(t, "docs/manual-setup.md") }
+
+var printedToken = regexp.MustCompile(`bdb(join|connect)1\.\S+`)
+
+// followGuide runs the steps of some pages on three nodes and a client. The administrator is on n1. Each
+// TOKEN is the oldest that a step has printed and none has used.
+func followGuide(t *testing.T, pages string) {
+	need.Command(t, "curl", "mount.fuse3", "openssl")
 	root, err := harness.Root()
 	check(t, err)
-	dir := t.TempDir()
-	blocks := fences(sh(t, root, "cat docs/production.md docs/recovery.md"))
-	script := guidePrelude
+	hosts := newHosts(t, "n1", "n2", "n3", "client")
+	hosts["admin"] = hosts["n1"]
+	blocks := fences(sh(t, root, "cat "+pages))
+	adapt := strings.NewReplacer(" -o bucketdb", "", "curl -sS", "curl -sS --fail-with-body", "/srv/backups", "backups")
+	var out string
+	var tokens []string
 	for _, b := range blocks {
-		script += announce(b)
+		out += fmt.Sprintf("%s%d\n", blockMark, b.line)
 		for _, machine := range machinesOf(b) {
-			script += "machine=" + machine + "\n" + onMachine(dir, machine, asksForReadiness.ReplaceAllString(b.text, untilReady))
+			h, script := hosts[machine], adapt.Replace(asksForReadiness.ReplaceAllString(b.text, untilReady))
+			if strings.Contains(script, "TOKEN") {
+				script, tokens = strings.Replace(script, "TOKEN", tokens[0], 1), tokens[1:]
+			}
+			var shown string
+			if strings.Contains(script, "bucketdb setup") {
+				shown = h.setUp(script)
+			} else {
+				shown = h.run(guideStandIns+script, h.logFile(), h.address)
+			}
+			out, tokens = out+shown, append(tokens, printedToken.FindAllString(shown, -1)...)
 		}
 		if b.info == "yaml server" {
-			script += writeConfigs(dir, b.text)
+			writeConfigs(hosts, b.text)
 		}
 	}
-	check(t, os.WriteFile(dir+"/page.sh", []byte(script), 0o600))
-	out := sh(t, dir, `unshare --net --mount --pid --fork --kill-child --mount-proc bash -euo pipefail page.sh "$1" 2>&1`, filepath.Dir(bin(t)))
 	checkOutputs(t, blocks, out)
 }
 
@@ -75,19 +81,10 @@ func machinesOf(b fence) []string {
 	return strings.Fields(strings.TrimPrefix(strings.TrimPrefix(b.info, "sh "), "on "))
 }
 
-// onMachine moves the system directories that a text names below the machine's directory.
-func onMachine(dir, machine, text string) string {
-	top := filepath.Join(dir, machine)
-	return strings.NewReplacer("/etc/", top+"/etc/", "/var/lib/", top+"/var/lib/", "/sbin/", top+"/sbin/",
-		" -o bucketdb", "", "curl -sS", "curl -sS --fail-with-body").Replace(text)
-}
-
-// writeConfigs returns commands that give each node the configuration of n1, with its own name and address.
-func writeConfigs(dir, config string) (commands string) {
-	for i := 1; i <= 3; i++ {
-		node := fmt.Sprintf("n%d", i)
-		own := strings.NewReplacer("id: n1", "id: "+node, ": 10.0.0.1:", fmt.Sprintf(": 10.0.0.%d:", i)).Replace(config)
-		commands += onMachine(dir, node, "cat >/etc/bucketdb/server.yaml <<'END'\n"+own+"END\n")
+// writeConfigs gives each node the configuration of n1, with its own name and address.
+func writeConfigs(hosts map[string]*host, config string) {
+	for _, name := range []string{"n1", "n2", "n3"} {
+		h := hosts[name]
+		h.run(`echo "$1" >/etc/bucketdb/server.yaml`, strings.NewReplacer("id: n1", "id: "+name, ": 10.0.0.1:", ": "+h.address+":").Replace(config))
 	}
-	return commands
 }

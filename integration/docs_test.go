@@ -21,7 +21,7 @@ import (
 //	```sh cluster            commands for scripts/run_cluster.sh, which then runs in place of "make run"
 //	```sh docker             commands that TestEcosystemDocker runs, and the page's others after them
 //	```sh machines           nodes that TestMachinesOfTheDocs starts; it runs "sh on machines" against them, and mounts "fstab"
-//	```sh admin              a step of production.md or recovery.md, which TestEcosystemProductionGuide runs
+//	```sh admin              a step of production.md, recovery.md or manual-setup.md, which followGuide runs
 //	```sh on MACHINE…        the same, on n1, n2, n3 or the client; "yaml server" is the nodes' configuration
 //	```yaml generated        settings that a test of cmd/bucketdb writes and loads
 //	```text                  help that a test of cmd/bucketdb writes
