@@ -90,6 +90,7 @@ func TestSetupChecksFirstAndOverwritesNothing(t *testing.T) {
 		n1.refuses("bucketdb setup --disk /mnt/a,/mnt/a/sub", "same device")
 		n1.refuses("bucketdb setup --disk /mnt/a,/mnt/b,/mnt/c", "--nodes 3", "three copies", "memory")
 		n1.refuses("bucketdb setup --disk /mnt/a,/mnt/b --nodes 3", "cannot run 3 nodes")
+		n1.refuses("bucketdb setup --disk /mnt/b --metadata /mnt/b", "overlap")
 		n1.refuses("bucketdb setup --s3-port 9080", "in use")
 		n1.refuses("bucketdb setup --address 10.0.0.2", "an address of this machine")
 		n1.refuses("ip addr add 10.0.1.1/24 dev eth0; trap 'ip addr del 10.0.1.1/24 dev eth0' EXIT; bucketdb setup", "2 addresses")

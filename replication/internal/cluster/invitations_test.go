@@ -70,6 +70,7 @@ func TestOneOfTwoClientsGetsAnInvitationWhileTheLeaderStops(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		const tokens = 20
 		nodes := ThreeNodes(t)
+		AwaitThreeReplicas(t, nodes[0])
 		leader := LeaderOf(t, nodes, object.Control)
 		others := slices.DeleteFunc(slices.Clone(nodes), func(n *Node) bool { return n == leader })
 		Must(t, leader.AddUser(t.Context(), "ana"))

@@ -125,6 +125,11 @@ func (m *machine) checkDirs() error {
 				m.warnf("%s is in memory, so a reboot loses what is stored there", dir)
 			}
 		}
+		for _, dir := range n.Storage {
+			if contains(dir, n.Metadata) || contains(n.Metadata, dir) {
+				return cli.Usagef("the metadata in %s and the data in %s would overlap: give --metadata a directory of its own", n.Metadata, dir)
+			}
+		}
 		usage, err := vfs.OS().Usage(opUsage, nearestExisting(n.Metadata))
 		if err != nil {
 			return err
@@ -135,6 +140,12 @@ func (m *machine) checkDirs() error {
 		}
 	}
 	return nil
+}
+
+// contains reports whether path is dir, or lies in it.
+func contains(dir, path string) bool {
+	relative, err := filepath.Rel(dir, path)
+	return err == nil && filepath.IsLocal(relative)
 }
 
 // checkEmpty accepts a directory that is missing, or is as mkfs leaves it.

@@ -64,6 +64,14 @@ func (m *machine) createConfigFile(path, content string) error {
 	return createFile(path, []byte(content), mode, m.owner)
 }
 
+// ensureConfigFile is createConfigFile, unless an interrupted run has created the file.
+func (m *machine) ensureConfigFile(path, content string) error {
+	if exists(path) {
+		return nil
+	}
+	return m.createConfigFile(path, content)
+}
+
 // makeConfigDir makes a directory that the nodes can enter. Its files protect themselves.
 func (m *machine) makeConfigDir(dir string) error {
 	if err := makeDirs(dir); err != nil || m.owner == nil {

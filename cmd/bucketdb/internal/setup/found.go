@@ -34,10 +34,7 @@ const (
 func (m *machine) generateSecrets(context.Context) error {
 	root := api.Credentials{AccessKey: "root", SecretKey: rand.Text() + rand.Text()[:14]}
 	for path, content := range map[string]string{m.secretFile(): transport.NewSecret().Reveal() + "\n", m.rootFile(): root.Text()} {
-		if exists(path) {
-			continue
-		}
-		if err := m.createConfigFile(path, content); err != nil {
+		if err := m.ensureConfigFile(path, content); err != nil {
 			return err
 		}
 	}

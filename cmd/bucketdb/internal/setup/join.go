@@ -63,16 +63,27 @@ func (m *machine) acceptance() api.Acceptance {
 	return api.Acceptance{Machine: m.state.Machine, Node: m.state.Nodes[0].ID, Peer: m.state.Nodes[0].Peer}
 }
 
+// accept sends an acceptance, and records the addresses of the other nodes.
+func (m *machine) accept(ctx context.Context, in api.Acceptance) (api.Admission, error) {
+	admission, endpoints, err := m.joined.Accept(ctx, in)
+	if err != nil {
+		return admission, err
+	}
+	own := m.state.Nodes[0]
+	m.state.Peers = slices.DeleteFunc(slices.Clone(admission.Peers), func(peer string) bool { return peer == own.Peer })
+	m.state.Endpoints = slices.DeleteFunc(endpoints, func(endpoint string) bool { return endpoint == own.endpoint() })
+	return admission, nil
+}
+
 // checkJoin asks whether the cluster would admit this node, without using the token up.
 func (m *machine) checkJoin(ctx context.Context) error {
 	m.state.Machine = token.NewMachine()
 	trial := m.acceptance()
 	trial.DryRun = true
-	admission, endpoints, err := m.joined.Accept(ctx, trial)
+	admission, err := m.accept(ctx, trial)
 	if err != nil {
 		return err
 	}
-	m.state.Peers, m.state.Endpoints = admission.Peers, endpoints
 	var failures []error
 	for _, peer := range admission.Peers {
 		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", peer)
@@ -94,7 +105,7 @@ func (m *machine) checkJoin(ctx context.Context) error {
 
 // fetchSecrets binds the token to this machine, and stores the cluster's secrets.
 func (m *machine) fetchSecrets(ctx context.Context) error {
-	admission, _, err := m.joined.Accept(ctx, m.acceptance())
+	admission, err := m.accept(ctx, m.acceptance())
 	if token.IsRefusal(err) && !exists(m.secretFile()) { // the machine is as it was, so the next run may choose again
 		return errors.Join(err, os.Remove(m.stateFile()))
 	}

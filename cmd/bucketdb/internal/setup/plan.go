@@ -77,8 +77,8 @@ func (m *machine) plan(ctx context.Context) error {
 		return err
 	}
 	if !m.state.Founds {
-		if m.Nodes > 1 || m.Partitions != 0 {
-			return cli.Usagef("--nodes and --partitions are for a new cluster: a machine that joins runs one node, with all of its disks")
+		if m.Nodes > 1 {
+			return cli.Usagef("--nodes is for a new cluster: a machine that joins runs one node, with all of its disks")
 		}
 		m.Nodes = 1
 		if err := m.findCluster(ctx); err != nil {
@@ -183,6 +183,7 @@ func (m *machine) planNodes() error {
 	if err != nil {
 		return err
 	}
+	wasChosen := m.Nodes != 0 // otherwise choose describes the layouts
 	layout := disklayout.Layout{Nodes: make([]disklayout.Node, 1)}
 	if len(disks) > 0 || m.Nodes > 1 || m.Nodes < 0 {
 		if layout, err = m.choose(disklayout.Choices(disks)); err != nil {
@@ -190,6 +191,9 @@ func (m *machine) planNodes() error {
 		}
 	}
 	m.Nodes = len(layout.Nodes)
+	if m.Nodes > 1 && wasChosen {
+		m.costs = layout.Describe()
+	}
 	if m.Nodes > 1 && m.Metadata != "" {
 		return cli.Usagef("--metadata is for a single node: several nodes keep theirs on different disks, so that one failure takes only one")
 	}

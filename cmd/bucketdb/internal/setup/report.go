@@ -72,6 +72,9 @@ func (m *machine) describePlan(isNew bool) {
 			m.printf("service        %s\n", n.service().Unit())
 		}
 	}
+	if m.costs != "" {
+		say(m.Out, m.costs)
+	}
 }
 
 // report says what remains to do. isDefault means that the command line finds this cluster by itself.

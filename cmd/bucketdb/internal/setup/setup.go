@@ -53,6 +53,8 @@ type machine struct {
 	managed bool
 	owner   *account // nil: the caller
 	state   *state
+	// costs describes a layout of several nodes that the operator has not seen described.
+	costs string
 	// joined is the cluster of Token, once it has been found.
 	joined *token.Cluster
 }
@@ -165,11 +167,11 @@ func (m *machine) configure(ctx context.Context) error {
 		if err := m.makeNodeDirs(n); err != nil {
 			return err
 		}
-		if err := m.createConfigFile(m.serverFile(n), m.serverConfig(n)); err != nil {
+		if err := m.ensureConfigFile(m.serverFile(n), m.serverConfig(n)); err != nil {
 			return err
 		}
 	}
-	if err := m.createConfigFile(m.clientFile(), clientConfig(m.endpoints(), m.caFile())); err != nil {
+	if err := m.ensureConfigFile(m.clientFile(), clientConfig(m.endpoints(), m.caFile())); err != nil {
 		return err
 	}
 	return m.advance(next)
