@@ -105,19 +105,22 @@ func TestSetupChecksFirstAndOverwritesNothing(t *testing.T) {
 		n1.refuses("bucketdb setup --disk /mnt/a", "overwrites no configuration")
 		n1.refuses(joins[0], "cannot join")
 	})
+	n1.stop()
+	n1.run("bucketdb encryption-key >keys; echo \"encryption-key-file: $PWD/keys\" >>/etc/bucketdb/server.yaml")
+	n1.setUp("bucketdb setup")
 	unchanged(n2, func() {
 		n2.run(joins[0] + " --dry-run")
 		n2.refuses(joins[0]+" --id n1", "already has a node named n1")
 	})
-	n2.setUp(fmt.Sprintf("echo %s | bucketdb setup --join-file -", joins[0]))
+	n2.setUp(fmt.Sprintf(`odd='/mnt/a: #b ü'; mkdir "$odd"; echo %s | bucketdb setup --join-file - --disk "$odd"`, joins[0]))
+	n2.run("cmp keys /etc/bucketdb/encryption.keys; test -d /mnt/a:*/bucketdb/chunks/quarantine")
 	unchanged(n2, func() { n2.run(joins[0] + "; bucketdb setup") })
 	unchanged(n3, func() { n3.refuses(joins[0], "already been used") })
 
 	// A joiner that was interrupted after it had bound its token repeats that, although its name is taken by now.
-	n2.stop()
 	n2.run(`rm -r /etc/bucketdb/{authority,server.yaml}; sed -i 's/"ready"/"planned"/' /etc/bucketdb/setup.json`)
 	n2.refuses("bucketdb setup", "with its token")
-	n2.setUp(joins[0])
+	n2.run(joins[0] + "; bucketdb health --nodes 2 --wait 5m; grep -q encryption-key-file /etc/bucketdb/server.yaml")
 
 	n1.run(`printf 'access_key = root\nsecret_key = another-secret-of-root\n' >/etc/bucketdb/root.credentials; kill -HUP $(cat /run/nodes)`)
 	eventually(t, "root's new key", func() bool { _, err := n1.try("bucketdb user list"); return err == nil })

@@ -16,9 +16,11 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// invite creates an invitation that is valid for an hour, and returns its ID.
+const invitationLife = 2 * time.Minute
+
+// invite creates an invitation, and returns its ID.
 func invite(t *testing.T, n *Node, secret, user string) string {
-	inv := &control.Invitation{ID: api.InvitationID(secret), User: user, IssuerKey: "root", Expires: n.Now().Add(time.Hour).UnixNano()}
+	inv := &control.Invitation{ID: api.InvitationID(secret), User: user, IssuerKey: "root", Expires: n.Now().Add(invitationLife).UnixNano()}
 	Must(t, n.ChangeInvitation(t.Context(), control.ChangeInvitation{Create: inv}))
 	return inv.ID
 }
@@ -56,7 +58,7 @@ func TestInvitationAdmitsOneClaimUntilItExpires(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := OpenNode(t, NewConfig(t))
 		useInvitations(t, n)
-		time.Sleep(time.Hour)
+		time.Sleep(invitationLife)
 		assert.Kind(t, acceptAsMachine(t, n, api.InvitationID("node"), "one"), object.KindPermission)
 		fresh := invite(t, n, "fresh", "")
 		if list, err := n.Invitations(t.Context()); err != nil || len(list) != 1 || list[0].ID != fresh {
