@@ -179,6 +179,12 @@ func Rejoin(cfg Config, replace bool) (kept string, err error) {
 	return datadir.Rejoin(cfg.dir(), replace)
 }
 
+// RejoinWithDisks is Rejoin for a node whose dead metadata disk had chunks too. cfg.StoragePaths are its
+// remaining disks, and the empty directories in added take the place of the lost ones.
+func RejoinWithDisks(cfg Config, added []string) error {
+	return datadir.RejoinWithDisks(cfg.dir(), added)
+}
+
 // LogLoss describes what a damaged log has lost.
 type LogLoss = datadir.Loss
 

@@ -16,6 +16,7 @@ need gcc gcc # the race detector links with it
 [ -e /usr/include/stdio.h ] || missing+=(libc6-dev)
 need ip iproute2 # the nemesis cuts the network between nodes
 need iptables-restore iptables
+need mkfs.ext4 e2fsprogs # disks that die are filesystems on loop devices
 monitoring() { true; }
 charts() { true; }
 leaving() { true; }
@@ -24,7 +25,6 @@ shares() { true; }
 if [ "${1:-}" = kernels ]; then
   need qemu-system-x86_64 qemu-system-x86
   need /sbin/depmod kmod
-  need /sbin/mkfs.ext4 e2fsprogs
   need xz xz-utils
   [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || missing+=(debian-archive-keyring)
 fi

@@ -28,10 +28,7 @@ the node is stopped, its next start makes it. DISK is an ID or a path from 'buck
 			func(args []string) replication.DiskChange { return replication.DiskChange{Add: args[0]} }),
 		a.diskChangeCommand("drain DISK", "Copy a disk's chunks to the node's other disks, then stop using it", cobra.ExactArgs(1),
 			func(args []string) replication.DiskChange { return replication.DiskChange{Drain: args[0]} }),
-		a.diskChangeCommand("replace DISK [PATH]", "Add PATH (default: the disk's own); drain the disk, or give it up if it is missing", cobra.RangeArgs(1, 2),
-			func(args []string) replication.DiskChange {
-				return replication.DiskChange{Replace: args[0], Add: append(args, "")[1]}
-			}),
+		a.diskReplaceCommand(),
 		a.diskChangeCommand("remove DISK", "Give up a missing or failed disk, and whatever only it has", cobra.ExactArgs(1),
 			func(args []string) replication.DiskChange { return replication.DiskChange{Remove: args[0]} }))
 	return c
@@ -98,21 +95,26 @@ func (a *app) diskChangeCommand(use, short string, valid cobra.PositionalArgs, c
 			if args[0] == "" {
 				return cli.Usagef("the argument is empty")
 			}
-			pending, err := replication.ChangeDisks(c.Context(), replication.Config{MetadataPath: metadata}, change(args))
-			if err != nil {
-				return err
-			}
-			text := "Done."
-			if pending {
-				text = "Recorded. The node makes the change when it starts."
-			}
-			if c.Name() == "remove" || c.Name() == "replace" {
-				text += " Other nodes supply any chunks that it lacks; 'bucketdb cluster check' names those that none has."
-			}
-			_, err = fmt.Fprintln(a.io.out, text)
-			return err
+			return a.changeDisks(c.Context(), metadata, change(args))
 		},
 	}
 	c.Flags().StringVar(&metadata, "metadata", bucketdb.DefaultMetadataPath, "metadata `DIR` of the node")
 	return c
+}
+
+// changeDisks has a node make a change, and prints the outcome.
+func (a *app) changeDisks(ctx context.Context, metadata string, change replication.DiskChange) error {
+	pending, err := replication.ChangeDisks(ctx, replication.Config{MetadataPath: metadata}, change)
+	if err != nil {
+		return err
+	}
+	text := "Done."
+	if pending {
+		text = "Recorded. The node makes the change when it starts."
+	}
+	if change.Remove != "" || change.Replace != "" {
+		text += " Other nodes supply any chunks that it lacks; 'bucketdb cluster check' names those that none has."
+	}
+	_, err = fmt.Fprintln(a.io.out, text)
+	return err
 }

@@ -34,6 +34,7 @@ type Node struct {
 	Space  string          // the network namespace that it lives in; "": that of the test
 	Args   []string        // further flags of bucketdb server
 	Env    []string        // added to the environment
+	Config string          // a file that has all its settings, in place of the flags that the other fields give
 	Root   api.Credentials // set by RequireAuth
 
 	proc *process
@@ -74,6 +75,9 @@ func (n *Node) Command() *exec.Cmd {
 	}
 	if n.Secret != "" {
 		args = append(args, "-cluster-secret-file", n.Secret)
+	}
+	if n.Config != "" {
+		args = []string{n.Binary, "server", "--config", n.Config}
 	}
 	args = append(args, n.Args...)
 	if n.Space != "" {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -25,6 +26,9 @@ type Identity struct {
 	Cluster    string `json:"cluster,omitempty"` // written before the cluster is founded
 	Disk       string `json:"disk,omitempty"`    // of a storage path
 }
+
+// NewDiskID returns a random ID for a data disk.
+func NewDiskID() string { return types.RandomID().String()[:12] }
 
 // ReadIdentity reads the identity in dir, or returns nil if there is none.
 func ReadIdentity(f vfs.FS, dir string) (*Identity, error) {

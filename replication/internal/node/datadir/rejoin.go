@@ -80,6 +80,28 @@ func Rejoin(d *Dir, replace bool) (kept string, err error) {
 	return kept, WriteIdentity(d.FS, d.MetadataPath, &Identity{Version: formatFirst, Store: store})
 }
 
+// RejoinWithDisks is Rejoin for a node whose dead metadata disk had chunks too. d.StoragePaths are its
+// remaining disks, and the directories in added become empty disks of its store. It may be repeated.
+func RejoinWithDisks(d *Dir, added []string) error {
+	if _, err := Rejoin(d, false); err != nil {
+		return err
+	}
+	store, err := d.storeOfDisks()
+	if err != nil {
+		return err
+	}
+	d.Identity.Store = store
+	for _, dir := range added {
+		if ident, _ := ReadIdentity(d.FS, dir); ident != nil && ident.Store == store {
+			continue
+		}
+		if _, err := d.ClaimDisk(dir, NewDiskID()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // storeOfDisks returns the ID of the store that all storage paths belong to.
 func (d *Dir) storeOfDisks() (store string, _ error) {
 	for _, dir := range d.StoragePaths {

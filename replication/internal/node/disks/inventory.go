@@ -82,7 +82,7 @@ func (inv *inventory) byID(id string) *record {
 // add appends a record. An empty id gets a random one.
 func (inv *inventory) add(id, path string, as role) *record {
 	if id == "" {
-		id = types.RandomID().String()[:12]
+		id = datadir.NewDiskID()
 	}
 	r := &record{ID: id, Path: path, Role: as}
 	inv.Disks = append(inv.Disks, r)

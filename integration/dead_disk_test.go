@@ -1,0 +1,237 @@
+package integration
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/need"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
+	"github.com/skshohagmiah/bucketdb/replication/transport"
+	"github.com/skshohagmiah/bucketdb/server/api"
+)
+
+// Node 1 has the disks 1 and 4, with its metadata on the first. The others have one disk each.
+func TestMachineWithCopiesSurvivesDeadDisks(t *testing.T) {
+	m := newDiskMachine(t, 4, 3, "replicated:3")
+	l := m.startLoad()
+	m.loseAndReplace(l, 1)
+	m.loseAndReplace(l, 4)
+	m.loseAndReplace(l, 2)
+	m.lose(l, 3) // all that is left was rebuilt
+	m.verify(l)
+}
+
+// Node 1 has the disks 1 and 7, with its metadata on the first. The others have one disk each.
+func TestMachineWithShardsSurvivesDeadDisks(t *testing.T) {
+	m := newDiskMachine(t, 7, 6, "rs:4+2")
+	l := m.startLoad()
+	m.loseAndReplace(l, 2)
+	m.loseAndReplace(l, 1)
+	m.lose(l, 3)
+	l.end()        // without two disks, writes may fail
+	m.lose(nil, 4) // every read now needs the rebuilt shards
+	m.verify(l)
+}
+
+// diskMachine is one machine whose disks are ext4 filesystems on loop devices. Disks and nodes are
+// numbered from 1, and equal disks are dealt to the nodes in turn.
+type diskMachine struct {
+	t       *testing.T
+	dir     string
+	cluster *harness.Cluster
+	admin   *api.Client
+	kept    map[string][]byte // the files in the bucket "kept"
+	seed    uint64
+}
+
+func newDiskMachine(t *testing.T, disks, nodes int, scheme string) *diskMachine {
+	need.Long(t)
+	need.Root(t)
+	need.Command(t, "mount", "umount", "mkfs.ext4")
+	if _, err := os.Stat("/dev/loop-control"); err != nil {
+		need.Skip(t, "there are no loop devices: %v", err)
+	}
+	m := &diskMachine{t: t, dir: dataDir(t), cluster: new(harness.Cluster), kept: map[string][]byte{}, seed: testrand.Seed(t)}
+	for disk := 1; disk <= disks; disk++ {
+		check(t, os.Mkdir(m.path(disk), 0o755))
+		m.mountNewDisk(disk)
+		t.Cleanup(func() { // t's context has ended by then
+			if out, err := exec.Command("umount", "--lazy", m.path(disk)).CombinedOutput(); err != nil {
+				t.Errorf("umount: %v %s", err, out)
+			}
+		})
+	}
+	t.Cleanup(func() {
+		check(t, m.cluster.Close())
+		if t.Failed() {
+			t.Logf("the logs, whole in %s:\n%s", keepLogs(t, m.cluster), m.cluster.Logs(4<<10))
+		}
+	})
+	m.setUp(disks, nodes, scheme)
+	m.admin = anywhere(t, m.cluster, 0, api.ClientOptions{})
+	wantWords(t, m.awaitHealth(), "it survives 1 node failure, and 0 zone failures")
+	for _, name := range []string{"box", "kept"} {
+		b, err := m.admin.CreateBucket(t.Context(), name, "")
+		check(t, err)
+		got, err := b.Storage.Scheme()
+		check(t, err)
+		wantSame(t, "the scheme of a new bucket", got.String(), scheme)
+	}
+	m.keepFiles("before")
+	return m
+}
+
+// setUp configures and starts the nodes.
+func (m *diskMachine) setUp(disks, nodes int, scheme string) {
+	t, secret := m.t, filepath.Join(m.dir, "secret")
+	check(t, os.WriteFile(secret, []byte(transport.NewSecret().Reveal()+"\n"), 0o600))
+	var peers []string
+	for i := 1; i <= nodes; i++ {
+		n, err := harness.NewNode(bin(t), filepath.Join(m.dir, fmt.Sprint("node", i)))
+		check(t, err)
+		check(t, os.Mkdir(n.Dir, 0o755))
+		n.ID, n.Config = fmt.Sprint("host-", i), filepath.Join(m.dir, fmt.Sprintf("server-%d.yaml", i))
+		n.Peer, err = harness.FreeAddress()
+		check(t, err)
+		m.cluster.Nodes, peers = append(m.cluster.Nodes, n), append(peers, n.Peer)
+	}
+	write := func(i int, last string) {
+		n := m.cluster.Nodes[i]
+		var storage []string
+		for disk := i + 1; disk <= disks; disk += nodes {
+			storage = append(storage, m.path(disk)+"/bucketdb/chunks")
+		}
+		text := fmt.Sprintf("id: %s\nzone: host\napi: %s\nhttp: %s\nmetadata: %s/bucketdb/metadata\nstorage: [%s]\n"+
+			"cluster-secret-file: %s\npartitions: %d\nrf: %d\n%s\n", n.ID, n.API, n.Peer, m.path(i+1), strings.Join(storage, ", "),
+			secret, clusterPartitions(), min(nodes, 5), last)
+		check(t, os.WriteFile(n.Config, []byte(text), 0o600))
+	}
+	join := "join: [" + strings.Join(peers, ", ") + "]"
+	for i := range nodes {
+		write(i, join)
+	}
+	write(0, "bootstrap: true")
+	check(t, m.cluster.Start(t.Context()))
+	write(0, join)
+	m.awaitHealth()
+	cli(t, m.cluster.Nodes[0], "cluster", "settings", "scheme="+scheme)
+}
+
+func (m *diskMachine) path(disk int) string { return filepath.Join(m.dir, fmt.Sprint("disk", disk)) }
+
+func (m *diskMachine) nodeOf(disk int) *harness.Node {
+	return m.cluster.Nodes[(disk-1)%len(m.cluster.Nodes)]
+}
+
+func (m *diskMachine) hasMetadata(disk int) bool { return disk <= len(m.cluster.Nodes) }
+
+// mountNewDisk mounts an empty filesystem. Its image is sparse, and ends with the mount.
+func (m *diskMachine) mountNewDisk(disk int) {
+	sh(m.t, m.dir, `truncate -s 4G image && mkfs.ext4 -q -m 0 -J size=4 -E lazy_itable_init=1 image &&
+		mount -o loop,noinit_itable image "$1" && rm image`, m.path(disk))
+}
+
+// run runs a command of an administrator who knows all nodes.
+func (m *diskMachine) run(args ...string) string {
+	m.t.Helper()
+	return cli(m.t, m.cluster.Nodes[0], append(args, "--endpoint", strings.Join(m.cluster.Endpoints(0), ","))...)
+}
+
+func (m *diskMachine) awaitHealth() string {
+	m.t.Helper()
+	return m.run("health", "--nodes", fmt.Sprint(len(m.cluster.Nodes)), "--wait", settleTime.String())
+}
+
+// keepFiles writes files that stay: some in the metadata, some in packs and one of several chunks.
+func (m *diskMachine) keepFiles(prefix string) {
+	m.t.Helper()
+	for i, size := range []int{100, 8 << 10, 8 << 10, 40 << 10, 40 << 10, 300 << 10, 300 << 10, 9 << 20} {
+		key, body := fmt.Sprintf("%s-%d/file", prefix, i), testrand.Bytes(m.seed+uint64(len(m.kept)), size)
+		_, err := m.admin.Put(m.t.Context(), "kept", key, bytes.NewReader(body), api.PutOptions{Size: int64(size)})
+		check(m.t, err)
+		m.kept[key] = body
+	}
+}
+
+func (m *diskMachine) startLoad() *load {
+	l := startPacedLoad(m.t, m.cluster, 3, m.seed, 10)
+	m.t.Cleanup(func() { l.end() })
+	m.awaitProgress(l)
+	return l
+}
+
+// awaitProgress waits until each writer has made a few more changes.
+func (m *diskMachine) awaitProgress(l *load) {
+	m.t.Helper()
+	for _, w := range l.writers {
+		want := w.acknowledged.Load() + 3
+		eventually(m.t, "the load to go on", func() bool { return w.acknowledged.Load() >= want || m.t.Failed() })
+	}
+	if m.t.Failed() {
+		m.t.FailNow()
+	}
+}
+
+// lose kills a disk: every call fails with EIO from then on. With a load, it checks that writes go on.
+func (m *diskMachine) lose(l *load, disk int) {
+	m.t.Helper()
+	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN and EXT4_GOING_FLAGS_NOLOGFLUSH
+	start := time.Now()
+	root, err := os.Open(m.path(disk))
+	check(m.t, err)
+	check(m.t, unix.IoctlSetPointerInt(int(root.Fd()), shutdown, noLogFlush))
+	check(m.t, root.Close())
+	if l != nil {
+		m.keepFiles(fmt.Sprint("without", disk))
+		m.awaitProgress(l)
+	}
+	check(m.t, readAll(m.t.Context(), m.admin, m.kept))
+	eventually(m.t, "the status to name the node", func() bool {
+		s, err := m.admin.Cluster(m.t.Context())
+		return err == nil && strings.Contains(strings.Join(s.Health.Problems, "\n"), m.nodeOf(disk).ID)
+	})
+	m.t.Logf("%6.2fs  served without disk %d", time.Since(start).Seconds(), disk)
+}
+
+var advisedRemoval = regexp.MustCompile(`'bucketdb (cluster remove \S+)'`)
+
+// loseAndReplace follows "A dead disk of one machine" in docs/recovery.md.
+func (m *diskMachine) loseAndReplace(l *load, disk int) {
+	m.t.Helper()
+	m.lose(l, disk)
+	t, n, start := m.t, m.nodeOf(disk), time.Now()
+	if m.hasMetadata(disk) {
+		_ = n.Stop() // it reports the failure of its disk, or has already crashed
+	}
+	sh(t, m.dir, `umount --lazy "$1"`, m.path(disk))
+	m.mountNewDisk(disk)
+	out := cli(t, n, "disk", "replace", m.path(disk), "--config", n.Config)
+	if advised := advisedRemoval.FindStringSubmatch(out); advised != nil {
+		m.run(strings.Fields(advised[1])...)
+	}
+	if !n.Running() {
+		check(t, n.Launch())
+	}
+	m.awaitHealth()
+	t.Logf("%6.2fs  replaced disk %d", time.Since(start).Seconds(), disk)
+}
+
+// verify ends the load, and compares all files with what was acknowledged.
+func (m *diskMachine) verify(l *load) {
+	ops, slowest := l.end()
+	m.t.Logf("%d changes, of which the slowest took %s", ops, slowest.Round(time.Millisecond))
+	for _, w := range l.writers {
+		w.settle(m.t, m.admin)
+	}
+	check(m.t, readAll(m.t.Context(), m.admin, m.kept))
+}
