@@ -2,6 +2,8 @@ package integration
 
 import (
 	"bytes"
+	"crypto/x509"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,12 +18,25 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
-	"github.com/skshohagmiah/bucketdb/replication/transport"
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
+var (
+	printedServer  = regexp.MustCompile(`(?m)^  \S+ server --config (\S+) &$`)
+	printedExport  = regexp.MustCompile(`(?m)^  export (BUCKETDB_CONFIG=\S+) (BUCKETDB_CREDENTIALS_FILE=\S+)$`)
+	printedRemoval = regexp.MustCompile(`'bucketdb (cluster remove \S+)'`)
+)
+
+// TestMachineSurvivesDeadDisks sets one machine up, kills its disks under load, and replaces them. No
+// write may fail or be lost. The last disks to die leave only what was rebuilt.
+func TestMachineSurvivesDeadDisks(t *testing.T) {
+	t.Run("copies", loseDisksWithCopies)
+	t.Run("shards", loseDisksWithShards)
+}
+
 // Node 1 has the disks 1 and 4, with its metadata on the first. The others have one disk each.
-func TestMachineWithCopiesSurvivesDeadDisks(t *testing.T) {
+func loseDisksWithCopies(t *testing.T) {
+	t.Parallel()
 	m := newDiskMachine(t, 4, 3, "replicated:3")
 	l := m.startLoad()
 	m.loseAndReplace(l, 1)
@@ -32,7 +47,8 @@ func TestMachineWithCopiesSurvivesDeadDisks(t *testing.T) {
 }
 
 // Node 1 has the disks 1 and 7, with its metadata on the first. The others have one disk each.
-func TestMachineWithShardsSurvivesDeadDisks(t *testing.T) {
+func loseDisksWithShards(t *testing.T) {
+	t.Parallel()
 	m := newDiskMachine(t, 7, 6, "rs:4+2")
 	l := m.startLoad()
 	m.loseAndReplace(l, 2)
@@ -49,6 +65,7 @@ type diskMachine struct {
 	t       *testing.T
 	dir     string
 	cluster *harness.Cluster
+	env     []string // that setup prints for the administrator
 	admin   *api.Client
 	kept    map[string][]byte // the files in the bucket "kept"
 	seed    uint64
@@ -77,9 +94,11 @@ func newDiskMachine(t *testing.T, disks, nodes int, scheme string) *diskMachine 
 			t.Logf("the logs, whole in %s:\n%s", keepLogs(t, m.cluster), m.cluster.Logs(4<<10))
 		}
 	})
-	m.setUp(disks, nodes, scheme)
+	m.setUp(disks, nodes)
 	m.admin = anywhere(t, m.cluster, 0, api.ClientOptions{})
 	wantWords(t, m.awaitHealth(), "it survives 1 node failure, and 0 zone failures")
+	// The limits on moves suit real amounts of data. Here they would only add rounds to wait for.
+	m.run("cluster", "settings", "group-moves=2048", "groups-per-node=2048")
 	for _, name := range []string{"box", "kept"} {
 		b, err := m.admin.CreateBucket(t.Context(), name, "")
 		check(t, err)
@@ -91,40 +110,37 @@ func newDiskMachine(t *testing.T, disks, nodes int, scheme string) *diskMachine 
 	return m
 }
 
-// setUp configures and starts the nodes.
-func (m *diskMachine) setUp(disks, nodes int, scheme string) {
-	t, secret := m.t, filepath.Join(m.dir, "secret")
-	check(t, os.WriteFile(secret, []byte(transport.NewSecret().Reveal()+"\n"), 0o600))
-	var peers []string
-	for i := 1; i <= nodes; i++ {
-		n, err := harness.NewNode(bin(t), filepath.Join(m.dir, fmt.Sprint("node", i)))
-		check(t, err)
-		check(t, os.Mkdir(n.Dir, 0o755))
-		n.ID, n.Config = fmt.Sprint("host-", i), filepath.Join(m.dir, fmt.Sprintf("server-%d.yaml", i))
-		n.Peer, err = harness.FreeAddress()
-		check(t, err)
-		m.cluster.Nodes, peers = append(m.cluster.Nodes, n), append(peers, n.Peer)
+// setUp runs 'bucketdb setup', and starts the nodes with the commands that it prints.
+func (m *diskMachine) setUp(disks, nodes int) {
+	t := m.t
+	port, err := harness.FreePorts(3 * nodes)
+	check(t, err)
+	var paths []string
+	for disk := 1; disk <= disks; disk++ {
+		paths = append(paths, m.path(disk))
 	}
-	write := func(i int, last string) {
-		n := m.cluster.Nodes[i]
-		var storage []string
-		for disk := i + 1; disk <= disks; disk += nodes {
-			storage = append(storage, m.path(disk)+"/bucketdb/chunks")
-		}
-		text := fmt.Sprintf("id: %s\nzone: host\napi: %s\nhttp: %s\nmetadata: %s/bucketdb/metadata\nstorage: [%s]\n"+
-			"cluster-secret-file: %s\npartitions: %d\nrf: %d\n%s\n", n.ID, n.API, n.Peer, m.path(i+1), strings.Join(storage, ", "),
-			secret, clusterPartitions(), min(nodes, 5), last)
-		check(t, os.WriteFile(n.Config, []byte(text), 0o600))
+	out := m.run("setup", "--root", m.dir, "--id", "host", "--address", "127.0.0.1", "--disk", strings.Join(paths, ","),
+		"--nodes", fmt.Sprint(nodes), "--partitions", fmt.Sprint(clusterPartitions()),
+		"--api-port", fmt.Sprint(port), "--s3-port", fmt.Sprint(port+nodes), "--peer-port", fmt.Sprint(port+2*nodes))
+	configs, exported := printedServer.FindAllStringSubmatch(out, -1), printedExport.FindStringSubmatch(out)
+	if len(configs) != nodes || exported == nil {
+		t.Fatalf("setup printed other commands:\n%s", out)
 	}
-	join := "join: [" + strings.Join(peers, ", ") + "]"
-	for i := range nodes {
-		write(i, join)
+	m.env = exported[1:3]
+	text, err := os.ReadFile(strings.TrimPrefix(exported[2], "BUCKETDB_CREDENTIALS_FILE="))
+	check(t, err)
+	root, err := api.ParseCredentials(string(text))
+	check(t, err)
+	text, err = os.ReadFile(filepath.Join(m.dir, "etc/bucketdb/authority/ca.crt"))
+	check(t, err)
+	authorities := x509.NewCertPool()
+	authorities.AppendCertsFromPEM(text)
+	for i, config := range configs {
+		n := &harness.Node{Binary: bin(t), ID: fmt.Sprint("host-", i+1), Dir: t.TempDir(), API: fmt.Sprint("127.0.0.1:", port+i),
+			Config: config[1], Root: root, RootCAs: authorities}
+		check(t, n.Launch())
+		m.cluster.Nodes = append(m.cluster.Nodes, n)
 	}
-	write(0, "bootstrap: true")
-	check(t, m.cluster.Start(t.Context()))
-	write(0, join)
-	m.awaitHealth()
-	cli(t, m.cluster.Nodes[0], "cluster", "settings", "scheme="+scheme)
 }
 
 func (m *diskMachine) path(disk int) string { return filepath.Join(m.dir, fmt.Sprint("disk", disk)) }
@@ -137,14 +153,22 @@ func (m *diskMachine) hasMetadata(disk int) bool { return disk <= len(m.cluster.
 
 // mountNewDisk mounts an empty filesystem. Its image is sparse, and ends with the mount.
 func (m *diskMachine) mountNewDisk(disk int) {
-	sh(m.t, m.dir, `truncate -s 4G image && mkfs.ext4 -q -m 0 -J size=4 -E lazy_itable_init=1 image &&
-		mount -o loop,noinit_itable image "$1" && rm image`, m.path(disk))
+	sh(m.t, m.dir, `truncate -s 4G image
+		mkfs.ext4 -q -m 0 -J size=4 -E lazy_itable_init=1 image
+		mount -o loop,noinit_itable image "$1"
+		rm image`, m.path(disk))
 }
 
-// run runs a command of an administrator who knows all nodes.
+// run runs a command in the administrator's shell.
 func (m *diskMachine) run(args ...string) string {
 	m.t.Helper()
-	return cli(m.t, m.cluster.Nodes[0], append(args, "--endpoint", strings.Join(m.cluster.Endpoints(0), ","))...)
+	cmd := exec.CommandContext(m.t.Context(), bin(m.t), args...)
+	cmd.Env = append(os.Environ(), m.env...)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		m.t.Fatalf("bucketdb %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return string(out)
 }
 
 func (m *diskMachine) awaitHealth() string {
@@ -203,20 +227,22 @@ func (m *diskMachine) lose(l *load, disk int) {
 	m.t.Logf("%6.2fs  served without disk %d", time.Since(start).Seconds(), disk)
 }
 
-var advisedRemoval = regexp.MustCompile(`'bucketdb (cluster remove \S+)'`)
-
 // loseAndReplace follows "A dead disk of one machine" in docs/recovery.md.
 func (m *diskMachine) loseAndReplace(l *load, disk int) {
 	m.t.Helper()
 	m.lose(l, disk)
 	t, n, start := m.t, m.nodeOf(disk), time.Now()
 	if m.hasMetadata(disk) {
-		_ = n.Stop() // it reports the failure of its disk, or has already crashed
+		// It reports the failure of its disk, or has already crashed. It must not have to be killed.
+		err := n.Stop()
+		if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
+			t.Fatal(err)
+		}
 	}
 	sh(t, m.dir, `umount --lazy "$1"`, m.path(disk))
 	m.mountNewDisk(disk)
-	out := cli(t, n, "disk", "replace", m.path(disk), "--config", n.Config)
-	if advised := advisedRemoval.FindStringSubmatch(out); advised != nil {
+	out := m.run("disk", "replace", m.path(disk), "--config", n.Config)
+	if advised := printedRemoval.FindStringSubmatch(out); advised != nil {
 		m.run(strings.Fields(advised[1])...)
 	}
 	if !n.Running() {

@@ -53,7 +53,7 @@ func runTests(m *testing.M) int {
 		"TestReleasedDataOpensWhole", "TestHeldUpgradeOfPreviousReleaseStaysOpen",
 		"TestArchivedStoreOpensWhole", "TestShardsOnProcesses",
 		"TestWebhookOfEveryDoor", "TestEcosystemRelease", "TestEcosystemVersity", "TestEcosystemS3Clients",
-	}, Alone: []string{"TestUpgradeAndReturn", "TestSiteIsLostAndRebuilt"}})
+	}, Alone: []string{"TestUpgradeAndReturn", "TestSiteIsLostAndRebuilt", "TestMachineSurvivesDeadDisks"}})
 }
 
 // dataDir is a directory for nodes. Only the full sizes use the disk: tests would spend most of

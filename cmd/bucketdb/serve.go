@@ -308,7 +308,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	}
 	endReloads()
 	endRoot()
-	return errors.Join(err, db.Close())
+	return errors.Join(err, closeNode(db, cfg.MetadataPath))
 }
 
 // tellSystemd tells a state to the service manager, if one has started this process and asked for that (Type=notify).

@@ -77,19 +77,40 @@ var claims sync.Map
 // FreeAddress returns a loopback address that nothing listens on. No other caller gets it, in this
 // process or another, until this process ends: its user may not listen yet, or may be restarting.
 func FreeAddress() (string, error) {
-	var err error
+	port, err := FreePorts(1)
+	if err != nil {
+		return "", err
+	}
+	return loopback(port), nil
+}
+
+// FreePorts is FreeAddress for some consecutive ports. It returns the first.
+func FreePorts(count int) (first int, err error) {
 	for range 1000 {
-		address := fmt.Sprint("127.0.0.1:", firstPort+rand.IntN(ports))
-		var claim, probe net.Listener
-		if claim, err = net.Listen("unix", "@bucketdb-tests/"+address); err != nil {
-			continue
+		first, err = firstPort+rand.IntN(ports-count+1), nil
+		for port := first; port < first+count && err == nil; port++ {
+			err = claimAddress(loopback(port))
 		}
-		claims.Store(address, claim)
-		if probe, err = net.Listen("tcp", address); err == nil {
-			return address, probe.Close()
+		if err == nil {
+			return first, nil
 		}
 	}
-	return "", fmt.Errorf("harness: no free port: %w", err)
+	return 0, fmt.Errorf("harness: no free port: %w", err)
+}
+
+func loopback(port int) string { return fmt.Sprint("127.0.0.1:", port) }
+
+func claimAddress(address string) error {
+	claim, err := net.Listen("unix", "@bucketdb-tests/"+address)
+	if err != nil {
+		return err
+	}
+	claims.Store(address, claim)
+	probe, err := net.Listen("tcp", address)
+	if err != nil {
+		return err
+	}
+	return probe.Close()
 }
 
 // Poll asks until ok holds. It gives up after limit, and when ctx ends, with

@@ -2,6 +2,7 @@ package harness
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
@@ -23,19 +24,20 @@ import (
 // Stop or Kill, Start goes on with the same data at the same address. Not safe
 // for concurrent use; the process it runs is, of course.
 type Node struct {
-	Binary string
-	ID     string
-	Dir    string          // chunks, metadata and log
-	API    string          // host:port
-	S3     string          // where it serves S3, host:port; "": nowhere
-	Peer   string          // where it listens for other nodes, host:port; "": nowhere
-	Join   []string        // peers whose cluster it joins; none: it founds one
-	Secret string          // file of the cluster's secret; "": none is given
-	Space  string          // the network namespace that it lives in; "": that of the test
-	Args   []string        // further flags of bucketdb server
-	Env    []string        // added to the environment
-	Config string          // a file that has all its settings, in place of the flags that the other fields give
-	Root   api.Credentials // set by RequireAuth
+	Binary  string
+	ID      string
+	Dir     string          // chunks, metadata and log
+	API     string          // host:port
+	S3      string          // where it serves S3, host:port; "": nowhere
+	Peer    string          // where it listens for other nodes, host:port; "": nowhere
+	Join    []string        // peers whose cluster it joins; none: it founds one
+	Secret  string          // file of the cluster's secret; "": none is given
+	Space   string          // the network namespace that it lives in; "": that of the test
+	Args    []string        // further flags of bucketdb server
+	Env     []string        // added to the environment
+	Config  string          // a file that has all its settings, in place of the flags that the other fields give
+	Root    api.Credentials // set by RequireAuth
+	RootCAs *x509.CertPool  // what its clients trust, if Config gives it TLS
 
 	proc *process
 }
@@ -50,7 +52,12 @@ func NewNode(binary, dir string, args ...string) (*Node, error) {
 }
 
 // URL is the endpoint.
-func (n *Node) URL() string { return "http://" + n.API }
+func (n *Node) URL() string {
+	if n.RootCAs != nil {
+		return "https://" + n.API
+	}
+	return "http://" + n.API
+}
 
 // Metadata is the node's metadata directory.
 func (n *Node) Metadata() string { return filepath.Join(n.Dir, "metadata") }

@@ -22,6 +22,9 @@ func (n *Node) asRoot(o api.ClientOptions) api.ClientOptions {
 	if o.Authorize == nil && n.Root.AccessKey != "" {
 		o.Authorize = n.Root.Authorize()
 	}
+	if o.RootCAs == nil {
+		o.RootCAs = n.RootCAs
+	}
 	return o
 }
 
