@@ -23,6 +23,7 @@ const (
 )
 
 func main() {
+	setHomeForMountHelper(os.Args[0])
 	ctx, stop := untilSignal(context.Background())
 	code := run(ctx, fromUmount(os.Args), streams{in: os.Stdin, out: os.Stdout, err: os.Stderr}, os.LookupEnv)
 	stop()

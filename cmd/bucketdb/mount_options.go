@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"os"
 	"os/user"
 	"path/filepath"
 	"slices"
@@ -21,6 +22,18 @@ import (
 // mountPrefix stands before a bucket in the mount table, and so in /etc/fstab: "mount -a" knows
 // by it what is mounted already. "bucketdb" alone is all buckets.
 const mountPrefix = "bucketdb"
+
+// setHomeForMountHelper sets HOME, if it is missing and this program runs as /sbin/mount.fuse.bucketdb.
+// systemd gives a mount no HOME, and mount.fuse3(8) sets one. So a line of /etc/fstab that relies on
+// root's ~/.config/bucketdb works through either helper.
+func setHomeForMountHelper(program string) {
+	if !strings.HasPrefix(filepath.Base(program), "mount.") || os.Getenv("HOME") != "" {
+		return
+	}
+	if me, err := user.Current(); err == nil {
+		_ = os.Setenv("HOME", me.HomeDir) // it fails only for an invalid name
+	}
+}
 
 // fromMount turns the command line of a mount helper into ours. "mount -t fuse.bucketdb SOURCE DIR -o OPTIONS",
 // a line of /etc/fstab and a mount unit of systemd reach this program as "bucketdb SOURCE DIR -o OPTIONS" (by

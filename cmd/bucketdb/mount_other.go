@@ -28,5 +28,6 @@ func linuxOnly(name string) *cobra.Command {
 
 // Only Linux runs this program as a mount helper.
 
+func setHomeForMountHelper(string)                       {}
 func fromMount(_ *cobra.Command, args []string) []string { return args }
 func fromUmount(argv []string) []string                  { return argv[1:] }
