@@ -2,6 +2,7 @@ package integration
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,7 +13,7 @@ import (
 
 // TestEcosystemRelease: two clones in different places make the same bytes, and what they make is whole.
 func TestEcosystemRelease(t *testing.T) {
-	need.Command(t, "git", "tar", "groff")
+	need.Command(t, "git", "tar", "groff", "dpkg-deb", "rpm")
 	root, err := harness.Root()
 	check(t, err)
 	if _, err := os.Stat(root + "/.git"); err != nil {
@@ -31,7 +32,7 @@ export GIT_AUTHOR_DATE=2026-01-02T03:04:05Z GIT_COMMITTER_DATE=2026-01-02T03:04:
 git init -q && git add -A && git commit -qm release
 scripts/release.sh`, root))
 	}
-	if sums[0] != sums[1] || strings.Count(sums[0], "\n") != need.Size(2, 10) {
+	if sums[0] != sums[1] || strings.Count(sums[0], "\n") != need.Size(4, 14) {
 		t.Fatalf("one build:\n%s\nthe other:\n%s", sums[0], sums[1])
 	}
 	said := sh(t, dir, `
@@ -39,13 +40,59 @@ scripts/release.sh`, root))
 grep -q 'pkg:golang/github.com/hashicorp/raft@' dist/*linux-amd64.cdx.json
 grep -q 'pkg:npm/uplot@' dist/*linux-amd64.cdx.json
 tar xzf "dist/bucketdb-$1-linux-amd64.tar.gz" && cd "bucketdb-$1-linux-amd64"
-ls LICENSE uPlot.LICENSE.txt README.md docs/quickstart.md completions/_bucketdb completions/bucketdb.fish completions/bucketdb.bash systemd/bucketdb.service >/dev/null
+ls LICENSE uPlot.LICENSE.txt README.md docs/quickstart.md completions/_bucketdb completions/bucketdb.fish completions/bucketdb.bash systemd/bucketdb{.service,@.service,.target} >/dev/null
 for page in man/*.1; do groff -man -Tutf8 -ww "$page" >/dev/null; done 2>&1 | head
 grep -q '"Jan 2026"' man/bucketdb-cp.1
 ./bucketdb version; git rev-parse HEAD`, formats.Release)
 	lines := strings.Split(strings.TrimSpace(said), "\n")
 	if len(lines) != 6 || lines[0] != "bucketdb "+formats.Release || lines[1] != "commit   "+lines[5]+" 2026-01-02T03:04:05Z" {
 		t.Errorf("the binary is of another commit, or the manual has mistakes:\n%s", said)
+	}
+	checkPackages(t, dir)
+}
+
+// checkPackages examines the packages of the release in dir. "make test-systemd" installs them.
+func checkPackages(t *testing.T, dir string) {
+	t.Helper()
+	deb, rpm := "dist/bucketdb_"+formats.Release+"-1_amd64.deb", "dist/bucketdb-"+formats.Release+"-1.x86_64.rpm"
+	common := []string{
+		"-rwxr-xr-x /usr/bin/bucketdb",
+		"lrwxrwxrwx /usr/sbin/mount.fuse.bucketdb /usr/bin/bucketdb",
+		"lrwxrwxrwx /usr/sbin/umount.fuse.bucketdb /usr/bin/bucketdb",
+		"-rw-r--r-- /usr/lib/systemd/system/bucketdb.service",
+		"-rw-r--r-- /usr/lib/systemd/system/bucketdb@.service",
+		"-rw-r--r-- /usr/lib/systemd/system/bucketdb.target",
+		"-rw-r--r-- /usr/share/man/man1/bucketdb-cp.1.gz",
+		"-rw-r--r-- /usr/share/bash-completion/completions/bucketdb",
+		"-rw-r--r-- /usr/share/fish/vendor_completions.d/bucketdb.fish",
+		"-rw-r--r-- /usr/share/doc/bucketdb/docs/upgrades.md",
+	}
+	for _, p := range []struct {
+		file, list string
+		own        []string
+	}{
+		{deb, `dpkg-deb --contents "$1" | awk '{ print $1, substr($6, 2), $8 }'`,
+			[]string{"-rw-r--r-- /usr/share/zsh/vendor-completions/_bucketdb", "-rw-r--r-- /usr/share/doc/bucketdb/copyright"}},
+		// nfpm gives a link in an .rpm no permissions, and Linux ignores those of links.
+		{rpm, `rpm --dbpath "$PWD/rpmdb" -qp --queryformat '[%{FILEMODES:perms} %{FILENAMES} %{FILELINKTOS}\n]' "$1" | sed 's/^l-*/lrwxrwxrwx/'`,
+			[]string{"-rw-r--r-- /usr/share/zsh/site-functions/_bucketdb", "-rw-r--r-- /usr/share/licenses/bucketdb/LICENSE"}},
+	} {
+		missing := slices.Concat(common, p.own)
+		for line := range strings.Lines(sh(t, dir, p.list, p.file)) {
+			line = strings.TrimSpace(line)
+			missing = slices.DeleteFunc(missing, func(want string) bool { return want == line })
+			if strings.Contains(line, " /var") || strings.Contains(line, " /etc/bucketdb") {
+				t.Errorf("%s owns what its removal must leave: %s", p.file, line)
+			}
+		}
+		if len(missing) > 0 {
+			t.Errorf("%s lacks %q", p.file, missing)
+		}
+	}
+	got := sh(t, dir, `dpkg-deb --extract "$1" deb && cmp deb/usr/bin/bucketdb bucketdb-*-linux-amd64/bucketdb
+grep -h ^ExecStart= deb/usr/lib/systemd/system/*.service | cut -d' ' -f1`, deb)
+	if got != strings.Repeat("ExecStart=/usr/bin/bucketdb\n", 2) {
+		t.Errorf("the packaged units run:\n%s", got)
 	}
 }
 

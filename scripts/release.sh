@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # make release: for each platform a tarball with the binary, its manual, completions and units, and a list of all that is in
-# the binary (CycloneDX); and SHA256SUMS. The same commit and the same version of Go make the same bytes, wherever they are.
+# the binary (CycloneDX); for Linux also a .deb and an .rpm; and SHA256SUMS.
+# The same commit and the same version of Go make the same bytes, wherever they are.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 out=${1:-dist}
@@ -8,7 +9,8 @@ out=${1:-dist}
 [ ! -e "$out" ] || { echo "make release: $out is there already: move it away" >&2; exit 1; }
 
 unset GO TAGS GOFLAGS GOOS GOARCH GOAMD64 GOARM64 GOEXPERIMENT
-export LC_ALL=C
+SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
+export LC_ALL=C SOURCE_DATE_EPOCH
 umask 022
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
@@ -41,7 +43,8 @@ for target in $targets; do
   cp -r "$tmp/man" "$tmp/completions" LICENSE server/dashboard/static/uPlot.LICENSE.txt "$tmp/$name/"
   git ls-files -z '*.md' 'docs/*' ':!*.go' | xargs -0 cp --parents -t "$tmp/$name" # the README, and what it links to
   [[ $target != linux-* ]] || cp -r cmd/bucketdb/internal/service/units "$tmp/$name/systemd"
-  tar -C "$tmp" --sort=name --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX --mtime="$(git log -1 --format=@%ct)" -c "$name" | gzip -n >"$out/$name.tar.gz"
+  tar -C "$tmp" --sort=name --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX --mtime="@$SOURCE_DATE_EPOCH" -c "$name" | gzip -n >"$out/$name.tar.gz"
+  [[ $target != linux-* ]] || scripts/packages/build.sh "$tmp/$name" "$out"
   scripts/go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std -noserial -notimestamp -version "v$version" -output "$tmp/sbom" "$binary" 2>"$tmp/log" ||
     { cat "$tmp/log" >&2; exit 1; }
   awk -v more="$uplot" '{ print } /^  "components": \[$/ { print "    " more ","; found = 1 } END { exit !found }' "$tmp/sbom" >"$out/$name.cdx.json"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# scripts/setup.sh [ecosystem|kernels]: installs the programs that `make test` drives, or also those
-# of `make test-ecosystem` or `make test-kernels`, where they are missing. Quiet unless it fails.
+# scripts/setup.sh [ecosystem|kernels|systemd]: installs the programs that `make test` drives, or also
+# those of the target `make test-NAME`, where they are missing. Quiet unless it fails.
 set -euo pipefail
 
 missing=()
@@ -28,6 +28,12 @@ if [ "${1:-}" = kernels ]; then
   need xz xz-utils
   [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || missing+=(debian-archive-keyring)
 fi
+if [ "${1:-}" = systemd ]; then
+  need systemd-nspawn systemd-container
+  need /usr/sbin/debootstrap debootstrap
+  need /sbin/mkfs.ext4 e2fsprogs
+  [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || missing+=(debian-archive-keyring)
+fi
 if [ "${1:-}" = ecosystem ]; then
   need aws awscli # these are clients of S3
   need s3cmd s3cmd
@@ -37,6 +43,7 @@ if [ "${1:-}" = ecosystem ]; then
   need node nodejs # S3 through the AWS SDK for JavaScript, and npm brings axe-core and oidc-provider
   need npm npm
   need chromium chromium # the dashboard is tested in it
+  need rpm rpm # reads the .rpm of a release
   need groff groff-base # reads the manual
   need systemd-analyze systemd # looks at the units
   [ -e /usr/share/bash-completion/bash_completion ] || missing+=(bash-completion)

@@ -83,6 +83,7 @@ compile() {
     "$go" list -C integration/zitadel -export . >/dev/null || true
     "$go" run -modfile=scripts/tools/go.mod -exec=true github.com/kubernetes-csi/csi-test/v5/cmd/csi-sanity || true
     "$go" run "$(grep -o 'github.com/CycloneDX/[^ ]*' scripts/release.sh)" version >/dev/null || true
+    "$go" run "$(grep -o 'github.com/goreleaser/[^ ]*' scripts/packages/build.sh)" --version >/dev/null || true
     ;;
   quick | all | race)
     "$go" run ./integration/internal/prepare "${test_flags[@]}"
