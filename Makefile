@@ -8,7 +8,7 @@ COVER   ?= ./replication/...,./fs/internal/...
 SOAK   = AWS_EC2_METADATA_DISABLED=true scripts/go run ./integration/internal/soak -budget $(BUDGET) $(if $(SEED),-seed $(SEED))
 KERNELS = scripts/go run ./integration/internal/kernels $(if $(filter 1,$(KVM)),-kvm)
 
-.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem test-kernels test-kernels-smoke test-kubernetes slowest failures full full-releases full-nemesis full-rest full-exercise search build-search search-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
+.PHONY: run go build test test-all test-race test-race-selection test-stressed test-ecosystem test-kernels test-kernels-smoke test-kubernetes test-systemd slowest failures full full-releases full-nemesis full-rest full-exercise search build-search search-planted cross check check-format check-vet check-static check-gates bench bench-full docker release setup setup-ecosystem try-setup clean
 
 ## run: build, start a node on ./data, mount it at ./mnt, until Ctrl-C
 run: build
@@ -74,6 +74,11 @@ test-kernels-smoke: go
 test-kubernetes: go setup
 	@integration/kubernetes/run.sh
 
+## test-systemd: a release's packages, its units and setup under a real systemd in a container, as root; RUN selects scenarios
+test-systemd: go
+	@scripts/setup.sh systemd
+	@BUCKETDB_REQUIRE_ALL=1 BUCKETDB_DIST=$(abspath $(DIST)) TAGS=systemd scripts/go test -vet=off -count=1 -v -timeout=60m -run='TestRelease/$(value RUN)' ./integration/systemd
+
 ## slowest: the slowest tests of the last run of each tier, by the clock and by CPU time
 slowest:
 	@echo "The ten slowest tests:"
@@ -116,10 +121,10 @@ check-format:
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go' 2>/dev/null || find . -name '*.go')); \
 	  if [ -n "$$unformatted" ]; then echo "run gofmt -w on:" $$unformatted; exit 1; fi
 check-vet:
-	@TAGS=guest,kubernetes,full scripts/go vet ./...
+	@TAGS=guest,kubernetes,systemd,full scripts/go vet ./...
 # These two use the packages that vet has compiled.
 check-static: check-vet
-	@TAGS=guest,kubernetes,full scripts/go run honnef.co/go/tools/cmd/staticcheck ./...
+	@TAGS=guest,kubernetes,systemd,full scripts/go run honnef.co/go/tools/cmd/staticcheck ./...
 check-gates: check-vet
 	@scripts/go test -vet=off -count=1 ./integration/layers ./integration/internal/apigate
 
@@ -135,7 +140,7 @@ bench-full: go setup
 docker: build
 	@docker build -t bucketdb -t "$$(bin/bucketdb --version | tr ' ' :)" .
 
-## release: dist/ with tarballs for Linux, macOS and Windows, what is in them (SBOM), and SHA256SUMS; the same bytes for everybody
+## release: dist/ with tarballs for Linux, macOS and Windows, .deb and .rpm packages, what is in them (SBOM), and SHA256SUMS; the same bytes for everybody
 release:
 	@scripts/release.sh
 

@@ -290,6 +290,7 @@ var floors = map[string]int{
 	"integration/internal/sourcevet": 0,
 
 	"integration/kubernetes":         110,
+	"integration/systemd":            110,
 	"integration/browser":            120,
 	"integration/kubernetes/standin": 0,
 	"integration/kubernetes/writer":  0,
