@@ -2601,7 +2601,7 @@ components:
         cluster: {type: string, description: its ID}
         user: {type: string}
         nodes: {type: array, items: {type: string}, description: the HOST:PORT of each node for clients}
-        s3: {type: string, description: where the responding node serves S3}
+        s3: {type: string, description: the HOST:PORT on which the responding node listens for S3}
         peers: {type: array, items: {type: string}, description: "for a node: the HOST:PORT of each node for other nodes"}
         secrets:
           type: object

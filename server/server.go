@@ -79,7 +79,7 @@ type Options struct {
 	// NodeSecrets returns what a machine that joins with a token gets from this node. If it is nil, the
 	// node neither creates nor accepts such tokens.
 	NodeSecrets func() (api.NodeSecrets, error)
-	// S3Address is where this node serves S3, as HOST:PORT, for clients that connect with a token.
+	// S3Address is the HOST:PORT on which this node listens for S3, for clients that connect with a token.
 	S3Address string
 	// AllowAnonymous serves addresses off loopback, and requests that a proxy forwards, without
 	// credentials.

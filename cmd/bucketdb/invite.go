@@ -69,6 +69,9 @@ func (a *app) newInvitationCommand(c *cobra.Command, args int, defaultLife time.
 		if strings.HasPrefix(t.Endpoints[0], "http://") {
 			fmt.Fprintln(a.io.err, "warning: the cluster has no TLS, so anyone on the network path can read the token and the key")
 		}
+		if t.IsLocal() {
+			fmt.Fprintln(a.io.err, "warning: the token names no address that another machine can reach; give one with --endpoint")
+		}
 		fmt.Fprintf(a.io.err, "Run this on the other machine before %s. It is secret, and works for one machine.\n",
 			time.Now().Add(time.Duration(life)).Format("2006-01-02 15:04 MST"))
 		_, err = fmt.Fprintln(a.io.out, t.Command())

@@ -69,7 +69,7 @@ type Admission struct {
 	Cluster string   `json:"cluster"`        // its ID
 	User    string   `json:"user,omitempty"` // of a client
 	Nodes   []string `json:"nodes"`          // host:port, for clients
-	S3      string   `json:"s3,omitempty"`   // host:port, of the responding node
+	S3      string   `json:"s3,omitempty"`   // host:port, on which the responding node listens
 
 	// These are for a node.
 	Peers   []string    `json:"peers,omitempty"` // host:port, for other nodes

@@ -2,7 +2,6 @@ package invitations
 
 import (
 	"context"
-	"net"
 	"net/http"
 
 	"github.com/gin-gonic/gin"
@@ -95,7 +94,7 @@ func (s *Service) admission(ctx context.Context, inv *control.Invitation, in api
 	if err != nil {
 		return out, err
 	}
-	out = api.Admission{Cluster: s.Node.ClusterID(), User: inv.User, Nodes: []string{}, S3: s.s3Address(state)}
+	out = api.Admission{Cluster: s.Node.ClusterID(), User: inv.User, Nodes: []string{}, S3: s.S3Address}
 	var peers []string
 	for _, n := range state.Nodes {
 		if n.Life != control.NodeRemoved && n.API != "" {
@@ -136,16 +135,4 @@ func checkUnique(state *control.State, in api.Acceptance) error {
 		}
 	}
 	return nil
-}
-
-// s3Address returns where clients reach this node's S3 API, or "". If that listens on all addresses,
-// they reach it at the host of its REST API.
-func (s *Service) s3Address(state *control.State) string {
-	host, port, err := net.SplitHostPort(s.S3Address)
-	self := state.Node(control.NodeID(s.Node.NodeID()))
-	if err != nil || self == nil || host != "" && !net.ParseIP(host).IsUnspecified() {
-		return s.S3Address
-	}
-	host, _, _ = net.SplitHostPort(self.API) // the node has registered a valid one
-	return net.JoinHostPort(host, port)
 }

@@ -84,8 +84,7 @@ func Connect(ctx context.Context, c Client) error {
 	}
 	c.reportCommands(admission.User, endpoints, caFile)
 	if admission.S3 != "" {
-		scheme, _, _ := strings.Cut(endpoints[0], "://")
-		c.reportS3(scheme+"://"+admission.S3, key, caFile)
+		c.reportS3(c.Token.URLOf(admission.S3), key, caFile)
 	}
 	return nil
 }
@@ -138,12 +137,12 @@ func (c Client) reportCommands(user string, endpoints []string, caFile string) {
 		say(c.Out, "To list your buckets:", commands...)
 		return
 	}
-	dir := mountPoint
-	if os.Geteuid() != 0 {
-		dir = "~/bucketdb"
+	dir, flags := mountPoint, " --background"
+	if uid := os.Geteuid(); uid != 0 { // a new bucket's top directory is root's
+		dir, flags = "~/bucketdb", fmt.Sprintf("%s --uid %d --gid %d", flags, uid, os.Getegid())
 	}
 	say(c.Out, "To list your buckets, and to mount them, which needs FUSE (the package fuse3):",
-		append(commands, "mkdir -p "+dir, "bucketdb mount "+dir+" --background")...)
+		append(commands, "mkdir -p "+dir, "bucketdb mount "+dir+flags)...)
 	if strings.Contains(c.Dir, ",") {
 		say(c.Out, "A line in /etc/fstab cannot name these files, because their path has a comma.")
 		return

@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -71,9 +72,33 @@ func Endpoints(known, nodes []string) []string {
 	return urls
 }
 
-// isLocalAlias reports whether a URL is on loopback, at the port of a node.
+// isLocalAlias reports whether a URL is on loopback, at the port of a node that knows its own address.
 func isLocalAlias(u *url.URL, node string) bool {
-	return slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, u.Hostname()) && strings.HasSuffix(node, ":"+u.Port())
+	host, port, _ := net.SplitHostPort(node) // an invalid one has no port
+	return isLoopback(u.Hostname()) && port == u.Port() && host != "" && !net.ParseIP(host).IsUnspecified()
+}
+
+func isLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+
+// IsLocal reports whether all of the token's endpoints are on loopback.
+func (t Token) IsLocal() bool {
+	return !slices.ContainsFunc(t.Endpoints, func(endpoint string) bool {
+		u, err := url.Parse(endpoint)
+		return err != nil || !isLoopback(u.Hostname())
+	})
+}
+
+// URLOf returns the URL of a node's listener, in the scheme of the token. A listener on all addresses is
+// reached at the host of the token's first endpoint.
+func (t Token) URLOf(address string) string {
+	u, err := url.Parse(t.Endpoints[0])
+	if err != nil {
+		return address
+	}
+	if host, port, err := net.SplitHostPort(address); err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
+		address = net.JoinHostPort(u.Hostname(), port)
+	}
+	return u.Scheme + "://" + address
 }
 
 // Cluster is the cluster of a token, verified by its pin.

@@ -75,6 +75,18 @@ func TestEndpointsNameAllNodesUnlessTheyAreAProxys(t *testing.T) {
 	}
 }
 
+func TestListenerOnAllAddressesIsReachedAtTheEndpointsHost(t *testing.T) {
+	for address, want := range map[string]string{"[::]:9000": "https://10.0.0.1:9000", "10.0.0.7:9000": "https://10.0.0.7:9000"} {
+		if got := sample(Connect).URLOf(address); got != want {
+			t.Errorf("%s: got %s, want %s", address, got, want)
+		}
+	}
+	local := Token{Endpoints: Endpoints([]string{"127.0.0.1:9080"}, []string{"[::]:9080"})}
+	if !local.IsLocal() || sample(Connect).IsLocal() {
+		t.Errorf("only %q is local", local.Endpoints)
+	}
+}
+
 // Another server at the token's address can show its own authority, or the public one of the cluster.
 func TestSecretGoesOnlyToTheClusterThatIsPinned(t *testing.T) {
 	var shown atomic.Pointer[string]
