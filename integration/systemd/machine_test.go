@@ -21,9 +21,8 @@ import (
 )
 
 const (
-	suite = "trixie"
-	// extraPackages leaves out fuse3, so the package's own helpers must do the mounting.
-	extraPackages = "systemd,systemd-sysv,dbus,procps,needrestart,rpm"
+	suite         = "trixie"
+	extraPackages = "systemd,systemd-sysv,dbus,fuse3,procps,needrestart,rpm"
 	// timeout bounds each script and each boot.
 	timeout = 3 * time.Minute
 )

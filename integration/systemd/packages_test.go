@@ -37,6 +37,7 @@ bucketdb cat photos/log`, "nothing was restarted", "before\nafter\n")
 }
 
 func debFromInstallToPurge(m *machine) {
+	m.run(`dpkg --purge fuse3`) // the package's own helpers must suffice
 	m.run(`dpkg -i /dist/first.deb
 fails pgrep bucketdb; fails systemctl is-enabled bucketdb
 test -z "$(systemd-analyze verify bucketdb.service bucketdb@1.service 2>&1)"`, "nothing was started")

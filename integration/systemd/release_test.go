@@ -29,6 +29,8 @@ mv bucketdb-*-linux-$arch unpacked`
 		{"DebFromInstallToPurge", debFromInstallToPurge},
 		{"DebOverManualInstallation", debOverManualInstallation},
 		{"RPMFromInstallToErase", rpmFromInstallToErase},
+		{"SetupOfThreeNodesSurvivesADeadDisk", setupOfThreeNodesSurvivesADeadDisk},
+		{"SetupFromTheBareProgram", setupFromTheBareProgram},
 	} {
 		t.Run(scenario.name, func(t *testing.T) { scenario.test(boot(t, dist)) })
 	}
