@@ -37,6 +37,11 @@ func (n *Node) Buckets(ctx context.Context) ([]Bucket, error) {
 	return n.paths.Buckets(ctx)
 }
 
+// EachBucket calls visit for all buckets, by name. Unlike those of Buckets, they have their Xattrs.
+func (n *Node) EachBucket(ctx context.Context, visit func(Bucket)) error {
+	return n.paths.EachBucket(ctx, visit)
+}
+
 // BucketHoldings returns a bucket's usage with its unfinished uploads and nameless files.
 func (n *Node) BucketHoldings(ctx context.Context, b Bucket) (BucketHoldings, error) {
 	return n.quota.BucketHoldings(ctx, b)

@@ -66,7 +66,7 @@ func TestEveryRouteAsks(t *testing.T) {
 				t.Errorf("%s %s without credentials: %d %s", r.Method, target, a.status, a.body)
 			}
 			a = f.ask(r.Method, target, "", as(eve))
-			if r.Path == "/buckets" || r.Path == "/usage" || r.Method+r.Path == "GET/limits" { // it shows and makes one's own
+			if r.Path == "/buckets" || r.Path == "/usage" || r.Method+r.Path == "GET/limits" || r.Path == "/keys" || r.Path == "/permissions" { // it shows and makes one's own
 				if r.Method == "GET" && (a.status != 200 || strings.Contains(a.body, "assets")) {
 					t.Errorf("the buckets of somebody without any: %d %s", a.status, a.body)
 				}

@@ -2076,13 +2076,109 @@ paths:
       responses:
         "204": {description: The rule is set}
         default: {$ref: "#/components/responses/Problem"}
+  /keys:
+    get:
+      tags: [users]
+      operationId: listOwnKeys
+      summary: The caller's access keys, and whether it may rotate them
+      description: Any user may call it. Temporary credentials get no keys.
+      responses:
+        "200":
+          description: The keys
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [keys, may_rotate]
+                additionalProperties: false
+                properties:
+                  keys:
+                    type: array
+                    items:
+                      type: object
+                      required: [access_key, created]
+                      additionalProperties: false
+                      properties:
+                        access_key: {type: string}
+                        created: {type: string, format: date-time}
+                  current: {type: string, description: the access key with which the request was made}
+                  may_rotate: {type: boolean}
+                  refusal: {type: string, description: why the caller may not}
+        default: {$ref: "#/components/responses/Problem"}
+  /keys/{key}/rotation:
+    parameters: [{name: key, in: path, required: true, schema: {type: string}, description: one of the caller's access keys}]
+    post:
+      tags: [users]
+      operationId: rotateOwnKey
+      summary: Replace one of the caller's access keys with a client-generated one
+      description: >-
+        It needs the limit `rotate_keys`, or an administrator other than root. Temporary credentials are refused. The old key's tokens,
+        links, logins and temporary credentials end with it. Store the new key before you send it, because a lost response leaves the old
+        one revoked. A node accepts 64 rotations of a user at once, and then one every ten minutes.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [access_key, secret_key, current_secret]
+              additionalProperties: false
+              properties:
+                access_key: {type: string, description: "BD and 18 random characters of A-Z 2-7"}
+                secret_key: {type: string, description: "40 random characters of A-Z 2-7"}
+                current_secret: {type: string, description: the secret of the key with which the request is made}
+      responses:
+        "204": {description: The new key works on every node}
+        default: {$ref: "#/components/responses/Problem"}
+  /permissions:
+    get:
+      tags: [users]
+      operationId: listPermissions
+      summary: What the caller may do
+      description: >-
+        Any user may call it. It predicts the decisions of roles, policies, limits and mirrors, and omits each action that must fail. An
+        action that it lists can still fail, as for a quota or a lock. Without `bucket`, it covers all buckets that the caller may read. A
+        bucket that is named is omitted if it does not exist, or if the caller may do nothing in it.
+      parameters:
+        - {name: bucket, in: query, schema: {type: string}, description: report only this bucket}
+        - {name: key, in: query, schema: {type: string}, description: "the object that the actions on objects are about; one that is empty or ends in a slash stands for any key below it"}
+      responses:
+        "200":
+          description: The actions
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [actions, buckets]
+                additionalProperties: false
+                properties:
+                  actions: {type: array, items: {type: string}, description: "`create-bucket`, and `create-key` for other users"}
+                  buckets:
+                    type: array
+                    items:
+                      type: object
+                      required: [name, actions]
+                      additionalProperties: false
+                      properties:
+                        name: {$ref: "#/components/schemas/Name"}
+                        actions:
+                          type: array
+                          items: {type: string}
+                          description: >-
+                            On objects: `download`, `read` (attributes, copies and links), `write`, `delete`, `move`, `move-folder` (only with
+                            `bucket`), `tag`, `list-versions`, `read-versions` and `delete-versions`. On the bucket: `list-snapshots`,
+                            `manage-snapshots`, `restore-snapshots`, `delete-bucket`, `set-policy`, `publish`, and `set-` with each field of a
+                            change of the bucket (`set-encryption` only with `bucket` and without `key`).
+                        read_only: {type: boolean, description: it is the read-only side of a mirror}
+                        public: {type: boolean, description: "its policy or ACL opens something to everyone; reported to callers who may read the policy"}
+        default: {$ref: "#/components/responses/Problem"}
   /limits:
     get:
       tags: [users]
       operationId: listLimits
       summary: The caller's limits, and for an administrator all stored limits
       description: >-
-        Any user may call it. Among the effective limits, one that is absent bounds nothing.
+        Any user may call it. Among the effective limits, one that is absent bounds nothing, except that an absent `rotate_keys` is false.
       responses:
         "200":
           description: The limits

@@ -25,6 +25,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/internal/mirrors"
 	"github.com/skshohagmiah/bucketdb/server/internal/monitor"
 	"github.com/skshohagmiah/bucketdb/server/internal/objects"
+	"github.com/skshohagmiah/bucketdb/server/internal/permissions"
 	"github.com/skshohagmiah/bucketdb/server/internal/records"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/server/internal/scope"
@@ -43,6 +44,7 @@ type families struct {
 	buckets     buckets.Service
 	snapshots   snapshots.Service
 	history     history.Service
+	permissions permissions.Service
 	mirrors     mirrors.Service
 	files       files.Service
 	dirs        dirs.Service
@@ -69,6 +71,7 @@ func (s *Server) Attach(node *replication.Node) {
 	f.buckets = buckets.Service{Node: node, IO: s.io, Guard: s.guard, Forget: s.authority.Forget,
 		Lifecycle: buckets.LifecycleCodec(s.opts.Lifecycle), Log: s.log}
 	f.snapshots = snapshots.Service{Node: node, IO: s.io, Guard: s.guard, Closing: s.closing, Log: s.log}
+	f.permissions = permissions.Service{Node: node, IO: s.io, Guard: s.guard, HasLifecycle: s.opts.Lifecycle.Write != nil}
 	f.history = history.Service{Node: node, IO: s.io, Guard: s.guard, Keys: keys}
 	f.mirrors = mirrors.Service{Node: node, IO: s.io, Guard: s.guard, Closing: s.closing, Log: s.log}
 	f.files = files.Service{Node: node, IO: s.io, Guard: s.guard, Scope: s.scope, Records: builder}
@@ -100,7 +103,7 @@ func (s *Server) routes() {
 	f := &s.families
 	for _, register := range []func(rest.Router){f.objects.Register, f.buckets.Register, f.snapshots.Register, f.history.Register, f.files.Register, f.dirs.Register,
 		f.mirrors.Register, f.locks.Register, f.delegations.Register, f.events.Register, f.cluster.Register, f.users.Register, f.invitations.Register,
-		f.usage.Register, f.login.Register} {
+		f.permissions.Register, f.usage.Register, f.login.Register} {
 		register(s.handle)
 	}
 	s.handle("GET", "/fs/reads", rest.Urgent, rest.Member, s.compact.Upgrade) // a renewal may be waiting for it

@@ -23,8 +23,8 @@ import (
 func (a *app) userCommands() []*cobra.Command {
 	users := &cobra.Command{Use: "user", Short: "Add, remove, list and limit users"}
 	users.AddCommand(a.userAddCommand(), a.userRmCommand(), a.userEnableCommand(), a.userListCommand(), a.userRevokeCommand(), a.userLimitCommand(), a.userLimitsCommand())
-	keys := &cobra.Command{Use: "key", Short: "Add, remove and rotate access keys"}
-	keys.AddCommand(a.keyAddCommand(), a.keyRmCommand(), a.keyRotateCommand())
+	keys := &cobra.Command{Use: "key", Short: "List, add, remove and rotate access keys"}
+	keys.AddCommand(a.keyListCommand(), a.keyAddCommand(), a.keyRmCommand(), a.keyRotateCommand())
 	return []*cobra.Command{users, keys, a.grantCommand(), a.tokenCommand(), a.providerCommand(), a.loginCommand(), a.logoutCommand()}
 }
 
@@ -163,21 +163,6 @@ func (a *app) keyRmCommand() *cobra.Command {
 				return err
 			}
 			return client.RemoveKey(ctx, user, args[0])
-		})
-}
-
-func (a *app) keyRotateCommand() *cobra.Command {
-	return a.clientCommand(&cobra.Command{Use: "rotate ACCESS-KEY", Short: "Replace an access key with a new one, and print it"}, 1,
-		func(ctx context.Context, client *api.Client, args []string) error {
-			user, err := userOfKey(ctx, client, args[0])
-			if err != nil {
-				return err
-			}
-			made, err := client.AddKey(ctx, user, args[0])
-			if err != nil { // the answer may be lost, and the old key gone: even a refusal may be that of a second attempt
-				return cli.Advise(err, "If %s no longer works, it was replaced despite the error, by access key %s with secret key %s", args[0], made.AccessKey, made.SecretKey)
-			}
-			return a.printCredentials(made)
 		})
 }
 

@@ -231,6 +231,7 @@ var floors = map[string]int{
 	"server/internal/login":       85,
 	"server/internal/mirrors":     85,
 	"server/internal/objects":     85,
+	"server/internal/permissions": 85,
 	"server/internal/snapshots":   85,
 	"server/internal/usage":       85,
 	"server/internal/users":       85,

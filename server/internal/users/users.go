@@ -49,6 +49,8 @@ type Service struct {
 	SignIn *signin.Service
 	// CheckBucket returns why a bucket would refuse a change.
 	CheckBucket func(ctx context.Context, bucket string, in api.BucketChange) error
+
+	rotations rotationRates
 }
 
 // Register declares the routes.
@@ -60,6 +62,8 @@ func (s *Service) Register(handle rest.Router) {
 	handle("POST", "/users/:user/keys", rest.Counted, rest.Own, rest.With(userParam, s.addKey))
 	handle("DELETE", "/users/:user/keys/:key", rest.Counted, rest.Own, rest.With(userParam, s.removeKey))
 	handle("PUT", "/users/:user/grants", rest.Counted, rest.Own, rest.With(userParam, s.grant))
+	handle("GET", "/keys", rest.Counted, rest.AnyUser, s.listOwnKeys)
+	handle("POST", "/keys/:key/rotation", rest.Counted, rest.AnyUser, s.rotateOwnKey)
 	handle("GET", "/limits", rest.Counted, rest.AnyUser, s.listLimits)
 	handle("PATCH", "/limits", rest.Counted, rest.Own, s.setLimits)
 	handle("POST", "/cluster/configuration/removals", rest.Counted, rest.Own, s.rememberRemovals)

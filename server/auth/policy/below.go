@@ -1,0 +1,82 @@
+package policy
+
+import (
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// The functions in this file tell whether a request must fail for every key that begins with r.Key,
+// or in every bucket. They decide nothing: they only let a client hide what cannot succeed, so they
+// err towards "it may succeed".
+
+// DeniesAllBelow reports whether a bucket's policy denies the request for every key that begins with r.Key.
+func (p *Policy) DeniesAllBelow(r *Request) bool {
+	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool { return !s.allow && s.fitsAll(r, "/"+r.Key) })
+}
+
+// MayAllowBelow reports whether the session policies may allow the request for some key that begins with r.Key.
+func (l Limits) MayAllowBelow(r *Request) bool { return l.mayAllow(r, r.Bucket+"/"+r.Key) }
+
+// MayAllowInSomeBucket reports whether the session policies may allow the request for some name of a bucket.
+func (l Limits) MayAllowInSomeBucket(r *Request) bool {
+	onBuckets := func(s statement) bool { // a pattern with a slash fits only objects
+		return s.allow && s.concerns(r) && (s.resources.except || slices.ContainsFunc(s.resources.any, func(p string) bool { return !strings.Contains(p, "/") }))
+	}
+	return l.mayAllow(r, "") && !slices.ContainsFunc(l, func(p *Policy) bool { return !slices.ContainsFunc(p.statements, onBuckets) })
+}
+
+// mayAllow is about the resources that begin with prefix.
+func (l Limits) mayAllow(r *Request, prefix string) bool {
+	for _, p := range l {
+		allows := func(s statement) bool { return s.allow && s.fitsSome(r, prefix) }
+		denies := func(s statement) bool { return !s.allow && s.fitsAll(r, prefix) }
+		if !slices.ContainsFunc(p.statements, allows) || slices.ContainsFunc(p.statements, denies) {
+			return false
+		}
+	}
+	return true
+}
+
+// fitsAll reports whether a statement certainly applies to every resource that begins with prefix.
+func (s *statement) fitsAll(r *Request, prefix string) bool {
+	all, _ := s.resources.reach(r, prefix)
+	return all && s.concerns(r) &&
+		!slices.ContainsFunc(s.conditions, func(c condition) bool { return !c.isAboutCaller() || !c.holds(r, s.allow) })
+}
+
+// fitsSome reports whether a statement may apply to a resource that begins with prefix.
+func (s *statement) fitsSome(r *Request, prefix string) bool {
+	_, some := s.resources.reach(r, prefix)
+	return some && s.concerns(r) &&
+		!slices.ContainsFunc(s.conditions, func(c condition) bool { return c.isAboutCaller() && !c.holds(r, s.allow) })
+}
+
+// concerns reports whether a statement names the request's user and action.
+func (s *statement) concerns(r *Request) bool {
+	return (s.everyone || slices.Contains(s.users, r.User)) && s.actions.fit(r, strings.ToLower(r.Action))
+}
+
+// reach reports whether the patterns certainly fit all texts that begin with prefix, and whether they may fit some.
+func (p patterns) reach(r *Request, prefix string) (all, some bool) {
+	for _, written := range p.any {
+		pattern, ok := r.expand(written, true)
+		if !ok {
+			continue
+		}
+		// A pattern that ends in * also matches whatever follows a match.
+		all = all || strings.HasSuffix(written, "*") && like(pattern, prefix)
+		literal, exact := pattern, true
+		if i := strings.IndexFunc(pattern, isSpecial); i >= 0 {
+			literal, exact = pattern[:i], false
+		}
+		some = some || strings.HasPrefix(literal, prefix) || !exact && strings.HasPrefix(prefix, literal)
+	}
+	if p.except {
+		return !some, !all
+	}
+	return all, some
+}
+
+// isSpecial reports whether a character of a pattern is a wildcard or quoteByte, which is not UTF-8.
+func isSpecial(c rune) bool { return c == '*' || c == '?' || c == utf8.RuneError }
