@@ -60,7 +60,7 @@ func TestEcosystemAccessible(t *testing.T) {
 	look[bool](p, source+"\n;true")
 	for _, scheme := range []string{"light", "dark"} {
 		p.do(prefer(scheme))
-		for view, there := range map[string]string{"files": ".buckets a", "files/photos/": ".row a", "cluster": ".map .cell", "usage": ".usage .plot", "mounts": ".mounts table", "admin": "table"} {
+		for view, there := range map[string]string{"files": ".buckets a", "files/photos/": ".row a", "cluster": ".map .cell", "usage": ".usage .plot", "mounts": ".mounts table", "admin": "table", "account": ".account table"} {
 			p.do(show(view), chromedp.WaitVisible(chromedp.CSS(there)))
 			check(view + ", " + scheme)
 		}
@@ -72,15 +72,15 @@ func TestEcosystemAccessible(t *testing.T) {
 		check("events, " + scheme)
 		p.do(show("files/photos/"), press("note.txt"), chromedp.WaitVisible(chromedp.CSS("pre")))
 		check("preview, " + scheme)
-		p.do(press("Close"), press("Actions for note.txt"))
+		p.do(press("Close"), press("Actions for note.txt"), says("dialog.menu", "Download"))
 		check("menu, " + scheme)
 		p.do(press("Type, metadata, tags…"), chromedp.WaitVisible(chromedp.CSS("#field-meta")))
 		check("dialog, " + scheme)
 		p.do(press("Cancel"), show("admin"), press("Actions for photos"), press("Lifecycle…"), press("Add a rule"))
 		check("rules, " + scheme)
-		// A node without keys refuses to encrypt, and the dialog tells what it takes.
-		p.do(press("Cancel"), press("Actions for photos"), press("Encryption…"), choose("encryption", "on"), press("Save"),
-			until(`document.querySelector("dialog .problem").innerText.includes("--encryption-key-file")`))
+		// The node refuses a limit of no requests, and the dialog tells what it takes.
+		p.do(press("Cancel"), press("Edit the limits of everyone (the default)"), write("field-requests_per_second", "0"), press("Save"),
+			says("dialog .problem", "give at least 1"))
 		check("refusal, " + scheme)
 		p.do(press("Cancel"))
 	}

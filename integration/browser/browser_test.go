@@ -51,6 +51,8 @@ type page struct {
 	client *api.Client
 	marker chan struct{} // receives a value for each consoleMarker
 
+	moreDisks []string // of the node, besides its one
+
 	mu       sync.Mutex // guards problems
 	problems []string
 }
@@ -104,7 +106,7 @@ func (p *page) said() []string {
 // serve starts the node and its server. prepare may create the store first.
 func (p *page) serve(keys string, prepare ...func(replication.Config)) {
 	t := p.t
-	config := replication.Config{MetadataPath: t.TempDir(), StoragePaths: []string{t.TempDir()}, Partitions: 4, BufferMemory: 64 << 20, EncryptionKeyFile: keys,
+	config := replication.Config{MetadataPath: t.TempDir(), StoragePaths: append(p.moreDisks, t.TempDir()), Partitions: 4, BufferMemory: 64 << 20, EncryptionKeyFile: keys,
 		LeasePeriod: time.Hour} // no test renews a client lease
 	for _, f := range prepare {
 		f(config)
@@ -629,7 +631,7 @@ func (p *page) looks() {
 	}
 	for _, width := range []int64{320, 768, 1280} {
 		p.do(chromedp.EmulateViewport(width, 700))
-		for view, there := range map[string]string{"files": ".buckets a", "files/photos/": ".row a", "cluster": ".map .cell", "usage": ".usage .plot", "mounts": ".mounts table", "events": ".bar button", "admin": "table"} {
+		for view, there := range map[string]string{"files": ".buckets a", "files/photos/": ".row a", "cluster": ".map .cell", "usage": ".usage .plot", "mounts": ".mounts table", "events": ".bar button", "admin": "table", "account": ".account table"} {
 			p.do(show(view), chromedp.WaitVisible(chromedp.CSS(there)))
 			p.fits(fmt.Sprintf("%s at %d pixels", view, width))
 			p.picture(fmt.Sprintf("%s-%d", strings.ReplaceAll(view, "/", "-"), width))

@@ -100,6 +100,12 @@ func TestEcosystemClusterInABrowser(t *testing.T) {
 
 	p.do(press("Actions for n4"), press("Drain…"), press("Drain"), card("n4", "can be removed"), press("Actions for n4"), press("Remove…"), press("Remove"),
 		until(`[...document.querySelectorAll(".card h3")].map((n) => n.innerText).join() === "n1,n2,n3"`), until(well))
+	p.do(says(".facts", "an unknown number of zone failures"))
+	for _, id := range []string{"n1", "n2", "n3"} {
+		p.must(p.client.ChangeNode(ctx, id, api.NodeChange{Zone: new("rack-" + id)}))
+	}
+	p.do(says(".facts", "1 zone failure for reading"), says(".cluster", "Zone failures are limited by"), until(well))
+	p.picture("zones")
 	starting := func(s string) bool { return strings.Contains(s, "status of 503") }
 	if said := slices.DeleteFunc(p.said(), starting); len(said) > 0 {
 		t.Errorf("the browser's console says: %q", said)
@@ -114,4 +120,19 @@ func TestEcosystemClusterInABrowser(t *testing.T) {
 	if hashOf(t, r) != sum {
 		t.Error("it reads as something else after the drain")
 	}
+}
+
+func TestEcosystemDashboardWarnsOfALoneNodesDisks(t *testing.T) {
+	need.Command(t, "chromium")
+	p := &page{t: t, moreDisks: []string{t.TempDir()}}
+	p.serve("")
+	p.browse()
+	status, err := p.client.Cluster(t.Context())
+	if err != nil || status.DiskWarning == "" {
+		t.Fatalf("the node reports no risk: %v", err)
+	}
+	p.become(p.root)
+	p.do(show("cluster"), says(".risk", status.DiskWarning[1:]))
+	p.picture("disks")
+	p.quiet()
 }

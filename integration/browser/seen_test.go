@@ -19,7 +19,7 @@ func (p *page) asked() []string {
 // onlyWhatIsSeen: of a large bucket one page is fetched until somebody scrolls, and what a view looked at again and again ends with it.
 func (p *page) onlyWhatIsSeen() {
 	const forget = `(performance.clearResourceTimings(), true)`
-	loaded := until(`document.querySelectorAll(".row a").length > 10 && performance.getEntriesByType("resource").filter((e) => e.name.includes("/buckets/plenty")).length > 1`)
+	loaded := until(`document.querySelectorAll(".row a").length > 10 && performance.getEntriesByType("resource").filter((e) => e.name.includes("plenty")).length > 2`)
 	is := func(what string, want ...string) {
 		p.t.Helper()
 		if got := p.asked(); !slices.Equal(got, want) {
@@ -27,7 +27,7 @@ func (p *page) onlyWhatIsSeen() {
 		}
 	}
 	p.do(chromedp.Navigate(p.url+"/?seen#files/plenty/"), loaded) // the query has it loaded anew
-	is("the first sight of a large bucket", "/buckets/plenty", "/buckets/plenty/objects?delimiter=%2F&limit=1000&prefix=")
+	is("the first sight of a large bucket", "/buckets/plenty", "/buckets/plenty/objects?delimiter=%2F&limit=1000&prefix=", "/permissions?bucket=plenty&key=")
 	p.do(show("cluster"), until(`performance.getEntriesByType("resource").filter((e) => e.name.endsWith("/cluster/load")).length > 1`), until(forget), show("files/plenty/"), loaded, until(forget),
 		until(`(window.since ??= performance.now()) + 4000 < performance.now()`)) // longer than the cluster's view rests between its looks
 	is("a list that lies still")

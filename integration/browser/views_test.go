@@ -190,7 +190,7 @@ func (p *page) selection() {
 func (p *page) policy() {
 	t, ctx, before := p.t, p.t.Context(), len(p.said())
 	closed := until(`!document.querySelector("dialog")`)
-	p.do(show("files/photos/"), rows("trip"), press("Policy…"), write("field-policy", `{"Statement": 1}`), press("Save"), says("dialog .problem", "cannot be a JSON number"),
+	p.do(show("files/photos/"), rows("trip"), press("Settings"), press("Policy…"), write("field-policy", `{"Statement": 1}`), press("Save"), says("dialog .problem", "cannot be a JSON number"),
 		chromedp.Clear(chromedp.CSS("#field-policy")), press("Anyone may read public/"), press("One user may read"), press("Nobody may delete"), says("dialog .missing", "access to anyone"))
 	p.forgive(before, "status of 400")
 	p.picture("policy")
@@ -199,12 +199,12 @@ func (p *page) policy() {
 	if err != nil || !strings.Contains(string(saved), "photos/public/*") || !strings.Contains(string(saved), "Deny") {
 		t.Fatalf("%s, %v", saved, err)
 	}
-	p.do(press("Policy…"), until(`document.querySelector("#field-policy")?.value.includes("Deny")`), chromedp.Clear(chromedp.CSS("#field-policy")))
+	p.do(press("Settings"), press("Policy…"), until(`document.querySelector("#field-policy")?.value.includes("Deny")`), chromedp.Clear(chromedp.CSS("#field-policy")))
 	if err := p.client.SetPolicy(ctx, "photos", append(saved, ' ')); err != nil {
 		t.Fatal(err)
 	}
 	p.do(press("Save"), says("dialog .problem", "has changed"), press("Cancel"), closed,
-		press("Policy…"), write("field-policy", " "), press("Save"), closed)
+		press("Settings"), press("Policy…"), write("field-policy", " "), press("Save"), closed)
 	if _, err := p.client.Policy(ctx, "photos"); !object.IsKind(err, object.KindNoAttr) {
 		t.Errorf("the policy was not removed: %v", err)
 	}

@@ -1,32 +1,75 @@
 // Buckets, users and their keys, and what they may do.
-import { get, send } from "./api.js";
-import { changeCompression, changeEncryption, changeQuota, changeStorage, changeVersioning, createBucket, deleteBucket, storageLabels, usageLabels } from "./buckets.js";
+import { generateKey, showKey } from "./account.js";
+import { get, permissions, permissionsIn, send } from "./api.js";
+import { bucketActions, createBucket, storageLabels, usageLabels } from "./buckets.js";
 import { ask, complain, field, h, menu, say, table } from "./dom.js";
 import { address } from "./files.js";
 import { bytes, count, when } from "./format.js";
-import { changeLifecycle } from "./lifecycle.js";
-import { editPolicy } from "./policy.js";
+import { editLimits, limitsText, subjectText } from "./limits.js";
 
 export function accessView() {
-  const buckets = h("div", {}), users = h("div", {});
+  const buckets = h("div", { class: "all-buckets" }), users = h("div", {}), limits = h("div", {});
   const usage = usageLabels();
-  const load = () => Promise.all([showBuckets(buckets, usage, load), showUsers(users, load)]).catch(complain);
+  const create = h("button", { hidden: true, onclick: () => createBucket(load) }, "New bucket");
+  const add = h("button", { hidden: true, onclick: () => addUser(may.has("create-key"), load) }, "New user");
+  /** @type {Set<string>} */
+  let may = new Set();
+  const load = () => permissions().then((allowed) => {
+    may = allowed.may;
+    create.hidden = !may.has("create-bucket");
+    add.hidden = false;
+    return Promise.all([showBuckets(buckets, usage, allowed.buckets, load), showUsers(users, may.has("create-key"), load), showLimits(limits, load)]);
+  }).catch(complain);
   load();
-  const element = h("div", {}, h("h1", {}, "Administration"),
-    h("div", { class: "bar head" }, h("h2", {}, "Buckets"), h("button", { onclick: () => createBucket(load) }, "New bucket")), buckets,
-    h("div", { class: "bar head" }, h("h2", {}, "Users"), h("button", { onclick: () => addUser(load) }, "New user")), users);
+  const element = h("div", { class: "admin" }, h("h1", {}, "Administration"),
+    h("div", { class: "bar head" }, h("h2", {}, "Buckets"), create), buckets,
+    h("div", { class: "bar head" }, h("h2", {}, "Users"), add), users,
+    h("div", { class: "bar head" }, h("h2", {}, "Limits")), limits);
   return { element, close: usage.close };
 }
 
-async function showBuckets(place, usage, load) {
+/** @param {HTMLElement} place @param {ReturnType<typeof usageLabels>} usage @param {import("./api.js").BucketPermissions[]} allowed @param {() => void} load */
+async function showBuckets(place, usage, allowed, load) {
   const stored = storageLabels(true);
-  const { buckets } = await get("/buckets");
-  place.replaceChildren(buckets.length ? table(["Name", "Owner", "Holds", "Storage", "Quota", "Created", ""], buckets.map((b) => [
-    h("a", { href: address(b.name) }, b.name), b.owner || "–", usage.label(b.name), h("span", {}, stored(b.storage), keptText(b)), quotaText(b.quota), when(b.created),
-    menu(`Actions for ${b.name}`, () => [["Change storage…", () => changeStorage(b, load)], ["Compression…", () => changeCompression(b, load)], ["Quota…", () => changeQuota(b.name, load).catch(complain)],
-      ["Versions…", () => changeVersioning(b, load)], ["Encryption…", () => changeEncryption(b, load)], ["Lifecycle…", () => changeLifecycle(b.name, load).catch(complain)],
-      ["Policy…", () => editPolicy(b.name).catch(complain)], ["Delete…", () => deleteBucket(b.name, load), true]]),
-  ])) : h("p", { class: "note" }, "No buckets yet. Create one to begin."));
+  const [{ buckets }, { mirrors }] = await Promise.all([get("/buckets"), get("/cluster/mirrors")]);
+  if (!buckets.length) return place.replaceChildren(h("p", { class: "note" }, "No buckets yet."));
+  const access = new Map(allowed.map((b) => [b.name, b])), mirrorOf = new Map(mirrors.map((m) => [m.bucket, m]));
+  const open = buckets.filter((b) => access.get(b.name)?.public).length, alone = buckets.filter((b) => !isMirrored(mirrorOf.get(b.name))).length;
+  const summary = `Of ${count(buckets.length, "bucket")}, ${open || "none"} ${open > 1 ? "are" : "is"} public, and ${alone ? `${alone} ${alone > 1 ? "have" : "has"} no mirror` : "each has a mirror"}.`;
+  place.replaceChildren(h("p", { class: "note" }, summary), table(["Name", "Owner", "Access", "Mirror", "Holds", "Storage", "Quota", "Created", ""], buckets.map((b) => [
+    h("a", { href: address(b.name) }, b.name), b.owner || "–", access.get(b.name)?.public ? h("span", { class: "badge warn" }, "public") : "private", mirrorLabel(mirrorOf.get(b.name)),
+    usage.label(b.name), h("span", {}, stored(b.storage), keptText(b)), quotaText(b.quota), when(b.created),
+    menu(`Actions for ${b.name}`, async () => bucketActions(b, (await permissionsIn(b.name)).may, load)),
+  ])));
+}
+
+/** @param {import("./mirrors.js").Mirror} [m] @returns {boolean} false also for a promoted target, which nothing copies, and one whose source is gone */
+const isMirrored = (m) => Boolean(m) && m.state !== "promoted" && !m.source_gone;
+
+/** @param {import("./mirrors.js").Mirror} [m] @returns {HTMLElement} */
+function mirrorLabel(m) {
+  if (!isMirrored(m)) return h("span", { class: "badge warn" }, "no mirror");
+  const trouble = m.failing ? "failing" : m.behind ? "behind" : !m.snapshot && "first copy";
+  return h("span", {}, ["sending", "demoting"].includes(m.state) ? `to ${m.remote}` : "target", trouble && h("span", { class: `badge ${m.failing ? "bad" : "warn"}` }, trouble));
+}
+
+/**
+ * showLimits lists the default, each rule of a provider, and the users that have limits of their own.
+ * @param {HTMLElement} place
+ * @param {() => void} load
+ */
+async function showLimits(place, load) {
+  const [{ stored }, { providers }] = await Promise.all([get("/limits"), get("/providers")]);
+  const rules = providers.flatMap((p) => (p.rules ?? []).map(({ claims }) => ({ provider: p.name, claims })));
+  const rows = new Map([{ user: "*" }, ...rules, ...stored].map((s) => [subjectText(s), s])); // a stored one replaces its placeholder
+  place.replaceChildren(h("p", { class: "note" }, "A user's own limit comes first, then the highest of its provider's rules, then the default."),
+    table(["For", "Set", ""], [...rows].map(([name, { limits, ...subject }]) => [name, limitsText(limits) || "–",
+      h("button", { "aria-label": `Edit the limits of ${name}`, onclick: () => changeLimits(subject, load) }, "Edit…")])));
+}
+
+/** @param {import("./limits.js").Subject} subject @param {() => void} load */
+function changeLimits(subject, load) {
+  editLimits(subject).then((saved) => saved && load(), complain);
 }
 
 // keptText continues a storage label.
@@ -38,27 +81,14 @@ function quotaText({ bytes: size, files } = {}) {
   return [size && bytes(size), files && count(files, "file")].filter(Boolean).join(", ") || "–";
 }
 
-async function showUsers(place, load) {
+async function showUsers(place, createsKeys, load) {
   const { users } = await get("/users");
   place.replaceChildren(users.length ? table(["Name", "Access keys", "Permissions", "Limits", ""], users.map((u) => [
     u.name, h("ul", {}, u.keys.map((k) => h("li", {}, h("code", {}, k.access_key), h("span", { class: "note" }, ` since ${when(k.created)}`)))),
     u.name === "root" ? "everything" : h("ul", {}, u.grants.map((g) => h("li", {}, grantText(g)))),
-    limitsText(u.limits),
-    menu(`Actions for ${u.name}`, () => userActions(u, load)),
+    limitsText(u.limits) || "–",
+    menu(`Actions for ${u.name}`, () => userActions(u, createsKeys, load)),
   ])) : h("p", { class: "note" }, "No users: this node does not require credentials. Create users before other machines can reach it, and start it with --require-auth."));
-}
-
-/**
- * @param {{buckets?: number, quota_bytes?: number, quota_files?: number, quota_snapshot_bytes?: number, public?: boolean,
- *   requests_per_second?: number, bytes_per_second?: number}} [l]
- * @returns {string}
- */
-function limitsText(l = {}) {
-  const quota = [l.quota_bytes && bytes(l.quota_bytes), l.quota_files && count(l.quota_files, "file"),
-    l.quota_snapshot_bytes && `${bytes(l.quota_snapshot_bytes)} of snapshots`].filter(Boolean).join(", ");
-  const buckets = l.buckets === 0 ? ["no new buckets"] : [l.buckets && count(l.buckets, "bucket"), quota && `${quota} in a new bucket`];
-  return [...buckets, l.public === false && "nothing public", l.requests_per_second && `${count(l.requests_per_second, "request")}/s`,
-    l.bytes_per_second && `${bytes(l.bytes_per_second)}/s`].filter(Boolean).join("; ") || "–";
 }
 
 function grantText({ bucket, role }) {
@@ -66,9 +96,10 @@ function grantText({ bucket, role }) {
   return `${what} in ${bucket === "*" ? "all buckets" : bucket}`;
 }
 
-function userActions(u, load) {
-  if (u.name === "root") return [["How to change root's keys", () => say("Root's keys are changed with BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD at a node's start.")]];
-  return [["New access key…", () => newKey(u.name).then(load, complain)], ["Grant access…", () => grant(u.name, load)],
+function userActions(u, createsKeys, load) {
+  const limits = ["Limits…", () => changeLimits({ user: u.name }, load)];
+  if (u.name === "root") return [limits, ["How to change root's keys", () => say("Root's keys are changed with BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD at a node's start.")]];
+  return [createsKeys && ["New access key…", () => newKey(u.name).then(load, complain)], ["Grant access…", () => grant(u.name, load)], limits,
     ...u.grants.map((g) => [`Revoke: ${grantText(g)}`, () => act(() => send("PUT", `/users/${encodeURIComponent(u.name)}/grants`, { bucket: g.bucket, role: "none" }), load)]),
     ...u.keys.map((k) => [`Revoke the key ${k.access_key}…`, () => sure(`Revoke the access key ${k.access_key}?`, "Programs that use it are refused from now on.", "Revoke",
       () => send("DELETE", `/users/${encodeURIComponent(u.name)}/keys/${encodeURIComponent(k.access_key)}`), load), true]),
@@ -89,26 +120,20 @@ export async function sure(title, text, action, submit, done) {
   if (await ask({ title, action, danger: true, fields: [h("p", {}, text)], submit })) done();
 }
 
-async function addUser(load) {
+async function addUser(createsKeys, load) {
   const made = await ask({ title: "New user", action: "Create", fields: [field("Name", { name: "name", required: true })], submit: (user) => send("POST", "/users", user) });
   if (!made) return;
   load();
+  if (!createsKeys) return say(`${made.name} has no access key yet, because temporary credentials cannot create one.`);
   await newKey(made.name).catch(complain);
   load();
 }
 
 // newKey makes an access key and shows its secret, which nobody can do again.
 async function newKey(user) {
-  const key = { access_key: "BD" + random(18), secret_key: random(40) };
+  const key = generateKey();
   await send("POST", `/users/${encodeURIComponent(user)}/keys`, key);
-  const text = `access_key = ${key.access_key}\nsecret_key = ${key.secret_key}\n`;
-  const save = h("a", { class: "button", href: `data:text/plain,${encodeURIComponent(text)}`, download: `${user}.credentials` }, "Save as a file");
-  await ask({ title: `The new key of ${user}`, action: "Done", fields: [h("p", {}, "The secret is shown only once. Save it now."), h("pre", { class: "secret", tabindex: 0 }, text), save] });
-}
-
-// random is text of 5 bits a letter, from the browser's source for secrets.
-function random(length) {
-  return Array.from(crypto.getRandomValues(new Uint8Array(length)), (b) => "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"[b & 31]).join("");
+  await ask({ title: `The new key of ${user}`, action: "Done", fields: [h("p", {}, "The secret is shown only once. Save it now."), ...showKey(key, `${user}.credentials`)] });
 }
 
 async function grant(user, load) {

@@ -28,15 +28,15 @@ export function checkSender(status, header) {
   return new Problem(502, { message: `the response ${status} did not come from a BucketDB node`, hint: "check the proxy in front of it" });
 }
 
-// problemOf reads an error answer; one of a proxy has no JSON.
-export function problemOf(status, text) {
+// problemOf reads an error answer; one of a proxy has no JSON. Unless it is quiet, a 401 leads to the login page.
+export function problemOf(status, text, quiet = false) {
   let found = null;
   try {
     found = JSON.parse(text);
   } catch {
     // told below
   }
-  if (status === 401) document.dispatchEvent(new Event("login-needed"));
+  if (status === 401 && !quiet) document.dispatchEvent(new Event("login-needed"));
   return new Problem(status, found?.message ? found : { message: `the server responded ${status}`, hint: "try again in a moment" });
 }
 
@@ -55,7 +55,7 @@ export async function request(method, path, { body, signal, ...more } = {}) {
   const answer = await fetch(located(path), { method, signal, headers: { ...headersFor(path), ...more.headers }, body }).catch(lost);
   const foreign = checkSender(answer.status, (name) => answer.headers.get(name));
   if (foreign) throw foreign;
-  if (!answer.ok) throw problemOf(answer.status, await answer.text().catch(lost));
+  if (!answer.ok) throw problemOf(answer.status, await answer.text().catch(lost), more.quiet);
   return answer;
 }
 
@@ -76,4 +76,34 @@ export async function send(method, path, value, options) {
 // objectPath is the URL of an object. Every slash of the key is escaped: browsers would tidy up the rest.
 export function objectPath(bucket, key) {
   return `/objects/${encodeURIComponent(bucket)}/${encodeKey(key)}`;
+}
+
+/**
+ * @typedef {object} BucketPermissions
+ * @property {string} name
+ * @property {Set<string>} may the actions in the bucket, which GET /openapi.json lists
+ * @property {boolean} [read_only] it is the read-only side of a mirror
+ * @property {boolean} [public]
+ */
+
+/**
+ * permissions asks the server what the user may do. A view offers a control only if its action is
+ * reported, and never infers that from a role.
+ * @param {string} [query]
+ * @returns {Promise<{may: Set<string>, buckets: BucketPermissions[]}>} by default for all buckets that the user may read
+ */
+export async function permissions(query = "") {
+  const { actions, buckets } = await get(`/permissions${query}`);
+  return { may: new Set(actions), buckets: buckets.map((b) => ({ ...b, may: new Set(b.actions) })) };
+}
+
+/**
+ * permissionsIn is permissions for one bucket. Its actions include those that need no bucket.
+ * @param {string} bucket
+ * @param {string} [key] an object, or a folder, which stands for any key below it. Without one, all of the bucket's settings are covered too.
+ * @returns {Promise<BucketPermissions>}
+ */
+export async function permissionsIn(bucket, key) {
+  const { may, buckets: [found] } = await permissions(`?bucket=${encodeURIComponent(bucket)}${key === undefined ? "" : `&key=${encodeKey(key)}`}`);
+  return { name: bucket, ...found, may: new Set([...may, ...(found?.may ?? [])]) };
 }

@@ -1,5 +1,6 @@
 // The frame of the page: who uses it, and which view is open. The address behind # names the view, so that back, forward and bookmarks work.
 import { accessView } from "./access.js";
+import { accountView } from "./account.js";
 import { get, send } from "./api.js";
 import { clusterView } from "./cluster.js";
 import { complain, field, h, say } from "./dom.js";
@@ -22,6 +23,7 @@ const views = [
   { name: "mounts", title: "Mounts", open: mountsView, needs: (login) => login.role === "owner" },
   { name: "events", title: "Events", open: eventsView, needs: (login) => login.role },
   { name: "admin", title: "Admin", open: accessView, needs: (login) => login.role === "owner" },
+  { name: "account", title: "Account", open: accountView, needs: (login) => login.required },
 ];
 
 let login = null;

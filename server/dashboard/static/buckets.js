@@ -1,7 +1,9 @@
 // How buckets keep their data.
 import { get, send } from "./api.js";
-import { ask, field, h } from "./dom.js";
+import { ask, complain, field, h } from "./dom.js";
 import { bytes, count, number } from "./format.js";
+import { changeLifecycle } from "./lifecycle.js";
+import { editPolicy } from "./policy.js";
 
 // storageOf says it in words.
 export function storageOf({ type, copies, data, parity }) {
@@ -73,10 +75,10 @@ function parse(text) {
   return type === "rs" ? { type, data: Number(a), parity: Number(b) } : { type, copies: Number(a) };
 }
 
-// storageField offers the usual schemes, and the present one where it is another.
+// storageField offers the usual schemes, and the present one where it is another. A new bucket has none yet.
 function storageField(now) {
-  const value = now ? (now.type === "rs" ? `rs:${now.data}:${now.parity}` : `replicated:${now.copies}`) : schemes[0][0];
-  const options = schemes.some(([v]) => v === value) ? schemes : [[value, `Current: ${storageOf(now)}`], ...schemes];
+  const value = now ? (now.type === "rs" ? `rs:${now.data}:${now.parity}` : `replicated:${now.copies}`) : "";
+  const options = schemes.some(([v]) => v === value) ? schemes : [[value, now ? `Current: ${storageOf(now)}` : "The cluster's default"], ...schemes];
   return field("Storage scheme", { name: "storage", value, options }, "It can be changed later. “bucketdb storage” supports every scheme.");
 }
 
@@ -87,23 +89,23 @@ function compressionField(value = "default") {
 
 export async function createBucket(done) {
   const made = await ask({ title: "New bucket", action: "Create", fields: [field("Name", { name: "name", required: true, maxlength: 63 }, "Lower-case letters, digits, dots and dashes also work with S3."), storageField(), compressionField()],
-    submit: ({ name, storage, compression }) => send("POST", "/buckets", { name, storage: parse(storage), compression }) });
+    submit: ({ name, storage, compression }) => send("POST", "/buckets", { name, storage: storage ? parse(storage) : undefined, compression }) });
   if (made) done(made.name);
 }
 
-export async function changeStorage(bucket, done) {
+async function changeStorage(bucket, done) {
   const changed = await ask({ title: `Storage of ${bucket.name}`, action: "Change", fields: [storageField(bucket.storage)],
     submit: ({ storage }) => send("PATCH", `/buckets/${encodeURIComponent(bucket.name)}`, { storage: parse(storage) }) });
   if (changed) done();
 }
 
-export async function changeCompression({ name, compression }, done) {
+async function changeCompression({ name, compression }, done) {
   const changed = await ask({ title: `Compression of ${name}`, action: "Save", fields: [compressionField(compression)],
     submit: (now) => send("PATCH", `/buckets/${encodeURIComponent(name)}`, { compression: now.compression }) });
   if (changed) done();
 }
 
-export async function changeQuota(name, done) {
+async function changeQuota(name, done) {
   const path = `/buckets/${encodeURIComponent(name)}`;
   const { usage, quota = {} } = await get(path);
   const changed = await ask({ title: `Quota of ${name}`, action: "Save", fields: [
@@ -114,22 +116,70 @@ export async function changeQuota(name, done) {
   if (changed) done();
 }
 
-export async function changeVersioning({ name, versioning }, done) {
+async function changeVersioning({ name, versioning }, done) {
   const options = [["on", "Keep replaced and deleted objects"], ["off", versioning ? "Suspend: keep only existing versions" : "Do not keep versions"]];
   const changed = await ask({ title: `Versions in ${name}`, action: "Save", fields: [field("Versions", { name: "keep", value: versioning === "enabled" ? "on" : "off", options },
     "Versions use space until they are deleted or a lifecycle rule expires them.")], submit: ({ keep }) => send("PATCH", `/buckets/${encodeURIComponent(name)}`, { versioning: keep === "on" }) });
   if (changed) done();
 }
 
-export async function changeEncryption({ name, encryption }, done) {
+async function changeEncryption({ name, encryption }, done) {
   const options = [["on", "Encrypt new data"], ["off", "Do not encrypt"]];
   const changed = await ask({ title: `Encryption of ${name}`, action: "Save", fields: [field("Encryption at rest", { name: "encryption", value: encryption ? "on" : "off", options },
     "Existing data is not changed. The cluster manages the keys.")], submit: (now) => send("PATCH", `/buckets/${encodeURIComponent(name)}`, { encryption: now.encryption === "on" }) });
   if (changed) done();
 }
 
-export async function deleteBucket(name, done) {
-  const gone = await ask({ title: `Delete the bucket ${name}?`, action: "Delete", danger: true, fields: [],
+/**
+ * obstacles returns what keeps a bucket from being deleted, as far as the user can see it.
+ * @param {string} name
+ * @returns {Promise<string[]>}
+ */
+async function obstacles(name) {
+  const path = `/buckets/${encodeURIComponent(name)}`, unknown = () => ({});
+  const [{ objects = [] }, { versions = [] }, { snapshots = [] }] = await Promise.all(
+    ["objects?limit=1", "versions?limit=1", "snapshots"].map((part) => get(`${path}/${part}`).catch(unknown)));
+  return [
+    objects.length > 0 && "It has files. Select and delete them first.",
+    objects.length === 0 && versions.length > 0 && "It has old versions of deleted files. A lifecycle rule can remove them.",
+    snapshots.some((s) => !s.mirror) && "It has snapshots. Delete them first.",
+    snapshots.some((s) => s.mirror) && "It has a mirror. An administrator can end that with “bucketdb mirror rm”.",
+  ].filter(Boolean);
+}
+
+/** @param {string} name @param {() => void} done */
+async function deleteBucket(name, done) {
+  const inTheWay = await obstacles(name);
+  if (inTheWay.length) return void await ask({ title: `${name} cannot be deleted yet`, fields: inTheWay.map((text) => h("p", {}, text)) });
+  const gone = await ask({ title: `Delete the bucket ${name}?`, action: "Delete", danger: true,
+    fields: [h("p", {}, "Its settings and the roles in it are deleted too, and anyone can then take its name.")],
     submit: () => send("DELETE", `/buckets/${encodeURIComponent(name)}`) });
   if (gone) done();
+}
+
+/** @param {Set<string>} may @returns {boolean} whether bucketActions has any */
+export function maySetSomething(may) {
+  return may.has("delete-bucket") || [...may].some((action) => action.startsWith("set-"));
+}
+
+/**
+ * bucketActions are the settings of a bucket that the user may change, and its deletion.
+ * @param {{name: string}} bucket as the API describes it
+ * @param {Set<string>} may
+ * @param {() => void} changed
+ * @param {() => void} [deleted]
+ * @returns {import("./dom.js").MenuItem[]}
+ */
+export function bucketActions(bucket, may, changed, deleted = changed) {
+  const item = (action, label, act, destroys) => may.has(action) && [label, () => act().catch(complain), destroys];
+  return [
+    item("set-versioning", "Versions…", () => changeVersioning(bucket, changed)),
+    item("set-lifecycle", "Lifecycle…", () => changeLifecycle(bucket.name, changed)),
+    item("set-policy", "Policy…", () => editPolicy(bucket.name, may.has("publish")).then(changed)),
+    item("set-storage", "Change storage…", () => changeStorage(bucket, changed)),
+    item("set-compression", "Compression…", () => changeCompression(bucket, changed)),
+    item("set-encryption", "Encryption…", () => changeEncryption(bucket, changed)),
+    item("set-quota", "Quota…", () => changeQuota(bucket.name, changed)),
+    item("delete-bucket", "Delete the bucket…", () => deleteBucket(bucket.name, deleted), true),
+  ];
 }

@@ -1,7 +1,7 @@
 // The cluster: what state it is in, its nodes, where the partitions are, and what it is doing.
 import { get, send } from "./api.js";
 import { sure } from "./access.js";
-import { complain, h, menu, setText } from "./dom.js";
+import { complain, h, menu, sentence, setText } from "./dom.js";
 import { bytes, count, duration } from "./format.js";
 import { loadSection } from "./load.js";
 import { mirrorProblem, mirrorsSection } from "./mirrors.js";
@@ -15,11 +15,12 @@ export function clusterView(_, login) {
   const state = h("p", { class: "state", role: "status" }, "Loading the cluster…");
   const facts = h("dl", { class: "facts" });
   const limit = h("p", { class: "note" });
+  const risk = h("p", { class: "state warn risk", hidden: true });
   const nodes = h("ul", { class: "nodes" });
   const legend = h("p", { class: "key" }, [["leads", "leads"], ["keeps", "has a replica"], ["moving", "moving"], ["lost", "lost"]].map(([kind, text]) =>
     h("span", {}, h("i", { class: `cell ${kind}` }), text)));
   const load = loadSection(), mirrors = mirrorsSection(), upgrade = upgradeSection(), upkeep = upkeepSection();
-  const element = h("div", { class: "cluster" }, h("h1", {}, "Cluster"), state, facts, limit, upgrade.element, mirrors.element, load.element, h("h2", {}, "Nodes and their partitions"), legend, nodes, upkeep.element);
+  const element = h("div", { class: "cluster" }, h("h1", {}, "Cluster"), state, risk, facts, limit, upgrade.element, mirrors.element, load.element, h("h2", {}, "Nodes and their partitions"), legend, nodes, upkeep.element);
 
   const cards = new Map();
   const ending = new AbortController();
@@ -42,7 +43,9 @@ export function clusterView(_, login) {
     state.className = `state ${kind}`;
     setText(state, text);
     showFacts(facts, cluster, placement.partitions);
-    setText(limit, limitText(cluster.tolerance));
+    setText(limit, `${limitText(cluster.tolerance)} ${zonesOf(cluster).why}`.trim());
+    risk.hidden = !cluster.disk_warning;
+    setText(risk, sentence(cluster.disk_warning));
     upgrade.update(cluster.upgrade);
     mirrors.update(cluster.mirrors);
     const there = cluster.nodes.filter((n) => n.state !== "removed");
@@ -50,7 +53,7 @@ export function clusterView(_, login) {
     for (const node of there) {
       let card = cards.get(node.id);
       if (!card) cards.set(node.id, (card = nodeCard(node.id, login.role === "owner")));
-      card.update(node, placement.partitions, placement.partitions.length * there.length <= maxCells);
+      card.update(node, placement.partitions, placement.partitions.length * there.length <= maxCells, there.length === 1);
     }
     for (const id of cards.keys()) if (!there.some((n) => n.id === id)) cards.delete(id);
     const elements = there.map((n) => cards.get(n.id).element);
@@ -94,7 +97,10 @@ function judge({ health, nodes, progress: p, tolerance, mirrors, outbound, fault
   return ["good", `Everything is up, and the cluster survives ${toleranceText(tolerance)}.`];
 }
 
-/** @typedef {{failures: number, write_failures?: number, read_limit?: string, write_limit?: string}} Tolerance */
+/**
+ * @typedef {{failures: number, write_failures?: number, read_limit?: string, write_limit?: string,
+ *   zones?: number, zone_failures?: number, zone_write_failures?: number, zone_limit?: string}} Tolerance
+ */
 
 /** @param {Tolerance} tolerance @returns {string} how many more nodes may fail */
 function toleranceText({ failures, write_failures: writes }) {
@@ -105,6 +111,19 @@ function toleranceText({ failures, write_failures: writes }) {
 function limitText({ read_limit: reads, write_limit: writes } = {}) {
   if (!reads) return "";
   return reads === writes ? `Fault tolerance is limited by ${reads}.` : `Reading is limited by ${reads}. Writing is limited by ${writes}.`;
+}
+
+/**
+ * zonesOf says how many zone failures the cluster survives, and why. Both are "" for a lone node and an older release.
+ * @param {{nodes: {state: string, zone?: string}[], tolerance?: Tolerance}} cluster
+ * @returns {{survives: string, why: string}}
+ */
+function zonesOf({ nodes, tolerance: t }) {
+  const members = nodes.filter((n) => n.state !== "removed");
+  if (!t?.zones || members.length < 2) return { survives: "", why: "" };
+  if (t.zones > 1) return { survives: `${count(t.zone_failures, "zone failure")} for reading, ${t.zone_write_failures} for writing`, why: `Zone failures are limited by ${t.zone_limit}.` };
+  if (members[0].zone) return { survives: "0 zone failures", why: `All nodes are in zone ${members[0].zone}.` };
+  return { survives: "an unknown number of zone failures", why: "“bucketdb cluster zone” names the machine or rack of each node." };
 }
 
 /** @param {{good: number}[]} partitions @returns {string} how many working replicas the data partitions have */
@@ -145,7 +164,7 @@ function showFacts(list, { nodes, progress: p, tolerance }, partitions) {
     Repair: p.bytes_to_go ? `${bytes(p.bytes_to_go)} to go${p.seconds_left ? `, about ${duration(p.seconds_left)}` : ""}` : repaired ? `done: ${count(repaired, "copy", "copies")}` : "nothing to do",
     Scrub: scrubOf(nodes.filter((n) => n.reachable)),
     Copies: copiesText(partitions),
-    Survives: tolerance ? toleranceText(tolerance) : "unknown",
+    Survives: tolerance ? [toleranceText(tolerance), zonesOf({ nodes, tolerance }).survives].filter(Boolean).join("; ") : "unknown",
   };
   if (list.children.length === 0) list.append(...Object.keys(all).map((name) => h("div", {}, h("dt", {}, name), h("dd", {}))));
   Object.values(all).forEach((text, i) => setText(list.children[i].lastChild, text));
@@ -160,11 +179,13 @@ function nodeCard(id, mayChange) {
   const room = h("p", { class: "room" }), disk = h("p", { class: "note disk" });
   const map = h("div", { class: "map", role: "img" });
   const note = h("p", { class: "note" });
-  const element = h("li", { class: "card" }, h("div", { class: "title" }, h("h3", {}, id), badge, mayChange && menu(`Actions for ${id}`, () => actions(latest))), about, used, room, disk, map, note);
+  const more = menu(`Actions for ${id}`, () => actions(latest));
+  const element = h("li", { class: "card" }, h("div", { class: "title" }, h("h3", {}, id), badge, mayChange && more), about, used, room, disk, map, note);
   let shown = "", latest = null;
 
-  function update(n, partitions, drawn) {
+  function update(n, partitions, drawn, alone) {
     latest = n;
+    more.hidden = alone && n.state !== "draining"; // the only node can be neither drained nor removed
     const [kind, text] = stateOf(n);
     badge.className = `badge ${kind}`;
     setText(badge, text);

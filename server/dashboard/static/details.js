@@ -32,16 +32,17 @@ const fromBase64 = (value) => new TextDecoder().decode(Uint8Array.from(atob(valu
 const tagsAttribute = "trusted.bucketdb.tags"; // S3's, as a URL's query
 
 // describe changes an object's type and metadata, where nobody replaced it meanwhile, and its tags. What stays as it was is not sent: an object that
-// is locked takes other tags all the same, and tags that the reader may not see are not lost.
-export async function describe(bucket, row, done) {
+// is locked takes other tags all the same, and tags that the reader may not see are not lost. may has the user's actions on the object.
+export async function describe(bucket, row, may, done) {
+  const writes = may.has("write"), tagsIt = may.has("tag");
   const path = objectPath(bucket, row.key);
   const { content_type: type = "", meta = {}, xattrs = [] } = await get(`${path}?attributes`);
   const tags = [...new URLSearchParams(fromBase64(xattrs.find((x) => x.name === tagsAttribute)?.value ?? ""))];
   const text = (pairs) => pairs.map(([name, value]) => `${name}: ${value}`).join("\n");
-  const changed = await ask({ title: `Type, metadata and tags of ${row.name}`, action: "Save", fields: [
-    field("Type", { name: "type", value: type, placeholder: "such as image/jpeg" }, "Browsers use it to display the file."),
-    field("Metadata", { name: "meta", value: text(Object.entries(meta)), rows: 4, placeholder: "author: Ana" }, "One per line, as name: value."),
-    field("Tags", { name: "tags", value: text(tags), rows: 4, placeholder: "project: apollo" }, "Up to ten, in the same format. Lifecycle rules and S3 policies can match them."),
+  const changed = await ask({ title: `Type, metadata and tags of ${row.name}`, action: (writes || tagsIt) && "Save", fields: [
+    field("Type", { name: "type", value: type, readonly: !writes, placeholder: writes && "such as image/jpeg" }, "Browsers use it to display the file."),
+    field("Metadata", { name: "meta", value: text(Object.entries(meta)), rows: 4, readonly: !writes, placeholder: writes && "author: Ana" }, "One per line, as name: value."),
+    field("Tags", { name: "tags", value: text(tags), rows: 4, readonly: !tagsIt, placeholder: tagsIt && "project: apollo" }, "Up to ten, in the same format. Lifecycle rules and S3 policies can match them."),
   ], submit: async (now) => {
     const next = { content_type: now.type.trim(), meta: parse(now.meta) }, tagged = parseTags(now.tags, tags);
     if (tagged !== String(new URLSearchParams(tags))) await request("PUT", `${path}?xattr=${tagsAttribute}`, { body: tagged });
@@ -50,8 +51,8 @@ export async function describe(bucket, row, done) {
   if (changed) done();
 }
 
-// versions shows what an object was before, and brings one of that back.
-export async function versions(bucket, row, done) {
+// versions shows what an object was before, and brings one of that back if the user may write it.
+export async function versions(bucket, row, mayRestore, done) {
   const list = [];
   for (let cursor = ""; cursor !== null && list.length < 200;) {
     const page = await get(`/buckets/${encodeURIComponent(bucket)}/versions?prefix=${encodeKey(row.key)}${cursor && `&cursor=${encodeURIComponent(cursor)}`}`);
@@ -63,8 +64,8 @@ export async function versions(bucket, row, done) {
   const link = h("a", { download: row.name }, "Download it");
   const show = (event) => { link.href = located(path(event.target.value)); };
   link.href = located(path(choices[0][0]));
-  const back = await ask({ title: `Versions of ${row.name}`, action: "Restore", fields: [
-    field("Version of", { name: "id", value: choices[0][0], options: choices, onchange: show }, "The current content is also kept as a version."), h("p", {}, link)],
+  const back = await ask({ title: `Versions of ${row.name}`, action: mayRestore && "Restore", fields: [
+    field("Version of", { name: "id", value: choices[0][0], options: choices, onchange: show }, mayRestore && "The current content is also kept as a version."), h("p", {}, link)],
   submit: ({ id }) => send("POST", `${objectPath(bucket, row.key)}?copy&version=${encodeURIComponent(id)}`, { key: toWire(row.key) }) });
   if (back) done();
 }

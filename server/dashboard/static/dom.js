@@ -76,17 +76,18 @@ export function sentence(text) {
 }
 
 // ask opens a dialog with a form and resolves to its values, or to null where it was given up. submit, if given, does the work while the
-// dialog is open: what it throws is shown in there, and the values are not lost.
+// dialog is open: what it throws is shown in there, and the values are not lost. Without an action, the dialog only informs.
 export function ask({ title, fields = [], action, danger = false, submit }) {
   return new Promise((resolve) => {
     let result = null;
     const problem = h("p", { class: "problem", role: "alert", hidden: true });
     const go = h("button", { class: danger ? "danger" : "primary", type: "submit" }, action);
     const form = h("form", {}, h("h2", {}, title), fields, problem,
-      h("div", { class: "buttons" }, h("button", { type: "button", onclick: () => dialog.close() }, "Cancel"), go));
+      h("div", { class: "buttons" }, h("button", { type: "button", onclick: () => dialog.close() }, action ? "Cancel" : "Close"), action && go));
     const dialog = h("dialog", { "aria-label": title, onclose: () => { dialog.remove(); resolve(result); } }, form);
     form.addEventListener("submit", async (event) => {
       event.preventDefault();
+      if (!action) return;
       const values = Object.fromEntries(new FormData(form));
       go.disabled = true;
       problem.hidden = true;
@@ -116,18 +117,36 @@ export function field(label, attributes, note) {
   return h("div", { class: "field" }, h("label", { for: id }, label), input, note && h("p", { class: "note" }, note));
 }
 
-// menu is a button that opens a list of actions: [label, what to do, whether it destroys].
-export function menu(label, actions) {
-  const button = h("button", { class: "plain", "aria-label": label, "aria-haspopup": "menu", title: label }, icon("more"));
-  button.addEventListener("click", (event) => {
+/** @typedef {[label: string, act: () => void, destroys?: boolean] | false | undefined | ""} MenuItem */
+
+/**
+ * menu is a button that opens a list of actions. Those that are falsy are left out.
+ * @param {string} label
+ * @param {() => MenuItem[] | Promise<MenuItem[]>} actions is called each time
+ * @param {boolean} [named] show the label, and not three dots
+ * @returns {HTMLElement}
+ */
+export function menu(label, actions, named = false) {
+  const button = h("button", { class: !named && "plain", "aria-label": label, "aria-haspopup": "menu", title: label }, named ? label : icon("more"));
+  let opening = false;
+  button.addEventListener("click", async (event) => {
     event.stopPropagation();
-    openMenu(button, actions());
+    if (opening) return;
+    opening = true;
+    const at = button.getBoundingClientRect(); // a list may replace the button meanwhile
+    try {
+      openMenu(button, at, (await actions()).filter(Boolean));
+    } catch (error) {
+      complain(error);
+    }
+    opening = false;
   });
   return button;
 }
 
-function openMenu(button, actions) {
-  const items = actions.filter(Boolean).map(([text, act, danger]) =>
+function openMenu(button, at, actions) {
+  if (!actions.length) return say("You may do nothing with this.");
+  const items = actions.map(([text, act, danger]) =>
     h("button", { role: "menuitem", class: danger ? "danger-text" : null, onclick: () => { list.close(); act(); } }, text));
   const list = h("dialog", { class: "menu", "aria-label": button.title, onclose: () => { list.remove(); button.focus(); } }, h("div", { role: "menu" }, items));
   list.addEventListener("click", (event) => event.target === list && list.close());
@@ -139,7 +158,7 @@ function openMenu(button, actions) {
   });
   document.body.append(list);
   list.showModal();
-  const at = button.getBoundingClientRect(), size = list.getBoundingClientRect();
+  const size = list.getBoundingClientRect();
   list.style.left = `${Math.max(8, Math.min(at.right - size.width, innerWidth - size.width - 8))}px`;
   list.style.top = `${Math.max(8, Math.min(at.bottom + 4, innerHeight - size.height - 8))}px`;
 }

@@ -1,6 +1,6 @@
 // Buckets, and what is in them.
-import { get, located, objectPath, Problem, request, send } from "./api.js";
-import { createBucket, held, storageLabels, usageLabels } from "./buckets.js";
+import { get, located, objectPath, permissions, permissionsIn, Problem, request, send } from "./api.js";
+import { bucketActions, createBucket, held, maySetSomething, storageLabels, usageLabels } from "./buckets.js";
 import { deletedSource, undelete } from "./deleted.js";
 import { describe, share, versions } from "./details.js";
 import { ask, complain, field, h, icon, menu, say, sentence } from "./dom.js";
@@ -8,7 +8,6 @@ import { bytes, count, number, when } from "./format.js";
 import { forEach, job } from "./jobs.js";
 import { encodeKey, fromField, toWire } from "./keys.js";
 import { folderSource, pagesOf, walk } from "./listing.js";
-import { editPolicy } from "./policy.js";
 import { kindOf, preview } from "./preview.js";
 import { scroller } from "./scroller.js";
 import { restoreSnapshot, showsSnapshots } from "./snapshots.js";
@@ -29,16 +28,31 @@ export function filesView([bucket, ...path], login) {
   return bucket ? folderView(bucket, path.join("/").replace(/([^/])$/, "$1/"), login) : bucketsView(login);
 }
 
+/** @param {import("./api.js").BucketPermissions} [b] @returns {(HTMLElement | false | undefined)[]} */
+function accessBadges(b) {
+  return [b?.public && h("span", { class: "badge warn" }, "public"), b && !b.may.has("write") && h("span", { class: "badge" }, "read-only")];
+}
+
+/** @returns {Promise<string[]>} the buckets to which the user may write */
+async function writableBuckets() {
+  return (await permissions()).buckets.filter((b) => b.may.has("write")).map((b) => b.name);
+}
+
 function bucketsView(login) {
   const list = h("div", {}, h("p", { class: "note" }, "…"));
   const usage = usageLabels(), stored = storageLabels(Boolean(login.role));
   const create = () => createBucket((name) => { location.hash = address(name); });
-  const element = h("div", {}, h("div", { class: "bar" }, h("h1", {}, "Files"), h("button", { class: "primary", onclick: create }, "New bucket")), list);
-  get("/buckets").then(({ buckets }) => list.replaceChildren(buckets.length
-    ? h("ul", { class: "buckets" }, buckets.map((b) => h("li", {}, h("a", { class: "card", href: address(b.name) }, icon("bucket"), h("strong", {}, b.name), usage.label(b.name),
-        h("span", { class: "note" }, b.owner ? `of ${b.owner} · ` : "", stored(b.storage))))))
-    : h("div", { class: "empty" }, h("h2", {}, "No buckets yet"), h("p", {}, "Objects and files live in buckets. Create one to begin."),
-        h("button", { class: "primary", onclick: create }, "Create a bucket")))).catch(complain);
+  const head = h("div", { class: "bar" }, h("h1", {}, "Files")), element = h("div", {}, head, list);
+  Promise.all([get("/buckets"), permissions()]).then(([{ buckets }, { may, buckets: allowed }]) => {
+    const creates = may.has("create-bucket"), byName = new Map(allowed.map((b) => [b.name, b]));
+    const card = (b) => h("li", {}, h("a", { class: "card", href: address(b.name) }, icon("bucket"), h("strong", {}, b.name, accessBadges(byName.get(b.name))), usage.label(b.name),
+      h("span", { class: "note" }, b.owner ? `of ${b.owner} · ` : "", stored(b.storage))));
+    if (creates) head.append(h("button", { class: "primary", onclick: create }, "New bucket"));
+    list.replaceChildren(buckets.length ? h("ul", { class: "buckets" }, buckets.map(card))
+      : h("div", { class: "empty" }, h("h2", {}, "No buckets yet"),
+        h("p", {}, `Objects and files live in buckets. ${creates ? "Create one to begin." : "Ask an administrator for access to one."}`),
+        creates && h("button", { class: "primary", onclick: create }, "Create a bucket")));
+  }).catch(complain);
   return { element, close: usage.close };
 }
 
@@ -53,8 +67,13 @@ function folderView(bucket, folder, login) {
     return [input, h("button", { class: kind, onclick: () => input.click() }, label)];
   };
   let listing = null, timer = 0, keeps = ""; // whether the bucket keeps versions, or did
+  let failed = false; // the listing's error is shown
   let frozen = false; // the folder shows snapshots, which are read-only
   let deleted = false; // the deleted files are shown, not the existing ones
+  /** @type {Set<string>} */
+  let may = new Set(); // what the user may do in the folder; nothing until the server has said
+  let opens = true; // a file's name is a link, unless the user may download nothing here
+  let hasTarget = false; // there is a bucket to which the user may copy or move
   /** @type {import("./sorted.js").Order} */
   let order = { by: "name", descending: false };
   /** @type {AbortController | null} */
@@ -71,11 +90,43 @@ function folderView(bucket, folder, login) {
   });
   list.element.hidden = true; // until something is known
 
+  /** @param {string} key @returns {Promise<import("./api.js").BucketPermissions>} */
+  const permissionsOf = (key) => permissionsIn(bucket, frozen ? originalOf(key) : key);
+  const mayUpload = () => may.has("write") && !frozen;
+
+  // loadPermissions shows the controls of the folder.
+  async function loadPermissions() {
+    if (folder.startsWith(".snapshots/")) frozen = await showsSnapshots(bucket).catch(() => false); // the listing complains
+    const found = await permissionsOf(folder);
+    hasTarget = found.may.has("write") || (await writableBuckets()).length > 0;
+    may = found.may;
+    if (opens !== may.has("download")) {
+      opens = !opens;
+      list.redraw();
+    }
+    hint.textContent = frozen ? "Snapshots are read-only" : found.read_only ? "This bucket is the read-only side of a mirror"
+      : mayUpload() ? "Drop files or folders anywhere to upload them" : "You may not upload here";
+    hint.classList.toggle("wide-only", mayUpload());
+    const settings = async () => {
+      const [described, now] = await Promise.all([get(`/buckets/${encodeURIComponent(bucket)}`), permissionsIn(bucket)]);
+      return bucketActions(described, now.may, () => { changed(); loadPermissions().catch(complain); }, () => { location.hash = "#files"; });
+    };
+    place.replaceChildren(crumbs, ...[
+      may.has("download") && h("button", { onclick: () => downloadZip(bucket, folder).catch(complain) }, "Download as zip"),
+      !frozen && may.has("list-versions") && trash,
+      !folder && may.has("list-snapshots") && h("button", { onclick: () => { location.hash = `#snapshots/${encodeKey(bucket)}`; } }, "Snapshots"),
+      !folder && maySetSomething(may) && menu("Settings", settings, true),
+    ].filter(Boolean));
+    showTools();
+    if (listing.done && !listing.length && !failed) showEmpty();
+  }
+
   const source = () => (deleted ? deletedSource : folderSource)(bucket, folder, search.value);
 
   // load shows the folder as it is now; changes that come close together are shown together.
   function load() {
     listing?.close();
+    failed = false;
     get(`/buckets/${encodeURIComponent(bucket)}`).then(({ usage, quota, versioning = "" }) => {
       keeps = versioning;
       if (listing.done && !empty.hidden) showEmpty();
@@ -146,6 +197,7 @@ function folderView(bucket, folder, login) {
   }
 
   function showFailed(error) {
+    failed = true;
     list.element.hidden = heading.hidden = true;
     empty.hidden = false;
     total.textContent = "";
@@ -155,7 +207,7 @@ function folderView(bucket, folder, login) {
     empty.replaceChildren(...(search.value
       ? [h("h2", {}, "No matching names"), h("p", {}, "The filter is case-sensitive and does not search subfolders.")]
       : deleted ? [h("h2", {}, "No deleted files"), h("p", {}, keeps ? "Nothing in this folder or below it can be restored." : "This bucket does not keep versions, so deletions are final.")]
-      : [h("h2", {}, "Nothing here yet"), h("p", {}, "Drop files or folders on this page, or choose them above.")]));
+      : [h("h2", {}, "Nothing here yet"), h("p", {}, mayUpload() && "Drop files or folders on this page, or choose them above.")]));
   }
 
   // look previews the object at a place in a listing, and from there the ones beside it.
@@ -179,23 +231,41 @@ function folderView(bucket, folder, login) {
     if (row.lastVersion) {
       const href = located(`${objectPath(bucket, row.key)}?version=${encodeURIComponent(row.lastVersion)}`);
       const link = h("a", { class: "name", href, download: row.name.split("/").at(-1) }, row.name);
-      return [box, icon(kindOf(row)), link, facts, menu(`Actions for ${row.name}`, () => [["Restore", () => restore([row.key])], ["Download", () => link.click()]])];
+      return [box, icon(kindOf(row)), link, facts, menu(`Actions for ${row.name}`, async () => {
+        const { may } = await permissionsOf(row.key);
+        return [mayUndelete(may) && ["Restore", () => restore([row.key])], may.has("read-versions") && ["Download", () => link.click()]];
+      })];
     }
     const at = listing; // there is another one as soon as something changes
     const open = (event) => { event.preventDefault(); look(at, row, i); };
     return [box, icon(row.folder ? "folder" : kindOf(row)),
-      row.folder ? h("a", { class: "name", href: address(bucket, row.key) }, row.name) : h("a", { class: "name", href: located(objectPath(bucket, row.key)), onclick: open }, row.name),
-      facts, menu(`Actions for ${row.name}`, () => [
-        row.folder ? ["Download as zip", () => downloadZip(bucket, row.key).catch(complain)] : ["Download", () => download(bucket, row)],
-        !row.folder && ["Share…", () => share(bucket, row, login.required).catch(complain)],
-        !frozen && ["Rename…", () => rename(row)],
-        !frozen && ["Move…", () => relocate([row], "move")],
-        ["Copy…", () => relocate([row], "copy")],
-        frozen && ["Restore…", () => restoreSnapshot(bucket, row.key.split("/")[1], originalOf(row.key))],
-        !frozen && !row.folder && keeps && ["Versions…", () => versions(bucket, row, changed).catch(complain)],
-        !frozen && !row.folder && ["Type, metadata, tags…", () => describe(bucket, row, changed).catch(complain)],
-        !frozen && ["Delete…", () => remove([row]), true],
-      ])];
+      row.folder ? h("a", { class: "name", href: address(bucket, row.key) }, row.name)
+        : opens ? h("a", { class: "name", href: located(objectPath(bucket, row.key)), onclick: open }, row.name) : h("span", { class: "name" }, row.name),
+      facts, menu(`Actions for ${row.name}`, () => rowActions(row))];
+  }
+
+  /** @param {Set<string>} actions @returns {boolean} whether undelete can work, which copies while versioning is suspended */
+  const mayUndelete = (actions) => actions.has("delete-versions") || (keeps === "suspended" && actions.has("write") && actions.has("read-versions"));
+
+  /**
+   * rowActions asks about the row's own key, since a policy can treat it unlike the rest of its folder.
+   * @param {{key: string, name: string, folder?: boolean}} row
+   * @returns {Promise<import("./dom.js").MenuItem[]>}
+   */
+  async function rowActions(row) {
+    const [{ may: own }] = await Promise.all([permissionsOf(row.key), permitted]);
+    const moves = !frozen && own.has(row.folder ? "move-folder" : "move"), file = !frozen && !row.folder;
+    return [
+      own.has("download") && (row.folder ? ["Download as zip", () => downloadZip(bucket, row.key).catch(complain)] : ["Download", () => download(bucket, row)]),
+      !row.folder && own.has("read") && ["Share…", () => share(bucket, row, login.required).catch(complain)],
+      moves && may.has("write") && ["Rename…", () => rename(row)],
+      moves && hasTarget && ["Move…", () => relocate([row], "move").catch(complain)],
+      own.has("read") && hasTarget && ["Copy…", () => relocate([row], "copy").catch(complain)],
+      frozen && own.has("restore-snapshots") && ["Restore…", () => restoreSnapshot(bucket, row.key.split("/")[1], originalOf(row.key))],
+      file && keeps && own.has("list-versions") && own.has("read-versions") && ["Versions…", () => versions(bucket, row, own.has("write"), changed).catch(complain)],
+      file && own.has("read") && ["Type, metadata, tags…", () => describe(bucket, row, own, changed).catch(complain)],
+      !frozen && own.has("delete") && ["Delete…", () => remove([row]), true],
+    ];
   }
 
   // showTools offers what can be done: with the folder, or with what is selected in it.
@@ -206,13 +276,18 @@ function folderView(bucket, folder, login) {
     const cancel = h("button", { class: "plain", onclick: clear }, "Clear the selection");
     if (selecting) return tools.replaceChildren(h("strong", {}, "Selecting…"), cancel);
     if (!rows.length) {
-      return tools.replaceChildren(search, ...(deleted || frozen ? []
+      if (search.parentNode !== tools) tools.replaceChildren(search);
+      while (search.nextSibling) search.nextSibling.remove(); // the filter keeps the focus
+      return tools.append(...(deleted || !mayUpload() ? []
         : [...pick("Upload files", "primary"), ...pick("Upload a folder", "wide-only", { webkitdirectory: true }), h("button", { onclick: newFolder }, "New folder")]));
     }
-    const actions = deleted ? [h("button", { class: "primary", onclick: () => restore([...picked.keys()]) }, "Restore")]
-      : frozen ? [h("button", { onclick: () => relocate(rows, "copy") }, "Copy…")]
-      : [h("button", { onclick: () => relocate(rows, "move") }, "Move…"), h("button", { onclick: () => relocate(rows, "copy") }, "Copy…"), h("button", { class: "danger-text", onclick: () => remove(rows) }, "Delete…")];
-    tools.replaceChildren(h("strong", {}, `${number(rows.length)} selected`), ...actions, cancel);
+    const moves = !frozen && hasTarget && may.has(rows.some((row) => row.folder) ? "move-folder" : "move");
+    const actions = deleted ? [mayUndelete(may) && h("button", { class: "primary", onclick: () => restore([...picked.keys()]) }, "Restore")] : [
+      moves && h("button", { onclick: () => relocate(rows, "move").catch(complain) }, "Move…"),
+      hasTarget && may.has("read") && h("button", { onclick: () => relocate(rows, "copy").catch(complain) }, "Copy…"),
+      !frozen && may.has("delete") && h("button", { class: "danger-text", onclick: () => remove(rows) }, "Delete…"),
+    ];
+    tools.replaceChildren(h("strong", {}, `${number(rows.length)} selected`), ...actions.filter(Boolean), cancel);
   }
   function clear() {
     selecting?.abort();
@@ -240,14 +315,14 @@ function folderView(bucket, folder, login) {
 
   // relocate moves or copies to another folder. Moving a folder is one step, whatever its size; copying one goes through its objects.
   async function relocate(rows, how) {
-    const { buckets } = await get("/buckets");
+    const buckets = await writableBuckets();
     const what = rows.length === 1 ? rows[0].name : `${rows.length} items`;
     const targetOf = (to) => fromField(to.folder, folder).replace(/^\/+|\/+$/g, "").replace(/.$/, "$&/");
     const submit = (to) => { // a copy would meet its own copies, without end
       if (to.bucket === bucket && rows.some((r) => r.folder && targetOf(to).startsWith(r.key))) throw new Problem(0, { message: "a folder cannot be moved or copied into itself", hint: "choose another one" });
     };
     const to = await ask({ submit, title: `${how === "move" ? "Move" : "Copy"} ${what}`, action: how === "move" ? "Move" : "Copy", fields: [
-      field("Bucket", { name: "bucket", value: bucket, options: buckets.map((b) => [b.name, b.name]) }),
+      field("Bucket", { name: "bucket", value: bucket, options: buckets.map((name) => [name, name]) }),
       field("Folder", { name: "folder", value: frozen ? originalOf(folder) : folder, placeholder: "the top of the bucket" }, "Such as photos/2026. It is created if needed."),
     ] });
     if (!to) return;
@@ -309,7 +384,7 @@ function folderView(bucket, folder, login) {
     showTools();
     changed();
     if (keeps === "enabled" && gone.length) {
-      say(`${count(gone.length, "file")} deleted.`, false, () => restore(gone));
+      say(`${count(gone.length, "file")} deleted.`, false, mayUndelete(may) && (() => restore(gone)));
     }
   }
 
@@ -320,36 +395,30 @@ function folderView(bucket, folder, login) {
     changed();
   }
 
-  const hint = h("p", { class: "wide-only" }, "Drop files or folders anywhere to upload them");
+  const hint = h("p", {});
   const parts = folder.split("/").slice(0, -1);
   const crumbs = h("nav", { class: "crumbs", "aria-label": "Current folder" }, h("a", { href: "#files" }, "Files"),
     [bucket, ...parts].map((name, i) => h("a", { href: address(bucket, parts.slice(0, i).map((p) => p + "/").join("")), "aria-current": i === parts.length && "location" }, name)));
+  const place = h("div", { class: "bar place" }, crumbs);
   const element = h("div", { class: "folder" }, h("h1", { class: "unseen" }, parts.at(-1) ?? bucket),
-    h("div", { class: "bar place" }, crumbs, h("button", { onclick: () => downloadZip(bucket, folder).catch(complain) }, "Download as zip"), trash,
-      !folder && h("button", { onclick: () => { location.hash = `#snapshots/${encodeKey(bucket)}`; } }, "Snapshots"),
-      !folder && h("button", { onclick: () => editPolicy(bucket).catch(complain) }, "Policy…")),
-    tools, heading, list.element, empty,
+    place, tools, heading, list.element, empty,
     h("div", { class: "below note" }, total, holds, hint));
   search.addEventListener("input", changed);
 
   const over = (event) => {
     if (!event.dataTransfer?.types.includes("Files")) return;
     event.preventDefault();
-    element.classList.toggle("dropping", event.type === "dragover");
-    if (event.type === "drop") add(dropped(event.dataTransfer));
+    element.classList.toggle("dropping", event.type === "dragover" && mayUpload());
+    if (event.type !== "drop") return;
+    const files = dropped(event.dataTransfer); // which can be read only during the event
+    permitted.then(() => (mayUpload() ? add(files) : say("Files cannot be uploaded here.", true)));
   };
   for (const type of ["dragover", "dragleave", "drop"]) addEventListener(type, over);
   document.addEventListener("files-changed", changed);
   showTools();
   showColumns();
   load();
-  if (folder.startsWith(".snapshots/")) {
-    showsSnapshots(bucket).then((virtual) => {
-      trash.hidden = frozen = virtual;
-      if (frozen) hint.textContent = "Snapshots are read-only";
-      showTools();
-    }, () => {}); // the listing complains
-  }
+  const permitted = loadPermissions().catch(complain);
   return { element, close: () => {
     listing.close();
     selecting?.abort();

@@ -49,9 +49,10 @@ function isPublic(text) {
 /**
  * editPolicy replaces or removes a bucket's policy, unless it has changed since it was loaded.
  * @param {string} bucket
+ * @param {boolean} mayPublish whether the user may open the bucket to everyone
  * @returns {Promise<void>}
  */
-export async function editPolicy(bucket) {
+export async function editPolicy(bucket, mayPublish) {
   const path = `/buckets/${encodeURIComponent(bucket)}/policy`;
   const before = await read(path);
   const warning = h("p", { class: "note missing", role: "status" });
@@ -70,7 +71,8 @@ export async function editPolicy(bucket) {
   };
   warn();
   const buttons = h("div", { class: "bar examples", role: "group", "aria-label": "Add an example" }, h("span", { class: "note" }, "Add:"),
-    Object.entries(examples(bucket)).map(([title, statement]) => h("button", { type: "button", onclick: () => add(statement) }, title)));
+    Object.entries(examples(bucket)).filter(([, statement]) => mayPublish || !isPublic(withStatement("", statement)))
+      .map(([title, statement]) => h("button", { type: "button", onclick: () => add(statement) }, title)));
   await ask({ title: `Policy of ${bucket}`, action: "Save", fields: [editor, buttons, warning], submit: async () => {
     if (await read(path) !== before) throw new Error("the policy has changed since it was loaded: copy your text, and open this dialog again");
     await (area.value.trim() ? request("PUT", path, { body: area.value }) : request("DELETE", path)).catch((error) => {

@@ -68,7 +68,7 @@ export function scroller(label, source, draw) {
     if (row) focus(row);
   }
   function focus(row) {
-    const link = row.querySelector("a");
+    const link = row.querySelector("a") ?? row.querySelector("button"); // a file that may not be read has only its menu
     late = !link;
     link?.focus({ preventScroll: true });
   }

@@ -1,5 +1,5 @@
 // A bucket's snapshots. The files view browses them under .snapshots/NAME/.
-import { get, Problem, request, send, unreachable } from "./api.js";
+import { get, permissionsIn, Problem, request, send, unreachable } from "./api.js";
 import { ask, complain, field, h, menu, table } from "./dom.js";
 import { bytes, number, when } from "./format.js";
 import { job } from "./jobs.js";
@@ -35,9 +35,13 @@ export function snapshotsView([bucket = ""]) {
   const list = h("div", {}, h("p", { class: "note" }, "Loading…")), plan = h("p", { class: "note" });
   /** @type {Schedule | null} */
   let schedule = null;
+  /** @type {Set<string>} */
+  let may = new Set();
 
   async function load() {
-    const found = await get(`${pathOf(bucket)}?usage`, ending);
+    const [found, allowed] = await Promise.all([get(`${pathOf(bucket)}?usage`, ending), permissionsIn(bucket, "")]);
+    may = allowed.may;
+    for (const button of buttons) button.hidden = !may.has("manage-snapshots");
     schedule = found.schedule;
     const kept = periods.filter((p) => schedule[p]).map((p) => `${schedule[p]} ${p}`).join(", ");
     plan.textContent = kept ? `The schedule keeps ${kept}.` : "There is no schedule.";
@@ -52,8 +56,14 @@ export function snapshotsView([bucket = ""]) {
   function row({ name, created, scheduled, mirror, backup, expires, bytes: size = 0 }) {
     const remove = () => change({ title: `Delete the snapshot ${name}?`, action: "Delete", danger: true,
       fields: [h("p", {}, "This cannot be undone. The bucket's files stay as they are.")], submit: () => send("DELETE", pathOf(bucket, name)) });
+    const manages = may.has("manage-snapshots");
+    const actions = [
+      may.has("restore-snapshots") && ["Restore…", () => restoreSnapshot(bucket, name).then(load).catch(complain)],
+      manages && may.has("read") && may.has("create-bucket") && ["Clone…", () => clone(bucket, name).then(load).catch(complain)],
+      manages && !mirror && ["Delete…", remove, true], // a mirror deletes its own
+    ].filter(Boolean);
     return [h("a", { href: `${files}.snapshots/${encodeURIComponent(name)}/` }, name), when(created), bytes(size), expires ? `${backup ? "backup" : "restore"}, expires ${when(expires)}` : scheduled ? "schedule" : mirror ? "mirror" : "manual",
-      menu(`Actions for ${name}`, () => [["Restore…", () => restoreSnapshot(bucket, name).then(load).catch(complain)], ["Clone…", () => clone(bucket, name)], ["Delete…", remove, true]])];
+      actions.length > 0 && menu(`Actions for ${name}`, () => actions)];
   }
 
   const create = () => change({ title: `New snapshot of ${bucket}`, action: "Create",
@@ -64,10 +74,11 @@ export function snapshotsView([bucket = ""]) {
       ...periods.map((p) => field(`Keep ${p} snapshots`, { name: p, type: "number", min: 0, max: 1000, required: true, value: schedule[p] }))],
     submit: (values) => send("PATCH", pathOf(bucket), { schedule: Object.fromEntries(periods.map((p) => [p, Number(values[p])])) }) });
 
+  const buttons = [h("button", { hidden: true, onclick: reschedule }, "Schedule…"), h("button", { hidden: true, class: "primary", onclick: create }, "New snapshot")];
   load().catch(complain);
   const crumbs = h("nav", { class: "crumbs", "aria-label": "Current folder" }, h("a", { href: "#files" }, "Files"), h("a", { href: files }, bucket));
   return { close: () => ending.abort(), element: h("div", {}, crumbs,
-    h("div", { class: "bar" }, h("h1", {}, "Snapshots"), h("button", { onclick: reschedule }, "Schedule…"), h("button", { class: "primary", onclick: create }, "New snapshot")), plan, list) };
+    h("div", { class: "bar" }, h("h1", {}, "Snapshots"), buttons), plan, list) };
 }
 
 /** @param {string} bucket @param {string} name @param {string} [path] a file or folder; by default the whole bucket */

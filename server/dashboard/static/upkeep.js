@@ -12,23 +12,43 @@ import { bytes, count, duration } from "./format.js";
 /** @type {Record<string, string>} */
 const badges = { failing: "bad", retrying: "warn", paused: "warn", blocked: "warn", running: "busy", idle: "good" };
 
-/** @returns {{element: HTMLElement, update: (signal: AbortSignal) => Promise<void>}} a table that is hidden until it has rows */
+/** @param {Job} job @returns {boolean} whether an administrator should look at it; so for a state that this page does not know */
+const needsAttention = (job) => Boolean(job.paused_since) || !["idle", "running", "standby"].includes(job.status.state);
+
+/**
+ * upkeepSection shows the jobs that need attention, and folds the others away. It is hidden until it has jobs.
+ * @returns {{element: HTMLElement, update: (signal: AbortSignal) => Promise<void>}}
+ */
 export function upkeepSection() {
-  const list = h("div", {}), note = h("p", { class: "note" });
-  const element = h("section", { class: "upkeep", hidden: true }, h("h2", {}, "Background jobs"), note, list);
-  /** @type {Map<string, ReturnType<typeof jobRow>>} */
-  let rows = new Map();
+  const note = h("p", { class: "note" }), allWell = h("p", { class: "note" }), summary = h("summary", {});
+  const urgent = jobTable("attention"), others = jobTable("others");
+  const element = h("section", { class: "upkeep", hidden: true }, h("h2", {}, "Background jobs"), note, allWell, urgent.element, h("details", {}, summary, others.element));
   return { element, async update(signal) {
     /** @type {{jobs?: Job[], problems?: string[]}} */
     const { jobs, problems = [] } = await get("/cluster/jobs", { signal }).catch((error) => ({ problems: [error.message] }));
     setText(note, problems.length ? `Incomplete: ${problems.join("; ")}` : "");
     if (!jobs) return;
-    if (jobs.some((job) => !rows.has(job.name))) { // the rows stay, and so does the focus
+    const troubled = jobs.filter(needsAttention), well = jobs.filter((job) => !needsAttention(job));
+    const running = well.filter((job) => job.status.state === "running").length;
+    urgent.update(troubled);
+    others.update(well);
+    setText(allWell, troubled.length || problems.length ? "" : "No job needs attention.");
+    setText(summary, `${count(well.length, troubled.length ? "other job" : "job")}: ${running} running, ${well.length - running} idle`);
+    element.hidden = false;
+  } };
+}
+
+/** @param {string} kind its class @returns {{element: HTMLElement, update: (jobs: Job[]) => void}} */
+function jobTable(kind) {
+  const element = h("div", { class: kind });
+  /** @type {Map<string, ReturnType<typeof jobRow>>} */
+  let rows = new Map();
+  return { element, update(jobs) {
+    if (jobs.length !== rows.size || jobs.some((job) => !rows.has(job.name))) { // otherwise the rows stay, and so does the focus
       rows = new Map(jobs.map((job) => [job.name, jobRow(job)]));
-      list.replaceChildren(table(["Job", "State", "Backlog", "Last success", "Last error", ""], [...rows.values()].map((row) => row.cells)));
+      element.replaceChildren(jobs.length ? table(["Job", "State", "Backlog", "Last success", "Last error", ""], [...rows.values()].map((row) => row.cells)) : "");
     }
     for (const job of jobs) rows.get(job.name).update(job);
-    element.hidden = false;
   } };
 }
 
