@@ -189,3 +189,25 @@ func TestTakeoverLeavesWhatIsTheClustersOwn(t *testing.T) {
 		})
 	}
 }
+
+func TestPermissionToRotateKeysTravelsOnlyToTheOtherClustersUsers(t *testing.T) {
+	withCluster(t, func(t *testing.T, c cluster, _ string) {
+		const theirs = `{format: 1, users: {ana: {keys: {ANA1: secret-of-ana}}}, limits: {"*": {rotate_keys: yes}}}`
+		c.apply(c.compare(`{format: 1, users: {own: {keys: {OWN1: secret-of-own}}}}`, false))
+		must(t, c.ChangeSite(t.Context(), api.SiteChange{Step: api.SitePromote}))
+
+		upgrading := c.inspect()
+		upgrading.Origin.Remembers = false
+		early := upgrading.TakeOver(clusterconfig.Takeover{From: parse(t, theirs)})
+		wantAll(t, fmt.Sprint(*early), "upgrade is not finished")
+		wantAll(t, fmt.Sprint(early.Changes), "ana", "not rotate_keys")
+
+		c.apply(c.inspect().TakeOver(clusterconfig.Takeover{From: parse(t, theirs)}))
+		wantAll(t, c.export(), "'*':\n    rotate_keys: true", "own:\n    rotate_keys: false")
+		for key, want := range map[api.Credentials]bool{{AccessKey: "ANA1", SecretKey: "secret-of-ana"}: true, {AccessKey: "OWN1", SecretKey: "secret-of-own"}: false} {
+			if own, err := c.as(key).OwnKeys(t.Context()); err != nil || own.MayRotate != want {
+				t.Errorf("%s: %+v, %v", key.AccessKey, own, err)
+			}
+		}
+	})
+}
