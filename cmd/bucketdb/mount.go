@@ -61,7 +61,7 @@ mount can be used.
   bucketdb mount /mnt/store
   bucketdb mount assets/www /srv/www --endpoint http://n1:9080,http://n2:9080 --background
 
-To mount from /etc/fstab or with mount(8), install fuse3 and put bucketdb in /usr/local/bin.
+For /etc/fstab and mount(8), install the .deb or .rpm, or else fuse3 and /usr/local/bin/bucketdb.
 Use the generic options of mount(8) and the flags below, repeating endpoint for each node:
 
   bucketdb:assets  /srv/assets  fuse.bucketdb  endpoint=http://n1:9080,endpoint=http://n2:9080,allow_other,_netdev,nofail  0 0
