@@ -73,7 +73,7 @@ no configuration. If it is interrupted, run it again. Without systemd it prints 
 	f.StringVar(&o.Metadata, "metadata", "", "`DIR` for a single node's metadata, best on the fastest disk (default: /var/lib/bucketdb/metadata)")
 	f.IntVar(&o.Nodes, "nodes", 0, "`NUMBER` of nodes on a first machine: 1, or with as many disks 3 or 6 (default: ask)")
 	f.StringVar(&o.ID, "id", "", "`NAME` of the node (default: the host's name)")
-	f.StringVar(&o.Zone, "zone", "", "`NAME` of the machine's failure domain, such as its rack")
+	f.StringVar(&o.Zone, "zone", "", "`NAME` of the machine's failure domain, such as its rack (default: the machine is one by itself)")
 	f.StringVar(&o.Address, "address", "", "`IP` address at which other machines reach this one (default: its only one, or the one that leads to the cluster)")
 	f.StringSliceVar(&o.TLSNames, "tls-name", nil, "further host `NAME` or IP address by which clients reach this machine; comma-separated")
 	f.IntVar(&o.APIPort, "api-port", 0, fmt.Sprintf("`PORT` for REST, mounts and the dashboard; further nodes take the next ones (default %d)", setup.DefaultAPIPort))

@@ -212,8 +212,9 @@ func (m *machine) planNodes() error {
 		}
 		m.state.Nodes = append(m.state.Nodes, n)
 	}
+	m.Zone = cmp.Or(m.Zone, m.ID) // placement takes all nodes without a zone for one
 	if m.Nodes > 1 {
-		m.Zone, m.state.Scheme, m.state.RF = cmp.Or(m.Zone, m.ID), layout.Scheme, layout.RF
+		m.state.Scheme, m.state.RF = layout.Scheme, layout.RF
 	}
 	return nil
 }
