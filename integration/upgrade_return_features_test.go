@@ -277,7 +277,7 @@ func verifyDisabledUser(t *testing.T, f recordFixture) {
 // inviteClient uses the bucket's name as the user's, and as the secret.
 func inviteClient(t *testing.T, f recordFixture) error {
 	check(t, f.rest.AddUser(t.Context(), f.bucket))
-	return f.rest.Invite(t.Context(), api.NewInvitation{ID: api.InvitationID(f.bucket), User: f.bucket, Seconds: 3600})
+	return f.rest.Invite(t.Context(), rootOf(t, f.node), api.NewInvitation{ID: api.InvitationID(f.bucket), User: f.bucket, Seconds: 3600})
 }
 
 func writeInvitation(t *testing.T, f recordFixture) { check(t, inviteClient(t, f)) }

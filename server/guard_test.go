@@ -61,6 +61,10 @@ func TestEveryRouteAsks(t *testing.T) {
 				f.want(200, r.Method, target, "")
 				continue
 			}
+			if r.Path == "/invitations/:id" && r.Method != "DELETE" { // an invitation's secret stands for credentials
+				f.want(403, r.Method, "/invitations/"+api.InvitationID("a guess"), map[string]string{"POST": `{"secret":"a guess"}`}[r.Method])
+				continue
+			}
 			a := f.ask(r.Method, target, "")
 			if a.status != 401 || !strings.HasPrefix(a.header.Get("Www-Authenticate"), "Basic") || strings.Contains(a.body, "hidden") {
 				t.Errorf("%s %s without credentials: %d %s", r.Method, target, a.status, a.body)

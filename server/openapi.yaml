@@ -2656,12 +2656,14 @@ components:
         revive: {type: boolean, description: allow a key that was removed}
     NewInvitation:
       type: object
-      required: [id, seconds]
+      required: [id, seconds, access_key, signature]
       additionalProperties: false
       properties:
         id: {type: string}
         user: {type: string, description: "the user whose client is invited; without it, a node is"}
         seconds: {type: integer, description: "until it expires, up to 30 days"}
+        access_key: {type: string, description: "the caller's"}
+        signature: {type: string, description: "the HMAC-SHA256 of `invitation ID USER` under `bucketdb token SECRET-KEY`, in hexadecimal"}
         authorities: {type: string, description: the PEM certificates by which the invited party verifies the nodes}
     Invitation:
       type: object

@@ -472,8 +472,13 @@ func TestNothingOutlivesTemporaryCredentials(t *testing.T) {
 		f.want(201, "PUT", "/objects/assets/x", "x", token)
 		f.want(204, "POST", "/users", `{"name":"app"}`, token)
 		f.want(403, "POST", "/users/app/keys", `{"access_key":"app","secret_key":"long-enough"}`, token)
-		f.want(403, "POST", "/invitations", `{"id":"`+api.InvitationID("a")+`","user":"app","seconds":60}`, token)
-		f.want(403, "POST", "/invitations", `{"id":"`+api.InvitationID("b")+`","user":"app","seconds":60}`, as(f.assume(f.root, "")))
+		id := api.InvitationID("a secret")
+		invitation := `{"id":"` + id + `","user":"app","seconds":60,"access_key":"` + f.root.AccessKey + `","signature":"%s"}`
+		signed := fmt.Sprintf(invitation, f.root.SignInvitation(id, "app"))
+		f.want(403, "POST", "/invitations", signed, token)
+		f.want(403, "POST", "/invitations", signed, as(f.assume(f.root, "")))
+		f.want(403, "POST", "/invitations", fmt.Sprintf(invitation, ""), "Authorization: Bearer "+f.root.Token(time.Now().Add(time.Minute)))
+		f.want(204, "POST", "/invitations", signed, as(f.root))
 		f.want(403, "PUT", "/providers/corp", `{"issuer":"`+f.issuer.URL+`","client_id":"mine"}`, token)
 		cookie, link, child := f.logIn(s.Credentials()), f.share(token), f.assume(s.Credentials(), "")
 		if link.Expires.After(s.Expires) || !link.Shortened || f.share(as(f.root)).Shortened || strings.Contains(link.Path, s.SecretKey) {

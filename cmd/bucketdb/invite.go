@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -62,7 +63,15 @@ func (a *app) newInvitationCommand(c *cobra.Command, args int, defaultLife time.
 		if err != nil {
 			return err
 		}
-		t, err := token.Invite(ctx, client, user, time.Duration(life), a.endpoints, authorities)
+		key, err := a.credentialsInUse()
+		if err != nil {
+			return err
+		}
+		if key == nil {
+			return cli.Advise(errors.New("a token needs a permanent access key"), "Name a file with --credentials-file.")
+		}
+		issuer := token.Issuer{Client: client, Key: *key, Endpoints: a.endpoints, Authorities: authorities}
+		t, err := issuer.Invite(ctx, user, time.Duration(life))
 		if err != nil {
 			return err
 		}

@@ -26,6 +26,15 @@ type NewInvitation struct {
 	Seconds int64  `json:"seconds"`        // until it expires
 	// Authorities are the PEM certificates by which the invited party verifies the nodes.
 	Authorities string `json:"authorities,omitempty"`
+	// AccessKey is the caller's, and Signature is its SignInvitation. So a bearer token or a cookie alone
+	// cannot create what would outlive it.
+	AccessKey string `json:"access_key"`
+	Signature string `json:"signature"`
+}
+
+// SignInvitation returns the proof that the owner of these credentials creates an invitation.
+func (c Credentials) SignInvitation(id, user string) string {
+	return c.mac("invitation " + id + " " + user)
 }
 
 // Invitations is the response to GET /invitations.
@@ -85,8 +94,9 @@ type NodeSecrets struct {
 	EncryptionKeys string `json:"encryption_keys,omitempty"`
 }
 
-// Invite creates an invitation.
-func (c *Client) Invite(ctx context.Context, in NewInvitation) error {
+// Invite creates an invitation, and signs it with the client's own permanent key.
+func (c *Client) Invite(ctx context.Context, issuer Credentials, in NewInvitation) error {
+	in.AccessKey, in.Signature = issuer.AccessKey, issuer.SignInvitation(in.ID, in.User)
 	return c.change(ctx, &call{op: "invite", method: "POST", path: "/invitations", since: invitationsSince}, in)
 }
 

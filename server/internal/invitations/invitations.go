@@ -4,6 +4,7 @@ package invitations
 
 import (
 	"context"
+	"crypto/hmac"
 	"net/http"
 	"slices"
 	"time"
@@ -12,7 +13,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -70,20 +70,12 @@ func (s *Service) create(c *gin.Context) error {
 	}
 	s.IO.AuditDetail(c, "invitation", in.ID)
 	s.IO.AuditDetail(c, "invites", invited(in.User))
-	caller := rest.Caller(c)
-	if err := s.checkIssuer(caller, in); err != nil {
+	key, err := s.issuerOf(c, in)
+	if err != nil {
 		return err
 	}
 	if in.Seconds < 1 || in.Seconds > int64(api.MaxInvitationLife/time.Second) {
 		return object.Errorf(object.KindInvalid, "an invitation is valid for between one second and %d days", api.MaxInvitationLife/(24*time.Hour))
-	}
-	users, err := s.Node.UsersNow(c.Request.Context())
-	if err != nil {
-		return err
-	}
-	key, _, found := users.Key(caller.AccessKey)
-	if !found {
-		return object.Errorf(object.KindPermission, "an invitation needs a permanent access key, and a node that requires credentials")
 	}
 	return s.IO.NoContent(c, s.Node.ChangeInvitation(ctx, control.ChangeInvitation{Create: &control.Invitation{
 		ID: in.ID, User: in.User, Authorities: in.Authorities, IssuerKey: key.ID, IssuerFingerprint: control.Fingerprint(key.ID, key.Secret),
@@ -99,16 +91,28 @@ func invited(user string) string {
 	return "user " + user
 }
 
-// checkIssuer refuses an administrator who may not create an invitation. A node can read and change
-// everything, root's key included, so only root invites one.
-func (s *Service) checkIssuer(caller auth.Identity, in api.NewInvitation) error {
-	if err := caller.CheckPermanent("create an invitation"); err != nil || in.User != "" {
-		return err
+// issuerOf returns the access key that has signed an invitation, if it may create that. A node can read
+// and change everything, root's key included, so only root invites one.
+func (s *Service) issuerOf(c *gin.Context, in api.NewInvitation) (control.AccessKey, error) {
+	caller := rest.Caller(c) // it is zero on a node that requires no credentials
+	if err := caller.CheckPermanent("create an invitation"); err != nil {
+		return control.AccessKey{}, err
 	}
-	if !caller.Root {
-		return object.Errorf(object.KindPermission, "only root's permanent key can invite a node, because a node gets all of the cluster's secrets")
+	users, err := s.Node.UsersNow(c.Request.Context())
+	if err != nil {
+		return control.AccessKey{}, err
 	}
-	return s.checkAdmitsNodes()
+	key, issuer, found := users.Key(in.AccessKey)
+	signature := api.Credentials{AccessKey: key.ID, SecretKey: key.Secret}.SignInvitation(in.ID, in.User)
+	switch {
+	case !found || caller.AccessKey != "" && caller.AccessKey != key.ID || !hmac.Equal([]byte(signature), []byte(in.Signature)):
+		return key, object.Errorf(object.KindPermission, "an invitation must be signed with the secret of the caller's permanent access key")
+	case in.User != "":
+		return key, nil
+	case issuer.Name != control.RootUser:
+		return key, object.Errorf(object.KindPermission, "only root's permanent key can invite a node, because a node gets all of the cluster's secrets")
+	}
+	return key, s.checkAdmitsNodes()
 }
 
 func (s *Service) checkAdmitsNodes() error {

@@ -8,8 +8,9 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 )
 
 const day = 24 * time.Hour
@@ -55,7 +56,7 @@ func fingerprintOf(r *Renewing) string {
 }
 
 func TestCertificateRenewsItselfForYears(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		dir, files := t.TempDir(), generate(t)
 		store(t, dir, files)
 		running, seen := open(t, dir), map[string]bool{}
@@ -76,7 +77,7 @@ func TestCertificateRenewsItselfForYears(t *testing.T) {
 }
 
 func TestNodeThatWasOffPastItsExpiryHasAValidCertificate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		dir, files := t.TempDir(), generate(t)
 		store(t, dir, files)
 		time.Sleep(time.Until(open(t, dir).Expiry().Expires) + day)
@@ -85,7 +86,7 @@ func TestNodeThatWasOffPastItsExpiryHasAValidCertificate(t *testing.T) {
 }
 
 func TestCertificateSurvivesAWrongClock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		dir, files := t.TempDir(), generate(t)
 		store(t, dir, files)
 		time.Sleep(4 * 365 * day)
@@ -104,7 +105,7 @@ func TestCertificateSurvivesAWrongClock(t *testing.T) {
 }
 
 func TestAuthorityIsReplacedWithoutAnInterruption(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		dir, old, next := t.TempDir(), generate(t), generate(t)
 		store(t, dir, old)
 		r, both := open(t, dir), slices.Concat(old.Certificate, next.Certificate)
@@ -129,7 +130,7 @@ func TestAuthorityIsReplacedWithoutAnInterruption(t *testing.T) {
 }
 
 func TestRenewalOutlivesTheAuthoritysFiles(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		dir, files := t.TempDir(), generate(t)
 		store(t, dir, files)
 		r := open(t, dir)
@@ -140,7 +141,7 @@ func TestRenewalOutlivesTheAuthoritysFiles(t *testing.T) {
 }
 
 func TestEndOfTheAuthorityIsAnnounced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		store(t, dir, generate(t))
 		r := open(t, dir)

@@ -94,10 +94,15 @@ func (m *machine) found(ctx context.Context) (tokens []token.Token, err error) {
 	if err != nil {
 		return nil, err
 	}
+	root, err := m.rootKey()
+	if err != nil {
+		return nil, err
+	}
+	issuer := token.Issuer{Client: client, Key: root, Endpoints: m.endpoints(), Authorities: string(authorities)}
 	for range furtherMachines {
 		var t token.Token
 		err := poll(running, func() (err error) {
-			t, err = token.Invite(running, client, "", JoinTokenLife, m.endpoints(), string(authorities))
+			t, err = issuer.Invite(running, "", JoinTokenLife)
 			return err
 		})
 		if err != nil {
@@ -138,15 +143,23 @@ func (m *machine) runNode(ctx context.Context, n node, args []string) error {
 	return errors.Join(failure...)
 }
 
-// client returns root's client of the machine's own nodes. It does not retry.
-func (m *machine) client() (*api.Client, error) {
+func (m *machine) rootKey() (api.Credentials, error) {
 	text, err := os.ReadFile(m.rootFile())
 	if err != nil {
-		return nil, err
+		return api.Credentials{}, err
 	}
 	root, err := api.ParseCredentials(string(text))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", m.rootFile(), err)
+		return root, fmt.Errorf("%s: %w", m.rootFile(), err)
+	}
+	return root, nil
+}
+
+// client returns root's client of the machine's own nodes. It does not retry.
+func (m *machine) client() (*api.Client, error) {
+	root, err := m.rootKey()
+	if err != nil {
+		return nil, err
 	}
 	roots, err := m.authorities()
 	if err != nil {

@@ -26,10 +26,17 @@ const (
 	retryFor       = 15 * time.Second
 )
 
-// Invite creates an invitation, and returns its token. An empty user invites a node. endpoints and
-// authorities are those by which client reaches the cluster.
-func Invite(ctx context.Context, client *api.Client, user string, life time.Duration, endpoints []string, authorities string) (Token, error) {
-	cluster, err := client.Cluster(ctx)
+// Issuer creates tokens. Key, Endpoints and Authorities are those of Client.
+type Issuer struct {
+	Client      *api.Client
+	Key         api.Credentials
+	Endpoints   []string
+	Authorities string // in PEM
+}
+
+// Invite creates an invitation, and returns its token. An empty user invites a node.
+func (i Issuer) Invite(ctx context.Context, user string, life time.Duration) (Token, error) {
+	cluster, err := i.Client.Cluster(ctx)
 	if err != nil {
 		return Token{}, err
 	}
@@ -43,8 +50,8 @@ func Invite(ctx context.Context, client *api.Client, user string, life time.Dura
 	if user == "" {
 		kind = Join
 	}
-	t := New(kind, Endpoints(endpoints, nodes), authorities)
-	return t, client.Invite(ctx, api.NewInvitation{ID: t.ID(), User: user, Seconds: int64(life / time.Second), Authorities: authorities})
+	t := New(kind, Endpoints(i.Endpoints, nodes), i.Authorities)
+	return t, i.Client.Invite(ctx, i.Key, api.NewInvitation{ID: t.ID(), User: user, Seconds: int64(life / time.Second), Authorities: i.Authorities})
 }
 
 // Endpoints returns the URLs by which another machine should reach a cluster, given some that work here and
