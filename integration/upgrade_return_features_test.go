@@ -321,23 +321,19 @@ func verifyWebhookOff(t *testing.T, f recordFixture) {
 	}
 }
 
-// setClusterScheme creates a bucket under the setting, and resets that for the other features' buckets.
+// setClusterScheme asks for a scheme that the cluster is too small for, which it checks only once the
+// upgrade is finished. A scheme that it stored would reach the buckets of the features that run meanwhile.
 func setClusterScheme(t *testing.T, f recordFixture) error {
-	if _, err := f.rest.Configure(t.Context(), api.SettingsChange{Scheme: new("replicated:2")}); err != nil {
-		return err
-	}
-	_, err := f.rest.CreateBucket(t.Context(), f.bucket+"-two", "")
-	check(t, err)
-	_, err = f.rest.Configure(t.Context(), api.SettingsChange{Scheme: new("replicated:3")})
+	_, err := f.rest.Configure(t.Context(), api.SettingsChange{Scheme: new("rs:30+2")})
 	return err
 }
 
-func writeClusterScheme(t *testing.T, f recordFixture) { check(t, setClusterScheme(t, f)) }
+func writeClusterScheme(t *testing.T, f recordFixture) {
+	wantWords(t, fmt.Sprint(setClusterScheme(t, f)), "needs 32 nodes")
+}
 
 func verifyClusterScheme(t *testing.T, f recordFixture) {
-	b, err := f.rest.Bucket(t.Context(), f.bucket+"-two")
+	settings, err := f.rest.ClusterSettings(t.Context())
 	check(t, err)
-	scheme, err := b.Storage.Scheme()
-	check(t, err)
-	wantSame(t, "scheme", scheme.String(), "replicated:2")
+	wantSame(t, "scheme", settings.Scheme, "replicated:3")
 }
