@@ -23,7 +23,7 @@ import (
 
 var (
 	printedServer  = regexp.MustCompile(`(?m)^  \S+ server --config (\S+) &$`)
-	printedExport  = regexp.MustCompile(`(?m)^  export (BUCKETDB_CONFIG=\S+) (BUCKETDB_CREDENTIALS_FILE=\S+)$`)
+	printedExport  = regexp.MustCompile(`(?m)^  export (BUCKETDB_CONFIG=\S+)$`)
 	printedRemoval = regexp.MustCompile(`'bucketdb (cluster remove \S+)'`)
 )
 
@@ -126,8 +126,8 @@ func (m *diskMachine) setUp(disks, nodes int) {
 	if len(configs) != nodes || exported == nil {
 		t.Fatalf("setup printed other commands:\n%s", out)
 	}
-	m.env = exported[1:3]
-	text, err := os.ReadFile(strings.TrimPrefix(exported[2], "BUCKETDB_CREDENTIALS_FILE="))
+	m.env = exported[1:]
+	text, err := os.ReadFile(filepath.Join(m.dir, "etc/bucketdb/root.credentials"))
 	check(t, err)
 	root, err := api.ParseCredentials(string(text))
 	check(t, err)

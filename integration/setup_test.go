@@ -30,7 +30,7 @@ rsync -a tree /mnt/bucketdb/files/; bucketdb umount /mnt/bucketdb`)
 
 	settings := connected[strings.Index(connected, "[profile bucketdb]")-2:]
 	aws, rclone, _ := strings.Cut(settings, "  [bucketdb]")
-	client.run(`secret=$(sed -n 's/^secret_key = //p' ~/.config/bucketdb/credentials); mkdir -p ~/.aws ~/.config/rclone
+	client.run(`secret=$(sed -n 's/^secret_key = //p' ~/.config/bucketdb/client.credentials); mkdir -p ~/.aws ~/.config/rclone
 echo "${1/SECRET-KEY/$secret}" >~/.aws/config; echo "${2/SECRET-KEY/$secret}" >~/.config/rclone/rclone.conf`,
 		strings.Join(printed(aws, ".*"), "\n"), "[bucketdb]\n"+strings.Join(printed(rclone, ".*"), "\n"))
 	for _, command := range regexp.MustCompile(`For '([^']*)'`).FindAllStringSubmatch(connected, 2) {

@@ -2674,6 +2674,7 @@ components:
         issuer_key: {type: string, description: the access key that created it}
         expires: {type: string, format: date-time}
         used: {type: boolean}
+        refused: {type: boolean, description: "that key is revoked, or is no longer an administrator's"}
     InvitationPreview:
       type: object
       required: [time]

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -48,11 +49,25 @@ func TestConnectedClientNeedsNoFlags(t *testing.T) {
 	out := first.want(exitOK, "Connected as reader", "connect", "--from-file", write(t, "token", "\ufeffbucketdb connect "+text+"\r\n"))
 	first.want(exitOK, "box", "ls")
 	first.want(exitFailure, "reader", "user", "list")
-	key, err := readCredentials(first.file("credentials"))
+	key, err := readCredentials(first.file("client.credentials"))
 	root.Check(err)
 	if strings.Contains(out, key.SecretKey) {
 		t.Errorf("the secret is in output that no terminal shows: %s", out)
 	}
+
+	other := newFakeNode(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "" {
+			t.Error("another cluster got a token of this one's key")
+		}
+		refuse(w, http.StatusUnauthorized, object.KindUnauthenticated)
+	}))
+	defer other.Close()
+	first.want(exitFailure, "", "ls", "--endpoint", other.URL)
+	asRoot := envOf(map[string]string{"XDG_CONFIG_HOME": first.dir, "BUCKETDB_ACCESS_KEY": root.accessKey, "BUCKETDB_SECRET_KEY": root.secretKey})
+	if code := run(t.Context(), []string{"user", "list"}, streams{out: io.Discard, err: io.Discard}, asRoot); code != exitOK {
+		t.Error("the stored key overrides the environment's")
+	}
+	first.want(exitFailure, "no stored login", "logout")
 
 	second.want(exitFailure, "already been used", "connect", text)
 	if left, _ := os.ReadDir(second.file("")); len(left) > 0 {
@@ -109,6 +124,8 @@ func TestTokenEndsWithWhatCreatedIt(t *testing.T) {
 	root, admin := newSignedSessions(t)
 	root.want(exitOK, "", "user", "add", "ana", "--no-key")
 	admin.want(exitFailure, "owner", "invite", "client", "ana")
+	root.want(exitOK, "", "grant", "reader", "*", "none")
+	admin.want(exitFailure, "only an administrator", "invite", "client", "ana")
 	root.want(exitFailure, "only one key", "invite", "client", "root")
 	root.want(exitFailure, "30 days", "invite", "client", "ana", "--expires", "31d")
 	root.want(exitFailure, "--tls-authority", "invite", "node")
@@ -126,6 +143,7 @@ func TestTokenEndsWithWhatCreatedIt(t *testing.T) {
 	root.want(exitOK, "", "grant", "reader", "*", "owner")
 	root.want(exitOK, "", "key", "rotate", admin.accessKey)
 	newHome(t).want(exitFailure, "has been revoked", "connect", removed)
+	root.want(exitOK, "ended with its key", "invite", "list")
 }
 
 func TestClientsTokenCannotJoinANode(t *testing.T) {

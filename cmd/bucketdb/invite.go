@@ -108,6 +108,9 @@ func (a *app) printInvitations(list api.Invitations) error {
 		if inv.Used {
 			state = "used"
 		}
+		if inv.Refused {
+			state += ", and ended with its key"
+		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", cli.Quote(inv.ID), cli.OneLine(cmp.Or(inv.User, "(a node)")), state,
 			inv.Expires.Local().Format(time.DateTime), cli.Quote(inv.IssuerKey))
 	}

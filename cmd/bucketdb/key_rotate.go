@@ -41,7 +41,7 @@ An administrator can rotate any user's keys. Other users can rotate their own if
 Your own new key is printed before the old one is revoked, so a full disk cannot lock you out. Do
 not redirect it into the credentials file that is in use, which the shell would empty first.
 
-  (umask 077; bucketdb key rotate >new.credentials) && mv new.credentials ~/.config/bucketdb/credentials`,
+  (umask 077; bucketdb key rotate >new.credentials) && mv new.credentials ~/.config/bucketdb/client.credentials`,
 	}, 0, func(ctx context.Context, client *api.Client, args []string) error {
 		own, err := client.OwnKeys(ctx)
 		switch {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/renew"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/setup"
 )
 
@@ -55,7 +56,8 @@ func settleFlags(root *cobra.Command, set *pflag.FlagSet, env lookupEnv) error {
 }
 
 // readDefaultConfig reads the file that 'bucketdb connect' writes, or returns no settings. That file
-// describes one cluster, so it applies only to a client, and not to one that names another cluster.
+// describes one cluster, so it applies only to a client, and not to one that names another cluster,
+// which must not get its key.
 func readDefaultConfig(root *cobra.Command, set *pflag.FlagSet, env lookupEnv) (path string, _ map[string]setting, _ error) {
 	path = userFile(env, "config", setup.ConfigName)
 	endpoint := set.Lookup("endpoint")
@@ -69,7 +71,22 @@ func readDefaultConfig(root *cobra.Command, set *pflag.FlagSet, env lookupEnv) (
 	if err != nil || endpoint.Changed && !sharesEndpoint(splitWords(valuesOf(endpoint)), file[endpoint.Name].values) {
 		return "", nil, err
 	}
+	if overridesDefaultKey(set, env, file[endpoint.Name].values) {
+		delete(file, "credentials-file")
+	}
 	return path, file, nil
+}
+
+// overridesDefaultKey reports whether a command has other credentials than the default file's key, which
+// is the last resort. A command without --token-file is one that writes a login to --credentials-file.
+func overridesDefaultKey(set *pflag.FlagSet, env lookupEnv, endpoints []string) bool {
+	for _, flag := range []string{"access-key", "secret-key", "token-file"} {
+		if value, _ := env(envName(flag)); value != "" {
+			return true
+		}
+	}
+	login, err := renew.ReadLogin(userFile(env, "config", "login"))
+	return set.Lookup("token-file") == nil || set.Changed("token-file") || err == nil && sharesEndpoint(endpoints, login.Endpoints)
 }
 
 // withoutDefaultConfig returns an environment in which no file is read unless it is named.

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -41,7 +42,12 @@ Setup then describes the choices, and asks.
 
 Setup checks the ports, the disks and the clock first. It formats nothing, and overwrites no store and
 no configuration. If it is interrupted, run it again. Without systemd it prints the command to run.`,
-		Args: cobra.NoArgs,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 0 { // cobra's error would repeat a token
+				return errors.New("setup takes no argument: give a token with --join, and disks with --disk")
+			}
+			return nil
+		},
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			if runtime.GOOS == "windows" {
 				return errors.New("a node does not run on Windows")
@@ -120,26 +126,25 @@ A token works once. The command overwrites nothing, and can be repeated if it is
 	return c
 }
 
-// namesAnotherCluster warns of the variables that override the default configuration, and reports whether
-// exporting BUCKETDB_CONFIG and BUCKETDB_CREDENTIALS_FILE is needed.
-func (a *app) namesAnotherCluster() (needsExport bool) {
-	for _, flag := range []string{"config", "credentials-file", "access-key", "endpoint", "ca-file"} {
-		value, _ := a.env(envName(flag))
-		switch {
-		case value == "":
-		case flag == "endpoint" || flag == "ca-file":
+// namesAnotherCluster warns of the variables that would override a new configuration, and reports whether
+// one names another file.
+func (a *app) namesAnotherCluster() bool {
+	for _, flag := range []string{"endpoint", "ca-file", "credentials-file", "access-key"} {
+		if value, _ := a.env(envName(flag)); value != "" {
 			fmt.Fprintf(a.io.err, "warning: %s is set, and overrides this cluster's configuration: unset it\n", envName(flag))
-		default:
-			needsExport = true
 		}
 	}
-	return needsExport
+	_, named := a.env(envName("config"))
+	return named
 }
 
 // readInvitationToken parses the token that is given as a text, or in a file.
 func (a *app) readInvitationToken(text, file string, kind token.Kind) (token.Token, error) {
 	if (text == "") == (file == "") {
 		return token.Token{}, cli.Usagef("give one token, either itself or in a file")
+	}
+	if strings.Contains(file, string(kind)+".") { // the error about a missing file would repeat it
+		return token.Token{}, cli.Usagef("the flag for a token's file was given the token itself")
 	}
 	if file != "" {
 		in := a.io.in

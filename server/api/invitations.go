@@ -49,6 +49,8 @@ type Invitation struct {
 	IssuerKey string    `json:"issuer_key"`     // the access key that created it
 	Expires   time.Time `json:"expires"`
 	Used      bool      `json:"used"`
+	// Refused means that the access key that created it is revoked, or is no longer an administrator's.
+	Refused bool `json:"refused,omitempty"`
 }
 
 // InvitationPreview is the response to GET /invitations/ID.

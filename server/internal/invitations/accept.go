@@ -84,9 +84,8 @@ func (s *Service) admission(ctx context.Context, inv *control.Invitation, in api
 	if users.Unconfirmed {
 		return out, object.Errorf(object.KindUnavailable, "this node cannot reach the control group: try again")
 	}
-	key, issuer, found := users.Key(inv.IssuerKey)
-	if !found || control.Fingerprint(key.ID, key.Secret) != inv.IssuerFingerprint ||
-		issuer.Name != control.RootUser && issuer.Role(object.RootInode) < control.RoleOwner {
+	key, valid := issuerKey(users, inv)
+	if !valid {
 		return out, object.Errorf(object.KindPermission, "the access key that created this token has been revoked, or is no longer an administrator's: "+
 			"create another token with 'bucketdb invite'")
 	}
@@ -119,6 +118,13 @@ func (s *Service) admission(ctx context.Context, inv *control.Invitation, in api
 	out.Secrets, err = s.NodeSecrets()
 	out.Secrets.Root = api.Credentials{AccessKey: key.ID, SecretKey: key.Secret}.Text() // only root invites a node
 	return out, err
+}
+
+// issuerKey returns the access key that created an invitation, and whether it is still an administrator's.
+func issuerKey(users *control.Users, inv *control.Invitation) (_ control.AccessKey, valid bool) {
+	key, issuer, found := users.Key(inv.IssuerKey)
+	return key, found && control.Fingerprint(key.ID, key.Secret) == inv.IssuerFingerprint &&
+		(issuer.Name == control.RootUser || issuer.Role(object.RootInode) >= control.RoleOwner)
 }
 
 // checkUnique refuses a new node that has the name or the address of a member.

@@ -53,10 +53,15 @@ func (s *Service) list(c *gin.Context) error {
 	if err != nil {
 		return err
 	}
+	users, err := s.Node.UsersNow(c.Request.Context())
+	if err != nil {
+		return err
+	}
 	out := api.Invitations{Invitations: []api.Invitation{}}
 	for _, inv := range all {
+		_, valid := issuerKey(users, &inv)
 		out.Invitations = append(out.Invitations, api.Invitation{ID: inv.ID, User: inv.User, IssuerKey: inv.IssuerKey,
-			Expires: time.Unix(0, inv.Expires).UTC(), Used: inv.Claim != ""})
+			Expires: time.Unix(0, inv.Expires).UTC(), Used: inv.Claim != "", Refused: !valid})
 	}
 	slices.SortStableFunc(out.Invitations, func(a, b api.Invitation) int { return a.Expires.Compare(b.Expires) })
 	return s.IO.WriteJSON(c, http.StatusOK, out)

@@ -91,10 +91,11 @@ func (m *machine) serverConfig(n node) string {
 }
 
 // clientConfig returns the configuration file of a command line. caFile may be "".
-func clientConfig(endpoints []string, caFile string) string {
+func clientConfig(endpoints []string, caFile, credentialsFile string) string {
 	var f yamlFile
 	f.WriteString("# The cluster of the command 'bucketdb'. List every node, for failover.\n")
 	f.setList("endpoint", endpoints)
 	f.set("ca-file", caFile)
+	f.set("credentials-file", credentialsFile)
 	return f.String()
 }

@@ -20,8 +20,9 @@ import (
 
 // The files of a client's directory.
 const (
-	ConfigName      = "config.yaml"
-	credentialsName = "credentials"
+	ConfigName = "config.yaml"
+	// credentialsName is not that of the default credentials, which go to any endpoint.
+	credentialsName = "client.credentials"
 	// pendingPrefix and an invitation's ID name the file that has the new key until the others are complete.
 	pendingPrefix = "pending-"
 )
@@ -116,7 +117,7 @@ func (c Client) store(key api.Credentials, endpoints []string, caFile, authoriti
 		return err
 	}
 	if !exists(c.configFile()) { // that of an interrupted run may list fewer nodes
-		if err := createFile(c.configFile(), []byte(clientConfig(endpoints, caFile)), 0o644, nil); err != nil {
+		if err := createFile(c.configFile(), []byte(clientConfig(endpoints, caFile, c.credentialsFile())), 0o644, nil); err != nil {
 			return err
 		}
 	}
@@ -130,7 +131,7 @@ func (c Client) reportCommands(user string, endpoints []string, caFile string) {
 	fmt.Fprintf(c.Out, "Connected as %s. The endpoints, the authority and the key are in %s.\n", cli.Quote(user), cli.Quote(c.Dir))
 	var commands []string
 	if !c.IsDefault {
-		commands = append(commands, fmt.Sprintf("export BUCKETDB_CONFIG=%s BUCKETDB_CREDENTIALS_FILE=%s", escape.Shell(c.configFile()), escape.Shell(c.credentialsFile())))
+		commands = append(commands, "export BUCKETDB_CONFIG="+escape.Shell(c.configFile()))
 	}
 	commands = append(commands, "bucketdb ls")
 	if !c.CanMount {

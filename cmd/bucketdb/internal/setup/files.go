@@ -123,23 +123,17 @@ func (m *machine) makeNodeDirs(n node) error {
 }
 
 // linkUserConfig makes this cluster the default of the caller's command line, unless that has another. It
-// reports whether it is the default. Links follow a later change of root's credentials.
+// reports whether it is the default.
 func (m *machine) linkUserConfig() bool {
 	if m.UserDir == "" || m.Root != "" {
 		return false
 	}
-	links := [][2]string{{m.rootFile(), filepath.Join(m.UserDir, credentialsName)}, {m.clientFile(), filepath.Join(m.UserDir, ConfigName)}}
-	for _, link := range links {
-		if target, _ := os.Readlink(link[1]); exists(link[1]) && target != link[0] { // a file has no target
-			return false
-		}
+	link := filepath.Join(m.UserDir, ConfigName)
+	if exists(link) {
+		target, _ := os.Readlink(link) // a file has no target
+		return target == m.clientFile()
 	}
-	err := os.MkdirAll(m.UserDir, 0o700)
-	for _, link := range links {
-		if err == nil && !exists(link[1]) {
-			err = os.Symlink(link[0], link[1])
-		}
-	}
+	err := errors.Join(os.MkdirAll(m.UserDir, 0o700), os.Symlink(m.clientFile(), link))
 	if err != nil {
 		m.warnf("cannot make this cluster the default of the command line: %v", err)
 	}

@@ -86,12 +86,9 @@ func (m *machine) checkJoin(ctx context.Context) error {
 	}
 	var failures []error
 	for _, peer := range admission.Peers {
-		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", peer)
-		if err != nil {
+		if err := checkReachable(ctx, peer); err != nil {
 			failures = append(failures, err)
-			continue
 		}
-		conn.Close()
 	}
 	if len(failures) == len(admission.Peers) {
 		return cli.Advise(errors.Join(errors.New("this machine reaches no node at its port for other nodes"), errors.Join(failures...)),
@@ -103,6 +100,14 @@ func (m *machine) checkJoin(ctx context.Context) error {
 	return nil
 }
 
+func checkReachable(ctx context.Context, address string) error {
+	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
 // fetchSecrets binds the token to this machine, and stores the cluster's secrets.
 func (m *machine) fetchSecrets(ctx context.Context) error {
 	admission, err := m.accept(ctx, m.acceptance())
@@ -112,7 +117,7 @@ func (m *machine) fetchSecrets(ctx context.Context) error {
 	if err != nil {
 		return cli.AdviseResume(err)
 	}
-	m.state.Invitation = m.Token.ID()
+	m.state.Invitation, m.hasJoinedNow = m.Token.ID(), true
 	secrets := admission.Secrets
 	for _, file := range [][2]string{{m.secretFile(), secrets.Cluster}, {m.rootFile(), secrets.Root}, {m.keysFile(), secrets.EncryptionKeys}} {
 		if file[1] == "" {

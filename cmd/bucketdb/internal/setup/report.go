@@ -79,18 +79,22 @@ func (m *machine) describePlan(isNew bool) {
 
 // report says what remains to do. isDefault means that the command line finds this cluster by itself.
 func (m *machine) report(ctx context.Context, tokens []token.Token, isDefault bool) error {
-	if m.managed {
-		m.printf("This machine is ready, and starts its nodes at boot.\n")
-	} else {
-		var commands []string
-		for _, n := range m.state.Nodes {
+	var commands []string
+	for _, n := range m.state.Nodes {
+		if !m.managed && checkReachable(ctx, n.API) != nil {
 			commands = append(commands, fmt.Sprintf("%s server --config %s &", m.programName(), escape.Shell(m.serverFile(n))))
 		}
-		say(m.Out, "Setup has installed no service, so nothing is running yet. Run this now, and have it run at boot:", commands...)
+	}
+	switch {
+	case m.managed:
+		m.printf("This machine is ready, and starts its nodes at boot.\n")
+	case len(commands) == 0:
+		say(m.Out, "This machine's nodes are running. Setup has installed no service that starts them at boot.")
+	default:
+		say(m.Out, "Setup has installed no service. Run this now, and have it run at boot:", commands...)
 	}
 	if !isDefault {
-		say(m.Out, "To administer the cluster from this machine:",
-			fmt.Sprintf("export BUCKETDB_CONFIG=%s BUCKETDB_CREDENTIALS_FILE=%s", escape.Shell(m.clientFile()), escape.Shell(m.rootFile())))
+		say(m.Out, "To administer the cluster from this machine:", "export BUCKETDB_CONFIG="+escape.Shell(m.clientFile()))
 	}
 	nodes := len(m.state.Nodes) + len(m.state.Peers) + len(tokens)
 	m.reportNodes(tokens, nodes)
@@ -114,7 +118,7 @@ func (m *machine) reportNodes(tokens []token.Token, nodes int) {
 		}
 		say(m.Out, "One node does not survive the loss of a disk, but three survive that of a machine. Within an hour, run one of these "+
 			"secret commands as root on each of two more machines, with --disk for their data disks. 'bucketdb invite node' prints another.", commands...)
-	case !m.state.Founds && nodes == 2:
+	case m.hasJoinedNow && nodes == 2:
 		say(m.Out, "A cluster of two nodes stops while either is down, so add a third. 'bucketdb invite node' prints its command.")
 	default:
 		say(m.Out, "To add a machine, 'bucketdb invite node' prints its command. 'bucketdb cluster status' shows what the cluster survives.")
@@ -134,7 +138,7 @@ func (m *machine) programName() string {
 func (m *machine) fingerprint(ctx context.Context) string {
 	const inLog = "the one that the node logs at its start."
 	roots, err := m.authorities()
-	if err != nil || !m.managed {
+	if err != nil {
 		return inLog
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)

@@ -57,6 +57,8 @@ type machine struct {
 	costs string
 	// joined is the cluster of Token, once it has been found.
 	joined *token.Cluster
+	// hasJoinedNow means that this run has used the token, so that the peers in state are current.
+	hasJoinedNow bool
 }
 
 // Run sets a machine up, or continues where an earlier run has stopped.
@@ -171,7 +173,7 @@ func (m *machine) configure(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := m.ensureConfigFile(m.clientFile(), clientConfig(m.endpoints(), m.caFile())); err != nil {
+	if err := m.ensureConfigFile(m.clientFile(), clientConfig(m.endpoints(), m.caFile(), m.rootFile())); err != nil {
 		return err
 	}
 	return m.advance(next)

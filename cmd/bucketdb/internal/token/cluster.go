@@ -37,6 +37,9 @@ type Issuer struct {
 // Invite creates an invitation, and returns its token. An empty user invites a node.
 func (i Issuer) Invite(ctx context.Context, user string, life time.Duration) (Token, error) {
 	cluster, err := i.Client.Cluster(ctx)
+	if isRefused(err, object.KindPermission) {
+		return Token{}, errors.New("only an administrator can invite a client, and only root a node")
+	}
 	if err != nil {
 		return Token{}, err
 	}
@@ -194,7 +197,12 @@ func (e RefusalError) Error() string { return string(e) }
 
 // IsRefusal reports whether a node has refused a token, so that repeating the request cannot help.
 func IsRefusal(err error) bool {
-	return errors.As(err, new(RefusalError)) || errors.As(err, new(*api.Problem)) && (object.IsKind(err, object.KindPermission) || object.IsKind(err, object.KindExists))
+	return errors.As(err, new(RefusalError)) || isRefused(err, object.KindPermission) || isRefused(err, object.KindExists)
+}
+
+// isRefused reports whether a node has responded with an error of a kind.
+func isRefused(err error, kind object.Kind) bool {
+	return errors.As(err, new(*api.Problem)) && object.IsKind(err, kind)
 }
 
 // NewMachine generates the secret by which a machine repeats its acceptance.
