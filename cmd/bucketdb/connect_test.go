@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -86,8 +87,9 @@ func TestDefaultConfigurationAppliesOnlyToItsCluster(t *testing.T) {
 		args := strings.Fields(line)
 		root := newRoot(streams{}, noEnv)
 		c := child(root, args[0])
-		noError(t, c.ParseFlags(args[1:]))
-		noError(t, settle(c, envOf(map[string]string{"XDG_CONFIG_HOME": h.dir})))
+		if err := errors.Join(c.ParseFlags(args[1:]), settle(c, envOf(map[string]string{"XDG_CONFIG_HOME": h.dir}))); err != nil {
+			t.Fatal(err)
+		}
 		if got := c.Flags().Changed("log-level"); got != applies {
 			t.Errorf("%s: the file applies: %v", line, got)
 		}

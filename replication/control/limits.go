@@ -57,8 +57,9 @@ type UserLimits struct {
 	Conditions []uint64 `cbor:"2,keyasint,omitempty"`
 }
 
-// EffectiveLimits has the value of each Limit for one caller.
-type EffectiveLimits [limitCount]int64
+// EffectiveLimits has the value of each Limit for one caller. Its length is part of the released API, so
+// Users.MayRotateKeys reports LimitRotateKeys.
+type EffectiveLimits [LimitBytes + 1]int64
 
 // OrZero returns a limit for code in which 0 bounds nothing.
 func (e *EffectiveLimits) OrZero(l Limit) int64 {
@@ -81,7 +82,7 @@ func (u *Users) LimitsOf(user *User, conditions []uint64) (e EffectiveLimits) {
 		own, provider = u.Limits[user.Name].Limits, u.providerOf(user.Name)
 		admin = user.Name == RootUser || user.Role(object.RootInode) == RoleOwner
 	}
-	for l := range limitCount {
+	for l := range Limit(len(e)) {
 		value, found := own[l]
 		if !found && provider != nil {
 			value, found = provider.highest(l, conditions)
@@ -90,18 +91,27 @@ func (u *Users) LimitsOf(user *User, conditions []uint64) (e EffectiveLimits) {
 			value, found = defaults[l]
 		}
 		if !found || admin && l >= LimitQuotaBytes && l <= LimitQuotaSnapshotBytes {
-			value = l.Unset()
+			value = Unlimited
 		}
 		e[l] = value
 	}
 	if user != nil && user.Guest && !admin {
 		e[LimitBuckets] = 0
 	}
-	// A federated user has no keys, and those of a guest are managed at the site that serves.
-	if user != nil && (user.Guest || provider != nil) {
-		e[LimitRotateKeys] = 0
-	}
 	return e
+}
+
+// MayRotateKeys reports whether the limits let a local user rotate its own keys. user may be nil. The keys
+// of a guest are managed at the site that serves, and an administrator inherits no such limit.
+func (u *Users) MayRotateKeys(user *User) bool {
+	if user == nil || user.Guest {
+		return false
+	}
+	value, found := u.Limits[user.Name].Limits[LimitRotateKeys]
+	if !found && user.Name != RootUser && user.Role(object.RootInode) != RoleOwner {
+		value = u.Limits[AllUsers].Limits[LimitRotateKeys]
+	}
+	return value != 0
 }
 
 func (u *Users) providerOf(user string) *Provider {

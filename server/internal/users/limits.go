@@ -28,7 +28,8 @@ func (s *Service) listLimits(c *gin.Context) error {
 	}
 	out := api.LimitsList{Stored: []api.StoredLimits{}}
 	if s.Guard.Required {
-		out.Effective = effectiveLimits(auth.LimitsOf(users, rest.Caller(c)))
+		caller := rest.Caller(c)
+		out.Effective = effectiveLimits(auth.LimitsOf(users, caller), users.MayRotateKeys(users.ByName[caller.User]))
 	}
 	if admin {
 		for _, name := range slices.Sorted(maps.Keys(users.Limits)) {
@@ -70,8 +71,11 @@ func (s *Service) setLimits(c *gin.Context) error {
 }
 
 // effectiveLimits leaves out each limit that has the value which it would have if nothing set it.
-func effectiveLimits(in control.EffectiveLimits) api.Limits {
+func effectiveLimits(in control.EffectiveLimits, mayRotateKeys bool) api.Limits {
 	bounding := control.Limits{}
+	if mayRotateKeys {
+		bounding[control.LimitRotateKeys] = control.Unlimited
+	}
 	for l, value := range in {
 		if value != control.Limit(l).Unset() {
 			bounding[control.Limit(l)] = value

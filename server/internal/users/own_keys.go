@@ -12,7 +12,6 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/internal/httpx"
 	"github.com/skshohagmiah/bucketdb/server/internal/rest"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -56,7 +55,7 @@ func (s *Service) allowRotation(c *gin.Context, users *control.Users) error {
 	switch {
 	case who.User == control.RootUser:
 		return object.Errorf(object.KindPermission, "root's key is set when the nodes start, with BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD")
-	case u != nil && u.Role(object.RootInode) == control.RoleOwner, auth.LimitsOf(users, who)[control.LimitRotateKeys] != 0:
+	case u != nil && u.Role(object.RootInode) == control.RoleOwner, users.MayRotateKeys(u):
 		return nil
 	case u != nil && u.Guest:
 		return object.Errorf(object.KindPermission, "this site stands by: rotate the keys of user %q at the site that serves", who.User)

@@ -84,7 +84,7 @@ func (s *Service) listUsers(c *gin.Context) error {
 	out := api.Users{Users: []api.User{}}
 	for _, u := range users.ByName {
 		shown := userOf(u, names)
-		shown.Limits = effectiveLimits(users.LimitsOf(u, nil))
+		shown.Limits = effectiveLimits(users.LimitsOf(u, nil), users.MayRotateKeys(u))
 		out.Users = append(out.Users, shown)
 	}
 	slices.SortFunc(out.Users, func(a, b api.User) int { return strings.Compare(a.Name, b.Name) })
