@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,6 +57,8 @@ func loseDisksWithShards(t *testing.T) {
 	m.lose(l, 3)
 	l.end()        // without two disks, writes may fail
 	m.lose(nil, 4) // every read now needs the rebuilt shards
+	m.replaceUnderNewNames(3, 4)
+	m.keepFiles("after")
 	m.verify(l)
 }
 
@@ -224,6 +227,10 @@ func (m *diskMachine) lose(l *load, disk int) {
 		s, err := m.admin.Cluster(m.t.Context())
 		return err == nil && strings.Contains(strings.Join(s.Health.Problems, "\n"), m.nodeOf(disk).ID)
 	})
+	eventually(m.t, "the status to stop counting on the disk", func() bool {
+		s, err := m.admin.Cluster(m.t.Context())
+		return err == nil && !slices.ContainsFunc(s.Disks, func(d api.Disk) bool { return strings.HasPrefix(d.Path, m.path(disk)+"/") && d.State == "ok" })
+	})
 	m.t.Logf("%6.2fs  served without disk %d", time.Since(start).Seconds(), disk)
 }
 
@@ -232,6 +239,20 @@ func (m *diskMachine) loseAndReplace(l *load, disk int) {
 	m.t.Helper()
 	m.lose(l, disk)
 	t, n, start := m.t, m.nodeOf(disk), time.Now()
+	out := m.swap(disk)
+	if advised := printedRemoval.FindStringSubmatch(out); advised != nil {
+		m.run(strings.Fields(advised[1])...)
+	}
+	if !n.Running() {
+		check(t, n.Launch())
+	}
+	m.awaitHealth()
+	t.Logf("%6.2fs  replaced disk %d", time.Since(start).Seconds(), disk)
+}
+
+// swap gives a node a new disk in place of a dead one, and returns what the command prints.
+func (m *diskMachine) swap(disk int) string {
+	t, n := m.t, m.nodeOf(disk)
 	if m.hasMetadata(disk) {
 		// It reports the failure of its disk, or has already crashed. It must not have to be killed.
 		err := n.Stop()
@@ -241,15 +262,25 @@ func (m *diskMachine) loseAndReplace(l *load, disk int) {
 	}
 	sh(t, m.dir, `umount --lazy "$1"`, m.path(disk))
 	m.mountNewDisk(disk)
-	out := m.run("disk", "replace", m.path(disk), "--config", n.Config)
-	if advised := printedRemoval.FindStringSubmatch(out); advised != nil {
-		m.run(strings.Fields(advised[1])...)
-	}
-	if !n.Running() {
+	return m.run("disk", "replace", m.path(disk), "--config", n.Config)
+}
+
+// replaceUnderNewNames follows "Two dead disks" in docs/recovery.md.
+func (m *diskMachine) replaceUnderNewNames(disks ...int) {
+	t, start := m.t, time.Now()
+	for _, disk := range disks {
+		n := m.nodeOf(disk)
+		m.swap(disk)
+		sh(t, m.dir, `sed -i 's/^id: .*/&b/' "$1"`, n.Config)
 		check(t, n.Launch())
 	}
+	m.run("cluster", "settings", "gone-after=10s")
+	for _, disk := range disks {
+		check(t, harness.Poll(t.Context(), settleTime, func() error { return m.admin.RemoveNode(t.Context(), m.nodeOf(disk).ID) }))
+	}
+	m.run("cluster", "settings", "gone-after=10m")
 	m.awaitHealth()
-	t.Logf("%6.2fs  replaced disk %d", time.Since(start).Seconds(), disk)
+	t.Logf("%6.2fs  replaced the disks %v", time.Since(start).Seconds(), disks)
 }
 
 // verify ends the load, and compares all files with what was acknowledged.

@@ -15,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
 // diskReplaceCommand replaces one data directory of a node, or all its directories on one disk.
@@ -60,6 +61,9 @@ func (a *app) replaceInPlace(ctx context.Context, node replication.Config, disk 
 	if info, err := os.Stat(disk); err != nil || !info.IsDir() {
 		return fmt.Errorf("%s is not a directory: mount the new disk there", cli.Quote(disk))
 	}
+	if !isMountPoint(disk) {
+		fmt.Fprintf(a.io.err, "warning: no disk is mounted at %s, so the node will store its data on the filesystem above it\n", cli.Quote(disk))
+	}
 	if hadMetadata {
 		node.StoragePaths = slices.DeleteFunc(slices.Clone(node.StoragePaths), onDisk)
 		return a.replaceMetadataDisk(node, disk, lost)
@@ -80,7 +84,8 @@ func (a *app) replaceInPlace(ctx context.Context, node replication.Config, disk 
 func (a *app) replaceMetadataDisk(node replication.Config, disk string, lost []string) error {
 	// Only a node that has run here leaves a log. An earlier run of this command does not.
 	if _, err := os.Lstat(filepath.Join(node.MetadataPath, "wal")); !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s has a node's metadata: stop the node, and mount an empty disk there", cli.Quote(disk))
+		return cli.Advise(fmt.Errorf("%s has a node's metadata: stop the node, and mount an empty disk there", cli.Quote(disk)),
+			"If this is the new disk, and the node has already started on it, stop the node and empty the disk again.")
 	}
 	if len(node.Join) == 0 { // its next start would found another cluster
 		return cli.Advise(errors.New("only other nodes can rebuild the metadata, and the node's configuration has no join"),
@@ -91,7 +96,7 @@ func (a *app) replaceMetadataDisk(node replication.Config, disk string, lost []s
 	}
 	if len(node.StoragePaths) == 0 {
 		_, err := fmt.Fprintf(a.io.out, "The node had no other disk, so it returns as a new one. Run 'bucketdb cluster remove %s' "+
-			"as an administrator, and then start the node.\n", cmp.Or(node.NodeID, "NODE"))
+			"as an administrator, and then start the node.\nIf that is refused because another disk is dead too, see \"Two dead disks\" in docs/recovery.md.\n", cmp.Or(node.NodeID, "NODE"))
 		return err
 	}
 	if err := replication.RejoinWithDisks(node, lost); err != nil {
@@ -113,6 +118,14 @@ func makeNodeDirs(disk string, dirs []string) error {
 		}
 	}
 	return nil
+}
+
+// isMountPoint reports whether a directory is on another filesystem than its parent, or may be.
+func isMountPoint(dir string) bool {
+	const op = vfs.Op("disk.replace")
+	own, err1 := vfs.OS().Usage(op, dir)
+	parent, err2 := vfs.OS().Usage(op, dir+"/..")
+	return errors.Join(err1, err2) != nil || own.Device != parent.Device
 }
 
 // isWithin reports whether dir is parent, or lies below it.

@@ -50,7 +50,7 @@ func (l Layout) Describe() string {
 		stores = "Six nodes store each file as four data and two parity shards (rs:4+2). " +
 			"Metadata, which includes files of up to 16 KiB, has five copies."
 		survives = "With one dead disk, reads and writes continue. With any two, all files stay readable, " +
-			"but writes can fail until one is replaced. Nothing survives the loss of the machine, so keep a backup elsewhere."
+			"but writes can fail until they are replaced. Nothing survives the loss of the machine, so keep a backup elsewhere."
 	case len(l.Nodes) > 1:
 		stores = "Three nodes store three copies of each file."
 		survives = "With one dead disk, reads and writes continue. With two, a copy of each file remains, " +

@@ -85,7 +85,12 @@ func (e *evidence) replica(p object.PartitionID, r *control.Replica) (runs, curr
 
 // hasItsChunks reports whether a node has compared its chunks with the metadata, and lacks none.
 func (e *evidence) hasItsChunks(id control.NodeID) bool {
-	c := e.reports[string(id)].Chunks
+	report := e.reports[string(id)]
+	hasFailedDisk := slices.ContainsFunc(report.Disks, func(d types.Disk) bool { return d.State == types.DiskFailed })
+	if hasFailedDisk && report.Metadata.State == types.MetadataDamaged { // it cannot compare them again
+		return false
+	}
+	c := report.Chunks
 	return e.responds(id) && c.Compared != 0 && c.UnderReplicated == 0 && c.Lost == 0 && !e.hasNoDisk(id, types.DiskOK, types.DiskDraining)
 }
 

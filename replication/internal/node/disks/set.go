@@ -111,6 +111,11 @@ func (set *Set) reconcile(ctx context.Context, starting bool) error {
 		return errCommandRunning
 	}
 	inv, damaged, err := set.currentInventory()
+	var unreadable error
+	if set.lastInventory != nil && chunk.IsDiskFault(err) { // the data disks may have died with the metadata disk
+		unreadable = err
+		inv, err = decodeInventory(set.dir, set.lastInventory)
+	}
 	if err != nil {
 		return err
 	}
@@ -147,6 +152,9 @@ func (set *Set) reconcile(ctx context.Context, starting bool) error {
 	}
 	set.report(ctx, inv, at, problems, starting)
 	set.lastInventory = inv.encode()
+	if unreadable != nil { // the file may have a command's change, so it is not overwritten
+		return unreadable
+	}
 	if damaged || !bytes.Equal(stored, set.lastInventory) {
 		if err := inv.save(set.dir); err != nil && (!starting || set.dir.Unused) { // Run tries again
 			return err
