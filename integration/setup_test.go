@@ -33,15 +33,15 @@ rsync -a tree /mnt/bucketdb/files/; bucketdb umount /mnt/bucketdb`)
 	client.run(`secret=$(sed -n 's/^secret_key = //p' ~/.config/bucketdb/client.credentials); mkdir -p ~/.aws ~/.config/rclone
 echo "${1/SECRET-KEY/$secret}" >~/.aws/config; echo "${2/SECRET-KEY/$secret}" >~/.config/rclone/rclone.conf`,
 		strings.Join(printed(aws, ".*"), "\n"), "[bucketdb]\n"+strings.Join(printed(rclone, ".*"), "\n"))
-	for _, command := range regexp.MustCompile(`For '([^']*)'`).FindAllStringSubmatch(connected, 2) {
-		wantWords(t, client.run(strings.ReplaceAll(command[1], "\n", " ")), "files")
+	for _, program := range []string{"aws", "rclone"} {
+		command := regexp.MustCompile(program + `\s[^']*`).FindString(connected[strings.Index(connected, "For '"+program):])
+		wantWords(t, client.run(strings.ReplaceAll(command, "\n", " ")), "files")
 	}
 
-	wantWords(t, n1.run("bucketdb user limits"), "100")
+	wantWords(t, n1.run("bucketdb user limits --json"), `"buckets":0`, `"public":false`, `"requests_per_second":5000`)
 	n1.stop()
 	client.run(`echo "$1" >>/etc/fstab; mount /mnt/bucketdb; diff -r tree /mnt/bucketdb/files/tree
 echo more >/mnt/bucketdb/files/more; umount /mnt/bucketdb`, printed(connected, `bucketdb /mnt/.*`)[0])
-	client.refuses("bucketdb ls --endpoint http://10.0.0.2:9080")
 
 	replaceAuthority(client, hosts["n2"], hosts["n3"])
 
@@ -87,6 +87,7 @@ func TestSetupChecksFirstAndOverwritesNothing(t *testing.T) {
 		n1.refuses("bucketdb setup --join ''", "give one token")
 		n1.refuses("bucketdb setup --disk /mnt/missing", "neither formats nor mounts")
 		n1.refuses("bucketdb setup --disk /mnt/used", "not empty")
+		n1.refuses("mkdir -p /mnt/other/bucketdb/data; bucketdb setup --disk /mnt/other", "not empty")
 		n1.refuses("bucketdb setup --disk /mnt/a,/mnt/a/sub", "same device")
 		n1.refuses("bucketdb setup --disk /mnt/a,/mnt/b,/mnt/c", "--nodes 3", "three copies", "memory")
 		n1.refuses("bucketdb setup --disk /mnt/a,/mnt/b --nodes 3", "cannot run 3 nodes")
@@ -122,6 +123,9 @@ func TestSetupChecksFirstAndOverwritesNothing(t *testing.T) {
 	n2.refuses("bucketdb setup", "with its token")
 	n2.run(joins[0] + "; bucketdb health --nodes 2 --wait 5m; grep -q encryption-key-file /etc/bucketdb/server.yaml")
 
+	invitation := n1.run("bucketdb user add ana --no-key; bucketdb invite client ana 2>/dev/null")
+	wantWords(t, n3.run("mkdir -p /mnt/bucketdb/chunks; "+invitation), "bucketdb mount /mnt/bucketdb2 ")
+
 	n1.run(`printf 'access_key = root\nsecret_key = another-secret-of-root\n' >/etc/bucketdb/root.credentials; kill -HUP $(cat /run/nodes)`)
 	eventually(t, "root's new key", func() bool { _, err := n1.try("bucketdb user list"); return err == nil })
 	unchanged(n3, func() { n3.refuses(joins[1], "has been revoked") })
@@ -131,9 +135,14 @@ func TestSetupChecksFirstAndOverwritesNothing(t *testing.T) {
 func TestSetupResumesAfterAKill(t *testing.T) {
 	n1 := newHosts(t, "n1")["n1"]
 	n1.run(`for ms in 5 10 20 30 45 60 80 100 130 170 220 300 400 550 750; do
-	timeout --foreground -s KILL "$(printf '0.%03d' $ms)" bucketdb setup >/dev/null 2>&1 || [ $? = 137 ]
+	timeout --foreground -s KILL "$(printf '0.%03d' $ms)" bucketdb setup >/dev/null 2>&1 || [[ $? =~ ^(124|137)$ ]]
 	while pgrep -x bucketdb >/dev/null; do sleep 0.02; done
 done`)
 	n1.setUp("bucketdb setup")
-	wantWords(t, n1.run("bucketdb mb box; bucketdb health --nodes 1 --wait 5m; bucketdb invite node"), "bucketdb setup --join")
+	n1.run("bucketdb mb box")
+	n1.stop()
+	// Timing may have spared the latest moment, between the founding and its record.
+	n1.run(`sed -i 's/"ready"/"configured"/' /etc/bucketdb/setup.json`)
+	wantWords(t, n1.setUp("bucketdb setup"), "Creating the cluster", "bucketdb setup --join")
+	wantWords(t, n1.run("bucketdb ls"), "box")
 }

@@ -2687,7 +2687,7 @@ components:
       additionalProperties: false
       properties:
         secret: {type: string}
-        access_key: {type: string, description: "of a client: the key to add"}
+        access_key: {type: string, description: "of a client: the key to add, which is BD and 18 random characters from A-Z 2-7; its secret has 40"}
         secret_key: {type: string}
         machine: {type: string, description: "of a node: a random text of 16 characters or more, which only that machine knows"}
         node: {type: string, description: "of a node: its ID"}

@@ -82,7 +82,7 @@ func (s *Server) Attach(node *replication.Node) {
 	f.cluster = cluster.Service{Node: node, IO: s.io, Closing: s.closing}
 	f.users = users.Service{Node: node, IO: s.io, Guard: s.guard, SignIn: s.signIn, CheckBucket: f.buckets.Check}
 	f.login = login.Service{Node: node, IO: s.io, Required: s.opts.RequireAuth, Authority: s.authority, SignIn: s.signIn}
-	f.invitations = invitations.Service{Node: node, IO: s.io, NodeSecrets: s.opts.NodeSecrets, S3Address: s.opts.S3Address}
+	f.invitations = invitations.Service{Node: node, IO: s.io, CheckKey: users.CheckGenerated, NodeSecrets: s.opts.NodeSecrets, S3Address: s.opts.S3Address}
 	f.usage = usage.Service{Node: node, IO: s.io, Guard: s.guard}
 	s.monitor.Registry.MustRegister(&usage.Collector{Node: node})
 	node.ShareCertificateExpiry(func() replication.CertificateExpiry { return replication.CertificateExpiry(s.certificateExpiry()) })

@@ -160,5 +160,9 @@ func TestClientsTokenCannotJoinANode(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	}
+	chosen := api.Acceptance{Secret: parsed.Secret, AccessKey: "admin", SecretKey: "a-password"}
+	if _, err := root.At(root.Addr).Client.AcceptInvitation(t.Context(), chosen); !object.IsKind(err, object.KindInvalid) {
+		t.Errorf("a key that is not random: %v", err)
+	}
 	newHome(t).want(exitOK, "Connected", "connect", text)
 }

@@ -39,6 +39,7 @@ metadata directory, for which the node must be stopped; the other nodes then reb
 			if len(args) == 2 {
 				return a.changeDisks(c.Context(), node.MetadataPath, replication.DiskChange{Replace: args[0], Add: args[1]})
 			}
+			node.Join = slices.DeleteFunc(node.Join, func(address string) bool { return address == node.Peer })
 			return a.replaceInPlace(c.Context(), node, args[0])
 		},
 	}
@@ -46,6 +47,7 @@ metadata directory, for which the node must be stopped; the other nodes then reb
 	f.StringVar(&node.MetadataPath, "metadata", bucketdb.DefaultMetadataPath, "metadata `DIR` of the node")
 	f.StringSliceVar(&node.StoragePaths, "storage", nil, "the node's data `DIR`, if DISK is a mount point; comma-separated for several disks")
 	f.StringSliceVar(&node.Join, "join", nil, "`ADDRESS` of another node, if DISK had the metadata; comma-separated")
+	f.StringVar(&node.Peer, "http", "", "the node's own `ADDRESS` for other nodes, which does not count in --join")
 	f.StringVar(&node.NodeID, "id", "", "`NAME` of the node, for the advice that the command prints")
 	return c
 }
@@ -88,7 +90,7 @@ func (a *app) replaceMetadataDisk(node replication.Config, disk string, lost []s
 			"If this is the new disk, and the node has already started on it, stop the node and empty the disk again.")
 	}
 	if len(node.Join) == 0 { // its next start would found another cluster
-		return cli.Advise(errors.New("only other nodes can rebuild the metadata, and the node's configuration has no join"),
+		return cli.Advise(errors.New("only other nodes can rebuild the metadata, and the node's configuration has no join with their addresses"),
 			"Add their addresses to it. If the node has no peers, restore a backup.")
 	}
 	if err := makeNodeDirs(disk, append([]string{node.MetadataPath}, lost...)); err != nil {

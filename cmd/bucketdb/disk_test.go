@@ -100,6 +100,7 @@ func TestDiskReplaceChecksTheNewDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect("disk replace @/a"+flags, exitFailure, "has no join")
+	expect("disk replace @/a"+flags+join+" --http 127.0.0.1:1", exitFailure, "has no join")
 	expect("disk replace @/a --id n1 --metadata @/a/meta --storage @/a/chunks"+join, 0, "'bucketdb cluster remove n1'")
 	for range 2 {
 		expect("disk replace @/a"+flags+join, 0, "Start the node now")

@@ -40,8 +40,9 @@ An administrator can rotate any user's keys. Other users can rotate their own if
 
 Your own new key is printed before the old one is revoked, so a full disk cannot lock you out. Do
 not redirect it into the credentials file that is in use, which the shell would empty first.
+Here FILE is that file: ~/.config/bucketdb/client.credentials after 'bucketdb connect'.
 
-  (umask 077; bucketdb key rotate >new.credentials) && mv new.credentials ~/.config/bucketdb/client.credentials`,
+  (umask 077; bucketdb key rotate >new.credentials) && mv new.credentials FILE`,
 	}, 0, func(ctx context.Context, client *api.Client, args []string) error {
 		own, err := client.OwnKeys(ctx)
 		switch {

@@ -63,6 +63,9 @@ func (s *Service) acceptanceOf(c *gin.Context, in api.Acceptance) (*control.Acce
 	a := &control.Acceptance{ID: api.InvitationID(in.Secret)}
 	if in.AccessKey != "" || in.SecretKey != "" {
 		s.IO.AuditDetail(c, "access_key", in.AccessKey)
+		if err := s.CheckKey(in.AccessKey, in.SecretKey); err != nil {
+			return nil, err
+		}
 		a.Key = &control.AccessKey{ID: in.AccessKey, Secret: in.SecretKey, Created: s.Node.Now().UnixNano()}
 	}
 	if in.Machine != "" {

@@ -33,6 +33,8 @@ type Node interface {
 type Service struct {
 	Node Node
 	IO   *rest.IO
+	// CheckKey refuses an access key that a user may not choose.
+	CheckKey func(id, secret string) error
 	// NodeSecrets and S3Address are those of server.Options.
 	NodeSecrets func() (api.NodeSecrets, error)
 	S3Address   string

@@ -21,6 +21,14 @@ import (
 // must not take a meaningful ID, or swap a generated secret for a password.
 var generatedKey = regexp.MustCompile(`^BD[A-Z2-7]{18}:[A-Z2-7]{40}$`)
 
+// CheckGenerated refuses a key that api.NewCredentials could not have returned.
+func CheckGenerated(id, secret string) error {
+	if !generatedKey.MatchString(id + ":" + secret) {
+		return object.Errorf(object.KindInvalid, "the new key must be random: BD and 18 characters from A-Z 2-7, with a secret of 40 such characters")
+	}
+	return nil
+}
+
 // listOwnKeys is GET /keys.
 func (s *Service) listOwnKeys(c *gin.Context) error {
 	users, err := s.Node.UsersNow(c.Request.Context())
@@ -83,13 +91,14 @@ func (s *Service) rotateOwnKey(c *gin.Context) error {
 	}
 	who := rest.Caller(c)
 	current, holder, found := users.Key(who.AccessKey)
+	chosen := CheckGenerated(in.AccessKey, in.SecretKey)
 	switch {
 	case !found || holder.Name != who.User:
 		return object.Errorf(object.KindUnauthenticated, "the access key %s has been removed", who.AccessKey)
 	case old == "": // which would add a key
 		return object.Errorf(object.KindInvalid, "name the access key to replace")
-	case !generatedKey.MatchString(in.AccessKey + ":" + in.SecretKey):
-		return object.Errorf(object.KindInvalid, "the new key must be random: BD and 18 characters from A-Z 2-7, with a secret of 40 such characters")
+	case chosen != nil:
+		return chosen
 	case subtle.ConstantTimeCompare([]byte(in.CurrentSecret), []byte(current.Secret)) != 1:
 		return object.Errorf(object.KindPermission, "the current secret is not that of access key %s", who.AccessKey)
 	case !s.rotations.allow(who.User):

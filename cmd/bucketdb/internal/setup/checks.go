@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -112,6 +113,11 @@ func deviceOf(dir string) string {
 
 // checkDirs refuses directories that are in use, or in which a node could store nothing.
 func (m *machine) checkDirs() error {
+	for _, disk := range m.Disks { // setup gives this directory to the nodes' user
+		if err := checkEmpty(filepath.Join(disk, dirOnDisk), "chunks", "metadata"); err != nil {
+			return err
+		}
+	}
 	for _, n := range m.state.Nodes {
 		for _, dir := range n.dirs() {
 			if err := checkEmpty(dir); err != nil {
@@ -148,13 +154,13 @@ func contains(dir, path string) bool {
 	return err == nil && filepath.IsLocal(relative)
 }
 
-// checkEmpty accepts a directory that is missing, or is as mkfs leaves it.
-func checkEmpty(dir string) error {
+// checkEmpty accepts a directory that is missing, or has only what mkfs leaves and some expected names.
+func checkEmpty(dir string, expected ...string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" }) {
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" && !slices.Contains(expected, e.Name()) }) {
 		return cli.Advise(fmt.Errorf("%s is not empty, and setup overwrites no store; nothing was changed", dir),
 			"If it has a node's data, docs/recovery.md says how to bring that node back. Otherwise move it away.")
 	}
@@ -203,8 +209,14 @@ func (m *machine) checkService() error {
 		return nil
 	}
 	for _, n := range m.state.Nodes {
-		if _, err := service.Files(m.Program, n.service()); err != nil {
+		files, err := service.Files(m.Program, n.service())
+		if err != nil {
 			return err
+		}
+		for _, f := range files {
+			if present, err := os.ReadFile(f.Path); err == nil && !bytes.Equal(present, f.Content) {
+				return cli.Advise(fmt.Errorf("%s is for other directories; nothing was changed", f.Path), "If it is left from an earlier setup, remove it.")
+			}
 		}
 	}
 	return nil
@@ -222,6 +234,11 @@ func (m *machine) checkRepeat(ctx context.Context) error {
 		}
 	}
 	m.Request = m.state.Request
+	if m.state.Stage == planned { // a reboot may have unmounted the disks
+		if _, err := m.inspectDisks(); err != nil {
+			return err
+		}
+	}
 	switch {
 	case m.Token == nil && !m.state.Founds && m.state.Stage == planned:
 		return cli.Usagef("this machine has begun to join a cluster: repeat the command with its token, or with a new one")
@@ -241,10 +258,14 @@ func (m *machine) checkRepeat(ctx context.Context) error {
 
 // adviseChange says how to change a machine that is set up.
 func (m *machine) adviseChange(err error) error {
-	var dirs []string
+	var dirs, units []string
 	for _, n := range m.state.Nodes {
-		dirs = append(dirs, n.dirs()...)
+		dirs, units = append(dirs, n.dirs()...), append(units, n.service().Unit())
 	}
-	return cli.Advise(err, "To change a node, edit its file in %s. To start over, stop the nodes, and move that directory away, and also %s.",
-		m.configDir(), strings.Join(dirs, ", "))
+	stop := "stop the nodes"
+	if m.managed {
+		stop = "run 'systemctl disable --now " + strings.Join(units, " ") + "'"
+	}
+	return cli.Advise(err, "To change a node, edit its file in %s. To start over, %s, and move that directory away, and also %s.",
+		m.configDir(), stop, strings.Join(dirs, ", "))
 }

@@ -124,8 +124,15 @@ func (c Client) store(key api.Credentials, endpoints []string, caFile, authoriti
 	return os.Remove(c.pendingFile())
 }
 
-// mountPoint is where the printed commands mount the cluster.
-const mountPoint = "/mnt/bucketdb"
+// freeMountPoint returns where the printed commands mount the cluster. A node whose disk is at /mnt has
+// its store in /mnt/bucketdb, which a mount must not hide.
+func freeMountPoint() string {
+	dir := "/mnt/bucketdb"
+	for n := 2; exists(dir) && checkEmpty(dir) != nil; n++ {
+		dir = fmt.Sprintf("/mnt/bucketdb%d", n)
+	}
+	return dir
+}
 
 func (c Client) reportCommands(user string, endpoints []string, caFile string) {
 	fmt.Fprintf(c.Out, "Connected as %s. The endpoints, the authority and the key are in %s.\n", cli.Quote(user), cli.Quote(c.Dir))
@@ -138,6 +145,7 @@ func (c Client) reportCommands(user string, endpoints []string, caFile string) {
 		say(c.Out, "To list your buckets:", commands...)
 		return
 	}
+	mountPoint := freeMountPoint()
 	dir, flags := mountPoint, " --background"
 	if uid := os.Geteuid(); uid != 0 { // a new bucket's top directory is root's
 		dir, flags = "~/bucketdb", fmt.Sprintf("%s --uid %d --gid %d", flags, uid, os.Getegid())
@@ -149,11 +157,11 @@ func (c Client) reportCommands(user string, endpoints []string, caFile string) {
 		return
 	}
 	say(c.Out, "To mount them at boot instead, for all users of this machine, create "+mountPoint+" and add this line to /etc/fstab:",
-		fstabLine(endpoints, caFile, c.credentialsFile()))
+		fstabLine(mountPoint, endpoints, caFile, c.credentialsFile()))
 }
 
 // fstabLine names no configuration file, because root would follow whatever its owner adds to that.
-func fstabLine(endpoints []string, caFile, credentialsFile string) string {
+func fstabLine(mountPoint string, endpoints []string, caFile, credentialsFile string) string {
 	options := "endpoint=" + strings.Join(endpoints, ",endpoint=")
 	if caFile != "" {
 		options += ",ca_file=" + caFile
