@@ -14,6 +14,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/localfs"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
@@ -54,7 +55,7 @@ metadata directory, for which the node must be stopped; the other nodes then reb
 
 // replaceInPlace replaces a disk with the one that is now mounted at its path.
 func (a *app) replaceInPlace(ctx context.Context, node replication.Config, disk string) error {
-	onDisk := func(dir string) bool { return isWithin(dir, disk) }
+	onDisk := func(dir string) bool { return localfs.IsWithin(dir, disk) }
 	lost := slices.DeleteFunc(slices.Clone(node.StoragePaths), func(dir string) bool { return !onDisk(dir) })
 	hadMetadata := len(node.StoragePaths) > 0 && onDisk(node.MetadataPath)
 	if len(lost) == 0 && !hadMetadata {
@@ -128,12 +129,4 @@ func isMountPoint(dir string) bool {
 	own, err1 := vfs.OS().Usage(op, dir)
 	parent, err2 := vfs.OS().Usage(op, dir+"/..")
 	return errors.Join(err1, err2) != nil || own.Device != parent.Device
-}
-
-// isWithin reports whether dir is parent, or lies below it.
-func isWithin(dir, parent string) bool {
-	dir, err1 := filepath.Abs(dir)
-	parent, err2 := filepath.Abs(parent)
-	below, err3 := filepath.Rel(parent, dir)
-	return errors.Join(err1, err2, err3) == nil && filepath.IsLocal(below)
 }

@@ -45,7 +45,7 @@ func (p *page) temporary(of api.Credentials, policy string) api.Credentials {
 // become replaces the login, and loads the page again.
 func (p *page) become(key api.Credentials) {
 	p.t.Helper()
-	// Whoever is logged in may see the account, so no request of that page is refused meanwhile.
+	// Any user who is logged in may see the account, so no request of that page is refused meanwhile.
 	p.do(chromedp.Navigate(p.url+"/?login#account"), until(fmt.Sprintf(`(window.login ??= fetch("/login", { method: "POST", headers: { "Bucketdb-Csrf": "1" },
 		body: JSON.stringify({ access_key: %q, secret_key: %q }) }).then((r) => { window.done = r.ok; }), window.done)`, key.AccessKey, key.SecretKey)),
 		chromedp.Navigate(p.url), says("h1", "Files"))

@@ -17,6 +17,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/disklayout"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/localfs"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/service"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/placement"
@@ -132,7 +133,7 @@ func (m *machine) checkDirs() error {
 			}
 		}
 		for _, dir := range n.Storage {
-			if contains(dir, n.Metadata) || contains(n.Metadata, dir) {
+			if localfs.IsWithin(n.Metadata, dir) || localfs.IsWithin(dir, n.Metadata) {
 				return cli.Usagef("the metadata in %s and the data in %s would overlap: give --metadata a directory of its own", n.Metadata, dir)
 			}
 		}
@@ -146,12 +147,6 @@ func (m *machine) checkDirs() error {
 		}
 	}
 	return nil
-}
-
-// contains reports whether path is dir, or lies in it.
-func contains(dir, path string) bool {
-	relative, err := filepath.Rel(dir, path)
-	return err == nil && filepath.IsLocal(relative)
 }
 
 // checkEmpty accepts a directory that is missing, or has only what mkfs leaves and some expected names.
