@@ -1,4 +1,4 @@
-# What a person types. Everything sets itself up. docs/testing.md says what CI runs.
+# What a person types. Everything sets itself up. docs/develop/testing.md says what CI runs.
 
 export GO ?= go
 BUDGET  ?= 45m

@@ -14,10 +14,10 @@ import (
 // mountOnly marks the operations and types whose details the reference leaves out.
 const mountOnly = "x-mount-only"
 
-// TestReference checks that rest-reference.md matches the OpenAPI document that nodes serve.
+// TestReference checks that reference/rest-api.md matches the OpenAPI document that nodes serve.
 // BUCKETDB_WRITE_DOCS=1 regenerates it.
 func TestReference(t *testing.T) {
-	const path = "rest-reference.md"
+	const path = "reference/rest-api.md"
 	want := reference(loadOpenAPI(t))
 	if os.Getenv("BUCKETDB_WRITE_DOCS") == "1" {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
@@ -25,7 +25,7 @@ func TestReference(t *testing.T) {
 		}
 	}
 	if got, err := os.ReadFile(path); err != nil || string(got) != want {
-		t.Errorf("docs/rest-reference.md does not match openapi.yaml (%v). Regenerate it: BUCKETDB_WRITE_DOCS=1 go test ./docs", err)
+		t.Errorf("docs/reference/rest-api.md does not match openapi.yaml (%v). Regenerate it: BUCKETDB_WRITE_DOCS=1 go test ./docs", err)
 	}
 }
 
@@ -51,7 +51,7 @@ func loadOpenAPI(t *testing.T) *openapi3.T {
 func reference(doc *openapi3.T) string {
 	var b strings.Builder
 	b.WriteString("# REST reference\n\nGenerated from the OpenAPI document that every node serves at " +
-		"`/openapi.json`. [REST](rest.md) is the guide. Only that document " +
+		"`/openapi.json`. [REST](../use/rest.md) is the guide. Only that document " +
 		"has the parameters of the routes for locks, drafts and delegations, and of others that only mounts use.\n\n" +
 		"## Common parameters\n\n")
 	body := routesAndTypes(doc)

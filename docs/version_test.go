@@ -31,7 +31,7 @@ func TestChartAndGuideNameTheRelease(t *testing.T) {
 		{"deploy/helm/bucketdb/values.yaml", `^image: bucketdb:(.*)$`},
 		{"deploy/kubernetes/bucketdb.yaml", `image: "bucketdb:(.*)"$`},
 		{"deploy/kubernetes/found.yaml", `image: "bucketdb:(.*)"$`},
-		{"docs/install.md", `bucketdb[ :-](\d+\.\d+\.\d+)`},
+		{"docs/start/install.md", `bucketdb[ :-](\d+\.\d+\.\d+)`},
 	} {
 		if got := slices.Compact(matches(t, c.path, c.pattern)); !slices.Equal(got, []string{formats.Release}) {
 			t.Errorf("%s has %q for %s, but formats.Release is %s", c.path, got, c.pattern, formats.Release)

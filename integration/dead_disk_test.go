@@ -234,7 +234,7 @@ func (m *diskMachine) lose(l *load, disk int) {
 	m.t.Logf("%6.2fs  served without disk %d", time.Since(start).Seconds(), disk)
 }
 
-// loseAndReplace follows "A dead disk of one machine" in docs/recovery.md.
+// loseAndReplace follows "A dead disk of one machine" in docs/operate/recovery.md.
 func (m *diskMachine) loseAndReplace(l *load, disk int) {
 	m.t.Helper()
 	m.lose(l, disk)
@@ -265,7 +265,7 @@ func (m *diskMachine) swap(disk int) string {
 	return m.run("disk", "replace", m.path(disk), "--config", n.Config)
 }
 
-// replaceUnderNewNames follows "Two dead disks" in docs/recovery.md.
+// replaceUnderNewNames follows "Two dead disks" in docs/operate/recovery.md.
 func (m *diskMachine) replaceUnderNewNames(disks ...int) {
 	t, start := m.t, time.Now()
 	for _, disk := range disks {

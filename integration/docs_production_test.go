@@ -32,10 +32,10 @@ const untilReady = `for _ in $$(seq 600); do shown=$$(${0}); if [ "$$shown" = "b
 echo "$$shown"`
 
 func TestEcosystemProductionGuide(t *testing.T) {
-	followGuide(t, "docs/production.md docs/recovery.md")
+	followGuide(t, "docs/start/production.md docs/operate/recovery.md")
 }
 
-func TestEcosystemManualSetup(t *testing.T) { followGuide(t, "docs/manual-setup.md") }
+func TestEcosystemManualSetup(t *testing.T) { followGuide(t, "docs/start/manual-setup.md") }
 
 var printedToken = regexp.MustCompile(`bdb(join|connect)1\.\S+`)
 

@@ -57,7 +57,7 @@ func pages(t *testing.T) (list []string) {
 	t.Helper()
 	root, err := harness.Root()
 	check(t, err)
-	for _, pattern := range []string{"*.md", "docs/*.md", "examples/*.md", "deploy/*.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md", "examples/*.md", "deploy/*.md"} {
 		found, err := filepath.Glob(filepath.Join(root, pattern))
 		check(t, err)
 		for _, path := range found {
@@ -181,8 +181,8 @@ func TestManualNamesEveryFlag(t *testing.T) {
 	check(t, err)
 	const command, flag = `(?m)^  ([a-z-]+)  +[A-Z]`, `(?m)^  (?:-\w,|   ) (--[a-z0-9-]+)`
 	for _, c := range []struct{ args, pattern, pages string }{
-		{"", command, "cli.md"},
-		{"mount", flag, "configuration.md mount.md"},
+		{"", command, "use/cli.md"},
+		{"mount", flag, "operate/configuration.md use/mount.md"},
 	} {
 		text := sh(t, root+"/docs", "cat "+c.pages)
 		help := sh(t, root, `"$1" `+c.args+" --help", bin(t))

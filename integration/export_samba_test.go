@@ -19,7 +19,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/testkit/testrand"
 )
 
-// samba is a gateway with the mount and the share of docs/export.md.
+// samba is a gateway with the mount and the share of docs/use/nfs-smb.md.
 type samba struct {
 	*harness.Mount
 	config, port string

@@ -20,17 +20,17 @@ import (
 
 // The tests of this file use a mount as the kernel's NFS server does, without one.
 
-// recipe returns a block of docs/export.md.
+// recipe returns a block of docs/use/nfs-smb.md.
 func recipe(t *testing.T, info string) string {
 	t.Helper()
 	root, err := harness.Root()
 	check(t, err)
-	page, err := os.ReadFile(filepath.Join(root, "docs/export.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs/use/nfs-smb.md"))
 	check(t, err)
 	blocks := fences(string(page))
 	i := slices.IndexFunc(blocks, func(b fence) bool { return b.info == info })
 	if i < 0 {
-		t.Fatalf("docs/export.md has no block %q", info)
+		t.Fatalf("docs/use/nfs-smb.md has no block %q", info)
 	}
 	return blocks[i].text
 }

@@ -14,7 +14,7 @@ import (
 // A mount logs once the features that the table does not mark "yes" for its kernel, and no others.
 func TestManualListsWhatTheKernelLacks(t *testing.T) {
 	n, series := hostNode(t), os.Getenv("BUCKETDB_TEST_KERNEL")
-	manual, err := os.ReadFile("../docs/mount.md")
+	manual, err := os.ReadFile("../docs/use/mount.md")
 	check(t, err)
 	_, section, _ := strings.Cut(string(manual), "\n## Kernels\n")
 	section, _, _ = strings.Cut(section, "\n## ")

@@ -16,7 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
-// TestMetricsCatalogue: docs/metrics.md has a line for every metric that a node or a mount shows, with its type, its labels and
+// TestMetricsCatalogue: docs/reference/metrics.md has a line for every metric that a node or a mount shows, with its type, its labels and
 // what the page of the metrics itself says of it, and none for others. Those of Prometheus' client library are left out.
 func TestMetricsCatalogue(t *testing.T) {
 	need.Command(t, "curl")
@@ -39,17 +39,17 @@ func TestMetricsCatalogue(t *testing.T) {
 
 	root, err := harness.Root()
 	check(t, err)
-	catalogue, err := os.ReadFile(filepath.Join(root, "docs", "metrics.md"))
+	catalogue, err := os.ReadFile(filepath.Join(root, "docs", "reference", "metrics.md"))
 	check(t, err)
 	listed := regexp.MustCompile("(?m)^\\| `\\w+` \\|.*$").FindAllString(string(catalogue), -1)
 	for _, line := range shown {
 		if !slices.Contains(listed, line) {
-			t.Errorf("docs/metrics.md lacks this line:\n%s", line)
+			t.Errorf("docs/reference/metrics.md lacks this line:\n%s", line)
 		}
 	}
 	for _, line := range listed {
 		if !slices.Contains(shown, line) {
-			t.Errorf("docs/metrics.md has a line that is of no metric, or not as the metric is:\n%s", line)
+			t.Errorf("docs/reference/metrics.md has a line that is of no metric, or not as the metric is:\n%s", line)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 )
 
-// gateways are mounts of one bucket that the kernel's NFS server exports, by the recipes of docs/export.md.
+// gateways are mounts of one bucket that the kernel's NFS server exports, by the recipes of docs/use/nfs-smb.md.
 // To the server they are unrelated filesystems, as on different machines. It is global, so only one test
 // may have it.
 type gateways struct {

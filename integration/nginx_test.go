@@ -38,7 +38,7 @@ http { access_log off; client_body_temp_path t1; proxy_temp_path t2; fastcgi_tem
 	}))
 }
 
-// TestEcosystemNginx uses a node through the configuration of docs/proxy.md, and through nginx's defaults.
+// TestEcosystemNginx uses a node through the configuration of docs/operate/proxy.md, and through nginx's defaults.
 func TestEcosystemNginx(t *testing.T) {
 	need.FUSE(t)
 	need.Command(t, "nginx", "curl")
@@ -53,7 +53,7 @@ func TestEcosystemNginx(t *testing.T) {
 
 	root, err := harness.Root()
 	check(t, err)
-	page, err := os.ReadFile(filepath.Join(root, "docs/proxy.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs/operate/proxy.md"))
 	check(t, err)
 	config := fmt.Sprintf("server { listen %s; location / { proxy_pass %s; } }\n", plain, n.URL())
 	for _, b := range fences(string(page)) {

@@ -40,7 +40,7 @@ scripts/release.sh`, root))
 grep -q 'pkg:golang/github.com/hashicorp/raft@' dist/*linux-amd64.cdx.json
 grep -q 'pkg:npm/uplot@' dist/*linux-amd64.cdx.json
 tar xzf "dist/bucketdb-$1-linux-amd64.tar.gz" && cd "bucketdb-$1-linux-amd64"
-ls LICENSE uPlot.LICENSE.txt README.md docs/quickstart.md completions/_bucketdb completions/bucketdb.fish completions/bucketdb.bash systemd/bucketdb{.service,@.service,.target} >/dev/null
+ls LICENSE uPlot.LICENSE.txt README.md docs/start/quickstart.md completions/_bucketdb completions/bucketdb.fish completions/bucketdb.bash systemd/bucketdb{.service,@.service,.target} >/dev/null
 for page in man/*.1; do groff -man -Tutf8 -ww "$page" >/dev/null; done 2>&1 | head
 grep -q '"Jan 2026"' man/bucketdb-cp.1
 ./bucketdb version; git rev-parse HEAD`, formats.Release)
@@ -65,7 +65,7 @@ func checkPackages(t *testing.T, dir string) {
 		"-rw-r--r-- /usr/share/man/man1/bucketdb-cp.1.gz",
 		"-rw-r--r-- /usr/share/bash-completion/completions/bucketdb",
 		"-rw-r--r-- /usr/share/fish/vendor_completions.d/bucketdb.fish",
-		"-rw-r--r-- /usr/share/doc/bucketdb/docs/upgrades.md",
+		"-rw-r--r-- /usr/share/doc/bucketdb/docs/operate/upgrades.md",
 	}
 	for _, p := range []struct {
 		file, list string

@@ -49,7 +49,7 @@ echo more >/mnt/bucketdb/files/more; umount /mnt/bucketdb`, printed(connected, `
 	n1.refuses("rm -r /var/lib/bucketdb/*; bucketdb server --config /etc/bucketdb/server.yaml", "join only itself")
 }
 
-// replaceAuthority follows docs/security.md under a mount, which has to connect again afterwards.
+// replaceAuthority follows docs/operate/security.md under a mount, which has to connect again afterwards.
 func replaceAuthority(client *host, nodes ...*host) {
 	client.run("mount /mnt/bucketdb; cp ~/.config/bucketdb/ca.crt old.crt; bucketdb cert --dir new; cat new/ca.crt >>~/.config/bucketdb/ca.crt")
 	for _, n := range nodes {

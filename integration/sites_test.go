@@ -122,7 +122,7 @@ func untilSent(t *testing.T, site *harness.Cluster, args ...string) {
 	}))
 }
 
-// mirrorEverything runs the commands of "Setting it up" in docs/sites.md.
+// mirrorEverything runs the commands of "Setting it up" in docs/operate/sites.md.
 func mirrorEverything(t *testing.T, from, to *harness.Cluster, key string) {
 	credentials := filepath.Join(t.TempDir(), "dr.credentials")
 	check(t, os.WriteFile(credentials, []byte(cli(t, to.Nodes[0], "user", "add", "other-site")), 0o600))

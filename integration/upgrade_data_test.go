@@ -22,7 +22,7 @@ type recordKind struct {
 	inBackup bool
 }
 
-// recordKinds lists everything that a release stores. See docs/format.md for adding a row.
+// recordKinds lists everything that a release stores. See docs/develop/format.md for adding a row.
 func recordKinds(base upgradeBase) []recordKind {
 	kinds := []recordKind{
 		{"objects", writeObjects, verifyObjects, true},

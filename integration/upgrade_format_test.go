@@ -14,13 +14,13 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 )
 
-// TestFormatPageMatchesCode compares the newest version of each format in docs/format.md with the
+// TestFormatPageMatchesCode compares the newest version of each format in docs/develop/format.md with the
 // constant that the page names. Most of the constants are unexported, so it reads their source.
 func TestFormatPageMatchesCode(t *testing.T) {
 	t.Parallel()
 	root, err := harness.Root()
 	check(t, err)
-	page, err := os.ReadFile(filepath.Join(root, "docs", "format.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "develop", "format.md"))
 	check(t, err)
 
 	type constant struct{ pkg, name string }
@@ -43,7 +43,7 @@ func TestFormatPageMatchesCode(t *testing.T) {
 		if match := declaration.FindStringSubmatch(sources[c.pkg]); match == nil {
 			t.Errorf("package %s has no constant %s", c.pkg, c.name)
 		} else if match[1] != strconv.Itoa(want) {
-			t.Errorf("%s.%s is %s, but docs/format.md says %d", c.pkg, c.name, match[1], want)
+			t.Errorf("%s.%s is %s, but docs/develop/format.md says %d", c.pkg, c.name, match[1], want)
 		}
 	}
 }
@@ -53,12 +53,12 @@ func TestFormatPageListsEveryProtocol(t *testing.T) {
 	t.Parallel()
 	root, err := harness.Root()
 	check(t, err)
-	page, err := os.ReadFile(filepath.Join(root, "docs", "format.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "develop", "format.md"))
 	check(t, err)
 	for _, f := range formats.Features() {
 		row := fmt.Sprintf(`(?m)^\| %s \| %d \| [0-9a-f]{7,} \| %d \| [0-9a-f]{7,} \|`, regexp.QuoteMeta(f.Release()), f.Protocol(), f.Directory())
 		if formats.Drafts.In(f.Protocol()) && !regexp.MustCompile(row).Match(page) {
-			t.Errorf("docs/format.md has no row for %s: want %s", f, row)
+			t.Errorf("docs/develop/format.md has no row for %s: want %s", f, row)
 		}
 	}
 }

@@ -202,7 +202,7 @@ func TestEcosystemDocker(t *testing.T) {
 	need.Command(t, "curl", "bash", "make", "git", "unshare", "ip", "dockerd", "docker", "docker-compose")
 	root, err := harness.Root()
 	check(t, err)
-	page, err := os.ReadFile(filepath.Join(root, "docs/quickstart.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs/start/quickstart.md"))
 	check(t, err)
 	quick := strings.Join(append(fenced(string(page), "sh docker"), fenced(string(page), "sh example")...), "")
 	dir := t.TempDir()

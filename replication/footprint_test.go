@@ -14,7 +14,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// BenchmarkFootprint measures what a file takes on a node, for "Sizing" in docs/operations.md. The
+// BenchmarkFootprint measures what a file takes on a node, for "Sizing" in docs/operate/cluster.md. The
 // number of files is that of -benchtime, such as 200000x.
 func BenchmarkFootprint(b *testing.B) {
 	for _, size := range []int{0, 4 << 10, object.MaxInline + 1} {

@@ -13,7 +13,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// jobTable returns the background jobs, by name. docs/jobs.md describes them.
+// jobTable returns the background jobs, by name. docs/operate/jobs.md describes them.
 func (n *Node) jobTable() []jobs.Job {
 	type tasks = []jobs.Task
 	const awaited = "requests wait for it"

@@ -47,12 +47,12 @@ if [ "${1:-}" = ecosystem ]; then
   need groff groff-base # reads the manual
   need systemd-analyze systemd # looks at the units
   [ -e /usr/share/bash-completion/bash_completion ] || missing+=(bash-completion)
-  need smbclient smbclient # the shares of docs/export.md
+  need smbclient smbclient # the shares of docs/use/nfs-smb.md
   need smbpasswd samba-common-bin
   need dockerd docker.io # the image and the compose file
   need docker-compose docker-compose
   monitoring() { command -v prometheus && command -v promtool; } >/dev/null
-  proxy() { command -v nginx; } >/dev/null # the configuration of docs/proxy.md
+  proxy() { command -v nginx; } >/dev/null # the configuration of docs/operate/proxy.md
   shares() { smbd --version; } >/dev/null 2>&1 # it runs only with the libraries of its own version
   charts() { command -v helm || ! command -v micromamba; } >/dev/null # Debian has no helm, conda-forge has
   leaving() { { command -v minio && command -v mcli; } || ! command -v micromamba; } >/dev/null # likewise; "mc" is also Midnight Commander

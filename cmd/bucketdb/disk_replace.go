@@ -99,7 +99,7 @@ func (a *app) replaceMetadataDisk(node replication.Config, disk string, lost []s
 	}
 	if len(node.StoragePaths) == 0 {
 		_, err := fmt.Fprintf(a.io.out, "The node had no other disk, so it returns as a new one. Run 'bucketdb cluster remove %s' "+
-			"as an administrator, and then start the node.\nIf that is refused because another disk is dead too, see \"Two dead disks\" in docs/recovery.md.\n", cmp.Or(node.NodeID, "NODE"))
+			"as an administrator, and then start the node.\nIf that is refused because another disk is dead too, see \"Two dead disks\" in docs/operate/recovery.md.\n", cmp.Or(node.NodeID, "NODE"))
 		return err
 	}
 	if err := replication.RejoinWithDisks(node, lost); err != nil {

@@ -21,13 +21,13 @@ import (
 // These tests generate pages of the manual. Only Linux has all the commands.
 
 func TestReferenceOfCommands(t *testing.T) {
-	checkPage(t, "cli-reference.md", commandReference(newRoot(streams{}, noEnv)))
+	checkPage(t, "reference/commands.md", commandReference(newRoot(streams{}, noEnv)))
 }
 
 func TestReferenceOfSettings(t *testing.T) {
 	root := newRoot(streams{}, noEnv)
-	checkPage(t, "config-reference.md", "# Configuration reference\n\n"+
-		"Generated from the program's flags and defaults. [Configuration](configuration.md) is the guide.\n\n"+
+	checkPage(t, "reference/settings.md", "# Configuration reference\n\n"+
+		"Generated from the program's flags and defaults.\n[Configuration](../operate/configuration.md) is the guide.\n\n"+
 		"## A node's file\n\n"+
 		"This file has every setting of a node, at its default. A setting without one is commented out.\n\n"+
 		"```yaml generated\n"+sampleConfig(root)+"```\n\n"+
@@ -74,7 +74,7 @@ func checkPage(t *testing.T, name, want string) {
 func commandReference(root *cobra.Command) string {
 	var b strings.Builder
 	b.WriteString("# Command reference\n\n" +
-		"Generated from the program's help. [Command line](cli.md) is the guide.\n\n" +
+		"Generated from the program's help. [Command line](../use/cli.md) is the guide.\n\n" +
 		"| command | purpose |\n| --- | --- |\n")
 	for _, c := range root.Commands() {
 		fmt.Fprintf(&b, "| [`%s`](#bucketdb-%[1]s) | %s |\n", c.Name(), c.Short)

@@ -1,5 +1,5 @@
 // Command bench measures the working tree on this machine, beside releases and other systems.
-// docs/performance.md describes the method.
+// docs/reference/performance.md describes the method.
 //
 //	go run ./integration/bench [-only REGEXP] [-beside LIST] [-full] | tee bench.txt
 package main

@@ -77,7 +77,7 @@ spec:
 	return r
 }
 
-// installDriver follows docs/packaging.md.
+// installDriver follows docs/operate/systemd.md.
 func (r *release) installDriver(t *testing.T) {
 	t.Helper()
 	c := r.client(t)

@@ -1,2 +1,2 @@
-// Package layers holds the test that imports point down only (docs/design.md, "Packages").
+// Package layers holds the test that imports point down only (docs/develop/design.md, "Packages").
 package layers

@@ -117,7 +117,7 @@ func TestEveryJobRunsOnRequestAndIsDocumented(t *testing.T) {
 				return j.Request == api.JobRequestDone && !j.LastSuccess.IsZero() && len(j.Nodes) == 3
 			})
 		}
-		page, err := os.ReadFile("../../docs/jobs.md")
+		page, err := os.ReadFile("../../docs/operate/jobs.md")
 		s.must(err)
 		for _, row := range regexp.MustCompile("(?m)^\\| `([a-z-]+)`").FindAllStringSubmatch(string(page), -1) {
 			documented = append(documented, row[1])

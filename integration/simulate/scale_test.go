@@ -79,7 +79,7 @@ func (b *flatBucket) measure(keys []string, request func(c *api.Client, key stri
 	return mean, most
 }
 
-// TestFlatBucketSpreadsItsWork has the figures of docs/performance.md in its log.
+// TestFlatBucketSpreadsItsWork has the figures of docs/reference/performance.md in its log.
 func TestFlatBucketSpreadsItsWork(t *testing.T) {
 	nodes, partitions, requests := *scaleNodes, 64, max(60**scaleNodes, 900)
 	if nodes == 0 {

@@ -6,7 +6,7 @@
 //
 // New records and rules wait until the upgrade is finished. The previous release ignores unknown
 // fields, so until then access must be closed by means that it enforces. See "Adding a format" in
-// docs/format.md.
+// docs/develop/format.md.
 package formats
 
 import "fmt"

@@ -11,7 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// Raft's timing; docs/design.md, "Raft", has the reasons.
+// Raft's timing; docs/develop/design.md, "Raft", has the reasons.
 const (
 	heartbeatTimeout = time.Second
 	commitTimeout    = 500 * time.Millisecond

@@ -8,7 +8,7 @@ configure: | 1:)
   ;;
 configure:* | [2-9]:)
   echo "BucketDB is upgraded, and nothing was restarted: running nodes and mounts keep the old program."
-  echo "Restart the nodes one at a time, then reload the mounts: /usr/share/doc/bucketdb/docs/upgrades.md"
+  echo "Restart the nodes one at a time, then reload the mounts: /usr/share/doc/bucketdb/docs/operate/upgrades.md"
   ;;
 *) exit 0 ;;
 esac

@@ -36,7 +36,7 @@ var (
 	ErrPolicyTooLong = errors.New("the session policies are too long")
 )
 
-// Terms are the content of a session token. The field numbers are a format: see docs/format.md.
+// Terms are the content of a session token. The field numbers are a format: see docs/develop/format.md.
 type Terms struct {
 	AccessKey string `cbor:"1,keyasint"`
 	Secret    string `cbor:"2,keyasint"`

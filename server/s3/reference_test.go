@@ -12,10 +12,10 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/auth"
 )
 
-// TestReferenceOfOperations checks that docs/s3-reference.md matches the table of operations.
+// TestReferenceOfOperations checks that docs/reference/s3-operations.md matches the table of operations.
 // BUCKETDB_WRITE_DOCS=1 regenerates it.
 func TestReferenceOfOperations(t *testing.T) {
-	const path = "../../docs/s3-reference.md"
+	const path = "../../docs/reference/s3-operations.md"
 	want := operationReference()
 	if os.Getenv("BUCKETDB_WRITE_DOCS") == "1" {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
@@ -23,18 +23,19 @@ func TestReferenceOfOperations(t *testing.T) {
 		}
 	}
 	if got, err := os.ReadFile(path); err != nil || string(got) != want {
-		t.Errorf("docs/s3-reference.md does not match the code (%v). Regenerate it: "+
+		t.Errorf("docs/reference/s3-operations.md does not match the code (%v). Regenerate it: "+
 			"BUCKETDB_WRITE_DOCS=1 go test -run TestReference ./server/s3", err)
 	}
 }
 
 const referenceIntro = `# S3 operations
 
-Generated from the gateway's table of operations. [S3](s3.md) is the guide, and lists the
-[differences from Amazon](s3.md#differences-from-amazon). An operation that is on neither page
-returns an error, usually ` + "`NotImplemented`" + `.
+Generated from the gateway's table of operations. [S3](../use/s3.md) is the guide, and lists the
+[differences from Amazon](../use/s3.md#differences-from-amazon). An operation that is on neither
+page returns an error, usually ` + "`NotImplemented`" + `.
 
-A caller needs the [role](security.md#users) in the bucket, or a [policy](s3.md#policies) that
+A caller needs the [role](../operate/security.md#users) in the bucket, or a
+[policy](../use/s3.md#policies) that
 allows the action. A request that names a version has the action for versions, such as
 ` + "`s3:GetObjectVersion`" + `. A copy also needs permission to read its source.
 `

@@ -11,7 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
-// These tests count the work of a node's hard disks at two sizes. docs/performance.md projects from
+// These tests count the work of a node's hard disks at two sizes. docs/reference/performance.md projects from
 // what they log.
 
 // shelf is a store with twelve disks and a cache. Its limits are those of a real one divided by 64,

@@ -37,7 +37,7 @@ extraVolumes: []
 extraVolumeMounts: []
 
 # The default limits of users, which a new cluster stores when it is founded; "" sets none. Change
-# them later with "bucketdb user limit '*'", whose flags these are. See docs/tenants.md.
+# them later with "bucketdb user limit '*'", whose flags these are. See docs/operate/users.md.
 initialLimits: buckets=5,quota=10G,quota-files=1000000,quota-snapshots=10G,public=no,requests=5000,bandwidth=500M
 
 # Further flags of "bucketdb server", such as --key-rate=100
@@ -50,7 +50,7 @@ resources:
 # setting this to the number of the new revision. It then has no effect on later ones.
 confirmRevision: 0
 
-# The CSI driver, which serves buckets as ReadWriteMany volumes: see docs/packaging.md. Its pods on
+# The CSI driver, which serves buckets as ReadWriteMany volumes: see docs/operate/systemd.md. Its pods on
 # the machines need the Pod Security level "privileged". All other pods meet "restricted".
 csi:
   enabled: false

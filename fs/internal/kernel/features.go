@@ -92,7 +92,7 @@ func (k *Kernel) LogMissing() {
 			losses = append(losses, f.loss)
 		}
 	}
-	const message = "the kernel lacks FUSE features; see Kernels in docs/mount.md"
+	const message = "the kernel lacks FUSE features; see Kernels in docs/use/mount.md"
 	switch lacks := strings.Join(names, ","); {
 	case len(losses) > 0:
 		k.Log.Warn(message, "lacks", lacks, "effects", strings.Join(losses, "; "))

@@ -20,7 +20,7 @@ func (p *process) readArena() (*model.Tree, error) {
 	defer p.forget()
 	dirs := map[string]object.InodeID{}
 	return view{
-		links: !p.site.timeline.isUnsettled(time.Now().Add(-recoveryTime)), // see "Names and handles" in docs/semantics.md
+		links: !p.site.timeline.isUnsettled(time.Now().Add(-recoveryTime)), // see "Names and handles" in docs/reference/semantics.md
 		open: func(key string, e object.DirEntry) (*object.Inode, string, error) {
 			if dirs[key] = cmp.Or(e.Inode, object.InodeID(p.arena.Load().top)); key != "" {
 				found, err := p.core.Lookup(p.ctx(), object.Spot{Dir: dirs[parentKey(key, e)], Name: e.Name})

@@ -301,7 +301,7 @@ func (j *job) restoreVersion() bool {
 }
 
 // visitOtherBucket moves the arena to another bucket, and back. Meanwhile a user of one bucket may lose
-// files that others move, as "Restricted users" in docs/semantics.md says, so the world must have none.
+// files that others move, as "Restricted users" in docs/reference/semantics.md says, so the world must have none.
 func (j *job) visitOtherBucket() bool {
 	const rule = "a directory has changed by moving between buckets"
 	if j.has(tenants) {

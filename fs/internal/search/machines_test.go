@@ -123,7 +123,7 @@ func (n *nemesis) continueDrain(s *site) bool {
 	return true
 }
 
-// replace follows "A failed node" in docs/recovery.md.
+// replace follows "A failed node" in docs/operate/recovery.md.
 func (n *nemesis) replace(s *site, node *simcluster.Node) {
 	n.note("OPERATOR", "replaces", node.Name)
 	node.Kill()

@@ -9,7 +9,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// This file has the rules of "History" in docs/mirror.md.
+// This file has the rules of "History" in docs/operate/mirror.md.
 
 // inheritVersioning tells the model of the versioning that a promoted site may have got from its source.
 func (s *site) inheritVersioning(source *site) {

@@ -226,7 +226,7 @@ func (w *world) continueAt(s *site, a *arena, sent *model.Tree, planned bool) {
 	}
 }
 
-// checkEstate checks the table of "Going back" in docs/mirror.md.
+// checkEstate checks the table of "Going back" in docs/operate/mirror.md.
 func (s *site) checkEstate(a *arena, had, now *model.Tree) {
 	const rule = "a site has lost what its mirror does not carry"
 	for key, versions := range had.Versions {

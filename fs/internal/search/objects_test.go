@@ -189,7 +189,7 @@ func (u *user) do(c *model.Call, run func(context.Context) error) bool {
 		case c.Op == model.Put && c.Exclusive && object.IsKind(err, object.KindPrecondition):
 			return model.Exists
 		case c.Op == model.Chmod && object.IsKind(err, object.KindConflict) && strings.Contains(err.Error(), "was replaced"):
-			return model.Refused // see PATCH in docs/rest-reference.md
+			return model.Refused // see PATCH in docs/reference/rest-api.md
 		}
 		return u.site.resultOf(err)
 	})

@@ -58,9 +58,12 @@ func TestCataloguedMetricsAreKept(t *testing.T) {
 
 var catalogueRow = regexp.MustCompile("(?m)^\\| `(bucketdb_\\w+)` \\| (\\w+) \\|([^|]*)")
 
-// cataloguedMetrics returns the metrics in a module's docs/metrics.md, with their types and labels.
+// cataloguedMetrics returns the metrics in a module's docs/reference/metrics.md, with their types and labels.
 func cataloguedMetrics(t *testing.T, module string) names {
-	page, err := os.ReadFile(filepath.Join(module, "docs", "metrics.md"))
+	page, err := os.ReadFile(filepath.Join(module, "docs", "reference", "metrics.md"))
+	if errors.Is(err, os.ErrNotExist) { // the manual of releases up to 0.4.0 is one directory
+		page, err = os.ReadFile(filepath.Join(module, "docs", "metrics.md"))
+	}
 	check(t, err)
 	found := names{}
 	for _, row := range catalogueRow.FindAllStringSubmatch(string(page), -1) {

@@ -18,7 +18,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/placement"
 )
 
-// These tests count the work of a cluster's data disks at two sizes. docs/performance.md projects from
+// These tests count the work of a cluster's data disks at two sizes. docs/reference/performance.md projects from
 // what they log.
 
 // paged is the size of a shard whose trailer has a page of its own, as those of large files do.

@@ -7,7 +7,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
-// This file is the model of the rules in docs/sites.md, for TestSwitchesAndRestoresNeverLetAnyoneBackIn.
+// This file is the model of the rules in docs/operate/sites.md, for TestSwitchesAndRestoresNeverLetAnyoneBackIn.
 // It knows users, keys and buckets by numbers that are never used twice, and never by their names.
 
 const allBuckets = -1

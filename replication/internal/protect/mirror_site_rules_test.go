@@ -20,7 +20,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
-// This file has the cases of the rules in docs/sites.md that the random histories lack.
+// This file has the cases of the rules in docs/operate/sites.md that the random histories lack.
 
 func (s *site) anonymous() *api.Client { return s.Client(sim.Net(s.t).Local, api.ClientOptions{}) }
 

@@ -150,7 +150,7 @@ func finding(kind replication.ProblemKind) api.Finding {
 	case replication.ProblemReplicas:
 		f.Meaning = "The replicas of a partition hold different metadata after the same log entries. Clients may see different files, depending on which node leads the partition."
 		f.Advice = "Do not finish an open upgrade: hold it with 'bucketdb cluster upgrade hold'. Stop the node that differs, keep a copy of its metadata directory, and " +
-			"replace it with a node on empty directories, as docs/recovery.md describes. This is a bug in BucketDB: report it with this output."
+			"replace it with a node on empty directories, as docs/operate/recovery.md describes. This is a bug in BucketDB: report it with this output."
 	case replication.ProblemReferences:
 		f.Meaning = "A chunk's reference count is wrong. If it is too high, the space is never reclaimed. If it is too low, deleting one file could delete data that another needs."
 		f.Advice = "Make a backup before you delete anything that was copied or linked. This is a bug in BucketDB: report it with this output."

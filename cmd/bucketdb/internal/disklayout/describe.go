@@ -8,7 +8,7 @@ import (
 )
 
 // NodeMemory is the memory to allow each node, in bytes: 1.5 times its default soft limit of
-// 384 MiB, as "Sizing" in docs/operations.md recommends.
+// 384 MiB, as "Sizing" in docs/operate/cluster.md recommends.
 const NodeMemory = 576 << 20
 
 // Memory returns the bytes of memory that the layout's nodes need together.

@@ -157,7 +157,7 @@ func checkEmpty(dir string, expected ...string) error {
 	}
 	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" && !slices.Contains(expected, e.Name()) }) {
 		return cli.Advise(fmt.Errorf("%s is not empty, and setup overwrites no store; nothing was changed", dir),
-			"If it has a node's data, docs/recovery.md says how to bring that node back. Otherwise move it away.")
+			"If it has a node's data, docs/operate/recovery.md says how to bring that node back. Otherwise move it away.")
 	}
 	return nil
 }

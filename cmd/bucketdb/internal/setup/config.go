@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// recommendedLimits are the default limits of users in a new cluster. docs/production.md explains them.
+// recommendedLimits are the default limits of users in a new cluster. docs/start/production.md explains them.
 const recommendedLimits = "buckets=0,quota=100G,quota-files=1000000,quota-snapshots=100G,public=no,requests=5000,bandwidth=500M"
 
 // recommendedStreams is enough for thousands of mounts.

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// This file has the calls of a filesystem, as docs/semantics.md describes them. Each method makes a call,
+// This file has the calls of a filesystem, as docs/reference/semantics.md describes them. Each method makes a call,
 // and returns the result that it must have. If that is not success, the state is unusable.
 
 func (t *state) apply(s *step) Result {

@@ -1,6 +1,6 @@
 package model
 
-// This file has the calls of an object store: "Files and objects" in docs/semantics.md. Clients write only
+// This file has the calls of an object store: "Files and objects" in docs/reference/semantics.md. Clients write only
 // keys whose directories exist or are Implicit.
 
 func (t *state) applyToKey(s *step) Result {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// This file has the rules of "Versions" in docs/s3.md. They say which versions must exist. The product
+// This file has the rules of "Versions" in docs/use/s3.md. They say which versions must exist. The product
 // may keep more, such as one under a name that the model takes for temporary.
 //
 // A version that can no longer change is looked up in the next audit at once. That rules a wrong order of

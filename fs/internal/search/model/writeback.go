@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// This file has the rules of "Writeback" and "When a queued call is refused" in docs/semantics.md.
+// This file has the rules of "Writeback" and "When a queued call is refused" in docs/reference/semantics.md.
 // Unless they say otherwise, its functions take the steps of one client.
 
 // delay lets the queued calls of a mount that a fault has hit take effect in the order of its log, until it
