@@ -7,7 +7,7 @@ import (
 )
 
 // A page of a listing has the keys of one instant. Each size is one that the key, or its file of that instant,
-// had at some instant of the request, as docs/reference/limits.md says.
+// had at some instant of the request, as docs/reference/known-limitations.md says.
 
 // listedSize is a size on a page. In state.hadSize it is true with either a file or a key that has had the
 // size, and false with both if one of them must have it.
