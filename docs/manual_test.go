@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf8"
+
+	"github.com/skshohagmiah/bucketdb/internal/formats"
 )
 
 const maxColumns = 100
@@ -21,10 +23,10 @@ var (
 	notAnchor = regexp.MustCompile(`[^\pL\pN _-]`)
 )
 
-// files returns the contents of the repository's files that match a git pathspec, by path.
-func files(t *testing.T, pathspec string) map[string]string {
+// files returns the contents of the repository's files that match any of some git pathspecs, by path.
+func files(t *testing.T, pathspecs ...string) map[string]string {
 	t.Helper()
-	list, err := exec.Command("git", "-c", "safe.directory=*", "-C", "..", "ls-files", pathspec).Output()
+	list, err := exec.Command("git", append([]string{"-c", "safe.directory=*", "-C", "..", "ls-files"}, pathspecs...)...).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +39,7 @@ func files(t *testing.T, pathspec string) map[string]string {
 		contents[path] = string(raw)
 	}
 	if len(contents) < 10 {
-		t.Fatalf("only %d files match %s", len(contents), pathspec)
+		t.Fatalf("only %d files match %s", len(contents), pathspecs)
 	}
 	return contents
 }
@@ -100,6 +102,51 @@ func TestCitedTestsExist(t *testing.T) {
 		for _, match := range citation.FindAllStringSubmatch(text, -1) {
 			if !declared[match[1]] {
 				t.Errorf("%s cites %s, which does not exist", page, match[1])
+			}
+		}
+	}
+}
+
+func TestIndexListsEveryPage(t *testing.T) {
+	pages := files(t, "docs/*.md")
+	for page := range pages {
+		name := strings.TrimPrefix(page, "docs/")
+		if name != "README.md" && !strings.Contains(pages["docs/README.md"], "]("+name+")") {
+			t.Errorf("docs/README.md does not list %s", name)
+		}
+	}
+}
+
+// TestSourceCitesPagesThatExist covers what messages, alerts, units and comments say, as in: see "Disks"
+// in docs/operate/cluster.md.
+func TestSourceCitesPagesThatExist(t *testing.T) {
+	citation := regexp.MustCompile(`(?:"([^"\\\n]+)\\?"\s+(?:in|of)\s+(?://\s+)?)?\b(docs/[a-z0-9/-]+\.md)`)
+	pages, count := files(t, "*.md"), 0
+	for path, text := range files(t, "*.go", "*.js", "*.html", "*.yaml", "*.sh", "*.service", "*.mount", "*NOTES.txt", "Makefile") {
+		for _, match := range citation.FindAllStringSubmatch(text, -1) {
+			title, page := match[1], match[2]
+			count++
+			if _, found := pages[page]; !found {
+				t.Errorf("%s cites %s, which does not exist", path, page)
+			} else if title != "" && !regexp.MustCompile(`(?m)^#+ `+regexp.QuoteMeta(title)+`$`).MatchString(pages[page]) {
+				t.Errorf("%s cites %q, which is no heading of %s", path, title, page)
+			}
+		}
+	}
+	if count < 20 {
+		t.Errorf("only %d citations were checked", count)
+	}
+}
+
+func TestOnlyPagesOnUpgradesNameOldReleases(t *testing.T) {
+	release := regexp.MustCompile(`(?:^|[^\d.])(0\.\d+\.0)\b`)
+	for page, text := range files(t, "docs/*.md") {
+		if page == "docs/operate/upgrades.md" || page == "docs/develop/format.md" {
+			continue
+		}
+		for _, match := range release.FindAllStringSubmatch(text, -1) {
+			if match[1] != formats.Release {
+				t.Errorf("%s names release %s: move that to docs/operate/upgrades.md", page, match[1])
 			}
 		}
 	}

@@ -46,7 +46,7 @@ func commonRelease(t *testing.T) *release {
 	return common
 }
 
-// installNodes follows deploy/README.md, in a namespace that enforces the Pod Security level restricted.
+// installNodes follows docs/operate/kubernetes.md, in a namespace that enforces the Pod Security level restricted.
 func installNodes(t *testing.T, name, chart, image string, flags ...string) *release {
 	t.Helper()
 	r := &release{name: name, chart: chart, root: api.Credentials{AccessKey: "root", SecretKey: rand.Text()}}
@@ -77,7 +77,7 @@ spec:
 	return r
 }
 
-// installDriver follows docs/operate/systemd.md.
+// installDriver follows docs/operate/kubernetes.md.
 func (r *release) installDriver(t *testing.T) {
 	t.Helper()
 	c := r.client(t)

@@ -50,7 +50,7 @@ resources:
 # setting this to the number of the new revision. It then has no effect on later ones.
 confirmRevision: 0
 
-# The CSI driver, which serves buckets as ReadWriteMany volumes: see docs/operate/systemd.md. Its pods on
+# The CSI driver, which serves buckets as ReadWriteMany volumes: see docs/operate/kubernetes.md. Its pods on
 # the machines need the Pod Security level "privileged". All other pods meet "restricted".
 csi:
   enabled: false
