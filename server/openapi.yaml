@@ -2010,6 +2010,16 @@ paths:
       responses:
         "204": {description: "This node refuses them at once, and all others within a few seconds"}
         default: {$ref: "#/components/responses/Problem"}
+  /sessions:
+    delete:
+      tags: [users]
+      operationId: revokeAllSessions
+      summary: End the temporary credentials of all users
+      description: >-
+        Replaces the cluster's secret behind temporary credentials, so that a copy of the old one is worthless. It requires the owner role on all buckets. Permanent keys and their dashboard logins stay valid.
+      responses:
+        "204": {description: "This node refuses them at once, and all others within a few seconds"}
+        default: {$ref: "#/components/responses/Problem"}
   /providers:
     get:
       tags: [users]

@@ -454,6 +454,39 @@ func TestRevocationEndsEverythingOfOneIdentity(t *testing.T) {
 	})
 }
 
+func TestRevokingAllSessionsMakesTheOldSecretWorthless(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newSignInFixture(t, nil)
+		f.want(201, "PUT", "/objects/assets/x", "x", as(f.root))
+		ana, local := f.deviceLogin(), f.assume(f.root, "")
+		cookie, link := f.logIn(ana.Credentials()), f.share(bearerOf(ana))
+		stolen, err := f.node.UsersNow(t.Context())
+		check(t, err)
+		genuine, err := f.s.authority.Key(t.Context(), ana.Credentials().AccessKey)
+		check(t, err)
+		forge := func() string {
+			k, err := auth.Issue(stolen, genuine.Session.Terms)
+			check(t, err)
+			return as(api.Credentials{AccessKey: k.ID, SecretKey: k.Secret})
+		}
+		cached := []string{bearerOf(ana), cookie, as(local), forge()}
+		for _, header := range cached {
+			f.want(200, "GET", "/buckets", "", header)
+		}
+
+		f.want(403, "DELETE", "/sessions", "", bearerOf(ana))
+		check(t, f.client.RevokeAllSessions(t.Context()))
+		for _, header := range append(cached, forge()) {
+			f.want(401, "GET", "/buckets", "", header)
+		}
+		f.want(401, "GET", link.Path, "")
+		f.refused(api.NewSession{Renewal: ana.Renewal}, object.KindUnauthenticated, "revoked")
+		for _, header := range []string{as(f.root), as(f.assume(f.root, "")), bearerOf(f.deviceLogin())} {
+			f.want(200, "GET", "/buckets", "", header)
+		}
+	})
+}
+
 // share makes a link to assets/x for a week.
 func (f *fixture) share(header string) (link api.Share) {
 	f.t.Helper()

@@ -81,7 +81,7 @@ can return with its data disks by 'bucketdb cluster rejoin --replace', or with e
 		return fmt.Sprintf("%s is removed: its old directories can be deleted. It can join again with empty ones, "+
 			"or with its data disks after 'bucketdb cluster rejoin'.\n"+
 			"If its disks leave your control, rotate what is on them: root's credentials, the cluster secret, "+
-			"the TLS authority or the node's TLS key, the users' access keys and any encryption keys. docs/operate/security.md has the steps.", args[0]), nil
+			"the TLS authority or the node's TLS key, the users' access keys, temporary credentials and any encryption keys. docs/operate/security.md has the steps.", args[0]), nil
 	})
 }
 

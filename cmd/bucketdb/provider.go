@@ -206,13 +206,28 @@ func (a *app) printExplanation(e api.Explanation) error {
 }
 
 func (a *app) userRevokeCommand() *cobra.Command {
-	return a.clientCommand(&cobra.Command{
-		Use:   "revoke USER",
-		Short: "End all temporary credentials and logins of a user",
+	var all bool
+	c := a.clientCommand(&cobra.Command{
+		Use:   "revoke {USER | --all}",
+		Short: "End all temporary credentials and logins of a user, or of all users",
 		Long: `End all temporary credentials and logins of a user, and the links made with them. USER is a local
 user, or PROVIDER:SUBJECT as in the audit log; an email address is not a subject. Permanent keys
-stay valid, and the user can sign in again unless the provider or its rules prevent that.`,
+stay valid, and the user can sign in again unless the provider or its rules prevent that.
+
+--all replaces the cluster's secret behind temporary credentials, as is due when a node's disks have
+left your control. Dashboard logins with a permanent key stay valid until that key is rotated.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
+		if all {
+			return client.RevokeAllSessions(ctx)
+		}
 		return adviseOnProvider(client.RevokeSessions(ctx, args[0]))
 	})
+	c.Args = func(_ *cobra.Command, args []string) error {
+		if all && len(args) != 0 || !all && len(args) != 1 {
+			return cli.Usagef("give either one user or --all")
+		}
+		return nil
+	}
+	c.Flags().BoolVar(&all, "all", false, "end the temporary credentials of all users")
+	return c
 }

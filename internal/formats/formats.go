@@ -20,7 +20,7 @@ const (
 	Directory = 22
 	// Revision tells apart the builds that lead to Release. Raise it with every change of what
 	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
-	Revision = 22
+	Revision = 23
 
 	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
 	PreviousRelease = "0.4.0"
@@ -86,6 +86,7 @@ const (
 	WebhooksOff
 	ClusterScheme
 	KeyRotation
+	SessionReset
 
 	featureCount
 )
@@ -157,6 +158,7 @@ var table = [featureCount]row{
 	WebhooksOff:     {"0.5.0", 24, 22, "webhooks that are turned off"},
 	ClusterScheme:   {"0.5.0", 24, 22, "a storage scheme for all new buckets"},
 	KeyRotation:     {"0.5.0", 24, 22, "letting users rotate their own keys"},
+	SessionReset:    {"0.5.0", 24, 22, "revoking all temporary credentials"},
 }
 
 // Features returns all features, oldest first.

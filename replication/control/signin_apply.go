@@ -15,6 +15,9 @@ import (
 type SignIn struct {
 	// Secret becomes the secret of temporary credentials, unless there is one.
 	Secret []byte `cbor:"1,keyasint,omitempty"`
+	// RevokeAll makes Secret replace the present one, which ends every session. It needs
+	// formats.SessionReset.
+	RevokeAll bool `cbor:"9,keyasint,omitempty"`
 
 	// Provider is the name to which one of Settings, Remove, Rule and NewName applies.
 	Provider string            `cbor:"2,keyasint,omitempty"`
@@ -35,12 +38,18 @@ func (s *change) signIn(c *SignIn) *Result {
 	if !s.floor().Has(formats.SignIn) {
 		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: upgrade all nodes first", formats.SignIn.Protocol())
 	}
+	switch {
+	case c.RevokeAll && !s.floor().Has(formats.SessionReset):
+		return failf(object.KindVersion, "the cluster does not use protocol version %d yet: finish its upgrade first", formats.SessionReset.Protocol())
+	case c.RevokeAll && len(c.Secret) != SessionSecretSize:
+		return failf(object.KindInvalid, "the secret of temporary credentials has %d bytes", SessionSecretSize)
+	}
 	users := load(s, usersKey(), decodeUsersRecord)
 	if users == nil {
 		users = &usersRecord{}
 	}
 	users.Generation++
-	if _, found := s.get(accessKeyOf(accessSecret, "")); !found && len(c.Secret) == SessionSecretSize {
+	if _, found := s.get(accessKeyOf(accessSecret, "")); (!found || c.RevokeAll) && len(c.Secret) == SessionSecretSize {
 		s.store(accessKeyOf(accessSecret, ""), c.Secret)
 	}
 	result := done()

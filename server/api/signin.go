@@ -208,4 +208,9 @@ func (c *Client) RevokeSessions(ctx context.Context, user string) error {
 	return c.change(ctx, &call{op: "revoke sessions", method: "DELETE", path: "/users/" + url.PathEscape(user) + "/sessions"}, nil)
 }
 
+// RevokeAllSessions ends the temporary credentials of all users, by replacing the secret behind them.
+func (c *Client) RevokeAllSessions(ctx context.Context) error {
+	return c.change(ctx, &call{op: "revoke sessions", method: "DELETE", path: "/sessions", since: "0.5.0"}, nil)
+}
+
 func providerPath(name string) string { return "/providers/" + EscapeKey(name) }

@@ -64,6 +64,7 @@ type Terms struct {
 type Session struct {
 	Terms
 	token    string
+	sealedBy []byte           // the cluster's session secret
 	clock    func() time.Time // nil: time.Now
 	limits   policy.Limits
 	resolved atomic.Pointer[resolution]
@@ -156,6 +157,9 @@ func (s *Session) formerUser(users *control.Users) *control.User {
 func (s *Session) resolve(users *control.Users) (*control.User, error) {
 	if err := CheckRevoked(users, s.User, s.Provider, s.Generation); err != nil {
 		return nil, err
+	}
+	if !bytes.Equal(s.sealedBy, users.SessionSecret) { // a node caches the sessions that it has opened
+		return nil, object.Errorf(object.KindUnauthenticated, "an administrator has revoked all sessions: sign in again")
 	}
 	if s.Provider != "" {
 		u := s.federatedUser(users)
@@ -256,7 +260,7 @@ func (a *Authority) open(users *control.Users, token string) (*Session, error) {
 	if !cached {
 		terms, err := seal.Open[Terms](users.SessionSecret, forSessions, strings.TrimPrefix(token, api.SessionTokenPrefix))
 		if err == nil {
-			s, err = newSession(*terms, strings.Clone(token))
+			s, err = newSession(*terms, strings.Clone(token), users.SessionSecret)
 		}
 		if err != nil {
 			return nil, object.Errorf(object.KindUnauthenticated, "the session token is not valid: %w", err)
@@ -272,8 +276,8 @@ func (a *Authority) open(users *control.Users, token string) (*Session, error) {
 	return s, err
 }
 
-func newSession(t Terms, token string) (*Session, error) {
-	s := &Session{Terms: t, token: token}
+func newSession(t Terms, token string, sealedBy []byte) (*Session, error) {
+	s := &Session{Terms: t, token: token, sealedBy: sealedBy}
 	if size := len(strings.Join(t.Policies, "")); size > MaxPolicyBytes {
 		return nil, object.Errorf(object.KindTooLarge, "%w: they have %d bytes together, and up to %d are allowed", ErrPolicyTooLong, size, MaxPolicyBytes)
 	}
@@ -296,7 +300,7 @@ func Issue(users *control.Users, t Terms) (Key, error) {
 	if err != nil {
 		return Key{}, err
 	}
-	s, err := newSession(t, api.SessionTokenPrefix+sealed)
+	s, err := newSession(t, api.SessionTokenPrefix+sealed, users.SessionSecret)
 	if err == nil {
 		_, err = s.user(users)
 	}

@@ -18,7 +18,7 @@ import (
 type Purpose string
 
 // ErrInvalid means that a text was not sealed with this secret for this purpose.
-var ErrInvalid = errors.New("it is damaged, or was not issued by this cluster")
+var ErrInvalid = errors.New("it is damaged, was not issued by this cluster, or has been revoked with all others")
 
 // Seal returns a value as URL-safe text.
 func Seal[T any](secret []byte, purpose Purpose, value *T) (string, error) {

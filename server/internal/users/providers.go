@@ -26,6 +26,7 @@ func (s *Service) registerProviders(handle rest.Router) {
 	handle("DELETE", "/providers/:provider", rest.Counted, rest.Own, rest.With(providerParam, s.removeProvider))
 	handle("PUT", "/providers/:provider/rules", rest.Counted, rest.Own, rest.With(providerParam, s.setRule))
 	handle("DELETE", "/users/:user/sessions", rest.Counted, rest.Own, rest.With(userParam, s.revokeSessions))
+	handle("DELETE", "/sessions", rest.Counted, rest.Own, s.revokeAllSessions)
 }
 
 // listProviders is GET /providers. Rules of buckets that are gone are not shown.
@@ -117,6 +118,15 @@ func (s *Service) explain(c *gin.Context) error {
 		return err
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, out)
+}
+
+// revokeAllSessions is DELETE /sessions.
+func (s *Service) revokeAllSessions(c *gin.Context) error {
+	ctx, err := rest.Unconditional(c)
+	if err == nil {
+		err = s.Node.ChangeSignIn(ctx, control.SignIn{RevokeAll: true})
+	}
+	return s.IO.NoContent(c, err)
 }
 
 // revokeSessions is DELETE /users/:user/sessions.

@@ -11,7 +11,7 @@ import (
 )
 
 // ChangeSignIn commits a change of providers or sessions. The first one also gives the cluster its
-// secret for temporary credentials.
+// secret for temporary credentials, and one that revokes all sessions gives it another.
 func (svc *Service) ChangeSignIn(ctx context.Context, mut txn.Mutation, c control.SignIn) error {
 	const op = "sign-in settings"
 	if c.Settings != nil {
@@ -24,6 +24,11 @@ func (svc *Service) ChangeSignIn(ctx context.Context, mut txn.Mutation, c contro
 	}
 	if c.NewName != "" || c.Rule != nil && c.Rule.Arrived {
 		if err := svc.Coord.Require(ctx, formats.Standby); err != nil {
+			return object.WithOp(err, op, "", "")
+		}
+	}
+	if c.RevokeAll {
+		if err := svc.Coord.Require(ctx, formats.SessionReset); err != nil {
 			return object.WithOp(err, op, "", "")
 		}
 	}
