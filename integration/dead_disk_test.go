@@ -42,6 +42,10 @@ func loseDisksWithCopies(t *testing.T) {
 	l := m.startLoad()
 	m.loseAndReplace(l, 1)
 	m.loseAndReplace(l, 4)
+	if out, err := m.try("disk", "replace", m.path(2), "--config", m.nodeOf(2).Config); err == nil || !strings.Contains(out, "has a node's metadata") {
+		t.Fatalf("replacing a disk that works: %v\n%s", err, out)
+	}
+	m.startsEarly = true
 	m.loseAndReplace(l, 2)
 	m.lose(l, 3) // all that is left was rebuilt
 	m.verify(l)
@@ -72,6 +76,8 @@ type diskMachine struct {
 	admin   *api.Client
 	kept    map[string][]byte // the files in the bucket "kept"
 	seed    uint64
+	// startsEarly makes a node start on its new disk before the operator's command, as after a reboot.
+	startsEarly bool
 }
 
 func newDiskMachine(t *testing.T, disks, nodes int, scheme string) *diskMachine {
@@ -165,13 +171,18 @@ func (m *diskMachine) mountNewDisk(disk int) {
 // run runs a command in the administrator's shell.
 func (m *diskMachine) run(args ...string) string {
 	m.t.Helper()
-	cmd := exec.CommandContext(m.t.Context(), bin(m.t), args...)
-	cmd.Env = append(os.Environ(), m.env...)
-	out, err := cmd.CombinedOutput()
+	out, err := m.try(args...)
 	if err != nil {
 		m.t.Fatalf("bucketdb %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
-	return string(out)
+	return out
+}
+
+func (m *diskMachine) try(args ...string) (string, error) {
+	cmd := exec.CommandContext(m.t.Context(), bin(m.t), args...)
+	cmd.Env = append(os.Environ(), m.env...)
+	out, err := cmd.CombinedOutput()
+	return string(out), err
 }
 
 func (m *diskMachine) awaitHealth() string {
@@ -262,6 +273,11 @@ func (m *diskMachine) swap(disk int) string {
 	}
 	sh(t, m.dir, `umount --lazy "$1"`, m.path(disk))
 	m.mountNewDisk(disk)
+	if m.startsEarly {
+		check(t, n.Launch())
+		eventually(t, "the cluster to refuse the empty node", func() bool { return strings.Contains(n.Log(4<<10), "belongs to another store") })
+		check(t, n.Stop())
+	}
 	return m.run("disk", "replace", m.path(disk), "--config", n.Config)
 }
 

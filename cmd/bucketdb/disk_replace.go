@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -16,6 +15,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/localfs"
 	"github.com/skshohagmiah/bucketdb/replication"
+	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
 )
 
@@ -85,10 +85,9 @@ func (a *app) replaceInPlace(ctx context.Context, node replication.Config, disk 
 // replaceMetadataDisk prepares the new disk of a node that has lost its metadata, and the data
 // directories in lost. node.StoragePaths are the ones that it still has.
 func (a *app) replaceMetadataDisk(node replication.Config, disk string, lost []string) error {
-	// Only a node that has run here leaves a log. An earlier run of this command does not.
-	if _, err := os.Lstat(filepath.Join(node.MetadataPath, "wal")); !errors.Is(err, fs.ErrNotExist) {
-		return cli.Advise(fmt.Errorf("%s has a node's metadata: stop the node, and mount an empty disk there", cli.Quote(disk)),
-			"If this is the new disk, and the node has already started on it, stop the node and empty the disk again.")
+	// Only a member of a cluster has an identity. A node that has started on the new disk was refused.
+	if id, err := steward.LoadIdentity(vfs.OS(), node.MetadataPath); id != nil || err != nil {
+		return errors.Join(fmt.Errorf("%s has a node's metadata: stop the node, and mount an empty disk there", cli.Quote(disk)), err)
 	}
 	if len(node.Join) == 0 { // its next start would found another cluster
 		return cli.Advise(errors.New("only other nodes can rebuild the metadata, and the node's configuration has no join with their addresses"),
