@@ -30,6 +30,7 @@ mv bucketdb-*-linux-$arch unpacked`
 		{"DebOverManualInstallation", debOverManualInstallation},
 		{"RPMFromInstallToErase", rpmFromInstallToErase},
 		{"SetupOfThreeNodesSurvivesADeadDisk", setupOfThreeNodesSurvivesADeadDisk},
+		{"SetupWithoutDisksTakesOneLater", setupWithoutDisksTakesOneLater},
 		{"SetupFromTheBareProgram", setupFromTheBareProgram},
 	} {
 		t.Run(scenario.name, func(t *testing.T) { scenario.test(boot(t, dist)) })

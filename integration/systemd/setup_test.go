@@ -66,13 +66,25 @@ umount /srv/disk1; systemctl disable dead-disk; dpkg -i /dist/first.deb`, "Stopp
 	m.run(`bucketdb health --nodes 3 --wait 2m; cmp original /mnt/bucketdb/photos/degraded`)
 }
 
+func setupWithoutDisksTakesOneLater(m *machine) {
+	m.run(`dpkg -i /dist/first.deb; bucketdb setup --address 127.0.0.1 --partitions 4`)
+	mountDisks(m, "/srv/disk1")
+	m.run(`install -d -o bucketdb /srv/disk1/chunks
+runuser -u bucketdb -- bucketdb disk add /srv/disk1/chunks --config /etc/bucketdb/server.yaml
+test -s /srv/disk1/chunks/STORE.json`)
+	m.reboot()
+	m.run(`bucketdb health --nodes 1 --wait 2m; bucketdb disk list`, "/srv/disk1/chunks")
+}
+
 // Without a package, setup writes the unit. The paths are such that the drop-in must quote them.
 func setupFromTheBareProgram(m *machine) {
 	mountDisks(m, `/srv/fast\040100%`, `/home/disk\0402`, "/srv/disk-3")
 	const setup = `bucketdb setup --address 127.0.0.1 --partitions 4 --metadata '/srv/fast 100%/metadata' --disk '/home/disk 2,/srv/disk-3'`
 	m.run(`cp /dist/unpacked/bucketdb .; fails ./`+setup+` 2>&1; test ! -e /etc/bucketdb`, "install bucketdb /usr/local/bin/")
 	m.run(`install bucketdb /usr/local/bin/; ln -s /usr/local/bin/bucketdb /sbin/umount.fuse.bucketdb
-` + setup + `
+old=/etc/systemd/system/bucketdb.service.d/10-setup.conf
+install -D /dev/null $old; fails `+setup+` 2>&1; test ! -e /etc/bucketdb; rm $old`, "left from an earlier setup")
+	m.run(setup + `
 test -z "$(systemd-analyze verify bucketdb.service 2>&1)"
 ` + connectAndMount)
 	m.reboot()

@@ -150,7 +150,8 @@ func checkPath(name string) error {
 // Data disks are not listed in ReadWritePaths. systemd binds each such path when the unit starts, and
 // forgives only one that does not exist, so a disk that returns I/O errors would keep the node from
 // starting. The bind would also pin a dead disk's filesystem while the operator replaces it. So a
-// node with data disks gets ProtectSystem=full, and file permissions confine it to its directories.
+// node gets ProtectSystem=full, and file permissions confine it to its directories. That includes a node
+// without data disks, since 'bucketdb disk add' can give it one while it runs.
 func (n Node) dropIn() string {
 	metadata := n.located(n.Metadata)
 	var disks, writable []string
@@ -176,10 +177,8 @@ func (n Node) dropIn() string {
 	}
 	b.WriteString("\n[Service]\nDynamicUser=no\nUser=" + userName + "\n")
 	b.WriteString("ReadWritePaths=" + strings.Join(writable, " ") + "\n")
-	if len(disks) > 0 {
-		b.WriteString("# The node may write wherever its user may, except in /usr, /boot and /etc. A dead data disk in\n")
-		b.WriteString("# ReadWritePaths would keep it from starting.\nProtectSystem=full\n")
-	}
+	b.WriteString("# The node may write wherever its user may, except in /usr, /boot and /etc. A dead data disk in\n")
+	b.WriteString("# ReadWritePaths would keep it from starting.\nProtectSystem=full\n")
 	uses := func(parents []string) bool {
 		return slices.ContainsFunc(slices.Concat(n.dirs(), disks, []string{metadata}), func(dir string) bool { return within(dir, parents...) })
 	}

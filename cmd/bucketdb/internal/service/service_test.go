@@ -79,16 +79,16 @@ func TestDropInOpensTheSandboxForTheDirectories(t *testing.T) {
 		want string
 	}{
 		"the state directory": {Node{Metadata: "/var/lib/bucketdb/metadata", Storage: []string{"/var/lib/bucketdb/chunks"}},
-			"RequiresMountsFor=/var/lib/bucketdb/metadata|" + user + "ReadWritePaths=/var/lib/bucketdb/metadata"},
+			"RequiresMountsFor=/var/lib/bucketdb/metadata|" + user + "ReadWritePaths=/var/lib/bucketdb/metadata|ProtectSystem=full"},
 		"data disks": {Node{Metadata: "/fast/m", Storage: []string{"/hdd/a-1/c", "/hdd/b 2/", "/usr/data"}},
 			`RequiresMountsFor=/fast/m|After=hdd-a\x2d1-c.mount hdd-a\x2d1.mount hdd-b\x202.mount hdd.mount usr-data.mount usr.mount|` +
 				user + "ReadWritePaths=/fast/m -/usr/data|ProtectSystem=full"},
 		"special characters": {Node{Metadata: `/a "b"/5%\`},
-			`RequiresMountsFor="/a \"b\"/5%%\\"|` + user + `ReadWritePaths="/a \"b\"/5%%\\"`},
+			`RequiresMountsFor="/a \"b\"/5%%\\"|` + user + `ReadWritePaths="/a \"b\"/5%%\\"|ProtectSystem=full`},
 		"a home directory": {Node{Metadata: "/home/disk/m"},
-			"RequiresMountsFor=/home/disk/m|" + user + "ReadWritePaths=/home/disk/m|ProtectHome=no"},
+			"RequiresMountsFor=/home/disk/m|" + user + "ReadWritePaths=/home/disk/m|ProtectSystem=full|ProtectHome=no"},
 		"a temporary directory": {Node{Metadata: "/var/tmp/m"},
-			"RequiresMountsFor=/var/tmp/m|" + user + "ReadWritePaths=/var/tmp/m|PrivateTmp=no"},
+			"RequiresMountsFor=/var/tmp/m|" + user + "ReadWritePaths=/var/tmp/m|ProtectSystem=full|PrivateTmp=no"},
 	} {
 		if got := strings.Join(settings(c.node.dropIn()), "|"); got != "[Unit]|"+c.want {
 			t.Errorf("%s:\n got %s\nwant [Unit]|%s", name, got, c.want)
