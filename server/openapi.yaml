@@ -731,7 +731,7 @@ paths:
       operationId: rememberRemovals
       summary: Remember access keys that another cluster has removed
       description: >-
-        Requires an administrator, and that an upgrade from 0.4.0 is finished. The cluster then refuses to add these keys. It removes none.
+        Requires an administrator, and a finished upgrade. The cluster then refuses to add these keys. It removes none.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Removals"}}}}
       responses:
         "204": {description: Stored}
@@ -761,7 +761,7 @@ paths:
       operationId: changeSite
       summary: Set the configuration key, mirror all buckets, or accept a site
       description: >-
-        Requires an administrator, and that an upgrade from 0.3.0 is finished. A step changes no bucket, so a switch of sites also promotes or demotes each.
+        Requires an administrator, and a finished upgrade. A step changes no bucket, so a switch of sites also promotes or demotes each.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/SiteChange"}}}}
       responses:
         "204": {description: Stored}
@@ -1564,8 +1564,8 @@ paths:
         only some buckets gets their events, and cannot use `since`.
 
         With `Events-Of`, the stream omits changes that are certainly in other buckets. It covers an inode whose record names that `bucket`
-        until a gap, or until an event of kind `left` names the inode. The response repeats the header, unless an upgrade from 0.3.0 is
-        not finished: it is then the whole stream.
+        until a gap, or until an event of kind `left` names the inode. A response that does not repeat the header is
+        the whole stream.
       parameters:
         - {name: Events-Of, in: header, schema: {type: string}, description: "the inode ID of a bucket's root; not with since"}
         - {name: since, in: query, schema: {type: string}, description: "PARTITION:INDEX,PARTITION:INDEX; a partition that is absent starts now"}
@@ -1786,8 +1786,7 @@ paths:
       operationId: jobs
       summary: The background jobs of all nodes
       description: >-
-        Queries every node, and needs no quorum. Like every route under /cluster/jobs, it requires the owner role on all buckets, and nodes
-        before 0.4.0 lack it (404, NotSupported).
+        Queries every node, and needs no quorum. Like every route under /cluster/jobs, it requires the owner role on all buckets.
       responses:
         "200": {description: The jobs, content: {application/json: {schema: {$ref: "#/components/schemas/Jobs"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -1828,8 +1827,7 @@ paths:
       operationId: upgrade
       summary: Each node's version, and whether the nodes can return to the previous release
       description: >-
-        Queries every node, and needs no quorum. Until an upgrade is finished, the cluster keeps the formats of the previous release. Nodes
-        before 0.4.0 have none of the routes under /cluster/upgrade (404, NotSupported).
+        Queries every node, and needs no quorum. Until an upgrade is finished, the cluster keeps the formats of the previous release.
       responses:
         "200": {description: The upgrade, content: {application/json: {schema: {$ref: "#/components/schemas/Upgrade"}}}}
         default: {$ref: "#/components/responses/Problem"}
@@ -1878,8 +1876,7 @@ paths:
         It reads all metadata and no data, which is verified whenever it is read. A problem is reported only if three passes find it,
         so that a change in progress is not mistaken for one; a difference between replicas needs only one pass. The result is exact if
         `open` and `garbage` are 0. The request waits for a check that is running, starts another, and responds when that is done.
-        The check goes on if the client leaves. Refused (409, Conflict) while the job `check` is paused. A node of 0.4.0 refuses a second
-        check (409, Busy), ends one after 30 minutes, and refuses `headers` (400, InvalidArgument).
+        The check goes on if the client leaves. Refused (409, Conflict) while the job `check` is paused.
       parameters:
         - {name: headers, in: query, schema: {type: boolean}, description: "as for POST /cluster/checks"}
       responses:
@@ -1948,7 +1945,7 @@ paths:
       operationId: changeUser
       summary: Rename, disable or enable a user
       description: >-
-        Requires that an upgrade from 0.4.0 is finished. A renamed user keeps its keys, roles and limits, but no bucket and no session.
+        Requires a finished upgrade. A renamed user keeps its keys, roles and limits, but no bucket and no session.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/UserChange"}}}}
       responses:
         "204": {description: Changed}
@@ -2059,7 +2056,7 @@ paths:
       operationId: renameProvider
       summary: Rename an identity provider, and so its users
       description: >-
-        Requires that an upgrade from 0.4.0 is finished. The users keep their limits, but no bucket and no session.
+        Requires a finished upgrade. The users keep their limits, but no bucket and no session.
       requestBody: {required: true, content: {application/json: {schema: {type: object, required: [name], properties: {name: {type: string}}}}}}
       responses:
         "204": {description: Renamed}
@@ -2207,8 +2204,7 @@ paths:
       operationId: setLimits
       summary: Change the limits of a user, of a provider's rules, or the default
       description: >-
-        Name either a user, or a provider and the claims of one of its rules. Limits that the request does not mention stay. An upgrade from
-        0.3.0 must be finished.
+        Name either a user, or a provider and the claims of one of its rules. Limits that the request does not mention stay. Requires a finished upgrade.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/LimitsChange"}}}}
       responses:
         "204": {description: The limits are set}
@@ -3991,7 +3987,7 @@ components:
       additionalProperties: false
       properties:
         raised: {type: integer, description: counts raised so far}
-        waits_for_upgrade: {type: boolean, description: the remaining counts can be raised only once the upgrade from 0.3.0 is finished}
+        waits_for_upgrade: {type: boolean, description: the remaining counts can be raised only once the upgrade is finished}
         directories_unchecked: {type: boolean, description: a directory that was being moved may still have two names for the same files}
     Settings:
       type: object
@@ -4128,7 +4124,7 @@ components:
         names_only: {type: integer, minimum: 1, description: "chunks whose headers were not read, so that only their file names were compared"}
         open: {type: integer, description: changes in progress; not an error}
         garbage: {type: integer, description: items waiting to be reclaimed; not an error}
-        replicas: {type: integer, description: replicas of partitions that were compared; absent before 0.4.0}
+        replicas: {type: integer, description: replicas of partitions that were compared}
         uncompared: {type: array, items: {type: string}, description: a sentence for each node that is too old to have its replicas compared; not an error}
         damaged: {type: array, items: {type: string}, description: "up to 1,000 files that have lost data, as BUCKET/KEY if that is known; without those that only snapshots have"}
         truncated: {type: boolean, description: there are more problems than the findings list}

@@ -53,8 +53,8 @@ Each bucket is read from a snapshot, so its backup is one point in time. That ne
 role in all buckets. The snapshot stays until the next run, which reads only the changes since.
 If no snapshot can be taken, the bucket is read file by file, with a warning.
 
-A new directory has format 2, which holds all versions, delete markers and locks. One that 0.4.0
-has begun, or that was begun during an upgrade from it, has format 1 until you pass --format 2.
+A new directory has format 2, which holds all versions, delete markers and locks. A directory of
+format 1, which has only current files, keeps its format until you pass --format 2.
 If the cluster has a configuration key, each run also saves the sealed configuration.
 
 The exit code is 1 if anything is missing from the backup; the output says what and why.`,
@@ -123,7 +123,7 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 	key.flag(c)
 	c.Flags().StringVar(&o.FromSnapshot, "from-snapshot", "", "read each bucket's existing snapshot of this `NAME`")
 	c.Flags().BoolVar(&o.KeepNoSnapshot, "keep-no-snapshot", false, "leave no snapshot in the cluster, so that the next run lists all files")
-	c.Flags().IntVar(&format, "format", 0, "write format `N`: 2 has versions and locks, and 0.4.0 reads only 1 (default: the directory's)")
+	c.Flags().IntVar(&format, "format", 0, "write format `N`: 2 has versions and locks, and every release reads 1 (default: the directory's)")
 	return c
 }
 

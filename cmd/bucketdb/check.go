@@ -30,8 +30,7 @@ and no data, and changes no data. The nodes share the work, and keep serving.
 The command starts a check, and shows its progress. If one is running, the command waits for it and
 then starts another, because that one may have missed recent damage; --attach only waits. The
 check goes on if the command ends. --cancel ends it, and 'bucketdb cluster jobs pause check'
-suspends it. A node of 0.4.0 checks by itself, only while the command waits, and for at most 30
-minutes.
+suspends it.
 
 A chunk's header shows a misplaced shard, or a file that is not the recorded one, but costs a disk
 seek. A cluster reads headers for the first 30 minutes, and compares only the file names of the
@@ -39,8 +38,8 @@ remaining chunks. A single node compares only names. --headers reads all headers
 days on hard disks. The report says which was done.
 
 The check also compares the replicas of each partition: it appends an empty entry to the
-partition's log, and every replica hashes its metadata as of that entry. Nodes before 0.4.0 cannot
-take part. The report names them, and they do not change the exit code.
+partition's log, and every replica hashes its metadata as of that entry. The report names the
+nodes that are too old to take part, and they do not change the exit code.
 
 The report explains each kind of finding and what to do about it. For scripts, --json lists
 the kinds under "findings":
