@@ -57,6 +57,9 @@ cat /mnt/photos/first`, "lake")
 	// needrestart runs after apt, and on Ubuntu restarts services without asking.
 	upgradeUnderOpenFile(m, `{ dpkg -i /dist/second.deb; needrestart -r a -l; }`)
 
+	m.run(`mount /mnt/photos; echo queued >/mnt/photos/last
+fails dpkg --remove bucketdb 2>&1; systemctl is-active bucketdb; test -x /usr/bin/bucketdb
+umount /mnt/photos`, "Unmount them")
 	m.run(`dpkg --remove bucketdb; fails pgrep bucketdb; test ! -e /usr/bin/bucketdb`, "Stopping bucketdb.service", "remove its line")
 	m.run(`sums() { find /etc/bucketdb /var/lib/bucketdb/ -type f -exec sha256sum {} + | sort; }
 sums >before; grep -q /var/lib/bucketdb/metadata before
@@ -64,7 +67,7 @@ dpkg --purge bucketdb
 sums | cmp - before
 dpkg -i /dist/first.deb`)
 	m.reboot()
-	m.run(`cat /mnt/photos/first`, "lake")
+	m.run(`cat /mnt/photos/first /mnt/photos/last`, "lake\nqueued")
 }
 
 // The package leaves a program and a unit alone that were installed by hand, and says so.

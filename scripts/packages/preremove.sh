@@ -5,11 +5,23 @@ set -e
 case "$1" in remove | 0) ;; *) exit 0 ;; esac
 [ -d /run/systemd/system ] || exit 0
 
-systemctl list-units --plain --no-legend --full 'bucketdb.service' 'bucketdb@*.service' | while read -r unit _; do
+units=
+for unit in $(systemctl list-units --plain --no-legend --full 'bucketdb.service' 'bucketdb@*.service' | cut -d' ' -f1); do
   case "$(systemctl show --property=FragmentPath --value "$unit")" in
-  /usr/lib/* | /lib/*)
-    echo "Stopping $unit."
-    systemctl stop "$unit" || true
-    ;;
+  /usr/lib/* | /lib/*) units="$units $unit" ;;
   esac
+done
+
+# A mount would go on accepting writes that it can never store without those nodes.
+mounts=$(awk '$3 == "fuse.bucketdb" { print "  " $2 }' /proc/self/mounts)
+if [ -n "$units" ] && [ -n "$mounts" ]; then
+  echo "Removing BucketDB stops this machine's nodes, which these mounts may need to store their data:" >&2
+  printf '%s\n' "$mounts" >&2
+  echo "Unmount them, and then remove the package again." >&2
+  exit 1
+fi
+
+for unit in $units; do
+  echo "Stopping $unit."
+  systemctl stop "$unit" || true
 done
