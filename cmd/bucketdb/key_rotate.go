@@ -102,6 +102,9 @@ func (a *app) rotateAsAdministrator(ctx context.Context, client *api.Client, id 
 		return err
 	}
 	made, err := client.AddKey(ctx, user, id)
+	if object.IsKind(err, object.KindPermission) { // unlike a revoked key, that cannot result from a first attempt
+		return err
+	}
 	if err != nil { // as in rotateOwnKey
 		return cli.Advise(err, "If %s no longer works, it was replaced despite the error, by access key %s with secret key %s", id, made.AccessKey, made.SecretKey)
 	}

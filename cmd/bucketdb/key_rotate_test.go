@@ -75,3 +75,28 @@ func TestUserRotatesItsOwnKeyWithoutLosingAccess(t *testing.T) {
 		t.Errorf("the list: %s%s", &out, errs)
 	}
 }
+
+func TestRefusedRotationPrintsNoKey(t *testing.T) {
+	n, ctx := testnode.Guarded(t), t.Context()
+	keys := map[string]api.Credentials{}
+	for _, name := range []string{"admin", "ana"} {
+		n.Check(n.Client.AddUser(ctx, name))
+		key, err := n.Client.AddKey(ctx, name, "")
+		n.Check(err)
+		keys[name] = key
+	}
+	n.Check(n.Client.Grant(ctx, "admin", api.Grant{Bucket: api.AllBuckets, Role: "owner"}))
+	demoting := n.Through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		if r.Method == http.MethodPost {
+			n.Check(n.Client.Grant(ctx, "admin", api.Grant{Bucket: api.AllBuckets, Role: "read"}))
+		}
+		node.ServeHTTP(w, r)
+	})
+	file := filepath.Join(t.TempDir(), "credentials")
+	n.Check(os.WriteFile(file, []byte(keys["admin"].Text()), 0o600))
+	var out bytes.Buffer
+	code := run(ctx, []string{"key", "rotate", keys["ana"].AccessKey, "--endpoint", demoting.Addr, "--credentials-file", file}, streams{out: &out, err: &out}, noEnv)
+	if code == 0 || !strings.Contains(out.String(), "add key") || strings.Contains(out.String(), "secret") {
+		t.Errorf("it exits with %d: %s", code, &out)
+	}
+}

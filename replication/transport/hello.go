@@ -177,7 +177,7 @@ func (n *Node) admit(w *wire, h hello) error {
 		return object.Errorf(object.KindUnauthenticated, "the handshake and the certificate name different nodes")
 	}
 	if h.meant != "" && h.meant != n.opt.Node {
-		return object.Errorf(object.KindUnauthenticated, "this is node %s, not %s; correct the address of node %s", n.opt.Node, h.meant, h.meant)
+		return object.Errorf(object.KindUnauthenticated, "this is node %s, not %s; correct the address of node %s, or remove it if it is lost", n.opt.Node, h.meant, h.meant)
 	}
 	mine := n.id.clusterID()
 	switch {

@@ -204,7 +204,7 @@ func (n *Node) expect(who Peer, addr, node string) error {
 
 func expectNode(who Peer, addr, node string) error {
 	if node != "" && who.Node != node {
-		return object.Errorf(object.KindUnauthenticated, "the node at %s is %s, not %s; correct the address of node %s", addr, who.Node, node, node)
+		return object.Errorf(object.KindUnauthenticated, "the node at %s is %s, not %s; correct the address of node %s, or remove it if it is lost", addr, who.Node, node, node)
 	}
 	return nil
 }

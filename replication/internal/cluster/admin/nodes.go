@@ -100,11 +100,14 @@ func (svc *Service) Remove(ctx context.Context, mut txn.Mutation, node string) e
 	}
 	s := svc.Cluster.State()
 	present := len(slices.DeleteFunc(s.Plannable(), func(n placement.Node) bool { return n.Weight == 0 }))
-	if n := s.Node(control.NodeID(node)); n != nil && n.Gone && slices.ContainsFunc(s.Layouts, func(l *control.Layout) bool { return l.Width > present }) {
+	switch n := s.Node(control.NodeID(node)); {
+	case n == nil || !n.Gone:
+		return err
+	case slices.ContainsFunc(s.Layouts, func(l *control.Layout) bool { return l.Width > present }):
 		return fmt.Errorf("%w. Only %d nodes are left, which are too few to rebuild all data: "+
 			"add nodes under new names, or give the buckets a narrower scheme", err, present)
 	}
-	return err
+	return fmt.Errorf("%w. If 'bucketdb cluster status' shows that other nodes are taking its place, try again when they have", err)
 }
 
 func (svc *Service) remove(ctx context.Context, mut txn.Mutation, node string) error {
