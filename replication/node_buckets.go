@@ -3,6 +3,7 @@ package replication
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
@@ -124,6 +125,12 @@ func (n *Node) Reserve(ctx context.Context, dir object.InodeID, o ReserveOptions
 // UsageAt returns the cluster's capacity for files that are stored like an inode (0: by default).
 func (n *Node) UsageAt(ctx context.Context, ino object.InodeID) (Usage, error) {
 	return n.quota.UsageAt(ctx, ino)
+}
+
+// WithinQuota limits a capacity by the quota of an inode's bucket. Unlike UsageAt, it reveals nothing
+// about the disks.
+func (n *Node) WithinQuota(ctx context.Context, ino object.InodeID, capacity Usage) (Usage, error) {
+	return n.quota.WithinQuota(ctx, ino, capacity, time.Now())
 }
 
 // Room estimates the free bytes of a file's bucket. few is false if there are plenty.

@@ -243,7 +243,9 @@ func TestInodeRoutesIsolateBuckets(t *testing.T) {
 		eve := f.user("eve")
 		f.want(403, "POST", "/fs/sessions/"+strings.Repeat("6", 32), "", as(eve))
 		for _, path := range []string{"/fs/inodes/0000000000000001", "/fs/dirs/0000000000000001/entries", "/fs/usage"} {
-			f.want(403, "GET", path, "", as(eve))
+			if a := f.want(403, "GET", path, "", as(eve)); strings.Contains(a.body, "all buckets") {
+				t.Errorf("%s advises more access than a mount needs: %s", path, a.body)
+			}
 		}
 	})
 }
@@ -294,6 +296,28 @@ func TestInodeIsReauthorizedAfterBody(t *testing.T) {
 			}
 			if after := changes(); after != before {
 				t.Errorf("%s: it was changed all the same: %v, then %v", route, before, after)
+			}
+		}
+	})
+}
+
+// Whether or not the disks have room for all of a quota, they stay hidden.
+func TestRestrictedUserSeesItsQuotaAsCapacity(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{RequireAuth: true})
+		ana := f.user("ana")
+		hers, err := f.client.CreateBucket(t.Context(), "hers", "admin")
+		check(t, err)
+		f.grant("ana", "hers", "write")
+		f.want(201, "PUT", "/objects/hers/x", "12345", as(ana))
+		for _, quota := range []int64{1 << 49, 1000} {
+			_, err = f.client.SetQuota(t.Context(), "hers", api.Quota{Bytes: quota})
+			check(t, err)
+			var got api.Usage
+			check(t, json.Unmarshal([]byte(f.want(200, "GET", "/fs/usage?inode="+object.InodeID(hers.Root).String(), "", as(ana)).body), &got))
+			want := api.Usage{TotalBytes: uint64(quota), FreeBytes: uint64(quota - 5), TotalInodes: 1 << 50, FreeInodes: 1 << 50, Quota: true}
+			if got != want {
+				t.Errorf("got %+v, want %+v", got, want)
 			}
 		}
 	})

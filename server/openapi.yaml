@@ -1545,7 +1545,7 @@ paths:
       tags: [files]
       operationId: usage
       summary: The capacity of the cluster
-      description: In bytes of file data, excluding the overhead of copies and shards. An unreachable node counts with its last reported values.
+      description: In bytes of file data, excluding the overhead of copies and shards. An unreachable node counts with its last reported values. A user without the read role on all buckets sees only the quota, and 1 PiB where there is none.
       parameters:
         - {name: inode, in: query, schema: {$ref: "#/components/schemas/ID"}, description: "report the capacity of this inode's bucket, freshly computed from its storage scheme and limited by its quota"}
       responses:

@@ -44,6 +44,7 @@ type Node interface {
 	SetAttr(ctx context.Context, ino object.InodeID, a replication.SetAttr) (*object.Inode, error)
 	SetXattr(ctx context.Context, ino object.InodeID, name string, value []byte, create, replace bool) error
 	UsageAt(ctx context.Context, ino object.InodeID) (replication.Usage, error)
+	WithinQuota(ctx context.Context, ino object.InodeID, capacity replication.Usage) (replication.Usage, error)
 	Write(ctx context.Context, ino object.InodeID, off int64, body io.Reader, o replication.WriteOptions) (*object.Inode, int64, error)
 	WriteRanges(ctx context.Context, ino object.InodeID, ranges []replication.Range, body io.Reader, a replication.SetAttr) (*object.Inode, uint64, error)
 }

@@ -218,12 +218,15 @@ func (s *Service) usage(c *gin.Context) error {
 		}
 		ino = scope.BucketOf(c, ino) // the file may count in a bucket that the caller cannot read
 	}
-	u, err := s.Node.UsageAt(c.Request.Context(), ino)
+	var u replication.Usage
+	if scope.ReadsSome(c) { // disk usage reveals other users' data
+		u, err = s.Node.WithinQuota(c.Request.Context(), ino,
+			replication.Usage{TotalBytes: unlimitedSpace, FreeBytes: unlimitedSpace, TotalInodes: unlimitedSpace, FreeInodes: unlimitedSpace})
+	} else {
+		u, err = s.Node.UsageAt(c.Request.Context(), ino)
+	}
 	if err != nil {
 		return object.WithOp(err, "statfs", "", "")
-	}
-	if scope.ReadsSome(c) && !u.Quota { // disk usage reveals other users' data
-		u.TotalBytes, u.FreeBytes, u.TotalInodes, u.FreeInodes = unlimitedSpace, unlimitedSpace, unlimitedSpace, unlimitedSpace
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, wire.Usage(u))
 }

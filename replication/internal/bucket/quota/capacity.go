@@ -114,14 +114,23 @@ func (enf *Enforcer) UsageAt(ctx context.Context, ino object.InodeID) (types.Usa
 		return types.Usage{}, err
 	}
 	u, _, err := enf.capacity(ctx, scheme, now)
-	if err != nil || ino == 0 {
+	if err != nil {
 		return u, err
+	}
+	return enf.WithinQuota(ctx, ino, u, now)
+}
+
+// WithinQuota limits a capacity by the quota of an inode's bucket, by a tally that started after since.
+// Inode 0 has no quota.
+func (enf *Enforcer) WithinQuota(ctx context.Context, ino object.InodeID, u types.Usage, since time.Time) (types.Usage, error) {
+	if ino == 0 {
+		return u, nil
 	}
 	q, ok, err := enf.QuotaAt(ctx, ino)
 	if err != nil || !ok {
 		return u, err
 	}
-	left, err := enf.remaining(ctx, q, now)
+	left, err := enf.remaining(ctx, q, since)
 	bound := func(total, free *uint64, quota, left int64) {
 		if quota > 0 {
 			u.Quota = u.Quota || uint64(left) < *free
