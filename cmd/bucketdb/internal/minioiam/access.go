@@ -19,6 +19,8 @@ type Access struct {
 	// Untagged are the users who may upload, but lack a right that tags need here. MinIO asks for none when it stores or
 	// copies an object with tags. Granting them would also let the user read or change the tags of other objects.
 	Untagged []string
+	// Roleless are the users whom only statements admit. They cannot mount the bucket, or see it in the list of buckets.
+	Roleless []string
 	// Narrowed has, by action, the users who are refused it in some cases in which MinIO allows it.
 	Narrowed map[string][]string
 }
@@ -76,6 +78,9 @@ func (t *Translation) In(bucket string, users []string, room int) Access {
 			continue
 		}
 		room -= size
+		if granted == noRole && slices.ContainsFunc(rules, func(r rule) bool { return r.allow }) {
+			a.Roleless = append(a.Roleless, name)
+		}
 		for _, text := range order {
 			if byText[text] == nil {
 				byText[text] = &shared{rule: byOwnText[text]}

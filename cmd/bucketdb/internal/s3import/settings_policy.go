@@ -74,6 +74,10 @@ func (s *settingsImport) applyUsers(ctx context.Context, names []string, rest st
 		s.printAboutBucket("warning", "uploads with tags need s3:PutObjectTagging here, and copies of tagged objects also s3:GetObjectTagging, "+
 			"which MinIO does not require and these users lack: %s", strings.Join(access.Untagged, ", "))
 	}
+	if len(access.Roleless) > 0 {
+		s.printAboutBucket("warning", "these users get statements in its policy but no role, so they cannot mount it or see it in the list of buckets, "+
+			"until 'bucketdb grant' gives them one: %s", strings.Join(access.Roleless, ", "))
+	}
 	for _, action := range slices.Sorted(maps.Keys(access.Narrowed)) {
 		s.printAboutBucket("warning", "a Deny keeps these users from %s in cases where MinIO allows it: %s", action, strings.Join(access.Narrowed[action], ", "))
 	}

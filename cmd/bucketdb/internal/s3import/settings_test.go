@@ -359,6 +359,14 @@ func TestUploadsThatDifferFromMinIOsAreNamed(t *testing.T) {
 	}
 }
 
+func TestUsersWithoutARoleAreNamed(t *testing.T) {
+	f := newStore(t, testnode.Guarded(t), "")
+	complete, said := f.run(exportOf(t, "ana", "all", "ben", "put", "cleo", "get"), dryRun)
+	if !complete || !strings.Contains(said, "until 'bucketdb grant' gives them one: ben, cleo\n") {
+		t.Errorf("complete: %v:\n%s", complete, said)
+	}
+}
+
 func TestImportSaysThatItCannotSeeTheQuotaOfABucketDB(t *testing.T) {
 	f := newStore(t, testnode.New(t), "")
 	f.servesACLs("BucketDB", map[string]string{"": aclXML("owner"), "null": aclXML("owner")})
