@@ -94,7 +94,7 @@ func newOrigin(o Options, t client.Target) *journal.Origin {
 func continueOrigin(old *journal.Origin, o Options, t client.Target) (*journal.Origin, error) {
 	for _, name := range slices.Sorted(maps.Keys(o.fixed())) {
 		if o.fixed()[name] != slices.Contains(old.Fixed, name) {
-			return nil, object.Errorf(object.KindInvalid, "an upgrade cannot change %s, which the kernel has fixed; use remount, or mount again", name)
+			return nil, object.Errorf(object.KindInvalid, "an upgrade cannot change %s, which the kernel has fixed; mount again, or use remount for a flag of mount(8)", name)
 		}
 	}
 	v := newOrigin(o, t)

@@ -25,10 +25,12 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		Short: "Restore the named buckets, or all buckets",
 		Long: `Restore the named buckets, or all buckets, from a backup into the original cluster or another
 one. Nothing is overwritten: a bucket that exists and is not empty is left unchanged. In that
-case, restore it under another name and copy what you need:
+case, restore it under another name and move what you need:
 
   bucketdb backup restore /backup photos --as photos-restored
-  bucketdb cp -r bd://photos-restored/2024 bd://photos/      no data moves: the copies share it
+  bucketdb mv photos-restored/2024/lake.jpg photos/2024/lake.jpg
+
+Unlike 'bucketdb cp', the move keeps a file's owner and times.
 
 Versions and delete markers return with their IDs and times, and so do retention and legal holds.
 Nobody can delete what is locked in compliance mode, so a restore of such versions under another
@@ -141,13 +143,14 @@ func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup
 	report, err := dir.Restore(ctx, client, s, name, o)
 	p.Done(err != nil)
 	if object.IsKind(err, object.KindBucketExists) {
-		return backup.Report{}, cli.Advise(err, "Restore it under another name with --as, then copy what you need: 'bucketdb cp' within the store moves no data.")
+		return backup.Report{}, cli.Advise(err, "Restore it under another name with --as, then move what you need with 'bucketdb mv', which keeps owners and times.")
 	}
 	if errors.Is(err, backup.ErrLocks) {
 		return backup.Report{}, cli.Advise(err, "Pass --with-locks to lock them again, --without-locks to restore them unlocked, or --current-only.")
 	}
 	if o.Path != "" && object.IsKind(err, object.KindNotFound) {
-		return backup.Report{}, cli.Advise(err, "'bucketdb backup files DIR %s' lists the paths.", s.Bucket)
+		return backup.Report{}, cli.Advise(err, "'bucketdb backup files DIR %s' lists the paths. If it was deleted before this snapshot, "+
+			"choose an older one from 'bucketdb backup list DIR' with --at.", s.Bucket)
 	}
 	if err != nil {
 		return backup.Report{}, cli.AdviseResume(fmt.Errorf("restore of %s: %w", s.Bucket, err))

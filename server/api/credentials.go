@@ -59,7 +59,7 @@ func (c Credentials) CheckToken(token string, now time.Time) error {
 	end := max(0, strings.LastIndexByte(token, '.'))
 	claim, mac := token[:end], strings.TrimPrefix(token[end:], ".")
 	if !hmac.Equal([]byte(mac), []byte(c.mac(claim))) {
-		return object.Errorf(object.KindUnauthenticated, "the token is not valid")
+		return object.Errorf(object.KindUnauthenticated, "the token is not valid: its access key is unknown or revoked, or the secret is wrong")
 	}
 	until, err := strconv.ParseInt(claim[strings.LastIndexByte(claim, '.')+1:], 10, 64)
 	switch {

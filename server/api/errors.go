@@ -48,7 +48,7 @@ func verdictOf(k object.Kind) verdict {
 	case object.KindPermission:
 		return verdict{403, "ask an administrator or the bucket's owner for access"}
 	case object.KindUnauthenticated:
-		return verdict{401, "send valid credentials: --credentials-file FILE with bucketdb, -u ACCESS-KEY:SECRET-KEY with curl; the root credentials are in root.credentials in the node's metadata directory"}
+		return verdict{401, "send valid credentials: --credentials-file FILE with bucketdb, -u ACCESS-KEY:SECRET-KEY with curl; the root credentials are in root.credentials, in /etc/bucketdb or the node's metadata directory"}
 	case object.KindReadOnly:
 		return verdict{403, "this cannot be changed now; write elsewhere"}
 	case object.KindPrecondition:

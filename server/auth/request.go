@@ -93,7 +93,7 @@ func (a *Authority) bearer(ctx context.Context, token string) (Identity, error) 
 	}
 	err = a.checkToken(api.Credentials{AccessKey: k.ID, SecretKey: k.Secret}, token)
 	if k.ID == "" {
-		err = object.Errorf(object.KindUnauthenticated, "the token is not valid")
+		err = object.Errorf(object.KindUnauthenticated, "the token is not valid: its access key is unknown or revoked, or the secret is wrong")
 	}
 	if err != nil {
 		return Identity{}, err

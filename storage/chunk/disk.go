@@ -192,7 +192,7 @@ func (d *disk) failure() error {
 }
 
 func (d *disk) fail(err error) {
-	failure := &object.Error{Kind: object.KindInternal, Err: fmt.Errorf("%s accepts no writes (%w): check the disk, then restart", d.dir, err)}
+	failure := &object.Error{Kind: object.KindInternal, Err: fmt.Errorf("%s accepts no writes (%w): replace the disk ('bucketdb disk replace'), or repair it and restart the node", d.dir, err)}
 	if d.failed.CompareAndSwap(nil, failure) {
 		simhook.Reach(simhook.DiskFailed)
 		d.log.Error("a disk has failed, and takes no more writes", "dir", d.dir, "err", err)

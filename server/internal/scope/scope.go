@@ -141,10 +141,13 @@ func (g *Guard) Admit(c *gin.Context, n rest.Need) error {
 		rest.OnBodyEnd(c, nil)
 		return nil
 	}
-	if some := g.AllowAnyBucket(c); some != nil {
-		return all
+	switch some := g.AllowAnyBucket(c); {
+	case some == nil:
+		return err
+	case object.IsKind(some, object.KindPermission) && object.IsKind(all, object.KindPermission):
+		return some
 	}
-	return err
+	return all
 }
 
 // restrict sets the scope of a caller who lacks the role on all buckets, and authorizes the inode
@@ -206,8 +209,9 @@ func (g *Guard) AllowAnyBucket(c *gin.Context) error {
 		return all
 	}
 	buckets, err := g.ReadableBuckets(c)
-	if err == nil && len(buckets) == 0 {
-		err = all
+	if err == nil && len(buckets) == 0 { // a role in one bucket would do, so the error must not demand one in all
+		err = object.Errorf(object.KindPermission, "this requires a role in a bucket, and user %q has none: "+
+			"an administrator grants one with 'bucketdb grant USER BUCKET ROLE'", rest.Caller(c).User)
 	}
 	return err
 }

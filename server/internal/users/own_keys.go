@@ -62,7 +62,7 @@ func (s *Service) allowRotation(c *gin.Context, users *control.Users) error {
 	u := users.ByName[who.User]
 	switch {
 	case who.User == control.RootUser:
-		return object.Errorf(object.KindPermission, "root's key is set when the nodes start, with BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD")
+		return object.Errorf(object.KindPermission, "root's key is set on the nodes, by --root-credentials-file or by BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD")
 	case u != nil && u.Role(object.RootInode) == control.RoleOwner, users.MayRotateKeys(u):
 		return nil
 	case u != nil && u.Guest:
