@@ -39,7 +39,7 @@ async function showBuckets(place, usage, allowed, load) {
   place.replaceChildren(h("p", { class: "note" }, summary), table(["Name", "Owner", "Access", "Mirror", "Holds", "Storage", "Quota", "Created", ""], buckets.map((b) => [
     h("a", { href: address(b.name) }, b.name), b.owner || "–", access.get(b.name)?.public ? h("span", { class: "badge warn" }, "public") : "private", mirrorLabel(mirrorOf.get(b.name)),
     usage.label(b.name), h("span", {}, stored(b.storage), keptText(b)), quotaText(b.quota), when(b.created),
-    menu(`Actions for ${b.name}`, async () => bucketActions(b, (await permissionsIn(b.name)).may, load)),
+    menu(`Actions for ${b.name}`, async () => bucketActions(b.name, (await permissionsIn(b.name)).may, load)),
   ])));
 }
 

@@ -59,17 +59,21 @@ export async function request(method, path, { body, signal, ...more } = {}) {
   return answer;
 }
 
-async function jsonOf(answer) {
-  return JSON.parse(await answer.text().catch(lost));
+// A Number rounds integers above 2^53. These two carry them as BigInt, in browsers that have JSON.rawJSON.
+const readExactly = (_, value, { source = "" } = {}) => (!Number.isSafeInteger(value) && /^-?\d+$/.test(source) ? BigInt(source) : value);
+const writeExactly = (_, value) => (typeof value === "bigint" ? JSON.rawJSON(String(value)) : value);
+
+async function jsonOf(answer, exact = false) {
+  return JSON.parse(await answer.text().catch(lost), exact ? readExactly : undefined);
 }
 
-// get resolves to the answer's JSON, send likewise (null: none), with a JSON body.
+// get resolves to the answer's JSON, send likewise (null: none), with a JSON body. The option exact is for values that are sent back.
 export async function get(path, options) {
-  return jsonOf(await request("GET", path, options));
+  return jsonOf(await request("GET", path, options), options?.exact);
 }
 
 export async function send(method, path, value, options) {
-  const answer = await request(method, path, { ...options, body: value === undefined ? undefined : JSON.stringify(value) });
+  const answer = await request(method, path, { ...options, body: JSON.stringify(value, writeExactly) });
   return answer.status === 204 ? null : jsonOf(answer);
 }
 

@@ -4,6 +4,7 @@ import { ask, complain, field, h } from "./dom.js";
 import { bytes, count, number } from "./format.js";
 import { changeLifecycle } from "./lifecycle.js";
 import { editPolicy } from "./policy.js";
+import { editSettings } from "./settings.js";
 
 // storageOf says it in words.
 export function storageOf({ type, copies, data, parity }) {
@@ -93,41 +94,60 @@ export async function createBucket(done) {
   if (made) done(made.name);
 }
 
-async function changeStorage(bucket, done) {
-  const changed = await ask({ title: `Storage of ${bucket.name}`, action: "Change", fields: [storageField(bucket.storage)],
-    submit: ({ storage }) => send("PATCH", `/buckets/${encodeURIComponent(bucket.name)}`, { storage: parse(storage) }) });
-  if (changed) done();
-}
-
-async function changeCompression({ name, compression }, done) {
-  const changed = await ask({ title: `Compression of ${name}`, action: "Save", fields: [compressionField(compression)],
-    submit: (now) => send("PATCH", `/buckets/${encodeURIComponent(name)}`, { compression: now.compression }) });
-  if (changed) done();
-}
-
-async function changeQuota(name, done) {
+/**
+ * editBucket is editSettings for a bucket.
+ * @param {string} name
+ * @param {object} dialog as for editSettings, but with patch, which returns the request's body, in place of save
+ * @returns {Promise<boolean>}
+ */
+function editBucket(name, { patch, ...dialog }) {
   const path = `/buckets/${encodeURIComponent(name)}`;
-  const { usage, quota = {} } = await get(path);
-  const changed = await ask({ title: `Quota of ${name}`, action: "Save", fields: [
-    h("p", {}, `It holds ${held(usage)}. Writes that would exceed its quota are refused.`),
-    field("Size in GiB", { name: "size", type: "number", min: 0, step: "any", value: quota.bytes ? quota.bytes / 2 ** 30 : null, placeholder: "any" }),
+  return editSettings({ ...dialog, read: path, save: async (changed, state) => send("PATCH", path, await patch(changed, state)) });
+}
+
+function changeStorage(name) {
+  return editBucket(name, { title: `Storage of ${name}`, action: () => "Change", fields: ({ storage }) => [storageField(storage)], patch: ({ storage }) => ({ storage: parse(storage) }) });
+}
+
+function changeCompression(name) {
+  return editBucket(name, { title: `Compression of ${name}`, fields: ({ compression }) => [compressionField(compression)], patch: ({ compression }) => ({ compression }) });
+}
+
+const gibibyte = 2 ** 30;
+
+/** @param {number | bigint} size @returns {number} it in GiB, rounded for reading */
+function inGibibytes(size) {
+  const n = Number(size) / gibibyte;
+  return Number(n < 1 ? n.toPrecision(3) : n.toFixed(2));
+}
+
+function changeQuota(name) {
+  return editBucket(name, { title: `Quota of ${name}`, fields: ({ usage, quota = {} }) => [
+    h("p", {}, usage && `It holds ${held(usage)}. `, "Writes that would exceed its quota are refused."),
+    field("Size in GiB", { name: "size", type: "number", min: 0, step: "any", value: quota.bytes ? inGibibytes(quota.bytes) : null, placeholder: "any" },
+      quota.bytes && `Now ${number(quota.bytes)} bytes.`),
     field("Files and folders", { name: "files", type: "number", min: 0, value: quota.files || null, placeholder: "unlimited" }),
-  ], submit: ({ size, files }) => send("PATCH", path, { quota: { ...quota, bytes: Math.round(Number(size) * 2 ** 30), files: Number(files) } }) });
-  if (changed) done();
+  ], async patch({ size, files }, { latest }) {
+    const { quota = {} } = await latest();
+    if (size !== undefined) quota.bytes = Math.ceil(Number(size) * gibibyte); // rounding down to 0 would remove the quota
+    if (files !== undefined) quota.files = Number(files);
+    return { quota };
+  } });
 }
 
-async function changeVersioning({ name, versioning }, done) {
-  const options = [["on", "Keep replaced and deleted objects"], ["off", versioning ? "Suspend: keep only existing versions" : "Do not keep versions"]];
-  const changed = await ask({ title: `Versions in ${name}`, action: "Save", fields: [field("Versions", { name: "keep", value: versioning === "enabled" ? "on" : "off", options },
-    "Versions use space until they are deleted or a lifecycle rule expires them.")], submit: ({ keep }) => send("PATCH", `/buckets/${encodeURIComponent(name)}`, { versioning: keep === "on" }) });
-  if (changed) done();
+function changeVersioning(name) {
+  return editBucket(name, { title: `Versions in ${name}`, fields: ({ versioning }) => [
+    field("Versions", { name: "keep", value: versioning === "enabled" ? "on" : "off",
+      options: [["on", "Keep replaced and deleted objects"], ["off", versioning ? "Suspend: keep only existing versions" : "Do not keep versions"]] },
+    "Versions use space until they are deleted or a lifecycle rule expires them."),
+  ], patch: ({ keep }) => ({ versioning: keep === "on" }) });
 }
 
-async function changeEncryption({ name, encryption }, done) {
+function changeEncryption(name) {
   const options = [["on", "Encrypt new data"], ["off", "Do not encrypt"]];
-  const changed = await ask({ title: `Encryption of ${name}`, action: "Save", fields: [field("Encryption at rest", { name: "encryption", value: encryption ? "on" : "off", options },
-    "Existing data is not changed. The cluster manages the keys.")], submit: (now) => send("PATCH", `/buckets/${encodeURIComponent(name)}`, { encryption: now.encryption === "on" }) });
-  if (changed) done();
+  return editBucket(name, { title: `Encryption of ${name}`, fields: ({ encryption }) => [
+    field("Encryption at rest", { name: "encryption", value: encryption ? "on" : "off", options }, "Existing data is not changed. The cluster manages the keys."),
+  ], patch: ({ encryption }) => ({ encryption: encryption === "on" }) });
 }
 
 /**
@@ -164,22 +184,22 @@ export function maySetSomething(may) {
 
 /**
  * bucketActions are the settings of a bucket that the user may change, and its deletion.
- * @param {{name: string}} bucket as the API describes it
+ * @param {string} name
  * @param {Set<string>} may
  * @param {() => void} changed
  * @param {() => void} [deleted]
  * @returns {import("./dom.js").MenuItem[]}
  */
-export function bucketActions(bucket, may, changed, deleted = changed) {
-  const item = (action, label, act, destroys) => may.has(action) && [label, () => act().catch(complain), destroys];
+export function bucketActions(name, may, changed, deleted = changed) {
+  const item = (action, label, edit) => may.has(action) && [label, () => edit(name).then((saved) => saved && changed(), complain)];
   return [
-    item("set-versioning", "Versions…", () => changeVersioning(bucket, changed)),
-    item("set-lifecycle", "Lifecycle…", () => changeLifecycle(bucket.name, changed)),
-    item("set-policy", "Policy…", () => editPolicy(bucket.name, may.has("publish")).then(changed)),
-    item("set-storage", "Change storage…", () => changeStorage(bucket, changed)),
-    item("set-compression", "Compression…", () => changeCompression(bucket, changed)),
-    item("set-encryption", "Encryption…", () => changeEncryption(bucket, changed)),
-    item("set-quota", "Quota…", () => changeQuota(bucket.name, changed)),
-    item("delete-bucket", "Delete the bucket…", () => deleteBucket(bucket.name, deleted), true),
+    item("set-versioning", "Versions…", changeVersioning),
+    item("set-lifecycle", "Lifecycle…", changeLifecycle),
+    item("set-policy", "Policy…", () => editPolicy(name, may.has("publish"))),
+    item("set-storage", "Change storage…", changeStorage),
+    item("set-compression", "Compression…", changeCompression),
+    item("set-encryption", "Encryption…", changeEncryption),
+    item("set-quota", "Quota…", changeQuota),
+    may.has("delete-bucket") && ["Delete the bucket…", () => deleteBucket(name, deleted).catch(complain), true],
   ];
 }

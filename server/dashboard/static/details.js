@@ -3,6 +3,7 @@ import { get, located, objectPath, request, send } from "./api.js";
 import { ask, field, h, say } from "./dom.js";
 import { bytes, when } from "./format.js";
 import { encodeKey, fromWire, toWire } from "./keys.js";
+import { editSettings, requireUnchanged } from "./settings.js";
 
 const lives = [["3600", "An hour"], ["86400", "A day"], ["604800", "A week"]];
 
@@ -31,22 +32,29 @@ async function copy(input) {
 const fromBase64 = (value) => new TextDecoder().decode(Uint8Array.from(atob(value), (c) => c.charCodeAt(0)));
 const tagsAttribute = "trusted.bucketdb.tags"; // S3's, as a URL's query
 
-// describe changes an object's type and metadata, where nobody replaced it meanwhile, and its tags. What stays as it was is not sent: an object that
+// describe changes an object's type, metadata and tags. What stays as it was is not sent: an object that
 // is locked takes other tags all the same, and tags that the reader may not see are not lost. may has the user's actions on the object.
 export async function describe(bucket, row, may, done) {
   const writes = may.has("write"), tagsIt = may.has("tag");
   const path = objectPath(bucket, row.key);
-  const { content_type: type = "", meta = {}, xattrs = [] } = await get(`${path}?attributes`);
-  const tags = [...new URLSearchParams(fromBase64(xattrs.find((x) => x.name === tagsAttribute)?.value ?? ""))];
+  async function read() {
+    const { content_type: type = "", meta = {}, xattrs = [] } = await get(`${path}?attributes`);
+    return { type, meta, tags: [...new URLSearchParams(fromBase64(xattrs.find((x) => x.name === tagsAttribute)?.value ?? ""))] };
+  }
   const text = (pairs) => pairs.map(([name, value]) => `${name}: ${value}`).join("\n");
-  const changed = await ask({ title: `Type, metadata and tags of ${row.name}`, action: (writes || tagsIt) && "Save", fields: [
+  const changed = await editSettings({ title: `Type, metadata and tags of ${row.name}`, read, action: () => (writes || tagsIt) && "Save", fields: ({ type, meta, tags }) => [
     field("Type", { name: "type", value: type, readonly: !writes, placeholder: writes && "such as image/jpeg" }, "Browsers use it to display the file."),
     field("Metadata", { name: "meta", value: text(Object.entries(meta)), rows: 4, readonly: !writes, placeholder: writes && "author: Ana" }, "One per line, as name: value."),
     field("Tags", { name: "tags", value: text(tags), rows: 4, readonly: !tagsIt, placeholder: tagsIt && "project: apollo" }, "Up to ten, in the same format. Lifecycle rules and S3 policies can match them."),
-  ], submit: async (now) => {
-    const next = { content_type: now.type.trim(), meta: parse(now.meta) }, tagged = parseTags(now.tags, tags);
-    if (tagged !== String(new URLSearchParams(tags))) await request("PUT", `${path}?xattr=${tagsAttribute}`, { body: tagged });
-    if (JSON.stringify(next) !== JSON.stringify({ content_type: type, meta })) await send("PATCH", `${path}?attributes`, next);
+  ], async save({ type, meta, tags }, { shown, latest }) {
+    const next = { content_type: type?.trim(), meta: meta === undefined ? undefined : parse(meta) }, tagged = tags && parseTags(tags, shown.tags);
+    const now = await latest();
+    if (meta !== undefined) requireUnchanged("the metadata", shown.meta, now.meta);
+    if (tags !== undefined) {
+      requireUnchanged("the tags", shown.tags, now.tags);
+      await request("PUT", `${path}?xattr=${tagsAttribute}`, { body: tagged });
+    }
+    if (type !== undefined || meta !== undefined) await send("PATCH", `${path}?attributes`, next);
   } });
   if (changed) done();
 }

@@ -76,7 +76,8 @@ export function sentence(text) {
 }
 
 // ask opens a dialog with a form and resolves to its values, or to null where it was given up. submit, if given, does the work while the
-// dialog is open: what it throws is shown in there, and the values are not lost. Without an action, the dialog only informs.
+// dialog is open: what it throws is shown in there, and the values are not lost. Its second argument has only the values that the user changed,
+// with undefined for a field that was removed. Without an action, the dialog only informs.
 export function ask({ title, fields = [], action, danger = false, submit }) {
   return new Promise((resolve) => {
     let result = null;
@@ -85,14 +86,16 @@ export function ask({ title, fields = [], action, danger = false, submit }) {
     const form = h("form", {}, h("h2", {}, title), fields, problem,
       h("div", { class: "buttons" }, h("button", { type: "button", onclick: () => dialog.close() }, action ? "Cancel" : "Close"), action && go));
     const dialog = h("dialog", { "aria-label": title, onclose: () => { dialog.remove(); resolve(result); } }, form);
+    const valuesNow = () => Object.fromEntries(new FormData(form)), initial = valuesNow();
     form.addEventListener("submit", async (event) => {
       event.preventDefault();
       if (!action) return;
-      const values = Object.fromEntries(new FormData(form));
+      const values = valuesNow();
+      const changed = Object.keys({ ...initial, ...values }).filter((name) => values[name] !== initial[name]).map((name) => [name, values[name]]);
       go.disabled = true;
       problem.hidden = true;
       try {
-        if (submit) await submit(values);
+        if (submit) await submit(values, Object.fromEntries(changed));
         result = values;
         dialog.close();
       } catch (error) {

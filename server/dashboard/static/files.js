@@ -107,10 +107,7 @@ function folderView(bucket, folder, login) {
     hint.textContent = frozen ? "Snapshots are read-only" : found.read_only ? "This bucket is the read-only side of a mirror"
       : mayUpload() ? "Drop files or folders anywhere to upload them" : "You may not upload here";
     hint.classList.toggle("wide-only", mayUpload());
-    const settings = async () => {
-      const [described, now] = await Promise.all([get(`/buckets/${encodeURIComponent(bucket)}`), permissionsIn(bucket)]);
-      return bucketActions(described, now.may, () => { changed(); loadPermissions().catch(complain); }, () => { location.hash = "#files"; });
-    };
+    const settings = async () => bucketActions(bucket, (await permissionsIn(bucket)).may, () => { changed(); loadPermissions().catch(complain); }, () => { location.hash = "#files"; });
     place.replaceChildren(crumbs, ...[
       may.has("download") && h("button", { onclick: () => downloadZip(bucket, folder).catch(complain) }, "Download as zip"),
       !frozen && may.has("list-versions") && trash,

@@ -3,8 +3,8 @@
 const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
 
 // bytes is a size with three digits, such as 1.21 GiB.
-export function bytes(n) {
-  let unit = 0;
+export function bytes(size) {
+  let n = Number(size), unit = 0;
   while (n >= 1000 && unit < units.length - 1) {
     n /= 1024;
     unit++;

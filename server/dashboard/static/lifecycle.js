@@ -1,6 +1,7 @@
 // What ends in a bucket by itself, and when: its lifecycle rules.
-import { get, send } from "./api.js";
+import { send } from "./api.js";
 import { ask, field, h } from "./dom.js";
+import { editSettings, requireUnchanged } from "./settings.js";
 
 const ends = [
   ["days", "Delete objects after days"],
@@ -9,10 +10,8 @@ const ends = [
 ];
 
 // changeLifecycle shows all rules in one form. What a rule says beyond that, such as tags, stays in it.
-export async function changeLifecycle(name, done) {
+export function changeLifecycle(name) {
   const path = `/buckets/${encodeURIComponent(name)}`;
-  const { lifecycle } = await get(path);
-  if (!lifecycle) throw new Error("you may not see the rules of this bucket, and new ones would replace them unseen: ask an administrator");
   const rules = new Map(); // number in the form → rule
   const list = h("div", { class: "rules" });
   const more = h("button", { type: "button", onclick: () => add({}).querySelector("input").focus() }, "Add a rule");
@@ -33,19 +32,21 @@ export async function changeLifecycle(name, done) {
     list.append(element);
     return element;
   }
-  lifecycle.forEach(add);
 
-  const changed = await ask({ title: `Lifecycle of ${name}`, action: "Save", fields: [
-    h("p", {}, "Expiry is permanent, except that objects in a versioned bucket become old versions. Periods are rounded up to the next midnight (UTC). "
-      + "Rules take effect within a minute, and also apply to existing data."), list, more,
-  ], submit: async (values) => {
+  function fields({ lifecycle }) {
+    if (!lifecycle) throw new Error("you may not see the rules of this bucket, and new ones would replace them unseen: ask an administrator");
+    lifecycle.forEach(add);
+    return [h("p", {}, "Expiry is permanent, except that objects in a versioned bucket become old versions. Periods are rounded up to the next midnight (UTC). "
+      + "Rules take effect within a minute, and also apply to existing data."), list, more];
+  }
+
+  return editSettings({ title: `Lifecycle of ${name}`, read: path, fields, save: async (_, { values, shown, latest }) => {
     const wanted = [...rules].map(([n, rule]) => changedRule(rule, (what) => values[`${what}-${n}`]));
     if (wanted.some(endsAll) && !(await ask({ title: `Delete all objects of ${name}?`, action: "Delete them", danger: true, fields: [
       h("p", {}, "A rule matches all keys, so every object in this bucket will expire. Objects that are already old enough are deleted within a minute.")] }))) throw new Error("nothing was saved");
-    if (JSON.stringify((await get(path)).lifecycle) !== JSON.stringify(lifecycle)) throw new Error("the rules have changed since they were loaded: close this dialog and open it again");
+    requireUnchanged("the rules", shown.lifecycle, (await latest()).lifecycle);
     await send("PATCH", path, { lifecycle: wanted });
   } });
-  if (changed) done();
 }
 
 // changedRule is a rule with what the form says. A field has no line breaks: a prefix with some stays as it is until somebody changes the rest of it.

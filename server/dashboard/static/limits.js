@@ -1,7 +1,8 @@
 // The limits of users: in words, and their editor.
 import { get, send } from "./api.js";
-import { ask, field, h } from "./dom.js";
+import { field, h } from "./dom.js";
 import { bytes, count } from "./format.js";
+import { editSettings } from "./settings.js";
 
 /**
  * @typedef {{buckets?: number, quota_bytes?: number, quota_files?: number, quota_snapshot_bytes?: number, public?: boolean,
@@ -74,27 +75,25 @@ function applies({ user, provider }, name) {
  * @param {Subject} subject
  * @returns {Promise<boolean>} whether the form was saved
  */
-export async function editLimits(subject) {
-  const { stored } = await get("/limits");
-  const own = stored.find((s) => subjectText(s) === subjectText(subject))?.limits ?? {};
+export function editLimits(subject) {
+  const read = async () => (await get("/limits")).stored.find((s) => subjectText(s) === subjectText(subject))?.limits ?? {};
   const shown = all.filter(([name]) => applies(subject, name)), isDefault = subject.user === "*";
-  const input = ([name, label, kind]) => {
+  const input = (own, [name, label, kind]) => {
     const value = write(own[name], kind);
     if (kind !== "switch") return field(label, { name, value, placeholder: isDefault ? "unlimited" : "inherited" });
     const unset = isDefault ? `Not set: ${name === "public" ? "allowed" : "forbidden"}` : "Inherited";
     return field(label, { name, value, options: [["", unset], ["yes", "Allowed"], ["no", "Forbidden"]] });
   };
-  const submit = async (values) => {
+  const save = (changed) => {
     const set = {}, inherit = [];
-    for (const [name, label, kind] of shown) {
-      const text = values[name].trim();
-      if (text === write(own[name], kind)) continue;
+    for (const [name, label, kind] of shown.filter(([name]) => name in changed)) {
+      const text = changed[name].trim();
       if (text) set[name] = parse(text, label, kind);
       else inherit.push(name);
     }
-    if (inherit.length || Object.keys(set).length) await send("PATCH", "/limits", { ...subject, set, inherit });
+    return send("PATCH", "/limits", { ...subject, set, inherit });
   };
   const advice = shown.length > 1 && h("p", { class: "note" }, "Give a number, a size such as 100G, or “unlimited”. Rates hold on each node. ",
     isDefault ? "Of these, only the one on public buckets binds administrators." : "An empty field is inherited.");
-  return Boolean(await ask({ title: `Limits of ${subjectText(subject)}`, action: "Save", fields: [advice, h("div", { class: "pairs" }, shown.map(input))], submit }));
+  return editSettings({ title: `Limits of ${subjectText(subject)}`, read, save, fields: (own) => [advice, h("div", { class: "pairs" }, shown.map((limit) => input(own, limit)))] });
 }

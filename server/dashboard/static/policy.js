@@ -1,6 +1,7 @@
 // The editor of a bucket's policy. The server validates it.
 import { request } from "./api.js";
-import { ask, field, h } from "./dom.js";
+import { field, h } from "./dom.js";
+import { editSettings, requireUnchanged } from "./settings.js";
 
 /**
  * examples are statements to start from, by title.
@@ -50,11 +51,18 @@ function isPublic(text) {
  * editPolicy replaces or removes a bucket's policy, unless it has changed since it was loaded.
  * @param {string} bucket
  * @param {boolean} mayPublish whether the user may open the bucket to everyone
- * @returns {Promise<void>}
+ * @returns {Promise<boolean>} whether the form was saved
  */
-export async function editPolicy(bucket, mayPublish) {
+export function editPolicy(bucket, mayPublish) {
   const path = `/buckets/${encodeURIComponent(bucket)}/policy`;
-  const before = await read(path);
+  return editSettings({ title: `Policy of ${bucket}`, read: () => read(path), fields: (text) => policyFields(bucket, text, mayPublish), async save({ policy }, { shown, latest }) {
+    requireUnchanged("the policy", shown, await latest());
+    await (policy.trim() ? request("PUT", path, { body: policy }) : request("DELETE", path));
+  } });
+}
+
+/** @param {string} bucket @param {string} before its policy @param {boolean} mayPublish @returns {HTMLElement[]} */
+function policyFields(bucket, before, mayPublish) {
   const warning = h("p", { class: "note missing", role: "status" });
   const warn = () => { warning.textContent = isPublic(area.value) ? "This policy gives access to anyone, without credentials." : ""; };
   const editor = field("Policy", { name: "policy", value: before, rows: 12, class: "code", wrap: "off", placeholder: "none", oninput: warn },
@@ -73,10 +81,5 @@ export async function editPolicy(bucket, mayPublish) {
   const buttons = h("div", { class: "bar examples", role: "group", "aria-label": "Add an example" }, h("span", { class: "note" }, "Add:"),
     Object.entries(examples(bucket)).filter(([, statement]) => mayPublish || !isPublic(withStatement("", statement)))
       .map(([title, statement]) => h("button", { type: "button", onclick: () => add(statement) }, title)));
-  await ask({ title: `Policy of ${bucket}`, action: "Save", fields: [editor, buttons, warning], submit: async () => {
-    if (await read(path) !== before) throw new Error("the policy has changed since it was loaded: copy your text, and open this dialog again");
-    await (area.value.trim() ? request("PUT", path, { body: area.value }) : request("DELETE", path)).catch((error) => {
-      throw error.status === 400 ? new Error(error.message) : error; // its hint is for programs
-    });
-  } });
+  return [editor, buttons, warning];
 }

@@ -4,6 +4,7 @@ import { ask, complain, field, h, menu, table } from "./dom.js";
 import { bytes, number, when } from "./format.js";
 import { job } from "./jobs.js";
 import { fromWire, toWire } from "./keys.js";
+import { editSettings } from "./settings.js";
 
 /**
  * @typedef {{name: string, created: string, scheduled?: boolean, mirror?: boolean, backup?: boolean, expires?: string, bytes?: number}} Snapshot
@@ -33,8 +34,6 @@ export async function showsSnapshots(bucket) {
 export function snapshotsView([bucket = ""]) {
   const files = `#files/${encodeURIComponent(bucket)}/`, ending = new AbortController();
   const list = h("div", {}, h("p", { class: "note" }, "Loading…")), plan = h("p", { class: "note" });
-  /** @type {Schedule | null} */
-  let schedule = null;
   /** @type {Set<string>} */
   let may = new Set();
 
@@ -42,7 +41,8 @@ export function snapshotsView([bucket = ""]) {
     const [found, allowed] = await Promise.all([get(`${pathOf(bucket)}?usage`, ending), permissionsIn(bucket, "")]);
     may = allowed.may;
     for (const button of buttons) button.hidden = !may.has("manage-snapshots");
-    schedule = found.schedule;
+    /** @type {Schedule} */
+    const schedule = found.schedule;
     const kept = periods.filter((p) => schedule[p]).map((p) => `${schedule[p]} ${p}`).join(", ");
     plan.textContent = kept ? `The schedule keeps ${kept}.` : "There is no schedule.";
     plan.className = found.failure ? "problem" : "note";
@@ -69,10 +69,14 @@ export function snapshotsView([bucket = ""]) {
   const create = () => change({ title: `New snapshot of ${bucket}`, action: "Create",
     fields: [field("Name", { name: "name", maxlength: 128, placeholder: "the current time" }, "Letters, digits, dots, dashes and underscores.")],
     submit: ({ name }) => send("POST", pathOf(bucket), { name }) });
-  const reschedule = () => schedule && change({ title: `Schedule of ${bucket}`, action: "Save",
-    fields: [h("p", {}, "Older scheduled snapshots are deleted. Three zeros end the schedule and keep its snapshots."),
+  const reschedule = () => editSettings({ title: `Schedule of ${bucket}`, read: pathOf(bucket),
+    fields: ({ schedule }) => [h("p", {}, "Older scheduled snapshots are deleted. Three zeros end the schedule and keep its snapshots."),
       ...periods.map((p) => field(`Keep ${p} snapshots`, { name: p, type: "number", min: 0, max: 1000, required: true, value: schedule[p] }))],
-    submit: (values) => send("PATCH", pathOf(bucket), { schedule: Object.fromEntries(periods.map((p) => [p, Number(values[p])])) }) });
+    async save(changed, { latest }) {
+      const { schedule } = await latest();
+      for (const [period, kept] of Object.entries(changed)) schedule[period] = Number(kept);
+      await send("PATCH", pathOf(bucket), { schedule });
+    } }).then((saved) => saved && load()).catch(complain);
 
   const buttons = [h("button", { hidden: true, onclick: reschedule }, "Schedule…"), h("button", { hidden: true, class: "primary", onclick: create }, "New snapshot")];
   load().catch(complain);
