@@ -2,12 +2,14 @@ package browser
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // withPhotos opens the Admin page as root, with the bucket "photos".
@@ -97,4 +99,31 @@ func TestEcosystemSettingsDialogsSaveOnlyWhatWasChanged(t *testing.T) {
 		t.Errorf("after a change of the type: %+v, %v", o, err)
 	}
 	p.quiet()
+}
+
+func TestEcosystemDialogErrorsUseTheWordsOfTheForm(t *testing.T) {
+	p, ctx := withPhotos(t), t.Context()
+	refused := func(want string) {
+		t.Helper()
+		p.do(press("Save"), until(`document.querySelector("dialog .problem:not([hidden])")`))
+		if got := p.texts("dialog .problem"); !strings.Contains(got, want) || strings.Contains(got, "openapi") {
+			t.Errorf("the error is %q, want %q and no hint for programs", got, want)
+		}
+	}
+	p.changed(p.client.SetLifecycle(ctx, "photos", []api.LifecycleRule{{Prefix: "a/", Days: 1, Above: new(int64(1<<53 + 1))}, {Prefix: "b/", Days: 2}}))
+	p.do(setting("Lifecycle…"), press("Remove rule 2"), press("Add a rule"))
+	refused("ule 3: At least one action")
+	p.do(press("Remove rule 3"), save())
+	if rules := p.photos().Lifecycle; len(rules) != 1 || *rules[0].Above != 1<<53+1 {
+		t.Errorf("%d rules, of which the first is above %d", len(rules), *rules[0].Above)
+	}
+	p.do(press("Edit the limits of everyone (the default)"), write("field-quota_bytes", "0"))
+	refused("“Quota of a new bucket” is 0")
+
+	for kind := object.Kind(0); object.ParseKind(kind.String()) == kind; kind++ {
+		p.do(until(fmt.Sprintf(`(import("/dashboard/api.js").then((m) => { window.shown = [%d, new m.Problem(400, { hint: %q }).hint]; }), window.shown?.[0] === %[1]d)`, kind, api.Hint(kind))))
+		if hint := look[string](p, "window.shown[1]"); regexp.MustCompile(`(GET|POST) [/?]| --|token`).MatchString(hint) {
+			t.Errorf("%s is shown with a hint for programs: %q", kind, hint)
+		}
+	}
 }

@@ -1,11 +1,23 @@
 // The REST API as the page uses it. GET /openapi.json describes it.
 import { encodeKey } from "./keys.js";
 
+// The API's hints are for programs. Those that name a route, a header or a flag are replaced, by how they begin.
+const hintsForPeople = [
+  ["correct the request", ""],
+  ["check the bucket and the key", "it may have been deleted or moved"],
+  ["create the bucket first", "check its name"],
+  ["send it as a multipart upload", ""],
+  ["send valid credentials", "log in again"],
+  ["the object does not meet the request's condition", "it exists already, or has changed"],
+  ["the outcome is unknown", "the outcome is unknown: check the result before you try again"],
+  ["this operation is not supported", ""],
+];
+
 // Problem is an answer that is an error: what happened, and what to do about it.
 export class Problem extends Error {
   constructor(status, { kind = "", message, hint = "" }) {
     super(message);
-    Object.assign(this, { status, kind, hint });
+    Object.assign(this, { status, kind, hint: hintsForPeople.find(([start]) => hint.startsWith(start))?.[1] ?? hint });
   }
 }
 

@@ -3,7 +3,7 @@ import { accessView } from "./access.js";
 import { accountView } from "./account.js";
 import { get, send } from "./api.js";
 import { clusterView } from "./cluster.js";
-import { complain, field, h, say } from "./dom.js";
+import { complain, explain, field, h, say } from "./dom.js";
 import { eventsView } from "./events.js";
 import { filesView } from "./files.js";
 import { offerInterrupted } from "./interrupted.js";
@@ -103,7 +103,7 @@ function loginPage(note = "") {
       if (before && before !== login.user) location.reload(); // uploads that wait are not theirs
       else frame();
     } catch (error) {
-      problem.textContent = error.status === 401 ? "The access key or its secret is wrong." : `${error.message}. ${error.hint ?? ""}`;
+      problem.textContent = error.status === 401 ? "The access key or its secret is wrong." : explain(error);
       form.elements.secret_key.select();
     }
     button.disabled = false;

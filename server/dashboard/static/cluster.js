@@ -31,7 +31,7 @@ export function clusterView(_, login) {
       await Promise.all([lookAtCluster(), load.update(ending.signal, () => members), login.role === "owner" && upkeep.update(ending.signal)]).catch((error) => {
         if (error.name === "AbortError") return;
         state.className = "state bad";
-        setText(state, `${error.message}. ${error.hint}.`);
+        setText(state, [error.message, error.hint].filter(Boolean).map((text) => `${text}.`).join(" "));
       });
     }
     if (!ending.signal.aborted) timer = setTimeout(look, every);

@@ -65,7 +65,20 @@ export function say(text, problem = false, undo = null) {
 // complain shows what went wrong, and what to do about it.
 export function complain(error) {
   if (error.name === "AbortError") return;
-  say(error.hint ? `${sentence(error.message)} ${sentence(error.hint)}` : sentence(error.message), true);
+  say(explain(error), true);
+}
+
+/** @param {{message: string, hint?: string}} error @returns {string} it in sentences */
+export function explain({ message, hint }) {
+  return [message, hint].filter(Boolean).map(sentence).join(" ");
+}
+
+/** @param {string} text @param {HTMLFormElement} form @returns {string} text with the form's labels in place of API names such as quota_bytes */
+function withLabels(text, form) {
+  return text.replace(/\b[a-z]+(_[a-z]+)+\b/g, (name) => {
+    const label = form.elements.namedItem(name)?.labels?.[0];
+    return label ? `“${label.textContent}”` : name;
+  });
 }
 
 // sentence begins with a capital letter and has an end.
@@ -99,7 +112,7 @@ export function ask({ title, fields = [], action, danger = false, submit }) {
         result = values;
         dialog.close();
       } catch (error) {
-        problem.textContent = `${sentence(error.message)} ${error.hint ? sentence(error.hint) : ""}`;
+        problem.textContent = explain({ message: withLabels(error.message, form), hint: error.hint });
         problem.hidden = false;
       }
       go.disabled = false;

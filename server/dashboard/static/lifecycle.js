@@ -45,7 +45,11 @@ export function changeLifecycle(name) {
     if (wanted.some(endsAll) && !(await ask({ title: `Delete all objects of ${name}?`, action: "Delete them", danger: true, fields: [
       h("p", {}, "A rule matches all keys, so every object in this bucket will expire. Objects that are already old enough are deleted within a minute.")] }))) throw new Error("nothing was saved");
     requireUnchanged("the rules", shown.lifecycle, (await latest()).lifecycle);
-    await send("PATCH", path, { lifecycle: wanted });
+    await send("PATCH", path, { lifecycle: wanted }).catch((error) => {
+      // The server counts the rules that it got, while the form's numbers skip the removed ones.
+      error.message = error.message.replace(/\brule (\d+)/, (_, position) => `rule ${[...rules.keys()][position - 1] ?? position}`);
+      throw error;
+    });
   } });
 }
 
