@@ -2148,6 +2148,7 @@ paths:
         bucket that is named is omitted if it does not exist, or if the caller may do nothing in it.
       parameters:
         - {name: bucket, in: query, schema: {type: string}, description: report only this bucket}
+        - {name: storage, in: query, schema: {type: string}, description: "up to 16 storage schemes to check, such as `replicated:5,rs:4+2`"}
         - {name: key, in: query, schema: {type: string}, description: "the object that the actions on objects are about; one that is empty or ends in a slash stands for any key below it"}
       responses:
         "200":
@@ -2160,6 +2161,7 @@ paths:
                 additionalProperties: false
                 properties:
                   actions: {type: array, items: {type: string}, description: "`create-bucket`, and `create-key` for other users"}
+                  storage: {type: array, items: {type: string}, description: those of the query's storage schemes for which the cluster has enough nodes}
                   buckets:
                     type: array
                     items:
@@ -2175,7 +2177,8 @@ paths:
                             On objects: `download`, `read` (attributes, copies and links), `write`, `delete`, `move`, `move-folder` (only with
                             `bucket`), `tag`, `list-versions`, `read-versions` and `delete-versions`. On the bucket: `list-snapshots`,
                             `manage-snapshots`, `restore-snapshots`, `delete-bucket`, `set-policy`, `publish`, and `set-` with each field of a
-                            change of the bucket (`set-encryption` only with `bucket` and without `key`).
+                            change of the bucket (`set-encryption` only with `bucket` and without `key`). With `bucket`, on a folder:
+                            `create-file` and `create-folder` directly in it, and `download-folder` (as a zip; predicted from its first page of keys).
                         read_only: {type: boolean, description: it is the read-only side of a mirror}
                         public: {type: boolean, description: "its policy or ACL opens something to everyone; reported to callers who may read the policy"}
         default: {$ref: "#/components/responses/Problem"}

@@ -47,11 +47,21 @@ func (o *Outlook) May(ctx context.Context, what Action, action, key string) bool
 
 // MayBelow reports whether the caller may take an S3 action on some key that begins with a prefix.
 func (o *Outlook) MayBelow(what Action, action, prefix string) bool {
+	return o.MayAt(what, action, prefix, policy.AnyDepth)
+}
+
+// MayAt is MayBelow for the keys of one depth.
+func (o *Outlook) MayAt(what Action, action, prefix string, d policy.Depth) bool {
 	s, r := &o.standing, o.request(action, prefix)
 	if s.role < control.Role(what) { // only a policy or an ACL can admit it, so try an ordinary key
 		return s.judge(what, o.request(action, prefix+"x")) == nil
 	}
-	return !s.bucket.rules.DeniesAllBelow(r) && s.who.limits().MayAllowBelow(r)
+	return !s.bucket.rules.DeniesAllAt(r, d) && s.who.limits().MayAllowAt(r, d)
+}
+
+// VariesByKey reports whether the caller may be allowed to read some objects and not others.
+func (o *Outlook) VariesByKey() bool {
+	return !o.HasRole() || o.standing.who.limits() != nil || o.standing.bucket.rules.DeniesSome()
 }
 
 // HasRole reports whether the caller has any role in the bucket.

@@ -10,27 +10,51 @@ import (
 // or in every bucket. They decide nothing: they only let a client hide what cannot succeed, so they
 // err towards "it may succeed".
 
+// Depth selects some of the keys that begin with a folder's key.
+type Depth uint8
+
+// The depths.
+const (
+	AnyDepth     Depth = iota
+	ChildFiles         // the keys with no further slash
+	ChildFolders       // the keys whose only further slash is their end
+)
+
+// admits reports whether the part of a pattern that follows the folder may match a key of this depth.
+func (d Depth) admits(rest string) bool {
+	if d == ChildFolders {
+		rest = strings.TrimSuffix(strings.TrimRight(rest, "*"), "/")
+	}
+	return d == AnyDepth || !strings.Contains(rest, "/")
+}
+
 // DeniesAllBelow reports whether a bucket's policy denies the request for every key that begins with r.Key.
-func (p *Policy) DeniesAllBelow(r *Request) bool {
-	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool { return !s.allow && s.fitsAll(r, "/"+r.Key) })
+func (p *Policy) DeniesAllBelow(r *Request) bool { return p.DeniesAllAt(r, AnyDepth) }
+
+// DeniesAllAt is DeniesAllBelow for the keys of one depth.
+func (p *Policy) DeniesAllAt(r *Request, d Depth) bool {
+	return p != nil && slices.ContainsFunc(p.statements, func(s statement) bool { return !s.allow && s.fitsAll(r, "/"+r.Key, d) })
 }
 
 // MayAllowBelow reports whether the session policies may allow the request for some key that begins with r.Key.
-func (l Limits) MayAllowBelow(r *Request) bool { return l.mayAllow(r, r.Bucket+"/"+r.Key) }
+func (l Limits) MayAllowBelow(r *Request) bool { return l.MayAllowAt(r, AnyDepth) }
+
+// MayAllowAt is MayAllowBelow for the keys of one depth.
+func (l Limits) MayAllowAt(r *Request, d Depth) bool { return l.mayAllow(r, r.Bucket+"/"+r.Key, d) }
 
 // MayAllowInSomeBucket reports whether the session policies may allow the request for some name of a bucket.
 func (l Limits) MayAllowInSomeBucket(r *Request) bool {
 	onBuckets := func(s statement) bool { // a pattern with a slash fits only objects
 		return s.allow && s.concerns(r) && (s.resources.except || slices.ContainsFunc(s.resources.any, func(p string) bool { return !strings.Contains(p, "/") }))
 	}
-	return l.mayAllow(r, "") && !slices.ContainsFunc(l, func(p *Policy) bool { return !slices.ContainsFunc(p.statements, onBuckets) })
+	return l.mayAllow(r, "", AnyDepth) && !slices.ContainsFunc(l, func(p *Policy) bool { return !slices.ContainsFunc(p.statements, onBuckets) })
 }
 
 // mayAllow is about the resources that begin with prefix.
-func (l Limits) mayAllow(r *Request, prefix string) bool {
+func (l Limits) mayAllow(r *Request, prefix string, d Depth) bool {
 	for _, p := range l {
-		allows := func(s statement) bool { return s.allow && s.fitsSome(r, prefix) }
-		denies := func(s statement) bool { return !s.allow && s.fitsAll(r, prefix) }
+		allows := func(s statement) bool { return s.allow && s.fitsSome(r, prefix, d) }
+		denies := func(s statement) bool { return !s.allow && s.fitsAll(r, prefix, d) }
 		if !slices.ContainsFunc(p.statements, allows) || slices.ContainsFunc(p.statements, denies) {
 			return false
 		}
@@ -39,15 +63,15 @@ func (l Limits) mayAllow(r *Request, prefix string) bool {
 }
 
 // fitsAll reports whether a statement certainly applies to every resource that begins with prefix.
-func (s *statement) fitsAll(r *Request, prefix string) bool {
-	all, _ := s.resources.reach(r, prefix)
+func (s *statement) fitsAll(r *Request, prefix string, d Depth) bool {
+	all, _ := s.resources.reach(r, prefix, d)
 	return all && s.concerns(r) &&
 		!slices.ContainsFunc(s.conditions, func(c condition) bool { return !c.isAboutCaller() || !c.holds(r, s.allow) })
 }
 
 // fitsSome reports whether a statement may apply to a resource that begins with prefix.
-func (s *statement) fitsSome(r *Request, prefix string) bool {
-	_, some := s.resources.reach(r, prefix)
+func (s *statement) fitsSome(r *Request, prefix string, d Depth) bool {
+	_, some := s.resources.reach(r, prefix, d)
 	return some && s.concerns(r) &&
 		!slices.ContainsFunc(s.conditions, func(c condition) bool { return c.isAboutCaller() && !c.holds(r, s.allow) })
 }
@@ -58,7 +82,7 @@ func (s *statement) concerns(r *Request) bool {
 }
 
 // reach reports whether the patterns certainly fit all texts that begin with prefix, and whether they may fit some.
-func (p patterns) reach(r *Request, prefix string) (all, some bool) {
+func (p patterns) reach(r *Request, prefix string, d Depth) (all, some bool) {
 	for _, written := range p.any {
 		pattern, ok := r.expand(written, true)
 		if !ok {
@@ -70,7 +94,7 @@ func (p patterns) reach(r *Request, prefix string) (all, some bool) {
 		if i := strings.IndexFunc(pattern, isSpecial); i >= 0 {
 			literal, exact = pattern[:i], false
 		}
-		some = some || strings.HasPrefix(literal, prefix) || !exact && strings.HasPrefix(prefix, literal)
+		some = some || strings.HasPrefix(literal, prefix) && d.admits(pattern[len(prefix):]) || !exact && strings.HasPrefix(prefix, literal)
 	}
 	if p.except {
 		return !some, !all

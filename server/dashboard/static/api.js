@@ -106,11 +106,11 @@ export function objectPath(bucket, key) {
  * permissions asks the server what the user may do. A view offers a control only if its action is
  * reported, and never infers that from a role.
  * @param {string} [query]
- * @returns {Promise<{may: Set<string>, buckets: BucketPermissions[]}>} by default for all buckets that the user may read
+ * @returns {Promise<{may: Set<string>, buckets: BucketPermissions[], storage?: string[]}>} by default for all buckets that the user may read
  */
 export async function permissions(query = "") {
-  const { actions, buckets } = await get(`/permissions${query}`);
-  return { may: new Set(actions), buckets: buckets.map((b) => ({ ...b, may: new Set(b.actions) })) };
+  const { actions, buckets, storage } = await get(`/permissions${query}`);
+  return { may: new Set(actions), storage, buckets: buckets.map((b) => ({ ...b, may: new Set(b.actions) })) };
 }
 
 /**

@@ -1,5 +1,5 @@
 // How buckets keep their data.
-import { get, send } from "./api.js";
+import { get, permissions, send } from "./api.js";
 import { ask, complain, field, h } from "./dom.js";
 import { bytes, count, number } from "./format.js";
 import { changeLifecycle } from "./lifecycle.js";
@@ -62,7 +62,7 @@ export function usageLabels() {
   return { label, close: () => { visible.disconnect(); ending.abort(); } };
 }
 
-const schemes = [
+const usualSchemes = [
   ["replicated:3", "Three copies, on three nodes"],
   ["replicated:2", "Two copies, on two nodes"],
   ["replicated:1", "One copy, lost with its disk"],
@@ -76,11 +76,19 @@ function parse(text) {
   return type === "rs" ? { type, data: Number(a), parity: Number(b) } : { type, copies: Number(a) };
 }
 
-// storageField offers the usual schemes, and the present one where it is another. A new bucket has none yet.
-function storageField(now) {
+/** @returns {Promise<string[][]>} the usual schemes for which the cluster has enough nodes */
+async function possibleSchemes() {
+  const written = (value) => value.replace(/(\d):/, "$1+");
+  const { storage } = await permissions(`?storage=${encodeURIComponent(usualSchemes.map(([value]) => written(value)).join())}`);
+  return usualSchemes.filter(([value]) => storage?.includes(written(value)) ?? true);
+}
+
+// storageField offers some schemes, and the present one where it is another. A new bucket has none yet.
+function storageField(schemes, now) {
   const value = now ? (now.type === "rs" ? `rs:${now.data}:${now.parity}` : `replicated:${now.copies}`) : "";
   const options = schemes.some(([v]) => v === value) ? schemes : [[value, now ? `Current: ${storageOf(now)}` : "The cluster's default"], ...schemes];
-  return field("Storage scheme", { name: "storage", value, options }, "It can be changed later. “bucketdb storage” supports every scheme.");
+  return field("Storage scheme", { name: "storage", value, options },
+    `It can be changed later. ${schemes.length < usualSchemes.length ? "Schemes that need more nodes are not listed. " : ""}“bucketdb storage” supports every scheme.`);
 }
 
 function compressionField(value = "default") {
@@ -89,7 +97,8 @@ function compressionField(value = "default") {
 }
 
 export async function createBucket(done) {
-  const made = await ask({ title: "New bucket", action: "Create", fields: [field("Name", { name: "name", required: true, maxlength: 63 }, "Lower-case letters, digits, dots and dashes also work with S3."), storageField(), compressionField()],
+  const schemes = await possibleSchemes().catch(() => usualSchemes); // creating the bucket then shows the error
+  const made = await ask({ title: "New bucket", action: "Create", fields: [field("Name", { name: "name", required: true, maxlength: 63 }, "Lower-case letters, digits, dots and dashes also work with S3."), storageField(schemes), compressionField()],
     submit: ({ name, storage, compression }) => send("POST", "/buckets", { name, storage: storage ? parse(storage) : undefined, compression }) });
   if (made) done(made.name);
 }
@@ -105,8 +114,10 @@ function editBucket(name, { patch, ...dialog }) {
   return editSettings({ ...dialog, read: path, save: async (changed, state) => send("PATCH", path, await patch(changed, state)) });
 }
 
-function changeStorage(name) {
-  return editBucket(name, { title: `Storage of ${name}`, action: () => "Change", fields: ({ storage }) => [storageField(storage)], patch: ({ storage }) => ({ storage: parse(storage) }) });
+async function changeStorage(name) {
+  const schemes = await possibleSchemes();
+  return editBucket(name, { title: `Storage of ${name}`, action: () => "Change", fields: ({ storage }) => [storageField(schemes, storage)],
+    patch: ({ storage }) => ({ storage: parse(storage) }) });
 }
 
 function changeCompression(name) {
@@ -136,8 +147,8 @@ function changeQuota(name) {
 }
 
 function changeVersioning(name) {
-  return editBucket(name, { title: `Versions in ${name}`, fields: ({ versioning }) => [
-    field("Versions", { name: "keep", value: versioning === "enabled" ? "on" : "off",
+  return editBucket(name, { title: `Versions in ${name}`, action: ({ object_lock: lock }) => !lock && "Save", fields: ({ versioning, object_lock: lock }) => [
+    lock ? h("p", {}, "This bucket has object lock, so it always keeps replaced and deleted objects.") : field("Versions", { name: "keep", value: versioning === "enabled" ? "on" : "off",
       options: [["on", "Keep replaced and deleted objects"], ["off", versioning ? "Suspend: keep only existing versions" : "Do not keep versions"]] },
     "Versions use space until they are deleted or a lifecycle rule expires them."),
   ], patch: ({ keep }) => ({ versioning: keep === "on" }) });

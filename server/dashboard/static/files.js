@@ -105,11 +105,11 @@ function folderView(bucket, folder, login) {
       list.redraw();
     }
     hint.textContent = frozen ? "Snapshots are read-only" : found.read_only ? "This bucket is the read-only side of a mirror"
-      : mayUpload() ? "Drop files or folders anywhere to upload them" : "You may not upload here";
-    hint.classList.toggle("wide-only", mayUpload());
+      : !mayUpload() ? "You may not upload here" : may.has("create-file") ? "Drop files or folders anywhere to upload them" : "You may upload only into some folders below this one";
+    hint.classList.toggle("wide-only", mayUpload() && may.has("create-file"));
     const settings = async () => bucketActions(bucket, (await permissionsIn(bucket)).may, () => { changed(); loadPermissions().catch(complain); }, () => { location.hash = "#files"; });
     place.replaceChildren(crumbs, ...[
-      may.has("download") && h("button", { onclick: () => downloadZip(bucket, folder).catch(complain) }, "Download as zip"),
+      may.has("download-folder") && h("button", { onclick: () => downloadZip(bucket, folder).catch(complain) }, "Download as zip"),
       !frozen && may.has("list-versions") && trash,
       !folder && may.has("list-snapshots") && h("button", { onclick: () => { location.hash = `#snapshots/${encodeKey(bucket)}`; } }, "Snapshots"),
       !folder && maySetSomething(may) && menu("Settings", settings, true),
@@ -204,7 +204,7 @@ function folderView(bucket, folder, login) {
     empty.replaceChildren(...(search.value
       ? [h("h2", {}, "No matching names"), h("p", {}, "The filter is case-sensitive and does not search subfolders.")]
       : deleted ? [h("h2", {}, "No deleted files"), h("p", {}, keeps ? "Nothing in this folder or below it can be restored." : "This bucket does not keep versions, so deletions are final.")]
-      : [h("h2", {}, "Nothing here yet"), h("p", {}, mayUpload() && "Drop files or folders on this page, or choose them above.")]));
+      : [h("h2", {}, "Nothing here yet"), h("p", {}, mayUpload() && may.has("create-file") && "Drop files or folders on this page, or choose them above.")]));
   }
 
   // look previews the object at a place in a listing, and from there the ones beside it.
@@ -253,7 +253,8 @@ function folderView(bucket, folder, login) {
     const [{ may: own }] = await Promise.all([permissionsOf(row.key), permitted]);
     const moves = !frozen && own.has(row.folder ? "move-folder" : "move"), file = !frozen && !row.folder;
     return [
-      own.has("download") && (row.folder ? ["Download as zip", () => downloadZip(bucket, row.key).catch(complain)] : ["Download", () => download(bucket, row)]),
+      own.has("download-folder") && ["Download as zip", () => downloadZip(bucket, row.key).catch(complain)],
+      !row.folder && own.has("download") && ["Download", () => download(bucket, row)],
       !row.folder && own.has("read") && ["Share…", () => share(bucket, row, login.required).catch(complain)],
       moves && may.has("write") && ["Rename…", () => rename(row)],
       moves && hasTarget && ["Move…", () => relocate([row], "move").catch(complain)],
@@ -276,7 +277,8 @@ function folderView(bucket, folder, login) {
       if (search.parentNode !== tools) tools.replaceChildren(search);
       while (search.nextSibling) search.nextSibling.remove(); // the filter keeps the focus
       return tools.append(...(deleted || !mayUpload() ? []
-        : [...pick("Upload files", "primary"), ...pick("Upload a folder", "wide-only", { webkitdirectory: true }), h("button", { onclick: newFolder }, "New folder")]));
+        : [may.has("create-file") && pick("Upload files", "primary"), pick("Upload a folder", "wide-only", { webkitdirectory: true }),
+          may.has("create-folder") && h("button", { onclick: newFolder }, "New folder")].flat().filter(Boolean)));
     }
     const moves = !frozen && hasTarget && may.has(rows.some((row) => row.folder) ? "move-folder" : "move");
     const actions = deleted ? [mayUndelete(may) && h("button", { class: "primary", onclick: () => restore([...picked.keys()]) }, "Restore")] : [

@@ -44,7 +44,11 @@ func (s *Service) patchBucket(c *gin.Context, name string) error {
 		out.Webhook, out.Lifecycle = s.webhookOf(c, b), s.lifecycleOf(c, b)
 	}
 	if err != nil {
-		return object.WithOp(err, "change bucket", name, "")
+		err = object.WithOp(err, "change bucket", name, "")
+		if object.IsKind(err, object.KindConflict) && in.Versioning != nil && !*in.Versioning { // no retry would help
+			return rest.WithHint(err, "object lock is permanent; a lifecycle rule can expire the versions that it no longer protects")
+		}
+		return err
 	}
 	return s.IO.WriteJSON(c, http.StatusOK, out)
 }

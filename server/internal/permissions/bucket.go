@@ -2,13 +2,19 @@ package permissions
 
 import (
 	"context"
+	"net/url"
+	"slices"
 	"strings"
+
+	"github.com/gin-gonic/gin"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/server/internal/rest"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // describe reports what the caller may do with a bucket, and with a key in it. A key that is empty or
@@ -19,7 +25,7 @@ func (s *Service) describe(ctx context.Context, me caller, o *auth.Outlook, b re
 		switch {
 		case what != auth.Read && out.ReadOnly:
 			return false
-		case key == "" || strings.HasSuffix(key, "/"):
+		case isFolder(key):
 			return o.MayBelow(what, action, key)
 		}
 		return o.May(ctx, what, action, key)
@@ -63,6 +69,38 @@ func (s *Service) describe(ctx context.Context, me caller, o *auth.Outlook, b re
 		add(allowed, "set-"+facts.PatchField)
 	}
 	return out
+}
+
+func isFolder(key string) bool { return key == "" || strings.HasSuffix(key, "/") }
+
+// describeFolder adds the actions for which it is not enough that some key below a folder allows them.
+func (s *Service) describeFolder(c *gin.Context, o *auth.Outlook, a *actions, bucket, folder string) {
+	writes := slices.Contains(*a, "write")
+	a.addIf(writes && o.MayAt(auth.Write, "s3:PutObject", folder, policy.ChildFiles), "create-file")
+	a.addIf(writes && o.MayAt(auth.Write, "s3:PutObject", folder, policy.ChildFolders), "create-folder")
+	a.addIf(slices.Contains(*a, "download") && !s.refusesZip(c, o, bucket, folder), "download-folder")
+}
+
+// refusesZip reports whether the caller may not list a folder, or not read one of the keys on its first
+// page. The policies alone cannot decide that, since a Deny may match no object.
+func (s *Service) refusesZip(c *gin.Context, o *auth.Outlook, bucket, folder string) bool {
+	if !s.Guard.Required {
+		return false
+	}
+	ctx := c.Request.Context()
+	list := policy.Request{Action: "s3:ListBucket", Bucket: bucket, Query: url.Values{"prefix": {folder}}, HTTP: c.Request, REST: true}
+	if err := s.Guard.Authority.Permit(ctx, rest.Caller(c), auth.Read, list); err != nil || !o.VariesByKey() {
+		return object.IsKind(err, object.KindPermission)
+	}
+	page, err := s.Node.List(ctx, bucket, replication.ListOptions{Prefix: folder})
+	if err != nil {
+		return false // the zip would report it
+	}
+	keys := make([]string, len(page.Objects))
+	for i, obj := range page.Objects {
+		keys[i] = obj.Key
+	}
+	return object.IsKind(s.Guard.PermitReads(c, bucket, folder, keys...), object.KindPermission)
 }
 
 // maySwitchEncryption reports whether the caller can turn a bucket's encryption on if it is off, or off

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/gin-gonic/gin"
 
@@ -29,6 +30,7 @@ type Node interface {
 	CheckSettings(ctx context.Context, bucket string, s replication.PlannedSettings) error
 	EachBucket(ctx context.Context, visit func(replication.Bucket)) error
 	IsReadOnly(root object.InodeID) bool
+	List(ctx context.Context, bucket string, o replication.ListOptions) (replication.ListPage, error)
 	LocalControl() *control.State
 	UsersNow(ctx context.Context) (*control.Users, error)
 }
@@ -50,6 +52,7 @@ func (s *Service) Register(handle rest.Router) {
 type report struct {
 	Actions actions        `json:"actions"`
 	Buckets []bucketReport `json:"buckets"`
+	Storage []string       `json:"storage,omitzero"`
 }
 
 type bucketReport struct {
@@ -92,6 +95,9 @@ func (s *Service) report(c *gin.Context) error {
 	}
 	out.Actions.addIf(mayCreate, "create-bucket")
 	out.Actions.addIf(me.isAdmin && me.who.Session == nil, "create-key")
+	if out.Storage, err = s.possibleSchemes(c.Request.Context(), q.Get("storage")); err != nil {
+		return err
+	}
 	if q.Has("bucket") {
 		out.Buckets, err = s.reportOne(c, me, q)
 	} else {
@@ -102,6 +108,32 @@ func (s *Service) report(c *gin.Context) error {
 	}
 	c.Writer.Header()["Cache-Control"] = []string{"no-store"}
 	return s.IO.WriteJSON(c, http.StatusOK, out)
+}
+
+// maxSchemes bounds the storage schemes in one request.
+const maxSchemes = 16
+
+// possibleSchemes returns those of a comma-separated list of storage schemes for which the cluster has enough nodes.
+func (s *Service) possibleSchemes(ctx context.Context, list string) ([]string, error) {
+	if list == "" {
+		return nil, nil
+	}
+	texts := strings.Split(list, ",")
+	if len(texts) > maxSchemes {
+		return nil, object.Errorf(object.KindInvalid, "storage lists up to %d schemes", maxSchemes)
+	}
+	possible := []string{}
+	for _, text := range texts {
+		scheme, err := object.ParseScheme(text)
+		if err != nil {
+			return nil, err
+		}
+		// Other errors pass with time. The bucket need not exist.
+		if err := s.Node.CheckSettings(ctx, "any", replication.PlannedSettings{Scheme: &scheme}); !object.IsKind(err, object.KindInvalid) {
+			possible = append(possible, text)
+		}
+	}
+	return possible, nil
 }
 
 // callerOf treats the clients of a node that requires no credentials as root.
@@ -160,6 +192,9 @@ func (s *Service) reportOne(c *gin.Context, me caller, q url.Values) ([]bucketRe
 	}
 	one.Actions.addIf(slices.Contains(one.Actions, "move") && s.Guard.PermitDirRename(c, b.Name) == nil, "move-folder")
 	one.Actions.addIf(!q.Has("key") && s.maySwitchEncryption(ctx, outlook, b), "set-encryption")
+	if key := q.Get("key"); isFolder(key) {
+		s.describeFolder(c, outlook, &one.Actions, b.Name, key)
+	}
 	return []bucketReport{one}, nil
 }
 
