@@ -2181,6 +2181,7 @@ paths:
                             `create-file` and `create-folder` directly in it, and `download-folder` (as a zip; predicted from its first page of keys).
                         read_only: {type: boolean, description: it is the read-only side of a mirror}
                         public: {type: boolean, description: "its policy or ACL opens something to everyone; reported to callers who may read the policy"}
+                        public_acls: {type: boolean, description: "whether an object's own ACL can open it to everyone; absent unless the caller may read the policy"}
         default: {$ref: "#/components/responses/Problem"}
   /limits:
     get:

@@ -65,3 +65,17 @@ func TestEcosystemFolderOffersFollowAPolicyOnAPrefix(t *testing.T) {
 	offered("", everything)
 	p.quiet()
 }
+
+func TestEcosystemBucketIsPrivateOnlyIfNoObjectCanBePublic(t *testing.T) {
+	p := withPhotos(t)
+	const label = `td[data-head="Access"]`
+	if got, summary := p.texts(label), p.texts(".all-buckets > p"); got != "objects can be public" || !strings.Contains(summary, "own ACL") {
+		t.Errorf("a bucket with object ACLs is labelled %q, under %q", got, summary)
+	}
+	p.must(p.client.SetLimits(t.Context(), api.LimitsChange{User: api.AllUsers, Set: api.Limits{Public: new(false)}}))
+	p.become(p.root)
+	p.do(press("Admin"), says(label, "private"))
+	if summary := p.texts(".all-buckets > p"); strings.Contains(summary, "own ACL") {
+		t.Errorf("with nothing public the summary is %q", summary)
+	}
+}

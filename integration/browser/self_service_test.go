@@ -124,7 +124,7 @@ func TestEcosystemDashboardOffersOnlyWhatIsPermitted(t *testing.T) {
 	row := func(bucket string) string { return `tr:has([aria-label="Actions for ` + bucket + `"])` }
 	p.do(show("cluster"), says(".nodes", "up"), offers(".nodes"),
 		press("Admin"), says(".admin", "Of 3 buckets, 1 is public, and 1 has no mirror."), says(row("scratch"), "public"), says(row("scratch"), "no mirror"),
-		says(row("photos"), "private"), says(row("photos"), "to here"), says(row("copy"), "target"))
+		says(row("photos"), "objects can be public"), says(row("photos"), "to here"), says(row("copy"), "target"))
 	for _, width := range []int64{768, 1280} {
 		p.do(chromedp.EmulateViewport(width, 700))
 		p.fits(fmt.Sprintf("the buckets of an administrator at %d pixels", width))

@@ -82,6 +82,13 @@ func (o *Outlook) IsPublic() bool {
 	return (byPolicy || byList) && s.users.MayBePublic(b.Owner)
 }
 
+// AdmitsPublicObjects reports whether an object's own ACL can open it to everyone. The ownership
+// setting, a public access block and the owner's limits can each rule that out.
+func (o *Outlook) AdmitsPublicObjects() bool {
+	b := o.standing.bucket
+	return b.listed && !b.single && o.standing.users.MayBePublic(b.Owner)
+}
+
 // MayNameNewBucket reports whether the caller's session policies, if any, may allow it to create a
 // bucket of some name.
 func (a *Authority) MayNameNewBucket(r *http.Request, who Identity) bool {

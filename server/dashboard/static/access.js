@@ -7,7 +7,7 @@ import { address } from "./files.js";
 import { bytes, count, when } from "./format.js";
 import { editLimits, limitsText, subjectText } from "./limits.js";
 
-export function accessView() {
+export function accessView(_, login) {
   const buckets = h("div", { class: "all-buckets" }), users = h("div", {}), limits = h("div", {});
   const usage = usageLabels();
   const create = h("button", { hidden: true, onclick: () => createBucket(load) }, "New bucket");
@@ -18,7 +18,7 @@ export function accessView() {
     may = allowed.may;
     create.hidden = !may.has("create-bucket");
     add.hidden = false;
-    return Promise.all([showBuckets(buckets, usage, allowed.buckets, load), showUsers(users, may.has("create-key"), load), showLimits(limits, load)]);
+    return Promise.all([showBuckets(buckets, usage, allowed.buckets, login.required, load), showUsers(users, may.has("create-key"), load), showLimits(limits, load)]);
   }).catch(complain);
   load();
   const element = h("div", { class: "admin" }, h("h1", {}, "Administration"),
@@ -28,19 +28,33 @@ export function accessView() {
   return { element, close: usage.close };
 }
 
-/** @param {HTMLElement} place @param {ReturnType<typeof usageLabels>} usage @param {import("./api.js").BucketPermissions[]} allowed @param {() => void} load */
-async function showBuckets(place, usage, allowed, load) {
+/** @param {HTMLElement} place @param {ReturnType<typeof usageLabels>} usage @param {import("./api.js").BucketPermissions[]} allowed @param {boolean} guarded the node requires credentials @param {() => void} load */
+async function showBuckets(place, usage, allowed, guarded, load) {
   const stored = storageLabels(true);
   const [{ buckets }, { mirrors }] = await Promise.all([get("/buckets"), get("/cluster/mirrors")]);
   if (!buckets.length) return place.replaceChildren(h("p", { class: "note" }, "No buckets yet."));
   const access = new Map(allowed.map((b) => [b.name, b])), mirrorOf = new Map(mirrors.map((m) => [m.bucket, m]));
-  const open = buckets.filter((b) => access.get(b.name)?.public).length, alone = buckets.filter((b) => !isMirrored(mirrorOf.get(b.name))).length;
-  const summary = `Of ${count(buckets.length, "bucket")}, ${open || "none"} ${open > 1 ? "are" : "is"} public, and ${alone ? `${alone} ${alone > 1 ? "have" : "has"} no mirror` : "each has a mirror"}.`;
+  const exposure = (b) => (guarded ? exposureOf(access.get(b.name)) : "public"), having = (label) => buckets.filter((b) => exposure(b) === label).length;
+  const open = having("public"), byObject = having("objects can be public"), unknown = having("unknown"), alone = buckets.filter((b) => !isMirrored(mirrorOf.get(b.name))).length;
+  const summary = [
+    `Of ${count(buckets.length, "bucket")}, ${open || "none"} ${open > 1 ? "are" : "is"} ${!open && byObject + unknown ? "known to be " : ""}public,`,
+    `and ${alone ? `${alone} ${alone > 1 ? "have" : "has"} no mirror` : "each has a mirror"}.`,
+    byObject && `In ${count(byObject, open ? "other bucket" : "bucket")}, an object's own ACL can make it public, which this page does not check.`,
+    unknown && `You may not read the policy of ${count(unknown, "bucket")}.`,
+    !guarded && "This node does not require credentials.",
+  ].filter(Boolean).join(" ");
   place.replaceChildren(h("p", { class: "note" }, summary), table(["Name", "Owner", "Access", "Mirror", "Holds", "Storage", "Quota", "Created", ""], buckets.map((b) => [
-    h("a", { href: address(b.name) }, b.name), b.owner || "–", access.get(b.name)?.public ? h("span", { class: "badge warn" }, "public") : "private", mirrorLabel(mirrorOf.get(b.name)),
+    h("a", { href: address(b.name) }, b.name), b.owner || "–", exposure(b) === "public" ? h("span", { class: "badge warn" }, "public") : exposure(b), mirrorLabel(mirrorOf.get(b.name)),
     usage.label(b.name), h("span", {}, stored(b.storage), keptText(b)), quotaText(b.quota), when(b.created),
     menu(`Actions for ${b.name}`, async () => bucketActions(b.name, (await permissionsIn(b.name)).may, load)),
   ])));
+}
+
+/** @param {import("./api.js").BucketPermissions} [b] @returns {string} "private" only if nothing in the bucket can be public */
+function exposureOf(b) {
+  if (b?.public) return "public";
+  if (b?.public_acls === undefined) return "unknown";
+  return b.public_acls ? "objects can be public" : "private";
 }
 
 /** @param {import("./mirrors.js").Mirror} [m] @returns {boolean} false also for a promoted target, which nothing copies, and one whose source is gone */

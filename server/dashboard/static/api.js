@@ -99,7 +99,8 @@ export function objectPath(bucket, key) {
  * @property {string} name
  * @property {Set<string>} may the actions in the bucket, which GET /openapi.json lists
  * @property {boolean} [read_only] it is the read-only side of a mirror
- * @property {boolean} [public]
+ * @property {boolean} [public] by its policy or ACL
+ * @property {boolean} [public_acls] an object's own ACL can make it public; absent if the user may not know
  */
 
 /**

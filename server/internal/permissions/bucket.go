@@ -54,7 +54,9 @@ func (s *Service) describe(ctx context.Context, me caller, o *auth.Outlook, b re
 	setsPolicy := seesPolicy && onBucket(auth.Own, "s3:PutBucketPolicy")
 	add(setsPolicy, "set-policy")
 	add(setsPolicy && o.MayPublish() && !policy.KeptBlock(b.Xattrs[policy.BlockAttribute]).BlockPublicPolicy, "publish")
-	out.Public = seesPolicy && o.IsPublic()
+	if seesPolicy {
+		out.Public, out.PublicACLs = o.IsPublic(), new(o.AdmitsPublicObjects())
+	}
 
 	for _, setting := range bucketsettings.All() {
 		facts := setting.About()

@@ -60,6 +60,8 @@ type bucketReport struct {
 	Actions  actions  `json:"actions"`
 	ReadOnly bool     `json:"read_only,omitempty"`
 	Public   bool     `json:"public,omitempty"`
+	// PublicACLs is nil if the caller may not know.
+	PublicACLs *bool `json:"public_acls,omitempty"`
 }
 
 // actions are the names of what the caller may do.
