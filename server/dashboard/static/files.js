@@ -107,7 +107,7 @@ function folderView(bucket, folder, login) {
     hint.textContent = frozen ? "Snapshots are read-only" : found.read_only ? "This bucket is the read-only side of a mirror"
       : !mayUpload() ? "You may not upload here" : may.has("create-file") ? "Drop files or folders anywhere to upload them" : "You may upload only into some folders below this one";
     hint.classList.toggle("wide-only", mayUpload() && may.has("create-file"));
-    const settings = async () => bucketActions(bucket, (await permissionsIn(bucket)).may, () => { changed(); loadPermissions().catch(complain); }, () => { location.hash = "#files"; });
+    const settings = async () => bucketActions(bucket, (await permissionsIn(bucket)).may, () => { load(); loadPermissions().catch(complain); }, () => { location.hash = "#files"; });
     place.replaceChildren(crumbs, ...[
       may.has("download-folder") && h("button", { onclick: () => downloadZip(bucket, folder).catch(complain) }, "Download as zip"),
       !frozen && may.has("list-versions") && trash,
