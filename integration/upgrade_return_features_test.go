@@ -79,7 +79,6 @@ func upgradeFeatures() []upgradeFeature {
 		{name: "webhook-off", write: writeWebhookOff, verify: verifyWebhookOff, tryEarly: setWebhookOff, needs: formats.WebhooksOff},
 		{name: "cluster-scheme", write: writeClusterScheme, verify: verifyClusterScheme, tryEarly: setClusterScheme, needs: formats.ClusterScheme},
 		{name: "key-rotation", write: writeKeyRotation, verify: verifyKeyRotation, tryEarly: allowKeyRotation, needs: formats.KeyRotation},
-		{name: "session-reset", write: writeSessionReset, verify: writeSessionReset, tryEarly: revokeAllSessions, needs: formats.SessionReset},
 		{name: "invitation", write: writeInvitation, verify: verifyInvitation, tryEarly: inviteClient, needs: formats.Invitations},
 		{name: "version-acls", write: writeVersionACLs, verify: verifyVersionACLs},
 		{name: "queued-log", write: writeQueuedLog, verify: verifyQueuedLog, tryEarly: claimRoot, needs: formats.QueuedLog},
@@ -107,13 +106,6 @@ func verifyKeyRotation(t *testing.T, f recordFixture) {
 		t.Errorf("user %s may not rotate its keys", f.bucket)
 	}
 }
-
-func revokeAllSessions(t *testing.T, f recordFixture) error {
-	return f.rest.RevokeAllSessions(t.Context())
-}
-
-// writeSessionReset leaves only a secret, which no client can read. The next reset has to work too.
-func writeSessionReset(t *testing.T, f recordFixture) { check(t, revokeAllSessions(t, f)) }
 
 // writePausedJob pauses a job unless a node of 0.3.0 serves, and marks the bucket if it has.
 func writePausedJob(t *testing.T, f recordFixture) {

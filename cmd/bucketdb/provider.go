@@ -215,7 +215,8 @@ user, or PROVIDER:SUBJECT as in the audit log; an email address is not a subject
 stay valid, and the user can sign in again unless the provider or its rules prevent that.
 
 --all replaces the cluster's secret behind temporary credentials, as is due when a node's disks have
-left your control. Dashboard logins with a permanent key stay valid until that key is rotated.`,
+left your control. Dashboard logins with a permanent key stay valid until that key is rotated,
+and a valid ID token still begins a new session.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
 		if all {
 			return client.RevokeAllSessions(ctx)

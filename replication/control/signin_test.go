@@ -34,6 +34,11 @@ func withProvider(t *testing.T) (*store, func(object.Kind, SignIn)) {
 	return s, refused
 }
 
+func TestSecretIsReplacedOnlyAfterTheUpgrade(t *testing.T) {
+	_, refused := withProvider(t) // its floor is that of formats.SignIn
+	refused(object.KindVersion, SignIn{RevokeAll: true, Secret: make([]byte, SessionSecretSize)})
+}
+
 func TestProviderNameAndIssuerStayTogether(t *testing.T) {
 	s, refused := withProvider(t)
 	first := s.users().Providers["corp"].Since

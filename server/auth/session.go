@@ -244,7 +244,9 @@ func (a *Authority) session(ctx context.Context, token string) (Key, error) {
 			return Key{}, err
 		}
 		s, err = a.open(users, token)
-		if behind := users.SessionSecret == nil || s != nil && s.Generation > users.Generation; behind && users.Unconfirmed {
+		// The cluster may have a first secret, or a later one, that this node lacks.
+		mayBeBehind := errors.Is(err, seal.ErrInvalid) || s != nil && s.Generation > users.Generation
+		if mayBeBehind && users.Unconfirmed {
 			return Key{}, object.Errorf(object.KindUnavailable, "this node does not know the session yet, and cannot reach the control group: try again")
 		}
 	}
