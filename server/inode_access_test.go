@@ -301,7 +301,7 @@ func TestInodeIsReauthorizedAfterBody(t *testing.T) {
 	})
 }
 
-// Whether or not the disks have room for all of a quota, they stay hidden.
+// Whether or not the disks have free space for all of a quota, they stay hidden.
 func TestRestrictedUserSeesItsQuotaAsCapacity(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		f := newFixture(t, Options{RequireAuth: true})

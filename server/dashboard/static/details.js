@@ -42,17 +42,21 @@ export async function describe(bucket, row, may, done) {
     return { type, meta, tags: [...new URLSearchParams(fromBase64(xattrs.find((x) => x.name === tagsAttribute)?.value ?? ""))] };
   }
   const text = (pairs) => pairs.map(([name, value]) => `${name}: ${value}`).join("\n");
+  /** @type {string[][] | undefined} the tags that this dialog has stored, in a save whose other part may have failed */
+  let storedTags;
   const changed = await editSettings({ title: `Type, metadata and tags of ${row.name}`, read, action: () => (writes || tagsIt) && "Save", fields: ({ type, meta, tags }) => [
     field("Type", { name: "type", value: type, readonly: !writes, placeholder: writes && "such as image/jpeg" }, "Browsers use it to display the file."),
     field("Metadata", { name: "meta", value: text(Object.entries(meta)), rows: 4, readonly: !writes, placeholder: writes && "author: Ana" }, "One per line, as name: value."),
     field("Tags", { name: "tags", value: text(tags), rows: 4, readonly: !tagsIt, placeholder: tagsIt && "project: apollo" }, "Up to ten, in the same format. Lifecycle rules and S3 policies can match them."),
-  ], async save({ type, meta, tags }, { shown, latest }) {
-    const next = { content_type: type?.trim(), meta: meta === undefined ? undefined : parse(meta) }, tagged = tags && parseTags(tags, shown.tags);
+  ], async save({ type, meta, tags }, { values, shown, latest }) {
+    const next = { content_type: type?.trim(), meta: meta === undefined ? undefined : parse(meta) };
+    const tagged = tags === undefined && !storedTags ? undefined : parseTags(values.tags, shown.tags);
     const now = await latest();
     if (meta !== undefined) requireUnchanged("the metadata", shown.meta, now.meta);
-    if (tags !== undefined) {
-      requireUnchanged("the tags", shown.tags, now.tags);
+    if (tagged !== undefined) {
+      requireUnchanged("the tags", storedTags ?? shown.tags, now.tags);
       await request("PUT", `${path}?xattr=${tagsAttribute}`, { body: tagged });
+      storedTags = (await latest()).tags;
     }
     if (type !== undefined || meta !== undefined) await send("PATCH", `${path}?attributes`, next);
   } });

@@ -74,7 +74,7 @@ export function snapshotsView([bucket = ""]) {
       ...periods.map((p) => field(`Keep ${p} snapshots`, { name: p, type: "number", min: 0, max: 1000, required: true, value: schedule[p] }))],
     async save(changed, { latest }) {
       const { schedule } = await latest();
-      for (const [period, kept] of Object.entries(changed)) schedule[period] = Number(kept);
+      for (const [period, count] of Object.entries(changed)) schedule[period] = Number(count);
       await send("PATCH", pathOf(bucket), { schedule });
     } }).then((saved) => saved && load()).catch(complain);
 

@@ -83,8 +83,11 @@ func (s *Service) describeFolder(c *gin.Context, o *auth.Outlook, a *actions, bu
 	a.addIf(slices.Contains(*a, "download") && !s.refusesZip(c, o, bucket, folder), "download-folder")
 }
 
-// refusesZip reports whether the caller may not list a folder, or not read one of the keys on its first
-// page. The policies alone cannot decide that, since a Deny may match no object.
+// sampledKeys bounds the keys that refusesZip authorizes, each of which may cost a read.
+const sampledKeys = 100
+
+// refusesZip reports whether the caller may not list a folder, or not read one of its first
+// keys. The policies alone cannot decide that, since a Deny may match no object.
 func (s *Service) refusesZip(c *gin.Context, o *auth.Outlook, bucket, folder string) bool {
 	if !s.Guard.Required {
 		return false
@@ -94,7 +97,7 @@ func (s *Service) refusesZip(c *gin.Context, o *auth.Outlook, bucket, folder str
 	if err := s.Guard.Authority.Permit(ctx, rest.Caller(c), auth.Read, list); err != nil || !o.VariesByKey() {
 		return object.IsKind(err, object.KindPermission)
 	}
-	page, err := s.Node.List(ctx, bucket, replication.ListOptions{Prefix: folder})
+	page, err := s.Node.List(ctx, bucket, replication.ListOptions{Prefix: folder, Limit: sampledKeys})
 	if err != nil {
 		return false // the zip would report it
 	}

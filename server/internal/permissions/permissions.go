@@ -97,7 +97,8 @@ func (s *Service) report(c *gin.Context) error {
 	}
 	out.Actions.addIf(mayCreate, "create-bucket")
 	out.Actions.addIf(me.isAdmin && me.who.Session == nil, "create-key")
-	if out.Storage, err = s.possibleSchemes(c.Request.Context(), q.Get("storage")); err != nil {
+	out.Storage, err = s.possibleSchemes(c.Request.Context(), q.Get("storage"))
+	if err != nil {
 		return err
 	}
 	if q.Has("bucket") {
@@ -194,7 +195,7 @@ func (s *Service) reportOne(c *gin.Context, me caller, q url.Values) ([]bucketRe
 	}
 	one.Actions.addIf(slices.Contains(one.Actions, "move") && s.Guard.PermitDirRename(c, b.Name) == nil, "move-folder")
 	one.Actions.addIf(!q.Has("key") && s.maySwitchEncryption(ctx, outlook, b), "set-encryption")
-	if key := q.Get("key"); isFolder(key) {
+	if key := q.Get("key"); q.Has("key") && isFolder(key) {
 		s.describeFolder(c, outlook, &one.Actions, b.Name, key)
 	}
 	return []bucketReport{one}, nil
