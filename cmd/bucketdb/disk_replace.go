@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -85,9 +86,11 @@ func (a *app) replaceInPlace(ctx context.Context, node replication.Config, disk 
 // replaceMetadataDisk prepares the new disk of a node that has lost its metadata, and the data
 // directories in lost. node.StoragePaths are the ones that it still has.
 func (a *app) replaceMetadataDisk(node replication.Config, disk string, lost []string) error {
-	// Only a member of a cluster has an identity. A node that has started on the new disk was refused.
-	if id, err := steward.LoadIdentity(vfs.OS(), node.MetadataPath); id != nil || err != nil {
-		return errors.Join(fmt.Errorf("%s has a node's metadata: stop the node, and mount an empty disk there", cli.Quote(disk)), err)
+	// Only a member of a cluster has these. A node that has started on the new disk was refused before it got them.
+	for _, name := range []string{steward.IdentityName, steward.RecordsName} {
+		if _, err := os.Lstat(filepath.Join(node.MetadataPath, name)); !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("%s has a node's metadata: stop the node, and mount an empty disk there", cli.Quote(disk))
+		}
 	}
 	if len(node.Join) == 0 { // its next start would found another cluster
 		return cli.Advise(errors.New("only other nodes can rebuild the metadata, and the node's configuration has no join with their addresses"),

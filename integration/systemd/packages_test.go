@@ -100,6 +100,7 @@ func rpmFromInstallToErase(m *machine) {
 	m.run(`rpm --install --nodeps /dist/first.rpm; fails pgrep bucketdb; rpm --verify --nodeps bucketdb`, "nothing was started")
 	m.run(byHand)
 	upgradeUnderOpenFile(m, `rpm --upgrade --nodeps /dist/second.rpm`)
+	m.run(`mount /mnt/photos; fails rpm --erase bucketdb 2>&1; systemctl is-active bucketdb; umount /mnt/photos`, "Unmount them")
 	m.run(`rpm --erase bucketdb; fails pgrep bucketdb; test ! -e /usr/bin/bucketdb`, "Stopping bucketdb.service")
 	m.run(`rpm --install --nodeps /dist/first.rpm; systemctl start bucketdb; bucketdb cat photos/first`, "lake")
 }

@@ -6,14 +6,15 @@ case "$1" in remove | 0) ;; *) exit 0 ;; esac
 [ -d /run/systemd/system ] || exit 0
 
 units=
-for unit in $(systemctl list-units --plain --no-legend --full 'bucketdb.service' 'bucketdb@*.service' | cut -d' ' -f1); do
+for unit in $(systemctl list-units --plain --no-legend --full --state=active,activating,reloading,deactivating \
+  'bucketdb.service' 'bucketdb@*.service' | cut -d' ' -f1); do
   case "$(systemctl show --property=FragmentPath --value "$unit")" in
   /usr/lib/* | /lib/*) units="$units $unit" ;;
   esac
 done
 
 # A mount would go on accepting writes that it can never store without those nodes.
-mounts=$(awk '$3 == "fuse.bucketdb" { print "  " $2 }' /proc/self/mounts)
+mounts=$(while read -r _ dir type _; do [ "$type" != fuse.bucketdb ] || printf '  %s\n' "$dir"; done </proc/self/mounts)
 if [ -n "$units" ] && [ -n "$mounts" ]; then
   echo "Removing BucketDB stops this machine's nodes, which these mounts may need to store their data:" >&2
   printf '%s\n' "$mounts" >&2
