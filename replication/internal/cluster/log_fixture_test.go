@@ -176,11 +176,16 @@ func recordFixture(t *testing.T) {
 	cfg := ConfigWithKey(t)
 	cfg.Env.MemTable = 0
 	cfg.Partitions = 2
-	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate, useQueuedLog, useLocalMkdir, useHistory, useKeyRotation, useInvitations), useStandby, useClusterScheme, UseEscapesFromAMovedTree))
+	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate, useQueuedLog, useLocalMkdir, useHistory, useKeyRotation, useInvitations), useStandby, useClusterScheme, useSessionReset, UseEscapesFromAMovedTree))
 	text, err := json.MarshalIndent(partitions, "", " ")
 	Must(t, err)
 	Must(t, os.MkdirAll("testdata", 0o755))
 	Must(t, os.WriteFile(FixturePath(transport.MaxVersion), append(text, '\n'), 0o644))
+}
+
+// useSessionReset replaces the secret that useSignIn has stored.
+func useSessionReset(t *testing.T, n *Node) {
+	Must(t, n.ChangeSignIn(t.Context(), control.SignIn{RevokeAll: true}))
 }
 
 // useClusterScheme creates a bucket with the scheme of the cluster's settings.

@@ -21,7 +21,6 @@ func useSignIn(t *testing.T, n *Node, bucket object.InodeID) {
 		{Provider: "gone", Settings: &control.ProviderSettings{Issuer: "https://old.example", ClientID: "store", MaxSession: time.Hour}},
 		{Provider: "gone", Remove: true},
 		{Revoke: "corp:ana"},
-		{RevokeAll: true},
 	} {
 		Must(t, n.ChangeSignIn(t.Context(), c))
 	}
