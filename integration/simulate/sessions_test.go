@@ -1,10 +1,10 @@
 package simulate
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim/simcluster"
@@ -25,11 +25,17 @@ func TestRevokingAllSessionsReachesANodeThatWasCutOff(t *testing.T) {
 			s.must(err)
 			return api.Credentials{AccessKey: session.ID, SecretKey: session.Secret}
 		}
-		want := func(when string, status int, c api.Credentials) {
-			t.Helper()
+		responds := func(status int, c api.Credentials) error {
 			resp, body := s.get(cutOff.API+"/buckets", func(r *http.Request) { s.must(c.Authorize()(r)) })
 			if resp.StatusCode != status || status == 503 && !strings.Contains(body, "does not know the session") {
-				t.Errorf("%s: %s: %s", when, resp.Status, body)
+				return fmt.Errorf("%s: %s", resp.Status, body)
+			}
+			return nil
+		}
+		want := func(when string, status int, c api.Credentials) {
+			t.Helper()
+			if err := responds(status, c); err != nil {
+				t.Errorf("%s: %v", when, err)
 			}
 		}
 		old := assume()
@@ -41,9 +47,8 @@ func TestRevokingAllSessionsReachesANodeThatWasCutOff(t *testing.T) {
 		want("a new session, while the node is cut off", 503, fresh)
 
 		sim.Net(t).Heal()
-		time.Sleep(10 * time.Second)
+		simcluster.Eventually(t, "the node to accept the new session", func() error { return responds(200, fresh) })
 		want("the old session, once it is back", 401, old)
-		want("the new one", 200, fresh)
 		s.must(cutOff.Stop())
 		cutOff.Start()
 		s.must(cutOff.AwaitStart())
