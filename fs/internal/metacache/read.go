@@ -127,6 +127,26 @@ func (c *Cache) GetAttr(ctx context.Context, ino object.InodeID, fetch func() (*
 	if err := c.writer.DrainFor(ctx, ino); err != nil {
 		return nil, err
 	}
+	return c.refresh(ino, fetch)
+}
+
+// FetchEntry resolves a name with fetch, after Lookup could not. If a delegation covers the inode, and
+// only its attributes were missing, the next Lookup has them.
+func (c *Cache) FetchEntry(dir object.InodeID, name string, fetch func() (*object.Inode, error)) (*object.Inode, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var ino object.InodeID
+	if d := c.dirs[dir]; d != nil {
+		if e := c.entry(d, name); e != nil {
+			ino = e.ID
+		}
+	}
+	return c.refresh(ino, fetch)
+}
+
+// refresh calls fetch, releasing mu meanwhile. It caches the result if that is the inode ino, and a
+// delegation has covered it all the time.
+func (c *Cache) refresh(ino object.InodeID, fetch func() (*object.Inode, error)) (*object.Inode, error) {
 	d, f := c.dirs[ino], c.files[ino]
 	var w *watch
 	if d != nil || f != nil {
@@ -136,7 +156,7 @@ func (c *Cache) GetAttr(ctx context.Context, ino object.InodeID, fetch func() (*
 	c.mu.Unlock()
 	n, err := fetch()
 	c.mu.Lock()
-	if err == nil && w != nil && !w.outdated(ino) && d == c.dirs[ino] && f == c.files[ino] {
+	if err == nil && w != nil && n.ID == ino && !w.outdated(ino) && d == c.dirs[ino] && f == c.files[ino] {
 		c.setAttr(n)
 		c.trim()
 	}

@@ -92,7 +92,9 @@ func (p *Pipeline) Lookup(ctx context.Context, dir object.InodeID, name string) 
 	} else if ok {
 		return n, nil
 	}
-	return p.read(ctx, dir, func(ctx context.Context) (*object.Inode, error) { return p.Backend.Lookup(ctx, dir, name) })
+	return p.Cache.FetchEntry(dir, name, func() (*object.Inode, error) {
+		return p.read(ctx, dir, func(ctx context.Context) (*object.Inode, error) { return p.Backend.Lookup(ctx, dir, name) })
+	})
 }
 
 func (p *Pipeline) ReadDir(ctx context.Context, dir object.InodeID, cursor string, limit int, plus bool) ([]object.DirEntry, string, error) {
