@@ -16,6 +16,9 @@ type Created struct {
 // Create makes an inode under a new name. forWriting says that it is a regular file that is about to be
 // written and closed.
 func (p *Pipeline) Create(ctx context.Context, at object.Spot, node api.NewNode, forWriting bool) (*Created, error) {
+	if err := pass(ctx); err != nil {
+		return nil, err
+	}
 	if created, err := p.createDelegated(ctx, at, node, forWriting); created != nil || err != nil {
 		return created, err
 	}

@@ -196,8 +196,9 @@ func (p *Pipeline) unlocked(send func()) {
 	send()
 }
 
-// pass waits while the client is unsure of its session. The REST client waits again before each
-// attempt, but its error does not say that nothing was sent.
+// pass waits while the client is unsure of its session. The session may end meanwhile, so a change must
+// take its token afterwards. The REST client waits again before each attempt, but its error does not
+// say that nothing was sent.
 func pass(ctx context.Context) error {
 	if err := sendgate.Pass(ctx); err != nil {
 		return queue.NotSent(err)
