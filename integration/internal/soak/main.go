@@ -102,6 +102,11 @@ func prepare(ctx context.Context, seed uint64) (cleanUp func(), err error) {
 			return cleanUp, err
 		}
 	}
+	if slices.Contains(strings.Fields(os.Getenv("GOFLAGS")), "-race") { // the tests then allow for its memory
+		if err := os.Setenv("BUCKETDB_RACE_BINARY", "1"); err != nil {
+			return cleanUp, err
+		}
+	}
 	binary, err := harness.Build(ctx, os.TempDir(), os.Getenv("BUCKETDB_RACE_BINARY") == "1")
 	return cleanUp, errors.Join(err, os.Setenv("BUCKETDB_TEST_BINARY", binary), os.Setenv(testrand.Env, fmt.Sprint(seed)),
 		os.Setenv("BUCKETDB_FULL", "1"), os.Setenv("BUCKETDB_REQUIRE_ALL", "1"))
