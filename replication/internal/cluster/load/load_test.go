@@ -76,7 +76,7 @@ func TestHistoryKeepsOneHour(t *testing.T) {
 	}
 }
 
-func TestOlderReleaseIsNamed(t *testing.T) {
+func TestProblemNamesAnOlderRelease(t *testing.T) {
 	t.Parallel()
 	if got := problemOf("n2", object.Errorf(object.KindNotSupported, "no such method")); !strings.Contains(got, "n2 runs an older release") {
 		t.Error(got)

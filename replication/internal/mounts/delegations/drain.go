@@ -16,7 +16,7 @@ import (
 const (
 	// drainSilence is how long a holder may send neither a renewal nor a batch.
 	drainSilence = 10 * time.Second
-	// maxDrain bounds the wait for a holder that never acknowledges. A queue has at most 4 MiB.
+	// maxDrain bounds the wait for a holder that never acknowledges. A queue has only a few MiB.
 	maxDrain = 5 * time.Minute
 	// drainAttempt is the time after which the gate has the entry proposed again. It is less than a
 	// proposal's first attempt may take.
