@@ -117,7 +117,8 @@ func (p *Plan) Notes() (list []string) {
 		}
 	}
 	if short > 0 || gone > 0 {
-		list = append(list, "Then run `bucketdb cluster check` on each node to list any inconsistencies.")
+		list = append(list, "Afterwards, run `bucketdb cluster check` to list any inconsistencies, repeat recent revocations of "+
+			"keys and sessions, and resume any mirrors. \"A lost majority\" in docs/operate/recovery.md has the steps.")
 	}
 	if len(p.Lost) > 0 {
 		list = append(list, fmt.Sprintf("Never start the lost nodes again: together they may form a majority of the old "+

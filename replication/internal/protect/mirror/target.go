@@ -130,7 +130,8 @@ func errStillSending(m *record) error {
 }
 
 func errOtherSource(m *record) error {
-	return object.Errorf(object.KindExists, "bucket %s is the target of another mirror: choose an empty bucket", m.Name)
+	return object.Errorf(object.KindExists, "bucket %s is the target of another mirror: choose an empty bucket. "+
+		"If this cluster was its source before a recovery, see \"A lost majority\" in docs/operate/recovery.md", m.Name)
 }
 
 // attach makes a bucket the target of a source.
