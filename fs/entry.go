@@ -32,6 +32,7 @@ func (f *filesystem) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name stri
 	e, err := f.lookupInWalk(ctx, in.Pid, at)
 	switch {
 	case err == nil:
+		f.kernel.BeforeFound(in.Pid, e.Inode.ID, at)
 		f.fillEntry(out, e)
 		f.kernel.Paths.NoteFound(in.Pid, e.Inode.ID, at)
 	case cluster.IsMissing(err) && isStats(in.NodeId, name):
@@ -51,6 +52,7 @@ func (f *filesystem) noteWalkStatus(in *fuse.InHeader, st *fuse.Status) {
 // fillEntry replies with an entry, which gives the kernel its reference.
 func (f *filesystem) fillEntry(out *fuse.EntryOut, e client.Entry) {
 	out.SetEntryTimeout(f.kernel.BeforeEntry(e.Inode.ID, e.At, e.Sent, e.NameTTL))
+	f.kernel.NoteDentry(e.Inode, e.At)
 	f.kernel.BeforeStat(e.Inode)
 	f.opts.convertAttr(&out.Attr, e.Inode)
 	out.SetAttrTimeout(e.AttrTTL)

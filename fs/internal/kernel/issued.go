@@ -110,6 +110,7 @@ func (k *Kernel) Removed(at object.Spot) {
 	k.table.mu.Lock()
 	defer k.table.mu.Unlock()
 	k.table.unissue(at)
+	k.table.place(0, at)
 }
 
 // Renamed applies a local rename, in which a name keeps its TTL.
@@ -123,6 +124,7 @@ func (k *Kernel) Renamed(from, to object.Spot, exchange bool) {
 			t.record(e.ino, issuedName{at, e.until})
 		}
 	}
+	t.rename(from, to, exchange)
 	moved, replaced := t.unissue(from), t.unissue(to)
 	if put(to, moved); exchange {
 		put(from, replaced)
@@ -134,6 +136,7 @@ func (k *Kernel) Moved(ino object.InodeID, to object.Spot) {
 	k.table.mu.Lock()
 	defer k.table.mu.Unlock()
 	k.table.record(ino, issuedName{to, k.table.now()})
+	k.table.rename(k.table.spotOf[ino], to, false)
 }
 
 // index adds a name to its directory. The caller holds the lock.

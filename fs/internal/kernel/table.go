@@ -40,13 +40,15 @@ type table struct {
 	m    map[object.InodeID]*node
 	open map[object.InodeID]*File
 	issuance
+	dentries
 	journal *journal.Journal
 	saved   journal.Node // reused by save
 }
 
 func newTable() *table {
 	return &table{m: map[object.InodeID]*node{}, open: map[object.InodeID]*File{},
-		issuance: issuance{epoch: time.Now(), issuedIn: map[object.InodeID]*issuedDir{}}}
+		issuance: issuance{epoch: time.Now(), issuedIn: map[object.InodeID]*issuedDir{}},
+		dentries: dentries{dirAt: map[object.Spot]object.InodeID{}, spotOf: map[object.InodeID]object.Spot{}, drops: map[uint32]chan struct{}{}}}
 }
 
 // ensure returns the node of ino, creating it if needed. The caller holds the lock.
@@ -67,6 +69,7 @@ func (t *table) forget(ino object.InodeID, count uint64) {
 		}
 		if n.lookups == 0 && t.open[ino] == nil {
 			delete(t.m, ino)
+			t.unplace(ino)
 		}
 	}
 }
