@@ -100,7 +100,7 @@ The exit code is 0 when the bucket is writable (with --no-wait: when the change 
 }
 
 func (a *app) mirrorDemoteCommand() *cobra.Command {
-	var yes, expected, wasTarget bool
+	var yes, expected, wasTarget, wasPromoted bool
 	c := a.awaitedCommand(&cobra.Command{
 		Use:   "demote BUCKET|'*'",
 		Short: "Make a source read-only, and send the rest",
@@ -123,8 +123,12 @@ The exit code is 0 when that is done (with --no-wait: when the change is recorde
 			if expected, err = a.confirmDemotion(ctx, client, bucket, yes); err != nil {
 				return api.Mirror{}, err
 			}
+			before, err := client.Mirror(ctx, bucket)
+			if err != nil {
+				return api.Mirror{}, err
+			}
 			m, err := client.DemoteMirror(ctx, bucket)
-			wasTarget = m.State != api.MirrorDemoting
+			wasTarget, wasPromoted = m.State != api.MirrorDemoting, before.State == api.MirrorPromoted
 			return m, err
 		},
 		through: []api.MirrorState{api.MirrorDemoting, api.MirrorReverting, api.MirrorAttaching},
@@ -136,6 +140,9 @@ The exit code is 0 when that is done (with --no-wait: when the change is recorde
 				}
 				return fmt.Sprintf("%s is read-only, and back at the last point that both sites have. The snapshot %s has its unsent changes.",
 					bucket, cli.Quote(m.Saved))
+			}
+			if wasPromoted { // it has not asked the other site, which may have lost that point
+				return bucket + " is read-only again, and has not changed since its promotion."
 			}
 			if wasTarget {
 				return bucket + " is a mirror's target already, and so is read-only. 'bucketdb mirror status' shows what it has."

@@ -151,6 +151,13 @@ func TestDemoteWarnsWithoutThePreviewOfTheCluster(t *testing.T) {
 	}
 }
 
+// After a recovery, the source may lack the point that the target has.
+func TestDemotionOfAPromotedTargetClaimsNothingOfTheSource(t *testing.T) {
+	s := mirrored(t, "1h")
+	s.ok("mirror", "promote", "copy")
+	wantOutput(t, s.ok("mirror", "demote", "copy"), "has not changed since its promotion")
+}
+
 func TestSnapshotDiffShowsRenamesAndRanges(t *testing.T) {
 	s := newSession(t)
 	s.Put("box", "old/a", "old/b")
