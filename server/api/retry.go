@@ -36,6 +36,9 @@ func (c *Client) do(ctx context.Context, k *call) (*http.Response, error) {
 	var kept *Kept
 	if k.mutation {
 		if kept = c.kept(ctx); kept == nil {
+			if err := k.passGate(ctx); err != nil { // first, because the session may end during this wait
+				return nil, err
+			}
 			ctx, kept = c.Keep(ctx)
 			defer kept.Done()
 		}

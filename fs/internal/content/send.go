@@ -11,6 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/fs/internal/op"
 	"github.com/skshohagmiah/bucketdb/fs/internal/pipeline"
 	"github.com/skshohagmiah/bucketdb/fs/internal/session"
+	"github.com/skshohagmiah/bucketdb/internal/sendgate"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -109,6 +110,9 @@ func (s *sender) request(send func(ctx context.Context) error) error {
 // one step under the fence, so discarded changes are never sent under a new session.
 func (s *sender) newToken(ctx context.Context) (context.Context, cluster.Kept, error) {
 	if err := s.w.Pipeline.AwaitFile(ctx, s.fl.ID); err != nil { // its loss cancels the job
+		return nil, nil, err
+	}
+	if err := sendgate.Pass(ctx); err != nil { // the session may end during this wait
 		return nil, nil, err
 	}
 	s.w.Session.Fence.RLock()

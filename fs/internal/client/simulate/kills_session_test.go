@@ -2,6 +2,7 @@ package simulate
 
 import (
 	"context"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -29,7 +30,7 @@ func TestCallsWaitForTheNextSessionIfNodesCannotFence(t *testing.T) {
 				p.check(errorOf(p.admin.SetVersioning(p.ctx, bucket, true)))
 				k, dir := p.kept, p.newDir(object.Spot{Dir: p.root, Name: "dir"})
 				at := func(name string) object.Spot { return object.Spot{Dir: dir, Name: name} }
-				file := p.closeFile(p.newFile(at("file"), "text"))
+				file, source := p.closeFile(p.newFile(at("file"), "text")), p.closeFile(p.newFile(at("source"), "other"+strings.Repeat("!", 64<<10)))
 				regular := api.NewNode{Type: api.Type(object.TypeRegular), Mode: 0o644}
 				closed := func(h *client.Handle, _ client.Entry, err error) error {
 					if err == nil {
@@ -54,9 +55,17 @@ func TestCallsWaitForTheNextSessionIfNodesCannotFence(t *testing.T) {
 					}},
 					{"rewrite", func() error {
 						h := p.reopen(file, syscall.O_WRONLY|syscall.O_TRUNC)
-						p.put(h, 0, "other")
+						p.put(h, 0, "second")
 						p.closeFile(h)
 						return nil
+					}},
+					{"copy", func() error {
+						src, dst := p.reopen(source, syscall.O_RDONLY), p.reopen(file, syscall.O_WRONLY|syscall.O_TRUNC)
+						k.Kill() // the opens may have waited for the fence
+						err := errorOf(k.Copy(p.ctx, p, src, client.Reading{}, dst, 0, 5))
+						p.closeFile(dst)
+						p.closeFile(src)
+						return err
 					}},
 					{"append", func() error {
 						h := p.reopen(file, syscall.O_WRONLY|syscall.O_APPEND)
@@ -72,7 +81,7 @@ func TestCallsWaitForTheNextSessionIfNodesCannotFence(t *testing.T) {
 					}
 				}
 				p.check(k.SyncAll(p.ctx))
-				p.wantNames(dir, "file", "new", "sub")
+				p.wantNames(dir, "file", "new", "source", "sub")
 				n, err := p.admin.GetAttr(p.ctx, file)
 				if p.check(err); n.Mode != 0o600 || p.storedText(n) != "other text" {
 					t.Errorf("the file has the mode %o and the text %q", n.Mode, p.storedText(n))
