@@ -156,7 +156,8 @@ func (c *Cache) refresh(ino object.InodeID, fetch func() (*object.Inode, error))
 	c.mu.Unlock()
 	n, err := fetch()
 	c.mu.Lock()
-	if err == nil && w != nil && n.ID == ino && !w.outdated(ino) && d == c.dirs[ino] && f == c.files[ino] {
+	isDangling := err == nil && n.IsDir() && n.Nlink == 0 // a lookup then returns only the ID and the type
+	if err == nil && w != nil && n.ID == ino && !isDangling && !w.outdated(ino) && d == c.dirs[ino] && f == c.files[ino] {
 		c.setAttr(n)
 		c.trim()
 	}
