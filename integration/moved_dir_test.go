@@ -10,7 +10,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
-// Workers pass a directory on with rename(2), and unlike mv they call stat on nothing first.
+// Workers pass a directory on, and their renames are the first calls to use its new path.
 func TestRenameOfADirectoryThatAnotherClientHasMoved(t *testing.T) {
 	t.Parallel()
 	need.Root(t) // the mount reads its caller's system call
@@ -30,4 +30,32 @@ func TestRenameOfADirectoryThatAnotherClientHasMoved(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestRenameDetachesNoMountFromAMovedDirectory(t *testing.T) {
+	t.Parallel()
+	need.Root(t)
+	need.Command(t, "unshare")
+	n, m := mounted(t)
+	other := mount(t, n, "box", "--cache-ttl", "0").Dir
+	sh(t, m.Dir, `mkdir -p new/job/inner ready done`)
+	// The first mv may fail with ESTALE, for which stat is the manual's remedy.
+	sh(t, m.Dir, `unshare --mount bash -ec 'mount -t tmpfs none new/job/inner; touch new/job/inner/file
+		mv "$0/new/job" "$0/ready/"
+		mv ready/job done/ || { stat ready/job; mv ready/job done/; }
+		[ -e done/job/inner/file ]' "$1"`, other)
+}
+
+// The kernel moves the dentry of a parent by itself. A drop would detach mounts that the caller cannot see.
+func TestRenameInAMovedDirectoryKeepsTheMountsOfOthers(t *testing.T) {
+	t.Parallel()
+	need.Root(t)
+	need.Command(t, "unshare", "nsenter")
+	n, m := mounted(t)
+	other := mount(t, n, "box", "--cache-ttl", "0").Dir
+	sh(t, m.Dir, `mkdir -p new/job/inner ready; touch new/job/draft`)
+	sh(t, m.Dir, `unshare --mount bash -ec 'mount -t tmpfs none new/job/inner; touch new/job/inner/file
+		mv "$0/new/job" "$0/ready/"
+		nsenter --mount=/proc/$1/ns/mnt mv "$PWD/ready/job/draft" "$PWD/ready/job/final"
+		[ -e ready/job/inner/file ]' "$1" $$ || exit`, other) // "|| exit" keeps the outer shell, and its namespace
 }

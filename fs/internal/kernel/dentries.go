@@ -11,8 +11,11 @@ import (
 // That needs the lock which a rename between directories holds during its own lookups. See "Names" in
 // fs/DESIGN.md.
 
-// dropWait bounds a lookup's wait for the drop of a dentry, whose parent the rename may have locked.
-const dropWait = 100 * time.Millisecond
+const (
+	// dropWait bounds a lookup's wait for the drop of a dentry, whose parent the rename may have locked.
+	dropWait = 100 * time.Millisecond
+	fsType   = "fuse.bucketdb"
+)
 
 // dentries is the part of table that says where the kernel has its directories.
 type dentries struct {
@@ -62,15 +65,15 @@ func (k *Kernel) NoteDentry(n *object.Inode, at object.Spot) {
 	}
 }
 
-// BeforeFound precedes the reply to a lookup that has found an inode. If a rename finds a directory that
-// another client has moved, it drops the old dentry, which the kernel could not move now. If that has to wait
-// for the rename's locks, the lookups of the kernel's second attempt wait for it.
+// BeforeFound precedes the reply to a lookup that has found an inode. If a rename's last lookup finds a
+// directory that another client has moved, it drops the old dentry, unless that could detach a mount. If the
+// drop has to wait for the rename's locks, the lookups of the kernel's second attempt wait for it.
 func (k *Kernel) BeforeFound(thread uint32, ino object.InodeID, at object.Spot) {
 	t := k.table
 	t.mu.Lock()
 	old, dropped := t.spotOf[ino], t.drops[thread]
 	t.mu.Unlock()
-	if old.Dir != 0 && old.Dir != at.Dir && procfs.CurrentCall(thread).Renames() {
+	if old.Dir != 0 && old.Dir != at.Dir && procfs.IsRenaming(thread, at.Name) && !procfs.HasMountsWithin(thread, fsType) {
 		dropped = k.dropDentry(thread, old)
 	}
 	if dropped != nil {

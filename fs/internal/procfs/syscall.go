@@ -16,9 +16,6 @@ const sleepPoll, sleepWait = 50 * time.Microsecond, 20 * time.Millisecond
 
 const amd64Open = 2 // other architectures have only openat
 
-// Not every architecture has the older calls that rename.
-const amd64Rename, amd64Renameat, arm64Renameat = 82, 264, 38
-
 // Call is a thread's system call with its arguments and addresses, as in proc_pid_syscall(5). It is
 // "" if that is unknown.
 type Call string
@@ -49,18 +46,6 @@ func (c Call) number() int {
 func (c Call) MayOpen() bool {
 	number := c.number()
 	return c == "" || number == unix.SYS_OPENAT || number == unix.SYS_OPENAT2 || runtime.GOARCH == "amd64" && number == amd64Open
-}
-
-// Renames reports whether the call is known to be a rename.
-func (c Call) Renames() bool {
-	switch number := c.number(); number {
-	case amd64Rename, amd64Renameat:
-		return runtime.GOARCH == "amd64"
-	case arm64Renameat:
-		return runtime.GOARCH == "arm64"
-	default:
-		return number == unix.SYS_RENAMEAT2
-	}
 }
 
 // Creates reports whether the call is known to be an open with O_CREAT.
