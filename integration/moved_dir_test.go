@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
@@ -32,12 +33,21 @@ func TestRenameOfADirectoryThatAnotherClientHasMoved(t *testing.T) {
 	}
 }
 
+// twoMountsThatExpireNames returns a mount, and the directory of another. On a kernel that can only drop
+// names, the event of a move detaches the mounts in that directory.
+func twoMountsThatExpireNames(t *testing.T) (m *harness.Mount, other string) {
+	n, m := mounted(t)
+	if kernelLacks(m, "HAS_EXPIRE_ONLY") {
+		need.Skip(t, "the kernel cannot expire a name")
+	}
+	return m, mount(t, n, "box", "--cache-ttl", "0").Dir
+}
+
 func TestRenameDetachesNoMountFromAMovedDirectory(t *testing.T) {
 	t.Parallel()
 	need.Root(t)
 	need.Command(t, "unshare")
-	n, m := mounted(t)
-	other := mount(t, n, "box", "--cache-ttl", "0").Dir
+	m, other := twoMountsThatExpireNames(t)
 	sh(t, m.Dir, `mkdir -p new/job/inner ready done`)
 	// The first mv may fail with ESTALE, for which stat is the manual's remedy.
 	sh(t, m.Dir, `unshare --mount bash -ec 'mount -t tmpfs none new/job/inner; touch new/job/inner/file
@@ -51,8 +61,7 @@ func TestRenameInAMovedDirectoryKeepsTheMountsOfOthers(t *testing.T) {
 	t.Parallel()
 	need.Root(t)
 	need.Command(t, "unshare", "nsenter")
-	n, m := mounted(t)
-	other := mount(t, n, "box", "--cache-ttl", "0").Dir
+	m, other := twoMountsThatExpireNames(t)
 	sh(t, m.Dir, `mkdir -p new/job/inner ready; touch new/job/draft`)
 	sh(t, m.Dir, `unshare --mount bash -ec 'mount -t tmpfs none new/job/inner; touch new/job/inner/file
 		mv "$0/new/job" "$0/ready/"
