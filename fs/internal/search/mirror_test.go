@@ -87,8 +87,24 @@ func (s *site) awaitSent() bool {
 		if n := len(successes); n == 0 || !successes[n-1].Equal(m.LastSuccess) {
 			successes = append(successes, m.LastSuccess)
 		}
+		if m.Failing {
+			s.allowForExcess()
+		}
 		return len(successes) > 2 && m.Snapshot != "" && !m.Failing
 	})
+}
+
+// allowForExcess lifts the target's quota if the source has more files than the same quota allows. Deletions
+// can cause that, because no quota refuses their versions and delete markers.
+func (s *site) allowForExcess() {
+	target := s.target()
+	if s.quota.Files == 0 || !s.mayKeep.Load() || target.quotaLifted.Load() {
+		return
+	}
+	if b, err := s.admin.Bucket(s.ctx, bucket); err == nil && b.Usage != nil && b.Usage.Files > s.quota.Files {
+		s.note("OPERATOR", "lifts the quota of site", target.name, "the source's files", b.Usage.Files)
+		target.liftQuota()
+	}
 }
 
 func (s *site) become(state api.MirrorState, request func(context.Context, string) (api.Mirror, error)) bool {
