@@ -1,23 +1,16 @@
 package simulate
 
 import (
-	"math/rand/v2"
 	"testing"
 	"time"
 
-	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // git links each object into a directory, and the response to a link lacks that directory's attributes.
 func TestLookupRestoresTheAttributesOfADelegatedDirectory(t *testing.T) {
-	sim.RunSerial(t, func(t *testing.T) {
-		s := &scenario{t: t, quota: true, rng: rand.New(rand.NewPCG(2, 0))}
-		s.startCluster()
-		m := s.mount("tenant", false, s.users[1])
-		defer m.unmount()
-		p, at := s.newProgram(m), object.Spot{Dir: s.root, Name: subdir}
-		p.list(s.root)
+	onTenantMount(t, false, func(t *testing.T, s *scenario, p *program) {
+		at := object.Spot{Dir: s.root, Name: subdir}
 		p.mkdir(at)
 		dir := p.find(at)
 		temporary := object.Spot{Dir: dir, Name: "temporary"}
@@ -30,7 +23,7 @@ func TestLookupRestoresTheAttributesOfADelegatedDirectory(t *testing.T) {
 		before := p.requests.Load()
 		for range 5 {
 			p.find(at)
-			time.Sleep(2 * time.Second) // nothing but a delegation lasts this long
+			time.Sleep(2 * time.Second) // on the simulated clock; only a delegation lasts this long
 		}
 		if sent := p.requests.Load() - before; sent != 1 {
 			t.Errorf("five lookups took %d requests, want 1", sent)

@@ -19,10 +19,15 @@ import (
 
 // onWriteback runs a program of a user of one bucket on a mount with --writeback.
 func onWriteback(t *testing.T, run func(t *testing.T, s *scenario, p *program)) {
+	onTenantMount(t, true, run)
+}
+
+// onTenantMount runs a program on the mount of a user who has one bucket with a quota.
+func onTenantMount(t *testing.T, writeback bool, run func(t *testing.T, s *scenario, p *program)) {
 	sim.RunSerial(t, func(t *testing.T) {
 		s := &scenario{t: t, quota: true, rng: rand.New(rand.NewPCG(2, 0))}
 		s.startCluster()
-		m := s.mount("tenant", true, s.users[1])
+		m := s.mount("tenant", writeback, s.users[1])
 		defer m.unmount()
 		p := s.newProgram(m)
 		p.list(s.root)
