@@ -218,7 +218,7 @@ stay valid, and the user can sign in again unless the provider or its rules prev
 left your control. Dashboard logins with a permanent key stay valid until that key is rotated,
 and a valid ID token still begins a new session.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
-		if len(args) == 0 { // not the flag, which a variable or a file may have set since the arguments were checked
+		if all {
 			return client.RevokeAllSessions(ctx)
 		}
 		return adviseOnProvider(client.RevokeSessions(ctx, args[0]))

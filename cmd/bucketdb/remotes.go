@@ -60,7 +60,7 @@ no flag were given: by BUCKETDB_ENDPOINT, BUCKETDB_CREDENTIALS_FILE and so on, o
 		here := &cobra.Command{}
 		a.endpointFlag(here)
 		here.Flags().AddFlagSet(c.InheritedFlags())
-		err := settleFlags(c.Root(), here.Flags(), a.env)
+		err := settleFlags(c, here.Flags(), a.env)
 		for _, name := range []string{"endpoint", "credentials-file", "ca-file"} {
 			err = cmp.Or(err, normaliseValue(c.Flags().Lookup(name), a.env))
 		}

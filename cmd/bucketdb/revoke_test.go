@@ -34,7 +34,8 @@ func TestOnlyTheCommandLineRevokesAllSessions(t *testing.T) {
 		args []string
 		want string // "": a usage error
 	}{
-		{[]string{"admin"}, "/users/admin/sessions"},
+		{[]string{"admin"}, ""},
+		{[]string{"admin", "--all=false"}, "/users/admin/sessions"},
 		{[]string{"--all"}, "/sessions"},
 		{[]string{"--all", "admin"}, ""},
 		{nil, ""},

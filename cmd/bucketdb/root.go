@@ -41,12 +41,17 @@ func newRoot(io streams, env lookupEnv) *cobra.Command {
 		Long: `BucketDB stores buckets of objects and serves them through REST, S3 and a mounted
 filesystem. Without a command it starts a node: "bucketdb" is "bucketdb server".
 
-Every long flag can also be given with one dash, as an environment variable
-(--log-level is BUCKETDB_LOG_LEVEL), or as a key in a file named by --config
+Every long flag can also be given with one dash. A setting can also be an environment
+variable (--log-level is BUCKETDB_LOG_LEVEL), or a key in a file named by --config
 (YAML, TOML or JSON). The command line overrides the environment, the environment
 overrides the file, and the file overrides the BUCKETDB_DEFAULT_* variables (such as
 BUCKETDB_DEFAULT_LOG_LEVEL) that service units and images set. Without --config, clients
-read ~/.config/bucketdb/config.yaml, which 'bucketdb connect' writes.`,
+read ~/.config/bucketdb/config.yaml, which 'bucketdb connect' writes.
+
+All flags of server, mount and csi are settings. For other commands, the settings are
+where to connect, as whom, key files, speed, the form of the output, and the local
+node's identity, addresses and directories. Only the command line says what to do: a
+command stops if it finds another of its flags, such as --force, in those places.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Version:       formats.Release,

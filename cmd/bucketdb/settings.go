@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -25,13 +26,15 @@ func envName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// settle gives each flag that the command line left out its value. The order is: flag,
-// environment, config file, BUCKETDB_DEFAULT_ variable, built-in default.
+// settle gives each open flag that the command line left out its value. The order is: flag,
+// environment, config file, BUCKETDB_DEFAULT_ variable, built-in default. It fails if one of those
+// sources has a closed flag.
 func settle(cmd *cobra.Command, env lookupEnv) error {
-	return settleFlags(cmd.Root(), cmd.Flags(), env)
+	return settleFlags(cmd, cmd.Flags(), env)
 }
 
-func settleFlags(root *cobra.Command, set *pflag.FlagSet, env lookupEnv) error {
+func settleFlags(cmd *cobra.Command, set *pflag.FlagSet, env lookupEnv) error {
+	root := cmd.Root()
 	config := set.Lookup("config") // a flag of the root: it is there
 	if err := fromEnv(config, set, env, envName(config.Name)); err != nil {
 		return err
@@ -47,12 +50,32 @@ func settleFlags(root *cobra.Command, set *pflag.FlagSet, env lookupEnv) error {
 	if err != nil {
 		return err
 	}
+	var refused []error
 	set.VisitAll(func(f *pflag.Flag) {
-		if err == nil && f.Name != "help" && f != config {
+		switch {
+		case err != nil || f.Name == "help" || f == config:
+		case f.Changed || isOpen(cmd, f.Name):
 			err = settleFlag(f, set, env, file, path)
+		default:
+			refused = append(refused, refuseClosed(cmd, f.Name, env, file, path))
 		}
 	})
-	return err
+	return cmp.Or(err, errors.Join(refused...))
+}
+
+// refuseClosed fails if the environment or the file has a flag that only the command line may give.
+// To ignore it would be as harmful as to obey it, since it may be dry-run.
+func refuseClosed(cmd *cobra.Command, flag string, env lookupEnv, file map[string]setting, path string) error {
+	rule := fmt.Sprintf("'%s' takes --%s only from the command line", cmd.CommandPath(), flag)
+	for _, name := range []string{envName(flag), envName("default-" + flag)} {
+		if value, _ := env(name); value != "" {
+			return fmt.Errorf("%s is set, but %s: unset the variable, or give the flag", name, rule)
+		}
+	}
+	if s, inFile := file[flag]; inFile && !s.null {
+		return fmt.Errorf("%s: line %d: %s is set, but %s: remove the line, or give the flag", path, s.line, flag, rule)
+	}
+	return nil
 }
 
 // readDefaultConfig reads the file that 'bucketdb connect' writes, or returns no settings. That file

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/testnode"
 )
 
 // settled runs the settling of a server command line and returns its flags.
@@ -164,5 +165,34 @@ func TestLocations(t *testing.T) {
 	}
 	if got := (remote.Location{Bucket: "b", Key: "x"}).Under("r").String(); got != "bd://b/x/r" {
 		t.Error(got)
+	}
+}
+
+func TestClosedFlagOutsideTheCommandLineStopsItsCommand(t *testing.T) {
+	n := testnode.New(t)
+	n.Put("box", "doc")
+	file := write(t, "client.yaml", "endpoint: "+n.Addr+"\nforce: true\ndry-run:\n")
+	for _, c := range []struct {
+		variable, line string
+		code           int
+		says           string
+	}{
+		{"", "rb box", exitUsage, "client.yaml: line 2: force is set, but 'bucketdb rb' takes --force only from the command line"},
+		{"", "rb box --force=false", exitFailure, "not empty"},
+		{"", "ls box", exitOK, "doc"},
+		{"", "snapshot restore box absent", exitFailure, "absent"}, // a null sets nothing
+		{"BUCKETDB_DAYS", "bucket lifecycle box", exitUsage, "BUCKETDB_DAYS is set"},
+		{"BUCKETDB_DEFAULT_DAYS", "bucket lifecycle box", exitUsage, "BUCKETDB_DEFAULT_DAYS is set"},
+		{"BUCKETDB_DRY_RUN", "sync --delete " + t.TempDir() + " bd://box", exitUsage, "BUCKETDB_DRY_RUN is set"},
+		{"BUCKETDB_JSON", "ls box", exitOK, `"key":"doc"`},
+	} {
+		var out strings.Builder
+		env := envOf(map[string]string{"BUCKETDB_CONFIG": file, c.variable: "1"})
+		if code := run(t.Context(), strings.Fields(c.line), streams{out: &out, err: &out}, env); code != c.code || !strings.Contains(out.String(), c.says) {
+			t.Errorf("%s %s: exit code %d, want %d and %q in: %s", c.variable, c.line, code, c.code, c.says, &out)
+		}
+	}
+	if got := n.Keys("box"); got != "doc" {
+		t.Errorf("the bucket has %q", got)
 	}
 }
