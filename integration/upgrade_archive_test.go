@@ -23,7 +23,13 @@ import (
 
 func TestArchivedStoreOpensWhole(t *testing.T) { verifyArchivedStore(t, latestBase()) }
 
-func TestArchivedStoreWithAHeldUpgradeOpensWhole(t *testing.T) { verifyArchivedStore(t, heldBase()) }
+func TestArchivedStoreWithAHeldUpgradeOpensWhole(t *testing.T) {
+	verifyArchivedStore(t, heldBase(released.Fourth))
+}
+
+func TestArchivedStoreOfFourthReleaseOpensWhole(t *testing.T) {
+	verifyArchivedStore(t, baseAt(released.Fourth))
+}
 
 func TestArchivedStoreOfThirdReleaseOpensWhole(t *testing.T) {
 	verifyArchivedStore(t, baseAt(released.Third))
@@ -53,7 +59,7 @@ func (s *gateStore) kinds() (kinds []recordKind) {
 	}
 	for _, kind := range recordKinds(s.upgradeBase) {
 		switch kind.name {
-		case "draft", "file-lock", "idempotency", "claim", "queued-batch", "quota-grant":
+		case "draft", "file-lock", "idempotency", "claim", "queued-batch", "quota-grant", "invitation":
 			continue
 		case "files", "links", "xattrs", "batches", "mirror": // these use root's files through the mount
 			verify := kind.verify

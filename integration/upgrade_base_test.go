@@ -15,7 +15,7 @@ import (
 // upgradeBase is what an upgrade starts from.
 type upgradeBase struct {
 	release released.Release
-	// held means that the release before has founded the cluster, and that the upgrade from it is held.
+	// held means that 0.3.0 has founded the cluster, and that the upgrade from it is held.
 	held bool
 }
 
@@ -23,13 +23,13 @@ func baseAt(release released.Release) upgradeBase { return upgradeBase{release: 
 
 func latestBase() upgradeBase { return baseAt(released.Latest) }
 
-func heldBase() upgradeBase { return upgradeBase{release: released.Fourth, held: true} }
+func heldBase(release released.Release) upgradeBase { return upgradeBase{release: release, held: true} }
 
 func upgradeBases() (all []upgradeBase) {
 	for _, release := range released.All() {
 		all = append(all, upgradeBase{release: release})
 	}
-	return append(all, heldBase())
+	return append(all, heldBase(released.Fourth), heldBase(released.Latest))
 }
 
 func (b upgradeBase) String() string {
@@ -41,8 +41,11 @@ func (b upgradeBase) String() string {
 
 // floor is the protocol of the cluster while its upgrade to this build is open.
 func (b upgradeBase) floor() uint64 {
-	if b == latestBase() {
+	switch b {
+	case latestBase():
 		return formats.PreviousProtocol
+	case baseAt(released.Fourth):
+		return formats.Revisions.Protocol()
 	}
 	return formats.AutomaticProtocol
 }

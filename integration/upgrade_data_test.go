@@ -79,6 +79,16 @@ func recordKinds(base upgradeBase) []recordKind {
 			recordKind{"user-limits", writeUserLimits, verifyUserLimits, false},
 			recordKind{"mount-retention", writeMountRetention, verifyMountRetention, false})
 	}
+	if formats.Rules24.In(base.floor()) {
+		kinds = append(kinds,
+			recordKind{"disabled-user", writeDisabledUser, verifyDisabledUser, false},
+			recordKind{"key-rotation", writeKeyRotation, verifyKeyRotation, false},
+			recordKind{"invitation", writeInvitation, verifyInvitation, false},
+			recordKind{"imported-version", writeImportedVersion, verifyImportedVersion, false},
+			recordKind{"version-acls", writeVersionACLs, verifyVersionACLs, false},
+			recordKind{"queued-log", writeQueuedLog, verifyQueuedLog, true},
+			recordKind{"webhook-off", writeWebhookOff, verifyWebhookOff, false})
+	}
 	return append(kinds, recordKind{"webhook", writeWebhook, verifyWebhook, false}) // last: one of its events takes seconds
 }
 

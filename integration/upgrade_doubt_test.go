@@ -37,7 +37,7 @@ func TestLockOutlastsADoubtedDateThroughUpgradeAndReturn(t *testing.T) {
 		})
 		status, err := f.rest.Cluster(t.Context())
 		check(t, err)
-		wantSame(t, "whether the node is in doubt", len(status.ClockWarnings) > 0, binary == current)
+		wantSame(t, "whether the node is in doubt", len(status.ClockWarnings) > 0, true)
 		wantSame(t, "deleting the version", object.KindOf(f.rest.DeleteVersion(t.Context(), f.bucket, "key", id)), object.KindPermission)
 		f.wantObject(t, "key", []byte("kept"))
 	}

@@ -94,6 +94,18 @@ func TestOlderRelease3ServesAMountAfterACrash(t *testing.T) {
 	baseAt(released.Third).run(t, TestWritebackMountOfReleasedNodesWorksAfterACrash)
 }
 
-func TestOlderReleaseHeldDataOpensWhole(t *testing.T) { heldBase().run(t, TestReleasedDataOpensWhole) }
+func TestOlderRelease4DataOpensWhole(t *testing.T) {
+	baseAt(released.Fourth).run(t, TestReleasedDataOpensWhole)
+}
 
-func TestOlderReleaseHeldUpgradesAndReturns(t *testing.T) { heldBase().run(t, TestUpgradeAndReturn) }
+func TestOlderRelease4UpgradesAndReturns(t *testing.T) {
+	baseAt(released.Fourth).run(t, TestUpgradeAndReturn)
+}
+
+func TestOlderReleaseHeldDataOpensWhole(t *testing.T) {
+	heldBase(released.Latest).run(t, TestReleasedDataOpensWhole)
+}
+
+func TestOlderReleaseHeldUpgradesAndReturns(t *testing.T) {
+	heldBase(released.Latest).run(t, TestUpgradeAndReturn)
+}

@@ -25,13 +25,13 @@ const upgradeFile, clockFile, scrubFile = "UPGRADE.json", "CLOCK.json", "SCRUB-D
 
 // previousDirectoryFormat is that of the base.
 func previousDirectoryFormat(t *testing.T) int {
-	return map[uint64]int{22: 20, 23: 21}[baseOf(t).floor()]
+	return map[uint64]int{22: 20, 23: 21, 24: 22}[baseOf(t).floor()]
 }
 
 // previousPaths matches the files and directories that the previous release makes for a healthy
 // node, relative to harness.Node.Dir.
-func previousPaths() *regexp.Regexp {
-	return regexp.MustCompile("^(" + strings.Join([]string{
+func previousPaths(t *testing.T) *regexp.Regexp {
+	paths := []string{
 		`metadata(/((STORE|CLUSTER|DISKS|SCRUB)\.json|DISKS\.lock|REPLICAS|DELEGATED|STOPPED))?`,
 		`metadata/(root\.credentials|cluster\.secret(\.given)?)`,
 		`metadata/badger(/(LOCK|FORMAT|CLEAN))?`,
@@ -43,7 +43,11 @@ func previousPaths() *regexp.Regexp {
 		`chunks/(tmp|quarantine)(/[^/]+)?`,
 		`chunks/packs(/[0-9a-f]{8}-[0-9a-f]{16})?`,
 		`chunks/index(/(MANIFEST|(run|deleted)-[0-9a-f]{16}))?`,
-	}, "|") + ")$")
+	}
+	if formats.Rules24.In(baseOf(t).floor()) {
+		paths = append(paths, `metadata/(COMPARED\.json|CHECK|chunk-index(/.+)?)`)
+	}
+	return regexp.MustCompile("^(" + strings.Join(paths, "|") + ")$")
 }
 
 // previousFields lists the fields of each JSON file. The release ignores others, and then drops them.
@@ -71,7 +75,7 @@ func switchBuild(t *testing.T, n *harness.Node, binary string, end func() error)
 // wantPreviousFormat checks that a stopped node has only the files and fields of the previous release.
 func wantPreviousFormat(t *testing.T, n *harness.Node) {
 	t.Helper()
-	known, fields := previousPaths(), previousFields()
+	known, fields := previousPaths(t), previousFields()
 	if formats.Revisions.In(baseOf(t).floor()) {
 		fields["STORE.json"] = append(fields["STORE.json"], "revision")
 	}

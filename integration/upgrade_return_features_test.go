@@ -283,6 +283,9 @@ func inviteClient(t *testing.T, f recordFixture) error {
 func writeInvitation(t *testing.T, f recordFixture) { check(t, inviteClient(t, f)) }
 
 func verifyInvitation(t *testing.T, f recordFixture) {
+	if f.finished { // it has been accepted
+		return
+	}
 	key := api.NewCredentials()
 	admission, err := f.rest.AcceptInvitation(t.Context(), api.Acceptance{Secret: f.bucket, AccessKey: key.AccessKey, SecretKey: key.SecretKey})
 	check(t, err)

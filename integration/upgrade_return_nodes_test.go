@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
+	"github.com/skshohagmiah/bucketdb/integration/internal/released"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -118,9 +119,9 @@ func TestNodeThatJoinsDuringTheHoldCanReturn(t *testing.T) {
 // The store's upgrade from 0.3.0 is still held when the one to this build begins.
 func TestHeldUpgradeOfPreviousReleaseStaysOpen(t *testing.T) {
 	need.FUSE(t)
-	heldBase().run(t, func(t *testing.T) {
+	heldBase(released.Latest).run(t, func(t *testing.T) {
 		previous := previousBinary(t)
-		a := openArchivedStore(t, heldBase())
+		a := openArchivedStore(t, heldBase(released.Fourth))
 		n1, n2, n3 := a.nodes[0], a.nodes[1], a.nodes[2]
 		wantAtRelease := func(state string, protocol uint64) {
 			t.Helper()
@@ -146,7 +147,7 @@ func TestHeldUpgradeOfPreviousReleaseStaysOpen(t *testing.T) {
 		verifyRecords(t, "returned", a.gateStore, a.records)
 		check(t, a.mount.Unmount())
 
-		// The command passes over the release's node, and acts on both upgrades.
+		// The command passes over the release's node, and acts on all open upgrades.
 		switchBuild(t, n2, bin(t), n2.Stop)
 		both := "--endpoint=" + n1.URL() + "," + n2.URL()
 		cli(t, n1, "cluster", "upgrade", "hold", "--undo", both)

@@ -10,7 +10,7 @@ import (
 )
 
 // writeVersionACLs stores two public versions under a legal hold, and makes the noncurrent one private.
-// Until the finish that must be refused, as a replica of the previous release would.
+// Below protocol 24 that must be refused, as a replica of 0.4.0 would.
 func writeVersionACLs(t *testing.T, f recordFixture) {
 	_, err := f.rest.SetVersioning(t.Context(), f.bucket, true)
 	check(t, err)
@@ -27,10 +27,11 @@ func writeVersionACLs(t *testing.T, f recordFixture) {
 		return err
 	}
 	switch {
+	case f.uses(t, formats.Rules24):
 	case !runsThisBuild(t, f.node):
 		f.versionIDs[0] = ""
 		return
-	case !f.uses(t, formats.Rules24):
+	default:
 		wantS3ErrorCode(t, "the ACL of a locked version", makePrivate(), "AccessDenied")
 		_, err = f.s3.PutObjectLegalHold(t.Context(), &s3.PutObjectLegalHoldInput{Bucket: &f.bucket, Key: new("key"),
 			VersionId: &f.versionIDs[0], LegalHold: &types.ObjectLockLegalHold{Status: types.ObjectLockLegalHoldStatusOff}})
@@ -41,7 +42,7 @@ func writeVersionACLs(t *testing.T, f recordFixture) {
 
 func verifyVersionACLs(t *testing.T, f recordFixture) {
 	for i, id := range f.versionIDs {
-		if id == "" { // the previous release could not change it
+		if id == "" { // an older release could not change it
 			continue
 		}
 		acl, err := f.s3.GetObjectAcl(t.Context(), &s3.GetObjectAclInput{Bucket: &f.bucket, Key: new("key"), VersionId: &id})

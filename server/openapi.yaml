@@ -1888,8 +1888,7 @@ paths:
       operationId: startCheck
       summary: Start a check, unless one is running
       description: >-
-        Starts what GET /cluster/check waits for. It is safe to repeat. Refused (409, Conflict) while the job `check` is paused. Nodes before
-        0.5.0 lack the routes under /cluster/checks (404, NotSupported).
+        Starts what GET /cluster/check waits for. It is safe to repeat. Refused (409, Conflict) while the job `check` is paused.
       parameters:
         - {name: headers, in: query, schema: {type: boolean}, description: "read the header of every copy and shard; refused (409, Busy) while a check without it is running. Otherwise a cluster reads headers for 30 minutes, and a single node reads none"}
       responses:
@@ -3225,7 +3224,7 @@ components:
       additionalProperties: false
       properties:
         url: {type: string, description: http or https; an empty URL removes the webhook}
-        "off": {type: boolean, description: "nothing is sent, and undelivered events are discarded; needs a finished upgrade to 0.5.0"}
+        "off": {type: boolean, description: "nothing is sent, and undelivered events are discarded"}
         events:
           type: array
           items: {type: string}
@@ -4124,7 +4123,7 @@ components:
         dentries: {type: integer}
         extents: {type: integer}
         chunks: {type: integer}
-        all_headers: {type: boolean, description: "the header of every copy and shard was compared with its record, on the nodes that responded; absent otherwise, and before 0.5.0"}
+        all_headers: {type: boolean, description: "the header of every copy and shard was compared with its record, on the nodes that responded; absent otherwise"}
         names_only: {type: integer, minimum: 1, description: "chunks whose headers were not read, so that only their file names were compared"}
         open: {type: integer, description: changes in progress; not an error}
         garbage: {type: integer, description: items waiting to be reclaimed; not an error}

@@ -293,7 +293,7 @@ func TestPlaintextCopyDoesNotCountAsRestored(t *testing.T) {
 }
 
 func TestRestoreDuringAnUpgradeStoresNoPlaintextUnasked(t *testing.T) {
-	s, open := newSession(t), session{testnode.Upgraded(t)}
+	s, open := newSession(t), session{testnode.WithoutHistory(t)}
 	dir, _ := s.encryptedBackup()
 	open.fails(exitFailure, "missing: secret: it was encrypted", "backup", "restore", dir)
 	wantOutput(t, open.Keys("box"), "open")

@@ -345,7 +345,7 @@ func TestBackupKeepsItsFormatUntilAsked(t *testing.T) {
 }
 
 func TestBackupDuringAnUpgradeSaysWhatItLacks(t *testing.T) {
-	s, open, dir := newSession(t), session{testnode.Upgraded(t)}, t.TempDir()
+	s, open, dir := newSession(t), session{testnode.WithoutHistory(t)}, t.TempDir()
 	s.fillRecords()
 	s.ok("backup", "create", dir, "box")
 	open.fails(exitFailure, "its noncurrent versions", "backup", "restore", dir, "box")

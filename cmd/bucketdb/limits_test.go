@@ -33,7 +33,7 @@ func TestUserLimitSetsShowsAndRemovesLimits(t *testing.T) {
 	s.ok("user", "limit", "ana", "--rotate-keys", "no")
 	says(" bandwidth=5M\n", "user", "list")
 	says("have no access keys", "user", "limit", "corp:ana", "--rotate-keys", "yes")
-	if code, _, errs := command(t, testnode.UpgradedFrom(t, formats.PreviousProtocol).Addr, "user", "limit", "*", "--rotate-keys", "yes"); code == 0 || !strings.Contains(errs, "upgrade finish") {
+	if code, _, errs := command(t, testnode.UpgradedFrom(t, formats.Revisions.Protocol()).Addr, "user", "limit", "*", "--rotate-keys", "yes"); code == 0 || !strings.Contains(errs, "upgrade finish") {
 		t.Errorf("--rotate-keys during an upgrade exits with %d: %s", code, errs)
 	}
 	says("name a limit", "user", "limit", "ana")

@@ -42,7 +42,7 @@ func oldNode(t *testing.T, peers ...api.ClusterNode) string {
 func TestUpgradeIsShownHeldAndFinished(t *testing.T) {
 	t.Parallel()
 	at := testnode.Upgraded(t).Addr
-	wantRun(t, at, "cluster upgrade", exitOK, "state +pending: every node runs "+formats.Release, "protocol +23",
+	wantRun(t, at, "cluster upgrade", exitOK, "state +pending: every node runs "+formats.Release, "protocol +24",
 		"way back +open: every node can return to "+formats.PreviousRelease, "finishes +by itself in (7d 0h|6d 23h)", "next .*upgrade hold.*", "n1 +"+formats.Release+" .* yes")
 	wantRun(t, at, "cluster status", exitOK, "health +good", "upgrade +pending: .*; nodes can return to "+formats.PreviousRelease)
 	wantRun(t, at, "cluster upgrade hold", exitOK, "The upgrade is held.*")

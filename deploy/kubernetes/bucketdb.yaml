@@ -69,7 +69,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: bucketdb, app.kubernetes.io/instance: bucketdb}
       containers:
         - name: bucketdb
-          image: "bucketdb:0.5.0"
+          image: "bucketdb:0.6.0"
           args:
             - server
             - --id=$(POD_NAME)

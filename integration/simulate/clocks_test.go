@@ -72,7 +72,7 @@ func (s *site) get(url string, authorize func(*http.Request)) (*http.Response, s
 
 func TestOneWrongClockDeletesAndUnlocksNothing(t *testing.T) {
 	secret := transport.NewSecret().Reveal()
-	for _, o := range []simcluster.Options{{Nodes: 1}, {Nodes: 1, Protocol: formats.PreviousProtocol}, {Nodes: 2}, {Nodes: 3}} {
+	for _, o := range []simcluster.Options{{Nodes: 1}, {Nodes: 1, Protocol: formats.Revisions.Protocol()}, {Nodes: 2}, {Nodes: 3}} {
 		o.Configure = func(c *replication.Config) { c.Secret, c.Partitions = secret, 1 }
 		t.Run(fmt.Sprint(o.Nodes, " nodes, protocol ", o.Protocol), func(t *testing.T) { withSite(t, o, surviveWrongClocks) })
 	}
@@ -331,7 +331,7 @@ func (s *site) createVault(days int32) {
 }
 
 func TestDoubtBeforeTheFinishDatesNoChangeEarly(t *testing.T) {
-	withSite(t, simcluster.Options{Nodes: 1, Protocol: formats.PreviousProtocol}, func(s *site) {
+	withSite(t, simcluster.Options{Nodes: 1, Protocol: formats.Revisions.Protocol()}, func(s *site) {
 		n, store := s.Nodes[0], s.Nodes[0].Store()
 		s.createVault(180)
 		_, err := s.client.SetLifecycle(s.ctx, "box", []api.LifecycleRule{{Days: 30}})
@@ -362,7 +362,7 @@ func TestDoubtBeforeTheFinishDatesNoChangeEarly(t *testing.T) {
 }
 
 func TestNodeWhoseRecordIsAheadServesOrNamesItsDoubt(t *testing.T) {
-	for _, protocol := range []uint64{0, formats.PreviousProtocol} {
+	for _, protocol := range []uint64{0, formats.Revisions.Protocol()} {
 		t.Run(fmt.Sprint("protocol ", protocol), func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
 				o := simcluster.Options{Nodes: 1, S3: true, Protocol: protocol, Server: server.Options{RequireAuth: true}}

@@ -13,19 +13,19 @@ import "fmt"
 
 const (
 	// Release is the version number of this build.
-	Release = "0.5.0"
+	Release = "0.6.0"
 	// Protocol is the newest node protocol of this build. All changes of one release share it.
-	Protocol = 24
+	Protocol = 25
 	// Directory is the directory format that goes with Protocol.
-	Directory = 22
+	Directory = 23
 	// Revision tells apart the builds that lead to Release. Raise it with every change of what
 	// Protocol or Directory mean. A build refuses the data and the peers of another revision.
-	Revision = 23
+	Revision = 24
 
 	// PreviousRelease is the release to which nodes can return until an upgrade is finished.
-	PreviousRelease = "0.4.0"
+	PreviousRelease = "0.5.0"
 	// PreviousProtocol is its newest protocol.
-	PreviousProtocol = 23
+	PreviousProtocol = 24
 
 	// AutomaticProtocol is that of 0.3.0. Up to this version the floor rises by itself, and beyond it
 	// only when an upgrade is finished. So during an open upgrade the floor is PreviousProtocol only
@@ -87,6 +87,7 @@ const (
 	ClusterScheme
 	KeyRotation
 	SessionReset
+	Rules25
 
 	featureCount
 )
@@ -159,6 +160,8 @@ var table = [featureCount]row{
 	ClusterScheme:   {"0.5.0", 24, 22, "a storage scheme for all new buckets"},
 	KeyRotation:     {"0.5.0", 24, 22, "letting users rotate their own keys"},
 	SessionReset:    {"0.5.0", 24, 22, "revoking all temporary credentials"},
+
+	Rules25: {"0.6.0", 25, 23, "entries that are applied by the rules of protocol 25"},
 }
 
 // Features returns all features, oldest first.
@@ -202,6 +205,8 @@ func RevisionOf(protocol uint64) uint64 {
 	switch protocol {
 	case Protocol:
 		return Revision
+	case 24:
+		return 23
 	case 23:
 		return 13
 	}

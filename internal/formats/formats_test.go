@@ -5,7 +5,7 @@ import "testing"
 // Stores carry these numbers, so the rows of a release never change.
 func TestDirectoryFormatOfEachFloor(t *testing.T) {
 	want := map[uint64]int{0: 1, Protocol: Directory}
-	for floor := uint64(7); floor <= 23; floor++ {
+	for floor := uint64(7); floor <= 24; floor++ {
 		want[floor] = int(floor) - 2
 	}
 	for floor, directory := range want {
@@ -30,7 +30,7 @@ func TestUnreleasedFeaturesShareOneFormat(t *testing.T) {
 
 func TestProtocolNamesTheRelease(t *testing.T) {
 	for protocol, want := range map[uint64]string{
-		3: "0.1.0-dev", 7: "0.1.0", 8: "0.2.0-dev", 12: "0.2.0", 21: "0.3.0-dev", 22: "0.3.0", 23: "0.4.0",
+		3: "0.1.0-dev", 7: "0.1.0", 8: "0.2.0-dev", 12: "0.2.0", 21: "0.3.0-dev", 22: "0.3.0", 23: "0.4.0", 24: "0.5.0",
 		PreviousProtocol + 1: Release, Protocol + 1: "newer than " + Release,
 	} {
 		if got := ReleaseOf(protocol); got != want {

@@ -8,7 +8,7 @@ replicas: 3
 
 # There is no public image yet: "make docker" makes one; push it to your registry.
 # Give each version its own tag: "helm rollback" returns to a tag, whatever that names by then.
-image: bucketdb:0.5.0
+image: bucketdb:0.6.0
 # Secrets for a private registry, which every pod gets: [{name: registry}]
 imagePullSecrets: []
 

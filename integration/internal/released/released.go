@@ -26,15 +26,16 @@ const (
 	Second Release = "a035df3e394d7e20e8d20ace42f8e99cb4c65374"
 	Third  Release = "57f6719eee88839ad057d317c5fc8a2ca7fc0252"
 	Fourth Release = "69b6fa7817d6663ccbafd7296832802d9e3531eb"
-	Latest         = Fourth
+	Fifth  Release = "7c48b85f6f073bbc07a0146b5c8634fe7f1124dd"
+	Latest         = Fifth
 )
 
 // All returns the releases, oldest first.
-func All() []Release { return []Release{First, Second, Third, Fourth} }
+func All() []Release { return []Release{First, Second, Third, Fourth, Fifth} }
 
 // Name is the release's version number, such as "0.3.0".
 func (r Release) Name() string {
-	return map[Release]string{First: "0.1.0", Second: "0.2.0", Third: "0.3.0", Fourth: "0.4.0"}[r]
+	return map[Release]string{First: "0.1.0", Second: "0.2.0", Third: "0.3.0", Fourth: "0.4.0", Fifth: "0.5.0"}[r]
 }
 
 // Before reports whether r is older than other.

@@ -18,7 +18,7 @@ import (
 
 func TestDoubtBeforeTheFinishPassesNoLockThatAPeerHasJustSet(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		nodes, ctx := ReleasedCluster(t, formats.PreviousProtocol, 2), t.Context()
+		nodes, ctx := ReleasedCluster(t, formats.Revisions.Protocol(), 2), t.Context()
 		n, peer, ahead := nodes[0], nodes[1], time.Now().Add(time.Hour)
 		b, err := n.CreateBucket(ctx, "vault", "me")
 		Must(t, errors.Join(err, n.SetVersioning(ctx, "vault", true), n.SetLocks(ctx, "vault", replication.Retention{})))
@@ -63,7 +63,7 @@ func TestDoubtBeforeTheFinishPassesNoLockThatAPeerHasJustSet(t *testing.T) {
 func TestDoubtBeforeTheFinishAllowsNewVersionsInASplitDirectory(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n, ctx := Members(t, 2, func(_ int, cfg *Config) {
-			cfg.Env.Protocol, cfg.Env.UpgradeAfter, cfg.Partitions = formats.PreviousProtocol, UpgradeAfter, 2
+			cfg.Env.Protocol, cfg.Env.UpgradeAfter, cfg.Partitions = formats.Revisions.Protocol(), UpgradeAfter, 2
 		})[0], t.Context()
 		AwaitReplicas(t, n, 2, 2)
 		b, err := n.CreateBucket(ctx, "vault", "me")

@@ -157,6 +157,12 @@ func usesOfProtocol23() []func(*testing.T, *Node) {
 		useRmdirByName, usePausedJob, useUnlabeledFiles, useForest}
 }
 
+// usesOfProtocol24 leave every operation of 0.5.0 in the logs of a new node.
+func usesOfProtocol24() []func(*testing.T, *Node) {
+	uses := slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate, useQueuedLog, useLocalMkdir, useHistory, useKeyRotation, useInvitations)
+	return append(uses, useStandby, useClusterScheme, useSessionReset, UseEscapesFromAMovedTree)
+}
+
 // logsOfUses returns the entries that the uses log, and the records that they leave.
 func logsOfUses(t *testing.T, n *Node, uses []func(*testing.T, *Node)) (partitions []PartitionFixture) {
 	for _, use := range uses {
@@ -176,7 +182,7 @@ func recordFixture(t *testing.T) {
 	cfg := ConfigWithKey(t)
 	cfg.Env.MemTable = 0
 	cfg.Partitions = 2
-	partitions := logsOfUses(t, OpenNode(t, cfg), append(slices.Insert(usesOfProtocol23(), 1, useVersionACLs, useDoubtedDate, useQueuedLog, useLocalMkdir, useHistory, useKeyRotation, useInvitations), useStandby, useClusterScheme, useSessionReset, UseEscapesFromAMovedTree))
+	partitions := logsOfUses(t, OpenNode(t, cfg), usesOfProtocol24())
 	text, err := json.MarshalIndent(partitions, "", " ")
 	Must(t, err)
 	Must(t, os.MkdirAll("testdata", 0o755))

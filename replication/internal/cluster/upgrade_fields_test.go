@@ -17,7 +17,7 @@ import (
 // A replica of the previous release would ignore a new field, and differ from the others silently.
 func TestOpenUpgradeLogsNoNewField(t *testing.T) {
 	need.Long(t)
-	for _, protocol := range []uint64{formats.AutomaticProtocol, formats.PreviousProtocol} {
+	for _, protocol := range []uint64{formats.AutomaticProtocol, formats.Revisions.Protocol(), formats.PreviousProtocol} {
 		t.Run(formats.ReleaseOf(protocol), func(t *testing.T) { wantNoNewField(t, protocol) })
 	}
 }
@@ -33,7 +33,11 @@ func wantNoNewField(t *testing.T, protocol uint64) {
 		if formats.Revisions.In(protocol) {
 			uses = usesOfProtocol23()
 		}
-		logs := logsOfUses(t, n, slices.Insert(uses, 1, useDoubtedDate))
+		uses = slices.Insert(uses, 1, useDoubtedDate)
+		if formats.Rules24.In(protocol) {
+			uses = usesOfProtocol24()
+		}
+		logs := logsOfUses(t, n, uses)
 		WantFormat(t, protocol, n)
 		var puts [][]byte
 		for _, p := range logs {

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -19,6 +20,8 @@ import (
 	"github.com/skshohagmiah/bucketdb/replication/internal/assert"
 	"github.com/skshohagmiah/bucketdb/replication/internal/node/datadir"
 	. "github.com/skshohagmiah/bucketdb/replication/internal/nodetest"
+	"github.com/skshohagmiah/bucketdb/replication/internal/types"
+	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/replication/steward"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -215,6 +218,23 @@ func TestHoldOutlastsAReturnOfAllNodes(t *testing.T) {
 	})
 }
 
+func TestHoldOfAnEarlierUpgradeLastsUntilAFinish(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		n, ctx := SwitchTo(t, ReleasedCluster(t, formats.AutomaticProtocol, 1)[0], formats.Protocol), t.Context()
+		set := func(protocol uint64, intent string) {
+			op := &namespace.SetXattr{Inode: object.RootInode, Name: types.ReservedAttr(fmt.Sprint("bucketdb.upgrade-", protocol)), Value: []byte(intent)}
+			_, err := n.Parts.Coord.Apply(ctx, object.Control, &namespace.Command{SetXattr: op})
+			Must(t, err)
+		}
+		set(formats.Revisions.Protocol(), "held") // as 0.4.0 holds
+		time.Sleep(2 * UpgradeAfter)
+		awaitUpgrade(t, n, replication.UpgradeHeld)
+
+		set(formats.PreviousProtocol, "finishing") // as 0.5.0 finishes, which leaves the earlier hold
+		awaitUpgrade(t, n, replication.UpgradeFinished)
+	})
+}
+
 func TestConfiguredHoldOfAFollowerBindsTheLeader(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		nodes := openUpgrade(t, 2)
@@ -329,7 +349,7 @@ func TestStoreOfAnotherRevisionIsRefused(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		n := OpenNode(t, NewConfig(t))
 		Must(t, n.Close())
-		for _, format := range [][2]int{{formats.Directory, formats.Revision - 1}, {formats.Directory, formats.Revision + 1}, {21, 12}, {21, 14}} {
+		for _, format := range [][2]int{{formats.Directory, formats.Revision - 1}, {formats.Directory, formats.Revision + 1}, {21, 12}, {21, 14}, {22, 22}, {22, 24}} {
 			ident := n.Parts.Dir.Identity
 			ident.Version, ident.Revision = format[0], uint64(format[1])
 			Must(t, datadir.WriteIdentity(vfs.OS(), n.Config.MetadataPath, &ident))

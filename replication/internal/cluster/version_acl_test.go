@@ -45,5 +45,5 @@ func useVersionACLs(t *testing.T, n *Node) {
 }
 
 func TestVersionACLChangesDuringAnOpenUpgrade(t *testing.T) {
-	sim.Run(t, func(t *testing.T) { useVersionACLs(t, ReleasedCluster(t, formats.PreviousProtocol, 1)[0]) })
+	sim.Run(t, func(t *testing.T) { useVersionACLs(t, ReleasedCluster(t, formats.Revisions.Protocol(), 1)[0]) })
 }

@@ -375,7 +375,7 @@ func TestCheckBeginsAgainAfterARecovery(t *testing.T) {
 
 func TestCheckDoesTheShareOfThePreviousRelease(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		nodes := ReleasedCluster(t, formats.PreviousProtocol, 3)
+		nodes := ReleasedCluster(t, formats.Revisions.Protocol(), 3)
 		MustPut(t, nodes[0], "large", RandomBytes(1, 100_000))
 		lost := AwaitCopies(t, nodes)[0].ID
 		nodes[1] = SwitchTo(t, nodes[1], formats.Protocol)

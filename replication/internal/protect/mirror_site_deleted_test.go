@@ -243,7 +243,7 @@ func TestTargetIsRetiredAfterACrashInTheBeginningOfItsLastTransfer(t *testing.T)
 
 func TestStandbyFollowsTheRulesBeforeAndAfterItsUpgradeIsFinished(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1, Protocol: formats.PreviousProtocol})
+		source, target, key := newSitePair(t, simcluster.Options{Nodes: 1, Protocol: formats.Revisions.Protocol()})
 		ctx, eve := t.Context(), source.addApplication("eve")
 		source.store(bucket, "old")
 		source.store("small", "one")

@@ -109,7 +109,7 @@ func nextFloor(s *control.State) uint64 {
 }
 
 // ruleChanges are the features that changed how entries are applied, newest first.
-var ruleChanges = [...]formats.Feature{formats.Rules24, formats.Revisions, formats.Mirrors, formats.Delegations, formats.UnifiedRules}
+var ruleChanges = [...]formats.Feature{formats.Rules25, formats.Rules24, formats.Revisions, formats.Mirrors, formats.Delegations, formats.UnifiedRules}
 
 // setProtocol chooses the rules by which a command is applied. Only a client's change raises the
 // floor, so a cluster that was not written to can still return to the build that it came from.

@@ -410,7 +410,7 @@ func TestImportWithoutHistoryFollowsAndWarns(t *testing.T) {
 
 func TestHistoryNeedsAFinishedUpgrade(t *testing.T) {
 	t.Parallel()
-	f := newStore(t, testnode.Upgraded(t), "Enabled")
+	f := newStore(t, testnode.WithoutHistory(t), "Enabled")
 	f.put("k", "1", "2")
 	f.fails("finish the upgrade")
 	if _, err := f.Client.Bucket(t.Context(), f.bucket); !object.IsKind(err, object.KindBucketNotFound) {

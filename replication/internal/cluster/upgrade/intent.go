@@ -31,13 +31,17 @@ func intentFor(root *object.Inode, protocol uint64) intent {
 }
 
 // intentOf returns the intent for the upgrade to this release. Finishing that would also finish the
-// upgrade to the previous release, so a hold of that one counts too.
+// upgrades to earlier releases, so a hold of one of those counts too, until a later one is finishing.
 func intentOf(root *object.Inode) intent {
-	in := intentFor(root, formats.Protocol)
-	if in == intentNone && intentFor(root, formats.PreviousProtocol) == intentHeld {
-		return intentHeld
+	for protocol := uint64(formats.Protocol); protocol > formats.AutomaticProtocol; protocol-- {
+		switch in := intentFor(root, protocol); {
+		case in == intentFinishing && protocol < formats.Protocol:
+			return intentNone
+		case in != intentNone:
+			return in
+		}
 	}
-	return in
+	return intentNone
 }
 
 // localIntent reads this node's replica, which may be stale. Without one, there is no intent.
@@ -73,12 +77,13 @@ const maxHoldAttempts = 16
 // SetHold keeps the upgrade from finishing by itself, or allows that again. A hold fails with
 // KindConflict once the upgrade is finishing or finished.
 //
-// If the upgrade to the previous release is still open, the same goes for that one: a node that
-// returns would otherwise finish it.
+// The same goes for each upgrade to an earlier release that is still open: a node that returns would
+// otherwise finish it.
 func (svc *Service) SetHold(ctx context.Context, mut txn.Mutation, hold bool) error {
 	err := svc.setHold(ctx, mut, formats.Protocol, hold)
-	if err == nil && svc.Dir.SealedFor() < formats.PreviousProtocol {
-		err = svc.setHold(ctx, mut.Auxiliary(), formats.PreviousProtocol, hold)
+	finished := max(svc.Dir.SealedFor(), formats.AutomaticProtocol)
+	for protocol := uint64(formats.PreviousProtocol); err == nil && protocol > finished; protocol-- {
+		err = svc.setHold(ctx, mut.Auxiliary(), protocol, hold)
 	}
 	return object.WithOp(err, "upgrade hold", "", "")
 }
