@@ -294,3 +294,29 @@ func TestRestoreWithoutOutcomeFails(t *testing.T) {
 		}
 	})
 }
+
+func TestListingAMissingSnapshotFails(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t, Options{})
+		want := func(status int, prefix string) {
+			t.Helper()
+			for _, list := range []string{"objects", "versions", "uploads"} {
+				f.want(status, "GET", "/buckets/assets/"+list+"?prefix="+prefix, "")
+			}
+		}
+		want(410, ".snapshots/nightly/")
+		want(200, ".snapshots/")
+
+		f.want(201, "PUT", "/objects/assets/.snapshots", "a file, which is no directory")
+		want(410, ".snapshots/nightly/d/")
+		f.want(204, "DELETE", "/objects/assets/.snapshots", "")
+
+		f.want(201, "PUT", "/objects/assets/.snapshots/", "")
+		want(200, ".snapshots/nightly/")
+		f.want(204, "DELETE", "/objects/assets/.snapshots/", "")
+
+		f.want(201, "POST", assetSnapshots, `{"name":"empty"}`)
+		want(200, ".snapshots/empty/")
+		want(410, ".snapshots/nightly/")
+	})
+}

@@ -304,6 +304,9 @@ func (x uploadCall) listUploads() error {
 	}
 	scanned := min(uploadsPerEntry*(limit+1), replication.MaxListLimit)
 	uploads, err := x.node.Uploads(x.ctx, x.bucket, prefix, after, scanned)
+	if err == nil && len(uploads) == 0 && after == "" {
+		err = x.checkEmptyListing()
+	}
 	if err != nil {
 		return err
 	}

@@ -116,6 +116,9 @@ func (x listCall) list(after string) (l listing, err error) {
 	}
 	l.page, err = x.node.List(x.ctx, x.bucket, replication.ListOptions{
 		Prefix: x.query.Get("prefix"), Delimiter: x.query.Get("delimiter"), After: after, Limit: admit.Of(x.ctx).PageLimit(l.max)})
+	if err == nil && len(l.page.Objects)+len(l.page.Prefixes) == 0 {
+		err = x.checkEmptyListing()
+	}
 	return l, err
 }
 

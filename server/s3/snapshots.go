@@ -1,6 +1,9 @@
 package s3
 
-import "github.com/skshohagmiah/bucketdb/server/auth"
+import (
+	"github.com/skshohagmiah/bucketdb/server/auth"
+	"github.com/skshohagmiah/bucketdb/server/internal/snapview"
+)
 
 // enterSnapshots makes a read or a listing under .snapshots/ see the bucket's snapshots.
 func (x *call) enterSnapshots(op operation) error {
@@ -20,6 +23,15 @@ func (x *call) readFrom(bucket, key string) error {
 		x.node, x.view = view, view
 	}
 	return err
+}
+
+// checkEmptyListing fails if a listing has found nothing because its snapshot is missing.
+func (x *call) checkEmptyListing() error {
+	return x.views.CheckEmptyListing(x.ctx, x.g.door.Node(), x.bucket, x.query.Get("prefix"), func(v *snapview.View) error {
+		list := x.asked("s3:ListBucket", x.bucket, "")
+		v.Restate(x.ctx, &list)
+		return x.g.authority().Permit(x.ctx, x.who, auth.Read, list)
+	})
 }
 
 // checkWritable refuses to change a key that shows a snapshot.

@@ -94,6 +94,8 @@ func TestSnapshotsOfAPublicBucketAreNotPublic(t *testing.T) {
 		f.succeed("PUT", "/box?policy", `{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:*",
 			"Resource":["arn:aws:s3:::box", "arn:aws:s3:::box/*pub/*", "arn:aws:s3:::box/home/${aws:username}/*"]}]}`)
 		hidesNames()
+		f.wantAnonymous(403, "/box?versions&prefix=.snapshots/s/")
+		f.wantAnonymous(403, "/box?versions&prefix=.snapshots/none/")
 		f.wantAnonymous(200, "/box/pub/kept")
 		for _, query := range []string{"", "?tagging", "?acl", "?attributes", "?retention"} {
 			f.wantAnonymous(403, "/box/.snapshots/s/pub/deleted"+query)
@@ -104,5 +106,28 @@ func TestSnapshotsOfAPublicBucketAreNotPublic(t *testing.T) {
 				&sdk.CopyObjectInput{Bucket: box, Key: new("pub/copy"), CopySource: new("box/.snapshots/s/" + key)})
 			wantCode(t, key, err, code)
 		}
+	})
+}
+
+func TestListingAMissingSnapshotFails(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		f := newFixture(t)
+		want := func(status int, prefix string) {
+			t.Helper()
+			for _, list := range []string{"", "list-type=2&", "versions&", "uploads&"} {
+				f.want(status, "GET", "/box?"+list+"prefix="+prefix, "")
+			}
+		}
+		want(404, ".snapshots/nightly/")
+		want(200, ".snapshots/")
+
+		f.put(".snapshots/real/a", "text")
+		want(200, ".snapshots/nightly/")
+		f.succeed("DELETE", "/box/.snapshots/real/a", "")
+
+		_, err := f.node.CreateSnapshot(t.Context(), "box", "empty")
+		f.noError(err)
+		want(200, ".snapshots/empty/")
+		want(404, ".snapshots/nightly/")
 	})
 }

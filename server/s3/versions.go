@@ -221,6 +221,9 @@ func (x listCall) listVersions() error {
 	if max > 0 {
 		page, err = x.node.Versions(x.ctx, x.bucket, replication.VersionOptions{Prefix: prefix, Delimiter: delimiter, After: key, AfterID: id,
 			Limit: admit.Of(x.ctx).PageLimit(max)})
+		if err == nil && len(page.Versions)+len(page.Prefixes) == 0 && key+page.Next == "" {
+			err = x.checkEmptyListing()
+		}
 		if err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,9 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/escape"
 	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/server/api"
+	"github.com/skshohagmiah/bucketdb/server/auth"
+	"github.com/skshohagmiah/bucketdb/server/auth/policy"
+	"github.com/skshohagmiah/bucketdb/server/internal/snapview"
 	"github.com/skshohagmiah/bucketdb/server/internal/wire"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -33,6 +37,10 @@ func (s *Service) listObjects(c *gin.Context) error {
 			Prefix: q.Get("prefix"), Delimiter: q.Get("delimiter"), After: after, Limit: limit})
 		return len(list.Objects) + len(list.Prefixes), wire.ListBytes(list), err
 	})
+	_, isView := store.(*snapview.View) // a view reports a missing snapshot itself
+	if err == nil && !isView && len(list.Objects)+len(list.Prefixes) == 0 {
+		err = s.checkEmptyListing(c, name, q)
+	}
 	if err != nil {
 		return object.WithOp(err, "list", name, "")
 	}
@@ -56,6 +64,15 @@ func (s *Service) listObjects(c *gin.Context) error {
 	return s.IO.SendJSON(c, http.StatusOK, raw)
 }
 
+// checkEmptyListing fails if a listing has found nothing because its snapshot is missing.
+func (s *Service) checkEmptyListing(c *gin.Context, bucket string, q url.Values) error {
+	return s.Keys.CheckEmptyListing(c, bucket, q.Get("prefix"), func(v *snapview.View) error {
+		list := policy.Request{Action: "s3:ListBucket", Bucket: bucket, Query: q}
+		v.Restate(c.Request.Context(), &list)
+		return s.Guard.Permit(c, auth.Read, list)
+	})
+}
+
 // listVersions is GET /buckets/:bucket/versions.
 func (s *Service) listVersions(c *gin.Context) error {
 	name, q, after, limit, err := wire.BucketPage(c)
@@ -73,6 +90,9 @@ func (s *Service) listVersions(c *gin.Context) error {
 		}
 		return len(list.Versions) + len(list.Prefixes), bytes, err
 	})
+	if err == nil && len(list.Versions)+len(list.Prefixes) == 0 && after+list.Next == "" {
+		err = s.checkEmptyListing(c, name, q)
+	}
 	if err != nil {
 		return object.WithOp(err, "list versions", name, "")
 	}

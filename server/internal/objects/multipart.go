@@ -161,6 +161,9 @@ func (s *Service) listUploads(c *gin.Context) error {
 		return err
 	}
 	uploads, err := s.Node.Uploads(c.Request.Context(), name, q.Get("prefix"), after, limit)
+	if err == nil && len(uploads) == 0 && after == "" {
+		err = s.checkEmptyListing(c, name, q)
+	}
 	if err != nil {
 		return object.WithOp(err, "list uploads", name, "")
 	}

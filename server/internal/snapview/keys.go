@@ -53,6 +53,11 @@ func (k Keys) Store(c *gin.Context, bucket, key string) (Store, error) {
 	return v, nil
 }
 
+// CheckEmptyListing is Request.CheckEmptyListing.
+func (k Keys) CheckEmptyListing(c *gin.Context, bucket, keyPrefix string, mayList func(*View) error) error {
+	return viewsOf(c).CheckEmptyListing(c.Request.Context(), k.Node, bucket, keyPrefix, mayList)
+}
+
 // CheckWritable refuses to change a key that shows a snapshot.
 func (k Keys) CheckWritable(c *gin.Context, bucket, key string) error {
 	if !Reserves(key) {

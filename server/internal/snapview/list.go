@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/skshohagmiah/bucketdb/replication"
-	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // List returns a page of keys in byte order.
@@ -34,10 +33,8 @@ func (v *View) List(ctx context.Context, bucket string, o replication.ListOption
 			continue
 		}
 		part, err := v.listIn(ctx, base, o)
-		if object.IsKind(err, object.KindNotFound) { // an empty page would make a sync delete its target
-			return page, object.Errorf(object.KindStale, "%w", err)
-		} else if err != nil {
-			return page, err
+		if err != nil {
+			return page, staleIfMissing(err)
 		}
 		for _, obj := range part.Objects {
 			obj.Key = base + obj.Key
