@@ -2902,7 +2902,11 @@ components:
             type: object
             required: [name, endpoints]
             additionalProperties: false
-            properties: {name: {type: string}, endpoints: {type: array, items: {type: string}}}
+            properties:
+              name: {type: string}
+              endpoints: {type: array, items: {type: string}}
+              has_credentials: {type: boolean}
+              has_ca: {type: boolean}
     MirrorSettings:
       type: object
       required: [remote, remote_bucket, every_seconds]

@@ -70,7 +70,7 @@ func (a *app) quotaCommand() *cobra.Command {
 		Long: "Show a bucket's usage and quota, or set the quota. A write that would exceed it fails with\n" +
 			"EDQUOT on a mount, 507 through REST and QuotaExceeded through S3. Each file counts once,\n" +
 			"regardless of copies or shards; a file with hard links in several buckets counts in each.\n" +
-			"Data already over the quota is kept. An omitted limit means no limit.\n\n" +
+			"Data already over the quota is kept. An omitted limit stays as it is, and 0 removes one.\n\n" +
 			"Unfinished multipart uploads and removed files that are still open share a separate allowance\n" +
 			"of the same size as the quota. They are shown as unfinished, while the bucket has any.\n\n" +
 			"While the bucket's snapshots retain --snapshot-bytes or more of deleted and overwritten data,\n" +
@@ -81,15 +81,22 @@ func (a *app) quotaCommand() *cobra.Command {
 	c.RunE = a.withClient(func(ctx context.Context, client *api.Client, args []string) error {
 		name := remote.BucketName(args[0])
 		bounded := c.Flags().Changed("bytes") || c.Flags().Changed("files") || c.Flags().Changed("snapshot-bytes")
-		if bounded && (none || files < 0 || bytes == 0 && files == 0 && snapshotBytes == 0) {
+		if bounded && none || files < 0 {
 			return cli.Usagef("give a positive --bytes, --files or --snapshot-bytes, or --none alone")
 		}
 		b, err := client.Bucket(ctx, name)
-		if old := b.Quota; bounded || none { // the bucket is read only for the warning
-			b, err = client.SetQuota(ctx, name, api.Quota{Bytes: int64(bytes), Files: files, SnapshotBytes: int64(snapshotBytes)})
-			if err == nil && bounded && old != nil {
-				a.warnOfOmittedLimits(c, *old)
+		if err != nil {
+			return err
+		}
+		var q api.Quota
+		if bounded {
+			q = changedQuota(b.Quota, api.Quota{Bytes: int64(bytes), Files: files, SnapshotBytes: int64(snapshotBytes)}, c.Flags().Changed)
+			if q == (api.Quota{}) {
+				return cli.Usagef("that would leave no limit: give a positive --bytes, --files or --snapshot-bytes, or --none alone")
 			}
+		}
+		if bounded || none {
+			b, err = client.SetQuota(ctx, name, q)
 		}
 		return a.describe(err, b, describeUsage(b))
 	})
@@ -101,20 +108,21 @@ func (a *app) quotaCommand() *cobra.Command {
 	return c
 }
 
-// warnOfOmittedLimits names the parts of a quota that the command has removed by leaving them out.
-func (a *app) warnOfOmittedLimits(c *cobra.Command, old api.Quota) {
-	var omitted string
-	for _, part := range []struct {
-		flag  string
-		limit int64
-	}{{"bytes", old.Bytes}, {"files", old.Files}, {"snapshot-bytes", old.SnapshotBytes}} {
-		if part.limit > 0 && !c.Flags().Changed(part.flag) {
-			omitted += fmt.Sprintf(" --%s %d", part.flag, part.limit)
-		}
+// changedQuota gives q the old limits whose flags were not given. old may be nil.
+func changedQuota(old *api.Quota, q api.Quota, given func(flag string) bool) api.Quota {
+	if old == nil {
+		return q
 	}
-	if omitted != "" {
-		fmt.Fprintf(a.io.err, "bucketdb: the limits that you omitted were removed; to keep them, repeat the command with%s\n", omitted)
+	if !given("bytes") {
+		q.Bytes = old.Bytes
 	}
+	if !given("files") {
+		q.Files = old.Files
+	}
+	if !given("snapshot-bytes") {
+		q.SnapshotBytes = old.SnapshotBytes
+	}
+	return q
 }
 
 // describeUsage is what a bucket holds, and may hold.

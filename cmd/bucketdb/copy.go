@@ -75,8 +75,8 @@ copy is ever more accessible than its source. Between buckets no data passes thr
 
 Each file appears whole. Running an interrupted sync again continues it, also within files above
 256 MiB, whose progress is noted in ~/.cache/bucketdb/sync. Until then, the transferred part takes
-space: as a multipart upload ('bucketdb bucket lifecycle --upload-days' expires those), or as a
-local file named .bucketdb- plus 26 random characters, which sync never uploads.
+space: as a multipart upload ('bucketdb bucket lifecycle --add --upload-days' expires those), or
+as a local file named .bucketdb- plus 26 random characters, which sync never uploads.
 
 --delete removes what SOURCE lacks, after the copies. It spares what could not be read in SOURCE,
 and all below it. It removes nothing if a copy could not be written, or if more files and

@@ -20,21 +20,24 @@ import (
 
 func (a *app) lifecycleCommand() *cobra.Command {
 	var (
-		r    api.LifecycleRule
-		file string
-		none bool
-		on   string // a list flag would split an ID at its spaces
+		r                  api.LifecycleRule
+		file               string
+		none, add, replace bool
+		on                 string // a list flag would split an ID at its spaces
 	)
 	c := &cobra.Command{
-		Use:   "lifecycle BUCKET [--days N] [--version-days N] [--upload-days N] [--prefix PREFIX] | [--file FILE] | [--none] | [--on ID,ID]",
+		Use:   "lifecycle BUCKET [--add | --replace] [--days N] [--version-days N] [--upload-days N] [--prefix PREFIX] | [--file FILE] | [--none] | [--on ID,ID]",
 		Short: "Show or set a bucket's lifecycle rules",
 		Long: `Show or set a bucket's lifecycle rules. They expire objects some days after their last change,
 noncurrent versions some days after they were replaced or deleted, and incomplete multipart
-uploads. New rules replace all existing ones, and take effect within a minute.
+uploads. Changes take effect within a minute.
 
 The flags define one rule. For several, use a file with a JSON list like the one --json prints:
 
   [{"id": "logs", "prefix": "log/", "days": 30}, {"version_days": 7, "upload_days": 2}]
+
+--add adds them to the bucket's rules, and --replace replaces all of those. With neither, they may
+change the numbers of the bucket's rules, but the command fails if a rule or a part of one would go.
 
 --on turns on the rules with those IDs, and leaves the others as they are. After an import, use
 the command that it prints, which omits the rules that were disabled at the source.
@@ -62,11 +65,17 @@ These are S3 lifecycle rules, so S3 clients see them too.`,
 		if ways > 1 || r.Prefix != "" && !one {
 			return cli.Usagef("give --days, --version-days or --upload-days, optionally with --prefix; or --file, --none or --on alone")
 		}
+		if add && replace || (add || replace) && !one && file == "" {
+			return cli.Usagef("give either --add or --replace, with the flags of a rule or with --file")
+		}
 		rules, err := []api.LifecycleRule{r}, error(nil)
 		if on != "" {
 			rules, err = rulesTurnedOn(ctx, client, name, ids)
 		} else if !one {
 			rules, err = a.rulesIn(file)
+		}
+		if err == nil && (one || file != "") && !replace {
+			rules, err = rulesBesideStored(ctx, client, name, rules, add)
 		}
 		b := api.Bucket{}
 		switch {
@@ -85,10 +94,26 @@ These are S3 lifecycle rules, so S3 clients see them too.`,
 	f.Int32Var(&r.UploadDays, "upload-days", 0, "abort incomplete multipart uploads after `N` days")
 	f.StringVar(&r.Prefix, "prefix", "", "apply only to keys with this prefix")
 	f.StringVar(&file, "file", "", "`FILE` with a JSON list of rules; - is standard input")
+	f.BoolVar(&add, "add", false, "add to the bucket's rules")
+	f.BoolVar(&replace, "replace", false, "replace all of the bucket's rules")
 	f.BoolVar(&none, "none", false, "remove all rules")
 	f.StringVar(&on, "on", "", "turn on the rules with these `IDs`, separated by commas and quoted as in CSV")
 	f.BoolVar(&a.asJSON, "json", false, "print the rules as a JSON list")
 	return c
+}
+
+// rulesBesideStored returns the rules to store so that the bucket loses none of its own.
+func rulesBesideStored(ctx context.Context, client *api.Client, bucket string, rules []api.LifecycleRule, add bool) ([]api.LifecycleRule, error) {
+	b, err := client.Bucket(ctx, bucket)
+	switch {
+	case err != nil:
+		return nil, err
+	case b.Lifecycle == nil:
+		return nil, cli.Advise(fmt.Errorf("you cannot see the lifecycle rules of %s, so they cannot be kept", bucket), "Use --replace to replace them all.")
+	case add:
+		return addRules(b.Lifecycle, rules), nil
+	}
+	return updateRules(b.Lifecycle, rules)
 }
 
 // rulesTurnedOn returns a bucket's rules with some of them on.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server"
+	"github.com/skshohagmiah/bucketdb/server/api"
 )
 
 func TestUserLimitSetsShowsAndRemovesLimits(t *testing.T) {
@@ -45,17 +47,25 @@ func TestUserLimitSetsShowsAndRemovesLimits(t *testing.T) {
 	}
 }
 
-func TestQuotaNamesTheLimitsThatItRemoves(t *testing.T) {
+func TestQuotaKeepsTheLimitsThatAreNotGiven(t *testing.T) {
 	s := newSession(t)
-	for _, c := range []struct{ flags, warning string }{
-		{"--bytes 1M --files 10 --snapshot-bytes 1K", ""},
-		{"--bytes 2M", "repeat the command with --files 10 --snapshot-bytes 1024\n"},
-		{"--bytes 0 --files 5", ""},
-		{"--none", ""},
+	for _, c := range []struct {
+		flags string
+		code  int
+		want  api.Quota
+	}{
+		{"--bytes 1M --files 10 --snapshot-bytes 1K", exitOK, api.Quota{Bytes: 1 << 20, Files: 10, SnapshotBytes: 1024}},
+		{"--bytes 2M", exitOK, api.Quota{Bytes: 2 << 20, Files: 10, SnapshotBytes: 1024}},
+		{"--snapshot-bytes 0", exitOK, api.Quota{Bytes: 2 << 20, Files: 10}},
+		{"--bytes 0 --files 5", exitOK, api.Quota{Files: 5}},
+		{"--files 0", exitUsage, api.Quota{Files: 5}},
+		{"--none", exitOK, api.Quota{}},
 	} {
 		code, _, errs := s.run(append([]string{"bucket", "quota", "box"}, strings.Fields(c.flags)...)...)
-		if code != 0 || !strings.HasSuffix(errs, c.warning) || (errs == "") != (c.warning == "") {
-			t.Errorf("%s exits with %d: %s", c.flags, code, errs)
+		b, err := s.Client.Bucket(t.Context(), "box")
+		s.Check(err)
+		if got := *cmp.Or(b.Quota, &api.Quota{}); code != c.code || got != c.want {
+			t.Errorf("%s exits with %d, and leaves %+v: %s", c.flags, code, got, errs)
 		}
 	}
 }

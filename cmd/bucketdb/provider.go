@@ -40,17 +40,20 @@ func (a *app) providerSetCommand() *cobra.Command {
 		s              api.ProviderSettings
 		secretFile, ca string
 		longest        time.Duration
+		replace        bool
 	)
-	c := a.clientCommand(&cobra.Command{
+	c := &cobra.Command{
 		Use:   "set NAME ISSUER",
 		Short: "Add a provider, or replace its settings",
 		Long: `Add an OpenID Connect provider, or replace all of its settings. Its rules are kept. The node first
 checks that it can reach the provider. Users are named NAME:SUBJECT, so a name stays with its issuer
-for ever. Nobody gets anything until 'bucketdb provider grant' adds a rule.
+for ever. Nobody gets anything until 'bucketdb provider grant' adds a rule. The command fails if you
+omit a setting that the provider has, unless --replace removes it.
 
   bucketdb provider set corp https://id.example/realms/main --client-id bucketdb \
     --dashboard-url https://store.example:9080/`,
-	}, 2, func(ctx context.Context, client *api.Client, args []string) (err error) {
+	}
+	a.clientCommand(c, 2, func(ctx context.Context, client *api.Client, args []string) (err error) {
 		if longest <= 0 || longest%time.Second != 0 {
 			return cli.Usagef("--max-session is %v: give a positive number of whole seconds", longest)
 		}
@@ -61,6 +64,11 @@ for ever. Nobody gets anything until 'bucketdb provider grant' adds a rule.
 		if s.CA, err = wordIn(ca); err != nil {
 			return err
 		}
+		if !replace {
+			if err := checkProviderKept(ctx, c, client, args[0]); err != nil {
+				return err
+			}
+		}
 		return client.SetProvider(ctx, args[0], s)
 	})
 	f := c.Flags()
@@ -70,8 +78,27 @@ for ever. Nobody gets anything until 'bucketdb provider grant' adds a rule.
 	f.StringArrayVar(&s.Scopes, "scope", nil, "request this `SCOPE` besides openid, such as profile or groups; can be repeated")
 	f.StringArrayVar(&s.DashboardURLs, "dashboard-url", nil, "`URL` of the dashboard, to which the provider sends browsers back; can be repeated")
 	f.StringVar(&ca, "provider-ca-file", "", "`FILE` with the CA certificates that the nodes trust for the provider, instead of the system's")
-	f.DurationVar(&longest, "max-session", 12*time.Hour, "longest `TIME` for which temporary credentials are valid")
+	f.DurationVar(&longest, "max-session", defaultMaxSession, "longest `TIME` for which temporary credentials are valid")
+	f.BoolVar(&replace, "replace", false, "remove the settings that are not given")
 	return c
+}
+
+const defaultMaxSession = 12 * time.Hour
+
+// checkProviderKept fails if the command line omits a setting that the provider has.
+func checkProviderKept(ctx context.Context, c *cobra.Command, client *api.Client, name string) error {
+	list, err := client.Providers(ctx)
+	i := slices.IndexFunc(list.Providers, func(p api.Provider) bool { return p.Name == name })
+	if err != nil || i < 0 {
+		return err
+	}
+	old := list.Providers[i].Settings
+	longest := time.Duration(old.MaxSession) * time.Second
+	return refuseOmitted(c, "provider "+name,
+		storedPart{"client-id", old.ClientID != ""}, storedPart{"client-secret-file", list.Providers[i].HasSecret},
+		storedPart{"audience", len(old.Audiences) > 0}, storedPart{"scope", len(old.Scopes) > 0},
+		storedPart{"dashboard-url", len(old.DashboardURLs) > 0}, storedPart{"provider-ca-file", old.CA != ""},
+		storedPart{"max-session", longest != 0 && longest != defaultMaxSession})
 }
 
 func (a *app) providerGrantCommand() *cobra.Command {

@@ -15,17 +15,17 @@ import (
 
 func (a *app) webhookCommand() *cobra.Command {
 	var (
-		h             api.Webhook
-		words, secret string
-		none, on      bool
+		h                 api.Webhook
+		words, secret     string
+		none, on, replace bool
 	)
 	c := &cobra.Command{
-		Use:   "webhook BUCKET [URL] [--event NAME]... [--prefix PREFIX] [--suffix SUFFIX] | [--on] | [--none]",
+		Use:   "webhook BUCKET [URL] [--event NAME]... [--prefix PREFIX] [--suffix SUFFIX] [--replace] | [--on] | [--none]",
 		Short: "Show or set a bucket's webhook",
 		Long: `Show or set a bucket's webhook. Each change to an object, through S3, REST or a mount, is POSTed
-to the URL as an S3 event message, at least once. The new settings replace all previous ones,
-including secrets, which are never shown. A webhook that 'bucketdb import' has brought is off, and
---on turns it on.
+to the URL as an S3 event message, at least once. To change it, give all of its filters and secrets
+again; the secrets are never shown. The command fails if you omit one, unless --replace removes it.
+A webhook that 'bucketdb import' has brought is off, and --on turns it on.
 
 Events are s3:ObjectCreated:Put, :Copy and :CompleteMultipartUpload, s3:ObjectRemoved:Delete and
 :DeleteMarkerCreated, or 's3:ObjectCreated:*' and 's3:ObjectRemoved:*'.
@@ -40,7 +40,7 @@ requires the owner role on all buckets.`,
 		if len(args) == 2 {
 			h.URL = args[1]
 		}
-		filtered := len(h.Events) > 0 || h.Prefix+h.Suffix+words+secret != ""
+		filtered := len(h.Events) > 0 || h.Prefix+h.Suffix+words+secret != "" || replace
 		if none && len(args) == 2 || filtered && len(args) == 1 || on && sets {
 			return cli.Usagef("give a URL with optional filters, or --on or --none alone")
 		}
@@ -49,6 +49,11 @@ requires the owner role on all buckets.`,
 		}
 		if h.Secret, err = wordIn(secret); err != nil {
 			return err
+		}
+		if len(args) == 2 && !replace {
+			if err := checkWebhookKept(ctx, c, client, name); err != nil {
+				return err
+			}
 		}
 		switch {
 		case sets:
@@ -66,10 +71,23 @@ requires the owner role on all buckets.`,
 	f.StringVar(&h.Suffix, "suffix", "", "send only events for keys with this suffix")
 	f.StringVar(&words, "authorization-file", "", "`FILE` with the value of the requests' Authorization header, or a bearer token alone")
 	f.StringVar(&secret, "secret-file", "", "`FILE` with the Standard Webhooks signing key: 24 to 64 bytes in base64 (openssl rand -base64 32)")
+	f.BoolVar(&replace, "replace", false, "remove the filters and secrets that are not given")
 	f.BoolVar(&on, "on", false, "turn on a webhook that is off, with its filters and secrets")
 	f.BoolVar(&none, "none", false, "remove the webhook and discard undelivered events")
 	f.BoolVar(&a.asJSON, "json", false, "print JSON")
 	return c
+}
+
+// checkWebhookKept fails if the command line omits a part of the bucket's webhook.
+func checkWebhookKept(ctx context.Context, c *cobra.Command, client *api.Client, bucket string) error {
+	b, err := client.Bucket(ctx, bucket)
+	if err != nil || b.Webhook == nil {
+		return err
+	}
+	old := b.Webhook
+	return refuseOmitted(c, "the webhook of "+bucket,
+		storedPart{"event", len(old.Events) > 0}, storedPart{"prefix", old.Prefix != ""}, storedPart{"suffix", old.Suffix != ""},
+		storedPart{"authorization-file", old.Authorized}, storedPart{"secret-file", old.Signed})
 }
 
 func turnWebhookOn(ctx context.Context, client *api.Client, bucket string) (api.Bucket, error) {

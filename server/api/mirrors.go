@@ -15,6 +15,9 @@ import (
 type Remote struct {
 	Name      string   `json:"name"`
 	Endpoints []string `json:"endpoints"`
+	// A node of 0.5.0 sets neither of these.
+	HasCredentials bool `json:"has_credentials,omitempty"`
+	HasCA          bool `json:"has_ca,omitempty"`
 }
 
 // RemoteList is the response to GET /cluster/remotes.

@@ -149,7 +149,7 @@ func (svc *Service) Remotes(ctx context.Context) (list []api.Remote, err error) 
 	err = svc.Coord.InView(ctx, object.Control, func(v *namespace.View) error {
 		all, err := v.Remotes()
 		for _, r := range all {
-			list = append(list, api.Remote{Name: r.Name, Endpoints: r.Endpoints})
+			list = append(list, api.Remote{Name: r.Name, Endpoints: r.Endpoints, HasCredentials: r.AccessKey != "", HasCA: r.CA != ""})
 		}
 		return err
 	})
