@@ -26,9 +26,6 @@ func requiresIntact(ctx context.Context) bool { return ctx.Value(intactKey{}) !=
 // Damage returns that of the machine's store, or nil.
 func (m *Machine) Damage() error { return m.store.Damage() }
 
-// ConfirmReads is meta.Partition's.
-func (m *Machine) ConfirmReads(ctx context.Context) error { return m.store.ConfirmReads(ctx) }
-
 // CheckIntact returns the store's damage if ctx comes from RequireIntact.
 func (m *Machine) CheckIntact(ctx context.Context) error {
 	if err := m.Damage(); err != nil && requiresIntact(ctx) {

@@ -2,7 +2,6 @@ package meta
 
 import (
 	"errors"
-	"fmt"
 	"sync/atomic"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -42,16 +41,6 @@ func (h *health) noteFatal(cause error) error {
 	err := damaged(cause)
 	h.fatal.CompareAndSwap(nil, &err)
 	return h.noteFlaw(err)
-}
-
-// noteTable records why a table has failed its verification.
-func (db *DB) noteTable(name string, cause error) error {
-	err := fmt.Errorf("%s: %w", name, cause)
-	if errors.Is(cause, errIndex) {
-		defer db.dir.mark(misreadName, "a table's index was damaged while in use, so later changes may be wrong\n")
-		return db.lines.noteFatal(err)
-	}
-	return db.lines.noteFlaw(err)
 }
 
 func (h *health) damage() error     { return stored(&h.flaw) }

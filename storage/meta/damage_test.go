@@ -93,35 +93,6 @@ func countKeys(p *Partition, reverse bool) (n int, err error) {
 	return n, err
 }
 
-// TestBadIndexIsFound: the index of an open table is verified by the scrub only.
-func TestBadIndexIsFound(t *testing.T) {
-	dir := t.TempDir()
-	db := open(t, small(dir))
-	defer db.Close()
-	must(t, fill(db, 5_000))
-	waitFlushed(t, db)
-	must(t, db.Verify(t.Context()))
-	tables, err := filepath.Glob(filepath.Join(dir, dataName, "*.sst"))
-	must(t, err)
-	f, err := os.OpenFile(tables[0], os.O_RDWR, 0)
-	must(t, err)
-	defer f.Close()
-	info, err := f.Stat()
-	must(t, err)
-	intact, err := os.ReadFile(tables[0])
-	must(t, err)
-	// Within the bloom filter: nothing else looks at these bytes.
-	_, err = f.WriteAt([]byte{0x5a, 0xa5}, info.Size()-200)
-	must(t, err)
-	for _, err := range []error{db.VerifyIndexes(t.Context()), db.Verify(t.Context()), db.Partition(1).Unreadable()} {
-		if !object.IsKind(err, object.KindCorrupt) {
-			t.Fatalf("after the damage: %v", err)
-		}
-	}
-	must(t, errors.Join(db.Close(), os.WriteFile(tables[0], intact, 0o600)))
-	refused(t, dir) // it may have missed keys meanwhile
-}
-
 // TestDescendOverBadBlocks: a step back over a bad block is an error, too; Badger
 // repeats the block before it and forgets.
 func TestDescendOverBadBlocks(t *testing.T) {

@@ -76,6 +76,7 @@ type DB struct {
 	log    *slog.Logger
 	lines  *badgerLog
 	inodes *inodeGuard // nil in memory
+	pins   *indexPins  // nil in memory
 
 	maxKeys, maxBytes int
 	bufferDelay       time.Duration
@@ -92,9 +93,6 @@ type DB struct {
 	views                     openViews
 	latest                    sharedBase
 	flattening                wait.Mutex // held while Badger's Flatten runs
-
-	lastIndexVerified atomic.Uint64 // a table's ID; see VerifyIndexes
-	confirmations     confirmations
 
 	owner    *Stores // set by Open, whose caller closes only the DB
 	closed   atomic.Bool
@@ -142,10 +140,13 @@ func openBadger(opts Options, dir *directory, lines *badgerLog) (*DB, error) {
 	if dir != nil {
 		ledger.dir = dir.data()
 		db.inodes = newInodeGuard(dir.data(), log)
-		lines.beforeInstall.Store(new(db.verifyCompacted))
+		db.pins = newIndexPins(b.DB, &lines.health)
 	}
 	lines.books.attach(ledger)
-	if err := db.loadApplied(); err != nil {
+	switch err := db.loadApplied(); {
+	case isEnvironmental(err):
+		return nil, errors.Join(err, db.closeBadger())
+	case err != nil:
 		_ = lines.noteFatal(err)
 	}
 	return db, nil
@@ -290,6 +291,7 @@ func (db *DB) close() error {
 // waited for.
 func (db *DB) closeBadger() error {
 	db.inodes.close()
+	db.pins.close()
 	close(db.stopSpares)
 	db.spares.Wait()
 	if db.dir != nil {

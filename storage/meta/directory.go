@@ -35,7 +35,7 @@ const (
 	cleanName   = "CLEAN"
 	damageName  = "DAMAGED"
 	suspectName = "SUSPECT"
-	misreadName = "MISREAD"
+	misreadName = "MISREAD" // only 0.5.0 writes it
 	roomName    = "ROOM"
 	dataName    = "badger"
 	memSuffix   = ".mem"

@@ -29,8 +29,6 @@ type badgerLog struct {
 
 	rotations atomic.Int64                // memtables that were handed to the flusher
 	proceed   atomic.Pointer[func() bool] // asked before each step of Flatten; nil: none runs
-	// beforeInstall, if set, is called by each part of a complete compaction.
-	beforeInstall atomic.Pointer[func()]
 
 	once  sync.Once
 	stuck chan struct{} // closed when a compaction is held without an end: it is incomplete, or cannot be checked
@@ -88,9 +86,6 @@ func (l *badgerLog) debug(format string, args []any) {
 			default:
 			}
 			select {} // else Badger would install it
-		}
-		if call := l.beforeInstall.Load(); call != nil {
-			(*call)()
 		}
 		return
 	}

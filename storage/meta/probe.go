@@ -144,20 +144,59 @@ func (p probe) compacting(db *badger.DB) []uint64 {
 	return slices.Collect(maps.Keys(*(*map[uint64]struct{})(unsafe.Add(levels, p.status))))
 }
 
+// levels has the tables of each of Badger's levels. Badger replaces a level's slice or appends to it,
+// and never changes an element, so a slice's address and length identify its tables.
+type levels [][]*table.Table
+
+// eachLevel calls visit with the tables of each level, under that level's lock, until it returns false.
+func (p probe) eachLevel(db *badger.DB, visit func(level int, tables []*table.Table) bool) bool {
+	controller := *(*unsafe.Pointer)(unsafe.Add(unsafe.Pointer(db), p.levels))
+	for level, handler := range *(*[]unsafe.Pointer)(unsafe.Add(controller, p.handlers)) {
+		lock := (*sync.RWMutex)(unsafe.Add(handler, p.levelLock))
+		lock.RLock()
+		more := visit(level, *(*[]*table.Table)(unsafe.Add(handler, p.levelTables)))
+		lock.RUnlock()
+		if !more {
+			return false
+		}
+	}
+	return true
+}
+
+// acquireLevels returns the current tables. They stay mapped until release is called.
+func (p probe) acquireLevels(db *badger.DB) (current levels, release func()) {
+	p.eachLevel(db, func(_ int, tables []*table.Table) bool {
+		for _, t := range tables {
+			t.IncrRef()
+		}
+		current = append(current, tables)
+		return true
+	})
+	return current, func() {
+		for _, t := range slices.Concat(current...) {
+			_ = t.DecrRef() // the next start deletes a compacted table that stays
+		}
+	}
+}
+
+// hasLevels reports whether no level has changed since acquireLevels returned earlier.
+func (p probe) hasLevels(db *badger.DB, earlier levels) bool {
+	return p.eachLevel(db, func(level int, tables []*table.Table) bool {
+		return level < len(earlier) && len(tables) == len(earlier[level]) && (len(tables) == 0 || &tables[0] == &earlier[level][0])
+	})
+}
+
 // tables is db.Tables with the fields that Badger has in memory. Badger's own reads each table's mapped
 // index while it holds a lock, so a damaged file would end the process.
 func (p probe) tables(db *badger.DB) (list []badger.TableInfo) {
-	levels := *(*unsafe.Pointer)(unsafe.Add(unsafe.Pointer(db), p.levels))
-	for level, handler := range *(*[]unsafe.Pointer)(unsafe.Add(levels, p.handlers)) {
-		lock := (*sync.RWMutex)(unsafe.Add(handler, p.levelLock))
-		lock.RLock()
-		for _, t := range *(*[]*table.Table)(unsafe.Add(handler, p.levelTables)) {
+	p.eachLevel(db, func(level int, tables []*table.Table) bool {
+		for _, t := range tables {
 			list = append(list, badger.TableInfo{
 				ID: t.ID(), Level: level, Left: t.Smallest(), Right: t.Biggest(), KeyCount: t.KeyCount(),
-				OnDiskSize: t.OnDiskSize(), IndexSz: t.IndexSize(), MaxVersion: t.MaxVersion(),
+				OnDiskSize: t.OnDiskSize(), MaxVersion: t.MaxVersion(),
 			})
 		}
-		lock.RUnlock()
-	}
+		return true
+	})
 	return list
 }

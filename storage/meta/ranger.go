@@ -20,6 +20,7 @@ type visit = func(key, value []byte) (bool, error)
 type ranger struct {
 	txn   *badger.Txn
 	lines *badgerLog
+	pins  *indexPins
 }
 
 // newest reads at the version that everything committed so far has at most. Of a
@@ -28,7 +29,7 @@ func (db *DB) newest() ranger {
 	if db.closed.Load() {
 		return ranger{}
 	}
-	return ranger{txn: db.badger.NewTransaction(false), lines: db.lines}
+	return ranger{txn: db.badger.NewTransaction(false), lines: db.lines, pins: db.pins}
 }
 
 func (r ranger) version() uint64 {
@@ -52,8 +53,12 @@ func (r ranger) discard() {
 // there is none, when it cannot read a block. It also is no faster.
 func (r ranger) get(key []byte) (value []byte, found bool, err error) {
 	defer r.guard(debug.SetPanicOnFault(true), &err)
-	w := walker{it: r.txn.NewKeyIterator(key, badger.IteratorOptions{}), lines: r.lines}
+	w := walker{lines: r.lines}
+	w.it, w.broken = r.pins.iterator(func() *badger.Iterator { return r.txn.NewKeyIterator(key, badger.IteratorOptions{}) })
 	defer w.close(&err)
+	if w.broken != nil {
+		return nil, false, w.broken
+	}
 	func() {
 		defer w.survive()
 		w.it.Seek(key)
@@ -64,6 +69,11 @@ func (r ranger) get(key []byte) (value []byte, found bool, err error) {
 	// The item's own bytes may vanish with their memtable or table.
 	value, err = w.it.Item().ValueCopy(nil)
 	return value, err == nil, err
+}
+
+// iterator is indexPins.iterator for a range of keys.
+func (r ranger) iterator(opts badger.IteratorOptions) (*badger.Iterator, error) {
+	return r.pins.iterator(func() *badger.Iterator { return r.txn.NewIterator(opts) })
 }
 
 // guard ends a read that began with debug.SetPanicOnFault(true), and turns a panic into damage.
@@ -236,7 +246,10 @@ func (w *walker) leaveRange(lo, hi []byte) {
 	// A table's iterator that stands in one block, and cannot read the one that it seeks in reverse, forgets that and
 	// goes on before it (v4.9.6). A new one does not.
 	w.it.Close()
-	w.it = w.ranger.txn.NewIterator(w.opts)
+	w.it, w.broken = w.ranger.iterator(w.opts)
+	if w.broken != nil {
+		return
+	}
 	end := len(w.passed) - 1
 	if w.passed[end] == 0 {
 		w.it.Seek(w.passed[:end])
@@ -287,6 +300,10 @@ func (w *walker) close(err *error) {
 		defer w.survive()
 		w.it.Close()
 	}()
+	if isEnvironmental(w.broken) || object.IsKind(w.broken, object.KindUnavailable) {
+		*err = w.broken
+		return
+	}
 	if w.broken != nil {
 		*err = w.lines.noteFlaw(fmt.Errorf("a table cannot be read: %w", w.broken))
 		return
@@ -300,7 +317,11 @@ func (w *walker) close(err *error) {
 // be nil, are the gaps of r's version.
 func (r ranger) open(lo, hi []byte, reverse bool, known *gaps) *walker {
 	w := &walker{ranger: r, reverse: reverse, lo: lo, hi: hi, lines: r.lines, opts: badger.IteratorOptions{Reverse: reverse, AllVersions: true, Prefix: commonPrefix(lo, hi)}}
-	w.it, w.dead = r.txn.NewIterator(w.opts), deadRun{known: known, stored: w}
+	w.dead = deadRun{known: known, stored: w}
+	w.it, w.broken = r.iterator(w.opts)
+	if w.broken != nil {
+		return w
+	}
 	if !reverse {
 		w.seek(lo)
 		return w

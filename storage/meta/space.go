@@ -81,8 +81,12 @@ func (db *DB) Space() (Space, error) {
 // sample adds up the current values and all versions in [start, end), for about limit bytes.
 func (r ranger) sample(start, end []byte, limit int64) (live, all int64, err error) {
 	defer r.guard(debug.SetPanicOnFault(true), &err)
-	w := walker{it: r.txn.NewIterator(badger.IteratorOptions{AllVersions: true}), lines: r.lines}
+	w := walker{lines: r.lines}
+	w.it, w.broken = r.iterator(badger.IteratorOptions{AllVersions: true})
 	defer w.close(&err)
+	if w.broken != nil {
+		return 0, 0, w.broken
+	}
 	defer w.survive()
 	var previous []byte
 	for w.it.Seek(start); w.it.Valid() && all < limit; w.it.Next() {

@@ -2,7 +2,6 @@ package meta
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -152,11 +151,11 @@ func (s *Stores) Damage() error {
 // Found receives a value when a database is found to be damaged. It is for one receiver.
 func (s *Stores) Found() <-chan struct{} { return s.found }
 
-// VerifyIndexes is DB.VerifyIndexes for each database that can be read.
-func (s *Stores) VerifyIndexes(ctx context.Context) (err error) {
+// CheckFiles is DB.CheckFiles for each database that can be read.
+func (s *Stores) CheckFiles() (err error) {
 	for _, st := range s.all() {
 		if st.usable("verify") == nil {
-			err = errors.Join(err, st.VerifyIndexes(ctx))
+			err = errors.Join(err, st.CheckFiles())
 		}
 	}
 	return err

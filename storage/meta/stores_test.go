@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/storage/object"
 	"github.com/skshohagmiah/bucketdb/storage/vfs"
@@ -168,46 +167,4 @@ func TestCloseLeavesAMovedDatabaseIntact(t *testing.T) {
 		t.Errorf("the applied index is %d", got)
 	}
 	must(t, db.badger.Close())
-}
-
-func TestBadIndexIsFoundBeforeItsReadsCount(t *testing.T) {
-	for _, compacted := range []bool{false, true} {
-		dir := closedStore(t, 7)
-		db := open(t, small(dir))
-		p := db.Partition(1)
-		must(t, p.ConfirmReads(t.Context()))
-		names, _ := filepath.Glob(dir + "/badger/*.sst")
-		data, err := os.ReadFile(names[0])
-		must(t, err)
-		f, err := os.OpenFile(names[0], os.O_WRONLY, 0)
-		must(t, err)
-		at := len(data) - 5 // the index's checksum, which no read looks at
-		_, err = f.WriteAt([]byte{data[at] ^ 1}, int64(at))
-		must(t, errors.Join(err, f.Close()))
-		if compacted {
-			// If one of Badger's own compactors takes the table first, Compact returns the damage
-			// while that compactor is still at work.
-			if err := db.Compact(t.Context(), func(int64) error { return nil }); !errors.Is(err, ErrDamaged) {
-				must(t, err)
-			}
-			awaitRemoval(t, names[0])
-		}
-		if err := p.ConfirmReads(t.Context()); !errors.Is(err, ErrDamaged) {
-			t.Errorf("compacted: %t; the confirmation returns %v", compacted, err)
-		}
-		must(t, db.Close())
-	}
-}
-
-// awaitRemoval waits until a compaction has deleted a table.
-func awaitRemoval(t *testing.T, table string) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(flushPoll) {
-		if _, err := os.Stat(table); errors.Is(err, os.ErrNotExist) {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("the table is not compacted")
-		}
-	}
 }

@@ -31,49 +31,46 @@ const maxBlock = 2 * (MaxValue + MaxKey + 64<<10)
 // Verify reads every block and every index of the tables against its checksum, and
 // past the caches; KindCorrupt when one fails, KindCanceled or KindTimeout soon after
 // ctx ends. It reads the whole database: what a request reads is checked on the way,
-// so this is for a scrubber, which finds what nobody reads, and indexes that rot
-// under an open database. In memory there is nothing to read.
+// so this is for a scrubber, which finds what nobody reads. In memory there is nothing to read.
 func (db *DB) Verify(ctx context.Context) error {
 	if db.dir == nil {
 		return nil
 	}
-	return db.verify(ctx, db.badger.Tables(), verifyTable)
-}
-
-// indexBytes is about how much one call of VerifyIndexes reads.
-const indexBytes = 8 << 20
-
-// VerifyIndexes is Verify for the manifest and the indexes of some tables, and continues with others
-// at the next call. Reads rely on the indexes without verifying them, so call it often.
-func (db *DB) VerifyIndexes(ctx context.Context) error {
-	if db.dir == nil {
-		return nil
-	}
-	tables := db.badger.Tables()
-	next := db.lastIndexVerified.Load() + 1
-	slices.SortFunc(tables, func(a, b badger.TableInfo) int { return cmp.Compare(a.ID-next, b.ID-next) }) // wraps around
-	count := 0
-	for size := 0; count < len(tables) && size < indexBytes; count++ {
-		size += tables[count].IndexSz
-		db.lastIndexVerified.Store(tables[count].ID)
-	}
-	return db.verify(ctx, tables[:count], verifyEnd)
-}
-
-// verify is verifyTables, and then verifies the manifest.
-func (db *DB) verify(ctx context.Context, tables []badger.TableInfo, check tableCheck) error {
-	err := db.verifyTables(ctx, tables, check)
+	err := db.verifyTables(ctx)
 	if err != nil && !errors.Is(err, ErrDamaged) {
 		return err
 	}
 	return cmp.Or(err, db.verifyManifest())
 }
 
-// verifyTables records all damage that it finds, and returns the first error.
-func (db *DB) verifyTables(ctx context.Context, tables []badger.TableInfo, check tableCheck) (failed error) {
+// CheckFiles verifies the manifest, and that no table was removed or truncated. Reads notice neither for
+// as long as the kernel caches the files. It reads no table but those that are not pinned yet.
+func (db *DB) CheckFiles() error {
+	if db.dir == nil {
+		return nil
+	}
+	return cmp.Or(db.pins.pinNewTables(), db.checkTableSizes(), db.verifyManifest())
+}
+
+func (db *DB) checkTableSizes() error {
+	tables := slices.Concat(*db.pins.pinned.Load()...)
+	sizes, err := db.dir.tableSizes()
+	if err != nil {
+		return err
+	}
 	for _, t := range tables {
+		if sizes[t.ID()] != t.Size() && db.hasTable(t.ID()) { // or else it was compacted meanwhile
+			return db.lines.noteFlaw(fmt.Errorf("%s was removed or truncated", table.NewFilename(t.ID(), db.dir.data())))
+		}
+	}
+	return nil
+}
+
+// verifyTables records all damage that it finds, and returns the first error.
+func (db *DB) verifyTables(ctx context.Context) (failed error) {
+	for _, t := range db.badger.Tables() {
 		name := table.NewFilename(t.ID, db.dir.data())
-		err := verifyFile(ctx, name, check)
+		err := verifyFile(ctx, name, verifyTable)
 		progress.Note(ctx)
 		switch {
 		case ctx.Err() != nil:
@@ -81,7 +78,7 @@ func (db *DB) verifyTables(ctx context.Context, tables []badger.TableInfo, check
 		case isEnvironmental(err):
 			return cmp.Or(failed, err)
 		case err != nil && db.hasTable(t.ID): // else compacted meanwhile: cut to nothing, then removed
-			failed = cmp.Or(failed, db.noteTable(name, err))
+			failed = cmp.Or(failed, db.lines.noteFlaw(fmt.Errorf("%s: %w", name, err)))
 		}
 	}
 	return failed
@@ -95,9 +92,6 @@ func isEnvironmental(err error) bool {
 
 // tableCheck verifies a table of some size, or a part of it.
 type tableCheck func(ctx context.Context, f io.ReaderAt, size int64) error
-
-// errIndex marks damage to a table's index, which can make a read miss a key.
-var errIndex = errors.New("index")
 
 func (db *DB) hasTable(id uint64) bool {
 	return slices.ContainsFunc(db.badger.Tables(), func(t badger.TableInfo) bool { return t.ID == id })
@@ -131,12 +125,12 @@ func verifyEnd(ctx context.Context, f io.ReaderAt, size int64) error {
 func verifyLast(ctx context.Context, f io.ReaderAt, size int64, blocks int) (err error) {
 	data, end, err := readIndex(f, size)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errIndex, err)
+		return fmt.Errorf("index: %w", err)
 	}
 	// An index of nonsense with a good checksum.
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("%w: %v", errIndex, r)
+			err = fmt.Errorf("index: %v", r)
 		}
 	}()
 	index := fb.GetRootAsTableIndex(data, 0)

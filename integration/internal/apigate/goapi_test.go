@@ -64,7 +64,7 @@ func apiBreaks(release, current []byte) (breaks []string, err error) {
 	for i, b := range breaks {
 		breaks[i] = unmark.Replace(b)
 	}
-	breaks = slices.DeleteFunc(breaks, isNewProtocol)
+	breaks = slices.DeleteFunc(breaks, func(change string) bool { return isNewProtocol(change) || isImplementationDetail(change) })
 	slices.Sort(breaks)
 	return slices.Compact(breaks), nil
 }
@@ -75,6 +75,13 @@ func isNewProtocol(change string) bool {
 	var from, to int
 	_, err := fmt.Sscanf(change, "replication/transport.MaxVersion: value changed from %d to %d", &from, &to)
 	return err == nil && to > from
+}
+
+// isImplementationDetail reports whether a change is to a package that is importable, but that no
+// documented program uses.
+func isImplementationDetail(change string) bool {
+	name := strings.TrimLeft(change, "(*")
+	return strings.HasPrefix(name, "storage/meta.") || strings.HasPrefix(name, "replication/access.")
 }
 
 // exportedNames returns the package-level names that other modules can use.

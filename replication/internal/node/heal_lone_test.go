@@ -142,26 +142,3 @@ func TestLoneNodeKeepsTheTablesThatItsManifestOmits(t *testing.T) {
 		}
 	})
 }
-
-// A bad index may have made the leader release a chunk that is in use, and it would delete every copy.
-func TestNoChunkIsDeletedBesideABadIndex(t *testing.T) {
-	sim.Run(t, func(t *testing.T) {
-		n := OpenNode(t, NewConfig(t))
-		putInline(t, n)
-		MustPut(t, n, "large", RandomBytes(1, 100_000))
-		Must(t, n.Parts.Meta.Flush(t.Context()))
-		chunks, name := CountChunks(t, n), tablesOf(t, n)[0]
-		data, err := os.ReadFile(name)
-		Must(t, err)
-		f, err := os.OpenFile(name, os.O_WRONLY, 0)
-		Must(t, err)
-		at := len(data) - 5 // the index's checksum, which no read looks at
-		_, err = f.WriteAt([]byte{data[at] ^ 1}, int64(at))
-		Must(t, errors.Join(err, f.Close()))
-		Must(t, n.Delete(t.Context(), "box", "large", replication.Conditions{}))
-		WaitFor(t, "the damage to be found", func() bool { return n.Parts.Stores.Damage() != nil })
-		if got := CountChunks(t, n); got != chunks {
-			t.Errorf("%d of %d chunks are left", got, chunks)
-		}
-	})
-}

@@ -190,7 +190,7 @@ func (gc *Collector) releaseChunks(ctx context.Context, p *txn.Partition, replic
 		if err != nil || len(refs) == 0 {
 			return err
 		}
-		if err := replica.Machine.ConfirmReads(ctx); err != nil { // this replica alone may have released them
+		if err := replica.Machine.Damage(); err != nil { // a damaged store decides nothing for others
 			return err
 		}
 		if err := gc.deleteReleased(ctx, refs); err != nil {

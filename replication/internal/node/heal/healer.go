@@ -31,8 +31,8 @@ const (
 	roundPause = 250 * time.Millisecond
 	// callTimeout bounds a round's read of the cluster's state, a proposal, and a wait for readers.
 	callTimeout = 3 * time.Second
-	// indexInterval is the pause between two verifications of some of the tables' indexes.
-	indexInterval = 10 * time.Second
+	// checkInterval is the pause between two checks of the database's files.
+	checkInterval = 10 * time.Second
 )
 
 // Healer heals one node's metadata. It is safe for concurrent use.
@@ -196,7 +196,7 @@ func (h *Healer) hasAdopted(s *control.State) bool {
 // Task is that of the job JobName. Run does the work, so the task only takes an operator's request,
 // and fails if that cannot be met.
 func (h *Healer) Task() jobs.Task {
-	return jobs.Task{Every: time.Hour, Retry: indexInterval, MaxRetry: indexInterval,
+	return jobs.Task{Every: time.Hour, Retry: checkInterval, MaxRetry: checkInterval,
 		Backlog: func() int64 { return int64(len(h.Host.Damaged())) },
 		Run: func(ctx context.Context) error {
 			if jobs.Requested(ctx) && h.Stores.Damage() != nil {
@@ -219,15 +219,15 @@ func (h *Healer) ScrubTasks() []jobs.Task {
 	const day = 24 * time.Hour
 	return []jobs.Task{
 		// Nodes that start together do not scrub together.
-		{First: rand.N(day), Every: day, Retry: indexInterval, MaxRetry: time.Minute, Run: func(ctx context.Context) error {
+		{First: rand.N(day), Every: day, Retry: checkInterval, MaxRetry: time.Minute, Run: func(ctx context.Context) error {
 			db := h.Stores.Current()
 			if err := db.Damage(); err != nil {
 				return err
 			}
 			return db.Verify(ctx)
 		}},
-		{First: indexInterval, Every: indexInterval, Run: func(ctx context.Context) error {
-			if err := h.Stores.VerifyIndexes(ctx); !errors.Is(err, meta.ErrDamaged) {
+		{First: checkInterval, Every: checkInterval, Run: func(context.Context) error {
+			if err := h.Stores.CheckFiles(); !errors.Is(err, meta.ErrDamaged) {
 				return err
 			}
 			return nil // the status reports it
