@@ -100,13 +100,22 @@ func TestACLIDsAreMapped(t *testing.T) {
 	if st != fuse.OK || !slices.Equal(stored, acl(5001, 7002)) {
 		t.Errorf("stored as %v, %v", stored, st)
 	}
-	if got := mapACL(stored, o.UIDs.local, o.GIDs.local); !slices.Equal(got, acl(101, 202)) {
+	if got := mapACL(stored, o.UIDs.localInACL, o.GIDs.localInACL); !slices.Equal(got, acl(101, 202)) {
 		t.Errorf("shown as %v", got)
 	}
-	if _, st := o.storedACL(acl(1, 202)); st != fuse.EINVAL {
-		t.Errorf("a user whom the map does not name: %v", st)
+	for _, user := range []uint32{1, nobody, aliasBase + 5001, noAlias} {
+		if _, st := o.storedACL(acl(user, 202)); st != fuse.EINVAL {
+			t.Errorf("user %d, whom the map does not name: %v", user, st)
+		}
 	}
-	if got := mapACL([]byte("x"), o.UIDs.local, o.GIDs.local); string(got) != "x" {
+	shown := mapACL(acl(0, 9), o.UIDs.localInACL, o.GIDs.localInACL)
+	if stored, st := o.storedACL(shown); st != fuse.OK || !slices.Equal(stored, acl(0, 9)) {
+		t.Errorf("unmapped entries are written back as %v, %v", stored, st)
+	}
+	if got := o.UIDs.localInACL(aliasBase + 100); got != noAlias {
+		t.Errorf("a stored ID without an alias is shown as %d", got)
+	}
+	if got := mapACL([]byte("x"), o.UIDs.localInACL, o.GIDs.localInACL); string(got) != "x" {
 		t.Errorf("what is no ACL: %q", got)
 	}
 }

@@ -55,18 +55,28 @@ func (o *Options) replyValue(all map[string][]byte, name string, dest []byte) (u
 		return 0, fuse.ENODATA
 	}
 	if client.IsACL(name) {
-		value = mapACL(value, o.UIDs.local, o.GIDs.local)
+		value = mapACL(value, o.UIDs.localInACL, o.GIDs.localInACL)
 	}
 	return replyXattr(value, dest)
 }
 
+// storeXattrs is the prefix of the attributes in which the store keeps the settings of buckets, and the
+// tags, headers and S3 ACLs of objects.
+const storeXattrs = "trusted.bucketdb."
+
 // replyNames replies with the names of the extended attributes that the caller may see. Only root
 // sees trusted.*, and an unknown caller, who may be root making a backup. The kernel guards the
 // values.
+//
+// Nobody sees the store's own attributes. cp -a would copy them into another bucket, and rsync -X would
+// remove those that its source lacks.
 func (r *request) replyNames(all map[string][]byte, dest []byte) (uint32, fuse.Status) {
 	var names []string
 	for name := range all {
-		if client.CheckXattrName(name) == nil && (!strings.HasPrefix(name, "trusted.") || slices.Contains([]uint32{0, unknownID}, r.uid())) {
+		if client.CheckXattrName(name) != nil || strings.HasPrefix(name, storeXattrs) {
+			continue
+		}
+		if !strings.HasPrefix(name, "trusted.") || slices.Contains([]uint32{0, unknownID}, r.uid()) {
 			names = append(names, name+"\x00")
 		}
 	}
@@ -104,7 +114,7 @@ func (o *Options) storedACL(value []byte) ([]byte, fuse.Status) {
 	st := fuse.OK
 	to := func(m IDMap) func(uint32) uint32 {
 		return func(id uint32) uint32 {
-			out, ok := m.stored(id)
+			out, ok := m.storedInACL(id)
 			if !ok {
 				st = fuse.EINVAL
 			}
@@ -134,6 +144,9 @@ func (f *filesystem) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name 
 	}
 	r := f.request(cancel, &in.InHeader)
 	defer r.end()
+	if err := f.refuseSetting(r, f.inodeID(in.NodeId), name); err != nil {
+		return statusOfInode(err)
+	}
 	if err := r.completeKillSetgid(f.inodeID(in.NodeId), &x); err != nil {
 		return statusOfInode(err)
 	}
@@ -151,8 +164,25 @@ func (f *filesystem) RemoveXAttr(cancel <-chan struct{}, in *fuse.InHeader, name
 	}
 	r := f.request(cancel, in)
 	defer r.end()
+	if err := f.refuseSetting(r, f.inodeID(in.NodeId), name); err != nil {
+		return statusOfInode(err)
+	}
 	n, err := f.client.RemoveXattr(r, f.inodeID(in.NodeId), name)
 	return f.afterXattr(r, name, n, err)
+}
+
+// refuseSetting returns EPERM for a change of the store's own attributes on a directory, which is or may
+// become a bucket. A tree that was copied from a mount that listed them still has its bucket's settings.
+func (f *filesystem) refuseSetting(r *request, ino object.InodeID, name string) error {
+	if !strings.HasPrefix(name, storeXattrs) {
+		return nil
+	}
+	n, _, err := f.client.GetAttr(r, ino)
+	if err != nil || n.Type != object.TypeDirectory {
+		return err
+	}
+	f.opts.Logger.Warn("a mount changes no setting of a bucket: use 'bucketdb bucket', and remove the attribute from the tree that is being copied", "attribute", name)
+	return syscall.EPERM
 }
 
 // afterXattr returns the reply to a change, which has left n if that is not nil.

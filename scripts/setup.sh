@@ -7,6 +7,7 @@ missing=()
 need() { command -v "$1" >/dev/null || missing+=("$2"); }
 need fusermount3 fuse3
 need rsync rsync
+need setfacl acl
 need git git
 need sqlite3 sqlite3
 need curl curl
