@@ -7,6 +7,20 @@ import (
 	"testing"
 )
 
+// systemd orders logins after remote-fs.target, and that after each mount without nofail.
+func TestSampleMountUnitDoesNotHoldUpTheBoot(t *testing.T) {
+	t.Parallel()
+	unit, err := os.ReadFile("internal/service/units/mnt-photos.mount")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, options, _ := strings.Cut(string(unit), "\nOptions=")
+	options, _, _ = strings.Cut(options, "\n")
+	if !slices.Contains(strings.Split(options, ","), "nofail") {
+		t.Errorf("the options are %q", options)
+	}
+}
+
 // The unit's command line and environment leave the directories to server.yaml.
 func TestSystemdUnitYieldsToTheConfigFile(t *testing.T) {
 	t.Parallel()
