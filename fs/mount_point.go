@@ -129,15 +129,25 @@ func MountedAt(dir string) (string, error) {
 	return top.kind, err
 }
 
+// MountedBy returns the user and the group that have made the topmost mount on dir, if it is a FUSE mount.
+func MountedBy(dir string) (uid, gid uint32, ok bool) {
+	top, _ := topMount(dir)
+	uid, gid = top.owner(), top.id("group_id")
+	return uid, gid, uid != unknownID && gid != unknownID
+}
+
 // mountEntry is a line of the mount table.
 type mountEntry struct{ dir, kind, options string }
 
 // owner returns the user who has made a FUSE mount, or unknownID.
-func (m mountEntry) owner() uint32 {
+func (m mountEntry) owner() uint32 { return m.id("user_id") }
+
+// id returns the value of the option with the given name, or unknownID.
+func (m mountEntry) id(name string) uint32 {
 	for option := range strings.SplitSeq(m.options, ",") {
-		var uid uint32
-		if _, err := fmt.Sscanf(option, "user_id=%d", &uid); err == nil {
-			return uid
+		var id uint32
+		if _, err := fmt.Sscanf(option, name+"=%d", &id); err == nil {
+			return id
 		}
 	}
 	return unknownID

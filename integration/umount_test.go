@@ -111,7 +111,7 @@ func TestUnmountOfAStoppedMountReturns(t *testing.T) {
 	m = stopped()
 	check(t, m.Kill())
 	out, err = exec.Command(bin(t), "umount", m.Dir).CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "may be lost") || harness.Mounted(m.Dir) {
+	if err == nil || !strings.Contains(string(out), "had died") || harness.Mounted(m.Dir) {
 		t.Errorf("a dead mount: %v; mounted: %t\n%s", err, harness.Mounted(m.Dir), out)
 	}
 
@@ -125,6 +125,29 @@ func TestUnmountOfAStoppedMountReturns(t *testing.T) {
 	if err := syscall.Fstatfs(held, new(syscall.Statfs_t)); !errors.Is(err, syscall.ENOTCONN) {
 		t.Errorf("a program that still uses the mount gets %v, want ENOTCONN", err)
 	}
+}
+
+// In a mount namespace of its own, /dev/fuse is open to everybody, as on most machines.
+func TestRootWaitsForTheDataOfAnotherUsersMount(t *testing.T) {
+	t.Parallel()
+	need.FUSE(t)
+	need.Root(t)
+	need.Command(t, "unshare", "setpriv")
+	n := startNode(t, "--allow-anonymous")
+	cli(t, n, "mb", "box")
+	check(t, os.Chmod(mount(t, n, "box").Dir, 0o777))
+	const script = `mount -t tmpfs -o dev tmpfs /mnt; cd /mnt; cp "$1" bucketdb; mknod -m 666 fuse c 10 229; mount --bind fuse /dev/fuse
+		user="env HOME=/mnt setpriv --reuid 65534 --regid 65534 --clear-groups"
+		start() {
+			$user ./bucketdb mount box m --endpoint "$1" --writeback >/dev/null 2>&1 &
+			until $user mountpoint -q m; do kill -0 $!; sleep 0.05; done
+		}
+		$user mkdir m; start "$2"; $user sh -c 'echo queued >m/file'
+		./bucketdb umount m; ./bucketdb cat box/file --endpoint "$2"
+		wait; start "$2"; kill -KILL $!
+		while $user stat -f m >/dev/null 2>&1; do sleep 0.05; done
+		./bucketdb umount m 2>&1 || echo "exit code $?"; ! grep " /mnt/m " /proc/self/mounts`
+	wantWords(t, sh(t, "/", `unshare --mount sh -euc "$2" sh "$1" "$3"`, bin(t), script, n.URL()), "queued", "had died", "exit code 1")
 }
 
 // Each attempt opens the root to flush the mount, which inotify shows.

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"regexp"
@@ -21,8 +22,15 @@ import (
 var csiDriverName = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9.-]{0,61}[a-zA-Z0-9])?$`)
 
 func (a *app) csiCommand() *cobra.Command {
-	d := csidriver.Driver{Version: formats.Release, Dial: a.dialAs, RemoveBucket: remote.RemoveBucket,
-		Unmount: func(ctx context.Context, dir string) error { return a.flushAndUnmount(ctx, dir, false, 0) }}
+	d := csidriver.Driver{Version: formats.Release, Dial: a.dialAs, RemoveBucket: remote.RemoveBucket}
+	d.Unmount = func(ctx context.Context, dir string) error {
+		err := flushAndUnmount(ctx, dir, false, 0)
+		if errors.Is(err, errMountDied) { // the pod has seen its errors, and the kubelet could only repeat the call
+			d.Logger.Warn("removed a dead mount", "error", err)
+			return nil
+		}
+		return err
+	}
 	c := &cobra.Command{
 		Use:   "csi --socket FILE [--node-id NAME --mounter-socket FILE]",
 		Short: "Serve buckets as Kubernetes volumes",

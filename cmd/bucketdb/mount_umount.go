@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -30,7 +32,7 @@ func (a *app) umountCommand() *cobra.Command {
 		Short:   "Unmount",
 		Long: `Wait until everything that was written through the mount on DIR is stored, then unmount.
 If something cannot be stored, fail and leave it mounted; --lazy unmounts in any case.
-A mount that has failed after a crash is unmounted, and the exit code 1 reports its loss.`,
+A mount that has died, or failed after a crash, is unmounted, and the exit code 1 reports its loss.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			switch {
@@ -39,7 +41,7 @@ A mount that has failed after a crash is unmounted, and the exit code 1 reports 
 			case force:
 				return forceUnmount(args[0], lazy)
 			}
-			return a.unmountWhenIdle(c.Context(), args[0], lazy, limit)
+			return unmountWhenIdle(c.Context(), args[0], lazy, limit)
 		},
 	}
 	c.Flags().BoolVar(&lazy, "lazy", false, "detach the mount now, and end it once it is no longer in use")
@@ -89,21 +91,29 @@ const longestBusyPause = 400 * time.Millisecond
 // flush would not report the loss.
 var errMountBusy = errors.New("device or resource busy")
 
+// errMountDied reports the removal of a mount whose processes had ended.
+var errMountDied = errors.New("the mount had died")
+
 // unmountWhenIdle is flushAndUnmount, tried again for a moment while the mount is busy. Programs that
 // walk all mounts keep one busy for that long, and so may the mount's own replay for --notify.
-func (a *app) unmountWhenIdle(ctx context.Context, dir string, lazy bool, limit time.Duration) error {
+func unmountWhenIdle(ctx context.Context, dir string, lazy bool, limit time.Duration) error {
 	for pause := 20 * time.Millisecond; ; pause *= 2 {
-		err := a.flushAndUnmount(ctx, dir, lazy, limit)
+		err := flushAndUnmount(ctx, dir, lazy, limit)
 		if !errors.Is(err, errMountBusy) || pause > longestBusyPause || wait.Sleep(ctx, pause) != nil {
 			return err
 		}
 	}
 }
 
-// flushAndUnmount returns nil only if dir is unmounted and all data written through it is stored,
-// or the mount was dead already, of which it warns. limit bounds the flush of a lazy unmount.
-func (a *app) flushAndUnmount(ctx context.Context, dir string, lazy bool, limit time.Duration) error {
-	root := holdRoot(dir)
+// flushAndUnmount returns nil only if dir is unmounted and all data written through it is stored.
+// limit bounds the flush of a lazy unmount.
+func flushAndUnmount(ctx context.Context, dir string, lazy bool, limit time.Duration) error {
+	root, err := holdRoot(dir)
+	if errors.Is(err, unix.EACCES) {
+		if uid, gid, ok := fs.MountedBy(dir); ok && os.Geteuid() == 0 && (uid != 0 || int(gid) != os.Getgid()) {
+			return unmountAsOwner(ctx, &syscall.Credential{Uid: uid, Gid: gid}, dir, lazy, limit)
+		}
+	}
 	if root == nil {
 		return explainUnmount(dir, unmount(ctx, dir, lazy))
 	}
@@ -116,7 +126,7 @@ func (a *app) flushAndUnmount(ctx context.Context, dir string, lazy bool, limit 
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
 	}
-	err := flushMount(ctx, root)
+	err = flushMount(ctx, root)
 	if path := procPath(root); errors.Is(err, unix.EIO) && keeper.HasFailed(path) {
 		users := keeper.UsersOf(path)
 		root.Close() // it would keep the mount busy
@@ -137,12 +147,34 @@ func (a *app) flushAndUnmount(ctx context.Context, dir string, lazy bool, limit 
 		}
 	}
 	if died {
-		fmt.Fprintf(a.io.err, "bucketdb: warning: the mount on %s had died: data that programs had not closed or synced may be lost\n", cli.Quote(dir))
+		return cli.Advise(fmt.Errorf("%s is unmounted, but its data may not all be stored: %w", dir, errMountDied),
+			"What programs had not closed, or with --writeback not synced, is lost. Mount again, and check the files that they wrote last.")
 	}
 	if err != nil {
 		return cli.Advise(fmt.Errorf("%s is unmounted, but its data may not all be stored: %w", dir, err), "The mount's log names any file that was lost.")
 	}
 	return nil
+}
+
+// unmountAsOwner runs this command as the user who has made the mount. Without allow_other, the kernel lets
+// nobody else ask the mount for a flush, not even root.
+func unmountAsOwner(ctx context.Context, owner *syscall.Credential, dir string, lazy bool, limit time.Duration) error {
+	args := []string{"bucketdb", "umount"}
+	if lazy {
+		args = append(args, "--lazy", "--wait", limit.String())
+	}
+	cmd := exec.CommandContext(ctx, "/proc/self/exe")
+	cmd.Args = append(args, "--", dir)
+	// The user can trace that process, so it gets neither root's environment nor its terminal.
+	cmd.Env = []string{"PATH=/usr/local/bin:/usr/bin:/bin"}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: owner, Setsid: true}
+	out, err := cmd.CombinedOutput()
+	if err == nil {
+		return nil
+	}
+	cause, advice, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(string(out)), "bucketdb: "), "\n")
+	return cli.Advise(fmt.Errorf("as user %d, who has made the mount: %s", owner.Uid, cmp.Or(cause, err.Error())),
+		"%s", cmp.Or(advice, "--force unmounts without waiting for the data."))
 }
 
 // unmountFailed unmounts a failed mount, unless it is detached already, and reports its loss.
@@ -162,20 +194,20 @@ func unmountFailed(ctx context.Context, dir string, detached bool, users keeper.
 func procPath(f *os.File) string { return fmt.Sprint("/proc/self/fd/", f.Fd()) }
 
 // holdRoot opens the root of a mount with O_PATH, which asks the mount nothing and survives a lazy
-// unmount. It returns nil if dir is no mount of ours, or one that is closed to this user.
-func holdRoot(dir string) *os.File {
+// unmount. It returns nil if dir is no mount of ours, and EACCES for one that is closed to this user.
+func holdRoot(dir string) (*os.File, error) {
 	if top, _ := fs.MountedAt(dir); top != "fuse.bucketdb" {
-		return nil
+		return nil, nil
 	}
 	fd, err := unix.Open(dir, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	if unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, new(unix.Statx_t)) == unix.EACCES {
+	if err := unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, new(unix.Statx_t)); err == unix.EACCES {
 		unix.Close(fd)
-		return nil
+		return nil, err
 	}
-	return os.NewFile(uintptr(fd), dir)
+	return os.NewFile(uintptr(fd), dir), nil
 }
 
 var errCannotAsk = errors.New("cannot reach the mount")
