@@ -338,12 +338,12 @@ func TestRevertedFileOutlastsHandovers(t *testing.T) {
 	loss := regexp.MustCompile(`has lost accepted changes.* path=` + regexp.QuoteMeta(path))
 	soon(t, "the log to name the file", func() bool { return loss.MatchString(m.Log(math.MaxInt)) })
 	i.refusesContent.Store(false)
-	goBack := func() error { return errorOf(m.run("%s mount --upgrade %s", old, m.Dir)) }
-	for _, step := range []func(){m.upgrade, m.crash, func() { wantFailure(t, "the way back", goBack(), "cannot take over") }} {
+	goBack := func() { check(t, errorOf(m.run("%s mount --upgrade %s", old, m.Dir))) }
+	for _, step := range []func(){m.upgrade, m.crash, goBack, m.upgrade} {
 		step()
 		wantErrno(t, "a read", errorOf(os.ReadFile(path)), unix.EIO)
 	}
-	check(t, errors.Join(os.Remove(path), goBack()))
+	check(t, os.Remove(path))
 	_, err = m.run(`"$1" umount %s`, m.Dir)
 	wantFailure(t, "the unmount", err, "not all of its data is stored")
 }
