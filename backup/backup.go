@@ -22,12 +22,18 @@ type Options struct {
 	// KeepNoSnapshot has a backup delete the snapshot that it took. That frees what the bucket deletes
 	// until the next run, which then has to list all files.
 	KeepNoSnapshot bool
+	// AllowInconsistent accepts a backup that could use no snapshot, and so may lack a file that was renamed
+	// during the run. Without it, such a backup is saved too, but counts as incomplete.
+	AllowInconsistent bool
 
 	// Configures says that the caller of a restore applies the cluster's configuration afterwards.
 	// The objects' S3 ACLs then take effect once it is applied, and the restore does not report the
 	// lifecycle rules that it omits.
 	Configures bool
-	// Private has a restore omit what the bucket's policy allows everyone.
+	// Public has a restore bring back what the bucket's policy and the ACLs grant to everyone, and accept an
+	// existing bucket that is public. Without it, a restore into such a bucket fails with ErrPublic.
+	Public bool
+	// Private has a restore omit those grants even with Public.
 	Private bool
 	// Path limits a restore to one file or directory, and the directories that lead to it.
 	Path string
@@ -38,7 +44,9 @@ type Options struct {
 	// WithLocks confirms that a restore under another name may create versions in compliance mode,
 	// which nobody can delete. Without it, such a restore fails with ErrLocks and changes nothing.
 	WithLocks bool
-	// WithoutEncryption has a restore ask for no encryption at rest, neither of the bucket nor of a file.
+	// WithoutEncryption accepts plaintext copies of encrypted files. A backup then saves them to a directory
+	// that has no key, and a restore asks for no encryption at rest, neither of the bucket nor of a file.
+	// Without it, a file that cannot stay encrypted is skipped, and counted in Report.Missing.
 	WithoutEncryption bool
 }
 
@@ -51,7 +59,7 @@ type Report struct {
 	Partial int64
 	// Problems gives the reasons for the first 100 of Missing. The path "" stands for the bucket.
 	Problems []Problem
-	// Warnings say in sentences what else the copy lacks, such as versions or encryption.
+	// Warnings say in sentences where the copy works differently from its original.
 	Warnings []string
 	// NoSnapshot is why a backup could not use a snapshot, and so read the bucket file by file.
 	NoSnapshot error
@@ -114,7 +122,8 @@ type run struct {
 
 // Backup writes a new snapshot of a bucket to the directory. It does not read content again that an
 // earlier snapshot or an interrupted run has stored, so after an error the next call resumes. Files
-// that are damaged in the cluster do not cause an error: they are counted in Report.Missing.
+// that are damaged in the cluster do not cause an error: they are counted in Report.Missing. So are
+// encrypted files if the directory has no key, and the lack of a snapshot: see Options.
 //
 // In format 2 it leaves a snapshot in the cluster, from which the next call learns what has changed.
 func (d *Dir) Backup(ctx context.Context, client *api.Client, bucket string, o Options) (Snapshot, Report, error) {
@@ -212,6 +221,7 @@ func (r *run) attempt(ctx context.Context) (Snapshot, Report, error) {
 	if r.noSnapshot == nil && !r.head.Chosen {
 		release, r.noSnapshot = r.freeze(ctx)
 	}
+	r.head.Inconsistent = r.head.Source == nil && !r.o.AllowInconsistent
 	r.head.place(whole, inCluster)
 
 	defer r.closeEarlier()
@@ -221,11 +231,11 @@ func (r *run) attempt(ctx context.Context) (Snapshot, Report, error) {
 		_ = w.sync() // the next run can use what is done, but the first error is the one to tell
 		return Snapshot{}, report, errors.Join(err, release())
 	}
-	if s := r.head.Source; s == nil || !s.Backup || !r.head.History || r.o.KeepNoSnapshot {
-		cleanup = errors.Join(cleanup, release())
-	}
 	if !r.head.Chosen {
 		cleanup = errors.Join(cleanup, r.deleteAll(ctx, kept))
+	}
+	if !r.keepsSnapshot(ctx) {
+		cleanup = errors.Join(cleanup, release())
 	}
 	if cleanup != nil { // the interrupted runs stay, because they identify their snapshots
 		return Snapshot{}, report, cleanup
@@ -323,16 +333,17 @@ func (r *run) reportGaps(report *Report, encrypted bool) {
 	for _, gap := range r.head.gaps(Options{}) {
 		report.addPartial("", fmt.Sprint(gap, historyUnread, ": ", r.noHistory))
 	}
-	b := r.head.Bucket
-	if r.head.Format == flatFormat { // only warnings, because 0.4.0 exits with 0
-		if b.Versioning != "" {
-			report.warn("its noncurrent versions and delete markers, its version IDs and its locks are not saved, because the directory has format 1: --format 2 saves them")
-		}
-		if !b.Encryption && (encrypted || r.history == nil && b.Versioning != "") {
-			report.warn("format 1 does not record which files are encrypted, so a restore stores them as plaintext: --format 2 records it")
-		}
+	if r.head.Inconsistent {
+		report.addPartial("", fmt.Sprintf("%s, because no snapshot could be used (--allow-inconsistent accepts that): %v", inconsistency, r.noSnapshot))
 	}
-	if (encrypted || b.Encryption) && r.dir.key == nil {
-		report.warn("it is encrypted in the cluster, but saved as plaintext: --backup-key encrypts a new backup directory")
+	if r.head.Format != flatFormat {
+		return
+	}
+	b := r.head.Bucket
+	if b.Versioning != "" {
+		report.addPartial("", "its noncurrent versions, version IDs and locks, which format 1 cannot hold: use format 2")
+	}
+	if !b.Encryption && (encrypted || r.history == nil && b.Versioning != "") {
+		report.addPartial("", "the record of which of its files are encrypted, which format 1 cannot hold: use format 2")
 	}
 }

@@ -94,6 +94,9 @@ func (d *Dir) checkSnapshot(ctx context.Context, s Snapshot, newest bool, found 
 		for _, gap := range r.Header.gaps(Options{}) {
 			found <- Problem{s.Name + ": bucket " + s.Bucket, gap + historyUnread}
 		}
+		if r.Header.Inconsistent {
+			found <- Problem{s.Name + ": bucket " + s.Bucket, inconsistency}
+		}
 	}
 	for {
 		e, err := r.next()

@@ -48,6 +48,9 @@ func (r *run) file(ctx context.Context, j *job) (*object.Inode, []Piece, error) 
 		case n.Size == 0:
 			return n, nil, nil
 		}
+		if err := r.checkPlaintext(ctx, j, n); err != nil {
+			return nil, nil, err
+		}
 		pieces, err := r.content(ctx, j, n, small, try > partTries)
 		if !object.IsKind(err, object.KindPrecondition) || try == allTries {
 			return n, pieces, err

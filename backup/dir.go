@@ -57,8 +57,7 @@ type DirOptions struct {
 	Key *Key
 	// Format is that of new snapshots. 1 has only current files, and release 0.4.0 reads it. 2 also has
 	// versions and locks, and a run writes only what has changed; a directory that has it keeps it. With
-	// 0, a directory that has snapshots keeps its format, and a new one gets 2 unless the cluster can
-	// still return to 0.4.0.
+	// 0, the format is 2 unless the cluster can still return to 0.4.0. Earlier snapshots stay as they are.
 	Format int
 }
 
@@ -170,19 +169,15 @@ func (d *Dir) setFormat(wanted int) error {
 }
 
 // chooseFormat returns the format of a new snapshot. A backup is the way back from a failed upgrade, so
-// a new directory is one that the previous release reads for as long as the cluster can return to it.
+// a directory stays one that 0.4.0 reads for as long as the cluster can return to that.
 func (d *Dir) chooseFormat(cluster api.Cluster) (int, error) {
 	d.saving.Lock()
 	defer d.saving.Unlock()
 	if d.format != 0 {
 		return d.format, nil
 	}
-	buckets, err := d.bucketDirs()
-	if err != nil {
-		return 0, err
-	}
 	chosen := flatFormat
-	if len(buckets) == 0 && cluster.Upgrade != nil && formats.History.In(cluster.Upgrade.Protocol) {
+	if cluster.Upgrade != nil && formats.History.In(cluster.Upgrade.Protocol) {
 		chosen = format
 	}
 	return chosen, d.setFormat(chosen)

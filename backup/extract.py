@@ -169,6 +169,8 @@ def main(bucket, target, snapshot):
             sys.exit("this snapshot needs the extract.py of a newer release")
         if args.versions and head.get("bucket", {}).get("versioning") and not head.get("history"):
             complain(root, "the bucket had versioning, but this snapshot has no noncurrent versions")
+        if head.get("inconsistent"):
+            complain(root, "the bucket was read file by file, so a file that was renamed meanwhile may be missing")
         ended = "end" in entry
         if "path" not in entry or entry.get("marker") or entry.get("noncurrent") and not args.versions:
             continue

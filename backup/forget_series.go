@@ -115,6 +115,9 @@ func (s *series) inspect(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if head.Inconsistent {
+			c.health = min(c.health, lacksFiles)
+		}
 		history = history || head.History
 		// A list of format 1 lacks the versions that an earlier one has, as when 0.4.0 has added it.
 		if len(head.gaps(Options{})) > 0 || history && !head.History && head.Bucket.Versioning != "" {

@@ -42,6 +42,8 @@ type Header struct {
 	// says that the run did not take it, so that it may be older than the run.
 	Source *api.Snapshot `json:"source,omitempty"`
 	Chosen bool          `json:"chosen,omitempty"`
+	// Inconsistent says that there is no Source, and that the run lacked Options.AllowInconsistent.
+	Inconsistent bool `json:"inconsistent,omitempty"`
 
 	// Sequence numbers the runs under one bucket name, from 1. It is 0 before release 0.5.0.
 	Sequence uint64 `json:"sequence,omitempty"`
@@ -68,6 +70,9 @@ func (h *Header) gaps(o Options) (lacking []string) {
 
 // historyUnread follows one of the gaps in a report.
 const historyUnread = ": the backup could not read the bucket's history"
+
+// inconsistency is what a snapshot with Header.Inconsistent lacks.
+const inconsistency = "any file that was renamed during the backup, which read the bucket file by file"
 
 // Entry is one name in a bucket, or one version of it. Entries are sorted by path, so a directory
 // precedes its contents, and the versions of a path from the newest to the oldest.

@@ -175,6 +175,7 @@ func (r *run) listAgain(ctx context.Context, j *job) error {
 		return object.Errorf(object.KindNotFound, "it was deleted during the backup")
 	}
 	e := entryOf(&all[i])
+	r.withholdEncrypted(&e)
 	if e.Missing != "" {
 		return object.Errorf(object.KindPermission, "%s", e.Missing)
 	}
@@ -185,6 +186,7 @@ func (r *run) listAgain(ctx context.Context, j *job) error {
 
 // addVersion queues an entry that has all its attributes. old has its content, or is nil.
 func (r *run) addVersion(ctx context.Context, e Entry, old *Entry) error {
+	r.withholdEncrypted(&e)
 	j := &job{entry: e, listed: true, complete: true}
 	j.entry.Link, j.entry.Pieces = "", nil
 	if e.Edited {

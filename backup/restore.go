@@ -19,6 +19,9 @@ const attrRestoring = "user.bucketdb.restoring"
 // ErrLocks is in the chain of the error of a restore that needs Options.WithLocks.
 var ErrLocks = errors.New("nobody could delete the restored bucket before that retention ends")
 
+// ErrPublic is in the chain of the error of a restore that needs Options.Public.
+var ErrPublic = errors.New("everyone would get access to the restored files")
+
 // restoring is one restore of one snapshot.
 type restoring struct {
 	dir      *Dir
@@ -36,18 +39,21 @@ type restoring struct {
 	locks     bool           // and so are their locks
 	plaintext bool           // nothing is to be encrypted
 	encrypts  bool           // the bucket encrypts every new file
+	noKeys    error          // why the cluster can encrypt nothing, if that is known
 	versioned bool           // the bucket was, before this run
 	present   *historyReader // what the bucket has, if that needs comparing
 	presentAt presentKey
 	policy    []byte // what finishDirs has stored as the bucket's policy
+	published int64  // how many ACLs of the snapshot admit everyone, as far as next has read it
 
-	mu     sync.Mutex // guards what follows
-	report Report
-	failed bool                    // what is missing may come with the next run
-	linked map[api.Name]linkedFile // the files that have several names, by their first
+	mu        sync.Mutex // guards what follows
+	report    Report
+	failed    bool                      // what is missing may come with the next run
+	linked    map[api.Name]restoredFile // the files that have several names, by their first
+	toPublish []restoredFile            // those of an occupied bucket that are to get a public ACL
 }
 
-type linkedFile struct {
+type restoredFile struct {
 	id    object.InodeID
 	entry *Entry
 }
@@ -55,7 +61,7 @@ type linkedFile struct {
 // Restore restores a snapshot into a bucket. It overwrites nothing: the bucket must be new, empty,
 // or the result of an interrupted restore of the same snapshot. Each file appears atomically, with
 // its attributes. A bucket into which the snapshot has already been restored is not changed; see
-// Report.AlreadyRestored.
+// Report.AlreadyRestored. Without Options.Public, nothing that it restores is public.
 func (d *Dir) Restore(ctx context.Context, client *api.Client, s Snapshot, bucket string, o Options) (Report, error) {
 	if o.WithLocks && (o.WithoutLocks || o.CurrentOnly) {
 		return Report{}, object.Errorf(object.KindInvalid, "a restore cannot be both with and without locks")
@@ -70,7 +76,7 @@ func (d *Dir) Restore(ctx context.Context, client *api.Client, s Snapshot, bucke
 		return Report{}, err
 	}
 	defer in.Close()
-	t := &restoring{dir: d, client: client, o: o, snapshot: s, head: in.Header, bucket: bucket, linked: map[api.Name]linkedFile{}}
+	t := &restoring{dir: d, client: client, o: o, snapshot: s, head: in.Header, bucket: bucket, linked: map[api.Name]restoredFile{}}
 	t.history = t.head.History && t.head.Bucket.Versioning != "" && !o.CurrentOnly
 	t.locks = t.history && t.head.Bucket.ObjectLock != nil && !o.WithoutLocks
 	if err := t.preview(ctx); err != nil {
@@ -82,11 +88,14 @@ func (d *Dir) Restore(ctx context.Context, client *api.Client, s Snapshot, bucke
 	for _, gap := range t.head.gaps(o) {
 		t.notePartial("", gap+historyUnread)
 	}
+	if t.head.Inconsistent {
+		t.notePartial("", inconsistency)
+	}
 	if t.occupied {
 		err := t.confirm(ctx, in)
 		return t.report, err
 	}
-	if err := t.voidACLs(ctx); err != nil {
+	if err := t.restrictACLs(ctx); err != nil {
 		return Report{}, err
 	}
 	dirs, err := t.files(ctx, in)
@@ -137,6 +146,9 @@ func (t *restoring) mark() []byte {
 	if t.head.History {
 		mark += fmt.Sprintf(" history=%t locks=%t", t.history, t.locks)
 	}
+	if t.publishes() {
+		mark += " public"
+	}
 	return []byte(mark)
 }
 
@@ -161,7 +173,7 @@ func (t *restoring) begin(ctx context.Context) error {
 		err = t.resume(ctx, b)
 	}
 	if err == nil && was.Encryption && !t.encrypts && !t.plaintext {
-		err = t.encrypt(ctx, made)
+		err = t.encrypt(ctx)
 	}
 	if err != nil || t.occupied {
 		return err
@@ -181,8 +193,9 @@ func (t *restoring) resume(ctx context.Context, b api.Bucket) error {
 	if t.exact {
 		t.present = &historyReader{client: t.client, bucket: t.bucket}
 	}
-	if t.resumed = bytes.Equal(root.Xattrs[attrRestoring], t.mark()); t.resumed {
-		return nil
+	t.resumed = bytes.Equal(root.Xattrs[attrRestoring], t.mark())
+	if t.resumed {
+		return t.checkPrivate(root)
 	}
 	list, _, err := t.client.ReadDir(ctx, root.ID, "", 1, false)
 	if err != nil {
@@ -199,10 +212,11 @@ func (t *restoring) resume(ctx context.Context, b api.Bucket) error {
 	if t.occupied && root.Xattrs[attrRestoring] != nil {
 		return object.Errorf(object.KindBucketExists, "bucket %s has an unfinished restore of another snapshot, or with other options, and a restore never overwrites", t.bucket)
 	}
-	if !t.occupied {
-		t.present = nil
+	if t.occupied {
+		return nil
 	}
-	return nil
+	t.present = nil
+	return t.checkPrivate(root)
 }
 
 // problem notes what went wrong with one name, unless it goes wrong with all.
@@ -227,6 +241,12 @@ func (t *restoring) note(path, why string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.report.add(path, why)
+}
+
+func (t *restoring) warn(format string, args ...any) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.report.warn(format, args...)
 }
 
 func (t *restoring) notePartial(path, why string) {

@@ -16,7 +16,7 @@ var errNotRestored = errors.New("the bucket differs from the snapshot")
 
 // confirm succeeds if a bucket with names in it is one that a finished restore of the snapshot has
 // filled. It compares every name, so a bucket that has lost a file since is refused like any other. It
-// changes nothing.
+// changes nothing but what Options.Public asks for.
 func (t *restoring) confirm(ctx context.Context, in *selection) error {
 	b, err := t.client.Bucket(ctx, t.bucket)
 	if err != nil {
@@ -25,6 +25,7 @@ func (t *restoring) confirm(ctx context.Context, in *selection) error {
 	if was := t.head.Bucket; b.Root == was.Root && b.Created.Equal(was.Created) {
 		return t.errOccupied() // it is the original
 	}
+	var root *object.Inode
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(max(1, t.o.Jobs))
 	for gctx.Err() == nil {
@@ -51,10 +52,18 @@ func (t *restoring) confirm(ctx context.Context, in *selection) error {
 			}
 		} else if e.Path != "" {
 			g.Go(func() error { return t.compare(gctx, e) })
+		} else {
+			root = e.Node.Inode
 		}
 	}
 	if err = errors.Join(err, g.Wait(), ctx.Err()); errors.Is(err, errNotRestored) {
 		return t.errOccupied()
+	}
+	if err == nil && root != nil {
+		err = t.confirmSettings(ctx, b, root)
+	}
+	if err == nil {
+		err = t.publishFound(ctx)
 	}
 	t.report.AlreadyRestored = err == nil
 	return err

@@ -62,7 +62,10 @@ func (t *restoring) made(e *Entry, id object.InodeID) {
 	defer t.mu.Unlock()
 	t.report.Bytes += e.Node.Size
 	if e.mayHaveLinks() {
-		t.linked[e.Path] = linkedFile{id, e}
+		t.linked[e.Path] = restoredFile{id, e}
+	}
+	if t.occupied && t.hasPublicACL(e) {
+		t.toPublish = append(t.toPublish, restoredFile{id, e})
 	}
 }
 

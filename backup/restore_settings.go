@@ -1,15 +1,14 @@
 package backup
 
 import (
+	"bytes"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/server/api"
-	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -22,31 +21,37 @@ func settingsAt(stage bucketsettings.Stage, was api.Bucket) []bucketsettings.Set
 	})
 }
 
-// encrypt turns on the encryption that a bucket needs before its first file. A restore that is killed
-// may leave it as if a user had made it, so one that exists gets it too. If that is refused, a new bucket
-// is deleted again, and another gets plaintext, which is how 0.4.0 restores into a cluster without keys.
-func (t *restoring) encrypt(ctx context.Context, made bool) error {
-	if !t.resumed && !t.occupied {
-		var err error
-		for _, s := range settingsAt(bucketsettings.BeforeData, t.head.Bucket) {
-			if err == nil {
-				_, err = s.Write(ctx, t.client, t.bucket, bucketsettings.Described(t.head.Bucket))
-			}
-		}
+// encrypt turns on the encryption that a bucket needs before its first file, also in one that exists. If
+// that is refused, the restore goes on with the files that need no key, and stays unfinished.
+func (t *restoring) encrypt(ctx context.Context) error {
+	const advice = ". Or pass --without-encryption to restore it as plaintext"
+	if t.occupied {
+		t.notePartial("", "its encryption, which is off: turn it on with 'bucketdb bucket encryption "+t.bucket+" on'")
+		return nil
+	}
+	for _, s := range settingsAt(bucketsettings.BeforeData, t.head.Bucket) {
+		_, err := s.Write(ctx, t.client, t.bucket, bucketsettings.Described(t.head.Bucket))
 		switch {
 		case err == nil:
-			t.encrypts = true
-			return nil
-		case made:
-			err = object.Errorf(object.KindOf(err), "the bucket had encryption: %w. Or pass --without-encryption to restore it as plaintext", err)
-			return errors.Join(err, t.client.DeleteBucket(ctx, t.bucket))
-		case !object.IsKind(err, object.KindNotSupported) && !object.IsKind(err, object.KindPermission):
+			continue
+		case object.IsKind(err, object.KindNotSupported):
+			t.noKeys = object.Errorf(object.KindNotSupported, "it was encrypted: %w%s", err, advice)
+		case !object.IsKind(err, object.KindPermission):
 			return err
 		}
+		t.notePartial("", "its encryption: "+err.Error()+advice)
+		t.failed = true
+		return nil
 	}
-	t.plaintext = true
-	t.report.warn("the bucket exists without encryption, so its files are restored as plaintext")
+	t.encrypts = true
 	return nil
+}
+
+// wasEncrypted reports whether an entry has to be stored encrypted. A snapshot without history does not
+// record that, so the bucket's setting stands for each of its files.
+func (t *restoring) wasEncrypted(e *Entry) bool {
+	n := e.Node.Inode
+	return e.Encrypted || !t.head.History && t.head.Bucket.Encryption && n != nil && n.Type == object.TypeRegular && n.Size > 0
 }
 
 // allowHistory gives the bucket what it needs to store versions and locks. A default retention comes
@@ -120,7 +125,8 @@ func withoutDeletingSettings(xattrs map[string][]byte) map[string][]byte {
 }
 
 // restoreLifecycle sets the saved lifecycle rules that are disabled, and reports the others.
-func (t *restoring) restoreLifecycle(ctx context.Context, saved []byte) error {
+// It replaces no rules that the bucket has.
+func (t *restoring) restoreLifecycle(ctx context.Context, saved, present []byte) error {
 	if saved == nil || t.o.Configures {
 		return nil
 	}
@@ -129,11 +135,20 @@ func (t *restoring) restoreLifecycle(ctx context.Context, saved []byte) error {
 		t.notePartial("", "its lifecycle rules, which cannot be read: "+err.Error())
 		return nil
 	}
+	if have, err := lifecycle.Parse(present); err == nil && sameRules(have.RESTRules(), all.RESTRules()) {
+		return nil
+	}
 	off := slices.DeleteFunc(all.RESTRules(), func(r api.LifecycleRule) bool { return !r.Off })
 	if len(off) < len(all.Rules) {
 		t.notePartial("", "its enabled lifecycle rules, which could delete the restored objects: set them again if you want them")
 	}
 	if len(off) == 0 {
+		return nil
+	}
+	if present != nil || t.occupied {
+		if have, err := lifecycle.Parse(present); err != nil || !sameRules(have.RESTRules(), off) {
+			t.notePartial("", "its disabled lifecycle rules, because the bucket's own stay as they are")
+		}
 		return nil
 	}
 	_, err = t.client.SetLifecycle(ctx, t.bucket, off)
@@ -144,15 +159,58 @@ func (t *restoring) restoreLifecycle(ctx context.Context, saved []byte) error {
 	return err
 }
 
-// withoutPublicAccess changes the attributes of a bucket's root as Options.Private asks.
-func (t *restoring) withoutPublicAccess(xattrs map[string][]byte) map[string][]byte {
-	if !t.o.Private {
-		return xattrs
+func sameRules(a, b api.LifecycleRules) bool {
+	d := bucketsettings.Lifecycle.Compare(bucketsettings.Bucket{Lifecycle: a}, bucketsettings.Bucket{Lifecycle: b})
+	return d.Old == d.New
+}
+
+// restoreRoot returns the attributes that the bucket's root is to get, and sets its lifecycle rules.
+func (t *restoring) restoreRoot(ctx context.Context, saved map[string][]byte) (map[string][]byte, error) {
+	root, err := t.client.GetAttr(ctx, t.root)
+	if err != nil {
+		return nil, err
 	}
-	if rest := bucketsettings.WithoutEveryone(string(xattrs[policy.Attribute])); rest != "" {
-		xattrs[policy.Attribute] = []byte(rest)
-	} else {
-		delete(xattrs, policy.Attribute)
+	if err := t.restoreLifecycle(ctx, saved[lifecycle.Attribute], root.Xattrs[lifecycle.Attribute]); err != nil {
+		return nil, err
 	}
-	return xattrs
+	xattrs := withoutDeletingSettings(saved)
+	t.restoreAccess(xattrs, root.Xattrs)
+	return xattrs, nil
+}
+
+// confirmSettings reports the settings that a finished restore has left out, so that repeating it does not
+// pass for a complete one. It sets only the grants to everyone, which a repetition may newly ask for.
+func (t *restoring) confirmSettings(ctx context.Context, now api.Bucket, saved *object.Inode) error {
+	for _, s := range settingsAt(bucketsettings.AfterData, t.head.Bucket) {
+		if s.Compare(bucketsettings.Bucket{}, bucketsettings.Described(now)).New == "" {
+			t.notePartial("", "its "+s.About().Title+", which the bucket lacks")
+		}
+	}
+	if t.publishes() && !t.o.Configures {
+		if err := t.restrictACLs(ctx); err != nil {
+			return err
+		}
+	}
+	root, err := t.client.GetAttr(ctx, t.root)
+	if err != nil {
+		return err
+	}
+	xattrs, err := t.restoreRoot(ctx, saved.Xattrs)
+	if err != nil {
+		return err
+	}
+	for _, s := range bucketsettings.All() {
+		about := s.About()
+		want, have := xattrs[about.Attribute], root.Xattrs[about.Attribute]
+		switch {
+		case want == nil || bytes.Equal(want, have):
+		case t.publishes() && admitsEveryone(about.Attribute, want, t.root):
+			if err := t.client.SetXattr(ctx, t.root, about.Attribute, want, false, false); err != nil {
+				return err
+			}
+		case have == nil && about.Restore == bucketsettings.WithRoot && !t.o.Configures:
+			t.notePartial("", "its "+about.Title+", which the bucket lacks")
+		}
+	}
+	return nil
 }

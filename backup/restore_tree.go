@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skshohagmiah/bucketdb/internal/lifecycle"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -162,7 +161,7 @@ func (t *restoring) finishDirs(ctx context.Context, dirs []object.InodeID) error
 		if e.Missing != "" || e.Link != "" || e.Marker || !e.Node.IsDir() {
 			continue
 		}
-		t.rebindACL(e, t.head.Bucket)
+		t.restoreACL(e)
 		id := dirs[0]
 		dirs = dirs[1:]
 		if id != 0 {
@@ -182,12 +181,11 @@ func (t *restoring) finishDirs(ctx context.Context, dirs []object.InodeID) error
 func (t *restoring) finishDir(ctx context.Context, id object.InodeID, e *Entry) error {
 	n := *e.Node.Inode
 	if e.Path == "" {
-		if err := t.restoreLifecycle(ctx, n.Xattrs[lifecycle.Attribute]); err != nil {
+		xattrs, err := t.restoreRoot(ctx, n.Xattrs)
+		if err != nil {
 			return err
 		}
-		n.Meta = nil // it says who owns the bucket
-		n.Xattrs = t.withoutPublicAccess(withoutDeletingSettings(n.Xattrs))
-		t.renamePolicy(n.Xattrs)
+		n.Xattrs, n.Meta = xattrs, nil // the metadata says who owns the bucket
 	}
 	if err := t.dress(ctx, id, &n); err != nil {
 		return err

@@ -45,8 +45,10 @@ func (t *restoring) next(in *selection) (*Entry, error) {
 		if !t.locks {
 			e.Retention, e.LegalHold = nil, false
 		}
-		e.Encrypted = e.Encrypted && !t.plaintext
-		t.rebindACL(e, t.head.Bucket)
+		e.Encrypted = t.wasEncrypted(e) && !t.plaintext
+		if t.restoreACL(e) {
+			t.published++
+		}
 		return e, nil
 	}
 }
@@ -98,6 +100,9 @@ func isLockedAs(have *api.HistoryEntry, e *Entry) bool {
 func (t *restoring) put(ctx context.Context, e *Entry, precedes string, have *api.HistoryEntry) error {
 	if have != nil && !t.isRestored(e, have) {
 		return errInUse()
+	}
+	if have == nil && e.Encrypted && t.noKeys != nil {
+		return t.noKeys
 	}
 	if have == nil {
 		stored, err := t.send(ctx, e, precedes)
@@ -154,8 +159,11 @@ func (t *restoring) send(ctx context.Context, e *Entry, precedes string) (api.Hi
 	}
 	stored, err := t.sendWithContent(ctx, v, e.Pieces)
 	if object.IsKind(err, object.KindPermission) && !e.Marker && !t.o.Configures {
-		// Only an administrator can store an ACL, and it would be void in this bucket anyway.
+		// Only an administrator can store an ACL. Unless it is public, it would be void in this bucket anyway.
 		if rest := withoutACL(v.Entry.Node.Xattrs); len(rest) != len(v.Entry.Node.Xattrs) {
+			if t.hasPublicACL(e) {
+				t.note(e.label(), "its public ACL, which only an administrator can restore")
+			}
 			v.Entry.Node.Inode = new(*v.Entry.Node.Inode)
 			v.Entry.Node.Xattrs = rest
 			return t.sendWithContent(ctx, v, e.Pieces)

@@ -42,19 +42,25 @@ func (d *Dir) Header(s Snapshot) (Header, error) {
 	return r.Header, r.Close()
 }
 
-// Unfinished lists the buckets whose backup was started but has no complete snapshot.
+// Unfinished lists the buckets that have a directory in the backup, but no complete snapshot: the first
+// run was interrupted, or the directory's disk is not mounted.
 func (d *Dir) Unfinished() (buckets []string, err error) {
-	started, err := d.list("", ending+unfinished)
+	dirs, err := d.bucketDirs()
 	if err != nil {
 		return nil, err
 	}
 	whole, err := d.list("", ending)
-	for _, s := range started {
-		if !slices.ContainsFunc(whole, func(w Snapshot) bool { return w.Bucket == s.Bucket }) {
-			buckets = append(buckets, s.Bucket)
+	finished := map[string]bool{}
+	for _, s := range whole {
+		finished[filepath.Dir(s.path)] = true
+	}
+	for _, dir := range dirs {
+		if !finished[dir] {
+			buckets = append(buckets, d.bucketIn(dir))
 		}
 	}
-	return slices.Compact(buckets), err
+	slices.Sort(buckets)
+	return buckets, err
 }
 
 func (d *Dir) bucketDir(bucket string) string {

@@ -44,6 +44,20 @@ func (r *run) freeze(ctx context.Context) (release func() error, failed error) {
 	}, failed
 }
 
+// keepsSnapshot reports whether a finished run leaves its snapshot for the next one. The quota on snapshots
+// does not refuse a backup's, so a run that finds the quota reached must not keep it.
+func (r *run) keepsSnapshot(ctx context.Context) bool {
+	if s := r.head.Source; s == nil || !s.Backup || !r.head.History || r.o.KeepNoSnapshot {
+		return false
+	}
+	q := r.head.Bucket.Quota
+	if q == nil || q.SnapshotBytes == 0 {
+		return true
+	}
+	b, err := r.client.Bucket(ctx, r.bucket)
+	return err == nil && b.Usage != nil && b.Usage.SnapshotBytes < q.SnapshotBytes
+}
+
 func (r *run) deleteOwn(ctx context.Context, s api.Snapshot) (err error) {
 	if !s.Backup {
 		err = r.client.DeleteSnapshot(ctx, r.bucket, s.Name)

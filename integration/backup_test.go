@@ -83,8 +83,8 @@ func TestBackupUnderLoad(t *testing.T) {
 	out := cli(t, n, "backup", "create", dir, "box")
 	stop()
 	wantWords(t, out, "box: ", "names")
-	cli(t, other, "backup", "restore", dir)
-	cli(t, n, "backup", "restore", dir, "box", "--as", "again")
+	cli(t, other, "backup", "restore", dir, "--public")
+	cli(t, n, "backup", "restore", dir, "box", "--as", "again", "--public")
 	wantWords(t, cli(t, other, "stat", "box"), "ana", "replicated:2", "100000")
 
 	for i, at := range []*harness.Mount{mount(t, other, "box"), mount(t, n, "again")} {

@@ -85,11 +85,11 @@ func TestEncryption(t *testing.T) {
 
 	// A backup has the plain contents but for that one, which it names; a restore has them encrypted again, or tells what is missing.
 	saved := filepath.Join(t.TempDir(), "saved")
-	if out, err := tryCLI(t, n, "backup", "create", saved, "box"); err == nil || !strings.Contains(out, "mine") || !strings.Contains(out, "SSE-C") {
+	if out, err := tryCLI(t, n, "backup", "create", saved, "box", "--without-encryption"); err == nil || !strings.Contains(out, "mine") || !strings.Contains(out, "SSE-C") {
 		t.Errorf("a backup without an object that it cannot read: %v\n%s", err, out)
 	}
-	out, _ := tryCLI(t, n, "backup", "create", saved, "box") // of the changes alone
-	wantWords(t, out, "missing: mine", "SSE-C", "saved as plaintext", " 0 B read")
+	out, _ := tryCLI(t, n, "backup", "create", saved, "box", "--without-encryption") // of the changes alone
+	wantWords(t, out, "missing: mine", "SSE-C", " 0 B read")
 	if out, err := tryCLI(t, n, "backup", "restore", saved, "box", "--as", "again"); err == nil || !strings.Contains(out, "1 name is missing") {
 		t.Errorf("a restore that lacks one: %v\n%s", err, out)
 	}
@@ -104,8 +104,10 @@ func TestEncryption(t *testing.T) {
 	if wantWords(t, out, "1 name is missing"); cli(t, without, "cat", "plain/dir/copy") != string(want) {
 		t.Error("what was restored --without-encryption is something else")
 	}
-	cli(t, without, "mb", "box")
-	_, _ = tryCLI(t, without, "backup", "restore", saved, "box") // that one is missing, again
+	if out, err := tryCLI(t, without, "cat", "box/dir/copy"); err == nil {
+		t.Errorf("a refused restore has stored %d bytes of plaintext", len(out))
+	}
+	_, _ = tryCLI(t, without, "backup", "restore", saved, "box", "--without-encryption") // that one is missing, again
 	if cli(t, without, "cat", "box/dir/copy") != string(want) {
 		t.Error("what was restored without encryption is something else")
 	}

@@ -154,7 +154,7 @@ func TestSnapshotsForReaders(t *testing.T) {
 	// A policy binds reads of a snapshot, but must not cost a backup its files.
 	check(t, c.SetPolicy(t.Context(), "box", []byte(`{"Version": "2012-10-17", "Statement": [
 		{"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::box/dir/file"}]}`)))
-	wantWords(t, cli(t, n, "backup", "create", dir+"/denied", "box", asRoot), "file by file", "policy")
+	wantWords(t, cli(t, n, "backup", "create", dir+"/denied", "box", "--allow-inconsistent", asRoot), "file by file", "policy")
 	cli(t, n, "backup", "check", dir+"/denied")
 	check(t, c.DeletePolicy(t.Context(), "box"))
 

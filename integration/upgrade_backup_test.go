@@ -75,7 +75,7 @@ func (b *releasedBackup) verify(t *testing.T, cluster *gateStore, records []*wri
 	writeMasterKey(t, bin(t), s.keyFile)
 	s.connect(t, startNode(t, "-partitions", "2", "-s3", s.s3Address, "--encryption-key-file", s.keyFile))
 	records = restorableRecords(records)
-	s.run(t, append([]string{"backup", "restore", b.dir, historyBucket}, bucketNames(records)...)...)
+	s.run(t, append([]string{"backup", "restore", "--public", b.dir, historyBucket}, bucketNames(records)...)...)
 	s.mountAll(t)
 	verifyRecords(t, "restored", s, records)
 	wantSeededObjects(t, bucketFixture(s, historyBucket),

@@ -251,7 +251,7 @@ func TestPreviousReleaseRestoresAndContinuesNewBackup(t *testing.T) {
 	for _, key := range []string{"changed", "deleted", "unchanged"} {
 		history.put(t, key, seededBytes(key, 20_000))
 	}
-	source.run(t, "backup", "create", dir, "--format", "1")
+	source.run(t, "backup", "create", dir, "--without-encryption")
 	check(t, source.rest.Delete(t.Context(), historyBucket, "deleted", api.Conditions{}))
 	source.run(t, "backup", "create", dir, historyBucket)
 

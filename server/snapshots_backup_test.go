@@ -90,7 +90,14 @@ func TestBackupSnapshotGivesWayUnderAQuota(t *testing.T) {
 		f.want(201, "POST", assetSnapshots, named("owners"))
 		f.wantSnapshots(t, "owners")
 		replace()
-		f.has(f.want(507, "POST", assetBackups, named("third")), "quota")
-		f.wantSnapshots(t, "owners")
+
+		// The quota refuses no backup, but a user's backups cannot pile up snapshots beyond it.
+		for _, name := range []string{"third", "fourth"} {
+			f.want(201, "POST", assetBackups, named(name))
+			f.wantSnapshots(t, "owners", name)
+			replace()
+		}
+		f.has(f.want(507, "POST", assetSnapshots, named("refused")), "quota")
+		f.wantSnapshots(t, "owners", "fourth")
 	})
 }

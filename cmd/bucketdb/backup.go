@@ -51,10 +51,14 @@ files without BucketDB.
 
 Each bucket is read from a snapshot, so its backup is one point in time. That needs the read
 role in all buckets. The snapshot stays until the next run, which reads only the changes since.
-If no snapshot can be taken, the bucket is read file by file, with a warning.
+If no snapshot can be used, the bucket is read file by file, which can miss a file that is renamed
+meanwhile. Such a backup counts as incomplete without --allow-inconsistent.
 
-A new directory has format 2, which holds all versions, delete markers and locks. A directory of
-format 1, which has only current files, keeps its format until you pass --format 2.
+Files that are encrypted in the cluster are saved only to a directory that has a --backup-key, or
+as plaintext with --without-encryption.
+
+A backup holds all versions, delete markers and locks. A directory of format 1, which has only
+current files, is continued in format 2, and keeps its earlier snapshots.
 If the cluster has a configuration key, each run also saves the sealed configuration.
 
 The exit code is 1 if anything is missing from the backup; the output says what and why.`,
@@ -93,7 +97,7 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 				o.Jobs, o.Moved = f.jobs, p.AddUnexpected
 				s, report, err := dir.Backup(ctx, client, name, o)
 				p.Done(err != nil)
-				if report.NoSnapshot != nil && ctx.Err() == nil {
+				if report.NoSnapshot != nil && o.AllowInconsistent && ctx.Err() == nil {
 					fmt.Fprintf(a.io.err, "warning: %s was read file by file, not at one point in time, because no snapshot could be used: %s\n",
 						name, cli.OneLine(report.NoSnapshot.Error()))
 				}
@@ -123,7 +127,9 @@ The exit code is 1 if anything is missing from the backup; the output says what 
 	key.flag(c)
 	c.Flags().StringVar(&o.FromSnapshot, "from-snapshot", "", "read each bucket's existing snapshot of this `NAME`")
 	c.Flags().BoolVar(&o.KeepNoSnapshot, "keep-no-snapshot", false, "leave no snapshot in the cluster, so that the next run lists all files")
-	c.Flags().IntVar(&format, "format", 0, "write format `N`: 2 has versions and locks, and every release reads 1 (default: the directory's)")
+	c.Flags().BoolVar(&o.AllowInconsistent, "allow-inconsistent", false, "accept a backup that had to be read file by file, without a snapshot")
+	c.Flags().BoolVar(&o.WithoutEncryption, "without-encryption", false, "save encrypted files as plaintext if the directory has no key")
+	c.Flags().IntVar(&format, "format", 0, "write format `N`: 2 has versions and locks, and every release reads 1 (default: 2)")
 	return c
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/backup"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -87,7 +88,8 @@ func (f *restoreFlags) configurationOf(dir *backup.Dir, chosen []backup.Snapshot
 const deletedNote = "note: bucket %s was deleted before the last backup, so it is not public again\n"
 
 // laterConfigurations opens those of the same cluster that were saved after the chosen one, oldest first.
-func (a *app) laterConfigurations(dir *backup.Dir, chosen string, from *clusterconfig.Document, key *clusterconfig.Key) (later []*clusterconfig.Document, _ error) {
+// It names and counts those that it cannot open.
+func (a *app) laterConfigurations(dir *backup.Dir, chosen string, from *clusterconfig.Document, key *clusterconfig.Key) (later []*clusterconfig.Document, unread int, _ error) {
 	names, err := dir.Configurations()
 	for _, name := range names[slices.Index(names, chosen)+1:] {
 		var d *clusterconfig.Document
@@ -96,12 +98,13 @@ func (a *app) laterConfigurations(dir *backup.Dir, chosen string, from *clusterc
 			d, err = clusterconfig.Open(sealed, key)
 		}
 		if err != nil {
-			fmt.Fprintf(a.io.err, "warning: the removals in the configuration of %s are unknown: %s\n", cli.Quote(name), cli.OneLine(err.Error()))
+			fmt.Fprintf(a.io.err, "missing: the removals in the configuration of %s: %s\n", cli.Quote(name), cli.OneLine(err.Error()))
+			unread++
 		} else if d.Origin.Cluster == from.Origin.Cluster {
 			later = append(later, d)
 		}
 	}
-	return later, err
+	return later, unread, err
 }
 
 // configurationRestore applies a backup's configuration to the buckets that a restore has filled.
@@ -111,11 +114,12 @@ type configurationRestore struct {
 	clusterconfig.Takeover
 	// described has the snapshots whose buckets the configuration describes, and not others of the same name.
 	described map[backup.Snapshot]bool
+	unread    int // later configurations, whose removals are unknown
 }
 
 // previewConfiguration shows what the configuration will change, before any bucket is restored. It returns
 // nil if none is to be applied.
-func (a *app) previewConfiguration(ctx context.Context, client *api.Client, dir *backup.Dir, chosen []backup.Snapshot, as string, f restoreFlags) (*configurationRestore, error) {
+func (a *app) previewConfiguration(ctx context.Context, client *api.Client, dir *backup.Dir, chosen []backup.Snapshot, as string, f restoreFlags, public bool) (*configurationRestore, error) {
 	if !f.with && f.name == "" {
 		if len(f.revive) > 0 {
 			return nil, cli.Usagef("--revive needs --with-configuration")
@@ -132,7 +136,7 @@ func (a *app) previewConfiguration(ctx context.Context, client *api.Client, dir 
 	if err != nil {
 		return nil, err
 	}
-	later, err := a.laterConfigurations(dir, f.name, from, key)
+	later, unread, err := a.laterConfigurations(dir, f.name, from, key)
 	if err = cmp.Or(err, clusterconfig.Revival(f.revive).Check(from, false)); err != nil {
 		return nil, err
 	}
@@ -140,7 +144,7 @@ func (a *app) previewConfiguration(ctx context.Context, client *api.Client, dir 
 	if err != nil {
 		return nil, err
 	}
-	r := &configurationRestore{client: client, key: key, described: map[backup.Snapshot]bool{}, Takeover: clusterconfig.Takeover{From: from,
+	r := &configurationRestore{client: client, key: key, unread: unread, described: map[backup.Snapshot]bool{}, Takeover: clusterconfig.Takeover{From: from,
 		Arrived: map[string]string{}, Foreign: map[string]bool{}, Deleted: map[string]bool{}, Options: clusterconfig.Options{Revive: f.revive}}}
 	newest := from
 	for _, newest = range later {
@@ -154,6 +158,10 @@ func (a *app) previewConfiguration(ctx context.Context, client *api.Client, dir 
 		} else if deleted, _ := dir.WasDeleted(s); deleted || newest.Origin.Roots[s.Bucket] != head.Bucket.Root {
 			r.Deleted[cmp.Or(as, s.Bucket)] = true
 			fmt.Fprintf(a.io.out, deletedNote, cli.Quote(s.Bucket))
+		}
+		if b, described := from.Buckets[s.Bucket]; described && !public {
+			bucketsettings.DropPublicGrants(&b)
+			from.Buckets[s.Bucket] = b
 		}
 		r.add(s, cmp.Or(as, s.Bucket), nil)
 	}
@@ -197,6 +205,9 @@ func (r *configurationRestore) apply(ctx context.Context, a *app) error {
 	plan := cluster.Restore(r.Takeover)
 	if err = errors.Join(a.printPlan(&clusterconfig.Plan{Obstacles: plan.Obstacles}), applyPlan(ctx, r.client, plan), r.keepKey(ctx)); err == nil {
 		_, err = fmt.Fprintln(a.io.out, "The configuration is applied.")
+	}
+	if r.unread > 0 {
+		err = errors.Join(err, errors.New("users or keys that were removed later may be back, because a later configuration is unreadable: check 'bucketdb user list'"))
 	}
 	return err
 }

@@ -96,7 +96,7 @@ func TestBackupHasTheAttributesOfEveryFileThatItReads(t *testing.T) {
 				s.Check(s.Client.ChangeVersion(t.Context(), "box", api.VersionChange{Key: "secret/file", LegalHold: new(true)}))
 			}
 			s.deny(c.action, c.resource)
-			reader.want(exitOK, "saved as plaintext", "backup", "create", dir, "box")
+			reader.want(exitOK, "", "backup", "create", dir, "box", "--without-encryption", "--allow-inconsistent")
 			s.want(exitOK, "", "backup", "check", dir)
 			s.want(exitOK, "", "backup", "restore", dir, "box", "--as", "back")
 			if got := s.current("back", "secret/file"); !got.Encrypted || got.LegalHold != c.locked || got.ID != s.current("box", "secret/file").ID {
@@ -112,10 +112,11 @@ func TestBackupWithoutHistoryIsIncomplete(t *testing.T) {
 	s.must(s.Client.SetVersioning(t.Context(), "box", true))
 	s.Put("box", "file", "file")
 	s.deny("s3:ListBucketVersions", "box")
-	reader.want(exitOK, "are not saved", "backup", "create", t.TempDir(), "box", "--format", "1") // as in 0.4.0
+	reader.want(exitFailure, "format 1 cannot hold", "backup", "create", t.TempDir(), "box", "--format", "1", "--without-encryption")
+	reader.want(exitFailure, "missing: file: it may be encrypted", "backup", "create", t.TempDir(), "box")
 
 	const versions, encryption = "missing: bucket %s: its noncurrent versions", "which of its files are encrypted"
-	wantOutput(t, reader.want(exitFailure, fmt.Sprintf(versions, "box"), "backup", "create", dir, "box"), encryption, "policy")
+	wantOutput(t, reader.want(exitFailure, fmt.Sprintf(versions, "box"), "backup", "create", dir, "box", "--without-encryption"), encryption, "policy")
 	wantOutput(t, s.want(exitFailure, "its noncurrent versions", "backup", "check", dir), encryption)
 	for range 2 { // the second run finds the bucket restored
 		wantOutput(t, s.want(exitFailure, fmt.Sprintf(versions, "back"), "backup", "restore", dir, "box", "--as", "back"), encryption)
@@ -150,8 +151,8 @@ func TestRestoreUnderAnotherNameRenamesThePolicy(t *testing.T) {
 		{"Sid": "arn:aws:s3:::box", "Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::%[1]s/secret/*"},
 		{"Effect": "Allow", "Principal": "*", "Action": "s3:*", "NotResource": ["arn:aws:s3:::%[1]s", "arn:aws:s3:::%[1]s/]\"arn:aws:s3:::box/*"]}]}`
 	s.Check(s.Client.SetPolicy(t.Context(), "box", fmt.Appendf(nil, text, "box")))
-	reader.want(exitOK, "", "backup", "create", dir, "box")
-	s.want(exitOK, "", "backup", "restore", dir, "box", "--as", "back")
+	reader.want(exitOK, "", "backup", "create", dir, "box", "--allow-inconsistent")
+	s.want(exitOK, "", "backup", "restore", dir, "box", "--as", "back", "--public")
 	reader.want(exitOK, "open", "cat", "back/open")
 	reader.want(exitFailure, "policy", "cat", "back/secret/x")
 	got, err := s.Client.Policy(t.Context(), "back")
@@ -164,7 +165,7 @@ func TestRestoreUnderAnotherNameRenamesThePolicy(t *testing.T) {
 
 // encryptedBackup returns a directory in which the file "box/secret" is marked as encrypted. The node
 // has no keys, so the mark is added to its responses.
-func (s session) encryptedBackup(flags ...string) (dir, said string) {
+func (s session) encryptedBackup(want int, flags ...string) (dir, said string) {
 	dir = s.TempDir()
 	s.Put("box", "open", "secret")
 	marking := s.through(func(w http.ResponseWriter, r *http.Request, node http.Handler) {
@@ -179,8 +180,8 @@ func (s session) encryptedBackup(flags ...string) (dir, said string) {
 		w.WriteHeader(got.Code)
 		fmt.Fprint(w, strings.Replace(got.Body.String(), `"key":"secret"`, `"key":"secret","encrypted":true`, 1))
 	})
-	code, _, said := marking.run(append([]string{"backup", "create", dir, "box"}, flags...)...)
-	if code != exitOK {
+	code, _, said := marking.run(append([]string{"backup", "create", dir, "box", "--without-encryption"}, flags...)...)
+	if code != want {
 		s.Fatal(said)
 	}
 	return dir, said
@@ -188,7 +189,7 @@ func (s session) encryptedBackup(flags ...string) (dir, said string) {
 
 func TestRestoreNamesMissingEncryptionKeys(t *testing.T) {
 	s := newSession(t)
-	dir, _ := s.encryptedBackup()
+	dir, _ := s.encryptedBackup(exitOK)
 	restore := []string{"backup", "restore", dir, "box", "--as", "back"}
 	s.fails(exitFailure, "no encryption keys", restore...)
 	s.fails(exitFailure, "--without-encryption", restore...)
@@ -207,11 +208,11 @@ func TestRestoreNamesMissingEncryptionKeys(t *testing.T) {
 	}
 }
 
-func TestFormat1WarnsThatItForgetsEncryption(t *testing.T) {
+func TestFormat1FailsIfItForgetsEncryption(t *testing.T) {
 	s := newSession(t)
 	for range 2 { // without versioning, and with it
-		_, said := s.encryptedBackup("--format", "1")
-		wantOutput(t, said, "does not record which files are encrypted")
+		_, said := s.encryptedBackup(exitFailure, "--format", "1")
+		wantOutput(t, said, "the record of which of its files are encrypted")
 		s.ok("bucket", "versioning", "box", "on")
 	}
 }
@@ -231,6 +232,9 @@ func TestRestoreAppliesOnlyDisabledLifecycleRules(t *testing.T) {
 		}
 		if (code == exitOK) != (bucket == "harmless") || strings.Contains(said, "1 name is missing") {
 			t.Errorf("%s: exit code %d: %s", bucket, code, said)
+		}
+		if again, _, said := s.run("backup", "restore", dir, "box", "--as", bucket); again != code {
+			t.Errorf("%s: the repeated restore exits with %d: %s", bucket, again, said)
 		}
 		root, err := s.Client.Resolve(t.Context(), bucket, "")
 		s.Check(err)
@@ -263,16 +267,12 @@ func TestRestoreEncryptsAnEmptyBucketThatExists(t *testing.T) {
 	dir := t.TempDir()
 	s.must(s.Client.SetEncryption(t.Context(), "box", true))
 	s.Put("box", "file")
-	s.want(exitOK, "", "backup", "create", dir, "box")
+	s.want(exitOK, "", "backup", "create", dir, "box", "--without-encryption")
 	s.want(exitOK, "", "mb", "back")
 	s.want(exitOK, "", "backup", "restore", dir, "box", "--as", "back")
 	if b, err := s.Client.Bucket(t.Context(), "back"); err != nil || !b.Encryption || !s.current("back", "file").Encrypted {
 		t.Errorf("the file is plaintext in %+v: %v", b, err)
 	}
-
-	keyless, _ := testnode.Start(t, "", server.Options{})
-	session{keyless}.ok("mb", "box")
-	session{keyless}.fails(exitOK, "restored as plaintext", "backup", "restore", dir, "box") // as in 0.4.0
 }
 
 func TestPlaintextCopyDoesNotCountAsRestored(t *testing.T) {
@@ -280,7 +280,7 @@ func TestPlaintextCopyDoesNotCountAsRestored(t *testing.T) {
 	s.putEncrypted("file")
 	for _, bucket := range []string{"unversioned", "versioned"} {
 		dir := t.TempDir()
-		s.want(exitOK, "", "backup", "create", dir, "box")
+		s.want(exitOK, "", "backup", "create", dir, "box", "--without-encryption")
 		restore := []string{"backup", "restore", dir, "box", "--as", bucket}
 		s.want(exitOK, "", append(restore, "--without-encryption")...)
 		s.want(exitOK, "already restored", append(restore, "--without-encryption")...)
@@ -294,7 +294,7 @@ func TestPlaintextCopyDoesNotCountAsRestored(t *testing.T) {
 
 func TestRestoreDuringAnUpgradeStoresNoPlaintextUnasked(t *testing.T) {
 	s, open := newSession(t), session{testnode.WithoutHistory(t)}
-	dir, _ := s.encryptedBackup()
+	dir, _ := s.encryptedBackup(exitOK)
 	open.fails(exitFailure, "missing: secret: it was encrypted", "backup", "restore", dir)
 	wantOutput(t, open.Keys("box"), "open")
 	open.fails(exitFailure, "secret", "cat", "box/secret")
@@ -323,7 +323,7 @@ func TestLiveBackupHasTheAttributesOfAFileThatReplacedTheListedOne(t *testing.T)
 		}
 		node.ServeHTTP(w, r)
 	})
-	changing.ok("backup", "create", dir, "box")
+	changing.ok("backup", "create", dir, "box", "--allow-inconsistent")
 	s.ok("backup", "restore", dir, "box", "--as", "back")
 	s.wantHistory("back", s.history("box"))
 }
@@ -343,7 +343,7 @@ func TestLiveBackupKeepsAVersionThatIsChangedInPlace(t *testing.T) {
 		}
 		node.ServeHTTP(w, r)
 	})
-	changing.ok("backup", "create", dir, "box")
+	changing.ok("backup", "create", dir, "box", "--allow-inconsistent")
 	s.ok("backup", "restore", dir, "box", "--as", "back")
 	if id, content := s.current("back", "file").ID, s.ok("cat", "back/file"); id != listed.ID || content != "listed" {
 		t.Errorf("the version %s has %q, want the listed %s", id, content, listed.ID)
@@ -355,7 +355,7 @@ func TestExtractSaysThatASnapshotHasNoVersions(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
 	s.ok("bucket", "versioning", "box", "on")
 	s.Put("box", "file", "file")
-	s.ok("backup", "create", dir, "box", "--format", "1")
+	s.fails(exitFailure, "format 1", "backup", "create", dir, "box", "--format", "1")
 	wantOutput(t, s.Shell(dir, `python3 extract.py --versions box all 2>&1 || echo failed; python3 extract.py box current && cat all/file`),
 		"no noncurrent versions", "failed\nfile")
 }

@@ -317,26 +317,26 @@ func TestBackupWithoutASnapshotStillHasHistory(t *testing.T) {
 		}
 		node.ServeHTTP(w, r)
 	})
-	live.fails(exitOK, "file by file", "backup", "create", dir, "box")
+	live.fails(exitOK, "file by file", "backup", "create", dir, "box", "--allow-inconsistent")
 	s.ok("backup", "restore", dir, "box", "--as", "back", "--with-locks")
 	s.wantHistory("back", s.history("box"))
 }
 
-func TestBackupKeepsItsFormatUntilAsked(t *testing.T) {
+func TestBackupContinuesFormat1InFormat2(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
 	s.fillRecords()
 	s.fails(exitFailure, "no backup format 3", "backup", "create", dir, "box", "--format", "3")
-	s.fails(exitOK, "--format 2 saves them", "backup", "create", dir, "box", "--format", "1")
-	s.fails(exitOK, "noncurrent versions and delete markers", "backup", "create", dir, "box")
-	if got := s.Shell(dir, `cat snapshots/box/* | grep -c '"format":1'; ls`); got != "2\ndata\nextract.py\nsnapshots\n" {
+	s.fails(exitFailure, "its noncurrent versions", "backup", "create", dir, "box", "--format", "1")
+	flat := strings.Fields(s.ok("backup", "list", dir))[0]
+	if got := s.Shell(dir, `cat snapshots/box/* | grep -c '"format":1'; ls`); got != "1\ndata\nextract.py\nsnapshots\n" {
 		t.Errorf("the directory has %s", got)
 	}
-	s.fails(exitOK, "nothing in it is locked", "backup", "restore", dir, "box", "--as", "flat")
+	s.ok("backup", "create", dir, "box")
+	s.fails(exitOK, "nothing in it is locked", "backup", "restore", dir, "box", "--at", flat, "--as", "flat")
 	if s.Keys("flat") != s.Keys("box") || s.inode("flat", "linked") != s.inode("flat", "dir/other name") {
 		t.Errorf("format 1 restores %s", s.history("flat"))
 	}
 
-	s.ok("backup", "create", dir, "box", "--format", "2")
 	s.fails(exitFailure, "keeps it", "backup", "create", dir, "box", "--format", "1")
 	s.ok("backup", "forget", dir, "--keep-last", "1")
 	s.ok("backup", "check", dir)
@@ -355,7 +355,7 @@ func TestBackupDuringAnUpgradeSaysWhatItLacks(t *testing.T) {
 	}
 
 	held := filepath.Join(t.TempDir(), "held")
-	open.fails(exitOK, "are not saved", "backup", "create", held, "box")
+	open.fails(exitFailure, "format 1 cannot hold", "backup", "create", held, "box", "--without-encryption")
 	wantOutput(t, s.Shell(held, "cat snapshots/box/*"), `"format":1`, `"source":`)
 	if list, err := open.Client.Snapshots(t.Context(), "box", false); err != nil || len(list) > 0 {
 		t.Errorf("the backup has left %v: %v", list, err)

@@ -38,8 +38,12 @@ name needs --with-locks, --without-locks or --current-only.
 
 With --with-configuration, applications then connect with the keys that they had. The rules are
 those of "bucketdb mirror promote '*'": it only shows the differences until you pass --yes, and
-no user or key that was removed returns without --revive. A bucket that was deleted before the
-last backup is never restored as a public one.
+no user or key that was removed returns without --revive.
+
+A restore publishes nothing. Without --public it leaves out what policies and ACLs grant to
+everyone, and refuses an existing bucket that is public. A bucket that was deleted before the last
+backup never gets such grants back. A file that was encrypted is skipped if the cluster cannot
+encrypt it, unless you pass --without-encryption.
 
 Run the same command again to resume an interrupted restore.`,
 		Args: asUsage(cobra.MinimumNArgs(1)),
@@ -62,7 +66,7 @@ Run the same command again to resume an interrupted restore.`,
 			if err != nil {
 				return err
 			}
-			configuration, err := a.previewConfiguration(ctx, client, dir, chosen, remote.BucketName(as), with)
+			configuration, err := a.previewConfiguration(ctx, client, dir, chosen, remote.BucketName(as), with, o.Public)
 			if err != nil {
 				return err
 			}
@@ -84,8 +88,10 @@ Run the same command again to resume an interrupted restore.`,
 					name = remote.BucketName(as)
 				}
 				options := o
-				options.Configures, options.Private = configuration != nil && configuration.described[s], configuration != nil
-				if deleted, _ := dir.WasDeleted(s); deleted && configuration == nil { // the restore reports a damaged snapshot
+				if configuration != nil {
+					options.Configures = configuration.described[s]
+					options.Private = !options.Configures || configuration.Deleted[name]
+				} else if deleted, _ := dir.WasDeleted(s); deleted { // the restore reports a damaged snapshot
 					options.Private = true
 					fmt.Fprintf(a.io.err, deletedNote, cli.Quote(s.Bucket))
 				}
@@ -108,6 +114,7 @@ Run the same command again to resume an interrupted restore.`,
 	c.Flags().BoolVar(&o.CurrentOnly, "current-only", false, "restore only the current files, without versions and locks")
 	c.Flags().BoolVar(&o.WithoutLocks, "without-locks", false, "restore all versions, but no object lock, retention or legal holds")
 	c.Flags().BoolVar(&o.WithoutEncryption, "without-encryption", false, "store files as plaintext that were encrypted at rest, as in a cluster without keys")
+	c.Flags().BoolVar(&o.Public, "public", false, "also restore what policies and ACLs grant to everyone, and accept a public bucket as the target")
 	c.Flags().BoolVar(&o.WithLocks, "with-locks", false, "with --as, also restore compliance retention, which nobody can lift")
 	c.Flags().StringVar(&as, "as", "", "restore the bucket under this `NAME`")
 	c.Flags().StringVar(&at, "at", "", "`SNAPSHOT` to restore, as shown by 'bucketdb backup list' (default: the newest of each bucket)")
@@ -147,6 +154,9 @@ func (a *app) restoreBucket(ctx context.Context, client *api.Client, dir *backup
 	}
 	if errors.Is(err, backup.ErrLocks) {
 		return backup.Report{}, cli.Advise(err, "Pass --with-locks to lock them again, --without-locks to restore them unlocked, or --current-only.")
+	}
+	if errors.Is(err, backup.ErrPublic) {
+		return backup.Report{}, cli.Advise(err, "Restore it under another name with --as, or pass --public if the files may be public.")
 	}
 	if o.Path != "" && object.IsKind(err, object.KindNotFound) {
 		return backup.Report{}, cli.Advise(err, "'bucketdb backup files DIR %s' lists the paths. If it was deleted before this snapshot, "+

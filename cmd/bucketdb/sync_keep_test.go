@@ -202,7 +202,7 @@ func TestBackupGoesOnPastWhatItCannotRead(t *testing.T) {
 		}
 		node.ServeHTTP(w, r)
 	})
-	code, _, said := refusing.run("backup", "create", dir, "none", "box", "--from-snapshot", "s")
+	code, _, said := refusing.run("backup", "create", dir, "none", "box", "--from-snapshot", "s", "--without-encryption")
 	if code != exitFailure || !strings.Contains(said, "skipping none") || !strings.Contains(said, "missing: closed/") {
 		t.Errorf("exit code %d: %s", code, said)
 	}
@@ -226,7 +226,7 @@ func TestBackupGoesOnPastALaterPage(t *testing.T) {
 		}
 		node.ServeHTTP(w, r)
 	})
-	refusing.fails(exitFailure, "missing: long/", "backup", "create", dir, "box", "--from-snapshot", "s")
+	refusing.fails(exitFailure, "missing: long/", "backup", "create", dir, "box", "--from-snapshot", "s", "--without-encryption")
 	s.fails(exitFailure, "missing: long/", "backup", "restore", dir, "box", "--as", "back")
 	s.ok("cat", "back/long/a", "back/z")
 }
@@ -258,7 +258,7 @@ func backUpWhileNamesVanish(t *testing.T, listing string, vanished ...string) {
 		w.WriteHeader(response.Code)
 		_, _ = w.Write(response.Body.Bytes())
 	})
-	code, _, said := changing.run("backup", "create", dir, "box")
+	code, _, said := changing.run("backup", "create", dir, "box", "--allow-inconsistent", "--without-encryption")
 	for _, name := range vanished {
 		if code != exitFailure || !strings.Contains(said, "missing: "+name+": it vanished") {
 			t.Errorf("exit code %d: %s", code, said)

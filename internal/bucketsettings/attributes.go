@@ -1,6 +1,7 @@
 package bucketsettings
 
 import (
+	"bytes"
 	"context"
 	"encoding/xml"
 	"maps"
@@ -47,6 +48,19 @@ func (d s3Document) encode(root string) []byte {
 // OwnershipXML returns the value of policy.OwnershipAttribute.
 func OwnershipXML(ownership string) []byte {
 	return s3Document{Rules: []ownershipRule{{ownership}}}.encode("OwnershipControls")
+}
+
+// StricterBlock returns the value of policy.BlockAttribute that forbids what either of two forbids. Each
+// may be nil.
+func StricterBlock(a, b []byte) []byte {
+	switch {
+	case len(a) == 0:
+		return b
+	case len(b) == 0 || bytes.Equal(a, b):
+		return a
+	}
+	row := publicAccessBlock
+	return row.encode(row.narrow(row.decode(a, 0), row.decode(b, 0)), 0)
 }
 
 // decodeS3 returns an empty document for one that cannot be read.

@@ -73,6 +73,27 @@ func WithoutEveryone(text string) string {
 	return withoutStatements(text, func(s json.RawMessage) bool { return alone(s).AllowsEveryone() })
 }
 
+// WithDeniesOf returns a policy with the Deny statements of another one added, and reports whether the
+// result has all the other's statements.
+func WithDeniesOf(text, other string) (merged string, complete bool) {
+	p := splitPolicy(text)
+	had := len(p.Statement)
+	complete = true
+	for _, s := range splitPolicy(other).Statement {
+		switch {
+		case p.has(s):
+		case allows(s):
+			complete = false
+		default:
+			p.Statement = append(p.Statement, s)
+		}
+	}
+	if len(p.Statement) == had {
+		return text, complete
+	}
+	return p.String(), complete
+}
+
 // narrowPolicy returns the policy that allows what both allow, and denies what either denies.
 func narrowPolicy(old, wanted string) string {
 	was, next := splitPolicy(old), splitPolicy(wanted)

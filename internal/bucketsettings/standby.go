@@ -67,9 +67,17 @@ func Disarm(b *Bucket) {
 
 // Unpublish takes from them whatever can admit everyone. That includes the ACLs of its objects.
 func Unpublish(b *Bucket) {
-	b.Policy, b.Ownership = WithoutEveryone(b.Policy), policy.OwnerEnforced
-	b.ACL = slices.DeleteFunc(slices.Clone(b.ACL), func(g ACLGrant) bool { return (&policy.List{Grants: []ACLGrant{g}}).Public() })
+	DropPublicGrants(b)
+	b.Ownership = policy.OwnerEnforced
 }
+
+// DropPublicGrants takes from a bucket's policy and its ACL what they grant to everyone.
+func DropPublicGrants(b *Bucket) {
+	b.Policy, b.ACL = WithoutEveryone(b.Policy), slices.DeleteFunc(slices.Clone(b.ACL), IsPublicGrant)
+}
+
+// IsPublicGrant reports whether an entry of an ACL admits more than a single user.
+func IsPublicGrant(g ACLGrant) bool { return (&policy.List{Grants: []ACLGrant{g}}).Public() }
 
 // IsPublic reports whether a bucket's policy or its ACL admits everyone.
 func IsPublic(b Bucket) bool {

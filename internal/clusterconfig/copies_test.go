@@ -21,7 +21,7 @@ func TestCopiesHaveTheSettingsThatTheTableSays(t *testing.T) {
 		for name := range sources {
 			saved, _, err := dir.Backup(ctx, c.Client, name, backup.Options{})
 			must(t, err)
-			_, err = dir.Restore(ctx, c.Client, saved, name+"-restored", backup.Options{})
+			_, err = dir.Restore(ctx, c.Client, saved, name+"-restored", backup.Options{Public: true})
 			must(t, err)
 			_, err = c.CreateSnapshot(ctx, name, "now")
 			must(t, err)

@@ -127,6 +127,35 @@ func TestBackupSnapshotExpires(t *testing.T) {
 	})
 }
 
+func TestBackupSnapshotExpiresEarlyBeyondTheQuota(t *testing.T) {
+	sim.Run(t, func(t *testing.T) {
+		cfg, ctx := NewConfig(t), t.Context()
+		host := sim.Net(t).NewHost()
+		cfg.Env.WallClock = host.WallClock
+		n := OpenNode(t, cfg)
+		_, err := n.CreateBucket(ctx, "box", "me")
+		Must(t, err)
+		_, err = n.SetQuota(ctx, "box", replication.Quota{SnapshotBytes: 1000})
+		Must(t, err)
+		advance := func(hours time.Duration) {
+			host.SetWallClockAhead(hours * time.Hour)
+			Must(t, n.ConfirmClock(host.WallClock()))
+		}
+		MustPut(t, n, "large", make([]byte, 100_000))
+		for i, user := range []string{"first", "second"} {
+			advance(time.Duration(i) * 6)
+			_, err := n.CreateBackupSnapshot(ctx, "box", user, user)
+			Must(t, err)
+		}
+		Must(t, n.Delete(ctx, "box", "large", replication.Conditions{}))
+		advance(13)
+		WaitFor(t, "only the older one to expire", func() bool {
+			n.Parts.Snapshots.Wake(0)
+			return slices.Equal(snapshotNames(t, n), []string{"second"})
+		})
+	})
+}
+
 func TestUndoSnapshotGoesOnlyWithItsBucket(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		for _, api := range []string{"DeleteBucket", "Rmdir"} {

@@ -127,11 +127,11 @@ func (svc *Service) eachCatalog(w *worklist, work func(context.Context, namespac
 	return t
 }
 
-// ScheduleTask follows the schedules, and expires undo snapshots.
+// ScheduleTask follows the schedules, and expires undo snapshots and those of backups.
 func (svc *Service) ScheduleTask() jobs.Task {
 	t := svc.eachCatalog(svc.toSchedule, func(ctx context.Context, cat namespace.Catalog) (err error) {
 		if cat.Count > 0 {
-			err = svc.expireUndo(ctx, cat.Bucket)
+			err = cmp.Or(svc.expireUndo(ctx, cat.Bucket), svc.expireBackups(ctx, cat.Bucket))
 		}
 		if cat.Schedule != (namespace.Schedule{}) {
 			failed := svc.followSchedule(ctx, cat.Bucket)

@@ -19,6 +19,9 @@ import (
 const (
 	// backupLifetime lets a weekly backup find the snapshot of its last run.
 	backupLifetime = 8 * 24 * time.Hour
+	// overQuotaLifetime takes its place while the bucket's snapshots have reached their quota. It is enough
+	// for most runs, and the next one resumes a run that needs longer.
+	overQuotaLifetime = 12 * time.Hour
 	// A backup directory has one snapshot of a bucket, and two while it is written.
 	maxBackupsOfUser = 4
 	maxBackups       = 16
@@ -70,7 +73,7 @@ func (c *creation) makeRoom(ctx context.Context) error {
 	for {
 		err := c.checkBackups(ctx)
 		if err == nil {
-			err = c.checkQuota(ctx)
+			return c.fitQuota(ctx)
 		}
 		if !object.IsKind(err, object.KindQuota) || !c.displace(ctx, c.displacesBackup) {
 			return err
@@ -90,4 +93,27 @@ func (c *creation) checkBackups(ctx context.Context) error {
 		return object.Errorf(object.KindQuota, "backups have %d snapshots of the bucket, which is their limit: its owner can delete some", all)
 	}
 	return notCreated(err)
+}
+
+// expireBackups deletes the backups' snapshots that are older than overQuotaLifetime, oldest first, for as
+// long as the bucket's snapshots have reached their quota.
+func (svc *Service) expireBackups(ctx context.Context, root object.InodeID) error {
+	list, _, err := svc.records(ctx, root)
+	date := svc.Cluster.Clock.Read()
+	if err != nil || date.Doubt != "" {
+		return err
+	}
+	for _, rec := range list {
+		if !rec.Backup || date.Earliest.Sub(time.Unix(0, rec.Created)) < overQuotaLifetime {
+			continue
+		}
+		use, err := svc.measureQuota(ctx, root, false)
+		if err != nil || !use.isReached() {
+			return err
+		}
+		if err := svc.deleteUnchanged(ctx, root, rec); err != nil {
+			return err
+		}
+	}
+	return nil
 }

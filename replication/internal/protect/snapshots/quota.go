@@ -38,38 +38,69 @@ func (svc *Service) Retained(ctx context.Context, bucket string) (int64, error) 
 	if err != nil {
 		return 0, err
 	}
-	return svc.retained(ctx, bucket, q.SnapshotBytes != 0)
+	use, err := svc.retained(ctx, root, q.SnapshotBytes != 0)
+	return use.retained, object.WithOp(err, "list snapshots", bucket, "")
 }
 
-func (svc *Service) retained(ctx context.Context, bucket string, withGarbage bool) (sum int64, err error) {
-	list, err := svc.List(ctx, bucket)
+func (svc *Service) retained(ctx context.Context, root object.InodeID, withGarbage bool) (use quotaUse, err error) {
+	list, _, err := svc.records(ctx, root)
 	if err != nil || len(list) == 0 {
-		return 0, err
+		return use, err
 	}
-	bytes, err := svc.usage(ctx, bucket, withGarbage)
-	for _, s := range list {
-		sum += bytes[s.ID]
-		delete(bytes, s.ID) // on a mirror's target, a snapshot can have several names
+	bytes, err := svc.usage(ctx, root, withGarbage)
+	for _, rec := range list {
+		if !rec.Backup {
+			use.lasting += bytes[rec.ID]
+		}
+		use.retained += bytes[rec.ID]
+		delete(bytes, rec.ID) // on a mirror's target, a snapshot can have several names
 	}
-	return sum, err
+	return use, err
 }
 
-// checkQuota refuses a snapshot while the others retain as much as the bucket's quota allows. Changes
+// quotaUse compares what a bucket's snapshots retain with their quota.
+type quotaUse struct {
+	limit    int64 // 0 if there is none
+	retained int64
+	lasting  int64 // the part of retained that stays if the snapshots of backups are deleted, or less
+}
+
+func (u quotaUse) isReached() bool { return u.limit != 0 && u.retained >= u.limit }
+
+// measureQuota counts nothing in a bucket without a quota on snapshots.
+func (svc *Service) measureQuota(ctx context.Context, root object.InodeID, withGarbage bool) (quotaUse, error) {
+	q, err := svc.QuotaInForce(ctx, root)
+	if err != nil || q.SnapshotBytes == 0 {
+		return quotaUse{}, err
+	}
+	use, err := svc.retained(ctx, root, withGarbage)
+	use.limit = q.SnapshotBytes
+	return use, err
+}
+
+// fitQuota refuses a snapshot while the others retain as much as the bucket's quota allows. Changes
 // to the bucket are never refused for that, because deletes must work.
-func (c *creation) checkQuota(ctx context.Context) error {
+//
+// The snapshots of backups give way first, unless the quota is reached without them: a schedule that is
+// refused every hour would otherwise end each running backup for nothing. A backup's own snapshot is
+// never refused, but replaces all earlier ones of its user, and expireBackups soon ends it.
+func (c *creation) fitQuota(ctx context.Context) error {
 	if c.forMirror { // a mirror frees what its earlier snapshot retains
 		return nil
 	}
-	q, err := c.QuotaInForce(ctx, c.root)
-	limit := q.SnapshotBytes
-	if err != nil || limit == 0 {
-		return notCreated(err)
+	for {
+		use, err := c.measureQuota(ctx, c.root, true)
+		if err != nil || !use.isReached() {
+			return notCreated(err)
+		}
+		if (c.forBackup || use.lasting < use.limit) && c.displace(ctx, c.displacesBackup) {
+			continue
+		}
+		if c.forBackup {
+			return nil
+		}
+		return object.Errorf(object.KindQuota,
+			"the bucket's snapshots retain %d bytes, and its quota allows %d: delete some, or raise the quota (bucketdb bucket quota --snapshot-bytes)",
+			use.retained, use.limit)
 	}
-	retained, err := c.retained(ctx, c.bucket, true)
-	if err != nil || retained < limit {
-		return notCreated(err)
-	}
-	return object.Errorf(object.KindQuota,
-		"the bucket's snapshots retain %d bytes, and its quota allows %d: delete some, or raise the quota (bucketdb bucket quota --snapshot-bytes)",
-		retained, limit)
 }

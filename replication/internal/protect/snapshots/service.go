@@ -125,18 +125,19 @@ func (svc *Service) Any(ctx context.Context, bucket string) (found bool, err err
 // Usage returns, by snapshot ID, the bytes that each snapshot is the latest to have. Data counts once
 // it would otherwise have been reclaimed, a few seconds after it has left the bucket.
 func (svc *Service) Usage(ctx context.Context, bucket string) (map[uint64]int64, error) {
-	return svc.usage(ctx, bucket, false)
-}
-
-// usage is Usage. withGarbage adds the data that has yet to be reclaimed, at the cost of reading its records.
-func (svc *Service) usage(ctx context.Context, bucket string, withGarbage bool) (map[uint64]int64, error) {
 	_, root, err := svc.Paths.Root(ctx, bucket)
 	if err != nil {
 		return nil, err
 	}
+	bytes, err := svc.usage(ctx, root, false)
+	return bytes, object.WithOp(err, "list snapshots", bucket, "")
+}
+
+// usage is Usage. withGarbage adds the data that has yet to be reclaimed, at the cost of reading its records.
+func (svc *Service) usage(ctx context.Context, root object.InodeID, withGarbage bool) (map[uint64]int64, error) {
 	var mu sync.Mutex
 	bytes := map[uint64]int64{}
-	err = svc.eachPartition(func(id object.PartitionID) error {
+	err := svc.eachPartition(func(id object.PartitionID) error {
 		return svc.Coord.InView(ctx, id, func(v *namespace.View) error {
 			cuts, err := v.Cuts(root)
 			var pending map[uint64]int64
@@ -154,7 +155,7 @@ func (svc *Service) usage(ctx context.Context, bucket string, withGarbage bool) 
 			return nil
 		})
 	})
-	return bytes, object.WithOp(err, "list snapshots", bucket, "")
+	return bytes, err
 }
 
 // Delete removes a snapshot from the catalog. The leaders then drop its cuts.
