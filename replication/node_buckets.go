@@ -94,6 +94,9 @@ func (n *Node) CheckSettings(ctx context.Context, bucket string, s PlannedSettin
 	return cmp.Or(errs...)
 }
 
+// CheckBucketName fails with KindInvalid if no bucket can have a name.
+func CheckBucketName(name string) error { return paths.CheckBucketName(name) }
+
 // PlannedSettings are those settings of a bucket whose validity depends on the cluster.
 type PlannedSettings struct {
 	Scheme     *object.Scheme

@@ -45,6 +45,9 @@ AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_PROFILE, ~/.aws. Without credentials, or 
 that for every bucket. --iam adds MinIO's users with their keys, and --minio-config its webhooks.
 Lifecycle rules and webhooks arrive turned off.
 
+An object that is encrypted at the source is skipped if its copy would be plaintext, unless you
+pass --skip encryption. Without --history, only a bucket that encrypts by default takes it.
+
   bucketdb import --from-s3 http://minio:9000 --all --iam minio-iam-info.zip --dry-run
 
 You can run it again at any time: it copies new and updated objects, and resumes an interrupted
@@ -84,7 +87,7 @@ the cause.`,
 	flags.BoolVar(&o.History, "history", false, "also copy versions, delete markers, locks, encryption and the bucket's settings")
 	flags.StringVar(&f.iam, "iam", "", "with --all, add the users in this `FILE` of 'mc admin cluster iam export'")
 	flags.StringVar(&f.minioConfig, "minio-config", "", "take the addresses and tokens of webhooks from this `FILE` of 'mc admin config export'")
-	flags.BoolVar(&o.DryRun, "dry-run", false, "change nothing, and list what cannot be carried")
+	flags.BoolVar(&o.DryRun, "dry-run", false, "change nothing, list what cannot be carried, and exit as the import would")
 	flags.BoolVar(&o.Verify, "verify", false, "also read every version on both sides, and compare the two")
 	flags.BoolVar(&o.TrustSource, "trust-source", false, "with --history, follow a bucket that was made again or is empty, and delete the copies of what it lacks")
 	flags.StringSliceVar(&o.Skip, "skip", nil, "leave out the setting or the part with this `NAME`: "+strings.Join(s3import.Skippable(), ", "))
@@ -103,8 +106,10 @@ func (f *importFlags) check() error {
 		return cli.Usagef("--parts-from is 0; give the size of a part")
 	case unknown >= 0:
 		return cli.Usagef("--skip names %q; choose from %s", o.Skip[unknown], strings.Join(s3import.Skippable(), ", "))
-	case !o.History && (o.Verify || len(o.Skip) > 0 || f.versionMap != "" || f.minioConfig != ""):
-		return cli.Usagef("--verify, --skip, --minio-config and --version-map need --history or --all")
+	case !o.History && (o.Verify || f.versionMap != "" || f.minioConfig != ""):
+		return cli.Usagef("--verify, --minio-config and --version-map need --history or --all")
+	case !o.History && slices.ContainsFunc(o.Skip, func(name string) bool { return name != "encryption" }):
+		return cli.Usagef("--skip needs --history or --all, except for --skip encryption")
 	case o.TrustSource && (f.all || !o.History):
 		return cli.Usagef("--trust-source is for one bucket: give --history and its name")
 	case !f.all && f.iam != "":

@@ -38,9 +38,12 @@ func (im *importer) syncDir(ctx context.Context, v version, have *object.Inode, 
 		}
 	}
 	if !im.DryRun {
-		if have, changed, err = im.writeDir(ctx, v, d, have); err != nil {
-			return err
-		}
+		have, changed, err = im.writeDir(ctx, v, d, have)
+	} else if isNew {
+		err = im.previewWrite()
+	}
+	if err != nil {
+		return err
 	}
 	if im.History && have != nil {
 		came := originOf(have)

@@ -46,6 +46,9 @@ func (im *importer) runHistory(ctx context.Context) error {
 		err = im.walk(ctx)
 	}
 	if err == nil {
+		err = im.previewQuota()
+	}
+	if err == nil {
 		err = s.applyAfterData(ctx)
 	}
 	if n := im.result.renumbered; n > 0 && err == nil {

@@ -389,11 +389,11 @@ func TestImportWithoutHistoryFollowsAndWarns(t *testing.T) {
 	f.completes("these settings are copied only with --history: object_lock\n", withoutHistory)
 	f.purge("mistake")
 	for range 2 {
-		f.completes("1 objects are encrypted at the source, but not here", withoutHistory)
+		f.completes("noncurrent versions and delete markers are copied only with --history", withoutHistory, skipping("encryption"))
 	}
 	f.has("k", "good")
 	good.tags = "state=keep"
-	f.completes("1 objects copied", withoutHistory)
+	f.completes("1 objects copied", withoutHistory, skipping("encryption"))
 	f.hasTags("k", 0, "state=keep")
 	good.header[headerHold] = "ON"
 	f.fails("missing: k: its legal hold, which only --history copies", withoutHistory)

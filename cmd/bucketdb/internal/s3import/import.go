@@ -30,10 +30,11 @@ type Options struct {
 	NoTags, NoLocks, NoMD5 bool
 	DryRun                 bool
 
+	Skip []string // among Skippable; without History, only "encryption" has an effect
+
 	// History adds versions, delete markers, locks, encryption and the bucket's settings. The rest need it.
 	History bool
-	Verify  bool     // compare the content of every version
-	Skip    []string // among Skippable
+	Verify  bool // compare the content of every version
 	// TrustSource follows a source bucket that was made again or lists nothing, although that may delete every copy.
 	TrustSource bool
 	// MinIO, unless it is nil, has the addresses of the source's webhooks.
@@ -65,12 +66,13 @@ type importer struct {
 	users    *users // nil unless they are imported too
 
 	// These are set before the first key is imported.
-	queryLocks bool   // the source's bucket may have object locks
-	versioned  bool   // it has or had versioning
-	exists     bool   // the target, which it need not in a dry run
-	versioning string // the target's
-	encrypts   bool   // the target does by default
-	noKey      error  // why the nodes cannot encrypt, if that is known
+	queryLocks bool     // the source's bucket may have object locks
+	versioned  bool     // it has or had versioning
+	exists     bool     // the target, which it need not in a dry run
+	versioning string   // the target's
+	encrypts   bool     // the target does by default
+	noKey      error    // why the nodes cannot encrypt, if that is known
+	forecast   forecast // only in a dry run
 
 	// These are set too, but only with history.
 	root        object.InodeID // the target's
@@ -104,7 +106,7 @@ func (im *importer) runCurrent(ctx context.Context) error {
 			}
 		}
 		b, err := im.openTarget(ctx)
-		im.encrypts = b.Encryption
+		im.versioning, im.encrypts = b.Versioning, b.Encryption
 		return err
 	})
 	g, gctx := errgroup.WithContext(ctx)
@@ -132,7 +134,7 @@ func (im *importer) runCurrent(ctx context.Context) error {
 		return err
 	}
 	im.warnOfRest(ctx)
-	return nil
+	return im.previewQuota()
 }
 
 func (im *importer) errNoKey() error {
@@ -141,22 +143,21 @@ func (im *importer) errNoKey() error {
 
 // openTarget returns the target, and creates it unless this is a dry run.
 func (im *importer) openTarget(ctx context.Context) (api.Bucket, error) {
-	if !im.DryRun {
-		if _, err := im.to.CreateBucket(ctx, im.target, ""); err != nil && !object.IsKind(err, object.KindBucketExists) {
-			// A user who may not create buckets may have this one.
-			if _, missing := im.to.Bucket(ctx, im.target); missing != nil {
-				return api.Bucket{}, err
-			}
+	if im.DryRun {
+		return im.previewTarget(ctx)
+	}
+	if _, err := im.to.CreateBucket(ctx, im.target, ""); err != nil && !object.IsKind(err, object.KindBucketExists) {
+		// A user who may not create buckets may have this one.
+		if _, missing := im.to.Bucket(ctx, im.target); missing != nil {
+			return api.Bucket{}, err
 		}
 	}
 	b, err := im.to.Bucket(ctx, im.target)
-	switch im.exists = err == nil; {
-	case im.DryRun && object.IsKind(err, object.KindBucketNotFound):
-	case !im.History && object.IsKind(err, object.KindPermission): // a policy may deny this, and allow the writes
-	default:
-		return b, err
+	im.exists = true
+	if !im.History && object.IsKind(err, object.KindPermission) { // a policy may deny this, and allow the writes
+		return b, nil
 	}
-	return b, nil
+	return b, err
 }
 
 // keyTries bounds the attempts for one key.

@@ -107,7 +107,7 @@ type settings struct {
 // runImport imports the bucket "src", and returns whether the copy is complete and all messages.
 func runImport(n testnode.Node, source, target string, change func(*settings)) (complete bool, said string) {
 	s := settings{SourceOptions{Endpoint: source, AccessKey: "key", SecretKey: "secret", RetryFor: time.Minute, Logger: slog.New(slog.DiscardHandler)},
-		Options{Jobs: 8, PartSize: 5 << 30}}
+		Options{Skip: []string{"encryption"}, Jobs: 8, PartSize: 5 << 30}}
 	if change != nil {
 		change(&s)
 	}

@@ -127,7 +127,7 @@ func (im *importer) add(ctx context.Context, p *pairing, i int, out *outcome) er
 		}
 		defer got.Body.Close()
 		if im.fill(&in.Entry, v, d); in.Entry.Encrypted && im.noKey != nil {
-			return permanent{fmt.Errorf("it is encrypted at the source (store it unencrypted with --skip encryption): %w", im.noKey)}
+			return errCannotEncrypt(im.noKey)
 		}
 		if !im.Verify || im.DryRun { // a verification warns of them too
 			d.warnOfParts(v, out)
@@ -136,17 +136,32 @@ func (im *importer) add(ctx context.Context, p *pairing, i int, out *outcome) er
 			content = im.verified(v, got)
 		}
 	}
-	if !im.DryRun {
-		if _, err := im.to.PutVersion(ctx, im.target, in, content); err != nil {
-			return historyError(err)
-		}
+	if err := im.putVersion(ctx, in, content); err != nil {
+		return err
 	}
 	if replaces {
+		out.freed(p.current().Node.Inode)
 		p.stale = slices.DeleteFunc(p.stale, isNull)
 	}
 	out.copied(v)
 	out.lack(v, lacks...)
 	return nil
+}
+
+func (im *importer) putVersion(ctx context.Context, in api.NewVersion, content io.Reader) error {
+	if im.DryRun {
+		return im.previewWrite()
+	}
+	_, err := im.to.PutVersion(ctx, im.target, in, content)
+	if in.Entry.Encrypted && object.IsKind(err, object.KindNotSupported) { // only an administrator learns that beforehand
+		return errCannotEncrypt(err)
+	}
+	return historyError(err)
+}
+
+// errCannotEncrypt is why a version is skipped that would become plaintext.
+func errCannotEncrypt(why error) error {
+	return permanent{fmt.Errorf("it is encrypted at the source (store it unencrypted with --skip encryption): %w", why)}
 }
 
 // permanent is an error that another attempt would have too.
@@ -222,6 +237,9 @@ func (im *importer) prune(ctx context.Context, p *pairing, out *outcome, wanted 
 				return err
 			}
 			out.Deleted++
+			if !e.Marker {
+				out.freed(e.Node.Inode)
+			}
 		}
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/transfer"
+	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
@@ -33,7 +34,7 @@ var errNewerHere = errors.New("skipped because it is newer here")
 // syncObject copies one object unless it is here already.
 func (im *importer) syncObject(ctx context.Context, v version, out *outcome) error {
 	have, err := im.to.Attributes(ctx, im.target, v.key)
-	isMissing := object.IsKind(err, object.KindNotFound) || im.DryRun && object.IsKind(err, object.KindBucketNotFound)
+	isMissing := object.IsKind(err, object.KindNotFound) || !im.exists
 	switch {
 	case err != nil && !isMissing:
 		return err
@@ -62,6 +63,17 @@ func (im *importer) revisit(ctx context.Context, v version, have *object.Inode, 
 	if err != nil {
 		return err
 	}
+	if originOf(have).Encrypted && !im.skips("encryption") {
+		encrypted, err := im.isEncryptedHere(ctx, v.key)
+		switch {
+		case err != nil:
+			return err
+		case !encrypted && im.encrypts:
+			return im.copy(ctx, v, have, "", out)
+		case !encrypted:
+			out.lack(v, "its earlier copy is plaintext, although "+im.errPlaintext().Error())
+		}
+	}
 	switch change := compareTags(have, c.tags); {
 	case change == tagsFollow: // the write role cannot change tags in any other way
 		return im.copy(ctx, v, have, "", out)
@@ -72,17 +84,25 @@ func (im *importer) revisit(ctx context.Context, v version, have *object.Inode, 
 	}
 	out.Present++
 	out.lack(v, c.lacks.reasons...)
-	im.notePlaintext(originOf(have).Encrypted, out)
 	if im.DryRun {
 		return nil
 	}
 	return im.applyMtime(ctx, v, have) // an earlier run may have ended before that
 }
 
-func (im *importer) notePlaintext(wasEncrypted bool, out *outcome) {
-	if wasEncrypted && !im.encrypts {
-		out.plaintext++
+// isEncryptedHere reports whether the current file of a key is encrypted. Only the history shows that, so the
+// bucket's setting stands for it if a policy hides the history.
+func (im *importer) isEncryptedHere(ctx context.Context, key string) (bool, error) {
+	first, err := im.readHistory(key, 16).peek(ctx)
+	if object.IsKind(err, object.KindPermission) || err == nil && (first == nil || first.Unreadable != "") {
+		return im.encrypts, nil
 	}
+	return err == nil && first.Encrypted, err
+}
+
+// errPlaintext refuses an encrypted object, which an ordinary write encrypts only if the bucket does.
+func (im *importer) errPlaintext() error {
+	return errCannotEncrypt(fmt.Errorf("%s does not encrypt: run 'bucketdb bucket encryption %[1]s on', or import with --history", im.target))
 }
 
 // copy copies one object, which appears whole, in place of have unless that is nil. lacked is the
@@ -93,6 +113,9 @@ func (im *importer) copy(ctx context.Context, v version, have *object.Inode, lac
 		return err
 	}
 	defer got.Body.Close()
+	if d.encrypted && !im.encrypts && !im.skips("encryption") {
+		return im.errPlaintext()
+	}
 	came := origin{Seal: im.from.seal(v), Tags: textDigest(aws.ToString(d.tags)), Attributes: attributesToNote(d.meta), Encrypted: d.encrypted}
 	o := api.PutOptions{ContentType: d.contentType, Meta: d.meta, Mtime: v.modified, ETag: v.plainETag(),
 		Xattrs: append(d.xattrs(), api.Xattr{Name: object.XattrOrigin, Value: []byte(came.String())})}
@@ -110,13 +133,15 @@ func (im *importer) copy(ctx context.Context, v version, have *object.Inode, lac
 		return err
 	} else {
 		out.copied(v)
+		if have != nil && im.versioning != bucketsettings.Enabled {
+			out.freed(have)
+		}
 		d.warnOfParts(v, out)
 		if lost != nil {
 			out.warn(v, "replacing it discards what was set here: "+strings.Join(lost, ", "))
 		}
 	}
 	out.lack(v, d.lacks.reasons...)
-	im.notePlaintext(d.encrypted, out)
 	return nil
 }
 
@@ -163,7 +188,7 @@ func (im *importer) open(ctx context.Context, v version, n int64) (got *s3.GetOb
 func (im *importer) store(ctx context.Context, v version, got *s3.GetObjectOutput, o api.PutOptions, cond api.Conditions) (err error) {
 	switch {
 	case im.DryRun:
-		return nil
+		return im.previewWrite()
 	case v.size > im.PartSize:
 		err = im.parts(ctx, v, im.verified(v, got), got, o, cond)
 	case v.size == 0:

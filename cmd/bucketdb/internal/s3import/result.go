@@ -10,6 +10,7 @@ import (
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
+	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
 // Counts are of objects or, with history, of versions and delete markers.
@@ -18,12 +19,17 @@ type Counts struct {
 	Bytes                                       int64 // that were copied
 
 	renumbered int64 // versions whose IDs differ from the source's
-	plaintext  int64 // copies that are not encrypted, unlike their originals
+	growth     growth
 }
+
+// growth is what a run adds to the usage of its target, without the directories.
+type growth struct{ bytes, files int64 }
+
+func (g growth) plus(o growth) growth { return growth{g.bytes + o.bytes, g.files + o.files} }
 
 func (c *Counts) add(o Counts) {
 	*c = Counts{c.Copied + o.Copied, c.Present + o.Present, c.Updated + o.Updated, c.Deleted + o.Deleted, c.Verified + o.Verified,
-		c.Bytes + o.Bytes, c.renumbered + o.renumbered, c.plaintext + o.plaintext}
+		c.Bytes + o.Bytes, c.renumbered + o.renumbered, c.growth.plus(o.growth)}
 }
 
 // Result is that of one bucket.
@@ -94,7 +100,19 @@ func remarkOn(v version, text string) remark {
 	return remark{v.id, text}
 }
 
-func (out *outcome) copied(v version) { out.Copied, out.Bytes = out.Copied+1, out.Bytes+v.size }
+func (out *outcome) copied(v version) {
+	out.Copied, out.Bytes = out.Copied+1, out.Bytes+v.size
+	if !v.marker {
+		out.growth = out.growth.plus(growth{v.size, 1})
+	}
+}
+
+// freed notes a file that was replaced or deleted, and is no version now.
+func (out *outcome) freed(n *object.Inode) {
+	if n.Type == object.TypeRegular {
+		out.growth = out.growth.plus(growth{-n.Size, -1})
+	}
+}
 
 func (out *outcome) lack(v version, reasons ...string) {
 	for _, reason := range reasons {
@@ -113,7 +131,7 @@ func (out *outcome) fail(v version, err error) {
 
 // repeated returns the outcome with which another attempt begins. That finds present what this one has changed.
 func (out *outcome) repeated() outcome {
-	return outcome{Counts: Counts{Copied: out.Copied, Bytes: out.Bytes, Updated: out.Updated, Deleted: out.Deleted, Present: -out.Copied - out.Updated}}
+	return outcome{Counts: Counts{Copied: out.Copied, Bytes: out.Bytes, Updated: out.Updated, Deleted: out.Deleted, Present: -out.Copied - out.Updated, growth: out.growth}}
 }
 
 // reported is an error that an outcome has already.
@@ -177,9 +195,6 @@ const surveyTime = 30 * time.Second
 
 // warnOfRest names what an import without history has left behind.
 func (im *importer) warnOfRest(ctx context.Context) {
-	if n := im.result.plaintext; n > 0 {
-		im.printAboutBucket("warning", "%d objects are encrypted at the source, but not here: --history keeps their encryption", n)
-	}
 	ctx, cancel := context.WithTimeout(ctx, surveyTime)
 	defer cancel()
 	theirs, _ := im.from.readSettings(ctx, func(string) bool { return false }) // what was read until a failure still counts

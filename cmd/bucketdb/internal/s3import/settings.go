@@ -77,7 +77,11 @@ func (im *importer) openSettings(ctx context.Context, theirs *sourceSettings) (*
 	if err != nil {
 		return nil, err
 	}
-	if s.readNote(xattrs); s.isAdmin {
+	s.readNote(xattrs)
+	if s.DryRun && s.exists && !s.isAdmin && !s.ours.Encryption && !slices.Contains(s.forecast.actions, "set-encryption") {
+		im.noKey = errors.New("the nodes have no encryption keys, or the bucket's policy denies turning encryption on")
+	}
+	if s.isAdmin {
 		err := im.to.CheckConfiguration(ctx, api.ConfigurationCheck{Buckets: map[string]api.BucketChange{im.target: {Encryption: new(true)}}})
 		if kind := object.KindOf(err); err != nil && (kind == object.KindInvalid || kind == object.KindNotSupported) {
 			im.noKey = err
@@ -286,6 +290,11 @@ func (s *settingsImport) remember(name string, v importedValue) {
 
 // write changes a setting, and reads it back.
 func (s *settingsImport) write(ctx context.Context, row bucketsettings.Setting, want bucketsettings.Bucket) (err error) {
+	if slices.ContainsFunc(want.ACL, bucketsettings.IsPublicGrant) && row.About().Name == "acl" {
+		if err := s.checkMayPublish(ctx); err != nil { // the cluster would store the ACL, and ignore it
+			return err
+		}
+	}
 	switch name := row.About().Name; {
 	case name == "encryption" && want.Encryption && s.noKey != nil:
 		return s.noKey
@@ -293,17 +302,8 @@ func (s *settingsImport) write(ctx context.Context, row bucketsettings.Setting, 
 		return errors.New(row.About().AdminOnly)
 	case !s.isAdmin && row.About().PatchField == "" && name != "policy":
 		return errors.New("only an administrator can import it: set it through S3")
-	case s.DryRun && name == "versioning":
-		s.ours.Versioning = want.Versioning
-		return nil
-	case s.DryRun && name == "quota":
-		s.ours.Quota = want.Quota
-		return nil
-	case s.DryRun && name == "lifecycle":
-		s.ours.Lifecycle = want.Lifecycle
-		return nil
 	case s.DryRun:
-		return nil
+		return s.previewSetting(ctx, row, want)
 	case name == "policy" && want.Policy == "":
 		err = s.to.DeletePolicy(ctx, s.target)
 	case name == "policy":
