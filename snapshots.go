@@ -43,6 +43,7 @@ type RestoreOptions struct {
 	Progress func(RestoreProgress)
 	DryRun   bool // changes nothing, and reports what the restore would do
 	NoUndo   bool // omits the undo snapshot
+	Public   bool // makes the objects public again that were so by their S3 ACLs, and are not now
 	// OnChange, if set, is called for each key that is, or would be, written or deleted. Calls do not
 	// overlap.
 	OnChange func(key string, deleted bool)
@@ -123,7 +124,7 @@ func (db *BucketDB) RestoreSnapshot(ctx context.Context, bucket, name string, op
 	var o replication.RestoreOptions
 	if opts != nil {
 		o = replication.RestoreOptions{Path: opts.Path, As: opts.As, Owner: opts.Owner, KeepNew: opts.KeepNew,
-			DryRun: opts.DryRun, NoUndo: opts.NoUndo}
+			DryRun: opts.DryRun, NoUndo: opts.NoUndo, Public: opts.Public}
 		if opts.OnChange != nil {
 			o.OnChange = func(key string, kind replication.ChangeKind) { opts.OnChange(key, kind == replication.ChangeRemoved) }
 		}

@@ -462,7 +462,8 @@ paths:
       summary: Take a snapshot for a backup
       description: >-
         Requires the read role on all buckets. The snapshot expires after 8 days, does not keep its bucket from being deleted, and gives way
-        if another snapshot needs its slot or its share of the quota. A user's fifth one of a bucket replaces their oldest.
+        if another snapshot needs its slot or its share of the quota. A user's fifth one of a bucket replaces their oldest. The
+        quota on snapshots does not refuse it, but while that is reached, it replaces the user's others and expires after 12 hours.
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/NewSnapshot"}}}}
       responses:
         "201": {description: Created, content: {application/json: {schema: {$ref: "#/components/schemas/Snapshot"}}}}
@@ -3081,6 +3082,7 @@ components:
         owner: {type: string}
         dry_run: {type: boolean, description: "change nothing, but list the changes"}
         no_undo: {type: boolean, description: take no snapshot of what is replaced}
+        public: {type: boolean, description: "also restore what objects' ACLs granted to everyone; otherwise the last line has `kept_private` if any is left out"}
     BulkDeletion:
       type: object
       required: [items]

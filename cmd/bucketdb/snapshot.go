@@ -242,7 +242,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 		}
 		var printed error
 		if err == nil || last.RestoreProgress != (api.RestoreProgress{}) || last.Undo != nil {
-			printed = a.printLine(api.RestoreLine{RestoreProgress: last.RestoreProgress, Undo: last.Undo, Usage: last.Usage},
+			printed = a.printLine(api.RestoreLine{RestoreProgress: last.RestoreProgress, Undo: last.Undo, KeptPrivate: last.KeptPrivate, Usage: last.Usage},
 				"%s", restoreSummary(last, remote.BucketName(args[0]), o))
 		}
 		return cmp.Or(adviseSnapshots(err, args[0]), printed)
@@ -250,6 +250,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 	c.Flags().StringVar(&o.As, "as", "", "restore into this new `BUCKET`")
 	c.Flags().BoolVar(&o.KeepNew, "keep-new", false, "keep the files that the snapshot lacks")
 	c.Flags().BoolVarP(&o.DryRun, "dry-run", "n", false, "print the changes without making them")
+	c.Flags().BoolVar(&o.Public, "public", false, "make the objects public again that were so by their S3 ACLs")
 	c.Flags().BoolVar(&o.NoUndo, "no-undo", false, "take no snapshot of what is replaced")
 	c.Flags().BoolVar(&a.asJSON, "json", false, "print JSON")
 	return c
@@ -258,6 +259,9 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 // restoreSummary describes the last line of a restore, and says how to undo it.
 func restoreSummary(last api.RestoreLine, bucket string, o api.RestoreOptions) string {
 	text := restoreText(last.RestoreProgress)
+	if last.KeptPrivate {
+		text = "Objects that were public by their ACLs stay private, unless you pass --public.\n" + text
+	}
 	if o.DryRun {
 		return text + " (dry run: nothing was changed)"
 	}

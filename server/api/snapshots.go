@@ -106,6 +106,7 @@ type RestoreOptions struct {
 	Owner   string // of the new bucket, as in NewBucket
 	DryRun  bool   // changes nothing, and reports what the restore would do
 	NoUndo  bool   // omits the undo snapshot
+	Public  bool   // makes the objects public again that were so by their S3 ACLs, and are not now
 }
 
 // RestoreRequest is the body of POST /buckets/BUCKET/snapshots/NAME/restore.
@@ -116,6 +117,7 @@ type RestoreRequest struct {
 	Owner   string `json:"owner,omitempty"`
 	DryRun  bool   `json:"dry_run,omitempty"`
 	NoUndo  bool   `json:"no_undo,omitempty"`
+	Public  bool   `json:"public,omitempty"`
 }
 
 // RestoreProgress counts the files and directories that a restore has handled.
@@ -133,6 +135,8 @@ type RestoreLine struct {
 	Undo *Snapshot `json:"undo,omitempty"`
 	// Change is a key that a dry run would change, without Old and New. Each has a line of its own.
 	Change *SnapshotChange `json:"change,omitempty"`
+	// KeptPrivate, in the last line, says that some objects lack grants that RestoreOptions.Public restores.
+	KeptPrivate bool `json:"kept_private,omitempty"`
 	// Usage, in the last line of a dry run, is what the bucket would end with.
 	Usage *BucketUsage `json:"usage,omitempty"`
 	Done  bool         `json:"done,omitempty"`
@@ -227,7 +231,7 @@ func (c *Client) RestoreSnapshot(ctx context.Context, bucket, name string, o Res
 func (c *Client) RunRestore(ctx context.Context, bucket, name string, o RestoreOptions, each func(RestoreLine) error) (last RestoreLine, err error) {
 	k, err := snapshotCall("restore snapshot", "POST", bucket, name, "/restore")
 	if err == nil {
-		k, err = k.withJSON(RestoreRequest{Name(o.Path), o.As, o.KeepNew, o.Owner, o.DryRun, o.NoUndo})
+		k, err = k.withJSON(RestoreRequest{Name(o.Path), o.As, o.KeepNew, o.Owner, o.DryRun, o.NoUndo, o.Public})
 	}
 	if err != nil {
 		return last, err

@@ -86,6 +86,11 @@ type RestoreOptions struct {
 	DryRun bool
 	// NoUndo omits the undo snapshot, which a restore in place takes before its first change.
 	NoUndo bool
+	// Public restores what the objects' S3 ACLs grant to everyone. Otherwise an object gets only those
+	// of these grants that it has now, and OnKeptPrivate, if set, is called when it loses one. Calls may be
+	// concurrent.
+	Public        bool
+	OnKeptPrivate func()
 	// Allow, if set, is called before a key is written or deleted. An error skips that key, which
 	// counts as failed. Calls may be concurrent.
 	Allow func(key string, deletes bool) error

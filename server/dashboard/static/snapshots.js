@@ -133,7 +133,8 @@ async function run(title, bucket, name, options) {
       counts = ["restored", "deleted", "unchanged", "failed"].map((what) => `${number(last[what])} ${what}`).join(", ");
       if (last.error) throw new Problem(0, last.error);
       if (last.done && options.dry_run) return view.finish(`Nothing was changed. It would be ${counts}.`, { stay: true, more: changes });
-      if (last.done) return view.finish(`${counts}.${undo}`, { stay: undo !== "" });
+      const closed = last.kept_private ? " Objects that were public by their ACLs stay private; 'bucketdb snapshot restore --public' publishes them." : "";
+      if (last.done) return view.finish(`${counts}.${undo}${closed}`, { stay: undo + closed !== "" });
       view.show(null, counts);
     }
   } catch (error) {

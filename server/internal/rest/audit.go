@@ -48,7 +48,7 @@ func auditNamed[V any](x *IO, c *gin.Context, all map[string]V, text func(V) str
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		switch name {
 		case "name", "new_name", "new_dir", "inode", "bucket", "key", "role", "owner", "access_key", "xattr", "version", "versionId", "versioning", "encryption",
-			"path", "as", "keep_new", "schedule", "step", "accept", "mirror", "object_lock":
+			"path", "as", "keep_new", "public", "schedule", "step", "accept", "mirror", "object_lock":
 			x.AuditDetail(c, name, text(all[name]))
 		default:
 			if others++; others <= maxFields {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gin-gonic/gin"
@@ -37,7 +38,9 @@ func (s *Service) restore(c *gin.Context) error {
 	defer context.AfterFunc(s.Closing, cancel)()
 	lines := &restoreLines{c: c, broken: cancel}
 	var usage *api.BucketUsage
+	var keptPrivate atomic.Bool
 	o := replication.RestoreOptions{Path: string(in.Path), As: in.As, KeepNew: in.KeepNew, DryRun: in.DryRun, NoUndo: in.NoUndo,
+		Public: in.Public, OnKeptPrivate: func() { keptPrivate.Store(true) },
 		Progress: lines.setProgress, OnUndo: lines.announceUndo,
 		OnUsage: func(u replication.BucketUsage) { usage = &api.BucketUsage{Bytes: u.Bytes, Files: u.Inodes} }}
 	if in.DryRun {
@@ -71,7 +74,7 @@ func (s *Service) restore(c *gin.Context) error {
 	if err != nil && !c.Writer.Written() && total == (replication.RestoreProgress{}) {
 		return err
 	}
-	last := api.RestoreLine{Usage: usage, Done: err == nil}
+	last := api.RestoreLine{Usage: usage, KeptPrivate: keptPrivate.Load(), Done: err == nil}
 	if err != nil {
 		last.Error = new(rest.ProblemOf(err, c.Writer.Header().Get(api.HeaderRequestID)))
 		rest.SetRefused(c, err)

@@ -29,6 +29,8 @@ func (r *pass) restoreAttributes(ctx context.Context, key string, src *object.In
 	want := *src
 	if key == "" {
 		want.Meta, want.Xattrs = now.Meta, namespace.WithSettingsOf(src.Xattrs, now.Xattrs)
+	} else {
+		want = *r.unpublished(src, now)
 	}
 	changed = !sameAttributes(&want, now)
 	if !changed && want.Mtime == now.Mtime {
