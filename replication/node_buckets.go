@@ -5,8 +5,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketname"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -76,7 +76,7 @@ func (n *Node) QuotaInForce(ctx context.Context, b Bucket) (Quota, error) {
 // CheckSettings returns why a bucket, which need not exist yet, cannot get the settings that are not nil.
 // It changes nothing.
 func (n *Node) CheckSettings(ctx context.Context, bucket string, s PlannedSettings) error {
-	errs := []error{paths.CheckBucketName(bucket)}
+	errs := []error{bucketname.Check(bucket)}
 	if s.Scheme != nil {
 		errs = append(errs, n.buckets.CheckScheme(ctx, *s.Scheme))
 	}
@@ -93,9 +93,6 @@ func (n *Node) CheckSettings(ctx context.Context, bucket string, s PlannedSettin
 	}
 	return cmp.Or(errs...)
 }
-
-// CheckBucketName fails with KindInvalid if no bucket can have a name.
-func CheckBucketName(name string) error { return paths.CheckBucketName(name) }
 
 // PlannedSettings are those settings of a bucket whose validity depends on the cluster.
 type PlannedSettings struct {

@@ -55,6 +55,7 @@ var floors = map[string]int{
 	"internal/jobs":                   61,
 	"internal/lifecycle":              61,
 	"internal/configtext":             0,
+	"internal/bucketname":             11,
 	"internal/bucketsettings":         62,
 	"internal/clusterconfig":          63,
 	"internal/sites":                  64,

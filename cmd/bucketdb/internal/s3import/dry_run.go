@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/internal/bucketname"
 	"github.com/skshohagmiah/bucketdb/internal/bucketsettings"
-	"github.com/skshohagmiah/bucketdb/replication"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/server/auth/policy"
@@ -50,7 +50,7 @@ func (im *importer) previewTarget(ctx context.Context) (api.Bucket, error) {
 
 // previewCreation checks the name of a new target, and notes the quota that its creator's limits give it.
 func (im *importer) previewCreation(ctx context.Context) error {
-	if err := replication.CheckBucketName(im.target); err != nil {
+	if err := bucketname.Check(im.target); err != nil {
 		return err
 	}
 	who, err := im.to.WhoAmI(ctx)

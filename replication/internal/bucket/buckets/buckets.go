@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketname"
 	"github.com/skshohagmiah/bucketdb/replication/internal/background"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/labels"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/quota"
@@ -68,7 +69,7 @@ func (svc *Service) MakeBucket(ctx context.Context, mut txn.Mutation, name strin
 func (svc *Service) CreateRoot(
 	ctx context.Context, mut txn.Mutation, name string, o types.BucketOptions, node types.NewNode,
 ) (*object.Inode, error) {
-	if err := paths.CheckBucketName(name); err != nil {
+	if err := bucketname.Check(name); err != nil {
 		return nil, err
 	}
 	compression, err := content.CompressionAttr(o.Compression)

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketname"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -25,7 +25,7 @@ const (
 func (svc *Service) Add(ctx context.Context, bucket string, s api.MirrorSettings) (api.Mirror, error) {
 	m, err := svc.open(ctx, bucket)
 	if err == nil {
-		err = cmp.Or(checkPace(s.EverySeconds, s.Rate), paths.CheckBucketName(s.RemoteBucket))
+		err = cmp.Or(checkPace(s.EverySeconds, s.Rate), bucketname.Check(s.RemoteBucket))
 	}
 	if err == nil {
 		err = mayAdd(m, s)

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketname"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/replication/control"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/server/api"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -207,7 +207,7 @@ func (svc *Service) nameTarget(ctx context.Context, n api.TargetName) error {
 		}
 		return svc.retire(ctx, m)
 	}
-	if err := paths.CheckBucketName(n.Name); err != nil {
+	if err := bucketname.Check(n.Name); err != nil {
 		return err
 	}
 	if err := svc.freeName(ctx, records, m, n.Name); err != nil {

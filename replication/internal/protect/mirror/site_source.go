@@ -11,9 +11,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketname"
 	"github.com/skshohagmiah/bucketdb/internal/clusterconfig"
 	"github.com/skshohagmiah/bucketdb/internal/jobs"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
 	"github.com/skshohagmiah/bucketdb/storage/object"
@@ -154,7 +154,7 @@ func (r *siteRound) followSettings(ctx context.Context) (err error) {
 func (r *siteRound) followRenames(ctx context.Context) (err error) {
 	for i := 0; i < len(r.records) && err == nil; i++ {
 		m := &r.records[i]
-		if name := r.target.Renamed[m.Bucket]; name != m.RemoteBucket && paths.CheckBucketName(name) == nil {
+		if name := r.target.Renamed[m.Bucket]; name != m.RemoteBucket && bucketname.Check(name) == nil {
 			err = r.update(ctx, m, whileIn(m, func(m *record) { m.RemoteBucket = name }))
 		}
 	}
@@ -264,7 +264,7 @@ func (r *siteRound) offer(ctx context.Context, m *record) error {
 	points := pointsOf(m)
 	target, err := r.callSite(ctx, r.peer, siteRequest{Offer: &offer{m.Bucket, m.Name, points, r.out.Every, encrypted}})
 	if err == nil {
-		err = paths.CheckBucketName(target.Name)
+		err = bucketname.Check(target.Name)
 	}
 	if err != nil {
 		return err

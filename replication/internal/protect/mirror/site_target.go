@@ -11,11 +11,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketname"
 	"github.com/skshohagmiah/bucketdb/internal/formats"
 	"github.com/skshohagmiah/bucketdb/internal/keep"
 	"github.com/skshohagmiah/bucketdb/replication/control"
 	"github.com/skshohagmiah/bucketdb/replication/internal/bucket/buckets"
-	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
 	"github.com/skshohagmiah/bucketdb/replication/namespace"
@@ -200,7 +200,7 @@ func (in *intake) takeOffer(ctx context.Context, o *offer) error {
 	if in.terms.Promoted {
 		return errSitePromoted()
 	}
-	if err := paths.CheckBucketName(o.Name); err != nil {
+	if err := bucketname.Check(o.Name); err != nil {
 		return err
 	}
 	source := identityOf(in.cluster, o.Bucket)

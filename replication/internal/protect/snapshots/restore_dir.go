@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/bucketname"
 	"github.com/skshohagmiah/bucketdb/replication/internal/tree/paths"
 	"github.com/skshohagmiah/bucketdb/replication/internal/txn"
 	"github.com/skshohagmiah/bucketdb/replication/internal/types"
@@ -94,7 +95,7 @@ func (r *restorer) cloneMarker() []byte { return fmt.Appendf(nil, "%d/%s", r.fro
 // findClone makes the target the bucket that an interrupted restore of the same path of the same
 // snapshot left, or else one to create with the scheme and compression of the present target.
 func (r *restorer) findClone(ctx context.Context) error {
-	if err := paths.CheckBucketName(r.o.As); err != nil {
+	if err := bucketname.Check(r.o.As); err != nil {
 		return err
 	}
 	clone, err := r.Paths.Bucket(ctx, r.o.As)
