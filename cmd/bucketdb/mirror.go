@@ -276,21 +276,26 @@ func mirrorHealthText(s api.Cluster) string {
 	return text
 }
 
-// warnIfStopped says that a verification is about an old point, if the mirror does not advance, and
-// what the mirror leaves out.
-func (a *app) warnIfStopped(ctx context.Context, client *api.Client, bucket string) error {
+// checkCurrent fails if the target lacks recent changes because the mirror does not advance. Its last
+// point may then be equal on both sides, however old it is.
+func (a *app) checkCurrent(ctx context.Context, client *api.Client, bucket string) error {
 	m, err := client.Mirror(ctx, bucket)
-	switch lag := seconds(m.LagSeconds).Round(time.Second); {
-	case err != nil:
-	case m.Failing:
-		fmt.Fprintf(a.io.err, "warning: the mirror is failing, so the target lacks the changes of the last %s: %s\n", lag, cli.OneLine(m.LastError))
-	case m.Behind:
-		fmt.Fprintf(a.io.err, "warning: the mirror is behind, so the target lacks the changes of the last %s\n", lag)
+	if err != nil {
+		return err
 	}
-	if err == nil && !m.HasHistory && m.LeftOut != (api.MirrorLeftOut{}) {
+	lacksHistory := !m.HasHistory && m.LeftOut != (api.MirrorLeftOut{})
+	if lacksHistory && !m.History { // its settings leave that out
 		fmt.Fprintf(a.io.err, "warning: the mirror carries no history, so the target lacks %s\n", leftOutText(m.LeftOut))
 	}
-	return err
+	switch lag := seconds(m.LagSeconds).Round(time.Second); {
+	case m.Failing:
+		err = fmt.Errorf("the mirror is failing, so the target lacks the changes of the last %s: %s", lag, m.LastError)
+	case m.Behind:
+		err = fmt.Errorf("the mirror is behind, so the target lacks the changes of the last %s", lag)
+	case lacksHistory && m.History:
+		err = fmt.Errorf("the mirror has not carried its history yet, so the target lacks %s", leftOutText(m.LeftOut))
+	}
+	return cli.Advise(err, "'bucketdb mirror status' and 'bucketdb cluster jobs' show what holds it up.")
 }
 
 func (a *app) mirrorVerifyCommand() *cobra.Command {
@@ -301,12 +306,11 @@ func (a *app) mirrorVerifyCommand() *cobra.Command {
 		Long: `Read the last complete point on both sides, and compare names, attributes, links and the SHA-256
 of all content, and with history also versions, their IDs and their locks. Run it at the source.
 Only checksums travel, and the mirror continues meanwhile.
-If the mirror is failing or behind, that point is old, and the command warns. With '*', it compares
-every bucket that this cluster sends. If it is interrupted, it prints the key from which --from
-continues.
+With '*', it compares every bucket that this cluster sends. If it is interrupted, it prints the key
+from which --from continues.
 
-The exit code is 0 if both sides are equal, and 1 otherwise. With --from it covers only the keys from
-there on, and it is 1 if there are none.`,
+The exit code is 0 if both sides are equal and the mirror is neither failing nor behind, and 1
+otherwise. With --from it covers only the keys from there on, and it is 1 if there are none.`,
 	}, 1, func(ctx context.Context, client *api.Client, args []string) error {
 		switch {
 		case args[0] != api.AllBuckets:
@@ -379,12 +383,13 @@ func (a *app) verifyMirror(ctx context.Context, client *api.Client, bucket, from
 		fmt.Fprintf(a.io.err, "The verification of %s has stopped, with %s so far. To continue it, pass this key to --from: %s\n",
 			cli.Quote(bucket), plural(int(last.Differences), "difference"), cli.Quote(last.Next))
 	}
-	if statusErr := a.warnIfStopped(ctx, client, bucket); err == nil {
-		err = statusErr
+	if err != nil {
+		return err
 	}
-	if err == nil && last.Differences > 0 {
-		return cli.Advise(object.Errorf(object.KindCorrupt, "the target differs from the source"),
+	stopped := a.checkCurrent(ctx, client, bucket)
+	if last.Differences > 0 {
+		return cli.Advise(errors.Join(object.Errorf(object.KindCorrupt, "the target differs from the source"), stopped),
 			"Run 'bucketdb cluster check' at both sites, and save what only the target has. To copy everything again, remove the mirror and add one to an empty bucket.")
 	}
-	return err
+	return stopped
 }

@@ -117,15 +117,16 @@ func (s session) awaitMirror(reached func(api.Mirror) bool) {
 	}
 }
 
-func TestVerifyAndHealthMentionAFailingMirror(t *testing.T) {
+func TestFailingMirrorFailsVerifyAndShowsInHealth(t *testing.T) {
 	s := mirrored(t, "1s")
 	s.ok("bucket", "quota", "copy", "--files", "1")
 	s.Put("box", "one-too-many")
 	s.awaitMirror(func(m api.Mirror) bool { return m.Failing && strings.Contains(m.LastError, "the target is full") })
-	if code, out, errs := s.run("mirror", "verify", "box"); code != exitOK || !strings.Contains(out, "0 differences") ||
+	if code, out, errs := s.run("mirror", "verify", "box"); code != exitFailure || !strings.Contains(out, "0 differences") ||
 		!strings.Contains(errs, "the mirror is failing") {
 		t.Errorf("verify exits with %d, and prints %q and %q", code, out, errs)
 	}
+	s.fails(exitFailure, "the mirror is failing", "mirror", "verify", "*")
 	if got := s.ok("cluster", "status"); !regexp.MustCompile(`health .*mirrors? FAILING`).MatchString(got) {
 		t.Errorf("the status is %s", got)
 	}
@@ -134,6 +135,16 @@ func TestVerifyAndHealthMentionAFailingMirror(t *testing.T) {
 			t.Errorf("%s prints %s", args, got)
 		}
 	}
+}
+
+func TestPausedMirrorFailsVerify(t *testing.T) {
+	s := mirrored(t, "1h")
+	s.ok("cluster", "jobs", "pause", "mirrors")
+	s.awaitMirror(func(m api.Mirror) bool { return m.Failing })
+	s.fails(exitFailure, "the mirror is failing", "mirror", "verify", "box")
+	s.ok("cluster", "jobs", "resume", "mirrors")
+	s.awaitMirror(func(m api.Mirror) bool { return !m.Failing })
+	s.ok("mirror", "verify", "box")
 }
 
 func TestDemoteWarnsWithoutThePreviewOfTheCluster(t *testing.T) {
