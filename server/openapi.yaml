@@ -2789,6 +2789,7 @@ components:
         type: {type: string, enum: [symlink, fifo, socket, char, block], description: "absent for files and directories; GET and HEAD send it as Bucketdb-Type"}
         target: {$ref: "#/components/schemas/Name"}
         mode: {type: integer, description: "the permission bits, in listings of objects"}
+        has_acl: {type: boolean, description: "in listings of objects: the file has a POSIX ACL; GET and HEAD send it as Bucketdb-Has-Acl"}
         content_type: {type: string, description: "the stored type, or else one derived from the key's extension"}
         meta: {$ref: "#/components/schemas/Meta"}
         inode: {$ref: "#/components/schemas/ID"}

@@ -15,6 +15,7 @@ import (
 func (a *app) cpCommand() *cobra.Command {
 	o := transfer.CopyOptions{Stdin: a.io.in, Stdout: a.io.out}
 	var quiet bool
+	var setuid setuidFlags
 	c := &cobra.Command{
 		Use:   "cp SOURCE... TARGET",
 		Short: "Copy files into the store, out of it, or within it",
@@ -30,6 +31,10 @@ bucket, or an existing local directory) is a directory to copy the source into.
   bucketdb cp bd://assets/video.mp4 .            ./video.mp4
   bucketdb cp bd://assets/a bd://backup/a        no data moves: the copy shares it
 
+No copy is more accessible than its source. With -p, a download drops the setuid and
+setgid bits of files, names those files and exits with 1, unless you give --allow-suid
+or --no-suid.
+
 A whole bucket as the only source means its contents, like DIR/. does. Empty
 directories are copied too, and holes stay holes. It is an error if a source does
 not exist, or if two files would get the same name. Such sources, and entries that
@@ -39,6 +44,9 @@ cannot be read or written, are reported and skipped; the exit status is then 1.`
 			if o.Jobs < 1 {
 				return cli.Usagef("--jobs is %d; it must be at least 1", o.Jobs)
 			}
+			if err := setuid.read(&o.Setuid); err != nil {
+				return err
+			}
 			p := cli.NewProgress(a.io.err, "cp", quiet || o.Verbose)
 			err := transfer.Copy(ctx, client, args[:len(args)-1], args[len(args)-1], o, p)
 			p.Done(err != nil)
@@ -47,11 +55,32 @@ cannot be read or written, are reported and skipped; the exit status is then 1.`
 	}
 	f := c.Flags()
 	f.BoolVarP(&o.Recursive, "recursive", "r", false, "copy directories recursively")
-	f.BoolVarP(&o.Preserve, "preserve", "p", false, "preserve the modes and modification times of files and directories")
+	f.BoolVarP(&o.Preserve, "preserve", "p", false, "preserve the modes, ACLs and modification times of files and directories")
 	f.BoolVarP(&o.Verbose, "verbose", "v", false, "print the name of each file")
 	f.BoolVarP(&quiet, "quiet", "q", false, "do not show progress")
 	f.IntVarP(&o.Jobs, "jobs", "j", defaultJobs, "number of parallel transfers")
+	setuid.add(c)
 	return c
+}
+
+// setuidFlags say what a download does with setuid and setgid files. A mount has the same flags.
+type setuidFlags struct{ allow, drop bool }
+
+func (f *setuidFlags) add(c *cobra.Command) {
+	c.Flags().BoolVar(&f.allow, "allow-suid", false, "keep the setuid and setgid bits of downloaded files, and as root their owners")
+	c.Flags().BoolVar(&f.drop, "no-suid", false, "drop the setuid and setgid bits of downloaded files without an error")
+}
+
+func (f *setuidFlags) read(into *transfer.Setuid) error {
+	switch {
+	case f.allow && f.drop:
+		return cli.Usagef("give --allow-suid or --no-suid, not both")
+	case f.allow:
+		*into = transfer.AllowSetuid
+	case f.drop:
+		*into = transfer.DropSetuid
+	}
+	return nil
 }
 
 // syncJobs is more than defaultJobs because small files wait for commits, which they share.
@@ -60,6 +89,7 @@ const syncJobs = 32
 func (a *app) syncCommand() *cobra.Command {
 	var o dirsync.Options
 	var quiet, verbose bool
+	var setuid setuidFlags
 	var excludeFrom []string
 	c := &cobra.Command{
 		Use:   "sync SOURCE TARGET",
@@ -68,10 +98,11 @@ func (a *app) syncCommand() *cobra.Command {
 bd://BUCKET[/DIRECTORY]. A trailing / makes no difference.
 
 A file is copied if its size or modification time differs, or with --checksum its content. Times are
-compared as finely as the local filesystem stores them. Modes (with setuid, setgid and sticky bits),
-modification times, holes, symlinks and empty directories are kept; hard links and extended
-attributes are not, and owners only for setuid and setgid files (in a download, only by root). No
-copy is ever more accessible than its source. Between buckets no data passes through the client.
+compared as finely as the local filesystem stores them. Modes, POSIX ACLs, modification times, holes,
+symlinks and empty directories are kept; hard links and other extended attributes are not, and
+owners only for setuid and setgid files. A download drops those two bits of a file, names it and
+exits with 1, unless you give --allow-suid or --no-suid. No copy is more accessible than its source.
+Between buckets no data passes through the client.
 
 Each file appears whole. Running an interrupted sync again continues it, also within files above
 256 MiB, whose progress is noted in ~/.cache/bucketdb/sync. Until then, the transferred part takes
@@ -81,7 +112,8 @@ as a local file named .bucketdb- plus 26 random characters, which sync never upl
 --delete removes what SOURCE lacks, after the copies. It spares what could not be read in SOURCE,
 and all below it. It removes nothing if a copy could not be written, or if more files and
 directories would go than --max-delete allows. But a name whose type has changed is removed before
-its replacement is made; to or from a directory, only with --delete.
+its replacement is made; to or from a directory, only with --delete. It refuses a SOURCE without
+files, such as a disk that is not mounted, unless you give --allow-empty-source.
 
 What --exclude matches is neither copied nor removed. A pattern without / matches a name at any
 depth ('*.tmp'), one with / a path from the top ('/build', 'docs/**/*.pdf'), and one that ends in /
@@ -98,6 +130,9 @@ cannot hold are reported and skipped, and the exit status is then 1.`,
 			}
 			if o.ModifyWindow < 0 {
 				return cli.Usagef("--modify-window is %d; it must be at least 0", o.ModifyWindow)
+			}
+			if err := setuid.read(&o.Setuid); err != nil {
+				return err
 			}
 			for _, name := range excludeFrom {
 				text, err := a.readText(name)
@@ -124,6 +159,7 @@ cannot hold are reported and skipped, and the exit status is then 1.`,
 	}
 	f := c.Flags()
 	f.BoolVar(&o.Delete, "delete", false, "remove from TARGET what SOURCE lacks")
+	f.BoolVar(&o.AllowEmptySource, "allow-empty-source", false, "let --delete empty TARGET if SOURCE has no files")
 	f.BoolVarP(&o.DryRun, "dry-run", "n", false, "print the changes without making them")
 	f.Var(&o.Exclude, "exclude", "ignore what matches this pattern; may be repeated")
 	f.StringArrayVar(&excludeFrom, "exclude-from", nil, "ignore what matches a pattern in this `FILE`, or - for standard input; may be repeated")
@@ -134,5 +170,6 @@ cannot hold are reported and skipped, and the exit status is then 1.`,
 	f.BoolVarP(&quiet, "quiet", "q", false, "do not show progress")
 	f.BoolVar(&a.asJSON, "json", false, "print one line of JSON for each change")
 	f.IntVarP(&o.Jobs, "jobs", "j", syncJobs, "number of parallel transfers")
+	setuid.add(c)
 	return c
 }

@@ -51,7 +51,7 @@ func TestAllModeBitsAreKept(t *testing.T) {
 	for _, command := range [][]string{{"sync"}, {"cp", "-rp"}} {
 		name := command[0]
 		for _, step := range [][2]string{{dir + "/src", "bd://box/" + name}, {"bd://box/" + name, "bd://other/" + name}, {"bd://other/" + name, dir + "/" + name}} {
-			s.ok(append(command, step[0], step[1])...)
+			s.ok(append(command, "--allow-suid", step[0], step[1])...)
 		}
 		if got, want := s.snapshot(dir+"/"+name), s.snapshot(dir+"/src"); got != want {
 			t.Errorf("%s made\n%swant\n%s", name, got, want)
@@ -69,7 +69,7 @@ func TestSetuidFilesKeepTheirOwners(t *testing.T) {
 	copyAll := func(command ...string) {
 		name := command[0]
 		for _, step := range [][2]string{{dir + "/src", "bd://box/" + name}, {"bd://box/" + name, "bd://other/" + name}, {"bd://other/" + name, dir + "/" + name}} {
-			s.ok(append(command, step[0], step[1])...)
+			s.ok(append(command, "--allow-suid", step[0], step[1])...)
 		}
 	}
 	copyAll("cp", "-rp")
@@ -144,7 +144,7 @@ func TestPrivateFilesAreNeverExposed(t *testing.T) {
 func TestSyncLimitsDeletions(t *testing.T) {
 	s, empty := newSession(t), t.TempDir()
 	s.Put("box", "a", "d/b", "d/c", "kept/x.tmp")
-	args := []string{"--delete", "--exclude", "*.tmp", empty, "bd://box"}
+	args := []string{"--delete", "--allow-empty-source", "--exclude", "*.tmp", empty, "bd://box"}
 	for _, limit := range []string{"0", "3"} {
 		s.fails(exitFailure, "more than the "+limit+" entries", append([]string{"sync", "--max-delete", limit}, args...)...)
 	}

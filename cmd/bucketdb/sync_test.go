@@ -137,6 +137,27 @@ func TestSyncDeletesOnlyWhatItMay(t *testing.T) {
 	}
 }
 
+func TestSyncDeleteRefusesASourceWithoutFiles(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	s.Shell(dir, `mkdir -p empty dirs/a/b excluded/d deep/a/b copy; touch excluded/d/x.tmp deep/a/b/f copy/kept`)
+	s.Put("box", "copy/kept", "empty/", "dirs/a/b/", "excluded/d/x.tmp")
+	pairs := [][2]string{{"bd://other", "bd://box/copy"}, {"bd://other", dir + "/copy"}}
+	for _, name := range []string{"empty", "dirs", "excluded"} {
+		pairs = append(pairs, [2]string{dir + "/" + name, "bd://box/copy"}, [2]string{"bd://box/" + name, "bd://box/copy"}, [2]string{"bd://box/" + name, dir + "/copy"})
+	}
+	keys, files := s.Keys("box"), s.snapshot(dir)
+	for _, pair := range pairs {
+		for _, flag := range []string{"--quiet", "--dry-run", "--max-delete=9"} {
+			s.fails(exitFailure, "--allow-empty-source", "sync", "--delete", "--exclude=*.tmp", flag, pair[0], pair[1])
+		}
+	}
+	if s.Keys("box") != keys || s.snapshot(dir) != files {
+		t.Error("a sync that was refused changed something")
+	}
+	s.changes("copy a/b/f, delete kept, mkdir ./, mkdir a/, mkdir a/b/", "--delete", dir+"/deep", "bd://box/copy")
+	s.changes("delete kept", "--delete", "--allow-empty-source", "bd://other", dir+"/copy")
+}
+
 func TestSyncKeepsCheckpointsInTheUsersCache(t *testing.T) {
 	dir := t.TempDir()
 	for variable, want := range map[string]string{"XDG_CACHE_HOME": "bucketdb/sync", localfs.HomeVariable: ".cache/bucketdb/sync"} {

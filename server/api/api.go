@@ -53,6 +53,8 @@ const (
 	HeaderUID   = "Bucketdb-Uid"
 	HeaderGID   = "Bucketdb-Gid"
 	HeaderMtime = "Bucketdb-Mtime"
+	// HeaderHasACL marks, in responses to GET and HEAD, a file that has a POSIX ACL.
+	HeaderHasACL = "Bucketdb-Has-Acl"
 	// HeaderType marks an object that is neither a file nor a directory, with the name of its Type.
 	// HeaderTarget is a symlink's target, percent-encoded.
 	HeaderType   = "Bucketdb-Type"

@@ -58,7 +58,7 @@ func (c *Client) Get(ctx context.Context, bucket, key string, o GetOptions) (*Re
 		return nil, k.fail(err)
 	}
 	if mode, err := strconv.ParseUint(resp.Header.Get(HeaderMode), 8, 12); err == nil {
-		obj.Mode = uint32(mode)
+		obj.Mode, obj.HasACL = uint32(mode), resp.Header.Get(HeaderHasACL) != ""
 	}
 	r := &Reader{Object: obj, Length: resp.ContentLength, c: c, ctx: ctx, body: resp.Body, end: resp.ContentLength, node: k.node, id: o.Version}
 	if o.Range != nil {

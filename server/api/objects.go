@@ -219,6 +219,19 @@ func (c *Client) SetAttributes(ctx context.Context, bucket, key string, a SetAtt
 	return obj, err
 }
 
+// SetObjectXattr sets an extended attribute of the file or directory with a key.
+func (c *Client) SetObjectXattr(ctx context.Context, bucket, key, name string, value []byte) error {
+	k := objectCall("set xattr", "PUT", bucket, key, url.Values{"xattr": {name}})
+	k.body = newBytes(value)
+	return c.doJSON(ctx, k, nil)
+}
+
+// RemoveObjectXattr removes an extended attribute of the file or directory with a key, or fails with
+// KindNoAttr.
+func (c *Client) RemoveObjectXattr(ctx context.Context, bucket, key, name string) error {
+	return c.doJSON(ctx, objectCall("remove xattr", "DELETE", bucket, key, url.Values{"xattr": {name}}), nil)
+}
+
 // Share returns a link with which anyone can read an object, for whole seconds up to seven days.
 // The link is signed for the node that answered, which Endpoint then returns. It ends no later
 // than temporary credentials do: see Share.Shortened.

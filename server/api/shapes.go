@@ -145,6 +145,8 @@ type Object struct {
 	Target       Name      `json:"target,omitempty"` // of a symlink, which is also its content
 	// Mode has the permission bits, in List and Get only. 0 may also mean that the node does not send them.
 	Mode uint32 `json:"mode,omitempty"`
+	// HasACL comes with Mode, and says that the file has a POSIX ACL. The group's bits are then its mask.
+	HasACL bool `json:"has_acl,omitempty"`
 }
 
 // ObjectOf returns the description of an inode as the object with a key.

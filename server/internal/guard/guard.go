@@ -172,7 +172,7 @@ func (g *Guard) Conceal(c *gin.Context, bucket, prefix string, list []api.Object
 
 // ConcealObject removes what only a caller who may read an object can see.
 func ConcealObject(o *api.Object) {
-	o.SHA256, o.ContentType, o.Meta, o.Target, o.Mode = nil, "", nil, "", 0
+	o.SHA256, o.ContentType, o.Meta, o.Target, o.Mode, o.HasACL = nil, "", nil, "", 0, false
 }
 
 // permitGets returns why a GET would be refused, or nil, for each key listed under a prefix.

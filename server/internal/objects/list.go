@@ -183,6 +183,9 @@ func (e *listEncoder) object(o *api.Object) {
 	if o.Mode != 0 {
 		e.b = strconv.AppendUint(append(e.b, `,"mode":`...), uint64(o.Mode), 10)
 	}
+	if o.HasACL {
+		e.raw(`,"has_acl":true`)
+	}
 	e.raw("}")
 }
 

@@ -45,7 +45,7 @@ func FuzzEncodeObjectList(f *testing.F) {
 		full := api.Object{Bucket: api.Name("b" + text), Key: api.Name(text), Size: n, ETag: text + "e", SHA256: []byte(text),
 			Modified: time.Unix(0, n).UTC(), ContentType: text + "c", Meta: map[string]string{text: text}, Inode: api.ID(n),
 			Version: uint64(n), LastModified: time.Unix(1, n).UTC(), Type: api.Type(object.TypeSymlink), Target: api.Name(text),
-			Mode: uint32(n) | 1}
+			Mode: uint32(n) | 1, HasACL: true}
 		list := api.ObjectList{Objects: []api.Object{full, {}}, Prefixes: []api.Name{api.Name(text)}, Cursor: text}
 		for _, v := range []reflect.Value{reflect.ValueOf(full), reflect.ValueOf(list)} {
 			for field, value := range v.Fields() {

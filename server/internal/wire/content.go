@@ -141,6 +141,9 @@ func setHeaders(h http.Header, n *object.Inode) {
 		h[api.HeaderUID] = []string{strconv.FormatUint(uint64(n.UID), 10)}
 		h[api.HeaderGID] = []string{strconv.FormatUint(uint64(n.GID), 10)}
 	}
+	if n.Xattrs[object.XattrACL] != nil {
+		h[api.HeaderHasACL] = []string{"true"}
+	}
 	if n.Type != object.TypeRegular && !n.IsDir() {
 		name, _ := api.Type(n.Type).MarshalText() // every stored type has one
 		h[api.HeaderType] = []string{string(name)}

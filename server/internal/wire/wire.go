@@ -239,7 +239,8 @@ func BucketPage(c *gin.Context) (bucket string, q url.Values, after string, limi
 // ListedObject is an object as listings show it.
 func ListedObject(bucket string, o replication.Object) api.Object {
 	out := api.ObjectOf(bucket, o.Key, o.Inode)
-	if out.Mode = o.Inode.Mode; o.Inode.IsDir() {
+	out.Mode, out.HasACL = o.Inode.Mode, o.Inode.Xattrs[object.XattrACL] != nil
+	if o.Inode.IsDir() {
 		out.Size = 0
 	}
 	return out

@@ -92,6 +92,55 @@ func (s *Syncer) countDeletions(ctx context.Context, dir string, e filetree.Entr
 	return true, nil
 }
 
+// refuseEmptySource fails for --delete if the source has no file to copy. A disk that is not mounted
+// looks like that, and would empty the target.
+func (s *Syncer) refuseEmptySource(ctx context.Context) error {
+	if !s.Delete || s.AllowEmptySource {
+		return nil
+	}
+	found, err := s.hasFile(ctx, "")
+	if err != nil || found {
+		return err
+	}
+	return s.errEmptySource()
+}
+
+func (s *Syncer) errEmptySource() error {
+	return cli.Advise(fmt.Errorf("%s has no files to copy, so --delete was refused", s.source.Describe("")),
+		"Check that its disk is mounted, and what you exclude. To empty the target, add --allow-empty-source.")
+}
+
+// hasFile reports whether the source has a file or symlink to copy below a directory.
+func (s *Syncer) hasFile(ctx context.Context, dir string) (bool, error) {
+	listed, err := s.source.List(ctx, dir)
+	if err != nil {
+		return false, err
+	}
+	wanted := s.wantedIn(dir, listed)
+	if containsFile(wanted) {
+		return true, nil
+	}
+	for name, e := range wanted {
+		if e.Kind != filetree.Directory {
+			continue
+		}
+		found, err := s.hasFile(ctx, dir+name)
+		if found || err != nil && cli.EndsRun(ctx, err) { // the walk reports any other error
+			return found, err
+		}
+	}
+	return false, nil
+}
+
+func containsFile(entries map[string]filetree.Entry) bool {
+	for _, e := range entries {
+		if e.Kind == filetree.File || e.Kind == filetree.Symlink {
+			return true
+		}
+	}
+	return false
+}
+
 // extraEntry is in the target but not in the source.
 type extraEntry struct {
 	in *targetDir
@@ -124,6 +173,9 @@ func (s *Syncer) removeExtra(ctx context.Context) error {
 	// A source that has vanished during the walk, as a deleted snapshot does, was listed as empty.
 	if err := s.checkSource(ctx); err != nil {
 		return err
+	}
+	if !s.sawFile && !s.AllowEmptySource { // it was emptied before the walk began
+		return s.errEmptySource()
 	}
 	if err := s.checkDeletions(ctx, s.extra...); err != nil {
 		return fmt.Errorf("%w, so it was not carried out", err)

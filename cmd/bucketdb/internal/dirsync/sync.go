@@ -27,6 +27,8 @@ import (
 // Options are the settings of a sync.
 type Options struct {
 	Delete, DryRun, Checksum bool
+	AllowEmptySource         bool // with Delete
+	Setuid                   transfer.Setuid
 	Exclude                  Exclusions
 	Jobs                     int // parallel transfers, at least 1
 	MaxDelete                DeleteLimit
@@ -52,6 +54,7 @@ type Syncer struct {
 	progress       *cli.Progress
 	jobs           *errgroup.Group
 	changedSources atomic.Int64 // files that were written to during their upload
+	sawFile        bool         // the walk has met a file of the source
 	dirs           []*targetDir
 	extra          []extraEntry
 	deleted        atomic.Int64
@@ -71,7 +74,7 @@ func Open(ctx context.Context, client *api.Client, sourceArg, targetArg string, 
 	if !remote.HasScheme(sourceArg) && !remote.HasScheme(targetArg) {
 		return nil, cli.Usagef("neither %q nor %q is in the store; write %sBUCKET/DIRECTORY for the one that is", sourceArg, targetArg, remote.Scheme)
 	}
-	s = &Syncer{Options: o, files: &transfer.Manager{Client: client, Preserve: true, Replace: true, Checkpoints: o.Checkpoints}}
+	s = &Syncer{Options: o, files: &transfer.Manager{Client: client, Preserve: true, Setuid: o.Setuid, Replace: true, Checkpoints: o.Checkpoints}}
 	if s.source, s.sourceRoot, err = openTree(ctx, client, sourceArg); err != nil {
 		return nil, err
 	}
@@ -95,6 +98,9 @@ func Open(ctx context.Context, client *api.Client, sourceArg, targetArg string, 
 	}
 	if s.targetRoot == nil {
 		s.sourceRoot = nil
+	}
+	if err := s.refuseEmptySource(ctx); err != nil {
+		return nil, err
 	}
 	return s, nil
 }
@@ -135,7 +141,8 @@ func openLocalTree(arg string) (filetree.Tree, *filetree.Entry, error) {
 	if !info.IsDir() {
 		return nil, nil, cli.Advise(fmt.Errorf("%s is not a directory", arg), "Copy a single file with 'bucketdb cp'.")
 	}
-	return filetree.Local{Root: root}, new(filetree.EntryOfFile(info, localfs.VolumeOf(root))), nil
+	e, err := filetree.EntryOfFile(root, info, localfs.VolumeOf(root))
+	return filetree.Local{Root: root}, &e, err
 }
 
 // Run makes the target like the source. It skips the entries that fail, and then returns an error.
@@ -205,7 +212,7 @@ func (s *Syncer) skip(path string, reason error) { s.progress.Skip(s.source.Desc
 
 // SkipOrEnd skips an entry that has failed, and returns the error only if it ends the run.
 func (s *Syncer) skipOrEnd(ctx context.Context, path string, err error) error {
-	if err != nil && !s.isOfSource(err) {
+	if err != nil && !s.isOfSource(err) && !errors.Is(err, transfer.ErrSetuid) {
 		s.unwritten.Store(true)
 	}
 	return s.progress.SkipOrEnd(ctx, s.source.Describe(path), err)

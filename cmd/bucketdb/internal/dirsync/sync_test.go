@@ -193,6 +193,14 @@ func TestSyncDeletesNothingIfItsSourceVanishes(t *testing.T) {
 	s.Shell(dir, "test -e file")
 }
 
+func TestSyncDeletesNothingIfItsSourceIsEmptiedAsItStarts(t *testing.T) {
+	s, dir := newSession(t), t.TempDir()
+	s.Put("box", "file")
+	s.Shell(dir, "touch file")
+	s.fails("no files to copy", Options{Delete: true}, dir, "bd://box", func(*Syncer) { s.Shell(dir, "rm file") })
+	s.cat("box", "file")
+}
+
 func TestSyncFailsIfAFileChangesDuringItsUpload(t *testing.T) {
 	s, dir := newSession(t), t.TempDir()
 	s.Shell(dir, "echo first > busy; echo still > quiet")

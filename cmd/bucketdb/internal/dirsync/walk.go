@@ -50,12 +50,8 @@ func (s *Syncer) syncDir(ctx context.Context, path string, want, have *filetree.
 	if err != nil {
 		return err
 	}
-	dir, wanted := s.newDir(path, want, have), s.byName(path, listed)
-	if _, local := s.source.(filetree.Local); local {
-		maps.DeleteFunc(wanted, func(name string, e filetree.Entry) bool { // unfinished downloads
-			return e.Kind == filetree.File && localfs.IsTemporary(name)
-		})
-	}
+	dir, wanted := s.newDir(path, want, have), s.wantedIn(path, listed)
+	s.sawFile = s.sawFile || containsFile(wanted)
 	present, err := s.prepareDir(ctx, dir)
 	if err != nil {
 		return err
@@ -150,6 +146,7 @@ func (s *Syncer) newDir(path string, want, have *filetree.Entry) *targetDir {
 // interim returns a directory of the target as it is to be until it gets its attributes.
 func interim(want, have filetree.Entry) filetree.Entry {
 	have.Mode &= want.Mode | ^fs.FileMode(0o077)
+	have.ACLs = localfs.ACLs{Access: want.ACLs.Access}
 	return have
 }
 
@@ -170,13 +167,24 @@ func (s *Syncer) prepareDir(ctx context.Context, dir *targetDir) (map[string]fil
 	if missing {
 		return nil, nil
 	}
-	if dir.want != nil && !s.DryRun && !dir.have.Implicit && !dir.have.NoMode && localfs.Exposes(dir.have.Mode, dir.want.Mode) {
+	if dir.want != nil && !s.DryRun && !dir.have.Implicit && !dir.have.NoMode && exposes(*dir.have, *dir.want) {
 		if err := s.target.SetAttributes(ctx, dir.path, interim(*dir.want, *dir.have)); err != nil {
 			return nil, err
 		}
 	}
 	listed, err := s.target.List(ctx, dir.path)
 	return s.byName(dir.path, listed), err
+}
+
+// wantedIn indexes the entries of a directory of the source that are to be copied.
+func (s *Syncer) wantedIn(dir string, listed []filetree.Entry) map[string]filetree.Entry {
+	wanted := s.byName(dir, listed)
+	if _, local := s.source.(filetree.Local); local {
+		maps.DeleteFunc(wanted, func(name string, e filetree.Entry) bool { // unfinished downloads
+			return e.Kind == filetree.File && localfs.IsTemporary(name)
+		})
+	}
+	return wanted
 }
 
 // byName indexes the entries of a directory, without what is excluded.
@@ -278,10 +286,7 @@ func (s *Syncer) syncFile(ctx context.Context, dir *targetDir, want, have filetr
 		return err
 	}
 	if same {
-		if err := s.target.Complete(ctx, path, &have); err != nil || s.sameAttributes(want, have) {
-			return err
-		}
-		return s.report("attributes", path, 0, func() error { return s.target.SetAttributes(ctx, path, want) })
+		return s.syncAttributes(ctx, path, want, have)
 	}
 	action, bytes := "copy", want.Size
 	if want.Kind == filetree.Symlink {
@@ -304,19 +309,6 @@ func (s *Syncer) syncFile(ctx context.Context, dir *targetDir, want, have filetr
 		}
 		return s.target.SetAttributes(ctx, path, want)
 	})
-}
-
-func (s *Syncer) sameAttributes(want, have filetree.Entry) bool {
-	if want.Kind == filetree.Symlink {
-		return !localfs.POSIX || s.sameTime(want, have)
-	}
-	return s.sameTime(want, have) && (want.Mode == have.Mode || want.NoMode || have.NoMode)
-}
-
-func (s *Syncer) sameTime(want, have filetree.Entry) bool {
-	seconds := want.Modified.Unix() - have.Modified.Unix()
-	return want.Modified.Sub(have.Modified).Abs() < max(1, want.TimeUnit, have.TimeUnit) ||
-		s.ModifyWindow > 0 && max(seconds, -seconds) <= s.ModifyWindow
 }
 
 func (s *Syncer) sameContent(ctx context.Context, path string, want, have filetree.Entry) (bool, error) {
@@ -359,7 +351,10 @@ func (s *Syncer) copyFile(ctx context.Context, path string, want, have filetree.
 		return s.files.Download(ctx, from.At(path), s.target.Describe(path), want.Size)
 	case fromBucket:
 		defer s.progress.AddUnexpected(want.Size)
-		return s.files.CopyPreserving(ctx, from.At(path), to.At(path), want, have.Kind == filetree.File)
+		if err := s.completeACL(ctx, path, &want); err != nil {
+			return err
+		}
+		return s.files.CopyWithin(ctx, from.At(path), to.At(path), want, have.Kind == filetree.File)
 	}
 	name := s.source.Describe(path)
 	err := s.files.Upload(ctx, name, to.At(path))

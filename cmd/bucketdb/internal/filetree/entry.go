@@ -30,11 +30,12 @@ type Entry struct {
 	Kind     Kind
 	Size     int64
 	Mode     fs.FileMode // the bits that chmod sets
+	ACLs     localfs.ACLs
 	Modified time.Time
 	Target   string // of a symlink
 	SHA256   []byte // nil if it is not stored
 	Implicit bool   // a directory that has no attributes, and vanishes with its last entry
-	Partial  bool   // the listing lacked mode or owner, and for a directory modified and implicit too
+	Partial  bool   // the listing lacked mode, owner or ACLs, and for a directory modified and implicit too
 
 	Owner    *localfs.Owner // nil unless it is a setuid or setgid file
 	TimeUnit time.Duration  // to which a local filesystem may have rounded modified
@@ -58,7 +59,7 @@ func listDirectory(ctx context.Context, client *api.Client, dir remote.Location)
 
 func entryOfObject(name string, obj api.Object) Entry {
 	e := Entry{Name: name, Kind: File, Size: obj.Size, Mode: localfs.FileMode(obj.Mode), Modified: obj.Modified,
-		Target: string(obj.Target), SHA256: obj.SHA256, Partial: obj.Mode == 0 || localfs.RunsAsOwner(localfs.FileMode(obj.Mode))}
+		Target: string(obj.Target), SHA256: obj.SHA256, Partial: obj.Mode == 0 || obj.HasACL || localfs.RunsAsOwner(localfs.FileMode(obj.Mode))}
 	switch {
 	case strings.HasSuffix(name, "/"):
 		e.Kind, e.Partial = Directory, true
@@ -66,6 +67,20 @@ func entryOfObject(name string, obj api.Object) Entry {
 		e.Kind = Symlink
 	case obj.Type != 0:
 		e.Kind = Special
+	}
+	return e
+}
+
+// EntryOfInode describes a stored file or directory, without its name.
+func EntryOfInode(n *object.Inode) Entry {
+	e := Entry{Kind: Special, Mode: localfs.FileMode(n.Mode), ACLs: localfs.StoredACLs(n), Modified: time.Unix(0, n.Mtime), Owner: localfs.StoredOwner(n)}
+	switch n.Type {
+	case object.TypeRegular:
+		e.Kind = File
+	case object.TypeDirectory:
+		e.Kind = Directory
+	case object.TypeSymlink:
+		e.Kind = Symlink
 	}
 	return e
 }

@@ -11,7 +11,6 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/localfs"
@@ -38,7 +37,7 @@ type Tree interface {
 	// Unlock makes an existing directory writable until its mode is set.
 	Unlock(dir string, e Entry) error
 	Symlink(ctx context.Context, path, target string) error
-	// SetAttributes sets the time and, except for a symlink, the mode.
+	// SetAttributes sets the time and, except for a symlink, the mode and the ACLs.
 	SetAttributes(ctx context.Context, path string, e Entry) error
 	// Remove deletes a file or an empty directory.
 	Remove(ctx context.Context, path string) error
@@ -59,7 +58,7 @@ func (t Local) List(_ context.Context, dir string) ([]Entry, error) {
 		e := &entries[i]
 		info, err := name.Info()
 		if err == nil {
-			*e = EntryOfFile(info, volume)
+			*e, err = EntryOfFile(t.Describe(dir+name.Name()), info, volume)
 		} else if *e = (Entry{Name: name.Name(), Kind: File}); name.IsDir() {
 			e.Name, e.Kind = e.Name+"/", Directory
 		}
@@ -72,8 +71,9 @@ func (t Local) List(_ context.Context, dir string) ([]Entry, error) {
 }
 
 // EntryOfFile describes a local file on a volume.
-func EntryOfFile(info fs.FileInfo, v localfs.Volume) Entry {
-	e := Entry{Name: info.Name(), Kind: Special, Mode: localfs.PermissionsOf(info), Modified: info.ModTime(),
+func EntryOfFile(path string, info fs.FileInfo, v localfs.Volume) (Entry, error) {
+	acls, err := localfs.ACLsOf(path, info)
+	e := Entry{Name: info.Name(), Kind: Special, Mode: localfs.PermissionsOf(info), ACLs: acls, Modified: info.ModTime(),
 		TimeUnit: v.TimeUnitOf(info), NoMode: v.NoModes, Owner: localfs.OwnerOf(info)}
 	switch info.Mode().Type() {
 	case 0:
@@ -83,7 +83,7 @@ func EntryOfFile(info fs.FileInfo, v localfs.Volume) Entry {
 	case fs.ModeSymlink:
 		e.Kind = Symlink
 	}
-	return e
+	return e, err
 }
 
 func (Local) Complete(context.Context, string, *Entry) error { return nil }
@@ -128,7 +128,7 @@ func (t Local) SetAttributes(_ context.Context, path string, e Entry) error {
 	if e.Kind == Symlink {
 		return localfs.TouchSymlink(name, e.Modified)
 	}
-	return localfs.SetAttributes(name, e.Mode, e.Modified, e.Owner)
+	return localfs.SetAttributes(name, e.Mode, e.ACLs, e.Modified, e.Owner)
 }
 
 // Remove accepts a missing file, such as the temporary one of a download that was resumed.
@@ -180,7 +180,8 @@ func (t Bucket) Complete(ctx context.Context, path string, e *Entry) error {
 	case err != nil:
 		return err
 	default:
-		e.Mode, e.Modified, e.Owner = localfs.FileMode(n.Mode), time.Unix(0, n.Mtime), localfs.StoredOwner(n)
+		stored := EntryOfInode(n)
+		e.Mode, e.ACLs, e.Modified, e.Owner = stored.Mode, stored.ACLs, stored.Modified, stored.Owner
 	}
 	e.Partial = false
 	return nil
@@ -204,6 +205,9 @@ func (t Bucket) Mkdir(ctx context.Context, dir string, want *Entry) error {
 	var o api.PutOptions
 	if want != nil {
 		o.Mode = localfs.StoredMode(want.Mode | 0o700)
+		if want.ACLs.DependsOnACL(want.Mode) {
+			o.Mode &^= 0o077
+		}
 	}
 	_, err := t.Client.Put(ctx, t.Root.Bucket, t.At(dir).Key, nil, o)
 	return err
@@ -238,6 +242,9 @@ func (t Bucket) Symlink(ctx context.Context, link, target string) error {
 func (t Bucket) SetAttributes(ctx context.Context, path string, e Entry) error {
 	attr := api.SetAttr{Mtime: new(e.Modified.UnixNano())}
 	if e.Kind != Symlink {
+		if err := t.setACLs(ctx, t.At(path), e); err != nil {
+			return err
+		}
 		attr.Mode = new(localfs.StoredMode(e.Mode))
 	}
 	if e.Owner != nil {

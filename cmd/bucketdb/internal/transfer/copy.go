@@ -21,7 +21,8 @@ import (
 // CopyOptions are the settings of Copy.
 type CopyOptions struct {
 	Recursive bool
-	Preserve  bool // modes and modification times
+	Preserve  bool // modes, ACLs and modification times
+	Setuid    Setuid
 	Verbose   bool // print each source's name
 	Jobs      int  // parallel transfers, at least 1
 	// Stdin and Stdout are the source and the target "-".
@@ -36,7 +37,7 @@ func Copy(ctx context.Context, client *api.Client, sources []string, target stri
 }
 
 func newCopier(client *api.Client, o CopyOptions, p *cli.Progress, foldsNames bool) *copier {
-	cp := &copier{CopyOptions: o, client: client, progress: p, files: &Manager{Client: client, Progress: p, Preserve: o.Preserve}}
+	cp := &copier{CopyOptions: o, client: client, progress: p, files: &Manager{Client: client, Progress: p, Preserve: o.Preserve, Setuid: o.Setuid}}
 	if foldsNames {
 		cp.spellings = map[string]string{}
 	}
@@ -146,11 +147,8 @@ func (cp *copier) upload(ctx context.Context, source, target string) error {
 // walk uploads the regular files and empty directories of a tree, and skips anything else.
 func (cp *copier) walk(ctx context.Context, dir string, to remote.Location) error {
 	entries, err := os.ReadDir(dir)
-	switch {
-	case err == nil && cp.Preserve:
-		err = cp.uploadDir(ctx, dir, to)
-	case err == nil && len(entries) == 0:
-		cp.makeDir(ctx, to)
+	if err == nil {
+		err = cp.uploadDir(ctx, dir, to, len(entries) == 0)
 	}
 	for i := 0; i < len(entries) && err == nil; i++ {
 		e := entries[i]
@@ -290,15 +288,13 @@ func (cp *copier) copyWithin(ctx context.Context, source, target string) error {
 		return cli.Usagef("%s cannot be copied into itself (%s)", from, to)
 	}
 	cp.inTree = true
-	if cp.Preserve {
-		if err := cp.copyDir(ctx, from.Under(""), to); err != nil {
-			return err
-		}
+	if err := cp.copyDir(ctx, from.Under(""), to, false); err != nil {
+		return err
 	}
 	empty := true
 	err = cp.below(ctx, from, func(at remote.Location, rel string, _ int64) error {
 		if empty = false; at.IsDir() {
-			return cp.copyDir(ctx, at, to.Under(rel))
+			return cp.copyDir(ctx, at, to.Under(rel), true)
 		}
 		return copyTo(at, to.Under(rel))
 	})

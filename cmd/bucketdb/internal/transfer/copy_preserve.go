@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/filetree"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/localfs"
@@ -16,7 +15,8 @@ import (
 )
 
 // With Preserve, a directory is made no more accessible than its source before it is filled.
-// It gets its attributes last, because each new entry sets its time.
+// It gets its attributes last, because each new entry sets its time. Without Preserve, only a new
+// copy of a private directory is given a mode.
 
 // copiedDir is the root of a tree, and the attributes that it is to get.
 type copiedDir struct {
@@ -24,13 +24,17 @@ type copiedDir struct {
 	want filetree.Entry
 }
 
-// preservedDir returns a directory of the store, or nil if it has no attributes to preserve.
-func (cp *copier) preservedDir(ctx context.Context, dir remote.Location) (*filetree.Entry, error) {
-	if !cp.Preserve || dir.Key == "" {
+// storedDir returns a directory of the store, or nil if it has no attributes to copy.
+func (cp *copier) storedDir(ctx context.Context, dir remote.Location) (*filetree.Entry, error) {
+	if dir.Key == "" {
 		return nil, nil
 	}
 	e := &filetree.Entry{Kind: filetree.Directory, Partial: true}
-	if err := (filetree.Bucket{Client: cp.client, Root: dir}).Complete(ctx, "", e); err != nil || e.Implicit {
+	err := filetree.Bucket{Client: cp.client, Root: dir}.Complete(ctx, "", e)
+	if !cp.Preserve && (object.IsKind(err, object.KindPermission) || object.IsKind(err, object.KindUnauthenticated)) {
+		return nil, nil // a policy allows only the listing and the contents
+	}
+	if err != nil || e.Implicit {
 		return nil, err
 	}
 	return e, nil
@@ -50,42 +54,78 @@ func (cp *copier) makePreservedDir(ctx context.Context, dir remote.Location, wan
 	return nil
 }
 
-func (cp *copier) uploadDir(ctx context.Context, dir string, to remote.Location) error {
-	info, err := os.Stat(dir)
-	if err != nil {
+// makePrivateDir makes a directory in the store without Preserve, unless it exists.
+func (cp *copier) makePrivateDir(ctx context.Context, dir remote.Location, source filetree.Entry) error {
+	dir = dir.Under("")
+	if exists, _, err := remote.ProbeDir(ctx, cp.client, dir); err != nil || exists {
 		return err
 	}
-	return cp.makePreservedDir(ctx, to, filetree.EntryOfFile(info, localfs.Volume{}))
+	hasACL, err := cp.files.passesOnACL(ctx, parentOf(dir))
+	if err == nil {
+		_, err = cp.client.Put(ctx, dir.Bucket, dir.Key, nil, api.PutOptions{Mode: localfs.StoredMode(limited(defaultMode(source), hasACL, source))})
+	}
+	return err
 }
 
-func (cp *copier) copyDir(ctx context.Context, from, to remote.Location) error {
-	switch want, err := cp.preservedDir(ctx, from); {
-	case err != nil:
-		return err
-	case want != nil:
-		return cp.makePreservedDir(ctx, to, *want)
-	case !cp.Preserve:
-		cp.makeDir(ctx, to)
+// makeDirLike makes the copy of a directory in the store. Unless it is explicit or needs attributes,
+// that is left to its entries.
+func (cp *copier) makeDirLike(ctx context.Context, dir remote.Location, source *filetree.Entry, explicit bool) error {
+	switch {
+	case source != nil && cp.Preserve:
+		return cp.makePreservedDir(ctx, dir, *source)
+	case source != nil && isPrivate(*source):
+		return cp.makePrivateDir(ctx, dir, *source)
+	case explicit && !cp.Preserve:
+		cp.makeDir(ctx, dir)
 	}
 	return nil
 }
 
-func (cp *copier) downloadDir(ctx context.Context, from remote.Location, path string) error {
-	want, err := cp.preservedDir(ctx, from)
+func (cp *copier) uploadDir(ctx context.Context, dir string, to remote.Location, isEmpty bool) error {
+	info, err := os.Stat(dir)
 	if err != nil {
 		return err
 	}
-	if want == nil {
+	source, err := filetree.EntryOfFile(dir, info, localfs.Volume{})
+	if err != nil {
+		return err
+	}
+	return cp.makeDirLike(ctx, to, &source, isEmpty)
+}
+
+func (cp *copier) copyDir(ctx context.Context, from, to remote.Location, explicit bool) error {
+	source, err := cp.storedDir(ctx, from)
+	if err != nil {
+		return err
+	}
+	return cp.makeDirLike(ctx, to, source, explicit)
+}
+
+func (cp *copier) downloadDir(ctx context.Context, from remote.Location, path string) error {
+	want, err := cp.storedDir(ctx, from)
+	if err != nil {
+		return err
+	}
+	if want == nil || !cp.Preserve && !isPrivate(*want) {
 		return os.MkdirAll(path, 0o777)
 	}
 	if err := os.MkdirAll(filepath.Dir(filepath.Clean(path)), 0o777); err != nil {
 		return err
 	}
+	if !cp.Preserve {
+		if info, err := os.Stat(path); err == nil && info.IsDir() {
+			return nil
+		}
+		if err := os.Mkdir(path, limitOf(*want)); err != nil {
+			return err
+		}
+		return localfs.DropWideningACL(path)
+	}
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return err
 	}
 	cp.dirs = append(cp.dirs, copiedDir{filetree.Local{Root: path}, *want})
-	return localfs.SetAttributes(path, want.Mode|0o700, want.Modified, nil)
+	return localfs.SetAttributes(path, want.Mode|0o700, want.ACLs, want.Modified, nil)
 }
 
 // finishDirs sets the attributes, of children first: a mode may forbid entering.
@@ -98,40 +138,35 @@ func (cp *copier) finishDirs(ctx context.Context) error {
 	return nil
 }
 
-// copyObject copies one object inside the store, with its mode and mtime under Preserve.
+// copyObject copies one object inside the store, with its attributes under Preserve.
 func (cp *copier) copyObject(ctx context.Context, from, to remote.Location) error {
-	if !cp.Preserve {
-		_, err := cp.client.Copy(ctx, from.Bucket, from.Key, api.Target{Bucket: api.Name(to.Bucket), Key: api.Name(to.Key)}, api.Conditions{})
-		return err
-	}
-	source, err := cp.client.Attributes(ctx, from.Bucket, from.Key)
+	n, err := cp.client.Attributes(ctx, from.Bucket, from.Key)
 	if err != nil {
 		return err
 	}
-	e := filetree.Entry{Kind: filetree.File, Mode: localfs.FileMode(source.Mode), Modified: time.Unix(0, source.Mtime), Owner: localfs.StoredOwner(source)}
-	if source.Type == object.TypeSymlink {
-		e.Kind = filetree.Symlink
-	}
-	return cp.files.CopyPreserving(ctx, from, to, e, true)
+	return cp.files.CopyWithin(ctx, from, to, filetree.EntryOfInode(n), true)
 }
 
-// CopyPreserving copies an object inside the store, and gives it the attributes of e. mayExist says
-// that it may replace a file, whose mode it would have at first.
-func (m *Manager) CopyPreserving(ctx context.Context, from, to remote.Location, e filetree.Entry, mayExist bool) error {
-	if mayExist && e.Kind == filetree.File && localfs.Exposes(0o044, e.Mode) {
-		old, err := m.Client.Attributes(ctx, to.Bucket, to.Key)
-		if err == nil && old.Type == object.TypeRegular && localfs.Exposes(localfs.FileMode(old.Mode), e.Mode) {
-			_, err = m.Client.SetAttributes(ctx, to.Bucket, to.Key, api.SetAttr{Mode: new(old.Mode & localfs.StoredMode(e.Mode|0o700))})
-		}
-		if err != nil && !object.IsKind(err, object.KindNotFound) {
+// CopyWithin copies the object source inside the store. mayExist says that it may replace a file.
+func (m *Manager) CopyWithin(ctx context.Context, from, to remote.Location, source filetree.Entry, mayExist bool) error {
+	if mayExist {
+		if err := m.restrict(ctx, to, source); err != nil {
 			return err
 		}
 	}
 	if _, err := m.Client.Copy(ctx, from.Bucket, from.Key, api.Target{Bucket: api.Name(to.Bucket), Key: api.Name(to.Key)}, api.Conditions{}); err != nil {
 		return err
 	}
-	if err := (filetree.Bucket{Client: m.Client, Root: to}).SetAttributes(ctx, "", e); err != nil {
-		return fmt.Errorf("%s was copied, but without its mode and time: %w", to, err)
+	if !m.Preserve {
+		return m.restrict(ctx, to, source) // a default ACL of its directory has replaced the source's ACL
+	}
+	return m.setAttributes(ctx, to, source)
+}
+
+// setAttributes gives a new copy in the store the attributes of its source.
+func (m *Manager) setAttributes(ctx context.Context, to remote.Location, source filetree.Entry) error {
+	if err := (filetree.Bucket{Client: m.Client, Root: to}).SetAttributes(ctx, "", source); err != nil {
+		return fmt.Errorf("%s was copied, but without its permissions and time: %w", to, err)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/filetree"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/localfs"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -59,15 +60,14 @@ func (m *Manager) downloadWhole(ctx context.Context, from remote.Location, path 
 	if info, err := os.Stat(path); err == nil && !m.Replace && !info.Mode().IsRegular() && !info.IsDir() {
 		return writeInto(path, io.TeeReader(r, m.Progress)) // a device or pipe is written to, not replaced
 	}
-	mode := fs.FileMode(0o666) // less the umask, which os.CreateTemp would not allow for
-	if r.Mode != 0 {
-		mode &= localfs.FileMode(r.Mode) | 0o600
-	}
+	mode := fs.FileMode(0o600) // until it is whole
 	if m.Preserve {
-		mode = 0o600 // until it is whole
-		if err := content.loadAttributes(ctx); err != nil {
-			return err
-		}
+		err = content.loadAttributes(ctx)
+	} else {
+		mode, err = content.plainMode(ctx, path) // less the umask, which os.CreateTemp would not allow for
+	}
+	if err != nil {
+		return err
 	}
 	tmp, err := os.OpenFile(filepath.Join(filepath.Dir(path), localfs.TemporaryName()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
@@ -78,6 +78,11 @@ func (m *Manager) downloadWhole(ctx context.Context, from remote.Location, path 
 			os.Remove(tmp.Name())
 		}
 	}()
+	if localfs.MaskWidens(mode) {
+		if err := localfs.DropWideningACL(tmp.Name()); err != nil {
+			return errors.Join(err, tmp.Close())
+		}
+	}
 	if err := cmp.Or(content.writeTo(ctx, tmp, r.Length), tmp.Close()); err != nil {
 		return err
 	}
@@ -256,7 +261,8 @@ func (c *objectContent) skipHole(ctx context.Context) {
 // file that the filesystem refuses them for is kept all the same.
 func (c *objectContent) install(temporary, path string) (err error) {
 	if c.files.Preserve {
-		err = localfs.SetAttributes(temporary, localfs.FileMode(c.attr.Mode), c.obj.Modified, localfs.StoredOwner(c.attr))
+		e, dropped := c.files.Setuid.Apply(filetree.EntryOfInode(c.attr))
+		err = cmp.Or(localfs.SetAttributes(temporary, e.Mode, e.ACLs, c.obj.Modified, e.Owner), dropped)
 	}
 	if err := localfs.ReplaceOrRemove(path, func() error { return os.Rename(temporary, path) }); err != nil {
 		return err

@@ -12,12 +12,14 @@ import (
 	"os"
 	"path/filepath"
 	"sort"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
+	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/filetree"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/localfs"
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/remote"
 	"github.com/skshohagmiah/bucketdb/server/api"
@@ -37,14 +39,16 @@ const (
 type Manager struct {
 	Client   *api.Client
 	Progress *cli.Progress
-	// Preserve gives each copy the mode and modification time of its source.
+	// Preserve gives each copy the mode, the ACLs and the modification time of its source.
 	Preserve bool
+	Setuid   Setuid
 	// Replace makes a download replace a device or FIFO, instead of writing to it.
 	Replace     bool
 	Checkpoints Checkpoints
 	PartSize    int64 // overrides the default
 
-	noSparse atomic.Bool // the node has refused a file with holes
+	noSparse    atomic.Bool // the node has refused a file with holes
+	defaultACLs sync.Map    // what passesOnACL has found, by remote.Location
 }
 
 func (m *Manager) isLarge(size int64) bool { return size > cmp.Or(partJobs*m.PartSize, multipartFrom) }
@@ -61,17 +65,18 @@ func (m *Manager) Upload(ctx context.Context, path string, to remote.Location) e
 		return err
 	}
 	o := api.PutOptions{ContentType: mime.TypeByExtension(filepath.Ext(path))}
-	if m.Preserve {
-		o.Mode, o.Mtime = cmp.Or(localfs.StoredMode(localfs.PermissionsOf(info)), 0o400), info.ModTime() // 0 would mean the default
-		if owner := localfs.OwnerOf(info); owner != nil {
-			o.UID, o.GID = owner.UID, owner.GID
-		}
+	source, err := filetree.EntryOfFile(path, info, localfs.Volume{})
+	if err != nil {
+		return err
 	}
-	err = m.uploadContent(ctx, f, info, to, o)
-	if err == nil && m.Preserve && localfs.PermissionsOf(info) == 0 {
-		_, err = m.Client.SetAttributes(ctx, to.Bucket, to.Key, api.SetAttr{Mode: new(uint32(0))})
+	later, err := m.uploadAttributes(ctx, source, to, &o)
+	if err != nil {
+		return err
 	}
-	return err
+	if err := m.uploadContent(ctx, f, info, to, o); err != nil || !later {
+		return err
+	}
+	return m.setAttributes(ctx, to, source)
 }
 
 func (m *Manager) uploadContent(ctx context.Context, f *os.File, info fs.FileInfo, to remote.Location, o api.PutOptions) (err error) {
