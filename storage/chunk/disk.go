@@ -81,6 +81,20 @@ func (d *disk) leaf(id object.ChunkID) string {
 
 func (d *disk) path(id object.ChunkID) string { return filepath.Join(d.leaf(id), id.String()) }
 
+// privateDir is the mode of the directories with content. Other users of the machine must not read from
+// the disk what the node would refuse them.
+const privateDir = 0o700
+
+// closeToOthers gives that mode to directories that an earlier release has created. A filesystem
+// without modes refuses, and the node must still serve from it.
+func (d *disk) closeToOthers(dirs []string) {
+	for _, dir := range dirs {
+		if info, err := d.fs.Stat(OpOpen, dir); err == nil && info.Mode().Perm()&^privateDir != 0 {
+			_ = os.Chmod(dir, privateDir)
+		}
+	}
+}
+
 // open makes the directories, replays any journal, drops what a crash left half-written, and loads
 // the packs.
 func (d *disk) open() error {
@@ -90,10 +104,11 @@ func (d *disk) open() error {
 		dirs, made = append(dirs, d.indexDir()), append(made, d.packsDir())
 	}
 	for _, dir := range dirs {
-		if err := d.fs.MkdirAll(OpOpen, dir, 0o755); err != nil {
+		if err := d.fs.MkdirAll(OpOpen, dir, privateDir); err != nil {
 			return err
 		}
 	}
+	d.closeToOthers(append(dirs, d.packsDir()))
 	if err := d.replayJournal(); err != nil {
 		return err
 	}

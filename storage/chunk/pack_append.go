@@ -166,7 +166,7 @@ func (ps *packSet) create(x *index) error {
 		return err
 	}
 	if !ps.hasDirs {
-		err := errors.Join(d.fs.MkdirAll(OpMkdir, d.packsDir(), 0o755), d.fs.MkdirAll(OpMkdir, d.indexDir(), 0o755))
+		err := errors.Join(d.fs.MkdirAll(OpMkdir, d.packsDir(), privateDir), d.fs.MkdirAll(OpMkdir, d.indexDir(), privateDir))
 		if err == nil {
 			err = d.sync(context.Background(), d.dir)
 		}
