@@ -135,6 +135,11 @@ func TestEcosystemChartRefusesWhatWouldBreakVolumes(t *testing.T) {
 			t.Errorf("without mounts, only a confirmation may permit %s: %q", change, got)
 		}
 	}
+	for what, live := range map[string]jsonMap{"uninstalled": {"founded": jsonMap{"kind": "ConfigMap"}}, "without the driver": {"nodes": live["nodes"]}} {
+		if got := refusal(t, live, "found=true"); !strings.Contains(got, "already has a cluster") || refusal(t, live, "found=false") != "" {
+			t.Errorf("a release that is %s must refuse only to found another cluster: %q", what, got)
+		}
+	}
 	live = jsonMap{"namespace": jsonMap{"metadata": jsonMap{"labels": jsonMap{"pod-security.kubernetes.io/enforce": "baseline"}}}}
 	if got := refusal(t, live, ""); !strings.Contains(got, "enforce=privileged") || refusal(t, live, "csi.enabled=false") != "" {
 		t.Errorf("only the driver needs more than the level baseline: %q", got)

@@ -21,8 +21,11 @@ import (
 
 // container is what this test looks at of a StatefulSet.
 type container struct {
-	Args         []string
-	Env          []struct{ Name string }
+	Args    []string
+	Env     []struct{ Name, Value string }
+	EnvFrom []struct {
+		ConfigMapRef struct{ Name string } `yaml:"configMapRef"`
+	} `yaml:"envFrom"`
 	VolumeMounts []struct {
 		Name             string
 		MountPath        string `yaml:"mountPath"`
@@ -59,6 +62,33 @@ func statefulSet(t *testing.T, path string) (replicas int, c container) {
 		}
 		if doc.Kind == "StatefulSet" {
 			return doc.Spec.Replicas, doc.Spec.Template.Spec.Containers[0]
+		}
+	}
+}
+
+// lastingConfigMaps returns the data of the ConfigMaps in a manifest that Helm never deletes, by name.
+func lastingConfigMaps(t *testing.T, path string) map[string]map[string]string {
+	t.Helper()
+	f, err := os.Open(path)
+	check(t, err)
+	defer f.Close()
+	found := map[string]map[string]string{}
+	for d := yaml.NewDecoder(f); ; {
+		var doc struct {
+			Kind     string
+			Metadata struct {
+				Name        string
+				Annotations map[string]string
+			}
+			Data map[string]string
+		}
+		err := d.Decode(&doc)
+		if errors.Is(err, io.EOF) {
+			return found
+		}
+		check(t, err)
+		if doc.Kind == "ConfigMap" && doc.Metadata.Annotations["helm.sh/resource-policy"] == "keep" {
+			found[doc.Metadata.Name] = doc.Data
 		}
 	}
 }
@@ -106,6 +136,7 @@ diff -r deploy/kubernetes "$1" -x lint || { echo "run scripts/kubernetes.sh"; ex
 	for i := range 3 {
 		names = append(names, fmt.Sprintf("bucketdb-%d.bucketdb-nodes:8080", i), ports[3*i])
 	}
+	var configMaps map[string]map[string]string // that Kubernetes has
 	start := func(i int, c container) (end func()) {
 		t.Helper()
 		pod, home := fmt.Sprintf("bucketdb-%d", i), filepath.Join(dir, fmt.Sprint(i))
@@ -119,6 +150,16 @@ diff -r deploy/kubernetes "$1" -x lint || { echo "run scripts/kubernetes.sh"; ex
 		// What the Dockerfile sets, and the Secret.
 		cmd.Env = append(os.Environ(), "BUCKETDB_DEFAULT_METADATA="+home+"/metadata", "BUCKETDB_DEFAULT_STORAGE="+home+"/chunks", "BUCKETDB_DEFAULT_HTTP="+ports[3*i], "BUCKETDB_DEFAULT_API="+ports[3*i+1],
 			"BUCKETDB_PARTITIONS=4", "BUCKETDB_ROOT_USER=root", "BUCKETDB_ROOT_PASSWORD=of-this-test")
+		for _, from := range c.EnvFrom {
+			for name, value := range configMaps[from.ConfigMapRef.Name] {
+				cmd.Env = append(cmd.Env, name+"="+replace.Replace(value))
+			}
+		}
+		for _, v := range c.Env {
+			if v.Value != "" {
+				cmd.Env = append(cmd.Env, v.Name+"="+v.Value)
+			}
+		}
 		log, err := os.OpenFile(filepath.Join(home, "log"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 		check(t, err)
 		defer log.Close()
@@ -162,9 +203,12 @@ diff -r deploy/kubernetes "$1" -x lint || { echo "run scripts/kubernetes.sh"; ex
 	ready(0, c.LivenessProbe)
 	ready(0, c.ReadinessProbe)
 	end()
+	founder := c
 	replicas, c = statefulSet(t, filepath.Join(root, "deploy/kubernetes/bucketdb.yaml"))
+	configMaps = lastingConfigMaps(t, filepath.Join(root, "deploy/kubernetes/bucketdb.yaml"))
+	var ends []func()
 	for i := range replicas {
-		start(i, c)
+		ends = append(ends, start(i, c))
 	}
 	for i := range replicas {
 		ready(i, c.ReadinessProbe)
@@ -173,6 +217,20 @@ diff -r deploy/kubernetes "$1" -x lint || { echo "run scripts/kubernetes.sh"; ex
 		said, err := exec.Command(bin(t), "cluster", "nodes", "--endpoint", ports[1], "--credentials-file", filepath.Join(dir, "root")).CombinedOutput()
 		if err != nil || strings.Count(string(said), " up ") != 3 {
 			return fmt.Errorf("not all three are up: %v\n%s", err, said)
+		}
+		return nil
+	}))
+
+	// After a rollback to the first revision, its node has an empty disk, and the Secret is read-only.
+	for _, end := range ends {
+		end()
+	}
+	sh(t, dir, "rm -r 0 *.member")
+	start(0, founder)
+	check(t, harness.Poll(t.Context(), settleTime, func() error {
+		said, _ := exec.Command(bin(t), "health", "--endpoint", ports[1]).CombinedOutput() // it is to fail
+		if !strings.Contains(string(said), "is not in a cluster yet") {
+			return fmt.Errorf("the node does not wait to join the others: %s", said)
 		}
 		return nil
 	}))

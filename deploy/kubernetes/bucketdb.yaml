@@ -13,6 +13,18 @@ spec:
     matchLabels: {app.kubernetes.io/name: bucketdb, app.kubernetes.io/instance: bucketdb}
 ---
 # Source: bucketdb/templates/bucketdb.yaml
+# Records that the cluster exists. It outlives this revision, so that the founding node joins after a rollback.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: bucketdb-founded
+  labels: {app.kubernetes.io/name: bucketdb, app.kubernetes.io/instance: bucketdb}
+  annotations: {helm.sh/resource-policy: keep}
+data:
+  BUCKETDB_BOOTSTRAP: "false"
+  BUCKETDB_JOIN: "bucketdb-0.bucketdb-nodes:8080,bucketdb-1.bucketdb-nodes:8080,bucketdb-2.bucketdb-nodes:8080"
+---
+# Source: bucketdb/templates/bucketdb.yaml
 # For clients, of nodes that are ready.
 apiVersion: v1
 kind: Service

@@ -74,11 +74,13 @@ spec:
             - server
             - --id=$(POD_NAME)
             - --advertise=$(POD_NAME).bucketdb-nodes
-            - --bootstrap
             - "--initial-limits=buckets=5,quota=10G,quota-files=1000000,quota-snapshots=10G,public=no,requests=5000,bandwidth=500M"
             - --cluster-secret-file=/secret/cluster.secret
             - --s3=:9000
+          envFrom:
+            - configMapRef: {name: bucketdb-founded, optional: true}
           env:
+            - {name: BUCKETDB_DEFAULT_BOOTSTRAP, value: "true"} # until that ConfigMap exists
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: BUCKETDB_DEFAULT_MAX_STREAMS, value: "4096"} # each pod's mount needs one
             - {name: BUCKETDB_ROOT_USER, valueFrom: {secretKeyRef: {name: bucketdb, key: root-user, optional: true}}}

@@ -1,6 +1,6 @@
 # The first installation founds the cluster with one node: helm install NAME . --set found=true
 # When that node is ready, an upgrade without it has the others join: helm upgrade NAME . --reuse-values --set found=false
-# Never set it again: a node that lost its disk would start another, empty cluster.
+# From then on the ConfigMap NAME-founded keeps every node from founding another cluster, also after a rollback.
 found: false
 
 # Nodes. With three, any one may fail. To have fewer, drain and remove nodes first: bucketdb cluster drain

@@ -29,6 +29,18 @@ If Kubernetes exempts the namespace from that, {{ .confirm }} instead.
 {{- range (first (first .).containers).args }}{{ if hasPrefix $prefix . }}{{ trimPrefix $prefix . }}{{ end }}{{ end -}}
 {{- end }}
 
+{{/* The nodes of release 0.5.0 have no ConfigMap, and show by their flag that the cluster exists. */}}
+{{- define "refuse.founding" -}}
+{{- $release := .chart.Release -}}
+{{- $joined := and .live.nodes (include "flagOf" (list .live.nodes.spec.template.spec "join")) -}}
+{{- if and .chart.Values.found (or .live.founded $joined) (not .confirmed) }}
+
+This release already has a cluster: set found=false. To replace it with a new, empty one, uninstall the
+release, delete the nodes' PersistentVolumeClaims, and run:
+  kubectl delete configmap {{ $release.Name }}-founded --namespace {{ $release.Namespace }}
+{{- end -}}
+{{- end }}
+
 {{/* The Secret or the host path of a pod's volume, given as (list SPEC VOLUME). */}}
 {{- define "sourceOf" -}}
 {{- $name := last . -}}

@@ -1,6 +1,21 @@
 {{- $name := .Release.Name -}}
 {{- $nodes := printf "%s-nodes" $name -}}
 {{- $tls := include "tls" . -}}
+{{- $peers := list -}}
+{{- range $i := until (int .Values.replicas) }}{{ $peers = append $peers (printf "%s-%d.%s:8080" $name $i $nodes) }}{{ end -}}
+{{- if not .Values.found -}}
+# Records that the cluster exists. It outlives this revision, so that the founding node joins after a rollback.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-founded
+  labels: {app.kubernetes.io/name: bucketdb, app.kubernetes.io/instance: {{ $name }}}
+  annotations: {helm.sh/resource-policy: keep}
+data:
+  BUCKETDB_BOOTSTRAP: "false"
+  BUCKETDB_JOIN: {{ join "," $peers | quote }}
+---
+{{ end -}}
 # For clients, of nodes that are ready.
 apiVersion: v1
 kind: Service
@@ -77,12 +92,11 @@ spec:
             - --id=$(POD_NAME)
             - --advertise=$(POD_NAME).{{ $nodes }}
             {{- if .Values.found }}
-            - --bootstrap
             {{- with .Values.initialLimits }}
             - {{ printf "--initial-limits=%s" . | quote }}
             {{- end }}
             {{- else }}
-            - --join={{ range $i := until (int .Values.replicas) }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}.{{ $nodes }}:8080{{ end }}
+            - --join={{ join "," $peers }}
             {{- end }}
             - --cluster-secret-file=/secret/cluster.secret
             {{- if .Values.s3 }}
@@ -98,7 +112,14 @@ spec:
             {{- range .Values.args }}
             - {{ . | quote }}
             {{- end }}
+          {{- if .Values.found }}
+          envFrom:
+            - configMapRef: {name: {{ $name }}-founded, optional: true}
+          {{- end }}
           env:
+            {{- if .Values.found }}
+            - {name: BUCKETDB_DEFAULT_BOOTSTRAP, value: "true"} # until that ConfigMap exists
+            {{- end }}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: BUCKETDB_DEFAULT_MAX_STREAMS, value: "4096"} # each pod's mount needs one
             - {name: BUCKETDB_ROOT_USER, valueFrom: {secretKeyRef: {name: {{ .Values.secret }}, key: root-user, optional: true}}}
