@@ -85,7 +85,8 @@ type ClusterConfig struct {
 	APIAddr   string // the host:port that the cluster advertises to clients for this node, or ""
 	Bootstrap bool   // founds a new cluster; implied if the node joins none
 	// HTTPAddr is the host:port on which this node listens for other nodes. Unless it is a loopback
-	// address, the cluster has a secret, and traffic between nodes is encrypted.
+	// address, the cluster has a secret, and traffic between nodes is encrypted. Without a secret, the
+	// node talks only to processes of its own user and of root, which it can tell only on Linux.
 	HTTPAddr string
 	// Advertise is the host or host:port at which other nodes reach this one. The default is
 	// HTTPAddr or, if that is a wildcard, this machine's only address.
@@ -99,6 +100,10 @@ type ClusterConfig struct {
 	// empty, the node uses the secret in its store. A node that founds a cluster on a non-loopback
 	// address generates one.
 	Secret, SecretFile string
+	// SettingsDir names a directory of the program's settings, on another disk than the store. A node
+	// with an HTTPAddr records there, and beside SecretFile, that it belongs to a cluster. If it later
+	// finds its store empty and has no Join, Open fails instead of founding a second cluster.
+	SettingsDir string
 	// Closed gives a new cluster a secret even on loopback. Set it if the nodes require credentials
 	// from clients.
 	Closed bool
@@ -228,6 +233,23 @@ func (c *ClusterConfig) validate() error {
 	return nil
 }
 
+// memberFiles returns where a node records that it belongs to a cluster. The name has the port, because
+// the nodes of two clusters may share their ID and their settings' directory.
+func (c *ClusterConfig) memberFiles(id string) (paths []string) {
+	_, port, err := net.SplitHostPort(c.HTTPAddr)
+	if err != nil { // a standalone node
+		return nil
+	}
+	name := id + "-" + port + ".member"
+	if c.SecretFile != "" {
+		paths = append(paths, filepath.Join(filepath.Dir(c.SecretFile), name))
+	}
+	if c.SettingsDir != "" {
+		paths = append(paths, filepath.Join(c.SettingsDir, name))
+	}
+	return paths
+}
+
 func invalid(field string, got any, want string, args ...any) error {
 	return object.Errorf(object.KindInvalid, "%s is %v; it must be %s", field, got, fmt.Sprintf(want, args...))
 }
@@ -247,6 +269,7 @@ func (c *Config) node() replication.Config {
 		Peer:              c.Cluster.HTTPAddr,
 		Advertise:         c.Cluster.Advertise,
 		Join:              c.Cluster.Join,
+		MemberFiles:       c.Cluster.memberFiles(id),
 		Waiting:           c.Cluster.Waiting,
 		Secret:            c.Cluster.Secret,
 		SecretFile:        c.Cluster.SecretFile,

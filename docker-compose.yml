@@ -8,12 +8,12 @@
 # and dashboard. Set BUCKETDB_ALLOW_ANONYMOUS=false before you open them to others, and where the host has users or neighbours that
 # you do not trust (Docker before 28 lets its local network reach containers).
 #
-# S3 always asks for credentials. Root's are made at the first start, and shown once:
+# S3 always asks for credentials. Root's are made at the first start:
 #
-#   docker compose logs | grep -A2 'root credentials'      # or: docker compose cp n1:/data/metadata/root.credentials .
+#   docker compose cp n1:/data/metadata/root.credentials .
 #
 # or chosen: set BUCKETDB_ROOT_USER and BUCKETDB_ROOT_PASSWORD. That alone does not end the anonymous use.
-# A node that has lost its volume comes back with -join, n1 too: with -bootstrap it would start another cluster.
+# A node that has lost its volume comes back with -join, n1 too: with -bootstrap it refuses to start.
 # Nodes talk to each other under a secret that the first one makes at its first start, in a volume that they share.
 # Who comes before it is there is started again. None waits for n1 to be healthy: from the second start on, n1 needs one of them for that.
 

@@ -122,12 +122,13 @@ func TestMountOfANormalUser(t *testing.T) {
 	need.Command(t, "unshare", "setpriv")
 	n, m := mounted(t)
 	check(t, os.Chmod(m.Dir, 0o777))
-	const user = `mkdir mnt; ./bucketdb mount box mnt --endpoint "$1" --background --log-file log
+	const user = `mkdir mnt; ./bucketdb mount box mnt --endpoint "$1" --credentials-file key --background --log-file log
 		trap "./bucketdb umount mnt" EXIT
 		echo hello >mnt/f`
 	sh(t, "/", `unshare --mount sh -euc 'mount -t tmpfs -o dev tmpfs /mnt; cd /mnt; cp "$1" bucketdb; mknod -m 666 fuse c 10 229; mount --bind fuse /dev/fuse
+		install -o 65534 -m 600 "$4" key
 		HOME=/mnt setpriv --reuid 65534 --regid 65534 --clear-groups sh -euc "$2" sh "$3"
-		! grep " /mnt/mnt " /proc/self/mounts' sh "$@"`, bin(t), user, n.URL())
+		! grep " /mnt/mnt " /proc/self/mounts' sh "$@"`, bin(t), user, n.URL(), filepath.Join(n.Metadata(), "root.credentials"))
 	if out := sh(t, m.Dir, `cat f; stat -c %u f`); out != "hello\n65534\n" {
 		t.Errorf("the user's file: %q", out)
 	}

@@ -308,7 +308,7 @@ func TestRemountUpgradesIfSomethingDiffers(t *testing.T) {
 func TestOnlyOwnerAndRootTakeAMountOver(t *testing.T) {
 	need.Root(t)
 	need.Command(t, "setpriv", "fusermount3")
-	n, dir := startNode(t), t.TempDir()
+	n, dir := startNode(t, "--allow-anonymous"), t.TempDir()
 	sh(t, dir, `chmod 755 . ..; cp "$1" .; mkdir home home/m; chown -R 1000 home
 		mount -t tmpfs none "$(mktemp -d -p .)"; cp -a /dev/fuse tmp*/; chmod 666 tmp*/fuse; trap 'umount -l tmp*' EXIT
 		unshare --mount bash -euxc 'mount --bind tmp*/fuse /dev/fuse

@@ -124,7 +124,10 @@ func TestRun(t *testing.T) {
 	check(t, err)
 	key, err := api.ParseCredentials(string(kept))
 	check(t, err)
-	wantWords(t, said, "Key        "+key.AccessKey+", secret "+key.SecretKey)
+	wantWords(t, said, "Key        in "+dir+"/data/metadata/root.credentials")
+	if strings.Contains(said, key.SecretKey) {
+		t.Errorf("root's secret went to a pipe: %s", said)
+	}
 }
 
 // TestNeedGo: where Go is missing or too old, make says what to do, and it leaves alone what can build.
@@ -240,15 +243,24 @@ export BUCKETDB_ALLOW_ANONYMOUS=false BUCKETDB_ROOT_USER=root BUCKETDB_ROOT_PASS
 docker-compose up -d
 everywhere -u root:of-this-test
 [ "$(curl -s -o /dev/null -w '%{http_code}' http://127.0.0.1:9080/buckets)" = 401 ]
+
+# The first node founds no second cluster when its volume is lost.
+docker-compose down
+docker volume rm bdbtest_n1
+{ timeout 60 docker-compose run --rm -T n1 || true; } >log 2>&1
+grep -q "node n1 belongs to a cluster" log
 docker-compose down -v
 
-# Alone, it listens on all addresses, and asks whoever comes to the port that the host has of it for the credentials that it made and logged.
+# Alone, it listens on all addresses, and asks whoever comes to the port that the host has of it for the credentials that it made. Its log has no secret.
 docker run -d --name one -p 9080:9080 bucketdb -bootstrap=true >/dev/null
 healthy one
 docker logs one >log 2>&1
-grep -q bdb1- log
-grep -q "root credentials" log
-key=$(sed -n 's/^access key //p' log) secret=$(sed -n 's/^secret key //p' log)
+grep -q "root credentials are in /data/metadata/root.credentials" log
+docker cp one:/data/metadata/root.credentials .
+docker cp one:/data/metadata/cluster.secret .
+key=$(sed -n 's/^access_key = //p' root.credentials) secret=$(sed -n 's/^secret_key = //p' root.credentials)
+grep -q bdb1- cluster.secret
+[ "$(grep -c -e bdb1- -e "$secret" log)" = 0 ]
 one=http://127.0.0.1:9080
 [ "$(curl -s -o /dev/null -w '%{http_code}' $one/buckets)" = 401 ]
 [ "$(curl -s -u "$key:not-$secret" -o /dev/null -w '%{http_code}' $one/buckets)" = 401 ]

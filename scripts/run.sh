@@ -60,7 +60,11 @@ done
 # connected to another cluster.
 data=${data#"$PWD/"} at=${mnt#"$PWD/"} run=${bin#"$PWD/"}
 file=$data/metadata/root.credentials keys=""
-[ ! -r "$file" ] || keys="$(sed -n 's/^access_key = //p' "$file"), secret $(sed -n 's/^secret_key = //p' "$file") (kept in $file)"
+if [ -r "$file" ] && [ -t 1 ]; then # any other output may be a log
+  keys="$(sed -n 's/^access_key = //p' "$file"), secret $(sed -n 's/^secret_key = //p' "$file") (kept in $file)"
+elif [ -r "$file" ]; then
+  keys="in $file"
+fi
 endpoint=""
 [ "$api" = 127.0.0.1:9080 ] && [ ! -e "${XDG_CONFIG_HOME:-${HOME:-}/.config}/bucketdb/config.yaml" ] || endpoint=" --endpoint $url"
 login="no login needed"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Three nodes on loopback, with their data below ./data/cluster, until Ctrl-C.
 # Their APIs are at 127.0.0.1:9080, :9081 and :9082. The cluster has a secret only if its nodes ask for credentials
-# (BUCKETDB_REQUIRE_AUTH, BUCKETDB_ROOT_USER): it is all on this machine.
+# (BUCKETDB_REQUIRE_AUTH, BUCKETDB_ROOT_USER): without one, its nodes talk only to this user and root.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 bin=${BUCKETDB_RUN_BINARY:-$PWD/bin/bucketdb}
@@ -41,8 +41,12 @@ ready() {
 }
 
 fresh=; [ -e "$data/n2" ] || fresh=1
-start 0 -bootstrap=true
-[ -z "$fresh" ] || ready 0 # it is alone, and may make a secret
+if [ -n "$fresh" ]; then
+  start 0 -bootstrap=true
+  ready 0 # it is alone, and may make a secret
+else
+  start 0 -join "${peer[1]},${peer[2]}" # without its directory, it must not start a second cluster
+fi
 secret=()
 [ -e "$data/n1/metadata/cluster.secret" ] && secret=(-cluster-secret-file "$data/n1/metadata/cluster.secret")
 start 1 -join "${peer[0]},${peer[2]}" "${secret[@]}"

@@ -70,10 +70,11 @@ func (s *Server) bucketQueue(ctx context.Context, bucket string, mustBePublic bo
 	return ""
 }
 
-// unguarded is guarded for a server without credentials. It takes each address for a user, since a mount
+// unguarded serves a request that needs no credentials. It takes each address for a user, since a mount
 // names no bucket. A proxy's clients have one address and can forge its headers, so they queue by bucket.
 func (s *Server) unguarded(h rest.Handler) rest.Handler {
 	return func(c *gin.Context) error {
+		rest.SetTrusted(c)
 		conn := conns.Of(c.Request.Context())
 		conn.Claim("", !rest.IsRead(c.Request))
 		r := admit.Of(c.Request.Context())

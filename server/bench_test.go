@@ -68,7 +68,7 @@ func BenchmarkGet4K(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer node.Close()
-	s, err := New(node, Options{})
+	s, err := New(node, Options{AllowAnonymous: true})
 	if err != nil {
 		b.Fatal(err)
 	}

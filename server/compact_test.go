@@ -188,7 +188,7 @@ func TestCompactReads(t *testing.T) {
 		sim.Run(t, func(t *testing.T) {
 			f, file, content := fileOnANode(t)
 			ctx := t.Context()
-			s, err := New(f.node, Options{})
+			s, err := New(f.node, Options{AllowAnonymous: true})
 			check(t, err)
 			addr, _ := tapped(t, s)
 			c := clientAt(t, addr, api.ClientOptions{Retries: -1})

@@ -56,7 +56,7 @@ func (c slowConn) Write(b []byte) (int, error) {
 
 func TestSlowDownloadIsNotCut(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		f := newFixture(t, Options{})
+		f := newFixture(t, Options{AllowAnonymous: true})
 		const size = 2 * testChunk
 		if _, err := f.client.Put(t.Context(), "assets", "song", bytes.NewReader(make([]byte, size)), api.PutOptions{}); err != nil {
 			t.Fatal(err)
@@ -97,7 +97,7 @@ func (c countingConn) Write(b []byte) (int, error) {
 
 func TestShortResponseIsOneWrite(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		f, l, writes := newFixture(t, Options{}), sim.Listen(t), new(atomic.Int64)
+		f, l, writes := newFixture(t, Options{AllowAnonymous: true}), sim.Listen(t), new(atomic.Int64)
 		go func() { _ = f.s.Serve(countingLink{l, writes}) }() // the fixture shuts it down
 		url := fmt.Sprintf("http://%s/objects/assets/short", l.Addr())
 		for _, size := range []int{1, 3900, 4095, 4096, 4097, 7900, 8192, 16 << 10, maxJoined, maxJoined + 1} {

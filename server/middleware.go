@@ -147,15 +147,12 @@ func (s *Server) run(c *gin.Context, h rest.Handler) (err error) {
 	return h(c)
 }
 
-// guarded authenticates and authorizes before a handler, if the server requires credentials.
-func (s *Server) guarded(path string, t rest.Traffic, n rest.Need, h rest.Handler) rest.Handler {
-	if !s.opts.RequireAuth {
-		return s.unguarded(h)
-	}
+// authorized authenticates and authorizes before a handler.
+func (s *Server) authorized(path string, t rest.Traffic, n rest.Need, h rest.Handler) rest.Handler {
 	if n == rest.Public {
 		return h
 	}
-	inBucket := strings.Contains(path, "/:bucket") && n != rest.AnyUser
+	inBucket := isInBucket(path, n)
 	return func(c *gin.Context) error {
 		if err := s.starting(); err != nil {
 			return err
@@ -186,6 +183,11 @@ func (s *Server) guarded(path string, t rest.Traffic, n rest.Need, h rest.Handle
 		}
 		return h(c)
 	}
+}
+
+// isInBucket reports whether a route is authorized by the bucket in its path.
+func isInBucket(path string, n rest.Need) bool {
+	return strings.Contains(path, "/:bucket") && n != rest.AnyUser
 }
 
 // logRequest logs the server's own failures as errors, other 5xx responses as warnings, and the

@@ -35,7 +35,7 @@ func TestForwardedRequestsNeedAuthenticationOrConsent(t *testing.T) {
 
 func TestRewrittenPathNeverReachesAnotherObject(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
-		f := newFixture(t, Options{})
+		f := newFixture(t, Options{AllowAnonymous: true})
 		f.want(201, "PUT", "/objects/assets/a/b", "first")
 		// Like nginx with "location /store/ { proxy_pass http://node/; }".
 		proxy := sim.HTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -24,7 +24,7 @@ func benchNode(b *testing.B) string {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { node.Close() })
-	s, err := New(node, Options{})
+	s, err := New(node, Options{AllowAnonymous: true})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -63,7 +63,7 @@ func (s *Server) Attach(node *replication.Node) {
 	f, keys := &s.families, snapview.Keys{Node: node}
 	s.node, s.authority = node, auth.New(node)
 	s.clusterID, s.nodeTag = []string{node.ClusterID()}, []string{chunkhint.Tag(node.NodeID())}
-	s.guard = &guard.Guard{Required: s.opts.RequireAuth, Authority: s.authority, Keys: keys, RestateSnapshot: f.snapshots.Restate}
+	s.guard = &guard.Guard{Authority: s.authority, Keys: keys, RestateSnapshot: f.snapshots.Restate}
 	s.scope, s.signIn = scope.New(node, s.guard), signin.New(node, s.opts.Env, s.log)
 	builder := records.Builder{Node: node, IO: s.io}
 
@@ -81,7 +81,7 @@ func (s *Server) Attach(node *replication.Node) {
 	f.events = events.Service{Node: node, Guard: s.guard, Scope: s.scope, Closing: s.closing}
 	f.cluster = cluster.Service{Node: node, IO: s.io, Closing: s.closing}
 	f.users = users.Service{Node: node, IO: s.io, Guard: s.guard, SignIn: s.signIn, CheckBucket: f.buckets.Check}
-	f.login = login.Service{Node: node, IO: s.io, Required: s.opts.RequireAuth, Authority: s.authority, SignIn: s.signIn}
+	f.login = login.Service{Node: node, IO: s.io, Authority: s.authority, SignIn: s.signIn}
 	f.invitations = invitations.Service{Node: node, IO: s.io, CheckKey: users.CheckGenerated, NodeSecrets: s.opts.NodeSecrets, S3Address: s.opts.S3Address}
 	f.usage = usage.Service{Node: node, IO: s.io, Guard: s.guard}
 	s.monitor.Registry.MustRegister(&usage.Collector{Node: node})

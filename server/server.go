@@ -67,7 +67,8 @@ type Options struct {
 	// There is no limit on the whole time of a transfer that goes on.
 	IdleTimeout time.Duration
 	// RequireAuth requires credentials, except for health and the OpenAPI document. Without it,
-	// every client that reaches the server may do everything.
+	// the process's own user and root may do everything, and all others need credentials, as do all
+	// where the system cannot tell the user of a connection. auth.EnsureRoot creates the first key.
 	RequireAuth bool
 	// Rates bound the requests of each access key, across all frontends; nil: no limit.
 	Rates *auth.Rates
@@ -81,8 +82,8 @@ type Options struct {
 	NodeSecrets func() (api.NodeSecrets, error)
 	// S3Address is the HOST:PORT on which this node listens for S3, for clients that connect with a token.
 	S3Address string
-	// AllowAnonymous serves addresses off loopback, and requests that a proxy forwards, without
-	// credentials.
+	// AllowAnonymous serves every user, addresses off loopback, and requests that a proxy forwards,
+	// without credentials. It does not admit the pages of other sites.
 	AllowAnonymous bool
 	// AllowHosts are the host names that clients may use, besides IP addresses and loopback's
 	// names. Without RequireAuth others get KindPermission, against DNS rebinding. A port is
@@ -223,7 +224,8 @@ func newEngine() *gin.Engine {
 }
 
 // Handler serves all routes. Requests through it have no connection timeouts;
-// Serve adds those.
+// Serve adds those. Without RequireAuth or AllowAnonymous, it looks up the user of each request
+// that came over a network, which Serve does once for each connection.
 func (s *Server) Handler() http.Handler { return s.engine }
 
 // Serve serves on l until Shutdown, after which it returns nil, or until the

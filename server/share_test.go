@@ -56,7 +56,7 @@ func TestShare(t *testing.T) {
 	})
 }
 
-// TestShareOfAnOpenNode is the address itself.
+// TestShareOfAnOpenNode is the address itself, while root has no key to sign it with.
 func TestShareOfAnOpenNode(t *testing.T) {
 	sim.Run(t, func(t *testing.T) {
 		f := newFixture(t, Options{})

@@ -85,7 +85,7 @@ func TestStallBeforeAnAnswerCostsNoLaterRequest(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, func(t *testing.T) {
-				f, l := newFixture(t, Options{IdleTimeout: stallIdle}), sim.Listen(t)
+				f, l := newFixture(t, Options{IdleTimeout: stallIdle, AllowAnonymous: true}), sim.Listen(t)
 				go func() { _ = f.s.Serve(stallListener{l}) }() // the fixture shuts it down
 				conn := sim.Dial(t, l.Addr().String())
 				if err := conn.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {

@@ -36,7 +36,7 @@ func (s *serverFlags) reloadOn(ctx context.Context, signals <-chan os.Signal, no
 
 // reloadRoot applies --root-credentials-file as a restart would.
 func (s *serverFlags) reloadRoot(ctx context.Context, node *replication.Node, logger *slog.Logger) error {
-	if s.rootFile == "" || isStream(s.rootFile) || s.allowAnonymous && s.s3 == "" {
+	if s.rootFile == "" || isStream(s.rootFile) {
 		return nil
 	}
 	given, err := readCredentials(s.rootFile)
@@ -48,5 +48,5 @@ func (s *serverFlags) reloadRoot(ctx context.Context, node *replication.Node, lo
 	}
 	reloaded := *s
 	reloaded.root = given
-	return reloaded.ensureRoot(ctx, node, s.metadata, logger)
+	return reloaded.ensureRoot(ctx, node, logger)
 }

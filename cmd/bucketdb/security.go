@@ -1,9 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
+	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb/cmd/bucketdb/internal/cli"
@@ -45,8 +48,8 @@ func (s *serverFlags) audit() (h slog.Handler, end func() error, err error) {
 	return slog.NewJSONHandler(f, nil), f.Close, nil
 }
 
-// requiresAuth reports whether the node requires credentials. By default it does, unless it has no
-// root credentials and its API listens only on loopback.
+// requiresAuth reports whether the node requires credentials even from its own user. By default it does,
+// unless it was given no root credentials and its API listens only on loopback.
 func (s *serverFlags) requiresAuth(logger *slog.Logger) (bool, error) {
 	local, err := server.OnLoopback(s.api)
 	switch {
@@ -68,15 +71,47 @@ func (s *serverFlags) requiresAuth(logger *slog.Logger) (bool, error) {
 	return s.requireAuth || s.root != nil || !local, nil
 }
 
-// ensureRoot makes sure that root credentials exist, and prints them if they are new.
-func (s *serverFlags) ensureRoot(ctx context.Context, node *replication.Node, dir string, logger *slog.Logger) error {
-	root, err := auth.EnsureRoot(ctx, node, s.root, dir)
+// provideRoot gives the cluster root's credentials and stores them in the node's file, if need be in the
+// background until end is called. Every node does that, since other users of its machine need a key.
+func (s *serverFlags) provideRoot(ctx context.Context, node *replication.Node, logger *slog.Logger, failed chan<- error) (end func(), err error) {
+	ensure := func(ctx context.Context) error { return s.ensureRoot(ctx, node, logger) }
+	if s.asks || s.s3 != "" {
+		return ensureAfterUpgrade(ctx, upgradePoll, logger, ensure, failed)
+	}
+	return ensureEventually(ctx, upgradePoll, logger, ensure), nil
+}
+
+// ensureEventually calls ensure, and repeats that in the background until it succeeds or end is called.
+// A node whose owner needs no key must start without one: with a full disk, it is there to delete data.
+func ensureEventually(ctx context.Context, interval time.Duration, logger *slog.Logger, ensure func(context.Context) error) (end func()) {
+	try := func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, interval)
+		defer cancel()
+		return ensure(ctx)
+	}
+	err := try(ctx)
+	if err == nil {
+		return func() {}
+	}
+	logger.Warn("the node starts without the root credentials, and keeps trying to store them", "error", err)
+	ctx, cancel := context.WithCancel(ctx)
+	var retrying sync.WaitGroup
+	retrying.Go(func() {
+		for wait.Sleep(ctx, interval) == nil && try(ctx) != nil {
+		}
+	})
+	return func() { cancel(); retrying.Wait() }
+}
+
+// ensureRoot makes sure that root credentials exist, and announces them if they are new.
+func (s *serverFlags) ensureRoot(ctx context.Context, node *replication.Node, logger *slog.Logger) error {
+	root, err := auth.EnsureRoot(ctx, node, s.root, s.metadata)
 	for isTransient(err) { // the control group has no leader or no majority yet
 		logger.Warn("cannot get the root credentials from the control group; retrying", "error", err)
 		if wait.Sleep(ctx, time.Second) != nil {
 			return err
 		}
-		root, err = auth.EnsureRoot(ctx, node, s.root, dir)
+		root, err = auth.EnsureRoot(ctx, node, s.root, s.metadata)
 	}
 	if err != nil {
 		return fmt.Errorf("the root credentials: %w", err)
@@ -90,11 +125,41 @@ func (s *serverFlags) ensureRoot(ctx context.Context, node *replication.Node, di
 		}
 	}
 	if root.Made {
-		_, err = fmt.Fprintf(s.out, "This cluster requires credentials. The root credentials are shown only once, and are stored in %s:\naccess key %s\nsecret key %s\n", root.Path, root.ID, root.Secret)
-		return err
+		s.announceRoot(root)
+	} else {
+		logger.Info("the root credentials are stored", "root", root.Path)
 	}
-	logger.Info("the node requires credentials", "root", root.Path)
 	return nil
+}
+
+// announceRoot says who needs credentials, and where root's new ones are. Only a terminal gets the
+// secret: any other output ends up in a log, which more people can read.
+func (s *serverFlags) announceRoot(root auth.Root) {
+	who := "This node requires credentials, except from its own user and root on Linux."
+	switch {
+	case s.asks:
+		who = "This cluster requires credentials."
+	case s.allowAnonymous:
+		who = "This node requires credentials only for S3."
+	}
+	if cli.Terminal(s.out) == nil {
+		fmt.Fprintf(s.out, "%s The root credentials are in %s.\n", who, root.Path)
+		return
+	}
+	fmt.Fprintf(s.out, "%s The root credentials are shown only once, and are stored in %s:\naccess key %s\nsecret key %s\n", who, root.Path, root.ID, root.Secret)
+}
+
+// announceSecret is announceRoot for the cluster's secret, which is "" unless this start has created it.
+func (s *serverFlags) announceSecret(secret string) {
+	const subject = "The cluster's secret, which other nodes need to join (--cluster-secret-file),"
+	path := cmp.Or(s.secretFile, filepath.Join(s.metadata, "cluster.secret"))
+	switch {
+	case secret == "":
+	case s.secretFile != "" || cli.Terminal(s.out) == nil:
+		fmt.Fprintf(s.out, "%s is in %s.\n", subject, path)
+	default:
+		fmt.Fprintf(s.out, "%s is shown only once and stored in %s:\n%s\n", subject, path, secret)
+	}
 }
 
 // upgradePoll is how often a node checks whether all nodes support users.

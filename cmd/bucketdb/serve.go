@@ -59,6 +59,7 @@ type serverFlags struct {
 	noLeaderLeases                       bool
 	bootstrap, allowAnonymous            bool
 	requireAuth                          bool
+	asks                                 bool // REST requires credentials from everyone
 	rootFile, tlsCert, tlsKey, auditFile string
 	encryptionKeys                       string
 	s3                                   string
@@ -122,7 +123,7 @@ SIGHUP reloads the certificate and the root credentials.
 	f.StringVar(&s.http, "http", "127.0.0.1:8080", "listen for other nodes on this `ADDRESS`; the port opens only with this flag, -bootstrap or -join")
 	f.StringVar(&s.advertise, "advertise", "", "`HOST` or HOST:PORT where other nodes reach this one, when -http listens on all addresses")
 	f.StringSliceVar(&s.join, "join", nil, "`ADDRESS` of a node in the cluster to join; comma-separated. Safe to repeat on restart")
-	f.BoolVar(&s.bootstrap, "bootstrap", false, "start a new cluster (the default without -join)")
+	f.BoolVar(&s.bootstrap, "bootstrap", false, "start a new cluster if the directories are empty (the default without -join)")
 	f.StringVar(&s.secretFile, "cluster-secret-file", "", "`FILE` with the cluster's secret; or set BUCKETDB_CLUSTER_SECRET")
 	f.IntVar(&s.rf, "rf", 3, "`NUMBER` of replicas of each partition, if this node starts a new cluster")
 	f.StringVar(&s.zone, "zone", "", "`NAME` of this node's failure domain, such as its rack, when it starts or joins a cluster; change it later with 'bucketdb cluster zone'")
@@ -135,8 +136,8 @@ SIGHUP reloads the certificate and the root credentials.
 	f.Var(&s.maxObject, "max-object-size", "maximum size of one request body")
 	f.StringVar(&s.compression, "compression", bucketdb.DefaultCompression, "compression `KIND`: none, snappy or zstd")
 	f.BoolVar(&s.noLeaderLeases, "no-leader-leases", false, "ask a majority before every read; set it on all nodes if a clock may stop, as in a paused virtual machine")
-	f.BoolVar(&s.requireAuth, "require-auth", false, "require credentials on loopback too; they are always required on other addresses, or when root credentials are given")
-	f.BoolVar(&s.allowAnonymous, "allow-anonymous", false, "disable authentication: anyone who can reach the node can do everything")
+	f.BoolVar(&s.requireAuth, "require-auth", false, "require credentials even from this node's own user and root; that is the default off loopback, or when root credentials are given")
+	f.BoolVar(&s.allowAnonymous, "allow-anonymous", false, "disable authentication: any user or machine that can reach the node can do everything")
 	f.Var(&s.limits, "initial-limits", "default `LIMITS` of users, stored if the cluster has none; named as in 'bucketdb user limit', such as buckets=5,quota=10G,public=no")
 	f.IntVar(&s.keyRate, "key-rate", 0, "maximum `NUMBER` of requests per second for each access key on this node; 0 is unlimited")
 	f.IntVar(&s.maxRequests, "max-requests", server.DefaultMaxInFlight, "maximum `NUMBER` of concurrent requests; further ones queue by user, and get 503 after 4 s")
@@ -188,6 +189,9 @@ func (s *serverFlags) config(flags *pflag.FlagSet, logger *slog.Logger) (*bucket
 	if s.peer {
 		cfg.Cluster.HTTPAddr = s.http
 	}
+	if file := flags.Lookup("config"); file != nil && file.Value.String() != "" {
+		cfg.Cluster.SettingsDir = filepath.Dir(file.Value.String())
+	}
 	if s.reserve == 0 {
 		cfg.MetadataReserve = -1 // none; 0 is the default there
 	}
@@ -223,6 +227,7 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	if err != nil {
 		return err
 	}
+	s.asks = ask
 	scheme, secure, err := s.tls(logger)
 	if err != nil {
 		return err
@@ -276,25 +281,16 @@ func (s *serverFlags) serve(ctx context.Context, cfg *bucketdb.Config, logger *s
 	if err := s.limits.ensure(ctx, db.Node(), logger); err != nil {
 		return errors.Join(err, s.stop(srv, logger), db.Close())
 	}
-	endRoot := func() {}
-	if ask || s3ln != nil {
-		ensure := func(ctx context.Context) error { return s.ensureRoot(ctx, db.Node(), cfg.MetadataPath, logger) }
-		if endRoot, err = ensureAfterUpgrade(ctx, upgradePoll, logger, ensure, served); err != nil {
-			return errors.Join(err, s.stop(srv, logger), db.Close())
-		}
+	endRoot, err := s.provideRoot(ctx, db.Node(), logger, served)
+	if err != nil {
+		return errors.Join(err, s.stop(srv, logger), db.Close())
 	}
 	srv.Metrics().MustRegister(db.LifecycleMetrics()...)
 	srv.Attach(db.Node())
 	if s3ln != nil {
 		go func() { served <- s.serveS3(s3ln, srv) }()
 	}
-	switch token := db.JoinToken(); {
-	case token != "" && s.secretFile != "": // what a service prints ends up in a log
-		fmt.Fprintf(s.out, "The cluster's secret, which other nodes need to join (--cluster-secret-file), is in %s.\n", s.secretFile)
-	case token != "":
-		fmt.Fprintf(s.out, "The cluster's secret, which other nodes need to join (--cluster-secret-file), is shown only once and stored in %s:\n%s\n",
-			filepath.Join(cfg.MetadataPath, "cluster.secret"), token)
-	}
+	s.announceSecret(db.JoinToken())
 	logger.Info("ready", "api", scheme+"://"+ln.Addr().String(), "node", s.id, "metadata", cfg.MetadataPath, "storage", s.storage,
 		"version", formats.Release, "took", time.Since(start).Round(time.Millisecond))
 	tellSystemd(logger, daemon.SdNotifyReady)
@@ -393,15 +389,14 @@ func (s *serverFlags) serveS3(ln net.Listener, srv *server.Server) error {
 	return s3.New(srv, s3.Options{Domains: s.s3Domains}).Serve(ln)
 }
 
-// reachable reports whether other machines reach a door that asks for credentials.
+// reachable reports whether other machines reach a port that asks for credentials.
 func (s *serverFlags) reachable() bool {
-	for _, address := range []string{s.api, s.s3} {
-		if address == "" {
-			continue
-		}
-		if local, err := server.OnLoopback(address); err != nil || !local {
-			return true
-		}
+	isRemote := func(address string) bool {
+		local, err := server.OnLoopback(address)
+		return err != nil || !local
 	}
-	return false
+	if s.s3 == "" {
+		return s.asks && isRemote(s.api)
+	}
+	return isRemote(s.api) || isRemote(s.s3)
 }

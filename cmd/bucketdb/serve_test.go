@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb"
@@ -63,4 +64,21 @@ func TestRootCredentialsWaitForTheUpgrade(t *testing.T) {
 			t.Errorf("%s: it asked %d times too few, and failed %d times more", name, len(asked), len(failed))
 		}
 	}
+}
+
+func TestNodeStartsWithoutRootCredentialsAndStoresThemLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		calls := 0
+		end := ensureEventually(t.Context(), time.Second, slog.New(slog.DiscardHandler), func(ctx context.Context) error {
+			if calls++; calls < 3 {
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		})
+		time.Sleep(time.Minute)
+		end()
+		if calls != 3 {
+			t.Errorf("it tried %d times, want until the third succeeds", calls)
+		}
+	})
 }

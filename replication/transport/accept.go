@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/peeruser"
 	"github.com/skshohagmiah/bucketdb/internal/socket"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -142,9 +143,14 @@ func (n *Node) logRefused(c net.Conn, err error) {
 // connectionEnded reports whether a handshake failed only because one end closed the connection.
 // Healthy nodes do that when they join or restart, so it is no refusal.
 func connectionEnded(err error) bool {
-	ends := []error{net.ErrClosed, io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE, errOutdated}
+	ends := []error{net.ErrClosed, io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE, peeruser.ErrNoSocket, errOutdated}
 	return slices.ContainsFunc(ends, func(end error) bool { return errors.Is(err, end) })
 }
+
+// oneUserWithoutSecret explains why a connection on plain TCP was refused. Whoever passes for a node gets
+// all data and every access key.
+const oneUserWithoutSecret = "without a cluster secret, a node talks only to its own user and root: " +
+	"run all nodes as one user on Linux, or give them all the same --cluster-secret-file"
 
 // authenticate makes a wire of an accepted connection and tells what it speaks.
 // On plain TCP the peer's name comes with the greeting.
@@ -159,6 +165,8 @@ func (n *Node) authenticate(c net.Conn) (*wire, *bufio.Reader, string, error) {
 		alpn = state.NegotiatedProtocol
 	} else if !loopback(c.RemoteAddr()) {
 		return nil, nil, "", object.Errorf(object.KindPermission, "not a loopback address")
+	} else if err := peeruser.Check(c); err != nil {
+		return nil, nil, "", object.Errorf(object.KindPermission, "%w; %s", err, oneUserWithoutSecret)
 	}
 	w.heard.Store(n.clock())
 	if err := n.register(w); err != nil {

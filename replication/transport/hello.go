@@ -136,7 +136,8 @@ func greetError(addr string, err error) error {
 		return unavailable("no handshake from %s: %w", addr, err)
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return unavailable("%s closed the connection without a handshake; is it shutting down, or does it have a cluster secret while this node has none?", addr)
+		return unavailable("%s closed the connection without a handshake; is it shutting down, or does it have a cluster secret while this node has none? "+
+			"Nodes without a secret must run as the same user, on Linux", addr)
 	}
 	return handshakeError(addr, err)
 }

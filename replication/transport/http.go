@@ -109,7 +109,7 @@ func (n *Node) startHTTP() {
 }
 
 // HandleHTTP serves the bulk streams of the nodes of this cluster. On plain TCP
-// everybody on this machine can send requests too. A write to a peer that reads
+// every program of this user and of root can send requests too. A write to a peer that reads
 // nothing fails after a minute; reads have the deadlines that the handler sets with
 // http.ResponseController.
 func (n *Node) HandleHTTP(h http.Handler) { n.httpHandler.Store(&h) }

@@ -40,7 +40,7 @@ func ParseSecret(text string) (Secret, error) {
 	t := strings.ToLower(strings.TrimSpace(text))
 	body, ok := strings.CutPrefix(t, secretPrefix)
 	if !ok {
-		return Secret{}, object.Errorf(object.KindInvalid, "a cluster secret begins with %s; copy the one that bootstrap printed", secretPrefix)
+		return Secret{}, object.Errorf(object.KindInvalid, "a cluster secret begins with %s; copy it from the file cluster.secret of a node", secretPrefix)
 	}
 	raw, err := secretText().DecodeString(strings.ToUpper(body))
 	if err != nil || len(raw) != secretBytes+secretChecksum {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/peeruser"
 	"github.com/skshohagmiah/bucketdb/internal/socket"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
@@ -145,12 +146,11 @@ func (n *Node) dialUnder(ctx context.Context, addr, node, alpn, name string) (*w
 	w := &wire{Conn: socket.Wrap(raw), raw: raw, patience: writeTimeout, n: n, under: name, cluster: n.id.clusterID(),
 		peer: Peer{Node: node, Address: addr}, dialled: addr, bulk: alpn == alpnHTTP}
 	if name == "" {
-		if !loopback(raw.RemoteAddr()) {
-			_ = raw.Close()
-			return nil, object.Errorf(object.KindPermission,
-				"%s is not a loopback address, and this node has no cluster secret; give all nodes the same one (--cluster-secret-file)", addr)
-		}
-	} else if err := w.shake(ctx, addr, node, alpn); err != nil {
+		err = checkPlainPeer(ctx, raw, addr)
+	} else {
+		err = w.shake(ctx, addr, node, alpn)
+	}
+	if err != nil {
 		_ = raw.Close()
 		return nil, err
 	}
@@ -160,6 +160,26 @@ func (n *Node) dialUnder(ctx context.Context, addr, node, alpn, name string) (*w
 		return nil, err
 	}
 	return w, nil
+}
+
+// checkPlainPeer decides whether a node without a secret may use a connection that it has dialled. Any
+// user of the machine can listen on the port of a node that is down. The real one may return, so that
+// counts as an outage.
+func checkPlainPeer(ctx context.Context, raw net.Conn, addr string) error {
+	if !loopback(raw.RemoteAddr()) {
+		return object.Errorf(object.KindPermission,
+			"%s is not a loopback address, and this node has no cluster secret; give all nodes the same one (--cluster-secret-file)", addr)
+	}
+	switch err := peeruser.CheckDialed(ctx, raw); {
+	case err == nil:
+		return nil
+	case errors.Is(err, peeruser.ErrNoSocket):
+		return greetError(addr, io.EOF)
+	case ctx.Err() != nil, errors.Is(err, peeruser.ErrBusy):
+		return unavailable("no handshake from %s: %w", addr, err)
+	default:
+		return unavailable("cannot trust %s: %w; %s", addr, err, oneUserWithoutSecret)
+	}
 }
 
 // shake makes the TLS connection of a dialled wire.

@@ -113,13 +113,20 @@ func (a *Authority) byCookie(r *http.Request) (Identity, error) {
 	if err != nil {
 		return Identity{}, err
 	}
-	if site := r.Header.Get("Sec-Fetch-Site"); site != "" && site != "same-origin" && site != "none" {
+	if IsFromAnotherSite(r) {
 		return Identity{}, object.Errorf(object.KindUnauthenticated, "the dashboard login is not valid for cross-site requests")
 	}
 	if r.Method != http.MethodGet && r.Method != http.MethodHead && r.Header.Get(api.HeaderCSRF) == "" {
 		return Identity{}, object.Errorf(object.KindPermission, "a change made with the dashboard login needs the header %s", api.HeaderCSRF)
 	}
 	return who, nil
+}
+
+// IsFromAnotherSite reports whether a browser has marked a request as caused by a page that this
+// server did not serve. That includes a page at another port of the same host.
+func IsFromAnotherSite(r *http.Request) bool {
+	site := r.Header.Get("Sec-Fetch-Site")
+	return site != "" && site != "same-origin" && site != "none"
 }
 
 // loggedIn verifies the cookie of a request.

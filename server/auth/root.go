@@ -57,6 +57,9 @@ func EnsureRoot(ctx context.Context, node *replication.Node, given *api.Credenti
 	return r, keepRoot(r)
 }
 
+// RootKey returns root's access key, or the zero Key if EnsureRoot has not created one.
+func (a *Authority) RootKey(ctx context.Context) (Key, error) { return rootOf(ctx, a.node) }
+
 func rootOf(ctx context.Context, node *replication.Node) (Key, error) {
 	users, err := node.UsersNow(ctx)
 	if err != nil {

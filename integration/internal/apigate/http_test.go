@@ -107,7 +107,7 @@ func scrapeNode(t *testing.T, binary string, expected names) names {
 	node, err := harness.NewNode(binary, t.TempDir())
 	check(t, err)
 	s3 := must(t, harness.FreeAddress)
-	node.Env = []string{"BUCKETDB_S3=" + s3}
+	node.Env = []string{"BUCKETDB_S3=" + s3, "BUCKETDB_ALLOW_ANONYMOUS=true"} // the mount may run as another user
 	check(t, node.Launch())
 	defer func() { check(t, node.Kill()) }()
 	if err := node.Ready(t.Context()); err != nil {

@@ -130,6 +130,9 @@ func (c *conn) nextArrival() time.Time {
 	}
 }
 
+// PeerUID implements peeruser.Simulated. All processes of a simulation have one user.
+func (c *conn) PeerUID() int { return os.Geteuid() }
+
 // NothingToRead implements inject.Peeker.
 func (c *conn) NothingToRead() bool {
 	c.net.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skshohagmiah/bucketdb/internal/peeruser"
 	"github.com/skshohagmiah/bucketdb/internal/testkit/sim"
 )
 
@@ -63,6 +64,9 @@ type conn struct {
 	port          *Port
 	read, written atomic.Int64
 }
+
+// PeerUID implements peeruser.Simulated.
+func (c *conn) PeerUID() int { return c.Conn.(peeruser.Simulated).PeerUID() }
 
 // admit counts n more bytes, and returns how many of them are within the limit.
 func admit(count *atomic.Int64, n int, limit int64) int {

@@ -16,7 +16,7 @@ export async function share(bucket, row, ends) {
     fields: [h("p", {}, "Anyone with the link can read this file, and nothing else."), field("Valid for", { name: "life", value: "86400", options: lives })] });
   if (!link) return;
   const input = field("Link", { name: "link", value: new URL(located(link.path), location.href).href, readonly: true, onfocus: (event) => event.target.select() },
-    link.expires ? `It is valid until ${when(link.expires)}, or until your access key or session is revoked.` : "This node does not require credentials: the link works for anyone who can reach it, as long as the file exists.");
+    link.expires ? `It is valid until ${when(link.expires)}, or until your access key or session is revoked.` : "This node does not require credentials: the link is the file's plain address, and does not expire.");
   const warnings = link.shortened ? [h("p", { class: "notice", role: "alert" }, "The link ends earlier than you asked, with your session. A longer one needs a permanent access key.")] : [];
   await ask({ title: `Share ${row.name}`, action: "Copy the link", fields: [...warnings, input], submit: () => copy(input.querySelector("input")) });
 }

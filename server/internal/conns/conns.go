@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/skshohagmiah/bucketdb/internal/peeruser"
 )
 
 // addressGroups bounds the results of Conn.AddressGroup.
@@ -78,6 +80,7 @@ type Conn struct {
 	opened      time.Time
 	serial      uint64       // in the order of Admit
 	bodyBytes   atomic.Int64 // see BeginBody
+	ownUser     atomic.Bool  // CheckUser has succeeded
 
 	mu     sync.Mutex // guards the fields below
 	use    use
@@ -132,6 +135,18 @@ func (c *Conn) AddressGroup() string {
 		return ""
 	}
 	return c.group
+}
+
+// CheckUser is peeruser.Check. A connection that has passed is not looked up again.
+func (c *Conn) CheckUser() error {
+	if c.ownUser.Load() {
+		return nil
+	}
+	if err := peeruser.Check(c.raw); err != nil {
+		return err
+	}
+	c.ownUser.Store(true)
+	return nil
 }
 
 // SetState records that a request has begun or ended, and ignores the other states.

@@ -89,7 +89,7 @@ func parseRequest(c *gin.Context) (since map[object.PartitionID]uint64, bucket o
 
 // reauthorizeStream fails once the caller's key is removed, or the role for an unfiltered stream.
 func (s *Service) reauthorizeStream(c *gin.Context) error {
-	if !s.Guard.Required {
+	if !s.Guard.Required(c) {
 		return nil
 	}
 	if _, err := s.Guard.CallerKey(c); err != nil || scope.ReadsSome(c) {

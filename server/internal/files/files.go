@@ -156,7 +156,7 @@ func (s *Service) setAttr(c *gin.Context, ino object.InodeID) error {
 
 // allowMeta protects the user metadata of a bucket's root directory, which names the owner.
 func (s *Service) allowMeta(c *gin.Context, ino object.InodeID) error {
-	if !s.Guard.Required {
+	if !s.Guard.Required(c) {
 		return nil
 	}
 	n, err := s.Node.GetAttr(c.Request.Context(), ino)

@@ -22,21 +22,32 @@ import (
 
 // Guard authorizes requests by role and bucket policy. It is safe for concurrent use.
 type Guard struct {
-	Required  bool // false: every request is allowed
 	Authority *auth.Authority
 	Keys      snapview.Keys
 	// RestateSnapshot completes the policy request of a route under SnapshotRoute.
 	RestateSnapshot func(c *gin.Context, path string, r *policy.Request)
 }
 
+// Required reports whether a request is subject to roles and policies. If not, it may do everything.
+func (g *Guard) Required(c *gin.Context) bool { return !rest.IsTrusted(c) }
+
 // CallerKey returns the caller's access key, or fails if that has been removed or has expired.
 func (g *Guard) CallerKey(c *gin.Context) (auth.Key, error) {
 	return g.Authority.KeyOf(c.Request.Context(), rest.Caller(c))
 }
 
+// SigningKey returns the key that signs the caller's links. A caller who needs no credentials acts as
+// root, and gets the zero Key only if the cluster has none for root.
+func (g *Guard) SigningKey(c *gin.Context) (auth.Key, error) {
+	if !g.Required(c) {
+		return g.Authority.RootKey(c.Request.Context())
+	}
+	return g.CallerKey(c)
+}
+
 // Everywhere reports whether the caller has a role on all buckets, according to the cached users.
 func (g *Guard) Everywhere(c *gin.Context, what auth.Action) (bool, error) {
-	if !g.Required {
+	if !g.Required(c) {
 		return true, nil
 	}
 	return g.Authority.Everywhere(c.Request.Context(), rest.Caller(c), what)
@@ -44,7 +55,7 @@ func (g *Guard) Everywhere(c *gin.Context, what auth.Action) (bool, error) {
 
 // Allow fails unless the caller has a role on a bucket, or on auth.Everything.
 func (g *Guard) Allow(c *gin.Context, what auth.Action, bucket string) error {
-	if !g.Required {
+	if !g.Required(c) {
 		return nil
 	}
 	return g.Authority.Allow(c.Request.Context(), rest.Caller(c), what, bucket)
@@ -52,7 +63,7 @@ func (g *Guard) Allow(c *gin.Context, what auth.Action, bucket string) error {
 
 // AllowMirror fails unless the caller may mirror into a bucket.
 func (g *Guard) AllowMirror(c *gin.Context, bucket string) error {
-	if !g.Required {
+	if !g.Required(c) {
 		return nil
 	}
 	return g.Authority.AllowMirror(c.Request.Context(), rest.Caller(c), bucket)
@@ -69,7 +80,7 @@ func (g *Guard) AllowRootChange(c *gin.Context, dirs ...object.InodeID) error {
 
 // Readable returns those of the buckets that the caller may read.
 func (g *Guard) Readable(c *gin.Context, buckets []replication.Bucket) ([]replication.Bucket, error) {
-	if !g.Required {
+	if !g.Required(c) {
 		return buckets, nil
 	}
 	var seen []replication.Bucket
@@ -91,7 +102,7 @@ func (g *Guard) NewOwner(c *gin.Context, bucket, named string) (string, error) {
 	if err := who.CheckLimits(policy.Request{Action: "s3:CreateBucket", Bucket: bucket, HTTP: c.Request, REST: true}); err != nil {
 		return "", err
 	}
-	if !g.Required || named == who.User {
+	if !g.Required(c) || named == who.User {
 		return named, nil
 	}
 	if named == "" {
@@ -112,7 +123,7 @@ func (g *Guard) Allowance(c *gin.Context) (replication.Allowance, error) {
 // Allow counts only for plain reads and listings (PermitRoute): most other REST requests do more
 // than the closest S3 action.
 func (g *Guard) Permit(c *gin.Context, what auth.Action, r policy.Request) error {
-	if !g.Required {
+	if !g.Required(c) {
 		return nil
 	}
 	r.HTTP, r.REST, r.DenyOnly = c.Request, true, true
@@ -154,7 +165,7 @@ func (g *Guard) PermitRoute(c *gin.Context, path string, what auth.Action) error
 
 // Conceal reduces the objects in a listing that the caller may not read to what S3 would show.
 func (g *Guard) Conceal(c *gin.Context, bucket, prefix string, list []api.Object) error {
-	if !g.Required {
+	if !g.Required(c) {
 		return nil
 	}
 	keys := make([]string, len(list))
@@ -190,7 +201,7 @@ func (g *Guard) permitGets(c *gin.Context, bucket, prefix string, keys []string)
 
 // PermitDeletions returns why a DELETE would be refused, or nil, for each of some objects and versions.
 func (g *Guard) PermitDeletions(c *gin.Context, bucket string, items []api.Listed) ([]error, error) {
-	if !g.Required {
+	if !g.Required(c) {
 		return make([]error, len(items)), nil
 	}
 	keys, versions := make([]string, len(items)), make([]string, len(items))
@@ -203,7 +214,7 @@ func (g *Guard) PermitDeletions(c *gin.Context, bucket string, items []api.Liste
 
 // PermitDirRename refuses to rename a directory if a policy denies actions on some keys.
 func (g *Guard) PermitDirRename(c *gin.Context, buckets ...string) error {
-	if !g.Required {
+	if !g.Required(c) {
 		return nil
 	}
 	for _, bucket := range buckets {
@@ -275,7 +286,7 @@ var policyActions = map[string]string{
 
 // PermitReads returns the error that a GET of one of the keys would get now, if any.
 func (g *Guard) PermitReads(c *gin.Context, bucket, folder string, keys ...string) error {
-	if !g.Required {
+	if !g.Required(c) {
 		return nil
 	}
 	who := rest.Caller(c)
@@ -301,7 +312,7 @@ func (g *Guard) PermitReads(c *gin.Context, bucket, folder string, keys ...strin
 // see the tags of these inodes, not those that their keys have now. alias returns an object's
 // virtual key.
 func (g *Guard) PermitSnapshotReads(c *gin.Context, bucket string, objects []replication.Object, alias func(i int) string) ([]error, error) {
-	if !g.Required {
+	if !g.Required(c) {
 		return make([]error, len(objects)), nil
 	}
 	get := policy.Request{Action: "s3:GetObject", Bucket: bucket, HTTP: c.Request, REST: true}

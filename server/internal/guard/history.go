@@ -19,7 +19,7 @@ import (
 // in an inode that it may read.
 func (g *Guard) PermitHistory(c *gin.Context, bucket, snapshot string, entries []replication.HistoryEntry) ([]error, error) {
 	refused := make([]error, len(entries))
-	if !g.Required {
+	if !g.Required(c) {
 		return refused, nil
 	}
 	all, err := g.Everywhere(c, auth.Read)

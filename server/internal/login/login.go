@@ -28,7 +28,6 @@ type Node interface {
 type Service struct {
 	Node      Node
 	IO        *rest.IO
-	Required  bool // the server requires credentials
 	Authority *auth.Authority
 	SignIn    *signin.Service
 }
@@ -62,7 +61,7 @@ func (s *Service) dashboard(c *gin.Context) error {
 
 // whoAmI is GET /login. It is not an error that nobody is logged in.
 func (s *Service) whoAmI(c *gin.Context) error {
-	if !s.Required {
+	if rest.IsTrusted(c) {
 		return s.IO.WriteJSON(c, http.StatusOK, api.Login{Role: auth.Own.String()})
 	}
 	who, err := s.Authority.Authenticate(c.Request)
@@ -80,8 +79,8 @@ func (s *Service) whoAmI(c *gin.Context) error {
 
 // login is POST /login.
 func (s *Service) login(c *gin.Context) error {
-	if !s.Required {
-		return object.Errorf(object.KindInvalid, "this node does not require credentials, so there is no login")
+	if rest.IsTrusted(c) {
+		return object.Errorf(object.KindInvalid, "this node does not require credentials from you, so there is no login")
 	}
 	in, err := rest.ReadUnauthenticated[api.NewLogin](c, s.IO, maxLogin)
 	if err != nil {
@@ -119,7 +118,7 @@ func (s *Service) loggedIn(c *gin.Context, who auth.Identity) error {
 
 // logout is DELETE /login.
 func (s *Service) logout(c *gin.Context) error {
-	if s.Required {
+	if !rest.IsTrusted(c) {
 		if who, err := s.Authority.Authenticate(c.Request); err == nil {
 			rest.SetCaller(c, who)
 		}

@@ -75,8 +75,8 @@ func (s *Service) sealsWith(ctx context.Context, key string) bool {
 // isAccepted reports whether the caller is the accepted site, and a bucket, unless it is "", one of its targets.
 func (s *Service) isAccepted(c *gin.Context, bucket string) (bool, error) {
 	who := rest.Caller(c)
-	if !s.Guard.Required || who.Session != nil {
-		return !s.Guard.Required, nil
+	if !s.Guard.Required(c) || who.Session != nil {
+		return !s.Guard.Required(c), nil
 	}
 	return s.Node.IsAcceptedSite(c.Request.Context(), who.User, bucket)
 }

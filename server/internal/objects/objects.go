@@ -224,11 +224,11 @@ func (s *Service) share(c *gin.Context, bucket, key string, q url.Values) error 
 		return object.WithOp(err, "share", bucket, key)
 	}
 	out := api.Share{Path: "/objects/" + api.EscapeKey(bucket) + "/" + api.EscapeKey(key)}
-	if s.Guard.Required {
-		k, err := s.Guard.CallerKey(c)
-		if err != nil {
-			return err
-		}
+	k, err := s.Guard.SigningKey(c)
+	if err != nil {
+		return err
+	}
+	if k.ID != "" {
 		date := s.Node.ReadClock()
 		region := era.Bind(sigv4.AnyRegion, date.Binding) // which the signature covers
 		now, life := date.Best, k.Within(time.Duration(seconds)*time.Second)

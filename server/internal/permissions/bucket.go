@@ -89,7 +89,7 @@ const sampledKeys = 100
 // refusesZip reports whether the caller may not list a folder, or not read one of its first
 // keys. The policies alone cannot decide that, since a Deny may match no object.
 func (s *Service) refusesZip(c *gin.Context, o *auth.Outlook, bucket, folder string) bool {
-	if !s.Guard.Required {
+	if !s.Guard.Required(c) {
 		return false
 	}
 	ctx := c.Request.Context()

@@ -139,10 +139,10 @@ func (s *Service) possibleSchemes(ctx context.Context, list string) ([]string, e
 	return possible, nil
 }
 
-// callerOf treats the clients of a node that requires no credentials as root.
+// callerOf treats a client that needs no credentials as root.
 func (s *Service) callerOf(c *gin.Context) (me caller, err error) {
 	me.who = rest.Caller(c)
-	if !s.Guard.Required {
+	if !s.Guard.Required(c) {
 		me.who = auth.Identity{User: control.RootUser, Root: true}
 	}
 	if me.users, err = s.Node.UsersNow(c.Request.Context()); err != nil {

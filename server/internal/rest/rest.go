@@ -94,7 +94,14 @@ const (
 	bodyEndKey = "bucketdb.reauthorize"
 	detailsKey = "bucketdb.audit"
 	refusedKey = "bucketdb.refused"
+	trustedKey = "bucketdb.trusted"
 )
+
+// SetTrusted records that a request needs no credentials, and may do everything.
+func SetTrusted(c *gin.Context) { c.Set(trustedKey, true) }
+
+// IsTrusted reports whether SetTrusted was called.
+func IsTrusted(c *gin.Context) bool { return c.GetBool(trustedKey) }
 
 // SetCaller records the identity of a request's caller.
 func SetCaller(c *gin.Context, who auth.Identity) { c.Set(callerKey, who) }

@@ -51,7 +51,7 @@ func (s *Service) restore(c *gin.Context) error {
 			lines.send(api.RestoreLine{Change: &api.SnapshotChange{Key: api.Name(key), Kind: string(kind)}})
 		}
 	}
-	if s.Guard.Required {
+	if s.Guard.Required(c) {
 		o.Allow = func(key string, deletes bool) error { return s.permitRestore(c, t, in, key, deletes) }
 	}
 	if in.As != "" {

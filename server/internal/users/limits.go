@@ -27,7 +27,7 @@ func (s *Service) listLimits(c *gin.Context) error {
 		return err
 	}
 	out := api.LimitsList{Stored: []api.StoredLimits{}}
-	if s.Guard.Required {
+	if s.Guard.Required(c) {
 		caller := rest.Caller(c)
 		out.Effective = effectiveLimits(auth.LimitsOf(users, caller), users.MayRotateKeys(users.ByName[caller.User]))
 	}

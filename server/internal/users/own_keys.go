@@ -36,7 +36,7 @@ func (s *Service) listOwnKeys(c *gin.Context) error {
 		return err
 	}
 	out, who := api.OwnKeys{Keys: []api.AccessKey{}}, rest.Caller(c)
-	if u := users.ByName[who.User]; s.Guard.Required && u != nil && who.Session == nil {
+	if u := users.ByName[who.User]; s.Guard.Required(c) && u != nil && who.Session == nil {
 		out.Keys, out.Current = userOf(u, nil).Keys, who.AccessKey
 	}
 	switch err := s.allowRotation(c, users); {
@@ -53,8 +53,8 @@ func (s *Service) listOwnKeys(c *gin.Context) error {
 // allowRotation fails with KindPermission unless the caller may rotate its own keys.
 func (s *Service) allowRotation(c *gin.Context, users *control.Users) error {
 	who := rest.Caller(c)
-	if !s.Guard.Required {
-		return object.Errorf(object.KindPermission, "this node does not require credentials, so it does not know which keys are yours")
+	if !s.Guard.Required(c) {
+		return object.Errorf(object.KindPermission, "this node does not require credentials from you, so it does not know which keys are yours")
 	}
 	if err := who.CheckPermanent("create an access key"); err != nil {
 		return err

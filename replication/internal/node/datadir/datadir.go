@@ -40,6 +40,7 @@ type Dir struct {
 	NodeID       string
 	Partitions   int      // of a new store
 	Join         []string // as in replication.Config
+	MemberFiles  []string // likewise
 	// Protocol is the newest that the node speaks. A cluster that it founds starts with it.
 	Protocol uint64
 	// MemTable and WALSegment are sizes in bytes; 0 is the default.

@@ -73,7 +73,13 @@ func (d *Dir) validate() (s survey, err error) {
 			return s, err
 		}
 	}
-	return s, d.checkOwners(s.store, owners)
+	if err := d.checkOwners(s.store, owners); err != nil {
+		return s, err
+	}
+	if neverInCluster := s.identity == nil && (s.store == nil || s.store.Cluster == ""); neverInCluster && len(d.Join) == 0 {
+		return s, d.checkNeverMember()
+	}
+	return s, nil
 }
 
 // checkStore compares the store with the configuration.

@@ -135,14 +135,14 @@ func (kr *Keyring) find() (fresh bool, err error) {
 	case id == nil && len(kr.Join) > 0:
 		if !OnLoopback(append(kr.Join, kr.Peer)...) {
 			return false, object.Errorf(object.KindInvalid, "joining %s needs the cluster's secret: "+
-				"give the secret that its first node printed, which is in %s under that node's metadata path "+
+				"give the one in %s under the metadata path of its first node "+
 				"(--cluster-secret-file, or BUCKETDB_CLUSTER_SECRET)",
 				kr.Join[0], FileName)
 		}
 		return false, nil
 	case OnLoopback(kr.Peer) && (!kr.RequiresAuth || kr.hasOthers(id)):
 		if kr.RequiresAuth {
-			kr.Log.Warn("this cluster has no secret, so programs on this machine can use the peer port without "+
+			kr.Log.Warn("this cluster has no secret, so programs of this user can use the peer port without "+
 				"credentials: stop all nodes, and start each with the same --cluster-secret-file", "port", kr.Peer)
 		}
 		return false, nil
