@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -60,38 +59,6 @@ func TestMirrorsWorkWithPreviousRelease(t *testing.T) {
 	finishUpgrade(t, []*harness.Node{n})
 	startAndSwitch("finished")
 	verifyInvariants(t, []*harness.Node{stays.node, upgrades.node})
-}
-
-func TestMirrorToPreviousReleaseGetsItsHistoryAfterTheUpgrade(t *testing.T) {
-	need.Long(t)
-	need.FUSE(t)
-	source, target := startMirrorSite(t, bin(t)), startMirrorSite(t, previousBinary(t))
-	source.addRemote(t, target)
-	target.addRemote(t, source)
-	m := startSiteMirror(t, "work", source, target)
-	source.run(t, "bucket", "versioning", m.bucket, "on")
-	m.change(t, "versioned")
-	m.verify(t)
-	check(t, harness.Poll(t.Context(), upgradeTimeout, func() error {
-		if status := source.run(t, "mirror", "status", m.bucket); !strings.Contains(status, "NOT CARRIED YET: ") {
-			return fmt.Errorf("the status does not say what is missing:\n%s", status)
-		}
-		return nil
-	}))
-
-	switchBuild(t, target.node, bin(t), target.node.Stop)
-	finishUpgrade(t, []*harness.Node{target.node})
-	check(t, harness.Poll(t.Context(), upgradeTimeout, func() error {
-		if status, err := client(t, source.node, api.ClientOptions{}).Mirror(t.Context(), m.bucket); err != nil || !status.HasHistory {
-			return fmt.Errorf("the mirror is %+v: %v", status, err)
-		}
-		return nil
-	}))
-	m.verify(t)
-	if got, want := versionOf(t, client(t, target.node, api.ClientOptions{}), m.bucket, "large", 1),
-		versionOf(t, client(t, source.node, api.ClientOptions{}), m.bucket, "large", 1); got != want {
-		t.Errorf("the noncurrent version is %s, want %s", got, want)
-	}
 }
 
 // mirrorSite is a single node with a mount of all its buckets. Commands use the node's build.

@@ -36,25 +36,6 @@ func TestMountPassesBetweenPreviousReleaseAndThisBuild(t *testing.T) {
 	}
 }
 
-func TestWorkerStoresItsDataWhenAKeeperOfThePreviousReleaseDies(t *testing.T) {
-	need.FUSE(t)
-	previous, n := releasedBinary(t, released.Latest), startNode(t, "-partitions", "1")
-	bucket := ownBucket(t, n)
-	m := keep(t, mountWithBinary(t, previous, []string{n.URL()}, bucket, "--writeback"))
-	_, err := m.run("%q mount --upgrade %q", bin(t), m.Dir)
-	check(t, err)
-	f, worker := openUntilEnd(t, m.Dir+"/open", os.O_CREATE|os.O_WRONLY), m.Worker()
-	writeText(t, f, "open")
-	check(t, os.WriteFile(m.Dir+"/closed", []byte("closed"), 0o644))
-	// The keeper ignores SIGHUP if the tests run under nohup.
-	check(t, errors.Join(unix.Kill(worker, unix.SIGHUP), unix.Kill(m.Pid(), unix.SIGKILL)))
-	wantFailure(t, "the keeper", m.Wait(), "killed")
-	soon(t, "the mount's end", func() bool { return unix.Statfs(m.Dir, new(unix.Statfs_t)) == unix.ENOTCONN })
-	for _, name := range []string{"open", "closed"} {
-		wantObjectBytes(t, client(t, n, api.ClientOptions{}), bucket, name, []byte(name))
-	}
-}
-
 // passMountBetween mounts with the first build, and hands the mount to each of the others in turn.
 func passMountBetween(t *testing.T, n *harness.Node, builds, flags []string) {
 	bucket, rest := ownBucket(t, n), client(t, n, api.ClientOptions{})

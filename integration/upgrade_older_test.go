@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"golang.org/x/sys/unix"
 
 	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/internal/released"
@@ -145,4 +147,55 @@ func TestOlderReleaseMountsWorkThroughASplit(t *testing.T) {
 		sh(t, m.root, `! test -e queued19`)
 	}
 	verifyInvariants(t, c.Nodes)
+}
+
+func TestOlderReleaseKeeperDiesAndItsWorkerStoresItsData(t *testing.T) {
+	need.FUSE(t)
+	previous, n := releasedBinary(t, released.Fourth), startNode(t, "-partitions", "1")
+	bucket := ownBucket(t, n)
+	m := keep(t, mountWithBinary(t, previous, []string{n.URL()}, bucket, "--writeback"))
+	_, err := m.run("%q mount --upgrade %q", bin(t), m.Dir)
+	check(t, err)
+	f, worker := openUntilEnd(t, m.Dir+"/open", os.O_CREATE|os.O_WRONLY), m.Worker()
+	writeText(t, f, "open")
+	check(t, os.WriteFile(m.Dir+"/closed", []byte("closed"), 0o644))
+	// The keeper ignores SIGHUP if the tests run under nohup.
+	check(t, errors.Join(unix.Kill(worker, unix.SIGHUP), unix.Kill(m.Pid(), unix.SIGKILL)))
+	wantFailure(t, "the keeper", m.Wait(), "killed")
+	soon(t, "the mount's end", func() bool { return unix.Statfs(m.Dir, new(unix.Statfs_t)) == unix.ENOTCONN })
+	for _, name := range []string{"open", "closed"} {
+		wantObjectBytes(t, client(t, n, api.ClientOptions{}), bucket, name, []byte(name))
+	}
+}
+
+func TestOlderReleaseTargetGetsItsHistoryAfterTheUpgrade(t *testing.T) {
+	t.Setenv(baseEnv, released.Fourth.Name())
+	need.FUSE(t)
+	source, target := startMirrorSite(t, bin(t)), startMirrorSite(t, previousBinary(t))
+	source.addRemote(t, target)
+	target.addRemote(t, source)
+	m := startSiteMirror(t, "work", source, target)
+	source.run(t, "bucket", "versioning", m.bucket, "on")
+	m.change(t, "versioned")
+	m.verify(t)
+	check(t, harness.Poll(t.Context(), upgradeTimeout, func() error {
+		if status := source.run(t, "mirror", "status", m.bucket); !strings.Contains(status, "NOT CARRIED YET: ") {
+			return fmt.Errorf("the status does not say what is missing:\n%s", status)
+		}
+		return nil
+	}))
+
+	switchBuild(t, target.node, bin(t), target.node.Stop)
+	finishUpgrade(t, []*harness.Node{target.node})
+	check(t, harness.Poll(t.Context(), upgradeTimeout, func() error {
+		if status, err := client(t, source.node, api.ClientOptions{}).Mirror(t.Context(), m.bucket); err != nil || !status.HasHistory {
+			return fmt.Errorf("the mirror is %+v: %v", status, err)
+		}
+		return nil
+	}))
+	m.verify(t)
+	if got, want := versionOf(t, client(t, target.node, api.ClientOptions{}), m.bucket, "large", 1),
+		versionOf(t, client(t, source.node, api.ClientOptions{}), m.bucket, "large", 1); got != want {
+		t.Errorf("the noncurrent version is %s, want %s", got, want)
+	}
 }
