@@ -91,8 +91,7 @@ func TestBackupUnderLoad(t *testing.T) {
 		if got := sh(t, at.Dir, `stat -c %x tree/large`); !strings.HasPrefix(got, "2003-04-05 06:07:08.987654321") { // before it is read
 			t.Errorf("it was read last on %s", got)
 		}
-		// The root has the policy, which names its bucket.
-		if diff := differences(t, m.Dir, at.Dir, "--exclude", "/load"); diff != []string{"", ".d........x ./\n"}[i] {
+		if diff := differences(t, m.Dir, at.Dir, "--exclude", "/load"); diff != "" {
 			t.Errorf("restore %d:\n%s", i, diff)
 		}
 		oneVersionEach(t, filepath.Join(at.Dir, "load"))
