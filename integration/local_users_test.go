@@ -28,7 +28,7 @@ as 1001 ./bucketdb ls 2>&1 || true
 echo "secrets in the log: $(grep -c $secret a.log)"
 
 node 1001 b -id b -api $4 -http $5 -join $3 &
-until grep -q "belongs to user 1000" b.log; do test $SECONDS -lt 120; sleep 0.05; done
+until [[ $(./bucketdb health --endpoint http://$4 2>&1) = *"belongs to user 1000"* ]]; do test $SECONDS -lt 120; sleep 0.05; done
 echo "nodes: $(./bucketdb cluster nodes | grep -c ' up ')"`, append([]string{bin(t)}, at...)...)
 	wantWords(t, out, "200 200 401 200", "belongs to user 1001", "--credentials-file", "secrets in the log: 0", "nodes: 1")
 }
