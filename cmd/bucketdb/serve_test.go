@@ -5,10 +5,10 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/skshohagmiah/bucketdb"
+	"github.com/skshohagmiah/bucketdb/internal/testkit/bubble"
 	"github.com/skshohagmiah/bucketdb/storage/object"
 )
 
@@ -67,7 +67,7 @@ func TestRootCredentialsWaitForTheUpgrade(t *testing.T) {
 }
 
 func TestNodeStartsWithoutRootCredentialsAndStoresThemLater(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		calls := 0
 		end := ensureEventually(t.Context(), time.Second, slog.New(slog.DiscardHandler), func(ctx context.Context) error {
 			if calls++; calls < 3 {
