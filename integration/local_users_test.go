@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skshohagmiah/bucketdb/integration/harness"
 	"github.com/skshohagmiah/bucketdb/integration/need"
 )
 
@@ -59,4 +60,25 @@ func TestMemberFoundsNoClusterOnEmptyDirectories(t *testing.T) {
 			check(t, n.Start(t.Context()))
 		})
 	}
+}
+
+// In a mount namespace of the test's own, /dev/fuse is for everybody, as on most machines.
+func TestRunGivesANormalUserAWritableMount(t *testing.T) {
+	need.Root(t)
+	need.FUSE(t)
+	need.Command(t, "curl", "unshare", "ip", "setpriv", "fusermount3")
+	root, err := harness.Root()
+	check(t, err)
+	const user = `scripts/run.sh >said 2>&1 &
+trap 'kill %1; wait' EXIT
+until grep -qs Ctrl-C said; do kill -0 %1; sleep 0.05; done
+sed '1,/^Try/d; /^Ctrl-C/,$d' said | bash -e
+bin/bucketdb mb other
+cp -a scripts mnt/other/
+diff -r scripts mnt/other/scripts`
+	out := sh(t, root, `timeout 5m unshare --net --mount bash -euo pipefail -c 'ip link set lo up
+mount -t tmpfs -o dev tmpfs /mnt; install -D "$1" /mnt/bin/bucketdb; cp -r scripts README.md /mnt; cd /mnt; chown -R 65534:65534 .
+mknod -m 666 fuse c 10 229; mount --bind fuse /dev/fuse
+HOME=/mnt BUCKETDB_PARTITIONS=4 setpriv --reuid 65534 --regid 65534 --clear-groups bash -euc "$2"' sh "$@"`, bin(t), user)
+	wantWords(t, out, "# BucketDB")
 }

@@ -72,8 +72,11 @@ if [ -n "${BUCKETDB_REQUIRE_AUTH:-}${BUCKETDB_ROOT_USER:-}" ]; then
   login="log in with the key below"
   export BUCKETDB_CREDENTIALS_FILE=$file
 fi
+# The top directory is root's, and so is all that REST and S3 create. Another user could not write there.
+owner=()
+[ "$(id -u)" = 0 ] || owner=(--uid "$(id -u)" --gid "$(id -g)")
 mounted=yes
-if "$bin" mount "$mnt" --endpoint "$url" --background; then
+if "$bin" mount "$mnt" --endpoint "$url" --background "${owner[@]}"; then
   files="$at, where each folder is a bucket"
   store="mkdir $at/demo && cp README.md $at/demo/"
 else
